@@ -18,38 +18,39 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// access serves AccessService: changes of the policy here, the rest in the files access_*.go.
-type access struct {
+// accessService implements AccessService. This file has the methods that read and change the access policy.
+type accessService struct {
 	ledger meta.Ledger
-	users  func() logins
-	// noRules and noDelete are Config's.
+	logins func() loginMethods
+	// noRules and noDelete are Config.NoRules and Config.NoDelete.
 	noRules  error
 	noDelete bool
-	// turn lets this node's changes of the policy follow each other, instead of overtaking each other's revision.
-	turn *semaphore.Weighted
-	// reviewTime bounds the search for warnings, during which a change has the turn.
-	reviewTime time.Duration
+	// editLock serializes this node's policy changes, so that they do not conflict on the revision.
+	editLock *semaphore.Weighted
+	// reviewTimeout limits the search for warnings, during which editLock is held.
+	reviewTimeout time.Duration
 }
 
-func newAccess(c Config) *access {
-	return &access{ledger: c.Ledger, users: c.logins, noRules: c.NoRules, noDelete: c.NoDelete, turn: semaphore.NewWeighted(1), reviewTime: 5 * time.Second}
+func newAccessService(c Config) *accessService {
+	return &accessService{ledger: c.Ledger, logins: c.loginMethods, noRules: c.NoRules, noDelete: c.NoDelete, editLock: semaphore.NewWeighted(1), reviewTimeout: 5 * time.Second}
 }
 
 const (
-	// editTries bounds how often a change that names no revision is made anew, when other nodes came between.
-	editTries = 50
-	// namedBound is how many names a sentence has.
-	namedBound = 10
+	// maxEditAttempts limits the attempts at a change without an expected revision that conflicts with changes on other
+	// nodes.
+	maxEditAttempts = 50
+	// maxNamesInMessage is the number of names that a message lists before it abbreviates.
+	maxNamesInMessage = 10
 )
 
-func (a *access) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyRequest) (*adminv1.ApplyPolicyResponse, error) {
+func (a *accessService) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyRequest) (*adminv1.ApplyPolicyResponse, error) {
 	var whole bool
-	change, err := a.edit(ctx, edit{revision: req.Revision, dryRun: req.GetDryRun(), warn: true, command: func(v sight) (*metav1.ApplyPolicy, error) {
+	change, err := a.editPolicy(ctx, policyEdit{revision: req.Revision, dryRun: req.GetDryRun(), warn: true, command: func(v callerView) (*metav1.ApplyPolicy, error) {
 		whole = v.rights.Allows(policy.Administer, policy.Everything)
 		if len(req.GetSections()) == 0 && !req.GetEndInitial() {
 			return nil, invalid(metav1.Noun_NOUN_POLICY, "sections: got none, expected the sections to apply: groups, rules, protect, robots")
 		}
-		given := v.window().restorePolicy(req.GetPolicy(), v.rules().Policy())
+		given := v.reviewScope().restorePolicy(req.GetPolicy(), v.rules().Policy())
 		return &metav1.ApplyPolicy{Policy: given, Sections: req.GetSections(), EndInitial: req.GetEndInitial()}, nil
 	}})
 	if err == nil && whole && req.GetPartial() {
@@ -59,26 +60,27 @@ func (a *access) ApplyPolicy(ctx context.Context, req *adminv1.ApplyPolicyReques
 	return &adminv1.ApplyPolicyResponse{Change: change}, err
 }
 
-// edit is a change of the policy that somebody asks for.
-type edit struct {
-	// revision is the one that they saw; nil: whichever is the newest.
+// policyEdit is a requested change to the access policy.
+type policyEdit struct {
+	// revision is the revision that the caller expects. Nil means the latest.
 	revision     *uint64
 	dryRun, warn bool
-	command      func(sight) (*metav1.ApplyPolicy, error)
+	command      func(callerView) (*metav1.ApplyPolicy, error)
 }
 
-// edit previews a change and makes it. What it answers is what was applied: the command names the revision of the preview.
-func (a *access) edit(ctx context.Context, e edit) (*adminv1.PolicyChange, error) {
+// editPolicy previews a change and, unless it is a dry run, applies it. The result describes exactly what was applied,
+// because the command is conditional on the previewed revision.
+func (a *accessService) editPolicy(ctx context.Context, e policyEdit) (*adminv1.PolicyChange, error) {
 	if !e.dryRun {
-		if err := a.turn.Acquire(ctx, 1); err != nil {
+		if err := a.editLock.Acquire(ctx, 1); err != nil {
 			return nil, err
 		}
-		defer a.turn.Release(1)
+		defer a.editLock.Release(1)
 	}
 	for try := 1; ; try++ {
 		var c *metav1.ApplyPolicy
 		var out *adminv1.PolicyChange
-		err := a.prepare(ctx, func(v sight) (err error) {
+		err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
 			if c, err = e.command(v); err != nil {
 				return err
 			}
@@ -90,16 +92,16 @@ func (a *access) edit(ctx context.Context, e edit) (*adminv1.PolicyChange, error
 			return out, err
 		}
 		res, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: c}})
-		if meta.KindOf(err) != metav1.Kind_KIND_CONFLICT || e.revision != nil || try == editTries {
+		if meta.KindOf(err) != metav1.Kind_KIND_CONFLICT || e.revision != nil || try == maxEditAttempts {
 			out.Applied = res.GetCount().GetRows() > 0
 			return out, err
 		}
 	}
 }
 
-// prepare is look before a change: it also refuses in a cluster that cannot log one yet.
-func (a *access) prepare(ctx context.Context, fn func(sight) error) error {
-	return look(ctx, a.ledger, "", func(v sight) error {
+// viewBeforeChange is like viewAsCaller, but also fails if the cluster's version does not support access rules yet.
+func (a *accessService) viewBeforeChange(ctx context.Context, fn func(callerView) error) error {
+	return viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		system, err := v.System()
 		if err != nil {
 			return err
@@ -112,50 +114,50 @@ func (a *access) prepare(ctx context.Context, fn func(sight) error) error {
 	})
 }
 
-func (a *access) preview(v sight, c *metav1.ApplyPolicy, warn bool) (*adminv1.PolicyChange, error) {
+func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) (*adminv1.PolicyChange, error) {
 	next, err := v.Access().Preview(v.rights, c)
 	if err != nil {
-		return nil, v.window().showDenial(err, c.GetPolicy(), v.rules().Policy())
+		return nil, v.reviewScope().showDenial(err, c.GetPolicy(), v.rules().Policy())
 	}
-	before, after, w := v.rules(), policy.Compile(next), v.window()
-	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: w.difference(before.Policy(), next)}
+	before, after, w := v.rules(), policy.Compile(next), v.reviewScope()
+	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: w.diff(before.Policy(), next)}
 	adds := slices.ContainsFunc(out.GetChanges(), func(c *adminv1.EntryChange) bool {
 		return c.GetSection() == policy.SectionRules && c.GetKind() == added
 	})
-	// Where rules stand all the same, taking rights away must stay possible.
+	// If rules exist despite noRules, it must remain possible to remove permissions.
 	if a.noRules != nil && !after.OnlyInitial() && (adds || before.OnlyInitial()) {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_POLICY, "%v", a.noRules)
 	}
-	if err := a.users().checkTrusts(before, next); err != nil {
+	if err := a.logins().checkTrusts(before, next); err != nil {
 		return nil, err
 	}
 	if !warn {
 		return out, nil
 	}
-	people, err := readAccounts(v.Access(), a.users)
+	known, err := readAccounts(v.Access(), a.logins)
 	if err != nil {
 		return nil, err
 	}
-	r := review{sight: v, accounts: people, before: before, after: after, shown: w.show(next), changes: out.GetChanges(), until: time.Now().Add(a.reviewTime)}
+	r := policyReview{callerView: v, accounts: known, before: before, after: after, shown: w.show(next), changes: out.GetChanges(), deadline: time.Now().Add(a.reviewTimeout)}
 	out.Warnings, out.Losses = r.warnings(), r.losses()
 	return out, nil
 }
 
-func (a *access) GetPolicy(ctx context.Context, req *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
+func (a *accessService) GetPolicy(ctx context.Context, req *adminv1.GetPolicyRequest) (*adminv1.GetPolicyResponse, error) {
 	out := &adminv1.GetPolicyResponse{}
-	err := look(ctx, a.ledger, "", func(v sight) error {
+	err := viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		p, err := v.Access().Policy(*cmp.Or(req.Revision, new(v.rules().Policy().GetRevision())))
-		w := v.window()
-		out.Policy, out.Partial = w.show(p), !w.whole
+		w := v.reviewScope()
+		out.Policy, out.Partial = w.show(p), !w.all
 		return err
 	})
 	return out, err
 }
 
-// historyBytes bounds the policies that one page of revisions reads.
-const historyBytes = 8 << 20
+// maxRevisionPageBytes limits the total size of the policies that are read for one page of revisions.
+const maxRevisionPageBytes = 8 << 20
 
-func (a *access) ListRevisions(ctx context.Context, req *adminv1.ListRevisionsRequest) (*adminv1.ListRevisionsResponse, error) {
+func (a *accessService) ListRevisions(ctx context.Context, req *adminv1.ListRevisionsRequest) (*adminv1.ListRevisionsResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err != nil {
 		return nil, err
@@ -165,24 +167,24 @@ func (a *access) ListRevisions(ctx context.Context, req *adminv1.ListRevisionsRe
 		return nil, invalid(metav1.Noun_NOUN_CURSOR, "page_token: expected a token from a previous page")
 	}
 	out := &adminv1.ListRevisionsResponse{}
-	err = look(ctx, a.ledger, "", func(v sight) error {
-		w, read := v.window(), 0
+	err = viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
+		w, read := v.reviewScope(), 0
 		p, err := v.Access().Policy(cmp.Or(from, v.rules().Policy().GetRevision()))
 		for err == nil && p.GetRevision() > 0 {
-			if read += proto.Size(p); len(out.GetRevisions()) == n || read > historyBytes {
+			if read += proto.Size(p); len(out.GetRevisions()) == n || read > maxRevisionPageBytes {
 				out.NextPageToken = strconv.FormatUint(p.GetRevision(), 10)
 				break
 			}
 			after := p
-			one := &adminv1.Revision{Revision: p.GetRevision(), Applied: wall(p.GetApplied()), AppliedBy: p.GetApplied().GetActor()}
+			item := &adminv1.Revision{Revision: p.GetRevision(), Applied: stampTime(p.GetApplied()), AppliedBy: p.GetApplied().GetActor()}
 			if p, err = v.Access().Policy(p.GetRevision() - 1); err == nil {
-				one.Changes = w.difference(p, after)
+				item.Changes = w.diff(p, after)
 			}
-			if w.whole || len(one.GetChanges()) > 0 {
-				out.Revisions = append(out.Revisions, one)
+			if w.all || len(item.GetChanges()) > 0 {
+				out.Revisions = append(out.Revisions, item)
 			}
 		}
-		if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // older than the history
+		if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN { // older revisions are no longer stored
 			return nil
 		}
 		return err
@@ -190,15 +192,15 @@ func (a *access) ListRevisions(ctx context.Context, req *adminv1.ListRevisionsRe
 	return out, err
 }
 
-// some joins the first words of a list, for a sentence.
-func some(words []string) string {
-	if len(words) > namedBound {
-		return fmt.Sprintf("%s and %d more", strings.Join(words[:namedBound], ", "), len(words)-namedBound)
+// joinFirst joins the first items of a list for a message, and counts the rest.
+func joinFirst(words []string) string {
+	if len(words) > maxNamesInMessage {
+		return fmt.Sprintf("%s and %d more", strings.Join(words[:maxNamesInMessage], ", "), len(words)-maxNamesInMessage)
 	}
 	return strings.Join(words, ", ")
 }
 
-// filter answers the items that keep likes, in a list of its own.
+// filter returns a new slice with the items for which keep returns true.
 func filter[T any](items []T, keep func(T) bool) (out []T) {
 	for _, item := range items {
 		if keep(item) {
@@ -208,7 +210,7 @@ func filter[T any](items []T, keep func(T) bool) (out []T) {
 	return out
 }
 
-// without answers the words that are not among the others, each once, in their order.
+// without returns the words that are not in others, in order and without duplicates.
 func without(words, others []string) []string {
 	seen := map[string]bool{}
 	for _, word := range others {
@@ -221,5 +223,5 @@ func without(words, others []string) []string {
 	})
 }
 
-// distinct answers each word once, in their order.
+// distinct returns the words in order, without duplicates.
 func distinct(words []string) []string { return without(words, nil) }

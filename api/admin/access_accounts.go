@@ -14,33 +14,34 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// accounts is who can log in, by one state and this node's htpasswd file.
+// accounts describes the subjects that can log in, according to one view of the state and this node's htpasswd file.
 type accounts struct {
-	logins
+	loginMethods
 	state    meta.Access
 	rules    *policy.Rules
 	disabled map[string]*metav1.Stamp
-	// secrets are the random ones by subject, the oldest first; used is the last use of any, passwords included.
-	secrets map[string][]meta.SecretItem
-	used    map[string]int64
-	now     int64
-	// authors are those of the revisions that were looked up.
+	// secrets holds each subject's generated secrets, oldest first. lastUsed is the last use of any credential, including
+	// passwords.
+	secrets  map[string][]meta.SecretItem
+	lastUsed map[string]int64
+	now      int64
+	// authors caches the author of each policy revision that was looked up.
 	authors map[uint64]string
 }
 
-func readAccounts(state meta.Access, users func() logins) (a accounts, err error) {
+func readAccounts(state meta.Access, users func() loginMethods) (a accounts, err error) {
 	a = accounts{
 		state: state, rules: state.Rules(), now: time.Now().UnixNano(),
-		secrets: map[string][]meta.SecretItem{}, used: map[string]int64{}, authors: map[uint64]string{},
+		secrets: map[string][]meta.SecretItem{}, lastUsed: map[string]int64{}, authors: map[uint64]string{},
 	}
 	if users != nil {
-		a.logins = users()
+		a.loginMethods = users()
 	}
 	if a.disabled, err = state.Disabled(); err != nil {
 		return a, err
 	}
 	err = state.EachSecret("", func(s meta.SecretItem) bool {
-		a.used[s.Subject] = max(a.used[s.Subject], s.GetLastUsed())
+		a.lastUsed[s.Subject] = max(a.lastUsed[s.Subject], s.GetLastUsed())
 		if !s.Password() {
 			a.secrets[s.Subject] = append(a.secrets[s.Subject], s)
 		}
@@ -54,38 +55,40 @@ func readAccounts(state meta.Access, users func() logins) (a accounts, err error
 	return a, err
 }
 
-// live answers the secrets of a subject that have not ended.
-func (a accounts) live(subject string) []meta.SecretItem {
+// validSecrets returns the subject's secrets that are neither expired nor revoked.
+func (a accounts) validSecrets(subject string) []meta.SecretItem {
 	return filter(a.secrets[subject], func(s meta.SecretItem) bool { return !s.Ended(a.now) })
 }
 
-// known are the subjects that the file, the rules, a secret or an account names, and those that are disabled. Other words of who are among them.
-func (a accounts) known() []string {
-	return slices.Concat(a.subjects(), a.state.Accounts(), whoOf(a.rules.Policy()), slices.Collect(maps.Keys(a.used)), slices.Collect(maps.Keys(a.disabled)))
+// knownSubjects returns the subjects that appear in the htpasswd file, the policy, a secret or an account, or that are
+// disabled. It also includes the policy's other principals, such as groups.
+func (a accounts) knownSubjects() []string {
+	return slices.Concat(a.subjects(), a.state.Accounts(), principalsOf(a.rules.Policy()), slices.Collect(maps.Keys(a.lastUsed)), slices.Collect(maps.Keys(a.disabled)))
 }
 
-// off says whether a subject is disabled, by name or by the rules.
-func (a accounts) off(subject string) bool {
+// isDisabled reports whether a subject was disabled, or is a robot that was removed from the policy.
+func (a accounts) isDisabled(subject string) bool {
 	return a.disabled[subject] != nil || a.rules.Robot(subject).GetRetired()
 }
 
-// obstacle says what a subject lacks in order to log in; empty: nothing.
-func (a accounts) obstacle(subject string) string {
+// loginProblem returns the reason why a subject cannot log in, or "" if it can.
+func (a accounts) loginProblem(subject string) string {
 	switch {
-	case a.stranger(subject):
-		return a.notHere()
-	case strings.HasPrefix(subject, policy.KindRobot) && len(a.live(subject)) == 0 && len(a.rules.Robot(subject).GetTrust()) == 0:
+	case a.isUnknownUser(subject):
+		return a.unknownUserText()
+	case strings.HasPrefix(subject, policy.KindRobot) && len(a.validSecrets(subject)) == 0 && len(a.rules.Robot(subject).GetTrust()) == 0:
 		return "has no valid secret"
 	}
 	return ""
 }
 
-// useLag is how much later than it happened a use may be noted.
-const useLag = 10 * time.Second
+// lastUseDelay is the longest delay before the use of a secret is recorded.
+const lastUseDelay = 10 * time.Second
 
-// describe answers the secrets of a subject. The end of a replaced one is announced only if it was used since it was replaced.
-func (a accounts) describe(subject string) (out []*adminv1.Secret) {
-	live := a.live(subject)
+// describeSecrets returns a subject's secrets for the API. A replaced secret is reported as expiring soon only if it has
+// been used since it was replaced.
+func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
+	live := a.validSecrets(subject)
 	for _, s := range a.secrets[subject] {
 		state, missed := "active", !s.GetTraded()
 		switch {
@@ -96,51 +99,52 @@ func (a accounts) describe(subject string) (out []*adminv1.Secret) {
 		case s.GetSource() != "" && a.state.Account(subject).GetAbsent():
 			state, missed = "suspended", false
 		case a.rules.Robot(subject) != nil && s.ID != live[len(live)-1].ID:
-			state, missed = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(useLag)
+			state, missed = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(lastUseDelay)
 		}
 		out = append(out, &adminv1.Secret{
 			Subject: subject, Id: s.ID, Description: s.GetDescription(), State: state, Limit: s.GetLimit(),
-			Created: wall(s.GetCreated()), CreatedBy: s.GetCreated().GetActor(), Expires: wallTime(s.GetExpires()), LastUsed: wallTime(s.GetLastUsed()),
-			ExpiresSoon: missed && !a.off(subject) && s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon,
+			Created: stampTime(s.GetCreated()), CreatedBy: s.GetCreated().GetActor(), Expires: timestampOf(s.GetExpires()), LastUsed: timestampOf(s.GetLastUsed()),
+			ExpiresSoon: missed && !a.isDisabled(subject) && s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon,
 		})
 	}
 	return out
 }
 
-// Expiring answers the secrets whose end is to be announced, the nearest first.
+// Expiring returns the secrets that expire soon and warrant a warning, earliest first.
 func Expiring(state meta.Access) (out []*adminv1.Secret, err error) {
 	a, err := readAccounts(state, nil)
 	for subject := range a.secrets {
-		out = append(out, filter(a.describe(subject), (*adminv1.Secret).GetExpiresSoon)...)
+		out = append(out, filter(a.describeSecrets(subject), (*adminv1.Secret).GetExpiresSoon)...)
 	}
 	slices.SortFunc(out, func(a, b *adminv1.Secret) int { return a.GetExpires().AsTime().Compare(b.GetExpires().AsTime()) })
 	return out, err
 }
 
-// survey is look with the accounts of that state.
-func (a *access) survey(ctx context.Context, repository string, fn func(sight, accounts) error) error {
-	return look(ctx, a.ledger, repository, func(v sight) error {
-		people, err := readAccounts(v.Access(), a.users)
+// viewAccounts is like viewAsCaller, and also passes the accounts of that view to fn.
+func (a *accessService) viewAccounts(ctx context.Context, repository string, fn func(callerView, accounts) error) error {
+	return viewAsCaller(ctx, a.ledger, repository, func(v callerView) error {
+		known, err := readAccounts(v.Access(), a.logins)
 		if err != nil {
 			return err
 		}
-		return fn(v, people)
+		return fn(v, known)
 	})
 }
 
-// paged is the request for a page of a list.
-type paged interface {
+// pageRequest is a request for one page of a list.
+type pageRequest interface {
 	GetPageSize() int32
 	GetPageToken() string
 }
 
-// page calls each with a page of those subjects of a kind that the caller reviews or is, and answers the token of the next.
-func (v sight) page(req paged, kind string, subjects []string, each func(subject string)) (next string, err error) {
+// pageSubjects calls each for one page of the subjects of the given kind that the caller may see. It returns the next
+// page token.
+func (v callerView) pageSubjects(req pageRequest, kind string, subjects []string, each func(subject string)) (next string, err error) {
 	n, err := pageSize(req.GetPageSize())
 	if err != nil {
 		return "", err
 	}
-	subjects = filter(distinct(subjects), func(s string) bool { return strings.HasPrefix(s, kind) && s > req.GetPageToken() && v.sees(s) })
+	subjects = filter(distinct(subjects), func(s string) bool { return strings.HasPrefix(s, kind) && s > req.GetPageToken() && v.maySeeSecrets(s) })
 	if slices.Sort(subjects); len(subjects) > n {
 		subjects, next = subjects[:n], subjects[n-1]
 	}
@@ -150,60 +154,60 @@ func (v sight) page(req paged, kind string, subjects []string, each func(subject
 	return next, nil
 }
 
-// sees says whether the caller may know which secrets a subject has.
-func (v sight) sees(subject string) bool {
+// maySeeSecrets reports whether the caller may know which secrets a subject has.
+func (v callerView) maySeeSecrets(subject string) bool {
 	return subject == v.id.Subject || v.rights.Allows(policy.Review, v.rules().Owner(subject)...)
 }
 
-func (a *access) ListRobots(ctx context.Context, req *adminv1.ListRobotsRequest) (*adminv1.ListRobotsResponse, error) {
+func (a *accessService) ListRobots(ctx context.Context, req *adminv1.ListRobotsRequest) (*adminv1.ListRobotsResponse, error) {
 	out := &adminv1.ListRobotsResponse{}
-	return out, a.survey(ctx, "", func(v sight, people accounts) (err error) {
+	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) (err error) {
 		var subjects []string
 		for _, r := range v.rules().Policy().GetRobots() {
 			if req.GetName() == "" || req.GetName() == r.GetName() {
 				subjects = append(subjects, policy.KindRobot+r.GetName())
 			}
 		}
-		out.NextPageToken, err = v.page(req, policy.KindRobot, subjects, func(subject string) {
+		out.NextPageToken, err = v.pageSubjects(req, policy.KindRobot, subjects, func(subject string) {
 			r := v.rules().Robot(subject)
 			out.Robots = append(out.Robots, &adminv1.Robot{
 				Name: r.GetName(), Description: r.GetDescription(), From: r.GetFrom(), Issuers: issuersOf(r),
-				Disabled: people.off(subject), Retired: r.GetRetired(), Secrets: people.describe(subject),
+				Disabled: known.isDisabled(subject), Retired: r.GetRetired(), Secrets: known.describeSecrets(subject),
 			})
 		})
 		return err
 	})
 }
 
-func (a *access) ListTokens(ctx context.Context, req *adminv1.ListTokensRequest) (*adminv1.ListTokensResponse, error) {
+func (a *accessService) ListTokens(ctx context.Context, req *adminv1.ListTokensRequest) (*adminv1.ListTokensResponse, error) {
 	out := &adminv1.ListTokensResponse{}
-	return out, a.survey(ctx, "", func(v sight, people accounts) (err error) {
+	return out, a.viewAccounts(ctx, "", func(v callerView, known accounts) (err error) {
 		subjects := []string{policy.KindUser + req.GetUser()}
 		if req.GetUser() == "" {
-			subjects = slices.Collect(maps.Keys(people.secrets))
-		} else if !v.sees(subjects[0]) {
-			return v.may(policy.Review, policy.Everything)
-		} else if err := v.misspelt(people.logins, subjects[0]); err != nil {
+			subjects = slices.Collect(maps.Keys(known.secrets))
+		} else if !v.maySeeSecrets(subjects[0]) {
+			return v.authorize(policy.Review, policy.Everything)
+		} else if err := v.checkNameCase(known.loginMethods, subjects[0]); err != nil {
 			return err
 		}
-		out.NextPageToken, err = v.page(req, policy.KindUser, subjects, func(subject string) {
-			out.Tokens = append(out.Tokens, people.describe(subject)...)
+		out.NextPageToken, err = v.pageSubjects(req, policy.KindUser, subjects, func(subject string) {
+			out.Tokens = append(out.Tokens, known.describeSecrets(subject)...)
 		})
 		return err
 	})
 }
 
-func (a *access) ListUsers(ctx context.Context, req *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
+func (a *accessService) ListUsers(ctx context.Context, req *adminv1.ListUsersRequest) (*adminv1.ListUsersResponse, error) {
 	out := &adminv1.ListUsersResponse{}
-	return out, a.survey(ctx, policy.Everything, func(v sight, people accounts) (err error) {
+	return out, a.viewAccounts(ctx, policy.Everything, func(v callerView, known accounts) (err error) {
 		members := groupsOf(v.rules().Policy())
 		in := members.byMember(slices.Sorted(maps.Keys(members)))
-		out.NextPageToken, err = v.page(req, policy.KindUser, people.known(), func(subject string) {
-			account := people.account(subject)
+		out.NextPageToken, err = v.pageSubjects(req, policy.KindUser, known.knownSubjects(), func(subject string) {
+			account := known.externalAccount(subject)
 			out.Users = append(out.Users, &adminv1.User{
-				Name: strings.TrimPrefix(subject, policy.KindUser), InHtpasswd: people.inFile(subject), Disabled: people.off(subject),
-				Source: account.GetSource(), Absent: account.GetAbsent(), Groups: distinct(slices.Concat(in[subject], people.named(account))),
-				Tokens: int32(len(people.live(subject))), LastUsed: wallTime(max(people.used[subject], account.GetLastUsed())),
+				Name: strings.TrimPrefix(subject, policy.KindUser), InHtpasswd: known.inHtpasswd(subject), Disabled: known.isDisabled(subject),
+				Source: account.GetSource(), Absent: account.GetAbsent(), Groups: distinct(slices.Concat(in[subject], known.referencedGroups(account))),
+				Tokens: int32(len(known.validSecrets(subject))), LastUsed: timestampOf(max(known.lastUsed[subject], account.GetLastUsed())),
 			})
 		})
 		return err

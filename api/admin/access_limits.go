@@ -10,30 +10,30 @@ import (
 )
 
 // limitWarnings reports the limits that the new rules exceed, and that would otherwise only show when a later change fails.
-func (r review) limitWarnings(members groups) (out []string) {
+func (r policyReview) limitWarnings(members groups) (out []string) {
 	var admins []string
 	for _, rule := range r.shown.GetRules() {
 		if policy.RoleHas(rule.GetRole(), policy.Administer) {
 			admins = append(append(admins, rule.GetWho()...), members.expand(rule.GetWho())...)
 		}
 	}
-	visible := r.window().covers
-	for _, who := range distinct(admins) {
-		if r.late() || len(out) == namedBound {
+	visible := r.reviewScope().covers
+	for _, principal := range distinct(admins) {
+		if r.pastDeadline() || len(out) == maxNamesInMessage {
 			break
 		}
-		// A group or a login source stands for a member without further rules.
-		if err := r.after.For(r.supposed(r.accounts, who), nil).CheckAdminLimit(visible); err != nil {
+		// A group or a login source represents a member to whom no other rules apply.
+		if err := r.after.For(r.simulateLogin(r.accounts, principal), nil).CheckAdminLimit(visible); err != nil {
 			out = append(out, err.Error())
 		}
 	}
 	widened := namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
 		subject := policy.KindRobot + robot.GetName()
-		return !r.late() && len(r.before.Robot(subject).GetOwner()) == 0 && r.after.OwnerWidened(subject)
+		return !r.pastDeadline() && len(r.before.Robot(subject).GetOwner()) == 0 && r.after.OwnerWidened(subject)
 	})
 	if len(widened) > 0 {
 		out = append(out, fmt.Sprintf("robots whose original permissions have more than 10 patterns, so that only admins of the whole projects, or of **, "+
-			"can rotate or revoke their secrets (grant at most 10 patterns first to avoid this): %s", some(widened)))
+			"can rotate or revoke their secrets (grant at most 10 patterns first to avoid this): %s", joinFirst(widened)))
 	}
 	return out
 }

@@ -18,9 +18,9 @@ func ruleOf(who, role string, from, to int) string {
 }
 
 func TestAPreviewWarnsOfLimitsThatWouldFailLater(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	request := func(rules ...string) string {
-		return "{'sections':['rules'],'policy':{'rules':[" + officeRules + "," + strings.Join(rules, ",") + "]}}"
+		return "{'sections':['rules'],'policy':{'rules':[" + fixtureRules + "," + strings.Join(rules, ",") + "]}}"
 	}
 	const tooMany, widened = "is an admin through more than 200 patterns in the project team", "original permissions have more than 10 patterns"
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "admin", 0, 200))), "!"+tooMany)
@@ -32,14 +32,14 @@ func TestAPreviewWarnsOfLimitsThatWouldFailLater(t *testing.T) {
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("robot:new", "viewer", 0, 10))), "!"+widened)
 	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("robot:new", "viewer", 0, 11))), widened)
 
-	// The patterns of a user and of their group add up. Admins of other projects are not told.
+	// The patterns of a user and of their group add up. Admins of other projects get no warning.
 	o.want("root", "ApplyPolicy", request(ruleOf("user:dev", "admin", 0, 101), ruleOf("group:pay", "admin", 101, 201),
 		"{'name':'also','who':['user:dev'],'role':'admin','repositories':['pay/**']}"), "'applied':true", "user:dev "+tooMany, "!group:pay is admin")
 	o.want("lead", "ApplyPolicy", noProtections, "!team")
 }
 
 func TestAPreviewWarnsOfExceptionsThatWeakenAProtection(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	except := func(tags string) string {
 		return strings.Replace(releases, "'move'", "'exceptTags':["+tags+"],'move'", 1)
 	}

@@ -11,23 +11,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Elsewhere is what the door knows of issuers and directories.
+// Elsewhere describes this node's external identity providers: OIDC issuers and LDAP directories.
 type Elsewhere interface {
-	// Sources are the ways by which people log in besides the htpasswd file.
+	// Sources returns the names of the login methods other than the htpasswd file.
 	Sources() []string
-	// CheckTrust says why nobody would get in by a mapping.
+	// CheckTrust returns an error if no ID token could satisfy a robot's trust mapping.
 	CheckTrust(issuer string, claims map[string][]string) error
 }
 
-// logins are the ways into this node, if it asks for a login. users are those of its file, sorted.
-type logins struct {
-	login          bool
+// loginMethods describes how users log in to this node. users holds the names in its htpasswd file, sorted.
+type loginMethods struct {
+	required       bool
 	users, sources []string
-	elsewhere      Elsewhere
+	providers      Elsewhere
 }
 
-func (c Config) logins() logins {
-	l := logins{login: c.Users != nil, elsewhere: c.Elsewhere}
+func (c Config) loginMethods() loginMethods {
+	l := loginMethods{required: c.Users != nil, providers: c.Elsewhere}
 	if c.Users != nil {
 		l.users = c.Users()
 	}
@@ -37,57 +37,58 @@ func (c Config) logins() logins {
 	return l
 }
 
-// subjects are the users with their kind.
-func (l logins) subjects() (out []string) {
+// subjects returns the users of the htpasswd file as subjects, such as "user:ann".
+func (l loginMethods) subjects() (out []string) {
 	for _, user := range l.users {
 		out = append(out, policy.KindUser+user)
 	}
 	return out
 }
 
-func (l logins) inFile(subject string) bool {
+func (l loginMethods) inHtpasswd(subject string) bool {
 	_, found := slices.BinarySearch(l.users, strings.TrimPrefix(subject, policy.KindUser))
 	return found
 }
 
-// lacks says whether a word names a way to log in that is none of these.
-func (l logins) lacks(who string) bool {
-	source, isLogin := strings.CutPrefix(who, policy.KindLogin)
-	return isLogin && who != policy.Htpasswd && !slices.Contains(l.sources, source)
+// isUnknownSource reports whether principal names a login method that this node does not have.
+func (l loginMethods) isUnknownSource(principal string) bool {
+	source, isLogin := strings.CutPrefix(principal, policy.KindLogin)
+	return isLogin && principal != policy.Htpasswd && !slices.Contains(l.sources, source)
 }
 
-// notHere is what is said of a stranger, and undefined of a group without known members.
-func (l logins) notHere() string {
+// unknownUserText and unknownGroupText complete a message about an unknown user, or a group without known members.
+func (l loginMethods) unknownUserText() string {
 	if len(l.sources) > 0 {
-		return "has not logged in by " + some(l.sources) + " yet"
+		return "has not logged in by " + joinFirst(l.sources) + " yet"
 	}
 	return "is not in this node's htpasswd file"
 }
 
-func (l logins) undefined() string {
+func (l loginMethods) unknownGroupText() string {
 	if len(l.sources) > 0 {
 		return "has no member who has logged in yet"
 	}
 	return "is not defined"
 }
 
-// warnings tells of a node without a login.
-func (l logins) warnings() []string {
-	if l.login {
+// warnings returns a warning if the node requires no login.
+func (l loginMethods) warnings() []string {
+	if l.required {
 		return nil
 	}
 	return []string{"this node has no authentication (auth: none), so rules and secrets have no effect here; protections still apply"}
 }
 
-// checkTrusts refuses a new mapping by which nobody would get in. Old ones may stay, so that rights can always be taken away.
-func (l logins) checkTrusts(before *policy.Rules, next *metav1.Policy) error {
+// checkTrusts rejects a new trust mapping that no ID token could satisfy. Existing mappings are not checked, so that
+// permissions can always be removed.
+func (l loginMethods) checkTrusts(before *policy.Rules, next *metav1.Policy) error {
 	for _, robot := range next.GetRobots() {
 		old := before.Robot(policy.KindRobot + robot.GetName()).GetTrust()
 		for _, t := range robot.GetTrust() {
-			if l.elsewhere == nil || slices.ContainsFunc(old, func(was *metav1.Trust) bool { return proto.Equal(was, t) }) {
+			if l.providers == nil || slices.ContainsFunc(old, func(was *metav1.Trust) bool { return proto.Equal(was, t) }) {
 				continue
 			}
-			if err := l.elsewhere.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)); err != nil {
+			if err := l.providers.CheckTrust(t.GetIssuer(), policy.ClaimsOf(t)); err != nil {
 				return invalid(metav1.Noun_NOUN_POLICY, "robots: %q: trust: %v", robot.GetName(), err)
 			}
 		}
@@ -102,7 +103,7 @@ func issuersOf(robot *metav1.Robot) (names []string) {
 	return distinct(names)
 }
 
-func trustInWords(t *metav1.Trust) string {
+func formatTrust(t *metav1.Trust) string {
 	words := []string{t.GetIssuer()}
 	for _, c := range t.GetClaims() {
 		words = append(words, fmt.Sprintf("%s=%q", c.GetName(), c.GetValues()))

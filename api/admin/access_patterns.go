@@ -12,44 +12,45 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// One rule may have patterns of several projects. The show methods leave out the patterns that are outside the caller's
-// window. The restore methods put them back when the caller submits such a rule unchanged, so that it keeps its effect.
+// One rule may have patterns of several projects. The show methods omit the patterns that are outside the caller's review
+// scope. The restore methods put them back when the caller submits such a rule unchanged, so that it keeps its effect.
 
-func (w window) showPatterns(patterns []string) []string {
-	return filter(patterns, func(p string) bool { return w.touches([]string{p}) })
+func (w reviewScope) showPatterns(patterns []string) []string {
+	return filter(patterns, func(p string) bool { return w.overlaps([]string{p}) })
 }
 
-func (w window) showRule(r *metav1.Rule) *metav1.Rule {
+func (w reviewScope) showRule(r *metav1.Rule) *metav1.Rule {
 	r = proto.CloneOf(r)
 	r.Repositories = w.showPatterns(r.GetRepositories())
 	return r
 }
 
-func (w window) showProtection(p *metav1.Protection) *metav1.Protection {
+func (w reviewScope) showProtection(p *metav1.Protection) *metav1.Protection {
 	p = proto.CloneOf(p)
 	p.Repositories = w.showPatterns(p.GetRepositories())
 	return p
 }
 
-// showRetentionRule limits only the exceptions: a retention rule is shown only to an auditor of all its repositories.
-func (w window) showRetentionRule(r *metav1.RetentionRule) *metav1.RetentionRule {
+// showRetentionRule filters only the exceptions, because a retention rule is shown only to an auditor of all its
+// repositories.
+func (w reviewScope) showRetentionRule(r *metav1.RetentionRule) *metav1.RetentionRule {
 	r = proto.CloneOf(r)
 	r.ExceptRepositories = w.showPatterns(r.GetExceptRepositories())
 	return r
 }
 
-// showDenial removes patterns from the error that denies the change of another admin's entry. It keeps those in the window,
-// and those that the caller submitted.
-func (w window) showDenial(err error, given, stored *metav1.Policy) error {
+// showDenial removes patterns from the error that denies a change to another admin's entry. It keeps the patterns that
+// are within the scope or that the caller submitted.
+func (w reviewScope) showDenial(err error, given, stored *metav1.Policy) error {
 	const before = " may not change it: that requires an admin of "
 	denial, ok := errors.AsType[*meta.Error](err)
-	if !ok || w.whole {
+	if !ok || w.all {
 		return err
 	}
 	head, list, found := strings.Cut(denial.Message, before)
 	patterns := strings.Split(list, ", ")
-	submitted := slices.Concat(newPatterns(given.GetRules(), stored.GetRules()), newPatterns(given.GetProtections(), ownerless(stored.GetProtections())))
-	shown := filter(patterns, func(p string) bool { return w.touches([]string{p}) || slices.Contains(submitted, p) })
+	submitted := slices.Concat(newPatterns(given.GetRules(), stored.GetRules()), newPatterns(given.GetProtections(), withoutOwners(stored.GetProtections())))
+	shown := filter(patterns, func(p string) bool { return w.overlaps([]string{p}) || slices.Contains(submitted, p) })
 	if !found || len(shown) == len(patterns) {
 		return err
 	}
@@ -60,38 +61,38 @@ func (w window) showDenial(err error, given, stored *metav1.Policy) error {
 
 // newPatterns returns the patterns of the given entries that differ from the stored ones.
 func newPatterns[T interface {
-	entry
+	namedEntry
 	GetRepositories() []string
 }](given, stored []T) (patterns []string) {
 	for _, e := range given {
-		if was, _ := find(stored, e.GetName()); !proto.Equal(was, e) {
+		if was, _ := findByName(stored, e.GetName()); !proto.Equal(was, e) {
 			patterns = append(patterns, e.GetRepositories()...)
 		}
 	}
 	return patterns
 }
 
-func (w window) restorePolicy(given, stored *metav1.Policy) *metav1.Policy {
-	if w.whole {
+func (w reviewScope) restorePolicy(given, stored *metav1.Policy) *metav1.Policy {
+	if w.all {
 		return given
 	}
 	given = proto.CloneOf(cmp.Or(given, &metav1.Policy{}))
 	given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), w.showRule)
-	given.Protections = restoreEntries(given.GetProtections(), ownerless(stored.GetProtections()), w.showProtection)
+	given.Protections = restoreEntries(given.GetProtections(), withoutOwners(stored.GetProtections()), w.showProtection)
 	return given
 }
 
-// restoreRetention changes given, which may be nil.
-func (w window) restoreRetention(given, stored *metav1.RetentionPolicy) {
-	if given != nil && !w.whole {
+// restoreRetention modifies given in place. given may be nil.
+func (w reviewScope) restoreRetention(given, stored *metav1.RetentionPolicy) {
+	if given != nil && !w.all {
 		given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), w.showRetentionRule)
 	}
 }
 
-// restoreEntries replaces each given entry with the stored entry that is shown as exactly that.
-func restoreEntries[T entry](given, stored []T, show func(T) T) []T {
+// restoreEntries replaces each given entry that equals the visible form of a stored entry with that stored entry.
+func restoreEntries[T namedEntry](given, stored []T, show func(T) T) []T {
 	return mapped(given, func(e T) T {
-		if whole, found := find(stored, e.GetName()); found && proto.Equal(show(whole), e) {
+		if whole, found := findByName(stored, e.GetName()); found && proto.Equal(show(whole), e) {
 			return whole
 		}
 		return e

@@ -13,28 +13,28 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// review finds what the author of a change may not have meant.
-type review struct {
-	sight
+// policyReview finds likely mistakes in a change to the access policy.
+type policyReview struct {
+	callerView
 	accounts      accounts
 	before, after *policy.Rules
-	// shown is what the caller may see of after.
+	// shown is the part of after that the caller may see.
 	shown   *metav1.Policy
 	changes []*adminv1.EntryChange
-	// until ends the searches whose cost is a product of patterns, tags, robots and repositories.
-	until time.Time
+	// deadline ends the searches whose cost is the product of the numbers of patterns, tags, robots and repositories.
+	deadline time.Time
 }
 
-func (r review) late() bool { return time.Now().After(r.until) }
+func (r policyReview) pastDeadline() bool { return time.Now().After(r.deadline) }
 
-const unfinished = "there are too many rules or tags to check in time: " +
+const reviewTimeoutWarning = "there are too many rules or tags to check in time: " +
 	"more robots may gain permissions, more tags may lose protection, and more patterns may match nothing"
 
-func (r review) warnings() []string {
-	out, weaker, gainers := r.accounts.warnings(), r.altered(r.weakened), r.gainers() // first, since they matter most where time runs out
-	tell := func(what string, names []string) {
+func (r policyReview) warnings() []string {
+	out, weaker, gainers := r.accounts.warnings(), r.changedProtections(r.isWeakened), r.robotsGainingAccess() // most important, so before time runs out
+	report := func(label string, names []string) {
 		if len(names) > 0 {
-			out = append(out, what+": "+some(names))
+			out = append(out, label+": "+joinFirst(names))
 		}
 	}
 	if hasInitial(r.after) && !hasInitial(r.before) {
@@ -42,52 +42,52 @@ func (r review) warnings() []string {
 	} else if hasInitial(r.after) && !r.after.OnlyInitial() && len(r.accounts.users) > 0 {
 		out = append(out, "the rule initial is still active, so every user of the htpasswd file may pull, push and delete everywhere: remove it with --remove-rule initial")
 	}
-	who, members := r.newFirst(whoOf(r.shown)), groupsOf(r.shown)
-	strangers, undefined := "users who are not in this node's htpasswd file", "groups that are not defined, and match nobody"
+	principals, members := r.addedFirst(principalsOf(r.shown)), groupsOf(r.shown)
+	unknownUsers, undefined := "users who are not in this node's htpasswd file", "groups that are not defined, and match nobody"
 	if len(r.accounts.sources) > 0 {
-		strangers, undefined = "users who have not logged in yet (names are case-sensitive)", "groups that nobody has logged in with yet (names are case-sensitive)"
+		unknownUsers, undefined = "users who have not logged in yet (names are case-sensitive)", "groups that nobody has logged in with yet (names are case-sensitive)"
 	}
-	tell("groups that are defined here, and have more members from an identity provider", r.accounts.enrol(members, who))
-	tell("login methods that this node does not have", filter(who, r.accounts.lacks))
-	tell(strangers, filter(who, r.accounts.stranger))
-	tell(undefined, filter(who, func(word string) bool {
+	report("groups that are defined here, and have more members from an identity provider", r.accounts.addExternalMembers(members, principals))
+	report("login methods that this node does not have", filter(principals, r.accounts.isUnknownSource))
+	report(unknownUsers, filter(principals, r.accounts.isUnknownUser))
+	report(undefined, filter(principals, func(word string) bool {
 		_, defined := members[word]
 		return strings.HasPrefix(word, policy.KindGroup) && !defined
 	}))
-	tell("groups that are empty", namesOf(r.shown.GetGroups(), func(g *metav1.Group) bool { return len(g.GetMembers()) == 0 }))
-	tell("patterns that match no repository now", filter(r.newFirst(r.patterns()), r.matchesNothing))
-	tell("rules by which anonymous may write, without any login", namesOf(r.shown.GetRules(), func(rule *metav1.Rule) bool {
+	report("groups that are empty", namesOf(r.shown.GetGroups(), func(g *metav1.Group) bool { return len(g.GetMembers()) == 0 }))
+	report("patterns that match no repository now", filter(r.addedFirst(r.patterns()), r.matchesNothing))
+	report("rules by which anonymous may write, without any login", namesOf(r.shown.GetRules(), func(rule *metav1.Rule) bool {
 		return slices.Contains(rule.GetWho(), policy.Anonymous) && policy.RoleHas(rule.GetRole(), policy.Push)
 	}))
-	tell("robots without a secret (`pontoon robot rotate NAME` creates one)", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
-		return len(r.accounts.live(policy.KindRobot+robot.GetName())) == 0 && len(robot.GetTrust()) == 0
+	report("robots without a secret (`pontoon robot rotate NAME` creates one)", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+		return len(r.accounts.validSecrets(policy.KindRobot+robot.GetName())) == 0 && len(robot.GetTrust()) == 0
 	}))
-	tell("robots that are no longer in the rules, and get disabled", namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
+	report("robots that are no longer in the rules, and get disabled", namesOf(r.after.Policy().GetRobots(), func(robot *metav1.Robot) bool {
 		return robot.GetRetired() && !r.before.Robot(policy.KindRobot+robot.GetName()).GetRetired()
 	}))
-	tell("robots that are added again, and whose old secrets or mappings become valid", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
+	report("robots that are added again, and whose old secrets or mappings become valid", namesOf(r.shown.GetRobots(), func(robot *metav1.Robot) bool {
 		subject := policy.KindRobot + robot.GetName()
-		return r.before.Robot(subject).GetRetired() && len(r.accounts.live(subject))+len(r.accounts.trusters(robot)) > 0
+		return r.before.Robot(subject).GetRetired() && len(r.accounts.validSecrets(subject))+len(r.accounts.trustAuthors(robot)) > 0
 	}))
-	tell("robots that gain permissions, and whose secrets or mappings another user created", gainers)
-	tell("robots that trust GitHub jobs of any event, including pull_request_target (add a claim such as `event_name: push`)",
+	report("robots that gain permissions, and whose secrets or mappings another user created", gainers)
+	report("robots that trust GitHub jobs of any event, including pull_request_target (add a claim such as `event_name: push`)",
 		namesOf(r.shown.GetRobots(), trustsAnyGitHubEvent))
 	out = append(out, r.limitWarnings(members)...)
-	tell("tag patterns that look like regular expressions (a dot is literal, and * matches any text)",
-		filter(slices.Concat(r.written("tags"), r.written("except_tags")), likeRegexp.MatchString))
-	tell("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
-		return !r.late() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
+	report("tag patterns that look like regular expressions (a dot is literal, and * matches any text)",
+		filter(slices.Concat(r.addedValues("tags"), r.addedValues("except_tags")), looksLikeRegexp.MatchString))
+	report("protections whose except_tags cover all of their tags", namesOf(r.shown.GetProtections(), func(p *metav1.Protection) bool {
+		return !r.pastDeadline() && !slices.ContainsFunc(p.GetTags(), func(tag string) bool { return policy.Protects(p, tag) })
 	}))
-	tell("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.altered(r.delegated))
-	tell("protections that are weakened or removed", weaker)
-	if tags := r.exposed(weaker); len(tags) > 0 {
+	report("protections of a delegated admin that you remove, or take over so that they can no longer change them", r.changedProtections(r.isDelegated))
+	report("protections that are weakened or removed", weaker)
+	if tags := r.unprotectedTags(weaker); len(tags) > 0 {
 		out = append(out, "tags that lose protection: "+strings.Join(tags, ", "))
 	}
-	if r.late() {
-		out = append(out, unfinished)
+	if r.pastDeadline() {
+		out = append(out, reviewTimeoutWarning)
 	}
-	then := r.after.For(r.supposed(r.accounts, r.id.Subject), nil)
-	tell("you lock yourself out, and are no longer admin of", filter(r.rights.Patterns(policy.Administer), func(p string) bool {
+	then := r.after.For(r.simulateLogin(r.accounts, r.id.Subject), nil)
+	report("you lock yourself out, and are no longer admin of", filter(r.rights.Patterns(policy.Administer), func(p string) bool {
 		return !then.Allows(policy.Administer, p)
 	}))
 	if r.hasAdmin(r.before) && !r.hasAdmin(r.after) {
@@ -97,19 +97,19 @@ func (r review) warnings() []string {
 }
 
 func hasInitial(rules *policy.Rules) bool {
-	_, found := find(rules.Policy().GetRules(), policy.InitialName)
+	_, found := findByName(rules.Policy().GetRules(), policy.InitialName)
 	return found
 }
 
-func namesOf[T entry](entries []T, keep func(T) bool) (names []string) {
+func namesOf[T namedEntry](entries []T, keep func(T) bool) (names []string) {
 	for _, e := range filter(entries, keep) {
 		names = append(names, e.GetName())
 	}
 	return names
 }
 
-// written are the words that this change adds to a field, or to any for an empty one.
-func (r review) written(field string) (words []string) {
+// addedValues returns the values that the change adds to a field, or to any field if field is "".
+func (r policyReview) addedValues(field string) (words []string) {
 	for _, c := range r.changes {
 		for _, f := range c.GetFields() {
 			if field == "" || f.GetField() == field {
@@ -120,13 +120,13 @@ func (r review) written(field string) (words []string) {
 	return distinct(words)
 }
 
-// newFirst moves the words that this change writes to the front, so that a new typing error is not among "and 90 more".
-func (r review) newFirst(words []string) []string {
-	old := without(words, r.written(""))
+// addedFirst moves the values that the change adds to the front, so that a new typo is not hidden in "and 90 more".
+func (r policyReview) addedFirst(words []string) []string {
+	old := without(words, r.addedValues(""))
 	return append(without(words, old), old...)
 }
 
-func (r review) patterns() (out []string) {
+func (r policyReview) patterns() (out []string) {
 	for _, rule := range r.shown.GetRules() {
 		out = append(out, rule.GetRepositories()...)
 	}
@@ -136,65 +136,67 @@ func (r review) patterns() (out []string) {
 	return out
 }
 
-// matchesNothing asks for the catalog of somebody who has just this pattern, if the caller may see all of that.
-func (r review) matchesNothing(pattern string) bool {
-	if pattern == policy.Everything || r.late() || !r.rights.Allows(policy.List, pattern) {
+// matchesNothing reports whether no repository matches pattern. It returns false if the caller may not list the whole
+// pattern.
+func (r policyReview) matchesNothing(pattern string) bool {
+	if pattern == policy.Everything || r.pastDeadline() || !r.rights.Allows(policy.List, pattern) {
 		return false
 	}
 	names, _, err := r.Access().Repositories(viewerOf(pattern), "", 1)
 	return err == nil && len(names) == 0
 }
 
-// viewerOf is somebody whose catalog is what the patterns match.
+// viewerOf returns the permissions of a subject that may list exactly the given patterns.
 func viewerOf(patterns ...string) policy.Rights {
 	only := policy.Compile(&metav1.Policy{Rules: []*metav1.Rule{{Who: []string{policy.Anonymous}, Role: "viewer", Repositories: patterns}}})
 	return only.For(policy.Identity{Subject: policy.Anonymous}, nil)
 }
 
-// gainers are robots that a rule or protection gives more by their name or group, each with who else made its secrets or mappings.
-func (r review) gainers() (out []string) {
+// robotsGainingAccess describes the robots that gain permissions by name or through a group, and whose secrets or trust
+// mappings were created by someone other than the caller.
+func (r policyReview) robotsGainingAccess() (out []string) {
 	was, now := groupsOf(r.before.Policy()), groupsOf(r.shown)
 	var gain []string
 	for _, rule := range r.shown.GetRules() {
-		if r.late() {
+		if r.pastDeadline() {
 			break
 		}
-		old, _ := find(r.before.Policy().GetRules(), rule.GetName())
-		if proto.Equal(old, rule) && !slices.ContainsFunc(distinct(rule.GetWho()), func(who string) bool { return !slices.Equal(was[who], now[who]) }) {
+		old, _ := findByName(r.before.Policy().GetRules(), rule.GetName())
+		if proto.Equal(old, rule) && !slices.ContainsFunc(distinct(rule.GetWho()), func(principal string) bool { return !slices.Equal(was[principal], now[principal]) }) {
 			continue
 		}
 		gain = append(gain, filter(now.expand(rule.GetWho()), func(subject string) bool {
-			return r.before.Robot(subject) != nil && r.lacks(r.before.For(policy.Identity{Subject: subject}, nil), rule)
+			return r.before.Robot(subject) != nil && r.grantsMore(r.before.For(policy.Identity{Subject: subject}, nil), rule)
 		})...)
 	}
 	for _, p := range r.shown.GetProtections() {
-		if old, found := find(r.before.Policy().GetProtections(), p.GetName()); found && !r.late() {
+		if old, found := findByName(r.before.Policy().GetProtections(), p.GetName()); found && !r.pastDeadline() {
 			gain = append(gain, without(now.expand(p.GetMove()), was.expand(old.GetMove()))...)
 			gain = append(gain, without(now.expand(p.GetDelete()), was.expand(old.GetDelete()))...)
 		}
 	}
 	for _, subject := range distinct(gain) {
-		makers := r.accounts.trusters(r.after.Robot(subject))
-		for _, s := range r.accounts.live(subject) {
-			makers = append(makers, s.GetCreated().GetActor())
+		creators := r.accounts.trustAuthors(r.after.Robot(subject))
+		for _, s := range r.accounts.validSecrets(subject) {
+			creators = append(creators, s.GetCreated().GetActor())
 		}
-		if robot, others := r.before.Robot(subject), without(makers, []string{r.id.Name}); robot != nil && len(others) > 0 {
-			out = append(out, fmt.Sprintf("%s (by %s)", robot.GetName(), some(others)))
+		if robot, others := r.before.Robot(subject), without(creators, []string{r.id.Name}); robot != nil && len(others) > 0 {
+			out = append(out, fmt.Sprintf("%s (by %s)", robot.GetName(), joinFirst(others)))
 		}
 	}
 	return out
 }
 
-// lacks says whether a rule is found, in time, to grant something that somebody may not do.
-func (r review) lacks(rights policy.Rights, rule *metav1.Rule) bool {
+// grantsMore reports whether rule grants something that rights does not allow. It returns false after the deadline.
+func (r policyReview) grantsMore(rights policy.Rights, rule *metav1.Rule) bool {
 	tags := rule.GetTags()
 	if len(tags) == 0 {
 		tags = []string{policy.AllTags}
 	}
-	for _, verb := range filter(verbs, func(v policy.Verb) bool { return policy.RoleHas(rule.GetRole(), v) }) {
+	for _, verb := range filter(checkableVerbs, func(v policy.Verb) bool { return policy.RoleHas(rule.GetRole(), v) }) {
 		for _, pattern := range rule.GetRepositories() {
 			for _, tag := range tags {
-				if r.late() {
+				if r.pastDeadline() {
 					return false
 				}
 				if _, ok := rights.Grant(policy.Access{Repository: pattern, Verb: verb}, tag); !ok {
@@ -206,20 +208,20 @@ func (r review) lacks(rights policy.Rights, rule *metav1.Rule) bool {
 	return false
 }
 
-// hasAdmin says whether anybody who can log in administers everything.
-func (r review) hasAdmin(rules *policy.Rules) bool {
+// hasAdmin reports whether an admin of all repositories exists and can log in.
+func (r policyReview) hasAdmin(rules *policy.Rules) bool {
 	members := groupsOf(rules.Policy())
-	r.accounts.enrol(members, whoOf(rules.Policy()))
+	r.accounts.addExternalMembers(members, principalsOf(rules.Policy()))
 	return slices.ContainsFunc(rules.Policy().GetRules(), func(rule *metav1.Rule) bool {
 		return policy.RoleHas(rule.GetRole(), policy.Administer) && slices.Contains(rule.GetRepositories(), policy.Everything) &&
-			slices.ContainsFunc(members.expand(rule.GetWho()), func(who string) bool {
-				return r.accounts.disabled[who] == nil && !strings.HasPrefix(who, policy.KindGroup) && r.accounts.obstacle(who) == ""
+			slices.ContainsFunc(members.expand(rule.GetWho()), func(principal string) bool {
+				return r.accounts.disabled[principal] == nil && !strings.HasPrefix(principal, policy.KindGroup) && r.accounts.loginProblem(principal) == ""
 			})
 	})
 }
 
-// losses tells what the end of the rule initial takes from each user of the htpasswd file.
-func (r review) losses() (out []*adminv1.RightsLoss) {
+// losses returns the permissions that the users of the htpasswd file lose when the rule "initial" is removed.
+func (r policyReview) losses() (out []*adminv1.RightsLoss) {
 	if !hasInitial(r.before) || hasInitial(r.after) {
 		return nil
 	}
@@ -247,13 +249,13 @@ func lossOf(rights policy.Rights) *adminv1.RightsLoss {
 	}
 	var keeps []string
 	for rule := range rights.Rules("") {
-		if len(keeps) == namedBound {
+		if len(keeps) == maxNamesInMessage {
 			keeps = append(keeps, "more")
 			break
 		}
-		words := rule.GetRole() + " on " + some(rule.GetRepositories())
+		words := rule.GetRole() + " on " + joinFirst(rule.GetRepositories())
 		if len(rule.GetTags()) > 0 {
-			words += " (tags " + some(rule.GetTags()) + ")"
+			words += " (tags " + joinFirst(rule.GetTags()) + ")"
 		}
 		keeps = append(keeps, words)
 	}

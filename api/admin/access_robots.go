@@ -15,9 +15,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (a *access) CreateRobot(ctx context.Context, req *adminv1.CreateRobotRequest) (*adminv1.CreateRobotResponse, error) {
+func (a *accessService) CreateRobot(ctx context.Context, req *adminv1.CreateRobotRequest) (*adminv1.CreateRobotResponse, error) {
 	subject := policy.KindRobot + req.GetName()
-	if err := cmp.Or(checkSubject(subject), checkSpan("lifetime", req.GetLifetime())); err != nil {
+	if err := cmp.Or(checkSubject(subject), checkDuration("lifetime", req.GetLifetime())); err != nil {
 		return nil, err
 	}
 	var rule *metav1.Rule
@@ -26,22 +26,23 @@ func (a *access) CreateRobot(ctx context.Context, req *adminv1.CreateRobotReques
 		rule = &metav1.Rule{Name: "robot-" + req.GetName(), Who: []string{subject}, Role: req.GetRole(), Repositories: req.GetRepositories(), Tags: req.GetTags()}
 		warning = "its rule is " + rule.GetName() + ": if you keep the rules in a file, add it there (`pontoon access show`), or the next apply removes it"
 	}
-	_, err := a.edit(ctx, edit{command: func(v sight) (*metav1.ApplyPolicy, error) {
-		return withRobot(v.rules().Policy(), &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}, rule)
+	_, err := a.editPolicy(ctx, policyEdit{command: func(v callerView) (*metav1.ApplyPolicy, error) {
+		return addRobotCommand(v.rules().Policy(), &metav1.Robot{Name: req.GetName(), Description: req.GetDescription(), From: req.GetFrom()}, rule)
 	}})
 	if err != nil {
 		return nil, err
 	}
-	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(req.GetLifetime().AsDuration())}}, warning)
+	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: expiryAfter(req.GetLifetime().AsDuration())}}, warning)
 	if err != nil {
 		return nil, fmt.Errorf("%s was created, but has no secret yet (run `pontoon robot rotate %s`): %w", subject, req.GetName(), err)
 	}
 	return &adminv1.CreateRobotResponse{Issued: issued}, nil
 }
 
-// withRobot is the change that adds a robot, and its rule if it has one. It never revives a robot, whose secrets would come too.
-func withRobot(now *metav1.Policy, robot *metav1.Robot, rule *metav1.Rule) (*metav1.ApplyPolicy, error) {
-	if _, taken := find(now.GetRobots(), robot.GetName()); taken {
+// addRobotCommand returns the command that adds a robot and its rule, which may be nil. It rejects the name of a retired
+// robot, whose secrets would become valid again.
+func addRobotCommand(now *metav1.Policy, robot *metav1.Robot, rule *metav1.Rule) (*metav1.ApplyPolicy, error) {
+	if _, taken := findByName(now.GetRobots(), robot.GetName()); taken {
 		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY,
 			"robot %s: already exists: `pontoon robot rotate %[1]s` gives it a new secret, and `pontoon robot delete %[1]s` frees its name", robot.GetName())
 	}
@@ -49,15 +50,16 @@ func withRobot(now *metav1.Policy, robot *metav1.Robot, rule *metav1.Rule) (*met
 	if rule == nil {
 		return c, nil
 	}
-	if _, taken := find(now.GetRules(), rule.GetName()); taken {
+	if _, taken := findByName(now.GetRules(), rule.GetName()); taken {
 		return nil, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_POLICY, "rule %s: already exists: give the robot another name", rule.GetName())
 	}
 	c.Sections, c.Policy.Rules = append(c.Sections, policy.SectionRules), append(slices.Clone(now.GetRules()), rule)
 	return c, nil
 }
 
-// manages refuses a robot that is not the caller's in the same words whether or not it is there.
-func (v sight) manages(subject string) error {
+// checkManages returns an error unless the caller may manage the robot. The denial does not reveal whether the robot
+// exists.
+func (v callerView) checkManages(subject string) error {
 	if err := checkSubject(subject); err != nil {
 		return err
 	}
@@ -71,40 +73,40 @@ func (v sight) manages(subject string) error {
 	return nil
 }
 
-func (a *access) RotateRobot(ctx context.Context, req *adminv1.RotateRobotRequest) (*adminv1.RotateRobotResponse, error) {
+func (a *accessService) RotateRobot(ctx context.Context, req *adminv1.RotateRobotRequest) (*adminv1.RotateRobotResponse, error) {
 	subject, overlap := policy.KindRobot+req.GetName(), req.GetOverlap().AsDuration()
-	var people accounts
-	err := a.prepare(ctx, func(v sight) (err error) {
-		if err := cmp.Or(v.manages(subject), checkSpan("lifetime", req.GetLifetime()), checkSpan("overlap", req.GetOverlap())); err != nil {
+	var known accounts
+	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
+		if err := cmp.Or(v.checkManages(subject), checkDuration("lifetime", req.GetLifetime()), checkDuration("overlap", req.GetOverlap())); err != nil {
 			return err
 		}
-		people, err = readAccounts(v.Access(), nil)
+		known, err = readAccounts(v.Access(), nil)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	lifetime := req.GetLifetime().AsDuration()
-	if former := people.secrets[subject]; req.GetLifetime() == nil && len(former) > 0 {
+	if former := known.secrets[subject]; req.GetLifetime() == nil && len(former) > 0 {
 		lifetime = lifetimeOf(former[len(former)-1])
 	}
-	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: endOf(lifetime)}, OthersExpire: endOf(overlap), RevokeOthers: overlap == 0, Newest: req.Newest}
+	c := &metav1.IssueSecret{Subject: subject, Secret: &metav1.Secret{Expires: expiryAfter(lifetime)}, OthersExpire: expiryAfter(overlap), RevokeOthers: overlap == 0, Newest: req.Newest}
 	var warnings []string
-	for _, s := range people.live(subject) {
-		fate := "is revoked, because no overlap was requested"
+	for _, s := range known.validSecrets(subject) {
+		outcome := "is revoked, because no overlap was requested"
 		if until := c.GetOthersExpire(); until != 0 {
-			fate = "works until " + time.Unix(0, min(until, cmp.Or(s.GetExpires(), until))).UTC().Format(time.RFC3339)
+			outcome = "works until " + time.Unix(0, min(until, cmp.Or(s.GetExpires(), until))).UTC().Format(time.RFC3339)
 		}
-		warnings = append(warnings, "the former secret "+s.ID+" "+fate)
+		warnings = append(warnings, "the former secret "+s.ID+" "+outcome)
 	}
-	if people.off(subject) {
+	if known.isDisabled(subject) {
 		warnings = append(warnings, subject+" is disabled: use `pontoon robot enable "+req.GetName()+"` to let it log in")
 	}
-	issued, err := a.issue(ctx, c, warnings...)
+	issued, err := a.issueSecret(ctx, c, warnings...)
 	return &adminv1.RotateRobotResponse{Issued: issued}, err
 }
 
-// lifetimeOf is what a secret was given, if no rotation has shortened it; 0: it never expires.
+// lifetimeOf returns a secret's original lifetime, unless a rotation has shortened it. Zero means that it never expires.
 func lifetimeOf(s meta.SecretItem) time.Duration {
 	if s.GetExpires() == 0 {
 		return 0
@@ -112,28 +114,29 @@ func lifetimeOf(s meta.SecretItem) time.Duration {
 	return max(time.Second, time.Duration(s.GetExpires()-s.GetCreated().GetWallTime()).Round(time.Second))
 }
 
-func (a *access) RemoveRobot(ctx context.Context, req *adminv1.RemoveRobotRequest) (*adminv1.RemoveRobotResponse, error) {
+func (a *accessService) RemoveRobot(ctx context.Context, req *adminv1.RemoveRobotRequest) (*adminv1.RemoveRobotResponse, error) {
 	var retired bool
-	change, err := a.edit(ctx, edit{revision: req.Revision, dryRun: req.GetDryRun(), command: func(v sight) (*metav1.ApplyPolicy, error) {
+	change, err := a.editPolicy(ctx, policyEdit{revision: req.Revision, dryRun: req.GetDryRun(), command: func(v callerView) (*metav1.ApplyPolicy, error) {
 		retired = v.rules().Robot(policy.KindRobot + req.GetName()).GetRetired()
-		return withoutRobot(v.rules().Policy(), req.GetName()), v.manages(policy.KindRobot + req.GetName())
+		return removeRobotCommand(v.rules().Policy(), req.GetName()), v.checkManages(policy.KindRobot + req.GetName())
 	}})
-	if err == nil && retired { // no file has it, so no difference does
+	if err == nil && retired { // a retired robot is hidden from the diff
 		change.Changes = append(change.Changes, &adminv1.EntryChange{Section: policy.SectionRobots, Name: req.GetName(), Kind: removed})
 	}
 	return &adminv1.RemoveRobotResponse{Change: change}, err
 }
 
-// withoutRobot is the change that forgets a robot. A rule of it alone goes, and what it alone could move or delete, nobody can.
-func withoutRobot(now *metav1.Policy, name string) *metav1.ApplyPolicy {
-	others := func(who []string) []string {
-		return filter(who, func(s string) bool { return s != policy.KindRobot+name })
+// removeRobotCommand returns the command that deletes a robot. Rules that apply only to the robot are removed. If only
+// the robot could move or delete a protected tag, then nobody can.
+func removeRobotCommand(now *metav1.Policy, name string) *metav1.ApplyPolicy {
+	others := func(principals []string) []string {
+		return filter(principals, func(s string) bool { return s != policy.KindRobot+name })
 	}
-	exempt := func(who []string) []string {
-		if len(who) > 0 && len(others(who)) == 0 {
+	exempt := func(principals []string) []string {
+		if len(principals) > 0 && len(others(principals)) == 0 {
 			return []string{policy.Nobody}
 		}
-		return others(who)
+		return others(principals)
 	}
 	next := proto.CloneOf(now)
 	for _, g := range next.GetGroups() {

@@ -19,13 +19,13 @@ import (
 )
 
 const (
-	// tokenLifetime is that of a personal token whose user names none.
-	tokenLifetime = 90 * 24 * time.Hour
-	// maxLifetime keeps an expiry within what Unix nanoseconds can say.
+	// defaultTokenLifetime applies to a personal access token that is created without a lifetime.
+	defaultTokenLifetime = 90 * 24 * time.Hour
+	// maxLifetime keeps an expiry time within the range of Unix nanoseconds.
 	maxLifetime = 100 * 365 * 24 * time.Hour
 )
 
-func checkSpan(field string, d *durationpb.Duration) error {
+func checkDuration(field string, d *durationpb.Duration) error {
 	if span := d.AsDuration(); span < 0 || span > maxLifetime {
 		return invalid(metav1.Noun_NOUN_SECRET, "%s: got %s, expected 0 to 100 years", field, span)
 	}
@@ -33,7 +33,7 @@ func checkSpan(field string, d *durationpb.Duration) error {
 }
 
 func checkSubject(subject string) error {
-	if redact.Finds(subject) { // it would be stored, and listed
+	if redact.Finds(subject) { // a subject is stored and listed
 		return invalid(metav1.Noun_NOUN_SECRET, "got a secret, expected the name of a user or robot")
 	}
 	if err := policy.CheckSubject(subject); err != nil {
@@ -42,17 +42,17 @@ func checkSubject(subject string) error {
 	return nil
 }
 
-// endOf is the wall time at which a span from now ends; 0 for none.
-func endOf(span time.Duration) int64 {
+// expiryAfter returns the time after span from now in Unix nanoseconds, or 0 if span is 0.
+func expiryAfter(span time.Duration) int64 {
 	if span == 0 {
 		return 0
 	}
 	return time.Now().Add(span).UnixNano()
 }
 
-// issue draws a secret, and has the command record its SHA-256.
-func (a *access) issue(ctx context.Context, c *metav1.IssueSecret, warnings ...string) (*adminv1.IssuedSecret, error) {
-	if len(c.GetNewest()) > idBound { // a secret in its place must not reach the log
+// issueSecret generates a secret and proposes c with the secret's SHA-256 hash.
+func (a *accessService) issueSecret(ctx context.Context, c *metav1.IssueSecret, warnings ...string) (*adminv1.IssuedSecret, error) {
+	if len(c.GetNewest()) > maxSecretIDLength { // keep a secret that was passed by mistake out of the log
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "newest: got %d bytes, expected the id that lists show", len(c.GetNewest()))
 	}
 	var random [32]byte
@@ -63,16 +63,16 @@ func (a *access) issue(ctx context.Context, c *metav1.IssueSecret, warnings ...s
 		return nil, err
 	}
 	return &adminv1.IssuedSecret{
-		Subject: c.GetSubject(), Id: meta.SecretID(sum), Secret: secret, Expires: wallTime(c.GetSecret().GetExpires()),
-		Warnings: append(a.users().warnings(), warnings...),
+		Subject: c.GetSubject(), Id: meta.SecretID(sum), Secret: secret, Expires: timestampOf(c.GetSecret().GetExpires()),
+		Warnings: append(a.logins().warnings(), warnings...),
 	}, nil
 }
 
-func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
+func (a *accessService) CreateToken(ctx context.Context, req *adminv1.CreateTokenRequest) (*adminv1.CreateTokenResponse, error) {
 	subject := policy.KindUser + req.GetUser()
 	var source string
 	var warnings, granted []string
-	err := a.prepare(ctx, func(v sight) error {
+	err := a.viewBeforeChange(ctx, func(v callerView) error {
 		switch {
 		case req.GetUser() != "":
 		case v.id.Subject == "":
@@ -82,16 +82,16 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 		default:
 			subject = v.id.Subject
 		}
-		people := accounts{logins: a.users(), state: v.Access()}
-		id := v.supposed(people, subject)
-		source, warnings = id.Source, people.strangers(subject)
-		granted = v.rules().For(id, nil).Patterns(policy.List) // every role lists
-		return cmp.Or(checkSubject(subject), checkSpan("lifetime", req.GetLifetime()))
+		known := accounts{loginMethods: a.logins(), state: v.Access()}
+		id := v.simulateLogin(known, subject)
+		source, warnings = id.Source, known.unknownUserWarnings(subject)
+		granted = v.rules().For(id, nil).Patterns(policy.List) // every role includes list
+		return cmp.Or(checkSubject(subject), checkDuration("lifetime", req.GetLifetime()))
 	})
 	if err != nil {
 		return nil, err
 	}
-	secret := &metav1.Secret{Source: source, Description: req.GetDescription(), Expires: endOf(cmp.Or(req.GetLifetime(), durationpb.New(tokenLifetime)).AsDuration())}
+	secret := &metav1.Secret{Source: source, Description: req.GetDescription(), Expires: expiryAfter(cmp.Or(req.GetLifetime(), durationpb.New(defaultTokenLifetime)).AsDuration())}
 	if id, _ := identityOf(ctx); id.TokensUntil != 0 && (secret.Expires == 0 || secret.Expires > id.TokensUntil) {
 		secret.Expires = id.TokensUntil
 		warnings = append(warnings, fmt.Sprintf("this token expires on %s, like a token from `pontoon login`, because %s does not notify the registry when a user leaves",
@@ -103,33 +103,33 @@ func (a *access) CreateToken(ctx context.Context, req *adminv1.CreateTokenReques
 	case req.GetRole() != "":
 		secret.Limit = &metav1.Limit{Role: req.GetRole(), Repositories: []string{policy.Everything}}
 	}
-	// Apply refuses the same, but by then it is in the log and in backups, and any login can send it.
+	// Apply checks this too, but only after the command is in the log and in backups, and any user can send one.
 	if err = policy.CheckDescription(secret.GetDescription()); err == nil && secret.GetLimit() != nil {
 		err = policy.CheckLimit(secret.GetLimit())
 	}
 	if err != nil {
 		return nil, invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
-	if only := req.GetRepositories(); len(granted) == 0 || len(only) > 0 && !windowOf(only).touches(granted) {
-		warnings = append(warnings, "this token has no access now: no rule gives "+subject+" a role on "+cmp.Or(some(only), "any repository"))
+	if only := req.GetRepositories(); len(granted) == 0 || len(only) > 0 && !newReviewScope(only).overlaps(granted) {
+		warnings = append(warnings, "this token has no access now: no rule gives "+subject+" a role on "+cmp.Or(joinFirst(only), "any repository"))
 	}
-	issued, err := a.issue(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret, Newest: req.Newest}, warnings...)
+	issued, err := a.issueSecret(ctx, &metav1.IssueSecret{Subject: subject, Secret: secret, Newest: req.Newest}, warnings...)
 	return &adminv1.CreateTokenResponse{Issued: issued}, err
 }
 
-func (a *access) RevokeSecret(ctx context.Context, req *adminv1.RevokeSecretRequest) (*adminv1.RevokeSecretResponse, error) {
+func (a *accessService) RevokeSecret(ctx context.Context, req *adminv1.RevokeSecretRequest) (*adminv1.RevokeSecretResponse, error) {
 	c := &metav1.RevokeSecret{Subject: req.GetSubject(), Id: req.GetId()}
-	err := a.prepare(ctx, func(v sight) (err error) {
+	err := a.viewBeforeChange(ctx, func(v callerView) (err error) {
 		switch {
-		case len(c.GetId()) > idBound: // a secret in its place must reach neither the log nor a message
+		case len(c.GetId()) > maxSecretIDLength: // keep a secret that was passed by mistake out of the log and of errors
 			return invalid(metav1.Noun_NOUN_SECRET, "id: got %d bytes, expected the id that lists show, and not the secret", len(c.GetId()))
 		case c.GetSubject() == "" && c.GetId() != "":
-			c.Subject, err = v.ownerOf(c.GetId())
+			c.Subject, err = v.subjectOfSecret(c.GetId())
 		}
 		if err = cmp.Or(err, checkSubject(c.GetSubject())); err != nil {
 			return err
 		}
-		return v.misspelt(a.users(), c.GetSubject())
+		return v.checkNameCase(a.logins(), c.GetSubject())
 	})
 	if err != nil {
 		return nil, err
@@ -138,13 +138,13 @@ func (a *access) RevokeSecret(ctx context.Context, req *adminv1.RevokeSecretRequ
 	return &adminv1.RevokeSecretResponse{Subject: c.GetSubject(), Revoked: int32(res.GetCount().GetRows())}, err
 }
 
-// idBound is more than the length of a secret's id, and less than that of a secret.
-const idBound = 32
+// maxSecretIDLength is longer than the ID of a secret, and shorter than a secret.
+const maxSecretIDLength = 32
 
-// ownerOf answers whose secret has an id, among the subjects that the caller sees.
-func (v sight) ownerOf(id string) (subject string, err error) {
+// subjectOfSecret returns the subject that has the secret with the given ID, among the subjects that the caller may see.
+func (v callerView) subjectOfSecret(id string) (subject string, err error) {
 	find := func(s meta.SecretItem) bool {
-		if s.ID == id && v.sees(s.Subject) {
+		if s.ID == id && v.maySeeSecrets(s.Subject) {
 			subject = s.Subject
 		}
 		return subject == ""
@@ -156,29 +156,29 @@ func (v sight) ownerOf(id string) (subject string, err error) {
 	return subject, err
 }
 
-func (a *access) DisableSubject(ctx context.Context, req *adminv1.DisableSubjectRequest) (*adminv1.DisableSubjectResponse, error) {
+func (a *accessService) DisableSubject(ctx context.Context, req *adminv1.DisableSubjectRequest) (*adminv1.DisableSubjectResponse, error) {
 	subject := req.GetSubject()
-	out := &adminv1.DisableSubjectResponse{Warnings: a.users().warnings()}
-	err := a.prepare(ctx, func(v sight) error {
+	out := &adminv1.DisableSubjectResponse{Warnings: a.logins().warnings()}
+	err := a.viewBeforeChange(ctx, func(v callerView) error {
 		if req.GetEnable() && v.rules().Robot(subject).GetRetired() {
 			out.Warnings = append(out.Warnings, subject+" still cannot log in: it is not in the access rules")
 		}
 		if !req.GetEnable() && subject == v.id.Subject {
 			out.Warnings = append(out.Warnings, "you have locked yourself out: another admin can enable you again, or use the admin socket of a node")
 		}
-		// Apply refuses an unknown robot, and a caller who may not know of users.
+		// Apply rejects an unknown robot, and a caller who may not see users.
 		if err := checkSubject(subject); err != nil || !strings.HasPrefix(subject, policy.KindUser) || !v.rights.Allows(policy.Administer, policy.Everything) {
 			return err
 		}
-		people, err := readAccounts(v.Access(), a.users)
+		known, err := readAccounts(v.Access(), a.logins)
 		if err != nil {
 			return err
 		}
-		out.Warnings = append(out.Warnings, people.strangers(subject)...)
-		if req.GetEnable() && people.off(subject) {
+		out.Warnings = append(out.Warnings, known.unknownUserWarnings(subject)...)
+		if req.GetEnable() && known.isDisabled(subject) {
 			return nil
 		}
-		return cmp.Or(v.misspelt(people.logins, subject), people.foresee(req, out))
+		return cmp.Or(v.checkNameCase(known.loginMethods, subject), known.previewDisable(req, out))
 	})
 	if err != nil {
 		return nil, err
@@ -188,35 +188,36 @@ func (a *access) DisableSubject(ctx context.Context, req *adminv1.DisableSubject
 	return out, err
 }
 
-// foresee refuses a user whom nothing knows, and fills in what disabling one ends and what it leaves.
-func (a accounts) foresee(req *adminv1.DisableSubjectRequest, out *adminv1.DisableSubjectResponse) error {
+// previewDisable rejects an unknown user. When a user is being disabled, it adds to out the number of tokens that end,
+// and warnings about the robot credentials that stay valid.
+func (a accounts) previewDisable(req *adminv1.DisableSubjectRequest, out *adminv1.DisableSubjectResponse) error {
 	user, verb := req.GetSubject(), "disable"
 	if req.GetEnable() {
 		verb = "enable"
 	}
-	known := a.known()
-	alike := otherCapitals(known, user)
-	early := len(a.sources) > 0 && alike == "" && !req.GetEnable() // somebody may be kept out before their first login
+	known := a.knownSubjects()
+	alike := caseHintAmong(known, user)
+	early := len(a.sources) > 0 && alike == "" && !req.GetEnable() // an external user can be blocked before the first login
 	if !slices.Contains(known, user) && !early {
 		hint := cmp.Or(alike, "`pontoon user list` shows the names")
 		if name := strings.TrimPrefix(user, policy.KindUser); a.rules.Robot(policy.KindRobot+name) != nil {
 			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"
 		}
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret refers to them: %s", user, a.notHere(), hint)
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s, and no rule or secret refers to them: %s", user, a.unknownUserText(), hint)
 	}
 	if req.GetEnable() {
 		return nil
 	}
-	out.EndedTokens = int32(len(a.live(user)))
+	out.EndedTokens = int32(len(a.validSecrets(user)))
 	robots := namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool {
-		return slices.ContainsFunc(a.live(policy.KindRobot+r.GetName()), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user })
+		return slices.ContainsFunc(a.validSecrets(policy.KindRobot+r.GetName()), func(s meta.SecretItem) bool { return s.GetCreated().GetActor() == user })
 	})
 	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings, "robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+some(robots))
+		out.Warnings = append(out.Warnings, "robots with valid secrets that "+user+" created (`pontoon robot rotate NAME` revokes them): "+joinFirst(robots))
 	}
-	robots = namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool { return slices.Contains(a.trusters(r), user) })
+	robots = namesOf(a.rules.Policy().GetRobots(), func(r *metav1.Robot) bool { return slices.Contains(a.trustAuthors(r), user) })
 	if len(robots) > 0 {
-		out.Warnings = append(out.Warnings, "robots that trust ID tokens that "+user+" configured (see `pontoon access show`): "+some(robots))
+		out.Warnings = append(out.Warnings, "robots that trust ID tokens that "+user+" configured (see `pontoon access show`): "+joinFirst(robots))
 	}
 	return nil
 }

@@ -19,7 +19,7 @@ import (
 const releases = `{'sections':['protect'],'policy':{'protections':[
 	{'name':'releases','repositories':['**'],'tags':['v*'],'move':['nobody'],'delete':['user:root']}]}}`
 
-// rulesOf is the request for these rules alone.
+// rulesOf returns a request that applies only these rules.
 func rulesOf(rules ...string) string {
 	return "{'sections':['rules'],'policy':{'rules':[" + strings.Join(rules, ",") + "]}}"
 }
@@ -30,7 +30,7 @@ func with(fields, request string) string { return "{" + fields + "," + request[1
 const dry = "'dryRun':true"
 
 func TestWhoReviewsAPatternSeesNothingElse(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "CreateRobot", "{'name':'hidden2','role':'viewer','repositories':['hidden/absent']}")
 	o.want("root", "ApplyPolicy", releases)
 	token := o.secret("root", "CreateToken", "{'repositories':['pay/**']}")
@@ -53,15 +53,15 @@ func TestPatternsOverlapIfANameCanMatchBoth(t *testing.T) {
 		{"**", "a"}: true, {"a/**", "a/b/c"}: true, {"a/x*", "a/*y"}: true, {"a/*/c", "a/b/**"}: true, {"a/*x*", "a/bxb"}: true,
 		{"a/**", "a"}: false, {"a/**", "ab/**"}: false, {"a/x*", "a/y*"}: false, {"a/*x", "a/*y"}: false, {"a/*", "a/b/**"}: false,
 	} {
-		if windowOf(pair[:1]).touches(pair[1:]) != want || windowOf(pair[1:]).touches(pair[:1]) != want {
+		if newReviewScope(pair[:1]).overlaps(pair[1:]) != want || newReviewScope(pair[1:]).overlaps(pair[:1]) != want {
 			t.Errorf("%v: expected %t", pair, want)
 		}
 	}
 }
 
 func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
-	o := newOffice(t)
-	same := with(dry, rulesOf(officeRules))
+	o := newAccessFixture(t)
+	same := with(dry, rulesOf(fixtureRules))
 	o.want("root", "ApplyPolicy", same, "creates one): ci, hidden'", "!changes")
 	o.secret("lead", "RotateRobot", "{'name':'ci'}")
 	o.secret("root", "RotateRobot", "{'name':'hidden'}")
@@ -74,7 +74,7 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 		"'who':['robot:ci','robot:hidden'],'repositories':['**']":      "user created: ci (by user:lead)'",
 		"'who':['robot:ci'],'repositories':['pay/*'],'tags':['dev-1']": "!warnings",
 	} {
-		o.want("root", "ApplyPolicy", with(dry, rulesOf(officeRules, "{'name':'new','role':'developer',"+rule+"}")), warning)
+		o.want("root", "ApplyPolicy", with(dry, rulesOf(fixtureRules, "{'name':'new','role':'developer',"+rule+"}")), warning)
 	}
 	o.want("root", "ApplyPolicy", "{"+dry+",'sections':['groups'],'policy':{'groups':[{'name':'pay'},{'name':'hidden','members':['robot:ci']}]}}",
 		"groups that are empty: pay'", "ci (by user:lead)")
@@ -88,21 +88,21 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 }
 
 func TestTheEndOfInitialNamesWhoLosesWhat(t *testing.T) {
-	o := newOffice(t)
-	o.want("root", "ApplyPolicy", rulesOf(officeRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
+	o := newAccessFixture(t)
+	o.want("root", "ApplyPolicy", rulesOf(fixtureRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
 		"initial is restored", "!losses")
 	o.want("root", "ApplyPolicy", releases, "initial is still active", "!is restored")
-	o.serve(func(c *Config) { c.Users = func() []string { return append(officeUsers(), "x", "y") } })
+	o.serve(func(c *Config) { c.Users = func() []string { return append(fixtureUsers(), "x", "y") } })
 	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete','pin'],'rules':['initial']}")
 	o.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
 		"{'users':['dev'],'verbs':['pull','push','delete','pin'],'keeps':'developer on pay/**'}", "{'users':['x','y'],'verbs':['pull','push','delete','pin']}")
 }
 
 func TestAChangeThatComesBetweenIsNeverOverwritten(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	otherNode := *o
 	between := func(fn func()) {
-		o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, propose: sync.OnceFunc(fn)} })
+		o.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, propose: sync.OnceFunc(fn)} })
 	}
 	between(func() { otherNode.want("root", "ApplyPolicy", releases) })
 	o.want("root", "ApplyPolicy", with("'revision':1", rulesOf()), "aborted", "changed to revision 2")
@@ -116,7 +116,7 @@ func TestAChangeThatComesBetweenIsNeverOverwritten(t *testing.T) {
 }
 
 func TestPreviewsOfRemovalsAskTheGuard(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "ApplyPolicy", releases)
 	request := fmt.Sprintf("{'name':'pay/api','repository':'pay/api','tag':'v1','digest':'%s'}", o.put(t, "pay/api", "v", nil, ""))
 	for _, method := range []string{"RemoveTag", "RemoveManifest", "RemoveRepository"} {
@@ -131,7 +131,7 @@ func TestPreviewsOfRemovalsAskTheGuard(t *testing.T) {
 }
 
 func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "ApplyPolicy", releases)
 	o.want("root", "CreateRobot", "{'name':'near','role':'viewer','repositories':['pay/**'],'from':['192.0.2.0/24']}")
 	o.put(t, "pay/api", "gone", nil, "", "v0")
@@ -162,7 +162,7 @@ func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
 }
 
 func TestSecretsLastAsLongAsTheyWereAskedTo(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	for _, c := range []struct {
 		method, body string
 		hours        time.Duration
@@ -183,7 +183,7 @@ func TestSecretsLastAsLongAsTheyWereAskedTo(t *testing.T) {
 }
 
 func TestAnExpiryIsAnnouncedIfSomebodyWouldMissTheSecret(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	old := o.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'86400s'}")
 	use := func(after time.Duration) {
 		o.clock.Add(int64(after))
@@ -191,7 +191,7 @@ func TestAnExpiryIsAnnouncedIfSomebodyWouldMissTheSecret(t *testing.T) {
 	}
 	o.want("socket", "GetStatus", "", old.ID, "'expiringCount':1")
 	o.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'0s','overlap':'3600s'}")
-	use(5 * time.Second) // one from before, noted late
+	use(5 * time.Second) // an earlier use that is recorded late
 	o.want("socket", "GetStatus", "", "!expiring")
 	use(10 * time.Minute)
 	o.want("socket", "GetStatus", "", old.ID)
@@ -200,7 +200,7 @@ func TestAnExpiryIsAnnouncedIfSomebodyWouldMissTheSecret(t *testing.T) {
 }
 
 func TestARemovedRobotLeavesNoSecretAndNoGap(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	old := o.secret("root", "RotateRobot", "{'name':'ci'}")
 	o.want("root", "ApplyPolicy", strings.Replace(releases, "user:root", "robot:ci", 1))
 	o.want("root", "RemoveRobot", "{'name':'ci'}")
@@ -210,7 +210,7 @@ func TestARemovedRobotLeavesNoSecretAndNoGap(t *testing.T) {
 }
 
 func TestPagesOfAccessMissNothing(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "ApplyPolicy", releases)
 	o.want("dev", "CreateToken", "")
 	for list, want := range map[[2]string]string{
@@ -229,14 +229,14 @@ func TestPagesOfAccessMissNothing(t *testing.T) {
 }
 
 func TestANodeWithoutTokensTakesNoNewRule(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) { c.NoRules = errors.New("set http.host") })
 	o.want("socket", "ApplyPolicy", releases)
 	o.want("socket", "ApplyPolicy", rulesOf())
-	o.want("socket", "ApplyPolicy", with(dry, rulesOf(officeRules)), "failed_precondition", "set http.host")
+	o.want("socket", "ApplyPolicy", with(dry, rulesOf(fixtureRules)), "failed_precondition", "set http.host")
 }
 
-// formerCluster is a ledger of command version 4.
+// formerCluster returns a ledger with command version 4.
 func formerCluster(t *testing.T) meta.Ledger {
 	t.Helper()
 	check := func(err error) {
@@ -261,7 +261,7 @@ func formerCluster(t *testing.T) meta.Ledger {
 }
 
 func TestAClusterThatMayStillGoBackSaysWhatToDo(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) { c.Ledger = formerCluster(t) })
 	for method := range strings.FieldsSeq("ApplyPolicy CreateRobot RotateRobot RemoveRobot CreateToken RevokeSecret DisableSubject") {
 		o.want("socket", method, with(dry+",'name':'ci','user':'dev','subject':'user:dev'", releases), "failed_precondition", "pontoon cluster finalize")
@@ -270,7 +270,7 @@ func TestAClusterThatMayStillGoBackSaysWhatToDo(t *testing.T) {
 }
 
 func TestTheAddressesOfARobotAreToldOnlyToWhoReviewsIt(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "CreateRobot", "{'name':'far','role':'viewer','repositories':['hidden/**','pay/api'],'from':['192.0.2.0/24']}")
 	o.want("root", "RevokeSecret", "{'subject':'robot:far'}")
 	const question = "{'repository':'pay/api','subject':'robot:far','verb':'pull'}"
@@ -283,7 +283,7 @@ func TestTheAddressesOfARobotAreToldOnlyToWhoReviewsIt(t *testing.T) {
 }
 
 func TestWhereClientsMayNotDeleteOnlyOperatorsRemove(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) { c.NoDelete = true })
 	const request = "{'name':'pay/api','repository':'pay/api','tag':'old','digest':'$digest'}"
 	for _, method := range []string{"RemoveTag", "RemoveManifest", "RemoveRepository"} {

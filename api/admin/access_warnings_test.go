@@ -9,7 +9,7 @@ import (
 const noProtections = "{'dryRun':true,'sections':['protect']}"
 
 func TestAPreviewNamesWhatLosesProtection(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "ApplyPolicy", releases, "!weakened")
 	const weaker, lost = "weakened or removed: releases'", "lose protection: pay/api:v1'"
 	for edit, texts := range map[[2]string][]string{
@@ -34,17 +34,17 @@ func TestAPreviewNamesWhatLosesProtection(t *testing.T) {
 }
 
 func TestAnAdminOfMoreIsToldOfADelegatesProtection(t *testing.T) {
-	o, theirs := newOffice(t), strings.Replace(releases, "**", "pay/api", 1)
-	o.want("lead", "ApplyPolicy", theirs)
-	o.want("root", "ApplyPolicy", theirs, "!delegated")
-	for _, request := range []string{noProtections, with(dry, strings.Replace(theirs, "v*", "*", 1))} {
+	o, other := newAccessFixture(t), strings.Replace(releases, "**", "pay/api", 1)
+	o.want("lead", "ApplyPolicy", other)
+	o.want("root", "ApplyPolicy", other, "!delegated")
+	for _, request := range []string{noProtections, with(dry, strings.Replace(other, "v*", "*", 1))} {
 		o.want("root", "ApplyPolicy", request, "no longer change them: releases'")
 		o.want("lead", "ApplyPolicy", request, "!delegated")
 	}
 }
 
 func TestDisablingAUserSaysWhatEndsAndWhatStays(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "DisableSubject", "{'subject':'user:wse'}", "not_found", "!robot")
 	o.want("root", "DisableSubject", "{'subject':'user:ci'}", "not_found", "robot disable ci")
 	o.want("lead", "RotateRobot", "{'name':'ci'}")
@@ -60,7 +60,7 @@ func TestDisablingAUserSaysWhatEndsAndWhatStays(t *testing.T) {
 }
 
 func TestATokenThatOpensNothingSaysSo(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("dev", "CreateToken", "{'repositories':['pya/**']}", "has no access")
 	o.want("socket", "CreateToken", "{'user':'new'}", "has no access")
 	for _, request := range []string{"", "{'repositories':['**']}", "{'repositories':['pay/api','other']}"} {
@@ -69,7 +69,7 @@ func TestATokenThatOpensNothingSaysSo(t *testing.T) {
 }
 
 func TestQuestionsAboutWhatIsAbsentDoNotMislead(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "ApplyPolicy", releases)
 	signature := "{'repository':'pay/api','tag':'" + strings.Replace(o.put(t, "pay/api", "v", nil, "").String(), ":", "-", 1) + ".sig'}"
 	o.want("dev", "CheckAccess", with("'verb':'move'", signature), "{'rule':'releases'")
@@ -80,7 +80,7 @@ func TestQuestionsAboutWhatIsAbsentDoNotMislead(t *testing.T) {
 }
 
 func TestRemovingATagTellsOfItsTombstone(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	const request = "{'repository':'pay/api','tag':'v1','preview':true}"
 	o.want("root", "ApplyPolicy", releases)
 	o.want("root", "RemoveTag", request, "'pinnedBy':['releases']")

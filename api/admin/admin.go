@@ -21,22 +21,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Members tells how the node and its cluster are. It must answer without a
-// quorum, and soon: it reads what this node knows.
+// Members reports the status of the node and its cluster. It must respond quickly and without a quorum, from local
+// knowledge.
 type Members interface {
 	Status(ctx context.Context) (*adminv1.GetStatusResponse, error)
 }
 
-// Trust tells what the nodes show each other and trust. It must answer as Members do.
+// Trust reports the certificates that the nodes present and trust. Like Members, it must respond quickly and without a
+// quorum.
 type Trust interface {
 	Trust(ctx context.Context) (*adminv1.GetTrustResponse, error)
 }
 
-// Config is what the services stand on. All fields are required, but for Audit, Closed, Doctor, Holds, Lifecycle, Users,
-// NoRules, NoDelete and ReadOnly.
+// Config holds the dependencies of the services. Members is always required. Ledger, Membership, Trust, Collector and
+// Backups are required unless Closed is set. All other fields are optional.
 type Config struct {
-	// Closed says why a node is not open, which then needs no field but Members: the node tells how it and its members are,
-	// and refuses every other call with this. Nil: the node is open.
+	// Closed is set for a node that is not ready to serve, and returns the reason. Such a node reports its status and
+	// members, and fails every other call with that error.
 	Closed     func() error
 	Ledger     meta.Ledger
 	Members    Members
@@ -44,51 +45,55 @@ type Config struct {
 	Trust      Trust
 	Collector  Collector
 	Backups    Backups
-	// Doctor is nil where the node examines nothing: the call is answered as unimplemented.
+	// Doctor diagnoses the cluster. If nil, DoctorService is unimplemented.
 	Doctor Doctor
-	// Audit is nil where the node keeps no audit trail: nothing is recorded, and its calls are answered as unimplemented.
+	// Audit is the audit log. If nil, nothing is recorded and AuditService is unimplemented.
 	Audit Audit
-	// Notifier is nil where the node has no webhooks: their calls are answered as unimplemented.
+	// Notifier delivers webhooks. If nil, WebhookService is unimplemented.
 	Notifier Notifier
-	// Adopter is nil where the node adopts nothing: the call is answered as unimplemented.
+	// Adopter imports another registry's store in place. If nil, AdoptService is unimplemented.
 	Adopter Adopter
-	// Stores is nil where the node knows no adopted stores: their calls are answered as unimplemented.
+	// Stores manages the stores that were imported in place. If nil, OldStoreService is unimplemented.
 	Stores Stores
-	// Remotes is nil where the node knows no other registries: their calls are answered as unimplemented.
+	// Remotes connects to other registries. If nil, RemoteService is unimplemented.
 	Remotes Remotes
-	// Mirrors is nil where the node has none: their calls are answered as unimplemented.
+	// Mirrors runs the mirrors. If nil, MirrorService is unimplemented.
 	Mirrors Mirrors
-	// Sides is nil where the node has no mirrors.
+	// Sides compares paused mirrors with their remotes. It is nil if the node has no mirrors.
 	Sides Sides
-	// Fetcher is nil where the node fetches for no proxy: nobody is told how upstreams are.
+	// Fetcher serves pull-through caches. If nil, the health of upstream registries is not reported.
 	Fetcher Fetcher
-	// Signatures is nil where the node verifies none: the calls about verdicts are answered as unimplemented.
+	// Signatures verifies signatures. If nil, VerdictService is unimplemented.
 	Signatures *Signatures
-	// Store opens blobs, for the configurations of images. Nil: descriptions say that it gave none.
+	// Store opens blobs, to read image configurations. If nil, image descriptions report that the configuration is
+	// unavailable.
 	Store anatomy.Open
-	// Holds fills in what keeps bytes that no tag needs. Nil: nobody is told.
+	// Holds adds to a response what keeps untagged content from being deleted. If nil, this is not reported.
 	Holds func(ctx context.Context, into *adminv1.GetCollectionResponse) error
-	// Users answers the names in this node's htpasswd file, sorted. Nil: the node asks for no login.
+	// Users returns the names in this node's htpasswd file, sorted. Nil means that the node requires no login.
 	Users func() []string
-	// Elsewhere may be nil: this node believes no issuer or directory.
+	// Elsewhere describes the external identity providers. Nil means that there are none.
 	Elsewhere Elsewhere
-	// NoRules says why this node could not give out tokens, and what to set: new rules are refused with it. Nil: it can.
+	// NoRules, if set, explains why this node cannot issue registry tokens and what to configure. New access rules are
+	// rejected with this error.
 	NoRules error
-	// NoDelete says that the registry's clients may not delete. Then only the socket and admins of ** remove anything here.
+	// NoDelete means that registry clients may not delete. Only the admin socket and admins of ** can then delete through
+	// this API.
 	NoDelete bool
-	// ReadOnly is what every change of images is refused with on this node. Nil: they are taken.
+	// ReadOnly, if set, is the error with which this node rejects every change to images.
 	ReadOnly error
-	// NoACME says that this node orders no certificates.
+	// NoACME means that this node does not request certificates by ACME.
 	NoACME bool
-	// Lifecycle is for trash and retention.
+	// Lifecycle holds the dependencies of the trash and of retention.
 	Lifecycle Lifecycle
-	// Applied waits until this node's own state has an index. Nil: there is no feed.
+	// Applied waits until this node has applied a log index. If nil, FeedService is unimplemented.
 	Applied func(ctx context.Context, index uint64) error
-	// Draining is closed when the node begins to end: those who follow the feed are sent to another. May be nil.
+	// Draining is closed when the node starts to shut down. Readers of the event stream are then told to use another
+	// node.
 	Draining <-chan struct{}
 }
 
-// Validate names what is missing.
+// Validate returns an error if a required field is missing.
 func (c Config) Validate() error {
 	if c.Members == nil {
 		return errors.New("admin: Members is required")
@@ -115,80 +120,81 @@ func (c Config) Validate() error {
 }
 
 const (
-	// requestBound is how long a message may be, in bytes: all are small, but for a policy, which may come as JSON.
-	requestBound = 1 << 20
-	policyBound  = 4 * policy.MaxPolicy
-	// requestTime bounds a call; removing a very large repository may take the most of it.
-	requestTime = 10 * time.Minute
-	// streamTime bounds a call that tells how something long goes.
-	streamTime = 24 * time.Hour
+	// maxRequestBytes limits the size of a request. Only policies, which may be sent as JSON, and retention plans are
+	// larger.
+	maxRequestBytes = 1 << 20
+	maxPolicyBytes  = 4 * policy.MaxPolicy
+	// requestTimeout limits a unary call. Deleting a very large repository can take most of it.
+	requestTimeout = 10 * time.Minute
+	// streamTimeout limits a streaming call, which reports the progress of a long operation.
+	streamTimeout = 24 * time.Hour
 )
 
-// New makes the handler of all services. Requests without an identity in their
-// context (see ConnContext and Remote) are refused.
+// New returns the handler for all services. It rejects requests that have no identity in their context; see ConnContext,
+// Remote and Visit.
 func New(c Config) (http.Handler, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
 	if c.ReadOnly != nil && c.Ledger != nil {
-		c.Ledger = readOnly{c.Ledger, c.ReadOnly}
+		c.Ledger = readOnlyLedger{c.Ledger, c.ReadOnly}
 	}
 	if c.Ledger != nil {
 		c.Ledger = await.Ledger(c.Ledger)
 	}
-	door, rules := admission{c.Closed, c.Ledger, c.Audit}, newAccess(c)
+	guard, rules := interceptor{c.Closed, c.Ledger, c.Audit}, newAccessService(c)
 	opts := []connect.HandlerOption{
-		connect.WithInterceptors(door),
-		connect.WithReadMaxBytes(requestBound),
+		connect.WithInterceptors(guard),
+		connect.WithReadMaxBytes(maxRequestBytes),
 	}
 	if c.Doctor == nil {
 		c.Doctor = adminv1connect.UnimplementedDoctorServiceHandler{}
 	}
 	var trail adminv1connect.AuditServiceHandler = adminv1connect.UnimplementedAuditServiceHandler{}
 	if c.Audit != nil {
-		trail = audit{c.Ledger, c.Audit}
+		trail = auditService{c.Ledger, c.Audit}
 	}
-	mux, past := http.NewServeMux(), history{c.Ledger, c.NoDelete, c.Lifecycle}
+	mux, history := http.NewServeMux(), historyService{c.Ledger, c.NoDelete, c.Lifecycle}
 	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
 	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
-	mux.Handle(adminv1connect.NewStatusServiceHandler(&status{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}, opts...))
+	mux.Handle(adminv1connect.NewStatusServiceHandler(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}, opts...))
 	images := anatomy.NewSource(c.Store)
-	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositories{past, images, c.ReadOnly}, opts...))
-	mux.Handle(adminv1connect.NewBrowseServiceHandler(browse{past, images}, opts...))
-	mux.Handle(adminv1connect.NewHistoryServiceHandler(past, opts...))
-	mux.Handle(adminv1connect.NewCareServiceHandler(care{past, &scales{busy: map[string]bool{}}, c.ReadOnly}, opts...))
-	mux.Handle(adminv1connect.NewRetentionServiceHandler(retainer{past}, opts...))
-	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotas{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewUsageServiceHandler(usage{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewFeedServiceHandler(newFeed(c, past.rest), opts...))
-	mux.Handle(adminv1connect.NewAdoptServiceHandler(newAdopting(c), opts...))
-	mux.Handle(adminv1connect.NewProxyServiceHandler(proxies{c.Ledger, c.Fetcher}, opts...))
-	mux.Handle(adminv1connect.NewPinServiceHandler(pins{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewLockServiceHandler(&locks{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhooks(c), opts...))
-	mux.Handle(adminv1connect.NewRemoteServiceHandler(newRemotes(c), opts...))
-	mux.Handle(adminv1connect.NewMirrorServiceHandler(newMirrors(c), opts...))
-	mux.Handle(adminv1connect.NewVerdictServiceHandler(newVerdicts(c, past), opts...))
-	mux.Handle(adminv1connect.NewResumeServiceHandler(resume{c.Ledger, c.Sides}, opts...))
-	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificate{c.Ledger, c.NoACME}, opts...))
-	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStores(c), opts...))
-	mux.Handle(adminv1connect.NewTrustServiceHandler(&trust{c.Trust}, opts...))
-	mux.Handle(adminv1connect.NewMemberServiceHandler(&membership{c.Members, c.Membership}, opts...))
-	mux.Handle(adminv1connect.NewCollectionServiceHandler(&collection{c.Ledger, c.Collector, c.Holds, cyclePoll, cycleBegin}, opts...))
-	mux.Handle(adminv1connect.NewSnapshotServiceHandler(&snapshots{c.Ledger, c.Backups, snapshotPoll}, opts...))
+	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositoryService{history, images, c.ReadOnly}, opts...))
+	mux.Handle(adminv1connect.NewBrowseServiceHandler(browseService{history, images}, opts...))
+	mux.Handle(adminv1connect.NewHistoryServiceHandler(history, opts...))
+	mux.Handle(adminv1connect.NewCareServiceHandler(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly}, opts...))
+	mux.Handle(adminv1connect.NewRetentionServiceHandler(retentionService{history}, opts...))
+	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotaService{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewUsageServiceHandler(usageService{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewFeedServiceHandler(newFeedService(c, history.throttle), opts...))
+	mux.Handle(adminv1connect.NewAdoptServiceHandler(newAdoptService(c), opts...))
+	mux.Handle(adminv1connect.NewProxyServiceHandler(proxyService{c.Ledger, c.Fetcher}, opts...))
+	mux.Handle(adminv1connect.NewPinServiceHandler(pinService{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewLockServiceHandler(&lockService{c.Ledger}, opts...))
+	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhookService(c), opts...))
+	mux.Handle(adminv1connect.NewRemoteServiceHandler(newRemoteService(c), opts...))
+	mux.Handle(adminv1connect.NewMirrorServiceHandler(newMirrorService(c), opts...))
+	mux.Handle(adminv1connect.NewVerdictServiceHandler(newVerdictService(c, history), opts...))
+	mux.Handle(adminv1connect.NewResumeServiceHandler(resumeService{c.Ledger, c.Sides}, opts...))
+	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificateService{c.Ledger, c.NoACME}, opts...))
+	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStoreService(c), opts...))
+	mux.Handle(adminv1connect.NewTrustServiceHandler(&trustService{c.Trust}, opts...))
+	mux.Handle(adminv1connect.NewMemberServiceHandler(&memberService{c.Members, c.Membership}, opts...))
+	mux.Handle(adminv1connect.NewCollectionServiceHandler(&gcService{c.Ledger, c.Collector, c.Holds, cyclePollInterval, cycleStartTimeout}, opts...))
+	mux.Handle(adminv1connect.NewSnapshotServiceHandler(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}, opts...))
 	mux.Handle(adminv1connect.NewAccessServiceHandler(rules, opts...))
-	_, large := adminv1connect.NewAccessServiceHandler(rules, append(opts, connect.WithReadMaxBytes(policyBound))...)
-	mux.Handle(door.beforeBody(adminv1connect.AccessServiceApplyPolicyProcedure, large))
-	_, large = adminv1connect.NewRetentionServiceHandler(retainer{past}, append(opts, connect.WithReadMaxBytes(planBound))...)
-	mux.Handle(door.beforeBody(adminv1connect.RetentionServiceApplyRetentionProcedure, large))
-	_, large = adminv1connect.NewVerdictServiceHandler(newVerdicts(c, past), append(opts, connect.WithReadMaxBytes(policyBound))...)
-	mux.Handle(door.beforeBody(adminv1connect.VerdictServiceSetVerdictPolicyProcedure, large))
+	_, large := adminv1connect.NewAccessServiceHandler(rules, append(opts, connect.WithReadMaxBytes(maxPolicyBytes))...)
+	mux.Handle(guard.authorizeBeforeDecoding(adminv1connect.AccessServiceApplyPolicyProcedure, large))
+	_, large = adminv1connect.NewRetentionServiceHandler(retentionService{history}, append(opts, connect.WithReadMaxBytes(maxPlanBytes))...)
+	mux.Handle(guard.authorizeBeforeDecoding(adminv1connect.RetentionServiceApplyRetentionProcedure, large))
+	_, large = adminv1connect.NewVerdictServiceHandler(newVerdictService(c, history), append(opts, connect.WithReadMaxBytes(maxPolicyBytes))...)
+	mux.Handle(guard.authorizeBeforeDecoding(adminv1connect.VerdictServiceSetVerdictPolicyProcedure, large))
 	return withVersionHeader(mux), nil
 }
 
 type identityKey struct{}
 
-// withIdentity says who asks; ConnContext does it for the socket.
+// withIdentity returns a context that carries the caller's identity.
 func withIdentity(ctx context.Context, id policy.Identity) context.Context {
 	return context.WithValue(ctx, identityKey{}, id)
 }
@@ -198,7 +204,7 @@ func identityOf(ctx context.Context) (policy.Identity, bool) {
 	return id, ok
 }
 
-// envelope is who asks, as commands carry it (META-1).
+// envelope returns the envelope that identifies the caller in a command (META-1: Apply has no other input).
 func envelope(ctx context.Context) *metav1.Envelope {
 	id, _ := identityOf(ctx)
 	from := originOf(ctx)
@@ -212,23 +218,23 @@ func envelope(ctx context.Context) *metav1.Envelope {
 }
 
 const (
-	pageDefault = 100
-	pageBound   = 1000
+	defaultPageSize = 100
+	maxPageSize     = 1000
 )
 
-// pageSize checks the page_size of a list.
+// pageSize validates the page_size field of a request and applies the default.
 func pageSize(n int32) (int, error) {
 	switch {
 	case n == 0:
-		return pageDefault, nil
-	case n < 0 || n > pageBound:
+		return defaultPageSize, nil
+	case n < 0 || n > maxPageSize:
 		return 0, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_CURSOR,
-			"page_size: got %d, expected 1 to %d, or 0 for %d", n, pageBound, pageDefault)
+			"page_size: got %d, expected 1 to %d, or 0 for %d", n, maxPageSize, defaultPageSize)
 	}
 	return int(n), nil
 }
 
-// invalid refuses a field.
+// invalid returns a KIND_INVALID error for a field of a request.
 func invalid(noun metav1.Noun, format string, args ...any) error {
 	return meta.Refuse(metav1.Kind_KIND_INVALID, noun, "%s", fmt.Sprintf(format, args...))
 }

@@ -26,8 +26,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// rig is the services on a socket, over the real rules.
-type rig struct {
+// fixture serves the admin API on a socket, over a real meta.Solo.
+type fixture struct {
 	ledger       *meta.Solo
 	clock        atomic.Int64
 	path         string
@@ -37,31 +37,31 @@ type rig struct {
 	status       adminv1connect.StatusServiceClient
 	members      adminv1connect.MemberServiceClient
 	collection   adminv1connect.CollectionServiceClient
-	crew         crew
-	gc           keeper
-	saver        saver
+	membership   fakeMembership
+	gc           fakeCollector
+	backups      fakeBackups
 	snapshots    adminv1connect.SnapshotServiceClient
 }
 
-// known answers a fixed status.
-type known struct{}
+// fixedStatus is a Members that returns a fixed status.
+type fixedStatus struct{}
 
-func (known) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+func (fixedStatus) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	return &adminv1.GetStatusResponse{Node: &adminv1.NodeStatus{Id: "n1", Ready: true}}, nil
 }
 
-func newRig(t *testing.T) *rig {
+func newFixture(t *testing.T) *fixture {
 	t.Helper()
 	store, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &rig{path: filepath.Join(shortDir(t), "s")}
+	r := &fixture{path: filepath.Join(shortDir(t), "s")}
 	r.clock.Store(time.Now().UnixNano())
 	if r.ledger, err = meta.NewSolo(store, r.clock.Load); err != nil {
 		t.Fatal(err)
 	}
-	handler, err := New(Config{Ledger: r.ledger, Members: known{}, Membership: &r.crew, Trust: &r.crew, Collector: &r.gc, Backups: &r.saver})
+	handler, err := New(Config{Ledger: r.ledger, Members: fixedStatus{}, Membership: &r.membership, Trust: &r.membership, Collector: &r.gc, Backups: &r.backups})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -97,7 +97,7 @@ func newRig(t *testing.T) *rig {
 	return r
 }
 
-// shortDir is a temporary directory whose path leaves room for a socket's.
+// shortDir returns a temporary directory whose path is short enough for a socket.
 func shortDir(t *testing.T) string {
 	t.Helper()
 	dir, err := os.MkdirTemp("", "a")
@@ -108,8 +108,8 @@ func shortDir(t *testing.T) string {
 	return dir
 }
 
-// put commits a manifest of its own, or an index of children, and answers its digest.
-func (r *rig) put(t *testing.T, repository, salt string, children []meta.Digest, subject meta.Digest, tags ...string) meta.Digest {
+// put stores a unique manifest, or an index of children, and returns its digest.
+func (r *fixture) put(t *testing.T, repository, salt string, children []meta.Digest, subject meta.Digest, tags ...string) meta.Digest {
 	t.Helper()
 	body := []byte(fmt.Sprintf(`{"schemaVersion":2,"annotations":{"salt":%q}}`, salt))
 	d, err := meta.ParseDigest(digestOf(body))
@@ -140,7 +140,7 @@ func codeIs(t *testing.T, err error, want connect.Code) {
 }
 
 func TestListsArePagedInOrder(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for i := range 5 {
 		r.put(t, fmt.Sprintf("team/r%d", i), "x", nil, "", "v1", "v2")
 	}
@@ -170,18 +170,18 @@ func TestListsArePagedInOrder(t *testing.T) {
 }
 
 func TestManifestsAreListedWithTheirTags(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	child := r.put(t, "a", "child", nil, "")
 	index := r.put(t, "a", "index", []meta.Digest{child}, "", "v1", "v2")
 	res, err := r.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageSize: 1})
 	if err != nil || len(res.GetManifests()) != 1 || res.GetNextPageToken() == "" {
 		t.Fatalf("got %v, %v", res, err)
 	}
-	rest, err := r.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageToken: res.GetNextPageToken()})
-	if err != nil || len(rest.GetManifests()) != 1 {
-		t.Fatalf("got %v, %v", rest, err)
+	throttle, err := r.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageToken: res.GetNextPageToken()})
+	if err != nil || len(throttle.GetManifests()) != 1 {
+		t.Fatalf("got %v, %v", throttle, err)
 	}
-	for _, m := range append(res.GetManifests(), rest.GetManifests()...) {
+	for _, m := range append(res.GetManifests(), throttle.GetManifests()...) {
 		if want := map[string]int{index.String(): 2, child.String(): 0}[m.GetDigest()]; len(m.GetTags()) != want {
 			t.Errorf("%s has tags %v, expected %d", m.GetDigest(), m.GetTags(), want)
 		}
@@ -189,7 +189,7 @@ func TestManifestsAreListedWithTheirTags(t *testing.T) {
 }
 
 func TestAPreviewChangesNothingAndTheRemovalDoesWhatItSaid(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	ctx := t.Context()
 	child := r.put(t, "a", "child", nil, "")
 	index := r.put(t, "a", "index", []meta.Digest{child}, "", "v1", "v2")
@@ -236,7 +236,7 @@ func TestAPreviewChangesNothingAndTheRemovalDoesWhatItSaid(t *testing.T) {
 }
 
 func TestATagThatHasMovedIsNotRemovedByItsOldDigest(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	old := r.put(t, "a", "old", nil, "", "v1")
 	current := r.put(t, "a", "new", nil, "", "v1")
 	_, err := r.repositories.RemoveTag(t.Context(), &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Digest: old.String()})
@@ -260,7 +260,7 @@ func refusalOf(t *testing.T, err error) *metav1.Refusal {
 }
 
 func TestARemovalIsInTheEventsWithTheOperatorsName(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	r.put(t, "a", "x", nil, "", "v1")
 	if _, err := r.repositories.RemoveTag(t.Context(), &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1"}); err != nil {
 		t.Fatal(err)
@@ -273,13 +273,13 @@ func TestARemovalIsInTheEventsWithTheOperatorsName(t *testing.T) {
 	}); err != nil {
 		t.Fatal(err)
 	}
-	if last.GetAction() != metav1.Action_ACTION_DELETE_TAG || last.GetMethod() != "socket" || last.GetActor() != nameOf(os.Geteuid()) || last.GetRequestId() == "" {
+	if last.GetAction() != metav1.Action_ACTION_DELETE_TAG || last.GetMethod() != "socket" || last.GetActor() != userName(os.Geteuid()) || last.GetRequestId() == "" {
 		t.Errorf("got %v", last.Event)
 	}
 }
 
 func TestALockIsHeldOnceAndItsTokensRise(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	ctx := t.Context()
 	acquire := func() (*adminv1.AcquireLockResponse, error) {
 		return r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "l", Holder: "ci", Ttl: durationpb.New(time.Minute)})
@@ -319,7 +319,7 @@ func TestALockIsHeldOnceAndItsTokensRise(t *testing.T) {
 }
 
 func TestBadInputIsRefusedNamingTheField(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	ctx := t.Context()
 	long := strings.Repeat("x", 256)
 	for want, call := range map[string]func() error{
@@ -381,7 +381,7 @@ func TestBadInputIsRefusedNamingTheField(t *testing.T) {
 }
 
 func TestPlainJSONOverHTTPIsEnough(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	res, err := r.http.Post("http://s/pontoon.admin.v1.StatusService/GetStatus", "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
@@ -394,8 +394,8 @@ func TestPlainJSONOverHTTPIsEnough(t *testing.T) {
 }
 
 func TestARequestThatCameNotThroughTheSocketIsRefused(t *testing.T) {
-	r := newRig(t)
-	handler, err := New(Config{Ledger: r.ledger, Members: known{}, Membership: &r.crew, Trust: &r.crew, Collector: &r.gc, Backups: &r.saver})
+	r := newFixture(t)
+	handler, err := New(Config{Ledger: r.ledger, Members: fixedStatus{}, Membership: &r.membership, Trust: &r.membership, Collector: &r.gc, Backups: &r.backups})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -412,8 +412,8 @@ func TestARequestThatCameNotThroughTheSocketIsRefused(t *testing.T) {
 }
 
 func TestAMessageBeyondTheBoundIsRefused(t *testing.T) {
-	r := newRig(t)
-	body := bytes.NewReader(append([]byte(`{"name":"`), bytes.Repeat([]byte("x"), requestBound+1)...))
+	r := newFixture(t)
+	body := bytes.NewReader(append([]byte(`{"name":"`), bytes.Repeat([]byte("x"), maxRequestBytes+1)...))
 	res, err := r.http.Post("http://s/pontoon.admin.v1.LockService/AcquireLock", "application/json", body)
 	if err != nil {
 		t.Fatal(err)

@@ -10,25 +10,26 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Adopter takes over the images in another registry's store: cluster/adopt. It judges no caller.
+// Adopter imports the images in another registry's store in place. Package cluster/adopt implements it. It does not
+// authorize callers.
 type Adopter interface {
 	Adopt(ctx context.Context, req *adminv1.AdoptRequest, by *metav1.Envelope, send func(*adminv1.AdoptResponse) error) error
 }
 
-// adopting serves AdoptService.
-type adopting struct {
+// adoptService implements AdoptService.
+type adoptService struct {
 	adopter  Adopter
 	readOnly error
 }
 
-func newAdopting(c Config) adminv1connect.AdoptServiceHandler {
+func newAdoptService(c Config) adminv1connect.AdoptServiceHandler {
 	if c.Adopter == nil {
 		return adminv1connect.UnimplementedAdoptServiceHandler{}
 	}
-	return adopting{c.Adopter, c.ReadOnly}
+	return adoptService{c.Adopter, c.ReadOnly}
 }
 
-func (a adopting) Adopt(ctx context.Context, req *adminv1.AdoptRequest, stream *connect.ServerStream[adminv1.AdoptResponse]) error {
+func (a adoptService) Adopt(ctx context.Context, req *adminv1.AdoptRequest, stream *connect.ServerStream[adminv1.AdoptResponse]) error {
 	if a.readOnly != nil && !req.GetDryRun() {
 		return a.readOnly
 	}

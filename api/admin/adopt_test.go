@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// idleAdopter only tells for whom it would adopt.
+// idleAdopter only reports the caller.
 type idleAdopter struct{}
 
 func (idleAdopter) Adopt(_ context.Context, _ *adminv1.AdoptRequest, by *metav1.Envelope, send func(*adminv1.AdoptResponse) error) error {
@@ -17,7 +17,7 @@ func (idleAdopter) Adopt(_ context.Context, _ *adminv1.AdoptRequest, by *metav1.
 }
 
 func TestAReadOnlyNodeAdoptsOnlyInADryRun(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) {
 		c.ReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "read-only")
 	})

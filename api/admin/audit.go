@@ -15,37 +15,37 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Audit is the audit trail. It must answer without a quorum; Record must not wait.
+// Audit is the audit log. It must respond without a quorum, and Record must not block.
 type Audit interface {
 	Record(*auditv1.Record)
 	Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error
 	Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error
 }
 
-type audit struct {
+type auditService struct {
 	ledger meta.Ledger
-	trail  Audit
+	log    Audit
 }
 
 // SearchAudit implements AuditService. An auditor of a pattern gets only its records. Permissions are checked for each message.
-func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse]) error {
+func (a auditService) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, to *connect.ServerStream[adminv1.SearchAuditResponse]) error {
 	if id, _ := identityOf(ctx); id.Subject == "" {
-		return a.trail.Search(ctx, q, to.Send)
+		return a.log.Search(ctx, q, to.Send)
 	}
 	narrow := func(out *adminv1.SearchAuditResponse) error {
-		return look(ctx, a.ledger, q.GetRepository(), func(v sight) (err error) {
+		return viewAsCaller(ctx, a.ledger, q.GetRepository(), func(v callerView) (err error) {
 			if v.rights.Allows(policy.Review, policy.Everything) {
 				return nil
 			}
-			if q.GetAction() == "login" { // an empty answer would pass for an all-clear
-				return v.may(policy.Review, policy.Everything)
+			if q.GetAction() == "login" { // an empty result would suggest that there were no logins
+				return v.authorize(policy.Review, policy.Everything)
 			}
-			for _, told := range []*[]string{&out.Missing, &out.Losses} {
-				if len(*told) > 0 {
-					*told = []string{"records of one node: a registry-wide auditor can see which node"}
+			for _, field := range []*[]string{&out.Missing, &out.Losses} {
+				if len(*field) > 0 {
+					*field = []string{"records of one node: a registry-wide auditor can see which node"}
 				}
 			}
-			scope := auditScope{sight: v, reviewed: v.window()}
+			scope := auditScope{callerView: v, reviewed: v.reviewScope()}
 			out.Records, err = scope.limit(out.Records, q.GetSubject())
 			return err
 		})
@@ -53,7 +53,7 @@ func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, t
 	if err := narrow(&adminv1.SearchAuditResponse{}); err != nil {
 		return err
 	}
-	return a.trail.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
+	return a.log.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
 		if err := narrow(out); err != nil {
 			return err
 		}
@@ -62,14 +62,14 @@ func (a audit) SearchAudit(ctx context.Context, q *adminv1.SearchAuditRequest, t
 }
 
 // VerifyAudit implements AuditService.
-func (a audit) VerifyAudit(ctx context.Context, _ *adminv1.VerifyAuditRequest, to *connect.ServerStream[adminv1.VerifyAuditResponse]) error {
-	return a.trail.Verify(ctx, to.Send)
+func (a auditService) VerifyAudit(ctx context.Context, _ *adminv1.VerifyAuditRequest, to *connect.ServerStream[adminv1.VerifyAuditResponse]) error {
+	return a.log.Verify(ctx, to.Send)
 }
 
 // GetAuditRetention implements AuditService.
-func (a audit) GetAuditRetention(ctx context.Context, _ *adminv1.GetAuditRetentionRequest) (*adminv1.GetAuditRetentionResponse, error) {
+func (a auditService) GetAuditRetention(ctx context.Context, _ *adminv1.GetAuditRetentionRequest) (*adminv1.GetAuditRetentionResponse, error) {
 	out := &adminv1.GetAuditRetentionResponse{}
-	return out, look(ctx, a.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		row, inForce, err := v.Followers().AuditRetention()
 		out.Keep, out.InForce = durationpb.New(time.Duration(row.GetKeep())), durationpb.New(time.Duration(inForce))
 		if set := row.GetSet(); set != nil {
@@ -80,7 +80,7 @@ func (a audit) GetAuditRetention(ctx context.Context, _ *adminv1.GetAuditRetenti
 }
 
 // SetAuditRetention implements AuditService.
-func (a audit) SetAuditRetention(ctx context.Context, req *adminv1.SetAuditRetentionRequest) (*adminv1.SetAuditRetentionResponse, error) {
+func (a auditService) SetAuditRetention(ctx context.Context, req *adminv1.SetAuditRetentionRequest) (*adminv1.SetAuditRetentionResponse, error) {
 	keep := &metav1.KeepAudit{Keep: int64(req.GetKeep().AsDuration())}
 	_, err := a.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_KeepAudit{KeepAudit: keep}})
 	return &adminv1.SetAuditRetentionResponse{}, err

@@ -13,10 +13,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// auditScope limits audit records to those of the repositories that the caller may review. It is valid as long as its View.
+// auditScope limits audit records to the repositories that the caller may review. It is valid only as long as its View.
 type auditScope struct {
-	sight
-	reviewed window
+	callerView
+	reviewed reviewScope
 	// cached is the access policy that was in force from the log index from until just before the index until.
 	cached      *metav1.Policy
 	from, until uint64
@@ -45,7 +45,7 @@ func (s *auditScope) includes(r *auditv1.Record) (bool, error) {
 	subject, _, _ := strings.Cut(r.GetSubject(), " ")
 	switch {
 	case repositories != "" && r.GetOutcome() == "accepted" && (noun == "freeze" || noun == "retention" || noun == "quota"):
-		return s.reviewed.touches([]string{repositories}), nil // also one for a wider pattern, such as a scheduled run
+		return s.reviewed.overlaps([]string{repositories}), nil // includes wider patterns, such as a scheduled run
 	case repositories != "":
 		return s.rights.Allows(policy.Review, repositories), nil
 	case r.GetRevision() == 0:
@@ -69,7 +69,7 @@ func (s *auditScope) includesRun(id string) (bool, error) {
 	runs, err := retention.Runs()
 	for _, run := range runs {
 		if strconv.FormatUint(run.GetBegun().GetIndex(), 10) == id {
-			return s.reviewed.touches([]string{run.GetRepositories()}), err
+			return s.reviewed.overlaps([]string{run.GetRepositories()}), err
 		}
 	}
 	return false, err
@@ -82,7 +82,7 @@ func (s *auditScope) includesRevision(index uint64) (bool, error) {
 		return false, err
 	}
 	before, err := s.revision(after.GetRevision() - 1)
-	return before != nil && len(s.reviewed.difference(before, after)) > 0, err
+	return before != nil && len(s.reviewed.diff(before, after)) > 0, err
 }
 
 // includesRobot reports whether a subject was one of the caller's robots at a log index. The current policy does not decide,
@@ -94,7 +94,7 @@ func (s *auditScope) includesRobot(subject string, index uint64) (bool, error) {
 	}
 	for _, at := range []uint64{index, index - 1} { // a removed robot is only in the previous revision
 		p, err := s.policyAt(at)
-		if robot, found := find(p.GetRobots(), name); found || err != nil {
+		if robot, found := findByName(p.GetRobots(), name); found || err != nil {
 			return len(robot.GetOwner()) > 0 && s.rights.Allows(policy.Review, robot.GetOwner()...), err
 		}
 	}

@@ -11,17 +11,17 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-// notebook is an audit trail that answers each search with the same two messages.
-type notebook struct {
+// fakeAuditLog is an Audit that responds to each search with the same two messages.
+type fakeAuditLog struct {
 	lines   []string
 	between func()
 }
 
-func (n *notebook) Record(r *auditv1.Record) {
+func (n *fakeAuditLog) Record(r *auditv1.Record) {
 	n.lines = append(n.lines, fmt.Sprintf("%s %s %s %s%v %s", r.GetUser(), r.GetAction(), r.GetOutcome(), r.GetRepository(), r.GetTags(), r.GetRule()))
 }
 
-func (n *notebook) Search(_ context.Context, _ *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
+func (n *fakeAuditLog) Search(_ context.Context, _ *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	first := []*auditv1.Record{{Repository: "pay/api"}, {Repository: "hidden/app"}, {Action: "login"}}
 	if err := send(&adminv1.SearchAuditResponse{Records: first, Missing: []string{"node3"}}); err != nil {
 		return err
@@ -32,10 +32,12 @@ func (n *notebook) Search(_ context.Context, _ *adminv1.SearchAuditRequest, send
 	return send(&adminv1.SearchAuditResponse{Records: []*auditv1.Record{{Repository: "pay/later"}}})
 }
 
-func (*notebook) Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error { return nil }
+func (*fakeAuditLog) Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error {
+	return nil
+}
 
 func TestAuditorsReadWhatTheyReviewForAsLongAsTheyDo(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("auditor", "SearchAudit", "", "pay/api", "hidden/app", "login", "node3")
 	o.want("clerk", "SearchAudit", "", "pay/api", "pay/later", "missing", "!hidden/app", "!login", "!node3")
 	o.want("clerk", "SearchAudit", "{'action':'login'}", "permission_denied")
@@ -44,15 +46,15 @@ func TestAuditorsReadWhatTheyReviewForAsLongAsTheyDo(t *testing.T) {
 }
 
 func TestCallsAreRecordedUnlessAnEventTellsOfThem(t *testing.T) {
-	o := newOffice(t)
-	o.ask("dev", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
-	o.ask("lead", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
-	o.ask("lead", "RemoveRepository", "{'name':'hidden/app'}")
-	o.ask("dev", "ApplyPolicy", "")
-	o.ask("dev", "GetStatus", "")
-	o.ask("root", "GetStatus", "")
-	o.ask("root", "AdoptStore", "{'dryRun':true}")
-	o.ask("socket", "SearchAudit", "{'repository':'pay/api'}")
+	o := newAccessFixture(t)
+	o.call("dev", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
+	o.call("lead", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
+	o.call("lead", "RemoveRepository", "{'name':'hidden/app'}")
+	o.call("dev", "ApplyPolicy", "")
+	o.call("dev", "GetStatus", "")
+	o.call("root", "GetStatus", "")
+	o.call("root", "AdoptStore", "{'dryRun':true}")
+	o.call("socket", "SearchAudit", "{'repository':'pay/api'}")
 	want := []string{
 		"user:dev tag.delete refused pay/api[old] dev", "user:lead repository.delete refused hidden/app[] ",
 		"user:dev policy.apply refused [] dev", "user:dev admin.read refused [] ", "operator audit.read accepted [] ",
@@ -60,7 +62,7 @@ func TestCallsAreRecordedUnlessAnEventTellsOfThem(t *testing.T) {
 	if !slices.Equal(o.trail.lines, want) {
 		t.Errorf("got %q, expected %q", o.trail.lines, want)
 	}
-	for name, m := range methods() {
+	for name, m := range protoMethods() {
 		p := procedure(m)
 		if verb := rights[p].verb; (verb == policy.Administer || verb == policy.Delete) && name != "Examine" && name != "ListWebhooks" && name != "ListMirrors" && name != "ListRemotes" && name != "GetPause" && changeActions[p]+callActions[p] == "" {
 			t.Errorf("%s needs an action", name)

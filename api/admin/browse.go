@@ -14,29 +14,29 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// browse serves BrowseService.
-type browse struct {
-	history
+// browseService implements BrowseService.
+type browseService struct {
+	historyService
 	images *anatomy.Source
 }
 
-func (b browse) ListProjects(ctx context.Context, req *adminv1.ListProjectsRequest) (*adminv1.ListProjectsResponse, error) {
+func (b browseService) ListProjects(ctx context.Context, req *adminv1.ListProjectsRequest) (*adminv1.ListProjectsResponse, error) {
 	q, err := queryOf(req)
 	if err := cmp.Or(err, checkProject(req.GetName())); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListProjectsResponse{}
-	return out, look(ctx, b.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, b.ledger, "", func(v callerView) error {
 		browser := v.Browse(v.rights)
 		page, err := browser.Projects(req.GetName(), q)
 		for _, it := range page.Items {
 			p := &adminv1.Project{
-				Name: it.Name, Created: wall(it.GetCreated()), Verbs: b.verbs(v, it.Name+"/**"),
+				Name: it.Name, Created: stampTime(it.GetCreated()), Verbs: b.allowedVerbs(v, it.Name+"/**"),
 				Repositories: it.GetRepositories(), Bytes: it.GetBytes(), Manifests: it.GetManifests(), Tags: it.GetTags(),
 			}
 			if browser.ListsAll(it.Name) {
-				standing, unread := v.Quotas().Of(it.Name)
-				p.Quota, err = projectQuotaOf(standing), cmp.Or(err, unread)
+				standing, readErr := v.Quotas().Of(it.Name)
+				p.Quota, err = projectQuotaOf(standing), cmp.Or(err, readErr)
 			}
 			out.Projects = append(out.Projects, p)
 		}
@@ -45,21 +45,21 @@ func (b browse) ListProjects(ctx context.Context, req *adminv1.ListProjectsReque
 	})
 }
 
-func (b browse) DescribeImage(ctx context.Context, req *adminv1.DescribeImageRequest) (out *adminv1.DescribeImageResponse, err error) {
+func (b browseService) DescribeImage(ctx context.Context, req *adminv1.DescribeImageRequest) (out *adminv1.DescribeImageResponse, err error) {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return nil, err
 	}
-	err = look(ctx, b.ledger, req.GetRepository(), func(v sight) (err error) {
+	err = viewAsCaller(ctx, b.ledger, req.GetRepository(), func(v callerView) (err error) {
 		out, err = b.describe(ctx, v, req.GetRepository(), req.GetReference())
 		return err
 	})
 	return out, err
 }
 
-func (b browse) describe(ctx context.Context, v sight, repository, reference string) (*adminv1.DescribeImageResponse, error) {
-	v.SkipHotRows() // they are for pulls
+func (b browseService) describe(ctx context.Context, v callerView, repository, reference string) (*adminv1.DescribeImageResponse, error) {
+	v.SkipHotRows() // keep the cache for pulls
 	row, missing := v.Repository(repository)
-	d, err := v.image(repository, reference)
+	d, err := v.resolveExisting(repository, reference)
 	if err := cmp.Or(missing, err); err != nil {
 		return nil, err
 	}
@@ -68,26 +68,26 @@ func (b browse) describe(ctx context.Context, v sight, repository, reference str
 	if err != nil {
 		return nil, err
 	}
-	out.Verbs, out.Proxied = b.verbs(v, repository), repositoryOf(repository, row).GetProxied()
-	if tag, err := v.Tag(repository, reference); err == nil { // a digest is none
-		out.Tag = v.tag(repository, meta.TagItem{Name: reference, Tag: tag})
-		out.Tag.Undeletable = v.undeletable(repository, reference, out.GetVerbs())
+	out.Verbs, out.Proxied = b.allowedVerbs(v, repository), repositoryOf(repository, row).GetProxied()
+	if tag, err := v.Tag(repository, reference); err == nil { // fails if the reference is a digest
+		out.Tag = v.describeTag(repository, meta.TagItem{Name: reference, Tag: tag})
+		out.Tag.Undeletable = v.tagDeleteDenial(repository, reference, out.GetVerbs())
 	}
 	if out.Outline.Verdict, err = tagVerdict(v.View, repository, out.GetTag().GetName(), d, time.Now().UnixNano()); err != nil {
 		return nil, err
 	}
-	if out.Manifest, err = v.manifest(repository, d); err != nil {
+	if out.Manifest, err = v.describeManifest(repository, d); err != nil {
 		return nil, err
 	}
 	above, err := images.Indexes(d)
 	for _, d := range above {
-		index, unread := v.manifest(repository, d)
-		out.Indexes, err = append(out.Indexes, index), cmp.Or(err, unread)
+		index, readErr := v.describeManifest(repository, d)
+		out.Indexes, err = append(out.Indexes, index), cmp.Or(err, readErr)
 	}
 	return out, err
 }
 
-func (v sight) manifest(repository string, d meta.Digest) (*adminv1.Manifest, error) {
+func (v callerView) describeManifest(repository string, d meta.Digest) (*adminv1.Manifest, error) {
 	row, err := v.Manifest(repository, d)
 	if err != nil {
 		return nil, err
@@ -95,8 +95,8 @@ func (v sight) manifest(repository string, d meta.Digest) (*adminv1.Manifest, er
 	return manifestOf(v.View, repository, d, row)
 }
 
-// tag is tagOf with its protections.
-func (v sight) tag(repository string, it meta.TagItem) *adminv1.Tag {
+// describeTag is like tagOf, and adds the tag's protections.
+func (v callerView) describeTag(repository string, it meta.TagItem) *adminv1.Tag {
 	out := tagOf(it.Name, it.Tag)
 	for _, p := range v.rules().Protections(repository, it.Name) {
 		out.Protections = append(out.Protections, p.GetName())
@@ -104,8 +104,9 @@ func (v sight) tag(repository string, it meta.TagItem) *adminv1.Tag {
 	return out
 }
 
-// undeletable is why a caller with delete among their verbs may not delete a tag; else it is empty.
-func (v sight) undeletable(repository, tag string, verbs []string) string {
+// tagDeleteDenial returns the reason why a caller with delete permission may not delete a tag. It returns "" if the tag
+// can be deleted, or if verbs lacks that permission.
+func (v callerView) tagDeleteDenial(repository, tag string, verbs []string) string {
 	if !slices.Contains(verbs, string(policy.Delete)) {
 		return ""
 	}
@@ -115,17 +116,17 @@ func (v sight) undeletable(repository, tag string, verbs []string) string {
 	return ""
 }
 
-// verbs are those that the caller has on a name or a pattern.
-func (h history) verbs(v sight, repositories string) (out []string) {
-	for _, verb := range (target{}).verbs() {
-		if v.rights.Allows(verb, repositories) && (verb != policy.Delete || mayRemove(h.noDelete, v.rights) == nil) {
+// allowedVerbs returns the caller's permissions on a repository or pattern.
+func (h historyService) allowedVerbs(v callerView, repositories string) (out []string) {
+	for _, verb := range (checkTarget{}).verbs() {
+		if v.rights.Allows(verb, repositories) && (verb != policy.Delete || checkDeleteEnabled(h.noDelete, v.rights) == nil) {
 			out = append(out, string(verb))
 		}
 	}
 	return out
 }
 
-// listRequest is that of a list which can be searched and ordered.
+// listRequest is a request for a list that can be searched and sorted.
 type listRequest interface {
 	GetPageSize() int32
 	GetPageToken() string
@@ -146,7 +147,7 @@ func queryOf(req listRequest) (meta.Query, error) {
 	return meta.Query{Search: req.GetSearch(), Order: order, Token: req.GetPageToken(), Size: n}, err
 }
 
-// checkProject takes an empty name for none.
+// checkProject validates a project name. An empty name is valid and means no project.
 func checkProject(name string) error {
 	if name != "" && (strings.Contains(name, "/") || meta.ParseRepository(name) != nil) {
 		return invalid(metav1.Noun_NOUN_PROJECT, "project: got %.80q, expected the first component of a repository's name, such as team", name)

@@ -8,7 +8,7 @@ import (
 )
 
 func TestListsShowEachCallerTheirOwnPart(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("dev", "ListProjects", "", "'name':'pay'", "'repositories':'1'", "'tags':'2'", "'quota':{", "'verbs':['list','pull','push']", "!hidden")
 	o.want("dev", "ListProjects", "{'name':'hidden'}", "!hidden")
 	o.want("root", "ListProjects", "{'name':'empty'}", "'name':'empty'")
@@ -27,7 +27,7 @@ func TestListsShowEachCallerTheirOwnPart(t *testing.T) {
 }
 
 func TestAnImageIsDescribedByTagOrDigest(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	child := o.put(t, "pay/api", "child", nil, "")
 	index := o.put(t, "pay/api", "index", []meta.Digest{child}, "", "v2")
 	o.put(t, "pay/api", "signature", nil, "", signatureOf(index))
@@ -42,8 +42,8 @@ func TestAnImageIsDescribedByTagOrDigest(t *testing.T) {
 }
 
 func TestTheOrderByTimeWaitsForTheUpgradeAndSaysThatItIsBeingFilled(t *testing.T) {
-	o := newOffice(t)
-	defer func(own *meta.Solo) { o.ledger = own }(o.ledger) // which the rig closes
+	o := newAccessFixture(t)
+	defer func(own *meta.Solo) { o.ledger = own }(o.ledger) // the fixture closes its own ledger
 	o.ledger = formerCluster(t).(*meta.Solo)
 	if err := o.ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
 		t.Fatal(err)
@@ -55,7 +55,7 @@ func TestTheOrderByTimeWaitsForTheUpgradeAndSaysThatItIsBeingFilled(t *testing.T
 	o.propose(t, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
 	o.want("socket", "ListTags", newest, "'filling':true", "!'v1'")
 	o.want("socket", "ListTags", "{'repository':'pay/api'}", "!filling", "'v1'")
-	for range 2 { // the meters come first
+	for range 2 { // project sizes are measured first
 		o.propose(t, &metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
 	}
 	o.want("socket", "ListTags", newest, "!filling", "'v1'")

@@ -10,7 +10,7 @@ import (
 )
 
 func TestFreezesAreShownToThoseWhomTheyConcern(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	for _, pattern := range []string{"**", "hidden/**", "pay/api"} {
 		o.want("root", "SetFreeze", "{'repositories':'"+pattern+"','reason':'r','ttl':'60s'}")
 	}
@@ -25,23 +25,23 @@ func TestFreezesAreShownToThoseWhomTheyConcern(t *testing.T) {
 }
 
 func TestARunByOneRuleTakesOnlyItsTagsAndApprovesNothing(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.push("dev-old", "dev-safe", "other")
 	a.days(8)
 	a.push("dev-new")
 	a.rules("* 'deleteAfter':0")
 	a.want("root", "ApplyPolicy", "{'sections':['protect'],'policy':{'protections':[{'name':'p','repositories':['**'],'tags':['dev-safe'],'delete':['nobody']}]}}")
 	a.do(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 9, NodeId: "n"}}})
-	plan := a.plan() // it names more than the rule does
+	plan := a.plan() // the plan lists more than the rule selects
 	plan.Plan.Once = &metav1.RetentionRule{Name: "once", Repositories: []string{"**"}, Tags: []string{"dev-*"}, DeleteAfter: new(int64(604800e9))}
 	a.apply(plan)
 	a.is("dev-new dev-safe other 3")
 	a.want("root", "PlanRetention", "", "retention is paused")
 }
 
-// TestNoLoginKeepsOthersFromMeasuring. Each step runs while the measurements before it rest.
+// Each step runs while the earlier measurements are paused.
 func TestNoLoginKeepsOthersFromMeasuring(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	steps := []func(){
 		func() {
 			o.want("dev", "MeasureSpace", "", "unavailable", "for you")
@@ -52,7 +52,7 @@ func TestNoLoginKeepsOthersFromMeasuring(t *testing.T) {
 			o.want("socket", "MeasureSpace", "", "total")
 		},
 	}
-	rest := func() error {
+	throttle := func() error {
 		if len(steps) > 0 {
 			step := steps[0]
 			steps = steps[1:]
@@ -60,7 +60,7 @@ func TestNoLoginKeepsOthersFromMeasuring(t *testing.T) {
 		}
 		return nil
 	}
-	o.serve(func(c *Config) { c.Lifecycle.Rest = func(context.Context) func() error { return rest } })
+	o.serve(func(c *Config) { c.Lifecycle.Rest = func(context.Context) func() error { return throttle } })
 	for range 2 {
 		o.want("dev", "MeasureSpace", "", "total")
 	}
@@ -70,12 +70,12 @@ func TestNoLoginKeepsOthersFromMeasuring(t *testing.T) {
 }
 
 func TestALargePromotionIsRefusedItsTagAtTheStart(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	var platforms, indexes []meta.Digest
 	for i := range 200 {
 		platforms = append(platforms, o.put(t, "pay/api", fmt.Sprint("p", i), nil, ""))
 	}
-	for i := range stepsTried + 1 {
+	for i := range maxPreviewSteps + 1 {
 		indexes = append(indexes, o.put(t, "pay/api", fmt.Sprint("i", i), platforms[i:], ""))
 		indexes = append(indexes, o.put(t, "pay/api", fmt.Sprint("j", i), platforms[:199-i], ""))
 	}
@@ -90,19 +90,19 @@ func TestALargePromotionIsRefusedItsTagAtTheStart(t *testing.T) {
 const previewOfV1 = "{'from':'pay/api','reference':'v1','repository':'pay/new','tag':'v1','preview':true}"
 
 func TestAReadOnlyNodeRefusesThePreviewOfAPromotion(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) { c.ReadOnly = meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NODE, "read-only") })
 	o.want("root", "Promote", previewOfV1, "permission_denied", "read-only")
 }
 
 func TestAnIdleNodePromotesOnceAFreezeIsOver(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "SetFreeze", "{'repositories':'**','reason':'r','ttl':'0.000000001s'}")
 	o.want("root", "Promote", previewOfV1)
 }
 
 func TestMistypedPatternsGetAHint(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	for _, method := range []string{"MeasureSpace", "SetFreeze", "PlanRetention"} {
 		o.want("lead", method, "{'repositories':'pay'}", "permission_denied", "'pay/**'")
 		o.want("lead", method, "{'repositories':'hidden'}", "permission_denied", "!hidden/**")
@@ -113,7 +113,7 @@ func TestMistypedPatternsGetAHint(t *testing.T) {
 }
 
 func TestAPromotionMakesNoProjectOfAHost(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	to := func(name string) string {
 		return "{'from':'pay/api','reference':'v1','tag':'v1','repository':'" + name + "'}"
 	}
@@ -126,7 +126,7 @@ func TestAPromotionMakesNoProjectOfAHost(t *testing.T) {
 }
 
 func TestNoPatternIsPassedOffAsTheProjectLibrary(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "MeasureSpace", "{'repositories':'library'}", "not_found", "without a slash")
 	o.want("root", "MeasureSpace", "{'repositories':'library/**'}", "without a slash")
 	o.want("root", "MeasureSpace", "{'repositories':'pay/**'}", "!without a slash")

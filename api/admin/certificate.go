@@ -8,18 +8,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// certificate serves CertificateService.
-type certificate struct {
+// certificateService implements CertificateService.
+type certificateService struct {
 	ledger meta.Ledger
-	off    bool
+	noACME bool
 }
 
 // RenewCertificate implements CertificateService.
-func (c certificate) RenewCertificate(ctx context.Context, _ *adminv1.RenewCertificateRequest) (*adminv1.RenewCertificateResponse, error) {
-	if c.off {
+func (c certificateService) RenewCertificate(ctx context.Context, _ *adminv1.RenewCertificateRequest) (*adminv1.RenewCertificateResponse, error) {
+	if c.noACME {
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_CLUSTER,
 			"this node does not request certificates by ACME: enable http.tls.letsencrypt, or replace the file in http.tls.certificate")
 	}
-	_, err := cause(ctx, c.ledger, &metav1.Command{Kind: &metav1.Command_RenewCertificate{RenewCertificate: &metav1.RenewCertificate{}}})
+	_, err := propose(ctx, c.ledger, &metav1.Command{Kind: &metav1.Command_RenewCertificate{RenewCertificate: &metav1.RenewCertificate{}}})
 	return &adminv1.RenewCertificateResponse{}, err
 }

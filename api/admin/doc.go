@@ -1,20 +1,25 @@
-// Package admin is the operators' door: the services of pontoon.admin.v1 over
-// a meta.Ledger, for the CLI, for curl (JSON over HTTP) and for gRPC clients.
+// Package admin implements the admin API: the Connect services of pontoon.admin.v1, on top of a meta.Ledger. The CLI, the
+// web console, curl (JSON over HTTP) and gRPC clients use it.
 //
-// It promises that
+// rights.go lists every service and method, with its permission and audit action. The files of a service share a prefix,
+// such as access or gc.
 //
-//  1. whoever reaches the socket is who the kernel says (peer credentials), and is
-//     root or the user that runs the node; there is no password to lose;
-//  2. every list is one page of a linearizable state, and a removal is one the
-//     ledger decided, with the operator's name in its event;
-//  3. a preview runs the same reads as the removal, and changes nothing;
-//  4. status answers without a quorum, on the socket;
-//  5. a call that streams passes the same door as all others, and who hangs up ends the call, never a cycle
-//     of garbage collection;
-//  6. whoever comes another way (Remote) has logged in, and has the right that rights.go names for the method, by a fresh state;
-//  7. /v2/ on the socket (WithRegistry) takes nobody who came another way.
+// # Guarantees
 //
-// It does not end a call under way when its caller loses a right, decides no rule (meta does), frees
-// no storage, and keeps no state of its own. Between a preview and
-// its removal the registry may change: pass the digest on to be sure.
+//   - A caller on the admin socket is identified by the kernel's peer credentials, and is root or the user that runs the
+//     node. No password is involved.
+//   - Any other caller of the API (see Remote) has logged in and has the method's permission, checked against up-to-date
+//     state.
+//   - Each page of a list is read from one linearizable state. Every deletion is decided by the metadata store, and its
+//     event names the caller.
+//   - A preview runs the same reads as the deletion, and changes nothing.
+//   - On the admin socket, the status is available without a quorum.
+//   - Streaming calls are authorized like all others. Disconnecting ends the call, but never a garbage collection cycle.
+//   - The registry API on the admin socket (see WithRegistry) rejects requests that did not arrive through the socket.
+//
+// # Non-guarantees
+//
+//   - A running call is not aborted when its caller loses a permission.
+//   - The registry may change between a preview and the deletion. Pass the previewed digest to detect that.
+//   - The package does not evaluate access rules itself (package meta does), frees no storage, and keeps no state.
 package admin

@@ -11,30 +11,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// codeOf is the one place where a refusal's kind becomes a connect code. The
-// refusal itself travels as a detail, so that its names reach the caller.
-func codeOf(err error) error {
+// toConnectError is the only place that maps an error to a Connect code. A *meta.Error is also attached as an error
+// detail, so that the client receives its fields.
+func toConnectError(err error) error {
 	var coded *connect.Error
 	if errors.As(err, &coded) {
 		return err
 	}
-	var refusal *meta.Error
-	if !errors.As(err, &refusal) {
-		return connect.NewError(codeOfPlain(err), redacted{err})
+	var rejection *meta.Error
+	if !errors.As(err, &rejection) {
+		return connect.NewError(codeOfOtherError(err), redactedError{err})
 	}
-	out, told := connect.NewError(codeOfKind(refusal.Kind), redacted{err}), refusal.Proto()
-	told.Message = redact.Text(told.GetMessage())
-	if detail, derr := connect.NewErrorDetail(told); derr == nil {
+	out, details := connect.NewError(codeOfKind(rejection.Kind), redactedError{err}), rejection.Proto()
+	details.Message = redact.Text(details.GetMessage())
+	if detail, derr := connect.NewErrorDetail(details); derr == nil {
 		out.AddDetail(detail)
 	}
 	return out
 }
 
-// redacted is an error that does not repeat a secret which was sent in place of a name.
-type redacted struct{ error }
+// redactedError removes secrets from an error's text, in case a client sent a secret in place of a name.
+type redactedError struct{ error }
 
-func (e redacted) Error() string { return redact.Text(e.error.Error()) }
-func (e redacted) Unwrap() error { return e.error }
+func (e redactedError) Error() string { return redact.Text(e.error.Error()) }
+func (e redactedError) Unwrap() error { return e.error }
 
 func codeOfKind(k metav1.Kind) connect.Code {
 	switch k {
@@ -63,8 +63,9 @@ func codeOfKind(k metav1.Kind) connect.Code {
 	return connect.CodeInternal
 }
 
-// codeOfPlain is for what is no refusal: the caller's time, or a defect.
-func codeOfPlain(err error) connect.Code {
+// codeOfOtherError returns the code for an error that is not a *meta.Error: a timeout, a cancellation or an internal
+// error.
+func codeOfOtherError(err error) connect.Code {
 	switch {
 	case errors.Is(err, context.DeadlineExceeded):
 		return connect.CodeDeadlineExceeded

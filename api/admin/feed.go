@@ -19,46 +19,48 @@ import (
 )
 
 const (
-	// feedPause is the least time between two messages to a follower who has caught up, and feedBeat the most.
-	feedPause, feedBeat = 100 * time.Millisecond, 10 * time.Second
-	// maxFollowers bounds those of a node, and maxOwnFollowers those of one login. The socket has few connections, and counts as one.
-	maxFollowers, maxOwnFollowers = 1000, 8
-	maxFeedPatterns               = 100
+	// feedMinInterval and feedHeartbeat are the shortest and longest time between two messages to a reader that has
+	// caught up.
+	feedMinInterval, feedHeartbeat = 100 * time.Millisecond, 10 * time.Second
+	// maxReaders limits the readers of a node, and maxReadersPerLogin those of one subject. The admin socket counts as
+	// one subject.
+	maxReaders, maxReadersPerLogin = 1000, 8
+	maxFeedPatterns                = 100
 )
 
-// feed serves FeedService.
-type feed struct {
+// feedService implements FeedService.
+type feedService struct {
 	ledger   meta.Ledger
 	applied  func(context.Context, uint64) error
 	draining <-chan struct{}
-	rest     func(context.Context) func() error
+	throttle func(context.Context) func() error
 
-	mu        sync.Mutex // guards the counts
-	followers map[string]int
-	total     int
+	mu      sync.Mutex // guards readers and total
+	readers map[string]int
+	total   int
 }
 
-func newFeed(c Config, rest func(context.Context) func() error) adminv1connect.FeedServiceHandler {
+func newFeedService(c Config, throttle func(context.Context) func() error) adminv1connect.FeedServiceHandler {
 	if c.Applied == nil {
 		return adminv1connect.UnimplementedFeedServiceHandler{}
 	}
-	return &feed{ledger: c.Ledger, applied: c.Applied, draining: c.Draining, rest: rest, followers: map[string]int{}}
+	return &feedService{ledger: c.Ledger, applied: c.Applied, draining: c.Draining, throttle: throttle, readers: map[string]int{}}
 }
 
-// watch is one call of WatchEvents.
+// watch is the state of one WatchEvents call.
 type watch struct {
 	*adminv1.WatchEventsRequest
 	actions map[string]bool
-	// at is the last place that was read, once begun.
+	// at is the last position that was read. It is valid only if begun is true.
 	at    meta.EventCursor
 	begun bool
-	// life says in which life of the cluster that was; empty for the id of an event, which does not say.
-	life string
+	// incarnation identifies the cluster incarnation that at refers to. It is empty if the client gave a plain event ID.
+	incarnation string
 }
 
-// lifeOf tells the lives of a cluster apart. A recovery gives the indexes again that only the lost nodes had, so an index alone
-// could pass for a place in the new log.
-func lifeOf(s *metav1.System) string {
+// incarnationID identifies an incarnation of the cluster. After a recovery, log indexes that only the lost nodes had are
+// used again, so an index alone could be mistaken for a position in the new log.
+func incarnationID(s *metav1.System) string {
 	return fmt.Sprintf("%.4x", sha256.Sum256(fmt.Appendln(nil, s.GetClusterId(), s.GetIncarnation(), s.GetLife())))
 }
 
@@ -68,43 +70,43 @@ func newWatch(req *adminv1.WatchEventsRequest) (w *watch, err error) {
 		return nil, invalid(metav1.Noun_NOUN_NAME, "got %d repositories or actions, at most %d are accepted: use patterns", n, maxFeedPatterns)
 	}
 	for _, pattern := range req.GetRepositories() {
-		if _, err := selectionOf(pattern); err != nil {
+		if _, err := parsePattern(pattern); err != nil {
 			return nil, err
 		}
 	}
 	if w.actions, err = meta.SelectActions(req.GetActions()); err == nil && req.GetAfter() != "" && req.GetAfter() != "now" {
 		place, life, _ := strings.Cut(req.GetAfter(), "@")
 		w.at, err = meta.ParseEventID(place)
-		w.begun, w.life = true, life
+		w.begun, w.incarnation = true, life
 	}
 	return w, err
 }
 
-func (f *feed) WatchEvents(ctx context.Context, req *adminv1.WatchEventsRequest, to *connect.ServerStream[adminv1.WatchEventsResponse]) error {
+func (f *feedService) WatchEvents(ctx context.Context, req *adminv1.WatchEventsRequest, to *connect.ServerStream[adminv1.WatchEventsResponse]) error {
 	w, err := newWatch(req)
 	if err != nil {
 		return err
 	}
 	id, _ := identityOf(ctx)
-	if err := f.count(id.Subject, 1); err != nil {
+	if err := f.addReaders(id.Subject, 1); err != nil {
 		return err
 	}
-	defer func() { _ = f.count(id.Subject, -1) }() // leaving is never refused
-	rest := f.rest(ctx)
-	for proven, login := time.Now(), originOf(ctx).login; ; {
-		if login != nil && time.Since(proven) >= feedBeat { // the ledger knows nothing of a password that has changed
+	defer func() { _ = f.addReaders(id.Subject, -1) }() // decrementing cannot fail
+	throttle := f.throttle(ctx)
+	for lastLogin, login := time.Now(), originOf(ctx).login; ; {
+		if login != nil && time.Since(lastLogin) >= feedHeartbeat { // log in again: the state does not reflect a changed password
 			if id, err = login(); err != nil {
 				return err
 			}
-			proven = time.Now()
+			lastLogin = time.Now()
 		}
 		out, more := &adminv1.WatchEventsResponse{}, false
 		id.Time = time.Now().UnixNano()
-		if err := look(withIdentity(ctx, id), f.ledger, "", func(v sight) (err error) { more, err = w.read(v, out); return err }); err != nil {
+		if err := viewAsCaller(withIdentity(ctx, id), f.ledger, "", func(v callerView) (err error) { more, err = w.read(v, out); return err }); err != nil {
 			return err
 		}
-		out.Cursor = w.at.ID() + "@" + w.life
-		if err := cmp.Or(to.Send(out), rest()); err != nil || !more && !req.GetFollow() {
+		out.Cursor = w.at.ID() + "@" + w.incarnation
+		if err := cmp.Or(to.Send(out), throttle()); err != nil || !more && !req.GetFollow() {
 			return err
 		}
 		if err = ctx.Err(); !more {
@@ -116,32 +118,32 @@ func (f *feed) WatchEvents(ctx context.Context, req *adminv1.WatchEventsRequest,
 	}
 }
 
-func (f *feed) count(subject string, n int) error {
+func (f *feedService) addReaders(subject string, n int) error {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.total+n > maxFollowers || f.followers[subject]+n > maxOwnFollowers {
+	if f.total+n > maxReaders || f.readers[subject]+n > maxReadersPerLogin {
 		return meta.Refuse(metav1.Kind_KIND_QUOTA, metav1.Noun_NOUN_CURSOR,
-			"a node allows %d event readers for each login, and %d in total: stop one, or use another node", maxOwnFollowers, maxFollowers)
+			"a node allows %d event readers for each login, and %d in total: stop one, or use another node", maxReadersPerLogin, maxReaders)
 	}
 	f.total += n
-	if f.followers[subject] += n; f.followers[subject] == 0 {
-		delete(f.followers, subject)
+	if f.readers[subject] += n; f.readers[subject] == 0 {
+		delete(f.readers, subject)
 	}
 	return nil
 }
 
-// await returns when there may be more to tell, or a beat is due.
-func (f *feed) await(ctx context.Context, at meta.EventCursor) error {
+// await returns when there may be new events, or a heartbeat is due.
+func (f *feedService) await(ctx context.Context, at meta.EventCursor) error {
 	var waiter sync.WaitGroup
 	defer waiter.Wait()
-	beat, end := context.WithTimeout(ctx, feedBeat)
+	beat, end := context.WithTimeout(ctx, feedHeartbeat)
 	defer end()
 	waiter.Go(func() {
 		defer end()
 		select {
 		case <-beat.Done():
-		case <-time.After(feedPause):
-			_ = f.applied(beat, at.Index+1) // the next look tells of a state that has closed
+		case <-time.After(feedMinInterval):
+			_ = f.applied(beat, at.Index+1) // the next read reports a closed state
 		}
 	})
 	select {
@@ -152,16 +154,16 @@ func (f *feed) await(ctx context.Context, at meta.EventCursor) error {
 	}
 }
 
-// read fills in the next message, and says whether the view has more.
-func (w *watch) read(v sight, out *adminv1.WatchEventsResponse) (bool, error) {
+// read fills in the next message, and reports whether the view has more events.
+func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, error) {
 	trimmed, until, err := v.Followers().Trimmed()
-	system, unread := v.System()
-	if err := cmp.Or(err, unread); err != nil {
+	system, readErr := v.System()
+	if err := cmp.Or(err, readErr); err != nil {
 		return false, err
 	}
-	life := lifeOf(system)
-	undone := w.life != "" && w.life != life
-	if w.life = life; undone && w.at.Index > v.Index() {
+	life := incarnationID(system)
+	undone := w.incarnation != "" && w.incarnation != life
+	if w.incarnation = life; undone && w.at.Index > v.Index() {
 		w.at = meta.EndOf(v.Index())
 	}
 	switch {
@@ -172,22 +174,23 @@ func (w *watch) read(v sight, out *adminv1.WatchEventsResponse) (bool, error) {
 	case !w.begun && w.GetAfter() != "":
 		w.at = meta.EndOf(v.Index())
 	case w.begun && trimmed.Compare(w.at) > 0:
-		out.Gap = &adminv1.Gap{Cause: "trimmed", Time: wallTime(until)}
+		out.Gap = &adminv1.Gap{Cause: "trimmed", Time: timestampOf(until)}
 	}
-	for _, name := range w.GetRepositories() { // an empty answer would pass for an all-clear
+	for _, name := range w.GetRepositories() { // an empty result would suggest that nothing happened
 		if !strings.Contains(name, "*") && !v.rights.Allows(policy.Pull, name) {
-			return false, v.may(policy.Pull, name)
+			return false, v.authorize(policy.Pull, name)
 		}
 	}
 	from := w.at
-	events, more, err := v.Events(from, pageBound)
+	events, more, err := v.Events(from, maxPageSize)
 	if w.begun, w.at = true, meta.EndOf(v.Index()); more {
 		w.at = events[len(events)-1].EventCursor
 	}
 	for i, e := range events {
-		// A reader who comes to a restore from beyond the last event that it kept has seen what was undone.
+		// If a restore is the first event after the reader's position, the reader may have seen events that the restore
+		// undid.
 		if e.GetAction() == metav1.Action_ACTION_RESTORE_CLUSTER && i == 0 && from.Index > 0 {
-			out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: wallTime(e.GetWallTime())})
+			out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: timestampOf(e.GetWallTime())})
 		}
 		if name := e.GetRepository(); w.actions[meta.ContentAction(e.GetAction())] && v.rights.Allows(policy.Pull, name) &&
 			(len(w.GetRepositories()) == 0 || policy.Covers(w.GetRepositories(), name)) {
@@ -195,14 +198,14 @@ func (w *watch) read(v sight, out *adminv1.WatchEventsResponse) (bool, error) {
 		}
 	}
 	if undone {
-		out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: wallTime(v.WallTime())})
+		out.Gap = cmp.Or(out.GetGap(), &adminv1.Gap{Cause: "restored", Time: timestampOf(v.WallTime())})
 	}
 	return more, err
 }
 
 func changeOf(e meta.EventItem, rights policy.Rights) *adminv1.Change {
 	c := &adminv1.Change{
-		Id: e.ID(), Time: wallTime(e.GetWallTime()), Action: meta.ContentAction(e.GetAction()), Repository: e.GetRepository(), Tag: e.GetTag(),
+		Id: e.ID(), Time: timestampOf(e.GetWallTime()), Action: meta.ContentAction(e.GetAction()), Repository: e.GetRepository(), Tag: e.GetTag(),
 		MediaType: e.GetMediaType(), Size: e.GetSize(), User: e.GetActor(), Host: e.GetHost(), UserAgent: e.GetUserAgent(), RequestId: e.GetRequestId(),
 		Findings: e.GetFindings(),
 	}

@@ -22,8 +22,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// listener answers a function that calls the feed over gRPC, from afar.
-func (o *office) listener(who string) func(*adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
+// listener returns a function that calls WatchEvents over gRPC as a remote user.
+func (o *accessFixture) listener(who string) func(*adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Set("Who", who)
 		Remote(o.services, o).ServeHTTP(w, r)
@@ -43,8 +43,8 @@ func (o *office) listener(who string) func(*adminv1.WatchEventsRequest) *connect
 }
 
 func TestTheFeedGoesOnFromAnyEvent(t *testing.T) {
-	o := newOffice(t)
-	const tags = pageBound + 100
+	o := newAccessFixture(t)
+	const tags = maxPageSize + 100
 	for i := 0; i < tags; i += 10 {
 		o.put(t, "pay/many", "m", nil, "", strings.Fields(fmt.Sprint(i, i+1, i+2, i+3, i+4, i+5, i+6, i+7, i+8, i+9))...)
 	}
@@ -74,13 +74,13 @@ func TestTheFeedGoesOnFromAnyEvent(t *testing.T) {
 	o.want("dev", "WatchEvents", "{'actions':['blob']}", "!gap")
 	o.want("dev", "WatchEvents", "{'after':'99999'}", "failed_precondition")
 	o.want("dev", "WatchEvents", "{'repositories':['pay']}", "permission_denied")
-	for _, bad := range []string{"'after':'1.'", "'actions':['ta']", "'repositories':['*']"} {
-		o.want("dev", "WatchEvents", "{"+bad+"}", "invalid_argument")
+	for _, patternErr := range []string{"'after':'1.'", "'actions':['ta']", "'repositories':['*']"} {
+		o.want("dev", "WatchEvents", "{"+patternErr+"}", "invalid_argument")
 	}
 }
 
 func TestAFollowerIsJudgedAtEachEvent(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	s := o.listener("dev")(&adminv1.WatchEventsRequest{After: "now", Follow: true, Actions: []string{"tag.push"}})
 	s.Receive()
 	next := func(want string) {
@@ -108,41 +108,41 @@ func TestAFollowerIsJudgedAtEachEvent(t *testing.T) {
 	codeIs(t, s.Err(), connect.CodeUnauthenticated)
 }
 
-// TestAFollowerEndsWithTheirPassword, of which the ledger knows nothing.
+// A stream ends when its reader's password changes, although the state does not record that.
 func TestAFollowerEndsWithTheirPassword(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	synctest.Test(t, func(t *testing.T) {
-		if got := o.followForAMinute(t, goodUntil{o.ids["dev"], time.Now().Add(time.Second)}); !strings.Contains(got, "unauthenticated") {
+		if got := o.followForAMinute(t, expiringLogin{o.ids["dev"], time.Now().Add(time.Second)}); !strings.Contains(got, "unauthenticated") {
 			t.Errorf("got %s", got)
 		}
 	})
 }
 
 func TestAnIdleFollowerCostsOnlyItsBeats(t *testing.T) {
-	o := newOffice(t)
-	ledger := &watched{Ledger: o.ledger}
+	o := newAccessFixture(t)
+	ledger := &countingLedger{Ledger: o.ledger}
 	o.serve(func(c *Config) { c.Ledger = ledger })
 	synctest.Test(t, func(t *testing.T) {
-		got := o.followForAMinute(t, goodUntil{o.ids["dev"], time.Now().Add(time.Hour)})
+		got := o.followForAMinute(t, expiringLogin{o.ids["dev"], time.Now().Add(time.Hour)})
 		if beats := strings.Count(got, "cursor"); beats < 6 || ledger.views > 2*beats {
 			t.Errorf("%d messages took %d views", beats, ledger.views)
 		}
 	})
 }
 
-// watched counts the views of a ledger.
-type watched struct {
+// countingLedger counts the views of a ledger.
+type countingLedger struct {
 	meta.Ledger
 	views int
 }
 
-func (w *watched) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (w *countingLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	w.views++
 	return w.Ledger.View(ctx, read, fn)
 }
 
-// followForAMinute is for simulated time.
-func (o *office) followForAMinute(t *testing.T, login Login) string {
+// followForAMinute reads the event stream for a minute of simulated time.
+func (o *accessFixture) followForAMinute(t *testing.T, login Login) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const body = "\x00\x00\x00\x00\x0f" + `{"follow":true}`
@@ -152,13 +152,13 @@ func (o *office) followForAMinute(t *testing.T, login Login) string {
 	return w.Body.String()
 }
 
-// goodUntil is a login whose password is changed at a time.
-type goodUntil struct {
+// expiringLogin is a Login whose password changes at a given time.
+type expiringLogin struct {
 	id  policy.Identity
 	end time.Time
 }
 
-func (g goodUntil) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+func (g expiringLogin) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
 	if time.Now().After(g.end) {
 		return policy.Identity{}, nil
 	}
@@ -166,7 +166,7 @@ func (g goodUntil) Authorize(*http.Request, ...policy.Access) (policy.Identity, 
 }
 
 func TestTheFeedNamesTheSourceOfAMountOnlyToWhoMayPullFromIt(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	v := o.ledger.State().View()
 	defer v.Close()
 	for source, want := range map[string]string{"pay/api": "pay/api", "hidden/app": ""} {
@@ -178,13 +178,13 @@ func TestTheFeedNamesTheSourceOfAMountOnlyToWhoMayPullFromIt(t *testing.T) {
 }
 
 func TestFollowersAreBoundedAndHoldNoDrainUp(t *testing.T) {
-	o, draining := newOffice(t), make(chan struct{})
+	o, draining := newAccessFixture(t), make(chan struct{})
 	o.serve(func(c *Config) { c.Draining = draining })
 	listen, req := o.listener("dev"), &adminv1.WatchEventsRequest{Follow: true}
 	first := listen(req)
 	first.Receive()
-	for i := 2; i <= maxOwnFollowers+1; i++ {
-		if s := listen(req); s.Receive() != (i <= maxOwnFollowers) {
+	for i := 2; i <= maxReadersPerLogin+1; i++ {
+		if s := listen(req); s.Receive() != (i <= maxReadersPerLogin) {
 			t.Fatalf("follower %d: %v", i, s.Err())
 		}
 	}
@@ -200,7 +200,7 @@ func TestFollowersAreBoundedAndHoldNoDrainUp(t *testing.T) {
 func TestWhoReadBeyondARestoreIsTold(t *testing.T) {
 	store, _ := kv.OpenMemory()
 	defer store.Close()
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	var file bytes.Buffer
 	o.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error { return v.Export(&file) })
 	o.put(t, "pay/api", "undone", nil, "", "undone")
@@ -216,10 +216,10 @@ func TestWhoReadBeyondARestoreIsTold(t *testing.T) {
 	o.want("dev", "WatchEvents", "{'after':'"+cursor+"'}", "!gap")
 }
 
-// TestWhoReadBeyondARecoveryIsTold: the node that was left had missed entries, and their indexes are given again.
+// The surviving node had missed log entries, and their indexes are used again after the recovery.
 func TestWhoReadBeyondARecoveryIsTold(t *testing.T) {
 	for _, since := range []int{0, 5} {
-		lost, left := newOffice(t), newOffice(t)
+		lost, left := newAccessFixture(t), newAccessFixture(t)
 		for _, tag := range strings.Fields("a b c") {
 			lost.put(t, "pay/api", "undone", nil, "", tag)
 		}

@@ -11,43 +11,45 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Collector is what the node knows of garbage collection beside the ledger: its store, whose it is, and the code that
-// decides. Its errors are refusals that say what to do.
+// Collector provides the parts of garbage collection that need the blob store or the collector's own logic. Its errors
+// are *meta.Error values that say what to do.
 type Collector interface {
-	// Settings fills in what the node's configuration, the owner mark and the bucket say; it asks the store.
+	// Settings fills in the node's configuration, the ownership marker and the bucket's settings. It queries the blob
+	// store.
 	Settings(ctx context.Context, into *adminv1.GetCollectionResponse)
-	// Plan calls yield with each thing that a cycle would take now, and the sum at the end. It changes nothing.
+	// Plan calls yield for each item that a cycle would delete now, and finally with the totals. It changes nothing.
 	Plan(ctx context.Context, forgetEpochs []string, yield func(*adminv1.PlanCycleResponse) error) error
-	// Verify calls yield with each difference, progress now and then, and the sum at the end.
+	// Verify calls yield for each difference between the metadata and the store, periodically with progress, and finally
+	// with the totals.
 	Verify(ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error
-	// Adopt takes the owner mark from the cluster that the request names, or makes one where there is none. yield is told
-	// how the search for lost layers goes, where one is needed.
+	// Adopt takes ownership of the store from the cluster that the request names, or creates the ownership marker if
+	// there is none. If a search for lost layers is needed, yield receives its progress.
 	Adopt(ctx context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error)
 }
 
-// collection serves CollectionService.
-type collection struct {
+// gcService implements CollectionService, the API of garbage collection.
+type gcService struct {
 	ledger    meta.Ledger
 	collector Collector
 	// holds is Config.Holds.
 	holds func(context.Context, *adminv1.GetCollectionResponse) error
-	// poll is how often a cycle that somebody waits for is looked at.
+	// poll is the interval at which a cycle is polled for a waiting client.
 	poll time.Duration
-	// begin is for how long they wait while no cycle runs.
-	begin time.Duration
+	// startTimeout is how long a client waits while no cycle is running.
+	startTimeout time.Duration
 }
 
 const (
-	// cyclesShown is the default of ListCycles, cyclesBound its most: the history has no more.
-	cyclesShown = 20
-	cyclesBound = 100
-	// cyclePoll is how often somebody who waits hears of a cycle that comes on.
-	cyclePoll = 500 * time.Millisecond
-	// cycleBegin is many times what a leader takes to see a request, and longer than most changes of leadership.
-	cycleBegin = time.Minute
+	// defaultCycles and maxCycles are the default and the limit of ListCycles. No more cycles than that are stored.
+	defaultCycles     = 20
+	maxCycles         = 100
+	cyclePollInterval = 500 * time.Millisecond
+	// cycleStartTimeout is many times longer than a leader needs to notice a request, and longer than most leader
+	// elections.
+	cycleStartTimeout = time.Minute
 )
 
-func (c *collection) GetCollection(ctx context.Context, req *adminv1.GetCollectionRequest) (*adminv1.GetCollectionResponse, error) {
+func (c *gcService) GetCollection(ctx context.Context, req *adminv1.GetCollectionRequest) (*adminv1.GetCollectionResponse, error) {
 	out := &adminv1.GetCollectionResponse{}
 	err := c.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, err := v.Collection()
@@ -59,16 +61,16 @@ func (c *collection) GetCollection(ctx context.Context, req *adminv1.GetCollecti
 			return err
 		}
 		if ask := row.GetRequested(); ask != nil {
-			out.Requested = wallTime(ask.GetFirst().GetWallTime())
+			out.Requested = timestampOf(ask.GetFirst().GetWallTime())
 		}
 		out.Running = cycleOf(row.GetRunning())
 		if len(history) > 0 {
 			out.Last = cycleOf(history[0])
 		}
-		if out.Linking, err = linkWalk(v); err != nil {
+		if out.Linking, err = linkProgress(v); err != nil {
 			return err
 		}
-		out.Oldest, err = oldestOf(v, nil)
+		out.Oldest, err = oldestBackup(v, nil)
 		return err
 	})
 	if err != nil {
@@ -83,24 +85,25 @@ func (c *collection) GetCollection(ctx context.Context, req *adminv1.GetCollecti
 	return out, nil
 }
 
-// linkWalk is how far the walk is that comes before all cycles; nil before it has begun, as in a new cluster, and once it has ended.
-// It goes by digest, and these are spread evenly, so the first byte of the last one says how much is done.
-func linkWalk(v *meta.View) (*adminv1.LinkWalk, error) {
-	row, goes, err := v.Linking()
+// linkProgress returns the progress of the one-time scan of all manifests that precedes the first cycle. It returns nil
+// before the scan has begun, as in a new cluster, and after it has ended. The scan runs in digest order and digests are
+// evenly distributed, so the first byte of the last digest gives the percentage.
+func linkProgress(v *meta.View) (*adminv1.LinkWalk, error) {
+	row, running, err := v.Linking()
 	after := row.GetAfter()
-	if err != nil || !goes || len(after) < 2 {
+	if err != nil || !running || len(after) < 2 {
 		return nil, err
 	}
-	return &adminv1.LinkWalk{Visited: row.GetVisited(), Linked: row.GetLinked(), Percent: int32(after[1]) * 100 / 256}, nil // behind the algorithm
+	return &adminv1.LinkWalk{Visited: row.GetVisited(), Linked: row.GetLinked(), Percent: int32(after[1]) * 100 / 256}, nil // after[0] is the algorithm
 }
 
-func (c *collection) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequest) (*adminv1.ListCyclesResponse, error) {
+func (c *gcService) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequest) (*adminv1.ListCyclesResponse, error) {
 	n := int(req.GetCount())
-	if n < 0 || n > cyclesBound {
-		return nil, invalid(metav1.Noun_NOUN_CYCLE, "count: got %d, expected 1 to %d, or 0 for %d", n, cyclesBound, cyclesShown)
+	if n < 0 || n > maxCycles {
+		return nil, invalid(metav1.Noun_NOUN_CYCLE, "count: got %d, expected 1 to %d, or 0 for %d", n, maxCycles, defaultCycles)
 	}
 	if n == 0 {
-		n = cyclesShown
+		n = defaultCycles
 	}
 	out := &adminv1.ListCyclesResponse{}
 	return out, c.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
@@ -112,24 +115,24 @@ func (c *collection) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequ
 	})
 }
 
-// cycleOf is a row as operators see it; nil stays nil.
+// cycleOf converts a stored cycle to its API form. It returns nil for nil.
 func cycleOf(row *metav1.Cycle) *adminv1.Cycle {
 	if row == nil {
 		return nil
 	}
 	out := &adminv1.Cycle{
 		Id: row.GetBegun().GetIndex(), Trigger: row.GetTrigger(), RequestedBy: row.GetRequest().GetFirst().GetActor(),
-		Untagged: row.GetUntagged(), ForgetEpochs: row.GetForgetEpochs(), Begun: wallTime(row.GetBegun().GetWallTime()),
+		Untagged: row.GetUntagged(), ForgetEpochs: row.GetForgetEpochs(), Begun: timestampOf(row.GetBegun().GetWallTime()),
 		Phase: row.GetPhase(), Outcome: row.GetOutcome(), Count: row.GetCount(), Kept: row.GetKept(), Trouble: row.GetTrouble(),
 	}
 	if row.GetEnded() != nil {
-		out.Ended = wallTime(row.GetEnded().GetWallTime())
+		out.Ended = timestampOf(row.GetEnded().GetWallTime())
 	}
 	return out
 }
 
-// wallTime is a wall time of the state; nil for none.
-func wallTime(nanoseconds int64) *timestamppb.Timestamp {
+// timestampOf converts Unix nanoseconds to a timestamp. It returns nil for 0.
+func timestampOf(nanoseconds int64) *timestamppb.Timestamp {
 	if nanoseconds == 0 {
 		return nil
 	}

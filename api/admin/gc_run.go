@@ -13,12 +13,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (c *collection) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse]) error {
-	asked, err := c.request(ctx, nil)
+func (c *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse]) error {
+	requestIndex, err := c.proposeCycle(ctx, nil)
 	if err != nil {
 		return err
 	}
-	last := &adminv1.RunCycleResponse{Request: asked}
+	last := &adminv1.RunCycleResponse{Request: requestIndex}
 	if err := stream.Send(last); err != nil || !req.GetWait() {
 		return err
 	}
@@ -26,10 +26,10 @@ func (c *collection) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest,
 	defer tick.Stop()
 	moved := time.Now()
 	for {
-		now, busy, err := c.answerTo(ctx, asked)
+		now, busy, err := c.cycleForRequest(ctx, requestIndex)
 		switch {
 		case meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE && ctx.Err() == nil:
-			now = last // no leader for the moment: the next one goes on with the cycle
+			now = last // there is no leader now; the next one continues the cycle
 			busy = last.GetCycle() != nil
 		case err != nil:
 			return err
@@ -38,16 +38,16 @@ func (c *collection) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest,
 			if err := stream.Send(now); err != nil {
 				return err
 			}
-			last, busy = now, true // also while the walk that comes before all cycles goes on
+			last, busy = now, true // progress of the initial manifest scan also counts
 		}
 		if now.GetCycle().GetEnded() != nil {
 			return nil
 		}
 		if busy {
 			moved = time.Now()
-		} else if time.Since(moved) > c.begin {
+		} else if time.Since(moved) > c.startTimeout {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CYCLE, "no node started the cycle within %v: either there is no leader, "+
-				"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", c.begin)
+				"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", c.startTimeout)
 		}
 		select {
 		case <-tick.C:
@@ -57,8 +57,8 @@ func (c *collection) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest,
 	}
 }
 
-// request asks for a cycle and answers the index of the request.
-func (c *collection) request(ctx context.Context, forgetEpochs []string) (uint64, error) {
+// proposeCycle requests a cycle and returns the log index of the request.
+func (c *gcService) proposeCycle(ctx context.Context, forgetEpochs []string) (uint64, error) {
 	command := requestCycle(forgetEpochs)
 	command.Envelope = envelope(ctx)
 	res, err := c.ledger.Propose(ctx, command)
@@ -69,28 +69,28 @@ func requestCycle(forgetEpochs []string) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{ForgetEpochs: forgetEpochs}}}
 }
 
-// answerTo is the cycle that answers a request: of those whose last request is not before it the first that began. busy: it, or
-// another one, runs.
-func (c *collection) answerTo(ctx context.Context, asked uint64) (out *adminv1.RunCycleResponse, busy bool, err error) {
-	out = &adminv1.RunCycleResponse{Request: asked}
-	err = c.ledger.View(ctx, meta.Read{MinIndex: asked}, func(v *meta.View) error {
+// cycleForRequest returns the earliest cycle that serves the request at the given log index: the first whose last request
+// is not older. busy reports whether any cycle is running.
+func (c *gcService) cycleForRequest(ctx context.Context, requestIndex uint64) (out *adminv1.RunCycleResponse, busy bool, err error) {
+	out = &adminv1.RunCycleResponse{Request: requestIndex}
+	err = c.ledger.View(ctx, meta.Read{MinIndex: requestIndex}, func(v *meta.View) error {
 		row, err := v.Collection()
 		if err != nil {
 			return err
 		}
-		history, err := v.Cycles(cyclesBound)
+		history, err := v.Cycles(maxCycles)
 		if err != nil {
 			return err
 		}
-		if out.Linking, err = linkWalk(v); err != nil {
+		if out.Linking, err = linkProgress(v); err != nil {
 			return err
 		}
 		busy = row.GetRunning() != nil
-		if run := row.GetRunning(); run.GetRequest().GetLast().GetIndex() >= asked {
+		if run := row.GetRunning(); run.GetRequest().GetLast().GetIndex() >= requestIndex {
 			out.Cycle = cycleOf(run)
 		}
-		for _, ended := range history { // the last first
-			if ended.GetRequest().GetLast().GetIndex() >= asked {
+		for _, ended := range history { // newest first
+			if ended.GetRequest().GetLast().GetIndex() >= requestIndex {
 				out.Cycle = cycleOf(ended)
 			}
 		}
@@ -99,25 +99,25 @@ func (c *collection) answerTo(ctx context.Context, asked uint64) (out *adminv1.R
 	return out, busy, err
 }
 
-func (c *collection) PlanCycle(ctx context.Context, req *adminv1.PlanCycleRequest, stream *connect.ServerStream[adminv1.PlanCycleResponse]) error {
+func (c *gcService) PlanCycle(ctx context.Context, req *adminv1.PlanCycleRequest, stream *connect.ServerStream[adminv1.PlanCycleResponse]) error {
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
 	}
 	return c.collector.Plan(ctx, req.GetForgetEpochs(), stream.Send)
 }
 
-func (c *collection) VerifyStore(ctx context.Context, req *adminv1.VerifyStoreRequest, stream *connect.ServerStream[adminv1.VerifyStoreResponse]) error {
+func (c *gcService) VerifyStore(ctx context.Context, req *adminv1.VerifyStoreRequest, stream *connect.ServerStream[adminv1.VerifyStoreResponse]) error {
 	return c.collector.Verify(ctx, req.GetMarkLost(), envelope(ctx), stream.Send)
 }
 
-func (c *collection) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse]) error {
-	if len(req.GetFrom()) > nameBound {
-		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker", len(req.GetFrom()), nameBound)
+func (c *gcService) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse]) error {
+	if len(req.GetFrom()) > maxNameLength {
+		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker", len(req.GetFrom()), maxNameLength)
 	}
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
 	}
-	if err := c.mayForget(ctx, req.GetForgetEpochs()); err != nil {
+	if err := c.checkCanForget(ctx, req.GetForgetEpochs()); err != nil {
 		return err
 	}
 	adoption, err := c.collector.Adopt(ctx, req, envelope(ctx), func(search *adminv1.VerifyStoreResponse) error {
@@ -127,7 +127,7 @@ func (c *collection) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequ
 		return err
 	}
 	if len(req.GetForgetEpochs()) > 0 && !req.GetDryRun() {
-		if adoption.Request, err = c.request(ctx, req.GetForgetEpochs()); err != nil {
+		if adoption.Request, err = c.proposeCycle(ctx, req.GetForgetEpochs()); err != nil {
 			return err
 		}
 	}
@@ -135,30 +135,30 @@ func (c *collection) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequ
 }
 
 const (
-	epochsBound = 100
-	epochBound  = 32
+	maxEpochs      = 100
+	maxEpochLength = 32
 )
 
-// checkEpochs bounds the epochs to forget; the ledger decides what each is.
+// checkEpochs validates the number and syntax of the epochs to forget. Apply decides whether each can be forgotten.
 func checkEpochs(epochs []string) error {
-	if len(epochs) > epochsBound {
-		return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: got %d, at most %d", len(epochs), epochsBound)
+	if len(epochs) > maxEpochs {
+		return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: got %d, at most %d", len(epochs), maxEpochs)
 	}
 	for _, e := range epochs {
-		ok := len(e) >= 1 && len(e) <= epochBound
+		ok := len(e) >= 1 && len(e) <= maxEpochLength
 		for i := range len(e) {
 			ok = ok && (e[i] >= 'a' && e[i] <= 'z' || e[i] >= '0' && e[i] <= '9')
 		}
 		if !ok {
-			return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: got %.64q, expected 1 to %d lowercase letters and digits", e, epochBound)
+			return invalid(metav1.Noun_NOUN_CYCLE, "forget_epochs: got %.64q, expected 1 to %d lowercase letters and digits", e, maxEpochLength)
 		}
 	}
 	return nil
 }
 
-// mayForget refuses this cluster's own epoch, and any in a cluster whose command version knows of none, before the mark is
-// taken for it.
-func (c *collection) mayForget(ctx context.Context, epochs []string) error {
+// checkCanForget rejects this cluster's own epoch, and any epoch if the cluster's version cannot forget epochs. It runs
+// before the ownership marker is changed.
+func (c *gcService) checkCanForget(ctx context.Context, epochs []string) error {
 	if len(epochs) == 0 {
 		return nil
 	}

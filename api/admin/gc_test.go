@@ -20,8 +20,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// keeper is a Collector that notes what it was asked, and refuses when it has a refusal.
-type keeper struct {
+// fakeCollector is a Collector that records its calls, and fails if an error is set.
+type fakeCollector struct {
 	verb, from       string
 	epochs           []string
 	markLost, dryRun bool
@@ -29,11 +29,11 @@ type keeper struct {
 	refusal          error
 }
 
-func (k *keeper) Settings(_ context.Context, into *adminv1.GetCollectionResponse) {
+func (k *fakeCollector) Settings(_ context.Context, into *adminv1.GetCollectionResponse) {
 	into.Schedule, into.Mark = "never", &adminv1.OwnerMark{Held: true, SweptThrough: 7}
 }
 
-func (k *keeper) Plan(_ context.Context, epochs []string, yield func(*adminv1.PlanCycleResponse) error) error {
+func (k *fakeCollector) Plan(_ context.Context, epochs []string, yield func(*adminv1.PlanCycleResponse) error) error {
 	k.verb, k.epochs = "plan", epochs
 	for _, action := range []string{"condemn", "delete"} {
 		if err := yield(&adminv1.PlanCycleResponse{Kind: &adminv1.PlanCycleResponse_Item{Item: &adminv1.PlanItem{Action: action, Bytes: 1 << 40}}}); err != nil {
@@ -43,12 +43,12 @@ func (k *keeper) Plan(_ context.Context, epochs []string, yield func(*adminv1.Pl
 	return k.refusal
 }
 
-func (k *keeper) Verify(_ context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
+func (k *fakeCollector) Verify(_ context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
 	k.verb, k.markLost, k.by = "verify", markLost, by
 	return errors.Join(yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Sum{Sum: &adminv1.VerifySum{Blobs: 3}}}), k.refusal)
 }
 
-func (k *keeper) Adopt(_ context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
+func (k *fakeCollector) Adopt(_ context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
 	k.verb, k.from, k.dryRun, k.by = "adopt", req.GetFrom(), req.GetDryRun(), by
 	if err := yield(&adminv1.VerifyStoreResponse{}); err != nil {
 		return nil, err
@@ -56,8 +56,8 @@ func (k *keeper) Adopt(_ context.Context, req *adminv1.AdoptStoreRequest, by *me
 	return &adminv1.Adoption{Search: true}, k.refusal
 }
 
-// propose commits a command of the collector or of the backup duty.
-func (r *rig) propose(t *testing.T, c *metav1.Command) uint64 {
+// propose commits a command as the collector or the backup job would.
+func (r *fixture) propose(t *testing.T, c *metav1.Command) uint64 {
 	t.Helper()
 	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:test"}}
 	res, err := r.ledger.Propose(t.Context(), c)
@@ -67,12 +67,12 @@ func (r *rig) propose(t *testing.T, c *metav1.Command) uint64 {
 	return res.GetIndex()
 }
 
-func (r *rig) begin(t *testing.T, trigger metav1.CycleTrigger) uint64 {
+func (r *fixture) begin(t *testing.T, trigger metav1.CycleTrigger) uint64 {
 	t.Helper()
 	return r.propose(t, &metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: &metav1.BeginCycle{Trigger: trigger}}})
 }
 
-func (r *rig) advance(t *testing.T, cycle uint64, phase metav1.CyclePhase, outcome metav1.CycleOutcome) {
+func (r *fixture) advance(t *testing.T, cycle uint64, phase metav1.CyclePhase, outcome metav1.CycleOutcome) {
 	t.Helper()
 	r.propose(t, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: &metav1.AdvanceCycle{
 		Cycle: cycle, Phase: phase, Outcome: outcome, Kept: &metav1.CycleKept{Bytes: 5},
@@ -89,9 +89,9 @@ const (
 	troubled  = metav1.CycleOutcome_CYCLE_OUTCOME_TROUBLED
 )
 
-// A request that comes while a cycle runs is answered by the next one, not by that.
+// A request that arrives during a cycle is served by the next cycle.
 func TestWhoWaitsIsToldOfTheCycleThatAnswersThem(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	other := r.begin(t, scheduled)
 	stream, err := r.collection.RunCycle(t.Context(), &adminv1.RunCycleRequest{Wait: true})
 	if err != nil {
@@ -117,7 +117,7 @@ func TestWhoWaitsIsToldOfTheCycleThatAnswersThem(t *testing.T) {
 	if got := next(); got.GetCycle().GetPhase() != marking || got.GetCycle().GetEnded() != nil {
 		t.Fatalf("on its way: got %v", got)
 	}
-	// Somebody asks again: what answers them is another one.
+	// A second request is served by another cycle.
 	r.propose(t, &metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{}}})
 	r.advance(t, own, sweeping, troubled)
 	if got := next(); got.GetCycle().GetId() != own || got.GetCycle().GetOutcome() != troubled || got.GetCycle().GetEnded() == nil {
@@ -128,10 +128,10 @@ func TestWhoWaitsIsToldOfTheCycleThatAnswersThem(t *testing.T) {
 	}
 }
 
-// A leader with gc.enabled false, or none, begins no cycle.
+// No cycle starts without a leader, or if gc.enabled is false on the leader.
 func TestWhoWaitsForACycleThatNobodyBeginsIsToldSo(t *testing.T) {
-	r := newRig(t)
-	impatient := &collection{r.ledger, &r.gc, nil, time.Millisecond, 20 * time.Millisecond}
+	r := newFixture(t)
+	impatient := &gcService{r.ledger, &r.gc, nil, time.Millisecond, 20 * time.Millisecond}
 	srv := httptest.NewServer(func() http.Handler { _, h := adminv1connect.NewCollectionServiceHandler(impatient); return h }())
 	defer srv.Close()
 	client := adminv1connect.NewCollectionServiceClient(srv.Client(), srv.URL)
@@ -148,7 +148,7 @@ func TestWhoWaitsForACycleThatNobodyBeginsIsToldSo(t *testing.T) {
 }
 
 func TestWhoDoesNotWaitHasAnAnswerAtOnce(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	stream, err := r.collection.RunCycle(t.Context(), &adminv1.RunCycleRequest{})
 	if err != nil || !stream.Receive() || stream.Msg().GetRequest() == 0 || stream.Receive() || stream.Err() != nil {
 		t.Fatalf("got %v, %v", stream.Msg(), err)
@@ -160,7 +160,7 @@ func TestWhoDoesNotWaitHasAnAnswerAtOnce(t *testing.T) {
 }
 
 func TestCyclesAreListedTheLastFirst(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	var ids []uint64
 	for range 25 {
 		id := r.begin(t, scheduled)
@@ -186,8 +186,8 @@ func TestCyclesAreListedTheLastFirst(t *testing.T) {
 	}
 }
 
-// backup makes a backup whose content is of that wall time; open ones are not completed.
-func (r *rig) backup(t *testing.T, id string, at time.Time, hold, complete bool) {
+// backup creates a backup of the state at the given time. It stays open unless complete is true.
+func (r *fixture) backup(t *testing.T, id string, at time.Time, hold, complete bool) {
 	t.Helper()
 	id = strings.Repeat(id, 32)
 	r.clock.Store(at.UnixNano())
@@ -208,7 +208,7 @@ func names(all []*adminv1.Restorable) string {
 }
 
 func TestGivingUpRetiresWhatIsOlderAndNamesWhatIsHeld(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	begin := time.Unix(0, r.clock.Load())
 	at := func(h int) time.Time { return begin.Add(time.Duration(h) * time.Hour) }
 	r.backup(t, "a", at(1), false, true)
@@ -249,15 +249,15 @@ func TestGivingUpRetiresWhatIsOlderAndNamesWhatIsHeld(t *testing.T) {
 	if res := ask(at(4), false); names(res.GetGivenUp()) != "" {
 		t.Errorf("again: got %v", res)
 	}
-	for _, bad := range []*timestamppb.Timestamp{nil, {Nanos: -1}} {
-		if _, err := r.collection.GiveUpRestore(t.Context(), &adminv1.GiveUpRestoreRequest{Before: bad}); connect.CodeOf(err) != connect.CodeInvalidArgument {
-			t.Errorf("%v: got %v", bad, err)
+	for _, patternErr := range []*timestamppb.Timestamp{nil, {Nanos: -1}} {
+		if _, err := r.collection.GiveUpRestore(t.Context(), &adminv1.GiveUpRestoreRequest{Before: patternErr}); connect.CodeOf(err) != connect.CodeInvalidArgument {
+			t.Errorf("%v: got %v", patternErr, err)
 		}
 	}
 }
 
 func TestLongCallsCarryWhatWasAskedAndTheirRefusalsHaveACode(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for _, refused := range []bool{false, true} {
 		want := connect.Code(0)
 		if refused {
@@ -297,7 +297,7 @@ func codeAfter(err error) connect.Code {
 }
 
 func TestAdoptingForgetsOtherEpochsByTheNextCycle(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	adopt := func(req *adminv1.AdoptStoreRequest) (*adminv1.Adoption, error) {
 		stream, err := r.collection.AdoptStore(t.Context(), req)
 		if err != nil {
@@ -340,10 +340,10 @@ func TestAdoptingForgetsOtherEpochsByTheNextCycle(t *testing.T) {
 	}
 }
 
-// Streams pass the door as all calls do: without an identity nothing answers.
+// Streaming calls need an identity, like all others.
 func TestStreamsNeedTheSocketToo(t *testing.T) {
-	r := newRig(t)
-	handler, err := New(Config{Ledger: r.ledger, Members: known{}, Membership: &r.crew, Trust: &r.crew, Collector: &r.gc, Backups: &r.saver})
+	r := newFixture(t)
+	handler, err := New(Config{Ledger: r.ledger, Members: fixedStatus{}, Membership: &r.membership, Trust: &r.membership, Collector: &r.gc, Backups: &r.backups})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -363,7 +363,7 @@ func TestStreamsNeedTheSocketToo(t *testing.T) {
 	}
 }
 
-// An older cluster would refuse the request after the mark was taken.
+// An older cluster would reject the request only after the ownership marker was changed.
 func TestAnOlderClusterIsNotLetAdoptToForget(t *testing.T) {
 	store, err := kv.OpenMemory()
 	if err != nil {
@@ -390,11 +390,11 @@ func TestAnOlderClusterIsNotLetAdoptToForget(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer ledger.Close()
-	c := &collection{ledger: ledger}
-	if err := c.mayForget(t.Context(), []string{"other"}); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || !strings.Contains(err.Error(), "needs command version 3, the cluster has 2") {
+	c := &gcService{ledger: ledger}
+	if err := c.checkCanForget(t.Context(), []string{"other"}); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || !strings.Contains(err.Error(), "needs command version 3, the cluster has 2") {
 		t.Errorf("got %v", err)
 	}
-	if err := c.mayForget(t.Context(), nil); err != nil {
+	if err := c.checkCanForget(t.Context(), nil); err != nil {
 		t.Errorf("nothing to forget: got %v", err)
 	}
 }

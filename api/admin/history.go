@@ -16,37 +16,41 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// history serves HistoryService.
-type history struct {
+// historyService implements HistoryService. Other services embed it for the ledger and the trash.
+//
+// A life (meta.Life) is one repository from its creation to its deletion; a name that is reused has several. A value
+// (meta.Value) is a digest that a tag pointed to, or a manifest without a tag.
+type historyService struct {
 	ledger   meta.Ledger
 	noDelete bool
 	Lifecycle
 }
 
-// Lifecycle is what trash and retention need of the node. Each field may be nil.
+// Lifecycle holds the node's functions that the trash and retention need. Each field may be nil.
 type Lifecycle struct {
-	// Rest makes what a long job calls now and then, to leave the machine to requests; that fails once ctx has ended.
+	// Rest returns a throttling function that a long job calls periodically, to leave CPU time for requests. That
+	// function fails once ctx is done.
 	Rest func(ctx context.Context) func() error
-	// CheckSchedule says what is wrong with the schedule of retention.
+	// CheckSchedule validates a retention schedule.
 	CheckSchedule func(string) error
-	// Retired answers by when a snapshot that is taken now will be retired; zero if nobody knows.
+	// Retired returns the time by which a snapshot taken now will have expired, or zero if that is unknown.
 	Retired func() time.Time
 }
 
-func (l Lifecycle) rest(ctx context.Context) func() error {
+func (l Lifecycle) throttle(ctx context.Context) func() error {
 	if l.Rest == nil {
 		return ctx.Err
 	}
 	return l.Rest(ctx)
 }
 
-func (h history) ListHistory(ctx context.Context, req *adminv1.ListHistoryRequest) (*adminv1.ListHistoryResponse, error) {
+func (h historyService) ListHistory(ctx context.Context, req *adminv1.ListHistoryRequest) (*adminv1.ListHistoryResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err := cmp.Or(err, meta.ParseRepository(req.GetRepository()), meta.ParseTag(req.GetTag())); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListHistoryResponse{}
-	return out, look(ctx, h.ledger, req.GetRepository(), func(v sight) error {
+	return out, viewAsCaller(ctx, h.ledger, req.GetRepository(), func(v callerView) error {
 		life, _, err := v.History().Life(v.id, req.GetRepository(), meta.Point{})
 		if err := cmp.Or(v.History().Kept(), err); err != nil {
 			return err
@@ -65,7 +69,7 @@ func (h history) ListHistory(ctx context.Context, req *adminv1.ListHistoryReques
 
 // lifeWithTag returns first if it has a history of the tag, or else the most recently deleted repository of the same name that
 // has one and is visible to the caller. If there is none, it returns first.
-func (v sight) lifeWithTag(first meta.Life, tag string) (meta.Life, error) {
+func (v callerView) lifeWithTag(first meta.Life, tag string) (meta.Life, error) {
 	lives, err := v.visibleDeleted(first.Repository)
 	for _, life := range append([]meta.Life{first}, lives...) {
 		if _, _, missing := v.History().Of(life, tag, "", 1); missing == nil {
@@ -76,7 +80,7 @@ func (v sight) lifeWithTag(first meta.Life, tag string) (meta.Life, error) {
 }
 
 // visibleDeleted lists the deleted repositories of a name that the caller may see, the most recently deleted first.
-func (v sight) visibleDeleted(repository string) (lives []meta.Life, err error) {
+func (v callerView) visibleDeleted(repository string) (lives []meta.Life, err error) {
 	all, err := v.History().Deleted(repository)
 	for i := 0; i < len(all) && err == nil; i++ {
 		var visible bool
@@ -87,8 +91,8 @@ func (v sight) visibleDeleted(repository string) (lives []meta.Life, err error) 
 	return lives, err
 }
 
-func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, to *connect.ServerStream[adminv1.ListTrashResponse]) error {
-	if err := h.mistyped(ctx, req.GetRepositories()); err != nil {
+func (h historyService) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, to *connect.ServerStream[adminv1.ListTrashResponse]) error {
+	if err := h.checkNameExists(ctx, req.GetRepositories()); err != nil {
 		return err
 	}
 	if req.GetPageSize() != 0 || req.GetPageToken() != "" {
@@ -99,11 +103,11 @@ func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, t
 		return to.Send(page)
 	}
 	return h.eachLife(ctx, cmp.Or(req.GetRepositories(), policy.Everything), func(life meta.Life) error {
-		if _, visible, err := h.visible(ctx, life); !visible {
+		if _, visible, err := h.isVisible(ctx, life); !visible {
 			return err
 		}
 		out := &adminv1.ListTrashResponse{}
-		return h.eachValue(ctx, life, "", func(v sight, value meta.Value) {
+		return h.eachValue(ctx, life, "", func(v callerView, value meta.Value) {
 			if inTrash(v, value) {
 				out.Values = append(out.Values, valueOf(v.View, value))
 			}
@@ -117,85 +121,90 @@ func (h history) ListTrash(ctx context.Context, req *adminv1.ListTrashRequest, t
 	})
 }
 
-// inTrash says whether a value is held, and is not what its tag names again.
-func inTrash(v sight, value meta.Value) bool {
+// inTrash reports whether a value is kept in the trash and its tag does not point to it again.
+func inTrash(v callerView, value meta.Value) bool {
 	return value.Claims() && v.History().Now(value) != meta.Digest(value.GetDigest())
 }
 
-// selection is a field "repositories", which has been checked.
-type selection string
+// repoPattern is a repository name or pattern, as in the "repositories" field of a request. parsePattern validates one.
+type repoPattern string
 
-func selectionOf(pattern string) (selection, error) {
+func parsePattern(pattern string) (repoPattern, error) {
 	if err := policy.CheckPattern(pattern); err != nil {
 		return "", invalid(metav1.Noun_NOUN_NAME, "repositories: %v", err)
 	}
-	return selection(pattern), nil
+	return repoPattern(pattern), nil
 }
 
-// prefix is what all its names begin with.
-func (s selection) prefix() string {
+// prefix returns the common prefix of all matching names.
+func (s repoPattern) prefix() string {
 	prefix, _, _ := strings.Cut(string(s), "*")
 	return prefix
 }
 
-// name is its one repository; empty for a pattern.
-func (s selection) name() string {
+// name returns the repository if s has no wildcard, and otherwise "".
+func (s repoPattern) name() string {
 	if s.prefix() == string(s) {
 		return string(s)
 	}
 	return ""
 }
 
-func (s selection) has(repository string) bool { return policy.Covers([]string{string(s)}, repository) }
-
-// unknown is the refusal of a selection without a repository. A name is mostly that of a project.
-func (s selection) unknown() error {
-	if s.name() == "" {
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "%s matches no repository: %s", s,
-			cmp.Or(beyond(string(s)), "is it spelled right?"))
-	}
-	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "repository %s: not found; %s", s,
-		cmp.Or(beyond(s.name()+"/**"), "the pattern for all repositories below it is '"+s.name()+"/**'"))
+func (s repoPattern) covers(repository string) bool {
+	return policy.Covers([]string{string(s)}, repository)
 }
 
-// found refuses a selection that matches no repository, unless it is all. The caller must have a right on all of it.
-func (s selection) found(v *meta.View) error {
+// notFoundError returns the error for a pattern that matches no repository. A plain name was usually meant as a project.
+func (s repoPattern) notFoundError() error {
+	if s.name() == "" {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "%s matches no repository: %s", s,
+			cmp.Or(defaultProjectNote(string(s)), "is it spelled right?"))
+	}
+	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "repository %s: not found; %s", s,
+		cmp.Or(defaultProjectNote(s.name()+"/**"), "the pattern for all repositories below it is '"+s.name()+"/**'"))
+}
+
+// checkMatches returns an error if s matches no repository, unless s is **. The caller must have a permission on all of
+// s.
+func (s repoPattern) checkMatches(v *meta.View) error {
 	if matches, err := v.Matches(string(s)); err != nil || matches || s == policy.Everything {
 		return err
 	}
-	return s.unknown()
+	return s.notFoundError()
 }
 
-// mistyped refuses a name of which the caller knows no repository, nor a deleted one. Anything but a name passes.
-func (h history) mistyped(ctx context.Context, pattern string) error {
-	if selection(pattern).name() == "" || policy.CheckPattern(pattern) != nil {
+// checkNameExists returns an error if pattern is a plain name and the caller can see no existing or deleted repository of
+// that name.
+func (h historyService) checkNameExists(ctx context.Context, pattern string) error {
+	if repoPattern(pattern).name() == "" || policy.CheckPattern(pattern) != nil {
 		return nil
 	}
-	return look(ctx, h.ledger, pattern, func(v sight) error {
+	return viewAsCaller(ctx, h.ledger, pattern, func(v callerView) error {
 		_, _, err := v.History().Life(v.id, pattern, meta.Point{})
 		if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-			return selection(pattern).unknown()
+			return repoPattern(pattern).notFoundError()
 		}
 		return err
 	})
 }
 
-// eachLife calls fn with each life that has history, of the repositories that match and to which the caller has the method's right.
-func (h history) eachLife(ctx context.Context, pattern string, fn func(meta.Life) error) error {
-	return h.eachLifeAbove(ctx, pattern, meta.Life{}, fn)
+// eachLife calls fn for each life with history, of the matching repositories on which the caller has the method's
+// permission.
+func (h historyService) eachLife(ctx context.Context, pattern string, fn func(meta.Life) error) error {
+	return h.eachLifeAfter(ctx, pattern, meta.Life{}, fn)
 }
 
-func (h history) eachLifeAbove(ctx context.Context, pattern string, after meta.Life, fn func(meta.Life) error) error {
-	in, err := selectionOf(pattern)
+func (h historyService) eachLifeAfter(ctx context.Context, pattern string, after meta.Life, fn func(meta.Life) error) error {
+	in, err := parsePattern(pattern)
 	for more := true; more && err == nil; {
 		var lives []meta.Life
-		err = look(ctx, h.ledger, in.name(), func(v sight) (err error) {
-			lives, err = v.History().Lives(in.prefix(), after, pageDefault)
-			if more = len(lives) == pageDefault; more {
+		err = viewAsCaller(ctx, h.ledger, in.name(), func(v callerView) (err error) {
+			lives, err = v.History().Lives(in.prefix(), after, defaultPageSize)
+			if more = len(lives) == defaultPageSize; more {
 				after = lives[len(lives)-1]
 			}
 			lives = slices.DeleteFunc(lives, func(l meta.Life) bool {
-				return !in.has(l.Repository) || !v.rights.Allows(rightOf(ctx).verb, l.Repository)
+				return !in.covers(l.Repository) || !v.rights.Allows(rightOf(ctx).verb, l.Repository)
 			})
 			return err
 		})
@@ -206,37 +215,38 @@ func (h history) eachLifeAbove(ctx context.Context, pattern string, after meta.L
 	return err
 }
 
-// visible reports whether the caller may see a life. former is its row if it is deleted.
-func (h history) visible(ctx context.Context, life meta.Life) (former *metav1.FormerLife, visible bool, err error) {
-	err = look(ctx, h.ledger, life.Repository, func(v sight) (err error) {
+// isVisible reports whether the caller may see a life. former is its row if it is deleted.
+func (h historyService) isVisible(ctx context.Context, life meta.Life) (former *metav1.FormerLife, visible bool, err error) {
+	err = viewAsCaller(ctx, h.ledger, life.Repository, func(v callerView) (err error) {
 		former, visible, err = v.History().Visible(v.id, life)
 		return err
 	})
 	return former, visible && err == nil, err
 }
 
-// eachValue calls see with each value of a life that has ended, or of one tag, and then after each page, outside any View.
-func (h history) eachValue(ctx context.Context, life meta.Life, tag string, see func(sight, meta.Value), then func() error) (err error) {
-	rest := h.rest(ctx)
+// eachValue calls visit for each former value of a life, or of one of its tags. It calls afterPage after each page,
+// outside any View.
+func (h historyService) eachValue(ctx context.Context, life meta.Life, tag string, visit func(callerView, meta.Value), afterPage func() error) (err error) {
+	throttle := h.throttle(ctx)
 	for after, more := []byte(nil), true; more && err == nil; {
-		err = look(ctx, h.ledger, life.Repository, func(v sight) error {
-			values, next, err := v.History().Values(life, tag, after, pageDefault)
+		err = viewAsCaller(ctx, h.ledger, life.Repository, func(v callerView) error {
+			values, next, err := v.History().Values(life, tag, after, defaultPageSize)
 			for _, value := range values {
-				see(v, value)
+				visit(v, value)
 				after = value.Key
 			}
 			more = next
 			return err
 		})
 		if err == nil {
-			err = cmp.Or(then(), rest())
+			err = cmp.Or(afterPage(), throttle())
 		}
 	}
 	return err
 }
 
-// narrowed checks the tag and the digest by which a request chooses among values; each may be empty.
-func narrowed(tag, digest string) (d meta.Digest, err error) {
+// parseTagAndDigest validates the tag and the digest by which a request selects values. Either may be empty.
+func parseTagAndDigest(tag, digest string) (d meta.Digest, err error) {
 	if digest != "" {
 		d, err = meta.ParseDigest(digest)
 	}
@@ -262,17 +272,17 @@ func actOf(s *metav1.Stamp) *adminv1.Act {
 	if s == nil {
 		return nil
 	}
-	return &adminv1.Act{Index: s.GetIndex(), Time: wall(s), By: s.GetActor()}
+	return &adminv1.Act{Index: s.GetIndex(), Time: stampTime(s), By: s.GetActor()}
 }
 
-// cause proposes a command in the caller's name.
-func cause(ctx context.Context, ledger meta.Ledger, c *metav1.Command) (*metav1.Result, error) {
+// propose proposes a command on behalf of the caller.
+func propose(ctx context.Context, ledger meta.Ledger, c *metav1.Command) (*metav1.Result, error) {
 	c.Envelope = envelope(ctx)
 	return ledger.Propose(ctx, c)
 }
 
-// try is cause for a preview; see meta.View.Try.
-func (v sight) try(ctx context.Context, commands ...*metav1.Command) (*metav1.Result, error) {
+// try evaluates commands on behalf of the caller without applying them. See meta.View.Try.
+func (v callerView) try(ctx context.Context, commands ...*metav1.Command) (*metav1.Result, error) {
 	for _, c := range commands {
 		c.Envelope = envelope(ctx)
 	}

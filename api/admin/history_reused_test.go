@@ -10,7 +10,7 @@ import (
 
 // reuseName deletes a repository with the signed index a and the tag latest, and then pushes latest and new to its name.
 // It returns the index, and the log index before the deletion.
-func (a attic) reuseName() (index meta.Digest, before uint64) {
+func (a trashFixture) reuseName() (index meta.Digest, before uint64) {
 	index, _ = a.signed("a", "amd64")
 	a.push("latest")
 	before = a.days(0)
@@ -27,7 +27,7 @@ func TestAnAdminRestoresADeletedRepositoryAfterAPushToItsName(t *testing.T) {
 		"digest":     func(index meta.Digest, _ uint64) string { return wholeApp + ",'digest':'" + index.String() + "'}" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newAttic(t)
+			a := newTrashFixture(t)
 			index, before := a.reuseName()
 			a.want("lead", "ListTrash", "", "'tag':'a'", "'nameReused':true")
 			a.want("lead", "ListTrash", "{'pageSize':10}", "pay/app", "'nameReused':true")
@@ -43,7 +43,7 @@ func TestAnAdminRestoresADeletedRepositoryAfterAPushToItsName(t *testing.T) {
 }
 
 func TestARestoreIntoAReusedNameMovesATagOnlyOnRequest(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.reuseName()
 	a.want("lead", "Restore", wholeApp+"}", "tag latest: was pushed again")
 	a.want("lead", "Restore", wholeApp+",'move':true}", "!refusal")
@@ -52,7 +52,7 @@ func TestARestoreIntoAReusedNameMovesATagOnlyOnRequest(t *testing.T) {
 }
 
 func TestApplyDeniesARestoreFromADeletedRepositoryToNonAdmins(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	old := a.push("a")
 	view := a.ledger.State().View()
 	row, err := view.Repository(app)
@@ -60,7 +60,7 @@ func TestApplyDeniesARestoreFromADeletedRepositoryToNonAdmins(t *testing.T) {
 	a.must(err)
 	a.want("lead", "RemoveRepository", wholeApp+"}")
 	a.push("b")
-	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+officeRules+
+	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
 		",{'name':'heir','who':['user:clerk'],'role':'admin','repositories':['pay/**']}]}}")
 	for _, who := range []string{"dev", "clerk", "lead"} {
 		_, err := a.ledger.Propose(t.Context(), &metav1.Command{
@@ -76,7 +76,7 @@ func TestApplyDeniesARestoreFromADeletedRepositoryToNonAdmins(t *testing.T) {
 }
 
 func TestErasingARestoredImageNamesItsCopyInTheOldTrash(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	index, _ := a.reuseName()
 	a.want("lead", "Restore", tagA+"}")
 	a.remove(index, ",'forEver':true", "pontoon trash empty pay/app@"+index.String())
@@ -85,7 +85,7 @@ func TestErasingARestoredImageNamesItsCopyInTheOldTrash(t *testing.T) {
 }
 
 func TestARestoreIntoAReusedNameIsVerifiedLikeAPush(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	signed := a.push("a")
 	signature := a.push(signatureOf(signed)).Bytes()
 	a.push("unsigned")
@@ -97,7 +97,7 @@ func TestARestoreIntoAReusedNameIsVerifiedLikeAPush(t *testing.T) {
 	}}}})
 	id := meta.SignerID(signer)
 	a.serve(func(c *Config) {
-		c.Ledger = examining{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
+		c.Ledger = instantVerifier{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
 			{Manifest: signature, Signer: id, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID},
 		}}}
 	})
@@ -106,7 +106,7 @@ func TestARestoreIntoAReusedNameIsVerifiedLikeAPush(t *testing.T) {
 }
 
 func TestATagRestoredIntoAReusedNameKeepsItsPushTime(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.push("a")
 	pushed := valueIn(a.want("lead", "ListTags", tagA+"}"), "pushed")
 	a.want("lead", "RemoveRepository", wholeApp+"}")

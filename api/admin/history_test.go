@@ -15,13 +15,13 @@ const (
 	wholeApp = "{'name':'pay/app','repositories':'pay/app'"
 )
 
-func (a attic) remove(d meta.Digest, more string, texts ...string) {
+func (a trashFixture) remove(d meta.Digest, more string, texts ...string) {
 	a.t.Helper()
 	a.want("lead", "RemoveManifest", "{'repository':'pay/app','digest':'"+d.String()+"'"+more+"}", texts...)
 }
 
 func TestHistoryIsPagedNewestFirst(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	var want []string
 	for _, salt := range []string{"1", "2", "2", "3"} {
 		want = slices.Compact(slices.Insert(want, 0, a.put(t, app, salt, nil, "", "a").String()))
@@ -39,7 +39,7 @@ func TestHistoryIsPagedNewestFirst(t *testing.T) {
 }
 
 func TestARestoreTramplesNoNewerPush(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	first := a.push("a")
 	back := fmt.Sprintf("%s,'toIndex':%d", tagA, a.days(0))
 	a.put(t, app, "second", nil, "", "a")
@@ -59,7 +59,7 @@ func TestARestoreTramplesNoNewerPush(t *testing.T) {
 }
 
 func TestASignatureComesBackOnlyIfItStoodAtTheMoment(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	index, _ := a.signed("a", "amd64")
 	then := a.days(0)
 	a.remove(a.push(signatureOf(index)), "")
@@ -74,7 +74,7 @@ func TestASignatureComesBackOnlyIfItStoodAtTheMoment(t *testing.T) {
 }
 
 func TestAProjectGoesBackToATime(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	then := time.Now()
 	a.remove(a.push("a"), "")
 	a.push("b")
@@ -89,16 +89,16 @@ func TestAProjectGoesBackToATime(t *testing.T) {
 
 func TestARepositoryIsHiddenUntilItIsWhole(t *testing.T) {
 	for n := range int64(4) {
-		a := newAttic(t)
+		a := newTrashFixture(t)
 		a.signed("a", "amd64")
 		a.remove(a.push("b", "deleted"), "")
 		a.put(t, app, "by digest", nil, "")
 		a.want("lead", "RemoveRepository", wholeApp+"}", "heldUntil")
 		a.want("lead", "Restore", wholeApp+",'preview':true}", "!refusal")
 		a.want("lead", "Restore", tagA+"}", "repo restore")
-		a.cut(n+1, "Restore", wholeApp+"}")
+		a.callWithLeaderLoss(n+1, "Restore", wholeApp+"}")
 		a.is("0")
-		if n == 2 { // given up, and begun again
+		if n == 2 { // abandoned and started again
 			a.want("lead", "RemoveRepository", wholeApp+"}")
 		}
 		a.want("lead", "Restore", wholeApp+"}", "!refusal")
@@ -108,7 +108,7 @@ func TestARepositoryIsHiddenUntilItIsWhole(t *testing.T) {
 }
 
 func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	secret := a.push("a").String()
 	back := fmt.Sprintf("%s,'toIndex':%d}", wholeApp, a.days(0))
 	a.want("lead", "RemoveRepository", wholeApp+"}")
@@ -120,7 +120,7 @@ func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
 		a.want(who, "Restore", back, "not_found")
 		a.want(who, "Restore", tagA+"}", "not_found")
 	}
-	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+officeRules+
+	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
 		",{'name':'heir','who':['user:clerk'],'role':'admin','repositories':['pay/**']}]}}")
 	blind("dev")
 	blind("clerk")
@@ -135,7 +135,7 @@ func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
 }
 
 func TestWhatIsRemovedForEverStaysAway(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	index, _ := a.signed("a", "amd64")
 	a.put(t, app, "b", nil, "", "b", "dev-1")
 	a.want("robot", "RemoveTag", "{'repository':'pay/app','tag':'dev-1','forEver':true}", "permission_denied")
@@ -155,7 +155,7 @@ func TestWhatIsRemovedForEverStaysAway(t *testing.T) {
 }
 
 func TestQuotasAndPinsAreShownToWhoMayList(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.want("root", "SetQuota", "{'project':'*','quota':{'tags':4}}")
 	a.want("root", "SetQuota", "{'project':'pay/**','quota':{}}", "invalid_argument")
 	a.push("a")
@@ -172,7 +172,7 @@ func TestQuotasAndPinsAreShownToWhoMayList(t *testing.T) {
 }
 
 func TestARepositoryComesBackWithTheTagsThatHaveAShortWindow(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.window(&metav1.Trash{Keep: int64(48 * time.Hour), Windows: []*metav1.Window{{Repositories: app, Tags: "l*"}}})
 	a.push("latest")
 	a.want("lead", "RemoveRepository", wholeApp+"}", "heldUntil")
@@ -182,7 +182,7 @@ func TestARepositoryComesBackWithTheTagsThatHaveAShortWindow(t *testing.T) {
 }
 
 func TestRestoringWhatStandsIsNoFailure(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.push("a")
 	back := fmt.Sprintf("%s,'toIndex':%d}", wholeApp, a.days(0))
 	a.want("lead", "Restore", wholeApp+"}", "'note'")
@@ -193,7 +193,7 @@ func TestRestoringWhatStandsIsNoFailure(t *testing.T) {
 }
 
 func TestBeforeTheUpgradeIsFinalizedHistorySaysSo(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) { c.Ledger = formerCluster(t) })
 	for _, method := range []string{"ListHistory", "EmptyTrash", "Restore"} {
 		o.want("socket", method, tagA+"}", "failed_precondition", "finalize the upgrade")
@@ -201,7 +201,7 @@ func TestBeforeTheUpgradeIsFinalizedHistorySaysSo(t *testing.T) {
 }
 
 func TestEndingAPinByATagThatHasMovedNamesItsImage(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	pinned := a.push("a").String()
 	a.want("lead", "SetPin", tagA+",'reference':'a','ttl':'60s'}")
 	a.put(t, app, "second", nil, "", "a")
@@ -211,7 +211,7 @@ func TestEndingAPinByATagThatHasMovedNamesItsImage(t *testing.T) {
 }
 
 func TestAFreezeKeepsNoOtherRepositoryFromBeingRestoredOrEmptied(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.push("a")
 	for _, name := range []string{"pay/api", app} {
 		a.want("lead", "RemoveRepository", "{'name':'"+name+"'}")

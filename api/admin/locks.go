@@ -12,17 +12,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Bounds of the lock service.
+// Limits of the lock service. maxNameLength also applies to other names.
 const (
-	minTTL    = time.Second
-	maxTTL    = 24 * time.Hour
-	nameBound = 255
+	minTTL        = time.Second
+	maxTTL        = 24 * time.Hour
+	maxNameLength = 255
 )
 
-// locks serves LockService.
-type locks struct{ ledger meta.Ledger }
+// lockService implements LockService.
+type lockService struct{ ledger meta.Ledger }
 
-func (l *locks) AcquireLock(ctx context.Context, req *adminv1.AcquireLockRequest) (*adminv1.AcquireLockResponse, error) {
+func (l *lockService) AcquireLock(ctx context.Context, req *adminv1.AcquireLockRequest) (*adminv1.AcquireLockResponse, error) {
 	if err := checkName("name", req.GetName()); err != nil {
 		return nil, err
 	}
@@ -49,7 +49,7 @@ func (l *locks) AcquireLock(ctx context.Context, req *adminv1.AcquireLockRequest
 	return &adminv1.AcquireLockResponse{Token: res.GetLock().GetToken(), Ttl: req.GetTtl()}, nil
 }
 
-func (l *locks) RenewLock(ctx context.Context, req *adminv1.RenewLockRequest) (*adminv1.RenewLockResponse, error) {
+func (l *lockService) RenewLock(ctx context.Context, req *adminv1.RenewLockRequest) (*adminv1.RenewLockResponse, error) {
 	if err := checkName("name", req.GetName()); err != nil {
 		return nil, err
 	}
@@ -73,7 +73,7 @@ func (l *locks) RenewLock(ctx context.Context, req *adminv1.RenewLockRequest) (*
 	return &adminv1.RenewLockResponse{Ttl: ttl}, err
 }
 
-func (l *locks) ReleaseLock(ctx context.Context, req *adminv1.ReleaseLockRequest) (*adminv1.ReleaseLockResponse, error) {
+func (l *lockService) ReleaseLock(ctx context.Context, req *adminv1.ReleaseLockRequest) (*adminv1.ReleaseLockResponse, error) {
 	if err := checkName("name", req.GetName()); err != nil {
 		return nil, err
 	}
@@ -89,7 +89,7 @@ func (l *locks) ReleaseLock(ctx context.Context, req *adminv1.ReleaseLockRequest
 	return &adminv1.ReleaseLockResponse{}, err
 }
 
-func (l *locks) ListLocks(ctx context.Context, req *adminv1.ListLocksRequest) (*adminv1.ListLocksResponse, error) {
+func (l *lockService) ListLocks(ctx context.Context, req *adminv1.ListLocksRequest) (*adminv1.ListLocksResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err != nil {
 		return nil, err
@@ -107,7 +107,7 @@ func (l *locks) ListLocks(ctx context.Context, req *adminv1.ListLocksRequest) (*
 				Token:      row.GetToken(),
 				Ttl:        durationpb.New(time.Duration(row.GetTtl())),
 				ExpiresIn:  durationpb.New(max(0, time.Duration(row.GetExpires()-v.ClusterTime()))),
-				Acquired:   wall(row.GetAcquired()),
+				Acquired:   stampTime(row.GetAcquired()),
 				AcquiredBy: row.GetAcquired().GetActor(),
 			})
 		}
@@ -119,7 +119,7 @@ func (l *locks) ListLocks(ctx context.Context, req *adminv1.ListLocksRequest) (*
 	return out, err
 }
 
-func (l *locks) lock(ctx context.Context, name string) (*metav1.Lock, error) {
+func (l *lockService) lock(ctx context.Context, name string) (*metav1.Lock, error) {
 	var row *metav1.Lock
 	err := l.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		row, err = v.Lock(name)
@@ -128,10 +128,10 @@ func (l *locks) lock(ctx context.Context, name string) (*metav1.Lock, error) {
 	return row, err
 }
 
-// checkName bounds a lock's name or holder: it is shown on terminals and stands in keys.
+// checkName validates the name or holder of a lock, which is printed on terminals and used in keys.
 func checkName(field, s string) error {
-	if s == "" || len(s) > nameBound {
-		return invalid(metav1.Noun_NOUN_LOCK, "%s: got %d bytes, expected 1 to %d", field, len(s), nameBound)
+	if s == "" || len(s) > maxNameLength {
+		return invalid(metav1.Noun_NOUN_LOCK, "%s: got %d bytes, expected 1 to %d", field, len(s), maxNameLength)
 	}
 	if strings.ContainsFunc(s, func(r rune) bool { return r < ' ' || r == 0x7f }) {
 		return invalid(metav1.Noun_NOUN_LOCK, "%s: got %q, expected printable text", field, s)

@@ -12,42 +12,42 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// crew is a Membership that notes what it was asked, and refuses when it has a refusal.
-type crew struct {
+// fakeMembership is a Membership that records its calls, and fails if an error is set.
+type fakeMembership struct {
 	verb, node    string
 	force, dryRun bool
 	by            *metav1.Envelope
 	refusal       error
 }
 
-func (c *crew) Remove(_ context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
+func (c *fakeMembership) Remove(_ context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	c.verb, c.node, c.force, c.dryRun, c.by = "remove", node, force, dryRun, by
 	return "id-of-" + node, c.refusal
 }
 
-func (c *crew) Leave(_ context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
+func (c *fakeMembership) Leave(_ context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
 	c.verb, c.force, c.dryRun, c.by = "leave", force, dryRun, by
 	return "n1", c.refusal
 }
 
-func (c *crew) Transfer(_ context.Context, node string, by *metav1.Envelope) (string, error) {
+func (c *fakeMembership) Transfer(_ context.Context, node string, by *metav1.Envelope) (string, error) {
 	c.verb, c.node, c.by = "transfer", node, by
 	return "n2", c.refusal
 }
 
-func (c *crew) Finalize(_ context.Context, by *metav1.Envelope) (uint32, uint32, error) {
+func (c *fakeMembership) Finalize(_ context.Context, by *metav1.Envelope) (uint32, uint32, error) {
 	c.verb, c.by = "finalize", by
 	return 1, 2, c.refusal
 }
 
-// Trust is admin.Trust's.
-func (c *crew) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+// Trust implements Trust.
+func (c *fakeMembership) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
 	return &adminv1.GetTrustResponse{Nodes: []*adminv1.NodeTrust{{Id: "n1"}}}, c.refusal
 }
 
 func TestNothingThatTheServicesStandOnIsMissing(t *testing.T) {
-	r := newRig(t)
-	whole := Config{Ledger: r.ledger, Members: known{}, Membership: &r.crew, Trust: &r.crew, Collector: &r.gc, Backups: &r.saver}
+	r := newFixture(t)
+	whole := Config{Ledger: r.ledger, Members: fixedStatus{}, Membership: &r.membership, Trust: &r.membership, Collector: &r.gc, Backups: &r.backups}
 	for name, lack := range map[string]func(*Config){
 		"Ledger":     func(c *Config) { c.Ledger = nil },
 		"Members":    func(c *Config) { c.Members = nil },
@@ -68,25 +68,25 @@ func TestNothingThatTheServicesStandOnIsMissing(t *testing.T) {
 }
 
 func TestMemberVerbsCarryWhatWasAskedAndWhoAsked(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	check := func(verb, answer, want string, err error) {
 		t.Helper()
-		if err != nil || answer != want || r.crew.verb != verb {
-			t.Errorf("%s: got %q, %v of %q", verb, answer, err, r.crew.verb)
+		if err != nil || answer != want || r.membership.verb != verb {
+			t.Errorf("%s: got %q, %v of %q", verb, answer, err, r.membership.verb)
 		}
-		if r.crew.by.GetActor().GetMethod() != "socket" || r.crew.by.GetRequestId() == "" {
-			t.Errorf("%s: asked by %v", verb, r.crew.by)
+		if r.membership.by.GetActor().GetMethod() != "socket" || r.membership.by.GetRequestId() == "" {
+			t.Errorf("%s: asked by %v", verb, r.membership.by)
 		}
 	}
 	removed, err := r.members.RemoveMember(t.Context(), &adminv1.RemoveMemberRequest{Node: "n3", Force: true, DryRun: true})
 	check("remove", removed.GetId(), "id-of-n3", err)
-	if !r.crew.force || !r.crew.dryRun || r.crew.node != "n3" {
-		t.Errorf("remove: asked for %+v", r.crew)
+	if !r.membership.force || !r.membership.dryRun || r.membership.node != "n3" {
+		t.Errorf("remove: asked for %+v", r.membership)
 	}
 	left, err := r.members.LeaveCluster(t.Context(), &adminv1.LeaveClusterRequest{})
 	check("leave", left.GetId(), "n1", err)
-	if r.crew.force || r.crew.dryRun {
-		t.Errorf("leave: asked for %+v", r.crew)
+	if r.membership.force || r.membership.dryRun {
+		t.Errorf("leave: asked for %+v", r.membership)
 	}
 	handed, err := r.members.TransferLeadership(t.Context(), &adminv1.TransferLeadershipRequest{Node: "n2"})
 	check("transfer", handed.GetLeader(), "n2", err)
@@ -98,14 +98,14 @@ func TestMemberVerbsCarryWhatWasAskedAndWhoAsked(t *testing.T) {
 }
 
 func TestMemberVerbsRefuseBadInputAndPassRefusalsOn(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	for _, node := range []string{"", strings.Repeat("x", 256)} {
 		_, err := r.members.RemoveMember(t.Context(), &adminv1.RemoveMemberRequest{Node: node})
-		if connect.CodeOf(err) != connect.CodeInvalidArgument || r.crew.verb != "" {
+		if connect.CodeOf(err) != connect.CodeInvalidArgument || r.membership.verb != "" {
 			t.Errorf("remove %q: got %v", node, err)
 		}
 	}
-	r.crew.refusal = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE, "it is the last voter")
+	r.membership.refusal = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE, "it is the last voter")
 	if _, err := r.members.LeaveCluster(t.Context(), &adminv1.LeaveClusterRequest{}); connect.CodeOf(err) != connect.CodeFailedPrecondition ||
 		!strings.Contains(err.Error(), "the last voter") {
 		t.Errorf("leave: got %v", err)
@@ -113,7 +113,7 @@ func TestMemberVerbsRefuseBadInputAndPassRefusalsOn(t *testing.T) {
 }
 
 func TestListMembersIsWhatStatusSays(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	if _, err := r.members.ListMembers(t.Context(), &adminv1.ListMembersRequest{}); err != nil {
 		t.Error(err)
 	}

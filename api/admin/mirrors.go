@@ -13,7 +13,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Mirrors is who copies for them: cluster/mirror. It judges no caller.
+// Mirrors validates, describes and verifies mirrors. Package cluster/mirror implements it. It does not authorize callers.
 type Mirrors interface {
 	Check(*metav1.MirrorRule) error
 	Describe(*meta.View, *metav1.Mirror) (*adminv1.Mirror, error)
@@ -21,62 +21,64 @@ type Mirrors interface {
 	Advice(*meta.View) ([]string, error)
 }
 
-// mirrors serves MirrorService.
-type mirrors struct {
-	ledger meta.Ledger
-	copier Mirrors
+// mirrorService implements MirrorService.
+type mirrorService struct {
+	ledger  meta.Ledger
+	mirrors Mirrors
 }
 
-func newMirrors(c Config) adminv1connect.MirrorServiceHandler {
+func newMirrorService(c Config) adminv1connect.MirrorServiceHandler {
 	if c.Mirrors == nil {
 		return adminv1connect.UnimplementedMirrorServiceHandler{}
 	}
-	return mirrors{c.Ledger, c.Mirrors}
+	return mirrorService{c.Ledger, c.Mirrors}
 }
 
-func (m mirrors) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequest) (*adminv1.CreateMirrorResponse, error) {
+func (m mirrorService) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequest) (*adminv1.CreateMirrorResponse, error) {
 	rule := cmp.Or(req.GetRule(), &metav1.MirrorRule{})
-	if _, err := selectionOf(rule.GetRepositories()); err != nil {
+	if _, err := parsePattern(rule.GetRepositories()); err != nil {
 		return nil, err
 	}
 	rule.RemoteRepositories = cmp.Or(rule.GetRemoteRepositories(), rule.GetRepositories())
-	check := func(v sight) error { return cmp.Or(m.copier.Check(rule), v.CheckScheduleVersion(rule.GetSchedule())) }
-	if err := look(ctx, m.ledger, rule.GetRepositories(), check); err != nil {
+	check := func(v callerView) error {
+		return cmp.Or(m.mirrors.Check(rule), v.CheckScheduleVersion(rule.GetSchedule()))
+	}
+	if err := viewAsCaller(ctx, m.ledger, rule.GetRepositories(), check); err != nil {
 		return nil, err
 	}
 	c := &metav1.CreateMirror{Name: req.GetName(), Rule: rule, Paused: req.GetPaused()}
-	if _, err := cause(ctx, m.ledger, &metav1.Command{Kind: &metav1.Command_CreateMirror{CreateMirror: c}}); err != nil {
+	if _, err := propose(ctx, m.ledger, &metav1.Command{Kind: &metav1.Command_CreateMirror{CreateMirror: c}}); err != nil {
 		return nil, err
 	}
 	return &adminv1.CreateMirrorResponse{Name: req.GetName(), Route: meta.MirrorRoute(rule)}, nil
 }
 
-func (m mirrors) ListMirrors(ctx context.Context, req *adminv1.ListMirrorsRequest) (*adminv1.ListMirrorsResponse, error) {
+func (m mirrorService) ListMirrors(ctx context.Context, req *adminv1.ListMirrorsRequest) (*adminv1.ListMirrorsResponse, error) {
 	out := &adminv1.ListMirrorsResponse{}
-	return out, look(ctx, m.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, m.ledger, "", func(v callerView) error {
 		if req.GetName() != "" {
-			one, err := m.one(v, req.GetName())
-			out.Mirrors = append(out.Mirrors, one)
+			item, err := m.describeWithFailures(v, req.GetName())
+			out.Mirrors = append(out.Mirrors, item)
 			return err
 		}
 		rows, err := v.Mirrors().All()
 		for _, row := range rows {
 			if err == nil && v.rights.Allows(policy.Administer, row.GetRule().GetRepositories()) {
-				var one *adminv1.Mirror
-				one, err = m.copier.Describe(v.View, row)
-				out.Mirrors = append(out.Mirrors, one)
+				var item *adminv1.Mirror
+				item, err = m.mirrors.Describe(v.View, row)
+				out.Mirrors = append(out.Mirrors, item)
 			}
 		}
 		return err
 	})
 }
 
-func (m mirrors) one(v sight, name string) (*adminv1.Mirror, error) {
+func (m mirrorService) describeWithFailures(v callerView, name string) (*adminv1.Mirror, error) {
 	row, err := v.Mirrors().Own(v.rights, name)
 	if err != nil {
 		return nil, err
 	}
-	out, err := m.copier.Describe(v.View, row)
+	out, err := m.mirrors.Describe(v.View, row)
 	if err != nil {
 		return nil, err
 	}
@@ -84,37 +86,38 @@ func (m mirrors) one(v sight, name string) (*adminv1.Mirror, error) {
 	for _, s := range all {
 		out.Failures = append(out.Failures, &adminv1.MirrorFailure{
 			Repository: s.GetTask().GetRepository(), Reference: s.GetTask().GetReference(), Deletion: s.GetTask().GetDeletion() != nil,
-			Reason: s.GetReason(), Since: wallTime(s.GetSince()), NextTry: wallTime(s.GetNext()),
+			Reason: s.GetReason(), Since: timestampOf(s.GetSince()), NextTry: timestampOf(s.GetNext()),
 		})
 	}
 	return out, err
 }
 
-// change looks first, so that a node without quorum says so at once. Apply judges again whose mirror it is.
-func (m mirrors) change(ctx context.Context, name string, c *metav1.Command) (*metav1.Result, error) {
-	if err := look(ctx, m.ledger, "", func(v sight) error { _, err := v.Mirrors().Own(v.rights, name); return err }); err != nil {
+// proposeChange reads before it proposes, so that a node without a quorum fails at once. Apply checks the mirror's owner
+// again.
+func (m mirrorService) proposeChange(ctx context.Context, name string, c *metav1.Command) (*metav1.Result, error) {
+	if err := viewAsCaller(ctx, m.ledger, "", func(v callerView) error { _, err := v.Mirrors().Own(v.rights, name); return err }); err != nil {
 		return nil, err
 	}
-	return cause(ctx, m.ledger, c)
+	return propose(ctx, m.ledger, c)
 }
 
-func (m mirrors) RemoveMirror(ctx context.Context, req *adminv1.RemoveMirrorRequest) (*adminv1.RemoveMirrorResponse, error) {
-	_, err := m.change(ctx, req.GetName(), &metav1.Command{Kind: &metav1.Command_RemoveMirror{RemoveMirror: &metav1.RemoveMirror{Name: req.GetName()}}})
+func (m mirrorService) RemoveMirror(ctx context.Context, req *adminv1.RemoveMirrorRequest) (*adminv1.RemoveMirrorResponse, error) {
+	_, err := m.proposeChange(ctx, req.GetName(), &metav1.Command{Kind: &metav1.Command_RemoveMirror{RemoveMirror: &metav1.RemoveMirror{Name: req.GetName()}}})
 	return &adminv1.RemoveMirrorResponse{}, err
 }
 
-func (m mirrors) SteerMirror(ctx context.Context, req *adminv1.SteerMirrorRequest) (*adminv1.SteerMirrorResponse, error) {
+func (m mirrorService) SteerMirror(ctx context.Context, req *adminv1.SteerMirrorRequest) (*adminv1.SteerMirrorResponse, error) {
 	c := &metav1.SteerMirror{Name: req.GetName(), Steering: req.GetSteering()}
-	result, err := m.change(ctx, req.GetName(), &metav1.Command{Kind: &metav1.Command_SteerMirror{SteerMirror: c}})
+	result, err := m.proposeChange(ctx, req.GetName(), &metav1.Command{Kind: &metav1.Command_SteerMirror{SteerMirror: c}})
 	return &adminv1.SteerMirrorResponse{Index: result.GetIndex(), Forgotten: int32(result.GetCount().GetRows())}, err
 }
 
-func (m mirrors) VerifyMirror(ctx context.Context, req *adminv1.VerifyMirrorRequest, stream *connect.ServerStream[adminv1.VerifyMirrorResponse]) error {
-	return look(ctx, m.ledger, "", func(v sight) error {
+func (m mirrorService) VerifyMirror(ctx context.Context, req *adminv1.VerifyMirrorRequest, stream *connect.ServerStream[adminv1.VerifyMirrorResponse]) error {
+	return viewAsCaller(ctx, m.ledger, "", func(v callerView) error {
 		row, err := v.Mirrors().Own(v.rights, req.GetName())
 		if err != nil {
 			return err
 		}
-		return m.copier.Verify(ctx, v.View, row, req.GetTagsOnly(), stream.Send)
+		return m.mirrors.Verify(ctx, v.View, row, req.GetTagsOnly(), stream.Send)
 	})
 }

@@ -5,8 +5,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// idle is Mirrors where none is made.
-type idle struct{ Mirrors }
+// noMirrors is a Mirrors for tests that create no mirror.
+type noMirrors struct{ Mirrors }
 
-func (idle) Check(*metav1.MirrorRule) error      { return nil }
-func (idle) Advice(*meta.View) ([]string, error) { return nil, nil }
+func (noMirrors) Check(*metav1.MirrorRule) error      { return nil }
+func (noMirrors) Advice(*meta.View) ([]string, error) { return nil, nil }

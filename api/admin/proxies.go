@@ -12,23 +12,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Fetcher is who fetches for proxies on this node: api/proxy.
+// Fetcher reports on this node's pull-through caches. Package api/proxy implements it.
 type Fetcher interface {
-	// Trouble says why the upstream of a proxy fails; empty if it does not.
+	// Trouble returns the reason why a cache's upstream registry is failing, or "".
 	Trouble(pattern string) string
 	Advice(*meta.View) ([]string, error)
 }
 
-// proxies serves ProxyService.
-type proxies struct {
+// proxyService implements ProxyService.
+type proxyService struct {
 	ledger meta.Ledger
 	// fetcher may be nil.
 	fetcher Fetcher
 }
 
-func (h proxies) ListProxies(ctx context.Context, _ *adminv1.ListProxiesRequest) (*adminv1.ListProxiesResponse, error) {
+func (h proxyService) ListProxies(ctx context.Context, _ *adminv1.ListProxiesRequest) (*adminv1.ListProxiesResponse, error) {
 	out := &adminv1.ListProxiesResponse{}
-	return out, look(ctx, h.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, h.ledger, "", func(v callerView) error {
 		all, err := v.Proxies().All()
 		for i := 0; i < len(all) && err == nil; i++ {
 			if v.rights.Allows(policy.Review, all[i].GetRepositories()) {
@@ -41,7 +41,7 @@ func (h proxies) ListProxies(ctx context.Context, _ *adminv1.ListProxiesRequest)
 	})
 }
 
-func (h proxies) describe(v sight, row *metav1.Proxy) (*adminv1.Proxy, error) {
+func (h proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy, error) {
 	span := func(n int64) *durationpb.Duration { return durationpb.New(time.Duration(n)) }
 	p := &adminv1.Proxy{
 		Repositories: row.GetRepositories(), Remote: row.GetRemote(), Upstream: row.GetUpstream(), Allow: row.GetAllow(), Namespaces: row.GetNamespaces(),
@@ -58,26 +58,26 @@ func (h proxies) describe(v sight, row *metav1.Proxy) (*adminv1.Proxy, error) {
 	})
 }
 
-func (h proxies) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest) (*adminv1.SetProxyResponse, error) {
+func (h proxyService) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest) (*adminv1.SetProxyResponse, error) {
 	p := req.GetProxy()
 	row := &metav1.Proxy{
 		Repositories: p.GetRepositories(), Remote: p.GetRemote(), Upstream: p.GetUpstream(), Allow: p.GetAllow(), Namespaces: p.GetNamespaces(),
 		Fresh: int64(p.GetFresh().AsDuration()), Stale: int64(p.GetStale().AsDuration()), Keep: int64(p.GetKeep().AsDuration()), Size: p.GetSize(),
 	}
-	result, err := h.change(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
+	result, err := h.proposeChange(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
 	return &adminv1.SetProxyResponse{Revision: result.GetIndex()}, err
 }
 
-func (h proxies) RemoveProxy(ctx context.Context, req *adminv1.RemoveProxyRequest) (*adminv1.RemoveProxyResponse, error) {
+func (h proxyService) RemoveProxy(ctx context.Context, req *adminv1.RemoveProxyRequest) (*adminv1.RemoveProxyResponse, error) {
 	remove := &metav1.RemoveProxy{Repositories: req.GetRepositories()}
-	_, err := h.change(ctx, remove.GetRepositories(), &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: remove}})
+	_, err := h.proposeChange(ctx, remove.GetRepositories(), &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: remove}})
 	return &adminv1.RemoveProxyResponse{}, err
 }
 
-// change tries a command first: what is refused stays out of the log.
-func (h proxies) change(ctx context.Context, pattern string, c *metav1.Command) (*metav1.Result, error) {
-	if err := look(ctx, h.ledger, pattern, func(v sight) error { _, err := v.try(ctx, c); return err }); err != nil {
+// proposeChange evaluates a command before it proposes it, to keep rejected commands out of the log.
+func (h proxyService) proposeChange(ctx context.Context, pattern string, c *metav1.Command) (*metav1.Result, error) {
+	if err := viewAsCaller(ctx, h.ledger, pattern, func(v callerView) error { _, err := v.try(ctx, c); return err }); err != nil {
 		return nil, err
 	}
-	return cause(ctx, h.ledger, c)
+	return propose(ctx, h.ledger, c)
 }

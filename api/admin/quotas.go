@@ -10,24 +10,24 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// quotas serves QuotaService.
-type quotas struct{ ledger meta.Ledger }
+// quotaService implements QuotaService.
+type quotaService struct{ ledger meta.Ledger }
 
-func (q quotas) ListQuotas(ctx context.Context, req *adminv1.ListQuotasRequest) (*adminv1.ListQuotasResponse, error) {
+func (q quotaService) ListQuotas(ctx context.Context, req *adminv1.ListQuotasRequest) (*adminv1.ListQuotasResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListQuotasResponse{}
-	return out, look(ctx, q.ledger, "", func(v sight) error {
-		one, err := v.Quotas().Of(req.GetProject())
-		if out.Counting = one.Counting; req.GetProject() != "" {
-			out.Projects = append(out.Projects, projectQuotaOf(one))
-			return cmp.Or(v.may(policy.List, projectPattern(req.GetProject())), err)
+	return out, viewAsCaller(ctx, q.ledger, "", func(v callerView) error {
+		item, err := v.Quotas().Of(req.GetProject())
+		if out.Counting = item.Counting; req.GetProject() != "" {
+			out.Projects = append(out.Projects, projectQuotaOf(item))
+			return cmp.Or(v.authorize(policy.List, projectPattern(req.GetProject())), err)
 		}
 		for after, more := req.GetPageToken(), true; more && err == nil; {
 			var page []meta.Standing
-			page, more, err = v.Quotas().List(after, pageBound)
+			page, more, err = v.Quotas().List(after, maxPageSize)
 			for _, s := range page {
 				if after = s.Project; !v.rights.Allows(policy.List, projectPattern(s.Project)) {
 					continue
@@ -43,9 +43,9 @@ func (q quotas) ListQuotas(ctx context.Context, req *adminv1.ListQuotasRequest) 
 	})
 }
 
-func (q quotas) SetQuota(ctx context.Context, req *adminv1.SetQuotaRequest) (*adminv1.SetQuotaResponse, error) {
+func (q quotaService) SetQuota(ctx context.Context, req *adminv1.SetQuotaRequest) (*adminv1.SetQuotaResponse, error) {
 	set := &metav1.SetQuota{Project: req.GetProject(), Quota: req.GetQuota()}
-	if _, err := cause(ctx, q.ledger, &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: set}}); err != nil {
+	if _, err := propose(ctx, q.ledger, &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: set}}); err != nil {
 		return nil, err
 	}
 	out := &adminv1.SetQuotaResponse{}
@@ -74,8 +74,9 @@ func projectQuotaOf(s meta.Standing) *adminv1.ProjectQuota {
 	}
 }
 
-// advice is what an operator should know of freezes, trash, retention and quotas.
-func advice(v *meta.View) (out []string, err error) {
+// lifecycleAdvice returns the status warnings about freezes, imported stores, a paused cluster, the trash, retention and
+// quotas.
+func lifecycleAdvice(v *meta.View) (out []string, err error) {
 	system, err := v.System()
 	if err != nil {
 		return nil, err
@@ -101,9 +102,9 @@ func advice(v *meta.View) (out []string, err error) {
 	}
 	for after, more := "", true; more && err == nil; {
 		var page []meta.Standing
-		page, more, err = v.Quotas().List(after, pageBound)
+		page, more, err = v.Quotas().List(after, maxPageSize)
 		for _, s := range page {
-			if after = s.Project; s.Warning() != "" && len(out) < namedBound {
+			if after = s.Project; s.Warning() != "" && len(out) < maxNamesInMessage {
 				out = append(out, s.Warning())
 			}
 		}

@@ -10,69 +10,69 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Remotes is who speaks to other registries: cluster/remotes. It judges no caller.
+// Remotes connects to other registries. Package cluster/remotes implements it. It does not authorize callers.
 type Remotes interface {
-	// Prepare answers a row with the settings applied, and its password sealed.
+	// Prepare returns a remote with the settings applied and its password encrypted.
 	Prepare(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error)
 	Check(ctx context.Context, row *metav1.Remote, image string) *adminv1.CheckRemoteResponse
-	// Problem says why this node cannot use one; empty if it can.
+	// Problem returns the reason why this node cannot use a remote, or "".
 	Problem(*metav1.Remote) string
 	Advice(*meta.View) []string
 }
 
-// remotes serves RemoteService.
-type remotes struct {
+// remoteService implements RemoteService.
+type remoteService struct {
 	ledger  meta.Ledger
 	clients Remotes
 }
 
-func newRemotes(c Config) adminv1connect.RemoteServiceHandler {
+func newRemoteService(c Config) adminv1connect.RemoteServiceHandler {
 	if c.Remotes == nil {
 		return adminv1connect.UnimplementedRemoteServiceHandler{}
 	}
-	return remotes{c.Ledger, c.Remotes}
+	return remoteService{c.Ledger, c.Remotes}
 }
 
-// own calls fn for a caller who owns the name, whether or not a remote has it.
-func (h remotes) own(ctx context.Context, name string, fn func(sight) error) error {
+// viewAsOwner calls fn if the caller may manage a remote of that name, whether or not it exists.
+func (h remoteService) viewAsOwner(ctx context.Context, name string, fn func(callerView) error) error {
 	if err := meta.ParseRemoteName(name); err != nil {
 		return err
 	}
-	return look(ctx, h.ledger, meta.RemoteOwners(name), fn)
+	return viewAsCaller(ctx, h.ledger, meta.RemoteOwners(name), fn)
 }
 
-func (h remotes) find(ctx context.Context, name string) (row *metav1.Remote, err error) {
-	err = h.own(ctx, name, func(v sight) error { row, err = v.Remote(name); return err })
+func (h remoteService) find(ctx context.Context, name string) (row *metav1.Remote, err error) {
+	err = h.viewAsOwner(ctx, name, func(v callerView) error { row, err = v.Remote(name); return err })
 	return row, err
 }
 
-func (h remotes) put(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*adminv1.Remote, error) {
+func (h remoteService) put(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*adminv1.Remote, error) {
 	row, err := h.clients.Prepare(ctx, was, s)
 	if err != nil {
 		return nil, err
 	}
 	out := h.describe(row)
 	c := &metav1.PutRemote{Remote: row, Revision: was.GetChanged().GetIndex()}
-	_, err = cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: c}})
+	_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: c}})
 	return out, err
 }
 
-func (h remotes) describe(row *metav1.Remote) *adminv1.Remote {
+func (h remoteService) describe(row *metav1.Remote) *adminv1.Remote {
 	return &adminv1.Remote{
 		Name: row.GetName(), Url: row.GetUrl(), Shared: row.GetShared(), User: row.GetUser(), HasCa: row.GetCa() != "",
 		RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond(), Problem: h.clients.Problem(row),
 	}
 }
 
-func (h remotes) AddRemote(ctx context.Context, req *adminv1.AddRemoteRequest) (*adminv1.AddRemoteResponse, error) {
-	if err := h.own(ctx, req.GetName(), func(sight) error { return nil }); err != nil { // before a name is resolved for the caller
+func (h remoteService) AddRemote(ctx context.Context, req *adminv1.AddRemoteRequest) (*adminv1.AddRemoteResponse, error) {
+	if err := h.viewAsOwner(ctx, req.GetName(), func(callerView) error { return nil }); err != nil { // authorize before resolving a host name
 		return nil, err
 	}
 	out, err := h.put(ctx, &metav1.Remote{Name: req.GetName()}, req.GetSettings())
 	return &adminv1.AddRemoteResponse{Remote: out}, err
 }
 
-func (h remotes) ChangeRemote(ctx context.Context, req *adminv1.ChangeRemoteRequest) (*adminv1.ChangeRemoteResponse, error) {
+func (h remoteService) ChangeRemote(ctx context.Context, req *adminv1.ChangeRemoteRequest) (*adminv1.ChangeRemoteResponse, error) {
 	was, err := h.find(ctx, req.GetName())
 	if err != nil {
 		return nil, err
@@ -81,17 +81,17 @@ func (h remotes) ChangeRemote(ctx context.Context, req *adminv1.ChangeRemoteRequ
 	return &adminv1.ChangeRemoteResponse{Remote: out}, err
 }
 
-func (h remotes) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRequest) (*adminv1.ListRemotesResponse, error) {
+func (h remoteService) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRequest) (*adminv1.ListRemotesResponse, error) {
 	out := &adminv1.ListRemotesResponse{}
-	return out, look(ctx, h.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, h.ledger, "", func(v callerView) error {
 		rows, err := v.Remotes()
 		for _, row := range rows {
 			switch {
 			case v.rights.Allows(policy.Administer, meta.RemoteOwners(row.GetName())):
-				one := h.describe(row)
-				one.Changed = wallTime(row.GetChanged().GetWallTime())
-				one.UsedBy, err = v.RemoteUsers(row.GetName())
-				out.Remotes = append(out.Remotes, one)
+				item := h.describe(row)
+				item.Changed = timestampOf(row.GetChanged().GetWallTime())
+				item.UsedBy, err = v.RemoteUsers(row.GetName())
+				out.Remotes = append(out.Remotes, item)
 			case row.GetShared():
 				out.Remotes = append(out.Remotes, &adminv1.Remote{Name: row.GetName(), Url: row.GetUrl(), Shared: true})
 			}
@@ -100,7 +100,7 @@ func (h remotes) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRequest)
 	})
 }
 
-func (h remotes) CheckRemote(ctx context.Context, req *adminv1.CheckRemoteRequest) (*adminv1.CheckRemoteResponse, error) {
+func (h remoteService) CheckRemote(ctx context.Context, req *adminv1.CheckRemoteRequest) (*adminv1.CheckRemoteResponse, error) {
 	row, err := h.find(ctx, req.GetName())
 	if err != nil {
 		return nil, err
@@ -108,10 +108,10 @@ func (h remotes) CheckRemote(ctx context.Context, req *adminv1.CheckRemoteReques
 	return h.clients.Check(ctx, row, req.GetImage()), nil
 }
 
-func (h remotes) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {
+func (h remoteService) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {
 	_, err := h.find(ctx, req.GetName())
 	if err == nil {
-		_, err = cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: req.GetName()}}})
+		_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: req.GetName()}}})
 	}
 	return &adminv1.RemoveRemoteResponse{}, err
 }

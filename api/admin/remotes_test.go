@@ -10,33 +10,33 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// nowhere is Remotes that asks nobody.
-type nowhere struct{}
+// fakeRemotes is a Remotes that makes no connections.
+type fakeRemotes struct{}
 
-func (nowhere) Prepare(_ context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error) {
+func (fakeRemotes) Prepare(_ context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*metav1.Remote, error) {
 	return &metav1.Remote{Name: was.GetName(), Url: s.GetUrl(), User: s.GetUser(), Shared: s.GetShared()}, nil
 }
 
-func (nowhere) Check(context.Context, *metav1.Remote, string) *adminv1.CheckRemoteResponse {
+func (fakeRemotes) Check(context.Context, *metav1.Remote, string) *adminv1.CheckRemoteResponse {
 	return &adminv1.CheckRemoteResponse{}
 }
 
-func (nowhere) Problem(*metav1.Remote) string { return "" }
-func (nowhere) Advice(*meta.View) []string    { return nil }
+func (fakeRemotes) Problem(*metav1.Remote) string { return "" }
+func (fakeRemotes) Advice(*meta.View) []string    { return nil }
 
 func TestAProjectSeesItsOwnRemotesAndTheAddressesOfSharedOnes(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "AddRemote", "{'name':'hub','settings':{'url':'https://hub.test','user':'hidden','shared':true}}", "'name':'hub'")
 	o.want("root", "AddRemote", "{'name':'hidden'}", "'name':'hidden'")
 	o.want("root", "AddRemote", "{'name':'hidden/r'}", "'name':'hidden/r'")
 	o.want("lead", "AddRemote", "{'name':'pay/r','settings':{'user':'ann'}}", "'name':'pay/r'")
-	got := o.ask("lead", "ListRemotes", "")
+	got := o.call("lead", "ListRemotes", "")
 	if strings.Contains(got, "hidden") || !strings.Contains(got, "hub.test") || !strings.Contains(got, "ann") {
 		t.Errorf("got %s", got)
 	}
 	for _, method := range []string{"ChangeRemote", "CheckRemote", "RemoveRemote"} {
-		if there, absent := o.ask("lead", method, "{'name':'hidden/r'}"), o.ask("lead", method, "{'name':'hidden/x'}"); there != absent {
-			t.Errorf("%s tells which is there: %s, and %s", method, there, absent)
+		if exists, absent := o.call("lead", method, "{'name':'hidden/r'}"), o.call("lead", method, "{'name':'hidden/x'}"); exists != absent {
+			t.Errorf("%s tells which is there: %s, and %s", method, exists, absent)
 		}
 	}
 }

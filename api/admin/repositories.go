@@ -14,24 +14,24 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// namesBound is how many tags or referrers of a manifest an answer names.
-const namesBound = 100
+// maxNamesPerManifest limits the tags or referrers of one manifest in a response.
+const maxNamesPerManifest = 100
 
-// repositories serves RepositoryService: the lists here, the removals in removals.go.
-type repositories struct {
-	history
+// repositoryService implements RepositoryService. This file has the list methods.
+type repositoryService struct {
+	historyService
 	images *anatomy.Source
 	// readOnly is Config.ReadOnly, for previews.
 	readOnly error
 }
 
-func (r *repositories) ListRepositories(ctx context.Context, req *adminv1.ListRepositoriesRequest) (*adminv1.ListRepositoriesResponse, error) {
+func (r *repositoryService) ListRepositories(ctx context.Context, req *adminv1.ListRepositoriesRequest) (*adminv1.ListRepositoriesResponse, error) {
 	q, err := queryOf(req)
 	if err := cmp.Or(err, checkProject(req.GetProject())); err != nil {
 		return nil, err
 	}
 	out := &adminv1.ListRepositoriesResponse{}
-	return out, look(ctx, r.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
 		page, err := v.Browse(v.rights).Repositories(req.GetProject(), q)
 		for _, it := range page.Items {
 			out.Repositories = append(out.Repositories, repositoryOf(it.Name, it.Repository))
@@ -41,42 +41,42 @@ func (r *repositories) ListRepositories(ctx context.Context, req *adminv1.ListRe
 	})
 }
 
-func (r *repositories) ListTags(ctx context.Context, req *adminv1.ListTagsRequest) (*adminv1.ListTagsResponse, error) {
+func (r *repositoryService) ListTags(ctx context.Context, req *adminv1.ListTagsRequest) (*adminv1.ListTagsResponse, error) {
 	name := req.GetRepository()
 	q, err := queryOf(req)
 	if err := cmp.Or(err, meta.ParseRepository(name)); err != nil {
 		return nil, err
 	}
 	out, now := &adminv1.ListTagsResponse{}, time.Now().UnixNano()
-	return out, look(ctx, r.ledger, name, func(v sight) error {
-		v.SkipHotRows() // they are for pulls
+	return out, viewAsCaller(ctx, r.ledger, name, func(v callerView) error {
+		v.SkipHotRows() // keep the cache for pulls
 		row, err := v.Repository(name)
 		if err != nil {
 			return err
 		}
-		out.Repository, out.Verbs = repositoryOf(name, row), r.verbs(v, name)
-		var unread error
+		out.Repository, out.Verbs = repositoryOf(name, row), r.allowedVerbs(v, name)
+		var readErr error
 		images, outlines := r.images.Reader(v.View, name), req.GetOutlines() && v.rights.Allows(policy.Pull, name)
 		if q.WithoutAttached = req.GetWithoutAttached(); outlines {
 			q.Full = images.Spent
 		}
 		page, err := meta.TagPage(v.View, name, q, func(it meta.TagItem) *adminv1.Tag {
-			tag, d := v.tag(name, it), meta.Digest(it.GetDigest())
-			if unread = cmp.Or(unread, ctx.Err()); outlines && unread == nil { // who types on has left
-				tag.Undeletable = v.undeletable(name, it.Name, out.GetVerbs())
-				if tag.Outline, unread = images.Outline(ctx, d); unread == nil {
-					tag.Outline.Verdict, unread = tagSummary(v.View, name, it.Name, d, now)
+			tag, d := v.describeTag(name, it), meta.Digest(it.GetDigest())
+			if readErr = cmp.Or(readErr, ctx.Err()); outlines && readErr == nil { // the console cancels a search on each keystroke
+				tag.Undeletable = v.tagDeleteDenial(name, it.Name, out.GetVerbs())
+				if tag.Outline, readErr = images.Outline(ctx, d); readErr == nil {
+					tag.Outline.Verdict, readErr = tagSummary(v.View, name, it.Name, d, now)
 				}
 			}
 			return tag
 		})
 		out.Tags, out.NextPageToken, out.PreviousPageToken, out.Unfinished = page.Items, page.Next, page.Previous, page.Unfinished
 		out.Filling = (q.Order == meta.NewestFirst || q.Order == meta.OldestFirst) && v.Unordered(name)
-		return cmp.Or(err, unread, images.Place(ctx))
+		return cmp.Or(err, readErr, images.Place(ctx))
 	})
 }
 
-func (r *repositories) ListManifests(ctx context.Context, req *adminv1.ListManifestsRequest) (*adminv1.ListManifestsResponse, error) {
+func (r *repositoryService) ListManifests(ctx context.Context, req *adminv1.ListManifestsRequest) (*adminv1.ListManifestsResponse, error) {
 	n, err := pageSize(req.GetPageSize())
 	if err != nil {
 		return nil, err
@@ -91,7 +91,7 @@ func (r *repositories) ListManifests(ctx context.Context, req *adminv1.ListManif
 		}
 	}
 	out := &adminv1.ListManifestsResponse{}
-	err = look(ctx, r.ledger, req.GetRepository(), func(v sight) error {
+	err = viewAsCaller(ctx, r.ledger, req.GetRepository(), func(v callerView) error {
 		if _, err := v.Repository(req.GetRepository()); err != nil {
 			return err
 		}
@@ -117,7 +117,7 @@ func (r *repositories) ListManifests(ctx context.Context, req *adminv1.ListManif
 func repositoryOf(name string, row *metav1.Repository) *adminv1.Repository {
 	return &adminv1.Repository{
 		Name:      name,
-		Created:   wall(row.GetCreated()),
+		Created:   stampTime(row.GetCreated()),
 		Bytes:     row.GetBytes(),
 		Manifests: row.GetManifests(),
 		Tags:      row.GetTags(),
@@ -129,7 +129,7 @@ func tagOf(name string, row *metav1.Tag) *adminv1.Tag {
 	return &adminv1.Tag{
 		Name:     name,
 		Digest:   meta.Digest(row.GetDigest()).String(),
-		Pushed:   wallTime(meta.ListedTime(row)),
+		Pushed:   timestampOf(meta.ListedTime(row)),
 		PushedBy: row.GetPushed().GetActor(),
 		Revision: row.GetRevision(),
 		Subject:  meta.SubjectOfTag(name).String(),
@@ -137,9 +137,9 @@ func tagOf(name string, row *metav1.Tag) *adminv1.Tag {
 }
 
 func manifestOf(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest) (*adminv1.Manifest, error) {
-	tags, unread := v.TagsOf(repository, d, namesBound)
+	tags, readErr := v.TagsOf(repository, d, maxNamesPerManifest)
 	above, err := v.Indexes(repository, d, 1)
-	if err := cmp.Or(unread, err); err != nil {
+	if err := cmp.Or(readErr, err); err != nil {
 		return nil, err
 	}
 	return &adminv1.Manifest{
@@ -147,7 +147,7 @@ func manifestOf(v *meta.View, repository string, d meta.Digest, row *metav1.Mani
 		MediaType:    row.GetMediaType(),
 		ArtifactType: row.GetArtifactType(),
 		Size:         row.GetSize(),
-		Pushed:       wall(row.GetPushed()),
+		Pushed:       stampTime(row.GetPushed()),
 		PushedBy:     row.GetPushed().GetActor(),
 		Subject:      meta.Digest(row.GetSubject()).String(),
 		Tags:         tags,
@@ -155,8 +155,8 @@ func manifestOf(v *meta.View, repository string, d meta.Digest, row *metav1.Mani
 	}, nil
 }
 
-// wall is a stamp's time for people (META-1).
-func wall(s *metav1.Stamp) *timestamppb.Timestamp {
+// stampTime returns the wall time of a stamp, or nil if it has none. Wall times are for display only.
+func stampTime(s *metav1.Stamp) *timestamppb.Timestamp {
 	if s.GetWallTime() == 0 {
 		return nil
 	}

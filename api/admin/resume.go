@@ -13,21 +13,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Sides compares mirrors with their remotes, and changes nothing.
+// Sides compares mirrors with their remote registries. It changes nothing.
 type Sides interface {
-	// Newer has a sentence for each mirror that is paused, which says which side is newer. It takes 20 s at most.
+	// Newer returns a sentence for each paused mirror that says which side is newer. It takes at most 20 seconds.
 	Newer(context.Context) ([]string, error)
 }
 
-// resume serves ResumeService.
-type resume struct {
+// resumeService implements ResumeService.
+type resumeService struct {
 	ledger meta.Ledger
 	sides  Sides
 }
 
-func (h resume) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
+func (h resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
 	out := &adminv1.GetPauseResponse{}
-	err := look(ctx, h.ledger, policy.Everything, func(v sight) (err error) {
+	err := viewAsCaller(ctx, h.ledger, policy.Everything, func(v callerView) (err error) {
 		if out.Paused, err = v.Paused(); !out.GetPaused() {
 			return err
 		}
@@ -35,8 +35,8 @@ func (h resume) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*admi
 		if err != nil {
 			return err
 		}
-		out.RestoredFrom, out.Moment = system.GetRestored().GetClusterId(), wallTime(system.GetRestored().GetWallTime())
-		out.Waiting, err = pausedDuties(v.View)
+		out.RestoredFrom, out.Moment = system.GetRestored().GetClusterId(), timestampOf(system.GetRestored().GetWallTime())
+		out.Waiting, err = describePausedJobs(v.View)
 		return err
 	})
 	if err != nil || !out.GetPaused() || h.sides == nil {
@@ -47,8 +47,8 @@ func (h resume) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*admi
 	return out, err
 }
 
-// pausedDuties has a sentence for all that waits, but for mirrors.
-func pausedDuties(v *meta.View) (out []string, err error) {
+// describePausedJobs returns a sentence for each kind of paused job, except mirrors.
+func describePausedJobs(v *meta.View) (out []string, err error) {
 	hooks, err := v.Webhooks().All()
 	var names []string
 	for _, w := range hooks {
@@ -56,29 +56,30 @@ func pausedDuties(v *meta.View) (out []string, err error) {
 			names = append(names, w.GetName())
 		}
 	}
-	if len(names) > namedBound {
-		names = slices.Replace(names, namedBound, len(names), fmt.Sprintf("and %d more", len(names)-namedBound))
+	if len(names) > maxNamesInMessage {
+		names = slices.Replace(names, maxNamesInMessage, len(names), fmt.Sprintf("and %d more", len(names)-maxNamesInMessage))
 	}
 	if len(names) > 0 {
 		out = append(out, "webhooks "+strings.Join(names, ", ")+": they send the events that were pending at the restored time, and all later events")
 	}
-	s, unread := v.Schedule()
+	s, readErr := v.Schedule()
 	if schedule := s.State.GetSchedule(); schedule != "" {
 		out = append(out, "retention, on the schedule "+schedule+": pins and pulls after the restored time are lost, so check `pontoon retention plan` first")
 	}
-	scanners, unlisted := v.Scanners()
+	scanners, listErr := v.Scanners()
 	for _, s := range scanners {
 		out = append(out, "scans by "+s.GetName()+": it scans the images pushed since then, and rescans the images in use")
 	}
-	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, unread, unlisted)
+	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, readErr, listErr)
 }
 
-func (h resume) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
-	result, err := cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
+func (h resumeService) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
+	result, err := propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
 	return &adminv1.ResumeClusterResponse{Resumed: result.GetCount().GetRows() > 0}, err
 }
 
-// pauseAdvice leaves a state that fails to its caller, who reads on.
+// pauseAdvice returns a warning if the cluster is paused after a restore. It ignores read errors, which the caller's next
+// read reports.
 func pauseAdvice(v *meta.View) []string {
 	if paused, _ := v.Paused(); paused {
 		return []string{"the cluster was restored, and mirrors, webhooks, scans, retention and eviction are paused: unless this is a drill, run `pontoon cluster resume`"}

@@ -10,11 +10,11 @@ import (
 )
 
 func TestEachScannerIsNamedAmongWhatAPauseHoldsUp(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	_, err := o.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "trivy"}}}}})
 	var waiting []string
 	if err == nil {
-		err = o.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) (err error) { waiting, err = pausedDuties(v); return err })
+		err = o.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) (err error) { waiting, err = describePausedJobs(v); return err })
 	}
 	if !strings.Contains(fmt.Sprint(waiting), "scans by trivy") {
 		t.Errorf("got %q: %v", waiting, err)

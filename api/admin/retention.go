@@ -13,21 +13,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// planBound is how long a part of a plan may be, in bytes.
-const planBound = 4 << 20
+// maxPlanBytes limits the size of one part of a retention plan.
+const maxPlanBytes = 4 << 20
 
-// retainer serves RetentionService.
-type retainer struct{ history }
+// retentionService implements RetentionService.
+type retentionService struct{ historyService }
 
-func (r retainer) GetRetention(ctx context.Context, _ *adminv1.GetRetentionRequest) (*adminv1.GetRetentionResponse, error) {
+func (r retentionService) GetRetention(ctx context.Context, _ *adminv1.GetRetentionRequest) (*adminv1.GetRetentionResponse, error) {
 	out := &adminv1.GetRetentionResponse{}
-	return out, look(ctx, r.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
 		now, err := v.Retention()
 		if err != nil {
 			return err
 		}
-		w := v.window()
-		if out.Policy, out.Revision = now.Policy, now.State.GetRevision(); w.whole { // the last change may be another project's
+		w := v.reviewScope()
+		if out.Policy, out.Revision = now.Policy, now.State.GetRevision(); w.all { // the last change may belong to another project
 			out.Set = actOf(now.State.GetSet())
 		}
 		out.Policy.Rules = slices.DeleteFunc(out.Policy.Rules, func(rule *metav1.RetentionRule) bool {
@@ -48,7 +48,7 @@ func (r retainer) GetRetention(ctx context.Context, _ *adminv1.GetRetentionReque
 	})
 }
 
-func (r retainer) SetRetention(ctx context.Context, req *adminv1.SetRetentionRequest) (*adminv1.SetRetentionResponse, error) {
+func (r retentionService) SetRetention(ctx context.Context, req *adminv1.SetRetentionRequest) (*adminv1.SetRetentionResponse, error) {
 	if text := req.GetPolicy().GetSchedule(); text != "" && r.CheckSchedule != nil {
 		if err := r.CheckSchedule(text); err != nil {
 			return nil, invalid(metav1.Noun_NOUN_RETENTION, "schedule: %v", err)
@@ -56,24 +56,24 @@ func (r retainer) SetRetention(ctx context.Context, req *adminv1.SetRetentionReq
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetRetention{SetRetention: &metav1.SetRetention{Revision: req.GetRevision(), Policy: req.GetPolicy()}}}
 	var result *metav1.Result
-	err := look(ctx, r.ledger, "", func(v sight) error {
+	err := viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
 		now, err := v.Retention()
 		if err != nil {
 			return err
 		}
-		v.window().restoreRetention(req.GetPolicy(), now.Policy)
+		v.reviewScope().restoreRetention(req.GetPolicy(), now.Policy)
 		result, err = v.try(ctx, c)
-		return cmp.Or(mayRemove(r.noDelete, v.rights), v.CheckRuleVersion(req.GetPolicy().GetRules()...), err,
+		return cmp.Or(checkDeleteEnabled(r.noDelete, v.rights), v.CheckRuleVersion(req.GetPolicy().GetRules()...), err,
 			v.CheckScheduleVersion(req.GetPolicy().GetSchedule()))
 	})
 	if err == nil && !req.GetPreview() {
-		result, err = cause(ctx, r.ledger, c)
+		result, err = propose(ctx, r.ledger, c)
 	}
 	return &adminv1.SetRetentionResponse{Revision: req.GetRevision() + uint64(result.GetCount().GetRows())}, err
 }
 
-func (r retainer) ApplyRetention(ctx context.Context, req *adminv1.ApplyRetentionRequest) (*adminv1.ApplyRetentionResponse, error) {
-	planned, err := r.planned(ctx, req)
+func (r retentionService) ApplyRetention(ctx context.Context, req *adminv1.ApplyRetentionRequest) (*adminv1.ApplyRetentionResponse, error) {
+	planned, err := r.checkPlan(ctx, req)
 	if err != nil {
 		return nil, err
 	}
@@ -81,7 +81,7 @@ func (r retainer) ApplyRetention(ctx context.Context, req *adminv1.ApplyRetentio
 	if out.GetRun() == 0 {
 		plan := req.GetPlan()
 		begin := &metav1.BeginRun{Repositories: plan.GetRepositories(), Planned: plan.GetIndex(), Era: plan.GetEra(), Once: plan.GetOnce() != nil}
-		result, err := cause(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: begin}})
+		result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: begin}})
 		if err != nil {
 			return nil, err
 		}
@@ -93,21 +93,21 @@ func (r retainer) ApplyRetention(ctx context.Context, req *adminv1.ApplyRetentio
 		}
 	}
 	if !req.GetMore() {
-		_, err = cause(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_EndRun{EndRun: &metav1.EndRun{Run: out.GetRun()}}})
+		_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_EndRun{EndRun: &metav1.EndRun{Run: out.GetRun()}}})
 	}
 	return out, err
 }
 
-// planned checks a plan, and answers what it removes by repository and tag.
-func (r retainer) planned(ctx context.Context, req *adminv1.ApplyRetentionRequest) (map[string]map[string]*adminv1.Verdict, error) {
-	in, err := selectionOf(req.GetPlan().GetRepositories())
+// checkPlan validates a plan, and returns its deletions by repository and tag.
+func (r retentionService) checkPlan(ctx context.Context, req *adminv1.ApplyRetentionRequest) (map[string]map[string]*adminv1.Verdict, error) {
+	in, err := parsePattern(req.GetPlan().GetRepositories())
 	if err != nil {
 		return nil, err
 	}
 	planned := map[string]map[string]*adminv1.Verdict{}
 	for _, v := range req.GetVerdicts() {
 		name := v.GetRepository()
-		if meta.ParseRepository(name) != nil || !in.has(name) {
+		if meta.ParseRepository(name) != nil || !in.covers(name) {
 			return nil, invalid(metav1.Noun_NOUN_RETENTION, "the plan applies to %s, but lists %.255q", in, name)
 		}
 		if !v.GetRemove() {
@@ -118,41 +118,41 @@ func (r retainer) planned(ctx context.Context, req *adminv1.ApplyRetentionReques
 		}
 		planned[name][v.GetTag()] = v
 	}
-	return planned, look(ctx, r.ledger, string(in), func(v sight) error {
+	return planned, viewAsCaller(ctx, r.ledger, string(in), func(v callerView) error {
 		system, err := v.System()
 		if err == nil && system.GetClusterId() != req.GetPlan().GetClusterId() {
 			err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan is from another cluster, or from before a restore: create a new plan")
 		}
 		if err == nil && req.GetRun() == 0 {
-			err = in.found(v.View)
+			err = in.checkMatches(v.View)
 		}
-		return cmp.Or(mayRemove(r.noDelete, v.rights), err)
+		return cmp.Or(checkDeleteEnabled(r.noDelete, v.rights), err)
 	})
 }
 
-// expire judges a repository anew, and removes what both that and the plan name.
-func (r retainer) expire(ctx context.Context, repository string, once *metav1.RetentionRule, planned map[string]*adminv1.Verdict,
+// expire evaluates the rules for a repository again, and deletes the tags that both the new result and the plan select.
+func (r retentionService) expire(ctx context.Context, repository string, once *metav1.RetentionRule, planned map[string]*adminv1.Verdict,
 	out *adminv1.ApplyRetentionResponse,
 ) error {
 	var j meta.Judgement
-	rest := r.rest(ctx)
-	err := look(ctx, r.ledger, repository, func(v sight) error {
+	throttle := r.throttle(ctx)
+	err := viewAsCaller(ctx, r.ledger, repository, func(v callerView) error {
 		now, err := v.Retention()
 		if err == nil {
 			now, err = now.Once(once)
 		}
 		if err == nil {
-			j, err = now.Judge(repository, rest)
+			j, err = now.Judge(repository, throttle)
 		}
 		return err
 	})
 	if err != nil {
 		return err
 	}
-	agree(j, planned)
+	intersectWithPlan(j, planned)
 	for _, c := range j.Commands(out.GetRun()) {
-		result, err := cause(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: c}})
-		if err := cmp.Or(err, rest()); err != nil {
+		result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: c}})
+		if err := cmp.Or(err, throttle()); err != nil {
 			return err
 		}
 		out.Removed += result.GetCount().GetRows()
@@ -168,8 +168,9 @@ func (r retainer) expire(ctx context.Context, repository string, once *metav1.Re
 	return nil
 }
 
-// agree takes from a judgement what the plan does not name. Each verdict of the plan then says why its tag stays, if it does.
-func agree(j meta.Judgement, planned map[string]*adminv1.Verdict) {
+// intersectWithPlan removes from j the deletions that the plan does not list. It sets the reason of each planned verdict
+// to why its tag is kept, in case it is.
+func intersectWithPlan(j meta.Judgement, planned map[string]*adminv1.Verdict) {
 	for _, p := range planned {
 		p.Remove, p.Rule, p.Reason = false, "", "already deleted, or no rule matches it"
 	}

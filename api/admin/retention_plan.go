@@ -20,57 +20,57 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// planning is one call of PlanRetention.
-type planning struct {
+// planCall is the state of one PlanRetention call.
+type planCall struct {
 	*adminv1.PlanRetentionRequest
-	in      selection
-	rest    func() error
-	summary *adminv1.PlanSummary
-	system  *metav1.System
-	// rules are those that the caller reviews, and what became of them. One that is about other repositories has no entry.
+	pattern  repoPattern
+	throttle func() error
+	summary  *adminv1.PlanSummary
+	system   *metav1.System
+	// rules has the counts of each rule whose repositories are all within the plan.
 	rules map[string]*ruleCount
-	// unmet are the exceptions of repositories that have matched none so far.
-	unmet []exception
-	// emptied are the repositories that lose all tags; unheld counts the tags that the trash will not take.
-	emptied []string
-	unheld  int
-	pulls   bool
-	lost    *metav1.Stamp
-	// frozen is the first freeze that keeps a tag.
+	// unmatched holds the repository exceptions that have matched no repository so far.
+	unmatched []repositoryException
+	// emptied lists the repositories that lose all tags. permanent counts the deletions that bypass the trash.
+	emptied   []string
+	permanent int
+	usesPulls bool
+	pullsLost *metav1.Stamp
+	// frozen is the error of the first freeze that keeps a tag.
 	frozen error
-	// undated and unverified count the tags whose place among the newest is uncertain.
+	// undated and unverified count the tags whose rank by push time is uncertain.
 	undated, unverified int
 }
 
-// ruleCount is how many tags a rule names, and how many of these go.
+// ruleCount counts the tags that a rule matches, and how many of them are deleted.
 type ruleCount struct {
-	named, removed int
-	// overruled names a rule that keeps a tag which this one deletes.
+	matched, removed int
+	// overruled is the name of a rule that keeps a tag which this rule would delete.
 	overruled string
-	// unmet are its exceptions of tags that have matched none so far.
-	unmet []string
+	// unmatched holds the rule's tag exceptions that have matched no tag so far.
+	unmatched []string
 }
 
-// exception is one pattern of a rule's except_repositories.
-type exception struct {
+// repositoryException is one pattern of a rule's except_repositories.
+type repositoryException struct {
 	rule string
-	selection
+	repoPattern
 }
 
-func (r retainer) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse]) error {
-	in, err := selectionOf(cmp.Or(req.GetRepositories(), policy.Everything))
-	p := &planning{PlanRetentionRequest: req, in: in, rest: r.rest(ctx), rules: map[string]*ruleCount{}}
+func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionRequest, to *connect.ServerStream[adminv1.PlanRetentionResponse]) error {
+	in, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
+	p := &planCall{PlanRetentionRequest: req, pattern: in, throttle: r.throttle(ctx), rules: map[string]*ruleCount{}}
 	for after, more := "", true; more && err == nil; more = after != "" {
 		var page []meta.Judgement
-		err = look(ctx, r.ledger, string(in), func(v sight) error {
-			now, err := p.begin(v)
+		err = viewAsCaller(ctx, r.ledger, string(in), func(v callerView) error {
+			now, err := p.rulesFor(v)
 			if err == nil {
-				page, after, err = now.JudgeSome(string(in), after, p.rest)
+				page, after, err = now.JudgeSome(string(in), after, p.throttle)
 			}
 			return err
 		})
 		for i := 0; i < len(page) && err == nil; i++ {
-			err = p.tell(page[i], to.Send)
+			err = p.sendVerdicts(page[i], to.Send)
 		}
 	}
 	if err != nil {
@@ -80,19 +80,19 @@ func (r retainer) PlanRetention(ctx context.Context, req *adminv1.PlanRetentionR
 		if p.summary.GetRemoved() == 0 {
 			return p.frozen
 		}
-		p.say("frozen tags are kept: %v", p.frozen)
+		p.warnf("frozen tags are kept: %v", p.frozen)
 	}
-	p.warn()
+	p.addWarnings()
 	return to.Send(&adminv1.PlanRetentionResponse{Summary: p.summary})
 }
 
-// begin answers the rules by which a view is judged. The first view is the plan's.
-func (p *planning) begin(v sight) (meta.Retention, error) {
+// rulesFor returns the rules to evaluate in a view. The first call also initializes the plan's summary from that view.
+func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 	now, err := v.Retention()
 	stored := now.Policy
 	err = cmp.Or(err, v.CheckRuleVersion(p.GetPolicy().GetRules()...), v.CheckRuleVersion(p.GetOnce()))
 	if err == nil && p.GetPolicy() != nil {
-		v.window().restoreRetention(p.GetPolicy(), stored)
+		v.reviewScope().restoreRetention(p.GetPolicy(), stored)
 		now, err = now.With(p.GetPolicy(), v.rights)
 	}
 	if err == nil {
@@ -101,56 +101,57 @@ func (p *planning) begin(v sight) (meta.Retention, error) {
 	if err != nil || p.summary != nil {
 		return now, err
 	}
-	reviewed, planned, deletes := v.window(), windowOf([]string{string(p.in)}), false
+	reviewed, planned, deletes := v.reviewScope(), newReviewScope([]string{string(p.pattern)}), false
 	for _, rule := range now.Policy.GetRules() {
-		if was, _ := find(stored.GetRules(), rule.GetName()); proto.Equal(was, rule) { // a new rule is checked as it was typed
+		if was, _ := findByName(stored.GetRules(), rule.GetName()); proto.Equal(was, rule) { // a new rule is checked as submitted
 			rule = reviewed.showRetentionRule(rule)
 		}
-		p.watch(rule)
-		deletes = deletes || (rule.DeleteAfter != nil || rule.DeleteReplaced != nil) && planned.touches(rule.GetRepositories())
+		p.trackRule(rule)
+		deletes = deletes || (rule.DeleteAfter != nil || rule.DeleteReplaced != nil) && planned.overlaps(rule.GetRepositories())
 	}
 	p.system, err = v.System()
-	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.in), Era: now.Era(), Once: p.GetOnce()}
-	if missing := p.in.found(v.View); p.GetPolicy() != nil && meta.KindOf(missing) == metav1.Kind_KIND_UNKNOWN {
-		p.say("%v", missing) // rules may be set before their repositories are there
+	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.pattern), Era: now.Era(), Once: p.GetOnce()}
+	if missing := p.pattern.checkMatches(v.View); p.GetPolicy() != nil && meta.KindOf(missing) == metav1.Kind_KIND_UNKNOWN {
+		p.warnf("%v", missing) // rules may be set before their repositories exist
 	} else {
 		err = cmp.Or(err, missing)
 	}
-	p.lost = now.State.GetPullsLost()
+	p.pullsLost = now.State.GetPullsLost()
 	if !deletes {
-		p.say("no rule deletes tags, so all tags are kept")
+		p.warnf("no rule deletes tags, so all tags are kept")
 	}
 	if doubt := now.Doubt(); doubt != nil && p.GetOnce() == nil {
-		p.say("%v", doubt)
+		p.warnf("%v", doubt)
 	}
 	return now, err
 }
 
-// watch notes what of a rule the plan sees whole, and so can tell to match nothing.
-func (p *planning) watch(rule *metav1.RetentionRule) {
-	within := !slices.ContainsFunc(rule.GetRepositories(), func(pattern string) bool { return !p.in.has(pattern) })
+// trackRule starts counting for the parts of a rule that lie entirely within the plan. Only those can be reported as
+// matching nothing.
+func (p *planCall) trackRule(rule *metav1.RetentionRule) {
+	within := !slices.ContainsFunc(rule.GetRepositories(), func(pattern string) bool { return !p.pattern.covers(pattern) })
 	if within {
-		p.rules[rule.GetName()] = &ruleCount{unmet: slices.Clone(rule.GetExceptTags())}
+		p.rules[rule.GetName()] = &ruleCount{unmatched: slices.Clone(rule.GetExceptTags())}
 	}
 	for _, pattern := range rule.GetExceptRepositories() {
-		if within || p.in.has(pattern) {
-			p.unmet = append(p.unmet, exception{rule.GetName(), selection(pattern)})
+		if within || p.pattern.covers(pattern) {
+			p.unmatched = append(p.unmatched, repositoryException{rule.GetName(), repoPattern(pattern)})
 		}
 	}
 }
 
-func (p *planning) say(format string, args ...any) {
+func (p *planCall) warnf(format string, args ...any) {
 	p.summary.Warnings = append(p.summary.Warnings, fmt.Sprintf(format, args...))
 }
 
-// tell sends and counts the verdicts about one repository.
-func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionResponse) error) error {
-	p.unmet = slices.DeleteFunc(p.unmet, func(e exception) bool { return e.has(j.Repository) })
+// sendVerdicts counts and sends the verdicts for one repository.
+func (p *planCall) sendVerdicts(j meta.Judgement, send func(*adminv1.PlanRetentionResponse) error) error {
+	p.unmatched = slices.DeleteFunc(p.unmatched, func(e repositoryException) bool { return e.covers(j.Repository) })
 	before := p.removedTags()
 	out := &adminv1.PlanRetentionResponse{}
-	for some := range slices.Chunk(j.Verdicts, pageBound/4) {
+	for chunk := range slices.Chunk(j.Verdicts, maxPageSize/4) {
 		out.Verdicts = out.Verdicts[:0]
-		for _, v := range some {
+		for _, v := range chunk {
 			if p.count(j, v); v.Remove || !p.GetOnlyRemoved() {
 				out.Verdicts = append(out.Verdicts, &adminv1.Verdict{
 					Repository: j.Repository, Tag: v.Name, Digest: meta.Digest(v.Image).String(), Revision: v.Revision,
@@ -158,7 +159,7 @@ func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionRespon
 				})
 			}
 		}
-		if err := cmp.Or(send(out), p.rest()); err != nil {
+		if err := cmp.Or(send(out), p.throttle()); err != nil {
 			return err
 		}
 	}
@@ -166,18 +167,18 @@ func (p *planning) tell(j meta.Judgement, send func(*adminv1.PlanRetentionRespon
 		p.emptied = append(p.emptied, j.Repository)
 	}
 	p.frozen = cmp.Or(p.frozen, j.Frozen)
-	p.pulls = p.pulls || slices.ContainsFunc(j.Rules, retention.AsksPulls)
+	p.usesPulls = p.usesPulls || slices.ContainsFunc(j.Rules, retention.AsksPulls)
 	return nil
 }
 
-func (p *planning) count(j meta.Judgement, v *meta.Verdict) {
+func (p *planCall) count(j meta.Judgement, v *meta.Verdict) {
 	if meta.NamesReplacedImage(v.Name) {
 		p.countReplaced(j, v)
 		return
 	}
 	if p.summary.Tags++; v.Remove {
 		if p.summary.Removed++; meta.Window(p.system, j.Repository, v.Name) == 0 {
-			p.unheld++
+			p.permanent++
 		}
 	}
 	if (v.Undated || v.Unverified) && slices.ContainsFunc(j.Rules, func(r *metav1.RetentionRule) bool { return r.GetKeepNewest() > 0 && retention.Names(r, v.Name) }) {
@@ -193,10 +194,10 @@ func (p *planning) count(j meta.Judgement, v *meta.Verdict) {
 			continue
 		}
 		if !retention.Names(rule, v.Name) {
-			c.unmet = slices.DeleteFunc(c.unmet, func(pattern string) bool { return policy.MatchesTag([]string{pattern}, v.Name) })
+			c.unmatched = slices.DeleteFunc(c.unmatched, func(pattern string) bool { return policy.MatchesTag([]string{pattern}, v.Name) })
 			continue
 		}
-		if c.named++; v.Remove {
+		if c.matched++; v.Remove {
 			c.removed++
 		} else if rule.DeleteAfter != nil && v.Rule != rule.GetName() {
 			c.overruled = cmp.Or(c.overruled, v.Rule)
@@ -204,39 +205,39 @@ func (p *planning) count(j meta.Judgement, v *meta.Verdict) {
 	}
 }
 
-// warn says what looks like a mistake.
-func (p *planning) warn() {
+// addWarnings adds warnings about likely mistakes to the summary.
+func (p *planCall) addWarnings() {
 	for _, name := range slices.Sorted(maps.Keys(p.rules)) {
-		if c := p.rules[name]; c.named == 0 {
-			p.say("rule %s matches no tag", name)
+		if c := p.rules[name]; c.matched == 0 {
+			p.warnf("rule %s matches no tag", name)
 		} else if c.removed == 0 && c.overruled != "" {
-			p.say("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules", name, c.overruled)
-		} else if p.GetOnce() == nil { // a rule for one run gets no verdict on what it excepts
-			for _, pattern := range c.unmet {
-				p.say("rule %s: its exception %s matches no tag", name, pattern)
+			p.warnf("rule %s deletes nothing: rule %s keeps the tags that it matches, and keep rules override delete rules", name, c.overruled)
+		} else if p.GetOnce() == nil { // a one-off rule yields no verdicts for the tags that it excepts
+			for _, pattern := range c.unmatched {
+				p.warnf("rule %s: its exception %s matches no tag", name, pattern)
 			}
 		}
 	}
-	for _, e := range p.unmet {
-		p.say("rule %s: its exception %s matches no repository in %s", e.rule, e.selection, p.in)
+	for _, e := range p.unmatched {
+		p.warnf("rule %s: its exception %s matches no repository in %s", e.rule, e.repoPattern, p.pattern)
 	}
-	if n := len(p.emptied); n > namedBound {
-		p.say("no tag remains in %s and %d more", strings.Join(p.emptied[:namedBound], ", "), n-namedBound)
+	if n := len(p.emptied); n > maxNamesInMessage {
+		p.warnf("no tag remains in %s and %d more", strings.Join(p.emptied[:maxNamesInMessage], ", "), n-maxNamesInMessage)
 	} else if n > 0 {
-		p.say("no tag remains in %s", strings.Join(p.emptied, ", "))
+		p.warnf("no tag remains in %s", strings.Join(p.emptied, ", "))
 	}
 	if p.undated > 0 {
-		p.say("keep.newest keeps all tags whose push time is unknown (%d): they were imported, mirrored or cached without one. "+
+		p.warnf("keep.newest keeps all tags whose push time is unknown (%d): they were imported, mirrored or cached without one. "+
 			"To remove them, use a rule without keep.newest", p.undated)
 	}
 	if p.unverified > 0 {
-		p.say("keep.newest may keep more tags than it names, because some push times are unverified (%d): "+
+		p.warnf("keep.newest may keep more tags than it names, because some push times are unverified (%d): "+
 			"give the login of the mirror or import the permission to delete, and run the mirror", p.unverified)
 	}
-	if p.unheld > 0 {
-		p.say("%d of the deletions cannot be undone: trash.keep is 0 for them", p.unheld)
+	if p.permanent > 0 {
+		p.warnf("%d of the deletions cannot be undone: trash.keep is 0 for them", p.permanent)
 	}
-	if p.pulls && p.lost != nil {
-		p.say("pull counts may have been lost up to %s: all images that existed then count as pulled at that time", wall(p.lost).AsTime().Format(time.RFC3339))
+	if p.usesPulls && p.pullsLost != nil {
+		p.warnf("pull counts may have been lost up to %s: all images that existed then count as pulled at that time", stampTime(p.pullsLost).AsTime().Format(time.RFC3339))
 	}
 }

@@ -8,22 +8,22 @@ import (
 )
 
 // countReplaced adds the verdict about a replaced image to the plan's summary.
-func (p *planning) countReplaced(j meta.Judgement, v *meta.Verdict) {
+func (p *planCall) countReplaced(j meta.Judgement, v *meta.Verdict) {
 	tag, _, _ := strings.Cut(v.Name, "@")
 	for _, rule := range j.Rules {
 		if c := p.rules[rule.GetName()]; c != nil && rule.DeleteReplaced != nil && retention.Names(rule, tag) {
-			c.named++
+			c.matched++
 		}
 	}
-	if p.pulls = true; !v.Remove {
+	if p.usesPulls = true; !v.Remove {
 		return
 	}
 	p.summary.Removed++
 	p.summary.ReplacedImages++
 	if meta.Window(p.system, j.Repository, tag) == 0 {
-		p.unheld++
+		p.permanent++
 	}
 }
 
 // removedTags returns how many tags the plan removes so far.
-func (p *planning) removedTags() int64 { return p.summary.GetRemoved() - p.summary.GetReplacedImages() }
+func (p *planCall) removedTags() int64 { return p.summary.GetRemoved() - p.summary.GetReplacedImages() }

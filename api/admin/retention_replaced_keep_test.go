@@ -3,7 +3,7 @@ package admin
 import "testing"
 
 func TestAnotherRuleKeepsAReplacedImageThatWasPulled(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	index, _ := a.replace()
 	a.rules("* 'deleteReplaced':0", "cache 'keepPulled':7d", "other 'keepPulled':90d")
 	a.pull(index)

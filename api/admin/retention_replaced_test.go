@@ -11,14 +11,14 @@ import (
 )
 
 // replace pushes a signed index with the tag cache, and then moves the tag to another image.
-func (a attic) replace() (index, platform meta.Digest) {
+func (a trashFixture) replace() (index, platform meta.Digest) {
 	index, platform = a.signed("cache", "amd64")
 	a.put(a.t, app, "next build", nil, "", "cache")
 	return index, platform
 }
 
 func TestARuleDeletesReplacedImagesWholeAndIsUndone(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.replace()
 	a.put(t, app, "never tagged", nil, "")
 	a.days(15) // the trash no longer holds the former value of the tag
@@ -41,34 +41,34 @@ func TestARuleDeletesReplacedImagesWholeAndIsUndone(t *testing.T) {
 
 func TestAReplacedImageThatIsStillNeededIsKept(t *testing.T) {
 	for name, c := range map[string]struct {
-		need func(a attic, index, platform meta.Digest)
-		// reason is what a plan says; empty if the image is not listed.
+		need func(a trashFixture, index, platform meta.Digest)
+		// reason is the reason in the plan, or "" if the image is not listed.
 		reason string
 	}{
-		"pull":            {func(a attic, index, _ meta.Digest) { a.pull(index) }, "pulled within 1h"},
-		"platform's pull": {func(a attic, _, platform meta.Digest) { a.pull(platform) }, "pulled within 1h"},
-		"lost pulls":      {func(a attic, _, _ meta.Digest) { a.pull("") }, "pulled within 1h"},
-		"pin": {func(a attic, _, platform meta.Digest) {
+		"pull":            {func(a trashFixture, index, _ meta.Digest) { a.pull(index) }, "pulled within 1h"},
+		"platform's pull": {func(a trashFixture, _, platform meta.Digest) { a.pull(platform) }, "pulled within 1h"},
+		"lost pulls":      {func(a trashFixture, _, _ meta.Digest) { a.pull("") }, "pulled within 1h"},
+		"pin": {func(a trashFixture, _, platform meta.Digest) {
 			a.want("lead", "SetPin", "{'repository':'pay/app','reference':'"+platform.String()+"','ttl':'60s'}")
 		}, "pinned"},
-		"freeze": {func(a attic, _, _ meta.Digest) {
+		"freeze": {func(a trashFixture, _, _ meta.Digest) {
 			a.want("lead", "SetFreeze", "{'repositories':'pay/app','reason':'audit','ttl':'60s'}")
 		}, "frozen"},
-		"protection": {func(a attic, _, _ meta.Digest) {
+		"protection": {func(a trashFixture, _, _ meta.Digest) {
 			a.want("root", "ApplyPolicy", "{'revision':1,'sections':['protect'],'policy':{'protections':[{'name':'p','repositories':['**'],'tags':['cache'],'delete':['nobody']}]}}")
 		}, "protected"},
-		"index":           {func(a attic, index, _ meta.Digest) { a.put(a.t, app, "outer", []meta.Digest{index}, "") }, ""},
-		"tagged referrer": {func(a attic, index, _ meta.Digest) { a.put(a.t, app, "chart", nil, index, "chart") }, "is attached to it"},
-		"push by digest": {func(a attic, _, platform meta.Digest) {
+		"index":           {func(a trashFixture, index, _ meta.Digest) { a.put(a.t, app, "outer", []meta.Digest{index}, "") }, ""},
+		"tagged referrer": {func(a trashFixture, index, _ meta.Digest) { a.put(a.t, app, "chart", nil, index, "chart") }, "is attached to it"},
+		"push by digest": {func(a trashFixture, _, platform meta.Digest) {
 			a.put(a.t, app, "cache", []meta.Digest{platform}, "")
 		}, "a push may still need it"},
-		"another former tag": {func(a attic, _, platform meta.Digest) {
+		"another former tag": {func(a trashFixture, _, platform meta.Digest) {
 			a.put(a.t, app, "cache", []meta.Digest{platform}, "", "prod")
 			a.push("prod")
 		}, "it also had the tag prod"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newAttic(t)
+			a := newTrashFixture(t)
 			index, platform := a.replace()
 			a.rules("cache 'deleteReplaced':0")
 			a.days(1)
@@ -104,7 +104,7 @@ func TestAReplacedImageThatIsStillNeededIsKept(t *testing.T) {
 }
 
 func TestTheAgeOfAReplacedImageCountsFromItsReplacementAndLastPull(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	index, _ := a.signed("cache", "amd64")
 	a.rules("* 'deleteReplaced':7d", "cache 'deleteReplaced':0")
 	a.days(30)
@@ -121,7 +121,7 @@ func TestTheAgeOfAReplacedImageCountsFromItsReplacementAndLastPull(t *testing.T)
 }
 
 func TestAReplacedImageIsHeldForTheWindowOfItsTag(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.window(&metav1.Trash{Keep: int64(48 * time.Hour), Windows: []*metav1.Window{{Repositories: app, Tags: "cache"}}})
 	old := a.push("cache")
 	a.put(t, app, "next build", nil, "", "cache")
@@ -132,7 +132,7 @@ func TestAReplacedImageIsHeldForTheWindowOfItsTag(t *testing.T) {
 }
 
 func TestRulesForReplacedImagesNeedAFinalizedUpgrade(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.serve(func(c *Config) { c.Ledger = formerCluster(t) })
 	const rule = "{'name':'r','repositories':['**'],'tags':['*'],'deleteReplaced':0}"
 	o.want("socket", "SetRetention", "{'policy':{'rules':["+rule+"]}}", "failed_precondition", "command version 10")

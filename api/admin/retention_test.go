@@ -21,48 +21,48 @@ import (
 
 const app = "pay/app"
 
-// attic is an office with a trash of 14 days.
-type attic struct {
-	*office
+// trashFixture is an accessFixture with a trash period of 14 days.
+type trashFixture struct {
+	*accessFixture
 	retention adminv1connect.RetentionServiceClient
 }
 
-func newAttic(t *testing.T) attic {
+func newTrashFixture(t *testing.T) trashFixture {
 	t.Helper()
-	a := attic{office: newOffice(t)}
+	a := trashFixture{accessFixture: newAccessFixture(t)}
 	a.retention = adminv1connect.NewRetentionServiceClient(a.http, "http://s")
 	a.window(&metav1.Trash{Keep: int64(14 * 24 * time.Hour)})
 	return a
 }
 
-func (a attic) must(err error) {
+func (a trashFixture) must(err error) {
 	a.t.Helper()
 	if err != nil {
 		a.t.Fatal(err)
 	}
 }
 
-func (a attic) window(trash *metav1.Trash) {
+func (a trashFixture) window(trash *metav1.Trash) {
 	settings := meta.DefaultSettings()
 	settings.Trash = trash
 	a.must(a.ledger.Configure(a.t.Context(), settings))
 }
 
-func (a attic) do(c *metav1.Command) uint64 {
+func (a trashFixture) do(c *metav1.Command) uint64 {
 	a.t.Helper()
 	result, err := a.ledger.Propose(a.t.Context(), c)
 	a.must(err)
 	return result.GetIndex()
 }
 
-// days lets them pass, and answers the index then.
-func (a attic) days(n int64) uint64 {
+// days advances the clock by n days, and returns the log index.
+func (a trashFixture) days(n int64) uint64 {
 	a.clock.Add(n * int64(24*time.Hour))
 	return a.do(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
 }
 
-// push gives each tag an image of its own, a second apart, and answers the last.
-func (a attic) push(tags ...string) (d meta.Digest) {
+// push pushes a different image for each tag, one second apart, and returns the last digest.
+func (a trashFixture) push(tags ...string) (d meta.Digest) {
 	for _, tag := range tags {
 		a.clock.Add(int64(time.Second))
 		d = a.put(a.t, app, tag, nil, "", tag)
@@ -70,8 +70,8 @@ func (a attic) push(tags ...string) (d meta.Digest) {
 	return d
 }
 
-// signed pushes an index of a platform, each with a referrer and a tag of cosign: six manifests.
-func (a attic) signed(tag, platform string) (index, child meta.Digest) {
+// signed pushes an index with one platform, each with a referrer and a cosign tag: six manifests in all.
+func (a trashFixture) signed(tag, platform string) (index, child meta.Digest) {
 	child = a.put(a.t, app, platform, nil, "")
 	index = a.put(a.t, app, tag, []meta.Digest{child}, "", tag)
 	for _, d := range []meta.Digest{index, child} {
@@ -83,8 +83,8 @@ func (a attic) signed(tag, platform string) (index, child meta.Digest) {
 
 func signatureOf(d meta.Digest) string { return strings.Replace(d.String(), ":", "-", 1) + ".sig" }
 
-// pull without a digest says that counts were lost.
-func (a attic) pull(d meta.Digest) {
+// pull records a pull. Without a digest it records that pull counts were lost.
+func (a trashFixture) pull(d meta.Digest) {
 	c := &metav1.AddPulls{Lost: true}
 	if d != "" {
 		c = &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: app, Digest: d.Bytes(), Count: 1}}}
@@ -92,8 +92,9 @@ func (a attic) pull(d meta.Digest) {
 	a.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: c}})
 }
 
-// rules sets rules r0, r1 and so on, each a pattern of tags and fields, in which a week is 7d.
-func (a attic) rules(rules ...string) {
+// rules sets the retention rules r0, r1 and so on. Each is a tag pattern followed by fields, in which 7d stands for a
+// week.
+func (a trashFixture) rules(rules ...string) {
 	a.t.Helper()
 	for i, rule := range rules {
 		tags, fields, _ := strings.Cut(rule, " ")
@@ -104,7 +105,7 @@ func (a attic) rules(rules ...string) {
 	a.want("root", "SetRetention", "{'revision':"+revision+",'policy':{'rules':["+strings.Join(rules, ",")+"]}}")
 }
 
-func (a attic) plan() *adminv1.ApplyRetentionRequest {
+func (a trashFixture) plan() *adminv1.ApplyRetentionRequest {
 	a.t.Helper()
 	stream, err := a.retention.PlanRetention(a.t.Context(), &adminv1.PlanRetentionRequest{})
 	a.must(err)
@@ -117,19 +118,19 @@ func (a attic) plan() *adminv1.ApplyRetentionRequest {
 	return out
 }
 
-func (a attic) apply(plan *adminv1.ApplyRetentionRequest) *adminv1.ApplyRetentionResponse {
+func (a trashFixture) apply(plan *adminv1.ApplyRetentionRequest) *adminv1.ApplyRetentionResponse {
 	a.t.Helper()
 	out, err := a.retention.ApplyRetention(a.t.Context(), plan)
 	a.must(err)
 	return out
 }
 
-// state is the tags that are seen, with sig for each signature, and the number of manifests.
-func (a attic) state() string {
+// state returns the visible tags, with "sig" for each signature, and the number of manifests.
+func (a trashFixture) state() string {
 	v := a.ledger.State().View()
 	defer v.Close()
 	row, _ := v.Repository(app)
-	tags, _, _ := v.Tags(app, "", pageBound)
+	tags, _, _ := v.Tags(app, "", maxPageSize)
 	var names []string
 	for _, tag := range tags {
 		names = append(names, tag.Name[strings.LastIndex(tag.Name, ".")+1:])
@@ -137,102 +138,102 @@ func (a attic) state() string {
 	return strings.Join(append(names, fmt.Sprint(row.GetManifests())), " ")
 }
 
-func (a attic) is(want string) {
+func (a trashFixture) is(want string) {
 	a.t.Helper()
 	if got := a.state(); got != want {
 		a.t.Fatalf("tags and manifests: got %q, expected %q", got, want)
 	}
 }
 
-// Each is an accident that people had with other registries, or a rule that somebody will write. After each, the run is undone.
+// Each case is an accident known from other registries, or a likely rule. After each, the run is undone.
 func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 	const now = "'deleteAfter':0"
 	for _, c := range []struct {
 		name, rules string
-		before      func(attic)
+		before      func(trashFixture)
 		left, warns string
 	}{
-		{"by pattern and age", "prod-* 'deleteAfter':90d|dev-* 'deleteAfter':7d|*-snapshot " + now, func(a attic) {
+		{"by pattern and age", "prod-* 'deleteAfter':90d|dev-* 'deleteAfter':7d|*-snapshot " + now, func(a trashFixture) {
 			a.push("prod-1", "other")
 			a.days(83)
 			a.push("prod-2", "dev-1")
 			a.days(8)
 			a.push("dev-2", "x-snapshot")
 		}, "dev-2 other prod-2 3", ""},
-		{"never pulled is not the oldest, nor ousts what runs", "* 'keepLastPulled':1," + now, func(a attic) {
+		{"never pulled is not the oldest, nor ousts what runs", "* 'keepLastPulled':1," + now, func(a trashFixture) {
 			a.pull(a.push("a"))
 			a.pull(a.push("b"))
 			a.push("c", "d")
 		}, "b d 2", ""},
-		{"never pulled counts from its push", "* 'keepPulled':7d," + now, func(a attic) {
+		{"never pulled counts from its push", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			b := a.push("a", "b")
 			a.days(8)
 			a.pull(b)
 			a.push("c")
 		}, "b c 2", ""},
-		{"a platform's pull counts for its index", "* 'keepPulled':7d," + now, func(a attic) {
+		{"a platform's pull counts for its index", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			_, child := a.signed("b", "amd64")
 			a.push("a")
 			a.days(8)
 			a.pull(child)
 		}, "b sig sig 6", ""},
-		{"lost counts are pulls", "* 'keepPulled':7d," + now, func(a attic) {
+		{"lost counts are pulls", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			a.push("a")
 			a.days(8)
 			a.pull("")
 		}, "a 1", "may have been lost"},
-		{"running, but pulled long ago", "* 'keepPulled':7d," + now, func(a attic) {
+		{"running, but pulled long ago", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			_, child := a.signed("b", "amd64")
 			a.push("a")
 			a.want("lead", "SetPin", "{'repository':'pay/app','reference':'"+child.String()+"','ttl':'999999s'}")
 			a.want("lead", "SetPin", "{'repository':'pay/app','reference':'a','ttl':'60s'}")
 			a.days(8)
 		}, "b sig sig 6", ""},
-		{"the date is the tag's", "* 'keepPushed':7d," + now, func(a attic) {
+		{"the date is the tag's", "* 'keepPushed':7d," + now, func(a trashFixture) {
 			a.push("a", "b")
 			a.days(8)
 			a.put(a.t, app, "a", nil, "", "promoted")
 		}, "promoted 1", ""},
-		{"tags of one image go one by one, and equals stay", "* 'keepNewest':1," + now, func(a attic) {
+		{"tags of one image go one by one, and equals stay", "* 'keepNewest':1," + now, func(a trashFixture) {
 			a.push("z")
 			a.put(a.t, app, "z", nil, "", "a", "b")
 		}, "a b 1", ""},
-		{"counting images", "* 'keepNewest':2,'countImages':true," + now, func(a attic) {
+		{"counting images", "* 'keepNewest':2,'countImages':true," + now, func(a trashFixture) {
 			a.push("a", "b", "c", "d")
 			a.put(a.t, app, "a", nil, "", "e")
 			a.put(a.t, app, "a", nil, "", "f")
 		}, "a d e f 2", ""},
-		{"one of each prefix is kept", "a* 'keepNewest':1|b* 'keepNewest':1|* " + now, func(a attic) { a.push("a1", "b1", "b2") }, "a1 b2 2", ""},
-		{"signatures are not counted, and stay with a shared platform", "* 'keepNewest':1," + now, func(a attic) {
+		{"one of each prefix is kept", "a* 'keepNewest':1|b* 'keepNewest':1|* " + now, func(a trashFixture) { a.push("a1", "b1", "b2") }, "a1 b2 2", ""},
+		{"signatures are not counted, and stay with a shared platform", "* 'keepNewest':1," + now, func(a trashFixture) {
 			a.signed("a", "arm64")
 			a.signed("b", "amd64")
 			a.signed("c", "amd64")
 		}, "c sig sig 6", ""},
-		{"a second signature stays with its image, and the first goes with it", "* 'keepNewest':1," + now, func(a attic) {
+		{"a second signature stays with its image, and the first goes with it", "* 'keepNewest':1," + now, func(a trashFixture) {
 			for _, tag := range []string{"a", "b"} {
 				signature := signatureOf(a.push(tag))
 				a.push(signature)
 				a.put(a.t, app, "second of "+tag, nil, "", signature)
 			}
 		}, "b sig 3", ""},
-		{"a protected tag stays whoever may delete it", "* " + now, func(a attic) {
+		{"a protected tag stays whoever may delete it", "* " + now, func(a trashFixture) {
 			a.push("a", "v1")
 			a.want("root", "ApplyPolicy", "{'revision':1,'sections':['protect'],'policy':{'protections':[{'name':'releases','repositories':['**'],'tags':['v*'],'delete':['everybody']}]}}")
 			a.want("root", "PlanRetention", "", "'releases'", "protected from deletion")
 		}, "v1 1", ""},
-		{"rules that contradict", "a* " + now + "|a* 'keepAlways':true|b* 'deleteAfter':7d|b* " + now, func(a attic) { a.push("a", "b") },
+		{"rules that contradict", "a* " + now + "|a* 'keepAlways':true|b* 'deleteAfter':7d|b* " + now, func(a trashFixture) { a.push("a", "b") },
 			"a b 2", "rule r0 deletes nothing: rule r1 keeps"},
-		{"a rule that matches nothing", "typo-* " + now, func(a attic) { a.push("a") }, "a 1", "rule r0 matches no tag"},
-		{"an exception of tags that matches nothing", "* 'exceptTags':['a','relaese*']," + now, func(a attic) { a.push("a", "release") },
+		{"a rule that matches nothing", "typo-* " + now, func(a trashFixture) { a.push("a") }, "a 1", "rule r0 matches no tag"},
+		{"an exception of tags that matches nothing", "* 'exceptTags':['a','relaese*']," + now, func(a trashFixture) { a.push("a", "release") },
 			"a 1", "rule r0: its exception relaese* matches no tag"},
-		{"an exception of repositories that matches nothing", "b 'exceptRepositories':['pay/ap']," + now, func(a attic) { a.push("a", "b") },
+		{"an exception of repositories that matches nothing", "b 'exceptRepositories':['pay/ap']," + now, func(a trashFixture) { a.push("a", "b") },
 			"a 1", "rule r0: its exception pay/ap matches no repository"},
-		{"an exception that matches", "* 'exceptTags':['a']," + now, func(a attic) { a.push("a", "b") }, "a 1", ""},
-		{"a rule that matches everything", "* " + now, func(a attic) { a.signed("a", "amd64") }, "0", "no tag remains in pay/app"},
-		{"keeping deletes nothing", "* 'keepNewest':1", func(a attic) { a.push("a", "b") }, "a b 2", "no rule deletes"},
+		{"an exception that matches", "* 'exceptTags':['a']," + now, func(a trashFixture) { a.push("a", "b") }, "a 1", ""},
+		{"a rule that matches everything", "* " + now, func(a trashFixture) { a.signed("a", "amd64") }, "0", "no tag remains in pay/app"},
+		{"keeping deletes nothing", "* 'keepNewest':1", func(a trashFixture) { a.push("a", "b") }, "a b 2", "no rule deletes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			a := newAttic(t)
+			a := newTrashFixture(t)
 			a.rules(strings.Split(c.rules, "|")...)
 			c.before(a)
 			before, index, plan := a.state(), a.days(0), a.plan()
@@ -258,7 +259,7 @@ func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 }
 
 func TestApplyRemovesWhatPlanAndRulesBothName(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.rules("* 'deleteAfter':0")
 	a.push("again", "goes", "kept", "moved")
 	plan := a.plan()
@@ -279,11 +280,11 @@ func TestApplyRemovesWhatPlanAndRulesBothName(t *testing.T) {
 	a.want("root", "PlanRetention", "", "3 of the deletions cannot be undone")
 }
 
-// meddle has something happen before the nth command from now on.
-func (a attic) meddle(n int64, fn func()) {
+// beforeCommand runs fn before the nth command from now on.
+func (a trashFixture) beforeCommand(n int64, fn func()) {
 	var seen atomic.Int64
 	a.serve(func(c *Config) {
-		c.Ledger = meddler{Ledger: c.Ledger, propose: func() {
+		c.Ledger = hookedLedger{Ledger: c.Ledger, propose: func() {
 			if seen.Add(1) == n {
 				fn()
 			}
@@ -293,35 +294,35 @@ func (a attic) meddle(n int64, fn func()) {
 
 func TestWhatHappensBetweenJudgementAndCommandCounts(t *testing.T) {
 	for name, c := range map[string]struct {
-		fn   func(attic, meta.Digest)
+		fn   func(trashFixture, meta.Digest)
 		want string
 	}{
-		"push": {func(a attic, _ meta.Digest) { a.push("a") }, "during the run"},
-		"pull": {attic.pull, "during the run"},
-		"pin": {func(a attic, _ meta.Digest) {
+		"push": {func(a trashFixture, _ meta.Digest) { a.push("a") }, "during the run"},
+		"pull": {trashFixture.pull, "during the run"},
+		"pin": {func(a trashFixture, _ meta.Digest) {
 			a.want("root", "SetPin", "{'repository':'pay/app','reference':'a','ttl':'9s'}")
 		}, "during the run"},
-		"rules": {func(a attic, _ meta.Digest) { a.rules() }, "aborted"},
+		"rules": {func(a trashFixture, _ meta.Digest) { a.rules() }, "aborted"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newAttic(t)
+			a := newTrashFixture(t)
 			a.rules("* 'keepPulled':7d,'deleteAfter':0")
 			d := a.push("a")
 			a.days(8)
-			a.meddle(2, func() { c.fn(a, d) })
+			a.beforeCommand(2, func() { c.fn(a, d) })
 			a.want("root", "ApplyRetention", protojson.Format(a.plan()), c.want)
 			a.is("a 1")
 		})
 	}
 }
 
-// deposed is a ledger whose leader is lost with one command, after that took effect.
-type deposed struct {
+// leaderLossLedger loses its leader during one command, after the command has taken effect.
+type leaderLossLedger struct {
 	meta.Ledger
 	left *atomic.Int64
 }
 
-func (d deposed) Propose(ctx context.Context, c *metav1.Command) (result *metav1.Result, err error) {
+func (d leaderLossLedger) Propose(ctx context.Context, c *metav1.Command) (result *metav1.Result, err error) {
 	left := d.left.Add(-1)
 	if left >= 0 {
 		result, err = d.Ledger.Propose(ctx, c)
@@ -332,37 +333,37 @@ func (d deposed) Propose(ctx context.Context, c *metav1.Command) (result *metav1
 	return result, err
 }
 
-// cut makes a call whose nth command loses the leader.
-func (a attic) cut(n int64, method, body string) {
+// callWithLeaderLoss makes a call whose nth command loses the leader.
+func (a trashFixture) callWithLeaderLoss(n int64, method, body string) {
 	a.t.Helper()
 	left := new(atomic.Int64)
 	left.Store(n)
-	a.serve(func(c *Config) { c.Ledger = deposed{c.Ledger, left} })
+	a.serve(func(c *Config) { c.Ledger = leaderLossLedger{c.Ledger, left} })
 	a.want("root", method, body, "unknown")
 	a.serve(func(*Config) {})
 }
 
 func TestALeaderIsLostDuringApplyAndUndo(t *testing.T) {
 	for n := range int64(3) {
-		a := newAttic(t)
+		a := newTrashFixture(t)
 		a.rules("* 'deleteAfter':0")
 		for i := range 12 {
 			a.signed(fmt.Sprint("t", i), fmt.Sprint(i%3))
 		}
 		before, plan := a.state(), a.plan()
 		plan.Run = a.apply(&adminv1.ApplyRetentionRequest{Plan: plan.GetPlan(), More: true}).GetRun()
-		a.cut(n+1, "ApplyRetention", protojson.Format(plan))
+		a.callWithLeaderLoss(n+1, "ApplyRetention", protojson.Format(plan))
 		a.apply(plan)
 		a.is("0")
 		undo := fmt.Sprintf("{'run':%d}", plan.GetRun())
-		a.cut(5*n+1, "Restore", undo)
+		a.callWithLeaderLoss(5*n+1, "Restore", undo)
 		a.want("root", "Restore", undo, "!refusal")
 		a.is(before)
 	}
 }
 
 func TestAnAdminOfAProjectSetsOnlyItsRules(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	rule := func(name, pattern string) string {
 		return "{'name':'" + name + "','repositories':['" + pattern + "'],'tags':['*'],'deleteAfter':0}"
 	}
@@ -389,7 +390,7 @@ func TestAnAdminOfAProjectSetsOnlyItsRules(t *testing.T) {
 }
 
 func TestAPlanFromBeforeARecoveryIsRefused(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	saved := protojson.Format(a.plan())
 	a.do(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n"}}})
 	a.want("root", "ApplyRetention", saved, "failed_precondition", "recovered: create a new plan")
@@ -397,7 +398,7 @@ func TestAPlanFromBeforeARecoveryIsRefused(t *testing.T) {
 }
 
 func TestANameOfNoRepositoryIsNoEmptySuccess(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.push("a")
 	for _, method := range []string{"PlanRetention", "ListTrash", "EmptyTrash", "ListPins"} {
 		a.want("root", method, "{'repositories':'pay'}", "not_found", "'pay/**'")
@@ -410,13 +411,13 @@ func TestANameOfNoRepositoryIsNoEmptySuccess(t *testing.T) {
 		}
 	}
 	a.want("root", "GetRetention", "", "!runs")
-	a.want("root", "PlanRetention", "{'repositories':'pay','policy':{}}", "'pay/**'") // rules may come before their repositories
+	a.want("root", "PlanRetention", "{'repositories':'pay','policy':{}}", "'pay/**'") // rules may be set before their repositories exist
 	a.want("root", "SetQuota", "{'project':'pya','quota':{'tags':9}}", "spelled right")
 	a.want("root", "SetQuota", "{'project':'pay','quota':{'tags':99}}", "!spelled right")
 }
 
 func TestAnExceptionWithinThePlanIsCheckedAlsoOfAWiderRule(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	a.push("a")
 	a.want("root", "PlanRetention", "{'repositories':'pay/**','policy':{'rules':[{'name':'r','repositories':['**'],'tags':['*'],'deleteAfter':0,"+
 		"'exceptRepositories':['pay/app','pay/bsae','shop/**']}]}}", "exception pay/bsae", "!exception pay/app", "!exception shop")

@@ -10,7 +10,6 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// right is what a method needs of a caller who does not come by the socket.
 type right struct {
 	scope scope
 	verb  policy.Verb
@@ -19,17 +18,12 @@ type right struct {
 type scope int
 
 const (
-	// onSocket is for what means the node that answers: behind a balancer that would be any. A method without a line has it too.
 	onSocket scope = iota
-	// onCluster needs the verb on **.
 	onCluster
-	// onNamed needs it on the repository that the request names. Where it names none, on any, and then on each rule or robot.
 	onNamed
-	// onOwn needs a login, for what is the caller's own; for what is not, a right to that.
 	onOwn
 )
 
-// rights has a line for each method of each service. A snapshot holds all manifests, so reading one takes more than a review.
 var rights = map[string]right{
 	adminv1connect.StatusServiceGetStatusProcedure: {onCluster, policy.Review},
 
@@ -159,7 +153,6 @@ var rights = map[string]right{
 	adminv1connect.AccessServiceRevokeSecretProcedure:   {scope: onOwn},
 }
 
-// rightKey leads to the right of the method that a context is for.
 type rightKey struct{}
 
 func rightOf(ctx context.Context) right {
@@ -167,50 +160,54 @@ func rightOf(ctx context.Context) right {
 	return r
 }
 
-// judgeMethod judges what does not depend on the request. The socket needs no state for it, so it works without a quorum.
-func judgeMethod(ctx context.Context, ledger meta.Ledger, procedure string) error {
+// authorizeMethod runs the permission checks that do not depend on the request. It reads no state for the admin socket,
+// which therefore works without a quorum.
+func authorizeMethod(ctx context.Context, ledger meta.Ledger, procedure string) error {
 	switch id, _ := identityOf(ctx); {
 	case id.Subject == "":
 	case rightOf(ctx).scope == onSocket, ledger == nil:
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NODE,
 			"this call applies to a single node, and a load balancer may choose any: use the admin socket on that node")
-	case originOf(ctx).visit && tellsOfOutage(procedure):
-		// A browser has no socket to turn to. The last rules that the node knows count for as long as they do for pulls.
+	case originOf(ctx).fromConsole && worksDuringOutage(procedure):
+		// A browser cannot fall back to the admin socket. Use the node's last known rules, for as long as pulls may use
+		// them.
 		return ledger.View(ctx, meta.Read{Content: true, Local: id.Subject == policy.Passerby}, func(v *meta.View) error {
 			return v.Access().Judge(id, policy.Access{Repository: policy.Everything, Verb: rightOf(ctx).verb})
 		})
 	case rightOf(ctx).scope == onCluster:
-		return look(ctx, ledger, policy.Everything, func(sight) error { return nil })
+		return viewAsCaller(ctx, ledger, policy.Everything, func(callerView) error { return nil })
 	}
 	return nil
 }
 
-// tellsOfOutage says whether a method answers from what this node knows, also when it is closed or without a quorum.
-func tellsOfOutage(procedure string) bool {
+// worksDuringOutage reports whether a method responds from local knowledge, even if the node is not ready or has no
+// quorum.
+func worksDuringOutage(procedure string) bool {
 	return procedure == adminv1connect.StatusServiceGetStatusProcedure || procedure == adminv1connect.MemberServiceListMembersProcedure
 }
 
-// sight is a View, and the caller as that state knows them.
-type sight struct {
+// callerView is a View together with the caller's identity and permissions in that state.
+type callerView struct {
 	*meta.View
 	id     policy.Identity
 	rights policy.Rights
 }
 
-// look calls fn with a View in which the caller has the method's right on a repository, or on any for an empty one.
-func look(ctx context.Context, ledger meta.Ledger, repository string, fn func(sight) error) error {
+// viewAsCaller calls fn with a View, after checking that the caller has the method's permission on repository. If
+// repository is "", the permission on any repository is enough.
+func viewAsCaller(ctx context.Context, ledger meta.Ledger, repository string, fn func(callerView) error) error {
 	id, _ := identityOf(ctx)
 	return ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		if id.Subject != "" && v.Stale() {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER,
 				"this node has no quorum, so it cannot check permissions: use the admin socket of a node")
 		}
-		s := sight{View: v, id: id}
+		s := callerView{View: v, id: id}
 		if s.rights, err = v.Access().Rights(id); err != nil {
 			return err
 		}
 		if verb := rightOf(ctx).verb; verb != "" {
-			if err := s.may(verb, repository); err != nil {
+			if err := s.authorize(verb, repository); err != nil {
 				return err
 			}
 		}
@@ -218,14 +215,16 @@ func look(ctx context.Context, ledger meta.Ledger, repository string, fn func(si
 	})
 }
 
-func (v sight) may(verb policy.Verb, repository string) error {
+func (v callerView) authorize(verb policy.Verb, repository string) error {
 	err := v.Access().Judge(v.id, policy.Access{Repository: repository, Verb: verb})
-	if err != nil && selection(repository).name() != "" && v.rights.Allows(verb, repository+"/**") {
+	if err != nil && repoPattern(repository).name() != "" && v.rights.Allows(verb, repository+"/**") {
 		return fmt.Errorf("%w; that is a single repository, and your permission is on the repositories below it, '%s/**'", err, repository)
 	}
 	return err
 }
 
-func (v sight) guard(repository string) meta.Guard { return v.Access().Guard(v.rights, repository) }
+func (v callerView) guard(repository string) meta.Guard {
+	return v.Access().Guard(v.rights, repository)
+}
 
-func (v sight) rules() *policy.Rules { return v.Access().Rules() }
+func (v callerView) rules() *policy.Rules { return v.Access().Rules() }

@@ -21,28 +21,28 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// office is the services with rules, asked in JSON by the socket or from afar.
-type office struct {
-	*rig
+// accessFixture is the admin API with access rules. Tests call it in JSON, as the socket or as a remote user.
+type accessFixture struct {
+	*fixture
 	t        *testing.T
 	services http.Handler
-	trail    notebook
+	trail    fakeAuditLog
 	ids      map[string]policy.Identity
-	// words fills in $digest, the manifest of pay/api:old, and $token, the id of the limited token.
+	// words replaces $digest with the manifest of pay/api:old, and $token with the ID of the limited token.
 	words *strings.Replacer
 }
 
-// Authorize takes callers by their word.
-func (o *office) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+// Authorize returns the identity that the request's Who header names.
+func (o *accessFixture) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
 	return o.ids[r.Header.Get("Who")], nil
 }
 
-// Examine finds nothing.
-func (*office) Examine(context.Context, *adminv1.ExamineRequest) (*adminv1.ExamineResponse, error) {
+// Examine implements Doctor, and finds no problems.
+func (*accessFixture) Examine(context.Context, *adminv1.ExamineRequest) (*adminv1.ExamineResponse, error) {
 	return &adminv1.ExamineResponse{}, nil
 }
 
-const officeRules = `
+const fixtureRules = `
 	{'name':'root','who':['user:root'],'role':'admin','repositories':['**']},
 	{'name':'audit','who':['user:auditor'],'role':'auditor','repositories':['**']},
 	{'name':'lead','who':['user:lead'],'role':'admin','repositories':['pay/**']},
@@ -51,13 +51,13 @@ const officeRules = `
 	{'name':'ci','who':['robot:ci'],'role':'maintainer','repositories':['pay/**'],'tags':['dev-*']},
 	{'name':'hidden','who':['group:hidden','robot:hidden'],'role':'viewer','repositories':['hidden/**']}`
 
-func newOffice(t *testing.T) *office {
+func newAccessFixture(t *testing.T) *accessFixture {
 	t.Helper()
-	o := &office{rig: snapshotRig(t), t: t, words: strings.NewReplacer(), ids: map[string]policy.Identity{
+	o := &accessFixture{fixture: newSnapshotFixture(t), t: t, words: strings.NewReplacer(), ids: map[string]policy.Identity{
 		"anonymous": {Subject: policy.Anonymous}, "nameless": {}, "robot": {Subject: "robot:ci", Method: "robot"},
 		"bearer": {Subject: "user:root", Method: "htpasswd", Scopes: []policy.Access{}},
 	}}
-	for _, user := range officeUsers() {
+	for _, user := range fixtureUsers() {
 		o.ids[user] = policy.Identity{Name: "user:" + user, Subject: "user:" + user, Method: "htpasswd"}
 	}
 	o.serve(func(*Config) {})
@@ -65,24 +65,24 @@ func newOffice(t *testing.T) *office {
 	o.put(t, "pay/api", "v", nil, "", "v1")
 	d := o.put(t, "pay/api", "o", nil, "", "old")
 	o.want("socket", "ApplyPolicy", `{'endInitial':true,'sections':['groups','rules'],'policy':{
-		'groups':[{'name':'pay','members':['user:dev']},{'name':'hidden','members':['user:auditor']}],'rules':[`+officeRules+`]}}`, "'applied':true")
+		'groups':[{'name':'pay','members':['user:dev']},{'name':'hidden','members':['user:auditor']}],'rules':[`+fixtureRules+`]}}`, "'applied':true")
 	token := o.secret("root", "CreateToken", `{'role':'viewer','repositories':['pay/**']}`)
 	o.ids["token"] = policy.Identity{Subject: "user:root", Method: "personal", Secret: token.ID, Issued: token.GetCreated().GetIndex()}
 	o.words = strings.NewReplacer("$digest", d.String(), "$token", token.ID)
 	return o
 }
 
-func officeUsers() []string { return []string{"auditor", "clerk", "dev", "lead", "root"} }
+func fixtureUsers() []string { return []string{"auditor", "clerk", "dev", "lead", "root"} }
 
-func (o *office) serve(change func(*Config)) {
-	c := Config{Ledger: o.ledger, Members: known{}, Membership: &o.crew, Trust: &o.crew, Collector: &o.gc, Backups: &o.saver, Users: officeUsers}
+func (o *accessFixture) serve(change func(*Config)) {
+	c := Config{Ledger: o.ledger, Members: fixedStatus{}, Membership: &o.membership, Trust: &o.membership, Collector: &o.gc, Backups: &o.backups, Users: fixtureUsers}
 	c.Doctor, c.Audit = o, &o.trail
-	c.Stores = readable{o.ledger}
+	c.Stores = fakeStores{o.ledger}
 	c.Adopter = idleAdopter{}
-	c.Remotes = nowhere{}
-	c.Mirrors = idle{}
+	c.Remotes = fakeRemotes{}
+	c.Mirrors = noMirrors{}
 	c.Signatures = &Signatures{Check: func(*metav1.Signer) error { return nil }}
-	c.Notifier, c.Applied = mute{}, o.ledger.State().Wait
+	c.Notifier, c.Applied = fakeNotifier{}, o.ledger.State().Wait
 	change(&c)
 	var err error
 	if o.services, err = New(c); err != nil {
@@ -90,8 +90,8 @@ func (o *office) serve(change func(*Config)) {
 	}
 }
 
-// methods are those of all services that the .proto files have, by name.
-func methods() map[string]protoreflect.MethodDescriptor {
+// protoMethods returns the methods of all services in the .proto files, by name.
+func protoMethods() map[string]protoreflect.MethodDescriptor {
 	all := map[string]protoreflect.MethodDescriptor{}
 	protoregistry.GlobalFiles.RangeFilesByPackage("pontoon.admin.v1", func(f protoreflect.FileDescriptor) bool {
 		for i := range f.Services().Len() {
@@ -109,9 +109,9 @@ func procedure(m protoreflect.MethodDescriptor) string {
 	return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
 }
 
-// ask makes a call. Request and answer are JSON with ' for ".
-func (o *office) ask(who, method, body string) string {
-	m, kind := methods()[method], "application/json"
+// call makes a call. The request and the response are JSON with ' in place of ".
+func (o *accessFixture) call(who, method, body string) string {
+	m, kind := protoMethods()[method], "application/json"
 	if body = strings.ReplaceAll(o.words.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
 		body, kind = string([]byte{0, 0, 0, byte(len(body) >> 8), byte(len(body))})+body, "application/connect+json"
 	}
@@ -128,10 +128,11 @@ func (o *office) ask(who, method, body string) string {
 	return strings.ReplaceAll(w.Body.String(), `"`, "'")
 }
 
-// want makes a call whose answer must have each text, and lack those that begin with !. A refusal must be asked for by its code.
-func (o *office) want(who, method, body string, texts ...string) string {
+// want makes a call whose response must contain each text, and none of those that start with "!". An error is expected
+// only if its code is one of the texts.
+func (o *accessFixture) want(who, method, body string, texts ...string) string {
 	o.t.Helper()
-	got := o.ask(who, method, body)
+	got := o.call(who, method, body)
 	if code := codeIn(got); code != "" && !slices.Contains(texts, code) {
 		o.t.Fatalf("%s by %s: %s", method, who, got)
 	}
@@ -151,8 +152,8 @@ func valueIn(answer, key string) string {
 	return value
 }
 
-// secret makes a call that issues one, and answers the row that its text leads to.
-func (o *office) secret(who, method, body string) meta.SecretItem {
+// secret makes a call that issues a secret, and returns the stored row of that secret.
+func (o *accessFixture) secret(who, method, body string) meta.SecretItem {
 	o.t.Helper()
 	got := o.want(who, method, body)
 	_, sum, _ := policy.ParseSecret(valueIn(got, "secret"))
@@ -167,7 +168,7 @@ func (o *office) secret(who, method, body string) meta.SecretItem {
 	return s
 }
 
-// permitted says who may make each call, beside the socket.
+// permitted lists the users who may make each call, besides the socket.
 func permitted() []struct{ methods, body, who string } {
 	const all, reviewers = "root auditor lead clerk dev token robot", "root auditor lead clerk"
 	return []struct{ methods, body, who string }{
@@ -256,20 +257,20 @@ func TestEachMethodHasItsLine(t *testing.T) {
 	for _, line := range permitted() {
 		tried = append(tried, strings.Fields(line.methods)...)
 	}
-	for name, m := range methods() {
+	for name, m := range protoMethods() {
 		if _, ok := rights[procedure(m)]; !ok || !slices.Contains(tried, name) {
 			t.Errorf("%s needs a line in rights, and one in permitted", name)
 		}
 	}
-	if len(rights) != len(methods()) {
-		t.Errorf("%d lines for %d methods", len(rights), len(methods()))
+	if len(rights) != len(protoMethods()) {
+		t.Errorf("%d lines for %d methods", len(rights), len(protoMethods()))
 	}
 }
 
 func TestEachMethodIsForThoseWhoMay(t *testing.T) {
 	for _, who := range strings.Fields("socket root auditor lead clerk dev token robot anonymous nameless bearer") {
-		o := newOffice(t)
-		o.saver.refusal = meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "nobody is here to finish a backup")
+		o := newAccessFixture(t)
+		o.backups.refusal = meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "nobody is here to finish a backup")
 		for _, line := range permitted() {
 			want := []string{"permission_denied"}
 			switch {
@@ -279,7 +280,7 @@ func TestEachMethodIsForThoseWhoMay(t *testing.T) {
 				want = []string{"unauthenticated"}
 			}
 			for method := range strings.FieldsSeq(line.methods) {
-				if got := o.ask(who, method, line.body); !slices.Contains(want, codeIn(got)) {
+				if got := o.call(who, method, line.body); !slices.Contains(want, codeIn(got)) {
 					t.Errorf("%s %s by %s: got %s, expected one of %q", method, line.body, who, got, want)
 				}
 			}
@@ -287,14 +288,14 @@ func TestEachMethodIsForThoseWhoMay(t *testing.T) {
 	}
 }
 
-// meddler is a ledger at which something happens to each View, or before each command.
-type meddler struct {
+// hookedLedger calls a function for each View, and before each command.
+type hookedLedger struct {
 	meta.Ledger
 	view    func(*meta.View)
 	propose func()
 }
 
-func (m meddler) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (m hookedLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	return m.Ledger.View(ctx, read, func(v *meta.View) error {
 		if m.view != nil {
 			m.view(v)
@@ -303,7 +304,7 @@ func (m meddler) View(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	})
 }
 
-func (m meddler) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (m hookedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if m.propose != nil {
 		m.propose()
 	}
@@ -311,7 +312,7 @@ func (m meddler) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result
 }
 
 func TestNothingIsDoneFromAfarByAStaleStateOrAnEndedLogin(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	each := func(code string) {
 		for _, line := range permitted() {
 			for _, method := range without(strings.Fields(line.methods), []string{"LeaveCluster"}) {
@@ -322,14 +323,14 @@ func TestNothingIsDoneFromAfarByAStaleStateOrAnEndedLogin(t *testing.T) {
 	o.want("root", "DisableSubject", "{'subject':'user:root'}", "locked yourself out")
 	each("unauthenticated")
 	o.want("socket", "DisableSubject", "{'subject':'user:root','enable':true}")
-	o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
+	o.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
 	each("unavailable")
 	o.want("socket", "ListRepositories", "", "pay/api")
 }
 
 func TestTheBodyOfAStrangerIsNotRead(t *testing.T) {
-	o, body, w := newOffice(t), strings.NewReader("{}"), httptest.NewRecorder()
-	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(methods()["ApplyPolicy"]), body)
+	o, body, w := newAccessFixture(t), strings.NewReader("{}"), httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(protoMethods()["ApplyPolicy"]), body)
 	r.Header.Set("Content-Type", "application/json")
 	Remote(o.services, o).ServeHTTP(w, r)
 	if w.Code != http.StatusUnauthorized || body.Len() != 2 || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") {
@@ -338,15 +339,15 @@ func TestTheBodyOfAStrangerIsNotRead(t *testing.T) {
 }
 
 func TestACommandSaysWhoAskedAndFromWhere(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "FinalizeUpgrade", "")
-	if by := o.crew.by; by.GetActor().GetSubject() != "user:root" || by.GetClientAddress() != "192.0.2.1:1234" {
+	if by := o.membership.by; by.GetActor().GetSubject() != "user:root" || by.GetClientAddress() != "192.0.2.1:1234" {
 		t.Error(by)
 	}
 }
 
 func TestVerbsAreThoseOnAllOfAPattern(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "'delete'", "'administer'")
 	o.want("lead", "ListVerbs", "{}", "'administer'")
 	o.want("lead", "ListVerbs", "{'repositories':'**'}", "!list")

@@ -8,8 +8,8 @@ import (
 )
 
 func TestSchedulesInDaysWaitUntilEveryNodeCanParseThem(t *testing.T) {
-	o := newOffice(t)
-	defer func(own *meta.Solo) { o.ledger = own }(o.ledger) // newOffice closes its own ledger
+	o := newAccessFixture(t)
+	defer func(own *meta.Solo) { o.ledger = own }(o.ledger) // newAccessFixture closes its own ledger
 	o.ledger = formerCluster(t).(*meta.Solo)
 	if err := o.ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
 		t.Fatal(err)

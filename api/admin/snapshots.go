@@ -15,11 +15,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Backups takes snapshots; any node's does. Its errors are refusals that say what to do.
+// Backups takes snapshots, and works on any node. Its errors are *meta.Error values that say what to do.
 type Backups interface {
-	// Request asks the leader for a snapshot in the configured place and answers its id.
+	// Request asks the leader to write a snapshot to the configured backup storage, and returns its ID.
 	Request(ctx context.Context, by *metav1.Envelope, hold bool) (id string, err error)
-	// Read writes the state as one file to w; opened hears the id before the first byte. On an error the snapshot is given up.
+	// Read writes the state to w as one file. It calls opened with the snapshot's ID before the first byte. On an error
+	// the snapshot is abandoned.
 	Read(ctx context.Context, by *metav1.Envelope, hold bool, opened func(id string) error, w io.Writer) (*adminv1.WrittenSnapshot, error)
 }
 
@@ -28,33 +29,32 @@ type restoreWarner interface {
 	RestoreWarnings(context.Context) []string
 }
 
-func (s *snapshots) warnings(ctx context.Context) []string {
+func (s *snapshotService) warnings(ctx context.Context) []string {
 	if w, ok := s.backups.(restoreWarner); ok {
 		return w.RestoreWarnings(ctx)
 	}
 	return nil
 }
 
-// snapshots serves SnapshotService.
-type snapshots struct {
+// snapshotService implements SnapshotService.
+type snapshotService struct {
 	ledger  meta.Ledger
 	backups Backups
-	// poll is how often a snapshot that somebody waits for is looked at.
+	// poll is the interval at which a snapshot is polled for a waiting client.
 	poll time.Duration
 }
 
 const (
-	// snapshotPoll is how often somebody who waits hears of a snapshot.
-	snapshotPoll = 500 * time.Millisecond
-	// frameBytes is how much of a file one message carries.
-	frameBytes = 256 << 10
-	// fileNameBound bounds what a file is called, in bytes.
-	fileNameBound = 512
-	// filePlace is the place of a snapshot in a file; see metav1.Backup.
+	snapshotPollInterval = 500 * time.Millisecond
+	// chunkBytes is the amount of a snapshot file that one message carries.
+	chunkBytes = 256 << 10
+	// maxFileNameLength is in bytes.
+	maxFileNameLength = 512
+	// filePlace is the value of metav1.Backup.Place for a snapshot that is written to a file.
 	filePlace = "file"
 )
 
-func (s *snapshots) SaveSnapshot(ctx context.Context, req *adminv1.SaveSnapshotRequest, stream *connect.ServerStream[adminv1.SaveSnapshotResponse]) error {
+func (s *snapshotService) SaveSnapshot(ctx context.Context, req *adminv1.SaveSnapshotRequest, stream *connect.ServerStream[adminv1.SaveSnapshotResponse]) error {
 	id, err := s.backups.Request(ctx, envelope(ctx), req.GetHold())
 	if err != nil {
 		return err
@@ -66,7 +66,7 @@ func (s *snapshots) SaveSnapshot(ctx context.Context, req *adminv1.SaveSnapshotR
 		now, err := s.find(ctx, id)
 		switch {
 		case meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE && ctx.Err() == nil && last != nil:
-			now = last // no leader for the moment: the next one goes on with it
+			now = last // there is no leader now; the next one continues the snapshot
 		case err != nil:
 			return err
 		}
@@ -90,25 +90,25 @@ func (s *snapshots) SaveSnapshot(ctx context.Context, req *adminv1.SaveSnapshotR
 	}
 }
 
-func (s *snapshots) ReadSnapshot(ctx context.Context, req *adminv1.ReadSnapshotRequest, stream *connect.ServerStream[adminv1.ReadSnapshotResponse]) error {
+func (s *snapshotService) ReadSnapshot(ctx context.Context, req *adminv1.ReadSnapshotRequest, stream *connect.ServerStream[adminv1.ReadSnapshotResponse]) error {
 	opened := func(id string) error {
 		return stream.Send(&adminv1.ReadSnapshotResponse{Kind: &adminv1.ReadSnapshotResponse_Id{Id: id}})
 	}
-	written, err := s.backups.Read(ctx, envelope(ctx), req.GetHold(), opened, frames{stream})
+	written, err := s.backups.Read(ctx, envelope(ctx), req.GetHold(), opened, chunkWriter{stream})
 	if err != nil {
 		return err
 	}
 	return stream.Send(&adminv1.ReadSnapshotResponse{Kind: &adminv1.ReadSnapshotResponse_Written{Written: written}})
 }
 
-// frames sends what is written to it.
-type frames struct {
+// chunkWriter sends the bytes that are written to it as messages of a stream.
+type chunkWriter struct {
 	stream *connect.ServerStream[adminv1.ReadSnapshotResponse]
 }
 
-func (f frames) Write(p []byte) (n int, err error) {
+func (f chunkWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) {
-		part := p[n:min(len(p), n+frameBytes)]
+		part := p[n:min(len(p), n+chunkBytes)]
 		if err := f.stream.Send(&adminv1.ReadSnapshotResponse{Kind: &adminv1.ReadSnapshotResponse_Data{Data: part}}); err != nil {
 			return n, err
 		}
@@ -117,10 +117,10 @@ func (f frames) Write(p []byte) (n int, err error) {
 	return n, nil
 }
 
-func (s *snapshots) CompleteSnapshot(ctx context.Context, req *adminv1.CompleteSnapshotRequest) (*adminv1.CompleteSnapshotResponse, error) {
+func (s *snapshotService) CompleteSnapshot(ctx context.Context, req *adminv1.CompleteSnapshotRequest) (*adminv1.CompleteSnapshotResponse, error) {
 	w, name := req.GetWritten(), req.GetName()
-	if len(name) < 1 || len(name) > fileNameBound {
-		return nil, invalid(metav1.Noun_NOUN_BACKUP, "name: got %d bytes, expected a file name of 1 to %d", len(name), fileNameBound)
+	if len(name) < 1 || len(name) > maxFileNameLength {
+		return nil, invalid(metav1.Noun_NOUN_BACKUP, "name: got %d bytes, expected a file name of 1 to %d", len(name), maxFileNameLength)
 	}
 	open, err := s.find(ctx, w.GetId())
 	if err != nil {
@@ -140,7 +140,7 @@ func (s *snapshots) CompleteSnapshot(ctx context.Context, req *adminv1.CompleteS
 	return &adminv1.CompleteSnapshotResponse{Snapshot: found, Warnings: s.warnings(ctx)}, err
 }
 
-func (s *snapshots) ListSnapshots(ctx context.Context, _ *adminv1.ListSnapshotsRequest) (*adminv1.ListSnapshotsResponse, error) {
+func (s *snapshotService) ListSnapshots(ctx context.Context, _ *adminv1.ListSnapshotsRequest) (*adminv1.ListSnapshotsResponse, error) {
 	out := &adminv1.ListSnapshotsResponse{}
 	return out, s.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		rows, err := v.Backups()
@@ -155,7 +155,7 @@ func (s *snapshots) ListSnapshots(ctx context.Context, _ *adminv1.ListSnapshotsR
 	})
 }
 
-func (s *snapshots) RetireSnapshot(ctx context.Context, req *adminv1.RetireSnapshotRequest) (*adminv1.RetireSnapshotResponse, error) {
+func (s *snapshotService) RetireSnapshot(ctx context.Context, req *adminv1.RetireSnapshotRequest) (*adminv1.RetireSnapshotResponse, error) {
 	_, err := s.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx), Kind: &metav1.Command_RetireBackup{
 		RetireBackup: &metav1.RetireBackup{Id: req.GetId(), Release: req.GetRelease()}}})
 	if err != nil {
@@ -163,12 +163,12 @@ func (s *snapshots) RetireSnapshot(ctx context.Context, req *adminv1.RetireSnaps
 	}
 	found, err := s.find(ctx, req.GetId())
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		found, err = &adminv1.Snapshot{Id: req.GetId(), State: metav1.BackupState_BACKUP_STATE_RETIRED}, nil // it is gone already
+		found, err = &adminv1.Snapshot{Id: req.GetId(), State: metav1.BackupState_BACKUP_STATE_RETIRED}, nil // already deleted
 	}
 	return &adminv1.RetireSnapshotResponse{Snapshot: found}, err
 }
 
-func (s *snapshots) find(ctx context.Context, id string) (*adminv1.Snapshot, error) {
+func (s *snapshotService) find(ctx context.Context, id string) (*adminv1.Snapshot, error) {
 	var out *adminv1.Snapshot
 	err := s.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, err := v.Backup(id)

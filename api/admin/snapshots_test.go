@@ -15,29 +15,29 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// saver is a Backups that opens rows as the real one does; its file is body.
-type saver struct {
+// fakeBackups is a Backups that creates rows like the real one. Its file contains body.
+type fakeBackups struct {
 	propose func(*metav1.Command) error
 	id      string
 	body    []byte
 	by      *metav1.Envelope
 	refusal error
-	// gaveUp is the error with which the reader of the file went away.
+	// gaveUp is the error with which the file's reader stopped.
 	gaveUp error
 }
 
-func (s *saver) open(by *metav1.Envelope, place string, hold bool) error {
+func (s *fakeBackups) open(by *metav1.Envelope, place string, hold bool) error {
 	if s.by = by; s.refusal != nil {
 		return s.refusal
 	}
 	return s.propose(&metav1.Command{Envelope: by, Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: s.id, Place: place, Hold: hold}}})
 }
 
-func (s *saver) Request(_ context.Context, by *metav1.Envelope, hold bool) (string, error) {
+func (s *fakeBackups) Request(_ context.Context, by *metav1.Envelope, hold bool) (string, error) {
 	return s.id, s.open(by, "backup", hold)
 }
 
-func (s *saver) Read(_ context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer) (*adminv1.WrittenSnapshot, error) {
+func (s *fakeBackups) Read(_ context.Context, by *metav1.Envelope, hold bool, opened func(string) error, w io.Writer) (*adminv1.WrittenSnapshot, error) {
 	if err := errors.Join(s.open(by, "file", hold), opened(s.id)); err != nil {
 		return nil, err
 	}
@@ -50,23 +50,23 @@ func (s *saver) Read(_ context.Context, by *metav1.Envelope, hold bool, opened f
 
 const snapshotID = "0123456789abcdef0123456789abcdef"
 
-func snapshotRig(t *testing.T) *rig {
-	r := newRig(t)
-	r.saver = saver{id: snapshotID, body: bytes.Repeat([]byte("0123456789"), frameBytes/4), propose: func(c *metav1.Command) error {
+func newSnapshotFixture(t *testing.T) *fixture {
+	r := newFixture(t)
+	r.backups = fakeBackups{id: snapshotID, body: bytes.Repeat([]byte("0123456789"), chunkBytes/4), propose: func(c *metav1.Command) error {
 		_, err := r.ledger.Propose(t.Context(), c)
 		return err
 	}}
 	return r
 }
 
-func (r *rig) completed(t *testing.T) {
+func (r *fixture) completed(t *testing.T) {
 	t.Helper()
 	s := r.listed(t)[0]
 	r.propose(t, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
 		Id: s.GetId(), Index: 3, Term: 1, WallTime: 5e9, Name: "where", Size: 7, Sha256: bytes.Repeat([]byte{7}, 32)}}})
 }
 
-func (r *rig) listed(t *testing.T) []*adminv1.Snapshot {
+func (r *fixture) listed(t *testing.T) []*adminv1.Snapshot {
 	t.Helper()
 	res, err := r.snapshots.ListSnapshots(t.Context(), &adminv1.ListSnapshotsRequest{})
 	if err != nil {
@@ -75,9 +75,9 @@ func (r *rig) listed(t *testing.T) []*adminv1.Snapshot {
 	return res.GetSnapshots()
 }
 
-// TestSaveTellsHowItGoesUntilItIsComplete: the leader's duty is played by the test.
+// The test simulates the leader's backup job.
 func TestSaveTellsHowItGoesUntilItIsComplete(t *testing.T) {
-	r := snapshotRig(t)
+	r := newSnapshotFixture(t)
 	stream, err := r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{Hold: true})
 	if err != nil {
 		t.Fatal(err)
@@ -97,20 +97,20 @@ func TestSaveTellsHowItGoesUntilItIsComplete(t *testing.T) {
 	if stream.Receive() || stream.Err() != nil {
 		t.Errorf("after the end: %v, %v", stream.Msg(), stream.Err())
 	}
-	if r.saver.by.GetActor().GetMethod() != "socket" {
-		t.Errorf("asked by %v", r.saver.by)
+	if r.backups.by.GetActor().GetMethod() != "socket" {
+		t.Errorf("asked by %v", r.backups.by)
 	}
 }
 
 func TestSaveSaysThatASnapshotWasGivenUp(t *testing.T) {
-	r := snapshotRig(t)
+	r := newSnapshotFixture(t)
 	stream, err := r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{})
 	if err != nil || !stream.Receive() {
 		t.Fatal(err)
 	}
 	r.propose(t, &metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: snapshotID}}})
 	for stream.Receive() {
-		continue // what comes last counts
+		continue // only the last message matters
 	}
 	if connect.CodeOf(stream.Err()) != connect.CodeAborted || !strings.Contains(stream.Err().Error(), "was given up") {
 		t.Errorf("got %v", stream.Err())
@@ -118,22 +118,22 @@ func TestSaveSaysThatASnapshotWasGivenUp(t *testing.T) {
 }
 
 func TestSaveWithoutWaitingAnswersAtOnce(t *testing.T) {
-	r := snapshotRig(t)
+	r := newSnapshotFixture(t)
 	stream, err := r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{NoWait: true})
 	if err != nil || !stream.Receive() || stream.Receive() || stream.Err() != nil {
 		t.Errorf("got %v, %v", err, stream.Err())
 	}
-	r = snapshotRig(t)
-	r.saver.refusal = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP, "no place")
+	r = newSnapshotFixture(t)
+	r.backups.refusal = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP, "no place")
 	stream, err = r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{})
 	if err == nil && (stream.Receive() || connect.CodeOf(stream.Err()) != connect.CodeUnimplemented && connect.CodeOf(stream.Err()) != connect.CodeFailedPrecondition) {
 		t.Errorf("refused: %v", stream.Err())
 	}
 }
 
-// TestAFileComesInFramesAndIsCompleteOnceItsReaderSaysSo, and lists, releases and refuses on the way.
+// The test also covers listing, releasing and invalid requests.
 func TestAFileComesInFramesAndIsCompleteOnceItsReaderSaysSo(t *testing.T) {
-	r := snapshotRig(t)
+	r := newSnapshotFixture(t)
 	stream, err := r.snapshots.ReadSnapshot(t.Context(), &adminv1.ReadSnapshotRequest{Hold: true})
 	if err != nil {
 		t.Fatal(err)
@@ -142,12 +142,12 @@ func TestAFileComesInFramesAndIsCompleteOnceItsReaderSaysSo(t *testing.T) {
 	var written *adminv1.WrittenSnapshot
 	for n := 0; stream.Receive(); n++ {
 		m := stream.Msg()
-		if (m.GetId() != "") != (n == 0) || len(m.GetData()) > frameBytes {
+		if (m.GetId() != "") != (n == 0) || len(m.GetData()) > chunkBytes {
 			t.Errorf("message %d: id %q, %d bytes", n, m.GetId(), len(m.GetData()))
 		}
 		got, written = append(got, m.GetData()...), m.GetWritten()
 	}
-	if stream.Err() != nil || !bytes.Equal(got, r.saver.body) || written.GetId() != snapshotID {
+	if stream.Err() != nil || !bytes.Equal(got, r.backups.body) || written.GetId() != snapshotID {
 		t.Fatalf("%d bytes, %v, %v", len(got), written, stream.Err())
 	}
 	complete := func(w *adminv1.WrittenSnapshot, name string) error {
@@ -178,10 +178,10 @@ func TestAFileComesInFramesAndIsCompleteOnceItsReaderSaysSo(t *testing.T) {
 	}
 }
 
-// TestWhatTheLeaderWritesIsNotCompletedByOthers: a row of the configured place is the duty's.
+// Only the leader's job may complete a snapshot in the configured backup storage.
 func TestWhatTheLeaderWritesIsNotCompletedByOthers(t *testing.T) {
-	r := snapshotRig(t)
-	if _, err := r.saver.Request(t.Context(), &metav1.Envelope{}, false); err != nil {
+	r := newSnapshotFixture(t)
+	if _, err := r.backups.Request(t.Context(), &metav1.Envelope{}, false); err != nil {
 		t.Fatal(err)
 	}
 	w := &adminv1.WrittenSnapshot{Id: snapshotID, Index: 3, Term: 1, Sha256: bytes.Repeat([]byte{7}, 32)}

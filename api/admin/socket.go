@@ -17,28 +17,27 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// pathBound is the longest socket path in bytes; the kernels allow 104 to 108 with the ending zero.
-const pathBound = 103
+// maxSocketPath is the longest socket path in bytes. Kernels allow 104 to 108, including the terminating zero.
+const maxSocketPath = 103
 
-// probeTime is how long a process behind an old socket has to take a connection.
-const probeTime = time.Second
+// probeTimeout is how long the process behind an existing socket has to accept a connection.
+const probeTimeout = time.Second
 
-// Listen opens the operators' socket at path with mode 0600. A socket that nobody
-// listens on (its process died) is replaced; one that answers, and a file that is no
-// socket, are refused. Connections of other users than root and our own are closed
-// and logged. Close removes the socket, and Keep brings it back when somebody else did.
+// Listen opens the admin socket at path with mode 0600. It replaces the socket of a dead process, and fails if a process
+// is listening there or the file is not a socket. Connections from users other than root and the node's own user are
+// closed and logged. Close removes the socket. See Keep for a socket that another process deletes.
 func Listen(ctx context.Context, path string, log *slog.Logger) (net.Listener, error) {
-	if len(path) > pathBound {
-		return nil, tooLong(path)
+	if len(path) > maxSocketPath {
+		return nil, pathTooLongError(path)
 	}
-	if err := clearStale(ctx, path); err != nil {
+	if err := removeStaleSocket(ctx, path); err != nil {
 		return nil, err
 	}
 	l, err := bind(ctx, path)
 	if err != nil {
 		return nil, err
 	}
-	return &socket{path: path, log: log, now: l}, nil
+	return &socketListener{path: path, log: log, listener: l}, nil
 }
 
 func bind(ctx context.Context, path string) (*net.UnixListener, error) {
@@ -47,15 +46,16 @@ func bind(ctx context.Context, path string) (*net.UnixListener, error) {
 	if err != nil {
 		return nil, fmt.Errorf("listen on the admin socket: %w", err)
 	}
-	// Between Listen and Chmod the peer check alone guards; the mode is the second lock, not the first.
+	// Until Chmod returns, only the peer check protects the socket. That check is the main defense, and the mode is a
+	// second one.
 	if err := os.Chmod(path, 0o600); err != nil {
 		return nil, errors.Join(fmt.Errorf("protect the admin socket: %w", err), l.Close())
 	}
-	return l.(*net.UnixListener), nil // what a unix address gives
+	return l.(*net.UnixListener), nil // always this type for a Unix address
 }
 
-// clearStale removes a socket whose process is gone.
-func clearStale(ctx context.Context, path string) error {
+// removeStaleSocket removes a socket whose process has exited.
+func removeStaleSocket(ctx context.Context, path string) error {
 	info, err := os.Lstat(path)
 	if errors.Is(err, fs.ErrNotExist) {
 		return nil
@@ -64,9 +64,9 @@ func clearStale(ctx context.Context, path string) error {
 		return fmt.Errorf("check the admin socket: %w", err)
 	}
 	if info.Mode()&fs.ModeSocket == 0 {
-		return inTheWay(path)
+		return fileExistsError(path)
 	}
-	dialer := net.Dialer{Timeout: probeTime}
+	dialer := net.Dialer{Timeout: probeTimeout}
 	c, err := dialer.DialContext(ctx, "unix", path)
 	if err == nil {
 		_ = c.Close()
@@ -82,40 +82,42 @@ func clearStale(ctx context.Context, path string) error {
 	return nil
 }
 
-// socket lets only the right users in.
-type socket struct {
+// socketListener accepts only connections from root and the node's own user.
+type socketListener struct {
 	path string
 	log  *slog.Logger
 
-	mu sync.Mutex // guards what follows
-	// now is replaced when the file was deleted under it, as cleaners of temporary files do: nobody would find the node any more.
-	now    *net.UnixListener
-	closed bool
+	mu sync.Mutex // guards the fields below
+	// listener is replaced if the socket file is deleted, as cleaners of temporary files do. Clients could not reach the
+	// node otherwise.
+	listener *net.UnixListener
+	closed   bool
 }
 
-// keepEvery is how often Keep looks.
-const keepEvery = 5 * time.Second
+// socketCheckInterval is how often Keep checks the socket file.
+const socketCheckInterval = 5 * time.Second
 
-// Keep makes the socket of a Listen listener anew when its file was deleted, until ctx ends.
+// Keep recreates the socket of a listener from Listen whenever its file is deleted. It blocks until ctx is done.
 func Keep(ctx context.Context, l net.Listener) error {
-	s, ok := l.(*socket)
+	s, ok := l.(*socketListener)
 	if !ok {
 		return nil
 	}
-	tick := time.NewTicker(keepEvery)
+	tick := time.NewTicker(socketCheckInterval)
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-tick.C:
-			s.keep(ctx)
+			s.recreateIfDeleted(ctx)
 		}
 	}
 }
 
-// keep looks once. A directory that is gone too, or cannot be written now, is for others to tell of: the next look tries again.
-func (s *socket) keep(ctx context.Context) {
+// recreateIfDeleted checks the socket file once. It does not report a missing or unwritable directory; the next check
+// tries again.
+func (s *socketListener) recreateIfDeleted(ctx context.Context) {
 	if _, err := os.Lstat(s.path); !errors.Is(err, fs.ErrNotExist) {
 		return
 	}
@@ -129,30 +131,30 @@ func (s *socket) keep(ctx context.Context) {
 		return
 	}
 	s.log.Warn("the admin socket was deleted, and has been created again", "path", s.path)
-	s.now.SetUnlinkOnClose(false)
-	_ = s.now.Close() // Accept goes on with the next
-	s.now = next
+	s.listener.SetUnlinkOnClose(false)
+	_ = s.listener.Close() // Accept continues with the new listener
+	s.listener = next
 }
 
-func (s *socket) current() *net.UnixListener {
+func (s *socketListener) current() *net.UnixListener {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.now
+	return s.listener
 }
 
-// Addr is the path.
-func (s *socket) Addr() net.Addr { return s.current().Addr() }
+// Addr returns the socket's path.
+func (s *socketListener) Addr() net.Addr { return s.current().Addr() }
 
 // Close removes the socket.
-func (s *socket) Close() error {
+func (s *socketListener) Close() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.closed = true
-	return s.now.Close()
+	return s.listener.Close()
 }
 
-// Accept answers the next connection of a user who may.
-func (s *socket) Accept() (net.Conn, error) {
+// Accept returns the next connection from an allowed user.
+func (s *socketListener) Accept() (net.Conn, error) {
 	for {
 		l := s.current()
 		c, err := l.Accept()
@@ -162,51 +164,51 @@ func (s *socket) Accept() (net.Conn, error) {
 		if err != nil {
 			return nil, err
 		}
-		id, err := identify(c)
+		id, err := identifyPeer(c)
 		if err == nil {
-			return &peer{Conn: c, id: id}, nil
+			return &peerConn{Conn: c, id: id}, nil
 		}
 		s.log.Warn("admin socket: connection refused", "reason", err)
 		_ = c.Close()
 	}
 }
 
-// peer is a connection whose other end is known.
-type peer struct {
+// peerConn is a connection with the identity of its peer.
+type peerConn struct {
 	net.Conn
 	id policy.Identity
 }
 
-// ConnContext is for http.Server.ConnContext: it says who sits at the other end
-// of a connection that a Listen listener accepted, and nothing of others.
+// ConnContext is meant for http.Server.ConnContext. It adds the peer's identity to the context of a connection that a
+// listener from Listen accepted. For any other connection it returns ctx.
 func ConnContext(ctx context.Context, c net.Conn) context.Context {
-	if p, ok := c.(*peer); ok {
+	if p, ok := c.(*peerConn); ok {
 		return withIdentity(ctx, p.id)
 	}
 	return ctx
 }
 
-// identify asks the kernel who is at the other end, and whether that user may.
-func identify(c net.Conn) (policy.Identity, error) {
+// identifyPeer returns the identity from a connection's peer credentials, or an error if that user is not allowed.
+func identifyPeer(c net.Conn) (policy.Identity, error) {
 	uid, err := peerUID(c)
 	if err != nil {
 		return policy.Identity{}, fmt.Errorf("read peer credentials: %w", err)
 	}
-	if err := permit(uid, os.Geteuid()); err != nil {
+	if err := checkUID(uid, os.Geteuid()); err != nil {
 		return policy.Identity{}, err
 	}
-	return policy.Identity{Name: nameOf(uid), Method: methodSocket}, nil
+	return policy.Identity{Name: userName(uid), Method: methodSocket}, nil
 }
 
-// permit lets root in, and the user that runs the node.
-func permit(uid, own int) error {
+// checkUID allows root and the user that runs the node.
+func checkUID(uid, own int) error {
 	if uid != 0 && uid != own {
 		return fmt.Errorf("user id %d is neither root nor %d, who runs this node", uid, own)
 	}
 	return nil
 }
 
-func nameOf(uid int) string {
+func userName(uid int) string {
 	if u, err := user.LookupId(strconv.Itoa(uid)); err == nil {
 		return u.Username
 	}

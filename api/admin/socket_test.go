@@ -15,7 +15,7 @@ import (
 )
 
 func TestTheSocketIsItsOwnersOnly(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	info, err := os.Stat(r.path)
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v, expected mode 0600", info, err)
@@ -23,7 +23,7 @@ func TestTheSocketIsItsOwnersOnly(t *testing.T) {
 }
 
 func TestASocketThatAnswersIsNotReplaced(t *testing.T) {
-	r := newRig(t)
+	r := newFixture(t)
 	_, err := Listen(t.Context(), r.path, slog.New(slog.DiscardHandler))
 	if err == nil || !strings.Contains(err.Error(), "another pontoon process is listening on it") {
 		t.Errorf("got %v", err)
@@ -39,7 +39,7 @@ func TestTheSocketOfADeadProcessIsReplaced(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	l.SetUnlinkOnClose(false) // as a process that was killed leaves it
+	l.SetUnlinkOnClose(false) // like a killed process
 	if err := l.Close(); err != nil {
 		t.Fatal(err)
 	}
@@ -69,7 +69,7 @@ func TestAFileInTheSocketsPlaceIsLeftAlone(t *testing.T) {
 }
 
 func TestAPathTooLongForTheKernelIsNamed(t *testing.T) {
-	_, err := Listen(t.Context(), "/"+strings.Repeat("x", pathBound), slog.New(slog.DiscardHandler))
+	_, err := Listen(t.Context(), "/"+strings.Repeat("x", maxSocketPath), slog.New(slog.DiscardHandler))
 	if err == nil || !strings.Contains(err.Error(), "expected at most 103") {
 		t.Errorf("got %v", err)
 	}
@@ -77,11 +77,11 @@ func TestAPathTooLongForTheKernelIsNamed(t *testing.T) {
 
 func TestOnlyRootAndTheNodesOwnUserAreLetIn(t *testing.T) {
 	for uid, in := range map[int]bool{0: true, 1000: true, 1001: false, 65534: false} {
-		if err := permit(uid, 1000); (err == nil) != in {
+		if err := checkUID(uid, 1000); (err == nil) != in {
 			t.Errorf("user %d at a node of user 1000: got %v", uid, err)
 		}
 	}
-	if permit(1000, 0) == nil {
+	if checkUID(1000, 0) == nil {
 		t.Error("a user is let in to root's node")
 	}
 }
@@ -90,7 +90,7 @@ func TestOnlyUnixConnectionsHaveAnIdentity(t *testing.T) {
 	a, b := net.Pipe()
 	defer func() { _, _ = a.Close(), b.Close() }()
 	_ = a.SetDeadline(time.Now().Add(time.Second))
-	if _, err := identify(a); err == nil {
+	if _, err := identifyPeer(a); err == nil {
 		t.Error("a pipe has an identity")
 	}
 	if _, ok := identityOf(ConnContext(t.Context(), a)); ok {
@@ -107,7 +107,7 @@ func TestEveryKindHasACode(t *testing.T) {
 	}
 }
 
-// TestADeletedSocketIsMadeAnew: cleaners of temporary files delete sockets, and nobody would find the node any more.
+// Cleaners of temporary files delete sockets, which would make the node unreachable.
 func TestADeletedSocketIsMadeAnew(t *testing.T) {
 	path := filepath.Join(shortDir(t), "s")
 	l, err := Listen(t.Context(), path, slog.New(slog.DiscardHandler))
@@ -143,7 +143,7 @@ func TestADeletedSocketIsMadeAnew(t *testing.T) {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
-		l.(*socket).keep(t.Context())
+		l.(*socketListener).recreateIfDeleted(t.Context())
 		meet("after it was deleted")
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
@@ -155,7 +155,7 @@ func TestADeletedSocketIsMadeAnew(t *testing.T) {
 	if err := <-accepted; err == nil {
 		t.Error("it accepts after Close")
 	}
-	l.(*socket).keep(t.Context())
+	l.(*socketListener).recreateIfDeleted(t.Context())
 	if _, err := os.Lstat(path); !os.IsNotExist(err) {
 		t.Errorf("after Close it is there again: %v", err)
 	}

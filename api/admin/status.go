@@ -7,8 +7,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// status serves StatusService. A node that is not open has no ledger.
-type status struct {
+// statusService implements StatusService. ledger is nil on a node that is not ready to serve.
+type statusService struct {
 	members  Members
 	ledger   meta.Ledger
 	notifier Notifier
@@ -18,17 +18,18 @@ type status struct {
 	readOnly error
 }
 
-func (s *status) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
+func (s *statusService) GetStatus(ctx context.Context, _ *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {
 	out, err := s.members.Status(ctx)
 	if err != nil || s.ledger == nil {
 		return out, err
 	}
-	// A node whose state cannot be read tells of no secrets, and its checks say why.
+	// If the state cannot be read, the status has no expiring secrets or advice, and the node's health checks give the
+	// reason.
 	_ = s.ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		soon, err := Expiring(v.Access())
-		out.Expiring, out.ExpiringCount = soon[:min(len(soon), namedBound)], int32(len(soon))
+		out.Expiring, out.ExpiringCount = soon[:min(len(soon), maxNamesInMessage)], int32(len(soon))
 		if err == nil {
-			out.Advice, err = advice(v)
+			out.Advice, err = lifecycleAdvice(v)
 		}
 		if err == nil && s.notifier != nil {
 			var more []string

@@ -13,7 +13,7 @@ import (
 
 // scanAdvice returns the reasons why images are not scanned, or not scanned properly.
 func scanAdvice(v *meta.View) ([]string, error) {
-	out, unread := verdictAdvice(v)
+	out, readErr := verdictAdvice(v)
 	scanners, err := v.Scanners()
 	for _, s := range scanners {
 		for _, text := range append([]string{s.GetWarning()}, s.GetFailures()...) {
@@ -22,7 +22,7 @@ func scanAdvice(v *meta.View) ([]string, error) {
 			}
 		}
 	}
-	return out, cmp.Or(unread, err)
+	return out, cmp.Or(readErr, err)
 }
 
 // scanTrouble describes the problems of one report, which may be nil. The details of a scanner's own problems can name internal
@@ -64,7 +64,7 @@ func unreadVEX(v *meta.View, repository string, platform meta.Digest, report *me
 			out = append(out, fmt.Sprintf("the VEX document in %s was not read: %s", meta.Digest(d.GetManifest()), d.GetTrouble()))
 		}
 	}
-	referrers, _, err := v.Referrers(repository, platform, "application/vnd.openvex+json", meta.ReferrerCursor{}, namesBound)
+	referrers, _, err := v.Referrers(repository, platform, "application/vnd.openvex+json", meta.ReferrerCursor{}, maxNamesPerManifest)
 	for _, r := range referrers {
 		if report.GetScanned() != nil && pushed(r.Digest) > newest {
 			return append(out, fmt.Sprintf("the VEX document in %s is not read yet", r.Digest)), err

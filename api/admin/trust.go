@@ -6,9 +6,9 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// trust serves TrustService.
-type trust struct{ of Trust }
+// trustService implements TrustService.
+type trustService struct{ source Trust }
 
-func (t *trust) GetTrust(ctx context.Context, _ *adminv1.GetTrustRequest) (*adminv1.GetTrustResponse, error) {
-	return t.of.Trust(ctx)
+func (t *trustService) GetTrust(ctx context.Context, _ *adminv1.GetTrustRequest) (*adminv1.GetTrustResponse, error) {
+	return t.source.Trust(ctx)
 }

@@ -14,33 +14,34 @@ import (
 )
 
 const (
-	usageDays = 30
-	// usageLargest is how many projects are named beside the sum: a picture has no more colours that people tell apart.
-	usageLargest = 6
+	defaultUsageDays = 30
+	// usageTopProjects is the number of projects that are listed next to the total. A chart has no more distinguishable
+	// colors.
+	usageTopProjects = 6
 )
 
-// usage serves UsageService.
-type usage struct{ ledger meta.Ledger }
+// usageService implements UsageService.
+type usageService struct{ ledger meta.Ledger }
 
-func (u usage) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adminv1.GetUsageResponse, error) {
-	project, n := req.GetProject(), int64(cmp.Or(req.GetDays(), usageDays))
+func (u usageService) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adminv1.GetUsageResponse, error) {
+	project, n := req.GetProject(), int64(cmp.Or(req.GetDays(), defaultUsageDays))
 	if n < 1 || n > meta.DaysKept {
-		return nil, invalid(metav1.Noun_NOUN_SIZE, "days: got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, usageDays)
+		return nil, invalid(metav1.Noun_NOUN_SIZE, "days: got %d, expected 1 to %d, or 0 for %d", n, meta.DaysKept, defaultUsageDays)
 	}
 	if err := meta.ParseRepository(project + "/a"); project != "" && (err != nil || strings.Contains(project, "/")) {
 		return nil, invalid(metav1.Noun_NOUN_PROJECT, "project: got %.100q, expected the part of a repository name before the first slash", project)
 	}
 	out, today := &adminv1.GetUsageResponse{}, meta.DayOf(time.Now().UnixNano())
-	return out, look(ctx, u.ledger, "", func(v sight) (err error) {
+	return out, viewAsCaller(ctx, u.ledger, "", func(v callerView) (err error) {
 		out.Gap = v.Days().Gap()
 		if project == "" {
 			return v.usageOfAll(out, today, n)
 		}
-		if err := v.may(policy.List, project+"/**"); err != nil {
+		if err := v.authorize(policy.List, project+"/**"); err != nil {
 			return err
 		}
 		if !v.Browse(v.rights).ListsAll(project) {
-			return fmt.Errorf("%w; the statistics of %s include all repository names without a slash", v.may(policy.List, policy.Everything), project)
+			return fmt.Errorf("%w; the statistics of %s include all repository names without a slash", v.authorize(policy.List, policy.Everything), project)
 		}
 		now, err := v.Quotas().Of(project)
 		if err == nil {
@@ -50,11 +51,11 @@ func (u usage) GetUsage(ctx context.Context, req *adminv1.GetUsageRequest) (*adm
 	})
 }
 
-func (v sight) usageOfAll(out *adminv1.GetUsageResponse, today, n int64) error {
-	if err := v.may(policy.Review, policy.Everything); err != nil {
+func (v callerView) usageOfAll(out *adminv1.GetUsageResponse, today, n int64) error {
+	if err := v.authorize(policy.Review, policy.Everything); err != nil {
 		return err
 	}
-	all, largest, err := v.Days().Weights(usageLargest)
+	all, largest, err := v.Days().Weights(usageTopProjects)
 	if err != nil {
 		return err
 	}
@@ -69,8 +70,8 @@ func (v sight) usageOfAll(out *adminv1.GetUsageResponse, today, n int64) error {
 	return err
 }
 
-// usageOf answers n days of a project, of which the last is today.
-func (v sight) usageOf(now meta.Weight, today, n int64) (out []*adminv1.UsageDay, err error) {
+// usageOf returns a project's usage for the n days that end with today.
+func (v callerView) usageOf(now meta.Weight, today, n int64) (out []*adminv1.UsageDay, err error) {
 	for number := today - n + 1; number <= today; number++ {
 		row, err := v.Days().Of(now.Project, number)
 		if err != nil {

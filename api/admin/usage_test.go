@@ -12,7 +12,7 @@ import (
 )
 
 func TestUsageHasEachDayUpToTodayUnderItsDate(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	then := time.Now().UTC().Truncate(24 * time.Hour).Add(-3*24*time.Hour + 5*time.Hour)
 	a.clock.Store(then.UnixNano())
 	for repository, n := range map[string]int64{app: 7, "hidden/app": 2} {
@@ -23,11 +23,11 @@ func TestUsageHasEachDayUpToTodayUnderItsDate(t *testing.T) {
 
 	for project, pulls := range map[string]int{"pay": 7, "": 9} {
 		res, err := adminv1connect.NewUsageServiceClient(a.http, "http://s").GetUsage(t.Context(), &adminv1.GetUsageRequest{Project: project})
-		if a.must(err); len(res.GetDays()) != usageDays {
+		if a.must(err); len(res.GetDays()) != defaultUsageDays {
 			t.Fatalf("got %d days", len(res.GetDays()))
 		}
 		for i, d := range res.GetDays() {
-			want := fmt.Sprint(i == usageDays-1, 24, 0)
+			want := fmt.Sprint(i == defaultUsageDays-1, 24, 0)
 			if d.GetDate() == then.Format(time.DateOnly) {
 				want, pulls = fmt.Sprint(true, 24, pulls), 0
 			}
@@ -42,7 +42,7 @@ func TestUsageHasEachDayUpToTodayUnderItsDate(t *testing.T) {
 }
 
 func TestUsageRefusesWhatIsNoProjectAndNoSpanOfDays(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	for _, project := range []string{"**", "pay/api", "pay/**", "Pay", `pay\u0000`} {
 		o.want("root", "GetUsage", "{'project':'"+project+"'}", "invalid_argument", "before the first slash")
 	}
@@ -52,7 +52,7 @@ func TestUsageRefusesWhatIsNoProjectAndNoSpanOfDays(t *testing.T) {
 }
 
 func TestTheUsageOfLibraryTellsOfBareNamesOnlyWhoMayListThem(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "GetUsage", "{'project':'library'}", "'days':")
 	o.want("socket", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':[{'name':'r','who':['user:dev'],'role':'viewer','repositories':['library/**']}]}}")
 	o.want("dev", "GetUsage", "{'project':'library'}", "permission_denied", "without a slash")

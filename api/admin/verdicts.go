@@ -14,58 +14,59 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// verdicts serves VerdictService: the list here, the rest in the files verdicts_*.go.
-type verdicts struct {
-	history
+// verdictService implements VerdictService, the API of signature and vulnerability policies. This file has the list
+// method.
+type verdictService struct {
+	historyService
 	signatures *Signatures
 }
 
-func newVerdicts(c Config, past history) adminv1connect.VerdictServiceHandler {
+func newVerdictService(c Config, history historyService) adminv1connect.VerdictServiceHandler {
 	if c.Signatures == nil {
 		return adminv1connect.UnimplementedVerdictServiceHandler{}
 	}
-	return verdicts{past, c.Signatures}
+	return verdictService{history, c.Signatures}
 }
 
-func (s verdicts) ListVerdicts(ctx context.Context, req *adminv1.ListVerdictsRequest) (*adminv1.ListVerdictsResponse, error) {
-	in, bad := selectionOf(cmp.Or(req.GetRepositories(), policy.Everything))
+func (s verdictService) ListVerdicts(ctx context.Context, req *adminv1.ListVerdictsRequest) (*adminv1.ListVerdictsResponse, error) {
+	in, patternErr := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
 	n, tooLarge := pageSize(req.GetPageSize())
-	least, err := severityOf(req.GetSeverity())
-	if err := cmp.Or(bad, tooLarge, err); err != nil {
+	minSeverity, err := severityOf(req.GetSeverity())
+	if err := cmp.Or(patternErr, tooLarge, err); err != nil {
 		return nil, err
 	}
 	var at meta.TagCursor
 	at.Repository, at.Tag, _ = strings.Cut(req.GetPageToken(), ":")
-	out, now, rest := &adminv1.ListVerdictsResponse{}, time.Now().UnixNano(), s.rest(ctx)
-	return out, look(ctx, s.ledger, in.name(), func(v sight) error {
-		takes := func(name string) bool { return in.has(name) && v.rights.Allows(policy.Pull, name) }
+	out, now, throttle := &adminv1.ListVerdictsResponse{}, time.Now().UnixNano(), s.throttle(ctx)
+	return out, viewAsCaller(ctx, s.ledger, in.name(), func(v callerView) error {
+		include := func(name string) bool { return in.covers(name) && v.rights.Allows(policy.Pull, name) }
 		each := func(repository string, tag meta.TagItem) error {
 			d := meta.Digest(tag.GetDigest())
 			line, err := tagVerdict(v.View, repository, tag.Name, d, now)
-			keep := err == nil && wanted(req, least, line)
+			keep := err == nil && matchesVerdictFilter(req, minSeverity, line)
 			if keep && req.GetVulnerability() != "" {
-				keep, err = hasFinding(v.View, repository, d, req.GetVulnerability(), rest)
+				keep, err = hasFinding(v.View, repository, d, req.GetVulnerability(), throttle)
 			}
 			if keep {
 				out.Tags = append(out.Tags, line)
 			}
-			return cmp.Or(err, rest())
+			return cmp.Or(err, throttle())
 		}
-		done, err := v.WalkTags(&at, in.prefix(), takes, n, each)
-		for !done && err == nil && !takes(at.Repository) { // a token must not name what the caller may not know of
-			done, err = v.WalkTags(&at, in.prefix(), takes, 1, each)
+		done, err := v.WalkTags(&at, in.prefix(), include, n, each)
+		for !done && err == nil && !include(at.Repository) { // a page token must not reveal a hidden repository
+			done, err = v.WalkTags(&at, in.prefix(), include, 1, each)
 		}
 		if !done {
 			out.NextPageToken = at.Repository + ":" + at.Tag
 		}
 		if err == nil && req.GetPageToken() == "" && v.rights.Allows(policy.Pull, string(in)) {
-			return in.found(v.View) // an empty answer would pass for an all-clear
+			return in.checkMatches(v.View) // an empty result would suggest that no tag has a problem
 		}
 		return err
 	})
 }
 
-// severityOf reads the least that a caller asks for. Empty is the lowest.
+// severityOf parses the minimum severity of a request. An empty string is the lowest severity.
 func severityOf(word string) (metav1.Severity, error) {
 	severity, ok := meta.ParseSeverity(cmp.Or(word, "unknown"))
 	if !ok {
@@ -74,19 +75,19 @@ func severityOf(word string) (metav1.Severity, error) {
 	return severity, nil
 }
 
-func wanted(req *adminv1.ListVerdictsRequest, least metav1.Severity, line *adminv1.TagVerdict) bool {
+func matchesVerdictFilter(req *adminv1.ListVerdictsRequest, minSeverity metav1.Severity, line *adminv1.TagVerdict) bool {
 	severe := req.GetSeverity() == ""
-	for s := least; s <= metav1.Severity_SEVERITY_CRITICAL; s++ {
+	for s := minSeverity; s <= metav1.Severity_SEVERITY_CRITICAL; s++ {
 		severe = severe || line.GetFindings()[meta.SeverityName(s)] > 0
 	}
-	return severe && (!req.GetUnsigned() || line.GetSigned() != meta.Signed) && (!req.GetFailing() || worst(line.GetRulings()) == unmet)
+	return severe && (!req.GetUnsigned() || line.GetSigned() != meta.Signed) && (!req.GetFailing() || worstStanding(line.GetRulings()) == unmet)
 }
 
-func hasFinding(v *meta.View, repository string, d meta.Digest, id string, rest func() error) (found bool, err error) {
+func hasFinding(v *meta.View, repository string, d meta.Digest, id string, throttle func() error) (found bool, err error) {
 	err = eachReport(v, repository, d, func(platform meta.Digest, scanner string) error {
 		for after, more := (*metav1.Finding)(nil), true; more && !found; {
-			page, next, err := v.Findings(platform, scanner, after, pageBound)
-			if err := cmp.Or(err, rest()); err != nil {
+			page, next, err := v.Findings(platform, scanner, after, maxPageSize)
+			if err := cmp.Or(err, throttle()); err != nil {
 				return err
 			}
 			for _, after = range page {
@@ -99,11 +100,11 @@ func hasFinding(v *meta.View, repository string, d meta.Digest, id string, rest 
 	return found, err
 }
 
-// eachReport names those that an image has or is to get.
+// eachReport calls each for every platform and scanner for which an image has or will get a report.
 func eachReport(v *meta.View, repository string, d meta.Digest, each func(platform meta.Digest, scanner string) error) error {
-	scanners, unread := v.ScannersOf(repository)
+	scanners, readErr := v.ScannersOf(repository)
 	platforms, err := v.Platforms(repository, d)
-	if err := cmp.Or(unread, err); err != nil {
+	if err := cmp.Or(readErr, err); err != nil {
 		return err
 	}
 	for _, platform := range platforms {
@@ -116,15 +117,16 @@ func eachReport(v *meta.View, repository string, d meta.Digest, each func(platfo
 	return nil
 }
 
-// tagVerdict has the rulings for a tag, or for an empty one those of all rules of the repository.
+// tagVerdict returns the summary of an image and the result of each policy rule for tag. If tag is "", it evaluates all
+// rules of the repository.
 func tagVerdict(v *meta.View, repository, tag string, d meta.Digest, now int64) (*adminv1.TagVerdict, error) {
-	out, unread := tagSummary(v, repository, tag, d, now)
+	out, readErr := tagSummary(v, repository, tag, d, now)
 	rulings, err := v.Rulings(repository, tag, d, now)
 	out.Rulings = rulingsOf(rulings)
-	return out, cmp.Or(unread, err)
+	return out, cmp.Or(readErr, err)
 }
 
-// tagSummary is tagVerdict without rulings, and so reads no finding.
+// tagSummary is like tagVerdict without the rules, so it reads no vulnerabilities.
 func tagSummary(v *meta.View, repository, tag string, d meta.Digest, now int64) (*adminv1.TagVerdict, error) {
 	sum, err := v.Summary(repository, d, now)
 	out := &adminv1.TagVerdict{
@@ -139,7 +141,7 @@ func tagSummary(v *meta.View, repository, tag string, d meta.Digest, now int64) 
 	return out, err
 }
 
-// The words for a meta.Compliance.
+// The API's names for the values of meta.Compliance.
 const met, pending, unmet = "met", "pending", "unmet"
 
 func rulingsOf(all []meta.Ruling) (out []*adminv1.Ruling) {
@@ -162,7 +164,7 @@ func rulingsOf(all []meta.Ruling) (out []*adminv1.Ruling) {
 	return out
 }
 
-func worst(rulings []*adminv1.Ruling) string {
+func worstStanding(rulings []*adminv1.Ruling) string {
 	standing := met
 	for _, r := range rulings {
 		if r.GetStanding() != met && standing != unmet {

@@ -16,30 +16,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (s verdicts) ListExceptions(ctx context.Context, _ *adminv1.ListExceptionsRequest) (*adminv1.ListExceptionsResponse, error) {
+func (s verdictService) ListExceptions(ctx context.Context, _ *adminv1.ListExceptionsRequest) (*adminv1.ListExceptionsResponse, error) {
 	out := &adminv1.ListExceptionsResponse{}
-	return out, look(ctx, s.ledger, "", func(v sight) error {
+	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		pulled := slices.DeleteFunc(append(v.rights.Patterns(policy.Pull), v.rights.Listed()...), func(p string) bool { return !v.rights.Allows(policy.Pull, p) })
-		near := func(pattern string) bool {
-			return v.rights.Allows(policy.Pull, pattern) || slices.ContainsFunc(pulled, selection(pattern).has)
+		related := func(pattern string) bool {
+			return v.rights.Allows(policy.Pull, pattern) || slices.ContainsFunc(pulled, repoPattern(pattern).covers)
 		}
-		exemptions, unread := v.Exemptions(time.Now().UnixNano())
+		exemptions, readErr := v.Exemptions(time.Now().UnixNano())
 		for _, e := range exemptions {
-			if near(e.GetRepositories()) {
+			if related(e.GetRepositories()) {
 				out.Exemptions = append(out.Exemptions, exemptionOf(e))
 			}
 		}
-		revocations, err := v.Revocations(math.MaxInt32) // admins make them, one by one
+		revocations, err := v.Revocations(math.MaxInt32) // few, because admins create each by hand
 		for _, r := range revocations {
-			if near(r.GetRepositories()) {
+			if related(r.GetRepositories()) {
 				out.Revocations = append(out.Revocations, revocationOf(r))
 			}
 		}
-		return cmp.Or(unread, err)
+		return cmp.Or(readErr, err)
 	})
 }
 
-func (s verdicts) SetExemption(ctx context.Context, req *adminv1.SetExemptionRequest) (*adminv1.SetExemptionResponse, error) {
+func (s verdictService) SetExemption(ctx context.Context, req *adminv1.SetExemptionRequest) (*adminv1.SetExemptionResponse, error) {
 	e := req.GetExemption()
 	row := &metav1.Exemption{Name: e.GetName(), Repositories: e.GetRepositories(), Id: e.GetId(), Package: e.GetPackage(), Reason: e.GetReason()}
 	if e.GetUntil() != nil {
@@ -50,11 +50,11 @@ func (s verdicts) SetExemption(ctx context.Context, req *adminv1.SetExemptionReq
 		row.Until = e.GetUntil().AsTime().UnixNano()
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetExemption{SetExemption: &metav1.SetExemption{Exemption: row}}}
-	err := s.except(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest)
+	err := s.proposeException(ctx, c, row.GetRepositories(), e.GetDigest(), &row.Digest)
 	return &adminv1.SetExemptionResponse{Exemption: exemptionOf(row)}, err
 }
 
-func (s verdicts) SetRevocation(ctx context.Context, req *adminv1.SetRevocationRequest) (*adminv1.SetRevocationResponse, error) {
+func (s verdictService) SetRevocation(ctx context.Context, req *adminv1.SetRevocationRequest) (*adminv1.SetRevocationResponse, error) {
 	r, image := req.GetRevocation(), ""
 	row := &metav1.Revocation{What: metav1.Revoked(metav1.Revoked_value["REVOKED_"+strings.ToUpper(r.GetWhat())]), Repositories: r.GetRepositories(), Reason: r.GetReason()}
 	id, err := hex.DecodeString(strings.TrimPrefix(r.GetId(), "sha256:"))
@@ -69,52 +69,54 @@ func (s verdicts) SetRevocation(ctx context.Context, req *adminv1.SetRevocationR
 		row.Id = id
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetRevocation{SetRevocation: &metav1.SetRevocation{Revocation: row, Lift: req.GetLift()}}}
-	err = s.except(ctx, c, row.GetRepositories(), image, &row.Id)
+	err = s.proposeException(ctx, c, row.GetRepositories(), image, &row.Id)
 	return &adminv1.SetRevocationResponse{Revocation: revocationOf(row)}, err
 }
 
-// except proposes a command about a pattern. If it is about one image, that is resolved into the command's digest first.
-func (s verdicts) except(ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte) error {
-	in, err := selectionOf(pattern)
+// proposeException proposes an exemption or revocation for a pattern. If image is set, it first resolves the image and
+// stores its digest in the command through digest.
+func (s verdictService) proposeException(ctx context.Context, c *metav1.Command, pattern, image string, digest *[]byte) error {
+	in, err := parsePattern(pattern)
 	if err != nil {
 		return err
 	}
 	ends := c.GetSetRevocation().GetLift() || c.GetSetExemption() != nil && c.GetSetExemption().GetExemption().GetUntil() == 0
-	err = look(ctx, s.ledger, pattern, func(v sight) (err error) {
-		if in.name() != "" && !ends { // a project's name without /** would seem to have worked
-			err = in.meantAsProject(v.View)
+	err = viewAsCaller(ctx, s.ledger, pattern, func(v callerView) (err error) {
+		if in.name() != "" && !ends { // a project name without /** would silently have no effect
+			err = in.checkNotProject(v.View)
 		}
 		if image != "" && err == nil {
 			var d meta.Digest
-			d, err = v.source(pattern, image)
+			d, err = v.resolve(pattern, image)
 			*digest = d.Bytes()
 		}
-		if err == nil { // what is refused stays out of the log
+		if err == nil { // keep a rejected command out of the log
 			_, err = v.try(ctx, c)
 		}
 		return err
 	})
 	if err == nil {
-		_, err = cause(ctx, s.ledger, c)
+		_, err = propose(ctx, s.ledger, c)
 	}
 	return err
 }
 
-// meantAsProject refuses a name of no repository that has some below it. Any other may be that of a promotion's new target.
-func (s selection) meantAsProject(v *meta.View) error {
-	if there, err := v.Matches(s.name()); there || err != nil {
+// checkNotProject rejects a name that is not a repository but has repositories below it. Other unknown names are
+// accepted, because they may become the target of a promotion.
+func (s repoPattern) checkNotProject(v *meta.View) error {
+	if exists, err := v.Matches(s.name()); exists || err != nil {
 		return err
 	}
 	if below, err := v.Matches(s.name() + "/**"); !below || err != nil {
 		return err
 	}
-	return s.unknown()
+	return s.notFoundError()
 }
 
 func exemptionOf(e *metav1.Exemption) *adminv1.Exemption {
 	return &adminv1.Exemption{
 		Name: e.GetName(), Repositories: e.GetRepositories(), Id: e.GetId(), Package: e.GetPackage(), Digest: meta.Digest(e.GetDigest()).String(),
-		Reason: e.GetReason(), Until: wallTime(e.GetUntil()), Set: actOf(e.GetSet()),
+		Reason: e.GetReason(), Until: timestampOf(e.GetUntil()), Set: actOf(e.GetSet()),
 	}
 }
 

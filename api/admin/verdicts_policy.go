@@ -14,30 +14,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Signatures is how signatures are verified: cluster/signature. It judges no caller.
+// Signatures holds the functions that verify signatures. Package cluster/signature implements them. They do not authorize
+// callers.
 type Signatures struct {
-	// Check says why no signature could be held against a signer.
+	// Check returns an error if no signature could be verified with a signer.
 	Check func(*metav1.Signer) error
-	// Examine holds the signatures of an image against signers, and writes nothing. Nil: a preview goes by the verdicts that there are.
+	// Examine verifies an image's signatures with signers, and stores nothing. If nil, a preview uses the stored results.
 	Examine func(ctx context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error)
 }
 
-func (s verdicts) GetVerdictPolicy(ctx context.Context, _ *adminv1.GetVerdictPolicyRequest) (*adminv1.GetVerdictPolicyResponse, error) {
+func (s verdictService) GetVerdictPolicy(ctx context.Context, _ *adminv1.GetVerdictPolicyRequest) (*adminv1.GetVerdictPolicyResponse, error) {
 	out := &adminv1.GetVerdictPolicyResponse{}
-	return out, look(ctx, s.ledger, policy.Everything, func(v sight) error {
+	return out, viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) error {
 		out.Policy = v.VerdictPolicy()
 		return nil
 	})
 }
 
-func (s verdicts) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictPolicyRequest) (*adminv1.SetVerdictPolicyResponse, error) {
+func (s verdictService) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictPolicyRequest) (*adminv1.SetVerdictPolicyResponse, error) {
 	p, out := req.GetPolicy(), &adminv1.SetVerdictPolicyResponse{}
 	if p == nil {
 		return nil, invalid(metav1.Noun_NOUN_VERDICT, "policy: is missing; an empty policy is {}")
 	}
 	c := &metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: req.GetRevision(), Policy: p}}}
 	var result *metav1.Result
-	err := look(ctx, s.ledger, policy.Everything, func(v sight) (err error) {
+	err := viewAsCaller(ctx, s.ledger, policy.Everything, func(v callerView) (err error) {
 		if result, err = v.try(ctx, c); err != nil {
 			return err
 		}
@@ -55,15 +56,15 @@ func (s verdicts) SetVerdictPolicy(ctx context.Context, req *adminv1.SetVerdictP
 	switch {
 	case err != nil:
 	case req.GetPreview():
-		err = (&rehearsal{verdicts: s, set: c, out: out, now: time.Now().UnixNano()}).run(ctx)
+		err = (&policyPreview{verdictService: s, setPolicy: c, out: out, now: time.Now().UnixNano()}).run(ctx)
 	default:
-		result, err = cause(ctx, s.ledger, c)
+		result, err = propose(ctx, s.ledger, c)
 	}
 	out.Revision = req.GetRevision() + uint64(result.GetCount().GetRows())
 	return out, err
 }
 
-// verdictRule is a requirement or a gate.
+// verdictRule is a signature policy (requirement) or a vulnerability policy (gate).
 type verdictRule interface {
 	GetName() string
 	GetRepositories() []string
@@ -80,35 +81,35 @@ func verdictRules(p *metav1.VerdictPolicy) (all []verdictRule) {
 	return all
 }
 
-// policyWarnings are about rules that would let everything pass.
+// policyWarnings returns warnings about rules that would let images pass unchecked.
 func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 	out, err := v.Unwatched(p)
 	for i, gate := range out {
-		out[i] = unwatched(p, gate)
+		out[i] = noScannerWarning(p, gate)
 	}
-	caches, unread := v.Proxies().All()
-	if err := cmp.Or(err, unread); err != nil {
+	caches, readErr := v.Proxies().All()
+	if err := cmp.Or(err, readErr); err != nil {
 		return nil, err
 	}
 	for _, g := range p.GetGates() {
-		if text := failsOpen(g, caches); text != "" {
+		if text := failOpenWarning(g, caches); text != "" {
 			out = append(out, text)
 		}
 	}
 	for _, r := range verdictRules(p) {
 		for _, pattern := range r.GetRepositories() {
-			switch there, unread := v.Matches(pattern); {
-			case unread != nil:
-				return nil, unread
-			case there, pattern == policy.Everything:
-			case selection(pattern).name() != "" && meta.KindOf(selection(pattern).meantAsProject(v)) == metav1.Kind_KIND_UNKNOWN:
-				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), selection(pattern).unknown()))
+			switch exists, readErr := v.Matches(pattern); {
+			case readErr != nil:
+				return nil, readErr
+			case exists, pattern == policy.Everything:
+			case repoPattern(pattern).name() != "" && meta.KindOf(repoPattern(pattern).checkNotProject(v)) == metav1.Kind_KIND_UNKNOWN:
+				out = append(out, fmt.Sprintf("rule %s: %v", r.GetName(), repoPattern(pattern).notFoundError()))
 			default:
 				out = append(out, fmt.Sprintf("rule %s: no repository matches %s yet; names do not include the host", r.GetName(), pattern))
 			}
 		}
 		for _, pattern := range r.GetTags() {
-			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before { // v1.* is meant so
+			if before, _, dotted := strings.Cut(pattern, ".*"); dotted && strings.TrimRight(before, "0123456789*") == before { // v1.* is a normal pattern
 				out = append(out, fmt.Sprintf("rule %s: %s is not a regular expression: a dot is literal, and * matches any characters", r.GetName(), pattern))
 			}
 		}
@@ -116,8 +117,8 @@ func policyWarnings(v *meta.View, p *metav1.VerdictPolicy) ([]string, error) {
 	return out, err
 }
 
-// failsOpen returns a warning if a gate lets unscanned images pass, and otherwise "".
-func failsOpen(g *metav1.Gate, caches []*metav1.Proxy) string {
+// failOpenWarning returns a warning if a gate lets unscanned images pass, and otherwise "".
+func failOpenWarning(g *metav1.Gate, caches []*metav1.Proxy) string {
 	inCache := slices.ContainsFunc(caches, func(c *metav1.Proxy) bool {
 		return policy.Covers(g.GetRepositories(), c.GetRepositories()) ||
 			slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool { return policy.Covers([]string{c.GetRepositories()}, pattern) })
@@ -132,8 +133,8 @@ func failsOpen(g *metav1.Gate, caches []*metav1.Proxy) string {
 	return ""
 }
 
-// unwatched describes a gate that covers repositories without a scanner.
-func unwatched(p *metav1.VerdictPolicy, gate string) string {
+// noScannerWarning describes a gate that covers repositories without a scanner.
+func noScannerWarning(p *metav1.VerdictPolicy, gate string) string {
 	effect := "lets all images there pass"
 	if slices.ContainsFunc(p.GetGates(), func(g *metav1.Gate) bool { return g.GetName() == gate && g.GetDenyUnscanned() }) {
 		effect = "denies all images there"
@@ -141,11 +142,11 @@ func unwatched(p *metav1.VerdictPolicy, gate string) string {
 	return fmt.Sprintf("gate %s applies to repositories that have no scanner, and %s: add a scanner to the settings", gate, effect)
 }
 
-// verdictAdvice says where gates are blind.
+// verdictAdvice returns the status warnings about gates without a scanner, unavailable scanners and outdated databases.
 func verdictAdvice(v *meta.View) (out []string, err error) {
-	gates, unread := v.Unwatched(v.VerdictPolicy())
-	for _, gate := range gates[:min(len(gates), namedBound)] {
-		out = append(out, unwatched(v.VerdictPolicy(), gate))
+	gates, readErr := v.Unwatched(v.VerdictPolicy())
+	for _, gate := range gates[:min(len(gates), maxNamesInMessage)] {
+		out = append(out, noScannerWarning(v.VerdictPolicy(), gate))
 	}
 	scanners, err := v.Scanners()
 	for _, s := range scanners {
@@ -156,11 +157,11 @@ func verdictAdvice(v *meta.View) (out []string, err error) {
 			out = append(out, fmt.Sprintf("the database of scanner %s was last updated on %s: update it", s.GetName(), made.UTC().Format(time.DateOnly)))
 		}
 	}
-	return out, cmp.Or(unread, err)
+	return out, cmp.Or(readErr, err)
 }
 
 // failOpenWarnings returns a warning if a gate let a completed promotion pass without a scan.
-func failOpenWarnings(ctx context.Context, ledger meta.Ledger, p meta.Promotion) (out []string) {
+func promotionWarnings(ctx context.Context, ledger meta.Ledger, p meta.Promotion) (out []string) {
 	_ = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // the promotion has succeeded in any case
 		text, err := v.FailOpenWarning(p.Repository, []string{p.Tag}, p.Digest, time.Now().UnixNano())
 		if text != "" {

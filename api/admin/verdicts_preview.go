@@ -13,56 +13,56 @@ import (
 )
 
 const (
-	// examplesBound is how many of the tags that would not pass a preview names.
-	examplesBound = 20
-	// examiningTime bounds what one preview spends on signatures. The tags that are left count as pending.
-	examiningTime = 30 * time.Second
+	// maxExamples limits the failing tags that a preview lists.
+	maxExamples = 20
+	// verifyBudget limits the time that one preview spends on verifying signatures. The remaining tags count as pending.
+	verifyBudget = 30 * time.Second
 )
 
-// rehearsal holds the present tags against a policy that is not set.
-type rehearsal struct {
-	verdicts
-	set *metav1.Command
-	out *adminv1.SetVerdictPolicyResponse
-	now int64
-	// examining is the time that went into signatures so far.
-	examining time.Duration
+// policyPreview evaluates the existing tags against a policy that has not been applied.
+type policyPreview struct {
+	verdictService
+	setPolicy *metav1.Command
+	out       *adminv1.SetVerdictPolicyResponse
+	now       int64
+	// verifyTime is the time spent on verifying signatures so far.
+	verifyTime time.Duration
 }
 
-// run takes a View for each page, so that none is held for long, nor while the store is read.
-func (r *rehearsal) run(ctx context.Context) (err error) {
+// run opens a View for each page, so that none is held for long or while the blob store is read.
+func (r *policyPreview) run(ctx context.Context) (err error) {
 	var patterns []string
-	for _, rule := range verdictRules(r.set.GetSetVerdictPolicy().GetPolicy()) {
+	for _, rule := range verdictRules(r.setPolicy.GetSetVerdictPolicy().GetPolicy()) {
 		patterns = append(patterns, rule.GetRepositories()...)
 	}
-	takes, rest := func(name string) bool { return policy.Covers(patterns, name) }, r.rest(ctx)
+	include, throttle := func(name string) bool { return policy.Covers(patterns, name) }, r.throttle(ctx)
 	var at meta.TagCursor
 	for done := len(patterns) == 0; !done && err == nil; {
 		var unexamined []*adminv1.TagVerdict
-		err = r.under(ctx, nil, func(v *meta.View) (err error) {
-			done, err = v.WalkTags(&at, "", takes, pageBound, func(repository string, tag meta.TagItem) error {
+		err = r.viewWithPolicy(ctx, nil, func(v *meta.View) (err error) {
+			done, err = v.WalkTags(&at, "", include, maxPageSize, func(repository string, tag meta.TagItem) error {
 				line := &adminv1.TagVerdict{Repository: repository, Tag: tag.Name, Digest: meta.Digest(tag.GetDigest()).String()}
-				err := r.judge(v, line)
+				err := r.evaluate(v, line)
 				if slices.ContainsFunc(line.GetRulings(), func(r *adminv1.Ruling) bool { return r.GetKind() != "gate" && r.GetStanding() == pending }) {
 					unexamined = append(unexamined, line)
 				} else {
 					r.tally(line)
 				}
-				return cmp.Or(err, rest())
+				return cmp.Or(err, throttle())
 			})
 			return err
 		})
 		if err == nil && len(unexamined) > 0 {
-			err = r.examine(ctx, unexamined)
+			err = r.verifyAndEvaluate(ctx, unexamined)
 		}
 	}
 	return err
 }
 
-// under calls fn with the state after the policy and some verdicts.
-func (r *rehearsal) under(ctx context.Context, verdicts []*metav1.Command, fn func(*meta.View) error) error {
-	return look(ctx, r.ledger, policy.Everything, func(v sight) error {
-		after, err := v.Suppose(append([]*metav1.Command{r.set}, verdicts...)...)
+// viewWithPolicy calls fn with the state as it would be after the new policy and the given verification results.
+func (r *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.Command, fn func(*meta.View) error) error {
+	return viewAsCaller(ctx, r.ledger, policy.Everything, func(v callerView) error {
+		after, err := v.Suppose(append([]*metav1.Command{r.setPolicy}, verdicts...)...)
 		if err != nil {
 			return err
 		}
@@ -70,17 +70,18 @@ func (r *rehearsal) under(ctx context.Context, verdicts []*metav1.Command, fn fu
 	})
 }
 
-func (r *rehearsal) judge(v *meta.View, line *adminv1.TagVerdict) error {
-	d, _ := meta.ParseDigest(line.GetDigest()) // it was made of one
+func (r *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
+	d, _ := meta.ParseDigest(line.GetDigest()) // formatted from a valid digest
 	rulings, err := v.Rulings(line.GetRepository(), line.GetTag(), d, r.now)
 	line.Rulings = rulingsOf(rulings)
 	return err
 }
 
-// examine judges tags again once their signatures are held against the new signers. What cannot be read stays pending.
-func (r *rehearsal) examine(ctx context.Context, lines []*adminv1.TagVerdict) error {
+// verifyAndEvaluate verifies the signatures of tags with the new signers, and evaluates the tags again. A tag whose
+// signatures cannot be read stays pending.
+func (r *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.TagVerdict) error {
 	began, seen := time.Now(), map[[2]string]bool{}
-	limited, cancel := context.WithTimeout(ctx, examiningTime-r.examining)
+	limited, cancel := context.WithTimeout(ctx, verifyBudget-r.verifyTime)
 	defer cancel()
 	var verdicts []*metav1.Command
 	for _, line := range lines {
@@ -90,15 +91,15 @@ func (r *rehearsal) examine(ctx context.Context, lines []*adminv1.TagVerdict) er
 		}
 		seen[image] = true
 		d, _ := meta.ParseDigest(line.GetDigest())
-		if verdict, err := r.signatures.Examine(limited, line.GetRepository(), d, r.set.GetSetVerdictPolicy().GetPolicy().GetSigners()); err == nil && verdict != nil {
+		if verdict, err := r.signatures.Examine(limited, line.GetRepository(), d, r.setPolicy.GetSetVerdictPolicy().GetPolicy().GetSigners()); err == nil && verdict != nil {
 			put := &metav1.PutVerdict{Repository: line.GetRepository(), Digest: d.Bytes(), Verdict: verdict}
 			verdicts = append(verdicts, &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: put}})
 		}
 	}
-	r.examining += time.Since(began)
-	return r.under(ctx, verdicts, func(v *meta.View) error {
+	r.verifyTime += time.Since(began)
+	return r.viewWithPolicy(ctx, verdicts, func(v *meta.View) error {
 		for _, line := range lines {
-			if err := r.judge(v, line); err != nil {
+			if err := r.evaluate(v, line); err != nil {
 				return err
 			}
 			r.tally(line)
@@ -107,15 +108,15 @@ func (r *rehearsal) examine(ctx context.Context, lines []*adminv1.TagVerdict) er
 	})
 }
 
-func (r *rehearsal) tally(line *adminv1.TagVerdict) {
+func (r *policyPreview) tally(line *adminv1.TagVerdict) {
 	if len(line.GetRulings()) == 0 {
 		return
 	}
-	switch r.out.Tags++; worst(line.GetRulings()) {
+	switch r.out.Tags++; worstStanding(line.GetRulings()) {
 	case pending:
 		r.out.Pending++
 	case unmet:
-		if r.out.Unmet++; r.out.GetUnmet() <= examplesBound {
+		if r.out.Unmet++; r.out.GetUnmet() <= maxExamples {
 			r.out.Examples = append(r.out.Examples, line)
 		}
 	}

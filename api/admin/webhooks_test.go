@@ -9,33 +9,33 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// mute is a Notifier that sends nothing.
-type mute struct{}
+// fakeNotifier is a Notifier that sends nothing.
+type fakeNotifier struct{}
 
-func (mute) Prepare(_ context.Context, req *adminv1.CreateWebhookRequest) (*metav1.Webhook, error) {
+func (fakeNotifier) Prepare(_ context.Context, req *adminv1.CreateWebhookRequest) (*metav1.Webhook, error) {
 	return &metav1.Webhook{Name: req.GetName(), Repositories: req.GetRepositories()}, nil
 }
 
-func (mute) Test(context.Context, *metav1.Webhook) (*adminv1.TestWebhookResponse, error) {
+func (fakeNotifier) Test(context.Context, *metav1.Webhook) (*adminv1.TestWebhookResponse, error) {
 	return &adminv1.TestWebhookResponse{}, nil
 }
 
-func (mute) Describe(_ *meta.View, w *metav1.Webhook) *adminv1.Webhook {
+func (fakeNotifier) Describe(_ *meta.View, w *metav1.Webhook) *adminv1.Webhook {
 	return &adminv1.Webhook{Name: w.GetName()}
 }
 
-func (mute) Advice(*meta.View) ([]string, error) { return nil, nil }
+func (fakeNotifier) Advice(*meta.View) ([]string, error) { return nil, nil }
 
 func TestTheWebhooksOfOthersAreNotThere(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	o.want("root", "CreateWebhook", "{'name':'hidden/w','repositories':'hidden/**'}", "'name':'hidden/w'")
 	o.want("root", "CreateWebhook", "{'name':'pay/w','repositories':'pay/**'}", "'name':'pay/w'")
 	o.want("lead", "CreateWebhook", "{'name':'hidden/w','repositories':'pay/**'}", "invalid_argument", "expected pay/NAME")
 	o.want("lead", "CreateWebhook", "{'name':'hook','repositories':'**'}", "permission_denied", "PROJECT/hook")
 	o.want("lead", "ListWebhooks", "{}", "[{'name':'pay/w'}]")
 	for _, method := range []string{"ListWebhooks", "TestWebhook", "ResendEvents", "RemoveWebhook"} {
-		if theirs, own := o.ask("lead", method, "{'name':'hidden/w'}"), o.ask("lead", method, "{'name':'pay/w'}"); codeIn(theirs) != "not_found" || codeIn(own) != "" {
-			t.Errorf("%s: %s, and of their own %s", method, theirs, own)
+		if other, own := o.call("lead", method, "{'name':'hidden/w'}"), o.call("lead", method, "{'name':'pay/w'}"); codeIn(other) != "not_found" || codeIn(own) != "" {
+			t.Errorf("%s: %s, and of their own %s", method, other, own)
 		}
 	}
 }

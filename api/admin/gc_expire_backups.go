@@ -8,8 +8,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// GiveUpRestore judges all backups at one index, then retires them one by one: one that was retired meanwhile is no error.
-func (c *collection) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestoreRequest) (*adminv1.GiveUpRestoreResponse, error) {
+// GiveUpRestore selects the backups to expire at one log index, and then retires them one by one. A backup that was
+// retired in the meantime is not an error.
+func (c *gcService) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestoreRequest) (*adminv1.GiveUpRestoreResponse, error) {
 	if req.GetBefore() == nil || !req.GetBefore().IsValid() {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "before: expected a time; backups of earlier states will expire")
 	}
@@ -31,7 +32,7 @@ func (c *collection) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpResto
 				gone[b.ID] = true
 			}
 		}
-		out.Oldest, err = oldestOf(v, gone)
+		out.Oldest, err = oldestBackup(v, gone)
 		return err
 	})
 	if err != nil || req.GetDryRun() {
@@ -47,7 +48,7 @@ func (c *collection) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpResto
 	return out, nil
 }
 
-// contentTime is the wall time of what a backup holds; of one that is not complete only its beginning is known.
+// contentTime returns the time of the state in a backup. For an incomplete backup it returns the start time.
 func contentTime(b *metav1.Backup) int64 {
 	if b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
 		return b.GetWallTime()
@@ -56,15 +57,16 @@ func contentTime(b *metav1.Backup) int64 {
 }
 
 func restorableOf(b meta.BackupItem) *adminv1.Restorable {
-	out := &adminv1.Restorable{Backup: b.ID, Index: b.GetOpened().GetIndex(), Time: wallTime(contentTime(b.Backup)), Hold: b.GetHold(), Size: b.GetSize(), Place: b.GetPlace()}
+	out := &adminv1.Restorable{Backup: b.ID, Index: b.GetOpened().GetIndex(), Time: timestampOf(contentTime(b.Backup)), Hold: b.GetHold(), Size: b.GetSize(), Place: b.GetPlace()}
 	if b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
 		out.Index, out.Complete = b.GetIndex(), true
 	}
 	return out
 }
 
-// oldestOf is the backup that reaches back furthest, but for those that are gone; nil without any (GC-6).
-func oldestOf(v *meta.View, gone map[string]bool) (*adminv1.Restorable, error) {
+// oldestBackup returns the oldest restorable backup that is not in gone, or nil. Garbage collection keeps the blobs that
+// this backup needs (GC-6).
+func oldestBackup(v *meta.View, gone map[string]bool) (*adminv1.Restorable, error) {
 	all, err := v.Backups()
 	if err != nil {
 		return nil, err

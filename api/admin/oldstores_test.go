@@ -9,18 +9,20 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// readable are stores that every node but one reads, and that take every verdict.
-type readable struct{ ledger meta.Ledger }
+// fakeStores is a Stores whose stores all nodes but one can read, and that accepts every decision.
+type fakeStores struct{ ledger meta.Ledger }
 
-func (readable) Problems(context.Context, string) []string { return []string{"node b does not answer"} }
+func (fakeStores) Problems(context.Context, string) []string {
+	return []string{"node b does not answer"}
+}
 
-func (s readable) Decide(ctx context.Context, by *metav1.Envelope, name string, verdict metav1.StoreVerdict) error {
+func (s fakeStores) Decide(ctx context.Context, by *metav1.Envelope, name string, verdict metav1.StoreVerdict) error {
 	_, err := s.ledger.Propose(ctx, &metav1.Command{Envelope: by, Kind: &metav1.Command_DecideStore{DecideStore: &metav1.DecideStore{Name: name, Verdict: verdict}}})
 	return err
 }
 
 func TestStatusWarnsOfAnOldRegistryUntilItIsGivenUp(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	m := &metav1.AdoptManifest{Digest: append([]byte{meta.SHA256}, make([]byte, 32)...), Body: []byte("m"), Facts: &metav1.Manifest{MediaType: "a/b", Size: 1}}
 	for _, b := range []byte{1, 2} {
 		d, _ := meta.PackDigest(meta.SHA256, bytes.Repeat([]byte{b}, 32))

@@ -12,32 +12,33 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Stores are those of registries that were there before: cluster/adopted. It judges no caller.
+// Stores manages the stores of other registries that were imported in place. Package cluster/adopted implements it. It
+// does not authorize callers.
 type Stores interface {
-	// Problems asks the nodes about a store.
+	// Problems asks all nodes for their problems with a store.
 	Problems(ctx context.Context, name string) []string
 	Decide(ctx context.Context, by *metav1.Envelope, name string, verdict metav1.StoreVerdict) error
 }
 
-// oldStores serves OldStoreService.
-type oldStores struct {
+// oldStoreService implements OldStoreService, the API of stores that were imported in place.
+type oldStoreService struct {
 	ledger meta.Ledger
 	stores Stores
 }
 
-func newOldStores(c Config) adminv1connect.OldStoreServiceHandler {
+func newOldStoreService(c Config) adminv1connect.OldStoreServiceHandler {
 	if c.Stores == nil {
 		return adminv1connect.UnimplementedOldStoreServiceHandler{}
 	}
-	return oldStores{c.Ledger, c.Stores}
+	return oldStoreService{c.Ledger, c.Stores}
 }
 
-// faultsListed bounds the lost layers that one answer names for a store.
-const faultsListed = 100
+// maxLostLayers limits the lost layers of one store in a response.
+const maxLostLayers = 100
 
-func (h oldStores) ListOldStores(ctx context.Context, req *adminv1.ListOldStoresRequest) (*adminv1.ListOldStoresResponse, error) {
+func (h oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOldStoresRequest) (*adminv1.ListOldStoresResponse, error) {
 	out := &adminv1.ListOldStoresResponse{}
-	err := look(ctx, h.ledger, policy.Everything, func(v sight) error {
+	err := viewAsCaller(ctx, h.ledger, policy.Everything, func(v callerView) error {
 		rows, err := v.AdoptedStores()
 		if name := req.GetName(); name != "" {
 			rows = make([]meta.Adopted, 1)
@@ -46,7 +47,7 @@ func (h oldStores) ListOldStores(ctx context.Context, req *adminv1.ListOldStores
 		for i := 0; i < len(rows) && err == nil; i++ {
 			s := oldStoreOf(rows[i])
 			if out.Stores = append(out.Stores, s); !req.GetBrief() {
-				s.Faults, err = faultsOf(v.View, s.GetName())
+				s.Faults, err = lostLayers(v.View, s.GetName())
 			}
 		}
 		return err
@@ -54,13 +55,13 @@ func (h oldStores) ListOldStores(ctx context.Context, req *adminv1.ListOldStores
 	if err != nil {
 		return nil, err
 	}
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for _, s := range out.GetStores() {
 		if !req.GetBrief() && !s.GetGone() && (s.GetServed().GetLayers() > 0 || s.GetGivenUp() && s.GetUnused().GetLayers() > 0) {
-			asking.Go(func() { s.Problems = h.stores.Problems(ctx, s.GetName()) })
+			wg.Go(func() { s.Problems = h.stores.Problems(ctx, s.GetName()) })
 		}
 	}
-	asking.Wait()
+	wg.Wait()
 	return out, nil
 }
 
@@ -69,27 +70,27 @@ func oldStoreOf(row meta.Adopted) *adminv1.OldStore {
 		return &adminv1.LayerCount{Layers: sum.GetBlobs(), Bytes: sum.GetBytes()}
 	}
 	return &adminv1.OldStore{
-		Name: row.Name, Places: row.GetPlaces(), Adopted: wallTime(row.GetAdopted().GetWallTime()),
+		Name: row.Name, Places: row.GetPlaces(), Adopted: timestampOf(row.GetAdopted().GetWallTime()),
 		Served: count(row.GetServed()), Unverified: count(row.GetUnverified()), Lost: count(row.GetFaulty()),
 		Settled: count(row.GetSettled()), Unused: count(row.GetUnused()),
 		Settling: row.IsSettling, GivenUp: row.IsGivenUp, Gone: row.IsGone, NeededByBackup: row.Stay.Backup,
 	}
 }
 
-func faultsOf(v *meta.View, store string) (out []*adminv1.LostLayer, err error) {
-	rows, _, err := v.FaultyIn(store, "", faultsListed)
+func lostLayers(v *meta.View, store string) (out []*adminv1.LostLayer, err error) {
+	rows, _, err := v.FaultyIn(store, "", maxLostLayers)
 	for i := 0; i < len(rows) && err == nil; i++ {
 		l := &adminv1.LostLayer{Digest: rows[i].Digest.String(), Size: rows[i].GetSize(), Fault: "missing"}
 		if rows[i].Faulty.GetFault() == metav1.BlobFault_BLOB_FAULT_WRONG {
 			l.Fault = "wrong"
 		}
-		l.Repositories, err = v.NeededBy(rows[i].Digest, namedBound)
+		l.Repositories, err = v.NeededBy(rows[i].Digest, maxNamesInMessage)
 		out = append(out, l)
 	}
 	return out, err
 }
 
-func (h oldStores) DecideOldStore(ctx context.Context, req *adminv1.DecideOldStoreRequest) (*adminv1.DecideOldStoreResponse, error) {
+func (h oldStoreService) DecideOldStore(ctx context.Context, req *adminv1.DecideOldStoreRequest) (*adminv1.DecideOldStoreResponse, error) {
 	verdict, ok := map[string]metav1.StoreVerdict{
 		"settle": metav1.StoreVerdict_STORE_VERDICT_SETTLE, "stop": metav1.StoreVerdict_STORE_VERDICT_STOP_SETTLING,
 		"give-up": metav1.StoreVerdict_STORE_VERDICT_GIVE_UP, "gone": metav1.StoreVerdict_STORE_VERDICT_GONE,
@@ -100,7 +101,7 @@ func (h oldStores) DecideOldStore(ctx context.Context, req *adminv1.DecideOldSto
 	return &adminv1.DecideOldStoreResponse{}, h.stores.Decide(ctx, envelope(ctx), req.GetName(), verdict)
 }
 
-// storeAdvice warns of layers that another registry could delete, and of those that are lost.
+// storeAdvice warns about layers that the old registry could still delete, and about lost layers.
 func storeAdvice(v *meta.View) (out []string, err error) {
 	rows, err := v.AdoptedStores()
 	for _, s := range rows {

@@ -13,44 +13,45 @@ import (
 )
 
 const (
-	// removalStep is how many rows one DeleteRepository command removes: small
-	// enough that pushes of others are not held up behind it.
-	removalStep = 1000
-	// removalPatience is after how long without a step the leader ends a removal that was cut.
-	removalPatience = 30 * time.Second
-	usersBound      = 10
+	// rowsPerDeleteStep is the number of rows that one DeleteRepository command removes. It is small enough not to delay
+	// other clients' pushes.
+	rowsPerDeleteStep = 1000
+	// deleteTakeoverDelay is the time without progress after which the leader finishes an interrupted deletion.
+	deleteTakeoverDelay = 30 * time.Second
+	maxParentManifests  = 10
 )
 
-const onlyOperators = "storage.delete.enabled is false: deletions require an admin of **, or the admin socket of a node"
+const deleteDisabledMessage = "storage.delete.enabled is false: deletions require an admin of **, or the admin socket of a node"
 
-// mayRemove judges by Config.NoDelete alone.
-func mayRemove(noDelete bool, rights policy.Rights) error {
+// checkDeleteEnabled enforces Config.NoDelete. It checks no other permission.
+func checkDeleteEnabled(noDelete bool, rights policy.Rights) error {
 	if noDelete && !rights.Allows(policy.Administer, policy.Everything) {
-		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, onlyOperators)
+		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_POLICY, deleteDisabledMessage)
 	}
 	return nil
 }
 
-// removing is look before a removal.
-func (r *repositories) removing(ctx context.Context, repository string, fn func(sight) error) error {
-	return look(ctx, r.ledger, repository, func(v sight) error {
-		if err := cmp.Or(mayRemove(r.noDelete, v.rights), r.readOnly); err != nil {
+// viewBeforeDelete is like viewAsCaller, but also fails if this node does not allow the caller to delete.
+func (r *repositoryService) viewBeforeDelete(ctx context.Context, repository string, fn func(callerView) error) error {
+	return viewAsCaller(ctx, r.ledger, repository, func(v callerView) error {
+		if err := cmp.Or(checkDeleteEnabled(r.noDelete, v.rights), r.readOnly); err != nil {
 			return err
 		}
 		return fn(v)
 	})
 }
 
-func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.RemoveRepositoryRequest) (*adminv1.RemoveRepositoryResponse, error) {
+func (r *repositoryService) RemoveRepository(ctx context.Context, req *adminv1.RemoveRepositoryRequest) (*adminv1.RemoveRepositoryResponse, error) {
 	if err := meta.ParseRepository(req.GetName()); err != nil {
 		return nil, err
 	}
 	out := &adminv1.RemoveRepositoryResponse{}
-	step := &metav1.DeleteRepository{Repository: req.GetName(), Limit: removalStep, Patience: int64(removalPatience)}
-	err := r.removing(ctx, req.GetName(), func(v sight) error {
+	step := &metav1.DeleteRepository{Repository: req.GetName(), Limit: rowsPerDeleteStep, Patience: int64(deleteTakeoverDelay)}
+	err := r.viewBeforeDelete(ctx, req.GetName(), func(v callerView) error {
 		out.Index, step.Judged = v.Index(), v.Index()
 		row, err := v.Repository(req.GetName())
-		// One that is hidden by a removal is only gone on with: the leader may end that first, and a push take the name.
+		// If a deletion has already hidden the repository, only continue it. The leader may finish it first, and a push
+		// may then reuse the name.
 		if req.GetSeen() > 0 || err != nil && !v.Restoring(req.GetName()) {
 			step.Seen = &metav1.Repository{Created: row.GetCreated(), Tags: row.GetTags(), Manifests: row.GetManifests()}
 		}
@@ -58,13 +59,13 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 			return err
 		}
 		out.Repository = repositoryOf(req.GetName(), row)
-		out.Erasure, out.HeldUntil, err = r.fate(v, req.GetName(), req.GetForEver())
+		out.Erasure, out.HeldUntil, err = r.deletionTimes(v, req.GetName(), req.GetForEver())
 		return cmp.Or(v.guard(req.GetName()).DropRepository(), err)
 	})
 	if req.GetPreview() {
 		return out, err
 	}
-	// Unknown may mean hidden by a removal that was cut: the command goes on with it.
+	// An unknown repository may be hidden by an interrupted deletion, which the command continues.
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return nil, err
 	}
@@ -79,19 +80,20 @@ func (r *repositories) RemoveRepository(ctx context.Context, req *adminv1.Remove
 		return nil, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REPOSITORY,
 			"repository %s: was deleted, but not permanently, because it was pushed to or restored in the meantime: see `pontoon trash list`", req.GetName())
 	}
-	emptied, err := r.empty(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, false)
+	emptied, err := r.emptyTrash(ctx, &adminv1.EmptyTrashRequest{Repositories: req.GetName()}, false)
 	out.Erasure = emptied.GetErasure()
 	return out, err
 }
 
-// removeRows repeats the command until nothing of the repository is left. Each step removes rows or is the last, so it ends;
-// ctx bounds it. The leader or another caller may take the last step, and then a push or a restore the name: that stays.
-func (r *repositories) removeRows(ctx context.Context, step *metav1.DeleteRepository) (taken bool, err error) {
+// removeRows repeats the command until the repository is gone or ctx is done. Each step removes rows or is the last one.
+// The leader or another caller may run the last step, after which a push or a restore may reuse the name. The new
+// repository is then kept, and taken is true.
+func (r *repositoryService) removeRows(ctx context.Context, step *metav1.DeleteRepository) (taken bool, err error) {
 	for begun := false; ; begun = true {
-		res, err := cause(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: step}})
-		if refusal := new(meta.Error); begun && errors.As(err, &refusal) && refusal.Noun == metav1.Noun_NOUN_REPOSITORY &&
-			(refusal.Kind == metav1.Kind_KIND_UNKNOWN || refusal.Kind == metav1.Kind_KIND_CONFLICT) {
-			return refusal.Kind == metav1.Kind_KIND_CONFLICT, nil
+		res, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: step}})
+		if rejection := new(meta.Error); begun && errors.As(err, &rejection) && rejection.Noun == metav1.Noun_NOUN_REPOSITORY &&
+			(rejection.Kind == metav1.Kind_KIND_UNKNOWN || rejection.Kind == metav1.Kind_KIND_CONFLICT) {
+			return rejection.Kind == metav1.Kind_KIND_CONFLICT, nil
 		}
 		if err != nil || !res.GetCount().GetMore() {
 			return false, err
@@ -100,7 +102,7 @@ func (r *repositories) removeRows(ctx context.Context, step *metav1.DeleteReposi
 	}
 }
 
-func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequest) (*adminv1.RemoveTagResponse, error) {
+func (r *repositoryService) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequest) (*adminv1.RemoveTagResponse, error) {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return nil, err
 	}
@@ -116,7 +118,7 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 		condition = &metav1.TagCondition{Digest: d.Bytes()}
 	}
 	out := &adminv1.RemoveTagResponse{}
-	err := r.removing(ctx, req.GetRepository(), func(v sight) error {
+	err := r.viewBeforeDelete(ctx, req.GetRepository(), func(v callerView) error {
 		guarded := v.guard(req.GetRepository()).DropTag(req.GetTag())
 		if meta.KindOf(guarded) == metav1.Kind_KIND_DENIED {
 			return guarded
@@ -125,7 +127,7 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 		if err := cmp.Or(err, guarded, v.Unwritten(req.GetRepository(), req.GetTag(), "", req.GetSeen())); err != nil {
 			return err
 		}
-		if out.Erasure, out.HeldUntil, err = r.fate(v, req.GetRepository(), req.GetForEver(), req.GetTag()); err != nil {
+		if out.Erasure, out.HeldUntil, err = r.deletionTimes(v, req.GetRepository(), req.GetForEver(), req.GetTag()); err != nil {
 			return err
 		}
 		out.Tag, out.Index = tagOf(req.GetTag(), row), v.Index()
@@ -145,25 +147,25 @@ func (r *repositories) RemoveTag(ctx context.Context, req *adminv1.RemoveTagRequ
 	if err != nil {
 		return nil, err
 	}
-	return out, r.remains(ctx, req.GetRepository(), out.GetTag().GetDigest(), out.GetErasure())
+	return out, r.explainRemains(ctx, req.GetRepository(), out.GetTag().GetDigest(), out.GetErasure())
 }
 
-// otherTags lists the tags of a manifest but one.
+// otherTags returns the tags of a manifest except tag.
 func otherTags(v *meta.View, repository, tag string, d meta.Digest) ([]string, error) {
-	tags, err := v.TagsOf(repository, d, namesBound+1)
+	tags, err := v.TagsOf(repository, d, maxNamesPerManifest+1)
 	if err != nil {
 		return nil, err
 	}
 	var others []string
 	for _, name := range tags {
-		if name != tag && len(others) < namesBound {
+		if name != tag && len(others) < maxNamesPerManifest {
 			others = append(others, name)
 		}
 	}
 	return others, nil
 }
 
-func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveManifestRequest) (*adminv1.RemoveManifestResponse, error) {
+func (r *repositoryService) RemoveManifest(ctx context.Context, req *adminv1.RemoveManifestRequest) (*adminv1.RemoveManifestResponse, error) {
 	if err := meta.ParseRepository(req.GetRepository()); err != nil {
 		return nil, err
 	}
@@ -172,12 +174,12 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 		return nil, err
 	}
 	out := &adminv1.RemoveManifestResponse{}
-	err = r.removing(ctx, req.GetRepository(), func(v sight) error {
+	err = r.viewBeforeDelete(ctx, req.GetRepository(), func(v callerView) error {
 		out.Index, out.Whole = v.Index(), req.GetForEver() || req.GetWhole() && v.DeletesWhole()
-		err := cmp.Or(describe(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d),
+		err := cmp.Or(describeManifestDeletion(v.View, req.GetRepository(), d, out), v.guard(req.GetRepository()).DropManifest(d),
 			v.Unwritten(req.GetRepository(), "", d, req.GetSeen()))
 		if err == nil {
-			out.Erasure, out.HeldUntil, err = r.fate(v, req.GetRepository(), req.GetForEver(), out.GetManifest().GetTags()...)
+			out.Erasure, out.HeldUntil, err = r.deletionTimes(v, req.GetRepository(), req.GetForEver(), out.GetManifest().GetTags()...)
 		}
 		return err
 	})
@@ -193,11 +195,11 @@ func (r *repositories) RemoveManifest(ctx context.Context, req *adminv1.RemoveMa
 	if err != nil {
 		return nil, err
 	}
-	return out, r.remains(ctx, req.GetRepository(), req.GetDigest(), out.GetErasure())
+	return out, r.explainRemains(ctx, req.GetRepository(), req.GetDigest(), out.GetErasure())
 }
 
-// describe fills in what goes with a manifest, what stands against its removal, and what stays behind.
-func describe(v *meta.View, repository string, d meta.Digest, out *adminv1.RemoveManifestResponse) error {
+// describeManifestDeletion fills in what is deleted with a manifest, what prevents its deletion, and what remains.
+func describeManifestDeletion(v *meta.View, repository string, d meta.Digest, out *adminv1.RemoveManifestResponse) error {
 	row, err := v.Manifest(repository, d)
 	if err != nil {
 		return err
@@ -205,17 +207,17 @@ func describe(v *meta.View, repository string, d meta.Digest, out *adminv1.Remov
 	if out.Manifest, err = manifestOf(v, repository, d, row); err != nil {
 		return err
 	}
-	users, err := v.Users(repository, d, usersBound)
+	users, err := v.Users(repository, d, maxParentManifests)
 	if err != nil {
 		return err
 	}
 	for _, u := range users {
-		// A manifest references itself: that is no user.
+		// Skip the manifest's reference to itself.
 		if u != d {
 			out.Users = append(out.Users, u.String())
 		}
 	}
-	referrers, _, err := v.Referrers(repository, d, "", meta.ReferrerCursor{}, namesBound)
+	referrers, _, err := v.Referrers(repository, d, "", meta.ReferrerCursor{}, maxNamesPerManifest)
 	if err != nil {
 		return err
 	}

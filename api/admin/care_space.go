@@ -19,19 +19,20 @@ import (
 )
 
 const (
-	// measuresAtOnce bounds a node's measurements for logins: each holds a View, and may hold a row for each tag.
-	measuresAtOnce = 2
-	// measureSign is how often a measurement shows that it is alive.
-	measureSign = 10 * time.Second
+	// maxMeasurements limits a node's concurrent measurements for logged-in users. Each holds a View, and may hold a row
+	// for each tag.
+	maxMeasurements = 2
+	// measureHeartbeat is the interval of the empty messages that keep the stream of a measurement alive.
+	measureHeartbeat = 10 * time.Second
 )
 
-// scales bounds the measurements that are under way: one for each subject. The socket has no subject, and a place of its own.
-type scales struct {
+// measureLimiter allows one running measurement for each subject. The admin socket has no subject and gets its own slot.
+type measureLimiter struct {
 	mu   sync.Mutex // guards busy
 	busy map[string]bool
 }
 
-func (s *scales) take(subject string) error {
+func (s *measureLimiter) acquire(subject string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	logins := len(s.busy)
@@ -41,62 +42,62 @@ func (s *scales) take(subject string) error {
 	switch {
 	case s.busy[subject]:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is already measuring sizes for you: try again when that has finished")
-	case subject != "" && logins >= measuresAtOnce:
+	case subject != "" && logins >= maxMeasurements:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is measuring sizes for %d other users: try again later, or use another node", logins)
 	}
 	s.busy[subject] = true
 	return nil
 }
 
-func (s *scales) release(subject string) {
+func (s *measureLimiter) release(subject string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	delete(s.busy, subject)
 }
 
-func (c care) MeasureSpace(ctx context.Context, req *adminv1.MeasureSpaceRequest, to *connect.ServerStream[adminv1.MeasureSpaceResponse]) error {
-	in, err := selectionOf(cmp.Or(req.GetRepositories(), policy.Everything))
+func (c careService) MeasureSpace(ctx context.Context, req *adminv1.MeasureSpaceRequest, to *connect.ServerStream[adminv1.MeasureSpaceResponse]) error {
+	in, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
 	if err != nil {
 		return err
 	}
-	rest, signed := c.rest(ctx), time.Now()
-	m := meta.Measurement{Repositories: string(in), By: cmp.Or(meta.Grain(req.GetBy()), in.grain()), Rest: func() error {
-		if time.Since(signed) < measureSign {
-			return rest()
+	throttle, signed := c.throttle(ctx), time.Now()
+	m := meta.Measurement{Repositories: string(in), By: cmp.Or(meta.Grain(req.GetBy()), in.defaultGrain()), Rest: func() error {
+		if time.Since(signed) < measureHeartbeat {
+			return throttle()
 		}
 		signed = time.Now()
 		return to.Send(&adminv1.MeasureSpaceResponse{})
 	}}
-	if m.Image, err = narrowed("", req.GetDigest()); err != nil {
+	if m.Image, err = parseTagAndDigest("", req.GetDigest()); err != nil {
 		return err
 	}
 	if m.Image != "" && (in.name() == "" || req.GetBy() != "") {
 		return invalid(metav1.Noun_NOUN_DIGEST, "digest: expected it with one repository, and without by")
 	}
 	id, _ := identityOf(ctx)
-	if err := c.scales.take(id.Subject); err != nil {
+	if err := c.limiter.acquire(id.Subject); err != nil {
 		return err
 	}
-	defer c.scales.release(id.Subject)
+	defer c.limiter.release(id.Subject)
 	rows, last, err := c.measure(ctx, m)
 	if err != nil {
 		return err
 	}
-	for some := range slices.Chunk(rows, pageBound) {
+	for chunk := range slices.Chunk(rows, maxPageSize) {
 		page := &adminv1.MeasureSpaceResponse{}
-		for _, row := range some {
+		for _, row := range chunk {
 			page.Rows = append(page.Rows, spaceOf(row))
 		}
-		if err := cmp.Or(to.Send(page), rest()); err != nil {
+		if err := cmp.Or(to.Send(page), throttle()); err != nil {
 			return err
 		}
 	}
 	return to.Send(last)
 }
 
-func (c care) measure(ctx context.Context, m meta.Measurement) (rows []meta.Space, last *adminv1.MeasureSpaceResponse, err error) {
-	name := selection(m.Repositories).name()
-	err = look(ctx, c.ledger, name, func(v sight) (err error) {
+func (c careService) measure(ctx context.Context, m meta.Measurement) (rows []meta.Space, last *adminv1.MeasureSpaceResponse, err error) {
+	name := repoPattern(m.Repositories).name()
+	err = viewAsCaller(ctx, c.ledger, name, func(v callerView) (err error) {
 		var total meta.Space
 		m.Who = v.id
 		if rows, total, err = m.Measure(v.View); err != nil {
@@ -104,31 +105,32 @@ func (c care) measure(ctx context.Context, m meta.Measurement) (rows []meta.Spac
 		}
 		if name != "" && total.Trash == 0 {
 			if _, err := v.Repository(name); err != nil {
-				return fmt.Errorf("%w; %s", err, cmp.Or(beyond(name+"/**"), "the pattern for all repositories below it is '"+name+"/**'"))
+				return fmt.Errorf("%w; %s", err, cmp.Or(defaultProjectNote(name+"/**"), "the pattern for all repositories below it is '"+name+"/**'"))
 			}
 		}
 		last = &adminv1.MeasureSpaceResponse{Total: spaceOf(total), Index: v.Index(), By: string(m.By), Partial: !v.rights.Allows(policy.Pull, policy.Everything)}
 		if m.Image != "" {
 			last.By = "image"
 		}
-		if last.Notes, err = c.delays(v, m.Repositories); beyond(m.Repositories) != "" {
-			last.Notes = append(last.Notes, beyond(m.Repositories))
+		if last.Notes, err = c.reclaimNotes(v, m.Repositories); defaultProjectNote(m.Repositories) != "" {
+			last.Notes = append(last.Notes, defaultProjectNote(m.Repositories))
 		}
 		return err
 	})
 	return rows, last, err
 }
 
-// beyond says what a pattern misses of its project; mostly nothing.
-func beyond(pattern string) string {
+// defaultProjectNote returns a note if pattern selects the default project, because it misses the names without a slash.
+// Otherwise it returns "".
+func defaultProjectNote(pattern string) string {
 	if project := meta.ProjectOf(""); pattern == project+"/**" {
 		return "the project " + project + " also has all names without a slash: see `pontoon du --by repository`"
 	}
 	return ""
 }
 
-// grain is one step finer than the selection.
-func (s selection) grain() meta.Grain {
+// defaultGrain returns the grouping one level below the pattern.
+func (s repoPattern) defaultGrain() meta.Grain {
 	switch {
 	case s == policy.Everything:
 		return meta.ByProject
@@ -142,8 +144,8 @@ func spaceOf(s meta.Space) *adminv1.Space {
 	return &adminv1.Space{Name: s.Name, Size: s.Size(), Shared: s.Shared, Held: s.Held, Frees: s.Frees, Trash: s.Trash}
 }
 
-// delays says what lies between a deletion and free space.
-func (c care) delays(v sight, pattern string) (out []string, err error) {
+// reclaimNotes describes the delays between a deletion and the release of its storage.
+func (c careService) reclaimNotes(v callerView, pattern string) (out []string, err error) {
 	system, err := v.System()
 	if err != nil {
 		return nil, err

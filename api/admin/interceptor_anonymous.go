@@ -20,7 +20,8 @@ import (
 // Like /v2/, the admin API does not show user names to a console visitor who has not logged in. The interceptor removes them
 // from every response and error, so the methods do not have to.
 
-// isAnonymous is false in a registry without logins, where every visitor is an auditor of all repositories.
+// isAnonymous reports whether the caller has not logged in. It is false in a registry without logins, where every visitor
+// is an auditor of all repositories.
 func isAnonymous(ctx context.Context) bool {
 	id, _ := identityOf(ctx)
 	return strings.TrimPrefix(id.Subject, policy.KindForeign) == policy.Anonymous

@@ -3,10 +3,11 @@ package admin
 import (
 	"fmt"
 	"net"
-	"syscall"
+
+	"golang.org/x/sys/unix"
 )
 
-// peerUID answers the user at the other end of a unix socket (SO_PEERCRED, unix(7)).
+// peerUID returns the user ID of the peer of a Unix socket (LOCAL_PEERCRED, unix(4)).
 func peerUID(c net.Conn) (int, error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
@@ -16,10 +17,10 @@ func peerUID(c net.Conn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var cred *syscall.Ucred
+	var cred *unix.Xucred
 	var cerr error
 	if err := raw.Control(func(fd uintptr) {
-		cred, cerr = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
+		cred, cerr = unix.GetsockoptXucred(int(fd), unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
 	}); err != nil {
 		return 0, err
 	}

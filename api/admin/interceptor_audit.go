@@ -18,7 +18,6 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// changeActions are the audit trail's names of the methods that leave an event when they are accepted.
 var changeActions = map[string]string{
 	adminv1connect.CertificateServiceRenewCertificateProcedure: "certificate.renew",
 
@@ -71,7 +70,6 @@ var changeActions = map[string]string{
 	adminv1connect.PinServiceSetPinProcedure:                  "pin.set",
 }
 
-// callActions are those of the methods that matter and leave none. All others are recorded only when the caller may not.
 var callActions = map[string]string{
 	adminv1connect.MemberServiceLeaveClusterProcedure:       "node.leave",
 	adminv1connect.MemberServiceTransferLeadershipProcedure: "cluster.transfer",
@@ -87,14 +85,14 @@ var callActions = map[string]string{
 	adminv1connect.RemoteServiceCheckRemoteProcedure:        "remote.check",
 }
 
-// heard is a stream that remembers its request.
-type heard struct {
+// recordingStream is a stream that keeps its request for the audit record.
+type recordingStream struct {
 	connect.StreamingHandlerConn
 	request any
 }
 
 // Receive implements connect.StreamingHandlerConn.
-func (h *heard) Receive(message any) error {
+func (h *recordingStream) Receive(message any) error {
 	err := h.StreamingHandlerConn.Receive(message)
 	if err == nil {
 		h.request = message
@@ -102,8 +100,8 @@ func (h *heard) Receive(message any) error {
 	return err
 }
 
-// record tells the audit trail how a call ended; request is nil where it was not read.
-func (a admission) record(ctx context.Context, procedure string, request any, err error) {
+// recordCall writes the audit record of a call, if it needs one. request is nil if it was not read.
+func (a interceptor) recordCall(ctx context.Context, procedure string, request any, err error) {
 	action, outcome := callActions[procedure], outcomeOf(err)
 	preview, _ := request.(interface{ GetDryRun() bool })
 	switch {
@@ -122,8 +120,8 @@ func (a admission) record(ctx context.Context, procedure string, request any, er
 	from := originOf(ctx)
 	r.Ip, r.RequestId, r.UserAgent = from.address, from.requestID, from.userAgent
 	r.Rule, _ = meta.RuleOf(err)
-	if refusal, ok := errors.AsType[*meta.Error](err); ok {
-		r.Reason = refusal.Message
+	if rejection, ok := errors.AsType[*meta.Error](err); ok {
+		r.Reason = rejection.Message
 	}
 	describeCall(r, request)
 	if changeActions[procedure] != "" {
@@ -132,7 +130,8 @@ func (a admission) record(ctx context.Context, procedure string, request any, er
 	a.audit.Record(r)
 }
 
-// describeCall fills in what was asked for. What a search names is only its subject: those who are looked for must not see it.
+// describeCall adds the request's parameters to a record. The filter of a search goes only into the subject field, so
+// that the auditors of a repository do not see that it was searched for.
 func describeCall(r *auditv1.Record, request any) {
 	switch q := request.(type) {
 	case *adminv1.RemoveRepositoryRequest:

@@ -9,7 +9,7 @@ import (
 )
 
 func TestPagesOfTheTrashHaveEachValueOnceAndADeletedRepositoryAsOne(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	for _, repository := range []string{"pay/a", "pay/b", "pay/c"} {
 		for _, tag := range []string{"x", "y", "z"} {
 			a.put(t, repository, tag, nil, "", tag)

@@ -16,17 +16,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (h history) EmptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest) (*adminv1.EmptyTrashResponse, error) {
-	out, err := h.empty(ctx, req, true)
+func (h historyService) EmptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest) (*adminv1.EmptyTrashResponse, error) {
+	out, err := h.emptyTrash(ctx, req, true)
 	if err == nil && out.GetValues() == 0 {
-		err = h.mistyped(ctx, req.GetRepositories())
+		err = h.checkNameExists(ctx, req.GetRepositories())
 	}
 	return out, err
 }
 
-// empty releases the values that req selects. Unless reused is true, it skips deleted repositories whose name was reused.
-func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reused bool) (*adminv1.EmptyTrashResponse, error) {
-	d, err := narrowed(req.GetTag(), req.GetDigest())
+// emptyTrash releases the values that req selects. Unless reused is true, it skips deleted repositories whose name was
+// reused.
+func (h historyService) emptyTrash(ctx context.Context, req *adminv1.EmptyTrashRequest, reused bool) (*adminv1.EmptyTrashResponse, error) {
+	d, err := parseTagAndDigest(req.GetTag(), req.GetDigest())
 	if err != nil {
 		return nil, err
 	}
@@ -37,20 +38,20 @@ func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reus
 	if project != "" {
 		pattern = project + "/**"
 	}
-	in, err := selectionOf(pattern)
+	in, err := parsePattern(pattern)
 	if err != nil {
 		return nil, err
 	}
 	out := &adminv1.EmptyTrashResponse{}
-	err = look(ctx, h.ledger, string(in), func(v sight) (err error) {
+	err = viewAsCaller(ctx, h.ledger, string(in), func(v callerView) (err error) {
 		out.Index = cmp.Or(req.GetSeen(), v.Index())
 		out.Erasure, err = h.erasure(v)
-		return cmp.Or(mayRemove(h.noDelete, v.rights), v.History().Kept(), err)
+		return cmp.Or(checkDeleteEnabled(h.noDelete, v.rights), v.History().Kept(), err)
 	})
 	if err != nil {
 		return nil, err
 	}
-	if project == meta.ProjectOf("") { // names without a slash belong to it, and no pattern has them
+	if project == meta.ProjectOf("") { // this project includes the names without a slash, which only ** matches
 		pattern = policy.Everything
 	}
 	var frozen error
@@ -59,22 +60,23 @@ func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reus
 		if project != "" && meta.ProjectOf(life.Repository) != project {
 			return nil
 		}
-		// A deleted repository that the caller cannot see still counts for the quota, so emptying the whole project takes it.
+		// A deleted repository that the caller cannot see still counts for the quota, so emptying the whole project
+		// includes it.
 		if project == "" || req.GetTag() != "" || d != "" {
-			if _, visible, err := h.visible(ctx, life); !visible {
+			if _, visible, err := h.isVisible(ctx, life); !visible {
 				return err
 			}
 		}
 		var keys [][]byte
-		return h.eachValue(ctx, life, req.GetTag(), func(v sight, value meta.Value) {
+		return h.eachValue(ctx, life, req.GetTag(), func(v callerView, value meta.Value) {
 			if !value.Claims() || value.GetEnded().GetIndex() > out.GetIndex() || d != "" && d != meta.Digest(value.GetDigest()) {
 				return
 			}
 			if !reused && v.History().NameReused(life) {
 				return
 			}
-			if refusal := v.Frozen(life.Repository); refusal != nil { // pushes to the others may wait for this space
-				if frozen = cmp.Or(frozen, refusal); len(left) <= namedBound && !slices.Contains(left, life.Repository) {
+			if rejection := v.Frozen(life.Repository); rejection != nil { // continue: pushes to other repositories may need the space
+				if frozen = cmp.Or(frozen, rejection); len(left) <= maxNamesInMessage && !slices.Contains(left, life.Repository) {
 					left = append(left, life.Repository)
 				}
 				return
@@ -83,7 +85,7 @@ func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reus
 			out.Values++
 		}, func() (err error) {
 			if c := (&metav1.EmptyTrash{Repository: life.Repository, Values: keys}); len(keys) > 0 && !req.GetPreview() {
-				_, err = cause(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_EmptyTrash{EmptyTrash: c}})
+				_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_EmptyTrash{EmptyTrash: c}})
 			}
 			keys = nil
 			return err
@@ -95,16 +97,16 @@ func (h history) empty(ctx context.Context, req *adminv1.EmptyTrashRequest, reus
 	case frozen != nil && !req.GetPreview():
 		return nil, fmt.Errorf("the trash of a frozen repository cannot be emptied: %w", frozen)
 	case frozen != nil:
-		if len(left) > namedBound {
-			left[namedBound] = "and more"
+		if len(left) > maxNamesInMessage {
+			left[maxNamesInMessage] = "and more"
 		}
 		out.Erasure.Remains = "frozen repositories are left out: " + strings.Join(left, ", ")
 	}
 	return out, nil
 }
 
-// erasure says when what is removed for ever now leaves the store.
-func (l Lifecycle) erasure(v sight) (*adminv1.Erasure, error) {
+// erasure returns when content that is permanently deleted now will leave the blob store.
+func (l Lifecycle) erasure(v callerView) (*adminv1.Erasure, error) {
 	system, err := v.System()
 	if err != nil {
 		return nil, err
@@ -131,15 +133,15 @@ func (l Lifecycle) erasure(v sight) (*adminv1.Erasure, error) {
 	return out, err
 }
 
-// fate says what becomes of a removal: when it is erased if it is for ever, else until when it is held, if at all.
-// One in a frozen repository is refused.
-func (l Lifecycle) fate(v sight, repository string, forEver bool, tags ...string) (*adminv1.Erasure, *timestamppb.Timestamp, error) {
+// deletionTimes returns when the content of a permanent deletion is erased. For any other deletion it returns until when
+// the trash keeps the content, or nil if it does not. It fails if the repository is frozen.
+func (l Lifecycle) deletionTimes(v callerView, repository string, forEver bool, tags ...string) (*adminv1.Erasure, *timestamppb.Timestamp, error) {
 	if err := v.Frozen(repository); err != nil {
 		return nil, nil, err
 	}
 	if forEver {
 		erasure, err := l.erasure(v)
-		return erasure, nil, cmp.Or(v.may(policy.Administer, repository), err, v.History().Kept())
+		return erasure, nil, cmp.Or(v.authorize(policy.Administer, repository), err, v.History().Kept())
 	}
 	system, err := v.System()
 	keep := meta.Window(system, repository, "")
@@ -152,12 +154,12 @@ func (l Lifecycle) fate(v sight, repository string, forEver bool, tags ...string
 	return nil, timestamppb.New(time.Now().Add(time.Duration(keep))), err
 }
 
-// remains adds to an erasure, if there is one, why its manifest is still kept.
-func (h history) remains(ctx context.Context, repository, digest string, erasure *adminv1.Erasure) error {
+// explainRemains adds to erasure, which may be nil, the reason why the manifest is still stored.
+func (h historyService) explainRemains(ctx context.Context, repository, digest string, erasure *adminv1.Erasure) error {
 	if erasure == nil {
 		return nil
 	}
-	return look(ctx, h.ledger, repository, func(v sight) error {
+	return viewAsCaller(ctx, h.ledger, repository, func(v callerView) error {
 		d, err := meta.ParseDigest(digest)
 		if err == nil {
 			erasure.Remains, err = v.History().Remains(repository, d)

@@ -11,8 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// visitedBy lets the calls that ask makes for "socket" be those of a visitor.
-func (o *office) visitedBy(id policy.Identity) {
+// visitedBy makes the calls of the user "socket" come from a console visitor instead.
+func (o *accessFixture) visitedBy(id policy.Identity) {
 	services := o.services
 	o.services = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		services.ServeHTTP(w, r.WithContext(Visit(r, "request", id)))
@@ -20,14 +20,14 @@ func (o *office) visitedBy(id policy.Identity) {
 }
 
 func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
-	own := []string{"ListRepositories", "ListProjects", "ListTokens", "ListVerbs", "CheckAccess"} // they answer what anonymous sees
+	own := []string{"ListRepositories", "ListProjects", "ListTokens", "ListVerbs", "CheckAccess"} // they return what anonymous may see
 	for _, id := range []policy.Identity{{}, {Method: methodSocket}, {Subject: policy.Anonymous}} {
-		o := newOffice(t)
-		o.saver.refusal = errors.New("nobody is here to finish a backup")
+		o := newAccessFixture(t)
+		o.backups.refusal = errors.New("nobody is here to finish a backup")
 		o.visitedBy(id)
 		for _, line := range permitted() {
 			for method := range strings.FieldsSeq(line.methods) {
-				got := o.ask("socket", method, line.body)
+				got := o.call("socket", method, line.body)
 				harmless := slices.Contains(own, method) && !strings.Contains(got, "pay/") && !strings.Contains(got, "user:")
 				if code := codeIn(got); code != "unauthenticated" && code != "permission_denied" && !harmless {
 					t.Errorf("%s %s by %+v: got %s", method, line.body, id, got)
@@ -39,11 +39,11 @@ func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
 
 func TestWithoutAQuorumAVisitorIsToldOfTheClusterAlone(t *testing.T) {
 	for who, code := range map[string]string{"root": "", "dev": "permission_denied"} {
-		o := newOffice(t)
-		o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
+		o := newAccessFixture(t)
+		o.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
 		o.visitedBy(o.ids[who])
 		for method, want := range map[string]string{"GetStatus": code, "ListMembers": code, "GetCollection": "unavailable", "ListRepositories": "unavailable"} {
-			if got := o.ask("socket", method, ""); codeIn(got) != want {
+			if got := o.call("socket", method, ""); codeIn(got) != want {
 				t.Errorf("%s by %s: got %s, expected %q", method, who, got, want)
 			}
 		}
@@ -51,7 +51,7 @@ func TestWithoutAQuorumAVisitorIsToldOfTheClusterAlone(t *testing.T) {
 }
 
 func TestATokenLastsNoLongerThanItsMakersIssuerAllows(t *testing.T) {
-	o := newOffice(t)
+	o := newAccessFixture(t)
 	id := o.ids["dev"]
 	id.TokensUntil = 4102444800e9
 	o.visitedBy(id)

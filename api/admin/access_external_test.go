@@ -9,12 +9,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// directoryAndCI is a door with LDAP and the issuer ci.
-type directoryAndCI struct{}
+// fakeProviders is an Elsewhere with LDAP and the OIDC issuer ci.
+type fakeProviders struct{}
 
-func (directoryAndCI) Sources() []string { return []string{policy.SourceLDAP} }
+func (fakeProviders) Sources() []string { return []string{policy.SourceLDAP} }
 
-func (directoryAndCI) CheckTrust(_ string, claims map[string][]string) error {
+func (fakeProviders) CheckTrust(_ string, claims map[string][]string) error {
 	if claims["owner_id"] == nil {
 		return errors.New("expected owner_id")
 	}
@@ -22,8 +22,8 @@ func (directoryAndCI) CheckTrust(_ string, claims map[string][]string) error {
 }
 
 func TestGroupsFromEverywhereAreExplained(t *testing.T) {
-	o := newOffice(t)
-	o.serve(func(c *Config) { c.Elsewhere = directoryAndCI{} })
+	o := newAccessFixture(t)
+	o.serve(func(c *Config) { c.Elsewhere = fakeProviders{} })
 	for _, subject := range []string{"user:eve", "user:clerk"} {
 		note := &metav1.NoteAccount{Subject: subject, Account: &metav1.Account{Source: "ldap", Id: subject, Groups: []string{"chess", "pay"}}}
 		if _, err := o.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}); err != nil {
@@ -36,11 +36,11 @@ func TestGroupsFromEverywhereAreExplained(t *testing.T) {
 	o.want("root", "CheckAccess", push("eve"), "'allowed':true", "'group':'pay','source':'ldap'", "'decides':true", "chess", "!warnings")
 	o.want("lead", "CheckAccess", push("eve"), "'group':'pay'", "!chess")
 	o.want("root", "CheckAccess", push("dev"), "{'group':'pay','decides':true}")
-	o.want("root", "CheckAccess", push("clerk"), "!'allowed'", "!ldap") // the file has the name
+	o.want("root", "CheckAccess", push("clerk"), "!'allowed'", "!ldap") // the htpasswd file takes precedence
 	o.want("root", "CheckAccess", push("new"), "has not logged in by ldap yet")
 	o.want("lead", "ListGrants", "{'repository':'pay/api'}", "'subject':'user:eve','verbs':['list','pull','push'],'rules':['dev'],'groups':['pay']")
 	o.want("root", "ListUsers", "", "{'name':'eve','groups':['pay'],'source':'ldap'}")
-	o.want("root", "ApplyPolicy", with(dry, rulesOf(officeRules, "{'name':'x','who':['login:ldpa'],'role':'viewer','repositories':['**']}")),
+	o.want("root", "ApplyPolicy", with(dry, rulesOf(fixtureRules, "{'name':'x','who':['login:ldpa'],'role':'viewer','repositories':['**']}")),
 		"members from an identity provider: group:pay", "does not have: login:ldpa")
 	for user, source := range map[string]string{"eve": "ldap", "clerk": ""} {
 		if got := o.secret("socket", "CreateToken", "{'user':'"+user+"'}").GetSource(); got != source {
@@ -54,8 +54,8 @@ func TestGroupsFromEverywhereAreExplained(t *testing.T) {
 }
 
 func TestAMappingThatLetsNobodyInIsRefused(t *testing.T) {
-	o := newOffice(t)
-	o.serve(func(c *Config) { c.Elsewhere = directoryAndCI{} })
+	o := newAccessFixture(t)
+	o.serve(func(c *Config) { c.Elsewhere = fakeProviders{} })
 	trust := func(robot, claim string) string {
 		return "{'sections':['robots'],'policy':{'robots':[{'name':'" + robot + "','trust':[{'issuer':'ci','claims':[{'name':'" + claim + "','values':['7']}]}]}"
 	}
@@ -66,43 +66,43 @@ func TestAMappingThatLetsNobodyInIsRefused(t *testing.T) {
 	o.want("lead", "ListRobots", "", "'issuers':['ci']")
 }
 
-// A mapping is a way in for whoever chose it, as a secret is for whoever made it, and no rotation ends it.
+// A trust mapping gives its author access, as a secret does its creator, and rotation does not end it.
 func TestWarningsAboutARobotsSecretsAreAlsoAboutItsMappings(t *testing.T) {
-	o := newOffice(t)
-	o.serve(func(c *Config) { c.Elsewhere = directoryAndCI{} })
+	o := newAccessFixture(t)
+	o.serve(func(c *Config) { c.Elsewhere = fakeProviders{} })
 	o.want("lead", "ApplyPolicy", "{'sections':['robots'],'policy':{'robots':[{'name':'ci','trust':[{'issuer':'ci','claims':[{'name':'owner_id','values':['7']}]}]}]}}")
-	more := with(dry, rulesOf(officeRules, "{'name':'new','role':'developer','who':['robot:ci'],'repositories':['**']}"))
+	more := with(dry, rulesOf(fixtureRules, "{'name':'new','role':'developer','who':['robot:ci'],'repositories':['**']}"))
 	o.want("root", "ApplyPolicy", more, "ci (by user:lead)'")
 	o.want("root", "ApplyPolicy", strings.Replace(more, "'sections':['rules'],'policy':{", "'sections':['rules','robots'],'policy':{'robots':[{'name':'ci'},{'name':'hidden'}],", 1),
 		"'removed':['ci owner_id", "!gain rights")
 	o.want("root", "DisableSubject", "{'subject':'user:dev'}", "!robots")
 	o.want("root", "DisableSubject", "{'subject':'user:lead'}", "ID tokens that user:lead configured", "access show`): ci'")
 	o.want("socket", "ApplyPolicy", rulesOf())
-	o.want("socket", "ApplyPolicy", with(dry, rulesOf(officeRules)), "become valid: ci'")
+	o.want("socket", "ApplyPolicy", with(dry, rulesOf(fixtureRules)), "become valid: ci'")
 }
 
 func TestANameInOtherCapitalsLeadsToTheAccount(t *testing.T) {
-	o := newOffice(t)
-	o.serve(func(c *Config) { c.Elsewhere = directoryAndCI{} })
-	const typed, there = "{'subject':'user:bsmith'}", "there is user:BSmith"
-	rules := rulesOf(officeRules, "{'name':'x','who':['user:bsmith'],'role':'viewer','repositories':['**']}")
+	o := newAccessFixture(t)
+	o.serve(func(c *Config) { c.Elsewhere = fakeProviders{} })
+	const typed, exists = "{'subject':'user:bsmith'}", "there is user:BSmith"
+	rules := rulesOf(fixtureRules, "{'name':'x','who':['user:bsmith'],'role':'viewer','repositories':['**']}")
 	o.want("root", "DisableSubject", typed, "is the name right?")
 	note := &metav1.NoteAccount{Subject: "user:BSmith", Account: &metav1.Account{Source: "ldap", Id: "1"}}
 	if _, err := o.ledger.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}}); err != nil {
 		t.Fatal(err)
 	}
-	o.want("root", "DisableSubject", typed, "not_found", there)
-	o.want("root", "DisableSubject", "{'subject':'user:bsmith','enable':true}", "!not_found", there)
+	o.want("root", "DisableSubject", typed, "not_found", exists)
+	o.want("root", "DisableSubject", "{'subject':'user:bsmith','enable':true}", "!not_found", exists)
 	o.want("root", "ApplyPolicy", rules, "(names are case-sensitive): user:bsmith")
-	o.want("root", "CheckAccess", "{'verb':'pull','repository':'pay/api','subject':'user:bsmith'}", there)
-	o.want("root", "CheckAccess", "{'verb':'push','repository':'pay/api','subject':'user:bsmith'}", there)
+	o.want("root", "CheckAccess", "{'verb':'pull','repository':'pay/api','subject':'user:bsmith'}", exists)
+	o.want("root", "CheckAccess", "{'verb':'push','repository':'pay/api','subject':'user:bsmith'}", exists)
 	o.want("lead", "CheckAccess", "{'verb':'pull','repository':'pay/api','subject':'user:bsmith'}", "!BSmith")
-	o.want("root", "DisableSubject", "{'subject':'user:bsmith','enable':true}", "not_found", there)
-	o.want("root", "ListTokens", "{'user':'bsmith'}", "not_found", there)
+	o.want("root", "DisableSubject", "{'subject':'user:bsmith','enable':true}", "not_found", exists)
+	o.want("root", "ListTokens", "{'user':'bsmith'}", "not_found", exists)
 	for _, call := range []string{"DisableSubject", "ForgetUser", "RevokeSecret"} {
-		o.want("root", call, typed, "not_found", there)
+		o.want("root", call, typed, "not_found", exists)
 		o.want("lead", call, typed, "permission_denied", "!BSmith")
 	}
-	o.want("socket", "CreateToken", "{'user':'bsmith'}", there)
+	o.want("socket", "CreateToken", "{'user':'bsmith'}", exists)
 	o.want("root", "RevokeSecret", typed, "'revoked':1")
 }

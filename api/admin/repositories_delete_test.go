@@ -10,14 +10,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// overtaken is a ledger in which something happens just before one of the commands.
-type overtaken struct {
+// racingLedger runs a function just before one of the proposed commands.
+type racingLedger struct {
 	meta.Ledger
 	after     int
 	meanwhile func()
 }
 
-func (l *overtaken) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (l *racingLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if l.after--; l.after == -1 {
 		l.meanwhile()
 	}
@@ -36,8 +36,8 @@ func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
 		"cut before, then pushed to": {cut: true, pushed: true, want: metav1.Kind_KIND_CONFLICT},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newRig(t)
-			for i := range removalStep / 10 {
+			r := newFixture(t)
+			for i := range rowsPerDeleteStep / 10 {
 				var tags []string
 				for j := range 10 {
 					tags = append(tags, fmt.Sprint(i, "-", j))
@@ -45,12 +45,12 @@ func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
 				r.put(t, "a", "old", nil, "", tags...)
 			}
 			step := func() {
-				removal := &metav1.DeleteRepository{Repository: "a", Limit: removalStep}
-				if _, err := cause(t.Context(), r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}); err != nil {
+				removal := &metav1.DeleteRepository{Repository: "a", Limit: rowsPerDeleteStep}
+				if _, err := propose(t.Context(), r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			ledger := &overtaken{r.ledger, 1, func() {
+			ledger := &racingLedger{r.ledger, 1, func() {
 				if step(); c.pushed {
 					r.put(t, "a", "new", nil, "", "new")
 				}
@@ -59,7 +59,7 @@ func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
 				step()
 				ledger.after = 0
 			}
-			_, err := (&repositories{history: history{ledger: ledger}}).RemoveRepository(t.Context(), &adminv1.RemoveRepositoryRequest{Name: "a", ForEver: c.forEver})
+			_, err := (&repositoryService{historyService: historyService{ledger: ledger}}).RemoveRepository(t.Context(), &adminv1.RemoveRepositoryRequest{Name: "a", ForEver: c.forEver})
 			if meta.KindOf(err) != c.want || c.want == metav1.Kind_KIND_UNSPECIFIED && err != nil {
 				t.Errorf("got %v, expected %v", err, c.want)
 			}

@@ -3,11 +3,10 @@ package admin
 import (
 	"fmt"
 	"net"
-
-	"golang.org/x/sys/unix"
+	"syscall"
 )
 
-// peerUID answers the user at the other end of a unix socket (LOCAL_PEERCRED, unix(4)).
+// peerUID returns the user ID of the peer of a Unix socket (SO_PEERCRED, unix(7)).
 func peerUID(c net.Conn) (int, error) {
 	u, ok := c.(*net.UnixConn)
 	if !ok {
@@ -17,10 +16,10 @@ func peerUID(c net.Conn) (int, error) {
 	if err != nil {
 		return 0, err
 	}
-	var cred *unix.Xucred
+	var cred *syscall.Ucred
 	var cerr error
 	if err := raw.Control(func(fd uintptr) {
-		cred, cerr = unix.GetsockoptXucred(int(fd), unix.SOL_LOCAL, unix.LOCAL_PEERCRED)
+		cred, cerr = syscall.GetsockoptUcred(int(fd), syscall.SOL_SOCKET, syscall.SO_PEERCRED)
 	}); err != nil {
 		return 0, err
 	}

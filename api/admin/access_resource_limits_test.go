@@ -17,9 +17,9 @@ import (
 )
 
 func TestWarningsThatTakeLongDoNotHoldUpAChange(t *testing.T) {
-	o := newOffice(t)
-	a := newAccess(Config{Ledger: o.ledger})
-	a.reviewTime = 50 * time.Millisecond
+	o := newAccessFixture(t)
+	a := newAccessService(Config{Ledger: o.ledger})
+	a.reviewTimeout = 50 * time.Millisecond
 	rule := &metav1.Rule{Who: []string{"robot:ci"}, Role: "maintainer"}
 	for i := range 1000 { // a billion comparisons
 		rule.Repositories, rule.Tags = append(rule.Repositories, fmt.Sprint("pay/p", i)), append(rule.Tags, fmt.Sprint("t", i))
@@ -34,7 +34,7 @@ func TestWarningsThatTakeLongDoNotHoldUpAChange(t *testing.T) {
 		}
 		warnings = res.GetChange().GetWarnings()
 	}
-	if !slices.Contains(warnings, unfinished) {
+	if !slices.Contains(warnings, reviewTimeoutWarning) {
 		t.Errorf("got %q", warnings)
 	}
 }
@@ -50,21 +50,23 @@ func TestAGroupThatIsNamedOftenIsExpandedOnce(t *testing.T) {
 }
 
 func TestOnlyAnAdminsPolicyIsRead(t *testing.T) {
-	o, body, w := newOffice(t), strings.NewReader("{}"), httptest.NewRecorder()
-	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(methods()["ApplyPolicy"]), body)
+	o, body, w := newAccessFixture(t), strings.NewReader("{}"), httptest.NewRecorder()
+	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(protoMethods()["ApplyPolicy"]), body)
 	r.Header = http.Header{"Content-Type": {"application/json"}, "Who": {"dev"}}
 	Remote(o.services, o).ServeHTTP(w, r)
 	if w.Code != http.StatusForbidden || body.Len() != 2 {
 		t.Errorf("got %d, with %d bytes left", w.Code, body.Len())
 	}
-	long := strings.Repeat(" ", requestBound)
+	long := strings.Repeat(" ", maxRequestBytes)
 	o.want("lead", "ApplyPolicy", long+with(dry, rulesOf()))
 	o.want("dev", "ListTokens", long+"{}", "resource_exhausted")
 }
 
 func TestATokenThatCannotBeDoesNotReachTheLog(t *testing.T) {
-	o := newOffice(t)
-	o.serve(func(c *Config) { c.Ledger = meddler{Ledger: c.Ledger, propose: func() { t.Error("it was proposed") }} })
+	o := newAccessFixture(t)
+	o.serve(func(c *Config) {
+		c.Ledger = hookedLedger{Ledger: c.Ledger, propose: func() { t.Error("it was proposed") }}
+	})
 	for _, field := range []string{"'description':'%s'", "'role':'%s'", "'repositories':['%s']"} {
 		o.want("dev", "CreateToken", "{"+fmt.Sprintf(field, strings.Repeat("x", 1000))+"}", "invalid_argument")
 	}
@@ -75,9 +77,9 @@ func TestAWindowComparesOnlyPatternsThatBeginAlike(t *testing.T) {
 	for i := range 1000 {
 		patterns = append(patterns, fmt.Sprintf("pay/p%d/**", i))
 	}
-	w, compared := windowOf(patterns), 0
+	w, compared := newReviewScope(patterns), 0
 	for _, p := range patterns {
-		w.has(p, func(_, _ string) bool { compared++; return false })
+		w.anyPattern(p, func(_, _ string) bool { compared++; return false })
 	}
 	if compared != len(patterns) {
 		t.Errorf("%d comparisons", compared)

@@ -9,8 +9,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// WithRegistry is the handler of the socket: /v2/ beside the services, so that `pontoon import` pushes as any client does.
-// The registry must be one whose Access is an Operator.
+// WithRegistry returns the handler for the admin socket. It serves /v2/ next to the services, so that `pontoon import`
+// can push like any client. The registry must use Operator for access control.
 func WithRegistry(services, registry http.Handler) http.Handler {
 	return http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if strings.HasPrefix(r.URL.Path, "/v2/") {
@@ -21,13 +21,15 @@ func WithRegistry(services, registry http.Handler) http.Handler {
 	})
 }
 
-// Operator is the Access of the registry on the socket. Rules do not limit who sits there; protections, freezes and quotas do.
+// Operator is the access control of the registry API on the admin socket. Access rules do not apply to its callers, but
+// protections, freezes and quotas do.
 type Operator struct {
-	// Draining is closed when the node begins to end: no further request is taken. May be nil.
+	// Draining is closed when the node starts to shut down. Further requests are then rejected. It may be nil.
 	Draining <-chan struct{}
 }
 
-// Authorize answers who the kernel says, and refuses every request that came another way.
+// Authorize returns the identity from the socket's peer credentials. It rejects requests that did not arrive through the
+// socket.
 func (o Operator) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
 	id, ok := identityOf(r.Context())
 	if !ok || !o.Allows(id, policy.Access{}) {
@@ -41,10 +43,10 @@ func (o Operator) Authorize(r *http.Request, _ ...policy.Access) (policy.Identit
 	}
 }
 
-// Allows says whether the identity is one of the socket.
+// Allows reports whether id belongs to a caller on the admin socket.
 func (Operator) Allows(id policy.Identity, _ policy.Access) bool {
 	return id.Method == methodSocket && id.Subject == ""
 }
 
-// methodSocket is how an operator's identity was found.
+// methodSocket is the authentication method of callers on the admin socket.
 const methodSocket = "socket"

@@ -8,13 +8,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// examining stands in for an examiner, which answers what is wanted at once.
-type examining struct {
+// instantVerifier simulates signature verification that completes at once.
+type instantVerifier struct {
 	meta.Ledger
 	verdict *metav1.Verdict
 }
 
-func (e examining) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (e instantVerifier) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	for _, w := range c.GetWantExaminations().GetWanted() {
 		c = &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: w.GetRepository(), Digest: w.GetDigest(), Verdict: e.verdict}}}
 	}
@@ -22,7 +22,7 @@ func (e examining) Propose(ctx context.Context, c *metav1.Command) (*metav1.Resu
 }
 
 func TestAPromotionWaitsForItsVerdictAndAPreviewDoesNot(t *testing.T) {
-	a := newAttic(t)
+	a := newTrashFixture(t)
 	signer := &metav1.Signer{Name: "ci", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
 	a.do(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
 		Signers: []*metav1.Signer{signer}, Requirements: []*metav1.Requirement{{Name: "r", Repositories: []string{"pay/live"}, Signers: []string{"ci"}}},
@@ -32,7 +32,7 @@ func TestAPromotionWaitsForItsVerdictAndAPreviewDoesNot(t *testing.T) {
 	a.want("root", "Promote", promotion+"}", "permission_denied", "it has no signature")
 	signature, id := a.push(signatureOf(d)).Bytes(), meta.SignerID(signer)
 	a.serve(func(c *Config) {
-		c.Ledger = examining{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
+		c.Ledger = instantVerifier{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
 			{Manifest: signature, Signer: id, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID},
 		}}}
 	})

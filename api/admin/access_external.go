@@ -1,0 +1,150 @@
+package admin
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// externalAccount returns the account of a user from an external identity provider. It returns nil if there is none, or
+// if the htpasswd file has a user of that name.
+func (a accounts) externalAccount(subject string) *metav1.Account {
+	if a.inHtpasswd(subject) {
+		return nil
+	}
+	return a.state.Account(subject)
+}
+
+// isUnknownUser reports whether principal is a user who is not in the htpasswd file and has no external account.
+func (a accounts) isUnknownUser(principal string) bool {
+	return a.required && strings.HasPrefix(principal, policy.KindUser) && !a.inHtpasswd(principal) && a.externalAccount(principal) == nil
+}
+
+// unknownUserWarnings returns a warning if subject is an unknown user.
+func (a accounts) unknownUserWarnings(subject string) []string {
+	if !a.isUnknownUser(subject) {
+		return nil
+	}
+	return []string{subject + " " + a.unknownUserText() + ": " + cmp.Or(a.caseHint(subject), "is the name right?")}
+}
+
+// caseHint returns a hint if an unknown user's name differs from a known user's only in case, and otherwise "". Show it
+// only to callers who may see that subject's secrets.
+func (a accounts) caseHint(subject string) string {
+	if !a.isUnknownUser(subject) {
+		return ""
+	}
+	return caseHintAmong(slices.Concat(a.state.Accounts(), a.subjects()), subject)
+}
+
+func caseHintAmong(among []string, subject string) string {
+	if i := slices.IndexFunc(among, func(s string) bool { return strings.EqualFold(s, subject) }); i >= 0 {
+		return "names are case-sensitive, and there is " + among[i]
+	}
+	return ""
+}
+
+// checkNameCase rejects an unknown user without secrets whose name differs from a known user's only in case. Otherwise an
+// operation on that name would appear to have affected the known user.
+func (v callerView) checkNameCase(l loginMethods, subject string) error {
+	if !v.maySeeSecrets(subject) {
+		return nil
+	}
+	hint := accounts{loginMethods: l, state: v.Access()}.caseHint(subject)
+	if err := v.Access().EachSecret(subject, func(meta.SecretItem) bool { hint = ""; return false }); err != nil || hint == "" {
+		return err
+	}
+	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_SECRET, "%s %s: %s", subject, l.unknownUserText(), hint)
+}
+
+// referencedGroups returns the account's groups that a rule or protection refers to.
+func (a accounts) referencedGroups(account *metav1.Account) []string {
+	return filter(account.GetGroups(), func(g string) bool { return a.rules.Names(policy.KindGroup + g) })
+}
+
+// trustAuthors returns the authors of a robot's trust mappings, except for mappings that the pending change adds.
+func (a accounts) trustAuthors(robot *metav1.Robot) (names []string) {
+	for _, t := range robot.GetTrust() {
+		since := t.GetSince()
+		if since > a.rules.Policy().GetRevision() {
+			continue
+		}
+		if a.authors[since] == "" {
+			then, _ := a.state.Policy(since) // the revision may be gone, and the View retains a storage error
+			a.authors[since] = cmp.Or(then.GetApplied().GetActor(), fmt.Sprint("revision ", since))
+		}
+		names = append(names, a.authors[since])
+	}
+	return names
+}
+
+// addExternalMembers adds external users to members, for each group and login source in principals. It returns the groups
+// that gained members and were already defined.
+func (a accounts) addExternalMembers(members groups, principals []string) (mixed []string) {
+	found := groups{}
+	for _, word := range principals {
+		found[word] = []string{}
+	}
+	add := func(word, subject string) {
+		if found[word] != nil {
+			found[word] = append(found[word], subject)
+		}
+	}
+	for _, subject := range a.state.Accounts() {
+		account := a.externalAccount(subject)
+		add(policy.KindLogin+account.GetSource(), subject)
+		for _, group := range account.GetGroups() {
+			add(policy.KindGroup+group, subject)
+		}
+	}
+	for _, word := range filter(principals, func(word string) bool { return len(found[word]) > 0 }) {
+		if _, defined := members[word]; defined {
+			mixed = append(mixed, word)
+		}
+		members[word] = slices.Concat(members[word], found[word])
+	}
+	return mixed
+}
+
+// groupOrigins returns the groups of a subject that the caller may see, each with the source of the membership.
+func (t checkTarget) groupOrigins(v callerView, known accounts, subject, deciding string) (out []*adminv1.GroupOrigin) {
+	p := v.rules().Policy()
+	here := &metav1.Policy{Protections: v.rules().Protections(t.repository, t.tag), Rules: filter(p.GetRules(), func(r *metav1.Rule) bool {
+		return policy.Covers(r.GetRepositories(), t.repository)
+	})}
+	rule, _ := findByName(p.GetRules(), deciding)
+	shown, all := principalsOf(here), v.maySeeSecrets(subject)
+	add := func(group string, account *metav1.Account) {
+		if word := policy.KindGroup + group; all || slices.Contains(shown, word) {
+			out = append(out, &adminv1.GroupOrigin{
+				Group: group, Source: account.GetSource(), Changed: timestampOf(account.GetChanged().GetWallTime()), Decides: slices.Contains(rule.GetWho(), word),
+			})
+		}
+	}
+	for _, group := range namesOf(p.GetGroups(), func(g *metav1.Group) bool { return slices.Contains(g.GetMembers(), subject) }) {
+		add(group, nil)
+	}
+	account := known.externalAccount(subject)
+	for _, group := range account.GetGroups() {
+		add(group, account)
+	}
+	return out
+}
+
+func (a *accessService) ForgetUser(ctx context.Context, req *adminv1.ForgetUserRequest) (*adminv1.ForgetUserResponse, error) {
+	if err := checkSubject(req.GetSubject()); err != nil {
+		return nil, err
+	}
+	if err := viewAsCaller(ctx, a.ledger, "", func(v callerView) error { return v.checkNameCase(a.logins(), req.GetSubject()) }); err != nil {
+		return nil, err
+	}
+	_, err := propose(ctx, a.ledger, &metav1.Command{Kind: &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: req.GetSubject()}}})
+	return &adminv1.ForgetUserResponse{}, err
+}

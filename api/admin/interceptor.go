@@ -1,0 +1,107 @@
+package admin
+
+import (
+	"context"
+	"net/http"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// interceptor wraps every call. It checks the caller's identity and permission, sets a timeout, maps the error to a
+// Connect code, and writes the audit record.
+type interceptor struct {
+	// closed is Config.Closed.
+	closed func() error
+	ledger meta.Ledger
+	audit  Audit
+}
+
+// checkCall returns an error if the caller may not make the call, or if the node is not ready to serve it.
+func (a interceptor) checkCall(ctx context.Context, procedure string) error {
+	if err := authorizeMethod(ctx, a.ledger, procedure); err != nil {
+		return err
+	}
+	if a.closed == nil || worksDuringOutage(procedure) {
+		return nil
+	}
+	return a.closed()
+}
+
+// authorizeBeforeDecoding checks a method's permission before the request is decoded, which a Connect interceptor cannot
+// do. It protects the methods that accept large requests: a policy of empty entries takes many times its encoded size in
+// memory.
+func (a interceptor) authorizeBeforeDecoding(procedure string, next http.Handler) (string, http.Handler) {
+	errWriter := connect.NewErrorWriter()
+	return procedure, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		err := a.runCall(r.Context(), procedure, requestTimeout, func(ctx context.Context) error {
+			return viewAsCaller(ctx, a.ledger, "", func(callerView) error { return nil })
+		})
+		if err != nil {
+			a.recordCall(r.Context(), procedure, nil, err)
+			_ = errWriter.Write(w, r, err) // fails only if the client has disconnected
+			return
+		}
+		next.ServeHTTP(w, r)
+	})
+}
+
+// WrapUnary implements connect.Interceptor.
+func (a interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
+		var res connect.AnyResponse
+		err := a.runCall(ctx, req.Spec().Procedure, requestTimeout, func(ctx context.Context) (err error) {
+			if res, err = next(ctx, req); err != nil || !isAnonymous(ctx) {
+				return err
+			}
+			return hideUsers(res.Any())
+		})
+		a.recordCall(ctx, req.Spec().Procedure, req.Any(), err)
+		if err != nil {
+			return nil, err
+		}
+		return res, nil
+	}
+}
+
+// WrapStreamingHandler implements connect.Interceptor.
+func (a interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
+		if isAnonymous(ctx) {
+			conn = anonymousStream{conn}
+		}
+		stream := &recordingStream{StreamingHandlerConn: conn}
+		err := a.runCall(ctx, conn.Spec().Procedure, streamTimeout, func(ctx context.Context) error {
+			return next(ctx, stream)
+		})
+		a.recordCall(ctx, conn.Spec().Procedure, stream.request, err)
+		return err
+	}
+}
+
+// WrapStreamingClient implements connect.Interceptor. It does nothing, because the interceptor is used only by handlers.
+func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect.StreamingClientFunc {
+	return next
+}
+
+func (a interceptor) runCall(ctx context.Context, procedure string, timeout time.Duration, call func(context.Context) error) error {
+	if _, ok := identityOf(ctx); !ok {
+		return toConnectError(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
+			"this call requires the admin socket of the node"))
+	}
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, rightKey{}, rights[procedure]), timeout)
+	defer cancel()
+	if err := a.checkCall(ctx, procedure); err != nil {
+		return toConnectError(err)
+	}
+	if err := call(ctx); err != nil {
+		if isAnonymous(ctx) {
+			err = hideUsersInError(err)
+		}
+		return toConnectError(err)
+	}
+	return nil
+}
