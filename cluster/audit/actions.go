@@ -13,15 +13,15 @@ import (
 
 const (
 	actionLogin, actionRemoveNode = "login", "node.remove"
-	// What a trail says of itself, as noteUser.
+	// The actions of notes, which are records that the audit log writes about itself as noteUser.
 	actionStart, actionStop, actionGap, actionExpire, actionDrop = "audit.start", "audit.stop", "audit.gap", "audit.expire", "audit.drop"
 	noteUser                                                     = "system:audit"
 )
 
-// pullActions go into the stream of pulls when they are accepted.
+// pullActions are written to the pulls stream if they succeed.
 var pullActions = []string{"manifest.pull", "manifest.head", "blob.pull"}
 
-// Actions are all that a record may have, sorted.
+// Actions returns the names of all actions that a record can have, sorted.
 func Actions() []string {
 	all := slices.Concat(meta.ActionNames(), pullActions, []string{
 		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop,
@@ -32,7 +32,7 @@ func Actions() []string {
 	return all
 }
 
-// recordOf is the same on every node.
+// recordOf converts an event to a record. The result is the same on every node.
 func recordOf(e meta.EventItem) *Record {
 	r := &Record{
 		Timestamp: timestamppb.New(time.Unix(0, e.GetWallTime())), Action: meta.ActionName(e.GetAction()),
@@ -49,7 +49,7 @@ func recordOf(e meta.EventItem) *Record {
 	return r
 }
 
-// nameAnonymous tells who did not log in from who failed to, under a name that nobody has.
+// nameAnonymous gives a client that did not log in a reserved user name, to distinguish it from a failed login.
 func nameAnonymous(r *Record) {
 	if r.GetUser() == "" && r.GetMethod() == "anonymous" {
 		r.User = "anonymous"
@@ -63,7 +63,7 @@ func digestOf(packed []byte) string {
 	return meta.Digest(packed).String()
 }
 
-// ipOf reads an address with or without a port.
+// ipOf returns the IP address of an address with or without a port, or "" if it is invalid.
 func ipOf(address string) string {
 	withPort, err := netip.ParseAddrPort(address)
 	ip := withPort.Addr()
@@ -75,7 +75,7 @@ func ipOf(address string) string {
 	return ip.Unmap().WithZone("").String()
 }
 
-func placeOf(r *Record) meta.EventCursor {
+func positionOf(r *Record) meta.EventCursor {
 	return meta.EventCursor{Index: r.GetRevision(), N: uint32(r.GetStep())}
 }
 

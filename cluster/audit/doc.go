@@ -1,24 +1,29 @@
-// Package audit keeps the trail of who did what, and reads those of all nodes.
+// Package audit writes a node's audit log, and searches and verifies the logs of all nodes.
 //
-// Each node writes three journals, so that a flood of one kind pushes out no other:
+// Each node writes three streams, each to its own journal, so that a flood of one kind of record cannot displace another:
 //
-//	events of the ledger ─► follower ───────► changes  ┐  ┌► sinks: stdout, syslog
-//	refusals, logins, operators ─► damper ─┬► requests ├──┤
-//	pulls ───────────────────────► queue ──┴► pulls    ┘  └► sealed ─► pontoon-audit/<cluster>/<node>/ in the archive
+//	events in the state ─────► follower ──────► changes  ┐  ┌► sinks: stdout, syslog
+//	denials, logins, admin ──► rate limit ─┬──► requests ├──┤
+//	pulls ───────────────────► queue ──────┴──► pulls    ┘  └► sealed segments ─► pontoon-audit/<cluster>/<node>/
 //
-// # What it promises
+// Sealed segments are shipped to the archive, which is the backup storage. A note is a record about the audit log itself.
 //
-//	AUDIT-1  Each change that the cluster accepted is in each node's trail once, in the order of the log. The journal's last line
-//	    is the follower's cursor, so no crash comes between the two.
-//	AUDIT-2  No request waits for the trail, or fails because of it.
-//	AUDIT-3  What a node could not write, or removed before its time, it says in the trail.
-//	AUDIT-4  A segment expires only by a fresh state, and when both the wall clock and the cluster's say so.
-//	AUDIT-5  An answer that may be incomplete says why.
-//	AUDIT-6  Verify finds what journal.Chain does, a missing beginning, a segment that differs from its copy, and a change in
-//	    which members differ.
+// # Guarantees
 //
-// # What it does not
+//   - AUDIT-1: Each change that the cluster accepted appears once in each node's audit log, in Raft log order. The
+//     journal's last line is also the follower's cursor, so a crash cannot separate the two.
+//   - AUDIT-2: No request waits for the audit log or fails because of it.
+//   - AUDIT-3: A node that could not write records, or deleted them early, says so in a note.
+//   - AUDIT-4: A segment expires only according to up-to-date state, and only when both the wall clock and the cluster
+//     clock say so.
+//   - AUDIT-5: A result that may be incomplete includes the reason.
+//   - AUDIT-6: Verify detects everything that journal.Chain does, a missing beginning, a segment that differs from its
+//     copy, and a change that differs between members.
 //
-// Requests are not replicated: a crash loses those of its last moment, and a lost disk those that were not shipped. It does
-// not stop who is root on all nodes and may write to the archive. It judges no right: its callers do.
+// # Non-guarantees
+//
+//   - Records of requests are not replicated. A crash loses the most recent ones, and a lost disk loses those that were
+//     not shipped.
+//   - The log is not safe from an attacker who is root on all nodes and can write to the archive.
+//   - The package checks no permissions. Its callers must.
 package audit

@@ -14,16 +14,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// filter is a search.
+// filter is a validated search request.
 type filter struct {
 	*adminv1.SearchAuditRequest
 	since, until time.Time
 	network      netip.Prefix
-	// needles are in each line that matches. Looking for them is many times faster than decoding.
+	// needles are substrings of every matching line. Searching for them is many times faster than decoding the line.
 	needles [][]byte
 }
 
-// newFilter refuses what can match nothing: an empty answer would be believed.
+// newFilter rejects a request that cannot match any record, because an empty result would be misleading.
 func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 	invalid := func(format string, args ...any) (*filter, error) {
 		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, format, args...)
@@ -48,43 +48,43 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s", q.GetAction(), strings.Join(Actions(), ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
 		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
-	case strings.Contains(q.GetUser(), "*"), !slices.Contains(kinds, strings.TrimSuffix(q.GetUser(), bare(q.GetUser()))):
+	case strings.Contains(q.GetUser(), "*"), !slices.Contains(userKinds, strings.TrimSuffix(q.GetUser(), withoutKind(q.GetUser()))):
 		return invalid("actor: got %.200q, expected the name of one user or robot, such as ann or robot:ci", q.GetUser())
-	case strings.Trim(bare(q.GetDigest()), "0123456789abcdef") != "":
+	case strings.Trim(withoutKind(q.GetDigest()), "0123456789abcdef") != "":
 		return invalid("digest: got %.200q, expected a digest prefix, with or without sha256:", q.GetDigest())
 	case q.GetIp() != "" && !f.network.IsValid():
 		return invalid("ip: got %.50q, expected an address, or a range such as 10.1.0.0/16", q.GetIp())
 	case !f.since.Before(f.until):
 		return invalid("since: expected a time before until")
 	}
-	words := []string{bare(q.GetUser()), strings.TrimSuffix(q.GetRepository(), "/**"), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), bare(q.GetSubject())}
+	words := []string{withoutKind(q.GetUser()), strings.TrimSuffix(q.GetRepository(), "/**"), q.GetTag(), q.GetAction(), q.GetOutcome(), q.GetDigest(), withoutKind(q.GetSubject())}
 	if f.network.IsSingleIP() {
 		words = append(words, f.network.Addr().String())
 	}
 	for _, word := range words {
-		if word, _, _ = strings.Cut(word, "*"); word != "" && plain(word) {
+		if word, _, _ = strings.Cut(word, "*"); word != "" && needsNoEscaping(word) {
 			f.needles = append(f.needles, []byte(word))
 		}
 	}
 	return f, nil
 }
 
-var kinds = []string{"", policy.KindUser, policy.KindRobot, policy.KindScanner, "system:", "uid:"}
+var userKinds = []string{"", policy.KindUser, policy.KindRobot, policy.KindScanner, "system:", "uid:"}
 
-// bare is a name without its kind.
-func bare(user string) string { return user[strings.IndexByte(user, ':')+1:] }
+// withoutKind removes the prefix up to the first colon, such as "user:" or "sha256:".
+func withoutKind(user string) string { return user[strings.IndexByte(user, ':')+1:] }
 
 func (f *filter) hasAction(action string) bool {
 	noun, verb, _ := strings.Cut(action, ".")
 	return slices.Contains([]string{"", action, noun, verb}, f.GetAction())
 }
 
-// reads says whether a segment may hold a match.
-func (f *filter) reads(s journal.Segment) bool {
+// mayMatchSegment reports whether a segment may contain a matching record.
+func (f *filter) mayMatchSegment(s journal.Segment) bool {
 	switch {
 	case s.To.Before(f.since) && !s.Open, !s.From.Before(f.until):
 		return false
-	case s.Stream != pulls: // changes tell of nodes that are lost
+	case s.Stream != pulls: // always read changes: they record the removal of nodes
 		return true
 	case f.GetOutcome() != "" && f.GetOutcome() != accepted:
 		return false
@@ -114,16 +114,16 @@ func fillRepository(r *Record) *Record {
 }
 
 func (f *filter) matches(r *Record) bool {
-	at, names := r.GetTimestamp().AsTime(), []string{"", r.GetUser(), bare(r.GetUser())}
-	if r.GetMethod() != "socket" { // before the first rules, users had no kind
+	at, names := r.GetTimestamp().AsTime(), []string{"", r.GetUser(), withoutKind(r.GetUser())}
+	if r.GetMethod() != "socket" { // users had no kind prefix before the first access rules
 		names = append(names, policy.KindUser+r.GetUser())
 	}
 	ip, _ := netip.ParseAddr(r.GetIp())
 	isTag := func(tag string) bool { return policy.MatchesTag([]string{f.GetTag()}, tag) }
 	isDigest := func(d string) bool {
-		return strings.HasPrefix(d, f.GetDigest()) || strings.HasPrefix(bare(d), f.GetDigest())
+		return strings.HasPrefix(d, f.GetDigest()) || strings.HasPrefix(withoutKind(d), f.GetDigest())
 	}
-	isSubject := func(word string) bool { return bare(word) == bare(f.GetSubject()) }
+	isSubject := func(word string) bool { return withoutKind(word) == withoutKind(f.GetSubject()) }
 	return !at.Before(f.since) && at.Before(f.until) && f.hasAction(r.GetAction()) && slices.Contains(names, f.GetUser()) &&
 		(f.GetRepository() == "" || r.GetRepository() != "" && policy.Covers([]string{f.GetRepository()}, r.GetRepository())) &&
 		(f.GetTag() == "" || slices.ContainsFunc(r.GetTags(), isTag)) &&

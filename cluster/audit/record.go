@@ -13,26 +13,26 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-// Record is one act.
+// Record is one entry of the audit log.
 type Record = auditv1.Record
 
-// The outcomes.
+// Values of Record.Outcome.
 const accepted, refused, failed = "accepted", "refused", "failed"
 
-// Format is a set of names for the members of a line. A trail may have lines of each.
+// Format selects the field names of a line. One audit log may contain lines in several formats.
 type Format int
 
-// The formats: Pontoon's own names, and those of the Elastic Common Schema.
+// JSON uses Pontoon's own field names, and ECS those of the Elastic Common Schema.
 const (
 	JSON Format = iota
 	ECS
 )
 
-// fields are the members of a line after its time, with their names in each format. One without a value is left out, but for the
-// first alwaysThere in JSON.
+// fields lists the fields that follow the timestamp, with their names in each format. Empty fields are omitted, except
+// for the first requiredFields in the JSON format.
 var fields = []struct {
-	names [2]string
-	at    func(*Record) any
+	names   [2]string
+	pointer func(*Record) any
 }{
 	{[2]string{"action", "event.action"}, func(r *Record) any { return &r.Action }},
 	{[2]string{"user", "user.name"}, func(r *Record) any { return &r.User }},
@@ -59,20 +59,21 @@ var fields = []struct {
 var timeNames = [2]string{"timestamp", "@timestamp"}
 
 const (
-	alwaysThere = 5
-	timeLayout  = "2006-01-02T15:04:05.000000Z"
-	// A text is cut at maxText bytes, a tag at maxTag, and tags at maxTags: escaped, all of them fit a line of a journal.
+	requiredFields = 5
+	timeLayout     = "2006-01-02T15:04:05.000000Z"
+	// A text is truncated to maxText bytes, a tag to maxTag bytes, and the list of tags to maxTags, so that a record fits
+	// in a journal line even when escaped.
 	maxText, maxTag, maxTags = 512, 128, 16
 )
 
-// Encode answers a record as one JSON object without a line end. Long texts are cut.
+// Encode returns a record as one JSON object without a trailing newline. Long texts are truncated.
 func (f Format) Encode(r *Record) []byte {
 	b := append(append(append(make([]byte, 0, 512), `{"`...), timeNames[f]...), `":"`...)
 	b = append(r.GetTimestamp().AsTime().AppendFormat(b, timeLayout), '"')
 	for i, field := range fields {
 		before, empty := len(b), false
 		b = append(append(append(b, `,"`...), field.names[f]...), `":`...)
-		switch value := field.at(r).(type) {
+		switch value := field.pointer(r).(type) {
 		case *string:
 			b, empty = appendText(b, *value, maxText), *value == ""
 		case *uint64:
@@ -80,7 +81,7 @@ func (f Format) Encode(r *Record) []byte {
 		case *[]string:
 			b, empty = appendTags(b, *value), len(*value) == 0
 		}
-		if empty && (f == ECS || i >= alwaysThere) {
+		if empty && (f == ECS || i >= requiredFields) {
 			b = b[:before]
 		}
 	}
@@ -90,7 +91,7 @@ func (f Format) Encode(r *Record) []byte {
 	return append(b, '}')
 }
 
-func plain(s string) bool {
+func needsNoEscaping(s string) bool {
 	for i := range len(s) {
 		if c := s[i]; c < ' ' || c > '~' || c == '"' || c == '\\' {
 			return false
@@ -99,12 +100,12 @@ func plain(s string) bool {
 	return true
 }
 
-func appendText(b []byte, s string, most int) []byte {
-	s = units.Shorten(s, most)
-	if plain(s) {
+func appendText(b []byte, s string, limit int) []byte {
+	s = units.Shorten(s, limit)
+	if needsNoEscaping(s) {
 		return append(append(append(b, '"'), s...), '"')
 	}
-	quoted, _ := json.Marshal(s) // a string always encodes
+	quoted, _ := json.Marshal(s) // cannot fail for a string
 	return append(b, quoted...)
 }
 
@@ -119,7 +120,7 @@ func appendTags(b []byte, tags []string) []byte {
 	return append(b, ']')
 }
 
-// appendCategories adds the fields of ECS that have fixed values.
+// appendCategories appends the ECS categorization fields, which have fixed sets of values.
 func appendCategories(b []byte, r *Record) []byte {
 	noun, verb, _ := strings.Cut(r.GetAction(), ".")
 	category, kind, outcome := "configuration", "change", "failure"
@@ -144,7 +145,7 @@ func appendCategories(b []byte, r *Record) []byte {
 		`"event.dataset":"pontoon.audit","ecs.version":"9.0.0"`, category, kind, outcome)
 }
 
-// decode reads a line of either format; nil if it is none.
+// decode parses a line in either format. It returns nil if the line is not a JSON object.
 func decode(line []byte) *Record {
 	var members map[string]any
 	if json.Unmarshal(line, &members) != nil {
@@ -155,7 +156,7 @@ func decode(line []byte) *Record {
 		f = ECS
 	}
 	for _, field := range fields {
-		switch value := members[field.names[f]]; into := field.at(r).(type) {
+		switch value := members[field.names[f]]; into := field.pointer(r).(type) {
 		case *string:
 			*into, _ = value.(string)
 		case *uint64:
@@ -171,7 +172,7 @@ func decode(line []byte) *Record {
 	return r
 }
 
-// timeOf reads the time that a line begins with; zero if it does not.
+// timeOf returns the timestamp at the start of a line, or the zero time if there is none.
 func timeOf(line []byte) time.Time {
 	_, text, _ := strings.Cut(string(line[:min(len(line), 2*len(timeLayout))]), `":"`)
 	t, _ := time.Parse(timeLayout, text[:min(len(text), len(timeLayout))])

@@ -46,7 +46,7 @@ func FuzzAnyTextStaysTextInOneLine(f *testing.F) {
 	f.Fuzz(func(t *testing.T, text string) {
 		r := &Record{Timestamp: timestamppb.New(time.Unix(1e9, 1000)), Tags: slices.Repeat([]string{text}, maxTags), Revision: 1 << 50}
 		for _, field := range fields {
-			if into, ok := field.at(r).(*string); ok {
+			if into, ok := field.pointer(r).(*string); ok {
 				*into = text
 			}
 		}
@@ -97,7 +97,7 @@ func TestSyslogEscapesControlAndBidirectionalCharacters(t *testing.T) {
 func BenchmarkSearch(b *testing.B) {
 	const records = 200_000
 	dir := b.TempDir()
-	j := must(openFolder(dir, func() time.Duration { return 0 }))[pulls]
+	j := must(openJournals(dir, func() time.Duration { return 0 }))[pulls]
 	entries := make([]journal.Entry, records)
 	for i := range entries {
 		image := i * 7919 % 2000

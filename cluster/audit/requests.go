@@ -14,54 +14,57 @@ import (
 )
 
 const (
-	// queueBytes bounds what waits of each stream: about two seconds of the pulls of a node that does nothing else.
-	queueBytes = 8 << 20
-	// gatherTime is how long records wait for others, so that a busy node writes seldom.
-	gatherTime = 50 * time.Millisecond
+	// maxQueueBytes limits the queued records of each stream. It is about two seconds of pulls on a node that does
+	// nothing else.
+	maxQueueBytes = 8 << 20
+	// batchDelay is how long records are collected before a write, so that a busy node writes less often.
+	batchDelay = 50 * time.Millisecond
 
-	// Of refusals that are alike, damperBurst in a damperWindow get a record each, and the rest one together. Of accepted
-	// logins only the first is written. Beyond damperTotal refusals in a window addresses are no longer told apart.
-	damperWindow = time.Minute
-	damperBurst  = 100
-	damperTotal  = 1000
-	// damperKinds does the same where accepted logins come from very many.
-	damperKinds = 1 << 16
+	// In each rateWindow, the first rateBurst similar denials get a record each, and the rest share one summary record.
+	// Only the first of similar successful logins is recorded. After rateTotal denials in a window, IP addresses are no
+	// longer distinguished.
+	rateWindow = time.Minute
+	rateBurst  = 100
+	rateTotal  = 1000
+	// After maxRateKeys distinct keys in a window, IP addresses are not distinguished for successful logins either.
+	maxRateKeys = 1 << 16
 )
 
-// kind is what records have in common that may be summed up.
-type kind struct{ action, outcome, user, method, credential, ip string }
+// rateKey holds the fields that similar records have in common.
+type rateKey struct{ action, outcome, user, method, credential, ip string }
 
-type tally struct{ written, damped uint64 }
+type rateCount struct{ written, suppressed uint64 }
 
-// queue holds the records of requests until they are written (AUDIT-2).
+// queue holds the records of requests until they are written, so that no request waits for the disk (AUDIT-2).
 type queue struct {
 	wake chan struct{}
-	// writing is held by who takes records out, until they are written: that keeps their order.
+	// writing is held from the removal of records until they are written, which preserves their order.
 	writing sync.Mutex
-	// lost counts what was ever turned away.
+	// lost counts all records that were dropped because the queue was full.
 	lost atomic.Uint64
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	waiting map[string]*backlog
-	// seen counts records since the window began; sums are those that stand for the rest.
-	seen     map[kind]tally
-	refusals int
-	began    time.Time
-	sums     []*Record
+	// seen counts the records in the current rate window. summaries are the records that represent suppressed ones.
+	seen        map[rateKey]rateCount
+	denials     int
+	windowStart time.Time
+	summaries   []*Record
 }
 
 type backlog struct {
 	entries []journal.Entry
 	bytes   int
-	// lost are records that the stream lacks, and has yet to tell of.
+	// lost counts the dropped records that no note has reported yet.
 	lost uint64
 }
 
 func newQueue() *queue {
-	return &queue{wake: make(chan struct{}, 1), waiting: map[string]*backlog{pulls: {}, requests: {}}, seen: map[kind]tally{}, began: time.Now()}
+	return &queue{wake: make(chan struct{}, 1), waiting: map[string]*backlog{pulls: {}, requests: {}}, seen: map[rateKey]rateCount{}, windowStart: time.Now()}
 }
 
-// Record notes a request that changed nothing in the ledger. It fills in time and node, takes the port off the address, and never waits.
+// Record queues the record of a request that did not change the replicated state. It sets the time and the node, and
+// removes the port from the address. It never blocks.
 func (t *Trail) Record(r *Record) {
 	stream := requests
 	if r.GetOutcome() == accepted && slices.Contains(pullActions, r.GetAction()) {
@@ -71,7 +74,7 @@ func (t *Trail) Record(r *Record) {
 	}
 	r.Ip = ipOf(r.GetIp())
 	nameAnonymous(r)
-	if t.queue.damps(r) {
+	if t.queue.suppress(r) {
 		return
 	}
 	for _, text := range []*string{&r.Repository, &r.Digest, &r.Reason, &r.Subject, &r.UserAgent} {
@@ -80,10 +83,10 @@ func (t *Trail) Record(r *Record) {
 	for i, tag := range r.GetTags() {
 		r.Tags[i] = t.cfg.Redact(tag)
 	}
-	t.queue.add(stream, t.stamped(r))
+	t.queue.add(stream, t.stampedEntry(r))
 }
 
-func (t *Trail) stamped(r *Record) journal.Entry {
+func (t *Trail) stampedEntry(r *Record) journal.Entry {
 	r.Timestamp, r.Node = timestamppb.Now(), t.cfg.NodeID
 	return t.cfg.Format.entry(r)
 }
@@ -92,7 +95,7 @@ func (q *queue) add(stream string, e journal.Entry) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	b := q.waiting[stream]
-	if b.bytes >= queueBytes {
+	if b.bytes >= maxQueueBytes {
 		b.lost++
 		q.lost.Add(1)
 		return
@@ -104,53 +107,54 @@ func (q *queue) add(stream string, e journal.Entry) {
 	}
 }
 
-func (k kind) burst() uint64 {
+func (k rateKey) burst() uint64 {
 	if k.outcome == accepted {
 		return 1
 	}
-	return damperBurst
+	return rateBurst
 }
 
-// damps says whether a record is only counted: strangers must not be able to fill the trail.
-func (q *queue) damps(r *Record) bool {
+// suppress reports whether a record is only counted instead of written. Unauthenticated clients must not be able to fill
+// the log.
+func (q *queue) suppress(r *Record) bool {
 	if r.GetOutcome() == accepted && r.GetAction() != actionLogin {
 		return false
 	}
-	k := kind{r.GetAction(), r.GetOutcome(), r.GetUser(), r.GetMethod(), r.GetCredential(), r.GetIp()}
+	k := rateKey{r.GetAction(), r.GetOutcome(), r.GetUser(), r.GetMethod(), r.GetCredential(), r.GetIp()}
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if q.seen[k].written == 0 && (k.outcome != accepted && q.refusals >= damperTotal || len(q.seen) >= damperKinds) {
-		k.ip = "" // the rest is bounded by the users and secrets that exist
+	if q.seen[k].written == 0 && (k.outcome != accepted && q.denials >= rateTotal || len(q.seen) >= maxRateKeys) {
+		k.ip = "" // the other fields are limited to existing users and secrets
 	}
 	n := q.seen[k]
-	damped := n.written == k.burst() || k.outcome != accepted && k.ip != "" && q.refusals >= damperTotal
-	if damped {
-		n.damped++
+	suppressed := n.written == k.burst() || k.outcome != accepted && k.ip != "" && q.denials >= rateTotal
+	if suppressed {
+		n.suppressed++
 	} else if n.written++; k.outcome != accepted {
-		q.refusals++
+		q.denials++
 	}
 	q.seen[k] = n
-	return damped
+	return suppressed
 }
 
-// sumUp ends the window if it is so old.
-func (q *queue) sumUp(age time.Duration) {
+// closeWindow ends the rate window if it is at least age old, and creates the summary records.
+func (q *queue) closeWindow(age time.Duration) {
 	q.mu.Lock()
 	defer q.mu.Unlock()
-	if time.Since(q.began) < age {
+	if time.Since(q.windowStart) < age {
 		return
 	}
 	for k, n := range q.seen {
-		if n.damped > 0 && k.outcome != accepted {
-			q.sums = append(q.sums, &Record{Action: k.action, Outcome: k.outcome, User: k.user, Method: k.method, Credential: k.credential, Ip: k.ip,
-				Count: n.damped, Reason: "more of this kind since " + q.began.UTC().Format(time.RFC3339)})
+		if n.suppressed > 0 && k.outcome != accepted {
+			q.summaries = append(q.summaries, &Record{Action: k.action, Outcome: k.outcome, User: k.user, Method: k.method, Credential: k.credential, Ip: k.ip,
+				Count: n.suppressed, Reason: "more of this kind since " + q.windowStart.UTC().Format(time.RFC3339)})
 		}
 	}
 	clear(q.seen)
-	q.refusals, q.began = 0, time.Now()
+	q.denials, q.windowStart = 0, time.Now()
 }
 
-// drain writes what is queued until ctx ends.
+// drain writes the queued records until ctx is done.
 func (t *Trail) drain(ctx context.Context) {
 	for {
 		select {
@@ -158,22 +162,23 @@ func (t *Trail) drain(ctx context.Context) {
 			return
 		case <-t.queue.wake:
 		}
-		pace.Sleep(ctx, gatherTime)
+		pace.Sleep(ctx, batchDelay)
 		t.flush()
 	}
 }
 
-// flush writes what is queued. What cannot be written stays, and so fills the queue; what that turns away is told of (AUDIT-3).
+// flush writes the queued records. Records that cannot be written stay in the queue. If it overflows, a note later
+// reports the number of dropped records (AUDIT-3).
 func (t *Trail) flush() {
 	q := t.queue
 	q.writing.Lock()
 	defer q.writing.Unlock()
 	q.mu.Lock()
-	sums := q.sums
-	q.sums = nil
+	sums := q.summaries
+	q.summaries = nil
 	q.mu.Unlock()
 	for _, r := range sums {
-		q.add(requests, t.stamped(r))
+		q.add(requests, t.stampedEntry(r))
 	}
 	for stream, b := range q.waiting {
 		q.mu.Lock()
@@ -184,7 +189,7 @@ func (t *Trail) flush() {
 		}
 		n, err := t.append(stream, entries...)
 		if err == nil && lost > 0 {
-			r := t.note(actionGap, "%d %s were not recorded: the disk did not take them in time", lost, stream)
+			r := t.newNote(actionGap, "%d %s were not recorded: the disk did not take them in time", lost, stream)
 			r.Count = lost
 			_, err = t.append(stream, t.cfg.Format.entry(r))
 		}

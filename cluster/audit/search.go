@@ -14,19 +14,20 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// An answer goes out in messages of at most sendMost records, and at least each sendEvery, so that no balancer takes it for dead.
-const sendMost, sendEvery = 500, 2 * time.Second
+// Results are sent in messages of at most maxRecordsPerMessage records, and at least every sendInterval, so that load
+// balancers do not close the connection as idle.
+const maxRecordsPerMessage, sendInterval = 500, 2 * time.Second
 
-// Search is Reading.Search over the trails of all nodes.
+// Search runs Reading.Search on the audit logs of all nodes.
 func (t *Trail) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	if _, err := newFilter(q); err != nil {
 		return err
 	}
-	return t.read(ctx, false, func(r *Reading) error { return r.Search(ctx, q, send) })
+	return t.withReading(ctx, false, func(r *Reading) error { return r.Search(ctx, q, send) })
 }
 
-// Search sends the records that match, oldest first, and each change once. It ends with the first error of send, and refuses a
-// wrong filter as KIND_INVALID. Memory does not grow with the answer.
+// Search sends the matching records, oldest first, and each change only once. It stops at the first error from send, and
+// rejects an invalid filter with KIND_INVALID. Its memory use does not grow with the result.
 func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	f, err := newFilter(q)
 	if err != nil {
@@ -36,8 +37,8 @@ func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, sen
 	defer end(nil)
 	var found []*Record
 	s := &scan{Reading: r, filter: f}
-	s.pacer = pacer{end: end, send: func() (err error) {
-		r.aside(func() { err = send(&adminv1.SearchAuditResponse{Records: found, Missing: r.missing, Losses: s.losses}) })
+	s.batchSender = batchSender{cancel: end, send: func() (err error) {
+		r.withoutCPU(func() { err = send(&adminv1.SearchAuditResponse{Records: found, Missing: r.missing, Losses: s.losses}) })
 		found, r.missing, s.losses = nil, nil, nil
 		return err
 	}}
@@ -46,78 +47,78 @@ func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, sen
 		copies = append(copies, s.records(ctx, from, changes))
 		all = append(all, s.records(ctx, from, requests), s.records(ctx, from, pulls))
 	}
-	for _, record := range merge(append(all, distinct(merge(copies, byPlace))), byTime) {
-		if found = append(found, record); len(found) == sendMost {
-			s.now(ctx)
+	for _, record := range merge(append(all, distinct(merge(copies, byPosition))), byTime) {
+		if found = append(found, record); len(found) == maxRecordsPerMessage {
+			s.sendNow(ctx)
 		}
 	}
-	s.now(ctx)
+	s.sendNow(ctx)
 	return context.Cause(ctx)
 }
 
-// pacer sends what has gathered. Its error ends the context.
-type pacer struct {
-	send func() error
-	end  context.CancelCauseFunc
-	sent time.Time
+// batchSender sends the results that have accumulated. A send error cancels the context.
+type batchSender struct {
+	send   func() error
+	cancel context.CancelCauseFunc
+	sent   time.Time
 }
 
-func (p *pacer) now(ctx context.Context) {
+func (p *batchSender) sendNow(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
 	if err := p.send(); err != nil {
-		p.end(err)
+		p.cancel(err)
 	}
 	p.sent = time.Now()
 }
 
-// goOn sends if it is time, and says whether anybody still listens.
-func (p *pacer) goOn(ctx context.Context) bool {
-	if time.Since(p.sent) >= sendEvery {
-		p.now(ctx)
+// keepAlive sends a message if one is due, and reports whether the call is still active.
+func (p *batchSender) keepAlive(ctx context.Context) bool {
+	if time.Since(p.sent) >= sendInterval {
+		p.sendNow(ctx)
 	}
 	return ctx.Err() == nil
 }
 
-// scan is one search under way.
+// scan is the state of one search.
 type scan struct {
 	*Reading
-	pacer
+	batchSender
 	filter *filter
 	losses []string
 }
 
-// records yields the matches in one stream of one node.
+// records yields the matching records in one stream of one node.
 func (s *scan) records(ctx context.Context, from *source, stream string) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
-		parts := from.of(stream)
+		parts := from.partsOf(stream)
 		for i, p := range parts {
-			if i > 0 && p.First > parts[i-1].Last+1 && s.filter.reads(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
+			if i > 0 && p.First > parts[i-1].Last+1 && s.filter.mayMatchSegment(journal.Segment{Stream: stream, From: parts[i-1].To, To: p.From}) {
 				s.losses = append(s.losses, "node "+from.name+": "+journal.Span(parts[i-1].Last+1, p.First-1)+" missing before "+p.File())
 			}
-			if !s.filter.reads(p.Segment) {
+			if !s.filter.mayMatchSegment(p.Segment) {
 				continue
 			}
-			if !s.goOn(ctx) {
+			if !s.keepAlive(ctx) {
 				return
 			}
-			content, err := s.content(ctx, from, p)
+			content, err := s.readSegment(ctx, from, p)
 			if err == nil {
 				err = s.match(from, p, content, yield)
 			}
-			if errors.Is(err, errEnough) {
+			if errors.Is(err, errStopped) {
 				return
 			}
-			if err != nil && !errors.Is(err, errSilent) {
-				s.lacks("some of %s of node %s: %v", p.File(), from.name, err)
+			if err != nil && !errors.Is(err, errUnresponsive) {
+				s.reportMissing("some of %s of node %s: %v", p.File(), from.name, err)
 			}
 		}
 	}
 }
 
-// content prefers the node's own file.
-func (s *scan) content(ctx context.Context, from *source, p part) ([]byte, error) {
+// readSegment reads a segment from its node if possible, and otherwise from the archive.
+func (s *scan) readSegment(ctx context.Context, from *source, p part) ([]byte, error) {
 	if !p.own {
 		return s.readCopy(ctx, from, p)
 	}
@@ -131,8 +132,8 @@ func (s *scan) content(ctx context.Context, from *source, p part) ([]byte, error
 }
 
 var (
-	errEnough = errors.New("no more records are wanted")
-	errEdited = errors.New("some lines are missing, or were edited and are omitted: run `pontoon audit verify`")
+	errStopped = errors.New("no more records are wanted")
+	errEdited  = errors.New("some lines are missing, or were edited and are omitted: run `pontoon audit verify`")
 )
 
 func (s *scan) match(from *source, p part, content []byte, yield func(*Record) bool) error {
@@ -144,8 +145,8 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 	lines.Buffer(nil, 2*bufio.MaxScanTokenSize)
 	next := p.First
 	for ; lines.Scan(); next++ {
-		if r := aboutTheTrail(p.Stream, lines.Bytes()); r != nil && !r.GetTimestamp().AsTime().Before(s.filter.since) {
-			if loss := s.lossOf(r); loss != "" {
+		if r := decodeNoteOrRemoval(p.Stream, lines.Bytes()); r != nil && !r.GetTimestamp().AsTime().Before(s.filter.since) {
+			if loss := s.describeLoss(r); loss != "" {
 				s.losses = append(s.losses, "node "+from.name+": "+loss)
 			}
 		}
@@ -155,7 +156,7 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 		if r := decode(lines.Bytes()); r == nil || !journal.Intact(lines.Bytes()) {
 			err = errEdited
 		} else if s.filter.matches(fillRepository(r)) && !yield(r) {
-			return errEnough
+			return errStopped
 		}
 	}
 	if next <= p.Last {
@@ -164,10 +165,10 @@ func (s *scan) match(from *source, p part, content []byte, yield func(*Record) b
 	return errors.Join(lines.Err(), err)
 }
 
-func byPlace(a, b *Record) int { return placeOf(a).Compare(placeOf(b)) }
-func byTime(a, b *Record) int  { return a.GetTimestamp().AsTime().Compare(b.GetTimestamp().AsTime()) }
+func byPosition(a, b *Record) int { return positionOf(a).Compare(positionOf(b)) }
+func byTime(a, b *Record) int     { return a.GetTimestamp().AsTime().Compare(b.GetTimestamp().AsTime()) }
 
-// merge yields the records of sorted lists in their common order, each with the number of its list.
+// merge merges sorted sequences. It yields each record with the index of its sequence.
 func merge(lists []iter.Seq[*Record], order func(a, b *Record) int) iter.Seq2[int, *Record] {
 	return func(yield func(int, *Record) bool) {
 		heads, next := make([]*Record, len(lists)), make([]func() (*Record, bool), len(lists))
@@ -192,12 +193,13 @@ func merge(lists []iter.Seq[*Record], order func(a, b *Record) int) iter.Seq2[in
 	}
 }
 
-// distinct leaves out what another node had at the same place. Where they differ, as after a recovery, each version stays.
+// distinct drops a record if another node had an equal one at the same position. If the nodes differ, as after a
+// recovery, every version is kept.
 func distinct(copies iter.Seq2[int, *Record]) iter.Seq[*Record] {
 	return func(yield func(*Record) bool) {
 		var seen []*Record
 		for _, r := range copies {
-			if len(seen) > 0 && byPlace(seen[0], r) != 0 {
+			if len(seen) > 0 && byPosition(seen[0], r) != 0 {
 				seen = seen[:0]
 			}
 			if slices.ContainsFunc(seen, func(other *Record) bool { return proto.Equal(r, other) }) {

@@ -15,31 +15,31 @@ import (
 )
 
 const (
-	// archivePrefix is followed by the ids of cluster and node, and the name of a segment.
+	// archivePrefix starts every key in the archive. The cluster ID, the node ID and the segment's name follow.
 	archivePrefix = "pontoon-audit/"
-	// shipTime bounds a round; the next goes on where it ended.
-	shipTime = 5 * time.Minute
-	// deleteStep bounds the objects that a round deletes.
-	deleteStep = 1000
+	// shipTimeout limits one round of shipping. The next round continues where it stopped.
+	shipTimeout = 5 * time.Minute
+	// maxDeletesPerRound limits the objects of former nodes that one round deletes.
+	maxDeletesPerRound = 1000
 )
 
-// shipper copies sealed segments into the archive, and deletes them there when they have expired.
+// shipper copies sealed segments to the archive, and deletes the copies when they expire.
 type shipper struct {
-	cfg    *Config
-	folder folder
-	// swept is when the files of former nodes were looked at last.
+	cfg      *Config
+	journals journals
+	// swept is the last time that the segments of former nodes were checked for expiry.
 	swept time.Time
-	// tried is set after the first round: until then it is not known what has a copy.
+	// tried is set after the first round. Until then it is unknown which segments have a copy.
 	tried atomic.Bool
 
-	mu sync.Mutex // guards what follows
-	// shipped is what the archive has of this node; nil until it was asked.
+	mu sync.Mutex // guards the fields below
+	// shipped holds this node's segments in the archive. It is nil until the archive has been listed.
 	shipped map[segmentID]journal.Segment
-	// floors are the lines up to which streams have expired.
-	floors map[string]uint64
+	// expiredThrough is the last expired line of each stream.
+	expiredThrough map[string]uint64
 }
 
-// segmentID tells segments apart, also two with the same numbers after a disk was set back.
+// segmentID identifies a segment. It includes the times, because line numbers can repeat after a disk was rolled back.
 type segmentID struct {
 	stream      string
 	first, last uint64
@@ -54,7 +54,7 @@ func idOf(s journal.Segment) segmentID {
 	return segmentID{s.Stream, s.First, s.Last, s.From.Unix(), s.To.Unix(), s.Clock}
 }
 
-// openID is the id that a segment has until it is sealed.
+// openID returns the ID that a segment has until it is sealed.
 func openID(s journal.Segment) segmentID { return segmentID{stream: s.Stream, first: s.First} }
 
 func (s *shipper) has(segment journal.Segment) bool {
@@ -64,12 +64,12 @@ func (s *shipper) has(segment journal.Segment) bool {
 	return has
 }
 
-// copies are the shipped segments of a stream that have not expired.
+// copies returns the shipped segments of a stream that have not expired.
 func (s *shipper) copies(stream string) []journal.Segment {
-	return s.where(func(c journal.Segment) bool { return c.Stream == stream && c.Last > s.floors[stream] })
+	return s.shippedWhere(func(c journal.Segment) bool { return c.Stream == stream && c.Last > s.expiredThrough[stream] })
 }
 
-func (s *shipper) where(matches func(journal.Segment) bool) (found []journal.Segment) {
+func (s *shipper) shippedWhere(matches func(journal.Segment) bool) (found []journal.Segment) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, segment := range s.shipped {
@@ -81,7 +81,7 @@ func (s *shipper) where(matches func(journal.Segment) bool) (found []journal.Seg
 }
 
 func (s *shipper) expire(stream string, through uint64) {
-	s.locked(func() { s.floors[stream] = through })
+	s.locked(func() { s.expiredThrough[stream] = through })
 }
 
 func (s *shipper) locked(do func()) {
@@ -90,7 +90,7 @@ func (s *shipper) locked(do func()) {
 	do()
 }
 
-// ship is one round. It calls the archive only when there is something to do.
+// ship runs one round of shipping. It accesses the archive only if there is work to do.
 func (s *shipper) ship(ctx context.Context) error {
 	select {
 	case <-s.cfg.Ending:
@@ -104,32 +104,32 @@ func (s *shipper) ship(ctx context.Context) error {
 	if s.cfg.Archive == nil || c.system == nil {
 		return nil
 	}
-	ctx, cancel := context.WithTimeout(ctx, shipTime)
+	ctx, cancel := context.WithTimeout(ctx, shipTimeout)
 	defer cancel()
 	prefix := archivePrefix + c.system.GetClusterId() + "/"
 	own := prefix + s.cfg.NodeID + "/"
 	for _, stream := range slices.Backward(streams) {
-		for _, segment := range s.folder.sealed(stream) {
+		for _, segment := range s.journals.sealed(stream) {
 			if err := s.put(ctx, own, segment); err != nil {
 				return err
 			}
 		}
 	}
-	for _, segment := range s.where(func(c journal.Segment) bool { return c.Last <= s.floors[c.Stream] }) {
+	for _, segment := range s.shippedWhere(func(c journal.Segment) bool { return c.Last <= s.expiredThrough[c.Stream] }) {
 		if err := s.cfg.Archive.Delete(ctx, own+segment.Name()); err != nil {
 			return err
 		}
 		s.locked(func() { delete(s.shipped, idOf(segment)) })
 	}
-	if c.system.GetLeader() != s.cfg.NodeID || time.Since(s.swept) < expireEvery {
+	if c.system.GetLeader() != s.cfg.NodeID || time.Since(s.swept) < expireInterval {
 		return nil
 	}
 	s.swept = time.Now()
-	return s.sweepFormer(ctx, prefix, c)
+	return s.sweepFormerNodes(ctx, prefix, c)
 }
 
 func (s *shipper) put(ctx context.Context, own string, segment journal.Segment) error {
-	if s.shipped == nil { // only this goroutine changes it
+	if s.shipped == nil { // only this goroutine writes the field
 		shipped := map[segmentID]journal.Segment{}
 		err := listArchive(ctx, s.cfg.Archive, own, func(_ string, c journal.Segment) bool { shipped[idOf(c)] = c; return true })
 		if err != nil {
@@ -140,9 +140,9 @@ func (s *shipper) put(ctx context.Context, own string, segment journal.Segment) 
 	if s.has(segment) {
 		return nil
 	}
-	content, err := s.folder.read(ctx, segment)
+	content, err := s.journals.read(ctx, segment)
 	if errors.Is(err, fs.ErrNotExist) {
-		return nil // Verify says whether it had to be there
+		return nil // Verify reports it if the segment should exist
 	}
 	if err == nil {
 		err = s.cfg.Archive.Put(ctx, own+segment.Name(), content)
@@ -154,15 +154,16 @@ func (s *shipper) put(ctx context.Context, own string, segment journal.Segment) 
 	return nil
 }
 
-// sweepFormer deletes what has expired of nodes that are gone. Those of a cluster that this one was restored from stay: it may live.
-func (s *shipper) sweepFormer(ctx context.Context, prefix string, c clusterView) error {
+// sweepFormerNodes deletes the expired segments of nodes that have left. It keeps the segments of a cluster from which
+// this one was restored, because that cluster may still be running.
+func (s *shipper) sweepFormerNodes(ctx context.Context, prefix string, c clusterView) error {
 	r, ok := readRetention(ctx, s.cfg.Ledger)
 	if !ok || r.clock < r.keep {
 		return nil
 	}
 	var due []string
 	err := listArchive(ctx, s.cfg.Archive, prefix, func(node string, segment journal.Segment) bool {
-		if _, member := c.members[node]; member || r.overdue(segment) < 0 || len(due) == deleteStep {
+		if _, member := c.members[node]; member || r.overdue(segment) < 0 || len(due) == maxDeletesPerRound {
 			return false
 		}
 		due = append(due, prefix+node+"/"+segment.Name())
@@ -177,8 +178,9 @@ func (s *shipper) sweepFormer(ctx context.Context, prefix string, c clusterView)
 	return s.cfg.Archive.Delete(ctx, due...)
 }
 
-// listArchive shows the segments below a prefix, those of a stream oldest first. With false, see passes over the rest of one.
-func listArchive(ctx context.Context, archive blobs.Archive, prefix string, see func(node string, s journal.Segment) bool) error {
+// listArchive calls visit for the segments below prefix, oldest first within a stream. If visit returns false, the rest
+// of that node's stream is skipped.
+func listArchive(ctx context.Context, archive blobs.Archive, prefix string, visit func(node string, s journal.Segment) bool) error {
 	for after, again := "", true; again; {
 		again = false
 		for o, err := range archive.List(ctx, prefix, after) {
@@ -186,7 +188,7 @@ func listArchive(ctx context.Context, archive blobs.Archive, prefix string, see 
 				return err
 			}
 			dir, name := path.Split(o.Key)
-			if s, ok := journal.ParseName(name); ok && !s.Open && !see(path.Base(dir), s) {
+			if s, ok := journal.ParseName(name); ok && !s.Open && !visit(path.Base(dir), s) {
 				after, again = dir+s.Stream+"-z", true
 				break
 			}

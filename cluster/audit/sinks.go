@@ -13,67 +13,70 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// Sink takes a copy of each line. If it is an io.Closer, it is closed when the trail ends.
+// Sink receives a copy of each line. If it implements io.Closer, it is closed when Trail.Run ends.
 type Sink interface {
-	// Send takes one line with its end, within seconds. After an error the line comes again.
+	// Send delivers one line, including its newline. It must return within seconds. After an error the line is sent
+	// again.
 	Send(ctx context.Context, line []byte) error
 }
 
-// sender reads for a sink what was written, so that one which is slow or down holds nobody up, and misses nothing.
+// sender feeds one sink from the journals, so that a slow or unavailable sink blocks nothing and misses no lines.
 type sender struct {
-	name   string
-	sink   Sink
-	folder folder
-	// at is how far each stream was sent, saved what the file at path says of that.
-	at, saved map[string]uint64
-	path      string
-	// current is a time before which all that was written has been sent, or the start.
-	current atomic.Pointer[time.Time]
+	name     string
+	sink     Sink
+	journals journals
+	// sent is the last line sent of each stream. saved is the copy of it in the file at path.
+	sent, saved map[string]uint64
+	path        string
+	// caughtUp is a time before which every written line has been sent. It is initially the start time.
+	caughtUp atomic.Pointer[time.Time]
 }
 
-// newSender goes on where the sink was. One that is new begins with what comes from now on.
-func newSender(name string, sink Sink, dir string, f folder) *sender {
-	s := &sender{name: name, sink: sink, folder: f, at: f.ends(), path: filepath.Join(dir, name+".position")}
-	s.current.Store(new(time.Now()))
+// newSender resumes at the sink's saved position. A new sink starts with the next line that is written.
+func newSender(name string, sink Sink, dir string, f journals) *sender {
+	s := &sender{name: name, sink: sink, journals: f, sent: f.ends(), path: filepath.Join(dir, name+".position")}
+	s.caughtUp.Store(new(time.Now()))
 	if disk.ReadJSON(s.path, &s.saved) == nil {
-		for stream, end := range s.at {
-			s.at[stream] = min(s.saved[stream], end) // a power cut may have taken lines that were sent
+		for stream, end := range s.sent {
+			s.sent[stream] = min(s.saved[stream], end) // a power loss may have removed lines that were sent
 		}
 	}
 	return s
 }
 
-// send takes the streams in turns, until each is where it was at the beginning: pulls may never end.
+// send alternates between the streams until each reaches the end that it had at the start of the call, because pulls may
+// never pause.
 func (s *sender) send(ctx context.Context) (err error) {
-	began, ends := time.Now(), s.folder.ends()
+	began, ends := time.Now(), s.journals.ends()
 	for behind := true; behind && err == nil; {
 		behind = false
 		for _, stream := range slices.Backward(streams) {
 			if err = s.sendSegment(ctx, stream); err != nil {
 				break
 			}
-			behind = behind || s.at[stream] < ends[stream]
+			behind = behind || s.sent[stream] < ends[stream]
 		}
-		if !maps.Equal(s.at, s.saved) {
-			err, s.saved = errors.Join(err, disk.WriteJSON(s.path, s.at)), maps.Clone(s.at)
+		if !maps.Equal(s.sent, s.saved) {
+			err, s.saved = errors.Join(err, disk.WriteJSON(s.path, s.sent)), maps.Clone(s.sent)
 		}
 	}
 	if err == nil {
-		s.current.Store(&began)
+		s.caughtUp.Store(&began)
 	}
 	return err
 }
 
-// Lag answers how long ago the slowest sink last had every record: about a second while all keep up, 0 without sinks.
-func (t *Trail) Lag() (most time.Duration) {
+// Lag returns how long ago the slowest sink last had every record. It is about a second while all sinks keep up, and 0
+// without sinks.
+func (t *Trail) Lag() (lag time.Duration) {
 	for _, s := range t.senders {
-		most = max(most, time.Since(*s.current.Load()))
+		lag = max(lag, time.Since(*s.caughtUp.Load()))
 	}
-	return most
+	return lag
 }
 
 func (s *sender) sendSegment(ctx context.Context, stream string) error {
-	lines, end, err := s.folder[stream].Tail(s.at[stream])
+	lines, end, err := s.journals[stream].Tail(s.sent[stream])
 	for _, line := range lines {
 		if err = ctx.Err(); err == nil {
 			err = s.sink.Send(ctx, line.Text)
@@ -81,9 +84,9 @@ func (s *sender) sendSegment(ctx context.Context, stream string) error {
 		if err != nil {
 			return err
 		}
-		s.at[stream] = line.Seq
+		s.sent[stream] = line.Seq
 	}
-	s.at[stream] = end
+	s.sent[stream] = end
 	return err
 }
 

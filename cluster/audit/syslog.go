@@ -18,27 +18,28 @@ import (
 const (
 	// syslogPriority is the facility "log audit" with the severity "informational" (RFC 5424, section 6.2.1).
 	syslogPriority = 13*8 + 6
-	syslogTime     = 5 * time.Second
+	syslogTimeout  = 5 * time.Second
 )
 
-// Syslog is a Sink. The standard library's has neither deadlines nor TLS. Not safe for concurrent use.
+// Syslog is a Sink that writes to a syslog server. Unlike log/syslog, it supports deadlines and TLS. It is not safe for
+// concurrent use.
 type Syslog struct {
 	scheme, address, host string
 	tls                   *tls.Config
 	conn                  net.Conn
-	// ended is closed when the server has hung up: the first write after that would succeed, and be lost.
+	// ended is closed when the server has closed the connection. The first write after that would succeed, but be lost.
 	ended chan struct{}
 }
 
-// NewSyslog reads udp://, tcp:// or tls://HOST:PORT, or unix:///PATH. Messages come from host; trust may be nil. It connects when
-// the first line is sent.
+// NewSyslog returns a sink for an address of the form udp://HOST:PORT, tcp://HOST:PORT, tls://HOST:PORT or unix:///PATH.
+// host is the host name in the messages, and trust may be nil. The sink connects when it sends the first line.
 func NewSyslog(address, host string, trust *tls.Config) (*Syslog, error) {
-	wrong := errors.New("udp://, tcp:// or tls:// with HOST:PORT, or unix:///dev/log")
+	errSyntax := errors.New("udp://, tcp:// or tls:// with HOST:PORT, or unix:///dev/log")
 	u, err := url.Parse(address)
 	if err != nil || u.User != nil || u.RawQuery != "" {
-		return nil, wrong
+		return nil, errSyntax
 	}
-	if host == "" || !plain(host) {
+	if host == "" || !needsNoEscaping(host) {
 		host = "-"
 	}
 	s := &Syslog{scheme: u.Scheme, address: u.Host, host: strings.ReplaceAll(host, " ", "-"), tls: trust}
@@ -46,7 +47,7 @@ func NewSyslog(address, host string, trust *tls.Config) (*Syslog, error) {
 	case u.Scheme == "unix" && u.Host == "" && u.Path != "":
 		s.scheme, s.address = "unixgram", u.Path
 	case u.Scheme != "udp" && u.Scheme != "tcp" && u.Scheme != "tls", u.Hostname() == "", u.Port() == "", len(u.Path) > 1:
-		return nil, wrong
+		return nil, errSyntax
 	}
 	return s, nil
 }
@@ -67,11 +68,11 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 		s.ended = make(chan struct{})
 		go func() {
 			defer close(s.ended)
-			_, _ = io.Copy(io.Discard, s.conn) // however it ends
+			_, _ = io.Copy(io.Discard, s.conn) // only the end of the connection matters
 		}()
 	}
 	conn := s.conn
-	err = conn.SetWriteDeadline(time.Now().Add(syslogTime))
+	err = conn.SetWriteDeadline(time.Now().Add(syslogTimeout))
 	defer context.AfterFunc(ctx, func() { _ = conn.SetWriteDeadline(time.Now()) })()
 	if err == nil {
 		_, err = conn.Write(s.message(bytes.TrimSuffix(line, []byte("\n"))))
@@ -83,7 +84,7 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 }
 
 func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
-	d := &net.Dialer{Timeout: syslogTime}
+	d := &net.Dialer{Timeout: syslogTimeout}
 	if s.scheme == "tls" {
 		return (&tls.Dialer{NetDialer: d, Config: s.tls}).DialContext(ctx, "tcp", s.address)
 	}
@@ -94,7 +95,7 @@ func (s *Syslog) dial(ctx context.Context) (net.Conn, error) {
 // bidirectional ones as they are.
 func (s *Syslog) message(record []byte) []byte {
 	at, line := timeOf(record), units.Escape(string(record))
-	if s.scheme == "unixgram" { // journald reads only the older form, RFC 3164
+	if s.scheme == "unixgram" { // journald reads only the older format, RFC 3164
 		return fmt.Appendf(nil, "<%d>%s pontoon: %s", syslogPriority, at.Local().Format(time.Stamp), line)
 	}
 	message := fmt.Appendf(nil, "<%d>1 %s %s pontoon - audit - %s", syslogPriority, at.Format(timeLayout), s.host, line)
@@ -107,7 +108,7 @@ func (s *Syslog) message(record []byte) []byte {
 	return message
 }
 
-// Close ends the connection; a further line makes another.
+// Close closes the connection. A later Send opens a new one.
 func (s *Syslog) Close() (err error) {
 	if s.conn != nil {
 		err = s.conn.Close()

@@ -26,74 +26,77 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// The streams, in the order in which they give way when space is short.
+// The streams, in the order in which they are deleted when space runs out.
 const pulls, requests, changes = "pulls", "requests", "changes"
 
 var streams = []string{pulls, requests, changes}
 
 const (
-	// syncEvery is how often requests are made durable, tendEvery how often size and shipping are looked after.
-	syncEvery, tendEvery = time.Second, 10 * time.Second
-	// endTime bounds each of the last steps: following, sending, shipping.
-	endTime = 3 * time.Second
-	// shipAfter is how long a node runs before it ships. One that was started from a copy of a disk is found out sooner.
-	shipAfter = 30 * time.Second
-	// hangTime is after how long the disk counts as hanging.
-	hangTime = 20 * time.Second
-	// sizeMost bounds the default of Config.MaxSize.
-	sizeMost = 10 << 30
+	// syncInterval is how often the journals are synced and the sinks are fed. sweepInterval is how often segments are
+	// deleted and shipped.
+	syncInterval, sweepInterval = time.Second, 10 * time.Second
+	// shutdownTimeout limits each of the final steps: following events, sending to sinks and shipping.
+	shutdownTimeout = 3 * time.Second
+	// shipDelay is how long a node runs before it ships. A node that was started from a cloned disk is detected within
+	// that time.
+	shipDelay = 30 * time.Second
+	// hangTimeout is the duration of a sync after which the disk is reported as hanging.
+	hangTimeout = 20 * time.Second
+	// maxDefaultSize limits the default of Config.MaxSize.
+	maxDefaultSize = 10 << 30
 )
 
-// Config describes the trail of a node. Dir, NodeID, Ledger, Rotate, Redact and Log are required.
+// Config configures the audit log of a node. Dir, NodeID, Ledger, Rotate, Redact and Log are required.
 type Config struct {
-	// Dir gets a folder named NodeID.
+	// Dir is the parent directory. The files are in a subdirectory named NodeID.
 	Dir, NodeID string
 	Ledger      meta.Ledger
 	Format      Format
-	// Pulls are those that are recorded: none, manifests, or all, with blobs.
+	// Pulls selects the pulls to record: "none", "manifests", or "all", which includes blobs.
 	Pulls string
-	// Rotate is after how long a file is sealed, and so shipped.
+	// Rotate is the age at which a segment is sealed, and can then be shipped.
 	Rotate time.Duration
-	// MaxSize bounds the sealed files, in bytes. Default: a tenth of the file system, at most 10 GiB.
+	// MaxSize limits the sealed segments, in bytes. The default is a tenth of the file system, and at most 10 GiB.
 	MaxSize int64
-	// Redact takes secrets out of a text that a client chose.
+	// Redact removes secrets from a text that a client supplied.
 	Redact func(string) string
-	// Sinks get each line too. Their names are words.
+	// Sinks also receive each line. Each name must be a single word, because it is used in a file name.
 	Sinks map[string]Sink
-	// Archive is nil without backups. Owns is asked before the files of former nodes are deleted there.
+	// Archive is the backup storage, or nil without backups. Owns must return nil before files of former nodes are
+	// deleted from it.
 	Archive blobs.Archive
 	Owns    func(context.Context) error
-	// Ending is closed when the node gives up. One that does so at its start ships nothing: it may be a copy of another, and
-	// would spoil that trail.
+	// Ending is closed when the node starts to shut down. A node that does so before its first round of shipping ships
+	// nothing: it may be a clone of another node, and would corrupt that node's copies.
 	Ending <-chan struct{}
-	// Dial reaches another node's TrailService; nil for a node without a network.
+	// Dial connects to another node's TrailService. It is nil on a node without a cluster listener.
 	Dial func(node string) (grpc.ClientConnInterface, error)
 	Log  *slog.Logger
 }
 
-// Trail is the audit trail of this node, and the way to those of the others. Safe for concurrent use.
+// Trail is the audit log of this node. It also reads the logs of the other nodes. It is safe for concurrent use.
 type Trail struct {
 	cfg      Config
-	folder   folder
+	journals journals
 	follower *follow.Follower
 	queue    *queue
 	shipper  *shipper
 	senders  []*sender
-	// changing is held while a line goes into the stream of changes: each has the cursor.
-	changing sync.Mutex
-	// readers has a token for each search and verification, core one for that which works.
-	readers, core chan struct{}
-	// settling is when the settle began that is under way.
-	settling atomic.Pointer[time.Time]
+	// changesMu is held while a line is appended to the changes stream, because each line carries the cursor.
+	changesMu sync.Mutex
+	// readers is a semaphore for searches and verifications. cpu is held by the one that is computing.
+	readers, cpu chan struct{}
+	// syncStarted is the start time of the running syncAndSeal call, or nil.
+	syncStarted atomic.Pointer[time.Time]
 
 	written, dropped, size atomic.Uint64
 
 	mu sync.Mutex // guards problems
-	// problems are by the part that has them.
+	// problems holds the current error of each task.
 	problems map[string]error
 }
 
-// Open finds where the trail stands. Nothing is written before Run, and nothing is to be closed.
+// Open opens the node's journals. Nothing is written before Run, and a Trail does not need to be closed.
 func Open(c Config) (_ *Trail, err error) {
 	dir := filepath.Join(c.Dir, c.NodeID)
 	if err := os.MkdirAll(dir, 0o750); err != nil {
@@ -101,29 +104,29 @@ func Open(c Config) (_ *Trail, err error) {
 	}
 	if c.MaxSize == 0 {
 		total, err := disk.Total(dir)
-		if c.MaxSize = sizeMost; err == nil && total > 0 {
-			c.MaxSize = min(total/10, sizeMost)
+		if c.MaxSize = maxDefaultSize; err == nil && total > 0 {
+			c.MaxSize = min(total/10, maxDefaultSize)
 		}
 	}
-	t := &Trail{cfg: c, queue: newQueue(), readers: make(chan struct{}, maxReadings), core: make(chan struct{}, 1), problems: map[string]error{}}
-	if t.folder, err = openFolder(dir, t.clock); err != nil {
+	t := &Trail{cfg: c, queue: newQueue(), readers: make(chan struct{}, maxReadings), cpu: make(chan struct{}, 1), problems: map[string]error{}}
+	if t.journals, err = openJournals(dir, t.clock); err != nil {
 		return nil, err
 	}
-	t.shipper = &shipper{cfg: &t.cfg, folder: t.folder, floors: map[string]uint64{}}
-	t.follower = follow.New(follow.Config{Name: "audit", Node: c.NodeID, Ledger: c.Ledger, Cursor: t.cursor, Handle: t.follow, Log: c.Log})
+	t.shipper = &shipper{cfg: &t.cfg, journals: t.journals, expiredThrough: map[string]uint64{}}
+	t.follower = follow.New(follow.Config{Name: "audit", Node: c.NodeID, Ledger: c.Ledger, Cursor: t.cursor, Handle: t.writeChanges, Log: c.Log})
 	for name, sink := range c.Sinks {
-		t.senders = append(t.senders, newSender(name, sink, dir, t.folder))
+		t.senders = append(t.senders, newSender(name, sink, dir, t.journals))
 	}
-	if last := decode(t.folder[requests].Last()); last != nil && last.GetAction() != actionStop {
-		t.Record(t.note(actionGap, "the node did not shut down cleanly: its last pulls and denials may be missing"))
+	if last := decode(t.journals[requests].Last()); last != nil && last.GetAction() != actionStop {
+		t.Record(t.newNote(actionGap, "the node did not shut down cleanly: its last pulls and denials may be missing"))
 	} else {
-		t.folder[pulls].Reached(floorOf(last), last.GetTimestamp().AsTime())
+		t.journals[pulls].Reached(notedPosition(last), last.GetTimestamp().AsTime())
 	}
-	t.Record(t.note(actionStart, "audit.pulls is %s, audit.maxsize %d MiB, copies go to %v", c.Pulls, c.MaxSize>>20, c.copies()))
+	t.Record(t.newNote(actionStart, "audit.pulls is %s, audit.maxsize %d MiB, copies go to %v", c.Pulls, c.MaxSize>>20, c.copyDestinations()))
 	return t, nil
 }
 
-func (c Config) copies() []string {
+func (c Config) copyDestinations() []string {
 	names := slices.Sorted(maps.Keys(c.Sinks))
 	if c.Archive != nil {
 		names = append(names, "backups")
@@ -131,121 +134,123 @@ func (c Config) copies() []string {
 	return names
 }
 
-// clock is the cluster's, as far as this node knows.
+// clock returns the cluster time that this node last applied.
 func (t *Trail) clock() (now time.Duration) {
-	_ = t.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // without it the wall clock decides
+	_ = t.cfg.Ledger.View(context.Background(), meta.Read{Local: true}, func(v *meta.View) error { // on an error, only the wall clock is used
 		now = time.Duration(v.ClusterTime())
 		return nil
 	})
 	return now
 }
 
-// Run writes until ctx ends; then it writes the rest, and seals and ships it. The ledger must last as long. Call it once.
+// Run writes the audit log until ctx is done. It then writes, seals and ships the remaining records, so the ledger must
+// stay open until Run returns. Call it only once.
 func (t *Trail) Run(ctx context.Context) error {
-	var parts sync.WaitGroup
-	every := func(d time.Duration, part string, do func(context.Context) error) {
-		parts.Go(func() {
+	var tasks sync.WaitGroup
+	every := func(d time.Duration, task string, do func(context.Context) error) {
+		tasks.Go(func() {
 			for pace.Wait(ctx, d) {
 				if err := do(ctx); ctx.Err() == nil {
-					t.report(part, err)
+					t.report(task, err)
 				}
 			}
 		})
 	}
-	parts.Go(func() { _ = t.follower.Run(ctx) }) // it logs what fails, and tries again
-	parts.Go(func() { t.drain(ctx) })
-	every(syncEvery, "rotate", func(context.Context) error { return t.settle(t.cfg.Rotate) })
-	every(tendEvery, "remove old files", (&sweeper{Trail: t}).sweep)
-	parts.Go(func() {
-		if pace.Sleep(ctx, shipAfter) {
-			every(min(tendEvery, t.cfg.Rotate), "ship to the backups", t.shipper.ship)
+	tasks.Go(func() { _ = t.follower.Run(ctx) }) // it logs errors and retries
+	tasks.Go(func() { t.drain(ctx) })
+	every(syncInterval, "rotate", func(context.Context) error { return t.syncAndSeal(t.cfg.Rotate) })
+	every(sweepInterval, "remove old files", (&sweeper{Trail: t}).sweep)
+	tasks.Go(func() {
+		if pace.Sleep(ctx, shipDelay) {
+			every(min(sweepInterval, t.cfg.Rotate), "ship to the backups", t.shipper.ship)
 		}
 	})
 	for _, s := range t.senders {
-		every(syncEvery, "send to "+s.name, s.send)
+		every(syncInterval, "send to "+s.name, s.send)
 	}
-	parts.Wait()
+	tasks.Wait()
 
-	last := func(part string, do func(context.Context) error) {
-		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), endTime)
+	last := func(task string, do func(context.Context) error) {
+		ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), shutdownTimeout)
 		defer cancel()
-		t.report(part, do(ctx))
+		t.report(task, do(ctx))
 	}
 	last("write changes", t.follower.CatchUp)
-	t.queue.sumUp(0)
+	t.queue.closeWindow(0)
 	t.flush()
-	if t.problem("write "+pulls) == nil { // else the next start tells of a gap
-		stop := t.note(actionStop, "the node stops")
-		stop.Subject = fmt.Sprintf(floorFormat, pulls, t.folder[pulls].End())
+	if t.problem("write "+pulls) == nil { // otherwise the next start reports a gap
+		stop := t.newNote(actionStop, "the node stops")
+		stop.Subject = fmt.Sprintf(positionFormat, pulls, t.journals[pulls].End())
 		t.Record(stop)
 	}
-	t.report("rotate", t.settle(0))
+	t.report("rotate", t.syncAndSeal(0))
 	for _, s := range t.senders {
-		parts.Go(func() { last("send to "+s.name, s.send); s.close() })
+		tasks.Go(func() { last("send to "+s.name, s.send); s.close() })
 	}
 	last("ship to the backups", t.shipper.ship)
-	parts.Wait()
+	tasks.Wait()
 	return nil
 }
 
-// settle makes all durable, and seals what is so old.
-func (t *Trail) settle(age time.Duration) (err error) {
-	t.settling.Store(new(time.Now()))
-	defer t.settling.Store(nil)
+// syncAndSeal writes and syncs all records, and seals the segments that are at least age old.
+func (t *Trail) syncAndSeal(age time.Duration) (err error) {
+	t.syncStarted.Store(new(time.Now()))
+	defer t.syncStarted.Store(nil)
 	if errors.Is(t.problem("write"), fs.ErrNotExist) {
-		// Not the folders above: they may be a mount that is gone. The next write says whether it helped.
+		// Do not create the parent directories, which may be a missing mount. The next write shows whether this helped.
 		_ = os.Mkdir(filepath.Join(t.cfg.Dir, t.cfg.NodeID), 0o750)
 	}
-	t.queue.sumUp(damperWindow)
+	t.queue.closeWindow(rateWindow)
 	t.flush()
-	for _, j := range t.folder {
+	for _, j := range t.journals {
 		err = errors.Join(err, j.Seal(age), j.Sync())
 	}
 	return err
 }
 
-// report logs when a part begins and ceases to fail.
-func (t *Trail) report(part string, err error) {
+// report records the result of a task, and logs when it starts or stops failing.
+func (t *Trail) report(task string, err error) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	switch failing := t.problems[part] != nil; {
+	switch failing := t.problems[task] != nil; {
 	case err != nil && !failing:
-		t.cfg.Log.Warn("audit logging failed; the node continues to serve requests", "cannot", part, "error", err)
+		t.cfg.Log.Warn("audit logging failed; the node continues to serve requests", "cannot", task, "error", err)
 	case err == nil && failing:
-		t.cfg.Log.Info("audit logging recovered", "can", part)
+		t.cfg.Log.Info("audit logging recovered", "can", task)
 	}
-	t.problems[part] = err
+	t.problems[task] = err
 }
 
-// Check answers the first thing that fails at present.
-func (t *Trail) Check(context.Context) error { return cmp.Or(t.hangs(), t.problem("")) }
+// Check returns the first current problem of the audit log, or nil.
+func (t *Trail) Check(context.Context) error { return cmp.Or(t.checkDiskHang(), t.problem("")) }
 
-func (t *Trail) hangs() error {
-	if began := t.settling.Load(); began != nil && time.Since(*began) > hangTime {
+func (t *Trail) checkDiskHang() error {
+	if began := t.syncStarted.Load(); began != nil && time.Since(*began) > hangTimeout {
 		return fmt.Errorf("the audit log has waited for its disk for %v", time.Since(*began).Round(time.Second))
 	}
 	return nil
 }
 
-// problem answers the first of the parts whose name begins so.
+// problem returns the error of the first failing task whose name starts with prefix.
 func (t *Trail) problem(prefix string) error {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	for _, part := range slices.Sorted(maps.Keys(t.problems)) {
-		if err := t.problems[part]; err != nil && strings.HasPrefix(part, prefix) {
-			return fmt.Errorf("the audit log cannot %s: %w", part, err)
+	for _, task := range slices.Sorted(maps.Keys(t.problems)) {
+		if err := t.problems[task]; err != nil && strings.HasPrefix(task, prefix) {
+			return fmt.Errorf("the audit log cannot %s: %w", task, err)
 		}
 	}
 	return nil
 }
 
-// Figures counts the records that were written and lost since the start, and the bytes of the sealed files. Check says what fails.
+// Figures returns the numbers of records written and lost since the start, the size of the sealed segments in bytes, and
+// whether Check reports a problem.
 func (t *Trail) Figures() (written, lost, size uint64, failing bool) {
 	return t.written.Load(), t.queue.lost.Load() + t.dropped.Load(), t.size.Load(), t.Check(context.Background()) != nil
 }
 
 func (t *Trail) append(stream string, entries ...journal.Entry) (int, error) {
-	n, err := t.folder[stream].Append(entries...)
+	n, err := t.journals[stream].Append(entries...)
 	t.written.Add(uint64(n))
 	t.report("write "+stream, err)
 	return n, err

@@ -15,7 +15,7 @@ import (
 )
 
 func TestEachChangeIsWrittenOnceAcrossCrashesAndFormats(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		s.change("a", "b")
 		s.finds(s.open("solo"), "lock", "a b")
 		file := s.files("solo/changes.jsonl")[0]
@@ -26,14 +26,14 @@ func TestEachChangeIsWrittenOnceAcrossCrashesAndFormats(t *testing.T) {
 		trail := s.open("solo")
 		s.finds(trail, "lock", "a b c d node solo .* did not shut down cleanly.*")
 		s.verifies(trail, "loss .* did not shut down cleanly.*")
-		if all := trail.folder[changes].Segments(); all[len(all)-1].Last != 6 { // with the cluster and the node
+		if all := trail.journals[changes].Segments(); all[len(all)-1].Last != 6 { // including the creation of the cluster and the node
 			t.Errorf("expected 6 changes: %v", all)
 		}
 	})
 }
 
 func TestWhatWasTrimmedIsSaid(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		s.change("a")
 		s.run(s.open("solo"))
 		check(s.ledger.View(s.Context(), meta.Read{}, func(v *meta.View) error {
@@ -54,7 +54,7 @@ func TestWhatWasTrimmedIsSaid(t *testing.T) {
 }
 
 func TestAFloodOfRefusalsIsSummedUp(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		trail := s.open("solo")
 		for i := range 10_001 {
 			trail.Record(&Record{Action: actionLogin, Outcome: refused, UserAgent: "SECRET", Ip: fmt.Sprintf("192.0.2.%d:%d", i/10_000, i)})
@@ -67,7 +67,7 @@ func TestAFloodOfRefusalsIsSummedUp(t *testing.T) {
 }
 
 func TestAFloodFromManyAddressesIsBoundedAndCounted(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		trail := s.open("solo")
 		for i := range 30_000 {
 			trail.Record(&Record{Action: actionLogin, Outcome: refused, Ip: fmt.Sprintf("2001:db8::%x", i%3000)})
@@ -77,14 +77,14 @@ func TestAFloodFromManyAddressesIsBoundedAndCounted(t *testing.T) {
 		for _, r := range found {
 			total += max(r.GetCount(), 1)
 		}
-		if len(found) > 2*damperTotal+damperBurst+1 || total != 30_000 {
+		if len(found) > 2*rateTotal+rateBurst+1 || total != 30_000 {
 			t.Errorf("%d records tell of %d refusals", len(found), total)
 		}
 	})
 }
 
 func TestAFullDiskLosesNoChangeAndCountsTheRest(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		trail := s.open("solo")
 		for _, stream := range streams {
 			check(os.Symlink("/dev/full", filepath.Join(s.dir, "solo", stream+".jsonl")))
@@ -100,10 +100,10 @@ func TestAFullDiskLosesNoChangeAndCountsTheRest(t *testing.T) {
 		s.matches(fmt.Sprint(trail.follower.CatchUp(s.Context()), trail.Check(s.Context())), ".*no space.*cannot write changes.*")
 		check(os.RemoveAll(filepath.Join(s.dir, "solo")))
 		s.finds(trail, "lock", ".* cannot write its newest records.*")
-		check(trail.settle(time.Hour))
+		check(trail.syncAndSeal(time.Hour))
 		s.finds(trail, "lock", "a")
 		_, lost, _, failing := trail.Figures()
-		all := trail.folder[pulls].Segments()
+		all := trail.journals[pulls].Segments()
 		if kept := all[len(all)-1].Last - 1; lost == 0 || kept+lost != pulled || failing {
 			t.Errorf("%d kept, %d lost, failing: %t", kept, lost, failing)
 		}
@@ -111,13 +111,13 @@ func TestAFullDiskLosesNoChangeAndCountsTheRest(t *testing.T) {
 	})
 }
 
-// flaky takes so many lines.
-type flaky struct {
+// flakySink accepts a limited number of lines.
+type flakySink struct {
 	takes int
 	got   []string
 }
 
-func (f *flaky) Send(_ context.Context, line []byte) error {
+func (f *flakySink) Send(_ context.Context, line []byte) error {
 	if f.takes--; f.takes < 0 {
 		return errors.New("down")
 	}
@@ -128,10 +128,10 @@ func (f *flaky) Send(_ context.Context, line []byte) error {
 }
 
 func TestASinkThatWasAwayGetsTheRestOnce(t *testing.T) {
-	inSite(t, func(s *site) {
-		sink := &flaky{}
+	withFixture(t, func(s *fixture) {
+		sink := &flakySink{}
 		s.open("solo")
-		check(os.WriteFile(filepath.Join(s.dir, "solo", "flaky.position"), []byte(`{"pulls": 1}`), 0o600)) // ahead, as after a power cut
+		check(os.WriteFile(filepath.Join(s.dir, "solo", "flaky.position"), []byte(`{"pulls": 1}`), 0o600)) // ahead of the journal, as after a power loss
 		for i, takes := range []int{4, 0, 100} {
 			sink.takes = takes
 			trail := s.open("solo", func(c *Config) { c.Sinks = map[string]Sink{"flaky": sink} })
@@ -150,7 +150,7 @@ func TestASinkThatWasAwayGetsTheRestOnce(t *testing.T) {
 }
 
 func TestRecordsExpireByBothClocks(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		s.change("old")
 		for _, id := range []string{"gone", "solo"} {
 			trail := s.open(id)
@@ -181,14 +181,14 @@ func TestRecordsExpireByBothClocks(t *testing.T) {
 
 func TestPullsGiveWayFirstAndOnlyWithoutACopyAreLost(t *testing.T) {
 	for _, backups := range []bool{true, false} {
-		inSite(t, func(s *site) {
+		withFixture(t, func(s *fixture) {
 			if s.change("a"); !backups {
 				s.archive = nil
 			}
 			trail := s.open("solo", func(c *Config) { c.MaxSize = 4000 })
 			for i := range 20 {
 				trail.Record(pull(fmt.Sprint(i)))
-				check(errors.Join(trail.follower.CatchUp(s.Context()), trail.settle(0), trail.shipper.ship(s.Context())))
+				check(errors.Join(trail.follower.CatchUp(s.Context()), trail.syncAndSeal(0), trail.shipper.ship(s.Context())))
 			}
 			s.finds(s.run(trail), "lock", "a")
 			if _, lost, size, _ := trail.Figures(); size > 4000 || len(s.files("solo/pulls*")) > 15 || (lost == 0) != backups {
@@ -205,7 +205,7 @@ func TestPullsGiveWayFirstAndOnlyWithoutACopyAreLost(t *testing.T) {
 }
 
 func TestANodeThatGivesUpSoonShipsNothing(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		ending := make(chan struct{})
 		time.AfterFunc(10*time.Second, func() { close(ending) })
 		s.run(s.open("solo", func(c *Config) { c.Ending, c.Rotate = ending, time.Second }))

@@ -18,19 +18,19 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-// shelf has a node's own files.
-type shelf interface {
-	// list answers errBehind together with the segments.
+// segmentStore gives access to the segments on one node's disk.
+type segmentStore interface {
+	// list may return errBehind together with the segments.
 	list(context.Context) ([]journal.Segment, error)
-	// read answers fs.ErrNotExist for a file that is gone.
+	// read returns fs.ErrNotExist if the file is gone.
 	read(context.Context, journal.Segment) ([]byte, error)
 }
 
-// folder is a shelf on this machine: the journals by stream.
-type folder map[string]*journal.Journal
+// journals holds the journal of each stream in a local directory. It implements segmentStore.
+type journals map[string]*journal.Journal
 
-func openFolder(dir string, clock func() time.Duration) (f folder, err error) {
-	f = folder{}
+func openJournals(dir string, clock func() time.Duration) (f journals, err error) {
+	f = journals{}
 	for _, stream := range streams {
 		if f[stream], err = journal.Open(journal.Config{Dir: dir, Stream: stream, TimeOf: timeOf, Clock: clock}); err != nil {
 			return nil, err
@@ -39,21 +39,21 @@ func openFolder(dir string, clock func() time.Duration) (f folder, err error) {
 	return f, nil
 }
 
-func (f folder) list(context.Context) (all []journal.Segment, _ error) {
+func (f journals) list(context.Context) (all []journal.Segment, _ error) {
 	for _, stream := range streams {
 		all = append(all, f[stream].Segments()...)
 	}
 	return all, nil
 }
 
-func (f folder) read(_ context.Context, s journal.Segment) ([]byte, error) {
+func (f journals) read(_ context.Context, s journal.Segment) ([]byte, error) {
 	if f[s.Stream] == nil {
 		return nil, fs.ErrNotExist
 	}
 	return f[s.Stream].Read(s.First)
 }
 
-func (f folder) ends() map[string]uint64 {
+func (f journals) ends() map[string]uint64 {
 	ends := map[string]uint64{}
 	for stream, j := range f {
 		ends[stream] = j.End()
@@ -61,21 +61,22 @@ func (f folder) ends() map[string]uint64 {
 	return ends
 }
 
-func (f folder) sealed(stream string) []journal.Segment {
+func (f journals) sealed(stream string) []journal.Segment {
 	return slices.DeleteFunc(f[stream].Segments(), func(s journal.Segment) bool { return s.Open })
 }
 
-// freshTime is how long a node tries to learn of the last changes, and to write them, before it shows what it has.
-const freshTime = 2 * time.Second
+// catchUpTimeout limits each of the two steps before a node lists its segments: learning of the latest changes, and
+// writing them.
+const catchUpTimeout = 2 * time.Second
 
-// running is the shelf of this node.
-type running struct {
-	folder
+// liveStore is the segmentStore of this node. It brings the journals up to date before it lists them.
+type liveStore struct {
+	journals
 	trail *Trail
 }
 
-func (r running) list(ctx context.Context) ([]journal.Segment, error) {
-	if err := r.trail.hangs(); err != nil {
+func (r liveStore) list(ctx context.Context) ([]journal.Segment, error) {
+	if err := r.trail.checkDiskHang(); err != nil {
 		return nil, err
 	}
 	for _, step := range []func(context.Context) error{
@@ -84,37 +85,37 @@ func (r running) list(ctx context.Context) ([]journal.Segment, error) {
 		},
 		r.trail.follower.CatchUp,
 	} {
-		ctx, cancel := context.WithTimeout(ctx, freshTime)
-		_ = step(ctx) // the trail is read also without a quorum, and from a full disk
+		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
+		_ = step(ctx) // the log must be readable without a quorum, and on a full disk
 		cancel()
 	}
-	r.trail.queue.sumUp(time.Second)
+	r.trail.queue.closeWindow(time.Second)
 	r.trail.flush()
-	all, err := r.folder.list(ctx)
+	all, err := r.journals.list(ctx)
 	if r.trail.problem("write") != nil {
 		err = errBehind
 	}
 	return all, err
 }
 
-// Serve offers this node's files to the others.
+// Serve registers the service through which other nodes read this node's segments.
 func (t *Trail) Serve(to grpc.ServiceRegistrar) {
-	auditv1.RegisterTrailServiceServer(to, service{own: running{t.folder, t}})
+	auditv1.RegisterTrailServiceServer(to, trailService{own: liveStore{t.journals, t}})
 }
 
-type service struct {
+type trailService struct {
 	auditv1.UnimplementedTrailServiceServer
-	own shelf
+	own segmentStore
 }
 
-const namesAtOnce = 10_000
+const maxNamesPerMessage = 10_000
 
 // ListSegments implements TrailService.
-func (s service) ListSegments(_ *auditv1.ListSegmentsRequest, to grpc.ServerStreamingServer[auditv1.ListSegmentsResponse]) error {
+func (s trailService) ListSegments(_ *auditv1.ListSegmentsRequest, to grpc.ServerStreamingServer[auditv1.ListSegmentsResponse]) error {
 	all, err := s.own.list(to.Context())
-	for some := range slices.Chunk(all, namesAtOnce) {
+	for chunk := range slices.Chunk(all, maxNamesPerMessage) {
 		out := &auditv1.ListSegmentsResponse{}
-		for _, segment := range some {
+		for _, segment := range chunk {
 			out.Names = append(out.Names, segment.Name())
 		}
 		if err := to.Send(out); err != nil {
@@ -128,8 +129,8 @@ func (s service) ListSegments(_ *auditv1.ListSegmentsRequest, to grpc.ServerStre
 }
 
 // ReadSegment implements TrailService.
-func (s service) ReadSegment(ctx context.Context, req *auditv1.ReadSegmentRequest) (*auditv1.ReadSegmentResponse, error) {
-	segment, _ := journal.ParseName(req.GetName()) // what is none is not found
+func (s trailService) ReadSegment(ctx context.Context, req *auditv1.ReadSegmentRequest) (*auditv1.ReadSegmentResponse, error) {
+	segment, _ := journal.ParseName(req.GetName()) // an invalid name is reported as not found
 	content, err := s.own.read(ctx, segment)
 	if errors.Is(err, fs.ErrNotExist) {
 		err = status.Error(codes.NotFound, err.Error())
@@ -137,13 +138,13 @@ func (s service) ReadSegment(ctx context.Context, req *auditv1.ReadSegmentReques
 	return &auditv1.ReadSegmentResponse{Content: content}, err
 }
 
-// peer is the shelf of another node.
-type peer struct {
+// peerStore is the segmentStore of another node.
+type peerStore struct {
 	dial   func() (grpc.ClientConnInterface, error)
 	client auditv1.TrailServiceClient
 }
 
-func (p *peer) list(ctx context.Context) (all []journal.Segment, err error) {
+func (p *peerStore) list(ctx context.Context) (all []journal.Segment, err error) {
 	conn, err := p.dial()
 	if err != nil {
 		return nil, err
@@ -151,9 +152,9 @@ func (p *peer) list(ctx context.Context) (all []journal.Segment, err error) {
 	p.client = auditv1.NewTrailServiceClient(conn)
 	from, err := p.client.ListSegments(ctx, &auditv1.ListSegmentsRequest{})
 	for err == nil {
-		var some *auditv1.ListSegmentsResponse
-		some, err = from.Recv()
-		for _, name := range some.GetNames() {
+		var chunk *auditv1.ListSegmentsResponse
+		chunk, err = from.Recv()
+		for _, name := range chunk.GetNames() {
 			if s, ok := journal.ParseName(name); ok {
 				all = append(all, s)
 			}
@@ -162,21 +163,21 @@ func (p *peer) list(ctx context.Context) (all []journal.Segment, err error) {
 	if errors.Is(err, io.EOF) {
 		return all, nil
 	}
-	return all, explain(err)
+	return all, fromStatusError(err)
 }
 
-func (p *peer) read(ctx context.Context, s journal.Segment) ([]byte, error) {
-	answer, err := p.client.ReadSegment(ctx, &auditv1.ReadSegmentRequest{Name: s.Name()})
-	return answer.GetContent(), explain(err)
+func (p *peerStore) read(ctx context.Context, s journal.Segment) ([]byte, error) {
+	response, err := p.client.ReadSegment(ctx, &auditv1.ReadSegmentRequest{Name: s.Name()})
+	return response.GetContent(), fromStatusError(err)
 }
 
-// errSilent is of a shelf that is not worth asking again.
-var errSilent = errors.New("is not responding")
+// errUnresponsive means that a node or the archive should not be asked again during this reading.
+var errUnresponsive = errors.New("is not responding")
 
-// errBehind is of a node whose files lack its newest records.
+// errBehind means that a node's files lack its newest records.
 var errBehind = errors.New("it cannot write its newest records; run `pontoon status` on that node for the reason")
 
-func explain(err error) error {
+func fromStatusError(err error) error {
 	switch s := status.Convert(err); s.Code() {
 	case codes.OK:
 		return nil
@@ -189,6 +190,6 @@ func explain(err error) error {
 	case codes.Unknown:
 		return errors.New(s.Message())
 	default:
-		return fmt.Errorf("%w (%s)", errSilent, s.Message())
+		return fmt.Errorf("%w (%s)", errUnresponsive, s.Message())
 	}
 }

@@ -15,7 +15,7 @@ import (
 )
 
 func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		one, two := s.open("solo"), s.open("two")
 		s.change("a", "b")
 		for i, name := range strings.Fields("1 2 3 4") {
@@ -38,7 +38,7 @@ func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
 }
 
 func TestEachFilterNarrows(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		trail := s.open("solo")
 		trail.Record(&Record{Action: "tag.delete", Outcome: refused, User: "ann", Repository: "pay/api", Tags: []string{"x", "v1"}, Ip: "192.0.2.7", Before: "sha256:abcd"})
 		now := timestamppb.Now()
@@ -58,13 +58,14 @@ func TestEachFilterNarrows(t *testing.T) {
 	})
 }
 
-// forge writes a node's only segment of a stream anew, with hashes that fit. Records for which change answers false are left out.
-func (s *site) forge(node, stream string, change func(*Record) bool) {
+// forge rewrites a node's only segment of a stream with valid hashes. It omits the records for which change returns
+// false.
+func (s *fixture) forge(node, stream string, change func(*Record) bool) {
 	file := s.files(node + "/" + stream + "-*")[0]
 	lines := must(journal.Unpack(must(os.ReadFile(file))))
 	check(os.Remove(file))
 	old, _ := journal.ParseName(filepath.Base(file))
-	j := must(openFolder(filepath.Dir(file), func() time.Duration { return old.Clock }))[stream]
+	j := must(openJournals(filepath.Dir(file), func() time.Duration { return old.Clock }))[stream]
 	for line := range bytes.Lines(lines) {
 		if r := decode(line); change(r) {
 			must(j.Append(JSON.entry(r)))
@@ -88,7 +89,7 @@ func TestHashesThatWereComputedAnewAreFound(t *testing.T) {
 		{changes, `gap two .* lacks the lock.acquire .*`, func(r *Record) bool { return r.GetSubject() != "b" }},
 		{pulls, `edit two .* the copy in the backups differ`, blame},
 	} {
-		inSite(t, func(s *site) {
+		withFixture(t, func(s *fixture) {
 			if c.stream == changes {
 				s.archive = nil
 			}
@@ -105,12 +106,12 @@ func TestHashesThatWereComputedAnewAreFound(t *testing.T) {
 
 func TestFilesThatWereRemovedAreFound(t *testing.T) {
 	for which, want := range []string{"record 1 is missing .* did not expire", "record 2 is missing before this file.*", "record 3 is missing at its end"} {
-		inSite(t, func(s *site) {
+		withFixture(t, func(s *fixture) {
 			s.archive = nil
 			trail := s.open("solo")
 			for range 3 {
 				trail.Record(pull("p"))
-				check(trail.settle(0))
+				check(trail.syncAndSeal(0))
 			}
 			check(os.Remove(s.files("solo/pulls-*")[which]))
 			s.verifies(s.run(trail), "gap .* file was removed")
@@ -121,7 +122,7 @@ func TestFilesThatWereRemovedAreFound(t *testing.T) {
 }
 
 func TestARemovedCopyAndARenamedFileAreFound(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		s.run(s.open("solo"))
 		trail, file := s.run(s.open("solo")), s.files("solo/requests-*")[0]
 		check(s.archive.Delete(s.Context(), archivePrefix+"solo/solo/"+filepath.Base(file)))
@@ -133,7 +134,7 @@ func TestARemovedCopyAndARenamedFileAreFound(t *testing.T) {
 }
 
 func TestAReaderThatRestsHoldsNoOtherUp(t *testing.T) {
-	inSite(t, func(s *site) {
+	withFixture(t, func(s *fixture) {
 		s.change("a")
 		trail := s.open("solo")
 		check(trail.Search(s.Context(), nil, func(*adminv1.SearchAuditResponse) error {

@@ -39,20 +39,20 @@ func check(err error) {
 	}
 }
 
-// site is the trails of nodes over one ledger, in simulated time. The node "solo" leads.
-type site struct {
+// fixture holds the audit logs of several nodes over one ledger, in simulated time. The node "solo" is the leader.
+type fixture struct {
 	*testing.T
 	dir     string
 	ledger  *meta.Solo
 	archive blobs.Archive
 	conns   map[string]*grpc.ClientConn
-	// skew is by how much the cluster's clock is ahead of the wall's.
+	// skew is how far the cluster clock is ahead of the wall clock.
 	skew time.Duration
 }
 
-func inSite(t *testing.T, test func(*site)) {
+func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &site{T: t, dir: t.TempDir(), archive: mem.New(5 << 20).Archive(), conns: map[string]*grpc.ClientConn{}}
+		s := &fixture{T: t, dir: t.TempDir(), archive: mem.New(5 << 20).Archive(), conns: map[string]*grpc.ClientConn{}}
 		store := must(kv.OpenMemory())
 		s.ledger = must(meta.NewSolo(store, func() int64 { return time.Now().Add(s.skew).UnixNano() }))
 		t.Cleanup(func() { check(errors.Join(s.ledger.Close(), store.Close())) })
@@ -60,25 +60,25 @@ func inSite(t *testing.T, test func(*site)) {
 	})
 }
 
-func (s *site) propose(c *metav1.Command) uint64 {
+func (s *fixture) propose(c *metav1.Command) uint64 {
 	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "user:ann"}, ClientAddress: "[::ffff:192.0.2.1]:4711"}
 	return must(s.ledger.Propose(s.Context(), c)).GetIndex()
 }
 
-// change takes locks, and answers the index of the last.
-func (s *site) change(names ...string) (index uint64) {
+// change acquires locks, and returns the log index of the last.
+func (s *fixture) change(names ...string) (index uint64) {
 	for _, name := range names {
 		index = s.propose(&metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}})
 	}
 	return index
 }
 
-func (s *site) remove(id string) {
+func (s *fixture) remove(id string) {
 	s.propose(&metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
 }
 
-// open makes a node a member, and opens its trail without running it.
-func (s *site) open(id string, changes ...func(*Config)) *Trail {
+// open adds a node to the cluster, and opens its audit log without running it.
+func (s *fixture) open(id string, changes ...func(*Config)) *Trail {
 	s.propose(&metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Name: id}}}})
 	c := Config{Dir: s.dir, NodeID: id, Ledger: s.ledger, Rotate: time.Hour, Archive: s.archive, Log: slog.New(slog.DiscardHandler),
 		Redact: strings.NewReplacer("SECRET", "***").Replace, Owns: func(context.Context) error { return nil },
@@ -96,15 +96,15 @@ func (s *site) open(id string, changes ...func(*Config)) *Trail {
 	return trail
 }
 
-// run runs a trail for long enough to do each of its jobs, and ends it in order.
-func (s *site) run(t *Trail) *Trail {
-	ctx, cancel := context.WithTimeout(s.Context(), shipAfter+5*tendEvery)
+// run runs an audit log long enough for each of its tasks, and then stops it cleanly.
+func (s *fixture) run(t *Trail) *Trail {
+	ctx, cancel := context.WithTimeout(s.Context(), shipDelay+5*sweepInterval)
 	defer cancel()
 	check(t.Run(ctx))
 	return t
 }
 
-func (s *site) files(pattern string) []string {
+func (s *fixture) files(pattern string) []string {
 	return must(filepath.Glob(filepath.Join(s.dir, pattern)))
 }
 
@@ -112,7 +112,7 @@ func pull(subject string) *Record {
 	return &Record{Action: "manifest.pull", Outcome: accepted, User: "robot:ci", Repository: "a/b", Subject: subject}
 }
 
-func (s *site) search(t *Trail, q *query) (found []*Record, missing []string) {
+func (s *fixture) search(t *Trail, q *query) (found []*Record, missing []string) {
 	check(t.Search(s.Context(), q, func(r *adminv1.SearchAuditResponse) error {
 		found, missing = append(found, r.GetRecords()...), slices.Concat(missing, r.GetMissing(), r.GetLosses())
 		return nil
@@ -120,8 +120,8 @@ func (s *site) search(t *Trail, q *query) (found []*Record, missing []string) {
 	return found, missing
 }
 
-// finds compares the subjects of an action's records, and then what is missing, with a pattern.
-func (s *site) finds(t *Trail, action, want string) {
+// finds matches the subjects of an action's records, followed by the missing parts, against a pattern.
+func (s *fixture) finds(t *Trail, action, want string) {
 	s.Helper()
 	found, missing := s.search(t, &query{Action: action})
 	var got []string
@@ -131,8 +131,8 @@ func (s *site) finds(t *Trail, action, want string) {
 	s.matches(strings.Join(append(got, missing...), " "), want)
 }
 
-// verifies compares the findings, a line each, with a pattern.
-func (s *site) verifies(t *Trail, want string) {
+// verifies matches the findings, one per line, against a pattern.
+func (s *fixture) verifies(t *Trail, want string) {
 	s.Helper()
 	var got []string
 	check(t.Verify(s.Context(), func(r *adminv1.VerifyAuditResponse) error {
@@ -145,7 +145,7 @@ func (s *site) verifies(t *Trail, want string) {
 	s.matches(strings.Join(got, "\n"), want)
 }
 
-func (s *site) matches(got, want string) {
+func (s *fixture) matches(got, want string) {
 	s.Helper()
 	if !regexp.MustCompile("^" + want + "$").MatchString(got) {
 		s.Errorf("got %q, expected %q", got, want)

@@ -14,20 +14,22 @@ import (
 )
 
 const (
-	day         = 24 * time.Hour
-	expireEvery = time.Hour
-	// floorFormat is the subject of a note that says up to where a stream was removed, or had come at a stop.
-	floorFormat = "%s up to record %d"
+	day            = 24 * time.Hour
+	expireInterval = time.Hour
+	// positionFormat is the subject of a note that records up to which line a stream was deleted, or had been written at
+	// a shutdown.
+	positionFormat = "%s up to record %d"
 )
 
-// retention is what a fresh state says of how long to keep.
+// retention is the retention period and the cluster clock, read from up-to-date state.
 type retention struct {
 	keep, clock time.Duration
 	set         *metav1.Stamp
 	index       uint64
 }
 
-// readRetention answers false without a quorum: the retention may have been lengthened meanwhile (AUDIT-4).
+// readRetention returns false without a quorum, because the retention period may have been extended in the meantime
+// (AUDIT-4).
 func readRetention(ctx context.Context, ledger meta.Ledger) (r retention, ok bool) {
 	err := ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, keep, err := v.Followers().AuditRetention()
@@ -37,20 +39,20 @@ func readRetention(ctx context.Context, ledger meta.Ledger) (r retention, ok boo
 	return r, ok && err == nil
 }
 
-// overdue is by how long a segment has outlived the retention; negative if it has not.
+// overdue returns how long ago a segment expired. It is negative if the segment has not expired.
 func (r retention) overdue(s journal.Segment) time.Duration {
 	return min(time.Since(s.To), r.clock-s.Clock) - r.keep
 }
 
-// sweeper removes this node's segments: by age, and before that when they take too much space.
+// sweeper deletes this node's segments when they expire, or earlier if they take too much space.
 type sweeper struct {
 	*Trail
 	expired time.Time
 }
 
 func (s *sweeper) sweep(ctx context.Context) error {
-	err := s.bound()
-	if time.Since(s.expired) < expireEvery {
+	err := s.enforceMaxSize()
+	if time.Since(s.expired) < expireInterval {
 		return err
 	}
 	at := s.cursor()
@@ -69,9 +71,10 @@ func (s *sweeper) sweep(ctx context.Context) error {
 	return err
 }
 
-// expire waits until a day's worth is due, since each time leaves a note, which expires in its turn.
+// expire deletes the expired segments of a stream. It waits until the oldest is a day overdue, because each deletion
+// writes a note, which later expires in turn.
 func (s *sweeper) expire(stream string, r retention) error {
-	all := append(s.shipper.copies(stream), s.folder.sealed(stream)...)
+	all := append(s.shipper.copies(stream), s.journals.sealed(stream)...)
 	slices.SortFunc(all, journal.Segment.Compare)
 	if len(all) == 0 || r.overdue(all[0]) < day {
 		return nil
@@ -83,8 +86,8 @@ func (s *sweeper) expire(stream string, r retention) error {
 		}
 		last = segment
 	}
-	note := s.note(actionExpire, "kept for %d days", r.keep/day)
-	if r.set != nil { // the record of that may be among what goes
+	note := s.newNote(actionExpire, "kept for %d days", r.keep/day)
+	if r.set != nil { // the record of that change may be among the deleted ones
 		note.Reason += fmt.Sprintf(", last set by %s on %s", r.set.GetActor(), time.Unix(0, r.set.GetWallTime()).UTC().Format(time.RFC3339))
 	}
 	if err := s.remove(last, note); err != nil {
@@ -94,33 +97,35 @@ func (s *sweeper) expire(stream string, r retention) error {
 	return nil
 }
 
-// remove notes first, so that Verify never finds less than the notes explain. On a full disk it makes room first.
+// remove deletes a stream up to and including a segment. It writes the note first, so that Verify never finds an
+// unexplained gap. On a full disk it deletes first, to make room for the note.
 func (s *sweeper) remove(through journal.Segment, note *Record) error {
-	note.Subject = fmt.Sprintf(floorFormat, through.Stream, through.Last)
+	note.Subject = fmt.Sprintf(positionFormat, through.Stream, through.Last)
 	noted := s.writeNote(through.Stream, note)
 	if noted != nil && !errors.Is(noted, syscall.ENOSPC) {
 		return noted
 	}
-	if err := s.folder[through.Stream].Remove(through.Last); err != nil || noted == nil {
+	if err := s.journals[through.Stream].Remove(through.Last); err != nil || noted == nil {
 		return err
 	}
 	return s.writeNote(through.Stream, note)
 }
 
-// floorOf reads floorFormat; 0 for any other record.
-func floorOf(note *Record) (through uint64) {
+// notedPosition returns the line number in a note whose subject has positionFormat, or 0 for any other record.
+func notedPosition(note *Record) (through uint64) {
 	if isNote(note) {
-		_, _ = fmt.Sscanf(note.GetSubject(), floorFormat, new(string), &through)
+		_, _ = fmt.Sscanf(note.GetSubject(), positionFormat, new(string), &through)
 	}
 	return through
 }
 
-// bound brings files beyond Config.MaxSize down to nine tenths of it: first by what has a copy, then by what has none.
-func (s *sweeper) bound() error {
+// enforceMaxSize reduces the files to nine tenths of Config.MaxSize if they exceed it. It deletes segments with a copy in
+// the archive first, and then those without.
+func (s *sweeper) enforceMaxSize() error {
 	var size int64
 	sizes, order := map[string]int64{}, streams
 	for _, stream := range streams {
-		for _, segment := range s.folder.sealed(stream) {
+		for _, segment := range s.journals.sealed(stream) {
 			size += segment.Size
 			sizes[stream] += segment.Size
 		}
@@ -129,14 +134,14 @@ func (s *sweeper) bound() error {
 	if size <= s.cfg.MaxSize || !s.shipper.tried.Load() {
 		return nil
 	}
-	if sizes[requests] > sizes[pulls] { // a flood of refusals pushes out no pulls
+	if sizes[requests] > sizes[pulls] { // a flood of denials must not displace pulls
 		order = []string{requests, pulls, changes}
 	}
 	for _, lose := range []bool{false, true} {
 		for _, stream := range order {
 			var last journal.Segment
 			var lost uint64
-			all := s.folder[stream].Segments()
+			all := s.journals[stream].Segments()
 			for _, segment := range all[:max(len(all)-1, 0)] {
 				copied := s.shipper.has(segment)
 				if size <= s.cfg.MaxSize/10*9 || !copied && !lose {
@@ -156,9 +161,9 @@ func (s *sweeper) bound() error {
 
 func (s *sweeper) evict(stream string, through journal.Segment, lost uint64) error {
 	if lost == 0 {
-		return s.folder[stream].Remove(through.Last)
+		return s.journals[stream].Remove(through.Last)
 	}
-	note := s.note(actionDrop, "%d %s until %s were removed before their time, and have no copy: the files passed audit.maxsize",
+	note := s.newNote(actionDrop, "%d %s until %s were removed before their time, and have no copy: the files passed audit.maxsize",
 		lost, stream, through.To.UTC().Format(time.RFC3339))
 	note.Count = lost
 	err := s.remove(through, note)
