@@ -7,6 +7,7 @@ import (
 	"errors"
 	"fmt"
 	"net/http"
+	"strings"
 	"time"
 
 	"connectrpc.com/connect"
@@ -17,7 +18,6 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
@@ -142,53 +142,17 @@ func New(c Config) (http.Handler, error) {
 	if c.Ledger != nil {
 		c.Ledger = await.Ledger(c.Ledger)
 	}
-	guard, rules := interceptor{c.Closed, c.Ledger, c.Audit}, newAccessService(c)
-	opts := []connect.HandlerOption{
-		connect.WithInterceptors(guard),
-		connect.WithReadMaxBytes(maxRequestBytes),
+	mux, guard := http.NewServeMux(), interceptor{c.Closed, c.Ledger, c.Audit}
+	for _, newHandler := range newServices(c) {
+		path, handler := newHandler(connect.WithInterceptors(guard), connect.WithReadMaxBytes(maxRequestBytes))
+		mux.Handle(path, handler)
+		for procedure, m := range methods {
+			if m.maxBytes > 0 && strings.HasPrefix(procedure, path) {
+				_, large := newHandler(connect.WithInterceptors(guard), connect.WithReadMaxBytes(m.maxBytes))
+				mux.Handle(guard.authorizeBeforeDecoding(procedure, large))
+			}
+		}
 	}
-	if c.Doctor == nil {
-		c.Doctor = adminv1connect.UnimplementedDoctorServiceHandler{}
-	}
-	var trail adminv1connect.AuditServiceHandler = adminv1connect.UnimplementedAuditServiceHandler{}
-	if c.Audit != nil {
-		trail = auditService{c.Ledger, c.Audit}
-	}
-	mux, history := http.NewServeMux(), historyService{c.Ledger, c.NoDelete, c.Lifecycle}
-	mux.Handle(adminv1connect.NewAuditServiceHandler(trail, opts...))
-	mux.Handle(adminv1connect.NewDoctorServiceHandler(c.Doctor, opts...))
-	mux.Handle(adminv1connect.NewStatusServiceHandler(&statusService{c.Members, c.Ledger, c.Notifier, c.Remotes, c.Fetcher, c.Mirrors, c.ReadOnly}, opts...))
-	images := anatomy.NewSource(c.Store)
-	mux.Handle(adminv1connect.NewRepositoryServiceHandler(&repositoryService{history, images, c.ReadOnly}, opts...))
-	mux.Handle(adminv1connect.NewBrowseServiceHandler(browseService{history, images}, opts...))
-	mux.Handle(adminv1connect.NewHistoryServiceHandler(history, opts...))
-	mux.Handle(adminv1connect.NewCareServiceHandler(careService{history, &measureLimiter{busy: map[string]bool{}}, c.ReadOnly}, opts...))
-	mux.Handle(adminv1connect.NewRetentionServiceHandler(retentionService{history}, opts...))
-	mux.Handle(adminv1connect.NewQuotaServiceHandler(quotaService{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewUsageServiceHandler(usageService{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewFeedServiceHandler(newFeedService(c, history.throttle), opts...))
-	mux.Handle(adminv1connect.NewAdoptServiceHandler(newAdoptService(c), opts...))
-	mux.Handle(adminv1connect.NewProxyServiceHandler(proxyService{c.Ledger, c.Fetcher}, opts...))
-	mux.Handle(adminv1connect.NewPinServiceHandler(pinService{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewLockServiceHandler(&lockService{c.Ledger}, opts...))
-	mux.Handle(adminv1connect.NewWebhookServiceHandler(newWebhookService(c), opts...))
-	mux.Handle(adminv1connect.NewRemoteServiceHandler(newRemoteService(c), opts...))
-	mux.Handle(adminv1connect.NewMirrorServiceHandler(newMirrorService(c), opts...))
-	mux.Handle(adminv1connect.NewVerdictServiceHandler(newVerdictService(c, history), opts...))
-	mux.Handle(adminv1connect.NewResumeServiceHandler(resumeService{c.Ledger, c.Sides}, opts...))
-	mux.Handle(adminv1connect.NewCertificateServiceHandler(certificateService{c.Ledger, c.NoACME}, opts...))
-	mux.Handle(adminv1connect.NewOldStoreServiceHandler(newOldStoreService(c), opts...))
-	mux.Handle(adminv1connect.NewTrustServiceHandler(&trustService{c.Trust}, opts...))
-	mux.Handle(adminv1connect.NewMemberServiceHandler(&memberService{c.Members, c.Membership}, opts...))
-	mux.Handle(adminv1connect.NewCollectionServiceHandler(&gcService{c.Ledger, c.Collector, c.Holds, cyclePollInterval, cycleStartTimeout}, opts...))
-	mux.Handle(adminv1connect.NewSnapshotServiceHandler(&snapshotService{c.Ledger, c.Backups, snapshotPollInterval}, opts...))
-	mux.Handle(adminv1connect.NewAccessServiceHandler(rules, opts...))
-	_, large := adminv1connect.NewAccessServiceHandler(rules, append(opts, connect.WithReadMaxBytes(maxPolicyBytes))...)
-	mux.Handle(guard.authorizeBeforeDecoding(adminv1connect.AccessServiceApplyPolicyProcedure, large))
-	_, large = adminv1connect.NewRetentionServiceHandler(retentionService{history}, append(opts, connect.WithReadMaxBytes(maxPlanBytes))...)
-	mux.Handle(guard.authorizeBeforeDecoding(adminv1connect.RetentionServiceApplyRetentionProcedure, large))
-	_, large = adminv1connect.NewVerdictServiceHandler(newVerdictService(c, history), append(opts, connect.WithReadMaxBytes(maxPolicyBytes))...)
-	mux.Handle(guard.authorizeBeforeDecoding(adminv1connect.VerdictServiceSetVerdictPolicyProcedure, large))
 	return withVersionHeader(mux), nil
 }
 

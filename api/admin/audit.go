@@ -11,6 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 	"github.com/pontoon-registry/pontoon/meta/policy"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -22,9 +23,17 @@ type Audit interface {
 	Verify(ctx context.Context, send func(*adminv1.VerifyAuditResponse) error) error
 }
 
+// auditService implements AuditService.
 type auditService struct {
 	ledger meta.Ledger
 	log    Audit
+}
+
+func newAuditService(c Config) adminv1connect.AuditServiceHandler {
+	if c.Audit == nil {
+		return adminv1connect.UnimplementedAuditServiceHandler{}
+	}
+	return auditService{c.Ledger, c.Audit}
 }
 
 // SearchAudit implements AuditService. An auditor of a pattern gets only its records. Permissions are checked for each message.

@@ -4,6 +4,7 @@ import (
 	"context"
 	"fmt"
 	"slices"
+	"strings"
 	"testing"
 
 	"github.com/pontoon-registry/pontoon/meta/policy"
@@ -62,10 +63,16 @@ func TestCallsAreRecordedUnlessAnEventTellsOfThem(t *testing.T) {
 	if !slices.Equal(o.trail.lines, want) {
 		t.Errorf("got %q, expected %q", o.trail.lines, want)
 	}
-	for name, m := range protoMethods() {
-		p := procedure(m)
-		if verb := rights[p].verb; (verb == policy.Administer || verb == policy.Delete) && name != "Examine" && name != "ListWebhooks" && name != "ListMirrors" && name != "ListRemotes" && name != "GetPause" && changeActions[p]+callActions[p] == "" {
-			t.Errorf("%s needs an action", name)
+}
+
+// TestEachChangeHasAnAuditAction requires an action for every method that needs more than read permission, unless it only reads.
+func TestEachChangeHasAnAuditAction(t *testing.T) {
+	for name := range protoMethods() {
+		m := rowOf(name)
+		reads := strings.HasPrefix(name, "List") || strings.HasPrefix(name, "Get") || name == "Examine"
+		changes := slices.Contains([]policy.Verb{policy.Administer, policy.Delete, policy.Push, policy.Pin}, m.verb) && !reads
+		if changes && m.eventAction+m.callAction == "" || m.eventAction != "" && m.callAction != "" {
+			t.Errorf("%s needs either auditEvent or auditCall in rights.go", name)
 		}
 	}
 }

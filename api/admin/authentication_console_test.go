@@ -3,7 +3,6 @@ package admin
 import (
 	"errors"
 	"net/http"
-	"slices"
 	"strings"
 	"testing"
 
@@ -20,15 +19,16 @@ func (o *accessFixture) visitedBy(id policy.Identity) {
 }
 
 func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
-	own := []string{"ListRepositories", "ListProjects", "ListTokens", "ListVerbs", "CheckAccess"} // they return what anonymous may see
 	for _, id := range []policy.Identity{{}, {Method: methodSocket}, {Subject: policy.Anonymous}} {
 		o := newAccessFixture(t)
 		o.backups.refusal = errors.New("nobody is here to finish a backup")
 		o.visitedBy(id)
-		for _, line := range permitted() {
+		for _, line := range readPermissionCases(t) {
 			for method := range strings.FieldsSeq(line.methods) {
 				got := o.call("socket", method, line.body)
-				harmless := slices.Contains(own, method) && !strings.Contains(got, "pay/") && !strings.Contains(got, "user:")
+				// A read that needs only a login may succeed, with what anonymous may see.
+				m := rowOf(method)
+				harmless := m.scope == scopeOwn && m.eventAction+m.callAction == "" && !strings.Contains(got, "pay/") && !strings.Contains(got, "user:")
 				if code := codeIn(got); code != "unauthenticated" && code != "permission_denied" && !harmless {
 					t.Errorf("%s %s by %+v: got %s", method, line.body, id, got)
 				}

@@ -204,7 +204,7 @@ func (h historyService) eachLifeAfter(ctx context.Context, pattern string, after
 				after = lives[len(lives)-1]
 			}
 			lives = slices.DeleteFunc(lives, func(l meta.Life) bool {
-				return !in.covers(l.Repository) || !v.rights.Allows(rightOf(ctx).verb, l.Repository)
+				return !in.covers(l.Repository) || !v.rights.Allows(methodOf(ctx).verb, l.Repository)
 			})
 			return err
 		})

@@ -21,11 +21,11 @@ type interceptor struct {
 }
 
 // checkCall returns an error if the caller may not make the call, or if the node is not ready to serve it.
-func (a interceptor) checkCall(ctx context.Context, procedure string) error {
-	if err := authorizeMethod(ctx, a.ledger, procedure); err != nil {
+func (a interceptor) checkCall(ctx context.Context) error {
+	if err := authorizeMethod(ctx, a.ledger); err != nil {
 		return err
 	}
-	if a.closed == nil || worksDuringOutage(procedure) {
+	if a.closed == nil || methodOf(ctx).worksDuringOutage {
 		return nil
 	}
 	return a.closed()
@@ -92,9 +92,9 @@ func (a interceptor) runCall(ctx context.Context, procedure string, timeout time
 		return toConnectError(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
 			"this call requires the admin socket of the node"))
 	}
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, rightKey{}, rights[procedure]), timeout)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, methodKey{}, methods[procedure]), timeout)
 	defer cancel()
-	if err := a.checkCall(ctx, procedure); err != nil {
+	if err := a.checkCall(ctx); err != nil {
 		return toConnectError(err)
 	}
 	if err := call(ctx); err != nil {

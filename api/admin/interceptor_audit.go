@@ -13,77 +13,12 @@ import (
 
 	"github.com/pontoon-registry/pontoon/meta"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
-	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-var changeActions = map[string]string{
-	adminv1connect.CertificateServiceRenewCertificateProcedure: "certificate.renew",
-
-	adminv1connect.VerdictServiceSetVerdictPolicyProcedure: "verdict.apply",
-	adminv1connect.VerdictServiceSetExemptionProcedure:     "exemption.set",
-	adminv1connect.VerdictServiceSetRevocationProcedure:    "revocation.set",
-
-	adminv1connect.ProxyServiceSetProxyProcedure:    "proxy.set",
-	adminv1connect.ProxyServiceRemoveProxyProcedure: "proxy.remove",
-
-	adminv1connect.MemberServiceRemoveMemberProcedure:         "node.remove",
-	adminv1connect.MemberServiceFinalizeUpgradeProcedure:      "cluster.upgrade",
-	adminv1connect.LockServiceAcquireLockProcedure:            "lock.acquire",
-	adminv1connect.LockServiceRenewLockProcedure:              "lock.acquire",
-	adminv1connect.LockServiceReleaseLockProcedure:            "lock.release",
-	adminv1connect.CollectionServiceRunCycleProcedure:         "gc.request",
-	adminv1connect.SnapshotServiceSaveSnapshotProcedure:       "snapshot.begin",
-	adminv1connect.SnapshotServiceCompleteSnapshotProcedure:   "snapshot.complete",
-	adminv1connect.SnapshotServiceRetireSnapshotProcedure:     "snapshot.retire",
-	adminv1connect.RepositoryServiceRemoveTagProcedure:        "tag.delete",
-	adminv1connect.RepositoryServiceRemoveManifestProcedure:   "manifest.delete",
-	adminv1connect.RepositoryServiceRemoveRepositoryProcedure: "repository.delete",
-	adminv1connect.AccessServiceApplyPolicyProcedure:          "policy.apply",
-	adminv1connect.AccessServiceCreateRobotProcedure:          "robot.create",
-	adminv1connect.AccessServiceRemoveRobotProcedure:          "robot.remove",
-	adminv1connect.AccessServiceRotateRobotProcedure:          "secret.issue",
-	adminv1connect.AccessServiceCreateTokenProcedure:          "secret.issue",
-	adminv1connect.AccessServiceRevokeSecretProcedure:         "secret.revoke",
-	adminv1connect.AccessServiceDisableSubjectProcedure:       "account.disable",
-	adminv1connect.AccessServiceForgetUserProcedure:           "account.forget",
-	adminv1connect.AuditServiceSetAuditRetentionProcedure:     "audit.keep",
-	adminv1connect.WebhookServiceCreateWebhookProcedure:       "webhook.create",
-	adminv1connect.WebhookServiceRemoveWebhookProcedure:       "webhook.remove",
-	adminv1connect.WebhookServiceResendEventsProcedure:        "webhook.resend",
-	adminv1connect.ResumeServiceResumeClusterProcedure:        "cluster.resume",
-	adminv1connect.MirrorServiceCreateMirrorProcedure:         "mirror.create",
-	adminv1connect.MirrorServiceRemoveMirrorProcedure:         "mirror.remove",
-	adminv1connect.MirrorServiceSteerMirrorProcedure:          "mirror.steer",
-	adminv1connect.RemoteServiceAddRemoteProcedure:            "remote.add",
-	adminv1connect.RemoteServiceChangeRemoteProcedure:         "remote.change",
-	adminv1connect.RemoteServiceRemoveRemoteProcedure:         "remote.remove",
-	adminv1connect.HistoryServiceRestoreProcedure:             "repository.restore",
-	adminv1connect.HistoryServiceEmptyTrashProcedure:          "trash.empty",
-	adminv1connect.RetentionServiceSetRetentionProcedure:      "retention.set",
-	adminv1connect.RetentionServiceApplyRetentionProcedure:    "retention.run",
-	adminv1connect.OldStoreServiceDecideOldStoreProcedure:     "store.settle",
-	adminv1connect.CareServiceSetFreezeProcedure:              "freeze.set",
-	adminv1connect.CareServicePromoteProcedure:                "tag.push",
-	adminv1connect.QuotaServiceSetQuotaProcedure:              "quota.set",
-	adminv1connect.PinServiceSetPinProcedure:                  "pin.set",
-}
-
-var callActions = map[string]string{
-	adminv1connect.MemberServiceLeaveClusterProcedure:       "node.leave",
-	adminv1connect.MemberServiceTransferLeadershipProcedure: "cluster.transfer",
-	adminv1connect.CollectionServiceGiveUpRestoreProcedure:  "gc.giveup",
-	adminv1connect.CollectionServiceAdoptStoreProcedure:     "gc.adopt",
-	adminv1connect.CollectionServiceVerifyStoreProcedure:    "gc.verify",
-	adminv1connect.AdoptServiceAdoptProcedure:               "store.adopt",
-	adminv1connect.SnapshotServiceReadSnapshotProcedure:     "snapshot.read",
-	adminv1connect.AuditServiceSearchAuditProcedure:         "audit.read",
-	adminv1connect.AuditServiceVerifyAuditProcedure:         "audit.verify",
-	adminv1connect.WebhookServiceTestWebhookProcedure:       "webhook.test",
-	adminv1connect.MirrorServiceVerifyMirrorProcedure:       "mirror.verify",
-	adminv1connect.RemoteServiceCheckRemoteProcedure:        "remote.check",
-}
+// actionDeniedRead is the audit action for the denied calls of a method without its own action.
+const actionDeniedRead = "admin.read"
 
 // recordingStream is a stream that keeps its request for the audit record.
 type recordingStream struct {
@@ -102,21 +37,20 @@ func (h *recordingStream) Receive(message any) error {
 
 // recordCall writes the audit record of a call, if it needs one. request is nil if it was not read.
 func (a interceptor) recordCall(ctx context.Context, procedure string, request any, err error) {
-	action, outcome := callActions[procedure], outcomeOf(err)
+	m := methods[procedure]
+	action := cmp.Or(m.callAction, m.eventAction)
 	preview, _ := request.(interface{ GetDryRun() bool })
 	switch {
-	case a.audit == nil, err == nil && (action == "" || preview != nil && preview.GetDryRun()):
+	case a.audit == nil, err == nil && (m.callAction == "" || preview != nil && preview.GetDryRun()):
 		return
 	case action != "":
-	case changeActions[procedure] != "":
-		action = changeActions[procedure]
 	case meta.KindOf(err) == metav1.Kind_KIND_DENIED:
-		action = "admin.read"
+		action = actionDeniedRead
 	default:
 		return
 	}
 	id, _ := identityOf(ctx)
-	r := &auditv1.Record{Action: action, Outcome: outcome, User: id.Name, Method: id.Method, Credential: id.Secret, Subject: path.Base(procedure)}
+	r := &auditv1.Record{Action: action, Outcome: outcomeOf(err), User: id.Name, Method: id.Method, Credential: id.Secret, Subject: path.Base(procedure)}
 	from := originOf(ctx)
 	r.Ip, r.RequestId, r.UserAgent = from.address, from.requestID, from.userAgent
 	r.Rule, _ = meta.RuleOf(err)
@@ -124,7 +58,7 @@ func (a interceptor) recordCall(ctx context.Context, procedure string, request a
 		r.Reason = rejection.Message
 	}
 	describeCall(r, request)
-	if changeActions[procedure] != "" {
+	if m.eventAction != "" {
 		r.Repository = cmp.Or(r.GetRepository(), changedRepositories(request))
 	}
 	a.audit.Record(r)

@@ -8,6 +8,9 @@ import (
 	"fmt"
 	"net/http"
 	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"regexp"
 	"slices"
 	"strings"
 	"testing"
@@ -109,6 +112,9 @@ func procedure(m protoreflect.MethodDescriptor) string {
 	return fmt.Sprintf("/%s/%s", m.Parent().FullName(), m.Name())
 }
 
+// rowOf returns the row of the method with the given name.
+func rowOf(name string) method { return methods[procedure(protoMethods()[name])] }
+
 // call makes a call. The request and the response are JSON with ' in place of ".
 func (o *accessFixture) call(who, method, body string) string {
 	m, kind := protoMethods()[method], "application/json"
@@ -168,102 +174,45 @@ func (o *accessFixture) secret(who, method, body string) meta.SecretItem {
 	return s
 }
 
-// permitted lists the users who may make each call, besides the socket.
-func permitted() []struct{ methods, body, who string } {
-	const all, reviewers = "root auditor lead clerk dev token robot", "root auditor lead clerk"
-	return []struct{ methods, body, who string }{
-		{"GetStatus GetTrust ListMembers ListLocks GetCollection ListCycles PlanCycle ListSnapshots ListUsers", "", "root auditor"},
-		{"RemoveMember TransferLeadership FinalizeUpgrade RunCycle GiveUpRestore VerifyStore AdoptStore", "{'node':'n'}", "root"},
-		{"AcquireLock RenewLock ReleaseLock", "{'name':'l','ttl':'60s','force':true}", "root"},
-		{"SaveSnapshot ReadSnapshot CompleteSnapshot RetireSnapshot", "", "root"},
-		{"Examine", "", "root"},
-		{"Adopt", "{'store':'old','repositories':'pay/**'}", "root"},
-		{"SearchAudit GetAuditRetention", "", reviewers},
-		{"SearchAudit", "{'repository':'hidden/**'}", "root auditor"},
-		{"VerifyAudit", "", "root auditor"},
-		{"RenewCertificate", "{}", "root"},
-		{"SetAuditRetention", "{'keep':'86400s'}", "root"},
-		{"WatchEvents", "", "root auditor lead dev token robot"},
-		{"LeaveCluster", "", ""},
-		{"ListRepositories ListProjects ListTokens", "", all},
-		{"ListTags ListManifests", "{'repository':'pay/api'}", all},
-		{"ListTags ListManifests ListGrants", "{'repository':'hidden/app'}", "root auditor"},
-		{"ListTags ListManifests ListGrants", "{'repository':'hidden/absent'}", "root auditor"},
-		{"RemoveTag RemoveManifest", "{'repository':'pay/api','tag':'old','digest':'$digest','preview':true}", "root lead"},
-		{"RemoveTag", "{'repository':'pay/api','tag':'dev-1'}", "root lead robot"},
-		{"RemoveTag", "{'repository':'pay/api','tag':'absent'}", "root lead"},
-		{"RemoveTag RemoveManifest RemoveRepository", "{'name':'no/such','repository':'no/such','tag':'old','digest':'$digest','preview':true}", "root"},
-		{"ListHistory ListTrash ListPins ListQuotas", "{'repository':'pay/api','repositories':'pay/api','tag':'old','project':'pay'}", all},
-		{"ListHistory ListTrash ListPins ListQuotas", "{'repository':'hidden/app','repositories':'hidden/app','tag':'old','project':'hidden'}", "root auditor"},
-		{"Restore", "{'repositories':'pay/api'}", "root lead dev robot"},
-		{"Restore EmptyTrash SetPin", "{'repositories':'hidden/app','repository':'hidden/app','reference':'old'}", "root"},
-		{"EmptyTrash SetRetention ApplyRetention", "{'project':'pay','plan':{'repositories':'pay/**','clusterId':'solo'}}", "root lead"},
-		{"SetQuota ApplyRetention", "{'project':'pay','plan':{'repositories':'**','clusterId':'solo'}}", "root"},
-		{"GetRetention PlanRetention", "{'repositories':'pay/**'}", reviewers},
-		{"GetUsage", "{'project':'pay'}", all},
-		{"GetUsage", "{'project':'hidden'}", "root auditor"},
-		{"GetUsage", "", "root auditor"},
-		{"ListOldStores", "", "root auditor"},
-		{"DecideOldStore", "{'name':'old','decision':'settle'}", "root"},
-		{"ListFreezes", "", all},
-		{"SetFreeze", "{'repositories':'pay/**'}", "root lead"},
-		{"SetFreeze", "{'repositories':'**'}", "root"},
-		{"MeasureSpace", "", "root auditor lead dev token robot"},
-		{"MeasureSpace", "{'repositories':'hidden/absent'}", "root auditor"},
-		{"Promote", "{'from':'pay/api','reference':'v1','repository':'pay/b','tag':'v1','preview':true}", "root lead dev"},
-		{"Promote", "{'from':'hidden/app','reference':'absent','repository':'pay/b','tag':'dev-1'}", "root"},
-		{"PlanRetention", "", "root auditor"},
-		{"SetPin", "{'repository':'pay/api','reference':'old'}", "root lead robot"},
-		{"SetPin", "{'repository':'pay/api','reference':'old','endAll':true}", "root lead"},
-		{"RemoveRepository", "{'name':'pay/api'}", "root lead"},
-		{"CreateWebhook ListWebhooks TestWebhook ResendEvents RemoveWebhook", "{'name':'pay/w','repositories':'pay/**'}", "root lead"},
-		{"CreateWebhook GetPause ResumeCluster", "{'name':'w','repositories':'**'}", "root"},
-		{"CreateMirror ListMirrors SteerMirror VerifyMirror RemoveMirror", "{'name':'pay/m','rule':{'repositories':'pay/**'}}", "root lead"},
-		{"CreateMirror", "{'name':'m','rule':{'repositories':'**'}}", "root"},
-		{"AddRemote ChangeRemote ListRemotes CheckRemote RemoveRemote", "{'name':'pay/r'}", "root lead"},
-		{"AddRemote ChangeRemote CheckRemote RemoveRemote", "{'name':'r'}", "root"},
-		{"SetProxy RemoveProxy", "{'proxy':{'repositories':'pay/x/**'},'repositories':'pay/x/**'}", "root lead"},
-		{"SetProxy RemoveProxy", "{'proxy':{'repositories':'**'},'repositories':'**'}", "root"},
-		{"GetVerdictPolicy", "", "root auditor"},
-		{"SetVerdictPolicy", "{'policy':{},'preview':true}", "root"},
-		{"ListVerdicts ListExceptions", "", "root auditor lead dev token robot"},
-		{"ListVerdicts ExplainVerdict", "{'repositories':'pay/b','repository':'pay/b','reference':'v1'}", "root lead dev token robot"},
-		{"DescribeImage", "{'repository':'pay/b','reference':'v1'}", "root lead dev token robot"},
-		{"ListVerdicts ExplainVerdict DescribeImage", "{'repositories':'hidden/app','repository':'hidden/app','reference':'old'}", "root auditor"},
-		{"SetExemption SetRevocation", "{'exemption':{'repositories':'pay/**'},'revocation':{'repositories':'pay/**','what':'image','id':'$digest'}}", "root lead"},
-		{"SetExemption SetRevocation", "{'exemption':{'repositories':'**'},'revocation':{'repositories':'**','what':'image','id':'$digest'}}", "root"},
-		{"ListProxies", "", reviewers},
-		{"GetPolicy ListRevisions ListRobots ListGrants", "{'repository':'pay/api'}", reviewers},
-		{"ListVerbs", "{'repositories':'hidden/**'}", all},
-		{"CheckAccess", "{'verb':'pull','repository':'hidden/app'}", all},
-		{"CheckAccess", "{'subject':'user:dev','verb':'pull','repository':'pay/api'}", reviewers + " dev"},
-		{"CheckAccess", "{'subject':'anonymous','verb':'pull','repository':'hidden/app'}", "root auditor"},
-		{"ApplyPolicy", "{'sections':['protect'],'dryRun':true}", "root lead"},
-		{"CreateRobot", "{'name':'a','role':'viewer','repositories':['pay/a']}", "root lead"},
-		{"CreateRobot", "{'name':'b','role':'viewer','repositories':['hidden/a']}", "root"},
-		{"CreateToken", "", reviewers + " dev"},
-		{"CreateToken", "{'user':'dev'}", "dev"},
-		{"ListTokens", "{'user':'dev'}", "root auditor dev"},
-		{"RevokeSecret", "{'subject':'user:dev'}", "root dev"},
-		{"DisableSubject ForgetUser", "{'subject':'user:other'}", "root"},
-		{"RotateRobot RevokeSecret DisableSubject RemoveRobot", "{'name':'hidden','subject':'robot:hidden'}", "root"},
-		{"RotateRobot RevokeSecret DisableSubject RemoveRobot", "{'name':'absent','subject':'robot:absent'}", "root"},
-		{"RotateRobot RevokeSecret DisableSubject RemoveRobot", "{'name':'ci','subject':'robot:ci'}", "root lead"},
+// permissionCase is a line of a file in testdata/permissions: methods, a request, and the users who may send it.
+type permissionCase struct{ methods, body, who string }
+
+// readPermissionCases returns the lines of all files in testdata/permissions.
+func readPermissionCases(t *testing.T) (cases []permissionCase) {
+	t.Helper()
+	files, err := filepath.Glob("testdata/permissions/*.txt")
+	if err != nil || len(files) == 0 {
+		t.Fatalf("no permission files: %v", err)
 	}
+	syntax := regexp.MustCompile(`^([A-Za-z ]+?) (\{.*\})? ?=>(.*)$`)
+	for _, file := range files {
+		text, err := os.ReadFile(file)
+		if err != nil {
+			t.Fatal(err)
+		}
+		for line := range strings.SplitSeq(string(text), "\n") {
+			if m := syntax.FindStringSubmatch(line); m != nil {
+				cases = append(cases, permissionCase{m[1], m[2], m[3]})
+			} else if line != "" && line[0] != '#' {
+				t.Fatalf("%s: expected METHODS {REQUEST} => USERS, got %q", file, line)
+			}
+		}
+	}
+	return cases
 }
 
 func TestEachMethodHasItsLine(t *testing.T) {
 	var tried []string
-	for _, line := range permitted() {
+	for _, line := range readPermissionCases(t) {
 		tried = append(tried, strings.Fields(line.methods)...)
 	}
 	for name, m := range protoMethods() {
-		if _, ok := rights[procedure(m)]; !ok || !slices.Contains(tried, name) {
-			t.Errorf("%s needs a line in rights, and one in permitted", name)
+		if _, ok := methods[procedure(m)]; !ok || !slices.Contains(tried, name) {
+			t.Errorf("%s needs a row in rights.go, and a line in a file in testdata/permissions", name)
 		}
 	}
-	if len(rights) != len(protoMethods()) {
-		t.Errorf("%d lines for %d methods", len(rights), len(protoMethods()))
+	if len(methods) != len(protoMethods()) {
+		t.Errorf("%d lines for %d methods", len(methods), len(protoMethods()))
 	}
 }
 
@@ -271,7 +220,7 @@ func TestEachMethodIsForThoseWhoMay(t *testing.T) {
 	for _, who := range strings.Fields("socket root auditor lead clerk dev token robot anonymous nameless bearer") {
 		o := newAccessFixture(t)
 		o.backups.refusal = meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "nobody is here to finish a backup")
-		for _, line := range permitted() {
+		for _, line := range readPermissionCases(t) {
 			want := []string{"permission_denied"}
 			switch {
 			case who == "socket" || slices.Contains(strings.Fields(line.who), who):
@@ -280,7 +229,9 @@ func TestEachMethodIsForThoseWhoMay(t *testing.T) {
 				want = []string{"unauthenticated"}
 			}
 			for method := range strings.FieldsSeq(line.methods) {
-				if got := o.call(who, method, line.body); !slices.Contains(want, codeIn(got)) {
+				if got := o.call(who, method, line.body); strings.HasPrefix(got, "404 ") {
+					t.Fatalf("the service of %s is missing from newServices in rights.go", method)
+				} else if !slices.Contains(want, codeIn(got)) {
 					t.Errorf("%s %s by %s: got %s, expected one of %q", method, line.body, who, got, want)
 				}
 			}
@@ -314,9 +265,11 @@ func (m hookedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.R
 func TestNothingIsDoneFromAfarByAStaleStateOrAnEndedLogin(t *testing.T) {
 	o := newAccessFixture(t)
 	each := func(code string) {
-		for _, line := range permitted() {
-			for _, method := range without(strings.Fields(line.methods), []string{"LeaveCluster"}) {
-				o.want("root", method, line.body, code)
+		for _, line := range readPermissionCases(t) {
+			for _, method := range strings.Fields(line.methods) {
+				if rowOf(method).scope != scopeSocket {
+					o.want("root", method, line.body, code)
+				}
 			}
 		}
 	}
