@@ -21,15 +21,26 @@ const (
 // pullActions are written to the pulls stream if they succeed.
 var pullActions = []string{"manifest.pull", "manifest.head", "blob.pull"}
 
-// Actions returns the names of all actions that a record can have, sorted.
-func Actions() []string {
-	all := slices.Concat(meta.ActionNames(), pullActions, []string{
+// defaultAdminActions is used if no admin actions are configured. It keeps released callers working, and needs no new entries.
+var defaultAdminActions = []string{
+	"admin.read", "audit.read", "audit.verify", "cluster.transfer", "gc.adopt", "gc.giveup", "gc.verify", "mirror.verify",
+	"node.leave", "remote.check", "snapshot.read", "webhook.test",
+}
+
+// Actions is ActionsWith for the default admin actions.
+func Actions() []string { return ActionsWith(nil) }
+
+// ActionsWith returns the names of all actions that a record can have, sorted. See Config.AdminActions for adminActions.
+func ActionsWith(adminActions []string) []string {
+	if adminActions == nil {
+		adminActions = defaultAdminActions
+	}
+	all := slices.Concat(meta.ActionNames(), adminActions, pullActions, []string{
 		actionLogin, actionStart, actionStop, actionGap, actionExpire, actionDrop,
-		"blob.head", "tag.list", "referrer.list", "repository.list", "webhook.test", "remote.check", "mirror.verify",
-		"admin.read", "audit.read", "audit.verify", "snapshot.read", "node.leave", "cluster.transfer", "gc.adopt", "gc.giveup", "gc.verify",
+		"blob.head", "tag.list", "referrer.list", "repository.list",
 	})
 	slices.Sort(all)
-	return all
+	return slices.Compact(all)
 }
 
 // recordOf converts an event to a record. The result is the same on every node.

@@ -24,7 +24,8 @@ type filter struct {
 }
 
 // newFilter rejects a request that cannot match any record, because an empty result would be misleading.
-func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
+func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, error) {
+	actions := ActionsWith(adminActions)
 	invalid := func(format string, args ...any) (*filter, error) {
 		return nil, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_UNSPECIFIED, format, args...)
 	}
@@ -44,8 +45,8 @@ func newFilter(q *adminv1.SearchAuditRequest) (*filter, error) {
 		return invalid("repository: %v", pattern)
 	case strings.ContainsAny(q.GetTag(), ":/@ "):
 		return invalid("tag: got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
-	case !slices.ContainsFunc(Actions(), f.hasAction):
-		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s", q.GetAction(), strings.Join(Actions(), ", "))
+	case !slices.ContainsFunc(actions, f.hasAction):
+		return invalid("action: got %.50q, expected one of these, or the part before or after the dot: %s", q.GetAction(), strings.Join(actions, ", "))
 	case !slices.Contains([]string{"", accepted, refused, failed}, q.GetOutcome()):
 		return invalid("outcome: got %.50q, expected accepted, refused or failed", q.GetOutcome())
 	case strings.Contains(q.GetUser(), "*"), !slices.Contains(userKinds, strings.TrimSuffix(q.GetUser(), withoutKind(q.GetUser()))):

@@ -105,6 +105,9 @@ func (s *source) hasAllFrom(from journal.Segment) bool {
 
 // Reading is the set of audit logs that one search or verification reads. It is not safe for concurrent use.
 type Reading struct {
+	// AdminActions is like Config.AdminActions. Set it after ReadFolder.
+	AdminActions []string
+
 	sources []*source
 	// archive is nil if there is none or it does not respond.
 	archive blobs.Archive
@@ -167,6 +170,7 @@ func (t *Trail) withReading(ctx context.Context, allCopies bool, use func(*Readi
 			"this node is already serving %d audit log queries: try again, or use another node", maxReadings)
 	}
 	r, c := &Reading{archive: t.cfg.Archive, byID: map[string]*source{}, removalChecked: map[string]bool{}, cpu: t.cpu}, readCluster(ctx, t.cfg.Ledger)
+	r.AdminActions = t.cfg.AdminActions
 	if c.system == nil {
 		r.reportMissing("all other nodes: this node is not in a cluster")
 		r.archive = nil

@@ -143,3 +143,11 @@ func TestAReaderThatRestsHoldsNoOtherUp(t *testing.T) {
 		}))
 	})
 }
+
+func TestASearchAcceptsTheConfiguredAdminActions(t *testing.T) {
+	withFixture(t, func(s *fixture) {
+		trail := s.open("solo", func(c *Config) { c.AdminActions = []string{"note.set"} })
+		trail.Record(&Record{Action: "note.set", Outcome: accepted, Subject: "found"})
+		s.finds(s.run(trail), "note.set", "found")
+	})
+}

@@ -20,7 +20,7 @@ const maxRecordsPerMessage, sendInterval = 500, 2 * time.Second
 
 // Search runs Reading.Search on the audit logs of all nodes.
 func (t *Trail) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
-	if _, err := newFilter(q); err != nil {
+	if _, err := newFilter(q, t.cfg.AdminActions); err != nil {
 		return err
 	}
 	return t.withReading(ctx, false, func(r *Reading) error { return r.Search(ctx, q, send) })
@@ -29,7 +29,7 @@ func (t *Trail) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send 
 // Search sends the matching records, oldest first, and each change only once. It stops at the first error from send, and
 // rejects an invalid filter with KIND_INVALID. Its memory use does not grow with the result.
 func (r *Reading) Search(ctx context.Context, q *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
-	f, err := newFilter(q)
+	f, err := newFilter(q, r.AdminActions)
 	if err != nil {
 		return err
 	}

@@ -52,6 +52,9 @@ type Config struct {
 	Dir, NodeID string
 	Ledger      meta.Ledger
 	Format      Format
+	// AdminActions are the actions that the admin API records for its calls. A search for an unknown action is rejected. The
+	// default is the actions of the first releases.
+	AdminActions []string
 	// Pulls selects the pulls to record: "none", "manifests", or "all", which includes blobs.
 	Pulls string
 	// Rotate is the age at which a segment is sealed, and can then be shipped.

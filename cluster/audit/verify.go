@@ -174,7 +174,7 @@ func (v *verification) checkNotes(s *source, p part, lines []byte) (deletedThrou
 // compareMembers compares the changes streams of the members, which must be equal. This detects an edit after which the
 // hash chain was recomputed.
 func (v *verification) compareMembers(ctx context.Context, members []*source) {
-	all, _ := newFilter(nil) // an empty request is valid
+	all, _ := newFilter(nil, nil) // an empty request is valid
 	s := &scan{Reading: v.Reading, batchSender: v.batchSender, filter: all}
 	var lists []iter.Seq[*Record]
 	for _, m := range members {
