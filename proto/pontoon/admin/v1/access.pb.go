@@ -26,7 +26,7 @@ const (
 
 type GetPolicyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent: the newest.
+	// Defaults to the latest revision.
 	Revision      *uint64 `protobuf:"varint,1,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -71,9 +71,9 @@ func (x *GetPolicyRequest) GetRevision() uint64 {
 
 type GetPolicyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// As ApplyPolicy takes it: without owners and retired robots.
+	// The policy in the form that ApplyPolicy accepts, without owners and retired robots.
 	Policy *v1.Policy `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	// The caller reviews only some repositories, so entries may be left out.
+	// True if the caller may review only some repositories, so that entries may be missing.
 	Partial       bool `protobuf:"varint,2,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -125,7 +125,7 @@ func (x *GetPolicyResponse) GetPartial() bool {
 
 type ListRevisionsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1000; 0 is 100. A page may have fewer, or none, and yet be followed by another.
+	// 1 to 1000; 0 means 100. A page may be short or empty and still be followed by another page.
 	PageSize      int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -233,7 +233,7 @@ type Revision struct {
 	Revision  uint64                 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Applied   *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=applied,proto3" json:"applied,omitempty"`
 	AppliedBy string                 `protobuf:"bytes,3,opt,name=applied_by,json=appliedBy,proto3" json:"applied_by,omitempty"`
-	// Empty where the revision before is no longer kept.
+	// Empty if the previous revision is no longer stored.
 	Changes       []*EntryChange `protobuf:"bytes,4,rep,name=changes,proto3" json:"changes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -297,15 +297,15 @@ func (x *Revision) GetChanges() []*EntryChange {
 	return nil
 }
 
-// EntryChange is what happens to one group, rule, protection or robot.
+// EntryChange describes the change of one group, rule, protection or robot.
 type EntryChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// groups, rules, protect or robots.
+	// One of groups, rules, protect or robots.
 	Section string `protobuf:"bytes,1,opt,name=section,proto3" json:"section,omitempty"`
 	Name    string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// added, changed or removed.
+	// One of added, changed or removed.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Empty where only an order changes.
+	// Empty if only an order changes.
 	Fields        []*FieldChange `protobuf:"bytes,4,rep,name=fields,proto3" json:"fields,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -429,16 +429,16 @@ func (x *FieldChange) GetAdded() []string {
 	return nil
 }
 
-// PolicyChange is a change of the rules, made or previewed.
+// PolicyChange describes an applied or previewed change of the access policy.
 type PolicyChange struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What it was compared with.
+	// The revision that the new policy was compared with.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Whether it made the revision after that.
+	// True if the change was applied as the next revision.
 	Applied  bool           `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
 	Changes  []*EntryChange `protobuf:"bytes,3,rep,name=changes,proto3" json:"changes,omitempty"`
 	Warnings []string       `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// Where it ends the rule "initial".
+	// The permissions that users lose, if the change removes the rule "initial".
 	Losses        []*RightsLoss `protobuf:"bytes,5,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -509,13 +509,13 @@ func (x *PolicyChange) GetLosses() []*RightsLoss {
 	return nil
 }
 
-// RightsLoss is what users of the htpasswd file lose alike.
+// RightsLoss lists users of the htpasswd file who lose the same permissions.
 type RightsLoss struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Users []string               `protobuf:"bytes,1,rep,name=users,proto3" json:"users,omitempty"`
-	// What they may no longer do everywhere.
+	// The permissions that they no longer have on all repositories.
 	Verbs []string `protobuf:"bytes,2,rep,name=verbs,proto3" json:"verbs,omitempty"`
-	// What rules still give them, in words.
+	// A description of the permissions that other rules still grant them.
 	Keeps         string `protobuf:"bytes,3,opt,name=keeps,proto3" json:"keeps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -575,13 +575,13 @@ func (x *RightsLoss) GetKeeps() string {
 type ApplyPolicyRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy *v1.Policy             `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Which lists of policy count, also when they are empty: groups, rules, protect, robots.
+	// The sections of policy to replace, even if they are empty: groups, rules, protect, robots.
 	Sections []string `protobuf:"bytes,2,rep,name=sections,proto3" json:"sections,omitempty"`
-	// The revision of the preview. Absent: whichever is the newest.
+	// The revision that the preview returned. Defaults to the latest revision.
 	Revision   *uint64 `protobuf:"varint,3,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	EndInitial bool    `protobuf:"varint,4,opt,name=end_initial,json=endInitial,proto3" json:"end_initial,omitempty"`
 	DryRun     bool    `protobuf:"varint,5,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The policy comes from an answer of GetPolicy that was partial. An admin of ** is warned of that.
+	// True if the policy is based on a partial GetPolicy response. An admin of ** then gets a warning.
 	Partial       bool `protobuf:"varint,6,opt,name=partial,proto3" json:"partial,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -705,13 +705,14 @@ func (x *ApplyPolicyResponse) GetChange() *PolicyChange {
 
 type CheckAccessRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A subject, group:NAME, everybody or anonymous. Empty: the caller.
+	// A subject, group:NAME, everybody or anonymous. Defaults to the caller.
 	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// list, pull, push, move, delete, review or administer. push is of new content, so it is a move where the tag is there.
+	// One of list, pull, push, move, delete, review or administer. push assumes new content, so it is checked as move if
+	// the tag exists.
 	Verb       string `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
 	Repository string `protobuf:"bytes,3,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string `protobuf:"bytes,4,opt,name=tag,proto3" json:"tag,omitempty"`
-	// The address that a robot comes from. Empty: one of its list.
+	// The source address of a robot. Defaults to one of the robot's allowed addresses.
 	From          string `protobuf:"bytes,5,opt,name=from,proto3" json:"from,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -785,11 +786,12 @@ func (x *CheckAccessRequest) GetFrom() string {
 type CheckAccessResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Allowed bool                   `protobuf:"varint,1,opt,name=allowed,proto3" json:"allowed,omitempty"`
-	// The rule or protection that decided, if one did.
+	// The rule or protection that decided the result, if any.
 	Rule     string   `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
 	Reason   string   `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	Warnings []string `protobuf:"bytes,4,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The subject's groups that rules and protections of the repository name; for who may see the subject, all.
+	// The subject's groups that appear in the repository's rules and protections. A caller who may view the subject gets
+	// all its groups.
 	Groups        []*GroupOrigin `protobuf:"bytes,5,rep,name=groups,proto3" json:"groups,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -860,15 +862,15 @@ func (x *CheckAccessResponse) GetGroups() []*GroupOrigin {
 	return nil
 }
 
-// GroupOrigin says how somebody is in a group.
+// GroupOrigin describes the source of a group membership.
 type GroupOrigin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Group string                 `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
-	// ldap or the name of an issuer. Empty: the section groups of the rules.
+	// ldap or the name of an issuer. Empty for the groups section of the access policy.
 	Source string `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	// When what the source says of them changed last.
+	// When the source's data about the user last changed.
 	Changed *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=changed,proto3" json:"changed,omitempty"`
-	// The deciding rule names it.
+	// True if the deciding rule names this group.
 	Decides       bool `protobuf:"varint,4,opt,name=decides,proto3" json:"decides,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -934,7 +936,8 @@ func (x *GroupOrigin) GetDecides() bool {
 
 type ListVerbsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name, or a pattern for all that it matches. Empty: on any repository at all.
+	// A repository name, or a pattern to check all matching repositories. If empty, a permission on any repository is
+	// listed.
 	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -979,7 +982,7 @@ func (x *ListVerbsRequest) GetRepositories() string {
 
 type ListVerbsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of list, pull, push, delete, pin, review and administer.
+	// A subset of list, pull, push, delete, pin, review and administer.
 	Verbs         []string `protobuf:"bytes,1,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1074,7 +1077,7 @@ func (x *ListGrantsRequest) GetTag() string {
 	return ""
 }
 
-// ListGrantsResponse is bounded by the size of the policy and of the htpasswd file.
+// ListGrantsResponse is not paged. Its size is limited by the size of the policy and of the htpasswd file.
 type ListGrantsResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Grants        []*Grant               `protobuf:"bytes,1,rep,name=grants,proto3" json:"grants,omitempty"`
@@ -1135,15 +1138,15 @@ func (x *ListGrantsResponse) GetWarnings() []string {
 	return nil
 }
 
-// Grant is what one subject may do with a repository or tag.
+// Grant lists the permissions of one subject on a repository or tag.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A subject, everybody, anonymous, or a group whose members are not known.
+	// A subject, everybody, anonymous, or a group whose members are unknown.
 	Subject string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// As CheckAccess has them.
+	// Permissions, named as in CheckAccessRequest.
 	Verbs []string `protobuf:"bytes,2,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	Rules []string `protobuf:"bytes,3,rep,name=rules,proto3" json:"rules,omitempty"`
-	// Those by which these rules and the protections name it.
+	// The groups through which these rules and the protections apply to the subject.
 	Groups        []string `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
 	Notes         []string `protobuf:"bytes,5,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1220,11 +1223,11 @@ type CreateRobotRequest struct {
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Description string                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
 	From        []string               `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
-	// These three make the rule robot-NAME. Empty: no rule.
+	// role, repositories and tags create the rule robot-NAME. If they are empty, no rule is created.
 	Role         string   `protobuf:"bytes,4,opt,name=role,proto3" json:"role,omitempty"`
 	Repositories []string `protobuf:"bytes,5,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	Tags         []string `protobuf:"bytes,6,rep,name=tags,proto3" json:"tags,omitempty"`
-	// Absent or 0: the secret never expires.
+	// If absent or 0, the secret never expires.
 	Lifetime      *durationpb.Duration `protobuf:"bytes,7,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1353,13 +1356,13 @@ func (x *CreateRobotResponse) GetIssued() *IssuedSecret {
 	return nil
 }
 
-// IssuedSecret is the only time that a secret is told.
+// IssuedSecret contains a new secret. The secret cannot be retrieved again.
 type IssuedSecret struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	Id      string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Secret  string                 `protobuf:"bytes,3,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Absent: never.
+	// Absent if the secret never expires.
 	Expires       *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
 	Warnings      []string               `protobuf:"bytes,5,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1434,12 +1437,12 @@ func (x *IssuedSecret) GetWarnings() []string {
 type RotateRobotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// How long its other secrets go on at most. Absent or 0: they are revoked.
+	// The maximum time for which the robot's other secrets remain valid. If absent or 0, they are revoked.
 	Overlap *durationpb.Duration `protobuf:"bytes,2,opt,name=overlap,proto3" json:"overlap,omitempty"`
-	// Absent: that of its newest secret. 0: it never expires.
+	// Defaults to the lifetime of the robot's newest secret. 0 means that the secret never expires.
 	Lifetime *durationpb.Duration `protobuf:"bytes,3,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
-	// The id of the newest secret that the caller has seen, empty for none: with a newer one there, none is made (aborted).
-	// It counts from command version 9 on.
+	// The ID of the newest secret that the caller has seen, or empty if it has seen none. If a newer secret exists, the
+	// call returns ABORTED. Ignored before command version 9.
 	Newest        *string `protobuf:"bytes,4,opt,name=newest,proto3,oneof" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1550,7 +1553,7 @@ func (x *RotateRobotResponse) GetIssued() *IssuedSecret {
 type RemoveRobotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As in ApplyPolicyRequest.
+	// See ApplyPolicyRequest.revision.
 	Revision      *uint64 `protobuf:"varint,2,opt,name=revision,proto3,oneof" json:"revision,omitempty"`
 	DryRun        bool    `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1654,10 +1657,10 @@ func (x *RemoveRobotResponse) GetChange() *PolicyChange {
 
 type ListRobotsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1000; 0 is 100.
+	// 1 to 1000; 0 means 100.
 	PageSize  int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// Only this one.
+	// If set, only this robot is listed.
 	Name          string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1771,13 +1774,13 @@ type Robot struct {
 	Name        string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Description string                 `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
 	From        []string               `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
-	// It cannot log in: somebody disabled it, or it is retired.
+	// True if the robot cannot log in, because it is disabled or retired.
 	Disabled bool `protobuf:"varint,4,opt,name=disabled,proto3" json:"disabled,omitempty"`
-	// The rules no longer name it.
+	// True if the policy no longer contains the robot.
 	Retired bool `protobuf:"varint,5,opt,name=retired,proto3" json:"retired,omitempty"`
-	// The oldest first.
+	// Oldest first.
 	Secrets []*Secret `protobuf:"bytes,6,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// Those whose ID tokens it logs in with.
+	// The issuers whose ID tokens the robot can log in with.
 	Issuers       []string `protobuf:"bytes,7,rep,name=issuers,proto3" json:"issuers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1862,20 +1865,21 @@ func (x *Robot) GetIssuers() []string {
 	return nil
 }
 
-// Secret is what is known of a robot's secret or a personal token.
+// Secret is the metadata of a robot's secret or a personal token.
 type Secret struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Subject     string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	Id          string                 `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	Description string                 `protobuf:"bytes,3,opt,name=description,proto3" json:"description,omitempty"`
-	// active, replaced (it works, and the robot has a newer one), suspended (its user has left the directory), expired or revoked.
+	// One of active, replaced (still valid, but the robot has a newer secret), suspended (the user is no longer in the
+	// directory), expired or revoked.
 	State     string                 `protobuf:"bytes,4,opt,name=state,proto3" json:"state,omitempty"`
 	Created   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
 	CreatedBy string                 `protobuf:"bytes,6,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	// Absent: never.
+	// Absent if the secret never expires.
 	Expires  *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=expires,proto3" json:"expires,omitempty"`
 	LastUsed *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
-	// It expires within 14 days, and somebody may miss it.
+	// True if the secret expires within 14 days and may still be needed.
 	ExpiresSoon   bool      `protobuf:"varint,9,opt,name=expires_soon,json=expiresSoon,proto3" json:"expires_soon,omitempty"`
 	Limit         *v1.Limit `protobuf:"bytes,10,opt,name=limit,proto3" json:"limit,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1984,16 +1988,16 @@ func (x *Secret) GetLimit() *v1.Limit {
 
 type CreateTokenRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: the caller. Only the socket names another.
+	// Defaults to the caller. Only a call on the local socket may name another user.
 	User        string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
 	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
-	// The most that it opens. Empty: whatever its user may do, wherever they may.
+	// role and repositories restrict the token. If they are empty, the token has all of the user's permissions.
 	Role         string   `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	Repositories []string `protobuf:"bytes,4,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// Absent: 90 days. 0: it never expires.
+	// Defaults to 90 days. 0 means that the token never expires.
 	Lifetime *durationpb.Duration `protobuf:"bytes,5,opt,name=lifetime,proto3" json:"lifetime,omitempty"`
-	// The id of the newest secret that the caller has seen, empty for none: with a newer one there, none is made (aborted).
-	// It counts from command version 9 on.
+	// The ID of the newest secret that the caller has seen, or empty if it has seen none. If a newer secret exists, the
+	// call returns ABORTED. Ignored before command version 9.
 	Newest        *string `protobuf:"bytes,6,opt,name=newest,proto3,oneof" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2117,9 +2121,9 @@ func (x *CreateTokenResponse) GetIssued() *IssuedSecret {
 
 type ListTokensRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: all that the caller may see.
+	// If empty, the tokens of all users that the caller may view are listed.
 	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	// In users: 1 to 1000; 0 is 100.
+	// The number of users on a page: 1 to 1000; 0 means 100.
 	PageSize      int32  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2229,7 +2233,7 @@ func (x *ListTokensResponse) GetNextPageToken() string {
 	return ""
 }
 
-// RevokeSecretRequest names a secret by its id, all secrets of a subject, or both.
+// RevokeSecretRequest selects one secret by ID, all secrets of a subject, or one secret by both.
 type RevokeSecretRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -2285,7 +2289,7 @@ func (x *RevokeSecretRequest) GetId() string {
 type RevokeSecretResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// How many had not been revoked before.
+	// The number of secrets that were not already revoked.
 	Revoked       int32 `protobuf:"varint,2,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2337,7 +2341,7 @@ func (x *RevokeSecretResponse) GetRevoked() int32 {
 
 type ListUsersRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1000; 0 is 100.
+	// 1 to 1000; 0 means 100.
 	PageSize      int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2440,19 +2444,20 @@ func (x *ListUsersResponse) GetNextPageToken() string {
 	return ""
 }
 
-// User is a name of the asked node's htpasswd file, of the rules, of a secret or an account, or one that is disabled.
+// User is a user who appears in the responding node's htpasswd file or in the policy, has a secret or an external
+// account, or is disabled.
 type User struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Name       string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	InHtpasswd bool                   `protobuf:"varint,2,opt,name=in_htpasswd,json=inHtpasswd,proto3" json:"in_htpasswd,omitempty"`
 	Disabled   bool                   `protobuf:"varint,3,opt,name=disabled,proto3" json:"disabled,omitempty"`
 	Groups     []string               `protobuf:"bytes,4,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Personal tokens that have not ended.
+	// The number of personal tokens that have not expired or been revoked.
 	Tokens   int32                  `protobuf:"varint,5,opt,name=tokens,proto3" json:"tokens,omitempty"`
 	LastUsed *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
-	// ldap or the name of an issuer, if they are known elsewhere.
+	// ldap or the name of an issuer, for a user of an external identity provider.
 	Source string `protobuf:"bytes,7,opt,name=source,proto3" json:"source,omitempty"`
-	// The directory no longer has them.
+	// True if the user is no longer in the directory.
 	Absent        bool `protobuf:"varint,8,opt,name=absent,proto3" json:"absent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2546,7 +2551,7 @@ func (x *User) GetAbsent() bool {
 
 type ForgetUserRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// user:NAME.
+	// The user, as user:NAME.
 	Subject       string `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2628,7 +2633,7 @@ func (*ForgetUserResponse) Descriptor() ([]byte, []int) {
 type DisableSubjectRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Let it in again instead.
+	// If true, the subject is enabled instead.
 	Enable        bool `protobuf:"varint,2,opt,name=enable,proto3" json:"enable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2681,7 +2686,7 @@ func (x *DisableSubjectRequest) GetEnable() bool {
 type DisableSubjectResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Warnings []string               `protobuf:"bytes,1,rep,name=warnings,proto3" json:"warnings,omitempty"`
-	// The personal tokens that worked just before a user was disabled.
+	// The number of personal tokens that were valid just before the user was disabled.
 	EndedTokens   int32 `protobuf:"varint,2,opt,name=ended_tokens,json=endedTokens,proto3" json:"ended_tokens,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,16 +23,16 @@ const (
 
 type AdoptRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name under the setting stores.
+	// The name of an entry in the stores setting.
 	Store string `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
-	// A pattern; empty is all.
+	// A repository pattern. Defaults to all repositories.
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	DryRun       bool   `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// The remote that is the Harbor of this store: its API says which artifacts and tags there are.
+	// The remote of the Harbor instance that uses this store. Artifacts and tags are then read from Harbor's API.
 	Harbor string `protobuf:"bytes,4,opt,name=harbor,proto3" json:"harbor,omitempty"`
-	// Go on although the store has no tag at all.
+	// Continue even if the store contains no tags.
 	WithoutTags bool `protobuf:"varint,5,opt,name=without_tags,json=withoutTags,proto3" json:"without_tags,omitempty"`
-	// Bring back what was adopted before and has been deleted here.
+	// Import again the images that were imported earlier and then deleted from this registry.
 	Again         bool `protobuf:"varint,6,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -110,14 +110,14 @@ func (x *AdoptRequest) GetAgain() bool {
 	return false
 }
 
-// AdoptResponse comes about once a second.
+// AdoptResponse reports progress about once a second.
 type AdoptResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// From the beginning of the pass. In a dry run they count what would be written.
+	// Totals since the start of the pass. A dry run counts what it would write.
 	Counts *AdoptCounts `protobuf:"bytes,1,opt,name=counts,proto3" json:"counts,omitempty"`
-	// Since the message before.
+	// The notes since the previous message.
 	Notes []*AdoptNote `protobuf:"bytes,2,rep,name=notes,proto3" json:"notes,omitempty"`
-	// Only in the last message.
+	// Set only in the last message.
 	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -176,26 +176,27 @@ func (x *AdoptResponse) GetWarnings() []string {
 
 type AdoptCounts struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the listing.
+	// The number of storage keys listed.
 	Keys         int64 `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
 	Repositories int64 `protobuf:"varint,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Manifests    int64 `protobuf:"varint,3,opt,name=manifests,proto3" json:"manifests,omitempty"`
-	// Those that were not known here. One that several repositories share may be counted again.
+	// The number of blobs that are new to this registry. A blob that several repositories share may be counted more than
+	// once.
 	Blobs         int64 `protobuf:"varint,4,opt,name=blobs,proto3" json:"blobs,omitempty"`
 	Bytes         int64 `protobuf:"varint,5,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	NewTags       int64 `protobuf:"varint,6,opt,name=new_tags,json=newTags,proto3" json:"new_tags,omitempty"`
 	MovedTags     int64 `protobuf:"varint,7,opt,name=moved_tags,json=movedTags,proto3" json:"moved_tags,omitempty"`
 	DeletedTags   int64 `protobuf:"varint,8,opt,name=deleted_tags,json=deletedTags,proto3" json:"deleted_tags,omitempty"`
 	UnchangedTags int64 `protobuf:"varint,9,opt,name=unchanged_tags,json=unchangedTags,proto3" json:"unchanged_tags,omitempty"`
-	// Rows of history.
+	// The number of tag history entries.
 	FormerValues int64 `protobuf:"varint,10,opt,name=former_values,json=formerValues,proto3" json:"former_values,omitempty"`
-	// Tags that were written here, and stay so.
+	// The number of tags that were written in this registry and are therefore not overwritten.
 	KeptTags int64 `protobuf:"varint,11,opt,name=kept_tags,json=keptTags,proto3" json:"kept_tags,omitempty"`
-	// What could not be adopted.
+	// The failed_ fields count items that could not be imported.
 	FailedTags         int64 `protobuf:"varint,12,opt,name=failed_tags,json=failedTags,proto3" json:"failed_tags,omitempty"`
 	FailedManifests    int64 `protobuf:"varint,13,opt,name=failed_manifests,json=failedManifests,proto3" json:"failed_manifests,omitempty"`
 	FailedRepositories int64 `protobuf:"varint,14,opt,name=failed_repositories,json=failedRepositories,proto3" json:"failed_repositories,omitempty"`
-	// Blobs that were lost, and whose objects are back.
+	// The number of blobs that were marked lost and whose objects exist again.
 	RegainedBlobs int64 `protobuf:"varint,15,opt,name=regained_blobs,json=regainedBlobs,proto3" json:"regained_blobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -336,11 +337,11 @@ func (x *AdoptCounts) GetRegainedBlobs() int64 {
 	return 0
 }
 
-// AdoptNote tells of something that was passed over.
+// AdoptNote describes an item that was skipped.
 type AdoptNote struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// A tag or a digest; empty for the repository as a whole.
+	// A tag or a digest. Empty if the note applies to the whole repository.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
 	// One of: missing, damaged, schema1, name, refused, kept, deleted, uploads.
 	Kind          string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`

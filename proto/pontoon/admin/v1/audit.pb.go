@@ -24,25 +24,25 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// A record must match each field that is set.
+// SearchAuditRequest selects the records that match every field that is set.
 type SearchAuditRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With or without its kind: robot:ci, or ci.
+	// A name with or without its kind: robot:ci or ci.
 	User string `protobuf:"bytes,1,opt,name=user,proto3" json:"user,omitempty"`
-	// Names, or patterns as in rules.
+	// repository and tag are names, or patterns as in access rules.
 	Repository string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string `protobuf:"bytes,3,opt,name=tag,proto3" json:"tag,omitempty"`
-	// Whole, or its noun, or its verb.
+	// A complete action such as tag.push, or only the part before or after the dot.
 	Action  string `protobuf:"bytes,4,opt,name=action,proto3" json:"action,omitempty"`
 	Outcome string `protobuf:"bytes,5,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// An address or a range.
+	// An IP address or a CIDR range.
 	Ip string `protobuf:"bytes,6,opt,name=ip,proto3" json:"ip,omitempty"`
-	// Before or after the act; its beginning is enough.
+	// A digest before or after the change. A prefix is sufficient.
 	Digest string `protobuf:"bytes,7,opt,name=digest,proto3" json:"digest,omitempty"`
-	// From since on, and before until.
+	// The time range. since is inclusive and until is exclusive.
 	Since *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=since,proto3" json:"since,omitempty"`
 	Until *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=until,proto3" json:"until,omitempty"`
-	// A word of the subject, such as a robot or a lock.
+	// A word in the record's subject, such as the name of a robot or a lock.
 	Subject       string `protobuf:"bytes,10,opt,name=subject,proto3" json:"subject,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -151,9 +151,9 @@ func (x *SearchAuditRequest) GetSubject() string {
 type SearchAuditResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Records []*v1.Record           `protobuf:"bytes,1,rep,name=records,proto3" json:"records,omitempty"`
-	// Why the answer may be incomplete: nodes that did not answer, files that could not be read.
+	// Reasons why the result may be incomplete: nodes that did not respond, and files that could not be read.
 	Missing []string `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
-	// What the trails of that time say is lost for good.
+	// Permanent losses of records that the audit logs report for the time range.
 	Losses        []string `protobuf:"bytes,3,rep,name=losses,proto3" json:"losses,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -250,7 +250,7 @@ type VerifyAuditResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Findings []*AuditFinding        `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
 	Missing  []string               `protobuf:"bytes,2,rep,name=missing,proto3" json:"missing,omitempty"`
-	// What was verified since the message before.
+	// The amounts verified since the previous message.
 	Lines         uint64 `protobuf:"varint,3,opt,name=lines,proto3" json:"lines,omitempty"`
 	Nodes         uint32 `protobuf:"varint,4,opt,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -317,7 +317,7 @@ func (x *VerifyAuditResponse) GetNodes() uint32 {
 
 type AuditFinding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// gap, edit or order; loss is a gap that the node has recorded itself.
+	// One of gap, edit, order or loss. A loss is a gap that the node itself recorded.
 	Kind          string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Node          string `protobuf:"bytes,2,opt,name=node,proto3" json:"node,omitempty"`
 	File          string `protobuf:"bytes,3,opt,name=file,proto3" json:"file,omitempty"`
@@ -423,9 +423,9 @@ func (*GetAuditRetentionRequest) Descriptor() ([]byte, []int) {
 type GetAuditRetentionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Keep  *durationpb.Duration   `protobuf:"bytes,1,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Longer than keep for a week after that was shortened.
+	// The effective retention period. After keep is shortened, the previous value stays in effect for a week.
 	InForce *durationpb.Duration `protobuf:"bytes,2,opt,name=in_force,json=inForce,proto3" json:"in_force,omitempty"`
-	// Empty for the default.
+	// Empty if the default applies.
 	SetBy         string                 `protobuf:"bytes,3,opt,name=set_by,json=setBy,proto3" json:"set_by,omitempty"`
 	Set           *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=set,proto3" json:"set,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -492,7 +492,7 @@ func (x *GetAuditRetentionResponse) GetSet() *timestamppb.Timestamp {
 
 type SetAuditRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whole days, 1 to 3660.
+	// A whole number of days, from 1 to 3660.
 	Keep          *durationpb.Duration `protobuf:"bytes,1,opt,name=keep,proto3" json:"keep,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,10 +26,11 @@ type ListProjectsRequest struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	PageSize  int32                  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string                 `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// A part of the name, in either case.
+	// A case-insensitive substring of the name.
 	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
 	Order  Order  `protobuf:"varint,4,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
-	// Only this project. One in which the caller sees nothing is left out, unless they may list all of it.
+	// If set, only this project is listed. It is omitted if the caller sees no repository in it, unless the caller may list
+	// the whole project.
 	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -160,19 +161,19 @@ func (x *ListProjectsResponse) GetPreviousPageToken() string {
 	return ""
 }
 
-// Project is the first component of names. Names that have only one belong to the project library.
+// Project is the first component of repository names. Names with a single component belong to the project library.
 type Project struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
-	// Sums of the repositories that the caller may list.
+	// Totals over the repositories that the caller may list.
 	Repositories int64 `protobuf:"varint,3,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Bytes        int64 `protobuf:"varint,4,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Manifests    int64 `protobuf:"varint,5,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags         int64 `protobuf:"varint,6,opt,name=tags,proto3" json:"tags,omitempty"`
-	// Absent unless the caller may list all of it.
+	// Absent unless the caller may list the whole project.
 	Quota *ProjectQuota `protobuf:"bytes,7,opt,name=quota,proto3" json:"quota,omitempty"`
-	// What the caller may do on NAME/**, as in ListTagsResponse.
+	// The caller's permissions on NAME/**, named as in ListTagsResponse.
 	Verbs         []string `protobuf:"bytes,8,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -320,25 +321,26 @@ func (x *DescribeImageRequest) GetReference() string {
 type DescribeImageResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Manifest *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// Absent if it was asked for by digest.
+	// Absent if the image was requested by digest.
 	Tag *Tag `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	// Of an index, the layers and configuration of a platform are in the description of that platform's digest.
+	// A summary of the image. To get the layers and configuration of one platform of an index, describe that platform's
+	// digest.
 	Outline     *Outline          `protobuf:"bytes,3,opt,name=outline,proto3" json:"outline,omitempty"`
 	Annotations map[string]string `protobuf:"bytes,4,rep,name=annotations,proto3" json:"annotations,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// In their order, at most 256; and how many there are beside those.
+	// The first 256 layers, in order. unlisted_layers is the number of remaining layers.
 	Layers         []*Layer `protobuf:"bytes,5,rep,name=layers,proto3" json:"layers,omitempty"`
 	UnlistedLayers int32    `protobuf:"varint,6,opt,name=unlisted_layers,json=unlistedLayers,proto3" json:"unlisted_layers,omitempty"`
 	// Absent for an index.
 	Configuration *Configuration `protobuf:"bytes,7,opt,name=configuration,proto3" json:"configuration,omitempty"`
-	// What is attached to it and to its platforms: at most 200 in all, four levels deep.
+	// The manifests attached to the image and its platforms: at most 200 in total, up to four levels deep.
 	Referrers     []*Referrer `protobuf:"bytes,8,rep,name=referrers,proto3" json:"referrers,omitempty"`
 	MoreReferrers bool        `protobuf:"varint,9,opt,name=more_referrers,json=moreReferrers,proto3" json:"more_referrers,omitempty"`
-	// The indexes that name it, at most 10.
+	// Up to 10 indexes that reference the image.
 	Indexes []*Manifest `protobuf:"bytes,10,rep,name=indexes,proto3" json:"indexes,omitempty"`
-	// As in ListTagsResponse.
+	// See ListTagsResponse.verbs.
 	Verbs   []string `protobuf:"bytes,11,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	Proxied bool     `protobuf:"varint,12,opt,name=proxied,proto3" json:"proxied,omitempty"`
-	// Why a part is missing, such as a store that does not answer; a sentence each.
+	// One sentence for each part that is missing, for example because the store did not respond.
 	Gaps          []string `protobuf:"bytes,13,rep,name=gaps,proto3" json:"gaps,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,15 +471,16 @@ type Layer struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Digest    string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	MediaType string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
-	// Bytes, as stored.
+	// The stored size in bytes.
 	Size int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	// The step of the configuration's history that made it.
+	// The step in the configuration's history that created the layer.
 	CreatedBy string `protobuf:"bytes,4,opt,name=created_by,json=createdBy,proto3" json:"created_by,omitempty"`
-	// The name of the file, if an annotation says it.
+	// The file name, if an annotation provides one.
 	Title string `protobuf:"bytes,5,opt,name=title,proto3" json:"title,omitempty"`
-	// The repository does not have it: it is fetched elsewhere or on demand, or was lost.
+	// True if the repository does not have the layer, because it is a foreign layer, is fetched on demand, or was lost.
 	Absent bool `protobuf:"varint,6,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Up to 5 other manifests that need it, in repositories that the caller may pull from; and whether there may be more.
+	// Up to 5 other manifests that use the layer, in repositories that the caller may pull from. more_sharers is true if
+	// there may be more.
 	SharedWith    []*Sharer `protobuf:"bytes,7,rep,name=shared_with,json=sharedWith,proto3" json:"shared_with,omitempty"`
 	MoreSharers   bool      `protobuf:"varint,8,opt,name=more_sharers,json=moreSharers,proto3" json:"more_sharers,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -574,7 +577,7 @@ type Sharer struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// One that names it, or an index above it. May be empty.
+	// A tag of the manifest or of an index that references it. May be empty.
 	Tag           string `protobuf:"bytes,3,opt,name=tag,proto3" json:"tag,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -636,7 +639,7 @@ type Configuration struct {
 	Digest    string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	MediaType string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64                  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	// Of an image. Lists have at most 256 items.
+	// The fields from created to labels are set for container images. Each list has at most 256 items.
 	Created          *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
 	Author           string                 `protobuf:"bytes,5,opt,name=author,proto3" json:"author,omitempty"`
 	User             string                 `protobuf:"bytes,6,opt,name=user,proto3" json:"user,omitempty"`
@@ -647,7 +650,7 @@ type Configuration struct {
 	Ports            []string               `protobuf:"bytes,11,rep,name=ports,proto3" json:"ports,omitempty"`
 	Volumes          []string               `protobuf:"bytes,12,rep,name=volumes,proto3" json:"volumes,omitempty"`
 	Labels           map[string]string      `protobuf:"bytes,13,rep,name=labels,proto3" json:"labels,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Of a chart.
+	// Set for Helm charts.
 	Chart         *Chart `protobuf:"bytes,14,opt,name=chart,proto3" json:"chart,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -849,20 +852,22 @@ func (x *Chart) GetDescription() string {
 	return ""
 }
 
-// Referrer is a manifest that is attached to another: by its subject, by a tag such as sha256-….sig, or as BuildKit does it.
+// Referrer is a manifest that is attached to another manifest: by its subject field, by a tag such as sha256-….sig, or
+// as a BuildKit attestation.
 type Referrer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	// signature, sbom, attestation or other: what it says of itself. VerdictService tells whether a signature counts.
+	// One of signature, sbom, attestation or other, as declared by the manifest itself. VerdictService reports whether a
+	// signature is valid.
 	Kind         string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
 	ArtifactType string `protobuf:"bytes,3,opt,name=artifact_type,json=artifactType,proto3" json:"artifact_type,omitempty"`
-	// Bytes, with its layers.
+	// The size in bytes, including layers.
 	Size     int64                  `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	Pushed   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=pushed,proto3" json:"pushed,omitempty"`
 	PushedBy string                 `protobuf:"bytes,6,opt,name=pushed_by,json=pushedBy,proto3" json:"pushed_by,omitempty"`
-	// The tag that attaches it, if one does.
+	// The tag that attaches the manifest, if any.
 	Tag string `protobuf:"bytes,7,opt,name=tag,proto3" json:"tag,omitempty"`
-	// Set if it is attached to this platform of the index, and not to the index.
+	// Set if the manifest is attached to this platform rather than to the index.
 	Platform      string      `protobuf:"bytes,8,opt,name=platform,proto3" json:"platform,omitempty"`
 	Referrers     []*Referrer `protobuf:"bytes,9,rep,name=referrers,proto3" json:"referrers,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -29,7 +29,7 @@ type Freeze struct {
 	Reason       string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Set          *Act                   `protobuf:"bytes,3,opt,name=set,proto3" json:"set,omitempty"`
 	Until        *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
-	// An admin of this pattern can end it.
+	// An admin of this pattern can delete the freeze.
 	Authority     string `protobuf:"bytes,5,opt,name=authority,proto3" json:"authority,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -182,14 +182,14 @@ func (x *ListFreezesResponse) GetFreezes() []*Freeze {
 
 type SetFreezeRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern; ** is all.
+	// A repository name or pattern. ** matches all repositories.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// What writers are told: one line of at most 200 bytes.
+	// The reason shown to denied clients: one line of at most 200 bytes.
 	Reason string `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
-	// From now; 400 days at most. Absent: end the freeze.
+	// The duration from now, at most 400 days. If absent, the freeze is deleted.
 	Ttl *durationpb.Duration `protobuf:"bytes,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// Only freezes with one of these as set.index are ended (else not found) or replaced (else aborted); 0 matches none. Empty is
-	// no condition. It counts from command version 9 on.
+	// If not empty, a freeze is deleted or replaced only if its set.index is in this list. Otherwise a deletion returns
+	// NOT_FOUND and a replacement returns ABORTED. 0 matches no freeze. Ignored before command version 9.
 	Seen          []uint64 `protobuf:"varint,4,rep,packed,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -255,11 +255,11 @@ func (x *SetFreezeRequest) GetSeen() []uint64 {
 
 type SetFreezeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index from which on it counts.
+	// The log index at which the change takes effect.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Those that stand around or within the pattern now.
+	// The current freezes whose patterns contain, or are contained in, the requested pattern.
 	Freezes []*Freeze `protobuf:"bytes,2,rep,name=freezes,proto3" json:"freezes,omitempty"`
-	// What looks like a mistake, a sentence each.
+	// One sentence for each likely mistake.
 	Warnings      []string `protobuf:"bytes,3,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -318,11 +318,11 @@ func (x *SetFreezeResponse) GetWarnings() []string {
 
 type MeasureSpaceRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern. Empty is **.
+	// A repository name or pattern. Defaults to **.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// project, repository or tag. Empty: project for **, tag for a name, and else repository.
+	// One of project, repository or tag. Defaults to project for **, tag for a name, and repository for other patterns.
 	By string `protobuf:"bytes,2,opt,name=by,proto3" json:"by,omitempty"`
-	// Instead of rows, only the total of this image of one repository: with its platforms, and without what refers to it.
+	// If set, only the total of this image in one repository is returned. It includes platforms, but not referrers.
 	Digest        string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -379,18 +379,18 @@ func (x *MeasureSpaceRequest) GetDigest() string {
 	return ""
 }
 
-// Empty messages come while the node counts.
+// MeasureSpaceResponse is part of the result. The node sends empty messages while it is counting.
 type MeasureSpaceResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The largest first.
+	// Largest first.
 	Rows []*Space `protobuf:"bytes,1,rep,name=rows,proto3" json:"rows,omitempty"`
-	// The rest is in the last message. The total has each blob once.
+	// This and the following fields are set only in the last message. The total counts each blob once.
 	Total *Space `protobuf:"bytes,2,opt,name=total,proto3" json:"total,omitempty"`
 	Index uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	By    string `protobuf:"bytes,4,opt,name=by,proto3" json:"by,omitempty"`
-	// The caller may not pull from **, so a deletion may free less.
+	// True if the caller may not pull from **, so that a deletion may free less than reported.
 	Partial bool `protobuf:"varint,5,opt,name=partial,proto3" json:"partial,omitempty"`
-	// What delays the freeing of bytes, a sentence each.
+	// One sentence for each condition that delays freeing the bytes.
 	Notes         []string `protobuf:"bytes,6,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -468,19 +468,20 @@ func (x *MeasureSpaceResponse) GetNotes() []string {
 	return nil
 }
 
-// Space is in bytes of blobs. size = shared + held + frees.
+// Space is the disk usage of blobs, in bytes. size = shared + held + frees.
 type Space struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A project, a repository, repository:tag, or "repository (untagged)".
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Size int64  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	// Something else needs them too.
+	// Bytes that other content also uses.
 	Shared int64 `protobuf:"varint,3,opt,name=shared,proto3" json:"shared,omitempty"`
-	// Nothing else needs them but images in the trash.
+	// Bytes that are otherwise used only by images in the trash.
 	Held int64 `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`
-	// Nothing else needs them.
+	// Bytes that no other content uses.
 	Frees int64 `protobuf:"varint,5,opt,name=frees,proto3" json:"frees,omitempty"`
-	// Beside size: what only images in the trash need, of which one was here. Not for tags.
+	// Bytes in addition to size that only images in the trash use, at least one of which was deleted from here. Not set for
+	// tags.
 	Trash         int64 `protobuf:"varint,6,opt,name=trash,proto3" json:"trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -561,12 +562,12 @@ func (x *Space) GetTrash() int64 {
 type PromoteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	From  string                 `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// A digest, or a tag for the digest that it names when the call begins.
+	// A digest, or a tag, which is resolved when the call starts.
 	Reference  string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
 	Repository string `protobuf:"bytes,3,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string `protobuf:"bytes,4,opt,name=tag,proto3" json:"tag,omitempty"`
 	Preview    bool   `protobuf:"varint,5,opt,name=preview,proto3" json:"preview,omitempty"`
-	// Replace tags of signatures and attachments also where the target's have entries that the source's lack.
+	// Replace the tags of signatures and attachments even if the target's have entries that the source's lack.
 	ReplaceAttached bool `protobuf:"varint,6,opt,name=replace_attached,json=replaceAttached,proto3" json:"replace_attached,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -647,9 +648,9 @@ func (x *PromoteRequest) GetReplaceAttached() bool {
 type PromoteResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	// What the tag named before; empty if it is new.
+	// The previous digest of the tag. Empty if the tag is new.
 	Before string `protobuf:"bytes,2,opt,name=before,proto3" json:"before,omitempty"`
-	// How many the target lacked.
+	// The numbers of manifests and attachment tags that the target did not have.
 	Manifests    int32 `protobuf:"varint,3,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	AttachedTags int32 `protobuf:"varint,4,opt,name=attached_tags,json=attachedTags,proto3" json:"attached_tags,omitempty"`
 	// Set if a vulnerability rule let the image pass without a scan.

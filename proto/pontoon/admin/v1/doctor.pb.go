@@ -59,9 +59,9 @@ func (*ExamineRequest) Descriptor() ([]byte, []int) {
 
 type ExamineResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ok, warning or problem: the worst that was found.
+	// The most severe result: ok, warning or problem.
 	Verdict string `protobuf:"bytes,1,opt,name=verdict,proto3" json:"verdict,omitempty"`
-	// The worst last.
+	// Ordered by severity, most severe last.
 	Findings      []*Diagnosis `protobuf:"bytes,2,rep,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -114,13 +114,14 @@ func (x *ExamineResponse) GetFindings() []*Diagnosis {
 // Diagnosis is one result of a check.
 type Diagnosis struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// ok; note: worth knowing, and perhaps meant; warning: works, with a risk; problem: fails, or is about to.
+	// One of ok, note (informational, possibly intended), warning (works, but at a risk) or problem (fails or is about to
+	// fail).
 	Level string `protobuf:"bytes,1,opt,name=level,proto3" json:"level,omitempty"`
-	// node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits or config.
+	// One of node, quorum, network, clock, data, disk, fsync, store, bucket, backup, certificate, limits or config.
 	Check string `protobuf:"bytes,2,opt,name=check,proto3" json:"check,omitempty"`
-	// The names of the nodes that it is about; none: the cluster.
+	// The names of the affected nodes. Empty if the result applies to the whole cluster.
 	Nodes []string `protobuf:"bytes,3,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// What was found and what to do, in one line for people.
+	// One human-readable line with the result and the remedy.
 	Text          string `protobuf:"bytes,4,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -25,13 +25,14 @@ const (
 
 type WatchEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A cursor, the id of an event, a log index such as Pontoon-Revision has, or "now". Empty: before the oldest that is kept.
+	// A cursor, an event ID, a log index such as the value of Pontoon-Revision, or "now". If empty, the stream starts at
+	// the oldest stored event.
 	After string `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// Names or patterns; at most 100. Empty: all.
+	// Up to 100 repository names or patterns. Defaults to all repositories.
 	Repositories []string `protobuf:"bytes,2,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// Such as tag.push, or tag for all of that noun. Empty: all.
+	// Actions such as tag.push, or a prefix such as tag. Defaults to all actions.
 	Actions []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
-	// Go on with what happens later. A message comes at least every 10 s.
+	// Keep streaming new events. A message is sent at least every 10 s.
 	Follow        bool `protobuf:"varint,4,opt,name=follow,proto3" json:"follow,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -97,10 +98,10 @@ func (x *WatchEventsRequest) GetFollow() bool {
 
 type WatchEventsResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Comes before the events.
+	// A gap that precedes the events of this message.
 	Gap    *Gap      `protobuf:"bytes,1,opt,name=gap,proto3" json:"gap,omitempty"`
 	Events []*Change `protobuf:"bytes,2,rep,name=events,proto3" json:"events,omitempty"`
-	// Where to go on. It also passes the events that were left out.
+	// The position to resume from. It also advances past events that were filtered out.
 	Cursor        string `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -157,12 +158,13 @@ func (x *WatchEventsResponse) GetCursor() string {
 	return ""
 }
 
-// Gap says that events alone no longer tell how things are: list the tags anew.
+// Gap reports that the events no longer describe the current state. The client must list the tags again.
 type Gap struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// trimmed: events after the cursor are no longer kept. restored: the cluster went back, so events may be undone.
+	// trimmed if events after the cursor are no longer stored. restored if the cluster was restored to an earlier point, so
+	// that events may have been undone.
 	Cause string `protobuf:"bytes,1,opt,name=cause,proto3" json:"cause,omitempty"`
-	// Of the last event that is not kept, or of the restore.
+	// The time of the last trimmed event, or of the restore.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -212,29 +214,29 @@ func (x *Gap) GetTime() *timestamppb.Timestamp {
 	return nil
 }
 
-// Change is one event. Those from before command version 7 lack media type, size, host and user agent.
+// Change is one event. Events from before command version 7 have no media type, size, host or user agent.
 type Change struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// INDEX.N.
+	// The ID, in the form INDEX.N.
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Time       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
 	Action     string                 `protobuf:"bytes,3,opt,name=action,proto3" json:"action,omitempty"`
 	Repository string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,5,opt,name=tag,proto3" json:"tag,omitempty"`
-	// What was pushed or deleted, and what a pushed tag named until then.
+	// digest is the content that was pushed or deleted. before is the previous digest of a pushed tag.
 	Digest string `protobuf:"bytes,6,opt,name=digest,proto3" json:"digest,omitempty"`
 	Before string `protobuf:"bytes,7,opt,name=before,proto3" json:"before,omitempty"`
-	// Of what was pushed. A blob has no media type.
+	// The media type and size of the pushed content. A blob has no media type.
 	MediaType string `protobuf:"bytes,8,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64  `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
-	// The source of a mount, if the caller may pull from it.
+	// The source of a blob mount, if the caller may pull from it.
 	FromRepository string `protobuf:"bytes,10,opt,name=from_repository,json=fromRepository,proto3" json:"from_repository,omitempty"`
 	User           string `protobuf:"bytes,11,opt,name=user,proto3" json:"user,omitempty"`
-	// As the client sent them.
+	// The host and user agent that the client sent.
 	Host      string `protobuf:"bytes,12,opt,name=host,proto3" json:"host,omitempty"`
 	UserAgent string `protobuf:"bytes,13,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
 	RequestId string `protobuf:"bytes,14,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// Of finding.new, whose digest is that of the platform that was scanned.
+	// Set for finding.new. The event's digest is that of the scanned platform.
 	Findings      *v1.NewFindings `protobuf:"bytes,15,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,21 +26,21 @@ const (
 // Cycle is one run of garbage collection.
 type Cycle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index at which it began.
+	// The log index at which the cycle started.
 	Id      uint64          `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	Trigger v1.CycleTrigger `protobuf:"varint,2,opt,name=trigger,proto3,enum=pontoon.meta.v1.CycleTrigger" json:"trigger,omitempty"`
-	// Who asked for it first; empty for the schedule's.
+	// The first user who requested the cycle. Empty for a scheduled cycle.
 	RequestedBy  string                 `protobuf:"bytes,3,opt,name=requested_by,json=requestedBy,proto3" json:"requested_by,omitempty"`
 	Untagged     bool                   `protobuf:"varint,4,opt,name=untagged,proto3" json:"untagged,omitempty"`
 	ForgetEpochs []string               `protobuf:"bytes,5,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
 	Begun        *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=begun,proto3" json:"begun,omitempty"`
-	// Absent while it runs.
+	// Absent while the cycle is running.
 	Ended   *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=ended,proto3" json:"ended,omitempty"`
 	Phase   v1.CyclePhase          `protobuf:"varint,8,opt,name=phase,proto3,enum=pontoon.meta.v1.CyclePhase" json:"phase,omitempty"`
 	Outcome v1.CycleOutcome        `protobuf:"varint,9,opt,name=outcome,proto3,enum=pontoon.meta.v1.CycleOutcome" json:"outcome,omitempty"`
 	Count   *v1.CycleCount         `protobuf:"bytes,10,opt,name=count,proto3" json:"count,omitempty"`
 	Kept    *v1.CycleKept          `protobuf:"bytes,11,opt,name=kept,proto3" json:"kept,omitempty"`
-	// The last trouble; empty without one.
+	// The last error, if any.
 	Trouble       string `protobuf:"bytes,12,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -160,20 +160,21 @@ func (x *Cycle) GetTrouble() string {
 	return ""
 }
 
-// OwnerMark is whose the store is (GC-9). Nothing is deleted from one that is not ours.
+// OwnerMark describes the store's ownership marker (GC-9). A cluster deletes nothing from a store that it does not own.
 type OwnerMark struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether this cluster may delete.
+	// True if this cluster owns the store and may delete from it.
 	Held bool `protobuf:"varint,1,opt,name=held,proto3" json:"held,omitempty"`
-	// Why not, and what to do; empty when held.
+	// If held is false, the reason and the remedy.
 	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
-	// What the mark says; empty without one.
+	// The content of the marker. Empty if there is no marker.
 	Cluster     string `protobuf:"bytes,3,opt,name=cluster,proto3" json:"cluster,omitempty"`
 	Epoch       string `protobuf:"bytes,4,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The log index up to which condemned keys may be gone: a restore below it needs care.
+	// The log index up to which keys marked for deletion may have been deleted. A restore to an earlier index may lack
+	// layers.
 	SweptThrough uint64 `protobuf:"varint,6,opt,name=swept_through,json=sweptThrough,proto3" json:"swept_through,omitempty"`
-	// When this node looked.
+	// When this node last read the marker.
 	Seen          *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -258,13 +259,13 @@ func (x *OwnerMark) GetSeen() *timestamppb.Timestamp {
 	return nil
 }
 
-// Finding is a setting of the bucket that stands against the registry.
+// Finding is a bucket setting that conflicts with the registry.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Layers or uploads that are needed may be lost.
+	// True if the setting can cause the loss of layers or uploads that are in use.
 	Grave bool `protobuf:"varint,2,opt,name=grave,proto3" json:"grave,omitempty"`
-	// What it is, and what to do.
+	// The problem and the remedy.
 	Text          string `protobuf:"bytes,3,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -323,7 +324,7 @@ func (x *Finding) GetText() string {
 
 type GetCollectionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Count too what keeps bytes that no tag needs. It may take some seconds.
+	// Also compute holds, the reasons why unreferenced bytes are kept. This may take several seconds.
 	Holds         bool `protobuf:"varint,1,opt,name=holds,proto3" json:"holds,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -368,26 +369,26 @@ func (x *GetCollectionRequest) GetHolds() bool {
 
 type GetCollectionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The asked node's gc.enabled and gc.schedule: the leader's own count.
+	// gc.enabled and gc.schedule of the responding node. Only the leader's settings take effect.
 	Enabled     bool   `protobuf:"varint,1,opt,name=enabled,proto3" json:"enabled,omitempty"`
 	Schedule    string `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	UnsafeShort bool   `protobuf:"varint,3,opt,name=unsafe_short,json=unsafeShort,proto3" json:"unsafe_short,omitempty"`
-	// Absent while none is asked for.
+	// Absent if no cycle is requested.
 	Requested *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=requested,proto3" json:"requested,omitempty"`
-	// Absent while none runs.
+	// Absent if no cycle is running.
 	Running *Cycle `protobuf:"bytes,5,opt,name=running,proto3" json:"running,omitempty"`
-	// Absent before the first has ended.
+	// Absent until the first cycle has finished.
 	Last     *Cycle     `protobuf:"bytes,6,opt,name=last,proto3" json:"last,omitempty"`
 	Mark     *OwnerMark `protobuf:"bytes,7,opt,name=mark,proto3" json:"mark,omitempty"`
 	Findings []*Finding `protobuf:"bytes,8,rep,name=findings,proto3" json:"findings,omitempty"`
-	// How far back a restore may go: keys condemned later are kept. Absent without a backup.
+	// The oldest restorable point. Keys marked for deletion after it are kept. Absent if there is no backup.
 	Oldest *Restorable `protobuf:"bytes,9,opt,name=oldest,proto3" json:"oldest,omitempty"`
-	// What keeps bytes that no tag needs, if it was asked for.
+	// The reasons why bytes that no tag needs are kept, if requested.
 	Holds []*Hold `protobuf:"bytes,10,rep,name=holds,proto3" json:"holds,omitempty"`
-	// There is more than could be counted in time.
+	// True if the time limit was reached before all holds were counted.
 	HoldsPartial bool `protobuf:"varint,11,opt,name=holds_partial,json=holdsPartial,proto3" json:"holds_partial,omitempty"`
-	// The walk that links manifests of before command version 4 to their layers: nothing is condemned until it has ended. Absent
-	// once it has.
+	// The progress of the migration that links manifests from before command version 4 to their layers. Nothing is marked
+	// for deletion until it finishes. Absent afterwards.
 	Linking       *LinkWalk `protobuf:"bytes,12,opt,name=linking,proto3" json:"linking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -507,17 +508,17 @@ func (x *GetCollectionResponse) GetLinking() *LinkWalk {
 	return nil
 }
 
-// Hold is what keeps bytes in the store that no tag needs.
+// Hold is one reason why bytes that no tag needs remain in the store.
 type Hold struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// untagged, trash, grace, upload, delay, backup, epoch, snapshot: see cluster/gc.
+	// One of untagged, trash, grace, upload, delay, backup, epoch or snapshot. Package cluster/gc defines them.
 	By string `protobuf:"bytes,1,opt,name=by,proto3" json:"by,omitempty"`
-	// Manifests, layers, uploads, keys or backups.
+	// The number of manifests, layers, uploads, keys or backups.
 	Count int64 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
 	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// When the last of it ends by itself; absent where it does not.
+	// When the last of these holds expires. Absent if they do not expire.
 	Until *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=until,proto3" json:"until,omitempty"`
-	// What frees it, for people.
+	// Human-readable instructions for freeing the bytes.
 	Way           string `protobuf:"bytes,5,opt,name=way,proto3" json:"way,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -588,13 +589,13 @@ func (x *Hold) GetWay() string {
 	return ""
 }
 
-// LinkWalk is how far the walk over old manifests has come.
+// LinkWalk is the progress of the migration that links old manifests to their layers.
 type LinkWalk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Manifests that were looked at, and those of them that got links.
+	// The numbers of manifests that were visited, and that received links.
 	Visited int64 `protobuf:"varint,1,opt,name=visited,proto3" json:"visited,omitempty"`
 	Linked  int64 `protobuf:"varint,2,opt,name=linked,proto3" json:"linked,omitempty"`
-	// How much is done, in percent.
+	// The progress in percent.
 	Percent       int32 `protobuf:"varint,3,opt,name=percent,proto3" json:"percent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -654,10 +655,10 @@ func (x *LinkWalk) GetPercent() int32 {
 // Restorable is a point to which the cluster can be restored.
 type Restorable struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The backup's.
+	// The ID of the backup.
 	Backup string `protobuf:"bytes,1,opt,name=backup,proto3" json:"backup,omitempty"`
 	Index  uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// Of its content; when it was opened, while it is not complete.
+	// The time of the backup's content. For an incomplete backup, the time at which it was started.
 	Time          *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=time,proto3" json:"time,omitempty"`
 	Hold          bool                   `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
 	Complete      bool                   `protobuf:"varint,5,opt,name=complete,proto3" json:"complete,omitempty"`
@@ -748,7 +749,7 @@ func (x *Restorable) GetPlace() string {
 
 type ListCyclesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 100; 0: 20.
+	// 1 to 100; 0 means 20.
 	Count         int32 `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -837,7 +838,7 @@ func (x *ListCyclesResponse) GetCycles() []*Cycle {
 
 type RunCycleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Answer again whenever the cycle comes on, until it has ended.
+	// Stream the cycle's progress until it ends.
 	Wait          bool `protobuf:"varint,1,opt,name=wait,proto3" json:"wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -884,9 +885,9 @@ type RunCycleResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The log index of the request.
 	Request uint64 `protobuf:"varint,1,opt,name=request,proto3" json:"request,omitempty"`
-	// Absent while the cycle has not begun.
+	// Absent until the cycle starts.
 	Cycle *Cycle `protobuf:"bytes,2,opt,name=cycle,proto3" json:"cycle,omitempty"`
-	// What comes before all cycles; absent once it has ended.
+	// The migration that must finish before any cycle starts. Absent afterwards.
 	Linking       *LinkWalk `protobuf:"bytes,3,opt,name=linking,proto3" json:"linking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -945,7 +946,7 @@ func (x *RunCycleResponse) GetLinking() *LinkWalk {
 
 type PlanCycleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Also what these epochs of other clusters hold; see AdoptStore.
+	// Also include the objects in these epochs of other clusters; see AdoptStore.
 	ForgetEpochs  []string `protobuf:"bytes,1,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1070,19 +1071,19 @@ func (*PlanCycleResponse_Item) isPlanCycleResponse_Kind() {}
 
 func (*PlanCycleResponse_Sum) isPlanCycleResponse_Kind() {}
 
-// PlanItem is one thing that a cycle would take.
+// PlanItem is one action that a cycle would take.
 type PlanItem struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// delete-manifest, condemn-blob, delete-key, keep-key, delete-orphan, abort-multipart.
+	// One of delete-manifest, condemn-blob (mark for deletion), delete-key, keep-key, delete-orphan or abort-multipart.
 	Action string `protobuf:"bytes,1,opt,name=action,proto3" json:"action,omitempty"`
-	// The manifest or blob; empty for a key that no digest is known of.
+	// The digest of the manifest or blob. Empty if the key's digest is unknown.
 	Digest     string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	Repository string `protobuf:"bytes,3,opt,name=repository,proto3" json:"repository,omitempty"`
-	// The storage key, and the multipart upload under it.
+	// The storage key, and the ID of the multipart upload for that key.
 	Key       string `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
 	Multipart string `protobuf:"bytes,5,opt,name=multipart,proto3" json:"multipart,omitempty"`
 	Bytes     int64  `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Why it goes, or why it must stay for now.
+	// Why the item is deleted, or why it must be kept for now.
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1169,9 +1170,9 @@ func (x *PlanItem) GetReason() string {
 
 type PlanSum struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By action.
+	// Totals by action.
 	Totals map[string]*PlanTotal `protobuf:"bytes,1,rep,name=totals,proto3" json:"totals,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
-	// Why nothing would be deleted from the store all the same; empty when its owner mark is this cluster's.
+	// Why nothing would actually be deleted from the store. Empty if this cluster owns the store.
 	Problem       string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1275,9 +1276,9 @@ func (x *PlanTotal) GetBytes() int64 {
 
 type GiveUpRestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Backups whose content is older are given up.
+	// Backups with older content are expired.
 	Before *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=before,proto3" json:"before,omitempty"`
-	// Only answer what would be.
+	// Report the result without changing anything.
 	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1330,9 +1331,9 @@ func (x *GiveUpRestoreRequest) GetDryRun() bool {
 type GiveUpRestoreResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	GivenUp []*Restorable          `protobuf:"bytes,1,rep,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
-	// On hold: they stay, and so does what they protect.
+	// Backups that are on hold. They and the blobs that they protect are kept.
 	Held []*Restorable `protobuf:"bytes,2,rep,name=held,proto3" json:"held,omitempty"`
-	// How far back a restore may go then; absent when there is no backup left.
+	// The oldest restorable point afterwards. Absent if no backup remains.
 	Oldest        *Restorable `protobuf:"bytes,3,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1391,7 +1392,7 @@ func (x *GiveUpRestoreResponse) GetOldest() *Restorable {
 
 type VerifyStoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Mark layers lost that the store lacks, so that the next push of them heals it.
+	// Mark layers that are missing from the store as lost, so that the next push repairs them.
 	MarkLost      bool `protobuf:"varint,1,opt,name=mark_lost,json=markLost,proto3" json:"mark_lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1532,16 +1533,17 @@ func (*VerifyStoreResponse_Progress) isVerifyStoreResponse_Kind() {}
 
 func (*VerifyStoreResponse_Sum) isVerifyStoreResponse_Kind() {}
 
-// Difference is one thing that is not as it should be.
+// Difference is one inconsistency.
 type Difference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// unrecorded, unfounded, dangling, body, counter, key, missing, size, lost, orphan: see cluster/gc.
+	// One of unrecorded, unfounded, dangling, body, counter, key, missing, size, lost or orphan. Package cluster/gc defines
+	// them.
 	Kind       string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Repository string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Manifest   string `protobuf:"bytes,3,opt,name=manifest,proto3" json:"manifest,omitempty"`
 	Blob       string `protobuf:"bytes,4,opt,name=blob,proto3" json:"blob,omitempty"`
 	Key        string `protobuf:"bytes,5,opt,name=key,proto3" json:"key,omitempty"`
-	// What was expected and what is there.
+	// The expected and the actual value.
 	Text          string `protobuf:"bytes,6,opt,name=text,proto3" json:"text,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1665,16 +1667,16 @@ func (x *VerifyProgress) GetStep() string {
 
 type VerifySum struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index of the state that was computed anew.
+	// The log index of the verified state.
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// What was looked at.
+	// The numbers of items checked.
 	Manifests   int64 `protobuf:"varint,2,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	References  int64 `protobuf:"varint,3,opt,name=references,proto3" json:"references,omitempty"`
 	Blobs       int64 `protobuf:"varint,4,opt,name=blobs,proto3" json:"blobs,omitempty"`
 	Keys        int64 `protobuf:"varint,5,opt,name=keys,proto3" json:"keys,omitempty"`
 	Differences int64 `protobuf:"varint,6,opt,name=differences,proto3" json:"differences,omitempty"`
 	MarkedLost  int64 `protobuf:"varint,7,opt,name=marked_lost,json=markedLost,proto3" json:"marked_lost,omitempty"`
-	// No differences: what waits to be deleted, and what a later cycle deletes.
+	// These are not differences. Unneeded keys are waiting for deletion, and orphan keys are deleted by a later cycle.
 	UnneededKeys  int64      `protobuf:"varint,8,opt,name=unneeded_keys,json=unneededKeys,proto3" json:"unneeded_keys,omitempty"`
 	UnneededBytes int64      `protobuf:"varint,9,opt,name=unneeded_bytes,json=unneededBytes,proto3" json:"unneeded_bytes,omitempty"`
 	OrphanKeys    int64      `protobuf:"varint,10,opt,name=orphan_keys,json=orphanKeys,proto3" json:"orphan_keys,omitempty"`
@@ -1800,16 +1802,16 @@ func (x *VerifySum) GetFindings() []*Finding {
 
 type AdoptStoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster that has the mark; empty only where none has.
+	// The ID of the cluster that owns the store. Empty only if the store has no owner.
 	From string `protobuf:"bytes,1,opt,name=from,proto3" json:"from,omitempty"`
-	// What these epochs hold and this cluster does not know is deleted by the next cycle.
+	// The next cycle deletes the objects in these epochs that this cluster does not reference.
 	ForgetEpochs []string `protobuf:"bytes,2,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
-	// Only answer what would be.
+	// Report the result without changing anything.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Although layers are gone that this cluster needs: they are marked lost.
+	// Take ownership even if layers that this cluster needs are missing. They are marked as lost.
 	AcceptMissing bool `protobuf:"varint,4,opt,name=accept_missing,json=acceptMissing,proto3" json:"accept_missing,omitempty"`
-	// The store that had the layers is gone for good, and this one takes its place: all layers are marked lost. Refused while
-	// another node still has that store.
+	// This store replaces one that is permanently lost, so all layers are marked as lost. Rejected while another node still
+	// uses the old store.
 	NewStore      bool `protobuf:"varint,5,opt,name=new_store,json=newStore,proto3" json:"new_store,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1951,7 +1953,7 @@ type isAdoptStoreResponse_Kind interface {
 }
 
 type AdoptStoreResponse_Search struct {
-	// While layers are looked for.
+	// Progress of the search for missing layers.
 	Search *VerifyStoreResponse `protobuf:"bytes,1,opt,name=search,proto3,oneof"`
 }
 
@@ -1965,16 +1967,16 @@ func (*AdoptStoreResponse_Adoption) isAdoptStoreResponse_Kind() {}
 
 type Adoption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the mark said before; absent without one.
+	// The previous marker. Absent if there was none.
 	Before *OwnerMark `protobuf:"bytes,1,opt,name=before,proto3" json:"before,omitempty"`
-	// What it says now; in a dry run, as before.
+	// The current marker. In a dry run it is the same as before.
 	After *OwnerMark `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
-	// It was ours already.
+	// True if this cluster already owned the store.
 	Needless bool `protobuf:"varint,3,opt,name=needless,proto3" json:"needless,omitempty"`
-	// Layers that this cluster needs may have been swept: they are looked for before the mark is taken.
+	// True if layers that this cluster needs may have been deleted. They are checked before ownership is taken.
 	Search bool  `protobuf:"varint,4,opt,name=search,proto3" json:"search,omitempty"`
 	Lost   int64 `protobuf:"varint,5,opt,name=lost,proto3" json:"lost,omitempty"`
-	// The request for the cycle that forgets epochs; 0 without one.
+	// The log index of the request for the cycle that deletes the epochs, or 0 if there is none.
 	Request       uint64 `protobuf:"varint,6,opt,name=request,proto3" json:"request,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

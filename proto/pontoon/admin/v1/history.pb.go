@@ -22,27 +22,28 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Value is what a tag names or named.
+// Value is the current or a previous digest of a tag.
 type Value struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// Empty for a manifest that was deleted without one.
+	// Empty for a deleted manifest that had no tag.
 	Tag      string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest   string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Since    *Act   `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
 	Restored bool   `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
-	// Absent while it stands.
+	// Absent for the current value.
 	Ended *Act `protobuf:"bytes,6,opt,name=ended,proto3" json:"ended,omitempty"`
-	// moved, deleted, retention, with repository, collected.
+	// How the value ended: moved, deleted, retention, with repository or collected.
 	Ending string `protobuf:"bytes,7,opt,name=ending,proto3" json:"ending,omitempty"`
 	Run    uint64 `protobuf:"varint,8,opt,name=run,proto3" json:"run,omitempty"`
 	Rule   string `protobuf:"bytes,9,opt,name=rule,proto3" json:"rule,omitempty"`
-	// One of these two for a value that has ended. Released is window, quota or emptied.
+	// A value that has ended has one of these two fields. held_until is when it leaves the trash. released is why it has
+	// left the trash: window, quota or emptied.
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
 	Released  string                 `protobuf:"bytes,11,opt,name=released,proto3" json:"released,omitempty"`
-	// It is held, or its image is still there.
+	// True if the value is in the trash or its image still exists.
 	Restorable bool `protobuf:"varint,12,opt,name=restorable,proto3" json:"restorable,omitempty"`
-	// The value belongs to a deleted repository, and another repository has had its name since.
+	// True if the value belongs to a deleted repository whose name has since been reused.
 	NameReused    bool `protobuf:"varint,13,opt,name=name_reused,json=nameReused,proto3" json:"name_reused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -169,7 +170,7 @@ func (x *Value) GetNameReused() bool {
 	return false
 }
 
-// Act says when and by whom.
+// Act records when and by whom a change was made.
 type Act struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -352,9 +353,10 @@ func (x *ListHistoryResponse) GetNextPageToken() string {
 
 type ListTrashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty is **.
+	// Defaults to **.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// 1 to 1000 asks for a page, in which a deleted repository is one value without tag and digest. 0: all, in one stream.
+	// 1 to 1000 requests one page, in which a deleted repository is a single value without tag and digest. 0 streams all
+	// values.
 	PageSize      int32  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -415,7 +417,7 @@ func (x *ListTrashRequest) GetPageToken() string {
 type ListTrashResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Values []*Value               `protobuf:"bytes,1,rep,name=values,proto3" json:"values,omitempty"`
-	// A page may have fewer values, or none, and yet be followed by another.
+	// A page may be short or empty and still be followed by another page.
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -465,23 +467,23 @@ func (x *ListTrashResponse) GetNextPageToken() string {
 	return ""
 }
 
-// Without a moment or a run, a tag or a digest gets its last value that ended, and deleted repositories come back as they
-// were. Tags that were made after the moment stay. If a push has reused the name of a deleted repository, its values are
-// restored into the new repository.
+// RestoreRequest selects the values to restore. Without a point in time or a run, a tag or digest gets its most recent
+// ended value, and deleted repositories are restored as they were. Tags created after the point in time are kept. If a
+// push has reused the name of a deleted repository, its values are restored into the new repository.
 type RestoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// May be empty with a run.
+	// May be empty if run is set.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Only this tag, only values with this digest: in one repository.
+	// tag and digest restrict the restore within one repository.
 	Tag    string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	// At most one of these three. A run of retention is stopped, and what it removed comes back.
+	// Set at most one of to_index, to_time and run. run stops that retention run and restores the tags that it deleted.
 	ToIndex uint64                 `protobuf:"varint,4,opt,name=to_index,json=toIndex,proto3" json:"to_index,omitempty"`
 	ToTime  *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=to_time,json=toTime,proto3" json:"to_time,omitempty"`
 	Run     uint64                 `protobuf:"varint,6,opt,name=run,proto3" json:"run,omitempty"`
-	// Also move tags back that name something else now, unless they were written after the index seen.
+	// Also overwrite tags that now have another digest, unless they were written after the log index seen.
 	Move bool `protobuf:"varint,7,opt,name=move,proto3" json:"move,omitempty"`
-	// The index of the preview. 0: that at which this call begins.
+	// The log index of the preview. 0 means the index at which this call starts.
 	Seen          uint64 `protobuf:"varint,8,opt,name=seen,proto3" json:"seen,omitempty"`
 	Preview       bool   `protobuf:"varint,9,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -583,10 +585,10 @@ func (x *RestoreRequest) GetPreview() bool {
 
 type RestoreResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index at which the call began.
+	// The log index at which the call started.
 	Index    uint64      `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Restored []*Restored `protobuf:"bytes,2,rep,name=restored,proto3" json:"restored,omitempty"`
-	// Why there is nothing to do, where the repositories are as they were asked for.
+	// Explains why there is nothing to restore, if the repositories are already in the requested state.
 	Note          string `protobuf:"bytes,3,opt,name=note,proto3" json:"note,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -646,13 +648,13 @@ func (x *RestoreResponse) GetNote() string {
 type Restored struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Value *Value                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
-	// Why it does not come back; empty if it does.
+	// Why the value is not restored. Empty on success.
 	Refusal string `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
-	// It was in place already.
+	// True if the tag already had this value.
 	Unchanged bool `protobuf:"varint,3,opt,name=unchanged,proto3" json:"unchanged,omitempty"`
-	// The digest that the tag is moved from.
+	// The digest that the restore overwrites.
 	Replaces string `protobuf:"bytes,4,opt,name=replaces,proto3" json:"replaces,omitempty"`
-	// What comes back for it: manifests, and tags of signatures and attachments.
+	// The numbers of manifests, and of signature and attachment tags, that are restored with the value.
 	Manifests     int32 `protobuf:"varint,5,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	AttachedTags  int32 `protobuf:"varint,6,opt,name=attached_tags,json=attachedTags,proto3" json:"attached_tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -733,13 +735,14 @@ func (x *Restored) GetAttachedTags() int32 {
 
 type EmptyTrashRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One of the two.
+	// Set either repositories or project.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Project      string `protobuf:"bytes,2,opt,name=project,proto3" json:"project,omitempty"`
-	// Only this tag, only values with this digest.
+	// tag and digest restrict the values that are deleted.
 	Tag    string `protobuf:"bytes,3,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest string `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
-	// The index of the preview: what has ended since stays. 0: that at which this call begins.
+	// The log index of the preview. Values that entered the trash later are kept. 0 means the index at which this call
+	// starts.
 	Seen          uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
 	Preview       bool   `protobuf:"varint,6,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -878,19 +881,22 @@ func (x *EmptyTrashResponse) GetErasure() *Erasure {
 	return nil
 }
 
-// Erasure says when layers that nothing else needs leave the store.
+// Erasure describes when layers that are no longer referenced are deleted from the store.
 type Erasure struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Who knows a layer's digest can read it until then: gc.grace.
+	// Until this time (gc.grace), a client that knows a layer's digest can still read it.
 	ReadableUntil *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=readable_until,json=readableUntil,proto3" json:"readable_until,omitempty"`
-	// By gc.grace and gc.delay; a cycle of garbage collection must follow each.
+	// The earliest time of deletion, given gc.grace and gc.delay. A garbage collection cycle must run after each of the
+	// two.
 	NotBefore *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
-	// Snapshots that keep the layers and contain the manifests, and when the schedule will have retired the last such one.
+	// The number of snapshots that contain the manifests and keep the layers, and when the schedule will expire the last of
+	// them.
 	Snapshots      int32                  `protobuf:"varint,3,opt,name=snapshots,proto3" json:"snapshots,omitempty"`
 	SnapshotsUntil *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=snapshots_until,json=snapshotsUntil,proto3" json:"snapshots_until,omitempty"`
-	// Those among them that stay until somebody releases them.
+	// The snapshots among these that are on hold, and are kept until they are deleted manually.
 	HeldSnapshots []string `protobuf:"bytes,5,rep,name=held_snapshots,json=heldSnapshots,proto3" json:"held_snapshots,omitempty"`
-	// For people: why the image has not gone with its tag, or what emptying the trash leaves out. Empty if all goes.
+	// A human-readable explanation of why the image is not deleted with its tag, or what emptying the trash does not
+	// delete. Empty if everything is deleted.
 	Remains       string `protobuf:"bytes,6,opt,name=remains,proto3" json:"remains,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

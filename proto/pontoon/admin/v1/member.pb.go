@@ -60,7 +60,7 @@ func (*ListMembersRequest) Descriptor() ([]byte, []int) {
 type ListMembersResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Cluster *ClusterStatus         `protobuf:"bytes,1,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// By id.
+	// Ordered by ID.
 	Members       []*Member `protobuf:"bytes,2,rep,name=members,proto3" json:"members,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -113,9 +113,9 @@ func (x *ListMembersResponse) GetMembers() []*Member {
 type RemoveMemberRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  string                 `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Although it costs the quorum or the last tolerated failure.
+	// Proceed even if the cluster loses its quorum or its ability to tolerate a failure.
 	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
-	// Only answer which node it would be, or why not.
+	// Only report which node would be removed, or why it cannot be removed.
 	DryRun        bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -218,9 +218,9 @@ func (x *RemoveMemberResponse) GetId() string {
 
 type LeaveClusterRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Although it costs the quorum or the last tolerated failure.
+	// Proceed even if the cluster loses its quorum or its ability to tolerate a failure.
 	Force bool `protobuf:"varint,1,opt,name=force,proto3" json:"force,omitempty"`
-	// Only answer whether it may leave.
+	// Only report whether the node may leave.
 	DryRun        bool `protobuf:"varint,2,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -316,7 +316,7 @@ func (x *LeaveClusterResponse) GetId() string {
 
 type TransferLeadershipRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: the leader chooses the voter that lacks least.
+	// If empty, the leader chooses the most up-to-date voter.
 	Node          string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -442,7 +442,7 @@ func (*FinalizeUpgradeRequest) Descriptor() ([]byte, []int) {
 type FinalizeUpgradeResponse struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Before uint32                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`
-	// What it is now; the same when nothing was to be done.
+	// The current version. It equals before if no upgrade was pending.
 	Version       uint32 `protobuf:"varint,2,opt,name=version,proto3" json:"version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,9 +26,9 @@ const (
 
 type CreateMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PROJECT/NAME with the project of the repositories, or NAME for **.
+	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME for **.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Without remote_repositories they have the same names there.
+	// If remote_repositories is empty, the repositories have the same names on the remote.
 	Rule          *v1.MirrorRule `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
 	Paused        bool           `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -89,7 +89,7 @@ func (x *CreateMirrorRequest) GetPaused() bool {
 type CreateMirrorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// From where to where, in words.
+	// A human-readable description of the source and the target.
 	Route         string `protobuf:"bytes,2,opt,name=route,proto3" json:"route,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -141,7 +141,7 @@ func (x *CreateMirrorResponse) GetRoute() string {
 
 type ListMirrorsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only this one, with what has failed.
+	// If set, only this mirror is listed, including its failures.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -232,25 +232,27 @@ type Mirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Rule  *v1.MirrorRule         `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
-	// Empty for an operator.
+	// The creator. Empty if a registry operator created the mirror.
 	Maker   string                 `protobuf:"bytes,3,opt,name=maker,proto3" json:"maker,omitempty"`
 	Created *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
-	// active, failing, stopped or paused, and why.
+	// One of active, failing, stopped or paused. reason explains the state.
 	State  string `protobuf:"bytes,5,opt,name=state,proto3" json:"state,omitempty"`
 	Reason string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The events that concern it and wait. With more_behind there are others, which were not counted or are trimmed.
+	// The number of pending events for this mirror. more_behind is true if further events were not counted or have been
+	// trimmed.
 	EventsBehind int64 `protobuf:"varint,7,opt,name=events_behind,json=eventsBehind,proto3" json:"events_behind,omitempty"`
 	MoreBehind   bool  `protobuf:"varint,8,opt,name=more_behind,json=moreBehind,proto3" json:"more_behind,omitempty"`
-	// The age of the oldest of those, of a run that stands for events, or of a failure.
+	// The age of the oldest pending event, of a run that replaces events, or of a failure.
 	Lag *durationpb.Duration `protobuf:"bytes,9,opt,name=lag,proto3" json:"lag,omitempty"`
-	// When the target was last changed, and when the schedule is next due.
+	// changed is when the mirror last changed the target. next_run is the next scheduled run.
 	Changed *timestamppb.Timestamp `protobuf:"bytes,10,opt,name=changed,proto3" json:"changed,omitempty"`
 	NextRun *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=next_run,json=nextRun,proto3" json:"next_run,omitempty"`
 	Running *MirrorRun             `protobuf:"bytes,12,opt,name=running,proto3" json:"running,omitempty"`
 	LastRun *MirrorRun             `protobuf:"bytes,13,opt,name=last_run,json=lastRun,proto3" json:"last_run,omitempty"`
-	// Since it was made.
+	// Totals since the mirror was created.
 	Count *v1.MirrorCount `protobuf:"bytes,14,opt,name=count,proto3" json:"count,omitempty"`
-	// How many tags have failed and are tried again. With more_failed there are others, for which a run follows.
+	// The number of failed tags that are being retried. more_failed is true if there are further failures, which a later
+	// run retries.
 	Failed        int32            `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
 	MoreFailed    bool             `protobuf:"varint,16,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"`
 	Failures      []*MirrorFailure `protobuf:"bytes,17,rep,name=failures,proto3" json:"failures,omitempty"`
@@ -409,13 +411,13 @@ func (x *Mirror) GetFailures() []*MirrorFailure {
 
 type MirrorRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// first, request, schedule, trimmed or failures.
+	// One of first, request, schedule, trimmed or failures.
 	Reason string `protobuf:"bytes,1,opt,name=reason,proto3" json:"reason,omitempty"`
-	// It began after all requests up to this index.
+	// The run started after all requests up to this log index, and so fulfills them.
 	Answers uint64                 `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`
 	Begun   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=begun,proto3" json:"begun,omitempty"`
 	Ended   *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=ended,proto3" json:"ended,omitempty"`
-	// Where it is.
+	// The repository that the run is processing.
 	Repository    string          `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
 	Count         *v1.MirrorCount `protobuf:"bytes,6,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -497,7 +499,7 @@ func (x *MirrorRun) GetCount() *v1.MirrorCount {
 type MirrorFailure struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// A tag or a digest. Empty: the list of tags.
+	// A tag or a digest. Empty if listing the tags failed.
 	Reference     string                 `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
 	Deletion      bool                   `protobuf:"varint,3,opt,name=deletion,proto3" json:"deletion,omitempty"`
 	Reason        string                 `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -713,7 +715,7 @@ func (x *SteerMirrorRequest) GetSteering() v1.Steering {
 
 type SteerMirrorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// See MirrorRun.answers.
+	// The log index of the request; see MirrorRun.answers.
 	Index         uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Forgotten     int32  `protobuf:"varint,2,opt,name=forgotten,proto3" json:"forgotten,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -767,7 +769,7 @@ func (x *SteerMirrorResponse) GetForgotten() int32 {
 type VerifyMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Do not ask for layers, platforms and signatures.
+	// Compare only tags, and skip layers, platforms and signatures.
 	TagsOnly      bool `protobuf:"varint,2,opt,name=tags_only,json=tagsOnly,proto3" json:"tags_only,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -817,18 +819,18 @@ func (x *VerifyMirrorRequest) GetTagsOnly() bool {
 	return false
 }
 
-// VerifyMirrorResponse has the differences that were found since the one before, and the sums so far.
+// VerifyMirrorResponse contains the differences found since the previous message, and the running totals.
 type VerifyMirrorResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of this cluster's state.
+	// The log index of this cluster's state.
 	Index       uint64              `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Differences []*MirrorDifference `protobuf:"bytes,2,rep,name=differences,proto3" json:"differences,omitempty"`
 	Same        int64               `protobuf:"varint,3,opt,name=same,proto3" json:"same,omitempty"`
-	// Tags of the source that the target lacks, has otherwise or in part, or that could not be compared.
+	// The number of source tags that are missing, different or incomplete on the target, or that could not be compared.
 	Different int64 `protobuf:"varint,4,opt,name=different,proto3" json:"different,omitempty"`
-	// Tags that only the target has.
+	// The number of tags that exist only on the target.
 	Extra int64 `protobuf:"varint,5,opt,name=extra,proto3" json:"extra,omitempty"`
-	// Events that waited at that index.
+	// The number of events that were pending at that log index.
 	EventsBehind  int64 `protobuf:"varint,6,opt,name=events_behind,json=eventsBehind,proto3" json:"events_behind,omitempty"`
 	Done          bool  `protobuf:"varint,7,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -916,15 +918,15 @@ func (x *VerifyMirrorResponse) GetDone() bool {
 
 type MirrorDifference struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By its name in this cluster.
+	// The repository's name in this cluster.
 	Repository string `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	// missing, differs, incomplete, extra or unknown.
+	// One of missing, differs, incomplete, extra or unknown.
 	Kind string `protobuf:"bytes,3,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Digests.
+	// The digests in this cluster (here) and on the remote (there).
 	Here  string `protobuf:"bytes,4,opt,name=here,proto3" json:"here,omitempty"`
 	There string `protobuf:"bytes,5,opt,name=there,proto3" json:"there,omitempty"`
-	// here or there, if that can be told.
+	// The side with the newer value, if known: here or there.
 	Newer         string `protobuf:"bytes,6,opt,name=newer,proto3" json:"newer,omitempty"`
 	Reason        string `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -24,31 +24,31 @@ const (
 
 type Proxy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PREFIX/**, or **.
+	// PREFIX/** or **.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// The name of a remote. Empty in a list: the setting proxy.remoteurl.
+	// The name of a remote. In a list, it is empty for the cache configured by proxy.remoteurl.
 	Remote string `protobuf:"bytes,2,opt,name=remote,proto3" json:"remote,omitempty"`
-	// What stands there in the place of the prefix.
+	// The path that replaces the prefix in the upstream's repository names.
 	Upstream string `protobuf:"bytes,3,opt,name=upstream,proto3" json:"upstream,omitempty"`
-	// Patterns of the upstream's names that may be fetched; at least one.
+	// Patterns of the upstream repositories that may be fetched. At least one is required.
 	Allow []string `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`
-	// The registries that it stands in for, as containerd names them in ?ns=.
+	// The registries that the cache mirrors, as containerd names them in ?ns=.
 	Namespaces []string `protobuf:"bytes,5,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
-	// For how long a confirmed tag is served without asking the upstream.
+	// How long a tag is served after it was confirmed, without contacting the upstream.
 	Fresh *durationpb.Duration `protobuf:"bytes,6,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// For how long after its confirmation a tag is served if the upstream cannot be asked. 0: as long as it is here.
+	// How long a tag is served after it was confirmed, if the upstream is unavailable. 0 means as long as it is cached.
 	Stale *durationpb.Duration `protobuf:"bytes,7,opt,name=stale,proto3" json:"stale,omitempty"`
-	// For how long after its last pull an image stays. 0: for ever.
+	// How long an image is kept after its last pull. 0 means forever.
 	Keep *durationpb.Duration `protobuf:"bytes,8,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Bytes of layers above which images are evicted. 0: no limit.
+	// The total size of layers, in bytes, above which images are evicted. 0 means no limit.
 	Size int64 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
-	// 0 makes a new one. Else it must be that of the proxy which is replaced.
+	// 0 creates a cache. Otherwise it must be the revision of the cache to replace.
 	Revision uint64 `protobuf:"varint,10,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The rest is only listed.
+	// This and the following fields are output only.
 	Set                 *Act  `protobuf:"bytes,11,opt,name=set,proto3" json:"set,omitempty"`
 	FetchedRepositories int64 `protobuf:"varint,12,opt,name=fetched_repositories,json=fetchedRepositories,proto3" json:"fetched_repositories,omitempty"`
 	FetchedTags         int64 `protobuf:"varint,13,opt,name=fetched_tags,json=fetchedTags,proto3" json:"fetched_tags,omitempty"`
-	// Why the upstream did not serve the last request of the node that answers; empty if it did.
+	// Why the upstream failed the responding node's last request. Empty if that request succeeded.
 	Trouble       string `protobuf:"bytes,14,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

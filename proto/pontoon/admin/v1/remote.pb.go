@@ -23,20 +23,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RemoteSettings is a message of its own because the audit trail notes the plain fields of a request.
+// RemoteSettings is a separate message because the audit log records the scalar fields of a request.
 type RemoteSettings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// https://HOST[:PORT][/PATH]
+	// The URL, in the form https://HOST[:PORT][/PATH].
 	Url *string `protobuf:"bytes,1,opt,name=url,proto3,oneof" json:"url,omitempty"`
-	// Both empty: anonymous. The password is kept sealed, and never shown again.
+	// If user and password are empty, access is anonymous. The password is stored encrypted and is never returned.
 	User     *string `protobuf:"bytes,2,opt,name=user,proto3,oneof" json:"user,omitempty"`
 	Password *string `protobuf:"bytes,3,opt,name=password,proto3,oneof" json:"password,omitempty"`
-	// Certificates as PEM, trusted beside the system's.
+	// PEM certificates that are trusted in addition to the system's CAs.
 	Ca *string `protobuf:"bytes,4,opt,name=ca,proto3,oneof" json:"ca,omitempty"`
-	// For the whole cluster; 0 is no limit.
+	// Rate limits for the whole cluster. 0 means no limit.
 	RequestsPerSecond *float64 `protobuf:"fixed64,5,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
 	BytesPerSecond    *int64   `protobuf:"varint,6,opt,name=bytes_per_second,json=bytesPerSecond,proto3,oneof" json:"bytes_per_second,omitempty"`
-	// The admins of all projects may use it.
+	// If true, the admins of every project may use the remote.
 	Shared        *bool `protobuf:"varint,7,opt,name=shared,proto3,oneof" json:"shared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -393,7 +393,7 @@ func (x *ListRemotesResponse) GetRemotes() []*Remote {
 	return nil
 }
 
-// Remote has only name, url and shared for a caller who may use it and not change it.
+// Remote describes a remote. A caller who may use it but not change it gets only name, url and shared.
 type Remote struct {
 	state             protoimpl.MessageState `protogen:"open.v1"`
 	Name              string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -403,10 +403,10 @@ type Remote struct {
 	HasCa             bool                   `protobuf:"varint,5,opt,name=has_ca,json=hasCa,proto3" json:"has_ca,omitempty"`
 	RequestsPerSecond float64                `protobuf:"fixed64,6,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	BytesPerSecond    int64                  `protobuf:"varint,7,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
-	// The first proxies and mirrors that need it.
+	// The first few caches and mirrors that use the remote.
 	UsedBy  []string               `protobuf:"bytes,8,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
 	Changed *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=changed,proto3" json:"changed,omitempty"`
-	// Why the node that answers cannot use it, and what to do.
+	// Why the responding node cannot use the remote, and the remedy.
 	Problem       string `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -515,7 +515,7 @@ func (x *Remote) GetProblem() string {
 type CheckRemoteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// REPOSITORY[:TAG] to look up there, which costs no pull. May be empty.
+	// An optional REPOSITORY[:TAG] to look up on the remote. The lookup does not count against a pull limit.
 	Image         string `protobuf:"bytes,2,opt,name=image,proto3" json:"image,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -567,11 +567,11 @@ func (x *CheckRemoteRequest) GetImage() string {
 
 type CheckRemoteResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty if all went well.
+	// Empty on success.
 	Problem string `protobuf:"bytes,1,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Of the image.
+	// The digest of the image.
 	Digest string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// What the registry has said of its limit on pulls, if anything.
+	// The pull rate limit, if the registry reported one.
 	PullLimit      int64                `protobuf:"varint,3,opt,name=pull_limit,json=pullLimit,proto3" json:"pull_limit,omitempty"`
 	PullsRemaining int64                `protobuf:"varint,4,opt,name=pulls_remaining,json=pullsRemaining,proto3" json:"pulls_remaining,omitempty"`
 	PullWindow     *durationpb.Duration `protobuf:"bytes,5,opt,name=pull_window,json=pullWindow,proto3" json:"pull_window,omitempty"`

@@ -22,19 +22,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Order is that of a list.
+// Order is the sort order of a list.
 type Order int32
 
 const (
 	// By name.
 	Order_ORDER_UNSPECIFIED     Order = 0
 	Order_ORDER_NAME_DESCENDING Order = 1
-	// Tags by when they were last pushed; projects and repositories by when they were created.
+	// Tags are ordered by their last push. Projects and repositories are ordered by creation time.
 	Order_ORDER_NEWEST Order = 2
 	Order_ORDER_OLDEST Order = 3
-	// By bytes. Not for tags.
+	// By size in bytes. Not available for tags.
 	Order_ORDER_LARGEST Order = 4
-	// By name, but numbers by their value: v1.9 stands before v1.10. Only for tags, and refused above 20,000 of them.
+	// By name, with numbers compared by value: v1.9 comes before v1.10. Available only for tags, and for at most 20,000 of
+	// them.
 	Order_ORDER_VERSION            Order = 5
 	Order_ORDER_VERSION_DESCENDING Order = 6
 )
@@ -92,9 +93,9 @@ type ImageKind int32
 
 const (
 	ImageKind_IMAGE_KIND_UNSPECIFIED ImageKind = 0
-	// What a runtime can run.
+	// A runnable container image.
 	ImageKind_IMAGE_KIND_IMAGE ImageKind = 1
-	// An index of such images. One of charts alone is a chart, and one of anything else is other.
+	// An index of container images. An index of only charts has the kind CHART, and any other index has the kind OTHER.
 	ImageKind_IMAGE_KIND_INDEX ImageKind = 2
 	ImageKind_IMAGE_KIND_CHART ImageKind = 3
 	ImageKind_IMAGE_KIND_OTHER ImageKind = 4
@@ -147,14 +148,14 @@ func (ImageKind) EnumDescriptor() ([]byte, []int) {
 
 type ListRepositoriesRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// 1 to 1000; 0 is 100.
+	// 1 to 1000; 0 means 100.
 	PageSize  int32  `protobuf:"varint,1,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken string `protobuf:"bytes,2,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// A part of the name, in either case.
+	// A case-insensitive substring of the name.
 	Search string `protobuf:"bytes,3,opt,name=search,proto3" json:"search,omitempty"`
-	// Any but by name sorts at most 200,000 repositories, and is refused beyond.
+	// Orders other than by name are available for at most 200,000 repositories.
 	Order Order `protobuf:"varint,4,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
-	// Only those of this project.
+	// If set, only the repositories of this project are listed.
 	Project       string `protobuf:"bytes,5,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -232,7 +233,7 @@ type ListRepositoriesResponse struct {
 	NextPageToken string `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Empty on the first page.
 	PreviousPageToken string `protobuf:"bytes,3,opt,name=previous_page_token,json=previousPageToken,proto3" json:"previous_page_token,omitempty"`
-	// As in ListTagsResponse.
+	// See ListTagsResponse.unfinished.
 	Unfinished    bool `protobuf:"varint,4,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -300,11 +301,11 @@ type Repository struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Created *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=created,proto3" json:"created,omitempty"`
-	// Logical bytes: each blob once in each repository.
+	// The logical size in bytes, which counts each blob once per repository.
 	Bytes     int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Manifests int64 `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags      int64 `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
-	// All that it holds was fetched by a proxy.
+	// True if all of the repository's content was fetched by a pull-through cache.
 	Proxied       bool `protobuf:"varint,6,opt,name=proxied,proto3" json:"proxied,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -387,12 +388,12 @@ type ListTagsRequest struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	PageSize   int32                  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken  string                 `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
-	// A part of the name, in either case.
+	// A case-insensitive substring of the name.
 	Search string `protobuf:"bytes,4,opt,name=search,proto3" json:"search,omitempty"`
 	Order  Order  `protobuf:"varint,5,opt,name=order,proto3,enum=pontoon.admin.v1.Order" json:"order,omitempty"`
-	// Give each tag its outline, if the caller may pull. A page that costs too much then ends early.
+	// Include each tag's outline, if the caller may pull. A page that is too expensive to compute then ends early.
 	Outlines bool `protobuf:"varint,6,opt,name=outlines,proto3" json:"outlines,omitempty"`
-	// Leave out the tags that attach something to an image, such as sha256-….sig.
+	// Omit the tags of attachments, such as sha256-….sig.
 	WithoutAttached bool `protobuf:"varint,7,opt,name=without_attached,json=withoutAttached,proto3" json:"without_attached,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -483,12 +484,13 @@ type ListTagsResponse struct {
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
 	// Empty on the first page.
 	PreviousPageToken string `protobuf:"bytes,3,opt,name=previous_page_token,json=previousPageToken,proto3" json:"previous_page_token,omitempty"`
-	// One call looks at only so many names. This page ends there: it may be short or empty, and its token goes on.
+	// True if the call reached its limit of names to examine. The page may then be short or empty; continue with its token.
 	Unfinished bool `protobuf:"varint,4,opt,name=unfinished,proto3" json:"unfinished,omitempty"`
-	// The order by time is still being filled after an upgrade: tags from before that may be missing from it.
+	// True while the index by push time is being built after an upgrade. Older tags may be missing from lists in that
+	// order.
 	Filling    bool        `protobuf:"varint,5,opt,name=filling,proto3" json:"filling,omitempty"`
 	Repository *Repository `protobuf:"bytes,6,opt,name=repository,proto3" json:"repository,omitempty"`
-	// What the caller may do there, for some tag: list, pull, push, delete, pin, review, administer.
+	// The caller's permissions on at least one tag of the repository: list, pull, push, delete, pin, review, administer.
 	Verbs         []string `protobuf:"bytes,7,rep,name=verbs,proto3" json:"verbs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -579,15 +581,15 @@ type Tag struct {
 	Digest   string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	Pushed   *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
 	PushedBy string                 `protobuf:"bytes,4,opt,name=pushed_by,json=pushedBy,proto3" json:"pushed_by,omitempty"`
-	// Rises with every write of the tag.
+	// Increases with every write of the tag.
 	Revision uint64   `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	Outline  *Outline `protobuf:"bytes,6,opt,name=outline,proto3" json:"outline,omitempty"`
-	// For a tag such as sha256-….sig: the digest of the image that it attaches something to.
+	// For an attachment tag such as sha256-….sig, the digest of the image that it is attached to.
 	Subject string `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`
-	// The names of the protections that match it.
+	// The names of the protections that match the tag.
 	Protections []string `protobuf:"bytes,8,rep,name=protections,proto3" json:"protections,omitempty"`
-	// With outlines and in a description, for a caller who may delete there: why a rule, a protection or a pin would refuse
-	// them this tag. Freezes are not asked.
+	// Why a rule, protection or pin would prevent the caller from deleting this tag. Set only with outlines and in
+	// DescribeImage, and only if the caller has the delete permission in the repository. Freezes are not considered.
 	Undeletable   string `protobuf:"bytes,9,opt,name=undeletable,proto3" json:"undeletable,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -686,28 +688,30 @@ func (x *Tag) GetUndeletable() string {
 	return ""
 }
 
-// Outline is an image in one line.
+// Outline is a one-line summary of an image.
 type Outline struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Kind      ImageKind              `protobuf:"varint,1,opt,name=kind,proto3,enum=pontoon.admin.v1.ImageKind" json:"kind,omitempty"`
 	MediaType string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
-	// What it says it is, or else the media type of its configuration. Empty for images and their indexes.
+	// The declared artifact type, or else the media type of the configuration. Empty for container images and their
+	// indexes.
 	ArtifactType string `protobuf:"bytes,3,opt,name=artifact_type,json=artifactType,proto3" json:"artifact_type,omitempty"`
-	// Bytes of manifests, configurations and layers as they are stored, each once; of an index for all of it that is here.
+	// The stored size of manifests, configurations and layers in bytes, each counted once. For an index, it covers the
+	// platforms that are present.
 	Size int64 `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
-	// Of an index at most 256, without attestations. An image has one, which has no name if the store did not give its
-	// configuration in time.
+	// For an index, up to 256 platforms, excluding attestations. A single image has one platform, whose name is empty if
+	// the configuration could not be read in time.
 	Platforms []*Platform `protobuf:"bytes,5,rep,name=platforms,proto3" json:"platforms,omitempty"`
-	// Pulls of this manifest, and the last of it or of a platform. Nodes report them now and then.
+	// pulls counts the pulls of this manifest. last_pulled also includes its platforms. Nodes report pulls periodically.
 	Pulls      int64                  `protobuf:"varint,6,opt,name=pulls,proto3" json:"pulls,omitempty"`
 	LastPulled *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=last_pulled,json=lastPulled,proto3" json:"last_pulled,omitempty"`
-	// Signatures and findings; a list has no rulings, which would read findings. In a description they are those for the tag,
-	// or without one of all rules.
+	// Signatures and vulnerabilities. Lists omit the policy results, which would require reading all vulnerabilities.
+	// DescribeImage includes the results of the rules for the tag, or of all rules if there is no tag.
 	Verdict *TagVerdict `protobuf:"bytes,8,opt,name=verdict,proto3" json:"verdict,omitempty"`
 	Pinned  bool        `protobuf:"varint,9,opt,name=pinned,proto3" json:"pinned,omitempty"`
-	// It is larger than what one call reads: size and platforms may lack something.
+	// True if the image exceeds the read limit of one call, so that size and platforms may be incomplete.
 	Partial bool `protobuf:"varint,10,opt,name=partial,proto3" json:"partial,omitempty"`
-	// A layer has the name of a file.
+	// True if at least one layer has a file name.
 	Files         bool `protobuf:"varint,11,opt,name=files,proto3" json:"files,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -822,14 +826,14 @@ func (x *Outline) GetFiles() bool {
 
 type Platform struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as linux/arm64/v8; empty if the index does not say.
+	// For example, linux/arm64/v8. Empty if the index does not specify a platform.
 	Name   string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Digest string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// As in Outline.
+	// See Outline.size.
 	Size int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	// The index names it, and the repository does not have it.
+	// True if the index references the platform, but the repository does not have it.
 	Absent bool `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Windows has one.
+	// Set for Windows images.
 	OsVersion     string `protobuf:"bytes,5,opt,name=os_version,json=osVersion,proto3" json:"os_version,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1017,15 +1021,15 @@ type Manifest struct {
 	Digest       string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	MediaType    string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	ArtifactType string                 `protobuf:"bytes,3,opt,name=artifact_type,json=artifactType,proto3" json:"artifact_type,omitempty"`
-	// Length of the manifest itself, in bytes.
+	// The size of the manifest itself, in bytes.
 	Size     int64                  `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
 	Pushed   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=pushed,proto3" json:"pushed,omitempty"`
 	PushedBy string                 `protobuf:"bytes,6,opt,name=pushed_by,json=pushedBy,proto3" json:"pushed_by,omitempty"`
-	// What it refers to, if it is a referrer.
+	// For a referrer, the digest of its subject.
 	Subject string `protobuf:"bytes,7,opt,name=subject,proto3" json:"subject,omitempty"`
-	// At most 100 of them.
+	// Up to 100 tags.
 	Tags []string `protobuf:"bytes,8,rep,name=tags,proto3" json:"tags,omitempty"`
-	// The digest of an index that names it, if one does.
+	// The digest of an index that references the manifest, if any.
 	PartOf        string `protobuf:"bytes,9,opt,name=part_of,json=partOf,proto3" json:"part_of,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1128,9 +1132,10 @@ type RemoveRepositoryRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Preview bool                   `protobuf:"varint,2,opt,name=preview,proto3" json:"preview,omitempty"`
-	// For an admin: past the trash.
+	// Delete permanently, bypassing the trash. Requires an admin.
 	ForEver bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
-	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
+	// The log index of a preview. If any of the content was pushed or restored since, the call returns ABORTED and deletes
+	// nothing. 0 disables the check.
 	Seen          uint64 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1197,11 +1202,11 @@ func (x *RemoveRepositoryRequest) GetSeen() uint64 {
 type RemoveRepositoryResponse struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository *Repository            `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// With for_ever.
+	// Set for a permanent deletion.
 	Erasure *Erasure `protobuf:"bytes,2,opt,name=erasure,proto3" json:"erasure,omitempty"`
-	// Without: until when it can be restored. Absent: the trash does not take it.
+	// For other deletions, the time until which the content can be restored. Absent if it does not enter the trash.
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
-	// The log index at which this was judged.
+	// The log index at which the request was evaluated.
 	Index         uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1269,12 +1274,13 @@ type RemoveTagRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	// Remove only if the tag names this digest now; empty is no condition.
+	// If set, the tag is deleted only if it currently has this digest.
 	Digest  string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Preview bool   `protobuf:"varint,4,opt,name=preview,proto3" json:"preview,omitempty"`
-	// For an admin: past the trash.
+	// Delete permanently, bypassing the trash. Requires an admin.
 	ForEver bool `protobuf:"varint,5,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
-	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
+	// The log index of a preview. If any of the content was pushed or restored since, the call returns ABORTED and deletes
+	// nothing. 0 disables the check.
 	Seen          uint64 `protobuf:"varint,6,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1355,15 +1361,15 @@ func (x *RemoveTagRequest) GetSeen() uint64 {
 type RemoveTagResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Tag   *Tag                   `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
-	// Tags that still name the manifest, at most 100; without any it is reached by digest only.
+	// Up to 100 other tags of the manifest. If there are none, the manifest is reachable only by digest.
 	RemainingTags []string `protobuf:"bytes,2,rep,name=remaining_tags,json=remainingTags,proto3" json:"remaining_tags,omitempty"`
-	// The protections against moving the tag: pushing it anew with other content counts as a move.
+	// The protections that prevent moving the tag. Pushing the tag again with other content counts as a move.
 	PinnedBy []string `protobuf:"bytes,3,rep,name=pinned_by,json=pinnedBy,proto3" json:"pinned_by,omitempty"`
-	// With for_ever.
+	// Set for a permanent deletion.
 	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
-	// Without: until when it can be restored. Absent: the trash does not take it.
+	// For other deletions, the time until which the content can be restored. Absent if it does not enter the trash.
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
-	// The log index at which this was judged.
+	// The log index at which the request was evaluated.
 	Index         uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1446,11 +1452,13 @@ type RemoveManifestRequest struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     string                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	Preview    bool                   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
-	// For an admin: past the trash.
+	// Delete permanently, bypassing the trash. Requires an admin.
 	ForEver bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
-	// The index of a preview: nothing is removed (aborted) if any of it was pushed or restored since. 0 is no condition.
+	// The log index of a preview. If any of the content was pushed or restored since, the call returns ABORTED and deletes
+	// nothing. 0 disables the check.
 	Seen uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
-	// Its platforms and signatures go too, unless something else keeps them. It counts from command version 9 on.
+	// Also delete the manifest's platforms and signatures, unless other content references them. Ignored before command
+	// version 9.
 	Whole         bool `protobuf:"varint,6,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1531,19 +1539,19 @@ func (x *RemoveManifestRequest) GetWhole() bool {
 type RemoveManifestResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Manifest *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// Indexes that name it, at most 10; while there is one the removal is refused.
+	// Up to 10 indexes that reference the manifest. The deletion is denied while there is one.
 	Users []string `protobuf:"bytes,2,rep,name=users,proto3" json:"users,omitempty"`
-	// Manifests that refer to it, at most 100; they stay unless it goes whole.
+	// Up to 100 referrers of the manifest. They are kept unless whole is true.
 	Referrers []string `protobuf:"bytes,3,rep,name=referrers,proto3" json:"referrers,omitempty"`
-	// With for_ever.
+	// Set for a permanent deletion.
 	Erasure *Erasure `protobuf:"bytes,4,opt,name=erasure,proto3" json:"erasure,omitempty"`
-	// Without: until when it can be restored. Absent: the trash does not take it.
+	// For other deletions, the time until which the content can be restored. Absent if it does not enter the trash.
 	HeldUntil *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=held_until,json=heldUntil,proto3" json:"held_until,omitempty"`
-	// The log index at which this was judged.
+	// The log index at which the request was evaluated.
 	Index uint64 `protobuf:"varint,6,opt,name=index,proto3" json:"index,omitempty"`
-	// Its platforms and signatures go too, by whole or for_ever.
+	// True if platforms and signatures are deleted too, because whole or for_ever was requested.
 	Whole bool `protobuf:"varint,7,opt,name=whole,proto3" json:"whole,omitempty"`
-	// It has a referrer, or a tag of cosign.
+	// True if the manifest has a referrer or a cosign tag.
 	Attached      bool `protobuf:"varint,8,opt,name=attached,proto3" json:"attached,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -60,12 +60,12 @@ func (*GetPauseRequest) Descriptor() ([]byte, []int) {
 
 type GetPauseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without it all else is empty.
+	// If false, all other fields are empty.
 	Paused bool `protobuf:"varint,1,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The cluster that this one was restored from, and the moment.
+	// The cluster that this cluster was restored from, and the point in time of the restore.
 	RestoredFrom string                 `protobuf:"bytes,2,opt,name=restored_from,json=restoredFrom,proto3" json:"restored_from,omitempty"`
 	Moment       *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=moment,proto3" json:"moment,omitempty"`
-	// A sentence for each thing that would begin. That of a mirror says which side is newer.
+	// One sentence for each job that would start. For a mirror, it says which side is newer.
 	Waiting       []string `protobuf:"bytes,4,rep,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -167,7 +167,7 @@ func (*ResumeClusterRequest) Descriptor() ([]byte, []int) {
 
 type ResumeClusterResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// False if there was no pause.
+	// False if the cluster was not paused.
 	Resumed       bool `protobuf:"varint,1,opt,name=resumed,proto3" json:"resumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -65,7 +65,7 @@ type GetRetentionResponse struct {
 	Policy   *v1.RetentionPolicy    `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Set      *Act                   `protobuf:"bytes,3,opt,name=set,proto3" json:"set,omitempty"`
-	// Why the schedule waits for a plan that somebody approves, for people; empty if it does not.
+	// A human-readable reason why scheduled runs are waiting for a plan to be approved. Empty if they are not waiting.
 	Waiting string `protobuf:"bytes,4,opt,name=waiting,proto3" json:"waiting,omitempty"`
 	// Newest first.
 	Runs          []*RetentionRun `protobuf:"bytes,5,rep,name=runs,proto3" json:"runs,omitempty"`
@@ -140,9 +140,9 @@ func (x *GetRetentionResponse) GetRuns() []*RetentionRun {
 
 type RetentionRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its index is the id of the run.
+	// begun.index is the ID of the run.
 	Begun *Act `protobuf:"bytes,1,opt,name=begun,proto3" json:"begun,omitempty"`
-	// Absent while it runs, and if it was cut.
+	// Absent if the run is in progress or was interrupted.
 	Ended         *Act   `protobuf:"bytes,2,opt,name=ended,proto3" json:"ended,omitempty"`
 	Undone        *Act   `protobuf:"bytes,3,opt,name=undone,proto3" json:"undone,omitempty"`
 	Repositories  string `protobuf:"bytes,4,opt,name=repositories,proto3" json:"repositories,omitempty"`
@@ -219,7 +219,7 @@ func (x *RetentionRun) GetRemoved() int64 {
 type SetRetentionRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy *v1.RetentionPolicy    `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	// The one that the caller saw.
+	// The revision that the caller last read.
 	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Preview       bool   `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -279,7 +279,7 @@ func (x *SetRetentionRequest) GetPreview() bool {
 
 type SetRetentionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The same as before if nothing changes.
+	// The new revision. It is unchanged if the rules did not change.
 	Revision      uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -324,13 +324,13 @@ func (x *SetRetentionResponse) GetRevision() uint64 {
 
 type PlanRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern, all of which the caller must review. Empty is **.
+	// A repository name or pattern. The caller must be allowed to review all matching repositories. Defaults to **.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Judge as if SetRetention had been called with this.
+	// Evaluate as if SetRetention had been called with this policy.
 	Policy *v1.RetentionPolicy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Leave out the tags that stay.
+	// Omit the tags that are kept.
 	OnlyRemoved bool `protobuf:"varint,3,opt,name=only_removed,json=onlyRemoved,proto3" json:"only_removed,omitempty"`
-	// Judge by this rule alone, and only the tags that it names.
+	// Evaluate only this rule, and only the tags that it matches.
 	Once          *v1.RetentionRule `protobuf:"bytes,4,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -397,7 +397,7 @@ func (x *PlanRetentionRequest) GetOnce() *v1.RetentionRule {
 type PlanRetentionResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Verdicts []*Verdict             `protobuf:"bytes,1,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
-	// In the last message: a plan without it is not whole.
+	// Set in the last message. A plan without a summary is incomplete.
 	Summary       *PlanSummary `protobuf:"bytes,2,opt,name=summary,proto3" json:"summary,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -450,12 +450,12 @@ func (x *PlanRetentionResponse) GetSummary() *PlanSummary {
 type Verdict struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// For a replaced image: TAG@DIGEST, with the last tag that it had.
+	// For a replaced image, TAG@DIGEST, where TAG is its last tag.
 	Tag      string `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest   string `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	Remove   bool   `protobuf:"varint,5,opt,name=remove,proto3" json:"remove,omitempty"`
-	// The rule of retention or the protection that decided, if any, and how, for people.
+	// The retention rule or protection that decided the result, if any, and a human-readable reason.
 	Rule          string                 `protobuf:"bytes,6,opt,name=rule,proto3" json:"rule,omitempty"`
 	Reason        string                 `protobuf:"bytes,7,opt,name=reason,proto3" json:"reason,omitempty"`
 	Pushed        *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=pushed,proto3" json:"pushed,omitempty"`
@@ -558,9 +558,9 @@ type PlanSummary struct {
 	Removed      int64                  `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"`
 	Warnings     []string               `protobuf:"bytes,6,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	Era          *v1.Era                `protobuf:"bytes,7,opt,name=era,proto3" json:"era,omitempty"`
-	// That of the request. It then stands for the present rules in ApplyRetention.
+	// The one-off rule of the request. ApplyRetention then uses it instead of the current rules.
 	Once *v1.RetentionRule `protobuf:"bytes,8,opt,name=once,proto3" json:"once,omitempty"`
-	// How many of the removed are replaced images. They do not count for tags.
+	// How many of the removed items are replaced images. They are not included in tags.
 	ReplacedImages int64 `protobuf:"varint,9,opt,name=replaced_images,json=replacedImages,proto3" json:"replaced_images,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -659,14 +659,15 @@ func (x *PlanSummary) GetReplacedImages() int64 {
 	return 0
 }
 
-// A long plan takes several calls, of 4 MiB at most: the first begins a run, the others name it.
+// ApplyRetentionRequest carries up to 4 MiB of a plan. A longer plan takes several calls: the first starts a run, and the
+// others pass its ID.
 type ApplyRetentionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Plan  *PlanSummary           `protobuf:"bytes,1,opt,name=plan,proto3" json:"plan,omitempty"`
-	// Repository, tag, digest, revision and remove count.
+	// Only repository, tag, digest, revision and remove are used.
 	Verdicts []*Verdict `protobuf:"bytes,2,rep,name=verdicts,proto3" json:"verdicts,omitempty"`
 	Run      uint64     `protobuf:"varint,3,opt,name=run,proto3" json:"run,omitempty"`
-	// Another call follows.
+	// True if another call follows.
 	More          bool `protobuf:"varint,4,opt,name=more,proto3" json:"more,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -734,7 +735,7 @@ type ApplyRetentionResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Run     uint64                 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
 	Removed int64                  `protobuf:"varint,2,opt,name=removed,proto3" json:"removed,omitempty"`
-	// Those that stay after all, or were gone, each with the reason.
+	// The tags that were kept or were already deleted, each with the reason.
 	Spared        []*Verdict `protobuf:"bytes,3,rep,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -793,7 +794,7 @@ func (x *ApplyRetentionResponse) GetSpared() []*Verdict {
 
 type ListQuotasRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only this one.
+	// If set, only this project is listed.
 	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	PageSize      int32  `protobuf:"varint,2,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string `protobuf:"bytes,3,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
@@ -856,7 +857,7 @@ type ListQuotasResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Projects      []*ProjectQuota        `protobuf:"bytes,1,rep,name=projects,proto3" json:"projects,omitempty"`
 	NextPageToken string                 `protobuf:"bytes,2,opt,name=next_page_token,json=nextPageToken,proto3" json:"next_page_token,omitempty"`
-	// What was there before the upgrade is still being counted: the figures are too low, and quotas only warn.
+	// True while content from before the upgrade is being counted. Usage is then too low, and quotas only warn.
 	Counting      bool `protobuf:"varint,3,opt,name=counting,proto3" json:"counting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -916,15 +917,16 @@ func (x *ListQuotasResponse) GetCounting() bool {
 type ProjectQuota struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Project string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	// Absent: none. Inherited: it is that of *.
+	// Absent if the project has no quota. inherited is true if the quota is the default quota of *.
 	Quota     *v1.Quota `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
 	Inherited bool      `protobuf:"varint,3,opt,name=inherited,proto3" json:"inherited,omitempty"`
-	// Bytes.
+	// Usage in bytes. used is referenced by manifests, held is referenced only by the trash, and unnamed was recently
+	// uploaded and is not referenced by a manifest yet.
 	Used    int64 `protobuf:"varint,4,opt,name=used,proto3" json:"used,omitempty"`
 	Held    int64 `protobuf:"varint,5,opt,name=held,proto3" json:"held,omitempty"`
 	Unnamed int64 `protobuf:"varint,6,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	Tags    int64 `protobuf:"varint,7,opt,name=tags,proto3" json:"tags,omitempty"`
-	// From 75 % of a limit on.
+	// Set if usage has reached 75 % of a limit.
 	Warning       string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1018,9 +1020,9 @@ func (x *ProjectQuota) GetWarning() string {
 
 type SetQuotaRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// * stands for each project that has no quota of its own.
+	// A project, or * for the default quota of projects that have none of their own.
 	Project string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	// Absent: remove it.
+	// If absent, the quota is deleted.
 	Quota         *v1.Quota `protobuf:"bytes,2,opt,name=quota,proto3" json:"quota,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1116,7 +1118,7 @@ func (x *SetQuotaResponse) GetProject() *ProjectQuota {
 
 type ListPinsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern. Empty is **.
+	// A repository name or pattern. Defaults to **.
 	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1282,13 +1284,13 @@ func (x *Pin) GetUntil() *timestamppb.Timestamp {
 type SetPinRequest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// A digest, or a tag for the digest that it names now.
+	// A digest, or a tag, which is resolved now.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
-	// Tells the caller's pins of one image apart: a cluster, a ticket.
+	// Distinguishes the caller's pins of one image, for example by cluster or ticket.
 	Name string `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
-	// From now; 400 days at most. Absent: end the pin.
+	// The duration from now, at most 400 days. If absent, the pin is deleted.
 	Ttl *durationpb.Duration `protobuf:"bytes,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// End everybody's pins of the image: for an admin.
+	// Delete the image's pins of all users. Requires an admin.
 	EndAll        bool `protobuf:"varint,5,opt,name=end_all,json=endAll,proto3" json:"end_all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,26 +23,27 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Snapshot is one that the ledger knows.
+// Snapshot is a snapshot recorded in the metadata.
 type Snapshot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// 32 lowercase hexadecimal digits.
 	Id    string         `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	State v1.BackupState `protobuf:"varint,2,opt,name=state,proto3,enum=pontoon.meta.v1.BackupState" json:"state,omitempty"`
-	// "backup" (the configured place) or "file".
+	// "backup" (the configured location) or "file".
 	Place string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
-	// It is kept until it is released.
+	// True if the snapshot is on hold, and is kept until it is explicitly deleted.
 	Hold     bool                   `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
 	Opened   *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=opened,proto3" json:"opened,omitempty"`
 	OpenedBy string                 `protobuf:"bytes,6,opt,name=opened_by,json=openedBy,proto3" json:"opened_by,omitempty"`
-	// From here on once complete. The log index and the time of the state that it holds.
+	// This and the following fields are set once the snapshot is complete. index and time identify the state that it
+	// contains.
 	Index     uint64                 `protobuf:"varint,7,opt,name=index,proto3" json:"index,omitempty"`
 	Time      *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=time,proto3" json:"time,omitempty"`
 	Completed *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=completed,proto3" json:"completed,omitempty"`
-	// Where its objects are in the place; of a file, what its writer called it.
+	// The prefix of the snapshot's objects in the backup location, or the name of the file.
 	Name string `protobuf:"bytes,10,opt,name=name,proto3" json:"name,omitempty"`
 	Size int64  `protobuf:"varint,11,opt,name=size,proto3" json:"size,omitempty"`
-	// Of its manifest.json, in hexadecimal digits.
+	// The SHA-256 of the snapshot's manifest.json, in hexadecimal.
 	Sha256        string `protobuf:"bytes,12,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -164,9 +165,9 @@ func (x *Snapshot) GetSha256() string {
 
 type SaveSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Keep it until it is released, whatever retention says.
+	// Keep the snapshot until it is explicitly deleted, regardless of backup retention.
 	Hold bool `protobuf:"varint,1,opt,name=hold,proto3" json:"hold,omitempty"`
-	// Answer once the leader was asked.
+	// Return as soon as the snapshot has been requested.
 	NoWait        bool `protobuf:"varint,2,opt,name=no_wait,json=noWait,proto3" json:"no_wait,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -413,7 +414,7 @@ func (*ReadSnapshotResponse_Data) isReadSnapshotResponse_Kind() {}
 
 func (*ReadSnapshotResponse_Written) isReadSnapshotResponse_Kind() {}
 
-// WrittenSnapshot is what CompleteSnapshot has to repeat.
+// WrittenSnapshot describes the streamed file. The caller passes it to CompleteSnapshot.
 type WrittenSnapshot struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Id          string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -421,9 +422,9 @@ type WrittenSnapshot struct {
 	Term        uint64                 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	ClusterTime int64                  `protobuf:"varint,4,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
 	WallTime    int64                  `protobuf:"varint,5,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
-	// Bytes of its files, without those of the tar around them.
+	// The total size of the snapshot's files in bytes, excluding the tar overhead.
 	Size int64 `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
-	// SHA-256 of its manifest.json.
+	// The SHA-256 of the snapshot's manifest.json.
 	Sha256        []byte `protobuf:"bytes,7,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -511,7 +512,7 @@ func (x *WrittenSnapshot) GetSha256() []byte {
 type CompleteSnapshotRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Written *WrittenSnapshot       `protobuf:"bytes,1,opt,name=written,proto3" json:"written,omitempty"`
-	// What the writer calls the file: for showing.
+	// The name of the file, for display only.
 	Name          string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -653,7 +654,8 @@ func (*ListSnapshotsRequest) Descriptor() ([]byte, []int) {
 type ListSnapshotsResponse struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Snapshots []*Snapshot            `protobuf:"bytes,1,rep,name=snapshots,proto3" json:"snapshots,omitempty"`
-	// Nothing that was condemned at or after this index is deleted, so that the oldest can be restored; 0 when there is none.
+	// The log index of the oldest restorable snapshot, or 0 if there is none. Nothing that was marked for deletion at or
+	// after this index is deleted.
 	OldestRestorable uint64 `protobuf:"varint,2,opt,name=oldest_restorable,json=oldestRestorable,proto3" json:"oldest_restorable,omitempty"`
 	unknownFields    protoimpl.UnknownFields
 	sizeCache        protoimpl.SizeCache
@@ -706,7 +708,7 @@ func (x *ListSnapshotsResponse) GetOldestRestorable() uint64 {
 type RetireSnapshotRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Also one on hold.
+	// Also expire a snapshot that is on hold.
 	Release       bool `protobuf:"varint,2,opt,name=release,proto3" json:"release,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

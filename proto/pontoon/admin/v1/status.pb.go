@@ -63,13 +63,13 @@ type GetStatusResponse struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Node    *NodeStatus            `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Cluster *ClusterStatus         `protobuf:"bytes,2,opt,name=cluster,proto3" json:"cluster,omitempty"`
-	// By id.
+	// Ordered by ID.
 	Members []*Member    `protobuf:"bytes,3,rep,name=members,proto3" json:"members,omitempty"`
 	Store   *StoreStatus `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
-	// Of the secrets that expire soon, the first ten, and how many there are.
+	// The first ten secrets that expire soon. expiring_count is the total number.
 	Expiring      []*Secret `protobuf:"bytes,5,rep,name=expiring,proto3" json:"expiring,omitempty"`
 	ExpiringCount int32     `protobuf:"varint,6,opt,name=expiring_count,json=expiringCount,proto3" json:"expiring_count,omitempty"`
-	// What an operator should know of trash, retention and quotas, a sentence each.
+	// Notices for operators about the trash, retention and quotas, one sentence each.
 	Advice []string `protobuf:"bytes,7,rep,name=advice,proto3" json:"advice,omitempty"`
 	// The entries of advice that are about vulnerability scans.
 	ScanAdvice    []string `protobuf:"bytes,8,rep,name=scan_advice,json=scanAdvice,proto3" json:"scan_advice,omitempty"`
@@ -163,20 +163,20 @@ func (x *GetStatusResponse) GetScanAdvice() []string {
 	return nil
 }
 
-// StoreStatus is the store of layers, as the asked node saw it last: within a minute.
+// StoreStatus is the status of the layer store, as the responding node observed it within the last minute.
 type StoreStatus struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether this cluster may delete from it (GC-9), and why not.
+	// owned is true if this cluster may delete from the store (GC-9). Otherwise problem gives the reason.
 	Owned   bool   `protobuf:"varint,1,opt,name=owned,proto3" json:"owned,omitempty"`
 	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Whether the asked node has looked yet.
+	// False until the responding node has checked the store.
 	Known bool `protobuf:"varint,3,opt,name=known,proto3" json:"known,omitempty"`
-	// Bytes that are condemned and wait to be deleted.
+	// Bytes that are marked for deletion and not yet deleted.
 	Reclaimable int64 `protobuf:"varint,4,opt,name=reclaimable,proto3" json:"reclaimable,omitempty"`
-	// When the last cycle of garbage collection ended, and how: done or troubled. Absent before the first.
+	// When the last garbage collection cycle ended, and its outcome: done or troubled. Absent before the first cycle.
 	Collected *timestamppb.Timestamp `protobuf:"bytes,5,opt,name=collected,proto3" json:"collected,omitempty"`
 	Outcome   string                 `protobuf:"bytes,6,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// Settings of the bucket that stand against the registry; see `pontoon gc status`.
+	// The number of bucket settings that conflict with the registry; see `pontoon gc status`.
 	Findings      int32 `protobuf:"varint,7,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -261,31 +261,31 @@ func (x *StoreStatus) GetFindings() int32 {
 	return 0
 }
 
-// NodeStatus is the node that was asked.
+// NodeStatus describes the responding node.
 type NodeStatus struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name    string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Release string                 `protobuf:"bytes,3,opt,name=release,proto3" json:"release,omitempty"`
 	Started *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=started,proto3" json:"started,omitempty"`
-	// Whether /readyz answers 200, and what stands against it.
+	// ready is true if /readyz responds with 200. checks has the individual results.
 	Ready  bool     `protobuf:"varint,5,opt,name=ready,proto3" json:"ready,omitempty"`
 	Checks []*Check `protobuf:"bytes,6,rep,name=checks,proto3" json:"checks,omitempty"`
-	// The last log index in this node's own state.
+	// The last log index applied to this node's state.
 	AppliedIndex uint64 `protobuf:"varint,7,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
-	// Where clients reach the registry on this node, as a URL.
+	// The URL at which clients reach the registry on this node.
 	RegistryUrl string `protobuf:"bytes,8,opt,name=registry_url,json=registryUrl,proto3" json:"registry_url,omitempty"`
-	// filesystem or s3, and where.
+	// The storage driver (filesystem or s3) and its location.
 	Store         string `protobuf:"bytes,9,opt,name=store,proto3" json:"store,omitempty"`
 	DataDirectory string `protobuf:"bytes,10,opt,name=data_directory,json=dataDirectory,proto3" json:"data_directory,omitempty"`
-	// What a node that has not been ready yet waits for.
+	// The start-up step that the node is waiting for, until it has been ready once.
 	Phase string `protobuf:"bytes,11,opt,name=phase,proto3" json:"phase,omitempty"`
-	// How long ago its state was last proven to be fresh; absent before the first time.
+	// The time since the node's state was last confirmed to be current. Absent until the first confirmation.
 	Fresh *durationpb.Duration `protobuf:"bytes,12,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// When the certificate ends that clients see; absent without one, and where the cluster issues and renews it.
+	// When the certificate presented to clients expires. Absent if there is none, or if the cluster issues and renews it.
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,13,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
-	// For backup, gc and retention: whether the schedule has asked for a run since the last one ended. One that is off on this node,
-	// or has no schedule, is left out.
+	// For each of backup, gc and retention, whether a scheduled run has become due since the last run ended. Tasks that are
+	// disabled on this node or have no schedule are omitted.
 	Due           map[string]bool `protobuf:"bytes,14,rep,name=due,proto3" json:"due,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -419,12 +419,12 @@ func (x *NodeStatus) GetDue() map[string]bool {
 	return nil
 }
 
-// Check is one thing that readiness asks for.
+// Check is one readiness check.
 type Check struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Ok    bool                   `protobuf:"varint,2,opt,name=ok,proto3" json:"ok,omitempty"`
-	// What is wrong, and since when or how much; empty when ok.
+	// The problem, with its duration or size. Empty if ok is true.
 	Detail        string `protobuf:"bytes,3,opt,name=detail,proto3" json:"detail,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -487,17 +487,18 @@ type ClusterStatus struct {
 	Name        string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
 	Epoch       string                 `protobuf:"bytes,3,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The version of commands (META-7).
+	// The cluster's command version (META-7).
 	Version uint32 `protobuf:"varint,5,opt,name=version,proto3" json:"version,omitempty"`
 	Term    uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
-	// The leader's id as this node knows it; empty while there is none.
+	// The ID of the leader known to this node. Empty if there is none.
 	Leader string `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
 	Voters int32  `protobuf:"varint,8,opt,name=voters,proto3" json:"voters,omitempty"`
-	// How many further voters may fail before writes stop; -1 without a quorum.
+	// The number of further voters that can fail before writes stop. -1 if there is no quorum.
 	FailureTolerance int32 `protobuf:"varint,9,opt,name=failure_tolerance,json=failureTolerance,proto3" json:"failure_tolerance,omitempty"`
-	// The latest elections, as the members remember them that won them and answer now; the last one first.
+	// The most recent elections, newest first, as reported by the reachable members that won them.
 	Elections []*Election `protobuf:"bytes,10,rep,name=elections,proto3" json:"elections,omitempty"`
-	// Who of those that gossip should meet is missing, members that do not answer excepted, and why: for people.
+	// Human-readable descriptions of expected gossip peers that are missing, with the reasons. Unreachable members are not
+	// included.
 	Missing       []string `protobuf:"bytes,11,rep,name=missing,proto3" json:"missing,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -610,17 +611,21 @@ func (x *ClusterStatus) GetMissing() []string {
 	return nil
 }
 
-// Election is how a node came to lead.
+// Election describes how a node became the leader.
 type Election struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
 	At    *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=at,proto3" json:"at,omitempty"`
-	// The winner's id.
+	// The ID of the winner.
 	Node string `protobuf:"bytes,3,opt,name=node,proto3" json:"node,omitempty"`
-	// start: it knew no leader since its own start. silence: the leader before was not heard. late: it led already, and stepped down
-	// for want of timely answers. handover: the leader before wanted it so.
+	// One of:
+	//
+	//   - start: the node had known no leader since it started.
+	//   - silence: the previous leader's heartbeats stopped.
+	//   - late: the node was already the leader, and had stepped down because responses were late.
+	//   - handover: the previous leader transferred leadership.
 	Cause string `protobuf:"bytes,4,opt,name=cause,proto3" json:"cause,omitempty"`
-	// For how long the leader before had been silent; absent unless that was the cause.
+	// The time since the previous leader's last heartbeat. Set only if the cause is silence.
 	Silence       *durationpb.Duration `protobuf:"bytes,5,opt,name=silence,proto3" json:"silence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -691,7 +696,7 @@ func (x *Election) GetSilence() *durationpb.Duration {
 	return nil
 }
 
-// Member is a node of the Raft configuration, or one that asks to join.
+// Member is a node that is in the Raft configuration or is asking to join.
 type Member struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -700,21 +705,24 @@ type Member struct {
 	Release string                 `protobuf:"bytes,4,opt,name=release,proto3" json:"release,omitempty"`
 	Voter   bool                   `protobuf:"varint,5,opt,name=voter,proto3" json:"voter,omitempty"`
 	Leader  bool                   `protobuf:"varint,6,opt,name=leader,proto3" json:"leader,omitempty"`
-	// Whether the asked node can reach it now.
+	// True if the responding node can currently reach the member.
 	Reachable bool `protobuf:"varint,7,opt,name=reachable,proto3" json:"reachable,omitempty"`
-	// How long its answer took; absent for the asked node itself, and for one that did not answer.
+	// The member's response time. Absent for the responding node itself, and for an unreachable member.
 	Contact *durationpb.Duration `protobuf:"bytes,8,opt,name=contact,proto3" json:"contact,omitempty"`
-	// The last log index in its own state, 0 if it did not answer, and how many the asked node has beyond it.
+	// The member's last applied log index, or 0 if it is unreachable. lag is the number of entries that it is behind the
+	// responding node.
 	AppliedIndex uint64 `protobuf:"varint,9,opt,name=applied_index,json=appliedIndex,proto3" json:"applied_index,omitempty"`
 	Lag          uint64 `protobuf:"varint,10,opt,name=lag,proto3" json:"lag,omitempty"`
-	// The command versions that its release understands (META-7); 0 while the address book does not have it.
+	// The range of command versions that the member's release supports (META-7). 0 if the member is not in the node
+	// directory yet.
 	MinVersion uint32 `protobuf:"varint,11,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	MaxVersion uint32 `protobuf:"varint,12,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
-	// How long ago it last heard from a leader; absent if it did not answer, or never did.
+	// The time since the member last had contact with a leader. Absent if it is unreachable or never had contact.
 	LastContact *durationpb.Duration `protobuf:"bytes,13,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	// Why it does not answer, for people; empty when it does, and from nodes of earlier releases.
+	// A human-readable reason why the member is unreachable. Empty if it is reachable, and in responses from earlier
+	// releases.
 	Problem string `protobuf:"bytes,14,opt,name=problem,proto3" json:"problem,omitempty"`
-	// Absent if it did not answer, or is of an earlier release.
+	// Absent if the member is unreachable or runs an earlier release.
 	Disk          *Disk `protobuf:"bytes,15,opt,name=disk,proto3" json:"disk,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -855,13 +863,13 @@ func (x *Member) GetDisk() *Disk {
 	return nil
 }
 
-// Disk is the file system of a node's data directory.
+// Disk describes the file system of a node's data directory.
 type Disk struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Bytes.
+	// Sizes in bytes.
 	Size int64 `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
 	Free int64 `protobuf:"varint,2,opt,name=free,proto3" json:"free,omitempty"`
-	// It has less than cluster.disk.minfree, so the node is not ready.
+	// True if free space is below cluster.disk.minfree, so that the node is not ready.
 	Low           bool `protobuf:"varint,3,opt,name=low,proto3" json:"low,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -24,9 +24,9 @@ const (
 
 type ListOldStoresRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: all.
+	// Defaults to all stores.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Answer from the ledger alone: no node is asked, and no fault is listed.
+	// Use only the metadata: do not contact other nodes, and do not list lost layers.
 	Brief         bool `protobuf:"varint,2,opt,name=brief,proto3" json:"brief,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -123,26 +123,26 @@ func (x *ListOldStoresResponse) GetStores() []*OldStore {
 type OldStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// The bucket or directory, as the nodes name it.
+	// The bucket or directory, as configured on the nodes.
 	Places  []string               `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`
 	Adopted *timestamppb.Timestamp `protobuf:"bytes,3,opt,name=adopted,proto3" json:"adopted,omitempty"`
-	// Layers that are served from it, and those of them whose digest was not computed yet.
+	// The layers that are served from the store, and the subset whose digests have not been verified yet.
 	Served     *LayerCount `protobuf:"bytes,4,opt,name=served,proto3" json:"served,omitempty"`
 	Unverified *LayerCount `protobuf:"bytes,5,opt,name=unverified,proto3" json:"unverified,omitempty"`
-	// Layers that were found missing or wrong, and are answered as absent.
+	// The layers that were found missing or corrupt, and are treated as absent.
 	Lost *LayerCount `protobuf:"bytes,6,opt,name=lost,proto3" json:"lost,omitempty"`
 	// Layers that were copied or pushed to the cluster's own store.
 	Settled *LayerCount `protobuf:"bytes,7,opt,name=settled,proto3" json:"settled,omitempty"`
-	// Adopted objects that no layer uses any more. Garbage collection deletes them once the store is given up.
+	// Imported objects that no layer uses any more. Garbage collection deletes them after the store is decommissioned.
 	Unused   *LayerCount `protobuf:"bytes,8,opt,name=unused,proto3" json:"unused,omitempty"`
 	Settling bool        `protobuf:"varint,9,opt,name=settling,proto3" json:"settling,omitempty"`
 	GivenUp  bool        `protobuf:"varint,10,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
 	Gone     bool        `protobuf:"varint,11,opt,name=gone,proto3" json:"gone,omitempty"`
-	// A backup that still needs objects of it, although the cluster does not.
+	// A backup that still needs objects of the store, although the cluster does not.
 	NeededByBackup string `protobuf:"bytes,12,opt,name=needed_by_backup,json=neededByBackup,proto3" json:"needed_by_backup,omitempty"`
-	// Why nodes cannot read it, and why verifying or copying does not get on: a sentence each.
+	// One sentence for each reason why nodes cannot read the store, or why verification or migration is stalled.
 	Problems []string `protobuf:"bytes,13,rep,name=problems,proto3" json:"problems,omitempty"`
-	// The first 100 of the lost layers.
+	// The first 100 lost layers.
 	Faults        []*LostLayer `protobuf:"bytes,14,rep,name=faults,proto3" json:"faults,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -332,9 +332,9 @@ type LostLayer struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size   int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	// "missing" or "wrong".
+	// "missing" or "wrong" (corrupt).
 	Fault string `protobuf:"bytes,3,opt,name=fault,proto3" json:"fault,omitempty"`
-	// Up to ten that need it.
+	// Up to ten repositories that use the layer.
 	Repositories  []string `protobuf:"bytes,4,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -401,7 +401,7 @@ func (x *LostLayer) GetRepositories() []string {
 type DecideOldStoreRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// "settle", "stop" (settling), "give-up" or "gone".
+	// "settle" starts the migration and "stop" stops it. "give-up" decommissions the store, and "gone" declares it lost.
 	Decision      string `protobuf:"bytes,2,opt,name=decision,proto3" json:"decision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -60,7 +60,7 @@ func (*GetTrustRequest) Descriptor() ([]byte, []int) {
 
 type GetTrustResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Every member, by id.
+	// All members, ordered by ID.
 	Nodes         []*NodeTrust `protobuf:"bytes,1,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -103,18 +103,18 @@ func (x *GetTrustResponse) GetNodes() []*NodeTrust {
 	return nil
 }
 
-// NodeTrust is one member.
+// NodeTrust describes one member.
 type NodeTrust struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// Why the asked node could not learn the rest; empty if it could.
+	// Why the member could not be queried. Empty on success.
 	Error string `protobuf:"bytes,3,opt,name=error,proto3" json:"error,omitempty"`
-	// The cluster secrets in the order of its file: the first signs, all are trusted.
+	// The cluster secrets, in the order of the member's file. The first one signs, and all are trusted.
 	Secrets []*TrustedKey `protobuf:"bytes,4,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// The operator's authorities (cluster.tls); empty while the secret's own signs for nodes.
+	// The operator's CAs (cluster.tls). Empty if node certificates are signed by the CA derived from the secret.
 	Authorities []*TrustedKey `protobuf:"bytes,5,rep,name=authorities,proto3" json:"authorities,omitempty"`
-	// What its certificate is for, and its end.
+	// The name in the member's certificate, and the certificate's expiry.
 	CertificateName    string                 `protobuf:"bytes,6,opt,name=certificate_name,json=certificateName,proto3" json:"certificate_name,omitempty"`
 	CertificateExpires *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=certificate_expires,json=certificateExpires,proto3" json:"certificate_expires,omitempty"`
 	unknownFields      protoimpl.UnknownFields
@@ -200,18 +200,18 @@ func (x *NodeTrust) GetCertificateExpires() *timestamppb.Timestamp {
 	return nil
 }
 
-// TrustedKey is one secret or authority.
+// TrustedKey is one cluster secret or CA.
 type TrustedKey struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A hash of the public key that follows from it; it tells nothing of the secret.
+	// A hash of the derived public key. It reveals nothing about the secret.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The node's certificate is signed by it.
+	// True if this key signed the node's certificate.
 	Signs bool `protobuf:"varint,2,opt,name=signs,proto3" json:"signs,omitempty"`
-	// How many of the node's connections stand whose other end it vouches for.
+	// The number of the node's open connections whose peer was authenticated with this key.
 	Connections uint32 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
-	// Only for a secret that does not sign, while tokens need it.
+	// Set for a secret that no longer signs, while tokens still need it.
 	Tokens *TokenNeed `protobuf:"bytes,4,opt,name=tokens,proto3,oneof" json:"tokens,omitempty"`
-	// How many values of the node's state are sealed with it.
+	// The number of values in the node's state that are encrypted with this secret.
 	Sealed        uint32 `protobuf:"varint,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -282,13 +282,14 @@ func (x *TrustedKey) GetSealed() uint32 {
 	return 0
 }
 
-// TokenNeed says until when registry tokens that one node has signed need a secret.
+// TokenNeed reports how long the registry tokens signed by one node still need a secret.
 type TokenNeed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Until *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
-	// Once all of them have expired: the open uploads that they may still finish. The need ends with the last of those.
+	// After all tokens have expired, the number of open uploads that they may still finish. The secret is needed until
+	// these end.
 	Uploads uint32 `protobuf:"varint,2,opt,name=uploads,proto3" json:"uploads,omitempty"`
-	// The node does not know what it signed before its start, and takes it that it signed with this secret.
+	// True if the node does not know which secret it used before it started, and assumes this one.
 	Assumed       bool `protobuf:"varint,3,opt,name=assumed,proto3" json:"assumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -23,9 +23,9 @@ const (
 
 type GetUsageRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: all together.
+	// If empty, the totals of all projects are returned.
 	Project string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	// How many days up to today, 180 at most. 0 is 30.
+	// The number of days up to and including today, at most 180. 0 means 30.
 	Days          int32 `protobuf:"varint,2,opt,name=days,proto3" json:"days,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -77,11 +77,11 @@ func (x *GetUsageRequest) GetDays() int32 {
 
 type GetUsageResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// One for each day of UTC, the oldest first. The last is today, as it stands now.
+	// One entry for each UTC day, oldest first. The last entry is today so far.
 	Days []*UsageDay `protobuf:"bytes,1,rep,name=days,proto3" json:"days,omitempty"`
-	// Without a project: the six that store most now, the largest first.
+	// If no project was given, the six projects that currently store the most, largest first.
 	Largest []*ProjectUsage `protobuf:"bytes,2,rep,name=largest,proto3" json:"largest,omitempty"`
-	// Why days are not recorded now, for people; empty when they are.
+	// A human-readable reason why usage is not currently being recorded. Empty if it is.
 	Gap           string `protobuf:"bytes,3,opt,name=gap,proto3" json:"gap,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -141,7 +141,7 @@ func (x *GetUsageResponse) GetGap() string {
 type ProjectUsage struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Project string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
-	// As GetUsageResponse.days.
+	// See GetUsageResponse.days.
 	Days          []*UsageDay `protobuf:"bytes,2,rep,name=days,proto3" json:"days,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -193,14 +193,16 @@ func (x *ProjectUsage) GetDays() []*UsageDay {
 
 type UsageDay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as 2027-01-04.
+	// For example, 2027-01-04.
 	Date string `protobuf:"bytes,1,opt,name=date,proto3" json:"date,omitempty"`
-	// Whether used and held are known. They are not for a day before the records began, or after which the cluster was down for a day.
+	// True if used and held are known. They are unknown for days before recording started, and for a day after which the
+	// cluster was down for a whole day.
 	Measured bool `protobuf:"varint,2,opt,name=measured,proto3" json:"measured,omitempty"`
-	// At the end of the day: the bytes that manifests need, and those that only the trash holds. A layer counts once in each project.
+	// The bytes that manifests reference (used) and that only the trash references (held), at the end of the day. A layer
+	// is counted once per project.
 	Used int64 `protobuf:"varint,3,opt,name=used,proto3" json:"used,omitempty"`
 	Held int64 `protobuf:"varint,4,opt,name=held,proto3" json:"held,omitempty"`
-	// 24 counts, by the hour of UTC. Each manifest that a client asks for is a pull: an index and its platform are two.
+	// 24 counts, one for each UTC hour. Every manifest request is a pull, so an index and its platform count as two.
 	Pulls         []int64 `protobuf:"varint,5,rep,packed,name=pulls,proto3" json:"pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -107,9 +107,9 @@ func (x *GetVerdictPolicyResponse) GetPolicy() *v1.VerdictPolicy {
 type SetVerdictPolicyRequest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Policy *v1.VerdictPolicy      `protobuf:"bytes,1,opt,name=policy,proto3" json:"policy,omitempty"`
-	// The one that the caller has seen.
+	// The revision that the caller last read.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Change nothing, and hold the present tags against the policy.
+	// Evaluate the existing tags against the policy, without changing it.
 	Preview       bool `protobuf:"varint,3,opt,name=preview,proto3" json:"preview,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -168,16 +168,16 @@ func (x *SetVerdictPolicyRequest) GetPreview() bool {
 
 type SetVerdictPolicyResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The same as before if nothing changes.
+	// The new revision. It is unchanged if the policy did not change.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Of a preview: how many tags a rule is about, how many of them would not pass, and of how many that is not known yet.
+	// For a preview, the number of tags that a rule applies to, and how many of them would fail or are still pending.
 	Tags    int64 `protobuf:"varint,2,opt,name=tags,proto3" json:"tags,omitempty"`
 	Unmet   int64 `protobuf:"varint,3,opt,name=unmet,proto3" json:"unmet,omitempty"`
 	Pending int64 `protobuf:"varint,4,opt,name=pending,proto3" json:"pending,omitempty"`
-	// The first of those that would not pass, and for how many of all pulls would be refused.
+	// The first few tags that would fail. pulls_refused is the total number of tags whose pulls would be denied.
 	Examples     []*TagVerdict `protobuf:"bytes,5,rep,name=examples,proto3" json:"examples,omitempty"`
 	PullsRefused int64         `protobuf:"varint,6,opt,name=pulls_refused,json=pullsRefused,proto3" json:"pulls_refused,omitempty"`
-	// What looks like a mistake, a sentence each.
+	// One sentence for each likely mistake.
 	Warnings      []string `protobuf:"bytes,7,rep,name=warnings,proto3" json:"warnings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -264,14 +264,15 @@ func (x *SetVerdictPolicyResponse) GetWarnings() []string {
 
 type ListVerdictsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern. Empty is **.
+	// A repository name or pattern. Defaults to **.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Only tags that nobody vouches for; with a finding of at least this severity; with a finding of this id; that a rule refuses.
+	// Filters. They select tags without a trusted signature, with a vulnerability of at least this severity, with this
+	// vulnerability, and that fail a rule, respectively.
 	Unsigned      bool   `protobuf:"varint,2,opt,name=unsigned,proto3" json:"unsigned,omitempty"`
 	Severity      string `protobuf:"bytes,3,opt,name=severity,proto3" json:"severity,omitempty"`
 	Vulnerability string `protobuf:"bytes,4,opt,name=vulnerability,proto3" json:"vulnerability,omitempty"`
 	Failing       bool   `protobuf:"varint,5,opt,name=failing,proto3" json:"failing,omitempty"`
-	// So many tags are looked at, so a page may be empty and have a next one.
+	// The number of tags to examine. A page may therefore be empty and still be followed by another page.
 	PageSize      int32  `protobuf:"varint,6,opt,name=page_size,json=pageSize,proto3" json:"page_size,omitempty"`
 	PageToken     string `protobuf:"bytes,7,opt,name=page_token,json=pageToken,proto3" json:"page_token,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -414,16 +415,16 @@ type TagVerdict struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest     string                 `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	// signed, unsigned, untrusted, expired, revoked, pending until its signatures are examined, or unverified where the policy has
-	// no signer for its repository.
+	// One of signed, unsigned, untrusted, expired, revoked, pending (the signatures have not been verified yet) or
+	// unverified (the policy has no signer for the repository).
 	Signed  string   `protobuf:"bytes,4,opt,name=signed,proto3" json:"signed,omitempty"`
 	Signers []string `protobuf:"bytes,5,rep,name=signers,proto3" json:"signers,omitempty"`
-	// How many images in it can be scanned, and how many of them were.
+	// The number of platforms that can be scanned, and the number that have been scanned.
 	Platforms int32 `protobuf:"varint,6,opt,name=platforms,proto3" json:"platforms,omitempty"`
 	Scanned   int32 `protobuf:"varint,7,opt,name=scanned,proto3" json:"scanned,omitempty"`
-	// By severity, of the platform and scanner that has the most.
+	// Vulnerability counts by severity, for the platform and scanner with the most vulnerabilities.
 	Findings map[string]int32 `protobuf:"bytes,8,rep,name=findings,proto3" json:"findings,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"varint,2,opt,name=value"`
-	// One for each rule that is about the tag.
+	// One result for each rule that applies to the tag.
 	Rulings       []*Ruling `protobuf:"bytes,9,rep,name=rulings,proto3" json:"rulings,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -522,23 +523,24 @@ func (x *TagVerdict) GetRulings() []*Ruling {
 	return nil
 }
 
-// Ruling is what one rule says.
+// Ruling is the result of evaluating one rule.
 type Ruling struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Rule  string                 `protobuf:"bytes,1,opt,name=rule,proto3" json:"rule,omitempty"`
-	// require or gate.
+	// require (a signature rule) or gate (a vulnerability rule).
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// met, pending or unmet.
+	// One of met, pending or unmet.
 	Standing     string `protobuf:"bytes,3,opt,name=standing,proto3" json:"standing,omitempty"`
 	Why          string `protobuf:"bytes,4,opt,name=why,proto3" json:"why,omitempty"`
 	RefusesPulls bool   `protobuf:"varint,5,opt,name=refuses_pulls,json=refusesPulls,proto3" json:"refuses_pulls,omitempty"`
-	// Of a gate: the ids of up to ten findings that count, and how many do not because of exemptions and of grace.
+	// For a vulnerability rule, the IDs of up to ten blocking vulnerabilities, and the numbers that are exempt or in their
+	// grace period.
 	Findings []string `protobuf:"bytes,6,rep,name=findings,proto3" json:"findings,omitempty"`
 	Exempt   int32    `protobuf:"varint,7,opt,name=exempt,proto3" json:"exempt,omitempty"`
 	InGrace  int32    `protobuf:"varint,8,opt,name=in_grace,json=inGrace,proto3" json:"in_grace,omitempty"`
-	// Of a requirement: who has yet to sign.
+	// For a signature rule, the signers whose signatures are missing.
 	Signers []string `protobuf:"bytes,9,rep,name=signers,proto3" json:"signers,omitempty"`
-	// Of a gate: whether it fails closed, and whether the image lacks a completed scan.
+	// For a vulnerability rule, whether it fails closed, and whether the image lacks a completed scan.
 	DeniesUnscanned bool `protobuf:"varint,10,opt,name=denies_unscanned,json=deniesUnscanned,proto3" json:"denies_unscanned,omitempty"`
 	Unscanned       bool `protobuf:"varint,11,opt,name=unscanned,proto3" json:"unscanned,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -657,9 +659,10 @@ type ExplainVerdictRequest struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	// A tag or a digest.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
-	// Judge a move of this tag onto the image. Empty: judge the tag of reference, or for a digest all rules of the repository.
+	// If set, evaluate moving this tag to the image. Otherwise, evaluate the tag in reference, or all rules of the
+	// repository if reference is a digest.
 	Tag string `protobuf:"bytes,3,opt,name=tag,proto3" json:"tag,omitempty"`
-	// List only findings of at least this severity.
+	// List only vulnerabilities of at least this severity.
 	Severity      string `protobuf:"bytes,4,opt,name=severity,proto3" json:"severity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -726,17 +729,19 @@ func (x *ExplainVerdictRequest) GetSeverity() string {
 type ExplainVerdictResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Image *TagVerdict            `protobuf:"bytes,1,opt,name=image,proto3" json:"image,omitempty"`
-	// met, pending or unmet: of the move if one was asked about, and else the worst of the rulings.
+	// One of met, pending or unmet. It is the result for the tag move if one was requested, and otherwise the worst result
+	// of all rules.
 	Standing string `protobuf:"bytes,2,opt,name=standing,proto3" json:"standing,omitempty"`
-	// What that move would be told.
+	// The error that the tag move would return.
 	Refusal    string            `protobuf:"bytes,3,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	Signatures []*ImageSignature `protobuf:"bytes,4,rep,name=signatures,proto3" json:"signatures,omitempty"`
-	// When they were examined, and by which revision of the policy.
+	// When the signatures were verified, and against which revision of the policy.
 	Examined    *Act          `protobuf:"bytes,5,opt,name=examined,proto3" json:"examined,omitempty"`
 	Policy      uint64        `protobuf:"varint,6,opt,name=policy,proto3" json:"policy,omitempty"`
 	Reports     []*ScanReport `protobuf:"bytes,7,rep,name=reports,proto3" json:"reports,omitempty"`
 	Attachments []*Attachment `protobuf:"bytes,8,rep,name=attachments,proto3" json:"attachments,omitempty"`
-	// The vulnerabilities that must all be exempted for the image to pass its gates. Empty if there are more than 100.
+	// The vulnerabilities that must all be exempted for the image to pass its vulnerability rules. Empty if there are more
+	// than 100.
 	Blocking      []string `protobuf:"bytes,9,rep,name=blocking,proto3" json:"blocking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -837,16 +842,17 @@ func (x *ExplainVerdictResponse) GetBlocking() []string {
 
 type ImageSignature struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What a revocation names it by, and its key with those above that: SHA-256 in hex.
+	// The identifiers by which a revocation can match the signature: its own ID, and its key and the issuers' keys. Each is
+	// a SHA-256 in hexadecimal.
 	Id   string   `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Keys []string `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	// cosign, bundle or notation.
+	// One of cosign, bundle or notation.
 	Format   string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
 	Manifest string `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// Empty if it is of none in the policy.
+	// The matching signer of the policy, if any.
 	Signer   string `protobuf:"bytes,5,opt,name=signer,proto3" json:"signer,omitempty"`
 	Identity string `protobuf:"bytes,6,opt,name=identity,proto3" json:"identity,omitempty"`
-	// valid, expired, revoked, untrusted, invalid, or pending while it must be judged again.
+	// One of valid, expired, revoked, untrusted, invalid, or pending if the signature must be verified again.
 	Result        string                 `protobuf:"bytes,7,opt,name=result,proto3" json:"result,omitempty"`
 	Reason        string                 `protobuf:"bytes,8,opt,name=reason,proto3" json:"reason,omitempty"`
 	Until         *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=until,proto3" json:"until,omitempty"`
@@ -952,18 +958,19 @@ type ScanReport struct {
 	// The digest of the image that was scanned.
 	Platform string `protobuf:"bytes,1,opt,name=platform,proto3" json:"platform,omitempty"`
 	Scanner  string `protobuf:"bytes,2,opt,name=scanner,proto3" json:"scanner,omitempty"`
-	// done, failed, unscannable, or pending until the first scan has ended. After a failure the findings are those of before.
+	// One of done, failed, unscannable, or pending until the first scan has ended. After a failure, findings are those of
+	// the previous scan.
 	Outcome      string                 `protobuf:"bytes,3,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	Trouble      string                 `protobuf:"bytes,4,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	Program      string                 `protobuf:"bytes,5,opt,name=program,proto3" json:"program,omitempty"`
 	DatabaseTime *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=database_time,json=databaseTime,proto3" json:"database_time,omitempty"`
 	Scanned      *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	Duration     *durationpb.Duration   `protobuf:"bytes,8,opt,name=duration,proto3" json:"duration,omitempty"`
-	// What the scanner recognised.
+	// The components that the scanner recognized.
 	Covered []string `protobuf:"bytes,9,rep,name=covered,proto3" json:"covered,omitempty"`
-	// The most severe first. An answer has 10,000 in all.
+	// The vulnerabilities, most severe first. A response has at most 10,000 in total.
 	Findings []*Vulnerability `protobuf:"bytes,10,rep,name=findings,proto3" json:"findings,omitempty"`
-	// How many there are beside those.
+	// The number of further vulnerabilities.
 	Unlisted      int32 `protobuf:"varint,11,opt,name=unlisted,proto3" json:"unlisted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1082,15 +1089,15 @@ type Vulnerability struct {
 	Severity string                 `protobuf:"bytes,2,opt,name=severity,proto3" json:"severity,omitempty"`
 	Package  string                 `protobuf:"bytes,3,opt,name=package,proto3" json:"package,omitempty"`
 	Version  string                 `protobuf:"bytes,4,opt,name=version,proto3" json:"version,omitempty"`
-	// Empty: there is no fix.
+	// The version that fixes the vulnerability. Empty if there is no fix.
 	Fixed string `protobuf:"bytes,5,opt,name=fixed,proto3" json:"fixed,omitempty"`
 	Title string `protobuf:"bytes,6,opt,name=title,proto3" json:"title,omitempty"`
 	Link  string `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
-	// In any image of this registry.
+	// When the vulnerability was first found in any image of this registry.
 	FirstSeen *timestamppb.Timestamp `protobuf:"bytes,8,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
-	// The name of the exemption that covers it.
+	// The name of the exemption that applies to it.
 	Exemption string `protobuf:"bytes,9,opt,name=exemption,proto3" json:"exemption,omitempty"`
-	// What a VEX statement says of it, and whether that keeps it from counting.
+	// Its status according to a VEX statement, and whether that statement exempts it.
 	Vex           string `protobuf:"bytes,10,opt,name=vex,proto3" json:"vex,omitempty"`
 	VexHonoured   bool   `protobuf:"varint,11,opt,name=vex_honoured,json=vexHonoured,proto3" json:"vex_honoured,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1204,13 +1211,13 @@ func (x *Vulnerability) GetVexHonoured() bool {
 	return false
 }
 
-// Attachment is what is kept with an image or with one of its platforms, and is no signature.
+// Attachment is an artifact other than a signature that is attached to an image or one of its platforms.
 type Attachment struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest string                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	// sbom or vex once a scan has read it, and else referrer.
+	// sbom or vex after a scan has read it, and otherwise referrer.
 	Kind string `protobuf:"bytes,2,opt,name=kind,proto3" json:"kind,omitempty"`
-	// Such as spdx or openvex; of a referrer its artifact type.
+	// For example, spdx or openvex. For a referrer, its artifact type.
 	Type          string `protobuf:"bytes,3,opt,name=type,proto3" json:"type,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1270,11 +1277,11 @@ func (x *Attachment) GetType() string {
 type Exemption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A name or a pattern.
+	// A repository name or pattern.
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Such as CVE-2024-3094.
+	// For example, CVE-2024-3094.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
-	// Only in this package, and only in this image. Empty: in all.
+	// If set, package and digest restrict the exemption to one package and one image.
 	Package       string                 `protobuf:"bytes,4,opt,name=package,proto3" json:"package,omitempty"`
 	Digest        string                 `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	Reason        string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1372,11 +1379,11 @@ func (x *Exemption) GetSet() *Act {
 
 type Revocation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// image, signature or key.
+	// One of image, signature or key.
 	What string `protobuf:"bytes,1,opt,name=what,proto3" json:"what,omitempty"`
-	// The digest of an image; SHA-256 in hex of the others, as ImageSignature has it.
+	// The digest of an image, or the hexadecimal SHA-256 of a signature or key, as in ImageSignature.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// A name or a pattern.
+	// A repository name or pattern.
 	Repositories  string `protobuf:"bytes,3,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Reason        string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
 	Set           *Act   `protobuf:"bytes,5,opt,name=set,proto3" json:"set,omitempty"`
@@ -1539,7 +1546,7 @@ func (x *ListExceptionsResponse) GetRevocations() []*Revocation {
 
 type SetExemptionRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// It replaces the one with its name and repositories, and without until ends that. digest may be a tag.
+	// Replaces the exemption with the same name and repositories, or deletes it if until is absent. digest may be a tag.
 	Exemption     *Exemption `protobuf:"bytes,1,opt,name=exemption,proto3" json:"exemption,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1628,7 +1635,7 @@ func (x *SetExemptionResponse) GetExemption() *Exemption {
 
 type SetRevocationRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of an image may be a tag.
+	// For an image, id may be a tag.
 	Revocation    *Revocation `protobuf:"bytes,1,opt,name=revocation,proto3" json:"revocation,omitempty"`
 	Lift          bool        `protobuf:"varint,2,opt,name=lift,proto3" json:"lift,omitempty"`
 	unknownFields protoimpl.UnknownFields

@@ -25,13 +25,13 @@ const (
 
 type CreateWebhookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PROJECT/NAME with the project of the repositories, or NAME for **.
+	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME for **.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A name or a pattern.
+	// A repository name or pattern.
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Those of the change feed, manifest.pull and blob.pull. Empty: tag.push.
+	// Actions of the change feed, manifest.pull or blob.pull. Defaults to tag.push.
 	Actions []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
-	// distribution, harbor or cloudevents. Empty: cloudevents.
+	// One of distribution, harbor or cloudevents. Defaults to cloudevents.
 	Format        string         `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`
 	Target        *WebhookTarget `protobuf:"bytes,5,opt,name=target,proto3" json:"target,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -103,13 +103,13 @@ func (x *CreateWebhookRequest) GetTarget() *WebhookTarget {
 	return nil
 }
 
-// WebhookTarget is kept sealed, and never shown again.
+// WebhookTarget is stored encrypted and is never returned.
 type WebhookTarget struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Url   string                 `protobuf:"bytes,1,opt,name=url,proto3" json:"url,omitempty"`
-	// The key of the signatures. Empty: none are made.
+	// The key for signing requests. If empty, requests are not signed.
 	Secret string `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Each as "Name: value".
+	// Each header has the form "Name: value".
 	Headers       []string `protobuf:"bytes,3,rep,name=headers,proto3" json:"headers,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -212,7 +212,7 @@ func (x *CreateWebhookResponse) GetName() string {
 
 type ListWebhooksRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Only this one, with the events that are set aside.
+	// If set, only this webhook is listed, including its dead-lettered events.
 	Name          string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -305,15 +305,15 @@ type Webhook struct {
 	Repositories string                 `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Actions      []string               `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
 	Format       string                 `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`
-	// Scheme and host of the URL, if the node that answers knows it.
+	// The scheme and host of the URL, if the responding node knows them.
 	Receiver string `protobuf:"bytes,5,opt,name=receiver,proto3" json:"receiver,omitempty"`
-	// Empty for an operator.
+	// The creator. Empty if a registry operator created the webhook.
 	Maker   string                 `protobuf:"bytes,6,opt,name=maker,proto3" json:"maker,omitempty"`
 	Created *timestamppb.Timestamp `protobuf:"bytes,7,opt,name=created,proto3" json:"created,omitempty"`
-	// active, failing, stopped or paused, and why.
+	// One of active, failing, stopped or paused. reason explains the state.
 	State  string `protobuf:"bytes,8,opt,name=state,proto3" json:"state,omitempty"`
 	Reason string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
-	// The age of the oldest event that waits.
+	// The age of the oldest pending event.
 	Lag           *durationpb.Duration   `protobuf:"bytes,10,opt,name=lag,proto3" json:"lag,omitempty"`
 	Delivered     *timestamppb.Timestamp `protobuf:"bytes,11,opt,name=delivered,proto3" json:"delivered,omitempty"`
 	SetAside      int32                  `protobuf:"varint,12,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
@@ -451,7 +451,7 @@ type SetAsideEvent struct {
 	Repository string                 `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,5,opt,name=tag,proto3" json:"tag,omitempty"`
 	Reason     string                 `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
-	// It waits to be sent again.
+	// True if the event is waiting to be resent.
 	Again         bool `protobuf:"varint,7,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -663,7 +663,7 @@ func (x *TestWebhookRequest) GetName() string {
 type TestWebhookResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Accepted bool                   `protobuf:"varint,1,opt,name=accepted,proto3" json:"accepted,omitempty"`
-	// The status, or why there was none.
+	// The HTTP status, or the reason why there was no response.
 	Outcome       string `protobuf:"bytes,2,opt,name=outcome,proto3" json:"outcome,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -716,9 +716,9 @@ func (x *TestWebhookResponse) GetOutcome() string {
 type ResendEventsRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Empty: all that are set aside.
+	// Defaults to all dead-lettered events.
 	Ids []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
-	// Forget them instead.
+	// Delete the events instead of resending them.
 	Drop          bool `protobuf:"varint,3,opt,name=drop,proto3" json:"drop,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -22,41 +22,41 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Record is one act in the audit trail. What is not known or does not apply is empty.
+// Record is one entry of the audit log. Fields that are unknown or do not apply are empty.
 type Record struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of a change: the leader's clock. Else that of the node, when it had answered.
+	// For a change, the leader's clock. Otherwise the node's clock at the time of the response.
 	Timestamp *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=timestamp,proto3" json:"timestamp,omitempty"`
-	// A noun and a verb, such as tag.delete.
+	// The action, in the form NOUN.VERB, such as tag.delete.
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
-	// Of a failed login only if such a user or robot exists.
+	// For a failed login, set only if the user or robot exists.
 	User       string   `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
 	Repository string   `protobuf:"bytes,4,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tags       []string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty"`
 	Ip         string   `protobuf:"bytes,6,opt,name=ip,proto3" json:"ip,omitempty"`
-	// accepted, refused or failed.
+	// One of accepted, refused or failed.
 	Outcome string `protobuf:"bytes,7,opt,name=outcome,proto3" json:"outcome,omitempty"`
-	// How the user was identified, and the id of their secret.
+	// The authentication method, and the ID of the secret.
 	Method     string `protobuf:"bytes,8,opt,name=method,proto3" json:"method,omitempty"`
 	Credential string `protobuf:"bytes,9,opt,name=credential,proto3" json:"credential,omitempty"`
-	// The rule or protection that decided.
+	// The rule or protection that decided the outcome.
 	Rule string `protobuf:"bytes,10,opt,name=rule,proto3" json:"rule,omitempty"`
-	// What was pushed or pulled, and what was replaced or deleted.
+	// digest was pushed or pulled. before was replaced or deleted.
 	Digest string `protobuf:"bytes,11,opt,name=digest,proto3" json:"digest,omitempty"`
 	Before string `protobuf:"bytes,12,opt,name=before,proto3" json:"before,omitempty"`
-	// What else the act is about: a lock, a node, a robot and its secret, a revision of the rules, a mount's source.
+	// Any other object of the action: a lock, a node, a robot and its secret, a policy revision, or the source of a mount.
 	Subject   string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
 	Reason    string `protobuf:"bytes,14,opt,name=reason,proto3" json:"reason,omitempty"`
 	RequestId string `protobuf:"bytes,15,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
 	UserAgent string `protobuf:"bytes,16,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
-	// The id of the node that took the request.
+	// The ID of the node that received the request.
 	Node string `protobuf:"bytes,17,opt,name=node,proto3" json:"node,omitempty"`
-	// The log index of a change, or of the state that was read; step counts the changes of one index from 0.
+	// The log index of a change, or of the state that was read. step numbers the changes at one index, starting at 0.
 	Revision uint64 `protobuf:"varint,18,opt,name=revision,proto3" json:"revision,omitempty"`
 	Step     uint64 `protobuf:"varint,19,opt,name=step,proto3" json:"step,omitempty"`
-	// Of HTTP.
+	// The HTTP status.
 	Status uint64 `protobuf:"varint,20,opt,name=status,proto3" json:"status,omitempty"`
-	// How many acts the record stands for, where it sums some up.
+	// The number of actions, if the record summarizes several.
 	Count         uint64 `protobuf:"varint,21,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,9 +27,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// TrailService gives a node's files to the other nodes. It needs no quorum.
+// TrailService serves a node's audit log files to the other nodes. It works without a quorum.
 type TrailServiceClient interface {
-	// ListSegments first writes what the node has accepted so far.
+	// ListSegments flushes the records that the node has accepted, and then lists its files.
 	ListSegments(ctx context.Context, in *ListSegmentsRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[ListSegmentsResponse], error)
 	ReadSegment(ctx context.Context, in *ReadSegmentRequest, opts ...grpc.CallOption) (*ReadSegmentResponse, error)
 }
@@ -75,9 +75,9 @@ func (c *trailServiceClient) ReadSegment(ctx context.Context, in *ReadSegmentReq
 // All implementations must embed UnimplementedTrailServiceServer
 // for forward compatibility.
 //
-// TrailService gives a node's files to the other nodes. It needs no quorum.
+// TrailService serves a node's audit log files to the other nodes. It works without a quorum.
 type TrailServiceServer interface {
-	// ListSegments first writes what the node has accepted so far.
+	// ListSegments flushes the records that the node has accepted, and then lists its files.
 	ListSegments(*ListSegmentsRequest, grpc.ServerStreamingServer[ListSegmentsResponse]) error
 	ReadSegment(context.Context, *ReadSegmentRequest) (*ReadSegmentResponse, error)
 	mustEmbedUnimplementedTrailServiceServer()

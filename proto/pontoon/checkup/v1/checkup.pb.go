@@ -141,11 +141,11 @@ func (*CheckupRequest) Descriptor() ([]byte, []int) {
 
 type CheckupResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without the node's name.
+	// The results, without the node's name.
 	Findings []*v1.Diagnosis `protobuf:"bytes,1,rep,name=findings,proto3" json:"findings,omitempty"`
-	// One for each other node that it knows.
+	// One link for each other known node.
 	Links []*Link `protobuf:"bytes,2,rep,name=links,proto3" json:"links,omitempty"`
-	// What should be equal on all nodes, by its name for people. No value is a secret.
+	// Values that should be equal on all nodes, by human-readable name. They contain no secrets.
 	Shared        map[string]string `protobuf:"bytes,3,rep,name=shared,proto3" json:"shared,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -202,16 +202,17 @@ func (x *CheckupResponse) GetShared() map[string]string {
 	return nil
 }
 
-// Link is the way from the answering node to another one.
+// Link describes the connectivity from the responding node to another node.
 type Link struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Name  string                 `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// The other node answers calls.
+	// True if the other node responds to RPCs.
 	Answers bool `protobuf:"varint,3,opt,name=answers,proto3" json:"answers,omitempty"`
-	// For each port that is closed, which and how, for people.
+	// A human-readable description of each unreachable port.
 	Closed []string `protobuf:"bytes,4,rep,name=closed,proto3" json:"closed,omitempty"`
-	// The other node answers gossip over UDP. An open TCP port shows no life: the kernel accepts for a frozen process too.
+	// True if the other node responds to gossip over UDP. An open TCP port does not prove that a node is alive, because the
+	// kernel also accepts connections for a frozen process.
 	Gossips       bool `protobuf:"varint,5,opt,name=gossips,proto3" json:"gossips,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -27,11 +27,11 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// CheckupService is what nodes ask each other for `pontoon doctor`. The transport admits nodes of the same cluster only.
+// CheckupService is the node-to-node service of `pontoon doctor`. The transport accepts only nodes of the same cluster.
 type CheckupServiceClient interface {
-	// Clock answers the node's wall clock at once.
+	// Clock returns the node's wall clock immediately.
 	Clock(ctx context.Context, in *ClockRequest, opts ...grpc.CallOption) (*ClockResponse, error)
-	// Checkup has the node examine itself, for at most 12 s.
+	// Checkup runs the node's own checks, for at most 12 s.
 	Checkup(ctx context.Context, in *CheckupRequest, opts ...grpc.CallOption) (*CheckupResponse, error)
 }
 
@@ -67,11 +67,11 @@ func (c *checkupServiceClient) Checkup(ctx context.Context, in *CheckupRequest, 
 // All implementations must embed UnimplementedCheckupServiceServer
 // for forward compatibility.
 //
-// CheckupService is what nodes ask each other for `pontoon doctor`. The transport admits nodes of the same cluster only.
+// CheckupService is the node-to-node service of `pontoon doctor`. The transport accepts only nodes of the same cluster.
 type CheckupServiceServer interface {
-	// Clock answers the node's wall clock at once.
+	// Clock returns the node's wall clock immediately.
 	Clock(context.Context, *ClockRequest) (*ClockResponse, error)
-	// Checkup has the node examine itself, for at most 12 s.
+	// Checkup runs the node's own checks, for at most 12 s.
 	Checkup(context.Context, *CheckupRequest) (*CheckupResponse, error)
 	mustEmbedUnimplementedCheckupServiceServer()
 }

@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// RemoteToken is what came of a login: a value, or the status and the words of a refusal.
+// RemoteToken is the result of a login: either a token, or the HTTP status and message of the error.
 type RemoteToken struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Value         string                 `protobuf:"bytes,1,opt,name=value,proto3" json:"value,omitempty"`
@@ -90,13 +90,13 @@ func (x *RemoteToken) GetLife() int64 {
 	return 0
 }
 
-// RemoteBudget is what a registry has said of its limits.
+// RemoteBudget is the rate limit that a registry has reported.
 type RemoteBudget struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Limit     int64                  `protobuf:"varint,1,opt,name=limit,proto3" json:"limit,omitempty"`
 	Remaining int64                  `protobuf:"varint,2,opt,name=remaining,proto3" json:"remaining,omitempty"`
 	Window    int64                  `protobuf:"varint,3,opt,name=window,proto3" json:"window,omitempty"`
-	// For how long nothing is asked, and no manifest is fetched.
+	// until is the time for which no request is sent. refill is the time for which no manifest is fetched.
 	Until         int64 `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`
 	Refill        int64 `protobuf:"varint,5,opt,name=refill,proto3" json:"refill,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -172,7 +172,7 @@ type ClaimTokenRequest struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Account string                 `protobuf:"bytes,1,opt,name=account,proto3" json:"account,omitempty"`
 	Scope   string                 `protobuf:"bytes,2,opt,name=scope,proto3" json:"scope,omitempty"`
-	// A token that the registry has not taken.
+	// A token that the registry has rejected.
 	Refused       string `protobuf:"bytes,3,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -231,9 +231,9 @@ func (x *ClaimTokenRequest) GetRefused() string {
 
 type ClaimTokenResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without life: the caller logs in, and offers what came of it.
+	// If life is 0, the caller must log in and pass the result to OfferToken.
 	Token *RemoteToken `protobuf:"bytes,1,opt,name=token,proto3" json:"token,omitempty"`
-	// Another node is logging in: ask again.
+	// True if another node is logging in. The caller should retry.
 	Pending       bool `protobuf:"varint,2,opt,name=pending,proto3" json:"pending,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -29,7 +29,7 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AccountService is how nodes share one login and one budget at another registry: they ask the leader, which has both in memory.
+// AccountService lets nodes share one login and one rate limit for a remote registry. The leader keeps both in memory.
 // Durations are nanoseconds from now, so that clocks need not agree.
 type AccountServiceClient interface {
 	ClaimToken(ctx context.Context, in *ClaimTokenRequest, opts ...grpc.CallOption) (*ClaimTokenResponse, error)
@@ -90,7 +90,7 @@ func (c *accountServiceClient) ReportBudget(ctx context.Context, in *ReportBudge
 // All implementations must embed UnimplementedAccountServiceServer
 // for forward compatibility.
 //
-// AccountService is how nodes share one login and one budget at another registry: they ask the leader, which has both in memory.
+// AccountService lets nodes share one login and one rate limit for a remote registry. The leader keeps both in memory.
 // Durations are nanoseconds from now, so that clocks need not agree.
 type AccountServiceServer interface {
 	ClaimToken(context.Context, *ClaimTokenRequest) (*ClaimTokenResponse, error)

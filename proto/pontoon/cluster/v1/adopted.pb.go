@@ -24,7 +24,7 @@ const (
 type LookAtAdoptedRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Store string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
-	// Storage keys to look for, at most 16.
+	// Up to 16 storage keys to look up.
 	Keys          []string `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -76,13 +76,13 @@ func (x *LookAtAdoptedRequest) GetKeys() []string {
 
 type LookAtAdoptedResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The bucket or directory, as the node's settings name it.
+	// The bucket or directory, as configured on the node.
 	Place string `protobuf:"bytes,1,opt,name=place,proto3" json:"place,omitempty"`
-	// Why the node cannot read it; then there are no sizes.
+	// Why the node cannot read the store. If set, sizes is empty.
 	Problem string `protobuf:"bytes,2,opt,name=problem,proto3" json:"problem,omitempty"`
-	// In the order of the request: the length of the object in bytes, -1 for one that is not there.
+	// The size in bytes of each requested object, in order. -1 if the object does not exist.
 	Sizes []int64 `protobuf:"varint,3,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
-	// On the leader: why verifying or copying does not get on.
+	// On the leader, why verification or migration is stalled.
 	Trouble       string `protobuf:"bytes,4,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,9 +26,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// AdoptedService is what nodes ask each other about the store of a registry that was there before.
+// AdoptedService is the node-to-node service for legacy stores.
 type AdoptedServiceClient interface {
-	// LookAtAdopted answers what the node sees there now.
+	// LookAtAdopted returns the node's current view of a legacy store.
 	LookAtAdopted(ctx context.Context, in *LookAtAdoptedRequest, opts ...grpc.CallOption) (*LookAtAdoptedResponse, error)
 }
 
@@ -54,9 +54,9 @@ func (c *adoptedServiceClient) LookAtAdopted(ctx context.Context, in *LookAtAdop
 // All implementations must embed UnimplementedAdoptedServiceServer
 // for forward compatibility.
 //
-// AdoptedService is what nodes ask each other about the store of a registry that was there before.
+// AdoptedService is the node-to-node service for legacy stores.
 type AdoptedServiceServer interface {
-	// LookAtAdopted answers what the node sees there now.
+	// LookAtAdopted returns the node's current view of a legacy store.
 	LookAtAdopted(context.Context, *LookAtAdoptedRequest) (*LookAtAdoptedResponse, error)
 	mustEmbedUnimplementedAdoptedServiceServer()
 }

@@ -23,7 +23,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// ProposeRequest carries encoded commands (pontoon.meta.v1.Command), at most 256, each at most 2 MiB.
+// ProposeRequest carries up to 256 encoded pontoon.meta.v1.Command messages of at most 2 MiB each.
 type ProposeRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Commands      [][]byte               `protobuf:"bytes,1,rep,name=commands,proto3" json:"commands,omitempty"`
@@ -72,7 +72,7 @@ func (x *ProposeRequest) GetCommands() [][]byte {
 type ProposeResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Outcomes []*Outcome             `protobuf:"bytes,1,rep,name=outcomes,proto3" json:"outcomes,omitempty"`
-	// The leader's term, in which it appended the entries of those outcomes that have a result.
+	// The term in which the leader appended the commands that have a result.
 	Term          uint64 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -122,13 +122,13 @@ func (x *ProposeResponse) GetTerm() uint64 {
 	return 0
 }
 
-// Outcome is what became of one command.
+// Outcome is the outcome of one command.
 type Outcome struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What Apply said; absent when the command was not applied, or may have been.
+	// The result of Apply. Absent if the command was not applied, or if that is unknown.
 	Result *v1.Result `protobuf:"bytes,1,opt,name=result,proto3" json:"result,omitempty"`
-	// Why there is no result: KIND_UNAVAILABLE (certainly not applied, and no
-	// copy is left), KIND_OUTCOME_UNKNOWN, or what is wrong with the command itself.
+	// Why there is no result: KIND_UNAVAILABLE (the command was not applied and never will be), KIND_OUTCOME_UNKNOWN, or an
+	// error in the command itself.
 	Refusal       *v1.Refusal `protobuf:"bytes,2,opt,name=refusal,proto3" json:"refusal,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -216,14 +216,15 @@ func (*ReadIndexRequest) Descriptor() ([]byte, []int) {
 
 type ReadIndexResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The leader's term T, read before and after everything else here.
+	// The leader's term. It was the same before and after the other fields were read.
 	Term uint64 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// The index R of the last command that is committed: no state has shown a later one.
+	// The index of the last committed command. No node has exposed a later state.
 	Index uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
-	// The voters of the leader's latest configuration: a majority of these must be asked. The asker's own
-	// configuration may lag behind, and its majority need not meet the one that elected a new leader.
+	// The voters in the leader's latest configuration. The caller must confirm the term with a majority of them. The
+	// caller's own configuration may be outdated, and its majority might not overlap with the majority that elected a new
+	// leader.
 	Voters []string `protobuf:"bytes,3,rep,name=voters,proto3" json:"voters,omitempty"`
-	// The term of the entry at index: the asker's Raft may learn that it is committed.
+	// The term of the entry at index. It lets the caller's Raft learn that the entry is committed.
 	IndexTerm     uint64 `protobuf:"varint,4,opt,name=index_term,json=indexTerm,proto3" json:"index_term,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -326,10 +327,10 @@ func (*TermRequest) Descriptor() ([]byte, []int) {
 type TermResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// The index that the node's state has reached, and the last one of its log.
+	// The node's applied index and last log index.
 	Applied uint64 `protobuf:"varint,2,opt,name=applied,proto3" json:"applied,omitempty"`
 	LastLog uint64 `protobuf:"varint,3,opt,name=last_log,json=lastLog,proto3" json:"last_log,omitempty"`
-	// The node has little free space: it must not be handed leadership.
+	// True if the node is low on disk space, so that leadership must not be transferred to it.
 	LowOnSpace    bool `protobuf:"varint,10,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -432,16 +433,16 @@ func (*DescribeRequest) Descriptor() ([]byte, []int) {
 type DescribeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  *v1.Node               `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Empty while the node is in no cluster.
+	// Empty if the node is not in a cluster.
 	ClusterId   string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The node id of the leader as this node knows it, and where it is reached.
+	// The ID and address of the leader known to this node.
 	LeaderId      string     `protobuf:"bytes,4,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	LeaderAddress string     `protobuf:"bytes,5,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	Pledge        *PledgeRow `protobuf:"bytes,6,opt,name=pledge,proto3" json:"pledge,omitempty"`
-	// The bytes are in a directory that is not declared to be shared by all nodes.
+	// True if layers are stored in a directory that is not declared as shared by all nodes.
 	PrivateStore bool `protobuf:"varint,7,opt,name=private_store,json=privateStore,proto3" json:"private_store,omitempty"`
-	// For how long the process has run, in nanoseconds: of two nodes with one id the younger one gives way.
+	// The uptime of the process in nanoseconds. If two nodes have the same ID, the one that started later yields.
 	Uptime        int64 `protobuf:"varint,8,opt,name=uptime,proto3" json:"uptime,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -533,10 +534,10 @@ func (x *DescribeResponse) GetUptime() int64 {
 	return 0
 }
 
-// PledgeRow is a node's durable word to form a cluster of exactly these nodes under one founder.
+// PledgeRow is a node's durable agreement to form a cluster of exactly these nodes, with one founder.
 type PledgeRow struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Node ids, ascending.
+	// Node IDs in ascending order.
 	Members       []string `protobuf:"bytes,1,rep,name=members,proto3" json:"members,omitempty"`
 	Founder       string   `protobuf:"bytes,2,opt,name=founder,proto3" json:"founder,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -633,9 +634,9 @@ func (x *PledgeRequest) GetPledge() *PledgeRow {
 
 type PledgeResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The node has pledged, durably, to exactly what was asked.
+	// True if the node has durably agreed to exactly the requested pledge.
 	Agreed bool `protobuf:"varint,1,opt,name=agreed,proto3" json:"agreed,omitempty"`
-	// What the node is pledged to.
+	// The node's current pledge.
 	Pledge        *PledgeRow `protobuf:"bytes,2,opt,name=pledge,proto3" json:"pledge,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -688,7 +689,7 @@ func (x *PledgeResponse) GetPledge() *PledgeRow {
 type JoinRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Node  *v1.Node               `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// The cluster that the node means; refused by another one.
+	// The cluster that the node intends to join. Any other cluster rejects the request.
 	ClusterId     string `protobuf:"bytes,2,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	PrivateStore  bool   `protobuf:"varint,3,opt,name=private_store,json=privateStore,proto3" json:"private_store,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -749,12 +750,13 @@ func (x *JoinRequest) GetPrivateStore() bool {
 type JoinResponse struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Admitted bool                   `protobuf:"varint,1,opt,name=admitted,proto3" json:"admitted,omitempty"`
-	// Not admitted because this node does not lead: ask this one.
+	// Set if the node was not admitted because the responding node is not the leader. The caller should retry at this
+	// address.
 	LeaderId      string `protobuf:"bytes,2,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	LeaderAddress string `protobuf:"bytes,3,opt,name=leader_address,json=leaderAddress,proto3" json:"leader_address,omitempty"`
 	ClusterId     string `protobuf:"bytes,4,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Incarnation   uint64 `protobuf:"varint,5,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The address book as the leader knows it.
+	// The leader's address book.
 	Nodes         []*v1.Node `protobuf:"bytes,6,rep,name=nodes,proto3" json:"nodes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -832,7 +834,7 @@ func (x *JoinResponse) GetNodes() []*v1.Node {
 	return nil
 }
 
-// HashesRequest names log indexes, multiples of 1,000, at most 64.
+// HashesRequest lists up to 64 log indexes, each a multiple of 1,000.
 type HashesRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Indexes       []uint64               `protobuf:"varint,1,rep,packed,name=indexes,proto3" json:"indexes,omitempty"`
@@ -879,7 +881,7 @@ func (x *HashesRequest) GetIndexes() []uint64 {
 
 type HashesResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// In the order of the request; an index that the node has not noted, or no longer has, is left out.
+	// The hashes, in the order of the request. Indexes that the node has not recorded, or no longer has, are omitted.
 	Notes         []*HashNote `protobuf:"bytes,1,rep,name=notes,proto3" json:"notes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -922,7 +924,7 @@ func (x *HashesResponse) GetNotes() []*HashNote {
 	return nil
 }
 
-// HashNote is the head of the hash chain after index.
+// HashNote is the head of the state hash chain after applying index.
 type HashNote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -1013,11 +1015,11 @@ func (*TrustRequest) Descriptor() ([]byte, []int) {
 
 type TrustResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The cluster secrets in the order of the file: the first signs, all are trusted.
+	// The cluster secrets, in the order of the file. The first one signs, and all are trusted.
 	Secrets []*Trusted `protobuf:"bytes,1,rep,name=secrets,proto3" json:"secrets,omitempty"`
-	// The operator's authorities; empty while the secret's own signs for nodes.
+	// The operator's CAs. Empty if node certificates are signed by the CA derived from the secret.
 	Authorities []*Trusted `protobuf:"bytes,2,rep,name=authorities,proto3" json:"authorities,omitempty"`
-	// What the node's certificate is for: its id, or the name that it joined with.
+	// The name in the node's certificate: its ID, or the name that it joined with.
 	CertificateName string                 `protobuf:"bytes,3,opt,name=certificate_name,json=certificateName,proto3" json:"certificate_name,omitempty"`
 	Expires         *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields   protoimpl.UnknownFields
@@ -1082,18 +1084,18 @@ func (x *TrustResponse) GetExpires() *timestamppb.Timestamp {
 	return nil
 }
 
-// Trusted is one secret or authority.
+// Trusted is one cluster secret or CA.
 type Trusted struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A hash of the public key that follows from it: tells nothing of the secret.
+	// A hash of the derived public key. It reveals nothing about the secret.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The node's certificate is signed by it.
+	// True if this key signed the node's certificate.
 	Signs bool `protobuf:"varint,2,opt,name=signs,proto3" json:"signs,omitempty"`
-	// How many connections of the node stand whose other end was authenticated by it.
+	// The number of the node's open connections whose peer was authenticated with this key.
 	Connections uint32 `protobuf:"varint,3,opt,name=connections,proto3" json:"connections,omitempty"`
-	// Only for a secret that does not sign, while tokens need it.
+	// Set for a secret that no longer signs, while tokens still need it.
 	Tokens *TokenNeed `protobuf:"bytes,4,opt,name=tokens,proto3,oneof" json:"tokens,omitempty"`
-	// How many values of the node's state are sealed with it.
+	// The number of values in the node's state that are encrypted with this secret.
 	Sealed        uint32 `protobuf:"varint,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1164,13 +1166,14 @@ func (x *Trusted) GetSealed() uint32 {
 	return 0
 }
 
-// TokenNeed says until when registry tokens that one node has signed need a secret.
+// TokenNeed reports how long the registry tokens signed by one node still need a secret.
 type TokenNeed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Until *timestamppb.Timestamp `protobuf:"bytes,1,opt,name=until,proto3" json:"until,omitempty"`
-	// Once all of them have expired: the open uploads that they may still finish. The need ends with the last of those.
+	// After all tokens have expired, the number of open uploads that they may still finish. The secret is needed until
+	// these end.
 	Uploads uint32 `protobuf:"varint,2,opt,name=uploads,proto3" json:"uploads,omitempty"`
-	// The node does not know what it signed before its start, and takes it that it signed with this secret.
+	// True if the node does not know which secret it used before it started, and assumes this one.
 	Assumed       bool `protobuf:"varint,3,opt,name=assumed,proto3" json:"assumed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1265,15 +1268,16 @@ func (*HealthRequest) Descriptor() ([]byte, []int) {
 
 type HealthResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The last entry of the log, its term, and the index that the node's state has reached.
+	// The index and term of the node's last log entry, and its applied index.
 	LastLog     uint64 `protobuf:"varint,1,opt,name=last_log,json=lastLog,proto3" json:"last_log,omitempty"`
 	LastLogTerm uint64 `protobuf:"varint,2,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
 	Applied     uint64 `protobuf:"varint,3,opt,name=applied,proto3" json:"applied,omitempty"`
-	// How long ago the node last heard from a leader, in nanoseconds; 0 on the leader, negative: never.
+	// Nanoseconds since the node last had contact with a leader. 0 on the leader, and negative if it never had contact.
 	LastContact int64 `protobuf:"varint,4,opt,name=last_contact,json=lastContact,proto3" json:"last_contact,omitempty"`
-	// The elections that the node has won since its start, the latest 32.
+	// The last 32 elections that the node has won since it started.
 	Elections []*Election `protobuf:"bytes,5,rep,name=elections,proto3" json:"elections,omitempty"`
-	// The file system of its data directory, in bytes; a size of 0 is not known. low_on_space: it has less than cluster.disk.minfree.
+	// The size and free space of the data directory's file system, in bytes. A size of 0 means unknown. low_on_space is
+	// true if free space is below cluster.disk.minfree.
 	DiskSize      int64 `protobuf:"varint,6,opt,name=disk_size,json=diskSize,proto3" json:"disk_size,omitempty"`
 	DiskFree      int64 `protobuf:"varint,7,opt,name=disk_free,json=diskFree,proto3" json:"disk_free,omitempty"`
 	LowOnSpace    bool  `protobuf:"varint,8,opt,name=low_on_space,json=lowOnSpace,proto3" json:"low_on_space,omitempty"`
@@ -1367,15 +1371,15 @@ func (x *HealthResponse) GetLowOnSpace() bool {
 	return false
 }
 
-// Election is one that a node has won.
+// Election is an election that the node has won.
 type Election struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Term  uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
-	// How long ago, in nanoseconds.
+	// Nanoseconds since the election.
 	Age int64 `protobuf:"varint,2,opt,name=age,proto3" json:"age,omitempty"`
-	// start, silence, late or handover.
+	// One of start, silence, late or handover.
 	Cause string `protobuf:"bytes,3,opt,name=cause,proto3" json:"cause,omitempty"`
-	// For how long the leader before had been silent, in nanoseconds; 0 unless that was the cause.
+	// Nanoseconds since the previous leader's last heartbeat. 0 unless the cause is silence.
 	Silence       int64 `protobuf:"varint,4,opt,name=silence,proto3" json:"silence,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1477,7 +1481,7 @@ func (*MembershipRequest) Descriptor() ([]byte, []int) {
 
 type MembershipResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The answering node leads, and its latest configuration is committed and lacks the caller.
+	// True if the responding node is the leader, and its latest configuration is committed and does not include the caller.
 	Removed       bool `protobuf:"varint,1,opt,name=removed,proto3" json:"removed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1522,13 +1526,13 @@ func (x *MembershipResponse) GetRemoved() bool {
 
 type RemoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A node id, or a name that one member has.
+	// A node ID, or a unique node name.
 	Node string `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
-	// Although it costs the quorum or the last tolerated failure.
+	// Proceed even if the cluster loses its quorum or its ability to tolerate a failure.
 	Force bool `protobuf:"varint,2,opt,name=force,proto3" json:"force,omitempty"`
-	// Only judge: nothing is removed.
+	// Only validate the request.
 	DryRun bool `protobuf:"varint,3,opt,name=dry_run,json=dryRun,proto3" json:"dry_run,omitempty"`
-	// Who asks; its origin is not used.
+	// The actor who requests the removal. The envelope's origin is not used.
 	Envelope      *v1.Envelope `protobuf:"bytes,4,opt,name=envelope,proto3" json:"envelope,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1594,7 +1598,7 @@ func (x *RemoveRequest) GetEnvelope() *v1.Envelope {
 
 type RemoveResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The id of the node that was, or would be, removed.
+	// The ID of the node that was removed, or would be removed in a dry run.
 	Id            string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1639,7 +1643,7 @@ func (x *RemoveResponse) GetId() string {
 
 type TransferRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A node id, or a name that one member has; empty: the leader chooses.
+	// A node ID, or a unique node name. If empty, the leader chooses.
 	Node          string       `protobuf:"bytes,1,opt,name=node,proto3" json:"node,omitempty"`
 	Envelope      *v1.Envelope `protobuf:"bytes,2,opt,name=envelope,proto3" json:"envelope,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1692,7 +1696,7 @@ func (x *TransferRequest) GetEnvelope() *v1.Envelope {
 
 type TransferResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Who leads now.
+	// The ID of the new leader.
 	LeaderId      string `protobuf:"bytes,1,opt,name=leader_id,json=leaderId,proto3" json:"leader_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

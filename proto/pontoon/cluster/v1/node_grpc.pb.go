@@ -38,35 +38,35 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// NodeService is what nodes ask each other, beside Raft itself. The transport
-// authenticates the caller (its node id) and checks cluster id and incarnation;
-// Describe, Pledge and Join are also answered to a node that is in no cluster yet.
+// NodeService contains the node-to-node RPCs other than Raft's. The transport authenticates the caller's node ID, and
+// checks the cluster ID and incarnation. Describe, Pledge and Join are also available to a node that is not in a cluster
+// yet.
 type NodeServiceClient interface {
-	// Propose commits commands on the leader. It is never forwarded again: one hop at most.
+	// Propose commits commands on the leader. The call is never forwarded.
 	Propose(ctx context.Context, in *ProposeRequest, opts ...grpc.CallOption) (*ProposeResponse, error)
-	// ReadIndex answers what a term-quorum read needs of the leader.
+	// ReadIndex returns the leader's part of a linearizable read, which the caller confirms with a quorum of terms.
 	ReadIndex(ctx context.Context, in *ReadIndexRequest, opts ...grpc.CallOption) (*ReadIndexResponse, error)
-	// Term answers the node's current term, sampled while the call runs.
+	// Term returns the node's current term, read during the call.
 	Term(ctx context.Context, in *TermRequest, opts ...grpc.CallOption) (*TermResponse, error)
-	// Describe answers who the node is and where it stands.
+	// Describe returns the node's identity and cluster membership.
 	Describe(ctx context.Context, in *DescribeRequest, opts ...grpc.CallOption) (*DescribeResponse, error)
-	// Pledge asks whether the node has durably pledged to exactly this set and founder.
+	// Pledge asks whether the node has durably agreed to form a cluster with exactly these members and this founder.
 	Pledge(ctx context.Context, in *PledgeRequest, opts ...grpc.CallOption) (*PledgeResponse, error)
-	// Join asks the leader to admit the calling node; another node answers who leads.
+	// Join asks the leader to admit the calling node. Any other node returns the leader's address.
 	Join(ctx context.Context, in *JoinRequest, opts ...grpc.CallOption) (*JoinResponse, error)
-	// Hashes answers the node's hash of its state at those of the given indexes that it has noted (META-9).
+	// Hashes returns the node's recorded state hashes at the given log indexes (META-9).
 	Hashes(ctx context.Context, in *HashesRequest, opts ...grpc.CallOption) (*HashesResponse, error)
-	// Trust answers what the node shows to others and trusts; never a secret.
+	// Trust returns the node's certificate and trusted keys. It never returns a secret.
 	Trust(ctx context.Context, in *TrustRequest, opts ...grpc.CallOption) (*TrustResponse, error)
-	// Health answers what the leader judges a member by, and what an operator sees of it.
+	// Health returns the data that the leader uses to assess a member, and that operators see in its status.
 	Health(ctx context.Context, in *HealthRequest, opts ...grpc.CallOption) (*HealthResponse, error)
-	// Membership asks the leader whether the calling node is still a member. Another node says nothing.
+	// Membership asks the leader whether the calling node is still a member. Any other node returns an empty response.
 	Membership(ctx context.Context, in *MembershipRequest, opts ...grpc.CallOption) (*MembershipResponse, error)
-	// Remove asks the leader to remove a member. One hop: another node refuses.
+	// Remove asks the leader to remove a member. It is not forwarded: any other node returns an error.
 	Remove(ctx context.Context, in *RemoveRequest, opts ...grpc.CallOption) (*RemoveResponse, error)
-	// Transfer asks the leader to hand leadership over. One hop.
+	// Transfer asks the leader to transfer leadership. It is not forwarded.
 	Transfer(ctx context.Context, in *TransferRequest, opts ...grpc.CallOption) (*TransferResponse, error)
-	// Finalize asks the leader to raise the cluster's command version (META-7). One hop.
+	// Finalize asks the leader to raise the cluster's command version (META-7). It is not forwarded.
 	Finalize(ctx context.Context, in *FinalizeRequest, opts ...grpc.CallOption) (*FinalizeResponse, error)
 }
 
@@ -212,35 +212,35 @@ func (c *nodeServiceClient) Finalize(ctx context.Context, in *FinalizeRequest, o
 // All implementations must embed UnimplementedNodeServiceServer
 // for forward compatibility.
 //
-// NodeService is what nodes ask each other, beside Raft itself. The transport
-// authenticates the caller (its node id) and checks cluster id and incarnation;
-// Describe, Pledge and Join are also answered to a node that is in no cluster yet.
+// NodeService contains the node-to-node RPCs other than Raft's. The transport authenticates the caller's node ID, and
+// checks the cluster ID and incarnation. Describe, Pledge and Join are also available to a node that is not in a cluster
+// yet.
 type NodeServiceServer interface {
-	// Propose commits commands on the leader. It is never forwarded again: one hop at most.
+	// Propose commits commands on the leader. The call is never forwarded.
 	Propose(context.Context, *ProposeRequest) (*ProposeResponse, error)
-	// ReadIndex answers what a term-quorum read needs of the leader.
+	// ReadIndex returns the leader's part of a linearizable read, which the caller confirms with a quorum of terms.
 	ReadIndex(context.Context, *ReadIndexRequest) (*ReadIndexResponse, error)
-	// Term answers the node's current term, sampled while the call runs.
+	// Term returns the node's current term, read during the call.
 	Term(context.Context, *TermRequest) (*TermResponse, error)
-	// Describe answers who the node is and where it stands.
+	// Describe returns the node's identity and cluster membership.
 	Describe(context.Context, *DescribeRequest) (*DescribeResponse, error)
-	// Pledge asks whether the node has durably pledged to exactly this set and founder.
+	// Pledge asks whether the node has durably agreed to form a cluster with exactly these members and this founder.
 	Pledge(context.Context, *PledgeRequest) (*PledgeResponse, error)
-	// Join asks the leader to admit the calling node; another node answers who leads.
+	// Join asks the leader to admit the calling node. Any other node returns the leader's address.
 	Join(context.Context, *JoinRequest) (*JoinResponse, error)
-	// Hashes answers the node's hash of its state at those of the given indexes that it has noted (META-9).
+	// Hashes returns the node's recorded state hashes at the given log indexes (META-9).
 	Hashes(context.Context, *HashesRequest) (*HashesResponse, error)
-	// Trust answers what the node shows to others and trusts; never a secret.
+	// Trust returns the node's certificate and trusted keys. It never returns a secret.
 	Trust(context.Context, *TrustRequest) (*TrustResponse, error)
-	// Health answers what the leader judges a member by, and what an operator sees of it.
+	// Health returns the data that the leader uses to assess a member, and that operators see in its status.
 	Health(context.Context, *HealthRequest) (*HealthResponse, error)
-	// Membership asks the leader whether the calling node is still a member. Another node says nothing.
+	// Membership asks the leader whether the calling node is still a member. Any other node returns an empty response.
 	Membership(context.Context, *MembershipRequest) (*MembershipResponse, error)
-	// Remove asks the leader to remove a member. One hop: another node refuses.
+	// Remove asks the leader to remove a member. It is not forwarded: any other node returns an error.
 	Remove(context.Context, *RemoveRequest) (*RemoveResponse, error)
-	// Transfer asks the leader to hand leadership over. One hop.
+	// Transfer asks the leader to transfer leadership. It is not forwarded.
 	Transfer(context.Context, *TransferRequest) (*TransferResponse, error)
-	// Finalize asks the leader to raise the cluster's command version (META-7). One hop.
+	// Finalize asks the leader to raise the cluster's command version (META-7). It is not forwarded.
 	Finalize(context.Context, *FinalizeRequest) (*FinalizeResponse, error)
 	mustEmbedUnimplementedNodeServiceServer()
 }

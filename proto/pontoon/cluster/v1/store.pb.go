@@ -23,7 +23,7 @@ const (
 
 type LookRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Storage keys to look for, at most 16.
+	// Up to 16 storage keys to look up.
 	Keys          []string `protobuf:"bytes,1,rep,name=keys,proto3" json:"keys,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -68,11 +68,11 @@ func (x *LookRequest) GetKeys() []string {
 
 type LookResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// What the owner mark says, of which cluster; empty without one.
+	// The cluster named in the store's ownership marker. Empty if there is no marker.
 	Owner string `protobuf:"bytes,1,opt,name=owner,proto3" json:"owner,omitempty"`
-	// The store as the node's operator named it, for people.
+	// A human-readable description of the store, as configured on the node.
 	Store string `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
-	// In the order of the request: the length of the object in bytes, -1 for one that is not there.
+	// The size in bytes of each requested object, in order. -1 if the object does not exist.
 	Sizes         []int64 `protobuf:"varint,3,rep,packed,name=sizes,proto3" json:"sizes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

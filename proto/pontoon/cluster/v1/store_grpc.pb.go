@@ -26,9 +26,9 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// StoreService is what nodes ask each other about the store of layers: whether they have the same one.
+// StoreService lets nodes check that they all use the same layer store.
 type StoreServiceClient interface {
-	// Look answers what the node sees in its store now; FailedPrecondition while the store does not answer.
+	// Look returns the node's current view of its store. It returns FailedPrecondition while the store is unavailable.
 	Look(ctx context.Context, in *LookRequest, opts ...grpc.CallOption) (*LookResponse, error)
 }
 
@@ -54,9 +54,9 @@ func (c *storeServiceClient) Look(ctx context.Context, in *LookRequest, opts ...
 // All implementations must embed UnimplementedStoreServiceServer
 // for forward compatibility.
 //
-// StoreService is what nodes ask each other about the store of layers: whether they have the same one.
+// StoreService lets nodes check that they all use the same layer store.
 type StoreServiceServer interface {
-	// Look answers what the node sees in its store now; FailedPrecondition while the store does not answer.
+	// Look returns the node's current view of its store. It returns FailedPrecondition while the store is unavailable.
 	Look(context.Context, *LookRequest) (*LookResponse, error)
 	mustEmbedUnimplementedStoreServiceServer()
 }

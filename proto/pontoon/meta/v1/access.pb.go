@@ -21,14 +21,14 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Policy is one revision of all rules. Each list is sorted by name.
+// Policy is one revision of the access policy. Each list is sorted by name.
 type Policy struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Groups      []*Group               `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	Rules       []*Rule                `protobuf:"bytes,2,rep,name=rules,proto3" json:"rules,omitempty"`
 	Protections []*Protection          `protobuf:"bytes,3,rep,name=protections,proto3" json:"protections,omitempty"`
 	Robots      []*Robot               `protobuf:"bytes,4,rep,name=robots,proto3" json:"robots,omitempty"`
-	// Rises by one with each change. Revision 0 has no row: it is the rule "initial" alone.
+	// Increases by one with each change. Revision 0 has no row, and consists of only the rule "initial".
 	Revision      uint64 `protobuf:"varint,5,opt,name=revision,proto3" json:"revision,omitempty"`
 	Applied       *Stamp `protobuf:"bytes,6,opt,name=applied,proto3" json:"applied,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -107,7 +107,7 @@ func (x *Policy) GetApplied() *Stamp {
 	return nil
 }
 
-// Group gives several subjects one name.
+// Group is a named set of subjects.
 type Group struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -160,7 +160,7 @@ func (x *Group) GetMembers() []string {
 	return nil
 }
 
-// Rule grants a role. Rules only add to each other.
+// Rule grants a role. Rules are additive.
 type Rule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -168,7 +168,7 @@ type Rule struct {
 	Who          []string `protobuf:"bytes,2,rep,name=who,proto3" json:"who,omitempty"`
 	Role         string   `protobuf:"bytes,3,opt,name=role,proto3" json:"role,omitempty"`
 	Repositories []string `protobuf:"bytes,4,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// Only these tags may be pushed and deleted. Empty: all.
+	// If not empty, only matching tags may be pushed and deleted.
 	Tags          []string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -239,18 +239,19 @@ func (x *Rule) GetTags() []string {
 	return nil
 }
 
-// Protection takes from what rules grant. Every protection that matches a tag must agree.
+// Protection restricts the permissions that rules grant. Every protection that matches a tag must allow the action.
 type Protection struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Name         string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Repositories []string               `protobuf:"bytes,2,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	Tags         []string               `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
-	// Who may, as in a rule, or the one word nobody. Empty: whoever the rules allow.
+	// The subjects that may move and delete the tags, as in Rule.who, or the single word nobody. If empty, the action is
+	// not restricted.
 	Move   []string `protobuf:"bytes,4,rep,name=move,proto3" json:"move,omitempty"`
 	Delete []string `protobuf:"bytes,5,rep,name=delete,proto3" json:"delete,omitempty"`
-	// Set by Apply: the patterns by which its author was admin. Only an admin of all of them changes it.
+	// Set by Apply: the patterns that the author administered. Only an admin of all of them may change the protection.
 	Owner []string `protobuf:"bytes,6,rep,name=owner,proto3" json:"owner,omitempty"`
-	// Tags that match one of these patterns are not protected by this entry. From version 10 on.
+	// Tags that match one of these patterns are not protected by this entry. Since version 10.
 	ExceptTags    []string `protobuf:"bytes,7,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -335,19 +336,20 @@ func (x *Protection) GetExceptTags() []string {
 	return nil
 }
 
-// Robot is a machine that logs in with random secrets or ID tokens.
+// Robot is a machine account that logs in with random secrets or ID tokens.
 type Robot struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Without "robot:".
+	// The name, without the prefix "robot:".
 	Name        string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
-	// Addresses and CIDR ranges from which it may come. Empty: all.
+	// The addresses and CIDR ranges from which the robot may connect. If empty, all are allowed.
 	From []string `protobuf:"bytes,3,rep,name=from,proto3" json:"from,omitempty"`
-	// Set by Apply: it is no longer named, and cannot log in until it is named again.
+	// Set by Apply if the policy no longer lists the robot. It cannot log in until it is listed again.
 	Retired bool `protobuf:"varint,4,opt,name=retired,proto3" json:"retired,omitempty"`
-	// Set by Apply, once: the patterns of its first rights. It belongs to the admins of all of them, whatever it is granted later.
+	// Set once by Apply: the patterns of the robot's first permissions. Admins of all these patterns own the robot,
+	// regardless of later grants.
 	Owner []string `protobuf:"bytes,5,rep,name=owner,proto3" json:"owner,omitempty"`
-	// From version 7 on.
+	// Since version 7.
 	Trust         []*Trust `protobuf:"bytes,6,rep,name=trust,proto3" json:"trust,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -425,13 +427,13 @@ func (x *Robot) GetTrust() []*Trust {
 	return nil
 }
 
-// Trust maps ID tokens to a robot: those of one issuer that meet all the claims.
+// Trust maps the ID tokens of one issuer to a robot, if they match all claims.
 type Trust struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name in the nodes' auth.oidc.
+	// The name of an issuer in the nodes' auth.oidc setting.
 	Issuer string   `protobuf:"bytes,1,opt,name=issuer,proto3" json:"issuer,omitempty"`
 	Claims []*Claim `protobuf:"bytes,2,rep,name=claims,proto3" json:"claims,omitempty"`
-	// Set by Apply: the revision since which the robot has had it.
+	// Set by Apply: the policy revision that added this mapping.
 	Since         uint64 `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -488,7 +490,7 @@ func (x *Trust) GetSince() uint64 {
 	return 0
 }
 
-// Claim is met by a value that one of the patterns matches.
+// Claim requires a token claim to match one of the patterns.
 type Claim struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -541,12 +543,12 @@ func (x *Claim) GetValues() []string {
 	return nil
 }
 
-// PolicyHistory is the single row that says which revisions have a row.
+// PolicyHistory is the single row that records the range of stored policy revisions.
 type PolicyHistory struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Oldest uint64                 `protobuf:"varint,1,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	Newest uint64                 `protobuf:"varint,2,opt,name=newest,proto3" json:"newest,omitempty"`
-	// Of all those rows together.
+	// The total size of the stored revisions.
 	Bytes         int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -603,11 +605,11 @@ func (x *PolicyHistory) GetBytes() int64 {
 	return 0
 }
 
-// Disabled is the row of a subject that cannot log in.
+// Disabled is the row of a subject that may not log in.
 type Disabled struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Since *Stamp                 `protobuf:"bytes,1,opt,name=since,proto3" json:"since,omitempty"`
-	// An admin of all repositories disabled it: no lesser one enables it.
+	// True if a registry-wide admin disabled the subject. Only such an admin may enable it.
 	FromAbove     bool `protobuf:"varint,2,opt,name=from_above,json=fromAbove,proto3" json:"from_above,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -657,26 +659,28 @@ func (x *Disabled) GetFromAbove() bool {
 	return false
 }
 
-// Secret is something that a subject logs in with.
+// Secret is a credential of a subject.
 type Secret struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of a random secret. Empty: the row stands for a line of an htpasswd file, so that its tokens can end on all nodes.
+	// The hash of a random secret. If empty, the row represents a line of an htpasswd file, so that its tokens can be
+	// revoked on all nodes.
 	Sha256      []byte `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	Description string `protobuf:"bytes,2,opt,name=description,proto3" json:"description,omitempty"`
-	// Wall time; 0: never.
+	// The wall time of expiry. 0 means never.
 	Expires int64 `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`
-	// Absent: it opens all that its owner may do.
+	// If absent, the secret has all permissions of its owner.
 	Limit *Limit `protobuf:"bytes,4,opt,name=limit,proto3" json:"limit,omitempty"`
-	// The rest is set by Apply. Tokens name created.index.
+	// This and the following fields are set by Apply. Registry tokens refer to created.index.
 	Created *Stamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
 	Revoked *Stamp `protobuf:"bytes,6,opt,name=revoked,proto3" json:"revoked,omitempty"`
 	// Wall time.
 	LastUsed int64 `protobuf:"varint,7,opt,name=last_used,json=lastUsed,proto3" json:"last_used,omitempty"`
-	// Of an htpasswd line: the nodes that gave out tokens for it.
+	// For an htpasswd line, the nodes that issued tokens for it.
 	Nodes []string `protobuf:"bytes,8,rep,name=nodes,proto3" json:"nodes,omitempty"`
-	// From version 7 on: that of its user's Account. Empty for a robot, and for a user of the htpasswd file.
+	// The source of the user's Account. Empty for robots and for users of the htpasswd file. Since version 7.
 	Source string `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
-	// It was given for an ID token; a job's by the mapping with this id.
+	// traded is true if the secret was issued in exchange for an ID token. For a CI job, trust is the ID of the mapping
+	// that matched.
 	Traded        bool   `protobuf:"varint,10,opt,name=traded,proto3" json:"traded,omitempty"`
 	Trust         string `protobuf:"bytes,11,opt,name=trust,proto3" json:"trust,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -790,7 +794,7 @@ func (x *Secret) GetTrust() string {
 	return ""
 }
 
-// Limit is the most that a secret opens, whatever its owner may do.
+// Limit restricts a secret to a subset of its owner's permissions.
 type Limit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Role          string                 `protobuf:"bytes,1,opt,name=role,proto3" json:"role,omitempty"`
@@ -843,7 +847,8 @@ func (x *Limit) GetRepositories() []string {
 	return nil
 }
 
-// Tombstone is what a deleted tag named, where moving it is protected: pushing it anew with other content is a move.
+// Tombstone records the last content of a deleted tag that is protected against moves. Pushing the tag again with other
+// content counts as a move.
 type Tombstone struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -896,17 +901,18 @@ func (x *Tombstone) GetMediaType() string {
 	return ""
 }
 
-// ApplyPolicy replaces sections of the policy, as far as the actor administers them. One that changes nothing makes no revision.
+// ApplyPolicy replaces sections of the policy, limited to the entries that the actor administers. It creates no revision
+// if nothing changes.
 type ApplyPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The revision that the actor saw; refused (conflict) if there is another.
+	// The revision that the actor read. The command is rejected (conflict) if the policy has another revision.
 	Revision uint64  `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Policy   *Policy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Which lists of policy count, also when they are empty: groups, rules, protect, robots.
+	// The sections of policy to replace, even if they are empty: groups, rules, protect, robots.
 	Sections []string `protobuf:"bytes,3,rep,name=sections,proto3" json:"sections,omitempty"`
-	// Without it the rule "initial" stays, listed or not.
+	// Remove the rule "initial". Otherwise that rule is kept, even if policy omits it.
 	EndInitial bool `protobuf:"varint,4,opt,name=end_initial,json=endInitial,proto3" json:"end_initial,omitempty"`
-	// Robots that are retired after this change, and go for good with their secrets.
+	// Robots to delete permanently with their secrets, if they are retired after this change.
 	ForgetRobots  []string `protobuf:"bytes,5,rep,name=forget_robots,json=forgetRobots,proto3" json:"forget_robots,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -977,17 +983,17 @@ func (x *ApplyPolicy) GetForgetRobots() []string {
 	return nil
 }
 
-// IssueSecret gives a robot or a user one more random secret. Its id follows from its SHA-256.
+// IssueSecret adds a random secret to a robot or user. The secret's ID is derived from its SHA-256.
 type IssueSecret struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	Secret  *Secret                `protobuf:"bytes,2,opt,name=secret,proto3" json:"secret,omitempty"`
-	// The subject's other random secrets expire at this wall time at the latest. 0: they stay as they are.
+	// The latest wall time at which the subject's other random secrets expire. 0 leaves them unchanged.
 	OthersExpire int64 `protobuf:"varint,3,opt,name=others_expire,json=othersExpire,proto3" json:"others_expire,omitempty"`
-	// They are revoked instead.
+	// Revoke the other secrets instead.
 	RevokeOthers bool `protobuf:"varint,4,opt,name=revoke_others,json=revokeOthers,proto3" json:"revoke_others,omitempty"`
-	// From version 9 on: refused (conflict) if the subject has a random secret that is newer than the one of this id, or with an
-	// id that it does not have, any.
+	// The command is rejected (conflict) if the subject has a random secret newer than the one with this ID. If no secret
+	// has this ID, any random secret is a conflict. Since version 9.
 	Newest        *string `protobuf:"bytes,5,opt,name=newest,proto3,oneof" json:"newest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1058,11 +1064,11 @@ func (x *IssueSecret) GetNewest() string {
 	return ""
 }
 
-// RevokeSecret ends a secret and the tokens that were given for it.
+// RevokeSecret revokes a secret and the tokens that were issued for it.
 type RevokeSecret struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// Empty: all secrets of the subject.
+	// If empty, all of the subject's secrets are revoked.
 	Id            string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1112,7 +1118,7 @@ func (x *RevokeSecret) GetId() string {
 	return ""
 }
 
-// DisableSubject keeps a user or robot from logging in, or lets it in again. A user's secrets are revoked; a robot's stay.
+// DisableSubject disables or enables a user or robot. Disabling revokes a user's secrets, but keeps a robot's.
 type DisableSubject struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -1165,7 +1171,7 @@ func (x *DisableSubject) GetDisabled() bool {
 	return false
 }
 
-// NotePassword records that the envelope's node gives out tokens for a line of its htpasswd file.
+// NotePassword records that the envelope's node issues tokens for a line of its htpasswd file.
 type NotePassword struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
@@ -1219,7 +1225,7 @@ func (x *NotePassword) GetId() string {
 	return ""
 }
 
-// NoteUses records that secrets were used just now; without an id, the password of an Account. At most 1,000.
+// NoteUses records the recent use of up to 1,000 secrets. An entry without an ID refers to the password of an Account.
 type NoteUses struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Secrets       []*SecretName          `protobuf:"bytes,1,rep,name=secrets,proto3" json:"secrets,omitempty"`

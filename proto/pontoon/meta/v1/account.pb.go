@@ -21,18 +21,19 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Account is the row of a user whom a directory or an issuer knows. The name belongs to that source while the row stands.
+// Account is the row of a user of an LDAP directory or an OIDC issuer. The user name is reserved for that source while
+// the row exists.
 type Account struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// ldap, or the name of an issuer.
 	Source string `protobuf:"bytes,1,opt,name=source,proto3" json:"source,omitempty"`
-	// What the source knows them by for good.
+	// The user's permanent ID at the source.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
 	// Sorted.
 	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
-	// The directory no longer has them: none of their tokens works.
+	// True if the user is no longer in the directory. All of the user's tokens are then rejected.
 	Absent bool `protobuf:"varint,4,opt,name=absent,proto3" json:"absent,omitempty"`
-	// Set by Apply. Registry tokens name created.index.
+	// Set by Apply. Registry tokens refer to created.index.
 	Created *Stamp `protobuf:"bytes,5,opt,name=created,proto3" json:"created,omitempty"`
 	Changed *Stamp `protobuf:"bytes,6,opt,name=changed,proto3" json:"changed,omitempty"`
 	// Wall time of the last login with a password.
@@ -120,12 +121,13 @@ func (x *Account) GetLastUsed() int64 {
 	return 0
 }
 
-// NoteAccount records what a source says of a user now.
+// NoteAccount records a source's current data about a user.
 type NoteAccount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	Account *Account               `protobuf:"bytes,2,opt,name=account,proto3" json:"account,omitempty"`
-	// changed.index of the row from before the source was asked; refused (conflict) if there is another. 0: a login, which wins.
+	// The row's changed.index before the source was queried. The command is rejected (conflict) if it has changed. 0
+	// indicates a login, which always succeeds.
 	Seen          uint64 `protobuf:"varint,3,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -182,11 +184,11 @@ func (x *NoteAccount) GetSeen() uint64 {
 	return 0
 }
 
-// ForgetAccount frees a name, and removes the tokens of who had it.
+// ForgetAccount releases a user name, and deletes that user's tokens.
 type ForgetAccount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
-	// As in NoteAccount.
+	// See NoteAccount.seen.
 	Seen          uint64 `protobuf:"varint,2,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -236,16 +238,17 @@ func (x *ForgetAccount) GetSeen() uint64 {
 	return 0
 }
 
-// TradeToken issues a secret for an ID token, once: a job's for a robot, a personal token for a user.
+// TradeToken exchanges an ID token for a secret, at most once. A robot gets a secret for one CI job, and a user gets a
+// personal token.
 type TradeToken struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of what the token's signature covers.
+	// The hash of the signed part of the token.
 	TokenSha256 []byte `protobuf:"bytes,1,opt,name=token_sha256,json=tokenSha256,proto3" json:"token_sha256,omitempty"`
 	// Wall time.
 	TokenExpires int64   `protobuf:"varint,2,opt,name=token_expires,json=tokenExpires,proto3" json:"token_expires,omitempty"`
 	Subject      string  `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
 	Secret       *Secret `protobuf:"bytes,4,opt,name=secret,proto3" json:"secret,omitempty"`
-	// Of a user.
+	// Set for a user.
 	Account       *Account `protobuf:"bytes,5,opt,name=account,proto3" json:"account,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -316,7 +319,8 @@ func (x *TradeToken) GetAccount() *Account {
 	return nil
 }
 
-// Trade is the row of an ID token that was traded. It goes, with the job's secret, when both have expired.
+// Trade is the row of an ID token that was exchanged. It is deleted together with the job's secret when both have
+// expired.
 type Trade struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Wall time.
@@ -370,7 +374,7 @@ func (x *Trade) GetJob() *SecretName {
 	return nil
 }
 
-// FailedBinds is the row that counts the recent failed LDAP binds of one directory entry. From version 10 on.
+// FailedBinds is the row that counts the recent failed LDAP binds of one directory entry. Since version 10.
 type FailedBinds struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Oldest first. A bind in progress is counted as failed until it succeeds.
@@ -492,11 +496,11 @@ func (x *FailedBind) GetHint() uint32 {
 // SwapFailedBinds replaces the FailedBinds row of a directory entry.
 type SwapFailedBinds struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The SHA-256 of the entry's id.
+	// The SHA-256 of the entry's ID.
 	Entry []byte `protobuf:"bytes,1,opt,name=entry,proto3" json:"entry,omitempty"`
-	// The command is rejected (conflict) if the row differs from this one. Absent: no row is expected.
+	// The command is rejected (conflict) if the row differs from this one. If absent, no row is expected.
 	Seen *FailedBinds `protobuf:"bytes,2,opt,name=seen,proto3" json:"seen,omitempty"`
-	// Absent: the row is deleted.
+	// If absent, the row is deleted.
 	Next          *FailedBinds `protobuf:"bytes,3,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

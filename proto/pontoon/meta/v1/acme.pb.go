@@ -21,19 +21,20 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Acme is the one row about the certificate that the cluster orders for its clients (RFC 8555).
+// Acme is the single row for the public certificate that the cluster orders through ACME (RFC 8555).
 type Acme struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rises by one with each change.
+	// Increases by one with each change.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// AcmeKeys, sealed by the proposer.
+	// An AcmeKeys message, encrypted by the proposer.
 	Sealed []byte `protobuf:"bytes,2,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// Attempts that were begun since the last certificate came, and the Unix nanoseconds before which no other begins.
+	// The number of attempts since the last certificate was issued, and the earliest time of the next attempt in Unix
+	// nanoseconds.
 	Attempts    uint32 `protobuf:"varint,3,opt,name=attempts,proto3" json:"attempts,omitempty"`
 	NextAttempt int64  `protobuf:"varint,4,opt,name=next_attempt,json=nextAttempt,proto3" json:"next_attempt,omitempty"`
-	// Why the last one failed.
+	// Why the last attempt failed.
 	Problem string `protobuf:"bytes,5,opt,name=problem,proto3" json:"problem,omitempty"`
-	// The id of the cluster whose operator asked for a certificate that has not come yet.
+	// The ID of the cluster whose operator requested a certificate that has not been issued yet.
 	RequestedIn   string `protobuf:"bytes,6,opt,name=requested_in,json=requestedIn,proto3" json:"requested_in,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -111,7 +112,7 @@ func (x *Acme) GetRequestedIn() string {
 	return ""
 }
 
-// AcmeKeys is what Apply never sees. Keys are PKCS #8.
+// AcmeKeys is the encrypted part of Acme, which Apply never reads. Keys are in PKCS #8 form.
 type AcmeKeys struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	AccountKey    []byte                 `protobuf:"bytes,1,opt,name=account_key,json=accountKey,proto3" json:"account_key,omitempty"`
@@ -172,17 +173,17 @@ func (x *AcmeKeys) GetPending() *AcmeOrder {
 	return nil
 }
 
-// AcmeOrder is one certificate, from its order on.
+// AcmeOrder is one ordered or issued certificate.
 type AcmeOrder struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Directory string                 `protobuf:"bytes,1,opt,name=directory,proto3" json:"directory,omitempty"`
 	Hosts     []string               `protobuf:"bytes,2,rep,name=hosts,proto3" json:"hosts,omitempty"`
 	Url       string                 `protobuf:"bytes,3,opt,name=url,proto3" json:"url,omitempty"`
 	Key       []byte                 `protobuf:"bytes,4,opt,name=key,proto3" json:"key,omitempty"`
-	// While it is pending: the token of each host's challenge, and the cluster that ordered.
+	// For a pending order, the challenge token of each host, and the cluster that placed the order.
 	Tokens    map[string]string `protobuf:"bytes,5,rep,name=tokens,proto3" json:"tokens,omitempty" protobuf_key:"bytes,1,opt,name=key" protobuf_val:"bytes,2,opt,name=value"`
 	ClusterId string            `protobuf:"bytes,6,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// Once it is issued: DER, the leaf first.
+	// The issued certificate chain in DER form, leaf first.
 	Chain         [][]byte `protobuf:"bytes,7,rep,name=chain,proto3" json:"chain,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -267,11 +268,11 @@ func (x *AcmeOrder) GetChain() [][]byte {
 	return nil
 }
 
-// PutAcme replaces the row, if that still has the revision of this one.
+// PutAcme replaces the row, if it still has the revision given in acme.
 type PutAcme struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Acme  *Acme                  `protobuf:"bytes,1,opt,name=acme,proto3" json:"acme,omitempty"`
-	// For the event, if a certificate has come: its serial number and end.
+	// The serial number and expiry of a newly issued certificate, for the event.
 	Issued        string `protobuf:"bytes,2,opt,name=issued,proto3" json:"issued,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -321,7 +322,7 @@ func (x *PutAcme) GetIssued() string {
 	return ""
 }
 
-// RenewCertificate has the leader order now, whatever it waits for.
+// RenewCertificate makes the leader order a certificate now, regardless of any backoff.
 type RenewCertificate struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields

@@ -21,15 +21,16 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// AdoptContent writes manifests and then tags of one repository, all or none. Doing it twice is doing it once. At most 1,000 of each.
+// AdoptContent atomically writes up to 1,000 manifests and then up to 1,000 tags of one repository. It is idempotent.
 type AdoptContent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Store      string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	Repository string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
-	// Children before their indexes.
+	// Child manifests must precede their indexes.
 	Manifests []*AdoptManifest `protobuf:"bytes,3,rep,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags      []*AdoptTag      `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty"`
-	// Manifests that the old registry has no longer. They stay here, and are adopted anew if it gets them again.
+	// Manifests that the source registry no longer has. They are kept here, and are imported again if they reappear in the
+	// source.
 	Forget        [][]byte `protobuf:"bytes,5,rep,name=forget,proto3" json:"forget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -100,7 +101,8 @@ func (x *AdoptContent) GetForget() [][]byte {
 	return nil
 }
 
-// RegainBlobs serves lost blobs of the store again, unverified: their objects are back. Others are passed over. At most 1,000.
+// RegainBlobs makes up to 1,000 lost blobs available again as unverified, because their objects have reappeared. Blobs
+// that are not lost are skipped.
 type RegainBlobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -153,13 +155,13 @@ func (x *RegainBlobs) GetDigests() [][]byte {
 	return nil
 }
 
-// AdoptManifest is a manifest of the old registry. Of one that is here already the digest is enough.
+// AdoptManifest is a manifest of the source registry. If the manifest already exists here, the digest is sufficient.
 type AdoptManifest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	// What the body says; without pushed and confirmed.
+	// The fields parsed from the body, without pushed and confirmed.
 	Facts *Manifest `protobuf:"bytes,2,opt,name=facts,proto3" json:"facts,omitempty"`
-	// Empty when it is one of the blobs.
+	// Empty if the body is one of the blobs.
 	Body          []byte       `protobuf:"bytes,3,opt,name=body,proto3" json:"body,omitempty"`
 	Date          int64        `protobuf:"varint,4,opt,name=date,proto3" json:"date,omitempty"`
 	Blobs         []*AdoptBlob `protobuf:"bytes,5,rep,name=blobs,proto3" json:"blobs,omitempty"`
@@ -232,7 +234,7 @@ func (x *AdoptManifest) GetBlobs() []*AdoptBlob {
 	return nil
 }
 
-// AdoptBlob is an object of the store that the repository may read.
+// AdoptBlob is an object in the legacy store that the repository may read.
 type AdoptBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -293,17 +295,18 @@ func (x *AdoptBlob) GetSize() int64 {
 	return 0
 }
 
-// AdoptTag says what a tag names in the old registry now.
+// AdoptTag is the current state of a tag in the source registry.
 type AdoptTag struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Absent: the tag is gone there.
+	// Absent if the tag was deleted in the source.
 	Now *SeenTag `protobuf:"bytes,2,opt,name=now,proto3" json:"now,omitempty"`
-	// The digest of its SeenTag before the old registry was asked. If another pass has changed that since, this one is refused.
+	// The digest in the tag's SeenTag row before the source was read. The command is rejected if another pass has changed
+	// it since.
 	Was []byte `protobuf:"bytes,3,opt,name=was,proto3" json:"was,omitempty"`
-	// What it has named in between, oldest first. At most 1,000.
+	// Up to 1,000 intermediate values of the tag, oldest first.
 	Former []*SeenTag `protobuf:"bytes,4,rep,name=former,proto3" json:"former,omitempty"`
-	// It is written also if it was deleted here, and has not changed there.
+	// Write the tag even if it was deleted here and has not changed in the source.
 	Again         bool `protobuf:"varint,5,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -374,14 +377,14 @@ func (x *AdoptTag) GetAgain() bool {
 	return false
 }
 
-// SeenTag is a tag of the old registry as the last pass found it.
+// SeenTag is a tag of the source registry, as the last import pass found it.
 type SeenTag struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	Date   int64                  `protobuf:"varint,2,opt,name=date,proto3" json:"date,omitempty"`
-	// It was read so long after its date that any later write has another.
+	// True if the tag was read so long after its date that any later write must have a different date.
 	Settled bool `protobuf:"varint,3,opt,name=settled,proto3" json:"settled,omitempty"`
-	// The remote whose API told of it; empty if the store did.
+	// The Harbor remote whose API reported the tag. Empty if it was read from the store.
 	Harbor        string `protobuf:"bytes,4,opt,name=harbor,proto3" json:"harbor,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

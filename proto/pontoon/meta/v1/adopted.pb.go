@@ -25,9 +25,9 @@ type BlobFault int32
 
 const (
 	BlobFault_BLOB_FAULT_UNSPECIFIED BlobFault = 0
-	// There is no such object, or a reader could not use it.
+	// The object does not exist, or a reader could not use it.
 	BlobFault_BLOB_FAULT_MISSING BlobFault = 1
-	// The object has another length or digest.
+	// The object has the wrong size or digest.
 	BlobFault_BLOB_FAULT_WRONG BlobFault = 2
 )
 
@@ -76,12 +76,12 @@ type StoreVerdict int32
 
 const (
 	StoreVerdict_STORE_VERDICT_UNSPECIFIED StoreVerdict = 0
-	// Its layers are to be copied to the cluster's own store, or no longer.
+	// Start, or stop, migrating the store's layers to the cluster's own store.
 	StoreVerdict_STORE_VERDICT_SETTLE        StoreVerdict = 1
 	StoreVerdict_STORE_VERDICT_STOP_SETTLING StoreVerdict = 2
-	// The old registry never runs again: garbage collection may delete adopted objects.
+	// Decommission the store. The old registry will never run again, so garbage collection may delete imported objects.
 	StoreVerdict_STORE_VERDICT_GIVE_UP StoreVerdict = 3
-	// The store does not exist any more: what is served from it is to be marked lost.
+	// The store no longer exists. The blobs that are served from it will be marked as lost.
 	StoreVerdict_STORE_VERDICT_GONE StoreVerdict = 4
 )
 
@@ -130,23 +130,24 @@ func (StoreVerdict) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_adopted_proto_rawDescGZIP(), []int{1}
 }
 
-// AdoptedStore is a bucket or directory in which layers were adopted where they lie.
+// AdoptedStore is a legacy store whose layers were imported in place.
 type AdoptedStore struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Adopted *Stamp                 `protobuf:"bytes,1,opt,name=adopted,proto3" json:"adopted,omitempty"`
-	// The bucket or directory, as the nodes have named it that were seen to read it.
+	// The bucket or directory, as configured on the nodes that were able to read it.
 	Places []string `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`
-	// Blobs that are served from it, and those of them whose digest nobody has computed yet.
+	// The blobs that are served from the store, and the subset whose digests have not been verified yet.
 	Served     *BlobSum `protobuf:"bytes,3,opt,name=served,proto3" json:"served,omitempty"`
 	Unverified *BlobSum `protobuf:"bytes,4,opt,name=unverified,proto3" json:"unverified,omitempty"`
-	// Blobs that were found lost there, and are neither healed nor collected.
+	// The blobs that were found lost, and have been neither repaired nor collected.
 	Faulty *BlobSum `protobuf:"bytes,5,opt,name=faulty,proto3" json:"faulty,omitempty"`
 	// Blobs that were copied or pushed to the cluster's own store.
 	Settled *BlobSum `protobuf:"bytes,6,opt,name=settled,proto3" json:"settled,omitempty"`
-	// Objects that no blob uses any more, and that are not deleted; and the last of them.
+	// The objects that no blob uses any more and that have not been deleted, and the most recent of them.
 	Unused     *BlobSum   `protobuf:"bytes,7,opt,name=unused,proto3" json:"unused,omitempty"`
 	LastUnused *Condemned `protobuf:"bytes,8,opt,name=last_unused,json=lastUnused,proto3" json:"last_unused,omitempty"`
-	// What operators have decided. Each is absent until they have.
+	// The operator's decisions to migrate the store, to decommission it, and to declare it lost. Each is absent until it is
+	// made.
 	Settling      *StoreDecision `protobuf:"bytes,9,opt,name=settling,proto3" json:"settling,omitempty"`
 	GivenUp       *StoreDecision `protobuf:"bytes,10,opt,name=given_up,json=givenUp,proto3" json:"given_up,omitempty"`
 	Gone          *StoreDecision `protobuf:"bytes,11,opt,name=gone,proto3" json:"gone,omitempty"`
@@ -313,7 +314,7 @@ func (x *BlobSum) GetBytes() int64 {
 	return 0
 }
 
-// StoreDecision counts only in the cluster that made it: one that is restored beside it has another epoch.
+// StoreDecision applies only in the cluster that made it. A cluster restored alongside has a different epoch.
 type StoreDecision struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Made          *Stamp                 `protobuf:"bytes,1,opt,name=made,proto3" json:"made,omitempty"`
@@ -366,7 +367,7 @@ func (x *StoreDecision) GetEpoch() string {
 	return ""
 }
 
-// FaultyBlob says why an adopted blob is lost.
+// FaultyBlob records why an imported blob is lost.
 type FaultyBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Fault         BlobFault              `protobuf:"varint,1,opt,name=fault,proto3,enum=pontoon.meta.v1.BlobFault" json:"fault,omitempty"`
@@ -419,11 +420,11 @@ func (x *FaultyBlob) GetFound() *Stamp {
 	return nil
 }
 
-// AdoptStore lets layers be adopted in a store. It may be repeated; it is refused once the store was given up.
+// AdoptStore enables in-place import from a store. It is idempotent, and is rejected after the store was decommissioned.
 type AdoptStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Added to those of the row.
+	// Added to the row's places.
 	Places        []string `protobuf:"bytes,2,rep,name=places,proto3" json:"places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -473,7 +474,8 @@ func (x *AdoptStore) GetPlaces() []string {
 	return nil
 }
 
-// NoteVerified says what was found of adopted blobs. Those that are not served from the store any more are passed over.
+// NoteVerified records the results of verifying imported blobs. Blobs that are no longer served from the store are
+// skipped.
 type NoteVerified struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Store         string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
@@ -529,7 +531,7 @@ func (x *NoteVerified) GetBlobs() []*VerifiedBlob {
 type VerifiedBlob struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	// Unspecified: its bytes are those of the digest.
+	// Unspecified if the content matches the digest.
 	Fault         BlobFault `protobuf:"varint,2,opt,name=fault,proto3,enum=pontoon.meta.v1.BlobFault" json:"fault,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -579,12 +581,12 @@ func (x *VerifiedBlob) GetFault() BlobFault {
 	return BlobFault_BLOB_FAULT_UNSPECIFIED
 }
 
-// DecideStore is an operator's word about an adopted store.
+// DecideStore records an operator's decision about a legacy store.
 type DecideStore struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Name    string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Verdict StoreVerdict           `protobuf:"varint,2,opt,name=verdict,proto3,enum=pontoon.meta.v1.StoreVerdict" json:"verdict,omitempty"`
-	// Added to those of the row.
+	// Added to the row's places.
 	Places        []string `protobuf:"bytes,3,rep,name=places,proto3" json:"places,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -641,7 +643,7 @@ func (x *DecideStore) GetPlaces() []string {
 	return nil
 }
 
-// OpenCopies opens an upload of no repository, under whose keys adopted blobs are copied (GC-1).
+// OpenCopies opens an upload that belongs to no repository. Migrated blobs are written under its keys (GC-1).
 type OpenCopies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -695,11 +697,12 @@ func (x *OpenCopies) GetStore() string {
 	return ""
 }
 
-// CommitCopies ends such an upload. Each blob that is still served from the old store gets its copy; other copies are condemned.
+// CommitCopies ends an upload opened by OpenCopies. Each blob that is still served from the legacy store switches to its
+// copy. Other copies are marked for deletion.
 type CommitCopies struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// The adopted store.
+	// The legacy store.
 	From          string        `protobuf:"bytes,2,opt,name=from,proto3" json:"from,omitempty"`
 	Blobs         []*CopiedBlob `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -757,7 +760,7 @@ func (x *CommitCopies) GetBlobs() []*CopiedBlob {
 	return nil
 }
 
-// CopiedBlob is a whole object with the bytes of the digest.
+// CopiedBlob is a complete object whose content matches the digest.
 type CopiedBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`

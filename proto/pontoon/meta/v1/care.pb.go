@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Freezes is the row of those whose patterns have the same first component.
+// Freezes is the row of all freezes whose patterns have the same first component.
 type Freezes struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Freezes       []*Freeze              `protobuf:"bytes,1,rep,name=freezes,proto3" json:"freezes,omitempty"`
@@ -66,16 +66,16 @@ func (x *Freezes) GetFreezes() []*Freeze {
 	return nil
 }
 
-// Freeze keeps repositories as they are.
+// Freeze makes repositories read-only.
 type Freeze struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern.
+	// A repository name or pattern.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// The widest pattern around it that its maker administered. Only an admin of that ends it.
+	// The widest enclosing pattern that the creator administered. Only an admin of that pattern may delete the freeze.
 	Authority string `protobuf:"bytes,2,opt,name=authority,proto3" json:"authority,omitempty"`
 	Reason    string `protobuf:"bytes,3,opt,name=reason,proto3" json:"reason,omitempty"`
 	Set       *Stamp `protobuf:"bytes,4,opt,name=set,proto3" json:"set,omitempty"`
-	// Deadline.
+	// The deadline, in cluster time.
 	Until         int64 `protobuf:"varint,5,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -146,13 +146,13 @@ func (x *Freeze) GetUntil() int64 {
 	return 0
 }
 
-// SetFreeze replaces those freezes of exactly this pattern that the actor may end. Without a ttl it only ends them.
+// SetFreeze replaces the freezes of exactly this pattern that the actor may delete. Without a ttl, it only deletes them.
 type SetFreeze struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Repositories string                 `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Reason       string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Ttl          int64                  `protobuf:"varint,3,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// From version 9 on: only freezes that were set at one of these log indexes are replaced or ended. Empty is no condition.
+	// If not empty, only freezes created at one of these log indexes are replaced or deleted. Since version 9.
 	Seen          []uint64 `protobuf:"varint,4,rep,packed,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -216,8 +216,8 @@ func (x *SetFreeze) GetSeen() []uint64 {
 	return nil
 }
 
-// PromoteContent gives a repository manifests of another, with their blobs, and writes tags, all or none. The lists are
-// those of RestoreContent.
+// PromoteContent atomically adds manifests of another repository, with their blobs, and writes tags. The lists have the
+// same meaning as in RestoreContent.
 type PromoteContent struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`

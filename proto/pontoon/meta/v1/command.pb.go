@@ -21,15 +21,15 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Entry is the data of one log entry: a group of commands (group commit). The
-// leader stamps it; a command has no time of its own.
+// Entry is the data of one log entry: a batch of commands (group commit). The leader sets its times, and all its commands
+// share them.
 type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The encoding of this message and of all within it (META-7). 1 now.
+	// The version of the encoding of this message and its content (META-7). Currently 1.
 	Format uint32 `protobuf:"varint,1,opt,name=format,proto3" json:"format,omitempty"`
-	// Cluster time: serves durations only. Apply takes the larger of the state's and this (META-1).
+	// Cluster time, which is used only for durations. Apply uses the maximum of this value and the state's clock (META-1).
 	ClusterTime int64 `protobuf:"varint,2,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
-	// Wall time in Unix nanoseconds: for showing only (META-1).
+	// Wall time in Unix nanoseconds, for display and calendar dates (META-1).
 	WallTime      int64      `protobuf:"varint,3,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	Commands      []*Command `protobuf:"bytes,4,rep,name=commands,proto3" json:"commands,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -94,7 +94,7 @@ func (x *Entry) GetCommands() []*Command {
 	return nil
 }
 
-// Command is one change of the state, all or nothing (META-3).
+// Command is one atomic change of the state (META-3).
 type Command struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Envelope *Envelope              `protobuf:"bytes,1,opt,name=envelope,proto3" json:"envelope,omitempty"`
@@ -1224,7 +1224,7 @@ type Command_TrimEvents struct {
 }
 
 type Command_RaiseVersion struct {
-	// From version 2 on.
+	// Since version 2.
 	RaiseVersion *RaiseVersion `protobuf:"bytes,60,opt,name=raise_version,json=raiseVersion,proto3,oneof"`
 }
 
@@ -1233,7 +1233,7 @@ type Command_RaiseIncarnation struct {
 }
 
 type Command_RequestCycle struct {
-	// From version 3 on.
+	// Since version 3.
 	RequestCycle *RequestCycle `protobuf:"bytes,70,opt,name=request_cycle,json=requestCycle,proto3,oneof"`
 }
 
@@ -1274,12 +1274,12 @@ type Command_ForgetBackup struct {
 }
 
 type Command_LinkManifests struct {
-	// From version 4 on.
+	// Since version 4.
 	LinkManifests *LinkManifests `protobuf:"bytes,90,opt,name=link_manifests,json=linkManifests,proto3,oneof"`
 }
 
 type Command_ApplyPolicy struct {
-	// From version 5 on.
+	// Since version 5.
 	ApplyPolicy *ApplyPolicy `protobuf:"bytes,100,opt,name=apply_policy,json=applyPolicy,proto3,oneof"`
 }
 
@@ -1312,7 +1312,7 @@ type Command_KeepAudit struct {
 }
 
 type Command_RestoreContent struct {
-	// From version 6 on.
+	// Since version 6.
 	RestoreContent *RestoreContent `protobuf:"bytes,120,opt,name=restore_content,json=restoreContent,proto3,oneof"`
 }
 
@@ -1353,7 +1353,7 @@ type Command_SetPin struct {
 }
 
 type Command_NoteAccount struct {
-	// From version 7 on.
+	// Since version 7, except for sessions (9) and failed binds (10).
 	NoteAccount *NoteAccount `protobuf:"bytes,130,opt,name=note_account,json=noteAccount,proto3,oneof"`
 }
 
@@ -1414,7 +1414,7 @@ type Command_RenewCertificate struct {
 }
 
 type Command_AdoptStore struct {
-	// From version 8 on.
+	// Since version 8, except for measure_day (9).
 	AdoptStore *AdoptStore `protobuf:"bytes,160,opt,name=adopt_store,json=adoptStore,proto3,oneof"`
 }
 
@@ -1712,25 +1712,26 @@ func (*Command_SetExemption) isCommand_Kind() {}
 
 func (*Command_MeasureDay) isCommand_Kind() {}
 
-// Envelope says who asks. Every command has one from the first log entry, for events name who did it.
+// Envelope identifies who requested a command. Every command has one, because events record the actor.
 type Envelope struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Actor *Actor                 `protobuf:"bytes,1,opt,name=actor,proto3" json:"actor,omitempty"`
-	// The client's IP address and port as the door saw it, or empty for a duty.
+	// The client's IP address and port as seen by the API. Empty for a leader job.
 	ClientAddress string `protobuf:"bytes,2,opt,name=client_address,json=clientAddress,proto3" json:"client_address,omitempty"`
 	RequestId     string `protobuf:"bytes,3,opt,name=request_id,json=requestId,proto3" json:"request_id,omitempty"`
-	// The id of the node whose door took the request.
+	// The ID of the node that received the request.
 	NodeId string `protobuf:"bytes,4,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Absent for commands that need no deduplication (META-5).
+	// Absent if the command needs no deduplication (META-5).
 	Origin *Origin `protobuf:"bytes,5,opt,name=origin,proto3" json:"origin,omitempty"`
-	// As the client sent them, for events from version 7 on.
+	// The host and user agent that the client sent. Recorded in events since version 7.
 	Host      string `protobuf:"bytes,6,opt,name=host,proto3" json:"host,omitempty"`
 	UserAgent string `protobuf:"bytes,7,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
-	// From version 8 on: of the tags that the command writes or deletes for a mirror, ours or another cluster's.
+	// The provenance of the tags that the command writes or deletes for a mirror of this or another cluster. Since version
+	// 8.
 	Provenance *Provenance `protobuf:"bytes,8,opt,name=provenance,proto3" json:"provenance,omitempty"`
-	// The name of our mirror that causes it.
+	// The name of this cluster's mirror that proposed the command.
 	Mirror string `protobuf:"bytes,9,opt,name=mirror,proto3" json:"mirror,omitempty"`
-	// From version 10 on: the original push time of the tags that a mirror or an import writes.
+	// The original push time of the tags that a mirror or an import writes. Since version 10.
 	PushTime      *PushTime `protobuf:"bytes,10,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1838,23 +1839,24 @@ func (x *Envelope) GetPushTime() *PushTime {
 
 type Actor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty is anonymous; a duty is "system:<duty>".
+	// Empty for an anonymous client, and "system:<job>" for a leader job.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// How it was identified: anonymous, htpasswd, socket, system, ...
+	// The authentication method: anonymous, htpasswd, socket, system, ...
 	Method string   `protobuf:"bytes,2,opt,name=method,proto3" json:"method,omitempty"`
 	Groups []string `protobuf:"bytes,3,rep,name=groups,proto3" json:"groups,omitempty"`
-	// Who rules are asked about, from version 5 on. Empty: no rule limits the actor. This and the rest are policy.Identity's.
+	// The subject to authorize, since version 5. If empty, access rules do not apply. This and the following fields
+	// correspond to policy.Identity.
 	Subject string `protobuf:"bytes,4,opt,name=subject,proto3" json:"subject,omitempty"`
 	Secret  string `protobuf:"bytes,5,opt,name=secret,proto3" json:"secret,omitempty"`
 	Issued  uint64 `protobuf:"varint,6,opt,name=issued,proto3" json:"issued,omitempty"`
-	// 4 or 16 bytes; empty if the client's own is not known.
+	// The client's IP address, in 4 or 16 bytes. Empty if unknown.
 	Address []byte `protobuf:"bytes,7,opt,name=address,proto3" json:"address,omitempty"`
 	Time    int64  `protobuf:"varint,8,opt,name=time,proto3" json:"time,omitempty"`
-	// From version 7 on.
+	// Since version 7.
 	Source string   `protobuf:"bytes,9,opt,name=source,proto3" json:"source,omitempty"`
 	Trust  string   `protobuf:"bytes,10,opt,name=trust,proto3" json:"trust,omitempty"`
 	Grants []*Grant `protobuf:"bytes,11,rep,name=grants,proto3" json:"grants,omitempty"`
-	// From version 9 on.
+	// Since version 9.
 	Session       string `protobuf:"bytes,12,opt,name=session,proto3" json:"session,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1974,10 +1976,10 @@ func (x *Actor) GetSession() string {
 	return ""
 }
 
-// Grant is one thing that a foreign token allows.
+// Grant is one permission in a token from an external token server.
 type Grant struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern.
+	// A repository name or pattern.
 	Repository    string `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Verb          string `protobuf:"bytes,2,opt,name=verb,proto3" json:"verb,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2028,15 +2030,16 @@ func (x *Grant) GetVerb() string {
 	return ""
 }
 
-// Origin makes a retried command take effect once (META-5).
+// Origin identifies a command, so that a retry takes effect only once (META-5).
 type Origin struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	NodeId string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// One per start of a process.
+	// A new ID for each start of the process.
 	BootId string `protobuf:"bytes,2,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// Rises by one for each command of this boot; a retry keeps it.
+	// Increases by one for each command of this boot. A retry reuses its sequence number.
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
-	// Every sequence below this has been answered: its result may be forgotten, and a late copy has no effect.
+	// All commands with a lower sequence number have returned. Their results may be discarded, and late duplicates have no
+	// effect.
 	LowestOutstanding uint64 `protobuf:"varint,4,opt,name=lowest_outstanding,json=lowestOutstanding,proto3" json:"lowest_outstanding,omitempty"`
 	unknownFields     protoimpl.UnknownFields
 	sizeCache         protoimpl.SizeCache
@@ -2100,7 +2103,7 @@ func (x *Origin) GetLowestOutstanding() uint64 {
 	return 0
 }
 
-// Result is what Apply says of one command. The log index is that of the entry.
+// Result is the result of applying one command. index is the log index of its entry.
 type Result struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Refusal *Refusal               `protobuf:"bytes,1,opt,name=refusal,proto3" json:"refusal,omitempty"`
@@ -2249,9 +2252,9 @@ func (*Result_Count) isResult_Value() {}
 
 type UploadResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The revision that the next step must name.
+	// The revision that the next step must pass.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
-	// TakeUpload: the first part number that this attempt may use.
+	// For TakeUpload, the first part number that this attempt may use.
 	PartBase      int32 `protobuf:"varint,2,opt,name=part_base,json=partBase,proto3" json:"part_base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2347,7 +2350,7 @@ func (x *BlobResult) GetSize() int64 {
 
 type ManifestResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Whether the manifest was new in the repository.
+	// True if the manifest is new in the repository.
 	Created       bool `protobuf:"varint,1,opt,name=created,proto3" json:"created,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2392,9 +2395,9 @@ func (x *ManifestResult) GetCreated() bool {
 
 type LockResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The fencing token: the log index of the grant.
+	// The fencing token, which is the log index of the grant.
 	Token uint64 `protobuf:"varint,1,opt,name=token,proto3" json:"token,omitempty"`
-	// Cluster time of expiry; holders must count from their own instant before sending (CLUSTER-4).
+	// The cluster time of expiry. A holder must instead measure the TTL from just before it sent the request (CLUSTER-4).
 	Expires       int64 `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2446,12 +2449,12 @@ func (x *LockResult) GetExpires() int64 {
 
 type CountResult struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rows changed, and whether there is more to do.
+	// The number of rows changed. more is true if the command should be repeated.
 	Rows int64 `protobuf:"varint,1,opt,name=rows,proto3" json:"rows,omitempty"`
 	More bool  `protobuf:"varint,2,opt,name=more,proto3" json:"more,omitempty"`
-	// CondemnBlobs, ForgetKeys: what the rows hold in the store.
+	// For CondemnBlobs and ForgetKeys, the total size of the affected objects.
 	Bytes int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// ExpireTags: the tags that it did not remove.
+	// For ExpireTags, the tags that were not deleted.
 	Spared        []string `protobuf:"bytes,4,rep,name=spared,proto3" json:"spared,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2515,14 +2518,14 @@ func (x *CountResult) GetSpared() []string {
 	return nil
 }
 
-// InitCluster is the first command of a cluster; refused ever after.
+// InitCluster is the first command of a cluster. It is rejected afterwards.
 type InitCluster struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
-	// The key prefix in the bucket: lowercase letters and digits.
+	// The prefix of the cluster's storage keys: lowercase letters and digits.
 	Epoch       string `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The cluster's command version (META-7): the founder's newest.
+	// The cluster's command version (META-7), which is the highest version that the founder supports.
 	Version       uint32 `protobuf:"varint,4,opt,name=version,proto3" json:"version,omitempty"`
 	Name          string `protobuf:"bytes,5,opt,name=name,proto3" json:"name,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -2594,7 +2597,7 @@ func (x *InitCluster) GetName() string {
 	return ""
 }
 
-// OpenTerm is a leader's first command; nothing linearizable is served before it is applied.
+// OpenTerm is a leader's first command. No linearizable read is served until it is applied.
 type OpenTerm struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Term          uint64                 `protobuf:"varint,1,opt,name=term,proto3" json:"term,omitempty"`
@@ -2655,7 +2658,7 @@ func (x *OpenTerm) GetSettings() *Settings {
 	return nil
 }
 
-// RegisterOrigin makes an origin known and closes the older ones of the node (META-5).
+// RegisterOrigin registers a node's current boot, and closes its earlier boots (META-5).
 type RegisterOrigin struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	NodeId        string                 `protobuf:"bytes,1,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
@@ -2708,8 +2711,8 @@ func (x *RegisterOrigin) GetBootId() string {
 	return ""
 }
 
-// RaiseVersion raises the cluster's command version (META-7). Refused while a node in
-// the address book does not understand it. A node of version 1 stops at this command.
+// RaiseVersion raises the cluster's command version (META-7). It is rejected while any node in the address book does
+// not support the version. A node that supports only version 1 stops at this command.
 type RaiseVersion struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Version       uint32                 `protobuf:"varint,1,opt,name=version,proto3" json:"version,omitempty"`
@@ -2754,14 +2757,14 @@ func (x *RaiseVersion) GetVersion() uint32 {
 	return 0
 }
 
-// RaiseIncarnation begins another life of the cluster, after a recovery without the others.
+// RaiseIncarnation starts a new incarnation of the cluster, after a recovery from a single node.
 type RaiseIncarnation struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The node that went on alone.
+	// The node from which the cluster was recovered.
 	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
-	// Random, from version 3 on: two directories that were recovered apart have the same incarnation but
-	// never the same life, and only one of the two can own the store (GC-9).
+	// A random ID, since version 3. Two data directories that were recovered separately have the same incarnation but
+	// different IDs, so only one of them can own the store (GC-9).
 	Life          string `protobuf:"bytes,3,opt,name=life,proto3" json:"life,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2906,13 +2909,13 @@ func (x *RemoveNode) GetId() string {
 	return ""
 }
 
-// OpenUpload makes an upload known before its bytes exist (GC-1).
+// OpenUpload records an upload before any of its bytes are written (GC-1).
 type OpenUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// Random, chosen at the door: 32 lowercase hexadecimal digits.
+	// 32 random lowercase hexadecimal digits, chosen by the proposer.
 	Id string `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Algorithm byte of the digest that will be computed.
+	// The algorithm byte of the digest that will be computed.
 	Algorithm uint32 `protobuf:"varint,3,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
 	// The name of the store that receives the bytes.
 	Store         string `protobuf:"bytes,4,opt,name=store,proto3" json:"store,omitempty"`
@@ -2978,14 +2981,14 @@ func (x *OpenUpload) GetStore() string {
 	return ""
 }
 
-// TakeUpload lets a new attempt write at an offset above 0: it ends every earlier attempt (BLOB-6).
+// TakeUpload lets a new attempt continue an upload at an offset above 0. It invalidates all earlier attempts (BLOB-6).
 type TakeUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Repository string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	Attempt    string                 `protobuf:"bytes,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// How many part numbers the attempt may use before its first save.
+	// The number of part numbers that the attempt may use before its first save.
 	Reserve       int32 `protobuf:"varint,5,opt,name=reserve,proto3" json:"reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3056,23 +3059,25 @@ func (x *TakeUpload) GetReserve() int32 {
 	return 0
 }
 
-// SaveUpload records what is durable (BLOB-3, BLOB-4). Refused unless the revision is the upload's.
+// SaveUpload records the durable progress of an upload (BLOB-3, BLOB-4). It is rejected unless revision is the upload's
+// current revision.
 type SaveUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Repository string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	Attempt    string                 `protobuf:"bytes,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
-	// Bytes durable from the start; never below the row's.
+	// The number of durable bytes. It must not be lower than the recorded offset.
 	Offset       int64  `protobuf:"varint,5,opt,name=offset,proto3" json:"offset,omitempty"`
 	HashState    []byte `protobuf:"bytes,6,opt,name=hash_state,json=hashState,proto3" json:"hash_state,omitempty"`
 	MultipartKey string `protobuf:"bytes,7,opt,name=multipart_key,json=multipartKey,proto3" json:"multipart_key,omitempty"`
 	MultipartId  string `protobuf:"bytes,8,opt,name=multipart_id,json=multipartId,proto3" json:"multipart_id,omitempty"`
-	// Parts added since the last save, ascending by number.
+	// The parts added since the last save, in ascending order.
 	Parts []*Part `protobuf:"bytes,9,rep,name=parts,proto3" json:"parts,omitempty"`
-	// All plain objects that belong to the upload now, in order; keys of the row that are absent here are condemned.
+	// All plain objects that now belong to the upload, in order. Recorded objects that are not listed are marked for
+	// deletion.
 	Pieces []*Piece `protobuf:"bytes,10,rep,name=pieces,proto3" json:"pieces,omitempty"`
-	// How many part numbers above the highest saved the attempt may still use; 0 in its last save.
+	// The number of part numbers above the highest saved part that the attempt may still use. 0 in its last save.
 	Reserve       int32 `protobuf:"varint,11,opt,name=reserve,proto3" json:"reserve,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3185,7 +3190,7 @@ func (x *SaveUpload) GetReserve() int32 {
 	return 0
 }
 
-// CommitUpload makes the bytes at key the blob of digest and links it to the upload's repository.
+// CommitUpload records the object at key as the blob with this digest, and links the blob to the upload's repository.
 type CommitUpload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Id         string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -3193,9 +3198,9 @@ type CommitUpload struct {
 	Revision   uint64                 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
 	Digest     []byte                 `protobuf:"bytes,4,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size       int64                  `protobuf:"varint,5,opt,name=size,proto3" json:"size,omitempty"`
-	// The storage key that now holds all the bytes; its length was checked against the store (BLOB-6).
+	// The storage key of the complete object. The proposer has checked its size in the store (BLOB-6).
 	Key string `protobuf:"bytes,6,opt,name=key,proto3" json:"key,omitempty"`
-	// The multipart upload under key was completed (its id need not be aborted).
+	// True if the multipart upload for key was completed, so that it need not be aborted.
 	Completed     bool `protobuf:"varint,7,opt,name=completed,proto3" json:"completed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3332,7 +3337,7 @@ func (x *CancelUpload) GetRepository() string {
 	return ""
 }
 
-// ExpireUploads ends those of the named uploads that have expired by the cluster's clock.
+// ExpireUploads ends the listed uploads that have expired by the cluster's clock.
 type ExpireUploads struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ids           []string               `protobuf:"bytes,1,rep,name=ids,proto3" json:"ids,omitempty"`
@@ -3377,7 +3382,7 @@ func (x *ExpireUploads) GetIds() []string {
 	return nil
 }
 
-// MountBlob links a blob that is live in one repository to another.
+// MountBlob links a blob that exists in one repository to another repository.
 type MountBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -3438,13 +3443,14 @@ func (x *MountBlob) GetDigest() []byte {
 	return nil
 }
 
-// ConfirmContent renews the grace of what a pusher was told exists (GC-8).
+// ConfirmContent renews the grace period of content that was reported as existing to a pushing client (GC-8).
 type ConfirmContent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Blobs      [][]byte               `protobuf:"bytes,2,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	Manifests  [][]byte               `protobuf:"bytes,3,rep,name=manifests,proto3" json:"manifests,omitempty"`
-	// From version 6 on: the quota has refused a push, so the layers that wait in the repository leave Meter.unnamed.
+	// True if the quota denied a push. The repository's unreferenced layers are then subtracted from Meter.unnamed. Since
+	// version 6.
 	Refused       bool `protobuf:"varint,4,opt,name=refused,proto3" json:"refused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3508,7 +3514,7 @@ func (x *ConfirmContent) GetRefused() bool {
 	return false
 }
 
-// DeleteBlob drops a blob's link to a repository; refused while a manifest there needs it.
+// DeleteBlob unlinks a blob from a repository. It is rejected while a manifest in the repository references the blob.
 type DeleteBlob struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -3561,7 +3567,8 @@ func (x *DeleteBlob) GetDigest() []byte {
 	return nil
 }
 
-// MarkLost says that the store no longer has the bytes (BLOB-7). Refused unless key is still the blob's.
+// MarkLost records that a blob's object is missing from the store (BLOB-7). It is rejected unless key is still the blob's
+// key.
 type MarkLost struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Digest        []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
@@ -3622,32 +3629,32 @@ func (x *MarkLost) GetKey() string {
 	return ""
 }
 
-// PutManifest commits a manifest with its tags, references and referrer (META-4).
+// PutManifest commits a manifest with its tags, its references and its referrer entry (META-4).
 type PutManifest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	MediaType  string                 `protobuf:"bytes,3,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
-	// The whole body, at most 64 KiB; else empty, and upload names where it is.
+	// The body, if it has at most 64 KiB. A larger body is stored as a blob, which upload commits.
 	Body   []byte        `protobuf:"bytes,4,opt,name=body,proto3" json:"body,omitempty"`
 	Upload *CommitUpload `protobuf:"bytes,5,opt,name=upload,proto3" json:"upload,omitempty"`
 	Size   int64         `protobuf:"varint,6,opt,name=size,proto3" json:"size,omitempty"`
-	// Config and layers that must be there. At most 32 k together with children and optional_blobs.
+	// The config and layers, which must exist. blobs, children and optional_blobs have at most 32 Ki entries in total.
 	Blobs [][]byte `protobuf:"bytes,7,rep,name=blobs,proto3" json:"blobs,omitempty"`
-	// The manifests that an index or list names.
+	// The manifests that an index or manifest list references.
 	Children     [][]byte `protobuf:"bytes,8,rep,name=children,proto3" json:"children,omitempty"`
 	Subject      []byte   `protobuf:"bytes,9,opt,name=subject,proto3" json:"subject,omitempty"`
 	ArtifactType string   `protobuf:"bytes,10,opt,name=artifact_type,json=artifactType,proto3" json:"artifact_type,omitempty"`
-	// Sorted by key; empty when the body is not inline.
+	// Sorted by key. Empty if the body is stored as a blob.
 	Annotations []*Annotation `protobuf:"bytes,11,rep,name=annotations,proto3" json:"annotations,omitempty"`
-	// Set all or none. At most 100.
+	// Up to 100 tags, which are set atomically.
 	Tags []string `protobuf:"bytes,12,rep,name=tags,proto3" json:"tags,omitempty"`
-	// Applies to each of the tags.
+	// The condition applies to each tag.
 	Condition *TagCondition `protobuf:"bytes,13,opt,name=condition,proto3" json:"condition,omitempty"`
-	// What the manifest names and clients may fetch elsewhere: it may be absent, and is needed where it is not. Older
-	// versions than 4 ignore it.
+	// Blobs that clients may fetch from another location. They may be absent, but are referenced if they exist. Ignored
+	// before version 4.
 	OptionalBlobs [][]byte `protobuf:"bytes,14,rep,name=optional_blobs,json=optionalBlobs,proto3" json:"optional_blobs,omitempty"`
-	// Set only with upload. Versions before 10 ignore it.
+	// Set only with upload. Ignored before version 10.
 	Nature        ManifestNature `protobuf:"varint,20,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3788,7 +3795,7 @@ func (x *PutManifest) GetNature() ManifestNature {
 	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 }
 
-// TagCondition is META-6; at most one field is set.
+// TagCondition is the precondition of a conditional tag write (META-6). At most one field is set.
 type TagCondition struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// If-None-Match: *
@@ -3843,16 +3850,18 @@ func (x *TagCondition) GetDigest() []byte {
 	return nil
 }
 
-// DeleteManifest removes a manifest and its tags from a repository; refused for a child of a live index.
+// DeleteManifest deletes a manifest and its tags from a repository. It is rejected if an existing index references the
+// manifest.
 type DeleteManifest struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// From version 6 on, for an admin: its platforms and signatures go too, and the trash keeps none of them.
+	// Also delete the platforms and signatures, and bypass the trash. Requires an admin. Since version 6.
 	ForEver bool `protobuf:"varint,3,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
-	// From version 9 on: refused (conflict) if it came, or one of its tags was written, after this log index. 0 is no condition.
+	// The command is rejected (conflict) if the manifest or one of its tags was written after this log index. 0 disables
+	// the check. Since version 9.
 	Seen uint64 `protobuf:"varint,4,opt,name=seen,proto3" json:"seen,omitempty"`
-	// From version 9 on: its platforms and signatures go too unless something else keeps them, into the trash as it does.
+	// Also move the platforms and signatures to the trash, unless other content references them. Since version 9.
 	Whole         bool `protobuf:"varint,5,opt,name=whole,proto3" json:"whole,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3928,9 +3937,10 @@ type DeleteTag struct {
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
 	Condition  *TagCondition          `protobuf:"bytes,3,opt,name=condition,proto3" json:"condition,omitempty"`
-	// From version 6 on, for an admin: the image goes too unless something else keeps it, and not into the trash.
+	// Also delete the image unless other content references it, and bypass the trash. Requires an admin. Since version 6.
 	ForEver bool `protobuf:"varint,4,opt,name=for_ever,json=forEver,proto3" json:"for_ever,omitempty"`
-	// From version 9 on: refused (conflict) if the tag was written after this log index. 0 is no condition.
+	// The command is rejected (conflict) if the tag was written after this log index. 0 disables the check. Since version
+	// 9.
 	Seen          uint64 `protobuf:"varint,5,opt,name=seen,proto3" json:"seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4001,18 +4011,19 @@ func (x *DeleteTag) GetSeen() uint64 {
 	return 0
 }
 
-// DeleteRepository removes at most limit rows of a repository; repeat while Result.count.more.
-// The first one hides the repository and refuses further pushes until it is gone.
+// DeleteRepository deletes at most limit rows of a repository. Repeat it while Result.count.more is true. The first step
+// hides the repository and denies pushes until the deletion is complete.
 type DeleteRepository struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Limit      int32                  `protobuf:"varint,2,opt,name=limit,proto3" json:"limit,omitempty"`
-	// The index of the view that judged all tags for this actor. Where tags are protected, the first step is refused (conflict)
-	// if a tag was made or the rules changed since.
+	// The log index at which the proposer checked that the actor may delete all tags. If tags are protected, the first step
+	// is rejected (conflict) if a tag was created or the rules changed since.
 	Judged uint64 `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`
-	// From version 9 on: a deletion begins only if created, tags and manifests are these (conflict). So an empty one only goes on.
+	// A deletion starts only if created, tags and manifests have these values; otherwise it is rejected (conflict). An
+	// empty message can therefore only continue a deletion. Since version 9.
 	Seen *Repository `protobuf:"bytes,4,opt,name=seen,proto3" json:"seen,omitempty"`
-	// From version 9 on: Tidy does the rest if no further step follows within so many nanoseconds. 0: it does not.
+	// If no further step follows within this duration, Tidy completes the deletion. 0 disables this. Since version 9.
 	Patience      int64 `protobuf:"varint,5,opt,name=patience,proto3" json:"patience,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4083,11 +4094,11 @@ func (x *DeleteRepository) GetPatience() int64 {
 	return 0
 }
 
-// AddPulls adds the pulls that one node counted; proposed together, never per pull.
+// AddPulls adds a batch of pulls that one node has counted.
 type AddPulls struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Pulls []*PullCount           `protobuf:"bytes,1,rep,name=pulls,proto3" json:"pulls,omitempty"`
-	// The node has served others, and does not know which. Older versions than 6 ignore it.
+	// True if the node has served further pulls and lost their counts. Ignored before version 6.
 	Lost          bool `protobuf:"varint,2,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4197,7 +4208,7 @@ func (x *PullCount) GetCount() int64 {
 	return 0
 }
 
-// AcquireLock grants a lock that is free or expired; the answer carries the fencing token (CLUSTER-4).
+// AcquireLock grants a lock that is free or has expired. The result contains the fencing token (CLUSTER-4).
 type AcquireLock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -4322,7 +4333,7 @@ type ReleaseLock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Token uint64                 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
-	// An operator releases whatever token holds it.
+	// Release the lock regardless of its token.
 	Force         bool `protobuf:"varint,3,opt,name=force,proto3" json:"force,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4379,7 +4390,7 @@ func (x *ReleaseLock) GetForce() bool {
 	return false
 }
 
-// ExpireLocks forgets those of the named locks that have expired by the cluster's clock.
+// ExpireLocks deletes the listed locks that have expired by the cluster's clock.
 type ExpireLocks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Names         []string               `protobuf:"bytes,1,rep,name=names,proto3" json:"names,omitempty"`
@@ -4424,7 +4435,7 @@ func (x *ExpireLocks) GetNames() []string {
 	return nil
 }
 
-// TrimEvents forgets at most limit events with an index below before.
+// TrimEvents deletes at most limit events whose log index is below before.
 type TrimEvents struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Before        uint64                 `protobuf:"varint,1,opt,name=before,proto3" json:"before,omitempty"`
@@ -4477,12 +4488,12 @@ func (x *TrimEvents) GetLimit() int32 {
 	return 0
 }
 
-// RequestCycle asks the leader for a cycle of garbage collection as soon as none runs. A second request joins one
-// that waits: what either asks for is done. The result's index names the request: it is answered by the cycle whose
-// Cycle.request spans it.
+// RequestCycle requests a garbage collection cycle, which starts when no other cycle is running. A second request is
+// merged into a pending one. The result's index identifies the request, which is fulfilled by the cycle whose
+// Cycle.request range includes that index.
 type RequestCycle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Epochs of other clusters whose objects the ledger does not know are swept too; see gc adopt.
+	// Also delete the unreferenced objects in these epochs of other clusters; see `pontoon gc take-ownership`.
 	ForgetEpochs  []string `protobuf:"bytes,1,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4525,12 +4536,13 @@ func (x *RequestCycle) GetForgetEpochs() []string {
 	return nil
 }
 
-// BeginCycle opens a cycle at the first phase; refused while one runs. The result's index is its id. With the
-// trigger REQUEST it takes over the request that waits, and is refused without one; with SCHEDULE a request waits on.
+// BeginCycle starts a cycle in its first phase, and is rejected while another cycle is running. The result's index is the
+// cycle's ID. With the trigger REQUEST, it consumes the pending request and is rejected if there is none. With SCHEDULE,
+// a pending request stays pending.
 type BeginCycle struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Trigger CycleTrigger           `protobuf:"varint,1,opt,name=trigger,proto3,enum=pontoon.meta.v1.CycleTrigger" json:"trigger,omitempty"`
-	// Whether untagged manifests go.
+	// True if untagged manifests are deleted.
 	Untagged      bool `protobuf:"varint,2,opt,name=untagged,proto3" json:"untagged,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4580,23 +4592,25 @@ func (x *BeginCycle) GetUntagged() bool {
 	return false
 }
 
-// AdvanceCycle records how far a cycle has come: a new leader goes on from there. Refused (conflict) unless cycle runs.
+// AdvanceCycle records a cycle's progress, from which a new leader continues. It is rejected (conflict) unless the cycle
+// is running.
 type AdvanceCycle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Cycle uint64                 `protobuf:"varint,1,opt,name=cycle,proto3" json:"cycle,omitempty"`
-	// Never an earlier one; unspecified: the phase that it is in.
+	// The current or a later phase. If unspecified, the phase does not change.
 	Phase CyclePhase `protobuf:"varint,2,opt,name=phase,proto3,enum=pontoon.meta.v1.CyclePhase" json:"phase,omitempty"`
-	// Where the phase goes on; opaque to the state, at most 2 KiB. Empty: at its beginning.
+	// The position within the phase: at most 2 KiB, opaque to the state machine. Empty at the start of the phase.
 	Cursor []byte `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
-	// Added to the cycle's own.
+	// Added to the cycle's counts.
 	Count *CycleCount `protobuf:"bytes,4,opt,name=count,proto3" json:"count,omitempty"`
-	// Replaces what the cycle knew: keys that are condemned and must stay for now, and why they must.
+	// Replaces the cycle's summary of keys that are marked for deletion but must be kept for now.
 	Kept *CycleKept `protobuf:"bytes,5,opt,name=kept,proto3" json:"kept,omitempty"`
-	// The last trouble, for people; empty changes nothing. At most 500 bytes.
+	// The last error, human-readable and at most 500 bytes. If empty, the previous error is kept.
 	Trouble string `protobuf:"bytes,6,opt,name=trouble,proto3" json:"trouble,omitempty"`
-	// Not unspecified: the cycle ends, and goes into the history.
+	// If specified, the cycle ends and is added to the history.
 	Outcome CycleOutcome `protobuf:"varint,7,opt,name=outcome,proto3,enum=pontoon.meta.v1.CycleOutcome" json:"outcome,omitempty"`
-	// The cycle's revision that the caller saw: refused (conflict) if another is the cycle's. 0 asks nothing.
+	// The cycle's revision that the proposer read. The command is rejected (conflict) if it has changed. 0 disables the
+	// check.
 	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4688,8 +4702,8 @@ func (x *AdvanceCycle) GetRevision() uint64 {
 	return 0
 }
 
-// CondemnBlobs takes away those of the named blobs that nothing needs and whose graces are over, each decided here
-// (GC-3, GC-8), and condemns their keys. The result counts the blobs that went. At most 1,000.
+// CondemnBlobs removes up to 1,000 blobs and marks their keys for deletion. Apply checks again that each blob is
+// unreferenced and that its grace periods have ended (GC-3, GC-8). The result counts the removed blobs.
 type CondemnBlobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cycle         uint64                 `protobuf:"varint,1,opt,name=cycle,proto3" json:"cycle,omitempty"`
@@ -4742,9 +4756,10 @@ func (x *CondemnBlobs) GetDigests() [][]byte {
 	return nil
 }
 
-// DeleteUntagged removes those of the named manifests that no tag, index or living subject keeps and that were
-// confirmed longer ago than the grace, each decided here (GC-3). What they needed keeps a grace from now. At most 1,000.
-// One that names much ends the step early: the result then says that there is more, and the same list is to be sent again.
+// DeleteUntagged deletes up to 1,000 manifests. Apply checks again that no tag, index or existing subject keeps each
+// manifest, and that its grace period has ended (GC-3). The content that they referenced gets a new grace period. A
+// manifest with many references ends the step early: the result then has more set, and the proposer sends the same list
+// again.
 type DeleteUntagged struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Cycle         uint64                 `protobuf:"varint,1,opt,name=cycle,proto3" json:"cycle,omitempty"`
@@ -4805,13 +4820,13 @@ func (x *DeleteUntagged) GetDigests() [][]byte {
 	return nil
 }
 
-// ForgetKeys drops the rows of condemned keys whose bytes are gone. Each must be due (GC-6): if one is not, the command
-// is refused and names it; one that the ledger does not know is passed over. At most 1,000.
+// ForgetKeys deletes the rows of up to 1,000 keys that were marked for deletion and whose objects have been deleted. If a
+// key is not due yet (GC-6), the command is rejected and names that key. Unknown keys are skipped.
 type ForgetKeys struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Store string                 `protobuf:"bytes,1,opt,name=store,proto3" json:"store,omitempty"`
 	Keys  []string               `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
-	// Counts what is dropped, if it runs.
+	// The cycle whose counts are updated, if it is running.
 	Cycle         uint64 `protobuf:"varint,3,opt,name=cycle,proto3" json:"cycle,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4868,15 +4883,15 @@ func (x *ForgetKeys) GetCycle() uint64 {
 	return 0
 }
 
-// OpenBackup makes a backup known before its view is taken: from now on no key that was condemned after this index
-// is deleted (GC-6). An id that was used before is refused.
+// OpenBackup records a backup before its view of the state is taken. Keys that are marked for deletion after this index
+// are then kept (GC-6). An ID that was used before is rejected.
 type OpenBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Random: 32 lowercase hexadecimal digits.
+	// 32 random lowercase hexadecimal digits.
 	Id string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Where it goes; see Backup.
+	// The destination; see Backup.place.
 	Place string `protobuf:"bytes,2,opt,name=place,proto3" json:"place,omitempty"`
-	// Keep it until it is released, whatever retention says.
+	// Keep the backup until it is explicitly deleted, regardless of backup retention.
 	Hold          bool `protobuf:"varint,3,opt,name=hold,proto3" json:"hold,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4933,20 +4948,20 @@ func (x *OpenBackup) GetHold() bool {
 	return false
 }
 
-// CompleteBackup says that a backup was written and read back. Refused unless it is open.
+// CompleteBackup records that a backup was written and read back. It is rejected unless the backup is open.
 type CompleteBackup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Of the view that it holds: at or above the index of OpenBackup.
+	// The position of the state that the backup contains. index is at least the index of OpenBackup.
 	Index       uint64 `protobuf:"varint,2,opt,name=index,proto3" json:"index,omitempty"`
 	Term        uint64 `protobuf:"varint,3,opt,name=term,proto3" json:"term,omitempty"`
 	ClusterTime int64  `protobuf:"varint,4,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
 	WallTime    int64  `protobuf:"varint,5,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
-	// How its objects begin in the place.
+	// The prefix of the backup's objects at the destination.
 	Name string `protobuf:"bytes,6,opt,name=name,proto3" json:"name,omitempty"`
-	// Bytes stored.
+	// The stored size in bytes.
 	Size int64 `protobuf:"varint,7,opt,name=size,proto3" json:"size,omitempty"`
-	// SHA-256 of its manifest.
+	// The SHA-256 of the backup's manifest.
 	Sha256        []byte `protobuf:"bytes,8,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5038,8 +5053,8 @@ func (x *CompleteBackup) GetSha256() []byte {
 	return nil
 }
 
-// RetireBackup gives up restoring it: what it alone protected may be deleted, and its objects may be (GC-6).
-// Refused for one on hold, unless release is set.
+// RetireBackup expires a backup. Its objects, and the keys that only it protected, may then be deleted (GC-6). A backup
+// on hold is rejected unless release is set.
 type RetireBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5092,7 +5107,7 @@ func (x *RetireBackup) GetRelease() bool {
 	return false
 }
 
-// ForgetBackup drops the row of a retired backup whose objects are gone.
+// ForgetBackup deletes the row of an expired backup whose objects have been deleted.
 type ForgetBackup struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Id            string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
@@ -5137,16 +5152,16 @@ func (x *ForgetBackup) GetId() string {
 	return ""
 }
 
-// LinkManifests gives manifests of before version 4 their links to blobs that may be absent, and says how far the walk
-// over all manifests is. Doing it twice is doing it once. At most 1,000 manifests with 32 k blobs.
+// LinkManifests is a step of the migration that links manifests from before version 4 to their optional blobs. It is
+// idempotent, and takes at most 1,000 manifests with 32 Ki blobs.
 type LinkManifests struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Manifests []*OptionalBlobs       `protobuf:"bytes,1,rep,name=manifests,proto3" json:"manifests,omitempty"`
-	// All manifests with a digest up to this one have their links now; never goes back.
+	// All manifests with a digest up to this one are now linked. The position never moves back.
 	After []byte `protobuf:"bytes,2,opt,name=after,proto3" json:"after,omitempty"`
-	// Bodies that were looked at since the last command.
+	// The number of manifest bodies examined since the previous command.
 	Visited int64 `protobuf:"varint,3,opt,name=visited,proto3" json:"visited,omitempty"`
-	// All manifests have their links.
+	// True if all manifests are linked.
 	Done          bool `protobuf:"varint,4,opt,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5210,7 +5225,7 @@ func (x *LinkManifests) GetDone() bool {
 	return false
 }
 
-// OptionalBlobs are what a manifest in a repository names that may be absent.
+// OptionalBlobs lists the blobs that a manifest references but that may be absent from its repository.
 type OptionalBlobs struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -5271,15 +5286,15 @@ func (x *OptionalBlobs) GetBlobs() [][]byte {
 	return nil
 }
 
-// MoveCursor says how far a follower of events has come. A cursor never moves back.
+// MoveCursor records the position of an event consumer. A cursor never moves back.
 type MoveCursor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// For a follower on each node: its cursor goes with the node. Empty for a duty.
+	// Set for a consumer that runs on every node. Its cursor is deleted with the node. Empty for a leader job.
 	NodeId string `protobuf:"bytes,2,opt,name=node_id,json=nodeId,proto3" json:"node_id,omitempty"`
 	Index  uint64 `protobuf:"varint,3,opt,name=index,proto3" json:"index,omitempty"`
 	N      uint32 `protobuf:"varint,4,opt,name=n,proto3" json:"n,omitempty"`
-	// The follower has ended for good: trimming waits for it no longer.
+	// Delete the cursor, so that trimming no longer waits for the consumer.
 	Forget        bool `protobuf:"varint,5,opt,name=forget,proto3" json:"forget,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -5350,7 +5365,7 @@ func (x *MoveCursor) GetForget() bool {
 	return false
 }
 
-// KeepAudit says for how long the audit trail is kept.
+// KeepAudit sets the retention period of the audit log.
 type KeepAudit struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Keep          int64                  `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`

@@ -21,17 +21,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Day is what one project, or all together, stored and served on a day of UTC.
+// Day records the storage use and pulls of one project, or of all projects, on one UTC day.
 type Day struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Days since 1970. The key has only its remainder, so a row may be left from an earlier round.
+	// Days since 1970. The key contains only this number modulo the history length, so a row may be from an earlier period.
 	Number int64 `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
-	// The project's Meter when the day had ended.
+	// The project's Meter at the end of the day.
 	Used int64 `protobuf:"varint,2,opt,name=used,proto3" json:"used,omitempty"`
 	Held int64 `protobuf:"varint,3,opt,name=held,proto3" json:"held,omitempty"`
-	// Pulls by the hour in which they were reported; hours after the last pull are left out.
+	// Pulls by the hour in which they were reported. Trailing hours without pulls are omitted.
 	Pulls []int64 `protobuf:"varint,4,rep,packed,name=pulls,proto3" json:"pulls,omitempty"`
-	// Only of all together: the last project that is in used and held, until all are and the day is measured.
+	// Only in the row for all projects: the last project that is included in used and held, until all are included and
+	// measured is set.
 	After         string `protobuf:"bytes,5,opt,name=after,proto3" json:"after,omitempty"`
 	Measured      bool   `protobuf:"varint,6,opt,name=measured,proto3" json:"measured,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -110,7 +111,8 @@ func (x *Day) GetMeasured() bool {
 	return false
 }
 
-// MeasureDay notes for the next projects what they store now, as the figure of a day that has ended. Its result is a count.
+// MeasureDay records the current storage use of the next batch of projects, as their value for a day that has ended. Its
+// result is a count.
 type MeasureDay struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Days since 1970.

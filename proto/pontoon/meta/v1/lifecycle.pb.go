@@ -21,7 +21,7 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Ending is how a tag lost a value, or a manifest left its repository.
+// Ending is the way in which a tag lost a value, or a manifest left its repository.
 type Ending int32
 
 const (
@@ -30,7 +30,7 @@ const (
 	Ending_ENDING_DELETED         Ending = 2
 	Ending_ENDING_RETENTION       Ending = 3
 	Ending_ENDING_WITH_REPOSITORY Ending = 4
-	// A referrer followed its subject in garbage collection.
+	// Garbage collection deleted a referrer after its subject.
 	Ending_ENDING_COLLECTED Ending = 5
 )
 
@@ -81,13 +81,13 @@ func (Ending) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_lifecycle_proto_rawDescGZIP(), []int{0}
 }
 
-// Release is why a former value holds its image no longer.
+// Release is the reason why a previous tag value no longer keeps its image in the trash.
 type Release int32
 
 const (
-	// It still does.
+	// The value is still in the trash.
 	Release_RELEASE_UNSPECIFIED Release = 0
-	// Its window ended, or there was none.
+	// The trash period ended, or was zero.
 	Release_RELEASE_WINDOW  Release = 1
 	Release_RELEASE_QUOTA   Release = 2
 	Release_RELEASE_EMPTIED Release = 3
@@ -136,24 +136,24 @@ func (Release) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_lifecycle_proto_rawDescGZIP(), []int{1}
 }
 
-// FormerValue is a row of history: what a tag named once, or a manifest that was deleted without one.
+// FormerValue is a history row: a previous value of a tag, or a deleted manifest that had no tag.
 type FormerValue struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Digest    []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
 	MediaType string                 `protobuf:"bytes,2,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64                  `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
 	Since     *Stamp                 `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// A restore wrote the value, and no push.
+	// True if the value was written by a restore instead of a push.
 	Restored bool   `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
 	Ended    *Stamp `protobuf:"bytes,6,opt,name=ended,proto3" json:"ended,omitempty"`
 	Ending   Ending `protobuf:"varint,7,opt,name=ending,proto3,enum=pontoon.meta.v1.Ending" json:"ending,omitempty"`
-	// Of retention.
+	// The retention run and rule that deleted the value.
 	Run  uint64 `protobuf:"varint,8,opt,name=run,proto3" json:"run,omitempty"`
 	Rule string `protobuf:"bytes,9,opt,name=rule,proto3" json:"rule,omitempty"`
-	// Deadline.
+	// The deadline at which the value leaves the trash.
 	Until   int64   `protobuf:"varint,10,opt,name=until,proto3" json:"until,omitempty"`
 	Release Release `protobuf:"varint,11,opt,name=release,proto3,enum=pontoon.meta.v1.Release" json:"release,omitempty"`
-	// From version 10 on: that of the tag, which a restore brings back.
+	// The tag's push time, which a restore reinstates. Since version 10.
 	PushTime      *PushTime `protobuf:"bytes,12,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -273,18 +273,18 @@ func (x *FormerValue) GetPushTime() *PushTime {
 	return nil
 }
 
-// HeldManifest is a manifest that has left its repository and can come back.
+// HeldManifest is a manifest in the trash.
 type HeldManifest struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Manifest *Manifest              `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// Empty when it is a blob.
+	// Empty if the body is stored as a blob.
 	Body []byte `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
-	// Those that it had references to; the others were absent.
+	// The blobs that the manifest had references to. Its other blobs were absent.
 	Blobs   [][]byte `protobuf:"bytes,3,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	Dropped *Stamp   `protobuf:"bytes,4,opt,name=dropped,proto3" json:"dropped,omitempty"`
-	// A proxy had fetched it, so any of its blobs may have been absent.
+	// True if a pull-through cache fetched the manifest, so that any of its blobs may have been absent.
 	Fetched bool `protobuf:"varint,5,opt,name=fetched,proto3" json:"fetched,omitempty"`
-	// What had vouched for it: going back to it must find what was revoked.
+	// The manifest's valid signatures, so that revocations still apply after a restore.
 	Vouched       []*Judgement `protobuf:"bytes,6,rep,name=vouched,proto3" json:"vouched,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -362,14 +362,14 @@ func (x *HeldManifest) GetVouched() []*Judgement {
 	return nil
 }
 
-// FormerLife is a repository that was deleted.
+// FormerLife is a deleted repository.
 type FormerLife struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Created *Stamp                 `protobuf:"bytes,1,opt,name=created,proto3" json:"created,omitempty"`
 	Deleted *Stamp                 `protobuf:"bytes,2,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	// The revision of the rules of access then.
+	// The revision of the access policy at the time of deletion.
 	Policy uint64 `protobuf:"varint,3,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Deadline.
+	// The deadline at which the repository leaves the trash.
 	Until         int64 `protobuf:"varint,4,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -433,7 +433,8 @@ func (x *FormerLife) GetUntil() int64 {
 	return 0
 }
 
-// Cause is why a command ends values; as a row, why a manifest is to follow its tag, index or subject.
+// Cause is the reason why a command ends tag values. As a row, it records why a manifest is queued for deletion after its
+// tag, index or subject.
 type Cause struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Ending        Ending                 `protobuf:"varint,1,opt,name=ending,proto3,enum=pontoon.meta.v1.Ending" json:"ending,omitempty"`
@@ -502,13 +503,13 @@ func (x *Cause) GetForEver() bool {
 	return false
 }
 
-// RestoreContent brings held manifests back and writes tags, all or none. At most 1,000 of each.
+// RestoreContent atomically restores up to 1,000 manifests from the trash and writes up to 1,000 tags.
 type RestoreContent struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// Refused unless the repository is in this one.
+	// The command is rejected unless this is the repository's current life.
 	Life uint64 `protobuf:"varint,2,opt,name=life,proto3" json:"life,omitempty"`
-	// Children before their indexes. One that is there is passed over.
+	// Child manifests must precede their indexes. Manifests that already exist are skipped.
 	Manifests     [][]byte    `protobuf:"bytes,3,rep,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags          []*TagValue `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -573,15 +574,16 @@ func (x *RestoreContent) GetTags() []*TagValue {
 	return nil
 }
 
-// TagValue is a tag as somebody saw it, or wants it.
+// TagValue is the observed or desired value of a tag.
 type TagValue struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// From version 10 on, ExpireTags also takes TAG@DIGEST for a replaced image.
+	// Since version 10, ExpireTags also accepts TAG@DIGEST for a replaced image.
 	Tag    string `protobuf:"bytes,1,opt,name=tag,proto3" json:"tag,omitempty"`
 	Digest []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
-	// RestoreContent moves a tag that is there only if it was not written after this. ExpireTags wants exactly this.
+	// RestoreContent overwrites an existing tag only if it was not written after this revision. ExpireTags requires exactly
+	// this revision.
 	Revision uint64 `protobuf:"varint,3,opt,name=revision,proto3" json:"revision,omitempty"`
-	// ExpireTags: the rule that decided, and whether a pull could have kept the tag.
+	// For ExpireTags, the deciding rule, and whether a pull could have kept the tag.
 	Rule          string `protobuf:"bytes,4,opt,name=rule,proto3" json:"rule,omitempty"`
 	Unpulled      bool   `protobuf:"varint,5,opt,name=unpulled,proto3" json:"unpulled,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -653,7 +655,8 @@ func (x *TagValue) GetUnpulled() bool {
 	return false
 }
 
-// RestoreRepository begins a former life anew, hidden and closed to pushes; with done it is shown.
+// RestoreRepository recreates a deleted repository. The repository is hidden and denies pushes until a command has done
+// set.
 type RestoreRepository struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -714,11 +717,11 @@ func (x *RestoreRepository) GetDone() bool {
 	return false
 }
 
-// EmptyTrash ends the windows of former values. At most 1,000.
+// EmptyTrash removes up to 1,000 values from the trash.
 type EmptyTrash struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// The keys of their rows.
+	// The keys of the values' rows.
 	Values        [][]byte `protobuf:"bytes,2,rep,name=values,proto3" json:"values,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -768,10 +771,11 @@ func (x *EmptyTrash) GetValues() [][]byte {
 	return nil
 }
 
-// Tidy does a bounded step of what is due: deadlines, what follows a removal, the first count for quotas.
+// Tidy runs one limited step of pending maintenance: expired deadlines, dependent deletions, and the initial count of
+// quota usage.
 type Tidy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Instead: release the oldest values of moved tags while this project holds more than its quota allows.
+	// If set, Tidy instead releases the oldest values of moved tags while this project's trash exceeds its quota.
 	Project       string `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -814,14 +818,14 @@ func (x *Tidy) GetProject() string {
 	return ""
 }
 
-// RetentionPolicy is the single row of all rules of retention.
+// RetentionPolicy is the single row that contains all retention rules.
 type RetentionPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Sorted by name.
 	Rules []*RetentionRule `protobuf:"bytes,1,rep,name=rules,proto3" json:"rules,omitempty"`
-	// As gc.schedule. Empty: only people run it.
+	// A schedule in the format of gc.schedule. If empty, retention runs only on request.
 	Schedule string `protobuf:"bytes,2,opt,name=schedule,proto3" json:"schedule,omitempty"`
-	// A scheduled run leaves a project alone of whose tags it would remove more percent than this. 0 is 10.
+	// A scheduled run skips a project if it would delete more than this percentage of its tags. 0 means 10.
 	ApproveAbove  int32 `protobuf:"varint,3,opt,name=approve_above,json=approveAbove,proto3" json:"approve_above,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -878,7 +882,8 @@ func (x *RetentionPolicy) GetApproveAbove() int32 {
 	return 0
 }
 
-// RetentionRule names tags. One goes if a rule deletes it and none keeps it; package meta/retention has the whole of it.
+// RetentionRule selects tags. A tag is deleted if a rule deletes it and no rule keeps it. Package meta/retention defines
+// the evaluation.
 type RetentionRule struct {
 	state              protoimpl.MessageState `protogen:"open.v1"`
 	Name               string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -887,18 +892,18 @@ type RetentionRule struct {
 	Tags               []string               `protobuf:"bytes,4,rep,name=tags,proto3" json:"tags,omitempty"`
 	ExceptTags         []string               `protobuf:"bytes,5,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
 	KeepAlways         bool                   `protobuf:"varint,6,opt,name=keep_always,json=keepAlways,proto3" json:"keep_always,omitempty"`
-	// So many in each repository.
+	// Numbers of tags to keep in each repository.
 	KeepNewest     int32 `protobuf:"varint,7,opt,name=keep_newest,json=keepNewest,proto3" json:"keep_newest,omitempty"`
 	KeepLastPulled int32 `protobuf:"varint,8,opt,name=keep_last_pulled,json=keepLastPulled,proto3" json:"keep_last_pulled,omitempty"`
-	// These two count images, however many tags each has.
+	// If true, keep_newest and keep_last_pulled count images instead of tags.
 	CountImages bool `protobuf:"varint,9,opt,name=count_images,json=countImages,proto3" json:"count_images,omitempty"`
 	// Durations.
 	KeepPushed int64 `protobuf:"varint,10,opt,name=keep_pushed,json=keepPushed,proto3" json:"keep_pushed,omitempty"`
 	KeepPulled int64 `protobuf:"varint,11,opt,name=keep_pulled,json=keepPulled,proto3" json:"keep_pulled,omitempty"`
-	// Absent: the rule deletes nothing. 0: at once.
+	// If absent, the rule deletes nothing. 0 deletes immediately.
 	DeleteAfter *int64 `protobuf:"varint,12,opt,name=delete_after,json=deleteAfter,proto3,oneof" json:"delete_after,omitempty"`
-	// From version 10 on: delete the images that these tags named earlier, once they have had no tag and no pull for this long.
-	// Absent: keep them.
+	// Delete the previous images of these tags once they have had no tag and no pull for this long. If absent, they are
+	// kept. Since version 10.
 	DeleteReplaced *int64 `protobuf:"varint,13,opt,name=delete_replaced,json=deleteReplaced,proto3,oneof" json:"delete_replaced,omitempty"`
 	unknownFields  protoimpl.UnknownFields
 	sizeCache      protoimpl.SizeCache
@@ -1025,24 +1030,24 @@ func (x *RetentionRule) GetDeleteReplaced() int64 {
 	return 0
 }
 
-// RetentionState is the single row beside the policy.
+// RetentionState is the single row with the runtime state of retention.
 type RetentionState struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Rises by one with each change of the policy.
+	// Increases by one with each change of the policy.
 	Revision uint64 `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Set      *Stamp `protobuf:"bytes,2,opt,name=set,proto3" json:"set,omitempty"`
-	// When the clocks last agreed or somebody approved a plan, and in which incarnation.
+	// When, and in which incarnation, the clocks last agreed or a plan was last approved.
 	Trusted     *Stamp `protobuf:"bytes,3,opt,name=trusted,proto3" json:"trusted,omitempty"`
 	Incarnation uint64 `protobuf:"varint,4,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// The end of the last scheduled run, or when the schedule was set.
+	// The end of the last scheduled run, or the time at which the schedule was set.
 	Scheduled *Stamp `protobuf:"bytes,5,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
-	// When counts of pulls were last lost.
+	// When pull counts were last lost.
 	PullsLost *Stamp `protobuf:"bytes,6,opt,name=pulls_lost,json=pullsLost,proto3" json:"pulls_lost,omitempty"`
-	// The number of runs that have a row.
+	// The number of stored runs.
 	Runs int32 `protobuf:"varint,7,opt,name=runs,proto3" json:"runs,omitempty"`
-	// The projects that the last scheduled run left alone, at most 100.
+	// Up to 100 projects that the last scheduled run skipped.
 	Waiting []string `protobuf:"bytes,8,rep,name=waiting,proto3" json:"waiting,omitempty"`
-	// That of the policy, for who asks often whether a run is due.
+	// A copy of the policy's schedule, so that frequent checks for a due run need not read the policy.
 	Schedule      string `protobuf:"bytes,9,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1141,11 +1146,11 @@ func (x *RetentionState) GetSchedule() string {
 	return ""
 }
 
-// Era is a stretch in which ages mean what they seem to. A recovery or a jump of the clock begins another.
+// Era is a period in which the ages of tags are reliable. A recovery or a clock jump starts a new era.
 type Era struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Incarnation uint64                 `protobuf:"varint,1,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Wall time less cluster time.
+	// Wall time minus cluster time.
 	ClockOffset   int64 `protobuf:"varint,2,opt,name=clock_offset,json=clockOffset,proto3" json:"clock_offset,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1195,13 +1200,13 @@ func (x *Era) GetClockOffset() int64 {
 	return 0
 }
 
-// Run is one application of a plan. Its id is the log index at which it began.
+// Run is one execution of a retention plan. Its ID is the log index at which it started.
 type Run struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Begun     *Stamp                 `protobuf:"bytes,1,opt,name=begun,proto3" json:"begun,omitempty"`
 	Ended     *Stamp                 `protobuf:"bytes,2,opt,name=ended,proto3" json:"ended,omitempty"`
 	Scheduled bool                   `protobuf:"varint,3,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
-	// The pattern that it is limited to.
+	// The pattern of the repositories that the run is limited to.
 	Repositories  string `protobuf:"bytes,4,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Removed       int64  `protobuf:"varint,5,opt,name=removed,proto3" json:"removed,omitempty"`
 	Undone        *Stamp `protobuf:"bytes,6,opt,name=undone,proto3" json:"undone,omitempty"`
@@ -1281,10 +1286,11 @@ func (x *Run) GetUndone() *Stamp {
 	return nil
 }
 
-// SetRetention replaces those rules whose repositories the actor administers; an admin of ** also sets the rest.
+// SetRetention replaces the rules whose repositories the actor administers. An admin of ** also sets the other fields of
+// the policy.
 type SetRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The one that the actor saw.
+	// The revision that the actor read.
 	Revision      uint64           `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Policy        *RetentionPolicy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1335,16 +1341,16 @@ func (x *SetRetention) GetPolicy() *RetentionPolicy {
 	return nil
 }
 
-// BeginRun opens a run. One that is not scheduled is somebody's approval.
+// BeginRun starts a retention run. An unscheduled run counts as an approval.
 type BeginRun struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Repositories string                 `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Scheduled    bool                   `protobuf:"varint,2,opt,name=scheduled,proto3" json:"scheduled,omitempty"`
-	// The log index of the plan. One from before a restore of the cluster is refused.
+	// The log index of the plan. A plan from before a restore of the cluster is rejected.
 	Planned uint64 `protobuf:"varint,3,opt,name=planned,proto3" json:"planned,omitempty"`
-	// That of the plan, if it can have been saved. Another than the present one is refused.
+	// The plan's era, if the plan may have been saved to a file. A plan from another era is rejected.
 	Era *Era `protobuf:"bytes,4,opt,name=era,proto3" json:"era,omitempty"`
-	// The plan is by a rule of its own, so it approves nothing.
+	// True if the plan uses a one-off rule. Such a run does not count as an approval.
 	Once          bool `protobuf:"varint,5,opt,name=once,proto3" json:"once,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1415,12 +1421,12 @@ func (x *BeginRun) GetOnce() bool {
 	return false
 }
 
-// EndRun closes a run: it removes nothing more.
+// EndRun ends a retention run, which then cannot delete any more tags.
 type EndRun struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Run    uint64                 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
 	Undone bool                   `protobuf:"varint,2,opt,name=undone,proto3" json:"undone,omitempty"`
-	// Of a scheduled run: see RetentionState.
+	// For a scheduled run; see RetentionState.waiting.
 	Waiting       []string `protobuf:"bytes,3,rep,name=waiting,proto3" json:"waiting,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1477,12 +1483,13 @@ func (x *EndRun) GetWaiting() []string {
 	return nil
 }
 
-// ExpireTags removes those of the tags that are as they were judged, with images that nothing else keeps. At most 1,000.
+// ExpireTags deletes up to 1,000 tags, if they are unchanged since they were evaluated. It also deletes their images,
+// unless other content references them.
 type ExpireTags struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Run        uint64                 `protobuf:"varint,1,opt,name=run,proto3" json:"run,omitempty"`
 	Repository string                 `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
-	// The log index and the revision of the policy by which they were judged.
+	// The log index and the policy revision at which the tags were evaluated.
 	Judged        uint64      `protobuf:"varint,3,opt,name=judged,proto3" json:"judged,omitempty"`
 	Revision      uint64      `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	Tags          []*TagValue `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty"`
@@ -1555,13 +1562,14 @@ func (x *ExpireTags) GetTags() []*TagValue {
 	return nil
 }
 
-// Quota limits a project. 0 is no limit.
+// Quota limits a project. 0 means no limit.
 type Quota struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Bytes int64                  `protobuf:"varint,1,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Tags  int64                  `protobuf:"varint,2,opt,name=tags,proto3" json:"tags,omitempty"`
 	Held  int64                  `protobuf:"varint,3,opt,name=held,proto3" json:"held,omitempty"`
-	// Bytes that may be uploaded within one grace without a manifest naming them. 0 is twice bytes.
+	// The number of bytes that may be uploaded within one grace period without a manifest that references them. 0 means
+	// twice bytes.
 	Unnamed       int64 `protobuf:"varint,4,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1625,7 +1633,8 @@ func (x *Quota) GetUnnamed() int64 {
 	return 0
 }
 
-// SetQuota replaces a quota; without one it removes it. The project * stands for each that has none of its own.
+// SetQuota replaces a quota, or deletes it if quota is absent. The project * sets the default for projects without their
+// own quota.
 type SetQuota struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Project       string                 `protobuf:"bytes,1,opt,name=project,proto3" json:"project,omitempty"`
@@ -1678,15 +1687,17 @@ func (x *SetQuota) GetQuota() *Quota {
 	return nil
 }
 
-// Meter has the bytes of a project. A blob counts once: as used if a manifest there needs it, else as held.
+// Meter is a project's usage in bytes. Each blob is counted once: as used if a manifest in the project references it, and
+// otherwise as held (in the trash).
 type Meter struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Used  int64                  `protobuf:"varint,1,opt,name=used,proto3" json:"used,omitempty"`
 	Held  int64                  `protobuf:"varint,2,opt,name=held,proto3" json:"held,omitempty"`
-	// Uploaded since this cluster time and not named yet; counted only under a quota.
+	// Bytes uploaded since the cluster time unnamed_since that no manifest references yet. Counted only if the project has
+	// a quota.
 	Unnamed      int64 `protobuf:"varint,3,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	UnnamedSince int64 `protobuf:"varint,4,opt,name=unnamed_since,json=unnamedSince,proto3" json:"unnamed_since,omitempty"`
-	// Taken off unnamed since then, because a push was refused or cancelled.
+	// Bytes subtracted from unnamed since then, because a push was denied or canceled.
 	Forgiven      int64 `protobuf:"varint,5,opt,name=forgiven,proto3" json:"forgiven,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1757,7 +1768,7 @@ func (x *Meter) GetForgiven() int64 {
 	return 0
 }
 
-// Share counts the rows by which a project needs a blob.
+// Share counts a project's references to one blob.
 type Share struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Size          int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
@@ -1818,11 +1829,11 @@ func (x *Share) GetHolds() int64 {
 	return 0
 }
 
-// Pin keeps an image from being deleted.
+// Pin protects an image from deletion.
 type Pin struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Set   *Stamp                 `protobuf:"bytes,1,opt,name=set,proto3" json:"set,omitempty"`
-	// Deadline.
+	// The deadline at which the pin expires.
 	Until         int64 `protobuf:"varint,2,opt,name=until,proto3" json:"until,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1872,14 +1883,14 @@ func (x *Pin) GetUntil() int64 {
 	return 0
 }
 
-// SetPin makes or renews the actor's pin of this name. Without a ttl it ends it.
+// SetPin creates or renews the actor's pin with this name. Without a ttl, it deletes the pin.
 type SetPin struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     []byte                 `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	Name       string                 `protobuf:"bytes,3,opt,name=name,proto3" json:"name,omitempty"`
 	Ttl        int64                  `protobuf:"varint,4,opt,name=ttl,proto3" json:"ttl,omitempty"`
-	// End everybody's pins of the manifest: for an admin.
+	// Delete the manifest's pins of all users. Requires an admin.
 	EndAll        bool `protobuf:"varint,5,opt,name=end_all,json=endAll,proto3" json:"end_all,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -21,11 +21,11 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Overwrite says what becomes of a tag that names something else at the target.
+// Overwrite controls what happens if a tag has a different digest on the target.
 type Overwrite int32
 
 const (
-	// It is moved, unless both sides tell when it was written, and the target's is later.
+	// The tag is overwritten, unless both sides report a write time and the target's is later.
 	Overwrite_OVERWRITE_UNSPECIFIED Overwrite = 0
 	Overwrite_OVERWRITE_ALWAYS      Overwrite = 1
 	Overwrite_OVERWRITE_NEVER       Overwrite = 2
@@ -79,7 +79,7 @@ const (
 	RunReason_RUN_REASON_FIRST       RunReason = 1
 	RunReason_RUN_REASON_REQUEST     RunReason = 2
 	RunReason_RUN_REASON_SCHEDULE    RunReason = 3
-	// Events were trimmed before the mirror saw them.
+	// Events were trimmed before the mirror processed them.
 	RunReason_RUN_REASON_TRIMMED RunReason = 4
 	// See MirrorProgress.owed.
 	RunReason_RUN_REASON_FAILURES RunReason = 5
@@ -136,11 +136,11 @@ type Steering int32
 
 const (
 	Steering_STEERING_UNSPECIFIED Steering = 0
-	// It is answered by the first run whose MirrorRun.answers is at least the result's index.
+	// The request is fulfilled by the first run whose MirrorRun.answers is at least the result's index.
 	Steering_STEERING_RUN    Steering = 1
 	Steering_STEERING_PAUSE  Steering = 2
 	Steering_STEERING_RESUME Steering = 3
-	// Drops all setbacks.
+	// Delete all Setback rows.
 	Steering_STEERING_FORGET Steering = 4
 )
 
@@ -189,20 +189,20 @@ func (Steering) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{2}
 }
 
-// Mirror is the row of one. If it follows events, its place among them is a follower's Cursor.
+// Mirror is the row of a mirror. If the mirror follows events, its position is stored as an event consumer's Cursor.
 type Mirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PROJECT/NAME; NAME for all repositories.
+	// PROJECT/NAME, or NAME for a mirror of all repositories.
 	Name   string      `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Rule   *MirrorRule `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
 	Paused bool        `protobuf:"varint,3,opt,name=paused,proto3" json:"paused,omitempty"`
-	// The rest is set by Apply.
+	// This and the following fields are set by Apply.
 	Created *Stamp        `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
 	Maker   *WebhookMaker `protobuf:"bytes,5,opt,name=maker,proto3" json:"maker,omitempty"`
 	// The last request for a run.
 	Asked    *Stamp          `protobuf:"bytes,6,opt,name=asked,proto3" json:"asked,omitempty"`
 	Progress *MirrorProgress `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The log index of the last change of progress, cursor or setbacks.
+	// The log index of the last change of the progress, the cursor or the failed tasks.
 	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
 	Setbacks      int32  `protobuf:"varint,9,opt,name=setbacks,proto3" json:"setbacks,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -302,27 +302,28 @@ func (x *Mirror) GetSetbacks() int32 {
 	return 0
 }
 
-// MirrorRule says what is copied, where to, and when.
+// MirrorRule defines what a mirror copies, to where, and when.
 type MirrorRule struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A name or a pattern, in this cluster.
+	// A repository name or pattern in this cluster.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Remote       string `protobuf:"bytes,2,opt,name=remote,proto3" json:"remote,omitempty"`
-	// What they are called at the remote. The two patterns differ only in the components before the first wildcard.
+	// The corresponding name or pattern on the remote. The two patterns may differ only in the components before the first
+	// wildcard.
 	RemoteRepositories string `protobuf:"bytes,3,opt,name=remote_repositories,json=remoteRepositories,proto3" json:"remote_repositories,omitempty"`
-	// From the remote to this cluster.
+	// If true, content is copied from the remote to this cluster.
 	Pull bool `protobuf:"varint,4,opt,name=pull,proto3" json:"pull,omitempty"`
-	// Patterns. Without tags: all.
+	// Tag patterns. If tags is empty, all tags are copied.
 	Tags       []string `protobuf:"bytes,5,rep,name=tags,proto3" json:"tags,omitempty"`
 	ExceptTags []string `protobuf:"bytes,6,rep,name=except_tags,json=exceptTags,proto3" json:"except_tags,omitempty"`
-	// It follows the events. Not with pull.
+	// Copy changes as their events occur. Not allowed with pull.
 	Events bool `protobuf:"varint,7,opt,name=events,proto3" json:"events,omitempty"`
-	// As gc.schedule, in UTC. Empty: none.
+	// A schedule in the format of gc.schedule, in UTC. May be empty.
 	Schedule  string    `protobuf:"bytes,8,opt,name=schedule,proto3" json:"schedule,omitempty"`
 	Overwrite Overwrite `protobuf:"varint,9,opt,name=overwrite,proto3,enum=pontoon.meta.v1.Overwrite" json:"overwrite,omitempty"`
-	// A tag that somebody deletes here is deleted at the remote. Only with events.
+	// Delete a tag on the remote when a user deletes it here. Requires events.
 	Deletes bool `protobuf:"varint,10,opt,name=deletes,proto3" json:"deletes,omitempty"`
-	// 0: no limit.
+	// Rate limits. 0 means no limit.
 	BytesPerSecond    int64   `protobuf:"varint,11,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
 	RequestsPerSecond float64 `protobuf:"fixed64,12,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	unknownFields     protoimpl.UnknownFields
@@ -443,19 +444,19 @@ func (x *MirrorRule) GetRequestsPerSecond() float64 {
 	return 0
 }
 
-// MirrorProgress is what a leader leaves for the next, and for operators.
+// MirrorProgress is the state that a leader stores for its successor and for status reports.
 type MirrorProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Why nothing travels, and since when.
+	// The error that blocks all transfers, and when it first occurred.
 	Failure string     `protobuf:"bytes,1,opt,name=failure,proto3" json:"failure,omitempty"`
 	Failing int64      `protobuf:"varint,2,opt,name=failing,proto3" json:"failing,omitempty"`
 	Running *MirrorRun `protobuf:"bytes,3,opt,name=running,proto3" json:"running,omitempty"`
 	Last    *MirrorRun `protobuf:"bytes,4,opt,name=last,proto3" json:"last,omitempty"`
-	// From when on a run is due for tags that failed and have no Setback; 0: there are none.
+	// When a run is due for failed tags that have no Setback row. 0 if there are none.
 	Owed int64 `protobuf:"varint,5,opt,name=owed,proto3" json:"owed,omitempty"`
-	// When the target was last changed.
+	// When the mirror last changed the target.
 	Changed int64 `protobuf:"varint,6,opt,name=changed,proto3" json:"changed,omitempty"`
-	// Since the mirror was made.
+	// Totals since the mirror was created.
 	Count         *MirrorCount `protobuf:"bytes,7,opt,name=count,proto3" json:"count,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -540,15 +541,15 @@ func (x *MirrorProgress) GetCount() *MirrorCount {
 	return nil
 }
 
-// MirrorRun is one walk over all tags of the source.
+// MirrorRun is one pass over all tags of the source.
 type MirrorRun struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Reason RunReason              `protobuf:"varint,1,opt,name=reason,proto3,enum=pontoon.meta.v1.RunReason" json:"reason,omitempty"`
-	// The index of Mirror.asked when it began.
+	// The index of Mirror.asked when the run started.
 	Answers uint64 `protobuf:"varint,2,opt,name=answers,proto3" json:"answers,omitempty"`
 	Begun   int64  `protobuf:"varint,3,opt,name=begun,proto3" json:"begun,omitempty"`
 	Ended   int64  `protobuf:"varint,4,opt,name=ended,proto3" json:"ended,omitempty"`
-	// Where it goes on: in this repository of this cluster, after this tag.
+	// The position to resume from: a repository, by its name in this cluster, and the last finished tag.
 	Repository    string       `protobuf:"bytes,5,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag           string       `protobuf:"bytes,6,opt,name=tag,proto3" json:"tag,omitempty"`
 	Count         *MirrorCount `protobuf:"bytes,7,opt,name=count,proto3" json:"count,omitempty"`
@@ -635,13 +636,13 @@ func (x *MirrorRun) GetCount() *MirrorCount {
 	return nil
 }
 
-// MirrorCount counts tags by what became of them.
+// MirrorCount counts tags by outcome.
 type MirrorCount struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Same    int64                  `protobuf:"varint,1,opt,name=same,proto3" json:"same,omitempty"`
 	Copied  int64                  `protobuf:"varint,2,opt,name=copied,proto3" json:"copied,omitempty"`
 	Deleted int64                  `protobuf:"varint,3,opt,name=deleted,proto3" json:"deleted,omitempty"`
-	// They differ at the target, and the rule leaves them.
+	// Tags that differ on the target, and that the rule does not overwrite.
 	Kept          int64 `protobuf:"varint,4,opt,name=kept,proto3" json:"kept,omitempty"`
 	Failed        int64 `protobuf:"varint,5,opt,name=failed,proto3" json:"failed,omitempty"`
 	Bytes         int64 `protobuf:"varint,6,opt,name=bytes,proto3" json:"bytes,omitempty"`
@@ -721,14 +722,14 @@ func (x *MirrorCount) GetBytes() int64 {
 	return 0
 }
 
-// MirrorTask is one thing to make equal.
+// MirrorTask is one item to synchronize.
 type MirrorTask struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// By its name in this cluster.
+	// The repository's name in this cluster.
 	Repository string `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
-	// A tag, or the digest of a manifest that has gained a referrer. Empty: the list of the repository's tags.
+	// A tag, or the digest of a manifest that has a new referrer. If empty, the task is to list the repository's tags.
 	Reference string `protobuf:"bytes,2,opt,name=reference,proto3" json:"reference,omitempty"`
-	// The tag was deleted: when, and what it named.
+	// For a deleted tag, the time of deletion and its last digest.
 	Deletion      *Provenance `protobuf:"bytes,3,opt,name=deletion,proto3" json:"deletion,omitempty"`
 	Deleted       []byte      `protobuf:"bytes,4,opt,name=deleted,proto3" json:"deleted,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -793,14 +794,14 @@ func (x *MirrorTask) GetDeleted() []byte {
 	return nil
 }
 
-// Setback is the row of a task that has failed while the target took others. It is tried again.
+// Setback is the row of a task that failed while the target accepted other tasks. It is retried.
 type Setback struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Task   *MirrorTask            `protobuf:"bytes,1,opt,name=task,proto3" json:"task,omitempty"`
 	Reason string                 `protobuf:"bytes,2,opt,name=reason,proto3" json:"reason,omitempty"`
 	Since  int64                  `protobuf:"varint,3,opt,name=since,proto3" json:"since,omitempty"`
 	Tries  int32                  `protobuf:"varint,4,opt,name=tries,proto3" json:"tries,omitempty"`
-	// When it was last tried, and when it is again.
+	// The times of the last and the next attempt.
 	Tried         int64 `protobuf:"varint,5,opt,name=tried,proto3" json:"tried,omitempty"`
 	Next          int64 `protobuf:"varint,6,opt,name=next,proto3" json:"next,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -983,7 +984,7 @@ func (x *RemoveMirror) GetName() string {
 	return ""
 }
 
-// SteerMirror counts the setbacks that it forgets.
+// SteerMirror requests a run, pauses or resumes a mirror, or clears its failures. The result counts the cleared failures.
 type SteerMirror struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -1036,16 +1037,17 @@ func (x *SteerMirror) GetSteering() Steering {
 	return Steering_STEERING_UNSPECIFIED
 }
 
-// AdvanceMirror is the leader's report. Refused (conflict) unless revision is the mirror's.
+// AdvanceMirror records the leader's progress. It is rejected (conflict) unless revision is the mirror's current
+// revision.
 type AdvanceMirror struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	// Absent: it stays.
+	// If absent, the cursor is unchanged.
 	Cursor   *Cursor         `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Progress *MirrorProgress `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
 	Setbacks []*Setback      `protobuf:"bytes,5,rep,name=setbacks,proto3" json:"setbacks,omitempty"`
-	// Their setbacks go.
+	// Tasks that have succeeded. Their Setback rows are deleted.
 	Done          []*MirrorTask `protobuf:"bytes,6,rep,name=done,proto3" json:"done,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -21,26 +21,26 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Proxy fills repositories with what another registry has.
+// Proxy is a pull-through cache: a pattern of repositories that fetch missing content from another registry.
 type Proxy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PREFIX/**, or **. Of two that match a name, the longer counts.
+	// PREFIX/** or **. If two patterns match a name, the longer one applies.
 	Repositories string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// The name of a remote. Empty: the one that the nodes' settings describe.
+	// The name of a remote. Empty for the upstream in the nodes' configuration.
 	Remote string `protobuf:"bytes,2,opt,name=remote,proto3" json:"remote,omitempty"`
-	// What stands there in the place of the prefix, without a slash at its end. May be empty.
+	// The path that replaces the prefix in the upstream's names, without a trailing slash. May be empty.
 	Upstream string `protobuf:"bytes,3,opt,name=upstream,proto3" json:"upstream,omitempty"`
-	// Patterns of the upstream's names that may be fetched.
+	// Patterns of the upstream repositories that may be fetched.
 	Allow []string `protobuf:"bytes,4,rep,name=allow,proto3" json:"allow,omitempty"`
-	// The registries that it stands in for, as containerd names them in ?ns=.
+	// The registries that the cache mirrors, as containerd names them in ?ns=.
 	Namespaces []string `protobuf:"bytes,5,rep,name=namespaces,proto3" json:"namespaces,omitempty"`
-	// For how long after the upstream has confirmed a tag it is not asked again.
+	// How long a tag is served after it was confirmed, without contacting the upstream.
 	Fresh int64 `protobuf:"varint,6,opt,name=fresh,proto3" json:"fresh,omitempty"`
-	// For how long after that confirmation the tag is served if the upstream cannot be asked. 0: as long as it is here.
+	// How long a tag is served after it was confirmed, if the upstream is unavailable. 0 means as long as it is cached.
 	Stale int64 `protobuf:"varint,7,opt,name=stale,proto3" json:"stale,omitempty"`
-	// For how long after its last pull an image stays. 0: for ever.
+	// How long an image is kept after its last pull. 0 means forever.
 	Keep int64 `protobuf:"varint,8,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Bytes of layers above which the images go that were pulled longest ago. 0: no limit.
+	// The total size of layers, in bytes, above which the least recently pulled images are evicted. 0 means no limit.
 	Size int64 `protobuf:"varint,9,opt,name=size,proto3" json:"size,omitempty"`
 	// Set by Apply.
 	Set           *Stamp `protobuf:"bytes,10,opt,name=set,proto3" json:"set,omitempty"`
@@ -148,7 +148,7 @@ func (x *Proxy) GetSet() *Stamp {
 	return nil
 }
 
-// ProxyNamespace is the row of a value of ?ns=.
+// ProxyNamespace is the row that maps a value of ?ns= to a cache.
 type ProxyNamespace struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repositories  string                 `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
@@ -193,11 +193,11 @@ func (x *ProxyNamespace) GetRepositories() string {
 	return ""
 }
 
-// SetProxy makes or replaces the proxy of a pattern.
+// SetProxy creates or replaces the cache of a pattern.
 type SetProxy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Proxy *Proxy                 `protobuf:"bytes,1,opt,name=proxy,proto3" json:"proxy,omitempty"`
-	// The index of Proxy.set that the caller has seen; 0 for a new one.
+	// The index of Proxy.set that the caller read, or 0 to create a cache.
 	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -247,7 +247,7 @@ func (x *SetProxy) GetRevision() uint64 {
 	return 0
 }
 
-// RemoveProxy leaves what was fetched where it is.
+// RemoveProxy deletes a cache's configuration, and keeps the fetched content.
 type RemoveProxy struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repositories  string                 `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
@@ -292,14 +292,14 @@ func (x *RemoveProxy) GetRepositories() string {
 	return ""
 }
 
-// FollowTag tells what the upstream has said of a tag.
+// FollowTag records the upstream's current value of a tag.
 type FollowTag struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag        string                 `protobuf:"bytes,2,opt,name=tag,proto3" json:"tag,omitempty"`
-	// A manifest of the repository. Empty: the upstream has no such tag.
+	// The digest of a manifest in the repository. Empty if the upstream does not have the tag.
 	Digest []byte `protobuf:"bytes,3,opt,name=digest,proto3" json:"digest,omitempty"`
-	// What the tag named here before the upstream was asked. It moves only from there.
+	// The tag's digest here before the upstream was queried. The tag is changed only if it still has this digest.
 	Before        []byte `protobuf:"bytes,4,opt,name=before,proto3" json:"before,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -363,7 +363,8 @@ func (x *FollowTag) GetBefore() []byte {
 	return nil
 }
 
-// EvictImage removes a fetched image with its tags, platforms and signatures, unless it was used after a log index.
+// EvictImage deletes a cached image with its tags, platforms and signatures, unless it was used after the log index
+// judged.
 type EvictImage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`

@@ -21,41 +21,41 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Kind is why a command or a request was refused. The list is append-only: a
-// kind crosses the wire between nodes of different versions.
+// Kind classifies the error of a command or request. The list is append-only, because nodes of different versions
+// exchange these values.
 type Kind int32
 
 const (
 	Kind_KIND_UNSPECIFIED Kind = 0
-	// Malformed input: the caller must change the request.
+	// The input is malformed. The caller must change the request.
 	Kind_KIND_INVALID Kind = 1
-	// What was named is not there (see Refusal.noun).
+	// The requested object does not exist. Refusal.noun gives its type.
 	Kind_KIND_UNKNOWN Kind = 2
-	// The caller is known and may not.
+	// The caller is authenticated but not authorized.
 	Kind_KIND_DENIED Kind = 3
-	// Not possible in this state, such as deleting what is in use.
+	// The operation is not possible in the current state, such as deleting content that is in use.
 	Kind_KIND_UNSUPPORTED Kind = 4
-	// A policy says that this must not change.
+	// A policy forbids changing the object.
 	Kind_KIND_IMMUTABLE Kind = 5
-	// The caller's own precondition does not hold (META-6).
+	// The caller's precondition does not hold (META-6).
 	Kind_KIND_PRECONDITION Kind = 6
 	// A quota would be exceeded.
 	Kind_KIND_QUOTA Kind = 7
 	// Writes are frozen.
 	Kind_KIND_FROZEN Kind = 8
-	// A stale revision, token or sequence: somebody else was first.
+	// A revision, token or sequence number is outdated because of a concurrent change.
 	Kind_KIND_CONFLICT Kind = 9
-	// Beyond a stated bound.
+	// The input exceeds a documented limit.
 	Kind_KIND_TOO_LARGE Kind = 10
-	// A defect of ours (a panic in Apply among them). Nothing was changed.
+	// A bug in Pontoon, such as a panic in Apply. Nothing was changed.
 	Kind_KIND_INTERNAL Kind = 11
-	// No quorum, no store, or a full queue: nothing was changed, try again.
+	// There is no quorum, the store is unavailable, or a queue is full. Nothing was changed, and the caller may retry.
 	Kind_KIND_UNAVAILABLE Kind = 12
 	// The command may or may not have taken effect.
 	Kind_KIND_OUTCOME_UNKNOWN Kind = 13
 	// The caller must log in first.
 	Kind_KIND_UNAUTHENTICATED Kind = 14
-	// An image is not examined yet: nothing was changed, try again.
+	// An image has not been verified or scanned yet. Nothing was changed, and the caller may retry.
 	Kind_KIND_PENDING Kind = 15
 )
 
@@ -126,7 +126,7 @@ func (Kind) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_refusal_proto_rawDescGZIP(), []int{0}
 }
 
-// Noun is what a refusal is about; with the kind it decides the OCI error code.
+// Noun is the type of object that an error refers to. Together with the Kind, it determines the OCI error code.
 type Noun int32
 
 const (
@@ -257,16 +257,16 @@ func (Noun) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_refusal_proto_rawDescGZIP(), []int{1}
 }
 
-// Refusal is an answer, equal on every node (META-2).
+// Refusal is the error of a rejected command. It is a deterministic result, identical on every node (META-2).
 type Refusal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Kind  Kind                   `protobuf:"varint,1,opt,name=kind,proto3,enum=pontoon.meta.v1.Kind" json:"kind,omitempty"`
 	Noun  Noun                   `protobuf:"varint,2,opt,name=noun,proto3,enum=pontoon.meta.v1.Noun" json:"noun,omitempty"`
-	// One sentence for a person: the field, the bound, what was expected and what came.
+	// One human-readable sentence with the field, the limit, and the expected and actual values.
 	Message string `protobuf:"bytes,3,opt,name=message,proto3" json:"message,omitempty"`
-	// Up to ten names: missing digests, users of what is in use; a rule or protection and its tag.
+	// Up to ten related names: missing digests, the users of an object that is in use, or a rule or protection and its tag.
 	Names []string `protobuf:"bytes,4,rep,name=names,proto3" json:"names,omitempty"`
-	// KIND_PRECONDITION: the digest that the tag has now, empty if there is no such tag.
+	// For KIND_PRECONDITION, the tag's current digest. Empty if the tag does not exist.
 	Current       string `protobuf:"bytes,5,opt,name=current,proto3" json:"current,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -21,23 +21,23 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Remote is another registry, and who this cluster is there.
+// Remote is another registry, with this cluster's credentials for it.
 type Remote struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// NAME is the cluster's, PROJECT/NAME a project's.
+	// NAME for a cluster-wide remote, or PROJECT/NAME for a project's remote.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Url  string `protobuf:"bytes,2,opt,name=url,proto3" json:"url,omitempty"`
 	User string `protobuf:"bytes,3,opt,name=user,proto3" json:"user,omitempty"`
-	// The password, which opens only with this name, URL and user. Empty: none.
+	// The encrypted password, which can be decrypted only with this name, URL and user. Empty if there is no password.
 	Sealed []byte `protobuf:"bytes,4,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// Certificates as PEM, which are trusted beside the system's.
+	// PEM certificates that are trusted in addition to the system's CAs.
 	Ca string `protobuf:"bytes,5,opt,name=ca,proto3" json:"ca,omitempty"`
-	// For the whole cluster; 0 is no limit.
+	// Rate limits for the whole cluster. 0 means no limit.
 	RequestsPerSecond float64 `protobuf:"fixed64,6,opt,name=requests_per_second,json=requestsPerSecond,proto3" json:"requests_per_second,omitempty"`
 	BytesPerSecond    int64   `protobuf:"varint,7,opt,name=bytes_per_second,json=bytesPerSecond,proto3" json:"bytes_per_second,omitempty"`
-	// The admins of all projects may use it. Only for one of the cluster.
+	// If true, the admins of every project may use the remote. Allowed only for a cluster-wide remote.
 	Shared bool `protobuf:"varint,8,opt,name=shared,proto3" json:"shared,omitempty"`
-	// Of the last PutRemote. Its index is the remote's revision.
+	// The last PutRemote. Its index is the remote's revision.
 	Changed       *Stamp `protobuf:"bytes,9,opt,name=changed,proto3" json:"changed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -136,11 +136,11 @@ func (x *Remote) GetChanged() *Stamp {
 	return nil
 }
 
-// PutRemote adds a remote, or replaces all of it.
+// PutRemote creates a remote, or replaces all its fields.
 type PutRemote struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Remote *Remote                `protobuf:"bytes,1,opt,name=remote,proto3" json:"remote,omitempty"`
-	// The revision that the caller has seen; 0 adds.
+	// The revision that the caller read, or 0 to create a remote.
 	Revision      uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -190,7 +190,7 @@ func (x *PutRemote) GetRevision() uint64 {
 	return 0
 }
 
-// RemoveRemote removes one that nothing uses.
+// RemoveRemote deletes a remote that is not in use.
 type RemoveRemote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -235,7 +235,8 @@ func (x *RemoveRemote) GetName() string {
 	return ""
 }
 
-// ResealRemote has the same password under another secret. It passes over a remote that has changed or is gone.
+// ResealRemote stores the same password encrypted with another cluster secret. It does nothing if the remote has changed
+// or was deleted.
 type ResealRemote struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`

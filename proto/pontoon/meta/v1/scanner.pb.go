@@ -21,24 +21,25 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Scanner is what gates must know of one that the leader's settings name. The state never says what a node runs or calls.
+// Scanner is the part of a scanner's configuration and status that vulnerability rules need. It comes from the leader's
+// settings. The state never contains commands or URLs for a node to run or call.
 type Scanner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Patterns of what it scans. Empty: all.
+	// Patterns of the repositories that it scans. If empty, it scans all.
 	Repositories []string `protobuf:"bytes,2,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// As of a Report.
+	// program and database_time have the same meaning as in Report.
 	Program      string `protobuf:"bytes,3,opt,name=program,proto3" json:"program,omitempty"`
 	DatabaseTime int64  `protobuf:"varint,4,opt,name=database_time,json=databaseTime,proto3" json:"database_time,omitempty"`
-	// Nanoseconds after which its database counts as old; 0: never.
+	// The age in nanoseconds after which its database is outdated. 0 means never.
 	DatabaseAge int64 `protobuf:"varint,5,opt,name=database_age,json=databaseAge,proto3" json:"database_age,omitempty"`
-	// Why it does not answer, at most 500 bytes. No move waits for it meanwhile.
+	// Why the scanner is unavailable, in at most 500 bytes. Tag writes do not wait for an unavailable scanner.
 	Trouble string `protobuf:"bytes,6,opt,name=trouble,proto3" json:"trouble,omitempty"`
-	// Set by Apply: since when it has had trouble, or none.
+	// Set by Apply: when the scanner last became available or unavailable.
 	Since *Stamp `protobuf:"bytes,7,opt,name=since,proto3" json:"since,omitempty"`
-	// From version 10 on: a problem that does not stop the scanner, such as a failed update of its database.
+	// A problem that does not stop the scanner, such as a failed update of its database. Since version 10.
 	Warning string `protobuf:"bytes,8,opt,name=warning,proto3" json:"warning,omitempty"`
-	// From version 10 on: one message for failed scans, and one for VEX documents that cannot be read.
+	// One message for failed scans, and one for VEX documents that cannot be read. Since version 10.
 	Failures      []string `protobuf:"bytes,9,rep,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -137,7 +138,7 @@ func (x *Scanner) GetFailures() []string {
 	return nil
 }
 
-// Scanners is the single row with all of them, by name.
+// Scanners is the single row that lists all scanners, sorted by name.
 type Scanners struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scanners      []*Scanner             `protobuf:"bytes,1,rep,name=scanners,proto3" json:"scanners,omitempty"`
@@ -182,7 +183,8 @@ func (x *Scanners) GetScanners() []*Scanner {
 	return nil
 }
 
-// SetScanners replaces them. The reports of one that is gone count no longer, and go with their images. At most 8.
+// SetScanners replaces the list of at most 8 scanners. The reports of a removed scanner are ignored, and are deleted with
+// their images.
 type SetScanners struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Scanners      []*Scanner             `protobuf:"bytes,1,rep,name=scanners,proto3" json:"scanners,omitempty"`

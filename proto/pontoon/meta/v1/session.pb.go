@@ -21,16 +21,17 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Session is the row of a browser's login. It says who, never what: it counts only while the login that it came from does.
+// Session is the row of a browser login. It stores an identity and no permissions, and is valid only as long as the
+// credential that opened it.
 type Session struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the cookie's value.
+	// The hash of the cookie's value.
 	Sha256 []byte `protobuf:"bytes,1,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	// Wall time.
 	Expires int64 `protobuf:"varint,2,opt,name=expires,proto3" json:"expires,omitempty"`
-	// Wall time: the latest expiry of a personal token that is made with it. 0: any.
+	// The latest wall time at which a personal token created in this session may expire. 0 means no limit.
 	TokensUntil int64 `protobuf:"varint,3,opt,name=tokens_until,json=tokensUntil,proto3" json:"tokens_until,omitempty"`
-	// The rest is set by Apply, from the actor who opened it.
+	// This and the following fields are set by Apply, from the actor who opened the session.
 	Method        string `protobuf:"bytes,4,opt,name=method,proto3" json:"method,omitempty"`
 	Source        string `protobuf:"bytes,5,opt,name=source,proto3" json:"source,omitempty"`
 	Secret        string `protobuf:"bytes,6,opt,name=secret,proto3" json:"secret,omitempty"`
@@ -126,7 +127,7 @@ func (x *Session) GetCreated() *Stamp {
 	return nil
 }
 
-// OpenSession gives its actor, a user, a session.
+// OpenSession creates a session for its actor, who must be a user.
 type OpenSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Session       *Session               `protobuf:"bytes,1,opt,name=session,proto3" json:"session,omitempty"`
@@ -171,7 +172,7 @@ func (x *OpenSession) GetSession() *Session {
 	return nil
 }
 
-// EndSession removes a session. The door has seen its cookie.
+// EndSession deletes a session. The proposer has verified its cookie.
 type EndSession struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`

@@ -21,15 +21,18 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Signer is somebody whose signatures count. Whether a signature is theirs does not depend on where it lies.
+// Signer is a trusted identity for signatures. Whether a signature belongs to a signer does not depend on the repository
+// that contains it.
 type Signer struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Set by Apply: the SHA-256 of kind. Verdicts name it, so an edit makes them missing, and never wrong.
+	// Set by Apply: the SHA-256 of kind. Verification results refer to this ID, so after an edit they are missing rather
+	// than wrong.
 	Id []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Patterns. It vouches only there, whatever a requirement says. Empty: everywhere.
+	// Patterns of the repositories in which the signer is trusted, regardless of any rule. If empty, it is trusted
+	// everywhere.
 	Repositories []string `protobuf:"bytes,3,rep,name=repositories,proto3" json:"repositories,omitempty"`
-	// And not there.
+	// Patterns of repositories in which the signer is not trusted.
 	Except []string `protobuf:"bytes,8,rep,name=except,proto3" json:"except,omitempty"`
 	// Types that are valid to be assigned to Kind:
 	//
@@ -171,7 +174,7 @@ func (*Signer_Keyless) isSigner_Kind() {}
 
 func (*Signer_Notation) isSigner_Kind() {}
 
-// KeySigner signs with cosign and a key.
+// KeySigner verifies cosign signatures with a public key.
 type KeySigner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The public key.
@@ -217,12 +220,12 @@ func (x *KeySigner) GetPem() string {
 	return ""
 }
 
-// CertificateSigner signs with cosign and a certificate of the operator's own authority.
+// CertificateSigner verifies cosign signatures with certificates from the operator's own CA.
 type CertificateSigner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PEM.
+	// The root certificates in PEM form.
 	Roots string `protobuf:"bytes,1,opt,name=roots,proto3" json:"roots,omitempty"`
-	// A subject alternative name, or a regular expression for all of one.
+	// An exact subject alternative name, or a regular expression that must match a whole name.
 	Subject        string `protobuf:"bytes,2,opt,name=subject,proto3" json:"subject,omitempty"`
 	SubjectPattern string `protobuf:"bytes,3,opt,name=subject_pattern,json=subjectPattern,proto3" json:"subject_pattern,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -280,13 +283,13 @@ func (x *CertificateSigner) GetSubjectPattern() string {
 	return ""
 }
 
-// KeylessSigner signs with short-lived certificates of a Sigstore.
+// KeylessSigner verifies signatures with the short-lived certificates of a Sigstore instance.
 type KeylessSigner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Its trusted_root.json.
+	// The content of the instance's trusted_root.json.
 	TrustedRoot string `protobuf:"bytes,1,opt,name=trusted_root,json=trustedRoot,proto3" json:"trusted_root,omitempty"`
 	Issuer      string `protobuf:"bytes,2,opt,name=issuer,proto3" json:"issuer,omitempty"`
-	// As of a CertificateSigner.
+	// See CertificateSigner.
 	Subject        string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
 	SubjectPattern string `protobuf:"bytes,4,opt,name=subject_pattern,json=subjectPattern,proto3" json:"subject_pattern,omitempty"`
 	unknownFields  protoimpl.UnknownFields
@@ -351,7 +354,7 @@ func (x *KeylessSigner) GetSubjectPattern() string {
 	return ""
 }
 
-// NotationSigner is one statement of notation's trustpolicy.json. Its registryScopes are Signer.repositories.
+// NotationSigner is one statement of Notation's trustpolicy.json. Its registryScopes are stored in Signer.repositories.
 type NotationSigner struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The statement, as JSON.
@@ -407,9 +410,9 @@ func (x *NotationSigner) GetStores() []*TrustStore {
 
 type TrustStore struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as ca:acme.
+	// For example, ca:acme.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Certificates.
+	// The certificates in PEM form.
 	Pem           string `protobuf:"bytes,2,opt,name=pem,proto3" json:"pem,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -26,7 +26,8 @@ type RepositoryKind int32
 const (
 	RepositoryKind_REPOSITORY_KIND_UNSPECIFIED RepositoryKind = 0
 	RepositoryKind_REPOSITORY_KIND_HOSTED      RepositoryKind = 1
-	// All that it holds was fetched by a proxy, and may name what is absent. From version 8 on.
+	// All of the repository's content was fetched by a pull-through cache, and may reference absent content. Since version
+	// 8.
 	RepositoryKind_REPOSITORY_KIND_PROXY RepositoryKind = 2
 )
 
@@ -556,18 +557,18 @@ func (CycleTrigger) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{5}
 }
 
-// CyclePhase is what a cycle does, in this order.
+// CyclePhase lists the phases of a cycle in order.
 type CyclePhase int32
 
 const (
 	CyclePhase_CYCLE_PHASE_UNSPECIFIED CyclePhase = 0
-	// Untagged manifests, where they go at all.
+	// Untagged manifests are deleted, if that is enabled.
 	CyclePhase_CYCLE_PHASE_UNTAGGED CyclePhase = 1
-	// Blobs that nothing needs are condemned.
+	// Unreferenced blobs are marked for deletion.
 	CyclePhase_CYCLE_PHASE_MARK CyclePhase = 2
-	// Condemned keys that are due are deleted and forgotten.
+	// Marked keys that are due are deleted from the store and then from the metadata.
 	CyclePhase_CYCLE_PHASE_SWEEP CyclePhase = 3
-	// Keys and multipart uploads that the ledger never knew.
+	// Keys and multipart uploads that the metadata never recorded are deleted.
 	CyclePhase_CYCLE_PHASE_ORPHANS CyclePhase = 4
 )
 
@@ -621,7 +622,7 @@ type CycleOutcome int32
 const (
 	CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED CycleOutcome = 0
 	CycleOutcome_CYCLE_OUTCOME_DONE        CycleOutcome = 1
-	// Something was left for the next cycle: Cycle.trouble says what.
+	// Some work was left for the next cycle. Cycle.trouble has the error.
 	CycleOutcome_CYCLE_OUTCOME_TROUBLED CycleOutcome = 2
 )
 
@@ -718,7 +719,7 @@ func (BackupState) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_state_proto_rawDescGZIP(), []int{8}
 }
 
-// Stamp says when and by whom.
+// Stamp records when and by whom a change was made.
 type Stamp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The log index.
@@ -788,7 +789,7 @@ func (x *Stamp) GetActor() string {
 	return ""
 }
 
-// System is the single row about the cluster itself.
+// System is the single row that describes the cluster.
 type System struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
@@ -799,19 +800,22 @@ type System struct {
 	Term        uint64                 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	Leader      string                 `protobuf:"bytes,7,opt,name=leader,proto3" json:"leader,omitempty"`
 	Settings    *Settings              `protobuf:"bytes,8,opt,name=settings,proto3" json:"settings,omitempty"`
-	// Rows that the state holds, for the operator and for sanity checks.
+	// The number of upload rows, for operators and for consistency checks.
 	Uploads int64 `protobuf:"varint,9,opt,name=uploads,proto3" json:"uploads,omitempty"`
-	// Random, set by a recovery (RaiseIncarnation): with the cluster id and the epoch, what the owner mark is compared with (GC-9).
+	// A random ID set by a recovery (RaiseIncarnation). The store's ownership marker is compared with this ID, the cluster
+	// ID and the epoch (GC-9).
 	Life string `protobuf:"bytes,10,opt,name=life,proto3" json:"life,omitempty"`
-	// Set when this cluster was restored from a snapshot of another one.
+	// Set if this cluster was restored from a snapshot of another cluster.
 	Restored *Restored `protobuf:"bytes,11,opt,name=restored,proto3" json:"restored,omitempty"`
-	// The rest from version 6 on. The cluster was founded with a trash, and not upgraded to one.
+	// True if the cluster was created with the trash feature, rather than upgraded to it. This and the following fields
+	// exist since version 6.
 	FoundedWithTrash bool `protobuf:"varint,12,opt,name=founded_with_trash,json=foundedWithTrash,proto3" json:"founded_with_trash,omitempty"`
-	// Cluster time that restores have stepped over.
+	// The total cluster time that restores have skipped.
 	Skipped int64 `protobuf:"varint,13,opt,name=skipped,proto3" json:"skipped,omitempty"`
-	// While the references of an upgraded cluster are counted for quotas: the key of the first that is not.
+	// While an upgraded cluster's references are being counted for quotas, the key of the first uncounted reference.
 	Unmetered []byte `protobuf:"bytes,14,opt,name=unmetered,proto3" json:"unmetered,omitempty"`
-	// From version 9 on, while the tags of an upgraded cluster are put in the order of time: the key of the first that may not be.
+	// While an upgraded cluster's tags are being indexed by time, the key of the first tag that may not be indexed. Since
+	// version 9.
 	Unordered     []byte `protobuf:"bytes,15,opt,name=unordered,proto3" json:"unordered,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -952,18 +956,18 @@ func (x *System) GetUnordered() []byte {
 	return nil
 }
 
-// Restored says where a restored cluster came from.
+// Restored describes the source of a restored cluster.
 type Restored struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	ClusterId   string                 `protobuf:"bytes,1,opt,name=cluster_id,json=clusterId,proto3" json:"cluster_id,omitempty"`
 	Epoch       string                 `protobuf:"bytes,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Incarnation uint64                 `protobuf:"varint,3,opt,name=incarnation,proto3" json:"incarnation,omitempty"`
-	// Of the old cluster: the last log index that the restored state contains.
+	// The source cluster's last log index that the restored state contains.
 	Index uint64 `protobuf:"varint,4,opt,name=index,proto3" json:"index,omitempty"`
-	// The wall time of that entry, and of the restore.
+	// The wall times of that entry and of the restore.
 	WallTime         int64 `protobuf:"varint,5,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	RestoredWallTime int64 `protobuf:"varint,6,opt,name=restored_wall_time,json=restoredWallTime,proto3" json:"restored_wall_time,omitempty"`
-	// Until it is resumed. A restore by the first release has paused nothing.
+	// True until the cluster is resumed. A restore by the first release did not pause the cluster.
 	Paused        bool `protobuf:"varint,7,opt,name=paused,proto3" json:"paused,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1048,23 +1052,24 @@ func (x *Restored) GetPaused() bool {
 	return false
 }
 
-// Settings are what Apply needs of the configuration; the leader's count, from its OpenTerm on.
+// Settings is the part of the configuration that Apply needs. The leader's settings take effect with its OpenTerm.
 type Settings struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// How long what was pushed, mounted or confirmed stays without a manifest that needs it. Nanoseconds of cluster time.
+	// How long pushed, mounted or confirmed content is kept without a manifest that references it, in nanoseconds of
+	// cluster time.
 	Grace int64 `protobuf:"varint,1,opt,name=grace,proto3" json:"grace,omitempty"`
-	// How long an upload lives after its last step.
+	// How long an upload is kept after its last step.
 	UploadLifetime int64 `protobuf:"varint,2,opt,name=upload_lifetime,json=uploadLifetime,proto3" json:"upload_lifetime,omitempty"`
-	// Whether manifests may name blobs that are absent.
+	// True if manifests may reference absent blobs.
 	SparseImages bool `protobuf:"varint,3,opt,name=sparse_images,json=sparseImages,proto3" json:"sparse_images,omitempty"`
-	// Whether indexes may name manifests that are absent.
+	// True if indexes may reference absent manifests.
 	SparseIndexes bool `protobuf:"varint,4,opt,name=sparse_indexes,json=sparseIndexes,proto3" json:"sparse_indexes,omitempty"`
-	// How long a condemned key is kept at least.
+	// The minimum time between marking a key for deletion and deleting it.
 	DeleteDelay int64 `protobuf:"varint,5,opt,name=delete_delay,json=deleteDelay,proto3" json:"delete_delay,omitempty"`
-	// Events kept: at most so many, and so old.
+	// The maximum number and age of stored events.
 	EventCount int64 `protobuf:"varint,6,opt,name=event_count,json=eventCount,proto3" json:"event_count,omitempty"`
 	EventAge   int64 `protobuf:"varint,7,opt,name=event_age,json=eventAge,proto3" json:"event_age,omitempty"`
-	// Absent: nothing is held. Older versions than 6 ignore it.
+	// If absent, the trash is disabled. Ignored before version 6.
 	Trash         *Trash `protobuf:"bytes,8,opt,name=trash,proto3" json:"trash,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1156,13 +1161,13 @@ func (x *Settings) GetTrash() *Trash {
 	return nil
 }
 
-// Trash says for how long what was deleted or replaced can be restored. It counts when a value ends.
+// Trash defines how long deleted or replaced content can be restored. The period is fixed when a value enters the trash.
 type Trash struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Keep  int64                  `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`
-	// Nobody chose keep: an upgraded cluster takes 0 for it.
+	// True if keep was not configured. An upgraded cluster then uses 0.
 	IsDefault bool `protobuf:"varint,2,opt,name=is_default,json=isDefault,proto3" json:"is_default,omitempty"`
-	// The first that matches counts instead.
+	// Overrides of keep. The first match applies.
 	Windows       []*Window `protobuf:"bytes,3,rep,name=windows,proto3" json:"windows,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1221,7 +1226,7 @@ func (x *Trash) GetWindows() []*Window {
 
 type Window struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Patterns. Without tags: all, and manifests that have none.
+	// Patterns. If tags is empty, all tags and untagged manifests match.
 	Repositories  string `protobuf:"bytes,1,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Tags          string `protobuf:"bytes,2,opt,name=tags,proto3" json:"tags,omitempty"`
 	Keep          int64  `protobuf:"varint,3,opt,name=keep,proto3" json:"keep,omitempty"`
@@ -1280,7 +1285,7 @@ func (x *Window) GetKeep() int64 {
 	return 0
 }
 
-// Clock is the cluster's time; a row of its own because every entry raises it.
+// Clock is the cluster's time. It has its own row because every log entry updates it.
 type Clock struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	ClusterTime   int64                  `protobuf:"varint,1,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
@@ -1337,17 +1342,17 @@ type Repository struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Created *Stamp                 `protobuf:"bytes,1,opt,name=created,proto3" json:"created,omitempty"`
 	Kind    RepositoryKind         `protobuf:"varint,2,opt,name=kind,proto3,enum=pontoon.meta.v1.RepositoryKind" json:"kind,omitempty"`
-	// Logical bytes: each blob that a manifest or a grace link holds here, once.
+	// The logical size in bytes. Each blob that a manifest or a grace period keeps in this repository is counted once.
 	Bytes     int64 `protobuf:"varint,3,opt,name=bytes,proto3" json:"bytes,omitempty"`
 	Manifests int64 `protobuf:"varint,4,opt,name=manifests,proto3" json:"manifests,omitempty"`
 	Tags      int64 `protobuf:"varint,5,opt,name=tags,proto3" json:"tags,omitempty"`
-	// A DeleteRepository is under way.
+	// True while a DeleteRepository is in progress.
 	Deleting bool `protobuf:"varint,6,opt,name=deleting,proto3" json:"deleting,omitempty"`
-	// The log index at which the last tag was made while a protection matched the repository.
+	// The log index at which the last tag was created while a protection matched the repository.
 	Tagged uint64 `protobuf:"varint,7,opt,name=tagged,proto3" json:"tagged,omitempty"`
-	// With deleting, which hides it: it is being restored instead.
+	// True if the repository is being restored. deleting is then also set, to hide it.
 	Restoring bool `protobuf:"varint,8,opt,name=restoring,proto3" json:"restoring,omitempty"`
-	// With deleting: the deadline from which on Tidy goes on with it; 0 for none.
+	// While deleting, the deadline after which Tidy continues the deletion. 0 if there is none.
 	Abandoned     int64 `protobuf:"varint,9,opt,name=abandoned,proto3" json:"abandoned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1446,7 +1451,7 @@ func (x *Repository) GetAbandoned() int64 {
 	return 0
 }
 
-// Usage sums a project.
+// Usage contains the totals of a project.
 type Usage struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Created       *Stamp                 `protobuf:"bytes,1,opt,name=created,proto3" json:"created,omitempty"`
@@ -1575,13 +1580,13 @@ func (x *Annotation) GetValue() string {
 	return ""
 }
 
-// ManifestBody is a manifest once per registry.
+// ManifestBody is the content of a manifest, stored once for the whole registry.
 type ManifestBody struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	MediaType string                 `protobuf:"bytes,1,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
-	// Empty when the body is a blob with the manifest's digest.
+	// Empty if the body is stored as a blob with the manifest's digest.
 	Body []byte `protobuf:"bytes,2,opt,name=body,proto3" json:"body,omitempty"`
-	// How many repositories have it; the row goes with the last.
+	// The number of repositories that contain the manifest. The row is deleted when it reaches zero.
 	Repositories  int64 `protobuf:"varint,3,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1642,7 +1647,7 @@ func (x *ManifestBody) GetRepositories() int64 {
 type Manifest struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Pushed *Stamp                 `protobuf:"bytes,1,opt,name=pushed,proto3" json:"pushed,omitempty"`
-	// Cluster time of the last confirmation to somebody who may push (GC-8).
+	// The cluster time at which the manifest was last reported as existing to a client that may push (GC-8).
 	Confirmed    int64         `protobuf:"varint,2,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
 	MediaType    string        `protobuf:"bytes,3,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size         int64         `protobuf:"varint,4,opt,name=size,proto3" json:"size,omitempty"`
@@ -1651,13 +1656,13 @@ type Manifest struct {
 	Annotations  []*Annotation `protobuf:"bytes,7,rep,name=annotations,proto3" json:"annotations,omitempty"`
 	Blobs        [][]byte      `protobuf:"bytes,8,rep,name=blobs,proto3" json:"blobs,omitempty"`
 	Children     [][]byte      `protobuf:"bytes,9,rep,name=children,proto3" json:"children,omitempty"`
-	// The body is a blob with the manifest's digest.
+	// True if the body is stored as a blob with the manifest's digest.
 	Large bool `protobuf:"varint,10,opt,name=large,proto3" json:"large,omitempty"`
-	// What it names and may be absent, from version 4 on; none of these is in blobs.
+	// Referenced blobs that may be absent. They are not listed in blobs. Since version 4.
 	OptionalBlobs [][]byte `protobuf:"bytes,11,rep,name=optional_blobs,json=optionalBlobs,proto3" json:"optional_blobs,omitempty"`
-	// From version 10 on, if it was copied here. Empty if a client has pushed it again since. See meta.CopyOf.
+	// Set if the manifest was copied here, and no client has pushed it again since. See meta.CopyOf. Since version 10.
 	Copy *ManifestCopy `protobuf:"bytes,40,opt,name=copy,proto3" json:"copy,omitempty"`
-	// Set only if large, from version 10.
+	// Set only if large is true. Since version 10.
 	Nature        ManifestNature `protobuf:"varint,15,opt,name=nature,proto3,enum=pontoon.meta.v1.ManifestNature" json:"nature,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1784,7 +1789,7 @@ func (x *Manifest) GetNature() ManifestNature {
 	return ManifestNature_MANIFEST_NATURE_UNSPECIFIED
 }
 
-// ManifestCopy says how a manifest arrived in a repository, if its author did not push it there.
+// ManifestCopy describes how a manifest arrived in a repository, if its author did not push it there.
 type ManifestCopy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A mirror, an import or a proxy brought it into this registry.
@@ -1859,20 +1864,22 @@ func (x *ManifestCopy) GetLayers() [][]byte {
 type Tag struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
 	Digest []byte                 `protobuf:"bytes,1,opt,name=digest,proto3" json:"digest,omitempty"`
-	// The log index of the write; rises with every write of the tag.
+	// The log index of the tag's last write.
 	Revision uint64 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
 	Pushed   *Stamp `protobuf:"bytes,3,opt,name=pushed,proto3" json:"pushed,omitempty"`
-	// From version 6 on: when it got this digest, if that was pushed again since.
+	// When the tag got this digest, if the same digest was pushed again later. Since version 6.
 	Since *Stamp `protobuf:"bytes,4,opt,name=since,proto3" json:"since,omitempty"`
-	// The last write was a restore.
+	// True if the last write was a restore.
 	Restored bool `protobuf:"varint,5,opt,name=restored,proto3" json:"restored,omitempty"`
-	// From version 8 on: the last write was an adoption, and the wall time of pushed is the old registry's.
+	// True if the last write was an in-place import. The wall time in pushed is then that of the source registry. Since
+	// version 8.
 	Adopted bool `protobuf:"varint,9,opt,name=adopted,proto3" json:"adopted,omitempty"`
-	// Of a fetched tag: the wall time at which the upstream last confirmed it; 0 if it has not since the write.
+	// For a cached tag, the wall time at which the upstream last confirmed it. 0 if it has not been confirmed since it was
+	// written.
 	Confirmed int64 `protobuf:"varint,6,opt,name=confirmed,proto3" json:"confirmed,omitempty"`
-	// From version 8 on, where pushed does not say all.
+	// Set if pushed does not fully describe the write. Since version 8.
 	Provenance *Provenance `protobuf:"bytes,7,opt,name=provenance,proto3" json:"provenance,omitempty"`
-	// From version 10 on.
+	// Since version 10.
 	PushTime      *PushTime `protobuf:"bytes,10,opt,name=push_time,json=pushTime,proto3" json:"push_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1971,7 +1978,7 @@ func (x *Tag) GetPushTime() *PushTime {
 	return nil
 }
 
-// PushTime is the time at which a tag got its digest in the registry where it was first pushed. See meta/tags_pushtime.go.
+// PushTime is the time at which a tag got its digest in the registry where it was first pushed.
 type PushTime struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// A wall time. It is the time of arrival if the basis is UNKNOWN or UNVERIFIED.
@@ -2034,14 +2041,14 @@ func (x *PushTime) GetBasis() PushBasis {
 	return PushBasis_PUSH_BASIS_UNSPECIFIED
 }
 
-// Provenance says when a tag was written or deleted, and by which way that came here. See meta/provenance.go.
+// Provenance records when a tag was written or deleted, and how that change reached this cluster.
 type Provenance struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// A wall time, which is above that of the tag's write before.
+	// A wall time that is later than that of the tag's previous write.
 	Time int64 `protobuf:"varint,1,opt,name=time,proto3" json:"time,omitempty"`
-	// The time is that of another Pontoon.
+	// True if the time was reported by another Pontoon cluster.
 	Relayed bool `protobuf:"varint,2,opt,name=relayed,proto3" json:"relayed,omitempty"`
-	// REMOTE:REPOSITORY, if a mirror has pulled it from there.
+	// REMOTE:REPOSITORY, if a mirror pulled the tag from there.
 	Source        string `protobuf:"bytes,3,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2098,13 +2105,14 @@ func (x *Provenance) GetSource() string {
 	return ""
 }
 
-// Blob says where a digest's bytes are.
+// Blob records the storage location of a digest's content.
 type Blob struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Size  int64                  `protobuf:"varint,1,opt,name=size,proto3" json:"size,omitempty"`
 	Store string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
 	Key   string                 `protobuf:"bytes,3,opt,name=key,proto3" json:"key,omitempty"`
-	// A reader found the key missing (BLOB-7): answered as absent, healed by the next commit.
+	// True if a reader found the object missing (BLOB-7). The blob is then treated as absent, and the next commit repairs
+	// it.
 	Lost          bool `protobuf:"varint,4,opt,name=lost,proto3" json:"lost,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2170,9 +2178,9 @@ func (x *Blob) GetLost() bool {
 
 type Grace struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Cluster time of the last push, mount or confirmation.
+	// The cluster time of the last push, mount or confirmation.
 	Since int64 `protobuf:"varint,1,opt,name=since,proto3" json:"since,omitempty"`
-	// Bytes that count in Meter.unnamed for it.
+	// The bytes that this blob contributes to Meter.unnamed.
 	Unnamed       int64 `protobuf:"varint,2,opt,name=unnamed,proto3" json:"unnamed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2222,7 +2230,7 @@ func (x *Grace) GetUnnamed() int64 {
 	return 0
 }
 
-// Object is the life of one storage key.
+// Object is the lifecycle state of one storage key: uploading, live, or marked for deletion (condemned).
 type Object struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Types that are valid to be assigned to State:
@@ -2411,12 +2419,12 @@ func (x *Live) GetDigest() []byte {
 
 type Condemned struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Log index of the condemnation (GC-6).
+	// The log index at which the key was marked for deletion (GC-6).
 	Index uint64 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
-	// Cluster time before which the key must not be deleted (GC-6).
+	// The cluster time before which the key must not be deleted (GC-6).
 	NotBefore int64 `protobuf:"varint,2,opt,name=not_before,json=notBefore,proto3" json:"not_before,omitempty"`
 	Size      int64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	// Multipart uploads open under the key, to be aborted.
+	// Open multipart uploads for the key, which must be aborted.
 	MultipartIds  []string `protobuf:"bytes,4,rep,name=multipart_ids,json=multipartIds,proto3" json:"multipart_ids,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2480,13 +2488,13 @@ func (x *Condemned) GetMultipartIds() []string {
 	return nil
 }
 
-// Referrer is what the referrers list shows of a manifest.
+// Referrer is a manifest's entry in the referrers list.
 type Referrer struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	MediaType   string                 `protobuf:"bytes,1,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size        int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	Annotations []*Annotation          `protobuf:"bytes,3,rep,name=annotations,proto3" json:"annotations,omitempty"`
-	// The annotations are in the body, which is a blob.
+	// True if the annotations must be read from the body, which is stored as a blob.
 	Large         bool `protobuf:"varint,4,opt,name=large,proto3" json:"large,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2555,7 +2563,7 @@ type Part struct {
 	Number int32                  `protobuf:"varint,1,opt,name=number,proto3" json:"number,omitempty"`
 	Size   int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
 	Etag   string                 `protobuf:"bytes,3,opt,name=etag,proto3" json:"etag,omitempty"`
-	// As the store answered it, if it did: base64, with its algorithm ("crc32c:...").
+	// The checksum that the store returned, if any, in base64 with its algorithm ("crc32c:...").
 	Checksum      string `protobuf:"bytes,4,opt,name=checksum,proto3" json:"checksum,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2619,12 +2627,12 @@ func (x *Part) GetChecksum() string {
 	return ""
 }
 
-// Piece is a plain object, written by one attempt and never overwritten (BLOB-6).
+// Piece is a plain object that one attempt wrote. It is never overwritten (BLOB-6).
 type Piece struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Key   string                 `protobuf:"bytes,1,opt,name=key,proto3" json:"key,omitempty"`
 	Size  int64                  `protobuf:"varint,2,opt,name=size,proto3" json:"size,omitempty"`
-	// CRC-32C of its bytes; whoever resumes verifies it.
+	// The CRC-32C of the object. An attempt that resumes the upload verifies it.
 	Crc32C        uint32 `protobuf:"fixed32,3,opt,name=crc32c,proto3" json:"crc32c,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2681,14 +2689,14 @@ func (x *Piece) GetCrc32C() uint32 {
 	return 0
 }
 
-// Upload is a push in progress; after its end only its outcome, until expiry.
+// Upload is a blob upload in progress. After the upload ends, the row keeps only its outcome until it expires.
 type Upload struct {
 	state      protoimpl.MessageState `protogen:"open.v1"`
 	Repository string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Store      string                 `protobuf:"bytes,2,opt,name=store,proto3" json:"store,omitempty"`
 	Opened     *Stamp                 `protobuf:"bytes,3,opt,name=opened,proto3" json:"opened,omitempty"`
 	Revision   uint64                 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
-	// The attempt whose save or take was accepted last.
+	// The attempt of the last accepted SaveUpload or TakeUpload.
 	Attempt      string   `protobuf:"bytes,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	Offset       int64    `protobuf:"varint,6,opt,name=offset,proto3" json:"offset,omitempty"`
 	Algorithm    uint32   `protobuf:"varint,7,opt,name=algorithm,proto3" json:"algorithm,omitempty"`
@@ -2697,14 +2705,14 @@ type Upload struct {
 	MultipartId  string   `protobuf:"bytes,10,opt,name=multipart_id,json=multipartId,proto3" json:"multipart_id,omitempty"`
 	Parts        []*Part  `protobuf:"bytes,11,rep,name=parts,proto3" json:"parts,omitempty"`
 	Pieces       []*Piece `protobuf:"bytes,12,rep,name=pieces,proto3" json:"pieces,omitempty"`
-	// The first part number that no attempt can have used; whoever finishes at this revision may use it.
+	// The first part number that no attempt can have used. A request that finishes the upload at this revision may use it.
 	NextPart int32 `protobuf:"varint,13,opt,name=next_part,json=nextPart,proto3" json:"next_part,omitempty"`
 	// Cluster time.
 	Expires int64         `protobuf:"varint,14,opt,name=expires,proto3" json:"expires,omitempty"`
 	Outcome UploadOutcome `protobuf:"varint,15,opt,name=outcome,proto3,enum=pontoon.meta.v1.UploadOutcome" json:"outcome,omitempty"`
 	Digest  []byte        `protobuf:"bytes,16,opt,name=digest,proto3" json:"digest,omitempty"`
 	Size    int64         `protobuf:"varint,17,opt,name=size,proto3" json:"size,omitempty"`
-	// The first part number of the attempt that saved or took last.
+	// The first part number of that attempt.
 	PartBase      int32 `protobuf:"varint,18,opt,name=part_base,json=partBase,proto3" json:"part_base,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -2868,7 +2876,7 @@ func (x *Upload) GetPartBase() int32 {
 
 type Lock struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Empty: released; the row stays until expiry so that a token is never granted twice.
+	// Empty if the lock was released. The row is kept until it expires, so that no token is granted twice.
 	Holder        string `protobuf:"bytes,1,opt,name=holder,proto3" json:"holder,omitempty"`
 	Token         uint64 `protobuf:"varint,2,opt,name=token,proto3" json:"token,omitempty"`
 	Expires       int64  `protobuf:"varint,3,opt,name=expires,proto3" json:"expires,omitempty"`
@@ -2943,7 +2951,7 @@ func (x *Lock) GetAcquired() *Stamp {
 	return nil
 }
 
-// Event is one line of the audit log and of the change feed.
+// Event is one entry of the change feed and of the audit log.
 type Event struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Action        Action                 `protobuf:"varint,1,opt,name=action,proto3,enum=pontoon.meta.v1.Action" json:"action,omitempty"`
@@ -2958,19 +2966,20 @@ type Event struct {
 	Tag           string                 `protobuf:"bytes,10,opt,name=tag,proto3" json:"tag,omitempty"`
 	Before        []byte                 `protobuf:"bytes,11,opt,name=before,proto3" json:"before,omitempty"`
 	After         []byte                 `protobuf:"bytes,12,opt,name=after,proto3" json:"after,omitempty"`
-	// A lock, a node, a mount's source, a user or robot, a revision of the policy.
+	// Any other object of the event: a lock, a node, the source of a mount, a user or robot, or a policy revision.
 	Subject string `protobuf:"bytes,13,opt,name=subject,proto3" json:"subject,omitempty"`
-	// The id of the secret that was issued or revoked.
+	// The ID of the secret that was issued or revoked.
 	Secret string `protobuf:"bytes,14,opt,name=secret,proto3" json:"secret,omitempty"`
-	// From version 5 on: the id of the secret that the actor logged in with, and the rule that allowed the act.
+	// The ID of the secret that the actor logged in with, and the rule that allowed the action. Since version 5.
 	Credential string `protobuf:"bytes,15,opt,name=credential,proto3" json:"credential,omitempty"`
 	Rule       string `protobuf:"bytes,16,opt,name=rule,proto3" json:"rule,omitempty"`
-	// From version 7 on, of a repository's events: what the client sent, and the facts of what is after. A blob has no media type.
+	// For repository events since version 7: the client's host and user agent, and the media type and size of after. A blob
+	// has no media type.
 	Host      string `protobuf:"bytes,17,opt,name=host,proto3" json:"host,omitempty"`
 	UserAgent string `protobuf:"bytes,18,opt,name=user_agent,json=userAgent,proto3" json:"user_agent,omitempty"`
 	MediaType string `protobuf:"bytes,19,opt,name=media_type,json=mediaType,proto3" json:"media_type,omitempty"`
 	Size      int64  `protobuf:"varint,20,opt,name=size,proto3" json:"size,omitempty"`
-	// From version 8 on, of a deleted tag, where wall_time does not say all.
+	// For a deleted tag, set if wall_time does not fully describe the deletion. Since version 8.
 	Provenance    *Provenance  `protobuf:"bytes,21,opt,name=provenance,proto3" json:"provenance,omitempty"`
 	Findings      *NewFindings `protobuf:"bytes,30,opt,name=findings,proto3" json:"findings,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3161,12 +3170,12 @@ func (x *Event) GetFindings() *NewFindings {
 	return nil
 }
 
-// NewFindings are those that a step of a report added to an image.
+// NewFindings summarizes the vulnerabilities that one step of a scan report added to an image.
 type NewFindings struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Scanner string                 `protobuf:"bytes,1,opt,name=scanner,proto3" json:"scanner,omitempty"`
 	Count   int32                  `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	// The ten most severe.
+	// The ten most severe vulnerabilities.
 	Worst         []*NewFinding `protobuf:"bytes,3,rep,name=worst,proto3" json:"worst,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3223,14 +3232,14 @@ func (x *NewFindings) GetWorst() []*NewFinding {
 	return nil
 }
 
-// NewFinding is the gist of a Finding.
+// NewFinding is a summary of a Finding.
 type NewFinding struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Id      string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Package string                 `protobuf:"bytes,2,opt,name=package,proto3" json:"package,omitempty"`
 	Version string                 `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
 	Fixed   string                 `protobuf:"bytes,4,opt,name=fixed,proto3" json:"fixed,omitempty"`
-	// Such as critical.
+	// For example, critical.
 	Severity      string `protobuf:"bytes,5,opt,name=severity,proto3" json:"severity,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3301,12 +3310,12 @@ func (x *NewFinding) GetSeverity() string {
 	return ""
 }
 
-// Cursor is the place of an event: the last that a follower has dealt with, or the last that was trimmed.
+// Cursor is the position of an event: the last event that a consumer has processed, or the last that was trimmed.
 type Cursor struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	N     uint32                 `protobuf:"varint,2,opt,name=n,proto3" json:"n,omitempty"`
-	// Of the trimmed event.
+	// The time of the trimmed event.
 	WallTime      int64 `protobuf:"varint,3,opt,name=wall_time,json=wallTime,proto3" json:"wall_time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3363,11 +3372,11 @@ func (x *Cursor) GetWallTime() int64 {
 	return 0
 }
 
-// AuditRetention is for how long the audit trail is kept.
+// AuditRetention is the retention period of the audit log.
 type AuditRetention struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Keep  int64                  `protobuf:"varint,1,opt,name=keep,proto3" json:"keep,omitempty"`
-	// What was in force when keep was set. Where it is longer, it stays so for a week.
+	// The period that was in effect when keep was set. If it is longer than keep, it stays in effect for a week.
 	Former        int64  `protobuf:"varint,2,opt,name=former,proto3" json:"former,omitempty"`
 	Set           *Stamp `protobuf:"bytes,3,opt,name=set,proto3" json:"set,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3429,17 +3438,17 @@ func (x *AuditRetention) GetSet() *Stamp {
 type Node struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// What the operator calls it.
+	// The name that the operator configured.
 	Name string `protobuf:"bytes,2,opt,name=name,proto3" json:"name,omitempty"`
-	// host:port of the node-to-node listener and of gossip.
+	// The host:port of the node-to-node listener, and of gossip.
 	Address       string `protobuf:"bytes,3,opt,name=address,proto3" json:"address,omitempty"`
 	GossipAddress string `protobuf:"bytes,4,opt,name=gossip_address,json=gossipAddress,proto3" json:"gossip_address,omitempty"`
-	// The release that runs, and the command versions that it understands (META-7).
+	// The node's release, and the range of command versions that it supports (META-7).
 	Release    string `protobuf:"bytes,5,opt,name=release,proto3" json:"release,omitempty"`
 	MinVersion uint32 `protobuf:"varint,6,opt,name=min_version,json=minVersion,proto3" json:"min_version,omitempty"`
 	MaxVersion uint32 `protobuf:"varint,7,opt,name=max_version,json=maxVersion,proto3" json:"max_version,omitempty"`
 	BootId     string `protobuf:"bytes,8,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
-	// The name in the peer's certificate, recorded at join: another name cannot speak for this node.
+	// The name in the node's certificate, recorded when it joined. A peer with another name cannot act as this node.
 	CertificateName string `protobuf:"bytes,9,opt,name=certificate_name,json=certificateName,proto3" json:"certificate_name,omitempty"`
 	unknownFields   protoimpl.UnknownFields
 	sizeCache       protoimpl.SizeCache
@@ -3543,7 +3552,7 @@ type OriginRow struct {
 	BootId     string                 `protobuf:"bytes,1,opt,name=boot_id,json=bootId,proto3" json:"boot_id,omitempty"`
 	Lowest     uint64                 `protobuf:"varint,2,opt,name=lowest,proto3" json:"lowest,omitempty"`
 	Registered uint64                 `protobuf:"varint,3,opt,name=registered,proto3" json:"registered,omitempty"`
-	// The last boots before this one, at most 16: a late copy of their registration is refused.
+	// The last 16 earlier boots. A late duplicate of their registration is rejected.
 	Closed        []string `protobuf:"bytes,4,rep,name=closed,proto3" json:"closed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -3611,7 +3620,7 @@ type Pulls struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Count        int64                  `protobuf:"varint,1,opt,name=count,proto3" json:"count,omitempty"`
 	LastWallTime int64                  `protobuf:"varint,2,opt,name=last_wall_time,json=lastWallTime,proto3" json:"last_wall_time,omitempty"`
-	// From version 6 on: cluster time and log index of the last report.
+	// The cluster time and log index of the last report. Since version 6.
 	LastTime      int64  `protobuf:"varint,3,opt,name=last_time,json=lastTime,proto3" json:"last_time,omitempty"`
 	LastIndex     uint64 `protobuf:"varint,4,opt,name=last_index,json=lastIndex,proto3" json:"last_index,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -3676,7 +3685,7 @@ func (x *Pulls) GetLastIndex() uint64 {
 	return 0
 }
 
-// Applied is the last index delivered to the state; outside the hash (META-9).
+// Applied is the last log entry delivered to the state machine. It is not part of the state hash (META-9).
 type Applied struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3729,7 +3738,7 @@ func (x *Applied) GetTerm() uint64 {
 	return 0
 }
 
-// Witness is Raft's own index, term and configuration at a place that the state has reached; outside the hash.
+// Witness is a Raft index, term and configuration that the state has reached. It is not part of the state hash.
 type Witness struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3799,7 +3808,7 @@ func (x *Witness) GetConfigurationIndex() uint64 {
 	return 0
 }
 
-// Chain is the hash chain's head, or its value at a noted index (META-9).
+// Chain is the head of the state hash chain, or its recorded value at a log index (META-9).
 type Chain struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3852,7 +3861,7 @@ func (x *Chain) GetSha256() []byte {
 	return nil
 }
 
-// Defect notes a command that panicked in Apply (META-2), for the operator.
+// Defect records a command that panicked in Apply (META-2), for operators.
 type Defect struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Index         uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
@@ -3921,19 +3930,19 @@ func (x *Defect) GetKind() Kind {
 	return Kind_KIND_UNSPECIFIED
 }
 
-// Collection is the single row about garbage collection: what is asked for and what runs.
+// Collection is the single row with the state of garbage collection.
 type Collection struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Absent when nobody waits.
+	// Absent if no cycle is requested.
 	Requested *CycleRequest `protobuf:"bytes,1,opt,name=requested,proto3" json:"requested,omitempty"`
-	// Absent when none runs.
+	// Absent if no cycle is running.
 	Running *Cycle `protobuf:"bytes,2,opt,name=running,proto3" json:"running,omitempty"`
 	// The number of cycles in the history.
 	Kept int64 `protobuf:"varint,3,opt,name=kept,proto3" json:"kept,omitempty"`
-	// The epochs of other clusters that somebody said to forget, sorted. What lies under any other foreign epoch is
-	// never deleted, condemned here or not: the cluster that wrote it may live (GC-9).
+	// The sorted epochs of other clusters that an operator released for deletion. Objects in any other foreign epoch are
+	// never deleted, even if they are marked for deletion, because the cluster that wrote them may still be running (GC-9).
 	Forgotten []string `protobuf:"bytes,4,rep,name=forgotten,proto3" json:"forgotten,omitempty"`
-	// From version 4 on; absent until the walk has begun.
+	// Absent until the migration has started. Since version 4.
 	Linking       *Linking `protobuf:"bytes,5,opt,name=linking,proto3" json:"linking,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4004,13 +4013,13 @@ func (x *Collection) GetLinking() *Linking {
 	return nil
 }
 
-// Linking is the walk over the manifests, in the order of their digests, that gives those of before version 4 their links
-// to blobs that may be absent. Until it has ended no blob is condemned.
+// Linking is the progress of the migration that links manifests from before version 4 to their optional blobs, in digest
+// order. No blob is marked for deletion until it has ended.
 type Linking struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The last manifest that is done.
+	// The digest of the last processed manifest.
 	After []byte `protobuf:"bytes,1,opt,name=after,proto3" json:"after,omitempty"`
-	// Bodies that were looked at, and manifests that got links.
+	// The numbers of bodies that were examined, and of manifests that received links.
 	Visited       int64  `protobuf:"varint,2,opt,name=visited,proto3" json:"visited,omitempty"`
 	Linked        int64  `protobuf:"varint,3,opt,name=linked,proto3" json:"linked,omitempty"`
 	Ended         *Stamp `protobuf:"bytes,4,opt,name=ended,proto3" json:"ended,omitempty"`
@@ -4078,7 +4087,7 @@ func (x *Linking) GetEnded() *Stamp {
 
 type CycleRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The first and the last request that it joins.
+	// The first and the last of the merged requests.
 	First         *Stamp   `protobuf:"bytes,1,opt,name=first,proto3" json:"first,omitempty"`
 	Last          *Stamp   `protobuf:"bytes,2,opt,name=last,proto3" json:"last,omitempty"`
 	ForgetEpochs  []string `protobuf:"bytes,3,rep,name=forget_epochs,json=forgetEpochs,proto3" json:"forget_epochs,omitempty"`
@@ -4137,10 +4146,10 @@ func (x *CycleRequest) GetForgetEpochs() []string {
 	return nil
 }
 
-// Cycle is one run of garbage collection; in the history by its id.
+// Cycle is one run of garbage collection. The history is keyed by its ID.
 type Cycle struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The log index of BeginCycle.
+	// The stamp of BeginCycle. Its index is the cycle's ID.
 	Begun        *Stamp       `protobuf:"bytes,1,opt,name=begun,proto3" json:"begun,omitempty"`
 	Trigger      CycleTrigger `protobuf:"varint,2,opt,name=trigger,proto3,enum=pontoon.meta.v1.CycleTrigger" json:"trigger,omitempty"`
 	Untagged     bool         `protobuf:"varint,3,opt,name=untagged,proto3" json:"untagged,omitempty"`
@@ -4152,7 +4161,7 @@ type Cycle struct {
 	Trouble      string       `protobuf:"bytes,9,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	Outcome      CycleOutcome `protobuf:"varint,10,opt,name=outcome,proto3,enum=pontoon.meta.v1.CycleOutcome" json:"outcome,omitempty"`
 	Ended        *Stamp       `protobuf:"bytes,11,opt,name=ended,proto3" json:"ended,omitempty"`
-	// The request that it answers; absent for the schedule's.
+	// The request that the cycle fulfills. Absent for a scheduled cycle.
 	Request *CycleRequest `protobuf:"bytes,12,opt,name=request,proto3" json:"request,omitempty"`
 	// The log index of BeginCycle or of the last AdvanceCycle.
 	Revision      uint64 `protobuf:"varint,13,opt,name=revision,proto3" json:"revision,omitempty"`
@@ -4281,10 +4290,10 @@ func (x *Cycle) GetRevision() uint64 {
 	return 0
 }
 
-// CycleCount sums what a cycle did.
+// CycleCount contains the totals of a cycle.
 type CycleCount struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Blobs that were looked at.
+	// The number of blobs examined.
 	Marked            int64 `protobuf:"varint,1,opt,name=marked,proto3" json:"marked,omitempty"`
 	UntaggedManifests int64 `protobuf:"varint,2,opt,name=untagged_manifests,json=untaggedManifests,proto3" json:"untagged_manifests,omitempty"`
 	CondemnedBlobs    int64 `protobuf:"varint,3,opt,name=condemned_blobs,json=condemnedBlobs,proto3" json:"condemned_blobs,omitempty"`
@@ -4294,7 +4303,7 @@ type CycleCount struct {
 	OrphanKeys        int64 `protobuf:"varint,7,opt,name=orphan_keys,json=orphanKeys,proto3" json:"orphan_keys,omitempty"`
 	OrphanBytes       int64 `protobuf:"varint,8,opt,name=orphan_bytes,json=orphanBytes,proto3" json:"orphan_bytes,omitempty"`
 	AbortedMultiparts int64 `protobuf:"varint,9,opt,name=aborted_multiparts,json=abortedMultiparts,proto3" json:"aborted_multiparts,omitempty"`
-	// Keys and multipart uploads that the store did not let go.
+	// The number of keys and multipart uploads that the store failed to delete.
 	Failed        int64 `protobuf:"varint,10,opt,name=failed,proto3" json:"failed,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4400,16 +4409,17 @@ func (x *CycleCount) GetFailed() int64 {
 	return 0
 }
 
-// CycleKept says what is condemned and stays for now.
+// CycleKept summarizes the keys that are marked for deletion but are kept for now.
 type CycleKept struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Keys  int64                  `protobuf:"varint,1,opt,name=keys,proto3" json:"keys,omitempty"`
 	Bytes int64                  `protobuf:"varint,2,opt,name=bytes,proto3" json:"bytes,omitempty"`
-	// Of these: kept because a backup may need them, because the delay is not over, because the store is not ours (GC-9).
+	// The parts that are kept because a backup may need them, because the delay has not passed, and because this cluster
+	// does not own the store (GC-9).
 	ForBackup int64 `protobuf:"varint,3,opt,name=for_backup,json=forBackup,proto3" json:"for_backup,omitempty"`
 	ForDelay  int64 `protobuf:"varint,4,opt,name=for_delay,json=forDelay,proto3" json:"for_delay,omitempty"`
 	ForMark   int64 `protobuf:"varint,5,opt,name=for_mark,json=forMark,proto3" json:"for_mark,omitempty"`
-	// Kept because they lie under another cluster's epoch, which nobody said to forget.
+	// The part that is kept because it is in another cluster's epoch that was not released for deletion.
 	ForEpoch      int64 `protobuf:"varint,6,opt,name=for_epoch,json=forEpoch,proto3" json:"for_epoch,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -4487,16 +4497,16 @@ func (x *CycleKept) GetForEpoch() int64 {
 	return 0
 }
 
-// Backup is what protects keys from deletion (GC-6) and where a snapshot is.
+// Backup records the location of a snapshot, and protects the keys that it needs from deletion (GC-6).
 type Backup struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	State BackupState            `protobuf:"varint,1,opt,name=state,proto3,enum=pontoon.meta.v1.BackupState" json:"state,omitempty"`
-	// The index of OpenBackup: no key condemned after it is deleted while the backup is not retired.
+	// The stamp of OpenBackup. No key that was marked for deletion after its index is deleted until the backup expires.
 	Opened *Stamp `protobuf:"bytes,2,opt,name=opened,proto3" json:"opened,omitempty"`
-	// "backup" (the configured place of backups), or "file".
+	// "backup" (the configured location) or "file".
 	Place string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
 	Hold  bool   `protobuf:"varint,4,opt,name=hold,proto3" json:"hold,omitempty"`
-	// From here on once complete; see CompleteBackup.
+	// This and the following fields are set once the backup is complete; see CompleteBackup.
 	Index         uint64 `protobuf:"varint,5,opt,name=index,proto3" json:"index,omitempty"`
 	Term          uint64 `protobuf:"varint,6,opt,name=term,proto3" json:"term,omitempty"`
 	ClusterTime   int64  `protobuf:"varint,7,opt,name=cluster_time,json=clusterTime,proto3" json:"cluster_time,omitempty"`
@@ -4631,7 +4641,7 @@ func (x *Backup) GetRetired() *Stamp {
 	return nil
 }
 
-// Departed says that a subject was here and is gone, while referrers of it are left: they follow it.
+// Departed records that a subject manifest was deleted while it still had referrers, so that they are deleted too.
 type Departed struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Cluster time.

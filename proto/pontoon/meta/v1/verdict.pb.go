@@ -26,11 +26,11 @@ type SignatureResult int32
 const (
 	SignatureResult_SIGNATURE_RESULT_UNSPECIFIED SignatureResult = 0
 	SignatureResult_SIGNATURE_RESULT_VALID       SignatureResult = 1
-	// The signer's, and over.
+	// The signature belongs to the signer, but has expired.
 	SignatureResult_SIGNATURE_RESULT_EXPIRED SignatureResult = 2
-	// Of no signer in the policy.
+	// The signature matches no signer in the policy.
 	SignatureResult_SIGNATURE_RESULT_UNTRUSTED SignatureResult = 3
-	// Not readable, or of another digest.
+	// The signature is unreadable, or signs another digest.
 	SignatureResult_SIGNATURE_RESULT_INVALID SignatureResult = 4
 )
 
@@ -79,7 +79,7 @@ func (SignatureResult) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{0}
 }
 
-// Examination is one of the two things that a move of a tag may wait for.
+// Examination is a check that a tag write may have to wait for: signature verification or a scan.
 type Examination int32
 
 const (
@@ -134,7 +134,7 @@ type Revoked int32
 const (
 	Revoked_REVOKED_UNSPECIFIED Revoked = 0
 	Revoked_REVOKED_SIGNATURE   Revoked = 1
-	// All signatures of an image, later ones too.
+	// All signatures of an image, including later ones.
 	Revoked_REVOKED_IMAGE Revoked = 2
 	Revoked_REVOKED_KEY   Revoked = 3
 )
@@ -185,7 +185,7 @@ func (Revoked) EnumDescriptor() ([]byte, []int) {
 type Severity int32
 
 const (
-	// The scanner does not know.
+	// The scanner reported no severity.
 	Severity_SEVERITY_UNSPECIFIED Severity = 0
 	Severity_SEVERITY_NEGLIGIBLE  Severity = 1
 	Severity_SEVERITY_LOW         Severity = 2
@@ -246,7 +246,7 @@ type ScanOutcome int32
 const (
 	ScanOutcome_SCAN_OUTCOME_UNSPECIFIED ScanOutcome = 0
 	ScanOutcome_SCAN_OUTCOME_DONE        ScanOutcome = 1
-	// What an earlier scan found stays.
+	// The scan failed. The vulnerabilities of an earlier scan are kept.
 	ScanOutcome_SCAN_OUTCOME_FAILED      ScanOutcome = 2
 	ScanOutcome_SCAN_OUTCOME_UNSCANNABLE ScanOutcome = 3
 )
@@ -294,16 +294,16 @@ func (ScanOutcome) EnumDescriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_verdict_proto_rawDescGZIP(), []int{4}
 }
 
-// VerdictPolicy is the single row that says onto what tags may move. Each list is sorted by name.
+// VerdictPolicy is the single row that defines which images may be tagged. Each list is sorted by name.
 type VerdictPolicy struct {
 	state        protoimpl.MessageState `protogen:"open.v1"`
 	Signers      []*Signer              `protobuf:"bytes,1,rep,name=signers,proto3" json:"signers,omitempty"`
 	Requirements []*Requirement         `protobuf:"bytes,2,rep,name=requirements,proto3" json:"requirements,omitempty"`
 	Gates        []*Gate                `protobuf:"bytes,3,rep,name=gates,proto3" json:"gates,omitempty"`
-	// Set by Apply. Rises by one with each change; 0 has no row, and asks for nothing.
+	// Set by Apply. It increases by one with each change. Revision 0 has no row and no rules.
 	Revision uint64 `protobuf:"varint,4,opt,name=revision,proto3" json:"revision,omitempty"`
 	Applied  *Stamp `protobuf:"bytes,5,opt,name=applied,proto3" json:"applied,omitempty"`
-	// The file as its author wrote it, for showing. Apply does not read it.
+	// The original policy file, for display. Apply does not read it.
 	Source        string `protobuf:"bytes,6,opt,name=source,proto3" json:"source,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -381,17 +381,18 @@ func (x *VerdictPolicy) GetSource() string {
 	return ""
 }
 
-// Requirement lets tags move only onto what is signed. Each one that matches a tag must be met.
+// Requirement is a signature rule: matching tags may be set only to signed images. All rules that match a tag must be
+// met.
 type Requirement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Patterns. Without tags: all.
+	// Patterns. If tags is empty, all tags match.
 	Repositories []string `protobuf:"bytes,2,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	Tags         []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
-	// Names. One of them must have signed, or with all each.
+	// Signer names. One of them must have signed the image, or each of them if all is true.
 	Signers []string `protobuf:"bytes,4,rep,name=signers,proto3" json:"signers,omitempty"`
 	All     bool     `protobuf:"varint,5,opt,name=all,proto3" json:"all,omitempty"`
-	// A pull of what does not meet it is refused, and not only warned.
+	// Deny pulls of images that do not meet the rule, instead of only warning.
 	RefusePulls   bool `protobuf:"varint,6,opt,name=refuse_pulls,json=refusePulls,proto3" json:"refuse_pulls,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,20 +470,21 @@ func (x *Requirement) GetRefusePulls() bool {
 	return false
 }
 
-// Gate keeps tags from moving onto what has findings. Each one that matches a tag must be passed.
+// Gate is a vulnerability rule: matching tags may not be set to vulnerable images. All rules that match a tag must be
+// met.
 type Gate struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// As of a Requirement.
+	// See Requirement.
 	Repositories []string `protobuf:"bytes,2,rep,name=repositories,proto3" json:"repositories,omitempty"`
 	Tags         []string `protobuf:"bytes,3,rep,name=tags,proto3" json:"tags,omitempty"`
-	// The lowest that counts.
+	// The lowest severity that blocks an image.
 	Severity      Severity `protobuf:"varint,4,opt,name=severity,proto3,enum=pontoon.meta.v1.Severity" json:"severity,omitempty"`
 	IgnoreUnfixed bool     `protobuf:"varint,5,opt,name=ignore_unfixed,json=ignoreUnfixed,proto3" json:"ignore_unfixed,omitempty"`
-	// For so many days after a vulnerability was first seen in this registry it does not count.
+	// A vulnerability is ignored for this many days after it was first found in this registry.
 	GraceDays   uint32 `protobuf:"varint,6,opt,name=grace_days,json=graceDays,proto3" json:"grace_days,omitempty"`
 	RefusePulls bool   `protobuf:"varint,7,opt,name=refuse_pulls,json=refusePulls,proto3" json:"refuse_pulls,omitempty"`
-	// Fail closed: an image without a completed scan does not meet the rule. Takes effect from version 10.
+	// Fail closed: an image without a completed scan does not meet the rule. Since version 10.
 	DenyUnscanned bool `protobuf:"varint,8,opt,name=deny_unscanned,json=denyUnscanned,proto3" json:"deny_unscanned,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -574,10 +576,10 @@ func (x *Gate) GetDenyUnscanned() bool {
 	return false
 }
 
-// SetVerdictPolicy replaces the policy. One that changes nothing makes no revision.
+// SetVerdictPolicy replaces the policy. It creates no revision if nothing changes.
 type SetVerdictPolicy struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The revision that the actor saw; refused (conflict) if there is another.
+	// The revision that the actor read. The command is rejected (conflict) if the policy has another revision.
 	Revision      uint64         `protobuf:"varint,1,opt,name=revision,proto3" json:"revision,omitempty"`
 	Policy        *VerdictPolicy `protobuf:"bytes,2,opt,name=policy,proto3" json:"policy,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -628,18 +630,20 @@ func (x *SetVerdictPolicy) GetPolicy() *VerdictPolicy {
 	return nil
 }
 
-// Verdict is what an examination made of the signatures of a manifest in a repository. One without signatures needs none.
+// Verdict is the result of verifying the signatures of a manifest in a repository. A manifest without signatures needs
+// none.
 type Verdict struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The manifests with signatures that were read, and the ids of the signers that each was held against.
+	// The signature manifests that were read, and the IDs of the signers that each was checked against.
 	Seen       [][]byte     `protobuf:"bytes,1,rep,name=seen,proto3" json:"seen,omitempty"`
 	Signers    [][]byte     `protobuf:"bytes,2,rep,name=signers,proto3" json:"signers,omitempty"`
 	Judgements []*Judgement `protobuf:"bytes,3,rep,name=judgements,proto3" json:"judgements,omitempty"`
 	// The revision of the policy.
 	Policy uint64 `protobuf:"varint,4,opt,name=policy,proto3" json:"policy,omitempty"`
-	// Set by Apply: who judged, and when.
+	// Set by Apply: who verified the signatures, and when.
 	Examined *Stamp `protobuf:"bytes,5,opt,name=examined,proto3" json:"examined,omitempty"`
-	// Set by Apply: what vouched in earlier verdicts and does not in this one, newest first. A revocation still finds it.
+	// Set by Apply: signatures that were valid in earlier results but not in this one, newest first. Revocations still
+	// match them.
 	Former        []*Judgement `protobuf:"bytes,6,rep,name=former,proto3" json:"former,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -717,26 +721,28 @@ func (x *Verdict) GetFormer() []*Judgement {
 	return nil
 }
 
-// Judgement is about one signature: one for each signer whose it is, or else one without a signer.
+// Judgement is the result for one signature. There is one for each matching signer, or one without a signer if none
+// matches.
 type Judgement struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The one of Verdict.seen that holds it.
+	// The manifest in Verdict.seen that contains the signature.
 	Manifest []byte `protobuf:"bytes,1,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// SHA-256 of its key and of what was signed, so that another encoding of it has the same.
+	// The SHA-256 of the key and the signed payload, so that other encodings of the signature have the same ID.
 	Signature []byte `protobuf:"bytes,2,opt,name=signature,proto3" json:"signature,omitempty"`
-	// cosign, bundle or notation.
+	// One of cosign, bundle or notation.
 	Format string `protobuf:"bytes,3,opt,name=format,proto3" json:"format,omitempty"`
-	// Signer.id.
+	// The signer's Signer.id.
 	Signer []byte          `protobuf:"bytes,4,opt,name=signer,proto3" json:"signer,omitempty"`
 	Result SignatureResult `protobuf:"varint,5,opt,name=result,proto3,enum=pontoon.meta.v1.SignatureResult" json:"result,omitempty"`
-	// When it must be judged again, since something expires; 0: never.
+	// When the signature must be verified again, because it or a certificate expires. 0 means never.
 	Until int64 `protobuf:"varint,6,opt,name=until,proto3" json:"until,omitempty"`
-	// SHA-256 of the DER of its public key, and of those of the certificates above it.
+	// The SHA-256 of the DER form of its public key, and of the keys of the issuing certificates.
 	Keys [][]byte `protobuf:"bytes,7,rep,name=keys,proto3" json:"keys,omitempty"`
-	// For people, at most 300 bytes each: the subject of its certificate, and why it is not valid.
+	// The certificate's subject, and the reason why the signature is not valid. Both are human-readable, with at most 300
+	// bytes.
 	Identity string `protobuf:"bytes,8,opt,name=identity,proto3" json:"identity,omitempty"`
 	Reason   string `protobuf:"bytes,9,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Set by Apply: what the signer was called.
+	// Set by Apply: the signer's name at the time.
 	SignerName    string `protobuf:"bytes,10,opt,name=signer_name,json=signerName,proto3" json:"signer_name,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -842,7 +848,8 @@ func (x *Judgement) GetSignerName() string {
 	return ""
 }
 
-// PutVerdict replaces a verdict, and answers who waits for it. It passes over a manifest that is gone.
+// PutVerdict replaces a verification result, and fulfills pending requests for it. It does nothing if the manifest was
+// deleted.
 type PutVerdict struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Repository    string                 `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
@@ -903,7 +910,7 @@ func (x *PutVerdict) GetVerdict() *Verdict {
 	return nil
 }
 
-// Wanted is an examination that somebody waits for.
+// Wanted is a check that a client is waiting for.
 type Wanted struct {
 	state       protoimpl.MessageState `protogen:"open.v1"`
 	Examination Examination            `protobuf:"varint,1,opt,name=examination,proto3,enum=pontoon.meta.v1.Examination" json:"examination,omitempty"`
@@ -973,7 +980,8 @@ func (x *Wanted) GetAsked() *Stamp {
 	return nil
 }
 
-// WantExaminations puts examinations before all others. It passes over what is gone or wanted already. At most 1,000.
+// WantExaminations gives up to 1,000 checks priority over all others. It skips deleted manifests and checks that are
+// already requested.
 type WantExaminations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Wanted        []*Wanted              `protobuf:"bytes,1,rep,name=wanted,proto3" json:"wanted,omitempty"`
@@ -1018,16 +1026,17 @@ func (x *WantExaminations) GetWanted() []*Wanted {
 	return nil
 }
 
-// Revocation takes back what signatures say, until it is lifted.
+// Revocation invalidates signatures until it is deleted.
 type Revocation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	What  Revoked                `protobuf:"varint,1,opt,name=what,proto3,enum=pontoon.meta.v1.Revoked" json:"what,omitempty"`
-	// Judgement.signature, the packed digest of an image, or one of Judgement.keys.
+	// A Judgement.signature, the packed digest of an image, or one of Judgement.keys.
 	Id []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// A name or a pattern: where it holds.
+	// The repository name or pattern that the revocation applies to.
 	Repositories string `protobuf:"bytes,3,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Reason       string `protobuf:"bytes,4,opt,name=reason,proto3" json:"reason,omitempty"`
-	// Set by Apply. Only an admin of the authority, the widest pattern that its author administered, lifts it.
+	// Set by Apply. authority is the widest pattern that the author administered. Only an admin of that pattern may delete
+	// the revocation.
 	Set           *Stamp `protobuf:"bytes,5,opt,name=set,proto3" json:"set,omitempty"`
 	Authority     string `protobuf:"bytes,6,opt,name=authority,proto3" json:"authority,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -1106,7 +1115,7 @@ func (x *Revocation) GetAuthority() string {
 	return ""
 }
 
-// Revocations is the row with those of one thing.
+// Revocations is the row of all revocations of one signature, image or key.
 type Revocations struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revocations   []*Revocation          `protobuf:"bytes,1,rep,name=revocations,proto3" json:"revocations,omitempty"`
@@ -1151,7 +1160,7 @@ func (x *Revocations) GetRevocations() []*Revocation {
 	return nil
 }
 
-// SetRevocation makes, replaces or lifts the revocation of a thing in a pattern.
+// SetRevocation creates, replaces or deletes (lift) a revocation for one pattern.
 type SetRevocation struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Revocation    *Revocation            `protobuf:"bytes,1,opt,name=revocation,proto3" json:"revocation,omitempty"`
@@ -1207,19 +1216,20 @@ func (x *SetRevocation) GetLift() bool {
 // Finding is one vulnerability in one package of an image.
 type Finding struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Such as CVE-2024-3094.
+	// For example, CVE-2024-3094.
 	Id      string `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
 	Package string `protobuf:"bytes,2,opt,name=package,proto3" json:"package,omitempty"`
 	Version string `protobuf:"bytes,3,opt,name=version,proto3" json:"version,omitempty"`
-	// Empty: there is no fix.
+	// The version that fixes the vulnerability. Empty if there is no fix.
 	Fixed    string   `protobuf:"bytes,4,opt,name=fixed,proto3" json:"fixed,omitempty"`
 	Severity Severity `protobuf:"varint,5,opt,name=severity,proto3,enum=pontoon.meta.v1.Severity" json:"severity,omitempty"`
 	Title    string   `protobuf:"bytes,6,opt,name=title,proto3" json:"title,omitempty"`
 	Link     string   `protobuf:"bytes,7,opt,name=link,proto3" json:"link,omitempty"`
-	// What a VEX statement says of it, and whether the operator believes that: then it counts nowhere.
+	// Its status according to a VEX statement, and whether that statement is trusted. If so, the vulnerability is ignored
+	// everywhere.
 	Vex         string `protobuf:"bytes,8,opt,name=vex,proto3" json:"vex,omitempty"`
 	VexHonoured bool   `protobuf:"varint,9,opt,name=vex_honoured,json=vexHonoured,proto3" json:"vex_honoured,omitempty"`
-	// Set by Apply: when any image of this registry was first found to have this id.
+	// Set by Apply: when this ID was first found in any image of this registry.
 	FirstSeen     int64 `protobuf:"varint,10,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1325,7 +1335,7 @@ func (x *Finding) GetFirstSeen() int64 {
 	return 0
 }
 
-// Sighting is the row of a vulnerability that was ever found here.
+// Sighting is the row of a vulnerability that has been found in this registry at least once.
 type Sighting struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	FirstSeen     int64                  `protobuf:"varint,1,opt,name=first_seen,json=firstSeen,proto3" json:"first_seen,omitempty"`
@@ -1370,32 +1380,34 @@ func (x *Sighting) GetFirstSeen() int64 {
 	return 0
 }
 
-// Report is what one scanner says of one manifest, in whichever repository that is.
+// Report is the result of one scanner for one manifest. It is shared by all repositories that contain the manifest.
 type Report struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Scanner string                 `protobuf:"bytes,1,opt,name=scanner,proto3" json:"scanner,omitempty"`
-	// Of the last scan. Unspecified while the first is being written.
+	// The outcome of the last scan. Unspecified while the first report is being written.
 	Outcome ScanOutcome `protobuf:"varint,2,opt,name=outcome,proto3,enum=pontoon.meta.v1.ScanOutcome" json:"outcome,omitempty"`
-	// Why it failed or cannot be scanned; at most 500 bytes.
+	// Why the scan failed or the image cannot be scanned, in at most 500 bytes.
 	Trouble string `protobuf:"bytes,3,opt,name=trouble,proto3" json:"trouble,omitempty"`
-	// Name and version of the program, and when its database was made; 0 if it does not say.
+	// The scanner's name and version, and the build time of its database (0 if unknown).
 	Program      string `protobuf:"bytes,4,opt,name=program,proto3" json:"program,omitempty"`
 	DatabaseTime int64  `protobuf:"varint,5,opt,name=database_time,json=databaseTime,proto3" json:"database_time,omitempty"`
-	// Nanoseconds that the last scan took.
+	// The duration of the last scan, in nanoseconds.
 	Duration int64 `protobuf:"varint,6,opt,name=duration,proto3" json:"duration,omitempty"`
-	// What the scanner recognised, such as "debian 12.5" or "gobinary". At most 32, and as many documents.
+	// The components that the scanner recognized, such as "debian 12.5" or "gobinary". covered and documents have at most
+	// 32 entries each.
 	Covered   []string    `protobuf:"bytes,7,rep,name=covered,proto3" json:"covered,omitempty"`
 	Documents []*Document `protobuf:"bytes,8,rep,name=documents,proto3" json:"documents,omitempty"`
-	// Findings of the lowest severities that were beyond the bound.
+	// The number of low-severity vulnerabilities that were dropped because of the limit.
 	Omitted int32 `protobuf:"varint,9,opt,name=omitted,proto3" json:"omitted,omitempty"`
-	// The rest is set by Apply: the end of the last scan, and of the last that was done.
+	// This and the following fields are set by Apply. tried is the end of the last scan, and scanned is the end of the last
+	// successful scan.
 	Tried   *Stamp `protobuf:"bytes,10,opt,name=tried,proto3" json:"tried,omitempty"`
 	Scanned *Stamp `protobuf:"bytes,11,opt,name=scanned,proto3" json:"scanned,omitempty"`
 	// Most severe first.
 	Counts []*FindingCount `protobuf:"bytes,12,rep,name=counts,proto3" json:"counts,omitempty"`
-	// Findings with vex_honoured, which are in no count.
+	// The number of vulnerabilities with vex_honoured. They are not included in counts.
 	Suppressed int32 `protobuf:"varint,13,opt,name=suppressed,proto3" json:"suppressed,omitempty"`
-	// Scans that have failed in a row.
+	// The number of consecutive failed scans.
 	Failures      int32 `protobuf:"varint,14,opt,name=failures,proto3" json:"failures,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1532,13 +1544,13 @@ func (x *Report) GetFailures() int32 {
 // Document is an SBOM or a VEX statement that is attached to an image.
 type Document struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// sbom or vex; spdx, cyclonedx or openvex; referrer, tag or index.
+	// kind is sbom or vex. format is spdx, cyclonedx or openvex. place is referrer, tag or index.
 	Kind   string `protobuf:"bytes,1,opt,name=kind,proto3" json:"kind,omitempty"`
 	Format string `protobuf:"bytes,2,opt,name=format,proto3" json:"format,omitempty"`
 	Place  string `protobuf:"bytes,3,opt,name=place,proto3" json:"place,omitempty"`
-	// The manifest that holds it.
+	// The manifest that contains the document.
 	Manifest []byte `protobuf:"bytes,4,opt,name=manifest,proto3" json:"manifest,omitempty"`
-	// From version 10 on: why some or all statements of a VEX document were not read.
+	// Why some or all statements of a VEX document were not read. Since version 10.
 	Trouble       string `protobuf:"bytes,40,opt,name=trouble,proto3" json:"trouble,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1609,13 +1621,13 @@ func (x *Document) GetTrouble() string {
 	return ""
 }
 
-// AttachmentReport is the part of a scan report that depends on the attachments in one repository. From version 10 on.
+// AttachmentReport is the part of a scan report that depends on the attachments in one repository. Since version 10.
 type AttachmentReport struct {
 	state     protoimpl.MessageState `protogen:"open.v1"`
 	Documents []*Document            `protobuf:"bytes,1,rep,name=documents,proto3" json:"documents,omitempty"`
-	// The vulnerabilities that a VEX statement applies to, sorted by id, package and version.
+	// The vulnerabilities that a VEX statement applies to, sorted by ID, package and version.
 	Statements []*Finding `protobuf:"bytes,2,rep,name=statements,proto3" json:"statements,omitempty"`
-	// The repository is trusted, so a promotion copies this row.
+	// True if the repository is trusted, so that a promotion copies this row.
 	Trusted       bool `protobuf:"varint,3,opt,name=trusted,proto3" json:"trusted,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1672,13 +1684,13 @@ func (x *AttachmentReport) GetTrusted() bool {
 	return false
 }
 
-// FindingCount sums the findings of one severity that have a fix, or those that have none.
+// FindingCount counts the vulnerabilities of one severity that either have a fix or have none.
 type FindingCount struct {
 	state    protoimpl.MessageState `protogen:"open.v1"`
 	Severity Severity               `protobuf:"varint,1,opt,name=severity,proto3,enum=pontoon.meta.v1.Severity" json:"severity,omitempty"`
 	Fixable  bool                   `protobuf:"varint,2,opt,name=fixable,proto3" json:"fixable,omitempty"`
 	Count    int32                  `protobuf:"varint,3,opt,name=count,proto3" json:"count,omitempty"`
-	// None of them was first seen before.
+	// The earliest first_seen among them.
 	Oldest        int64 `protobuf:"varint,4,opt,name=oldest,proto3" json:"oldest,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1742,21 +1754,22 @@ func (x *FindingCount) GetOldest() int64 {
 	return 0
 }
 
-// PutReport is one step of a scan's result, as meta.View.PlanReport makes them. It passes over a manifest that is gone.
+// PutReport stores one step of a scan result, as produced by meta.View.PlanReport. It does nothing if the manifest was
+// deleted.
 type PutReport struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Where it was scanned.
+	// The repository in which the image was scanned.
 	Repository string `protobuf:"bytes,1,opt,name=repository,proto3" json:"repository,omitempty"`
 	Digest     []byte `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	Scanner    string `protobuf:"bytes,3,opt,name=scanner,proto3" json:"scanner,omitempty"`
-	// At most 1,000 together.
+	// remove and add have at most 1,000 entries in total.
 	Remove []*Finding `protobuf:"bytes,4,rep,name=remove,proto3" json:"remove,omitempty"`
 	Add    []*Finding `protobuf:"bytes,5,rep,name=add,proto3" json:"add,omitempty"`
-	// Only in the last step.
+	// Set only in the last step.
 	Report *Report `protobuf:"bytes,6,opt,name=report,proto3" json:"report,omitempty"`
-	// From version 10 on: replaces the attachments of the repository, and changes nothing in the shared report.
+	// Replaces the repository's attachment report, without changing the shared report. Since version 10.
 	Attachments *AttachmentReport `protobuf:"bytes,40,opt,name=attachments,proto3" json:"attachments,omitempty"`
-	// From version 10 on: removes the documents that an earlier version stored in the shared report.
+	// Removes the documents that an earlier version stored in the shared report. Since version 10.
 	DropDocuments bool `protobuf:"varint,41,opt,name=drop_documents,json=dropDocuments,proto3" json:"drop_documents,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1848,16 +1861,16 @@ func (x *PutReport) GetDropDocuments() bool {
 	return false
 }
 
-// Exemption keeps a vulnerability from counting at gates, for a while.
+// Exemption makes vulnerability rules ignore a vulnerability for a limited time.
 type Exemption struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// With repositories it names the exemption.
+	// name and repositories together identify the exemption.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A name or a pattern: where it holds, and whose admins change it.
+	// The repository name or pattern that the exemption applies to. Its admins may change the exemption.
 	Repositories string `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
-	// Finding.id, in any case.
+	// A Finding.id, compared case-insensitively.
 	Id string `protobuf:"bytes,3,opt,name=id,proto3" json:"id,omitempty"`
-	// Only in this package, and only in this image with its platforms. Empty: in all.
+	// If set, package and digest restrict the exemption to one package, and to one image and its platforms.
 	Package string `protobuf:"bytes,4,opt,name=package,proto3" json:"package,omitempty"`
 	Digest  []byte `protobuf:"bytes,5,opt,name=digest,proto3" json:"digest,omitempty"`
 	Reason  string `protobuf:"bytes,6,opt,name=reason,proto3" json:"reason,omitempty"`
@@ -1954,7 +1967,7 @@ func (x *Exemption) GetSet() *Stamp {
 	return nil
 }
 
-// Exemptions is the row with those of one project, or those of everything.
+// Exemptions is the row of one project's exemptions, or of the registry-wide exemptions.
 type Exemptions struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exemptions    []*Exemption           `protobuf:"bytes,1,rep,name=exemptions,proto3" json:"exemptions,omitempty"`
@@ -1999,7 +2012,7 @@ func (x *Exemptions) GetExemptions() []*Exemption {
 	return nil
 }
 
-// SetExemption makes or replaces one; without until it ends it.
+// SetExemption creates or replaces an exemption, or deletes it if until is 0.
 type SetExemption struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Exemption     *Exemption             `protobuf:"bytes,1,opt,name=exemption,proto3" json:"exemption,omitempty"`

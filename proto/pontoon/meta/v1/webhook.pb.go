@@ -21,22 +21,23 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
-// Webhook is the row of one. Its place among the events is a follower's Cursor.
+// Webhook is the row of a webhook. Its position in the events is stored as an event consumer's Cursor.
 type Webhook struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// PROJECT/NAME; NAME for all repositories; config:NAME for an endpoint of the configuration, which has all else of it.
+	// PROJECT/NAME, NAME for a webhook of all repositories, or config:NAME for an endpoint that is defined in the
+	// configuration file.
 	Name string `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// A pattern.
+	// A repository pattern.
 	Repositories string   `protobuf:"bytes,2,opt,name=repositories,proto3" json:"repositories,omitempty"`
 	Actions      []string `protobuf:"bytes,3,rep,name=actions,proto3" json:"actions,omitempty"`
 	Format       string   `protobuf:"bytes,4,opt,name=format,proto3" json:"format,omitempty"`
-	// URL, secret and headers.
+	// The encrypted URL, secret and headers.
 	Sealed []byte `protobuf:"bytes,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	// The rest is set by Apply.
+	// This and the following fields are set by Apply.
 	Created  *Stamp           `protobuf:"bytes,6,opt,name=created,proto3" json:"created,omitempty"`
 	Maker    *WebhookMaker    `protobuf:"bytes,7,opt,name=maker,proto3" json:"maker,omitempty"`
 	Progress *WebhookProgress `protobuf:"bytes,8,opt,name=progress,proto3" json:"progress,omitempty"`
-	// How many notices are set aside, and how many of those are to be sent again.
+	// The number of dead-lettered notices, and how many of them are marked for resending.
 	SetAside      int32 `protobuf:"varint,9,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
 	Again         int32 `protobuf:"varint,10,opt,name=again,proto3" json:"again,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -143,17 +144,18 @@ func (x *Webhook) GetAgain() int32 {
 	return 0
 }
 
-// WebhookMaker is whose rights a webhook has: an Actor without the secret that they logged in with, but with its limit.
+// WebhookMaker is the identity whose permissions a webhook or mirror uses. It is the creator's Actor without the login
+// secret, but with that secret's limit.
 type WebhookMaker struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Subject string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
 	Source  string                 `protobuf:"bytes,2,opt,name=source,proto3" json:"source,omitempty"`
-	// The log index at which their Account was made.
+	// The log index at which the creator's Account was created.
 	Account uint64 `protobuf:"varint,3,opt,name=account,proto3" json:"account,omitempty"`
 	Trust   string `protobuf:"bytes,4,opt,name=trust,proto3" json:"trust,omitempty"`
 	Address []byte `protobuf:"bytes,5,opt,name=address,proto3" json:"address,omitempty"`
 	Limit   *Limit `protobuf:"bytes,6,opt,name=limit,proto3" json:"limit,omitempty"`
-	// The robot was removed: another of its name inherits nothing.
+	// True if the robot was removed. A new robot with the same name does not inherit the webhook.
 	Gone          bool `protobuf:"varint,7,opt,name=gone,proto3" json:"gone,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -238,17 +240,17 @@ func (x *WebhookMaker) GetGone() bool {
 	return false
 }
 
-// WebhookProgress is what a leader leaves for the next, and for operators.
+// WebhookProgress is the state that a leader stores for its successor and for status reports.
 type WebhookProgress struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Of the oldest event that waits; 0: none does.
+	// The time of the oldest pending event, or 0 if there is none.
 	Waiting int64 `protobuf:"varint,1,opt,name=waiting,proto3" json:"waiting,omitempty"`
-	// Why it was not delivered, and since when.
+	// Why its delivery failed, and when it first failed.
 	Failure string `protobuf:"bytes,2,opt,name=failure,proto3" json:"failure,omitempty"`
 	Failing int64  `protobuf:"varint,3,opt,name=failing,proto3" json:"failing,omitempty"`
-	// Why the leader cannot try at all.
+	// Why the leader cannot attempt delivery at all.
 	Hindrance string `protobuf:"bytes,4,opt,name=hindrance,proto3" json:"hindrance,omitempty"`
-	// The last that the receiver took, and when.
+	// The last notice that the receiver accepted, and when.
 	Accepted      *Notice  `protobuf:"bytes,5,opt,name=accepted,proto3" json:"accepted,omitempty"`
 	Delivered     int64    `protobuf:"varint,6,opt,name=delivered,proto3" json:"delivered,omitempty"`
 	CatchUp       *CatchUp `protobuf:"bytes,7,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
@@ -335,12 +337,12 @@ func (x *WebhookProgress) GetCatchUp() *CatchUp {
 	return nil
 }
 
-// CatchUp is a walk over the tags, in the place of events that were trimmed.
+// CatchUp is a pass over the tags that replaces events which were trimmed before delivery.
 type CatchUp struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// The last of those events.
+	// The last trimmed event.
 	Through *Cursor `protobuf:"bytes,1,opt,name=through,proto3" json:"through,omitempty"`
-	// Where the walk goes on: in this repository, after this tag.
+	// The position to resume from: a repository and the last finished tag.
 	Repository    string `protobuf:"bytes,2,opt,name=repository,proto3" json:"repository,omitempty"`
 	Tag           string `protobuf:"bytes,3,opt,name=tag,proto3" json:"tag,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -398,14 +400,14 @@ func (x *CatchUp) GetTag() string {
 	return ""
 }
 
-// Notice is one thing that a receiver is told.
+// Notice is one notification for a receiver.
 type Notice struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Id    string                 `protobuf:"bytes,1,opt,name=id,proto3" json:"id,omitempty"`
-	// Such as tag.push or manifest.pull.
+	// For example, tag.push or manifest.pull.
 	Action string `protobuf:"bytes,2,opt,name=action,proto3" json:"action,omitempty"`
 	Event  *Event `protobuf:"bytes,3,opt,name=event,proto3" json:"event,omitempty"`
-	// It was made from a tag, not from an event.
+	// True if the notice was derived from a tag rather than from an event.
 	CatchUp       bool `protobuf:"varint,4,opt,name=catch_up,json=catchUp,proto3" json:"catch_up,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -469,7 +471,7 @@ func (x *Notice) GetCatchUp() bool {
 	return false
 }
 
-// SetAside is the row of a notice that its receiver refuses while it takes others.
+// SetAside is the row of a dead-lettered notice: one that the receiver rejects while it accepts others.
 type SetAside struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Notice        *Notice                `protobuf:"bytes,1,opt,name=notice,proto3" json:"notice,omitempty"`
@@ -533,7 +535,8 @@ func (x *SetAside) GetAgain() bool {
 type CreateWebhook struct {
 	state   protoimpl.MessageState `protogen:"open.v1"`
 	Webhook *Webhook               `protobuf:"bytes,1,opt,name=webhook,proto3" json:"webhook,omitempty"`
-	// For one of the configuration: the log index after which it begins. Others begin now.
+	// For an endpoint from the configuration file, the log index after which delivery starts. Other webhooks start at their
+	// creation.
 	After         uint64 `protobuf:"varint,2,opt,name=after,proto3" json:"after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -627,11 +630,11 @@ func (x *RemoveWebhook) GetName() string {
 	return ""
 }
 
-// ResendNotices counts those that it marks or drops.
+// ResendNotices marks dead-lettered notices for resending, or deletes them. The result counts them.
 type ResendNotices struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	// Empty: all that are set aside.
+	// Defaults to all dead-lettered notices.
 	Ids           []string `protobuf:"bytes,2,rep,name=ids,proto3" json:"ids,omitempty"`
 	Drop          bool     `protobuf:"varint,3,opt,name=drop,proto3" json:"drop,omitempty"`
 	unknownFields protoimpl.UnknownFields
@@ -689,7 +692,8 @@ func (x *ResendNotices) GetDrop() bool {
 	return false
 }
 
-// ResumeWebhooks ends the pause with which a restored cluster begins: of mirrors, retention and eviction too.
+// ResumeWebhooks ends the pause with which a restored cluster starts. It also resumes mirrors, retention and cache
+// eviction.
 type ResumeWebhooks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -726,7 +730,7 @@ func (*ResumeWebhooks) Descriptor() ([]byte, []int) {
 	return file_pontoon_meta_v1_webhook_proto_rawDescGZIP(), []int{9}
 }
 
-// AdvanceWebhooks is the leader's report on several at once. It passes over those that are gone.
+// AdvanceWebhooks records the leader's progress for several webhooks. Deleted webhooks are skipped.
 type AdvanceWebhooks struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Steps         []*WebhookStep         `protobuf:"bytes,1,rep,name=steps,proto3" json:"steps,omitempty"`
@@ -771,19 +775,19 @@ func (x *AdvanceWebhooks) GetSteps() []*WebhookStep {
 	return nil
 }
 
-// WebhookStep changes what it has.
+// WebhookStep updates the fields of one webhook that are set in the step.
 type WebhookStep struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	// The index of Webhook.created.
 	Created uint64 `protobuf:"varint,2,opt,name=created,proto3" json:"created,omitempty"`
-	// Both are ignored if the cursor is a step back.
+	// cursor and progress are ignored if the cursor would move back.
 	Cursor   *Cursor          `protobuf:"bytes,3,opt,name=cursor,proto3" json:"cursor,omitempty"`
 	Progress *WebhookProgress `protobuf:"bytes,4,opt,name=progress,proto3" json:"progress,omitempty"`
-	// The same with a newer key.
+	// The same target, encrypted with a newer key.
 	Sealed   []byte    `protobuf:"bytes,5,opt,name=sealed,proto3" json:"sealed,omitempty"`
 	SetAside *SetAside `protobuf:"bytes,6,opt,name=set_aside,json=setAside,proto3" json:"set_aside,omitempty"`
-	// The id of one that was set aside, and is delivered.
+	// The ID of a dead-lettered notice that has now been delivered.
 	Resent        string `protobuf:"bytes,7,opt,name=resent,proto3" json:"resent,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache

@@ -4,11 +4,9 @@
 // 	protoc        (unknown)
 // source: pontoon/raft/v1/raft.proto
 
-// The Raft messages between nodes: one message for each request and response
-// struct of hashicorp/raft 1.7.3, every field of it, since the library's
-// bookkeeping relies on the request arriving as it was built. Versions of the
-// library that add a field are noticed by the round-trip test of
-// cluster/transport.
+// This package defines the Raft RPCs between nodes. It has one message for each request and response struct of
+// hashicorp/raft 1.7.3, with all their fields, because the library relies on requests arriving unchanged. The round-trip
+// test in cluster/transport fails if a new version of the library adds a field.
 
 package raftv1
 
@@ -31,11 +29,11 @@ const (
 // Header is raft.RPCHeader.
 type Header struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Version of the Raft protocol that the sender speaks.
+	// The sender's Raft protocol version.
 	ProtocolVersion int64 `protobuf:"varint,1,opt,name=protocol_version,json=protocolVersion,proto3" json:"protocol_version,omitempty"`
-	// Server id of the sender: its node id.
+	// The sender's server ID, which is its node ID.
 	Id []byte `protobuf:"bytes,2,opt,name=id,proto3" json:"id,omitempty"`
-	// Server address of the sender: its node id as well.
+	// The sender's server address, which is also its node ID.
 	Addr          []byte `protobuf:"bytes,3,opt,name=addr,proto3" json:"addr,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -97,11 +95,11 @@ type Entry struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Index uint64                 `protobuf:"varint,1,opt,name=index,proto3" json:"index,omitempty"`
 	Term  uint64                 `protobuf:"varint,2,opt,name=term,proto3" json:"term,omitempty"`
-	// raft.LogType, at most 255.
+	// A raft.LogType, at most 255.
 	Type       uint32 `protobuf:"varint,3,opt,name=type,proto3" json:"type,omitempty"`
 	Data       []byte `protobuf:"bytes,4,opt,name=data,proto3" json:"data,omitempty"`
 	Extensions []byte `protobuf:"bytes,5,opt,name=extensions,proto3" json:"extensions,omitempty"`
-	// When the leader first appended the entry, by its clock; absent if unknown.
+	// When the leader first appended the entry, by the leader's clock. Absent if unknown.
 	AppendedAt    *timestamppb.Timestamp `protobuf:"bytes,6,opt,name=appended_at,json=appendedAt,proto3" json:"appended_at,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -349,24 +347,22 @@ func (x *AppendEntriesResponse) GetNoRetryBackoff() bool {
 	return false
 }
 
-// AppendEntriesStreamRequest is one frame of a large AppendEntriesRequest.
-// The first frame holds the request and the count, and nothing else; each
-// following frame holds either entries, or a piece that continues the data
-// and extensions of the last entry sent. The stream is complete when as many
-// entries as announced have come and the sender has closed it.
+// AppendEntriesStreamRequest is one frame of a large AppendEntriesRequest. The first frame has only request, count and
+// size. Each later frame has either entries, or a continuation of the last entry's data and extensions. The stream is
+// complete when count entries have arrived and the sender has closed it.
 type AppendEntriesStreamRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The request without its entries. First frame only.
 	Request *AppendEntriesRequest `protobuf:"bytes,1,opt,name=request,proto3" json:"request,omitempty"`
-	// How many entries follow. First frame only.
+	// The number of entries that follow. First frame only.
 	Count uint32 `protobuf:"varint,2,opt,name=count,proto3" json:"count,omitempty"`
-	// How many bytes of data and extensions follow. First frame only.
+	// The number of bytes of data and extensions that follow. First frame only.
 	Size uint64 `protobuf:"varint,3,opt,name=size,proto3" json:"size,omitempty"`
-	// Entries, whole or to be continued.
+	// Entries. The last one may be continued in the next frame.
 	Entries []*Entry `protobuf:"bytes,4,rep,name=entries,proto3" json:"entries,omitempty"`
-	// More data of the last entry.
+	// A continuation of the last entry's data.
 	Data []byte `protobuf:"bytes,5,opt,name=data,proto3" json:"data,omitempty"`
-	// More extensions of the last entry.
+	// A continuation of the last entry's extensions.
 	Extensions    []byte `protobuf:"bytes,6,opt,name=extensions,proto3" json:"extensions,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -444,7 +440,7 @@ func (x *AppendEntriesStreamRequest) GetExtensions() []byte {
 	return nil
 }
 
-// AppendEntriesStreamResponse answers a whole stream.
+// AppendEntriesStreamResponse is the response to a whole stream.
 type AppendEntriesStreamResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Response      *AppendEntriesResponse `protobuf:"bytes,1,opt,name=response,proto3" json:"response,omitempty"`
@@ -863,7 +859,7 @@ func (x *TimeoutNowResponse) GetHeader() *Header {
 	return nil
 }
 
-// InstallSnapshotRequest is one frame of a snapshot on its way to a follower.
+// InstallSnapshotRequest is one frame of a snapshot sent to a follower.
 type InstallSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frame         *SnapshotFrame         `protobuf:"bytes,1,opt,name=frame,proto3" json:"frame,omitempty"`
@@ -908,15 +904,14 @@ func (x *InstallSnapshotRequest) GetFrame() *SnapshotFrame {
 	return nil
 }
 
-// SnapshotFrame is a piece of a snapshot. The first frame holds the head and
-// nothing else; the following ones data, in pieces of at most 1 MiB; the last one
-// the checksum and nothing else. A stream that ends without it is none.
+// SnapshotFrame is one frame of a snapshot. The first frame has only head. The following frames have up to 1 MiB of data
+// each. The last frame has only the checksum, and a stream without it is invalid.
 type SnapshotFrame struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Head  *SnapshotHead          `protobuf:"bytes,1,opt,name=head,proto3" json:"head,omitempty"`
-	// More of the archive: a tar of the files of the state.
+	// The next part of the tar archive of the state's files.
 	Data []byte `protobuf:"bytes,2,opt,name=data,proto3" json:"data,omitempty"`
-	// SHA-256 of all data.
+	// The SHA-256 of all data.
 	Sha256        []byte `protobuf:"bytes,3,opt,name=sha256,proto3" json:"sha256,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -983,12 +978,12 @@ type SnapshotHead struct {
 	// The last entry that the snapshot contains.
 	LastLogIndex uint64 `protobuf:"varint,5,opt,name=last_log_index,json=lastLogIndex,proto3" json:"last_log_index,omitempty"`
 	LastLogTerm  uint64 `protobuf:"varint,6,opt,name=last_log_term,json=lastLogTerm,proto3" json:"last_log_term,omitempty"`
-	// Of an older protocol version of the library; empty.
+	// Always empty. Used by an older protocol version of the library.
 	Peers []byte `protobuf:"bytes,7,opt,name=peers,proto3" json:"peers,omitempty"`
 	// Raft's configuration as of that entry, encoded by the library.
 	Configuration      []byte `protobuf:"bytes,8,opt,name=configuration,proto3" json:"configuration,omitempty"`
 	ConfigurationIndex uint64 `protobuf:"varint,9,opt,name=configuration_index,json=configurationIndex,proto3" json:"configuration_index,omitempty"`
-	// How many bytes of data follow.
+	// The number of bytes of data that follow.
 	Size          int64 `protobuf:"varint,10,opt,name=size,proto3" json:"size,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1155,7 +1150,7 @@ func (x *InstallSnapshotResponse) GetSuccess() bool {
 	return false
 }
 
-// PullSnapshotRequest asks for a state.
+// PullSnapshotRequest requests the leader's state.
 type PullSnapshotRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -1192,7 +1187,7 @@ func (*PullSnapshotRequest) Descriptor() ([]byte, []int) {
 	return file_pontoon_raft_v1_raft_proto_rawDescGZIP(), []int{16}
 }
 
-// PullSnapshotResponse is one frame of the state that was asked for.
+// PullSnapshotResponse is one frame of the requested state.
 type PullSnapshotResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Frame         *SnapshotFrame         `protobuf:"bytes,1,opt,name=frame,proto3" json:"frame,omitempty"`

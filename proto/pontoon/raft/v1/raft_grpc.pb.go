@@ -4,11 +4,9 @@
 // - protoc             (unknown)
 // source: pontoon/raft/v1/raft.proto
 
-// The Raft messages between nodes: one message for each request and response
-// struct of hashicorp/raft 1.7.3, every field of it, since the library's
-// bookkeeping relies on the request arriving as it was built. Versions of the
-// library that add a field are noticed by the round-trip test of
-// cluster/transport.
+// This package defines the Raft RPCs between nodes. It has one message for each request and response struct of
+// hashicorp/raft 1.7.3, with all their fields, because the library relies on requests arriving unchanged. The round-trip
+// test in cluster/transport fails if a new version of the library adds a field.
 
 package raftv1
 
@@ -38,27 +36,24 @@ const (
 //
 // For semantics around ctx use and closing/ending streaming RPCs, please refer to https://pkg.go.dev/google.golang.org/grpc/?tab=doc#ClientConn.NewStream.
 //
-// RaftService carries Raft between two nodes of one cluster.
+// RaftService carries Raft RPCs between two nodes of one cluster.
 type RaftServiceClient interface {
 	// AppendEntries carries heartbeats and requests of at most 1 MiB.
 	AppendEntries(ctx context.Context, in *AppendEntriesRequest, opts ...grpc.CallOption) (*AppendEntriesResponse, error)
-	// AppendEntriesStream carries one larger request, cut into frames of at most
-	// 1 MiB, so that no message needs a large buffer and other calls on the same
-	// connection are not held up.
+	// AppendEntriesStream carries one larger request, split into frames of at most 1 MiB, so that no message needs a large
+	// buffer or blocks other calls on the connection.
 	AppendEntriesStream(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[AppendEntriesStreamRequest, AppendEntriesStreamResponse], error)
 	// RequestVote asks for a vote in an election.
 	RequestVote(ctx context.Context, in *RequestVoteRequest, opts ...grpc.CallOption) (*RequestVoteResponse, error)
 	// RequestPreVote asks whether a vote would be granted (Raft dissertation 9.6).
 	RequestPreVote(ctx context.Context, in *RequestPreVoteRequest, opts ...grpc.CallOption) (*RequestPreVoteResponse, error)
-	// TimeoutNow asks the receiver to start an election at once (leadership
-	// transfer, Raft dissertation 3.10).
+	// TimeoutNow asks the receiver to start an election immediately (leadership transfer, Raft dissertation 3.10).
 	TimeoutNow(ctx context.Context, in *TimeoutNowRequest, opts ...grpc.CallOption) (*TimeoutNowResponse, error)
-	// InstallSnapshot brings a node that lacks more than the log holds a whole
-	// state. The receiver installs it before it answers, or answers success at once
-	// when its state or its log has reached the end of it already.
+	// InstallSnapshot sends the complete state to a node that needs entries which the log no longer has. The receiver
+	// installs the snapshot before it responds. It responds with success immediately if its state or log already covers the
+	// snapshot.
 	InstallSnapshot(ctx context.Context, opts ...grpc.CallOption) (grpc.ClientStreamingClient[InstallSnapshotRequest, InstallSnapshotResponse], error)
-	// PullSnapshot answers the state of the leader, to a node that finds its own
-	// state to differ from the majority's (META-9).
+	// PullSnapshot streams the leader's state to a node whose own state differs from the majority's (META-9).
 	PullSnapshot(ctx context.Context, in *PullSnapshotRequest, opts ...grpc.CallOption) (grpc.ServerStreamingClient[PullSnapshotResponse], error)
 }
 
@@ -159,27 +154,24 @@ type RaftService_PullSnapshotClient = grpc.ServerStreamingClient[PullSnapshotRes
 // All implementations must embed UnimplementedRaftServiceServer
 // for forward compatibility.
 //
-// RaftService carries Raft between two nodes of one cluster.
+// RaftService carries Raft RPCs between two nodes of one cluster.
 type RaftServiceServer interface {
 	// AppendEntries carries heartbeats and requests of at most 1 MiB.
 	AppendEntries(context.Context, *AppendEntriesRequest) (*AppendEntriesResponse, error)
-	// AppendEntriesStream carries one larger request, cut into frames of at most
-	// 1 MiB, so that no message needs a large buffer and other calls on the same
-	// connection are not held up.
+	// AppendEntriesStream carries one larger request, split into frames of at most 1 MiB, so that no message needs a large
+	// buffer or blocks other calls on the connection.
 	AppendEntriesStream(grpc.ClientStreamingServer[AppendEntriesStreamRequest, AppendEntriesStreamResponse]) error
 	// RequestVote asks for a vote in an election.
 	RequestVote(context.Context, *RequestVoteRequest) (*RequestVoteResponse, error)
 	// RequestPreVote asks whether a vote would be granted (Raft dissertation 9.6).
 	RequestPreVote(context.Context, *RequestPreVoteRequest) (*RequestPreVoteResponse, error)
-	// TimeoutNow asks the receiver to start an election at once (leadership
-	// transfer, Raft dissertation 3.10).
+	// TimeoutNow asks the receiver to start an election immediately (leadership transfer, Raft dissertation 3.10).
 	TimeoutNow(context.Context, *TimeoutNowRequest) (*TimeoutNowResponse, error)
-	// InstallSnapshot brings a node that lacks more than the log holds a whole
-	// state. The receiver installs it before it answers, or answers success at once
-	// when its state or its log has reached the end of it already.
+	// InstallSnapshot sends the complete state to a node that needs entries which the log no longer has. The receiver
+	// installs the snapshot before it responds. It responds with success immediately if its state or log already covers the
+	// snapshot.
 	InstallSnapshot(grpc.ClientStreamingServer[InstallSnapshotRequest, InstallSnapshotResponse]) error
-	// PullSnapshot answers the state of the leader, to a node that finds its own
-	// state to differ from the majority's (META-9).
+	// PullSnapshot streams the leader's state to a node whose own state differs from the majority's (META-9).
 	PullSnapshot(*PullSnapshotRequest, grpc.ServerStreamingServer[PullSnapshotResponse]) error
 	mustEmbedUnimplementedRaftServiceServer()
 }

@@ -83,18 +83,18 @@ const (
 // AccessServiceClient is a client for the pontoon.admin.v1.AccessService service.
 type AccessServiceClient interface {
 	GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error)
-	// The newest first.
+	// ListRevisions lists the revisions of the access policy, newest first.
 	ListRevisions(context.Context, *v1.ListRevisionsRequest) (*v1.ListRevisionsResponse, error)
-	// Answers ABORTED if the rules are at another revision than the request names.
+	// ApplyPolicy returns ABORTED if the policy is not at the revision given in the request.
 	ApplyPolicy(context.Context, *v1.ApplyPolicyRequest) (*v1.ApplyPolicyResponse, error)
 	CheckAccess(context.Context, *v1.CheckAccessRequest) (*v1.CheckAccessResponse, error)
-	// What the rules let the caller do. Protections, pins and freezes may still refuse.
+	// ListVerbs lists the caller's permissions. Tag protections, pins and freezes may still deny a request.
 	ListVerbs(context.Context, *v1.ListVerbsRequest) (*v1.ListVerbsResponse, error)
 	ListGrants(context.Context, *v1.ListGrantsRequest) (*v1.ListGrantsResponse, error)
 	CreateRobot(context.Context, *v1.CreateRobotRequest) (*v1.CreateRobotResponse, error)
-	// Also gives a robot its first secret.
+	// RotateRobot issues a new secret. It also issues a robot's first secret.
 	RotateRobot(context.Context, *v1.RotateRobotRequest) (*v1.RotateRobotResponse, error)
-	// Takes the robot out of all rules, groups and protections, and forgets its secrets.
+	// RemoveRobot removes the robot from all rules, groups and protections, and deletes its secrets.
 	RemoveRobot(context.Context, *v1.RemoveRobotRequest) (*v1.RemoveRobotResponse, error)
 	ListRobots(context.Context, *v1.ListRobotsRequest) (*v1.ListRobotsResponse, error)
 	CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error)
@@ -102,7 +102,8 @@ type AccessServiceClient interface {
 	RevokeSecret(context.Context, *v1.RevokeSecretRequest) (*v1.RevokeSecretResponse, error)
 	ListUsers(context.Context, *v1.ListUsersRequest) (*v1.ListUsersResponse, error)
 	DisableSubject(context.Context, *v1.DisableSubjectRequest) (*v1.DisableSubjectResponse, error)
-	// Frees the name of a user who is known elsewhere, and removes their tokens. They may log in anew.
+	// ForgetUser releases the name of a user of an external identity provider, and deletes the user's tokens. The user may
+	// log in again.
 	ForgetUser(context.Context, *v1.ForgetUserRequest) (*v1.ForgetUserResponse, error)
 }
 
@@ -391,18 +392,18 @@ func (c *accessServiceClient) ForgetUser(ctx context.Context, req *v1.ForgetUser
 // AccessServiceHandler is an implementation of the pontoon.admin.v1.AccessService service.
 type AccessServiceHandler interface {
 	GetPolicy(context.Context, *v1.GetPolicyRequest) (*v1.GetPolicyResponse, error)
-	// The newest first.
+	// ListRevisions lists the revisions of the access policy, newest first.
 	ListRevisions(context.Context, *v1.ListRevisionsRequest) (*v1.ListRevisionsResponse, error)
-	// Answers ABORTED if the rules are at another revision than the request names.
+	// ApplyPolicy returns ABORTED if the policy is not at the revision given in the request.
 	ApplyPolicy(context.Context, *v1.ApplyPolicyRequest) (*v1.ApplyPolicyResponse, error)
 	CheckAccess(context.Context, *v1.CheckAccessRequest) (*v1.CheckAccessResponse, error)
-	// What the rules let the caller do. Protections, pins and freezes may still refuse.
+	// ListVerbs lists the caller's permissions. Tag protections, pins and freezes may still deny a request.
 	ListVerbs(context.Context, *v1.ListVerbsRequest) (*v1.ListVerbsResponse, error)
 	ListGrants(context.Context, *v1.ListGrantsRequest) (*v1.ListGrantsResponse, error)
 	CreateRobot(context.Context, *v1.CreateRobotRequest) (*v1.CreateRobotResponse, error)
-	// Also gives a robot its first secret.
+	// RotateRobot issues a new secret. It also issues a robot's first secret.
 	RotateRobot(context.Context, *v1.RotateRobotRequest) (*v1.RotateRobotResponse, error)
-	// Takes the robot out of all rules, groups and protections, and forgets its secrets.
+	// RemoveRobot removes the robot from all rules, groups and protections, and deletes its secrets.
 	RemoveRobot(context.Context, *v1.RemoveRobotRequest) (*v1.RemoveRobotResponse, error)
 	ListRobots(context.Context, *v1.ListRobotsRequest) (*v1.ListRobotsResponse, error)
 	CreateToken(context.Context, *v1.CreateTokenRequest) (*v1.CreateTokenResponse, error)
@@ -410,7 +411,8 @@ type AccessServiceHandler interface {
 	RevokeSecret(context.Context, *v1.RevokeSecretRequest) (*v1.RevokeSecretResponse, error)
 	ListUsers(context.Context, *v1.ListUsersRequest) (*v1.ListUsersResponse, error)
 	DisableSubject(context.Context, *v1.DisableSubjectRequest) (*v1.DisableSubjectResponse, error)
-	// Frees the name of a user who is known elsewhere, and removes their tokens. They may log in anew.
+	// ForgetUser releases the name of a user of an external identity provider, and deletes the user's tokens. The user may
+	// log in again.
 	ForgetUser(context.Context, *v1.ForgetUserRequest) (*v1.ForgetUserResponse, error)
 }
 

@@ -39,7 +39,8 @@ const (
 
 // AdoptServiceClient is a client for the pontoon.admin.v1.AdoptService service.
 type AdoptServiceClient interface {
-	// Makes one pass, which writes what has changed there since the last. It can be repeated, also after it was cut.
+	// Adopt runs one import pass, which applies the changes made in the source since the previous pass. It can be repeated,
+	// also after an interruption.
 	Adopt(context.Context, *v1.AdoptRequest) (*connect.ServerStreamForClient[v1.AdoptResponse], error)
 }
 
@@ -75,7 +76,8 @@ func (c *adoptServiceClient) Adopt(ctx context.Context, req *v1.AdoptRequest) (*
 
 // AdoptServiceHandler is an implementation of the pontoon.admin.v1.AdoptService service.
 type AdoptServiceHandler interface {
-	// Makes one pass, which writes what has changed there since the last. It can be repeated, also after it was cut.
+	// Adopt runs one import pass, which applies the changes made in the source since the previous pass. It can be repeated,
+	// also after an interruption.
 	Adopt(context.Context, *v1.AdoptRequest, *connect.ServerStream[v1.AdoptResponse]) error
 }
 

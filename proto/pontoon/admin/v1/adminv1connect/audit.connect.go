@@ -49,9 +49,9 @@ const (
 
 // AuditServiceClient is a client for the pontoon.admin.v1.AuditService service.
 type AuditServiceClient interface {
-	// SearchAudit streams what matches, oldest first, and each change once.
+	// SearchAudit streams the matching records, oldest first. Each change appears only once.
 	SearchAudit(context.Context, *v1.SearchAuditRequest) (*connect.ServerStreamForClient[v1.SearchAuditResponse], error)
-	// VerifyAudit looks for lines that are missing, edited or out of order.
+	// VerifyAudit checks for missing, edited and reordered lines.
 	VerifyAudit(context.Context, *v1.VerifyAuditRequest) (*connect.ServerStreamForClient[v1.VerifyAuditResponse], error)
 	GetAuditRetention(context.Context, *v1.GetAuditRetentionRequest) (*v1.GetAuditRetentionResponse, error)
 	SetAuditRetention(context.Context, *v1.SetAuditRetentionRequest) (*v1.SetAuditRetentionResponse, error)
@@ -133,9 +133,9 @@ func (c *auditServiceClient) SetAuditRetention(ctx context.Context, req *v1.SetA
 
 // AuditServiceHandler is an implementation of the pontoon.admin.v1.AuditService service.
 type AuditServiceHandler interface {
-	// SearchAudit streams what matches, oldest first, and each change once.
+	// SearchAudit streams the matching records, oldest first. Each change appears only once.
 	SearchAudit(context.Context, *v1.SearchAuditRequest, *connect.ServerStream[v1.SearchAuditResponse]) error
-	// VerifyAudit looks for lines that are missing, edited or out of order.
+	// VerifyAudit checks for missing, edited and reordered lines.
 	VerifyAudit(context.Context, *v1.VerifyAuditRequest, *connect.ServerStream[v1.VerifyAuditResponse]) error
 	GetAuditRetention(context.Context, *v1.GetAuditRetentionRequest) (*v1.GetAuditRetentionResponse, error)
 	SetAuditRetention(context.Context, *v1.SetAuditRetentionRequest) (*v1.SetAuditRetentionResponse, error)

@@ -43,9 +43,10 @@ const (
 
 // BrowseServiceClient is a client for the pontoon.admin.v1.BrowseService service.
 type BrowseServiceClient interface {
-	// The projects in which the caller may list a repository. Paged as the lists of RepositoryService.
+	// ListProjects lists the projects in which the caller may list at least one repository. Paging works as in
+	// RepositoryService.
 	ListProjects(context.Context, *v1.ListProjectsRequest) (*v1.ListProjectsResponse, error)
-	// It needs the right to pull, and counts as no pull.
+	// DescribeImage requires the pull permission, but is not counted as a pull.
 	DescribeImage(context.Context, *v1.DescribeImageRequest) (*v1.DescribeImageResponse, error)
 }
 
@@ -103,9 +104,10 @@ func (c *browseServiceClient) DescribeImage(ctx context.Context, req *v1.Describ
 
 // BrowseServiceHandler is an implementation of the pontoon.admin.v1.BrowseService service.
 type BrowseServiceHandler interface {
-	// The projects in which the caller may list a repository. Paged as the lists of RepositoryService.
+	// ListProjects lists the projects in which the caller may list at least one repository. Paging works as in
+	// RepositoryService.
 	ListProjects(context.Context, *v1.ListProjectsRequest) (*v1.ListProjectsResponse, error)
-	// It needs the right to pull, and counts as no pull.
+	// DescribeImage requires the pull permission, but is not counted as a pull.
 	DescribeImage(context.Context, *v1.DescribeImageRequest) (*v1.DescribeImageResponse, error)
 }
 

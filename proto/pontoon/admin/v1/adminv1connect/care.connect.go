@@ -46,13 +46,13 @@ const (
 
 // CareServiceClient is a client for the pontoon.admin.v1.CareService service.
 type CareServiceClient interface {
-	// The freezes that are around or within what the caller may list.
+	// ListFreezes lists the freezes whose patterns contain, or are contained in, the repositories that the caller may list.
 	ListFreezes(context.Context, *v1.ListFreezesRequest) (*v1.ListFreezesResponse, error)
-	// Makes, replaces or ends the freeze of a pattern.
+	// SetFreeze creates, replaces or deletes the freeze of a pattern.
 	SetFreeze(context.Context, *v1.SetFreezeRequest) (*v1.SetFreezeResponse, error)
-	// Counts bytes at one index, as if there were only the repositories that the caller may pull from.
+	// MeasureSpace computes disk usage at one log index, considering only the repositories that the caller may pull from.
 	MeasureSpace(context.Context, *v1.MeasureSpaceRequest) (*connect.ServerStreamForClient[v1.MeasureSpaceResponse], error)
-	// Gives an image a tag in another repository, with its platforms and all that is attached to them. It can be repeated.
+	// Promote tags an image in another repository, and copies its platforms and all attachments. It is idempotent.
 	Promote(context.Context, *v1.PromoteRequest) (*v1.PromoteResponse, error)
 }
 
@@ -137,13 +137,13 @@ func (c *careServiceClient) Promote(ctx context.Context, req *v1.PromoteRequest)
 
 // CareServiceHandler is an implementation of the pontoon.admin.v1.CareService service.
 type CareServiceHandler interface {
-	// The freezes that are around or within what the caller may list.
+	// ListFreezes lists the freezes whose patterns contain, or are contained in, the repositories that the caller may list.
 	ListFreezes(context.Context, *v1.ListFreezesRequest) (*v1.ListFreezesResponse, error)
-	// Makes, replaces or ends the freeze of a pattern.
+	// SetFreeze creates, replaces or deletes the freeze of a pattern.
 	SetFreeze(context.Context, *v1.SetFreezeRequest) (*v1.SetFreezeResponse, error)
-	// Counts bytes at one index, as if there were only the repositories that the caller may pull from.
+	// MeasureSpace computes disk usage at one log index, considering only the repositories that the caller may pull from.
 	MeasureSpace(context.Context, *v1.MeasureSpaceRequest, *connect.ServerStream[v1.MeasureSpaceResponse]) error
-	// Gives an image a tag in another repository, with its platforms and all that is attached to them. It can be repeated.
+	// Promote tags an image in another repository, and copies its platforms and all attachments. It is idempotent.
 	Promote(context.Context, *v1.PromoteRequest) (*v1.PromoteResponse, error)
 }
 

@@ -40,7 +40,8 @@ const (
 
 // CertificateServiceClient is a client for the pontoon.admin.v1.CertificateService service.
 type CertificateServiceClient interface {
-	// RenewCertificate has the leader order one now. It does not wait for it: GetStatus tells how that went.
+	// RenewCertificate makes the leader order a certificate now. It does not wait for the order; GetStatus reports the
+	// result.
 	RenewCertificate(context.Context, *v1.RenewCertificateRequest) (*v1.RenewCertificateResponse, error)
 }
 
@@ -81,7 +82,8 @@ func (c *certificateServiceClient) RenewCertificate(ctx context.Context, req *v1
 // CertificateServiceHandler is an implementation of the pontoon.admin.v1.CertificateService
 // service.
 type CertificateServiceHandler interface {
-	// RenewCertificate has the leader order one now. It does not wait for it: GetStatus tells how that went.
+	// RenewCertificate makes the leader order a certificate now. It does not wait for the order; GetStatus reports the
+	// result.
 	RenewCertificate(context.Context, *v1.RenewCertificateRequest) (*v1.RenewCertificateResponse, error)
 }
 

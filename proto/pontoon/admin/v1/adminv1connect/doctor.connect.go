@@ -39,8 +39,8 @@ const (
 
 // DoctorServiceClient is a client for the pontoon.admin.v1.DoctorService service.
 type DoctorServiceClient interface {
-	// Examine has every member examine itself, and compares them. It answers within 15 s. Each member writes a few bytes to its
-	// disk and to the store, and removes them.
+	// Examine runs the checks on every member and compares the results. It returns within 15 s. Each member writes a few
+	// bytes to its disk and to the store, and then deletes them.
 	Examine(context.Context, *v1.ExamineRequest) (*v1.ExamineResponse, error)
 }
 
@@ -80,8 +80,8 @@ func (c *doctorServiceClient) Examine(ctx context.Context, req *v1.ExamineReques
 
 // DoctorServiceHandler is an implementation of the pontoon.admin.v1.DoctorService service.
 type DoctorServiceHandler interface {
-	// Examine has every member examine itself, and compares them. It answers within 15 s. Each member writes a few bytes to its
-	// disk and to the store, and removes them.
+	// Examine runs the checks on every member and compares the results. It returns within 15 s. Each member writes a few
+	// bytes to its disk and to the store, and then deletes them.
 	Examine(context.Context, *v1.ExamineRequest) (*v1.ExamineResponse, error)
 }
 

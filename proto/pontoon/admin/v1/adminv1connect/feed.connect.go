@@ -39,8 +39,8 @@ const (
 
 // FeedServiceClient is a client for the pontoon.admin.v1.FeedService service.
 type FeedServiceClient interface {
-	// Each event is of a repository that the caller may pull from when it is sent. After UNAVAILABLE, DEADLINE_EXCEEDED or a broken
-	// connection, call any node again with the last cursor.
+	// WatchEvents sends only events of repositories that the caller may pull from at the time of sending. After
+	// UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, call any node again with the last cursor.
 	WatchEvents(context.Context, *v1.WatchEventsRequest) (*connect.ServerStreamForClient[v1.WatchEventsResponse], error)
 }
 
@@ -77,8 +77,8 @@ func (c *feedServiceClient) WatchEvents(ctx context.Context, req *v1.WatchEvents
 
 // FeedServiceHandler is an implementation of the pontoon.admin.v1.FeedService service.
 type FeedServiceHandler interface {
-	// Each event is of a repository that the caller may pull from when it is sent. After UNAVAILABLE, DEADLINE_EXCEEDED or a broken
-	// connection, call any node again with the last cursor.
+	// WatchEvents sends only events of repositories that the caller may pull from at the time of sending. After
+	// UNAVAILABLE, DEADLINE_EXCEEDED or a broken connection, call any node again with the last cursor.
 	WatchEvents(context.Context, *v1.WatchEventsRequest, *connect.ServerStream[v1.WatchEventsResponse]) error
 }
 

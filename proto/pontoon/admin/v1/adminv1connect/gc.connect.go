@@ -58,21 +58,21 @@ const (
 
 // CollectionServiceClient is a client for the pontoon.admin.v1.CollectionService service.
 type CollectionServiceClient interface {
-	// GetCollection says how collection stands: cycles, the owner mark, the bucket's settings.
+	// GetCollection returns the status of garbage collection: cycles, the ownership marker and the bucket's settings.
 	GetCollection(context.Context, *v1.GetCollectionRequest) (*v1.GetCollectionResponse, error)
-	// ListCycles lists the cycles that ended, the last first.
+	// ListCycles lists the finished cycles, newest first.
 	ListCycles(context.Context, *v1.ListCyclesRequest) (*v1.ListCyclesResponse, error)
-	// RunCycle asks the leader for a cycle, and tells how it goes until it has ended, if the caller waits. Who
-	// hangs up changes nothing: the cycle goes on.
+	// RunCycle requests a cycle from the leader. If the caller waits, it streams progress until the cycle ends. The cycle
+	// continues if the caller disconnects.
 	RunCycle(context.Context, *v1.RunCycleRequest) (*connect.ServerStreamForClient[v1.RunCycleResponse], error)
-	// PlanCycle lists what a cycle would take now, and changes nothing. The last message is the sum.
+	// PlanCycle lists what a cycle would delete now, without changing anything. The last message has the totals.
 	PlanCycle(context.Context, *v1.PlanCycleRequest) (*connect.ServerStreamForClient[v1.PlanCycleResponse], error)
-	// GiveUpRestore retires the backups of a time before the given one, so that what they alone protect may be deleted.
+	// GiveUpRestore expires the backups older than the given time, so that blobs that only they protect can be deleted.
 	GiveUpRestore(context.Context, *v1.GiveUpRestoreRequest) (*v1.GiveUpRestoreResponse, error)
-	// VerifyStore computes anew who needs what, from the manifests alone, and compares it with the rows, the counters and
-	// the store. The last message is the sum.
+	// VerifyStore recomputes all references from the manifests, and compares them with the metadata rows, the counters and
+	// the store. The last message has the totals.
 	VerifyStore(context.Context, *v1.VerifyStoreRequest) (*connect.ServerStreamForClient[v1.VerifyStoreResponse], error)
-	// AdoptStore takes the owner mark of the store, so that this cluster may delete from it. The last message is the adoption.
+	// AdoptStore takes ownership of the store, so that this cluster may delete from it. The last message has the result.
 	AdoptStore(context.Context, *v1.AdoptStoreRequest) (*connect.ServerStreamForClient[v1.AdoptStoreResponse], error)
 }
 
@@ -195,21 +195,21 @@ func (c *collectionServiceClient) AdoptStore(ctx context.Context, req *v1.AdoptS
 
 // CollectionServiceHandler is an implementation of the pontoon.admin.v1.CollectionService service.
 type CollectionServiceHandler interface {
-	// GetCollection says how collection stands: cycles, the owner mark, the bucket's settings.
+	// GetCollection returns the status of garbage collection: cycles, the ownership marker and the bucket's settings.
 	GetCollection(context.Context, *v1.GetCollectionRequest) (*v1.GetCollectionResponse, error)
-	// ListCycles lists the cycles that ended, the last first.
+	// ListCycles lists the finished cycles, newest first.
 	ListCycles(context.Context, *v1.ListCyclesRequest) (*v1.ListCyclesResponse, error)
-	// RunCycle asks the leader for a cycle, and tells how it goes until it has ended, if the caller waits. Who
-	// hangs up changes nothing: the cycle goes on.
+	// RunCycle requests a cycle from the leader. If the caller waits, it streams progress until the cycle ends. The cycle
+	// continues if the caller disconnects.
 	RunCycle(context.Context, *v1.RunCycleRequest, *connect.ServerStream[v1.RunCycleResponse]) error
-	// PlanCycle lists what a cycle would take now, and changes nothing. The last message is the sum.
+	// PlanCycle lists what a cycle would delete now, without changing anything. The last message has the totals.
 	PlanCycle(context.Context, *v1.PlanCycleRequest, *connect.ServerStream[v1.PlanCycleResponse]) error
-	// GiveUpRestore retires the backups of a time before the given one, so that what they alone protect may be deleted.
+	// GiveUpRestore expires the backups older than the given time, so that blobs that only they protect can be deleted.
 	GiveUpRestore(context.Context, *v1.GiveUpRestoreRequest) (*v1.GiveUpRestoreResponse, error)
-	// VerifyStore computes anew who needs what, from the manifests alone, and compares it with the rows, the counters and
-	// the store. The last message is the sum.
+	// VerifyStore recomputes all references from the manifests, and compares them with the metadata rows, the counters and
+	// the store. The last message has the totals.
 	VerifyStore(context.Context, *v1.VerifyStoreRequest, *connect.ServerStream[v1.VerifyStoreResponse]) error
-	// AdoptStore takes the owner mark of the store, so that this cluster may delete from it. The last message is the adoption.
+	// AdoptStore takes ownership of the store, so that this cluster may delete from it. The last message has the result.
 	AdoptStore(context.Context, *v1.AdoptStoreRequest, *connect.ServerStream[v1.AdoptStoreResponse]) error
 }
 

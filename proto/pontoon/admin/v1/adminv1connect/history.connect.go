@@ -48,13 +48,13 @@ const (
 
 // HistoryServiceClient is a client for the pontoon.admin.v1.HistoryService service.
 type HistoryServiceClient interface {
-	// Newest first, beginning with what the tag names now.
+	// ListHistory lists the values of a tag, newest first, starting with the current value.
 	ListHistory(context.Context, *v1.ListHistoryRequest) (*v1.ListHistoryResponse, error)
-	// What is within its window, by repository and tag.
+	// ListTrash lists the values that are still in the trash, ordered by repository and tag.
 	ListTrash(context.Context, *v1.ListTrashRequest) (*connect.ServerStreamForClient[v1.ListTrashResponse], error)
-	// Each tag comes back whole or not at all. A call that was cut may be repeated.
+	// Restore restores each tag completely or not at all. An interrupted call can be repeated.
 	Restore(context.Context, *v1.RestoreRequest) (*connect.ServerStreamForClient[v1.RestoreResponse], error)
-	// Ends windows now. There is no way back but a restore of the cluster.
+	// EmptyTrash deletes values from the trash immediately. Only a restore of the whole cluster can undo it.
 	EmptyTrash(context.Context, *v1.EmptyTrashRequest) (*v1.EmptyTrashResponse, error)
 }
 
@@ -135,13 +135,13 @@ func (c *historyServiceClient) EmptyTrash(ctx context.Context, req *v1.EmptyTras
 
 // HistoryServiceHandler is an implementation of the pontoon.admin.v1.HistoryService service.
 type HistoryServiceHandler interface {
-	// Newest first, beginning with what the tag names now.
+	// ListHistory lists the values of a tag, newest first, starting with the current value.
 	ListHistory(context.Context, *v1.ListHistoryRequest) (*v1.ListHistoryResponse, error)
-	// What is within its window, by repository and tag.
+	// ListTrash lists the values that are still in the trash, ordered by repository and tag.
 	ListTrash(context.Context, *v1.ListTrashRequest, *connect.ServerStream[v1.ListTrashResponse]) error
-	// Each tag comes back whole or not at all. A call that was cut may be repeated.
+	// Restore restores each tag completely or not at all. An interrupted call can be repeated.
 	Restore(context.Context, *v1.RestoreRequest, *connect.ServerStream[v1.RestoreResponse]) error
-	// Ends windows now. There is no way back but a restore of the cluster.
+	// EmptyTrash deletes values from the trash immediately. Only a restore of the whole cluster can undo it.
 	EmptyTrash(context.Context, *v1.EmptyTrashRequest) (*v1.EmptyTrashResponse, error)
 }
 

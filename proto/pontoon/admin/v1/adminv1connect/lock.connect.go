@@ -45,9 +45,9 @@ const (
 
 // LockServiceClient is a client for the pontoon.admin.v1.LockService service.
 type LockServiceClient interface {
-	// Answers ABORTED at once while somebody else holds it; the caller decides whether to try again.
+	// AcquireLock returns ABORTED immediately if the lock is held. The caller decides whether to retry.
 	AcquireLock(context.Context, *v1.AcquireLockRequest) (*v1.AcquireLockResponse, error)
-	// Answers ABORTED when the token is not the lock's any more.
+	// RenewLock returns ABORTED if the token is no longer the lock's current token.
 	RenewLock(context.Context, *v1.RenewLockRequest) (*v1.RenewLockResponse, error)
 	ReleaseLock(context.Context, *v1.ReleaseLockRequest) (*v1.ReleaseLockResponse, error)
 	ListLocks(context.Context, *v1.ListLocksRequest) (*v1.ListLocksResponse, error)
@@ -138,9 +138,9 @@ func (c *lockServiceClient) ListLocks(ctx context.Context, req *v1.ListLocksRequ
 
 // LockServiceHandler is an implementation of the pontoon.admin.v1.LockService service.
 type LockServiceHandler interface {
-	// Answers ABORTED at once while somebody else holds it; the caller decides whether to try again.
+	// AcquireLock returns ABORTED immediately if the lock is held. The caller decides whether to retry.
 	AcquireLock(context.Context, *v1.AcquireLockRequest) (*v1.AcquireLockResponse, error)
-	// Answers ABORTED when the token is not the lock's any more.
+	// RenewLock returns ABORTED if the token is no longer the lock's current token.
 	RenewLock(context.Context, *v1.RenewLockRequest) (*v1.RenewLockResponse, error)
 	ReleaseLock(context.Context, *v1.ReleaseLockRequest) (*v1.ReleaseLockResponse, error)
 	ListLocks(context.Context, *v1.ListLocksRequest) (*v1.ListLocksResponse, error)

@@ -52,16 +52,16 @@ const (
 
 // MemberServiceClient is a client for the pontoon.admin.v1.MemberService service.
 type MemberServiceClient interface {
-	// ListMembers answers while there is no quorum too.
+	// ListMembers also works without a quorum.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// RemoveMember removes another node; on the node itself, use LeaveCluster.
+	// RemoveMember removes another node. To remove the responding node, use LeaveCluster.
 	RemoveMember(context.Context, *v1.RemoveMemberRequest) (*v1.RemoveMemberResponse, error)
-	// LeaveCluster lets the asked node drain, hand over, leave and stop. It answers once the node is no
-	// member any more; a caller that does not wait so long changes nothing.
+	// LeaveCluster makes the responding node drain, transfer leadership, leave the cluster and stop. It returns when the
+	// node is no longer a member. The node leaves even if the caller disconnects.
 	LeaveCluster(context.Context, *v1.LeaveClusterRequest) (*v1.LeaveClusterResponse, error)
-	// TransferLeadership hands leadership to a voter.
+	// TransferLeadership transfers leadership to a voter.
 	TransferLeadership(context.Context, *v1.TransferLeadershipRequest) (*v1.TransferLeadershipResponse, error)
-	// FinalizeUpgrade raises the cluster's command version to what all members understand.
+	// FinalizeUpgrade raises the cluster's command version to the highest version that all members support.
 	FinalizeUpgrade(context.Context, *v1.FinalizeUpgradeRequest) (*v1.FinalizeUpgradeResponse, error)
 }
 
@@ -166,16 +166,16 @@ func (c *memberServiceClient) FinalizeUpgrade(ctx context.Context, req *v1.Final
 
 // MemberServiceHandler is an implementation of the pontoon.admin.v1.MemberService service.
 type MemberServiceHandler interface {
-	// ListMembers answers while there is no quorum too.
+	// ListMembers also works without a quorum.
 	ListMembers(context.Context, *v1.ListMembersRequest) (*v1.ListMembersResponse, error)
-	// RemoveMember removes another node; on the node itself, use LeaveCluster.
+	// RemoveMember removes another node. To remove the responding node, use LeaveCluster.
 	RemoveMember(context.Context, *v1.RemoveMemberRequest) (*v1.RemoveMemberResponse, error)
-	// LeaveCluster lets the asked node drain, hand over, leave and stop. It answers once the node is no
-	// member any more; a caller that does not wait so long changes nothing.
+	// LeaveCluster makes the responding node drain, transfer leadership, leave the cluster and stop. It returns when the
+	// node is no longer a member. The node leaves even if the caller disconnects.
 	LeaveCluster(context.Context, *v1.LeaveClusterRequest) (*v1.LeaveClusterResponse, error)
-	// TransferLeadership hands leadership to a voter.
+	// TransferLeadership transfers leadership to a voter.
 	TransferLeadership(context.Context, *v1.TransferLeadershipRequest) (*v1.TransferLeadershipResponse, error)
-	// FinalizeUpgrade raises the cluster's command version to what all members understand.
+	// FinalizeUpgrade raises the cluster's command version to the highest version that all members support.
 	FinalizeUpgrade(context.Context, *v1.FinalizeUpgradeRequest) (*v1.FinalizeUpgradeResponse, error)
 }
 

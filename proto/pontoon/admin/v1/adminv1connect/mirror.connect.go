@@ -54,11 +54,11 @@ const (
 type MirrorServiceClient interface {
 	CreateMirror(context.Context, *v1.CreateMirrorRequest) (*v1.CreateMirrorResponse, error)
 	ListMirrors(context.Context, *v1.ListMirrorsRequest) (*v1.ListMirrorsResponse, error)
-	// Asks the other side nothing, and changes no image on either.
+	// RemoveMirror does not contact the remote, and changes no image on either side.
 	RemoveMirror(context.Context, *v1.RemoveMirrorRequest) (*v1.RemoveMirrorResponse, error)
-	// Asks for a run, pauses, resumes, or forgets what has failed.
+	// SteerMirror requests a run, pauses or resumes the mirror, or clears its failures.
 	SteerMirror(context.Context, *v1.SteerMirrorRequest) (*v1.SteerMirrorResponse, error)
-	// Compares this cluster at one index with the remote, from the node that answers. It changes nothing.
+	// VerifyMirror compares this cluster at one log index with the remote, from the responding node. It changes nothing.
 	VerifyMirror(context.Context, *v1.VerifyMirrorRequest) (*connect.ServerStreamForClient[v1.VerifyMirrorResponse], error)
 }
 
@@ -161,11 +161,11 @@ func (c *mirrorServiceClient) VerifyMirror(ctx context.Context, req *v1.VerifyMi
 type MirrorServiceHandler interface {
 	CreateMirror(context.Context, *v1.CreateMirrorRequest) (*v1.CreateMirrorResponse, error)
 	ListMirrors(context.Context, *v1.ListMirrorsRequest) (*v1.ListMirrorsResponse, error)
-	// Asks the other side nothing, and changes no image on either.
+	// RemoveMirror does not contact the remote, and changes no image on either side.
 	RemoveMirror(context.Context, *v1.RemoveMirrorRequest) (*v1.RemoveMirrorResponse, error)
-	// Asks for a run, pauses, resumes, or forgets what has failed.
+	// SteerMirror requests a run, pauses or resumes the mirror, or clears its failures.
 	SteerMirror(context.Context, *v1.SteerMirrorRequest) (*v1.SteerMirrorResponse, error)
-	// Compares this cluster at one index with the remote, from the node that answers. It changes nothing.
+	// VerifyMirror compares this cluster at one log index with the remote, from the responding node. It changes nothing.
 	VerifyMirror(context.Context, *v1.VerifyMirrorRequest, *connect.ServerStream[v1.VerifyMirrorResponse]) error
 }
 

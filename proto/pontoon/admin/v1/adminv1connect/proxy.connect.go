@@ -45,11 +45,11 @@ const (
 
 // ProxyServiceClient is a client for the pontoon.admin.v1.ProxyService service.
 type ProxyServiceClient interface {
-	// Those that are within what the caller may review.
+	// ListProxies lists the caches whose repositories the caller may review.
 	ListProxies(context.Context, *v1.ListProxiesRequest) (*v1.ListProxiesResponse, error)
-	// Makes a proxy, or replaces one.
+	// SetProxy creates or replaces a cache.
 	SetProxy(context.Context, *v1.SetProxyRequest) (*v1.SetProxyResponse, error)
-	// What was fetched stays.
+	// RemoveProxy deletes a cache's configuration. The fetched content is kept.
 	RemoveProxy(context.Context, *v1.RemoveProxyRequest) (*v1.RemoveProxyResponse, error)
 }
 
@@ -122,11 +122,11 @@ func (c *proxyServiceClient) RemoveProxy(ctx context.Context, req *v1.RemoveProx
 
 // ProxyServiceHandler is an implementation of the pontoon.admin.v1.ProxyService service.
 type ProxyServiceHandler interface {
-	// Those that are within what the caller may review.
+	// ListProxies lists the caches whose repositories the caller may review.
 	ListProxies(context.Context, *v1.ListProxiesRequest) (*v1.ListProxiesResponse, error)
-	// Makes a proxy, or replaces one.
+	// SetProxy creates or replaces a cache.
 	SetProxy(context.Context, *v1.SetProxyRequest) (*v1.SetProxyResponse, error)
-	// What was fetched stays.
+	// RemoveProxy deletes a cache's configuration. The fetched content is kept.
 	RemoveProxy(context.Context, *v1.RemoveProxyRequest) (*v1.RemoveProxyResponse, error)
 }
 

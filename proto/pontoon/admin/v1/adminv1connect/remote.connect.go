@@ -52,11 +52,12 @@ const (
 // RemoteServiceClient is a client for the pontoon.admin.v1.RemoteService service.
 type RemoteServiceClient interface {
 	AddRemote(context.Context, *v1.AddRemoteRequest) (*v1.AddRemoteResponse, error)
-	// Changes what is given. With another URL or user, a remote that has a password must be given it again.
+	// ChangeRemote updates the fields that are set. If the URL or user changes, an existing password must be provided
+	// again.
 	ChangeRemote(context.Context, *v1.ChangeRemoteRequest) (*v1.ChangeRemoteResponse, error)
-	// Answers the caller's, and those that are shared.
+	// ListRemotes lists the remotes that the caller manages, and the shared remotes.
 	ListRemotes(context.Context, *v1.ListRemotesRequest) (*v1.ListRemotesResponse, error)
-	// Logs in, from the node that answers.
+	// CheckRemote logs in to the remote from the responding node.
 	CheckRemote(context.Context, *v1.CheckRemoteRequest) (*v1.CheckRemoteResponse, error)
 	RemoveRemote(context.Context, *v1.RemoveRemoteRequest) (*v1.RemoveRemoteResponse, error)
 }
@@ -163,11 +164,12 @@ func (c *remoteServiceClient) RemoveRemote(ctx context.Context, req *v1.RemoveRe
 // RemoteServiceHandler is an implementation of the pontoon.admin.v1.RemoteService service.
 type RemoteServiceHandler interface {
 	AddRemote(context.Context, *v1.AddRemoteRequest) (*v1.AddRemoteResponse, error)
-	// Changes what is given. With another URL or user, a remote that has a password must be given it again.
+	// ChangeRemote updates the fields that are set. If the URL or user changes, an existing password must be provided
+	// again.
 	ChangeRemote(context.Context, *v1.ChangeRemoteRequest) (*v1.ChangeRemoteResponse, error)
-	// Answers the caller's, and those that are shared.
+	// ListRemotes lists the remotes that the caller manages, and the shared remotes.
 	ListRemotes(context.Context, *v1.ListRemotesRequest) (*v1.ListRemotesResponse, error)
-	// Logs in, from the node that answers.
+	// CheckRemote logs in to the remote from the responding node.
 	CheckRemote(context.Context, *v1.CheckRemoteRequest) (*v1.CheckRemoteResponse, error)
 	RemoveRemote(context.Context, *v1.RemoveRemoteRequest) (*v1.RemoveRemoteResponse, error)
 }

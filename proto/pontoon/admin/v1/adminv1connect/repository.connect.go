@@ -58,11 +58,11 @@ type RepositoryServiceClient interface {
 	ListRepositories(context.Context, *v1.ListRepositoriesRequest) (*v1.ListRepositoriesResponse, error)
 	ListTags(context.Context, *v1.ListTagsRequest) (*v1.ListTagsResponse, error)
 	ListManifests(context.Context, *v1.ListManifestsRequest) (*v1.ListManifestsResponse, error)
-	// Not atomic for a large repository: the first step hides it and refuses pushes to it,
-	// and a call that was cut may be repeated.
+	// RemoveRepository is not atomic for a large repository. The first step hides the repository and denies pushes to it.
+	// An interrupted call can be repeated.
 	RemoveRepository(context.Context, *v1.RemoveRepositoryRequest) (*v1.RemoveRepositoryResponse, error)
 	RemoveTag(context.Context, *v1.RemoveTagRequest) (*v1.RemoveTagResponse, error)
-	// Removes the manifest's tags too. Refused for a child of an index in the repository.
+	// RemoveManifest also deletes the manifest's tags. It is denied if an index in the repository references the manifest.
 	RemoveManifest(context.Context, *v1.RemoveManifestRequest) (*v1.RemoveManifestResponse, error)
 }
 
@@ -188,11 +188,11 @@ type RepositoryServiceHandler interface {
 	ListRepositories(context.Context, *v1.ListRepositoriesRequest) (*v1.ListRepositoriesResponse, error)
 	ListTags(context.Context, *v1.ListTagsRequest) (*v1.ListTagsResponse, error)
 	ListManifests(context.Context, *v1.ListManifestsRequest) (*v1.ListManifestsResponse, error)
-	// Not atomic for a large repository: the first step hides it and refuses pushes to it,
-	// and a call that was cut may be repeated.
+	// RemoveRepository is not atomic for a large repository. The first step hides the repository and denies pushes to it.
+	// An interrupted call can be repeated.
 	RemoveRepository(context.Context, *v1.RemoveRepositoryRequest) (*v1.RemoveRepositoryResponse, error)
 	RemoveTag(context.Context, *v1.RemoveTagRequest) (*v1.RemoveTagResponse, error)
-	// Removes the manifest's tags too. Refused for a child of an index in the repository.
+	// RemoveManifest also deletes the manifest's tags. It is denied if an index in the repository references the manifest.
 	RemoveManifest(context.Context, *v1.RemoveManifestRequest) (*v1.RemoveManifestResponse, error)
 }
 

@@ -42,7 +42,7 @@ const (
 
 // ResumeServiceClient is a client for the pontoon.admin.v1.ResumeService service.
 type ResumeServiceClient interface {
-	// Tells what waits. It compares each mirror with its remote, which may take 20 s.
+	// GetPause lists the paused jobs. It compares each mirror with its remote, which may take 20 s.
 	GetPause(context.Context, *v1.GetPauseRequest) (*v1.GetPauseResponse, error)
 	ResumeCluster(context.Context, *v1.ResumeClusterRequest) (*v1.ResumeClusterResponse, error)
 }
@@ -100,7 +100,7 @@ func (c *resumeServiceClient) ResumeCluster(ctx context.Context, req *v1.ResumeC
 
 // ResumeServiceHandler is an implementation of the pontoon.admin.v1.ResumeService service.
 type ResumeServiceHandler interface {
-	// Tells what waits. It compares each mirror with its remote, which may take 20 s.
+	// GetPause lists the paused jobs. It compares each mirror with its remote, which may take 20 s.
 	GetPause(context.Context, *v1.GetPauseRequest) (*v1.GetPauseResponse, error)
 	ResumeCluster(context.Context, *v1.ResumeClusterRequest) (*v1.ResumeClusterResponse, error)
 }

@@ -61,13 +61,14 @@ const (
 
 // RetentionServiceClient is a client for the pontoon.admin.v1.RetentionService service.
 type RetentionServiceClient interface {
-	// The rules and runs whose repositories the caller reviews.
+	// GetRetention returns the rules and runs for the repositories that the caller may review.
 	GetRetention(context.Context, *v1.GetRetentionRequest) (*v1.GetRetentionResponse, error)
-	// Replaces the rules whose repositories the caller administers.
+	// SetRetention replaces the rules for the repositories that the caller administers.
 	SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error)
-	// Judges each tag of the repositories that a rule names, and changes nothing.
+	// PlanRetention evaluates each tag of the repositories that match a rule, without changing anything.
 	PlanRetention(context.Context, *v1.PlanRetentionRequest) (*connect.ServerStreamForClient[v1.PlanRetentionResponse], error)
-	// Removes those tags of a plan that the present rules remove too, at the plan's digest and revision.
+	// ApplyRetention deletes the tags of a plan that the current rules would also delete, if they still have the plan's
+	// digest and revision.
 	ApplyRetention(context.Context, *v1.ApplyRetentionRequest) (*v1.ApplyRetentionResponse, error)
 }
 
@@ -152,13 +153,14 @@ func (c *retentionServiceClient) ApplyRetention(ctx context.Context, req *v1.App
 
 // RetentionServiceHandler is an implementation of the pontoon.admin.v1.RetentionService service.
 type RetentionServiceHandler interface {
-	// The rules and runs whose repositories the caller reviews.
+	// GetRetention returns the rules and runs for the repositories that the caller may review.
 	GetRetention(context.Context, *v1.GetRetentionRequest) (*v1.GetRetentionResponse, error)
-	// Replaces the rules whose repositories the caller administers.
+	// SetRetention replaces the rules for the repositories that the caller administers.
 	SetRetention(context.Context, *v1.SetRetentionRequest) (*v1.SetRetentionResponse, error)
-	// Judges each tag of the repositories that a rule names, and changes nothing.
+	// PlanRetention evaluates each tag of the repositories that match a rule, without changing anything.
 	PlanRetention(context.Context, *v1.PlanRetentionRequest, *connect.ServerStream[v1.PlanRetentionResponse]) error
-	// Removes those tags of a plan that the present rules remove too, at the plan's digest and revision.
+	// ApplyRetention deletes the tags of a plan that the current rules would also delete, if they still have the plan's
+	// digest and revision.
 	ApplyRetention(context.Context, *v1.ApplyRetentionRequest) (*v1.ApplyRetentionResponse, error)
 }
 
@@ -231,7 +233,8 @@ func (UnimplementedRetentionServiceHandler) ApplyRetention(context.Context, *v1.
 
 // QuotaServiceClient is a client for the pontoon.admin.v1.QuotaService service.
 type QuotaServiceClient interface {
-	// The projects that have content or a quota, and all of whose repositories the caller may list.
+	// ListQuotas lists the projects that have content or a quota. The caller must be allowed to list all repositories of a
+	// project.
 	ListQuotas(context.Context, *v1.ListQuotasRequest) (*v1.ListQuotasResponse, error)
 	SetQuota(context.Context, *v1.SetQuotaRequest) (*v1.SetQuotaResponse, error)
 }
@@ -289,7 +292,8 @@ func (c *quotaServiceClient) SetQuota(ctx context.Context, req *v1.SetQuotaReque
 
 // QuotaServiceHandler is an implementation of the pontoon.admin.v1.QuotaService service.
 type QuotaServiceHandler interface {
-	// The projects that have content or a quota, and all of whose repositories the caller may list.
+	// ListQuotas lists the projects that have content or a quota. The caller must be allowed to list all repositories of a
+	// project.
 	ListQuotas(context.Context, *v1.ListQuotasRequest) (*v1.ListQuotasResponse, error)
 	SetQuota(context.Context, *v1.SetQuotaRequest) (*v1.SetQuotaResponse, error)
 }

@@ -52,17 +52,17 @@ const (
 
 // SnapshotServiceClient is a client for the pontoon.admin.v1.SnapshotService service.
 type SnapshotServiceClient interface {
-	// SaveSnapshot asks the leader for a snapshot in the configured place, and tells how it goes until it is complete. Who hangs up
-	// changes nothing: the leader goes on.
+	// SaveSnapshot asks the leader to write a snapshot to the configured location, and streams progress until it is
+	// complete. The leader continues if the caller disconnects.
 	SaveSnapshot(context.Context, *v1.SaveSnapshotRequest) (*connect.ServerStreamForClient[v1.SaveSnapshotResponse], error)
-	// ReadSnapshot writes the state of now to the caller, as the bytes of one file. The last message says what was
-	// written; who has it safe calls CompleteSnapshot. Who hangs up gives the snapshot up.
+	// ReadSnapshot streams a snapshot of the current state as one file. The last message describes the file. After storing
+	// the file durably, the caller must call CompleteSnapshot. The snapshot is abandoned if the caller disconnects.
 	ReadSnapshot(context.Context, *v1.ReadSnapshotRequest) (*connect.ServerStreamForClient[v1.ReadSnapshotResponse], error)
-	// CompleteSnapshot says that the file of ReadSnapshot was read back and is whole.
+	// CompleteSnapshot confirms that the file from ReadSnapshot was read back and is complete.
 	CompleteSnapshot(context.Context, *v1.CompleteSnapshotRequest) (*v1.CompleteSnapshotResponse, error)
-	// ListSnapshots lists those that the ledger knows, the oldest first.
+	// ListSnapshots lists the snapshots recorded in the metadata, oldest first.
 	ListSnapshots(context.Context, *v1.ListSnapshotsRequest) (*v1.ListSnapshotsResponse, error)
-	// RetireSnapshot gives a snapshot up: what it alone protects may be deleted, and its objects are.
+	// RetireSnapshot expires a snapshot. Its objects are deleted, and blobs that only it protects may be deleted.
 	RetireSnapshot(context.Context, *v1.RetireSnapshotRequest) (*v1.RetireSnapshotResponse, error)
 }
 
@@ -159,17 +159,17 @@ func (c *snapshotServiceClient) RetireSnapshot(ctx context.Context, req *v1.Reti
 
 // SnapshotServiceHandler is an implementation of the pontoon.admin.v1.SnapshotService service.
 type SnapshotServiceHandler interface {
-	// SaveSnapshot asks the leader for a snapshot in the configured place, and tells how it goes until it is complete. Who hangs up
-	// changes nothing: the leader goes on.
+	// SaveSnapshot asks the leader to write a snapshot to the configured location, and streams progress until it is
+	// complete. The leader continues if the caller disconnects.
 	SaveSnapshot(context.Context, *v1.SaveSnapshotRequest, *connect.ServerStream[v1.SaveSnapshotResponse]) error
-	// ReadSnapshot writes the state of now to the caller, as the bytes of one file. The last message says what was
-	// written; who has it safe calls CompleteSnapshot. Who hangs up gives the snapshot up.
+	// ReadSnapshot streams a snapshot of the current state as one file. The last message describes the file. After storing
+	// the file durably, the caller must call CompleteSnapshot. The snapshot is abandoned if the caller disconnects.
 	ReadSnapshot(context.Context, *v1.ReadSnapshotRequest, *connect.ServerStream[v1.ReadSnapshotResponse]) error
-	// CompleteSnapshot says that the file of ReadSnapshot was read back and is whole.
+	// CompleteSnapshot confirms that the file from ReadSnapshot was read back and is complete.
 	CompleteSnapshot(context.Context, *v1.CompleteSnapshotRequest) (*v1.CompleteSnapshotResponse, error)
-	// ListSnapshots lists those that the ledger knows, the oldest first.
+	// ListSnapshots lists the snapshots recorded in the metadata, oldest first.
 	ListSnapshots(context.Context, *v1.ListSnapshotsRequest) (*v1.ListSnapshotsResponse, error)
-	// RetireSnapshot gives a snapshot up: what it alone protects may be deleted, and its objects are.
+	// RetireSnapshot expires a snapshot. Its objects are deleted, and blobs that only it protects may be deleted.
 	RetireSnapshot(context.Context, *v1.RetireSnapshotRequest) (*v1.RetireSnapshotResponse, error)
 }
 

@@ -43,9 +43,9 @@ const (
 
 // OldStoreServiceClient is a client for the pontoon.admin.v1.OldStoreService service.
 type OldStoreServiceClient interface {
-	// ListOldStores asks every node whether it can read them.
+	// ListOldStores lists the legacy stores, and checks that every node can read them.
 	ListOldStores(context.Context, *v1.ListOldStoresRequest) (*v1.ListOldStoresResponse, error)
-	// DecideOldStore may be repeated.
+	// DecideOldStore starts or stops the migration of a store, or decommissions it. It is idempotent.
 	DecideOldStore(context.Context, *v1.DecideOldStoreRequest) (*v1.DecideOldStoreResponse, error)
 }
 
@@ -102,9 +102,9 @@ func (c *oldStoreServiceClient) DecideOldStore(ctx context.Context, req *v1.Deci
 
 // OldStoreServiceHandler is an implementation of the pontoon.admin.v1.OldStoreService service.
 type OldStoreServiceHandler interface {
-	// ListOldStores asks every node whether it can read them.
+	// ListOldStores lists the legacy stores, and checks that every node can read them.
 	ListOldStores(context.Context, *v1.ListOldStoresRequest) (*v1.ListOldStoresResponse, error)
-	// DecideOldStore may be repeated.
+	// DecideOldStore starts or stops the migration of a store, or decommissions it. It is idempotent.
 	DecideOldStore(context.Context, *v1.DecideOldStoreRequest) (*v1.DecideOldStoreResponse, error)
 }
 

@@ -39,7 +39,7 @@ const (
 
 // UsageServiceClient is a client for the pontoon.admin.v1.UsageService service.
 type UsageServiceClient interface {
-	// Needs list on PROJECT/**, and without a project review on **.
+	// GetUsage requires the list permission on PROJECT/**, or the review permission on ** if no project is given.
 	GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error)
 }
 
@@ -80,7 +80,7 @@ func (c *usageServiceClient) GetUsage(ctx context.Context, req *v1.GetUsageReque
 
 // UsageServiceHandler is an implementation of the pontoon.admin.v1.UsageService service.
 type UsageServiceHandler interface {
-	// Needs list on PROJECT/**, and without a project review on **.
+	// GetUsage requires the list permission on PROJECT/**, or the review permission on ** if no project is given.
 	GetUsage(context.Context, *v1.GetUsageRequest) (*v1.GetUsageResponse, error)
 }
 

@@ -60,10 +60,12 @@ const (
 type VerdictServiceClient interface {
 	GetVerdictPolicy(context.Context, *v1.GetVerdictPolicyRequest) (*v1.GetVerdictPolicyResponse, error)
 	SetVerdictPolicy(context.Context, *v1.SetVerdictPolicyRequest) (*v1.SetVerdictPolicyResponse, error)
-	// The tags of the repositories that the caller may pull from, by name, without those of signatures.
+	// ListVerdicts lists the tags of the repositories that the caller may pull from, ordered by name. Signature tags are
+	// omitted.
 	ListVerdicts(context.Context, *v1.ListVerdictsRequest) (*v1.ListVerdictsResponse, error)
 	ExplainVerdict(context.Context, *v1.ExplainVerdictRequest) (*v1.ExplainVerdictResponse, error)
-	// The exemptions that have not ended and the revocations, around or within what the caller may pull from.
+	// ListExceptions lists the unexpired exemptions and the revocations whose patterns contain, or are contained in, the
+	// repositories that the caller may pull from.
 	ListExceptions(context.Context, *v1.ListExceptionsRequest) (*v1.ListExceptionsResponse, error)
 	SetExemption(context.Context, *v1.SetExemptionRequest) (*v1.SetExemptionResponse, error)
 	SetRevocation(context.Context, *v1.SetRevocationRequest) (*v1.SetRevocationResponse, error)
@@ -207,10 +209,12 @@ func (c *verdictServiceClient) SetRevocation(ctx context.Context, req *v1.SetRev
 type VerdictServiceHandler interface {
 	GetVerdictPolicy(context.Context, *v1.GetVerdictPolicyRequest) (*v1.GetVerdictPolicyResponse, error)
 	SetVerdictPolicy(context.Context, *v1.SetVerdictPolicyRequest) (*v1.SetVerdictPolicyResponse, error)
-	// The tags of the repositories that the caller may pull from, by name, without those of signatures.
+	// ListVerdicts lists the tags of the repositories that the caller may pull from, ordered by name. Signature tags are
+	// omitted.
 	ListVerdicts(context.Context, *v1.ListVerdictsRequest) (*v1.ListVerdictsResponse, error)
 	ExplainVerdict(context.Context, *v1.ExplainVerdictRequest) (*v1.ExplainVerdictResponse, error)
-	// The exemptions that have not ended and the revocations, around or within what the caller may pull from.
+	// ListExceptions lists the unexpired exemptions and the revocations whose patterns contain, or are contained in, the
+	// repositories that the caller may pull from.
 	ListExceptions(context.Context, *v1.ListExceptionsRequest) (*v1.ListExceptionsResponse, error)
 	SetExemption(context.Context, *v1.SetExemptionRequest) (*v1.SetExemptionResponse, error)
 	SetRevocation(context.Context, *v1.SetRevocationRequest) (*v1.SetRevocationResponse, error)

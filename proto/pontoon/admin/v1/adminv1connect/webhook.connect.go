@@ -55,9 +55,9 @@ type WebhookServiceClient interface {
 	CreateWebhook(context.Context, *v1.CreateWebhookRequest) (*v1.CreateWebhookResponse, error)
 	ListWebhooks(context.Context, *v1.ListWebhooksRequest) (*v1.ListWebhooksResponse, error)
 	RemoveWebhook(context.Context, *v1.RemoveWebhookRequest) (*v1.RemoveWebhookResponse, error)
-	// Sends a request that names no image, from the node that answers.
+	// TestWebhook sends a test request without an image, from the responding node.
 	TestWebhook(context.Context, *v1.TestWebhookRequest) (*v1.TestWebhookResponse, error)
-	// Has the leader try once more what was set aside.
+	// ResendEvents makes the leader retry dead-lettered events once.
 	ResendEvents(context.Context, *v1.ResendEventsRequest) (*v1.ResendEventsResponse, error)
 }
 
@@ -165,9 +165,9 @@ type WebhookServiceHandler interface {
 	CreateWebhook(context.Context, *v1.CreateWebhookRequest) (*v1.CreateWebhookResponse, error)
 	ListWebhooks(context.Context, *v1.ListWebhooksRequest) (*v1.ListWebhooksResponse, error)
 	RemoveWebhook(context.Context, *v1.RemoveWebhookRequest) (*v1.RemoveWebhookResponse, error)
-	// Sends a request that names no image, from the node that answers.
+	// TestWebhook sends a test request without an image, from the responding node.
 	TestWebhook(context.Context, *v1.TestWebhookRequest) (*v1.TestWebhookResponse, error)
-	// Has the leader try once more what was set aside.
+	// ResendEvents makes the leader retry dead-lettered events once.
 	ResendEvents(context.Context, *v1.ResendEventsRequest) (*v1.ResendEventsResponse, error)
 }
 
