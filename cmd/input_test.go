@@ -20,7 +20,7 @@ func TestInputAndTablesHaveOneImplementation(t *testing.T) {
 	}
 	tree := os.DirFS("..")
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {
-		if err == nil && entry.IsDir() && aside(name) {
+		if err == nil && entry.IsDir() && ignored(name) {
 			return fs.SkipDir
 		}
 		if err != nil || !strings.HasSuffix(name, ".go") || strings.HasSuffix(name, "_test.go") {
