@@ -18,6 +18,8 @@ import (
 // write, would elect that one, and be right about the majority:
 //
 //	a, b acknowledge, c is cut off ── b forgets, a is down ── b and c: "we are two of three"
+//
+//test:race
 func TestAnAcknowledgedWriteOutlivesADiskThatForgot(t *testing.T) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {

@@ -104,6 +104,8 @@ func (s *simCluster) standBy(t testing.TB) *process {
 }
 
 // TestAnAskerThatLagsBehindDoesNotReadStaleState.
+//
+//test:norace
 func TestAnAskerThatLagsBehindDoesNotReadStaleState(t *testing.T) {
 	for range 3 {
 		value, err := readOfALaggard(t)

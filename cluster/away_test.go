@@ -14,6 +14,8 @@ const atOnce = 15 * time.Second
 // TestANodeThatWasAwayForMinutesIsFoundAtOnce: whoever tried in vain all the while tries again within a second (TRANSPORT-4).
 // gRPC's own default would wait for up to two minutes more; and where appends are pipelined, Raft may never send another
 // one after some were lost, unless the leader changes (hashicorp/raft #612).
+//
+//test:norace
 func TestANodeThatWasAwayForMinutesIsFoundAtOnce(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates for long: make test has it")

@@ -63,6 +63,8 @@ func hanging(t testing.TB) (nodes []*running, logs map[string]*hangingLog, abort
 }
 
 // TestAHungDiskOfTheLeaderDoesNotHangTheCluster: the others elect and write on, and at last the process ends.
+//
+//test:race
 func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

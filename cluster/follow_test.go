@@ -69,6 +69,7 @@ func (l *listener) hears(t testing.TB, want []string) {
 	time.Sleep(time.Second) // its cursor moves
 }
 
+//test:race
 func TestAFollowerGoesOnUnderTheNextLeader(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

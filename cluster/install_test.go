@@ -118,6 +118,8 @@ func TestASnapshotThatDoesNotFitIsRefusedBeforeItFillsTheDisk(t *testing.T) {
 
 // TestTheWitnessedEntryOutlivesACompaction: a log compacted up to the state's end, with entries above it that
 // lost, accepts a leader that has nothing there. It would ask that leader for a snapshot of just that point, and need none.
+//
+//test:race
 func TestTheWitnessedEntryOutlivesACompaction(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := feed(t, ordinary)
@@ -205,6 +207,8 @@ func TestAnInstallRaisesTheTerm(t *testing.T) {
 }
 
 // TestTheTransportOutlivesRaft: calls are served by the Raft that was made anew, and views that were open go on.
+//
+//test:race
 func TestTheTransportOutlivesRaft(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := feed(t, ordinary)
@@ -391,6 +395,8 @@ func TestASnapshotThatIsOvertakenIsNotExecuted(t *testing.T) {
 }
 
 // TestWhatRaftWasAskedIsAnsweredAcrossAnInstall: Raft forgets what it has queued when it is shut down.
+//
+//test:race
 func TestWhatRaftWasAskedIsAnsweredAcrossAnInstall(t *testing.T) {
 	h := feed(t, ordinary)
 	ctx, cancel := context.WithCancel(t.Context())
@@ -411,6 +417,8 @@ func TestWhatRaftWasAskedIsAnsweredAcrossAnInstall(t *testing.T) {
 }
 
 // TestASecondSnapshotWaitsForTheFirst: one is in flight.
+//
+//test:race
 func TestASecondSnapshotWaitsForTheFirst(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var h *hand

@@ -2,6 +2,7 @@ package cluster
 
 import "testing"
 
+//test:norace
 func TestAMemberThatDoesNotAnswerKeepsNobodyFromJoining(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -240,6 +240,8 @@ func TestLeadershipGoesToNobodyWhoCouldNotTakeIt(t *testing.T) {
 }
 
 // TestWritesGoOnWhenLeadershipIsSentToTheDead: Raft takes none while it waits for who is to lead.
+//
+//test:race
 func TestWritesGoOnWhenLeadershipIsSentToTheDead(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

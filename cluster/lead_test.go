@@ -13,6 +13,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+//test:race
 func TestADutyRunsWhereTheLeaderIsAndEndsWithIt(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -52,6 +53,7 @@ func TestADutyRunsWhereTheLeaderIsAndEndsWithIt(t *testing.T) {
 	})
 }
 
+//test:race
 func TestADutyThatPanicsIsTriedAgainAndKillsNothing(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var tries atomic.Int64
@@ -77,6 +79,7 @@ func TestADutyThatPanicsIsTriedAgainAndKillsNothing(t *testing.T) {
 	})
 }
 
+//test:race
 func TestALockExcludesAndItsTokensRise(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -107,6 +110,7 @@ func TestALockExcludesAndItsTokensRise(t *testing.T) {
 	})
 }
 
+//test:race
 func TestALockIsRenewedAndDiesWithoutAQuorum(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

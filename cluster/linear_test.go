@@ -41,6 +41,8 @@ func register() porcupine.Model {
 // TestReadsAndWritesOnAnyNodeAreLinearizableWhileLeadersChange records clients
 // on all nodes while leadership is handed about and a leader is killed. A write
 // without an answer may take effect at any later time.
+//
+//test:race
 func TestReadsAndWritesOnAnyNodeAreLinearizableWhileLeadersChange(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

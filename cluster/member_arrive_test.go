@@ -79,6 +79,8 @@ func wipe(t testing.TB, nodes []*running, lost int, change func(*Config)) *runni
 
 // TestDisksAreReplacedInTurnAsReadinessSays wipes one node after the other, the leader among them, each at the moment at which
 // the last one is ready. What was written before the first is there after the last.
+//
+//test:norace
 func TestDisksAreReplacedInTurnAsReadinessSays(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -120,6 +120,7 @@ func TestFreshNodesFormExactlyOneCluster(t *testing.T) {
 // replacing makes the dead lose their votes soon; who is only slow on a busy machine is not dead.
 func replacing(_ int, c *Config) { c.DeadReplace = 4 * time.Second }
 
+//test:race
 func TestADeadVoterIsReplacedByWhoStandsByAndMayComeBack(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -250,6 +251,7 @@ func TestARenamedNodeTakesNobodysPlace(t *testing.T) {
 	})
 }
 
+//test:race
 func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -386,6 +388,8 @@ func TestANodeThatIsOnlyCutOffWasNotRemoved(t *testing.T) {
 }
 
 // TestALeaderThatIsCutOffTellsNobodyThatItWasRemoved: others may lead by now, and have let him in. It believes to lead for a lease yet.
+//
+//test:race
 func TestALeaderThatIsCutOffTellsNobodyThatItWasRemoved(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -600,6 +604,7 @@ func TestARowWithoutAMemberIsSweptUp(t *testing.T) {
 	})
 }
 
+//test:norace
 func TestAJoinWaitsForTheQuorum(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -148,6 +148,7 @@ func TestStatesOfAllNodesHaveTheSameHash(t *testing.T) {
 	})
 }
 
+//test:race
 func TestWritesGoOnWhenTheLeaderDiesAndNoneIsLost(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -249,6 +249,8 @@ func followersArePatient(s *simCluster) bool {
 }
 
 // TestWritesPauseShortlyWhenALeaderIsGone however it goes.
+//
+//test:norace
 func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

@@ -18,6 +18,8 @@ import (
 
 // TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (META-8). The commands lack all else, so who
 // may is mostly refused too, but not for their rights.
+//
+//test:norace
 func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

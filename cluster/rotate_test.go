@@ -87,6 +87,7 @@ func standBy(t testing.TB, asked *running, id string, members int) {
 	})
 }
 
+//test:race
 func TestTheSecretRotatesUnderLoadWithoutAFailedRequest(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -12,6 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+//test:norace
 func TestTheOldSecretIsNeededAsLongAsItsTokens(t *testing.T) {
 	t.Parallel()
 	for _, restarted := range []bool{false, true} {

@@ -105,6 +105,8 @@ const simMutantSeeds = 25
 
 // TestTheSimulationCatches shows that the checks see what they are for: each of
 // these nodes breaks one promise, and a few seeds must find it.
+//
+//test:norace
 func TestTheSimulationCatches(t *testing.T) {
 	for _, m := range []struct {
 		name   string

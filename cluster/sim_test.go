@@ -117,6 +117,8 @@ func (r simulation) run(t *testing.T) (report simReport) {
 	return report
 }
 
+//test:race
+//test:sim
 func TestTheClusterKeepsItsPromisesUnderSimulatedFaults(t *testing.T) {
 	seed := *simSeed
 	if seed == 0 {

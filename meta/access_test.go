@@ -242,6 +242,7 @@ func TestTheCatalogReadsOnlyTheRangesOfItsCaller(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestRevisionsAndSecretsAreBounded(t *testing.T) {
 	s := newTeller(t)
 	s.must("init version=5\nterm n=1")

@@ -10,6 +10,8 @@ import (
 
 // BenchmarkViewOfAManifestByTag is what a GET of a manifest by tag asks of the state: of one image again and again, and of more
 // than stay decoded.
+//
+//test:bench
 func BenchmarkViewOfAManifestByTag(b *testing.B) {
 	s, names := newState(b), make([]string, 10_000)
 	mustApply(b, s, entryOf(b, 1, begun()...))
@@ -32,6 +34,8 @@ func BenchmarkViewOfAManifestByTag(b *testing.B) {
 }
 
 // BenchmarkViewOfAThousandTags is one step of a list of tags, with their rows and without.
+//
+//test:bench
 func BenchmarkViewOfAThousandTags(b *testing.B) {
 	s := newState(b)
 	mustApply(b, s, entryOf(b, 1, begun()...))
@@ -54,6 +58,8 @@ func BenchmarkViewOfAThousandTags(b *testing.B) {
 }
 
 // BenchmarkApplyTagWrites applies entries of 64 manifest pushes with a tag each.
+//
+//test:bench
 func BenchmarkApplyTagWrites(b *testing.B) {
 	s := newState(b)
 	mustApply(b, s, entryOf(b, 1, begun()...))
@@ -76,6 +82,8 @@ func BenchmarkApplyTagWrites(b *testing.B) {
 
 // BenchmarkApplyPush applies what a push proposes in a new cluster: two uploads, and a manifest of these and six known layers that
 // moves a tag.
+//
+//test:bench
 func BenchmarkApplyPush(b *testing.B) {
 	store, err := kv.Open("state", kv.Options{Memory: kv.NewMemory()}) // with a node's buffers
 	if err != nil {

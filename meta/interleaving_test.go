@@ -21,6 +21,8 @@ var rules = []string{
 }
 
 // TestNothingThatCountsIsLostWhateverTheInterleaving runs many small worlds.
+//
+//test:norace
 func TestNothingThatCountsIsLostWhateverTheInterleaving(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a quarter of a minute: make test has it")
@@ -69,6 +71,8 @@ var seenAt = map[string]uint64{
 }
 
 // TestEachRuleIsNeeded leaves out one rule at a time: then some world loses what counts.
+//
+//test:norace
 func TestEachRuleIsNeeded(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes a quarter of a minute: make test has it")

@@ -71,6 +71,8 @@ func BenchmarkLinkWalk(b *testing.B) {
 }
 
 // BenchmarkParseManifest reads one image of ten layers.
+//
+//test:bench
 func BenchmarkParseManifest(b *testing.B) {
 	body := benchBody(1, layerType)
 	if !json.Valid(body) {

@@ -62,6 +62,8 @@ func crowded(t *testing.T, rng *rand.Rand) *State {
 }
 
 // TestAMarkFindsWhatEachRowAloneSays, in pages of any size.
+//
+//test:norace
 func TestAMarkFindsWhatEachRowAloneSays(t *testing.T) {
 	unneeded, untagged := 0, 0
 	for seed := range uint64(40) {

@@ -331,6 +331,8 @@ func TestARestoreThatWasCutShortIsRefused(t *testing.T) {
 }
 
 // TestAPowerCutNeverShowsHalfARestore: any prefix of its batches is the state as it was imported, one that is refused, or the new one.
+//
+//test:norace
 func TestAPowerCutNeverShowsHalfARestore(t *testing.T) {
 	w := aWorld(t, 5)
 	refused := 0

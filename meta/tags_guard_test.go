@@ -126,6 +126,8 @@ func (s *siege) changed(tag string, was, is serving) (moved, dropped bool) {
 }
 
 // TestNoInterleavingGetsRoundAProtectedTag is META-10. The exhibits guard-* each take one guard away.
+//
+//test:norace
 func TestNoInterleavingGetsRoundAProtectedTag(t *testing.T) {
 	t.Parallel()
 	for seed := range uint64(6) {
@@ -150,6 +152,7 @@ func TestNoInterleavingGetsRoundAProtectedTag(t *testing.T) {
 	}
 }
 
+//test:norace
 func TestAJudgementOfTagsIsBounded(t *testing.T) {
 	t.Parallel()
 	s := newTeller(t)

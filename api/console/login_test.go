@@ -150,6 +150,7 @@ func (s slowIssuer) Begin(context.Context, auth.Trip) (string, error) {
 	return "", auth.ErrUnavailable
 }
 
+//test:race
 func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 	issuer := slowIssuer{asked: make(chan struct{}), fail: make(chan struct{})}
 	g := newRigWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})

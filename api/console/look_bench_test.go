@@ -10,6 +10,8 @@ import (
 
 // BenchmarkTagsPage renders the list of a large repository. Its newest and its first tags each name an index of their own;
 // the others name one image for each hundred.
+//
+//test:bench
 func BenchmarkTagsPage(b *testing.B) {
 	const own = 2 * listRows
 	for _, tags := range []int{100_000, 1_000_000} {

@@ -24,6 +24,7 @@ func trashThat(do func(context.Context, *connect.ServerStream[adminv1.ListTrashR
 		}))
 }
 
+//test:race
 func TestAStreamThatIsLeftEndsItsHandlerBeforeThePageGoesOn(t *testing.T) {
 	ended := false
 	c := trashThat(func(_ context.Context, out *connect.ServerStream[adminv1.ListTrashResponse]) error {
@@ -44,6 +45,7 @@ func TestAStreamThatIsLeftEndsItsHandlerBeforeThePageGoesOn(t *testing.T) {
 	}
 }
 
+//test:race
 func TestACallEndsWithItsPage(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()

@@ -16,6 +16,8 @@ import (
 )
 
 // TestGoContainerRegistryPushesAndPulls drives the library under crane, ko and kaniko.
+//
+//test:race
 func TestGoContainerRegistryPushesAndPulls(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)

@@ -49,6 +49,8 @@ func (r *rig) revisedFrom(loc string, before uint64) uint64 {
 
 // Two nodes end one upload with other bytes of the same length. Whoever lost the upload must
 // not complete the multipart upload that the other goes on with: the length would not tell.
+//
+//test:race
 func TestAWriterThatLostItsUploadDoesNotFinishIt(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)
@@ -98,6 +100,7 @@ func TestAnUploadWhoseMultipartIsGoneStartsOver(t *testing.T) {
 	r.want(r.do("PUT", other+loc+"?digest="+sha(data[:3<<10]), nil), 201)
 }
 
+//test:race
 func TestABrokenLastPutIsRepeatedAsItWas(t *testing.T) {
 	r := newRig(t, nil)
 	_, other := r.node()

@@ -12,6 +12,8 @@ import (
 )
 
 // TestPushesOverHTTP2 repeats what depends on deadlines and interruption where they work differently.
+//
+//test:race
 func TestPushesOverHTTP2(t *testing.T) {
 	r := newRig(t, nil)
 	r.overHTTP2()

@@ -11,6 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
+//test:race
 func TestPullsAreProposedTogether(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.putManifest("a", "v", r.image("a", nil))

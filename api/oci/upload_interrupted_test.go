@@ -58,6 +58,7 @@ func (r *rig) offset(loc string, want int) {
 	}
 }
 
+//test:race
 func TestABrokenPatchIsSavedAndResumedThroughAnotherNode(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)
@@ -74,6 +75,7 @@ func TestABrokenPatchIsSavedAndResumedThroughAnotherNode(t *testing.T) {
 	})
 }
 
+//test:race
 func TestABrokenWholePutIsRepeatedFromTheBeginning(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("whole", 9000)
@@ -86,6 +88,7 @@ func TestABrokenWholePutIsRepeatedFromTheBeginning(t *testing.T) {
 	r.want(again, 201)
 }
 
+//test:race
 func TestABrokenPostLeavesNothingOpen(t *testing.T) {
 	r := newRig(t, nil)
 	cancelled := make(chan struct{})
@@ -132,6 +135,7 @@ func (r *rig) stalled(data []byte) {
 	}
 }
 
+//test:race
 func TestAStalledBodyIsSavedAndEnded(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.IdleTimeout = 500 * time.Millisecond })
 	r.stalled(content("slow", 1500))
@@ -170,6 +174,7 @@ func TestASlowBodyThatLivesIsNotCut(t *testing.T) {
 	}
 }
 
+//test:race
 func TestALaterRequestEndsTheEarlierWriter(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)

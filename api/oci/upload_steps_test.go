@@ -101,6 +101,8 @@ func TestASmallUploadTakesTheseStepsAndNoMore(t *testing.T) {
 }
 
 // BenchmarkUpload is a new layer of 4 KiB through the handler and Apply, with state and store in memory.
+//
+//test:bench
 func BenchmarkUpload(b *testing.B) {
 	for _, way := range []string{"POST", "POST-PUT", "POST-PATCH-PUT"} {
 		b.Run(way, func(b *testing.B) {

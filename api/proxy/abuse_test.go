@@ -90,6 +90,7 @@ func TestALoginThatFailsIsAnOutageAndATypoIsNone(t *testing.T) {
 	}
 }
 
+//test:race
 func TestFewListsAreReadAtOnce(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.up.Fail("", "/tags/list", 0, remotetest.Slow(time.Second))
@@ -104,6 +105,7 @@ func TestFewListsAreReadAtOnce(t *testing.T) {
 	})
 }
 
+//test:race
 func TestAnEdgeThatIsCutOffTakesPushesBesideItsProxy(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]

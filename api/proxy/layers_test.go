@@ -42,6 +42,7 @@ func (w *testCluster) isKept(repository string, d ocispec.Descriptor) {
 	w.nodes[2].layer(repository, d)
 }
 
+//test:race
 func TestEachNodeServesALayerWhileItArrivesOnce(t *testing.T) {
 	run(t, func(w *testCluster) {
 		d, content, release := w.stalling()
@@ -58,6 +59,7 @@ func TestEachNodeServesALayerWhileItArrivesOnce(t *testing.T) {
 	})
 }
 
+//test:race
 func TestThirtyClientsAtOnceCauseOneDownloadWithAndWithoutRoomOnTheDisk(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 1 << 10, 0} {
 		run(t, func(w *testCluster) {
@@ -72,6 +74,7 @@ func TestThirtyClientsAtOnceCauseOneDownloadWithAndWithoutRoomOnTheDisk(t *testi
 	}
 }
 
+//test:race
 func TestAClientThatHangsUpDoesNotEndTheDownload(t *testing.T) {
 	run(t, func(w *testCluster) {
 		d, _, release := w.stalling()
@@ -101,6 +104,7 @@ func (w *testCluster) ranges() *[]string {
 	return all
 }
 
+//test:race
 func TestWhenTheFetchingNodeDiesAnotherGoesOnFromItsByte(t *testing.T) {
 	run(t, func(w *testCluster) {
 		d, content, _ := w.stalling()
@@ -131,6 +135,7 @@ func TestHalfALayerIsContinued(t *testing.T) {
 	})
 }
 
+//test:race
 func TestAnUpstreamThatStaysAwayCutsItsClientsAndLeavesNothingBehind(t *testing.T) {
 	run(t, func(w *testCluster) {
 		d, _, _ := w.stalling()

@@ -16,6 +16,8 @@ import (
 
 // BenchmarkPullFromAfar reads a layer through the driver for S3, from a server on loopback that plays a distance: it answers
 // after 50 ms, and gives each request 50 MB/s. It does not play handshakes, nor TCP's slow start.
+//
+//test:bench
 func BenchmarkPullFromAfar(b *testing.B) {
 	const size, latency, perSecond = 256 << 20, 50 * time.Millisecond, 50e6
 	content := make([]byte, size)

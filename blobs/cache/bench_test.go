@@ -16,6 +16,8 @@ import (
 
 // BenchmarkHotRead sends a cached layer to a socket on loopback, and for comparison a plain file that nobody checks, by
 // sendfile. The receiver's time counts too.
+//
+//test:bench
 func BenchmarkHotRead(b *testing.B) {
 	const size = 64 << 20
 	s := newSource(1, size)

@@ -153,6 +153,8 @@ func backups(t *testing.T, s *Store, honoured bool) {
 }
 
 // TestTheSuiteOfAllStoresPassesInEachDialect is the whole of it.
+//
+//test:dialects
 func TestTheSuiteOfAllStoresPassesInEachDialect(t *testing.T) {
 	if !*wholeSuite {
 		t.Log("NOT RUN: make dialects takes the minutes that it needs")

@@ -171,6 +171,7 @@ const manifestsHead = `# Pontoon without Helm. First create the Secret: see "Wit
 # Generated from the chart by ` + "`make manifests`" + `. Edit a copy of this file.
 `
 
+//test:manifests
 func TestThePlainManifestsAreCurrentAndCarryNoSecret(t *testing.T) {
 	t.Parallel()
 	const file = "../../deploy/kubernetes.yaml"

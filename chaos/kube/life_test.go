@@ -41,6 +41,7 @@ func TestAPodThatIsScaledAwayLeavesAndComesBackOnItsVolume(t *testing.T) {
 	k.until("a pull", c.pull)
 }
 
+//test:long
 func TestAReleaseIsRolledScaledRepairedAndGetsANewSecret(t *testing.T) {
 	if t.Parallel(); !isolated(t) {
 		return
@@ -94,6 +95,7 @@ func TestAReleaseIsRolledScaledRepairedAndGetsANewSecret(t *testing.T) {
 	must(t, c.pull())
 }
 
+//test:long
 func TestAReleaseWaitsForFailureToleranceButNotForEver(t *testing.T) {
 	if t.Parallel(); !isolated(t) {
 		return
@@ -132,6 +134,7 @@ func TestAReleaseWaitsForFailureToleranceButNotForEver(t *testing.T) {
 	must(t, c.pull())
 }
 
+//test:long
 func TestAReleaseShrinksWhilePodsAreDown(t *testing.T) {
 	if t.Parallel(); !isolated(t) {
 		return
@@ -156,6 +159,7 @@ func TestAReleaseShrinksWhilePodsAreDown(t *testing.T) {
 	must(t, c.pull())
 }
 
+//test:long
 func TestAReleaseIsRecoveredFromOneVolumeAndRestoredFromNone(t *testing.T) {
 	if t.Parallel(); !isolated(t) {
 		return

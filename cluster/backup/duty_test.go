@@ -180,6 +180,8 @@ func TestAnIdleClusterArchivesItsClockSeldom(t *testing.T) {
 }
 
 // TestALargeLogIsCutAndComesBack: many segments, of which only the last has the head of the chain.
+//
+//test:norace
 func TestALargeLogIsCutAndComesBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
@@ -357,6 +359,8 @@ func TestARequestIsARow(t *testing.T) {
 }
 
 // TestWhatNobodyFinishesIsGivenUpAfterADay: a file whose writer died, and a snapshot that cannot be written; not one on hold.
+//
+//test:norace
 func TestWhatNobodyFinishesIsGivenUpAfterADay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

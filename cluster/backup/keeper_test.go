@@ -45,6 +45,8 @@ func scenario(w *world) {
 
 // TestWhoeverIsKilledWhereverTheNextOneFinishes kills the leader at every call to the archive and at every proposal, with and without
 // effect; the next leader must leave nothing behind and nothing unprotected on the way.
+//
+//test:norace
 func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

@@ -109,6 +109,8 @@ func (l *layered) found(deep bool) (all map[meta.Digest]Layer, read int64) {
 }
 
 // TestEveryLayerThatIsNeededIsLookedFor: which are right, gone, of another size or other bytes, and who needs them.
+//
+//test:norace
 func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
 	l := newLayered(t)
 	body := func(n int) []byte { return []byte(fmt.Sprintf("layer %04d", n)) }

@@ -146,6 +146,8 @@ func TestASnapshotInAFileGivesBackTheExport(t *testing.T) {
 }
 
 // TestWhateverIsWrongIsFoundAndNamed is BACKUP-3, for every file of a snapshot: bits flipped, cut, gone, exchanged.
+//
+//test:norace
 func TestWhateverIsWrongIsFoundAndNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
@@ -233,6 +235,8 @@ func places(n int) []int {
 }
 
 // TestADamagedFileIsFoundAndNamed is BACKUP-3 for the tar: at every place of its first blocks and its end, and all over it.
+//
+//test:norace
 func TestADamagedFileIsFoundAndNamed(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

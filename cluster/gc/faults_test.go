@@ -184,6 +184,8 @@ func TestACycleDoesAllOfItsWork(t *testing.T) {
 
 // TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing kills it at each of its calls, before and after the
 // effect; another node goes on.
+//
+//test:norace
 func TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
 	t.Parallel()
 	calls, undisturbed := sceneCalls(t)
@@ -239,6 +241,8 @@ func checkCounts(t *testing.T, when string, got, want *metav1.CycleCount) {
 
 // TestACallThatFailsAnywhereLosesNothingAndLeaksNothing lets each call fail once, before and after its effect; the same
 // collector goes on.
+//
+//test:norace
 func TestACallThatFailsAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
 	t.Parallel()
 	calls, _ := sceneCalls(t)
@@ -277,6 +281,8 @@ func failure(what string) error {
 }
 
 // TestACallThatHangsAnywhereIsGivenUp: no answer ever comes, and the effect comes late.
+//
+//test:norace
 func TestACallThatHangsAnywhereIsGivenUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

@@ -113,6 +113,8 @@ func TestABackupKeepsWhatItNeeds(t *testing.T) {
 
 // TestADeposedCollectorDoesNoHarm lets one pause before each of its calls while another one does all the rest, clients
 // push again what was just deleted, and time passes; then it goes on with what it decided before.
+//
+//test:norace
 func TestADeposedCollectorDoesNoHarm(t *testing.T) {
 	t.Parallel()
 	calls, undisturbed := sceneCalls(t)
@@ -188,6 +190,8 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 }
 
 // TestWhatIsPushedAgainBeforeTheCommandStays pushes what was found unneeded between the view and the command (GC-3).
+//
+//test:norace
 func TestWhatIsPushedAgainBeforeTheCommandStays(t *testing.T) {
 	calls, _ := sceneCalls(t)
 	for n := 1; n <= len(calls); n++ {

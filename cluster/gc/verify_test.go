@@ -136,6 +136,7 @@ func TestVerifyIsCleanBesideWhateverIsGoingOn(t *testing.T) {
 	})
 }
 
+//test:norace
 func TestVerifyFindsEachKindOfDifference(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")

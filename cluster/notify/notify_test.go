@@ -144,6 +144,7 @@ func TestAWebhookWaitsWhenNoMoreCanBeSetAside(t *testing.T) {
 	})
 }
 
+//test:race
 func TestASlowReceiverDelaysNoOtherAndGetsOnWhileLeadersDie(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/slow", "")
@@ -164,6 +165,7 @@ func TestASlowReceiverDelaysNoOtherAndGetsOnWhileLeadersDie(t *testing.T) {
 	})
 }
 
+//test:race
 func TestALeaderThatIsCutOffSendsNothing(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
@@ -354,6 +356,7 @@ func TestAWebhookOutlastsARotationOfTheSecret(t *testing.T) {
 	})
 }
 
+//test:race
 func TestPullsWaitInABoundedQueue(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "", "manifest")

@@ -69,6 +69,8 @@ func changes(at *time.Location, from, to time.Time) (all []time.Time) {
 
 // TestSchedulesAreDueAsTheyWere holds this package beside robfig/cron, which read the same texts before. Both agree on every
 // time, but on the days around a change of clocks: there TestEachTimeOfDayComesOnceADay and others say what is right.
+//
+//test:norace
 func TestSchedulesAreDueAsTheyWere(t *testing.T) {
 	from, to := time.Date(2015, 12, 30, 22, 7, 3, 5, time.UTC), time.Date(2029, 1, 2, 0, 0, 0, 0, time.UTC)
 	for _, name := range []string{"UTC", "Europe/Berlin", "America/New_York", "America/Sao_Paulo", "Asia/Kolkata", "Australia/Lord_Howe"} {

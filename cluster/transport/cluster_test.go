@@ -187,6 +187,7 @@ func sameState(t testing.TB, voters []*voter, n int) {
 	}
 }
 
+//test:race
 func TestThreeRaftsElectAndReplicate(t *testing.T) {
 	voters := startVoters(t, 3)
 	var leader *voter
@@ -293,6 +294,7 @@ func TestALeaderWhoseGateIsClosedIsReplaced(t *testing.T) {
 	commit(t, []byte("on we go"), others(voters, leader)...)
 }
 
+//test:race
 func TestThreeRaftsLeaveNoGoroutineBehind(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	t.Run("", func(t *testing.T) {

@@ -241,6 +241,8 @@ func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
 
 // TestASilentPeerIsCutAndFoundAgain: the connection that was lost never comes
 // back, as when a machine is replaced; only a new one gets through.
+//
+//test:race
 func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
 	b := newBook()
 	a := startNode(t, b, "node-a")
@@ -319,6 +321,7 @@ func hang(t *testing.T) error {
 	return nil
 }
 
+//test:race
 func TestShutdownCutsWhatHangsAndLeavesNothingBehind(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	b := newBook()

@@ -189,6 +189,7 @@ func TestALargeAppendDoesNotHoldUpHeartbeats(t *testing.T) {
 	}
 }
 
+//test:race
 func TestAnInstanceThatIsReplacedEndsItsCalls(t *testing.T) {
 	a, to, i := pair(t, nil)
 	from := a.Raft().Instance()
@@ -211,6 +212,8 @@ func TestAnInstanceThatIsReplacedEndsItsCalls(t *testing.T) {
 }
 
 // TestNoHeartbeatOutlivesItsRaft: one that is in Raft's handler when Raft is shut down would write its term afterwards.
+//
+//test:race
 func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
 	a, to, i := pair(t, nil)
 	from := a.Raft().Instance()
@@ -406,6 +409,7 @@ func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
 	}
 }
 
+//test:race
 func TestRaftEndpointLeavesNothingBehind(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	t.Run("", func(t *testing.T) {

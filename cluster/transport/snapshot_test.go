@@ -47,6 +47,7 @@ func installer(got *[]byte) func(*Config) {
 	}
 }
 
+//test:race
 func TestASnapshotArrivesWholeWithoutRaft(t *testing.T) {
 	b := newBook()
 	var got []byte
@@ -181,6 +182,7 @@ func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
 	})
 }
 
+//test:race
 func TestASnapshotEndsWithItsInstance(t *testing.T) {
 	b := newBook()
 	a := startNode(t, b, "node-a")

@@ -56,6 +56,8 @@ func standingOf(t *testing.T, h *Host, count int) []*standing {
 }
 
 // TestACallOutlivesTheReplacementOfItsConnection: it ends when its caller says so, although the next call goes elsewhere.
+//
+//test:race
 func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
 	b := newBook()
 	creds := &moody{testCreds: newCreds(t, "s", "node-a")}
@@ -82,6 +84,8 @@ func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
 }
 
 // TestWhoIsNoLongerTrustedIsCutOnBothSides, with a call under way or without.
+//
+//test:race
 func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 	b := newBook()
 	dialler, listener := &moody{testCreds: newCreds(t, "s", "node-a")}, &moody{testCreds: newCreds(t, "s", "node-b")}

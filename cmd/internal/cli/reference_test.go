@@ -29,6 +29,8 @@ const (
 )
 
 // TestTheReferenceIsCurrent renders each generated page from its template and the code, and compares it with the page in the manual.
+//
+//test:reference
 func TestTheReferenceIsCurrent(t *testing.T) {
 	funcs := template.FuncMap{"cell": tableCell, "code": codeCell, "flags": referenceFlags}
 	for page, data := range map[string]func(*testing.T) any{

@@ -18,6 +18,8 @@ import (
 
 // BenchmarkRead measures a read through the whole node except the network: HTTP middleware, the read index of a single
 // voter, the state view, logging, metrics and the audit log.
+//
+//test:bench
 func BenchmarkRead(b *testing.B) {
 	node := benchNode(b)
 	empty := fmt.Sprintf("sha256:%x", sha256.Sum256([]byte("{}")))

@@ -37,6 +37,8 @@ func lacksConditionalWrites(name string) bool {
 }
 
 // Garbage collection and backups, which delete data, are tested against simulations of the services' documented behavior.
+//
+//test:dialects
 func TestCollectionAndBackupsWorkOnEachService(t *testing.T) {
 	names, schemes := []string{"ceph", "minio-2024", "akamai", "garage", "seaweedfs-4"}, []bool{true}
 	if *everyDialect {
