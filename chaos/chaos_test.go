@@ -28,69 +28,69 @@ var (
 )
 
 const (
-	// healthy is how long after the last fault everything works again (I11).
-	healthy = 10 * time.Second
-	// calmTime is how long nothing is done to a healthy cluster before the next storm.
+	// recoveryLimit is the time after the last fault within which the cluster must work again (I11).
+	recoveryLimit = 10 * time.Second
+	// calmTime is how long a healthy cluster is left undisturbed before the next storm.
 	calmTime = 3 * time.Second
-	// quickTime and quickFaults are what make check runs.
-	quickTime   = 15 * time.Second
-	quickAtMost = 3 * time.Minute
-	quickFaults = "kill-leader,pause-leader,kill-node"
-	// mostOperations bounds what a history keeps at a time.
-	mostOperations = 500_000
+	// quickTime, quickMaxTime and quickFaults define the short run of make check.
+	quickTime    = 15 * time.Second
+	quickMaxTime = 3 * time.Minute
+	quickFaults  = "kill-leader,pause-leader,kill-node"
+	// maxOperations limits the number of operations that the history holds in memory.
+	maxOperations = 500_000
 )
 
-// TestChaos does harm to a cluster while clients use it in all ways that there are, and holds what they saw against what the
-// registry promises. See doc.go for what it does and how to repeat a run.
+// TestChaos injects faults into a cluster under a mixed workload, and checks the clients' history against the registry's
+// guarantees. The package comment explains how it works and how to repeat a run.
 //
 //test:chaos
 func TestChaos(t *testing.T) {
 	t.Parallel()
 	r := newChaosRun(t)
-	defer r.leave()
-	r.begin()
-	// A quick run goes on until it shows something: on a slow machine that takes longer.
-	for r.ctx.Err() == nil && (time.Since(r.began) < r.during || r.quick && !r.shown() && time.Since(r.began) < quickAtMost) {
+	defer r.abort()
+	r.start()
+	// A short run continues until it has exercised everything, which takes longer on a slow machine.
+	for r.ctx.Err() == nil && (time.Since(r.began) < r.duration || r.quick && !r.exercisedEnough() && time.Since(r.began) < quickMaxTime) {
 		s := r.nemesis.plan.next()
 		r.nemesis.storm(r.ctx, s)
-		r.calm()
+		r.checkRecovery()
 	}
-	r.end()
+	r.stopWorkload()
 	r.finalChecks()
 }
 
-// chaosRun is one run.
+// chaosRun is the state of one run of TestChaos.
 type chaosRun struct {
-	t       testing.TB
-	a       *testbed
-	c       *workload
-	nemesis *nemesis
-	watcher *watcher
-	gc      *collector
-	seasons *epochRunner
-	shelf   *imagePool
-	ctx     context.Context // of the guests
-	stop    context.CancelFunc
-	giveUp  context.CancelFunc // of who deletes what the guests wrote
-	group   sync.WaitGroup
-	sweeps  sync.WaitGroup
-	during  time.Duration
-	quick   bool
-	began   time.Time
-	took    time.Duration // with traffic
-	ended   bool          // as it should
-	healed  []time.Duration
-	history *os.File
-	effects []check.Effect // at the end (I9)
-	trimmed bool           // their oldest
+	t           testing.TB
+	testbed     *testbed
+	workload    *workload
+	nemesis     *nemesis
+	watcher     *watcher
+	gc          *collector
+	epochs      *epochRunner
+	images      *imagePool
+	ctx         context.Context // canceled to stop the workload
+	stop        context.CancelFunc
+	stopCleanup context.CancelFunc // stops the deletion of what the workload wrote
+	group       sync.WaitGroup
+	sweeps      sync.WaitGroup
+	duration    time.Duration
+	quick       bool
+	began       time.Time
+	took        time.Duration // duration of the workload
+	ended       bool          // the run completed normally
+	healed      []time.Duration
+	history     *os.File
+	effects     []check.Effect // the event log at the end (I9)
+	trimmed     bool           // the oldest events are no longer kept
 }
 
 func newChaosRun(t *testing.T) *chaosRun {
 	t.Helper()
-	r := &chaosRun{t: t, during: *chaosDuration, quick: *chaosDuration == 0}
+	r := &chaosRun{t: t, duration: *chaosDuration, quick: *chaosDuration == 0}
 	names, given := *chaosFaults, *chaosSeed
 	if r.quick {
-		r.during = quickTime
+		r.duration = quickTime
 		if names == "" {
 			names = quickFaults
 		}
@@ -100,33 +100,33 @@ func newChaosRun(t *testing.T) *chaosRun {
 	}
 	named := *chaosDir
 	if r.quick && named == "" {
-		named = harness.LogDir(t) // kept only where the test fails
+		named = harness.LogDir(t) // kept only if the test fails
 	}
 	verdict.ran, verdict.Verdict = true, check.Verdict{Seed: given, Void: []string{"it did not end"}}
-	dir := runFolder(t, named, given)
-	t.Logf("seed %d: -chaos.seed=%d -chaos.duration=%v does the same faults again; all that the run leaves is in %s", given, given, r.during, dir)
-	kinds, err := chosen(faults(), names)
+	dir := createRunDir(t, named, given)
+	t.Logf("seed %d: -chaos.seed=%d -chaos.duration=%v does the same faults again; all that the run leaves is in %s", given, given, r.duration, dir)
+	kinds, err := selectFaults(faults(), names)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for i := range kinds {
-		kinds[i].alone = kinds[i].alone || *chaosBalanced
+		kinds[i].exclusive = kinds[i].exclusive || *chaosBalanced
 	}
-	r.a = newTestbed(t, dir, given)
+	r.testbed = newTestbed(t, dir, given)
 	if r.history, err = os.Create(filepath.Join(dir, "history.jsonl")); err != nil {
 		t.Fatal(err)
 	}
-	h := check.NewHistory(r.history, given, mostOperations)
-	r.c = &workload{a: r.a, history: h, judgement: check.NewJudgement()}
-	r.nemesis = &nemesis{a: r.a, plan: newPlan(given, kinds), history: h, missed: map[string]int{}, kinds: map[string]int{}}
-	r.shelf = newImagePool()
-	r.gc = &collector{c: r.c, binary: harness.Binary(t), failed: map[string]int{}}
-	t.Cleanup(r.close) // before the processes end
+	h := check.NewHistory(r.history, given, maxOperations)
+	r.workload = &workload{testbed: r.testbed, history: h, judgement: check.NewJudgement()}
+	r.nemesis = &nemesis{testbed: r.testbed, plan: newPlan(given, kinds), history: h, missed: map[string]int{}, kinds: map[string]int{}}
+	r.images = newImagePool()
+	r.gc = &collector{workload: r.workload, binary: harness.Binary(t), failed: map[string]int{}}
+	t.Cleanup(r.close) // runs before the processes are killed
 	return r
 }
 
-// chosen are the faults of those names, or all.
-func chosen(all []fault, names string) ([]fault, error) {
+// selectFaults returns the faults with the comma-separated names, or all faults that have a weight.
+func selectFaults(all []fault, names string) ([]fault, error) {
 	if names == "" {
 		return slices.DeleteFunc(all, func(f fault) bool { return f.weight == 0 }), nil
 	}
@@ -143,80 +143,80 @@ func chosen(all []fault, names string) ([]fault, error) {
 	return kinds, nil
 }
 
-// begin lets the guests in.
-func (r *chaosRun) begin() {
+// start starts the workload.
+func (r *chaosRun) start() {
 	r.t.Helper()
 	r.ctx, r.stop = context.WithCancel(context.Background())
-	janitor := r.c.newClient(0)
-	fixed := small("fixed", 0)
-	if !r.within(harness.SettleTimeout, func(ctx context.Context) bool {
-		_, err := exchange(ctx, janitor.client, r.a.d.URL(), request{method: http.MethodPut, path: "/v2/fixed/manifests/" + harness.DigestOf(fixed), header: typed(harness.MediaManifest), body: fixed})
+	janitor := r.workload.newClient(0)
+	fixed := smallManifest("fixed", 0)
+	if !r.poll(harness.SettleTimeout, func(ctx context.Context) bool {
+		_, err := exchange(ctx, janitor.client, r.testbed.cluster.URL(), request{method: http.MethodPut, path: "/v2/fixed/manifests/" + harness.DigestOf(fixed), header: contentType(harness.MediaManifest), body: fixed})
 		return err == nil && janitor.pushBlob(ctx, "fixed", harness.EmptyConfig) && janitor.put(ctx, "fixed", fixed)
 	}) {
 		r.t.Fatal("the first push does not succeed")
 	}
-	r.watcher = newWatcher(r.c, "/v2/fixed/manifests/"+harness.DigestOf(fixed))
+	r.watcher = newWatcher(r.workload, "/v2/fixed/manifests/"+harness.DigestOf(fixed))
 	first := newEpoch(1)
-	if !r.within(harness.SettleTimeout, func(ctx context.Context) bool { return first.open(ctx, janitor) }) {
+	if !r.poll(harness.SettleTimeout, func(ctx context.Context) bool { return first.open(ctx, janitor) }) {
 		r.t.Fatal("the first season does not open")
 	}
-	r.seasons = &epochRunner{c: r.c, over: make(chan *epoch, maxUncheckedEpochs), judged: make(chan *epoch, maxUncheckedEpochs), janitor: janitor, now: first}
+	r.epochs = &epochRunner{workload: r.workload, ended: make(chan *epoch, maxUncheckedEpochs), checked: make(chan *epoch, maxUncheckedEpochs), janitor: janitor, current: first}
 	r.began = time.Now()
 	id := 0
 	come := func(count int, what func(v *workloadClient, i int)) {
 		for i := range count {
 			id++
-			v := r.c.newClient(id)
-			r.group.Go(func() { defer v.leave(); what(v, i) })
+			v := r.workload.newClient(id)
+			r.group.Go(func() { defer v.close(); what(v, i) })
 		}
 	}
-	come(tagWorkers, func(v *workloadClient, _ int) { r.seasons.work(r.ctx, v, tagPause, (*workloadClient).tags) })
-	come(setWorkers, func(v *workloadClient, _ int) { r.seasons.work(r.ctx, v, tagPause, (*workloadClient).sets) })
-	come(lockWorkers, func(v *workloadClient, _ int) { r.seasons.work(r.ctx, v, 4*tagPause, (*workloadClient).locks) })
-	come(imageWorkers, func(v *workloadClient, i int) { v.owner(r.ctx, r.shelf, i) })
-	come(imagePullers, func(v *workloadClient, _ int) { v.puller(r.ctx, r.shelf) })
-	come(2, func(v *workloadClient, _ int) { v.lister(r.ctx, r.shelf) })
-	come(1, func(v *workloadClient, _ int) { v.referrer(r.ctx) })
+	come(tagWorkers, func(v *workloadClient, _ int) { r.epochs.work(r.ctx, v, tagPause, (*workloadClient).tags) })
+	come(setWorkers, func(v *workloadClient, _ int) { r.epochs.work(r.ctx, v, tagPause, (*workloadClient).sets) })
+	come(lockWorkers, func(v *workloadClient, _ int) { r.epochs.work(r.ctx, v, 4*tagPause, (*workloadClient).locks) })
+	come(imageWorkers, func(v *workloadClient, i int) { v.runOwner(r.ctx, r.images, i) })
+	come(imagePullers, func(v *workloadClient, _ int) { v.runPuller(r.ctx, r.images) })
+	come(2, func(v *workloadClient, _ int) { v.runLister(r.ctx, r.images) })
+	come(1, func(v *workloadClient, _ int) { v.runReferrers(r.ctx) })
 	r.group.Go(func() { r.watcher.run(r.ctx) })
 	r.group.Go(func() { r.gc.run(r.ctx) })
-	r.group.Go(func() { r.seasons.turn(r.ctx) })
-	r.sweeps.Go(r.seasons.judge)
-	// Longer than the run: what was written is deleted when everything works again.
-	ctx, giveUp := context.WithTimeout(context.Background(), r.during+20*time.Minute)
-	r.giveUp = giveUp
+	r.group.Go(func() { r.epochs.rotate(r.ctx) })
+	r.sweeps.Go(r.epochs.checkEpochs)
+	// The cleanup outlasts the run, because it can only finish once all faults are healed.
+	ctx, giveUp := context.WithTimeout(context.Background(), r.duration+20*time.Minute)
+	r.stopCleanup = giveUp
 	r.sweeps.Go(func() {
 		defer giveUp()
-		r.seasons.sweep(ctx)
+		r.epochs.sweep(ctx)
 	})
 	harness.Sleep(r.ctx, calmTime)
 }
 
-// shown says whether some of each load, and some fault, has come by: without it a run shows nothing.
-func (r *chaosRun) shown() bool {
+// exercisedEnough reports whether every kind of load and at least one fault has occurred. Otherwise the run proves nothing.
+func (r *chaosRun) exercisedEnough() bool {
 	if r.watcher == nil {
 		return false
 	}
-	r.shelf.mu.Lock()
-	count := r.shelf.count
-	r.shelf.mu.Unlock()
+	r.images.mu.Lock()
+	count := r.images.count
+	r.images.mu.Unlock()
 	r.gc.mu.Lock()
 	keys := r.gc.keys
 	r.gc.mu.Unlock()
 	r.watcher.mu.Lock()
-	asked := r.watcher.asked
+	asked := r.watcher.sentinelReads
 	r.watcher.mu.Unlock()
 	return r.nemesis.done > 0 && count.pulls > 0 && count.again > 0 && keys > 0 && asked > 0
 }
 
-// put pushes a manifest by its digest.
+// put pushes a manifest by digest.
 func (v *workloadClient) put(ctx context.Context, repo string, body []byte) bool {
 	_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: "put", Repo: "anchors", Key: repo, Input: harness.DigestOf(body)},
-		request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + harness.DigestOf(body), header: typed(harness.MediaManifest), body: body})
+		request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + harness.DigestOf(body), header: contentType(harness.MediaManifest), body: body})
 	return o.Status == http.StatusCreated
 }
 
-// within repeats until it holds, for a time.
-func (r *chaosRun) within(during time.Duration, holds func(context.Context) bool) bool {
+// poll polls the condition until it is true or the time is up, and returns its last result.
+func (r *chaosRun) poll(during time.Duration, holds func(context.Context) bool) bool {
 	ctx, cancel := context.WithTimeout(context.Background(), during)
 	defer cancel()
 	for ctx.Err() == nil {
@@ -228,37 +228,38 @@ func (r *chaosRun) within(during time.Duration, holds func(context.Context) bool
 	return false
 }
 
-// calm demands that everything works again soon, with all faults healed, and leaves it alone for a moment (I11).
-func (r *chaosRun) calm() {
+// checkRecovery checks that the cluster recovers in time after all faults are healed (I11), and then leaves it undisturbed
+// briefly.
+func (r *chaosRun) checkRecovery() {
 	r.t.Helper()
-	began, bound := time.Now(), time.Duration(float64(healthy)*(*chaosScale))
+	began, bound := time.Now(), time.Duration(float64(recoveryLimit)*(*chaosScale))
 	var err error
 	well := false
 	for left := bound; !well && left > 0; left = bound - harness.Stalls.Elapsed(began) {
-		well = r.within(left, func(context.Context) bool { err = r.sound(); return err == nil })
+		well = r.poll(left, func(context.Context) bool { err = r.checkServing(); return err == nil })
 	}
 	if !well {
-		r.c.violated("I11", "%v after the last fault was healed: %v", bound, err)
-		if !r.within(harness.SettleTimeout, func(context.Context) bool { err = r.sound(); return err == nil }) {
+		r.workload.violation("I11", "%v after the last fault was healed: %v", bound, err)
+		if !r.poll(harness.SettleTimeout, func(context.Context) bool { err = r.checkServing(); return err == nil }) {
 			r.t.Fatalf("the cluster does not heal: %v", err)
 		}
 	}
 	healed := harness.Stalls.Elapsed(began)
 	r.healed = append(r.healed, healed)
-	for _, n := range r.a.d.Nodes {
+	for _, n := range r.testbed.cluster.Nodes {
 		r.watcher.recovered(check.Recovery{Node: n.Name, Healthy: healed})
 	}
-	if !r.within(harness.SettleTimeout, func(context.Context) bool { err = r.spare(); return err == nil }) {
-		r.c.violated("I11", "%v after it was healthy: %v", harness.SettleTimeout, err)
+	if !r.poll(harness.SettleTimeout, func(context.Context) bool { err = r.checkTolerance(); return err == nil }) {
+		r.workload.violation("I11", "%v after it was healthy: %v", harness.SettleTimeout, err)
 	}
-	r.a.route()
+	r.testbed.route()
 	harness.Sleep(r.ctx, calmTime)
 }
 
-// sound says what does not work: every node is ready, has applied what the others had, and takes a write.
-func (r *chaosRun) sound() error {
+// checkServing returns nil if every node is ready, has caught up with the others, and accepts a write.
+func (r *chaosRun) checkServing() error {
 	highest := uint64(0)
-	for _, n := range r.a.d.Nodes {
+	for _, n := range r.testbed.cluster.Nodes {
 		if _, err := harness.HTTPGet("http://"+n.DebugAddr+"/readyz", time.Second); err != nil {
 			return fmt.Errorf("%s is not ready: %w", n.Name, err)
 		}
@@ -268,17 +269,17 @@ func (r *chaosRun) sound() error {
 		}
 		highest = max(highest, s.Applied)
 	}
-	if _, err := r.a.leads(0); err != nil {
+	if _, err := r.testbed.findLeader(0); err != nil {
 		return err
 	}
-	for i, n := range r.a.d.Nodes {
-		v := r.seasons.janitor
-		body := small("calm "+n.Name, int(time.Now().UnixNano()))
+	for i, n := range r.testbed.cluster.Nodes {
+		v := r.epochs.janitor
+		body := smallManifest("calm "+n.Name, int(time.Now().UnixNano()))
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
-		err := wanted(http.StatusCreated)(exchange(ctx, v.client, n.URL(), request{method: http.MethodPut,
-			path: fmt.Sprintf("/v2/fixed/manifests/calm%d", i), header: typed(harness.MediaManifest), body: body}))
+		err := expectStatus(http.StatusCreated)(exchange(ctx, v.client, n.URL(), request{method: http.MethodPut,
+			path: fmt.Sprintf("/v2/fixed/manifests/calm%d", i), header: contentType(harness.MediaManifest), body: body}))
 		if err == nil {
-			err = wanted(http.StatusAccepted)(exchange(ctx, v.client, n.URL(), request{method: http.MethodDelete, path: "/v2/fixed/manifests/" + harness.DigestOf(body)}))
+			err = expectStatus(http.StatusAccepted)(exchange(ctx, v.client, n.URL(), request{method: http.MethodDelete, path: "/v2/fixed/manifests/" + harness.DigestOf(body)}))
 		}
 		cancel()
 		if err != nil {
@@ -295,8 +296,8 @@ func (r *chaosRun) sound() error {
 	return nil
 }
 
-// wanted makes an error of any other status.
-func wanted(status int) func(harness.Response, error) error {
+// expectStatus returns a function that turns any other status into an error.
+func expectStatus(status int) func(harness.Response, error) error {
 	return func(a harness.Response, err error) error {
 		if err == nil && a.Status != status {
 			err = fmt.Errorf("answered %d, want %d: %.200s", a.Status, status, a.Body)
@@ -305,9 +306,9 @@ func wanted(status int) func(harness.Response, error) error {
 	}
 }
 
-// spare says why no node may fail.
-func (r *chaosRun) spare() error {
-	for _, n := range r.a.d.Nodes {
+// checkTolerance returns nil if every node reports that the cluster tolerates a failure.
+func (r *chaosRun) checkTolerance() error {
+	for _, n := range r.testbed.cluster.Nodes {
 		tolerance, err := n.Metric("pontoon_failure_tolerance")
 		if err != nil {
 			return err
@@ -319,8 +320,8 @@ func (r *chaosRun) spare() error {
 	return nil
 }
 
-// end sends the guests away.
-func (r *chaosRun) end() {
+// stopWorkload stops the workload and waits for it.
+func (r *chaosRun) stopWorkload() {
 	r.t.Helper()
 	if r.stop == nil {
 		return
@@ -333,10 +334,11 @@ func (r *chaosRun) end() {
 	r.sweeps.Wait()
 }
 
-// leave sends them away where the run failed on its way: before the processes end, which is none of the product's doing.
-func (r *chaosRun) leave() {
-	if !r.ended && r.giveUp != nil {
-		r.giveUp()
+// abort stops the workload of a run that failed early. It must do so before the processes are killed, which is not the
+// product's fault.
+func (r *chaosRun) abort() {
+	if !r.ended && r.stopCleanup != nil {
+		r.stopCleanup()
 	}
-	r.end()
+	r.stopWorkload()
 }

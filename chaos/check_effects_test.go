@@ -12,12 +12,13 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// eventsTime bounds the reading of all events, of which the ledger keeps a million.
-const eventsTime = 2 * time.Minute
+// eventsTimeout limits the time to read the event log, which keeps a million events.
+const eventsTimeout = 2 * time.Minute
 
-// readEffects reads the ledger's events from a node, for I9. Trimmed says that the oldest are not kept any more.
+// readEffects reads a node's event log, to check that no request took effect twice (I9). trimmed reports that the oldest
+// events are no longer kept.
 func readEffects(p *harness.FaultAPI) (effects []check.Effect, trimmed bool, err error) {
-	client := &http.Client{Timeout: eventsTime}
+	client := &http.Client{Timeout: eventsTimeout}
 	defer client.CloseIdleConnections()
 	res, err := client.Get("http://" + p.Addr + "/events")
 	if err != nil {
@@ -30,7 +31,7 @@ func readEffects(p *harness.FaultAPI) (effects []check.Effect, trimmed bool, err
 	trimmed = true
 	lines := bufio.NewScanner(res.Body)
 	for lines.Scan() {
-		if len(lines.Bytes()) == 0 { // the end
+		if len(lines.Bytes()) == 0 { // an empty line ends the stream
 			return effects, trimmed, nil
 		}
 		var e struct{ Action, Request, Repository, Tag, Digest, Subject string }

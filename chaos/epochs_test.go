@@ -11,26 +11,26 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// epochRunner lets one season follow the other, and judges those that are over.
+// epochRunner starts one epoch after another and checks those that have ended.
 type epochRunner struct {
-	c       *workload
-	over    chan *epoch // whose last request was answered
-	judged  chan *epoch // whose manifests may go
-	janitor *workloadClient
+	workload *workload
+	ended    chan *epoch // epochs whose last request has returned
+	checked  chan *epoch // checked epochs, whose manifests may be deleted
+	janitor  *workloadClient
 
-	mu  sync.Mutex // guards now; a guest enters under it, so that a season that was left gets no new one
-	now *epoch
+	mu      sync.Mutex // guards current; clients enter under it, so none enters an epoch that has ended
+	current *epoch
 }
 
-// enter is the season that is on, which waits until the guest has left it.
+// enter returns the current epoch, which does not end until the client has left it.
 func (y *epochRunner) enter() *epoch {
 	y.mu.Lock()
 	defer y.mu.Unlock()
-	y.now.using.Add(1)
-	return y.now
+	y.current.using.Add(1)
+	return y.current
 }
 
-// work is one guest who does one thing after the other.
+// work runs one client's operations in a loop, each in the current epoch.
 func (y *epochRunner) work(ctx context.Context, v *workloadClient, between time.Duration, what func(*workloadClient, context.Context, *epoch, int)) {
 	for i := 0; ctx.Err() == nil; i++ {
 		s := y.enter()
@@ -40,58 +40,58 @@ func (y *epochRunner) work(ctx context.Context, v *workloadClient, between time.
 	}
 }
 
-// turn opens one season after the other until the run ends, then ends the last.
-func (y *epochRunner) turn(ctx context.Context) {
-	defer close(y.over)
-	for number := y.now.number + 1; ; number++ {
+// rotate starts one epoch after another until the run ends, and then ends the last.
+func (y *epochRunner) rotate(ctx context.Context) {
+	defer close(y.ended)
+	for number := y.current.number + 1; ; number++ {
 		next := newEpoch(number)
 		ready := next.open(ctx, y.janitor)
 		y.mu.Lock()
-		last := y.now
+		last := y.current
 		y.mu.Unlock()
 		harness.Sleep(ctx, time.Until(last.began.Add(epochTime)))
 		if ready {
 			y.mu.Lock()
-			y.now = next
+			y.current = next
 			y.mu.Unlock()
 		}
 		last.using.Wait()
-		y.over <- last
+		y.ended <- last
 		if ctx.Err() != nil {
 			if ready {
 				next.using.Wait()
-				y.over <- next
+				y.ended <- next
 			} else {
-				y.judged <- next // what it wrote before it was given up
+				y.checked <- next // clean up what it wrote while opening
 			}
 			return
 		}
 	}
 }
 
-// judge judges the seasons that are over, one at a time.
-func (y *epochRunner) judge() {
-	for s := range y.over {
+// checkEpochs checks the epochs that have ended, one at a time.
+func (y *epochRunner) checkEpochs() {
+	for s := range y.ended {
 		repos := append(slices.Concat(s.registers, s.sets), s.lockRepo())
-		ops := y.c.history.Take(func(o *check.Operation) bool { return slices.Contains(repos, o.Repo) })
-		others := y.c.history.Take(func(o *check.Operation) bool { return slices.Contains(unjudged, o.Repo) }) // by the models
-		y.c.linearize(s, ops)
+		ops := y.workload.history.Take(func(o *check.Operation) bool { return slices.Contains(repos, o.Repo) })
+		others := y.workload.history.Take(func(o *check.Operation) bool { return slices.Contains(unmodeledRepos, o.Repo) }) // not covered by the models
+		y.workload.linearize(s, ops)
 		s.held = check.HeldBy(ops)
-		y.c.rules = check.JoinFindings(y.c.rules, check.CheckInvariants(&check.Facts{Operations: append(ops, others...),
-			Absences: y.c.a.absences.since(y.c.history.Began())}))
-		y.judged <- s
+		y.workload.rules = check.JoinFindings(y.workload.rules, check.CheckInvariants(&check.Facts{Operations: append(ops, others...),
+			Absences: y.workload.testbed.absences.since(y.workload.history.Began())}))
+		y.checked <- s
 	}
-	close(y.judged)
+	close(y.checked)
 }
 
-// unjudged are the names under which the history has what no model judges.
-var unjudged = []string{"anchors", "uploads", "images", "referrers", "calm", "sentinel"}
+// unmodeledRepos are the repository names under which the history records operations that no model checks.
+var unmodeledRepos = []string{"anchors", "uploads", "images", "referrers", "calm", "sentinel"}
 
-// sweep deletes the manifests of seasons that were judged: all that was written, whether the write was answered or not.
-// Some seasons are kept while the run lasts, so that there is something to lose; what is lost is missed here.
+// sweep deletes all manifests that were written in checked epochs, whether or not the write was acknowledged. It keeps a few
+// epochs while the run lasts, so that there is data to lose; the deletion detects such a loss.
 func (y *epochRunner) sweep(ctx context.Context) {
 	var kept []*epoch
-	for s := range y.judged {
+	for s := range y.checked {
 		kept = append(kept, s)
 		for len(kept) > epochsToKeep {
 			y.remove(ctx, kept[0])
@@ -103,8 +103,8 @@ func (y *epochRunner) sweep(ctx context.Context) {
 	}
 }
 
-// remove deletes until each manifest is certainly gone. It ends with its context, which is longer than the run. The first
-// answer for one whose push was acknowledged, and whose deletion nobody else asked for, cannot be that it is not there (I1).
+// remove retries each deletion until the manifest is certainly gone or ctx, which outlasts the run, is done. If a manifest's
+// push was acknowledged and no other client deleted it, the first response must not be 404 (I1).
 func (y *epochRunner) remove(ctx context.Context, s *epoch) {
 	var group sync.WaitGroup
 	work, held := make(chan [2]string), map[[2]string]bool{}
@@ -115,16 +115,16 @@ func (y *epochRunner) remove(ctx context.Context, s *epoch) {
 		group.Go(func() {
 			for one := range work {
 				path, first := "/v2/"+one[0]+"/manifests/"+one[1], held[one]
-				y.janitor.until(ctx, func() bool {
-					asked, cancel := context.WithTimeout(ctx, requestTime)
+				y.janitor.retryUntilCertain(ctx, func() bool {
+					asked, cancel := context.WithTimeout(ctx, requestTimeout)
 					defer cancel()
-					a, err := exchange(asked, y.janitor.client, "http://"+y.c.a.d.BalancerAddr, request{method: http.MethodDelete, path: path})
+					a, err := exchange(asked, y.janitor.client, "http://"+y.workload.testbed.cluster.BalancerAddr, request{method: http.MethodDelete, path: path})
 					certain := err == nil && (a.Status == http.StatusAccepted || a.Status == http.StatusNotFound)
 					if first && certain {
-						y.c.looked("I1")
+						y.workload.countCheck("I1")
 					}
 					if first && certain && a.Status == http.StatusNotFound {
-						y.c.violated("I1", "sweep of season %d: %s@%s is not there, its push was acknowledged: %.300s", s.number, one[0], one[1], a.Body)
+						y.workload.violation("I1", "sweep of season %d: %s@%s is not there, its push was acknowledged: %.300s", s.number, one[0], one[1], a.Body)
 					}
 					first = false
 					return certain

@@ -10,7 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// cacheFaults harm the disk of one node's cache, and nothing else of it. disk-full fills the disk under cache and ledger alike.
+// cacheFaults returns the faults that affect only the cache of one node. The fault disk-full covers a full disk under both
+// cache and metadata.
 func cacheFaults() []fault {
 	return []fault{
 		{name: "cache-full", weight: 1, confined: true, inject: cacheRule(harness.FaultRule{Point: "cache.write", Action: "fail"})},
@@ -21,12 +22,12 @@ func cacheFaults() []fault {
 	}
 }
 
-// cacheRule holds a rule until it is healed.
-func cacheRule(r harness.FaultRule) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		n, err := a.take(chance)
+// cacheRule returns a fault that installs the rule until it is healed.
+func cacheRule(r harness.FaultRule) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		n, err := a.take(rng)
 		if err == nil {
-			err = noPoints(n)
+			err = requireFaultAPI(n)
 		}
 		if err != nil {
 			return nil, "", err
@@ -36,20 +37,20 @@ func cacheRule(r harness.FaultRule) harm {
 	}
 }
 
-// cacheFiles does something to the directory of a cache, again and again until it is healed.
-func cacheFiles(do func(dir string, chance *rand.Rand) error) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		own := rand.New(rand.NewPCG(chance.Uint64(), 0))
-		n, err := a.take(chance)
+// cacheFiles returns a fault that applies do to a cache directory repeatedly until it is healed.
+func cacheFiles(do func(dir string, rng *rand.Rand) error) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		own := rand.New(rand.NewPCG(rng.Uint64(), 0))
+		n, err := a.take(rng)
 		if err != nil {
 			return nil, "", err
 		}
-		dir := a.d.CacheDir(n)
+		dir := a.cluster.CacheDir(n)
 		harming, stop := context.WithCancel(context.WithoutCancel(ctx))
 		var group sync.WaitGroup
 		group.Go(func() {
 			for harming.Err() == nil {
-				_ = do(dir, own) // the node makes and removes files meanwhile
+				_ = do(dir, own) // may fail, because the node creates and removes files concurrently
 				harness.Sleep(harming, 500*time.Millisecond)
 			}
 		})

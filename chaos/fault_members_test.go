@@ -14,85 +14,84 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// memberFaults change who is a member, and where. Nothing else is changed meanwhile: the cluster promises to survive the
-// loss of a minority, and a member on its way in or out is that already.
+// memberFaults returns the faults that change the membership or addresses. They never overlap with others: the cluster
+// survives the loss of a minority, and a joining or leaving member already counts as one.
 func memberFaults() []fault {
 	return []fault{
-		{name: "join-and-leave", weight: 2, alone: true, inject: joinAndLeave},
-		{name: "wipe", weight: 2, alone: true, inject: wipe},
-		{name: "lost-directory", weight: 1, alone: true, inject: loseDirectory},
-		{name: "remove", weight: 2, alone: true, hold: [2]time.Duration{8 * time.Second, 15 * time.Second}, inject: remove},
-		{name: "clone", weight: 1, alone: true, inject: clone},
-		{name: "move", weight: 1, alone: true, inject: moveOne},
-		{name: "swap-addresses", weight: 1, alone: true, inject: swapTwo},
-		{name: "rolling-restart", weight: 1, alone: true, hold: short, inject: rollAll},
-		{name: "transfer-loop", weight: 1, alone: true, hold: short, inject: transferLoop},
-		{name: "rotate-secret", weight: 1, alone: true, inject: rotateSecret},
+		{name: "join-and-leave", weight: 2, exclusive: true, inject: joinAndLeave},
+		{name: "wipe", weight: 2, exclusive: true, inject: wipe},
+		{name: "lost-directory", weight: 1, exclusive: true, inject: loseDirectory},
+		{name: "remove", weight: 2, exclusive: true, hold: [2]time.Duration{8 * time.Second, 15 * time.Second}, inject: remove},
+		{name: "clone", weight: 1, exclusive: true, inject: clone},
+		{name: "move", weight: 1, exclusive: true, inject: moveOne},
+		{name: "swap-addresses", weight: 1, exclusive: true, inject: swapTwo},
+		{name: "rolling-restart", weight: 1, exclusive: true, hold: shortHold, inject: rollAll},
+		{name: "transfer-loop", weight: 1, exclusive: true, hold: shortHold, inject: transferLoop},
+		{name: "rotate-secret", weight: 1, exclusive: true, inject: rotateSecret},
 	}
 }
 
-// settled waits until the cluster is whole, and tells the others who is there.
-func (a *testbed) settled() error {
+// waitHealthy publishes the current nodes and waits until the cluster is healthy.
+func (a *testbed) waitHealthy() error {
 	a.publish()
-	a.d.WaitHealthy(harness.SettleTimeout)
+	a.cluster.WaitHealthy(harness.SettleTimeout)
 	return nil
 }
 
-// joinAndLeave lets a new node join, and heals by letting one leave for good: the new one, or one that was there before, which
-// may lead.
-func joinAndLeave(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	leaver := chance.IntN(1 << 16)
-	if len(a.d.Nodes) >= a.d.Options.MaxNodes {
-		return nil, "", errNobody
+// joinAndLeave adds a node. Healing removes a random node, which may be the new one or the leader.
+func joinAndLeave(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	leaver := rng.IntN(1 << 16)
+	if len(a.cluster.Nodes) >= a.cluster.Options.MaxNodes {
+		return nil, "", errNoTarget
 	}
-	n := a.d.Join()
+	n := a.cluster.Join()
 	a.claim(n)
 	a.publish()
-	gone := a.d.Nodes[leaver%len(a.d.Nodes)]
+	gone := a.cluster.Nodes[leaver%len(a.cluster.Nodes)]
 	heal := func(context.Context) error {
-		a.d.Leave(gone)
-		return a.settled()
+		a.cluster.Leave(gone)
+		return a.waitHealthy()
 	}
 	return heal, n.Name + " joins, " + gone.Name + " leaves", nil
 }
 
-// wipe kills a node and takes its disk. It comes back as a new node under its old name and addresses.
-func wipe(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	n, err := a.take(chance)
+// wipe kills a node and erases its disk. It comes back as a new member with its old name and addresses.
+func wipe(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	n, err := a.take(rng)
 	if err != nil {
 		return nil, "", err
 	}
 	n.Proc.Kill()
-	a.d.Wipe(n)
+	a.cluster.Wipe(n)
 	heal := func(context.Context) error {
-		a.d.Restart(n)
-		return a.settled()
+		a.cluster.Restart(n)
+		return a.waitHealthy()
 	}
 	return heal, n.Name, nil
 }
 
-// loseDirectory takes the data directory of a node away while it runs: emptied, or gone from where it was. The node must end by
-// itself and say so, and comes back as a new one.
-func loseDirectory(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	emptied := chance.IntN(2) == 0
-	n, err := a.take(chance)
+// loseDirectory empties or removes the data directory of a running node. The node must report that and exit, and comes back
+// as a new member.
+func loseDirectory(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	emptied := rng.IntN(2) == 0
+	n, err := a.take(rng)
 	if err != nil {
 		return nil, "", err
 	}
 	n.Proc.AllowExit()
-	if err := removeDataDir(a.d, n, emptied); err != nil {
+	if err := removeDataDir(a.cluster, n, emptied); err != nil {
 		return nil, "", err
 	}
 	heal := func(context.Context) error {
 		err := checkDataDirLossReported(n)
-		a.d.Wipe(n)
-		a.d.Restart(n)
-		return errors.Join(err, a.settled())
+		a.cluster.Wipe(n)
+		a.cluster.Restart(n)
+		return errors.Join(err, a.waitHealthy())
 	}
 	return heal, fmt.Sprintf("%s, emptied: %v", n.Name, emptied), nil
 }
 
-// removeDataDir empties the data directory of a node that runs, or lets it vanish with all that is in it.
+// removeDataDir empties the data directory of a running node, or makes the whole directory disappear.
 func removeDataDir(d *harness.Cluster, n *harness.Node, emptied bool) error {
 	dir := filepath.Join(d.DataDir, n.Name)
 	switch {
@@ -101,7 +100,7 @@ func removeDataDir(d *harness.Cluster, n *harness.Node, emptied bool) error {
 	case !emptied:
 		return errors.Join(os.RemoveAll(dir+".taken"), os.Rename(dir, dir+".taken"))
 	}
-	for deadline := time.Now().Add(5 * time.Second); ; { // the node may still write there
+	for deadline := time.Now().Add(5 * time.Second); ; { // retried, because the node may still be writing
 		entries, err := os.ReadDir(dir)
 		for _, e := range entries {
 			err = errors.Join(err, os.RemoveAll(filepath.Join(dir, e.Name())))
@@ -112,18 +111,19 @@ func removeDataDir(d *harness.Cluster, n *harness.Node, emptied bool) error {
 	}
 }
 
-// exitTaken is how a node ends whose data directory was taken away.
-const exitTaken = 71
+// exitDataDirLost is the exit code of a node that has lost its data directory.
+const exitDataDirLost = 71
 
-// checkDataDirLossReported waits until such a node has ended, and says what is wrong with how it did. It runs no more then.
+// checkDataDirLossReported waits for the node to exit, and checks its exit code and last messages. The node never runs
+// afterwards.
 func checkDataDirLossReported(n *harness.Node) error {
-	err := n.Proc.WaitExit(departs)
+	err := n.Proc.WaitExit(exitTimeout)
 	if !n.Proc.Exited() {
 		n.Proc.Kill()
 		return fmt.Errorf("its data directory was taken away: %w", err)
 	}
-	if code := n.Proc.Cmd.ProcessState.ExitCode(); code != exitTaken {
-		return n.Proc.RecordBadExit("lost its data directory and ended with exit code %d, want %d", code, exitTaken)
+	if code := n.Proc.Cmd.ProcessState.ExitCode(); code != exitDataDirLost {
+		return n.Proc.RecordBadExit("lost its data directory and ended with exit code %d, want %d", code, exitDataDirLost)
 	}
 	if log := harness.Tail(filepath.Join(n.LogDir, n.Name+".log"), 20); !strings.Contains(log, "the data directory is no longer available") {
 		return n.Proc.RecordBadExit("lost its data directory and does not say so: %s", log)
@@ -131,88 +131,88 @@ func checkDataDirLossReported(n *harness.Node) error {
 	return nil
 }
 
-// moveOne ends a node, which comes back under other addresses.
-func moveOne(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	n, err := a.take(chance)
+// moveOne stops a node, which comes back with new addresses.
+func moveOne(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	n, err := a.take(rng)
 	if err != nil {
 		return nil, "", err
 	}
-	a.d.Stop(n)
+	a.cluster.Stop(n)
 	n.AssignAddrs()
 	heal := func(context.Context) error {
-		a.d.Restart(n)
-		return a.settled()
+		a.cluster.Restart(n)
+		return a.waitHealthy()
 	}
 	return heal, n.Name, nil
 }
 
-// swapTwo ends two nodes, which come back each under the addresses of the other: whoever remembers one reaches the other.
-func swapTwo(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	nodes, err := a.crowd(chance, len(a.d.Nodes)-2)
+// swapTwo stops two nodes, which come back with each other's addresses, so that a peer that dials one reaches the other.
+func swapTwo(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	nodes, err := a.takeAllBut(rng, len(a.cluster.Nodes)-2)
 	if err != nil {
 		return nil, "", err
 	}
 	one, other := nodes[0], nodes[1]
-	a.d.Stop(one)
-	a.d.Stop(other)
+	a.cluster.Stop(one)
+	a.cluster.Stop(other)
 	one.Addr, other.Addr = other.Addr, one.Addr
 	one.DebugAddr, other.DebugAddr = other.DebugAddr, one.DebugAddr
 	one.PeerAddr, other.PeerAddr = other.PeerAddr, one.PeerAddr
 	one.GossipAddr, other.GossipAddr = other.GossipAddr, one.GossipAddr
 	heal := func(context.Context) error {
 		for _, n := range nodes {
-			a.d.WriteConfig(n)
-			n.Start() // together: of two voters of three, neither is ready alone
+			a.cluster.WriteConfig(n)
+			n.Start() // start both first: neither may be ready without the other
 		}
 		for _, n := range nodes {
 			n.WaitReady()
-			if a.d.DynamicBalancer != nil {
-				a.d.DynamicBalancer.Enable(n.Slot, n.Addr)
+			if a.cluster.DynamicBalancer != nil {
+				a.cluster.DynamicBalancer.Enable(n.Slot, n.Addr)
 			}
 		}
-		return a.settled()
+		return a.waitHealthy()
 	}
 	return heal, names(nodes), nil
 }
 
-// rollAll restarts one node after the other, gracefully, the leader last.
-func rollAll(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	nodes, err := a.crowd(chance, 0)
+// rollAll restarts the nodes gracefully, one at a time and the leader last.
+func rollAll(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	nodes, err := a.takeAllBut(rng, 0)
 	if err != nil {
 		return nil, "", err
 	}
-	a.d.RollingRestart(func(*harness.Node) {})
-	return func(context.Context) error { return a.settled() }, names(nodes), nil
+	a.cluster.RollingRestart(func(*harness.Node) {})
+	return func(context.Context) error { return a.waitHealthy() }, names(nodes), nil
 }
 
-// transferLoop hands leadership on, as fast as it is taken.
-func transferLoop(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
+// transferLoop transfers leadership repeatedly without a pause.
+func transferLoop(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
 	var steps [8][2]int
 	for i := range steps {
-		steps[i] = [2]int{chance.IntN(1 << 16), chance.IntN(1 << 16)}
+		steps[i] = [2]int{rng.IntN(1 << 16), rng.IntN(1 << 16)}
 	}
-	nodes, err := a.crowd(chance, 0)
+	nodes, err := a.takeAllBut(rng, 0)
 	if err != nil {
 		return nil, "", err
 	}
 	for _, s := range steps {
-		by, to := a.d.Nodes[s[0]%len(a.d.Nodes)], a.d.Nodes[s[1]%len(a.d.Nodes)]
-		if err := a.d.TransferLeadership(by, to); err != nil {
+		by, to := a.cluster.Nodes[s[0]%len(a.cluster.Nodes)], a.cluster.Nodes[s[1]%len(a.cluster.Nodes)]
+		if err := a.cluster.TransferLeadership(by, to); err != nil {
 			return nil, "", err
 		}
 	}
 	return func(context.Context) error { return nil }, fmt.Sprintf("%d among %s", len(steps), names(nodes)), nil
 }
 
-// rotateSecret replaces the secret of the cluster, half of the way at once, the rest to heal.
-func rotateSecret(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	fresh := fmt.Sprintf("rotated-%016x%016x%016x%016x", chance.Uint64(), chance.Uint64(), chance.Uint64(), chance.Uint64())
-	nodes, err := a.crowd(chance, 0)
+// rotateSecret performs the first half of a rotation of the cluster secret. Healing performs the rest.
+func rotateSecret(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	fresh := fmt.Sprintf("rotated-%016x%016x%016x%016x", rng.Uint64(), rng.Uint64(), rng.Uint64(), rng.Uint64())
+	nodes, err := a.takeAllBut(rng, 0)
 	if err != nil {
 		return nil, "", err
 	}
-	turns := a.d.RotationSteps(fresh)
-	turn := func(i int) { a.d.ApplyRotationStep(turns[i], a.d.Nodes[i%len(a.d.Nodes)]) }
+	turns := a.cluster.RotationSteps(fresh)
+	turn := func(i int) { a.cluster.ApplyRotationStep(turns[i], a.cluster.Nodes[i%len(a.cluster.Nodes)]) }
 	turn(0)
 	turn(1)
 	heal := func(context.Context) error {
@@ -223,31 +223,31 @@ func rotateSecret(_ context.Context, a *testbed, chance *rand.Rand) (func(contex
 	return heal, names(nodes), nil
 }
 
-// clone starts a second node on a copy of a node's data directory. Where the first answers, the second refuses to start.
-// Where it is paused at that moment, the second starts, and ends once both see each other: the younger of the two. Only a
-// follower is paused: nothing is promised where both copies of one voter have voted.
-func clone(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	paused := chance.IntN(2) == 0
-	n, err := a.take(chance)
+// clone starts a second node on a copy of a node's data directory. If the original responds, the clone must refuse to start.
+// If the original is paused at that moment, the clone starts, and must exit once the two see each other, because it is the
+// younger one. Only a follower is paused: there is no guarantee if both copies of a voter have voted.
+func clone(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	paused := rng.IntN(2) == 0
+	n, err := a.take(rng)
 	if err != nil {
 		return nil, "", err
 	}
 	if leads, err := n.Metric("pontoon_raft_leader"); err != nil || leads != 0 {
 		paused = false
 	}
-	twin := a.d.NewNodeWithoutVolume(n.Name+"-clone", n.Slot)
+	twin := a.cluster.NewNodeWithoutVolume(n.Name+"-clone", n.Slot)
 	twin.AssignAddrs()
 	n.Proc.Pause()
 	if err := waitStopped(n.Proc, 5*time.Second); err != nil {
 		return nil, "", err
 	}
-	if err := harness.RunCommand("cp", "-a", filepath.Join(a.d.DataDir, n.Name), filepath.Join(a.d.DataDir, twin.Name)); err != nil {
+	if err := harness.RunCommand("cp", "-a", filepath.Join(a.cluster.DataDir, n.Name), filepath.Join(a.cluster.DataDir, twin.Name)); err != nil {
 		return nil, "", err
 	}
 	if !paused {
 		n.Proc.Resume()
 	}
-	a.d.WriteConfig(twin)
+	a.cluster.WriteConfig(twin)
 	twin.StartAllowingExit()
 	if paused {
 		if err := waitCloneCheck(twin, 30*time.Second); err != nil {
@@ -256,8 +256,8 @@ func clone(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Conte
 		n.Proc.Resume()
 	}
 	heal := func(context.Context) error {
-		defer a.d.Wipe(twin)
-		defer func() { _ = a.mesh.Leave(twin.Name) }() // its lines lead nowhere
+		defer a.cluster.Wipe(twin)
+		defer func() { _ = a.mesh.Leave(twin.Name) }() // its proxies are no longer needed
 		if err := twin.Proc.WaitExit(time.Minute); err == nil {
 			return twin.Proc.RecordBadExit("is a clone and ended as if nothing were wrong")
 		}
@@ -265,12 +265,12 @@ func clone(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Conte
 			return fmt.Errorf("%s, a clone, does not say so: %s", twin.Name, log)
 		}
 		n.WaitReady()
-		return a.settled()
+		return a.waitHealthy()
 	}
 	return heal, fmt.Sprintf("%s, paused meanwhile: %v", n.Name, paused), nil
 }
 
-// waitCloneCheck waits until a node has looked for its clones, or has ended.
+// waitCloneCheck waits until a node has passed its check for clones, or has exited.
 func waitCloneCheck(n *harness.Node, within time.Duration) error {
 	for deadline := time.Now().Add(within); ; time.Sleep(20 * time.Millisecond) {
 		if n.Proc.Exited() {

@@ -9,38 +9,38 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// brokenFaults are what a node does to itself on command (points_test.go): nothing outside could.
-func brokenFaults() []fault {
+// internalFaults returns the faults that can only be injected from inside a node; see harness.FaultAPI.
+func internalFaults() []fault {
 	return []fault{
-		{name: "clock-jump", weight: 2, inject: clockOf((*testbed).take)},
-		{name: "clock-jump-leader", weight: 2, inject: clockOf((*testbed).takeLeader)},
-		{name: "disk-slow", weight: 1, inject: slowOf((*testbed).take)},
-		{name: "disk-slow-leader", weight: 1, inject: slowOf((*testbed).takeLeader)},
-		{name: "disk-hang", weight: 1, hold: [2]time.Duration{time.Second, 14 * time.Second}, inject: hangOf((*testbed).take)},
-		{name: "disk-hang-leader", weight: 1, hold: [2]time.Duration{time.Second, 14 * time.Second}, inject: hangOf((*testbed).takeLeader)},
-		{name: "exit-at-point", weight: 3, confined: true, inject: exitOf((*testbed).take)},
-		{name: "exit-at-point-leader", weight: 3, confined: true, inject: exitOf((*testbed).takeLeader)},
+		{name: "clock-jump", weight: 2, inject: shiftClock((*testbed).take)},
+		{name: "clock-jump-leader", weight: 2, inject: shiftClock((*testbed).takeLeader)},
+		{name: "disk-slow", weight: 1, inject: slowDisk((*testbed).take)},
+		{name: "disk-slow-leader", weight: 1, inject: slowDisk((*testbed).takeLeader)},
+		{name: "disk-hang", weight: 1, hold: [2]time.Duration{time.Second, 14 * time.Second}, inject: hangDisk((*testbed).take)},
+		{name: "disk-hang-leader", weight: 1, hold: [2]time.Duration{time.Second, 14 * time.Second}, inject: hangDisk((*testbed).takeLeader)},
+		{name: "exit-at-point", weight: 3, confined: true, inject: exitAtPoint((*testbed).take)},
+		{name: "exit-at-point-leader", weight: 3, confined: true, inject: exitAtPoint((*testbed).takeLeader)},
 	}
 }
 
-// noPoints is the answer of these faults where nodes take no commands.
-func noPoints(n *harness.Node) error {
+// requireFaultAPI returns an error if the node has no fault injection.
+func requireFaultAPI(n *harness.Node) error {
 	if n.Faults == nil {
-		return fmt.Errorf("NOT RUN, %s was built without the tag faults: %w", n.Name, errNobody)
+		return fmt.Errorf("NOT RUN, %s was built without the tag faults: %w", n.Name, errNoTarget)
 	}
 	return nil
 }
 
-// clockOf turns a node's wall clock by up to an hour, either way, and back to heal.
-func clockOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		offset := time.Duration(1+chance.IntN(3600)) * time.Second
-		if chance.IntN(2) == 0 {
+// shiftClock returns a fault that shifts a node's wall clock by up to an hour in either direction.
+func shiftClock(target func(*testbed, *rand.Rand) (*harness.Node, error)) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		offset := time.Duration(1+rng.IntN(3600)) * time.Second
+		if rng.IntN(2) == 0 {
 			offset = -offset
 		}
-		n, err := whom(a, chance)
+		n, err := target(a, rng)
 		if err == nil {
-			err = noPoints(n)
+			err = requireFaultAPI(n)
 		}
 		if err != nil {
 			return nil, "", err
@@ -50,25 +50,25 @@ func clockOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
 	}
 }
 
-// slowOf makes each write of a node's log, or of its state, or of both, take a while.
-func slowOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		delay, which := time.Duration(10+chance.IntN(490))*time.Millisecond, chance.IntN(3)
-		n, err := whom(a, chance)
+// slowDisk returns a fault that delays each write to a node's Raft log, its state, or both.
+func slowDisk(target func(*testbed, *rand.Rand) (*harness.Node, error)) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		delay, which := time.Duration(10+rng.IntN(490))*time.Millisecond, rng.IntN(3)
+		n, err := target(a, rng)
 		if err == nil {
-			err = noPoints(n)
+			err = requireFaultAPI(n)
 		}
 		if err != nil {
 			return nil, "", err
 		}
 		heal := func(ctx context.Context) error { return n.Faults.SetDiskFaults(ctx, map[string]harness.DiskFault{}) }
-		harm, what := disks(which, harness.DiskFault{Delay: delay.String()})
+		harm, what := diskFaults(which, harness.DiskFault{Delay: delay.String()})
 		return heal, fmt.Sprintf("%s, each write of its %s by %v", n.Name, what, delay), n.Faults.SetDiskFaults(ctx, harm)
 	}
 }
 
-// disks are which of the two do harm.
-func disks(which int, does harness.DiskFault) (map[string]harness.DiskFault, string) {
+// diskFaults applies a disk fault to the log (0), the state (1) or both.
+func diskFaults(which int, does harness.DiskFault) (map[string]harness.DiskFault, string) {
 	switch which {
 	case 0:
 		return map[string]harness.DiskFault{"log": does}, "log"
@@ -78,45 +78,46 @@ func disks(which int, does harness.DiskFault) (map[string]harness.DiskFault, str
 	return map[string]harness.DiskFault{"log": does, "state": does}, "log and state"
 }
 
-// hangOf lets no write of a node's log or state end. After ten seconds the process ends by itself, and is started again once
-// the disk works.
-func hangOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		which := chance.IntN(3)
-		n, err := whom(a, chance)
+// hangDisk returns a fault that blocks all writes to a node's log or state. The node exits after ten seconds, and is restarted
+// when the fault is healed.
+func hangDisk(target func(*testbed, *rand.Rand) (*harness.Node, error)) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		which := rng.IntN(3)
+		n, err := target(a, rng)
 		if err == nil {
-			err = noPoints(n)
+			err = requireFaultAPI(n)
 		}
 		if err != nil {
 			return nil, "", err
 		}
 		n.Proc.AllowExit()
 		heal := func(ctx context.Context) error {
-			// Whoever has ended meanwhile has no harm in it any more.
+			// A node that has exited has no fault left to remove.
 			if err := n.Faults.SetDiskFaults(ctx, map[string]harness.DiskFault{}); err != nil && !n.Proc.ExitsWithin(5*time.Second) {
 				return err
 			}
 			return n.SuperviseUntilReady(ctx, time.Minute)
 		}
-		harm, what := disks(which, harness.DiskFault{Hang: true})
+		harm, what := diskFaults(which, harness.DiskFault{Hang: true})
 		return heal, fmt.Sprintf("%s, its %s", n.Name, what), n.Faults.SetDiskFaults(ctx, harm)
 	}
 }
 
-// exits are the points at which a process is ended: between what it has done and what it has still to do.
-func exits() []string {
+// exitPoints returns the fault points at which a process can be made to exit: between two steps of an operation.
+func exitPoints() []string {
 	return []string{"log.store.before", "log.store.after", "log.delete.after", "log.set.after", "state.apply.before", "state.apply.after",
 		"state.commit.before", "state.commit.after", "ledger.propose.before", "ledger.propose.after", "store.write.after", "store.save.after",
 		"store.finish.before", "store.finish.after", "gc.delete.before", "gc.delete.after", "archive.put.before", "archive.put.after", "node.step"}
 }
 
-// exitOf lets a node end at a point, as kill -9 would end it there. One that does not come by until it is healed is killed.
-func exitOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		point, skip := exits()[chance.IntN(len(exits()))], chance.IntN(20)
-		n, err := whom(a, chance)
+// exitAtPoint returns a fault that makes a node exit at a fault point, as kill -9 would. A node that has not reached the point is
+// killed when the fault is healed.
+func exitAtPoint(target func(*testbed, *rand.Rand) (*harness.Node, error)) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		point, skip := exitPoints()[rng.IntN(len(exitPoints()))], rng.IntN(20)
+		n, err := target(a, rng)
 		if err == nil {
-			err = noPoints(n)
+			err = requireFaultAPI(n)
 		}
 		if err != nil {
 			return nil, "", err

@@ -10,7 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// cutPower takes the power from nodes at one moment. Their disks keep what was synced; nothing runs afterwards.
+// cutPower simulates a simultaneous power cut of the nodes. Their disks keep only synced data, and their processes are
+// killed.
 func cutPower(d *harness.Cluster, nodes ...*harness.Node) error {
 	for _, n := range nodes {
 		n.Proc.Pause()
@@ -34,7 +35,7 @@ func cutPower(d *harness.Cluster, nodes ...*harness.Node) error {
 	return nil
 }
 
-// waitStopped waits until no thread of a paused process runs: one that waits for its disk stops only then.
+// waitStopped waits until all threads of a paused process have stopped. A thread in disk I/O stops only when that completes.
 func waitStopped(p *harness.Process, within time.Duration) error {
 	for deadline := time.Now().Add(within); ; time.Sleep(time.Millisecond) {
 		select {
@@ -52,7 +53,7 @@ func waitStopped(p *harness.Process, within time.Duration) error {
 	}
 }
 
-// runningThread is a thread of the process that is not stopped, as the kernel describes it; "": none.
+// runningThread returns the stat line of a thread that is not stopped, or "".
 func runningThread(p *harness.Process) (string, error) {
 	stats, err := filepath.Glob(fmt.Sprintf("/proc/%d/task/*/stat", p.Cmd.Process.Pid))
 	if err != nil || len(stats) == 0 {
@@ -61,9 +62,9 @@ func runningThread(p *harness.Process) (string, error) {
 	for _, file := range stats {
 		stat, err := os.ReadFile(file)
 		if err != nil {
-			continue // that thread has ended
+			continue // the thread has exited
 		}
-		// proc(5): the state stands behind the name, which is in brackets and may hold anything.
+		// See proc(5): the state follows the name, which is in parentheses and may contain any character.
 		if s := string(stat); !strings.HasPrefix(s[strings.LastIndexByte(s, ')')+1:], " T") {
 			return s, nil
 		}

@@ -12,31 +12,31 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// harm is the shape of fault.inject.
-type harm func(ctx context.Context, a *testbed, chance *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
+// injectFunc is the type of fault.inject.
+type injectFunc func(ctx context.Context, a *testbed, rng *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
 
-// short is how long a fault is held that does its work while it is injected.
-var short = [2]time.Duration{time.Millisecond, 2 * time.Millisecond}
+// shortHold is the hold time of a fault that does all its work during injection.
+var shortHold = [2]time.Duration{time.Millisecond, 2 * time.Millisecond}
 
-// procFaults returns the faults of processes and disks. After each, the cluster has as many running, healthy nodes as before.
-func procFaults() []fault {
+// processFaults returns the faults of processes and disks. After each, the cluster has as many running, healthy nodes as before.
+func processFaults() []fault {
 	return []fault{
-		{name: "kill-majority", weight: 1, alone: true, confined: true, inject: killOut(1)},
-		{name: "kill-all", weight: 1, alone: true, confined: true, inject: killOut(0)},
-		{name: "power-cut", weight: 2, confined: true, inject: cutOf((*testbed).take)},
-		{name: "power-cut-leader", weight: 2, confined: true, inject: cutOf((*testbed).takeLeader)},
-		{name: "power-cut-all", weight: 1, alone: true, confined: true, inject: cutAll},
-		{name: "disk-full", weight: 1, inject: fullOf((*testbed).take)},
-		{name: "disk-full-leader", weight: 1, inject: fullOf((*testbed).takeLeader)},
-		{name: "log-reader-stops", weight: 1, alone: true, confined: true, inject: unread},
+		{name: "kill-majority", weight: 1, exclusive: true, confined: true, inject: killAllBut(1)},
+		{name: "kill-all", weight: 1, exclusive: true, confined: true, inject: killAllBut(0)},
+		{name: "power-cut", weight: 2, confined: true, inject: cutPowerOfOne((*testbed).take)},
+		{name: "power-cut-leader", weight: 2, confined: true, inject: cutPowerOfOne((*testbed).takeLeader)},
+		{name: "power-cut-all", weight: 1, exclusive: true, confined: true, inject: cutPowerOfAll},
+		{name: "disk-full", weight: 1, inject: fillDisk((*testbed).take)},
+		{name: "disk-full-leader", weight: 1, inject: fillDisk((*testbed).takeLeader)},
+		{name: "log-reader-stops", weight: 1, exclusive: true, confined: true, inject: stallLogReader},
 	}
 }
 
-// crowd takes all nodes but so many, which ones the chance says.
-func (a *testbed) crowd(chance *rand.Rand, spare int) ([]*harness.Node, error) {
+// takeAllBut claims all nodes except for spare random ones.
+func (a *testbed) takeAllBut(rng *rand.Rand, spare int) ([]*harness.Node, error) {
 	var nodes []*harness.Node
-	for range len(a.d.Nodes) - spare {
-		n, err := a.take(chance)
+	for range len(a.cluster.Nodes) - spare {
+		n, err := a.take(rng)
 		if err != nil {
 			return nil, err
 		}
@@ -45,10 +45,10 @@ func (a *testbed) crowd(chance *rand.Rand, spare int) ([]*harness.Node, error) {
 	return nodes, nil
 }
 
-// killOut kills all nodes but so many, which are fewer than a majority, at once.
-func killOut(spare int) harm {
-	return func(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		nodes, err := a.crowd(chance, spare)
+// killAllBut returns a fault that kills all nodes at once, except for spare nodes, which are fewer than a majority.
+func killAllBut(spare int) injectFunc {
+	return func(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		nodes, err := a.takeAllBut(rng, spare)
 		if err != nil {
 			return nil, "", err
 		}
@@ -59,7 +59,7 @@ func killOut(spare int) harm {
 	}
 }
 
-// startAll starts nodes that have ended and waits until they serve.
+// startAll returns a function that starts the nodes and waits until they are ready.
 func startAll(nodes []*harness.Node) func(context.Context) error {
 	return func(context.Context) error {
 		for _, n := range nodes {
@@ -80,23 +80,23 @@ func names(nodes []*harness.Node) string {
 	return strings.Join(all, ", ")
 }
 
-// noVolume is the answer of a fault of disks where nodes have none.
-func noVolume(n *harness.Node) error {
+// requireVolume returns an error if the node has no volume of its own.
+func requireVolume(n *harness.Node) error {
 	if n.Volume == nil {
-		return fmt.Errorf("NOT RUN, %s has no disk of its own: %w", n.Name, errNobody)
+		return fmt.Errorf("NOT RUN, %s has no disk of its own: %w", n.Name, errNoTarget)
 	}
 	return nil
 }
 
-// cutOf takes the power from one node: what it did not sync is gone. Mostly that happens between two steps of a write, the
-// rest of the time at any moment.
-func cutOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
+// cutPowerOfOne returns a fault that cuts the power of one node, which loses all unsynced data. It usually strikes between
+// two steps of a write, and otherwise at an arbitrary moment.
+func cutPowerOfOne(target func(*testbed, *rand.Rand) (*harness.Node, error)) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
 		points := []string{"", "log.store.before", "log.store.after", "state.apply.after", "state.commit.before", "state.commit.after"}
-		point := points[chance.IntN(len(points))]
-		n, err := whom(a, chance)
+		point := points[rng.IntN(len(points))]
+		n, err := target(a, rng)
 		if err == nil {
-			err = noVolume(n)
+			err = requireVolume(n)
 		}
 		if err != nil {
 			return nil, "", err
@@ -106,39 +106,39 @@ func cutOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
 			if err == nil {
 				err = held.WaitTriggered(ctx, 5*time.Second)
 			}
-			if err != nil { // nobody wrote
+			if err != nil { // no write reached the point
 				point = "any moment"
 			}
 		}
-		return startAll([]*harness.Node{n}), n.Name + " at " + cmp.Or(point, "any moment"), cutPower(a.d, n)
+		return startAll([]*harness.Node{n}), n.Name + " at " + cmp.Or(point, "any moment"), cutPower(a.cluster, n)
 	}
 }
 
-// cutAll takes the power from all nodes at one moment.
-func cutAll(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	nodes, err := a.crowd(chance, 0)
+// cutPowerOfAll cuts the power of all nodes at once.
+func cutPowerOfAll(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	nodes, err := a.takeAllBut(rng, 0)
 	if err == nil {
-		err = noVolume(nodes[0])
+		err = requireVolume(nodes[0])
 	}
 	if err != nil {
 		return nil, "", err
 	}
-	return startAll(nodes), names(nodes), cutPower(a.d, nodes...)
+	return startAll(nodes), names(nodes), cutPower(a.cluster, nodes...)
 }
 
-// fullOf fills the disk of one node: so that it must not lead, so that it must leave Raft, or to the last block, at which it
-// may end by itself. A node that has ended is started on the full disk before there is space again.
-func fullOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
-	return func(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		mib := []int64{20, 6, 0}[chance.IntN(3)]
-		n, err := whom(a, chance)
+// fillDisk returns a fault that fills a node's disk to one of three levels: it must not lead, it must leave Raft, or the disk
+// is completely full and the node may exit. A node that has exited is restarted on the full disk before space is freed.
+func fillDisk(target func(*testbed, *rand.Rand) (*harness.Node, error)) injectFunc {
+	return func(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		mib := []int64{20, 6, 0}[rng.IntN(3)]
+		n, err := target(a, rng)
 		if err == nil && n.Faults == nil {
-			err = noVolume(n)
+			err = requireVolume(n)
 		}
 		if err != nil {
 			return nil, "", err
 		}
-		fill, free := fullDisk(n, mib)
+		fill, free := diskFiller(n, mib)
 		n.Proc.AllowExit()
 		heal := func(ctx context.Context) error {
 			if err := n.Supervise(ctx, 45*time.Second, func() error { return n.CheckNotReady("disk full: ") }); err != nil {
@@ -153,9 +153,9 @@ func fullOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) harm {
 	}
 }
 
-// fullDisk answers how a node's disk is filled, but for so many MiB, and emptied: in truth, or where it has no disk of its own,
-// in its belief.
-func fullDisk(n *harness.Node, mib int64) (fill, free func(context.Context) error) {
+// diskFiller returns functions that fill a node's disk up to mib free MiB and free it again. Without a volume, they fake the
+// free space instead.
+func diskFiller(n *harness.Node, mib int64) (fill, free func(context.Context) error) {
 	if n.Volume == nil {
 		return func(ctx context.Context) error { return n.Faults.SetFreeSpace(ctx, mib*harness.MiB) },
 			func(ctx context.Context) error { return n.Faults.SetFreeSpace(ctx, -1) }
@@ -164,14 +164,14 @@ func fullDisk(n *harness.Node, mib int64) (fill, free func(context.Context) erro
 		func(context.Context) error { return harness.UnfillDisk(n.Volume.Path) }
 }
 
-// unread lets nobody read the log of the leader, and stops the other nodes for a moment, one after the other: then a leader logs
-// in the middle of its work. Each node must take a write before the log is read again.
-func unread(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	leader, err := a.takeLeader(chance)
+// stallLogReader stalls the reader of the leader's log and briefly pauses each other node, which makes the leader log in the
+// middle of its work. Every node must accept a write before the log is read again.
+func stallLogReader(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	leader, err := a.takeLeader(rng)
 	if err != nil {
 		return nil, "", err
 	}
-	others, err := a.crowd(chance, 1)
+	others, err := a.takeAllBut(rng, 1)
 	if err != nil {
 		return nil, "", err
 	}
@@ -184,14 +184,14 @@ func unread(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Co
 	}
 	for _, other := range others {
 		other.Proc.Pause()
-		harness.Sleep(ctx, 3*harness.LeaseTime) // so that the leader misses it
+		harness.Sleep(ctx, 3*harness.LeaseTime) // long enough for the leader to notice
 		other.Proc.Resume()
 	}
 	heal := func(ctx context.Context) error {
 		defer read()
-		ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine loses leaders for a while
+		ctx, cancel := context.WithTimeout(ctx, time.Minute) // a busy machine may have no leader for a while
 		defer cancel()
-		for _, n := range a.d.Nodes {
+		for _, n := range a.cluster.Nodes {
 			if err := checkWritable(ctx, n); err != nil {
 				return fmt.Errorf("while nobody reads the log of %s: %s takes no write: %w", leader.Name, n.Name, err)
 			}
@@ -201,13 +201,13 @@ func unread(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Co
 	return heal, leader.Name, nil
 }
 
-// checkWritable is nil once the node has taken a write, which leaves nothing behind: an upload that is begun and given up.
+// checkWritable retries until the node accepts a write that leaves nothing behind: it starts and cancels an upload.
 func checkWritable(ctx context.Context, n *harness.Node) error {
 	client := &http.Client{Timeout: 5 * time.Second, Transport: &http.Transport{DisableKeepAlives: true}}
 	for {
 		begun, err := exchange(ctx, client, n.URL(), request{method: http.MethodPost, path: "/v2/unread/blobs/uploads/"})
-		if err = wanted(http.StatusAccepted)(begun, err); err == nil {
-			err = wanted(http.StatusNoContent)(exchange(ctx, client, n.URL(), request{method: http.MethodDelete, path: begun.Header.Get("Location")}))
+		if err = expectStatus(http.StatusAccepted)(begun, err); err == nil {
+			err = expectStatus(http.StatusNoContent)(exchange(ctx, client, n.URL(), request{method: http.MethodDelete, path: begun.Header.Get("Location")}))
 		}
 		if err == nil || ctx.Err() != nil {
 			return err

@@ -18,49 +18,49 @@ import (
 )
 
 const (
-	// departs bounds the time from when a removed node reaches the others again until it has ended.
-	departs = time.Minute
-	// exitNotFound is what a verb says of what is not there.
+	// exitTimeout limits how long a removed node may keep running after it can reach the others again.
+	exitTimeout = time.Minute
+	// exitNotFound is the exit code of a command whose object does not exist.
 	exitNotFound = 3
-	// exitDeparted is how a node ends that is no member any more.
-	exitDeparted = 4
+	// exitRemoved is the exit code of a node that is no longer a member.
+	exitRemoved = 4
 )
 
-// remove takes a node out of the cluster while it runs, reaches no other, and clients go on asking it (I10). It cannot know
-// until it is healed. Then it may hand on what it was asked meanwhile, until it has asked and been told; none of that may it
-// answer as done. It ends, and comes back as a new node under its old name and addresses.
-func remove(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	n, err := a.take(chance)
+// remove removes a running, partitioned node from the cluster while clients keep sending requests to it (I10). The node
+// cannot know until the partition heals. Then it may forward pending requests until it learns of its removal, but must not
+// acknowledge any of them. It exits, and comes back as a new member with its old name and addresses.
+func remove(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	n, err := a.take(rng)
 	if err != nil {
 		return nil, "", err
 	}
-	pairs, _ := bothWays(a, chance, n)
+	pairs, _ := bothWays(a, rng, n)
 	join, err := a.mesh.Set(pairs, proxy.Hole())
 	if err != nil {
 		return nil, "", err
 	}
-	by, err := a.leads(30 * time.Second) // another one: this one is taken
+	by, err := a.findLeader(30 * time.Second) // never n, which is claimed
 	if err == nil {
 		err = removeFrom(by, n)
 	}
 	if err != nil {
-		n.Proc.AllowExit() // it may have been removed all the same
-		return healing(join), n.Name, err
+		n.Proc.AllowExit() // the removal may have succeeded anyway
+		return healFunc(join), n.Name, err
 	}
 	back := a.absences.begin(n.Name)
 	heal := func(context.Context) error {
-		n.Proc.AllowExit() // not before: who reaches nobody has nobody to learn it from
+		n.Proc.AllowExit() // not earlier: a partitioned node cannot learn of its removal
 		join()
 		err := checkRemovedNodeExit(n)
-		a.d.Wipe(n)
+		a.cluster.Wipe(n)
 		back()
-		a.d.Restart(n)
-		return errors.Join(err, a.settled())
+		a.cluster.Restart(n)
+		return errors.Join(err, a.waitHealthy())
 	}
 	return heal, n.Name, nil
 }
 
-// removeFrom removes a node as an operator does: again, while nobody knows whether it was.
+// removeFrom removes a node as an operator would, retrying while the outcome is unknown.
 func removeFrom(by, n *harness.Node) (err error) {
 	for tries := range 5 {
 		var exit *exec.ExitError
@@ -72,15 +72,16 @@ func removeFrom(by, n *harness.Node) (err error) {
 	return err
 }
 
-// checkRemovedNodeExit waits until a removed node has ended, and says what is wrong with how it did. It runs no more then.
+// checkRemovedNodeExit waits for a removed node to exit, and checks its exit code and last messages. The node never runs
+// afterwards.
 func checkRemovedNodeExit(n *harness.Node) error {
-	err := n.Proc.WaitExit(departs)
+	err := n.Proc.WaitExit(exitTimeout)
 	if !n.Proc.Exited() {
 		n.Proc.Kill()
 		return fmt.Errorf("it was removed: %w", err)
 	}
-	if code := n.Proc.Cmd.ProcessState.ExitCode(); code != exitDeparted {
-		return n.Proc.RecordBadExit("was removed and ended with exit code %d, want %d", code, exitDeparted)
+	if code := n.Proc.Cmd.ProcessState.ExitCode(); code != exitRemoved {
+		return n.Proc.RecordBadExit("was removed and ended with exit code %d, want %d", code, exitRemoved)
 	}
 	if log := harness.Tail(filepath.Join(n.LogDir, n.Name+".log"), 10); !strings.Contains(log, "was removed from the cluster") {
 		return n.Proc.RecordBadExit("was removed and does not say so: %s", log)
@@ -88,7 +89,7 @@ func checkRemovedNodeExit(n *harness.Node) error {
 	return nil
 }
 
-// absences are the times that nodes were no members, for any goroutine.
+// absences records the periods in which nodes were not members. It is safe for concurrent use.
 type absences struct {
 	mu  sync.Mutex // guards all
 	all []absence
@@ -96,10 +97,10 @@ type absences struct {
 
 type absence struct {
 	node        string
-	from, until time.Time // until is zero while it is away
+	from, until time.Time // until is zero while the absence lasts
 }
 
-// begin notes that the removal of a node has just been acknowledged. What it returns notes that it is asked to join again.
+// begin records that a node's removal was just acknowledged. The returned function records that the node is about to rejoin.
 func (s *absences) begin(node string) (end func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -112,9 +113,9 @@ func (s *absences) begin(node string) (end func()) {
 	}
 }
 
-// since tells them in the clock of a history, for operations that were taken from it before: none of them was called after the
-// end of an absence that is not known yet.
-func (s *absences) since(began time.Time) (told []check.Absence) {
+// since returns the absences relative to the start of a history. Call it after taking the operations from the history, so
+// that none of them started after the end of an absence that still looks open.
+func (s *absences) since(began time.Time) (reported []check.Absence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, one := range s.all {
@@ -122,9 +123,9 @@ func (s *absences) since(began time.Time) (told []check.Absence) {
 		if !one.until.IsZero() {
 			a.Until = one.until.Sub(began)
 		}
-		told = append(told, a)
+		reported = append(reported, a)
 	}
-	return told
+	return reported
 }
 
 func TestAnAbsenceIsToldWhileItLastsAndAfter(t *testing.T) {
@@ -132,11 +133,11 @@ func TestAnAbsenceIsToldWhileItLastsAndAfter(t *testing.T) {
 	began := time.Now()
 	end := s.begin("n1")
 	s.begin("n2")
-	if told := s.since(began); len(told) != 2 || told[0].Node != "n1" || told[0].From <= 0 || told[0].Until != 0 {
-		t.Errorf("while it lasts: %+v", told)
+	if reported := s.since(began); len(reported) != 2 || reported[0].Node != "n1" || reported[0].From <= 0 || reported[0].Until != 0 {
+		t.Errorf("while it lasts: %+v", reported)
 	}
 	end()
-	if told := s.since(began); told[0].Until < told[0].From || told[1].Until != 0 {
-		t.Errorf("after the first: %+v", told)
+	if reported := s.since(began); reported[0].Until < reported[0].From || reported[1].Until != 0 {
+		t.Errorf("after the first: %+v", reported)
 	}
 }

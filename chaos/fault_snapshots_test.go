@@ -12,32 +12,32 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// stormFaults make followers need whole states. They want a small cluster.log.size.
-func stormFaults() []fault {
-	return []fault{{name: "snapshot-storm", weight: 1, alone: true, hold: short, inject: snapshotStorm}}
+// snapshotFaults returns the faults that force a follower to install a snapshot. They require a small cluster.log.size.
+func snapshotFaults() []fault {
+	return []fault{{name: "snapshot-storm", weight: 1, exclusive: true, hold: shortHold, inject: snapshotStorm}}
 }
 
 const (
 	stormRepo = "chaos/storm"
-	// stormSize and stormCount are together more than twice what the log of the arena holds, so that nobody has an older entry
-	// afterwards. A manifest of more than 64 KiB is a blob and not in the log.
+	// stormCount manifests of stormSize bytes are more than twice the testbed's Raft log, so no node keeps an older entry. A
+	// manifest above 64 KiB would be stored as a blob, outside the log.
 	stormSize, stormCount = 60 << 10, 40
 )
 
-// snapshotStorm keeps a follower away while the log of all others leaves it behind, starts it, and kills it whenever it is
-// being sent a state, a few times.
-func snapshotStorm(ctx context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-	kills := 1 + chance.IntN(3)
-	n, err := a.takeFollower(chance)
+// snapshotStorm keeps a follower down until the others have compacted their logs past it. Then it starts the follower a few
+// times, and kills it during each snapshot transfer.
+func snapshotStorm(ctx context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+	kills := 1 + rng.IntN(3)
+	n, err := a.takeFollower(rng)
 	if err != nil {
 		return nil, "", err
 	}
 	n.Proc.Kill()
 	before := map[*harness.Node]int64{}
-	for _, other := range a.d.Others(n) {
+	for _, other := range a.cluster.Others(n) {
 		before[other] = other.LogSize()
 	}
-	digests, err := a.storm(ctx, chance.Uint64())
+	digests, err := a.fillLog(ctx, rng.Uint64())
 	if err != nil {
 		return nil, "", err
 	}
@@ -48,9 +48,9 @@ func snapshotStorm(ctx context.Context, a *testbed, chance *rand.Rand) (func(con
 	}
 	from := n.LogSize()
 	for i, has := 0, false; i < kills && !has; i++ {
-		if has, err = a.killReceiver(ctx, n, chance.IntN(4)); err != nil {
-			// What was pushed goes, too: the state must not grow with every storm.
-			return nil, "", errors.Join(fmt.Errorf("%s was not sent a state, the log held what it lacked: %w: %w", n.Name, err, errNobody), a.calm(ctx, digests))
+		if has, err = a.killReceiver(ctx, n, rng.IntN(4)); err != nil {
+			// Delete the manifests anyway, so that the state does not grow with every storm.
+			return nil, "", errors.Join(fmt.Errorf("%s was not sent a state, the log held what it lacked: %w: %w", n.Name, err, errNoTarget), a.deleteManifests(ctx, digests))
 		}
 	}
 	n.Start()
@@ -59,16 +59,16 @@ func snapshotStorm(ctx context.Context, a *testbed, chance *rand.Rand) (func(con
 			return err
 		}
 		n.WaitReady()
-		return a.calm(ctx, digests)
+		return a.deleteManifests(ctx, digests)
 	}
 	return heal, fmt.Sprintf("%s, killed %d times meanwhile", n.Name, kills), nil
 }
 
-// killReceiver starts a node that lacks entries and kills it while it is being sent a state, of which so many pieces have gone.
-// A small state has fewer; then it is killed when it has the state.
+// killReceiver starts a node that needs a snapshot, and kills it after the given number of pieces were sent. If the snapshot
+// has fewer pieces, it kills the node after the installation.
 func (a *testbed) killReceiver(ctx context.Context, n *harness.Node, pieces int) (has bool, err error) {
 	var giving []*harness.ArmedRule
-	for _, other := range a.d.Others(n) {
+	for _, other := range a.cluster.Others(n) {
 		if other.Faults == nil {
 			continue
 		}
@@ -80,7 +80,7 @@ func (a *testbed) killReceiver(ctx context.Context, n *harness.Node, pieces int)
 	}
 	from := n.LogSize()
 	n.Start()
-	err = patiently(ctx, func() error {
+	err = retry(ctx, func() error {
 		for _, held := range giving {
 			if s, err := held.Status(ctx); err == nil && s.Acted > 0 {
 				return nil
@@ -98,32 +98,32 @@ func (a *testbed) killReceiver(ctx context.Context, n *harness.Node, pieces int)
 	return has, err
 }
 
-// takeFollower chooses a node that does not lead.
-func (a *testbed) takeFollower(chance *rand.Rand) (*harness.Node, error) {
-	from := chance.IntN(len(a.d.Nodes))
-	for i := range a.d.Nodes {
-		n := a.d.Nodes[(from+i)%len(a.d.Nodes)]
-		if leads, err := n.Metric("pontoon_raft_leader"); err == nil && leads == 0 && a.free(n) {
+// takeFollower claims a node that is not the leader.
+func (a *testbed) takeFollower(rng *rand.Rand) (*harness.Node, error) {
+	from := rng.IntN(len(a.cluster.Nodes))
+	for i := range a.cluster.Nodes {
+		n := a.cluster.Nodes[(from+i)%len(a.cluster.Nodes)]
+		if leads, err := n.Metric("pontoon_raft_leader"); err == nil && leads == 0 && a.isFree(n) {
 			a.claim(n)
 			return n, nil
 		}
 	}
-	return nil, errNobody
+	return nil, errNoTarget
 }
 
-// storm pushes manifests that fill the log, and answers their digests.
-func (a *testbed) storm(ctx context.Context, salt uint64) (digests []string, err error) {
-	r := a.asks.Client(a.d.URL())
+// fillLog pushes enough manifests to fill the Raft log, and returns their digests.
+func (a *testbed) fillLog(ctx context.Context, salt uint64) (digests []string, err error) {
+	r := a.requests.Client(a.cluster.URL())
 	defer r.HTTP.CloseIdleConnections()
 	config := []byte("{}")
-	if err := patiently(ctx, func() error { return r.PushBlob(ctx, stormRepo, config) }); err != nil {
+	if err := retry(ctx, func() error { return r.PushBlob(ctx, stormRepo, config) }); err != nil {
 		return nil, err
 	}
 	for i := range stormCount {
 		name := fmt.Sprintf("storm-%d-%d", salt, i)
 		body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/storm", Config: new(harness.Describe(harness.MediaEmpty, config)),
 			Annotations: map[string]string{"storm": hex.EncodeToString(harness.RandomBytes(name, stormSize/2))}}.Encode()
-		if err := patiently(ctx, func() error {
+		if err := retry(ctx, func() error {
 			return r.PutManifest(ctx, stormRepo, harness.DigestOf(body), harness.MediaManifest, body)
 		}); err != nil {
 			return nil, err
@@ -133,14 +133,14 @@ func (a *testbed) storm(ctx context.Context, salt uint64) (digests []string, err
 	return digests, nil
 }
 
-// calm deletes what the storm pushed, so that the state does not grow with every storm.
-func (a *testbed) calm(ctx context.Context, digests []string) error {
-	r := a.asks.Client(a.d.URL())
+// deleteManifests deletes the manifests of a storm, so that the state does not grow with every storm.
+func (a *testbed) deleteManifests(ctx context.Context, digests []string) error {
+	r := a.requests.Client(a.cluster.URL())
 	defer r.HTTP.CloseIdleConnections()
 	for _, digest := range digests {
-		if err := patiently(ctx, func() error {
+		if err := retry(ctx, func() error {
 			answer, err := r.Do(ctx, http.MethodDelete, "/v2/"+stormRepo+"/manifests/"+digest, nil, nil)
-			if err == nil && answer.Status != http.StatusAccepted && answer.Status != http.StatusNotFound { // 404: an earlier attempt did it
+			if err == nil && answer.Status != http.StatusAccepted && answer.Status != http.StatusNotFound { // 404: an earlier attempt succeeded
 				err = fmt.Errorf("answered %d: %.200s", answer.Status, answer.Body)
 			}
 			return err
@@ -151,8 +151,8 @@ func (a *testbed) calm(ctx context.Context, digests []string) error {
 	return nil
 }
 
-// patiently repeats what fails while leaders come and go.
-func patiently(ctx context.Context, once func() error) error {
+// retry retries for 30 seconds, to outlast elections.
+func retry(ctx context.Context, once func() error) error {
 	for deadline := time.Now().Add(30 * time.Second); ; {
 		err := once()
 		if err == nil || ctx.Err() != nil || time.Now().After(deadline) {

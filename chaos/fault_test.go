@@ -11,58 +11,59 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// fault is one kind of harm that the nemesis of TestChaos does. Both functions run on the goroutine of the test, so they may
-// use the harness that ends a test; goroutines that they start may not, and have ended when heal returns.
+// fault is one kind of fault that the nemesis injects. Injection and healing run on the test's goroutine, so they may call
+// helpers that fail the test fatally. Goroutines that they start must not, and must have exited when heal returns.
 type fault struct {
 	name   string
-	weight int              // how often it is drawn, compared with the others; 0: only where -chaos.faults names it
-	hold   [2]time.Duration // the shortest and the longest time before it is healed; zero: 1 s to 6 s
-	// alone says that no other fault may be there meanwhile, because this one takes a disk, a majority or the store away.
-	alone bool
-	// confined says that it harms nobody but the processes that it takes: all other nodes answer by digest meanwhile (I13).
+	weight int              // relative frequency; 0: only if -chaos.faults names it
+	hold   [2]time.Duration // minimum and maximum time until it is healed; zero: 1 s to 6 s
+	// exclusive means that no other fault may overlap, because this one removes a disk, a majority or the store.
+	exclusive bool
+	// confined means that only the claimed nodes are affected, so all others must keep serving manifests by digest (I13).
 	confined bool
-	// ways says that it is between nodes, or between a node and the store.
-	ways bool
-	// inject does the harm and returns soon, with what undoes it and whom it hit. It draws from chance the same however the
-	// cluster happens to be, so that a seed gives the same sequence. A node that it harms it takes or claims, first. errNobody says that there is nothing to harm just now.
-	inject func(ctx context.Context, a *testbed, chance *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
+	// network means that the fault affects the network between nodes, or between a node and the store.
+	network bool
+	// inject starts the fault and returns promptly, with a function that heals it and a description of the target. It must
+	// draw the same random numbers whatever the state of the cluster, so that a seed is reproducible. It claims a node
+	// before affecting it. It returns errNoTarget if there is no target at the moment.
+	inject func(ctx context.Context, a *testbed, rng *rand.Rand) (heal func(ctx context.Context) error, detail string, err error)
 }
 
-// errNobody is the answer of a fault that finds nothing to harm: no leader, or all nodes are under another fault.
-var errNobody = errors.New("nobody to harm")
+// errNoTarget means that a fault has no target: there is no leader, or all nodes are under another fault.
+var errNoTarget = errors.New("nobody to harm")
 
-// faults are all kinds.
+// faults returns all kinds of fault.
 func faults() []fault {
-	all := slices.Concat(netFaults(), storeFaults())
+	all := slices.Concat(networkFaults(), storeFaults())
 	for i := range all {
-		all[i].ways = true
+		all[i].network = true
 	}
-	all = slices.Concat(killFaults(), all, procFaults(), memberFaults(), stormFaults(), brokenFaults(), cacheFaults())
+	all = slices.Concat(killFaults(), all, processFaults(), memberFaults(), snapshotFaults(), internalFaults(), cacheFaults())
 	for i := range all {
 		all[i].confined = all[i].confined || slices.Contains(confinedFaults(), all[i].name)
 	}
 	return all
 }
 
-// confinedFaults are those that end processes and touch no network, store or membership.
+// confinedFaults returns the names of faults that kill processes and do not touch the network, the store or the membership.
 func confinedFaults() []string {
 	return []string{"kill-majority", "kill-all", "power-cut", "power-cut-leader", "power-cut-all"}
 }
 
-// killFaults end or stop one process.
+// killFaults returns the faults that kill or pause one process.
 func killFaults() []fault {
 	return []fault{
-		{name: "kill-leader", weight: 4, confined: true, inject: killOf((*testbed).takeLeader)},
-		{name: "kill-node", weight: 3, confined: true, inject: killOf((*testbed).take)},
-		{name: "pause-leader", weight: 3, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseOf((*testbed).takeLeader)},
-		{name: "pause-node", weight: 1, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseOf((*testbed).take)},
+		{name: "kill-leader", weight: 4, confined: true, inject: killNode((*testbed).takeLeader)},
+		{name: "kill-node", weight: 3, confined: true, inject: killNode((*testbed).take)},
+		{name: "pause-leader", weight: 3, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseNode((*testbed).takeLeader)},
+		{name: "pause-node", weight: 1, confined: true, hold: [2]time.Duration{200 * time.Millisecond, 15 * time.Second}, inject: pauseNode((*testbed).take)},
 	}
 }
 
-// killOf kills a node with SIGKILL and starts it again to heal.
-func killOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) func(context.Context, *testbed, *rand.Rand) (func(context.Context) error, string, error) {
-	return func(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		n, err := whom(a, chance)
+// killNode returns a fault that kills a node with SIGKILL. Healing restarts it.
+func killNode(target func(*testbed, *rand.Rand) (*harness.Node, error)) func(context.Context, *testbed, *rand.Rand) (func(context.Context) error, string, error) {
+	return func(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		n, err := target(a, rng)
 		if err != nil {
 			return nil, "", err
 		}
@@ -71,10 +72,10 @@ func killOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) func(context
 	}
 }
 
-// pauseOf stops a node in the middle of whatever it does, and lets it go on to heal.
-func pauseOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) func(context.Context, *testbed, *rand.Rand) (func(context.Context) error, string, error) {
-	return func(_ context.Context, a *testbed, chance *rand.Rand) (func(context.Context) error, string, error) {
-		n, err := whom(a, chance)
+// pauseNode returns a fault that pauses a node with SIGSTOP. Healing resumes it.
+func pauseNode(target func(*testbed, *rand.Rand) (*harness.Node, error)) func(context.Context, *testbed, *rand.Rand) (func(context.Context) error, string, error) {
+	return func(_ context.Context, a *testbed, rng *rand.Rand) (func(context.Context) error, string, error) {
+		n, err := target(a, rng)
 		if err != nil {
 			return nil, "", err
 		}
@@ -83,33 +84,33 @@ func pauseOf(whom func(*testbed, *rand.Rand) (*harness.Node, error)) func(contex
 	}
 }
 
-// take chooses a node that is under no fault. The schedule gives it back once the fault is healed.
-func (a *testbed) take(chance *rand.Rand) (*harness.Node, error) {
-	nodes := a.d.Nodes
-	from := chance.IntN(len(nodes))
+// take claims a random node that is not under a fault. The nemesis releases it when the fault is healed.
+func (a *testbed) take(rng *rand.Rand) (*harness.Node, error) {
+	nodes := a.cluster.Nodes
+	from := rng.IntN(len(nodes))
 	for i := range nodes {
-		if n := nodes[(from+i)%len(nodes)]; a.free(n) {
+		if n := nodes[(from+i)%len(nodes)]; a.isFree(n) {
 			a.claim(n)
 			return n, nil
 		}
 	}
-	return nil, errNobody
+	return nil, errNoTarget
 }
 
-// takeLeader chooses the leader, unless it is under a fault or there is none.
+// takeLeader claims the leader. It returns errNoTarget if there is none or it is already under a fault.
 func (a *testbed) takeLeader(*rand.Rand) (*harness.Node, error) {
-	n, err := a.leads(3 * time.Second)
-	if err != nil || !a.free(n) {
-		return nil, errNobody
+	n, err := a.findLeader(3 * time.Second)
+	if err != nil || !a.isFree(n) {
+		return nil, errNoTarget
 	}
 	a.claim(n)
 	return n, nil
 }
 
-// free says whether a node is under no fault.
-func (a *testbed) free(n *harness.Node) bool { return !slices.Contains(a.taken, n) }
+// isFree reports whether a node is not under a fault.
+func (a *testbed) isFree(n *harness.Node) bool { return !slices.Contains(a.taken, n) }
 
-// claim takes a node for the fault that is being injected, and lets all who watch it know before any harm is done.
+// claim reserves a node for the fault that is being injected, and informs the watcher before the fault starts.
 func (a *testbed) claim(n *harness.Node) {
 	defer a.publish()
 	n.FaultCount++
@@ -117,11 +118,11 @@ func (a *testbed) claim(n *harness.Node) {
 	a.claimed = append(a.claimed, n)
 }
 
-// leads asks the nodes that are under no fault who leads.
-func (a *testbed) leads(within time.Duration) (*harness.Node, error) {
+// findLeader waits until a node that is not under a fault is the leader, and returns it.
+func (a *testbed) findLeader(within time.Duration) (*harness.Node, error) {
 	for deadline := time.Now().Add(within); ; time.Sleep(20 * time.Millisecond) {
-		for _, n := range a.d.Nodes {
-			if !a.free(n) {
+		for _, n := range a.cluster.Nodes {
+			if !a.isFree(n) {
 				continue
 			}
 			if leads, err := n.Metric("pontoon_raft_leader"); err == nil && leads == 1 {

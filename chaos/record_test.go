@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheRecordNamesEachFaultAndRule that TestChaos has.
+// TestTheRecordNamesEachFaultAndRule checks that RECORD.md lists every fault and invariant of TestChaos.
 func TestTheRecordNamesEachFaultAndRule(t *testing.T) {
 	t.Parallel()
 	text, err := os.ReadFile(harness.RepoPath("chaos/RECORD.md"))
@@ -19,8 +19,8 @@ func TestTheRecordNamesEachFaultAndRule(t *testing.T) {
 	for _, f := range faults() {
 		names = append(names, f.name)
 	}
-	for _, rule := range required {
-		name, _, _ := strings.Cut(rule, " ") // I6 answers is a part of I6
+	for _, rule := range requiredInvariants {
+		name, _, _ := strings.Cut(rule, " ") // "I6 answers" is part of I6
 		names = append(names, name)
 	}
 	for _, name := range names {

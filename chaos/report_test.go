@@ -15,47 +15,47 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// verdict is the last line of the test binary, once TestChaos ran in it.
+// verdict is the result of TestChaos, which TestMain prints last.
 var verdict struct {
 	ran bool
 	check.Verdict
 }
 
-// close judges, and tells what was found, on every end of the test.
+// close evaluates the run and reports the results, however the test ended.
 func (r *chaosRun) close() {
 	if r.took == 0 {
 		r.took = time.Since(r.began)
 	}
 	o := &check.Outcomes{
-		Run: check.Run{Seed: r.nemesis.plan.seed, Began: r.c.history.Began()}, Took: r.took, Faults: r.c.history.Faults(),
-		Judgement: r.c.judgement, Others: append(r.ends(), r.c.violations()...), Findings: r.c.rules, Required: required,
+		Run: check.Run{Seed: r.nemesis.plan.seed, Began: r.workload.history.Began()}, Took: r.took, Faults: r.workload.history.Faults(),
+		Judgement: r.workload.judgement, Others: append(r.badExits(), r.workload.violations()...), Findings: r.workload.rules, Required: requiredInvariants,
 	}
-	for _, s := range r.c.history.Samples() {
+	for _, s := range r.workload.history.Samples() {
 		if s.Class != guardClass && s.Class != sentinelClass {
 			o.Samples = append(o.Samples, s)
 		}
 	}
 	if r.watcher != nil {
 		o.Findings = check.JoinFindings(o.Findings, check.CheckInvariants(r.watcher.facts()))
-		o.Findings = check.JoinFindings(o.Findings, []check.Finding{{Rule: "I13", Judged: r.watcher.asked}}) // broken ones are in Others
+		o.Findings = check.JoinFindings(o.Findings, []check.Finding{{Rule: "I13", Judged: r.watcher.sentinelReads}}) // its violations are in Others
 	}
-	effects := &check.Facts{Writes: r.c.history.Writes(), Effects: r.effects, EffectsTrimmed: r.trimmed}
-	if r.c.history.Flush() != nil { // some writes are missing, so none is known to be the only one
+	effects := &check.Facts{Writes: r.workload.history.Writes(), Effects: r.effects, EffectsTrimmed: r.trimmed}
+	if r.workload.history.Flush() != nil { // with an incomplete history, no write is known to be unique
 		effects.Writes = nil
 	}
 	o.Findings = check.JoinFindings(o.Findings, check.CheckInvariants(effects))
-	left := r.c.history.Take(nil)
-	o.Findings = check.JoinFindings(o.Findings, check.CheckInvariants(&check.Facts{Operations: left, Absences: r.a.absences.since(r.c.history.Began())}))
-	o.Findings = check.JoinFindings(o.Findings, r.c.observed())
-	o.Notes = []string{fmt.Sprintf("-chaos.seed=%d -chaos.duration=%v -chaos.faults=%s", r.nemesis.plan.seed, r.during, *chaosFaults),
-		r.shelf.count.String(), fmt.Sprintf("faults: %v; found nobody to harm: %v", r.nemesis.kinds, r.nemesis.missed)}
-	o.History = r.c.history.Flush()
+	left := r.workload.history.Take(nil)
+	o.Findings = check.JoinFindings(o.Findings, check.CheckInvariants(&check.Facts{Operations: left, Absences: r.testbed.absences.since(r.workload.history.Began())}))
+	o.Findings = check.JoinFindings(o.Findings, r.workload.observed())
+	o.Notes = []string{fmt.Sprintf("-chaos.seed=%d -chaos.duration=%v -chaos.faults=%s", r.nemesis.plan.seed, r.duration, *chaosFaults),
+		r.images.count.String(), fmt.Sprintf("faults: %v; found nobody to harm: %v", r.nemesis.kinds, r.nemesis.missed)}
+	o.History = r.workload.history.Flush()
 	r.history.Close()
-	r.tell(o)
-	if o.Short = r.during < leastTime; o.Short { // for every rule to come by, and for a rate
+	r.logStatistics(o)
+	if o.Short = r.duration < minFullRun; o.Short { // too short to exercise every invariant or to measure a rate
 		o.Required = nil
 	}
-	for model, n := range check.CheckLinear(left, 0).Models { // which judge whole seasons only
+	for model, n := range check.CheckLinear(left, 0).Models { // the models check only whole epochs
 		o.Void = append(o.Void, fmt.Sprintf("%d operations on %s are of no season that was judged", n.Operations, model))
 	}
 	if !r.ended {
@@ -65,7 +65,7 @@ func (r *chaosRun) close() {
 		o.Void = append(o.Void, "the suite failed")
 	}
 	verdict.Verdict = o.Verdict()
-	if err := writeReport(o, r.a.dir); err != nil {
+	if err := writeReport(o, r.testbed.dir); err != nil {
 		r.t.Error(err)
 		verdict.Void = append(verdict.Void, "the report could not be written")
 	}
@@ -77,11 +77,11 @@ func (r *chaosRun) close() {
 	}
 }
 
-// ends are the nodes that ended and should not have, or not so, or should have and did not: all that there ever were.
-func (r *chaosRun) ends() (found []check.Violation) {
-	for _, n := range *r.a.d.AllNodes {
+// badExits returns a violation for each process of the run that exited unexpectedly, exited in the wrong way, or failed to exit.
+func (r *chaosRun) badExits() (found []check.Violation) {
+	for _, n := range *r.testbed.cluster.AllNodes {
 		for _, p := range append(n.EarlierProcs, n.Proc) {
-			if p == nil { // it was never started
+			if p == nil { // never started
 				continue
 			}
 			if text := p.BadExit(); text != "" {
@@ -89,7 +89,7 @@ func (r *chaosRun) ends() (found []check.Violation) {
 			}
 		}
 	}
-	logs, err := filepath.Glob(filepath.Join(r.a.dir, "*.log"))
+	logs, err := filepath.Glob(filepath.Join(r.testbed.dir, "*.log"))
 	if err != nil || len(logs) == 0 {
 		r.t.Errorf("no node has left a log: %v", err)
 	}
@@ -98,14 +98,14 @@ func (r *chaosRun) ends() (found []check.Violation) {
 		if err != nil {
 			r.t.Error(err)
 		}
-		if n := bytes.Count(log, []byte("the node did not shut down in time and is forced to exit")); n > 0 { // cmd/pontoon/lastresort.go
+		if n := bytes.Count(log, []byte("the node did not shut down in time and is forced to exit")); n > 0 { // logged by the node's shutdown watchdog
 			found = append(found, check.Violation{Rule: "end", Where: filepath.Base(name), Text: fmt.Sprintf("cut itself off %d times", n)})
 		}
 	}
 	return found
 }
 
-// writeReport leaves the page that tells of the run.
+// writeReport writes report.html.
 func writeReport(o *check.Outcomes, dir string) error {
 	f, err := os.Create(filepath.Join(dir, "report.html"))
 	if err != nil {
@@ -114,19 +114,19 @@ func writeReport(o *check.Outcomes, dir string) error {
 	return errors.Join(o.WriteReport(f), f.Close())
 }
 
-// required are the rules that a run of minutes must have had something to judge by.
-var required = []string{"tags", "manifests", "locks", "I1", "I2", "I3", "I4", "I5", "I6 nodes", "I6 answers", "I8", "I9 requests", "I9 writes", "I11", "I12", "I13",
+// requiredInvariants are the invariants that a run of at least minFullRun must have exercised.
+var requiredInvariants = []string{"tags", "manifests", "locks", "I1", "I2", "I3", "I4", "I5", "I6 nodes", "I6 answers", "I8", "I9 requests", "I9 writes", "I11", "I12", "I13",
 	"I14 nodes", "I14 clients", "I14 verify"}
 
-// leastTime is how long a run is at least that can be void.
-const leastTime = time.Minute
+// minFullRun is the minimum duration of a run that is VOID if it has not exercised enough.
+const minFullRun = time.Minute
 
-// tell prints what was done, and judges whether that was enough to show anything.
-func (r *chaosRun) tell(o *check.Outcomes) {
-	r.t.Logf("%d requests in %v, %.0f a second; %v", len(o.Samples), r.took.Round(time.Second), float64(len(o.Samples))/r.took.Seconds(), r.shelf.count)
+// logStatistics logs the statistics of the run, and fails the test if the run exercised too little.
+func (r *chaosRun) logStatistics(o *check.Outcomes) {
+	r.t.Logf("%d requests in %v, %.0f a second; %v", len(o.Samples), r.took.Round(time.Second), float64(len(o.Samples))/r.took.Seconds(), r.images.count)
 	r.t.Logf("%d faults: %v; found nobody: %v; healthy again: p50 %v, longest %v", r.nemesis.done, r.nemesis.kinds, r.nemesis.missed,
 		harness.Percentile(r.healed, 50).Round(time.Millisecond), harness.Percentile(r.healed, 100).Round(time.Millisecond))
-	r.t.Logf("requests to the store: %v; met by its faults: %+v", r.a.s3.Requests(), r.a.s3.Counts())
+	r.t.Logf("requests to the store: %v; met by its faults: %+v", r.testbed.s3.Requests(), r.testbed.s3.Counts())
 	r.t.Logf("%d cycles of garbage collection deleted %d keys; failed: %v", r.gc.cycles, r.gc.keys, harness.FirstN(slices.Sorted(maps.Keys(r.gc.failed)), 5))
 	r.t.Log(&harness.Stalls)
 	for kind := range r.nemesis.kinds {
@@ -138,13 +138,13 @@ func (r *chaosRun) tell(o *check.Outcomes) {
 		r.t.Logf("availability %-20s %-16s %7d requests %5d failed, p50 %v, p99 %v, longest until one succeeded %v", row.Window, row.Class, row.Attempts, row.Failed,
 			row.P50.Round(time.Millisecond), row.P99.Round(time.Millisecond), row.Longest.Round(time.Millisecond))
 	}
-	r.t.Logf("judged: %v in %v, %d not decided in time", r.c.judgement.Models, r.c.judgement.Took.Round(time.Millisecond), r.c.judgement.Undecided())
+	r.t.Logf("judged: %v in %v, %d not decided in time", r.workload.judgement.Models, r.workload.judgement.Took.Round(time.Millisecond), r.workload.judgement.Undecided())
 	for _, f := range o.Findings {
 		if f.Judged > 0 {
 			r.t.Logf("%s, %s: %d judged, %d broken", f.Rule, f.Text, f.Judged, f.Broken)
 		}
 	}
-	if !r.shown() {
+	if !r.exercisedEnough() {
 		r.t.Error("some of the load, or all faults, were missing: the run shows nothing")
 	}
 }

@@ -7,11 +7,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// storeName is the end of the mesh at which the store is.
+// storeName is the name of the store in the mesh.
 const storeName = "s3"
 
-// wire is called before each start of a node: it may be new, or have another address than before.
-func (a *testbed) wire(n *harness.Node) {
+// connect connects a node to the mesh before each of its starts.
+func (a *testbed) connect(n *harness.Node) {
 	a.t.Helper()
 	harness.JoinMesh(a.mesh, n)
 	a.route()
@@ -19,14 +19,14 @@ func (a *testbed) wire(n *harness.Node) {
 
 // route sends the current routes to all nodes that are not under a fault. The others get them after the storm.
 func (a *testbed) route() {
-	if a.d == nil { // the first nodes are starting; they get the routes once all of them run
+	if a.cluster == nil { // the first nodes are starting; they get the routes once all of them run
 		return
 	}
-	harness.SendRoutes(a.mesh, slices.DeleteFunc(slices.Clone(a.d.Nodes), func(n *harness.Node) bool { return !a.free(n) }))
+	harness.SendRoutes(a.mesh, slices.DeleteFunc(slices.Clone(a.cluster.Nodes), func(n *harness.Node) bool { return !a.isFree(n) }))
 }
 
-// storage is the block of a node's config that leads to the store: by the node's own line, and its own door of the layer of
-// faults before the server.
+// storage returns a node's storage configuration. Each node reaches the store through its own TCP proxy and its own listener
+// of the S3 fault proxy.
 func (a *testbed) storage(n *harness.Node) string {
 	a.t.Helper()
 	line := a.mesh.Line(n.Name, storeName)

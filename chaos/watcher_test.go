@@ -16,56 +16,56 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// watcher looks at every node all the time. What they say of their states and terms is judged at the end (I5, I6, I8), what
-// they do not answer at once (I13).
+// watcher polls every node throughout the run. States and terms are checked at the end (I5, I6, I8), and failed reads by
+// digest immediately (I13).
 type watcher struct {
-	c     *workload
-	fixed string // path of a manifest that is pushed before the run and never deleted
+	workload *workload
+	fixed    string // path of a manifest that is pushed before the run and never deleted
 
-	mu       sync.Mutex // guards what follows
-	states   []check.State
-	leaders  []check.Leader    // that certainly led
-	suspects map[string]uint64 // node's id → term that it said to lead in, in the look before
-	ready    map[string]int    // name → after so many claims it was ready
-	asked    int               // sentinels that were judged
-	healed   []check.Recovery
+	mu            sync.Mutex // guards the fields below
+	states        []check.State
+	leaders       []check.Leader    // confirmed leaderships
+	claimedTerms  map[string]uint64 // by node ID: the term in which it claimed to lead in the previous poll
+	ready         map[string]int    // by name: 1 + its number of faults when it was last seen ready
+	sentinelReads int               // number of sentinel reads that were checked
+	healed        []check.Recovery
 }
 
-// sentinelClass is no class of request: it is what the suite itself asks.
+// sentinelClass marks the watcher's own reads, which are not part of the availability statistics.
 const sentinelClass = "sentinel"
 
 const (
-	lookEvery = 500 * time.Millisecond
-	lookTime  = 2 * time.Second
+	pollInterval = 500 * time.Millisecond
+	pollTimeout  = 2 * time.Second
 )
 
 func newWatcher(c *workload, fixed string) *watcher {
-	return &watcher{c: c, fixed: fixed, suspects: map[string]uint64{}, ready: map[string]int{}}
+	return &watcher{workload: c, fixed: fixed, claimedTerms: map[string]uint64{}, ready: map[string]int{}}
 }
 
-// run looks until the run ends.
+// run polls until ctx is done.
 func (w *watcher) run(ctx context.Context) {
 	for ctx.Err() == nil {
-		w.round()
-		harness.Sleep(ctx, lookEvery)
+		w.pollAll()
+		harness.Sleep(ctx, pollInterval)
 	}
 }
 
-// round looks at all nodes at once.
-func (w *watcher) round() {
+// pollAll polls all nodes concurrently.
+func (w *watcher) pollAll() {
 	var group sync.WaitGroup
-	for _, d := range w.c.a.endpoints() {
-		group.Go(func() { w.look(d) })
+	for _, d := range w.workload.testbed.endpoints() {
+		group.Go(func() { w.pollNode(d) })
 		group.Go(func() { w.sentinel(d) })
 	}
 	group.Wait()
 }
 
-// look reads the state and the measures of one node. One that does not answer says nothing, and of one that is not ready the
-// state is not judged: after a kill or a power cut it may lack what it applied last, until it has applied it again (I6).
-func (w *watcher) look(d endpoint) {
-	_, notReady := harness.HTTPGet("http://"+d.debug+"/readyz", lookTime)
-	body, err := harness.HTTPGet("http://"+d.debug+"/debug/state", lookTime)
+// pollNode reads the state and the metrics of one node, if it responds. The state of a node that is not ready is ignored: after
+// a kill or a power cut, it may lack its last entries until it has applied them again (I6).
+func (w *watcher) pollNode(d endpoint) {
+	_, notReady := harness.HTTPGet("http://"+d.debug+"/readyz", pollTimeout)
+	body, err := harness.HTTPGet("http://"+d.debug+"/debug/state", pollTimeout)
 	if err != nil {
 		return
 	}
@@ -76,65 +76,65 @@ func (w *watcher) look(d endpoint) {
 	if notReady == nil {
 		w.state(s)
 	}
-	if body, err = harness.HTTPGet("http://"+d.debug+"/metrics", lookTime); err == nil {
-		w.measures(d, s.Node, readMetrics(body))
+	if body, err = harness.HTTPGet("http://"+d.debug+"/metrics", pollTimeout); err == nil {
+		w.checkMetrics(d, s.Node, readMetrics(body))
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if now, ok := w.c.a.endpointOf(d.name); notReady == nil && ok && now == d && !d.taken {
+	if now, ok := w.workload.testbed.endpointOf(d.name); notReady == nil && ok && now == d && !d.taken {
 		w.ready[d.name] = d.claims + 1
 	}
 }
 
-// state notes what a node says of its state.
+// state records a node's applied index and hash.
 func (w *watcher) state(s harness.NodeState) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.states = append(w.states, check.State{Node: s.Node, At: w.c.history.Now(), Index: s.Applied, Hash: s.Hash})
+	w.states = append(w.states, check.State{Node: s.Node, At: w.workload.history.Now(), Index: s.Applied, Hash: s.Hash})
 }
 
-// recovered notes how long a node took.
+// recovered records a node's recovery time.
 func (w *watcher) recovered(r check.Recovery) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.healed = append(w.healed, r)
 }
 
-// facts are what was seen.
+// facts returns the recorded observations.
 func (w *watcher) facts() *check.Facts {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return &check.Facts{States: w.states, Leaders: w.leaders, Recoveries: w.healed,
-		Bounds: check.Bounds{Heal: time.Duration(float64(healthy) * (*chaosScale))}}
+		Bounds: check.Bounds{Heal: time.Duration(float64(recoveryLimit) * (*chaosScale))}}
 }
 
-// measures judges what a node counts: no panic, no divergence, one leader of a term (I8). A node led in a term for certain
-// when two looks in a row say so: the two numbers of one look are not read at one instant.
-func (w *watcher) measures(d endpoint, id string, m map[string]float64) {
+// checkMetrics checks a node's metrics for panics and divergence, and records its leadership (I8). Leadership counts only if two
+// polls in a row report the same term, because role and term are not read atomically.
+func (w *watcher) checkMetrics(d endpoint, id string, m map[string]float64) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, told := range []string{"pontoon_http_panics_total", "pontoon_state_panics_total"} {
-		if _, tells := m[told]; !tells {
-			w.c.violated("metrics", "%s does not tell its %s: nobody would see any", d.name, told)
+	for _, reported := range []string{"pontoon_http_panics_total", "pontoon_state_panics_total"} {
+		if _, tells := m[reported]; !tells {
+			w.workload.violation("metrics", "%s does not tell its %s: nobody would see any", d.name, reported)
 		}
 	}
 	for _, never := range []string{"pontoon_http_panics_total", "pontoon_state_panics_total", "pontoon_state_diverged_total"} {
 		if m[never] > 0 {
-			w.c.violated("metrics", "%s: %s is %v", d.name, never, m[never])
+			w.workload.violation("metrics", "%s: %s is %v", d.name, never, m[never])
 		}
 	}
 	term := uint64(m["pontoon_raft_term"])
 	if m["pontoon_raft_leader"] != 1 {
-		delete(w.suspects, id)
+		delete(w.claimedTerms, id)
 	} else {
-		if w.suspects[id] == term {
+		if w.claimedTerms[id] == term {
 			w.leaders = append(w.leaders, check.Leader{Term: term, Node: id})
 		}
-		w.suspects[id] = term
+		w.claimedTerms[id] = term
 	}
 }
 
-// readMetrics sums the series of each metric.
+// readMetrics returns the sum of the series of each metric.
 func readMetrics(body []byte) map[string]float64 {
 	sums := map[string]float64{}
 	for line := range strings.Lines(string(body)) {
@@ -150,54 +150,54 @@ func readMetrics(body []byte) map[string]float64 {
 	return sums
 }
 
-// sentinel asks a node for a manifest by digest. A node that runs and was ready answers, whatever became of the others (I13):
-// judged while all faults are confined to the processes that they took.
+// sentinel reads a manifest by digest from a node. A running node that has been ready must serve it, whatever happens to the
+// others (I13). That is checked only while all active faults are confined.
 func (w *watcher) sentinel(d endpoint) {
-	judged, asked := w.answerable(d), time.Now()
+	judged, asked := w.mustServe(d), time.Now()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 	defer cancel()
 	client := &http.Client{Transport: &http.Transport{DisableKeepAlives: true}}
-	o := check.Operation{Client: -1, Node: d.name, Class: sentinelClass, Kind: "sentinel", Repo: "sentinel", Input: w.fixed, Call: w.c.history.Now()}
-	a, err := exchange(ctx, client, "http://"+d.addr, request{method: http.MethodGet, path: w.fixed, header: accepts})
-	o.Status, o.Outcome, o.Return = a.Status, check.Judge(check.ManifestGet, a.Status, err), w.c.history.Now()
+	o := check.Operation{Client: -1, Node: d.name, Class: sentinelClass, Kind: "sentinel", Repo: "sentinel", Input: w.fixed, Call: w.workload.history.Now()}
+	a, err := exchange(ctx, client, "http://"+d.addr, request{method: http.MethodGet, path: w.fixed, header: acceptManifests})
+	o.Status, o.Outcome, o.Return = a.Status, check.Judge(check.ManifestGet, a.Status, err), w.workload.history.Now()
 	if err != nil {
 		o.Error = err.Error()
 	}
-	w.c.history.Add(o)
-	if !judged || !w.answerable(d) {
+	w.workload.history.Add(o)
+	if !judged || !w.mustServe(d) {
 		return
 	}
 	w.mu.Lock()
-	w.asked++
+	w.sentinelReads++
 	w.mu.Unlock()
 	switch {
-	case err != nil && harness.Stalls.ExcusesDelay(w.c.a.t, asked, time.Second, err): // nobody answers on a machine that stands still
+	case err != nil && harness.Stalls.ExcusesDelay(w.workload.testbed.t, asked, time.Second, err): // the whole machine was stalled
 	case a.Status != http.StatusOK || err != nil:
-		w.c.violated("I13", "%s, which runs and was ready, does not answer by digest: %d %.200s %v", d.name, a.Status, a.Body, err)
+		w.workload.violation("I13", "%s, which runs and was ready, does not answer by digest: %d %.200s %v", d.name, a.Status, a.Body, err)
 	case !strings.HasSuffix(w.fixed, "/"+harness.DigestOf(a.Body)):
-		w.c.violated("I3", "%s: the bytes of %s have digest %s", d.name, w.fixed, harness.DigestOf(a.Body))
+		w.workload.violation("I3", "%s: the bytes of %s have digest %s", d.name, w.fixed, harness.DigestOf(a.Body))
 	}
 }
 
-// answerable says whether nothing excuses a node for not answering by digest.
-func (w *watcher) answerable(d endpoint) bool {
+// mustServe reports whether the node is required to serve reads by digest at the moment.
+func (w *watcher) mustServe(d endpoint) bool {
 	excused := false
-	w.c.a.active.Range(func(_, confined any) bool {
+	w.workload.testbed.active.Range(func(_, confined any) bool {
 		excused = !confined.(bool)
 		return !excused
 	})
-	now, ok := w.c.a.endpointOf(d.name)
+	now, ok := w.workload.testbed.endpointOf(d.name)
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	return !excused && ok && now == d && !d.taken && w.ready[d.name] == d.claims+1
 }
 
-// collector requests one cycle of garbage collection after the other, of any node.
+// collector requests GC cycles continuously, from each node in turn.
 type collector struct {
-	c      *workload
-	binary string
+	workload *workload
+	binary   string
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	cycles int
 	keys   int64
 	failed map[string]int
@@ -205,8 +205,8 @@ type collector struct {
 
 func (l *collector) run(ctx context.Context) {
 	for i := 0; ctx.Err() == nil; i++ {
-		doors := l.c.a.endpoints()
-		out, err := l.cycle(ctx, doors[i%len(doors)])
+		endpoints := l.workload.testbed.endpoints()
+		out, err := l.cycle(ctx, endpoints[i%len(endpoints)])
 		l.mu.Lock()
 		if err == nil {
 			l.cycles++

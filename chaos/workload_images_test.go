@@ -15,16 +15,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// imagePool is the images of the run: each has one owner, who pushes and deletes it over and over, so that what the owner was
-// last answered is what must be there (I1).
+// imagePool holds the images of the run. Each has one owner, which pushes and deletes it repeatedly, so the last response to
+// the owner determines whether it must exist (I1).
 type imagePool struct {
 	images []*poolImage
 
-	mu    sync.Mutex // guards the states of the images, and what follows
+	mu    sync.Mutex // guards count and the state of the images
 	count poolCounts
 }
 
-// poolCounts is what was done.
+// poolCounts counts the operations on a pool.
 type poolCounts struct {
 	pushes, again, deletes, pulls, absent int
 	uploaded, chunked, mounted, known     int
@@ -36,38 +36,39 @@ func (c poolCounts) String() string {
 		c.pushes, c.again, c.deletes, c.pulls, c.absent, c.uploaded, c.chunked, c.mounted, c.known)
 }
 
-// poolImage is one image: always the same content, now here, now deleted.
+// poolImage is an image with fixed content that is alternately present and deleted.
 type poolImage struct {
 	repo, tag string
-	blobs     [][]byte // its config and its layers
+	blobs     [][]byte // config and layers
 	body      []byte
 	digest    string
 
-	// Under the shelf's mutex.
-	state presence
-	once  bool      // it was pushed before
-	turn  int       // rises whenever the state changes
-	acked time.Time // when the state became what it is
-	doubt time.Time // until when a request whose outcome is unknown may yet take effect
+	// The pool's mutex guards the fields below.
+	state          presence
+	pushedBefore   bool      // it has been pushed before
+	version        int       // incremented on every change of state
+	acked          time.Time // time of the last change of state
+	uncertainUntil time.Time // until then, a request with an unknown outcome may still take effect
 }
 
-// presence is what the owner of an image knows of it.
+// presence is the state of an image as its owner knows it.
 type presence int
 
 const (
-	away  presence = iota // never pushed, or its deletion was acknowledged
-	here                  // its push was acknowledged
-	limbo                 // a push or a deletion has begun and is not acknowledged
+	absent  presence = iota // never pushed, or its deletion was acknowledged
+	present                 // its push was acknowledged
+	unknown                 // a push or deletion has started and is not acknowledged
 )
 
 const (
-	// lateTime is how late: who is paused with a request in its socket wakes up and does it, and the leader that it asks may be paused next.
-	lateTime     = 45 * time.Second
-	imageRepos   = 4
-	imageCount   = 120
-	imageWorkers = 6
-	imagePullers = 6
-	sharedLayers = 31
+	// maxLateEffect is how long a request with an unknown outcome can still take effect. A paused node executes the requests in
+	// its sockets when it resumes, and the leader may be paused next.
+	maxLateEffect = 45 * time.Second
+	imageRepos    = 4
+	imageCount    = 120
+	imageWorkers  = 6
+	imagePullers  = 6
+	sharedLayers  = 31
 )
 
 func newImagePool() *imagePool {
@@ -92,50 +93,50 @@ func (s *imagePool) set(m *poolImage, to presence) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	m.state, m.acked = to, time.Now()
-	m.turn++
+	m.version++
 	switch to {
-	case here:
-		if s.count.pushes++; m.once {
+	case present:
+		if s.count.pushes++; m.pushedBefore {
 			s.count.again++
 		}
-		m.once = true
-	case away:
+		m.pushedBefore = true
+	case absent:
 		s.count.deletes++
 	}
 }
 
-// doubted notes a request of the owner's. Until it cannot take effect any more the image is left alone: a deletion would
-// undo a later push that was acknowledged, a push a later deletion.
-func (s *imagePool) doubted(m *poolImage, o check.Operation) {
+// recordOutcome records the outcome of one of the owner's requests. While an unknown outcome can still take effect, the image is
+// left alone: a late deletion would undo a later acknowledged push, and vice versa.
+func (s *imagePool) recordOutcome(m *poolImage, o check.Operation) {
 	if o.Outcome != check.Unknown {
 		return
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	m.doubt = time.Now().Add(lateTime)
+	m.uncertainUntil = time.Now().Add(maxLateEffect)
 }
 
-func (s *imagePool) certain(m *poolImage) bool {
+func (s *imagePool) isSettled(m *poolImage) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return time.Now().After(m.doubt)
+	return time.Now().After(m.uncertainUntil)
 }
 
-func (s *imagePool) did(what func(*poolCounts)) {
+func (s *imagePool) updateCounts(what func(*poolCounts)) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	what(&s.count)
 }
 
-// look is an image's state with its turn: what was true if the turn is the same later.
-func (s *imagePool) look(m *poolImage) (presence, int) {
+// stateOf returns an image's state and version. If the version is the same later, the state has held throughout.
+func (s *imagePool) stateOf(m *poolImage) (presence, int) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return m.state, m.turn
+	return m.state, m.version
 }
 
-// held are the images that are in a state.
-func (s *imagePool) held(in presence) (images []*poolImage) {
+// inState returns the images that are in a state.
+func (s *imagePool) inState(in presence) (images []*poolImage) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, m := range s.images {
@@ -146,21 +147,21 @@ func (s *imagePool) held(in presence) (images []*poolImage) {
 	return images
 }
 
-// owner is the id-th of those who push and delete: it works through its own images.
-func (v *workloadClient) owner(ctx context.Context, s *imagePool, id int) {
+// runOwner pushes and deletes the images that belong to worker id.
+func (v *workloadClient) runOwner(ctx context.Context, s *imagePool, id int) {
 	var own []*poolImage
 	for i := id; i < len(s.images); i += imageWorkers {
 		own = append(own, s.images[i])
 	}
 	for ctx.Err() == nil {
-		m := own[v.chance.IntN(len(own))]
-		switch state, _ := s.look(m); {
-		case !s.certain(m):
-		case state != here:
+		m := own[v.rng.IntN(len(own))]
+		switch state, _ := s.stateOf(m); {
+		case !s.isSettled(m):
+		case state != present:
 			v.pushImage(ctx, s, m)
 		default:
 			v.deleteImage(ctx, s, m)
-			if v.chance.IntN(2) == 0 && s.certain(m) { // at once, while GC may be after it
+			if v.rng.IntN(2) == 0 && s.isSettled(m) { // immediately, to race with GC
 				v.pushImage(ctx, s, m)
 			}
 		}
@@ -168,169 +169,172 @@ func (v *workloadClient) owner(ctx context.Context, s *imagePool, id int) {
 	}
 }
 
-// pushImage pushes until the push is acknowledged. Where the run ends before, the image is in limbo.
+// pushImage retries until the push is acknowledged. If the run ends first, the image's state stays unknown.
 func (v *workloadClient) pushImage(ctx context.Context, s *imagePool, m *poolImage) {
-	s.set(m, limbo)
-	if v.until(ctx, func() bool { return v.attempt(ctx, s, m) }) {
-		s.set(m, here)
+	s.set(m, unknown)
+	if v.retryUntilCertain(ctx, func() bool { return v.attempt(ctx, s, m) }) {
+		s.set(m, present)
 	}
 }
 
-// attempt pushes once. What the registry confirmed is there for the grace, so a manifest that names it is accepted.
+// attempt pushes an image once. Blobs that the registry has confirmed stay for the grace period, so the manifest must be
+// accepted.
 func (v *workloadClient) attempt(ctx context.Context, s *imagePool, m *poolImage) bool {
 	asked := time.Now()
 	for i, blob := range m.blobs {
-		if !v.bring(ctx, s, m.repo, blob, i == 1) {
+		if !v.provideBlob(ctx, s, m.repo, blob, i == 1) {
 			return false
 		}
 	}
 	_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: "image-put", Repo: "images", Key: m.repo + ":" + m.tag, Input: m.digest},
-		request{method: http.MethodPut, path: "/v2/" + m.repo + "/manifests/" + m.tag, header: typed(harness.MediaManifest), body: m.body})
-	s.doubted(m, o)
-	v.explain(o, http.StatusCreated, http.StatusNotFound)
+		request{method: http.MethodPut, path: "/v2/" + m.repo + "/manifests/" + m.tag, header: contentType(harness.MediaManifest), body: m.body})
+	s.recordOutcome(m, o)
+	v.checkStatus(o, http.StatusCreated, http.StatusNotFound)
 	if o.Outcome == check.Refused && time.Since(asked) < testbedGrace*3/4 {
-		v.c.violated("I2", "push of %s:%s to %s was refused with %d, %v after its first question, though all that it names was confirmed: %.300s",
+		v.workload.violation("I2", "push of %s:%s to %s was refused with %d, %v after its first question, though all that it names was confirmed: %.300s",
 			m.repo, m.tag, o.Node, o.Status, time.Since(asked).Round(time.Millisecond), o.Error)
 	}
 	return o.Status == http.StatusCreated
 }
 
-// uploading is when an upload began, and how often the store had damaged what it answered.
+// uploading records when an upload started, and how many S3 responses had been corrupted by then.
 type uploading struct {
-	c       *workload
-	began   time.Time
-	damaged int64
+	workload *workload
+	began    time.Time
+	damaged  int64
 }
 
 func (c *workload) uploading() uploading {
-	return uploading{c, time.Now(), c.a.s3.Counts()[string(proxy.Corrupt)].Fired}
+	return uploading{c, time.Now(), c.testbed.s3.Counts()[string(proxy.Corrupt)].Fired}
 }
 
-// may are the statuses that one of its requests may have: it is to begin anew, 404, only where the store has damaged its bytes
-// on their way, or where it is so old that it was given up.
-func (u uploading) may(status int) []int {
-	if time.Since(u.began) < testbedUploadTTL-3*time.Second && u.c.a.s3.Counts()[string(proxy.Corrupt)].Fired == u.damaged {
+// allowedStatuses returns the acceptable statuses for a request of the upload. 404 is acceptable only if an S3 response was
+// corrupted meanwhile or the upload may have expired.
+func (u uploading) allowedStatuses(status int) []int {
+	if time.Since(u.began) < testbedUploadTTL-3*time.Second && u.workload.testbed.s3.Counts()[string(proxy.Corrupt)].Fired == u.damaged {
 		return []int{status}
 	}
 	return []int{status, http.StatusNotFound}
 }
 
-// bring does what clients do: ask whether a blob is there, mount it from where it may be, else push it.
-func (v *workloadClient) bring(ctx context.Context, s *imagePool, repo string, content []byte, chunks bool) bool {
+// provideBlob provides a blob as real clients do: it checks whether the blob exists, may try to mount it, and otherwise uploads
+// it.
+func (v *workloadClient) provideBlob(ctx context.Context, s *imagePool, repo string, content []byte, chunks bool) bool {
 	digest := harness.DigestOf(content)
 	_, o := v.do(ctx, check.Operation{Class: check.PullByDigest, Kind: "blob-head", Repo: "images", Key: repo, Input: digest},
 		request{method: http.MethodHead, path: "/v2/" + repo + "/blobs/" + digest})
-	v.explain(o, http.StatusOK, http.StatusNotFound)
+	v.checkStatus(o, http.StatusOK, http.StatusNotFound)
 	switch o.Status {
 	case http.StatusOK:
-		s.did(func(c *poolCounts) { c.known++ })
+		s.updateCounts(func(c *poolCounts) { c.known++ })
 		return true
 	case http.StatusNotFound:
 	default:
 		return false
 	}
 	path := "/v2/" + repo + "/blobs/uploads/"
-	begin := v.c.uploading()
+	begin := v.workload.uploading()
 	kind, begun := check.Kind("upload-open"), []int{http.StatusAccepted}
-	if from := fmt.Sprintf("image/r%d", v.chance.IntN(imageRepos)); from != repo && v.chance.IntN(2) == 0 {
+	if from := fmt.Sprintf("image/r%d", v.rng.IntN(imageRepos)); from != repo && v.rng.IntN(2) == 0 {
 		path, kind, begun = path+"?mount="+digest+"&from="+from, check.BlobMount, append(begun, http.StatusCreated)
 	}
 	a, o := v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: kind, Repo: "images", Key: repo, Input: digest}, request{method: http.MethodPost, path: path})
-	v.explain(o, begun...)
+	v.checkStatus(o, begun...)
 	switch a.Status {
 	case http.StatusCreated:
-		s.did(func(c *poolCounts) { c.mounted++ })
+		s.updateCounts(func(c *poolCounts) { c.mounted++ })
 		return true
 	case http.StatusAccepted:
 	default:
 		return false
 	}
 	location := a.Header.Get("Location")
-	if chunks && v.chance.IntN(3) == 0 {
+	if chunks && v.rng.IntN(3) == 0 {
 		half := len(content) / 2
 		for _, cut := range [][2]int{{0, half}, {half, len(content)}} {
-			header := typed("application/octet-stream")
+			header := contentType("application/octet-stream")
 			header.Set("Content-Range", fmt.Sprintf("%d-%d", cut[0], cut[1]-1))
 			asked := time.Now()
 			a, o := v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: "upload-patch", Repo: "images", Key: repo, Input: digest},
 				request{method: http.MethodPatch, path: location, header: header, body: content[cut[0]:cut[1]]})
-			v.explain(o, begin.may(http.StatusAccepted)...)
+			v.checkStatus(o, begin.allowedStatuses(http.StatusAccepted)...)
 			if a.Status != http.StatusAccepted {
 				return false
 			}
-			location, begin.began = a.Header.Get("Location"), asked // each step renews it
+			location, begin.began = a.Header.Get("Location"), asked // each request renews the upload
 		}
-		s.did(func(c *poolCounts) { c.chunked++ })
+		s.updateCounts(func(c *poolCounts) { c.chunked++ })
 		content = []byte{}
 	}
 	_, o = v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: check.BlobPut, Repo: "images", Key: repo, Input: digest},
-		request{method: http.MethodPut, path: harness.WithQuery(location, "digest="+digest), header: typed("application/octet-stream"), body: content})
-	v.explain(o, begin.may(http.StatusCreated)...)
+		request{method: http.MethodPut, path: harness.WithQuery(location, "digest="+digest), header: contentType("application/octet-stream"), body: content})
+	v.checkStatus(o, begin.allowedStatuses(http.StatusCreated)...)
 	if o.Status == http.StatusCreated {
-		s.did(func(c *poolCounts) { c.uploaded++ })
+		s.updateCounts(func(c *poolCounts) { c.uploaded++ })
 	}
 	return o.Status == http.StatusCreated
 }
 
-// deleteImage deletes until that is certain. The push was acknowledged, so the first answer cannot be that it is not there.
+// deleteImage retries until the image is certainly deleted. Its push was acknowledged, so the first response must not be
+// 404.
 func (v *workloadClient) deleteImage(ctx context.Context, s *imagePool, m *poolImage) {
-	s.set(m, limbo)
+	s.set(m, unknown)
 	first := true
-	if v.until(ctx, func() bool {
+	if v.retryUntilCertain(ctx, func() bool {
 		_, o := v.do(ctx, check.Operation{Class: check.Delete, Kind: "image-delete", Repo: "images", Key: m.repo + ":" + m.tag, Input: m.digest},
 			request{method: http.MethodDelete, path: "/v2/" + m.repo + "/manifests/" + m.digest})
-		s.doubted(m, o)
-		v.explain(o, http.StatusAccepted, http.StatusNotFound)
+		s.recordOutcome(m, o)
+		v.checkStatus(o, http.StatusAccepted, http.StatusNotFound)
 		if first && (o.Status == http.StatusAccepted || o.Status == http.StatusNotFound) {
-			v.c.looked("I1")
+			v.workload.countCheck("I1")
 		}
 		if first && o.Status == http.StatusNotFound {
-			v.c.violated("I1", "deletion of %s:%s (%s) at %s: it is not there, its push was acknowledged: %.300s", m.repo, m.tag, m.digest, o.Node, o.Error)
+			v.workload.violation("I1", "deletion of %s:%s (%s) at %s: it is not there, its push was acknowledged: %.300s", m.repo, m.tag, m.digest, o.Node, o.Error)
 		}
 		first = false
 		return o.Status == http.StatusAccepted || o.Status == http.StatusNotFound
 	}) {
-		s.set(m, away)
+		s.set(m, absent)
 	}
 }
 
-// puller pulls images, those that are here, byte for byte, and now and then one that is away.
-func (v *workloadClient) puller(ctx context.Context, s *imagePool) {
+// runPuller pulls random images, whether present or deleted.
+func (v *workloadClient) runPuller(ctx context.Context, s *imagePool) {
 	for ctx.Err() == nil {
-		m := s.images[v.chance.IntN(len(s.images))]
+		m := s.images[v.rng.IntN(len(s.images))]
 		v.pullImage(ctx, s, m, m.tag)
 		harness.Sleep(ctx, 60*time.Millisecond)
 	}
 }
 
-// pullImage pulls one image by its tag or its digest, and judges the answers by what was true all the time.
+// pullImage pulls an image by tag or digest. It checks the responses only if the image's state did not change meanwhile.
 func (v *workloadClient) pullImage(ctx context.Context, s *imagePool, m *poolImage, reference string) {
-	state, turn := s.look(m)
+	state, turn := s.stateOf(m)
 	class := check.PullByTag
-	if v.chance.IntN(2) == 0 {
+	if v.rng.IntN(2) == 0 {
 		reference, class = m.digest, check.PullByDigest
 	}
 	_, o := v.do(ctx, check.Operation{Class: class, Kind: "image-get", Repo: "images", Key: m.repo + ":" + reference, Input: m.digest},
-		request{method: http.MethodGet, path: "/v2/" + m.repo + "/manifests/" + reference, header: accepts, output: v.manifestOutput(m.repo+":"+m.tag, m.digest, false)})
-	v.explain(o, http.StatusOK, http.StatusNotFound)
-	if now, later := s.look(m); now != state || later != turn {
+		request{method: http.MethodGet, path: "/v2/" + m.repo + "/manifests/" + reference, header: acceptManifests, output: v.manifestOutput(m.repo+":"+m.tag, m.digest, false)})
+	v.checkStatus(o, http.StatusOK, http.StatusNotFound)
+	if now, later := s.stateOf(m); now != state || later != turn {
 		return
 	}
 	switch answered := o.Status == http.StatusOK || o.Status == http.StatusNotFound; {
-	case answered && state == here:
-		v.c.looked("I1")
-	case answered && state == away && m.once:
-		v.c.looked("I7")
+	case answered && state == present:
+		v.workload.countCheck("I1")
+	case answered && state == absent && m.pushedBefore:
+		v.workload.countCheck("I7")
 	}
 	switch {
-	case state == here && o.Status == http.StatusNotFound:
-		v.c.violated("I1", "%s:%s (%s) at %s: acknowledged %v before the request and not there: %.300s", m.repo, reference, m.digest, o.Node, time.Since(m.acked), o.Error)
-	case state == away && m.once && o.Status == http.StatusOK && !o.Stale:
-		v.c.violated("I7", "%s:%s (%s) at %s: its deletion was acknowledged %v before and it is there", m.repo, reference, m.digest, o.Node, time.Since(m.acked))
-	case state == away && o.Status == http.StatusNotFound:
-		s.did(func(c *poolCounts) { c.absent++ })
+	case state == present && o.Status == http.StatusNotFound:
+		v.workload.violation("I1", "%s:%s (%s) at %s: acknowledged %v before the request and not there: %.300s", m.repo, reference, m.digest, o.Node, time.Since(m.acked), o.Error)
+	case state == absent && m.pushedBefore && o.Status == http.StatusOK && !o.Stale:
+		v.workload.violation("I7", "%s:%s (%s) at %s: its deletion was acknowledged %v before and it is there", m.repo, reference, m.digest, o.Node, time.Since(m.acked))
+	case state == absent && o.Status == http.StatusNotFound:
+		s.updateCounts(func(c *poolCounts) { c.absent++ })
 	}
-	if state != here || o.Status != http.StatusOK {
+	if state != present || o.Status != http.StatusOK {
 		return
 	}
 	whole := true
@@ -338,30 +342,30 @@ func (v *workloadClient) pullImage(ctx context.Context, s *imagePool, m *poolIma
 		digest := harness.DigestOf(m.blobs[i])
 		a, o := v.do(ctx, check.Operation{Class: check.PullByDigest, Kind: "layer-get", Repo: "images", Key: m.repo, Input: digest},
 			request{method: http.MethodGet, path: "/v2/" + m.repo + "/blobs/" + digest})
-		v.explain(o, http.StatusOK, http.StatusNotFound)
-		if now, later := s.look(m); now != state || later != turn {
+		v.checkStatus(o, http.StatusOK, http.StatusNotFound)
+		if now, later := s.stateOf(m); now != state || later != turn {
 			return
 		}
 		if o.Status == http.StatusOK || o.Status == http.StatusNotFound {
-			v.c.looked("I2")
+			v.workload.countCheck("I2")
 		}
 		switch {
 		case o.Status == http.StatusNotFound:
-			v.c.violated("I2", "blob %s of %s:%s at %s: the image is there and its blob is not: %.300s", digest, m.repo, m.tag, o.Node, o.Error)
+			v.workload.violation("I2", "blob %s of %s:%s at %s: the image is there and its blob is not: %.300s", digest, m.repo, m.tag, o.Node, o.Error)
 		case o.Status == http.StatusOK && o.Outcome == check.Done && harness.DigestOf(a.Body) != digest:
-			v.c.violated("I3", "blob %s of %s:%s at %s came as %s, %d bytes", digest, m.repo, m.tag, o.Node, harness.DigestOf(a.Body), len(a.Body))
+			v.workload.violation("I3", "blob %s of %s:%s at %s came as %s, %d bytes", digest, m.repo, m.tag, o.Node, harness.DigestOf(a.Body), len(a.Body))
 		}
 		whole = whole && o.Outcome == check.Done && o.Status == http.StatusOK
 	}
 	if whole {
-		s.did(func(c *poolCounts) { c.pulls++ })
+		s.updateCounts(func(c *poolCounts) { c.pulls++ })
 	}
 }
 
-// lister reads the tags of a repository of images, and holds them against what was there, and what was not, all the time.
-func (v *workloadClient) lister(ctx context.Context, s *imagePool) {
+// runLister lists the tags of a repository, and checks those whose state did not change meanwhile.
+func (v *workloadClient) runLister(ctx context.Context, s *imagePool) {
 	for i := 0; ctx.Err() == nil; i++ {
-		repo := fmt.Sprintf("image/r%d", v.chance.IntN(imageRepos))
+		repo := fmt.Sprintf("image/r%d", v.rng.IntN(imageRepos))
 		type seen struct {
 			state presence
 			turn  int
@@ -369,22 +373,22 @@ func (v *workloadClient) lister(ctx context.Context, s *imagePool) {
 		before := map[*poolImage]seen{}
 		for _, m := range s.images {
 			if m.repo == repo {
-				state, turn := s.look(m)
+				state, turn := s.stateOf(m)
 				before[m] = seen{state, turn}
 			}
 		}
 		a, o := v.do(ctx, check.Operation{Class: check.List, Kind: check.TagList, Repo: "images", Key: repo},
 			request{method: http.MethodGet, path: "/v2/" + repo + "/tags/list"})
-		v.explain(o, http.StatusOK, http.StatusNotFound)
+		v.checkStatus(o, http.StatusOK, http.StatusNotFound)
 		if o.Outcome == check.Done && (o.Status == http.StatusOK || o.Status == http.StatusNotFound) && !o.Stale {
 			tags := namesIn(a.Body, "tags")
 			for m, was := range before {
-				state, turn := s.look(m)
-				if turn != was.turn || state == limbo {
+				state, turn := s.stateOf(m)
+				if turn != was.turn || state == unknown {
 					continue
 				}
-				if listed := slices.Contains(tags, m.tag); listed != (state == here) && m.once {
-					v.c.violated("lists", "tags of %s at %s: %s listed %v, its state is %d since %v", repo, o.Node, m.tag, listed, state, time.Since(m.acked))
+				if listed := slices.Contains(tags, m.tag); listed != (state == present) && m.pushedBefore {
+					v.workload.violation("lists", "tags of %s at %s: %s listed %v, its state is %d since %v", repo, o.Node, m.tag, listed, state, time.Since(m.acked))
 				}
 			}
 		}
@@ -392,18 +396,18 @@ func (v *workloadClient) lister(ctx context.Context, s *imagePool) {
 	}
 }
 
-// TestAnImageInDoubtIsLeftAlone: a request whose outcome is unknown may take effect after later ones that were acknowledged.
+// TestAnImageInDoubtIsLeftAlone checks that an unknown outcome blocks an image, even after later acknowledged requests.
 func TestAnImageInDoubtIsLeftAlone(t *testing.T) {
 	s := newImagePool()
 	m := s.images[0]
-	s.doubted(m, check.Operation{Outcome: check.Done})
-	s.doubted(m, check.Operation{Outcome: check.Refused})
-	if !s.certain(m) {
+	s.recordOutcome(m, check.Operation{Outcome: check.Done})
+	s.recordOutcome(m, check.Operation{Outcome: check.Refused})
+	if !s.isSettled(m) {
 		t.Error("in doubt, though all outcomes are known")
 	}
-	s.doubted(m, check.Operation{Outcome: check.Unknown})
-	s.doubted(m, check.Operation{Outcome: check.Done}) // a later one decides nothing
-	if s.certain(m) || !s.certain(s.images[1]) {
+	s.recordOutcome(m, check.Operation{Outcome: check.Unknown})
+	s.recordOutcome(m, check.Operation{Outcome: check.Done}) // a later request does not resolve the doubt
+	if s.isSettled(m) || !s.isSettled(s.images[1]) {
 		t.Error("an unknown outcome leaves no doubt, or of another image")
 	}
 }

@@ -13,7 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// guard is what a lock protects: it refuses a token lower than the highest that it has seen, as whoever uses the locks must.
+// guard is the resource that a lock protects. It rejects a fencing token below the highest that it has seen, as every user
+// of the locks must.
 type guard struct {
 	mu    sync.Mutex
 	token uint64
@@ -36,17 +37,17 @@ func (g *guard) read() (uint64, string) {
 	return g.token, g.value
 }
 
-// lockTTL is the shortest that the registry grants, so that holders overrun it.
+// lockTTL is the shortest TTL that the registry grants, so that holders overrun it.
 const lockTTL = 2 * time.Second
 
-// guardClass is no class of request: it is what the suite itself does.
+// guardClass marks operations on a guard, which are not part of the availability statistics.
 const guardClass = "guard"
 
 func (s *epoch) lockRepo() string { return fmt.Sprintf("lock/s%d", s.number) }
 
-// locks takes a lock of the season, writes what it guards, and gives it back, or does not.
+// locks acquires a lock of the epoch, writes to its guard, and usually releases it.
 func (v *workloadClient) locks(ctx context.Context, s *epoch, number int) {
-	name := s.locks[v.chance.IntN(len(s.locks))]
+	name := s.locks[v.rng.IntN(len(s.locks))]
 	a, o := v.lock(ctx, "AcquireLock", check.Operation{Kind: check.LockAcquire, Repo: s.lockRepo(), Key: name, Input: fmt.Sprintf("guest %d", v.id), TTL: lockTTL},
 		map[string]any{"name": name, "holder": fmt.Sprintf("guest %d", v.id), "ttl": fmt.Sprintf("%gs", lockTTL.Seconds())})
 	if o.Outcome != check.Done {
@@ -54,14 +55,14 @@ func (v *workloadClient) locks(ctx context.Context, s *epoch, number int) {
 	}
 	token := tokenOf(a)
 	if token == 0 {
-		v.c.violated("locks", "%s was granted without a token: %s", name, a.Body)
+		v.workload.violation("locks", "%s was granted without a token: %s", name, a.Body)
 		return
 	}
-	for i := range 1 + v.chance.IntN(3) {
-		v.guarded(s, name, token, number*10+i)
-		switch v.chance.IntN(6) {
-		case 0: // oversleeps, as who is paused does
-			harness.Sleep(ctx, lockTTL+time.Duration(v.chance.IntN(1000))*time.Millisecond)
+	for i := range 1 + v.rng.IntN(3) {
+		v.useGuard(s, name, token, number*10+i)
+		switch v.rng.IntN(6) {
+		case 0: // overruns the TTL, like a paused process
+			harness.Sleep(ctx, lockTTL+time.Duration(v.rng.IntN(1000))*time.Millisecond)
 		case 1, 2:
 			_, o := v.lock(ctx, "RenewLock", check.Operation{Kind: check.LockRenew, Repo: s.lockRepo(), Key: name, Token: token, TTL: lockTTL},
 				map[string]any{"name": name, "token": strconv.FormatUint(token, 10)})
@@ -69,38 +70,38 @@ func (v *workloadClient) locks(ctx context.Context, s *epoch, number int) {
 				return
 			}
 		default:
-			harness.Sleep(ctx, time.Duration(v.chance.IntN(150))*time.Millisecond)
+			harness.Sleep(ctx, time.Duration(v.rng.IntN(150))*time.Millisecond)
 		}
 	}
-	if v.chance.IntN(4) > 0 {
+	if v.rng.IntN(4) > 0 {
 		v.lock(ctx, "ReleaseLock", check.Operation{Kind: check.LockRelease, Repo: s.lockRepo(), Key: name, Token: token},
 			map[string]any{"name": name, "token": strconv.FormatUint(token, 10)})
 	}
 }
 
-// lock makes one call of the lock service of any node.
+// lock calls the lock service of a random node.
 func (v *workloadClient) lock(ctx context.Context, method string, o check.Operation, message map[string]any) (harness.Response, check.Operation) {
-	doors := v.c.a.endpoints()
-	d := doors[v.chance.IntN(len(doors))]
+	endpoints := v.workload.testbed.endpoints()
+	d := endpoints[v.rng.IntN(len(endpoints))]
 	o.Node, o.Class = d.name, check.Lock
 	body, err := json.Marshal(message)
 	if err != nil {
 		panic(err) // strings and numbers always encode
 	}
-	a, done := v.sendLock(ctx, operator(d.socket), o, request{method: http.MethodPost, path: "/pontoon.admin.v1.LockService/" + method,
-		header: typed("application/json"), body: body})
-	v.c.a.asks.RecordLock(done)
-	v.explain(done, http.StatusOK, http.StatusConflict, http.StatusNotFound, http.StatusBadRequest)
+	a, done := v.sendLock(ctx, adminClient(d.socket), o, request{method: http.MethodPost, path: "/pontoon.admin.v1.LockService/" + method,
+		header: contentType("application/json"), body: body})
+	v.workload.testbed.requests.RecordLock(done)
+	v.checkStatus(done, http.StatusOK, http.StatusConflict, http.StatusNotFound, http.StatusBadRequest)
 	return a, done
 }
 
-// sendLock makes a call and puts the token that it answered into the history.
+// sendLock sends a call and records it in the history, with the token that it returned.
 func (v *workloadClient) sendLock(ctx context.Context, client *http.Client, o check.Operation, r request) (harness.Response, check.Operation) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
-	o.Client, o.Call = v.id, v.c.history.Now()
+	o.Client, o.Call = v.id, v.workload.history.Now()
 	a, err := exchange(ctx, client, "http://socket", r)
-	o.Return, o.Status, o.Outcome = v.c.history.Now(), a.Status, check.Judge(o.Kind, a.Status, err)
+	o.Return, o.Status, o.Outcome = v.workload.history.Now(), a.Status, check.Judge(o.Kind, a.Status, err)
 	switch {
 	case err != nil:
 		o.Error = err.Error()
@@ -109,7 +110,7 @@ func (v *workloadClient) sendLock(ctx context.Context, client *http.Client, o ch
 	case o.Kind == check.LockAcquire:
 		o.Token = tokenOf(a)
 	}
-	v.c.history.Add(o)
+	v.workload.history.Add(o)
 	return a, o
 }
 
@@ -124,18 +125,18 @@ func tokenOf(a harness.Response) uint64 {
 	return token
 }
 
-// guarded writes and reads what the lock protects.
-func (v *workloadClient) guarded(s *epoch, name string, token uint64, number int) {
+// useGuard writes to the lock's guard and sometimes reads it.
+func (v *workloadClient) useGuard(s *epoch, name string, token uint64, number int) {
 	g, value := s.guards[name], fmt.Sprintf("guest %d, %d", v.id, number)
-	o := check.Operation{Client: v.id, Class: guardClass, Kind: check.GuardWrite, Repo: s.lockRepo(), Key: name, Input: value, Token: token, Call: v.c.history.Now()}
+	o := check.Operation{Client: v.id, Class: guardClass, Kind: check.GuardWrite, Repo: s.lockRepo(), Key: name, Input: value, Token: token, Call: v.workload.history.Now()}
 	o.Outcome, o.Status = check.Refused, http.StatusConflict
 	if g.write(token, value) {
 		o.Outcome, o.Status = check.Done, http.StatusOK
 	}
-	v.c.history.Add(o)
-	if v.chance.IntN(2) == 0 {
-		o := check.Operation{Client: v.id, Class: guardClass, Kind: check.GuardRead, Repo: s.lockRepo(), Key: name, Outcome: check.Done, Call: v.c.history.Now()}
+	v.workload.history.Add(o)
+	if v.rng.IntN(2) == 0 {
+		o := check.Operation{Client: v.id, Class: guardClass, Kind: check.GuardRead, Repo: s.lockRepo(), Key: name, Outcome: check.Done, Call: v.workload.history.Now()}
 		o.Token, o.Output = g.read()
-		v.c.history.Add(o)
+		v.workload.history.Add(o)
 	}
 }

@@ -14,28 +14,28 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// epoch is a time in which some repositories are used: tag registers, manifest sets, and locks. When it is over and its
-// last request has been answered, its history is judged and its manifests are deleted. So every part of the history that
-// is judged together is short, which is what a search for a linearization needs.
+// epoch is a period in which one set of tags, manifests and locks is used. When it has ended and its last request has
+// returned, its history is checked and its manifests are deleted. That keeps each history short enough to search for a
+// linearization.
 type epoch struct {
 	number    int
-	registers []string // repositories whose tags are written
-	sets      []string // repositories whose manifests are put and deleted by digest
+	registers []string // repositories in which tags are written
+	sets      []string // repositories in which manifests are pushed and deleted by digest
 	locks     []string
-	guards    map[string]*guard // of the locks
+	guards    map[string]*guard // by lock name
 	began     time.Time
 	using     sync.WaitGroup
 
-	// held are the manifests that must be there once it is judged, until they are swept.
+	// held are the manifests that must exist from the check of the epoch until its cleanup.
 	held []check.Held
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	written map[[2]string]bool
-	seen    map[[2]string]string // repository and tag → what it was last seen to be
+	seen    map[[2]string]string // repository and tag → the last observed digest
 }
 
 const (
-	// epochTime is how long a season lasts: about two hundred operations of a repository.
+	// epochTime is the length of an epoch, which gives about two hundred operations per repository.
 	epochTime          = 12 * time.Second
 	registersOf        = 5
 	setsOf             = 3
@@ -67,7 +67,7 @@ func newEpoch(number int) *epoch {
 	return s
 }
 
-// wrote notes a manifest that may be there.
+// wrote records a manifest that may exist.
 func (s *epoch) wrote(repo, digest string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -86,22 +86,22 @@ func (s *epoch) last(repo, tag string) string {
 	return s.seen[[2]string{repo, tag}]
 }
 
-// open makes the repositories ready: each has the empty config, and a manifest that keeps it there.
+// open prepares the repositories: each gets the empty config, and a manifest that protects it from GC.
 func (s *epoch) open(ctx context.Context, v *workloadClient) bool {
 	for _, repo := range slices.Concat(s.registers, s.sets) {
-		anchor := small("anchor of "+repo, 0)
-		// Both again where the second fails: what no manifest names for so long that its grace is over is deleted.
-		if !v.until(ctx, func() bool {
+		anchor := smallManifest("anchor of "+repo, 0)
+		// Retry both steps, because an unreferenced blob is deleted after the grace period.
+		if !v.retryUntilCertain(ctx, func() bool {
 			asked, right := time.Now(), []int{http.StatusCreated}
 			if !v.pushBlob(ctx, repo, harness.EmptyConfig) {
 				return false
 			}
 			_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: "anchor", Repo: "anchors", Input: harness.DigestOf(anchor)},
-				request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + harness.DigestOf(anchor), header: typed(harness.MediaManifest), body: anchor})
+				request{method: http.MethodPut, path: "/v2/" + repo + "/manifests/" + harness.DigestOf(anchor), header: contentType(harness.MediaManifest), body: anchor})
 			if time.Since(asked) > testbedGrace*3/4 {
-				right = append(right, http.StatusNotFound) // the config may be collected by now
+				right = append(right, http.StatusNotFound) // the config may have been collected
 			}
-			v.explain(o, right...)
+			v.checkStatus(o, right...)
 			return o.Status == http.StatusCreated
 		}) {
 			return false
@@ -112,43 +112,43 @@ func (s *epoch) open(ctx context.Context, v *workloadClient) bool {
 	return true
 }
 
-// small is a manifest without layers that says who wrote it, so that no two writes are the same.
-func small(who string, number int) []byte {
+// smallManifest returns a manifest without layers that is unique to the writer and number.
+func smallManifest(who string, number int) []byte {
 	config := harness.Describe(harness.MediaEmpty, harness.EmptyConfig)
 	return harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/small", Config: &config,
 		Annotations: map[string]string{"by": who, "number": fmt.Sprint(number)}}.Encode()
 }
 
-func typed(mediaType string) http.Header { return http.Header{"Content-Type": {mediaType}} }
+func contentType(mediaType string) http.Header { return http.Header{"Content-Type": {mediaType}} }
 
-// pushBlob uploads a small blob: POST, then PUT. It answers whether it is there now.
+// pushBlob uploads a small blob with POST and PUT, and reports whether that succeeded.
 func (v *workloadClient) pushBlob(ctx context.Context, repo string, content []byte) bool {
-	begin := v.c.uploading()
+	begin := v.workload.uploading()
 	a, o := v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: "upload-open", Repo: "uploads"},
 		request{method: http.MethodPost, path: "/v2/" + repo + "/blobs/uploads/"})
-	v.explain(o, http.StatusAccepted)
+	v.checkStatus(o, http.StatusAccepted)
 	if a.Status != http.StatusAccepted {
 		return false
 	}
 	_, o = v.do(ctx, check.Operation{Class: check.UploadBlob, Kind: check.BlobPut, Repo: "uploads", Key: repo, Input: harness.DigestOf(content)},
-		request{method: http.MethodPut, path: harness.WithQuery(a.Header.Get("Location"), "digest="+harness.DigestOf(content)), header: typed("application/octet-stream"), body: content})
-	v.explain(o, begin.may(http.StatusCreated)...)
+		request{method: http.MethodPut, path: harness.WithQuery(a.Header.Get("Location"), "digest="+harness.DigestOf(content)), header: contentType("application/octet-stream"), body: content})
+	v.checkStatus(o, begin.allowedStatuses(http.StatusCreated)...)
 	return o.Status == http.StatusCreated
 }
 
-// tags writes, deletes and reads tags of the season's registers.
+// tags writes, deletes or reads a random tag of the epoch.
 func (v *workloadClient) tags(ctx context.Context, s *epoch, number int) {
-	repo := s.registers[v.chance.IntN(len(s.registers))]
-	tag := tagNames[v.chance.IntN(len(tagNames))]
-	switch dice := v.chance.IntN(100); {
+	repo := s.registers[v.rng.IntN(len(s.registers))]
+	tag := tagNames[v.rng.IntN(len(tagNames))]
+	switch dice := v.rng.IntN(100); {
 	case dice < 24:
 		v.putTags(ctx, s, repo, []string{tag}, "", number)
 	case dice < 32:
-		other := tagNames[v.chance.IntN(len(tagNames))]
+		other := tagNames[v.rng.IntN(len(tagNames))]
 		v.putTags(ctx, s, repo, slices.Compact(slices.Sorted(slices.Values([]string{tag, other}))), "", number)
 	case dice < 46:
 		expect := s.last(repo, tag)
-		if expect == "" || v.chance.IntN(6) == 0 {
+		if expect == "" || v.rng.IntN(6) == 0 {
 			expect = check.Absent
 		}
 		v.putTags(ctx, s, repo, []string{tag}, expect, number)
@@ -159,9 +159,9 @@ func (v *workloadClient) tags(ctx context.Context, s *epoch, number int) {
 	}
 }
 
-// putTags writes one tag by its name, or several by one request.
+// putTags writes one or several tags with one request.
 func (v *workloadClient) putTags(ctx context.Context, s *epoch, repo string, tags []string, expect string, number int) {
-	body := small(fmt.Sprintf("guest %d for %s", v.id, repo), number)
+	body := smallManifest(fmt.Sprintf("guest %d for %s", v.id, repo), number)
 	digest := harness.DigestOf(body)
 	s.wrote(repo, digest)
 	path := "/v2/" + repo + "/manifests/" + tags[0]
@@ -169,13 +169,13 @@ func (v *workloadClient) putTags(ctx context.Context, s *epoch, repo string, tag
 		path = "/v2/" + repo + "/manifests/" + digest + "?" + url.Values{"tag": tags}.Encode()
 	}
 	_, o := v.do(ctx, check.Operation{Class: check.WriteTag, Kind: check.TagPut, Repo: repo, Key: strings.Join(tags, ","), Input: digest, Expect: expect},
-		request{method: http.MethodPut, path: path, header: conditional(typed(harness.MediaManifest), expect), body: body, output: named})
+		request{method: http.MethodPut, path: path, header: conditional(contentType(harness.MediaManifest), expect), body: body, output: digestHeader})
 	if o.Outcome == check.Done {
 		for _, tag := range tags {
 			s.saw(repo, tag, digest)
 		}
 	}
-	v.explain(o, http.StatusCreated, http.StatusPreconditionFailed)
+	v.checkStatus(o, http.StatusCreated, http.StatusPreconditionFailed)
 }
 
 func conditional(header http.Header, expect string) http.Header {
@@ -191,7 +191,7 @@ func conditional(header http.Header, expect string) http.Header {
 
 func (v *workloadClient) deleteTag(ctx context.Context, s *epoch, repo, tag string) {
 	expect := ""
-	if v.chance.IntN(3) == 0 {
+	if v.rng.IntN(3) == 0 {
 		expect = s.last(repo, tag)
 	}
 	_, o := v.do(ctx, check.Operation{Class: check.Delete, Kind: check.TagDelete, Repo: repo, Key: tag, Expect: expect},
@@ -199,66 +199,66 @@ func (v *workloadClient) deleteTag(ctx context.Context, s *epoch, repo, tag stri
 	if o.Outcome == check.Done {
 		s.saw(repo, tag, "")
 	}
-	v.explain(o, http.StatusAccepted, http.StatusNotFound, http.StatusPreconditionFailed)
+	v.checkStatus(o, http.StatusAccepted, http.StatusNotFound, http.StatusPreconditionFailed)
 }
 
 func (v *workloadClient) getTag(ctx context.Context, s *epoch, repo, tag string) {
 	method := http.MethodGet
-	if v.chance.IntN(2) == 0 {
+	if v.rng.IntN(2) == 0 {
 		method = http.MethodHead
 	}
 	_, o := v.do(ctx, check.Operation{Class: check.PullByTag, Kind: check.TagGet, Repo: repo, Key: tag},
-		request{method: method, path: "/v2/" + repo + "/manifests/" + tag, header: accepts,
+		request{method: method, path: "/v2/" + repo + "/manifests/" + tag, header: acceptManifests,
 			output: v.manifestOutput(repo+":"+tag, "", method == http.MethodHead)})
 	if o.Outcome == check.Done && !o.Stale {
 		s.saw(repo, tag, o.Output)
 	}
-	v.c.looked("I7")
+	v.workload.countCheck("I7")
 	if o.Stale {
-		v.c.violated("I7", "%s:%s: a read by tag was answered with a warning that it may be old: %+v", repo, tag, o)
+		v.workload.violation("I7", "%s:%s: a read by tag was answered with a warning that it may be old: %+v", repo, tag, o)
 	}
-	v.explain(o, http.StatusOK, http.StatusNotFound)
+	v.checkStatus(o, http.StatusOK, http.StatusNotFound)
 }
 
-// explain notes an answer that no fault explains: a refusal of what is in order. What may be retried is no such answer.
-func (v *workloadClient) explain(o check.Operation, statuses ...int) {
+// checkStatus records a violation if a valid request got a status that no fault explains. Retryable errors are acceptable.
+func (v *workloadClient) checkStatus(o check.Operation, statuses ...int) {
 	if o.Outcome == check.Unknown && o.Status < 400 || o.Status == http.StatusTooManyRequests || slices.Contains(statuses, o.Status) {
 		return
 	}
 	switch o.Status {
 	case 0, http.StatusServiceUnavailable, http.StatusGatewayTimeout:
 		return
-	case http.StatusInternalServerError: // Connect's code "unknown", which the operators' socket answers to a lock of which nobody knows
+	case http.StatusInternalServerError: // the admin socket uses Connect's code "unknown" for a lock call with an unknown outcome
 		if strings.Contains(o.Error, "KIND_OUTCOME_UNKNOWN") {
 			return
 		}
 	}
-	v.c.violated("answers", "client %d, %s of %s %s at %s: answered %d: %.300s (request %s)", o.Client, o.Kind, o.Repo, o.Key, o.Node, o.Status, o.Error, o.Request)
+	v.workload.violation("answers", "client %d, %s of %s %s at %s: answered %d: %.300s (request %s)", o.Client, o.Kind, o.Repo, o.Key, o.Node, o.Status, o.Error, o.Request)
 }
 
-// sets puts, deletes and reads a few manifests of the season's sets by digest.
+// sets pushes, deletes or reads a random manifest of the epoch by digest.
 func (v *workloadClient) sets(ctx context.Context, s *epoch, _ int) {
-	repo := s.sets[v.chance.IntN(len(s.sets))]
-	body := small("member of "+repo, v.chance.IntN(setSize))
+	repo := s.sets[v.rng.IntN(len(s.sets))]
+	body := smallManifest("member of "+repo, v.rng.IntN(setSize))
 	digest := harness.DigestOf(body)
 	path := "/v2/" + repo + "/manifests/" + digest
-	switch dice := v.chance.IntN(100); {
+	switch dice := v.rng.IntN(100); {
 	case dice < 30:
 		s.wrote(repo, digest)
 		_, o := v.do(ctx, check.Operation{Class: check.PutManifest, Kind: check.ManifestPut, Repo: repo, Input: digest},
-			request{method: http.MethodPut, path: path, header: typed(harness.MediaManifest), body: body, output: named})
-		v.explain(o, http.StatusCreated)
+			request{method: http.MethodPut, path: path, header: contentType(harness.MediaManifest), body: body, output: digestHeader})
+		v.checkStatus(o, http.StatusCreated)
 	case dice < 50:
 		_, o := v.do(ctx, check.Operation{Class: check.Delete, Kind: check.ManifestDelete, Repo: repo, Input: digest},
 			request{method: http.MethodDelete, path: path})
-		v.explain(o, http.StatusAccepted, http.StatusNotFound)
+		v.checkStatus(o, http.StatusAccepted, http.StatusNotFound)
 	default:
 		method := http.MethodGet
 		if dice < 70 {
 			method = http.MethodHead
 		}
 		_, o := v.do(ctx, check.Operation{Class: check.PullByDigest, Kind: check.ManifestGet, Repo: repo, Input: digest},
-			request{method: method, path: path, header: accepts, output: v.manifestOutput(repo, digest, method == http.MethodHead)})
-		v.explain(o, http.StatusOK, http.StatusNotFound)
+			request{method: method, path: path, header: acceptManifests, output: v.manifestOutput(repo, digest, method == http.MethodHead)})
+		v.checkStatus(o, http.StatusOK, http.StatusNotFound)
 	}
 }

@@ -20,42 +20,42 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// workload are all clients of TestChaos. None of them is sticky: each request goes through HAProxy or, one of four, straight to
-// a node, whichever it is. None repeats a request but as a new one, and each request is in the history.
+// workload is the set of all clients of TestChaos. No client is sticky: three of four requests go through HAProxy, and the
+// others directly to a random node. Every request is in the history, and a retry is a new request.
 type workload struct {
-	a       *testbed
+	testbed *testbed
 	history *check.History
-	// judgement is what the models said so far. It belongs to the one goroutine that judges, and after that to the test.
+	// judgement holds the results of the models so far. It belongs to the checking goroutine, and afterwards to the test.
 	judgement *check.Judgement
-	rules     []check.Finding // the same, of the rules that are functions of a history
+	rules     []check.Finding // likewise, the results of the invariants on the history
 	findings
 }
 
-// requestTime is how long a client waits for an answer, longer than what the registry says that it waits itself.
-const requestTime = 12 * time.Second
+// requestTimeout is the clients' timeout. It is longer than the registry's own documented waits.
+const requestTimeout = 12 * time.Second
 
-// findings are what is wrong for certain, by the rule that it breaks.
+// findings collects violations that are detected during the run.
 type findings struct {
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	first  []check.Violation
 	count  int
-	judged map[string]int // rule → how often it was looked at
+	judged map[string]int // by invariant: how often it was checked
 }
 
-// mostFindings bounds those that are kept.
-const mostFindings = 100
+// maxViolations limits the number of violations that are kept.
+const maxViolations = 100
 
-// violated notes a violation.
-func (f *findings) violated(rule, format string, args ...any) {
+// violation records a violation.
+func (f *findings) violation(rule, format string, args ...any) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
-	if f.count++; f.count <= mostFindings {
+	if f.count++; f.count <= maxViolations {
 		f.first = append(f.first, check.Violation{Rule: rule, Where: "at " + time.Now().Format("15:04:05.000"), Text: fmt.Sprintf(format, args...)})
 	}
 }
 
-// looked notes that a rule had something to judge, whatever came of it.
-func (f *findings) looked(rule string) {
+// countCheck records that an invariant was checked, whatever the result.
+func (f *findings) countCheck(rule string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.judged == nil {
@@ -64,7 +64,7 @@ func (f *findings) looked(rule string) {
 	f.judged[rule]++
 }
 
-// observed are the rules that were looked at. What is broken of them is among the violations.
+// observed returns how often each invariant was checked. Their violations are returned by violations.
 func (f *findings) observed() (all []check.Finding) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
@@ -74,59 +74,59 @@ func (f *findings) observed() (all []check.Finding) {
 	return all
 }
 
-// violations are those that were noted.
+// violations returns the recorded violations.
 func (f *findings) violations() []check.Violation {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return append([]check.Violation(nil), f.first...)
 }
 
-// workloadClient is one client.
+// workloadClient is one client of the workload.
 type workloadClient struct {
-	c      *workload
-	id     int
-	chance *rand.Rand
-	client *http.Client
+	workload *workload
+	id       int
+	rng      *rand.Rand
+	client   *http.Client
 }
 
-// newClient makes the id-th client: every second one keeps its connections.
+// newClient returns the client with the id. Every second one reuses its connections.
 func (c *workload) newClient(id int) *workloadClient {
-	return &workloadClient{c: c, id: id, chance: rand.New(rand.NewPCG(uint64(id), 5)), client: &http.Client{
-		Transport:     audittrail.RecordingTransport{Transport: &http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true, DisableKeepAlives: id%2 == 1}, Recorder: c.a.asks},
+	return &workloadClient{workload: c, id: id, rng: rand.New(rand.NewPCG(uint64(id), 5)), client: &http.Client{
+		Transport:     audittrail.RecordingTransport{Transport: &http.Transport{MaxIdleConnsPerHost: 8, DisableCompression: true, DisableKeepAlives: id%2 == 1}, Recorder: c.testbed.requests},
 		CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}
 }
 
-// leave closes its connections.
-func (v *workloadClient) leave() { v.client.CloseIdleConnections() }
+// close closes the client's connections.
+func (v *workloadClient) close() { v.client.CloseIdleConnections() }
 
 const balancerEndpoint = "balancer"
 
-// pickEndpoint chooses where the next request goes.
+// pickEndpoint chooses the target of the next request.
 func (v *workloadClient) pickEndpoint() (name, addr string) {
-	if doors := v.c.a.endpoints(); !*chaosBalanced && v.chance.IntN(4) == 0 && len(doors) > 0 {
-		d := doors[v.chance.IntN(len(doors))]
+	if endpoints := v.workload.testbed.endpoints(); !*chaosBalanced && v.rng.IntN(4) == 0 && len(endpoints) > 0 {
+		d := endpoints[v.rng.IntN(len(endpoints))]
 		return d.name, d.addr
 	}
-	return balancerEndpoint, v.c.a.d.BalancerAddr
+	return balancerEndpoint, v.workload.testbed.cluster.BalancerAddr
 }
 
-// request is what is asked beside what the history records of it.
+// request is the HTTP request of an operation.
 type request struct {
 	method, path string
 	header       http.Header
 	body         []byte
-	node         string // this one and no other; empty: any door
-	// output reads what the operation answered, where it is done.
+	node         string // the target node; empty: any endpoint
+	// output extracts the operation's result from a successful response.
 	output func(harness.Response) string
 }
 
-// do makes one request, records it as the operation that it is, and answers both.
+// do sends a request, records it in the history, and returns the response and the completed operation.
 func (v *workloadClient) do(ctx context.Context, o check.Operation, r request) (harness.Response, check.Operation) {
 	addr := ""
 	if o.Node, addr = v.pickEndpoint(); r.node != "" {
 		o.Node = r.node
-		d, ok := v.c.a.endpointOf(r.node)
+		d, ok := v.workload.testbed.endpointOf(r.node)
 		if !ok {
 			return harness.Response{}, o
 		}
@@ -135,13 +135,13 @@ func (v *workloadClient) do(ctx context.Context, o check.Operation, r request) (
 	return v.send(ctx, v.client, "http://"+addr, o, r)
 }
 
-// send makes one request of a client.
+// send is do for a given HTTP client and base URL.
 func (v *workloadClient) send(ctx context.Context, client *http.Client, base string, o check.Operation, r request) (harness.Response, check.Operation) {
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTime)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), requestTimeout)
 	defer cancel()
-	o.Client, o.Call = v.id, v.c.history.Now()
+	o.Client, o.Call = v.id, v.workload.history.Now()
 	a, err := exchange(ctx, client, base, r)
-	o.Return = v.c.history.Now()
+	o.Return = v.workload.history.Now()
 	o.Status, o.Outcome = a.Status, check.Judge(o.Kind, a.Status, err)
 	if err != nil {
 		o.Error = err.Error()
@@ -150,21 +150,21 @@ func (v *workloadClient) send(ctx context.Context, client *http.Client, base str
 	}
 	if a.Header != nil {
 		o.Request = a.Header.Get("X-Request-Id")
-		o.Revision, _ = strconv.ParseUint(a.Header.Get("Pontoon-Revision"), 10, 64) // none is 0
+		o.Revision, _ = strconv.ParseUint(a.Header.Get("Pontoon-Revision"), 10, 64) // 0 if absent
 		o.Stale = slices.ContainsFunc(a.Header.Values("Warning"), func(text string) bool { return strings.Contains(text, "Stale") })
 	}
 	switch {
 	case o.Outcome == check.Done && r.output != nil:
 		o.Output = r.output(a)
 	case o.Status == http.StatusPreconditionFailed:
-		o.Output = currentIn(a.Body)
+		o.Output = currentDigest(a.Body)
 	}
-	v.c.history.Add(o)
+	v.workload.history.Add(o)
 	return a, o
 }
 
-// currentIn is the digest that a tag had in place of the expected one.
-func currentIn(body []byte) string {
+// currentDigest returns the tag's current digest from the body of a failed precondition.
+func currentDigest(body []byte) string {
 	var refusal struct {
 		Errors []struct {
 			Detail struct {
@@ -178,7 +178,7 @@ func currentIn(body []byte) string {
 	return refusal.Errors[0].Detail.Current
 }
 
-// exchange sends a request and reads the answer to its end.
+// exchange sends a request and reads the whole response.
 func exchange(ctx context.Context, client *http.Client, base string, r request) (harness.Response, error) {
 	var body io.Reader
 	if r.body != nil {
@@ -203,8 +203,8 @@ func exchange(ctx context.Context, client *http.Client, base string, r request) 
 	return a, nil
 }
 
-// operator makes a client of the operators' socket of a node, which speaks connect.
-func operator(socket string) *http.Client {
+// adminClient returns an HTTP client for a node's admin socket, which speaks the Connect protocol.
+func adminClient(socket string) *http.Client {
 	return &http.Client{Transport: &http.Transport{
 		DisableKeepAlives: true,
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
@@ -213,8 +213,8 @@ func operator(socket string) *http.Client {
 	}}
 }
 
-// manifestOutput is what a pull of a manifest answered: the digest of its bytes, or nothing. It holds what the registry says
-// of them against them (I3).
+// manifestOutput returns a function that extracts the digest from a manifest response, and checks that it matches the
+// content (I3).
 func (v *workloadClient) manifestOutput(what string, asked string, head bool) func(harness.Response) string {
 	return func(a harness.Response) string {
 		if a.Status != http.StatusOK {
@@ -226,17 +226,17 @@ func (v *workloadClient) manifestOutput(what string, asked string, head bool) fu
 			got = harness.DigestOf(a.Body)
 		}
 		if got == "" || got != said || asked != "" && got != asked {
-			v.c.violated("I3", "%s: the bytes have digest %s, the answer says %q, asked was %q", what, got, said, asked)
+			v.workload.violation("I3", "%s: the bytes have digest %s, the answer says %q, asked was %q", what, got, said, asked)
 		}
 		return got
 	}
 }
 
-// named is the digest that the answer to a push names (I3).
-func named(a harness.Response) string { return a.Header.Get("Docker-Content-Digest") }
+// digestHeader returns the digest in the response to a push.
+func digestHeader(a harness.Response) string { return a.Header.Get("Docker-Content-Digest") }
 
-// until repeats what is not certain, with a pause that grows, until it is or the run ends.
-func (v *workloadClient) until(ctx context.Context, once func() (certain bool)) bool {
+// retryUntilCertain retries with exponential backoff until the outcome is certain or ctx is done.
+func (v *workloadClient) retryUntilCertain(ctx context.Context, once func() (certain bool)) bool {
 	for wait := 100 * time.Millisecond; ctx.Err() == nil; wait = min(2*wait, 2*time.Second) {
 		if once() {
 			return true
@@ -246,5 +246,5 @@ func (v *workloadClient) until(ctx context.Context, once func() (certain bool)) 
 	return false
 }
 
-// accepts is what a puller of manifests takes.
-var accepts = http.Header{"Accept": {harness.MediaManifest, harness.MediaIndex}}
+// acceptManifests is the Accept header of manifest requests.
+var acceptManifests = http.Header{"Accept": {harness.MediaManifest, harness.MediaIndex}}

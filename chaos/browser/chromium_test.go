@@ -19,16 +19,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// chromium is a headless Chromium with a profile of its own, driven through chromedriver by https://www.w3.org/TR/webdriver2/.
-// That protocol is a dozen JSON requests here; the libraries for Chromium's own would be compiled by every make check.
+// chromium is a headless Chromium with its own profile, driven through chromedriver with https://www.w3.org/TR/webdriver2/.
+// That takes only a dozen JSON requests, whereas a DevTools library would have to be compiled in every CI run.
 type chromium struct {
-	driver *harness.Client // its base is the session
+	driver *harness.Client // its base URL is the WebDriver session
 }
 
-// namedLoopback is 127.0.0.1 under a name, which a browser does not trust as it does loopback.
+// namedLoopback is a host name for 127.0.0.1, which browsers do not treat as a secure context.
 const namedLoopback = "registry.test"
 
-// newChromium resolves no other name, so it reaches 127.0.0.1 and nothing else. It takes the key of trusted for any host.
+// newChromium starts a browser that can reach only 127.0.0.1. It accepts the key of trusted for any host.
 func newChromium(t *testing.T, trusted *x509.Certificate) chromium {
 	t.Helper()
 	addr, home := harness.FreeAddr(t), clienttools.NewProgram(t, "chromium")
@@ -41,19 +41,19 @@ func newChromium(t *testing.T, trusted *x509.Certificate) chromium {
 	key := sha256.Sum256(trusted.RawSubjectPublicKeyInfo)
 	args := []string{
 		"--headless", "--disable-gpu", "--hide-scrollbars", "--user-data-dir=" + home.Home + "/profile",
-		"--remote-debugging-pipe", // it ends with the pipe, however chromedriver ends
+		"--remote-debugging-pipe", // the browser exits when the pipe closes, however chromedriver exits
 		"--host-resolver-rules=MAP " + namedLoopback + " 127.0.0.1, MAP * ~NOTFOUND, EXCLUDE 127.0.0.1", "--no-proxy-server", "--disable-quic",
 		"--in-process-gpu", "--disable-software-rasterizer", "--disable-features=SpareRendererForSitePerProcess", // fewer processes
 		"--disable-background-networking", "--disable-component-update", "--disable-sync", "--disable-extensions",
 		"--ignore-certificate-errors-spki-list=" + base64.StdEncoding.EncodeToString(key[:]),
 	}
-	if os.Geteuid() == 0 { // it does not start otherwise
+	if os.Geteuid() == 0 { // the sandbox does not work as root
 		args = append(args, "--no-sandbox")
 	}
 	c := chromium{harness.NewClient("http://" + addr + "/session")}
 	c.driver.HTTP.Timeout = 3 * time.Minute
 	var session struct{ SessionID string }
-	harness.Must(t, c.ask(http.MethodPost, "", fields{"capabilities": fields{"alwaysMatch": fields{
+	harness.Must(t, c.command(http.MethodPost, "", fields{"capabilities": fields{"alwaysMatch": fields{
 		"unhandledPromptBehavior": "dismiss and notify", // an alert fails the next request
 		"timeouts":                fields{"script": 120_000, "pageLoad": 120_000},
 		"goog:loggingPrefs":       fields{"browser": "WARNING"},
@@ -62,25 +62,25 @@ func newChromium(t *testing.T, trusted *x509.Certificate) chromium {
 		}},
 	}}}, &session))
 	c.driver.BaseURL += "/" + session.SessionID
-	t.Cleanup(func() { harness.Must(t, c.ask(http.MethodDelete, "", nil, nil)) })
+	t.Cleanup(func() { harness.Must(t, c.command(http.MethodDelete, "", nil, nil)) })
 	return c
 }
 
-// fields is an object of JSON.
+// fields is a JSON object.
 type fields = map[string]any
 
-// element is a reference to one of the present page. The zero value is none.
+// element is a reference to an element of the current page. The zero value means none.
 type element struct {
 	ID string `json:"element-6066-11e4-a52e-4f735466cecf"`
 }
 
-// ask sends one command, and decodes its value into result, unless that is nil.
-func (c chromium) ask(method, path string, command, result any) error {
+// command sends a WebDriver command and decodes its value into result, unless that is nil.
+func (c chromium) command(method, path string, command, result any) error {
 	var body []byte
 	if command != nil {
 		body = []byte(harness.AsJSON(command))
 	}
-	a, err := c.driver.Do(context.Background(), method, path, nil, bytes.NewReader(body)) // also when the test has ended
+	a, err := c.driver.Do(context.Background(), method, path, nil, bytes.NewReader(body)) // must also work during cleanup
 	if err != nil {
 		return err
 	}
@@ -94,51 +94,51 @@ func (c chromium) ask(method, path string, command, result any) error {
 	return json.Unmarshal(a.Body, &struct{ Value any }{result})
 }
 
-// devtools sends a command of https://chromedevtools.github.io/devtools-protocol/, for what WebDriver lacks.
+// devtools sends a command of https://chromedevtools.github.io/devtools-protocol/, for features that WebDriver lacks.
 func (c chromium) devtools(command string, params fields, result any) error {
-	return c.ask(http.MethodPost, "/goog/cdp/execute", fields{"cmd": command, "params": params}, result)
+	return c.command(http.MethodPost, "/goog/cdp/execute", fields{"cmd": command, "params": params}, result)
 }
 
-// evaluate runs the body of a function in the page, beyond its Content-Security-Policy. A promise is waited for.
+// evaluate runs a function body in the page, bypassing its Content-Security-Policy. It waits for a returned promise.
 func (c chromium) evaluate(result any, body string, arguments ...any) error {
-	return c.ask(http.MethodPost, "/execute/sync", fields{"script": body, "args": append([]any{}, arguments...)}, result)
+	return c.command(http.MethodPost, "/execute/sync", fields{"script": body, "args": append([]any{}, arguments...)}, result)
 }
 
-// Keys, as WebDriver spells them.
+// WebDriver key codes.
 const (
 	keyTab   = "\ue004"
 	keyEnter = "\ue007"
 )
 
-// strike types on the keyboard, to whatever has the focus.
-func (c chromium) strike(keys string) error {
+// sendKeys sends key presses to the focused element.
+func (c chromium) sendKeys(keys string) error {
 	var actions []fields
 	for _, key := range keys {
 		actions = append(actions, fields{"type": "keyDown", "value": string(key)}, fields{"type": "keyUp", "value": string(key)})
 	}
-	return c.ask(http.MethodPost, "/actions", fields{"actions": []fields{{"type": "key", "id": "keyboard", "actions": actions}}}, nil)
+	return c.command(http.MethodPost, "/actions", fields{"actions": []fields{{"type": "key", "id": "keyboard", "actions": actions}}}, nil)
 }
 
-// clipboard is what a paste would give.
+// clipboard returns the text in the clipboard.
 func (c chromium) clipboard() (text string, err error) {
-	if err := c.ask(http.MethodPost, "/permissions", fields{"descriptor": fields{"name": "clipboard-read"}, "state": "granted"}, nil); err != nil {
+	if err := c.command(http.MethodPost, "/permissions", fields{"descriptor": fields{"name": "clipboard-read"}, "state": "granted"}, nil); err != nil {
 		return "", err
 	}
 	err = c.evaluate(&text, "return navigator.clipboard.readText()")
 	return text, err
 }
 
-// complaint is a warning or error in the console of the developer tools: of a script, a policy, or a request.
+// complaint is a warning or error in the developer console, from a script, a policy or a request.
 type complaint struct{ Source, Message string }
 
-// complaints are those since the last call.
+// complaints returns the complaints since the previous call.
 func (c chromium) complaints() (all []complaint, err error) {
-	err = c.ask(http.MethodPost, "/se/log", fields{"type": "browser"}, &all)
+	err = c.command(http.MethodPost, "/se/log", fields{"type": "browser"}, &all)
 	return all, err
 }
 
-// picture is a PNG of the whole page.
-func (c chromium) picture() ([]byte, error) {
+// screenshot returns a PNG screenshot of the whole page.
+func (c chromium) screenshot() ([]byte, error) {
 	var clip fields
 	err := c.evaluate(&clip, "const e = document.documentElement; return {x: 0, y: 0, width: e.scrollWidth, height: e.scrollHeight, scale: 1}")
 	if err != nil {

@@ -19,10 +19,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// planted is in every field of the project odd that a stranger can write. As markup it would make an element with this id.
+// planted is in every field of the project "odd" that an untrusted user can write. If it were not escaped, it would create
+// an element with the id "planted".
 const planted = `"><script id=planted>alert(1)</script>`
 
-// plantedAtLength also turns the direction of writing, and has nowhere to break a line.
+// plantedAtLength adds a right-to-left override and a long text without break opportunities.
 var plantedAtLength = planted + "'><img id=planted src=x onerror=alert(1)>\u202egpj.exe" + strings.Repeat("W", 90)
 
 const (
@@ -43,17 +44,18 @@ protect:
   - {name: releases, repositories: [shop/**], tags: [v*], move: nobody, delete: nobody}
 `
 
-// consoleCluster is a cluster with the console behind the shipped balancer, with TLS, two ways to log in, and what a team's registry holds.
+// consoleCluster is a cluster with the console behind the shipped balancer, with TLS, two login methods, and typical
+// content.
 type consoleCluster struct {
 	*harness.AuthCluster
 	base        string // https://host:port of the balancer
-	authority   string // file
+	authority   string // path of the CA certificate
 	certificate *x509.Certificate
 	provider    *mockoidc.MockOIDC
-	door        *harness.Client
+	client      *harness.Client
 	pushed      *harness.ImageSet
-	stored      map[string]bool // repository@digest of blobs
-	dead        *harness.Node   // that was killed and is not back; nil: none
+	stored      map[string]bool // repository@digest of the pushed blobs
+	dead        *harness.Node   // the killed node that has not been restarted, if any
 }
 
 func newConsoleCluster(t *testing.T) *consoleCluster {
@@ -84,13 +86,13 @@ scan:
 	s.base = "https://" + s.BalancerAddr
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
-	s.door = harness.NewClient(s.base)
-	s.door.HTTP.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+	s.client = harness.NewClient(s.base)
+	s.client.HTTP.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	s.fill(t)
 	return s
 }
 
-// cannedScanner is a script that finds the same in each image of a project.
+// cannedScanner writes a scanner script that reports fixed results for each project, and returns its path.
 func cannedScanner(t *testing.T) string {
 	report := func(scanner string, found ...[5]string) string {
 		var all []fields
@@ -117,7 +119,7 @@ func (s *consoleCluster) fill(t *testing.T) {
 	n.ApplyPolicy(fmt.Sprintf("signers: [{name: release, key: %q}]\n", q.PublicKeyFile) +
 		"require: [{name: signed, repositories: shop/**, tags: prod-*, signed_by: release}]\n" +
 		"gates: [{name: sound, repositories: shop/**, tags: prod-*, severity: high}]\n")
-	ann, ben, ci := s.door.WithAuth(harness.User("ann").BasicAuth()), s.door.WithAuth(harness.User("ben").BasicAuth()), s.door.WithAuth(n.RotateRobot("shop-ci").BasicAuth())
+	ann, ben, ci := s.client.WithAuth(harness.User("ann").BasicAuth()), s.client.WithAuth(harness.User("ben").BasicAuth()), s.client.WithAuth(n.RotateRobot("shop-ci").BasicAuth())
 
 	s.index(ann, "base/debian", "bookworm", "")
 	s.image(ann, "alpine", "3.21", "amd64", "alpine", nil)
@@ -163,9 +165,9 @@ func (s *consoleCluster) fill(t *testing.T) {
 	})
 }
 
-// fillOdd plants what it can.
+// fillOdd puts the planted text into every field that accepts it.
 func (s *consoleCluster) fillOdd() {
-	n, stranger := s.Nodes[0], s.door.WithAuth(harness.User(planted).BasicAuth())
+	n, stranger := s.Nodes[0], s.client.WithAuth(harness.User(planted).BasicAuth())
 	texts := map[string]string{planted: plantedAtLength, "org.opencontainers.image.description": plantedAtLength,
 		"org.opencontainers.image.source": "javascript:alert(1)", "org.opencontainers.image.authors": planted}
 	s.image(stranger, oddRepo, "latest", "amd64", "former", nil)
@@ -180,21 +182,22 @@ func (s *consoleCluster) fillOdd() {
 	n.MustCLI("freeze", "odd/**", "--for", "2h", "--reason", planted)
 }
 
-// index pushes images of two platforms.
+// index pushes a two-platform image.
 func (s *consoleCluster) index(by *harness.Client, repo, tag, build string) harness.Descriptor {
 	return s.pushed.Put(by, repo, tag, harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{
 		s.image(by, repo, "", "amd64", build, nil), s.image(by, repo, "", "arm64", build, nil),
 	}})
 }
 
-// image pushes one, by its digest if tag is empty.
+// image pushes an image, by digest if tag is empty.
 func (s *consoleCluster) image(by *harness.Client, repo, tag, arch, build string, labels map[string]string) harness.Descriptor {
 	d := s.pushed.Put(by, repo, tag, s.manifestOf(by, repo, arch, build, labels))
 	d.Platform = map[string]string{"os": "linux", "architecture": arch}
 	return d
 }
 
-// manifestOf pushes the blobs of an image: a base that all of its architecture share, and a layer of its build, if it has one.
+// manifestOf pushes the blobs of an image and returns its manifest. The base layer is shared per architecture; a second
+// layer is added if build is set.
 func (s *consoleCluster) manifestOf(by *harness.Client, repo, arch, build string, labels map[string]string) harness.Manifest {
 	if labels == nil {
 		labels = map[string]string{"org.opencontainers.image.source": "https://git.example.com/" + repo, "org.opencontainers.image.licenses": "Apache-2.0"}
@@ -216,7 +219,7 @@ func (s *consoleCluster) manifestOf(by *harness.Client, repo, arch, build string
 	return m
 }
 
-// artifact completes m with a configuration and one layer, and pushes it.
+// artifact adds a config and one layer to m, and pushes it.
 func (s *consoleCluster) artifact(by *harness.Client, repo, tag string, m harness.Manifest, configType, config, layerType string) harness.Descriptor {
 	m.MediaType, m.Config = harness.MediaManifest, new(s.blob(by, repo, configType, []byte(config)))
 	m.Layers = []harness.Descriptor{s.blob(by, repo, layerType, harness.RandomBytes(layerType, 4_000))}

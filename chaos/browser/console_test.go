@@ -20,8 +20,8 @@ import (
 
 var consoleStay = flag.Duration("browser.stay", 0, "how long the cluster of TestTheConsoleInABrowser waits before the first page, for a look with your own browser")
 
-// TestTheConsoleInABrowser uses it as people do, in Chromium, on three nodes behind the balancer. With BRIEF=1 it runs only
-// the main path (log in, search, pull command, delete, undo, robot), and does not need axe-core.
+// TestTheConsoleInABrowser uses the console in Chromium, on three nodes behind the balancer. With BRIEF=1 it runs only the
+// main path (log in, search, pull command, delete, undo, robot), and does not need axe-core.
 func TestTheConsoleInABrowser(t *testing.T) {
 	t.Parallel()
 	s := newConsoleCluster(t)
@@ -31,88 +31,88 @@ func TestTheConsoleInABrowser(t *testing.T) {
 	}
 	c := newChromium(t, s.certificate)
 	scene := func(name string, h browserProfile, play func(*consoleUser)) {
-		t.Run(name, func(t *testing.T) { play(c.seat(t, s.base, h)) })
+		t.Run(name, func(t *testing.T) { play(c.newUser(t, s.base, h)) })
 	}
 	if harness.FullOrBrief(false, true) {
-		scene("the main way", browserProfile{}, func(u *consoleUser) { s.goesTheMainWay(u, "mouse", func(*consoleUser) {}) })
+		scene("the main way", browserProfile{}, func(u *consoleUser) { s.mainPath(u, "mouse", func(*consoleUser) {}) })
 		return
 	}
 	wide, narrow := appearance{}, appearance{dark: true, narrow: true}
-	english := browserProfile{judges: []appearance{wide, {dark: true}, {narrow: true}, narrow}}
-	chinese := browserProfile{judges: []appearance{wide, narrow}, language: "zh-CN"}
+	english := browserProfile{appearances: []appearance{wide, {dark: true}, {narrow: true}, narrow}}
+	chinese := browserProfile{appearances: []appearance{wide, narrow}, language: "zh-CN"}
 	keyboard := chinese
 	keyboard.keyboard = true
-	scene("pages in English", english, s.readsEachPage)
-	scene("the main way while leaders die", english, func(u *consoleUser) { s.goesTheMainWay(u, "mouse", s.killsItsNode) })
-	scene("the session serves nobody else", english, s.lendsTheSessionToNobody)
+	scene("pages in English", english, s.checkAllPages)
+	scene("the main way while leaders die", english, func(u *consoleUser) { s.mainPath(u, "mouse", s.killServingNode) })
+	scene("the session serves nobody else", english, s.checkSessionIsolation)
 	scene("planted faults are seen", browserProfile{}, seesPlantedFaults)
-	scene("pages in Chinese", chinese, s.readsEachPage)
-	scene("the main way without scripts", browserProfile{scriptless: true}, func(u *consoleUser) { s.goesTheMainWay(u, "plain", func(*consoleUser) {}) })
-	scene("the main way by keyboard", keyboard, func(u *consoleUser) { s.goesTheMainWay(u, "keys", func(*consoleUser) {}) })
+	scene("pages in Chinese", chinese, s.checkAllPages)
+	scene("the main way without scripts", browserProfile{scriptless: true}, func(u *consoleUser) { s.mainPath(u, "plain", func(*consoleUser) {}) })
+	scene("the main way by keyboard", keyboard, func(u *consoleUser) { s.mainPath(u, "keys", func(*consoleUser) {}) })
 	scene("a personal token", english, s.makesAToken)
 	scene("a protection and a freeze", english, s.protectsAndFreezes)
 	scene("retention", english, s.runsRetention)
 	scene("a login by OIDC", english, s.logsInByOIDC)
-	scene("times and language are the reader's", browserProfile{zone: "Asia/Kathmandu"}, s.readsInTheirOwnWay)
+	scene("times and language are the reader's", browserProfile{zone: "Asia/Kathmandu"}, s.checkLocale)
 	scene("plain HTTP and no login", english, usesAnOpenRegistry)
-	scene("without a quorum", english, s.losesTheQuorum) // the last: it leaves no cluster
+	scene("without a quorum", english, s.losesTheQuorum) // must be last: it destroys the cluster
 }
 
-// goesTheMainWay logs in, finds an image and pulls it, deletes it and undoes that, and makes a robot that pushes. Twice it lets
-// mishap happen between a page and its button.
-func (s *consoleCluster) goesTheMainWay(u *consoleUser, robot string, mishap func(*consoleUser)) {
+// mainPath logs in, finds an image and pulls it, deletes it and undoes that, and creates a robot that pushes. It calls
+// mishap twice, each time between loading a page and pressing its button.
+func (s *consoleCluster) mainPath(u *consoleUser, robot string, disrupt func(*consoleUser)) {
 	const tag = "dev-42"
-	t, ann, digest := u.t, s.door.WithAuth(harness.User("ann").BasicAuth()), s.pushed.Digests[shopRepo+":"+tag]
+	t, ann, digest := u.t, s.client.WithAuth(harness.User("ann").BasicAuth()), s.pushed.Digests[shopRepo+":"+tag]
 	u.open("/ui/")
 	u.logIn(harness.Account{Name: "ann", Password: "a guess"})
-	u.judge("login-refused")
-	u.expects(http.StatusUnauthorized, http.StatusUnprocessableEntity, http.StatusForbidden)
+	u.checkPage("login-refused")
+	u.allowStatuses(http.StatusUnauthorized, http.StatusUnprocessableEntity, http.StatusForbidden)
 	u.logIn(harness.User("ann"))
 
 	u.search("checko", "models")
-	u.judge("projects-searched")
+	u.checkPage("projects-searched")
 	u.follow(shopRepo)
 	u.search("-42", "dev-41")
 	u.follow(tag)
 	u.press("crane")
-	pull := u.copies("#pull [open]")
+	pull := u.copyText("#pull [open]")
 	laptop := s.newTerminal(t)
 	laptop.types(t, "crane auth login "+s.BalancerAddr+" -u ann -p '"+harness.User("ann").Password+"'\n"+pull)
 	laptop.types(t, "tar -tf ./*.tar | grep "+harness.DigestOf(harness.TarOf(t, "app", harness.RandomBytes("amd64"+tag, appLayerSize)))[len("sha256:"):])
 
 	u.follow("#to-delete")
-	mishap(u)
-	u.insistsOn("#delete")
-	s.answers(u, harness.User("ann"), http.StatusNotFound, http.MethodGet, shopRepo, tag)
-	u.judge("deleted")
-	mishap(u)
-	u.insistsOn("#undo")
+	disrupt(u)
+	u.submitWithRetries("#delete")
+	s.expectStatus(u, harness.User("ann"), http.StatusNotFound, http.MethodGet, shopRepo, tag)
+	u.checkPage("deleted")
+	disrupt(u)
+	u.submitWithRetries("#undo")
 	if back, err := ann.PullImage(t.Context(), shopRepo, tag); back != digest {
 		t.Fatalf("after the undo the tag names %q (%v), expected %s", back, err, digest)
 	}
-	u.judge("restored")
+	u.checkPage("restored")
 
 	u.follow("[href='/ui/robots']")
 	u.follow("[href^='/ui/robots/new']")
 	u.fill("[name=name]", robot)
 	u.fill("[name=repositories]", "shop/**")
 	u.follow("#create-robot")
-	u.judge("robot-made")
-	secret, pipeline := u.copies("#secret"), s.newTerminal(t)
-	pipeline.types(t, `docker() { crane auth "$@"; }; `+u.copies("#login-command")+" --password-stdin <<< "+secret)
+	u.checkPage("robot-made")
+	secret, pipeline := u.copyText("#secret"), s.newTerminal(t)
+	pipeline.types(t, `docker() { crane auth "$@"; }; `+u.copyText("#login-command")+" --password-stdin <<< "+secret)
 	image := clienttools.RandomImage(t, robot, 1, 1000)
 	pipeline.types(t, "crane push "+image.Dir+" "+s.BalancerAddr+"/shop/cart:"+robot)
 	u.open("/ui/repositories/shop/cart")
-	u.sees("robot:" + robot)
+	u.expectText("robot:" + robot)
 
 	u.follow("[action='/ui/logout'] button")
 	u.open("/ui/repositories/shop/cart")
 	u.control("[name=password]")
 }
 
-// killsItsNode makes the node that the browser is connected to the leader, and kills it. It does not wait for the next.
-// The one that was killed before comes back first.
-func (s *consoleCluster) killsItsNode(u *consoleUser) {
+// killServingNode makes the node that the browser is connected to the leader and kills it, without waiting for an election. It
+// first restarts the previously killed node.
+func (s *consoleCluster) killServingNode(u *consoleUser) {
 	s.revive()
 	asked := map[*harness.Node]int{}
 	pages := func(n *harness.Node) int {
@@ -149,7 +149,7 @@ func (s *consoleCluster) revive() {
 	}
 }
 
-// consoleTerminal is a shell that trusts the registry and has no login.
+// consoleTerminal is a shell that trusts the registry's certificate and is not logged in.
 type consoleTerminal struct{ clienttools.Program }
 
 func (s *consoleCluster) newTerminal(t *testing.T) consoleTerminal {
@@ -165,7 +165,7 @@ func (c consoleTerminal) types(t *testing.T, lines string) {
 	}
 }
 
-// logsInByOIDC comes back to the page that was asked for, with the rights of the provider's groups and no others.
+// logsInByOIDC checks that a login returns to the requested page, with exactly the permissions of the provider's groups.
 func (s *consoleCluster) logsInByOIDC(u *consoleUser) {
 	as := func(group string) {
 		s.provider.QueueUser(&mockoidc.MockUser{Subject: "1", Email: "carla@example.com", EmailVerified: true, Groups: []string{group, "shop"}})
@@ -173,29 +173,30 @@ func (s *consoleCluster) logsInByOIDC(u *consoleUser) {
 		u.follow("corp")
 	}
 	as("guests")
-	u.sees("does not admit its owner")
-	u.judge("login-oidc-refused")
-	u.expects(http.StatusUnauthorized, http.StatusForbidden)
+	u.expectText("does not admit its owner")
+	u.checkPage("login-oidc-refused")
+	u.allowStatuses(http.StatusUnauthorized, http.StatusForbidden)
 	as("staff")
-	u.sees("carla@example.com", "dev-41")
+	u.expectText("carla@example.com", "dev-41")
 	u.until("a developer to be offered no deletion", `!document.querySelector("[href^='/ui/delete']")`)
 	u.open("/ui/cluster")
-	u.judge("denied")
-	u.expects(http.StatusForbidden)
+	u.checkPage("denied")
+	u.allowStatuses(http.StatusForbidden)
 }
 
-func (s *consoleCluster) readsInTheirOwnWay(u *consoleUser) {
+func (s *consoleCluster) checkLocale(u *consoleUser) {
 	u.open("/ui/image?repository=" + shopRepo + "&reference=dev-41")
 	u.logIn(harness.User("ann"))
-	u.sees("08:49") // it was built at 03:04 UTC
+	u.expectText("08:49") // it was built at 03:04 UTC
 	u.follow("[name=language][value=zh]")
-	u.sees("2026年1月2日", "dev-41")
+	u.expectText("2026年1月2日", "dev-41")
 	u.follow("[name=language][value=en]")
-	u.sees("Log out")
+	u.expectText("Log out")
 }
 
-// lendsTheSessionToNobody: not to a script, to /v2/, or to a page of another port, to which browsers do send the cookie.
-func (s *consoleCluster) lendsTheSessionToNobody(u *consoleUser) {
+// checkSessionIsolation checks that the session is unusable for scripts, for /v2/, and for a page on another port,
+// although browsers send the cookie with its requests.
+func (s *consoleCluster) checkSessionIsolation(u *consoleUser) {
 	u.open("/ui/delete?repository=" + shopRepo + "&tag=dev-41")
 	u.logIn(harness.User("ann"))
 	var jar struct {
@@ -224,24 +225,25 @@ func (s *consoleCluster) lendsTheSessionToNobody(u *consoleUser) {
 	defer neighbour.Close()
 	u.open(neighbour.URL)
 	u.follow("#delete")
-	u.sees("sent from another site")
-	u.judge("other-origin")
-	u.expects(http.StatusForbidden)
-	s.answers(u, harness.User("ann"), http.StatusOK, http.MethodGet, shopRepo, "dev-41")
+	u.expectText("sent from another site")
+	u.checkPage("other-origin")
+	u.allowStatuses(http.StatusForbidden)
+	s.expectStatus(u, harness.User("ann"), http.StatusOK, http.MethodGet, shopRepo, "dev-41")
 
 	if status := u.value(`(await fetch("/v2/shop/checkout/tags/list")).status`); status != "401" {
 		u.t.Errorf("/v2/ answers the browser with %s", status)
 	}
-	u.expects(http.StatusUnauthorized)
+	u.allowStatuses(http.StatusUnauthorized)
 }
 
-// usesAnOpenRegistry begins with nothing in it. On plain HTTP a page has no navigator.clipboard, and copies all the same.
+// usesAnOpenRegistry starts with an empty registry. Copy buttons must work on plain HTTP, where there is no
+// navigator.clipboard.
 func usesAnOpenRegistry(u *consoleUser) {
 	n := harness.NewCluster(u.t, harness.NewDirectory(u.t), harness.Options{InitialNodes: 1, NoBalancer: true, DrainDelay: "0s", ExtraYAML: "console: {enabled: true}\n"}).Nodes[0]
 	host := strings.Replace(n.Addr, "127.0.0.1", namedLoopback, 1)
 	u.base = "http://" + host
 	u.open("/ui/")
-	u.judge("projects-empty")
+	u.checkPage("projects-empty")
 	harness.NewClient(n.URL()).PushTiny(u.t, "team/app", "v1")
 	u.open("/ui/image?repository=team/app&reference=v1")
 	u.until("a page without the clipboard", "!navigator.clipboard")
@@ -255,17 +257,17 @@ func usesAnOpenRegistry(u *consoleUser) {
 
 func (s *consoleCluster) losesTheQuorum(u *consoleUser) {
 	last := s.Nodes[0]
-	u.base = "https://" + last.Addr // the balancer sends nobody to a node that is not ready
+	u.base = "https://" + last.Addr // the balancer does not route to a node that is not ready
 	u.open("/ui/cluster")
 	u.logIn(harness.User("ann"))
 	for _, n := range s.Others(last) {
 		n.Proc.Kill()
 	}
 	u.open("/ui/")
-	u.sees("The cluster is unavailable")
-	u.judge("no-quorum")
+	u.expectText("The cluster is unavailable")
+	u.checkPage("no-quorum")
 	u.follow("View cluster status")
-	u.sees(last.Name, "quorum")
-	u.judge("cluster-no-quorum")
-	u.expects(http.StatusServiceUnavailable)
+	u.expectText(last.Name, "quorum")
+	u.checkPage("cluster-no-quorum")
+	u.allowStatuses(http.StatusServiceUnavailable)
 }

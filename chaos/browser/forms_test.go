@@ -7,23 +7,23 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// answers fails unless /v2/ answers somebody with this status.
-func (s *consoleCluster) answers(u *consoleUser, who harness.Account, status int, method, repo, tag string) {
+// expectStatus fails the test unless a manifest request of the account gets the status.
+func (s *consoleCluster) expectStatus(u *consoleUser, who harness.Account, status int, method, repo, tag string) {
 	u.t.Helper()
-	harness.Must(u.t, s.door.WithAuth(who.BasicAuth()).Check(u.t.Context(), status, method, "/v2/"+repo+"/manifests/"+tag))
+	harness.Must(u.t, s.client.WithAuth(who.BasicAuth()).Check(u.t.Context(), status, method, "/v2/"+repo+"/manifests/"+tag))
 }
 
-// makesAToken, which the browser's history does not show again, logs in with it, and revokes it.
+// makesAToken creates a token, checks that the browser's history does not show it again, logs in with it, and revokes it.
 func (s *consoleCluster) makesAToken(u *consoleUser) {
 	u.open("/ui/tokens")
 	u.logIn(harness.User("ben"))
 	u.fill("[name=description]", "laptop")
 	u.follow("#create-token")
-	u.judge("token-made")
-	token := harness.Account{Name: "ben", Password: u.copies("#secret")}
-	s.answers(u, token, http.StatusOK, http.MethodGet, shopRepo, "latest")
+	u.checkPage("token-made")
+	token := harness.Account{Name: "ben", Password: u.copyText("#secret")}
+	s.expectStatus(u, token, http.StatusOK, http.MethodGet, shopRepo, "latest")
 	u.follow("Done")
-	u.ask("/back", fields{})
+	u.post("/back", fields{})
 	if strings.Contains(u.value("document.documentElement.outerHTML"), token.Password) {
 		u.t.Error("the button Back shows the secret again")
 	}
@@ -34,7 +34,7 @@ func (s *consoleCluster) makesAToken(u *consoleUser) {
 	u.logIn(token)
 	u.follow("Revoke")
 	u.follow("#revoke")
-	s.answers(u, token, http.StatusUnauthorized, http.MethodGet, shopRepo, "latest")
+	s.expectStatus(u, token, http.StatusUnauthorized, http.MethodGet, shopRepo, "latest")
 	u.control("[name=password]") // the session has ended with its token
 }
 
@@ -46,7 +46,7 @@ func (s *consoleCluster) protectsAndFreezes(u *consoleUser) {
 	u.follow("#to-protect")
 	u.fill("[name=name]", "current")
 	u.follow("#protect")
-	s.answers(u, ann, http.StatusForbidden, http.MethodDelete, repo, "latest")
+	s.expectStatus(u, ann, http.StatusForbidden, http.MethodDelete, repo, "latest")
 	u.follow("Remove current")
 	u.follow("#lift")
 
@@ -54,13 +54,13 @@ func (s *consoleCluster) protectsAndFreezes(u *consoleUser) {
 	u.follow("Freeze")
 	u.fill("[name=reason]", "an audit")
 	u.follow("#freeze")
-	u.judge("frozen")
-	s.answers(u, ann, http.StatusForbidden, http.MethodDelete, repo, "latest")
+	u.checkPage("frozen")
+	s.expectStatus(u, ann, http.StatusForbidden, http.MethodDelete, repo, "latest")
 	u.follow("Unfreeze")
-	s.answers(u, ann, http.StatusAccepted, http.MethodDelete, repo, "latest")
+	s.expectStatus(u, ann, http.StatusAccepted, http.MethodDelete, repo, "latest")
 }
 
-// runsRetention and undoes the run. Then it previews another rule.
+// runsRetention runs retention, undoes the run, and previews another rule.
 func (s *consoleCluster) runsRetention(u *consoleUser) {
 	const repo = "shop/nightly"
 	ann := harness.User("ann")
@@ -68,19 +68,19 @@ func (s *consoleCluster) runsRetention(u *consoleUser) {
 	u.logIn(ann)
 	u.follow("[href^='/ui/retention/plan']")
 	u.follow("#run-plan")
-	u.judge("retention-run")
-	s.answers(u, ann, http.StatusNotFound, http.MethodGet, repo, "build-009")
-	s.answers(u, ann, http.StatusOK, http.MethodGet, repo, "build-010")
+	u.checkPage("retention-run")
+	s.expectStatus(u, ann, http.StatusNotFound, http.MethodGet, repo, "build-009")
+	s.expectStatus(u, ann, http.StatusOK, http.MethodGet, repo, "build-010")
 	u.follow("Undo")
 	u.follow("#undo")
-	s.answers(u, ann, http.StatusOK, http.MethodGet, repo, "build-009")
+	s.expectStatus(u, ann, http.StatusOK, http.MethodGet, repo, "build-009")
 
 	u.open("/ui/retention/rule?repositories=shop/**")
 	u.fill("[name=name]", "dev")
 	u.fill("[name=tags]", "dev-*")
 	u.fill("[name=after]", "7")
 	u.follow("#preview")
-	u.judge("retention-preview")
+	u.checkPage("retention-preview")
 	u.follow("#save")
-	u.sees("dev-*")
+	u.expectText("dev-*")
 }

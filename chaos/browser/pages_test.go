@@ -21,12 +21,12 @@ var (
 	consoleOnly  = flag.String("browser.only", "", "a regular expression: only pages of the console with such names are judged")
 )
 
-// appearance is how a page is shown.
+// appearance is a color scheme and a window width.
 type appearance struct{ dark, narrow bool }
 
 func (a appearance) width() int {
 	if a.narrow {
-		return 320 // the least that WCAG asks for
+		return 320 // the minimum that WCAG requires
 	}
 	return 1280
 }
@@ -45,7 +45,7 @@ func (a appearance) String() string {
 	return a.scheme() + "-wide"
 }
 
-func (u *consoleUser) wear(a appearance) {
+func (u *consoleUser) setAppearance(a appearance) {
 	u.t.Helper()
 	harness.Must(u.t, errors.Join(
 		u.devtools("Emulation.setDeviceMetricsOverride", fields{"width": a.width(), "height": 800, "deviceScaleFactor": 1, "mobile": false}, nil),
@@ -55,8 +55,9 @@ func (u *consoleUser) wear(a appearance) {
 	))
 }
 
-// findFaults answers what is wrong with the page as it is shown: by WCAG 2.2 AA and axe's best practices, and by what axe does not see.
-const findFaults = `return (async () => {
+// findProblems is a script that returns the problems of the current page: violations of WCAG 2.2 AA and of axe's best
+// practices, and some that axe does not detect.
+const findProblems = `return (async () => {
 	await Promise.allSettled(document.getAnimations().map(a => a.finished));
 	const faults = [], page = document.documentElement, short = e => e.outerHTML.slice(0, 160);
 	if (page.scrollWidth > page.clientWidth) {
@@ -74,10 +75,10 @@ const findFaults = `return (async () => {
 	return faults;
 })()`
 
-// judge examines the page that is open in each of their appearances, and leaves it light and wide.
-func (u *consoleUser) judge(name string) {
+// checkPage checks the current page in each of the profile's appearances, and leaves it light and wide.
+func (u *consoleUser) checkPage(name string) {
 	u.t.Helper()
-	if len(u.judges) == 0 || !regexp.MustCompile(*consoleOnly).MatchString(name) {
+	if len(u.appearances) == 0 || !regexp.MustCompile(*consoleOnly).MatchString(name) {
 		return
 	}
 	axe, err := os.ReadFile(harness.RepoPath(*axeFile))
@@ -88,24 +89,24 @@ func (u *consoleUser) judge(name string) {
 	if lang := u.value("document.documentElement.lang"); lang[:min(2, len(lang))] != u.language[:2] {
 		u.t.Errorf("%s is in %q for a reader of %q", name, lang, u.language)
 	}
-	u.value(`document.querySelectorAll("details:not([name], .menu)").forEach(d => d.open = true)`) // axe sees only what is shown
-	for _, a := range u.judges {
-		u.wear(a)
+	u.value(`document.querySelectorAll("details:not([name], .menu)").forEach(d => d.open = true)`) // axe checks only visible content
+	for _, a := range u.appearances {
+		u.setAppearance(a)
 		var faults []string
-		harness.Must(u.t, u.evaluate(&faults, findFaults))
+		harness.Must(u.t, u.evaluate(&faults, findProblems))
 		for _, fault := range faults {
 			u.t.Errorf("%s, %s: %s", name, a, fault)
 		}
 		if *consoleShots != "" {
-			picture, err := u.picture()
+			picture, err := u.screenshot()
 			harness.Must(u.t, errors.Join(err, os.MkdirAll(*consoleShots, 0o755)))
 			harness.Must(u.t, os.WriteFile(filepath.Join(*consoleShots, name+"."+u.language[:2]+"-"+a.String()+".png"), picture, 0o644))
 		}
 	}
-	u.wear(appearance{})
+	u.setAppearance(appearance{})
 }
 
-// consolePage is one that is judged.
+// consolePage is a page to check.
 type consolePage struct {
 	name, path string
 	status     int // 0: 200
@@ -141,7 +142,7 @@ func consolePages() []consolePage {
 	}
 }
 
-// routeOf is the word of a path that says what kind of page it is, such as image or robots/new.
+// routeOf returns the part of a path that identifies the kind of page, such as image or robots/new.
 func routeOf(path string) string {
 	route, _, _ := strings.Cut(strings.TrimPrefix(path, "/ui/"), "?")
 	if first, _, _ := strings.Cut(route, "/"); first == "projects" || first == "repositories" {
@@ -150,10 +151,11 @@ func routeOf(path string) string {
 	return route
 }
 
-// readsEachPage judges consolePages, and one page of every other route that they link to: so a new one is not forgotten.
-func (s *consoleCluster) readsEachPage(u *consoleUser) {
+// checkAllPages checks consolePages, and one page of every other route that they link to, so that a new page is not
+// forgotten.
+func (s *consoleCluster) checkAllPages(u *consoleUser) {
 	u.open("/ui/login")
-	u.judge("login")
+	u.checkPage("login")
 	u.logIn(harness.User("ann"))
 	pages, known := consolePages(), map[string]bool{"login": true}
 	for _, p := range pages {
@@ -167,8 +169,8 @@ func (s *consoleCluster) readsEachPage(u *consoleUser) {
 		if strings.HasSuffix(p.name, "-odd") && !strings.Contains(u.text(), planted) {
 			u.t.Errorf("%s does not show %s as text", p.name, planted)
 		}
-		u.judge(p.name)
-		u.expects(u.status())
+		u.checkPage(p.name)
+		u.allowStatuses(u.status())
 		var links []string
 		harness.Must(u.t, u.evaluate(&links, `return [...document.links].filter(a => a.origin === location.origin).map(a => a.pathname + a.search)`))
 		for _, link := range links {
@@ -181,7 +183,7 @@ func (s *consoleCluster) readsEachPage(u *consoleUser) {
 	u.t.Log("routes: ", slices.Sorted(maps.Keys(known)))
 }
 
-// seesPlantedFaults shows that judge and expects can fail.
+// seesPlantedFaults shows that the checks of pages and of the developer console can fail.
 func seesPlantedFaults(u *consoleUser) {
 	t := u.t
 	u.open("/ui/login")
@@ -189,7 +191,7 @@ func seesPlantedFaults(u *consoleUser) {
 	axe, err := os.ReadFile(harness.RepoPath(*axeFile))
 	harness.Must(t, errors.Join(err, u.devtools("Runtime.evaluate", fields{"expression": string(axe)}, nil)))
 	var faults []string
-	harness.Must(t, u.evaluate(&faults, findFaults))
+	harness.Must(t, u.evaluate(&faults, findProblems))
 	complaints, err := u.complaints()
 	harness.Must(t, err)
 	for _, c := range complaints {

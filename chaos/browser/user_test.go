@@ -13,16 +13,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// browserProfile are how somebody uses a browser.
+// browserProfile describes how a user works with the browser.
 type browserProfile struct {
-	keyboard   bool // and no mouse
-	scriptless bool
-	language   string       // as in Accept-Language; empty: English
-	zone       string       // empty: UTC
-	judges     []appearance // in which they examine each page; none: they only use it
+	keyboard    bool // keyboard only, no mouse
+	scriptless  bool
+	language    string       // as in Accept-Language; empty: English
+	zone        string       // empty: UTC
+	appearances []appearance // the appearances in which each page is checked; none: pages are only used
 }
 
-// consoleUser is a person before a browser. They find things by what these are called, and see only what is shown.
+// consoleUser is a user at a browser, who finds controls by their accessible names and sees only visible content.
 type consoleUser struct {
 	chromium
 	browserProfile
@@ -30,11 +30,11 @@ type consoleUser struct {
 	base string
 }
 
-// pageTimeout bounds each wait for a page.
+// pageTimeout limits each wait for a page.
 const pageTimeout = time.Minute
 
-// seat gives the browser to somebody new, who has no cookies. All that it complains of fails the test, unless expects takes it.
-func (c chromium) seat(t *testing.T, base string, h browserProfile) *consoleUser {
+// newUser returns a new user without cookies. Every complaint of the browser fails the test, unless allowStatuses accepts it.
+func (c chromium) newUser(t *testing.T, base string, h browserProfile) *consoleUser {
 	t.Helper()
 	u := &consoleUser{chromium: c, browserProfile: h, t: t, base: base}
 	u.language, u.zone = cmp.Or(h.language, "en"), cmp.Or(h.zone, "UTC")
@@ -45,19 +45,19 @@ func (c chromium) seat(t *testing.T, base string, h browserProfile) *consoleUser
 		c.devtools("Emulation.setUserAgentOverride", fields{"userAgent": agent, "acceptLanguage": u.language}, nil),
 		c.devtools("Emulation.setTimezoneOverride", fields{"timezoneId": u.zone}, nil),
 		c.devtools("Emulation.setScriptExecutionDisabled", fields{"value": h.scriptless}, nil),
-		c.devtools("Emulation.setFocusEmulationEnabled", fields{"enabled": true}, nil), // its window is in front
+		c.devtools("Emulation.setFocusEmulationEnabled", fields{"enabled": true}, nil), // as if the window had the focus
 	))
-	u.wear(appearance{})
+	u.setAppearance(appearance{})
 	t.Cleanup(func() {
-		if u.expects(); t.Failed() {
+		if u.allowStatuses(); t.Failed() {
 			t.Logf("the browser is at %s, which says:\n%.1500s", u.location(), u.text())
 		}
 	})
 	return u
 }
 
-// expects fails for each complaint of the browser so far, but for answers with these statuses.
-func (u *consoleUser) expects(statuses ...int) {
+// allowStatuses fails the test for each complaint of the browser so far, except for responses with the given statuses.
+func (u *consoleUser) allowStatuses(statuses ...int) {
 	u.t.Helper()
 	all, err := u.complaints()
 	harness.Must(u.t, err)
@@ -69,21 +69,21 @@ func (u *consoleUser) expects(statuses ...int) {
 	}
 }
 
-func (u *consoleUser) ask(path string, command fields) {
+func (u *consoleUser) post(path string, command fields) {
 	u.t.Helper()
-	harness.Must(u.t, u.chromium.ask(http.MethodPost, path, command, nil))
+	harness.Must(u.t, u.chromium.command(http.MethodPost, path, command, nil))
 }
 
-// open goes to a URL, or to a path of the console's host.
+// open navigates to a URL, or to a path on the console's host.
 func (u *consoleUser) open(address string) {
 	u.t.Helper()
 	if strings.HasPrefix(address, "/") {
 		address = u.base + address
 	}
-	u.ask("/url", fields{"url": address})
+	u.post("/url", fields{"url": address})
 }
 
-// value is that of an expression in the page.
+// value evaluates an expression in the page.
 func (u *consoleUser) value(expression string, arguments ...any) string {
 	u.t.Helper()
 	var v string
@@ -95,7 +95,7 @@ func (u *consoleUser) location() string { return strings.TrimPrefix(u.value("loc
 
 func (u *consoleUser) text() string { return u.value("document.body.innerText") }
 
-// status is that with which the page came.
+// status returns the HTTP status of the current page.
 func (u *consoleUser) status() (status int) {
 	harness.Must(u.t, u.evaluate(&status, `return performance.getEntriesByType("navigation")[0].responseStatus`))
 	return status
@@ -113,8 +113,8 @@ func (u *consoleUser) until(what, expression string, arguments ...any) {
 	})
 }
 
-// sees fails unless the page shows each text.
-func (u *consoleUser) sees(texts ...string) {
+// expectText fails the test unless the page shows each text.
+func (u *consoleUser) expectText(texts ...string) {
 	u.t.Helper()
 	shown := u.text()
 	for _, text := range texts {
@@ -124,15 +124,15 @@ func (u *consoleUser) sees(texts ...string) {
 	}
 }
 
-// findControl answers the first control that is shown and is called so; else the first whose name has that in it. The content of
-// the page goes before what surrounds it.
+// findControl is a script that returns the first visible control with exactly the name, or else the first whose name
+// contains it. The page's main content takes precedence.
 const findControl = `const [name] = arguments;
 const called = e => (e.ariaLabel || e.labels?.[0]?.textContent || e.textContent).replace(/\s+/g, " ").trim();
 const all = ["main", "body"].flatMap(part => [...document.querySelectorAll(part + " :is(a, button, summary, input, select, textarea)")]).
 	filter(e => e.checkVisibility());
 return (/^[#[]/.test(name) ? all.find(e => e.matches(name)) : all.find(e => called(e) === name) ?? all.find(e => called(e).includes(name))) ?? null`
 
-// control finds a link, button or field by its name, or by a selector that begins with # or [.
+// control finds a link, button or field by name, or by a selector that starts with # or [.
 func (u *consoleUser) control(name string) (e element) {
 	u.t.Helper()
 	if harness.Must(u.t, u.evaluate(&e, findControl, name)); e.ID == "" {
@@ -141,7 +141,8 @@ func (u *consoleUser) control(name string) (e element) {
 	return e
 }
 
-// watchTabs lets Tab go no further than to an element, so that many can be struck at once. It notes the stops at which nothing shows the focus.
+// watchTabs is a script that stops Tab at an element, so that many presses can be sent at once. It records the stops without
+// a visible focus indicator.
 const watchTabs = `const [goal] = arguments, end = new AbortController(), hidden = [];
 const marked = e => getComputedStyle(e).outlineStyle !== "none";
 addEventListener("keydown", event => document.activeElement === goal && event.preventDefault(), {signal: end.signal});
@@ -160,57 +161,57 @@ func (u *consoleUser) tabTo(e element) {
 		if stops >= mostStops {
 			u.t.Fatalf("%d times Tab do not lead to %s", stops, u.value("arguments[0].outerHTML", e))
 		}
-		harness.Must(u.t, u.strike(strings.Repeat(keyTab, atOnce)))
+		harness.Must(u.t, u.sendKeys(strings.Repeat(keyTab, atOnce)))
 	}
 	if hidden := u.value("endTabs()"); hidden != "" {
 		u.t.Errorf("on %s nothing shows that the focus is at\n%s", u.location(), hidden)
 	}
 }
 
-// press works a control that leaves the page where it is.
+// press activates a control that does not navigate.
 func (u *consoleUser) press(name string) {
 	u.t.Helper()
 	if e := u.control(name); u.keyboard {
 		u.tabTo(e)
-		harness.Must(u.t, u.strike(keyEnter))
+		harness.Must(u.t, u.sendKeys(keyEnter))
 	} else {
-		u.ask("/element/"+e.ID+"/click", fields{})
+		u.post("/element/"+e.ID+"/click", fields{})
 	}
 }
 
-// leaves does something that leads to another page, and waits for that.
-func (u *consoleUser) leaves(do func()) {
+// navigate performs an action that navigates, and waits for the new page.
+func (u *consoleUser) navigate(do func()) {
 	u.t.Helper()
 	u.value("window.former = true")
 	do()
 	u.until("the next page", `!window.former && document.readyState === "complete"`)
 }
 
-// follow works a link, or the button of a form.
+// follow activates a link or a form's button.
 func (u *consoleUser) follow(name string) {
 	u.t.Helper()
-	u.leaves(func() { u.t.Helper(); u.press(name) })
+	u.navigate(func() { u.t.Helper(); u.press(name) })
 }
 
-// insistsOn sends a form while the cluster may have no leader, and again by Reload for as long as that is why it fails.
-func (u *consoleUser) insistsOn(button string) {
+// submitWithRetries submits a form while the cluster may have no leader, and reloads for as long as it fails for that reason.
+func (u *consoleUser) submitWithRetries(button string) {
 	u.t.Helper()
-	u.expects()
+	u.allowStatuses()
 	u.follow(button)
 	harness.Eventually(u.t, pageTimeout, "the form to be taken", func() error {
 		status := u.status()
-		if status != 0 && status != http.StatusServiceUnavailable && status != http.StatusGatewayTimeout { // 0: no node answered
+		if status != 0 && status != http.StatusServiceUnavailable && status != http.StatusGatewayTimeout { // 0: no node responded
 			return nil
 		}
 		u.t.Logf("it came with %d: %.300q", status, u.text())
 		_, err := u.complaints()
 		harness.Must(u.t, err)
-		u.ask("/refresh", fields{})
+		u.post("/refresh", fields{})
 		return fmt.Errorf("it came with %d", status)
 	})
 }
 
-// fill types into a field, over what it has. In a list that chooses the entry which begins so.
+// fill replaces the text of a field. In a select element, it chooses the option that starts with the text.
 func (u *consoleUser) fill(name, text string) {
 	u.t.Helper()
 	e := u.control(name)
@@ -218,19 +219,19 @@ func (u *consoleUser) fill(name, text string) {
 		u.tabTo(e)
 	}
 	u.value("(arguments[0].focus(), arguments[0].select?.())", e)
-	harness.Must(u.t, u.strike(text))
+	harness.Must(u.t, u.sendKeys(text))
 }
 
 // submit presses Enter in the field that was filled last.
 func (u *consoleUser) submit() {
 	u.t.Helper()
-	u.leaves(func() { harness.Must(u.t, u.strike(keyEnter)) })
+	u.navigate(func() { harness.Must(u.t, u.sendKeys(keyEnter)) })
 }
 
-// search types into the page's search until something is no longer shown. With scripts that needs no Enter and no new page.
+// search types into the search field until the text gone disappears. With scripts, that needs neither Enter nor a page load.
 func (u *consoleUser) search(text, gone string) {
 	u.t.Helper()
-	u.sees(gone)
+	u.expectText(gone)
 	u.value("window.searched = true")
 	if u.fill("[name=q]", text); u.scriptless {
 		u.submit()
@@ -241,8 +242,9 @@ func (u *consoleUser) search(text, gone string) {
 	}
 }
 
-// copies answers the text of the copy field within a selector: from the clipboard after its button, or without scripts as it is shown.
-func (u *consoleUser) copies(within string) string {
+// copyText returns the text of the copy field within a selector: through its button and the clipboard, or as displayed if
+// scripts are off.
+func (u *consoleUser) copyText(within string) string {
 	u.t.Helper()
 	shown := u.value(`document.querySelector(arguments[0] + " code").innerText`, within)
 	if u.scriptless {
@@ -259,7 +261,7 @@ func (u *consoleUser) copies(within string) string {
 	return shown
 }
 
-// logIn fills the form, which the page has.
+// logIn submits the login form on the current page.
 func (u *consoleUser) logIn(who harness.Account) {
 	u.t.Helper()
 	u.fill("[name=user]", who.Name)

@@ -29,8 +29,8 @@ var (
 	withRules   = flag.Bool("rules", false, "run the suite as a robot, on a cluster with access rules")
 )
 
-// everySwitch turns on all that the suite can ask for: what is optional in 1.1, and what the main branch has added. The
-// run is judged by its results, and these must repeat every switch as true.
+// everySwitch enables all options of the suite: those that are optional in 1.1, and those added on its main branch. The
+// result files must report each as true.
 var everySwitch = []string{
 	"OCI_API_PING", "OCI_API_PULL", "OCI_API_PUSH",
 	"OCI_API_BLOBS_ATOMIC", "OCI_API_BLOBS_DELETE", "OCI_API_BLOBS_DIGEST_HEADER", "OCI_API_BLOBS_MOUNT_ANONYMOUS",
@@ -42,7 +42,7 @@ var everySwitch = []string{
 	"OCI_DATA_NONDISTRIBUTABLE", "OCI_DATA_CUSTOM_FIELDS", "OCI_DATA_NO_LAYERS", "OCI_DATA_EMPTY_BLOB", "OCI_DATA_SHA512",
 }
 
-// sparse allows manifests and indexes that name what was never pushed.
+// sparse allows manifests and indexes that reference content that was never pushed.
 const sparse = `validation:
   manifests:
     indexes:
@@ -53,9 +53,8 @@ const sparse = `validation:
 `
 
 // TestConformance runs the official suite against three nodes behind HAProxy, on S3 and on a directory. Every second run
-// goes through a proxy that opens a connection for each request, so that the balancer deals every request to the next
-// node. With -restarting the nodes are restarted all the while, one after the other, as an upgrade does; the suite repeats
-// nothing. With -rules it logs in as a robot.
+// goes through a proxy that opens a connection for each request, so that the balancer rotates the nodes. With -restarting,
+// the nodes are restarted continuously, one at a time; the suite never retries. With -rules, it logs in as a robot.
 func TestConformance(t *testing.T) {
 	if *conformance == "" {
 		t.Fatal("-conformance must name the built suite; see make conformance")
@@ -100,7 +99,7 @@ func TestConformance(t *testing.T) {
 	}
 }
 
-// conformanceRules protect tags that the suite does not use, so that each of its changes passes the guards.
+// conformanceRules protect tags that the suite does not use, so that each of its writes goes through the protection checks.
 const conformanceRules = `
 rules:
   - {name: suite, who: ["robot:suite"], role: maintainer, repositories: [conformance/**]}
@@ -108,7 +107,7 @@ protect:
   - {name: releases, repositories: ["**"], tags: [release-*], move: nobody, delete: nobody}
 `
 
-// conformant starts the cluster that the suite asks, and says as whom.
+// conformant starts the cluster for the suite and returns the account to use.
 func conformant(t *testing.T, over harness.Store) (*harness.Cluster, harness.Account) {
 	t.Helper()
 	o := harness.Options{ExtraYAML: sparse, DrainDelay: "2s"}
@@ -121,7 +120,7 @@ func conformant(t *testing.T, over harness.Store) (*harness.Cluster, harness.Acc
 	return g.Cluster, g.Nodes[0].RotateRobot("suite")
 }
 
-// dealer is a proxy that opens a connection for each request. It returns its address.
+// dealer starts a proxy that opens a connection for each request, and returns its address.
 func dealer(t testing.TB, target string) string {
 	t.Helper()
 	to, err := url.Parse(target)
@@ -139,7 +138,7 @@ func dealer(t testing.TB, target string) string {
 	return strings.TrimPrefix(proxy.URL, "http://")
 }
 
-// runSuite runs the suite once and judges it by its results files; an exit code other than 0 fails it too.
+// runSuite runs the suite once and checks its result files and exit code.
 func runSuite(t testing.TB, suite, registry string, who harness.Account) (ocisuite.Counts, error) {
 	t.Helper()
 	results := filepath.Join(t.TempDir(), "results")
@@ -160,7 +159,7 @@ func runSuite(t testing.TB, suite, registry string, who harness.Account) (ocisui
 	return c, nil
 }
 
-// restartNode stops one node as an upgrade does and starts it again, when the balancer has noticed that all are there.
+// restartNode restarts a node gracefully, after the balancer has noticed that all nodes are up.
 func restartNode(ctx context.Context, d *harness.Cluster, n *harness.Node) {
 	harness.Sleep(ctx, 2*time.Second)
 	d.Stop(n)
@@ -168,7 +167,7 @@ func restartNode(ctx context.Context, d *harness.Cluster, n *harness.Node) {
 	n.WaitReady()
 }
 
-// restartInTurn restarts one node after the other until the context ends, leaves all running, and returns how often.
+// restartInTurn restarts one node at a time until ctx is done, leaves all running, and returns the number of restarts.
 func restartInTurn(ctx context.Context, d *harness.Cluster) (restarts int) {
 	for ; ctx.Err() == nil; restarts++ {
 		restartNode(ctx, d, d.Nodes[restarts%len(d.Nodes)])

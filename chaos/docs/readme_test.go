@@ -102,7 +102,7 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 	found := 0
 	for page, text := range pages(t) {
 		if isLoginPage(page) {
-			continue // their blocks are parts of files, and readManual sees that each is used
+			continue // their blocks are fragments, and docpage.ReadGuide checks that each is used
 		}
 		for _, block := range docpage.YAMLBlock.FindAllStringSubmatch(text, -1) {
 			found++

@@ -44,8 +44,8 @@ func TestTheShippedBalancerConfigIsValid(t *testing.T) {
 	}
 }
 
-// TestThreeHostsStartWithTheShippedFiles starts configuration, unit and balancer of deploy/ on three hosts with the addresses that
-// they name: no key is changed, and a store that is not Amazon's is said by variables alone.
+// TestThreeHostsStartWithTheShippedFiles starts configuration, unit and balancer of deploy/ on three hosts with the
+// addresses that they name: no key is changed, and a store that is not Amazon's is said by variables alone.
 func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	t.Parallel()
 	if !testnet.Supported(t) {
@@ -159,7 +159,7 @@ func checkPeersKnown(m *testnet.Host) error {
 	return nil
 }
 
-// frontHost is the host before the three: the shipped balancer, a store, and a client.
+// frontHost is the host in front of the three nodes, with the shipped balancer, a store and a client.
 type frontHost struct {
 	t           *testing.T
 	s           *testnet.Network

@@ -167,8 +167,8 @@ func checkClientAddresses(g *harness.AuthCluster, s harness.TinyImage) {
 	}
 }
 
-// checkLoginsWithoutQuorum: the node that is left gives out tokens, also to users who never had one of it, and judges pulls by digest
-// by what it knew.
+// checkLoginsWithoutQuorum: the node that is left gives out tokens, also to users who never had one of it, and judges pulls
+// by digest by what it knew.
 func checkLoginsWithoutQuorum(g *harness.AuthCluster, s harness.TinyImage) {
 	t, n := g.T, g.Nodes[2]
 	r, ctx := harness.NewClient(n.URL()), t.Context()

@@ -35,7 +35,7 @@ rules:
 type identity struct {
 	what string
 	harness.Account
-	verbs   string // in teamRepo
+	verbs   string // in harness.TeamRepo
 	outside bool   // comes from the unlisted address
 	barred  int    // the status of every request but OPTIONS; 0: the login counts
 	token   string // that it got while it could

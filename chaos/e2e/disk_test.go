@@ -32,7 +32,8 @@ func statusOutput(n *harness.Node) string {
 	return fmt.Sprintf("%s (%v)", out, err)
 }
 
-// startPushers pushes and resolves through the balancer, a connection for each request, never retrying, until stop, which answers how many pushes there were.
+// startPushers pushes and resolves through the balancer, a connection for each request, never retrying, until stop, which
+// answers how many pushes there were.
 func startPushers(d *harness.Cluster, repo string, clients int) (stop func() int64) {
 	d.T.Helper()
 	config := []byte("{}")

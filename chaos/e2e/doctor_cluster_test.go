@@ -24,8 +24,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// doctorCluster is a cluster in which each thing can be made ill: nodes with clocks, disks and certificates of their own, and a bucket that
-// judges them by a policy. versitygw has no lifecycle rules, so a proxy before it answers that one call.
+// doctorCluster is a cluster in which everything that doctor checks can be broken: each node has its own clock, disk and
+// certificate, and the bucket enforces a policy. versitygw has no lifecycle rules, so a proxy responds to that one call.
 type doctorCluster struct {
 	*harness.Cluster
 	bucket  *harness.Bucket

@@ -13,9 +13,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// faultCluster is three nodes that break on command.
+// faultCluster is three nodes with fault injection.
 type faultCluster struct {
-	*faultNode // whose pushes go to whichever node is n
+	*faultNode // addresses whichever node is n
 	ps         map[*harness.Node]*harness.FaultAPI
 	needed     map[string]int64 // blobs that manifests need
 }
@@ -68,7 +68,8 @@ func TestProcessesEndAtTheSeams(t *testing.T) {
 }
 
 // heldPush holds pushes at each place between the store's last word and the ledger's, for longer than all that garbage
-// collection waits for, while cycles run. Each ends in success, and the layer is there, or it fails and a push anew succeeds (META-4, GC-8).
+// collection waits for, while cycles run. Each ends in success, and the layer is there, or it fails and a push anew succeeds
+// (META-4, GC-8).
 func (b *faultCluster) heldPush(t *testing.T) {
 	_, others := b.d.Roles()
 	b.at(others[0])

@@ -43,7 +43,7 @@ type reached struct {
 	first []harness.FaultRule
 }
 
-// faultNode is one node that breaks on command, over a bucket.
+// faultNode is one node with fault injection, on a bucket.
 type faultNode struct {
 	t      testing.TB
 	d      *harness.Cluster

@@ -14,8 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// caller is an HTTP client that repeats nothing, not even what net/http's would behind one's back when a kept connection
-// turns out to be closed: what fails, failed.
+// caller is an HTTP client that never retries, not even as net/http does when a reused connection turns out to be closed.
 type caller struct {
 	addr string
 	keep bool // the connection, for as long as the server does

@@ -11,11 +11,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// configMistake is a configuration with a secret where none belongs. CANARY stands for the secret, ESCAPED for the same in a URL, BESIDE
-// for the path of a second file, and NOWHERE for an address at which nothing listens.
+// configMistake is a configuration with a secret in the wrong place. CANARY stands for the secret, ESCAPED for its URL
+// encoding, BESIDE for the path of a second file, and NOWHERE for an address without a listener.
 type configMistake struct {
 	name, yaml, env, beside string
-	says                    string // `config check`, so that the slip can be found
+	says                    string // output of `config check` that locates the mistake
 }
 
 func configMistakes() []configMistake {

@@ -26,10 +26,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// telltale is how many bytes of a secret in a row are a leak: messages cut what they quote.
+// telltale is the number of consecutive bytes of a secret that count as a leak, because messages truncate what they quote.
 const telltale = 12
 
-// leakDetector has secrets, and all output in which they must not be. Not safe for concurrent use.
+// leakDetector holds secrets and all output in which they must not appear. It is not safe for concurrent use.
 type leakDetector struct {
 	t       testing.TB
 	secrets map[string]string // by what they are

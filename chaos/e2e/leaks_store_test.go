@@ -20,8 +20,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// credentialProxy is an HTTP proxy before a bucket. It takes any keys with a session token, and signs anew with those of the real server.
-// While it refuses, it quotes the credentials of each request.
+// credentialProxy is an HTTP proxy in front of a bucket. It accepts any keys with a session token, and signs each request
+// again with the real keys. When told to reject requests, it quotes their credentials.
 type credentialProxy struct {
 	*harness.Bucket
 	addr    string
@@ -74,7 +74,7 @@ func (s *credentialProxy) names(t testing.TB, prefix string) (all []string) {
 	return all
 }
 
-// handOver gives the objects below a prefix to the dragnet.
+// handOver passes the objects below a prefix to the leak detector.
 func (s *credentialProxy) handOver(d *leakDetector, prefix string) {
 	for _, name := range s.names(d.t, prefix) {
 		if d.output["bucket/"+name] != nil {

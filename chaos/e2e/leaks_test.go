@@ -23,7 +23,7 @@ import (
 // leakyRepository is no secret. Where it is found, a secret would be.
 const leakyRepository = "watched/repository"
 
-// secretsCluster is a cluster that has every kind of secret and says as much as it can.
+// secretsCluster is a cluster with every kind of secret and the most verbose output.
 type secretsCluster struct {
 	*harness.Cluster
 	net               *leakDetector

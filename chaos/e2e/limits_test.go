@@ -170,8 +170,8 @@ func bucketEnv(b *harness.Bucket) []string {
 		s3 + "ACCESSKEY=" + harness.AccessKey, s3 + "SECRETKEY=" + harness.SecretKey, s3 + "FORCEPATHSTYLE=true"}
 }
 
-// boundMemory answers the shell command that has a process read a bound of memory where the kernel shows that of its control group.
-// Only the process sees the file so: the group itself is left alone.
+// boundMemory answers the shell command that has a process read a bound of memory where the kernel shows that of its control
+// group. Only the process sees the file so: the group itself is left alone.
 func boundMemory(t *testing.T, bound int64) string {
 	t.Helper()
 	own, err := os.ReadFile("/proc/self/cgroup")

@@ -34,7 +34,7 @@ func TestTheNetworkItself(t *testing.T) {
 	w.end()
 }
 
-// network is a cluster in namespaces, and writers whose every acknowledged tag is remembered.
+// network is a cluster in network namespaces, with writers that record every acknowledged tag.
 type network struct {
 	t       *testing.T
 	d       *harness.Cluster
@@ -255,7 +255,7 @@ func (w *network) end() {
 	}
 }
 
-// ackedTags are tags that were acknowledged. Writers push one after the other to any node and never repeat one.
+// ackedTags are writers that push tags to any node, without retries, and record those that were acknowledged.
 type ackedTags struct {
 	t      *testing.T
 	stop   context.CancelFunc

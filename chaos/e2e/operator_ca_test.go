@@ -23,7 +23,8 @@ func issueNodeCertificate(ca *harness.CA, serial int64, name, dns string) {
 	})
 }
 
-// TestNodesTrustEachOtherByAnOperatorsOwnAuthority configured as deploy/docs/admin/tls-and-secrets.md says, from the first start on.
+// TestNodesTrustEachOtherByAnOperatorsOwnAuthority configured as deploy/docs/admin/tls-and-secrets.md says, from the first
+// start on.
 func TestNodesTrustEachOtherByAnOperatorsOwnAuthority(t *testing.T) {
 	t.Parallel()
 	ca := harness.NewCA(t)

@@ -84,7 +84,8 @@ func TestClientsPullWhatWasRemovedAndRestored(t *testing.T) {
 	n.VerifyStoreAndAudit("repository.restore")
 }
 
-// checkRetentionApproval: a tag that is due stays until somebody applies a plan of this cluster. Once that is resumed, the schedule runs again.
+// checkRetentionApproval: a tag that is due stays until somebody applies a plan of this cluster. Once that is resumed, the
+// schedule runs again.
 func checkRetentionApproval(n *harness.Node, due, oldPlan string) {
 	t := n.T
 	t.Helper()

@@ -167,7 +167,7 @@ func (u *upload) run(ctx context.Context) error {
 	return u.registry.CommitUpload(ctx, location, harness.DigestOf(u.content))
 }
 
-// slowReader hands out 32 KiB every 40 ms until it is told to hurry.
+// slowReader returns 32 KiB every 40 ms until it is told to hurry.
 type slowReader struct {
 	rest  []byte
 	hurry context.Context

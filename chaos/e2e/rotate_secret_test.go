@@ -11,8 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheClusterSecretRotatesUnderLoad as deploy/docs/runbooks/secret.md says, by what `pontoon cluster trust` says, while clients
-// push and resolve through the balancer without retrying anything.
+// TestTheClusterSecretRotatesUnderLoad as deploy/docs/runbooks/secret.md says, by what `pontoon cluster trust` says, while
+// clients push and resolve through the balancer without retrying anything.
 func TestTheClusterSecretRotatesUnderLoad(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})

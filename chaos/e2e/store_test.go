@@ -18,7 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// outage is a cluster whose store is taken away.
+// outage is a cluster whose store fails.
 type outage struct {
 	t      *testing.T
 	d      *harness.Cluster
@@ -44,7 +44,7 @@ func newOutage(t *testing.T, extra string) *outage {
 	return o
 }
 
-// tuned is a store with further keys.
+// tuned is a store with additional settings.
 type tuned struct {
 	harness.Store
 	extra string

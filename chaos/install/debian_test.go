@@ -102,7 +102,8 @@ func typeTheStart(t *testing.T, h *debianHost) string {
 	return regexp.MustCompile(`docker://\S+`).FindString(commands[len(commands)-1])
 }
 
-// purgeAndReturn demands that the package takes all of its own with it and nothing else, and starts the node again from the archive.
+// purgeAndReturn demands that the package takes all of its own with it and nothing else, and starts the node again from the
+// archive.
 func purgeAndReturn(t *testing.T, h *debianHost, dist string) {
 	const kept = "find /etc/pontoon /var/lib/pontoon -type f -printf '%u:%g %m ' -exec cksum {} ';' | sort"
 	purge := docpage.BlockUnder(t, releasecheck.InstallPage, "Remove the package")

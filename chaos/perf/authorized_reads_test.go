@@ -68,8 +68,8 @@ func TestMeasureAuthorizedReads(t *testing.T) {
 	}
 }
 
-// manyRules are teamRules, filled up with rules for a robot each. Every hundredth is in the project that is read, and as many
-// others name the robot that reads.
+// manyRules returns harness.TeamRules plus rules for one robot each. Every hundredth is for the project that is read, and as
+// many others name the robot that reads.
 func manyRules(n int) string {
 	var robots, rules strings.Builder
 	for i := range n - 2 {

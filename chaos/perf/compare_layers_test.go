@@ -45,7 +45,7 @@ func (h *comparison) withS3(sides []bench.Side, side func(*contender) bench.Side
 	return sides
 }
 
-// push gives an entrant a new layer.
+// push pushes a new layer to a contender.
 func (h *comparison) push(ctx context.Context, e *contender, l *bench.Layer) bench.Work {
 	do := e.client.Push(layersRepo, l)
 	if e == h.s3Alone {

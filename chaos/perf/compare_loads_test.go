@@ -32,7 +32,7 @@ func once(prepare func(context.Context) error) func(context.Context) error {
 	}
 }
 
-// holding prepares an entrant to serve an image.
+// holding prepares a contender to serve an image.
 func holding(e *contender, image bench.Image) func(context.Context) error {
 	return once(func(ctx context.Context) error { return e.client.PushImage(ctx, image) })
 }
@@ -137,7 +137,8 @@ func (h *comparison) mix() bench.Load {
 		Sides: h.mixing(func(*contender) { harness.Sleep(h.t.Context(), turnOf(1500*time.Millisecond)) })}
 }
 
-// mixWithRestarts has no ratios, and so one round: a turn is as long as its restarts, and only a node has others that serve meanwhile.
+// mixWithRestarts has no ratios, and so one round: a turn is as long as its restarts, and only a node has others that serve
+// meanwhile.
 func (h *comparison) mixWithRestarts() bench.Load {
 	figures := []bench.Figure{bench.Rate(), bench.Tail(), bench.Failures()}
 	for i := range figures {

@@ -22,7 +22,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// comparisonSetup is how all servers of a heat are set up.
+// comparisonSetup is the configuration that all servers of a comparison share.
 type comparisonSetup struct {
 	what       string // for the titles of loads
 	s3         bool   // else each has a directory
@@ -31,7 +31,7 @@ type comparisonSetup struct {
 	distant    bool // a line lies before the S3 server
 }
 
-// comparison is servers that are compared. They start with the first load that is chosen.
+// comparison is a set of servers that are compared. They start when the first selected load runs.
 type comparison struct {
 	comparisonSetup
 	t    *testing.T
@@ -50,7 +50,7 @@ type comparison struct {
 	layers      map[int64]*bench.Layer
 }
 
-// contender is one server of a heat, or the three nodes.
+// contender is one server of a comparison, or the three nodes.
 type contender struct {
 	name, absent string
 	addrs        []string
@@ -116,7 +116,7 @@ func (h *comparison) enter(name string, trust *tls.Config, addrs ...string) *con
 	return e
 }
 
-// place gives an entrant a folder, or a bucket.
+// place gives a contender a directory or a bucket.
 func (h *comparison) place(e *contender, bucket string) {
 	const memory = "/dev/shm"
 	var room syscall.Statfs_t
@@ -207,7 +207,7 @@ func (h *comparison) startFileServer(name string, content []byte) *contender {
 	return e
 }
 
-// run makes an entrant of one process.
+// run starts a contender that consists of one process.
 func (h *comparison) run(e *contender, path string, launch func() *harness.Process) {
 	var all []*harness.Process
 	up := func() {
@@ -227,12 +227,12 @@ func (h *comparison) run(e *contender, path string, launch func() *harness.Proce
 	}
 }
 
-// side is an entrant under a load.
+// side returns a contender's part in a load.
 func (h *comparison) side(e *contender, prepare func(context.Context) error, turn func(context.Context) bench.Work) bench.Side {
 	return bench.Side{Name: e.name, Absent: e.absent, Prepare: prepare, Turn: turn, Meter: func() func() bench.Cost { return h.meter(e) }}
 }
 
-// meter begins to count what an entrant and the S3 server spend.
+// meter starts measuring the resource use of a contender and the S3 server.
 func (h *comparison) meter(e *contender) func() bench.Cost {
 	syscall.Sync() // or this turn would write what the one before has left in memory
 	for _, p := range e.processes() {
@@ -263,7 +263,7 @@ func (h *comparison) meter(e *contender) func() bench.Cost {
 	}
 }
 
-// spentSoFar is since the processes began; memory is since forgetPeak.
+// spentSoFar returns the resource use since the processes started, and the peak memory since its last reset.
 func (h *comparison) spentSoFar(e *contender) (c bench.Cost) {
 	for _, p := range e.processes() {
 		if isOver(p) {

@@ -30,8 +30,9 @@ var (
 // compared is printed when all tests have ended.
 var compared bench.Report
 
-// TestCompareWithOtherRegistries puts the same loads on three nodes and on other servers, in turn. Each subtest has servers of its own.
-// It judges no figure, but fails when a request to a node does. Times and sizes are such that three rounds take ten minutes.
+// TestCompareWithOtherRegistries puts the same loads on three nodes and on other servers, in turn. Each subtest has servers
+// of its own. It judges no figure, but fails when a request to a node does. Times and sizes are such that three rounds take
+// ten minutes.
 func TestCompareWithOtherRegistries(t *testing.T) {
 	only, err := regexp.Compile(*benchOnly)
 	harness.Must(t, err)

@@ -17,8 +17,8 @@ import (
 
 var pushSize = flag.Int64("perf.pushsize", 1024, "MiB of each layer in TestMeasureHundredLargePushes")
 
-// TestMeasureHundredLargePushes demands that no node takes more than 400 MiB while 100 layers of 1 GiB are pushed at once. All go to
-// one follower, which is the worst that a balancer can do. The store is a stand-in that discards them (sink).
+// TestMeasureHundredLargePushes checks that no node uses more than 400 MiB while 100 layers of 1 GiB are pushed at once. All
+// go to one follower, which is the worst that a balancer can do. The store is an s3Sink, which discards them.
 func TestMeasureHundredLargePushes(t *testing.T) {
 	if !selected(t) {
 		return

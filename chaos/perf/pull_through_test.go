@@ -113,8 +113,8 @@ func coldPull(t *testing.T, base, repository string, platform harness.Descriptor
 	return first
 }
 
-// TestMeasurePullThroughCache lets three nodes, distribution's proxy and zot's sync on demand take turns at the same cold images, each on a
-// directory. A client needs one of an image's two platforms.
+// TestMeasurePullThroughCache lets three nodes, distribution's proxy and zot's sync on demand take turns at the same cold
+// images, each on a directory. A client needs one of an image's two platforms.
 func TestMeasurePullThroughCache(t *testing.T) {
 	if !selected(t) {
 		return

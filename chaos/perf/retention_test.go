@@ -83,7 +83,8 @@ func TestMeasureRetention(t *testing.T) {
 	t.Logf("the noise: the p99 of every second quiet round is %.2f times that of the others", ratio(&halves[0], &halves[1]))
 }
 
-// fillTags gives each tag an image of its own for as long as it has time, and then 50 tags to each. A tenth of the images is pulled.
+// fillTags gives each tag an image of its own for as long as it has time, and then 50 tags to each. A tenth of the images is
+// pulled.
 func fillTags(t *testing.T, n *harness.Node, count int, within time.Duration) (images int) {
 	const repositories, connections, shared = 100, 64, 50
 	r, end := harness.NewClient(n.URL()), time.Now().Add(within)

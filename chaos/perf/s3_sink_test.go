@@ -18,9 +18,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// s3Sink is a stand-in for an S3 server, and no S3 server: it hashes the parts of multipart uploads, compares that with the checksum
-// that came with them, and discards them. So it takes more than any disk here holds. Of such an object it knows only the length.
-// Plain objects it keeps in memory, since a node reads those again. It looks at no signature, and lists nothing.
+// s3Sink is a minimal fake of an S3 server that accepts more data than any test disk holds. It verifies the checksum of each
+// part of a multipart upload, discards the part, and keeps only the length. It keeps plain objects in memory, because nodes
+// read those back. It checks no signatures and lists nothing.
 type s3Sink struct {
 	endpoint string
 
@@ -33,7 +33,7 @@ type s3Sink struct {
 	discarded, kept int64
 }
 
-// sinkObject is an object. One of parts has no content.
+// sinkObject is a stored object. A multipart object has no content.
 type sinkObject struct {
 	size      int64
 	content   []byte

@@ -21,9 +21,10 @@ var examinedImages = flag.Int("perf.images", 1500, "how many signed images TestM
 // examinedRounds are many and short, for the reason of plannedRounds.
 const examinedRounds, examinedRound = 16, 2 * time.Second
 
-// TestMeasureSignatureVerification measures pushes and pulls of manifests at the leader. Before each busy round a signer gets another
-// key, so that all signatures are read and verified again. In the quiet rounds between them there is no policy. So the figure has
-// the price of the rules at each push and pull too. A scanner's own work is not in it: that belongs on another machine.
+// TestMeasureSignatureVerification measures pushes and pulls of manifests at the leader. Before each busy round a signer
+// gets another key, so that all signatures are read and verified again. In the quiet rounds between them there is no policy.
+// So the figure has the price of the rules at each push and pull too. A scanner's own work is not in it: that belongs on
+// another machine.
 func TestMeasureSignatureVerification(t *testing.T) {
 	if !selected(t) {
 		return

@@ -7,7 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/releasecheck"
 )
 
-// TestTheFilesOfARelease packages the binary under test, which takes seconds. TestInstallsOfAWholeRelease builds for every system.
+// TestTheFilesOfARelease packages the binary under test, which takes seconds. TestInstallsOfAWholeRelease builds for every
+// system.
 func TestTheFilesOfARelease(t *testing.T) {
 	t.Parallel()
 	dist := packaged(t, harness.Binary(t), "v1.2.3-rc.1")

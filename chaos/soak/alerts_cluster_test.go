@@ -73,7 +73,7 @@ func newMonitored(t *testing.T) *monitored {
 	w.cluster = harness.NewAuthCluster(t, w.bucket, harness.Options{
 		TLS: true, Certificate: w.file("public"), DrainDelay: "0s",
 		ExtraYAML: fmt.Sprintf(monitoredConfig, w.syslog, w.issuer.URL+"/ci", w.file("keys"), w.directory.TLSAddr, w.directory.CA, w.file("password"), slapd.People),
-		Env:       []string{"REGISTRY_AUDIT_DIRECTORY=" + w.file("audit-NODE"), "PONTOON_FAULTS="}, // with the second, the log goes through a taker
+		Env:       []string{"REGISTRY_AUDIT_DIRECTORY=" + w.file("audit-NODE"), "PONTOON_FAULTS="}, // the second makes the log go through a harness.LogPipe
 		ClusterYAML: []string{"disk: {minfree: 48MiB, ballast: 0}",
 			fmt.Sprintf("tls: {certificate: %s.crt, key: %[1]s.key, ca: %s, names: ['*.pontoon.test']}", w.file("NODE"), w.file("ca.crt"))},
 		BeforeStart: func(d *harness.Cluster) {

@@ -254,7 +254,8 @@ var uncaused = map[string]bool{
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
 }
 
-// mirrorsFail for what is pushed from now on: one target is away, one refuses all images, and the maker of a third will be disabled.
+// mirrorsFail for what is pushed from now on: one target is away, one refuses all images, and the maker of a third will be
+// disabled.
 func (w *monitored) mirrorsFail(asMaker func(args ...string)) (mend func()) {
 	picky := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v2/" {

@@ -82,7 +82,8 @@ func TestCachesFailNoPullAndForgetWhatIsCollected(t *testing.T) {
 	})
 }
 
-// checkCacheYieldsSpace fills the disk of a node whose cache has more than cluster.disk.minfree: nearly while it runs, and to the brim while it does not.
+// checkCacheYieldsSpace fills the disk of a node whose cache has more than cluster.disk.minfree: nearly while it runs, and
+// to the brim while it does not.
 func checkCacheYieldsSpace(c *harness.CachedCluster, n *harness.Node, layers map[string][]byte) {
 	t := c.T
 	t.Helper()

@@ -79,7 +79,7 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	d.WaitConverged()
 }
 
-// foreignLayerImages are images whose only layer clients may fetch elsewhere, pushed with it.
+// foreignLayerImages are images whose only layer is non-distributable but is pushed anyway.
 type foreignLayerImages struct {
 	t      testing.TB
 	layers [][]byte

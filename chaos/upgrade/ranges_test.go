@@ -52,7 +52,8 @@ func (c *filledCluster) coversEveryRange() {
 	})
 }
 
-// releasedRanges reads the source of the latest release. It maps the constant of each key range to the range's name in a snapshot.
+// releasedRanges reads the source of the latest release. It maps the constant of each key range to the range's name in a
+// snapshot.
 func releasedRanges(t *testing.T) map[string]string {
 	out, err := exec.CommandContext(t.Context(), harness.RepoPath(".ci/releases")).CombinedOutput()
 	if err != nil {

@@ -230,7 +230,8 @@ func (c *filledCluster) adoptedStore(n *harness.Node) func(*harness.Node) {
 	return check
 }
 
-// policies stores a signature policy and a vulnerability policy, with verification results, reports, an exemption and a revocation.
+// policies stores a signature policy and a vulnerability policy, with verification results, reports, an exemption and a
+// revocation.
 func (c *filledCluster) policies(n *harness.Node) func(*harness.Node) {
 	t, key := c.t, harness.NewSigner(c.t)
 	c.run(n, "verdict policy apply --yes "+c.file(fmt.Sprintf(`
@@ -338,7 +339,8 @@ func (c *filledCluster) audit(n *harness.Node) func(*harness.Node) {
 	}
 }
 
-// backups checks that the current build reads the release's snapshots, and the release those of a cluster that may still roll back.
+// backups checks that the current build reads the release's snapshots, and the release those of a cluster that may still
+// roll back.
 func (c *filledCluster) backups(n *harness.Node) func(*harness.Node) {
 	c.run(n, "snapshot save")
 	return func(n *harness.Node) {

@@ -207,13 +207,13 @@ func DebianRootFS(t testing.TB, name string, options ...string) string {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), 15*time.Minute)
 	defer cancel()
-	half := file + fmt.Sprintf(".%d", os.Getpid())
-	defer os.Remove(half)
-	cmd := exec.CommandContext(ctx, harness.RequireProgram(t, "mmdebstrap"), append(options, "--variant=minbase", "--quiet", "--format=tar", "bookworm", half)...)
+	partial := file + fmt.Sprintf(".%d", os.Getpid())
+	defer os.Remove(partial)
+	cmd := exec.CommandContext(ctx, harness.RequireProgram(t, "mmdebstrap"), append(options, "--variant=minbase", "--quiet", "--format=tar", "bookworm", partial)...)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("make a Debian root filesystem: %v\n%s", err, out)
 	}
-	if err := os.Rename(half, file); err != nil {
+	if err := os.Rename(partial, file); err != nil {
 		t.Fatal(err)
 	}
 	return file

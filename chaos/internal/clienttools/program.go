@@ -47,11 +47,11 @@ func (p Program) Run(ctx context.Context, args ...string) (string, error) {
 	defer cancel()
 	cmd := exec.CommandContext(ctx, p.Path, args...)
 	cmd.Env, cmd.Dir = p.Env, p.Home
-	var complaints bytes.Buffer
-	cmd.Stderr = &complaints
+	var stderr bytes.Buffer
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("%s: %w: %s", filepath.Base(p.Path), err, LastLines(complaints.Bytes(), 3))
+		return "", fmt.Errorf("%s: %w: %s", filepath.Base(p.Path), err, LastLines(stderr.Bytes(), 3))
 	}
 	return strings.TrimSpace(string(out)), nil
 }

@@ -71,7 +71,7 @@ func (y *Tally) Pull(reference string, once func() error) {
 
 // Retry calls once until it succeeds and returns the number of failures. A failure that is not excused fails the test, and
 // so do too many failures.
-func (y *Tally) Retry(what string, once func() error, excused func(error) bool) (failures int) {
+func (y *Tally) Retry(description string, once func() error, excused func(error) bool) (failures int) {
 	for {
 		err := once()
 		if err == nil {
@@ -79,13 +79,13 @@ func (y *Tally) Retry(what string, once func() error, excused func(error) bool) 
 		}
 		failures++
 		if !excused(err) {
-			y.T.Errorf("%s failed, and not because its connection was cut: %v", what, err)
+			y.T.Errorf("%s failed, and not because its connection was cut: %v", description, err)
 		}
 		if failures == MaxAttempts {
-			y.T.Errorf("%s failed %d times: %v", what, failures, err)
+			y.T.Errorf("%s failed %d times: %v", description, failures, err)
 			return failures
 		}
-		y.T.Logf("%s: attempt %d: %v", what, failures, err)
+		y.T.Logf("%s: attempt %d: %v", description, failures, err)
 	}
 }
 

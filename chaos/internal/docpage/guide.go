@@ -59,15 +59,15 @@ func (m *Guide) OnNode(n *harness.Node, registry string) {
 
 // Block returns the first sh or yaml block that contains the text, and marks it as used. The given replacements take
 // precedence over those of the Guide.
-func (m *Guide) Block(having string, values ...string) string {
+func (m *Guide) Block(containing string, values ...string) string {
 	m.T.Helper()
 	for _, block := range m.blocks() {
-		if strings.Contains(block, having) {
+		if strings.Contains(block, containing) {
 			m.UnusedBlocks = slices.DeleteFunc(m.UnusedBlocks, func(b string) bool { return b == block })
 			return strings.NewReplacer(slices.Concat(values, m.Values)...).Replace(block)
 		}
 	}
-	m.T.Fatalf("the page has no block with %q", having)
+	m.T.Fatalf("the page has no block with %q", containing)
 	return ""
 }
 

@@ -62,14 +62,14 @@ func (p *Page) Command(number int, values ...string) string {
 }
 
 // Code returns the first inline code that starts with the prefix, with replacements as in Command.
-func (p *Page) Code(begin string, values ...string) string {
+func (p *Page) Code(prefix string, values ...string) string {
 	p.T.Helper()
 	for _, code := range InlineCode.FindAllStringSubmatch(p.Text, -1) {
-		if strings.HasPrefix(code[1], begin) {
+		if strings.HasPrefix(code[1], prefix) {
 			return strings.NewReplacer(values...).Replace(code[1])
 		}
 	}
-	p.T.Fatalf("the page has no `%s`", begin)
+	p.T.Fatalf("the page has no `%s`", prefix)
 	return ""
 }
 
@@ -95,8 +95,8 @@ func (p *Page) Table(heading string) (rows [][]string) {
 }
 
 // NotRun logs why this machine cannot test the page, and marks all commands as used.
-func (p *Page) NotRun(why any) {
-	p.T.Log("NOT RUN:", why)
+func (p *Page) NotRun(reason any) {
+	p.T.Log("NOT RUN:", reason)
 	clear(p.Unused)
 }
 

@@ -62,7 +62,7 @@ type AuthCluster struct {
 }
 
 // NewAuthCluster starts an AuthCluster with the named users.
-func NewAuthCluster(t testing.TB, over Store, o Options, people ...string) *AuthCluster {
+func NewAuthCluster(t testing.TB, store Store, o Options, people ...string) *AuthCluster {
 	t.Helper()
 	g, before := &AuthCluster{htpasswdDir: t.TempDir()}, o.BeforeStart
 	var users []Account
@@ -79,7 +79,7 @@ func NewAuthCluster(t testing.TB, over Store, o Options, people ...string) *Auth
 			before(d)
 		}
 	}
-	g.Cluster = NewCluster(t, over, o)
+	g.Cluster = NewCluster(t, store, o)
 	return g
 }
 
@@ -105,16 +105,16 @@ func (g *AuthCluster) MustApplyRules(rules string) {
 func (g *AuthCluster) CheckAllNodes(authorization string, status int, path string, words ...string) (err error) {
 	for _, n := range g.Nodes {
 		r := NewClient(n.URL())
-		var wrong error
+		var failure error
 		Eventually(g.T, 30*time.Second, n.Name+" to have a leader", func() error {
-			wrong = r.WithAuth(authorization).Check(g.T.Context(), status, http.MethodGet, path, words...)
-			if answered := new(StatusError); errors.As(wrong, &answered) && answered.Status == http.StatusServiceUnavailable {
-				return wrong
+			failure = r.WithAuth(authorization).Check(g.T.Context(), status, http.MethodGet, path, words...)
+			if statusErr := new(StatusError); errors.As(failure, &statusErr) && statusErr.Status == http.StatusServiceUnavailable {
+				return failure
 			}
 			return nil
 		})
-		if wrong != nil {
-			err = errors.Join(err, fmt.Errorf("%s: %w", n.Name, wrong))
+		if failure != nil {
+			err = errors.Join(err, fmt.Errorf("%s: %w", n.Name, failure))
 		}
 		r.HTTP.CloseIdleConnections()
 	}

@@ -69,13 +69,13 @@ func NewTLSClusterWith(t *testing.T, extra, rules string, people ...string) *TLS
 	s.MustApplyRules(rules)
 	startHAProxy(t, LogDir(t), fmt.Sprintf(splitterConfig, s.SplitterAddr, files+".crt", s.Nodes[0].Addr, s.Nodes[1].Addr, s.Nodes[2].Addr), s.SplitterAddr)
 
-	beyond := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // clients bypass this proxy for loopback
+	outsideProxy := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { // clients bypass this proxy for loopback
 		t.Errorf("a client tried to leave this machine: %s %s", r.Method, r.Host)
 		w.WriteHeader(http.StatusForbidden)
 	}))
-	t.Cleanup(beyond.Close)
+	t.Cleanup(outsideProxy.Close)
 	s.ClientEnv = []string{"SSL_CERT_FILE=" + filepath.Join(ca.Dir, "ca.crt"), "SSL_CERT_DIR=" + t.TempDir(),
-		"HTTPS_PROXY=" + beyond.URL, "HTTP_PROXY=" + beyond.URL, "NO_PROXY=127.0.0.1"}
+		"HTTPS_PROXY=" + outsideProxy.URL, "HTTP_PROXY=" + outsideProxy.URL, "NO_PROXY=127.0.0.1"}
 	roots := x509.NewCertPool()
 	roots.AddCert(ca.Cert)
 	s.Client = NewClient("https://" + s.BalancerAddr)

@@ -36,11 +36,11 @@ func newDynamicBalancer(t testing.TB, logs string, count int) *DynamicBalancer {
 	}
 	t.Cleanup(func() { os.RemoveAll(dir) })
 	s := &DynamicBalancer{t: t, addr: FreeAddr(t), socket: filepath.Join(dir, "haproxy.sock")}
-	var nobody []string
+	var placeholders []string
 	for range count {
-		nobody = append(nobody, FreeAddr(t))
+		placeholders = append(placeholders, FreeAddr(t))
 	}
-	config, err := BalancerConfig(string(shipped), s.addr, nobody, false)
+	config, err := BalancerConfig(string(shipped), s.addr, placeholders, false)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -84,8 +84,8 @@ func (s *DynamicBalancer) WaitDown(slot int) {
 
 func (s *DynamicBalancer) mustCommand(line, want string) {
 	s.t.Helper()
-	if answer := s.command(line); !regexp.MustCompile(want).MatchString(answer) {
-		s.t.Fatalf("%s: HAProxy answered %q", line, answer)
+	if response := s.command(line); !regexp.MustCompile(want).MatchString(response) {
+		s.t.Fatalf("%s: HAProxy answered %q", line, response)
 	}
 }
 
@@ -102,9 +102,9 @@ func (s *DynamicBalancer) command(line string) string {
 	if _, err := io.WriteString(conn, line+"\n"); err != nil {
 		s.t.Fatalf("%s: %v", line, err)
 	}
-	answer, err := io.ReadAll(conn)
+	response, err := io.ReadAll(conn)
 	if err != nil {
 		s.t.Fatalf("%s: %v", line, err)
 	}
-	return string(answer)
+	return string(response)
 }

@@ -29,23 +29,23 @@ func (r *Client) WithAuth(authorization string) *Client {
 
 // Bearer requests a token for the catalog and for all actions on the repositories, and returns it as an Authorization
 // value.
-func (r *Client) Bearer(t testing.TB, who Account, repositories ...string) string {
+func (r *Client) Bearer(t testing.TB, account Account, repositories ...string) string {
 	t.Helper()
 	scopes := []string{"registry:catalog:*"}
 	for _, name := range repositories {
 		scopes = append(scopes, "repository:"+name+":pull,push,delete")
 	}
-	return r.BearerForScopes(t, who, scopes...)
+	return r.BearerForScopes(t, account, scopes...)
 }
 
 // BearerForScopes is Bearer for exactly the given scopes.
-func (r *Client) BearerForScopes(t testing.TB, who Account, scopes ...string) string {
+func (r *Client) BearerForScopes(t testing.TB, account Account, scopes ...string) string {
 	t.Helper()
 	query := url.Values{"service": {"pontoon"}, "scope": scopes}
-	a, err := r.WithAuth(who.BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, TokenPath+"?"+query.Encode(), nil, nil)
+	a, err := r.WithAuth(account.BasicAuth()).Expect(t.Context(), http.StatusOK, http.MethodGet, TokenPath+"?"+query.Encode(), nil, nil)
 	var granted struct{ Token string }
 	if err != nil || json.Unmarshal(a.Body, &granted) != nil || granted.Token == "" {
-		t.Fatalf("%s gives %q no token: %v", r.BaseURL, who.Name, err)
+		t.Fatalf("%s gives %q no token: %v", r.BaseURL, account.Name, err)
 	}
 	return "Bearer " + granted.Token
 }

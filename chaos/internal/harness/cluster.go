@@ -54,12 +54,12 @@ type Options struct {
 }
 
 // NewCluster starts the nodes, waits until all are ready, and starts HAProxy in front of them.
-func NewCluster(t testing.TB, over Store, o Options) *Cluster {
+func NewCluster(t testing.TB, store Store, o Options) *Cluster {
 	t.Helper()
-	d := &Cluster{T: t, LogDir: o.LogDir, DataDir: o.DataDir, store: over, Options: o, AllNodes: new([]*Node), volumes: map[string]*Volume{}}
+	d := &Cluster{T: t, LogDir: o.LogDir, DataDir: o.DataDir, store: store, Options: o, AllNodes: new([]*Node), volumes: map[string]*Volume{}}
 	if o.VolumeMiB > 0 {
-		if why := CheckVolumeSupport(t); why != nil {
-			t.Log("NOT RUN: no power is cut and no disk filled here: ", why)
+		if err := CheckVolumeSupport(t); err != nil {
+			t.Log("NOT RUN: no power is cut and no disk filled here: ", err)
 			d.Options.VolumeMiB = 0
 		}
 	}
@@ -257,10 +257,10 @@ func (d *Cluster) Roles() (leader *Node, others []*Node) {
 }
 
 // Others returns all nodes except the given one.
-func (d *Cluster) Others(one *Node) []*Node {
+func (d *Cluster) Others(entry *Node) []*Node {
 	var rest []*Node
 	for _, n := range d.Nodes {
-		if n != one {
+		if n != entry {
 			rest = append(rest, n)
 		}
 	}

@@ -41,11 +41,11 @@ func NewCachedCluster(t *testing.T, o Options) *CachedCluster {
 	}
 	o.NoAccessLog, o.DrainDelay, o.ExtraYAML = true, "0s", o.ExtraYAML+"cache: {size: 1GiB, minfree: 0}\n"
 	o.Storage = func(n *Node) string {
-		door, err := c.s3.Door(n.Name)
+		addr, err := c.s3.Door(n.Name)
 		if err != nil {
 			t.Fatal(err)
 		}
-		return strings.ReplaceAll(b.YAML(), b.Endpoint, "http://"+door)
+		return strings.ReplaceAll(b.YAML(), b.Endpoint, "http://"+addr)
 	}
 	c.Cluster = NewCluster(t, b, o)
 	return c
@@ -90,16 +90,16 @@ func checkDownload(ctx context.Context, client *http.Client, url string, content
 	if err != nil {
 		return err
 	}
-	answer, err := client.Do(request)
+	response, err := client.Do(request)
 	if err != nil {
 		return err
 	}
-	defer answer.Body.Close()
+	defer response.Body.Close()
 	for p := make([]byte, 64<<10); ; {
-		n, err := answer.Body.Read(p)
+		n, err := response.Body.Read(p)
 		rest, same := bytes.CutPrefix(content, p[:n])
 		if content = rest; !same || err != nil && len(rest) > 0 {
-			return errors.Join(fmt.Errorf("%s: %s, other bytes or none %d before the end", url, answer.Status, len(rest)), err)
+			return errors.Join(fmt.Errorf("%s: %s, other bytes or none %d before the end", url, response.Status, len(rest)), err)
 		}
 		if err != nil {
 			return nil
@@ -137,17 +137,17 @@ func (c *CachedCluster) ExpectOneReadPerLayer(clients int, layers map[string][]b
 func (c *CachedCluster) layerReads() int { return int(c.s3.Counts()["layers"].Fired) }
 
 // CorruptFiles flips a byte in every file of a directory, or truncates the file.
-func CorruptFiles(dir string, chance *rand.Rand) error {
+func CorruptFiles(dir string, rng *rand.Rand) error {
 	files, err := os.ReadDir(dir)
 	for _, file := range files {
-		if e := corruptFile(filepath.Join(dir, file.Name()), chance); !errors.Is(e, fs.ErrNotExist) {
+		if e := corruptFile(filepath.Join(dir, file.Name()), rng); !errors.Is(e, fs.ErrNotExist) {
 			err = errors.Join(err, e)
 		}
 	}
 	return err
 }
 
-func corruptFile(name string, chance *rand.Rand) error {
+func corruptFile(name string, rng *rand.Rand) error {
 	f, err := os.OpenFile(name, os.O_RDWR, 0)
 	if err != nil {
 		return err
@@ -157,8 +157,8 @@ func corruptFile(name string, chance *rand.Rand) error {
 	if err != nil || info.Size() == 0 {
 		return err
 	}
-	at, b := chance.Int64N(info.Size()), []byte{0}
-	if chance.IntN(4) == 0 {
+	at, b := rng.Int64N(info.Size()), []byte{0}
+	if rng.IntN(4) == 0 {
 		return f.Truncate(at)
 	}
 	if _, err := f.ReadAt(b, at); err != nil {

@@ -62,13 +62,13 @@ func (d *Cluster) NamesByID() (map[string]string, error) {
 // ExpectedVoters returns the number of voters in a cluster of the given size: at most the configured number, and odd if
 // there are more than two.
 func (d *Cluster) ExpectedVoters(nodes int) int {
-	most := 5
+	limit := 5
 	for _, line := range d.Options.ClusterYAML {
-		if _, err := fmt.Sscanf(line, "voters: %d", &most); err == nil {
+		if _, err := fmt.Sscanf(line, "voters: %d", &limit); err == nil {
 			break
 		}
 	}
-	voters := min(nodes, most)
+	voters := min(nodes, limit)
 	if voters > 2 && voters%2 == 0 {
 		voters--
 	}
@@ -89,10 +89,10 @@ func (d *Cluster) checkHealthy() error {
 			return err
 		}
 		listed := map[string]string{}
-		for _, who := range m.Members {
-			listed[who.ID] = who.Name
-			if !who.Reachable {
-				return fmt.Errorf("%s says that %s (%s) does not answer", n.Name, who.Name, who.ID)
+		for _, account := range m.Members {
+			listed[account.ID] = account.Name
+			if !account.Reachable {
+				return fmt.Errorf("%s says that %s (%s) does not answer", n.Name, account.Name, account.ID)
 			}
 		}
 		if !maps.Equal(listed, running) {
@@ -302,7 +302,7 @@ func (d *Cluster) transferOnce(by, to *Node) error {
 	if err != nil {
 		return err
 	}
-	if to != leader && slices.ContainsFunc(m.Members, func(who Member) bool { return who.Name == to.Name && who.Voter }) {
+	if to != leader && slices.ContainsFunc(m.Members, func(account Member) bool { return account.Name == to.Name && account.Voter }) {
 		args = append(args, to.Name)
 	}
 	began := time.Now()

@@ -30,18 +30,18 @@ func (n *Node) NextRotationStep(ctx context.Context) (string, error) {
 type RotationStep struct{ Secrets, Advice string }
 
 // RotationSteps returns the steps that replace the cluster secret, as in deploy/docs/runbooks/secret.md.
-func (d *Cluster) RotationSteps(fresh string) []RotationStep {
+func (d *Cluster) RotationSteps(newSecret string) []RotationStep {
 	d.T.Helper()
 	text, err := os.ReadFile(d.SecretFile)
 	if err != nil {
 		d.T.Fatal(err)
 	}
-	old, calm := strings.TrimSpace(string(text)), fmt.Sprintf("no rotation is in progress: all %d nodes trust", len(d.Nodes))
+	old, idle := strings.TrimSpace(string(text)), fmt.Sprintf("no rotation is in progress: all %d nodes trust", len(d.Nodes))
 	return []RotationStep{
-		{old, calm},
-		{old + "\n" + fresh, "it is safe to make it sign on every node"},
-		{fresh + "\n" + old, "it is safe to remove it from every node"},
-		{fresh, calm},
+		{old, idle},
+		{old + "\n" + newSecret, "it is safe to make it sign on every node"},
+		{newSecret + "\n" + old, "it is safe to remove it from every node"},
+		{newSecret, idle},
 	}
 }
 

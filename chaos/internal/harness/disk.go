@@ -44,12 +44,12 @@ func MountSmallDisk(t testing.TB, path string, mebibytes int) {
 }
 
 // FillDisk allocates a file that leaves the given number of bytes free on the directory's file system.
-func FillDisk(folder string, leave int64) error {
+func FillDisk(dir string, leave int64) error {
 	var s syscall.Statfs_t
-	if err := syscall.Statfs(folder, &s); err != nil {
-		return fmt.Errorf("free space of %s: %w", folder, err)
+	if err := syscall.Statfs(dir, &s); err != nil {
+		return fmt.Errorf("free space of %s: %w", dir, err)
 	}
-	f, err := os.OpenFile(filepath.Join(folder, "filler"), os.O_CREATE|os.O_WRONLY, 0o600)
+	f, err := os.OpenFile(filepath.Join(dir, "filler"), os.O_CREATE|os.O_WRONLY, 0o600)
 	if err != nil {
 		return err
 	}
@@ -61,27 +61,27 @@ func FillDisk(folder string, leave int64) error {
 	if more := int64(s.Bavail)*s.Bsize - leave; more > 0 {
 		// A file system needs a few blocks for itself, so ENOSPC is expected when filling it completely.
 		if err := syscall.Fallocate(int(f.Fd()), 0, info.Size(), more); err != nil && (leave != 0 || !errors.Is(err, syscall.ENOSPC)) {
-			return fmt.Errorf("fill %s: %w", folder, err)
+			return fmt.Errorf("fill %s: %w", dir, err)
 		}
 	}
 	return nil
 }
 
 // MustFillDisk is FillDisk, but fails the test on an error.
-func MustFillDisk(t testing.TB, folder string, leave int64) {
+func MustFillDisk(t testing.TB, dir string, leave int64) {
 	t.Helper()
-	if err := FillDisk(folder, leave); err != nil {
+	if err := FillDisk(dir, leave); err != nil {
 		t.Fatal(err)
 	}
 }
 
 // UnfillDisk removes the file that FillDisk allocated.
-func UnfillDisk(folder string) error { return os.Remove(filepath.Join(folder, "filler")) }
+func UnfillDisk(dir string) error { return os.Remove(filepath.Join(dir, "filler")) }
 
 // MustUnfillDisk is UnfillDisk, but fails the test on an error.
-func MustUnfillDisk(t testing.TB, folder string) {
+func MustUnfillDisk(t testing.TB, dir string) {
 	t.Helper()
-	if err := UnfillDisk(folder); err != nil {
+	if err := UnfillDisk(dir); err != nil {
 		t.Fatal(err)
 	}
 }

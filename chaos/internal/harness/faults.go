@@ -110,8 +110,8 @@ func (p *FaultAPI) SetFreeSpace(ctx context.Context, free int64) error {
 
 // SetDiskFaults sets the faults of the disks: "log" is the Raft log and "state" is Pebble. Disks that are not listed work
 // normally.
-func (p *FaultAPI) SetDiskFaults(ctx context.Context, harm map[string]DiskFault) error {
-	return p.Call(ctx, http.MethodPut, "/disk", harm, nil)
+func (p *FaultAPI) SetDiskFaults(ctx context.Context, faults map[string]DiskFault) error {
+	return p.Call(ctx, http.MethodPut, "/disk", faults, nil)
 }
 
 // ExitAt installs a rule that makes the process exit at the point.
@@ -185,17 +185,17 @@ func (p *FaultAPI) Call(ctx context.Context, method, path string, body, into any
 	if err != nil {
 		return err
 	}
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return fmt.Errorf("tell a node what to break: %w", err)
 	}
-	defer answer.Body.Close()
-	content, err := io.ReadAll(io.LimitReader(answer.Body, 16<<20))
+	defer response.Body.Close()
+	content, err := io.ReadAll(io.LimitReader(response.Body, 16<<20))
 	switch {
 	case err != nil:
 		return fmt.Errorf("tell a node what to break: %w", err)
-	case answer.StatusCode != http.StatusOK:
-		return fmt.Errorf("%s %s: answered %d: %s", method, path, answer.StatusCode, strings.TrimSpace(string(content)))
+	case response.StatusCode != http.StatusOK:
+		return fmt.Errorf("%s %s: answered %d: %s", method, path, response.StatusCode, strings.TrimSpace(string(content)))
 	case into == nil:
 		return nil
 	}
@@ -214,10 +214,10 @@ func WaitFaultExit(n *Node) error {
 
 // NewFaultCluster starts three nodes with fault injection and a Raft log of 1 MiB, with extra as additional top-level
 // YAML. It returns the control API of each node.
-func NewFaultCluster(t testing.TB, over Store, extra string) (*Cluster, map[*Node]*FaultAPI) {
+func NewFaultCluster(t testing.TB, store Store, extra string) (*Cluster, map[*Node]*FaultAPI) {
 	t.Helper()
 	faults := map[*Node]*FaultAPI{}
-	d := NewCluster(t, over, Options{NoAccessLog: true, DrainDelay: "0s", ClusterYAML: []string{"log:", "  size: 1MiB"}, ExtraYAML: extra,
+	d := NewCluster(t, store, Options{NoAccessLog: true, DrainDelay: "0s", ClusterYAML: []string{"log:", "  size: 1MiB"}, ExtraYAML: extra,
 		BeforeStart: func(d *Cluster) {
 			for _, n := range d.Nodes {
 				faults[n] = EnableFaults(t, n, nil)

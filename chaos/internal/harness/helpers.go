@@ -30,16 +30,16 @@ func Must(t testing.TB, err error) {
 }
 
 // Eventually polls the condition until it returns nil, and fails the test if that takes longer than within.
-func Eventually(t testing.TB, within time.Duration, what string, holds func() error) {
+func Eventually(t testing.TB, within time.Duration, description string, condition func() error) {
 	t.Helper()
 	deadline := time.Now().Add(within)
 	for {
-		err := holds()
+		err := condition()
 		if err == nil {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v for %s: %v", within, what, err)
+			t.Fatalf("waited %v for %s: %v", within, description, err)
 		}
 		time.Sleep(FullOrBrief(20*time.Millisecond, 60*time.Millisecond)) // many conditions start a process
 	}
@@ -120,7 +120,7 @@ func Tail(file string, lines int) string {
 }
 
 // FirstN returns at most the given number of lines from the start.
-func FirstN(lines []string, most int) []string { return lines[:min(most, len(lines))] }
+func FirstN(lines []string, limit int) []string { return lines[:min(limit, len(lines))] }
 
 // HTTPGet returns the body of a small response, or an error if the status is not 200.
 func HTTPGet(url string, within time.Duration) ([]byte, error) {
@@ -130,17 +130,17 @@ func HTTPGet(url string, within time.Duration) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	answer, err := http.DefaultClient.Do(request)
+	response, err := http.DefaultClient.Do(request)
 	if err != nil {
 		return nil, err
 	}
-	defer answer.Body.Close()
-	body, err := io.ReadAll(io.LimitReader(answer.Body, 16<<20))
+	defer response.Body.Close()
+	body, err := io.ReadAll(io.LimitReader(response.Body, 16<<20))
 	if err != nil {
 		return nil, fmt.Errorf("read %s: %w", url, err)
 	}
-	if answer.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answered %s: %.300s", url, answer.Status, body)
+	if response.StatusCode != http.StatusOK {
+		return nil, fmt.Errorf("%s answered %s: %.300s", url, response.Status, body)
 	}
 	return body, nil
 }
@@ -177,8 +177,8 @@ func Percentile(all []time.Duration, p int) time.Duration {
 }
 
 // SumMatches returns the sum of the numbers that the first group of the pattern captures in a text.
-func SumMatches(what *regexp.Regexp, in string) (sum int64) {
-	for _, found := range what.FindAllStringSubmatch(in, -1) {
+func SumMatches(description *regexp.Regexp, in string) (sum int64) {
+	for _, found := range description.FindAllStringSubmatch(in, -1) {
 		n, _ := strconv.ParseInt(found[1], 10, 64) // the group matches only digits
 		sum += n
 	}

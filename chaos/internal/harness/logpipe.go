@@ -65,20 +65,20 @@ type writerFunc func([]byte) (int, error)
 
 func (f writerFunc) Write(b []byte) (int, error) { return f(b) }
 
-func (k *LogPipe) setStalled(still bool) {
+func (k *LogPipe) setStalled(stalled bool) {
 	k.changed.L.Lock()
 	defer k.changed.L.Unlock()
-	k.stalled = still
+	k.stalled = stalled
 	k.changed.Broadcast()
 }
 
 // Stall stops reading and fills the pipe, so that every write of the process blocks until the returned function is called.
-func (k *LogPipe) Stall() (goOn func(), err error) {
-	goOn = func() { k.setStalled(false) }
+func (k *LogPipe) Stall() (resume func(), err error) {
+	resume = func() { k.setStalled(false) }
 	k.setStalled(true)
 	defer func() {
 		if err != nil {
-			goOn()
+			resume()
 		}
 	}()
 	// Open the pipe again, so that O_NONBLOCK does not affect the process's descriptor.
@@ -105,7 +105,7 @@ func (k *LogPipe) Stall() (goOn func(), err error) {
 			return nil, fmt.Errorf("fill the pipe: %w", err)
 		}
 	}
-	return goOn, nil
+	return resume, nil
 }
 
 // drain copies the remaining output of a process that has exited.

@@ -28,7 +28,7 @@ func TestATakerThatStandsStillTakesNothing(t *testing.T) {
 	}
 	started()
 	for i := range 3 {
-		goOn, err := k.Stall()
+		resume, err := k.Stall()
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -41,7 +41,7 @@ func TestATakerThatStandsStillTakesNothing(t *testing.T) {
 			t.Errorf("the pipe took %d more, %v", n, err)
 		}
 		own.Close()
-		goOn()
+		resume()
 	}
 	in.Close()
 	if err := cmd.Wait(); err != nil {

@@ -39,7 +39,7 @@ func (n *Node) Start() { n.launch(false) }
 // StartAllowingExit is Start for a node that may exit by itself.
 func (n *Node) StartAllowingExit() { n.launch(true) }
 
-func (n *Node) launch(frail bool) {
+func (n *Node) launch(mayExit bool) {
 	if n.beforeStart != nil {
 		n.beforeStart(n)
 	}
@@ -50,7 +50,7 @@ func (n *Node) launch(frail bool) {
 	if n.Proc != nil {
 		n.EarlierProcs = append(n.EarlierProcs, n.Proc)
 	}
-	n.Proc = Launch(n.T, frail, n.LogDir, n.Name, n.Env, program, "serve", n.ConfigFile)
+	n.Proc = Launch(n.T, mayExit, n.LogDir, n.Name, n.Env, program, "serve", n.ConfigFile)
 }
 
 // AssignAddrs gives the node new addresses. They take effect when its configuration is rewritten.
@@ -95,12 +95,12 @@ func (n *Node) CheckNotReady(text string) error {
 }
 
 // Supervise polls the condition until it returns nil, and restarts the node whenever it has exited.
-func (n *Node) Supervise(ctx context.Context, within time.Duration, holds func() error) error {
+func (n *Node) Supervise(ctx context.Context, within time.Duration, condition func() error) error {
 	for deadline := time.Now().Add(within); ; Sleep(ctx, 50*time.Millisecond) {
 		if n.Proc.Exited() {
 			n.StartAllowingExit()
 		}
-		err := holds()
+		err := condition()
 		if err == nil {
 			return nil
 		}

@@ -21,11 +21,11 @@ func (n *Node) CLI(args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(context.Background(), 2*time.Minute)
 	defer cancel()
 	cmd := exec.CommandContext(ctx, Binary(n.T), append(args, "--config", n.ConfigFile)...)
-	var complaints strings.Builder
-	cmd.Stderr = &complaints
+	var stderr strings.Builder
+	cmd.Stderr = &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("pontoon %s on %s: %w: %s", strings.Join(args, " "), n.Name, err, strings.TrimSpace(complaints.String()))
+		return "", fmt.Errorf("pontoon %s on %s: %w: %s", strings.Join(args, " "), n.Name, err, strings.TrimSpace(stderr.String()))
 	}
 	return string(out), nil
 }

@@ -39,13 +39,13 @@ func StartProcess(t testing.TB, dir, name string, env []string, program string, 
 }
 
 // Launch is StartProcess for a process that may be allowed to exit by itself.
-func Launch(t testing.TB, frail bool, dir, name string, env []string, program string, args ...string) *Process {
+func Launch(t testing.TB, mayExit bool, dir, name string, env []string, program string, args ...string) *Process {
 	t.Helper()
 	log, err := os.OpenFile(filepath.Join(dir, name+".log"), os.O_CREATE|os.O_APPEND|os.O_WRONLY, 0o644)
 	if err != nil {
 		t.Fatal(err)
 	}
-	p := &Process{t: t, Name: name, Log: log, Done: make(chan struct{}), mayExit: frail}
+	p := &Process{t: t, Name: name, Log: log, Done: make(chan struct{}), mayExit: mayExit}
 	p.Cmd = exec.Command(program, args...)
 	p.Cmd.Dir = dir
 	p.Cmd.Env = append(os.Environ(), env...)
@@ -71,17 +71,17 @@ func (p *Process) wait() {
 	}
 	p.Log.Close()
 	p.mu.Lock() // held while closing Done, so that forbidExit knows whether it came in time
-	var wrong error
+	var failure error
 	switch {
 	case !p.mayExit:
-		wrong = p.recordBadExitLocked("ended by itself: %v", p.err)
+		failure = p.recordBadExitLocked("ended by itself: %v", p.err)
 	case p.crashed():
-		wrong = p.recordBadExitLocked("ended with %v", p.err)
+		failure = p.recordBadExitLocked("ended with %v", p.err)
 	}
 	close(p.Done)
 	p.mu.Unlock()
-	if wrong != nil {
-		p.t.Errorf("%v; the end of its log:\n%s", wrong, Tail(p.Log.Name(), 25))
+	if failure != nil {
+		p.t.Errorf("%v; the end of its log:\n%s", failure, Tail(p.Log.Name(), 25))
 	}
 }
 

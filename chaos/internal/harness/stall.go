@@ -54,7 +54,7 @@ func (s *StallMonitor) observe(now time.Time) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if late := now.Sub(s.lastCheck) - stallCheckInterval; !s.lastCheck.IsZero() && late > minStall {
-		s.all = slices.DeleteFunc(s.all, func(one stall) bool { return now.Sub(one.end) > stallRetention })
+		s.all = slices.DeleteFunc(s.all, func(entry stall) bool { return now.Sub(entry.end) > stallRetention })
 		s.all = append(s.all, stall{now, late})
 		s.total += late
 	}
@@ -71,9 +71,9 @@ func (s *StallMonitor) between(from, now time.Time) (lost time.Duration) {
 	s.observe(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, one := range s.all {
-		if one.end.After(from) {
-			lost += min(one.length, one.end.Sub(from))
+	for _, entry := range s.all {
+		if entry.end.After(from) {
+			lost += min(entry.length, entry.end.Sub(from))
 		}
 	}
 	return lost
@@ -88,9 +88,9 @@ func (s *StallMonitor) Elapsed(began time.Time) time.Duration {
 // causes an election, during which requests fail. Only 503, 429 and network errors are excused; wrong content never is.
 func (s *StallMonitor) ExcusesError(t testing.TB, began time.Time, err error) bool {
 	var network net.Error
-	var answered *StatusError
+	var statusErr *StatusError
 	switch {
-	case errors.As(err, &answered) && (answered.Status == http.StatusServiceUnavailable || answered.Status == http.StatusTooManyRequests):
+	case errors.As(err, &statusErr) && (statusErr.Status == http.StatusServiceUnavailable || statusErr.Status == http.StatusTooManyRequests):
 	case errors.As(err, &network), errors.Is(err, io.EOF), errors.Is(err, io.ErrUnexpectedEOF): // no response, or an incomplete one
 	default:
 		return false
@@ -99,37 +99,37 @@ func (s *StallMonitor) ExcusesError(t testing.TB, began time.Time, err error) bo
 }
 
 // ExcusesElection reports whether a single stall as long as a lease has ended since ten seconds before began. If so, it
-// logs what is excused.
-func (s *StallMonitor) ExcusesElection(t testing.TB, began time.Time, what any) bool {
+// logs the excused failure.
+func (s *StallMonitor) ExcusesElection(t testing.TB, began time.Time, description any) bool {
 	now := time.Now()
 	s.observe(now)
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	for _, one := range s.all {
-		if one.length >= LeaseTime && one.end.After(began.Add(-10*time.Second)) {
-			s.logExcuse(t, one.length, what)
+	for _, entry := range s.all {
+		if entry.length >= LeaseTime && entry.end.After(began.Add(-10*time.Second)) {
+			s.logExcuse(t, entry.length, description)
 			return true
 		}
 	}
 	return false
 }
 
-// ExcusesDelay reports whether the stalls since a moment add up to more than bound. If so, it logs what is excused.
-func (s *StallMonitor) ExcusesDelay(t testing.TB, from time.Time, bound time.Duration, what any) bool {
+// ExcusesDelay reports whether the stalls since a moment add up to more than bound. If so, it logs the excused failure.
+func (s *StallMonitor) ExcusesDelay(t testing.TB, from time.Time, bound time.Duration, description any) bool {
 	lost := s.Since(from)
 	if lost <= bound {
 		return false
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.logExcuse(t, lost, what)
+	s.logExcuse(t, lost, description)
 	return true
 }
 
 // logExcuse counts and logs an excused failure. The caller holds s.mu.
-func (s *StallMonitor) logExcuse(t testing.TB, lost time.Duration, what any) {
+func (s *StallMonitor) logExcuse(t testing.TB, lost time.Duration, description any) {
 	s.excused++
-	t.Logf("EXCUSED: the machine stood still for %v of the time: %.300v", lost.Round(time.Millisecond), what)
+	t.Logf("EXCUSED: the machine stood still for %v of the time: %.300v", lost.Round(time.Millisecond), description)
 }
 
 func (s *StallMonitor) String() string {

@@ -166,7 +166,7 @@ func (b *Bucket) LayerKeys(ctx context.Context) (map[string]int64, error) {
 			return nil, fmt.Errorf("list the bucket: %w", err)
 		}
 		for _, o := range page.Contents {
-			switch folder, _, _ := strings.Cut(*o.Key, "/"); folder + "/" {
+			switch dir, _, _ := strings.Cut(*o.Key, "/"); dir + "/" {
 			case objectsPrefix, backupPrefix, AuditPrefix, probePrefix:
 			default:
 				keys[*o.Key] = *o.Size

@@ -18,7 +18,7 @@ import (
 
 // MeasureCost makes concurrent clients repeat a request for a time, and logs the rate, the latency and the node's CPU time
 // per request.
-func MeasureCost(t *testing.T, n *harness.Node, what string, clients int, during time.Duration, client func() func() error) {
+func MeasureCost(t *testing.T, n *harness.Node, description string, clients int, during time.Duration, client func() func() error) {
 	t.Helper()
 	var mu sync.Mutex // guards took and failed
 	var took []time.Duration
@@ -26,11 +26,11 @@ func MeasureCost(t *testing.T, n *harness.Node, what string, clients int, during
 	var group sync.WaitGroup
 	ran, began := n.CPUTime(), time.Now()
 	for range clients {
-		ask := client()
+		request := client()
 		group.Go(func() {
 			for ok := true; ok && time.Since(began) < during; {
 				asked := time.Now()
-				err := ask()
+				err := request()
 				mu.Lock()
 				took, failed, ok = append(took, time.Since(asked)), errors.Join(failed, err), err == nil
 				mu.Unlock()
@@ -39,7 +39,7 @@ func MeasureCost(t *testing.T, n *harness.Node, what string, clients int, during
 	}
 	group.Wait()
 	harness.Must(t, failed)
-	t.Logf("%s, %d clients: %.0f/s, p50 %v, p99 %v, %v of the node's processor each", what, clients, float64(len(took))/time.Since(began).Seconds(),
+	t.Logf("%s, %d clients: %.0f/s, p50 %v, p99 %v, %v of the node's processor each", description, clients, float64(len(took))/time.Since(began).Seconds(),
 		harness.Percentile(took, 50), harness.Percentile(took, 99), ((n.CPUTime() - ran) / time.Duration(len(took))).Round(time.Microsecond))
 }
 

@@ -98,14 +98,14 @@ func (p *Probe) String() string {
 }
 
 // WithProbe runs a Probe against the leader for the duration of a function, and returns it.
-func WithProbe(t *testing.T, leader *harness.Node, name string, what func(p *Probe)) *Probe {
+func WithProbe(t *testing.T, leader *harness.Node, name string, description func(p *Probe)) *Probe {
 	t.Helper()
 	p := &Probe{}
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
 	var group sync.WaitGroup
 	group.Go(func() { p.run(ctx, leader.Addr, name) })
-	what(p)
+	description(p)
 	stop()
 	group.Wait()
 	if p.Err != nil {

@@ -128,17 +128,17 @@ func (l *TagLoad) LongestGap(since time.Time) time.Duration {
 // Verify reports wrong reads and checks every acknowledged tag on one of the nodes. The clients must have stopped.
 func (l *TagLoad) Verify(d *harness.Cluster) {
 	l.t.Helper()
-	for _, lie := range l.wrongReads[:min(10, len(l.wrongReads))] {
-		l.t.Error(lie)
+	for _, wrongRead := range l.wrongReads[:min(10, len(l.wrongReads))] {
+		l.t.Error(wrongRead)
 	}
-	lost, doors := 0, map[*harness.Node]*harness.Client{}
+	lost, clients := 0, map[*harness.Node]*harness.Client{}
 	for _, n := range d.Nodes {
-		doors[n] = harness.NewClient(n.URL())
-		defer doors[n].HTTP.CloseIdleConnections()
+		clients[n] = harness.NewClient(n.URL())
+		defer clients[n].HTTP.CloseIdleConnections()
 	}
 	for i, w := range l.acks {
 		n := d.Nodes[i%len(d.Nodes)]
-		digest, err := doors[n].ResolveRetrying(context.Background(), tagLoadRepo, w.tag)
+		digest, err := clients[n].ResolveRetrying(context.Background(), tagLoadRepo, w.tag)
 		if err == nil && digest == w.digest {
 			continue
 		}

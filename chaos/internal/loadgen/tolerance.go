@@ -23,32 +23,32 @@ type ToleranceWatch struct {
 }
 
 // Expect sets the current operation, the minimum tolerance, and the nodes to poll.
-func (w *ToleranceWatch) Expect(what string, floor int, nodes []*harness.Node) {
+func (w *ToleranceWatch) Expect(description string, minimum int, nodes []*harness.Node) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
-	w.operation, w.minimum, w.nodes, w.Lowest, w.lastLow = what, floor, nodes, 1<<30, map[string]int{}
+	w.operation, w.minimum, w.nodes, w.Lowest, w.lastLow = description, minimum, nodes, 1<<30, map[string]int{}
 }
 
 // Run polls until ctx is done.
 func (w *ToleranceWatch) Run(ctx context.Context) {
 	for ctx.Err() == nil {
 		w.Mu.Lock()
-		nodes, what := w.nodes, w.operation
+		nodes, description := w.nodes, w.operation
 		w.Mu.Unlock()
 		for _, n := range nodes {
 			tolerance, err := n.Metric("pontoon_failure_tolerance")
 			if err == nil {
-				w.record(n, what, int(tolerance))
+				w.record(n, description, int(tolerance))
 			}
 		}
 		harness.Sleep(ctx, 250*time.Millisecond)
 	}
 }
 
-func (w *ToleranceWatch) record(n *harness.Node, what string, tolerance int) {
+func (w *ToleranceWatch) record(n *harness.Node, description string, tolerance int) {
 	w.Mu.Lock()
 	defer w.Mu.Unlock()
-	if what != w.operation {
+	if description != w.operation {
 		return // the poll started before the operation changed
 	}
 	w.Polls++
@@ -61,6 +61,6 @@ func (w *ToleranceWatch) record(n *harness.Node, what string, tolerance int) {
 	w.lastLow[n.Name] = tolerance
 	if low {
 		w.Drops = append(w.Drops, fmt.Sprintf("%s: %s says that %d more may fail, before that %d; expected at least %d",
-			what, n.Name, tolerance, before, w.minimum))
+			description, n.Name, tolerance, before, w.minimum))
 	}
 }

@@ -124,8 +124,8 @@ func (f *Traffic) RunPuller(ctx context.Context, id int) {
 	r := f.client(id)
 	defer r.HTTP.CloseIdleConnections()
 	for ctx.Err() == nil {
-		image, any := f.pick()
-		for attempt := 0; any; attempt++ {
+		image, found := f.pick()
+		for attempt := 0; found; attempt++ {
 			digest, err := r.PullImage(context.WithoutCancel(ctx), image.Repo, image.Tag)
 			if err == nil && digest != image.Digest {
 				err = fmt.Errorf("it is %s, pushed was %s", digest, image.Digest)

@@ -59,14 +59,14 @@ func (w *Writer) Run(ctx context.Context) {
 }
 
 // WaitForProgress waits until every writer has had ten more writes acknowledged.
-func WaitForProgress(t *testing.T, crew []*Writer) {
+func WaitForProgress(t *testing.T, writers []*Writer) {
 	t.Helper()
-	before := make([]int64, len(crew))
-	for i, w := range crew {
+	before := make([]int64, len(writers))
+	for i, w := range writers {
 		before[i] = w.count.Load()
 	}
 	harness.Eventually(t, time.Minute, "every writer to go on", func() error {
-		for i, w := range crew {
+		for i, w := range writers {
 			if w.count.Load() < before[i]+10 {
 				return fmt.Errorf("writer %d had %d writes acknowledged since", i, w.count.Load()-before[i])
 			}
@@ -76,8 +76,8 @@ func WaitForProgress(t *testing.T, crew []*Writer) {
 }
 
 // AckTimes returns the sorted times of all acknowledgments. The writers must have stopped.
-func AckTimes(crew []*Writer) (acks []time.Time) {
-	for _, w := range crew {
+func AckTimes(writers []*Writer) (acks []time.Time) {
+	for _, w := range writers {
 		for _, a := range w.Acks {
 			acks = append(acks, a.at)
 		}
@@ -111,11 +111,11 @@ func GapsAfter(acks, killed []time.Time, end time.Time) []time.Duration {
 }
 
 // VerifyTags checks that every acknowledged tag still resolves to its digest. It spreads the writers over the nodes.
-func VerifyTags(t *testing.T, d *harness.Cluster, repo string, crew []*Writer) {
+func VerifyTags(t *testing.T, d *harness.Cluster, repo string, writers []*Writer) {
 	t.Helper()
 	var lost atomic.Int64
 	var group sync.WaitGroup
-	for i, w := range crew {
+	for i, w := range writers {
 		client := harness.NewClient(d.Nodes[i%len(d.Nodes)].URL())
 		group.Go(func() {
 			for _, a := range w.Acks {

@@ -37,8 +37,8 @@ type Import struct {
 func StartImport(t testing.TB, logins map[string]harness.Account, args ...string) *Import {
 	t.Helper()
 	home, auths := t.TempDir(), map[string]any{}
-	for host, who := range logins {
-		auths[host] = map[string]string{"auth": strings.TrimPrefix(who.BasicAuth(), "Basic ")}
+	for host, account := range logins {
+		auths[host] = map[string]string{"auth": strings.TrimPrefix(account.BasicAuth(), "Basic ")}
 	}
 	text, err := json.Marshal(map[string]any{"auths": auths})
 	harness.Must(t, err)

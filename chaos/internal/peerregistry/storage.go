@@ -43,13 +43,13 @@ func SplitReference(reference string) (repo, rest string) {
 }
 
 // ExpectAll pulls every image with the client and checks its digest.
-func (all Images) ExpectAll(t *testing.T, who string, r *harness.Client) {
+func (all Images) ExpectAll(t *testing.T, account string, r *harness.Client) {
 	t.Helper()
 	defer r.HTTP.CloseIdleConnections()
 	for reference, want := range all {
 		repo, rest := SplitReference(reference)
 		if got, err := r.PullImage(t.Context(), repo, rest); got != want {
-			t.Errorf("%s from %s: got %s, %v, expected %s", reference, who, got, err, want)
+			t.Errorf("%s from %s: got %s, %v, expected %s", reference, account, got, err, want)
 		}
 	}
 }

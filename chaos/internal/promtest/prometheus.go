@@ -125,10 +125,10 @@ func (m *Prometheus) Query(expr string, instant bool) ([]TimeSeries, error) {
 }
 
 // Eventually is harness.Eventually with a slower poll rate, which leaves the CPU to the nodes.
-func (m *Prometheus) Eventually(what string, holds func() error) {
+func (m *Prometheus) Eventually(description string, condition func() error) {
 	m.T.Helper()
-	harness.Eventually(m.T, alertTimeout, what, func() error {
-		err := holds()
+	harness.Eventually(m.T, alertTimeout, description, func() error {
+		err := condition()
 		if err != nil {
 			harness.Sleep(m.T.Context(), 400*time.Millisecond)
 		}
@@ -167,12 +167,12 @@ func (m *Prometheus) firing() map[string][]string {
 			all[name] = append(all[name], a.Annotations["summary"])
 		}
 	}
-	for name, said := range all {
-		if m.expected[name] && len(said) == 1 {
+	for name, summaries := range all {
+		if m.expected[name] && len(summaries) == 1 {
 			delete(m.expected, name)
 			m.Fired[name] = true
-			m.T.Logf("%4.0fs %s: %s", time.Since(m.Began).Seconds(), name, said[0])
-			if regexp.MustCompile(`<|^ |  |\(\)`).MatchString(said[0]) {
+			m.T.Logf("%4.0fs %s: %s", time.Since(m.Began).Seconds(), name, summaries[0])
+			if regexp.MustCompile(`<|^ |  |\(\)`).MatchString(summaries[0]) {
 				m.T.Errorf("the summary of %s lacks a value", name)
 			}
 		}
@@ -184,9 +184,9 @@ func (m *Prometheus) firing() map[string][]string {
 func (m *Prometheus) WaitCleared(names ...string) {
 	m.T.Helper()
 	m.Eventually("alerts to clear", func() error {
-		for name, said := range m.firing() {
+		for name, summaries := range m.firing() {
 			if len(names) == 0 || slices.Contains(names, name) {
-				return fmt.Errorf("%s fires: %q", name, said)
+				return fmt.Errorf("%s fires: %q", name, summaries)
 			}
 		}
 		return nil

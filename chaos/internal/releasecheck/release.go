@@ -45,16 +45,16 @@ func CheckDist(t *testing.T, dist string) {
 func CheckSBOMAndLicenses(t *testing.T, dir string) {
 	t.Helper()
 	type part struct{ Name, Version string }
-	var bill struct {
+	var sbom struct {
 		Metadata struct {
 			Component struct{ Hashes []struct{ Content string } }
 		}
 		Components []part
 	}
-	if err := json.Unmarshal([]byte(Bash(t, dir, nil, "cat sbom.cdx.json")), &bill); err != nil {
+	if err := json.Unmarshal([]byte(Bash(t, dir, nil, "cat sbom.cdx.json")), &sbom); err != nil {
 		t.Fatal(err)
 	}
-	if h, sum := bill.Metadata.Component.Hashes, Bash(t, dir, nil, "sha256sum pontoon"); len(h) != 1 || h[0].Content+"  pontoon" != sum {
+	if h, sum := sbom.Metadata.Component.Hashes, Bash(t, dir, nil, "sha256sum pontoon"); len(h) != 1 || h[0].Content+"  pontoon" != sum {
 		t.Errorf("the bill is of %v, want %s", h, sum)
 	}
 	info, err := buildinfo.ReadFile(filepath.Join(dir, "pontoon"))
@@ -68,8 +68,8 @@ func CheckSBOMAndLicenses(t *testing.T, dir string) {
 			t.Errorf("the license of %s is missing", m.Path)
 		}
 	}
-	if !slices.Equal(bill.Components, want) {
-		t.Errorf("the bill has %v, the program %v", bill.Components, want)
+	if !slices.Equal(sbom.Components, want) {
+		t.Errorf("the bill has %v, the program %v", sbom.Components, want)
 	}
 }
 
@@ -114,13 +114,13 @@ func Bash(t *testing.T, dir string, env []string, script string, args ...string)
 func Output(t *testing.T, dir string, env []string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 	defer cancel()
-	var complaints strings.Builder
+	var stderr strings.Builder
 	cmd := exec.CommandContext(ctx, args[0], args[1:]...)
-	cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &complaints, time.Minute
+	cmd.Dir, cmd.Stderr, cmd.WaitDelay = dir, &stderr, time.Minute
 	cmd.Env = slices.Concat(cmd.Environ(), []string{"LC_ALL=C"}, env)
 	out, err := cmd.Output()
 	if err != nil {
-		err = fmt.Errorf("%w\n%s%s", err, out, &complaints)
+		err = fmt.Errorf("%w\n%s%s", err, out, &stderr)
 	}
 	return strings.TrimSpace(string(out)), err
 }

@@ -16,7 +16,7 @@ func freezeAndLoseTheLeader(s *Site, p *docpage.Page) {
 	s.bootstrap()
 	leader, others := s.Leader()
 	values := []string{"PATTERN", "team/**", "REASON", "the audit"}
-	obey := func(hosts ...*Host) {
+	expectFrozen := func(hosts ...*Host) {
 		for _, h := range hosts {
 			r := s.client(h.Addr + ":5000")
 			s.Eventually("a push to what is not frozen", func() error { return harness.PushSmall(s.T.Context(), r, "free/app", h.Name) })
@@ -35,12 +35,12 @@ func freezeAndLoseTheLeader(s *Site, p *docpage.Page) {
 		}
 	}
 	others[0].MustRun(p.Command(1, values...))
-	obey(s.Hosts...)
+	expectFrozen(s.Hosts...)
 	leader.Crash()
-	obey(others...)
+	expectFrozen(others...)
 	others[1].MustRun("pontoon snapshot save")
 	leader.MustRun("systemctl start pontoon")
-	obey(leader)
+	expectFrozen(leader)
 	leader.WaitForOutput(p.Code("pontoon freeze list"), "the audit")
 	leader.MustRun(p.Command(2, values...))
 	s.ExpectServing(3, s.Hosts...)

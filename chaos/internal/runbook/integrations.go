@@ -20,16 +20,16 @@ func followEvents(s *Site, p *docpage.Page) {
 	}
 	h.AddUnit("follower", "exec "+p.Command(2, values...))
 	h.MustRun("systemctl start follower")
-	heard := func(tag string) {
+	waitForEvent := func(tag string) {
 		s.Eventually("the follower to hear of "+tag, func() error {
 			s.Push(harness.TeamRepo, tag) // repeated, because the consumer may not have started yet
 			_, err := h.run("journalctl -u follower -n 100 | grep " + harness.TeamRepo + ":" + tag)
 			return err
 		})
 	}
-	heard("before")
+	waitForEvent("before")
 	h.MustRun("systemctl restart pontoon")
-	heard("after")
+	waitForEvent("after")
 }
 
 // notifyAReceiver uses HAProxy as a webhook receiver that checks the signature.

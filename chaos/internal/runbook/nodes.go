@@ -88,8 +88,8 @@ func upgradeAndRollBack(s *Site, p *docpage.Page) {
 }
 
 func moveToAnotherDisk(s *Site, p *docpage.Page) {
-	if why := harness.CheckVolumeSupport(s.T); why != nil {
-		p.NotRun(why)
+	if err := harness.CheckVolumeSupport(s.T); err != nil {
+		p.NotRun(err)
 		return
 	}
 	s.bootstrap()

@@ -78,10 +78,10 @@ func (s *Site) Must(err error) {
 }
 
 // Eventually is harness.Eventually with a slower poll rate, for conditions that start a process.
-func (s *Site) Eventually(what string, holds func() error) {
+func (s *Site) Eventually(description string, condition func() error) {
 	s.T.Helper()
-	harness.Eventually(s.T, timeout, what, func() error {
-		err := holds()
+	harness.Eventually(s.T, timeout, description, func() error {
+		err := condition()
 		if err != nil {
 			harness.Sleep(s.T.Context(), 250*time.Millisecond)
 		}
@@ -261,7 +261,7 @@ func (s *Site) expectImage(addr, repo, reference, digest string) {
 	s.T.Helper()
 	s.Eventually(fmt.Sprintf("%s:%s from %s", repo, reference, addr), func() error {
 		got, err := s.client(addr).PullImage(s.T.Context(), repo, reference)
-		if no := (*harness.StatusError)(nil); err == nil && got != digest || errors.As(err, &no) && no.Status == http.StatusNotFound {
+		if statusErr := (*harness.StatusError)(nil); err == nil && got != digest || errors.As(err, &statusErr) && statusErr.Status == http.StatusNotFound {
 			s.T.Fatalf("%s has %s:%s as %q, %v; pushed was %s", addr, repo, reference, got, err, digest)
 		}
 		return err

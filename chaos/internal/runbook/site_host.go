@@ -120,11 +120,11 @@ func (h *Host) Crash() {
 }
 
 // EditFile replaces a text that the file must contain.
-func (h *Host) EditFile(file, old, fresh string) {
+func (h *Host) EditFile(file, old, replacement string) {
 	h.T.Helper()
 	text := h.MustRun("cat " + file)
 	if !strings.Contains(text, old) {
 		h.T.Fatalf("%s has no %q:\n%s", file, old, text)
 	}
-	h.WriteFile(file, strings.ReplaceAll(text, old, fresh), 0o640)
+	h.WriteFile(file, strings.ReplaceAll(text, old, replacement), 0o640)
 }

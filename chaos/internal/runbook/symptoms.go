@@ -18,12 +18,12 @@ type Symptom struct {
 // Symptoms returns the scenarios by the text of their symptom.
 func Symptoms() map[string]Symptom {
 	running, configured := (*Site).bootstrap, func(s *Site) { s.Configure("") }
-	typing := func(lines string) func(*Site, *Host) { return func(_ *Site, h *Host) { h.MustRun(lines) } }
+	command := func(lines string) func(*Site, *Host) { return func(_ *Site, h *Host) { h.MustRun(lines) } }
 	return map[string]Symptom{
 		"a node does not start after an edit": {Setup: configured, Cause: func(_ *Site, h *Host) {
 			h.EditFile(ConfigPath, "secretfile:", "secretfiel:")
 		}},
-		"a node does not start after a file was copied": {Setup: configured, Cause: typing("chmod 0600 /etc/pontoon/secret")},
+		"a node does not start after a file was copied": {Setup: configured, Cause: command("chmod 0600 /etc/pontoon/secret")},
 		"a new cluster does not form": {Setup: configured, Cause: func(s *Site, _ *Host) {
 			s.net.DropIncoming(s.Hosts[2].Name, "!", "-s", s.Front.Addr)
 			s.RunOnAll("systemctl start pontoon")
@@ -47,7 +47,7 @@ func Symptoms() map[string]Symptom {
 		"a node exits with code 4": {Setup: running, Cause: func(s *Site, h *Host) {
 			s.Hosts[1].MustRun("pontoon cluster remove --force --yes " + h.Name)
 		}},
-		"a node exits with code 71":               {Setup: running, Cause: typing("mkdir /var/lib/away; mv /var/lib/pontoon/* /var/lib/away")},
+		"a node exits with code 71":               {Setup: running, Cause: command("mkdir /var/lib/away; mv /var/lib/pontoon/* /var/lib/away")},
 		"the load balancer reports one node down": {Setup: running, Cause: func(s *Site, _ *Host) { s.Hosts[2].Crash() }},
 		"the load balancer reports all nodes down": {Setup: configured, Cause: func(s *Site, _ *Host) {
 			for _, h := range s.Hosts {
@@ -60,7 +60,7 @@ func Symptoms() map[string]Symptom {
 				s.Hosts[0].MustRun("mount -t tmpfs -o size=512m tmpfs /var/lib/pontoon")
 				s.bootstrap()
 			},
-			Cause: typing("mount -o remount,size=128m /var/lib/pontoon"),
+			Cause: command("mount -o remount,size=128m /var/lib/pontoon"),
 		},
 		"a node stays unready after a restart": {Setup: running, Cause: func(_ *Site, h *Host) {
 			h.EditFile(ConfigPath, "my-layers", "other")
@@ -89,9 +89,9 @@ func Symptoms() map[string]Symptom {
 		}},
 		"a push is slow":                 {Setup: running, MayOccurWithoutCause: true, Cause: func(s *Site, _ *Host) { s.pushSlowly() }},
 		"a pull fails at one layer":      {Setup: running, Cause: func(s *Site, _ *Host) { s.Front.MustRun(listLayersCommand + " -delete") }},
-		"deleting tags frees no space":   {Setup: running, Cause: typing("pontoon tag delete --yes " + Repo + ":v0; pontoon gc run --wait")},
-		"deleting images frees no space": {Setup: running, Cause: typing("pontoon repo delete --yes " + Repo)},
-		"an image is missing":            {Setup: running, Cause: typing("pontoon tag delete --yes " + Repo + ":v0")},
+		"deleting tags frees no space":   {Setup: running, Cause: command("pontoon tag delete --yes " + Repo + ":v0; pontoon gc run --wait")},
+		"deleting images frees no space": {Setup: running, Cause: command("pontoon repo delete --yes " + Repo)},
+		"an image is missing":            {Setup: running, Cause: command("pontoon tag delete --yes " + Repo + ":v0")},
 		`a push is denied with "quota of project"`: {Setup: running, Cause: func(s *Site, h *Host) {
 			s.Push(harness.TeamRepo, "full")
 			h.MustRun("pontoon quota update team --bytes 4KiB")

@@ -30,22 +30,22 @@ func ReadUnit(t testing.TB) Unit {
 	if err != nil {
 		t.Fatal(err)
 	}
-	said := map[string][]string{}
+	settings := map[string][]string{}
 	for line := range strings.Lines(string(text)) {
 		if key, value, ok := strings.Cut(strings.TrimSpace(line), "="); ok && !strings.HasPrefix(key, "#") {
-			said[key] = append(said[key], value)
+			settings[key] = append(settings[key], value)
 		}
 	}
-	one := func(key string) string {
-		if len(said[key]) != 1 || said[key][0] == "" {
-			t.Fatalf("%s has %q for %s, want one value", ShippedUnit, said[key], key)
+	value := func(key string) string {
+		if len(settings[key]) != 1 || settings[key][0] == "" {
+			t.Fatalf("%s has %q for %s, want one value", ShippedUnit, settings[key], key)
 		}
-		return said[key][0]
+		return settings[key][0]
 	}
 	u := Unit{
-		command: strings.Fields(one("ExecStart")), environment: said["Environment"], User: one("User"),
-		stateDir: one("StateDirectory"), stateDirMode: one("StateDirectoryMode"), maxOpenFiles: one("LimitNOFILE"),
-		protectSystem: one("ProtectSystem") == "strict",
+		command: strings.Fields(value("ExecStart")), environment: settings["Environment"], User: value("User"),
+		stateDir: value("StateDirectory"), stateDirMode: value("StateDirectoryMode"), maxOpenFiles: value("LimitNOFILE"),
+		protectSystem: value("ProtectSystem") == "strict",
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 	defer cancel()

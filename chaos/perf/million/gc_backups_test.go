@@ -15,9 +15,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestMeasureGCAndBackups measures what garbage collection and backups cost with so many manifests in the
-// state as -million says: cycles, the pushes meanwhile, a snapshot, a restore until the first pull, and the memory of each. It judges
-// nothing but that nothing is lost.
+// TestMeasureGCAndBackups measures what garbage collection and backups cost with so many manifests in the state as -million
+// says: cycles, the pushes meanwhile, a snapshot, a restore until the first pull, and the memory of each. It judges nothing
+// but that nothing is lost.
 func TestMeasureGCAndBackups(t *testing.T) {
 	d := filled(t, harness.Options{})
 	n := d.Nodes[0]
@@ -54,8 +54,9 @@ type gcMeasurement struct {
 // interval is a stretch of time.
 type interval struct{ from, until time.Time }
 
-// during does one thing some times while a probe pushes without a break. Each time is followed by a quiet spell of its length, since what
-// a disk takes drifts by the minute. The two halves of the quiet spells are compared too: they show what chance alone does to a ratio.
+// during repeats an operation while a probe pushes continuously. Each repetition is followed by an idle interval of the same
+// length, because disk latency drifts over minutes. The two halves of the idle intervals are compared too, to show the noise
+// in a ratio.
 func (f *gcMeasurement) during(what string, count int, do func() interval) {
 	f.Helper()
 	var busy, quiet, early, late []time.Duration
@@ -85,7 +86,7 @@ func timesAsLong(these, those []time.Duration, p int) float64 {
 	return float64(harness.Percentile(these, p)) / float64(harness.Percentile(those, p))
 }
 
-// cycle runs one, as the schedule would. Its spell is the one that the node tells, without the start of the program that asks for it.
+// cycle runs one GC cycle. It returns the interval that the node reports, which excludes the start of the CLI.
 func (f *gcMeasurement) cycle() interval {
 	f.Helper()
 	const ended = "garbage collection: cycle finished"

@@ -14,8 +14,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// filled starts one node whose state has so many manifests as -million says, each with a tag and a blob of its own, and a hundredth
-// as many blobs that nothing needs. The state is filled without requests, by a test of cmd/internal/cli, and no file of those layers exists.
+// filled starts one node whose state has so many manifests as -million says, each with a tag and a blob of its own, and a
+// hundredth as many blobs that nothing needs. The state is filled without requests, by a test of cmd/internal/cli, and no
+// file of those layers exists.
 func filled(t *testing.T, o harness.Options) *harness.Cluster {
 	t.Helper()
 	over := harness.NewDirectory(t)
@@ -99,8 +100,8 @@ func serving(t *testing.T, n *harness.Node) {
 	}
 }
 
-// idleMemory tells what a node keeps once its load has ended. Go collects the garbage of an idle process every two minutes, and then
-// gives memory back. That is asked for here, instead of waiting.
+// idleMemory tells what a node keeps once its load has ended. Go collects the garbage of an idle process every two minutes,
+// and then gives memory back. That is asked for here, instead of waiting.
 func idleMemory(t *testing.T, n *harness.Node) {
 	t.Helper()
 	tell := func(when string) {

@@ -25,9 +25,9 @@ var (
 	prepared = flag.String("prepared", "", "directory in which TestMeasureGCAndBackups keeps and reuses its generated data directory; empty: none")
 )
 
-// TestMeasureManyManifests measures what grows with the state, with as many manifests in it as -million says: disk, memory, reads
-// and pushes of one node, then the time and pause of a new node that has to be sent everything, of a restart and of a compaction. It
-// judges nothing but that all nodes hold the same in the end.
+// TestMeasureManyManifests measures what grows with the state, with as many manifests in it as -million says: disk, memory,
+// reads and pushes of one node, then the time and pause of a new node that has to be sent everything, of a restart and of a
+// compaction. It judges nothing but that all nodes hold the same in the end.
 func TestMeasureManyManifests(t *testing.T) {
 	d := filled(t, harness.Options{ClusterYAML: []string{"log:", "  size: 16MiB"}}) // a small log is soon compacted
 	leader := d.Nodes[0]
@@ -62,7 +62,7 @@ func fill(t testing.TB, n *harness.Node, first, count int) {
 	}
 }
 
-// fillOne pushes every step-th manifest on one connection. It writes HTTP by itself, like hammer and for its reason.
+// fillOne pushes every step-th manifest over one connection. It writes HTTP directly, to keep the client's CPU use low.
 func fillOne(ctx context.Context, addr string, from, until, step int) error {
 	conn, err := (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 	if err != nil {

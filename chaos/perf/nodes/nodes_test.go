@@ -9,8 +9,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestMeasureManyNodes grows a cluster from 3 to 50 nodes, of which five vote. It measures how long a node takes to join, what idle
-// nodes cost, and pushes and reads of one client. All nodes share this machine: each push is applied and synced by all of them here.
+// TestMeasureManyNodes grows a cluster from 3 to 50 nodes, of which five vote. It measures how long a node takes to join,
+// what idle nodes cost, and pushes and reads of one client. All nodes share this machine: each push is applied and synced by
+// all of them here.
 func TestMeasureManyNodes(t *testing.T) {
 	// Each node lists all others, which would else be how many found the cluster.
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{DrainDelay: "0s", NoAccessLog: true, ClusterYAML: []string{"expect: 3"}})

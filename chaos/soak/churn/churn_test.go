@@ -22,7 +22,7 @@ var (
 const (
 	fewestNodes = 3
 	mostNodes   = 6
-	// fewCycles and fewSeed are those of make check, the same each time: two joins, a wiped disk, a kill, a leave, a move.
+	// fewCycles and fewSeed are the default, reproducible run: two joins, a wiped disk, a kill, a leave and a move.
 	fewCycles = 6
 	fewSeed   = 7
 )

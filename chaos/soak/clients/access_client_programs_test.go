@@ -13,8 +13,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// loginClient is one real client with a home of its own, where its logins stay. A remote is host/repository:tag. push makes new
-// content. It and pull return a digest that stands for all of the content, and keep nothing, so that each pull asks the registry.
+// loginClient is one real client with its own home directory, which keeps its logins. A remote is host/repository:tag. push
+// creates new content. push and pull return a digest that covers all of the content, and keep nothing locally, so that each
+// pull goes to the registry.
 type loginClient struct {
 	login func(host string, who harness.Account) error
 	push  func(remote string) (string, error)
@@ -53,7 +54,7 @@ func newLoginClient(t testing.TB, name string, s *clienttools.Daemons, env []str
 	return k.charts()
 }
 
-// commandRunner runs the commands of one desk.
+// commandRunner runs the commands of one loginClient.
 type commandRunner struct {
 	t    testing.TB
 	home string

@@ -32,10 +32,10 @@ protect:
 `
 }
 
-// TestClientsLogInAndAreRefusedAsRulesSay runs skopeo, crane and podman, and with LONG=1 docker, regctl, oras, helm and containerd
-// as well. Each logs in as a robot through the shipped balancer and as a user through the splitter, pushes and pulls, and pulls
-// without a login beside that. They go on while the cluster secret is rotated and the leader changes, and are never refused.
-// Then each is refused in every way, and the log has the words that it shows.
+// TestClientsLogInAndAreRefusedAsRulesSay runs skopeo, crane and podman, and with LONG=1 docker, regctl, oras, helm and
+// containerd as well. Each logs in as a robot through the shipped balancer and as a user through the splitter, pushes and
+// pulls, and pulls without a login beside that. They go on while the cluster secret is rotated and the leader changes, and
+// are never refused. Then each is refused in every way, and the log has the words that it shows.
 func TestClientsLogInAndAreRefusedAsRulesSay(t *testing.T) {
 	t.Parallel()
 	names := []string{"skopeo", "crane", "podman"}
@@ -70,8 +70,8 @@ func TestClientsLogInAndAreRefusedAsRulesSay(t *testing.T) {
 	s.WaitConverged()
 }
 
-// disruptCluster rotates the secret, hands leadership over and kills the leader, while the customers work. Only with LONG=1 does it wait
-// the two minutes after which the old secret may go. It returns the new one.
+// disruptCluster rotates the cluster secret, transfers leadership and kills the leader while the clients work. Only with
+// LONG=1 does it wait the two minutes after which the old secret may be removed. It returns the new secret.
 func disruptCluster(t *testing.T, s *harness.TLSCluster, all []*clientUnderTest) (fresh string) {
 	working, stop := context.WithCancel(t.Context())
 	var group sync.WaitGroup
@@ -134,7 +134,7 @@ func disruptCluster(t *testing.T, s *harness.TLSCluster, all []*clientUnderTest)
 	return fresh
 }
 
-// clientUnderTest is one client, once with logins and once without.
+// clientUnderTest is one client program, once with logins and once without.
 type clientUnderTest struct {
 	t                *testing.T
 	venue            *harness.TLSCluster
@@ -148,7 +148,8 @@ type clientUnderTest struct {
 // unanswered is how clients say that a node or a leader was missing, which is no refusal.
 var unanswered = regexp.MustCompile(clienttools.BrokenConnectionPattern.String() + `|\b50[23]\b|(?i:unavailable|bad gateway)`)
 
-// round pushes and pulls through both balancers. One image is public and is pulled without a login; the balancers take turns with it.
+// round pushes and pulls through both balancers. One image is public and is pulled without a login; the balancers take turns
+// with it.
 func (c *clientUnderTest) round() {
 	round := int(c.rounds.Load())
 	for i, host := range []string{c.venue.SplitterAddr, c.venue.BalancerAddr} {
@@ -237,7 +238,8 @@ var ownWords = map[string]map[string]string{
 		"no right to pull": "Forbidden", "no right to push": "Forbidden", "tag outside the rule": "Forbidden", "protected tag": "Forbidden"},
 }
 
-// countServed counts in a node's access log the tokens that it gave to a subject, and the subject's other requests that succeeded.
+// countServed counts in a node's access log the tokens that it gave to a subject, and the subject's other requests that
+// succeeded.
 func countServed(n *harness.Node, subject string) (tokens, others int) {
 	n.T.Helper()
 	log, err := n.LogSince(0)

@@ -56,8 +56,8 @@ func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
 	}
 }
 
-// clientGroup are clients that work at the same time, each in rounds, one after the other, in repositories of their own, so that
-// nothing is there already.
+// clientGroup is a set of concurrent clients. Each runs rounds in repositories of its own, so that no content exists
+// beforehand.
 type clientGroup struct {
 	t        testing.TB
 	ctx      context.Context
@@ -94,7 +94,7 @@ func (c *clientGroup) layouts(name string, moves clienttools.Copier) {
 	})
 }
 
-// everyDay starts the clients that make check runs as well.
+// everyDay starts the clients that run without LONG=1.
 func (c *clientGroup) everyDay() {
 	c.layouts("skopeo", clienttools.NewSkopeo(c.t, c.d.BalancerAddr))
 	c.layouts("crane", clienttools.NewCrane(c.t, c.d.BalancerAddr))

@@ -33,12 +33,12 @@ func waitForVerification(n *harness.Node) {
 	})
 }
 
-// policyImage is an image, and what a move onto it is told; nothing if it passes.
+// policyImage is an image and the error for moving a tag to it, which is empty if the policy allows that.
 type policyImage struct{ kind, refusal, digest string }
 
 func (s policyImage) tag() string { return "prod-" + s.kind }
 
-// policyImages is an image of each kind in stage/app of another registry, and the policy that tells them apart.
+// policyImages holds an image of each kind in stage/app of another registry, and the policy that distinguishes them.
 type policyImages struct {
 	t        *testing.T
 	suspects []policyImage

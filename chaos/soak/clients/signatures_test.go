@@ -21,14 +21,14 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// signingTool is one way to sign an image of teamRepo. entry is its signer in a policy, without the name.
+// signingTool is one way to sign an image of harness.TeamRepo. entry is its signer in a policy, without the name.
 type signingTool struct {
 	name, entry string
 	sign        func(image harness.Descriptor)
 }
 
-// notationTool stands in for notation's program: it signs with its library, and pushes as its releases before 1.0 did too, with the
-// type in the config.
+// notationTool stands in for notation's program: it signs with its library, and pushes as its releases before 1.0 did too,
+// with the type in the config.
 func notationTool(t *testing.T, n *harness.Node, name, mediaType string) signingTool {
 	const artifact = "application/vnd.cncf.notary.signature"
 	ca := harness.NewCA(t)

@@ -26,8 +26,8 @@ rules:
   - {name: ci, who: ["robot:ci"], role: developer, repositories: [shop/**]}
 `
 
-// TestClientsPushForLongerThanTheirIDTokenLives runs skopeo, crane and podman, and with LONG=1 docker and regctl as well. Each pushes
-// with the token as its password, and after a trade. The layers are held until all nodes refuse the token.
+// TestClientsPushForLongerThanTheirIDTokenLives runs skopeo, crane and podman, and with LONG=1 docker and regctl as well.
+// Each pushes with the token as its password, and after a trade. The layers are held until all nodes refuse the token.
 func TestClientsPushForLongerThanTheirIDTokenLives(t *testing.T) {
 	t.Parallel()
 	t.Run("within a registry token", func(t *testing.T) { outlast(t, false) })
@@ -89,7 +89,7 @@ type heldJob struct {
 
 // startJob returns when the first layer is held. The client finds its login in the default place.
 func startJob(t *testing.T, s *harness.TLSCluster, issuers *fakes.Issuers, client, way string) *heldJob {
-	var own *clienttools.Daemons // a desk prunes all images
+	var own *clienttools.Daemons // its own, because a loginClient prunes all images
 	if client == "docker" {
 		own = clienttools.StartDaemons(t)
 	}

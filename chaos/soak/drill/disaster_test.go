@@ -199,8 +199,9 @@ func (l *loss) goesOn() {
 }
 
 // TestADrillBesideTheClusterCostsItNothing restores a backup beside the cluster that took it, over the same bucket, while
-// that goes on under load and collects. The drill is pushed to, emptied and collected. Last it takes the bucket over, as only
-// who thinks the cluster gone would, and deletes all that it holds: from then on the cluster deletes nothing, and keeps everything.
+// that goes on under load and collects. The drill is pushed to, emptied and collected. Last it takes the bucket over, as
+// only who thinks the cluster gone would, and deletes all that it holds: from then on the cluster deletes nothing, and keeps
+// everything.
 func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
@@ -307,7 +308,7 @@ func startGCLoad(d *harness.Cluster, m *gcLoad) (c *collecting, halt func()) {
 	return c, halt
 }
 
-// deleteAllImages deletes all that a drill has of the mill's images, and answers how many those were.
+// deleteAllImages deletes all images of the load that a restored cluster has, and returns their number.
 func deleteAllImages(d *harness.Cluster, m *gcLoad) (held int) {
 	d.T.Helper()
 	r := harness.NewClient(d.Nodes[0].URL())
@@ -333,7 +334,7 @@ func runGCCycle(d *harness.Cluster, who string) {
 	d.T.Logf("%s, %s, collects: %v\n%s", d.Nodes[0].Name, who, err, out)
 }
 
-// expectNeededBlobs fails the test unless all that the mill's images need is in the bucket.
+// expectNeededBlobs fails the test unless the bucket holds all blobs of the load's images.
 func expectNeededBlobs(t *testing.T, b *harness.Bucket, m *gcLoad) {
 	t.Helper()
 	held, err := b.Digests(t.Context())

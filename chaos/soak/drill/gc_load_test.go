@@ -15,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// gcLoad pushes, deletes, pushes again and pulls images that share layers, over a few repositories. One worker owns each
-// image: what it was last answered is what must be there.
+// gcLoad pushes, deletes, re-pushes and pulls images that share layers, in a few repositories. One worker owns each image,
+// so the last response to that worker determines whether the image must exist.
 type gcLoad struct {
 	registry string
 	name     string        // of its repositories
@@ -34,7 +34,7 @@ type gcLoad struct {
 // paces of one client: the pause between two images.
 type paces struct{ push, pull time.Duration }
 
-// gcImage is one image: always the same content, now here, now deleted.
+// gcImage is an image with fixed content that is alternately present and deleted.
 type gcImage struct {
 	repo, tag string
 	config    []byte
@@ -43,13 +43,13 @@ type gcImage struct {
 	digest    string
 	big       bool // one of its layers is a multipart upload
 
-	// Under the mill's mutex.
+	// The gcLoad's mutex guards the fields below.
 	there bool // its push was acknowledged, and no deletion has begun since
 	once  bool // it was pushed before
 	turn  int  // rises when a deletion begins, and when a push is acknowledged
 }
 
-// gcLoadCounts is what was done.
+// gcLoadCounts counts the operations of a gcLoad.
 type gcLoadCounts struct {
 	pushes, again, deletes, pulls     int
 	uploaded, mounted, known, dropped int // blobs that were pushed, mounted, found by HEAD; uploads that were given up

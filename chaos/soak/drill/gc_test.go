@@ -131,7 +131,7 @@ func (c *collecting) requests(ctx context.Context) {
 	}
 }
 
-// What the end of a cycle says in JSON, where 64-bit numbers are strings.
+// deletedBytes matches the deleted sizes in the JSON report of a GC cycle, where 64-bit numbers are strings.
 var deletedBytes = regexp.MustCompile(`"(?:deletedBytes|orphanBytes)":\s*"?(\d+)`)
 
 // kills kills the leader every killEvery and starts it again a moment later.

@@ -15,8 +15,8 @@ import (
 // busyLoad is the load, in processes that want to run for each processor, beside which leaders are to stay.
 const busyLoad = 10
 
-// TestLeadersStayOnABusyMachine where processes at the same priority want every processor ten times over, and clients push all the
-// while: one minute, or ten at full length.
+// TestLeadersStayOnABusyMachine where processes at the same priority want every processor ten times over, and clients push
+// all the while: one minute, or ten at full length.
 func TestLeadersStayOnABusyMachine(t *testing.T) {
 	during := time.Minute
 	if harness.Long {

@@ -12,8 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheNextLeaderEndsARemovalThatWasCut ends the leader after the first step of pontoon repo remove. Nobody writes afterwards, so
-// the removal is found overdue by the clock of an idle cluster.
+// TestTheNextLeaderEndsARemovalThatWasCut ends the leader after the first step of pontoon repo remove. Nobody writes
+// afterwards, so the removal is found overdue by the clock of an idle cluster.
 func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
 	t.Parallel()
 	const pushes, tagsEach = 150, 10 // a step takes 1,000 rows

@@ -74,8 +74,8 @@ func importInPlace(n *harness.Node, flags string, words ...string) {
 	}
 }
 
-// TestWhatDistributionWroteIsAdopted follows deploy/docs/admin/import-in-place.md. Beside distribution 3 the cluster keeps its own layers in
-// the same place.
+// TestWhatDistributionWroteIsAdopted follows deploy/docs/admin/import-in-place.md. Beside distribution 3 the cluster keeps
+// its own layers in the same place.
 func TestWhatDistributionWroteIsAdopted(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
@@ -197,7 +197,8 @@ func TestWhatOthersLeftBehindIsExplained(t *testing.T) {
 	}, peerregistry.Distribution2, peerregistry.Zot2)
 }
 
-// TestAnAdoptionGoesOnAfterKills of the node that makes it, and of the leader. The store holds each pass up at one tag, and so its repository.
+// TestAnAdoptionGoesOnAfterKills of the node that makes it, and of the leader. The store holds each pass up at one tag, and
+// so its repository.
 func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 	t.Parallel()
 	place, images := peerregistry.NewOldStore(t, true), peerregistry.Images{}
@@ -258,8 +259,8 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 	d.WaitConverged()
 }
 
-// TestTagsComeFromHarborsAPI through a remote. Distribution writes the store, by digest alone as it does behind Harbor 2.15. The API
-// is a stand-in.
+// TestTagsComeFromHarborsAPI through a remote. Distribution writes the store, by digest alone as it does behind Harbor 2.15.
+// The API is a stand-in.
 func TestTagsComeFromHarborsAPI(t *testing.T) {
 	t.Parallel()
 	place := peerregistry.NewOldStore(t, false)

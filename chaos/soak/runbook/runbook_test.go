@@ -7,7 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/runbook"
 )
 
-// TestTheRunbookExplainsEachSymptom brings about the cause of each row of its table. The row's command must then say what the row says.
+// TestTheRunbookExplainsEachSymptom brings about the cause of each row of its table. The row's command must then say what
+// the row says.
 func TestTheRunbookExplainsEachSymptom(t *testing.T) {
 	t.Parallel()
 	for _, row := range docpage.Read(t, runbook.TroubleshootingPage).Table("symptom") {

@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestHostsAreRebuiltWithThisRelease is the same where an earlier release founded the cluster and leads it at first.
+// TestHostsAreRebuiltWithThisRelease replaces all disks of a cluster that an earlier release founded and initially leads.
 func TestHostsAreRebuiltWithThisRelease(t *testing.T) { eachRelease(t, loadgen.ReplaceDisksUnderLoad) }
 
 var upgradeSeed = flag.Uint64("seed", 0, "seed of the order of upgrades and kills; 0: a random seed, which is printed")
