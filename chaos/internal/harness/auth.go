@@ -19,9 +19,11 @@ const TokenPath = "/auth/token"
 // InvalidTokenChallenge is the part of WWW-Authenticate that reports a rejected token.
 const InvalidTokenChallenge = `error="invalid_token"`
 
-// ListedIP is a client address that the allow list of the robot "fenced" in TeamRules contains, and UnlistedIP is one that
-// it does not.
-const ListedIP, UnlistedIP = "127.0.0.2", "127.0.0.3"
+// Source addresses of clients.
+const (
+	ListedIP   = "127.0.0.2" // in the allow list of the robot "fenced" in TeamRules
+	UnlistedIP = "127.0.0.3" // not in that list
+)
 
 // BasicChallenge is the WWW-Authenticate header with which an AuthCluster asks for a password.
 const BasicChallenge = `Basic realm="chaos"`

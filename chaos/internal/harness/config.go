@@ -46,9 +46,12 @@ func (g GCConfig) YAML() string {
 // strings.
 var DeletedKeysPattern = regexp.MustCompile(`"(?:deletedKeys|orphanKeys)":\s*"?(\d+)`)
 
-// OtherRepo is a repository of a project that the team has no access to, PublicRepo is one that everybody may pull from,
-// and TeamRepo belongs to the team.
-const OtherRepo, PublicRepo, TeamRepo = "other/app", "public/app", "team/app"
+// Repositories for tests of access control.
+const (
+	OtherRepo  = "other/app"  // not accessible to the team
+	PublicRepo = "public/app" // everybody may list and pull
+	TeamRepo   = "team/app"   // belongs to the team
+)
 
 // TeamRules are access rules that let everybody pull from public/**, and let ann, ben and two robots push to team/** and
 // public/**.
