@@ -6,20 +6,20 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// Batch gathers writes and reads through them. Nothing is visible elsewhere
-// before Commit. Every Batch ends with Commit or Discard.
+// Batch collects writes. Reads through the batch see them; other readers do not until Commit. The caller must end every
+// Batch with Commit or Discard.
 type Batch struct {
 	b     *pebble.Batch
 	store *Store
 }
 
-// Batch begins one.
+// Batch returns a new, empty batch.
 func (s *Store) Batch() *Batch { return &Batch{b: s.db.NewIndexedBatch(), store: s} }
 
 // Get implements Reader.
 func (b *Batch) Get(key, buf []byte) ([]byte, bool, error) { return get(b.b, key, buf) }
 
-// Iterate implements Reader. Writes made while the Iterator is open are not seen by it.
+// Iterate implements Reader. The Iterator does not see writes that are made while it is open.
 func (b *Batch) Iterate(low, high []byte) (*Iterator, error) { return iterate(b.b, low, high) }
 
 // Set writes a row.
@@ -28,19 +28,19 @@ func (b *Batch) Set(key, value []byte) (err error) {
 	return b.b.Set(key, value, nil)
 }
 
-// Delete removes a row; an absent one is no error.
+// Delete removes a row. It is not an error if the row does not exist.
 func (b *Batch) Delete(key []byte) (err error) {
 	defer guard("delete", &err)
 	return b.b.Delete(key, nil)
 }
 
-// Len answers the size of the writes so far, in bytes.
+// Len returns the size of the writes so far, in bytes.
 func (b *Batch) Len() int { return b.b.Len() }
 
-// Commit applies the writes, unsynced, and ends the Batch, also with an error.
+// Commit applies the writes without syncing them. It ends the Batch even if it fails.
 func (b *Batch) Commit() error {
 	return b.store.write("commit", func() error {
-		if err := b.store.room(); err != nil {
+		if err := b.store.checkSpace(); err != nil {
 			return errors.Join(err, b.b.Close())
 		}
 		defer b.store.watch("commit to the state")()

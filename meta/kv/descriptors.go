@@ -13,62 +13,65 @@ import (
 )
 
 const (
-	// spares is how many descriptors are kept back: a log, a table that is written and a few that are read.
-	spares = 8
-	// descriptorWait is how long a file waits for a descriptor once the spares are gone, descriptorPoll how often it looks.
+	// spareDescriptors is the number of reserved file descriptors: enough for a log, one table being written and a few
+	// being read.
+	spareDescriptors = 8
+	// Once the spares are used up, opening a file is retried every descriptorPoll for at most descriptorWait.
 	descriptorWait = 30 * time.Second
 	descriptorPoll = 20 * time.Millisecond
 )
 
-// descriptors is the disk under a store, for a process that may run out of file descriptors. Pebble does not survive that: it
-// panics where it cannot begin its next log, and reads that fail end the node. So a few descriptors are held for nothing, and
-// one is given up whenever a file of the store cannot be opened for want of one; without any left, the file waits.
+// reserveFS is a file system that keeps a store working when the process runs out of file descriptors. Pebble panics if
+// it cannot create its next log, and a failed read stops the node. reserveFS therefore holds a few spare descriptors, and
+// closes one whenever a file cannot be opened for lack of descriptors. If no spare is left, it waits and retries.
 //
-// It also makes a table wait that is written after background work has failed: Pebble tries again at once, for ever.
-type descriptors struct {
+// It also delays the creation of tables after a background error, because Pebble retries immediately and indefinitely.
+type reserveFS struct {
 	vfs.FS
-	// dir is a folder of the real disk to hold the spares on; empty: none are held.
-	dir     string
-	trouble *trouble
+	// dir is the directory that is opened to reserve descriptors. If it is empty, none are reserved.
+	dir        string
+	background *backgroundErrors
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	spare    []*os.File
 	released bool
 }
 
-// scarce says whether there was no descriptor left, in the process or on the machine.
-func scarce(err error) bool { return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE) }
+// isOutOfDescriptors reports whether err means that the process or the system has no file descriptor left.
+func isOutOfDescriptors(err error) bool {
+	return errors.Is(err, syscall.EMFILE) || errors.Is(err, syscall.ENFILE)
+}
 
-// opened is what do answers, once there is a descriptor for it.
-func opened[T any](d *descriptors, do func() (T, error)) (T, error) {
-	f, err := do()
-	for begun := time.Now(); scarce(err) && time.Since(begun) < descriptorWait; f, err = do() {
-		if !d.giveUp() {
-			d.trouble.note(err)
+// openWithReserve calls open, and retries for up to descriptorWait while it fails for lack of file descriptors.
+func openWithReserve[T any](d *reserveFS, open func() (T, error)) (T, error) {
+	f, err := open()
+	for start := time.Now(); isOutOfDescriptors(err) && time.Since(start) < descriptorWait; f, err = open() {
+		if !d.closeSpare() {
+			d.background.record(err)
 			time.Sleep(descriptorPoll)
 		}
 	}
 	if err == nil {
-		d.keep()
+		d.refill()
 	}
 	return f, err
 }
 
-// keep makes the spares whole again, as far as there are descriptors.
-func (d *descriptors) keep() {
+// refill reserves as many of the missing spare descriptors as are available.
+func (d *reserveFS) refill() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	for len(d.spare) < spares && d.dir != "" && !d.released {
+	for len(d.spare) < spareDescriptors && d.dir != "" && !d.released {
 		f, err := os.Open(d.dir)
 		if err != nil {
-			return // the next file tries again
+			return // the next successful open tries again
 		}
 		d.spare = append(d.spare, f)
 	}
 }
 
-// giveUp closes one of the spares; false: there is none.
-func (d *descriptors) giveUp() bool {
+// closeSpare closes a spare descriptor and reports whether there was one.
+func (d *reserveFS) closeSpare() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	last := len(d.spare) - 1
@@ -80,30 +83,30 @@ func (d *descriptors) giveUp() bool {
 	return true
 }
 
-// release lets go of the spares for good.
-func (d *descriptors) release() {
+// release closes all spare descriptors and prevents refills.
+func (d *reserveFS) release() {
 	d.mu.Lock()
 	d.released = true
 	d.mu.Unlock()
-	for d.giveUp() {
+	for d.closeSpare() {
 	}
 }
 
 // Unwrap implements vfs.FS.
-func (d *descriptors) Unwrap() vfs.FS { return d.FS }
+func (d *reserveFS) Unwrap() vfs.FS { return d.FS }
 
 // Create implements vfs.FS.
-func (d *descriptors) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if filepath.Ext(name) == ".sst" { // never a log: writers wait for it
-		time.Sleep(d.trouble.pause())
+func (d *reserveFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	if filepath.Ext(name) == ".sst" { // logs are never delayed, because commits wait for them
+		time.Sleep(d.background.backoff())
 	}
-	return opened(d, func() (vfs.File, error) { return d.FS.Create(name, c) })
+	return openWithReserve(d, func() (vfs.File, error) { return d.FS.Create(name, c) })
 }
 
 // ReuseForWrite implements vfs.FS.
-func (d *descriptors) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return opened(d, func() (vfs.File, error) {
-		if _, err := d.Stat(oldname); errors.Is(err, os.ErrNotExist) { // renamed by a first try that then lacked a descriptor
+func (d *reserveFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return openWithReserve(d, func() (vfs.File, error) {
+		if _, err := d.Stat(oldname); errors.Is(err, os.ErrNotExist) { // an earlier attempt renamed the file but could not open it
 			return d.FS.Create(newname, c)
 		}
 		return d.FS.ReuseForWrite(oldname, newname, c)
@@ -111,26 +114,26 @@ func (d *descriptors) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCate
 }
 
 // Open implements vfs.FS.
-func (d *descriptors) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return opened(d, func() (vfs.File, error) { return d.FS.Open(name, opts...) })
+func (d *reserveFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return openWithReserve(d, func() (vfs.File, error) { return d.FS.Open(name, opts...) })
 }
 
 // OpenReadWrite implements vfs.FS.
-func (d *descriptors) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	return opened(d, func() (vfs.File, error) { return d.FS.OpenReadWrite(name, c, opts...) })
+func (d *reserveFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return openWithReserve(d, func() (vfs.File, error) { return d.FS.OpenReadWrite(name, c, opts...) })
 }
 
 // OpenDir implements vfs.FS.
-func (d *descriptors) OpenDir(name string) (vfs.File, error) {
-	return opened(d, func() (vfs.File, error) { return d.FS.OpenDir(name) })
+func (d *reserveFS) OpenDir(name string) (vfs.File, error) {
+	return openWithReserve(d, func() (vfs.File, error) { return d.FS.OpenDir(name) })
 }
 
 // Lock implements vfs.FS.
-func (d *descriptors) Lock(name string) (io.Closer, error) {
-	return opened(d, func() (io.Closer, error) { return d.FS.Lock(name) })
+func (d *reserveFS) Lock(name string) (io.Closer, error) {
+	return openWithReserve(d, func() (io.Closer, error) { return d.FS.Lock(name) })
 }
 
 // List implements vfs.FS.
-func (d *descriptors) List(dir string) ([]string, error) {
-	return opened(d, func() ([]string, error) { return d.FS.List(dir) })
+func (d *reserveFS) List(dir string) ([]string, error) {
+	return openWithReserve(d, func() ([]string, error) { return d.FS.List(dir) })
 }

@@ -48,7 +48,7 @@ func starve(t *testing.T, dir string) {
 	var taken []*os.File
 	for {
 		f, err := os.Open(os.DevNull)
-		if scarce(err) {
+		if isOutOfDescriptors(err) {
 			break
 		}
 		ok(t, err)

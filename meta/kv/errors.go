@@ -5,27 +5,25 @@ import (
 	"fmt"
 )
 
-// Error is a failure of the store itself: this node's disk or a defect in
-// Pebble, never an answer about the data.
+// Error is a failure of the store itself: a local disk error or a bug in Pebble. It never describes the stored data.
 type Error struct {
-	// Op is what was tried: "get", "commit", ...
+	// Op is the operation that failed, such as "get" or "commit".
 	Op  string
 	Err error
 }
 
 func (e *Error) Error() string { return "state store: " + e.Op + ": " + e.Err.Error() }
 
-// Unwrap answers the cause.
+// Unwrap returns the cause.
 func (e *Error) Unwrap() error { return e.Err }
 
-// IsError says whether err's chain holds a failure of the store.
+// IsError reports whether err is or wraps an *Error.
 func IsError(err error) bool {
 	var e *Error
 	return errors.As(err, &e)
 }
 
-// guard turns what a call into Pebble returned, or a panic in it, into an
-// *Error. It is deferred directly.
+// guard converts an error or a panic from Pebble into an *Error. It calls recover, so it must be deferred directly.
 func guard(op string, err *error) {
 	if r := recover(); r != nil {
 		*err = fmt.Errorf("panic: %v", r)
@@ -35,8 +33,8 @@ func guard(op string, err *error) {
 	}
 }
 
-// write does what takes Pebble's commit lock. A panic there, which is how Pebble says that its log cannot be written, leaves
-// the lock taken for good: whoever asks for it afterwards is refused, and does not wait for ever.
+// write runs an operation that takes Pebble's commit lock. Pebble panics if it cannot write its log, and never releases
+// the lock. After such a panic, write rejects all operations so that they do not block forever.
 func (s *Store) write(op string, do func() error) (err error) {
 	if broken := s.broken.Load(); broken != nil {
 		return &Error{Op: op, Err: fmt.Errorf("the metadata store rejects writes since a write failed: %w", *broken)}

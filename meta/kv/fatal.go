@@ -10,34 +10,36 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// vital stands between Pebble and its disk and logger, and tells Options.Fatal of a failure before Pebble panics over it where
-// nothing can recover: in a goroutine of its own, or between two logs, where the panic unlocks a mutex that is not locked.
-type vital struct {
+// fatalMonitor wraps Pebble's file system and logger. It reports a failure to Options.Fatal before Pebble panics in a
+// place where recovery is impossible: in a background goroutine, or during log rotation, where the panic unlocks an
+// unlocked mutex.
+type fatalMonitor struct {
 	vfs.FS
 	Logger
 	dir   string
 	fatal func(error)
-	// running is false within Open and Close, which answer a failure of the log as an error.
+	// running is false during Open and Close, which return log failures as errors.
 	running atomic.Bool
 }
 
-// install puts v into options that have their defaults.
-func (v *vital) install(p *pebble.Options) {
+// install adds v to p, whose defaults must already be set.
+func (v *fatalMonitor) install(p *pebble.Options) {
 	v.FS, v.Logger = p.FS, p.Logger
 	p.FS, p.Logger = v, v
-	// A table that is damaged or missing is an error for a caller that reads it. Background work would meet it for ever.
+	// A foreground read of a corrupt or missing table returns an error. Background work would retry forever, so there it
+	// is fatal.
 	p.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {}
-	complain := p.EventListener.BackgroundError
+	logError := p.EventListener.BackgroundError
 	p.EventListener.BackgroundError = func(err error) {
 		if damage := pebble.ExtractDataCorruptionInfo(err); damage != nil {
 			v.fatal(&Error{Op: "read " + damage.Path, Err: damage.Details})
 		}
-		complain(err)
+		logError(err)
 	}
 }
 
-// Fatalf implements Logger. An error among args stays the cause, without the stack that Pebble would print of it.
-func (v *vital) Fatalf(format string, args ...any) {
+// Fatalf implements Logger. If args contains an error, that error is reported as the cause, without Pebble's stack trace.
+func (v *fatalMonitor) Fatalf(format string, args ...any) {
 	cause := fmt.Errorf(format, args...)
 	for _, arg := range args {
 		if err, ok := arg.(error); ok {
@@ -49,32 +51,32 @@ func (v *vital) Fatalf(format string, args ...any) {
 }
 
 // Unwrap implements vfs.FS.
-func (v *vital) Unwrap() vfs.FS { return v.FS }
+func (v *fatalMonitor) Unwrap() vfs.FS { return v.FS }
 
 // Create implements vfs.FS.
-func (v *vital) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (v *fatalMonitor) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := v.FS.Create(name, c)
-	return v.begun(name, f, err)
+	return v.monitorIfLog(name, f, err)
 }
 
 // ReuseForWrite implements vfs.FS.
-func (v *vital) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (v *fatalMonitor) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := v.FS.ReuseForWrite(oldname, newname, c)
-	return v.begun(newname, f, err)
+	return v.monitorIfLog(newname, f, err)
 }
 
-// begun watches a new file if it is a log of this store. The copy of a log in a checkpoint is not.
-func (v *vital) begun(name string, f vfs.File, err error) (vfs.File, error) {
+// monitorIfLog wraps a new file if it is a write-ahead log of this store. Copies of logs in checkpoints are not wrapped.
+func (v *fatalMonitor) monitorIfLog(name string, f vfs.File, err error) (vfs.File, error) {
 	switch {
 	case filepath.Ext(name) != ".log" || filepath.Dir(name) != v.dir:
 		return f, err
 	case err != nil:
 		return nil, v.checkLog(err)
 	}
-	return &vitalLog{File: f, v: v}, nil
+	return &monitoredLog{File: f, monitor: v}, nil
 }
 
-func (v *vital) checkLog(err error) error {
+func (v *fatalMonitor) checkLog(err error) error {
 	if err != nil && v.running.Load() {
 		v.fatal(&Error{Op: "write its log", Err: err})
 	}
@@ -82,47 +84,47 @@ func (v *vital) checkLog(err error) error {
 }
 
 // OpenDir implements vfs.FS.
-func (v *vital) OpenDir(name string) (vfs.File, error) {
+func (v *fatalMonitor) OpenDir(name string) (vfs.File, error) {
 	f, err := v.FS.OpenDir(name)
 	if err != nil || filepath.Clean(name) != v.dir {
 		return f, err
 	}
-	return &vitalDir{File: f, v: v}, nil
+	return &monitoredDir{File: f, monitor: v}, nil
 }
 
-// vitalDir is the store's folder, which is synced for each new log and MANIFEST.
-type vitalDir struct {
+// monitoredDir is the store's directory, which Pebble syncs for each new log and MANIFEST.
+type monitoredDir struct {
 	vfs.File
-	v *vital
+	monitor *fatalMonitor
 }
 
-func (d *vitalDir) Sync() error {
+func (d *monitoredDir) Sync() error {
 	err := d.File.Sync()
 	if err != nil {
-		d.v.fatal(&Error{Op: "sync its folder", Err: err})
+		d.monitor.fatal(&Error{Op: "sync its folder", Err: err})
 	}
 	return err
 }
 
-// vitalLog is a write-ahead log. Pebble uses it from one goroutine at a time.
-type vitalLog struct {
+// monitoredLog is a write-ahead log. Pebble uses it from one goroutine at a time.
+type monitoredLog struct {
 	vfs.File
-	v *vital
-	// unwritten is why a write failed. That is the error of a later commit, unless the log is closed first.
-	unwritten error
+	monitor *fatalMonitor
+	// writeErr is the first write error. A later commit returns it, unless the log is closed first.
+	writeErr error
 }
 
-func (l *vitalLog) Write(p []byte) (int, error) {
+func (l *monitoredLog) Write(p []byte) (int, error) {
 	n, err := l.File.Write(p)
-	l.unwritten = cmp.Or(l.unwritten, err)
+	l.writeErr = cmp.Or(l.writeErr, err)
 	return n, err
 }
 
-func (l *vitalLog) Stat() (vfs.FileInfo, error) {
+func (l *monitoredLog) Stat() (vfs.FileInfo, error) {
 	info, err := l.File.Stat()
-	return info, l.v.checkLog(err)
+	return info, l.monitor.checkLog(err)
 }
 
-func (l *vitalLog) Sync() error     { return l.v.checkLog(l.File.Sync()) }
-func (l *vitalLog) SyncData() error { return l.v.checkLog(l.File.SyncData()) }
-func (l *vitalLog) Close() error    { return l.v.checkLog(cmp.Or(l.unwritten, l.File.Close())) }
+func (l *monitoredLog) Sync() error     { return l.monitor.checkLog(l.File.Sync()) }
+func (l *monitoredLog) SyncData() error { return l.monitor.checkLog(l.File.SyncData()) }
+func (l *monitoredLog) Close() error    { return l.monitor.checkLog(cmp.Or(l.writeErr, l.File.Close())) }

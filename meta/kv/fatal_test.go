@@ -52,7 +52,7 @@ func TestFatalIsToldBeforePebblePanics(t *testing.T) {
 				return nil
 			}))
 			fatal, told := ending(t)
-			s, err := openOn(&descriptors{FS: disk}, "state", Options{Memtable: 64 << 10, Fatal: fatal})
+			s, err := openOn(&reserveFS{FS: disk}, "state", Options{Memtable: 64 << 10, Fatal: fatal})
 			ok(t, err)
 			failing.Store(true)
 			go func() {
@@ -94,7 +94,7 @@ func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 		return nil
 	}))
 	fatal, told := ending(t)
-	s, err := openOn(&descriptors{FS: disk}, "state", Options{Still: true, Fatal: fatal})
+	s, err := openOn(&reserveFS{FS: disk}, "state", Options{Still: true, Fatal: fatal})
 	ok(t, err)
 	for range 2 {
 		ok(t, errors.Join(s.Set([]byte("k"), nil), s.db.Flush()))

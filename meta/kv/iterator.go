@@ -2,7 +2,8 @@ package kv
 
 import "github.com/cockroachdb/pebble/v2"
 
-// Iterator walks rows in key order:
+// Iterator iterates over rows in key order. Every method that moves it returns false if there is no such row or after an
+// error.
 //
 //	for ok := it.First(); ok; ok = it.Next() { it.Key(); it.Value() }
 //	err := it.Close()
@@ -20,32 +21,32 @@ func iterate(r pebble.Reader, low, high []byte) (_ *Iterator, err error) {
 	return &Iterator{it: it}, nil
 }
 
-// First goes to the first row; false when there is none, or after an error.
+// First moves to the first row.
 func (i *Iterator) First() bool {
 	return i.step(func() bool { return i.it.First() })
 }
 
-// Next goes to the next row; false after the last, or after an error.
+// Next moves to the next row.
 func (i *Iterator) Next() bool {
 	return i.step(func() bool { return i.it.Next() })
 }
 
-// Previous goes to the row before; false before the first, or after an error.
+// Previous moves to the previous row.
 func (i *Iterator) Previous() bool {
 	return i.step(func() bool { return i.it.Prev() })
 }
 
-// SeekBelow goes to the last row below key.
+// SeekBelow moves to the last row whose key is less than key.
 func (i *Iterator) SeekBelow(key []byte) bool {
 	return i.step(func() bool { return i.it.SeekLT(key) })
 }
 
-// Seek goes to the first row at or above key.
+// Seek moves to the first row whose key is greater than or equal to key.
 func (i *Iterator) Seek(key []byte) bool {
 	return i.step(func() bool { return i.it.SeekGE(key) })
 }
 
-// Last goes to the last row.
+// Last moves to the last row.
 func (i *Iterator) Last() bool {
 	return i.step(func() bool { return i.it.Last() })
 }
@@ -59,16 +60,16 @@ func (i *Iterator) step(move func() bool) (ok bool) {
 		ok = ok && i.err == nil
 	}()
 	if ok = move(); !ok {
-		i.err = i.it.Error() // Pebble forgets it at the next seek
+		i.err = i.it.Error() // Pebble clears the error at the next seek
 	}
 	return ok
 }
 
-// Key answers the row's key, valid until the next move.
+// Key returns the current key, which is valid until the iterator moves.
 func (i *Iterator) Key() []byte { return i.it.Key() }
 
-// Value answers the row's value, valid until the next move. It is nil after a
-// failure to read it, which Close then reports.
+// Value returns the current value, which is valid until the iterator moves. If the read fails, Value returns nil and
+// Close returns the error.
 func (i *Iterator) Value() (value []byte) {
 	defer guard("iterate", &i.err)
 	value, err := i.it.ValueAndErr()
@@ -78,7 +79,7 @@ func (i *Iterator) Value() (value []byte) {
 	return value
 }
 
-// Close ends the walk and answers the first error of all of it.
+// Close releases the iterator and returns the first error that it encountered.
 func (i *Iterator) Close() (err error) {
 	defer guard("iterate", &err)
 	err = i.it.Close()

@@ -8,22 +8,21 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Memory is a file system in memory that can be cloned as a power cut would
-// leave it, and that can hang, or be full, as a disk can.
+// Memory is an in-memory file system that can simulate a power failure, a hung disk and a full disk.
 type Memory struct {
 	*vfs.MemFS
 
-	mu sync.Mutex // guards what follows
-	// stuck is closed when writes go on; nil while they do.
-	stuck chan struct{}
-	full  bool
+	mu sync.Mutex // guards the fields below
+	// resumed is closed when a simulated hang ends. It is nil if there is no hang.
+	resumed chan struct{}
+	full    bool
 }
 
-// NewMemory answers an empty file system.
+// NewMemory returns an empty file system.
 func NewMemory() *Memory { return &Memory{MemFS: vfs.NewCrashableMem()} }
 
-// Crash answers the files as a power cut now would leave them: everything that
-// was synced, and each unsynced block with a chance of percent. seed makes it repeatable.
+// Crash returns a copy of the file system as a power failure would leave it. Synced data survives, and each unsynced
+// block survives with a probability of percent. The same seed gives the same result.
 func (m *Memory) Crash(percent int, seed uint64) *Memory {
 	return &Memory{MemFS: m.CrashClone(vfs.CrashCloneCfg{
 		UnsyncedDataPercent: percent,
@@ -31,34 +30,34 @@ func (m *Memory) Crash(percent int, seed uint64) *Memory {
 	})}
 }
 
-// Hang lets every write and sync from now on wait until release.
+// Hang blocks all writes and syncs until release is called.
 func (m *Memory) Hang() (release func()) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
-	stuck := make(chan struct{})
-	m.stuck = stuck
+	resumed := make(chan struct{})
+	m.resumed = resumed
 	return sync.OnceFunc(func() {
 		m.mu.Lock()
 		defer m.mu.Unlock()
-		m.stuck = nil
-		close(stuck)
+		m.resumed = nil
+		close(resumed)
 	})
 }
 
-// Fill lets every write from now on fail, as on a full disk.
+// Fill makes all later writes fail with ENOSPC.
 func (m *Memory) Fill() {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	m.full = true
 }
 
-// wait lasts while it hangs, and says whether it is full.
+// wait blocks during a simulated hang and reports whether the disk is full.
 func (m *Memory) wait() (full bool) {
 	m.mu.Lock()
-	stuck, full := m.stuck, m.full
+	resumed, full := m.resumed, m.full
 	m.mu.Unlock()
-	if stuck != nil {
-		<-stuck
+	if resumed != nil {
+		<-resumed
 	}
 	return full
 }
@@ -66,46 +65,46 @@ func (m *Memory) wait() (full bool) {
 // Create implements vfs.FS.
 func (m *Memory) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := m.MemFS.Create(name, c)
-	return m.hanging(f, err)
+	return m.wrapFile(f, err)
 }
 
 // ReuseForWrite implements vfs.FS.
 func (m *Memory) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	f, err := m.MemFS.ReuseForWrite(oldname, newname, c)
-	return m.hanging(f, err)
+	return m.wrapFile(f, err)
 }
 
-func (m *Memory) hanging(f vfs.File, err error) (vfs.File, error) {
+func (m *Memory) wrapFile(f vfs.File, err error) (vfs.File, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &hangingFile{f, m}, nil
+	return &faultyFile{f, m}, nil
 }
 
-// hangingFile writes when its Memory does not hang.
-type hangingFile struct {
+// faultyFile is a file that is subject to the simulated faults of its Memory.
+type faultyFile struct {
 	vfs.File
 	m *Memory
 }
 
-func (f *hangingFile) Write(p []byte) (int, error) {
+func (f *faultyFile) Write(p []byte) (int, error) {
 	if f.m.wait() {
 		return 0, syscall.ENOSPC
 	}
 	return f.File.Write(p)
 }
 
-func (f *hangingFile) Sync() error {
+func (f *faultyFile) Sync() error {
 	f.m.wait()
 	return f.File.Sync()
 }
 
-func (f *hangingFile) SyncData() error {
+func (f *faultyFile) SyncData() error {
 	f.m.wait()
 	return f.File.SyncData()
 }
 
-func (f *hangingFile) SyncTo(length int64) (bool, error) {
+func (f *faultyFile) SyncTo(length int64) (bool, error) {
 	f.m.wait()
 	return f.File.SyncTo(length)
 }

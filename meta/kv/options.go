@@ -7,65 +7,67 @@ import (
 	"github.com/cockroachdb/pebble/v2/bloom"
 )
 
-// Options of a store. The zero value is right for tests.
+// Options configures a store. The zero value is suitable for tests.
 type Options struct {
-	// Cache is the size of the block cache in bytes, beside the write buffers; 0 means 16 MiB. Pebble
-	// allocates it outside the Go heap where it can.
+	// Cache is the size of the block cache in bytes, not counting the memtables. The default is 16 MiB. Pebble allocates
+	// it outside the Go heap where possible.
 	Cache int64
-	// Memtable is the size of the write buffer in bytes; 0 means 8 MiB. Up to
-	// two of them are in memory.
+	// Memtable is the size of a write buffer in bytes. The default is 8 MiB. Up to two are in memory.
 	Memtable uint64
-	// Files is how many files may be open at once, softly; 0 means 1000, fewer than 74 count as 74.
+	// Files is a soft limit on open files. The default is 1000 and the minimum is 74.
 	Files int
-	// Logger receives Pebble's messages, a failure of its background work with each try; nil discards them.
+	// Logger receives Pebble's messages, including each failed attempt at background work. If it is nil, they are
+	// discarded.
 	Logger Logger
-	// Still starts no compactions: for a store that is opened to change a row and closed again.
+	// Still disables automatic compactions. It is meant for a store that is opened only to change a row.
 	Still bool
-	// Memory keeps all files in memory; nil means the disk.
+	// Memory, if not nil, is used instead of the disk.
 	Memory *Memory
-	// Watch is told when a write begins, and by its answer when it ends, so that
-	// somebody sees a disk that hangs. It is called for every write. Nil: nobody.
-	Watch func(what string) (done func())
-	// Room is asked before every commit of a batch, and by a Filling now and then; its error is theirs, and nothing was written. For who must not
-	// meet the end of the disk within Pebble, which does not survive it. Nil: nobody.
+	// Watch, if not nil, is called when each write starts, and the function that it returns is called when the write
+	// ends. This lets the caller detect a hung disk.
+	Watch func(op string) (done func())
+	// Room, if not nil, checks for free disk space before each batch commit and periodically during a Filling. If it
+	// returns an error, the operation fails with that error and writes nothing. Pebble itself does not survive a full
+	// disk.
 	Room func() error
-	// Fatal is told, with an *Error, of a failure that the store does not survive: its log cannot be synced, closed or begun, its
-	// MANIFEST or folder cannot be written, or background work finds a table damaged or missing. It is called from any goroutine,
-	// under Pebble's locks: it must end the process, and not use the store. Nil: Pebble panics, mostly beyond recovery.
+	// Fatal is called with an *Error on an unrecoverable failure: the log cannot be created, synced or closed, the
+	// MANIFEST or the directory cannot be written, or background work finds a corrupt or missing table. It may be called
+	// from any goroutine with Pebble's locks held, so it must exit the process without using the store. If it is nil,
+	// Pebble panics, usually unrecoverably.
 	Fatal func(error)
 }
 
-// Logger receives Pebble's messages. Fatalf is called when the store cannot go
-// on (a failed write of its log): it must not return.
+// Logger receives Pebble's messages. Fatalf is called when the store cannot continue, such as after a failed log write,
+// and must not return.
 type Logger interface {
 	Infof(format string, args ...any)
 	Errorf(format string, args ...any)
 	Fatalf(format string, args ...any)
 }
 
-// silent is the default Logger. A fatal message becomes a panic: in a caller's
-// goroutine that is an *Error, in Pebble's own it ends the process, as it must (META-2).
-type silent struct{}
+// discardLogger is the default Logger. It panics on a fatal message. In a caller's goroutine the panic becomes an *Error.
+// In one of Pebble's goroutines it ends the process, because a node must not continue after a storage failure (META-2).
+type discardLogger struct{}
 
-func (silent) Infof(string, ...any)              {}
-func (silent) Errorf(string, ...any)             {}
-func (silent) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
+func (discardLogger) Infof(string, ...any)              {}
+func (discardLogger) Errorf(string, ...any)             {}
+func (discardLogger) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
 const (
 	defaultCache    = 16 << 20
 	defaultMemtable = 8 << 20
-	// bloomBits per key give about 1 % false positives; most gets of a push are for what is not there.
+	// bloomBits per key give about 1% false positives. Most lookups during a push are for keys that do not exist.
 	bloomBits = 10
 )
 
-// pebble answers Pebble's options. The format version is named, not "newest":
-// it is part of what a rollback must read (META-7). What goes wrong in the background is noted in t.
-func (o Options) pebble(t *trouble) *pebble.Options {
+// pebble returns the options for Pebble, which record background errors in t. The format version is pinned because the
+// previous release must be able to read the store after a rollback (META-7).
+func (o Options) pebble(t *backgroundErrors) *pebble.Options {
 	p := &pebble.Options{
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		CacheSize:          defaultCache,
 		MemTableSize:       defaultMemtable,
-		Logger:             silent{},
+		Logger:             discardLogger{},
 	}
 	if o.Cache > 0 {
 		p.CacheSize = o.Cache
@@ -73,7 +75,8 @@ func (o Options) pebble(t *trouble) *pebble.Options {
 	if o.Memtable > 0 {
 		p.MemTableSize = o.Memtable
 	}
-	// Pebble takes its write buffers out of the cache. Where they fill it, each lookup reads index and filter from their files.
+	// Pebble charges its memtables to the cache. If they filled it, every lookup would read index and filter blocks from
+	// disk.
 	p.CacheSize += 2 * int64(p.MemTableSize)
 	if o.Logger != nil {
 		p.Logger = o.Logger
@@ -82,12 +85,12 @@ func (o Options) pebble(t *trouble) *pebble.Options {
 		p.MaxOpenFiles = o.Files
 	}
 	p.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		t.note(err)
+		t.record(err)
 		p.Logger.Errorf("background error: %s", err)
 	}}
 	p.DisableAutomaticCompactions = o.Still
-	// One compaction at a time: whichever waits is let in when the one that runs ends. Pebble's usual scheduler wakes up ten
-	// times a second besides, for a limit that changes, which ours does not.
+	// Run one compaction at a time, and start a waiting one when the current one ends. Pebble's default scheduler also
+	// wakes ten times a second to check whether the limit has changed, which is unnecessary with a constant limit.
 	p.CompactionConcurrencyRange = func() (int, int) { return 1, 1 }
 	p.Experimental.CompactionScheduler = pebble.NewConcurrencyLimitSchedulerWithNoPeriodicGrantingForTest()
 	for i := range p.Levels {

@@ -11,80 +11,80 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Reader reads rows: a Store, a Snapshot or a Batch.
+// Reader reads rows. Store, Snapshot and Batch implement it.
 type Reader interface {
-	// Get appends the value of key to buf and answers it; found is false, and
-	// buf is returned as it came, when there is no such key.
+	// Get appends the value of key to buf and returns the result. If the key does not exist, it returns buf unchanged and
+	// false.
 	Get(key, buf []byte) (value []byte, found bool, err error)
-	// Iterate walks the keys in [low, high) in order; a nil bound is open. The
-	// caller closes the Iterator.
+	// Iterate returns an iterator over the keys in [low, high). A nil bound means unbounded. The caller must close the
+	// Iterator.
 	Iterate(low, high []byte) (*Iterator, error)
 }
 
-// Store is an open store.
+// Store is an open key-value store.
 type Store struct {
-	db      *pebble.DB
-	dir     string
-	opts    *pebble.Options
-	watch   func(what string) (done func())
-	room    func() error
-	disk    *descriptors
-	trouble *trouble
-	vital   *vital
-	// broken is what a panic in a write said.
+	db         *pebble.DB
+	dir        string
+	opts       *pebble.Options
+	watch      func(op string) (done func())
+	checkSpace func() error
+	disk       *reserveFS
+	background *backgroundErrors
+	monitor    *fatalMonitor
+	// broken holds the error of the first write that panicked.
 	broken atomic.Pointer[error]
 }
 
 // Open opens or creates the store in dir.
 func Open(dir string, o Options) (s *Store, err error) {
 	if o.Memory != nil {
-		return openOn(&descriptors{FS: o.Memory}, dir, o)
+		return openOn(&reserveFS{FS: o.Memory}, dir, o)
 	}
-	// Without Pebble's own watch over slow disks, which ticks for each file that is written: Options.Watch sees them.
-	return openOn(&descriptors{FS: vfs.Default, dir: dir}, dir, o)
+	// Omit Pebble's disk health checks, which run a ticker for each file being written. Options.Watch detects slow disks.
+	return openOn(&reserveFS{FS: vfs.Default, dir: dir}, dir, o)
 }
 
-func openOn(disk *descriptors, dir string, o Options) (s *Store, err error) {
+func openOn(disk *reserveFS, dir string, o Options) (s *Store, err error) {
 	defer guard("open "+dir, &err)
-	disk.trouble = &trouble{}
-	s = &Store{dir: dir, disk: disk, trouble: disk.trouble, watch: o.Watch, room: o.Room,
-		vital: &vital{dir: filepath.Clean(dir), fatal: o.Fatal}}
-	s.opts = o.pebble(s.trouble)
+	disk.background = &backgroundErrors{}
+	s = &Store{dir: dir, disk: disk, background: disk.background, watch: o.Watch, checkSpace: o.Room,
+		monitor: &fatalMonitor{dir: filepath.Clean(dir), fatal: o.Fatal}}
+	s.opts = o.pebble(s.background)
 	s.opts.FS = disk
 	s.opts.EnsureDefaults()
 	if o.Fatal != nil {
-		s.vital.install(s.opts)
+		s.monitor.install(s.opts)
 	}
 	if s.db, err = pebble.Open(dir, s.opts); err != nil {
 		s.disk.release()
 		return nil, err
 	}
-	s.vital.running.Store(true)
+	s.monitor.running.Store(true)
 	if s.watch == nil {
 		s.watch = func(string) func() { return func() {} }
 	}
-	if s.room == nil {
-		s.room = func() error { return nil }
+	if s.checkSpace == nil {
+		s.checkSpace = func() error { return nil }
 	}
 	return s, nil
 }
 
-// Trouble is why background work fails or waits right now, such as for want of file descriptors; nil: it does not. Writes that
-// hang then have that reason.
-func (s *Store) Trouble() error { return s.trouble.now() }
+// Trouble returns the error that is currently failing or delaying background work, such as a lack of file descriptors, or
+// nil if there is none. It explains why writes are blocked.
+func (s *Store) Trouble() error { return s.background.current() }
 
 // OpenMemory opens a new, empty store in memory.
 func OpenMemory() (*Store, error) {
 	return Open("state", Options{Memory: NewMemory(), Memtable: 1 << 20, Cache: 1 << 20})
 }
 
-// Close ends the store. Snapshots and iterators must be closed before; one that
-// is not is reported in the error. What was committed and not synced is synced. After a write that panicked it lets go of
-// nothing and says so: the process is to end, and its next start reads what the log has.
+// Close syncs all committed writes and closes the store. Snapshots and iterators must be closed first, or Close returns
+// an error. After a write has panicked, Close releases nothing and returns an error: the process should exit, and
+// recovers from the log at its next start.
 func (s *Store) Close() error {
 	return s.write("close", func() error {
 		defer s.disk.release()
-		s.vital.running.Store(false)
+		s.monitor.running.Store(false)
 		return s.db.Close()
 	})
 }
@@ -95,58 +95,57 @@ func (s *Store) Get(key, buf []byte) ([]byte, bool, error) { return get(s.db, ke
 // Iterate implements Reader.
 func (s *Store) Iterate(low, high []byte) (*Iterator, error) { return iterate(s.db, low, high) }
 
-// Set writes one row, unsynced.
+// Set writes a row without syncing it.
 func (s *Store) Set(key, value []byte) error {
 	defer s.watch("write a row of the state")()
 	return s.write("set", func() error { return s.db.Set(key, value, pebble.NoSync) })
 }
 
-// Delete removes one row, unsynced; an absent one is no error.
+// Delete removes a row without syncing. It is not an error if the row does not exist.
 func (s *Store) Delete(key []byte) error {
 	defer s.watch("delete a row of the state")()
 	return s.write("delete", func() error { return s.db.Delete(key, pebble.NoSync) })
 }
 
-// Sync makes everything that was committed before it durable.
+// Sync makes all previously committed writes durable.
 func (s *Store) Sync() error {
 	defer s.watch("sync the state")()
 	return s.write("sync", func() error { return s.db.LogData(nil, pebble.Sync) })
 }
 
-// Checkpoint makes a durable copy of the store in dir, which must not exist, by
-// hard links. Everything committed before it is in the copy.
+// Checkpoint uses hard links to make a durable copy of the store in dir, which must not exist. The copy contains all
+// previously committed writes.
 func (s *Store) Checkpoint(dir string) error {
 	return s.write("checkpoint "+dir, func() error { return s.db.Checkpoint(dir, pebble.WithFlushedWAL()) })
 }
 
-// Ingest moves tables written by NewTable into the store, all or none. They
-// must not overlap each other. See the package doc for what it breaks.
+// Ingest atomically moves tables created by NewTable into the store. The tables must not overlap. Their rows may become
+// durable before earlier batches; see the package documentation.
 func (s *Store) Ingest(ctx context.Context, paths ...string) error {
 	return s.write("ingest", func() error { return s.db.Ingest(ctx, paths) })
 }
 
-// Size answers how many bytes of disk the store takes.
+// Size returns the store's disk usage in bytes.
 func (s *Store) Size() uint64 { return s.db.Metrics().DiskSpaceUsage() }
 
-// Snapshot is the store at one moment.
+// Snapshot is a read-only, point-in-time view of the store.
 type Snapshot struct{ snap *pebble.Snapshot }
 
-// Snapshot takes one. The caller closes it; while it is open, rows that were
-// overwritten since take disk space.
+// Snapshot returns a snapshot, which the caller must close. Overwritten rows keep their disk space while it is open.
 func (s *Store) Snapshot() (sn *Snapshot, err error) {
 	defer guard("snapshot", &err)
 	return &Snapshot{snap: s.db.NewSnapshot()}, nil
 }
 
-// Get implements Reader. Safe for concurrent use.
+// Get implements Reader. It is safe for concurrent use.
 func (s *Snapshot) Get(key, buf []byte) ([]byte, bool, error) { return get(s.snap, key, buf) }
 
-// Iterate implements Reader. Safe for concurrent use.
+// Iterate implements Reader. It is safe for concurrent use.
 func (s *Snapshot) Iterate(low, high []byte) (*Iterator, error) {
 	return iterate(s.snap, low, high)
 }
 
-// Close ends the snapshot. It must not be used afterwards.
+// Close releases the snapshot, which must not be used afterwards.
 func (s *Snapshot) Close() (err error) {
 	defer guard("close snapshot", &err)
 	return s.snap.Close()

@@ -6,7 +6,7 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// Table writes a file for Ingest.
+// Table writes a sorted table file (an sstable) for Ingest.
 type Table struct{ w *sstable.Writer }
 
 // NewTable creates the file at path, on the store's file system.
@@ -24,7 +24,7 @@ func (s *Store) NewTable(path string) (t *Table, err error) {
 	return &Table{w: sstable.NewWriter(objstorageprovider.NewFileWritable(f), o)}, nil
 }
 
-// Set adds a row; keys must ascend.
+// Set adds a row. Keys must be in ascending order.
 func (t *Table) Set(key, value []byte) (err error) {
 	defer guard("write table", &err)
 	return t.w.Set(key, value)

@@ -8,9 +8,10 @@ import (
 	"github.com/cockroachdb/pebble/v2"
 )
 
-// IsDamage says whether a store could not be opened because a file of it is damaged, cut short or absent: no other try helps.
+// IsDamage reports whether err means that a file of the store is corrupt, truncated or missing. Retrying Open will not
+// help.
 func IsDamage(err error) bool {
-	if err != nil && strings.Contains(err.Error(), "object size mismatch") { // Pebble has this text only for a table that was cut
+	if err != nil && strings.Contains(err.Error(), "object size mismatch") { // Pebble reports a truncated table only by this text
 		return true
 	}
 	return pebble.IsCorruptionError(err) || IsError(err) && (errors.Is(err, fs.ErrNotExist) || errors.Is(err, pebble.ErrDBNotPristine))

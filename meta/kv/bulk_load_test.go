@@ -15,7 +15,7 @@ func numbered(i uint64) []byte { return binary.BigEndian.AppendUint64(nil, i) }
 // fill sets rows of 100 bytes, several tables of them.
 func fill(t *testing.T, f *Filling, count uint64) {
 	t.Helper()
-	f.bound = 10_000
+	f.tableLimit = 10_000
 	for i := range count {
 		if err := f.Set(numbered(i), make([]byte, 100)); err != nil {
 			t.Fatal(err)
@@ -68,11 +68,11 @@ func TestAFillingThatIsDiscardedLeavesNoFile(t *testing.T) {
 	f = s.Fill()
 	ok(t, f.Set(numbered(1001), nil))
 	room = full
-	if err := f.Set(numbered(1002), make([]byte, 2*roomRows)); err != nil {
+	if err := f.Set(numbered(1002), make([]byte, 2*spaceCheckBytes)); err != nil {
 		t.Errorf("a row while the last answer holds: %v", err)
 	}
 	if err := f.Set(numbered(1003), nil); !errors.Is(err, full) {
-		t.Errorf("after %d bytes: %v", 2*roomRows, err)
+		t.Errorf("after %d bytes: %v", 2*spaceCheckBytes, err)
 	}
 	ok(t, f.Discard())
 	entries, err := os.ReadDir(dir)

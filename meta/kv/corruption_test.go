@@ -33,7 +33,7 @@ func TestADamagedStoreIsToldFromOneThatFailed(t *testing.T) {
 	}
 	refused := 0
 	for _, f := range files {
-		for what, harm := range map[string]func(path string) error{
+		for op, harm := range map[string]func(path string) error{
 			"emptied": func(path string) error { return os.Truncate(path, 0) },
 			"cut":     func(path string) error { return os.Truncate(path, 7) },
 			"zeros":   func(path string) error { return os.WriteFile(path, make([]byte, 64), 0o600) },
@@ -52,7 +52,7 @@ func TestADamagedStoreIsToldFromOneThatFailed(t *testing.T) {
 			}
 			refused++
 			if !IsDamage(err) {
-				t.Errorf("%s %s is no damage: %v", f.Name(), what, err)
+				t.Errorf("%s %s is no damage: %v", f.Name(), op, err)
 			}
 		}
 	}
