@@ -1,12 +1,19 @@
-// Package policy judges who may do what: pure functions of a metav1.Policy, without state, clock or network.
+// Package policy implements role-based access control as pure functions of a metav1.Policy.
 //
-// Rules grant roles on patterns of repositories, and only add to each other. Protections take from that: each one that
-// matches a tag must agree before the tag is moved or deleted. Compile makes a policy quick to ask, Rules.For answers one
-// caller's Rights, and Rights.Apply computes the next revision.
+// Rules grant roles on repository patterns and are purely additive. Protections restrict them: a tag can be moved or
+// deleted only if every protection that matches it allows that. Compile indexes a policy, Rules.For returns a caller's
+// Rights, and Rights.Apply computes the next revision of the policy.
 //
-// The replicated state is changed by these answers, so giving another one needs a new command version. Their words may change.
+// # Guarantees
 //
-// It does not find out who somebody is, and it knows no tags or manifests: package meta says whether a push is a move.
+//   - The package is deterministic. It has no state and uses neither the clock nor the network.
+//   - The replicated state depends on its decisions, so changing a decision requires a new command version.
+//
+// # Non-guarantees
+//
+//   - The text of error messages may change.
+//   - It does not authenticate callers.
+//   - It does not look up tags or manifests. Package meta determines whether a push moves a tag.
 package policy
 
 import (
@@ -14,89 +21,96 @@ import (
 	"slices"
 )
 
-// Identity is who asks, as the door found out.
+// Identity describes the caller of a request, as determined by authentication.
 type Identity struct {
-	// Name is what logs and events call them; empty for anonymous.
+	// Name identifies the caller in logs and events. It is empty for an anonymous caller.
 	Name string
-	// Method is how: anonymous, htpasswd, ldap, oidc, personal, robot, workload, foreign, socket, scan.
+	// Method is the authentication method: anonymous, htpasswd, ldap, oidc, personal, robot, workload, foreign, socket or
+	// scan.
 	Method string
-	// Groups are those that the way in knows of, beside the policy's own.
+	// Groups are the groups reported by the identity provider, in addition to those defined in the policy.
 	Groups []string
 
-	// Subject is who rules are asked about: user:ann, robot:ci or Anonymous. Empty: no rule limits the caller, as on the
-	// operators' socket and without a login. Protections hold all the same.
+	// Subject is the name that rules are matched against: user:ann, robot:ci or Anonymous. If it is empty, as on the
+	// admin socket or when authentication is disabled, no rule limits the caller. Protections still apply.
 	Subject string
-	// Secret is the id of the row that the login rests on, and Issued the log index at which that was made. Empty: none.
+	// Secret is the ID of the stored secret that the caller logged in with, if any. Issued is the log index at which it
+	// was created.
 	Secret string
 	Issued uint64
-	// Source knows a user: SourceLDAP or an issuer's name. Empty: the htpasswd file. Without a Secret, Issued is their account's.
+	// Source is the user's identity provider: SourceLDAP, the name of an issuer, or empty for the htpasswd file. If
+	// Secret is empty, Issued refers to the user's account.
 	Source string
-	// Trust is the id of the mapping by which an ID token is a robot's.
+	// Trust is the ID of the trust mapping that mapped the caller's ID token to a robot.
 	Trust string
-	// Session is the id of the console's session that the caller is in. Empty: none.
+	// Session is the ID of the caller's web console session, if any.
 	Session string
-	// TokensUntil is the latest expiry of a personal token that the caller makes, in Unix nanoseconds; 0: any.
+	// TokensUntil is the latest expiry allowed for personal tokens that the caller creates, in Unix nanoseconds. Zero
+	// means no limit.
 	TokensUntil int64
-	// Grants are all that a subject of KindForeign may do.
+	// Grants are the only permissions of a KindForeign subject.
 	Grants []Access
-	// Address is the client's own; zero where only a balancer's is known.
+	// Address is the client's IP address. It is zero if only the address of a load balancer is known.
 	Address netip.Addr
 	// Time is when the request began, in Unix nanoseconds.
 	Time int64
-	// Scopes are what a registry token was asked for. Nil: the caller brought none.
+	// Scopes are the scopes requested for the caller's registry token. It is nil if the caller presented no token.
 	Scopes []Access
-	// Judged is the log index of the state by which the door allowed what was asked; 0: by none.
+	// Judged is the log index of the state against which the request was authorized, or 0 if no state was consulted.
 	Judged uint64
-	// Rule is the one that allowed it there.
+	// Rule is the name of the rule that authorized the request.
 	Rule string
-	// Warning is what the caller should be told with each answer: that their secret expires soon.
+	// Warning is sent to the caller with every response. It announces that the caller's secret expires soon.
 	Warning string
-	// Image is the digest of the one image that a login of MethodScan may pull.
+	// Image is the digest of the only image that a MethodScan login may pull.
 	Image string
 }
 
-// InScope says whether the caller's token, if there is one, was asked for this.
+// InScope reports whether the scopes of the caller's token include a. It returns true if the caller has no token.
 func (id Identity) InScope(a Access) bool { return id.Scopes == nil || slices.Contains(id.Scopes, a) }
 
-// SourceLDAP is the directory, as Identity.Source and as the Method of a login with its password. MethodOIDC is that of a
-// personal token which was given for an ID token.
+// SourceLDAP is the Identity.Source of LDAP users and the Identity.Method of a login with an LDAP password. MethodOIDC is
+// the Identity.Method of a personal token that was issued in exchange for an ID token.
 const (
 	SourceLDAP = "ldap"
 	MethodOIDC = "oidc"
 )
 
-// MethodScan is the login of a scanner with the right to one image, and KindScanner begins its Subject. No rule can name one.
+// MethodScan is the Identity.Method of a scanner that may pull a single image, and KindScanner is the prefix of its
+// Subject. Rules cannot refer to scanners.
 const (
 	MethodScan  = "scan"
 	KindScanner = "scanner:"
 )
 
-// Verb is what somebody wants to do with a repository.
+// Verb is an action on a repository.
 type Verb string
 
-// The verbs of the distribution token specification, and those of the operators' API.
+// The actions of the distribution token specification, followed by those of the admin API.
 const (
 	Pull   Verb = "pull"
 	Push   Verb = "push"
 	Delete Verb = "delete"
-	// List is seeing a repository in the catalog.
+	// List allows seeing a repository in the catalog.
 	List Verb = "list"
-	// Pin is keeping an image from being deleted, for a time.
+	// Pin allows protecting an image from deletion for a limited time.
 	Pin Verb = "pin"
-	// Review is reading rules and who has which secrets; on Everything, also how the cluster is.
+	// Review allows reading rules and listing secrets. On Everything, it also allows reading the cluster's status.
 	Review Verb = "review"
-	// Administer is changing rules and robots and removing repositories; on Everything, also running the cluster.
+	// Administer allows changing rules and robots and removing repositories. On Everything, it also allows operating the
+	// cluster.
 	Administer Verb = "administer"
 )
 
-// Access is one thing that is asked for.
+// Access is a requested action on a repository.
 type Access struct {
-	// Repository is a name, a pattern (all that it matches), or empty (any repository at all).
+	// Repository is a name, a pattern (meaning every repository that it matches), or empty (meaning at least one
+	// repository).
 	Repository string
 	Verb       Verb
 }
 
-// Role is a name for verbs.
+// Role is a named set of verbs.
 type Role struct {
 	Name  string
 	Verbs []Verb
@@ -111,32 +125,33 @@ var roles = []Role{
 	{"pinner", []Verb{List, Pin}},
 }
 
-// Roles is the table of all roles. It must not be changed.
+// Roles returns all roles. The caller must not modify the result.
 func Roles() []Role { return roles }
 
-// RoleHas says whether a role has a verb; one that does not exist has none.
+// RoleHas reports whether a role includes a verb. An unknown role includes none.
 func RoleHas(role string, verb Verb) bool {
 	i := slices.IndexFunc(roles, func(r Role) bool { return r.Name == role })
 	return i >= 0 && slices.Contains(roles[i].Verbs, verb)
 }
 
-// The words of who. A kind is followed by a name.
+// The principals that rules and protections can name. A Kind constant is a prefix that is followed by a name.
 const (
 	KindUser  = "user:"
 	KindRobot = "robot:"
 	KindGroup = "group:"
-	// KindLogin is followed by a source, and means all its users.
+	// KindLogin is followed by an identity provider and matches all of its users.
 	KindLogin = "login:"
-	// KindForeign is whom a foreign token server names. No rule means them.
+	// KindForeign marks a subject that was authenticated by an external token server. No rule matches such a subject.
 	KindForeign = "foreign:"
-	// Passerby is a visitor of the console in a registry without logins. Like any of KindForeign they have their Grants alone.
+	// Passerby is the subject of a console visitor when authentication is disabled. Like any KindForeign subject, it has
+	// only its Grants.
 	Passerby = KindForeign
-	// Everybody is whoever has logged in.
+	// Everybody matches every authenticated caller.
 	Everybody = "everybody"
-	// Anonymous is whoever has not. What a rule grants them it grants all: logging in takes nothing away.
+	// Anonymous is an unauthenticated caller. Its permissions apply to all callers, so logging in never removes access.
 	Anonymous = "anonymous"
-	// Htpasswd is every user of the htpasswd file.
+	// Htpasswd matches every user of the htpasswd file.
 	Htpasswd = "login:htpasswd"
-	// Nobody stands alone, in a protection.
+	// Nobody matches no caller. It is valid only in a protection, as the only principal of its list.
 	Nobody = "nobody"
 )

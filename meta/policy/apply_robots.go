@@ -12,18 +12,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The life of a robot:
+// The life cycle of a robot:
 //
 //	(none) ── named ──► active ── no longer named ──► retired ── forgotten ──► (none)
 //	                      ▲────────── named again ───────┘
 //
-// A change with the section robots names those that it lists. One without names those that its rules, groups and protections
-// do. A retired robot keeps its secrets, mappings and addresses, so that the older file undoes a mistake.
+// If a change includes the robots section, it names the robots listed there. Otherwise it names the robots that its
+// rules, groups and protections refer to. A retired robot keeps its secrets, trust mappings and addresses, so applying
+// the previous policy file undoes a mistake.
 
-// robots runs after the other sections have been replaced.
-func (e editor) robots() error {
+// updateRobots creates, retires and deletes robots. It must run after the other sections have been replaced.
+func (e editor) updateRobots() error {
 	after := Compile(e.next)
-	robots, err := e.namedRobots(after)
+	robots, err := e.robotsAfter(after)
 	if err != nil {
 		return err
 	}
@@ -31,21 +32,21 @@ func (e editor) robots() error {
 	if err := checkReach(after); err != nil {
 		return err
 	}
-	for _, robot := range inOrder(robots) {
-		if was := e.rules.robots[robot.GetName()]; was != nil && !proto.Equal(was, robot) {
-			if err := e.demand(SectionRobots, was.GetName(), e.rules.Reach(KindRobot+was.GetName())); err != nil {
+	for _, robot := range sortedByName(robots) {
+		if previous := e.rules.robots[robot.GetName()]; previous != nil && !proto.Equal(previous, robot) {
+			if err := e.requireAdmin(SectionRobots, previous.GetName(), e.rules.Reach(KindRobot+previous.GetName())); err != nil {
 				return err
 			}
 		}
-		if err := e.house(robot, after); err != nil {
+		if err := e.assignOwner(robot, after); err != nil {
 			return err
 		}
 	}
-	if err := e.grantsToOwn(after); err != nil {
+	if err := e.checkGrantsToOwnRobots(after); err != nil {
 		return err
 	}
 	for _, name := range e.change.GetForgetRobots() {
-		if err := e.demand(SectionRobots, name, after.Reach(KindRobot+name)); err != nil {
+		if err := e.requireAdmin(SectionRobots, name, after.Reach(KindRobot+name)); err != nil {
 			return err
 		}
 		if !robots[name].GetRetired() {
@@ -53,21 +54,21 @@ func (e editor) robots() error {
 		}
 		delete(robots, name)
 	}
-	e.next.Robots = inOrder(robots)
+	e.next.Robots = sortedByName(robots)
 	return nil
 }
 
-// checkReach adds up what Reach would walk for all robots.
+// checkReach limits the total number of patterns that Rules.Reach visits for all robots.
 func checkReach(r *Rules) error {
 	patterns := map[string]int{}
-	for who, rules := range r.rules {
+	for principal, rules := range r.byPrincipal {
 		for _, rule := range rules {
-			patterns[who] += len(rule.GetRepositories())
+			patterns[principal] += len(rule.GetRepositories())
 		}
 	}
-	for who, protections := range r.exempting {
+	for principal, protections := range r.exempting {
 		for _, p := range protections {
-			patterns[who] += len(p.GetOwner())
+			patterns[principal] += len(p.GetOwner())
 		}
 	}
 	total := 0
@@ -83,25 +84,25 @@ func checkReach(r *Rules) error {
 	return nil
 }
 
-// namedRobots answers all robots after the change, by name.
-func (e editor) namedRobots(after *Rules) (map[string]*metav1.Robot, error) {
-	listed, robots := e.given(SectionRobots), maps.Clone(e.rules.robots)
-	for name, was := range robots {
+// robotsAfter returns all robots after the change, by name.
+func (e editor) robotsAfter(after *Rules) (map[string]*metav1.Robot, error) {
+	listed, robots := e.hasSection(SectionRobots), maps.Clone(e.rules.robots)
+	for name, previous := range robots {
 		subject := KindRobot + name
-		if was.GetRetired() || !listed && (after.Names(subject) || !e.rules.Names(subject)) {
+		if previous.GetRetired() || !listed && (after.Names(subject) || !e.rules.Names(subject)) {
 			continue
 		}
-		if e.inside(e.rules.Reach(subject)) {
-			robots[name] = e.active(name, was)
+		if e.administersAll(e.rules.Reach(subject)) {
+			robots[name] = e.activeRobot(name, previous)
 			robots[name].Retired = true
 		}
 	}
 	for _, robot := range e.change.GetPolicy().GetRobots() {
 		if listed && !robot.GetRetired() {
-			robots[robot.GetName()] = e.active(robot.GetName(), robot)
+			robots[robot.GetName()] = e.activeRobot(robot.GetName(), robot)
 		}
 	}
-	named := slices.AppendSeq(slices.AppendSeq(slices.Collect(maps.Keys(after.rules)), maps.Keys(after.groups)), maps.Keys(after.exempting))
+	named := slices.AppendSeq(slices.AppendSeq(slices.Collect(maps.Keys(after.byPrincipal)), maps.Keys(after.groups)), maps.Keys(after.exempting))
 	for _, subject := range sortedSet(named) {
 		name, isRobot := strings.CutPrefix(subject, KindRobot)
 		if !isRobot || robots[name] != nil && !robots[name].GetRetired() {
@@ -110,39 +111,41 @@ func (e editor) namedRobots(after *Rules) (map[string]*metav1.Robot, error) {
 		if listed {
 			return nil, &InvalidError{SectionRobots, name, -1, errors.New("it is not listed, but a rule, group or protection refers to it")}
 		}
-		robots[name] = e.active(name, robots[name])
+		robots[name] = e.activeRobot(name, robots[name])
 	}
 	return robots, nil
 }
 
-// active is a robot with what its admin said of it.
-func (e editor) active(name string, as *metav1.Robot) *metav1.Robot {
-	return &metav1.Robot{Name: name, Description: as.GetDescription(), From: as.GetFrom(), Trust: e.dated(name, as.GetTrust()), Owner: e.rules.robots[name].GetOwner()}
+// activeRobot returns an active robot with the settings of spec and its existing owner.
+func (e editor) activeRobot(name string, spec *metav1.Robot) *metav1.Robot {
+	return &metav1.Robot{Name: name, Description: spec.GetDescription(), From: spec.GetFrom(), Trust: e.trustsWithRevision(name, spec.GetTrust()), Owner: e.rules.robots[name].GetOwner()}
 }
 
-// house gives a robot its owner, with its first rights. Nobody gets a robot that is there by granting it something.
-func (e editor) house(robot *metav1.Robot, after *Rules) error {
+// assignOwner sets a robot's owner when the robot receives its first permissions. An admin cannot take over an existing
+// robot by granting it permissions.
+func (e editor) assignOwner(robot *metav1.Robot, after *Rules) error {
 	name := robot.GetName()
 	if len(robot.GetOwner()) > 0 {
 		return nil
 	}
-	isNew, all, owner := e.rules.robots[name] == nil, e.inside([]string{Everything}), sortedSet(after.granted(KindRobot+name))
+	isNew, all, owner := e.rules.robots[name] == nil, e.administersAll([]string{Everything}), sortedSet(after.granted(KindRobot+name))
 	switch {
 	case isNew && !all:
-		owner = e.widest(owner)
+		owner = e.widen(owner)
 	case len(owner) > 0 && !all:
 		owner = []string{Everything}
 	}
 	after.robots[name] = proto.CloneOf(robot)
-	after.robots[name].Owner = shortened(owner)
+	after.robots[name].Owner = generalize(owner)
 	if isNew {
-		return e.demand(SectionRobots, name, after.Reach(KindRobot+name))
+		return e.requireAdmin(SectionRobots, name, after.Reach(KindRobot+name))
 	}
 	return nil
 }
 
-// shortened covers many patterns by few, since each robot has a copy: by their projects, or by Everything.
-func shortened(patterns []string) []string {
+// generalize replaces a long list of patterns with their projects, or with Everything, because each robot stores a copy.
+// It may modify its argument.
+func generalize(patterns []string) []string {
 	const few = 10
 	if len(patterns) <= few {
 		return patterns
@@ -158,32 +161,33 @@ func shortened(patterns []string) []string {
 	return patterns
 }
 
-// grantsToOwn refuses a caller's first rule or exemption for a robot of another project. It may be a namesake of the one that
-// they mean, and its owners could give it no new secret afterwards.
-func (e editor) grantsToOwn(after *Rules) error {
-	had, has := e.namedInside(e.rules), e.namedInside(after)
-	for _, robot := range inOrder(after.robots) {
+// checkGrantsToOwnRobots rejects the caller's first rule or exemption for a robot that belongs to another project. The
+// caller may have meant a different robot of the same name, and the robot's owners could no longer issue secrets for it.
+func (e editor) checkGrantsToOwnRobots(after *Rules) error {
+	had, has := e.administeredPrincipals(e.rules), e.administeredPrincipals(after)
+	for _, robot := range sortedByName(after.robots) {
 		subject := KindRobot + robot.GetName()
-		word, owner := after.wordFor(subject, has), after.Owner(subject)
-		if word == "" || e.rules.wordFor(subject, had) != "" || slices.Contains(owner, Everything) || e.inside(owner) {
+		principal, owner := after.matchPrincipal(subject, has), after.Owner(subject)
+		if principal == "" || e.rules.matchPrincipal(subject, had) != "" || slices.Contains(owner, Everything) || e.administersAll(owner) {
 			continue
 		}
 		who, instead := subject, "choose another name"
-		if word != subject {
-			who, instead = word+" holds "+subject+", which", "name the other members"
+		if principal != subject {
+			who, instead = principal+" holds "+subject+", which", "name the other members"
 		}
-		return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s", who, some(owner), instead, has[word])}
+		return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s", who, joinFirst(owner), instead, has[principal])}
 	}
 	return nil
 }
 
-// namedInside has each word of who in the rules and protections that the caller administers, with what they do for it.
-func (e editor) namedInside(r *Rules) map[string]string {
-	words := map[string]string{}
-	note := func(patterns, who []string, what string) {
-		if e.inside(patterns) {
-			for _, word := range who {
-				words[word] = what
+// administeredPrincipals returns the principals in the rules and protections that the caller administers. Each maps to a
+// phrase for error messages that describes the grant.
+func (e editor) administeredPrincipals(r *Rules) map[string]string {
+	principals := map[string]string{}
+	note := func(patterns, names []string, phrase string) {
+		if e.administersAll(patterns) {
+			for _, principal := range names {
+				principals[principal] = phrase
 			}
 		}
 	}
@@ -193,14 +197,14 @@ func (e editor) namedInside(r *Rules) map[string]string {
 	for _, rule := range r.policy.GetRules() {
 		note(rule.GetRepositories(), rule.GetWho(), "grant it more")
 	}
-	return words
+	return principals
 }
 
-// wordFor answers the subject, or else the first of its groups, that is among the words; empty if none is.
-func (r *Rules) wordFor(subject string, words map[string]string) string {
-	for _, word := range append([]string{subject}, r.groups[subject]...) {
-		if words[word] != "" {
-			return word
+// matchPrincipal returns subject if it is in principals, otherwise the first of its groups that is, or "" if none is.
+func (r *Rules) matchPrincipal(subject string, principals map[string]string) string {
+	for _, principal := range append([]string{subject}, r.groups[subject]...) {
+		if principals[principal] != "" {
+			return principal
 		}
 	}
 	return ""

@@ -30,6 +30,6 @@ func (r Rights) CheckAdminLimit(visible func(pattern string) bool) error {
 // OwnerWidened reports whether a robot has so many patterns that Apply gave it to the admins of wider ones.
 func (r *Rules) OwnerWidened(subject string) bool {
 	granted := sortedSet(r.granted(subject))
-	return !slices.Equal(shortened(slices.Clone(granted)), granted) &&
+	return !slices.Equal(generalize(slices.Clone(granted)), granted) &&
 		slices.ContainsFunc(r.Owner(subject), func(p string) bool { return !Covers(granted, p) })
 }

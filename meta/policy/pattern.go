@@ -11,7 +11,7 @@ import (
 // Everything is the pattern of all repositories.
 const Everything = "**"
 
-// maxName bounds names and patterns, in bytes.
+// maxName is the maximum length of names and patterns, in bytes.
 const maxName = 255
 
 var (
@@ -20,8 +20,9 @@ var (
 	tagName   = regexp.MustCompile(`^[a-zA-Z0-9_][a-zA-Z0-9._-]{0,127}$`)
 )
 
-// CheckPattern refuses what is no pattern of repositories, or one that no name can match. A pattern is Everything, or
-// begins with a literal project. After that * stands for any characters but a slash, and a last ** for one or more components.
+// CheckPattern returns an error if pattern is not a valid repository pattern or cannot match any name. A pattern is
+// Everything or starts with a literal project name. After that, * matches any characters except a slash, and a final **
+// matches one or more path components.
 func CheckPattern(pattern string) error {
 	if pattern == Everything {
 		return nil
@@ -44,7 +45,7 @@ func CheckPattern(pattern string) error {
 	return nil
 }
 
-// CheckTagPattern refuses a pattern that no tag can match. * stands for any characters.
+// CheckTagPattern returns an error if pattern cannot match any tag. In a tag pattern, * matches any characters.
 func CheckTagPattern(pattern string) error {
 	if len(pattern) > maxName {
 		return errors.New("a tag pattern is longer than any tag")
@@ -55,20 +56,21 @@ func CheckTagPattern(pattern string) error {
 	return nil
 }
 
-// Covers says whether one of the patterns matches a repository. name may be a pattern too: then one must match all that it does.
+// Covers reports whether any of the patterns matches the repository name. If name is itself a pattern, a single pattern
+// must match everything that name matches.
 func Covers(patterns []string, name string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return covers(p, name) })
 }
 
-// covers reads a * of name as a character, which only a * of the pattern matches.
+// covers is Covers for one pattern. It treats a * in name as a literal character, which only a * in pattern matches.
 func covers(pattern, name string) bool {
 	for pattern != Everything {
-		p, patternRest, patternGoesOn := strings.Cut(pattern, "/")
-		n, nameRest, nameGoesOn := strings.Cut(name, "/")
-		if n == Everything || patternGoesOn != nameGoesOn || !glob(p, n) {
+		p, patternRest, patternHasMore := strings.Cut(pattern, "/")
+		n, nameRest, nameHasMore := strings.Cut(name, "/")
+		if n == Everything || patternHasMore != nameHasMore || !glob(p, n) {
 			return false
 		}
-		if !patternGoesOn {
+		if !patternHasMore {
 			break
 		}
 		pattern, name = patternRest, nameRest
@@ -76,12 +78,13 @@ func covers(pattern, name string) bool {
 	return true
 }
 
-// MatchesTag says whether one of the patterns matches a tag.
+// MatchesTag reports whether any of the patterns matches tag.
 func MatchesTag(patterns []string, tag string) bool {
 	return slices.ContainsFunc(patterns, func(p string) bool { return glob(p, tag) })
 }
 
-// glob matches in one pass; path.Match would take quadratic time for patterns such as *aaab.
+// glob reports whether pattern matches s. It needs one pass, whereas path.Match takes quadratic time for patterns such as
+// *aaab.
 func glob(pattern, s string) bool {
 	part, pattern, more := strings.Cut(pattern, "*")
 	if !more {
@@ -97,13 +100,13 @@ func glob(pattern, s string) bool {
 	return false
 }
 
-// project is the first component of a name or pattern.
+// project returns the first component of a name or pattern.
 func project(name string) string {
 	first, _, _ := strings.Cut(name, "/")
 	return first
 }
 
-// projects are those of the patterns, each once.
+// projects returns the distinct projects of the patterns, sorted.
 func projects(patterns []string) []string {
 	out := make([]string, len(patterns))
 	for i, p := range patterns {
@@ -112,7 +115,7 @@ func projects(patterns []string) []string {
 	return sortedSet(out)
 }
 
-// sortedSet sorts in place, and drops repetitions.
+// sortedSet sorts s in place and removes duplicates.
 func sortedSet(s []string) []string {
 	slices.Sort(s)
 	return slices.Compact(s)

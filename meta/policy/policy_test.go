@@ -245,9 +245,9 @@ func FuzzSecrets(f *testing.F) {
 		}
 		for _, kind := range []string{KindRobot, KindUser} {
 			secret, sum := NewSecret(kind+"x", sha256.Sum256([]byte(text)))
-			got, again, ok := ParseSecret(secret)
+			got, encoded, ok := ParseSecret(secret)
 			_, _, cut := ParseSecret(secret[:len(secret)-2])
-			if !ok || cut || got != kind || again != sum || !scanner.MatchString(secret) {
+			if !ok || cut || got != kind || encoded != sum || !scanner.MatchString(secret) {
 				t.Errorf("%q is read as %q, %t; cut short: %t", secret, got, ok, cut)
 			}
 		}

@@ -6,34 +6,37 @@ import (
 	"strings"
 )
 
-// Rename maps the repositories of one pattern to those of another, one to one: team/** to backup/team/**.
+// Rename is a one-to-one mapping from the repositories of one pattern to those of another, such as team/** to
+// backup/team/**.
 type Rename struct{ from, to string }
 
-// NewRename refuses patterns that differ in more than the components before their first wildcard.
+// NewRename returns the mapping between two patterns, which may differ only in the components before their first
+// wildcard.
 func NewRename(from, to string) (Rename, error) {
 	if err := cmp.Or(CheckPattern(from), CheckPattern(to)); err != nil {
 		return Rename{}, err
 	}
-	if from[len(head(from)):] != to[len(head(to)):] {
+	if from[len(literalPrefix(from)):] != to[len(literalPrefix(to)):] {
 		return Rename{}, fmt.Errorf("patterns %q and %q: expected two names, or two patterns that are equal from the component with "+
 			"the first * on, as team/** and backup/team/** are", from, to)
 	}
 	return Rename{from, to}, nil
 }
 
-// Reverse maps the other way.
+// Reverse returns the inverse mapping.
 func (r Rename) Reverse() Rename { return Rename{r.to, r.from} }
 
-// Apply answers the other name of a repository; false if the first pattern does not match it.
+// Apply returns the mapped name of a repository, or false if the source pattern does not match it.
 func (r Rename) Apply(repository string) (string, bool) {
 	if !covers(r.from, repository) {
 		return "", false
 	}
-	return head(r.to) + strings.TrimPrefix(repository, head(r.from)), true
+	return literalPrefix(r.to) + strings.TrimPrefix(repository, literalPrefix(r.from)), true
 }
 
-// head is a pattern up to the component with its first wildcard; all of a name.
-func head(pattern string) string {
+// literalPrefix returns the components of pattern before the first one with a wildcard, or all of it if it has no
+// wildcard.
+func literalPrefix(pattern string) string {
 	literal, _, wild := strings.Cut(pattern, "*")
 	if wild {
 		return literal[:strings.LastIndex(literal, "/")+1]

@@ -10,23 +10,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Rights are what one caller may do. Rules.For makes them. Immutable.
+// Rights are the permissions of one caller, as returned by Rules.For. They are immutable.
 type Rights struct {
 	rules   *Rules
 	subject string
-	// who are the words of a rule that mean this caller.
-	who   []string
-	limit *metav1.Limit
-	// grants stand in the place of rules where foreign is set.
+	// principals are the names in a rule that match this caller.
+	principals []string
+	limit      *metav1.Limit
+	// If foreign is set, grants are used instead of the rules.
 	foreign bool
 	grants  []Access
 }
 
-// DeniedError says that the caller may not, and why.
+// DeniedError reports that the caller is not authorized, and why.
 type DeniedError struct {
-	// Rule is the rule or protection that decided; empty where none grants anything.
+	// Rule is the name of the deciding rule or protection. It is empty if no rule grants the caller anything.
 	Rule string
-	// Tag is the one that stood in the way, if any; Protected says that Rule is a protection.
+	// Tag is the tag that caused the denial, if any. Protected is true if Rule names a protection.
 	Tag       string
 	Protected bool
 	Message   string
@@ -34,7 +34,7 @@ type DeniedError struct {
 
 func (e *DeniedError) Error() string { return e.Message }
 
-// For answers the rights of an identity, within the limit of its secret; nil is no limit.
+// For returns the permissions of an identity, restricted by the limit of its secret. A nil limit means no restriction.
 func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
 	if strings.HasPrefix(id.Subject, KindForeign) {
 		return Rights{rules: r, subject: id.Subject, foreign: true, grants: id.Grants}
@@ -49,26 +49,27 @@ func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
 		who = append(who, Htpasswd)
 	}
 	for _, group := range id.Groups {
-		if r.Names(KindGroup + group) { // people of a large company have hundreds
+		if r.Names(KindGroup + group) { // skip unused groups: a user in a large company has hundreds
 			who = append(who, KindGroup+group)
 		}
 	}
-	return Rights{rules: r, subject: id.Subject, who: who, limit: limit}
+	return Rights{rules: r, subject: id.Subject, principals: who, limit: limit}
 }
 
-// Subject is whose rights these are; see Identity.Subject.
+// Subject returns the caller's Identity.Subject.
 func (r Rights) Subject() string { return r.subject }
 
-// Rules yields the caller's rules that match a repository, or all of the caller's for an empty one. A rule may come twice.
+// Rules yields the caller's rules that match repository, or all of them if repository is empty. It may yield a rule
+// twice.
 func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 	return func(yield func(*metav1.Rule) bool) {
-		own, near := 0, [...][]scopedRule{r.rules.scoped[project(repository)], r.rules.scoped[Everything]}
-		for _, who := range r.who {
-			own += len(r.rules.rules[who])
+		own, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
+		for _, principal := range r.principals {
+			own += len(r.rules.byPrincipal[principal])
 		}
-		if repository == "" || own <= len(near[0])+len(near[1]) { // the shorter of two lists that both hold them
-			for _, who := range r.who {
-				for _, rule := range r.rules.rules[who] {
+		if repository == "" || own <= len(byProject[0])+len(byProject[1]) { // both indexes contain the rules; scan the smaller
+			for _, principal := range r.principals {
+				for _, rule := range r.rules.byPrincipal[principal] {
 					if (repository == "" || Covers(rule.GetRepositories(), repository)) && !yield(rule) {
 						return
 					}
@@ -76,10 +77,10 @@ func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 			}
 			return
 		}
-		for _, rules := range near {
+		for _, rules := range byProject {
 			for _, rule := range rules {
-				mine := slices.ContainsFunc(r.who, func(who string) bool { return rule.who[who] })
-				if mine && Covers(rule.GetRepositories(), repository) && !yield(rule.Rule) {
+				matches := slices.ContainsFunc(r.principals, func(principal string) bool { return rule.principals[principal] })
+				if matches && Covers(rule.GetRepositories(), repository) && !yield(rule.Rule) {
 					return
 				}
 			}
@@ -87,11 +88,11 @@ func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 	}
 }
 
-// AllTags stands for a tag where the question is about every one.
+// AllTags is passed as the tag to check an action on every tag.
 const AllTags = "*"
 
-// Grant answers whether a rule allows the access, and its name; that is empty for a caller whom no rule limits. tag is the
-// one that is pushed or deleted, empty where none is. Protections are not asked.
+// Grant reports whether a rule allows the access and returns the rule's name, which is empty if rules do not apply to the
+// caller. tag is the tag being pushed or deleted, if any. Grant ignores protections.
 func (r Rights) Grant(a Access, tag string) (rule string, ok bool) {
 	if r.subject == "" {
 		return "", true
@@ -117,7 +118,7 @@ func (r Rights) withinLimit(a Access) bool {
 	return r.limit == nil || RoleHas(r.limit.GetRole(), a.Verb) && (a.Repository == "" || Covers(r.limit.GetRepositories(), a.Repository))
 }
 
-// Allows says whether rules allow a verb on each of the names or patterns.
+// Allows reports whether the rules allow verb on all of the given names or patterns.
 func (r Rights) Allows(verb Verb, repositories ...string) bool {
 	for _, repository := range repositories {
 		if _, ok := r.Grant(Access{repository, verb}, ""); !ok {
@@ -127,42 +128,43 @@ func (r Rights) Allows(verb Verb, repositories ...string) bool {
 	return true
 }
 
-// Judge is Grant with a reason: nil, or a *DeniedError that names the rule which came nearest. It tells of no rule but the
-// caller's own.
+// Judge authorizes an access like Grant, but returns nil or a *DeniedError that names the closest matching rule. The
+// error reveals only the caller's own rules.
 func (r Rights) Judge(a Access, tag string) error {
 	if _, ok := r.Grant(a, tag); ok {
 		return nil
 	}
-	denied, why := &DeniedError{Tag: tag}, "no rule allows it"
+	denied, reason := &DeniedError{Tag: tag}, "no rule allows it"
 	for rule := range r.Rules(a.Repository) {
-		denied.Rule, why = rule.GetName(), fmt.Sprintf("rule %s gives only the role %s", rule.GetName(), rule.GetRole())
+		denied.Rule, reason = rule.GetName(), fmt.Sprintf("rule %s gives only the role %s", rule.GetName(), rule.GetRole())
 		if RoleHas(rule.GetRole(), a.Verb) {
-			why = fmt.Sprintf("rule %s allows only the tags %s", rule.GetName(), some(rule.GetTags()))
+			reason = fmt.Sprintf("rule %s allows only the tags %s", rule.GetName(), joinFirst(rule.GetTags()))
 			break
 		}
 	}
 	if !r.withinLimit(a) {
-		denied.Rule, why = "", fmt.Sprintf("this token is limited to the role %s on %s", r.limit.GetRole(), some(r.limit.GetRepositories()))
+		denied.Rule, reason = "", fmt.Sprintf("this token is limited to the role %s on %s", r.limit.GetRole(), joinFirst(r.limit.GetRepositories()))
 	}
 	if r.foreign {
-		why = "the token does not grant it within auth.token.repositories"
+		reason = "the token does not grant it within auth.token.repositories"
 	}
-	who := r.subject
-	if who == Passerby {
-		who, why = "a visitor", "in a registry without authentication, this requires the admin socket of a node"
+	caller := r.subject
+	if caller == Passerby {
+		caller, reason = "a visitor", "in a registry without authentication, this requires the admin socket of a node"
 	}
-	what := cmp.Or(a.Repository, "any repository")
+	target := cmp.Or(a.Repository, "any repository")
 	if tag != "" {
-		what += ":" + tag
+		target += ":" + tag
 	}
-	denied.Message = fmt.Sprintf("%s may not %s %s: %s", who, a.Verb, what, why)
-	if roles := map[Verb]string{Review: "auditor or admin", Administer: "admin"}[a.Verb]; roles != "" && what == Everything {
+	denied.Message = fmt.Sprintf("%s may not %s %s: %s", caller, a.Verb, target, reason)
+	if roles := map[Verb]string{Review: "auditor or admin", Administer: "admin"}[a.Verb]; roles != "" && target == Everything {
 		denied.Message += ". This needs the registry-wide " + roles + " role"
 	}
 	return denied
 }
 
-// Patterns are those on which rules give the caller a verb, sorted. The limit of a secret may allow less: ask Allows.
+// Patterns returns the sorted patterns on which the rules grant verb to the caller. It ignores the limit of the caller's
+// secret; use Allows to take that into account.
 func (r Rights) Patterns(verb Verb) (patterns []string) {
 	if r.subject == "" {
 		return []string{Everything}
@@ -180,38 +182,38 @@ func (r Rights) Patterns(verb Verb) (patterns []string) {
 	return sortedSet(patterns)
 }
 
-// Listed are patterns that match all repositories which the caller may list, and may match others.
+// Listed returns patterns that match every repository that the caller may list. They may match other repositories too.
 func (r Rights) Listed() []string { return r.Reach(List) }
 
-// Reach is Listed for any verb.
+// Reach is like Listed, but for any verb.
 func (r Rights) Reach(verb Verb) []string {
 	if r.limit == nil || slices.Contains(r.limit.GetRepositories(), Everything) && RoleHas(r.limit.GetRole(), verb) {
 		return r.Patterns(verb)
 	}
-	open := r.rules.For(Identity{Subject: Anonymous}, nil).Patterns(verb)
+	public := r.rules.For(Identity{Subject: Anonymous}, nil).Patterns(verb)
 	if !RoleHas(r.limit.GetRole(), verb) {
-		return open
+		return public
 	}
-	return append(open, r.limit.GetRepositories()...)
+	return append(public, r.limit.GetRepositories()...)
 }
 
-// Act is what happens to a tag.
+// Act is an operation on a tag.
 type Act int
 
-// The acts.
+// The operations on a tag.
 const (
-	// Create makes a tag, or pushes again what it names. No protection is against it.
+	// Create creates a tag or pushes the same content to it again. Protections never prevent it.
 	Create Act = iota
-	// Sign gives a tag's image a signature, and takes none away. Who may move the tag may; where nobody may, whoever may
-	// push it, or no release could be signed.
+	// Sign adds a signature to the tag's image without removing any. It is allowed for callers who may move the tag. If
+	// nobody may move it, push permission is enough, because otherwise releases could not be signed.
 	Sign
-	// Move lets a tag name other content.
+	// Move points a tag at different content.
 	Move
-	// Drop deletes a tag, or something that its image needs.
+	// Drop deletes a tag or something that its image depends on.
 	Drop
 )
 
-// Verb is what rules must allow for the act.
+// Verb returns the verb that the rules must allow for the operation.
 func (a Act) Verb() Verb {
 	if a == Drop {
 		return Delete
@@ -219,21 +221,22 @@ func (a Act) Verb() Verb {
 	return Push
 }
 
-// Unprotected answers nil, or a *DeniedError that names the protection which is against the act. Rules are not asked.
+// Unprotected returns a *DeniedError that names the protection that forbids act, or nil if there is none. It ignores
+// rules.
 func (r Rights) Unprotected(repository, tag string, act Act) error {
 	if act == Create {
 		return nil
 	}
 	for _, p := range r.rules.Protections(repository, tag) {
-		may, verb := p.GetMove(), "move"
+		allowed, verb := p.GetMove(), "move"
 		if act == Drop {
-			may, verb = p.GetDelete(), "delete"
+			allowed, verb = p.GetDelete(), "delete"
 		}
-		if len(may) == 0 || act == Sign && may[0] == Nobody || slices.ContainsFunc(may, func(who string) bool { return slices.Contains(r.who, who) }) {
+		if len(allowed) == 0 || act == Sign && allowed[0] == Nobody || slices.ContainsFunc(allowed, func(who string) bool { return slices.Contains(r.principals, who) }) {
 			continue
 		}
-		who := "only " + some(may)
-		if may[0] == Nobody {
+		who := "only " + joinFirst(allowed)
+		if allowed[0] == Nobody {
 			who = Nobody
 		}
 		return &DeniedError{Rule: p.GetName(), Tag: tag, Protected: true,
@@ -242,11 +245,11 @@ func (r Rights) Unprotected(repository, tag string, act Act) error {
 	return nil
 }
 
-// some joins the first words of a list, for a message.
-func some(words []string) string {
-	const most = 10
-	if len(words) > most {
-		return fmt.Sprintf("%s and %d more", strings.Join(words[:most], ", "), len(words)-most)
+// joinFirst joins the first ten items of a list for use in a message.
+func joinFirst(items []string) string {
+	const limit = 10
+	if len(items) > limit {
+		return fmt.Sprintf("%s and %d more", strings.Join(items[:limit], ", "), len(items)-limit)
 	}
-	return strings.Join(words, ", ")
+	return strings.Join(items, ", ")
 }

@@ -8,80 +8,81 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// InitialName is the name of the rule that every cluster begins with.
+// InitialName is the name of the rule that a new cluster starts with.
 const InitialName = "initial"
 
-// Initial is revision 0: the users of the htpasswd file may do all that the registry's own API offers.
+// Initial returns revision 0 of the policy, which gives all htpasswd users full access to the distribution API.
 func Initial() *metav1.Policy {
 	return &metav1.Policy{Rules: []*metav1.Rule{
 		{Name: InitialName, Who: []string{Htpasswd}, Role: "maintainer", Repositories: []string{Everything}},
 	}}
 }
 
-// Rules are a policy, indexed: a question costs what the rules of one caller in one project do. Immutable.
+// Rules is an indexed, immutable policy. The cost of a query depends only on the rules of one caller or one project.
 type Rules struct {
 	policy *metav1.Policy
-	// rules are by each word of their who, scoped by each of their projects; groups by each member, with KindGroup.
-	rules  map[string][]*metav1.Rule
-	scoped map[string][]scopedRule
-	groups map[string][]string
-	// protections are by project, exempting by each word of their move and delete.
+	// byPrincipal and byProject index the rules. groups maps each member to its groups, which have the KindGroup prefix.
+	byPrincipal map[string][]*metav1.Rule
+	byProject   map[string][]scopedRule
+	groups      map[string][]string
+	// protections is indexed by project, and exempting by each principal that may move or delete.
 	protections map[string][]*metav1.Protection
 	exempting   map[string][]*metav1.Protection
 	robots      map[string]*metav1.Robot
-	// byIssuer and trusts are the mappings of robots that are not retired, the latter by subject and id.
+	// byIssuer and trusts index the trust mappings of active robots. The key of trusts is the subject and the mapping's
+	// ID.
 	byIssuer map[string][]Trusted
 	trusts   map[[2]string]*metav1.Trust
 }
 
-// scopedRule is a rule with its who as a set.
+// scopedRule is a rule with its principals as a set.
 type scopedRule struct {
 	*metav1.Rule
-	who map[string]bool
+	principals map[string]bool
 }
 
-// Compile indexes a policy that Rights.Apply made. The policy must not be changed afterwards.
+// Compile indexes a policy returned by Rights.Apply. The policy must not be modified afterwards.
 func Compile(p *metav1.Policy) *Rules {
 	r := &Rules{
-		policy: p, rules: map[string][]*metav1.Rule{}, scoped: map[string][]scopedRule{}, groups: map[string][]string{},
+		policy: p, byPrincipal: map[string][]*metav1.Rule{}, byProject: map[string][]scopedRule{}, groups: map[string][]string{},
 		protections: map[string][]*metav1.Protection{}, exempting: map[string][]*metav1.Protection{}, robots: byName(p.GetRobots()),
 	}
 	for _, g := range p.GetGroups() {
-		file(r.groups, g.GetMembers(), KindGroup+g.GetName())
+		addToIndex(r.groups, g.GetMembers(), KindGroup+g.GetName())
 	}
 	for _, rule := range p.GetRules() {
-		file(r.rules, rule.GetWho(), rule)
+		addToIndex(r.byPrincipal, rule.GetWho(), rule)
 		scoped := scopedRule{rule, make(map[string]bool, len(rule.GetWho()))}
-		for _, who := range rule.GetWho() {
-			scoped.who[who] = true
+		for _, principal := range rule.GetWho() {
+			scoped.principals[principal] = true
 		}
-		file(r.scoped, projects(rule.GetRepositories()), scoped)
+		addToIndex(r.byProject, projects(rule.GetRepositories()), scoped)
 	}
 	for _, protection := range p.GetProtections() {
-		file(r.protections, projects(protection.GetRepositories()), protection)
-		file(r.exempting, slices.Concat(protection.GetMove(), protection.GetDelete()), protection)
+		addToIndex(r.protections, projects(protection.GetRepositories()), protection)
+		addToIndex(r.exempting, slices.Concat(protection.GetMove(), protection.GetDelete()), protection)
 	}
 	r.compileTrusts()
 	return r
 }
 
-// file adds a value under each key.
-func file[T any](index map[string][]T, keys []string, value T) {
+// addToIndex appends value to the list of each key.
+func addToIndex[T any](index map[string][]T, keys []string, value T) {
 	for _, key := range keys {
 		index[key] = append(index[key], value)
 	}
 }
 
-// Policy is what was compiled. It must not be changed.
+// Policy returns the policy that was compiled. The caller must not modify it.
 func (r *Rules) Policy() *metav1.Policy { return r.policy }
 
-// OnlyInitial says whether the rule initial stands alone.
+// OnlyInitial reports whether the initial rule is the only rule.
 func (r *Rules) OnlyInitial() bool {
 	rules := r.policy.GetRules()
 	return len(rules) == 1 && rules[0].GetName() == InitialName
 }
 
-// Robot looks up the robot of a subject, retired or not; nil if it is none.
+// Robot returns the subject's robot, even if it is retired, or nil if there is none.
 func (r *Rules) Robot(subject string) *metav1.Robot {
 	name, ok := strings.CutPrefix(subject, KindRobot)
 	if !ok {
@@ -90,12 +91,12 @@ func (r *Rules) Robot(subject string) *metav1.Robot {
 	return r.robots[name]
 }
 
-// Protections are those that match a tag of a repository; for an empty tag, any tag.
+// Protections returns the protections that match a tag of a repository. If tag is empty, it returns those for any tag.
 func (r *Rules) Protections(repository, tag string) (out []*metav1.Protection) {
 	for _, key := range [...]string{Everything, project(repository)} {
 		for _, p := range r.protections[key] {
-			met := key != Everything && slices.Contains(p.GetRepositories(), Everything)
-			if !met && Covers(p.GetRepositories(), repository) && (tag == "" || Protects(p, tag)) {
+			seen := key != Everything && slices.Contains(p.GetRepositories(), Everything)
+			if !seen && Covers(p.GetRepositories(), repository) && (tag == "" || Protects(p, tag)) {
 				out = append(out, p)
 			}
 		}
@@ -113,8 +114,8 @@ func HasExceptions(p *metav1.Policy) bool {
 	return slices.ContainsFunc(p.GetProtections(), func(p *metav1.Protection) bool { return len(p.GetExceptTags()) > 0 })
 }
 
-// Owner are the patterns that somebody must administer to revoke or disable a subject. For users, and for robots that never
-// had rights, it is Everything.
+// Owner returns the patterns that a caller must administer to revoke or disable a subject. For users, and for robots that
+// never had permissions, that is Everything.
 func (r *Rules) Owner(subject string) []string {
 	if owner := r.Robot(subject).GetOwner(); len(owner) > 0 {
 		return owner
@@ -122,31 +123,31 @@ func (r *Rules) Owner(subject string) []string {
 	return []string{Everything}
 }
 
-// Reach are the patterns that somebody must administer to give a subject a secret, or to change it. Whoever has a robot's secret
-// can do what the robot can: so they are its Owner's, and all on which it has rights.
+// Reach returns the patterns that a caller must administer to change a subject or issue a secret for it. A robot's secret
+// confers all of its permissions, so these are the Owner patterns plus all patterns on which the subject has permissions.
 func (r *Rules) Reach(subject string) []string {
 	return sortedSet(append(r.granted(subject), r.Owner(subject)...))
 }
 
-// granted are the patterns of a subject's rules, and the owners of protections that exempt it.
+// granted returns the patterns of the subject's rules and the owners of the protections that exempt it.
 func (r *Rules) granted(subject string) (patterns []string) {
-	for _, who := range append([]string{subject}, r.groups[subject]...) {
-		for _, rule := range r.rules[who] {
+	for _, principal := range append([]string{subject}, r.groups[subject]...) {
+		for _, rule := range r.byPrincipal[principal] {
 			patterns = append(patterns, rule.GetRepositories()...)
 		}
-		for _, p := range r.exempting[who] {
+		for _, p := range r.exempting[principal] {
 			patterns = append(patterns, p.GetOwner()...)
 		}
 	}
 	return patterns
 }
 
-// Names says whether a rule, group or protection has a word of who.
+// Names reports whether any rule, group or protection refers to the principal.
 func (r *Rules) Names(subject string) bool {
-	return len(r.rules[subject])+len(r.groups[subject])+len(r.exempting[subject]) > 0
+	return len(r.byPrincipal[subject])+len(r.groups[subject])+len(r.exempting[subject]) > 0
 }
 
-// Admits says whether a robot may come from an address. The zero address is in no list.
+// Admits reports whether a robot may connect from address. The zero address matches no address range.
 func Admits(robot *metav1.Robot, address netip.Addr) bool {
 	return len(robot.GetFrom()) == 0 || slices.ContainsFunc(robot.GetFrom(), func(s string) bool {
 		p, err := parseRange(s)
@@ -154,7 +155,7 @@ func Admits(robot *metav1.Robot, address netip.Addr) bool {
 	})
 }
 
-// parseRange reads a CIDR range, or an address as the range that holds just it.
+// parseRange parses a CIDR range or a single address.
 func parseRange(s string) (netip.Prefix, error) {
 	if a, err := netip.ParseAddr(s); err == nil {
 		return a.Prefix(a.BitLen())

@@ -8,7 +8,8 @@ import (
 	"strings"
 )
 
-// A random secret is a prefix that says its kind, then 256 random bits and their CRC-32 in base32. Scanners find it by
+// A generated secret is a prefix for its kind, followed by 256 random bits and their CRC-32 in base32. Secret scanners
+// can match it with
 //
 //	pontoon(robot|token)[A-Z2-7]{58}
 const (
@@ -16,12 +17,12 @@ const (
 	personalPrefix = "pontoontoken"
 )
 
-// ExpiresSoon is how long before its end the expiry of a secret is announced, in nanoseconds: 14 days.
+// ExpiresSoon is how long before a secret expires that warnings begin, in nanoseconds (14 days).
 const ExpiresSoon int64 = 14 * 24 * 3600 * 1e9
 
 var secretEncoding = base32.StdEncoding.WithPadding(base32.NoPadding)
 
-// NewSecret spells random bytes as a secret of the subject, and answers what is kept of it.
+// NewSecret encodes random bytes as a secret for subject. It returns the secret and the hash to store.
 func NewSecret(subject string, random [32]byte) (secret string, sum [sha256.Size]byte) {
 	secret = personalPrefix
 	if strings.HasPrefix(subject, KindRobot) {
@@ -31,8 +32,8 @@ func NewSecret(subject string, random [32]byte) (secret string, sum [sha256.Size
 	return secret, sha256.Sum256([]byte(secret))
 }
 
-// ParseSecret answers KindRobot or KindUser, and what is kept of the secret. ok is false for any text that NewSecret does not
-// make, such as a password.
+// ParseSecret returns the kind of a secret, KindRobot or KindUser, and its hash. ok is false for any text that NewSecret
+// cannot produce, such as a password.
 func ParseSecret(secret string) (kind string, sum [sha256.Size]byte, ok bool) {
 	kind = KindRobot
 	rest, ok := strings.CutPrefix(secret, robotPrefix)
@@ -47,6 +48,6 @@ func ParseSecret(secret string) (kind string, sum [sha256.Size]byte, ok bool) {
 	if err != nil || len(raw) < 32 {
 		return "", sum, false
 	}
-	again, sum := NewSecret(kind, [32]byte(raw))
-	return kind, sum, again == secret
+	encoded, sum := NewSecret(kind, [32]byte(raw))
+	return kind, sum, encoded == secret
 }

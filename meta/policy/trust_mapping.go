@@ -13,16 +13,16 @@ import (
 )
 
 const (
-	// maxTrusts bounds the mappings of a robot, maxClaims the claims of one, and maxValues the patterns of a claim.
+	// These are the limits on trust mappings per robot, claims per mapping and patterns per claim.
 	maxTrusts = 100
 	maxClaims = 20
 	maxValues = 100
-	// maxValue is in bytes.
+	// maxValue is the maximum length of a claim pattern, in bytes.
 	maxValue = 1024
 )
 
-// MatchesClaims says whether a token has, for each claim that is wanted, a value that one of its patterns matches. * stands for
-// any characters. Wanting nothing matches nothing.
+// MatchesClaims reports whether, for every wanted claim, the token has a value that matches one of the claim's patterns.
+// In a pattern, * matches any characters. It returns false if wanted is empty.
 func MatchesClaims(wanted, has map[string][]string) bool {
 	for name, patterns := range wanted {
 		if !slices.ContainsFunc(has[name], func(value string) bool { return MatchesTag(patterns, value) }) {
@@ -32,15 +32,16 @@ func MatchesClaims(wanted, has map[string][]string) bool {
 	return len(wanted) > 0
 }
 
-// Trusted is one mapping of ID tokens to a robot. It must not be changed.
+// Trusted is a trust mapping, which maps ID tokens with certain claims to a robot. It must not be modified.
 type Trusted struct {
-	// ID follows from what the mapping says and from Since, a revision: logins by it end for good when it changes.
+	// ID is derived from the mapping's content and from Since, the policy revision that added it. Changing a mapping
+	// therefore permanently invalidates the logins that used it.
 	Subject, ID string
 	Since       uint64
 	Claims      map[string][]string
 }
 
-// ClaimsOf answers the patterns of a mapping by claim.
+// ClaimsOf returns a mapping's patterns, by claim name.
 func ClaimsOf(t *metav1.Trust) map[string][]string {
 	claims := make(map[string][]string, len(t.GetClaims()))
 	for _, c := range t.GetClaims() {
@@ -49,8 +50,8 @@ func ClaimsOf(t *metav1.Trust) map[string][]string {
 	return claims
 }
 
-// meaning is equal for mappings that say the same in another order.
-func meaning(t *metav1.Trust) string {
+// canonicalTrust returns a string that is equal for mappings that differ only in order.
+func canonicalTrust(t *metav1.Trust) string {
 	claims, words := ClaimsOf(t), []string{t.GetIssuer()}
 	for _, name := range slices.Sorted(maps.Keys(claims)) {
 		words = append(words, name, strings.Join(slices.Sorted(slices.Values(claims[name])), "\x01"))
@@ -58,27 +59,27 @@ func meaning(t *metav1.Trust) string {
 	return strings.Join(words, "\x00")
 }
 
-func trusted(robot string, t *metav1.Trust) Trusted {
-	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", robot, t.GetSince(), meaning(t)))
+func newTrusted(robot string, t *metav1.Trust) Trusted {
+	sum := sha256.Sum256(fmt.Appendf(nil, "%s %d %s", robot, t.GetSince(), canonicalTrust(t)))
 	return Trusted{KindRobot + robot, hex.EncodeToString(sum[:8]), t.GetSince(), ClaimsOf(t)}
 }
 
-// dated copies the mappings that a robot is given, each with its revision.
-func (e editor) dated(robot string, given []*metav1.Trust) (out []*metav1.Trust) {
+// trustsWithRevision copies a robot's new mappings and sets Since. Unchanged mappings keep their revision.
+func (e editor) trustsWithRevision(robot string, given []*metav1.Trust) (out []*metav1.Trust) {
 	since := map[string]uint64{}
 	for _, t := range e.rules.robots[robot].GetTrust() {
-		since[meaning(t)] = t.GetSince()
+		since[canonicalTrust(t)] = t.GetSince()
 	}
 	for _, t := range given {
-		out = append(out, &metav1.Trust{Issuer: t.GetIssuer(), Claims: t.GetClaims(), Since: cmp.Or(since[meaning(t)], e.next.GetRevision()+1)})
+		out = append(out, &metav1.Trust{Issuer: t.GetIssuer(), Claims: t.GetClaims(), Since: cmp.Or(since[canonicalTrust(t)], e.next.GetRevision()+1)})
 	}
 	return out
 }
 
-// Mappings are all for an issuer, in the order of their robots. They must not be changed.
+// Mappings returns all mappings for an issuer, ordered by robot. The caller must not modify them.
 func (r *Rules) Mappings(issuer string) []Trusted { return r.byIssuer[issuer] }
 
-// Mapped answers the mappings that name an ID token, in the order of their robots.
+// Mapped returns the mappings that match an ID token, ordered by robot.
 func (r *Rules) Mapped(issuer string, claims map[string][]string) (out []Trusted) {
 	for _, t := range r.byIssuer[issuer] {
 		if MatchesClaims(t.Claims, claims) {
@@ -88,22 +89,22 @@ func (r *Rules) Mapped(issuer string, claims map[string][]string) (out []Trusted
 	return out
 }
 
-// Trust looks up a mapping of a robot that is not retired; nil if it has none of that id.
+// Trust returns the mapping of an active robot with the given ID, or nil if there is none.
 func (r *Rules) Trust(subject, id string) *metav1.Trust { return r.trusts[[2]string{subject, id}] }
 
 func (r *Rules) compileTrusts() {
 	r.byIssuer, r.trusts = map[string][]Trusted{}, map[[2]string]*metav1.Trust{}
 	for _, robot := range r.policy.GetRobots() {
 		for _, t := range robot.GetTrust() {
-			if one := trusted(robot.GetName(), t); !robot.GetRetired() {
-				r.byIssuer[t.GetIssuer()] = append(r.byIssuer[t.GetIssuer()], one)
-				r.trusts[[2]string{one.Subject, one.ID}] = t
+			if mapping := newTrusted(robot.GetName(), t); !robot.GetRetired() {
+				r.byIssuer[t.GetIssuer()] = append(r.byIssuer[t.GetIssuer()], mapping)
+				r.trusts[[2]string{mapping.Subject, mapping.ID}] = t
 			}
 		}
 	}
 }
 
-// CheckSource refuses what cannot be the name of an issuer, or of another way to log in.
+// CheckSource returns an error if name is not a valid name for an issuer or another identity provider.
 func CheckSource(name string) error {
 	if !robotName.MatchString(name) {
 		return fmt.Errorf("got %.80q, expected the name of an entry of auth.oidc: lowercase letters and digits, with . _ or - between them", name)
@@ -132,14 +133,15 @@ func checkTrusts(trusts []*metav1.Trust) error {
 }
 
 func checkValues(values []string) error {
-	unfit := func(v string) bool { return v == "" || len(v) > maxValue || !text.MatchString(v) }
-	if len(values) == 0 || len(values) > maxValues || slices.ContainsFunc(values, unfit) {
+	invalid := func(v string) bool { return v == "" || len(v) > maxValue || !printableText.MatchString(v) }
+	if len(values) == 0 || len(values) > maxValues || slices.ContainsFunc(values, invalid) {
 		return fmt.Errorf("expected 1 to %d values, each a line of 1 to %d bytes", maxValues, maxValue)
 	}
 	return nil
 }
 
-// NamesElsewhere says whether a policy has a mapping, or names a way to log in other than the htpasswd file.
+// NamesElsewhere reports whether a policy uses an external identity provider: it has a trust mapping, or refers to a
+// login source other than the htpasswd file.
 func NamesElsewhere(p *metav1.Policy) bool {
 	names := func(words []string) bool {
 		return slices.ContainsFunc(words, func(who string) bool { return who != Htpasswd && strings.HasPrefix(who, KindLogin) })

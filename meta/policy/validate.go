@@ -13,7 +13,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The sections of a policy, as files and ApplyPolicy call them.
+// The names of a policy's sections, as used in policy files and in ApplyPolicy.
 const (
 	SectionGroups  = "groups"
 	SectionRules   = "rules"
@@ -22,29 +22,30 @@ const (
 )
 
 const (
-	// MaxPolicy bounds an encoded policy, in bytes: some 8,000 rules with a robot each.
+	// MaxPolicy is the maximum size of an encoded policy in bytes. It allows about 8,000 rules with one robot each.
 	MaxPolicy = 1 << 20
-	// maxPatterns bounds each list of patterns or ranges: requests walk them.
+	// maxPatterns limits each list of patterns or address ranges, because requests scan these lists.
 	maxPatterns = 1000
-	// Writes of the whole cluster wait while a change is applied, and an admin of one project can send one. So the factors of
-	// its cost are bounded: the patterns by which somebody administers one project or a secret is limited, those of all
-	// robots together, and those of the rules and of the protections of one project.
-	maxGranting     = 10_000
-	maxProtecting   = 1000
-	maxAdministered = 200
-	maxReach        = 500_000
+	// Applying a change blocks all writes in the cluster, and any project admin can submit one, so its cost is limited.
+	// These are the limits on the number of patterns: in one project's rules, in one project's protections, in one
+	// admin's grants for a project or one secret's limit, and for all robots together.
+	maxRulePatterns       = 10_000
+	maxProtectionPatterns = 1000
+	maxAdministered       = 200
+	maxReach              = 500_000
 )
 
 var (
-	// robotName has only what survives shells, URLs and Basic authentication.
+	// robotName allows only characters that are safe in shells, URLs and Basic authentication.
 	robotName = regexp.MustCompile(`^[a-z0-9][a-z0-9._-]{0,127}$`)
-	// text has no control character, by a list that no release of Unicode changes.
-	text = regexp.MustCompile(`^[^\x00-\x1f\x7f-\x{9f}\x{fffd}]*$`)
+	// printableText rejects control characters. It uses explicit ranges so that it does not depend on the Unicode
+	// version.
+	printableText = regexp.MustCompile(`^[^\x00-\x1f\x7f-\x{9f}\x{fffd}]*$`)
 )
 
-// InvalidError is an entry of a policy that cannot stand.
+// InvalidError describes an invalid entry of a policy.
 type InvalidError struct {
-	// Section and Name say which entry; Index is its place in the list that Check was given, else -1.
+	// Section and Name identify the entry. Index is its position in the list that was passed to Check, or -1.
 	Section, Name string
 	Index         int
 	Err           error
@@ -52,16 +53,17 @@ type InvalidError struct {
 
 func (e *InvalidError) Error() string { return fmt.Sprintf("%s: %.80q: %v", e.Section, e.Name, e.Err) }
 
-// Check answers the first fault of each entry that has one. What entries say of each other is judged by Rights.Apply.
+// Check validates each entry on its own and returns the first error of every invalid entry. Rights.Apply validates
+// references between entries.
 func Check(p *metav1.Policy) []*InvalidError {
 	return slices.Concat(
-		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error { return each("members", g.GetMembers(), CheckSubject) }),
+		checkSection(SectionGroups, p.GetGroups(), func(g *metav1.Group) error { return checkEach("members", g.GetMembers(), CheckSubject) }),
 		checkSection(SectionRules, p.GetRules(), checkRule),
 		checkSection(SectionProtect, p.GetProtections(), checkProtection),
 		checkSection(SectionRobots, p.GetRobots(), checkRobot))
 }
 
-func checkSection[T entry](section string, entries []T, check func(T) error) (faults []*InvalidError) {
+func checkSection[T entry](section string, entries []T, check func(T) error) (errs []*InvalidError) {
 	seen := map[string]bool{}
 	for i, e := range entries {
 		err := cmp.Or(checkName(e.GetName()), check(e))
@@ -70,10 +72,10 @@ func checkSection[T entry](section string, entries []T, check func(T) error) (fa
 		}
 		seen[e.GetName()] = true
 		if err != nil {
-			faults = append(faults, &InvalidError{section, e.GetName(), i, err})
+			errs = append(errs, &InvalidError{section, e.GetName(), i, err})
 		}
 	}
-	return faults
+	return errs
 }
 
 func checkRule(r *metav1.Rule) error {
@@ -83,7 +85,7 @@ func checkRule(r *metav1.Rule) error {
 	if len(r.GetWho()) == 0 || slices.Contains(r.GetWho(), Nobody) {
 		return errors.New("who: the rule matches nobody; name somebody, or remove the rule")
 	}
-	err := cmp.Or(each("who", r.GetWho(), checkWho), checkGrant(r.GetRole(), r.GetRepositories()))
+	err := cmp.Or(checkEach("who", r.GetWho(), checkPrincipal), checkGrant(r.GetRole(), r.GetRepositories()))
 	switch {
 	case err != nil:
 		return err
@@ -94,10 +96,11 @@ func checkRule(r *metav1.Rule) error {
 	case !RoleHas(r.GetRole(), Push) || RoleHas(r.GetRole(), Administer):
 		return fmt.Errorf("tags: applies only to pushes and deletions by a developer or maintainer, not to the role %s", r.GetRole())
 	}
-	return patterns("tags", r.GetTags(), CheckTagPattern)
+	return checkPatternList("tags", r.GetTags(), CheckTagPattern)
 }
 
-// CheckLimit refuses a role that does not exist, and patterns that are missing, too many or match nothing.
+// CheckLimit validates the limit of a secret. It rejects an unknown role, an empty or overlong pattern list, and invalid
+// patterns.
 func CheckLimit(l *metav1.Limit) error {
 	if n := len(l.GetRepositories()); n > maxAdministered {
 		return fmt.Errorf("repositories: got %d, expected 1 to %d", n, maxAdministered)
@@ -111,9 +114,9 @@ func checkGrant(role string, repositories []string) error {
 		names = append(names, r.Name)
 	}
 	if !slices.Contains(names, role) {
-		return fmt.Errorf("role: got %.80q, expected one of %s", role, some(names))
+		return fmt.Errorf("role: got %.80q, expected one of %s", role, joinFirst(names))
 	}
-	return patterns("repositories", repositories, CheckPattern)
+	return checkPatternList("repositories", repositories, CheckPattern)
 }
 
 func checkProtection(p *metav1.Protection) error {
@@ -124,13 +127,13 @@ func checkProtection(p *metav1.Protection) error {
 		if slices.Equal(who, []string{Nobody}) {
 			return nil
 		}
-		return each(field, who, checkWho)
+		return checkEach(field, who, checkPrincipal)
 	}
 	var exceptions error
 	if len(p.GetExceptTags()) > 0 {
-		exceptions = patterns("except_tags", p.GetExceptTags(), CheckTagPattern)
+		exceptions = checkPatternList("except_tags", p.GetExceptTags(), CheckTagPattern)
 	}
-	return cmp.Or(patterns("repositories", p.GetRepositories(), CheckPattern), patterns("tags", p.GetTags(), CheckTagPattern), exceptions,
+	return cmp.Or(checkPatternList("repositories", p.GetRepositories(), CheckPattern), checkPatternList("tags", p.GetTags(), CheckTagPattern), exceptions,
 		exempt("move", p.GetMove()), exempt("delete", p.GetDelete()))
 }
 
@@ -138,7 +141,7 @@ func checkRobot(r *metav1.Robot) error {
 	if err := cmp.Or(CheckSubject(KindRobot+r.GetName()), CheckDescription(r.GetDescription()), checkTrusts(r.GetTrust())); err != nil || len(r.GetFrom()) == 0 {
 		return err
 	}
-	return patterns("from", r.GetFrom(), func(s string) error {
+	return checkPatternList("from", r.GetFrom(), func(s string) error {
 		if p, err := parseRange(s); err != nil || p.Addr().Is4In6() {
 			return fmt.Errorf("got %.80q, expected an address or a range such as 192.0.2.0/24", s)
 		}
@@ -146,15 +149,15 @@ func checkRobot(r *metav1.Robot) error {
 	})
 }
 
-// CheckDescription refuses what is not one short line of text.
+// CheckDescription returns an error unless s is a single short line of text.
 func CheckDescription(s string) error {
-	if len(s) > maxName || !text.MatchString(s) {
+	if len(s) > maxName || !printableText.MatchString(s) {
 		return fmt.Errorf("description: expected one line of at most %d bytes", maxName)
 	}
 	return nil
 }
 
-// CheckSubject refuses what is neither user:NAME nor robot:NAME.
+// CheckSubject returns an error unless subject has the form user:NAME or robot:NAME.
 func CheckSubject(subject string) error {
 	if name, ok := strings.CutPrefix(subject, KindUser); ok && !strings.Contains(name, ":") {
 		return checkName(name)
@@ -169,37 +172,37 @@ func CheckSubject(subject string) error {
 	return nil
 }
 
-func checkWho(who string) error {
-	switch name, isGroup := strings.CutPrefix(who, KindGroup); {
-	case who == Everybody, who == Anonymous:
+func checkPrincipal(principal string) error {
+	switch name, isGroup := strings.CutPrefix(principal, KindGroup); {
+	case principal == Everybody, principal == Anonymous:
 		return nil
-	case strings.HasPrefix(who, KindLogin):
-		return CheckSource(who[len(KindLogin):])
+	case strings.HasPrefix(principal, KindLogin):
+		return CheckSource(principal[len(KindLogin):])
 	case isGroup:
 		return checkName(name)
-	case strings.HasPrefix(who, KindUser), strings.HasPrefix(who, KindRobot):
-		return CheckSubject(who)
-	case who == Nobody:
+	case strings.HasPrefix(principal, KindUser), strings.HasPrefix(principal, KindRobot):
+		return CheckSubject(principal)
+	case principal == Nobody:
 		return errors.New("nobody cannot be combined with other subjects")
 	}
-	return fmt.Errorf("got %.80q, expected user:NAME, robot:NAME, group:NAME, everybody or anonymous", who)
+	return fmt.Errorf("got %.80q, expected user:NAME, robot:NAME, group:NAME, everybody or anonymous", principal)
 }
 
 func checkName(name string) error {
-	if name == "" || len(name) > maxName || !text.MatchString(name) || strings.Trim(name, " \u00a0") != name {
+	if name == "" || len(name) > maxName || !printableText.MatchString(name) || strings.Trim(name, " \u00a0") != name {
 		return fmt.Errorf("name: got %.80q, expected 1 to %d bytes without control characters or spaces around them", name, maxName)
 	}
 	return nil
 }
 
-func patterns(field string, list []string, check func(string) error) error {
+func checkPatternList(field string, list []string, check func(string) error) error {
 	if len(list) == 0 || len(list) > maxPatterns {
 		return fmt.Errorf("%s: got %d, expected 1 to %d", field, len(list), maxPatterns)
 	}
-	return each(field, list, check)
+	return checkEach(field, list, check)
 }
 
-func each(field string, list []string, check func(string) error) error {
+func checkEach(field string, list []string, check func(string) error) error {
 	for _, s := range list {
 		if err := check(s); err != nil {
 			return fmt.Errorf("%s: %w", field, err)
