@@ -49,9 +49,9 @@ func (o ranking) alternative(t *Tag) (int64, bool) {
 	return o(&other)
 }
 
-// first returns a test for the n tags or images of the highest rank in each artifact type. Ties are all kept. A restored tag takes
-// no place, or undoing a run would displace the tags that the run had kept.
-func first(tags []*Tag, n int, images bool, by ranking) func(*Tag) bool {
+// topN returns a test for the n tags or images of the highest rank in each artifact type. Ties are all kept. A restored
+// tag takes no place, or undoing a run would displace the tags that the run had kept.
+func topN(tags []*Tag, n int, images bool, by ranking) func(*Tag) bool {
 	ranks, best := map[string][]int64{}, map[[2]string]int64{}
 	for _, t := range tags {
 		switch rank, counts := by(t); {

@@ -14,37 +14,39 @@ import (
 )
 
 const (
-	// MaxPolicy bounds a policy, in bytes when it is encoded.
+	// MaxPolicy is the maximum size of an encoded policy, in bytes.
 	MaxPolicy = 512 << 10
-	// maxDelegated bounds the rules of an admin of less than all, who shares the policy with others.
+	// maxDelegated limits the size of the rules submitted by a project admin, because all projects share the policy.
 	maxDelegated = 32 << 10
 	maxPatterns  = 100
 	maxName      = 100
 )
 
-// ApproveAbove is how many percent of a project's tags a scheduled run may remove.
+// ApproveAbove returns the percentage of a project's tags that a scheduled run may remove without approval. The default
+// is 10.
 func ApproveAbove(p *metav1.RetentionPolicy) int64 { return int64(cmp.Or(p.GetApproveAbove(), 10)) }
 
-// Replace answers the policy in which the rules that the caller administers are those given. Only an admin of all
-// repositories sets the rest. The error is a *policy.DeniedError, or says what is malformed. The schedule is not parsed.
+// Replace returns the policy that results from replacing the rules that the caller administers with the given rules. Only
+// an admin of all repositories may change the schedule and the approval limit. The error is a *policy.DeniedError or a
+// validation error. The schedule is not parsed.
 //
-// The replicated state is changed by this answer, so giving another one needs a new command version.
-func Replace(now, given *metav1.RetentionPolicy, rights policy.Rights) (*metav1.RetentionPolicy, error) {
-	next, most := &metav1.RetentionPolicy{Schedule: given.GetSchedule(), ApproveAbove: given.GetApproveAbove()}, MaxPolicy
+// The replicated state depends on the result, so changing it requires a new command version.
+func Replace(current, given *metav1.RetentionPolicy, rights policy.Rights) (*metav1.RetentionPolicy, error) {
+	next, limit := &metav1.RetentionPolicy{Schedule: given.GetSchedule(), ApproveAbove: given.GetApproveAbove()}, MaxPolicy
 	if !rights.Allows(policy.Administer, policy.Everything) {
-		if next.Schedule != "" && next.Schedule != now.GetSchedule() || next.ApproveAbove != 0 && ApproveAbove(next) != ApproveAbove(now) {
+		if next.Schedule != "" && next.Schedule != current.GetSchedule() || next.ApproveAbove != 0 && ApproveAbove(next) != ApproveAbove(current) {
 			return nil, &policy.DeniedError{Message: "all projects share one schedule and its limit, and only an admin of ** can change them"}
 		}
-		next.Schedule, next.ApproveAbove, most = now.GetSchedule(), now.GetApproveAbove(), maxDelegated
+		next.Schedule, next.ApproveAbove, limit = current.GetSchedule(), current.GetApproveAbove(), maxDelegated
 	}
-	if n := proto.Size(given); n > most {
-		return nil, fmt.Errorf("the rules have %d bytes, at most %d are accepted", n, most)
+	if n := proto.Size(given); n > limit {
+		return nil, fmt.Errorf("the rules have %d bytes, at most %d are accepted", n, limit)
 	}
 	if n := next.GetApproveAbove(); n < 0 || n > 100 {
 		return nil, fmt.Errorf("the limit of a scheduled run: got %d %%, expected 1 to 100", n)
 	}
 	others := map[string]*metav1.RetentionRule{}
-	for _, r := range now.GetRules() {
+	for _, r := range current.GetRules() {
 		if !rights.Allows(policy.Administer, r.GetRepositories()...) {
 			next.Rules, others[r.GetName()] = append(next.Rules, r), r
 		}
@@ -55,15 +57,15 @@ func Replace(now, given *metav1.RetentionPolicy, rights policy.Rights) (*metav1.
 		}
 		if rights.Allows(policy.Administer, r.GetRepositories()...) {
 			next.Rules = append(next.Rules, r)
-		} else if !proto.Equal(r, others[r.GetName()]) { // who only reviews a rule may hand it back as it is
+		} else if !proto.Equal(r, others[r.GetName()]) { // a rule that the caller can only read may be resubmitted unchanged
 			return nil, &policy.DeniedError{Message: fmt.Sprintf("rule %s: %s is not admin of all of its repositories", r.GetName(), rights.Subject())}
 		}
 	}
-	return next, order(next)
+	return next, sortAndCheck(next)
 }
 
-// order sorts the rules, and checks what holds for all of them together.
-func order(p *metav1.RetentionPolicy) error {
+// sortAndCheck sorts the rules by name, and checks for duplicate names and the total size.
+func sortAndCheck(p *metav1.RetentionPolicy) error {
 	slices.SortFunc(p.Rules, func(a, b *metav1.RetentionRule) int { return cmp.Compare(a.GetName(), b.GetName()) })
 	for i, r := range p.GetRules() {
 		if i > 0 && r.GetName() == p.Rules[i-1].GetName() {
@@ -76,7 +78,7 @@ func order(p *metav1.RetentionPolicy) error {
 	return nil
 }
 
-// Check says what is malformed in a rule.
+// Check validates a rule.
 func Check(r *metav1.RetentionRule) error {
 	numbers := []int64{int64(r.GetKeepNewest()), int64(r.GetKeepLastPulled()), r.GetKeepPushed(), r.GetKeepPulled(), r.GetDeleteAfter(), r.GetDeleteReplaced()}
 	repositories, tags := slices.Concat(r.GetRepositories(), r.GetExceptRepositories()), slices.Concat(r.GetTags(), r.GetExceptTags())
