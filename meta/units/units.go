@@ -18,7 +18,7 @@ const (
 	Day          = 24 * Hour
 )
 
-// Bytes writes a size such as 1.5 GiB.
+// Bytes formats a size, such as 1.5 GiB.
 func Bytes(n int64) string {
 	if n < 1024 {
 		return fmt.Sprintf("%d B", n)
@@ -32,8 +32,8 @@ func Bytes(n int64) string {
 
 var sizeWithUnit = regexp.MustCompile(`^\+?(\d+(\.\d+)?) *(?:B?|([KMGTP])(IB?|B)) *$`)
 
-// ParseBytes reads a size such as 4096, 64MiB, 2Gi or 1.5TB, in either case, and rounds it down. It refuses 5G, which has two
-// meanings, and what is more than nothing and less than a byte.
+// ParseBytes parses a case-insensitive size such as 4096, 64MiB, 2Gi or 1.5TB, and rounds it down. It rejects ambiguous
+// units, as in 5G, and nonzero sizes of less than one byte.
 func ParseBytes(text string) (n int64, ok bool) {
 	m := sizeWithUnit.FindStringSubmatch(strings.ToUpper(text))
 	if m == nil || m[2] != "" && m[3] == "" {
@@ -54,7 +54,7 @@ func ParseBytes(text string) (n int64, ok bool) {
 	return whole.Int64(), whole.IsInt64() && whole.Sign() == size.Sign()
 }
 
-// Duration writes nanoseconds by their two largest units, such as 7d or 1h30m.
+// Duration formats nanoseconds using the two largest units, such as 7d or 1h30m.
 func Duration(n int64) string {
 	sizes := [...]int64{Day, Hour, Minute, Second}
 	for i, size := range sizes[:3] {
@@ -69,16 +69,17 @@ func Duration(n int64) string {
 	return fmt.Sprintf("%ds", n/Second)
 }
 
-// Time writes Unix nanoseconds from 1970 on, such as 2027-01-04 08:30:00 UTC. Package time has a clock, so it stays out of meta.
+// Time formats non-negative Unix nanoseconds, such as 2027-01-04 08:30:00 UTC. It avoids package time, which
+// deterministic packages must not import because it gives access to the clock.
 func Time(n int64) string {
 	year, month, day := 1970, 1, n/Day
-	for ; day >= daysOf(year, month); year, month = year+month/12, month%12+1 {
-		day -= daysOf(year, month)
+	for ; day >= daysInMonth(year, month); year, month = year+month/12, month%12+1 {
+		day -= daysInMonth(year, month)
 	}
 	return fmt.Sprintf("%d-%02d-%02d %02d:%02d:%02d UTC", year, month, day+1, n%Day/Hour, n%Hour/Minute, n%Minute/Second)
 }
 
-func daysOf(year, month int) int64 {
+func daysInMonth(year, month int) int64 {
 	if month == 2 && year%4 == 0 && (year%100 != 0 || year%400 == 0) {
 		return 29
 	}
