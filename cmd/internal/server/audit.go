@@ -6,6 +6,7 @@ import (
 
 	"google.golang.org/grpc"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 )
@@ -17,6 +18,7 @@ func (r *registry) openAudit(context.Context) error {
 		return err
 	}
 	c.NodeID, c.Ledger, c.Ending = r.node.ID(), r.ledger, r.node.Ending()
+	c.AdminActions = admin.AuditActions()
 	c.Archive, c.Owns = r.backup.archive, r.gc.checkOwner // names are unique per node, so conditional writes are not needed
 	host := r.node.Transport()
 	if host != nil {
