@@ -43,7 +43,8 @@ var (
 	PeerZot = PeerProgram("PEER_ZOT")
 )
 
-// moduleRoot returns the closest ancestor of the working directory that contains cmd/pontoon.
+// moduleRoot returns the closest ancestor of the working directory that contains cmd/pontoon. Outside the
+// module, where the benchmarks run their own binary as a file server, it returns ".".
 var moduleRoot = sync.OnceValue(func() string {
 	dir, err := os.Getwd()
 	for ; err == nil && dir != "/"; dir = filepath.Dir(dir) {
@@ -51,7 +52,7 @@ var moduleRoot = sync.OnceValue(func() string {
 			return dir
 		}
 	}
-	panic("these tests must run in a directory inside the Pontoon module")
+	return "."
 })
 
 // RepoPath returns the absolute path of a file that is named relative to the module root. It returns an absolute path
