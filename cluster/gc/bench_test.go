@@ -191,30 +191,30 @@ func BenchmarkMark(b *testing.B) {
 			writes, before := load.take()
 			b.ResetTimer()
 			for b.Loop() {
-				s, err := c.begin(b.Context(), metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE)
+				s, err := c.beginCycle(b.Context(), metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE)
 				if err != nil {
 					b.Fatal(err)
 				}
-				t := &turn{Collector: c, row: s.collection.GetRunning()}
-				t.clear()
+				t := &cycleRun{Collector: c, row: s.collection.GetRunning()}
+				t.resetCheckpoint()
 				load.take()
 				began := time.Now()
-				if err := t.next(b.Context(), metav1.CyclePhase_CYCLE_PHASE_MARK); err != nil {
+				if err := t.enterPhase(b.Context(), metav1.CyclePhase_CYCLE_PHASE_MARK); err != nil {
 					b.Fatal(err)
 				}
-				if err := t.mark(b.Context()); err != nil {
+				if err := t.runMark(b.Context()); err != nil {
 					b.Fatal(err)
 				}
 				took := time.Since(began)
 				during, p99 := load.take()
-				if s, err = c.situation(b.Context()); err != nil {
+				if s, err = c.readState(b.Context()); err != nil {
 					b.Fatal(err)
 				}
 				b.Logf("marked %v in %v; p99 of writes %v before (%.0f/s), %v during (%.0f/s)", s.collection.GetRunning().GetCount(), took,
 					before, float64(writes)/3, p99, float64(during)/took.Seconds())
 				b.ReportMetric(took.Seconds(), "s/mark")
 				b.ReportMetric(float64(p99)/float64(before), "p99ratio")
-				if err := t.end(b.Context()); err != nil {
+				if err := t.finish(b.Context()); err != nil {
 					b.Fatal(err)
 				}
 			}

@@ -16,39 +16,42 @@ import (
 )
 
 const (
-	// ledgerTime bounds one view or proposal, storeTime one call of the store.
-	ledgerTime = 30 * time.Second
-	storeTime  = 2 * time.Minute
-	// backoffMost is the longest wait after passes that failed in a row.
-	backoffMost = 30 * time.Second
+	// ledgerTimeout limits one view or proposal, and storeTimeout limits one call to the store.
+	ledgerTimeout = 30 * time.Second
+	storeTimeout  = 2 * time.Minute
+	// maxBackoff is the longest wait after consecutive failures.
+	maxBackoff = 30 * time.Second
 )
 
-// sizes bound what one step does; tests make them small.
-type sizes struct {
-	// page is how many keys are listed, judged and deleted at a time: S3's bound on a batch.
+// stepLimits limits the work of one step. Tests use small values.
+type stepLimits struct {
+	// page is the number of keys that are listed, checked and deleted at a time. The default is the batch limit of S3.
 	page int
-	// visit bounds the rows that one view of a marking phase looks at; find those that one command takes, and forget the
-	// keys that one forgets: pushes wait while it is applied.
-	visit, find, forget int
-	// glance is how many of those rows are looked at without a rest, and rests how many times as long the rest is; 0: there is none.
-	// With longer rests the mark of a million blobs would take more than ten seconds.
-	glance, rests int
-	// record is how often a phase that changes nothing records how far it is: so much is done again after a crash.
-	record time.Duration
+	// rowsPerView limits the rows that one view of the untagged or mark phase reads. rowsPerCommand limits the manifests
+	// or blobs in one command, and keysPerForget the keys in one ForgetKeys command, because pushes wait while a command
+	// is applied.
+	rowsPerView, rowsPerCommand, keysPerForget int
+	// rowsPerBurst is the number of rows that a scan reads without pausing. pauseFactor is the length of the pause as a
+	// multiple of the burst's duration; 0 disables pauses. With longer pauses, marking a million blobs would take more
+	// than ten seconds.
+	rowsPerBurst, pauseFactor int
+	// checkpointInterval is how often a phase that changes nothing saves its cursor, and so how much work a crash
+	// repeats.
+	checkpointInterval time.Duration
 }
 
-// Collector collects garbage. Safe for concurrent use, but Run may run only once at a time on a node.
+// Collector collects garbage. It is safe for concurrent use, but only one call of Run may be active on a node.
 type Collector struct {
 	cfg      Config
 	schedule *schedule.Schedule
-	sizes    sizes
-	// deletes is the budget of keys that are deleted.
-	deletes *rate.Limiter
-	// adopted: the store of cfg is an adopted one; see in.
-	adopted bool
+	limits   stepLimits
+	// deleteLimiter enforces Config.DeletesPerSecond.
+	deleteLimiter *rate.Limiter
+	// imported is true if cfg.Store is an imported store. See forImportedStore.
+	imported bool
 }
 
-// New answers a Collector; it starts nothing.
+// New validates cfg and returns a Collector. It starts no goroutines.
 func New(cfg Config) (*Collector, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -60,30 +63,31 @@ func New(cfg Config) (*Collector, error) {
 	}
 	return &Collector{
 		cfg: cfg, schedule: schedule,
-		sizes:   sizes{page: 1000, visit: 25_000, find: 10, forget: 100, glance: 500, rests: 3, record: time.Second},
-		deletes: rate.NewLimiter(rate.Limit(cfg.DeletesPerSecond), cfg.DeletesPerSecond),
+		limits:        stepLimits{page: 1000, rowsPerView: 25_000, rowsPerCommand: 10, keysPerForget: 100, rowsPerBurst: 500, pauseFactor: 3, checkpointInterval: time.Second},
+		deleteLimiter: rate.NewLimiter(rate.Limit(cfg.DeletesPerSecond), cfg.DeletesPerSecond),
 	}, nil
 }
 
-// batch is how many keys are deleted in one call, or blobs condemned by one command: no more than the budget has in a second.
-func (c *Collector) batch() int { return min(c.sizes.page, c.cfg.DeletesPerSecond) }
+// batchSize returns the maximum number of keys in one delete, or of blobs in one command. It never exceeds one second of
+// the rate limit.
+func (c *Collector) batchSize() int { return min(c.limits.page, c.cfg.DeletesPerSecond) }
 
-// Run is the leader's duty: it goes on with the cycle that runs, begins those that are asked for or due, and ends with
-// ctx. What fails is tried again, less and less often.
+// Run resumes the running cycle and starts cycles that are requested or scheduled, until ctx is canceled. It is meant to
+// run on the leader. Failures are retried with backoff.
 func (c *Collector) Run(ctx context.Context) error {
 	defer c.cfg.Watcher.Running(metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED)
 	wait := c.cfg.Poll
 	for {
-		err := c.pass(ctx)
+		err := c.runOnce(ctx)
 		switch {
 		case ctx.Err() != nil:
 			return nil
 		case meta.KindOf(err) == metav1.Kind_KIND_CONFLICT:
-			// Another collector was first, such as that of a leader who does not know yet that it is none.
+			// Another collector advanced the cycle first, for example on a deposed leader that is still running.
 			c.cfg.Log.Info("garbage collection: another node advanced the cycle; reloading it", "error", err)
 			wait = c.cfg.Poll
 		case err != nil:
-			wait = job.Backoff{Initial: c.cfg.Poll, Max: backoffMost}.Next(wait)
+			wait = job.Backoff{Initial: c.cfg.Poll, Max: maxBackoff}.Next(wait)
 			c.cfg.Log.Warn("garbage collection was interrupted; it will resume where it stopped", "after", wait, "error", err)
 		default:
 			wait = c.cfg.Poll
@@ -94,17 +98,17 @@ func (c *Collector) Run(ctx context.Context) error {
 	}
 }
 
-// pass looks once, and works on a cycle to its end if there is one.
-func (c *Collector) pass(ctx context.Context) error {
-	if c.idle(ctx) {
+// runOnce checks whether a cycle is running or due and, if so, runs it to its end.
+func (c *Collector) runOnce(ctx context.Context) error {
+	if c.isIdle(ctx) {
 		return nil
 	}
-	s, err := c.situation(ctx)
+	s, err := c.readState(ctx)
 	if err != nil {
 		return err
 	}
-	if s.version < neededVersion {
-		return nil // some member still runs an older release
+	if s.version < minClusterVersion {
+		return nil // A member still runs an older release.
 	}
 	if s.linking {
 		if err := c.link(ctx); err != nil {
@@ -112,45 +116,45 @@ func (c *Collector) pass(ctx context.Context) error {
 		}
 	}
 	if s.collection.GetRunning() == nil {
-		trigger := c.due(s)
+		trigger := c.dueTrigger(s)
 		if trigger == metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED {
 			return nil
 		}
-		if s, err = c.begin(ctx, trigger); err != nil {
+		if s, err = c.beginCycle(ctx, trigger); err != nil {
 			return err
 		}
 	}
 	run := s.collection.GetRunning()
 	if run == nil {
-		return nil // it ended meanwhile: another collector was quick
+		return nil // Another collector has already finished the cycle.
 	}
 	defer c.cfg.Watcher.Running(metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED)
-	return (&turn{Collector: c, row: run, troubled: run.GetTrouble() != ""}).run(ctx)
+	return (&cycleRun{Collector: c, row: run, troubled: run.GetTrouble() != ""}).run(ctx)
 }
 
-// idle says whether there was nothing to do a moment ago, which costs the cluster no question.
-func (c *Collector) idle(ctx context.Context) bool {
-	s, err := c.situationAs(ctx, meta.Read{Recent: true})
-	return err == nil && !s.linking && s.collection.GetRunning() == nil && c.due(s) == metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED
+// isIdle reports whether recent state shows no work. Unlike a linearizable read, it does not contact other nodes.
+func (c *Collector) isIdle(ctx context.Context) bool {
+	s, err := c.readStateWith(ctx, meta.Read{Recent: true})
+	return err == nil && !s.linking && s.collection.GetRunning() == nil && c.dueTrigger(s) == metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED
 }
 
-func (c *Collector) begin(ctx context.Context, trigger metav1.CycleTrigger) (situation, error) {
+func (c *Collector) beginCycle(ctx context.Context, trigger metav1.CycleTrigger) (gcState, error) {
 	_, err := c.propose(ctx, &metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: &metav1.BeginCycle{
 		Trigger: trigger, Untagged: c.cfg.Untagged,
 	}}})
 	if err != nil {
-		return situation{}, fmt.Errorf("begin a cycle: %w", err)
+		return gcState{}, fmt.Errorf("begin a cycle: %w", err)
 	}
-	return c.situation(ctx)
+	return c.readState(ctx)
 }
 
-func (c *Collector) situation(ctx context.Context) (situation, error) {
-	return c.situationAs(ctx, meta.Read{})
+func (c *Collector) readState(ctx context.Context) (gcState, error) {
+	return c.readStateWith(ctx, meta.Read{})
 }
 
-func (c *Collector) situationAs(ctx context.Context, read meta.Read) (s situation, err error) {
+func (c *Collector) readStateWith(ctx context.Context, read meta.Read) (s gcState, err error) {
 	err = c.viewAs(ctx, read, func(v *meta.View) error {
-		s, err = look(v)
+		s, err = stateFromView(v)
 		return err
 	})
 	if err != nil {
@@ -159,14 +163,14 @@ func (c *Collector) situationAs(ctx context.Context, read meta.Read) (s situatio
 	return s, nil
 }
 
-// view reads the ledger; the state contains all that was acknowledged before the call (CLUSTER-2, GC-7). A node that may answer
-// reads from old state (cluster.reads.stale) must not do so here.
+// view calls fn with a linearizable view, which includes every write acknowledged before the call (CLUSTER-2). Orphan
+// detection depends on that (GC-7), so stale views are rejected even if cluster.reads.stale allows them.
 func (c *Collector) view(ctx context.Context, fn func(*meta.View) error) error {
 	return c.viewAs(ctx, meta.Read{}, fn)
 }
 
 func (c *Collector) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	return c.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
 		v.SkipHotRows()
@@ -178,14 +182,14 @@ func (c *Collector) viewAs(ctx context.Context, read meta.Read, fn func(*meta.Vi
 }
 
 func (c *Collector) propose(ctx context.Context, command *metav1.Command) (*metav1.Result, error) {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	return job.Propose(ctx, c.cfg.Ledger, "system:gc", command)
 }
 
-// passing says whether a proposal that failed says nothing about what was proposed: the ledger was not to be had, or
-// somebody else was first. Any other refusal would come again.
-func passing(err error) bool {
+// isTransient reports whether a proposal failed for a reason unrelated to its content: the cluster was unavailable, or
+// another proposal came first. Any other error would recur on a retry.
+func isTransient(err error) bool {
 	switch meta.KindOf(err) {
 	case metav1.Kind_KIND_UNSPECIFIED, metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Kind_KIND_CONFLICT:
 		return true
@@ -193,16 +197,16 @@ func passing(err error) bool {
 	return false
 }
 
-// asked makes one call of the store or the mark, with a deadline.
-func (c *Collector) asked(ctx context.Context, what string, call func(context.Context) error) error {
-	limited, cancel := context.WithTimeoutCause(ctx, storeTime, errHangs)
+// callStore makes one call to the store or the ownership marker, limited by storeTimeout.
+func (c *Collector) callStore(ctx context.Context, action string, call func(context.Context) error) error {
+	limited, cancel := context.WithTimeoutCause(ctx, storeTimeout, errStoreTimeout)
 	defer cancel()
 	err := call(limited)
 	if err != nil && ctx.Err() == nil && limited.Err() != nil {
-		return fmt.Errorf("%s: no response within %v: %w: %w", what, storeTime, errHangs, err)
+		return fmt.Errorf("%s: no response within %v: %w: %w", action, storeTimeout, errStoreTimeout, err)
 	}
 	return err
 }
 
-// errHangs is why a call of the store was given up.
-var errHangs = errors.New("the store is not responding")
+// errStoreTimeout is the cause when a call to the store times out.
+var errStoreTimeout = errors.New("the store is not responding")

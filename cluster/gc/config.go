@@ -13,73 +13,77 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ErrNotOwner is what a Mark answers when the store is another cluster's, or can have no owner. Nothing is deleted from it (GC-9).
+// ErrNotOwner is returned by a Mark if the store belongs to another cluster or cannot have an owner. Nothing is deleted
+// from such a store (GC-9).
 var ErrNotOwner = errors.New("the store does not belong to this cluster")
 
-// Mark is the owner mark of the store (GC-9).
+// Mark is the store's ownership marker, which must be checked before every delete (GC-9).
 type Mark interface {
-	// Raise says that keys which were condemned at or below the log index sweptThrough may be gone from now on. A nil
-	// error proves that the store is this cluster's, and that a restore of an earlier state will be refused. 0 proves only
-	// the first. ErrNotOwner: it is not, and stays so until an operator adopts it.
+	// Raise records that keys marked for deletion at or below the log index sweptThrough may be deleted from now on. A
+	// nil error proves that the store belongs to this cluster and that restoring an earlier state will be rejected. With
+	// an index of 0, Raise only proves ownership. It returns ErrNotOwner, until an operator takes ownership, if the store
+	// does not belong to this cluster.
 	Raise(ctx context.Context, sweptThrough uint64) error
 }
 
-// Watcher is told what happens, for metrics. It must be quick and safe for concurrent use.
+// Watcher receives the collector's events, for metrics. Its methods must return quickly and be safe for concurrent use.
 type Watcher interface {
-	// Running says which phase runs on this node, UNSPECIFIED when none.
+	// Running is called with the phase that is running on this node, or UNSPECIFIED if none is.
 	Running(phase metav1.CyclePhase)
-	// Ended is told of each cycle that this node ended. Its Kept is what is condemned and stays for now.
+	// Ended is called for each cycle that this node finished. The cycle's Kept field counts the keys that are marked for
+	// deletion but not yet deleted.
 	Ended(cycle *metav1.Cycle)
 }
 
-// Defaults and bounds of Config.
+// Defaults and limits of Config.
 const (
 	DefaultSchedule         = "@every 6h"
 	DefaultDeletesPerSecond = 500
-	mostDeletesPerSecond    = 100_000
-	// FloorOrphanAge is the least age of what the ledger never knew (GC-7), and its default.
+	maxDeletesPerSecond     = 100_000
+	// FloorOrphanAge is the minimum and the default of Config.OrphanAge.
 	FloorOrphanAge = 24 * time.Hour
 	defaultPoll    = time.Second
-	leastPoll      = 10 * time.Millisecond
-	mostPoll       = time.Minute
+	minPoll        = 10 * time.Millisecond
+	maxPoll        = time.Minute
 )
 
-// Config of a Collector.
+// Config configures a Collector. Ledger, Store, StoreName and Mark are required.
 type Config struct {
 	Ledger meta.Ledger
-	// Store is what StoreName in the ledger's rows stands for.
+	// Store is the cluster's blob store, and StoreName is its name in the metadata.
 	Store     blobs.Store
 	StoreName string
-	// Adopted has the other stores that rows name. Their keys are left alone until they are given up. May be nil.
+	// Adopted provides the imported stores. Their keys are not deleted until the store is decommissioned. It may be nil.
 	Adopted Adopted
-	// Mark guards every delete. Danger: one that always answers nil lets two clusters on one bucket delete each other's layers.
+	// Mark is checked before every delete. Warning: if it always returns nil, two clusters that share a bucket can delete
+	// each other's layers.
 	Mark Mark
-	// Schedule is when a cycle is due, counted from the end of the one before: a text of package schedule, by the
-	// leader's wall clock. Default "@every 6h"; "never": only on request.
+	// Schedule says when the next cycle is due, measured from the end of the previous cycle on the leader's wall clock,
+	// in the syntax of package schedule. The default is "@every 6h". With "never", cycles run only on request.
 	Schedule string
-	// Untagged says whether cycles delete manifests that no tag, index or living subject keeps. Default false. Danger: who
-	// pulls by digest alone loses what was never tagged.
+	// Untagged makes cycles delete manifests that no tag, index or existing subject keeps. The default is false. Warning:
+	// clients that pull only by digest lose images that were never tagged.
 	Untagged bool
-	// DeletesPerSecond bounds the blobs that are condemned, the keys that are deleted and the multipart uploads that are
-	// aborted in a second, so that pushes hardly notice: 1 to 100,000. Default 500.
+	// DeletesPerSecond limits the total rate of blobs marked for deletion, keys deleted and multipart uploads aborted, to
+	// protect the latency of pushes. The range is 1 to 100,000 and the default is 500.
 	DeletesPerSecond int
-	// OrphanAge is how old, by the store's date, an object or multipart upload must be that the ledger never knew before it
-	// is deleted (GC-7). Default and floor 24 h. Danger below it: a clock that is wrong, or a node that was paused, makes
-	// the age the only guard of what is being written.
+	// OrphanAge is the age, by the store's timestamp, at which an object or multipart upload that the metadata does not
+	// record may be deleted (GC-7). The default and minimum is 24 h. Warning: with a wrong clock or a paused node, this
+	// age is the only protection for data that is being written.
 	OrphanAge time.Duration
-	// UnsafeShort lets OrphanAge be below its floor, for tests.
+	// UnsafeShort allows an OrphanAge below FloorOrphanAge. It is for tests.
 	UnsafeShort bool
-	// Poll is how often the leader looks whether a cycle is asked for or due, 10 ms to 1 min. Default 1 s.
+	// Poll is how often the leader checks whether a cycle is requested or due, from 10 ms to 1 min. The default is 1 s.
 	Poll time.Duration
-	// Watcher may be nil.
+	// Watcher receives events. It may be nil.
 	Watcher Watcher
-	// Log may be nil.
+	// Log is the logger. It may be nil.
 	Log *slog.Logger
-	// Now is the wall clock, compared with the store's dates. Default time.Now.
+	// Now returns the wall-clock time, which is compared with the store's timestamps. The default is time.Now.
 	Now func() time.Time
 }
 
-// withDefaults fills in what is zero.
+// withDefaults returns c with defaults in place of zero values.
 func (c Config) withDefaults() Config {
 	if c.Schedule == "" {
 		c.Schedule = DefaultSchedule
@@ -94,10 +98,10 @@ func (c Config) withDefaults() Config {
 		c.Poll = defaultPoll
 	}
 	if c.Adopted == nil {
-		c.Adopted = noneAdopted{}
+		c.Adopted = noImportedStores{}
 	}
 	if c.Watcher == nil {
-		c.Watcher = nobody{}
+		c.Watcher = nopWatcher{}
 	}
 	if c.Log == nil {
 		c.Log = slog.New(slog.DiscardHandler)
@@ -108,7 +112,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate names the field that is wrong and its bound.
+// Validate returns an error that names the first invalid field and its limits.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	switch {
@@ -120,20 +124,20 @@ func (c Config) Validate() error {
 		return errors.New("gc: StoreName must be set")
 	case c.Mark == nil:
 		return errors.New("gc: Mark must be set")
-	case c.DeletesPerSecond < 1 || c.DeletesPerSecond > mostDeletesPerSecond:
-		return fmt.Errorf("gc: DeletesPerSecond must be 1 to %d, is %d", mostDeletesPerSecond, c.DeletesPerSecond)
+	case c.DeletesPerSecond < 1 || c.DeletesPerSecond > maxDeletesPerSecond:
+		return fmt.Errorf("gc: DeletesPerSecond must be 1 to %d, is %d", maxDeletesPerSecond, c.DeletesPerSecond)
 	case c.OrphanAge < 0:
 		return fmt.Errorf("gc: OrphanAge must not be negative, is %v", c.OrphanAge)
 	case c.OrphanAge < FloorOrphanAge && !c.UnsafeShort:
 		return fmt.Errorf("gc: OrphanAge must be at least %v unless UnsafeShort is set, is %v", FloorOrphanAge, c.OrphanAge)
-	case c.Poll < leastPoll || c.Poll > mostPoll:
-		return fmt.Errorf("gc: Poll must be %v to %v, is %v", leastPoll, mostPoll, c.Poll)
+	case c.Poll < minPoll || c.Poll > maxPoll:
+		return fmt.Errorf("gc: Poll must be %v to %v, is %v", minPoll, maxPoll, c.Poll)
 	}
 	_, err := parseSchedule(c.Schedule)
 	return err
 }
 
-// parseSchedule answers nil for a schedule on which nothing is ever due.
+// parseSchedule parses Config.Schedule. It returns nil for "never".
 func parseSchedule(s string) (*schedule.Schedule, error) {
 	if s == "never" {
 		return nil, nil
@@ -145,8 +149,8 @@ func parseSchedule(s string) (*schedule.Schedule, error) {
 	return parsed, nil
 }
 
-// nobody is a Watcher that looks away.
-type nobody struct{}
+// nopWatcher is a Watcher that does nothing.
+type nopWatcher struct{}
 
-func (nobody) Running(metav1.CyclePhase) {}
-func (nobody) Ended(*metav1.Cycle)       {}
+func (nopWatcher) Running(metav1.CyclePhase) {}
+func (nopWatcher) Ended(*metav1.Cycle)       {}

@@ -16,47 +16,47 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// troubleMost bounds Cycle.trouble, in bytes.
-const troubleMost = 500
+// maxTroubleBytes limits the length of Cycle.trouble.
+const maxTroubleBytes = 500
 
-// turn is one collector's work on one cycle.
+// cycleRun is one collector's execution of one cycle.
 //
 //	UNTAGGED ──► MARK ──► SWEEP ──► ORPHANS ──► done | troubled
 //
-// Each phase is a loop of small steps: look, act, record. What acts is a command that Apply decides again, or a delete of
-// keys that nobody can use again (CLUSTER-3); so a step may be done twice, or by two. A record names the revision of the one
-// before it: of two collectors one is refused and reads the cycle again, and nothing is counted twice.
-type turn struct {
+// Each phase repeats a small step: read, act, and save a checkpoint. An action is either a command whose conditions Apply
+// checks again, or a delete of keys that can never be reused. A step may therefore run twice, or on two nodes
+// (CLUSTER-3). Each checkpoint carries the revision of the previous one. If two collectors race, one is rejected and
+// reloads the cycle, so nothing is counted twice.
+type cycleRun struct {
 	*Collector
-	// row is the cycle as of the last record that the ledger accepted; its counts are not kept up.
+	// row is the cycle as of the last accepted checkpoint. Its counts are not kept up to date.
 	row *metav1.Cycle
-	// troubled says whether anything was left for the next cycle; warned is the last phase for which the log heard of it.
-	troubled bool
-	warned   metav1.CyclePhase
-	// refused is how many keys in a row the store did not let go.
-	refused int
+	// troubled is true if any work was left for the next cycle. warnedPhase is the last phase in which that was logged.
+	troubled    bool
+	warnedPhase metav1.CyclePhase
+	// failedInARow is the number of consecutive keys that the store failed to delete.
+	failedInARow int
 
-	// What the next record will say.
-	count   *metav1.CycleCount
-	kept    *metav1.CycleKept
-	trouble string
-	// recorded is when the last record was made.
-	recorded time.Time
-	rhythm   pace.Rhythm
-	// took is how long each phase has lasted on this node.
+	// The contents of the next checkpoint.
+	count          *metav1.CycleCount
+	kept           *metav1.CycleKept
+	trouble        string
+	lastCheckpoint time.Time
+	rhythm         pace.Rhythm
+	// took is the duration of each phase on this node.
 	took map[metav1.CyclePhase]time.Duration
 }
 
-// run does what is left of the cycle.
-func (t *turn) run(ctx context.Context) error {
+// run executes the remaining phases of the cycle.
+func (t *cycleRun) run(ctx context.Context) error {
 	id := t.row.GetBegun().GetIndex()
-	t.clear()
+	t.resetCheckpoint()
 	t.took = map[metav1.CyclePhase]time.Duration{}
 	for t.row.GetOutcome() == metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
 		phase, began := t.row.GetPhase(), time.Now()
 		t.cfg.Watcher.Running(phase)
-		t.refused = 0
-		if err := t.phase(ctx); err != nil {
+		t.failedInARow = 0
+		if err := t.runPhase(ctx); err != nil {
 			return fmt.Errorf("cycle %d, %s: %w", id, t.row.GetPhase(), err)
 		}
 		t.took[phase] = time.Since(began)
@@ -64,28 +64,28 @@ func (t *turn) run(ctx context.Context) error {
 	return t.report(ctx, id)
 }
 
-func (t *turn) phase(ctx context.Context) error {
+func (t *cycleRun) runPhase(ctx context.Context) error {
 	switch t.row.GetPhase() {
 	case metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED, metav1.CyclePhase_CYCLE_PHASE_UNTAGGED:
-		return t.untagged(ctx)
+		return t.runUntagged(ctx)
 	case metav1.CyclePhase_CYCLE_PHASE_MARK:
-		return t.mark(ctx)
+		return t.runMark(ctx)
 	case metav1.CyclePhase_CYCLE_PHASE_SWEEP:
-		return t.sweep(ctx)
+		return t.runSweep(ctx)
 	case metav1.CyclePhase_CYCLE_PHASE_ORPHANS:
-		return t.orphans(ctx)
+		return t.runOrphans(ctx)
 	}
 	return errors.New("this release of Pontoon does not support the phase: a newer release must continue the cycle")
 }
 
-// report tells of a cycle that ended, as the ledger has it.
-func (t *turn) report(ctx context.Context, id uint64) error {
-	s, err := t.situation(ctx)
+// report reads the finished cycle from the metadata, logs it and passes it to the Watcher.
+func (t *cycleRun) report(ctx context.Context, id uint64) error {
+	s, err := t.readState(ctx)
 	if err != nil {
 		return fmt.Errorf("cycle %d ended: %w", id, err)
 	}
 	if s.last.GetBegun().GetIndex() != id {
-		return nil // another one has ended since
+		return nil // A later cycle has already finished.
 	}
 	n, kept := s.last.GetCount(), s.last.GetKept()
 	t.cfg.Log.Info("garbage collection: cycle finished", "cycle", id, "outcome", s.last.GetOutcome().String(),
@@ -98,60 +98,61 @@ func (t *turn) report(ctx context.Context, id uint64) error {
 	return nil
 }
 
-// place is where a phase goes on. Of its fields a phase uses what it needs.
-type place struct {
+// cursor is the position at which a phase resumes. Each phase uses only some of the fields.
+type cursor struct {
 	Repository string `json:"repository,omitempty"`
 	Digest     string `json:"digest,omitempty"`
-	// Epoch and Multiparts say which listing of the orphans phase is next, Key where.
+	// Epoch and Multiparts select a listing of the orphans phase, and Key is the position in it.
 	Epoch      string `json:"epoch,omitempty"`
 	Multiparts bool   `json:"multiparts,omitempty"`
-	Key        []byte `json:"key,omitempty"` // as bytes: so the bound of a cursor holds for every key
+	Key        []byte `json:"key,omitempty"` // bytes, so that JSON escaping cannot exceed the cursor's size limit
 }
 
-// place reads the cursor. One that this release does not understand is the beginning: every step may be done again.
-func (t *turn) place() (p place) {
+// loadCursor decodes the cycle's cursor. If this release cannot decode it, the phase restarts, which is safe because
+// every step can be repeated.
+func (t *cycleRun) loadCursor() (p cursor) {
 	if raw := t.row.GetCursor(); len(raw) > 0 {
 		if err := json.Unmarshal(raw, &p); err != nil {
 			t.cfg.Log.Info("garbage collection: the cursor was written by another release; restarting the phase", "error", err)
-			return place{}
+			return cursor{}
 		}
 	}
 	return p
 }
 
-// digest is the place of a phase that goes by digest.
-func (p place) digest() meta.Digest {
+// digest returns the position of a phase that iterates in digest order.
+func (p cursor) digest() meta.Digest {
 	d, err := meta.ParseDigest(p.Digest)
 	if err != nil {
-		return "" // the beginning
+		return "" // Start from the beginning.
 	}
 	return d
 }
 
-// record says how far the phase has come.
-func (t *turn) record(ctx context.Context, p place) error {
-	cursor, err := json.Marshal(p)
+// checkpoint saves the position of the current phase.
+func (t *cycleRun) checkpoint(ctx context.Context, p cursor) error {
+	encoded, err := json.Marshal(p)
 	if err != nil {
 		return fmt.Errorf("encode the cursor: %w", err)
 	}
-	return t.advance(ctx, &metav1.AdvanceCycle{Phase: t.row.GetPhase(), Cursor: cursor})
+	return t.advance(ctx, &metav1.AdvanceCycle{Phase: t.row.GetPhase(), Cursor: encoded})
 }
 
-// recordNow and then: when the last record is old enough.
-func (t *turn) recordNowAndThen(ctx context.Context, p place) error {
-	if time.Since(t.recorded) < t.sizes.record {
+// checkpointIfDue saves the position if the last checkpoint is older than the checkpoint interval.
+func (t *cycleRun) checkpointIfDue(ctx context.Context, p cursor) error {
+	if time.Since(t.lastCheckpoint) < t.limits.checkpointInterval {
 		return nil
 	}
-	return t.record(ctx, p)
+	return t.checkpoint(ctx, p)
 }
 
-// next ends the phase.
-func (t *turn) next(ctx context.Context, phase metav1.CyclePhase) error {
+// enterPhase ends the current phase and starts the given one.
+func (t *cycleRun) enterPhase(ctx context.Context, phase metav1.CyclePhase) error {
 	return t.advance(ctx, &metav1.AdvanceCycle{Phase: phase})
 }
 
-// end ends the cycle.
-func (t *turn) end(ctx context.Context) error {
+// finish ends the cycle and records its outcome.
+func (t *cycleRun) finish(ctx context.Context) error {
 	outcome := metav1.CycleOutcome_CYCLE_OUTCOME_DONE
 	if t.troubled {
 		outcome = metav1.CycleOutcome_CYCLE_OUTCOME_TROUBLED
@@ -159,8 +160,9 @@ func (t *turn) end(ctx context.Context) error {
 	return t.advance(ctx, &metav1.AdvanceCycle{Phase: t.row.GetPhase(), Outcome: outcome})
 }
 
-// advance proposes a record. If its outcome stays unknown the cycle is read again, and shows it.
-func (t *turn) advance(ctx context.Context, c *metav1.AdvanceCycle) error {
+// advance proposes a checkpoint. If the outcome of the proposal is unknown, the next attempt reloads the cycle and sees
+// whether it was applied.
+func (t *cycleRun) advance(ctx context.Context, c *metav1.AdvanceCycle) error {
 	c.Cycle, c.Revision = t.row.GetBegun().GetIndex(), t.row.GetRevision()
 	c.Count, c.Kept, c.Trouble = t.count, t.kept, t.trouble
 	result, err := t.propose(ctx, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: c}})
@@ -171,61 +173,64 @@ func (t *turn) advance(ctx context.Context, c *metav1.AdvanceCycle) error {
 	if c.GetKept() != nil {
 		t.row.Kept = proto.CloneOf(c.GetKept())
 	}
-	t.clear()
+	t.resetCheckpoint()
 	return nil
 }
 
-func (t *turn) clear() {
+func (t *cycleRun) resetCheckpoint() {
 	t.count, t.kept, t.trouble = &metav1.CycleCount{}, nil, ""
-	t.recorded, t.rhythm = time.Now(), newRhythm()
+	t.lastCheckpoint, t.rhythm = time.Now(), newRhythm()
 }
 
-// fail notes what must be left for the next cycle; the log hears of the first in each phase.
-func (t *turn) fail(what string, err error) {
-	if t.warned != t.row.GetPhase() {
-		t.warned = t.row.GetPhase()
+// recordTrouble notes work that is left for the next cycle. Only the first failure in each phase is logged.
+func (t *cycleRun) recordTrouble(action string, err error) {
+	if t.warnedPhase != t.row.GetPhase() {
+		t.warnedPhase = t.row.GetPhase()
 		t.cfg.Log.Warn("garbage collection: some work is left for the next cycle",
-			"cycle", t.row.GetBegun().GetIndex(), "phase", t.row.GetPhase().String(), "what", what, "error", err)
+			"cycle", t.row.GetBegun().GetIndex(), "phase", t.row.GetPhase().String(), "what", action, "error", err)
 	}
 	t.troubled = true
-	t.trouble = clip(fmt.Sprintf("%s: %v", what, err))
+	t.trouble = truncateTrouble(fmt.Sprintf("%s: %v", action, err))
 }
 
-// refuses counts the keys that a store did not let go, and says whether it should be left alone for the rest of the
-// phase: it asks to slow down, or refuses as many in a row as make a page.
-func (t *turn) refuses(asked, gone int, err error) bool {
-	t.count.Failed += int64(asked - gone)
-	if gone > 0 {
-		t.refused = 0
+// countFailedDeletes counts the keys that the store did not delete, and reports whether to stop using the store for the
+// rest of the phase. That is the case if the store is unavailable or throttling, or has rejected a page of consecutive
+// keys.
+func (t *cycleRun) countFailedDeletes(requested, deleted int, err error) bool {
+	t.count.Failed += int64(requested - deleted)
+	if deleted > 0 {
+		t.failedInARow = 0
 	}
-	t.refused += asked - gone
-	return unavailable(err) || t.refused >= t.sizes.page
+	t.failedInARow += requested - deleted
+	return isStoreUnavailable(err) || t.failedInARow >= t.limits.page
 }
 
-// clip makes a text one line of at most troubleMost bytes.
-func clip(s string) string {
-	return units.Truncate(strings.ReplaceAll(s, "\n", "; "), troubleMost)
+// truncateTrouble turns s into a single line of at most maxTroubleBytes.
+func truncateTrouble(s string) string {
+	return units.Truncate(strings.ReplaceAll(s, "\n", "; "), maxTroubleBytes)
 }
 
-func (t *turn) rest(ctx context.Context) error { return t.rhythm.Rest(ctx) }
+func (t *cycleRun) pause(ctx context.Context) error { return t.rhythm.Rest(ctx) }
 
-// newRhythm rests after each step that is no scan for as long as that was, so that pushes have at least half of the node.
+// newRhythm returns the pacing for steps other than scans. Each pause is as long as the step, up to maxPause, which
+// leaves half of the node's time to pushes.
 func newRhythm() pace.Rhythm {
-	return pace.Rhythm{Times: 1, Most: restMost, Begun: time.Now()}
+	return pace.Rhythm{Times: 1, Most: maxPause, Begun: time.Now()}
 }
 
-// decide proposes what Apply decides again. A refusal of the command as such is trouble, and no reason to stop. Pushes wait
-// while it is applied, so it rests for as long as that took.
-func (t *turn) decide(ctx context.Context, what string, c *metav1.Command) (*metav1.Result, error) {
+// proposeAction proposes a command whose conditions Apply checks again. If the command is permanently rejected, it
+// records trouble and returns nil, nil, so that the cycle continues. Pushes wait while a command is applied, so after a
+// success it pauses for as long as the proposal took.
+func (t *cycleRun) proposeAction(ctx context.Context, action string, c *metav1.Command) (*metav1.Result, error) {
 	began := time.Now()
 	result, err := t.propose(ctx, c)
 	if err == nil {
-		pace.Sleep(ctx, min(time.Since(began), restMost))
+		pace.Sleep(ctx, min(time.Since(began), maxPause))
 		return result, nil
 	}
-	if passing(err) {
-		return nil, fmt.Errorf("%s: %w", what, err)
+	if isTransient(err) {
+		return nil, fmt.Errorf("%s: %w", action, err)
 	}
-	t.fail(what, err)
+	t.recordTrouble(action, err)
 	return nil, nil
 }

@@ -9,9 +9,9 @@ import (
 )
 
 // inBubble runs a test with a clock of its own.
-func inBubble(t *testing.T, fn func(t *testing.T, w *world)) {
+func inBubble(t *testing.T, fn func(t *testing.T, w *fixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { fn(t, newWorld(t)) })
+	synctest.Test(t, func(t *testing.T) { fn(t, newFixture(t)) })
 }
 
 func TestUntaggedManifestsStayUnlessTheyAreToGo(t *testing.T) {
@@ -33,11 +33,11 @@ func TestUntaggedManifestsStayUnlessTheyAreToGo(t *testing.T) {
 }
 
 func TestADeletedImageLeavesTheStoreInTime(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		shared, own := []byte("shared by two"), []byte("of one alone, in parts")
 		w.pushImage("a/x", "keep", shared, []byte("kept"))
-		gone := w.pushImage("a/x", "drop", shared, own)
-		w.deleteImage("a/x", gone)
+		deleted := w.pushImage("a/x", "drop", shared, own)
+		w.deleteImage("a/x", deleted)
 
 		c := w.cycle(w.config())
 		if n := c.GetCount(); n.GetCondemnedBlobs() != 0 || n.GetMarked() != 3 {
@@ -60,7 +60,7 @@ func TestADeletedImageLeavesTheStoreInTime(t *testing.T) {
 		if c.GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
 			t.Errorf("outcome %v, trouble %q", c.GetOutcome(), c.GetTrouble())
 		}
-		w.pulls()
+		w.requirePullable()
 		expectKeys(t, w, w.liveKeys()...)
 	})
 }

@@ -1,24 +1,32 @@
-// Package gc forgets: it finds what nothing needs, condemns it in the ledger, and deletes it from the store once it is
-// due, while pushes and pulls go on. It is the leader's duty; Plan is the dry run of the same code, and Verify an
-// independent recomputation of who needs what.
+// Package gc implements online garbage collection. It finds blobs that nothing references, marks them for deletion in the
+// metadata, and deletes them from the store once they are due, while pushes and pulls continue. In exported names,
+// "condemn" means to mark for deletion.
 //
-// DESIGN.md beside this file says how, and what each decision costs.
+// [Collector.Run] runs on the leader. [Collector.Plan] is a dry run of the same code, [Collector.Verify] independently
+// recomputes all references, and [Collector.Holds] explains what keeps unneeded bytes in the store. DESIGN.md explains
+// the design and its trade-offs.
 //
-// # What it promises
+// # Guarantees
 //
-//	CLUSTER-3  Two collectors may act at once, such as one of a leader who does not know that it is none: every effect is a
-//	    command that Apply decides again, or a delete of a key that nobody can use again.
-//	GC-3  It condemns nothing itself: blobs and untagged manifests are decided again in Apply.
-//	GC-6  A condemned key is deleted only when no backup can need it and its delay is over, by one view of the ledger.
-//	GC-7  Of names that the ledger does not know it deletes only those that were listed before the view began, are older
-//	    than 24 h by the store's date, and are of this cluster's epoch, or of one that an operator gave up.
-//	GC-9  Nothing is deleted before the owner mark has proved the store ours, and said how far it is swept.
-//	    It goes on after the loss of a leader at any point; what was done is counted once.
+//   - Two collectors may run at once, for example on a deposed leader and its successor. Every effect is either a command
+//     whose conditions Apply checks again, or a delete of a key that can never be reused (CLUSTER-3).
+//   - The collector only proposes candidates. Apply decides again whether a blob or an untagged manifest is unneeded
+//     (GC-3).
+//   - A key marked for deletion is deleted only if one view of the metadata shows that no backup can need it and that its
+//     deletion delay has passed (GC-6).
+//   - GC-7: an object that the metadata does not record is deleted only if it was listed before the view began, is older
+//     than 24 h by the store's timestamp, and belongs to this cluster's epoch or to an epoch that an operator released
+//     for deletion.
+//   - Nothing is deleted until the ownership marker has proved that the store belongs to this cluster, and records the
+//     log index up to which keys may have been deleted (GC-9).
+//   - A cycle resumes after the loss of the leader at any point, and completed work is counted once.
 //
-// # What it does not promise
+// # Non-guarantees
 //
-//	That a cycle frees everything: what is kept by grace, delay or a backup goes in a later one, and so does what the
-//	    store refuses to let go. Cycle.kept and Cycle.trouble say how much, and why.
-//	That counts of orphans and aborted multipart uploads are complete after the loss of a leader: no row remembers them.
-//	That a wrong wall clock is noticed: the age of orphans is judged by it. The ledger's word (GC-1, GC-7) does not depend on it.
+//   - One cycle may not free everything. Data kept by the grace period, the deletion delay or a backup, and data that the
+//     store fails to delete, is left for a later cycle. Cycle.kept and Cycle.trouble say how much and why.
+//   - The counts of orphans and aborted multipart uploads may be too low after the loss of a leader, because no row
+//     records them.
+//   - A wrong wall clock is not detected, although the age of orphans is measured with it. The checks against the
+//     metadata (GC-1, GC-7) do not depend on the clock.
 package gc

@@ -17,7 +17,7 @@ import (
 
 // scene is a world in which every phase has something to do and something to spare.
 type scene struct {
-	*world
+	*fixture
 	// spared are keys that must stay whatever happens, besides those of the images.
 	spared []string
 	// openMultipart must stay too.
@@ -32,7 +32,7 @@ const (
 )
 
 // short makes the times of the ledger those of the scene.
-func (w *world) short() {
+func (w *fixture) short() {
 	w.t.Helper()
 	settings := meta.DefaultSettings()
 	settings.Grace, settings.DeleteDelay, settings.UploadLifetime = int64(sceneGrace), int64(sceneDelay), int64(time.Hour)
@@ -42,14 +42,14 @@ func (w *world) short() {
 }
 
 func (s *scene) config() Config {
-	cfg := s.world.config()
+	cfg := s.fixture.config()
 	cfg.UnsafeShort, cfg.OrphanAge, cfg.Untagged = true, sceneOrphan, true
 	cfg.Poll = 100 * time.Millisecond
 	return cfg
 }
 
 func newScene(t testing.TB) *scene {
-	s := &scene{world: newWorld(t)}
+	s := &scene{fixture: newFixture(t)}
 	s.short()
 	// Condemned long ago: deleted now, some with a multipart upload open under the key.
 	for n := range 3 {
@@ -109,7 +109,7 @@ func newScene(t testing.TB) *scene {
 // safe fails the test if anything is gone that must not be.
 func (s *scene) safe(when string) {
 	s.t.Helper()
-	s.pulls()
+	s.requirePullable()
 	have := s.keys()
 	for _, key := range s.spared {
 		if !slices.Contains(have, key) {
@@ -157,7 +157,7 @@ func sceneCalls(t *testing.T) (calls []string, row *metav1.Cycle) {
 	}
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
-		p := &tap{}
+		p := &interceptor{}
 		s.request()
 		row = s.finish(s.collector(p.config(s.config())))
 		calls = p.calls
@@ -195,7 +195,7 @@ func TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing(t *testing.T)
 			synctest.Test(t, func(t *testing.T) {
 				s := newScene(t)
 				ctx, kill := context.WithCancel(t.Context())
-				p := &tap{at: n, meet: func(_ context.Context, call func() error) error {
+				p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 					if effect {
 						_ = call() // nobody hears the answer
 					}
@@ -251,7 +251,7 @@ func TestACallThatFailsAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
 			when := fmt.Sprintf("failed at call %d, %s, effect %v", n, calls[n-1], effect)
 			synctest.Test(t, func(t *testing.T) {
 				s := newScene(t)
-				p := &tap{at: n, meet: func(_ context.Context, call func() error) error {
+				p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 					if effect {
 						_ = call() // nobody hears the answer
 					}
@@ -270,12 +270,12 @@ func TestACallThatFailsAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
 }
 
 // failure is what a call answers that fails for now.
-func failure(what string) error {
-	switch what {
+func failure(action string) error {
+	switch action {
 	case "view":
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no leader")
 	case "delete", "abort", "stat", "list", "listmultiparts", "raise":
-		return fmt.Errorf("%s: 503 SlowDown: %w", what, blobs.ErrUnavailable)
+		return fmt.Errorf("%s: 503 SlowDown: %w", action, blobs.ErrUnavailable)
 	}
 	return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "no answer")
 }
@@ -294,7 +294,7 @@ func TestACallThatHangsAnywhereIsGivenUp(t *testing.T) {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
 			var late func() error
-			p := &tap{at: n, meet: func(ctx context.Context, call func() error) error {
+			p := &interceptor{at: n, inject: func(ctx context.Context, call func() error) error {
 				late = call
 				<-ctx.Done()
 				if calls[n-1] == "view" {

@@ -98,7 +98,7 @@ func TestABackupKeepsWhatItNeeds(t *testing.T) {
 			s.finish(s.collector(cfg))
 			time.Sleep(sceneDelay + time.Second)
 		}
-		c := s.last()
+		c := s.lastCycle()
 		if k := c.GetKept(); k.GetForBackup() != 6 || k.GetKeys() != 6 || c.GetCount().GetDeletedKeys() != 0 {
 			t.Errorf("with a backup: kept %v, done %v", k, c.GetCount())
 		}
@@ -122,7 +122,7 @@ func TestADeposedCollectorDoesNoHarm(t *testing.T) {
 		when := fmt.Sprintf("paused before call %d, %s", n, calls[n-1])
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
-			p := &tap{at: n, meet: func(_ context.Context, call func() error) error {
+			p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 				other := s.collector(s.config())
 				if row := s.collection(); row.GetRequested() != nil || row.GetRunning() != nil {
 					checkCounts(t, when, s.finish(other).GetCount(), undisturbed.GetCount())
@@ -165,7 +165,7 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 		when := fmt.Sprintf("paused before call %d, %s", n, calls[n-1])
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
-			p := &tap{at: n, meet: func(_ context.Context, call func() error) error {
+			p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 				if s.collection().GetRunning() == nil {
 					return call() // names are random, so is the order of the calls: the cycle is over, and nothing would end the other
 				}
@@ -201,7 +201,7 @@ func TestWhatIsPushedAgainBeforeTheCommandStays(t *testing.T) {
 		when := fmt.Sprintf("pushed before call %d, %s", n, calls[n-1])
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
-			p := &tap{at: n, meet: func(_ context.Context, call func() error) error {
+			p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 				for i := range 3 {
 					layers := [][]byte{[]byte(fmt.Sprintf("old-%d", i)), []byte(fmt.Sprintf("dead-%d", i)), []byte(fmt.Sprintf("loose-%d", i))}
 					s.pushImage("again/x", fmt.Sprint("t", i), layers...)
@@ -236,7 +236,7 @@ func (e endless) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result
 	return e.Ledger.Propose(ctx, c)
 }
 
-func (w *world) history() (rows []*metav1.Cycle) {
+func (w *fixture) history() (rows []*metav1.Cycle) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		var err error
@@ -280,14 +280,14 @@ func TestPushesAtEveryCallSurvive(t *testing.T) {
 			s.deleteImage("busy/y", s.pushImage("busy/y", "t", []byte(fmt.Sprint("gone-", n))))
 			time.Sleep(time.Millisecond) // now it is old enough
 		}
-		p := &tap{before: push}
+		p := &interceptor{before: push}
 		cfg := p.config(s.config())
 		cfg.OrphanAge = 1
 		s.request()
 		c := s.collector(cfg)
-		c.sizes.page, c.sizes.visit = 20, 20 // each call pushes, and each push may make a page longer
+		c.limits.page, c.limits.rowsPerView = 20, 20 // each call pushes, and each push may make a page longer
 		s.finish(c)
-		s.pulls()
+		s.requirePullable()
 		if slices.Contains(s.keys(), young) {
 			t.Errorf("%s is there still: nothing was too young", young)
 		}
@@ -298,7 +298,7 @@ func TestPushesAtEveryCallSurvive(t *testing.T) {
 }
 
 func TestALateWriteIsAnOrphan(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.short()
 		u := w.open("a/x")
 		w.write(u, []byte("late"))
@@ -308,9 +308,9 @@ func TestALateWriteIsAnOrphan(t *testing.T) {
 		time.Sleep(sceneDelay + time.Second)
 		cfg := w.config()
 		cfg.UnsafeShort, cfg.OrphanAge = true, sceneOrphan
-		p := &tap{}
-		p.before = func(what string) {
-			if what == "propose *metav1.Command_ForgetKeys" {
+		p := &interceptor{}
+		p.before = func(action string) {
+			if action == "propose *metav1.Command_ForgetKeys" {
 				w.write(u, []byte("late")) // delivered between the deletion and its record
 			}
 		}
@@ -392,7 +392,7 @@ func TestKeysThatDoNotGoAreCountedAndComeAgain(t *testing.T) {
 		cfg := s.config()
 		cfg.Store = refusing{cfg.Store, func(key string) bool { return slices.Contains(locked, key) }, &calls}
 		c := s.collector(cfg)
-		c.sizes.page = 6 // three refused in a row are no reason to stop
+		c.limits.page = 6 // three refused in a row are no reason to stop
 		s.request()
 		row := s.finish(c)
 		n, k := row.GetCount(), row.GetKept()
@@ -411,7 +411,7 @@ func TestKeysThatDoNotGoAreCountedAndComeAgain(t *testing.T) {
 }
 
 func TestAStoreThatLetsNothingGoIsLeftAlone(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.short()
 		for n := range 20 {
 			w.deleteImage("a/x", w.pushImage("a/x", "t", []byte(fmt.Sprint("gone-", n))))
@@ -456,7 +456,7 @@ func TestMultipartUploadsThatTheLedgerKnowsNeedNoListing(t *testing.T) {
 }
 
 func TestAnExpiredUploadLeavesNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.short()
 		saved, unsaved := w.open("a/x"), w.open("a/x")
 		w.write(saved, []byte("more than one part"))
@@ -481,7 +481,7 @@ func TestAnExpiredUploadLeavesNothing(t *testing.T) {
 
 // TestAMultipartUploadUnderALiveKeyGoes: a driver that asked twice left one that nobody knows.
 func TestAMultipartUploadUnderALiveKeyGoes(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		data := []byte("more than one part")
 		w.pushImage("a/x", "t", data)
 		name, _, err := blobs.ParseKey(w.keyOf("a/x", data))
@@ -503,12 +503,12 @@ func TestAMultipartUploadUnderALiveKeyGoes(t *testing.T) {
 		if w.cycle(cfg); len(w.multiparts()) != 0 {
 			t.Error("it is there still")
 		}
-		w.pulls()
+		w.requirePullable()
 	})
 }
 
 func TestAnotherEpochGoesOnlyWhenItIsGivenUp(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.pushImage("a/x", "t", []byte("one"))
 		old, far := w.plant("before"), w.plant("elsewhere")
 		w.plantMultipart("before")
@@ -622,10 +622,10 @@ func TestAnOlderClusterHasNoCycles(t *testing.T) {
 			t.Fatal(err)
 		}
 		defer solo.Close()
-		w := &world{t: t, solo: solo}
+		w := &fixture{t: t, solo: solo}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
-		p := &tap{}
+		p := &interceptor{}
 		c, err := New(p.config(Config{Ledger: solo, Store: blobstest.NewFaulty(nil), StoreName: "main", Mark: &markRecorder{}}))
 		if err != nil {
 			t.Fatal(err)

@@ -8,61 +8,64 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Holder is what keeps bytes in the store that no tag needs.
+// Holder is a kind of hold: a reason why bytes that no tag needs remain in the store.
 type Holder string
 
-// All holders, in the order in which Holds answers them.
+// The kinds of holds, in the order in which Holds returns them.
 const (
-	// HeldUntagged: manifests without a tag, with the layers that only they need.
+	// HeldUntagged covers untagged manifests and the layers that only they need.
 	HeldUntagged Holder = "untagged"
-	// HeldTrash: layers of deleted manifests that can be restored.
+	// HeldTrash covers the layers of deleted manifests that can still be restored.
 	HeldTrash Holder = "trash"
-	// HeldGrace: layers that no manifest needs, for as long as one may still come.
+	// HeldGrace covers layers that no manifest needs, during the grace period in which a manifest may still be pushed.
 	HeldGrace Holder = "grace"
-	// HeldUpload: what open uploads have stored.
+	// HeldUpload covers the data of open uploads.
 	HeldUpload Holder = "upload"
-	// HeldDelay: condemned keys, for clients that read them still.
+	// HeldDelay covers keys marked for deletion during the deletion delay, in which clients may still be reading them.
 	HeldDelay Holder = "delay"
-	// HeldBackup: condemned keys that a backup needs.
+	// HeldBackup covers keys marked for deletion that a backup needs.
 	HeldBackup Holder = "backup"
-	// HeldEpoch: condemned keys that another cluster wrote.
+	// HeldEpoch covers keys marked for deletion that another cluster wrote.
 	HeldEpoch Holder = "epoch"
-	// HeldSnapshot: the backups themselves.
+	// HeldSnapshot covers the backups themselves.
 	HeldSnapshot Holder = "snapshot"
 )
 
 var holders = []Holder{HeldUntagged, HeldTrash, HeldGrace, HeldUpload, HeldDelay, HeldBackup, HeldEpoch, HeldSnapshot}
 
-// Hold is what one holder keeps: so many manifests, layers, uploads, keys or backups.
+// Hold is the amount of data of one kind of hold. Depending on the kind, Count counts manifests, layers, uploads, keys or
+// backups.
 type Hold struct {
 	By           Holder
 	Count, Bytes int64
-	// Until is when the last of it ends by itself, by the wall clock; zero where it does not, or nobody knows.
+	// Until is the wall-clock time at which the last item expires. It is zero if the items do not expire or the time is
+	// unknown.
 	Until time.Time
-	// ToTrash says that deleting it does not free all of it: the trash keeps it for a while.
+	// ToTrash is true if deleting the items would not free all bytes at once, because the trash would keep some of them.
 	ToTrash bool
 }
 
 const (
-	// holdsTime is how long Holds counts at most: somebody waits for it.
-	holdsTime = 5 * time.Second
-	// untaggedMost bounds the untagged manifests that it remembers.
-	untaggedMost = 100_000
-	// holdsPage is how many rows one view looks at.
+	// holdsTimeout limits how long Holds counts, because a user is waiting for the result.
+	holdsTimeout = 5 * time.Second
+	// maxUntagged limits the untagged manifests that Holds keeps in memory.
+	maxUntagged = 100_000
+	// holdsPage is the number of rows that one view returns.
 	holdsPage = 1000
-	// usersMost is how many users of a layer are asked about. One that has more counts as needed.
-	usersMost = 1000
+	// maxUsers limits how many manifests or repositories that use a layer are checked. A layer with more counts as
+	// needed.
+	maxUsers = 1000
 )
 
-// Holds answers what keeps bytes that no tag needs; partial when there was more than it could count in time. It runs on any
-// node, and changes nothing.
+// Holds returns the reasons why bytes that no tag needs remain in the store, with their amounts. partial is true if there
+// was too much to count within its limits. Holds runs on any node and changes nothing.
 func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err error) {
-	hurried := *c
-	hurried.sizes.rests = 0 // rests would use up holdsTime
-	w := &weighing{Collector: &hurried, sums: map[Holder]*Hold{}, untagged: map[manifestAt]*metav1.Manifest{}}
-	counting, cancel := context.WithTimeout(ctx, holdsTime)
+	unpaced := *c
+	unpaced.limits.pauseFactor = 0 // Pauses would use up holdsTimeout.
+	w := &holdCounter{Collector: &unpaced, sums: map[Holder]*Hold{}, untagged: map[manifestRef]*metav1.Manifest{}}
+	counting, cancel := context.WithTimeout(ctx, holdsTimeout)
 	defer cancel()
-	for _, count := range []func(context.Context) error{w.backups, w.uploads, w.condemned, w.trash, w.unneeded, w.findTagless, w.weighTagless, w.windows} {
+	for _, count := range []func(context.Context) error{w.countBackups, w.countUploads, w.countCondemned, w.countTrash, w.countUnneeded, w.findUntaggedManifests, w.countUntagged, w.findTrashExpiry} {
 		if err = count(counting); err != nil {
 			break
 		}
@@ -75,29 +78,30 @@ func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err 
 			holds = append(holds, *h)
 		}
 	}
-	return holds, err != nil || w.full, nil
+	return holds, err != nil || w.truncated, nil
 }
 
-// manifestAt is a manifest in a repository.
-type manifestAt struct {
+// manifestRef identifies a manifest in a repository.
+type manifestRef struct {
 	repository string
 	digest     meta.Digest
 }
 
-// weighing is one run of Holds.
-type weighing struct {
+// holdCounter is the state of one call of Holds.
+type holdCounter struct {
 	*Collector
 	sums map[Holder]*Hold
-	// untagged are the manifests that no tag keeps, and found the same in the order in which they were found; full: there are more.
-	untagged map[manifestAt]*metav1.Manifest
-	found    []manifestAt
-	full     bool
-	// claimed says that history claims one of them.
+	// untagged contains the manifests that no tag keeps, and found lists them in the order of discovery. truncated is
+	// true if maxUntagged was reached.
+	untagged  map[manifestRef]*metav1.Manifest
+	found     []manifestRef
+	truncated bool
+	// claimed is true if deleting one of them would move it to the trash, because tag history refers to it.
 	claimed bool
 }
 
-// add counts one thing, which ends by itself in left, unless that is 0.
-func (w *weighing) add(by Holder, bytes int64, left time.Duration) {
+// add counts one item that expires after the duration left, or never if left is 0.
+func (w *holdCounter) add(by Holder, bytes int64, left time.Duration) {
 	h := w.sums[by]
 	if h == nil {
 		h = &Hold{By: by}
@@ -109,8 +113,8 @@ func (w *weighing) add(by Holder, bytes int64, left time.Duration) {
 	}
 }
 
-// walk calls page in one view after another until it is done.
-func (w *weighing) walk(ctx context.Context, page func(*meta.View) (done bool, err error)) error {
+// forEachView calls page with a new view each time, until page reports that it is done.
+func (w *holdCounter) forEachView(ctx context.Context, page func(*meta.View) (done bool, err error)) error {
 	for done := false; !done; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -126,9 +130,10 @@ func (w *weighing) walk(ctx context.Context, page func(*meta.View) (done bool, e
 	return nil
 }
 
-// backups counts those in the place of backups; what they alone keep is with the condemned keys.
-func (w *weighing) backups(ctx context.Context) error {
-	return w.walk(ctx, func(v *meta.View) (bool, error) {
+// countBackups counts the complete backups in the backup location. Keys that only a backup needs are counted by
+// countCondemned.
+func (w *holdCounter) countBackups(ctx context.Context) error {
+	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
 		rows, err := v.Backups()
 		for _, b := range rows {
 			if b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && b.GetPlace() != "file" {
@@ -139,9 +144,9 @@ func (w *weighing) backups(ctx context.Context) error {
 	})
 }
 
-func (w *weighing) uploads(ctx context.Context) error {
+func (w *holdCounter) countUploads(ctx context.Context) error {
 	after := ""
-	return w.walk(ctx, func(v *meta.View) (bool, error) {
+	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
 		rows, more, err := v.Uploads(after, holdsPage)
 		for _, u := range rows {
 			after = u.ID
@@ -162,7 +167,7 @@ func (w *weighing) uploads(ctx context.Context) error {
 	})
 }
 
-func (w *weighing) condemned(ctx context.Context) error {
+func (w *holdCounter) countCondemned(ctx context.Context) error {
 	for at, done := "", false; !done; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -186,10 +191,11 @@ func (w *weighing) condemned(ctx context.Context) error {
 	return nil
 }
 
-// trash counts the layers that only held manifests need. weighTagless adds those that they share with untagged ones.
-func (w *weighing) trash(ctx context.Context) error {
+// countTrash counts the layers that only manifests in the trash need. countUntagged adds the layers that they share with
+// untagged manifests.
+func (w *holdCounter) countTrash(ctx context.Context) error {
 	var at meta.Digest
-	return w.walk(ctx, func(v *meta.View) (bool, error) {
+	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
 		sizes, next, err := v.History().HeldBlobs(at, holdsPage)
 		for _, size := range sizes {
 			w.add(HeldTrash, size, 0)
@@ -199,25 +205,26 @@ func (w *weighing) trash(ctx context.Context) error {
 	})
 }
 
-// windows finds when the trash ends. A walk that is cut short names no time: it would be too early.
-func (w *weighing) windows(ctx context.Context) error {
+// findTrashExpiry finds the time at which the last item in the trash expires. An interrupted scan sets no time, because
+// that time could be too early.
+func (w *holdCounter) findTrashExpiry(ctx context.Context) error {
 	h := w.sums[HeldTrash]
 	if h == nil {
 		return nil
 	}
 	var at []byte
-	var most int64
-	return w.walk(ctx, func(v *meta.View) (bool, error) {
+	var longest int64
+	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
 		left, next, err := v.History().HeldFor(at, holdsPage)
-		if at, most = next, max(most, left); err == nil && at == nil && most > 0 {
-			h.Until = w.cfg.Now().Add(time.Duration(most))
+		if at, longest = next, max(longest, left); err == nil && at == nil && longest > 0 {
+			h.Until = w.cfg.Now().Add(time.Duration(longest))
 		}
 		return at == nil, err
 	})
 }
 
-// foresee lets a view see what nothing keeps once the grace of now is over.
-func foresee(v *meta.View) (grace int64, err error) {
+// skipGrace makes v evaluate references as if the current grace period had already passed, and returns that period.
+func skipGrace(v *meta.View) (grace int64, err error) {
 	system, err := v.System()
 	if err != nil {
 		return 0, err
@@ -227,12 +234,12 @@ func foresee(v *meta.View) (grace int64, err error) {
 	return grace, nil
 }
 
-// unneeded counts layers that no manifest needs: since the last push, or since the manifest went.
-func (w *weighing) unneeded(ctx context.Context) error {
+// countUnneeded counts the layers that no manifest needs, either because none was pushed or because it was deleted.
+func (w *holdCounter) countUnneeded(ctx context.Context) error {
 	var at meta.Digest
-	return w.walk(ctx, func(v *meta.View) (bool, error) {
+	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
 		now := v.ClusterTime()
-		grace, err := foresee(v)
+		grace, err := skipGrace(v)
 		if err != nil {
 			return false, err
 		}
@@ -241,6 +248,6 @@ func (w *weighing) unneeded(ctx context.Context) error {
 			w.add(HeldGrace, b.GetSize(), max(0, time.Duration(b.Why.Since+grace-now)))
 		}
 		at = next
-		return done || visited == 0, err // none is looked at while old manifests get their links
+		return done || visited == 0, err // No rows are visited while old manifests are still being linked.
 	})
 }

@@ -12,13 +12,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (w *world) untag(repository, tag string) {
+func (w *fixture) untag(repository, tag string) {
 	w.t.Helper()
 	w.propose(&metav1.Command{Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: repository, Tag: tag}}})
 }
 
 // held writes what Holds answers, as "untagged 3 12".
-func (w *world) held() string {
+func (w *fixture) held() string {
 	w.t.Helper()
 	holds, partial, err := w.collector(w.config()).Holds(w.t.Context())
 	if err != nil || partial {
@@ -36,7 +36,7 @@ func (w *world) held() string {
 }
 
 // holds compares all but the keys that each push leaves behind, which wait for their delay.
-func (w *world) holds(when, want string) {
+func (w *fixture) holds(when, want string) {
 	w.t.Helper()
 	got, _, _ := strings.Cut(w.held(), "delay ")
 	if got = strings.TrimSuffix(got, "; "); got != want {
@@ -46,7 +46,7 @@ func (w *world) holds(when, want string) {
 
 // TestWhatKeepsSpaceIsSaid at once, not only when a grace is over: that is when people ask.
 func TestWhatKeepsSpaceIsSaid(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.request()
 		w.finish(w.collector(w.config())) // also the walk over old manifests, before which nothing is unneeded
 		w.pushImage("a/x", "kept", []byte("shared"), []byte("own layer"))
@@ -82,7 +82,7 @@ func TestWhatKeepsSpaceIsSaid(t *testing.T) {
 
 // TestCondemnedKeysAreHeldByTheirDelayAndByBackups.
 func TestCondemnedKeysAreHeldByTheirDelayAndByBackups(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		defer w.ticking(time.Minute)()
 		condemn := func(layer string) {
 			t.Helper()
@@ -109,7 +109,7 @@ func TestCondemnedKeysAreHeldByTheirDelayAndByBackups(t *testing.T) {
 
 // TestForeseeingChangesNothing: the next view judges by its own clock.
 func TestForeseeingChangesNothing(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		body := w.pushImage("a/x", "t", []byte("layer"))
 		w.deleteImage("a/x", body)
 		w.held()
@@ -123,8 +123,8 @@ func TestForeseeingChangesNothing(t *testing.T) {
 
 // TestHoldsRemembersNoTexts: each manifest without a tag may have 64 KiB of annotations.
 func TestHoldsRemembersNoTexts(t *testing.T) {
-	w, at := &weighing{untagged: map[manifestAt]*metav1.Manifest{}}, manifestAt{"a", "d"}
-	w.note(at, &metav1.Manifest{Blobs: [][]byte{[]byte("layer")}, Annotations: []*metav1.Annotation{{Key: "k", Value: strings.Repeat("x", 1<<20)}}})
+	w, at := &holdCounter{untagged: map[manifestRef]*metav1.Manifest{}}, manifestRef{"a", "d"}
+	w.remember(at, &metav1.Manifest{Blobs: [][]byte{[]byte("layer")}, Annotations: []*metav1.Annotation{{Key: "k", Value: strings.Repeat("x", 1<<20)}}})
 	if got := w.untagged[at]; len(got.GetBlobs()) != 1 || proto.Size(got) > 100 {
 		t.Errorf("%d bytes are remembered of a manifest with %d layers", proto.Size(got), len(got.GetBlobs()))
 	}

@@ -37,7 +37,7 @@ func foreign(mediaType string, pad int, config []byte, layers ...[]byte) []byte 
 }
 
 // has says whether the repository answers the layer, byte for byte.
-func (w *world) has(repository string, layer []byte) (there bool) {
+func (w *fixture) has(repository string, layer []byte) (there bool) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		b, err := v.Blob(repository, digestOf(layer))
@@ -47,7 +47,7 @@ func (w *world) has(repository string, layer []byte) (there bool) {
 }
 
 // forgetful puts a manifest as a release did that did not link what may be absent.
-func (w *world) forgetful(repository string, body []byte, tags ...string) {
+func (w *fixture) forgetful(repository string, body []byte, tags ...string) {
 	w.t.Helper()
 	w.older = true
 	defer func() { w.older = false }()
@@ -55,7 +55,7 @@ func (w *world) forgetful(repository string, body []byte, tags ...string) {
 }
 
 // ages lets graces and delays run out, with cycles between.
-func (w *world) ages(cfg Config) {
+func (w *fixture) ages(cfg Config) {
 	w.t.Helper()
 	for range 3 {
 		time.Sleep(sceneDelay + sceneGrace)
@@ -64,7 +64,7 @@ func (w *world) ages(cfg Config) {
 }
 
 func TestALayerThatMayBeAbsentStaysWithItsManifest(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.short()
 		before, after, mounted, never := []byte("pushed before"), []byte("pushed after"), []byte("mounted"), []byte("never pushed")
 		config := []byte("{}")
@@ -94,7 +94,7 @@ func TestALayerThatMayBeAbsentStaysWithItsManifest(t *testing.T) {
 }
 
 // verifies demands that a verification finds nothing.
-func (w *world) verifies(t *testing.T) {
+func (w *fixture) verifies(t *testing.T) {
 	t.Helper()
 	_, err := w.collector(w.config()).Verify(t.Context(), VerifyOptions{Folder: t.TempDir()}, func(d Difference) error {
 		t.Errorf("verify: %+v", d)
@@ -107,7 +107,7 @@ func (w *world) verifies(t *testing.T) {
 
 // earlier is a registry of a release that linked nothing that may be absent: small and large manifests in several repositories,
 // whose layers' graces are over.
-func earlier(t *testing.T, w *world) (layers map[string][]byte) {
+func earlier(t *testing.T, w *fixture) (layers map[string][]byte) {
 	t.Helper()
 	w.short()
 	w.store = mem.New(1 << 20) // large bodies have few parts
@@ -126,7 +126,7 @@ func earlier(t *testing.T, w *world) (layers map[string][]byte) {
 	return layers
 }
 
-func (w *world) allThere(t *testing.T, layers map[string][]byte) {
+func (w *fixture) allThere(t *testing.T, layers map[string][]byte) {
 	t.Helper()
 	for repository, layer := range layers {
 		if !w.has(repository, layer) {
@@ -137,7 +137,7 @@ func (w *world) allThere(t *testing.T, layers map[string][]byte) {
 }
 
 func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		layers := earlier(t, w)
 		w.ages(w.config())
 		w.allThere(t, layers)
@@ -153,7 +153,7 @@ func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
 
 // TestTheWalkGoesOnUnderAnyLeader lets collectors fail at every call of the ledger or the store, each where another one went on.
 func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		layers := earlier(t, w)
 		for calls := 1; w.collection().GetLinking().GetEnded() == nil; calls++ {
 			ctx, cancel := context.WithCancel(t.Context())
@@ -161,7 +161,7 @@ func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
 			cfg := w.config()
 			cfg.Ledger = dying{Ledger: cfg.Ledger, left: &left, cancel: cancel}
 			w.request()
-			_ = w.collector(cfg).pass(ctx) // it dies
+			_ = w.collector(cfg).runOnce(ctx) // it dies
 			cancel()
 			if n := len(w.keys()); n < 2*len(layers) {
 				t.Fatalf("only %d keys are left", n)
@@ -220,7 +220,7 @@ func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
 		"a proxy that answers itself": {store: errors.New("502")},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, w *world) {
+			inBubble(t, func(t *testing.T, w *fixture) {
 				layers := earlier(t, w)
 				cfg := w.config()
 				o := &outage{Store: cfg.Store, Mark: cfg.Mark, reads: c.store, marks: c.mark}
@@ -250,7 +250,7 @@ func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
 
 // TestAManifestThatTheStoreLostStopsNobody where the store is proved to be the right one.
 func TestAManifestThatTheStoreLostStopsNobody(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		layers := earlier(t, w)
 		var lost []string
 		for _, repository := range slices.Sorted(func(yield func(string) bool) {

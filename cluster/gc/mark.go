@@ -8,12 +8,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// untagged deletes manifests that nothing keeps, if the cycle was begun so. Their blobs keep a grace from then (GC-8).
-func (t *turn) untagged(ctx context.Context) error {
+// runUntagged deletes the manifests that nothing keeps, if the cycle was started with that option. The grace period of
+// their blobs starts at the deletion (GC-8).
+func (t *cycleRun) runUntagged(ctx context.Context) error {
 	if !t.row.GetUntagged() {
-		return t.next(ctx, metav1.CyclePhase_CYCLE_PHASE_MARK)
+		return t.enterPhase(ctx, metav1.CyclePhase_CYCLE_PHASE_MARK)
 	}
-	p := t.place()
+	p := t.loadCursor()
 	at := meta.UntaggedCursor{Repository: p.Repository, Digest: p.digest()}
 	for {
 		found, next, done, err := t.findUntagged(ctx, at)
@@ -24,22 +25,23 @@ func (t *turn) untagged(ctx context.Context) error {
 			return err
 		}
 		if done {
-			return t.next(ctx, metav1.CyclePhase_CYCLE_PHASE_MARK)
+			return t.enterPhase(ctx, metav1.CyclePhase_CYCLE_PHASE_MARK)
 		}
 		at = next
-		if err := t.recordNowAndThen(ctx, place{Repository: at.Repository, Digest: at.Digest.String()}); err != nil {
+		if err := t.checkpointIfDue(ctx, cursor{Repository: at.Repository, Digest: at.Digest.String()}); err != nil {
 			return err
 		}
 	}
 }
 
 func (c *Collector) findUntagged(ctx context.Context, at meta.UntaggedCursor) (found []meta.UntaggedManifest, next meta.UntaggedCursor, done bool, err error) {
-	f, err := find(ctx, c, at, c.sizes.find, (*meta.View).Untagged)
+	f, err := findRows(ctx, c, at, c.limits.rowsPerCommand, (*meta.View).Untagged)
 	return f.rows, f.next, f.done, err
 }
 
-// deleteUntagged proposes one command for each repository, until it is done with all of the list.
-func (t *turn) deleteUntagged(ctx context.Context, found []meta.UntaggedManifest) error {
+// deleteUntagged proposes the deletion of the manifests, one repository at a time, and repeats a command that reports
+// more work.
+func (t *cycleRun) deleteUntagged(ctx context.Context, found []meta.UntaggedManifest) error {
 	for len(found) > 0 {
 		repository := found[0].Repository
 		var digests [][]byte
@@ -47,8 +49,8 @@ func (t *turn) deleteUntagged(ctx context.Context, found []meta.UntaggedManifest
 			digests = append(digests, found[0].Digest.Bytes())
 			found = found[1:]
 		}
-		for range len(digests) { // each step takes one at least
-			result, err := t.decide(ctx, "delete untagged manifests of "+repository, &metav1.Command{
+		for range len(digests) { // Each command processes at least one manifest.
+			result, err := t.proposeAction(ctx, "delete untagged manifests of "+repository, &metav1.Command{
 				Kind: &metav1.Command_DeleteUntagged{DeleteUntagged: &metav1.DeleteUntagged{
 					Cycle: t.row.GetBegun().GetIndex(), Repository: repository, Digests: digests,
 				}}})
@@ -63,9 +65,9 @@ func (t *turn) deleteUntagged(ctx context.Context, found []meta.UntaggedManifest
 	return nil
 }
 
-// mark condemns the blobs that nothing needs.
-func (t *turn) mark(ctx context.Context) error {
-	at := t.place().digest()
+// runMark marks the blobs that nothing needs for deletion.
+func (t *cycleRun) runMark(ctx context.Context) error {
+	at := t.loadCursor().digest()
 	for {
 		found, next, done, visited, err := t.findUnneeded(ctx, at)
 		if err != nil {
@@ -76,32 +78,33 @@ func (t *turn) mark(ctx context.Context) error {
 		}
 		t.count.Marked += visited
 		if done {
-			return t.next(ctx, metav1.CyclePhase_CYCLE_PHASE_SWEEP)
+			return t.enterPhase(ctx, metav1.CyclePhase_CYCLE_PHASE_SWEEP)
 		}
 		at = next
-		if err := t.recordNowAndThen(ctx, place{Digest: at.String()}); err != nil {
+		if err := t.checkpointIfDue(ctx, cursor{Digest: at.String()}); err != nil {
 			return err
 		}
 	}
 }
 
 func (c *Collector) findUnneeded(ctx context.Context, at meta.Digest) (found []meta.UnneededBlob, next meta.Digest, done bool, visited int64, err error) {
-	f, err := find(ctx, c, at, min(c.sizes.find, c.batch()), (*meta.View).Unneeded)
+	f, err := findRows(ctx, c, at, min(c.limits.rowsPerCommand, c.batchSize()), (*meta.View).Unneeded)
 	return f.rows, f.next, f.done, f.visited, err
 }
 
-// condemn proposes to take the blobs away; Apply decides each again (GC-3) and counts those that go.
-func (t *turn) condemn(ctx context.Context, found []meta.UnneededBlob) error {
+// condemn proposes to mark the blobs for deletion. Apply checks each blob again (GC-3) and counts the blobs that it
+// marks.
+func (t *cycleRun) condemn(ctx context.Context, found []meta.UnneededBlob) error {
 	if len(found) == 0 {
 		return nil
 	}
-	if err := t.deletes.WaitN(ctx, len(found)); err != nil {
+	if err := t.deleteLimiter.WaitN(ctx, len(found)); err != nil {
 		return fmt.Errorf("wait for the delete rate limit: %w", err)
 	}
 	c := &metav1.CondemnBlobs{Cycle: t.row.GetBegun().GetIndex()}
 	for _, b := range found {
 		c.Digests = append(c.Digests, b.Digest.Bytes())
 	}
-	_, err := t.decide(ctx, "mark blobs for deletion from "+found[0].Digest.String(), &metav1.Command{Kind: &metav1.Command_CondemnBlobs{CondemnBlobs: c}})
+	_, err := t.proposeAction(ctx, "mark blobs for deletion from "+found[0].Digest.String(), &metav1.Command{Kind: &metav1.Command_CondemnBlobs{CondemnBlobs: c}})
 	return err
 }

@@ -8,56 +8,57 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// errHalted ends the phase; what was wrong is noted already.
+// errHalted ends a phase early. The cause has already been recorded as trouble.
 var errHalted = errors.New("the phase is over")
 
-// orphans deletes what is in the store and the ledger never knew: bytes of attempts whose saves were refused or never
-// made, writes that landed after their key was swept, multipart uploads whose id nobody saved.
+// runOrphans deletes data in the store that the metadata does not record: data of upload attempts whose progress was
+// rejected or never saved, writes that arrived after their key was swept, and multipart uploads whose ID was never saved.
 //
-//	list a page ─► view, which began after that (GC-7) ─► prove the store ours (GC-9) ─► delete
+//	list a page ─► open a view after the listing (GC-7) ─► prove ownership (GC-9) ─► delete
 //
-// An upload is in the ledger before its bytes (GC-1), so what was listed belongs to an upload that the view has, or to
-// none that can ever commit: it is garbage unless the upload is open or the key has a row. Besides, it must be old.
-func (t *turn) orphans(ctx context.Context) error {
-	err := t.allOrphans(ctx)
+// An upload is recorded before its bytes are written (GC-1). A listed object therefore belongs either to an upload in the
+// view or to an upload that can never commit. It is garbage unless its upload is open or its key has a row. It must also
+// be older than Config.OrphanAge.
+func (t *cycleRun) runOrphans(ctx context.Context) error {
+	err := t.sweepOrphans(ctx)
 	if err != nil && !errors.Is(err, errHalted) {
 		return err
 	}
-	return t.end(ctx)
+	return t.finish(ctx)
 }
 
-func (t *turn) allOrphans(ctx context.Context) error {
-	if err := t.prove(ctx); err != nil {
+func (t *cycleRun) sweepOrphans(ctx context.Context) error {
+	if err := t.requireOwnership(ctx); err != nil {
 		return err
 	}
 	epochs, err := t.epochs(ctx, t.row.GetForgetEpochs())
 	if err != nil {
 		return err
 	}
-	at := t.place()
+	at := t.loadCursor()
 	if i := slices.Index(epochs, at.Epoch); i >= 0 {
 		epochs = epochs[i:]
 	} else {
-		at = place{}
+		at = cursor{}
 	}
 	for _, epoch := range epochs {
 		if at.Epoch != epoch {
-			at = place{Epoch: epoch}
+			at = cursor{Epoch: epoch}
 		}
 		if !at.Multiparts {
-			if err := t.orphanObjects(ctx, at); err != nil {
+			if err := t.sweepOrphanObjects(ctx, at); err != nil {
 				return err
 			}
 		}
-		if err := t.orphanMultiparts(ctx, epoch); err != nil {
+		if err := t.sweepOrphanMultiparts(ctx, epoch); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// prove ends the phase unless the store is ours.
-func (t *turn) prove(ctx context.Context) error {
+// requireOwnership returns errHalted unless the store is proved to belong to this cluster.
+func (t *cycleRun) requireOwnership(ctx context.Context) error {
 	err := t.raise(ctx, 0)
 	switch {
 	case err == nil:
@@ -65,41 +66,41 @@ func (t *turn) prove(ctx context.Context) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, ErrNotOwner):
-		t.fail("skip deleting orphans (`pontoon gc take-ownership` takes ownership of the store)", err)
+		t.recordTrouble("skip deleting orphans (`pontoon gc take-ownership` takes ownership of the store)", err)
 	default:
-		t.fail("read the ownership marker", err)
+		t.recordTrouble("read the ownership marker", err)
 	}
 	return errHalted
 }
 
-func (t *turn) orphanObjects(ctx context.Context, at place) error {
+func (t *cycleRun) sweepOrphanObjects(ctx context.Context, at cursor) error {
 	epoch := at.Epoch
-	err := pages(ctx, t.sizes.page, t.listObjects(epoch, string(at.Key)), func(listed []blobs.Object) error {
+	err := forEachPage(ctx, t.limits.page, t.listObjects(epoch, string(at.Key)), func(listed []blobs.Object) error {
 		at.Key = []byte(listed[len(listed)-1].Key)
-		strays, err := t.strayObjects(ctx, epoch, listed)
+		orphans, err := t.filterOrphanObjects(ctx, epoch, listed)
 		if err != nil {
-			return inner{err}
+			return callbackError{err}
 		}
-		return inside(t.eraseOrphans(ctx, at, strays))
+		return wrapCallbackError(t.deleteOrphanPage(ctx, at, orphans))
 	})
-	return t.listed(ctx, "list objects of epoch "+epoch, err)
+	return t.handleListError(ctx, "list objects of epoch "+epoch, err)
 }
 
-// inner marks an error as not the listing's.
-type inner struct{ error }
+// callbackError wraps an error from processing a page, to distinguish it from an error of the listing.
+type callbackError struct{ error }
 
-func (i inner) Unwrap() error { return i.error }
+func (i callbackError) Unwrap() error { return i.error }
 
-func inside(err error) error {
+func wrapCallbackError(err error) error {
 	if err == nil {
 		return nil
 	}
-	return inner{err}
+	return callbackError{err}
 }
 
-// listed judges how a listing ended: a store that did not answer is trouble, all else is passed on.
-func (t *turn) listed(ctx context.Context, what string, err error) error {
-	var in inner
+// handleListError records an error of the listing itself as trouble and returns errHalted. It passes other errors on.
+func (t *cycleRun) handleListError(ctx context.Context, action string, err error) error {
+	var in callbackError
 	switch {
 	case err == nil:
 		return nil
@@ -108,76 +109,76 @@ func (t *turn) listed(ctx context.Context, what string, err error) error {
 	case errors.As(err, &in):
 		return in.error
 	}
-	t.fail(what, err)
+	t.recordTrouble(action, err)
 	return errHalted
 }
 
-// eraseOrphans deletes the orphans of a page and records that it is done.
-func (t *turn) eraseOrphans(ctx context.Context, at place, strays []blobs.Object) error {
-	for chunk := range slices.Chunk(strays, t.batch()) {
-		if err := t.eraseChunk(ctx, chunk); err != nil {
+// deleteOrphanPage deletes the orphans of one page and saves a checkpoint.
+func (t *cycleRun) deleteOrphanPage(ctx context.Context, at cursor, orphans []blobs.Object) error {
+	for chunk := range slices.Chunk(orphans, t.batchSize()) {
+		if err := t.deleteOrphanBatch(ctx, chunk); err != nil {
 			return err
 		}
 	}
-	if len(strays) > 0 {
-		// At once: nothing but the record remembers what was deleted here.
-		if err := t.record(ctx, at); err != nil {
+	if len(orphans) > 0 {
+		// Save the checkpoint now, because nothing else records these deletions.
+		if err := t.checkpoint(ctx, at); err != nil {
 			return err
 		}
-	} else if err := t.recordNowAndThen(ctx, at); err != nil {
+	} else if err := t.checkpointIfDue(ctx, at); err != nil {
 		return err
 	}
-	return t.rest(ctx)
+	return t.pause(ctx)
 }
 
-func (t *turn) eraseChunk(ctx context.Context, strays []blobs.Object) error {
-	if err := t.prove(ctx); err != nil {
+func (t *cycleRun) deleteOrphanBatch(ctx context.Context, orphans []blobs.Object) error {
+	if err := t.requireOwnership(ctx); err != nil {
 		return err
 	}
-	size := make(map[string]int64, len(strays))
-	keys := make([]string, 0, len(strays))
-	for _, o := range strays {
+	size := make(map[string]int64, len(orphans))
+	keys := make([]string, 0, len(orphans))
+	for _, o := range orphans {
 		size[o.Key] = o.Size
 		keys = append(keys, o.Key)
 	}
-	gone, err := t.erase(ctx, keys)
+	deleted, err := t.deleteKeys(ctx, keys)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
-	for _, key := range gone {
+	for _, key := range deleted {
 		t.count.OrphanKeys++
 		t.count.OrphanBytes += size[key]
 	}
 	if err != nil {
-		t.fail("delete orphans", err)
+		t.recordTrouble("delete orphans", err)
 	}
-	if t.refuses(len(keys), len(gone), err) {
+	if t.countFailedDeletes(len(keys), len(deleted), err) {
 		return errHalted
 	}
 	return nil
 }
 
-// orphanMultiparts aborts the multipart uploads of an epoch that nobody can complete. A store may list none.
-func (t *turn) orphanMultiparts(ctx context.Context, epoch string) error {
-	at := place{Epoch: epoch, Multiparts: true}
-	err := pages(ctx, t.sizes.page, t.listMultiparts(epoch), func(listed []blobs.Multipart) error {
-		strays, err := t.strayMultiparts(ctx, epoch, listed)
+// sweepOrphanMultiparts aborts the multipart uploads of an epoch that can no longer be completed. Some stores list none.
+func (t *cycleRun) sweepOrphanMultiparts(ctx context.Context, epoch string) error {
+	at := cursor{Epoch: epoch, Multiparts: true}
+	err := forEachPage(ctx, t.limits.page, t.listMultiparts(epoch), func(listed []blobs.Multipart) error {
+		orphans, err := t.filterOrphanMultiparts(ctx, epoch, listed)
 		if err != nil {
-			return inner{err}
+			return callbackError{err}
 		}
-		return inside(t.abortOrphans(ctx, at, strays))
+		return wrapCallbackError(t.abortOrphans(ctx, at, orphans))
 	})
-	return t.listed(ctx, "list multipart uploads of epoch "+epoch, err)
+	return t.handleListError(ctx, "list multipart uploads of epoch "+epoch, err)
 }
 
-func (t *turn) abortOrphans(ctx context.Context, at place, strays []blobs.Multipart) error {
-	if len(strays) > 0 {
-		if err := t.prove(ctx); err != nil {
+func (t *cycleRun) abortOrphans(ctx context.Context, at cursor, orphans []blobs.Multipart) error {
+	if len(orphans) > 0 {
+		if err := t.requireOwnership(ctx); err != nil {
 			return err
 		}
 	}
-	for _, m := range strays {
-		err := t.abort(ctx, m.Key, m.ID)
+	for _, m := range orphans {
+		err := t.abortMultipart(ctx, m.Key, m.ID)
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
@@ -186,15 +187,15 @@ func (t *turn) abortOrphans(ctx context.Context, at place, strays []blobs.Multip
 			continue
 		}
 		t.count.Failed++
-		t.fail("abort a multipart upload", err)
-		if unavailable(err) {
+		t.recordTrouble("abort a multipart upload", err)
+		if isStoreUnavailable(err) {
 			return errHalted
 		}
 	}
-	if len(strays) > 0 {
-		if err := t.record(ctx, at); err != nil {
+	if len(orphans) > 0 {
+		if err := t.checkpoint(ctx, at); err != nil {
 			return err
 		}
 	}
-	return t.rest(ctx)
+	return t.pause(ctx)
 }

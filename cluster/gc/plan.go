@@ -10,26 +10,27 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// What says what a cycle would do with an Item.
+// What is the action that a cycle would take on an Item.
 type What string
 
-// What a cycle can do.
+// The actions of a cycle.
 const (
-	// DeleteManifest: an untagged manifest would go; its blobs keep a grace from then, so they go in a later cycle.
+	// DeleteManifest deletes an untagged manifest. This starts the grace period of its blobs, so a later cycle deletes
+	// them.
 	DeleteManifest What = "delete-manifest"
-	// CondemnBlob: a blob would go from the ledger, and its key be condemned.
+	// CondemnBlob removes a blob from the metadata and marks its key for deletion.
 	CondemnBlob What = "condemn-blob"
-	// DeleteKey: a condemned key that is due would be deleted.
+	// DeleteKey deletes a key that is marked for deletion and due.
 	DeleteKey What = "delete-key"
-	// KeepKey: a condemned key would stay for now.
+	// KeepKey keeps a key that is marked for deletion but may not be deleted yet.
 	KeepKey What = "keep-key"
-	// DeleteOrphan: an object that the ledger never knew would be deleted.
+	// DeleteOrphan deletes an object that the metadata does not record.
 	DeleteOrphan What = "delete-orphan"
-	// AbortMultipart: a multipart upload that nobody can complete would be ended.
+	// AbortMultipart aborts a multipart upload that can no longer be completed.
 	AbortMultipart What = "abort-multipart"
 )
 
-// Item is one thing that a cycle would do. Of the names only those that it is about are set.
+// Item is one action that a cycle would take. Only the fields that apply to the action are set.
 type Item struct {
 	What        What
 	Repository  string
@@ -37,35 +38,35 @@ type Item struct {
 	Key         string
 	MultipartID string
 	Bytes       int64
-	// Reason says it to a person.
+	// Reason is a human-readable explanation.
 	Reason string
 }
 
-// PlanOptions say what a cycle would be begun with.
+// PlanOptions are the options of the cycle to be planned.
 type PlanOptions struct {
-	// Untagged as in Config.
+	// Untagged has the same meaning as Config.Untagged.
 	Untagged bool
-	// ForgetEpochs as in RequestCycle.
+	// ForgetEpochs lists other clusters' epochs whose orphans are deleted too, as in the RequestCycle command.
 	ForgetEpochs []string
 }
 
-// Plan is the dry run: it tells report what a cycle would do now, in order, and changes nothing. It asks the same views and
-// makes the same decisions as a cycle, in bounded steps, so what is pushed or deleted meanwhile may or may not be seen.
-// It does not ask whether the store is ours. It runs on any node; an error of report ends it.
+// Plan performs a dry run: it calls report, in order, for each action that a cycle would take now, and changes nothing.
+// It uses the same queries and decisions as a cycle, in limited steps, so it may or may not see concurrent pushes and
+// deletes. It does not check the ownership of the store. Plan runs on any node and stops when report returns an error.
 func (c *Collector) Plan(ctx context.Context, o PlanOptions, report func(Item) error) error {
-	p := &planning{Collector: c, report: report, rhythm: newRhythm()}
+	p := &planner{Collector: c, report: report, rhythm: newRhythm()}
 	if o.Untagged {
-		if err := p.untagged(ctx); err != nil {
+		if err := p.planUntagged(ctx); err != nil {
 			return fmt.Errorf("plan untagged manifests: %w", err)
 		}
 	}
-	if err := p.blobs(ctx); err != nil {
+	if err := p.planBlobs(ctx); err != nil {
 		return fmt.Errorf("plan blobs: %w", err)
 	}
-	if err := p.keys(ctx); err != nil {
+	if err := p.planKeys(ctx); err != nil {
 		return fmt.Errorf("plan keys marked for deletion: %w", err)
 	}
-	if err := p.givenUpStores(ctx); err != nil {
+	if err := p.planDecommissioned(ctx); err != nil {
 		return fmt.Errorf("plan imported stores: %w", err)
 	}
 	epochs, err := c.epochs(ctx, o.ForgetEpochs)
@@ -73,23 +74,23 @@ func (c *Collector) Plan(ctx context.Context, o PlanOptions, report func(Item) e
 		return fmt.Errorf("plan orphans: %w", err)
 	}
 	for _, epoch := range epochs {
-		if err := p.orphans(ctx, epoch); err != nil {
+		if err := p.planOrphans(ctx, epoch); err != nil {
 			return fmt.Errorf("plan orphans of epoch %s: %w", epoch, err)
 		}
 	}
 	return nil
 }
 
-// planning is one run of Plan.
-type planning struct {
+// planner is the state of one call of Plan.
+type planner struct {
 	*Collector
 	report func(Item) error
 	rhythm pace.Rhythm
 }
 
-func (p *planning) rest(ctx context.Context) error { return p.rhythm.Rest(ctx) }
+func (p *planner) pause(ctx context.Context) error { return p.rhythm.Rest(ctx) }
 
-func (p *planning) untagged(ctx context.Context) error {
+func (p *planner) planUntagged(ctx context.Context) error {
 	for at, done := (meta.UntaggedCursor{}), false; !done; {
 		found, next, last, err := p.findUntagged(ctx, at)
 		if err != nil {
@@ -109,7 +110,7 @@ func (p *planning) untagged(ctx context.Context) error {
 	return nil
 }
 
-func (p *planning) blobs(ctx context.Context) error {
+func (p *planner) planBlobs(ctx context.Context) error {
 	for at, done := meta.Digest(""), false; !done; {
 		found, next, last, _, err := p.findUnneeded(ctx, at)
 		if err != nil {
@@ -126,14 +127,14 @@ func (p *planning) blobs(ctx context.Context) error {
 	return nil
 }
 
-func (p *planning) keys(ctx context.Context) error {
+func (p *planner) planKeys(ctx context.Context) error {
 	for at, done := "", false; !done; {
 		page, err := p.findCondemned(ctx, at)
 		if err != nil {
 			return err
 		}
 		for _, row := range page.rows {
-			item := Item{What: KeepKey, Key: row.Key, Bytes: row.GetSize(), Reason: whyKept(row.Stay, page.clock)}
+			item := Item{What: KeepKey, Key: row.Key, Bytes: row.GetSize(), Reason: keepReason(row.Stay, page.clock)}
 			switch {
 			case page.foreign.has(row.Key):
 				item.Reason = "it is under another cluster's epoch, which is kept unless you run `pontoon gc take-ownership --delete-epoch`"
@@ -150,53 +151,53 @@ func (p *planning) keys(ctx context.Context) error {
 	return nil
 }
 
-// whyKept says to a person why a key stays.
-func whyKept(s meta.Stay, clock int64) string {
-	why := ""
+// keepReason explains why a key marked for deletion is not yet due.
+func keepReason(s meta.Stay, clock int64) string {
+	reason := ""
 	if s.Backup != "" {
-		why = "backup " + s.Backup + " needs it"
+		reason = "backup " + s.Backup + " needs it"
 	}
 	if s.Until != 0 {
-		if why != "" {
-			why += ", and "
+		if reason != "" {
+			reason += ", and "
 		}
-		why += fmt.Sprintf("the deletion delay ends in %v", time.Duration(s.Until-clock).Round(time.Second))
+		reason += fmt.Sprintf("the deletion delay ends in %v", time.Duration(s.Until-clock).Round(time.Second))
 	}
-	return why
+	return reason
 }
 
-func (p *planning) orphans(ctx context.Context, epoch string) error {
-	err := pages(ctx, p.sizes.page, p.listObjects(epoch, ""), func(listed []blobs.Object) error {
-		strays, err := p.strayObjects(ctx, epoch, listed)
+func (p *planner) planOrphans(ctx context.Context, epoch string) error {
+	err := forEachPage(ctx, p.limits.page, p.listObjects(epoch, ""), func(listed []blobs.Object) error {
+		orphans, err := p.filterOrphanObjects(ctx, epoch, listed)
 		if err != nil {
 			return err
 		}
-		for _, o := range strays {
-			item := Item{What: DeleteOrphan, Key: o.Key, Bytes: o.Size, Reason: p.whyOrphan(o.Modified)}
+		for _, o := range orphans {
+			item := Item{What: DeleteOrphan, Key: o.Key, Bytes: o.Size, Reason: p.orphanReason(o.Modified)}
 			if err := p.report(item); err != nil {
 				return err
 			}
 		}
-		return p.rest(ctx)
+		return p.pause(ctx)
 	})
 	if err != nil {
 		return err
 	}
-	return pages(ctx, p.sizes.page, p.listMultiparts(epoch), func(listed []blobs.Multipart) error {
-		strays, err := p.strayMultiparts(ctx, epoch, listed)
+	return forEachPage(ctx, p.limits.page, p.listMultiparts(epoch), func(listed []blobs.Multipart) error {
+		orphans, err := p.filterOrphanMultiparts(ctx, epoch, listed)
 		if err != nil {
 			return err
 		}
-		for _, m := range strays {
-			item := Item{What: AbortMultipart, Key: m.Key, MultipartID: m.ID, Reason: p.whyOrphan(m.Initiated)}
+		for _, m := range orphans {
+			item := Item{What: AbortMultipart, Key: m.Key, MultipartID: m.ID, Reason: p.orphanReason(m.Initiated)}
 			if err := p.report(item); err != nil {
 				return err
 			}
 		}
-		return p.rest(ctx)
+		return p.pause(ctx)
 	})
 }
 
-func (p *planning) whyOrphan(date time.Time) string {
+func (p *planner) orphanReason(date time.Time) string {
 	return fmt.Sprintf("it is not in the metadata and belongs to no open upload; %v old", p.cfg.Now().Sub(date).Round(time.Second))
 }

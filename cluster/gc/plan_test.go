@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-func (w *world) plan(cfg Config, o PlanOptions) (items []Item) {
+func (w *fixture) plan(cfg Config, o PlanOptions) (items []Item) {
 	w.t.Helper()
 	err := w.collector(cfg).Plan(w.t.Context(), o, func(i Item) error { items = append(items, i); return nil })
 	if err != nil {
@@ -19,7 +19,7 @@ func (w *world) plan(cfg Config, o PlanOptions) (items []Item) {
 	return items
 }
 
-func (w *world) index() (index uint64) {
+func (w *fixture) index() (index uint64) {
 	w.t.Helper()
 	w.view(func(v *meta.View) { index = v.Index() })
 	return index
@@ -34,7 +34,7 @@ func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
 			t.Fatal("a plan has changed something")
 		}
 		count, bytes := map[What]int64{}, map[What]int64{}
-		var gone []string
+		var deleted []string
 		for _, i := range items {
 			count[i.What]++
 			bytes[i.What] += i.Bytes
@@ -42,7 +42,7 @@ func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
 				t.Errorf("%+v has no reason", i)
 			}
 			if i.What == DeleteKey || i.What == DeleteOrphan {
-				gone = append(gone, i.Key)
+				deleted = append(deleted, i.Key)
 			}
 		}
 		s.request()
@@ -66,8 +66,8 @@ func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
 		}
 		left := s.keys()
 		for _, key := range before {
-			if slices.Contains(gone, key) == slices.Contains(left, key) {
-				t.Errorf("%s: planned to go: %v, is there: %v", key, slices.Contains(gone, key), slices.Contains(left, key))
+			if slices.Contains(deleted, key) == slices.Contains(left, key) {
+				t.Errorf("%s: planned to go: %v, is there: %v", key, slices.Contains(deleted, key), slices.Contains(left, key))
 			}
 		}
 		kept := s.plan(s.config(), PlanOptions{})

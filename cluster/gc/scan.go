@@ -9,22 +9,22 @@ import (
 )
 
 const (
-	// keyGlances is how many glances at keys share a view.
-	keyGlances = 100
-	// restMost bounds a rest.
-	restMost = 50 * time.Millisecond
+	// keyBurstsPerView limits the bursts of a scan over keys that share one view.
+	keyBurstsPerView = 100
+	// maxPause limits the length of a pause.
+	maxPause = 50 * time.Millisecond
 )
 
-// scan calls look with one view, and rests after each call, for as long as it asks for more.
+// scan opens one view and calls read with it, pausing after each call, until read returns false.
 //
-// A scan is all computing, and a push that finds no processor free waits for it. So each call is a glance that is shorter than a push.
-// Many glances share a view, since each view costs a question to a majority.
-func (c *Collector) scan(ctx context.Context, look func(*meta.View) (more bool, err error)) error {
+// A scan is CPU-bound and delays a push that finds no free processor, so each call should be a burst that is shorter than
+// a push. Many bursts share a view because opening a view takes a round trip to a quorum.
+func (c *Collector) scan(ctx context.Context, read func(*meta.View) (more bool, err error)) error {
 	return c.view(ctx, func(v *meta.View) error {
-		rhythm := pace.Rhythm{Times: c.sizes.rests, Most: restMost, Begun: time.Now()}
+		rhythm := pace.Rhythm{Times: c.limits.pauseFactor, Most: maxPause, Begun: time.Now()}
 		for {
-			more, err := look(v)
-			if err == nil && c.sizes.rests > 0 {
+			more, err := read(v)
+			if err == nil && c.limits.pauseFactor > 0 {
 				err = rhythm.Rest(ctx)
 			}
 			if err != nil || !more {
@@ -34,23 +34,25 @@ func (c *Collector) scan(ctx context.Context, look func(*meta.View) (more bool, 
 	})
 }
 
-// finds is what one view of a marking phase found among so many rows, and where to go on unless done.
-type finds[Row, Place any] struct {
+// scanResult holds the rows that one view of the untagged or mark phase found, the number of rows that it read, and the
+// position at which to continue unless done.
+type scanResult[Row, Place any] struct {
 	rows    []Row
 	next    Place
 	done    bool
 	visited int64
 }
 
-// find goes on from a place with a search of meta, until it has found limit rows or looked at as many as one view may.
-func find[Row, Place any](ctx context.Context, c *Collector, at Place, limit int,
+// findRows runs a metadata query from the position at, until it has found limit rows or has read the maximum for one
+// view.
+func findRows[Row, Place any](ctx context.Context, c *Collector, at Place, limit int,
 	search func(v *meta.View, after Place, limit, visit int) ([]Row, Place, bool, int64, error),
-) (finds[Row, Place], error) {
-	f := finds[Row, Place]{next: at}
+) (scanResult[Row, Place], error) {
+	f := scanResult[Row, Place]{next: at}
 	err := c.scan(ctx, func(v *meta.View) (bool, error) {
-		rows, next, done, visited, err := search(v, f.next, limit-len(f.rows), min(c.sizes.glance, c.sizes.visit-int(f.visited)))
-		f = finds[Row, Place]{append(f.rows, rows...), next, done, f.visited + visited}
-		return !done && len(f.rows) < limit && int(f.visited) < c.sizes.visit, err
+		rows, next, done, visited, err := search(v, f.next, limit-len(f.rows), min(c.limits.rowsPerBurst, c.limits.rowsPerView-int(f.visited)))
+		f = scanResult[Row, Place]{append(f.rows, rows...), next, done, f.visited + visited}
+		return !done && len(f.rows) < limit && int(f.visited) < c.limits.rowsPerView, err
 	})
 	return f, err
 }

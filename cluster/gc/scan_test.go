@@ -22,7 +22,7 @@ func (l *viewCounter) View(ctx context.Context, read meta.Read, fn func(*meta.Vi
 
 // TestGlancesShareAViewAndRestInBetween: in a bubble a glance takes no time, so its rest is the shortest.
 func TestGlancesShareAViewAndRestInBetween(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		const blobs = 600 // each leaves a live key and a condemned one: more than one glance at keys
 		for i := range blobs {
 			w.push("a/x", fmt.Append(nil, "a layer that is pushed in parts, number ", i))
@@ -30,16 +30,16 @@ func TestGlancesShareAViewAndRestInBetween(t *testing.T) {
 		ledger, cfg := &viewCounter{Ledger: w.solo}, w.config()
 		cfg.Ledger = ledger
 		c := w.collector(cfg)
-		c.sizes.page, c.sizes.visit, c.sizes.glance, c.sizes.rests = 10*blobs, 250, 100, 1
+		c.limits.page, c.limits.rowsPerView, c.limits.rowsPerBurst, c.limits.pauseFactor = 10*blobs, 250, 100, 1
 		if err := c.link(t.Context()); err != nil { // no blob is looked at before
 			t.Fatal(err)
 		}
-		took := func(what string, rests int, look func() error) {
+		took := func(action string, rests int, look func() error) {
 			t.Helper()
 			began := time.Now()
 			ledger.views = 0
 			if err := look(); err != nil || ledger.views != 1 || time.Since(began) != time.Duration(rests)*time.Millisecond {
-				t.Errorf("%s: %v, %d views and rests of %v, expected one view and %d rests", what, err, ledger.views, time.Since(began), rests)
+				t.Errorf("%s: %v, %d views and rests of %v, expected one view and %d rests", action, err, ledger.views, time.Since(began), rests)
 			}
 		}
 		took("blobs", 3, func() error {

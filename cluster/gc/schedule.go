@@ -7,25 +7,25 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// neededVersion is the version of the cluster from which on it knows cycles (META-7).
-const neededVersion = 3
+// minClusterVersion is the first command version that supports garbage collection cycles (META-7).
+const minClusterVersion = 3
 
-// situation is what the ledger says about garbage collection.
-type situation struct {
+// gcState is the state of garbage collection in the metadata.
+type gcState struct {
 	version    uint32
 	collection *metav1.Collection
-	// last is the cycle that ended last, nil if none ever did.
+	// last is the most recently finished cycle, or nil if there is none.
 	last *metav1.Cycle
-	// clock is cluster time.
+	// clock is the cluster time.
 	clock int64
-	// linking: manifests of before version 4 still lack links.
+	// linking is true while manifests stored before command version 4 still lack links.
 	linking bool
 }
 
-func look(v *meta.View) (s situation, err error) {
+func stateFromView(v *meta.View) (s gcState, err error) {
 	system, err := v.System()
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return s, nil // no cluster yet
+		return s, nil // The cluster is not initialized yet.
 	}
 	if err != nil {
 		return s, err
@@ -45,9 +45,10 @@ func look(v *meta.View) (s situation, err error) {
 	return s, err
 }
 
-// due answers why a cycle should begin now, UNSPECIFIED if none should. Only the ledger decides: a new leader neither
-// skips a cycle nor repeats one. A cluster without history has its first cycle at once.
-func (c *Collector) due(s situation) metav1.CycleTrigger {
+// dueTrigger returns the reason to start a cycle now, or UNSPECIFIED if there is none. It uses only replicated state and
+// the clock, so a new leader neither skips nor repeats a cycle. A cluster that has never run a cycle starts one
+// immediately.
+func (c *Collector) dueTrigger(s gcState) metav1.CycleTrigger {
 	switch {
 	case s.collection.GetRequested() != nil:
 		return metav1.CycleTrigger_CYCLE_TRIGGER_REQUEST
@@ -59,10 +60,10 @@ func (c *Collector) due(s situation) metav1.CycleTrigger {
 	return metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED
 }
 
-// lastEnd answers when the last cycle ended, by the clock that says now. The stamp's wall time may be a jump ahead of
-// it, and then nothing would be due for years; the cluster's clock does not jump, but stands while the cluster is
-// down. So the earlier of the two counts: after a jump, a cycle may come too early once.
-func (s situation) lastEnd(now time.Time) time.Time {
+// lastEnd returns the end of the last cycle on the clock that now was read from. The recorded wall time may be far in the
+// future after a clock jump, which would postpone cycles for years. Cluster time does not jump, but it stops while the
+// cluster is down. lastEnd therefore uses the earlier of the two; after a jump, one cycle may start too early.
+func (s gcState) lastEnd(now time.Time) time.Time {
 	stamp := s.last.GetEnded()
 	byWall := time.Unix(0, stamp.GetWallTime())
 	byCluster := now.Add(-time.Duration(s.clock - stamp.GetClusterTime()))

@@ -12,7 +12,7 @@ import (
 )
 
 // reign lets a collector run for so long, as a leader does.
-func (w *world) reign(cfg Config, d time.Duration) {
+func (w *fixture) reign(cfg Config, d time.Duration) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), d)
 	defer cancel()
@@ -22,7 +22,7 @@ func (w *world) reign(cfg Config, d time.Duration) {
 }
 
 // begun are the wall times at which cycles began, the oldest first, as hours since the start.
-func (w *world) begun(start time.Time) (hours []float64) {
+func (w *fixture) begun(start time.Time) (hours []float64) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		rows, err := v.Cycles(100)
@@ -50,7 +50,7 @@ func sameHours(t *testing.T, got []float64, want ...float64) {
 }
 
 // ticking keeps the cluster's clock going, as its leader does.
-func (w *world) ticking(d time.Duration) func() {
+func (w *fixture) ticking(d time.Duration) func() {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -63,7 +63,7 @@ func (w *world) ticking(d time.Duration) func() {
 }
 
 func TestLeaderChangesNeitherSkipNorDoubleACycle(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		defer w.ticking(time.Minute)()
 		cfg := w.config()
 		cfg.Schedule, cfg.Poll = "@every 6h", 10*time.Second
@@ -73,14 +73,14 @@ func TestLeaderChangesNeitherSkipNorDoubleACycle(t *testing.T) {
 			time.Sleep(5 * time.Minute)
 		}
 		sameHours(t, w.begun(start), 0, 6)
-		if c := w.last(); c.GetTrigger() != metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE {
+		if c := w.lastCycle(); c.GetTrigger() != metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE {
 			t.Errorf("trigger %v", c.GetTrigger())
 		}
 	})
 }
 
 func TestACronScheduleIsKeptAndARequestNeedsNone(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		defer w.ticking(time.Minute)()
 		cfg := w.config()
 		cfg.Schedule, cfg.Poll = "0 3 * * *", 10*time.Second
@@ -98,7 +98,7 @@ func TestACronScheduleIsKeptAndARequestNeedsNone(t *testing.T) {
 // TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce: the stamps of a cycle are of the same clock as what is due; the
 // cluster's own does not jump.
 func TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		var off time.Duration
 		cfg := w.config()
 		cfg.Schedule = "@every 6h"
@@ -108,8 +108,8 @@ func TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce(t *testing.T) {
 		var last *metav1.Cycle
 		// step answers whether a cycle is due, and lets it begin and end.
 		step := func() bool {
-			s := situation{clock: int64(time.Since(start)), last: last}
-			if c.due(s) == metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED {
+			s := gcState{clock: int64(time.Since(start)), last: last}
+			if c.dueTrigger(s) == metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED {
 				return false
 			}
 			last = &metav1.Cycle{Ended: &metav1.Stamp{WallTime: cfg.Now().UnixNano(), ClusterTime: s.clock}}
@@ -156,7 +156,7 @@ func TestTheEndOfACycleIsTheEarlierOfTwoClocks(t *testing.T) {
 		"the cluster was down meanwhile": {now.Add(-9 * time.Hour), 10 * hour, 8 * hour, now.Add(-9 * time.Hour)},
 		"the clock was ahead at the end": {now.Add(900 * time.Hour), 10 * hour, 8 * hour, now.Add(-2 * time.Hour)},
 	} {
-		s := situation{clock: c.clock, last: &metav1.Cycle{Ended: &metav1.Stamp{WallTime: c.wall.UnixNano(), ClusterTime: c.ended}}}
+		s := gcState{clock: c.clock, last: &metav1.Cycle{Ended: &metav1.Stamp{WallTime: c.wall.UnixNano(), ClusterTime: c.ended}}}
 		if got := s.lastEnd(now); !got.Equal(c.want) {
 			t.Errorf("%s: %v, want %v", name, got, c.want)
 		}
@@ -164,7 +164,7 @@ func TestTheEndOfACycleIsTheEarlierOfTwoClocks(t *testing.T) {
 }
 
 func TestAConfigSaysWhatIsWrongWithIt(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		for field, change := range map[string]func(*Config){
 			"Ledger":           func(c *Config) { c.Ledger = nil },
 			"Store":            func(c *Config) { c.Store = nil },

@@ -13,22 +13,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// sweeping is the state of the phase that deletes condemned keys which are due (GC-6):
+// sweeper is the state of the sweep phase, which deletes the keys that are marked for deletion and due (GC-6):
 //
-//	view ─► raise the mark above them (GC-9) ─► abort their multipart uploads ─► delete ─► forget
+//	view ─► raise the ownership marker (GC-9) ─► abort multipart uploads ─► delete ─► remove the rows
 //
-// Whatever happens between two of these, the key is condemned still and comes again. A key that was due stays so: a
-// backup that is opened later cannot need it.
-type sweeping struct {
-	*turn
+// If the phase is interrupted between two steps, the key is still marked and is processed again. A key that is due stays
+// due, because a backup that starts later cannot need it.
+type sweeper struct {
+	*cycleRun
 	kept *metav1.CycleKept
-	// halted: nothing is deleted any more in this phase, only counted; foreign: because the store is not ours.
-	halted, foreign bool
+	// halted is true once the phase only counts keys and no longer deletes them. notOwner is true if the reason is that
+	// the store does not belong to this cluster.
+	halted, notOwner bool
 }
 
-func (t *turn) sweep(ctx context.Context) error {
-	at := string(t.place().Key)
-	s := &sweeping{turn: t, kept: &metav1.CycleKept{}}
+func (t *cycleRun) runSweep(ctx context.Context) error {
+	at := string(t.loadCursor().Key)
+	s := &sweeper{cycleRun: t, kept: &metav1.CycleKept{}}
 	if at != "" && t.row.GetKept() != nil {
 		s.kept = proto.CloneOf(t.row.GetKept())
 	}
@@ -37,68 +38,68 @@ func (t *turn) sweep(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		if err := s.step(ctx, page.rows, page.foreign); err != nil {
+		if err := s.sweepPage(ctx, page.rows, page.foreign); err != nil {
 			return err
 		}
 		if page.done {
-			if err := s.givenUpStores(ctx); err != nil {
+			if err := s.sweepDecommissioned(ctx); err != nil {
 				return err
 			}
 		}
 		t.kept = proto.CloneOf(s.kept)
 		if page.done {
-			return t.next(ctx, metav1.CyclePhase_CYCLE_PHASE_ORPHANS)
+			return t.enterPhase(ctx, metav1.CyclePhase_CYCLE_PHASE_ORPHANS)
 		}
 		at = page.next
-		if err := t.recordNowAndThen(ctx, place{Key: []byte(at)}); err != nil {
+		if err := t.checkpointIfDue(ctx, cursor{Key: []byte(at)}); err != nil {
 			return err
 		}
 	}
 }
 
-// condemnedPage is a page of condemned keys, as one view has them.
+// condemnedPage is a page of keys marked for deletion, as seen by one view.
 type condemnedPage struct {
 	rows []meta.CondemnedKey
-	// next is where to go on unless done.
+	// next is the position at which to continue, unless done.
 	next string
 	done bool
-	// clock is the view's, cluster time.
+	// clock is the cluster time of the view.
 	clock   int64
 	foreign foreignKeys
 }
 
 func (c *Collector) findCondemned(ctx context.Context, at string) (p condemnedPage, err error) {
 	p.next = at
-	glances := 0
+	bursts := 0
 	err = c.scan(ctx, func(v *meta.View) (more bool, err error) {
-		if glances++; glances == 1 {
+		if bursts++; bursts == 1 {
 			p.clock = v.ClusterTime()
-			if p.foreign, err = foreignOf(v); err != nil {
+			if p.foreign, err = loadForeignKeys(v); err != nil {
 				return false, err
 			}
-			p.foreign.none = c.adopted
+			p.foreign.noEpochs = c.imported
 		}
-		rows, next, done, err := v.Condemned(c.cfg.StoreName, p.next, c.sizes.page-len(p.rows))
+		rows, next, done, err := v.Condemned(c.cfg.StoreName, p.next, c.limits.page-len(p.rows))
 		if err == nil {
-			rows, err = c.unshared(v, rows)
+			rows, err = c.withoutSharedKeys(v, rows)
 		}
 		p.rows, p.next, p.done = append(p.rows, rows...), next, done
-		return !done && len(p.rows) < c.sizes.page && glances < keyGlances, err
+		return !done && len(p.rows) < c.limits.page && bursts < keyBurstsPerView, err
 	})
 	return p, err
 }
 
-// foreignKeys tells keys under another cluster's epoch. A restored ledger has condemned some of them, or will; but the
-// cluster that wrote them may live, and need them: they are deleted only once somebody said to forget that epoch. So a
-// drill costs the cluster beside it nothing, even after it took the mark.
+// foreignKeys identifies keys under another cluster's epoch. A restored cluster may mark such keys for deletion, but the
+// cluster that wrote them may still be running and need them. They are therefore deleted only after an operator releases
+// that epoch. A restore drill thus cannot harm the original cluster, even after it takes ownership of the store.
 type foreignKeys struct {
 	own       string
 	forgotten []string
-	// none: the keys are of an adopted store, and have no epochs.
-	none bool
+	// noEpochs is true for an imported store, whose keys have no epochs.
+	noEpochs bool
 }
 
-func foreignOf(v *meta.View) (f foreignKeys, err error) {
+func loadForeignKeys(v *meta.View) (f foreignKeys, err error) {
 	system, err := v.System()
 	if err != nil {
 		return f, err
@@ -109,11 +110,11 @@ func foreignOf(v *meta.View) (f foreignKeys, err error) {
 
 func (f foreignKeys) has(key string) bool {
 	epoch, _, _ := strings.Cut(key, "/")
-	return !f.none && epoch != f.own && !slices.Contains(f.forgotten, epoch)
+	return !f.noEpochs && epoch != f.own && !slices.Contains(f.forgotten, epoch)
 }
 
-// step deletes those of a page that are due, and counts the others.
-func (s *sweeping) step(ctx context.Context, rows []meta.CondemnedKey, foreign foreignKeys) error {
+// sweepPage deletes the keys of a page that are due and counts the others.
+func (s *sweeper) sweepPage(ctx context.Context, rows []meta.CondemnedKey, foreign foreignKeys) error {
 	var due []meta.CondemnedKey
 	for _, row := range rows {
 		switch {
@@ -127,64 +128,65 @@ func (s *sweeping) step(ctx context.Context, rows []meta.CondemnedKey, foreign f
 			due = append(due, row)
 			continue
 		}
-		s.keep(row)
+		s.countKept(row)
 	}
-	for chunk := range slices.Chunk(due, s.batch()) {
-		if err := s.chunk(ctx, chunk); err != nil {
+	for chunk := range slices.Chunk(due, s.batchSize()) {
+		if err := s.sweepBatch(ctx, chunk); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// keep counts a key that stays for now.
-func (s *sweeping) keep(rows ...meta.CondemnedKey) {
+// countKept counts keys that remain in the store for now.
+func (s *sweeper) countKept(rows ...meta.CondemnedKey) {
 	for _, row := range rows {
 		s.kept.Keys++
 		s.kept.Bytes += row.GetSize()
 	}
 }
 
-// chunk deletes keys that are due, in one call of the store.
-func (s *sweeping) chunk(ctx context.Context, due []meta.CondemnedKey) error {
+// sweepBatch deletes a batch of due keys with one call to the store.
+func (s *sweeper) sweepBatch(ctx context.Context, due []meta.CondemnedKey) error {
 	if !s.halted {
-		if err := s.claim(ctx, due); err != nil {
+		if err := s.raiseMarker(ctx, due); err != nil {
 			return err
 		}
 	}
 	if s.halted {
-		s.keep(due...)
-		if s.foreign {
+		s.countKept(due...)
+		if s.notOwner {
 			s.kept.ForMark += int64(len(due))
 		}
 		return nil
 	}
 	ready, err := s.abortAll(ctx, due)
 	if err != nil || s.halted {
-		s.keep(due...)
+		s.countKept(due...)
 		return err
 	}
-	gone, err := s.erase(ctx, ready)
+	deleted, err := s.deleteKeys(ctx, ready)
 	if ctx.Err() != nil {
 		return context.Cause(ctx)
 	}
 	if err != nil {
-		s.fail("delete keys marked for deletion", err)
+		s.recordTrouble("delete keys marked for deletion", err)
 	}
-	s.halted = s.refuses(len(ready), len(gone), err)
-	if err := s.forget(ctx, gone); err != nil {
+	s.halted = s.countFailedDeletes(len(ready), len(deleted), err)
+	if err := s.forget(ctx, deleted); err != nil {
 		return err
 	}
 	for _, row := range due {
-		if !slices.Contains(gone, row.Key) {
-			s.keep(row)
+		if !slices.Contains(deleted, row.Key) {
+			s.countKept(row)
 		}
 	}
 	return nil
 }
 
-// claim raises the mark above the keys that are about to go (GC-9).
-func (s *sweeping) claim(ctx context.Context, due []meta.CondemnedKey) error {
+// raiseMarker raises the ownership marker to the highest log index of the keys that are about to be deleted (GC-9). If
+// that fails, it halts the phase.
+func (s *sweeper) raiseMarker(ctx context.Context, due []meta.CondemnedKey) error {
 	var highest uint64
 	for _, row := range due {
 		highest = max(highest, row.GetIndex())
@@ -194,20 +196,20 @@ func (s *sweeping) claim(ctx context.Context, due []meta.CondemnedKey) error {
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
 	case errors.Is(err, ErrNotOwner):
-		s.fail("skip all deletions (`pontoon gc take-ownership` takes ownership of the store)", err)
-		s.halted, s.foreign = true, true
+		s.recordTrouble("skip all deletions (`pontoon gc take-ownership` takes ownership of the store)", err)
+		s.halted, s.notOwner = true, true
 	case err != nil:
-		s.fail("update the ownership marker", err)
+		s.recordTrouble("update the ownership marker", err)
 		s.halted = true
 	}
 	return nil
 }
 
-// abortAll ends the multipart uploads that the ledger knows under the keys: some servers list none by prefix. It answers
-// the keys that may be deleted, and forgotten, now.
-func (s *sweeping) abortAll(ctx context.Context, due []meta.CondemnedKey) (ready []string, err error) {
+// abortAll aborts the multipart uploads that the metadata records under the keys, because some servers do not list them
+// by prefix. It returns the keys that may now be deleted.
+func (s *sweeper) abortAll(ctx context.Context, due []meta.CondemnedKey) (ready []string, err error) {
 	for _, row := range due {
-		err := s.abortUnder(ctx, row)
+		err := s.abortForKey(ctx, row)
 		switch {
 		case ctx.Err() != nil:
 			return nil, context.Cause(ctx)
@@ -216,17 +218,17 @@ func (s *sweeping) abortAll(ctx context.Context, due []meta.CondemnedKey) (ready
 			continue
 		}
 		s.count.Failed++
-		s.fail("abort a multipart upload", err)
-		if s.halted = unavailable(err); s.halted {
+		s.recordTrouble("abort a multipart upload", err)
+		if s.halted = isStoreUnavailable(err); s.halted {
 			return nil, nil
 		}
 	}
 	return ready, nil
 }
 
-func (s *sweeping) abortUnder(ctx context.Context, row meta.CondemnedKey) error {
+func (s *sweeper) abortForKey(ctx context.Context, row meta.CondemnedKey) error {
 	for _, id := range row.GetMultipartIds() {
-		if err := s.abort(ctx, row.Key, id); err != nil {
+		if err := s.abortMultipart(ctx, row.Key, id); err != nil {
 			return err
 		}
 		s.count.AbortedMultiparts++
@@ -234,12 +236,12 @@ func (s *sweeping) abortUnder(ctx context.Context, row meta.CondemnedKey) error 
 	return nil
 }
 
-// forget drops the rows of keys that are gone; Apply decides again whether they were due (GC-6), and counts them.
-func (s *sweeping) forget(ctx context.Context, gone []string) error {
-	for some := range slices.Chunk(gone, s.sizes.forget) {
-		_, err := s.decide(ctx, fmt.Sprintf("remove the records of %d keys from %s", len(some), some[0]), &metav1.Command{
+// forget removes the rows of deleted keys. Apply checks again that they were due (GC-6), and counts them.
+func (s *sweeper) forget(ctx context.Context, deleted []string) error {
+	for batch := range slices.Chunk(deleted, s.limits.keysPerForget) {
+		_, err := s.proposeAction(ctx, fmt.Sprintf("remove the records of %d keys from %s", len(batch), batch[0]), &metav1.Command{
 			Kind: &metav1.Command_ForgetKeys{ForgetKeys: &metav1.ForgetKeys{
-				Store: s.cfg.StoreName, Keys: some, Cycle: s.row.GetBegun().GetIndex(),
+				Store: s.cfg.StoreName, Keys: batch, Cycle: s.row.GetBegun().GetIndex(),
 			}}})
 		if err != nil {
 			return err

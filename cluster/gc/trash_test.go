@@ -19,7 +19,7 @@ const (
 )
 
 // withTrash gives the cluster a window, and ends the walk over old manifests.
-func (w *world) withTrash(keep time.Duration) {
+func (w *fixture) withTrash(keep time.Duration) {
 	settings := meta.DefaultSettings()
 	settings.Trash = &metav1.Trash{Keep: int64(keep)}
 	if err := w.solo.Configure(w.t.Context(), settings); err != nil {
@@ -29,13 +29,13 @@ func (w *world) withTrash(keep time.Duration) {
 }
 
 // later lets time pass, and ends the windows that are over.
-func (w *world) later(d time.Duration) {
+func (w *fixture) later(d time.Duration) {
 	time.Sleep(d)
 	w.propose(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
 }
 
 func TestStatusPlanAndCycleAgreeOnWhatTheTrashKeeps(t *testing.T) {
-	inBubble(t, func(t *testing.T, w *world) {
+	inBubble(t, func(t *testing.T, w *fixture) {
 		w.withTrash(100 * time.Hour)
 		w.pushImage("a/x", "kept", []byte("shared"))
 		body := w.pushImage("a/x", "t", []byte("shared"), []byte("deleted"), []byte("both"))
@@ -79,37 +79,37 @@ func TestVerifyRecomputesTheTrashAndTheMeters(t *testing.T) {
 	hold := func(blob meta.Digest) []byte {
 		return linkKey(rowHold, meta.Link{Blob: blob, Repository: life, Manifest: child})
 	}
-	change := func(w *world, fn func(*metav1.HeldManifest)) {
+	change := func(w *fixture, fn func(*metav1.HeldManifest)) {
 		row := &metav1.HeldManifest{}
-		w.readRow(inRepository(rowHeld, life, child), row)
+		w.readRow(nameDigestKey(rowHeld, life, child), row)
 		fn(row)
-		w.setRow(inRepository(rowHeld, life, child), row)
+		w.setRow(nameDigestKey(rowHeld, life, child), row)
 	}
 	for name, c := range map[string]struct {
-		plant func(w *world)
+		plant func(w *fixture)
 		want  []Kind
 	}{
-		"nothing": {func(*world) {}, nil},
-		"a layer was never held": {func(w *world) {
+		"nothing": {func(*fixture) {}, nil},
+		"a layer was never held": {func(w *fixture) {
 			w.deleteRow(hold(layer))
 			change(w, func(row *metav1.HeldManifest) { row.Blobs, row.Manifest.Blobs = nil, nil })
 		}, []Kind{Unrecorded}},
-		"a hold too many": {func(w *world) { w.setRow(hold(other), nil) }, []Kind{Unfounded}},
-		"an index claims nothing": {func(w *world) {
-			w.deleteRow(append(inRepository(rowClaim, life, child), inRepository(rowHeld, life, top)...))
+		"a hold too many": {func(w *fixture) { w.setRow(hold(other), nil) }, []Kind{Unfounded}},
+		"an index claims nothing": {func(w *fixture) {
+			w.deleteRow(append(nameDigestKey(rowClaim, life, child), nameDigestKey(rowHeld, life, top)...))
 		}, []Kind{Unrecorded}},
-		"a body is altered":  {func(w *world) { change(w, func(row *metav1.HeldManifest) { row.Body = append(row.Body, ' ') }) }, []Kind{Body}},
-		"a blob row is gone": {func(w *world) { w.deleteRow(digestKey(rowBlob, layer)) }, []Kind{Counter, Dangling, Key}},
-		"bytes are missing":  {func(w *world) { w.store.Delete(w.t.Context(), key) }, []Kind{Missing}},
-		"a blob is lost": {func(w *world) {
+		"a body is altered":  {func(w *fixture) { change(w, func(row *metav1.HeldManifest) { row.Body = append(row.Body, ' ') }) }, []Kind{Body}},
+		"a blob row is gone": {func(w *fixture) { w.deleteRow(digestKey(rowBlob, layer)) }, []Kind{Counter, Dangling, Key}},
+		"bytes are missing":  {func(w *fixture) { w.store.Delete(w.t.Context(), key) }, []Kind{Missing}},
+		"a blob is lost": {func(w *fixture) {
 			w.propose(&metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: layer.Bytes(), Store: "main", Key: key}}})
 		}, []Kind{Lost}},
-		"a share is gone":  {func(w *world) { w.deleteRow(inRepository(rowShare, "a", layer)) }, []Kind{Counter}},
-		"a meter is gone":  {func(w *world) { w.deleteRow(nameKey(rowMeter, "a")) }, []Kind{Counter}},
-		"a meter too many": {func(w *world) { w.setRow(nameKey(rowMeter, "b"), &metav1.Meter{Held: 1}) }, []Kind{Counter}},
+		"a share is gone":  {func(w *fixture) { w.deleteRow(nameDigestKey(rowShare, "a", layer)) }, []Kind{Counter}},
+		"a meter is gone":  {func(w *fixture) { w.deleteRow(nameKey(rowMeter, "a")) }, []Kind{Counter}},
+		"a meter too many": {func(w *fixture) { w.setRow(nameKey(rowMeter, "b"), &metav1.Meter{Held: 1}) }, []Kind{Counter}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inBubble(t, func(t *testing.T, w *world) {
+			inBubble(t, func(t *testing.T, w *fixture) {
 				w.withTrash(time.Hour)
 				w.pushImage("a/y", "t", []byte("other"))
 				w.pushImage("a/x", "arm", []byte("layer"))

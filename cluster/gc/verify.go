@@ -9,127 +9,133 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Kind is what is wrong.
+// Kind is the kind of a Difference.
 type Kind string
 
-// Kinds of differences.
+// The kinds of differences.
 const (
-	// Unrecorded: a manifest needs a blob and no row says so. Danger: garbage collection may take it.
+	// Unrecorded means that a manifest needs a blob, or a derived row should exist, but no row records it. Warning:
+	// garbage collection may delete the blob.
 	Unrecorded Kind = "unrecorded"
-	// Unfounded: a row says that a manifest needs or names what it does not. What it keeps never goes.
+	// Unfounded means that a row records a reference that does not exist. The data that the row keeps is never deleted.
 	Unfounded Kind = "unfounded"
-	// Dangling: a manifest or tag needs what the ledger does not have.
+	// Dangling means that a manifest or tag refers to something that is missing from the metadata.
 	Dangling Kind = "dangling"
-	// Body: a manifest's body is missing, is not what its digest says, or is no manifest.
+	// Body means that a manifest's body is missing, does not match its digest, or is not a valid manifest.
 	Body Kind = "body"
-	// Counter: a sum that the ledger keeps is wrong.
+	// Counter means that a counter in the metadata is wrong.
 	Counter Kind = "counter"
-	// Key: a blob, an upload and a storage key do not say the same of each other.
+	// Key means that the rows of a blob, an upload and a storage key contradict each other.
 	Key Kind = "key"
-	// Missing: the store does not have the bytes of a blob.
+	// Missing means that a blob's content is missing from the store.
 	Missing Kind = "missing"
-	// Size: the store has another number of bytes.
+	// Size means that a blob's size in the store differs from its size in the metadata.
 	Size Kind = "size"
-	// Lost: a blob that manifests need is marked lost; pushing it again heals it.
+	// Lost means that a blob that manifests need is marked lost. Pushing it again repairs it.
 	Lost Kind = "lost"
-	// Orphan: the store has an object that the ledger does not know, and a cycle should have deleted it.
+	// Orphan means that the store has an object that the metadata does not record and that a cycle should have deleted.
 	Orphan Kind = "orphan"
 )
 
-// Difference is one thing that is not as it should be. Of the names only those that it is about are set.
+// Difference is an inconsistency that Verify found. Only the fields that apply to it are set.
 type Difference struct {
 	Kind       Kind
 	Repository string
 	Manifest   meta.Digest
 	Blob       meta.Digest
 	Key        string
-	// Detail says it to a person.
+	// Detail is a human-readable description.
 	Detail string
 }
 
-// Verified sums a verification.
+// Verified is the summary that Verify returns.
 type Verified struct {
-	// Index is the log index of the state that was recomputed.
+	// Index is the log index of the verified state.
 	Index uint64
-	// What was looked at.
+	// The numbers of items that were checked.
 	Manifests, References, Blobs, Keys int64
-	// Differences that were told, and blobs that were marked lost.
+	// The numbers of differences reported and of blobs marked lost.
 	Differences, MarkedLost int64
-	// Unneeded are bytes of keys that wait to be deleted; Orphans are objects that a later cycle deletes: no differences.
+	// Unneeded keys are marked for deletion, and orphans are unrecorded objects that a later cycle deletes. Neither is a
+	// difference in itself.
 	UnneededKeys, UnneededBytes, OrphanKeys, OrphanBytes int64
 }
 
-// VerifyOptions say how to verify.
+// VerifyOptions are the options of Verify.
 type VerifyOptions struct {
-	// Folder is where a temporary store of the recomputed rows is made, about as large as the state; "" is the system's.
+	// Folder is the directory for a temporary store of recomputed rows, which is about as large as the metadata. The
+	// default is the system's temporary directory.
 	Folder string
-	// MarkLost proposes MarkLost for each blob whose bytes are missing (BLOB-7). Otherwise nothing is written.
+	// MarkLost makes Verify mark each blob whose content is missing as lost (BLOB-7). Otherwise Verify changes nothing.
 	MarkLost bool
 }
 
-// Verify recomputes from the bodies of the manifests alone, live and held, who needs what, and compares it with the ledger's rows and
-// counters, at one index; then it compares the ledger with the store's list. It tells report every difference and decides
-// nothing. It runs on any node beside everything else: the store is listed first, and the ledger read after that; what
-// looks wrong then is asked of the store and the ledger again. Its memory has a bound; an error of report ends it.
+// Verify checks the consistency of the metadata and the store. It recomputes all references from the bodies of live and
+// trashed manifests, and compares them with the rows and counters at one log index. It then compares the metadata with
+// the store's listing. It calls report for each difference, repairs nothing, and stops when report returns an error.
+//
+// Verify runs on any node, concurrently with all other work, and in limited memory. To avoid false reports, it lists the
+// store before reading the metadata, and checks each mismatch again in both.
 func (c *Collector) Verify(ctx context.Context, o VerifyOptions, report func(Difference) error) (sum Verified, err error) {
 	s, err := openScratch(o.Folder)
 	if err != nil {
 		return sum, fmt.Errorf("verify: %w", err)
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
-	w := &verification{Collector: c, ctx: ctx, options: o, scratch: s, sum: &sum, report: report}
-	// Not c.view: it has a deadline, and this one view lasts as long as it takes.
+	w := &verifier{Collector: c, ctx: ctx, options: o, scratch: s, sum: &sum, report: report}
+	// c.view has a timeout, but this view must last for the whole verification.
 	err = c.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		if v.Stale() {
 			return errStale()
 		}
 		v.SkipHotRows()
 		sum.Index = v.Index()
-		return w.ledger(v)
+		return w.checkMetadata(v)
 	})
 	if err != nil {
 		return sum, fmt.Errorf("verify the metadata: %w", err)
 	}
-	if err := w.stored(""); err != nil {
+	if err := w.checkStore(""); err != nil {
 		return sum, fmt.Errorf("verify the store: %w", err)
 	}
-	if err := w.adoptedLayers(); err != nil {
+	if err := w.checkImportedObjects(); err != nil {
 		return sum, fmt.Errorf("verify layers imported in place: %w", err)
 	}
 	return sum, nil
 }
 
-// verification is one run of Verify.
-type verification struct {
+// verifier is the state of one call of Verify.
+type verifier struct {
 	*Collector
-	// ctx is Verify's own: the walks of a view take no context.
-	ctx     context.Context
-	options VerifyOptions
-	scratch *scratch
-	sum     *Verified
-	report  func(Difference) error
-	seen    int
+	// ctx is the context of Verify. It is stored here because the iterators of a view take no context.
+	ctx      context.Context
+	options  VerifyOptions
+	scratch  *scratch
+	sum      *Verified
+	report   func(Difference) error
+	rowsSeen int
 }
 
-func (w *verification) differ(d Difference) error {
+func (w *verifier) reportDifference(d Difference) error {
 	w.sum.Differences++
 	return w.report(d)
 }
 
-// alive ends a walk when nobody waits for it any more.
-func (w *verification) alive() error {
-	if w.seen++; w.seen%1024 == 0 && w.ctx.Err() != nil {
+// checkAborted returns an error if the scratch store has failed or the context is canceled. It checks the context every
+// 1,024 calls.
+func (w *verifier) checkAborted() error {
+	if w.rowsSeen++; w.rowsSeen%1024 == 0 && w.ctx.Err() != nil {
 		return context.Cause(w.ctx)
 	}
 	return w.scratch.err
 }
 
-// ledger compares the ledger with itself.
-func (w *verification) ledger(v *meta.View) error {
+// checkMetadata checks the internal consistency of the metadata.
+func (w *verifier) checkMetadata(v *meta.View) error {
 	for _, step := range []func(*meta.View) error{
-		w.manifests, w.held, w.tags, w.graces, // what is true
-		w.references, w.absents, w.children, w.referrers, w.tagged, w.graced, w.holds, w.claims, // what follows from it
-		w.links, w.repositories, w.projects, w.meters, w.bodies, w.blobs, w.uploads, w.adoptedSums,
+		w.collectManifests, w.collectTrash, w.collectTags, w.collectGraces, // primary data
+		w.checkReferences, w.checkAbsentBlobs, w.checkChildren, w.checkReferrers, w.checkTagged, w.checkGraced, w.checkTrashReferences, w.checkTrashChildren, // derived rows
+		w.checkLinks, w.checkRepositories, w.checkProjects, w.checkMeters, w.checkBodyCounts, w.checkBlobs, w.checkKeysAndUploads, w.checkImportedCounters,
 	} {
 		if err := step(v); err != nil {
 			return err

@@ -21,7 +21,7 @@ import (
 )
 
 // verify answers the differences, in a folder that must be empty again afterwards.
-func (w *world) verify(cfg Config, o VerifyOptions) (Verified, []Difference) {
+func (w *fixture) verify(cfg Config, o VerifyOptions) (Verified, []Difference) {
 	w.t.Helper()
 	o.Folder = w.t.TempDir()
 	var all []Difference
@@ -63,7 +63,7 @@ const (
 	rowUpload     byte = 0x20
 )
 
-func (w *world) setRow(key []byte, row proto.Message) {
+func (w *fixture) setRow(key []byte, row proto.Message) {
 	w.t.Helper()
 	value, err := proto.Marshal(row)
 	if err != nil {
@@ -74,7 +74,7 @@ func (w *world) setRow(key []byte, row proto.Message) {
 	}
 }
 
-func (w *world) deleteRow(key []byte) {
+func (w *fixture) deleteRow(key []byte) {
 	w.t.Helper()
 	if _, found, err := w.state.Get(key, nil); err != nil || !found {
 		w.t.Fatalf("there is no row %x (%v)", key, err)
@@ -85,7 +85,7 @@ func (w *world) deleteRow(key []byte) {
 }
 
 // readRow reads a row, which the caller changes and writes back.
-func (w *world) readRow(key []byte, row proto.Message) {
+func (w *fixture) readRow(key []byte, row proto.Message) {
 	w.t.Helper()
 	value, found, err := w.state.Get(key, nil)
 	if err != nil || !found {
@@ -97,11 +97,11 @@ func (w *world) readRow(key []byte, row proto.Message) {
 }
 
 // publish makes rows that were written behind the ledger's back part of a new view.
-func (w *world) publish() {
+func (w *fixture) publish() {
 	w.propose(&metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}})
 }
 
-func (w *world) keyOf(repository string, data []byte) (key string) {
+func (w *fixture) keyOf(repository string, data []byte) (key string) {
 	w.view(func(v *meta.View) {
 		b, err := v.Blob(repository, digestOf(data))
 		if err != nil {
@@ -148,7 +148,7 @@ func TestVerifyFindsEachKindOfDifference(t *testing.T) {
 	child := digestOf(image(nil, []byte("four")))
 	idx := digestOf(index(image(nil, []byte("four"))))
 	sig := digestOf(image(image(nil, []byte("four")), []byte("sig")))
-	key := func(r byte, repository string, d meta.Digest) []byte { return inRepository(r, repository, d) }
+	key := func(r byte, repository string, d meta.Digest) []byte { return nameDigestKey(r, repository, d) }
 	link := func(r byte, blob meta.Digest, repository string, m meta.Digest) []byte {
 		return linkKey(r, meta.Link{Blob: blob, Repository: repository, Manifest: m})
 	}
@@ -293,7 +293,7 @@ func (s *scene) rewrite(key string, data []byte) {
 }
 
 // skipCycle is a cycle that did nothing and says that it is done.
-func (w *world) skipCycle() {
+func (w *fixture) skipCycle() {
 	r := w.propose(&metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: &metav1.BeginCycle{Trigger: metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE}}})
 	w.propose(&metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: &metav1.AdvanceCycle{
 		Cycle: r.GetIndex(), Outcome: metav1.CycleOutcome_CYCLE_OUTCOME_DONE}}})
@@ -303,7 +303,7 @@ func (w *world) skipCycle() {
 // spared. The cycles of that time had to leave them, so they are no difference, until one has passed them by.
 func TestVerifyCallsNoOrphanWhatACycleHadToLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorld(t)
+		w := newFixture(t)
 		u := w.open("library/a")
 		lost := *u
 		lost.name.Attempt = "lost"
@@ -342,7 +342,7 @@ func TestVerifyMarksLostOnRequestOnly(t *testing.T) {
 		if _, all := s.verify(s.config(), VerifyOptions{}); len(all) > 0 {
 			t.Fatalf("healed: %+v", all)
 		}
-		s.pulls()
+		s.requirePullable()
 	})
 }
 
@@ -351,7 +351,7 @@ func TestVerifyTakesNoPushForALoss(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		n := 0
-		p := &tap{before: func(what string) {
+		p := &interceptor{before: func(action string) {
 			n++
 			body := s.pushImage("busy/x", "t", []byte(fmt.Sprint("busy-", n)))
 			if n%2 == 0 {
@@ -369,8 +369,8 @@ func TestVerifyAsksTwiceBeforeItComplains(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		body := s.pushImage("busy/x", "t", []byte("short"))
-		p := &tap{before: func(what string) {
-			if what != "stat" {
+		p := &interceptor{before: func(action string) {
+			if action != "stat" {
 				return
 			}
 			s.deleteImage("busy/x", body)
@@ -413,12 +413,12 @@ func (b blind) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.O
 func TestVerifyAnswersWhatItCannotAsk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
-		count := &tap{}
+		count := &interceptor{}
 		if _, all := s.verify(count.config(s.config()), VerifyOptions{}); len(all) > 0 {
 			t.Fatal(all)
 		}
 		for n := 1; n <= len(count.calls); n++ {
-			p := &tap{at: n, meet: func(context.Context, func() error) error { return failure(count.calls[n-1]) }}
+			p := &interceptor{at: n, inject: func(context.Context, func() error) error { return failure(count.calls[n-1]) }}
 			folder := t.TempDir()
 			_, err := s.collector(p.config(s.config())).Verify(t.Context(), VerifyOptions{Folder: folder}, func(d Difference) error {
 				t.Errorf("call %d, %s: %+v", n, count.calls[n-1], d)

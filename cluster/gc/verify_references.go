@@ -15,18 +15,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// manifests reads every body and notes what it names.
-func (w *verification) manifests(v *meta.View) error {
-	walk, _, err := v.Linking()
+// collectManifests parses the body of every manifest and records its references.
+func (w *verifier) collectManifests(v *meta.View) error {
+	progress, _, err := v.Linking()
 	if err != nil {
 		return err
 	}
 	return v.EachManifest(func(repository string, d meta.Digest, row *metav1.Manifest) error {
-		if err := w.alive(); err != nil {
+		if err := w.checkAborted(); err != nil {
 			return err
 		}
 		w.sum.Manifests++
-		facts, err := w.facts(v, repository, d, row, v.ManifestBody)
+		facts, err := w.parseManifest(v, repository, d, row, v.ManifestBody)
 		if err != nil {
 			return err
 		}
@@ -36,17 +36,17 @@ func (w *verification) manifests(v *meta.View) error {
 		}
 		w.scratch.set(linkKey(scratchNeed, meta.Link{Blob: d, Repository: repository, Manifest: d}), self)
 		needs := facts.Blobs
-		if walk.GetEnded() != nil || len(row.GetOptionalBlobs()) > 0 { // else its links are still to come
+		if progress.GetEnded() != nil || len(row.GetOptionalBlobs()) > 0 { // Otherwise the linker has not reached it yet.
 			needs = slices.Concat(needs, facts.Optional)
 		}
 		for _, b := range needs {
 			w.scratch.set(linkKey(scratchNeed, meta.Link{Blob: b, Repository: repository, Manifest: d}), []byte{1})
 		}
 		for _, child := range facts.Children {
-			w.scratch.set(addDigest(inRepository(scratchChild, repository, child), d), nil)
+			w.scratch.set(addDigest(nameDigestKey(scratchChild, repository, child), d), nil)
 		}
 		if facts.Subject != "" {
-			w.scratch.set(addDigest(addName(inRepository(scratchReferrer, repository, facts.Subject), facts.ArtifactType), d), nil)
+			w.scratch.set(addDigest(addName(nameDigestKey(scratchReferrer, repository, facts.Subject), facts.ArtifactType), d), nil)
 		}
 		w.scratch.add(nameKey(scratchSum, repository), tally{manifests: 1})
 		w.scratch.add(digestKey(scratchBody, d), tally{manifests: 1})
@@ -54,13 +54,13 @@ func (w *verification) manifests(v *meta.View) error {
 	})
 }
 
-type bodies func(meta.Digest) ([]byte, error)
+type bodyReader func(meta.Digest) ([]byte, error)
 
-// facts reads a manifest's body. If it cannot be read that is a difference, and what the row says counts for the rest.
-// inline answers a body that is no blob.
-func (w *verification) facts(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest, inline bodies) (*meta.Facts, error) {
-	body, err := w.body(v, d, row, inline)
-	if err != nil && !wrong(err) {
+// parseManifest reads and parses a manifest's body. If the body is missing or invalid, it reports a difference and
+// returns the references in the manifest's row instead. inline reads a body that is not stored as a blob.
+func (w *verifier) parseManifest(v *meta.View, repository string, d meta.Digest, row *metav1.Manifest, inline bodyReader) (*meta.Facts, error) {
+	body, err := w.manifestBody(v, d, row, inline)
+	if err != nil && !isDataError(err) {
 		return nil, fmt.Errorf("read manifest %s: %w", d, err)
 	}
 	var facts *meta.Facts
@@ -79,17 +79,17 @@ func (w *verification) facts(v *meta.View, repository string, d meta.Digest, row
 	for _, b := range row.GetChildren() {
 		facts.Children = append(facts.Children, meta.Digest(b))
 	}
-	return facts, w.differ(Difference{Kind: Body, Repository: repository, Manifest: d, Detail: err.Error()})
+	return facts, w.reportDifference(Difference{Kind: Body, Repository: repository, Manifest: d, Detail: err.Error()})
 }
 
-// wrong says whether an error is about what is stored, not about the way to it.
-func wrong(err error) bool {
+// isDataError reports whether err means that data is missing or corrupt, rather than unreachable.
+func isDataError(err error) bool {
 	return errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrCorrupt) || errors.Is(err, io.ErrUnexpectedEOF) ||
 		meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN
 }
 
-// body reads a body of at most 4 MiB and checks its digest.
-func (w *verification) body(v *meta.View, d meta.Digest, row *metav1.Manifest, inline bodies) (body []byte, err error) {
+// manifestBody reads a manifest body of at most 4 MiB and verifies its digest.
+func (w *verifier) manifestBody(v *meta.View, d meta.Digest, row *metav1.Manifest, inline bodyReader) (body []byte, err error) {
 	if row.GetLarge() {
 		blob, err := v.BlobLocation(d)
 		if err != nil {
@@ -100,10 +100,10 @@ func (w *verification) body(v *meta.View, d meta.Digest, row *metav1.Manifest, i
 	if body, err = inline(d); err != nil {
 		return nil, err
 	}
-	return body, isOf(d, body)
+	return body, verifyDigest(d, body)
 }
 
-// readBody reads a manifest's body that is a blob, and checks its digest.
+// readBody reads a manifest body that is stored as a blob and verifies its digest.
 func (c *Collector) readBody(ctx context.Context, d meta.Digest, blob *metav1.Blob) (body []byte, err error) {
 	if blob.GetSize() > meta.MaxManifest {
 		return nil, fmt.Errorf("body of %d bytes in store %s: %w", blob.GetSize(), blob.GetStore(), blobs.ErrCorrupt)
@@ -112,24 +112,24 @@ func (c *Collector) readBody(ctx context.Context, d meta.Digest, blob *metav1.Bl
 	if err != nil {
 		return nil, err
 	}
-	err = c.asked(ctx, "open", func(ctx context.Context) error {
+	err = c.callStore(ctx, "open", func(ctx context.Context) error {
 		r, err := store.Open(ctx, blob.GetKey(), 0, blob.GetSize())
 		if err != nil {
 			return err
 		}
-		defer func() { _ = r.Close() }() // only read
+		defer func() { _ = r.Close() }() // read-only, so the error does not matter
 		body, err = io.ReadAll(r)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	return body, isOf(d, body)
+	return body, verifyDigest(d, body)
 }
 
-// isOf answers blobs.ErrCorrupt unless a body is what its digest says.
-func isOf(d meta.Digest, body []byte) error {
-	h := hashOf(d)
+// verifyDigest returns an error that wraps blobs.ErrCorrupt unless body has the digest d.
+func verifyDigest(d meta.Digest, body []byte) error {
+	h := newHash(d)
 	_, _ = h.Write(body) // never fails
 	if got, err := meta.PackDigest(d.Algorithm(), h.Sum(nil)); err != nil || got != d {
 		return fmt.Errorf("body of %d bytes has digest %s: %w", len(body), got, blobs.ErrCorrupt)
@@ -137,7 +137,7 @@ func isOf(d meta.Digest, body []byte) error {
 	return nil
 }
 
-func hashOf(d meta.Digest) hash.Hash {
+func newHash(d meta.Digest) hash.Hash {
 	switch d.Algorithm() {
 	case meta.SHA512:
 		return sha512.New()
@@ -147,19 +147,19 @@ func hashOf(d meta.Digest) hash.Hash {
 	return sha256.New()
 }
 
-// references compares who needs what with the rows that say so.
-func (w *verification) references(v *meta.View) error {
+// checkReferences compares the recomputed references from manifests to blobs with the reference rows.
+func (w *verifier) checkReferences(v *meta.View) error {
 	missing := func(rest []byte) error {
 		l := cutLink(rest)
 		if absent, err := v.IsAbsent(l); err != nil || absent {
-			return err // a sparse manifest: it names what was not live
+			return err // A sparse manifest may list a blob that was absent when it was pushed.
 		}
-		return w.differ(Difference{Kind: Unrecorded, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
+		return w.reportDifference(Difference{Kind: Unrecorded, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
 			Detail: "the manifest needs the blob, but no metadata row records the reference"})
 	}
 	return w.scratch.compare(scratchNeed, missing, func(found func([]byte) ([]byte, bool, error)) error {
 		return v.EachReference(func(l meta.Link) error {
-			if err := w.alive(); err != nil {
+			if err := w.checkAborted(); err != nil {
 				return err
 			}
 			w.sum.References++
@@ -168,26 +168,27 @@ func (w *verification) references(v *meta.View) error {
 				return err
 			}
 			if !both {
-				return w.differ(unfounded(l))
+				return w.reportDifference(unfoundedReference(l))
 			}
 			if len(value) > 0 && value[0] == 1 {
 				w.scratch.set(addName(digestKey(scratchLink, l.Blob), l.Repository), []byte{1})
-				w.scratch.add(inRepository(scratchShare, meta.ProjectOf(l.Repository), l.Blob), tally{used: 1})
+				w.scratch.add(nameDigestKey(scratchShare, meta.ProjectOf(l.Repository), l.Blob), tally{used: 1})
 			}
 			return nil
 		})
 	})
 }
 
-func unfounded(l meta.Link) Difference {
+func unfoundedReference(l meta.Link) Difference {
 	return Difference{Kind: Unfounded, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
 		Detail: "a metadata row records that the manifest needs the blob, but no such manifest does"}
 }
 
-// absents checks that what sparse manifests name without having it is named by them.
-func (w *verification) absents(v *meta.View) error {
+// checkAbsentBlobs checks that each blob recorded as absent from a sparse manifest is listed by that manifest and is not
+// also recorded as referenced.
+func (w *verifier) checkAbsentBlobs(v *meta.View) error {
 	return v.EachAbsent(func(l meta.Link) error {
-		if err := w.alive(); err != nil {
+		if err := w.checkAborted(); err != nil {
 			return err
 		}
 		_, named := w.scratch.get(linkKey(scratchNeed, l))
@@ -196,39 +197,40 @@ func (w *verification) absents(v *meta.View) error {
 		case err != nil:
 			return err
 		case !named || l.Blob == l.Manifest:
-			return w.differ(unfounded(l))
+			return w.reportDifference(unfoundedReference(l))
 		case both:
-			return w.differ(Difference{Kind: Key, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
+			return w.reportDifference(Difference{Kind: Key, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
 				Detail: "the blob is recorded as both needed and absent"})
 		}
 		return nil
 	})
 }
 
-// mirror compares rows that follow from others with those that they follow from. text names a row for people.
-func (w *verification) mirror(kind byte, text func(rest []byte) Difference, walk func(found func([]byte) error) error) error {
+// checkDerivedRows compares the derived rows that walk yields with the recomputed rows of a kind. describe describes a
+// row for the report.
+func (w *verifier) checkDerivedRows(kind byte, describe func(rest []byte) Difference, walk func(found func([]byte) error) error) error {
 	missing := func(rest []byte) error {
-		d := text(rest)
+		d := describe(rest)
 		d.Kind, d.Detail = Unrecorded, "no metadata row records that "+d.Detail
-		return w.differ(d)
+		return w.reportDifference(d)
 	}
 	return w.scratch.compare(kind, missing, func(found func([]byte) ([]byte, bool, error)) error {
 		return walk(func(key []byte) error {
-			if err := w.alive(); err != nil {
+			if err := w.checkAborted(); err != nil {
 				return err
 			}
 			_, both, err := found(key[1:])
 			if err != nil || both {
 				return err
 			}
-			d := text(key[1:])
+			d := describe(key[1:])
 			d.Kind, d.Detail = Unfounded, "a metadata row records that "+d.Detail+", which is not true"
-			return w.differ(d)
+			return w.reportDifference(d)
 		})
 	})
 }
 
-func (w *verification) children(v *meta.View) error {
+func (w *verifier) checkChildren(v *meta.View) error {
 	text := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		child, rest := cutDigest(rest)
@@ -236,14 +238,14 @@ func (w *verification) children(v *meta.View) error {
 		d.Detail = "index " + d.Manifest.String() + " references manifest " + child.String()
 		return d
 	}
-	return w.mirror(scratchChild, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchChild, text, func(found func([]byte) error) error {
 		return v.EachChild(func(repository string, child, index meta.Digest) error {
-			return found(addDigest(inRepository(scratchChild, repository, child), index))
+			return found(addDigest(nameDigestKey(scratchChild, repository, child), index))
 		})
 	})
 }
 
-func (w *verification) referrers(v *meta.View) error {
+func (w *verifier) checkReferrers(v *meta.View) error {
 	text := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		subject, rest := cutDigest(rest)
@@ -252,9 +254,9 @@ func (w *verification) referrers(v *meta.View) error {
 		d.Detail = "manifest " + d.Manifest.String() + " refers to " + subject.String()
 		return d
 	}
-	return w.mirror(scratchReferrer, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchReferrer, text, func(found func([]byte) error) error {
 		return v.EachReferrer(func(repository string, subject meta.Digest, artifactType string, d meta.Digest) error {
-			return found(addDigest(addName(inRepository(scratchReferrer, repository, subject), artifactType), d))
+			return found(addDigest(addName(nameDigestKey(scratchReferrer, repository, subject), artifactType), d))
 		})
 	})
 }

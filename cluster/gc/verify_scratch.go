@@ -11,8 +11,9 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// scratch is an ordered store on disk for what is recomputed, so that memory does not grow with it. Its keys are one
-// kind byte and then what the ledger's keys of the same noun hold, in the same order: so the two can be merged.
+// scratch is a temporary ordered store on disk for recomputed rows, which keeps the memory use of Verify constant. A key
+// is a kind byte followed by the same fields as the corresponding metadata key, in the same order, so the two can be
+// compared by merging.
 type scratch struct {
 	dir   string
 	store *kv.Store
@@ -20,11 +21,11 @@ type scratch struct {
 	err   error
 }
 
-// Kinds of scratch rows.
+// The kinds of scratch rows, with their key fields and values.
 const (
-	// scratchNeed: blob, repository, manifest → 1 if the body is a blob.
+	// scratchNeed: blob, repository, manifest → 1, or 0 for a manifest's reference to its own inline body.
 	scratchNeed byte = iota + 1
-	// scratchLink: blob, repository: what the repository's bytes count.
+	// scratchLink: blob, repository → 1 if a manifest needs the blob. These blobs count towards the repository's size.
 	scratchLink
 	// scratchChild: repository, child, index.
 	scratchChild
@@ -38,15 +39,17 @@ const (
 	scratchSum
 	scratchProject
 	scratchBody
-	// scratchHold: blob, life, manifest. scratchClaim: life, child, index.
+	// scratchHold: blob, repository incarnation (meta.Life), manifest. scratchClaim: repository incarnation, child,
+	// index.
 	scratchHold
 	scratchClaim
-	// scratchShare: project, blob → tally (used and held, as numbers of manifests). scratchMeter: project → the same in bytes.
+	// scratchShare: project, blob → tally of live and trashed manifests. scratchMeter: project → tally of used and
+	// trashed bytes.
 	scratchShare
 	scratchMeter
 )
 
-// scratchBatch is how many bytes are gathered before they are written.
+// scratchBatch is the number of bytes that are buffered before a write.
 const scratchBatch = 1 << 20
 
 func openScratch(parent string) (*scratch, error) {
@@ -69,7 +72,7 @@ func (s *scratch) close() error {
 	return nil
 }
 
-// set writes a row. The first failure sticks in err.
+// set writes a row. The first error is kept in s.err, and later writes do nothing.
 func (s *scratch) set(key, value []byte) {
 	if s.err == nil {
 		s.err = s.batch.Set(key, value)
@@ -95,7 +98,7 @@ func (s *scratch) get(key []byte) ([]byte, bool) {
 	return value, found
 }
 
-// tally are sums of one repository, project, body or share.
+// tally holds the counters of one repository, project, manifest body or share.
 type tally struct{ repositories, bytes, manifests, tags, used, held int64 }
 
 func (t tally) encode() []byte {
@@ -117,7 +120,7 @@ func decodeTally(b []byte) (t tally) {
 	return t
 }
 
-// add adds to a tally.
+// add adds n to the tally stored under key.
 func (s *scratch) add(key []byte, n tally) {
 	old, _ := s.get(key)
 	sum := decodeTally(old)
@@ -130,7 +133,7 @@ func (s *scratch) add(key []byte, n tally) {
 	s.set(key, sum.encode())
 }
 
-// each walks the rows of a kind.
+// each calls fn for each row of a kind, in key order. rest is the key without the kind byte.
 func (s *scratch) each(kind byte, fn func(rest, value []byte) error) error {
 	s.flush()
 	if s.err != nil {
@@ -148,8 +151,9 @@ func (s *scratch) each(kind byte, fn func(rest, value []byte) error) error {
 	return it.Close()
 }
 
-// compare merges the rows of a kind with those of the ledger, which walk must call found with in order: it tells missing of
-// what only scratch has, and answers of each of the ledger's whether scratch has it, with the value.
+// compare merges the scratch rows of a kind with the metadata rows. walk must call found with each metadata key in order;
+// found returns the scratch value and whether the scratch store has the key. missing is called for each key that only the
+// scratch store has.
 func (s *scratch) compare(kind byte, missing func(rest []byte) error, walk func(found func(rest []byte) (value []byte, both bool, err error)) error) error {
 	s.flush()
 	if s.err != nil {
@@ -183,13 +187,13 @@ func (s *scratch) compare(kind byte, missing func(rest []byte) error, walk func(
 	return errors.Join(err, it.Close())
 }
 
-// Parts of keys, as in meta/keys.go.
+// These functions encode the fields of keys in the same way as package meta.
 
 func addName(k []byte, name string) []byte      { return append(append(k, name...), 0) }
 func addDigest(k []byte, d meta.Digest) []byte  { return append(k, d...) }
 func nameKey(kind byte, name string) []byte     { return addName([]byte{kind}, name) }
 func digestKey(kind byte, d meta.Digest) []byte { return addDigest([]byte{kind}, d) }
-func inRepository(kind byte, repository string, d meta.Digest) []byte {
+func nameDigestKey(kind byte, repository string, d meta.Digest) []byte {
 	return addDigest(nameKey(kind, repository), d)
 }
 
@@ -202,7 +206,7 @@ func cutName(k []byte) (name string, rest []byte) {
 	return string(name1), rest
 }
 
-// cutDigest cuts a digest off: its algorithm byte says how long it is.
+// cutDigest splits a digest off the front of k. The digest's algorithm byte determines its length.
 func cutDigest(k []byte) (d meta.Digest, rest []byte) {
 	if len(k) == 0 {
 		return "", nil

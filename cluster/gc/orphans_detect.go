@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// epochs are the prefixes to go through: the cluster's own, and those that it was told to forget.
+// epochs returns the key prefixes to search for orphans: the cluster's own epoch and the epochs in forget.
 func (c *Collector) epochs(ctx context.Context, forget []string) (all []string, err error) {
 	err = c.view(ctx, func(v *meta.View) error {
 		system, err := v.System()
@@ -38,36 +38,37 @@ func (c *Collector) listMultiparts(epoch string) func(context.Context) iter.Seq2
 	}
 }
 
-// strayObjects answers those of the listed objects that may be deleted.
-func (c *Collector) strayObjects(ctx context.Context, epoch string, listed []blobs.Object) (strays []blobs.Object, err error) {
-	old := c.cfg.Now().Add(-c.cfg.OrphanAge)
+// filterOrphanObjects returns the listed objects that may be deleted.
+func (c *Collector) filterOrphanObjects(ctx context.Context, epoch string, listed []blobs.Object) (orphans []blobs.Object, err error) {
+	cutoff := c.cfg.Now().Add(-c.cfg.OrphanAge)
 	err = c.view(ctx, func(v *meta.View) error {
 		for _, o := range listed {
-			stray, err := c.stray(v, stored{epoch: epoch, key: o.Key, date: o.Modified}, old)
+			orphan, err := c.isOrphan(v, listedEntry{epoch: epoch, key: o.Key, date: o.Modified}, cutoff)
 			if err != nil {
 				return err
 			}
-			if stray {
-				strays = append(strays, o)
+			if orphan {
+				orphans = append(orphans, o)
 			}
 		}
 		return nil
 	})
-	return strays, err
+	return orphans, err
 }
 
-// stored is what a listing named under an epoch's prefix.
-type stored struct {
+// listedEntry is an object or multipart upload that was listed under an epoch's prefix.
+type listedEntry struct {
 	epoch, key string
 	date       time.Time
 	multipart  bool
 }
 
-// stray says whether it is an orphan: of the epoch, a key (GC-7), not younger than old, of no upload that is open and of
-// no row; a multipart upload under a live key is one too, for the object does not need it. Without a date it is young.
-func (c *Collector) stray(v *meta.View, s stored, old time.Time) (bool, error) {
+// isOrphan reports whether s is an orphan (GC-7): it has a valid key of the epoch, its timestamp is not after cutoff, its
+// key has no row, and its upload is not open. A multipart upload under a live key is also an orphan, because the finished
+// object does not need it. An entry without a timestamp is treated as new.
+func (c *Collector) isOrphan(v *meta.View, s listedEntry, cutoff time.Time) (bool, error) {
 	name, _, err := blobs.ParseKey(s.key)
-	if err != nil || name.Epoch != s.epoch || s.date.IsZero() || s.date.After(old) {
+	if err != nil || name.Epoch != s.epoch || s.date.IsZero() || s.date.After(cutoff) {
 		return false, nil
 	}
 	row, err := v.Object(c.cfg.StoreName, s.key)
@@ -84,20 +85,21 @@ func (c *Collector) stray(v *meta.View, s stored, old time.Time) (bool, error) {
 	return err == nil && u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED, err
 }
 
-// strayMultiparts answers those that may be aborted. Those under a condemned key are left to the sweep.
-func (c *Collector) strayMultiparts(ctx context.Context, epoch string, listed []blobs.Multipart) (strays []blobs.Multipart, err error) {
-	old := c.cfg.Now().Add(-c.cfg.OrphanAge)
+// filterOrphanMultiparts returns the listed multipart uploads that may be aborted. Uploads under a key that is marked for
+// deletion are left to the sweep phase.
+func (c *Collector) filterOrphanMultiparts(ctx context.Context, epoch string, listed []blobs.Multipart) (orphans []blobs.Multipart, err error) {
+	cutoff := c.cfg.Now().Add(-c.cfg.OrphanAge)
 	err = c.view(ctx, func(v *meta.View) error {
 		for _, m := range listed {
-			stray, err := c.stray(v, stored{epoch: epoch, key: m.Key, date: m.Initiated, multipart: true}, old)
+			orphan, err := c.isOrphan(v, listedEntry{epoch: epoch, key: m.Key, date: m.Initiated, multipart: true}, cutoff)
 			if err != nil {
 				return err
 			}
-			if stray {
-				strays = append(strays, m)
+			if orphan {
+				orphans = append(orphans, m)
 			}
 		}
 		return nil
 	})
-	return strays, err
+	return orphans, err
 }

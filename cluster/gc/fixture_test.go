@@ -22,21 +22,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// world is a registry without Raft: the real ledger, a store in memory, and a mark. Its clock is the bubble's.
-type world struct {
+// fixture is a registry without Raft: the real state machine, an in-memory store and a fake ownership marker. It uses the
+// clock of the synctest bubble.
+type fixture struct {
 	t     testing.TB
 	state *kv.Store
 	store *mem.Store
 	solo  *meta.Solo
 	mark  *markRecorder
-	// images that must be pullable, by "repository digest": their blobs.
+	// images maps "repository digest" to the blobs of each image that must remain pullable.
 	images map[string][][]byte
 	log    *bytes.Buffer
-	// older: manifests are put as by a release that did not say what may be absent.
+	// older makes putManifest omit optional blobs, as releases before command version 4 did.
 	older bool
 }
 
-// markRecorder is a mark that is ours until it is not.
+// markRecorder is a Mark that records each call and succeeds until err is set.
 type markRecorder struct {
 	err    error
 	raised []uint64
@@ -50,7 +51,7 @@ func (m *markRecorder) Raise(_ context.Context, sweptThrough uint64) error {
 	return nil
 }
 
-func newWorld(t testing.TB) *world {
+func newFixture(t testing.TB) *fixture {
 	t.Helper()
 	state, err := kv.OpenMemory()
 	if err != nil {
@@ -68,27 +69,27 @@ func newWorld(t testing.TB) *world {
 			t.Error(err)
 		}
 	})
-	return &world{t: t, state: state, store: mem.New(8), solo: solo, mark: &markRecorder{}, images: map[string][][]byte{}, log: &bytes.Buffer{}}
+	return &fixture{t: t, state: state, store: mem.New(8), solo: solo, mark: &markRecorder{}, images: map[string][][]byte{}, log: &bytes.Buffer{}}
 }
 
-func (w *world) config() Config {
+func (w *fixture) config() Config {
 	return Config{
 		Ledger: w.solo, Store: w.store, StoreName: "main", Mark: w.mark, Schedule: "never",
 		Log: slog.New(slog.NewTextHandler(w.log, nil)),
 	}
 }
 
-func (w *world) collector(cfg Config) *Collector {
+func (w *fixture) collector(cfg Config) *Collector {
 	w.t.Helper()
 	c, err := New(cfg)
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	c.sizes = sizes{page: 2, visit: 3, find: 2, forget: 2, glance: 2} // so that every phase has several steps
+	c.limits = stepLimits{page: 2, rowsPerView: 3, rowsPerCommand: 2, keysPerForget: 2, rowsPerBurst: 2} // Small limits give every phase several steps.
 	return c
 }
 
-func (w *world) propose(c *metav1.Command) *metav1.Result {
+func (w *fixture) propose(c *metav1.Command) *metav1.Result {
 	w.t.Helper()
 	r, err := w.solo.Propose(w.t.Context(), c)
 	if err != nil {
@@ -97,7 +98,7 @@ func (w *world) propose(c *metav1.Command) *metav1.Result {
 	return r
 }
 
-func (w *world) view(fn func(v *meta.View)) {
+func (w *fixture) view(fn func(v *meta.View)) {
 	w.t.Helper()
 	err := w.solo.View(w.t.Context(), meta.Read{}, func(v *meta.View) error { fn(v); return nil })
 	if err != nil {
@@ -120,7 +121,7 @@ func randomID() string {
 	return hex.EncodeToString(id[:])
 }
 
-// upload is one in progress.
+// upload is an upload in progress.
 type upload struct {
 	repository, id string
 	name           blobs.Name
@@ -128,7 +129,7 @@ type upload struct {
 	progress       blobs.Progress
 }
 
-func (w *world) open(repository string) *upload {
+func (w *fixture) open(repository string) *upload {
 	w.t.Helper()
 	u := &upload{repository: repository, id: randomID()}
 	r := w.propose(&metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{
@@ -138,8 +139,8 @@ func (w *world) open(repository string) *upload {
 	return u
 }
 
-// write stores data for the upload, without telling the ledger.
-func (w *world) write(u *upload, data []byte) {
+// write stores data for the upload without recording it in the metadata.
+func (w *fixture) write(u *upload, data []byte) {
 	w.t.Helper()
 	wr, err := w.store.Writer(w.t.Context(), blobs.Attempt{Name: u.name, PartBase: 1, Length: int64(len(data))})
 	if err != nil {
@@ -153,8 +154,8 @@ func (w *world) write(u *upload, data []byte) {
 	}
 }
 
-// save tells the ledger what was written.
-func (w *world) save(u *upload) {
+// save records the upload's progress in the metadata.
+func (w *fixture) save(u *upload) {
 	w.t.Helper()
 	p := u.progress
 	c := &metav1.SaveUpload{Id: u.id, Repository: u.repository, Revision: u.revision, Attempt: u.name.Attempt,
@@ -169,7 +170,7 @@ func (w *world) save(u *upload) {
 	u.revision = r.GetUpload().GetRevision()
 }
 
-func (w *world) commit(u *upload, data []byte) *metav1.CommitUpload {
+func (w *fixture) commit(u *upload, data []byte) *metav1.CommitUpload {
 	w.t.Helper()
 	u.progress.Next = int32(len(u.progress.Parts)) + 1
 	done, err := w.store.Finish(w.t.Context(), u.name, u.progress)
@@ -181,7 +182,7 @@ func (w *world) commit(u *upload, data []byte) *metav1.CommitUpload {
 }
 
 // push uploads a blob as a client would.
-func (w *world) push(repository string, data []byte) {
+func (w *fixture) push(repository string, data []byte) {
 	w.t.Helper()
 	u := w.open(repository)
 	w.write(u, data)
@@ -211,7 +212,7 @@ func describe(mediaType string, data []byte) descriptor {
 	return descriptor{MediaType: mediaType, Digest: digestOf(data).String(), Size: len(data)}
 }
 
-// image is an image manifest of the blobs, the first of which is its config.
+// image returns an image manifest for the blobs. The first blob is the config.
 func image(subject []byte, layers ...[]byte) []byte {
 	m := manifestJSON{SchemaVersion: 2, MediaType: meta.MediaTypeImage}
 	config := describe("application/vnd.oci.image.config.v1+json", layers[0])
@@ -242,8 +243,8 @@ func encode(m manifestJSON) []byte {
 	return body
 }
 
-// putManifest commits a manifest; a body above the inline bound goes through an upload.
-func (w *world) putManifest(repository string, body []byte, tags ...string) {
+// putManifest commits a manifest. A body above the inline limit is uploaded as a blob.
+func (w *fixture) putManifest(repository string, body []byte, tags ...string) {
 	w.t.Helper()
 	facts, err := meta.ParseManifest("", body)
 	if err != nil {
@@ -274,7 +275,7 @@ func (w *world) putManifest(repository string, body []byte, tags ...string) {
 }
 
 // pushImage pushes blobs and a manifest, and remembers that it must stay pullable.
-func (w *world) pushImage(repository, tag string, layers ...[]byte) []byte {
+func (w *fixture) pushImage(repository, tag string, layers ...[]byte) []byte {
 	w.t.Helper()
 	for _, l := range layers {
 		w.push(repository, l)
@@ -285,15 +286,15 @@ func (w *world) pushImage(repository, tag string, layers ...[]byte) []byte {
 	return body
 }
 
-func (w *world) deleteImage(repository string, body []byte) {
+func (w *fixture) deleteImage(repository string, body []byte) {
 	w.t.Helper()
 	delete(w.images, repository+" "+digestOf(body).String())
 	w.propose(&metav1.Command{Kind: &metav1.Command_DeleteManifest{DeleteManifest: &metav1.DeleteManifest{
 		Repository: repository, Digest: digestOf(body).Bytes()}}})
 }
 
-// pulls fails the test unless every image can be pulled byte for byte.
-func (w *world) pulls() {
+// requirePullable fails the test unless every image can be pulled byte for byte.
+func (w *fixture) requirePullable() {
 	w.t.Helper()
 	for name, layers := range w.images {
 		repository, digest, _ := strings.Cut(name, " ")
@@ -318,7 +319,7 @@ func (w *world) pulls() {
 	}
 }
 
-func (w *world) read(key string) []byte {
+func (w *fixture) read(key string) []byte {
 	w.t.Helper()
 	r, err := w.store.Open(w.t.Context(), key, 0, -1)
 	if err != nil {
@@ -331,8 +332,8 @@ func (w *world) read(key string) []byte {
 	return data
 }
 
-// keys lists the store.
-func (w *world) keys() (keys []string) {
+// keys returns all keys in the store.
+func (w *fixture) keys() (keys []string) {
 	w.t.Helper()
 	for o, err := range w.store.List(w.t.Context(), "", "") {
 		if err != nil {
@@ -343,7 +344,7 @@ func (w *world) keys() (keys []string) {
 	return keys
 }
 
-func (w *world) multiparts() (ids []string) {
+func (w *fixture) multiparts() (ids []string) {
 	w.t.Helper()
 	for m, err := range w.store.ListMultiparts(w.t.Context(), "") {
 		if err != nil {
@@ -354,8 +355,8 @@ func (w *world) multiparts() (ids []string) {
 	return ids
 }
 
-// liveKeys are the keys that the images need.
-func (w *world) liveKeys() (keys []string) {
+// liveKeys returns the keys that the images need.
+func (w *fixture) liveKeys() (keys []string) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		for name, layers := range w.images {
@@ -373,12 +374,12 @@ func (w *world) liveKeys() (keys []string) {
 	return slices.Compact(keys)
 }
 
-func (w *world) request(epochs ...string) {
+func (w *fixture) request(epochs ...string) {
 	w.t.Helper()
 	w.propose(&metav1.Command{Kind: &metav1.Command_RequestCycle{RequestCycle: &metav1.RequestCycle{ForgetEpochs: epochs}}})
 }
 
-func (w *world) collection() (row *metav1.Collection) {
+func (w *fixture) collection() (row *metav1.Collection) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		var err error
@@ -389,8 +390,8 @@ func (w *world) collection() (row *metav1.Collection) {
 	return row
 }
 
-// last is the cycle that ended last.
-func (w *world) last() (row *metav1.Cycle) {
+// lastCycle returns the most recently finished cycle.
+func (w *fixture) lastCycle() (row *metav1.Cycle) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		rows, err := v.Cycles(1)
@@ -402,8 +403,8 @@ func (w *world) last() (row *metav1.Cycle) {
 	return row
 }
 
-// finish lets a collector run until no cycle is asked for or runs.
-func (w *world) finish(c *Collector) *metav1.Cycle {
+// finish runs a collector until no cycle is requested or running, and returns the last cycle.
+func (w *fixture) finish(c *Collector) *metav1.Cycle {
 	w.t.Helper()
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan error)
@@ -422,18 +423,18 @@ func (w *world) finish(c *Collector) *metav1.Cycle {
 	if err := <-done; err != nil {
 		w.t.Fatal(err)
 	}
-	return w.last()
+	return w.lastCycle()
 }
 
-// cycle asks for a cycle and lets it run.
-func (w *world) cycle(cfg Config, forget ...string) *metav1.Cycle {
+// cycle requests a cycle, runs it and returns it.
+func (w *fixture) cycle(cfg Config, forget ...string) *metav1.Cycle {
 	w.t.Helper()
 	w.request(forget...)
 	return w.finish(w.collector(cfg))
 }
 
-// expire ends the uploads whose time is over, as the cluster's tidier does.
-func (w *world) expire() {
+// expire ends the uploads that have timed out, as the leader's cleanup job does.
+func (w *fixture) expire() {
 	w.t.Helper()
 	var ids []string
 	w.view(func(v *meta.View) {
@@ -448,8 +449,8 @@ func (w *world) expire() {
 	w.propose(&metav1.Command{Kind: &metav1.Command_ExpireUploads{ExpireUploads: &metav1.ExpireUploads{Ids: ids}}})
 }
 
-// plant puts an object under a key that the ledger does not know.
-func (w *world) plant(epoch string) string {
+// plant stores an object under a key that the metadata does not record.
+func (w *fixture) plant(epoch string) string {
 	w.t.Helper()
 	name := blobs.Name{Epoch: epoch, Upload: randomID(), Attempt: "late"}
 	wr, err := w.store.Writer(w.t.Context(), blobs.Attempt{Name: name, PartBase: 1, Length: 3})
@@ -464,8 +465,8 @@ func (w *world) plant(epoch string) string {
 	return p.Pieces[0].Key
 }
 
-// plantMultipart opens a multipart upload that the ledger does not know.
-func (w *world) plantMultipart(epoch string) string {
+// plantMultipart starts a multipart upload that the metadata does not record.
+func (w *fixture) plantMultipart(epoch string) string {
 	w.t.Helper()
 	name := blobs.Name{Epoch: epoch, Upload: randomID(), Attempt: "late"}
 	wr, err := w.store.Writer(w.t.Context(), blobs.Attempt{Name: name, PartBase: 1, Length: 20})
@@ -480,7 +481,7 @@ func (w *world) plantMultipart(epoch string) string {
 	return p.MultipartID
 }
 
-func expectKeys(t testing.TB, w *world, want ...string) {
+func expectKeys(t testing.TB, w *fixture, want ...string) {
 	t.Helper()
 	slices.Sort(want)
 	if got := w.keys(); !slices.Equal(got, want) {
