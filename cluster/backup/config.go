@@ -14,63 +14,65 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Entries is this node's own log, as far as its state has applied it.
+// Entries gives access to the applied part of this node's Raft log.
 type Entries interface {
-	// State answers the index that the state has reached, and the head of the hash chain there.
+	// State returns the applied index and the head of the hash chain at that index.
 	State() (applied uint64, chain []byte)
-	// Entries answers the applied entries above after, in order, those of Raft without data, about limit bytes of them
-	// at most. chain is the head of the hash chain after the last one, nil when there are more. A refusal KIND_UNKNOWN means
-	// that some of them are in the log no more.
+	// Entries returns the applied entries with an index greater than after, in order, up to about limit bytes. Raft's
+	// internal entries have no data. chain is the head of the hash chain after the last entry, or nil if there are more
+	// entries. An error of KIND_UNKNOWN means that some of the entries have been compacted.
 	Entries(after uint64, limit int64) (entries []meta.LogEntry, chain []byte, err error)
 }
 
-// Metrics hears how backups fare. It must be quick and safe for concurrent use.
+// Metrics receives the status of backups. Its methods must return quickly and be safe for concurrent use.
 type Metrics interface {
-	// BackupVerified says when the latest complete backup was verified, zero when there is none.
+	// BackupVerified receives the time at which the latest complete backup was verified, or zero if there is none.
 	BackupVerified(at time.Time)
-	// BackupLag says how much of the log is not archived yet: entries, and for how long the oldest has been waiting.
+	// BackupLag receives the number of log entries that are not yet archived, and how long the oldest has been waiting.
 	BackupLag(entries uint64, waiting time.Duration)
-	// BackupFailed counts a step that failed: full, log or retain.
+	// BackupFailed counts a failure of StepFull, StepLog or StepRetain.
 	BackupFailed(step string)
-	// BackupIdle says that this node does not lead: it knows nothing of all that.
+	// BackupIdle is called when this node stops being the leader, after which the other values are unknown.
 	BackupIdle()
 }
 
-// Steps are what Metrics.BackupFailed counts.
+// The steps whose failures Metrics.BackupFailed counts: full snapshots, log archiving and retention.
 const (
 	StepFull   = "full"
 	StepLog    = "log"
 	StepRetain = "retain"
 )
 
-// Config says what is remembered, where and how long.
+// Config configures what a Keeper backs up, where, and for how long.
 type Config struct {
-	// Ledger is required.
+	// Ledger is the metadata store. It is required.
 	Ledger meta.Ledger
-	// Archive is the place of backups. Nil: there is none, and only the rows of snapshots in files are looked after.
+	// Archive is the backup storage. If it is nil, the Keeper only manages the records of snapshots that were saved to
+	// files.
 	Archive blobs.Archive
-	// Log is shipped to Archive. Nil: it is not, and a restore goes back to full snapshots only.
+	// Log is archived continuously to Archive. If it is nil, only full snapshots can be restored.
 	Log Entries
-	// Owns answers nil when it is proven that no other living cluster can be this one (GC-9). Without that nothing is ever
-	// deleted. Required with Archive.
+	// Owns returns nil if it can prove that no other running cluster has this cluster's identity (GC-9). Backups are
+	// never deleted without that proof. It is required if Archive is set.
 	Owns func(context.Context) error
-	// Schedule is when full snapshots are taken: a text of package schedule, in the time zone of the node. Default @daily.
+	// Schedule says when full snapshots are taken, in the syntax of package schedule and the node's time zone. The
+	// default is @daily.
 	Schedule string
-	// Keep is how many complete snapshots are kept however old they are, 1 to 1,000. Default 7.
-	// Danger: what is deleted from the registry is kept in the store for as long as the oldest snapshot (GC-6).
+	// Keep is the number of complete snapshots that are kept regardless of age, from 1 to 1,000. The default is 7.
+	// Warning: deleted layers stay in the store for as long as a kept snapshot needs them (GC-6).
 	Keep int
-	// KeepFor is how long every complete snapshot is kept however many there are. Default 0.
+	// KeepFor is how long every complete snapshot is kept, regardless of Keep. The default is 0.
 	KeepFor time.Duration
-	// Release is written into manifests.
+	// Release is the Pontoon version that is written into manifests.
 	Release string
-	// Log lines and metrics. Required.
+	// Logger and Metrics are required.
 	Logger  *slog.Logger
 	Metrics Metrics
-	// Now is the wall clock that Schedule goes by. Default time.Now.
+	// Now returns the wall-clock time for Schedule. The default is time.Now.
 	Now func() time.Time
 }
 
-// DefaultSchedule is that of Config.
+// DefaultSchedule is the default of Config.Schedule.
 const DefaultSchedule = "@daily"
 
 func (c Config) withDefaults() Config {
@@ -86,7 +88,7 @@ func (c Config) withDefaults() Config {
 	return c
 }
 
-// Validate answers the joined errors, each with the field and its bound.
+// Validate returns a joined error that names each invalid field and its limits.
 func (c Config) Validate() error {
 	c = c.withDefaults()
 	var failed []error
@@ -108,7 +110,7 @@ func (c Config) Validate() error {
 	return errors.Join(failed...)
 }
 
-// ParseSchedule reads a schedule, as package schedule does. Its result is of the type that the first release answered.
+// ParseSchedule parses a schedule in the syntax of package schedule. It returns a cron.Schedule for API compatibility.
 func ParseSchedule(s string) (cron.Schedule, error) {
 	parsed, err := schedule.Parse(s)
 	if err != nil {

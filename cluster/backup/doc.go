@@ -1,45 +1,45 @@
-// Package backup remembers: it writes full snapshots of the state and segments
-// of the log into an archive, reads them back, and keeps as many as it is told to.
+// Package backup backs up the cluster's metadata. It writes full snapshots of the state and segments of the Raft log to
+// an archive, applies a retention policy, and loads the state at a chosen point in time.
 //
-// It promises:
+// # Guarantees
 //
-//   - BACKUP-1: what it calls complete was read back from where it lies, and every sum agreed.
+//   - BACKUP-1: a backup is marked complete only after it was read back from storage and all checksums matched.
+//   - BACKUP-2: snapshots of the same index are byte-identical on all nodes of one release, so two leaders can safely
+//     write the same snapshot. Objects are only created, never replaced.
+//   - BACKUP-3: readers detect every missing or modified byte and name the file ([FileError]). They return only verified
+//     data.
+//   - BACKUP-4: memory use is limited to a few chunks, regardless of the size of the state.
+//   - BACKUP-5: between any two steps, every backup that the metadata lists as restorable is in the archive (GC-6).
+//     Objects in the archive that no row refers to are removed later.
+//   - BACKUP-6: [Load] produces the state at the requested index or time, or fails. It replays the log on top of an
+//     earlier snapshot and checks the result against the recorded hash chain (META-9). A point that is not archived is
+//     rejected, never rounded.
+//   - BACKUP-7: [LoadNewest] produces the newest readable state of a cluster, and reports any sign in the archive that a
+//     newer one existed.
 //
-//   - BACKUP-2: a snapshot of one index has the same bytes from any node of one release, so two leaders that write
-//     it do no harm. Objects are only created, never replaced.
+// # Non-guarantees
 //
-//   - BACKUP-3: whoever reads learns of every byte that is missing or changed, and in which file (FileError). What
-//     a reader hands out before that is no more than was verified.
+//   - A log whose last segments are lost cannot be distinguished from a log that ended there.
+//   - Layers are not backed up, because they are already in the object store. [Layers] and [DeepLayers] find missing
+//     ones.
+//   - Encryption is left to the store, and turning a loaded state into a running cluster is left to packages cmd and
+//     cluster.
 //
-//   - BACKUP-4: memory is bounded by a few chunks, whatever the size of the state.
-//
-//   - BACKUP-5: between two steps of any run, what the ledger calls restorable is in the archive (GC-6), and whatever is in the archive
-//     that no ledger row names is removed by a later run.
-//
-//   - BACKUP-6: Load makes the state at an index or a time, or none: the snapshot below it and the log behind that, compared with the
-//     heads of the hash chain that were recorded (META-9). A moment that is not archived is refused, never rounded.
-//
-//   - BACKUP-7: LoadNewest makes the newest state of a cluster that can be read, and says so if the archive shows traces of a newer
-//     one. A log whose end is lost looks like one that ended there.
-//
-// It does not decide what a restore does with that state (cmd and cluster do), does not encrypt
-// (the store does), and backs up no layer: those are in the bucket already. Layers and DeepLayers say which are not.
-//
-// # Names
+// # Object names
 //
 //	pontoon-backup/<cluster id>/<incarnation, 20 digits>/
 //	    full/<index, 20 digits>-<backup id>/rows-00000.zst, rows-00001.zst, … manifest.json, written last
 //	    log/<first index, 20 digits>-<last index, 20 digits>.zst
 //
-// # A full snapshot
+// # Full snapshots
 //
-// meta's Export stream, compressed as one zstd stream by one goroutine at a fixed level, cut into
-// objects of 8 MiB. manifest.json names each with its length and SHA-256 and has a sum of itself. A file is the
-// same objects as a tar (USTAR, no times), rows first, manifest.json last.
+// A snapshot is the export stream of package meta, compressed as one zstd stream by one goroutine at a fixed level, and
+// split into chunks of 8 MiB. manifest.json lists the length and SHA-256 of each chunk and has its own checksum. A
+// snapshot file is a tar archive (USTAR, without timestamps) of the same objects, with manifest.json last.
 //
-// # A log segment
+// # Log segments
 //
-// The applied entries of a range of the log, those of Raft without data; see segment.go. Ranges adjoin; after a
-// change of leaders they may overlap. When entries were compacted away before they were shipped there is a
-// gap, and a full snapshot beyond it is taken at once.
+// A segment holds the applied entries of a range of the log; segment.go describes the format. Raft's internal entries
+// have no data. Consecutive ranges are adjacent, but may overlap after a leader change. If entries are compacted before
+// they are archived, the log has a gap, and a full snapshot beyond the gap is taken immediately.
 package backup

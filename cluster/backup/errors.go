@@ -5,29 +5,29 @@ import (
 	"fmt"
 )
 
-// What can be wrong with a file of a backup; a FileError says which.
+// Errors from reading a backup. Those that concern one file are wrapped in a FileError.
 var (
-	// ErrMissing: the manifest or the log names a file that is not there.
+	// ErrMissing means that a file to which the manifest or the log refers does not exist.
 	ErrMissing = errors.New("is missing")
-	// ErrTruncated: the file ends before its end.
+	// ErrTruncated means that the file is incomplete.
 	ErrTruncated = errors.New("is truncated")
-	// ErrAltered: the file is not what was written.
+	// ErrAltered means that the file differs from what was written.
 	ErrAltered = errors.New("was modified or corrupted after it was written")
-	// ErrNewerFormat: a newer release wrote it.
+	// ErrNewerFormat means that a newer release wrote the file.
 	ErrNewerFormat = errors.New("has a format that this release cannot read: use the release that wrote it, or a newer one")
-	// ErrOtherCluster: it belongs to another cluster, or to another life of this one, than its place says.
+	// ErrOtherCluster means that the file belongs to a different cluster or incarnation than its name says.
 	ErrOtherCluster = errors.New("belongs to another cluster")
-	// ErrGap: entries of the log are in no segment.
+	// ErrGap means that some log entries are not in any segment.
 	ErrGap = errors.New("the log has a gap")
-	// ErrNoSnapshot: the archive has no complete snapshot that fits what was asked for.
+	// ErrNoSnapshot means that no complete snapshot in the archive matches the request.
 	ErrNoSnapshot = errors.New("no such snapshot")
-	// ErrUnreached: what is archived ends before the moment that was asked for.
+	// ErrUnreached means that the archive ends before the requested index or time.
 	ErrUnreached = errors.New("cannot be reached")
 )
 
-// FileError is what is wrong with one file of a backup.
+// FileError describes a problem with one file of a backup.
 type FileError struct {
-	// File is its name in the archive, or within the tar.
+	// File is the file's name in the archive or in the tar file.
 	File string
 	Err  error
 }

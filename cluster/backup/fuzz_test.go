@@ -56,7 +56,7 @@ func FuzzManifest(f *testing.F) {
 
 // FuzzSegment reads what is within the frame, since no fuzzer guesses a sum: both the parser and the whole.
 func FuzzSegment(f *testing.F) {
-	p, err := newPacker()
+	p, err := newSegmentEncoder()
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -5,10 +5,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// inspectPage is how many rows are read at once.
+// inspectPage is the number of rows that are read at once.
 const inspectPage = 1000
 
-// Repository is what a state holds of one.
+// Repository is a repository's name and metadata row.
 type Repository struct {
 	Name string
 	*metav1.Repository
@@ -16,7 +16,7 @@ type Repository struct {
 
 // Repositories calls each for every repository, in order.
 func Repositories(v *meta.View, each func(Repository) error) error {
-	return walk(func(after string) ([]string, bool, error) { return v.Repositories(after, inspectPage) },
+	return forEachRow(func(after string) ([]string, bool, error) { return v.Repositories(after, inspectPage) },
 		func(name string) string { return name },
 		func(name string) error {
 			row, err := v.Repository(name)
@@ -29,12 +29,12 @@ func Repositories(v *meta.View, each func(Repository) error) error {
 
 // Tags calls each for every tag of a repository, in order.
 func Tags(v *meta.View, repository string, each func(meta.TagItem) error) error {
-	return walk(func(after string) ([]meta.TagItem, bool, error) { return v.Tags(repository, after, inspectPage) },
+	return forEachRow(func(after string) ([]meta.TagItem, bool, error) { return v.Tags(repository, after, inspectPage) },
 		func(t meta.TagItem) string { return t.Name }, each)
 }
 
-// walk goes through a list page by page.
-func walk[T any](page func(after string) ([]T, bool, error), name func(T) string, each func(T) error) error {
+// forEachRow calls each for every row of a paginated list.
+func forEachRow[T any](page func(after string) ([]T, bool, error), name func(T) string, each func(T) error) error {
 	for after := ""; ; {
 		rows, more, err := page(after)
 		if err != nil {
@@ -52,17 +52,17 @@ func walk[T any](page func(after string) ([]T, bool, error), name func(T) string
 	}
 }
 
-// Change is a difference between two states: of a tag, or of a repository as a whole when Tag is empty.
+// Change is a difference between two states. It describes a tag, or the whole repository if Tag is empty.
 type Change struct {
 	Repository, Tag string
-	// Before and After are a tag's digests, empty where it is not there.
+	// Before and After are the tag's digests. A digest is empty if the tag does not exist in that state.
 	Before, After meta.Digest
-	// Old and New are the repository's rows, nil where it is not there.
+	// Old and New are the repository's rows. A row is nil if the repository does not exist in that state.
 	Old, New *metav1.Repository
 }
 
-// Changes calls each for every repository that is new, gone or holds something else, and then for each of its tags
-// that is new, gone or moved. Memory holds a page of each state.
+// Changes calls each for every repository that was added, removed or modified, followed by each of its tags that was
+// added, removed or moved. It keeps one page of each state in memory.
 func Changes(before, after *meta.View, each func(Change) error) error {
 	return merge(
 		func(at string) ([]string, bool, error) { return before.Repositories(at, inspectPage) },
@@ -85,10 +85,10 @@ func repositoryChange(before, after *meta.View, name string, was, is bool, each 
 			return err
 		}
 	}
-	told := false
-	tell := func(t Change) error {
-		if !told {
-			told = true
+	reported := false
+	report := func(t Change) error {
+		if !reported {
+			reported = true
 			if err := each(c); err != nil {
 				return err
 			}
@@ -99,13 +99,13 @@ func repositoryChange(before, after *meta.View, name string, was, is bool, each 
 		return each(t)
 	}
 	if c.Old.GetManifests() != c.New.GetManifests() || c.Old.GetBytes() != c.New.GetBytes() || was != is {
-		if err := tell(c); err != nil {
+		if err := report(c); err != nil {
 			return err
 		}
 	}
-	page := func(v *meta.View, there bool) func(string) ([]meta.TagItem, bool, error) {
+	page := func(v *meta.View, exists bool) func(string) ([]meta.TagItem, bool, error) {
 		return func(at string) ([]meta.TagItem, bool, error) {
-			if !there {
+			if !exists {
 				return nil, false, nil
 			}
 			return v.Tags(name, at, inspectPage)
@@ -123,11 +123,11 @@ func repositoryChange(before, after *meta.View, name string, was, is bool, each 
 			if t.Before == t.After {
 				return nil
 			}
-			return tell(t)
+			return report(t)
 		})
 }
 
-// merge walks two ordered lists side by side: each is told of every name, with nil where one of them lacks it.
+// merge iterates over two ordered lists together. It calls each for every name, with nil for a list that lacks the name.
 func merge[T any](a, b func(after string) ([]T, bool, error), name func(T) string, each func(name string, a, b *T) error) error {
 	left, right := pager[T]{page: a, name: name}, pager[T]{page: b, name: name}
 	for {
@@ -172,7 +172,7 @@ type pager[T any] struct {
 	more  bool
 }
 
-// peek answers the next row, nil at the end.
+// peek returns the next row without consuming it, or nil at the end.
 func (p *pager[T]) peek() (*T, error) {
 	if len(p.rows) == 0 && (!p.begun || p.more) {
 		var err error

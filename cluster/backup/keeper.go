@@ -18,39 +18,42 @@ import (
 )
 
 const (
-	// lookEvery is how often the ledger is looked at.
-	lookEvery = time.Second
-	// A step that failed is tried again after retryFirst, doubling up to retryMost.
-	retryFirst, retryMost = 5 * time.Second, 10 * time.Minute
-	// abandonAfter is how old an open backup becomes, in the cluster's time, before it is given up.
+	// pollInterval is how often the backup records are checked.
+	pollInterval = time.Second
+	// A failed step is retried after retryInitial. The delay doubles up to retryMax.
+	retryInitial, retryMax = 5 * time.Second, 10 * time.Minute
+	// abandonAfter is the age, in cluster time, at which an open backup is retired.
 	abandonAfter = 24 * time.Hour
-	// neededVersion is the command version that has backups (META-7).
-	neededVersion = 3
-	// PlaceArchive is the place of a backup that is in the archive.
+	// minClusterVersion is the first command version that supports backups (META-7).
+	minClusterVersion = 3
+	// PlaceArchive is the location of a backup in the archive.
 	PlaceArchive = "backup"
-	// PlaceFile is that of one that somebody wrote to a file.
+	// PlaceFile is the location of a backup that was saved to a file.
 	PlaceFile = "file"
 )
 
-// Keeper keeps the backups of a cluster. Run is the leader's duty; the rest works on any node. All that Run does
-// follows from the ledger and the archive, so that the next leader goes on wherever this one ends:
+// Keeper takes a cluster's backups and applies their retention policy. Run is meant for the leader; the other methods
+// work on any node. Run derives all its work from the metadata and the archive, so a new leader continues where the
+// previous one stopped:
 //
-//	open ──► view ──► chunks ──► manifest ──► read back ──► complete ──► (retention) retire ──► objects deleted ──► forget
-//	  └───────────── any of these may be the last that happened: an open row is taken up again, from its view on ──┘
+//	open ──► view ──► chunks ──► manifest ──► read back ──► complete ──► (retention) retire ──► delete objects ──► forget
+//
+// Any step may be interrupted. A backup that is still open is restarted from a new view.
 type Keeper struct {
 	cfg      Config
 	schedule cron.Schedule
 
-	// missing are complete backups that the last sweep did not find in the archive. Only keep touches it.
+	// missing contains the complete backups that the last sweep did not find in the archive. Only maintain uses it.
 	missing map[string]bool
 
-	// mu guards what the shipper tells the rest of Run.
+	// mu guards logFrom, which the shipper sets and maintain reads.
 	mu sync.Mutex
-	// logFrom is the index below which the archived log has no unbroken run to its head; a full snapshot must be at or above it.
+	// logFrom is the index from which the archived log is gapless up to its head. A full snapshot at or above it is
+	// needed.
 	logFrom uint64
 }
 
-// New computes; Run starts.
+// New validates cfg and returns a Keeper. It starts no goroutines.
 func New(cfg Config) (*Keeper, error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
@@ -63,13 +66,14 @@ func New(cfg Config) (*Keeper, error) {
 	return &Keeper{cfg: cfg, schedule: schedule}, nil
 }
 
-// Run keeps backups until ctx ends, which is when this node leads no longer.
+// Run takes and expires backups and archives the log until ctx is canceled, which must happen when this node loses
+// leadership.
 func (k *Keeper) Run(ctx context.Context) error {
 	defer k.cfg.Metrics.BackupIdle()
 	k.setLogFrom(0)
 	k.missing = nil
 	var g errgroup.Group
-	g.Go(func() error { k.keep(ctx); return nil })
+	g.Go(func() error { k.maintain(ctx); return nil })
 	if k.cfg.Archive != nil && k.cfg.Log != nil {
 		g.Go(func() error { (&shipper{k: k}).run(ctx); return nil })
 	}
@@ -82,32 +86,32 @@ func (k *Keeper) setLogFrom(index uint64) {
 	k.logFrom = index
 }
 
-func (k *Keeper) needFrom() uint64 {
+func (k *Keeper) minSnapshotIndex() uint64 {
 	k.mu.Lock()
 	defer k.mu.Unlock()
 	return k.logFrom
 }
 
-// keep does one thing after another; a kind of step that fails rests for a while, the others go on.
-func (k *Keeper) keep(ctx context.Context) {
-	full, retain := &pause{}, &pause{}
+// maintain alternates between taking snapshots and retention. Each of the two backs off separately after a failure.
+func (k *Keeper) maintain(ctx context.Context) {
+	full, retain := &retryState{}, &retryState{}
 	swept, sweptFor := time.Time{}, ""
-	sweepDue := func(s *seen) bool {
-		return k.cfg.Archive != nil && (time.Since(swept) > sweepEvery || sweptFor != s.latestID())
+	sweepDue := func(s *backupState) bool {
+		return k.cfg.Archive != nil && (time.Since(swept) > sweepInterval || sweptFor != s.latestID())
 	}
-	for pace.Wait(ctx, lookEvery) {
-		if s, err := k.look(ctx, meta.Read{Recent: true}); err == nil && k.idle(s) && !sweepDue(s) {
+	for pace.Wait(ctx, pollInterval) {
+		if s, err := k.readState(ctx, meta.Read{Recent: true}); err == nil && k.isIdle(s) && !sweepDue(s) {
 			continue
 		}
-		s, err := k.look(ctx, meta.Read{})
-		if err != nil || s.version < neededVersion {
-			continue // no quorum is everybody's trouble; an old cluster has no backups
+		s, err := k.readState(ctx, meta.Read{})
+		if err != nil || s.version < minClusterVersion {
+			continue // Loss of quorum is reported elsewhere, and older clusters have no backups.
 		}
-		if full.over() {
-			full.tell(ctx, k, StepFull, "backup failed; retrying. Until it succeeds, a restore uses the last verified backup",
+		if full.ready() {
+			full.record(ctx, k, StepFull, "backup failed; retrying. Until it succeeds, a restore uses the last verified backup",
 				k.fullStep(ctx, s))
 		}
-		if retain.over() {
+		if retain.ready() {
 			done, err := k.retainStep(ctx, s)
 			if err == nil && !done && sweepDue(s) {
 				if err = k.sweep(ctx); err == nil {
@@ -115,54 +119,54 @@ func (k *Keeper) keep(ctx context.Context) {
 				}
 			}
 			if err == nil && done {
-				swept = time.Time{} // what a retired snapshot leaves of the log goes soon
+				swept = time.Time{} // Sweep soon, to remove the segments that only the retired snapshot needed.
 			}
-			retain.tell(ctx, k, StepRetain, "failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
+			retain.record(ctx, k, StepRetain, "failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
 		}
 	}
 }
 
-// idle says whether the ledger asks for nothing: no backup is due, open, retired or superfluous.
-func (k *Keeper) idle(s *seen) bool {
+// isIdle reports whether there is no work: no backup is due, open, retired or expired.
+func (k *Keeper) isIdle(s *backupState) bool {
 	for _, b := range s.rows {
 		if b.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
 			return false
 		}
 	}
-	return len(k.superfluous(s)) == 0 && (k.cfg.Archive == nil || k.due(s, k.cfg.Now()) == "")
+	return len(k.expiredBackups(s)) == 0 && (k.cfg.Archive == nil || k.dueReason(s, k.cfg.Now()) == "")
 }
 
-// pause is the rest after a failure.
-type pause struct {
+// retryState is the backoff of a step that has failed.
+type retryState struct {
 	until time.Time
 	next  time.Duration
 }
 
-func (p *pause) over() bool { return !time.Now().Before(p.until) }
+func (p *retryState) ready() bool { return !time.Now().Before(p.until) }
 
-// tell takes the outcome of a step, loudly when it failed.
-func (p *pause) tell(ctx context.Context, k *Keeper, step, meaning string, err error) {
+// record updates the backoff with the result of a step. It counts a failure and logs it with message.
+func (p *retryState) record(ctx context.Context, k *Keeper, step, message string, err error) {
 	if err == nil {
-		*p = pause{}
+		*p = retryState{}
 		return
 	}
-	if ctx.Err() != nil || quorumless(err) {
-		return // deposed, or no quorum: the next look tells
+	if ctx.Err() != nil || isQuorumError(err) {
+		return // Leadership or quorum was lost, which is not a failure of backups.
 	}
-	p.next = job.Backoff{Initial: retryFirst, Max: retryMost}.Next(p.next)
+	p.next = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.next)
 	p.until = time.Now().Add(p.next)
 	k.cfg.Metrics.BackupFailed(step)
-	k.cfg.Logger.Error(meaning, "step", step, "again", p.next, "error", err)
+	k.cfg.Logger.Error(message, "step", step, "again", p.next, "error", err)
 }
 
-// quorumless says that an error is everybody's trouble, not that of backups: they go on when the cluster does.
-func quorumless(err error) bool {
+// isQuorumError reports whether err is caused by the cluster being unavailable. Backups resume when the cluster does.
+func isQuorumError(err error) bool {
 	kind := meta.KindOf(err)
 	return kind == metav1.Kind_KIND_UNAVAILABLE || kind == metav1.Kind_KIND_OUTCOME_UNKNOWN || errors.Is(err, errStale)
 }
 
-// seen is what the ledger says at one moment.
-type seen struct {
+// backupState is the backup records and the cluster's identity, as seen by one view.
+type backupState struct {
 	clusterID   string
 	incarnation uint64
 	version     uint32
@@ -170,9 +174,9 @@ type seen struct {
 	rows        []meta.BackupItem
 }
 
-// look reads the ledger; a stale view decides nothing.
-func (k *Keeper) look(ctx context.Context, read meta.Read) (*seen, error) {
-	s := &seen{}
+// readState reads the backup records and updates the verification metric. It rejects a stale view.
+func (k *Keeper) readState(ctx context.Context, read meta.Read) (*backupState, error) {
+	s := &backupState{}
 	err := k.viewAs(ctx, read, func(v *meta.View) error {
 		system, err := v.System()
 		if err != nil {
@@ -185,11 +189,11 @@ func (k *Keeper) look(ctx context.Context, read meta.Read) (*seen, error) {
 	if err != nil {
 		return nil, fmt.Errorf("check backups: %w", err)
 	}
-	k.tellVerified(s)
+	k.reportVerified(s)
 	return s, nil
 }
 
-// errStale is a read that was answered without a quorum, where the operator allows that.
+// errStale is returned for a view that was served without a quorum, which the configuration may allow for other reads.
 var errStale = errors.New("the state may be stale: no quorum")
 
 func (k *Keeper) view(ctx context.Context, fn func(*meta.View) error) error {
@@ -205,7 +209,7 @@ func (k *Keeper) viewAs(ctx context.Context, read meta.Read, fn func(*meta.View)
 	})
 }
 
-func (k *Keeper) tellVerified(s *seen) {
+func (k *Keeper) reportVerified(s *backupState) {
 	var at time.Time
 	if last := s.latest(); last != nil {
 		at = time.Unix(0, last.GetCompleted().GetWallTime())
@@ -213,8 +217,8 @@ func (k *Keeper) tellVerified(s *seen) {
 	k.cfg.Metrics.BackupVerified(at)
 }
 
-// latest answers the complete snapshot in the archive with the highest index; nil: none.
-func (s *seen) latest() (last *meta.BackupItem) {
+// latest returns the complete snapshot in the archive with the highest index, or nil if there is none.
+func (s *backupState) latest() (last *meta.BackupItem) {
 	for i, b := range s.rows {
 		if b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && (last == nil || b.GetIndex() > last.GetIndex()) {
 			last = &s.rows[i]
@@ -223,14 +227,14 @@ func (s *seen) latest() (last *meta.BackupItem) {
 	return last
 }
 
-func (s *seen) latestID() string {
+func (s *backupState) latestID() string {
 	if last := s.latest(); last != nil {
 		return last.ID
 	}
 	return ""
 }
 
-// propose commits a command of the duty.
+// propose commits a command as the system actor for backups.
 func (k *Keeper) propose(ctx context.Context, c *metav1.Command) error {
 	return k.proposeAs(ctx, job.Envelope("system:backup", ""), c)
 }

@@ -12,7 +12,7 @@ import (
 
 // TestBackupsAreTakenShippedAndRetired is the whole life, twice around.
 func TestBackupsAreTakenShippedAndRetired(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1h", Keep: 2}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1h", Keep: 2}, func(w *fixture) {
 		stop := w.lead()
 		for n := range 9 {
 			w.write(n)
@@ -20,7 +20,7 @@ func TestBackupsAreTakenShippedAndRetired(t *testing.T) {
 			synctest.Wait()
 		}
 		stop()
-		w.settled()
+		w.checkConsistent()
 		if rows := w.rows(); len(rows) != 2 {
 			t.Errorf("%d backups, want 2", len(rows))
 		}
@@ -35,7 +35,7 @@ func TestBackupsAreTakenShippedAndRetired(t *testing.T) {
 
 // scenario is one life in which everything happens: a first backup, writes that are shipped, a second backup, the first retired and
 // removed, and what is left of the log swept.
-func scenario(w *world) {
+func scenario(w *fixture) {
 	for n := range 6 {
 		w.write(n)
 		time.Sleep(150 * time.Second)
@@ -53,12 +53,12 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 	}
 	cfg := Config{Schedule: "@every 10m", Keep: 1}
 	calls, proposals := 0, 0
-	inWorld(t, cfg, func(w *world) {
+	withFixture(t, cfg, func(w *fixture) {
 		stop := w.lead()
 		scenario(w)
 		stop()
 		calls, proposals = w.calls, w.proposals
-		w.settled()
+		w.checkConsistent()
 	})
 	if calls < 20 || proposals < 5 {
 		t.Fatalf("the scenario makes %d calls and %d proposals: it does not do everything", calls, proposals)
@@ -72,7 +72,7 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 	for n := 1; n <= calls; n++ {
 		for _, effect := range []bool{false, true} {
 			t.Run(fmt.Sprintf("call%d,effect=%v", n, effect), func(t *testing.T) {
-				inWorld(t, cfg, func(w *world) {
+				withFixture(t, cfg, func(w *fixture) {
 					dead(w.killed(func(dies func(at int) (before, after error)) { w.broken = dies }, n, effect))
 				})
 			})
@@ -81,7 +81,7 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 	for n := 1; n <= proposals; n++ {
 		for _, effect := range []bool{false, true} {
 			t.Run(fmt.Sprintf("proposal%d,effect=%v", n, effect), func(t *testing.T) {
-				inWorld(t, cfg, func(w *world) {
+				withFixture(t, cfg, func(w *fixture) {
 					dead(w.killed(func(dies func(at int) (before, after error)) {
 						w.fault = func(at int, _ *metav1.Command) (before, after error) { return dies(at) }
 					}, n, effect))
@@ -95,7 +95,7 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 }
 
 // killed runs the scenario under a leader that dies at its nth step, whose effect stands or not; from then on another leads.
-func (w *world) killed(arm func(dies func(at int) (before, after error)), n int, effect bool) (dead bool) {
+func (w *fixture) killed(arm func(dies func(at int) (before, after error)), n int, effect bool) (dead bool) {
 	ctx, die := context.WithCancel(w.t.Context())
 	defer die()
 	arm(func(at int) (before, after error) {
@@ -126,6 +126,6 @@ func (w *world) killed(arm func(dies func(at int) (before, after error)), n int,
 	time.Sleep(12 * time.Minute) // a schedule, a sweep, and rests after failures
 	synctest.Wait()
 	stop()
-	w.settled()
+	w.checkConsistent()
 	return dead
 }

@@ -18,38 +18,40 @@ import (
 )
 
 const (
-	// layerPage is how many keys of the ledger are read at once.
+	// layerPage is the number of keys that are read from the metadata at once.
 	layerPage = 1000
-	// layerReaders is how many layers are read at once.
+	// layerReaders is the number of layers that are read concurrently.
 	layerReaders = 4
-	// listDoubts is how many keys that the list lacks are asked for before it is believed: of another bucket all are missing.
-	listDoubts = 100
-	// layerHolders is how many repositories are named that need a layer.
-	layerHolders = 10
+	// maxStatChecks is the number of keys missing from the listing that are checked with Stat before the listing is
+	// trusted. With the wrong bucket, all keys would be missing.
+	maxStatChecks = 100
+	// maxLayerRepositories limits the repositories that are reported for a layer.
+	maxLayerRepositories = 10
 )
 
-// Layer is a blob that the state needs.
+// Layer is a blob that the state needs, with the result of checking it.
 type Layer struct {
 	Digest meta.Digest
 	*metav1.Blob
-	// Repositories need it; at most ten are named, and only of a layer that is not as it should be.
+	// Repositories lists up to ten repositories that need the layer. It is set only if Wrong is.
 	Repositories []string
-	// Wrong says what is wrong with its bytes; nil: nothing.
+	// Wrong describes the problem with the layer's content. It is nil if there is none.
 	Wrong error
 }
 
-// What can be wrong with a layer.
+// Values of Layer.Wrong.
 var (
 	errLayerMissing = errors.New("it is missing from the store")
 	errLayerLost    = errors.New("it was already lost before")
 	errLayerAltered = errors.New("its content does not match its digest")
 )
 
-// Layers compares every layer that the state needs with what the store lists, by a merge of two ordered streams: memory
-// does not grow with either. It reads no layer. each gets all of them, those that are right too, in the order of their keys; its error ends the walk.
+// Layers compares every layer that the state needs with the store's listing, without reading the layers. It merges two
+// ordered streams, so its memory use is constant. It calls each for all layers in key order, including intact ones, and
+// stops when each returns an error.
 func Layers(ctx context.Context, v *meta.View, store blobs.Store, name string, each func(Layer) error) error {
-	c := comparison{ctx: ctx, v: v, store: store, each: each}
-	defer c.end()
+	c := layerChecker{ctx: ctx, v: v, store: store, each: each}
+	defer c.stopListing()
 	for after := ""; ; {
 		rows, more, err := v.Objects(name, "", after, layerPage)
 		if err != nil {
@@ -70,29 +72,30 @@ func Layers(ctx context.Context, v *meta.View, store blobs.Store, name string, e
 	}
 }
 
-type comparison struct {
-	ctx   context.Context // of the one call
+type layerChecker struct {
+	ctx   context.Context // the context of the call of Layers
 	v     *meta.View
 	store blobs.Store
 	each  func(Layer) error
-	// epoch is whose keys are being listed, by next until stop; at is the listed object at or above the last key.
-	epoch string
-	next  func() (blobs.Object, error, bool)
-	stop  func()
-	at    blobs.Object
-	some  bool
-	// asked counts the keys that the list lacked and the store was asked for; unsorted is set once it had one.
-	asked    int
+	// epoch is the prefix that is being listed, and next and stop control that listing. If hasCurrent is true, current is
+	// the first listed object at or after the last key.
+	epoch      string
+	next       func() (blobs.Object, error, bool)
+	stop       func()
+	current    blobs.Object
+	hasCurrent bool
+	// stats counts the keys missing from the listing that were checked with Stat. unsorted is set once such a key exists.
+	stats    int
 	unsorted bool
 }
 
-func (c *comparison) end() {
+func (c *layerChecker) stopListing() {
 	if c.stop != nil {
 		c.stop()
 	}
 }
 
-func (c *comparison) compare(row meta.ObjectItem) error {
+func (c *layerChecker) compare(row meta.ObjectItem) error {
 	d := meta.Digest(row.GetLive().GetDigest())
 	blob, err := c.v.StoredBlob(d)
 	if err != nil {
@@ -102,8 +105,8 @@ func (c *comparison) compare(row meta.ObjectItem) error {
 		return fmt.Errorf("the metadata lists key %s as live for %s, but has no such blob", row.Key, d)
 	}
 	listed, found, err := c.seek(row.Key)
-	if err == nil && !found && !blob.GetLost() && (c.unsorted || c.asked < listDoubts) {
-		listed.Size, found, err = c.ask(row.Key)
+	if err == nil && !found && !blob.GetLost() && (c.unsorted || c.stats < maxStatChecks) {
+		listed.Size, found, err = c.stat(row.Key)
 	}
 	if err != nil {
 		return err
@@ -118,16 +121,17 @@ func (c *comparison) compare(row meta.ObjectItem) error {
 		l.Wrong = fmt.Errorf("the store has %d bytes of it, expected %d", listed.Size, blob.GetSize())
 	}
 	if l.Wrong != nil {
-		if l.Repositories, err = c.v.NeededBy(d, layerHolders); err != nil || len(l.Repositories) == 0 {
-			return err // what nothing needs may be gone
+		if l.Repositories, err = c.v.NeededBy(d, maxLayerRepositories); err != nil || len(l.Repositories) == 0 {
+			return err // A layer that nothing needs may be missing.
 		}
 	}
 	return c.each(l)
 }
 
-// ask looks for a key that is not where the list should have it: some stores list in no order (Storj, S3 directory buckets).
-func (c *comparison) ask(key string) (size int64, found bool, err error) {
-	c.asked++
+// stat looks up a key that is not at its position in the listing. Some stores, such as Storj and S3 directory buckets, do
+// not list in order.
+func (c *layerChecker) stat(key string) (size int64, found bool, err error) {
+	c.stats++
 	size, err = c.store.Stat(c.ctx, key)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return 0, false, nil
@@ -136,25 +140,25 @@ func (c *comparison) ask(key string) (size int64, found bool, err error) {
 	return size, err == nil, err
 }
 
-// seek moves the list on to the key.
-func (c *comparison) seek(key string) (blobs.Object, bool, error) {
+// seek advances the listing to key and reports whether the key was listed.
+func (c *layerChecker) seek(key string) (blobs.Object, bool, error) {
 	epoch, _, _ := strings.Cut(key, "/")
 	if strings.HasPrefix(key, blobs.OldFolder) {
-		epoch = blobs.OldFolder + "blobs" // an adopted store has many more links than layers
+		epoch = blobs.OldFolder + "blobs" // Skip the link files of an imported store, which far outnumber its layers.
 	}
 	if c.next == nil || c.epoch != epoch {
-		c.end()
-		c.epoch, c.some = epoch, false
+		c.stopListing()
+		c.epoch, c.hasCurrent = epoch, false
 		c.next, c.stop = iter.Pull2(c.store.List(c.ctx, epoch+"/", ""))
-	} else if c.some && c.at.Key >= key {
-		return c.at, c.at.Key == key, nil
+	} else if c.hasCurrent && c.current.Key >= key {
+		return c.current, c.current.Key == key, nil
 	}
 	for {
 		o, err, ok := c.next()
 		if err != nil {
 			return o, false, err
 		}
-		if c.at, c.some = o, ok; !ok {
+		if c.current, c.hasCurrent = o, ok; !ok {
 			c.next = func() (blobs.Object, error, bool) { return blobs.Object{}, nil, false }
 			return o, false, nil
 		}
@@ -164,18 +168,19 @@ func (c *comparison) seek(key string) (blobs.Object, bool, error) {
 	}
 }
 
-// DeepLayers is Layers, and reads each layer that is listed as it should be, a few at once. each is called by one
-// goroutine at a time, in no order; read hears of bytes from several.
+// DeepLayers is like Layers, but also reads the layers that are listed correctly, several at a time, and verifies their
+// digests. each is called by one goroutine at a time, in no particular order. read is called concurrently with the number
+// of bytes read.
 func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, name string, each func(Layer) error, read func(n int64)) error {
-	walk, ask := s.View(), s.View()
-	defer walk.Close()
-	defer ask.Close()
-	var mu sync.Mutex // guards ask, and orders the calls of each
-	tell := func(l Layer) (err error) {
+	scan, lookup := s.View(), s.View()
+	defer scan.Close()
+	defer lookup.Close()
+	var mu sync.Mutex // guards lookup and serializes the calls of each
+	report := func(l Layer) (err error) {
 		mu.Lock()
 		defer mu.Unlock()
 		if l.Wrong != nil && len(l.Repositories) == 0 {
-			if l.Repositories, err = ask.NeededBy(l.Digest, layerHolders); err != nil || len(l.Repositories) == 0 {
+			if l.Repositories, err = lookup.NeededBy(l.Digest, maxLayerRepositories); err != nil || len(l.Repositories) == 0 {
 				return err
 			}
 		}
@@ -183,15 +188,15 @@ func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, name stri
 	}
 	readers, ctx := errgroup.WithContext(ctx)
 	readers.SetLimit(layerReaders)
-	err := Layers(ctx, walk, store, name, func(l Layer) error {
+	err := Layers(ctx, scan, store, name, func(l Layer) error {
 		if l.Wrong != nil {
-			return tell(l)
+			return report(l)
 		}
 		readers.Go(func() (err error) {
 			if l.Wrong, err = readLayer(ctx, store, l, read); err != nil {
 				return fmt.Errorf("read layer %s: %w", l.Digest, err)
 			}
-			return tell(l)
+			return report(l)
 		})
 		return nil
 	})
@@ -201,7 +206,8 @@ func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, name stri
 	return err
 }
 
-// readLayer reads a layer whole and answers what is wrong with its bytes, or why that cannot be said.
+// readLayer reads a whole layer. It returns the problem with its content as wrong, or an error if the layer could not be
+// checked.
 func readLayer(ctx context.Context, store blobs.Store, l Layer, read func(n int64)) (wrong, err error) {
 	r, err := store.Open(ctx, l.GetKey(), 0, l.GetSize())
 	if errors.Is(err, blobs.ErrNotFound) {
@@ -210,7 +216,7 @@ func readLayer(ctx context.Context, store blobs.Store, l Layer, read func(n int6
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = r.Close() }() // only read
+	defer func() { _ = r.Close() }() // read-only, so the error does not matter
 	sum := digest.Digest(l.Digest.String()).Verifier()
 	_, err = io.Copy(sum, readerFunc(func(p []byte) (int, error) {
 		n, err := r.Read(p)

@@ -163,15 +163,15 @@ func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
 			}
 		}
 		for _, d := range []meta.Digest{unneeded, lost, unneededBody} { // nobody needs them, the grace is over
-			if _, told := all[d]; told {
+			if _, reported := all[d]; reported {
 				t.Errorf("deep %v: %s is missed", deep, d)
 			}
 		}
-		if x, told := all[unneededAltered]; told && x.Wrong != nil {
+		if x, reported := all[unneededAltered]; reported && x.Wrong != nil {
 			t.Errorf("deep %v: an unneeded layer is missed", deep)
 		}
 		for _, d := range right {
-			if _, told := all[d]; !told {
+			if _, reported := all[d]; !reported {
 				t.Fatalf("deep %v: %s was passed over", deep, d)
 			}
 		}
@@ -262,22 +262,22 @@ func TestALayerThatIsListedOutOfOrderIsNotMissing(t *testing.T) {
 	l := newLayered(t)
 	gone := l.layer("p/a", id(7000), []byte("gone"), nil)
 	all := []meta.Digest{gone}
-	for n := range 3 * listDoubts {
+	for n := range 3 * maxStatChecks {
 		body := []byte(fmt.Sprintf("layer %04d", n))
 		all = append(all, l.layer("p/a", id(n), body, body))
 	}
 	for part := range slices.Chunk(all, 100) {
 		l.needing("p/a", part...)
 	}
-	told := 0
+	reported := 0
 	if err := Layers(t.Context(), l.view(), shuffled{l.store}, "main", func(x Layer) error {
-		told++
+		reported++
 		if (x.Wrong != nil) != (x.Digest == gone) {
 			t.Errorf("%s: %v", x.Digest, x.Wrong)
 		}
 		return nil
-	}); err != nil || told != len(all) {
-		t.Errorf("told of %d of %d layers, %v", told, len(all), err)
+	}); err != nil || reported != len(all) {
+		t.Errorf("told of %d of %d layers, %v", reported, len(all), err)
 	}
 }
 

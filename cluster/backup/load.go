@@ -17,76 +17,77 @@ import (
 )
 
 const (
-	// replayEntries and replayBytes bound what is applied at once.
+	// replayEntries and replayBytes limit the size of one batch of applied entries.
 	replayEntries = 256
 	replayBytes   = 4 << 20
 )
 
-// Target is the moment whose state is wanted; zero: the last that is archived. At most one field is set.
+// Target is the point in time to restore. At most one field is set. The zero value means the end of the archive.
 type Target struct {
-	// Index of the last entry that counts.
+	// Index is the last log entry to apply.
 	Index uint64
-	// WallTime in Unix nanoseconds: entries stamped later do not count, from the first of them on.
+	// WallTime is a time in Unix nanoseconds. Replay stops before the first entry with a later timestamp.
 	WallTime int64
 }
 
-// String names it for people.
+// String describes the target for messages.
 func (t Target) String() string {
 	switch {
 	case t.Index != 0:
 		return fmt.Sprintf("index %d", t.Index)
 	case t.WallTime != 0:
-		return clock(t.WallTime)
+		return formatTime(t.WallTime)
 	}
 	return "the latest archived time"
 }
 
-// clock is a wall time for people.
-func clock(wall int64) string { return time.Unix(0, wall).UTC().Format(time.RFC3339) }
+// formatTime formats a time in Unix nanoseconds for messages.
+func formatTime(wall int64) string { return time.Unix(0, wall).UTC().Format(time.RFC3339) }
 
-// Progress is how far a Load has come: Rows of Size bytes of the snapshot, Entries of the log.
+// Progress is the progress of Load. Rows is the number of snapshot bytes read out of Size, and Entries is the number of
+// log entries applied.
 type Progress struct {
 	Rows, Size int64
 	Entries    int64
 }
 
-// Loaded is what a Load has put into a store.
+// Loaded describes the state that Load has written to a store.
 type Loaded struct {
 	Snapshot *Manifest
-	// System is the row about the cluster.
+	// System is the row that describes the cluster.
 	System *metav1.System
-	// Index, Term and WallTime are of the last entry in the state.
+	// Index, Term and WallTime describe the last entry applied to the state.
 	Index, Term uint64
 	WallTime    int64
-	// Replayed counts entries of the log, behind the snapshot.
+	// Replayed is the number of log entries that were applied after the snapshot.
 	Replayed int64
-	// whole says that the log was read to its end.
-	whole bool
+	// reachedEnd is true if the log was read to its end.
+	reachedEnd bool
 }
 
-// Load fills an empty store with the state at the target: the snapshot, and the log behind it. Every byte is verified
-// before it counts, and the result by the hash chain (META-9). ErrUnreached says that what is archived ends before the target. On an error
-// the store holds a part: throw it away. progress may be nil.
+// Load fills an empty store with the state at the target, by importing the snapshot and replaying the log. It verifies
+// all data before using it, and checks the result against the hash chain (META-9). It returns ErrUnreached if the archive
+// ends before the target. After an error, the store holds a partial state and must be discarded. progress may be nil.
 func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress func(Progress)) (_ *Loaded, err error) {
-	l := &loader{ctx: ctx, snapshot: s, to: to, progress: progress, told: Progress{Size: s.Manifest().Size}}
-	if err := l.load(store); err != nil {
+	l := &loader{ctx: ctx, snapshot: s, to: to, progress: progress, status: Progress{Size: s.Manifest().Size}}
+	if err := l.importSnapshot(store); err != nil {
 		return nil, fmt.Errorf("load snapshot: %w", err)
 	}
 	if l.state, err = meta.Open(store); err != nil {
 		return nil, fmt.Errorf("load snapshot: %w", err)
 	}
 	defer func() { err = errors.Join(err, l.state.Close()) }()
-	if err := l.compare(); err != nil {
+	if err := l.checkManifest(); err != nil {
 		return nil, fmt.Errorf("load snapshot: %w", err)
 	}
-	l.sound = s.Manifest().Index
+	l.lastGood = s.Manifest().Index
 	if err := l.replay(); err != nil {
-		return nil, &replayError{cause: err, sound: l.sound, unread: l.unread}
+		return nil, &replayError{cause: err, lastGood: l.lastGood, unreadable: l.unreadable}
 	}
-	if err := l.reached(); err != nil {
+	if err := l.checkReached(); err != nil {
 		return nil, err
 	}
-	at := l.loaded()
+	at := l.result()
 	v := l.state.View()
 	defer v.Close()
 	at.System, err = v.System()
@@ -94,50 +95,51 @@ func Load(ctx context.Context, s *Snapshot, store *kv.Store, to Target, progress
 }
 
 type loader struct {
-	ctx      context.Context // of the one call
+	ctx      context.Context // the context of the call of Load
 	snapshot *Snapshot
 	to       Target
 	progress func(Progress)
-	told     Progress
+	status   Progress
 	state    *meta.State
-	// pending are read and not applied; pendingBytes is their size.
+	// pending holds the entries that were read but not yet applied, and pendingBytes is their size.
 	pending      []meta.LogEntry
 	pendingBytes int
-	// passed is set by an entry that is beyond the target.
+	// passed is set when an entry beyond the target is read.
 	passed bool
-	// sound and unread are those of a replayError.
-	sound  uint64
-	unread bool
+	// lastGood and unreadable are copied into a replayError.
+	lastGood   uint64
+	unreadable bool
 }
 
-// replayError is what is wrong with a log that can be believed up to the index sound. unread: the entry after it cannot be read.
+// replayError is a failure to replay a log that is valid up to the index lastGood. unreadable is true if the next entry
+// could not be read.
 type replayError struct {
-	cause  error
-	sound  uint64
-	unread bool
+	cause      error
+	lastGood   uint64
+	unreadable bool
 }
 
 func (e *replayError) Error() string {
-	if e.unread {
-		return fmt.Sprintf("%v; everything before it is intact: restore to index %d instead", e.cause, e.sound)
+	if e.unreadable {
+		return fmt.Sprintf("%v; everything before it is intact: restore to index %d instead", e.cause, e.lastGood)
 	}
 	return e.cause.Error()
 }
 
 func (e *replayError) Unwrap() error { return e.cause }
 
-func (l *loader) tell() {
+func (l *loader) reportProgress() {
 	if l.progress != nil {
-		l.progress(l.told)
+		l.progress(l.status)
 	}
 }
 
-// read counts the rows.
-func (l *loader) read(from io.Reader) io.Reader {
+// trackProgress returns a reader that reports the bytes read as progress.
+func (l *loader) trackProgress(from io.Reader) io.Reader {
 	return readerFunc(func(p []byte) (int, error) {
 		n, err := from.Read(p)
-		l.told.Rows += int64(n)
-		l.tell()
+		l.status.Rows += int64(n)
+		l.reportProgress()
 		return n, err
 	})
 }
@@ -146,23 +148,23 @@ type readerFunc func([]byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-func (l *loader) load(store *kv.Store) error {
+func (l *loader) importSnapshot(store *kv.Store) error {
 	if m := l.snapshot.Manifest(); m.CommandVersion > meta.NewestVersion {
-		return fileError(l.snapshot.from.full(manifestName), ErrNewerFormat, "command version %d, this release reads %d", m.CommandVersion, meta.NewestVersion)
+		return fileError(l.snapshot.source.fullName(manifestName), ErrNewerFormat, "command version %d, this release reads %d", m.CommandVersion, meta.NewestVersion)
 	}
 	rows := l.snapshot.Rows(l.ctx)
-	return errors.Join(meta.Import(store, l.read(rows)), rows.Close())
+	return errors.Join(meta.Import(store, l.trackProgress(rows)), rows.Close())
 }
 
-// compare holds the rows to what the manifest says of them.
-func (l *loader) compare() error {
+// checkManifest checks that the imported state matches the snapshot's manifest.
+func (l *loader) checkManifest() error {
 	m, v := l.snapshot.Manifest(), l.state.View()
 	defer v.Close()
 	system, err := v.System()
 	if err != nil {
 		return err
 	}
-	file := l.snapshot.from.full(manifestName)
+	file := l.snapshot.source.fullName(manifestName)
 	if v.Index() != m.Index || v.Term() != m.Term || hex.EncodeToString(v.Hash()) != m.Chain {
 		return fileError(file, ErrAltered, "it names index %d of term %d, but its rows are from index %d, term %d, or from a different history", m.Index, m.Term, v.Index(), v.Term())
 	}
@@ -172,7 +174,7 @@ func (l *loader) compare() error {
 	return nil
 }
 
-// replay applies the log behind the snapshot, up to the target.
+// replay applies the log entries after the snapshot, up to the target.
 func (l *loader) replay() error {
 	log, from := l.snapshot.Log(), l.snapshot.Manifest().Index
 	if log == nil || l.to.Index != 0 && l.to.Index <= from {
@@ -180,9 +182,9 @@ func (l *loader) replay() error {
 	}
 	for e, err := range log.Entries(l.ctx, from, 0) {
 		if err != nil {
-			return l.stopped(err)
+			return l.handleReadError(err)
 		}
-		if l.beyond(e.LogEntry) {
+		if l.isBeyondTarget(e.LogEntry) {
 			l.passed = true
 			break
 		}
@@ -198,7 +200,7 @@ func (l *loader) replay() error {
 				"after entry %d the state differs from the cluster's: a segment is from a different history", e.Index))
 		}
 		if e.Chain != nil {
-			l.sound = e.Index
+			l.lastGood = e.Index
 		}
 		if e.Index == l.to.Index {
 			break
@@ -207,18 +209,19 @@ func (l *loader) replay() error {
 	return l.apply()
 }
 
-// stopped notes how far one can get in spite of what is wrong.
-func (l *loader) stopped(err error) error {
-	if applied := l.apply(); applied != nil {
-		return applied
+// handleReadError applies the entries read so far, to find the last index that can be restored despite err.
+func (l *loader) handleReadError(err error) error {
+	if applyErr := l.apply(); applyErr != nil {
+		return applyErr
 	}
-	l.sound, _ = l.state.Applied()
-	l.unread = true
+	l.lastGood, _ = l.state.Applied()
+	l.unreadable = true
 	return fmt.Errorf("replay log: %w", err)
 }
 
-// beyond says whether an entry is later than the target. An index that is Raft's own is no entry: the next one passes it.
-func (l *loader) beyond(e meta.LogEntry) bool {
+// isBeyondTarget reports whether an entry is later than the target. If the target index is internal to Raft and has no
+// entry, replay stops at the next entry.
+func (l *loader) isBeyondTarget(e meta.LogEntry) bool {
 	if l.to.Index != 0 {
 		return e.Index > l.to.Index
 	}
@@ -226,7 +229,7 @@ func (l *loader) beyond(e meta.LogEntry) bool {
 		return false
 	}
 	var entry metav1.Entry
-	// What cannot be decoded is for Apply to refuse.
+	// Leave it to Apply to reject an entry that cannot be decoded.
 	return proto.Unmarshal(e.Data, &entry) == nil && entry.GetWallTime() > l.to.WallTime
 }
 
@@ -240,28 +243,29 @@ func (l *loader) apply() error {
 	if _, err := l.state.Apply(l.pending); err != nil {
 		return fmt.Errorf("replay log: %w", err)
 	}
-	l.told.Entries += int64(len(l.pending))
+	l.status.Entries += int64(len(l.pending))
 	l.pending, l.pendingBytes = l.pending[:0], 0
-	l.tell()
+	l.reportProgress()
 	return nil
 }
 
-func (l *loader) loaded() *Loaded {
+func (l *loader) result() *Loaded {
 	v := l.state.View()
 	defer v.Close()
-	return &Loaded{Snapshot: l.snapshot.Manifest(), Index: v.Index(), Term: v.Term(), WallTime: v.WallTime(), Replayed: l.told.Entries, whole: l.to == Target{}}
+	return &Loaded{Snapshot: l.snapshot.Manifest(), Index: v.Index(), Term: v.Term(), WallTime: v.WallTime(), Replayed: l.status.Entries, reachedEnd: l.to == Target{}}
 }
 
-// reached refuses a state that is not at the target: what is missing cannot be told from what never was.
-func (l *loader) reached() error {
-	at := l.loaded()
+// checkReached returns an error if the archive ended before the target, because lost entries cannot be distinguished from
+// entries that never existed.
+func (l *loader) checkReached() error {
+	at := l.result()
 	short := l.to.Index != 0 && at.Index != l.to.Index || l.to.WallTime != 0 && at.WallTime != l.to.WallTime
 	if !short || l.passed {
 		return nil
 	}
-	what := "the archive ends at"
+	detail := "the archive ends at"
 	if l.snapshot.Log() == nil {
-		what = "a snapshot file has no log, and this file is at"
+		detail = "a snapshot file has no log, and this file is at"
 	}
-	return fmt.Errorf("%s %w: %s index %d, %s", l.to, ErrUnreached, what, at.Index, clock(at.WallTime))
+	return fmt.Errorf("%s %w: %s index %d, %s", l.to, ErrUnreached, detail, at.Index, formatTime(at.WallTime))
 }

@@ -199,7 +199,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 	hint := fmt.Sprintf("restore to index %d instead", good)
 	headless := segmentOf(a.log, 0, good) // of a node that did not know the head: what it holds counts all the same
 	headless.Chain = ""
-	p, err := newPacker()
+	p, err := newSegmentEncoder()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -208,7 +208,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 		t.Fatal(err)
 	}
 	a.archive.Change(logFolder("c0", 1)+segmentName(1, good), func([]byte) []byte { return body })
-	for what, change := range map[string]func([]byte) []byte{
+	for detail, change := range map[string]func([]byte) []byte{
 		"cut short": func(b []byte) []byte { return b[:len(b)-1] },
 		"a bit":     func(b []byte) []byte { b = bytes.Clone(b); b[len(b)/2] ^= 4; return b },
 	} {
@@ -216,10 +216,10 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 		_, _, err := a.loadTo(Target{})
 		var file *FileError
 		if !errors.As(err, &file) || file.File != damaged || !strings.Contains(err.Error(), hint) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", detail, err)
 		}
 		if l, _, err := a.loadTo(Target{Index: good}); err != nil || l.Index != good {
-			t.Errorf("%s: to the end of the one before: %v", what, err)
+			t.Errorf("%s: to the end of the one before: %v", detail, err)
 		}
 		a.archive.Change(damaged, func([]byte) []byte { return whole })
 	}
@@ -278,7 +278,7 @@ func TestASnapshotOfANewerReleaseIsRefusedAtOnce(t *testing.T) {
 
 // TestARowsManifestThatLiesIsRefused: sums agree, but the rows are of another cluster or moment than it says.
 func TestARowsManifestThatLiesIsRefused(t *testing.T) {
-	for what, lie := range map[string]func(*Manifest){
+	for detail, lie := range map[string]func(*Manifest){
 		"index":   func(m *Manifest) { m.Index++ },
 		"chain":   func(m *Manifest) { m.Chain = strings.Repeat("00", 32) },
 		"epoch":   func(m *Manifest) { m.Epoch = "e9" },
@@ -287,7 +287,7 @@ func TestARowsManifestThatLiesIsRefused(t *testing.T) {
 		s := filed(t)
 		lie(s.manifest)
 		if _, _, err := loadInto(t, s, Target{}); !errors.Is(err, ErrAltered) && !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), "f.tar: manifest.json") {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", detail, err)
 		}
 	}
 }

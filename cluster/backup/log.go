@@ -11,19 +11,19 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Log is the archived log of one life of a cluster.
+// Log is the archived log of one incarnation of a cluster.
 type Log struct {
 	archive     blobs.Archive
 	clusterID   string
 	incarnation uint64
 }
 
-// OpenLog answers the log of a cluster's life; it reads nothing yet.
+// OpenLog returns the archived log of a cluster's incarnation. It performs no I/O.
 func OpenLog(archive blobs.Archive, clusterID string, incarnation uint64) *Log {
 	return &Log{archive: archive, clusterID: clusterID, incarnation: incarnation}
 }
 
-// Listed is a segment by its name.
+// Listed describes a segment from the listing alone.
 type Listed struct {
 	Name        string
 	First, Last uint64
@@ -33,11 +33,11 @@ type Listed struct {
 // Entry is one entry of the archived log.
 type Entry struct {
 	meta.LogEntry
-	// Chain is the head of the hash chain after this entry (META-9), nil where none was recorded.
+	// Chain is the head of the hash chain after this entry (META-9), or nil if none was recorded.
 	Chain []byte
 }
 
-// Segments lists all, by first index and then last.
+// Segments lists all segments, ordered by first index and then by last index.
 func (l *Log) Segments(ctx context.Context) ([]Listed, error) {
 	var all []Listed
 	for o, err := range l.archive.List(ctx, logFolder(l.clusterID, l.incarnation), "") {
@@ -51,10 +51,11 @@ func (l *Log) Segments(ctx context.Context) ([]Listed, error) {
 	return all, nil
 }
 
-// Entries yields the entries above from, up to and with to, in order; to 0 is to the
-// end of the archive. It ends without an error where the archive ends. Whatever is wrong
-// before that ends it with a FileError: a segment that is damaged, or a range that is in none (ErrGap).
-// A few segments are read ahead, of a bounded size (BACKUP-4): one after another, a day of them would take half an hour.
+// Entries yields the entries in the range (from, to] in order. If to is 0, there is no upper limit. Reaching the end of
+// the archive is not an error. A damaged segment or a gap (ErrGap) ends the sequence with a FileError.
+//
+// Entries reads a limited number of segments ahead (BACKUP-4), because reading one day of segments sequentially would
+// take half an hour.
 func (l *Log) Entries(ctx context.Context, from, to uint64) iter.Seq2[Entry, error] {
 	return func(yield func(Entry, error) bool) {
 		all, err := l.Segments(ctx)
@@ -62,7 +63,7 @@ func (l *Log) Entries(ctx context.Context, from, to uint64) iter.Seq2[Entry, err
 			yield(Entry{}, err)
 			return
 		}
-		ahead := readAhead{log: l, chosen: chain{all: all, at: from}, to: to}
+		ahead := readAhead{log: l, chooser: segmentChooser{all: all, at: from}, to: to}
 		var stop context.CancelFunc
 		ahead.ctx, stop = context.WithCancel(ctx)
 		defer ahead.reads.Wait()
@@ -80,31 +81,31 @@ func (l *Log) Entries(ctx context.Context, from, to uint64) iter.Seq2[Entry, err
 	}
 }
 
-// chain chooses segments that together cover a range: of those that go on from where it stands, the one that reaches
-// farthest, so that a segment whose range is within others is never needed.
-type chain struct {
-	all []Listed // in order
+// segmentChooser chooses segments that together cover a range. Of the segments that continue from the current index, it
+// takes the one that reaches farthest, so it never needs a segment whose range others contain.
+type segmentChooser struct {
+	all []Listed // ordered by first index
 	at  uint64
 }
 
-// link is a chosen segment, and the index up to which the ones before it reach.
-type link struct {
+// chosenSegment is a segment and the index up to which the preceding segments reach.
+type chosenSegment struct {
 	Listed
 	from uint64
 }
 
-// next answers nil at the end.
-func (c *chain) next() (*link, error) {
+// next returns the next segment, nil at the end, or an error at a gap.
+func (c *segmentChooser) next() (*chosenSegment, error) {
 	var best *Listed
 	for len(c.all) > 0 && c.all[0].First <= c.at+1 {
 		if s := &c.all[0]; s.Last > c.at && (best == nil || s.Last > best.Last) {
 			best = s
 		}
-		c.all = c.all[1:] // those passed over reach no farther than the best
+		c.all = c.all[1:] // Skipped segments reach no farther than best.
 	}
 	switch {
 	case best != nil:
-		out := &link{Listed: *best, from: c.at}
+		out := &chosenSegment{Listed: *best, from: c.at}
 		c.at = best.Last
 		return out, nil
 	case len(c.all) > 0:
@@ -113,9 +114,9 @@ func (c *chain) next() (*link, error) {
 	return nil, nil
 }
 
-// entries yields those in (from, to]; false to go no further.
+// entries yields the segment's entries in the range (from, to]. It returns false if the iteration should stop.
 func (s *Segment) entries(from, to uint64, yield func(Entry, error) bool) bool {
-	chain, _ := hex.DecodeString(s.Chain) // check has judged it
+	chain, _ := hex.DecodeString(s.Chain) // validated by check
 	for _, e := range s.Entries {
 		switch {
 		case e.Index <= from:
@@ -134,7 +135,7 @@ func (s *Segment) entries(from, to uint64, yield func(Entry, error) bool) bool {
 	return true
 }
 
-// Read reads one segment whole and checks that it is what its name says.
+// Read reads a whole segment and checks that its contents match its name.
 func (l *Log) Read(ctx context.Context, s Listed) (*Segment, error) {
 	body, err := l.archive.Get(ctx, s.Name)
 	if errors.Is(err, blobs.ErrNotFound) {

@@ -29,7 +29,7 @@ func segmentOf(log []meta.LogEntry, from, through uint64) *Segment {
 
 func putSegment(t testing.TB, archive *mem.Archive, s *Segment) string {
 	t.Helper()
-	p, err := newPacker()
+	p, err := newSegmentEncoder()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -133,13 +133,13 @@ func TestADamagedSegmentIsFoundAndNamed(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	check := func(what string, b []byte, kinds ...error) {
+	check := func(detail string, b []byte, kinds ...error) {
 		t.Helper()
 		archive.Change(name, func([]byte) []byte { return b })
 		got, err := collect(t, archive, 0, 0)
 		var file *FileError
 		if !isAny(err, kinds) || !errors.As(err, &file) || file.File != name || len(got) != 0 {
-			t.Errorf("%s: %d entries, %v", what, len(got), err)
+			t.Errorf("%s: %d entries, %v", detail, len(got), err)
 		}
 	}
 	for at := range body {
@@ -183,7 +183,7 @@ func TestANewerFormatIsNamed(t *testing.T) {
 		t.Errorf("a manifest of a newer format: %v", err)
 	}
 	s := segmentOf(aLog(t), 0, 20)
-	p, err := newPacker()
+	p, err := newSegmentEncoder()
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -193,7 +193,7 @@ func TestANewerFormatIsNamed(t *testing.T) {
 	}
 	plain := unpacked(t, body)
 	plain[len(segmentMagic)+3]++
-	if _, err := decodeSegment("x", sealed(p.z.EncodeAll(plain, nil))); !errors.Is(err, ErrNewerFormat) {
+	if _, err := decodeSegment("x", appendChecksum(p.z.EncodeAll(plain, nil))); !errors.Is(err, ErrNewerFormat) {
 		t.Errorf("a segment of a newer format: %v", err)
 	}
 }
@@ -216,7 +216,7 @@ func TestTheChosenSnapshotIsTheOneAskedFor(t *testing.T) {
 	if err := archive.Put(t.Context(), half, []byte("x")); err != nil {
 		t.Fatal(err)
 	}
-	for what, c := range map[string]struct {
+	for detail, c := range map[string]struct {
 		sel  Selector
 		want uint64
 		err  error
@@ -234,7 +234,7 @@ func TestTheChosenSnapshotIsTheOneAskedFor(t *testing.T) {
 	} {
 		s, err := OpenBucket(t.Context(), archive, c.sel)
 		if !errors.Is(err, c.err) || err == nil && s.Manifest().Index != c.want {
-			t.Errorf("%s: %v, want index %d and %v", what, err, c.want, c.err)
+			t.Errorf("%s: %v, want index %d and %v", detail, err, c.want, c.err)
 		}
 	}
 	all, err := List(t.Context(), archive, "")

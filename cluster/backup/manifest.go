@@ -12,15 +12,15 @@ import (
 
 const (
 	manifestFormat = 1
-	// maxChunks bounds the chunks that a manifest may name: 512 GiB compressed.
+	// maxChunks limits the chunks in a manifest, which allows 512 GiB of compressed data.
 	maxChunks = 1 << 16
-	// maxChunk bounds a chunk's length, in bytes.
+	// maxChunk limits the length of a chunk, in bytes.
 	maxChunk = chunkSize
-	// maxManifest bounds manifest.json, in bytes.
+	// maxManifest limits the length of manifest.json, in bytes.
 	maxManifest = 16 << 20
 )
 
-// Manifest says what a snapshot holds. Nothing in it differs between nodes of one release at one index (BACKUP-2).
+// Manifest describes a snapshot. For a given index, it is identical on all nodes of one release (BACKUP-2).
 type Manifest struct {
 	Format      uint32 `json:"format"`
 	ClusterID   string `json:"cluster_id"`
@@ -28,24 +28,24 @@ type Manifest struct {
 	Epoch       string `json:"epoch"`
 	Incarnation uint64 `json:"incarnation"`
 	Life        string `json:"life"`
-	// CommandVersion is the cluster's (META-7).
+	// CommandVersion is the cluster's command version (META-7).
 	CommandVersion uint32 `json:"command_version"`
-	// Index and Term are of the last entry in the state.
+	// Index and Term identify the last entry applied to the state.
 	Index uint64 `json:"index"`
 	Term  uint64 `json:"term"`
-	// ClusterTime and WallTime are the state's clock, in nanoseconds.
+	// ClusterTime and WallTime are the state's clocks, in nanoseconds.
 	ClusterTime int64 `json:"cluster_time"`
 	WallTime    int64 `json:"wall_time"`
-	// Chain is the head of the hash chain (META-9), in hexadecimal digits.
+	// Chain is the head of the hash chain (META-9), in hexadecimal.
 	Chain string `json:"chain"`
-	// Rows counts the rows by range.
+	// Rows is the number of rows in each key range.
 	Rows map[string]int64 `json:"rows"`
-	// Release wrote it.
+	// Release is the Pontoon version that wrote the snapshot.
 	Release string `json:"release"`
-	// Size is the length of the Export stream, in bytes.
+	// Size is the length of the uncompressed export stream, in bytes.
 	Size   int64   `json:"size"`
 	Chunks []Chunk `json:"chunks"`
-	// Sum is the SHA-256 of the manifest as it is encoded with an empty Sum.
+	// Sum is the SHA-256 of the manifest, encoded with an empty Sum.
 	Sum string `json:"sha256"`
 }
 
@@ -56,7 +56,7 @@ type Chunk struct {
 	SHA256 string `json:"sha256"`
 }
 
-// Stored is how many bytes the chunks have together.
+// Stored returns the total size of the chunks, in bytes.
 func (m *Manifest) Stored() (n int64) {
 	for _, c := range m.Chunks {
 		n += c.Size
@@ -64,7 +64,7 @@ func (m *Manifest) Stored() (n int64) {
 	return n
 }
 
-// encode answers manifest.json, and sets Sum.
+// encode sets m.Sum and returns the contents of manifest.json.
 func (m *Manifest) encode() ([]byte, error) {
 	m.Sum = ""
 	plain, err := json.MarshalIndent(m, "", " ")
@@ -80,7 +80,8 @@ func (m *Manifest) encode() ([]byte, error) {
 	return append(all, '\n'), nil
 }
 
-// decodeManifest reads manifest.json; what it accepts encodes to exactly these bytes. file names it in errors.
+// decodeManifest parses manifest.json. It accepts only input that re-encodes to the same bytes. file is the name used in
+// errors.
 func decodeManifest(file string, b []byte) (*Manifest, error) {
 	var format struct {
 		Format uint32 `json:"format"`
@@ -114,7 +115,7 @@ func decodeManifest(file string, b []byte) (*Manifest, error) {
 	return &m, nil
 }
 
-// check refuses what no writer wrote, so that a reader may rely on it.
+// check rejects values that no writer produces, so that readers can rely on the limits.
 func (m *Manifest) check() error {
 	if m.Format != manifestFormat {
 		return fmt.Errorf("format %d", m.Format)

@@ -7,13 +7,13 @@ import (
 )
 
 const (
-	// Prefix begins the name of every object of every cluster's backups.
+	// Prefix is the name prefix of all backup objects of all clusters.
 	Prefix       = "pontoon-backup/"
 	manifestName = "manifest.json"
 	digits       = 20
 )
 
-// folder is where a cluster's life keeps its backups.
+// folder returns the name prefix of the backups of a cluster's incarnation.
 func folder(clusterID string, incarnation uint64) string {
 	return fmt.Sprintf("%s%s/%020d/", Prefix, clusterID, incarnation)
 }
@@ -30,22 +30,22 @@ func chunkName(n int) string { return fmt.Sprintf("rows-%05d.zst", n) }
 
 func segmentName(first, last uint64) string { return fmt.Sprintf("%020d-%020d.zst", first, last) }
 
-// Place says where an object of a backup belongs, by its name.
+// Place is the parsed name of a backup object.
 type Place struct {
 	ClusterID   string
 	Incarnation uint64
-	// Folder is the snapshot's, with a slash at its end; empty for a segment.
+	// Folder is the snapshot's folder, with a trailing slash. It is empty for a segment.
 	Folder string
-	// Index and ID are of a snapshot.
+	// Index and ID are set for a snapshot.
 	Index uint64
 	ID    string
-	// First and Last are a segment's range.
+	// First and Last are the index range of a segment.
 	First, Last uint64
-	// File is the last element.
+	// File is the last element of the name.
 	File string
 }
 
-// parseName is the inverse of the grammar of names; false for what is none.
+// parseName parses the name of a backup object. ok is false for any other name.
 func parseName(name string) (p Place, ok bool) {
 	rest, ok := strings.CutPrefix(name, Prefix)
 	e := strings.Split(rest, "/")
@@ -53,28 +53,28 @@ func parseName(name string) (p Place, ok bool) {
 		return p, false
 	}
 	p.ClusterID, p.File = e[0], e[len(e)-1]
-	if p.Incarnation, ok = number(e[1]); !ok {
+	if p.Incarnation, ok = parseNumber(e[1]); !ok {
 		return p, false
 	}
 	switch {
 	case e[2] == "full" && len(e) == 5 && p.File != "":
 		index, id, found := strings.Cut(e[3], "-")
-		p.Index, ok = number(index)
+		p.Index, ok = parseNumber(index)
 		p.ID = id
 		p.Folder = fullFolder(p.ClusterID, p.Incarnation) + e[3] + "/"
 		return p, ok && found && id != ""
 	case e[2] == "log" && len(e) == 4:
 		first, last, found := strings.Cut(strings.TrimSuffix(p.File, ".zst"), "-")
 		var lastOK bool
-		p.First, ok = number(first)
-		p.Last, lastOK = number(last)
+		p.First, ok = parseNumber(first)
+		p.Last, lastOK = parseNumber(last)
 		return p, ok && lastOK && found && strings.HasSuffix(p.File, ".zst") && p.First > 0 && p.First <= p.Last
 	}
 	return p, false
 }
 
-// number parses 20 digits.
-func number(s string) (uint64, bool) {
+// parseNumber parses a number of exactly 20 digits.
+func parseNumber(s string) (uint64, bool) {
 	if len(s) != digits || strings.Trim(s, "0123456789") != "" {
 		return 0, false
 	}

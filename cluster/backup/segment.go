@@ -14,38 +14,42 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// The format of a log segment, numbers big-endian: one zstd frame of
+// A log segment is one zstd frame with this content, in which numbers are big-endian:
 //
 //	"pontoon log\n"  u32 format (1)  u32 length  SegmentHeader in JSON
 //	{ u64 index  u64 term  u32 length of the data + 1, 0 for an entry without any  data }   in order of index
 //
-// and a skippable frame with the SHA-256 of the first: any tool that knows zstd unpacks it, and no byte is without a sum.
+// A skippable frame with the SHA-256 of the first frame follows. Any zstd tool can therefore unpack a segment, and every
+// byte is covered by a checksum.
 
 const (
 	segmentMagic  = "pontoon log\n"
 	segmentFormat = 1
-	// maxSegment bounds a segment's bytes before compression: entries up to segmentBytes, one more of any size, and the head.
+	// maxSegment limits a segment's uncompressed size: segmentBytes of entries, one more entry of any size, and the
+	// header.
 	maxSegment = 16 << 20
-	// segmentBytes is how many bytes of entries go into one segment.
-	segmentBytes = 8 << 20
-	maxHeader    = 4 << 10
-	entryHead    = 20
-	// sumFrame begins the skippable frame: its magic number and its length, 32, both little-endian (RFC 8878, 3.1.2).
+	// segmentBytes is the target size of the entries in one segment.
+	segmentBytes    = 8 << 20
+	maxHeader       = 4 << 10
+	entryHeaderSize = 20
+	// sumFrame is the header of the skippable frame: its magic number and its length, 32, both little-endian (RFC 8878,
+	// 3.1.2).
 	sumFrame = "\x50\x2a\x4d\x18\x20\x00\x00\x00"
 )
 
-// SegmentHeader says what a segment holds.
+// SegmentHeader describes the contents of a segment.
 type SegmentHeader struct {
 	ClusterID   string `json:"cluster_id"`
 	Incarnation uint64 `json:"incarnation"`
 	Life        string `json:"life"`
-	// After is the index below the first that the segment covers, Through that of its last entry. An index between
-	// them that no entry has is one of Raft's own, which no state ever sees.
+	// The segment covers the index range (After, Through]. An index in that range without an entry is internal to Raft
+	// and is never applied to the state.
 	After   uint64 `json:"after"`
 	Through uint64 `json:"through"`
-	// Chain is the head of the hash chain after Through, in hexadecimal digits; empty when it was not known.
+	// Chain is the head of the hash chain after Through, in hexadecimal. It is empty if the head was not known.
 	Chain string `json:"chain"`
-	// WallTime is that of the last entry that has one, in Unix nanoseconds: for showing, and for finding an hour.
+	// WallTime is the timestamp of the last entry that has one, in Unix nanoseconds. It is used for display and to search
+	// by time.
 	WallTime int64 `json:"wall_time"`
 }
 
@@ -55,7 +59,7 @@ type Segment struct {
 	Entries []meta.LogEntry
 }
 
-// check refuses what no shipper wrote.
+// check rejects values that the shipper never writes.
 func (s *Segment) check() error {
 	chain, err := hex.DecodeString(s.Chain)
 	switch {
@@ -76,19 +80,19 @@ func (s *Segment) check() error {
 	return nil
 }
 
-// packer encodes segments. Not safe for concurrent use.
-type packer struct{ z *zstd.Encoder }
+// segmentEncoder encodes segments. It is not safe for concurrent use.
+type segmentEncoder struct{ z *zstd.Encoder }
 
-func newPacker() (*packer, error) {
-	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(window))
+func newSegmentEncoder() (*segmentEncoder, error) {
+	z, err := zstd.NewWriter(nil, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
 	if err != nil {
 		return nil, fmt.Errorf("create compressor: %w", err)
 	}
-	return &packer{z}, nil
+	return &segmentEncoder{z}, nil
 }
 
-// encode answers the segment's bytes.
-func (p *packer) encode(s *Segment) ([]byte, error) {
+// encode returns the stored form of a segment.
+func (p *segmentEncoder) encode(s *Segment) ([]byte, error) {
 	if err := s.check(); err != nil {
 		return nil, fmt.Errorf("encode segment %s: %w", segmentName(s.After+1, s.Through), err)
 	}
@@ -109,16 +113,16 @@ func (p *packer) encode(s *Segment) ([]byte, error) {
 	if len(out) > maxSegment {
 		return nil, fmt.Errorf("encode segment: %d bytes, at most %d", len(out), maxSegment)
 	}
-	return sealed(p.z.EncodeAll(out, nil)), nil
+	return appendChecksum(p.z.EncodeAll(out, nil)), nil
 }
 
-// sealed appends the sum of a frame.
-func sealed(frame []byte) []byte {
+// appendChecksum appends a skippable frame with the SHA-256 of frame.
+func appendChecksum(frame []byte) []byte {
 	sum := sha256.Sum256(frame)
 	return append(append(frame, sumFrame...), sum[:]...)
 }
 
-// decodeSegment reads a segment; file names it in errors.
+// decodeSegment verifies and decodes a segment. file is the name used in errors.
 func decodeSegment(file string, b []byte) (*Segment, error) {
 	frame, tail := b[:max(len(b)-len(sumFrame)-sha256.Size, 0)], b[max(len(b)-len(sumFrame)-sha256.Size, 0):]
 	sum, ok := bytes.CutPrefix(tail, []byte(sumFrame))
@@ -154,7 +158,7 @@ func decodeSegment(file string, b []byte) (*Segment, error) {
 	return s, nil
 }
 
-// parseSegment reads what follows the magic.
+// parseSegment parses the uncompressed content after the magic string.
 func parseSegment(b []byte) (*Segment, error) {
 	if len(b) < 8 || binary.BigEndian.Uint32(b) != segmentFormat {
 		return nil, errors.New("its header is too short or has no valid format")
@@ -168,12 +172,12 @@ func parseSegment(b []byte) (*Segment, error) {
 		return nil, fmt.Errorf("its header: %w", err)
 	}
 	for b = b[n:]; len(b) > 0; {
-		if len(b) < entryHead {
+		if len(b) < entryHeaderSize {
 			return nil, errors.New("an entry is truncated")
 		}
 		e := meta.LogEntry{Index: binary.BigEndian.Uint64(b), Term: binary.BigEndian.Uint64(b[8:])}
 		size := int64(binary.BigEndian.Uint32(b[16:])) - 1
-		if b = b[entryHead:]; size > int64(len(b)) {
+		if b = b[entryHeaderSize:]; size > int64(len(b)) {
 			return nil, fmt.Errorf("entry %d is truncated", e.Index)
 		}
 		if size >= 0 {

@@ -17,93 +17,93 @@ import (
 )
 
 const (
-	// shipEvery is how often the log is shipped: what a restore loses at most, with the time of one put.
-	shipEvery = 2 * time.Second
-	// idleEvery is how often a log is shipped that holds nothing but ticks of the clock.
-	idleEvery = 10 * time.Minute
+	// shipInterval is how often the log is archived. A restore loses at most this interval plus the duration of one put.
+	shipInterval = 2 * time.Second
+	// idleInterval is how often the log is archived if the new entries are only clock ticks.
+	idleInterval = 10 * time.Minute
 )
 
-// shipper archives the log of one term of leadership. Where it goes on follows from the archive:
+// shipper archives the log during one term of leadership. It finds its starting position, the head, in the archive:
 //
-//	(no head) ── list ──► head ── entries ──► put ──► read back ──► head moves
-//	    ▲                  └── gap: they were compacted ──► head is now; a full snapshot is due
-//	    └── foreign: the archive holds what is not of this log
+//	(no head) ── list ──► head ── entries ──► put ──► read back ──► head advances
+//	    ▲                  └── gap: entries were compacted ──► head is the applied index; a full snapshot is due
+//	    └── error: the archive contains another cluster's log
 //
-// It is not recorded in the ledger, which would make entries for ever.
+// The head is not stored in the metadata, because each update would create another entry to archive.
 type shipper struct {
-	k      *Keeper
-	packer *packer
-	// clusterID and what follows say whose log it is.
+	k       *Keeper
+	encoder *segmentEncoder
+	// clusterID, incarnation and life identify the log.
 	clusterID   string
 	incarnation uint64
 	life        string
-	// found says that head is known: everything up to it is archived.
-	found bool
-	head  uint64
-	// waiting is since when there is something above head; shipped is when the last segment was.
-	waiting, shipped time.Time
-	// idle is the applied index up to which there is nothing above head but ticks.
-	idle uint64
-	// trouble is when it was last said that shipping fails.
-	trouble time.Time
+	// headKnown is true once head has been determined. All entries up to head are archived.
+	headKnown bool
+	head      uint64
+	// waitingSince is when unarchived entries were first seen, and lastShipped is when the last segment was written.
+	waitingSince, lastShipped time.Time
+	// idleThrough is the applied index up to which all entries after head are clock ticks.
+	idleThrough uint64
+	// lastErrorLog is when a failure was last logged.
+	lastErrorLog time.Time
 }
 
-// troubleEvery is how often a log that cannot be shipped is told of.
-const troubleEvery = time.Minute
+// errorLogInterval is how often a persistent archiving failure is logged.
+const errorLogInterval = time.Minute
 
 func (s *shipper) run(ctx context.Context) {
-	for pace.Wait(ctx, shipEvery) {
+	for pace.Wait(ctx, shipInterval) {
 		err := s.step(ctx)
-		s.tellLag()
+		s.reportLag()
 		if err == nil {
-			if !s.trouble.IsZero() {
+			if !s.lastErrorLog.IsZero() {
 				s.k.cfg.Logger.Info("log archiving has resumed", "head", s.head)
 			}
-			s.trouble = time.Time{}
+			s.lastErrorLog = time.Time{}
 			continue
 		}
-		if ctx.Err() != nil || quorumless(err) {
-			continue // deposed, or no quorum: that is everybody's trouble
+		if ctx.Err() != nil || isQuorumError(err) {
+			continue // Leadership or quorum was lost, which is not a failure of backups.
 		}
 		s.k.cfg.Metrics.BackupFailed(StepLog)
-		if time.Since(s.trouble) >= troubleEvery {
-			s.trouble = time.Now()
+		if time.Since(s.lastErrorLog) >= errorLogInterval {
+			s.lastErrorLog = time.Now()
 			s.k.cfg.Logger.Error("log archiving failed; until it resumes, new writes cannot be restored if the cluster is lost",
-				"waiting", s.wait(), "head", s.head, "error", err)
+				"waiting", s.lag(), "head", s.head, "error", err)
 		}
 	}
 }
 
-func (s *shipper) wait() time.Duration {
-	if s.waiting.IsZero() {
+func (s *shipper) lag() time.Duration {
+	if s.waitingSince.IsZero() {
 		return 0
 	}
-	return time.Since(s.waiting)
+	return time.Since(s.waitingSince)
 }
 
-func (s *shipper) tellLag() {
+func (s *shipper) reportLag() {
 	applied, _ := s.k.cfg.Log.State()
 	switch {
-	case s.waiting.IsZero() || s.found && applied <= s.head:
+	case s.waitingSince.IsZero() || s.headKnown && applied <= s.head:
 		s.k.cfg.Metrics.BackupLag(0, 0)
-	case !s.found: // how much, the archive would have to say
-		s.k.cfg.Metrics.BackupLag(0, s.wait())
+	case !s.headKnown: // The number of entries is unknown until the head is found.
+		s.k.cfg.Metrics.BackupLag(0, s.lag())
 	default:
-		s.k.cfg.Metrics.BackupLag(applied-s.head, s.wait())
+		s.k.cfg.Metrics.BackupLag(applied-s.head, s.lag())
 	}
 }
 
-// step ships all there is.
+// step archives all pending entries.
 func (s *shipper) step(ctx context.Context) error {
-	if !s.found {
-		ready, err := s.find(ctx)
-		if err != nil && s.waiting.IsZero() {
-			s.waiting = time.Now()
+	if !s.headKnown {
+		ready, err := s.findHead(ctx)
+		if err != nil && s.waitingSince.IsZero() {
+			s.waitingSince = time.Now()
 		}
 		if err != nil || !ready {
 			return err
 		}
-		s.waiting = time.Time{}
+		s.waitingSince = time.Time{}
 	}
 	for ctx.Err() == nil {
 		more, err := s.shipOne(ctx)
@@ -114,30 +114,30 @@ func (s *shipper) step(ctx context.Context) error {
 	return context.Cause(ctx)
 }
 
-// shipOne ships one segment; more says that there is another.
+// shipOne archives one segment. more reports whether entries remain.
 func (s *shipper) shipOne(ctx context.Context) (more bool, err error) {
 	applied, _ := s.k.cfg.Log.State()
-	if applied <= s.head || applied == s.idle && time.Since(s.shipped) < idleEvery {
+	if applied <= s.head || applied == s.idleThrough && time.Since(s.lastShipped) < idleInterval {
 		return false, nil
 	}
 	entries, chain, err := s.k.cfg.Log.Entries(s.head, segmentBytes)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		s.k.cfg.Logger.Error("the log was compacted before it was archived: taking a full backup now; point-in-time restore is not possible between the "+
 			"previous backup and this one", "from", s.head, "to", applied, "error", err)
-		s.head, s.waiting = applied, time.Time{}
+		s.head, s.waitingSince = applied, time.Time{}
 		s.k.setLogFrom(applied)
 		return false, nil
 	}
 	if err != nil || len(entries) == 0 {
 		return false, err
 	}
-	wall, idle := read(entries)
-	if idle && chain != nil && time.Since(s.shipped) < idleEvery {
-		s.idle = entries[len(entries)-1].Index
+	wall, idle := summarizeEntries(entries)
+	if idle && chain != nil && time.Since(s.lastShipped) < idleInterval {
+		s.idleThrough = entries[len(entries)-1].Index
 		return false, nil
 	}
-	if s.waiting.IsZero() {
-		s.waiting = time.Now()
+	if s.waitingSince.IsZero() {
+		s.waitingSince = time.Now()
 	}
 	segment := &Segment{Entries: entries, SegmentHeader: SegmentHeader{
 		ClusterID: s.clusterID, Incarnation: s.incarnation, Life: s.life,
@@ -146,15 +146,15 @@ func (s *shipper) shipOne(ctx context.Context) (more bool, err error) {
 	if err := s.put(ctx, segment); err != nil {
 		return false, err
 	}
-	s.head, s.shipped = segment.Through, time.Now()
+	s.head, s.lastShipped = segment.Through, time.Now()
 	if chain != nil {
-		s.waiting = time.Time{}
+		s.waitingSince = time.Time{}
 	}
 	return chain == nil, nil
 }
 
-// read answers the last wall time in entries, and whether they are nothing but ticks of the clock and Raft's own.
-func read(entries []meta.LogEntry) (wall int64, idle bool) {
+// summarizeEntries returns the latest wall time in entries, and whether all of them are clock ticks or internal to Raft.
+func summarizeEntries(entries []meta.LogEntry) (wall int64, idle bool) {
 	idle = true
 	for _, e := range entries {
 		if e.Data == nil {
@@ -162,7 +162,7 @@ func read(entries []meta.LogEntry) (wall int64, idle bool) {
 		}
 		var entry metav1.Entry
 		if err := proto.Unmarshal(e.Data, &entry); err != nil {
-			return wall, false // the state has applied it, so this is not reached; to ship it is right
+			return wall, false // Unreachable, because the state has applied the entry. Archiving it is safe.
 		}
 		wall = max(wall, entry.GetWallTime())
 		for _, c := range entry.GetCommands() {
@@ -173,23 +173,24 @@ func read(entries []meta.LogEntry) (wall int64, idle bool) {
 	return wall, idle
 }
 
-// put archives a segment and reads it back (BACKUP-1). One that is there already with the same content will do (BACKUP-2).
+// put archives a segment and reads it back (BACKUP-1). An existing segment with the same entries counts as a success
+// (BACKUP-2).
 func (s *shipper) put(ctx context.Context, segment *Segment) error {
-	if s.packer == nil {
-		p, err := newPacker()
+	if s.encoder == nil {
+		p, err := newSegmentEncoder()
 		if err != nil {
 			return err
 		}
-		s.packer = p
+		s.encoder = p
 	}
-	body, err := s.packer.encode(segment)
+	body, err := s.encoder.encode(segment)
 	if err != nil {
 		return err
 	}
 	name := logFolder(s.clusterID, s.incarnation) + segmentName(segment.After+1, segment.Through)
 	err = s.k.cfg.Archive.Put(ctx, name, body)
 	if errors.Is(err, blobs.ErrExists) {
-		return s.compare(ctx, name, segment)
+		return s.checkExisting(ctx, name, segment)
 	}
 	if err != nil {
 		return fmt.Errorf("archive the log: %w", err)
@@ -199,24 +200,24 @@ func (s *shipper) put(ctx context.Context, segment *Segment) error {
 		return fmt.Errorf("read the archived log back: %w", err)
 	}
 	if !bytes.Equal(back, body) {
-		// The next try has more entries, and so another name; a reader takes the one that reaches farther.
+		// The next attempt has more entries and thus a different name. Readers prefer the segment that reaches farther.
 		return errors.Join(fmt.Errorf("read the archived log back: %w", fileError(name, ErrAltered, "it differs from what was written")),
 			s.k.cfg.Archive.Delete(ctx, name))
 	}
 	return nil
 }
 
-// compare judges a segment that was there before.
-func (s *shipper) compare(ctx context.Context, name string, ours *Segment) error {
+// checkExisting checks that an existing segment has the same entries as ours.
+func (s *shipper) checkExisting(ctx context.Context, name string, ours *Segment) error {
 	theirs, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, Listed{Name: name, First: ours.After + 1, Last: ours.Through})
 	if err != nil {
 		return err
 	}
-	return s.sameAs(name, theirs, ours.Entries)
+	return s.checkSameEntries(name, theirs, ours.Entries)
 }
 
-// sameAs refuses a segment whose entries are not those of this log.
-func (s *shipper) sameAs(name string, theirs *Segment, ours []meta.LogEntry) error {
+// checkSameEntries returns an error if an archived segment differs from this cluster's log.
+func (s *shipper) checkSameEntries(name string, theirs *Segment, ours []meta.LogEntry) error {
 	same := theirs.Life == s.life && len(theirs.Entries) == len(ours)
 	for i := 0; same && i < len(ours); i++ {
 		a, b := theirs.Entries[i], ours[i]

@@ -168,15 +168,15 @@ func TestWhateverIsWrongIsFoundAndNamed(t *testing.T) {
 	if len(whole) != 3 {
 		t.Fatalf("%d files, want two chunks and a manifest", len(whole))
 	}
-	check := func(what, name string, kinds ...error) {
+	check := func(detail, name string, kinds ...error) {
 		t.Helper()
 		err := verifyStored(t.Context(), archive)
 		var file *FileError
 		if !errors.As(err, &file) || file.File != name || !isAny(err, kinds) {
-			t.Errorf("%s: %v", what, err)
+			t.Errorf("%s: %v", detail, err)
 		}
 		if !strings.Contains(fmt.Sprint(err), name) {
-			t.Errorf("%s: the error does not name the file: %v", what, err)
+			t.Errorf("%s: the error does not name the file: %v", detail, err)
 		}
 	}
 	for name, body := range whole {

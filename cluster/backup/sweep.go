@@ -12,14 +12,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// sweepEvery is how often the archive is searched for what no row needs.
-const sweepEvery = 6 * time.Hour
+// sweepInterval is how often the archive is searched for objects that no backup record needs.
+const sweepInterval = 6 * time.Hour
 
-// sweep removes what is in the archive for nobody (BACKUP-5): folders of tries that another one overtook, snapshots without a
-// row, and log segments that no kept snapshot leads to. It lists first and looks at the ledger then (as GC-7): a
-// snapshot that is being written has a row before it has an object.
+// sweep deletes unneeded objects from the archive (BACKUP-5): folders of superseded attempts, snapshots without a record,
+// and log segments that no kept snapshot needs. It lists the archive before it reads the records. A snapshot has a record
+// before it has any object, so one that is being written is never deleted.
 func (k *Keeper) sweep(ctx context.Context) error {
-	before, err := k.look(ctx, meta.Read{})
+	before, err := k.readState(ctx, meta.Read{})
 	if err != nil {
 		return err
 	}
@@ -27,8 +27,8 @@ func (k *Keeper) sweep(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	k.miss(before, stored)
-	s, err := k.look(ctx, meta.Read{})
+	k.recordMissing(before, stored)
+	s, err := k.readState(ctx, meta.Read{})
 	if err != nil {
 		return err
 	}
@@ -36,48 +36,49 @@ func (k *Keeper) sweep(ctx context.Context) error {
 		return fmt.Errorf("nothing is deleted: %w", err)
 	}
 	kept := map[uint64][]Stored{} // by incarnation
-	for _, there := range stored {
-		if !s.stray(there) {
-			kept[there.Incarnation] = append(kept[there.Incarnation], there)
+	for _, snapshot := range stored {
+		if !s.isUnneeded(snapshot) {
+			kept[snapshot.Incarnation] = append(kept[snapshot.Incarnation], snapshot)
 			continue
 		}
-		k.cfg.Logger.Info("deleting the leftover files of a backup", "name", there.Folder, "bytes", there.Size)
-		if err := k.removeFolder(ctx, there.Folder); err != nil {
+		k.cfg.Logger.Info("deleting the leftover files of a backup", "name", snapshot.Folder, "bytes", snapshot.Size)
+		if err := k.removeFolder(ctx, snapshot.Folder); err != nil {
 			return err
 		}
 	}
-	for life, err := range k.lives(ctx, s.clusterID) {
+	for incarnation, err := range k.incarnations(ctx, s.clusterID) {
 		if err != nil {
 			return err
 		}
-		if life > s.incarnation {
+		if incarnation > s.incarnation {
 			return fmt.Errorf("%w: the archive has backups of incarnation %d of cluster %s, this is incarnation %d: a copy of this cluster was recovered "+
-				"elsewhere; decide which of the two to keep", ErrOtherCluster, life, s.clusterID, s.incarnation)
+				"elsewhere; decide which of the two to keep", ErrOtherCluster, incarnation, s.clusterID, s.incarnation)
 		}
-		if err := k.sweepLog(ctx, s, life, kept[life]); err != nil {
+		if err := k.sweepLog(ctx, s, incarnation, kept[incarnation]); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// miss notes the complete backups that are not in the archive: it was changed in the configuration, or somebody emptied it.
-// Another one is due then. before was read before the archive was listed.
-func (k *Keeper) miss(before *seen, stored []Stored) {
+// recordMissing records the complete backups that are not in the archive, because its location was changed or it was
+// emptied. They are ignored when deciding whether a backup is due. before must have been read before the archive was
+// listed.
+func (k *Keeper) recordMissing(before *backupState, stored []Stored) {
 	k.missing = map[string]bool{}
 	for _, b := range before.rows {
 		if b.GetPlace() != PlaceArchive || b.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
 			continue
 		}
-		if !slices.ContainsFunc(stored, func(there Stored) bool { return there.Folder == b.GetName() && there.Complete }) {
+		if !slices.ContainsFunc(stored, func(snapshot Stored) bool { return snapshot.Folder == b.GetName() && snapshot.Complete }) {
 			k.missing[b.ID] = true
 			k.cfg.Logger.Error("a completed backup is missing from the backup storage; check whether the location was changed or emptied", "backup", b.ID, "name", b.GetName())
 		}
 	}
 }
 
-// lives yields the incarnations of which anything is in the archive, also those of which only the log is left.
-func (k *Keeper) lives(ctx context.Context, clusterID string) iter.Seq2[uint64, error] {
+// incarnations yields the incarnations that have any object in the archive, even if only their log remains.
+func (k *Keeper) incarnations(ctx context.Context, clusterID string) iter.Seq2[uint64, error] {
 	return func(yield func(uint64, error) bool) {
 		for after, more := "", true; more; {
 			more = false
@@ -87,7 +88,7 @@ func (k *Keeper) lives(ctx context.Context, clusterID string) iter.Seq2[uint64, 
 					if !yield(p.Incarnation, err) || err != nil {
 						return
 					}
-					// Go on behind all of this life.
+					// Skip the rest of this incarnation.
 					after, more = strings.TrimSuffix(folder(clusterID, p.Incarnation), "/")+"~", true
 					break
 				}
@@ -96,46 +97,46 @@ func (k *Keeper) lives(ctx context.Context, clusterID string) iter.Seq2[uint64, 
 	}
 }
 
-// stray says that no row needs what is in a folder. Of an earlier incarnation, what has no row at all stays: its row may be
-// among what the recovery lost, and it may be the last of its kind.
-func (s *seen) stray(there Stored) bool {
+// isUnneeded reports whether no record needs a snapshot folder. A folder of an earlier incarnation is kept if it has no
+// record at all, because the recovery may have lost the record and the snapshot may be the last of that incarnation.
+func (s *backupState) isUnneeded(snapshot Stored) bool {
 	for _, b := range s.rows {
-		if b.ID != there.ID {
+		if b.ID != snapshot.ID {
 			continue
 		}
 		switch b.GetState() {
 		case metav1.BackupState_BACKUP_STATE_COMPLETE:
-			return b.GetName() != there.Folder
+			return b.GetName() != snapshot.Folder
 		case metav1.BackupState_BACKUP_STATE_RETIRED:
 			return true
 		}
 		return false
 	}
-	return there.Incarnation == s.incarnation
+	return snapshot.Incarnation == s.incarnation
 }
 
-// sweepLog removes the segments that no restore of a kept snapshot reads: those at or below the oldest complete one, or all of an
-// earlier incarnation that has none left.
-func (k *Keeper) sweepLog(ctx context.Context, s *seen, life uint64, kept []Stored) error {
-	oldest, any := uint64(0), false
-	for _, there := range kept {
-		if there.Complete && s.restorable(there) && (!any || there.Index < oldest) {
-			oldest, any = there.Index, true
+// sweepLog deletes the segments that no restore of a kept snapshot reads: those at or below the oldest complete snapshot,
+// or all segments of an earlier incarnation that has no snapshot left.
+func (k *Keeper) sweepLog(ctx context.Context, s *backupState, incarnation uint64, kept []Stored) error {
+	oldest, found := uint64(0), false
+	for _, snapshot := range kept {
+		if snapshot.Complete && s.isRestorable(snapshot) && (!found || snapshot.Index < oldest) {
+			oldest, found = snapshot.Index, true
 		}
 	}
-	if !any && life == s.incarnation {
-		return nil // the first snapshot of this life is still to come
+	if !found && incarnation == s.incarnation {
+		return nil // The first snapshot of this incarnation has not been taken yet.
 	}
-	return k.removeAll(ctx, logFolder(s.clusterID, life), func(name string) bool {
+	return k.removeAll(ctx, logFolder(s.clusterID, incarnation), func(name string) bool {
 		p, ok := parseName(name)
-		return ok && p.First > 0 && (!any || p.Last <= oldest)
+		return ok && p.First > 0 && (!found || p.Last <= oldest)
 	})
 }
 
-// restorable says that a folder's row is complete, or that it has none, which keeps it (stray).
-func (s *seen) restorable(there Stored) bool {
+// isRestorable reports whether a folder's record is complete, or the folder is kept without a record (see isUnneeded).
+func (s *backupState) isRestorable(snapshot Stored) bool {
 	for _, b := range s.rows {
-		if b.ID == there.ID {
+		if b.ID == snapshot.ID {
 			return b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE
 		}
 	}

@@ -21,44 +21,48 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// world is a cluster with a log, an archive and a judge: a Ledger and an Entries as cluster.Node is.
-type world struct {
+// fixture is a simulated cluster with a log and an archive, which checks invariants at every step. Like cluster.Node, it
+// implements meta.Ledger and Entries.
+type fixture struct {
 	t     *testing.T
 	state *meta.State
 	store *mem.Archive
-	// archive is the store with faults.
+	// archive wraps store with fault injection.
 	archive *blobstest.FaultyArchive
-	metrics *figures
-	lines   *lines
+	metrics *fakeMetrics
+	lines   *logBuffer
 	began   time.Time
 	version uint32
 
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	log []meta.LogEntry
-	// compacted is the index up to which the log is gone.
+	// compacted is the index up to which the log has been discarded.
 	compacted uint64
 	proposals int
 	calls     int
-	// fault is asked before each proposal of a duty; its answer is what happens instead, or after.
+	// fault is called before each proposal of the Keeper. It returns an error to inject instead of, or after, applying
+	// it.
 	fault func(n int, c *metav1.Command) (before, after error)
-	// broken is asked before each call to the archive, likewise.
+	// broken is like fault, for calls to the archive.
 	broken func(n int) (before, after error)
-	// hit is called when a fault has had its effect.
+	// hit is called when a fault has been injected.
 	hit func()
-	// changed is what the store keeps instead of what it is given.
+	// changed returns the corrupted content that the store keeps instead of body.
 	changed func(name string, body []byte) []byte
-	// emptied: somebody took away what the ledger calls complete.
+	// emptied is true if the test has deleted complete backups from the archive.
 	emptied bool
 	owns    error
 	cfg     Config
 }
 
-// newWorld is made within a bubble of synctest.
-func newWorld(t *testing.T, cfg Config) *world { return newWorldOf(t, cfg, neededVersion) }
+// newFixture must be called inside a synctest bubble.
+func newFixture(t *testing.T, cfg Config) *fixture {
+	return newFixtureAtVersion(t, cfg, minClusterVersion)
+}
 
-func newWorldOf(t *testing.T, cfg Config, version uint32) *world {
-	w := &world{t: t, state: openState(t), store: mem.New(0).Archive(), metrics: &figures{}, lines: &lines{}, began: time.Now(), version: version}
-	w.archive = blobstest.NewFaultyArchive(&judged{w})
+func newFixtureAtVersion(t *testing.T, cfg Config, version uint32) *fixture {
+	w := &fixture{t: t, state: openState(t), store: mem.New(0).Archive(), metrics: &fakeMetrics{}, lines: &logBuffer{}, began: time.Now(), version: version}
+	w.archive = blobstest.NewFaultyArchive(&checkedArchive{w})
 	w.must(&metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
 		ClusterId: "c0", Epoch: "e0", Incarnation: 1, Version: w.version, Name: "test"}}})
 	w.must(&metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 1, NodeId: "n1", Settings: meta.DefaultSettings()}}})
@@ -69,27 +73,27 @@ func newWorldOf(t *testing.T, cfg Config, version uint32) *world {
 	return w
 }
 
-// lines are what was logged.
-type lines struct {
+// logBuffer collects log output.
+type logBuffer struct {
 	mu   sync.Mutex // guards text
 	text strings.Builder
 }
 
-func (l *lines) Write(p []byte) (int, error) {
+func (l *logBuffer) Write(p []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.Write(p)
 }
 
-func (l *lines) String() string {
+func (l *logBuffer) String() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.text.String()
 }
 
-// figures is Metrics.
-type figures struct {
-	mu       sync.Mutex // guards all
+// fakeMetrics implements Metrics.
+type fakeMetrics struct {
+	mu       sync.Mutex // guards all fields
 	verified time.Time
 	entries  uint64
 	waiting  time.Duration
@@ -97,19 +101,19 @@ type figures struct {
 	idle     bool
 }
 
-func (f *figures) BackupVerified(at time.Time) {
+func (f *fakeMetrics) BackupVerified(at time.Time) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.verified, f.idle = at, false
 }
 
-func (f *figures) BackupLag(entries uint64, waiting time.Duration) {
+func (f *fakeMetrics) BackupLag(entries uint64, waiting time.Duration) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.entries, f.waiting = entries, waiting
 }
 
-func (f *figures) BackupFailed(step string) {
+func (f *fakeMetrics) BackupFailed(step string) {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.failed == nil {
@@ -118,20 +122,20 @@ func (f *figures) BackupFailed(step string) {
 	f.failed[step]++
 }
 
-func (f *figures) BackupIdle() {
+func (f *fakeMetrics) BackupIdle() {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	f.idle = true
 }
 
-func (f *figures) count(step string) int {
+func (f *fakeMetrics) count(step string) int {
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	return f.failed[step]
 }
 
-// View is meta.Ledger's.
-func (w *world) View(ctx context.Context, _ meta.Read, fn func(*meta.View) error) error {
+// View implements meta.Ledger.
+func (w *fixture) View(ctx context.Context, _ meta.Read, fn func(*meta.View) error) error {
 	if ctx.Err() != nil {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "deposed")
 	}
@@ -140,8 +144,8 @@ func (w *world) View(ctx context.Context, _ meta.Read, fn func(*meta.View) error
 	return fn(v)
 }
 
-// Propose is meta.Ledger's.
-func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+// Propose implements meta.Ledger.
+func (w *fixture) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if ctx.Err() != nil {
 		return nil, meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "deposed")
 	}
@@ -157,9 +161,9 @@ func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result,
 		w.hit()
 		return nil, before
 	}
-	w.judge()
+	w.checkComplete()
 	result, err := w.apply(c)
-	w.judge()
+	w.checkComplete()
 	if after != nil {
 		w.hit()
 		return nil, after
@@ -167,7 +171,7 @@ func (w *world) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result,
 	return result, err
 }
 
-func (w *world) apply(c *metav1.Command) (*metav1.Result, error) {
+func (w *fixture) apply(c *metav1.Command) (*metav1.Result, error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	c = proto.CloneOf(c)
@@ -188,18 +192,18 @@ func (w *world) apply(c *metav1.Command) (*metav1.Result, error) {
 	return results[0][0], meta.FromRefusal(results[0][0].GetRefusal())
 }
 
-func (w *world) must(c *metav1.Command) {
+func (w *fixture) must(c *metav1.Command) {
 	w.t.Helper()
 	if _, err := w.apply(c); err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-// State is that of Entries.
-func (w *world) State() (uint64, []byte) { return w.state.Hash() }
+// State implements Entries.
+func (w *fixture) State() (uint64, []byte) { return w.state.Hash() }
 
-// Entries is that of Entries.
-func (w *world) Entries(after uint64, limit int64) (out []meta.LogEntry, chain []byte, err error) {
+// Entries implements Entries.
+func (w *fixture) Entries(after uint64, limit int64) (out []meta.LogEntry, chain []byte, err error) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	through, head := w.state.Hash()
@@ -218,20 +222,20 @@ func (w *world) Entries(after uint64, limit int64) (out []meta.LogEntry, chain [
 	return out, chain, nil
 }
 
-// write is somebody's push.
-func (w *world) write(n int) {
+// write simulates a client's push.
+func (w *fixture) write(n int) {
 	w.t.Helper()
 	w.must(push(n, 100))
 }
 
-// tick is the clock's duty.
-func (w *world) tick() {
+// tick simulates a tick of the cluster's clock.
+func (w *fixture) tick() {
 	w.t.Helper()
 	w.must(&metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}})
 }
 
-// lead runs a keeper as the leader would; stop deposes it.
-func (w *world) lead() (stop func()) {
+// lead runs a Keeper as the leader does. stop simulates the loss of leadership.
+func (w *fixture) lead() (stop func()) {
 	w.t.Helper()
 	k, err := New(w.cfg)
 	if err != nil {
@@ -248,8 +252,8 @@ func (w *world) lead() (stop func()) {
 	}
 }
 
-// rows answers the ledger's backups.
-func (w *world) rows() []meta.BackupItem {
+// rows returns the backup records.
+func (w *fixture) rows() []meta.BackupItem {
 	v := w.state.View()
 	defer v.Close()
 	rows, err := v.Backups()
@@ -259,8 +263,8 @@ func (w *world) rows() []meta.BackupItem {
 	return rows
 }
 
-// judge is GC-6 at each moment: what the ledger calls complete is whole in the archive.
-func (w *world) judge() {
+// checkComplete checks that every backup recorded as complete is intact in the archive (GC-6).
+func (w *fixture) checkComplete() {
 	if w.emptied {
 		return
 	}
@@ -283,8 +287,8 @@ func (w *world) judge() {
 	}
 }
 
-// called makes a call to the archive under the fault that meets it.
-func (w *world) called(call func() error) error {
+// callArchive makes a call to the archive, with any injected fault.
+func (w *fixture) callArchive(call func() error) error {
 	w.mu.Lock()
 	w.calls++
 	n, broken := w.calls, w.broken
@@ -305,11 +309,11 @@ func (w *world) called(call func() error) error {
 	return err
 }
 
-// judged is the store, every deletion from which is judged before it is done.
-type judged struct{ w *world }
+// checkedArchive is an archive that checks every write and delete before it is made.
+type checkedArchive struct{ w *fixture }
 
 // Put implements blobs.Archive.
-func (j *judged) Put(ctx context.Context, name string, body []byte) error {
+func (j *checkedArchive) Put(ctx context.Context, name string, body []byte) error {
 	if p, ok := parseName(name); ok && p.ID != "" {
 		known := false
 		for _, b := range j.w.rows() {
@@ -322,19 +326,19 @@ func (j *judged) Put(ctx context.Context, name string, body []byte) error {
 	if j.w.changed != nil {
 		body = j.w.changed(name, body)
 	}
-	return j.w.called(func() error { return j.w.store.Put(ctx, name, body) })
+	return j.w.callArchive(func() error { return j.w.store.Put(ctx, name, body) })
 }
 
 // Get implements blobs.Archive.
-func (j *judged) Get(ctx context.Context, name string) (body []byte, err error) {
-	err = j.w.called(func() (err error) { body, err = j.w.store.Get(ctx, name); return err })
+func (j *checkedArchive) Get(ctx context.Context, name string) (body []byte, err error) {
+	err = j.w.callArchive(func() (err error) { body, err = j.w.store.Get(ctx, name); return err })
 	return body, err
 }
 
 // List implements blobs.Archive.
-func (j *judged) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+func (j *checkedArchive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
-		if err := j.w.called(func() error { return nil }); err != nil {
+		if err := j.w.callArchive(func() error { return nil }); err != nil {
 			yield(blobs.Object{}, err)
 			return
 		}
@@ -343,18 +347,18 @@ func (j *judged) List(ctx context.Context, prefix, after string) iter.Seq2[blobs
 }
 
 // Delete implements blobs.Archive.
-func (j *judged) Delete(ctx context.Context, names ...string) error {
+func (j *checkedArchive) Delete(ctx context.Context, names ...string) error {
 	if j.w.owns != nil {
 		j.w.t.Errorf("%q are deleted from a store that is not ours", names)
 	}
 	for _, name := range names {
-		j.w.judgeDeletion(name)
+		j.w.checkDeletion(name)
 	}
-	return j.w.called(func() error { return j.w.store.Delete(ctx, names...) })
+	return j.w.callArchive(func() error { return j.w.store.Delete(ctx, names...) })
 }
 
-// judgeDeletion refuses the deletion of what somebody may still restore.
-func (w *world) judgeDeletion(name string) {
+// checkDeletion fails the test if name is still needed for a restore.
+func (w *fixture) checkDeletion(name string) {
 	p, ok := parseName(name)
 	if !ok {
 		w.t.Errorf("%s is deleted, which is no backup's", name)
@@ -376,8 +380,8 @@ func (w *world) judgeDeletion(name string) {
 	}
 }
 
-// damaged says that the store changed a segment: its writer may take it back.
-func (w *world) damaged(name string) bool {
+// damaged reports whether the store corrupted a segment, in which case its writer may delete it.
+func (w *fixture) damaged(name string) bool {
 	body, err := w.store.Get(context.Background(), name)
 	if err != nil {
 		return true
@@ -386,11 +390,11 @@ func (w *world) damaged(name string) bool {
 	return err != nil
 }
 
-// settled checks that ledger and archive agree and nothing is left over: each complete backup and nothing else is in the
-// archive, no row is open or retired, and every snapshot leads by the log to the state as it is.
-func (w *world) settled() {
+// checkConsistent checks that the archive contains exactly the complete backups, that no record is open or retired, and
+// that every snapshot and the log together restore the current state.
+func (w *fixture) checkConsistent() {
 	w.t.Helper()
-	w.judge()
+	w.checkComplete()
 	want := map[string]bool{}
 	for _, b := range w.rows() {
 		if b.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
@@ -424,12 +428,12 @@ func (w *world) settled() {
 		}
 	}
 	for _, s := range stored {
-		w.restores(s.Place)
+		w.checkRestore(s.Place)
 	}
 }
 
-// restores replays the log over a snapshot and compares with the state.
-func (w *world) restores(p Place) {
+// checkRestore replays the log on top of a snapshot and compares the result with the current state.
+func (w *fixture) checkRestore(p Place) {
 	w.t.Helper()
 	s, err := OpenStored(w.t.Context(), w.store, p)
 	if err != nil {
@@ -465,17 +469,17 @@ func (w *world) restores(p Place) {
 	}
 }
 
-func (w *world) check(err error) {
+func (w *fixture) check(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Error(err)
 	}
 }
 
-// inWorld runs a test in a bubble whose time passes only while all wait.
-func inWorld(t *testing.T, cfg Config, fn func(w *world)) {
+// withFixture runs a test in a synctest bubble, whose clock advances only while all goroutines are blocked.
+func withFixture(t *testing.T, cfg Config, fn func(w *fixture)) {
 	t.Helper()
-	synctest.Test(t, func(t *testing.T) { fn(newWorld(t, cfg)) })
+	synctest.Test(t, func(t *testing.T) { fn(newFixture(t, cfg)) })
 }
 
 var errKilled = errors.New("killed")

@@ -12,17 +12,17 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// source reads the files of one snapshot, each whole. A file that is not there is a FileError of ErrMissing.
+// source reads whole files of one snapshot. A missing file is reported as a FileError that wraps ErrMissing.
 type source interface {
 	get(ctx context.Context, file string, limit int64) ([]byte, error)
-	// full is the file's whole name, for errors.
-	full(file string) string
+	// fullName returns the file's complete name, for errors.
+	fullName(file string) string
 	io.Closer
 }
 
-// Snapshot is a full snapshot whose manifest was read and believed. Close it.
+// Snapshot is an open full snapshot with a verified manifest. It must be closed.
 type Snapshot struct {
-	from     source
+	source   source
 	manifest *Manifest
 	sha256   []byte
 	size     int64
@@ -35,51 +35,51 @@ func open(ctx context.Context, from source) (*Snapshot, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
 	}
-	m, err := decodeManifest(from.full(manifestName), body)
+	m, err := decodeManifest(from.fullName(manifestName), body)
 	if err != nil {
 		return nil, fmt.Errorf("open snapshot: %w", err)
 	}
 	sum := sha256.Sum256(body)
-	return &Snapshot{from: from, manifest: m, sha256: sum[:], size: m.Stored() + int64(len(body))}, nil
+	return &Snapshot{source: from, manifest: m, sha256: sum[:], size: m.Stored() + int64(len(body))}, nil
 }
 
-// Manifest says what the snapshot holds; do not change it.
+// Manifest returns the snapshot's manifest. The caller must not modify it.
 func (s *Snapshot) Manifest() *Manifest { return s.manifest }
 
-// SHA256 is that of manifest.json, as the ledger's row has it.
+// SHA256 returns the checksum of manifest.json, which is also stored in the backup's record.
 func (s *Snapshot) SHA256() []byte { return s.sha256 }
 
-// Size is how many bytes are stored.
+// Size returns the stored size of the snapshot, in bytes.
 func (s *Snapshot) Size() int64 { return s.size }
 
-// Log is the log of the same life of the cluster; nil for a snapshot in a file.
+// Log returns the archived log of the same incarnation, or nil for a snapshot file.
 func (s *Snapshot) Log() *Log { return s.log }
 
-// Close lets go of the file.
-func (s *Snapshot) Close() error { return s.from.Close() }
+// Close closes the underlying file, if any.
+func (s *Snapshot) Close() error { return s.source.Close() }
 
-// Rows streams meta's Export of the state: what Import takes. Every chunk is
-// verified before a byte of it is handed out; the first thing wrong ends the
-// stream with a FileError (BACKUP-3). It holds one chunk and one window in memory (BACKUP-4). ctx bounds the stream; close it.
+// Rows returns the export stream of the state, which is the input of meta.Import. Each chunk is verified before any of
+// its bytes are returned, and the first problem ends the stream with a FileError (BACKUP-3). It keeps one chunk and one
+// compression window in memory (BACKUP-4). ctx applies to all reads. The caller must close the stream.
 func (s *Snapshot) Rows(ctx context.Context) io.ReadCloser {
 	chunks := &chunkReader{ctx: ctx, s: s}
-	plain, err := zstd.NewReader(chunks, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(2*window))
+	plain, err := zstd.NewReader(chunks, zstd.WithDecoderConcurrency(1), zstd.WithDecoderLowmem(true), zstd.WithDecoderMaxWindow(2*compressionWindow))
 	return &rowsReader{s: s, chunks: chunks, plain: plain, err: err}
 }
 
-// Verify reads everything back and compares all sums, the Export stream's own included (BACKUP-1). progress, if not nil,
-// hears of the bytes of the Export stream so far, of Manifest().Size.
+// Verify reads the whole snapshot and checks all checksums, including that of the export stream (BACKUP-1). If progress
+// is not nil, it is called with the number of bytes read so far, out of Manifest().Size.
 func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error {
 	rows := s.Rows(ctx)
-	defer func() { _ = rows.Close() }() // only read
+	defer func() { _ = rows.Close() }() // read-only, so the error does not matter
 	sum, buf := sha256.New(), make([]byte, 1<<18)
-	var held []byte // the last bytes so far: the stream ends with the sum of all before it
+	var tail []byte // the last bytes read; the stream ends with the checksum of everything before it
 	for done := int64(0); ; {
 		n, err := rows.Read(buf)
-		held = append(held, buf[:n]...)
-		if over := len(held) - sha256.Size; over > 0 {
-			sum.Write(held[:over])
-			held = append(held[:0], held[over:]...)
+		tail = append(tail, buf[:n]...)
+		if over := len(tail) - sha256.Size; over > 0 {
+			sum.Write(tail[:over])
+			tail = append(tail[:0], tail[over:]...)
 		}
 		if done += int64(n); progress != nil && n > 0 {
 			progress(done)
@@ -91,13 +91,13 @@ func (s *Snapshot) Verify(ctx context.Context, progress func(read int64)) error 
 			return fmt.Errorf("verify snapshot: %w", err)
 		}
 	}
-	if !bytes.Equal(held, sum.Sum(nil)) {
-		return fmt.Errorf("verify snapshot: %w", fileError(s.from.full(manifestName), ErrAltered, "the checksum of all rows does not match"))
+	if !bytes.Equal(tail, sum.Sum(nil)) {
+		return fmt.Errorf("verify snapshot: %w", fileError(s.source.fullName(manifestName), ErrAltered, "the checksum of all rows does not match"))
 	}
 	return nil
 }
 
-// rowsReader is the decompressed stream, held to the manifest's length.
+// rowsReader decompresses the chunks and checks the length against the manifest.
 type rowsReader struct {
 	s      *Snapshot
 	chunks *chunkReader
@@ -112,10 +112,10 @@ func (r *rowsReader) Read(p []byte) (int, error) {
 	}
 	n, err := r.plain.Read(p)
 	r.read += int64(n)
-	size, file := r.s.manifest.Size, r.s.from.full(manifestName)
+	size, file := r.s.manifest.Size, r.s.source.fullName(manifestName)
 	switch {
 	case r.chunks.err != nil && !errors.Is(r.chunks.err, io.EOF):
-		err = r.chunks.err // it names the chunk
+		err = r.chunks.err // This error names the chunk.
 	case r.read > size:
 		n, err = 0, fileError(file, ErrAltered, "its chunks hold more than the declared %d bytes", size)
 	case errors.Is(err, io.EOF) && r.read < size:
@@ -137,9 +137,9 @@ func (r *rowsReader) Close() error {
 	return nil
 }
 
-// chunkReader reads the chunks as one stream, each verified first.
+// chunkReader reads the chunks as one stream, verifying each chunk first.
 type chunkReader struct {
-	ctx  context.Context // of the stream
+	ctx  context.Context // the context of the call of Rows
 	s    *Snapshot
 	next int
 	rest []byte
@@ -152,7 +152,7 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 			c.err = io.EOF
 			break
 		}
-		c.rest, c.err = c.s.chunk(c.ctx, c.s.manifest.Chunks[c.next])
+		c.rest, c.err = c.s.readChunk(c.ctx, c.s.manifest.Chunks[c.next])
 		c.next++
 	}
 	if c.err != nil {
@@ -163,13 +163,13 @@ func (c *chunkReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// chunk reads one and compares it with the manifest.
-func (s *Snapshot) chunk(ctx context.Context, c Chunk) ([]byte, error) {
-	body, err := s.from.get(ctx, c.Name, c.Size+1)
+// readChunk reads a chunk and verifies it against the manifest.
+func (s *Snapshot) readChunk(ctx context.Context, c Chunk) ([]byte, error) {
+	body, err := s.source.get(ctx, c.Name, c.Size+1)
 	if err != nil {
 		return nil, err
 	}
-	file := s.from.full(c.Name)
+	file := s.source.fullName(c.Name)
 	if int64(len(body)) < c.Size {
 		return nil, fileError(file, ErrTruncated, "it has %d bytes of %d", len(body), c.Size)
 	}

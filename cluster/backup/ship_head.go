@@ -10,18 +10,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// find finds the head of the archived log; ready is false while the cluster is too old to have backups.
-func (s *shipper) find(ctx context.Context) (ready bool, err error) {
+// findHead finds the last index of the archived log. ready is false if the cluster's command version does not support
+// backups.
+func (s *shipper) findHead(ctx context.Context) (ready bool, err error) {
 	var rows []meta.BackupItem
-	var looked uint64
+	var viewIndex uint64
 	err = s.k.view(ctx, func(v *meta.View) error {
 		system, err := v.System()
 		if err != nil {
 			return err
 		}
 		s.clusterID, s.incarnation, s.life = system.GetClusterId(), system.GetIncarnation(), system.GetLife()
-		ready = system.GetVersion() >= neededVersion
-		looked = v.Index()
+		ready = system.GetVersion() >= minClusterVersion
+		viewIndex = v.Index()
 		rows, err = v.Backups()
 		return err
 	})
@@ -32,30 +33,31 @@ func (s *shipper) find(ctx context.Context) (ready bool, err error) {
 	if err != nil {
 		return false, err
 	}
-	// The leader has every committed entry, so whatever of this log was archived is applied here.
+	// The leader has every committed entry, so every archived entry of this log has been applied here.
 	applied, _ := s.k.cfg.Log.State()
-	from, head := lastRun(all)
+	from, head := lastContiguousRange(all)
 	switch {
 	case head > applied:
 		return false, fmt.Errorf("%w: the archive has the log up to entry %d, this cluster has %d: another cluster with id %s writes here; stop it, or give "+
 			"this cluster a different backup location", ErrOtherCluster, head, applied, s.clusterID)
 	case head == 0:
-		from, head = s.begin(rows, looked)
+		from, head = s.firstPosition(rows, viewIndex)
 	default:
-		if head, err = s.proven(ctx, all, head); err != nil {
+		if head, err = s.verifyLastSegment(ctx, all, head); err != nil {
 			return false, err
 		}
 	}
-	s.found, s.head, s.shipped = true, head, time.Now()
+	s.headKnown, s.head, s.lastShipped = true, head, time.Now()
 	s.k.setLogFrom(from)
 	return true, nil
 }
 
-// begin is where a log begins that has no segment yet: at the last snapshot, if the log goes back to there. Else it begins
-// before one that is being written, or at the index of the rows, which is before any that is opened later.
-func (s *shipper) begin(rows []meta.BackupItem, index uint64) (from, head uint64) {
+// firstPosition returns the index after which archiving starts if the log has no segment yet. It prefers the latest
+// snapshot, and then the start of a snapshot that is being written, if the Raft log still reaches back that far.
+// Otherwise it uses index, at which rows were read, which precedes any backup that is opened later.
+func (s *shipper) firstPosition(rows []meta.BackupItem, index uint64) (from, head uint64) {
 	var places []uint64
-	if last := (&seen{rows: rows}).latest(); last != nil {
+	if last := (&backupState{rows: rows}).latest(); last != nil {
 		places = append(places, last.GetIndex())
 	}
 	for _, b := range rows {
@@ -71,9 +73,10 @@ func (s *shipper) begin(rows []meta.BackupItem, index uint64) (from, head uint64
 	return index, index
 }
 
-// lastRun answers the range of the unbroken run of segments that ends with the highest; zeros when there is none.
-func lastRun(all []Listed) (from, head uint64) {
-	for _, s := range all { // by first index
+// lastContiguousRange returns the range (from, head] of the gapless run of segments that ends at the highest index, or
+// zeros if there are no segments.
+func lastContiguousRange(all []Listed) (from, head uint64) {
+	for _, s := range all { // ordered by first index
 		if head == 0 || s.First > head+1 {
 			from = s.First - 1
 		}
@@ -82,14 +85,14 @@ func lastRun(all []Listed) (from, head uint64) {
 	return from, head
 }
 
-// proven compares the last segment with this node's own log, and answers from where on it goes. One that is damaged is
-// written again: the log goes on before it.
-func (s *shipper) proven(ctx context.Context, all []Listed, head uint64) (uint64, error) {
+// verifyLastSegment compares the last segment with this node's log and returns the index after which archiving continues.
+// If the segment is damaged, that index precedes it, so that its entries are archived again.
+func (s *shipper) verifyLastSegment(ctx context.Context, all []Listed, head uint64) (uint64, error) {
 	var last Listed
 	for _, l := range all {
 		if l.Last == head {
 			last = l
-			break // the longest of those that end there
+			break // This is the longest segment that ends at head.
 		}
 	}
 	theirs, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, last)
@@ -103,7 +106,7 @@ func (s *shipper) proven(ctx context.Context, all []Listed, head uint64) (uint64
 	}
 	entries, _, err := s.k.cfg.Log.Entries(theirs.After, 2*segmentBytes)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return head, nil // compacted: nothing to compare with
+		return head, nil // The entries are compacted, so they cannot be compared.
 	}
 	if err != nil {
 		return 0, err
@@ -114,5 +117,5 @@ func (s *shipper) proven(ctx context.Context, all []Listed, head uint64) (uint64
 			break
 		}
 	}
-	return head, s.sameAs(last.Name, theirs, entries)
+	return head, s.checkSameEntries(last.Name, theirs, entries)
 }

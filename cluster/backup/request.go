@@ -11,10 +11,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// giveUpTime bounds the retiring of a snapshot whose writing failed, after its caller is gone.
-const giveUpTime = 5 * time.Second
+// cleanupTimeout limits retiring a snapshot that could not be written, which continues after the caller's context is
+// canceled.
+const cleanupTimeout = 5 * time.Second
 
-// Request asks the leader for a snapshot in the archive, and answers its id: the row is the request. Works on any node.
+// Request requests a snapshot in the archive and returns its ID. It creates an open backup record, for which the leader
+// then writes the snapshot. It works on any node.
 func (k *Keeper) Request(ctx context.Context, by *metav1.Envelope, hold bool) (id string, err error) {
 	if k.cfg.Archive == nil {
 		return "", meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP,
@@ -27,9 +29,10 @@ func (k *Keeper) Request(ctx context.Context, by *metav1.Envelope, hold bool) (i
 	return id, nil
 }
 
-// SaveFile writes the state, with everything acknowledged before the call, to w as one file. The backup is open in the ledger, and
-// protects what it holds, from before its view on; whoever has the file safe
-// proposes CompleteBackup. opened hears the id before the first byte. On an error it is given up. Works on any node.
+// SaveFile writes a snapshot file to w that includes every write acknowledged before the call. It first opens a backup
+// record, which protects the snapshot's layers from garbage collection, and passes its ID to opened before writing the
+// first byte. The caller proposes CompleteBackup once the file is safely stored. On an error, the backup is retired.
+// SaveFile works on any node.
 func (k *Keeper) SaveFile(ctx context.Context, by *metav1.Envelope, hold bool, opened func(id string) error, w io.Writer) (id string, out *Written, err error) {
 	id = NewID()
 	if err := k.proposeAs(ctx, by, openBackup(id, PlaceFile, hold)); err != nil {
@@ -42,14 +45,14 @@ func (k *Keeper) SaveFile(ctx context.Context, by *metav1.Envelope, hold bool, o
 		})
 	}
 	if err != nil {
-		after, cancel := context.WithTimeout(context.WithoutCancel(ctx), giveUpTime)
+		cleanupCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), cleanupTimeout)
 		defer cancel()
-		return id, nil, errors.Join(err, k.retire(after, by, id))
+		return id, nil, errors.Join(err, k.retire(cleanupCtx, by, id))
 	}
 	return id, out, nil
 }
 
-// retire gives up a file that was not written.
+// retire retires the record of a snapshot file that could not be written.
 func (k *Keeper) retire(ctx context.Context, by *metav1.Envelope, id string) error {
 	if err := k.proposeAs(ctx, by, retireBackup(id, true)); err != nil {
 		return fmt.Errorf("expire backup %s: %w", id, err)

@@ -10,30 +10,31 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// Selector chooses a snapshot in an archive: the one that Name names, or the latest of those that the others let through.
+// Selector selects a snapshot in an archive: the latest complete snapshot that matches all non-zero fields.
 type Selector struct {
-	// ClusterID; empty: the only cluster that has one.
+	// ClusterID may be empty if only one cluster has matching snapshots.
 	ClusterID string
-	// Name is the snapshot's folder as Stored has it, or the last element of that.
+	// Name is the snapshot's folder, as in Stored, or the last element of the folder.
 	Name string
-	// Incarnation; 0: the highest that has one.
+	// Incarnation selects one incarnation of the cluster. By default, the highest with a snapshot is used.
 	Incarnation uint64
-	// MaxIndex and MaxWallTime (Unix nanoseconds) bound its state from above; 0: no bound.
+	// MaxIndex and MaxWallTime (Unix nanoseconds) are upper limits for the snapshot's state. Zero means no limit.
 	MaxIndex    uint64
 	MaxWallTime int64
 }
 
-// Stored is a snapshot in an archive by its names; its manifest was not read.
+// Stored describes a snapshot in an archive from the listing alone, without reading its manifest.
 type Stored struct {
 	Place
-	// Complete says that it has a manifest.
+	// Complete is true if the snapshot has a manifest.
 	Complete bool
-	// Size and Objects sum what is there.
+	// Size and Objects are the total size and the number of its objects.
 	Size    int64
 	Objects int
 }
 
-// List answers the snapshots in an archive, by cluster, incarnation and index; of one cluster unless clusterID is empty.
+// List returns the snapshots in an archive, ordered by cluster, incarnation and index. A non-empty clusterID restricts it
+// to that cluster.
 func List(ctx context.Context, archive blobs.Archive, clusterID string) ([]Stored, error) {
 	prefix := Prefix
 	if clusterID != "" {
@@ -48,7 +49,7 @@ func List(ctx context.Context, archive blobs.Archive, clusterID string) ([]Store
 			}
 			p, ok := parseName(o.Key)
 			if ok && p.First > 0 {
-				// The log has many objects: go on behind them. Digits and dots are below the tilde.
+				// Skip the many objects of the log. A tilde sorts after digits and dots.
 				after, more = logFolder(p.ClusterID, p.Incarnation)+"~", true
 				break
 			}
@@ -72,7 +73,7 @@ func addStored(all []Stored, p Place, o blobs.Object) []Stored {
 	return all
 }
 
-// OpenBucket opens the snapshot that sel chooses. Its Log is that of the same life. Close it.
+// OpenBucket opens the snapshot that sel selects, with the log of the same incarnation. The caller must close it.
 func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snapshot, error) {
 	all, err := List(ctx, archive, sel.ClusterID)
 	if err != nil {
@@ -83,13 +84,13 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 			strings.HasSuffix(strings.TrimSuffix(s.Folder, "/"), "/"+strings.Trim(sel.Name, "/"))
 		return !s.Complete || !named || sel.Incarnation != 0 && s.Incarnation != sel.Incarnation || sel.MaxIndex != 0 && s.Index > sel.MaxIndex
 	})
-	if err := oneCluster(all); err != nil {
+	if err := checkSingleCluster(all); err != nil {
 		return nil, err
 	}
 	for _, s := range slices.Backward(all) {
 		snap, err := OpenStored(ctx, archive, s.Place)
 		if err != nil {
-			return nil, err // an older one is chosen by name, never in silence
+			return nil, err // Never fall back to an older snapshot silently; it can be selected by name.
 		}
 		if sel.MaxWallTime == 0 || snap.Manifest().WallTime <= sel.MaxWallTime {
 			return snap, nil
@@ -101,7 +102,7 @@ func OpenBucket(ctx context.Context, archive blobs.Archive, sel Selector) (*Snap
 	return nil, fmt.Errorf("open snapshot: %w", ErrNoSnapshot)
 }
 
-func oneCluster(all []Stored) error {
+func checkSingleCluster(all []Stored) error {
 	var clusters []string
 	for _, s := range all {
 		if !slices.Contains(clusters, s.ClusterID) {
@@ -114,7 +115,7 @@ func oneCluster(all []Stored) error {
 	return nil
 }
 
-// OpenStored opens the snapshot in a place.
+// OpenStored opens the snapshot at p and checks that its manifest matches p.
 func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot, error) {
 	s, err := open(ctx, &bucketSource{archive: archive, folder: p.Folder})
 	if err != nil {
@@ -132,7 +133,7 @@ func OpenStored(ctx context.Context, archive blobs.Archive, p Place) (*Snapshot,
 	return s, nil
 }
 
-// bucketSource reads files out of a snapshot's folder.
+// bucketSource reads the files of a snapshot from its folder in an archive.
 type bucketSource struct {
 	archive blobs.Archive
 	folder  string
@@ -141,14 +142,14 @@ type bucketSource struct {
 func (b *bucketSource) get(ctx context.Context, file string, _ int64) ([]byte, error) {
 	body, err := b.archive.Get(ctx, b.folder+file)
 	if errors.Is(err, blobs.ErrNotFound) {
-		return nil, &FileError{File: b.full(file), Err: ErrMissing}
+		return nil, &FileError{File: b.fullName(file), Err: ErrMissing}
 	}
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", b.full(file), err)
+		return nil, fmt.Errorf("read %s: %w", b.fullName(file), err)
 	}
 	return body, nil
 }
 
-func (b *bucketSource) full(file string) string { return b.folder + file }
+func (b *bucketSource) fullName(file string) string { return b.folder + file }
 
 func (b *bucketSource) Close() error { return nil }

@@ -19,7 +19,7 @@ var errDown = fmt.Errorf("connection refused: %w", blobs.ErrUnavailable)
 
 // TestTwoLeadersAtOnceDoNoHarm lets a deposed leader that does not know it go on beside the next one for the whole scenario.
 func TestTwoLeadersAtOnceDoNoHarm(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *fixture) {
 		first, second := w.lead(), w.lead()
 		scenario(w)
 		first()
@@ -28,13 +28,13 @@ func TestTwoLeadersAtOnceDoNoHarm(t *testing.T) {
 		time.Sleep(12 * time.Minute)
 		synctest.Wait()
 		last()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestWhatIsDamagedOnItsWayIsNoBackup is BACKUP-1: an object that the store changed is found before the backup counts, and the next try is whole.
 func TestWhatIsDamagedOnItsWayIsNoBackup(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		damaged := ""
 		w.changed = func(name string, body []byte) []byte {
 			if damaged == "" && strings.HasSuffix(name, "rows-00000.zst") {
@@ -56,13 +56,13 @@ func TestWhatIsDamagedOnItsWayIsNoBackup(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		stop()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestADamagedSegmentIsArchivedAgain: the log that was read back wrong is not lost.
 func TestADamagedSegmentIsArchivedAgain(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		once := false
 		w.changed = func(name string, body []byte) []byte {
 			if !once && strings.Contains(name, "/log/") {
@@ -80,7 +80,7 @@ func TestADamagedSegmentIsArchivedAgain(t *testing.T) {
 		if !once || w.metrics.count(StepLog) == 0 {
 			t.Errorf("damaged: %v, failures %v", once, w.metrics.failed)
 		}
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
@@ -89,7 +89,7 @@ func TestAStoreThatIsDownIsToldOfAndCaughtUpWith(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		time.Sleep(time.Minute)
 		w.archive.Set(blobstest.Fault{Action: "any", Before: errDown})
@@ -114,13 +114,13 @@ func TestAStoreThatIsDownIsToldOfAndCaughtUpWith(t *testing.T) {
 			t.Errorf("the lag is still %d entries, %v", w.metrics.entries, w.metrics.waiting)
 		}
 		stop()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestALogThatWasCompactedTooSoonIsMadeGoodByAFullBackup at once, not at the next hour of the schedule.
 func TestALogThatWasCompactedTooSoonIsMadeGoodByAFullBackup(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		w.write(0)
 		time.Sleep(time.Minute)
@@ -140,13 +140,13 @@ func TestALogThatWasCompactedTooSoonIsMadeGoodByAFullBackup(t *testing.T) {
 		if !strings.Contains(w.lines.String(), "compacted before it was archived") {
 			t.Error("nobody is told of the gap")
 		}
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestAnIdleClusterArchivesItsClockSeldom: an hour of ticks makes a few segments, a write comes at once and takes them along.
 func TestAnIdleClusterArchivesItsClockSeldom(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		time.Sleep(time.Minute)
 		segments := func() int {
@@ -169,13 +169,13 @@ func TestAnIdleClusterArchivesItsClockSeldom(t *testing.T) {
 		before = segments()
 		w.tick()
 		w.write(1)
-		time.Sleep(shipEvery + time.Second)
+		time.Sleep(shipInterval + time.Second)
 		synctest.Wait()
 		if n := segments() - before; n != 1 {
-			t.Errorf("a write made %d segments in %v", n, shipEvery)
+			t.Errorf("a write made %d segments in %v", n, shipInterval)
 		}
 		stop()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
@@ -186,7 +186,7 @@ func TestALargeLogIsCutAndComesBack(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		time.Sleep(time.Minute)
 		for n := range 400 {
@@ -199,7 +199,7 @@ func TestALargeLogIsCutAndComesBack(t *testing.T) {
 		if err != nil || len(all) < 3 {
 			t.Errorf("%d segments, %v", len(all), err)
 		}
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
@@ -207,20 +207,20 @@ func TestALargeLogIsCutAndComesBack(t *testing.T) {
 func TestACopyOfTheClusterIsNoticed(t *testing.T) {
 	for name, c := range map[string]struct {
 		wait time.Duration
-		make func(w *world) *Segment
+		make func(w *fixture) *Segment
 	}{
-		"it is ahead": {0, func(w *world) *Segment { return segmentOf(aLog(w.t), 10, 90) }},
-		"its last entries differ": {0, func(w *world) *Segment {
+		"it is ahead": {0, func(w *fixture) *Segment { return segmentOf(aLog(w.t), 10, 90) }},
+		"its last entries differ": {0, func(w *fixture) *Segment {
 			applied, _ := w.state.Hash()
 			return segmentOf(aLog(w.t), applied-1, applied)
 		}},
-		"it was quicker": {5 * time.Second, func(w *world) *Segment {
+		"it was quicker": {5 * time.Second, func(w *fixture) *Segment {
 			applied, _ := w.state.Hash()
 			return segmentOf(aLog(w.t), applied, applied+1)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inWorld(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *world) {
+			withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 				w.write(0)
 				w.write(1)
 				stop := func() {}
@@ -248,7 +248,7 @@ func TestACopyOfTheClusterIsNoticed(t *testing.T) {
 
 // TestNothingIsDeletedFromAStoreThatIsNotOurs (GC-9); judged refuses every deletion then.
 func TestNothingIsDeletedFromAStoreThatIsNotOurs(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *fixture) {
 		w.owns = errors.New("it belongs to cluster c9")
 		stop := w.lead()
 		scenario(w)
@@ -271,13 +271,13 @@ func TestNothingIsDeletedFromAStoreThatIsNotOurs(t *testing.T) {
 		time.Sleep(12 * time.Minute)
 		synctest.Wait()
 		stop()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestAPlaceThatIsEmptyGetsABackupAtOnce: the place was changed in the configuration, or somebody emptied it.
 func TestAPlaceThatIsEmptyGetsABackupAtOnce(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		time.Sleep(time.Minute)
 		w.write(1)
@@ -296,13 +296,13 @@ func TestAPlaceThatIsEmptyGetsABackupAtOnce(t *testing.T) {
 		if !strings.Contains(w.lines.String(), "is missing from the backup storage") {
 			t.Error("nobody is told")
 		}
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot: nothing leads to it any more (BACKUP-5).
 func TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		for n := range 2 {
 			w.write(n)
@@ -329,7 +329,7 @@ func TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot(t *testing.T) {
 
 // TestARequestIsARow: whoever asks on any node, the leader finishes it, also one that leads later; on hold it stays.
 func TestARequestIsARow(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		k, err := New(w.cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -351,7 +351,7 @@ func TestARequestIsARow(t *testing.T) {
 		time.Sleep(time.Minute)
 		synctest.Wait()
 		stop()
-		w.settled()
+		w.checkConsistent()
 		if rows := w.rows(); len(rows) != 1 {
 			t.Errorf("after the release: %v", rows)
 		}
@@ -365,7 +365,7 @@ func TestWhatNobodyFinishesIsGivenUpAfterADay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		lost, held := NewID(), NewID()
 		w.must(openBackup(lost, PlaceFile, false))
 		w.must(openBackup(held, PlaceFile, true))
@@ -400,13 +400,13 @@ func TestWhatNobodyFinishesIsGivenUpAfterADay(t *testing.T) {
 		time.Sleep(time.Hour)
 		synctest.Wait()
 		stop()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
 // TestAFileIsKeptAccountOf: its row is open before its view and given up when writing fails; complete, it is protected for KeepFor.
 func TestAFileIsKeptAccountOf(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 1, KeepFor: 3 * time.Hour}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1, KeepFor: 3 * time.Hour}, func(w *fixture) {
 		k, err := New(w.cfg)
 		if err != nil {
 			t.Fatal(err)
@@ -462,7 +462,7 @@ func TestAFileIsKeptAccountOf(t *testing.T) {
 			t.Errorf("%d rows of files after four hours", protected())
 		}
 		stop()
-		w.settled()
+		w.checkConsistent()
 	})
 }
 
@@ -481,7 +481,7 @@ func (f *fullDisk) Write(p []byte) (int, error) {
 // TestAnOldClusterHasNoBackups: a command that its other nodes do not know must not be proposed (META-7).
 func TestAnOldClusterHasNoBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		w := newWorldOf(t, Config{}, neededVersion-1)
+		w := newFixtureAtVersion(t, Config{}, minClusterVersion-1)
 		stop := w.lead()
 		w.write(1)
 		time.Sleep(time.Hour)
@@ -496,7 +496,7 @@ func TestAnOldClusterHasNoBackups(t *testing.T) {
 func TestABackupIsDueWhen(t *testing.T) {
 	const hour = int64(time.Hour)
 	now := time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
-	k, err := New(Config{Ledger: &world{}, Logger: newTestLogger(), Metrics: &figures{}, Schedule: "0 3 * * *"})
+	k, err := New(Config{Ledger: &fixture{}, Logger: newTestLogger(), Metrics: &fakeMetrics{}, Schedule: "0 3 * * *"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -522,12 +522,12 @@ func TestABackupIsDueWhen(t *testing.T) {
 		"the clock went back an hour":   {now.Add(time.Hour), hour, 1, 0, false},
 	} {
 		k.setLogFrom(c.logFrom)
-		s := &seen{clusterID: "c0", incarnation: c.incarnation, clock: c.age, rows: []meta.BackupItem{complete(c.opened, 0)}}
-		if why := k.due(s, now); (why != "") != c.due {
-			t.Errorf("%s: due %q", name, why)
+		s := &backupState{clusterID: "c0", incarnation: c.incarnation, clock: c.age, rows: []meta.BackupItem{complete(c.opened, 0)}}
+		if reason := k.dueReason(s, now); (reason != "") != c.due {
+			t.Errorf("%s: due %q", name, reason)
 		}
 	}
-	if k.due(&seen{}, now) == "" {
+	if k.dueReason(&backupState{}, now) == "" {
 		t.Error("without any: not due")
 	}
 }
@@ -543,7 +543,7 @@ func TestAScheduleThatNeverComesIsRefused(t *testing.T) {
 
 // TestAnUnevenScheduleIsKept: what is not due on a Saturday is not made due by the distance of two other days.
 func TestAnUnevenScheduleIsKept(t *testing.T) {
-	k, err := New(Config{Ledger: &world{}, Logger: newTestLogger(), Metrics: &figures{}, Schedule: "0 3 * * 1-5"})
+	k, err := New(Config{Ledger: &fixture{}, Logger: newTestLogger(), Metrics: &fakeMetrics{}, Schedule: "0 3 * * 1-5"})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -551,15 +551,15 @@ func TestAnUnevenScheduleIsKept(t *testing.T) {
 	row := meta.BackupItem{ID: "a", Backup: &metav1.Backup{State: metav1.BackupState_BACKUP_STATE_COMPLETE, Place: PlaceArchive, Index: 50,
 		Name: fmt.Sprintf("%s%020d-a/", fullFolder("c0", 1), 50), Opened: &metav1.Stamp{Index: 40, WallTime: friday.UnixNano()}}}
 	for after, due := range map[time.Duration]bool{30 * time.Hour: false, 71 * time.Hour: false, 72 * time.Hour: true} {
-		s := &seen{clusterID: "c0", incarnation: 1, clock: int64(after), rows: []meta.BackupItem{row}}
-		if why := k.due(s, friday.Add(after)); (why != "") != due {
-			t.Errorf("%v after Friday: due %q", after, why)
+		s := &backupState{clusterID: "c0", incarnation: 1, clock: int64(after), rows: []meta.BackupItem{row}}
+		if reason := k.dueReason(s, friday.Add(after)); (reason != "") != due {
+			t.Errorf("%v after Friday: due %q", after, reason)
 		}
 	}
 }
 
 func TestConfigNamesFieldAndBound(t *testing.T) {
-	err := Config{Schedule: "sometimes", Keep: 1001, KeepFor: -1, Archive: &judged{}}.Validate()
+	err := Config{Schedule: "sometimes", Keep: 1001, KeepFor: -1, Archive: &checkedArchive{}}.Validate()
 	for _, want := range []string{"ledger", `schedule "sometimes"`, "keep 1001: must be 1 to 1000", "keepfor -1ns", "owns must be set"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("%v does not say %q", err, want)
@@ -582,13 +582,13 @@ func TestWhatIsThereWithTheSameBytesIsWritten(t *testing.T) {
 }
 
 func TestTheLogBeginsWithAFirstSnapshotThatIsStillWritten(t *testing.T) {
-	inWorld(t, Config{Schedule: "@every 1000h", Keep: 2}, func(w *world) {
+	withFixture(t, Config{Schedule: "@every 1000h", Keep: 2}, func(w *fixture) {
 		slow := make(chan struct{})
 		w.archive.Set(blobstest.Fault{Action: "put", Wait: slow})
-		time.Sleep(shipEvery * 6 / 10) // so the snapshot is taken before the shipper first looks
+		time.Sleep(shipInterval * 6 / 10) // so the snapshot is taken before the shipper first looks
 		stop := w.lead()
 		for n := range 30 {
-			time.Sleep(shipEvery / 10)
+			time.Sleep(shipInterval / 10)
 			w.write(n)
 		}
 		close(slow)

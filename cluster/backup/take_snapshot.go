@@ -15,45 +15,45 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// fullStep finishes the open snapshots, or opens one that is due.
-func (k *Keeper) fullStep(ctx context.Context, s *seen) error {
+// fullStep writes the snapshots of all open backups, or opens a backup if one is due.
+func (k *Keeper) fullStep(ctx context.Context, s *backupState) error {
 	if k.cfg.Archive == nil {
 		return nil
 	}
 	open := 0
 	for _, b := range s.rows {
-		if b.GetPlace() != PlaceArchive || b.GetState() != metav1.BackupState_BACKUP_STATE_OPEN || s.abandoned(b) {
+		if b.GetPlace() != PlaceArchive || b.GetState() != metav1.BackupState_BACKUP_STATE_OPEN || s.isAbandoned(b) {
 			continue
 		}
 		open++
-		if err := k.finish(ctx, b.ID); err != nil {
+		if err := k.takeSnapshot(ctx, b.ID); err != nil {
 			return fmt.Errorf("backup %s: %w", b.ID, err)
 		}
 	}
 	if open > 0 {
 		return nil
 	}
-	why := k.due(s, k.cfg.Now())
-	if why == "" {
+	reason := k.dueReason(s, k.cfg.Now())
+	if reason == "" {
 		return nil
 	}
 	id := NewID()
-	k.cfg.Logger.Info("a backup is due", "backup", id, "why", why)
+	k.cfg.Logger.Info("a backup is due", "backup", id, "why", reason)
 	if err := k.propose(ctx, openBackup(id, PlaceArchive, false)); err != nil {
 		return fmt.Errorf("open backup %s: %w", id, err)
 	}
 	return nil
 }
 
-// abandoned says that an open backup is so old that it is given up, unless somebody holds it.
-func (s *seen) abandoned(b meta.BackupItem) bool {
+// isAbandoned reports whether an open backup is old enough to be retired. A backup on hold never is.
+func (s *backupState) isAbandoned(b meta.BackupItem) bool {
 	return !b.GetHold() && s.clock-b.GetOpened().GetClusterTime() > int64(abandonAfter)
 }
 
-// due says why a snapshot must be taken now; empty: it need not be.
-func (k *Keeper) due(s *seen, now time.Time) string {
+// dueReason returns the reason why a snapshot must be taken now, or "" if none is due.
+func (k *Keeper) dueReason(s *backupState, now time.Time) string {
 	s = s.without(k.missing)
-	var opened *metav1.Stamp // of the latest that is or will be complete
+	var opened *metav1.Stamp // when the latest complete backup was opened
 	for _, b := range s.rows {
 		if b.GetPlace() == PlaceArchive && b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && b.GetOpened().GetIndex() >= opened.GetIndex() {
 			opened = b.GetOpened()
@@ -62,8 +62,8 @@ func (k *Keeper) due(s *seen, now time.Time) string {
 	if opened == nil {
 		return "no backup exists"
 	}
-	if last := s.latest(); last.GetIndex() < k.needFrom() {
-		return fmt.Sprintf("the archived log continues from index %d, after the last backup at index %d", k.needFrom(), last.GetIndex())
+	if last := s.latest(); last.GetIndex() < k.minSnapshotIndex() {
+		return fmt.Sprintf("the archived log continues from index %d, after the last backup at index %d", k.minSnapshotIndex(), last.GetIndex())
 	}
 	if p, ok := parseName(s.latest().GetName() + manifestName); !ok || p.Incarnation != s.incarnation {
 		return "the last backup was taken before the cluster was recovered"
@@ -74,17 +74,18 @@ func (k *Keeper) due(s *seen, now time.Time) string {
 	return ""
 }
 
-// without answers what the ledger says of all other backups.
-func (s *seen) without(ids map[string]bool) *seen {
+// without returns a copy of s without the backups in ids.
+func (s *backupState) without(ids map[string]bool) *backupState {
 	out := *s
 	out.rows = slices.DeleteFunc(slices.Clone(s.rows), func(b meta.BackupItem) bool { return ids[b.ID] })
 	return &out
 }
 
-// openedAt answers when a backup was opened, by the clock that says now. The stamp's wall time may be a jump ahead of it, and
-// would put the next backup off for as long; the cluster's clock does not jump, but stands while the cluster is down. So
-// the earlier of the two counts: after a jump, a backup may come too early once.
-func (s *seen) openedAt(stamp *metav1.Stamp, now time.Time) time.Time {
+// openedAt returns the time at which a backup was opened, on the clock that now was read from. The recorded wall time may
+// be in the future after a clock jump, which would postpone the next backup. Cluster time does not jump, but it stops
+// while the cluster is down. openedAt therefore uses the earlier of the two; after a jump, one backup may start too
+// early.
+func (s *backupState) openedAt(stamp *metav1.Stamp, now time.Time) time.Time {
 	byWall := time.Unix(0, stamp.GetWallTime())
 	byCluster := now.Add(-time.Duration(s.clock - stamp.GetClusterTime()))
 	if byCluster.Before(byWall) {
@@ -93,14 +94,14 @@ func (s *seen) openedAt(stamp *metav1.Stamp, now time.Time) time.Time {
 	return byWall
 }
 
-// finish takes a snapshot for an open row: view, upload, read back, complete.
-func (k *Keeper) finish(ctx context.Context, id string) error {
+// takeSnapshot writes the snapshot for an open backup, reads it back, and marks the backup complete.
+func (k *Keeper) takeSnapshot(ctx context.Context, id string) error {
 	var w *Written
 	var place Place
 	err := k.view(ctx, func(v *meta.View) error {
 		row, err := v.Backup(id)
 		if err != nil || row.GetState() != metav1.BackupState_BACKUP_STATE_OPEN {
-			return err // somebody else was quicker
+			return err // Another leader has already finished or retired it.
 		}
 		system, err := v.System()
 		if err != nil {
@@ -121,7 +122,7 @@ func (k *Keeper) finish(ctx context.Context, id string) error {
 		Id: id, Index: m.Index, Term: m.Term, ClusterTime: m.ClusterTime, WallTime: m.WallTime, Name: place.Folder, Size: w.Size, Sha256: w.SHA256,
 	}}})
 	if meta.KindOf(err) == metav1.Kind_KIND_CONFLICT {
-		return nil // another leader was quicker, or it was given up; the sweep removes what was written
+		return nil // Another leader completed it, or it was retired. The sweep removes this copy.
 	}
 	if err != nil {
 		return fmt.Errorf("complete: %w", err)
@@ -135,7 +136,8 @@ func snapshotPlace(system *metav1.System, index uint64, id string) Place {
 		Folder: fmt.Sprintf("%s%020d-%s/", fullFolder(system.GetClusterId(), system.GetIncarnation()), index, id)}
 }
 
-// readBack is BACKUP-1. What turns out to be damaged is removed, so that it is neither taken for a backup nor in the way of the next try.
+// readBack verifies a snapshot that was just written (BACKUP-1). It removes a damaged snapshot, so that it is not
+// mistaken for a backup and does not block the next attempt.
 func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 	s, err := OpenStored(ctx, k.cfg.Archive, place)
 	if err == nil {
@@ -154,7 +156,8 @@ func (k *Keeper) readBack(ctx context.Context, place Place, w *Written) error {
 	return nil
 }
 
-// idempotentSink takes what is there already with the same bytes for written: another leader's, or an earlier try's (BACKUP-2).
+// idempotentSink treats an existing object with identical content as successfully written. Another leader or an earlier
+// attempt may have written it (BACKUP-2).
 type idempotentSink struct{ bucketSink }
 
 func (s *idempotentSink) put(ctx context.Context, file string, body []byte) error {
@@ -162,9 +165,9 @@ func (s *idempotentSink) put(ctx context.Context, file string, body []byte) erro
 	if !errors.Is(err, blobs.ErrExists) {
 		return err
 	}
-	found, read := s.archive.Get(ctx, s.folder+file)
-	if read != nil {
-		return read
+	found, readErr := s.archive.Get(ctx, s.folder+file)
+	if readErr != nil {
+		return readErr
 	}
 	if !bytes.Equal(found, body) {
 		return fmt.Errorf("%w, with different content: another release wrote it at this index; the next attempt uses a later index", err)
@@ -180,7 +183,7 @@ func retireBackup(id string, release bool) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: id, Release: release}}}
 }
 
-// NewID makes the random id of a backup.
+// NewID returns a random backup ID.
 func NewID() string {
 	var b [16]byte
 	_, _ = rand.Read(b[:]) // never fails

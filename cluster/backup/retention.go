@@ -10,10 +10,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// retainStep retires what is no longer to be kept, and removes what is retired. done says that it did anything.
-// The order is that of GC-6: the row is retired before an object goes, and forgotten after the last.
-func (k *Keeper) retainStep(ctx context.Context, s *seen) (done bool, err error) {
-	for _, b := range k.superfluous(s) {
+// retainStep retires expired backups and removes retired ones. done reports whether it did anything. A record is retired
+// before its first object is deleted, and removed after its last, so a restorable backup is always complete (GC-6).
+func (k *Keeper) retainStep(ctx context.Context, s *backupState) (done bool, err error) {
+	for _, b := range k.expiredBackups(s) {
 		if err := k.propose(ctx, retireBackup(b.ID, false)); err != nil {
 			return done, fmt.Errorf("expire backup %s: %w", b.ID, err)
 		}
@@ -22,7 +22,7 @@ func (k *Keeper) retainStep(ctx context.Context, s *seen) (done bool, err error)
 	}
 	for _, b := range s.rows {
 		if b.GetState() != metav1.BackupState_BACKUP_STATE_RETIRED || b.GetPlace() == PlaceArchive && k.cfg.Archive == nil {
-			continue // without a place this node cannot reach what there may be
+			continue // Without an archive, this node cannot delete the backup's objects.
 		}
 		if err := k.forget(ctx, s, b); err != nil {
 			return done, fmt.Errorf("remove backup %s: %w", b.ID, err)
@@ -32,16 +32,16 @@ func (k *Keeper) retainStep(ctx context.Context, s *seen) (done bool, err error)
 	return done, nil
 }
 
-// superfluous answers the backups that retention gives up. One on hold is never among them. In the archive, a complete
-// one stays while it is one of the newest Keep, or younger than KeepFor. A file is protected for KeepFor. An open one is given up
-// after a day: whoever wrote it is gone.
-func (k *Keeper) superfluous(s *seen) (out []meta.BackupItem) {
+// expiredBackups returns the backups that retention retires, which never include a backup on hold. A complete backup in
+// the archive is kept while it is among the newest Keep or younger than KeepFor. A snapshot file is protected for
+// KeepFor. An open backup expires after a day, on the assumption that its writer is gone.
+func (k *Keeper) expiredBackups(s *backupState) (out []meta.BackupItem) {
 	var complete []meta.BackupItem
 	for _, b := range s.rows {
 		switch {
 		case b.GetHold() || b.GetState() == metav1.BackupState_BACKUP_STATE_RETIRED:
 		case b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN:
-			if s.abandoned(b) {
+			if s.isAbandoned(b) {
 				out = append(out, b)
 			}
 		case b.GetPlace() == PlaceArchive:
@@ -59,10 +59,12 @@ func (k *Keeper) superfluous(s *seen) (out []meta.BackupItem) {
 	return out
 }
 
-func (s *seen) age(b meta.BackupItem) int64 { return s.clock - b.GetCompleted().GetClusterTime() }
+func (s *backupState) age(b meta.BackupItem) int64 {
+	return s.clock - b.GetCompleted().GetClusterTime()
+}
 
-// forget removes the objects of a retired backup and then its row.
-func (k *Keeper) forget(ctx context.Context, s *seen, b meta.BackupItem) error {
+// forget deletes the objects of a retired backup and then its record.
+func (k *Keeper) forget(ctx context.Context, s *backupState, b meta.BackupItem) error {
 	if b.GetPlace() == PlaceArchive {
 		if err := k.removeBackup(ctx, s, b.ID); err != nil {
 			return err
@@ -75,8 +77,8 @@ func (k *Keeper) forget(ctx context.Context, s *seen, b meta.BackupItem) error {
 	return nil
 }
 
-// removeBackup removes every folder of a backup: tries at several indexes may have left some.
-func (k *Keeper) removeBackup(ctx context.Context, s *seen, id string) error {
+// removeBackup deletes all folders of a backup. Attempts at different indexes may have left several.
+func (k *Keeper) removeBackup(ctx context.Context, s *backupState, id string) error {
 	if err := k.cfg.Owns(ctx); err != nil {
 		return fmt.Errorf("nothing is deleted: %w", err)
 	}
@@ -84,18 +86,19 @@ func (k *Keeper) removeBackup(ctx context.Context, s *seen, id string) error {
 	if err != nil {
 		return err
 	}
-	for _, there := range all {
-		if there.ID != id {
+	for _, snapshot := range all {
+		if snapshot.ID != id {
 			continue
 		}
-		if err := k.removeFolder(ctx, there.Folder); err != nil {
+		if err := k.removeFolder(ctx, snapshot.Folder); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// removeFolder removes a snapshot's objects, the manifest first: a half removed one is no snapshot.
+// removeFolder deletes a snapshot's objects. The manifest is deleted first, so that a partly deleted snapshot is not seen
+// as complete.
 func (k *Keeper) removeFolder(ctx context.Context, folder string) error {
 	if err := k.cfg.Archive.Delete(ctx, folder+manifestName); err != nil {
 		return err
@@ -103,8 +106,8 @@ func (k *Keeper) removeFolder(ctx context.Context, folder string) error {
 	return k.removeAll(ctx, folder, func(string) bool { return true })
 }
 
-// removeAll removes the objects under a prefix that which chooses.
-func (k *Keeper) removeAll(ctx context.Context, prefix string, which func(name string) bool) error {
+// removeAll deletes the objects under prefix for which match returns true.
+func (k *Keeper) removeAll(ctx context.Context, prefix string, match func(name string) bool) error {
 	const batch = 1000
 	var names []string
 	flush := func() error {
@@ -119,7 +122,7 @@ func (k *Keeper) removeAll(ctx context.Context, prefix string, which func(name s
 		if err != nil {
 			return err
 		}
-		if !which(o.Key) {
+		if !match(o.Key) {
 			continue
 		}
 		if names = append(names, o.Key); len(names) == batch {

@@ -14,7 +14,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// recorder is a log as a cluster would have it, with a state that has applied it.
+// recorder builds a log and a state that has applied it.
 type recorder struct {
 	t     testing.TB
 	state *meta.State
@@ -64,7 +64,7 @@ func entryOf(t testing.TB, index uint64, commands ...*metav1.Command) meta.LogEn
 	return meta.LogEntry{Index: index, Term: 1, Data: data}
 }
 
-// apply adds an entry; some indexes are Raft's own.
+// apply appends an entry with the commands and applies it.
 func (r *recorder) apply(commands ...*metav1.Command) {
 	r.t.Helper()
 	applied, _ := r.state.Applied()
@@ -79,7 +79,7 @@ func acquire(name string) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: 1e15}}}
 }
 
-// push is a manifest of size bytes that do not compress.
+// push returns a command that pushes a manifest of size incompressible bytes.
 func push(n, size int) *metav1.Command {
 	body := make([]byte, size)
 	rng := rand.NewChaCha8([32]byte{byte(n), byte(n >> 8)})

@@ -11,18 +11,18 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// Newest is the newest state of a cluster that can be read.
+// Newest is the newest readable state of a cluster.
 type Newest struct {
 	*Loaded
-	// Store holds it; nil if it is the state that the caller has.
+	// Store contains the state. It is nil if the caller's state is already the newest.
 	Store *kv.Store
-	// Doubt says why a newer one may have been backed up; nil if the archive shows none.
+	// Doubt explains why a newer state may have been backed up. It is nil if the archive shows no sign of one.
 	Doubt error
 }
 
-// LoadNewest loads the newest state of the cluster that s is of, from the archive that s is in (BACKUP-7). have is what Load made of
-// s. empty answers an empty store for each try, and may throw away the one before. What cannot be read is no error but a
-// Doubt; a full disk and the end of ctx are errors. progress may be nil.
+// LoadNewest loads the newest state of the cluster to which s belongs, from the archive that contains s (BACKUP-7). have
+// is the result of loading s. empty returns an empty store for each attempt, and may discard the previous one. Unreadable
+// data is reported in Doubt, whereas a full disk and the cancellation of ctx are errors. progress may be nil.
 func LoadNewest(ctx context.Context, s *Snapshot, have *Loaded, empty func() (*kv.Store, error), progress func(Progress)) (*Newest, error) {
 	if s.Log() == nil {
 		return &Newest{Loaded: have, Doubt: errors.New("a snapshot file has no record of changes made after it was saved")}, nil
@@ -35,7 +35,7 @@ func LoadNewest(ctx context.Context, s *Snapshot, have *Loaded, empty func() (*k
 	return found, nil
 }
 
-// search is one LoadNewest.
+// search is the state of one call of LoadNewest.
 type search struct {
 	log      *Log
 	have     *Loaded
@@ -43,46 +43,48 @@ type search struct {
 	progress func(Progress)
 }
 
-// before says whether the state is older than an index of an incarnation. After a recovery, indexes may repeat.
+// before reports whether the state is older than the given incarnation and index. Indexes may repeat after a recovery.
 func (l *Loaded) before(incarnation, index uint64) bool {
 	return cmp.Or(cmp.Compare(l.Snapshot.Incarnation, incarnation), cmp.Compare(l.Index, index)) < 0
 }
 
-// newest tries snapshots from the last one down to the caller's: an older one and its log stand in for a damaged one.
+// newest tries the snapshots from the latest back to the caller's, because an older snapshot and its log can replace a
+// damaged snapshot.
 func (q *search) newest(ctx context.Context) (*Newest, error) {
-	all, unread := List(ctx, q.log.archive, q.log.clusterID)
+	all, readErr := List(ctx, q.log.archive, q.log.clusterID)
 	for _, s := range slices.Backward(all) {
-		found, err := q.from(ctx, s.Place)
+		found, err := q.loadFrom(ctx, s.Place)
 		if err != nil {
 			return nil, err
 		}
 		if found.Loaded != nil {
 			if last := all[len(all)-1]; found.before(last.Incarnation, last.Index) {
-				found.Doubt = cmp.Or(unread, found.Doubt)
+				found.Doubt = cmp.Or(readErr, found.Doubt)
 			}
-			found.Doubt = cmp.Or(found.Doubt, q.recovered(ctx, found.Snapshot.Incarnation))
+			found.Doubt = cmp.Or(found.Doubt, q.checkLaterIncarnation(ctx, found.Snapshot.Incarnation))
 			return found, nil
 		}
-		unread = cmp.Or(unread, found.Doubt)
+		readErr = cmp.Or(readErr, found.Doubt)
 		if s.Incarnation == q.log.incarnation && s.Index < q.have.Snapshot.Index {
 			break
 		}
 	}
-	return &Newest{Loaded: q.have, Doubt: cmp.Or(unread, ErrNoSnapshot)}, nil
+	return &Newest{Loaded: q.have, Doubt: cmp.Or(readErr, ErrNoSnapshot)}, nil
 }
 
-// from goes from one snapshot as far as its log can be believed. Loaded is nil if the snapshot itself cannot be read.
-func (q *search) from(ctx context.Context, p Place) (*Newest, error) {
-	if q.have.whole && !q.have.before(p.Incarnation, p.Index) {
+// loadFrom loads a snapshot and replays its log as far as the log is valid. Loaded is nil if the snapshot itself is
+// unreadable.
+func (q *search) loadFrom(ctx context.Context, p Place) (*Newest, error) {
+	if q.have.reachedEnd && !q.have.before(p.Incarnation, p.Index) {
 		return &Newest{Loaded: q.have}, nil
 	}
 	found, err := q.load(ctx, p, Target{})
 	var broken *replayError
 	if err == nil && errors.As(found.Doubt, &broken) {
-		if !q.have.before(p.Incarnation, broken.sound) {
+		if !q.have.before(p.Incarnation, broken.lastGood) {
 			return &Newest{Loaded: q.have, Doubt: broken.cause}, nil
 		}
-		if found, err = q.load(ctx, p, Target{Index: broken.sound}); err == nil {
+		if found, err = q.load(ctx, p, Target{Index: broken.lastGood}); err == nil {
 			found.Doubt = broken.cause
 		}
 	}
@@ -108,8 +110,9 @@ func (q *search) load(ctx context.Context, p Place, to Target) (_ *Newest, err e
 	return found, nil
 }
 
-// recovered answers an error if the archive has anything of a later incarnation, such as a log without a snapshot.
-func (q *search) recovered(ctx context.Context, incarnation uint64) error {
+// checkLaterIncarnation returns an error if the archive has any object of a later incarnation, such as a log without a
+// snapshot.
+func (q *search) checkLaterIncarnation(ctx context.Context, incarnation uint64) error {
 	for o, err := range q.log.archive.List(ctx, Prefix+q.log.clusterID+"/", folder(q.log.clusterID, incarnation)+"~") {
 		if err != nil {
 			return fmt.Errorf("look for later incarnations: %w", err)

@@ -16,11 +16,11 @@ import (
 const (
 	// chunkSize is the length of every chunk but the last, in bytes.
 	chunkSize = 8 << 20
-	// window is how far back the compressor looks, and what a reader must remember, in bytes.
-	window = 4 << 20
+	// compressionWindow is the zstd window size in bytes, which is also what a reader must keep in memory.
+	compressionWindow = 4 << 20
 )
 
-// sink takes the files of one snapshot, each whole and once. The body is valid until it answers.
+// sink receives each file of one snapshot, whole and once. body is valid only until put returns.
 type sink interface {
 	put(ctx context.Context, file string, body []byte) error
 }
@@ -35,15 +35,16 @@ func (b *bucketSink) put(ctx context.Context, file string, body []byte) error {
 	return b.archive.Put(ctx, b.folder+file, body)
 }
 
-// Written is a snapshot that was handed to its place.
+// Written describes a snapshot that has been written.
 type Written struct {
 	Manifest *Manifest
-	// Size is all bytes stored; SHA256 is that of manifest.json.
+	// Size is the total number of bytes stored, and SHA256 is the checksum of manifest.json.
 	Size   int64
 	SHA256 []byte
 }
 
-// write writes the state that v sees: chunks first, the manifest last. progress, if not nil, hears of the bytes stored so far.
+// write writes a snapshot of the state that v sees: first the chunks, then the manifest. If progress is not nil, it is
+// called with the number of bytes stored so far.
 func write(ctx context.Context, v *meta.View, release string, to sink, progress func(stored int64)) (*Written, error) {
 	system, err := v.System()
 	if err != nil {
@@ -55,13 +56,13 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 		Index: v.Index(), Term: v.Term(), ClusterTime: v.ClusterTime(), WallTime: v.WallTime(),
 		Chain: hex.EncodeToString(v.Hash()), Release: release,
 	}
-	c := &cutter{ctx: ctx, to: to, buf: make([]byte, 0, chunkSize), progress: progress}
-	// One goroutine, so that the same input gives the same bytes (BACKUP-2), and none is left behind.
-	packed, err := zstd.NewWriter(c, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(window))
+	c := &chunkWriter{ctx: ctx, to: to, buf: make([]byte, 0, chunkSize), progress: progress}
+	// With one goroutine, the same input gives the same bytes (BACKUP-2) and no goroutine can leak.
+	packed, err := zstd.NewWriter(c, zstd.WithEncoderConcurrency(1), zstd.WithEncoderLevel(zstd.SpeedDefault), zstd.WithWindowSize(compressionWindow))
 	if err != nil {
 		return nil, fmt.Errorf("begin snapshot: %w", err)
 	}
-	stream := &counted{w: packed}
+	stream := &countingWriter{w: packed}
 	if m.Rows, err = v.ExportRows(stream); err == nil {
 		err = packed.Close()
 	}
@@ -83,9 +84,9 @@ func write(ctx context.Context, v *meta.View, release string, to sink, progress 
 	return &Written{Manifest: m, Size: m.Stored() + int64(len(body)), SHA256: sum[:]}, nil
 }
 
-// cutter cuts what is written to it into chunks.
-type cutter struct {
-	ctx      context.Context // of the one write that it is made for
+// chunkWriter splits its input into chunks and puts them into a sink.
+type chunkWriter struct {
+	ctx      context.Context // the context of the call of write
 	to       sink
 	buf      []byte
 	chunks   []Chunk
@@ -93,7 +94,7 @@ type cutter struct {
 	progress func(int64)
 }
 
-func (c *cutter) Write(p []byte) (int, error) {
+func (c *chunkWriter) Write(p []byte) (int, error) {
 	n := len(p)
 	for len(p) > 0 {
 		take := min(len(p), chunkSize-len(c.buf))
@@ -108,8 +109,8 @@ func (c *cutter) Write(p []byte) (int, error) {
 	return n, nil
 }
 
-// flush puts what is gathered.
-func (c *cutter) flush() error {
+// flush stores the buffered bytes as a chunk.
+func (c *chunkWriter) flush() error {
 	switch {
 	case len(c.buf) == 0:
 		return nil
@@ -132,13 +133,13 @@ func (c *cutter) flush() error {
 	return nil
 }
 
-// counted counts what is written through it.
-type counted struct {
+// countingWriter counts the bytes written through it.
+type countingWriter struct {
 	w io.Writer
 	n int64
 }
 
-func (c *counted) Write(p []byte) (int, error) {
+func (c *countingWriter) Write(p []byte) (int, error) {
 	n, err := c.w.Write(p)
 	c.n += int64(n)
 	return n, err

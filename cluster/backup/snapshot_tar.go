@@ -15,11 +15,12 @@ import (
 
 const (
 	tarBlock = 512
-	// tarTail ends a tar: two blocks of zeros.
+	// tarTail is the length of the two zero blocks that end a tar file.
 	tarTail = 2 * tarBlock
 )
 
-// WriteFile writes the state that v sees as one file to w. progress is as in Verify, but of bytes stored.
+// WriteFile writes the state that v sees to w as a snapshot file. If progress is not nil, it is called with the number of
+// bytes stored so far.
 func WriteFile(ctx context.Context, v *meta.View, release string, w io.Writer, progress func(stored int64)) (*Written, error) {
 	out := tarSink{tar.NewWriter(w)}
 	written, err := write(ctx, v, release, out, progress)
@@ -44,12 +45,12 @@ func (t tarSink) put(_ context.Context, file string, body []byte) error {
 	return nil
 }
 
-// tarHeader has nothing of the node or the hour (BACKUP-2).
+// tarHeader returns a header that does not depend on the node or the time (BACKUP-2).
 func tarHeader(file string, size int64) *tar.Header {
 	return &tar.Header{Typeflag: tar.TypeReg, Name: file, Size: size, Mode: 0o600, ModTime: time.Unix(0, 0), Format: tar.FormatUSTAR}
 }
 
-// OpenFile opens a snapshot in a file. Close it.
+// OpenFile opens a snapshot file. The caller must close the snapshot.
 func OpenFile(path string) (*Snapshot, error) {
 	f, err := os.Open(path)
 	if err != nil {
@@ -69,7 +70,8 @@ func OpenFile(path string) (*Snapshot, error) {
 	return s, nil
 }
 
-// OpenTar opens a snapshot in the size bytes of r; path names it in errors. Close closes r if it is an io.Closer.
+// OpenTar opens the snapshot file in the first size bytes of r. path is the name used in errors. Closing the snapshot
+// closes r if it is an io.Closer.
 func OpenTar(path string, r io.ReaderAt, size int64) (*Snapshot, error) {
 	t := &tarSource{path: path, r: r, files: map[string]*io.SectionReader{}}
 	if err := t.index(size); err != nil {
@@ -78,14 +80,15 @@ func OpenTar(path string, r io.ReaderAt, size int64) (*Snapshot, error) {
 	return open(context.Background(), t)
 }
 
-// tarSource reads files out of a tar by their places.
+// tarSource reads files from a tar file by their offsets.
 type tarSource struct {
 	path  string
 	r     io.ReaderAt
 	files map[string]*io.SectionReader
 }
 
-// index notes where each file is. The tar must be exactly what WriteFile makes: these names in this order, plain files, and its end.
+// index records the offset of each file. The tar file must have exactly the layout that WriteFile produces: the expected
+// names in order, regular files only, and the trailer.
 func (t *tarSource) index(size int64) error {
 	at := int64(0)
 	block := make([]byte, tarBlock)
@@ -94,7 +97,7 @@ func (t *tarSource) index(size int64) error {
 			return fileError(t.path, ErrAltered, "it has over %d files", maxChunks)
 		}
 		if _, err := t.r.ReadAt(block, at); err != nil {
-			return t.broken(err, at, size)
+			return t.readError(err, at, size)
 		}
 		h, err := tar.NewReader(bytes.NewReader(block)).Next()
 		if err != nil || h.Typeflag != tar.TypeReg || h.Format != tar.FormatUSTAR || h.Size < 0 || h.Size > maxManifest {
@@ -106,31 +109,31 @@ func (t *tarSource) index(size int64) error {
 		at += tarBlock
 		end := at + (h.Size+tarBlock-1)/tarBlock*tarBlock
 		if end > size {
-			return fileError(t.full(h.Name), ErrTruncated, "the file has %d bytes, needs %d for it", size, end)
+			return fileError(t.fullName(h.Name), ErrTruncated, "the file has %d bytes, needs %d for it", size, end)
 		}
 		t.files[h.Name] = io.NewSectionReader(t.r, at, h.Size)
-		if err := t.zeros(at+h.Size, end-at-h.Size); err != nil {
+		if err := t.checkZeros(at+h.Size, end-at-h.Size); err != nil {
 			return err
 		}
 		if at = end; h.Name == manifestName {
-			return t.tail(at, size)
+			return t.checkTrailer(at, size)
 		}
 	}
 }
 
-// tail checks that the tar ends as it must.
-func (t *tarSource) tail(at, size int64) error {
+// checkTrailer checks that the tar file ends with its trailer and nothing else.
+func (t *tarSource) checkTrailer(at, size int64) error {
 	if size < at+tarTail {
 		return fileError(t.path, ErrTruncated, "it has %d bytes of %d", size, at+tarTail)
 	}
 	if size > at+tarTail {
 		return fileError(t.path, ErrAltered, "it has %d bytes after its end", size-at-tarTail)
 	}
-	return t.zeros(at, tarTail)
+	return t.checkZeros(at, tarTail)
 }
 
-// zeros checks the bytes that no sum covers.
-func (t *tarSource) zeros(at, n int64) error {
+// checkZeros checks that padding, which no checksum covers, is zero.
+func (t *tarSource) checkZeros(at, n int64) error {
 	b := make([]byte, n)
 	if _, err := io.ReadFull(io.NewSectionReader(t.r, at, n), b); err != nil {
 		return fmt.Errorf("read %s: %w", t.path, err)
@@ -141,7 +144,7 @@ func (t *tarSource) zeros(at, n int64) error {
 	return nil
 }
 
-func (t *tarSource) broken(err error, at, size int64) error {
+func (t *tarSource) readError(err error, at, size int64) error {
 	if errors.Is(err, io.EOF) || errors.Is(err, io.ErrUnexpectedEOF) {
 		return fileError(t.path, ErrTruncated, "it has %d bytes, and no %s before byte %d", size, manifestName, at)
 	}
@@ -151,16 +154,16 @@ func (t *tarSource) broken(err error, at, size int64) error {
 func (t *tarSource) get(_ context.Context, file string, limit int64) ([]byte, error) {
 	section := t.files[file]
 	if section == nil {
-		return nil, &FileError{File: t.full(file), Err: ErrMissing}
+		return nil, &FileError{File: t.fullName(file), Err: ErrMissing}
 	}
 	body, err := io.ReadAll(io.LimitReader(io.NewSectionReader(section, 0, section.Size()), limit))
 	if err != nil {
-		return nil, fmt.Errorf("read %s: %w", t.full(file), err)
+		return nil, fmt.Errorf("read %s: %w", t.fullName(file), err)
 	}
 	return body, nil
 }
 
-func (t *tarSource) full(file string) string { return t.path + ": " + file }
+func (t *tarSource) fullName(file string) string { return t.path + ": " + file }
 
 func (t *tarSource) Close() error {
 	if c, ok := t.r.(io.Closer); ok {
