@@ -16,17 +16,17 @@ import (
 	"go.uber.org/goleak"
 )
 
-// tally is a state machine that keeps a hash chained over all entries.
-type tally struct {
+// hashFSM is a state machine that keeps a hash chain of all entries.
+type hashFSM struct {
 	mu   sync.Mutex
 	sum  [32]byte
 	n    int
 	more chan struct{} // closed and replaced with each entry
 }
 
-func newTally() *tally { return &tally{more: make(chan struct{})} }
+func newHashFSM() *hashFSM { return &hashFSM{more: make(chan struct{})} }
 
-func (m *tally) Apply(l *raft.Log) any {
+func (m *hashFSM) Apply(l *raft.Log) any {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	h := sha256.New()
@@ -39,17 +39,17 @@ func (m *tally) Apply(l *raft.Log) any {
 	return nil
 }
 
-func (m *tally) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
-func (m *tally) Restore(io.ReadCloser) error         { return errors.ErrUnsupported }
+func (m *hashFSM) Snapshot() (raft.FSMSnapshot, error) { return nil, errors.ErrUnsupported }
+func (m *hashFSM) Restore(io.ReadCloser) error         { return errors.ErrUnsupported }
 
-func (m *tally) state() (n int, sum [32]byte, more chan struct{}) {
+func (m *hashFSM) state() (n int, sum [32]byte, more chan struct{}) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.n, m.sum, m.more
 }
 
-// wait waits until n entries were applied, and gives the hash.
-func (m *tally) wait(t testing.TB, n int) [32]byte {
+// wait blocks until n entries are applied and returns the hash.
+func (m *hashFSM) wait(t testing.TB, n int) [32]byte {
 	t.Helper()
 	limit := time.After(3 * time.Minute)
 	for {
@@ -65,14 +65,14 @@ func (m *tally) wait(t testing.TB, n int) [32]byte {
 	}
 }
 
-// voter is a node with a real Raft on it.
+// voter is a node that runs a real Raft.
 type voter struct {
 	*node
 	*raft.Raft
-	fsm   *tally
+	fsm   *hashFSM
 	store *raft.InmemStore
-	book  *book
-	proxy *proxy // before its listener
+	book  *addressBook
+	proxy *proxy // in front of its listener
 	gate  atomic.Pointer[error]
 }
 
@@ -80,7 +80,7 @@ func (v *voter) start(t testing.TB, servers []raft.Server, bootstrap bool) {
 	t.Helper()
 	cfg := raft.DefaultConfig()
 	cfg.LocalID = raft.ServerID(v.id)
-	// Twice those of the product, and a long lease: busy machines run this.
+	// Use twice the production timeouts and a long lease, because tests run on busy machines.
 	cfg.HeartbeatTimeout, cfg.ElectionTimeout = time.Second, time.Second
 	cfg.LeaderLeaseTimeout, cfg.CommitTimeout = time.Second, 5*time.Millisecond
 	cfg.SnapshotThreshold = 1 << 60
@@ -96,11 +96,11 @@ func (v *voter) start(t testing.TB, servers []raft.Server, bootstrap bool) {
 // startVoters runs n Rafts, each behind a proxy.
 func startVoters(t testing.TB, n int) []*voter {
 	t.Helper()
-	b := newBook()
+	b := newAddressBook()
 	var all []*voter
 	var servers []raft.Server
 	for i := range n {
-		v := &voter{fsm: newTally(), store: raft.NewInmemStore(), book: b}
+		v := &voter{fsm: newHashFSM(), store: raft.NewInmemStore(), book: b}
 		v.node = startNode(t, b, fmt.Sprintf("node-%c", 'a'+i), func(c *Config) {
 			c.HeartbeatTimeout, c.VoteTimeout = 500*time.Millisecond, time.Second
 			c.Gate = func() error {
@@ -129,7 +129,7 @@ func startVoters(t testing.TB, n int) []*voter {
 	return all
 }
 
-// leaderOf waits until one of the voters leads.
+// leaderOf waits until one of the voters is the leader, and returns it.
 func leaderOf(t testing.TB, voters ...*voter) *voter {
 	t.Helper()
 	limit := time.After(3 * time.Minute)
@@ -149,9 +149,8 @@ func leaderOf(t testing.TB, voters ...*voter) *voter {
 	}
 }
 
-// commit writes through whoever leads, again if that one is lost meanwhile (a
-// busy machine may do that to it), and gives the leader and how many entries
-// its state holds.
+// commit applies data through the leader, retrying if leadership changes, as it may on a busy machine. It returns the
+// leader and the number of entries that it has applied.
 func commit(t testing.TB, data []byte, voters ...*voter) (leader *voter, n int) {
 	t.Helper()
 	for until := time.Now().Add(3 * time.Minute); ; {
@@ -196,7 +195,7 @@ func TestThreeRaftsElectAndReplicate(t *testing.T) {
 		leader, n = commit(t, fmt.Appendf(nil, "entry %d", i), voters...)
 	}
 	sameState(t, voters, n)
-	until(t, time.Minute, func() error { // a busy machine may be slower than an election, or have lost the leader
+	until(t, time.Minute, func() error { // on a busy machine the transfer may time out or the leader may change
 		leader = leaderOf(t, voters...)
 		return leader.LeadershipTransfer().Error() // TimeoutNow
 	})
@@ -234,8 +233,8 @@ func TestALostLeaderIsReplacedAndCatchesUpWhenItIsBack(t *testing.T) {
 	leader, n := commit(t, []byte("before"), voters...)
 	sameState(t, voters, n)
 	rest := others(voters, leader)
-	// Nobody reaches it, and it reaches nobody.
-	leader.proxy.hole()
+	// Partition the leader in both directions.
+	leader.proxy.blackhole()
 	silent := fmt.Errorf("cut off")
 	leader.gate.Store(&silent)
 	_, n = commit(t, []byte("after"), rest...)
@@ -266,12 +265,12 @@ func TestAFollowerThatWasDownForSecondsCatchesUpAtOnce(t *testing.T) {
 	down.proxy.close() // connection refused, from here on
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for range 300 { // six seconds in which traffic goes on
+	for range 300 { // six seconds of continued traffic
 		<-tick.C
 		_, n = commit(t, []byte("meanwhile"), others(voters, down)...)
 	}
 
-	back := &voter{fsm: newTally(), store: down.store}
+	back := &voter{fsm: newHashFSM(), store: down.store}
 	back.node = startNode(t, down.book, down.id) // at another address
 	back.start(t, nil, false)
 	defer func() {
@@ -285,7 +284,7 @@ func TestAFollowerThatWasDownForSecondsCatchesUpAtOnce(t *testing.T) {
 	}
 }
 
-// TestALeaderWhoseGateIsClosedIsReplaced: TRANSPORT-6, the reason for the gate.
+// TestALeaderWhoseGateIsClosedIsReplaced checks TRANSPORT-6.
 func TestALeaderWhoseGateIsClosedIsReplaced(t *testing.T) {
 	voters := startVoters(t, 3)
 	leader := leaderOf(t, voters...)

@@ -14,135 +14,130 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// Credentials are what a node shows and trusts. trust.Trust is one.
-// All methods are safe for concurrent use, and the configurations they return
-// stay right when certificates are renewed.
+// Credentials provides a node's certificate and verifies those of its peers. trust.Trust implements it. All methods must
+// be safe for concurrent use, and the returned configurations must remain valid when certificates are renewed.
 type Credentials interface {
-	// ServerTLS accepts every node of the cluster.
+	// ServerTLS returns a configuration that accepts any node of the cluster.
 	ServerTLS() *tls.Config
-	// ClientTLS accepts the node with that id only; with an empty id, every
-	// node of the cluster.
+	// ClientTLS returns a configuration that accepts only the given node, or any node of the cluster if nodeID is empty.
 	ClientTLS(nodeID string) *tls.Config
-	// Claims says that certificates do not tell node ids. Then each end says its
-	// own right after the handshake, and Judge decides whether it may.
+	// Claims reports whether certificates lack node IDs. If so, each end sends its ID right after the handshake, and
+	// Judge verifies it.
 	Claims() bool
-	// Judge says who the other end of a connection is, by what is trusted now, or
-	// why it is refused. It is asked after each handshake and again while the connection stands.
+	// Judge verifies the peer of a connection against the current trust configuration and returns its identity. It is
+	// called after each handshake and periodically while the connection is open.
 	Judge(tls.ConnectionState, End) (Judgement, error)
-	// Shown names the certificate that this node shows now.
+	// Shown returns a value that identifies the certificate that this node currently presents.
 	Shown() string
 }
 
-// End is the other end of a connection.
+// End describes the remote end of a connection.
 type End struct {
-	// Accepted: it dialled this node, and so showed a client's certificate.
+	// Accepted is true if the peer dialed this node, and so presented a client certificate.
 	Accepted bool
-	// Dialled is the node id that was dialled; empty for any.
+	// Dialled is the ID of the node that was dialed, or empty if any node is acceptable.
 	Dialled string
-	// Claimed is the node id that it says it is; empty unless Credentials.Claims.
+	// Claimed is the node ID that the peer sent. It is empty unless Credentials.Claims returns true.
 	Claimed string
 }
 
 func (e End) describe() string { return cmp.Or(e.Claimed, e.Dialled, "unknown") }
 
-// Judgement is what Credentials say of the other end of a connection.
+// Judgement is the verified identity of a peer.
 type Judgement struct {
 	NodeID string
-	// Name is what its certificate is for: recorded when the node joins.
+	// Name is the name in the peer's certificate. It is recorded when the node joins.
 	Name string
-	// By names who signed the certificate.
+	// By identifies the CA that signed the certificate.
 	By string
-	// Outgoing: the peer may have a newer certificate to show, since the signer is not the one that this node prefers, or
-	// what it has shown ends soon.
+	// Outgoing is true if the peer's certificate may have been superseded, because it expires soon or its CA is not the
+	// one that this node prefers.
 	Outgoing bool
 }
 
-// Config is what a Host needs. Zero durations and sizes take their default.
+// Config configures a Host. Zero durations and sizes select the defaults.
 type Config struct {
-	// NodeID of this node: also its Raft server id and address. Required.
+	// NodeID is this node's ID, which is also its Raft server ID and address. Required.
 	NodeID string
-	// Listener takes the nodes' connections; Run closes it. Required.
+	// Listener accepts connections from other nodes. Run closes it. Required.
 	Listener net.Listener
-	// Credentials of this node. Required: there is no insecure mode.
+	// Credentials authenticate this node and its peers. Required: there is no insecure mode.
 	Credentials Credentials
-	// Resolve finds the present "host:port" of a node. It is asked on every
-	// dial and must not block on calls through this host. Required.
+	// Resolve returns the current "host:port" of a node. It is called on every dial and must not wait for calls through
+	// this host. Required.
 	Resolve func(nodeID string) (addr string, ok bool)
-	// Identity is the cluster this node belongs to, sent and checked with every
-	// call; the id is empty while it belongs to none. Required.
+	// Identity returns the cluster that this node belongs to, which is sent and checked with every call. The ID is empty
+	// until the node belongs to a cluster. Required.
 	Identity func() (clusterID string, incarnation uint64)
-	// Open names full methods ("/package.Service/Method") that nodes of no or
-	// another cluster id may call: those of joining and discovery. The secret
-	// they must hold all the same.
+	// Open lists the full method names ("/package.Service/Method") that are exempt from the cluster check, for joining
+	// and discovery. Their callers still need a trusted certificate.
 	Open []string
-	// Gate reports an error while this node must not take part in elections,
-	// such as when its disk is stuck (TRANSPORT-6). It is called for each Raft call,
-	// in both directions, and must return at once. Nil: always open.
+	// Gate returns an error while this node must not take part in elections, such as when its disk is stuck
+	// (TRANSPORT-6). It is called for incoming and outgoing Raft RPCs and must not block. If it is nil, the node always
+	// takes part.
 	Gate func() error
-	// Dial opens connections. Nil: net.Dialer. Chaos tests put faults here.
+	// Dial opens connections. The default is a net.Dialer. Chaos tests use it to inject faults.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)
-	// Install is given every snapshot that a leader sends to this node. It must
-	// read data to io.EOF before it believes it, and answers for Raft. Nil: refused.
+	// Install handles each snapshot that a leader sends to this node, and responds in place of Raft. The data is not
+	// verified until it has been read to io.EOF. If Install is nil, snapshots are rejected.
 	Install func(ctx context.Context, req *raft.InstallSnapshotRequest, data io.Reader) (*raft.InstallSnapshotResponse, error)
-	// Snapshot opens this node's state for one that pulls it (META-9). Nil: refused.
+	// Snapshot opens this node's state for a peer that pulls it to repair its own (META-9). If it is nil, pulls are
+	// rejected.
 	Snapshot func() (req *raft.InstallSnapshotRequest, data io.ReadCloser, err error)
-	// Log takes what operators should see: refused handshakes, panics. Nil: none.
+	// Log receives rejected handshakes and panics. If it is nil, nothing is logged.
 	Log *slog.Logger
 
-	// MaxMessage bounds one message in bytes, both ways. Default 8 MiB, which
-	// fits a forwarded command of 2 MiB with room; at least 2 MiB, since frames
-	// of log entries take a little over 1 MiB.
+	// MaxMessage limits the size of a message in either direction, in bytes. The default of 8 MiB easily fits a forwarded
+	// command of 2 MiB. The minimum is 2 MiB, because a frame of log entries takes a little over 1 MiB.
 	MaxMessage int
-	// MaxConns bounds the connections that are accepted from peers; further ones wait. Default 512.
+	// MaxConns limits the number of connections accepted from peers. Further connections wait. Default 512.
 	MaxConns int
-	// MaxAppend bounds one append request in bytes, all entries together; it is
-	// the memory that one leader's catching up may take. Default 256 MiB: 64
-	// entries of the largest command, twice over.
+	// MaxAppend limits the total size of the entries in one AppendEntries request, in bytes, and thus the memory used to
+	// catch up with a leader. The default of 256 MiB is twice the size of 64 entries of the largest command.
 	MaxAppend int
-	// HeartbeatTimeout of a call may be longer than Raft's, where others go out meanwhile. Default 250 ms.
+	// HeartbeatTimeout is the deadline of a heartbeat RPC. It may exceed Raft's heartbeat timeout if further heartbeats
+	// are sent meanwhile. Default 250 ms.
 	HeartbeatTimeout time.Duration
-	// VoteTimeout ends votes and pre-votes. Default 500 ms.
+	// VoteTimeout is the deadline of RequestVote and RequestPreVote. Default 500 ms.
 	VoteTimeout time.Duration
-	// HandTimeout ends TimeoutNow, by which leadership is handed over: Raft takes no writes meanwhile. Default 400 ms.
+	// HandTimeout is the deadline of TimeoutNow, the RPC for leadership transfer, during which Raft accepts no writes.
+	// Default 400 ms.
 	HandTimeout time.Duration
-	// AppendTimeout ends an append; a second more is granted for each 4 MiB.
-	// Default 5 s.
+	// AppendTimeout is the deadline of AppendEntries. It is extended by one second for each 4 MiB. Default 5 s.
 	AppendTimeout time.Duration
-	// SnapshotTimeout ends a snapshot of which no byte came or went for so long.
-	// There is no other bound on the way. Default 30 s.
+	// SnapshotTimeout aborts a snapshot transfer that makes no progress for this long. There is no overall deadline.
+	// Default 30 s.
 	SnapshotTimeout time.Duration
 	// InstallTimeout is how long a peer may take to install a snapshot that it has
 	// received. Default 2 min.
 	InstallTimeout time.Duration
-	// SilentAfter cuts a connection on which a call ran into its deadline if
-	// nothing was read from it for so long. TCP alone would wait out its
-	// retransmission backoff, long after the network has healed. Default 2 s.
+	// SilentAfter closes a connection if a call on it exceeded its deadline and nothing has been received for this long.
+	// Otherwise TCP's retransmission backoff would delay recovery long after the network is back. Default 2 s.
 	SilentAfter time.Duration
-	// RecheckEvery is how often connections that stand are judged again, besides at Recheck. Default 5 s.
+	// RecheckEvery is how often open connections are verified again, in addition to calls of Recheck. Default 5 s.
 	RecheckEvery time.Duration
-	// DrainTimeout is how long Run, when its context ends, lets calls in
-	// progress finish before it cuts them. Default 1 s.
+	// DrainTimeout is how long Run waits for calls in progress after its context is canceled. Default 1 s.
 	DrainTimeout time.Duration
 
-	// carries says whether the network carries what is sent on a connection; see there. Tests whose network is a proxy, which
-	// acknowledges for a peer that is out of reach, have their own.
-	carries func(c net.Conn, lately time.Duration) bool
+	// tcpAcked defaults to the function of the same name. Tests that use a TCP proxy replace it, because the proxy
+	// acknowledges data even if the peer is unreachable.
+	tcpAcked func(c net.Conn, within time.Duration) bool
 }
 
 const (
 	mib = 1 << 20
-	// frameSize bounds the entries of one message; more go as a stream.
+	// frameSize limits the size of the entries in one message. Larger requests are streamed.
 	frameSize = mib
-	// appendRate is the slowest network that deadlines of appends allow for.
+	// appendRate is the lowest network throughput that AppendEntries deadlines allow for.
 	appendRate = 4 * mib // bytes per second
 	// maxStreams bounds the concurrent calls on each connection that a peer has opened.
 	maxStreams = 1024
 
-	// dialTimeout ends the search for an address where nobody is, and a handshake of which nothing arrives.
+	// dialTimeout limits a TCP connect, and an outgoing handshake that the remote host does not acknowledge.
 	dialTimeout = time.Second
-	// shakeTimeout ends any other handshake that this node has begun: it is work for processors that may be busy.
-	shakeTimeout = 3 * time.Second
-	// handshakeTimeout of an incoming connection.
+	// clientHandshakeTimeout is the extra time for any other outgoing handshake, which may be slow if the CPUs are busy.
+	clientHandshakeTimeout = 3 * time.Second
+	// handshakeTimeout limits the handshake of an incoming connection.
 	handshakeTimeout = 5 * time.Second
 )
 
@@ -159,8 +154,8 @@ func (c *Config) setDefaults() {
 	setDefault(&c.SilentAfter, 2*time.Second)
 	setDefault(&c.RecheckEvery, 5*time.Second)
 	setDefault(&c.DrainTimeout, time.Second)
-	if c.carries == nil {
-		c.carries = carries
+	if c.tcpAcked == nil {
+		c.tcpAcked = tcpAcked
 	}
 	if c.Gate == nil {
 		c.Gate = func() error { return nil }
@@ -181,7 +176,7 @@ func setDefault[T int | time.Duration](v *T, d T) {
 	}
 }
 
-// validate names the first field that is missing or out of bounds.
+// validate returns an error for the first field that is missing or out of range.
 func (c *Config) validate() error {
 	switch {
 	case c.NodeID == "":

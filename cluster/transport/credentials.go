@@ -12,15 +12,14 @@ import (
 	"google.golang.org/grpc/peer"
 )
 
-// nodeInfo is what is known of the other end of a connection: gRPC's own
-// description of it, the node id, and what its certificate is for.
+// nodeInfo describes an authenticated peer: gRPC's TLS information, the node ID and the certificate name.
 type nodeInfo struct {
 	credentials.TLSInfo
 	id, name string
 }
 
-// PeerID is the node id of the caller, as its certificate says (TRANSPORT-1). It is
-// false only outside of a handler of this package's Host.
+// PeerID returns the authenticated node ID of the caller (TRANSPORT-1). It returns false only if ctx does not belong to a
+// handler of a Host.
 func PeerID(ctx context.Context) (string, bool) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -29,7 +28,7 @@ func PeerID(ctx context.Context) (string, bool) {
 	return IDOf(p)
 }
 
-// PeerName is what the caller's certificate is for; false as PeerID is.
+// PeerName is like PeerID, but returns the name in the caller's certificate.
 func PeerName(ctx context.Context) (string, bool) {
 	p, ok := peer.FromContext(ctx)
 	if !ok {
@@ -39,8 +38,8 @@ func PeerName(ctx context.Context) (string, bool) {
 	return info.name, ok
 }
 
-// IDOf is the node id of the end of a call, such as grpc.Peer fills in: the way
-// to learn who answers at an address that was reached by Dial.
+// IDOf returns the node ID of a peer, as filled in by the grpc.Peer call option. It identifies the node behind a
+// connection made with Dial.
 func IDOf(p *peer.Peer) (string, bool) {
 	info, ok := p.AuthInfo.(nodeInfo)
 	return info.id, ok
@@ -50,25 +49,25 @@ func IDOf(p *peer.Peer) (string, bool) {
 type nodeCredentials struct {
 	credentials.TransportCredentials
 	host *Host
-	// line dials; nil on the listener's side.
-	line *line
+	// conn is the outgoing connection. It is nil on the server side.
+	conn *clientConn
 }
 
 func (h *Host) serverCredentials() credentials.TransportCredentials {
 	return &nodeCredentials{credentials.NewTLS(h.cfg.Credentials.ServerTLS()), h, nil}
 }
 
-func (h *Host) clientCredentials(n *line) credentials.TransportCredentials {
-	return &nodeCredentials{credentials.NewTLS(h.cfg.Credentials.ClientTLS(n.lane.nodeID)), h, n}
+func (h *Host) clientCredentials(n *clientConn) credentials.TransportCredentials {
+	return &nodeCredentials{credentials.NewTLS(h.cfg.Credentials.ClientTLS(n.peer.nodeID)), h, n}
 }
 
 func (n *nodeCredentials) ClientHandshake(ctx context.Context, authority string, raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	// Read first: a certificate that changes meanwhile makes the connection older than it is, which costs one more.
-	shown := n.host.cfg.Credentials.Shown()
+	// Read this before the handshake. If the certificate changes meanwhile, the only cost is an unnecessary reconnect.
+	localCert := n.host.cfg.Credentials.Shown()
 	if w, ok := raw.(*watchedConn); ok {
 		late := time.AfterFunc(dialTimeout, func() {
-			if !n.host.cfg.carries(w.Conn, dialTimeout) {
-				_ = w.Close() // the handshake ends with it
+			if !n.host.cfg.tcpAcked(w.Conn, dialTimeout) {
+				_ = w.Close() // this aborts the handshake
 			}
 		})
 		defer late.Stop()
@@ -81,32 +80,32 @@ func (n *nodeCredentials) ClientHandshake(ctx context.Context, authority string,
 	if !ok {
 		until = time.Now().Add(handshakeTimeout)
 	}
-	return n.identify(conn, info, shown, until)
+	return n.identify(conn, info, localCert, until)
 }
 
 func (n *nodeCredentials) ServerHandshake(raw net.Conn) (net.Conn, credentials.AuthInfo, error) {
-	shown := n.host.cfg.Credentials.Shown()
+	localCert := n.host.cfg.Credentials.Shown()
 	conn, info, err := n.TransportCredentials.ServerHandshake(raw)
 	if err == nil {
-		conn, info, err = n.identify(conn, info, shown, time.Time{}) // gRPC has set the deadline
+		conn, info, err = n.identify(conn, info, localCert, time.Time{}) // gRPC has set the deadline
 	}
-	// A load balancer's probe connects and leaves: not worth a line.
+	// Do not log load balancer probes, which connect and disconnect at once.
 	if err != nil && !errors.Is(err, io.EOF) {
 		n.host.cfg.Log.Warn("rejected a node's connection", "remote", raw.RemoteAddr().String(), "error", err)
 	}
 	return conn, info, err
 }
 
-// identify finds out who is at the other end, and from then on keeps the connection in sight (TRANSPORT-8).
-func (n *nodeCredentials) identify(conn net.Conn, info credentials.AuthInfo, shown string, until time.Time) (net.Conn, credentials.AuthInfo, error) {
+// identify authenticates the peer and registers the connection for periodic verification (TRANSPORT-8).
+func (n *nodeCredentials) identify(conn net.Conn, info credentials.AuthInfo, localCert string, until time.Time) (net.Conn, credentials.AuthInfo, error) {
 	t, ok := info.(credentials.TLSInfo)
 	if !ok {
 		_ = conn.Close()
 		return nil, nil, fmt.Errorf("identify peer: handshake gave %T, not TLS", info)
 	}
-	s := &standing{Conn: conn, all: &n.host.standings, state: t.State, shown: shown, line: n.line, end: End{Accepted: n.line == nil}}
-	if n.line != nil {
-		s.end.Dialled = n.line.lane.nodeID
+	s := &authConn{Conn: conn, all: &n.host.authConns, state: t.State, localCert: localCert, dialer: n.conn, end: End{Accepted: n.conn == nil}}
+	if n.conn != nil {
+		s.end.Dialled = n.conn.peer.nodeID
 	}
 	var err error
 	if n.host.cfg.Credentials.Claims() {
@@ -114,20 +113,20 @@ func (n *nodeCredentials) identify(conn net.Conn, info credentials.AuthInfo, sho
 	}
 	var j Judgement
 	if err == nil {
-		j, err = s.judge(n.host.cfg.Credentials)
+		j, err = s.verify(n.host.cfg.Credentials)
 	}
 	if err != nil {
 		_ = conn.Close()
 		return nil, nil, fmt.Errorf("identify peer: %w", err)
 	}
 	s.all.add(s)
-	if n.line != nil {
-		n.line.live.Store(s)
+	if n.conn != nil {
+		n.conn.authenticated.Store(s)
 	}
 	return s, nodeInfo{t, j.NodeID, j.Name}, nil
 }
 
-// exchangeIDs says this node's id and hears the other's: a byte of length, and the id. Within TLS, so nobody else can.
+// exchangeIDs sends this node's ID and returns the peer's. Each is a length byte followed by the ID, protected by TLS.
 func exchangeIDs(conn net.Conn, own string, until time.Time) (string, error) {
 	if !until.IsZero() {
 		if err := conn.SetDeadline(until); err != nil {
@@ -151,5 +150,5 @@ func exchangeIDs(conn net.Conn, own string, until time.Time) (string, error) {
 
 // Clone is called by gRPC for each connection.
 func (n *nodeCredentials) Clone() credentials.TransportCredentials {
-	return &nodeCredentials{n.TransportCredentials.Clone(), n.host, n.line}
+	return &nodeCredentials{n.TransportCredentials.Clone(), n.host, n.conn}
 }

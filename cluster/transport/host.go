@@ -23,31 +23,30 @@ type Host struct {
 	server *grpc.Server
 	raft   *Raft
 	peers  peers
-	// standings are all authenticated connections, recheck wakes who judges them.
-	standings standings
+	// authConns holds all authenticated connections. recheck wakes the goroutine that verifies them.
+	authConns authConnSet
 	recheck   chan struct{}
 }
 
-// New makes a Host. It starts nothing, and takes over cfg.Listener only when
-// Run is called.
+// New returns a Host. It starts no goroutines, and does not take ownership of cfg.Listener until Run is called.
 func New(cfg Config) (*Host, error) {
 	cfg.setDefaults()
 	if err := cfg.validate(); err != nil {
 		return nil, err
 	}
 	h := &Host{cfg: cfg, open: make(map[string]bool, len(cfg.Open)), recheck: make(chan struct{}, 1)}
-	h.standings.all = make(map[*standing]struct{})
+	h.authConns.all = make(map[*authConn]struct{})
 	for _, m := range cfg.Open {
 		h.open[m] = true
 	}
 	h.server = grpc.NewServer(h.serverOptions()...)
 	h.raft = newRaft(h)
-	h.peers.conns = make(map[peerLane]*lane)
+	h.peers.conns = make(map[peerLane]*peerConn)
 	raftv1.RegisterRaftServiceServer(h.server, &raftService{raft: h.raft})
 	return h, nil
 }
 
-// requestWindow is how much of its requests a peer may send ahead.
+// requestWindow is the HTTP/2 flow-control window for incoming requests.
 const requestWindow = 16 * mib
 
 func (h *Host) serverOptions() []grpc.ServerOption {
@@ -57,43 +56,41 @@ func (h *Host) serverOptions() []grpc.ServerOption {
 		grpc.MaxRecvMsgSize(h.cfg.MaxMessage),
 		grpc.MaxSendMsgSize(h.cfg.MaxMessage),
 		grpc.MaxConcurrentStreams(maxStreams),
-		// As much as gRPC would come to by itself, with a ping and its answer for each call to measure the connection.
+		// Use gRPC's maximum as a static window. A dynamic window would cost a ping round trip for each call.
 		grpc.StaticStreamWindowSize(requestWindow), grpc.StaticConnWindowSize(requestWindow),
 		grpc.KeepaliveParams(keepalive.ServerParameters{Time: 10 * time.Second, Timeout: 5 * time.Second}),
-		// Below the clients' 10 s, with room for timers that fire early.
+		// Less than the clients' interval of 10 s, to allow for timers that fire early.
 		grpc.KeepaliveEnforcementPolicy(keepalive.EnforcementPolicy{MinTime: 5 * time.Second, PermitWithoutStream: true}),
-		// Stop returns only when the last handler has.
+		// Stop waits for all handlers to return.
 		grpc.WaitForHandlers(true),
-		// Recovery outermost: it guards the check as well.
+		// Recovery comes first, so that it also covers the cluster check.
 		grpc.ChainUnaryInterceptor(h.recoverUnary, h.checkUnary),
 		grpc.ChainStreamInterceptor(h.recoverStream, h.checkStream),
 	}
 }
 
-// Registrar is where services are registered, all of them before Run.
+// Registrar returns the registrar for gRPC services. All services must be registered before Run.
 func (h *Host) Registrar() grpc.ServiceRegistrar { return h.server }
 
-// Addr is the address of the listener.
+// Addr returns the listener's address.
 func (h *Host) Addr() net.Addr { return h.cfg.Listener.Addr() }
 
-// Raft is the endpoint for Raft, as long-lived as the host.
+// Raft returns the endpoint for Raft RPCs, which lives as long as the host.
 func (h *Host) Raft() *Raft { return h.raft }
 
-// Run serves until ctx ends, then lets calls finish for DrainTimeout, cuts the
-// rest, closes every connection to peers and returns nil. It returns early
-// with an error only if the listener fails. Run may be called once. The Raft
-// that uses Instance should be shut down before ctx ends: afterwards each of
-// its calls fails.
+// Run serves until ctx is canceled. It then waits up to DrainTimeout for calls to finish, aborts the rest, closes all
+// peer connections and returns nil. It returns an error only if the listener fails. Run may be called only once. Shut
+// down any Raft that uses an Instance before canceling ctx, because its RPCs fail afterwards.
 func (h *Host) Run(ctx context.Context) error {
 	g, ctx := errgroup.WithContext(ctx)
 	g.Go(func() error {
-		err := h.server.Serve(netutil.LimitListener(enduring{h.cfg.Listener}, h.cfg.MaxConns))
+		err := h.server.Serve(netutil.LimitListener(resilientListener{h.cfg.Listener}, h.cfg.MaxConns))
 		if err == nil || errors.Is(err, grpc.ErrServerStopped) || ctx.Err() != nil {
 			return nil
 		}
 		return fmt.Errorf("serve nodes on %s: %w", h.Addr(), err)
 	})
-	g.Go(func() error { return h.keep(ctx) })
+	g.Go(func() error { return h.runRechecks(ctx) })
 	g.Go(func() error {
 		<-ctx.Done()
 		h.stop()

@@ -43,7 +43,7 @@ func refused(t *testing.T, err error, code codes.Code, parts ...string) {
 }
 
 func TestNodesCallEachOtherAndKnowWhoCalls(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b")
 	for _, l := range []Lane{Control, Log, Bulk} {
@@ -52,15 +52,15 @@ func TestNodesCallEachOtherAndKnowWhoCalls(t *testing.T) {
 		_, err = grpc_health_v1.NewHealthClient(cc).Check(soon(t), &grpc_health_v1.HealthCheckRequest{Service: "node-a"})
 		must(t, err)
 	}
-	must(t, a.ask(soon(t), "node-a", "node-a")) // itself, too
-	one, _ := a.Conn("node-b", Control)
+	must(t, a.callCheck(soon(t), "node-a", "node-a")) // itself, too
+	target, _ := a.Conn("node-b", Control)
 	two, _ := a.Conn("node-b", Control)
 	other, _ := a.Conn("node-b", Log)
-	if one != two || one == other {
+	if target != two || target == other {
 		t.Error("connections are not one per peer and lane")
 	}
 	a.Forget("node-b")
-	if three, _ := a.Conn("node-b", Control); three == one {
+	if three, _ := a.Conn("node-b", Control); three == target {
 		t.Error("a forgotten node's connection is still used")
 	}
 	if _, ok := PeerID(t.Context()); ok {
@@ -69,7 +69,7 @@ func TestNodesCallEachOtherAndKnowWhoCalls(t *testing.T) {
 }
 
 func TestDialByAddressLearnsTheNode(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b")
 	cc, err := a.Dial(n.Addr().String())
@@ -84,13 +84,13 @@ func TestDialByAddressLearnsTheNode(t *testing.T) {
 }
 
 func TestAnotherSecretIsRefused(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	var log lockedBuffer
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = newCreds(t, "other", "node-a") })
 	startNode(t, b, "node-b", func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	refused(t, a.ask(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
+	refused(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
 	// A connection that is refused is not hammered, but tried again.
-	refused(t, a.ask(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
+	refused(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
 	for !strings.Contains(log.String(), "rejected a node's connection") {
 		runtime.Gosched()
 		if soonOver(t) {
@@ -123,12 +123,12 @@ func (l *lockedBuffer) String() string {
 }
 
 func TestAnotherNodeBehindAnAddressIsRefused(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b")
 	b.set("node-c", n.Addr().String())
-	refused(t, a.ask(soon(t), "node-c", ""), codes.Unavailable, "node node-c was dialled, node node-b answers")
-	refused(t, a.ask(soon(t), "node-d", ""), codes.Unavailable, "no address is known for node node-d")
+	refused(t, a.callCheck(soon(t), "node-c", ""), codes.Unavailable, "node node-c was dialled, node node-b answers")
+	refused(t, a.callCheck(soon(t), "node-d", ""), codes.Unavailable, "no address is known for node node-d")
 }
 
 func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
@@ -141,10 +141,10 @@ func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
 		{"c1", 2, `the caller node-a belongs to cluster "c1", incarnation 2`},
 		{"", 0, `the caller node-a belongs to cluster "", incarnation 0`},
 	} {
-		b := newBook()
+		b := newAddressBook()
 		a := startNode(t, b, "node-a", func(cfg *Config) { cfg.Identity = func() (string, uint64) { return c.id, c.inc } })
 		startNode(t, b, "node-b")
-		refused(t, a.ask(soon(t), "node-b", ""), codes.FailedPrecondition, c.want)
+		refused(t, a.callCheck(soon(t), "node-b", ""), codes.FailedPrecondition, c.want)
 		cc, err := a.Conn("node-b", Control)
 		must(t, err)
 		stream, err := grpc_health_v1.NewHealthClient(cc).Watch(soon(t), &grpc_health_v1.HealthCheckRequest{})
@@ -155,47 +155,47 @@ func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
 			n := &node{Host: a.Host}
 			b.set("node-a", n.Addr().String())
 			back := startNode(t, b, "node-x")
-			refused(t, back.ask(soon(t), "node-a", ""), codes.FailedPrecondition, "node node-a belongs to no cluster yet")
+			refused(t, back.callCheck(soon(t), "node-a", ""), codes.FailedPrecondition, "node node-a belongs to no cluster yet")
 		}
 	}
 }
 
 func TestOpenMethodsMayBeCalledByNodesOfNoCluster(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a", func(cfg *Config) { cfg.Identity = func() (string, uint64) { return "", 0 } })
 	startNode(t, b, "node-b", func(cfg *Config) { cfg.Open = []string{checkMethod} })
-	must(t, a.ask(soon(t), "node-b", "node-a"))
+	must(t, a.callCheck(soon(t), "node-b", "node-a"))
 	// With another secret, not even those.
 	stranger := startNode(t, b, "node-s", func(cfg *Config) { cfg.Credentials = newCreds(t, "other", "node-s") })
-	refused(t, stranger.ask(soon(t), "node-b", ""), codes.Unavailable)
+	refused(t, stranger.callCheck(soon(t), "node-b", ""), codes.Unavailable)
 }
 
 func TestAPanicEndsTheCallNotTheProcess(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	var log lockedBuffer
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	refused(t, a.ask(soon(t), "node-b", "panic"), codes.Internal, "panic in the handler of "+checkMethod)
+	refused(t, a.callCheck(soon(t), "node-b", "panic"), codes.Internal, "panic in the handler of "+checkMethod)
 	cc, err := a.Conn("node-b", Control)
 	must(t, err)
 	stream, err := grpc_health_v1.NewHealthClient(cc).Watch(soon(t), &grpc_health_v1.HealthCheckRequest{})
 	must(t, err)
 	_, err = stream.Recv()
 	refused(t, err, codes.Internal, "panic in the handler of")
-	must(t, a.ask(soon(t), "node-b", ""))
+	must(t, a.callCheck(soon(t), "node-b", ""))
 	if !strings.Contains(log.String(), "as asked") || !strings.Contains(log.String(), "support_test.go") {
 		t.Errorf("the log says only %q", log.String())
 	}
 }
 
 func TestAPeerIsFollowedToItsNewAddress(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	old := startNode(t, b, "node-b")
-	must(t, a.ask(soon(t), "node-b", ""))
+	must(t, a.callCheck(soon(t), "node-b", ""))
 	old.stop()
 	startNode(t, b, "node-b")
-	took, late := timed(func() { until(t, time.Minute, func() error { return a.ask(soon(t), "node-b", "node-a") }) })
+	took, late := timed(func() { until(t, time.Minute, func() error { return a.callCheck(soon(t), "node-b", "node-a") }) })
 	if took-late > 2*time.Second {
 		t.Errorf("it was found after %s, the machine was %s late", took, late)
 	}
@@ -218,9 +218,9 @@ func until(t testing.TB, d time.Duration, do func() error) time.Duration {
 }
 
 func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	x, y := startNode(t, b, "node-x"), startNode(t, b, "node-y")
-	must(t, y.ask(t.Context(), "node-x", "")) // y's connection is all that x has of it
+	must(t, y.callCheck(t.Context(), "node-x", "")) // y's connection is all that x has of it
 	if x.Ended(t.Context(), "node-y") {
 		t.Error("a process has ended that listens")
 	}
@@ -244,19 +244,19 @@ func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
 //
 //test:race
 func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b")
 	p := startProxy(t, n.Addr().String())
 	b.set("node-b", p.ln.Addr().String())
-	must(t, a.ask(soon(t), "node-b", ""))
-	p.hole()
+	must(t, a.callCheck(soon(t), "node-b", ""))
+	p.blackhole()
 	lost := time.Now()
 	var last error
 	for time.Since(lost) < 4*time.Second {
 		ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 		began := time.Now()
-		last = a.ask(ctx, "node-b", "")
+		last = a.callCheck(ctx, "node-b", "")
 		cancel()
 		if last == nil {
 			t.Fatal("a call came through a black hole")
@@ -270,7 +270,7 @@ func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
 		until(t, time.Minute, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 			defer cancel()
-			return a.ask(ctx, "node-b", "")
+			return a.callCheck(ctx, "node-b", "")
 		})
 	})
 	t.Logf("found again %s after healing, the machine was %s late", took, late)
@@ -294,7 +294,7 @@ func TestASlowHandlerIsNotTakenForASilentPeer(t *testing.T) {
 // hang calls a handler that hangs, and answers an error if the connection was cut for it.
 func hang(t *testing.T) error {
 	t.Helper()
-	b := newBook()
+	b := newAddressBook()
 	var dials atomic.Int32
 	a := startNode(t, b, "node-a", func(c *Config) {
 		c.SilentAfter = 50 * time.Millisecond
@@ -306,13 +306,13 @@ func hang(t *testing.T) error {
 	startNode(t, b, "node-b")
 	for range 2 { // each for long enough that the peer's own ping comes in, on a busy machine too
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
-		err := a.ask(ctx, "node-b", "hang")
+		err := a.callCheck(ctx, "node-b", "hang")
 		cancel()
 		if status.Code(err) != codes.DeadlineExceeded {
 			return fmt.Errorf("a call that hangs ended with %w", err)
 		}
 	}
-	if err := a.ask(soon(t), "node-b", ""); err != nil {
+	if err := a.callCheck(soon(t), "node-b", ""); err != nil {
 		return err
 	}
 	if n := dials.Load(); n != 1 {
@@ -324,19 +324,19 @@ func hang(t *testing.T) error {
 //test:race
 func TestShutdownCutsWhatHangsAndLeavesNothingBehind(t *testing.T) {
 	before := goleak.IgnoreCurrent()
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b", func(c *Config) { c.DrainTimeout = 50 * time.Millisecond })
-	must(t, a.ask(soon(t), "node-b", ""))
-	must(t, n.ask(soon(t), "node-a", ""))
+	must(t, a.callCheck(soon(t), "node-b", ""))
+	must(t, n.callCheck(soon(t), "node-a", ""))
 	hung := make(chan error, 1)
-	go func() { hung <- a.ask(context.Background(), "node-b", "hang") }()
+	go func() { hung <- a.callCheck(context.Background(), "node-b", "hang") }()
 	unused, err := a.Conn("node-c", Bulk) // never connected
 	must(t, err)
 	_ = unused
 	// The call is under way once another one, sent after it, was answered; both
 	// orders are fine for the test, which only needs it to be likely.
-	must(t, a.ask(soon(t), "node-b", ""))
+	must(t, a.callCheck(soon(t), "node-b", ""))
 	n.stop()
 	if err := <-hung; err == nil {
 		t.Error("the call that hung has succeeded")
@@ -362,7 +362,7 @@ func TestConfigurationsOutOfBoundsAreRefusedByField(t *testing.T) {
 		"MaxAppend is 1, must be at least":  func(c *Config) { c.MaxAppend = 1 },
 		"must not be negative":              func(c *Config) { c.VoteTimeout = -1 },
 	} {
-		cfg := Config{NodeID: "a", Listener: ln, Credentials: newCreds(t, "s", "a"), Resolve: newBook().resolve, Identity: func() (string, uint64) { return "", 0 }}
+		cfg := Config{NodeID: "a", Listener: ln, Credentials: newCreds(t, "s", "a"), Resolve: newAddressBook().resolve, Identity: func() (string, uint64) { return "", 0 }}
 		change(&cfg)
 		if _, err := New(cfg); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)

@@ -12,17 +12,16 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Lane is one of the three connections to each peer. They are apart because
-// all calls on one connection share TCP's order and HTTP/2's windows (TRANSPORT-5).
+// Lane selects one of the three connections to each peer. They are separate to avoid head-of-line blocking, because all
+// calls on a connection share TCP ordering and HTTP/2 flow control (TRANSPORT-5).
 type Lane int
 
 const (
-	// Control is for heartbeats, votes, read indexes, forwarded commands:
-	// small messages that somebody waits for.
+	// Control is for small, latency-sensitive messages: heartbeats, votes, read indexes and forwarded commands.
 	Control Lane = iota
 	// Log is for log entries.
 	Log
-	// Bulk is for what takes seconds, such as snapshots.
+	// Bulk is for long transfers, such as snapshots.
 	Bulk
 )
 
@@ -31,17 +30,17 @@ type peerLane struct {
 	lane Lane
 }
 
-// peers holds the connections, made when first asked for.
+// peers holds the outgoing connections, which are created on first use.
 type peers struct {
 	mu sync.Mutex
 	// guarded by mu; nil once closed
-	conns map[peerLane]*lane
+	conns map[peerLane]*peerConn
 }
 
-// Ended says whether a peer's process has ended: no connection with it stands, and its machine answers that nothing listens there.
-// Either alone says less: a firewall may refuse new connections to a peer that lives. It makes one attempt.
+// Ended reports whether a peer's process has exited: there is no open connection with it, and its host refuses a new one.
+// Both conditions are needed, because a firewall may refuse new connections to a running peer. Ended dials once.
 func (h *Host) Ended(ctx context.Context, nodeID string) bool {
-	if h.standings.with(nodeID) {
+	if h.authConns.hasPeer(nodeID) {
 		return false
 	}
 	addr, known := h.cfg.Resolve(nodeID)
@@ -57,10 +56,9 @@ func (h *Host) Ended(ctx context.Context, nodeID string) bool {
 	return errors.Is(err, syscall.ECONNREFUSED)
 }
 
-// Conn is the shared connection to a peer on one lane; it connects when first
-// used, reconnects by itself, and is replaced by a new one when trust changes (TRANSPORT-8). A call on it fails at once with Unavailable,
-// and the reason, while the peer cannot be reached. The error is for a closed
-// host.
+// Conn returns the shared connection to a peer on a lane. The connection is established on first use, reconnects
+// automatically, and is replaced when the trust configuration changes (TRANSPORT-8). While the peer is unreachable, calls
+// fail immediately with Unavailable and the reason. Conn returns an error if the host is closed.
 func (h *Host) Conn(nodeID string, l Lane) (grpc.ClientConnInterface, error) {
 	h.peers.mu.Lock()
 	defer h.peers.mu.Unlock()
@@ -71,32 +69,31 @@ func (h *Host) Conn(nodeID string, l Lane) (grpc.ClientConnInterface, error) {
 	if ln := h.peers.conns[key]; ln != nil {
 		return ln, nil
 	}
-	ln := &lane{host: h, nodeID: nodeID, target: nodeID, bulk: l == Bulk, resolve: func() (string, error) {
+	ln := &peerConn{host: h, nodeID: nodeID, target: nodeID, bulk: l == Bulk, resolve: func() (string, error) {
 		addr, ok := h.cfg.Resolve(nodeID)
 		if !ok {
 			return "", fmt.Errorf("no address is known for node %s", nodeID)
 		}
 		return addr, nil
 	}}
-	n, err := ln.newLine()
+	n, err := ln.newClientConn()
 	if err != nil {
 		return nil, fmt.Errorf("connect to node %s: %w", nodeID, err)
 	}
-	ln.line = n
+	ln.conn = n
 	h.peers.conns[key] = ln
 	return ln, nil
 }
 
-// Dial makes a connection to whatever node of the trusted secret answers at
-// addr ("host:port"); IDOf tells which one it was. The caller closes it. It
-// connects when first used.
+// Dial returns a connection to whichever trusted node listens at addr ("host:port"). Use IDOf to identify the node. The
+// connection is established on first use, and the caller must close it.
 func (h *Host) Dial(addr string) (*grpc.ClientConn, error) {
-	ln := &lane{host: h, target: addr, resolve: func() (string, error) { return addr, nil }}
-	n, err := ln.newLine()
+	ln := &peerConn{host: h, target: addr, resolve: func() (string, error) { return addr, nil }}
+	n, err := ln.newClientConn()
 	if err != nil {
 		return nil, fmt.Errorf("connect to %s: %w", addr, err)
 	}
-	return n.cc, nil // not the lane's line: it is cut, not replaced
+	return n.cc, nil // ln.conn stays nil, so a trust change closes this connection instead of replacing it
 }
 
 // Forget closes the connections to a node, such as one that was removed.
@@ -106,11 +103,11 @@ func (h *Host) Forget(nodeID string) {
 	}
 }
 
-// take takes the connections to a node out.
-func (p *peers) take(nodeID string) []*lane {
+// take removes and returns the connections to a node.
+func (p *peers) take(nodeID string) []*peerConn {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	var found []*lane
+	var found []*peerConn
 	for _, l := range []Lane{Control, Log, Bulk} {
 		key := peerLane{nodeID, l}
 		if ln := p.conns[key]; ln != nil {
@@ -121,7 +118,7 @@ func (p *peers) take(nodeID string) []*lane {
 	return found
 }
 
-// close ends all connections for good.
+// close closes all connections and prevents new ones.
 func (p *peers) close() {
 	p.mu.Lock()
 	conns := p.conns

@@ -20,21 +20,21 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// Raft is the endpoint for Raft calls. It lives as long as its Host, while
-// Raft itself may be stopped and made again: each time it gets an Instance.
+// Raft is the endpoint for Raft RPCs. It lives as long as its Host, whereas a raft.Raft may be shut down and created
+// again, each time with a new Instance.
 type Raft struct {
 	host *Host
-	// streams bounds the large appends that are held in memory at once: one of
-	// the leader and one of a leader that is being deposed.
+	// streams limits the large AppendEntries requests held in memory to two: one from the leader and one from a leader
+	// that is being deposed.
 	streams chan struct{}
-	// receiving are the goroutines that read snapshots off the wire.
+	// receiving counts the goroutines that receive snapshots.
 	receiving sync.WaitGroup
-	// followers are those of this node while it leads.
+	// followers tracks replication progress while this node is the leader.
 	followers *followers
 
-	mu   sync.Mutex // orders the replacement of current, guards last
-	last *Instance  // the one that was replaced last, until Quiesce
-	// current is nil while no Raft runs here.
+	mu   sync.Mutex // serializes changes of current and guards last
+	last *Instance  // the most recently replaced instance, until Quiesce
+	// current is nil while Raft is not running on this node.
 	current atomic.Pointer[Instance]
 }
 
@@ -42,18 +42,17 @@ func newRaft(h *Host) *Raft {
 	return &Raft{host: h, streams: make(chan struct{}, 2), followers: newFollowers()}
 }
 
-// Instance is a transport for one raft.Raft. Incoming calls go to it from now
-// on, and the Instance before is detached: its calls fail in both directions.
+// Instance returns a transport for one raft.Raft and routes incoming RPCs to it. It detaches the previous Instance, whose
+// RPCs then fail in both directions.
 func (r *Raft) Instance() *Instance {
 	ctx, end := context.WithCancel(context.Background())
-	i := &Instance{raft: r, calls: make(chan raft.RPC), ctx: ctx, end: end, beating: semaphore.NewWeighted(allBeats)}
+	i := &Instance{raft: r, calls: make(chan raft.RPC), ctx: ctx, end: end, heartbeatSlots: semaphore.NewWeighted(maxHeartbeatSlots)}
 	r.replace(i)
 	return i
 }
 
-// Detach refuses Raft calls, in both directions, until the next Instance, and
-// ends those in progress. Call it before raft.Raft.Shutdown, which waits for
-// appends to peers out of reach: those last for AppendTimeout otherwise.
+// Detach aborts Raft RPCs in progress and rejects new ones, in both directions, until the next call of Instance. Call it
+// before raft.Raft.Shutdown, which would otherwise wait up to AppendTimeout for requests to unreachable peers.
 func (r *Raft) Detach() { r.replace(nil) }
 
 func (r *Raft) replace(i *Instance) {
@@ -65,38 +64,35 @@ func (r *Raft) replace(i *Instance) {
 	}
 }
 
-// Quiesce waits, after Detach, until no heartbeat is in Raft's handler any more, and lets none
-// in again. Raft's shutdown does not wait for them, and one that was overtaken by
-// it writes the term that it carries, over a later one that the next Raft has voted in (CLUSTER-1).
+// Quiesce waits for the heartbeat handlers of the detached Instance to return, and prevents new ones from starting. Call
+// it after Detach. Raft's shutdown does not wait for these handlers, so one of them could overwrite a later term in which
+// the next raft.Raft has already voted (CLUSTER-1).
 func (r *Raft) Quiesce() {
 	r.mu.Lock()
 	old := r.last
 	r.last = nil
 	r.mu.Unlock()
 	if old != nil {
-		_ = old.beating.Acquire(context.Background(), allBeats) // fails only when the context ends
+		_ = old.heartbeatSlots.Acquire(context.Background(), maxHeartbeatSlots) // fails only when the context ends
 	}
 }
 
-// Instance implements raft.Transport and raft.WithPreVote, and deliberately
-// not raft.WithClose: Raft closes its transport when it shuts down, and the
-// Host outlives it.
+// Instance implements raft.Transport and raft.WithPreVote. It deliberately omits raft.WithClose, because Raft would close
+// the transport at shutdown and the Host outlives it.
 type Instance struct {
 	raft *Raft
-	// calls is unbuffered: a caller that gives up leaves nothing behind that
-	// Raft could execute later (TRANSPORT-3).
+	// calls is unbuffered, so a caller that times out leaves no request that Raft could execute later (TRANSPORT-3).
 	calls chan raft.RPC
-	// ctx ends when the instance is replaced. It is a field since the methods
-	// of raft.Transport take none.
+	// ctx is canceled when the instance is replaced. It is a field because the methods of raft.Transport take no context.
 	ctx       context.Context
 	end       context.CancelFunc
 	heartbeat atomic.Pointer[func(raft.RPC)]
 	preVote   atomic.Pointer[func(context.Context, *raft.RequestPreVoteRequest)]
-	// beating has one share for each heartbeat that Raft's handler is in; Quiesce takes all for good.
-	beating *semaphore.Weighted
+	// heartbeatSlots has one slot taken for each running heartbeat handler. Quiesce takes all slots permanently.
+	heartbeatSlots *semaphore.Weighted
 }
 
-const allBeats = 1 << 30
+const maxHeartbeatSlots = 1 << 30
 
 var (
 	_ raft.Transport   = (*Instance)(nil)
@@ -126,21 +122,21 @@ func (i *Instance) SetHeartbeatHandler(cb func(raft.RPC)) {
 	i.heartbeat.Store(&cb)
 }
 
-// AppendEntriesPipeline implements raft.Transport: there is none (see the
-// package's documentation).
+// AppendEntriesPipeline implements raft.Transport. Pipelining is not supported; see the package documentation.
 func (i *Instance) AppendEntriesPipeline(raft.ServerID, raft.ServerAddress) (raft.AppendPipeline, error) {
 	return nil, raft.ErrPipelineReplicationNotSupported
 }
 
-// BeforePreVote is called before Raft gets a peer's pre-vote request, and may take as long as the request's context allows.
+// BeforePreVote sets a hook that runs before each incoming pre-vote request is passed to Raft. The hook may block until
+// the request's context ends.
 func (i *Instance) BeforePreVote(do func(context.Context, *raft.RequestPreVoteRequest)) {
 	i.preVote.Store(&do)
 }
 
-// Done is closed when the instance is detached.
+// Done returns a channel that is closed when the instance is detached.
 func (i *Instance) Done() <-chan struct{} { return i.ctx.Done() }
 
-// IsHeartbeat tells heartbeats as Raft builds them: nothing but a term.
+// IsHeartbeat reports whether r is a heartbeat, in which Raft sets only the term.
 func IsHeartbeat(r *raft.AppendEntriesRequest) bool {
 	return r.Term != 0 && r.PrevLogEntry == 0 && r.PrevLogTerm == 0 && len(r.Entries) == 0 && r.LeaderCommitIndex == 0
 }
@@ -150,16 +146,16 @@ func (i *Instance) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 	cfg := &i.raft.host.cfg
 	if IsHeartbeat(args) {
 		return i.call(id, Control, cfg.HeartbeatTimeout, func(ctx context.Context, c raftv1.RaftServiceClient) error {
-			return i.beat(ctx, c, id, args, resp)
+			return i.sendHeartbeat(ctx, c, id, args, resp)
 		})
 	}
-	size, overhead := payload(args.Entries)
+	size, overhead := payloadSize(args.Entries)
 	if size > cfg.MaxAppend {
 		return fmt.Errorf("append to node %s: %w: %d bytes, must be at most %d", id, errTooLarge, size, cfg.MaxAppend)
 	}
 	timeout := cfg.AppendTimeout + time.Duration(float64(size)/appendRate*float64(time.Second))
 	err := i.call(id, Log, timeout, func(ctx context.Context, c raftv1.RaftServiceClient) error {
-		return i.patiently(ctx, func() error {
+		return i.retryUntilDeadline(ctx, func() error {
 			if size+overhead > frameSize {
 				return appendStream(ctx, c, args, size, resp, grpc.WaitForReady(true))
 			}
@@ -167,17 +163,15 @@ func (i *Instance) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 		})
 	})
 	if err == nil && resp.Success {
-		i.raft.followers.note(id, args)
+		i.raft.followers.recordAppend(id, args)
 	}
 	return err
 }
 
-// patiently makes a call that a peer out of reach, or not ready yet (no Raft
-// runs there, or it has been admitted and does not know of its cluster), fails
-// only at its deadline. Were it to fail at once, Raft would double its pause
-// after each append, to 10 s after a dozen, and nothing shortens the pause when
-// the peer is there. Appends may be repeated: they say where they belong.
-func (i *Instance) patiently(ctx context.Context, call func() error) error {
+// retryUntilDeadline repeats call while the peer is unreachable or not ready (Raft is not running there, or it does not
+// know its cluster yet). If the call failed immediately, Raft would double its backoff each time, reaching 10 s after a
+// dozen failures, and would not shorten it when the peer returns. AppendEntries is idempotent, so retrying is safe.
+func (i *Instance) retryUntilDeadline(ctx context.Context, call func() error) error {
 	backoff := job.Backoff{Initial: 10 * time.Millisecond, Max: 250 * time.Millisecond}
 	for pause := backoff.Initial; ; pause = backoff.Next(pause) {
 		err := call()
@@ -198,7 +192,7 @@ func appendUnary(ctx context.Context, c raftv1.RaftServiceClient, args *raft.App
 	if err != nil {
 		return err
 	}
-	*resp = appendedFromWire(w)
+	*resp = appendResponseFromWire(w)
 	return nil
 }
 
@@ -207,8 +201,7 @@ func appendStream(ctx context.Context, c raftv1.RaftServiceClient, args *raft.Ap
 	if err != nil {
 		return err
 	}
-	// A send fails with io.EOF when the peer has answered early: the answer,
-	// which CloseAndRecv reads, says why.
+	// Send returns io.EOF if the peer has responded early. CloseAndRecv returns the reason.
 	if err := sendFrames(args, size, stream.Send); err != nil && !errors.Is(err, io.EOF) {
 		return err
 	}
@@ -216,7 +209,7 @@ func appendStream(ctx context.Context, c raftv1.RaftServiceClient, args *raft.Ap
 	if err != nil {
 		return err
 	}
-	*resp = appendedFromWire(w.GetResponse())
+	*resp = appendResponseFromWire(w.GetResponse())
 	return nil
 }
 
@@ -227,7 +220,7 @@ func (i *Instance) RequestVote(id raft.ServerID, _ raft.ServerAddress, args *raf
 		if err != nil {
 			return err
 		}
-		*resp = votedFromWire(w)
+		*resp = voteResponseFromWire(w)
 		return nil
 	})
 }
@@ -239,7 +232,7 @@ func (i *Instance) RequestPreVote(id raft.ServerID, _ raft.ServerAddress, args *
 		if err != nil {
 			return err
 		}
-		*resp = preVotedFromWire(w)
+		*resp = preVoteResponseFromWire(w)
 		return nil
 	})
 }
@@ -251,15 +244,13 @@ func (i *Instance) TimeoutNow(id raft.ServerID, _ raft.ServerAddress, args *raft
 		if err != nil {
 			return err
 		}
-		*resp = timedOutFromWire(w)
+		*resp = timeoutNowResponseFromWire(w)
 		return nil
 	})
 }
 
-// call makes one call to a peer, with a deadline, if the gate is open. All calls
-// go through the gate: a leader whose main loop hangs goes on sending appends
-// without entries, which keep its followers from
-// electing another one as well as heartbeats do (TRANSPORT-6).
+// call makes one RPC with a deadline, unless Config.Gate returns an error. Gate applies to every RPC: a leader whose main
+// loop is stuck still sends empty AppendEntries requests, which prevent an election just as heartbeats do (TRANSPORT-6).
 func (i *Instance) call(id raft.ServerID, l Lane, timeout time.Duration, do func(context.Context, raftv1.RaftServiceClient) error) error {
 	if err := i.raft.host.cfg.Gate(); err != nil {
 		return fmt.Errorf("call node %s: %w", id, err)
@@ -268,8 +259,8 @@ func (i *Instance) call(id raft.ServerID, l Lane, timeout time.Duration, do func
 	if err != nil {
 		return err
 	}
-	// Raft's interface has no context: what ends a call is the deadline, the
-	// end of this instance, or of the host (which closes the connection).
+	// Raft's interface has no context. The call ends at its deadline, when this instance is replaced, or when the host
+	// closes the connection.
 	ctx, cancel := context.WithTimeout(i.ctx, timeout)
 	defer cancel()
 	err = do(ctx, raftv1.NewRaftServiceClient(cc))

@@ -45,7 +45,7 @@ func patient(c *Config) {
 // pair is two nodes, the first of which calls the second.
 func pair(t *testing.T, respond func(raft.RPC), change ...func(*Config)) (from, to *node, i *Instance) {
 	t.Helper()
-	b := newBook()
+	b := newAddressBook()
 	change = append([]func(*Config){patient}, change...)
 	from, to = startNode(t, b, "node-a", change...), startNode(t, b, "node-b", change...)
 	i = to.Raft().Instance()
@@ -102,7 +102,7 @@ func TestWhatIsNotCarriedSaysSo(t *testing.T) {
 }
 
 func TestTheReceiverHasItsOwnBoundOnAppends(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b", func(c *Config) { c.MaxAppend = 2 * mib })
 	fakeRaft(t, n.Raft().Instance(), echo)
@@ -196,18 +196,18 @@ func TestAnInstanceThatIsReplacedEndsItsCalls(t *testing.T) {
 	beat := func() error {
 		return from.AppendEntries("node-b", "node-b", heartbeat("node-a"), new(raft.AppendEntriesResponse))
 	}
-	failed := make(chan error, 1)
-	go func() { failed <- beat() }()
+	sockoptErr := make(chan error, 1)
+	go func() { sockoptErr <- beat() }()
 	<-i.Consumer() // taken, never answered
 	to.Raft().Detach()
-	refused(t, <-failed, codes.Unavailable, "this raft instance was replaced")
+	refused(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
 	refused(t, beat(), codes.Unavailable, "raft does not run on node node-b")
 	taken := make(chan struct{})
 	fakeRaft(t, to.Raft().Instance(), func(raft.RPC) { close(taken) })
-	go func() { failed <- beat() }()
+	go func() { sockoptErr <- beat() }()
 	<-taken
 	a.Raft().Instance()
-	refused(t, <-failed, codes.Unavailable, "this raft instance was replaced")
+	refused(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
 	refused(t, beat(), codes.Unavailable, "this raft instance was replaced")
 }
 
@@ -243,14 +243,14 @@ func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
 		t.Errorf("quiet with %d heartbeats handled", n)
 	}
 	<-answered
-	if i.beating.TryAcquire(1) {
+	if i.heartbeatSlots.TryAcquire(1) {
 		t.Error("a heartbeat that was late is let in")
 	}
 	to.Raft().Quiesce() // again: nothing to wait for
 }
 
 func TestAnAppendWaitsForAPeerThatIsNotReadyYet(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a", patient)
 	var cluster atomic.Pointer[string]
 	asked := make(chan struct{}, 100)
@@ -263,16 +263,16 @@ func TestAnAppendWaitsForAPeerThatIsNotReadyYet(t *testing.T) {
 			return "", 0
 		}
 	})
-	failed := make(chan error, 1)
+	sockoptErr := make(chan error, 1)
 	req := &raft.AppendEntriesRequest{RPCHeader: header("node-a"), Term: 1, PrevLogEntry: 1}
 	go func() {
-		failed <- a.Raft().Instance().AppendEntries("node-b", "node-b", req, new(raft.AppendEntriesResponse))
+		sockoptErr <- a.Raft().Instance().AppendEntries("node-b", "node-b", req, new(raft.AppendEntriesResponse))
 	}()
 	thrice := func() {
 		for range 3 {
 			select {
 			case <-asked:
-			case err := <-failed:
+			case err := <-sockoptErr:
 				t.Fatalf("it did not wait: %v", err)
 			}
 		}
@@ -282,7 +282,7 @@ func TestAnAppendWaitsForAPeerThatIsNotReadyYet(t *testing.T) {
 	cluster.Store(&id)
 	thrice()
 	fakeRaft(t, n.Raft().Instance(), echo)
-	must(t, <-failed)
+	must(t, <-sockoptErr)
 }
 
 func TestTheGateStopsElectionsInBothDirections(t *testing.T) {
@@ -344,7 +344,7 @@ func TestErrorsOfRaftArriveWithTheirText(t *testing.T) {
 // TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines calls a peer that swallows
 // everything, with every kind of call, many times, and counts.
 func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a", func(c *Config) { c.AppendTimeout = 300 * time.Millisecond })
 	n := startNode(t, b, "node-b")
 	fakeRaft(t, n.Raft().Instance(), echo)
@@ -374,7 +374,7 @@ func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
 		t.Logf("%s answered after %s", what, took)
 	}
 	before := runtime.NumGoroutine()
-	p.hole()
+	p.blackhole()
 	const each = 20
 	type result struct {
 		what string

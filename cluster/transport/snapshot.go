@@ -18,20 +18,20 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// A snapshot on the wire, in both directions:
+// A snapshot is streamed as frames, whether it is pushed or pulled:
 //
-//	frame 1     the request of Raft, which names index, term, configuration and size
+//	frame 1     Raft's request, with index, term, configuration and size
 //	frame 2…    data, at most 1 MiB each
 //	last frame  SHA-256 of all data
 //
-// It has no deadline but one of progress: SnapshotTimeout without a byte ends it
-// at both ends. What the data means is the affair of Config.Install and Config.Snapshot.
+// There is no overall deadline. Either end aborts the transfer after SnapshotTimeout without progress. The data is
+// opaque; Config.Install and Config.Snapshot define its format.
 
-// errStalled ends a snapshot that makes no progress.
+// errStalled is the cause of an aborted transfer that made no progress.
 var errStalled = errors.New("the snapshot made no progress")
 
-// InstallSnapshot implements raft.Transport. The answer comes when the peer has
-// installed the snapshot, or has no need of it.
+// InstallSnapshot implements raft.Transport. It returns when the peer has installed the snapshot or found that it does
+// not need it.
 func (i *Instance) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args *raft.InstallSnapshotRequest, resp *raft.InstallSnapshotResponse, data io.Reader) error {
 	cfg := &i.raft.host.cfg
 	if err := cfg.Gate(); err != nil {
@@ -41,9 +41,9 @@ func (i *Instance) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args 
 	if err != nil {
 		return err
 	}
-	ctx, w := watch(i.ctx, cfg.SnapshotTimeout)
+	ctx, w := newWatchdog(i.ctx, cfg.SnapshotTimeout)
 	defer w.stop()
-	// A peer out of reach is waited for, as with appends: see patiently.
+	// Wait for an unreachable peer, for the reason given at retryUntilDeadline.
 	stream, err := raftv1.NewRaftServiceClient(cc).InstallSnapshot(ctx, grpc.WaitForReady(true))
 	if err != nil {
 		return w.explain(err)
@@ -52,20 +52,19 @@ func (i *Instance) InstallSnapshot(id raft.ServerID, _ raft.ServerAddress, args 
 		w.progress()
 		return stream.Send(&raftv1.InstallSnapshotRequest{Frame: f})
 	})
-	if err != nil && !errors.Is(err, io.EOF) { // on io.EOF the peer has answered early: CloseAndRecv says what
+	if err != nil && !errors.Is(err, io.EOF) { // io.EOF means that the peer responded early; CloseAndRecv returns why
 		return w.explain(err)
 	}
-	w.patience(cfg.InstallTimeout)
-	answer, err := stream.CloseAndRecv()
+	w.resetTo(cfg.InstallTimeout)
+	response, err := stream.CloseAndRecv()
 	if err != nil {
 		return w.explain(err)
 	}
-	*resp = installedFromWire(answer)
+	*resp = installResponseFromWire(response)
 	return nil
 }
 
-// InstallSnapshot hands a snapshot to Config.Install. It reaches no Instance:
-// Raft never sees one, for the reasons that doc.go has.
+// InstallSnapshot passes a snapshot to Config.Install. Raft never sees it; the package documentation explains why.
 func (s *raftService) InstallSnapshot(stream raftv1.RaftService_InstallSnapshotServer) error {
 	if err := s.gate(); err != nil {
 		return err
@@ -75,7 +74,7 @@ func (s *raftService) InstallSnapshot(stream raftv1.RaftService_InstallSnapshotS
 		return status.Errorf(codes.Unimplemented, "node %s does not accept snapshots", cfg.NodeID)
 	}
 	ctx := stream.Context()
-	recv := s.raft.timely(ctx, func() (*raftv1.SnapshotFrame, error) {
+	recv := s.raft.withRecvTimeout(ctx, func() (*raftv1.SnapshotFrame, error) {
 		r, err := stream.Recv()
 		return r.GetFrame(), err
 	})
@@ -91,10 +90,10 @@ func (s *raftService) InstallSnapshot(stream raftv1.RaftService_InstallSnapshotS
 	if err != nil {
 		return snapshotStatus(err)
 	}
-	return stream.SendAndClose(installedToWire(resp))
+	return stream.SendAndClose(installResponseToWire(resp))
 }
 
-// PullSnapshot answers what Config.Snapshot opens.
+// PullSnapshot streams the snapshot that Config.Snapshot opens.
 func (s *raftService) PullSnapshot(_ *raftv1.PullSnapshotRequest, stream raftv1.RaftService_PullSnapshotServer) error {
 	cfg := &s.raft.host.cfg
 	if cfg.Snapshot == nil {
@@ -110,14 +109,14 @@ func (s *raftService) PullSnapshot(_ *raftv1.PullSnapshotRequest, stream raftv1.
 	return errors.Join(err, data.Close())
 }
 
-// Pull asks a node for a snapshot of its state and gives it to take, which reads
-// data to its end: only then is it whole. ctx ends it, or SnapshotTimeout without progress.
+// Pull requests a snapshot from a node and passes it to take, which must read data to io.EOF before trusting it. The
+// transfer is aborted if ctx is canceled or after SnapshotTimeout without progress.
 func (r *Raft) Pull(ctx context.Context, nodeID string, take func(ctx context.Context, req *raft.InstallSnapshotRequest, data io.Reader) error) error {
 	cc, err := r.host.Conn(nodeID, Bulk)
 	if err != nil {
 		return err
 	}
-	ctx, w := watch(ctx, r.host.cfg.SnapshotTimeout)
+	ctx, w := newWatchdog(ctx, r.host.cfg.SnapshotTimeout)
 	defer w.stop()
 	stream, err := raftv1.NewRaftServiceClient(cc).PullSnapshot(ctx, &raftv1.PullSnapshotRequest{})
 	if err != nil {
@@ -126,7 +125,7 @@ func (r *Raft) Pull(ctx context.Context, nodeID string, take func(ctx context.Co
 	req, data, err := receiveSnapshot(func() (*raftv1.SnapshotFrame, error) {
 		w.progress()
 		f, err := stream.Recv()
-		w.pause() // what take does with it has its own bounds
+		w.pause() // time spent in take does not count as a stall
 		return f.GetFrame(), err
 	})
 	if err != nil {
@@ -135,7 +134,7 @@ func (r *Raft) Pull(ctx context.Context, nodeID string, take func(ctx context.Co
 	return w.explain(take(ctx, req, data))
 }
 
-// snapshotStatus is Unavailable for what says nothing else: trying again later may help.
+// snapshotStatus converts an error without a gRPC status to Unavailable, because a later retry may succeed.
 func snapshotStatus(err error) error {
 	var st interface{ GRPCStatus() *status.Status }
 	if errors.As(err, &st) {
@@ -144,7 +143,7 @@ func snapshotStatus(err error) error {
 	return status.Error(codes.Unavailable, err.Error())
 }
 
-// sendSnapshot cuts a snapshot into frames. The data must be as long as the request says.
+// sendSnapshot splits a snapshot into frames and sends them. The length of data must equal req.Size.
 func sendSnapshot(req *raft.InstallSnapshotRequest, data io.Reader, send func(*raftv1.SnapshotFrame) error) error {
 	if err := send(&raftv1.SnapshotFrame{Head: installToWire(req)}); err != nil {
 		return err
@@ -171,8 +170,8 @@ func sendSnapshot(req *raft.InstallSnapshotRequest, data io.Reader, send func(*r
 	}
 }
 
-// receiveSnapshot answers the request and a reader of the data, which ends with
-// io.EOF only when all of it has come and its checksum is right.
+// receiveSnapshot returns the request and a reader for the data. The reader returns io.EOF only if all data has arrived
+// and the checksum matches.
 func receiveSnapshot(recv func() (*raftv1.SnapshotFrame, error)) (*raft.InstallSnapshotRequest, io.Reader, error) {
 	f, err := recv()
 	if err != nil {
@@ -188,11 +187,11 @@ func receiveSnapshot(recv func() (*raftv1.SnapshotFrame, error)) (*raft.InstallS
 	return req, &snapshotReader{recv: recv, left: req.Size, sum: sha256.New()}, nil
 }
 
-// snapshotReader reads data frames until the checksum has come.
+// snapshotReader reads data frames up to the checksum frame.
 type snapshotReader struct {
 	recv func() (*raftv1.SnapshotFrame, error)
 	rest []byte
-	// left is what was announced and has not come.
+	// left is the number of bytes still expected.
 	left int64
 	sum  hash.Hash
 	err  error
@@ -210,7 +209,7 @@ func (r *snapshotReader) Read(p []byte) (int, error) {
 	return n, nil
 }
 
-// next takes one frame: data into rest, or io.EOF for a checksum that is right.
+// next receives one frame. It stores data in rest, and returns io.EOF for a matching checksum.
 func (r *snapshotReader) next() error {
 	f, err := r.recv()
 	switch {
@@ -234,9 +233,9 @@ func (r *snapshotReader) next() error {
 	return io.EOF
 }
 
-// timely makes recv fail when nothing comes for SnapshotTimeout: a handler's Recv
-// knows no deadline. The goroutine ends with the stream, which ends when the handler returns; Host.stop waits for it.
-func (r *Raft) timely(ctx context.Context, recv func() (*raftv1.SnapshotFrame, error)) func() (*raftv1.SnapshotFrame, error) {
+// withRecvTimeout wraps recv so that it fails after SnapshotTimeout without a frame, because Recv on a server stream has
+// no timeout. Its goroutine ends with the stream, when the handler returns. Host.stop waits for it.
+func (r *Raft) withRecvTimeout(ctx context.Context, recv func() (*raftv1.SnapshotFrame, error)) func() (*raftv1.SnapshotFrame, error) {
 	type received struct {
 		frame *raftv1.SnapshotFrame
 		err   error
@@ -277,17 +276,17 @@ type watchdog struct {
 	end   context.CancelCauseFunc
 }
 
-func watch(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
+func newWatchdog(ctx context.Context, limit time.Duration) (context.Context, *watchdog) {
 	ctx, end := context.WithCancelCause(ctx)
 	return ctx, &watchdog{ctx: ctx, timer: time.AfterFunc(limit, func() { end(errStalled) }), limit: limit, end: end}
 }
 
-func (w *watchdog) progress()                { w.timer.Reset(w.limit) }
-func (w *watchdog) patience(d time.Duration) { w.timer.Reset(d) }
-func (w *watchdog) pause()                   { w.timer.Stop() }
-func (w *watchdog) stop()                    { w.timer.Stop(); w.end(nil) }
+func (w *watchdog) progress()               { w.timer.Reset(w.limit) }
+func (w *watchdog) resetTo(d time.Duration) { w.timer.Reset(d) }
+func (w *watchdog) pause()                  { w.timer.Stop() }
+func (w *watchdog) stop()                   { w.timer.Stop(); w.end(nil) }
 
-// explain says of a call that the watchdog cancelled that it did.
+// explain wraps err in errStalled if the watchdog canceled the call.
 func (w *watchdog) explain(err error) error {
 	if err != nil && errors.Is(context.Cause(w.ctx), errStalled) {
 		return fmt.Errorf("%w for %v: %w", errStalled, w.limit, err)

@@ -49,7 +49,7 @@ func installer(got *[]byte) func(*Config) {
 
 //test:race
 func TestASnapshotArrivesWholeWithoutRaft(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	var got []byte
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", installer(&got)) // no Instance: no Raft runs there
@@ -64,7 +64,7 @@ func TestASnapshotArrivesWholeWithoutRaft(t *testing.T) {
 }
 
 func TestASnapshotThatIsNotAsAnnouncedFails(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	var got []byte
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", installer(&got))
@@ -115,7 +115,7 @@ func (s *trickle) Read(p []byte) (int, error) {
 }
 
 func TestASnapshotIsEndedByLackOfProgressOnly(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	var got []byte
 	short := func(c *Config) { c.SnapshotTimeout = time.Second }
 	a := startNode(t, b, "node-a", short)
@@ -149,7 +149,7 @@ func TestASnapshotIsEndedByLackOfProgressOnly(t *testing.T) {
 }
 
 func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	release := make(chan struct{})
 	var begun, ended atomic.Bool
 	a := startNode(t, b, "node-a", func(c *Config) { c.SnapshotTimeout = 300 * time.Millisecond })
@@ -184,7 +184,7 @@ func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
 
 //test:race
 func TestASnapshotEndsWithItsInstance(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	begun := make(chan struct{})
 	startNode(t, b, "node-b", func(c *Config) {
@@ -207,7 +207,7 @@ func TestASnapshotEndsWithItsInstance(t *testing.T) {
 }
 
 func TestAStateCanBePulled(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	data, closed := noise(2*frameSize+7), new(atomic.Int32)
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", func(c *Config) {
@@ -299,18 +299,18 @@ func TestFramesThatMakeNoSnapshotAreRefused(t *testing.T) {
 func FuzzReceiveSnapshot(f *testing.F) {
 	f.Add([]byte("ab"), []byte("cd"), int64(4), true)
 	f.Add([]byte(""), []byte("x"), int64(-1), false)
-	f.Fuzz(func(t *testing.T, one, two []byte, size int64, right bool) {
-		sum := sha256.Sum256(append(bytes.Clone(one), two...))
+	f.Fuzz(func(t *testing.T, target, two []byte, size int64, right bool) {
+		sum := sha256.Sum256(append(bytes.Clone(target), two...))
 		if !right {
 			sum[0]++
 		}
 		_, r, err := receiveSnapshot(framesOf(&raftv1.SnapshotFrame{Head: &raftv1.SnapshotHead{Size: size}},
-			&raftv1.SnapshotFrame{Data: one}, &raftv1.SnapshotFrame{Data: two}, &raftv1.SnapshotFrame{Sha256: sum[:]}))
+			&raftv1.SnapshotFrame{Data: target}, &raftv1.SnapshotFrame{Data: two}, &raftv1.SnapshotFrame{Sha256: sum[:]}))
 		if err != nil {
 			return
 		}
 		got, err := io.ReadAll(r)
-		if whole := append(bytes.Clone(one), two...); err == nil && (!right || !bytes.Equal(got, whole) || int64(len(whole)) != size) {
+		if whole := append(bytes.Clone(target), two...); err == nil && (!right || !bytes.Equal(got, whole) || int64(len(whole)) != size) {
 			t.Fatalf("%d bytes were taken for %d", len(got), size)
 		}
 	})

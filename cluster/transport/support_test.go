@@ -20,8 +20,8 @@ import (
 	"google.golang.org/grpc/health/grpc_health_v1"
 )
 
-// testCreds are Credentials of a CA that follows from a secret, as the real
-// ones of package cluster are (which this package must not import).
+// testCreds implements Credentials with a CA derived from a secret, like package trust, which this package must not
+// import.
 type testCreds struct {
 	ca   *x509.Certificate
 	leaf tls.Certificate
@@ -86,36 +86,36 @@ func (c *testCreds) Judge(cs tls.ConnectionState, _ End) (Judgement, error) {
 	return Judgement{NodeID: id, Name: id, By: c.ca.Subject.CommonName}, c.verify(cs)
 }
 
-// book is where test nodes look up each other.
-type book struct {
+// addressBook maps the IDs of test nodes to their addresses.
+type addressBook struct {
 	mu    sync.Mutex
 	addrs map[string]string
 }
 
-func newBook() *book { return &book{addrs: map[string]string{}} }
+func newAddressBook() *addressBook { return &addressBook{addrs: map[string]string{}} }
 
-func (b *book) set(id, addr string) {
+func (b *addressBook) set(id, addr string) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.addrs[id] = addr
 }
 
-func (b *book) resolve(id string) (string, bool) {
+func (b *addressBook) resolve(id string) (string, bool) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	a, ok := b.addrs[id]
 	return a, ok
 }
 
-// node is a Host that runs.
+// node is a running Host.
 type node struct {
 	*Host
 	id   string
-	stop func() // ends Run and waits
+	stop func() // cancels Run and waits for it
 }
 
-// startNode runs a host of cluster "c1", incarnation 1, listed in the book.
-func startNode(t testing.TB, b *book, id string, change ...func(*Config)) *node {
+// startNode runs a host of cluster "c1", incarnation 1, and adds it to the address book.
+func startNode(t testing.TB, b *addressBook, id string, change ...func(*Config)) *node {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("waits for sockets: make test has it")
@@ -125,7 +125,7 @@ func startNode(t testing.TB, b *book, id string, change ...func(*Config)) *node 
 	cfg := Config{
 		NodeID: id, Listener: ln, Credentials: newCreds(t, "s", id), Resolve: b.resolve,
 		Identity: func() (string, uint64) { return "c1", 1 },
-		carries:  func(net.Conn, time.Duration) bool { return false },
+		tcpAcked: func(net.Conn, time.Duration) bool { return false },
 	}
 	for _, c := range change {
 		c(&cfg)
@@ -147,12 +147,12 @@ func startNode(t testing.TB, b *book, id string, change ...func(*Config)) *node 
 	return &node{Host: h, id: id, stop: stop}
 }
 
-// healthService is any service: gRPC's own proto of one, with made-up meaning.
+// healthService is a stand-in for any service. It borrows gRPC's health protocol.
 type healthService struct {
 	grpc_health_v1.UnimplementedHealthServer
 }
 
-// Check answers at once, or panics, or hangs until its context ends.
+// Check responds immediately, panics or blocks until ctx ends, depending on the requested service.
 func (*healthService) Check(ctx context.Context, req *grpc_health_v1.HealthCheckRequest) (*grpc_health_v1.HealthCheckResponse, error) {
 	switch req.GetService() {
 	case "panic":
@@ -172,8 +172,8 @@ func (*healthService) Watch(*grpc_health_v1.HealthCheckRequest, grpc_health_v1.H
 	panic("as always")
 }
 
-// ask calls Check on a peer by id.
-func (n *node) ask(ctx context.Context, id, what string) error {
+// callCheck calls Check on the peer with the given ID.
+func (n *node) callCheck(ctx context.Context, id, what string) error {
 	cc, err := n.Conn(id, Control)
 	if err != nil {
 		return err
@@ -188,9 +188,9 @@ type proxy struct {
 	target string
 	wg     sync.WaitGroup
 
-	mu    sync.Mutex
-	holes bool              // swallow what new connections bring
-	conns map[net.Conn]bool // true: pass on
+	mu       sync.Mutex
+	dropping bool              // discard the traffic of new connections
+	conns    map[net.Conn]bool // true: forward its traffic
 }
 
 func startProxy(t testing.TB, target string) *proxy {
@@ -215,7 +215,7 @@ func (p *proxy) accept() {
 			continue
 		}
 		p.mu.Lock()
-		p.conns[in], p.conns[out] = !p.holes, !p.holes
+		p.conns[in], p.conns[out] = !p.dropping, !p.dropping
 		p.mu.Unlock()
 		p.wg.Go(func() { p.pass(in, out) })
 		p.wg.Go(func() { p.pass(out, in) })
@@ -242,12 +242,12 @@ func (p *proxy) pass(from, to net.Conn) {
 	}
 }
 
-// hole loses everything from now on, silently: no FIN, no RST. The
-// connections that stand never recover, as when an address is gone.
-func (p *proxy) hole() {
+// blackhole silently drops all traffic, without FIN or RST. Existing connections never recover, as when an address
+// disappears.
+func (p *proxy) blackhole() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.holes = true
+	p.dropping = true
 	for c := range p.conns {
 		p.conns[c] = false
 	}
@@ -257,7 +257,7 @@ func (p *proxy) hole() {
 func (p *proxy) heal() {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.holes = false
+	p.dropping = false
 }
 
 func (p *proxy) close() {
@@ -270,7 +270,7 @@ func (p *proxy) close() {
 	p.wg.Wait()
 }
 
-// fakeRaft answers what an Instance delivers.
+// fakeRaft calls respond for each RPC that the Instance delivers.
 func fakeRaft(t testing.TB, i *Instance, respond func(raft.RPC)) {
 	t.Helper()
 	quit, done := make(chan struct{}), make(chan struct{})
@@ -299,8 +299,8 @@ func must(t testing.TB, err error) {
 	}
 }
 
-// timed answers how long something took, and how much longer than it asked for a goroutine slept meanwhile: what a busy
-// machine takes from everybody.
+// timed returns how long do took, and the total scheduling delay of a sleeping goroutine during that time, which measures
+// the machine's load.
 func timed(do func()) (took, late time.Duration) {
 	const nap = 10 * time.Millisecond
 	done, slept := make(chan struct{}), make(chan time.Duration)

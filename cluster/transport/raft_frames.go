@@ -11,21 +11,20 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// A large append on the wire:
+// A large AppendEntries request is streamed as frames:
 //
 //	frame 1     request without entries, count, size
 //	frame 2…    entries, as many as fit in 1 MiB
 //	            or one entry without its bytes, followed by frames that hold
 //	            its data and extensions in pieces of at most 1 MiB
 //
-// The sender never leaves an entry out: the leader counts as sent what the
-// request it built holds.
+// The sender never omits an entry, because the leader assumes that the whole request was sent.
 
-// entryOverhead bounds what an entry takes on the wire beside its bytes.
+// entryOverhead is an upper bound on the encoded size of an entry, excluding its payload.
 const entryOverhead = 64
 
-// payload is the bytes of all entries, which is what the bounds are about.
-func payload(entries []*raft.Log) (size, overhead int) {
+// payloadSize returns the total payload of the entries, to which the size limits apply, and their encoding overhead.
+func payloadSize(entries []*raft.Log) (size, overhead int) {
 	for _, l := range entries {
 		size += len(l.Data) + len(l.Extensions)
 		overhead += entryOverhead
@@ -33,7 +32,7 @@ func payload(entries []*raft.Log) (size, overhead int) {
 	return size, overhead
 }
 
-// sendFrames sends a request of the given payload cut into frames.
+// sendFrames splits a request with the given payload size into frames and sends them.
 func sendFrames(r *raft.AppendEntriesRequest, size int, send func(*raftv1.AppendEntriesStreamRequest) error) error {
 	if len(r.Entries) > math.MaxUint32 {
 		return fmt.Errorf("append has %d entries, must be at most %d", len(r.Entries), uint32(math.MaxUint32))
@@ -95,17 +94,17 @@ func sendPieces(e *raftv1.Entry, send func(*raftv1.AppendEntriesStreamRequest) e
 	return nil
 }
 
-// errTooLarge is a request beyond Config.MaxAppend.
+// errTooLarge means that a request exceeds Config.MaxAppend.
 var errTooLarge = errors.New("append is too large")
 
-// receiveFrames puts a request together again. It holds at most max bytes of
-// entries (and errors with errTooLarge beyond), and no more than has come.
+// receiveFrames reassembles a request. It returns errTooLarge if the entries exceed limit bytes, and allocates memory
+// only for data that has arrived.
 func receiveFrames(limit int, recv func() (*raftv1.AppendEntriesStreamRequest, error)) (*raft.AppendEntriesRequest, error) {
 	head, err := recv()
 	if err != nil {
 		return nil, fmt.Errorf("first frame: %w", err)
 	}
-	a := &assembly{limit: limit}
+	a := &partialRequest{limit: limit}
 	if err := a.begin(head); err != nil {
 		return nil, err
 	}
@@ -123,8 +122,8 @@ func receiveFrames(limit int, recv func() (*raftv1.AppendEntriesStreamRequest, e
 	}
 }
 
-// assembly is a request of which some frames have come.
-type assembly struct {
+// partialRequest is a request that is being reassembled from frames.
+type partialRequest struct {
 	limit int
 	req   *raft.AppendEntriesRequest
 	count uint32 // entries announced
@@ -132,7 +131,7 @@ type assembly struct {
 	got   uint64 // bytes received
 }
 
-func (a *assembly) begin(f *raftv1.AppendEntriesStreamRequest) error {
+func (a *partialRequest) begin(f *raftv1.AppendEntriesStreamRequest) error {
 	switch {
 	case f.GetRequest() == nil:
 		return errors.New("first frame: request is missing")
@@ -149,7 +148,7 @@ func (a *assembly) begin(f *raftv1.AppendEntriesStreamRequest) error {
 	return err
 }
 
-func (a *assembly) add(f *raftv1.AppendEntriesStreamRequest) error {
+func (a *partialRequest) add(f *raftv1.AppendEntriesStreamRequest) error {
 	if f.GetRequest() != nil || f.GetCount() != 0 || f.GetSize() != 0 {
 		return errors.New("frame: a second request in one stream")
 	}
@@ -177,7 +176,7 @@ func (a *assembly) add(f *raftv1.AppendEntriesStreamRequest) error {
 	return nil
 }
 
-func (a *assembly) finish() (*raft.AppendEntriesRequest, error) {
+func (a *partialRequest) finish() (*raft.AppendEntriesRequest, error) {
 	if uint32(len(a.req.Entries)) != a.count || a.got != a.size {
 		return nil, fmt.Errorf("stream ended after %d entries and %d bytes, %d and %d were announced", len(a.req.Entries), a.got, a.count, a.size)
 	}

@@ -86,23 +86,35 @@ func TestEveryFieldOfEveryRaftStructCrossesTheWire(t *testing.T) {
 			return appendFromWire(w)
 		})
 		appendResp := new(raft.AppendEntriesResponse)
-		same(r, appendResp, func() (any, error) { v := appendedFromWire(wired(t, appendedToWire(appendResp))); return &v, nil })
+		same(r, appendResp, func() (any, error) {
+			v := appendResponseFromWire(wired(t, appendResponseToWire(appendResp)))
+			return &v, nil
+		})
 		voteReq := new(raft.RequestVoteRequest)
 		same(r, voteReq, func() (any, error) { return voteFromWire(wired(t, voteToWire(voteReq))), nil })
 		voteResp := new(raft.RequestVoteResponse)
-		same(r, voteResp, func() (any, error) { v := votedFromWire(wired(t, votedToWire(voteResp))); return &v, nil })
+		same(r, voteResp, func() (any, error) { v := voteResponseFromWire(wired(t, voteResponseToWire(voteResp))); return &v, nil })
 		preReq := new(raft.RequestPreVoteRequest)
 		same(r, preReq, func() (any, error) { return preVoteFromWire(wired(t, preVoteToWire(preReq))), nil })
 		preResp := new(raft.RequestPreVoteResponse)
-		same(r, preResp, func() (any, error) { v := preVotedFromWire(wired(t, preVotedToWire(preResp))); return &v, nil })
+		same(r, preResp, func() (any, error) {
+			v := preVoteResponseFromWire(wired(t, preVoteResponseToWire(preResp)))
+			return &v, nil
+		})
 		nowReq := new(raft.TimeoutNowRequest)
 		same(r, nowReq, func() (any, error) { return timeoutNowFromWire(wired(t, timeoutNowToWire(nowReq))), nil })
 		nowResp := new(raft.TimeoutNowResponse)
-		same(r, nowResp, func() (any, error) { v := timedOutFromWire(wired(t, timedOutToWire(nowResp))); return &v, nil })
+		same(r, nowResp, func() (any, error) {
+			v := timeoutNowResponseFromWire(wired(t, timeoutNowResponseToWire(nowResp)))
+			return &v, nil
+		})
 		installReq := new(raft.InstallSnapshotRequest)
 		same(r, installReq, func() (any, error) { return installFromWire(wired(t, installToWire(installReq))), nil })
 		installResp := new(raft.InstallSnapshotResponse)
-		same(r, installResp, func() (any, error) { v := installedFromWire(wired(t, installedToWire(installResp))); return &v, nil })
+		same(r, installResp, func() (any, error) {
+			v := installResponseFromWire(wired(t, installResponseToWire(installResp)))
+			return &v, nil
+		})
 		entry := new(raft.Log)
 		same(r, entry, func() (any, error) { return entryFromWire(wired(t, entryToWire(entry))) })
 	}

@@ -63,7 +63,7 @@ func TestFramesArePutTogetherAsTheyWereCut(t *testing.T) {
 		if len(req.Entries) > 0 && len(req.Entries[0].Extensions) == 0 {
 			req.Entries[0].Extensions = nil
 		}
-		size, _ := payload(req.Entries)
+		size, _ := payloadSize(req.Entries)
 		var frames []*frame
 		must(t, sendFrames(req, size, func(f *frame) error {
 			if n := proto.Size(f); n > frameSize+4096 {
@@ -158,7 +158,7 @@ func FuzzReceiveFrames(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if size, _ := payload(req.Entries); size > limit || len(req.Entries) > limit/entryOverhead {
+		if size, _ := payloadSize(req.Entries); size > limit || len(req.Entries) > limit/entryOverhead {
 			t.Errorf("%d bytes in %d entries came through a limit of %d", size, len(req.Entries), limit)
 		}
 	})

@@ -11,21 +11,21 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// Metadata keys under which each call says where its caller belongs.
+// The gRPC metadata keys that identify the caller's cluster.
 const (
 	keyCluster     = "pontoon-cluster"
 	keyIncarnation = "pontoon-incarnation"
 )
 
-// signed adds this node's cluster id and incarnation to an outgoing call.
-func (h *Host) signed(ctx context.Context) context.Context {
+// withIdentity adds this node's cluster ID and incarnation to an outgoing call.
+func (h *Host) withIdentity(ctx context.Context) context.Context {
 	id, inc := h.cfg.Identity()
 	return metadata.AppendToOutgoingContext(ctx, keyCluster, id, keyIncarnation, strconv.FormatUint(inc, 10))
 }
 
-// check refuses calls from another cluster or another life of this one (TRANSPORT-2):
-// addresses are reused, and old members come back after a restore.
-func (h *Host) check(ctx context.Context, method string) error {
+// checkCluster rejects calls from another cluster or from another incarnation of this one (TRANSPORT-2). Such calls occur
+// because addresses are reused and old members return after a restore.
+func (h *Host) checkCluster(ctx context.Context, method string) error {
 	if h.open[method] {
 		return nil
 	}
@@ -55,31 +55,32 @@ func callerIdentity(ctx context.Context) (clusterID, incarnation string) {
 }
 
 func (h *Host) checkUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (any, error) {
-	if err := h.check(ctx, info.FullMethod); err != nil {
+	if err := h.checkCluster(ctx, info.FullMethod); err != nil {
 		return nil, err
 	}
 	return next(ctx, req)
 }
 
 func (h *Host) checkStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) error {
-	if err := h.check(ss.Context(), info.FullMethod); err != nil {
+	if err := h.checkCluster(ss.Context(), info.FullMethod); err != nil {
 		return err
 	}
 	return next(srv, ss)
 }
 
 func (h *Host) recoverUnary(ctx context.Context, req any, info *grpc.UnaryServerInfo, next grpc.UnaryHandler) (resp any, err error) {
-	defer h.caught(info.FullMethod, &err)
+	defer h.recoverPanic(info.FullMethod, &err)
 	return next(ctx, req)
 }
 
 func (h *Host) recoverStream(srv any, ss grpc.ServerStream, info *grpc.StreamServerInfo, next grpc.StreamHandler) (err error) {
-	defer h.caught(info.FullMethod, &err)
+	defer h.recoverPanic(info.FullMethod, &err)
 	return next(srv, ss)
 }
 
-// caught turns a panic into Internal (TRANSPORT-7). What was thrown stays in our log.
-func (h *Host) caught(method string, err *error) {
+// recoverPanic converts a panic into an Internal error (TRANSPORT-7). The panic value is logged but not sent to the
+// caller.
+func (h *Host) recoverPanic(method string, err *error) {
 	if v := recover(); v != nil {
 		h.cfg.Log.Error("panic in a handler", "method", method, "panic", v, "stack", string(debug.Stack()))
 		*err = status.Errorf(codes.Internal, "panic in the handler of %s on node %s", method, h.cfg.NodeID)

@@ -10,9 +10,8 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// Every field of every Raft struct crosses the wire: Raft's bookkeeping uses
-// the request it built. TestEveryFieldOfEveryRaftStructCrossesTheWire fails
-// when the library gains a field that is missing here.
+// Every field of every Raft struct must be transmitted, because Raft assumes that the peer received the request as it was
+// built. TestEveryFieldOfEveryRaftStructCrossesTheWire fails if the library gains a field that is missing here.
 
 func headerToWire(h raft.RPCHeader) *raftv1.Header {
 	return &raftv1.Header{ProtocolVersion: int64(h.ProtocolVersion), Id: h.ID, Addr: h.Addr}
@@ -44,7 +43,7 @@ func entryFromWire(e *raftv1.Entry) (*raft.Log, error) {
 	return l, nil
 }
 
-// appendHeadToWire converts all but the entries.
+// appendHeadToWire converts everything except the entries.
 func appendHeadToWire(r *raft.AppendEntriesRequest) *raftv1.AppendEntriesRequest {
 	return &raftv1.AppendEntriesRequest{
 		Header:            headerToWire(r.RPCHeader),
@@ -83,7 +82,7 @@ func appendFromWire(w *raftv1.AppendEntriesRequest) (*raft.AppendEntriesRequest,
 	return r, nil
 }
 
-func appendedToWire(r *raft.AppendEntriesResponse) *raftv1.AppendEntriesResponse {
+func appendResponseToWire(r *raft.AppendEntriesResponse) *raftv1.AppendEntriesResponse {
 	return &raftv1.AppendEntriesResponse{
 		Header:         headerToWire(r.RPCHeader),
 		Term:           r.Term,
@@ -93,7 +92,7 @@ func appendedToWire(r *raft.AppendEntriesResponse) *raftv1.AppendEntriesResponse
 	}
 }
 
-func appendedFromWire(w *raftv1.AppendEntriesResponse) raft.AppendEntriesResponse {
+func appendResponseFromWire(w *raftv1.AppendEntriesResponse) raft.AppendEntriesResponse {
 	return raft.AppendEntriesResponse{
 		RPCHeader:      headerFromWire(w.GetHeader()),
 		Term:           w.GetTerm(),
@@ -125,11 +124,11 @@ func voteFromWire(w *raftv1.RequestVoteRequest) *raft.RequestVoteRequest {
 	}
 }
 
-func votedToWire(r *raft.RequestVoteResponse) *raftv1.RequestVoteResponse {
+func voteResponseToWire(r *raft.RequestVoteResponse) *raftv1.RequestVoteResponse {
 	return &raftv1.RequestVoteResponse{Header: headerToWire(r.RPCHeader), Term: r.Term, Peers: r.Peers, Granted: r.Granted}
 }
 
-func votedFromWire(w *raftv1.RequestVoteResponse) raft.RequestVoteResponse {
+func voteResponseFromWire(w *raftv1.RequestVoteResponse) raft.RequestVoteResponse {
 	return raft.RequestVoteResponse{RPCHeader: headerFromWire(w.GetHeader()), Term: w.GetTerm(), Peers: w.GetPeers(), Granted: w.GetGranted()}
 }
 
@@ -151,11 +150,11 @@ func preVoteFromWire(w *raftv1.RequestPreVoteRequest) *raft.RequestPreVoteReques
 	}
 }
 
-func preVotedToWire(r *raft.RequestPreVoteResponse) *raftv1.RequestPreVoteResponse {
+func preVoteResponseToWire(r *raft.RequestPreVoteResponse) *raftv1.RequestPreVoteResponse {
 	return &raftv1.RequestPreVoteResponse{Header: headerToWire(r.RPCHeader), Term: r.Term, Granted: r.Granted}
 }
 
-func preVotedFromWire(w *raftv1.RequestPreVoteResponse) raft.RequestPreVoteResponse {
+func preVoteResponseFromWire(w *raftv1.RequestPreVoteResponse) raft.RequestPreVoteResponse {
 	return raft.RequestPreVoteResponse{RPCHeader: headerFromWire(w.GetHeader()), Term: w.GetTerm(), Granted: w.GetGranted()}
 }
 
@@ -167,11 +166,11 @@ func timeoutNowFromWire(w *raftv1.TimeoutNowRequest) *raft.TimeoutNowRequest {
 	return &raft.TimeoutNowRequest{RPCHeader: headerFromWire(w.GetHeader())}
 }
 
-func timedOutToWire(r *raft.TimeoutNowResponse) *raftv1.TimeoutNowResponse {
+func timeoutNowResponseToWire(r *raft.TimeoutNowResponse) *raftv1.TimeoutNowResponse {
 	return &raftv1.TimeoutNowResponse{Header: headerToWire(r.RPCHeader)}
 }
 
-func timedOutFromWire(w *raftv1.TimeoutNowResponse) raft.TimeoutNowResponse {
+func timeoutNowResponseFromWire(w *raftv1.TimeoutNowResponse) raft.TimeoutNowResponse {
 	return raft.TimeoutNowResponse{RPCHeader: headerFromWire(w.GetHeader())}
 }
 
@@ -205,10 +204,10 @@ func installFromWire(w *raftv1.SnapshotHead) *raft.InstallSnapshotRequest {
 	}
 }
 
-func installedToWire(r *raft.InstallSnapshotResponse) *raftv1.InstallSnapshotResponse {
+func installResponseToWire(r *raft.InstallSnapshotResponse) *raftv1.InstallSnapshotResponse {
 	return &raftv1.InstallSnapshotResponse{Header: headerToWire(r.RPCHeader), Term: r.Term, Success: r.Success}
 }
 
-func installedFromWire(w *raftv1.InstallSnapshotResponse) raft.InstallSnapshotResponse {
+func installResponseFromWire(w *raftv1.InstallSnapshotResponse) raft.InstallSnapshotResponse {
 	return raft.InstallSnapshotResponse{RPCHeader: headerFromWire(w.GetHeader()), Term: w.GetTerm(), Success: w.GetSuccess()}
 }

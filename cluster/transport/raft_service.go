@@ -12,7 +12,7 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// raftService hands incoming calls to the present Instance.
+// raftService passes incoming RPCs to the current Instance.
 type raftService struct {
 	raftv1.UnimplementedRaftServiceServer
 	raft *Raft
@@ -28,13 +28,13 @@ func (s *raftService) AppendEntries(ctx context.Context, w *raftv1.AppendEntries
 		if err := s.gate(); err != nil {
 			return nil, err
 		}
-		deliver = s.beat
+		deliver = s.deliverHeartbeat
 	}
-	resp, err := answer[*raft.AppendEntriesResponse](deliver(ctx, req))
+	resp, err := unpackResponse[*raft.AppendEntriesResponse](deliver(ctx, req))
 	if err != nil {
 		return nil, err
 	}
-	return appendedToWire(resp), nil
+	return appendResponseToWire(resp), nil
 }
 
 func (s *raftService) AppendEntriesStream(stream raftv1.RaftService_AppendEntriesStreamServer) error {
@@ -49,50 +49,50 @@ func (s *raftService) AppendEntriesStream(stream raftv1.RaftService_AppendEntrie
 	if err != nil {
 		return frameStatus(err)
 	}
-	resp, err := answer[*raft.AppendEntriesResponse](s.deliver(ctx, req))
+	resp, err := unpackResponse[*raft.AppendEntriesResponse](s.deliver(ctx, req))
 	if err != nil {
 		return err
 	}
-	return stream.SendAndClose(&raftv1.AppendEntriesStreamResponse{Response: appendedToWire(resp)})
+	return stream.SendAndClose(&raftv1.AppendEntriesStreamResponse{Response: appendResponseToWire(resp)})
 }
 
 func (s *raftService) RequestVote(ctx context.Context, w *raftv1.RequestVoteRequest) (*raftv1.RequestVoteResponse, error) {
 	if err := s.gate(); err != nil {
 		return nil, err
 	}
-	resp, err := answer[*raft.RequestVoteResponse](s.deliver(ctx, voteFromWire(w)))
+	resp, err := unpackResponse[*raft.RequestVoteResponse](s.deliver(ctx, voteFromWire(w)))
 	if err != nil {
 		return nil, err
 	}
-	return votedToWire(resp), nil
+	return voteResponseToWire(resp), nil
 }
 
 func (s *raftService) RequestPreVote(ctx context.Context, w *raftv1.RequestPreVoteRequest) (*raftv1.RequestPreVoteResponse, error) {
 	if err := s.gate(); err != nil {
 		return nil, err
 	}
-	asked := preVoteFromWire(w)
+	req := preVoteFromWire(w)
 	if i := s.raft.current.Load(); i != nil {
 		if before := i.preVote.Load(); before != nil {
-			(*before)(ctx, asked)
+			(*before)(ctx, req)
 		}
 	}
-	resp, err := answer[*raft.RequestPreVoteResponse](s.deliver(ctx, asked))
+	resp, err := unpackResponse[*raft.RequestPreVoteResponse](s.deliver(ctx, req))
 	if err != nil {
 		return nil, err
 	}
-	return preVotedToWire(resp), nil
+	return preVoteResponseToWire(resp), nil
 }
 
 func (s *raftService) TimeoutNow(ctx context.Context, w *raftv1.TimeoutNowRequest) (*raftv1.TimeoutNowResponse, error) {
 	if err := s.gate(); err != nil {
 		return nil, err
 	}
-	resp, err := answer[*raft.TimeoutNowResponse](s.deliver(ctx, timeoutNowFromWire(w)))
+	resp, err := unpackResponse[*raft.TimeoutNowResponse](s.deliver(ctx, timeoutNowFromWire(w)))
 	if err != nil {
 		return nil, err
 	}
-	return timedOutToWire(resp), nil
+	return timeoutNowResponseToWire(resp), nil
 }
 
 func (s *raftService) gate() error {
@@ -102,9 +102,9 @@ func (s *raftService) gate() error {
 	return nil
 }
 
-// admit finds the instance for a request, and refuses one that speaks for
-// another node than the one that sent it.
-func (s *raftService) admit(ctx context.Context, req raft.WithRPCHeader) (*Instance, error) {
+// instanceFor returns the current instance. It rejects a request whose header names a sender other than the authenticated
+// caller.
+func (s *raftService) instanceFor(ctx context.Context, req raft.WithRPCHeader) (*Instance, error) {
 	caller, _ := PeerID(ctx)
 	if id := string(req.GetRPCHeader().ID); id != caller {
 		return nil, status.Errorf(codes.PermissionDenied, "node %s sent a raft request that names node %q as its sender", caller, id)
@@ -116,10 +116,10 @@ func (s *raftService) admit(ctx context.Context, req raft.WithRPCHeader) (*Insta
 	return i, nil
 }
 
-// beat gives a heartbeat to Raft's handler, past the main loop, which may be
-// waiting for its disk (TRANSPORT-5).
-func (s *raftService) beat(ctx context.Context, req raft.WithRPCHeader) (raft.RPCResponse, error) {
-	i, err := s.admit(ctx, req)
+// deliverHeartbeat passes a heartbeat directly to Raft's handler, bypassing the main loop, which may be waiting for the
+// disk (TRANSPORT-5).
+func (s *raftService) deliverHeartbeat(ctx context.Context, req raft.WithRPCHeader) (raft.RPCResponse, error) {
+	i, err := s.instanceFor(ctx, req)
 	if err != nil {
 		return raft.RPCResponse{}, err
 	}
@@ -127,44 +127,43 @@ func (s *raftService) beat(ctx context.Context, req raft.WithRPCHeader) (raft.RP
 	if handle == nil {
 		return i.deliver(ctx, req)
 	}
-	if !i.beating.TryAcquire(1) {
+	if !i.heartbeatSlots.TryAcquire(1) {
 		return raft.RPCResponse{}, status.Error(codes.Unavailable, "this raft instance was replaced")
 	}
-	defer i.beating.Release(1)
-	answers := make(chan raft.RPCResponse, 1)
-	(*handle)(raft.RPC{Command: req, RespChan: answers})
-	// The handler has answered when it returns, unless Raft is shut down.
+	defer i.heartbeatSlots.Release(1)
+	responses := make(chan raft.RPCResponse, 1)
+	(*handle)(raft.RPC{Command: req, RespChan: responses})
+	// The handler responds before it returns, unless Raft has shut down.
 	select {
-	case resp := <-answers:
+	case resp := <-responses:
 		return resp, nil
 	default:
-		i.end() // nobody will take what waits in deliver either
+		i.end() // also release the requests that are blocked in deliver
 		return raft.RPCResponse{}, status.Error(codes.Unavailable, "raft has shut down")
 	}
 }
 
-// deliver gives a request to Raft's main loop.
+// deliver passes a request to Raft's main loop.
 func (s *raftService) deliver(ctx context.Context, req raft.WithRPCHeader) (raft.RPCResponse, error) {
-	i, err := s.admit(ctx, req)
+	i, err := s.instanceFor(ctx, req)
 	if err != nil {
 		return raft.RPCResponse{}, err
 	}
 	return i.deliver(ctx, req)
 }
 
-// deliver waits for Raft to take the request and to answer it, no longer than
-// the caller does (TRANSPORT-3).
+// deliver passes a request to Raft and waits for the response, but no longer than the caller's deadline (TRANSPORT-3).
 func (i *Instance) deliver(ctx context.Context, req raft.WithRPCHeader) (raft.RPCResponse, error) {
-	answers := make(chan raft.RPCResponse, 1) // so that Raft never waits for us
+	responses := make(chan raft.RPCResponse, 1) // buffered, so that Raft never blocks
 	select {
-	case i.calls <- raft.RPC{Command: req, RespChan: answers}:
+	case i.calls <- raft.RPC{Command: req, RespChan: responses}:
 	case <-ctx.Done():
 		return raft.RPCResponse{}, status.FromContextError(ctx.Err()).Err()
 	case <-i.ctx.Done():
 		return raft.RPCResponse{}, status.Error(codes.Unavailable, "this raft instance was replaced")
 	}
 	select {
-	case resp := <-answers:
+	case resp := <-responses:
 		return resp, nil
 	case <-ctx.Done():
 		return raft.RPCResponse{}, status.FromContextError(ctx.Err()).Err()
@@ -173,14 +172,14 @@ func (i *Instance) deliver(ctx context.Context, req raft.WithRPCHeader) (raft.RP
 	}
 }
 
-// answer unpacks what Raft answered.
-func answer[T any](resp raft.RPCResponse, err error) (T, error) {
+// unpackResponse converts Raft's response to type T, or to a gRPC error.
+func unpackResponse[T any](resp raft.RPCResponse, err error) (T, error) {
 	var none T
 	if err != nil {
 		return none, err
 	}
 	if resp.Error != nil {
-		// Raft matches on the text of some errors: it must stay whole.
+		// Raft compares the text of some errors, so it must not be changed.
 		return none, status.Error(codes.Unknown, resp.Error.Error())
 	}
 	t, ok := resp.Response.(T)
@@ -190,8 +189,8 @@ func answer[T any](resp raft.RPCResponse, err error) (T, error) {
 	return t, nil
 }
 
-// frameStatus keeps the status of a failed receive, and says of frames that
-// make no sense that they do not.
+// frameStatus converts an error from receiving frames to a gRPC error. It preserves an existing status and reports
+// malformed frames as InvalidArgument.
 func frameStatus(err error) error {
 	var st interface{ GRPCStatus() *status.Status }
 	switch {

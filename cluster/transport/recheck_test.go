@@ -41,10 +41,10 @@ func (m *moody) ServerTLS() *tls.Config {
 }
 
 // standingOf waits until the host has so many connections to or from a peer, and answers when the first of them was made.
-func standingOf(t *testing.T, h *Host, count int) []*standing {
+func standingOf(t *testing.T, h *Host, count int) []*authConn {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; {
-		all := h.standings.list()
+		all := h.authConns.list()
 		if len(all) == count {
 			return all
 		}
@@ -59,20 +59,20 @@ func standingOf(t *testing.T, h *Host, count int) []*standing {
 //
 //test:race
 func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	creds := &moody{testCreds: newCreds(t, "s", "node-a")}
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = creds })
 	startNode(t, b, "node-b")
-	must(t, a.ask(t.Context(), "node-b", "node-a"))
+	must(t, a.callCheck(t.Context(), "node-b", "node-a"))
 	before := standingOf(t, a.Host, 1)[0]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
-	go func() { ended <- a.ask(ctx, "node-b", "hang") }()
+	go func() { ended <- a.callCheck(ctx, "node-b", "hang") }()
 	creds.shown.Store(1)
 	a.Recheck()
 	standingOf(t, a.Host, 2) // the old one is kept for its call
-	must(t, a.ask(t.Context(), "node-b", "node-a"))
+	must(t, a.callCheck(t.Context(), "node-b", "node-a"))
 	<-time.After(3 * time.Second) // whatever may yet end it
 	cancel()
 	if err := <-ended; status.Code(err) != codes.Canceled {
@@ -87,7 +87,7 @@ func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
 //
 //test:race
 func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	dialler, listener := &moody{testCreds: newCreds(t, "s", "node-a")}, &moody{testCreds: newCreds(t, "s", "node-b")}
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = dialler })
 	l := startNode(t, b, "node-b", func(c *Config) { c.Credentials = listener })
@@ -95,10 +95,10 @@ func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 		host  *node
 		creds *moody
 	}{"the dialler": {a, dialler}, "the listener": {l, listener}} {
-		must(t, a.ask(t.Context(), "node-b", "node-a"))
+		must(t, a.callCheck(t.Context(), "node-b", "node-a"))
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		ended := make(chan error, 1)
-		go func() { ended <- a.ask(ctx, "node-b", "hang") }()
+		go func() { ended <- a.callCheck(ctx, "node-b", "hang") }()
 		began := time.Now()
 		side.creds.refuses.Store(true)
 		side.host.Recheck()
@@ -111,7 +111,7 @@ func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 		standingOf(t, side.host.Host, 0)
 		side.creds.refuses.Store(false)
 		cancel()
-		for deadline := time.Now().Add(time.Minute); a.ask(t.Context(), "node-b", "node-a") != nil; {
+		for deadline := time.Now().Add(time.Minute); a.callCheck(t.Context(), "node-b", "node-a") != nil; {
 			if time.Now().After(deadline) {
 				t.Fatalf("%s: not accepted again", name)
 			}
@@ -123,32 +123,32 @@ func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 // TestWhatAPeerShowsAnewIsTaken although its signer is still not the one that this node prefers; where it shows nothing new, the
 // connection stays.
 func TestWhatAPeerShowsAnewIsTaken(t *testing.T) {
-	b := newBook()
+	b := newAddressBook()
 	dialler, listener := &moody{testCreds: newCreds(t, "s", "node-a")}, &moody{testCreds: newCreds(t, "s", "node-b")}
 	dialler.outgoing.Store(true)
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials, c.RecheckEvery = dialler, 20*time.Millisecond })
 	startNode(t, b, "node-b", func(c *Config) { c.Credentials = listener })
-	must(t, a.ask(t.Context(), "node-b", "node-a"))
+	must(t, a.callCheck(t.Context(), "node-b", "node-a"))
 	a.peers.mu.Lock()
 	ln := a.peers.conns[peerLane{"node-b", Control}]
 	a.peers.mu.Unlock()
 	ln.mu.Lock()
-	before := ln.line
+	before := ln.conn
 	ln.mu.Unlock()
-	for deadline := time.Now().Add(time.Minute); !ln.rests(); <-time.After(time.Millisecond) { // it was asked in vain
+	for deadline := time.Now().Add(time.Minute); !ln.renewalPostponed(); <-time.After(time.Millisecond) { // it was asked in vain
 		if time.Now().After(deadline) {
 			t.Fatal("the peer is not asked for anything newer")
 		}
 	}
-	if !ln.current(before) {
+	if !ln.isCurrent(before) {
 		t.Error("a connection was replaced by one that shows the same")
 	}
 	next := newCreds(t, "s", "node-b").leaf
 	listener.renewed.Store(&next)
-	for deadline := time.Now().Add(time.Minute); ln.current(before); <-time.After(time.Millisecond) {
+	for deadline := time.Now().Add(time.Minute); ln.isCurrent(before); <-time.After(time.Millisecond) {
 		if time.Now().After(deadline) {
 			t.Fatal("the connection stands by what its peer has replaced")
 		}
 	}
-	must(t, a.ask(t.Context(), "node-b", "node-a"))
+	must(t, a.callCheck(t.Context(), "node-b", "node-a"))
 }

@@ -1,0 +1,141 @@
+package transport
+
+import (
+	"context"
+	"fmt"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
+)
+
+// Follower is a follower's replication progress, as acknowledged to this node during one term as leader.
+type Follower struct {
+	// Log is the index of the follower's last entry (matchIndex in the Raft paper). Commit is the commit index that it
+	// knows.
+	Log, Commit uint64
+}
+
+// followers tracks replication progress for one term. A later term resets it. It is safe for concurrent use.
+type followers struct {
+	// acked is signaled when a follower acknowledges an entry.
+	acked chan struct{}
+
+	mu   sync.Mutex // guards the fields below
+	term uint64
+	all  map[raft.ServerID]Follower
+	// heartbeats holds the send time of each follower's latest acknowledged heartbeat.
+	heartbeats map[raft.ServerID]time.Time
+}
+
+func newFollowers() *followers {
+	return &followers{acked: make(chan struct{}, 1), all: map[raft.ServerID]Follower{}, heartbeats: map[raft.ServerID]time.Time{}}
+}
+
+// advanceTerm resets f if term is newer, and reports whether term is current. The caller must hold mu.
+func (f *followers) advanceTerm(term uint64) bool {
+	if term > f.term {
+		f.term = term
+		clear(f.all)
+		clear(f.heartbeats)
+	}
+	return term == f.term
+}
+
+// recordHeartbeat records an acknowledged heartbeat.
+func (f *followers) recordHeartbeat(id raft.ServerID, term uint64, sent time.Time) {
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.advanceTerm(term) {
+		f.heartbeats[id] = sent
+	}
+}
+
+// recordAppend updates a follower's progress after a successful AppendEntries.
+func (f *followers) recordAppend(id raft.ServerID, r *raft.AppendEntriesRequest) {
+	matchIndex := r.PrevLogEntry
+	if n := len(r.Entries); n > 0 {
+		matchIndex = r.Entries[n-1].Index
+	}
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if !f.advanceTerm(r.Term) {
+		return
+	}
+	at := f.all[id]
+	f.all[id] = Follower{Log: max(at.Log, matchIndex), Commit: max(at.Commit, min(r.LeaderCommitIndex, matchIndex))}
+	if matchIndex > at.Log {
+		select {
+		case f.acked <- struct{}{}:
+		default: // a signal is already pending
+		}
+	}
+}
+
+// Acknowledged returns a channel that is signaled when followers acknowledge entries. Signals are coalesced, and there
+// must be only one receiver.
+func (r *Raft) Acknowledged() <-chan struct{} { return r.followers.acked }
+
+// Heard returns the send time of the latest heartbeat that a node acknowledged to this node as leader of term, or the
+// zero time if there is none.
+func (r *Raft) Heard(term uint64, id string) time.Time {
+	f := r.followers
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	if f.term != term {
+		return time.Time{}
+	}
+	return f.heartbeats[raft.ServerID(id)]
+}
+
+// Uninformed returns the followers that have the entry at index but do not know that it is committed, according to their
+// responses to this node as leader of term.
+func (r *Raft) Uninformed(term, index uint64) []string {
+	f := r.followers
+	f.mu.Lock()
+	defer f.mu.Unlock()
+	var ids []string
+	for id, at := range f.all {
+		if f.term == term && at.Log >= index && at.Commit < index {
+			ids = append(ids, string(id))
+		}
+	}
+	return ids
+}
+
+// sendHeartbeat sends a heartbeat and records its acknowledgement.
+func (i *Instance) sendHeartbeat(ctx context.Context, c raftv1.RaftServiceClient, id raft.ServerID, args *raft.AppendEntriesRequest, resp *raft.AppendEntriesResponse) error {
+	sent := time.Now()
+	err := appendUnary(ctx, c, args, resp)
+	if err == nil && resp.Success {
+		i.raft.followers.recordHeartbeat(id, args.Term, sent)
+	}
+	return err
+}
+
+// Tell notifies a follower of a commit, using the empty AppendEntries request described at Learn. It makes one attempt,
+// limited by HeartbeatTimeout.
+func (r *Raft) Tell(id string, c Commit) error {
+	i := r.current.Load()
+	if i == nil {
+		return fmt.Errorf("notify node %s of a commit: Raft is not running on this node", id)
+	}
+	self, resp := []byte(c.Leader), raft.AppendEntriesResponse{}
+	args := &raft.AppendEntriesRequest{
+		RPCHeader:    raft.RPCHeader{ProtocolVersion: raft.ProtocolVersionMax, ID: self, Addr: self},
+		Term:         c.Term,
+		PrevLogEntry: c.Index, PrevLogTerm: c.EntryTerm, LeaderCommitIndex: c.Index,
+	}
+	err := i.call(raft.ServerID(id), Control, r.host.cfg.HeartbeatTimeout, func(ctx context.Context, cc raftv1.RaftServiceClient) error {
+		return appendUnary(ctx, cc, args, &resp)
+	})
+	if err != nil {
+		return fmt.Errorf("notify node %s of a commit: %w", id, err)
+	}
+	if resp.Success {
+		r.followers.recordAppend(raft.ServerID(id), args)
+	}
+	return nil
+}
