@@ -7,26 +7,26 @@ import (
 )
 
 const (
-	// A step of a deletion is one transaction, which other writes wait for. It costs
-	// a sync, something for each entry, and little for their bytes, which are pages that are only given back.
+	// These limit one step of a deletion. A step is one transaction, which blocks other writes. Its cost is a sync plus
+	// some work for each entry. The size of the entries matters little, because their pages are only freed.
 	deleteEntries = 512
 	deleteBytes   = 64 << 20
-	// deletePause bounds the rest after a step.
+	// deletePause is the maximum pause after a step.
 	deletePause = 50 * time.Millisecond
 )
 
-// errInterrupted ends a compaction that the end of Raft would wait for. What was deleted is deleted.
+// errInterrupted aborts a compaction that would delay Raft's shutdown. Completed steps are not undone.
 var errInterrupted = errors.New("the deletion was interrupted: the node is stopping raft")
 
-// Interrupt ends a compaction between two of its steps, and each that begins before Resume.
+// Interrupt aborts a running compaction after its current step, and any compaction that starts before Resume.
 func (s *Store) Interrupt() { s.interrupt.Store(true) }
 
-// Resume lets the log be compacted again.
+// Resume allows compactions again.
 func (s *Store) Resume() { s.interrupt.Store(false) }
 
-// DeleteRange deletes in steps, so that writes go on meanwhile, and in an order
-// that leaves no hole and no log above the witness at any instant: the
-// beginning of the log (a compaction) from below, all else from above. An error ends the node.
+// DeleteRange deletes entries in steps, so that writes can continue. It deletes a prefix of the log (a compaction) in
+// ascending order and any other range in descending order. The log therefore never has a gap and never starts after the
+// snapshot point. A write error is passed to Config.Fail.
 func (s *Store) DeleteRange(low, high uint64) error {
 	first, err := s.disk.FirstIndex()
 	if err != nil {
@@ -41,35 +41,35 @@ func (s *Store) DeleteRange(low, high uint64) error {
 	}
 	low, high = max(low, first), min(high, last)
 	if low == first && high < last {
-		return s.deleteBelow(low, high)
+		return s.deletePrefix(low, high)
 	}
-	return s.deleteAbove(low, high)
+	return s.deleteSuffix(low, high)
 }
 
-// deleteBelow is the compaction: writes of entries take turns with its steps. The last entry
-// stays: it may be the witnessed one, which a later leader whose entries begin right
-// after it compares. Without it a node that holds others' entries above refuses that leader for ever.
-func (s *Store) deleteBelow(low, high uint64) error {
+// deletePrefix compacts the log, alternating with appends. It keeps the entry at high, which may be the snapshot's last
+// included entry. A later leader whose entries start right after it uses it for the consistency check. Without it, a node
+// with conflicting entries after it would reject that leader forever.
+func (s *Store) deletePrefix(low, high uint64) error {
 	for high--; low <= high; {
 		if s.interrupt.Load() {
 			return errInterrupted
 		}
 		began := time.Now()
-		to := min(high, low+s.step()-1)
+		to := min(high, low+s.stepEntries()-1)
 		if err := s.deleteStep(low, to); err != nil {
 			return err
 		}
 		low = to + 1
-		// The disk belongs to the writers half of the time at least.
+		// Leave the disk to other writers for as long as the step took, up to deletePause.
 		time.Sleep(min(time.Since(began), deletePause))
 	}
 	return nil
 }
 
-// deleteAbove is for entries that lost against another leader's, and for an install.
-func (s *Store) deleteAbove(low, high uint64) error {
+// deleteSuffix removes entries that conflict with a new leader's, or clears the log when a snapshot is installed.
+func (s *Store) deleteSuffix(low, high uint64) error {
 	for low <= high {
-		from := high - min(high-low, s.step()-1)
+		from := high - min(high-low, s.stepEntries()-1)
 		if err := s.deleteStep(from, high); err != nil {
 			return err
 		}
@@ -78,19 +78,19 @@ func (s *Store) deleteAbove(low, high uint64) error {
 	return nil
 }
 
-// step is how many entries are deleted at once.
-func (s *Store) step() uint64 {
+// stepEntries returns how many entries to delete in one transaction.
+func (s *Store) stepEntries() uint64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	entries, each := int64(deleteEntries), int64(1)
+	entries, avgBytes := int64(deleteEntries), int64(1)
 	if len(s.sizes.segments) > 0 {
-		each = max(1, s.sizes.total/max(1, int64(s.sizes.next-s.sizes.segments[0].lo)))
+		avgBytes = max(1, s.sizes.total/max(1, int64(s.sizes.next-s.sizes.segments[0].lo)))
 	}
-	return uint64(max(1, min(entries, deleteBytes/each)))
+	return uint64(max(1, min(entries, deleteBytes/avgBytes)))
 }
 
 func (s *Store) deleteStep(low, high uint64) error {
-	// The cache goes first: nobody may read an entry that the disk is about to lose.
+	// Evict first, so that the cache never serves an entry that is no longer on disk.
 	s.mu.Lock()
 	s.uncache(low, high)
 	s.mu.Unlock()
@@ -110,7 +110,8 @@ func (s *Store) deleteStep(low, high uint64) error {
 	return nil
 }
 
-// uncache drops low to high from the cache, which stays contiguous: what is on the other side of a hole goes too.
+// uncache evicts the entries from low to high. The cache must stay contiguous, so it is cleared unless they are a prefix
+// of it.
 func (s *Store) uncache(low, high uint64) {
 	end := s.lo + uint64(len(s.recent)) // exclusive
 	switch {

@@ -11,18 +11,18 @@ import (
 	"github.com/hashicorp/go-hclog"
 )
 
-// logger hands Raft's own log lines to slog. Raft's info is our debug: it
-// describes the algorithm, not the registry.
+// logger adapts hclog to slog. It lowers each level by one, because Raft's messages describe the algorithm rather than
+// the registry.
 type logger struct {
 	log  *slog.Logger
 	name string
 	args []any
 }
 
-// NewLogger hands what Raft, or a library of its kind, says to a log.
+// NewLogger returns an hclog.Logger, as used by Raft and related libraries, that writes to log.
 func NewLogger(log *slog.Logger) hclog.Logger { return &logger{log: log} }
 
-// slogLevel answers what a level of Raft's is worth to an operator.
+// slogLevel maps an hclog level to the next lower slog level.
 func slogLevel(level hclog.Level) slog.Level {
 	switch level {
 	case hclog.Error:
@@ -36,13 +36,13 @@ func slogLevel(level hclog.Level) slog.Level {
 	}
 }
 
-// routine are messages that come several times a second while a node is down, and say less than the node's own on
-// failure tolerance.
-var routine = []string{"failed to heartbeat to", "failed to contact", "Error when computing next state", "Failed to reconcile current state"}
+// noisyMessages are logged at debug level. They repeat several times a second while a node is down, and the node's own
+// messages on failure tolerance are more informative.
+var noisyMessages = []string{"failed to heartbeat to", "failed to contact", "Error when computing next state", "Failed to reconcile current state"}
 
 func (l *logger) Log(level hclog.Level, msg string, args ...any) {
 	to := slogLevel(level)
-	if slices.Contains(routine, msg) {
+	if slices.Contains(noisyMessages, msg) {
 		to = slog.LevelDebug
 	}
 	if !l.log.Enabled(context.Background(), to) {

@@ -18,17 +18,17 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// segmentBytes is how finely the size of the log is known.
+// segmentBytes is the default and maximum granularity of size tracking.
 const segmentBytes = 256 << 10
 
-// sizes knows about how many bytes the entries of the log take, and where in
-// it. Entries lo up to the next segment's lo are one segment. It guards nothing: Store.mu does.
-type sizes struct {
+// sizeIndex tracks the approximate size of the log, by segment. A segment covers the entries from its lo up to the next
+// segment's lo. Store.mu guards it.
+type sizeIndex struct {
 	segments []segment
 	// next is the index after the last entry.
 	next  uint64
 	total int64
-	// grain is how large a segment becomes; 0 means segmentBytes, as while the log is measured.
+	// grain is the target size of a segment. Zero, as during measureLog, means segmentBytes.
 	grain int64
 }
 
@@ -37,8 +37,9 @@ type segment struct {
 	bytes int64
 }
 
-// add counts an entry. One that does not follow begins anew: Raft never leaves a gap.
-func (z *sizes) add(index uint64, bytes int64) {
+// add counts an entry. If it does not follow the previous one, it replaces the entries from its index on; Raft never
+// leaves a gap.
+func (z *sizeIndex) add(index uint64, bytes int64) {
 	if len(z.segments) == 0 || index != z.next {
 		z.cutAbove(index - 1)
 	}
@@ -49,8 +50,8 @@ func (z *sizes) add(index uint64, bytes int64) {
 	z.next, z.total = index+1, z.total+bytes
 }
 
-// cutAbove forgets what is above index.
-func (z *sizes) cutAbove(index uint64) {
+// cutAbove removes the entries after index.
+func (z *sizeIndex) cutAbove(index uint64) {
 	for n := len(z.segments); n > 0; n-- {
 		s := &z.segments[n-1]
 		if s.lo <= index {
@@ -66,8 +67,8 @@ func (z *sizes) cutAbove(index uint64) {
 	}
 }
 
-// cutBelow forgets what is below index.
-func (z *sizes) cutBelow(index uint64) {
+// cutBelow removes the entries before index.
+func (z *sizeIndex) cutBelow(index uint64) {
 	for len(z.segments) > 0 {
 		s, end := &z.segments[0], z.next
 		if len(z.segments) > 1 {
@@ -85,8 +86,8 @@ func (z *sizes) cutBelow(index uint64) {
 	}
 }
 
-// shrink keeps a share of a segment: to of its from entries.
-func (z *sizes) shrink(s *segment, from, to uint64) {
+// shrink scales a segment's size when its number of entries drops from from to to.
+func (z *sizeIndex) shrink(s *segment, from, to uint64) {
 	if to >= from {
 		return
 	}
@@ -95,8 +96,8 @@ func (z *sizes) shrink(s *segment, from, to uint64) {
 	s.bytes = kept
 }
 
-// tail answers the lowest index so that what is from there on takes at most bytes, to a segment.
-func (z *sizes) tail(bytes int64) uint64 {
+// tail returns the first index of the longest run of final segments that takes at most bytes.
+func (z *sizeIndex) tail(bytes int64) uint64 {
 	at, sum := z.next, int64(0)
 	for i := len(z.segments) - 1; i >= 0; i-- {
 		if sum += z.segments[i].bytes; sum > bytes {
@@ -107,16 +108,16 @@ func (z *sizes) tail(bytes int64) uint64 {
 	return at
 }
 
-// measureLog reads how large the entries of a log file are. It walks the leaves,
-// which opening a file without a saved freelist does as well. What is torn is found here, before anything else reads the file:
-// bbolt panics on pages that are none.
-func measureLog(path string) (z sizes, err error) {
-	if there, err := disk.HasContent(path); err != nil || !there {
+// measureLog reads the sizes of all entries in a log file. It visits every leaf page, as opening a file without a saved
+// freelist does anyway. It also detects corruption before anything else reads the file, because bbolt panics on invalid
+// pages.
+func measureLog(path string) (z sizeIndex, err error) {
+	if exists, err := disk.HasContent(path); err != nil || !exists {
 		return z, err
 	}
 	defer func() {
 		if p := recover(); p != nil {
-			err = damaged(path, fmt.Errorf("%v", p))
+			err = corruptionError(path, fmt.Errorf("%v", p))
 		}
 	}()
 	db, err := bbolt.Open(path, 0o600, &bbolt.Options{ReadOnly: true, Timeout: time.Second})
@@ -125,15 +126,15 @@ func measureLog(path string) (z sizes, err error) {
 		return z, fmt.Errorf("measure log: %w", err)
 	}
 	if err != nil {
-		return z, damaged(path, err)
+		return z, corruptionError(path, err)
 	}
 	err = db.View(func(tx *bbolt.Tx) error {
-		// Memory behind the end of the file ends the process when it is read.
+		// Reading mapped memory beyond the end of the file would crash the process.
 		if info, err := os.Stat(path); err == nil && info.Size() < tx.Size() {
-			return damaged(path, fmt.Errorf("it has %d bytes and should have %d", info.Size(), tx.Size()))
+			return corruptionError(path, fmt.Errorf("it has %d bytes and should have %d", info.Size(), tx.Size()))
 		}
 		logs := tx.Bucket([]byte("logs"))
-		if logs == nil { // a first start that was cut short
+		if logs == nil { // the first start was interrupted
 			return nil
 		}
 		return logs.ForEach(func(k, v []byte) error {
@@ -149,43 +150,45 @@ func measureLog(path string) (z sizes, err error) {
 	return z, nil
 }
 
-func damaged(path string, err error) error {
+func corruptionError(path string, err error) error {
 	return fmt.Errorf("%s is damaged: %w; %s", path, err, disk.StartAnew)
 }
 
-// entryOverhead is about what an entry takes besides its bytes, in memory and on disk.
+// entryOverhead is the approximate size of an entry without its payload, in memory and on disk.
 const entryOverhead = 128
 
-// entryBytes is about what an entry costs.
+// entryBytes returns the approximate size of an entry.
 func entryBytes(l *raft.Log) int64 { return int64(len(l.Data)+len(l.Extensions)) + entryOverhead }
 
-// Bytes is about what the entries of the log take on disk.
+// Bytes returns the approximate size of the log's entries on disk.
 func (s *Store) Bytes() int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sizes.total
 }
 
-// Tail answers the lowest index from which on entries take at most bytes, and the index after the last.
+// Tail returns the first index of the longest suffix of the log that takes at most about bytes, and the index after the
+// last entry.
 func (s *Store) Tail(bytes int64) (from, next uint64) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.sizes.tail(bytes), s.sizes.next
 }
 
-// Holds says whether the log has the entry at index.
+// Holds reports whether the log contains an entry at index.
 func (s *Store) Holds(index uint64) bool {
 	var l raft.Log
 	return index > 0 && s.GetLog(index, &l) == nil
 }
 
-// Matches says whether the log has the entry at index, of that term.
+// Matches reports whether the log contains an entry with the given index and term.
 func (s *Store) Matches(index, term uint64) bool {
 	var l raft.Log
 	return index > 0 && s.GetLog(index, &l) == nil && l.Term == term
 }
 
-// Continues says whether the log goes on where a state ends.
+// Continues reports whether the log continues from a state's snapshot point w: it contains that entry or starts right
+// after it.
 func (s *Store) Continues(w *metav1.Witness) bool {
 	first, err := s.FirstIndex()
 	return s.Matches(w.GetIndex(), w.GetTerm()) || err == nil && first == w.GetIndex()+1

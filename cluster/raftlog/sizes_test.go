@@ -16,7 +16,7 @@ import (
 func TestTheSizeOfTheLogIsKnown(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		z := sizes{grain: 1000}
+		z := sizeIndex{grain: 1000}
 		sizes := map[uint64]int64{}
 		lo, next := uint64(1), uint64(1)
 		for range 3000 {
@@ -56,8 +56,8 @@ func TestATornLogIsNamedWithTheWayOn(t *testing.T) {
 	open := func(dir string) (*Store, error) {
 		return Open(Config{Dir: dir, Fail: func(err error) { t.Error(err) }})
 	}
-	whole := t.TempDir()
-	logs, err := open(whole)
+	storage := t.TempDir()
+	logs, err := open(storage)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -70,7 +70,7 @@ func TestATornLogIsNamedWithTheWayOn(t *testing.T) {
 	if err := logs.Close(); err != nil {
 		t.Fatal(err)
 	}
-	data, err := os.ReadFile(filepath.Join(whole, "log.db"))
+	data, err := os.ReadFile(filepath.Join(storage, "log.db"))
 	if err != nil {
 		t.Fatal(err)
 	}

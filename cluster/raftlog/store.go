@@ -1,8 +1,16 @@
-// Package raftlog keeps Raft's log and votes on disk, and compares them with the state before Raft starts.
+// Package raftlog stores the Raft log, current term and vote on disk, and checks them against the state machine before
+// Raft starts.
 //
-// It promises that what it has stored outlives a power cut, that the log never begins above what the state witnesses,
-// and that no instant of a deletion leaves a hole. A write that fails ends the node. It does not decide what is
-// compacted, nor when, and it does not look into commands.
+// # Guarantees
+//
+//   - Stored data survives a power failure.
+//   - The log never starts later than right after the state's snapshot point (its witness).
+//   - A deletion never leaves a gap in the log, even temporarily.
+//   - A failed write stops the node.
+//
+// # Non-guarantees
+//
+//   - The package does not decide what to compact or when, and does not interpret commands.
 package raftlog
 
 import (
@@ -21,65 +29,62 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// cacheBytes bounds the recent entries kept in memory: what followers that
-// keep up are sent, and what the state is about to apply. Raft's own cache counts entries, of which one may be as
-// large as a thousand others.
+// cacheBytes limits the cache of recent entries, which serves up-to-date followers and the state machine. Raft's own
+// cache is limited by count, which is unsuitable because one entry can be a thousand times larger than another.
 const cacheBytes = 16 << 20
 
-// Store is Raft's log and stable store: raft-boltdb and its tail (tail.go) under a cache bounded in
-// bytes. It reports itself monotonic, shows its writes to Begin,
-// and calls Fail on an error of a write: a log write that was given
-// up may still land, so the process ends rather than going on.
-// Safe for concurrent use as raft.LogStore demands.
+// Store implements raft.LogStore and raft.StableStore with raft-boltdb, a tail file for the newest entries, and a
+// size-limited cache. It reports each write to Config.Begin. If a write fails, it calls Config.Fail, because the write
+// may still reach the disk and the node cannot safely continue. It is safe for concurrent use.
 type Store struct {
 	disk  Disk
 	fail  func(error)
 	limit int64
 	// begin is Config.Begin.
-	begin func(what string) (done func())
-	// writes has room for one write: Raft has one writer for
-	// the log and another for votes. A channel, since the wait for a disk may be long
-	// and the simulation's time passes only while no goroutine waits for a mutex.
+	begin func(op string) (done func())
+	// writes serializes Raft's two writers, one for the log and one for votes. It is a channel because a disk wait can be
+	// long, and simulated time does not advance while a goroutine waits for a mutex.
 	writes chan struct{}
 
-	// interrupt ends a compaction between two of its steps.
+	// interrupt aborts a compaction between two steps.
 	interrupt atomic.Bool
 
-	// mu guards the cache: entries lo..lo+len-1, bytes in all; and sizes and grown.
+	// mu guards the fields below. The cache, recent, starts at index lo and has a total size of bytes.
 	mu     sync.Mutex
 	lo     uint64
 	recent []*raft.Log
 	bytes  int64
-	sizes  sizes
-	// grown is closed, and made anew, when entries were stored.
+	sizes  sizeIndex
+	// grown is closed and replaced whenever entries are stored.
 	grown chan struct{}
 }
 
-// Disk is what the log stands on; raft-boltdb with its tail is it.
+// Disk is the storage underneath a Store.
 type Disk interface {
 	raft.LogStore
 	raft.StableStore
 	Close() error
 }
 
-// Config is what Open needs.
+// Config configures a Store.
 type Config struct {
-	// Dir is the folder of the log; it must be there. Required.
+	// Dir is the log's directory, which must exist. Required.
 	Dir string
-	// Fail is told of a write that failed: the process must end. Required.
+	// Fail is called when a write fails, and must stop the process. Required.
 	Fail func(error)
-	// Begin is told as a write begins, and by its answer as it ends; nil: nobody is.
-	Begin func(what string) (done func())
-	// Disk answers what stands under the log, in place of the disk that it is given; nil: that disk.
+	// Begin, if not nil, is called when a write starts. The function that it returns is called when the write ends.
+	Begin func(op string) (done func())
+	// Disk, if not nil, wraps or replaces the underlying storage.
 	Disk func(Disk) Disk
-	// Grain is how finely the size of the log is known, in bytes. Default, and the most: 256 KiB.
+	// Grain is the granularity of size tracking, in bytes. The default and maximum is 256 KiB.
 	Grain int64
-	// Tail says whether the newest entries may stand in log.tail alone, where an append costs one sync instead of two; nil: never.
-	// Danger: a release that knows only log.db, started after a crash, would lack entries that this node has acknowledged.
+	// Tail reports whether the newest entries may be stored only in log.tail, where an append costs one sync instead of
+	// two. Nil means never. Warning: a release that reads only log.db would lose acknowledged entries if it were started
+	// after a crash.
 	Tail func() bool
 }
 
-// Open opens the log, or makes it. It pairs with Close.
+// Open opens or creates the log. The caller must close it.
 func Open(cfg Config) (*Store, error) {
 	dir := cfg.Dir
 	sizes, err := measureLog(filepath.Join(dir, "log.db"))
@@ -98,20 +103,20 @@ func Open(cfg Config) (*Store, error) {
 	if err != nil {
 		return nil, fmt.Errorf("open log in %s: %w", dir, err)
 	}
-	whole, settled, err := openTail(bolt, filepath.Join(dir, tailName), cfg.Tail)
+	storage, flushed, err := openTail(bolt, filepath.Join(dir, tailName), cfg.Tail)
 	if err != nil {
 		return nil, errors.Join(fmt.Errorf("open log in %s: %w", dir, err), bolt.Close())
 	}
-	for _, l := range settled {
+	for _, l := range flushed {
 		sizes.add(l.Index, entryBytes(l))
 	}
-	// A synced file whose name is lost in a power cut is lost (CLUSTER-1).
+	// Sync the directories too, or a power failure could lose the new files (CLUSTER-1).
 	if err := errors.Join(disk.SyncFolder(dir), disk.SyncFolder(filepath.Dir(dir))); err != nil {
-		return nil, errors.Join(fmt.Errorf("open log in %s: %w", dir, err), whole.Close())
+		return nil, errors.Join(fmt.Errorf("open log in %s: %w", dir, err), storage.Close())
 	}
-	s := newStore(whole, cfg.Fail)
+	s := newStore(storage, cfg.Fail)
 	if cfg.Disk != nil {
-		s.disk = cfg.Disk(whole)
+		s.disk = cfg.Disk(storage)
 	}
 	if cfg.Begin != nil {
 		s.begin = cfg.Begin
@@ -126,31 +131,30 @@ func newStore(disk Disk, fail func(error)) *Store {
 		begin: func(string) func() { return func() {} }}
 }
 
-// IsMonotonic makes Raft empty the log after a snapshot was installed, rather
-// than leave a gap with stale entries below it.
+// IsMonotonic returns true, which makes Raft clear the log after a snapshot is installed instead of leaving a gap.
 func (s *Store) IsMonotonic() bool { return true }
 
-// write runs one change of the disk where everybody can see how long it takes.
-func (s *Store) write(what string, change func() error) error {
-	done := s.begin(what + " in the log")
+// write runs one disk write, reporting it to Config.Begin and any error to Config.Fail.
+func (s *Store) write(op string, change func() error) error {
+	done := s.begin(op + " in the log")
 	s.writes <- struct{}{}
 	err := change()
 	<-s.writes
 	done()
 	if err != nil {
-		err = fmt.Errorf("%s in the log: %w", what, err)
+		err = fmt.Errorf("%s in the log: %w", op, err)
 		s.fail(err)
 	}
 	return err
 }
 
-// FirstIndex is that of the oldest entry, 0 without any.
+// FirstIndex returns the index of the oldest entry, or 0 if the log is empty.
 func (s *Store) FirstIndex() (uint64, error) { return s.disk.FirstIndex() }
 
-// LastIndex is that of the newest entry, 0 without any.
+// LastIndex returns the index of the newest entry, or 0 if the log is empty.
 func (s *Store) LastIndex() (uint64, error) { return s.disk.LastIndex() }
 
-// GetLog reads one entry, from memory where it can.
+// GetLog reads one entry, from the cache if possible.
 func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	s.mu.Lock()
 	if index >= s.lo && index-s.lo < uint64(len(s.recent)) {
@@ -162,27 +166,27 @@ func (s *Store) GetLog(index uint64, out *raft.Log) error {
 	return s.disk.GetLog(index, out)
 }
 
-// StoreLog is StoreLogs of one.
+// StoreLog durably appends one entry.
 func (s *Store) StoreLog(l *raft.Log) error { return s.StoreLogs([]*raft.Log{l}) }
 
-// StoreLogs adds entries; they are durable once it returns.
+// StoreLogs durably appends entries.
 func (s *Store) StoreLogs(logs []*raft.Log) error {
 	if err := s.write("store entries", func() error { return s.disk.StoreLogs(logs) }); err != nil {
 		return err
 	}
-	s.remember(logs)
+	s.addToCache(logs)
 	return nil
 }
 
-// Grown answers what is closed as soon as more entries are stored. Ask for it before looking, and none is missed.
+// Grown returns a channel that is closed when more entries are stored. To miss none, call it before reading the log.
 func (s *Store) Grown() <-chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.grown
 }
 
-// remember adds entries that are durable, forgets the oldest beyond the bound, and tells who waits.
-func (s *Store) remember(logs []*raft.Log) {
+// addToCache caches entries that are durable, evicts the oldest beyond the limit, and wakes the users of Grown.
+func (s *Store) addToCache(logs []*raft.Log) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	close(s.grown)
@@ -203,21 +207,21 @@ func (s *Store) remember(logs []*raft.Log) {
 	}
 }
 
-// Set stores a value of Raft's, such as its vote.
+// Set durably stores a value for Raft, such as its vote.
 func (s *Store) Set(key, value []byte) error {
 	return s.write("store "+string(key), func() error { return s.disk.Set(key, value) })
 }
 
-// Get answers what Set has stored.
+// Get returns a value stored by Set.
 func (s *Store) Get(key []byte) ([]byte, error) { return s.disk.Get(key) }
 
-// SetUint64 stores a number of Raft's, such as its term.
+// SetUint64 durably stores a number for Raft, such as the current term.
 func (s *Store) SetUint64(key []byte, value uint64) error {
 	return s.write("store "+string(key), func() error { return s.disk.SetUint64(key, value) })
 }
 
-// GetUint64 answers what SetUint64 has stored.
+// GetUint64 returns a number stored by SetUint64.
 func (s *Store) GetUint64(key []byte) (uint64, error) { return s.disk.GetUint64(key) }
 
-// Close lets go of the disk.
+// Close closes the underlying storage.
 func (s *Store) Close() error { return s.disk.Close() }

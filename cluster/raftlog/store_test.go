@@ -68,14 +68,14 @@ func TestAStuckWriteIsSeenAndAFailedOneEndsTheNode(t *testing.T) {
 	release, failed := make(chan struct{}), make(chan error, 1)
 	logs := newStore(stuckStore{memoryStore{raft.NewInmemStore()}, release}, func(err error) { failed <- err })
 	begun, ended := make(chan string, 1), make(chan struct{}, 1)
-	logs.begin = func(what string) func() {
-		begun <- what
+	logs.begin = func(op string) func() {
+		begun <- op
 		return func() { ended <- struct{}{} }
 	}
 	done := make(chan error)
 	go func() { done <- logs.StoreLog(&raft.Log{Index: 1}) }()
-	if what := <-begun; what != "store entries in the log" || len(ended) > 0 {
-		t.Errorf("%q has begun, %d have ended", what, len(ended))
+	if op := <-begun; op != "store entries in the log" || len(ended) > 0 {
+		t.Errorf("%q has begun, %d have ended", op, len(ended))
 	}
 	close(release)
 	if err := <-done; err == nil || <-failed == nil || len(ended) != 1 {

@@ -5,7 +5,7 @@ import (
 	"syscall"
 )
 
-// syncData makes a file's bytes durable, and not the time of their writing, which would be a second write.
+// syncData syncs a file's data but not its modification time, which would need a second write.
 func syncData(f *os.File) error {
 	return os.NewSyscallError("fdatasync "+f.Name(), syscall.Fdatasync(int(f.Fd())))
 }

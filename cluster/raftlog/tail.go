@@ -11,43 +11,47 @@ import (
 	raftboltdb "github.com/hashicorp/raft-boltdb/v2"
 )
 
-// lapKey is where the database keeps the number of the lap.
-const lapKey = "PontoonTailLap"
+// generationKey is the database key of the tail file's current generation.
+const generationKey = "PontoonTailLap"
 
-// tailed is a database whose newest entries stand in a small file beside it. bbolt rewrites a path of its tree and syncs
-// twice for each append; the file takes one block and one sync.
+// tailStore is a database with a small write-ahead file for its newest entries. For each append, bbolt rewrites a path of
+// its tree and syncs twice, whereas the file needs one block and one sync.
 //
-//	StoreLogs ─► a record in the file ─ file full, deletion, Close, or Open after a crash ─► settle
-//	settle:      all its entries into the database ─► lap 0 in the database
-//	a new lap:   its first record at the start of the file ─► its number in the database
+//	StoreLogs:       append a record to the file
+//	flush:           store the file's entries in the database, then set the generation there to 0
+//	new generation:  write its first record at the start of the file, then its number to the database
 //
-// Only records of the lap that the database names count, and there is at least one: so a file that was emptied or exchanged
-// shows. A crash between the two writes of a settling stores the same entries again; nothing is deleted or replaced before
-// the second, so nothing that was deleted comes back. Lap 0 says that the database is the whole log, as it is after Close.
-type tailed struct {
+// A flush happens when the file is full, before its entries are deleted, at Close, and at Open after a crash. Generation
+// 0 means that the database holds the whole log. Otherwise only records of the database's generation are valid, and there
+// is at least one, so an emptied or replaced file is detected.
+//
+// After a crash between the two writes of a flush, the same entries are stored again. Nothing is deleted or overwritten
+// before the second write, so deleted entries cannot reappear.
+type tailStore struct {
 	Disk
 	allowed func() bool
 
-	// writing is held by who changes entries. It guards file, lap and failed.
-	writing sync.Mutex
-	file    *tailFile
-	lap     uint64
-	// failed is the first error of a change. It may have landed, so nobody knows which lap the database names.
+	// writing serializes changes to the entries. It guards file, generation and failed.
+	writing    sync.Mutex
+	file       *tailFile
+	generation uint64
+	// failed is the first write error. That write may have reached the disk, so the database's generation is unknown
+	// afterwards.
 	failed error
 
-	// mu guards entries: those of this lap, without a gap.
+	// mu guards entries, the consecutive entries of the current generation.
 	mu      sync.Mutex
 	entries []*raft.Log
 }
 
-// openTail settles what a crash has left in the file at path, and answers those entries. allowed is Config.Tail.
-func openTail(db Disk, path string, allowed func() bool) (t *tailed, left []*raft.Log, err error) {
-	lap, err := db.GetUint64([]byte(lapKey))
+// openTail opens the tail file at path. It flushes and returns any entries left by a crash. allowed is Config.Tail.
+func openTail(db Disk, path string, allowed func() bool) (t *tailStore, left []*raft.Log, err error) {
+	generation, err := db.GetUint64([]byte(generationKey))
 	if err != nil && !errors.Is(err, raftboltdb.ErrKeyNotFound) {
 		return nil, nil, fmt.Errorf("read the generation of %s: %w", path, err)
 	}
-	if lap != 0 {
-		if left, err = readTail(path, lap); err != nil {
+	if generation != 0 {
+		if left, err = readTail(path, generation); err != nil {
 			return nil, nil, err
 		}
 	}
@@ -55,23 +59,23 @@ func openTail(db Disk, path string, allowed func() bool) (t *tailed, left []*raf
 	if err != nil {
 		return nil, nil, err
 	}
-	t = &tailed{Disk: db, allowed: allowed, file: file, lap: lap, entries: left}
-	if err := t.settle(); err != nil {
+	t = &tailStore{Disk: db, allowed: allowed, file: file, generation: generation, entries: left}
+	if err := t.flush(); err != nil {
 		return nil, nil, errors.Join(err, file.close())
 	}
 	return t, left, nil
 }
 
 // StoreLog implements raft.LogStore.
-func (t *tailed) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}) }
+func (t *tailStore) StoreLog(l *raft.Log) error { return t.StoreLogs([]*raft.Log{l}) }
 
 // StoreLogs implements raft.LogStore.
-func (t *tailed) StoreLogs(logs []*raft.Log) error {
+func (t *tailStore) StoreLogs(logs []*raft.Log) error {
 	return t.change(func() error { return t.store(logs) })
 }
 
-// change runs one change of entries, unless an earlier one has failed.
-func (t *tailed) change(do func() error) error {
+// change runs a write, unless an earlier one has failed.
+func (t *tailStore) change(do func() error) error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
 	if t.failed == nil {
@@ -80,18 +84,18 @@ func (t *tailed) change(do func() error) error {
 	return t.failed
 }
 
-func (t *tailed) store(logs []*raft.Log) error {
+func (t *tailStore) store(logs []*raft.Log) error {
 	size := recordSize(logs)
 	direct := size > tailBytes || t.allowed == nil || !t.allowed() || !consecutive(logs)
-	if _, last := t.ends(); direct || !t.file.fits(size) || logs[0].Index != last+1 {
-		if err := t.settle(); err != nil {
+	if _, last := t.tailRange(); direct || !t.file.fits(size) || logs[0].Index != last+1 {
+		if err := t.flush(); err != nil {
 			return err
 		}
 	}
 	if direct {
 		return t.Disk.StoreLogs(logs)
 	}
-	if err := t.record(logs); err != nil {
+	if err := t.writeRecord(logs); err != nil {
 		return err
 	}
 	t.mu.Lock()
@@ -109,41 +113,42 @@ func consecutive(logs []*raft.Log) bool {
 	return len(logs) > 0
 }
 
-// newLap is random, so that neither a file that another database has left nor the bytes of an old entry pass for a record.
-func newLap() uint64 {
+// newGeneration returns a random nonzero number, so that neither another database's file nor the payload of an old entry
+// can be mistaken for a record.
+func newGeneration() uint64 {
 	var b [8]byte
 	_, _ = rand.Read(b[:]) // it never fails (crypto/rand)
 	return binary.BigEndian.Uint64(b[:]) | 1
 }
 
-// record makes entries durable in the file, and begins a lap with them if there is none.
-func (t *tailed) record(logs []*raft.Log) error {
-	if t.lap != 0 {
-		return t.file.add(t.lap, logs)
+// writeRecord durably appends entries to the file, starting a generation if necessary.
+func (t *tailStore) writeRecord(logs []*raft.Log) error {
+	if t.generation != 0 {
+		return t.file.add(t.generation, logs)
 	}
-	lap := newLap()
-	if err := t.file.add(lap, logs); err != nil {
+	generation := newGeneration()
+	if err := t.file.add(generation, logs); err != nil {
 		return err
 	}
-	if err := t.SetUint64([]byte(lapKey), lap); err != nil {
+	if err := t.SetUint64([]byte(generationKey), generation); err != nil {
 		return fmt.Errorf("begin a new generation of the log tail: %w", err)
 	}
-	t.lap = lap
+	t.generation = generation
 	return nil
 }
 
-// settle moves the entries of this lap into the database, and ends it.
-func (t *tailed) settle() error {
-	if t.lap == 0 {
+// flush moves the entries of the current generation into the database and ends the generation.
+func (t *tailStore) flush() error {
+	if t.generation == 0 {
 		return nil
 	}
 	if err := t.Disk.StoreLogs(t.entries); err != nil {
 		return fmt.Errorf("flush the log tail: %w", err)
 	}
-	if err := t.SetUint64([]byte(lapKey), 0); err != nil {
+	if err := t.SetUint64([]byte(generationKey), 0); err != nil {
 		return fmt.Errorf("flush the log tail: %w", err)
 	}
-	t.lap = 0
+	t.generation = 0
 	t.file.rewind()
 	t.mu.Lock()
 	defer t.mu.Unlock()
@@ -152,10 +157,10 @@ func (t *tailed) settle() error {
 }
 
 // DeleteRange implements raft.LogStore.
-func (t *tailed) DeleteRange(low, high uint64) error {
+func (t *tailStore) DeleteRange(low, high uint64) error {
 	return t.change(func() error {
-		if first, _ := t.ends(); high >= first {
-			if err := t.settle(); err != nil {
+		if first, _ := t.tailRange(); high >= first {
+			if err := t.flush(); err != nil {
 				return err
 			}
 		}
@@ -163,9 +168,9 @@ func (t *tailed) DeleteRange(low, high uint64) error {
 	})
 }
 
-// ends answers the first and the last index of this lap, 0 without entries. Readers ask it before the database: entries
-// move there, and never back.
-func (t *tailed) ends() (first, last uint64) {
+// tailRange returns the first and last index of the current generation, or zeros if it is empty. Readers must check the
+// tail before the database, because entries move only in that direction.
+func (t *tailStore) tailRange() (first, last uint64) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	if len(t.entries) == 0 {
@@ -175,24 +180,24 @@ func (t *tailed) ends() (first, last uint64) {
 }
 
 // FirstIndex implements raft.LogStore.
-func (t *tailed) FirstIndex() (uint64, error) {
-	first, _ := t.ends()
-	settled, err := t.Disk.FirstIndex()
-	if settled == 0 || first != 0 && first < settled {
+func (t *tailStore) FirstIndex() (uint64, error) {
+	first, _ := t.tailRange()
+	flushed, err := t.Disk.FirstIndex()
+	if flushed == 0 || first != 0 && first < flushed {
 		return first, err
 	}
-	return settled, err
+	return flushed, err
 }
 
 // LastIndex implements raft.LogStore.
-func (t *tailed) LastIndex() (uint64, error) {
-	_, last := t.ends()
-	settled, err := t.Disk.LastIndex()
-	return max(last, settled), err
+func (t *tailStore) LastIndex() (uint64, error) {
+	_, last := t.tailRange()
+	flushed, err := t.Disk.LastIndex()
+	return max(last, flushed), err
 }
 
 // GetLog implements raft.LogStore.
-func (t *tailed) GetLog(index uint64, out *raft.Log) error {
+func (t *tailStore) GetLog(index uint64, out *raft.Log) error {
 	t.mu.Lock()
 	if len(t.entries) > 0 && index >= t.entries[0].Index && index-t.entries[0].Index < uint64(len(t.entries)) {
 		*out = *t.entries[index-t.entries[0].Index]
@@ -203,9 +208,9 @@ func (t *tailed) GetLog(index uint64, out *raft.Log) error {
 	return t.Disk.GetLog(index, out)
 }
 
-// Close leaves the whole log in the database.
-func (t *tailed) Close() error {
+// Close flushes the tail, so that the database holds the whole log, and closes both.
+func (t *tailStore) Close() error {
 	t.writing.Lock()
 	defer t.writing.Unlock()
-	return errors.Join(t.settle(), t.file.close(), t.Disk.Close())
+	return errors.Join(t.flush(), t.file.close(), t.Disk.Close())
 }

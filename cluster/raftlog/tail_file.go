@@ -12,13 +12,13 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// The file of the tail is a row of records, one for each append. Numbers are big-endian.
+// The tail file is a sequence of records, one for each append. Numbers are big-endian.
 //
-//	record  CRC-32C of the rest (4)  lap (8)  length of the entries (4)  entries  zeros to the end of the block
+//	record  CRC-32C of the rest (4)  generation (8)  length of the entries (4)  entries  zeros to the end of the block
 //	entry   index (8)  term (8)  seconds (8) and nanoseconds (4) of its time  type (1)  lengths (4, 4)  data  extensions
 //
-// The file has its full size from the start, so an append changes no metadata. A record begins a block, so a write that a
-// power cut tears touches nothing that was acknowledged.
+// The file is preallocated, so an append changes no metadata. Each record starts on a block boundary, so a write torn by
+// a power failure cannot damage acknowledged records.
 const (
 	tailBytes  = 1 << 20
 	blockBytes = 4 << 10
@@ -27,15 +27,15 @@ const (
 	tailName   = "log.tail"
 )
 
-// tailFile is written from its start to its end, lap after lap.
+// tailFile is the tail file. Each generation overwrites it from the start.
 type tailFile struct {
 	f *os.File
-	// end is where the next record goes.
+	// end is the offset of the next record.
 	end    int
 	buffer []byte
 }
 
-// openTailFile opens the file, or makes it. The caller syncs the folder.
+// openTailFile opens or creates the file. The caller must sync the directory.
 func openTailFile(path string) (*tailFile, error) {
 	f, err := os.OpenFile(path, os.O_RDWR|os.O_CREATE, 0o600)
 	if err != nil {
@@ -45,7 +45,7 @@ func openTailFile(path string) (*tailFile, error) {
 	if err != nil {
 		return nil, errors.Join(err, f.Close())
 	}
-	// Zeros, not fallocate: the first write to a block that was only reserved changes metadata.
+	// Write zeros instead of using fallocate, because the first write to a reserved block changes metadata.
 	zeros := make([]byte, blockBytes)
 	for at := info.Size() / blockBytes * blockBytes; at < tailBytes && err == nil; at += blockBytes {
 		_, err = f.WriteAt(zeros, at)
@@ -63,7 +63,7 @@ func (t *tailFile) fits(size int) bool { return t.end+size <= tailBytes }
 
 func (t *tailFile) rewind() { t.end = 0 }
 
-// close may be repeated, as the database's may.
+// close is idempotent, like the database's Close.
 func (t *tailFile) close() error {
 	if err := t.f.Close(); !errors.Is(err, os.ErrClosed) {
 		return err
@@ -71,9 +71,9 @@ func (t *tailFile) close() error {
 	return nil
 }
 
-// add makes one record durable. It must fit.
-func (t *tailFile) add(lap uint64, logs []*raft.Log) error {
-	t.buffer = appendRecord(t.buffer[:0], lap, logs)
+// add durably appends one record, which must fit.
+func (t *tailFile) add(generation uint64, logs []*raft.Log) error {
+	t.buffer = appendRecord(t.buffer[:0], generation, logs)
 	if _, err := t.f.WriteAt(t.buffer, int64(t.end)); err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (t *tailFile) add(lap uint64, logs []*raft.Log) error {
 	return nil
 }
 
-// recordSize is what a record of these entries takes of the file.
+// recordSize returns the size of a record for logs, including padding.
 func recordSize(logs []*raft.Log) int {
 	size := recordHead
 	for _, l := range logs {
@@ -97,8 +97,8 @@ func wholeBlocks(size int) int { return (size + blockBytes - 1) / blockBytes * b
 
 func checksum(b []byte) uint32 { return crc32.Checksum(b, crc32.MakeTable(crc32.Castagnoli)) }
 
-// appendRecord writes a record into b, which is empty.
-func appendRecord(b []byte, lap uint64, logs []*raft.Log) []byte {
+// appendRecord encodes a record into b, which must be empty.
+func appendRecord(b []byte, generation uint64, logs []*raft.Log) []byte {
 	be := binary.BigEndian
 	b = append(b, make([]byte, recordHead)...)
 	for _, l := range logs {
@@ -108,24 +108,24 @@ func appendRecord(b []byte, lap uint64, logs []*raft.Log) []byte {
 		b = be.AppendUint32(be.AppendUint32(b, uint32(len(l.Data))), uint32(len(l.Extensions)))
 		b = append(append(b, l.Data...), l.Extensions...)
 	}
-	be.PutUint64(b[4:], lap)
+	be.PutUint64(b[4:], generation)
 	be.PutUint32(b[12:], uint32(len(b)-recordHead))
 	be.PutUint32(b, checksum(b[4:]))
 	return append(b, make([]byte, wholeBlocks(len(b))-len(b))...)
 }
 
-// readTail answers the entries of a lap. Its last record may be torn: nobody was told of that one. A record behind one
-// that cannot be read, or a lap without any, shows that the disk has lost what it had synced.
-func readTail(path string, lap uint64) (logs []*raft.Log, err error) {
+// readTail returns the entries of a generation. A torn last record is ignored, because it was never acknowledged. A valid
+// record after an unreadable one, or a generation without records, means that the disk lost synced data.
+func readTail(path string, generation uint64) (logs []*raft.Log, err error) {
 	file, err := os.ReadFile(path)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, err
 	}
 	if len(file) < tailBytes {
-		return nil, damaged(path, fmt.Errorf("it holds the newest entries and has %d bytes, but should have %d", len(file), tailBytes))
+		return nil, corruptionError(path, fmt.Errorf("it holds the newest entries and has %d bytes, but should have %d", len(file), tailBytes))
 	}
 	for at, end := 0, 0; at < tailBytes; at = max(end, at+blockBytes) {
-		body, ok := cutRecord(file[at:], lap)
+		body, ok := cutRecord(file[at:], generation)
 		if !ok {
 			continue
 		}
@@ -133,21 +133,21 @@ func readTail(path string, lap uint64) (logs []*raft.Log, err error) {
 			logs, ok = appendEntries(logs, body)
 		}
 		if at != end || !ok {
-			return nil, damaged(path, fmt.Errorf("the record at byte %d cannot be read", end))
+			return nil, corruptionError(path, fmt.Errorf("the record at byte %d cannot be read", end))
 		}
 		end += wholeBlocks(recordHead + len(body))
 	}
 	if len(logs) == 0 {
-		return nil, damaged(path, errors.New("it has no records of the generation that log.db refers to, so acknowledged entries were lost from the log"))
+		return nil, corruptionError(path, errors.New("it has no records of the generation that log.db refers to, so acknowledged entries were lost from the log"))
 	}
 	return logs, nil
 }
 
-// cutRecord answers the entries of the record at the start of b, if it is whole and of this lap.
-func cutRecord(b []byte, lap uint64) (body []byte, ok bool) {
+// cutRecord returns the body of the record at the start of b, if the record is intact and of the given generation.
+func cutRecord(b []byte, generation uint64) (body []byte, ok bool) {
 	be := binary.BigEndian
 	end := recordHead + uint64(be.Uint32(b[12:]))
-	if be.Uint64(b[4:]) != lap || end > uint64(len(b)) || be.Uint32(b) != checksum(b[4:end]) {
+	if be.Uint64(b[4:]) != generation || end > uint64(len(b)) || be.Uint32(b) != checksum(b[4:end]) {
 		return nil, false
 	}
 	return b[recordHead:end], true

@@ -78,7 +78,7 @@ func same(a, b []*raft.Log) bool {
 func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	db, path := &mortal{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}, filepath.Join(t.TempDir(), tailName)
-	var log *tailed
+	var log *tailStore
 	start := func() {
 		for err := errCrash; err != nil; {
 			db.left = rng.IntN(12)

@@ -8,24 +8,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Log and state. The live state is the snapshot: the witness
-// row holds Raft's index, term and configuration at a place that the state has
-// reached, and Raft is told that a snapshot ends there. So a restart
-// replays what came after the witness, and the state skips what it has.
+// The live state serves as Raft's snapshot. Its witness row is the snapshot metadata: the last included index i, its term
+// and the configuration. After a restart, Raft replays the entries after i, and the state skips those that it has already
+// applied.
 //
 //	log     |first ........................ last|
 //	state   ..................... applied
 //	witness ........... i
 //
-// Always: first ≤ i + 1 (nothing between state and log is missing), i ≤
-// applied, and, since a node syncs its log before it applies, applied ≤ last.
+// The invariants are first ≤ i + 1 (no entries are missing between state and log), i ≤ applied, and applied ≤ last
+// (a node syncs its log before it applies).
 
-// TermKey is where Raft keeps the current term in its stable store.
+// TermKey is the key of the current term in Raft's stable store.
 const TermKey = "CurrentTerm"
 
-// Mend compares log, stable store and state before Raft starts. It refuses
-// what would lose or invent entries, saying what to do, and mends the one
-// legal gap: a crash between the installation of a snapshot and the wipe of the log.
+// Mend checks the log and the stable store against the state before Raft starts. If starting would lose or invent
+// entries, it returns an error that tells the operator what to do. It repairs the only legitimate mismatch, which is left
+// by a crash between installing a snapshot and clearing the log.
 func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 	first, err := logs.FirstIndex()
 	if err != nil {
@@ -40,7 +39,7 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 			"replace this node: empty its data directory and let it join as a new node", first, w.GetIndex())
 	}
 	term, err := logs.GetUint64([]byte(TermKey))
-	if err != nil && err.Error() != "not found" { // the library's own contract is this text
+	if err != nil && err.Error() != "not found" { // the library identifies this error by its text
 		return fmt.Errorf("read current term: %w", err)
 	}
 	if applied > 0 && term < w.GetTerm() || applied > 0 && last == 0 && term == 0 {
@@ -48,7 +47,7 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 			"replace it: empty its data directory and let it join as a new node", applied, term, w.GetTerm())
 	}
 	if w.GetIndex() > 0 {
-		if last, err = mendLog(logs, w, first, last); err != nil {
+		if last, err = repairLog(logs, w, first, last); err != nil {
 			return err
 		}
 	}
@@ -59,9 +58,9 @@ func Mend(logs *Store, w *metav1.Witness, applied uint64) error {
 	return nil
 }
 
-// mendLog wipes a log that does not hold the witnessed entry and writes a stub
-// in its place, so that a leader whose entries begin right after it finds what it compares.
-func mendLog(logs *Store, w *metav1.Witness, first, last uint64) (uint64, error) {
+// repairLog clears a log that does not continue from the witness, and writes a placeholder for the witness's entry so
+// that the leader's next consistency check succeeds. It returns the log's last index.
+func repairLog(logs *Store, w *metav1.Witness, first, last uint64) (uint64, error) {
 	if last >= w.GetIndex() && first <= w.GetIndex() {
 		var at raft.Log
 		if err := logs.GetLog(w.GetIndex(), &at); err != nil {
