@@ -14,28 +14,27 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// The archive of a checkpoint is a tar (USTAR) of its files, which lie in one
-// folder. Its checksum and length travel with the frames (cluster/transport).
+// A checkpoint is archived as a flat USTAR tar of its files. Package transport adds the length and a checksum.
 
 const (
 	tarBlock = 512
-	// maxArchived bounds the files that unpack believes in.
-	maxArchived = 1 << 20
+	// maxArchiveFiles limits the number of files that Unpack accepts.
+	maxArchiveFiles = 1 << 20
 )
 
-// archived is a file of an archive.
-type archived struct {
+// archiveFile is a file in an archive.
+type archiveFile struct {
 	name string
 	size int64
 }
 
-// archivable lists the files of a folder.
-func archivable(dir string) ([]archived, error) {
+// listArchiveFiles lists the files in dir, which must all be regular files with valid names.
+func listArchiveFiles(dir string) ([]archiveFile, error) {
 	entries, err := os.ReadDir(dir)
 	if err != nil {
 		return nil, err
 	}
-	files := make([]archived, 0, len(entries))
+	files := make([]archiveFile, 0, len(entries))
 	for _, e := range entries {
 		info, err := e.Info()
 		if err != nil {
@@ -44,12 +43,12 @@ func archivable(dir string) ([]archived, error) {
 		if err := checkFileName(e.Name()); err != nil || !info.Mode().IsRegular() {
 			return nil, errors.Join(fmt.Errorf("%s: not a file of a store", e.Name()), err)
 		}
-		files = append(files, archived{e.Name(), info.Size()})
+		files = append(files, archiveFile{e.Name(), info.Size()})
 	}
 	return files, nil
 }
 
-// checkFileName refuses what is no plain name: a file must land in the folder that it was meant for.
+// checkFileName accepts only simple names, so that a file cannot escape its directory.
 func checkFileName(name string) error {
 	plain := func(r rune) bool {
 		return r == '.' || r == '-' || r == '_' || '0' <= r && r <= '9' || 'a' <= r && r <= 'z' || 'A' <= r && r <= 'Z'
@@ -62,8 +61,8 @@ func checkFileName(name string) error {
 
 func padding(size int64) int64 { return (tarBlock - size%tarBlock) % tarBlock }
 
-// archiveSize is how long the archive is.
-func archiveSize(files []archived) int64 {
+// archiveSize returns the length of the archive in bytes.
+func archiveSize(files []archiveFile) int64 {
 	size := int64(2 * tarBlock)
 	for _, f := range files {
 		size += tarBlock + f.size + padding(f.size)
@@ -71,16 +70,16 @@ func archiveSize(files []archived) int64 {
 	return size
 }
 
-// archiveReader reads a folder as an archive, one open file at a time.
+// archiveReader streams a directory as an archive, with one file open at a time.
 type archiveReader struct {
 	dir   string
-	files []archived
+	files []archiveFile
 	next  int
-	// part is what is being read: header, body, padding, trailer.
-	part   io.Reader
-	body   *os.File
-	ended  bool
-	closed func()
+	// part is the rest of the current file (header, body and padding) or of the trailer.
+	part    io.Reader
+	body    *os.File
+	ended   bool
+	onClose func()
 }
 
 func (a *archiveReader) Read(p []byte) (int, error) {
@@ -104,7 +103,7 @@ func (a *archiveReader) Read(p []byte) (int, error) {
 	}
 }
 
-// advance opens the next file, or comes to the trailer.
+// advance moves to the next file, or to the trailer after the last one.
 func (a *archiveReader) advance() error {
 	if err := a.closeBody(); err != nil {
 		return err
@@ -124,7 +123,7 @@ func (a *archiveReader) advance() error {
 	if a.body, err = os.Open(filepath.Join(a.dir, f.name)); err != nil {
 		return err
 	}
-	a.part = io.MultiReader(&head, &exactly{r: a.body, left: f.size}, bytes.NewReader(make([]byte, padding(f.size))))
+	a.part = io.MultiReader(&head, &exactReader{r: a.body, left: f.size}, bytes.NewReader(make([]byte, padding(f.size))))
 	return nil
 }
 
@@ -137,23 +136,23 @@ func (a *archiveReader) closeBody() error {
 	return err
 }
 
-// Close lets go of the checkpoint.
+// Close releases the checkpoint.
 func (a *archiveReader) Close() error {
 	err := a.closeBody()
-	if a.closed != nil {
-		a.closed()
-		a.closed = nil
+	if a.onClose != nil {
+		a.onClose()
+		a.onClose = nil
 	}
 	return err
 }
 
-// exactly fails when a file is shorter than it was.
-type exactly struct {
+// exactReader reads exactly left bytes, and fails if the file has become shorter.
+type exactReader struct {
 	r    io.Reader
 	left int64
 }
 
-func (e *exactly) Read(p []byte) (int, error) {
+func (e *exactReader) Read(p []byte) (int, error) {
 	if e.left == 0 {
 		return 0, io.EOF
 	}
@@ -165,14 +164,14 @@ func (e *exactly) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// Unpack writes the files of an archive into dir, which it makes, durably. It
-// reads r to its end, so what checks the whole of it has its say. On an error dir holds rubbish.
+// Unpack creates dir and durably extracts an archive into it. It reads r to the end, so that r can verify a checksum.
+// After an error, the contents of dir are undefined.
 func Unpack(r io.Reader, dir string) error {
 	if err := os.Mkdir(dir, 0o700); err != nil {
 		return err
 	}
-	in := &counter{r: r}
-	t, files := tar.NewReader(in), []archived(nil)
+	in := &countingReader{r: r}
+	t, files := tar.NewReader(in), []archiveFile(nil)
 	for n := 0; ; n++ {
 		h, err := t.Next()
 		if errors.Is(err, io.EOF) {
@@ -181,8 +180,8 @@ func Unpack(r io.Reader, dir string) error {
 		if err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
-		// Other formats know links, devices, sparse files and names of any length.
-		if h.Typeflag != tar.TypeReg || h.Format != tar.FormatUSTAR || n >= maxArchived {
+		// Other tar formats allow sparse files and names of any length. Links and devices are rejected too.
+		if h.Typeflag != tar.TypeReg || h.Format != tar.FormatUSTAR || n >= maxArchiveFiles {
 			return fmt.Errorf("read archive: entry %d %.120q is not a regular file", n, h.Name)
 		}
 		if err := checkFileName(h.Name); err != nil {
@@ -191,12 +190,12 @@ func Unpack(r io.Reader, dir string) error {
 		if err := writeNew(filepath.Join(dir, h.Name), t); err != nil {
 			return fmt.Errorf("read archive: %w", err)
 		}
-		files = append(files, archived{h.Name, h.Size})
+		files = append(files, archiveFile{h.Name, h.Size})
 	}
 	if _, err := io.Copy(io.Discard, in); err != nil {
 		return fmt.Errorf("read archive: %w", err)
 	}
-	if want := archiveSize(files); in.n != want { // a tar that is cut between two files looks whole
+	if want := archiveSize(files); in.n != want { // a tar truncated between two files looks complete
 		return fmt.Errorf("read archive: it has %d bytes, its %d files take %d", in.n, len(files), want)
 	}
 	return errors.Join(disk.SyncFolder(dir), disk.SyncFolder(filepath.Dir(dir)))
@@ -211,13 +210,13 @@ func writeNew(path string, from io.Reader) error {
 	return errors.Join(err, f.Sync(), f.Close())
 }
 
-// counter counts what is read through it.
-type counter struct {
+// countingReader counts the bytes that are read.
+type countingReader struct {
 	r io.Reader
 	n int64
 }
 
-func (c *counter) Read(p []byte) (int, error) {
+func (c *countingReader) Read(p []byte) (int, error) {
 	n, err := c.r.Read(p)
 	c.n += int64(n)
 	return n, err

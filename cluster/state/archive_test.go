@@ -24,12 +24,12 @@ func folderOf(t testing.TB, files map[string][]byte) string {
 func TestAFolderSurvivesItsArchive(t *testing.T) {
 	files := map[string][]byte{"empty": {}, "MANIFEST-000001": []byte("x"), "000002.sst": bytes.Repeat([]byte("y"), 512), "marker.a.b": bytes.Repeat([]byte("z"), 70_000)}
 	dir := folderOf(t, files)
-	list, err := archivable(dir)
+	list, err := listArchiveFiles(dir)
 	if err != nil {
 		t.Fatal(err)
 	}
 	released := 0
-	r := &archiveReader{dir: dir, files: list, closed: func() { released++ }}
+	r := &archiveReader{dir: dir, files: list, onClose: func() { released++ }}
 	data, err := io.ReadAll(r)
 	if err != nil || int64(len(data)) != archiveSize(list) {
 		t.Fatalf("%d bytes, %d were announced: %v", len(data), archiveSize(list), err)

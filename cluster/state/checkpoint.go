@@ -17,77 +17,77 @@ import (
 )
 
 const (
-	// CheckpointIdle is for how long one is kept that nobody reads: a peer that is
-	// tried again, or the next laggard, gets it too.
+	// CheckpointIdle is how long an unused checkpoint is kept, so that a retry or another lagging follower can reuse it.
 	CheckpointIdle = 30 * time.Second
-	// checkpointsKept bounds those on disk: the latest, and one that is still being sent.
-	checkpointsKept = 2
-	// checkpointFresh is for how long one serves whoever comes: a node that heals itself
-	// needs one of after it was found odd, and asks until it gets it (META-9).
-	checkpointFresh = 30 * time.Second
+	// maxCheckpoints limits the checkpoints on disk to the latest and one that is still being sent.
+	maxCheckpoints = 2
+	// checkpointMaxAge is how long a checkpoint is reused for new requests. A node that repairs a diverged state needs a
+	// checkpoint taken after the divergence was found, and retries until it gets one (META-9).
+	checkpointMaxAge = 30 * time.Second
 )
 
-// Checkpoints makes the files of the state available to those that lack it. A
-// checkpoint is hard links: it costs little to make, but pins what the state has
-// rewritten since, so there are few and none for long. Safe for concurrent use.
+// Checkpoints provides copies of the state to send as snapshots. A checkpoint consists of hard links. It is cheap to
+// create but pins files that the state has since rewritten, so few are kept and only briefly. It is safe for concurrent
+// use.
 type Checkpoints struct {
 	dir   string
 	state *meta.State
-	// held says whether the log has an entry: without the one that a checkpoint ends at it is of no use any more.
-	held func(index uint64) bool
-	// stream answers what an archive is read through.
+	// logHolds reports whether the log contains an entry. A checkpoint is useless once its last entry has been compacted.
+	logHolds func(index uint64) bool
+	// stream wraps the reader of each archive.
 	stream func(io.Reader) io.Reader
-	// fatal is kv.Options.Fatal of a checkpoint while it is sealed.
+	// fatal is kv.Options.Fatal for a checkpoint while it is being sealed.
 	fatal func(error)
 
-	// mu guards what follows, and is held while one is made.
+	// mu guards all, and is held while a checkpoint is created.
 	mu  sync.Mutex
 	all []*checkpoint
 }
 
 type checkpoint struct {
-	path    string
-	witness *metav1.Witness
-	files   []archived
-	made    time.Time
-	readers int
-	since   time.Time // of the last reader's end
+	path     string
+	witness  *metav1.Witness
+	files    []archiveFile
+	created  time.Time
+	readers  int
+	lastUsed time.Time // when it was created or last released
 }
 
-// NewCheckpoints makes checkpoints of a state in its data directory. Held says whether the log has an entry, and stream
-// answers what the archive of one is read through on its way. Fatal is as in kv.Options.
+// NewCheckpoints returns the checkpoints of a state, which are stored in dataDir. held reports whether the log contains
+// an entry, stream wraps the reader of each archive, and fatal is used as kv.Options.Fatal.
 func NewCheckpoints(dataDir string, state *meta.State, held func(index uint64) bool, stream func(io.Reader) io.Reader,
 	fatal func(error)) *Checkpoints {
-	return &Checkpoints{dir: filepath.Join(dataDir, outgoingName), state: state, held: held, stream: stream, fatal: fatal}
+	return &Checkpoints{dir: filepath.Join(dataDir, outgoingName), state: state, logHolds: held, stream: stream, fatal: fatal}
 }
 
-// Open answers the archive of a checkpoint that a follower of this log can go on from.
+// Open returns the archive of a checkpoint from which a follower can continue with this node's log.
 func (c *Checkpoints) Open() (*raft.SnapshotMeta, io.ReadCloser, error) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	cp, err := c.usable()
+	cp, err := c.getOrCreate()
 	if err != nil {
 		return nil, nil, fmt.Errorf("open a checkpoint to send: %w", err)
 	}
 	m := metaOf(cp.witness)
 	m.Size = archiveSize(cp.files)
 	cp.readers++
-	archive := &archiveReader{dir: cp.path, files: cp.files, closed: func() { c.release(cp) }}
+	archive := &archiveReader{dir: cp.path, files: cp.files, onClose: func() { c.release(cp) }}
 	return m, struct {
 		io.Reader
 		io.Closer
 	}{c.stream(archive), archive}, nil
 }
 
-// usable is the latest if it will do, or a new one. An older one does only while there is no room for a new one.
-func (c *Checkpoints) usable() (*checkpoint, error) {
-	if cp := c.latest(); cp != nil && time.Since(cp.made) < checkpointFresh {
+// getOrCreate returns the latest checkpoint if it is recent, and otherwise creates one. It reuses an older one only if
+// maxCheckpoints are in use.
+func (c *Checkpoints) getOrCreate() (*checkpoint, error) {
+	if cp := c.latest(); cp != nil && time.Since(cp.created) < checkpointMaxAge {
 		return cp, nil
 	}
-	if err := c.drop(0); err != nil {
+	if err := c.removeIdle(0); err != nil {
 		return nil, err
 	}
-	if len(c.all) >= checkpointsKept {
+	if len(c.all) >= maxCheckpoints {
 		if cp := c.latest(); cp != nil {
 			return cp, nil
 		}
@@ -97,7 +97,7 @@ func (c *Checkpoints) usable() (*checkpoint, error) {
 		return nil, err
 	}
 	path := filepath.Join(c.dir, randomName())
-	cp, err := c.make(path)
+	cp, err := c.create(path)
 	if err != nil {
 		return nil, errors.Join(err, os.RemoveAll(path))
 	}
@@ -105,17 +105,17 @@ func (c *Checkpoints) usable() (*checkpoint, error) {
 	return cp, nil
 }
 
-// latest is the newest if the log still goes on from it, else nil.
+// latest returns the newest checkpoint if the log still contains its last entry, and otherwise nil.
 func (c *Checkpoints) latest() *checkpoint {
-	if n := len(c.all); n > 0 && c.held(c.all[n-1].witness.GetIndex()) {
+	if n := len(c.all); n > 0 && c.logHolds(c.all[n-1].witness.GetIndex()) {
 		return c.all[n-1]
 	}
 	return nil
 }
 
-// make takes a checkpoint while entries go on being applied, and lets it witness
-// what it then turns out to hold: index, term, configuration and rows are of one moment.
-func (c *Checkpoints) make(path string) (*checkpoint, error) {
+// create takes a checkpoint while entries are still being applied. It then seals the copy with a witness for what it
+// contains, so that index, term, configuration and rows are consistent.
+func (c *Checkpoints) create(path string) (*checkpoint, error) {
 	if err := c.state.Checkpoint(path); err != nil {
 		return nil, err
 	}
@@ -127,33 +127,33 @@ func (c *Checkpoints) make(path string) (*checkpoint, error) {
 	if err := errors.Join(err, store.Close()); err != nil {
 		return nil, err
 	}
-	files, err := archivable(path)
+	files, err := listArchiveFiles(path)
 	if err != nil {
 		return nil, err
 	}
 	now := time.Now()
-	return &checkpoint{path: path, witness: w, files: files, made: now, since: now}, nil
+	return &checkpoint{path: path, witness: w, files: files, created: now, lastUsed: now}, nil
 }
 
 func (c *Checkpoints) release(cp *checkpoint) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	cp.readers--
-	cp.since = time.Now()
+	cp.lastUsed = time.Now()
 }
 
-// Sweep removes what nobody has read for a while.
+// Sweep removes the checkpoints that have been unused for at least idle.
 func (c *Checkpoints) Sweep(idle time.Duration) error {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	return c.drop(idle)
+	return c.removeIdle(idle)
 }
 
-func (c *Checkpoints) drop(idle time.Duration) error {
+func (c *Checkpoints) removeIdle(idle time.Duration) error {
 	var errs []error
 	rest := c.all[:0]
 	for _, cp := range c.all {
-		if cp.readers > 0 || time.Since(cp.since) < idle {
+		if cp.readers > 0 || time.Since(cp.lastUsed) < idle {
 			rest = append(rest, cp)
 			continue
 		}

@@ -28,7 +28,7 @@ func outgoingState(t testing.TB) (c *Checkpoints, state *meta.State, lowest *uin
 		t.Fatal(err)
 	}
 	lowest = new(uint64)
-	c = &Checkpoints{dir: filepath.Join(dir, outgoingName), state: state, held: func(index uint64) bool { return index >= *lowest },
+	c = &Checkpoints{dir: filepath.Join(dir, outgoingName), state: state, logHolds: func(index uint64) bool { return index >= *lowest },
 		stream: func(r io.Reader) io.Reader { return r }}
 	t.Cleanup(func() {
 		if err := errors.Join(c.Sweep(0), state.Close(), store.Close()); err != nil {
@@ -122,7 +122,7 @@ func TestACheckpointIsNotServedForEver(t *testing.T) {
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, cp := range c.all {
-			cp.made = cp.made.Add(-checkpointFresh)
+			cp.created = cp.created.Add(-checkpointMaxAge)
 		}
 	}
 	age()

@@ -34,7 +34,7 @@ func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 		for i := uint64(2); i <= 40; i++ {
 			f.ApplyBatch([]*raft.Log{{Index: i, Term: 2, Type: raft.LogCommand, Data: entryAt(t, 1)}})
 		}
-		s := &snapshots{state: state, fail: f.fail}
+		s := &snapshotStore{state: state, fail: f.fail}
 		if _, err := s.Create(1, 41, 3, config, 1, nil); err != nil { // 41 is Raft's own
 			t.Fatal(err)
 		}
@@ -58,7 +58,7 @@ func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 // TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted.
 func TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted(t *testing.T) {
 	var failed error
-	s := &snapshots{state: &brokenState{err: errors.New("disk on fire")}, fail: func(err error) { failed = err }}
+	s := &snapshotStore{state: &brokenState{err: errors.New("disk on fire")}, fail: func(err error) { failed = err }}
 	if _, err := s.Create(1, 5, 1, raft.Configuration{}, 1, nil); err == nil || failed == nil {
 		t.Errorf("got %v, the node's end is %v", err, failed)
 	}
@@ -92,7 +92,7 @@ func TestAnOlderWitnessNeverReplacesALaterOne(t *testing.T) {
 func TestRaftStartsFromTheWitness(t *testing.T) {
 	config := raft.Configuration{Servers: []raft.Server{{ID: "a", Address: "a"}, {ID: "b", Address: "b"}}}
 	w := &metav1.Witness{Index: 7, Term: 3, Configuration: raft.EncodeConfiguration(config), ConfigurationIndex: 2}
-	list, err := (&snapshots{state: &brokenState{witness: w}}).List()
+	list, err := (&snapshotStore{state: &brokenState{witness: w}}).List()
 	if err != nil || len(list) != 1 {
 		t.Fatal(list, err)
 	}
@@ -100,7 +100,7 @@ func TestRaftStartsFromTheWitness(t *testing.T) {
 		t.Errorf("got %+v", m)
 	}
 	for _, none := range []*metav1.Witness{nil, {}} {
-		if list, err := (&snapshots{state: &brokenState{witness: none}}).List(); err != nil || list != nil {
+		if list, err := (&snapshotStore{state: &brokenState{witness: none}}).List(); err != nil || list != nil {
 			t.Errorf("nothing witnessed: got %v, %v", list, err)
 		}
 	}

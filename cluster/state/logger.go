@@ -9,41 +9,41 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// complainEvery is how often the state's store may complain: what fails there is tried again many times a minute.
-const complainEvery = 10 * time.Second
+// errorLogInterval is the minimum time between two logged errors. The store retries failed work many times a minute.
+const errorLogInterval = 10 * time.Second
 
-// storeLog hands the messages of the state's store to the node's log. It implements kv.Logger.
+// storeLog implements kv.Logger on top of the node's logger.
 type storeLog struct {
 	log *slog.Logger
 
-	mu sync.Mutex // guards what follows
-	// next is when a complaint may be told again, untold how many were not.
-	next   time.Time
-	untold int
+	mu sync.Mutex // guards the fields below
+	// next is the earliest time to log another error. suppressed counts the errors dropped since the last one.
+	next       time.Time
+	suppressed int
 }
 
-// NewLogger hands what a store says to a log.
+// NewLogger returns a kv.Logger that writes to log and rate-limits errors.
 func NewLogger(log *slog.Logger) kv.Logger { return &storeLog{log: log} }
 
-// Infof is about the store's own affairs.
+// Infof logs at debug level, because the messages concern the store's internals.
 func (l *storeLog) Infof(format string, args ...any) {
 	l.log.Debug("state store: " + fmt.Sprintf(format, args...))
 }
 
-// Errorf tells the first complaint at once.
+// Errorf logs the first error immediately, and then at most one per errorLogInterval.
 func (l *storeLog) Errorf(format string, args ...any) {
 	l.mu.Lock()
 	now := time.Now()
 	if now.Before(l.next) {
-		l.untold++
+		l.suppressed++
 		l.mu.Unlock()
 		return
 	}
-	untold := l.untold
-	l.next, l.untold = now.Add(complainEvery), 0
+	suppressed := l.suppressed
+	l.next, l.suppressed = now.Add(errorLogInterval), 0
 	l.mu.Unlock()
-	l.log.Warn("the metadata store reported an error", "error", fmt.Sprintf(format, args...), "untold", untold)
+	l.log.Warn("the metadata store reported an error", "error", fmt.Sprintf(format, args...), "untold", suppressed)
 }
 
-// Fatalf is called when the store cannot go on, and must not return (META-2). A node has ended by then, in kv.Options.Fatal.
+// Fatalf panics, because the store cannot continue (META-2). On a node, kv.Options.Fatal has already ended the process.
 func (l *storeLog) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }

@@ -10,33 +10,32 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// witnesses is what snapshots needs of meta.State.
-type witnesses interface {
+// witnessStore is the part of meta.State that snapshotStore needs.
+type witnessStore interface {
 	Witness() *metav1.Witness
 	SetWitness(*metav1.Witness) error
 }
 
-// snapshots is Raft's snapshot store. The live state is the snapshot: List
-// answers the witness, Create makes the state witness, and Open gives a
-// checkpoint to be sent. Never is a staged directory listed.
-type snapshots struct {
-	state witnesses
-	// open answers a checkpoint of the state and its index, term and configuration.
+// snapshotStore implements raft.SnapshotStore, with the live state as the snapshot. List returns the witness, Create
+// updates it, and Open returns a checkpoint to send. Staged stores are never listed.
+type snapshotStore struct {
+	state witnessStore
+	// open returns a checkpoint of the state with its index, term and configuration.
 	open func() (*raft.SnapshotMeta, io.ReadCloser, error)
 	fail func(error)
 }
 
-// NewSnapshots is over a state. Open answers a checkpoint of it, and fail is told when a compaction could not be made
-// durable.
-func NewSnapshots(state witnesses, open func() (*raft.SnapshotMeta, io.ReadCloser, error), fail func(error)) raft.SnapshotStore {
-	return &snapshots{state: state, open: open, fail: fail}
+// NewSnapshots returns a raft.SnapshotStore for a state. open returns a checkpoint of the state, and fail is called if a
+// new witness cannot be stored durably.
+func NewSnapshots(state witnessStore, open func() (*raft.SnapshotMeta, io.ReadCloser, error), fail func(error)) raft.SnapshotStore {
+	return &snapshotStore{state: state, open: open, fail: fail}
 }
 
-// snapshotID is the only one there is.
+// snapshotID is the ID of the only snapshot.
 const snapshotID = "state"
 
-// List answers the witness, or nothing for a state that witnessed nothing.
-func (s *snapshots) List() ([]*raft.SnapshotMeta, error) {
+// List returns the witness as the only snapshot, or nothing if the state has no witness.
+func (s *snapshotStore) List() ([]*raft.SnapshotMeta, error) {
 	w := s.state.Witness()
 	if w.GetIndex() == 0 {
 		return nil, nil
@@ -51,10 +50,9 @@ func metaOf(w *metav1.Witness) *raft.SnapshotMeta {
 	}
 }
 
-// Create is all of a compaction but the deletion of entries: Raft has delivered
-// everything up to index, and once this returns the state has it durably, and
-// says so. Raft deletes entries only after that: the log never begins above the witness + 1.
-func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
+// Create durably records that the state contains all entries up to index, which Raft has already applied. Raft compacts
+// the log only afterwards, so the log never starts later than right after the witness.
+func (s *snapshotStore) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Configuration, configIndex uint64, _ raft.Transport) (raft.SnapshotSink, error) {
 	w := &metav1.Witness{Index: index, Term: term, Configuration: raft.EncodeConfiguration(c), ConfigurationIndex: configIndex}
 	if err := s.state.SetWitness(w); err != nil {
 		err = fmt.Errorf("compact the log up to %d: %w", index, err)
@@ -64,10 +62,10 @@ func (s *snapshots) Create(_ raft.SnapshotVersion, index, term uint64, c raft.Co
 	return witnessSink{}, nil
 }
 
-// Open answers a checkpoint, which is newer than what List said. Raft uses what is answered here.
-func (s *snapshots) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) { return s.open() }
+// Open returns a checkpoint, which may be newer than the snapshot returned by List. Raft uses the metadata returned here.
+func (s *snapshotStore) Open(string) (*raft.SnapshotMeta, io.ReadCloser, error) { return s.open() }
 
-// witnessSink is what Raft writes a snapshot to: nothing, it is all there.
+// witnessSink is a raft.SnapshotSink that accepts no data, because the live state already holds it.
 type witnessSink struct{}
 
 func (witnessSink) ID() string    { return snapshotID }
@@ -77,7 +75,7 @@ func (witnessSink) Write([]byte) (int, error) {
 	return 0, errors.New("the live state is the snapshot: nothing is written to it")
 }
 
-// liveSnapshot is the snapshot that the FSM gives: the state as it is.
+// liveSnapshot is a raft.FSMSnapshot with nothing to persist.
 type liveSnapshot struct{}
 
 func (liveSnapshot) Persist(raft.SnapshotSink) error { return nil }

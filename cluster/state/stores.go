@@ -1,10 +1,18 @@
-// Package state keeps the files of a node's state: the store in use, those that are brought in, and the checkpoints
-// that are sent to others. To Raft it is both the state machine and the snapshots, since the live state is the
-// snapshot.
+// Package state manages the files of a node's state machine: the active store, stores that are being installed, and
+// checkpoints that are sent to other nodes. It implements both raft.FSM and raft.SnapshotStore, because the live state
+// serves as the snapshot. The snapshot's metadata (last included index and term, and the configuration) is stored in the
+// state and called the witness.
 //
-// It promises that the state changes from one store to another at one instant, which a crash cannot cut in two; that a
-// checkpoint holds what it says; and that nothing is applied after an error of the disk. What the rows mean is meta's,
-// and when a state is installed is the cluster's to decide.
+// # Guarantees
+//
+//   - Switching from one store to another is atomic, even across a crash.
+//   - A checkpoint's contents match its metadata.
+//   - No entry is applied after a disk error.
+//
+// # Non-guarantees
+//
+//   - The package does not interpret rows (package meta does) or decide when to install a snapshot (package cluster
+//     does).
 package state
 
 import (
@@ -24,15 +32,15 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// The state in the data directory:
+// The state's files in the data directory:
 //
-//	CURRENT      the name of the store in use; absent: "state"
+//	CURRENT      the name of the active store; if absent, "state"
 //	state        the store of a node that has never installed a snapshot
-//	state-<hex>  one that was installed, or is being downloaded
+//	state-<hex>  a store that was installed or is being downloaded
 //	outgoing     checkpoints that are being sent
 //
-// A snapshot is brought in beside the store in use, and one rename of CURRENT
-// makes it the state. What CURRENT does not name is removed at start.
+// A snapshot is staged next to the active store, and activated by atomically replacing CURRENT. All other stores are
+// removed at startup.
 const (
 	PointerFile  = "CURRENT"
 	FirstStore   = "state"
@@ -40,29 +48,29 @@ const (
 	outgoingName = "outgoing"
 )
 
-// Stores owns the stores of one data directory. Safe for concurrent use.
+// Stores manages the stores of one data directory. It is safe for concurrent use.
 type Stores struct {
 	dir string
-	// options are those of every store.
+	// options apply to every store.
 	options kv.Options
-	// left is signalled when a store may be closed.
-	left chan struct{}
+	// released is signaled when a replaced store can be closed.
+	released chan struct{}
 
-	// mu guards what follows.
-	mu   sync.Mutex
-	path string
-	now  *kv.Store
-	// old are stores that were left, with views perhaps still open on them.
+	// mu guards the fields below.
+	mu     sync.Mutex
+	path   string
+	active *kv.Store
+	// old holds replaced stores, which may still have open views.
 	old []*oldStore
 }
 
 type oldStore struct {
-	path  string
-	store *kv.Store
-	free  bool
+	path     string
+	store    *kv.Store
+	released bool
 }
 
-// Path answers where the state of a data directory is.
+// Path returns the path of the active store in a data directory.
 func Path(dataDir string) (string, error) {
 	name, err := os.ReadFile(filepath.Join(dataDir, PointerFile))
 	if errors.Is(err, fs.ErrNotExist) {
@@ -83,48 +91,48 @@ func Path(dataDir string) (string, error) {
 	return path, nil
 }
 
-// Open opens the state, and removes what an earlier process left half done.
+// Open opens the active store, and removes stale stores and checkpoints left by an earlier process.
 func Open(dataDir string, o kv.Options) (*Stores, error) {
 	path, err := Path(dataDir)
 	if err != nil {
 		return nil, err
 	}
-	s := &Stores{dir: dataDir, options: o, left: make(chan struct{}, 1), path: path}
-	if err := s.sweep(); err != nil {
+	s := &Stores{dir: dataDir, options: o, released: make(chan struct{}, 1), path: path}
+	if err := s.removeStale(); err != nil {
 		return nil, fmt.Errorf("remove stale files of the state: %w", err)
 	}
-	if s.now, err = s.OpenStore(path); err != nil {
-		return nil, fmt.Errorf("open state: %w", advised(err))
+	if s.active, err = s.OpenStore(path); err != nil {
+		return nil, fmt.Errorf("open state: %w", withRecoveryAdvice(err))
 	}
 	return s, nil
 }
 
-// advised adds the way on to an error that tells of a damaged state.
-func advised(err error) error {
+// withRecoveryAdvice adds recovery instructions to an error that indicates a corrupt store.
+func withRecoveryAdvice(err error) error {
 	if kv.IsDamage(err) {
 		return fmt.Errorf("it is damaged: %w; %s", err, disk.StartAnew)
 	}
 	return err
 }
 
-// Now is the store in use.
+// Now returns the active store.
 func (s *Stores) Now() *kv.Store {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.now
+	return s.active
 }
 
-// At is where the state in use is.
+// At returns the path of the active store.
 func (s *Stores) At() string {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.path
 }
 
-// OpenStore opens another store as this node uses it.
+// OpenStore opens another store with this node's options.
 func (s *Stores) OpenStore(path string) (*kv.Store, error) { return kv.Open(path, s.options) }
 
-func (s *Stores) sweep() error {
+func (s *Stores) removeStale() error {
 	entries, err := os.ReadDir(s.dir)
 	if err != nil {
 		return err
@@ -139,28 +147,28 @@ func (s *Stores) sweep() error {
 	return err
 }
 
-// Stage answers a new place for a store, which nobody uses before Point.
+// Stage returns a new path for a store. The store is not used until Point is called.
 func (s *Stores) Stage() string { return Stage(s.dir) }
 
-// Stage answers a new place for a store in a data directory.
+// Stage returns a new path for a store in dataDir.
 func Stage(dataDir string) string { return filepath.Join(dataDir, storePrefix+randomName()) }
 
-// randomName is 128 random bits in hexadecimal.
+// randomName returns 128 random bits in hexadecimal.
 func randomName() string {
 	b := make([]byte, 16)
 	_, _ = rand.Read(b) // never fails (crypto/rand)
 	return hex.EncodeToString(b)
 }
 
-// Point makes the store at path the one that the next start opens. This is the moment of an install.
+// Point durably selects the store at path for the next start. This is the commit point of a snapshot installation.
 func (s *Stores) Point(path string) error { return Point(s.dir, path) }
 
-// Point makes the store at path the one that the next start on a data directory opens.
+// Point durably selects the store at path for the next start in dataDir.
 func Point(dataDir, path string) error {
 	return disk.WriteFile(filepath.Join(dataDir, PointerFile), []byte(filepath.Base(path)+"\n"))
 }
 
-// Unstage removes from a data directory what Stage and Point left there for a restore that did not end.
+// Unstage removes the files that Stage and Point left in dataDir during an unfinished restore.
 func Unstage(dataDir string) error {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil {
@@ -175,62 +183,62 @@ func Unstage(dataDir string) error {
 	return errors.Join(errs...)
 }
 
-// Move makes store the one in use and answers what to call when the one before is no longer looked at.
+// Move makes store the active store. The caller must call retired once the previous store is no longer read.
 func (s *Stores) Move(path string, store *kv.Store) (retired func()) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	o := &oldStore{path: s.path, store: s.now}
+	o := &oldStore{path: s.path, store: s.active}
 	s.old = append(s.old, o)
-	s.path, s.now = path, store
+	s.path, s.active = path, store
 	return func() {
 		s.mu.Lock()
-		o.free = true
+		o.released = true
 		s.mu.Unlock()
 		select {
-		case s.left <- struct{}{}:
+		case s.released <- struct{}{}:
 		default:
 		}
 	}
 }
 
-// Uses says whether the store at path is the one in use.
+// Uses reports whether the store at path is the active one.
 func (s *Stores) Uses(path string) bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.path == path
 }
 
-// Trouble is what keeps the store in use from its background work; nil: nothing.
+// Trouble returns the error that is blocking the active store's background work, or nil if there is none.
 func (s *Stores) Trouble() error {
 	if s == nil {
 		return nil
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.now.Trouble()
+	return s.active.Trouble()
 }
 
-// Run closes and removes stores that were replaced, each once nobody looks at it, until ctx ends.
+// Run closes and removes replaced stores once they are no longer read, until ctx is canceled.
 func (s *Stores) Run(ctx context.Context, log *slog.Logger) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-s.left:
-			if err := s.clear(); err != nil {
+		case <-s.released:
+			if err := s.removeReleased(); err != nil {
 				log.Warn("failed to remove a replaced state; retrying at the next start", "error", err)
 			}
 		}
 	}
 }
 
-// clear closes and removes the stores that nobody looks at any more.
-func (s *Stores) clear() error {
+// removeReleased closes and removes the replaced stores that are no longer read.
+func (s *Stores) removeReleased() error {
 	s.mu.Lock()
 	var free []*oldStore
 	rest := s.old[:0]
 	for _, o := range s.old {
-		if o.free {
+		if o.released {
 			free = append(free, o)
 		} else {
 			rest = append(rest, o)
@@ -245,12 +253,12 @@ func (s *Stores) clear() error {
 	return errors.Join(errs...)
 }
 
-// Close closes all of them; the state must be closed, and all its views.
+// Close closes all stores. The state and all of its views must be closed first.
 func (s *Stores) Close() error {
 	s.mu.Lock()
 	for _, o := range s.old {
-		o.free = true
+		o.released = true
 	}
 	s.mu.Unlock()
-	return errors.Join(s.clear(), s.now.Close())
+	return errors.Join(s.removeReleased(), s.active.Close())
 }

@@ -14,10 +14,10 @@ import (
 // one.
 func TestADamagedStateComesWithAdvice(t *testing.T) {
 	damaged, busy := error(&kv.Error{Op: "open", Err: os.ErrNotExist}), error(&kv.Error{Op: "open", Err: os.ErrPermission})
-	if got := advised(damaged); !errors.Is(got, damaged) || !strings.Contains(got.Error(), disk.StartAnew) {
+	if got := withRecoveryAdvice(damaged); !errors.Is(got, damaged) || !strings.Contains(got.Error(), disk.StartAnew) {
 		t.Errorf("of a damaged state it says %v", got)
 	}
-	if got := advised(busy); !errors.Is(got, busy) || strings.Contains(got.Error(), disk.StartAnew) {
+	if got := withRecoveryAdvice(busy); !errors.Is(got, busy) || strings.Contains(got.Error(), disk.StartAnew) {
 		t.Errorf("of one that was not opened it says %v", got)
 	}
 }
