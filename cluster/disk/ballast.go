@@ -8,7 +8,7 @@ import (
 	"path/filepath"
 )
 
-// MakeBallast makes a file whose blocks are taken, or none.
+// MakeBallast creates a file of size bytes with all blocks allocated. If size is 0, it removes the file.
 func MakeBallast(path string, size int64) error {
 	if size == 0 {
 		return os.Remove(path)
@@ -18,8 +18,9 @@ func MakeBallast(path string, size int64) error {
 		return err
 	}
 	if err = allocate(f, size); errors.Is(err, errors.ErrUnsupported) {
-		// Noise, since the file system may compress, or leave zeros out. Not after another error: where there is less
-		// room than it looks, as by a quota, writing would take the last of it from Raft's log, again and again.
+		// Write random data, because the file system may compress it or skip zeros. Do not fall back after other errors:
+		// if there is less space than reported, as with a quota, each attempt would take the last of it from the Raft
+		// log.
 		_, err = io.CopyN(f, rand.Reader, size)
 	}
 	if err = errors.Join(err, f.Sync(), f.Close()); err != nil {

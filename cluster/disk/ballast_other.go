@@ -7,5 +7,5 @@ import (
 	"os"
 )
 
-// allocate is unknown here: the caller writes.
+// allocate is unsupported on this platform, so the caller writes the data.
 func allocate(*os.File, int64) error { return errors.ErrUnsupported }

@@ -1,9 +1,14 @@
-// Package disk looks after the disk under a node: it writes small files so that they outlive a power cut, knows how much
-// space is free and keeps a ballast for the day when none is, and tells how long a change has waited for the disk.
+// Package disk provides atomic writes of small files, free-space monitoring with a ballast file, and detection of stalled
+// disk writes.
 //
-// It promises that a file which is replaced is the old one or the new one after a crash, never a part, and that it is
-// there for good once the call returns. It does not know what the files say, and decides nothing: what follows from a
-// full disk, or from one that hangs, is the node's to say.
+// # Guarantees
+//
+//   - After a crash, a replaced file has either its old or its new content. The new content is durable when the call
+//     returns.
+//
+// # Non-guarantees
+//
+//   - The package does not interpret files or act on a full or stalled disk. The caller decides what to do.
 package disk
 
 import (
@@ -15,10 +20,10 @@ import (
 	"path/filepath"
 )
 
-// StartAnew is the way on from a data directory that lost a part of itself.
+// StartAnew is the advice given to an operator whose data directory is damaged or incomplete.
 const StartAnew = "empty the directory and let the node join as a new node (for a single-node cluster, restore a backup into it)"
 
-// HasContent says whether a file is there and has any bytes.
+// HasContent reports whether a file exists and is not empty.
 func HasContent(path string) (bool, error) {
 	info, err := os.Stat(path)
 	if errors.Is(err, fs.ErrNotExist) {
@@ -27,7 +32,7 @@ func HasContent(path string) (bool, error) {
 	return err == nil && info.Size() > 0, err
 }
 
-// ReadJSON reads what WriteJSON wrote.
+// ReadJSON decodes a file written by WriteJSON.
 func ReadJSON(path string, into any) error {
 	data, err := os.ReadFile(path)
 	if err != nil {
@@ -39,7 +44,7 @@ func ReadJSON(path string, into any) error {
 	return nil
 }
 
-// WriteJSON replaces a file so that a crash leaves the old or the new one.
+// WriteJSON encodes value as JSON and writes it with WriteFile.
 func WriteJSON(path string, value any) error {
 	data, err := json.MarshalIndent(value, "", "  ")
 	if err != nil {
@@ -48,7 +53,7 @@ func WriteJSON(path string, value any) error {
 	return WriteFile(path, append(data, '\n'))
 }
 
-// WriteFile replaces a file so that a crash leaves the old or the new one.
+// WriteFile replaces a file atomically and durably.
 func WriteFile(path string, data []byte) error {
 	f, err := os.OpenFile(path+".tmp", os.O_CREATE|os.O_TRUNC|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -64,7 +69,7 @@ func WriteFile(path string, data []byte) error {
 	return SyncFolder(filepath.Dir(path))
 }
 
-// SyncFolder makes the names in a folder durable.
+// SyncFolder makes the entries of a directory durable.
 func SyncFolder(path string) error {
 	folder, err := os.Open(path)
 	if err != nil {

@@ -10,60 +10,63 @@ import (
 	"syscall"
 )
 
-// Space is the free space of a data directory, and the ballast in it: a file of
-// real blocks that holds room for a start on a disk that others have filled.
-// Safe for concurrent use.
+// Space monitors the free space of a data directory and maintains its ballast, a preallocated file that reserves enough
+// space to start on a disk that something else has filled. It is safe for concurrent use.
 //
-//	free, less what the ballast still lacks:
-//	roomy ──► below MinFree ──► low: leads only where nobody else can, unready; follows, reads go on
-//	  ▲            below MinFree/4 ──► full: out of Raft; before a write fails, for then Raft panics
-//	  └── back above 5/4 of MinFree ──┘
+// The level depends on the usable space, which is the free space minus the part of the ballast that is missing:
+//
+//	Roomy  normal operation
+//	Low    below MinFree: the node is unready and leads only if no other node can; it still follows and serves reads
+//	Full   below MinFree/4: the node stops taking part in Raft before a write fails, which would make Raft panic
+//
+// The level drops again only when the usable space reaches 5/4 of MinFree.
 type Space struct {
 	dir string
-	// minFree and ballast are bytes; 0: no bound, none.
+	// minFree and ballast are in bytes. Zero disables each.
 	minFree, ballast int64
-	// free asks the file system.
+	// free returns the free space of the file system.
 	free func(dir string) (int64, error)
 
-	mu sync.Mutex // guards what follows
-	// last is what Look has found.
+	mu sync.Mutex // guards the fields below
+	// last is the latest result of Look.
 	last Figures
-	// taken is set once the directory is no more this node's.
-	taken error
+	// lost is set once the directory no longer belongs to this node.
+	lost error
 }
 
-// Figures are where a data directory stands.
+// Figures are the disk space statistics of a data directory.
 type Figures struct {
 	Path string
-	// Free bytes, MinFree what is asked for, Ballast the size of the ballast as it is, Wanted as it should be.
+	// Free is the free space and MinFree its configured minimum. Ballast is the ballast's actual size and Wanted its
+	// configured size. All are in bytes.
 	Free, MinFree, Ballast, Wanted int64
 	Level                          Level
-	// Size is that of the file system in bytes, 0 if it is not known.
+	// Size is the size of the file system in bytes, or 0 if it is unknown.
 	Size int64
 }
 
-// Level is how bad it is.
+// Level classifies the free space of a data directory.
 type Level int
 
-// Roomy, Low and Full are drawn at Space.
+// The levels, which are described at Space.
 const (
 	Roomy Level = iota
 	Low
 	Full
 )
 
-// ballastName is the file in the data directory.
+// ballastName is the name of the ballast file in the data directory.
 const ballastName = "ballast"
 
-// NewSpace judges the data directory dir, which need not be there yet.
+// NewSpace returns a monitor for the data directory dir, which need not exist yet.
 func NewSpace(dir string, minFree, ballast int64) *Space {
 	return &Space{dir: dir, minFree: minFree, ballast: ballast, free: Free}
 }
 
-// Ask has free space asked for in another way: tests answer themselves. Call it before anything else.
+// Ask replaces the function that measures free space, for tests. Call it before any other method.
 func (s *Space) Ask(free func(dir string) (int64, error)) { s.free = free }
 
-// Free is what this user may still write.
+// Free returns the number of bytes available to unprivileged users on dir's file system.
 func Free(dir string) (int64, error) {
 	var s syscall.Statfs_t
 	if err := syscall.Statfs(dir, &s); err != nil {
@@ -72,36 +75,37 @@ func Free(dir string) (int64, error) {
 	return int64(s.Bavail) * int64(s.Bsize), nil //nolint:unconvert // the types differ between systems
 }
 
-// Total answers the size of a folder's file system, in bytes.
+// Total returns the size of dir's file system, in bytes.
 func Total(dir string) (int64, error) {
 	var s syscall.Statfs_t
 	err := syscall.Statfs(dir, &s)
 	return int64(s.Blocks) * int64(s.Bsize), err
 }
 
-// Look asks the file system and answers where the directory stands now.
+// Look measures the free space, updates the level and returns the statistics.
 func (s *Space) Look() (Figures, error) {
 	free, err := s.free(s.dir)
 	if err != nil {
 		return s.Last(), err
 	}
 	f := Figures{Path: s.dir, Free: free, MinFree: s.minFree, Wanted: s.ballast}
-	f.Size, _ = Total(s.dir) // no level depends on it
+	f.Size, _ = Total(s.dir) // informational only
 	if info, err := os.Stat(filepath.Join(s.dir, ballastName)); err == nil {
 		f.Ballast = info.Size()
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.Level = level(f, s.last.Level)
+	f.Level = nextLevel(f, s.last.Level)
 	s.last = f
 	return f, nil
 }
 
-// usable is what is free once the ballast is whole.
+// usable returns the space that would be free if the ballast had its full size.
 func (f Figures) usable() int64 { return f.Free - max(f.Wanted-f.Ballast, 0) }
 
-// level goes up at once and comes down only with room to spare, so that it does not flicker.
-func level(f Figures, before Level) Level {
+// nextLevel computes the level with hysteresis, so that it does not flap: it rises immediately but drops only with a
+// margin.
+func nextLevel(f Figures, before Level) Level {
 	switch usable := f.usable(); {
 	case f.MinFree == 0:
 		return Roomy
@@ -115,14 +119,14 @@ func level(f Figures, before Level) Level {
 	return Roomy
 }
 
-// Last is what Look has found last.
+// Last returns the latest result of Look.
 func (s *Space) Last() Figures {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.last
 }
 
-// Err says what is wrong and what to do; nil while there is room.
+// Err returns an error that describes the shortage and its remedy, or nil if the level is Roomy.
 func (f Figures) Err() error {
 	if f.Level == Roomy {
 		return nil
@@ -135,7 +139,8 @@ func (f Figures) Err() error {
 
 func mebibytes(n int64) string { return fmt.Sprintf("%.1f MiB", float64(n)/(1<<20)) }
 
-// RoomFor refuses what would leave the node too little to stay in Raft: a write of the log that fails ends it.
+// RoomFor returns an error if storing a snapshot of size bytes would make the level Full. A failed log write would stop
+// the node.
 func (s *Space) RoomFor(size int64) error {
 	f, err := s.Look()
 	if err != nil {
@@ -149,7 +154,7 @@ func (s *Space) RoomFor(size int64) error {
 	return nil
 }
 
-// Closed is the reason for which the node keeps out of Raft; nil without one.
+// Closed returns an error if the disk is too full for the node to take part in Raft.
 func (s *Space) Closed() error {
 	if f := s.Last(); f.Level == Full {
 		return f.Err()
@@ -157,24 +162,24 @@ func (s *Space) Closed() error {
 	return nil
 }
 
-// Low is the reason for which the node should not lead, and takes no writes when it does; nil without one.
+// Low returns an error if the node should not be the leader, and must reject writes if it is.
 func (s *Space) Low() error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if s.taken != nil {
-		return s.taken
+	if s.lost != nil {
+		return s.lost
 	}
 	return s.last.Err()
 }
 
-// Take notes that there is no directory any more to have space in.
+// Take records that the data directory no longer belongs to this node. Low returns err from then on.
 func (s *Space) Take(err error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.taken = err
+	s.lost = err
 }
 
-// Secure makes the ballast when it is not whole and there is room for it.
+// Secure creates or resizes the ballast if it has the wrong size and there is enough space.
 func (s *Space) Secure() error {
 	f, err := s.Look()
 	if err != nil || f.Ballast == f.Wanted || f.Level != Roomy {
@@ -193,7 +198,7 @@ func (s *Space) Secure() error {
 	return err
 }
 
-// Release gives the ballast's blocks back to the disk.
+// Release deletes the ballast to free its space.
 func (s *Space) Release() error {
 	if err := os.Remove(filepath.Join(s.dir, ballastName)); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("release ballast: %w", err)

@@ -5,84 +5,83 @@ import (
 	"time"
 )
 
-// Watch knows every change of the disk that somebody waits for: of the log,
-// of the state's commits, of the identity. A disk that hangs answers nothing,
-// not even an error, so time is the only witness. Safe for concurrent use.
+// Watch tracks the disk writes in progress, such as log appends, state commits and identity updates. A hung disk returns
+// no error, so it can be detected only by how long a write takes. It is safe for concurrent use.
 type Watch struct {
-	mu sync.Mutex // guards what follows
-	// open are the changes in progress, by number in the order of their beginning.
-	open map[uint64]change
-	next uint64
-	// lived is how long the process itself was running, as far as its ticks tell: a process that is stopped, or a machine
-	// that is, says nothing of its disk. It was that at ticked.
-	lived  time.Duration
-	ticked time.Time
+	mu sync.Mutex // guards the fields below
+	// pending holds the writes in progress, by sequence number.
+	pending map[uint64]pendingWrite
+	next    uint64
+	// runTime is how long the process had been running at the time of the last tick, ticked. It excludes periods in which
+	// the process or machine was suspended, which say nothing about the disk.
+	runTime time.Duration
+	ticked  time.Time
 }
 
-type change struct {
-	what  string
-	since time.Time
-	born  time.Duration // of lived
+type pendingWrite struct {
+	op           string
+	since        time.Time
+	startRunTime time.Duration // runTime when the write started
 }
 
-// TickEvery is how often the process looks, and with that how finely it knows that it lives.
+// TickEvery is the interval at which Tick must be called, and thus the resolution of the running time.
 const TickEvery = time.Second
 
-// Tick notes that the process runs at an instant. What lies more than two ticks back it spent stopped.
+// Tick records that the process is running at now. Any time beyond two intervals since the last tick counts as suspended.
 func (w *Watch) Tick(now time.Time) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	w.lived, w.ticked = w.livedUntil(now), now
+	w.runTime, w.ticked = w.runTimeAt(now), now
 }
 
-func (w *Watch) livedUntil(now time.Time) time.Duration {
+func (w *Watch) runTimeAt(now time.Time) time.Duration {
 	if w.ticked.IsZero() {
-		return w.lived
+		return w.runTime
 	}
-	return w.lived + min(now.Sub(w.ticked), 2*TickEvery)
+	return w.runTime + min(now.Sub(w.ticked), 2*TickEvery)
 }
 
-// Begin notes a change; done ends it.
-func (w *Watch) Begin(what string) (done func()) {
+// Begin records the start of a write. The caller must call done when it ends.
+func (w *Watch) Begin(op string) (done func()) {
 	if w == nil {
 		return func() {}
 	}
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if w.open == nil {
-		w.open = map[uint64]change{}
+	if w.pending == nil {
+		w.pending = map[uint64]pendingWrite{}
 	}
 	w.next++
 	number := w.next
 	now := time.Now()
-	w.open[number] = change{what, now, w.livedUntil(now)}
+	w.pending[number] = pendingWrite{op, now, w.runTimeAt(now)}
 	return func() {
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		delete(w.open, number)
+		delete(w.pending, number)
 	}
 }
 
-// Oldest is the change that has been in progress for longest; "" without one.
-func (w *Watch) Oldest() (what string, took time.Duration) {
+// Oldest returns the oldest write in progress and its age, or "" if there is none.
+func (w *Watch) Oldest() (op string, took time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, c := range w.open {
+	for _, c := range w.pending {
 		if t := time.Since(c.since); t >= took {
-			what, took = c.what, t
+			op, took = c.op, t
 		}
 	}
-	return what, took
+	return op, took
 }
 
-// Stuck is the change that the running process has waited for longest; "" without one.
-func (w *Watch) Stuck() (what string, took time.Duration) {
+// Stuck is like Oldest, but counts only the time in which the process was running, up to the last tick.
+func (w *Watch) Stuck() (op string, took time.Duration) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	for _, c := range w.open {
-		if t := w.lived - c.born; t >= took {
-			what, took = c.what, t
+	for _, c := range w.pending {
+		if t := w.runTime - c.startRunTime; t >= took {
+			op, took = c.op, t
 		}
 	}
-	return what, took
+	return op, took
 }

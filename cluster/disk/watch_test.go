@@ -22,8 +22,8 @@ func TestAPauseOfTheProcessIsNoHangOfTheDisk(t *testing.T) {
 		done := w.Begin("store entries in the log")
 		time.Sleep(30 * time.Second) // stopped: no tick
 		w.Tick(time.Now())
-		if what, took := w.Stuck(); took > hung {
-			t.Errorf("to %s has taken %v, of which it ran for a tick or two", what, took)
+		if op, took := w.Stuck(); took > hung {
+			t.Errorf("to %s has taken %v, of which it ran for a tick or two", op, took)
 		}
 		if _, took := w.Oldest(); took < 30*time.Second {
 			t.Errorf("the write began %v ago", took) // others may lead by now: the gate is shut
@@ -33,8 +33,8 @@ func TestAPauseOfTheProcessIsNoHangOfTheDisk(t *testing.T) {
 			t.Errorf("the disk hangs for %v of 11 s", took)
 		}
 		done()
-		if what, took := w.Stuck(); what != "" || took != 0 {
-			t.Errorf("to %s takes %v after its end", what, took)
+		if op, took := w.Stuck(); op != "" || took != 0 {
+			t.Errorf("to %s takes %v after its end", op, took)
 		}
 	})
 }
