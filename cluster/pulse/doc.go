@@ -1,18 +1,20 @@
-// Package pulse decides how long the nodes of a cluster bear a leader's silence.
+// Package pulse adapts Raft's heartbeat and election timeouts to the delays that a cluster actually experiences.
 //
-// Raft's timeouts are constants: too short for a machine that others keep busy, where a heartbeat comes late and a leader
-// that does its work is replaced, or too long for one that is dead. So Raft keeps its timeouts, and this package stands
-// between it and the wire:
+// Fixed timeouts are either too short for a busy machine, where a late heartbeat replaces a working leader, or too long
+// for a dead one. This package sits between Raft and its transport and changes the behavior of each role:
 //
-//   - Leader. Raft steps down when no majority has answered within its lease, and asks each peer only after the last
-//     answer. Here heartbeats go out on time, whether or not the last one is answered, and an answer that is late counts
-//     as long as the peer has been as late in the last minute and was heard. Of those without an answer at most
-//     openBeats are under way: a leader that hears nobody falls silent, so that the others elect another one.
-//   - Follower. Raft looks at random, up to three timeouts after the last heartbeat. Here it looks when patience ends:
-//     the timeout, or twice the longest silence of the last minute that the same leader ended; the timeout alone where
-//     the leader's machine says that its process has ended (Config.Gone).
-//   - Candidate. Whoever was held up itself, as a machine that was paused, finds out before it asks for votes: it
-//     waits for a heartbeat that may be on its way. The others ask one after another, so that votes are seldom split.
+//   - Leader. Raft steps down if a majority does not respond within its lease, and sends a peer's next heartbeat only
+//     after the previous response. Here heartbeats are sent on schedule, and a late response is tolerated if the peer was
+//     as slow within the last minute and then responded. At most two heartbeats per peer are in flight, so a leader that
+//     receives nothing stops sending and the other nodes can elect a new one.
+//   - Follower. Raft checks for a timeout at random, up to three timeouts after the last heartbeat. Here it checks as
+//     soon as the adaptive timeout expires. That is twice the longest recent gap between heartbeats from the same leader,
+//     between one and five times Config.Timeout. It is Config.Timeout if the leader's process has exited (Config.Gone).
+//   - Candidate. A node waits briefly before it requests votes. If it was paused itself, a heartbeat that is already on
+//     its way arrives during that time. Nodes wait for different times, so split votes are rare.
 //
-// Nothing here is a clock or a lease that a read or a write relies on: being wrong costs a change of leader or a pause.
+// # Non-guarantees
+//
+//   - The package provides no clock or lease that reads or writes may rely on. A wrong estimate costs only a leader
+//     change or a delay.
 package pulse

@@ -9,168 +9,174 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// patienceMost bounds what a busy machine is granted, in timeouts.
-const patienceMost = 5
+// maxTimeoutFactor limits the adaptive timeout, as a multiple of Config.Timeout.
+const maxTimeoutFactor = 5
 
-// Config is what a Pulse needs.
+// Config configures a Pulse.
 type Config struct {
-	// Timeout is Raft's for heartbeats, elections and its lease, all alike; the first two are a millisecond longer at the start.
+	// Timeout is Raft's heartbeat, election and leader lease timeout. The first two must initially be one millisecond
+	// longer.
 	Timeout time.Duration
-	// Raft answers the one that runs now, nil while there is none.
+	// Raft returns the running raft.Raft, or nil if there is none.
 	Raft func() *raft.Raft
-	// Reload changes what Raft allows to be changed while it runs. Another caller's changes are not lost.
+	// Reload changes Raft's reloadable configuration without losing the concurrent changes of other callers.
 	Reload func(*raft.Raft, func(*raft.ReloadableConfig)) error
-	// Gone says whether a node's process has ended, as far as its machine tells. It may take seconds.
+	// Gone reports whether a node's host indicates that the node's process has exited. It may take seconds.
 	Gone func(ctx context.Context, id string) bool
-	// Stands is why this node should not lead now; nil: it may.
+	// Stands returns an error if this node should not be the leader now.
 	Stands func() error
 }
 
-// Pulse is the patience of one node. It outlives its Rafts. Safe for concurrent use.
+// Pulse adapts the timeouts of one node. It outlives the node's raft.Raft instances and is safe for concurrent use.
 type Pulse struct {
 	cfg   Config
 	began time.Time
-	calls sync.WaitGroup // heartbeats under way
-	// led is the last term in which this node has sent heartbeats.
-	led atomic.Uint64
-	// over is the transport of the Raft that runs.
-	over atomic.Pointer[Transport]
-	// wake has Run look again.
+	calls sync.WaitGroup // RPCs in flight
+	// ledTerm is the latest term in which this node sent heartbeats.
+	ledTerm atomic.Uint64
+	// transport belongs to the running raft.Raft.
+	transport atomic.Pointer[Transport]
+	// wake makes Run adjust the timeouts.
 	wake chan struct{}
 
-	mu sync.Mutex // guards what follows
-	// leader is who was heard last, in which term, at heard.
-	leader string
-	term   uint64
-	heard  time.Time
-	// silent are the silences that a leader ended itself, in its term.
-	silent silences
-	// spells are all silences between two heartbeats that came here, whoever ended them.
-	spells silences
-	// late is when an answer of a follower was last late, or did not come.
-	late time.Time
-	// yielded: another voter has lost patience since. Its word counts where this node hears nothing either.
-	yielded bool
-	// probing: it is being asked whether the leader's process has ended.
+	mu sync.Mutex // guards the fields below
+	// leader and term identify the latest leader, and lastContact is the time of its latest heartbeat.
+	leader      string
+	term        uint64
+	lastContact time.Time
+	// leaderGaps tracks the gaps between heartbeats from the same leader in the same term.
+	leaderGaps gapTracker
+	// allGaps tracks all gaps between heartbeats, including those that span a leader change.
+	allGaps gapTracker
+	// lastLate is when a follower's response was last late or missing.
+	lastLate time.Time
+	// leaderSuspected disables the adaptive timeout until the next heartbeat. It is set if the leader's process has
+	// exited, or if both another voter and this node have timed out.
+	leaderSuspected bool
+	// probing is true during a call of Config.Gone.
 	probing bool
-	// self is this node's id, asking how many pre-votes it waits for. lets until: it lets another one win.
-	self   string
-	asking int
-	lets   time.Time
-	// stood is when this node stood last, again the term for which it stood of its own accord after it had led the one before.
-	stood candidacy
-	again uint64
+	// self is this node's ID. pendingPreVotes counts its pre-vote requests in flight. It defers to another candidate
+	// until deferUntil.
+	self            string
+	pendingPreVotes int
+	deferUntil      time.Time
+	// candidacy is this node's latest candidacy. reelectionTerm is the latest term in which campaignAgain started an
+	// election.
+	candidacy      candidacy
+	reelectionTerm uint64
 }
 
-// New answers a pulse without a Raft: see Over and Run.
+// New returns a Pulse. Use Over to attach it to a raft.Raft, and call Run.
 func New(cfg Config) *Pulse {
 	return &Pulse{cfg: cfg, began: time.Now(), wake: make(chan struct{}, 1)}
 }
 
-// Wait ends once no heartbeat is under way. Call it when the transport under them is detached.
+// Wait blocks until no heartbeat is in flight. Call it after the underlying transport has been detached.
 func (p *Pulse) Wait() { p.calls.Wait() }
 
-// hear notes a heartbeat of a leader.
-func (p *Pulse) hear(leader string, term uint64) {
+// recordHeartbeat records a heartbeat from a leader.
+func (p *Pulse) recordHeartbeat(leader string, term uint64) {
 	now := time.Now()
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if !p.heard.IsZero() {
-		p.spells.add(now, now.Sub(p.heard))
+	if !p.lastContact.IsZero() {
+		p.allGaps.add(now, now.Sub(p.lastContact))
 	}
 	if p.leader == leader && p.term == term {
-		p.silent.add(now, now.Sub(p.heard))
+		p.leaderGaps.add(now, now.Sub(p.lastContact))
 	}
-	p.leader, p.term, p.heard, p.yielded = leader, term, now, false
+	p.leader, p.term, p.lastContact, p.leaderSuspected = leader, term, now, false
 }
 
-// leads says whether this node leads a term still, as far as it knows.
-func (p *Pulse) leads(term uint64) bool {
+// isLeader reports whether this node is still the leader of term, as far as it knows.
+func (p *Pulse) isLeader(term uint64) bool {
 	r := p.cfg.Raft()
 	return r == nil || r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// answered notes that a follower of this node was heard: while it leads, nobody is silent.
-func (p *Pulse) answered(now time.Time) {
+// recordResponse records a follower's response, so that time spent as the leader does not count as a gap.
+func (p *Pulse) recordResponse(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	p.leader, p.heard = p.self, now
+	p.leader, p.lastContact = p.self, now
 }
 
-// election is how long one may last: longer where silences are long, or where some have failed, or nobody might ever win.
-func (p *Pulse) election() time.Duration {
+// electionTimeout returns the current election timeout. It grows with the gaps between heartbeats and with the time
+// without a leader, because otherwise no election might ever succeed.
+func (p *Pulse) electionTimeout() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	now := time.Now()
 	since := p.began
-	if !p.heard.IsZero() {
-		since = p.heard
+	if !p.lastContact.IsZero() {
+		since = p.lastContact
 	}
-	return max(min(now.Sub(since)/4, 2*p.cfg.Timeout), bearable(p.silent.longest(now), p.cfg.Timeout))
+	return max(min(now.Sub(since)/4, 2*p.cfg.Timeout), adaptiveTimeout(p.leaderGaps.longest(now), p.cfg.Timeout))
 }
 
-// Before is the leader that was heard last; empty: none yet.
+// Before returns the ID of the latest known leader, or "" if there has been none.
 func (p *Pulse) Before() string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	return p.leader
 }
 
-// Silence is the longest between two heartbeats that came here in the last minute or two, whoever ended it; 0 without any.
+// Silence returns the longest gap between received heartbeats in the last one to two minutes, including leader changes,
+// or 0 if there was none.
 func (p *Pulse) Silence() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.spells.longest(time.Now())
+	return p.allGaps.longest(time.Now())
 }
 
-// borne is the longest silence that a leader has ended itself, lately.
-func (p *Pulse) borne() time.Duration {
+// longestLeaderGap returns the longest recent gap between heartbeats from the same leader.
+func (p *Pulse) longestLeaderGap() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return p.silent.longest(time.Now())
+	return p.leaderGaps.longest(time.Now())
 }
 
-// patience is for how long silence is borne now.
-func (p *Pulse) patience() time.Duration {
+// followerTimeout returns how long this node currently waits for a heartbeat.
+func (p *Pulse) followerTimeout() time.Duration {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.yielded {
+	if p.leaderSuspected {
 		return p.cfg.Timeout
 	}
-	return bearable(p.silent.longest(time.Now()), p.cfg.Timeout)
+	return adaptiveTimeout(p.leaderGaps.longest(time.Now()), p.cfg.Timeout)
 }
 
-// yieldTime is how long Raft may take to see that its leader is silent.
-const yieldTime = 50 * time.Millisecond
+// expireWait is how long to wait for Raft to notice that its leader has timed out.
+const expireWait = 50 * time.Millisecond
 
-// yield is called when another voter asks for this node's vote. Who has more patience does not keep the others waiting: a leader
-// that has been silent for the timeout is given up.
-func (p *Pulse) yield(ctx context.Context, asked *raft.RequestPreVoteRequest) {
+// onPreVote runs before Raft handles a pre-vote request. If the leader has been silent for Config.Timeout, this node
+// gives up on it, so that a longer adaptive timeout here does not delay the other voters.
+func (p *Pulse) onPreVote(ctx context.Context, req *raft.RequestPreVoteRequest) {
 	r := p.cfg.Raft()
 	if r == nil {
 		return
 	}
-	if r.State() == raft.Follower && time.Since(r.LastContact()) >= p.cfg.Timeout+margin {
-		p.giveUp(ctx, r)
+	if r.State() == raft.Follower && time.Since(r.LastContact()) >= p.cfg.Timeout+contactMargin {
+		p.expireLeader(ctx, r)
 	}
 	if r.State() != raft.Candidate {
-		return // Raft refuses, since it has a leader
+		return // Raft denies the request, because it has a leader
 	}
 	index, term, err := lastEntry(r)
-	if err == nil && (asked.LastLogTerm > term || asked.LastLogTerm == term && asked.LastLogIndex >= index) {
-		p.let(string(asked.ID)) // one that lacks entries cannot win
+	if err == nil && (req.LastLogTerm > term || req.LastLogTerm == term && req.LastLogIndex >= index) {
+		p.deferTo(string(req.ID)) // only an up-to-date candidate can win
 	}
 }
 
-func (p *Pulse) giveUp(ctx context.Context, r *raft.Raft) {
+func (p *Pulse) expireLeader(ctx context.Context, r *raft.Raft) {
 	p.mu.Lock()
-	p.yielded = true
+	p.leaderSuspected = true
 	p.mu.Unlock()
-	ctx, cancel := context.WithTimeout(ctx, yieldTime)
+	ctx, cancel := context.WithTimeout(ctx, expireWait)
 	defer cancel()
-	tick := time.NewTicker(yieldTime / 20)
+	tick := time.NewTicker(expireWait / 20)
 	defer tick.Stop()
-	for p.reload(r, p.cfg.Timeout, p.cfg.Timeout); r.State() == raft.Follower; {
+	for p.setTimeouts(r, p.cfg.Timeout, p.cfg.Timeout); r.State() == raft.Follower; {
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
@@ -179,15 +185,15 @@ func (p *Pulse) giveUp(ctx context.Context, r *raft.Raft) {
 	}
 }
 
-// bearable is twice the longest silence that ended well, at least the timeout, and at most patienceMost of it.
-func bearable(longest, timeout time.Duration) time.Duration {
-	return min(max(2*longest, timeout), patienceMost*timeout)
+// adaptiveTimeout returns twice the longest gap, limited to between one and maxTimeoutFactor times timeout.
+func adaptiveTimeout(longest, timeout time.Duration) time.Duration {
+	return min(max(2*longest, timeout), maxTimeoutFactor*timeout)
 }
 
-// Run makes Raft look for its leader when patience ends, until ctx does.
+// Run adjusts Raft's timeouts, and triggers an election when the adaptive timeout expires, until ctx is canceled.
 func (p *Pulse) Run(ctx context.Context) error {
 	var watched *raft.Raft
-	changes := make(chan raft.Observation, 1) // more say no more than one
+	changes := make(chan raft.Observation, 1) // one pending change is enough
 	observer := raft.NewObserver(changes, false, func(o *raft.Observation) bool { _, is := o.Data.(raft.RaftState); return is })
 	defer func() {
 		if watched != nil {
@@ -204,45 +210,47 @@ func (p *Pulse) Run(ctx context.Context) error {
 		case <-changes:
 		case <-p.wake:
 		}
-		if r := p.cfg.Raft(); r != watched { // an install has made it anew
+		if r := p.cfg.Raft(); r != watched { // installing a snapshot creates a new Raft
 			if watched != nil {
 				watched.DeregisterObserver(observer)
 			}
 			watched = r
 			watched.RegisterObserver(observer)
 		}
-		timer.Reset(p.look(ctx, watched))
+		timer.Reset(p.adjustTimeouts(ctx, watched))
 	}
 }
 
-// restTenths of the timeout are ten times the least that Raft rests between two heartbeats to a peer; the most is twice that, and
-// beats.rest waits out the difference. For this Raft has no setting but a tenth of the timeout, which a leader needs for nothing else.
-const restTenths = 25
+// leaderHeartbeatTenths is a leader's HeartbeatTimeout, in tenths of Config.Timeout. Raft waits between one and two
+// tenths of HeartbeatTimeout between heartbeats to a peer and has no other setting for that. A leader does not use the
+// value otherwise. waitUntilDue waits for the rest of the interval.
+const leaderHeartbeatTenths = 25
 
-// hurry has a leader send heartbeats as often as Raft does: an answer was late, or did not come.
-func (p *Pulse) hurry(now time.Time) {
+// enableFastHeartbeats makes a leader send heartbeats at Raft's normal rate, because a response was late or missing.
+func (p *Pulse) enableFastHeartbeats(now time.Time) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if now.Sub(p.late) >= window/2 {
-		p.late = now
-		p.lookAgain()
+	if now.Sub(p.lastLate) >= window/2 {
+		p.lastLate = now
+		p.wakeRun()
 	}
 }
 
-// hurries says whether that was in the last minute.
-func (p *Pulse) hurries() bool {
+// fastHeartbeats reports whether enableFastHeartbeats took effect in the last minute.
+func (p *Pulse) fastHeartbeats() bool {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	return time.Since(p.late) < window
+	return time.Since(p.lastLate) < window
 }
 
-// askWhetherGone ends patience with a leader whose process has ended. It is called again and again while the silence lasts: a process
-// that is late, for want of memory perhaps, may end yet.
-func (p *Pulse) askWhetherGone(ctx context.Context) {
+// probeLeader checks in the background whether the leader's process has exited, and if so disables the adaptive timeout.
+// It is called repeatedly while heartbeats are missing, because a slow process, such as one that is short of memory, may
+// still exit.
+func (p *Pulse) probeLeader(ctx context.Context) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	leader, heard := p.leader, p.heard
-	if p.yielded || p.probing || leader == "" || leader == p.self {
+	leader, lastContact := p.leader, p.lastContact
+	if p.leaderSuspected || p.probing || leader == "" || leader == p.self {
 		return
 	}
 	p.probing = true
@@ -251,65 +259,66 @@ func (p *Pulse) askWhetherGone(ctx context.Context) {
 		p.mu.Lock()
 		defer p.mu.Unlock()
 		p.probing = false
-		if gone && p.heard.Equal(heard) {
-			p.yielded = true
-			p.lookAgain()
+		if gone && p.lastContact.Equal(lastContact) {
+			p.leaderSuspected = true
+			p.wakeRun()
 		}
 	})
 }
 
-// lookAgain wakes Run.
-func (p *Pulse) lookAgain() {
+// wakeRun makes Run adjust the timeouts now.
+func (p *Pulse) wakeRun() {
 	select {
 	case p.wake <- struct{}{}:
 	default:
 	}
 }
 
-// margin is what Raft's own note of the last contact may be later than ours.
-const margin = 2 * time.Millisecond
+// contactMargin is how much later Raft may record the last contact than this package does.
+const contactMargin = 2 * time.Millisecond
 
-// look sets how long Raft waits for a heartbeat, ends a wait that is over, and answers when to look again.
-func (p *Pulse) look(ctx context.Context, r *raft.Raft) time.Duration {
-	patience, election := p.patience(), p.election()
+// adjustTimeouts sets Raft's timeouts for its current role, and triggers an election if the leader has timed out. It
+// returns the delay until its next call.
+func (p *Pulse) adjustTimeouts(ctx context.Context, r *raft.Raft) time.Duration {
+	timeout, election := p.followerTimeout(), p.electionTimeout()
 	switch r.State() {
 	case raft.Follower:
 	case raft.Leader:
 		heartbeat := p.cfg.Timeout + time.Millisecond
-		if !p.hurries() {
-			heartbeat = p.cfg.Timeout * restTenths / 10
+		if !p.fastHeartbeats() {
+			heartbeat = p.cfg.Timeout * leaderHeartbeatTenths / 10
 		}
-		p.reload(r, heartbeat, election)
+		p.setTimeouts(r, heartbeat, election)
 		return window
 	default:
-		p.follow(r)
-		p.reload(r, p.cfg.Timeout+time.Millisecond, election)
+		p.becomeFollower(r)
+		p.setTimeouts(r, p.cfg.Timeout+time.Millisecond, election)
 		return p.cfg.Timeout
 	}
-	if p.deposedBySilence(r) {
-		term := p.led.Swap(0) // once, whatever comes of it
-		p.calls.Go(func() { p.standAgain(r, term) })
+	if p.steppedDownOnTimeout(r) {
+		term := p.ledTerm.Swap(0) // try only once per term
+		p.calls.Go(func() { p.campaignAgain(r, term) })
 	}
 	silent := time.Since(r.LastContact())
-	if silent < patience+margin {
-		p.reload(r, patience+time.Millisecond, election)
+	if silent < timeout+contactMargin {
+		p.setTimeouts(r, timeout+time.Millisecond, election)
 		if silent < p.cfg.Timeout {
 			return p.cfg.Timeout - silent
 		}
-		p.askWhetherGone(ctx)
-		return min(patience+margin-silent, p.cfg.Timeout/2)
+		p.probeLeader(ctx)
+		return min(timeout+contactMargin-silent, p.cfg.Timeout/2)
 	}
-	// Raft looks for its leader at once when its timeout gets shorter, and stands for election if it heard nothing for as long.
-	p.reload(r, p.cfg.Timeout, election)
+	// When its timeout is shortened, Raft immediately checks the last contact and starts an election if that is too old.
+	p.setTimeouts(r, p.cfg.Timeout, election)
 	return p.cfg.Timeout
 }
 
-// reload sets Raft's timeouts, of which none may be shorter than its lease, and no election than a heartbeat.
-func (p *Pulse) reload(r *raft.Raft, heartbeat, election time.Duration) {
+// setTimeouts sets Raft's timeouts. Raft requires that lease ≤ heartbeat ≤ election.
+func (p *Pulse) setTimeouts(r *raft.Raft, heartbeat, election time.Duration) {
 	election = max(heartbeat, election)
 	if now := r.ReloadableConfig(); now.HeartbeatTimeout == heartbeat && now.ElectionTimeout == election {
 		return
 	}
-	// It fails only for values out of bounds.
+	// Reload fails only for values that are out of range.
 	_ = p.cfg.Reload(r, func(c *raft.ReloadableConfig) { c.HeartbeatTimeout, c.ElectionTimeout = heartbeat, election })
 }

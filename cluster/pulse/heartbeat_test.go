@@ -30,20 +30,20 @@ func TestHeartbeatsGoOnWhileAnswersAreLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
-		b, to := newBeats(p, 1), &peer{}
+		b, to := newHeartbeater(p, 1), &peer{}
 		for range 10 {
-			if answer, err := b.beat(to.ask); err != nil {
-				t.Fatalf("%v %v", answer, err)
+			if response, err := b.heartbeat(to.ask); err != nil {
+				t.Fatalf("%v %v", response, err)
 			}
 			time.Sleep(80 * time.Millisecond)
 		}
-		if p.hurries() {
+		if p.fastHeartbeats() {
 			t.Error("a leader whose followers answer does not rest")
 		}
 		for after := 10 * time.Millisecond; after < 600*time.Millisecond; after += 20 * time.Millisecond { // load grows
 			to.after.Store(int64(after))
 			began := time.Now()
-			if _, err := b.beat(to.ask); err != nil {
+			if _, err := b.heartbeat(to.ask); err != nil {
 				t.Fatalf("answers after %v: %v", after, err)
 			}
 			if took := time.Since(began); took > 200*time.Millisecond {
@@ -51,7 +51,7 @@ func TestHeartbeatsGoOnWhileAnswersAreLate(t *testing.T) {
 			}
 			time.Sleep(80 * time.Millisecond)
 		}
-		if !p.hurries() {
+		if !p.fastHeartbeats() {
 			t.Error("a leader whose followers answer late rests as long as ever")
 		}
 	})
@@ -62,13 +62,13 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * ms, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
-		b, to := newBeats(p, 1), &peer{}
+		b, to := newHeartbeater(p, 1), &peer{}
 		// next is when a heartbeat goes out that Raft asks for after a rest of its own.
 		began := time.Now()
 		next := func(raftRests time.Duration) time.Duration {
 			time.Sleep(raftRests)
-			b.rest(nil)
-			if _, err := b.beat(to.ask); err != nil {
+			b.waitUntilDue(nil)
+			if _, err := b.heartbeat(to.ask); err != nil {
 				t.Fatal(err)
 			}
 			return time.Since(began)
@@ -87,7 +87,7 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 				t.Fatalf("a heartbeat went out at %v, expected %v: %s", sent, step.sent, step.why)
 			}
 		}
-		p.hurry(time.Now())
+		p.enableFastHeartbeats(time.Now())
 		if sent := next(80 * ms); sent != 1780*ms {
 			t.Errorf("a leader that hurries sent at %v", sent)
 		}
@@ -99,11 +99,11 @@ func TestSilenceIsNoRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
-		b, to := newBeats(p, 1), &peer{}
-		b.heard = time.Now() // it has just voted
+		b, to := newHeartbeater(p, 1), &peer{}
+		b.lastContact = time.Now() // it has just voted
 		to.after.Store(int64(300 * time.Millisecond))
-		if answer, err := b.beat(to.ask); err != nil || !answer.Success {
-			t.Errorf("a peer that is late with its first answer refuses: %+v, %v", answer, err)
+		if response, err := b.heartbeat(to.ask); err != nil || !response.Success {
+			t.Errorf("a peer that is late with its first answer refuses: %+v, %v", response, err)
 		}
 	})
 }
@@ -113,12 +113,12 @@ func TestARefusalOfATermThatIsOverDoesNotReachRaft(t *testing.T) {
 	var now atomic.Pointer[raft.Raft]
 	p := New(Config{Timeout: 800 * time.Millisecond, Raft: now.Load})
 	defer p.Wait()
-	answer, err := newBeats(p, 1).beat(func() (raft.AppendEntriesResponse, error) {
+	response, err := newHeartbeater(p, 1).heartbeat(func() (raft.AppendEntriesResponse, error) {
 		now.Store(&raft.Raft{}) // it does not lead term 1
 		return raft.AppendEntriesResponse{Term: 2}, nil
 	})
 	if !errors.Is(err, errDeposed) {
-		t.Errorf("got %+v, %v", answer, err)
+		t.Errorf("got %+v, %v", response, err)
 	}
 }
 
@@ -126,8 +126,8 @@ func TestALeaderThatHearsNobodyFallsSilent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
-		b, to := newBeats(p, 1), &peer{}
-		if _, err := b.beat(to.ask); err != nil {
+		b, to := newHeartbeater(p, 1), &peer{}
+		if _, err := b.heartbeat(to.ask); err != nil {
 			t.Fatal(err)
 		}
 		to.after.Store(int64(1600 * time.Millisecond))
@@ -135,13 +135,13 @@ func TestALeaderThatHearsNobodyFallsSilent(t *testing.T) {
 		to.asked.Store(0)
 		began := time.Now()
 		for {
-			if _, err := b.beat(to.ask); err != nil {
+			if _, err := b.heartbeat(to.ask); err != nil {
 				break
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if n := to.asked.Load(); n > openBeats {
-			t.Errorf("%d heartbeats went to a peer that answers none, want at most %d", n, openBeats)
+		if n := to.asked.Load(); n > maxInflightHeartbeats {
+			t.Errorf("%d heartbeats went to a peer that answers none, want at most %d", n, maxInflightHeartbeats)
 		}
 		if took := time.Since(began); took > 2*time.Second {
 			t.Errorf("Raft heard after %v that the peer is gone", took)

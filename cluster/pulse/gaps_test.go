@@ -8,7 +8,7 @@ import (
 func TestPatienceFollowsTheSilencesOfTheLastMinute(t *testing.T) {
 	const timeout = 800 * time.Millisecond
 	at := time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)
-	var s silences
+	var s gapTracker
 	for _, c := range []struct {
 		after   time.Duration
 		silence time.Duration
@@ -20,12 +20,12 @@ func TestPatienceFollowsTheSilencesOfTheLastMinute(t *testing.T) {
 		{time.Minute, 500 * time.Millisecond, 2 * time.Second}, // the window before counts too
 		{time.Minute, 100 * time.Millisecond, time.Second},
 		{time.Minute, 100 * time.Millisecond, timeout},
-		{time.Second, time.Hour, patienceMost * timeout}, // bounded, whatever a machine was away for
+		{time.Second, time.Hour, maxTimeoutFactor * timeout}, // bounded, whatever a machine was away for
 		{time.Hour, 100 * time.Millisecond, timeout},
 	} {
 		at = at.Add(c.after)
 		s.add(at, c.silence)
-		if got := bearable(s.longest(at), timeout); got != c.want {
+		if got := adaptiveTimeout(s.longest(at), timeout); got != c.want {
 			t.Errorf("after a silence of %v at %v: patience %v, want %v", c.silence, at.Format(time.TimeOnly), got, c.want)
 		}
 	}

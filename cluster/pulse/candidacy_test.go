@@ -10,24 +10,24 @@ func TestOfTwoCandidatesOneLetsTheOtherWin(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond})
 		p.self = "m"
-		if !p.ask() || p.asked(false) {
+		if !p.beginPreVote() || p.endPreVote(false) {
 			t.Error("a vote that was refused counts")
 		}
-		p.let("z") // this node has asked, and asks no more
-		if p.ask() {
+		p.deferTo("z") // this node has asked, and asks no more
+		if p.beginPreVote() {
 			t.Error("it asks beside another candidate that was first")
 		}
 		time.Sleep(time.Second)
-		if !p.ask() {
+		if !p.beginPreVote() {
 			t.Fatal("it lets the other one win for ever")
 		}
-		p.let("z")
-		if !p.asked(true) {
+		p.deferTo("z")
+		if !p.endPreVote(true) {
 			t.Error("it gives way to a higher id, as the other one does to its own")
 		}
-		p.ask()
-		p.let("a")
-		if p.asked(true) {
+		p.beginPreVote()
+		p.deferTo("a")
+		if p.endPreVote(true) {
 			t.Error("it does not give way to a lower id")
 		}
 	})
