@@ -6,65 +6,65 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// NotifyConflict hears of one id at two addresses: a node that has just moved,
-// or two that run on copies of one data directory.
+// NotifyConflict is called when one node ID is seen at two addresses. Either the node has just moved, or two nodes run on
+// copies of one data directory.
 func (d delegate) NotifyConflict(known, other *memberlist.Node) {
-	if d.g.tellOnce(other.Name + " " + other.Address()) {
+	if d.g.shouldLog(other.Name + " " + other.Address()) {
 		d.g.cfg.Log.Warn("the same node id was seen at two addresses: the node has just moved, or its data directory was copied",
 			"id", other.Name, "known", known.Address(), "other", other.Address())
 	}
-	p, err := d.g.readPeer(other)
+	p, err := d.g.parsePeer(other)
 	if err != nil {
 		return
 	}
 	if other.Name != d.g.cfg.NodeID {
 		select {
 		case d.g.moves <- p:
-		default: // gossip says it again
+		default: // gossip will report it again
 		}
 		return
 	}
 	select {
-	case d.g.twins <- p.NodeAddr:
-	default: // one is waiting already
+	case d.g.duplicates <- p.NodeAddr:
+	default: // a report is already pending
 	}
 }
 
-// tellOnce says whether the log lacks this yet.
-func (g *Gossip) tellOnce(what string) bool {
+// shouldLog reports whether key has not been logged yet, and records it. It returns false after maxLogged keys.
+func (g *Gossip) shouldLog(key string) bool {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.told[what] || len(g.told) >= toldMost {
+	if g.logged[key] || len(g.logged) >= maxLogged {
 		return false
 	}
-	g.told[what] = true
+	g.logged[key] = true
 	return true
 }
 
-// Move is that of a node: gossip has it at From, and it answered at To.
+// Move is a change of a node's address: gossip reports From, but the node responded at To.
 type Move struct{ From, To string }
 
-// Follow gives an address for calls to a node that answered there, until gossip has news of that node itself.
+// Follow makes Resolve return addr for a node that responded there, until gossip has an update about that node.
 func (g *Gossip) Follow(nodeID, addr string) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	if p, ok := g.peers[nodeID]; ok {
-		g.followed[nodeID] = Move{From: p.NodeAddr, To: addr}
+		g.overrides[nodeID] = Move{From: p.NodeAddr, To: addr}
 	}
 }
 
-// Unfollow takes a move back, if it is still the last.
+// Unfollow undoes Follow, unless m has since been replaced by another move.
 func (g *Gossip) Unfollow(nodeID string, m Move) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	if g.followed[nodeID] == m {
-		delete(g.followed, nodeID)
+	if g.overrides[nodeID] == m {
+		delete(g.overrides, nodeID)
 	}
 }
 
-// Moved are the nodes that are followed now.
+// Moved returns the address overrides set by Follow, by node ID.
 func (g *Gossip) Moved() map[string]Move {
 	g.mu.Lock()
 	defer g.mu.Unlock()
-	return maps.Clone(g.followed)
+	return maps.Clone(g.overrides)
 }

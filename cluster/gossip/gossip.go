@@ -1,10 +1,15 @@
-// Package gossip knows which nodes are in sight and where: it finds them by memberlist (SWIM), whose packets are
-// encrypted with keys of the cluster secret, and it finds the address of this host that the others reach.
+// Package gossip discovers nodes and their addresses with memberlist (SWIM), using packets encrypted with keys derived
+// from the cluster secret. It also determines the address at which other nodes can reach this host.
 //
-// What it says of a node is a hint. It promises that a node which lives and can be reached comes into sight in time,
-// and that who is told of comes from a holder of the secret. It does not promise that the node is there, that it is who
-// it says it is, or that it belongs to the cluster: the connection proves the second, and Raft's configuration decides
-// the third.
+// # Guarantees
+//
+//   - A running, reachable node is eventually discovered.
+//   - All information comes from a holder of the cluster secret.
+//
+// # Non-guarantees
+//
+//   - The information is only a hint. A reported node may be down, may not be the node that it claims to be, and may not
+//     be a cluster member. The TLS connection proves a node's identity, and the Raft configuration defines membership.
 package gossip
 
 import (
@@ -24,93 +29,90 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// Gossip finds nodes with memberlist (SWIM). It only suggests: what it says of
-// a peer is that peer's own word, known to come from a holder of the secret
-// and not more. Addresses are used to dial, and the answer must then prove to
-// be the node that was meant; who belongs is decided by Raft alone.
+// Gossip is this node's membership in the gossip pool. Its information about peers is self-reported, and is used only to
+// find addresses to dial.
 type Gossip struct {
-	cfg     Config
-	list    *memberlist.Memberlist
-	keyring *memberlist.Keyring
-	self    netip.AddrPort // as advertised
-	changed chan struct{}
-	twins   chan string
-	moves   chan Peer
+	cfg        Config
+	list       *memberlist.Memberlist
+	keyring    *memberlist.Keyring
+	self       netip.AddrPort // as advertised
+	changed    chan struct{}
+	duplicates chan string
+	moves      chan Peer
 
-	mu   sync.Mutex // guards what follows
-	meta []byte     // of this node, as sent
-	// peers are those alive, by node id; never this node.
+	mu   sync.Mutex // guards the fields below
+	meta []byte     // this node's encoded PeerMeta
+	// peers holds the live nodes other than this one, by ID.
 	peers map[string]Peer
-	// followed are nodes that answer at another address than gossip has for them, until it has news of them.
-	followed map[string]Move
-	// absent are the join entries that were not met; replaced as a whole.
+	// overrides holds the addresses set by Follow.
+	overrides map[string]Move
+	// absent lists the join addresses that could not be joined. It is replaced as a whole.
 	absent []Absence
-	// told are the conflicts that the log has: gossip repeats each for as long as it lasts.
-	told map[string]bool
+	// logged holds the warnings that have been logged, because gossip repeats a conflict for as long as it lasts.
+	logged map[string]bool
 }
 
 const (
-	// toldMost bounds told.
-	toldMost = 64
-	// movesMost bounds moves: several nodes may move at once.
-	movesMost = 16
+	// maxLogged limits the size of Gossip.logged.
+	maxLogged = 64
+	// movesBuffer is the capacity of Gossip.moves. Several nodes may move at once.
+	movesBuffer = 16
 )
 
-// Config is what Open needs.
+// Config configures a Gossip.
 type Config struct {
-	// NodeID of this node. Required.
+	// NodeID is this node's ID. Required.
 	NodeID string
-	// Label separates clusters whose networks touch: the cluster's name.
+	// Label is the cluster's name. It separates clusters that share a network.
 	Label string
-	// Listen is the host:port to bind, TCP and UDP; port 0 takes a free one.
+	// Listen is the host:port to bind for TCP and UDP. Port 0 selects a free port.
 	Listen string
-	// Advertise is the host:port that others are told, port 0 the one that is bound. Default: what is bound, which must
-	// then be one address.
+	// Advertise is the host:port announced to other nodes. Port 0 means the bound port. The default is the bound address,
+	// which must then not be a wildcard.
 	Advertise string
-	// Keys of the encryption, 32 bytes each; the first encrypts. Required.
+	// Keys are the encryption keys, of 32 bytes each. The first is used to encrypt. Required.
 	Keys [][]byte
-	// IsNodeID tells the id of a node from what is none. Required.
+	// IsNodeID reports whether a string is a valid node ID. Required.
 	IsNodeID func(string) bool
-	// Meta is what this node says of itself; see UpdateMeta.
+	// Meta is this node's initial metadata; see UpdateMeta.
 	Meta PeerMeta
-	// Log takes memberlist's own words at level debug. Required.
+	// Log receives warnings, and memberlist's messages at debug level. Required.
 	Log *slog.Logger
-	// Packets opens another network than the machine's at Listen; nil: the machine's.
+	// Packets, if not nil, opens a transport at Listen to use instead of the host's network.
 	Packets func(addr string) (memberlist.Transport, error)
 }
 
-// PeerMeta is what a node says of itself. As JSON it must fit in 512 bytes.
+// PeerMeta is the metadata that a node publishes. Its JSON encoding must fit in 512 bytes.
 type PeerMeta struct {
-	Name        string `json:"n,omitempty"` // for people
+	Name        string `json:"n,omitempty"` // human-readable
 	NodeAddr    string `json:"a"`           // host:port of node-to-node calls
-	ClusterID   string `json:"c,omitempty"` // empty: belongs to none yet
+	ClusterID   string `json:"c,omitempty"` // empty until the node belongs to a cluster
 	Incarnation uint64 `json:"k,omitempty"`
-	MinVersion  uint32 `json:"v,omitempty"` // of commands that it understands
+	MinVersion  uint32 `json:"v,omitempty"` // range of supported command versions
 	MaxVersion  uint32 `json:"w,omitempty"`
 	Release     string `json:"r,omitempty"`
 }
 
-// Peer is another node that gossip believes to be alive.
+// Peer is another node that gossip considers alive.
 type Peer struct {
 	ID         string
 	GossipAddr netip.AddrPort
 	PeerMeta
 }
 
-// DefaultPort is gossip's where an address has none.
+// DefaultPort is the gossip port used for addresses without one.
 const DefaultPort = 7946
 
 const (
-	lookEvery     = 2 * time.Second  // for a peer that is gone, and for news to tell
-	joinAlone     = time.Second      // between attempts while no peer is known
-	joinSettled   = 15 * time.Second // otherwise
-	joinLookup    = 2 * time.Second  // for one name
-	joinMost      = 32               // addresses tried in one attempt
-	streamTimeout = 2 * time.Second  // connecting to, and talking with, one peer
+	probeInterval     = 2 * time.Second  // between failure probes, and between gossip rounds
+	joinIntervalAlone = time.Second      // between join attempts while no peer is known
+	joinInterval      = 15 * time.Second // between join attempts otherwise
+	lookupTimeout     = 2 * time.Second  // for resolving one name
+	maxJoinAddresses  = 32               // addresses tried in one attempt
+	streamTimeout     = 2 * time.Second  // for connecting to and exchanging state with one peer
 )
 
-// Open binds the sockets and takes part from then on; Run makes contact.
-// It pairs with Close.
+// Open binds the sockets and starts responding to gossip. Run joins other nodes. The caller must call Close.
 func Open(cfg Config) (*Gossip, error) {
 	meta, err := encodeMeta(cfg.Meta)
 	if err != nil {
@@ -126,8 +128,8 @@ func Open(cfg Config) (*Gossip, error) {
 	if err != nil {
 		return nil, fmt.Errorf("gossip keys: %w", err)
 	}
-	g := &Gossip{cfg: cfg, keyring: keyring, meta: meta, changed: make(chan struct{}, 1), twins: make(chan string, 1), moves: make(chan Peer, movesMost),
-		peers: make(map[string]Peer), followed: make(map[string]Move), told: make(map[string]bool)}
+	g := &Gossip{cfg: cfg, keyring: keyring, meta: meta, changed: make(chan struct{}, 1), duplicates: make(chan string, 1), moves: make(chan Peer, movesBuffer),
+		peers: make(map[string]Peer), overrides: make(map[string]Move), logged: make(map[string]bool)}
 	mc, err := g.memberlistConfig()
 	if err != nil {
 		return nil, err
@@ -157,9 +159,9 @@ func (g *Gossip) memberlistConfig() (*memberlist.Config, error) {
 	mc.Conflict = delegate{g}
 	mc.Logger = log.New(debugLog{g.cfg.Log}, "", 0)
 	mc.TCPTimeout = streamTimeout
-	mc.GossipInterval, mc.ProbeInterval = lookEvery, lookEvery
-	mc.EnableCompression = false          // of messages of some hundred bytes, for which it fills tables of 64 KiB; what comes compressed is read
-	mc.PushPullInterval = 5 * time.Second // few nodes, and they must find one that moved
+	mc.GossipInterval, mc.ProbeInterval = probeInterval, probeInterval
+	mc.EnableCompression = false          // messages are tiny, and compressing needs 64 KiB tables; compressed input is still accepted
+	mc.PushPullInterval = 5 * time.Second // clusters are small, and a node that moved must be found quickly
 	mc.DeadNodeReclaimTime = time.Second  // a node may come back under another address
 	var err error
 	if mc.BindAddr, mc.BindPort, err = splitIPPort("gossip listen", g.cfg.Listen); err != nil {
@@ -190,39 +192,40 @@ func encodeMeta(m PeerMeta) ([]byte, error) {
 	return b, nil
 }
 
-// Addr is the address that this node advertises.
+// Addr returns the address that this node advertises.
 func (g *Gossip) Addr() netip.AddrPort { return g.self }
 
-// Peers are the other nodes believed to be alive, by id.
+// Peers returns the other nodes that are considered alive, sorted by ID.
 func (g *Gossip) Peers() []Peer {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	return slices.SortedFunc(maps.Values(g.peers), func(a, b Peer) int { return strings.Compare(a.ID, b.ID) })
 }
 
-// Resolve gives the address for calls to a node, if it is believed alive.
+// Resolve returns the address for calls to a node, if the node is considered alive.
 func (g *Gossip) Resolve(nodeID string) (addr string, ok bool) {
 	g.mu.Lock()
 	defer g.mu.Unlock()
 	p, ok := g.peers[nodeID]
-	if m, moved := g.followed[nodeID]; ok && moved && m.From == p.NodeAddr {
+	if m, moved := g.overrides[nodeID]; ok && moved && m.From == p.NodeAddr {
 		return m.To, true
 	}
 	return p.NodeAddr, ok
 }
 
-// Twins delivers where another node with this one's id is. For one receiver; it may miss some, they come again.
-func (g *Gossip) Twins() <-chan string { return g.twins }
+// Twins returns a channel of addresses at which another node uses this node's ID. There must be only one receiver.
+// Reports may be dropped, but gossip repeats them.
+func (g *Gossip) Twins() <-chan string { return g.duplicates }
 
-// Moves delivers where others say that a node is which gossip has elsewhere. For one receiver, like Twins.
+// Moves returns a channel of peers that were reported at an address other than the known one. It behaves like Twins.
 func (g *Gossip) Moves() <-chan Peer { return g.moves }
 
-// Changed delivers after Peers has changed, once for many changes. It is for
-// one receiver.
+// Changed returns a channel that is signaled when Peers changes. Signals are coalesced, and there must be only one
+// receiver.
 func (g *Gossip) Changed() <-chan struct{} { return g.changed }
 
-// UpdateMeta replaces what this node says of itself, and tells it to others;
-// it waits at most 2 s until one of them was told (the rest hear in time).
+// UpdateMeta replaces and broadcasts this node's metadata. It waits up to 2 s for the update to be sent to a peer. The
+// other peers receive it eventually.
 func (g *Gossip) UpdateMeta(m PeerMeta) error {
 	b, err := encodeMeta(m)
 	if err != nil {
@@ -237,8 +240,8 @@ func (g *Gossip) UpdateMeta(m PeerMeta) error {
 	return nil
 }
 
-// SetKeys follows a change of secrets: it accepts all keys and encrypts with
-// the first. Others must accept that one already.
+// SetKeys replaces the encryption keys. All keys are accepted and the first is used to encrypt, so the other nodes must
+// already accept it.
 func (g *Gossip) SetKeys(keys [][]byte) error {
 	if len(keys) == 0 {
 		return errors.New("gossip: Keys are required")
@@ -261,11 +264,11 @@ func (g *Gossip) SetKeys(keys [][]byte) error {
 	return nil
 }
 
-// Keys are those that it accepts now; the first encrypts.
+// Keys returns the accepted keys. The first is used to encrypt.
 func (g *Gossip) Keys() [][]byte { return g.keyring.GetKeys() }
 
-// Leave tells the others that this node goes, so that they need not find out;
-// it waits at most the timeout. It does not remove the node from the cluster.
+// Leave announces that this node is shutting down, so that peers need not detect it as a failure. It waits at most
+// timeout. It does not remove the node from the cluster.
 func (g *Gossip) Leave(timeout time.Duration) error {
 	if err := g.list.Leave(timeout); err != nil {
 		return fmt.Errorf("leave gossip: %w", err)
@@ -273,7 +276,7 @@ func (g *Gossip) Leave(timeout time.Duration) error {
 	return nil
 }
 
-// Close ends all part in gossip, after Run has returned.
+// Close stops gossiping. Call it after Run has returned.
 func (g *Gossip) Close() error {
 	if err := g.list.Shutdown(); err != nil {
 		return fmt.Errorf("close gossip: %w", err)
@@ -281,8 +284,8 @@ func (g *Gossip) Close() error {
 	return nil
 }
 
-// readPeer judges what a member says of itself.
-func (g *Gossip) readPeer(n *memberlist.Node) (Peer, error) {
+// parsePeer validates and decodes a member's name and metadata.
+func (g *Gossip) parsePeer(n *memberlist.Node) (Peer, error) {
 	p := Peer{ID: n.Name}
 	ip, ok := netip.AddrFromSlice(n.Addr)
 	if !ok || !g.cfg.IsNodeID(n.Name) {
@@ -296,20 +299,20 @@ func (g *Gossip) readPeer(n *memberlist.Node) (Peer, error) {
 	if err != nil {
 		return Peer{}, fmt.Errorf("gossip member %s: node address: %w", n.Name, err)
 	}
-	if host == "" { // the node leaves it to us to see where it is
+	if host == "" { // an empty host means the gossip address
 		p.NodeAddr = net.JoinHostPort(p.GossipAddr.Addr().String(), port)
 	}
 	return p, nil
 }
 
-// note records a member that came, changed or went, and wakes the receiver.
-func (g *Gossip) note(n *memberlist.Node, alive bool) {
+// updatePeer records that a member joined, changed or left, and signals Changed.
+func (g *Gossip) updatePeer(n *memberlist.Node, alive bool) {
 	if n.Name == g.cfg.NodeID {
 		return
 	}
-	p, err := g.readPeer(n)
+	p, err := g.parsePeer(n)
 	if alive && err != nil {
-		if g.tellOnce(err.Error()) {
+		if g.shouldLog(err.Error()) {
 			g.cfg.Log.Warn("ignored a gossip member", "error", err)
 		}
 		return
@@ -320,16 +323,15 @@ func (g *Gossip) note(n *memberlist.Node, alive bool) {
 	} else {
 		delete(g.peers, n.Name)
 	}
-	delete(g.followed, n.Name)
+	delete(g.overrides, n.Name)
 	g.mu.Unlock()
 	select {
 	case g.changed <- struct{}{}:
-	default: // one is waiting already
+	default: // a signal is already pending
 	}
 }
 
-// delegate is what memberlist calls, some of it under its own lock, which
-// is why it never calls back.
+// delegate receives memberlist's callbacks. Some run under memberlist's lock, so it must never call memberlist.
 type delegate struct{ g *Gossip }
 
 func (d delegate) NodeMeta(int) []byte {
@@ -338,17 +340,16 @@ func (d delegate) NodeMeta(int) []byte {
 	return d.g.meta
 }
 
-func (d delegate) NotifyJoin(n *memberlist.Node)   { d.g.note(n, true) }
-func (d delegate) NotifyUpdate(n *memberlist.Node) { d.g.note(n, true) }
-func (d delegate) NotifyLeave(n *memberlist.Node)  { d.g.note(n, false) }
+func (d delegate) NotifyJoin(n *memberlist.Node)   { d.g.updatePeer(n, true) }
+func (d delegate) NotifyUpdate(n *memberlist.Node) { d.g.updatePeer(n, true) }
+func (d delegate) NotifyLeave(n *memberlist.Node)  { d.g.updatePeer(n, false) }
 
 func (delegate) NotifyMsg([]byte)                {}
 func (delegate) GetBroadcasts(int, int) [][]byte { return nil }
 func (delegate) LocalState(bool) []byte          { return nil }
 func (delegate) MergeRemoteState([]byte, bool)   {}
 
-// debugLog passes memberlist's lines on at level debug: to it every lost
-// packet is an error.
+// debugLog logs memberlist's output at debug level, because memberlist reports every lost packet as an error.
 type debugLog struct{ log *slog.Logger }
 
 func (l debugLog) Write(b []byte) (int, error) {

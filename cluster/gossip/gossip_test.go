@@ -189,7 +189,7 @@ func TestGossipOfAnotherSecretOrLabelIsNotHeard(t *testing.T) {
 		{NodeID: "c", Label: "y"},
 	} {
 		g := startGossip(t, cfg, nobody)
-		if err := g.contact(t.Context(), []string{a.Addr().String()}); err == nil {
+		if err := g.joinEntries(t.Context(), []string{a.Addr().String()}); err == nil {
 			t.Errorf("%s made contact", cfg.NodeID)
 		}
 		if len(g.Peers()) > 0 {
@@ -222,7 +222,7 @@ func TestGossipKeysAreChangedWithoutLosingContact(t *testing.T) {
 		t.Errorf("%d keys are left", n)
 	}
 	old := startGossip(t, Config{NodeID: "c"}, nobody)
-	if err := old.contact(t.Context(), []string{a.Addr().String()}); err == nil {
+	if err := old.joinEntries(t.Context(), []string{a.Addr().String()}); err == nil {
 		t.Error("the old key is still heard")
 	}
 }
@@ -238,7 +238,7 @@ func TestMetaThatDoesNotFitIsRefusedByLength(t *testing.T) {
 func TestMembersThatMakeNoSenseAreRefused(t *testing.T) {
 	good := memberlist.Node{Name: "b", Addr: []byte{127, 0, 0, 1}, Port: 1, Meta: []byte(`{"a":"h:1"}`)}
 	g := &Gossip{cfg: Config{IsNodeID: isID}}
-	if _, err := g.readPeer(&good); err != nil {
+	if _, err := g.parsePeer(&good); err != nil {
 		t.Fatal(err)
 	}
 	for what, spoil := range map[string]func(*memberlist.Node){
@@ -251,7 +251,7 @@ func TestMembersThatMakeNoSenseAreRefused(t *testing.T) {
 	} {
 		bad := good
 		spoil(&bad)
-		if p, err := g.readPeer(&bad); err == nil {
+		if p, err := g.parsePeer(&bad); err == nil {
 			t.Errorf("%s: got %+v", what, p)
 		}
 	}

@@ -13,61 +13,60 @@ import (
 	"time"
 )
 
-// Run keeps contact with the nodes at the join entries ("host" or "host:port",
-// asked for anew, and looked up anew, each time) until ctx ends: every second
-// while no peer is known and every 15 s afterwards, with jitter. The latter
-// matters as well: SWIM never heals a split in which both sides have given each
-// other up.
+// Run repeatedly joins the nodes at the entries returned by join ("host" or "host:port") until ctx is canceled. Each
+// attempt calls join and resolves the names again. Attempts are about a second apart while no peer is known, and about 15
+// s otherwise. They must continue because SWIM does not heal a partition in which both sides have declared each other
+// dead.
 func (g *Gossip) Run(ctx context.Context, join func() []string) error {
 	timer := time.NewTimer(0)
 	defer timer.Stop()
-	said := ""
+	lastLogged := ""
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case <-timer.C:
 		}
-		err := g.contact(ctx, join())
-		if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != said {
+		err := g.joinEntries(ctx, join())
+		if text := fmt.Sprint(err); err != nil && ctx.Err() == nil && text != lastLogged {
 			g.cfg.Log.Info("could not reach every join address", "error", err)
-			said = text
+			lastLogged = text
 		}
-		every := joinSettled
+		every := joinInterval
 		if len(g.Peers()) == 0 {
-			every = joinAlone
+			every = joinIntervalAlone
 		}
 		timer.Reset(every/2 + rand.N(every))
 	}
 }
 
-// contact joins the addresses behind the entries that are not peers already.
-func (g *Gossip) contact(ctx context.Context, entries []string) error {
-	places, absent, err := g.lookup(ctx, entries)
+// joinEntries resolves the entries and joins the addresses that are not peers yet.
+func (g *Gossip) joinEntries(ctx context.Context, entries []string) error {
+	addresses, absent, err := g.resolveEntries(ctx, entries)
 	errs := []error{err}
-	met, failed := map[netip.AddrPort]bool{g.self: true}, map[netip.AddrPort]error{}
+	reached, failed := map[netip.AddrPort]bool{g.self: true}, map[netip.AddrPort]error{}
 	for _, p := range g.Peers() {
-		met[p.GossipAddr] = true
+		reached[p.GossipAddr] = true
 	}
-	rand.Shuffle(len(places), func(i, j int) { places[i], places[j] = places[j], places[i] })
+	rand.Shuffle(len(addresses), func(i, j int) { addresses[i], addresses[j] = addresses[j], addresses[i] })
 	tried := 0
-	for _, p := range places {
-		if met[p.at] || failed[p.at] != nil {
+	for _, p := range addresses {
+		if reached[p.addr] || failed[p.addr] != nil {
 			continue
 		}
-		if tried++; tried > joinMost || ctx.Err() != nil {
+		if tried++; tried > maxJoinAddresses || ctx.Err() != nil {
 			break
 		}
-		if _, err := g.list.Join([]string{p.at.String()}); err != nil {
-			failed[p.at] = err
+		if _, err := g.list.Join([]string{p.addr.String()}); err != nil {
+			failed[p.addr] = err
 			errs = append(errs, err)
-			absent = append(absent, absence(p, err))
+			absent = append(absent, newAbsence(p, err))
 			continue
 		}
-		met[p.at] = true
+		reached[p.addr] = true
 	}
 	for i, a := range absent {
-		absent[i].elsewhere = slices.ContainsFunc(places, func(p place) bool { return p.entry == a.entry && met[p.at] })
+		absent[i].entryReached = slices.ContainsFunc(addresses, func(p joinAddress) bool { return p.entry == a.entry && reached[p.addr] })
 	}
 	slices.SortFunc(absent, func(a, b Absence) int { return strings.Compare(a.String(), b.String()) })
 	g.mu.Lock()
@@ -76,23 +75,24 @@ func (g *Gossip) contact(ctx context.Context, entries []string) error {
 	return errors.Join(errs...)
 }
 
-// Absence is an address at which no node was met.
+// Absence describes a join address at which no node could be joined.
 type Absence struct {
-	// At is zero for a name without an address.
+	// At is the address. It is zero if the entry did not resolve to a usable one.
 	At netip.AddrPort
-	// entry of the join list that stands for it, place the same with the address, why for people what is wrong.
-	entry, place, why string
-	// refused: somebody is there, and of another cluster. elsewhere: a node was met at another address of the entry.
-	refused, elsewhere bool
+	// entry is the join entry, label is the entry with its address, and reason is a human-readable cause.
+	entry, label, reason string
+	// refused is true if a node of another cluster responded. entryReached is true if a node was joined at another
+	// address of the same entry.
+	refused, entryReached bool
 }
 
-// String says it to a person.
-func (a Absence) String() string { return a.place + " " + a.why }
+// String returns a human-readable description.
+func (a Absence) String() string { return a.label + " " + a.reason }
 
-// Refused says whether somebody is there who is of another cluster, by its secret or its name.
+// Refused reports whether the address belongs to a node with a different cluster secret or cluster name.
 func (a Absence) Refused() bool { return a.refused }
 
-// Absent says who at the join entries was not met when they were last asked, and why, for people.
+// Absent describes the join addresses that failed in the latest attempt, and why.
 func (g *Gossip) Absent() (texts []string) {
 	for _, a := range g.absences() {
 		texts = append(texts, a.String())
@@ -100,13 +100,14 @@ func (g *Gossip) Absent() (texts []string) {
 	return texts
 }
 
-// Missing is Absent for who is in a cluster: a name at one of whose addresses a node was met counts as met, unless somebody
-// refuses at another. Many names have addresses at which nothing listens.
+// Missing is like Absent, for a node that is already in a cluster. It omits an address if a node was joined at another
+// address of the same entry, unless the address belongs to another cluster. Many names have addresses at which nothing
+// listens.
 func (g *Gossip) Missing() []Absence {
-	return slices.DeleteFunc(g.absences(), func(a Absence) bool { return a.elsewhere && !a.refused })
+	return slices.DeleteFunc(g.absences(), func(a Absence) bool { return a.entryReached && !a.refused })
 }
 
-// absences are those of the last look, without who has come into sight since.
+// absences returns the failures of the latest attempt, except addresses that have since become peers.
 func (g *Gossip) absences() []Absence {
 	g.mu.Lock()
 	defer g.mu.Unlock()
@@ -120,10 +121,10 @@ func (g *Gossip) absences() []Absence {
 	})
 }
 
-// absence puts into words what memberlist says of an address that it could not join. It has texts only. They must not
-// change from one attempt to the next, as ports do: they are logged when they do.
-func absence(p place, err error) Absence {
-	a := Absence{At: p.at, entry: p.entry, place: p.String(), why: "cannot be joined"}
+// newAbsence classifies a join error by its text, because memberlist has no error types. The result must not contain
+// details that vary between attempts, such as ports, because it is logged whenever it changes.
+func newAbsence(p joinAddress, err error) Absence {
+	a := Absence{At: p.addr, entry: p.entry, label: p.String(), reason: "cannot be joined"}
 	text := err.Error()
 	for _, known := range []struct {
 		part, why string
@@ -137,29 +138,29 @@ func absence(p place, err error) Absence {
 		{"no route", "cannot be reached from here", false},
 	} {
 		if strings.Contains(text, known.part) {
-			a.why, a.refused = known.why, known.refused
+			a.reason, a.refused = known.why, known.refused
 			break
 		}
 	}
 	return a
 }
 
-// place is an address behind a join entry.
-type place struct {
-	at    netip.AddrPort
+// joinAddress is one resolved address of a join entry.
+type joinAddress struct {
+	addr  netip.AddrPort
 	entry string
 }
 
-// String names the entry too, where it has a name.
-func (p place) String() string {
-	if host, _, err := splitJoin(p.entry); err != nil || host == p.at.Addr().String() {
-		return p.at.String()
+// String returns the address, preceded by the entry if that is a host name.
+func (p joinAddress) String() string {
+	if host, _, err := splitJoin(p.entry); err != nil || host == p.addr.Addr().String() {
+		return p.addr.String()
 	}
-	return p.entry + " (" + p.at.String() + ")"
+	return p.entry + " (" + p.addr.String() + ")"
 }
 
-// lookup resolves join entries; one that does not resolve spoils no other, and is absent.
-func (g *Gossip) lookup(ctx context.Context, entries []string) (places []place, absent []Absence, err error) {
+// resolveEntries resolves join entries. An entry that fails is reported in absent and does not affect the others.
+func (g *Gossip) resolveEntries(ctx context.Context, entries []string) (addresses []joinAddress, absent []Absence, err error) {
 	var errs []error
 	for _, e := range entries {
 		host, port, err := splitJoin(e)
@@ -170,21 +171,21 @@ func (g *Gossip) lookup(ctx context.Context, entries []string) (places []place, 
 		ips, err := LookupHost(ctx, host)
 		if err != nil {
 			errs = append(errs, fmt.Errorf("join %s: %w", e, err))
-			absent = append(absent, Absence{entry: e, place: e, why: "does not resolve to an address"})
+			absent = append(absent, Absence{entry: e, label: e, reason: "does not resolve to an address"})
 		}
 		for _, ip := range ips {
 			if err := OneLink(ip); err != nil {
 				errs = append(errs, fmt.Errorf("join %s: %w", e, err))
-				absent = append(absent, Absence{entry: e, place: e, why: "is a link-local address: use another address"})
+				absent = append(absent, Absence{entry: e, label: e, reason: "is a link-local address: use another address"})
 				continue
 			}
-			places = append(places, place{netip.AddrPortFrom(ip, port), e})
+			addresses = append(addresses, joinAddress{netip.AddrPortFrom(ip, port), e})
 		}
 	}
-	return places, absent, errors.Join(errs...)
+	return addresses, absent, errors.Join(errs...)
 }
 
-// splitJoin reads "host", "host:port", "v6", "[v6]" and "[v6]:port".
+// splitJoin parses "host", "host:port", "v6", "[v6]" and "[v6]:port".
 func splitJoin(entry string) (host string, port uint16, err error) {
 	bare := strings.TrimSuffix(strings.TrimPrefix(entry, "["), "]")
 	if _, err := netip.ParseAddr(bare); err == nil || (entry != "" && !strings.Contains(entry, ":")) {
@@ -201,8 +202,7 @@ func splitJoin(entry string) (host string, port uint16, err error) {
 	return host, uint16(n), nil
 }
 
-// splitIPPort takes "host:port" apart; a name is looked up once, since SWIM
-// tells addresses, not names.
+// splitIPPort parses "host:port" and resolves the host once, because SWIM advertises addresses rather than names.
 func splitIPPort(field, s string) (ip string, port int, err error) {
 	host, p, err := net.SplitHostPort(s)
 	if err != nil {
@@ -215,7 +215,7 @@ func splitIPPort(field, s string) (ip string, port int, err error) {
 	if host == "" {
 		return "0.0.0.0", int(n), nil
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), joinLookup)
+	ctx, cancel := context.WithTimeout(context.Background(), lookupTimeout)
 	defer cancel()
 	ips, err := net.DefaultResolver.LookupNetIP(ctx, "ip", host)
 	if err != nil {

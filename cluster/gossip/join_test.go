@@ -24,25 +24,25 @@ func TestWhoIsMissingIsSaidWithTheReason(t *testing.T) {
 	}
 	a, friend := open("a", "x", 1), open("b", "x", 1)
 	secret, name := open("c", "x", 2).Addr().String(), open("d", "y", 1).Addr().String()
-	if err := a.contact(t.Context(), []string{friend.Addr().String(), secret, name, "127.0.0.1:1", "localhost:2", "no such host", "fe80::7%lo"}); err == nil {
+	if err := a.joinEntries(t.Context(), []string{friend.Addr().String(), secret, name, "127.0.0.1:1", "localhost:2", "no such host", "fe80::7%lo"}); err == nil {
 		t.Error("strangers were met")
 	}
-	said := strings.Join(a.Absent(), "\n")
+	lastLogged := strings.Join(a.Absent(), "\n")
 	for _, want := range []string{secret + " has a different cluster secret", name + " has a different cluster.name", "127.0.0.1:1 refuses connections", "localhost:2 (127.0.0.1:2) refuses connections",
 		"no such host does not resolve", "fe80::7%lo is a link-local address"} {
-		if !strings.Contains(said, want) {
-			t.Errorf("%q is not in\n%s", want, said)
+		if !strings.Contains(lastLogged, want) {
+			t.Errorf("%q is not in\n%s", want, lastLogged)
 		}
 	}
-	if strings.Contains(said, friend.Addr().String()) {
-		t.Errorf("who was met is missing:\n%s", said)
+	if strings.Contains(lastLogged, friend.Addr().String()) {
+		t.Errorf("who was met is missing:\n%s", lastLogged)
 	}
 	// For who is in a cluster: a name counts as met where a node was met at one of its addresses, unless somebody else is at another.
-	a.absent = []Absence{{place: "1", elsewhere: true}, {place: "2", elsewhere: true, refused: true}, {place: "3"}, {place: "4", At: friend.Addr()}}
-	if m := a.Missing(); len(m) != 2 || m[0].place != "2" || m[1].place != "3" {
+	a.absent = []Absence{{label: "1", entryReached: true}, {label: "2", entryReached: true, refused: true}, {label: "3"}, {label: "4", At: friend.Addr()}}
+	if m := a.Missing(); len(m) != 2 || m[0].label != "2" || m[1].label != "3" {
 		t.Errorf("missing are %v", m)
 	}
-	if err := a.contact(t.Context(), []string{friend.Addr().String()}); err != nil || len(a.Absent()) > 0 {
+	if err := a.joinEntries(t.Context(), []string{friend.Addr().String()}); err != nil || len(a.Absent()) > 0 {
 		t.Errorf("%v; %q are still missing", err, a.Absent())
 	}
 }

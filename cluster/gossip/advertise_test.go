@@ -44,7 +44,7 @@ func TestTheJoinListTellsWhereANodeIs(t *testing.T) {
 		"only itself is known, as loopback":  {own: loop + " " + eth, join: "7946 127.0.1.1 < 127.0.0.1|7946 <"},
 		"nobody may ask for the interfaces":  {join: "7946 192.0.2.12 < 192.0.2.11", want: eth, how: "the route"},
 	} {
-		var hints []hint
+		var resolved []resolvedEntry
 		for entry := range strings.SplitSeq(c.join, "|") {
 			stands, from, _ := strings.Cut(entry, "<")
 			port, addrs, _ := strings.Cut(stands, " ")
@@ -52,12 +52,12 @@ func TestTheJoinListTellsWhereANodeIs(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			hints = append(hints, hint{entry: addrs, port: n, addrs: addrsOf(addrs), from: addrsOf(from)})
+			resolved = append(resolved, resolvedEntry{entry: addrs, port: n, addrs: addrsOf(addrs), sources: addrsOf(from)})
 		}
 		if c.port == "" {
 			c.port = "7946"
 		}
-		f, ok := choose(hints, addrsOf(c.own), c.port)
+		f, ok := chooseAddress(resolved, addrsOf(c.own), c.port)
 		if ok != (c.want != "") || f.At != c.want || !strings.Contains(f.How, c.how) || (f.Warning != "") != c.warns {
 			t.Errorf("%s: got %+v, %v; want %q because of %q, warned: %v", name, f, ok, c.want, c.how, c.warns)
 		}
