@@ -20,36 +20,35 @@ import (
 )
 
 const (
-	// A leaf is valid from a week ago, so that clocks of nodes may differ.
+	// Leaf certificates are backdated by a week to tolerate clock skew.
 	leafBackdate   = 7 * 24 * time.Hour
 	nodeLeafLife   = 30 * 24 * time.Hour
 	publicLeafLife = 90 * 24 * time.Hour
 )
 
-// renewed is a certificate that is issued anew when it is asked for and two
-// thirds of its life are over, or the clock was set back before its making.
-type renewed struct {
+// renewingCert is a certificate that is reissued on demand once two thirds of its lifetime have passed, or if the clock
+// was set back to more than an hour before it was issued.
+type renewingCert struct {
 	now   func() time.Time
 	issue func(now time.Time) (*tls.Certificate, error)
 
-	mu sync.Mutex // guards what follows
-	// cert was made at made.
-	cert *tls.Certificate
-	made time.Time
+	mu     sync.Mutex // guards the fields below
+	cert   *tls.Certificate
+	issued time.Time
 }
 
-func (r *renewed) get() (*tls.Certificate, error) {
+func (r *renewingCert) get() (*tls.Certificate, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	now := r.now()
-	if r.cert != nil && !now.Before(r.made.Add(-time.Hour)) && now.Before(r.made.Add(r.cert.Leaf.NotAfter.Sub(r.made)*2/3)) {
+	if r.cert != nil && !now.Before(r.issued.Add(-time.Hour)) && now.Before(r.issued.Add(r.cert.Leaf.NotAfter.Sub(r.issued)*2/3)) {
 		return r.cert, nil
 	}
 	c, err := r.issue(now)
 	if err != nil {
 		return nil, err
 	}
-	r.cert, r.made = c, now.Round(0) // wall time: a certificate's life is told by it
+	r.cert, r.issued = c, now.Round(0) // strip the monotonic clock, because validity is in wall time
 	return c, nil
 }
 
@@ -57,25 +56,24 @@ func (r *renewed) get() (*tls.Certificate, error) {
 type authority struct {
 	cert *x509.Certificate
 	key  crypto.Signer
-	// pool holds cert alone, id names it to operators and tells nothing of the secret.
+	// pool contains only cert. id identifies the CA to operators and reveals nothing about the secret.
 	pool *x509.CertPool
 	id   string
 }
 
 func deriveNodeCA(secret string) (*authority, error) {
-	seed, err := expand(secret, labelNodeCA, ed25519.SeedSize)
+	seed, err := deriveKey(secret, labelNodeCA, ed25519.SeedSize)
 	if err != nil {
 		return nil, err
 	}
 	return newAuthority("Pontoon cluster CA", ed25519.NewKeyFromSeed(seed))
 }
 
-// derivePublicCA makes a P-256 key, since many clients lack Ed25519. A private
-// key is a number below the order of the curve; the first candidate that is
-// one (all but one in 2^32 are) is the key on every node.
+// derivePublicCA derives a CA with a P-256 key, because many clients do not support Ed25519. A private key must be less
+// than the order of the curve, so every node uses the first candidate that is (all but one in 2^32 are).
 func derivePublicCA(secret string) (*authority, error) {
 	for n := range 16 {
-		d, err := expand(secret, fmt.Sprintf("%s %d", labelPublicCA, n), 32)
+		d, err := deriveKey(secret, fmt.Sprintf("%s %d", labelPublicCA, n), 32)
 		if err != nil {
 			return nil, err
 		}
@@ -86,11 +84,9 @@ func derivePublicCA(secret string) (*authority, error) {
 	return nil, errors.New("derive public CA: no usable key")
 }
 
-// newAuthority makes the certificate of a CA: the same bytes on every node,
-// since everything in it is fixed or follows from the key, and both kinds of
-// signature are made without randomness (Ed25519 always; ECDSA by RFC 6979,
-// which crypto/ecdsa does when it is given no source of it). A signature that
-// differed would do no harm: verification goes by subject and key.
+// newAuthority creates a CA certificate that is identical on every node. All fields are constant or derived from the key,
+// and both signature schemes are deterministic: Ed25519 always, and ECDSA by RFC 6979 when it is given no random source.
+// Differing signatures would be harmless, because verification uses the subject and key.
 func newAuthority(name string, key crypto.Signer) (*authority, error) {
 	spki, err := x509.MarshalPKIXPublicKey(key.Public())
 	if err != nil {
@@ -152,7 +148,7 @@ func (a *authority) issuePublic(names []string, now time.Time) (*tls.Certificate
 	return a.issue(key, now, publicLeafLife, template)
 }
 
-// issue fills in what all leaves have, and signs.
+// issue sets the fields common to all leaf certificates and signs the template.
 func (a *authority) issue(key crypto.Signer, now time.Time, life time.Duration, template *x509.Certificate) (*tls.Certificate, error) {
 	template.NotBefore, template.NotAfter = now.Add(-leafBackdate), now.Add(life)
 	template.KeyUsage = x509.KeyUsageDigitalSignature

@@ -9,27 +9,27 @@ import (
 )
 
 const (
-	// expiryLook is how often the certificate is looked at, expiryWarn for how
-	// long before its end an operator is told, at most once in expiryRepeat.
-	expiryLook   = time.Hour
-	expiryWarn   = 30 * 24 * time.Hour
-	expiryRepeat = 24 * time.Hour
+	// The certificate is checked every expiryCheckInterval. Warnings start at most expiryWarn before it expires, and
+	// repeat every expiryRepeat.
+	expiryCheckInterval = time.Hour
+	expiryWarn          = 30 * 24 * time.Hour
+	expiryRepeat        = 24 * time.Hour
 )
 
-// WatchExpiry tells the log in time of a certificate that only the operator can renew, until ctx ends. A
-// derived one renews itself.
+// WatchExpiry logs warnings before an operator-provided certificate expires, until ctx is canceled. It returns
+// immediately for a derived certificate, which is renewed automatically.
 func (t *Trust) WatchExpiry(ctx context.Context, log *slog.Logger) error {
 	if !t.Claims() {
 		return nil
 	}
-	tick := time.NewTicker(expiryLook)
+	tick := time.NewTicker(expiryCheckInterval)
 	defer tick.Stop()
-	var said time.Time
+	var lastWarned time.Time
 	for {
 		now := t.now()
-		if level, text := expiryWarning(t.operator.Load(), now); text != "" && now.Sub(said) >= expiryRepeat {
+		if level, text := expiryWarning(t.operator.Load(), now); text != "" && now.Sub(lastWarned) >= expiryRepeat {
 			log.Log(ctx, level, text)
-			said = now
+			lastWarned = now
 		}
 		select {
 		case <-ctx.Done():
@@ -39,7 +39,7 @@ func (t *Trust) WatchExpiry(ctx context.Context, log *slog.Logger) error {
 	}
 }
 
-// Expiring answers what WatchExpiry tells the log.
+// Expiring returns the warning that WatchExpiry would log, or nil if there is none.
 func (t *Trust) Expiring() error {
 	if !t.Claims() {
 		return nil
@@ -50,7 +50,8 @@ func (t *Trust) Expiring() error {
 	return nil
 }
 
-// Expiring answers what a node with these files would tell of their end. That they cannot be read is for Examine to say.
+// Expiring returns the expiry warning that a node with these files would log. It returns nil if the files are invalid,
+// which Examine reports.
 func (c OperatorCA) Expiring(now time.Time) error {
 	if o, err := readOperatorCA(c, now); err == nil {
 		if _, text := expiryWarning(o, now); text != "" {
@@ -60,20 +61,20 @@ func (c OperatorCA) Expiring(now time.Time) error {
 	return nil
 }
 
-// expiryWarning speaks up in the last third of a certificate's life, at most 30 days before its end or that of an
-// authority above it.
-func expiryWarning(o *operated, now time.Time) (slog.Level, string) {
-	leaf, left := o.leaf.Leaf, o.ends.Sub(now)
-	what, advice := "cluster.tls.certificate for "+o.name, "replace the file; it is reloaded automatically"
-	if o.ends.Before(leaf.NotAfter) {
-		what, advice = "a CA in the chain of cluster.tls.certificate for "+o.name,
+// expiryWarning returns a message if the certificate or a CA in its chain expires within 30 days, or within a third of
+// the certificate's lifetime if that is shorter.
+func expiryWarning(o *operatorCerts, now time.Time) (slog.Level, string) {
+	leaf, left := o.leaf.Leaf, o.expires.Sub(now)
+	subject, advice := "cluster.tls.certificate for "+o.name, "replace the file; it is reloaded automatically"
+	if o.expires.Before(leaf.NotAfter) {
+		subject, advice = "a CA in the chain of cluster.tls.certificate for "+o.name,
 			"replace that file and, for a root CA, cluster.tls.ca on every node; both are reloaded automatically"
 	}
 	switch {
 	case left <= 0:
-		return slog.LevelError, fmt.Sprintf("%s expired at %s: the other nodes reject this node; %s", what, o.ends.Format(time.RFC3339), advice)
+		return slog.LevelError, fmt.Sprintf("%s expired at %s: the other nodes reject this node; %s", subject, o.expires.Format(time.RFC3339), advice)
 	case left < min(expiryWarn, leaf.NotAfter.Sub(leaf.NotBefore)/3):
-		return slog.LevelWarn, fmt.Sprintf("%s expires in %s: %s", what, left.Round(time.Hour), advice)
+		return slog.LevelWarn, fmt.Sprintf("%s expires in %s: %s", subject, left.Round(time.Hour), advice)
 	}
 	return 0, ""
 }

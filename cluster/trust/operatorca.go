@@ -18,20 +18,19 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/transport"
 )
 
-// OperatorCA replaces the derived CA between nodes by the operator's own
-// (cluster.tls). It is chosen before the first start of the cluster and for all
-// nodes. Gossip and sealing go on with the secret.
+// OperatorCA configures the operator's own CA (cluster.tls) in place of the derived CA for connections between nodes. It
+// must be chosen for all nodes before the cluster first starts. Gossip and the encryption of stored secrets still use the
+// cluster secret.
 type OperatorCA struct {
-	// Certificate is a PEM file: this node's certificate, then intermediates, for
-	// both server and client authentication. Required.
+	// Certificate is a PEM file with this node's certificate followed by any intermediates. It must allow both server and
+	// client authentication. Required.
 	Certificate string
-	// Key is a PEM file with its key. Required.
+	// Key is a PEM file with the certificate's private key. Required.
 	Key string
-	// CA is a PEM file with the authorities that are trusted for all nodes. Required.
+	// CA is a PEM file with the trusted CAs of all nodes. Required.
 	CA string
-	// Names are the DNS names that nodes may have, "*" standing for any text
-	// within one label, such as "*.pontoon.example.com". Required. Danger: the CA may have signed for
-	// others than nodes, and whoever it signed for under a name that matches is one.
+	// Names are the DNS names that nodes may have, such as "*.pontoon.example.com", where "*" matches any text within one
+	// label. Required. Warning: any holder of a certificate from the CA with a matching name is accepted as a node.
 	Names []string
 }
 
@@ -42,20 +41,20 @@ const (
 	maxNameLength = 253
 )
 
-// operated is what the files of an OperatorCA said when they were read.
-type operated struct {
+// operatorCerts holds the parsed files of an OperatorCA.
+type operatorCerts struct {
 	leaf  *tls.Certificate
-	name  string // of leaf, the first that matches
+	name  string // the first name of leaf that matches names
 	roots *x509.CertPool
-	// ids of the roots, in the order of the file; by tells the one that signed for this node.
-	ids   []string
-	by    string
-	names []string
-	// ends is when the others begin to refuse leaf: its own end, or that of an authority above it.
-	ends time.Time
+	// ids identifies the roots, in file order. issuerID identifies the root of this node's certificate.
+	ids      []string
+	issuerID string
+	names    []string
+	// expires is when peers start to reject leaf, because it or a CA in its chain expires.
+	expires time.Time
 }
 
-// Validate answers what is wrong with the configuration; it reads no file.
+// Validate checks the configuration without reading any file.
 func (c *OperatorCA) Validate() error {
 	if c.Certificate == "" || c.Key == "" || c.CA == "" {
 		return errors.New("cluster: OperatorCA needs Certificate, Key and CA")
@@ -71,9 +70,8 @@ func (c *OperatorCA) Validate() error {
 	return nil
 }
 
-// LoadOperatorCA reads the files (again) and uses what they say from then on. On
-// an error nothing changes. A certificate that has run out, is not signed by
-// the CA, or is not for the name that this node joined with is refused.
+// LoadOperatorCA loads or reloads the operator's files. It rejects a certificate that has expired, is not signed by the
+// CA, or lacks the name that this node joined with. After an error, the previous files remain in use.
 func (t *Trust) LoadOperatorCA(c OperatorCA) error {
 	t.reloading.Lock()
 	defer t.reloading.Unlock()
@@ -81,24 +79,24 @@ func (t *Trust) LoadOperatorCA(c OperatorCA) error {
 	if err != nil {
 		return err
 	}
-	if err := t.rightName(t.nodeID, o.leaf.Leaf.DNSNames, o.name); err != nil {
+	if err := t.checkRecordedName(t.nodeID, o.leaf.Leaf.DNSNames, o.name); err != nil {
 		return fmt.Errorf("cluster.tls.certificate %s: %w", c.Certificate, err)
 	}
 	t.operator.Store(o)
 	return nil
 }
 
-// Examine reads the files as a start does and answers what it would refuse.
+// Examine reads and validates the files as a starting node would.
 func (c OperatorCA) Examine(now time.Time) error {
 	_, err := readOperatorCA(c, now)
 	return err
 }
 
-func readOperatorCA(c OperatorCA, now time.Time) (*operated, error) {
+func readOperatorCA(c OperatorCA, now time.Time) (*operatorCerts, error) {
 	if err := c.Validate(); err != nil {
 		return nil, err
 	}
-	o := &operated{names: c.Names, roots: x509.NewCertPool()}
+	o := &operatorCerts{names: c.Names, roots: x509.NewCertPool()}
 	if err := o.readRoots(c.CA); err != nil {
 		return nil, fmt.Errorf("cluster.tls.ca: %w", err)
 	}
@@ -109,24 +107,24 @@ func readOperatorCA(c OperatorCA, now time.Time) (*operated, error) {
 	o.leaf = &leaf
 	chain := []*x509.Certificate{leaf.Leaf}
 	for _, der := range leaf.Certificate[1:] {
-		between, err := x509.ParseCertificate(der)
+		intermediate, err := x509.ParseCertificate(der)
 		if err != nil {
 			return nil, fmt.Errorf("cluster.tls.certificate %s: %w", c.Certificate, err)
 		}
-		chain = append(chain, between)
+		chain = append(chain, intermediate)
 	}
 	for _, usage := range []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth} {
-		j, ends, err := o.verify(chain, usage, now)
+		j, expires, err := o.verify(chain, usage, now)
 		if err != nil {
 			return nil, fmt.Errorf("cluster.tls.certificate %s would be rejected by the other nodes: %w (it must be signed by cluster.tls.ca, for both "+
 				"serverAuth and clientAuth, for a name in cluster.tls.names)", c.Certificate, err)
 		}
-		o.name, o.by, o.ends = j.Name, j.By, ends
+		o.name, o.issuerID, o.expires = j.Name, j.By, expires
 	}
 	return o, nil
 }
 
-func (o *operated) readRoots(file string) error {
+func (o *operatorCerts) readRoots(file string) error {
 	info, err := os.Stat(file)
 	if err == nil && info.Size() > maxCertFile {
 		return fmt.Errorf("%s has %d bytes, the limit is %d", file, info.Size(), maxCertFile)
@@ -161,20 +159,20 @@ func (o *operated) readRoots(file string) error {
 	return nil
 }
 
-// authorityID names an authority by its key, as derived ones are named.
+// authorityID derives a CA's ID from its public key, in the same way as for derived CAs.
 func authorityID(cert *x509.Certificate) string {
 	sum := sha256.Sum256(cert.RawSubjectPublicKeyInfo)
 	return hex.EncodeToString(sum[:4])
 }
 
-// verify checks a chain that a node shows, and says until when it would be accepted. What it cannot say is the node's
-// id.
-func (o *operated) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (transport.Judgement, time.Time, error) {
-	leaf, between := chain[0], x509.NewCertPool()
+// verify verifies a node's certificate chain and returns when it expires. The result has no node ID, because these
+// certificates do not contain one.
+func (o *operatorCerts) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now time.Time) (transport.Judgement, time.Time, error) {
+	leaf, intermediates := chain[0], x509.NewCertPool()
 	for _, c := range chain[1:] {
-		between.AddCert(c)
+		intermediates.AddCert(c)
 	}
-	chains, err := leaf.Verify(x509.VerifyOptions{Roots: o.roots, Intermediates: between, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
+	chains, err := leaf.Verify(x509.VerifyOptions{Roots: o.roots, Intermediates: intermediates, CurrentTime: now, KeyUsages: []x509.ExtKeyUsage{usage}})
 	var unknown x509.UnknownAuthorityError
 	switch {
 	case errors.As(err, &unknown):
@@ -187,15 +185,15 @@ func (o *operated) verify(chain []*x509.Certificate, usage x509.ExtKeyUsage, now
 		if o.matches(strings.ToLower(name)) {
 			found := chains[0]
 			by := authorityID(found[len(found)-1])
-			return transport.Judgement{Name: strings.ToLower(name), By: by, Outgoing: by != o.by || ending(leaf, now)}, lastEnd(chains), nil
+			return transport.Judgement{Name: strings.ToLower(name), By: by, Outgoing: by != o.issuerID || expiresSoon(leaf, now)}, latestExpiry(chains), nil
 		}
 	}
 	return transport.Judgement{}, time.Time{}, fmt.Errorf("the certificate is for %q, none of which is in cluster.tls.names (%s)",
 		leaf.DNSNames, strings.Join(o.names, ", "))
 }
 
-// lastEnd is when the last of the paths to an authority ends: each of them with the first of its certificates.
-func lastEnd(paths [][]*x509.Certificate) (end time.Time) {
+// latestExpiry returns when the last of the chains expires. A chain expires with its earliest certificate.
+func latestExpiry(paths [][]*x509.Certificate) (end time.Time) {
 	for _, path := range paths {
 		first := path[0].NotAfter
 		for _, cert := range path[1:] {
@@ -210,16 +208,16 @@ func lastEnd(paths [][]*x509.Certificate) (end time.Time) {
 	return end
 }
 
-// ending says that a certificate is in the last sixth of its life: its node, which renews a derived one with a third
-// left, has a newer one, or should have.
-func ending(leaf *x509.Certificate, now time.Time) bool {
+// expiresSoon reports whether a certificate is in the last sixth of its lifetime. By then its node should have a newer
+// one, because derived certificates are renewed with a third left.
+func expiresSoon(leaf *x509.Certificate, now time.Time) bool {
 	return leaf.NotAfter.Sub(now) < leaf.NotAfter.Sub(leaf.NotBefore)/6
 }
 
-// matches says whether a node may have that name. A certificate for "*.example.com" names no node.
-func (o *operated) matches(name string) bool {
+// matches reports whether name is allowed for a node. Wildcard names such as "*.example.com" are not.
+func (o *operatorCerts) matches(name string) bool {
 	return !strings.Contains(name, "*") && slices.ContainsFunc(o.names, func(pattern string) bool {
-		// path.Match's * stops at slashes, as ours does at dots.
+		// Convert dots to slashes, so that * in path.Match stays within one label.
 		ok, err := path.Match(strings.ReplaceAll(pattern, ".", "/"), strings.ReplaceAll(name, ".", "/"))
 		return ok && err == nil
 	})

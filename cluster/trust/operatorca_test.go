@@ -170,8 +170,8 @@ func TestANewIntermediateIsShownAnew(t *testing.T) {
 	if err := tr.LoadOperatorCA(*filesIn(dir)); err != nil {
 		t.Fatal(err)
 	}
-	if o := tr.operator.Load(); o.by != next.ID() {
-		t.Fatalf("%s signs, want the next root", o.by)
+	if o := tr.operator.Load(); o.issuerID != next.ID() {
+		t.Fatalf("%s signs, want the next root", o.issuerID)
 	}
 	if tr.Shown() == shown {
 		t.Error("the other nodes would go on by the old intermediate")

@@ -8,13 +8,15 @@ import (
 	"fmt"
 )
 
-// A sealed value is the id of its key, a random nonce, and the text under AES-256-GCM with its purpose as additional data.
+// A sealed value consists of the key's ID, a random nonce and the AES-256-GCM ciphertext, with the purpose as additional
+// data.
 
-// ErrSealed says that none of the node's secrets opens a value.
+// ErrSealed means that none of the node's secrets can decrypt a value.
 var ErrSealed = errors.New("encrypted with a cluster secret that this node does not have")
 
-// Seal encrypts what the state must keep and a node must read back. purpose names the row, so that the value opens in no other.
-// meta.View.Sealed must list it: a rotation of the secret waits for those.
+// Seal encrypts a value for storage in the replicated state. purpose identifies the row, so the value cannot be decrypted
+// as part of another row. meta.View.Sealed must list the value, so that a secret rotation waits for it to be
+// re-encrypted.
 func (t *Trust) Seal(purpose string, plain []byte) ([]byte, error) {
 	key := t.SealingKeys()[0]
 	gcm, err := key.cipher()
@@ -24,8 +26,8 @@ func (t *Trust) Seal(purpose string, plain []byte) ([]byte, error) {
 	return gcm.Seal([]byte(key.ID), nil, plain, []byte(purpose)), nil
 }
 
-// Unseal opens what Seal made with any of the secrets. stale says that this was not the first: a duty must seal the value
-// anew and store it, or it is lost when that secret is removed.
+// Unseal decrypts a value that Seal encrypted with any of the secrets. stale is true if that was not the primary secret.
+// A leader job must then re-encrypt and store the value, or it is lost when that secret is removed.
 func (t *Trust) Unseal(purpose string, sealed []byte) (plain []byte, stale bool, err error) {
 	for i, key := range t.SealingKeys() {
 		rest, ok := bytes.CutPrefix(sealed, []byte(key.ID))
@@ -44,7 +46,8 @@ func (t *Trust) Unseal(purpose string, sealed []byte) (plain []byte, stale bool,
 	return nil, false, ErrSealed
 }
 
-// SealedBy answers the secret that opens a value, as SecretIDs names it; empty if none does.
+// SealedBy returns the ID of the secret that encrypted a value, as listed by SecretIDs, or "" if this node does not have
+// it.
 func (t *Trust) SealedBy(sealed []byte) string {
 	s := t.state.Load()
 	for i, key := range s.sealing {

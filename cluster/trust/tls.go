@@ -12,12 +12,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ServerTLS is for connections from other nodes: TLS 1.3, any node of the
-// cluster. It stays right when certificates are renewed and secrets reloaded.
+// ServerTLS returns a TLS 1.3 configuration that accepts any node of the cluster. It remains valid when certificates are
+// renewed or secrets are reloaded.
 func (t *Trust) ServerTLS() *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
-		// Verified below against the roots of the moment.
+		// VerifyConnection verifies the certificate against the current roots.
 		ClientAuth:             tls.RequireAnyClientCert,
 		SessionTicketsDisabled: true,
 		GetCertificate:         func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return t.leaf() },
@@ -28,8 +28,8 @@ func (t *Trust) ServerTLS() *tls.Config {
 	}
 }
 
-// ClientTLS is for connections to the node with that id, to no other; with an
-// empty id, to any node of the cluster. It stays right as ServerTLS does.
+// ClientTLS returns a configuration that accepts only the given node, or any node of the cluster if nodeID is empty. It
+// remains valid like that of ServerTLS.
 func (t *Trust) ClientTLS(nodeID string) *tls.Config {
 	name := nodeID + nodeSuffix
 	if nodeID == "" {
@@ -38,36 +38,37 @@ func (t *Trust) ClientTLS(nodeID string) *tls.Config {
 	return &tls.Config{
 		MinVersion: tls.VersionTLS13,
 		ServerName: name,
-		// The standard check has fixed roots; VerifyConnection, which is run in
-		// any case, checks the same against the roots of the moment.
+		// Standard verification uses a fixed set of roots. VerifyConnection, which always runs, verifies against the
+		// current roots instead.
 		InsecureSkipVerify:   true, //nolint:gosec // see above
 		GetClientCertificate: func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return t.leaf() },
 		VerifyConnection: func(cs tls.ConnectionState) error {
 			j, err := t.verify(cs, x509.ExtKeyUsageServerAuth)
-			if err != nil || t.Claims() { // its id is heard later
+			if err != nil || t.Claims() { // the peer sends its ID after the handshake
 				return err
 			}
-			return dialled(nodeID, j.NodeID)
+			return checkDialedNode(nodeID, j.NodeID)
 		},
 	}
 }
 
-func dialled(want, got string) error {
+func checkDialedNode(want, got string) error {
 	if want != "" && got != want {
 		return fmt.Errorf("dialled node %s, but node %s responded at its address", want, got)
 	}
 	return nil
 }
 
-// Claims says that certificates do not tell node ids: the operator's are for DNS names.
+// Claims reports whether nodes must send their IDs after the handshake. That is the case with an operator's CA, whose
+// certificates contain only DNS names.
 func (t *Trust) Claims() bool { return t.operator.Load() != nil }
 
-// Shown names the certificate that this node shows now, with its intermediates: one signed anew has to be seen by the
-// others too.
+// Shown returns a value that identifies this node's current certificate chain. It includes the intermediates, because
+// peers must also see a reissued intermediate.
 func (t *Trust) Shown() string {
 	c, err := t.leaf()
 	if err != nil {
-		return "" // a handshake would say why
+		return "" // the handshake reports the error
 	}
 	return string(bytes.Join(c.Certificate, nil))
 }
@@ -79,8 +80,8 @@ func (t *Trust) leaf() (*tls.Certificate, error) {
 	return t.state.Load().leaf.get()
 }
 
-// Judge says who is at the other end of a connection made with ServerTLS or
-// ClientTLS, by what is trusted now, or why it is refused now.
+// Judge verifies the peer of a connection made with ServerTLS or ClientTLS against the current trust configuration, and
+// returns its identity.
 func (t *Trust) Judge(cs tls.ConnectionState, end transport.End) (transport.Judgement, error) {
 	usage := x509.ExtKeyUsageServerAuth
 	if end.Accepted {
@@ -96,16 +97,15 @@ func (t *Trust) Judge(cs tls.ConnectionState, end transport.End) (transport.Judg
 		}
 		j.NodeID = end.Claimed
 	}
-	if err := dialled(end.Dialled, j.NodeID); err != nil {
+	if err := checkDialedNode(end.Dialled, j.NodeID); err != nil {
 		return j, err
 	}
-	return j, t.rightName(j.NodeID, cs.PeerCertificates[0].DNSNames, j.Name)
+	return j, t.checkRecordedName(j.NodeID, cs.PeerCertificates[0].DNSNames, j.Name)
 }
 
-// rightName enforces the pair of node id and certificate name that was recorded
-// when the node joined. Before that there is none: whoever shows a certificate
-// of the right authority and pattern may be any new node.
-func (t *Trust) rightName(nodeID string, names []string, name string) error {
+// checkRecordedName checks that a node's certificate has the name that was recorded when the node joined. Until a name is
+// recorded, any holder of a valid certificate may claim that node ID.
+func (t *Trust) checkRecordedName(nodeID string, names []string, name string) error {
 	if t.book == nil {
 		return nil
 	}
@@ -117,7 +117,7 @@ func (t *Trust) rightName(nodeID string, names []string, name string) error {
 	if recorded == "" || recorded == name {
 		return nil
 	}
-	for _, n := range names { // a certificate may have several
+	for _, n := range names { // a certificate may have several names
 		if t.Claims() && n == recorded {
 			return nil
 		}
@@ -129,14 +129,14 @@ func (t *Trust) rightName(nodeID string, names []string, name string) error {
 	return fmt.Errorf("node %s joined with the certificate name %q, its certificate is for %q%s", nodeID, recorded, name, advice)
 }
 
-// Book is the address book of the cluster, which has the pairs of node id and certificate name.
+// Book gives access to the cluster's node records, which pair node IDs with certificate names.
 type Book struct {
-	// Node answers one entry, nil for an id that is not there; Nodes answers all.
+	// Node returns one record, or nil for an unknown ID. Nodes returns all records.
 	Node  func(id string) (*metav1.Node, error)
 	Nodes func() []*metav1.Node
 }
 
-// ownerOf is the node that joined with a certificate name, if any.
+// ownerOf returns the ID of the node that joined with a certificate name, or "" if there is none.
 func (t *Trust) ownerOf(name string) string {
 	for _, n := range t.book.Nodes() {
 		if n.GetCertificateName() == name {
@@ -146,18 +146,19 @@ func (t *Trust) ownerOf(name string) string {
 	return ""
 }
 
-// SetBook gives the address book; once, before connections are made.
+// SetBook sets the node records. Call it once, before any connection is made.
 func (t *Trust) SetBook(b Book) { t.book = &b }
 
-// CheckDerived refuses the derived certificate for a node that has joined with one of the operator's.
+// CheckDerived returns an error if this node joined with an operator-provided certificate, and so cannot use a derived
+// one.
 func (t *Trust) CheckDerived() error {
-	if err := t.rightName(t.nodeID, nil, t.nodeID); err != nil {
+	if err := t.checkRecordedName(t.nodeID, nil, t.nodeID); err != nil {
 		return fmt.Errorf("this node has no cluster.tls but its cluster does: %w", err)
 	}
 	return nil
 }
 
-// verify checks the peer's certificate and says what it stands for.
+// verify verifies the peer's certificate and returns the identity in it.
 func (t *Trust) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (transport.Judgement, error) {
 	if len(cs.PeerCertificates) == 0 {
 		return transport.Judgement{}, errors.New("the peer presented no certificate")
@@ -177,12 +178,12 @@ func (t *Trust) verify(cs tls.ConnectionState, usage x509.ExtKeyUsage) (transpor
 			return transport.Judgement{}, fmt.Errorf("the peer's certificate: %w (are the clocks right?)", err)
 		}
 		id, err := certifiedNode(leaf)
-		return transport.Judgement{NodeID: id, Name: id, By: ca.id, Outgoing: i > 0 || ending(leaf, t.now())}, err
+		return transport.Judgement{NodeID: id, Name: id, By: ca.id, Outgoing: i > 0 || expiresSoon(leaf, t.now())}, err
 	}
 	return transport.Judgement{}, errors.New("the peer does not have this cluster's secret: its certificate is signed with a different secret")
 }
 
-// certifiedNode reads the node id out of a certificate.
+// certifiedNode returns the node ID in a derived certificate.
 func certifiedNode(leaf *x509.Certificate) (string, error) {
 	if len(leaf.DNSNames) == 1 {
 		if id, ok := strings.CutSuffix(leaf.DNSNames[0], nodeSuffix); ok && IsNodeID(id) {
@@ -192,7 +193,7 @@ func certifiedNode(leaf *x509.Certificate) (string, error) {
 	return "", fmt.Errorf("the peer's certificate is for %q, not for one node", leaf.DNSNames)
 }
 
-// IsNodeID says whether a node may have that id, which must fit into a DNS name as one label.
+// IsNodeID reports whether s is a valid node ID, which must be usable as a DNS label.
 func IsNodeID(s string) bool {
 	if len(s) < 1 || len(s) > 63 || s[0] == '-' || s[len(s)-1] == '-' {
 		return false

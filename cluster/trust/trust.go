@@ -1,9 +1,16 @@
-// Package trust says who is a node of the cluster: it derives authorities, certificates and keys from the cluster
-// secret, or reads the operator's own files, and judges who is at the other end of a connection.
+// Package trust authenticates the nodes of a cluster. It derives CAs, certificates and keys from the cluster secret, or
+// loads the operator's own certificates, and verifies the peers of TLS connections.
 //
-// It promises that nodes with one secret accept each other, whatever their release; that a node whose secret or
-// authority was removed is refused from then on; and that a node id stays with the certificate name that it joined
-// with. It does not protect from a holder of the secret who lies, and it keeps no list of revoked certificates.
+// # Guarantees
+//
+//   - Nodes with the same secret accept each other, regardless of their release.
+//   - A node is rejected once its secret or CA has been removed.
+//   - A node ID stays bound to the certificate name that it joined with.
+//
+// # Non-guarantees
+//
+//   - There is no protection against a malicious holder of the secret.
+//   - There is no certificate revocation list.
 package trust
 
 import (
@@ -19,18 +26,17 @@ import (
 	"time"
 )
 
-// The cluster secret is all that nodes share. Everything that follows from it
-// is derived with HKDF-SHA256 (RFC 5869) under one of these labels:
+// The cluster secret is the only value that nodes share. All keys are derived from it with HKDF-SHA256 (RFC 5869) and one
+// of these labels:
 //
-//	secret ─┬─ gossip key       32 bytes, AES-256 of memberlist
+//	secret ─┬─ gossip key       32 bytes, AES-256 for memberlist
 //	        ├─ cluster CA seed  Ed25519: certificates between nodes
 //	        ├─ public CA key    P-256: certificates of the registry listener
 //	        ├─ token key        32 bytes, HMAC of the registry's tokens
-//	        └─ sealing key      32 bytes, for secrets in the state
+//	        └─ sealing key      32 bytes, encrypts secrets in the state
 //
-// HKDF does not slow a guesser down, so the secret must be a random one, as
-// GenerateSecret makes them. A label is never given another meaning: a new
-// derivation gets a new version.
+// HKDF does not slow down brute-force attacks, so the secret must be random, like those from GenerateSecret. Never change
+// the meaning of a label. A new derivation needs a new version.
 const (
 	secretSalt = "pontoon cluster secret v1"
 
@@ -44,46 +50,45 @@ const (
 	nodeSuffix = ".node.pontoon.internal"
 )
 
-// Trust is what a node shows to others and what it accepts from them, derived
-// from the cluster secret. All methods are safe for concurrent use; what they
-// return follows a Reload, except keys and certificates already handed out.
+// Trust holds a node's certificates, keys and trusted CAs. All methods are safe for concurrent use. Their results reflect
+// the latest Reload, but keys and certificates that were already returned do not change.
 type Trust struct {
 	nodeID string
 	now    func() time.Time
-	// book is nil until SetBook: no pairs of node id and certificate name are known.
+	// book is nil until SetBook is called. Until then, certificate names are not checked against node IDs.
 	book *Book
-	// reloading orders reloads; state and operator are replaced as a whole.
+	// reloading serializes reloads. state and operator are replaced atomically.
 	reloading sync.Mutex
-	state     atomic.Pointer[derived]
-	// operator is nil unless the operator's own CA stands in for the derived one.
-	operator atomic.Pointer[operated]
+	state     atomic.Pointer[derivedKeys]
+	// operator is nil unless the operator's CA replaces the derived one.
+	operator atomic.Pointer[operatorCerts]
 }
 
-// derived is what follows from one list of secrets.
-type derived struct {
-	nodes   []*authority // by secret; the first signs
+// derivedKeys holds the CAs and keys derived from one list of secrets.
+type derivedKeys struct {
+	nodes   []*authority // one per secret; the first signs
 	public  []*authority
 	gossip  [][]byte
 	sealing []SealingKey
 	tokens  []TokenKey
-	leaf    *renewed
+	leaf    *renewingCert
 }
 
-// SealingKey seals secrets in the state. The ID, which is stored beside
-// what was sealed, tells nothing of the key.
+// SealingKey encrypts secrets in the replicated state. Its ID is stored with each encrypted value and reveals nothing
+// about the key.
 type SealingKey struct {
 	ID  string
 	Key []byte // 32 bytes
 }
 
-// TokenKey signs the registry's tokens. Its ID is that of its secret, as SecretIDs has it.
+// TokenKey signs the registry's tokens. Its ID is the ID of its secret, as listed by SecretIDs.
 type TokenKey = struct {
 	ID  string
 	Key []byte // 32 bytes
 }
 
-// New derives a node's trust from the secrets. The node id must be fit for
-// a DNS label: 1 to 63 of a-z, 0-9 and inner hyphens. now tells when certificates begin and end; nil: time.Now.
+// New derives a node's credentials from the secrets. nodeID must be a DNS label: 1 to 63 characters from a-z, 0-9 and
+// inner hyphens. now is the clock for certificate validity; nil means time.Now.
 func New(secrets []string, nodeID string, now func() time.Time) (*Trust, error) {
 	if !IsNodeID(nodeID) {
 		return nil, fmt.Errorf("node id %q: must be 1 to 63 of a-z, 0-9 and inner hyphens", nodeID)
@@ -98,26 +103,26 @@ func New(secrets []string, nodeID string, now func() time.Time) (*Trust, error) 
 	return t, nil
 }
 
-// Reload replaces the secrets: new connections are judged by the new list, and
-// so are those that stand, at the transport's next look at them. On an error nothing changes.
+// Reload replaces the secrets. They apply to new connections immediately, and to open connections when the transport next
+// verifies them. After an error, the previous secrets remain in use.
 func (t *Trust) Reload(secrets []string) error {
 	t.reloading.Lock()
 	defer t.reloading.Unlock()
 	if err := checkSecrets(secrets); err != nil {
 		return fmt.Errorf("cluster secret: %w", err)
 	}
-	s := &derived{}
+	s := &derivedKeys{}
 	for i, secret := range secrets {
 		if err := s.derive(secret); err != nil {
 			return fmt.Errorf("cluster secret %d: %w", i+1, err)
 		}
 	}
 	if old := t.state.Load(); old != nil && old.nodes[0].id == s.nodes[0].id {
-		s.leaf = old.leaf // a new one would have every connection made again
+		s.leaf = old.leaf // a new certificate would force all connections to be replaced
 		t.state.Store(s)
 		return nil
 	}
-	s.leaf = &renewed{now: func() time.Time { return t.now() }, issue: func(now time.Time) (*tls.Certificate, error) { return s.nodes[0].issueNode(t.nodeID, now) }}
+	s.leaf = &renewingCert{now: func() time.Time { return t.now() }, issue: func(now time.Time) (*tls.Certificate, error) { return s.nodes[0].issueNode(t.nodeID, now) }}
 	if _, err := s.leaf.get(); err != nil {
 		return err
 	}
@@ -125,7 +130,7 @@ func (t *Trust) Reload(secrets []string) error {
 	return nil
 }
 
-func (s *derived) derive(secret string) error {
+func (s *derivedKeys) derive(secret string) error {
 	node, err := deriveNodeCA(secret)
 	if err != nil {
 		return err
@@ -134,19 +139,19 @@ func (s *derived) derive(secret string) error {
 	if err != nil {
 		return err
 	}
-	gossip, err := expand(secret, labelGossip, 32)
+	gossip, err := deriveKey(secret, labelGossip, 32)
 	if err != nil {
 		return err
 	}
-	seal, err := expand(secret, labelSealing, 32)
+	seal, err := deriveKey(secret, labelSealing, 32)
 	if err != nil {
 		return err
 	}
-	sealID, err := expand(secret, labelSealID, 8)
+	sealID, err := deriveKey(secret, labelSealID, 8)
 	if err != nil {
 		return err
 	}
-	token, err := expand(secret, labelToken, 32)
+	token, err := deriveKey(secret, labelToken, 32)
 	if err != nil {
 		return err
 	}
@@ -157,7 +162,7 @@ func (s *derived) derive(secret string) error {
 	return nil
 }
 
-func expand(secret, label string, n int) ([]byte, error) {
+func deriveKey(secret, label string, n int) ([]byte, error) {
 	b, err := hkdf.Key(sha256.New, []byte(secret), []byte(secretSalt), label, n)
 	if err != nil {
 		return nil, fmt.Errorf("derive %q: %w", label, err)
@@ -165,36 +170,36 @@ func expand(secret, label string, n int) ([]byte, error) {
 	return b, nil
 }
 
-// GossipKeys are the keys of the gossip, 32 bytes each; the first encrypts.
+// GossipKeys returns the gossip keys, of 32 bytes each. The first is used to encrypt.
 func (t *Trust) GossipKeys() [][]byte { return t.state.Load().gossip }
 
-// TokenKeys are the keys of the registry's tokens; the first signs.
+// TokenKeys returns the keys for the registry's tokens. The first is used to sign.
 func (t *Trust) TokenKeys() []TokenKey { return t.state.Load().tokens }
 
-// SealingKeys are the keys of sealed values; the first seals.
+// SealingKeys returns the keys for sealed values. The first is used to encrypt.
 func (t *Trust) SealingKeys() []SealingKey { return t.state.Load().sealing }
 
-// CA is the certificates, as PEM, of those who sign for nodes; the same on
-// every node with the same secrets.
-func (t *Trust) CA() []byte { return bundle(t.state.Load().nodes) }
+// CA returns the derived CA certificates for nodes, in PEM. They are the same on every node with the same secrets.
+func (t *Trust) CA() []byte { return pemBundle(t.state.Load().nodes) }
 
-// PublicCA is the certificates, as PEM, of those who sign for the registry
-// listener: what clients are told to trust. The same on every node.
-func (t *Trust) PublicCA() []byte { return bundle(t.state.Load().public) }
+// PublicCA returns the CA certificates for the registry listener, in PEM, which clients should trust. They are the same
+// on every node.
+func (t *Trust) PublicCA() []byte { return pemBundle(t.state.Load().public) }
 
-func bundle(cas []*authority) []byte {
+func pemBundle(cas []*authority) []byte {
 	var b bytes.Buffer
 	for _, ca := range cas {
-		_ = pem.Encode(&b, &pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw}) // a buffer takes all
+		_ = pem.Encode(&b, &pem.Block{Type: "CERTIFICATE", Bytes: ca.cert.Raw}) // writing to a buffer cannot fail
 	}
 	return b.Bytes()
 }
 
-// Expires is when the others begin to refuse the certificate that this node shows. A derived one is renewed at two
-// thirds of its life, when this or a connection asks for it; one of the operator's ends with the first of its chain.
+// Expires returns when peers will start to reject this node's certificate. A derived certificate is renewed after two
+// thirds of its lifetime, by this call or by a handshake. An operator-provided one expires with the earliest certificate
+// in its chain.
 func (t *Trust) Expires() (time.Time, error) {
 	if o := t.operator.Load(); o != nil {
-		return o.ends, nil
+		return o.expires, nil
 	}
 	c, err := t.leaf()
 	if err != nil {
@@ -203,24 +208,24 @@ func (t *Trust) Expires() (time.Time, error) {
 	return c.Leaf.NotAfter, nil
 }
 
-// PublicCertificate issues a certificate for the registry listener, valid for
-// 90 days, for DNS names and IP addresses. With each comes a new P-256 key.
+// PublicCertificate issues a 90-day certificate with a new P-256 key for the registry listener. names may contain DNS
+// names and IP addresses.
 func (t *Trust) PublicCertificate(names []string) (*tls.Certificate, error) {
 	return t.state.Load().public[0].issuePublic(names, t.now())
 }
 
-// RenewedPublicCertificate is PublicCertificate as tls.Config.GetCertificate
-// wants it: it issues anew at two thirds of the life and after a Reload.
+// RenewedPublicCertificate returns a function for tls.Config.GetCertificate that serves a PublicCertificate. It reissues
+// the certificate after two thirds of its lifetime and after a Reload.
 func (t *Trust) RenewedPublicCertificate(names []string) (func(*tls.ClientHelloInfo) (*tls.Certificate, error), error) {
 	var mu sync.Mutex
-	var of *derived // guarded by mu, as is leaf
-	var leaf *renewed
+	var source *derivedKeys // guarded by mu, as is leaf
+	var leaf *renewingCert
 	get := func(*tls.ClientHelloInfo) (*tls.Certificate, error) {
 		mu.Lock()
 		defer mu.Unlock()
-		if s := t.state.Load(); of != s {
-			of = s
-			leaf = &renewed{now: t.now, issue: func(now time.Time) (*tls.Certificate, error) { return s.public[0].issuePublic(names, now) }}
+		if s := t.state.Load(); source != s {
+			source = s
+			leaf = &renewingCert{now: t.now, issue: func(now time.Time) (*tls.Certificate, error) { return s.public[0].issuePublic(names, now) }}
 		}
 		return leaf.get()
 	}
@@ -228,7 +233,7 @@ func (t *Trust) RenewedPublicCertificate(names []string) (func(*tls.ClientHelloI
 	return get, err
 }
 
-// SecretIDs name the secrets without telling anything of them; the first signs.
+// SecretIDs returns IDs that identify the secrets without revealing them. The first secret is used to sign.
 func (t *Trust) SecretIDs() []string {
 	var ids []string
 	for _, a := range t.state.Load().nodes {
@@ -237,7 +242,7 @@ func (t *Trust) SecretIDs() []string {
 	return ids
 }
 
-// CertificateName is what the certificate of this node is for.
+// CertificateName returns the name in this node's certificate.
 func (t *Trust) CertificateName() string {
 	if o := t.operator.Load(); o != nil {
 		return o.name
@@ -245,10 +250,11 @@ func (t *Trust) CertificateName() string {
 	return t.nodeID
 }
 
-// AuthorityIDs name the operator's authorities, and the one of them that signed for this node; none: the secrets sign.
+// AuthorityIDs returns the IDs of the operator's CAs and of the one that signed this node's certificate. Both are empty
+// if certificates are derived from the secrets.
 func (t *Trust) AuthorityIDs() (ids []string, signs string) {
 	if o := t.operator.Load(); o != nil {
-		return o.ids, o.by
+		return o.ids, o.issuerID
 	}
 	return nil, ""
 }
