@@ -1,5 +1,4 @@
-// Package trusttest makes authorities and certificates as an operator would, for tests of cluster/trust and of nodes.
-// No product code uses it.
+// Package trusttest creates operator-style CAs and certificates for tests. Product code must not import it.
 package trusttest
 
 import (
@@ -20,7 +19,7 @@ import (
 
 const days = 24 * time.Hour
 
-// CA is an operator's authority, made for a test.
+// CA is a certificate authority for tests.
 type CA struct {
 	T    testing.TB
 	Cert *x509.Certificate
@@ -29,7 +28,7 @@ type CA struct {
 	Parent *CA
 }
 
-// New makes an authority that signs for itself, or one below a parent.
+// New returns a root CA, or an intermediate CA if parent is not nil.
 func New(t testing.TB, name string, parent *CA) *CA {
 	t.Helper()
 	ca := &CA{T: t, Parent: parent}
@@ -52,7 +51,8 @@ func (ca *CA) newKey() *ecdsa.PrivateKey {
 	return key
 }
 
-// Sign signs by itself while it has no certificate and no parent.
+// Sign signs template for key. While the CA has no certificate yet, its parent signs; without a parent, the result is
+// self-signed.
 func (ca *CA) Sign(template *x509.Certificate, key *ecdsa.PrivateKey) *x509.Certificate {
 	ca.T.Helper()
 	by, signer := ca.Cert, ca.Key
@@ -73,7 +73,7 @@ func (ca *CA) Sign(template *x509.Certificate, key *ecdsa.PrivateKey) *x509.Cert
 	return cert
 }
 
-// WritePEM writes blocks of one kind.
+// WritePEM writes each part to path as a PEM block of the given type.
 func WritePEM(t testing.TB, path, kind string, parts ...[]byte) {
 	t.Helper()
 	var text []byte
@@ -85,7 +85,7 @@ func WritePEM(t testing.TB, path, kind string, parts ...[]byte) {
 	}
 }
 
-// Issue writes certificate and key of a node into dir: tls.crt with the chain, and tls.key.
+// Issue writes a node's certificate chain and key to tls.crt and tls.key in dir.
 func (ca *CA) Issue(dir, name string, change ...func(*x509.Certificate)) {
 	ca.T.Helper()
 	template := &x509.Certificate{
@@ -109,7 +109,7 @@ func (ca *CA) Issue(dir, name string, change ...func(*x509.Certificate)) {
 	WritePEM(ca.T, filepath.Join(dir, "tls.key"), "PRIVATE KEY", der)
 }
 
-// Trust writes the certificates of the authority and of others into dir, as those to trust.
+// Trust writes the certificates of ca and others to ca.crt in dir.
 func (ca *CA) Trust(dir string, others ...*CA) {
 	parts := [][]byte{ca.Cert.Raw}
 	for _, o := range others {
@@ -118,7 +118,7 @@ func (ca *CA) Trust(dir string, others ...*CA) {
 	WritePEM(ca.T, filepath.Join(dir, "ca.crt"), "CERTIFICATE", parts...)
 }
 
-// ID names the authority by its key, as nodes do.
+// ID returns the CA's ID as nodes compute it, from its public key.
 func (ca *CA) ID() string {
 	sum := sha256.Sum256(ca.Cert.RawSubjectPublicKeyInfo)
 	return hex.EncodeToString(sum[:4])
