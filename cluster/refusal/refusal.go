@@ -1,7 +1,15 @@
-// Package refusal says no in the words that callers of a cluster rely on, and carries a refusal from node to node.
+// Package refusal creates the errors that cluster operations return, and converts them to and from gRPC status errors. A
+// refusal is a *meta.Error.
 //
-// It promises that Unavailable is said only where certainly nothing was changed, so that trying again is safe, and
-// UnknownOutcome where nobody can know; and that a refusal arrives as it was said. It decides nothing itself.
+// # Guarantees
+//
+//   - Unavailable means that nothing was changed, so a retry is safe.
+//   - UnknownOutcome means that the operation may or may not have taken effect.
+//   - A *meta.Error is preserved when it is sent between nodes.
+//
+// # Non-guarantees
+//
+//   - The package does not decide whether to reject a request.
 package refusal
 
 import (
@@ -15,8 +23,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// codeOf is the gRPC code of a kind. The kind itself travels as a detail, so a
-// code that two kinds share loses nothing.
+// codeOf returns the gRPC code for an error kind. The kind is also sent as a status detail, so kinds may share a code.
 func codeOf(kind metav1.Kind) codes.Code {
 	switch kind {
 	case metav1.Kind_KIND_INVALID, metav1.Kind_KIND_TOO_LARGE:
@@ -44,7 +51,8 @@ func codeOf(kind metav1.Kind) codes.Code {
 	}
 }
 
-// ToStatus is the gRPC error of a refusal; any other error is internal, and only its text crosses.
+// ToStatus converts err to a gRPC error. A *meta.Error is attached as a detail, and context errors keep their codes. Any
+// other error becomes Internal, with only its text.
 func ToStatus(err error) error {
 	var refusal *meta.Error
 	switch {
@@ -64,8 +72,8 @@ func ToStatus(err error) error {
 	return s.Err()
 }
 
-// FromStatus is the refusal in a gRPC error. An error without one never reached
-// the service, or lost its answer, and stays as it is.
+// FromStatus returns the *meta.Error in a gRPC error. It returns other errors unchanged, such as when the request or the
+// response was lost.
 func FromStatus(err error) error {
 	if err == nil {
 		return nil
@@ -78,28 +86,27 @@ func FromStatus(err error) error {
 	return err
 }
 
-// Unavailable says that certainly nothing was changed, and that it is worth trying again.
+// Unavailable returns an error that means that nothing was changed and a retry may succeed.
 func Unavailable(format string, args ...any) *meta.Error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, format, args...)
 }
 
-// UnknownOutcome says that the command may or may not take effect.
+// UnknownOutcome returns an error that means that the command may or may not take effect.
 func UnknownOutcome(format string, args ...any) *meta.Error {
 	return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, format, args...)
 }
 
-// Is says whether err is one of ours rather than a lost call.
+// Is reports whether err is or wraps a *meta.Error, as opposed to a transport failure.
 func Is(err error) bool {
 	var refusal *meta.Error
 	return errors.As(err, &refusal)
 }
 
-// IsUnavailable says whether nothing was changed, and trying again may help.
+// IsUnavailable reports whether err means that nothing was changed and a retry may succeed.
 func IsUnavailable(err error) bool { return meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE }
 
-// LostCall sorts the errors of a call: a refusal is the service's own word; what
-// was never put on a connection certainly has not come there; of anything else
-// nobody knows how far it came.
+// LostCall classifies the error of a call to the leader. It returns the leader's own error if there is one. Otherwise it
+// returns Unavailable if the request was never sent, and UnknownOutcome if it was.
 func LostCall(leader string, err error, sent bool) error {
 	err = FromStatus(err)
 	if Is(err) {
