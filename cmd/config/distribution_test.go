@@ -13,7 +13,7 @@ import (
 
 	"go.yaml.in/yaml/v3"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
 )
 
@@ -253,7 +253,7 @@ validation: {disabled: true}
 		t.Errorf("got %+v %+v with notices %q", h, c.Validation, c.Notices)
 	}
 	told, err := mustParse(t, "version: 0.1\nhttp: {tls: {certificate: c, key: k}, http2: {disabled: true}, h2c: {enabled: true}, debug: {prometheus: {path: /custom}}}\n").
-		ForAPI(laptop(), nil, api.NewMetrics(), slog.New(slog.DiscardHandler))
+		ForAPI(laptop(), nil, metrics.New(), slog.New(slog.DiscardHandler))
 	if err != nil || !told.TLS.HTTP1Only || !told.H2C || told.MetricsPath != "/custom" {
 		t.Errorf("the server is told %+v, %v", told, err)
 	}

@@ -5,7 +5,7 @@ import (
 	"log/slog"
 	"strings"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
@@ -37,12 +37,12 @@ type examination struct {
 	host    Host
 	on      Occasion
 	log     *slog.Logger
-	metrics *api.Metrics
+	metrics *metrics.Registry
 }
 
 // Examine adds what it finds to the notices; problems are its error, an Error.
 func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
-	e := &examination{Loaded: l, host: h, on: on, log: slog.New(slog.DiscardHandler), metrics: api.NewMetrics()}
+	e := &examination{Loaded: l, host: h, on: on, log: slog.New(slog.DiscardHandler), metrics: metrics.New()}
 	if on != Elsewhere {
 		e.files()
 		e.directories()

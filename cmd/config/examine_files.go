@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/logging"
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 	"github.com/pontoon-registry/pontoon/cluster"
 )
@@ -130,7 +131,7 @@ func (e *examination) unread(section string) bool {
 }
 
 func (e *examination) logging() {
-	_, err := api.NewLogger(io.Discard, api.LogConfig{Level: e.Log.Level, Formatter: e.Log.Formatter, Fields: e.Log.Attributes()})
+	_, err := logging.New(io.Discard, logging.Config{Level: e.Log.Level, Formatter: e.Log.Formatter, Fields: e.Log.Attributes()})
 	e.refuse("log", err)
 }
 

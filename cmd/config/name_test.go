@@ -4,7 +4,7 @@ import (
 	"log/slog"
 	"testing"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 // A pod comes back under its name at another address, while gossip still tells of its old self.
@@ -15,7 +15,7 @@ func TestANameThatWasSaidGetsNoAddressAddedEvenIfItIsTheHosts(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if got := c.ForCluster(nil, api.NewMetrics(), slog.Default()); got.Name != name || got.HostName != want {
+		if got := c.ForCluster(nil, metrics.New(), slog.Default()); got.Name != name || got.HostName != want {
 			t.Errorf("cluster.node %q: the name is %q, HostName %v", said, got.Name, got.HostName)
 		}
 	}

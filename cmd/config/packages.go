@@ -16,6 +16,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api"
 	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/api/oci"
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 	"github.com/pontoon-registry/pontoon/cluster"
@@ -30,7 +31,7 @@ const (
 )
 
 // ForCluster is what package cluster is told. Who calls it adds the release, and the store's owner mark.
-func (c *Config) ForCluster(secrets []string, m *api.Metrics, log *slog.Logger) cluster.Config {
+func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Logger) cluster.Config {
 	n := c.Cluster
 	cfg := cluster.Config{
 		DataDir: n.DataDir, Name: n.NodeName, HostName: !n.chosen,
@@ -54,7 +55,7 @@ func (c *Config) ForCluster(secrets []string, m *api.Metrics, log *slog.Logger) 
 }
 
 // ForAuth is what package auth is told. Who calls it adds the ledger, the node's id and the keys of tokens.
-func (c *Config) ForAuth(m *api.Metrics, log *slog.Logger) auth.Config {
+func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 	return auth.Config{
 		Mode: cmp.Or(c.Auth.Kind, auth.ModeNone), Realm: c.Auth.Realm, Path: c.Auth.Path,
 		Host: c.HTTP.Host, TokenLifetime: c.Access.TokenLifetime, SessionLifetime: c.Access.SessionLifetime, ClientAddress: api.ClientAddress,
@@ -67,7 +68,7 @@ func (c *Config) ForAuth(m *api.Metrics, log *slog.Logger) auth.Config {
 }
 
 // ForOCI is what package oci is told. Who calls it adds the ledger, the store, and who may do what.
-func (c *Config) ForOCI(m *api.Metrics, log *slog.Logger) oci.Config {
+func (c *Config) ForOCI(m *metrics.Registry, log *slog.Logger) oci.Config {
 	return oci.Config{
 		Delete: c.Storage.Delete, ReadOnly: c.ReadOnly(), Redirect: !c.Storage.RedirectDisable,
 		Platforms:  c.Validation.demanded(),
@@ -89,7 +90,7 @@ func (v ValidationConfig) demanded() []oci.Platform {
 
 // ForAPI is what package api is told. Who calls it adds the handler, the health, and who hears of the listeners. trust issues
 // the certificate where the configuration names none.
-func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *api.Metrics, log *slog.Logger) (api.Config, error) {
+func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *metrics.Registry, log *slog.Logger) (api.Config, error) {
 	tls, err := c.tlsConfig(h, trust, log)
 	if err != nil {
 		return api.Config{}, err
