@@ -1,15 +1,22 @@
-// Package config reads the configuration of a node: a YAML file in distribution's shape, with the environment over it.
+// Package config loads and validates a node's configuration: a YAML file in distribution's format, overridden by
+// environment variables.
 //
-// One table (keys.go) has every key with its default, its bounds and what it does. Each line is bound to a field of Config, so
-// reading, checking, printing and listing the keys cannot say different things. An error names everything that is wrong, with
-// its place and what to do, not only the first. Secrets are in no message and in nothing that is printed.
+//	Load            reads the file and the environment, and validates the settings against each other
+//	Loaded.Examine  validates the settings against this host; `pontoon config check` and `pontoon serve` both call it
+//	Config.Fit      lowers settings to the resource limits of the process
+//	Config.For…     returns the configuration of another package
 //
-//	Load            reads file and environment, and checks what must hold between keys
-//	Loaded.Examine  holds that against this host, by the code that a start runs; `pontoon config check` and `serve` both do
-//	Config.Fit      lowers what is asked for to what the system gives to the process
-//	Config.For…     is what each package is told
+// # Guarantees
 //
-// It starts nothing, and changes nothing on the host.
+//   - One table (keys.go) defines every key with its default, range and description. Each row is bound to a field of
+//     Config, so parsing, validation, printing and the key reference always agree.
+//   - An error lists all problems, each with its location and a remedy.
+//   - Secrets do not appear in messages or in the printed configuration.
+//   - Loading and validation start nothing and do not modify the host.
+//
+// # Non-guarantees
+//
+//   - A valid configuration can still fail at startup, for example because a port is in use.
 package config
 
 import (
@@ -27,8 +34,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
-// Config is the whole configuration, each field bound to one key of the table
-// in keys.go, which has its default, bounds and meaning.
+// Config is the complete configuration of a node. Each field is bound to a row of the key table, which defines its
+// default, range and meaning; see Keys.
 type Config struct {
 	Log        LogConfig
 	Storage    StorageConfig
@@ -54,22 +61,22 @@ type Config struct {
 	Egress        EgressConfig
 	Scan          ScanConfig
 
-	// Limits is no key: how the rest was fitted into what the process is given.
+	// Limits is not a setting. Fit records in it how the settings were adjusted to the resource limits of the process.
 	Limits Limits
-	// from is keyring.from.
-	from map[string]string
+	// valueFiles is the parser's map from key to the file that a NAME_FILE variable names.
+	valueFiles map[string]string
 }
 
-// LogConfig is section log.
+// LogConfig holds the log section.
 type LogConfig struct {
 	Level, Formatter  string
 	Fields            map[string][]string
 	AccessLogDisabled bool
 	SlowRequest       time.Duration
-	old               string // loglevel, until Level is settled
+	legacyLevel       string // the loglevel key, until it is merged into Level
 }
 
-// StorageConfig is section storage. Driver is filesystem or s3.
+// StorageConfig holds the storage section. Driver is "filesystem" or "s3".
 type StorageConfig struct {
 	Driver          string
 	Filesystem      FilesystemConfig
@@ -79,13 +86,13 @@ type StorageConfig struct {
 	RedirectDisable bool
 }
 
-// FilesystemConfig is section storage.filesystem.
+// FilesystemConfig holds the storage.filesystem section.
 type FilesystemConfig struct {
 	RootDirectory string
 	Shared        bool
 }
 
-// S3Config is section storage.s3.
+// S3Config holds the storage.s3 section.
 type S3Config struct {
 	AccessKey, SecretKey, SessionToken string
 	Region, RegionEndpoint, Bucket     string
@@ -98,7 +105,7 @@ type S3Config struct {
 	CallTimeout, ReadTimeout           time.Duration
 }
 
-// HTTPConfig is section http.
+// HTTPConfig holds the http section.
 type HTTPConfig struct {
 	Addr, Host     string
 	Net            string
@@ -117,7 +124,7 @@ type HTTPConfig struct {
 	Forwarded      []string
 }
 
-// TLSConfig is section http.tls. Mode is none, files or issued (by the cluster's public CA).
+// TLSConfig holds the http.tls section. Mode is "none", "files", "acme" or "issued" (by the cluster's public CA).
 type TLSConfig struct {
 	Mode             string
 	Certificate, Key string
@@ -129,13 +136,13 @@ type TLSConfig struct {
 	ACME             ACMEConfig
 }
 
-// AccessConfig is section access. The rules themselves are in the ledger.
+// AccessConfig holds the access section. The access rules themselves are in the metadata store.
 type AccessConfig struct {
 	TokenLifetime, SessionLifetime  time.Duration
 	RequestsPerMinute, RequestBurst int64
 }
 
-// ValidationConfig is section validation.
+// ValidationConfig holds the validation section.
 type ValidationConfig struct {
 	Disabled, Enabled           bool
 	Platforms                   string
@@ -143,7 +150,7 @@ type ValidationConfig struct {
 	SparseImages, SparseIndexes bool
 }
 
-// ClusterConfig is section cluster.
+// ClusterConfig holds the cluster section.
 type ClusterConfig struct {
 	Name, ID, DataDir, NodeName string
 	Join                        []string
@@ -156,23 +163,24 @@ type ClusterConfig struct {
 	DeadReplace, DeadForget     time.Duration
 	Upgrade                     string
 	MinFree, Ballast            int64 // cluster.disk
-	// chosen: somebody said NodeName. It then stays as it is, even if it is the name of the host, as in a pod.
-	chosen bool
+	// nameConfigured is true if NodeName was set explicitly. The name is then kept even if it equals the host name, as in
+	// a pod.
+	nameConfigured bool
 }
 
-// NodeTLSConfig is section cluster.tls: the operator's own CA between nodes.
+// NodeTLSConfig holds the cluster.tls section, which configures the operator's own CA for connections between nodes.
 type NodeTLSConfig struct {
 	Certificate, Key, CA string
 	Names                []string
 }
 
-// mostFounders is the highest cluster.expect.
-const mostFounders = 9
+// maxBootstrapNodes is the maximum of cluster.expect.
+const maxBootstrapNodes = 9
 
-// Alone is true for a node that is meant to be the only one.
+// Alone reports whether the node is configured as a single-node cluster.
 func (c ClusterConfig) Alone() bool { return len(c.Join) == 0 && c.Expect <= 1 }
 
-// GCConfig is section gc.
+// GCConfig holds the gc section.
 type GCConfig struct {
 	Enabled, Untagged, UnsafeShort bool
 	Schedule                       string
@@ -180,16 +188,17 @@ type GCConfig struct {
 	DeletesPerSecond               int64
 }
 
-// Host is what the defaults depend on; tests fill it.
+// Host holds the properties of the machine on which defaults depend. Tests construct their own.
 type Host struct {
 	Env  []string
 	EUID int
 	Name string
-	// Passing answers whether a directory goes with the container that this process is in; nil: never.
+	// Passing reports whether a directory is ephemeral, that is, deleted with this process's container. Nil means that
+	// none is.
 	Passing func(dir string) bool
 }
 
-// ThisHost is the one that this process runs on.
+// ThisHost returns the Host on which this process runs.
 func ThisHost() Host {
 	name, err := os.Hostname()
 	if err != nil {
@@ -198,7 +207,7 @@ func ThisHost() Host {
 	return Host{Env: os.Environ(), EUID: os.Geteuid(), Name: name, Passing: inContainer}
 }
 
-// Getenv answers a variable of its environment; empty without one.
+// Getenv returns the value of a variable in h.Env, or "" if it is not set.
 func (h Host) Getenv(name string) string {
 	for _, kv := range h.Env {
 		if k, v, _ := strings.Cut(kv, "="); k == name {
@@ -208,10 +217,10 @@ func (h Host) Getenv(name string) string {
 	return ""
 }
 
-// SocketName is the operators' socket in the data directory.
+// SocketName is the file name of the admin socket in the data directory.
 const SocketName = "pontoon.sock"
 
-// dataDir is where a node keeps its state unless told otherwise.
+// dataDir returns the default of cluster.datadir.
 func (h Host) dataDir() string {
 	if h.EUID == 0 {
 		return "/var/lib/pontoon"
@@ -221,35 +230,35 @@ func (h Host) dataDir() string {
 }
 
 const (
-	// SystemConfig is read when no file is named and it exists.
+	// SystemConfig is the default configuration file. It is optional.
 	SystemConfig = "/etc/pontoon/config.yml"
-	// PathVariable names the file, as distribution spells it.
+	// PathVariable is the environment variable that names the configuration file, as in distribution.
 	PathVariable = "REGISTRY_CONFIGURATION_PATH"
-	// configBound is the longest config file, in bytes.
-	configBound = 1 << 20
+	// maxConfigSize is the size limit of a configuration file, in bytes.
+	maxConfigSize = 1 << 20
 )
 
-// Loaded is a checked configuration and what is to be said about it.
+// Loaded is a validated configuration with its notices and warnings.
 type Loaded struct {
 	*Config
-	// File is empty when there was none.
+	// File is the path of the configuration file, or empty if there is none.
 	File    string
 	Notices []string
-	// Reach is where other nodes would be told that this one is, once `config check` has asked.
+	// Reach holds the addresses that this node would advertise. Examine sets it only for `pontoon config check`.
 	Reach cluster.Reach
-	// Warnings are those of the notices that nobody means: a line by which no user logs in, a file that the node's user may not open.
+	// Warnings are the notices about probable mistakes, such as an unusable htpasswd line or a file that the node's user
+	// cannot open.
 	Warnings []string
-	// Expiring tells of the certificates that Examine has found to end soon; nil: none.
+	// Expiring describes the certificates that Examine found to expire soon. It is nil if there are none.
 	Expiring error
-	keys     *keyring
+	keys     *parser
 }
 
-// Named says whether the file or the environment speaks of a key, or of anything in a section.
+// Named reports whether the file or the environment mentions the key, or any key in the section.
 func (l *Loaded) Named(path string) bool { return l.keys.named(path) }
 
-// Load finds, reads and checks the configuration: the file first, then the
-// environment over it, then what must hold between keys. Its error is a
-// Error that lists every problem, not only the first.
+// Load finds and reads the configuration file, applies the environment, and validates the settings against each other. If
+// the configuration is invalid, it returns an *Error that lists every problem.
 func Load(path string, h Host) (*Loaded, error) {
 	path, err := findConfig(path, h)
 	if err != nil {
@@ -275,17 +284,17 @@ func findConfig(path string, h Host) (string, error) {
 	return SystemConfig, err
 }
 
-// Parse reads and checks a configuration as Load does, from the bytes of the file at path; without a path there is no file.
+// Parse is like Load, but takes the content of the file at path. An empty path means that there is no file.
 func Parse(path string, body []byte, h Host) (*Loaded, error) {
 	c := &Config{}
-	k := newKeyring(keysOf(c, h))
-	k.credentials, c.from = h.Getenv(credentialsVariable), k.from
+	k := newParser(keysOf(c, h))
+	k.credentials, c.valueFiles = h.Getenv(credentialsVariable), k.valueFiles
 	if path != "" {
 		k.readFile(path, body)
 	}
 	k.readEnv(h.Env)
-	c.settle(k)
-	k.refuse()
+	c.resolve(k)
+	k.rejectUnsupported()
 	c.check(k)
 	k.warnOfUnits(k.keys)
 	if len(k.problems) > 0 {
@@ -299,23 +308,23 @@ func readBounded(path string) ([]byte, error) {
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = f.Close() }() // nothing was written
-	body, err := io.ReadAll(io.LimitReader(f, configBound+1))
+	defer func() { _ = f.Close() }() // read-only
+	body, err := io.ReadAll(io.LimitReader(f, maxConfigSize+1))
 	if err != nil {
 		return nil, err
 	}
-	if len(body) > configBound {
-		return nil, fmt.Errorf("the file is larger than %d bytes", configBound)
+	if len(body) > maxConfigSize {
+		return nil, fmt.Errorf("the file is larger than %d bytes", maxConfigSize)
 	}
 	return body, nil
 }
 
-// Problem is one thing that is wrong: where (file:line or $VARIABLE), which key, and what to do.
+// Problem is one configuration error: its location (file:line or $VARIABLE), its key, and a message with a remedy.
 type Problem struct {
 	Where string `json:"where,omitempty"`
 	Key   string `json:"key,omitempty"`
 	Text  string `json:"problem"`
-	// cause is the error that Text tells of, if there was one.
+	// cause is the underlying error, if any.
 	cause error
 }
 
@@ -329,7 +338,7 @@ func (p Problem) String() string {
 	return strings.Join(parts, ": ")
 }
 
-// Error is everything that is wrong with a configuration.
+// Error lists all problems of a configuration.
 type Error struct{ Problems []Problem }
 
 func (e *Error) Unwrap() []error {

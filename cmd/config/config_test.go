@@ -11,12 +11,12 @@ import (
 	"time"
 )
 
-// laptop is a host for tests, with an environment.
+// laptop returns a test Host with the given environment.
 func laptop(env ...string) Host {
 	return Host{Env: append([]string{"HOME=/home/ada"}, env...), EUID: 1000, Name: "laptop"}
 }
 
-// problems answers what Parse finds wrong, one a line.
+// problems returns the problems that Parse reports, one per line.
 func problems(t *testing.T, body string, env ...string) string {
 	t.Helper()
 	_, err := Parse("p.yml", []byte(body), laptop(env...))
@@ -84,7 +84,7 @@ func TestThreeNodesNeedJoinListBucketAndSecret(t *testing.T) {
 	}
 }
 
-// TestNoMessageHasASecret that somebody forgot to quote, whatever YAML makes of its first character.
+// An unquoted secret must not appear in a message, however YAML interprets its first character.
 func TestNoMessageHasASecret(t *testing.T) {
 	for _, first := range "@`%*&!|>\"'{}[]?:-#~=<$" {
 		for _, body := range []string{
@@ -160,12 +160,12 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 	}
 }
 
-// A line that refuses a section covers all below it, so it must go when a key of the section is taken.
+// A row that rejects a section covers all its keys, so it must be removed when one of them becomes supported.
 func TestNoKeyIsTakenBelowOneThatIsNot(t *testing.T) {
 	table := keysOf(new(Config), laptop())
 	for _, other := range table {
 		for _, k := range table {
-			if other.class != honoured && k.class == honoured && strings.HasPrefix(k.path, other.path+".") {
+			if other.class != supported && k.class == supported && strings.HasPrefix(k.path, other.path+".") {
 				t.Errorf("%s is taken, and %s is not: %s", k.path, other.path, other.doc)
 			}
 		}
@@ -308,7 +308,7 @@ func FuzzConfig(f *testing.F) {
 	f.Add([]byte("version: 0.1\nhttp: &a {tls: none, addr: 127.0.0.1:1}\nstorage: {filesystem: }\nlog: {fields: {a: b}}\n"))
 	f.Add([]byte("a: &a [*a]\n"))
 	f.Add([]byte("version: 0.1\nauth: {htpasswd: {path: x}}\nhttp: {headers: {A: [b]}}\nredis: {a: 1}\nproxy: 1\n"))
-	f.Fuzz(func(t *testing.T, body []byte) { settles(t, body, laptop()) })
+	f.Fuzz(func(t *testing.T, body []byte) { checkRoundTrip(t, body, laptop()) })
 }
 
 func FuzzEnv(f *testing.F) {
@@ -322,12 +322,12 @@ func FuzzEnv(f *testing.F) {
 		if strings.HasSuffix(name, "_FILE") {
 			return // it would read files of this machine
 		}
-		settles(t, []byte("version: 0.1\n"), laptop(EnvPrefix+name+"="+value))
+		checkRoundTrip(t, []byte("version: 0.1\n"), laptop(EnvPrefix+name+"="+value))
 	})
 }
 
-// settles asserts that a configuration is refused with an Error, or can be printed and read again.
-func settles(t *testing.T, body []byte, h Host) {
+// checkRoundTrip asserts that a configuration is rejected with an Error, or can be printed and parsed again.
+func checkRoundTrip(t *testing.T, body []byte, h Host) {
 	c, err := Parse("p.yml", body, h)
 	var bad *Error
 	if err != nil && (!errors.As(err, &bad) || len(bad.Problems) == 0) {

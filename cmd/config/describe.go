@@ -21,7 +21,7 @@ func Keys(h Host) []KeyDoc {
 		all = append(all, k.describe())
 		if entries, ok := k.into.(*sections); ok {
 			for _, inner := range entries.blank(join(k.path, "N")) {
-				if inner.class == honoured {
+				if inner.class == supported {
 					all = append(all, inner.describe())
 				}
 			}
@@ -47,19 +47,19 @@ func typeOf(v value) string {
 		return fmt.Sprintf("integer, %d to %d", v.min, v.max)
 	case odd:
 		return "odd " + typeOf(v.number)
-	case amount:
+	case byteSize:
 		return fmt.Sprintf("size, %s to %s", bytesOf(v.min), bytesOf(v.max))
 	case rate:
 		return fmt.Sprintf("rate, %s/s to %s/s", bytesOf(v.min), bytesOf(v.max))
-	case span:
-		return fmt.Sprintf("duration, %s to %s", short(v.min), short(v.max))
+	case duration:
+		return fmt.Sprintf("duration, %s to %s", shortDuration(v.min), shortDuration(v.max))
 	case list:
 		return "list of strings"
-	case table:
+	case stringMap:
 		return "map"
 	case platforms, *sections:
 		return "list of maps"
-	case mention:
+	case presenceFlag:
 		return "no value"
 	}
 	return ""

@@ -17,8 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 )
 
-// switchedOffHere has every key of distribution (2.8 and 3.1) that Pontoon does not honour, off, empty or at its default.
-const switchedOffHere = `version: 0.1
+// disabledKeys sets every key of distribution (2.8 and 3.1) that Pontoon does not support to off, empty or its default.
+const disabledKeys = `version: 0.1
 log:
   reportcaller: false
   hooks: [{type: mail, disabled: true, levels: [panic], options: {smtp: {addr: mail.example.com:25}}}]
@@ -51,7 +51,7 @@ tags: {maxtags: 0}
 `
 
 func TestWhatIsOffEmptyOrUsualIsNoReasonToRefuse(t *testing.T) {
-	c := mustParse(t, switchedOffHere)
+	c := mustParse(t, disabledKeys)
 	if c.HTTP.TLS.Mode != "none" || c.HTTP.DrainTimeout != time.Minute || c.Catalog != 1000 || c.Tags != 1000 {
 		t.Errorf("got %+v", c.Config)
 	}
@@ -107,7 +107,7 @@ func TestAVariableWithoutAValueSaysNothing(t *testing.T) {
 	}
 }
 
-// As in distribution, where ${NAME:-} of a Compose file takes away what the file below it has.
+// As in distribution, ${NAME:-} in a Compose file clears the value from the configuration file.
 func TestAVariableWithoutAValueTakesATextOfTheFileBack(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 http: {addr: "127.0.0.1:5050", host: "https://r.example.com", tls: {certificate: /c, key: /k}}
@@ -135,7 +135,7 @@ func TestVariablesThatKubernetesSetsForNeighboursAreNoSettings(t *testing.T) {
 	}
 }
 
-// podman, skopeo and buildah find their logins by REGISTRY_AUTH_FILE, which distribution and its users trip over.
+// Podman, skopeo and buildah use REGISTRY_AUTH_FILE for their credentials, which collides with distribution's prefix.
 func TestTheLoginsOfClientsAreNoSetting(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, body string) string {
@@ -177,7 +177,7 @@ catalog: {maxentries: 100000}
 	}
 }
 
-// Where a Compose file lists variables, quotes around a value are part of it.
+// In Compose's list syntax for variables, quotes are part of the value.
 func TestQuotesAroundAVariableAreNoPartOfIt(t *testing.T) {
 	c := mustParse(t, "", `REGISTRY_AUTH="htpasswd"`, `REGISTRY_AUTH_HTPASSWD_REALM="Registry Realm"`, `REGISTRY_AUTH_HTPASSWD_PATH='/auth/it''s'`,
 		`REGISTRY_STORAGE_DELETE_ENABLED="false"`, `REGISTRY_HTTP_HOST="`)
@@ -187,9 +187,9 @@ func TestQuotesAroundAVariableAreNoPartOfIt(t *testing.T) {
 }
 
 func TestStorageClassesAreReadAsDistributionReadsThem(t *testing.T) {
-	for said, want := range map[string]string{"": "", "NONE": "", "none": "", "standard_ia": "STANDARD_IA", "GLACIER_IR": "GLACIER_IR", "gold": "gold"} {
-		if got := (S3Config{StorageClass: said}).ForDriver().StorageClass; got != want {
-			t.Errorf("%q: got %q, expected %q", said, got, want)
+	for given, want := range map[string]string{"": "", "NONE": "", "none": "", "standard_ia": "STANDARD_IA", "GLACIER_IR": "GLACIER_IR", "gold": "gold"} {
+		if got := (S3Config{StorageClass: given}).ForDriver().StorageClass; got != want {
+			t.Errorf("%q: got %q, expected %q", given, got, want)
 		}
 	}
 }
@@ -271,7 +271,7 @@ validation:
       platforms: List
       platformlist: [{architecture: amd64, os: linux}]
 `, "REGISTRY_VALIDATION_MANIFESTS_INDEXES_PLATFORMLIST_1_ARCHITECTURE=arm64", "REGISTRY_VALIDATION_MANIFESTS_INDEXES_PLATFORMLIST_1_OS=linux")
-	if !c.Validation.SparseIndexes || !reflect.DeepEqual(c.Validation.demanded(), want) {
+	if !c.Validation.SparseIndexes || !reflect.DeepEqual(c.Validation.requiredPlatforms(), want) {
 		t.Errorf("got %+v", c.Validation)
 	}
 	printed, err := c.YAML()
@@ -303,9 +303,9 @@ func TestSecretsAreReadWithoutWhatSurroundsThem(t *testing.T) {
 	}
 }
 
-// What distribution's pages list is all known here, honoured or not: nobody who swaps the program reads "unknown key".
+// Every key in distribution's documentation is recognized, so a migrated file never causes "unknown key".
 func TestEveryKeyOfDistributionIsKnown(t *testing.T) {
-	k := newKeyring(keysOf(new(Config), laptop()))
+	k := newParser(keysOf(new(Config), laptop()))
 	body, err := os.ReadFile("testdata/distribution.yml")
 	if err != nil {
 		t.Fatal(err)

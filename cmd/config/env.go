@@ -18,33 +18,32 @@ import (
 	"github.com/pontoon-registry/pontoon/api/reread"
 )
 
-// EnvPrefix begins every variable that is a setting.
+// EnvPrefix is the prefix of all environment variables that override settings.
 const EnvPrefix = "REGISTRY_"
 
-// kubernetes is what a Service puts into the environment of every pod beside it (kubernetes.io, "Accessing the Service":
-// environment variables), if its name is "registry" or begins with it.
-var kubernetes = regexp.MustCompile(`^REGISTRY(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
+// serviceVariable matches the variables that Kubernetes injects into pods for a Service whose name starts with
+// "registry". See "Accessing the Service" on kubernetes.io.
+var serviceVariable = regexp.MustCompile(`^REGISTRY(_[A-Z0-9_]+)?_(SERVICE_HOST|SERVICE_PORT(_[A-Z0-9_]+)?|PORT_[0-9]+_(TCP|UDP|SCTP)(_(PROTO|PORT|ADDR))?)$`)
 
-// variable is one override.
+// variable is an environment variable that overrides a setting.
 type variable struct {
 	name, value string
 	path        []string
 }
 
-// readEnv puts REGISTRY_... over what the file said, as distribution spells it:
-// REGISTRY_HTTP_ADDR is http.addr, a list's index is a path element, a section takes
-// YAML; and NAME_FILE names a file that holds the value.
-func (k *keyring) readEnv(env []string) {
+// readEnv applies REGISTRY_ variables over the file, using distribution's syntax: REGISTRY_HTTP_ADDR sets http.addr, a
+// list index is a path element, and a section takes YAML. In addition, NAME_FILE names a file that holds the value.
+func (k *parser) readEnv(env []string) {
 	var variables []variable
 	for _, kv := range env {
 		name, value, _ := strings.Cut(kv, "=")
 		rest, ok := strings.CutPrefix(name, EnvPrefix)
 		v := variable{name, unquote(value), strings.Split(rest, "_")}
-		if ok && name != PathVariable && !k.ofKubernetes(v) && !k.ofClients(v) {
+		if ok && name != PathVariable && !k.isServiceVariable(v) && !k.isClientAuthFile(v) {
 			variables = append(variables, v)
 		}
 	}
-	// Sections come before what is in them, and entry 2 of a list before entry 10.
+	// Apply a section before its keys, and list entry 2 before entry 10.
 	slices.SortStableFunc(variables, func(a, b variable) int {
 		return slices.CompareFunc(a.path, b.path, comparePart)
 	})
@@ -54,14 +53,15 @@ func (k *keyring) readEnv(env []string) {
 	}
 	for _, v := range variables {
 		if v.value == "" {
-			k.emptied(v)
+			k.applyEmpty(v)
 		} else {
 			k.override(v, set)
 		}
 	}
 }
 
-// unquote takes off the quotes that Compose leaves in a value of a list (- NAME="value"). Distribution reads values as YAML.
+// unquote removes the quotes that Compose leaves in a value (- NAME="value"). Distribution removes them by parsing values
+// as YAML.
 func unquote(s string) string {
 	if len(s) < 2 || s[0] != s[len(s)-1] || s[0] != '"' && s[0] != '\'' {
 		return s
@@ -73,18 +73,19 @@ func unquote(s string) string {
 	return text
 }
 
-// ofKubernetes is true for a variable of a Service, unless it is a setting: fields of the log have any name.
-func (k *keyring) ofKubernetes(v variable) bool {
-	if !kubernetes.MatchString(v.name) && (v.path[len(v.path)-1] != "PORT" || !strings.Contains(v.value, "://")) {
+// isServiceVariable reports whether Kubernetes injected v for a Service. A valid setting takes precedence, because log
+// fields can have any name.
+func (k *parser) isServiceVariable(v variable) bool {
+	if !serviceVariable.MatchString(v.name) && (v.path[len(v.path)-1] != "PORT" || !strings.Contains(v.value, "://")) {
 		return false
 	}
 	key, rest := k.find(v.path)
-	return key == nil || key.class != honoured || !takes(key, rest)
+	return key == nil || key.class != supported || !acceptsSubpath(key, rest)
 }
 
-// ofClients is true for the file of logins that podman, skopeo and buildah find by the name of a file with auth
-// (containers-auth.json(5)). It need not be there before the first login, and may be for its owner only.
-func (k *keyring) ofClients(v variable) bool {
+// isClientAuthFile reports whether v is REGISTRY_AUTH_FILE as podman, skopeo and buildah use it; see
+// containers-auth.json(5). That file may be missing before the first login, or readable only by its owner.
+func (k *parser) isClientAuthFile(v variable) bool {
 	if v.name != "REGISTRY_AUTH_FILE" || v.value == "" {
 		return false
 	}
@@ -100,18 +101,18 @@ func (k *keyring) ofClients(v variable) bool {
 	return true
 }
 
-// emptied reads a variable without a value, such as Compose makes of ${NAME:-}. It takes back a text of the file, as in
-// distribution, and otherwise says nothing.
-func (k *keyring) emptied(v variable) {
+// applyEmpty handles a variable with an empty value, which Compose produces from ${NAME:-}. As in distribution, it clears
+// a string from the file. It does not change settings of other types.
+func (k *parser) applyEmpty(v variable) {
 	key, rest := k.find(v.path)
 	switch {
 	case key == nil:
-	case key.class == refused:
-		key.wish.add(rest, "")
-	case key.class != honoured || k.sections[key.path]:
+	case key.class == unsupported:
+		key.unsupported.add(rest, "")
+	case key.class != supported || k.sections[key.path]:
 	case strings.HasPrefix(key.path, "auth.ldap.") && !key.secret && key.def == "" && k.source[key.path] != "":
 		k.problems = append(k.problems, Problem{Where: "$" + v.name, Key: key.path, Text: "is empty, which would clear this login setting of the configuration file: unset the variable"})
-	case len(rest) == 0 && !key.narrows:
+	case len(rest) == 0 && !key.restricts:
 		k.put(key.path, scalar(""), "$"+v.name)
 	}
 }
@@ -126,9 +127,9 @@ func comparePart(a, b string) int {
 }
 
 // override applies one variable.
-func (k *keyring) override(v variable, set map[string]bool) {
+func (k *parser) override(v variable, set map[string]bool) {
 	where := "$" + v.name
-	header := strings.HasPrefix(dotted(v.path), endpointsPath) && strings.HasSuffix(v.name, "_FILE") // a table would take it for a name
+	header := strings.HasPrefix(dotted(v.path), endpointsPath) && strings.HasSuffix(v.name, "_FILE") // a map would treat _FILE as part of a name
 	if !header && k.putPath(v.path, v.value, where) {
 		return
 	}
@@ -142,9 +143,9 @@ func (k *keyring) override(v variable, set map[string]bool) {
 		k.problems = append(k.problems, Problem{Where: where, Text: "conflicts with $" + base + ": set only one of them"})
 		return
 	}
-	v.value = k.locate(v.value)
+	v.value = k.expandPath(v.value)
 	if info, err := os.Stat(v.value); err == nil && info.Mode().IsRegular() {
-		k.from[dotted(v.path[:last])] = v.value
+		k.valueFiles[dotted(v.path[:last])] = v.value
 	}
 	text, err := readValue(v.value)
 	if Misplaced(v.value) {
@@ -155,18 +156,18 @@ func (k *keyring) override(v variable, set map[string]bool) {
 		return
 	}
 	if _, err := reread.Secret(text); err != nil {
-		k.hollow[dotted(v.path[:last])] = fmt.Errorf("%s %w", v.value, err)
+		k.emptyFiles[dotted(v.path[:last])] = fmt.Errorf("%s %w", v.value, err)
 	}
 	k.putPath(v.path[:last], strings.TrimRight(string(text), "\r\n"), where)
 }
 
-// ignore says why a variable has no effect.
-func (k *keyring) ignore(v variable) {
+// ignore adds a notice that explains why a variable has no effect.
+func (k *parser) ignore(v variable) {
 	if name := strings.TrimSuffix(dotted(v.path), ".file"); k.sections[name] {
 		k.notice("$"+v.name, "", "was ignored: expected a YAML section with keys such as %s", k.example(name))
 		return
 	}
-	if key, rest := k.find(v.path); key != nil && len(rest) > 0 && takes(key, slices.Concat([]string{"0"}, rest)) {
+	if key, rest := k.find(v.path); key != nil && len(rest) > 0 && acceptsSubpath(key, slices.Concat([]string{"0"}, rest)) {
 		k.notice("$"+v.name, "", "was ignored because it has no list index: set %s to a YAML list, or add an index as in %[1]s_0_%s",
 			envName(key.path), strings.Join(rest, "_"))
 		return
@@ -183,10 +184,10 @@ func readValue(path string) ([]byte, error) {
 	return body, err
 }
 
-// isSection says whether a text is meant as the section of that name, well formed or not. Other tools keep a token of any shape
-// in REGISTRY_AUTH_TOKEN, so there it must also name a key.
-func (k *keyring) isSection(name, s string) bool {
-	if !k.sections[name] || k.byPath[name] != nil || structure(s).Kind != yaml.MappingNode && !strings.HasPrefix(s, "{") {
+// isSection reports whether s is intended as YAML for the named section, even if it is malformed. Other tools keep
+// arbitrary tokens in REGISTRY_AUTH_TOKEN, so for that section s must also mention one of its keys.
+func (k *parser) isSection(name, s string) bool {
+	if !k.sections[name] || k.byPath[name] != nil || parseStructured(s).Kind != yaml.MappingNode && !strings.HasPrefix(s, "{") {
 		return false
 	}
 	bare := strings.NewReplacer(`"`, "", "'", "", " ", "").Replace(strings.ToLower(s))
@@ -195,28 +196,28 @@ func (k *keyring) isSection(name, s string) bool {
 	})
 }
 
-// hasSection is isSection for a file.
-func (k *keyring) hasSection(name, path string) bool {
+// hasSection is like isSection for the content of a file.
+func (k *parser) hasSection(name, path string) bool {
 	if !k.sections[name] {
 		return false
 	}
-	text, err := readValue(k.locate(path))
+	text, err := readValue(k.expandPath(path))
 	return err == nil && k.isSection(name, string(text))
 }
 
 func dotted(path []string) string { return strings.ToLower(strings.Join(path, ".")) }
 
-// knows answers whether putPath would take the path.
-func (k *keyring) knows(path []string) bool {
+// knows reports whether putPath would accept the path.
+func (k *parser) knows(path []string) bool {
 	key, rest := k.find(path)
 	if key == nil {
 		return k.sections[dotted(path)]
 	}
-	return takes(key, rest)
+	return acceptsSubpath(key, rest)
 }
 
-// find answers the key whose path begins the given one, and what is left of it.
-func (k *keyring) find(path []string) (*key, []string) {
+// find returns the key whose path is the longest prefix of path, and the remaining elements.
+func (k *parser) find(path []string) (*key, []string) {
 	for n := len(path); n > 0; n-- {
 		if key := k.byPath[dotted(path[:n])]; key != nil {
 			return key, path[n:]
@@ -225,9 +226,10 @@ func (k *keyring) find(path []string) (*key, []string) {
 	return nil, path
 }
 
-// takes says whether a key has room for further path elements: an index, a name, or, if it is not honoured, anything.
-func takes(key *key, rest []string) bool {
-	if len(rest) == 0 || key.class != honoured {
+// acceptsSubpath reports whether rest can follow the key's path. Lists accept an index, maps a name, and ignored or
+// unsupported keys anything.
+func acceptsSubpath(key *key, rest []string) bool {
+	if len(rest) == 0 || key.class != supported {
 		return true
 	}
 	switch into := key.into.(type) {
@@ -235,17 +237,17 @@ func takes(key *key, rest []string) bool {
 		_, err := strconv.ParseUint(rest[0], 10, 8)
 		return err == nil && len(rest) == 1
 	case *sections:
-		return into.takes(rest)
-	case table, platforms:
+		return into.acceptsSubpath(rest)
+	case stringMap, platforms:
 		return true
 	}
 	return false
 }
 
-// putPath applies a value at a path; false when there is no such path.
-func (k *keyring) putPath(path []string, s, where string) bool {
+// putPath sets the value at path. It returns false if the path is unknown.
+func (k *parser) putPath(path []string, s, where string) bool {
 	if name := dotted(path); k.isSection(name, s) {
-		k.put(name, structure(s), where) // also below a section that takes a word, as storage does
+		k.put(name, parseStructured(s), where) // also for a section that accepts a scalar, such as storage
 		return true
 	}
 	if !k.knows(path) {
@@ -255,13 +257,13 @@ func (k *keyring) putPath(path []string, s, where string) bool {
 	spelled := dotted(path[:len(path)-len(rest)])
 	switch {
 	case key == nil:
-		k.put(dotted(path), structure(s), where) // a section
+		k.put(dotted(path), parseStructured(s), where) // a section
 		return true
-	case key.class == refused:
-		key.wish.add(rest, s)
+	case key.class == unsupported:
+		key.unsupported.add(rest, s)
 		k.source[key.path] = where
 		return true
-	case key.class == needless || len(rest) == 0:
+	case key.class == ignored || len(rest) == 0:
 		k.put(spelled, k.nodeFor(key, s), where)
 		return true
 	}
@@ -273,20 +275,21 @@ func (k *keyring) putPath(path []string, s, where string) bool {
 	return true
 }
 
-// nodeFor reads a variable as YAML where structure is possible, and as it stands elsewhere: a password may look like YAML.
-func (k *keyring) nodeFor(key *key, s string) *yaml.Node {
+// nodeFor parses s as YAML if the key accepts a list or map. Other values are literal, because a password may look like
+// YAML.
+func (k *parser) nodeFor(key *key, s string) *yaml.Node {
 	switch key.into.(type) {
-	case list, table, platforms, *sections:
-		return structure(s)
+	case list, stringMap, platforms, *sections:
+		return parseStructured(s)
 	}
 	if k.sections[key.path] {
-		return structure(s)
+		return parseStructured(s)
 	}
 	return scalar(s)
 }
 
-// structure reads a section or list, or else the text as it stands.
-func structure(s string) *yaml.Node {
+// parseStructured parses s as a YAML map or list. If it is neither, it returns s as a literal scalar.
+func parseStructured(s string) *yaml.Node {
 	var doc yaml.Node
 	if yaml.NewDecoder(strings.NewReader(s)).Decode(&doc) != nil {
 		return scalar(s)
@@ -305,7 +308,7 @@ func putInto(key *key, rest []string, s string) error {
 			return err
 		}
 		return into.setAt(i, s)
-	case table:
+	case stringMap:
 		var doc yaml.Node
 		n := scalar(s)
 		if yaml.Unmarshal([]byte(s), &doc) == nil && len(doc.Content) == 1 && doc.Content[0].Kind == yaml.SequenceNode {
@@ -320,7 +323,7 @@ func putInto(key *key, rest []string, s string) error {
 		if err := now.Encode(into.plain()); err != nil {
 			return err
 		}
-		return into.set(graft(&now, rest, structure(s)))
+		return into.set(graft(&now, rest, parseStructured(s)))
 	}
 	return os.ErrInvalid
 }

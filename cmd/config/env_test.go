@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// bothForms answers a variable, and its form with a file.
+// bothForms returns a variable in its direct form and in its _FILE form.
 func bothForms(t *testing.T, name, value string) []string {
 	t.Helper()
 	path := filepath.Join(t.TempDir(), "value")

@@ -10,8 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 )
 
-// keysOf is the table of every key that a configuration may name, bound to the fields of c. Its order is that of
-// `pontoon config print`. The keys that are not honoured are in keys_other.go.
+// keysOf returns the table of all keys, bound to the fields of c, in the order of `pontoon config print`. The ignored and
+// unsupported keys come last.
 func keysOf(c *Config, h Host) []key {
 	var table []key
 	table = append(table, generalKeys(c)...)
@@ -37,7 +37,7 @@ func keysOf(c *Config, h Host) []key {
 
 const day = 24 * time.Hour
 
-// How to come by files that several keys name.
+// Remedies for missing files, shared by several keys.
 const (
 	fileCertificate = "put the PEM file there, or correct the path"
 	fileCA          = "put the CA's PEM file there, or correct the path"
@@ -49,23 +49,23 @@ func generalKeys(c *Config) []key {
 		{path: "version", into: text{new(string), oneOf("0.1")}, def: "0.1", doc: "Version of the file format, as in distribution. It must be 0.1."},
 
 		{path: "log.level", into: text{&c.Log.Level, levels}, def: "info", doc: "Lowest level that is logged: debug, info, warn or error."},
-		{path: "loglevel", into: text{&c.Log.old, levels}, doc: "Distribution's older name for log.level."},
+		{path: "loglevel", into: text{&c.Log.legacyLevel, levels}, doc: "Distribution's older name for log.level."},
 		{path: "log.formatter", into: text{&c.Log.Formatter, oneOf("text", "json", "logstash")}, def: "text",
 			doc: "Log format: text, json or logstash."},
-		{path: "log.fields", into: table{&c.Log.Fields}, doc: "Fields that are added to every log line."},
+		{path: "log.fields", into: stringMap{&c.Log.Fields}, doc: "Fields that are added to every log line."},
 		{path: "log.accesslog.disabled", into: flag{&c.Log.AccessLogDisabled}, def: "false", doc: "Turns off the log line for each HTTP request."},
-		{path: "log.slowrequest", into: span{&c.Log.SlowRequest, time.Millisecond, time.Hour}, def: "2s",
+		{path: "log.slowrequest", into: duration{&c.Log.SlowRequest, time.Millisecond, time.Hour}, def: "2s",
 			doc: "Requests that spend longer than this in the node are logged, with the time of each phase."},
 
 		{path: "auth", into: text{&c.Auth.Kind, oneOf("none", "htpasswd", "ldap", "oidc", "token")},
 			doc: "Authentication method: none, htpasswd, ldap, oidc or token. The sections of several methods can be combined. To listen beyond loopback without authentication, set none explicitly."},
-		{path: "auth.none", into: mention{}, doc: "The same as `auth: none`: every client has all permissions. Tag protection still applies."},
+		{path: "auth.none", into: presenceFlag{}, doc: "The same as `auth: none`: every client has all permissions. Tag protection still applies."},
 		{path: "auth.htpasswd.realm", into: text{&c.Auth.Realm, nil}, def: "Pontoon", doc: "Realm in the Basic authentication challenge."},
 		{path: "auth.htpasswd.path", into: text{&c.Auth.Path, nil}, file: "create it with `htpasswd -Bc FILE USER`",
 			doc: "Path of the htpasswd file with bcrypt password hashes. It is reloaded when it changes."},
-		{path: "access.tokenlifetime", into: span{&c.Access.TokenLifetime, time.Minute, day}, def: "15m",
+		{path: "access.tokenlifetime", into: duration{&c.Access.TokenLifetime, time.Minute, day}, def: "15m",
 			doc: "How long a client can use a bearer token before it must log in again. Revoking access does not wait for the token to expire."},
-		{path: "access.sessionlifetime", into: span{&c.Access.SessionLifetime, time.Minute, auth.MaxSession}, def: "12h",
+		{path: "access.sessionlifetime", into: duration{&c.Access.SessionLifetime, time.Minute, auth.MaxSession}, def: "12h",
 			doc: "How long a web console session lasts. Revoking access does not wait for the session to expire."},
 		{path: "access.requests.perminute", into: number{&c.Access.RequestsPerMinute, 0, auth.MaxRequests}, def: "0",
 			doc: "Rate limit: requests per minute that this node accepts from one user, robot account or anonymous IP address. 0 means no limit."},
@@ -129,15 +129,15 @@ func storageKeys(c *StorageConfig) []key {
 			doc: "Uploads parts of equal size with consecutive numbers, also beyond 8,000 MiB, for services that require this. An upload then cannot continue on another node."},
 		{path: "storage.s3.checksums", into: text{&s3.Checksums, oneOf("supported", "required")}, def: "supported",
 			doc: "When to send checksum headers: supported (wherever S3 supports them) or required (only where S3 requires them). Use required for services that reject the headers."},
-		{path: "storage.s3.memory", into: amount{&s3.Memory, 8 << 20, 1 << 40}, def: "256MiB",
+		{path: "storage.s3.memory", into: byteSize{&s3.Memory, 8 << 20, 1 << 40}, def: "256MiB",
 			doc: "Total memory for upload buffers. Pulls from an object store with high latency can use up to a quarter of it."},
 		{path: "storage.s3.maxcalls", into: number{&s3.MaxCalls, 1, 10_000}, def: "256",
 			doc: "Maximum number of concurrent requests to the object store. 16 times as many can wait; further layer requests get status 503."},
 		{path: "storage.s3.maxattempts", into: number{&s3.MaxAttempts, 1, 20}, def: "4",
 			doc: "Maximum number of attempts for a request that can be retried."},
-		{path: "storage.s3.calltimeout", into: span{&s3.CallTimeout, time.Second, 10 * time.Minute}, def: "15s",
+		{path: "storage.s3.calltimeout", into: duration{&s3.CallTimeout, time.Second, 10 * time.Minute}, def: "15s",
 			doc: "Timeout for a request to the object store, including retries. It grows by 1s for every 256KiB transferred."},
-		{path: "storage.s3.readtimeout", into: span{&s3.ReadTimeout, time.Second, 10 * time.Minute}, def: "1m",
+		{path: "storage.s3.readtimeout", into: duration{&s3.ReadTimeout, time.Second, 10 * time.Minute}, def: "1m",
 			doc: "How long a layer download from the object store can stall before it fails."},
 
 		{path: "storage.maintenance.readonly.enabled", into: flag{&c.ReadOnly}, def: "false",
@@ -158,11 +158,11 @@ func httpKeys(c *Config) []key {
 			doc: "External URL of the registry, as clients use it. If empty, Location headers are relative."},
 		{path: "http.relativeurls", into: flag{&h.RelativeURLs}, def: "false", doc: "Uses relative Location headers even if http.host is set."},
 		{path: "http.net", into: text{&h.Net, listenNetwork}, def: "tcp", doc: "IP versions of http.addr: tcp (both), tcp4 or tcp6."},
-		{path: "http.draintimeout", into: span{&h.DrainTimeout, time.Second, day}, def: "1m", zero: true,
+		{path: "http.draintimeout", into: duration{&h.DrainTimeout, time.Second, day}, def: "1m", zero: true,
 			doc: "How long a node waits for running requests when it shuts down."},
-		{path: "http.drain.delay", into: span{&h.DrainDelay, 0, 5 * time.Minute}, def: "5s",
+		{path: "http.drain.delay", into: duration{&h.DrainDelay, 0, 5 * time.Minute}, def: "5s",
 			doc: "How long a node that is shutting down reports not ready but still accepts requests, so that load balancers can react. On a single node the default is 0s."},
-		{path: "http.idlebody", into: span{&h.IdleBody, time.Second, time.Hour}, def: short(oci.Silence),
+		{path: "http.idlebody", into: duration{&h.IdleBody, time.Second, time.Hour}, def: shortDuration(oci.Silence),
 			doc: "How long a client can stall during a layer transfer. The timeouts of load balancers must be at least as long."},
 		{path: "http.maxconnections", into: number{&h.MaxConnections, 16, 1_000_000}, def: "8192",
 			doc: "Maximum number of client connections. It is lowered if the process has too few file descriptors or too little memory."},
@@ -187,7 +187,7 @@ func httpKeys(c *Config) []key {
 			doc: "Path at which metrics are served, in addition to /metrics."},
 		{path: "http.http2.disabled", into: flag{&h.HTTP1Only}, def: "false", doc: "Offers only HTTP/1.1 on TLS connections."},
 		{path: "http.h2c.enabled", into: flag{&h.H2C}, def: "false", doc: "Accepts HTTP/2 without TLS (h2c)."},
-		{path: "http.headers", into: table{&h.Headers},
+		{path: "http.headers", into: stringMap{&h.Headers},
 			doc: "Headers that are added to every response, such as Strict-Transport-Security or CORS headers."},
 		{path: "http.proxyprotocol.trusted", into: list{&h.ProxyProtocol, prefix},
 			doc: "IP ranges of load balancers that send a PROXY protocol header, version 1 or 2. Do not list a load balancer that sends none: its clients could forge the header."},
@@ -207,7 +207,7 @@ func clusterKeys(c *Config, h Host) []key {
 		{path: "cluster.id", into: text{&n.ID, nil}, doc: "If set, the node joins only the cluster with this ID."},
 		{path: "cluster.join", into: list{&n.Join, hostPortOptional},
 			doc: "Gossip addresses of the nodes to join. The list can include this node. The default port is 7946."},
-		{path: "cluster.expect", into: number{&n.Expect, 0, mostFounders}, def: "0",
+		{path: "cluster.expect", into: number{&n.Expect, 0, maxBootstrapNodes}, def: "0",
 			doc: "Number of nodes that bootstrap a new cluster. Default: the number of addresses in cluster.join, or 1 if there are none."},
 		{path: "cluster.secretfile", into: text{&n.SecretFile, nil}, file: "create it once with `pontoon cluster secret FILE` and copy it to every node",
 			doc: "File with the secret that all nodes share. Create it with `pontoon cluster secret FILE`."},
@@ -227,27 +227,27 @@ func clusterKeys(c *Config, h Host) []key {
 			doc: "Address at which other nodes reach cluster.gossip.addr, for example behind NAT."},
 		{path: "cluster.voters", into: odd{number{&n.Voters, 1, 9}}, def: "5",
 			doc: "Maximum number of voting nodes. Further nodes replicate the metadata without voting."},
-		{path: "cluster.dead.replace", into: span{&n.DeadReplace, time.Second, day}, def: "1m",
+		{path: "cluster.dead.replace", into: duration{&n.DeadReplace, time.Second, day}, def: "1m",
 			doc: "How long a voter can be unreachable before a non-voting node takes over its vote."},
-		{path: "cluster.dead.remove", formerly: "cluster.dead.forget", into: span{&n.DeadForget, time.Second, 365 * day}, def: "72h",
+		{path: "cluster.dead.remove", formerly: "cluster.dead.forget", into: duration{&n.DeadForget, time.Second, 365 * day}, def: "72h",
 			doc: "How long a non-voting node can be unreachable before it is permanently removed from the cluster. At least cluster.dead.replace."},
 		{path: "cluster.upgrade", into: text{&n.Upgrade, oneOf("auto", "manual")}, def: "auto",
 			doc: "How an upgrade is finalized: auto or manual. With manual, you can roll back to the previous release until you run `pontoon cluster finalize`."},
-		{path: "cluster.log.size", into: amount{&n.LogBytes, 1 << 20, 1 << 40}, def: "512MiB",
+		{path: "cluster.log.size", into: byteSize{&n.LogBytes, 1 << 20, 1 << 40}, def: "512MiB",
 			doc: "Size of the Raft log on disk at which it is compacted to half. A node that has missed more than the log holds receives a full copy of the metadata."},
-		{path: "cluster.reads.offline", into: span{&n.ReadsOffline, 0, 30 * day}, def: "1h",
+		{path: "cluster.reads.offline", into: duration{&n.ReadsOffline, 0, 30 * day}, def: "1h",
 			doc: "How long a node without a quorum keeps serving pulls by digest. 0 turns this off."},
-		{path: "cluster.reads.stale", into: span{&n.ReadsStale, 0, day}, def: "0s",
+		{path: "cluster.reads.stale", into: duration{&n.ReadsStale, 0, day}, def: "0s",
 			doc: "How outdated a tag can be and still be served without a quorum. 0 turns this off."},
 
-		{path: "cluster.disk.minfree", into: amount{&n.MinFree, 0, 1 << 40}, def: "128MiB",
+		{path: "cluster.disk.minfree", into: byteSize{&n.MinFree, 0, 1 << 40}, def: "128MiB",
 			doc: "Minimum free space in cluster.datadir. With less, the node is not ready and cannot be the leader. With less than a quarter of it, the node stops taking part in Raft. 0 turns the check off."},
-		{path: "cluster.disk.ballast", into: amount{&n.Ballast, 0, 16 << 30}, def: "64MiB",
+		{path: "cluster.disk.ballast", into: byteSize{&n.Ballast, 0, 16 << 30}, def: "64MiB",
 			doc: "Size of a reserve file in cluster.datadir, which is released if the node starts on a full disk. 0 means no reserve."},
 	}
 }
 
-// debugAddr checks http.debug.addr.
+// debugAddr validates http.debug.addr.
 func debugAddr(s string) string {
 	if s == "none" {
 		return ""
@@ -258,7 +258,7 @@ func debugAddr(s string) string {
 	return ""
 }
 
-// hostPortOptional checks host or host:port.
+// hostPortOptional validates host or host:port.
 func hostPortOptional(s string) string {
 	if s == "" || strings.ContainsAny(s, "/ ") {
 		return "a host, or host:port"
@@ -269,12 +269,12 @@ func hostPortOptional(s string) string {
 	return ""
 }
 
-// labelBound is the length of a DNS label (RFC 1035, section 2.3.4).
-const labelBound = 63
+// maxLabelLength is the maximum length of a DNS label (RFC 1035, section 2.3.4).
+const maxLabelLength = 63
 
-// label checks a name for people and metrics.
+// label validates a name that appears in output and metric labels.
 func label(s string) string {
-	if s == "" || len(s) > labelBound || strings.ContainsFunc(s, notInLabel) {
+	if s == "" || len(s) > maxLabelLength || strings.ContainsFunc(s, notInLabel) {
 		return "1 to 63 letters, digits, dots, dashes or underscores"
 	}
 	return ""
@@ -284,7 +284,7 @@ func notInLabel(r rune) bool {
 	return (r < 'a' || r > 'z') && (r < 'A' || r > 'Z') && (r < '0' || r > '9') && r != '-' && r != '.' && r != '_'
 }
 
-// labelOf makes a label of whatever the host is called.
+// labelOf converts a host name to a valid label.
 func labelOf(s string) string {
 	s = strings.Map(func(r rune) rune {
 		if notInLabel(r) {
@@ -295,5 +295,5 @@ func labelOf(s string) string {
 	if s == "" {
 		return "node"
 	}
-	return s[:min(len(s), labelBound)]
+	return s[:min(len(s), maxLabelLength)]
 }

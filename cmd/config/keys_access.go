@@ -9,22 +9,22 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 )
 
-// AdminConfig is section admin.
+// AdminConfig holds the admin section.
 type AdminConfig struct {
 	Allow []string
 }
 
-// Ranges are those from which the operators' API is served at http.addr; none: it is not.
+// Ranges returns the IP ranges that can reach the admin API at http.addr. If there are none, the API is not served there.
 func (a AdminConfig) Ranges() ([]netip.Prefix, error) { return prefixes("admin.allow", a.Allow) }
 
-func (c *Config) checkAdmin(k *keyring) {
+func (c *Config) checkAdmin(k *parser) {
 	if len(c.Admin.Allow) > 0 && !c.Auth.Login() {
 		k.problem("admin.allow", "requires authentication, or anyone in these ranges could administer the cluster: set auth.htpasswd.path, or remove admin.allow")
 	}
 }
 
-// NoTokens says why a node with a login has no address to which clients could safely send their passwords for a token, and
-// what to set. Nil: it has one, or needs none.
+// NoTokens returns an error if the node uses authentication but has no secure address at which clients can exchange a
+// password for a token. The error says what to configure.
 func (c *Config) NoTokens() error {
 	safe := c.HTTP.TLS.Mode != "none" || api.Loopback(c.HTTP.Addr)
 	if u, err := url.Parse(c.HTTP.Host); err == nil && u.Host != "" {

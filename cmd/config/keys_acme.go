@@ -19,14 +19,14 @@ import (
 const (
 	acmePath = "http.tls.letsencrypt"
 	hmacPath = acmePath + ".eab.hmackey"
-	// maxHosts is what Let's Encrypt puts into one certificate.
+	// maxHosts is Let's Encrypt's limit on the names in one certificate.
 	maxHosts = 100
 )
 
-// hostName ends in a label that begins with a letter, so it is no address.
+// hostName matches a DNS name. The last label must start with a letter, which excludes IP addresses.
 var hostName = regexp.MustCompile(`^([a-z0-9][a-z0-9-]{0,62}\.)*[a-z][a-z0-9-]{0,62}$`)
 
-// ACMEConfig is section http.tls.letsencrypt.
+// ACMEConfig holds the http.tls.letsencrypt section.
 type ACMEConfig struct {
 	Enabled                     bool
 	Hosts                       []string
@@ -53,8 +53,9 @@ func acmeKeys(c *Config) []key {
 	}
 }
 
-// settleACME comes after chooseTLS. The certificate that the cluster issues stays, for other names and until the first has come.
-func (c *Config) settleACME(k *keyring) {
+// resolveACME must run after chooseTLS. The cluster-issued certificate is still used for other names, and until the first
+// ACME certificate arrives.
+func (c *Config) resolveACME(k *parser) {
 	t, a := &c.HTTP.TLS, &c.HTTP.TLS.ACME
 	if !k.named(acmePath + ".enabled") {
 		a.Enabled = a.cacheFile != ""
@@ -78,7 +79,7 @@ func (c *Config) settleACME(k *keyring) {
 	a.check(k)
 }
 
-func (a *ACMEConfig) check(k *keyring) {
+func (a *ACMEConfig) check(k *parser) {
 	if n := len(a.Hosts); n == 0 || n > maxHosts {
 		k.problem(acmePath+".hosts", "got %d names, expected 1 to %d: list the DNS names that clients use", n, maxHosts)
 	}
@@ -100,7 +101,7 @@ func (a *ACMEConfig) check(k *keyring) {
 	}
 }
 
-// hmacKey takes both alphabets of base64, with padding or without.
+// hmacKey decodes base64 in either alphabet, with or without padding.
 func hmacKey(text string) ([]byte, error) {
 	key, err := base64.RawURLEncoding.DecodeString(strings.NewReplacer("+", "-", "/", "_", "=", "").Replace(text))
 	if err != nil {
@@ -109,7 +110,8 @@ func hmacKey(text string) ([]byte, error) {
 	return key, nil
 }
 
-// ForACME is what package acme is told, but for ledger and sealer. It reads files, and asks no authority.
+// ForACME returns the configuration of package acme, without the metadata store and the sealer. It reads files but does
+// not contact the CA.
 func (c *Config) ForACME(log *slog.Logger) (acme.Config, error) {
 	a := c.HTTP.TLS.ACME
 	if c.HTTP.TLS.Mode != "acme" {
@@ -119,19 +121,19 @@ func (c *Config) ForACME(log *slog.Logger) (acme.Config, error) {
 	if err != nil {
 		return acme.Config{}, fmt.Errorf("%s.cafile: %w", acmePath, err)
 	}
-	file, _ := reread.Load(c.from[hmacPath], reread.Secret, 0, log) // it may be empty where no account is bound
+	file, _ := reread.Load(c.valueFiles[hmacPath], reread.Secret, 0, log) // the file may be empty without external account binding
 	return acme.Config{
 		Directory: a.DirectoryURL, Email: a.Email, Hosts: a.Hosts, Roots: roots.Value, KeyID: a.KeyID, Log: log,
 		HMACKey: func() ([]byte, error) { return hmacKey(strings.TrimSpace(cmp.Or(file.Value(), a.HMACKey))) },
 	}, nil
 }
 
-func (e *examination) acme() {
+func (e *validator) checkACME() {
 	if a := e.HTTP.TLS.ACME; len(a.Hosts) > 0 && !a.Enabled && !e.keys.named(acmePath+".enabled") {
-		e.tell(acmePath, "has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
+		e.notice(acmePath, "has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
 	}
-	if !e.unread(acmePath) {
+	if !e.skipFiles(acmePath) {
 		_, err := e.ForACME(e.log)
-		e.keys.keyed(err)
+		e.keys.addKeyedErrors(err)
 	}
 }

@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 )
 
-// AuditConfig is section audit.
+// AuditConfig holds the audit section.
 type AuditConfig struct {
 	Directory, Format, Pulls string
 	Rotate                   time.Duration
@@ -31,9 +31,9 @@ func auditKeys(c *Config) []key {
 			doc: "Field names in audit records: json (Pontoon's names) or ecs (Elastic Common Schema)."},
 		{path: "audit.pulls", into: text{&a.Pulls, oneOf("manifests", "all", "none")}, def: "manifests",
 			doc: "Which pulls are recorded: manifests, all (also layers) or none."},
-		{path: "audit.rotate", into: span{&a.Rotate, time.Second, day}, def: "1h",
+		{path: "audit.rotate", into: duration{&a.Rotate, time.Second, day}, def: "1h",
 			doc: "How often an audit log file is closed, compressed and copied to the backups."},
-		{path: "audit.maxsize", into: amount{&a.MaxSize, 0, 1 << 40}, def: "0",
+		{path: "audit.maxsize", into: byteSize{&a.MaxSize, 0, 1 << 40}, def: "0",
 			doc: "Maximum size of the audit log on disk. 0 means a tenth of the file system, at most 10GiB. To set how long records are kept, use `pontoon audit retention`."},
 		{path: "audit.stdout", into: flag{&a.Stdout}, def: "false", doc: "Also writes each audit record to standard output."},
 		{path: "audit.syslog.address", into: text{&a.Syslog, optional(syslogAddress)},
@@ -43,7 +43,7 @@ func auditKeys(c *Config) []key {
 	}
 }
 
-func (c *Config) checkAudit(k *keyring) {
+func (c *Config) checkAudit(k *parser) {
 	if size := c.Audit.MaxSize; size != 0 && size < 1<<20 {
 		k.problem("audit.maxsize", "got %d bytes, expected at least 1MiB: add a unit, as in 500MiB", size)
 	}
@@ -56,7 +56,7 @@ func syslogAddress(s string) string {
 	return ""
 }
 
-// ForAudit is what package audit is told. Who calls it adds the node, its ledger and the archive.
+// ForAudit returns the configuration of package audit. The caller adds the node, the metadata store and the archive.
 func (c *Config) ForAudit(stdout audit.Sink, log *slog.Logger) (cfg audit.Config, err error) {
 	a := c.Audit
 	cfg = audit.Config{

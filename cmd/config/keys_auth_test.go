@@ -92,7 +92,7 @@ func TestIssuersComeFromVariablesAndArePrintedWithoutSecrets(t *testing.T) {
 	}
 }
 
-// A template with an unset variable writes such lines, and so does a list whose entries are all commented out.
+// Such lines result from a template with an unset variable, or from a list whose entries are all commented out.
 func TestAKeyThatKeepsPeopleOutIsNotLeftEmpty(t *testing.T) {
 	const ldap, people = "  ldap:\n    url: ldaps://a.invalid\n", "  oidc: [{name: c, issuer: 'https://id.test', audience: r, people: {allow: {sub: '*'}, "
 	const groups = ldap + "    users: {base: dc=org}\n    groups: {base: dc=org, "

@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 )
 
-// BackupConfig is section backup. Where backups go follows from Directory and S3; see backupPlace.
+// BackupConfig holds the backup section. Directory and S3 determine where backups are stored.
 type BackupConfig struct {
 	Enabled, Log bool
 	Schedule     string
@@ -16,11 +16,11 @@ type BackupConfig struct {
 	KeepFor      time.Duration
 	Directory    string
 	S3           S3Config
-	// ownBucket: backup.s3 says anything, and not everything follows from storage.s3.
+	// ownBucket is true if any key of backup.s3 has a value of its own instead of the one from storage.s3.
 	ownBucket bool
 }
 
-// OwnBucket says whether backup.s3 names a bucket, or credentials, of its own.
+// OwnBucket reports whether backup.s3 overrides any setting of storage.s3, such as the bucket or the credentials.
 func (b BackupConfig) OwnBucket() bool { return b.ownBucket }
 
 func backupKeys(c *Config) []key {
@@ -36,7 +36,7 @@ func backupKeys(c *Config) []key {
 			doc: "Archives the Raft log every 2s. If false, losing the cluster loses all changes since the last full snapshot."},
 		{path: "backup.keep", into: number{&b.Keep, 1, 1000}, def: "7",
 			doc: "Number of full snapshots that are kept regardless of age. Layers that were deleted after the oldest snapshot stay in storage."},
-		{path: "backup.keepfor", into: span{&b.KeepFor, 0, 3650 * day}, def: "168h",
+		{path: "backup.keepfor", into: duration{&b.KeepFor, 0, 3650 * day}, def: "168h",
 			doc: "How long every full snapshot is kept, regardless of their number. The layers of a snapshot that was saved to a file are kept equally long."},
 		{path: "backup.directory", into: text{&b.Directory, nil},
 			doc: "Directory for backups. Every node must mount it. Default: backups are stored with the layers."},
@@ -61,21 +61,21 @@ func backupKeys(c *Config) []key {
 		{path: "backup.s3.checksums", into: text{&s3.Checksums, oneOf("supported", "required")},
 			doc: "When to send checksum headers to the backup bucket: supported or required." + same},
 	}
-	for i, key := range keys { // none, where the layers' bucket has one
+	for i, key := range keys { // "" overrides a value inherited from storage.s3
 		keys[i].blank = key.blank || strings.HasPrefix(key.path, "backup.s3.") && key.path != "backup.s3.bucket"
 	}
 	return keys
 }
 
-// backupSchedule checks backup.schedule; cluster/backup reads it.
+// backupSchedule validates backup.schedule.
 func backupSchedule(s string) string {
 	return checkSchedule(s, "five cron fields such as 30 3 * * *, @daily, or @every and a duration such as @every 12h")
 }
 
-// settleBackup fills what backup.s3 leaves unsaid with what storage.s3 says, and decides whether there are backups.
-func (c *Config) settleBackup(k *keyring) {
+// resolveBackup fills the unset keys of backup.s3 from storage.s3, and determines whether backups are enabled.
+func (c *Config) resolveBackup(k *parser) {
 	const section = "backup.s3."
-	c.Backup.ownBucket = k.says("backup.s3")
+	c.Backup.ownBucket = k.hasValues("backup.s3")
 	for _, key := range k.keys {
 		name, ours := strings.CutPrefix(key.path, section)
 		if !ours || c.Backup.ownBucket && k.named(key.path) {
@@ -86,7 +86,7 @@ func (c *Config) settleBackup(k *keyring) {
 		}
 	}
 	from, to := c.Storage.S3, &c.Backup.S3
-	to.Memory, to.MaxCalls, to.MaxAttempts = 8<<20, from.MaxCalls, from.MaxAttempts // nothing is gathered in memory for a backup
+	to.Memory, to.MaxCalls, to.MaxAttempts = 8<<20, from.MaxCalls, from.MaxAttempts // backups need no upload buffers
 	to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
 	if !k.named("backup.enabled") {
 		c.Backup.Enabled = c.Storage.Driver == "s3" || c.Backup.Directory != "" || c.Backup.ownBucket
@@ -96,7 +96,7 @@ func (c *Config) settleBackup(k *keyring) {
 	}
 }
 
-func (c *Config) checkBackup(k *keyring) {
+func (c *Config) checkBackup(k *parser) {
 	b := c.Backup
 	if b.Directory != "" && b.ownBucket {
 		k.problem("backup", "both directory and s3 are set, expected one")
@@ -111,7 +111,7 @@ func (c *Config) checkBackup(k *keyring) {
 	}
 	if b.ownBucket {
 		for _, err := range flatten(b.S3.ForDriver().Validate()) {
-			k.problem("backup.s3", "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver owns its rules
+			k.problem("backup.s3", "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver defines the rules
 		}
 	}
 }

@@ -61,7 +61,7 @@ func TestWhatCannotBeABackupIsRefused(t *testing.T) {
 	}
 }
 
-// TestAPrintedPlaceOfBackupsMeansTheSame: what was filled in is not printed as if somebody had said it.
+// Inherited values must not be printed as if they had been set explicitly.
 func TestAPrintedPlaceOfBackupsMeansTheSame(t *testing.T) {
 	for _, file := range []string{"", bucketConfig, bucketConfig + "backup: {s3: {bucket: other}}\n", "version: 0.1\nbackup: {enabled: true}\n"} {
 		first := mustParse(t, file)

@@ -2,19 +2,19 @@ package config
 
 import "net/netip"
 
-// ConsoleConfig is section console.
+// ConsoleConfig holds the console section.
 type ConsoleConfig struct {
 	Enabled bool
 	Allow   []string
 }
 
-// Ranges are those from which the console is served; none: from everywhere.
+// Ranges returns the IP ranges that can reach the console. If there are none, every address can.
 func (c ConsoleConfig) Ranges() ([]netip.Prefix, error) { return prefixes("console.allow", c.Allow) }
 
-// console tells who has narrowed the operators' API that admins have a wider way in.
-func (e *examination) console() {
+// checkConsole adds a notice if admin.allow restricts the admin API but the console is open to every address.
+func (e *validator) checkConsole() {
 	if e.Console.Enabled && len(e.Console.Allow) == 0 && len(e.Admin.Allow) > 0 {
-		e.tell("console.enabled", "admin.allow does not apply to the console, so an admin can create robot accounts and delete repositories from any address: "+
+		e.notice("console.enabled", "admin.allow does not apply to the console, so an admin can create robot accounts and delete repositories from any address: "+
 			"set console.allow to restrict it")
 	}
 }

@@ -2,15 +2,15 @@ package config
 
 import "time"
 
-// The floors that only gc.unsafeshort lowers. graceFloor leaves a pusher the time between two of its requests; delayFloor
-// is the lifetime of a presigned URL (api/oci) and an hour (GC-6); orphanFloor outlives clocks that are wrong (GC-7).
+// Minimum durations, which only gc.unsafeshort lowers. minGrace covers the time between two requests of a push. minDelay
+// is the lifetime of a presigned URL plus one hour (GC-6). minOrphanAge tolerates clock skew (GC-7).
 const (
-	graceFloor   = time.Minute
-	delayFloor   = 80 * time.Minute
-	orphanFloor  = 24 * time.Hour
-	uploadsFloor = time.Hour
-	// shortest is what gc.unsafeshort lowers them to.
-	shortest = time.Second
+	minGrace     = time.Minute
+	minDelay     = 80 * time.Minute
+	minOrphanAge = 24 * time.Hour
+	minUploadAge = time.Hour
+	// minUnsafe is the minimum with gc.unsafeshort.
+	minUnsafe = time.Second
 )
 
 func gcKeys(c *Config) []key {
@@ -19,13 +19,13 @@ func gcKeys(c *Config) []key {
 		{path: "gc.enabled", into: flag{&g.Enabled}, def: "true", doc: "Runs garbage collection while this node is the leader."},
 		{path: "gc.schedule", into: text{&g.Schedule, gcSchedule}, def: "@every 6h", blank: true,
 			doc: "When garbage collection runs: a cron expression with five fields, @daily, @every and a duration, or never (only on request)."},
-		{path: "gc.grace", into: span{&g.Grace, shortest, 30 * day}, def: "1h",
+		{path: "gc.grace", into: duration{&g.Grace, minUnsafe, 30 * day}, def: "1h",
 			doc: "How long pushed content is kept while no manifest refers to it. At least 1m, unless gc.unsafeshort is set."},
-		{path: "gc.delay", into: span{&g.Delay, shortest, 90 * day}, def: "24h",
+		{path: "gc.delay", into: duration{&g.Delay, minUnsafe, 90 * day}, def: "24h",
 			doc: "How long unreferenced layers stay in storage before they are deleted. Backups keep them longer. At least 1h20m, unless gc.unsafeshort is set."},
-		{path: "gc.uploads", into: span{&g.Uploads, shortest, 30 * day}, def: "24h",
+		{path: "gc.uploads", into: duration{&g.Uploads, minUnsafe, 30 * day}, def: "24h",
 			doc: "How long an unfinished upload is kept after its last request. At least 1h, unless gc.unsafeshort is set."},
-		{path: "gc.orphans", into: span{&g.Orphans, shortest, 365 * day}, def: "24h",
+		{path: "gc.orphans", into: duration{&g.Orphans, minUnsafe, 365 * day}, def: "24h",
 			doc: "Minimum age at which an object that belongs to no known upload is deleted. At least 24h, unless gc.unsafeshort is set."},
 		{path: "gc.untagged", into: flag{&g.Untagged}, def: "false",
 			doc: "Deletes manifests that have no tag, belong to no index and are not attached to an existing image. Warning: this deletes images that are pulled only by digest."},
@@ -36,7 +36,7 @@ func gcKeys(c *Config) []key {
 	}
 }
 
-// gcSchedule checks gc.schedule; cluster/gc reads it.
+// gcSchedule validates gc.schedule.
 func gcSchedule(s string) string {
 	if s == "never" {
 		return ""
@@ -44,24 +44,24 @@ func gcSchedule(s string) string {
 	return checkSchedule(s, "five cron fields such as 30 3 * * *, @daily, @every and a duration such as @every 6h, or never")
 }
 
-// checkGC holds the spans to their floors, which the table does not know, and says it when they are gone.
-func (c *Config) checkGC(k *keyring) {
+// checkGC enforces the minimum durations, which the key table cannot express, or warns that gc.unsafeshort disables them.
+func (c *Config) checkGC(k *parser) {
 	g := c.GC
 	if g.UnsafeShort {
 		k.notice(k.source["gc.unsafeshort"], "gc.unsafeshort", "DANGER: grace %v, delay %v, uploads %v and orphans %v are not checked against their minimums: "+
 			"layers can be deleted while clients push or pull them. Use this only for tests",
-			short(g.Grace), short(g.Delay), short(g.Uploads), short(g.Orphans))
+			shortDuration(g.Grace), shortDuration(g.Delay), shortDuration(g.Uploads), shortDuration(g.Orphans))
 		return
 	}
 	for _, f := range []struct {
 		path      string
 		got, want time.Duration
 	}{
-		{"gc.grace", g.Grace, graceFloor}, {"gc.delay", g.Delay, delayFloor},
-		{"gc.uploads", g.Uploads, uploadsFloor}, {"gc.orphans", g.Orphans, orphanFloor},
+		{"gc.grace", g.Grace, minGrace}, {"gc.delay", g.Delay, minDelay},
+		{"gc.uploads", g.Uploads, minUploadAge}, {"gc.orphans", g.Orphans, minOrphanAge},
 	} {
 		if f.got < f.want {
-			k.problem(f.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)", short(f.got), short(f.want))
+			k.problem(f.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)", shortDuration(f.got), shortDuration(f.want))
 		}
 	}
 }

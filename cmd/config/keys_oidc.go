@@ -19,11 +19,11 @@ const oidcPath = "auth.oidc"
 
 func oidcKeys() []key {
 	blank := func(section string) []key { return entryKeys(section, &oidc.Entry{}, &oidc.People{}) }
-	return []key{{path: oidcPath, into: &sections{what: "issuers", blank: blank},
+	return []key{{path: oidcPath, into: &sections{noun: "issuers", blank: blank},
 		doc: "OpenID Connect (OIDC) issuers whose ID tokens can log in, for single sign-on and CI jobs."}}
 }
 
-// entryKeys are those of one entry, below a section.
+// entryKeys returns the keys of one auth.oidc entry, under section.
 func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 	keys := []key{
 		{path: "name", into: text{&e.Name, nil}, doc: "Name of the issuer in mappings and access rules. Required. It cannot be htpasswd or ldap."},
@@ -31,21 +31,21 @@ func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 			doc: "Value that the token's aud claim must contain. For single sign-on, this is the client ID. Required."},
 		{path: "profile", into: text{&e.Profile, oneOf(oidc.Profiles()...)},
 			doc: "Type of issuer, which determines the ID claims that a mapping must specify: buildkite, circleci, github, gitlab, google or kubernetes. Default: detected for well-known issuers."},
-		{path: "issuer", into: text{&e.Issuer, noLogin}, narrows: true,
+		{path: "issuer", into: text{&e.Issuer, noLogin}, restricts: true,
 			doc: "Exact value of the token's iss claim. Default: the public issuer of the profile."},
 		{path: "jwks", into: text{&e.JWKS, noLogin},
 			doc: "URL of the signing keys, or a file that is reloaded when it changes. Default: found by OIDC discovery."},
 		{path: "ca", into: text{&e.CA, nil}, file: fileCA, doc: "PEM file with the CA certificate for fetching the keys. Default: the system's CAs."},
 		{path: "bearerfile", into: text{&e.BearerFile, nil}, file: "put the token there, or correct the path",
 			doc: "File with a bearer token for fetching the keys. It is sent only to the host and port of jwks, or of issuer if jwks is not set."},
-		{path: "lifetime", into: span{&e.Lifetime, time.Minute, 90 * day},
+		{path: "lifetime", into: duration{&e.Lifetime, time.Minute, 90 * day},
 			doc: "Maximum lifetime of the secret that an ID token is exchanged for. Default: 6h, or 7d if people is set."},
-		{path: "people.allow", into: table{&p.Allow}, doc: "Claims that a user's ID token must have. Required for single sign-on."},
+		{path: "people.allow", into: stringMap{&p.Allow}, doc: "Claims that a user's ID token must have. Required for single sign-on."},
 		{path: "people.usernameclaim", into: text{&p.UsernameClaim, nil},
 			doc: "Claim that holds the user name. Default: email, which must be verified. Any other claim gives the name VALUE@NAME, where NAME is the name of this issuer."},
 		{path: "people.groupsclaim", into: text{&p.GroupsClaim, nil},
 			doc: "Claim that holds the user's groups. Write a nested claim as realm_access/roles. Default: groups."},
-		{path: "people.groupprefix", into: text{&p.GroupPrefix, nil}, narrows: true, doc: "Prefix that is added to each group name."},
+		{path: "people.groupprefix", into: text{&p.GroupPrefix, nil}, restricts: true, doc: "Prefix that is added to each group name."},
 		{path: "people.scopes", into: list{&p.Scopes, nil}, doc: "Scopes that clients request in addition to openid. Default: email and profile."},
 		{path: "people.formerissuers", into: list{&p.FormerIssuers, noLogin},
 			doc: "Previous issuer URLs of the same provider. Users keep their accounts, but tokens from these URLs are not accepted."},
@@ -55,54 +55,55 @@ func entryKeys(section string, e *oidc.Entry, p *oidc.People) []key {
 	return keysBelow(section, keys)
 }
 
-// issuers is the list of auth.oidc.
+// issuers is the auth.oidc list.
 type issuers struct {
 	*sections
 	at *oidc.Config
 }
 
-func (c *Config) issuerList(k *keyring) *issuers {
+func (c *Config) issuerList(k *parser) *issuers {
 	return &issuers{k.sectionsAt(oidcPath), &c.Auth.OIDC}
 }
 
-func (v *issuers) read(k *keyring) {
-	if v.said == nil {
+func (v *issuers) read(k *parser) {
+	if v.node == nil {
 		if !k.named(oidcPath) {
 			k.problem(oidcPath, "is missing: list the issuers")
 		}
 		return
 	}
 	before := len(k.problems)
-	for i, n := range v.said.Content {
+	for i, n := range v.node.Content {
 		v.readEntry(k, join(oidcPath, strconv.Itoa(i)), Resolve(n))
 	}
 	if len(k.problems) == before {
-		k.keyed(v.at.Validate())
+		k.addKeyedErrors(v.at.Validate())
 	}
 }
 
-func (v *issuers) readEntry(k *keyring, section string, n *yaml.Node) {
+func (v *issuers) readEntry(k *parser, section string, n *yaml.Node) {
 	var e oidc.Entry
 	var people oidc.People
-	one := k.entry(section, entryKeys(section, &e, &people), n)
-	e.JWKS = k.locate(e.JWKS)
-	if one.named(join(section, "people")) {
+	item := k.entry(section, entryKeys(section, &e, &people), n)
+	e.JWKS = k.expandPath(e.JWKS)
+	if item.named(join(section, "people")) {
 		e.People = &people
 	}
 	if e = e.Settled(); e.People != nil {
 		people = *e.People
 	}
-	for _, key := range one.keys {
+	for _, key := range item.keys {
 		if key.file != "" && slices.Contains(textsOf(key.into), redacted) {
-			one.problem(key.path, "%s", ErrMisplaced)
+			item.problem(key.path, "%s", ErrMisplaced)
 		}
 	}
-	v.keep(k, section, one)
+	v.merge(k, section, item)
 	*v.at = append(*v.at, e)
 }
 
-// share adds what should be equal on all nodes. Where each has its keys from may differ.
-func (v *issuers) share(out map[string]string) {
+// addShared adds the issuer settings that should be equal on all nodes. The source of the signing keys may differ between
+// nodes.
+func (v *issuers) addShared(out map[string]string) {
 	var names []string
 	for _, entry := range v.shown {
 		entry, name := maps.Clone(entry), fmt.Sprint(entry["name"])
@@ -115,7 +116,7 @@ func (v *issuers) share(out map[string]string) {
 	out[oidcPath] = fmt.Sprint(names)
 }
 
-// TryIssuers reads the files of auth.oidc, and asks each issuer for its keys.
+// TryIssuers reads the files of auth.oidc and fetches the signing keys of each issuer.
 func (c *Config) TryIssuers(ctx context.Context) error {
 	s, err := oidc.Load(c.Auth.OIDC, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -124,10 +125,10 @@ func (c *Config) TryIssuers(ctx context.Context) error {
 	return s.Try(ctx)
 }
 
-// issuers reads the files of auth.oidc. It asks no issuer.
-func (e *examination) issuers() {
-	if e.on != Elsewhere {
+// checkIssuers reads the files of auth.oidc without contacting an issuer.
+func (e *validator) checkIssuers() {
+	if e.occasion != Elsewhere {
 		_, err := oidc.Load(e.Auth.OIDC, e.log)
-		e.keys.keyed(err)
+		e.keys.addKeyedErrors(err)
 	}
 }

@@ -11,11 +11,11 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ProxyConfig is distribution's section, with what a proxy has here besides.
+// ProxyConfig holds the proxy section: distribution's pull-through cache settings and Pontoon's additions.
 type ProxyConfig struct {
-	// RemoteURL is empty if there is no such proxy.
+	// RemoteURL is empty if no pull-through cache is configured.
 	RemoteURL, Username, Password string
-	// Command prints a login, as docker's credential helpers do, which then holds for Lifetime.
+	// Command is a Docker credential helper. Its credentials are reused for Lifetime.
 	Command  string
 	Lifetime time.Duration
 
@@ -35,25 +35,25 @@ func proxyKeys(c *Config) []key {
 		{path: "proxy.password", into: text{&p.Password, nil}, secret: true, doc: "Password for the upstream registry."},
 		{path: "proxy.exec.command", into: text{&p.Command, nil},
 			doc: "Docker credential helper that supplies the upstream credentials, instead of username and password."},
-		{path: "proxy.exec.lifetime", into: span{&p.Lifetime, -longest, longest},
+		{path: "proxy.exec.lifetime", into: duration{&p.Lifetime, -longest, longest},
 			doc: "How long the credentials from the helper are reused. 0 means for one login, and a negative value means forever."},
-		{path: "proxy.ttl", into: span{&p.ttl, 0, longest}, def: "168h", doc: "How long a cached image is kept after its last pull. 0 means forever."},
+		{path: "proxy.ttl", into: duration{&p.ttl, 0, longest}, def: "168h", doc: "How long a cached image is kept after its last pull. 0 means forever."},
 		{path: "proxy.repositories", into: text{&p.repositories, nil}, def: policy.Everything,
 			doc: "Local repositories that belong to the cache and reject pushes: all, or those under a prefix, such as `hub/**`."},
-		{path: "proxy.allow", into: list{&p.allow, nil}, narrows: true,
+		{path: "proxy.allow", into: list{&p.allow, nil}, restricts: true,
 			doc: "Patterns of the upstream repositories that can be fetched. Default: all."},
 		{path: "proxy.namespaces", into: list{&p.namespaces, nil},
 			doc: "Registries for which containerd uses this cache as a mirror, such as docker.io."},
-		{path: "proxy.tagttl", formerly: "proxy.fresh", into: span{&p.fresh, 0, longest}, def: "0s",
+		{path: "proxy.tagttl", formerly: "proxy.fresh", into: duration{&p.fresh, 0, longest}, def: "0s",
 			doc: "How long a cached tag is served before it is checked against the upstream again."},
-		{path: "proxy.maxstale", formerly: "proxy.stale", into: span{&p.stale, 0, longest}, def: "0s",
+		{path: "proxy.maxstale", formerly: "proxy.stale", into: duration{&p.stale, 0, longest}, def: "0s",
 			doc: "How long after its last successful check a cached tag is served while the upstream fails. 0 means as long as it is cached."},
-		{path: "proxy.size", into: amount{&p.size, 0, 1 << 60}, def: "0",
+		{path: "proxy.size", into: byteSize{&p.size, 0, 1 << 60}, def: "0",
 			doc: "Total size of cached layers above which images are evicted. 0 means no limit."},
 	}
 }
 
-// ForProxy is the proxy that the settings describe, nil if there is none.
+// ForProxy returns the pull-through cache that the settings describe, or nil if there is none.
 func (c *Config) ForProxy() *metav1.Proxy {
 	p := c.Proxy
 	if p.RemoteURL == "" {
@@ -71,7 +71,7 @@ func (c *Config) ForProxy() *metav1.Proxy {
 	return row
 }
 
-func (c *Config) checkProxy(k *keyring) {
+func (c *Config) checkProxy(k *parser) {
 	p := c.Proxy
 	if p.RemoteURL == "" {
 		return

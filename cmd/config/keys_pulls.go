@@ -2,12 +2,13 @@ package config
 
 import "github.com/pontoon-registry/pontoon/api/oci"
 
-// pullsMarker is in the data directory while the node has served pulls that the log has not.
+// pullsMarker is a file that exists in the data directory while the node has served pulls that are not yet in the Raft
+// log.
 const pullsMarker = "pulls-pending"
 
-// PullsConfig says which pulls retention goes by.
+// PullsConfig holds the pulls section, which selects the pulls that count for retention.
 type PullsConfig struct {
-	// Ignore are entries of oci.Config.PullsIgnore.
+	// Ignore lists the clients whose pulls do not count; see oci.Config.PullsIgnore.
 	Ignore []string
 }
 

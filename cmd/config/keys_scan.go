@@ -17,7 +17,7 @@ import (
 
 const scannersPath = "scan.scanners"
 
-// ScanConfig says who looks into images.
+// ScanConfig holds the scan section, which configures vulnerability scanning.
 type ScanConfig struct {
 	Scanners            []scan.Scanner
 	Registry, Directory string
@@ -33,13 +33,13 @@ var (
 
 func scanKeys(c *ScanConfig) []key {
 	return []key{
-		{path: scannersPath, into: &sections{what: "scanners", blank: func(s string) []key { return new(scanner).keys(s) }},
+		{path: scannersPath, into: &sections{noun: "scanners", blank: func(s string) []key { return new(scanner).keys(s) }},
 			doc: "Vulnerability scanners. Each needs a name and exactly one of url, trivy and command."},
 		{path: "scan.registry", into: text{&c.Registry, origin},
 			doc: "URL from which scanners pull images. Default: http.host, otherwise the leader's own address."},
 		{path: "scan.directory", into: text{&c.Directory, nil},
 			doc: "Directory for the databases and layers of scanner programs. Default: scan in cluster.datadir."},
-		{path: "scan.inuse", into: span{&c.InUse, time.Hour, 3650 * day}, def: "720h",
+		{path: "scan.inuse", into: duration{&c.InUse, time.Hour, 3650 * day}, def: "720h",
 			doc: "How long after its last push or pull an image is still rescanned."},
 		{path: "scan.trustvex", formerly: "scan.honourvex", into: list{&c.HonourVEX, repositoryPattern},
 			doc: "Repositories in which VEX statements are trusted. Warning: anyone who can push to them can exclude vulnerabilities from vulnerability policies."},
@@ -63,7 +63,7 @@ func origin(s string) string {
 	return ""
 }
 
-// scanner is one as it is written.
+// scanner is an entry of scan.scanners while it is being parsed.
 type scanner struct {
 	scan.Scanner
 	env map[string][]string
@@ -74,47 +74,47 @@ func (s *scanner) keys(section string) []key {
 		{path: "name", into: text{&s.Name, nil},
 			doc: "Name of the scanner in scan reports: up to 32 lowercase letters, digits and hyphens. After a rename, all images are scanned again."},
 		{path: "url", into: text{&s.URL, nil}, secret: true, doc: "URL of a Harbor scanner adapter, with or without /api/v1."},
-		{path: "headers", into: table{&s.Headers}, secret: true, doc: "HTTP headers for each request to the adapter, such as Authorization."},
+		{path: "headers", into: stringMap{&s.Headers}, secret: true, doc: "HTTP headers for each request to the adapter, such as Authorization."},
 		{path: "cafile", into: text{&s.CAFile, nil}, file: fileCA,
 			doc: "PEM file with the CA certificate that verifies the adapter. Default: the system's CAs."},
 		{path: "trivy", into: text{&s.Trivy, nil}, doc: "Trivy executable: an absolute path, or a name on the PATH."},
 		{path: "command", into: list{&s.Command, nil}, doc: "Another scanner program and its arguments. It is not run through a shell."},
-		{path: "env", into: table{&s.env}, secret: true, doc: "Additional environment variables for Trivy or the command."},
+		{path: "env", into: stringMap{&s.env}, secret: true, doc: "Additional environment variables for Trivy or the command."},
 		{path: "repositories", into: list{&s.Repositories, repositoryPattern}, doc: "Patterns of the repositories to scan. Default: all."},
 		{path: "concurrency", into: number{&s.Concurrency, 1, 64}, def: "2",
 			doc: "Maximum number of concurrent scans. If it is above 1, one slot is reserved for new images."},
-		{path: "timeout", into: span{&s.Timeout, time.Second, day}, def: "15m",
+		{path: "timeout", into: duration{&s.Timeout, time.Second, day}, def: "15m",
 			doc: "Timeout for one scan, including its time in the scanner's own queue."},
-		{path: "check", into: span{&s.Check, time.Second, day}, def: "1m",
+		{path: "check", into: duration{&s.Check, time.Second, day}, def: "1m",
 			doc: "How often the scanner's health and the date of its database are checked."},
-		{path: "databaseage", into: span{&s.DatabaseAge, time.Hour, 3650 * day}, def: "72h",
+		{path: "databaseage", into: duration{&s.DatabaseAge, time.Hour, 3650 * day}, def: "72h",
 			doc: "Age at which the scanner's vulnerability database is reported as outdated."},
 	})
 }
 
-func (c *ScanConfig) read(k *keyring) {
+func (c *ScanConfig) read(k *parser) {
 	all := k.sectionsAt(scannersPath)
-	for i, n := range cmp.Or(all.said, scalar("")).Content {
+	for i, n := range cmp.Or(all.node, scalar("")).Content {
 		s, section := &scanner{}, join(scannersPath, strconv.Itoa(i))
-		one := k.entry(section, s.keys(section), Resolve(n))
-		for j, p := range one.problems {
-			if p.Key == join(section, "headers") || p.Key == join(section, "env") { // without what came
-				one.problems[j].Text = "expected a map with one `NAME: value` on each line"
+		item := k.entry(section, s.keys(section), Resolve(n))
+		for j, p := range item.problems {
+			if p.Key == join(section, "headers") || p.Key == join(section, "env") { // the original message could quote a secret
+				item.problems[j].Text = "expected a map with one `NAME: value` on each line"
 			}
 		}
-		s.settle(one, section)
+		s.resolve(item, section)
 		if slices.ContainsFunc(c.Scanners, func(other scan.Scanner) bool { return other.Name == s.Name }) {
-			one.problem(join(section, "name"), "is already used by another scanner: choose a unique name")
+			item.problem(join(section, "name"), "is already used by another scanner: choose a unique name")
 		}
 		if i == scan.MaxScanners {
-			one.problem(section, "exceeds the limit of %d scanners", scan.MaxScanners)
+			item.problem(section, "exceeds the limit of %d scanners", scan.MaxScanners)
 		}
-		all.keep(k, section, one)
+		all.merge(k, section, item)
 		c.Scanners = append(c.Scanners, s.Scanner)
 	}
 }
 
-func (s *scanner) settle(k *keyring, section string) {
+func (s *scanner) resolve(k *parser, section string) {
 	if !scannerName.MatchString(s.Name) {
 		k.problem(section, "needs a name of at most 32 lowercase letters, digits and hyphens, such as `name: trivy`")
 	}
@@ -141,11 +141,11 @@ func (s *scanner) settle(k *keyring, section string) {
 		if !variableName.MatchString(name) {
 			k.problem(join(section, "env"), "expected `NAME: value` entries whose names consist of letters, digits and underscores")
 		}
-		s.Env[strings.ToUpper(name)] = strings.Join(values, ",") // those that came as variables have lost their case
+		s.Env[strings.ToUpper(name)] = strings.Join(values, ",") // names set through environment variables were lowercased
 	}
 }
 
-// ForScan is what package scan is told by the settings.
+// ForScan returns the part of package scan's configuration that comes from settings.
 func (c *Config) ForScan() (scan.Config, error) {
 	directory, err := filepath.Abs(cmp.Or(c.Scan.Directory, filepath.Join(c.Cluster.DataDir, "scan")))
 	return scan.Config{

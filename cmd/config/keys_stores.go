@@ -10,21 +10,21 @@ import (
 
 const storesPath = "stores"
 
-// OwnStore is the name by which the ledger knows the store of section storage. Rows hold it, so it never changes.
+// OwnStore is the name of the storage section's store in the metadata. It is persisted and must never change.
 const OwnStore = "main"
 
-// OldStoreConfig is an entry of stores: where a registry that was there before keeps its layers.
+// OldStoreConfig is an entry of the stores list: the location of a previous registry's layers.
 type OldStoreConfig struct {
 	Name string
-	// Storage has the driver with its section, and RedirectDisable.
+	// Storage holds the driver, the driver's section and RedirectDisable.
 	Storage StorageConfig
-	// Own says that the entry names no place, and so means that of section storage.
+	// Own is true if the entry has no location and therefore refers to that of the storage section.
 	Own bool
-	// Bandwidth is in bytes per second.
+	// Bandwidth limits verification and migration, in bytes per second.
 	Bandwidth int64
 }
 
-// Place names the bucket or directory, and all that tells it from another one.
+// Place returns a string that identifies the store's bucket or directory.
 func (c OldStoreConfig) Place() string {
 	if c.Storage.Driver == "s3" {
 		c.Storage.S3.RootDirectory = strings.Trim(c.Storage.S3.RootDirectory, "/")
@@ -35,32 +35,33 @@ func (c OldStoreConfig) Place() string {
 
 func storesKeys() []key {
 	return []key{{
-		path: storesPath, into: &sections{what: "stores", blank: func(s string) []key { return new(OldStoreConfig).keys(s) }},
+		path: storesPath, into: &sections{noun: "stores", blank: func(s string) []key { return new(OldStoreConfig).keys(s) }},
 		doc: "Buckets or directories of previous registries, for `pontoon import in-place`. An entry without s3 or filesystem refers to the location in storage.",
 	}}
 }
 
-// keys are those of section storage, so that distribution's can be pasted. What does not bear on reading is passed over.
+// keys returns the keys of an entry. They mirror the storage section so that distribution's settings can be pasted. Keys
+// that do not affect reading are ignored.
 func (c *OldStoreConfig) keys(section string) []key {
 	keys := []key{
 		{path: "name", into: text{&c.Name, label}, doc: "Name of the store in `pontoon import` commands. Required. It cannot be main."},
-		{path: "bandwidth", into: rate{amount{&c.Bandwidth, 1 << 10, 1 << 40}}, def: "32MiB",
+		{path: "bandwidth", into: rate{byteSize{&c.Bandwidth, 1 << 10, 1 << 40}}, def: "32MiB",
 			doc: "Maximum rate at which layers are read from this store to verify or migrate them."},
 		{path: "redirect.disable", into: flag{&c.Storage.RedirectDisable},
 			doc: "Never redirects layer downloads to this store, even if storage.redirect.disable is false."},
 	}
 	for _, path := range []string{"delete", "maintenance", "cache", "tag"} {
-		keys = append(keys, key{path: path, class: needless, doc: "this store is read-only"})
+		keys = append(keys, key{path: path, class: ignored, doc: "this store is read-only"})
 	}
 	for _, k := range append(storageKeys(&c.Storage), otherKeys()...) {
 		driver, _, _ := strings.Cut(strings.TrimPrefix(k.path, "storage."), ".")
 		if k.path == "storage.filesystem.rootdirectory" {
 			k.doc = "Directory that contains the previous registry's docker/registry directory. Required for a filesystem store."
-		} else if k.class == honoured {
+		} else if k.class == supported {
 			k.doc = "The same as " + k.path + ", for this store."
 		}
 		if k.path, _ = strings.CutPrefix(k.path, "storage."); k.path == "s3.objectacl" {
-			k.class, k.doc = needless, "this store is read-only"
+			k.class, k.doc = ignored, "this store is read-only"
 		}
 		if slices.Contains([]string{"s3", "filesystem", "azure", "gcs", "oss", "swift"}, driver) {
 			keys = append(keys, k)
@@ -69,24 +70,24 @@ func (c *OldStoreConfig) keys(section string) []key {
 	return keysBelow(section, keys)
 }
 
-func (c *Config) readStores(k *keyring) {
+func (c *Config) readStores(k *parser) {
 	all := k.sectionsAt(storesPath)
-	for i, n := range cmp.Or(all.said, scalar("")).Content {
+	for i, n := range cmp.Or(all.node, scalar("")).Content {
 		s, section := OldStoreConfig{}, join(storesPath, strconv.Itoa(i))
-		one := k.entry(section, s.keys(section), Resolve(n))
-		one.refuse()
-		s.settle(one, section, c.Storage)
+		item := k.entry(section, s.keys(section), Resolve(n))
+		item.rejectUnsupported()
+		s.resolve(item, section, c.Storage)
 		for _, other := range c.Stores {
 			if other.Name == s.Name || other.Place() == s.Place() {
-				one.problem(section, "has the same name or location as store %s (%s): both must be unique", other.Name, other.Place())
+				item.problem(section, "has the same name or location as store %s (%s): both must be unique", other.Name, other.Place())
 			}
 		}
-		all.keep(k, section, one)
+		all.merge(k, section, item)
 		c.Stores = append(c.Stores, s)
 	}
 }
 
-func (c *OldStoreConfig) settle(k *keyring, section string, own StorageConfig) {
+func (c *OldStoreConfig) resolve(k *parser, section string, own StorageConfig) {
 	if c.Name == "" || c.Name == OwnStore {
 		k.problem(section, "needs a name, such as `name: old`; %s is reserved for the storage section", OwnStore)
 	}

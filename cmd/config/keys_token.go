@@ -26,32 +26,32 @@ func tokenKeys(c *Config) []key {
 			doc: "Sends clients to autoredirectpath at the registry's own address instead of to realm. A reverse proxy must forward that path to the token server."},
 		{path: "auth.token.autoredirectpath", into: text{&t.AutoRedirectPath, nil}, def: auth.TokenPath,
 			doc: "Path of the token endpoint if autoredirect is set."},
-		{path: "auth.token.repositories", into: list{&t.Repositories, nil}, narrows: true, def: "**",
+		{path: "auth.token.repositories", into: list{&t.Repositories, nil}, restricts: true, def: "**",
 			doc: "Patterns of the repositories in which the server's tokens are valid."},
 	}
 }
 
-// ForTokenServer is what package tokenserver is told.
+// ForTokenServer returns the configuration of package tokenserver.
 func (c *Config) ForTokenServer() tokenserver.Config {
 	t := c.Auth.Token
 	t.Host = c.HTTP.Host
 	return t
 }
 
-// tokenServer reads the keys, and says what follows from having one.
-func (e *examination) tokenServer() {
+// checkTokenServer loads the signing keys, and adds notices about the consequences of an external token server.
+func (e *validator) checkTokenServer() {
 	if !e.Auth.Has("token") {
 		return
 	}
 	t := e.ForTokenServer()
-	if !e.unread("auth.token") {
+	if !e.skipFiles("auth.token") {
 		_, err := tokenserver.Load(t, e.log)
-		e.refuse("auth.token", err)
+		e.reject("auth.token", err)
 	}
-	e.tell("auth.token", "clients send every login to the token server, so docker cannot use Pontoon's users, robots, personal tokens or ID tokens at this address")
+	e.notice("auth.token", "clients send every login to the token server, so docker cannot use Pontoon's users, robots, personal tokens or ID tokens at this address")
 	if u, err := url.Parse(t.Realm); t.AutoRedirect {
-		e.tell("auth.token.autoredirect", "a reverse proxy must forward %s to the token server", t.AutoRedirectPath)
+		e.notice("auth.token.autoredirect", "a reverse proxy must forward %s to the token server", t.AutoRedirectPath)
 	} else if err == nil && u.Scheme == "http" && !api.Loopback(net.JoinHostPort(u.Hostname(), "0")) {
-		e.tell("auth.token.realm", "is not https, so passwords cross the network unencrypted")
+		e.notice("auth.token.realm", "is not https, so passwords cross the network unencrypted")
 	}
 }

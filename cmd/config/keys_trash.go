@@ -8,14 +8,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// longestWindow bounds trash.keep.
-const longestWindow = 3650 * day
+// maxTrashWindow is the maximum of trash.keep.
+const maxTrashWindow = 3650 * day
 
-// TrashConfig says for how long what was deleted or replaced can be restored.
+// TrashConfig holds the trash section, which sets how long deleted and replaced images can be restored.
 type TrashConfig struct {
-	// Keep is a duration. Empty: 14 days, and none in a cluster that was upgraded from a release without a trash.
+	// Keep is a duration. Empty means 14 days, or 0 in a cluster that was upgraded from a release without a trash.
 	Keep string
-	// Patterns are REPOSITORIES[:TAGS]=DURATION.
+	// Patterns override Keep. Each has the form REPOSITORIES[:TAGS]=DURATION.
 	Patterns []string
 }
 
@@ -43,10 +43,10 @@ func windowOf(s string) (*metav1.Window, bool) {
 	repositories, tags, tagged := strings.Cut(strings.TrimSpace(names), ":")
 	keep, err := ParseDuration(duration)
 	return &metav1.Window{Repositories: repositories, Tags: tags, Keep: int64(keep)},
-		err == nil && keep >= 0 && keep <= longestWindow && policy.CheckPattern(repositories) == nil && (!tagged || policy.CheckTagPattern(tags) == nil)
+		err == nil && keep >= 0 && keep <= maxTrashWindow && policy.CheckPattern(repositories) == nil && (!tagged || policy.CheckTagPattern(tags) == nil)
 }
 
-// settings reads what trashKeys has checked.
+// settings converts the values, which trashKeys has already validated.
 func (t TrashConfig) settings() *metav1.Trash {
 	keep, _ := ParseDuration(cmp.Or(t.Keep, "14d"))
 	out := &metav1.Trash{Keep: int64(keep), IsDefault: t.Keep == ""}

@@ -16,24 +16,24 @@ import (
 
 const endpointsPath = "notifications.endpoints"
 
-// NotificationsConfig is distribution's section, and what holds for all webhooks.
+// NotificationsConfig holds distribution's notifications section, and the settings that apply to all webhooks.
 type NotificationsConfig struct {
-	// Endpoints are those that are switched on, each with a name of its own.
+	// Endpoints are the enabled endpoints. Their names are unique.
 	Endpoints  []notify.Endpoint
 	Patience   time.Duration
 	references bool
 }
 
-// EgressConfig has the ranges that users' URLs may lead to, or not.
+// EgressConfig holds the IP ranges to which user-supplied URLs may or may not connect.
 type EgressConfig struct{ Allow, Deny []string }
 
 func webhookKeys(c *Config) []key {
 	return []key{
-		{path: endpointsPath, into: &sections{what: "endpoints", blank: func(s string) []key { return new(endpoint).keys(s) }},
+		{path: endpointsPath, into: &sections{noun: "endpoints", blank: func(s string) []key { return new(endpoint).keys(s) }},
 			doc: "Endpoints that receive all events, as in distribution. Each needs a name and a url."},
 		{path: "notifications.events.includereferences", into: flag{&c.Notifications.references}, def: "false",
 			doc: "Includes the layers and manifests that a manifest refers to in the events for these endpoints."},
-		{path: "notifications.retrytimeout", formerly: "notifications.patience", into: span{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
+		{path: "notifications.retrytimeout", formerly: "notifications.patience", into: duration{&c.Notifications.Patience, time.Second, 30 * day}, def: "10m",
 			doc: "How long any webhook retries a failing event before the event can be dead-lettered."},
 		{path: "egress.allow", into: list{&c.Egress.Allow, prefix},
 			doc: "IP ranges that webhooks, remote registries and scans can connect to. The most specific range in egress.allow and egress.deny applies."},
@@ -42,7 +42,7 @@ func webhookKeys(c *Config) []key {
 	}
 }
 
-// ForEgress is what package egress is told, but for the cluster's own addresses.
+// ForEgress returns the configuration of package egress, without the cluster's own addresses.
 func (c *Config) ForEgress() (guard egress.Config, err error) {
 	if guard.Allow, err = prefixes("egress.allow", c.Egress.Allow); err == nil {
 		guard.Deny, err = prefixes("egress.deny", c.Egress.Deny)
@@ -50,7 +50,7 @@ func (c *Config) ForEgress() (guard egress.Config, err error) {
 	return guard, err
 }
 
-// endpoint is one as it is written.
+// endpoint is an entry of notifications.endpoints while it is being parsed.
 type endpoint struct {
 	notify.Endpoint
 	disabled bool
@@ -62,11 +62,11 @@ func (e *endpoint) keys(section string) []key {
 		{path: "name", into: text{&e.Name, nil}, doc: "Unique name of the endpoint. Its position in the event stream is stored under this name."},
 		{path: "disabled", into: flag{&e.disabled}, doc: "Turns the endpoint off."},
 		{path: "url", into: text{&e.URL, nil}, secret: true, doc: "URL to which events are sent."},
-		{path: "headers", into: table{&e.Headers}, secret: true, doc: "HTTP headers for each request, such as Authorization."},
-		{path: "timeout", into: span{&e.Timeout, time.Millisecond, day}, def: "1s", zero: true, doc: "Timeout for one request."},
+		{path: "headers", into: stringMap{&e.Headers}, secret: true, doc: "HTTP headers for each request, such as Authorization."},
+		{path: "timeout", into: duration{&e.Timeout, time.Millisecond, day}, def: "1s", zero: true, doc: "Timeout for one request."},
 		{path: "threshold", into: number{&e.Threshold, 1, 1 << 30}, def: "10", zero: true,
 			doc: "Number of consecutive failures after which backoff applies."},
-		{path: "backoff", into: span{&e.Backoff, time.Millisecond, day}, def: "1s", zero: true,
+		{path: "backoff", into: duration{&e.Backoff, time.Millisecond, day}, def: "1s", zero: true,
 			doc: "Time between retries after threshold is reached."},
 		{path: "ignoredmediatypes", into: list{&e.ignored, nil}, doc: "The same as ignore.mediatypes. Both lists apply."},
 		{path: "ignore.mediatypes", into: list{&e.IgnoreMediaTypes, nil}, doc: "Events for these media types are not sent."},
@@ -74,36 +74,36 @@ func (e *endpoint) keys(section string) []key {
 	})
 }
 
-func (c *NotificationsConfig) read(k *keyring, h HTTPConfig) {
+func (c *NotificationsConfig) read(k *parser, h HTTPConfig) {
 	all := k.sectionsAt(endpointsPath)
-	for i, n := range cmp.Or(all.said, scalar("")).Content {
+	for i, n := range cmp.Or(all.node, scalar("")).Content {
 		e, section := &endpoint{}, join(endpointsPath, strconv.Itoa(i))
-		one := k.entry(section, e.keys(section), Resolve(n))
-		for j, p := range one.problems {
-			if p.Key == join(section, "headers") { // without what came
-				one.problems[j].Text = "expected header names and values, such as Authorization: [Bearer TOKEN]"
+		item := k.entry(section, e.keys(section), Resolve(n))
+		for j, p := range item.problems {
+			if p.Key == join(section, "headers") { // the original message could quote a secret
+				item.problems[j].Text = "expected header names and values, such as Authorization: [Bearer TOKEN]"
 			}
 		}
-		if e.disabled || e.URL == "" && len(one.problems) == 0 { // what is off is no reason to refuse
+		if e.disabled || e.URL == "" && len(item.problems) == 0 { // a disabled endpoint is not validated
 			continue
 		}
 		if err := notify.CheckTarget(e.URL, e.Headers); err != nil {
-			one.problem(section, "%s", err)
+			item.problem(section, "%s", err)
 		}
 		if len(e.Name) > 100 || strings.ContainsFunc(e.Name, unicode.IsControl) {
-			one.problem(join(section, "name"), "expected one line of at most 100 bytes")
+			item.problem(join(section, "name"), "expected one line of at most 100 bytes")
 		}
-		// Distribution needs no names. Here the place among the events goes by them.
+		// Distribution does not require names, but Pontoon stores each endpoint's position in the event stream by name.
 		for e.Name == "" || slices.ContainsFunc(c.Endpoints, func(other notify.Endpoint) bool { return other.Name == e.Name }) {
 			e.Name = fmt.Sprintf("%s-%d", cmp.Or(e.Name, "endpoint"), i)
-			k.notice(one.source[section], section, "has no unique name and is called %s: set its name before you reorder the list", e.Name)
+			k.notice(item.source[section], section, "has no unique name and is called %s: set its name before you reorder the list", e.Name)
 		}
-		// Many receivers read only one of the two media types, and answer 200 to the other.
+		// Many receivers parse only one of the two media types, and respond with 200 to the other.
 		if !slices.ContainsFunc(slices.Collect(maps.Keys(e.Headers)), func(name string) bool { return strings.EqualFold(name, "Content-Type") }) {
-			k.notice(one.source[section], section, "receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
+			k.notice(item.source[section], section, "receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
 				"for such a receiver, add `Content-Type: [application/vnd.docker.distribution.events.v1+json]` to headers; otherwise add it with v2")
 		}
-		all.keep(k, section, one)
+		all.merge(k, section, item)
 		e.IgnoreMediaTypes, e.References = append(e.IgnoreMediaTypes, e.ignored...), c.references
 		e.RelativeURLs = h.RelativeURLs && h.Host == ""
 		c.Endpoints = append(c.Endpoints, e.Endpoint)

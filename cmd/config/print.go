@@ -9,7 +9,7 @@ import (
 	"go.yaml.in/yaml/v3"
 )
 
-// Setting is a value in effect.
+// Setting is the effective value of a key, with its source.
 type Setting struct {
 	Key    string `json:"key"`
 	Value  any    `json:"value"`
@@ -18,11 +18,11 @@ type Setting struct {
 
 const redacted = "(redacted)"
 
-// Settings lists what is in effect, in the table's order: what was named and what has a value.
+// Settings returns the effective settings that were set explicitly or have a value, in table order. Secrets are redacted.
 func (l *Loaded) Settings() []Setting {
 	var out []Setting
 	for _, k := range l.keys.keys {
-		if k.class != honoured || !l.relevant(k.path) {
+		if k.class != supported || !l.relevant(k.path) {
 			continue
 		}
 		s := Setting{Key: k.path, Value: printable(k.into.plain()), Source: cmp.Or(strings.TrimPrefix(l.keys.source[k.path], "$"), "default")}
@@ -53,7 +53,8 @@ func isZero(v any) bool {
 	return false
 }
 
-// relevant leaves out the alternatives that were not chosen, and the choice itself where its section shows it.
+// relevant reports whether a key applies. It is false for alternatives that were not selected, and for a selector key
+// whose section already shows the selection.
 func (l *Loaded) relevant(path string) bool {
 	switch section, rest, _ := strings.Cut(path, "."); {
 	case path == "storage", path == "auth.none", path == "loglevel":
@@ -65,8 +66,8 @@ func (l *Loaded) relevant(path string) bool {
 	case path == "auth":
 		return l.Auth.Kind == "none"
 	case section == "auth":
-		way, _, _ := strings.Cut(rest, ".")
-		return l.Auth.Has(way)
+		method, _, _ := strings.Cut(rest, ".")
+		return l.Auth.Has(method)
 	case strings.HasPrefix(path, acmePath):
 		return l.HTTP.TLS.Mode == "acme"
 	case path == "http.tls":
@@ -77,12 +78,12 @@ func (l *Loaded) relevant(path string) bool {
 	return true
 }
 
-// YAML writes the settings as a file, each with its source behind it.
+// YAML formats the settings as a configuration file, with the source of each in a comment.
 func (l *Loaded) YAML() ([]byte, error) {
 	root := &yaml.Node{Kind: yaml.MappingNode}
 	above := ""
 	for _, s := range l.Settings() {
-		if s.Key == "cluster.node" && !l.Cluster.chosen { // as a setting it would be a chosen name
+		if s.Key == "cluster.node" && !l.Cluster.nameConfigured { // as a setting, it would become an explicit name
 			above = fmt.Sprintf("# node: %v # default\n", s.Value)
 			continue
 		}
@@ -96,7 +97,7 @@ func (l *Loaded) YAML() ([]byte, error) {
 			n.Style = yaml.FlowStyle
 		}
 		n.HeadComment, above = strings.TrimSpace(above+n.HeadComment), ""
-		plant(root, strings.Split(s.Key, "."), &n)
+		insertAt(root, strings.Split(s.Key, "."), &n)
 	}
 	var buf bytes.Buffer
 	enc := yaml.NewEncoder(&buf)
@@ -107,11 +108,11 @@ func (l *Loaded) YAML() ([]byte, error) {
 	return buf.Bytes(), enc.Close()
 }
 
-// plant puts a value where its path says, making the sections on the way.
-func plant(n *yaml.Node, path []string, leaf *yaml.Node) {
+// insertAt adds leaf at path, creating sections as needed.
+func insertAt(n *yaml.Node, path []string, leaf *yaml.Node) {
 	for i := 0; i+1 < len(n.Content); i += 2 {
 		if n.Content[i].Value == path[0] {
-			plant(n.Content[i+1], path[1:], leaf)
+			insertAt(n.Content[i+1], path[1:], leaf)
 			return
 		}
 	}
@@ -123,5 +124,5 @@ func plant(n *yaml.Node, path []string, leaf *yaml.Node) {
 	}
 	section := &yaml.Node{Kind: yaml.MappingNode}
 	n.Content = append(n.Content, name, section)
-	plant(section, path[1:], leaf)
+	insertAt(section, path[1:], leaf)
 }

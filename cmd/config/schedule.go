@@ -10,8 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/schedule"
 )
 
-// checkSchedule answers what was expected instead of a text that is no schedule, and why; empty when it is one. One that has an
-// interval of nothing passes: see settleSchedules.
+// checkSchedule returns "" for a valid schedule, and otherwise the expected form and the parse error. It accepts a
+// schedule without a positive interval; see resolveSchedules.
 func checkSchedule(s, expected string) string {
 	if _, err := schedule.Parse(s); err != nil && !errors.Is(err, schedule.ErrNoInterval) {
 		return fmt.Sprintf("%s (%s)", expected, err)
@@ -19,14 +19,15 @@ func checkSchedule(s, expected string) string {
 	return ""
 }
 
-// noInterval is a key that says @every and no time above zero, and what counts in its place.
+// noInterval records a key that is set to @every without a positive duration, and the default that replaces it.
 type noInterval struct {
-	path, counts string
-	err          error
+	path, fallback string
+	err            error
 }
 
-// settleSchedules puts the default where an interval is none. Releases before this one took it for a second, and their nodes go on.
-func (c *Config) settleSchedules(k *keyring) {
+// resolveSchedules replaces a schedule without a positive interval by the default. Earlier releases treated it as one
+// second, and their nodes must still start.
+func (c *Config) resolveSchedules(k *parser) {
 	for _, s := range []struct {
 		path, def string
 		at        *string
@@ -38,13 +39,14 @@ func (c *Config) settleSchedules(k *keyring) {
 	}
 }
 
-// schedules refuses to a new node an interval that is none; one that has a state goes on by the default.
-func (e *examination) schedules() {
+// checkSchedules rejects a schedule without a positive interval on a new node. A node with existing state uses the
+// default.
+func (e *validator) checkSchedules() {
 	for _, s := range e.keys.noIntervals {
 		if errors.Is(cluster.HasState(e.Cluster.DataDir), cluster.ErrHasState) {
-			e.tell(s.path, "%s; until then, %s is used", s.err, s.counts)
+			e.notice(s.path, "%s; until then, %s is used", s.err, s.fallback)
 		} else {
-			e.refuse(s.path, s.err)
+			e.reject(s.path, s.err)
 		}
 	}
 }

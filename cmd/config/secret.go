@@ -14,12 +14,12 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
-// ownSecret is where a node that was given no secret keeps one of its own, in its data directory.
-const ownSecret = "secret"
+// generatedSecretFile is the file in the data directory that holds the generated secret if cluster.secretfile is not set.
+const generatedSecretFile = "secret"
 
-// SecretPath is the file that holds the cluster's secrets.
+// SecretPath returns the path of the file that holds the cluster secrets.
 func (c *Config) SecretPath() string {
-	return cmp.Or(c.Cluster.SecretFile, filepath.Join(c.Cluster.DataDir, ownSecret))
+	return cmp.Or(c.Cluster.SecretFile, filepath.Join(c.Cluster.DataDir, generatedSecretFile))
 }
 
 // SecretAtRisk returns a warning if the cluster secret would be lost together with the data directory, and otherwise "".
@@ -39,14 +39,14 @@ func (c *Config) SecretAtRisk() string {
 }
 
 // checkSecretSurvives warns if backups are taken that a restore could not fully use.
-func (e *examination) checkSecretSurvives() {
+func (e *validator) checkSecretSurvives() {
 	if warning := e.SecretAtRisk(); warning != "" && e.Backup.Enabled {
-		e.tell("cluster.secretfile", "%s", warning)
+		e.notice("cluster.secretfile", "%s", warning)
 		e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
 	}
 }
 
-// Secrets reads the cluster's secrets; a node that was given none makes one at its first start.
+// Secrets reads the cluster secrets. If cluster.secretfile is not set, the first call generates one.
 func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 	path := c.SecretPath()
 	if c.Cluster.SecretFile == "" {
@@ -60,9 +60,9 @@ func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 		return nil, fmt.Errorf("cluster.secretfile %s does not exist: create it once with `pontoon cluster secret %s` "+
 			"and copy it to every node", path, path)
 	case errors.Is(err, fs.ErrPermission):
-		return nil, fmt.Errorf("cluster.secretfile: %s", notForUs(path))
+		return nil, fmt.Errorf("cluster.secretfile: %s", permissionMessage(path))
 	case err != nil:
-		return nil, c.noSecret(err)
+		return nil, c.withSecretRemedy(err)
 	}
 	if warning != "" {
 		log.Warn(warning)
@@ -70,28 +70,28 @@ func (c *Config) Secrets(log *slog.Logger) ([]string, error) {
 	return secrets, nil
 }
 
-// noSecret adds the way on to what is wrong with the file of secrets, such as that it was emptied.
-func (c *Config) noSecret(err error) error {
+// withSecretRemedy adds a remedy to an error about the secret file, such as an empty file.
+func (c *Config) withSecretRemedy(err error) error {
 	if c.Cluster.SecretFile == "" {
 		return fmt.Errorf("%w: delete the file, and the next start creates a new secret; clients that trust the certificate from `pontoon cluster ca` then need the new certificate", err)
 	}
 	return fmt.Errorf("%w: copy the file from another node, or create one for a new cluster with `pontoon cluster secret`", err)
 }
 
-// notForUs says of a file that only others may read whom this node runs as, and what root types about it.
-func notForUs(path string) string {
-	who, group := strconv.Itoa(os.Geteuid()), strconv.Itoa(os.Getegid())
-	if u, err := user.LookupId(who); err == nil {
-		who = u.Username
+// permissionMessage describes a file that the node's user cannot read, with the command that fixes it.
+func permissionMessage(path string) string {
+	owner, group := strconv.Itoa(os.Geteuid()), strconv.Itoa(os.Getegid())
+	if u, err := user.LookupId(owner); err == nil {
+		owner = u.Username
 	}
 	if g, err := user.LookupGroupId(group); err == nil {
 		group = g.Name
 	}
 	return fmt.Sprintf("%s is not readable by %s, who runs this node: run `chgrp %s %s && chmod 640 %s`, and give that group access to the parent directories",
-		path, who, group, path, path)
+		path, owner, group, path, path)
 }
 
-// WriteSecret makes a secret in a file that was not there, readable by its owner only.
+// WriteSecret writes a new secret to a file that only its owner can read. It fails if the file exists.
 func WriteSecret(path string) error {
 	f, err := os.OpenFile(path, os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 	if err != nil {
@@ -99,7 +99,8 @@ func WriteSecret(path string) error {
 	}
 	_, err = f.WriteString(cluster.GenerateSecret() + "\n")
 	if err := errors.Join(err, f.Sync(), f.Close()); err != nil {
-		// Such as a full disk: half a secret would be taken for a whole one, or refused, at every later start.
+		// Remove a partial file, for example on a full disk. Every later start would reject it or accept a truncated
+		// secret.
 		return errors.Join(fmt.Errorf("create a cluster secret: %w", err), os.Remove(path))
 	}
 	return nil

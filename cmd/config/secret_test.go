@@ -11,7 +11,7 @@ import (
 func TestAnEmptiedSecretNamesTheNextStep(t *testing.T) {
 	c := Config{}
 	c.Cluster.DataDir = t.TempDir()
-	path := filepath.Join(c.Cluster.DataDir, ownSecret)
+	path := filepath.Join(c.Cluster.DataDir, generatedSecretFile)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}

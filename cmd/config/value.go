@@ -15,20 +15,19 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// value is a field of Config that reads itself from YAML. The error says what
-// came and what was expected.
+// value parses YAML into a field of Config. Its errors state the actual and the expected value.
 type value interface {
 	set(n *yaml.Node) error
-	// plain is the value as YAML and JSON show it.
+	// plain returns the value for YAML and JSON output.
 	plain() any
 }
 
-// expected is the one form of such errors.
+// expected returns an error of the form "got X, expected Y".
 func expected(n *yaml.Node, want string, args ...any) error {
 	return fmt.Errorf("got %s, expected %s", kindOf(n), fmt.Sprintf(want, args...))
 }
 
-// text is a string; check, if any, answers what was expected instead.
+// text is a string value. The optional check returns "" for a valid string, and otherwise describes the expected value.
 type text struct {
 	at    *string
 	check func(string) string
@@ -38,22 +37,22 @@ func (t text) set(n *yaml.Node) error {
 	if n.Kind != yaml.ScalarNode {
 		return expected(n, "text")
 	}
-	said := n.Value
+	given := n.Value
 	if t.check != nil {
-		if want := t.check(said); want != "" {
-			said = strings.ToLower(said) // words are read in any case, as in distribution
-			if t.check(said) != "" {
+		if want := t.check(given); want != "" {
+			given = strings.ToLower(given) // keywords are case-insensitive, as in distribution
+			if t.check(given) != "" {
 				return expected(n, "%s", want)
 			}
 		}
 	}
-	*t.at = said
+	*t.at = given
 	return nil
 }
 
 func (t text) plain() any { return *t.at }
 
-// trimmed is a text without the spaces and line ends around it, which files of secrets and blocks of YAML bring along.
+// trimmed removes the white space around a scalar, which secret files and YAML block scalars often have.
 func trimmed(n *yaml.Node) *yaml.Node {
 	if n.Kind != yaml.ScalarNode || strings.TrimSpace(n.Value) == n.Value {
 		return n
@@ -63,19 +62,19 @@ func trimmed(n *yaml.Node) *yaml.Node {
 	return &short
 }
 
-// mention is a key that says all by being there. One that is there and says no must not be taken for a yes.
-type mention struct{}
+// presenceFlag is a key that takes effect by being present. It rejects a false value, which must not be treated as true.
+type presenceFlag struct{}
 
-func (mention) set(n *yaml.Node) error {
+func (presenceFlag) set(n *yaml.Node) error {
 	if on := true; n.Value != "" && (flag{&on}).set(n) == nil && !on {
 		return expected(n, "no value: to turn it off, remove the key")
 	}
 	return nil
 }
 
-func (mention) plain() any { return "" }
+func (presenceFlag) plain() any { return "" }
 
-// oneOf checks for one of a few words; notes say more of words that others know.
+// oneOf returns a check that accepts only the given words.
 func oneOf(words ...string) func(string) string {
 	return func(s string) string {
 		if slices.Contains(words, s) {
@@ -85,7 +84,7 @@ func oneOf(words ...string) func(string) string {
 	}
 }
 
-// hostPort checks an address to listen on or to reach.
+// hostPort validates a host:port address.
 func hostPort(s string) string {
 	const want = "host:port with a port of 0 to 65535"
 	_, port, err := net.SplitHostPort(s)
@@ -98,7 +97,7 @@ func hostPort(s string) string {
 	return ""
 }
 
-// optional lets the empty text pass.
+// optional wraps check to accept the empty string too.
 func optional(check func(string) string) func(string) string {
 	return func(s string) string {
 		if s == "" {
@@ -108,7 +107,7 @@ func optional(check func(string) string) func(string) string {
 	}
 }
 
-// prefix checks an IP prefix.
+// prefix validates an IP range or a single IP address.
 func prefix(s string) string {
 	if _, err := netip.ParsePrefix(s); err == nil {
 		return ""
@@ -123,7 +122,7 @@ func prefix(s string) string {
 type flag struct{ at *bool }
 
 func (f flag) set(n *yaml.Node) error {
-	on, known := truth(n.Value)
+	on, known := parseBool(n.Value)
 	if n.Kind != yaml.ScalarNode || !known {
 		return expected(n, "true or false")
 	}
@@ -131,8 +130,8 @@ func (f flag) set(n *yaml.Node) error {
 	return nil
 }
 
-// truth reads a boolean by the words of YAML 1.1, which distribution reads, and of Go.
-func truth(s string) (on, known bool) {
+// parseBool accepts the boolean words of YAML 1.1, which distribution uses, and those of Go.
+func parseBool(s string) (on, known bool) {
 	switch strings.ToLower(s) {
 	case "true", "yes", "on", "y", "t", "1":
 		return true, true
@@ -161,13 +160,13 @@ func (v number) set(n *yaml.Node) error {
 
 func (v number) plain() any { return *v.at }
 
-// amount is a number of bytes within bounds, such as 256MiB.
-type amount struct {
+// byteSize is a number of bytes within bounds, such as 256MiB.
+type byteSize struct {
 	at       *int64
 	min, max int64
 }
 
-func (v amount) set(n *yaml.Node) error {
+func (v byteSize) set(n *yaml.Node) error {
 	size, ok := units.ParseBytes(n.Value)
 	if n.Kind != yaml.ScalarNode || !ok || size < v.min || size > v.max {
 		return expected(n, "bytes from %s to %s, such as 64MiB", bytesOf(v.min), bytesOf(v.max))
@@ -176,10 +175,10 @@ func (v amount) set(n *yaml.Node) error {
 	return nil
 }
 
-func (v amount) plain() any { return bytesOf(*v.at) }
+func (v byteSize) plain() any { return bytesOf(*v.at) }
 
 // rate is a number of bytes per second within bounds, such as 32MiB/s or 100Mbit/s.
-type rate struct{ amount }
+type rate struct{ byteSize }
 
 func (v rate) set(n *yaml.Node) error {
 	size, _, ok := units.ParseRate(n.Value)
@@ -190,7 +189,7 @@ func (v rate) set(n *yaml.Node) error {
 	return nil
 }
 
-// bytesOf writes bytes exactly, in the largest unit that divides them.
+// bytesOf formats n exactly, in the largest unit that divides it.
 func bytesOf(n int64) string {
 	for _, u := range []struct {
 		shift int
@@ -222,25 +221,25 @@ func ParseDuration(s string) (time.Duration, error) {
 	return time.Duration(n), nil
 }
 
-// span is a duration within bounds.
-type span struct {
+// duration is a time.Duration within bounds.
+type duration struct {
 	at       *time.Duration
 	min, max time.Duration
 }
 
-func (v span) set(n *yaml.Node) error {
+func (v duration) set(n *yaml.Node) error {
 	d, err := ParseDuration(n.Value)
 	if n.Kind != yaml.ScalarNode || err != nil || d < v.min || d > v.max {
-		return expected(n, "a duration from %s to %s, such as 30s, 1h or 1d", short(v.min), short(v.max))
+		return expected(n, "a duration from %s to %s, such as 30s, 1h or 1d", shortDuration(v.min), shortDuration(v.max))
 	}
 	*v.at = d
 	return nil
 }
 
-func (v span) plain() any { return short(*v.at) }
+func (v duration) plain() any { return shortDuration(*v.at) }
 
-// short writes 1h instead of 1h0m0s.
-func short(d time.Duration) string {
+// shortDuration formats d without trailing zero units: 1h instead of 1h0m0s.
+func shortDuration(d time.Duration) string {
 	s := d.String()
 	if strings.HasSuffix(s, "m0s") {
 		s = s[:len(s)-2]
@@ -251,10 +250,10 @@ func short(d time.Duration) string {
 	return s
 }
 
-// listBound is how many entries a list or table may have.
-const listBound = 256
+// maxListEntries is the maximum number of entries in a list or map.
+const maxListEntries = 256
 
-// list is a list of texts; one text with commas is one too.
+// list is a list of strings. It also accepts one comma-separated string.
 type list struct {
 	at    *[]string
 	check func(string) string
@@ -284,8 +283,8 @@ func (l list) set(n *yaml.Node) error {
 }
 
 func (l list) replace(items []string) error {
-	if len(items) > listBound {
-		return fmt.Errorf("got %d entries, expected at most %d", len(items), listBound)
+	if len(items) > maxListEntries {
+		return fmt.Errorf("got %d entries, expected at most %d", len(items), maxListEntries)
 	}
 	for _, s := range items {
 		if l.check == nil {
@@ -315,16 +314,16 @@ func (l list) setAt(i int, s string) error {
 
 func (l list) plain() any { return slices.Clone(*l.at) }
 
-// table is a section whose names are free, each with one or more texts.
-type table struct{ at *map[string][]string }
+// stringMap is a section with arbitrary keys, each with one or more strings.
+type stringMap struct{ at *map[string][]string }
 
-func (t table) set(n *yaml.Node) error {
+func (t stringMap) set(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
 		return expected(n, "a map of names and values")
 	}
 	all := Entries(n)
-	if len(all)/2 > listBound {
-		return fmt.Errorf("got %d entries, expected at most %d", len(all)/2, listBound)
+	if len(all)/2 > maxListEntries {
+		return fmt.Errorf("got %d entries, expected at most %d", len(all)/2, maxListEntries)
 	}
 	for i := 0; i+1 < len(all); i += 2 {
 		if err := t.setAt(all[i].Value, Resolve(all[i+1])); err != nil {
@@ -334,8 +333,8 @@ func (t table) set(n *yaml.Node) error {
 	return nil
 }
 
-// setAt sets one name; headers of HTTP have no case, so the last spelling wins.
-func (t table) setAt(name string, n *yaml.Node) error {
+// setAt sets one entry. Names are case-insensitive, like HTTP headers, and the last spelling wins.
+func (t stringMap) setAt(name string, n *yaml.Node) error {
 	var items []string
 	switch n.Kind {
 	case yaml.ScalarNode:
@@ -355,4 +354,4 @@ func (t table) setAt(name string, n *yaml.Node) error {
 	return nil
 }
 
-func (t table) plain() any { return maps.Clone(*t.at) }
+func (t stringMap) plain() any { return maps.Clone(*t.at) }

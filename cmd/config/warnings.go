@@ -33,7 +33,7 @@ func (key *key) unitWarnings() (warnings []string) {
 }
 
 // warnOfUnits records the unit warnings of keys. If a value was rejected, the warning is added to that error instead.
-func (k *keyring) warnOfUnits(keys []key) {
+func (k *parser) warnOfUnits(keys []key) {
 	for _, key := range keys {
 		rejected := slices.IndexFunc(k.problems, func(p Problem) bool { return p.Key == key.path })
 		for _, warning := range key.unitWarnings() {

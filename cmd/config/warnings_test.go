@@ -9,7 +9,7 @@ import (
 
 func TestEveryDurationSettingAcceptsDaysAndWeeks(t *testing.T) {
 	for _, key := range keysOf(&Config{}, laptop()) {
-		v, ok := key.into.(span)
+		v, ok := key.into.(duration)
 		if !ok {
 			continue
 		}

@@ -15,11 +15,11 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// depthBound is how deep a file may nest; the table is five deep.
-const depthBound = 16
+// maxAliasDepth is the number of aliases in a chain that Resolve follows.
+const maxAliasDepth = 16
 
-// readFile reads a YAML file in distribution's shape.
-func (k *keyring) readFile(path string, body []byte) {
+// readFile parses a YAML file in distribution's format.
+func (k *parser) readFile(path string, body []byte) {
 	fail := func(line int, key, format string, args ...any) {
 		k.problems = append(k.problems, ProblemAt(path, line, key, fmt.Sprintf(format, args...)))
 	}
@@ -38,7 +38,8 @@ func (k *keyring) readFile(path string, body []byte) {
 	}
 }
 
-// Document answers the root of a file's one YAML document, or what to mend. want is what an empty file lacks.
+// Document parses a file that must contain exactly one YAML document, and returns its root or a problem. want describes
+// the expected content for error messages.
 func Document(path string, body []byte, want string) (*yaml.Node, *Problem) {
 	dec := yaml.NewDecoder(bytes.NewReader(body))
 	var doc, second yaml.Node
@@ -46,31 +47,32 @@ func Document(path string, body []byte, want string) (*yaml.Node, *Problem) {
 	case errors.Is(err, io.EOF):
 		return nil, new(ProblemAt(path, 0, "", "is empty, expected "+want))
 	case err != nil:
-		line, why := foreign(body)
-		if why == "" {
-			line, why = explain(body, err)
+		line, reason := findEncodingProblem(body)
+		if reason == "" {
+			line, reason = explainSyntaxError(body, err)
 		}
-		return nil, new(ProblemAt(path, line, "", cmp.Or(why, err.Error())))
+		return nil, new(ProblemAt(path, line, "", cmp.Or(reason, err.Error())))
 	case !errors.Is(dec.Decode(&second), io.EOF):
 		// A no-break space after the first key turns that line into a document of its own.
-		if line, why := foreign(body); why != "" && second.Line == 0 {
-			return nil, new(ProblemAt(path, line, "", why))
+		if line, reason := findEncodingProblem(body); reason != "" && second.Line == 0 {
+			return nil, new(ProblemAt(path, line, "", reason))
 		}
 		return nil, new(ProblemAt(path, second.Line, "", "contains more than one YAML document, expected one"))
-	case doc.Content[0].Kind == yaml.ScalarNode && len(doc.Content[0].Value) > wordBound: // such as a file of secrets
+	case doc.Content[0].Kind == yaml.ScalarNode && len(doc.Content[0].Value) > maxQuotedScalar: // for example, a secret file
 		return nil, new(ProblemAt(path, doc.Content[0].Line, "", "got "+notASection(doc.Content[0])+", expected "+want))
 	}
 	return Resolve(doc.Content[0]), nil
 }
 
-// ProblemAt is a problem in a line of a file, or for line 0 of the whole file.
+// ProblemAt returns a problem at a line of a file. Line 0 means the whole file.
 func ProblemAt(path string, line int, key, text string) Problem {
 	return Problem{Where: at(path, line), Key: key, Text: text}
 }
 
-// foreign finds the first line that another program has spoilt: editors on Windows save by a code page of their own, or by UTF-16
-// without the mark that tells of it, and text from a web page has spaces that YAML takes for letters.
-func foreign(body []byte) (line int, why string) {
+// findEncodingProblem returns the first line that another program has damaged. Windows editors may save in a legacy code
+// page or in UTF-16 without a byte order mark. Text copied from a web page may contain code fences, or no-break spaces
+// that YAML treats as letters.
+func findEncodingProblem(body []byte) (line int, reason string) {
 	for text := range bytes.Lines(body) {
 		line++
 		switch {
@@ -85,18 +87,18 @@ func foreign(body []byte) (line int, why string) {
 	return 0, ""
 }
 
-// unquoted says what to do about a value such as that of a schedule.
+// unquoted is the message for a value that needs quotes, such as a schedule.
 const unquoted = "has a value that begins with a character that is reserved in YAML, such as @ or *: put quotes around it"
 
-// explain says what to do about errors of the parser that do not. What the file has there may be a secret, and is not repeated.
-func explain(body []byte, err error) (line int, why string) {
+// explainSyntaxError adds a remedy to common YAML parser errors. It does not quote the file, which may contain secrets.
+func explainSyntaxError(body []byte, err error) (line int, reason string) {
 	if _, name, ok := strings.Cut(err.Error(), "unknown anchor '"); ok {
 		name, _, _ = strings.Cut(name, "'")
 		before, _, _ := strings.Cut(string(body), "*"+name)
 		return 1 + strings.Count(before, "\n"), "refers to an undefined YAML anchor: put quotes around a value that begins with *"
 	}
 	if _, err := fmt.Sscanf(err.Error(), "yaml: line %d:", &line); err != nil {
-		line = 1 // of which the parser says no number
+		line = 1 // the parser omits the number of the first line
 	}
 	lines := strings.Split(string(body), "\n")
 	switch {
@@ -112,7 +114,7 @@ func explain(body []byte, err error) (line int, why string) {
 	return 0, ""
 }
 
-// at is a place in a file; "$NAME" has no lines.
+// at formats a location as path:line, or as path alone if line is 0.
 func at(path string, line int) string {
 	if line == 0 {
 		return path
@@ -120,15 +122,15 @@ func at(path string, line int) string {
 	return fmt.Sprintf("%s:%d", path, line)
 }
 
-// walk puts each entry of a mapping. The places of entries derive from where, unless it is a variable.
-func (k *keyring) walk(section string, n *yaml.Node, where string) {
+// walk applies each entry of a mapping. The entries get their own line numbers unless where is a variable.
+func (k *parser) walk(section string, n *yaml.Node, where string) {
 	seen := map[string]bool{}
 	all := Entries(n)
 	for i := 0; i+1 < len(all); i += 2 {
 		name, child := all[i], Resolve(all[i+1])
 		path, place := join(section, k.keyName(section, name.Value)), relocate(where, name.Line)
 		switch {
-		case section == "" && k.template(path, all[i+1]):
+		case section == "" && k.isTemplate(path, all[i+1]):
 			if !strings.HasPrefix(path, "x-") {
 				k.notice(place, path, "is not a setting, and is used only as a YAML anchor%s", k.nearest(path))
 			}
@@ -143,16 +145,16 @@ func (k *keyring) walk(section string, n *yaml.Node, where string) {
 	}
 }
 
-// template is true for what is at the top only to be referred to, as the x- keys of Compose files are: distribution does not
-// mind what it does not know.
-func (k *keyring) template(name string, n *yaml.Node) bool {
+// isTemplate reports whether an unknown top-level key exists only to be referenced, like the x- keys of Compose files.
+// Such keys occur in practice because distribution ignores unknown keys.
+func (k *parser) isTemplate(name string, n *yaml.Node) bool {
 	return k.byPath[name] == nil && !k.sections[name] && (strings.HasPrefix(name, "x-") || n.Anchor != "")
 }
 
-// Entries are the names and values of a mapping, and those that its merge keys (<<) bring and it does not say itself.
+// Entries returns the alternating keys and values of a mapping, including merged (<<) entries that it does not override.
 func Entries(n *yaml.Node) []*yaml.Node { return merged(n, map[*yaml.Node]bool{}) }
 
-// merged looks at each mapping once: an alias may lead back to where it is.
+// merged implements Entries. It visits each mapping once, because aliases can form cycles.
 func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
 	if seen[n] || n.Kind != yaml.MappingNode {
 		return nil
@@ -170,15 +172,15 @@ func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
 			from = append(from, child)
 		}
 	}
-	said := map[string]bool{}
+	given := map[string]bool{}
 	for i := 0; i < len(all); i += 2 {
-		said[all[i].Value] = true
+		given[all[i].Value] = true
 	}
-	for _, one := range from {
-		more := merged(Resolve(one), seen)
+	for _, item := range from {
+		more := merged(Resolve(item), seen)
 		for i := 0; i+1 < len(more); i += 2 {
-			if !said[more[i].Value] {
-				said[more[i].Value] = true
+			if !given[more[i].Value] {
+				given[more[i].Value] = true
 				all = append(all, more[i], more[i+1])
 			}
 		}
@@ -186,9 +188,9 @@ func merged(n *yaml.Node, seen map[*yaml.Node]bool) (all []*yaml.Node) {
 	return all
 }
 
-// Resolve follows an alias to what it stands for, a few steps far.
+// Resolve follows a limited number of aliases and returns the target node.
 func Resolve(n *yaml.Node) *yaml.Node {
-	for range depthBound {
+	for range maxAliasDepth {
 		if n.Kind != yaml.AliasNode {
 			break
 		}
@@ -197,7 +199,7 @@ func Resolve(n *yaml.Node) *yaml.Node {
 	return n
 }
 
-// relocate moves a place to another line of the same file.
+// relocate returns the location of another line in the same file.
 func relocate(where string, line int) string {
 	if where == "" || where[0] == '$' {
 		return where
@@ -210,7 +212,7 @@ func relocate(where string, line int) string {
 	return at(where, line)
 }
 
-// kindOf names what a node is, for messages.
+// kindOf describes a node for a message, without revealing secrets.
 func kindOf(n *yaml.Node) string {
 	switch n.Kind {
 	case yaml.MappingNode:
@@ -218,13 +220,13 @@ func kindOf(n *yaml.Node) string {
 	case yaml.SequenceNode:
 		return "a list"
 	case yaml.ScalarNode:
-		if _, login := withoutLogin(n.Value); login || generated(n.Value) || redact.Finds(n.Value) {
-			return unrepeated
+		if _, login := withoutLogin(n.Value); login || looksGenerated(n.Value) || redact.Finds(n.Value) {
+			return hiddenText
 		}
 		return fmt.Sprintf("%q", clip(n.Value))
 	}
 	return "nothing"
 }
 
-// clip keeps what was written short enough for a message.
+// clip shortens a value for a message.
 func clip(s string) string { return units.Excerpt(s, 80) }

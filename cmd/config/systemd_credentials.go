@@ -11,14 +11,14 @@ import (
 )
 
 const (
-	// credentialsVariable is where systemd has put a service's credentials (systemd.exec(5)).
+	// credentialsVariable names the directory that holds a systemd service's credentials; see systemd.exec(5).
 	credentialsVariable = "CREDENTIALS_DIRECTORY"
-	// unitCredentials is its value in the shipped unit, for commands that run beside the service.
+	// unitCredentials is that directory for the packaged unit. Commands that run outside the service use it.
 	unitCredentials = "/run/credentials/pontoon.service"
 )
 
-// locate answers a path with that variable put in, if it begins with it.
-func (k *keyring) locate(path string) string {
+// expandPath expands $CREDENTIALS_DIRECTORY at the start of path.
+func (k *parser) expandPath(path string) string {
 	first, name, _ := strings.Cut(path, "/")
 	if first != "$"+credentialsVariable && first != "${"+credentialsVariable+"}" {
 		return path
@@ -26,26 +26,26 @@ func (k *keyring) locate(path string) string {
 	return filepath.Join(cmp.Or(k.credentials, unitCredentials), name)
 }
 
-// locateFiles does that for every key that names files.
-func (k *keyring) locateFiles() {
+// expandPaths applies expandPath to every key that names files.
+func (k *parser) expandPaths() {
 	for _, key := range k.keys {
 		if key.file == "" {
 			continue
 		}
 		switch into := key.into.(type) {
 		case text:
-			*into.at = k.locate(*into.at)
+			*into.at = k.expandPath(*into.at)
 		case list:
 			for i, path := range *into.at {
-				(*into.at)[i] = k.locate(path)
+				(*into.at)[i] = k.expandPath(path)
 			}
 		}
 	}
 }
 
-// granted answers the bits that a file's ACL gives the person by name or by a named group, before its mask. That is how systemd
-// lets a service read its credentials.
-func (p person) granted(path string) (bits uint32) {
+// aclBits returns the permission bits that a file's ACL grants to p as a named user or through a named group, before the
+// mask is applied. Systemd uses such ACLs to let a service read its credentials.
+func (p account) aclBits(path string) (bits uint32) {
 	const header, entry, namedUser, namedGroup = 4, 8, 0x02, 0x08 // linux/posix_acl_xattr.h
 	acl := make([]byte, 4096)
 	n, err := unix.Getxattr(path, "system.posix_acl_access", acl)

@@ -30,7 +30,7 @@ func TestCredentialsAreFoundAndFollowed(t *testing.T) {
 	}
 	env = append(env, "REGISTRY_AUTH={ldap: {url: ['ldaps://d.test'], binddn: cn=a, users: {base: dc=a}}}", "REGISTRY_AUTH_LDAP_PASSWORD_FILE="+key)
 	s.First = with("one")
-	if got, waits := s.First.ForLDAP(nil).PasswordFile, s.NeedRestart(with("two")); got != key || len(waits) > 0 {
-		t.Errorf("the directory's password is in %q, and %v wait for a restart", got, waits)
+	if got, pending := s.First.ForLDAP(nil).PasswordFile, s.NeedRestart(with("two")); got != key || len(pending) > 0 {
+		t.Errorf("the directory's password is in %q, and %v wait for a restart", got, pending)
 	}
 }

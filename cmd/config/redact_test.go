@@ -25,13 +25,13 @@ func TestAMisspeltKeyIsNamedHoweverLongItIs(t *testing.T) {
 }
 
 func TestAnEndpointLosesItsLoginAndNothingElse(t *testing.T) {
-	for said, want := range map[string]string{
+	for given, want := range map[string]string{
 		"https://a:b/c@127.0.0.1:9000/x": "https://127.0.0.1:9000/x", "a:b@127.0.0.1:9000": "127.0.0.1:9000",
 		"https://127.0.0.1:9000/a@b": "https://127.0.0.1:9000/a@b",
 	} {
-		c := mustParse(t, "version: 0.1\nstorage: {s3: {bucket: b, regionendpoint: '"+said+"'}}")
-		if c.Storage.S3.RegionEndpoint != want || c.Backup.S3.RegionEndpoint != want || (len(c.Notices) > 0) != (said != want) {
-			t.Errorf("%s became %s, with notices %q", said, c.Storage.S3.RegionEndpoint, c.Notices)
+		c := mustParse(t, "version: 0.1\nstorage: {s3: {bucket: b, regionendpoint: '"+given+"'}}")
+		if c.Storage.S3.RegionEndpoint != want || c.Backup.S3.RegionEndpoint != want || (len(c.Notices) > 0) != (given != want) {
+			t.Errorf("%s became %s, with notices %q", given, c.Storage.S3.RegionEndpoint, c.Notices)
 		}
 	}
 }

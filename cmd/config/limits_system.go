@@ -10,18 +10,18 @@ import (
 	"github.com/KimMachineGun/automemlimit/memlimit"
 )
 
-// Given is what the system lets this process have. Zero: no bound is known.
+// Given holds the resource limits of this process. A zero field means that no limit is known.
 type Given struct {
-	// files is how many file descriptors may be open at once.
+	// files is the maximum number of open file descriptors.
 	files int64
-	// memory is what all of the process may take, in bytes.
+	// memory is the memory limit, in bytes.
 	memory int64
-	// fileSize is the size of the largest file that may be written, in bytes.
+	// fileSize is the maximum size of a written file, in bytes.
 	fileSize int64
 }
 
-// ReadGiven asks the system: the limits of the process (getrlimit(2)), those of its control group and the groups around it, and
-// the memory of the machine. Go has raised the soft limit of descriptors to the hard one before.
+// ReadGiven determines the resource limits from getrlimit(2), the process's cgroup and its ancestors, and the machine's
+// memory. The Go runtime has already raised the soft limit of file descriptors to the hard limit.
 func ReadGiven(log *slog.Logger) Given {
 	g := Given{files: limitOf(syscall.RLIMIT_NOFILE), fileSize: limitOf(syscall.RLIMIT_FSIZE)}
 	least := func(bytes int64) {
@@ -42,7 +42,7 @@ func ReadGiven(log *slog.Logger) Given {
 	return g
 }
 
-// String says it to a person.
+// String describes the limits for a message.
 func (g Given) String() string {
 	files, memory := "any number of", "any amount"
 	if g.files > 0 {
@@ -54,10 +54,10 @@ func (g Given) String() string {
 	return files + " open files and " + memory + " of memory"
 }
 
-// TooLittle answers what a new node with this configuration would refuse to start with; nil: there is enough.
-func (g Given) TooLittle(c *Config) error { return tooLittle(g, c) }
+// TooLittle returns the error with which a new node would fail to start under these limits, or nil.
+func (g Given) TooLittle(c *Config) error { return checkMinimums(g, c) }
 
-// limitOf is the soft limit of a resource; 0 without one.
+// limitOf returns the soft limit of a resource, or 0 if it is unlimited.
 func limitOf(resource int) int64 {
 	var l syscall.Rlimit
 	if err := syscall.Getrlimit(resource, &l); err != nil || uint64(l.Cur) > math.MaxInt64 { //nolint:unconvert // signed on some systems

@@ -24,17 +24,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The settings of Apply that no key sets yet.
+// Event retention limits. They are replicated settings that have no configuration key.
 const (
 	eventCount = 1_000_000
 	eventAge   = 90 * day
 )
 
-// ForCluster is what package cluster is told. Who calls it adds the release, and the store's owner mark.
+// ForCluster returns the configuration of package cluster. The caller adds the release and the store's ownership marker.
 func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Logger) cluster.Config {
 	n := c.Cluster
 	cfg := cluster.Config{
-		DataDir: n.DataDir, Name: n.NodeName, HostName: !n.chosen,
+		DataDir: n.DataDir, Name: n.NodeName, HostName: !n.nameConfigured,
 		ClusterName: n.Name, ClusterID: n.ID, Voters: int(n.Voters), LogBytes: n.LogBytes,
 		Listen: n.Addr, Advertise: n.Advertise, GossipListen: n.GossipAddr, GossipAdvertise: n.GossipAdvertise,
 		Join: n.Join, Expect: int(n.Expect), Secrets: secrets,
@@ -54,7 +54,7 @@ func (c *Config) ForCluster(secrets []string, m *metrics.Registry, log *slog.Log
 	return cfg
 }
 
-// ForAuth is what package auth is told. Who calls it adds the ledger, the node's id and the keys of tokens.
+// ForAuth returns the configuration of package auth. The caller adds the metadata store, the node ID and the token keys.
 func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 	return auth.Config{
 		Mode: cmp.Or(c.Auth.Kind, auth.ModeNone), Realm: c.Auth.Realm, Path: c.Auth.Path,
@@ -67,11 +67,12 @@ func (c *Config) ForAuth(m *metrics.Registry, log *slog.Logger) auth.Config {
 	}
 }
 
-// ForOCI is what package oci is told. Who calls it adds the ledger, the store, and who may do what.
+// ForOCI returns the configuration of package oci. The caller adds the metadata store, the layer store and access
+// control.
 func (c *Config) ForOCI(m *metrics.Registry, log *slog.Logger) oci.Config {
 	return oci.Config{
 		Delete: c.Storage.Delete, ReadOnly: c.ReadOnly(), Redirect: !c.Storage.RedirectDisable,
-		Platforms:  c.Validation.demanded(),
+		Platforms:  c.Validation.requiredPlatforms(),
 		CatalogMax: int(c.Catalog), TagsMax: int(c.Tags),
 		LocationBase: api.Config{Host: c.HTTP.Host, RelativeURLs: c.HTTP.RelativeURLs}.Base(),
 		IdleTimeout:  c.HTTP.IdleBody,
@@ -80,16 +81,16 @@ func (c *Config) ForOCI(m *metrics.Registry, log *slog.Logger) oci.Config {
 	}
 }
 
-// demanded are the platforms that an index must have, where it may lack others.
-func (v ValidationConfig) demanded() []oci.Platform {
+// requiredPlatforms returns the platforms whose manifests must exist when an index is allowed to lack others.
+func (v ValidationConfig) requiredPlatforms() []oci.Platform {
 	if !v.on() || v.Platforms != "list" {
 		return nil
 	}
 	return v.PlatformList
 }
 
-// ForAPI is what package api is told. Who calls it adds the handler, the health, and who hears of the listeners. trust issues
-// the certificate where the configuration names none.
+// ForAPI returns the configuration of package api. The caller adds the handler, the health checks and the listener
+// callback. If no certificate is configured, trust issues one.
 func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *metrics.Registry, log *slog.Logger) (api.Config, error) {
 	tls, err := c.tlsConfig(h, trust, log)
 	if err != nil {
@@ -113,7 +114,7 @@ func (c *Config) ForAPI(h Host, trust *cluster.Trust, m *metrics.Registry, log *
 	}, nil
 }
 
-// metricsPath is where metrics are, or none.
+// metricsPath returns the path of the metrics endpoint, or "none" if it is disabled.
 func (c HTTPConfig) metricsPath() string {
 	if !c.Metrics {
 		return "none"
@@ -121,7 +122,7 @@ func (c HTTPConfig) metricsPath() string {
 	return c.MetricsPath
 }
 
-// orNone says "none" as api.Config does: its zero is the default.
+// orNone converts 0 to -1, which means "none" in api.Config, where 0 selects the default.
 func orNone(d time.Duration) time.Duration {
 	if d == 0 {
 		return -1
@@ -129,7 +130,7 @@ func orNone(d time.Duration) time.Duration {
 	return d
 }
 
-// prefixes reads ranges; a lone address is the range that holds just it. The table has checked them.
+// prefixes parses IP ranges that the key table has validated. A single address becomes a range of that address alone.
 func prefixes(key string, ranges []string) ([]netip.Prefix, error) {
 	var out []netip.Prefix
 	for _, s := range ranges {
@@ -167,8 +168,8 @@ func (c *Config) tlsConfig(h Host, trust *cluster.Trust, log *slog.Logger) (*api
 	return cfg, err
 }
 
-// names are those that the cluster's certificate is for: http.tls.names, else the host of http.host, this
-// host's name, and the addresses of its interfaces.
+// names returns the names for the cluster-issued certificate: http.tls.names, or else localhost, the host of http.host,
+// the host name and the interface addresses.
 func (c HTTPConfig) names(h Host) ([]string, error) {
 	if len(c.TLS.Names) > 0 {
 		return c.TLS.Names, nil
@@ -193,7 +194,7 @@ func (c HTTPConfig) names(h Host) ([]string, error) {
 	return slices.Compact(names), nil
 }
 
-// Attributes are log.fields as slog wants them.
+// Attributes returns log.fields with the first value of each field.
 func (l LogConfig) Attributes() map[string]string {
 	out := map[string]string{}
 	for name, values := range l.Fields {
@@ -204,7 +205,7 @@ func (l LogConfig) Attributes() map[string]string {
 	return out
 }
 
-// Scheme is that of the registry's URL.
+// Scheme returns the registry's URL scheme, "http" or "https".
 func (t TLSConfig) Scheme() string {
 	if t.Mode == "none" {
 		return "http"
@@ -212,7 +213,7 @@ func (t TLSConfig) Scheme() string {
 	return "https"
 }
 
-// ForDriver is what the driver is told.
+// ForDriver returns the configuration of the S3 driver.
 func (c S3Config) ForDriver() s3.Config {
 	return s3.Config{
 		Region: c.Region, RegionEndpoint: c.RegionEndpoint, Bucket: c.Bucket, RootDirectory: c.RootDirectory,
@@ -224,7 +225,8 @@ func (c S3Config) ForDriver() s3.Config {
 	}
 }
 
-// storageClass reads a class as distribution does: in any case, and NONE for servers that know none. Some servers have others.
+// storageClass normalizes a storage class as distribution does: known classes are case-insensitive, and NONE means no
+// class. Unknown classes pass through, because some servers define their own.
 func storageClass(s string) string {
 	class := types.StorageClass(strings.ToUpper(s))
 	switch {
@@ -236,7 +238,7 @@ func storageClass(s string) string {
 	return s
 }
 
-// Place names the bucket and all that tells it from another one.
+// Place returns a string that identifies the endpoint, bucket and prefix.
 func (c S3Config) Place() string {
 	text := "s3 " + cmp.Or(c.RegionEndpoint, c.Region) + "/" + c.Bucket
 	if c.RootDirectory != "" {
@@ -245,7 +247,8 @@ func (c S3Config) Place() string {
 	return text
 }
 
-// ReadOnly is the refusal of a node that takes no writes, and else nil. Its kind gives 405, as distribution answers.
+// ReadOnly returns the error for writes to a read-only node, or nil if the node accepts writes. The error maps to status
+// 405, as in distribution.
 func (c *Config) ReadOnly() error {
 	if !c.Storage.ReadOnly {
 		return nil

@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-// TestSilenceIsWhatTheShippedBalancerAllows: shorter would cut clients that it keeps, longer is of no use.
+// A shorter idle timeout would disconnect clients that the load balancer keeps, and a longer one has no effect.
 func TestSilenceIsWhatTheShippedBalancerAllows(t *testing.T) {
 	c := mustParse(t, "").Config
 	timeout := regexp.MustCompile(`(?m)^\s*(?:timeout (?:client|server)|(?:idle|proxy|client_body|send|proxy_read|proxy_send)_timeout:?) (\w+)`)

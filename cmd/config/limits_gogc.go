@@ -5,9 +5,9 @@ import (
 	"runtime/debug"
 )
 
-// tuneCollector sets the garbage collector: seldom while little is in use, more often towards the soft limit. Who sets GOGC or
-// GOMEMLIMIT knows better.
-func (p portions) tuneCollector(getenv func(string) string) (release func()) {
+// tuneCollector makes Go's garbage collector run rarely on a small heap and more often near the soft memory limit. GOGC
+// and GOMEMLIMIT take precedence if they are set.
+func (p budget) tuneCollector(getenv func(string) string) (release func()) {
 	var held []byte
 	if getenv("GOGC") == "" {
 		held = make([]byte, p.ballast)

@@ -15,8 +15,8 @@ func (p platforms) set(n *yaml.Node) error {
 	if n.Kind != yaml.SequenceNode {
 		return expected(n, "a list of entries with architecture and os")
 	}
-	if len(n.Content) > listBound {
-		return fmt.Errorf("got %d entries, expected at most %d", len(n.Content), listBound)
+	if len(n.Content) > maxListEntries {
+		return fmt.Errorf("got %d entries, expected at most %d", len(n.Content), maxListEntries)
 	}
 	var all []oci.Platform
 	for _, child := range n.Content {
@@ -24,34 +24,34 @@ func (p platforms) set(n *yaml.Node) error {
 		if child.Kind != yaml.MappingNode {
 			return expected(child, "a section with architecture and os")
 		}
-		one, err := platformOf(Entries(child))
+		item, err := platformOf(Entries(child))
 		if err != nil {
 			return err
 		}
-		all = append(all, one)
+		all = append(all, item)
 	}
 	*p.at = all
 	return nil
 }
 
-func platformOf(section []*yaml.Node) (one oci.Platform, err error) {
+func platformOf(section []*yaml.Node) (item oci.Platform, err error) {
 	for i := 0; i+1 < len(section); i += 2 {
 		switch value := Resolve(section[i+1]).Value; section[i].Value {
 		case "architecture":
-			one.Architecture = value
+			item.Architecture = value
 		case "os":
-			one.OS = value
+			item.OS = value
 		default:
-			return one, expected(section[i], "architecture or os")
+			return item, expected(section[i], "architecture or os")
 		}
 	}
-	return one, nil
+	return item, nil
 }
 
 func (p platforms) plain() any {
 	var all []map[string]string
-	for _, one := range *p.at {
-		all = append(all, map[string]string{"architecture": one.Architecture, "os": one.OS})
+	for _, item := range *p.at {
+		all = append(all, map[string]string{"architecture": item.Architecture, "os": item.OS})
 	}
 	return all
 }

@@ -13,8 +13,8 @@ func listenNetwork(s string) string {
 	return ""
 }
 
-// settleNetwork ignores http.net if http.addr is an address of the other IP version. Release 6340677 starts with such a file.
-func (c *Config) settleNetwork(k *keyring) {
+// resolveNetwork ignores http.net if http.addr has the other IP version, because release 6340677 accepts such a file.
+func (c *Config) resolveNetwork(k *parser) {
 	host, _, _ := net.SplitHostPort(c.HTTP.Addr) // validated by hostPort
 	ip, err := netip.ParseAddr(host)
 	if err != nil || c.HTTP.Net == "tcp" || ip.Unmap().Is4() == (c.HTTP.Net == "tcp4") {

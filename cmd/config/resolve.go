@@ -9,27 +9,27 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 )
 
-// settle decides what follows from several keys together: which driver, which
-// login, which TLS, and the defaults that depend on others.
-func (c *Config) settle(k *keyring) {
-	k.locateFiles()
-	k.settleMisplaced()
-	c.settleOld(k)
-	c.settleNetwork(k)
+// resolve derives the values that depend on several keys: the storage driver, the authentication methods, the TLS mode
+// and dependent defaults.
+func (c *Config) resolve(k *parser) {
+	k.expandPaths()
+	k.redactMisplaced()
+	c.resolveLegacy(k)
+	c.resolveNetwork(k)
 	c.Storage.Driver = k.choose("storage", "filesystem", "filesystem", "s3")
-	c.Auth.settle(k)
-	plain := c.HTTP.TLS.Mode == "none" // said, not chosen
+	c.Auth.resolve(k)
+	plain := c.HTTP.TLS.Mode == "none" // set explicitly
 	if c.HTTP.TLS.Mode = k.chooseTLS(c.HTTP.Addr); !plain {
-		c.settleACME(k)
+		c.resolveACME(k)
 	}
 	if c.Storage.Filesystem.RootDirectory == "" {
 		c.Storage.Filesystem.RootDirectory = filepath.Join(c.Cluster.DataDir, "storage")
 	}
-	c.Validation.settle(k)
-	c.settleBackup(k)
-	c.settleSchedules(k)
+	c.Validation.resolve(k)
+	c.resolveBackup(k)
+	c.resolveSchedules(k)
 	n := &c.Cluster
-	n.chosen = k.named("cluster.node")
+	n.nameConfigured = k.named("cluster.node")
 	for i, addr := range n.Join {
 		n.Join[i] = withPort(addr, "7946")
 	}
@@ -37,7 +37,7 @@ func (c *Config) settle(k *keyring) {
 		n.Expect = max(1, int64(len(n.Join)))
 	}
 	if n.Alone() && !k.named("http.drain.delay") {
-		c.HTTP.DrainDelay = 0 // no balancer has to see a node alone go
+		c.HTTP.DrainDelay = 0 // a single node has no load balancer to wait for
 	}
 	if !n.Alone() {
 		n.Addr = cmp.Or(n.Addr, ":7947")
@@ -45,35 +45,36 @@ func (c *Config) settle(k *keyring) {
 	}
 }
 
-// on is false where the whole section is switched off. That is the newer key, and the older one wins, as in distribution.
+// on reports whether validation is enabled. As in distribution, the older key, enabled, overrides the newer key,
+// disabled.
 func (v ValidationConfig) on() bool { return v.Enabled || !v.Disabled }
 
-func (v *ValidationConfig) settle(k *keyring) {
-	if urls := k.byPath["validation.manifests.urls"].wish; !v.on() || allowsAll(urls.said) {
-		urls.said = nil
+func (v *ValidationConfig) resolve(k *parser) {
+	if urls := k.byPath["validation.manifests.urls"].unsupported; !v.on() || allowsAll(urls.node) {
+		urls.node = nil
 	}
 	if !v.on() || v.Platforms == "none" || v.Platforms == "list" && len(v.PlatformList) > 0 {
 		v.SparseIndexes = true
 	}
 }
 
-// pageBound is how many names an answer holds at most.
-const pageBound = 10_000
+// maxPageSize is the maximum number of names in a page of the catalog or of a tag list.
+const maxPageSize = 10_000
 
-// settleOld reads what distribution still takes, or takes without a bound.
-func (c *Config) settleOld(k *keyring) {
-	if c.Log.old != "" && !k.named("log.level") {
-		c.Log.Level = c.Log.old
+// resolveLegacy handles distribution's deprecated loglevel key, and page sizes that distribution does not limit.
+func (c *Config) resolveLegacy(k *parser) {
+	if c.Log.legacyLevel != "" && !k.named("log.level") {
+		c.Log.Level = c.Log.legacyLevel
 		k.source["log.level"] = k.source["loglevel"]
 	}
-	c.Log.old = ""
+	c.Log.legacyLevel = ""
 	for _, page := range []struct {
 		path string
 		at   *int64
 	}{{"catalog.maxentries", &c.Catalog}, {"tags.maxtags", &c.Tags}} {
-		if *page.at > pageBound {
-			k.notice(k.source[page.path], page.path, "is %d, and was lowered to the maximum page size, %d", *page.at, pageBound)
-			*page.at = pageBound
+		if *page.at > maxPageSize {
+			k.notice(k.source[page.path], page.path, "is %d, and was lowered to the maximum page size, %d", *page.at, maxPageSize)
+			*page.at = maxPageSize
 		}
 	}
 }
@@ -89,27 +90,27 @@ func withPort(addr, port string) string {
 	return addr + ":" + port
 }
 
-// choose answers which of a section's alternatives is meant: the one that the environment names outright
-// (REGISTRY_STORAGE=s3), else the only one that anything speaks of.
-func (k *keyring) choose(section, def string, options ...string) string {
-	said, _ := k.byPath[section].into.plain().(string)
+// choose returns the selected alternative of a section: the one that the section's own variable names
+// (REGISTRY_STORAGE=s3), or else the only one that is configured, or else def.
+func (k *parser) choose(section, def string, options ...string) string {
+	given, _ := k.byPath[section].into.plain().(string)
 	where := k.source[section]
-	if said != "" && where == envName(section) {
-		return said
+	if given != "" && where == envName(section) {
+		return given
 	}
-	var meant []string
+	var configured []string
 	for _, option := range options {
-		if option == said || k.named(join(section, option)) {
-			meant = append(meant, option)
+		if option == given || k.named(join(section, option)) {
+			configured = append(configured, option)
 		}
 	}
-	switch len(meant) {
+	switch len(configured) {
 	case 0:
 		return def
 	case 1:
-		return meant[0]
+		return configured[0]
 	}
-	first, second := meant[0], meant[1]
+	first, second := configured[0], configured[1]
 	k.problem(section, "both %s (%s) and %s (%s) are configured, expected one: remove one, or choose with %s",
 		first, cmp.Or(k.source[join(section, first)], where), second, cmp.Or(k.source[join(section, second)], where),
 		envName(section)[1:])
@@ -120,15 +121,15 @@ func envName(path string) string {
 	return "$" + EnvPrefix + strings.ToUpper(strings.ReplaceAll(path, ".", "_"))
 }
 
-// chooseTLS answers none, files or issued.
-func (k *keyring) chooseTLS(addr string) string {
-	said, _ := k.byPath["http.tls"].into.plain().(string)
+// chooseTLS returns the TLS mode: "none", "files" or "issued".
+func (k *parser) chooseTLS(addr string) string {
+	given, _ := k.byPath["http.tls"].into.plain().(string)
 	files := k.named("http.tls.certificate") || k.named("http.tls.key")
 	switch {
-	case said == "none" && files && k.source["http.tls"] != envName("http.tls"):
+	case given == "none" && files && k.source["http.tls"] != envName("http.tls"):
 		k.problem("http.tls", "both none and a certificate (%s) are set, expected one",
 			cmp.Or(k.source["http.tls.certificate"], k.source["http.tls.key"]))
-	case said == "none":
+	case given == "none":
 		return "none"
 	case files:
 		return "files"
@@ -138,8 +139,8 @@ func (k *keyring) chooseTLS(addr string) string {
 	return "none"
 }
 
-// check refuses what cannot work together, with the sentence that mends it.
-func (c *Config) check(k *keyring) {
+// check records a problem, with a remedy, for each invalid combination of settings.
+func (c *Config) check(k *parser) {
 	c.checkStorage(k)
 	c.checkCache(k)
 	c.checkProxy(k)
@@ -154,7 +155,7 @@ func (c *Config) check(k *keyring) {
 	c.checkAuth(k)
 }
 
-func (c *Config) checkStorage(k *keyring) {
+func (c *Config) checkStorage(k *parser) {
 	if c.Storage.Driver == "s3" {
 		c.Storage.S3.check(k, "storage.s3")
 	}
@@ -162,7 +163,7 @@ func (c *Config) checkStorage(k *keyring) {
 	c.Scan.read(k)
 }
 
-func (c S3Config) check(k *keyring, section string) {
+func (c S3Config) check(k *parser, section string) {
 	if c.Bucket == "" {
 		k.problem(section+".bucket", "is missing: set it to the bucket that holds the layers")
 	}
@@ -171,12 +172,12 @@ func (c S3Config) check(k *keyring, section string) {
 	}
 	if c.Bucket != "" && (c.AccessKey == "") == (c.SecretKey == "") {
 		for _, err := range flatten(c.ForDriver().Validate()) {
-			k.problem(section, "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver owns its rules
+			k.problem(section, "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver defines the rules
 		}
 	}
 }
 
-func (c *Config) checkHTTP(k *keyring) {
+func (c *Config) checkHTTP(k *parser) {
 	t := c.HTTP.TLS
 	if t.Mode == "files" && (t.Certificate == "" || t.Key == "") {
 		k.problem("http.tls", "requires both certificate and key")
@@ -190,7 +191,7 @@ func (c *Config) checkHTTP(k *keyring) {
 	if t.Mode == "none" && len(t.ClientCAs) > 0 {
 		k.problem("http.tls.clientcas", "requires TLS: set http.tls.certificate and http.tls.key")
 	}
-	// api owns the rule; the cluster's own certificate counts as TLS.
+	// Package api defines the rule. A cluster-issued certificate counts as TLS.
 	err := api.Exposure{
 		Addr: c.HTTP.Addr, TLS: t.Mode != "none", TLSNone: t.Mode == "none" && k.named("http.tls"),
 		Login: c.Auth.Login(), LoginNone: c.Auth.Kind == "none",
@@ -203,7 +204,7 @@ func (c *Config) checkHTTP(k *keyring) {
 	}
 }
 
-// flatten lists the errors that were joined.
+// flatten returns the errors joined in err, or err itself.
 func flatten(err error) []error {
 	if err == nil {
 		return nil
@@ -214,9 +215,9 @@ func flatten(err error) []error {
 	return []error{err}
 }
 
-func (c *Config) checkCluster(k *keyring) {
+func (c *Config) checkCluster(k *parser) {
 	n := c.Cluster
-	if t := n.TLS; k.says("cluster.tls") && (t.Certificate == "" || t.Key == "" || t.CA == "" || len(t.Names) == 0) {
+	if t := n.TLS; k.hasValues("cluster.tls") && (t.Certificate == "" || t.Key == "" || t.CA == "" || len(t.Names) == 0) {
 		k.problem("cluster.tls", "requires all of certificate, key, ca and names")
 	}
 	if n.DeadForget < n.DeadReplace {
@@ -232,8 +233,8 @@ func (c *Config) checkCluster(k *keyring) {
 	if len(n.Join) == 0 {
 		k.problem("cluster.join", "is missing: cluster.expect is %d, so list the nodes to join", n.Expect)
 	}
-	if n.Expect > mostFounders {
-		k.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3", n.Expect, mostFounders)
+	if n.Expect > maxBootstrapNodes {
+		k.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3", n.Expect, maxBootstrapNodes)
 	}
 	if n.Expect == 1 {
 		k.problem("cluster.expect", "is 1, but cluster.join is set: set it to the number of nodes that bootstrap the cluster, such as 3")

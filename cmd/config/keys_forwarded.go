@@ -2,10 +2,10 @@ package config
 
 import "slices"
 
-// checkProxies tells of HTTP proxies whose word would be ignored.
-func (c *Config) checkProxies(k *keyring) {
+// checkProxies adds a notice for each trusted HTTP proxy whose X-Forwarded-For header would be ignored.
+func (c *Config) checkProxies(k *parser) {
 	const key = "http.forwarded.trusted"
-	balancers, _ := prefixes("", c.HTTP.ProxyProtocol) // their keys have named what is no range
+	balancers, _ := prefixes("", c.HTTP.ProxyProtocol) // invalid ranges were reported when the keys were parsed
 	proxies, _ := prefixes("", c.HTTP.Forwarded)
 	for _, proxy := range proxies {
 		if i := slices.IndexFunc(balancers, proxy.Overlaps); i >= 0 {

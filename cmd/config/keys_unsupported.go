@@ -5,23 +5,22 @@ import (
 	"slices"
 )
 
-// otherKeys are distribution's keys that Pontoon does not honour: those that nothing needs here are accepted with a
-// notice, those whose absence would change what the operator gets are refused, if they ask for anything. A line covers
-// everything below its path.
+// otherKeys returns distribution's keys that Pontoon does not implement. Unnecessary keys are ignored with a notice. Keys
+// that would change behaviour are rejected if they enable anything. A row covers all keys under its path.
 func otherKeys() []key {
 	var table []key
-	needs, refuses := needlessKeys(), refusedKeys()
+	needs, refuses := ignoredKeys(), unsupportedKeys()
 	for _, path := range slices.Sorted(maps.Keys(needs)) {
-		table = append(table, key{path: path, class: needless, doc: needs[path]})
+		table = append(table, key{path: path, class: ignored, doc: needs[path]})
 	}
 	for _, path := range slices.Sorted(maps.Keys(refuses)) {
 		r := refuses[path]
-		table = append(table, key{path: path, class: refused, doc: r.instead, wish: &r.wish})
+		table = append(table, key{path: path, class: unsupported, doc: r.instead, unsupported: &r.unsupportedValue})
 	}
 	return table
 }
 
-func needlessKeys() map[string]string {
+func ignoredKeys() map[string]string {
 	const (
 		copies = "completing an upload does not copy data"
 		inTree = "every node has all metadata, so no descriptor cache is needed; to cache layers on a node's disk, set cache.size"
@@ -49,42 +48,42 @@ func needlessKeys() map[string]string {
 	}
 }
 
-// refusal is what to do instead of a wish.
-type refusal struct {
+// unsupportedKey describes when a key is rejected, and what to use instead.
+type unsupportedKey struct {
 	instead string
-	wish
+	unsupportedValue
 }
 
-func refusedKeys() map[string]refusal {
+func unsupportedKeys() map[string]unsupportedKey {
 	const (
 		later     = "this feature is not implemented; remove the key"
 		driver    = "use storage.filesystem or storage.s3"
 		reporting = "Pontoon sends no data to reporting services; remove the key"
 	)
-	chosen := wish{chosen: true}
-	return map[string]refusal{
+	chosen := unsupportedValue{byPresence: true}
+	return map[string]unsupportedKey{
 		"audit.keep":                  {"set the retention for the whole cluster with `pontoon audit retention 400d`, which is itself audited", chosen},
-		"log.hooks":                   {"use a log collector to send mail", wish{by: "type"}},
-		"middleware":                  {"Pontoon has no middleware or plugins; remove the key", wish{}},
-		"reporting.bugsnag":           {reporting, wish{by: "apikey"}},
-		"reporting.newrelic":          {reporting, wish{by: "licensekey"}},
-		"policy":                      {later, wish{}},
-		"http.prefix":                 {"the registry is always served at /v2/: use a separate host name instead of a prefix", wish{usual: "/"}},
+		"log.hooks":                   {"use a log collector to send mail", unsupportedValue{requires: "type"}},
+		"middleware":                  {"Pontoon has no middleware or plugins; remove the key", unsupportedValue{}},
+		"reporting.bugsnag":           {reporting, unsupportedValue{requires: "apikey"}},
+		"reporting.newrelic":          {reporting, unsupportedValue{requires: "licensekey"}},
+		"policy":                      {later, unsupportedValue{}},
+		"http.prefix":                 {"the registry is always served at /v2/: use a separate host name instead of a prefix", unsupportedValue{def: "/"}},
 		"auth.silly":                  {"use htpasswd, or set auth: none", chosen},
 		"storage.inmemory":            {"pushed layers must survive a restart: " + driver, chosen},
 		"storage.azure":               {driver, chosen},
 		"storage.gcs":                 {driver + " with the interoperability endpoint", chosen},
 		"storage.oss":                 {driver, chosen},
 		"storage.swift":               {driver, chosen},
-		"storage.s3.usedualstack":     {"set regionendpoint to the dual-stack host", wish{}},
-		"storage.s3.usefipsendpoint":  {"set regionendpoint to the FIPS host", wish{}},
-		"storage.s3.accelerate":       {"set regionendpoint to the accelerated host", wish{}},
-		"storage.s3.redirectendpoint": {later, wish{}},
-		"storage.s3.objectacl":        {"set a policy on the bucket", wish{usual: "private"}},
-		"validation.manifests.urls":   {"foreign layers are accepted with any URL, and never fetched", wish{}},
-		"health.file":                 {"use the /readyz endpoint", wish{by: "file"}},
-		"health.http":                 {"use the /readyz endpoint", wish{by: "uri"}},
-		"health.tcp":                  {"use the /readyz endpoint", wish{by: "addr"}},
-		"gc.interval":                 {"set gc.schedule, for example to @every 6h", wish{}},
+		"storage.s3.usedualstack":     {"set regionendpoint to the dual-stack host", unsupportedValue{}},
+		"storage.s3.usefipsendpoint":  {"set regionendpoint to the FIPS host", unsupportedValue{}},
+		"storage.s3.accelerate":       {"set regionendpoint to the accelerated host", unsupportedValue{}},
+		"storage.s3.redirectendpoint": {later, unsupportedValue{}},
+		"storage.s3.objectacl":        {"set a policy on the bucket", unsupportedValue{def: "private"}},
+		"validation.manifests.urls":   {"foreign layers are accepted with any URL, and never fetched", unsupportedValue{}},
+		"health.file":                 {"use the /readyz endpoint", unsupportedValue{requires: "file"}},
+		"health.http":                 {"use the /readyz endpoint", unsupportedValue{requires: "uri"}},
+		"health.tcp":                  {"use the /readyz endpoint", unsupportedValue{requires: "addr"}},
+		"gc.interval":                 {"set gc.schedule, for example to @every 6h", unsupportedValue{}},
 	}
 }

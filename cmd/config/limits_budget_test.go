@@ -10,31 +10,31 @@ import (
 
 const s3Config = "version: 0.1\nstorage: {s3: {bucket: layers, region: eu-1}}\n"
 
-// stalledPull is what a client was seen to take that had stopped reading a layer.
+// stalledPull is the measured memory use of a client that has stopped reading a layer.
 const stalledPull = 160 << 10
 
-// TestPortionsFitIntoWhatIsGiven, whatever that is, from the least on.
+// The budget must stay within any resource limits at or above the minimum.
 func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
 	for name, text := range map[string]string{"directory": "", "s3": s3Config} {
 		for _, nodes := range []string{"", "127.0.0.1:7947"} {
 			c := mustParse(t, text, "REGISTRY_CLUSTER_ADDR="+nodes, "REGISTRY_CLUSTER_SECRETFILE=x", "REGISTRY_HTTP_MAXCONNECTIONS=100000").Config
-			for files := int64(leastFiles); files < 2_000_000; files += files / 10 {
-				p := divide(Given{files: files}, c)
-				sum := ownFiles + int64(p.node.StateFiles+p.node.Accepted) + 2*p.clients + max(min(p.clients/4, 256)-8, 0)
+			for files := int64(minFiles); files < 2_000_000; files += files / 10 {
+				p := newBudget(Given{files: files}, c)
+				sum := reservedFiles + int64(p.node.StateFiles+p.node.Accepted) + 2*p.clients + max(min(p.clients/4, 256)-8, 0)
 				if c.Storage.Driver == "s3" {
 					sum += p.calls
 				}
-				if sum > files || p.clients < leastClients {
+				if sum > files || p.clients < minClients {
 					t.Errorf("%s %s: of %d files %+v takes %d", name, nodes, files, p, sum)
 				}
 			}
-			for memory := int64(leastMemory); memory < 8<<30; memory += memory / 10 {
-				p := divide(Given{memory: memory}, c)
+			for memory := int64(minMemory); memory < 8<<30; memory += memory / 10 {
+				p := newBudget(Given{memory: memory}, c)
 				parts := p.node.Cache + 2*int64(p.node.WriteBuffer)
 				if c.Storage.Driver == "s3" {
 					parts += p.uploads
 				}
-				if real := p.heap - p.ballast; real > memory*85/100 || parts > real*3/4 || p.windows > memory/8 || p.clients < leastClients || parts+p.clients*stalledPull > memory*85/100 {
+				if real := p.heap - p.ballast; real > memory*85/100 || parts > real*3/4 || p.windows > memory/8 || p.clients < minClients || parts+p.clients*stalledPull > memory*85/100 {
 					t.Errorf("%s: of %d MiB %+v takes %d MiB, and the parts of it %d", name, memory>>20, p, real>>20, parts>>20)
 				}
 			}
@@ -42,27 +42,27 @@ func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
 	}
 }
 
-// TestWhereThereIsPlentyNothingIsLowered: the limits of the shipped service, and a machine of 2.5 GiB.
+// The test uses the limits of the packaged service and a machine with 2.5 GiB.
 func TestWhereThereIsPlentyNothingIsLowered(t *testing.T) {
 	for text, heap := range map[string]int64{"": 256 + 144 + 64, s3Config: 256 + 96 + 64} {
 		c := mustParse(t, text).Config
 		for _, g := range []Given{{}, {files: 65536, memory: 2560 << 20}} {
-			p := divide(g, c)
+			p := newBudget(g, c)
 			if p.clients != 8192 || p.calls != 256 || p.uploads != 256<<20 || p.heap != heap<<20 || p.ballast != 64<<20 || p.windows != 128<<20 || p.node.Cache != 0 || p.node.WriteBuffer != 0 {
 				t.Errorf("of %+v: %+v", g, p)
 			}
-			if err := tooLittle(g, c); err != nil {
+			if err := checkMinimums(g, c); err != nil {
 				t.Error(err)
 			}
 		}
 	}
 }
 
-// TestTheOperatorsWordOnMemoryWins over what follows from the limits.
+// Explicit memory settings take precedence over values derived from the limits.
 func TestTheOperatorsWordOnMemoryWins(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
-	p := divide(Given{memory: 192 << 20}, mustParse(t, "").Config)
+	p := newBudget(Given{memory: 192 << 20}, mustParse(t, "").Config)
 	for _, c := range []struct {
 		said map[string]string
 		want int64
@@ -80,7 +80,7 @@ func TestTheOperatorsWordOnMemoryWins(t *testing.T) {
 	}
 }
 
-// TestWhatIsLoweredIsSaidWithBothNumbers, and in effect.
+// A lowered setting is logged with its old and new value, and takes effect.
 func TestWhatIsLoweredIsSaidWithBothNumbers(t *testing.T) {
 	var log bytes.Buffer
 	read := mustParse(t, s3Config, "REGISTRY_CLUSTER_DATADIR="+t.TempDir())
@@ -103,7 +103,7 @@ func TestWhatIsLoweredIsSaidWithBothNumbers(t *testing.T) {
 		t.Errorf("the status says %v", err)
 	}
 	again := mustParse(t, s3Config, "REGISTRY_CLUSTER_DATADIR="+read.Cluster.DataDir)
-	if waits := (&Reread{First: read}).NeedRestart(again); len(waits) > 0 {
-		t.Errorf("a reload of the same configuration waits for a restart to use %v", waits)
+	if pending := (&Reread{First: read}).NeedRestart(again); len(pending) > 0 {
+		t.Errorf("a reload of the same configuration waits for a restart to use %v", pending)
 	}
 }

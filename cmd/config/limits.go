@@ -1,0 +1,62 @@
+package config
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"log/slog"
+
+	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/cluster"
+)
+
+// Limits records how the configuration was adjusted to the resource limits of the process.
+type Limits struct {
+	// Given holds the resource limits at startup.
+	Given Given
+	// share is the budget of package cluster.
+	share cluster.Share
+	// windows is the budget for HTTP/2 flow control windows, in bytes. Zero selects the default.
+	windows int64
+	// belowMinimum describes a limit that is below the minimum for a node, or is nil.
+	belowMinimum error
+	// fewFiles is non-nil if there are too few file descriptors for http.maxconnections.
+	fewFiles error
+}
+
+// Fit returns a copy of c with settings lowered to the resource limits g, logs each change, and tunes Go's garbage
+// collector. The original is unchanged, because a reload compares it with the file. If a limit is below the minimum, Fit
+// fails for a new node; a node with existing state continues and shows the problem in its status. Call release at
+// shutdown.
+func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitted *Config, release func(), err error) {
+	p := newBudget(g, &c)
+	c.Limits = Limits{Given: g, share: p.node, windows: p.windows, belowMinimum: checkMinimums(g, &c), fewFiles: checkFileLimit(g, &c)}
+	if wrong := c.Limits.belowMinimum; wrong != nil {
+		if err := cluster.HasState(c.Cluster.DataDir); err == nil {
+			return nil, nil, fmt.Errorf("start a new node: %w", wrong)
+		}
+		log.Warn("resource limits are below the minimum; starting anyway because this node already has data", "error", wrong)
+	}
+	for _, k := range []struct {
+		key  string
+		at   *int64
+		held int64
+	}{
+		{"http.maxconnections", &c.HTTP.MaxConnections, p.clients},
+		{"storage.s3.maxcalls", &c.Storage.S3.MaxCalls, p.calls},
+		{"storage.s3.memory", &c.Storage.S3.Memory, p.uploads},
+	} {
+		if k.held < *k.at {
+			log.Warn("setting lowered to fit the resource limits of this process", "key", k.key, "configured", *k.at, "now", k.held,
+				"files", g.files, "memory", mebibytes(g.memory))
+			*k.at = k.held
+		}
+	}
+	return &c, p.tuneCollector(getenv), nil
+}
+
+// Check returns an advisory health check that fails if a resource limit is below the minimum or too low for the
+// configuration.
+func (l Limits) Check() api.Check {
+	return api.Check{Name: "limits", Advisory: true, Run: func(context.Context) error { return cmp.Or(l.belowMinimum, l.fewFiles) }}
+}

@@ -1,0 +1,154 @@
+package config
+
+import (
+	"fmt"
+
+	"github.com/pontoon-registry/pontoon/cluster"
+)
+
+// budget divides the resource limits of the process among its components. It never raises a configured value.
+type budget struct {
+	node cluster.Share
+	// clients, calls and uploads are the effective http.maxconnections, storage.s3.maxcalls and storage.s3.memory.
+	clients, calls, uploads int64
+	// windows limits the data that HTTP/2 clients can send before handlers read it, in bytes.
+	windows int64
+	// heap is Go's soft memory limit. ballast is the part of it that is allocated but never touched.
+	heap, ballast int64
+}
+
+const (
+	// reservedFiles is the number of descriptors that divideFiles does not distribute: the node's own files and
+	// listeners, files that are reread occasionally, outgoing connections to nodes, the state's reserve, admin clients,
+	// and the first debug connections.
+	reservedFiles = 80
+	// minFiles is the minimum number of file descriptors for a node.
+	minFiles = 256
+	// maxDebugConns is the connection limit of the debug listener.
+	maxDebugConns = 256
+	// minClients is the minimum of http.maxconnections.
+	minClients = 16
+	// minMemory and minMemoryS3 are the minimum memory for a node with filesystem and S3 storage, in bytes.
+	minMemory, minMemoryS3 = 96 << 20, 128 << 20
+	// clientMemory is the memory budget of one client, in bytes: 48 KiB for a TLS connection and 160 KiB during a layer
+	// pull, which can last minutes if the client stops reading.
+	clientMemory = (48 + 160) << 10
+)
+
+const (
+	// ballast is the size of an allocation that is never touched and therefore uses no pages, in bytes. It counts as live
+	// heap, so it lengthens the time between collections. A node's real live heap is small (20 MiB). Without ballast it
+	// is collected many times a second under load, which costs a third of the manifest read throughput.
+	ballast = 64 << 20
+	// baseMemory is the memory that a node needs besides ballast and upload buffers, in bytes. It includes the state's
+	// cache.
+	baseMemory = 144 << 20
+	// programMemory is the part of baseMemory that the executable's pages use. Go's memory limit does not count it.
+	programMemory = 48 << 20
+)
+
+// maxWindows is the budget for HTTP/2 flow control windows if memory is sufficient, in bytes.
+const maxWindows = 128 << 20
+
+const (
+	// stateCache and stateBuffer are the default sizes of the state's cache and write buffer, used if memory is
+	// sufficient.
+	stateCache, stateBuffer = 16 << 20, 8 << 20
+)
+
+// newBudget computes the budget for a configuration under the limits g.
+func newBudget(g Given, c *Config) budget {
+	p := budget{clients: c.HTTP.MaxConnections, calls: c.Storage.S3.MaxCalls, uploads: c.Storage.S3.Memory}
+	p.divideFiles(g.files, c)
+	p.divideMemory(g.memory, c)
+	return p
+}
+
+// divideFiles assigns a quarter of the descriptors to the state, an eighth to other nodes, a tenth to object store
+// requests, and the rest to clients. A client needs two, because a transfer also opens a file or a connection. The debug
+// listener gets a quarter as many connections as the clients.
+func (p *budget) divideFiles(files int64, c *Config) {
+	if files == 0 {
+		return
+	}
+	state := clamp(files/4, 74, 1000)
+	rest := files - reservedFiles - state
+	p.node.StateFiles = int(state)
+	if !c.Cluster.Alone() || c.Cluster.Addr != "" {
+		nodes := clamp(files/8, 24, 512)
+		p.node.Accepted = int(nodes)
+		rest -= nodes
+	}
+	if c.Storage.Driver == "s3" {
+		p.calls = min(p.calls, max(files/10, 8))
+		rest -= p.calls
+	}
+	clients := max(rest*4/9, (rest-maxDebugConns)/2)
+	p.clients = min(p.clients, max(clients, minClients))
+}
+
+// divideMemory limits the heap to 85% of the memory limit. The rest covers kernel memory, such as socket buffers, and
+// heap growth between collections. With enough memory, the configured values apply.
+func (p *budget) divideMemory(memory int64, c *Config) {
+	plenty := p.uploads + baseMemory + ballast
+	p.heap, p.ballast, p.windows = plenty, ballast, maxWindows
+	if c.Storage.Driver == "s3" { // only S3 uploads fill the heap up to its limit
+		p.heap -= programMemory
+	}
+	if memory == 0 {
+		return
+	}
+	room := memory / 100 * 85
+	p.windows = min(maxWindows, room/8)
+	left := room - baseMemory
+	if c.Storage.Driver == "s3" {
+		if room < plenty {
+			p.uploads = min(p.uploads, max(room/4, 8<<20))
+		}
+		left -= p.uploads
+	}
+	p.clients = min(p.clients, max(max(left, room/4)/clientMemory, minClients))
+	if room >= plenty {
+		return
+	}
+	// The ballast uses no physical memory, so it is added to the limit.
+	p.ballast = min(ballast, room/8)
+	p.heap = room + p.ballast
+	p.node.Cache = min(stateCache, max(room/24, 2<<20))
+	p.node.WriteBuffer = uint64(min(stateBuffer, max(room/48, 1<<20)))
+}
+
+func clamp(n, low, high int64) int64 { return min(max(n, low), high) }
+
+// checkMinimums returns an error if a resource limit is below what a node needs.
+func checkMinimums(g Given, c *Config) error {
+	least := int64(minMemory)
+	if c.Storage.Driver == "s3" {
+		least = minMemoryS3
+	}
+	switch {
+	case g.files > 0 && g.files < minFiles:
+		return fmt.Errorf("the open file limit is %d, but a node needs at least %d: %s", g.files, minFiles, moreFiles)
+	case g.memory > 0 && g.memory < least:
+		return fmt.Errorf("the memory limit is %s, but a node needs at least %s: raise the limit of its container or service",
+			mebibytes(g.memory), mebibytes(least))
+	case g.fileSize > 0 && g.fileSize < 2*c.Cluster.LogBytes:
+		return fmt.Errorf("the file size limit is %s, but a node needs twice cluster.log.size, %s: raise the limit (ulimit -f; "+
+			"LimitFSIZE of a service)", mebibytes(g.fileSize), mebibytes(2*c.Cluster.LogBytes))
+	}
+	return nil
+}
+
+// moreFiles is the remedy for a low file descriptor limit.
+const moreFiles = "raise the limit (ulimit -n; LimitNOFILE of a service; --ulimit nofile of a container)"
+
+// checkFileLimit returns an error if the file descriptor limit allows fewer connections than http.maxconnections.
+func checkFileLimit(g Given, c *Config) error {
+	if p := newBudget(Given{files: g.files}, c); p.clients < c.HTTP.MaxConnections {
+		return fmt.Errorf("the open file limit is %d, enough for %d client connections, but http.maxconnections is %d: %s, or lower the setting",
+			g.files, p.clients, c.HTTP.MaxConnections, moreFiles)
+	}
+	return nil
+}
+
+func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", n>>20) }

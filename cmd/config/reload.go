@@ -1,0 +1,165 @@
+package config
+
+import (
+	"cmp"
+	"fmt"
+	"maps"
+	"os"
+	"path/filepath"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/reread"
+)
+
+// Reread reloads the configuration of a running node. Bucket credentials take effect without a restart; for other
+// settings it reports that a restart is needed.
+type Reread struct {
+	// Read loads the configuration as at startup; nil disables reloading. First is the configuration loaded at startup.
+	Read  func() (*Loaded, error)
+	First *Loaded
+	Host  Host
+	// Seen is the checksum of the contents of Files at startup.
+	Seen reread.Sum
+	// reported lists the settings that News last reported as needing a restart.
+	reported []string
+}
+
+// NewReread returns a Reread for the configuration loaded from path. Call it immediately after loading, so that changes
+// made during a slow startup are detected.
+func NewReread(first *Loaded, path string, h Host) Reread {
+	s := Reread{First: first, Host: h, Read: func() (*Loaded, error) { return Load(path, h) }}
+	s.Seen.Changed(s.Files())
+	return s
+}
+
+// Files returns the files that can hold credentials: the configuration file, the files named by REGISTRY_…_FILE
+// variables, and the AWS SDK's credentials file.
+func (s *Reread) Files() []string {
+	if s.Read == nil {
+		return nil
+	}
+	files := []string{s.First.File, cmp.Or(s.Host.Getenv("AWS_SHARED_CREDENTIALS_FILE"), filepath.Join(s.Host.Getenv("HOME"), ".aws", "credentials"))}
+	for _, kv := range s.Host.Env {
+		if name, path, _ := strings.Cut(kv, "="); strings.HasPrefix(name, EnvPrefix) && strings.HasSuffix(name, "_FILE") {
+			files = append(files, s.First.keys.expandPath(unquote(path)))
+		}
+	}
+	return files
+}
+
+// Once returns the path of a file that can be read only once, such as the pipe of <(command), or "" if there is none.
+// Reading such a file again would return nothing or block.
+func (s *Reread) Once() string {
+	for _, path := range s.Files() {
+		if info, err := os.Stat(path); err == nil && !info.Mode().IsRegular() {
+			return path
+		}
+	}
+	return ""
+}
+
+// Emptied returns an error if a file that held a credential at startup is now empty. Its writer has failed or not
+// finished, and without keys the node would fall back to the SDK's credential chain.
+func (s *Reread) Emptied(now *Loaded) error {
+	for _, path := range slices.Sorted(maps.Keys(now.keys.emptyFiles)) {
+		needed := isReloadable(path) && lastOf(path) != "sessiontoken" || strings.HasPrefix(path, endpointsPath)
+		if needed && s.First.keys.emptyFiles[path] == nil {
+			return fmt.Errorf("%s: %w", path, now.keys.emptyFiles[path])
+		}
+	}
+	return nil
+}
+
+// News returns the settings that need a restart, or nil if the list has not changed since the last call.
+func (s *Reread) News(now *Loaded) []string {
+	pending := s.NeedRestart(now)
+	if slices.Equal(pending, s.reported) {
+		return nil
+	}
+	s.reported = pending
+	return pending
+}
+
+// NeedRestart returns the settings that have changed since startup and that a running node cannot reload.
+func (s *Reread) NeedRestart(now *Loaded) (names []string) {
+	for i, k := range s.First.keys.keys {
+		if k.class != supported || isReloadable(k.path) || s.First.valueFiles[k.path] != "" && (k.path == ldapPassword || k.path == hmacPath) {
+			continue
+		}
+		if fmt.Sprint(k.into.plain()) != fmt.Sprint(now.keys.keys[i].into.plain()) {
+			names = append(names, k.path)
+		}
+	}
+	return names
+}
+
+// credentialVariables returns the variables that directly hold bucket credentials whose key satisfies match. They cannot
+// change while the process runs. REGISTRY_…_FILE variables are excluded, because their files are reread.
+func (l *Loaded) credentialVariables(match func(path string) bool) (names []string) {
+	for _, k := range l.keys.keys {
+		name, _, _ := strings.Cut(l.keys.source[k.path], ":")
+		if isReloadable(k.path) && isVariable(name) && !strings.HasSuffix(name, "_FILE") && match(k.path) && !slices.Contains(names, name) {
+			names = append(names, name)
+		}
+	}
+	return names
+}
+
+// HiddenKeys returns a message about the credentials in the file that variables override, or "" if there are none.
+func (l *Loaded) HiddenKeys() string {
+	return overrideMessage(l.credentialVariables(func(path string) bool { return l.keys.overridden[path] }))
+}
+
+// FixedStoreKeys returns a message about the storage.s3 credentials that come from variables and therefore change only
+// with a restart, or "" if there are none.
+func (l *Loaded) FixedStoreKeys() string {
+	return overrideMessage(l.credentialVariables(func(path string) bool { return parentOf(path) == "storage.s3" }))
+}
+
+// overrideMessage explains why SIGHUP does not change the values of the named variables. It returns "" if there are none.
+func overrideMessage(names []string) string {
+	if len(names) == 0 {
+		return ""
+	}
+	verb := " overrides"
+	if len(names) > 1 {
+		verb = " override"
+	}
+	return strings.Join(names, ", ") + verb + " the file; a variable changes only with a restart"
+}
+
+// isReloadable reports whether a running node applies changes to a setting.
+func isReloadable(path string) bool {
+	section, name := parentOf(path), lastOf(path)
+	return (section == "storage.s3" || section == "backup.s3") && slices.Contains([]string{"accesskey", "secretkey", "sessiontoken"}, name)
+}
+
+// Shared returns the settings that should be equal on all nodes, because any node can serve a request or become the
+// leader. It includes no secrets.
+func (l *Loaded) Shared() map[string]string {
+	shared := []string{
+		"gc", "trash", "pulls", "validation", "access", "audit.pulls", "storage.delete", "cluster.voters", "cluster.dead", "cluster.upgrade",
+		"backup.enabled", "backup.schedule", "backup.log", "backup.keep", "backup.keepfor", "backup.s3.bucket", "backup.s3.rootdirectory",
+		"notifications", "egress", "scan.scanners", "scan.inuse", "scan.trustvex", "scan.trustcopiedvex",
+	}
+	if l.HTTP.TLS.Mode == "acme" {
+		shared = append(shared, acmePath+".hosts", acmePath+".directoryurl")
+	}
+	if l.Auth.Has("ldap") {
+		shared = append(shared, "auth.ldap.profile", "auth.ldap.users", "auth.ldap.groups", "auth.ldap.recheck", "auth.ldap.maxfailures", "auth.ldap.failurewindow")
+	}
+	if l.Auth.Has("token") {
+		shared = append(shared, "auth.token.service", "auth.token.issuer", "auth.token.signingalgorithms", "auth.token.repositories")
+	}
+	out := map[string]string{"auth": cmp.Or(strings.Join(l.Auth.methods, ", "), "none"), "http.tls": l.HTTP.TLS.Mode}
+	for _, k := range l.keys.keys {
+		if k.class == supported && !k.secret && slices.ContainsFunc(shared, func(s string) bool { return strings.HasPrefix(k.path+".", s+".") }) {
+			out[k.path] = fmt.Sprint(k.into.plain())
+		}
+	}
+	if l.Auth.Has("oidc") {
+		l.issuerList(l.keys).addShared(out)
+	}
+	return out
+}

@@ -1,0 +1,122 @@
+package config
+
+import (
+	"context"
+	"log/slog"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/metrics"
+	"github.com/pontoon-registry/pontoon/api/redact"
+)
+
+// A well-formed configuration may still name files or addresses that this host lacks. `pontoon serve` and `pontoon config
+// check` both call Examine, which opens the same resources and runs the same validation as startup, so both accept the
+// same configurations:
+//
+//	file, environment ─► Load ─► Examine ─┬─► config check: prints problems, exit code 2
+//	                                      └─► serve: prints problems, exit code 1; or starts
+//
+// Examine changes nothing and starts nothing, so it is safe while a node runs. Transient conditions are left to startup:
+// ports in use, reachability of other nodes, and the contents of the Raft log and the state.
+
+// Occasion selects the checks that Examine runs.
+type Occasion int
+
+const (
+	// Starting selects the checks for a node that is about to start.
+	Starting Occasion = iota
+	// Asked is for `pontoon config check`. It adds the checks that startup otherwise performs and reports itself.
+	Asked
+	// Elsewhere is for `pontoon config check --syntax-only`. It skips the checks that need the node's files and
+	// addresses.
+	Elsewhere
+)
+
+// validator holds the state of one call to Examine.
+type validator struct {
+	*Loaded
+	host     Host
+	occasion Occasion
+	log      *slog.Logger
+	metrics  *metrics.Registry
+}
+
+// Examine validates the configuration against this host. It adds to l.Notices and l.Warnings, and returns problems as an
+// *Error.
+func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
+	e := &validator{Loaded: l, host: h, occasion: on, log: slog.New(slog.DiscardHandler), metrics: metrics.New()}
+	if on != Elsewhere {
+		e.checkFiles()
+		e.checkDirectories()
+		e.checkAddresses(ctx)
+	}
+	e.checkLogging()
+	e.checkHtpasswd()
+	e.checkLDAPFiles()
+	e.checkACME()
+	e.checkIssuers()
+	e.checkTokenServer()
+	e.checkListener()
+	e.checkNodes(ctx)
+	if on != Elsewhere && len(l.keys.problems) == 0 {
+		e.checkStore(ctx) // after the local checks, because it may block
+	}
+	e.checkSchedules()
+	e.checkConsole()
+	e.checkDistributionDefaults()
+	e.checkSecretSurvives()
+	if on == Asked {
+		before := len(l.keys.notices)
+		e.checkOwnerAccess()
+		l.Warnings = append(l.Warnings, l.keys.notices[before:]...)
+	}
+	l.Notices = l.keys.notices
+	if len(l.keys.problems) > 0 {
+		return &Error{Problems: l.keys.problems}
+	}
+	return nil
+}
+
+// reject records err, or each error joined in it, as a problem. A message that starts with a key is attributed to that
+// key, and any other message to path.
+func (e *validator) reject(path string, err error) {
+	for _, err := range flatten(err) {
+		if more := flatten(err); len(more) > 1 {
+			e.reject(path, err)
+			continue
+		}
+		key, text := path, redact.Text(oneLine(err.Error()))
+		if named := text[:strings.IndexAny(text+" ", ": ")]; e.keys.byPath[named] != nil || e.keys.sections[named] {
+			key, text = named, strings.TrimLeft(text[len(named):], ": ")
+		}
+		e.keys.problems = append(e.keys.problems, Problem{Where: e.sourceOf(key), Key: key, Text: text, cause: err})
+	}
+}
+
+// notice records a message that does not prevent startup.
+func (e *validator) notice(path, format string, args ...any) {
+	e.keys.notice(e.sourceOf(path), path, format, args...)
+}
+
+// sourceOf returns the location at which a key, or else its nearest enclosing section, was set.
+func (e *validator) sourceOf(path string) string {
+	for ; path != ""; path = parentOf(path) {
+		if where := e.keys.source[path]; where != "" {
+			return where
+		}
+	}
+	return e.File
+}
+
+// hasProblem reports whether the key or section already has a problem. Callers use it to suppress follow-up errors.
+func (e *validator) hasProblem(path string) bool {
+	for _, p := range e.keys.problems {
+		if p.Key == path || strings.HasPrefix(p.Key, path+".") {
+			return true
+		}
+	}
+	return false
+}
+
+// oneLine puts the messages of joined errors on one line.
+func oneLine(s string) string { return strings.ReplaceAll(s, "\n", "; ") }

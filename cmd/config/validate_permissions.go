@@ -1,0 +1,140 @@
+package config
+
+import (
+	"fmt"
+	"os"
+	"os/user"
+	"path/filepath"
+	"slices"
+	"strconv"
+	"syscall"
+)
+
+// checkOwnerAccess runs only as root, which can open any file. It reports files that the owner of the data directory, who
+// runs the node, cannot open. It considers only modes and POSIX ACLs. Other mechanisms may grant access, so it adds
+// notices and not errors.
+func (e *validator) checkOwnerAccess() {
+	if e.host.EUID != 0 {
+		return
+	}
+	uid, gid, found := ownerOf(e.Cluster.DataDir)
+	if !found || uid == 0 {
+		return // missing or owned by root, so there is no other user to check
+	}
+	owner := lookupAccount(uid, gid)
+	for _, k := range e.keys.keys {
+		if k.file == "" || !e.relevant(k.path) {
+			continue
+		}
+		for _, path := range textsOf(k.into) {
+			if at := owner.firstDenied(path, 4); at != "" {
+				e.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, owner.name, owner.remedy(at))
+			}
+		}
+	}
+	if root := e.Storage.Filesystem.RootDirectory; e.Storage.Driver == "filesystem" && exists(root) {
+		if at := owner.firstDenied(root, 2); at != "" {
+			e.notice("storage.filesystem.rootdirectory", "%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
+				root, owner.name, owner.name, at)
+		}
+	}
+}
+
+// ownerOf returns the owner and group of a file or directory.
+func ownerOf(path string) (uid, gid uint32, found bool) {
+	info, err := os.Stat(path)
+	if err != nil {
+		return 0, 0, false
+	}
+	s, ok := info.Sys().(*syscall.Stat_t)
+	if !ok {
+		return 0, 0, false
+	}
+	return s.Uid, s.Gid, true
+}
+
+// account is an operating system user, for checking file permissions.
+type account struct {
+	// name and group are numeric IDs if they cannot be resolved.
+	name, group string
+	uid         uint32
+	groups      []uint32
+}
+
+func lookupAccount(uid, gid uint32) account {
+	p := account{name: strconv.FormatUint(uint64(uid), 10), group: strconv.FormatUint(uint64(gid), 10), uid: uid, groups: []uint32{gid}}
+	if g, err := user.LookupGroupId(p.group); err == nil {
+		p.group = g.Name
+	}
+	u, err := user.LookupId(p.name)
+	if err != nil {
+		return p // for example, a user that exists only in a container
+	}
+	p.name = u.Username
+	ids, err := u.GroupIds()
+	if err != nil {
+		return p
+	}
+	for _, id := range ids {
+		if n, err := strconv.ParseUint(id, 10, 32); err == nil {
+			p.groups = append(p.groups, uint32(n))
+		}
+	}
+	return p
+}
+
+// remedy returns the command with which root lets p read a file or enter a directory.
+func (p account) remedy(at string) string {
+	mode := "640"
+	if info, err := os.Stat(at); err == nil && info.IsDir() {
+		mode = "g+rx"
+	}
+	return fmt.Sprintf("`chgrp %s %s && chmod %s %s`", p.group, at, mode, at)
+}
+
+// firstDenied returns the first directory or file along path to which p lacks access, or "". bit is 4 for reading and 2
+// for writing. A path that cannot be inspected counts as accessible, because other checks report it.
+func (p account) firstDenied(path string, bit uint32) string {
+	real, err := filepath.EvalSymlinks(path)
+	if err != nil {
+		return ""
+	}
+	if real, err = filepath.Abs(real); err != nil {
+		return ""
+	}
+	var above []string
+	for dir := filepath.Dir(real); ; dir = filepath.Dir(dir) {
+		above = append(above, dir)
+		if dir == filepath.Dir(dir) {
+			break
+		}
+	}
+	for _, dir := range slices.Backward(above) {
+		if !p.hasAccess(dir, 1) {
+			return dir
+		}
+	}
+	if !p.hasAccess(real, bit) {
+		return real
+	}
+	return ""
+}
+
+// hasAccess tests bit against the owner, group or other permissions of path, whichever applies to p first.
+func (p account) hasAccess(path string, bit uint32) bool {
+	info, err := os.Stat(path)
+	uid, gid, found := ownerOf(path)
+	if err != nil || !found {
+		return true
+	}
+	mode := uint32(info.Mode().Perm())
+	switch {
+	case uid == p.uid:
+		mode >>= 6
+	case p.aclBits(path)&bit != 0: // with an ACL, the group bits hold its mask
+		mode >>= 3
+	case slices.Contains(p.groups, gid):
+		mode >>= 3
+	}
+	return mode&bit != 0
+}

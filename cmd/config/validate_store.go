@@ -1,0 +1,132 @@
+package config
+
+import (
+	"context"
+	"encoding/json"
+	"errors"
+	"fmt"
+	"os"
+	"path/filepath"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/blobs/fs"
+	"github.com/pontoon-registry/pontoon/blobs/s3"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+)
+
+// distributionPrefix is the prefix under which distribution stores images with every driver (registry/storage/paths.go in
+// its source). Pontoon's object names never collide with it.
+const distributionPrefix = "docker/registry/v2/"
+
+// bucketTimeout limits requests to the bucket during validation. Startup waits longer.
+const bucketTimeout = 2 * time.Second
+
+// checkStore reports storage problems that would prevent startup, and images that distribution left in the store.
+func (e *validator) checkStore(ctx context.Context) {
+	if c := e.Backup; c.Enabled && c.Directory == "" && c.S3.Bucket != "" {
+		if c.S3.Bucket != e.Storage.S3.Bucket {
+			e.checkBucketSuitable("backup.s3.bucket", c.S3)
+		}
+		e.openBucket(ctx, "backup.s3", c.S3, func(*s3.Store) {}) // the backup job reports whether it is reachable
+	}
+	if e.Storage.Driver != "s3" {
+		root := e.Storage.Filesystem.RootDirectory
+		if exists(filepath.Join(root, distributionPrefix)) {
+			e.noticeDistributionImages("storage.filesystem.rootdirectory", root)
+		}
+		if !exists(filepath.Join(root, "_objects")) {
+			return // opening the store would create it
+		}
+		s, err := fs.Open(ctx, fs.Config{Root: root})
+		if err != nil {
+			e.reject("storage.filesystem.rootdirectory", err)
+			return
+		}
+		e.checkStoreOwner(ctx, s)
+		e.reject("storage.filesystem.rootdirectory", s.Close())
+		return
+	}
+	if !e.checkBucketSuitable("storage.s3.bucket", e.Storage.S3) {
+		return
+	}
+	e.openBucket(ctx, "storage.s3", e.Storage.S3, func(s *s3.Store) {
+		ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
+		defer cancel()
+		if e.occasion == Asked && !e.probeBucket(ctx, s) {
+			return
+		}
+		e.checkStoreOwner(ctx, s)
+		// Ignore errors: garbage collection reports a missing list permission, and startup reports an unreachable bucket.
+		if found, err := s.Holds(ctx, distributionPrefix); err == nil && found {
+			e.noticeDistributionImages("storage.s3.bucket", "the bucket "+e.Storage.S3.Bucket)
+		}
+	})
+}
+
+// checkBucketSuitable rejects a bucket that a new registry cannot use, and reports whether validation can continue. In a
+// multi-node configuration it only adds a notice, because only startup knows whether the cluster is new.
+func (e *validator) checkBucketSuitable(key string, c S3Config) bool {
+	reason := c.ForDriver().Unfit()
+	switch {
+	case reason == "":
+		return true
+	case e.isMember() || !e.Cluster.Alone():
+		e.notice(key, "%s; only a cluster that already uses this bucket can start", reason)
+		return true
+	}
+	e.reject(key, errors.New(reason))
+	return false
+}
+
+// checkStoreOwner rejects another cluster's store if this node would bootstrap a new cluster alone, as a recreated
+// container does.
+func (e *validator) checkStoreOwner(ctx context.Context, objects blobs.Objects) {
+	if e.Cluster.Alone() {
+		e.reject("storage", cluster.ExamineStore(ctx, e.Cluster.DataDir, owner.MarkIn(objects, e.log)))
+	}
+}
+
+// openBucket loads a bucket's files and credentials and passes the store to use. It sends no request itself.
+func (e *validator) openBucket(ctx context.Context, section string, c S3Config, use func(*s3.Store)) {
+	s, err := s3.Open(ctx, c.ForDriver())
+	if err != nil {
+		e.reject(section, err)
+		return
+	}
+	use(s)
+	e.reject(section, s.Close())
+}
+
+// probeBucket runs the startup check of the bucket and reports whether it passed. A temporary outage is only a notice. A
+// rejected request is an error, and so is an unreachable endpoint for a new node, which would exit.
+func (e *validator) probeBucket(ctx context.Context, s *s3.Store) bool {
+	err := s.Check(ctx)
+	switch {
+	case err == nil:
+		return true
+	case s3.Unreachable(err) && !e.isMember():
+		e.reject("storage.s3", fmt.Errorf("open storage.s3: %w", err))
+	case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
+		e.notice("storage.s3", "the bucket did not respond within %v and was not checked; a node needs it for its first start: %s", bucketTimeout, oneLine(err.Error()))
+	default:
+		e.reject("storage.s3", fmt.Errorf("open storage.s3: %w", err))
+	}
+	return false
+}
+
+// isMember reports whether the node already belongs to a cluster. A member can start while its store is unavailable.
+func (e *validator) isMember() bool {
+	var owner struct {
+		Cluster string `json:"cluster_id"`
+	}
+	body, err := os.ReadFile(filepath.Join(e.Cluster.DataDir, "node.json"))
+	return err == nil && json.Unmarshal(body, &owner) == nil && owner.Cluster != ""
+}
+
+func (e *validator) noticeDistributionImages(key, where string) {
+	e.notice(key, "%s contains images of distribution in %s. They are not served until you import them with `pontoon import in-place`. "+
+		"Alternatively, run the old registry on another port, copy them with `pontoon import registry OLD-HOST:PORT`, and only then delete that directory. "+
+		"After an import in place, do not delete it until `pontoon import status` shows that it is no longer needed", where, distributionPrefix)
+}

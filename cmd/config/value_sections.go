@@ -1,0 +1,103 @@
+package config
+
+import (
+	"fmt"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+)
+
+// sections is a list of sections. It collects YAML from the file and the environment, and is parsed after both were read.
+type sections struct {
+	// noun names the entries in messages. blank returns the keys of one entry, bound to throwaway values.
+	noun  string
+	blank func(section string) []key
+	node  *yaml.Node
+	shown []map[string]any
+}
+
+func (v *sections) set(n *yaml.Node) error {
+	if !empty(n) && (n.Kind != yaml.SequenceNode || len(n.Content) > maxListEntries) {
+		return fmt.Errorf("got %s, expected a list of at most %d %s: begin each with `- name:`", notASection(n), maxListEntries, v.noun)
+	}
+	v.node = n
+	return nil
+}
+
+// plain returns the entries with secrets redacted.
+func (v *sections) plain() any { return v.shown }
+
+// acceptsSubpath reports whether the rest of a variable's name denotes an entry or one of its keys.
+func (v *sections) acceptsSubpath(rest []string) bool {
+	_, err := strconv.ParseUint(rest[0], 10, 8)
+	return err == nil && newParser(v.blank(rest[0])).knows(rest)
+}
+
+func (v *sections) setAt(rest []string, s string) {
+	entry, leaf := newParser(v.blank(rest[0])), parseStructured(s)
+	if key, below := entry.find(rest); key != nil {
+		if leaf = entry.nodeFor(key, s); len(below) > 1 { // a map key may contain underscores: 0_PEOPLE_ALLOW_GROUPS_DIRECT
+			rest = append(slices.Clone(rest[:len(rest)-len(below)]), strings.Join(below, "_"))
+		}
+	}
+	v.node = graft(v.node, rest, leaf)
+}
+
+// keysBelow prefixes the paths of keys with section.
+func keysBelow(section string, keys []key) []key {
+	for i := range keys {
+		keys[i].path = join(section, keys[i].path)
+	}
+	return keys
+}
+
+// entry parses one list entry into keys, and returns the separate parser that it used.
+func (k *parser) entry(section string, keys []key, n *yaml.Node) *parser {
+	item := newParser(keys)
+	maps.Copy(item.source, k.source)
+	item.put(section, n, relocate(k.source[parentOf(section)], n.Line))
+	item.credentials = k.credentials
+	item.expandPaths()
+	item.redactMisplaced()
+	return item
+}
+
+// merge copies the sources and problems of an entry's parser to k, and records the entry's values for printing.
+func (v *sections) merge(k *parser, section string, item *parser) {
+	k.source, k.problems = item.source, append(k.problems, item.problems...)
+	k.warnOfUnits(item.keys)
+	entry := map[string]any{}
+	for _, key := range item.keys {
+		if key.class != supported {
+			continue
+		}
+		value, into := printable(key.into.plain()), entry
+		if isZero(value) {
+			continue
+		}
+		if names, ok := value.(map[string][]string); ok && key.secret {
+			for name := range names {
+				names[name] = []string{redacted}
+			}
+		} else if key.secret {
+			value = redacted
+		}
+		if parent := parentOf(key.path); parent != section {
+			if into, _ = entry[lastOf(parent)].(map[string]any); into == nil {
+				into = map[string]any{}
+				entry[lastOf(parent)] = into
+			}
+		}
+		into[lastOf(key.path)] = value
+	}
+	v.shown = append(v.shown, entry)
+}
+
+// sectionsAt returns the list of sections at path.
+func (k *parser) sectionsAt(path string) *sections {
+	v, _ := k.byPath[path].into.(*sections)
+	return v
+}
