@@ -7,10 +7,11 @@ import (
 	_ "unsafe" // for go:linkname
 )
 
-// sdkNow is the clock of the AWS SDK, by which it signs, corrects a skew and expires credentials. It has no option for it.
+// sdkNow is the clock that the AWS SDK uses to sign requests, correct skew and expire credentials. The SDK has no option
+// to set it.
 //
 //go:linkname sdkNow github.com/aws/aws-sdk-go-v2/internal/sdk.NowTime
 var sdkNow func() time.Time
 
-// turnSDKClock gives the SDK another clock, before anything uses it.
-func turnSDKClock(now func() time.Time) { sdkNow = now }
+// setSDKClock replaces the SDK's clock. Call it before the SDK is used.
+func setSDKClock(now func() time.Time) { sdkNow = now }

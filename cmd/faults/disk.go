@@ -15,23 +15,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// diskSetting is what a disk does to each write.
+// diskSetting is the delay or hang that is applied to each write.
 type diskSetting struct {
 	Delay duration `json:"delay,omitempty"`
 	Hang  bool     `json:"hang,omitempty"`
 }
 
-// slowDisk delays writes, or holds them until it is set anew.
+// slowDisk delays writes, or blocks them until its setting changes.
 type slowDisk struct {
-	mu      sync.Mutex // guards what follows
-	now     diskSetting
+	mu      sync.Mutex // guards the fields below
+	setting diskSetting
 	changed chan struct{}
 }
 
 func (d *slowDisk) set(s diskSetting) {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	d.now = s
+	d.setting = s
 	if d.changed != nil {
 		close(d.changed)
 		d.changed = nil
@@ -41,22 +41,22 @@ func (d *slowDisk) set(s diskSetting) {
 func (d *slowDisk) get() diskSetting {
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	return d.now
+	return d.setting
 }
 
-// write waits as the disk is set. A hang ends only with the setting, or with the process.
+// write blocks according to the current setting. A hang lasts until the setting changes or the process exits.
 func (d *slowDisk) write() {
 	d.mu.Lock()
 	if d.changed == nil {
 		d.changed = make(chan struct{})
 	}
-	s, changed := d.now, d.changed
+	s, changed := d.setting, d.changed
 	d.mu.Unlock()
 	switch {
 	case s.Hang:
 		<-changed
 	case s.Delay > 0:
-		rest(time.Duration(s.Delay), changed)
+		sleep(time.Duration(s.Delay), changed)
 	}
 }
 
@@ -83,7 +83,7 @@ func (f *Faults) diskSettings() map[string]diskSetting {
 	return out
 }
 
-// faultyLog is Raft's log on a disk that misbehaves.
+// faultyLog injects faults into the Raft log.
 type faultyLog struct {
 	cluster.LogDisk
 	f *Faults
@@ -91,7 +91,7 @@ type faultyLog struct {
 
 func (f *Faults) logDisk(disk cluster.LogDisk) cluster.LogDisk { return faultyLog{disk, f} }
 
-// write makes one change between its two points.
+// write runs change between the point's before and after hooks, with the configured disk delay.
 func (l faultyLog) write(point string, detail func() string, change func() error) error {
 	return l.f.around(point, detail, func() error {
 		l.f.disks[logDisk].write()
@@ -99,7 +99,7 @@ func (l faultyLog) write(point string, detail func() string, change func() error
 	})
 }
 
-// around makes a call between its two points; an injected error is its error.
+// around runs call between the points point.before and point.after. An injected error replaces the call's result.
 func (f *Faults) around(point string, detail func() string, call func() error) error {
 	if err := f.rules.at(point+".before", detail); err != nil {
 		return err
@@ -129,18 +129,18 @@ func (l faultyLog) SetUint64(key []byte, value uint64) error {
 	return l.write("log.set", func() string { return fmt.Sprintf("%s=%d", key, value) }, func() error { return l.LogDisk.SetUint64(key, value) })
 }
 
-// stateDisk is the disk of the state, while a write of it is under way.
-func (f *Faults) stateDisk(what string) (done func()) {
+// stateDisk is the hook for a disk operation of the state. The caller calls done when the operation ends.
+func (f *Faults) stateDisk(operation string) (done func()) {
 	f.disks[stateDisk].write()
-	if what != "commit to the state" {
+	if operation != "commit to the state" {
 		return func() {}
 	}
 	nothing := func() string { return "" }
-	_ = f.rules.at("state.commit.before", nothing) // it cannot fail
+	_ = f.rules.at("state.commit.before", nothing) // injected errors are ignored here
 	return func() { _ = f.rules.at("state.commit.after", nothing) }
 }
 
-// CacheDisk stands before each call to the disk of the cache.
+// CacheDisk returns the hook that runs before each disk operation of the layer cache.
 func (f *Faults) CacheDisk() func(verb string) error {
 	if f == nil {
 		return nil
@@ -148,7 +148,7 @@ func (f *Faults) CacheDisk() func(verb string) error {
 	return func(verb string) error { return f.rules.at("cache."+verb, func() string { return "" }) }
 }
 
-// faultyApplier stands between Raft and the state.
+// faultyApplier injects faults between Raft and the state machine.
 type faultyApplier struct {
 	cluster.Applier
 	f *Faults
@@ -168,8 +168,8 @@ func (f *Faults) step(name string) error {
 	return f.rules.at("node.step", func() string { return name })
 }
 
-// passing is a state on its way.
-type passing struct {
+// faultyStream injects faults into a state transfer between nodes.
+type faultyStream struct {
 	r     io.Reader
 	f     *Faults
 	point string
@@ -177,10 +177,10 @@ type passing struct {
 }
 
 func (f *Faults) stream(which string, r io.Reader) io.Reader {
-	return &passing{r: r, f: f, point: "stream." + which}
+	return &faultyStream{r: r, f: f, point: "stream." + which}
 }
 
-func (p *passing) Read(into []byte) (int, error) {
+func (p *faultyStream) Read(into []byte) (int, error) {
 	if err := p.f.rules.at(p.point, func() string { return fmt.Sprintf("bytes=%d", p.bytes) }); err != nil {
 		return 0, err
 	}

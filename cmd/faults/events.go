@@ -11,21 +11,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// change is an event of the ledger as GET /events tells it.
-type change struct {
+// event is one line of the response to GET /events.
+type event struct {
 	Action     string `json:"action"`
 	Request    string `json:"request,omitempty"`
 	Repository string `json:"repository,omitempty"`
 	Tag        string `json:"tag,omitempty"`
-	Digest     string `json:"digest,omitempty"` // what came, else what was removed
+	Digest     string `json:"digest,omitempty"` // the new digest, or else the removed one
 	Subject    string `json:"subject,omitempty"`
 }
 
-// events tells all events that the ledger keeps, the oldest first, at one index: one line of JSON each. An answer without
-// the last line, which is empty, is not whole.
+// events responds with all stored events from one consistent view, oldest first, as JSON lines. A final empty line marks
+// the response as complete.
 func (f *Faults) events(w http.ResponseWriter, r *http.Request) {
 	f.mu.Lock()
-	ledger := f.shown
+	ledger := f.ledger
 	f.mu.Unlock()
 	if ledger == nil {
 		http.Error(w, "the node has not opened its ledger yet", http.StatusServiceUnavailable)
@@ -39,7 +39,7 @@ func (f *Faults) events(w http.ResponseWriter, r *http.Request) {
 				return err
 			}
 			for _, e := range rows {
-				if err := out.Encode(changeOf(e.Event)); err != nil {
+				if err := out.Encode(eventOf(e.Event)); err != nil {
 					return err
 				}
 				after = e.EventCursor
@@ -55,8 +55,8 @@ func (f *Faults) events(w http.ResponseWriter, r *http.Request) {
 	_, _ = w.Write([]byte("\n"))
 }
 
-func changeOf(e *metav1.Event) change {
+func eventOf(e *metav1.Event) event {
 	digest := cmp.Or(meta.Digest(e.GetAfter()), meta.Digest(e.GetBefore()))
-	return change{Action: e.GetAction().String(), Request: e.GetRequestId(), Repository: e.GetRepository(), Tag: e.GetTag(),
+	return event{Action: e.GetAction().String(), Request: e.GetRequestId(), Repository: e.GetRepository(), Tag: e.GetTag(),
 		Digest: digest.String(), Subject: e.GetSubject()}
 }

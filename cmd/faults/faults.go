@@ -18,21 +18,21 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Faults is what breaks a node on command; nil does no harm. The package says what there is.
+// Faults injects faults into a node on request. A nil *Faults injects none.
 type Faults struct {
 	log   *slog.Logger
 	rules rules
 	disks [2]slowDisk // log, state
 
-	mu sync.Mutex // guards what follows
-	// routes are the dial table, by the address that a peer advertises.
+	mu sync.Mutex // guards the fields below
+	// routes maps a peer's advertised address to the address to dial.
 	routes map[string]string
-	conns  map[*routed]struct{}
+	conns  map[*routedConn]struct{}
 	offset time.Duration
-	// free is what the disk is said to have; nil: the truth.
+	// free overrides the free disk space unless it is nil.
 	free *int64
-	// shown is whose events are told; nil: not opened yet.
-	shown meta.Ledger
+	// ledger is the source of GET /events. It is nil until the node has opened its metadata store.
+	ledger meta.Ledger
 
 	server *http.Server
 	done   chan error
@@ -43,7 +43,7 @@ const (
 	stateDisk
 )
 
-// Open listens where PONTOON_FAULTS says; nil when it says nothing.
+// Open starts the control API at the address in PONTOON_FAULTS. It returns nil if the variable is not set.
 func Open(ctx context.Context, getenv func(string) string, log *slog.Logger) (*Faults, error) {
 	addr := getenv("PONTOON_FAULTS")
 	if addr == "" {
@@ -53,12 +53,12 @@ func Open(ctx context.Context, getenv func(string) string, log *slog.Logger) (*F
 	if err != nil || !net.ParseIP(name).IsLoopback() {
 		return nil, fmt.Errorf("PONTOON_FAULTS is %q, must be a loopback address with a port: %w", addr, cmp.Or(err, errors.New("whoever reaches it may break this node")))
 	}
-	f := &Faults{log: log, conns: map[*routed]struct{}{}, done: make(chan error, 1)}
+	f := &Faults{log: log, conns: map[*routedConn]struct{}{}, done: make(chan error, 1)}
 	f.rules.exit = f.exit
-	turnSDKClock(f.time)
+	setSDKClock(f.time)
 	if set := getenv("PONTOON_FAULTS_SET"); set != "" {
-		var s harm
-		if err := strictly([]byte(set), &s); err != nil {
+		var s settings
+		if err := decodeStrict([]byte(set), &s); err != nil {
 			return nil, fmt.Errorf("PONTOON_FAULTS_SET: %w", err)
 		}
 		if err := f.set(s); err != nil {
@@ -75,7 +75,7 @@ func Open(ctx context.Context, getenv func(string) string, log *slog.Logger) (*F
 	return f, nil
 }
 
-// Close ends the control API and lets everybody go.
+// Close stops the control API and releases all blocked calls.
 func (f *Faults) Close() error {
 	if f == nil {
 		return nil
@@ -91,8 +91,8 @@ func (f *Faults) Close() error {
 	return err
 }
 
-// harm is the body of PUT /; nil: as it is.
-type harm struct {
+// settings is the body of PUT /. Nil fields are left unchanged.
+type settings struct {
 	Dial  map[string]string       `json:"dial,omitempty"`
 	Clock *clockSetting           `json:"clock,omitempty"`
 	Space *spaceSetting           `json:"space,omitempty"`
@@ -109,7 +109,7 @@ type spaceSetting struct {
 	Free *int64 `json:"free,omitempty"`
 }
 
-func (f *Faults) set(s harm) error {
+func (f *Faults) set(s settings) error {
 	if s.Disk != nil {
 		if err := f.setDisks(*s.Disk); err != nil {
 			return err
@@ -135,17 +135,17 @@ func (f *Faults) set(s harm) error {
 		f.routes = maps.Clone(s.Dial)
 		for c := range f.conns {
 			if f.route(c.peer) != c.via {
-				_ = c.Conn.Close() // whoever uses it sees a broken connection, and dials anew
+				_ = c.Conn.Close() // its user sees a broken connection and dials again
 			}
 		}
 	}
 	return nil
 }
 
-// route is for whoever holds mu.
+// route returns the address to dial for a peer. The caller must hold mu.
 func (f *Faults) route(peer string) string { return cmp.Or(f.routes[peer], peer) }
 
-// Seams are what the node gets.
+// Seams returns the hooks for package cluster.
 func (f *Faults) Seams() cluster.Seams {
 	if f == nil {
 		return cluster.Seams{}
@@ -156,8 +156,8 @@ func (f *Faults) Seams() cluster.Seams {
 	}
 }
 
-// routed is a connection to a peer.
-type routed struct {
+// routedConn is a connection to a peer, with the route by which it was dialled.
+type routedConn struct {
 	net.Conn
 	f         *Faults
 	peer, via string
@@ -171,7 +171,7 @@ func (f *Faults) dial(ctx context.Context, peer string) (net.Conn, error) {
 	if err != nil {
 		return nil, err
 	}
-	c := &routed{conn, f, peer, via}
+	c := &routedConn{conn, f, peer, via}
 	f.mu.Lock()
 	defer f.mu.Unlock()
 	if f.route(peer) != via {
@@ -182,7 +182,7 @@ func (f *Faults) dial(ctx context.Context, peer string) (net.Conn, error) {
 }
 
 // Close implements net.Conn.
-func (c *routed) Close() error {
+func (c *routedConn) Close() error {
 	c.f.mu.Lock()
 	delete(c.f.conns, c)
 	c.f.mu.Unlock()
@@ -200,7 +200,7 @@ func (f *Faults) freeSpace(dir string) (int64, error) {
 	return figures.Free, err
 }
 
-// Now is the wall clock; nil: the real one.
+// Now returns the node's wall clock. Nil means the real clock.
 func (f *Faults) Now() func() time.Time {
 	if f == nil {
 		return nil
@@ -214,7 +214,7 @@ func (f *Faults) time() time.Time {
 	return time.Now().Add(f.offset)
 }
 
-// duration is a time.Duration as text.
+// duration is a time.Duration that is encoded as text.
 type duration time.Duration
 
 // MarshalText implements encoding.TextMarshaler.

@@ -12,24 +12,24 @@ import (
 	"time"
 )
 
-// handler is the control API; see faults.
+// handler returns the control API, which the package comment describes.
 func (f *Faults) handler() http.Handler {
 	m := http.NewServeMux()
-	m.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { tell(w, f.state()) })
-	m.HandleFunc("PUT /{$}", put(f, func(s harm) harm { return s }))
-	m.HandleFunc("PUT /dial", put(f, func(d map[string]string) harm { return harm{Dial: d} }))
-	m.HandleFunc("PUT /clock", put(f, func(c clockSetting) harm { return harm{Clock: &c} }))
-	m.HandleFunc("PUT /space", put(f, func(s spaceSetting) harm { return harm{Space: &s} }))
-	m.HandleFunc("PUT /disk", put(f, func(d map[string]diskSetting) harm { return harm{Disk: &d} }))
+	m.HandleFunc("GET /{$}", func(w http.ResponseWriter, _ *http.Request) { writeJSON(w, f.state()) })
+	m.HandleFunc("PUT /{$}", put(f, func(s settings) settings { return s }))
+	m.HandleFunc("PUT /dial", put(f, func(d map[string]string) settings { return settings{Dial: d} }))
+	m.HandleFunc("PUT /clock", put(f, func(c clockSetting) settings { return settings{Clock: &c} }))
+	m.HandleFunc("PUT /space", put(f, func(s spaceSetting) settings { return settings{Space: &s} }))
+	m.HandleFunc("PUT /disk", put(f, func(d map[string]diskSetting) settings { return settings{Disk: &d} }))
 	m.HandleFunc("GET /events", f.events)
 	m.HandleFunc("POST /rules", f.addRule)
-	m.HandleFunc("DELETE /rules", func(w http.ResponseWriter, _ *http.Request) { f.rules.clear(); tell(w, f.state()) })
-	m.HandleFunc("GET /rules/{id}", oneRule(f.rules.get))
-	m.HandleFunc("DELETE /rules/{id}", oneRule(f.rules.remove))
+	m.HandleFunc("DELETE /rules", func(w http.ResponseWriter, _ *http.Request) { f.rules.clear(); writeJSON(w, f.state()) })
+	m.HandleFunc("GET /rules/{id}", ruleHandler(f.rules.get))
+	m.HandleFunc("DELETE /rules/{id}", ruleHandler(f.rules.remove))
 	return m
 }
 
-// state is the answer of GET /.
+// state returns the response to GET /.
 func (f *Faults) state() any {
 	all, points := f.rules.list()
 	f.mu.Lock()
@@ -45,24 +45,24 @@ func (f *Faults) state() any {
 	}{maps.Clone(f.routes), duration(f.offset), f.free, f.diskSettings(), all, points, time.Now().Add(f.offset)}
 }
 
-// put changes what the body says, as a harm.
-func put[T any](f *Faults, as func(T) harm) http.HandlerFunc {
+// put returns a handler that decodes the body, converts it with as, and applies the settings.
+func put[T any](f *Faults, as func(T) settings) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		var into T
-		if !read(w, r, &into) {
+		if !readJSON(w, r, &into) {
 			return
 		}
 		if err := f.set(as(into)); err != nil {
 			http.Error(w, err.Error(), http.StatusBadRequest)
 			return
 		}
-		tell(w, f.state())
+		writeJSON(w, f.state())
 	}
 }
 
 func (f *Faults) addRule(w http.ResponseWriter, r *http.Request) {
 	var add rule
-	if !read(w, r, &add) {
+	if !readJSON(w, r, &add) {
 		return
 	}
 	id, err := f.rules.add(add)
@@ -70,29 +70,29 @@ func (f *Faults) addRule(w http.ResponseWriter, r *http.Request) {
 		http.Error(w, err.Error(), http.StatusBadRequest)
 		return
 	}
-	tell(w, map[string]int{"id": id})
+	writeJSON(w, map[string]int{"id": id})
 }
 
-func oneRule(what func(int) (rule, bool)) http.HandlerFunc {
+func ruleHandler(lookup func(int) (rule, bool)) http.HandlerFunc {
 	return func(w http.ResponseWriter, r *http.Request) {
 		id, err := strconv.Atoi(r.PathValue("id"))
 		if err != nil {
 			http.Error(w, "the id of a rule is a number", http.StatusBadRequest)
 			return
 		}
-		found, ok := what(id)
+		found, ok := lookup(id)
 		if !ok {
 			http.Error(w, fmt.Sprintf("there is no rule %d", id), http.StatusNotFound)
 			return
 		}
-		tell(w, found)
+		writeJSON(w, found)
 	}
 }
 
-func read(w http.ResponseWriter, r *http.Request, into any) bool {
+func readJSON(w http.ResponseWriter, r *http.Request, into any) bool {
 	body, err := io.ReadAll(http.MaxBytesReader(w, r.Body, 1<<20))
 	if err == nil {
-		err = strictly(body, into)
+		err = decodeStrict(body, into)
 	}
 	if err != nil {
 		http.Error(w, "read the body: "+err.Error(), http.StatusBadRequest)
@@ -100,7 +100,7 @@ func read(w http.ResponseWriter, r *http.Request, into any) bool {
 	return err == nil
 }
 
-func tell(w http.ResponseWriter, what any) {
+func writeJSON(w http.ResponseWriter, body any) {
 	w.Header().Set("Content-Type", "application/json")
-	_ = json.NewEncoder(w).Encode(what) // the test may be gone
+	_ = json.NewEncoder(w).Encode(body) // the client may have disconnected
 }

@@ -12,33 +12,33 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Faults stands between a node and its world where tests break things (see the package). In a release it is nothing:
-// every method answers what it was given. TestAReleaseHasNoFaults looks.
+// Faults injects faults in builds with the tag `faults`. In this build its methods are no-ops, which
+// TestAReleaseHasNoFaults verifies.
 type Faults struct{}
 
-// Open listens where PONTOON_FAULTS says; nil when it says nothing.
+// Open returns nil.
 func Open(context.Context, func(string) string, *slog.Logger) (*Faults, error) { return nil, nil }
 
-// Close ends the control API and lets everybody go.
+// Close does nothing.
 func (*Faults) Close() error { return nil }
 
-// Seams are what the node gets.
+// Seams returns no hooks.
 func (*Faults) Seams() cluster.Seams { return cluster.Seams{} }
 
-// Now is nil: each package takes the real clock then.
+// Now returns nil, which selects the real clock.
 func (*Faults) Now() func() time.Time { return nil }
 
-// Store is the store of layers; the name says who asks it.
+// Store returns s unchanged.
 func (*Faults) Store(_ string, s blobs.Store) blobs.Store { return s }
 
-// CacheDisk is nil: nothing stands before the disk of the cache.
+// CacheDisk returns nil, which means no hook.
 func (*Faults) CacheDisk() func(verb string) error { return nil }
 
-// Objects is where the owner mark is.
+// Objects returns o unchanged.
 func (*Faults) Objects(o blobs.Objects) blobs.Objects { return o }
 
-// Archive is the place of backups.
+// Archive returns a unchanged.
 func (*Faults) Archive(a blobs.Archive) blobs.Archive { return a }
 
-// Ledger is the ledger as this node's callers see it.
+// Ledger returns l unchanged.
 func (*Faults) Ledger(l meta.Ledger) meta.Ledger { return l }

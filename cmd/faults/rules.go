@@ -13,13 +13,13 @@ import (
 	"time"
 )
 
-// exitFaults is the exit code of a process that a rule ended.
+// exitFaults is the exit code of the action "exit".
 const exitFaults = 86
 
-// longestPause ends every pause: a test that forgets one must not hang for ever.
-const longestPause = 10 * time.Minute
+// maxPause limits every pause, so that a test that forgets one does not hang forever.
+const maxPause = 10 * time.Minute
 
-// rule says what happens at a point; see faults.
+// rule is a fault to inject at a point. The package comment describes its fields.
 type rule struct {
 	ID     int      `json:"id"`
 	Point  string   `json:"point"`
@@ -31,13 +31,14 @@ type rule struct {
 	Skip   int      `json:"skip,omitempty"`
 	Times  int      `json:"times,omitempty"`
 
-	// Hits matched, Acted of them were acted on, Held wait now; At is the detail of the last that was acted on.
+	// Hits counts matches, Acted the matches that triggered the action, and Held the calls that are blocked now. At is
+	// the detail of the last match that triggered the action.
 	Hits  int    `json:"hits"`
 	Acted int    `json:"acted"`
 	Held  int    `json:"held"`
 	At    string `json:"at,omitempty"`
 
-	// deleted is closed when the rule is taken away.
+	// deleted is closed when the rule is removed.
 	deleted chan struct{}
 }
 
@@ -47,8 +48,8 @@ func (r *rule) check() error {
 		return errors.New("rule: point is missing")
 	case !slices.Contains([]string{"pause", "sleep", "fail", "panic", "exit"}, r.Action):
 		return fmt.Errorf("rule: action is %q, must be pause, sleep, fail, panic or exit", r.Action)
-	case r.Action == "sleep" && (r.For <= 0 || time.Duration(r.For) > longestPause):
-		return fmt.Errorf("rule: for is %v, must be above 0 and at most %v", time.Duration(r.For), longestPause)
+	case r.Action == "sleep" && (r.For <= 0 || time.Duration(r.For) > maxPause):
+		return fmt.Errorf("rule: for is %v, must be above 0 and at most %v", time.Duration(r.For), maxPause)
 	case r.Skip < 0 || r.Times < 0:
 		return fmt.Errorf("rule: skip is %d and times %d, must not be negative", r.Skip, r.Times)
 	}
@@ -65,23 +66,24 @@ func (r *rule) covers(point string) bool {
 	return r.Point == point
 }
 
-// injected is the error of a rule; kind is its Error.
-type injected struct{ point, kind string }
+// injectedError is the error of the action "fail". kind is the rule's Error field.
+type injectedError struct{ point, kind string }
 
-func (e *injected) Error() string { return "a test wants it so at " + e.point }
+func (e *injectedError) Error() string { return "a test wants it so at " + e.point }
 
-// rules are those of a node, in the order in which they were made. Safe for concurrent use.
+// rules holds a node's rules in creation order. It is safe for concurrent use.
 type rules struct {
 	// exit ends the process.
 	exit func(point, detail string)
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards the fields below
 	all    []*rule
 	last   int
 	points map[string]int
 }
 
-// at is a point: the first rule that covers it and has something left to do acts. detail is asked only when it matters.
+// at records a hit of an injection point and runs the action of the first matching rule that is due. It calls detail only
+// if a rule covers the point.
 func (rs *rules) at(point string, detail func() string) error {
 	rs.mu.Lock()
 	if rs.points == nil {
@@ -107,18 +109,18 @@ func (rs *rules) at(point string, detail func() string) error {
 	case "panic":
 		panic(text + ": " + r.Value)
 	case "fail":
-		return &injected{point, kind}
+		return &injectedError{point, kind}
 	case "pause":
-		wait = longestPause
+		wait = maxPause
 	}
-	rest(wait, deleted)
+	sleep(wait, deleted)
 	rs.mu.Lock()
 	r.Held--
 	rs.mu.Unlock()
 	return nil
 }
 
-// choose counts the hit and answers the rule that acts on it. For whoever holds mu.
+// choose counts the hit in the matching rules and returns the first that is due. The caller must hold mu.
 func (rs *rules) choose(point string, detail func() string) (*rule, string) {
 	text, asked := "", false
 	for _, r := range rs.all {
@@ -139,7 +141,7 @@ func (rs *rules) choose(point string, detail func() string) (*rule, string) {
 	return nil, ""
 }
 
-func rest(d time.Duration, deleted <-chan struct{}) {
+func sleep(d time.Duration, deleted <-chan struct{}) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {
@@ -148,7 +150,7 @@ func rest(d time.Duration, deleted <-chan struct{}) {
 	}
 }
 
-// add makes a rule and answers its id.
+// add validates and adds a rule, and returns its ID.
 func (rs *rules) add(r rule) (int, error) {
 	if err := r.check(); err != nil {
 		return 0, err
@@ -161,7 +163,7 @@ func (rs *rules) add(r rule) (int, error) {
 	return r.ID, nil
 }
 
-// get answers a rule as it is now.
+// get returns a copy of a rule.
 func (rs *rules) get(id int) (rule, bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -173,7 +175,7 @@ func (rs *rules) get(id int) (rule, bool) {
 	return rule{}, false
 }
 
-// remove takes a rule away, lets go of who it holds, and answers what it was.
+// remove deletes a rule, releases the calls that it blocks, and returns its final state.
 func (rs *rules) remove(id int) (rule, bool) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -196,7 +198,7 @@ func (rs *rules) clear() {
 	rs.all = nil
 }
 
-// list answers the rules, and how often each point was passed.
+// list returns the rules and the hit count of each point.
 func (rs *rules) list() ([]rule, map[string]int) {
 	rs.mu.Lock()
 	defer rs.mu.Unlock()
@@ -210,14 +212,14 @@ func (rs *rules) list() ([]rule, map[string]int) {
 	return all, points
 }
 
-// exit ends the process without a word to anybody but the log.
+// exit logs a line and exits without any cleanup.
 func (f *Faults) exit(point, detail string) {
 	f.log.Warn("the process ends as a test wants", "point", point, "detail", detail)
 	os.Exit(exitFaults)
 }
 
-// strictly decodes JSON without fields that nobody knows.
-func strictly(body []byte, into any) error {
+// decodeStrict decodes JSON and rejects unknown fields.
+func decodeStrict(body []byte, into any) error {
 	d := json.NewDecoder(strings.NewReader(string(body)))
 	d.DisallowUnknownFields()
 	return d.Decode(into)

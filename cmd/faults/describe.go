@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// describeCommand is a command as rules match it: its name, then its fields, digests as clients write them.
+// describeCommand formats a command for matching: its name and then its fields, with digests in their usual text form.
 func describeCommand(c *metav1.Command) string {
 	var b strings.Builder
 	m := c.ProtoReflect()
@@ -33,7 +33,7 @@ func describeCommand(c *metav1.Command) string {
 func writeFields(b *strings.Builder, m protoreflect.Message) {
 	m.Range(func(field protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		switch {
-		case field.IsMap(): // no command has one
+		case field.IsMap(): // no command has a map
 		case field.IsList():
 			for i := range v.List().Len() {
 				writeField(b, field, v.List().Get(i))
@@ -59,7 +59,7 @@ func writeField(b *strings.Builder, field protoreflect.FieldDescriptor, v protor
 	}
 }
 
-// bytesText is a digest where they are one.
+// bytesText formats raw as a digest if it is one, and otherwise as hex or as its length.
 func bytesText(raw []byte) string {
 	if d, err := meta.UnpackDigest(raw); err == nil {
 		return d.String()
