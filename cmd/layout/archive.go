@@ -23,18 +23,20 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// Bounds of an archive.
+// Limits for archives.
 const (
-	// maxEntries, and maxNames for the bytes of their names and links, bound the table in memory.
+	// maxEntries and maxNames limit the in-memory table: the number of entries, and the total bytes of names and link
+	// targets.
 	maxEntries, maxNames = 1 << 20, 256 << 20
 	maxLinks             = 8
-	// maxWindow is the memory that zstd may ask for: that of `zstd --long`.
+	// maxWindow is the largest zstd window in bytes. It is the window of `zstd --long`.
 	maxWindow = 128 << 20
-	// maxPadding is how much is read after the end of a tar, to reach the checksum of its compression.
+	// maxPadding is the number of bytes read after the end of a tar to reach the compression checksum.
 	maxPadding = 16 << 20
 )
 
-// archive is a table of where the files of a tar lie in one file. Nothing is unpacked, so names and links are only keys of it.
+// archive indexes the members of a tar by their offsets in one file. Nothing is extracted, so names and links are only
+// map keys.
 type archive struct {
 	*os.File
 	members map[string]member
@@ -43,7 +45,7 @@ type archive struct {
 type member struct {
 	kind         byte
 	offset, size int64
-	// link is the key that a link leads to; empty if that would be outside.
+	// link is the key of a link's target. It is empty if the target is outside the archive.
 	link string
 }
 
@@ -65,12 +67,13 @@ func openArchive(ctx context.Context, name string, info fs.FileInfo) (files, err
 	return a, nil
 }
 
-// headSize reaches to the end of tar's magic.
+// headSize is the offset of the end of tar's magic number.
 const headSize = 262
 
 func isTar(head []byte) bool { return len(head) >= headSize && string(head[257:headSize]) == "ustar" }
 
-// spool writes the files of a stream one after the other. It leaves a tenth of the free space: a node may need that disk.
+// spool copies the files of a tar stream into one temporary file. It leaves a tenth of the free space, because a node may
+// share the disk.
 func spool(ctx context.Context, in io.Reader) (_ files, err error) {
 	plain, err := decompress(bufio.NewReaderSize(in, 1<<20))
 	if err != nil {
@@ -97,19 +100,19 @@ func spool(ctx context.Context, in io.Reader) (_ files, err error) {
 				units.Bytes(room), os.TempDir())
 		}
 		used += h.Size
-		return used - h.Size, copyUntil(ctx, f, body)
+		return used - h.Size, copyContext(ctx, f, body)
 	})
 	if err != nil {
 		return nil, err
 	}
 	if _, err := io.Copy(io.Discard, io.LimitReader(plain, maxPadding)); err != nil {
-		return nil, broken(err)
+		return nil, archiveError(err)
 	}
 	return a, nil
 }
 
-// copyUntil is io.Copy that ctx can end.
-func copyUntil(ctx context.Context, w io.Writer, r io.Reader) error {
+// copyContext is like io.Copy, but stops when ctx is done.
+func copyContext(ctx context.Context, w io.Writer, r io.Reader) error {
 	for ctx.Err() == nil {
 		if n, err := io.Copy(w, io.LimitReader(r, 16<<20)); n == 0 || err != nil {
 			return err
@@ -118,7 +121,7 @@ func copyUntil(ctx context.Context, w io.Writer, r io.Reader) error {
 	return context.Cause(ctx)
 }
 
-// decompress goes by the first bytes, and never by the name of a file.
+// decompress detects the compression from the first bytes, regardless of the file name.
 func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 	head, err := in.Peek(headSize)
 	begins := func(magic string) bool { return bytes.HasPrefix(head, []byte(magic)) }
@@ -151,7 +154,7 @@ func decompress(in *bufio.Reader) (io.ReadCloser, error) {
 	return io.NopCloser(in), nil
 }
 
-func broken(err error) error {
+func archiveError(err error) error {
 	switch {
 	case errors.Is(err, io.ErrUnexpectedEOF):
 		return errors.New("the archive is truncated, or is not a tar")
@@ -164,7 +167,8 @@ func broken(err error) error {
 	return fmt.Errorf("read the archive: %w", err)
 }
 
-// scan fills the table. place says where the body of a regular file lies. Of two entries with one name the later holds, as for tar.
+// scan fills the member table. place returns the offset of a regular file's content. As in tar, a later entry replaces an
+// earlier one with the same name.
 func (a *archive) scan(ctx context.Context, in *tar.Reader, place func(*tar.Header, io.Reader) (offset int64, err error)) error {
 	a.members = map[string]member{}
 	for entries, names := 0, 0; ctx.Err() == nil; entries++ {
@@ -173,24 +177,24 @@ func (a *archive) scan(ctx context.Context, in *tar.Reader, place func(*tar.Head
 			return nil
 		}
 		if err != nil && !errors.Is(err, tar.ErrInsecurePath) {
-			return broken(err)
+			return archiveError(err)
 		}
 		if names += len(h.Name) + len(h.Linkname); entries >= maxEntries || names > maxNames {
 			return fmt.Errorf("the archive has more than %d entries, or %s of names: unpack it, and import the folder", maxEntries, units.Bytes(maxNames))
 		}
-		name, m := key(h.Name), member{kind: h.Typeflag, size: h.Size}
+		name, m := cleanName(h.Name), member{kind: h.Typeflag, size: h.Size}
 		switch {
 		case name == "":
 			continue
 		case h.PAXRecords["GNU.sparse.major"] != "" || h.PAXRecords["GNU.sparse.map"] != "":
 			m.kind = tar.TypeGNUSparse
 		case m.kind == tar.TypeLink:
-			m.link = key(h.Linkname)
+			m.link = cleanName(h.Linkname)
 		case m.kind == tar.TypeSymlink && !path.IsAbs(h.Linkname):
-			m.link = key(path.Join(path.Dir(name), h.Linkname))
+			m.link = cleanName(path.Join(path.Dir(name), h.Linkname))
 		case m.kind == tar.TypeReg:
 			if m.offset, err = place(h, in); err != nil {
-				return broken(err)
+				return archiveError(err)
 			}
 		}
 		a.members[name] = m
@@ -198,8 +202,8 @@ func (a *archive) scan(ctx context.Context, in *tar.Reader, place func(*tar.Head
 	return context.Cause(ctx)
 }
 
-// key is a name as tar would unpack it; empty for one that leads outside.
-func key(name string) string {
+// cleanName returns the path to which tar would extract name, or "" if it is outside the archive.
+func cleanName(name string) string {
 	if name = path.Clean(strings.TrimLeft(name, "/")); !fs.ValidPath(name) {
 		return ""
 	}
@@ -231,7 +235,7 @@ func (a *archive) open(name string) (*content, error) {
 
 func (a *archive) layouts(context.Context) (found []string, err error) {
 	for name, m := range a.members {
-		if path.Base(name) == ocispec.ImageLayoutFile && m.kind != tar.TypeDir && !hidden(name) {
+		if path.Base(name) == ocispec.ImageLayoutFile && m.kind != tar.TypeDir && !isHidden(name) {
 			found = append(found, path.Dir(name))
 		}
 	}

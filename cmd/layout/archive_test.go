@@ -11,7 +11,7 @@ func TestALargeZstdWindowIsRejectedWithACommandThatReadsIt(t *testing.T) {
 		"a stream with a window of 1 GiB": "\x28\xb5\x2f\xfd\x00\xa0",
 		"a single segment of 256 MiB":     "\x28\xb5\x2f\xfd\xa0\x00\x00\x00\x10",
 	} {
-		if got := shown(t, piped([]byte(header+"\x01\x00\x00"))); !strings.Contains(got, "zstd -dc --long=31 FILE | pontoon import layout -") {
+		if got := describe(t, piped([]byte(header+"\x01\x00\x00"))); !strings.Contains(got, "zstd -dc --long=31 FILE | pontoon import layout -") {
 			t.Errorf("%s: got %s", name, got)
 		}
 	}

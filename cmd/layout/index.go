@@ -20,22 +20,22 @@ import (
 )
 
 const (
-	// maxIndex bounds an index.json, in bytes: about 250,000 tags.
+	// maxIndex is the size limit of index.json in bytes, enough for about 250,000 tags.
 	maxIndex = 64 << 20
-	// containerdName is where docker and containerd keep the whole name of an image.
+	// containerdName is the annotation in which Docker and containerd store the full image name.
 	containerdName = "io.containerd.image.name"
 )
 
-// entry is a manifest that an index.json lists. Repository and tag are empty where it does not say them.
+// entry is a manifest listed in index.json. repository and tag are empty if the index does not name them.
 type entry struct {
 	repository, tag string
 	digest          meta.Digest
 }
 
-// load reads the layout at the root, or else all below it.
+// load reads the layout at the root or, if there is none, all layouts in subdirectories.
 func (l *Layout) load(ctx context.Context, c Config) (err error) {
 	if l.folders = []string{"."}; !l.has(ocispec.ImageIndexFile) {
-		if l.folders, err = l.foreignOrLayouts(ctx); err != nil {
+		if l.folders, err = l.findLayouts(ctx); err != nil {
 			return err
 		}
 	}
@@ -47,14 +47,14 @@ func (l *Layout) load(ctx context.Context, c Config) (err error) {
 		if c.Tag != "" && (len(entries) != 1 || len(l.folders) > 1) {
 			return fmt.Errorf("a tag can be specified only for a layout with one image, but %q lists %d: specify only the repository", folder, len(entries))
 		}
-		if err := l.enter(c, folder, entries); err != nil {
+		if err := l.addEntries(c, folder, entries); err != nil {
 			return err
 		}
 	}
 	for _, r := range l.repositories {
-		r.tidy()
+		r.deduplicate()
 	}
-	if err := l.placeStrays(); err != nil {
+	if err := l.attachUnnamed(); err != nil {
 		return err
 	}
 	if len(l.repositories) == 0 {
@@ -66,13 +66,13 @@ func (l *Layout) load(ctx context.Context, c Config) (err error) {
 func (l *Layout) has(name string) bool {
 	f, err := l.files.open(name)
 	if err == nil {
-		_ = f.Close() // nothing was read
+		_ = f.Close() // read-only
 	}
 	return !errors.Is(err, fs.ErrNotExist)
 }
 
-// foreignOrLayouts names what else it is, before it walks through that.
-func (l *Layout) foreignOrLayouts(ctx context.Context) ([]string, error) {
+// findLayouts returns the directories that contain layouts. It first rejects other known formats, to avoid walking them.
+func (l *Layout) findLayouts(ctx context.Context) ([]string, error) {
 	const noDigest = ", which has no OCI layout. Convert it: `skopeo copy %s oci-archive:new.tar:NAME:TAG`"
 	switch {
 	case l.has("manifest.json") && l.has("version"):
@@ -93,12 +93,12 @@ func (l *Layout) foreignOrLayouts(ctx context.Context) ([]string, error) {
 func (l *Layout) isFolder(name string) bool {
 	f, err := l.files.open(name)
 	if err == nil {
-		_ = f.Close() // nothing was read
+		_ = f.Close() // read-only
 	}
 	return errors.Is(err, errFolder)
 }
 
-// entries reads an index.json. It leaves out what is no manifest, as the specification asks.
+// entries reads an index.json. As the specification requires, it skips entries that are not manifests.
 func (l *Layout) entries(folder string) (all []entry, err error) {
 	f, err := l.files.open(path.Join(folder, ocispec.ImageIndexFile))
 	if err != nil {
@@ -108,7 +108,7 @@ func (l *Layout) entries(folder string) (all []entry, err error) {
 	if f.Size() > maxIndex {
 		return nil, fmt.Errorf("got %d bytes, expected at most %d", f.Size(), maxIndex)
 	}
-	text, err := io.ReadAll(transform.NewReader(f, unicode.BOMOverride(transform.Nop))) // no digest covers it, so editors may have been at it
+	text, err := io.ReadAll(transform.NewReader(f, unicode.BOMOverride(transform.Nop))) // an editor may have added a BOM: no digest covers the file
 	if err != nil {
 		return nil, err
 	}
@@ -125,7 +125,7 @@ func (l *Layout) entries(folder string) (all []entry, err error) {
 		if m.MediaType != "" && !strings.Contains(m.MediaType, ".manifest.") && m.MediaType != meta.MediaTypeIndex {
 			continue
 		}
-		e := named(cmp.Or(m.Annotations[containerdName], m.Annotations[ocispec.AnnotationRefName]))
+		e := parseName(cmp.Or(m.Annotations[containerdName], m.Annotations[ocispec.AnnotationRefName]))
 		if tag := m.Annotations[ocispec.AnnotationRefName]; e.tag == "" && meta.ParseTag(tag) == nil {
 			e.tag = tag
 		}
@@ -137,8 +137,9 @@ func (l *Layout) entries(folder string) (all []entry, err error) {
 	return all, nil
 }
 
-// named reads a tag, or the whole name of an image. That loses its registry, and becomes what `docker images` shows of Docker Hub's.
-func named(name string) (e entry) {
+// parseName parses a tag or a full image name. It drops the registry, and the library/ prefix of Docker Hub, as `docker
+// images` does.
+func parseName(name string) (e entry) {
 	name, _, pinned := strings.Cut(strings.TrimSpace(name), "@")
 	if _, err := meta.ParseDigest(name); err == nil {
 		return entry{}
@@ -155,9 +156,10 @@ func named(name string) (e entry) {
 	return e
 }
 
-// enter gives each entry its repository: the one that was asked for, its own, that of its folder, or the only one that others name.
-// Among several, one without any name is not imported by itself: containerd lists referrers so, which come with their subjects.
-func (l *Layout) enter(c Config, folder string, entries []entry) error {
+// addEntries assigns each entry to a repository: the configured one, the entry's own, that of its directory, or the only
+// one that other entries name. If there are several repositories, an entry without any name is not imported by itself.
+// Containerd lists referrers that way, and they are copied with their subjects.
+func (l *Layout) addEntries(c Config, folder string, entries []entry) error {
 	others, some := folder, true
 	if folder == "." {
 		others, some = onlyName(entries)
@@ -168,7 +170,7 @@ func (l *Layout) enter(c Config, folder string, entries []entry) error {
 		case name == "" && (!some || e.tag != ""):
 			return ErrNameless
 		case name == "":
-			l.strays = append(l.strays, e.digest)
+			l.unnamed = append(l.unnamed, e.digest)
 			continue
 		}
 		r := l.repository(name)
@@ -184,7 +186,8 @@ func (l *Layout) enter(c Config, folder string, entries []entry) error {
 	return nil
 }
 
-// onlyName is empty if the entries name no repository, or several; some tells which.
+// onlyName returns the repository that the entries name, or "" if they name none or several. some is false if they name
+// none.
 func onlyName(entries []entry) (name string, some bool) {
 	for _, e := range entries {
 		if name != "" && e.repository != "" && e.repository != name {
@@ -195,8 +198,8 @@ func onlyName(entries []entry) (name string, some bool) {
 	return name, name != ""
 }
 
-// tidy lists each digest once, and none as untagged that has a tag.
-func (r *repository) tidy() {
+// deduplicate removes duplicate digests, and removes tagged digests from the untagged list.
+func (r *repository) deduplicate() {
 	tagged := map[meta.Digest]bool{}
 	for tag, all := range r.tags {
 		slices.Sort(all)
@@ -207,15 +210,16 @@ func (r *repository) tidy() {
 	r.untagged = slices.DeleteFunc(slices.Compact(r.untagged), func(d meta.Digest) bool { return tagged[d] })
 }
 
-// placeStrays insists that what has no name among several repositories is a referrer: an image must not be left out in silence.
-func (l *Layout) placeStrays() error {
-	l.shared = l.subjects(&repository{folders: l.folders, untagged: l.strays})
+// attachUnnamed indexes the unnamed manifests by subject. It fails if one is not a referrer, so that no image is skipped
+// silently.
+func (l *Layout) attachUnnamed() error {
+	l.shared = l.subjects(&repository{folders: l.folders, untagged: l.unnamed})
 	placed := 0
-	slices.Sort(l.strays)
+	slices.Sort(l.unnamed)
 	for _, referrers := range l.shared {
 		placed += len(referrers)
 	}
-	if placed < len(slices.Compact(l.strays)) {
+	if placed < len(slices.Compact(l.unnamed)) {
 		return ErrNameless
 	}
 	return nil

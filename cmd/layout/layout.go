@@ -1,10 +1,16 @@
-// Package layout reads OCI image layouts as a transfer.Source: a folder, a folder of such folders as zot keeps them, or a tar of
-// either, plain or compressed by gzip or zstd.
+// Package layout reads OCI image layouts as a transfer.Source. The input is a layout directory, a tree of layouts as zot
+// stores them, or a tar of either, optionally compressed with gzip or zstd.
 //
-// It promises to read nothing outside the folder or the archive, whatever their links say, and to write no file under a name
-// that an archive has chosen. A format that it does not read is refused by its name, with the command that converts it.
+// # Guarantees
 //
-// It does not check digests, which package transfer does, and makes no manifest for an image that has none.
+//   - Links cannot cause reads outside the directory or archive.
+//   - No file is written under a name that comes from an archive.
+//   - A known unsupported format is rejected by name, with the command that converts it.
+//
+// # Non-guarantees
+//
+//   - Digests are not verified; package transfer does that.
+//   - No manifest is generated for an image that has none.
 package layout
 
 import (
@@ -26,43 +32,44 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Config says what to read.
+// Config selects the input.
 type Config struct {
-	// Path is a folder or an archive, and "-" for Stdin.
+	// Path is a directory, an archive, or "-" for Stdin.
 	Path  string
 	Stdin io.Reader
-	// Repository takes all images, whatever the layout calls them; Tag names the only one. Both may be empty.
+	// Repository, if set, receives all images regardless of their names in the layout. Tag, if set, names the layout's
+	// only image.
 	Repository, Tag string
 }
 
-// ErrNameless is the error of Open for a layout that needs Config.Repository.
+// ErrNameless is returned by Open if the layout needs Config.Repository.
 var ErrNameless = errors.New("the layout does not specify a repository for its images")
 
-// Layout is one or many layouts, by the repositories that they name. Safe for concurrent use.
+// Layout provides the images of one or more layouts by repository. It is safe for concurrent use.
 type Layout struct {
 	files        files
 	folders      []string
 	repositories map[string]*repository
-	// strays are listed without a name beside several repositories; shared has them by their subjects.
-	strays []meta.Digest
-	shared map[meta.Digest][]meta.Digest
+	// unnamed are the manifests without a name in an index with several repositories. shared indexes them by subject.
+	unnamed []meta.Digest
+	shared  map[meta.Digest][]meta.Digest
 }
 
-// repository is what the layouts say of one name.
+// repository holds the contents of one repository across all layouts.
 type repository struct {
 	folders []string
-	// tags has more than one digest where a name was given twice.
+	// tags has several digests for a tag that is listed more than once.
 	tags     map[string][]meta.Digest
 	untagged []meta.Digest
-	// referrers are by subject; it reads each manifest once, when it is first called.
+	// referrers returns the referrers by subject. The first call reads the manifests.
 	referrers func() map[meta.Digest][]meta.Digest
 }
 
-// files is a folder or an archive. Names are relative, with slashes.
+// files is a directory or an archive. Names are relative and slash-separated.
 type files interface {
-	// open answers fs.ErrNotExist for what is not there, and another error for what is no regular file inside.
+	// open returns fs.ErrNotExist for a missing file, and another error for anything but a regular file inside the root.
 	open(name string) (*content, error)
-	// layouts lists the folders that have a file oci-layout.
+	// layouts returns the directories that contain an oci-layout file.
 	layouts(ctx context.Context) ([]string, error)
 	io.Closer
 }
@@ -73,8 +80,8 @@ type content struct {
 	io.Closer
 }
 
-// Open reads the indexes. An archive that is compressed, or comes through a pipe, is first written to os.TempDir, into a file that
-// has no name and goes with Close or with the process.
+// Open opens the input and reads its indexes. A compressed or piped archive is first copied to an unlinked file in
+// os.TempDir, which is freed by Close or when the process exits.
 func Open(ctx context.Context, c Config) (*Layout, error) {
 	f, err := openFiles(ctx, c)
 	if err != nil {
@@ -102,7 +109,7 @@ func openFiles(ctx context.Context, c Config) (files, error) {
 	return openArchive(ctx, c.Path, info)
 }
 
-// Close ends all reads.
+// Close releases the input. Later reads fail.
 func (l *Layout) Close() error { return l.files.Close() }
 
 func (l *Layout) repository(name string) *repository {
@@ -114,12 +121,12 @@ func (l *Layout) repository(name string) *repository {
 	return l.repositories[name]
 }
 
-// Repositories lists their names, sorted. They are as the layout has them, and may be no valid names.
+// Repositories returns the sorted repository names as the layout spells them. They may be invalid.
 func (l *Layout) Repositories(context.Context) ([]string, error) {
 	return slices.Sorted(maps.Keys(l.repositories)), nil
 }
 
-// Images lists the tags of a repository, and the manifests that its index lists without one.
+// Images returns the tags of a repository and the untagged manifests in its index.
 func (l *Layout) Images(_ context.Context, repository string) (tags []string, untagged []meta.Digest, err error) {
 	r := l.repositories[repository]
 	if r == nil {
@@ -142,11 +149,11 @@ func (l *Layout) Resolve(_ context.Context, repository, tag string) (meta.Digest
 
 // Manifest implements transfer.Reader.
 func (l *Layout) Manifest(_ context.Context, repository string, d meta.Digest) (transfer.Manifest, error) {
-	body, err := l.body(l.repositories[repository], d)
+	body, err := l.readManifest(l.repositories[repository], d)
 	return transfer.Manifest{Digest: d, Body: body}, err
 }
 
-func (l *Layout) body(r *repository, d meta.Digest) ([]byte, error) {
+func (l *Layout) readManifest(r *repository, d meta.Digest) ([]byte, error) {
 	f, err := l.blob(r, d)
 	if err != nil {
 		return nil, err
@@ -167,31 +174,32 @@ func (l *Layout) OpenBlob(_ context.Context, repository string, d meta.Digest, o
 	return &content{io.NewSectionReader(f, offset, max(f.Size()-offset, 0)), f}, nil
 }
 
-// blob looks in all layouts if its own has an empty file: so zot marks, on S3, a blob that another repository holds.
+// blob opens a blob. If the repository's file is empty, it searches all layouts, because zot on S3 uses an empty file for
+// a blob that another repository holds.
 func (l *Layout) blob(r *repository, d meta.Digest) (*content, error) {
 	if r == nil {
 		return nil, remote.ErrNotFound
 	}
-	f, err := l.first(r.folders, d, 0)
+	f, err := l.openFirst(r.folders, d, 0)
 	if err != nil || f.Size() > 0 {
 		return f, err
 	}
-	whole, err := l.first(l.folders, d, 1)
+	whole, err := l.openFirst(l.folders, d, 1)
 	if err != nil {
 		return f, nil
 	}
 	return whole, f.Close()
 }
 
-// first opens the first file of a digest that has at least so many bytes.
-func (l *Layout) first(folders []string, d meta.Digest, least int64) (*content, error) {
+// openFirst opens the first file for d in folders that has at least minSize bytes.
+func (l *Layout) openFirst(folders []string, d meta.Digest, minSize int64) (*content, error) {
 	for _, folder := range folders {
 		switch f, err := l.files.open(path.Join(folder, "blobs", strings.Replace(d.String(), ":", "/", 1))); {
 		case errors.Is(err, fs.ErrNotExist):
-		case err != nil, f.Size() >= least:
+		case err != nil, f.Size() >= minSize:
 			return f, err
 		default:
-			_ = f.Close() // nothing was read
+			_ = f.Close() // read-only
 		}
 	}
 	return nil, remote.ErrNotFound
@@ -205,8 +213,9 @@ func (l *Layout) Referrers(_ context.Context, repository string, subject meta.Di
 	return nil, nil
 }
 
-// subjects reads what the index lists, where oras and zot keep referrers, and the children of fallback tags, where regctl does.
-// A manifest that cannot be read has no subject: the copy of that very one says why.
+// subjects maps subjects to their referrers. It reads the manifests in the index, where oras and zot list referrers, and
+// the children of fallback tags, where regctl does. It skips unreadable manifests; copying such a manifest reports the
+// error.
 func (l *Layout) subjects(r *repository) map[meta.Digest][]meta.Digest {
 	type link struct{ Digest string }
 	referrers, seen := map[meta.Digest][]meta.Digest{}, map[meta.Digest]bool{}
@@ -215,7 +224,7 @@ func (l *Layout) subjects(r *repository) map[meta.Digest][]meta.Digest {
 			Subject   link
 			Manifests []link
 		}
-		body, err := l.body(r, d)
+		body, err := l.readManifest(r, d)
 		if err != nil || json.Unmarshal(body, &m) != nil {
 			return nil
 		}

@@ -23,7 +23,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// tree is files by name. A content that begins with -> is a symbolic link.
+// tree maps file names to contents. A content that starts with -> is a symbolic link.
 type tree map[string]string
 
 const refName = "org.opencontainers.image.ref.name"
@@ -42,7 +42,7 @@ func sum(content string) meta.Digest {
 
 func blobName(content string) string { return "blobs/sha256/" + digest.FromString(content).Encoded() }
 
-// listing is a layout. Each item is the content of a manifest, and then names and values of annotations.
+// listing builds a layout. Each item is a manifest's content, followed by annotation names and values.
 func listing(items ...[]string) tree {
 	files, manifests := tree{"oci-layout": `{"imageLayoutVersion":"1.0.0"}`}, []any{}
 	for _, item := range items {
@@ -89,7 +89,7 @@ func (files tree) folder(t *testing.T) Config {
 	return Config{Path: dir}
 }
 
-// tar ends with further headers, which have no bodies.
+// tar returns the files as a tar, followed by additional headers without bodies.
 func (files tree) tar(t testing.TB, more ...*tar.Header) []byte {
 	var b bytes.Buffer
 	w := tar.NewWriter(&b)
@@ -134,8 +134,8 @@ func (files tree) forms(t *testing.T) map[string]Config {
 	}
 }
 
-// shown is each image with the content of its manifest and of its referrers, or the error.
-func shown(t *testing.T, c Config) string {
+// describe lists each image with the content of its manifest and referrers, or returns the error text.
+func describe(t *testing.T, c Config) string {
 	l, err := Open(t.Context(), c)
 	if err != nil {
 		return "refused: " + err.Error()
@@ -214,7 +214,7 @@ func TestEachFormOfALayoutGivesTheSameImages(t *testing.T) {
 		"other entries": {oneImage().with(tree{"index.json": strings.Replace(index, "[", `[{"mediaType":"application/xml","digest":"md5:0"},`, 1)}), "app:v1=A"},
 	} {
 		for form, config := range c.files.forms(t) {
-			if got := shown(t, config); got != c.want {
+			if got := describe(t, config); got != c.want {
 				t.Errorf("%s, %s:\n got %s\nwant %s", name, form, got, c.want)
 			}
 		}
@@ -227,11 +227,11 @@ func TestEachFormOfALayoutGivesTheSameImages(t *testing.T) {
 func TestANameThatIsGivenHolds(t *testing.T) {
 	c := oneImage().folder(t)
 	c.Repository, c.Tag = "other", "v9"
-	if got := shown(t, c); got != "other:v9=A" {
+	if got := describe(t, c); got != "other:v9=A" {
 		t.Errorf("got %s", got)
 	}
 	c.Path = listing([]string{"A"}, []string{"B"}).folder(t).Path
-	if got := shown(t, c); !strings.Contains(got, "lists 2") {
+	if got := describe(t, c); !strings.Contains(got, "lists 2") {
 		t.Errorf("one tag for two images: %s", got)
 	}
 }
@@ -260,7 +260,7 @@ func TestWhatIsNoLayoutIsRefusedByName(t *testing.T) {
 		"invalid checksum":      file(t, spoiled),
 		"set TMPDIR":            piped(gzipped(tree{}.tar(t, &tar.Header{Name: "vast", Size: 1 << 62}))),
 	} {
-		if got := shown(t, c); !strings.HasPrefix(got, "refused") || !strings.Contains(got, words) {
+		if got := describe(t, c); !strings.HasPrefix(got, "refused") || !strings.Contains(got, words) {
 			t.Errorf("got %s, want a refusal with %q", got, words)
 		}
 	}
@@ -278,7 +278,7 @@ func TestNothingOutsideIsReadOrWritten(t *testing.T) {
 		"a circle": {blobName("A"): "->../../x", "x": "->" + blobName("A")},
 	} {
 		for form, c := range oneImage().with(files).forms(t) {
-			if got := shown(t, c); !strings.HasPrefix(got, "app:v1=") || !strings.Contains(got, "link") {
+			if got := describe(t, c); !strings.HasPrefix(got, "app:v1=") || !strings.Contains(got, "link") {
 				t.Errorf("%s, %s: %s", name, form, got)
 			}
 		}
@@ -287,12 +287,12 @@ func TestNothingOutsideIsReadOrWritten(t *testing.T) {
 		"outside the archive": {Typeflag: tar.TypeLink, Linkname: climb}, "regular file": {Typeflag: tar.TypeFifo}, "got a folder": {Typeflag: tar.TypeDir},
 	} {
 		h.Name = blobName("A")
-		if got := shown(t, file(t, oneImage().tar(t, h))); !strings.Contains(got, words) {
+		if got := describe(t, file(t, oneImage().tar(t, h))); !strings.Contains(got, words) {
 			t.Errorf("got %s, want %q", got, words)
 		}
 	}
 	hostile := oneImage().with(tree{"../planted": "x", outside + "/planted": "x", "a": "->" + outside, "a/planted": "x", "../index.json": "{}"})
-	if got := shown(t, piped(gzipped(hostile.tar(t)))); got != "app:v1=A" {
+	if got := describe(t, piped(gzipped(hostile.tar(t)))); got != "app:v1=A" {
 		t.Errorf("beside hostile names: %s", got)
 	}
 	if _, err := os.Lstat(filepath.Join(outside, "planted")); err == nil {
@@ -302,7 +302,7 @@ func TestNothingOutsideIsReadOrWritten(t *testing.T) {
 	c := oneImage().folder(t)
 	must(t, os.Remove(filepath.Join(c.Path, blobName("A"))))
 	must(t, syscall.Mkfifo(filepath.Join(c.Path, blobName("A")), 0o600))
-	if got := shown(t, c); !strings.Contains(got, "regular file") {
+	if got := describe(t, c); !strings.Contains(got, "regular file") {
 		t.Errorf("a named pipe: %s", got)
 	}
 }

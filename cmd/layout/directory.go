@@ -14,10 +14,10 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// errFolder is a folder in the place of a file.
+// errFolder reports a directory where a file was expected.
 var errFolder = errors.New("expected a file, got a folder")
 
-// folder is a directory. os.Root follows links only while they stay inside.
+// folder implements files for a directory. os.Root does not follow links that leave the directory.
 type folder struct{ *os.Root }
 
 func (d folder) open(name string) (*content, error) {
@@ -48,13 +48,13 @@ func (d folder) explain(name string, err error) error {
 	return err
 }
 
-// layouts does not look among blobs, nor into what zot hides: its uploads, and what it is fetching.
+// layouts skips blob directories, and the hidden directories in which zot keeps uploads and downloads.
 func (d folder) layouts(ctx context.Context) (found []string, err error) {
 	err = fs.WalkDir(d.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case name == "lost+found", entry != nil && entry.IsDir() && (hidden(name) || d.holdsBlobs(name)):
+		case name == "lost+found", entry != nil && entry.IsDir() && (isHidden(name) || d.holdsBlobs(name)):
 			return fs.SkipDir
 		case err == nil && entry.Name() == ocispec.ImageLayoutFile && !entry.IsDir():
 			found = append(found, path.Dir(name))
@@ -64,7 +64,8 @@ func (d folder) layouts(ctx context.Context) (found []string, err error) {
 	return found, err
 }
 
-// holdsBlobs is for blobs/sha256 and its like, and not for blobs itself, which may be a repository too.
+// holdsBlobs reports whether name is a directory such as blobs/sha256. It is false for blobs itself, which can also be a
+// repository.
 func (d folder) holdsBlobs(name string) bool {
 	if path.Base(path.Dir(name)) != ocispec.ImageBlobsDir || !strings.HasPrefix(path.Base(name), "sha") {
 		return false
@@ -73,4 +74,4 @@ func (d folder) holdsBlobs(name string) bool {
 	return err == nil
 }
 
-func hidden(name string) bool { return name != "." && strings.Contains("/"+name, "/.") }
+func isHidden(name string) bool { return name != "." && strings.Contains("/"+name, "/.") }
