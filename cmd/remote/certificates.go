@@ -13,7 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
-// CertDirs are where docker and podman look for the certificates of registries, for a user with this home.
+// CertDirs returns the directories in which Docker and Podman look for registry certificates, for a user with the given
+// home.
 func CertDirs(home string) []string {
 	dirs := []string{"/etc/docker/certs.d", "/etc/containers/certs.d"}
 	if home != "" {
@@ -24,9 +25,9 @@ func CertDirs(home string) []string {
 	return dirs
 }
 
-// tls reads a host's folders as docker does: *.crt are authorities, *.cert with *.key are the client's own. own says whether
-// an authority was named for the host.
-func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
+// tls loads a host's certificates as Docker does: *.crt files are CAs, and *.cert with *.key are client certificates.
+// hasCA reports whether a CA is configured for the host.
+func (c Config) tls(host string) (_ *tls.Config, hasCA bool, err error) {
 	out := &tls.Config{RootCAs: x509.NewCertPool()}
 	authorities := []string{c.CA}
 	if c.CA == "" {
@@ -47,7 +48,7 @@ func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
 		switch {
 		case err == nil:
 			out.Certificates = append(out.Certificates, pair)
-		case !errors.Is(err, fs.ErrPermission): // else it is the daemon's
+		case !errors.Is(err, fs.ErrPermission): // an unreadable key belongs to the Docker daemon
 			return nil, false, fmt.Errorf("read the client certificate %s: %w", file, err)
 		}
 	}
@@ -56,7 +57,7 @@ func (c Config) tls(host string) (_ *tls.Config, own bool, err error) {
 
 func (c Config) files(host, extension string) (paths []string) {
 	for _, dir := range c.CertDirs {
-		entries, _ := os.ReadDir(filepath.Join(dir, host)) // most are not there, or are root's
+		entries, _ := os.ReadDir(filepath.Join(dir, host)) // most are missing or readable only by root
 		for _, e := range entries {
 			if filepath.Ext(e.Name()) == extension {
 				paths = append(paths, filepath.Join(dir, host, e.Name()))

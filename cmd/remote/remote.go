@@ -1,7 +1,15 @@
-// Package remote reaches the operators' API of a registry from another machine, with the login that docker or podman has for it.
+// Package remote connects to a registry's admin API from another machine, using the credentials that Docker or Podman has
+// stored.
 //
-// It promises that credentials go only to the host that they are stored for, and in the clear only on loopback: it follows no
-// redirect, and has no way to skip the check of a certificate. It stores no login and asks for no password.
+// # Guarantees
+//
+//   - Credentials are sent only to the host for which they are stored. Redirects are not followed.
+//   - Credentials are sent without TLS only to loopback addresses.
+//   - Certificate verification cannot be disabled.
+//
+// # Non-guarantees
+//
+//   - The package neither stores credentials nor prompts for a password.
 package remote
 
 import (
@@ -20,30 +28,33 @@ import (
 	"github.com/google/go-containerregistry/pkg/authn"
 )
 
-// Config says which registry is meant.
+// Config identifies a registry and the certificates to trust.
 type Config struct {
-	// Registry is HOST[:PORT], as docker login had it. Required. It may begin with https://, on loopback also with http://.
+	// Registry is HOST[:PORT], as passed to docker login. Required. It may start with https://, or with http:// for
+	// loopback.
 	Registry string
-	// CA is a file of PEM certificates, which alone are trusted. Default: the system's, and those in CertDirs.
+	// CA is a PEM file with the only certificates to trust. Default: the system's CAs and those in CertDirs.
 	CA string
-	// CertDirs have a folder for each HOST[:PORT], as docker's certs.d has. Default: none; see CertDirs.
+	// CertDirs are directories with a subdirectory for each HOST[:PORT], like Docker's certs.d. Default: none; see func
+	// CertDirs.
 	CertDirs []string
 }
 
-// Client sends calls to one registry: it is a connect.HTTPClient.
+// Client sends requests to one registry. It implements connect.HTTPClient.
 type Client struct {
 	base           url.URL
 	http           *http.Client
 	user, password string
 }
 
-// openTime bounds a credential helper, which may ask for a passphrase; probeTime the look whether loopback speaks TLS.
+// helperTimeout limits a credential helper, which may prompt for a passphrase. probeTimeout limits the TLS probe on
+// loopback.
 const (
-	openTime  = 2 * time.Minute
-	probeTime = 10 * time.Second
+	helperTimeout = 2 * time.Minute
+	probeTimeout  = 10 * time.Second
 )
 
-// Open reads credentials and certificates. The client keeps no connection, so there is nothing to close.
+// Open loads credentials and certificates and returns a client. The client keeps no connections and need not be closed.
 func Open(ctx context.Context, c Config) (*Client, error) {
 	base, err := parse(c.Registry)
 	if err != nil {
@@ -60,25 +71,25 @@ func Open(ctx context.Context, c Config) (*Client, error) {
 	return client, err
 }
 
-// Reach is Open without credentials, for Send.
+// Reach is like Open, but loads no credentials. Use the client with Send.
 func Reach(ctx context.Context, c Config) (*Client, error) {
 	base, err := parse(c.Registry)
 	if err != nil {
 		return nil, err
 	}
-	secure, own, err := c.tls(base.Host)
+	tlsConfig, hasCA, err := c.tls(base.Host)
 	if err != nil {
 		return nil, err
 	}
 	if base.Scheme == "" {
-		if base.Scheme = "https"; !own && Loopback(base) && speaksPlain(ctx, base.Host) {
+		if base.Scheme = "https"; !hasCA && Loopback(base) && isPlainHTTP(ctx, base.Host) {
 			base.Scheme = "http"
 		}
 	}
 	transport := http.DefaultTransport.(*http.Transport).Clone()
-	transport.TLSClientConfig, transport.DisableKeepAlives = secure, true
+	transport.TLSClientConfig, transport.DisableKeepAlives = tlsConfig, true
 	transport.Protocols = new(http.Protocols)
-	transport.Protocols.SetHTTP1(true) // over HTTP/2 a node resets a stream that has had nothing to tell for http.idlebody
+	transport.Protocols.SetHTTP1(true) // with HTTP/2, a node resets a stream that is silent for http.idlebody
 	return &Client{base: *base, http: &http.Client{
 		Transport: transport, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse },
 	}}, nil
@@ -91,7 +102,7 @@ func parse(registry string) (*url.URL, error) {
 	u, err := url.Parse(strings.TrimSuffix(registry, "/"))
 	switch {
 	case err != nil, u.Hostname() == "", *u != url.URL{Scheme: u.Scheme, Host: u.Host}, !slices.Contains([]string{"", "http", "https"}, u.Scheme):
-		return nil, errors.New("expected HOST or HOST:PORT, as docker login takes it") // what came may hold a password
+		return nil, errors.New("expected HOST or HOST:PORT, as docker login takes it") // do not quote a possible password
 	case u.Scheme == "http" && !Loopback(u):
 		return nil, errPlain
 	}
@@ -100,30 +111,30 @@ func parse(registry string) (*url.URL, error) {
 
 var errPlain = errors.New("passwords are sent over plain HTTP only to loopback addresses: use the registry's https address, or a node's admin socket")
 
-// Loopback says whether a URL names this machine.
+// Loopback reports whether the host of u is localhost or a loopback address.
 func Loopback(u *url.URL) bool {
 	address, _ := netip.ParseAddr(u.Hostname())
 	return u.Hostname() == "localhost" || address.IsLoopback()
 }
 
-// speaksPlain says whether a server answers TLS with something else.
-func speaksPlain(ctx context.Context, host string) bool {
-	ctx, cancel := context.WithTimeout(ctx, probeTime)
+// isPlainHTTP reports whether a server responds to a TLS handshake with something other than TLS.
+func isPlainHTTP(ctx context.Context, host string) bool {
+	ctx, cancel := context.WithTimeout(ctx, probeTimeout)
 	defer cancel()
 	c, err := new(tls.Dialer).DialContext(ctx, "tcp", host)
 	if err == nil {
-		_ = c.Close() // it was only to see
+		_ = c.Close() // only a probe
 	}
 	return errors.As(err, new(tls.RecordHeaderError))
 }
 
-// registry is a host as an authn.Resource.
+// registry implements authn.Resource for a host.
 type registry string
 
 func (r registry) String() string      { return string(r) }
 func (r registry) RegistryStr() string { return string(r) }
 
-// credentials insists on a name and a password.
+// credentials is like Stored, but fails unless there is a user name and a password.
 func credentials(ctx context.Context, host string) (*authn.AuthConfig, error) {
 	login, err := Stored(ctx, host)
 	switch {
@@ -135,10 +146,11 @@ func credentials(ctx context.Context, host string) (*authn.AuthConfig, error) {
 	return login, nil
 }
 
-// WithHelper bounds work that may run a credential helper, which docker's library does without a context. One that hangs is left
-// behind by a program that ends: after an error, touch nothing that work writes.
+// WithHelper runs work with a timeout. work may call a credential helper, which Docker's library runs without a context.
+// After a timeout, work keeps running until the program exits, so after an error the caller must not access anything that
+// work writes.
 func WithHelper(ctx context.Context, work func() error) error {
-	ctx, cancel := context.WithTimeout(ctx, openTime)
+	ctx, cancel := context.WithTimeout(ctx, helperTimeout)
 	defer cancel()
 	done := make(chan error, 1)
 	go func() { done <- work() }()
@@ -150,16 +162,17 @@ func WithHelper(ctx context.Context, work func() error) error {
 	}
 }
 
-// Host is HOST[:PORT], under which logins are stored.
+// Host returns HOST[:PORT], the key under which credentials are stored.
 func (c *Client) Host() string { return c.base.Host }
 
-// Local says whether the registry is on loopback.
+// Local reports whether the registry is on loopback.
 func (c *Client) Local() bool { return Loopback(&c.base) }
 
-// URL is what the paths of methods are appended to.
+// URL returns the registry's base URL.
 func (c *Client) URL() string { return c.base.String() }
 
-// Do sends a call to a URL below c.URL, and says what to do where the operators' API is not what answers.
+// Do sends an authenticated request to a URL under c.URL. If the admin API is not available there, the error says how to
+// enable it.
 func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	r = r.Clone(r.Context())
 	r.SetBasicAuth(c.user, c.password)
@@ -171,7 +184,7 @@ func (c *Client) Do(r *http.Request) (*http.Response, error) {
 	return res, err
 }
 
-// Send sends a request as it is to a URL below c.URL. A redirect is an error.
+// Send sends r, unchanged, to a URL under c.URL. A redirect is an error.
 func (c *Client) Send(r *http.Request) (*http.Response, error) {
 	res, err := c.http.Do(r)
 	switch {

@@ -13,7 +13,7 @@ import (
 	"testing"
 )
 
-// home gives a test a home of its own, with these files.
+// home creates a home directory with the given files for a test.
 func home(t *testing.T, files map[string]string) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -40,8 +40,8 @@ func echo(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Login", user+" with "+password)
 }
 
-// ask answers the login that the server saw, or the error.
-func ask(t *testing.T, cfg Config) string {
+// sentLogin makes a request and returns the credentials that the server received, or the error text.
+func sentLogin(t *testing.T, cfg Config) string {
 	t.Helper()
 	c, err := Open(t.Context(), cfg)
 	if err != nil {
@@ -76,7 +76,7 @@ echo '{"Username": "ben", "Secret": "kept"}'`
 		{"run `docker login " + host, map[string]string{".docker/config.json": stored("other.example.com")}},
 	} {
 		home(t, c.files)
-		if got := ask(t, Config{Registry: host}); !strings.Contains(got, c.want) {
+		if got := sentLogin(t, Config{Registry: host}); !strings.Contains(got, c.want) {
 			t.Errorf("with %v: %s", c.files, got)
 		}
 	}
@@ -103,7 +103,7 @@ func TestAnAuthorityIsNeededAndRulesPlainHTTPOut(t *testing.T) {
 		host := s.Listener.Addr().String()
 		dir := home(t, map[string]string{".docker/config.json": stored(host), host + "/ca.crt": ca})
 		for i, c := range []Config{{Registry: host}, {Registry: host, CertDirs: []string{dir}}, {Registry: host, CA: filepath.Join(dir, host, "ca.crt")}} {
-			if got := ask(t, c); !strings.Contains(got, want[min(i, 1)]) {
+			if got := sentLogin(t, c); !strings.Contains(got, want[min(i, 1)]) {
 				t.Errorf("%+v: %s", c, got)
 			}
 		}
@@ -118,7 +118,7 @@ func TestAnAuthorityIsReadAsWindowsSavesIt(t *testing.T) {
 	wide := strings.Join(strings.Split(ca, ""), "\x00") + "\x00"
 	dir := home(t, map[string]string{".docker/config.json": stored(host), "utf-8": "\xef\xbb\xbf" + ca, "utf-16": "\xff\xfe" + wide})
 	for _, name := range []string{"utf-8", "utf-16"} {
-		if got := ask(t, Config{Registry: host, CA: filepath.Join(dir, name)}); !strings.Contains(got, "ann with") {
+		if got := sentLogin(t, Config{Registry: host, CA: filepath.Join(dir, name)}); !strings.Contains(got, "ann with") {
 			t.Errorf("%s: %s", name, got)
 		}
 	}
@@ -130,7 +130,7 @@ func TestCredentialsFollowNoRedirect(t *testing.T) {
 	s := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))
 	defer s.Close()
 	home(t, map[string]string{".docker/config.json": stored(s.Listener.Addr().String())})
-	if got := ask(t, Config{Registry: s.URL}); !strings.Contains(got, "redirects to") {
+	if got := sentLogin(t, Config{Registry: s.URL}); !strings.Contains(got, "redirects to") {
 		t.Error(got)
 	}
 }

@@ -8,8 +8,8 @@ import (
 	"github.com/google/go-containerregistry/pkg/authn"
 )
 
-// Stored asks docker's config.json and the helpers that it names for the login of HOST[:PORT]; where there is no such file,
-// podman's auth.json. Without a login all fields are empty.
+// Stored returns the credentials for HOST[:PORT] from Docker's config.json and its credential helpers, or from Podman's
+// auth.json if config.json does not exist. All fields are empty if no credentials are stored.
 func Stored(ctx context.Context, host string) (*authn.AuthConfig, error) {
 	var login *authn.AuthConfig
 	err := WithHelper(ctx, func() error {
@@ -25,8 +25,8 @@ func Stored(ctx context.Context, host string) (*authn.AuthConfig, error) {
 	return login, nil
 }
 
-// Transport is for the many requests of a client of /v2/: it trusts what c trusts, and keeps so many connections. The caller
-// closes its idle ones.
+// Transport returns a transport for registry API clients. It has c's TLS configuration and keeps the given number of idle
+// connections, which the caller must close.
 func (c *Client) Transport(connections int) *http.Transport {
 	t := c.http.Transport.(*http.Transport).Clone()
 	t.DisableKeepAlives, t.MaxIdleConnsPerHost = false, connections
