@@ -1,7 +1,14 @@
-// Package retentionfile reads and writes the rules of retention as a YAML file, and reads Harbor's policies.
+// Package retentionfile reads and writes retention rules as YAML, and converts Harbor's retention policies.
 //
-// It promises that no value which is empty or left out makes a rule delete, that Parse reads what Format writes as rules that
-// judge the same, and that what Harbor would do otherwise is either refused or told in a warning. It asks no node.
+// # Guarantees
+//
+//   - An empty or omitted value never makes a rule delete anything.
+//   - Parse reads the output of Format as equivalent rules.
+//   - Where Harbor would behave differently, the conversion fails or produces a warning.
+//
+// # Non-guarantees
+//
+//   - The package does not contact a node.
 package retentionfile
 
 import (
@@ -22,12 +29,12 @@ import (
 
 const kind yamlfile.Kind = "retention rules"
 
-// File is what a file says.
+// File is a parsed retention file.
 type File struct {
 	Policy *metav1.RetentionPolicy
-	// Project is that of a policy of Harbor; empty for a file of all rules.
+	// Project is the project of a Harbor policy. It is empty for a file in Pontoon's format, which holds all rules.
 	Project string
-	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
+	// Ragged is the number of the last line if it lacks a newline, which suggests truncation. Otherwise it is 0.
 	Ragged   int
 	Warnings []string
 }
@@ -37,8 +44,8 @@ type reader struct {
 	*yamlfile.Reader
 }
 
-// Parse reads the file that messages call path: with a project, as its policy in Harbor. The error is a *config.Error, with the
-// line of each fault.
+// Parse parses body, using path in messages. If project is set, body must be that project's Harbor policy. The error is a
+// *config.Error with the line of each problem.
 func Parse(path string, body []byte, project string) (*File, error) {
 	r := &reader{File{Policy: &metav1.RetentionPolicy{}, Project: project}, kind.Parse(path, body, "the key rules")}
 	switch {
@@ -96,7 +103,7 @@ func (r *reader) schedule(n *yaml.Node, text string) {
 	r.Policy.Schedule = text
 }
 
-// add takes a rule. After a fault it is not checked as a whole, which would tell the same again.
+// add appends a rule. It reports an invalid rule only if there is no earlier error, to avoid duplicates.
 func (r *reader) add(n *yaml.Node, rule *metav1.RetentionRule) {
 	if err := retention.Check(rule); err != nil && r.Err() == nil {
 		r.Fail(n.Line, "", "rule %.100q: %v", rule.GetName(), err)
@@ -117,16 +124,16 @@ func (r *reader) rule(n *yaml.Node) *metav1.RetentionRule {
 		r.keep(s["keep"], rule)
 	}
 	if s["delete"] != nil {
-		rule.DeleteAfter = new(r.age(r.either("delete", s["delete"], "now", "{after: 90d}", "after"), "after"))
+		rule.DeleteAfter = new(r.age(r.wordOrSection("delete", s["delete"], "now", "{after: 90d}", "after"), "after"))
 	}
 	if s["delete_replaced"] != nil {
-		rule.DeleteReplaced = new(r.age(r.either("delete_replaced", s["delete_replaced"], "now", "{after: 7d}", "after"), "after"))
+		rule.DeleteReplaced = new(r.age(r.wordOrSection("delete_replaced", s["delete_replaced"], "now", "{after: 7d}", "after"), "after"))
 	}
 	return rule
 }
 
-// either reads a value that is one word, for which it answers nil, or has at least one of the keys.
-func (r *reader) either(where string, n *yaml.Node, word, example string, keys ...string) (s yamlfile.Section) {
+// wordOrSection parses a value that is either word, for which it returns nil, or a mapping with at least one of the keys.
+func (r *reader) wordOrSection(where string, n *yaml.Node, word, example string, keys ...string) (s yamlfile.Section) {
 	if n.Kind == yaml.MappingNode && len(config.Entries(n)) > 0 {
 		return r.Section(where, n, keys...)
 	}
@@ -137,7 +144,7 @@ func (r *reader) either(where string, n *yaml.Node, word, example string, keys .
 }
 
 func (r *reader) keep(n *yaml.Node, rule *metav1.RetentionRule) {
-	s := r.either("keep", n, "always", "{newest: 10, pulled: 30d}", "newest", "last_pulled", "pushed", "pulled", "count")
+	s := r.wordOrSection("keep", n, "always", "{newest: 10, pulled: 30d}", "newest", "last_pulled", "pushed", "pulled", "count")
 	rule.KeepAlways = s == nil
 	rule.KeepNewest, rule.KeepLastPulled = r.number(s, "newest", 1), r.number(s, "last_pulled", 1)
 	rule.KeepPushed, rule.KeepPulled = r.age(s, "pushed"), r.age(s, "pulled")
@@ -152,13 +159,13 @@ func (r *reader) keep(n *yaml.Node, rule *metav1.RetentionRule) {
 	}
 }
 
-func (r *reader) number(s yamlfile.Section, key string, least int64) int32 {
+func (r *reader) number(s yamlfile.Section, key string, minimum int64) int32 {
 	if s[key] == nil {
 		return 0
 	}
 	n, err := strconv.ParseInt(s[key].Value, 10, 32)
-	if err != nil || n < least {
-		r.Unexpected(s[key], key, fmt.Sprintf("a whole number of at least %d", least))
+	if err != nil || n < minimum {
+		r.Unexpected(s[key], key, fmt.Sprintf("a whole number of at least %d", minimum))
 	}
 	return int32(n)
 }

@@ -20,7 +20,7 @@ func parsed(t *testing.T, text, project string) *File {
 	return f
 }
 
-func refused(t *testing.T, text, project, want string) {
+func wantRejected(t *testing.T, text, project, want string) {
 	t.Helper()
 	if _, err := Parse("f", []byte(text), project); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("got %v, want %q, for\n%s", err, want, text)
@@ -65,34 +65,34 @@ func TestEachKeyIsReadAndWrittenHoweverTheFileWasSaved(t *testing.T) {
 
 func TestAPrintedFileThatIsCutIsRefused(t *testing.T) {
 	for i := range len(everyKey) - 1 {
-		refused(t, everyKey[:i], "", "")
+		wantRejected(t, everyKey[:i], "", "")
 	}
 }
 
-const begun = "rules:\n- name: a\n  repositories: team/**\n  tags: '*'\n"
+const rulePrefix = "rules:\n- name: a\n  repositories: team/**\n  tags: '*'\n"
 
 func TestWhatIsEmptyOrUnclearIsRefusedWithItsLine(t *testing.T) {
 	for _, value := range []string{"", "''", "{}", "[]", "{<<: {}}", "true", "0", "90d", "{after: }", "{after: ''}", "{after: 0d}", "{after: 90}", "{after: -1h}", "{afer: 1d}"} {
-		refused(t, begun+"  delete: "+value+"\n", "", "f:5")
+		wantRejected(t, rulePrefix+"  delete: "+value+"\n", "", "f:5")
 	}
 	for _, line := range []string{
 		"keep:", "keep: {}", "keep: 10", "keep: {newest: }", "keep: {newest: 0}", "keep: {newest: 4294967297}", "keep: {pulled: }", "keep: {count: 5}",
 		"keep: {count: images}", "kepe: always", "x-keep: always", "except_tags:", "except_tags: []", "except_tags: a, b", "except_tags: '^v.*'", "tags: b",
 	} {
-		refused(t, begun+"  "+line+"\n  delete: now\n", "", "f:5")
+		wantRejected(t, rulePrefix+"  "+line+"\n  delete: now\n", "", "f:5")
 	}
 	for _, line := range []string{"schedule:", "schedule: ''", "schedule: daily", "approve_above: 0%", "approve_above: 10", "approve_above: 101%"} {
-		refused(t, "rules: []\n"+line+"\n", "", "f:2")
+		wantRejected(t, "rules: []\n"+line+"\n", "", "f:2")
 	}
-	refused(t, "rules:\n", "", "f:1")
-	refused(t, "approve_above: 5%\n", "", "no rules key")
-	refused(t, begun, "", "neither a keep nor a delete action")
-	refused(t, strings.Replace(everyKey, "name: c", "name: b", 1), "", "is a duplicate")
-	refused(t, everyKey, "team", "not a Harbor policy")
+	wantRejected(t, "rules:\n", "", "f:1")
+	wantRejected(t, "approve_above: 5%\n", "", "no rules key")
+	wantRejected(t, rulePrefix, "", "neither a keep nor a delete action")
+	wantRejected(t, strings.Replace(everyKey, "name: c", "name: b", 1), "", "is a duplicate")
+	wantRejected(t, everyKey, "team", "not a Harbor policy")
 }
 
 func TestMinutesAreNotTakenForMonthsInSilence(t *testing.T) {
-	if got := parsed(t, begun+"  delete: {after: 6m}\n", "").Warnings; len(got) != 1 {
+	if got := parsed(t, rulePrefix+"  delete: {after: 6m}\n", "").Warnings; len(got) != 1 {
 		t.Errorf("got %q", got)
 	}
 }

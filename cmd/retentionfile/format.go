@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Format writes a policy as a file.
+// Format encodes a policy as a YAML file.
 func Format(p *metav1.RetentionPolicy) ([]byte, error) {
 	top, rules := settingsOf(p), &yaml.Node{Kind: yaml.SequenceNode}
 	for _, r := range p.GetRules() {
@@ -25,7 +25,7 @@ func Format(p *metav1.RetentionPolicy) ([]byte, error) {
 	return kind.Format("", top.node(0))
 }
 
-// fields are keys and their values, in turn.
+// fields holds alternating keys and values.
 type fields []*yaml.Node
 
 func (f *fields) add(given bool, key string, value *yaml.Node) {
@@ -68,7 +68,7 @@ func fieldsOf(r *metav1.RetentionRule) (f fields) {
 
 func numberOf(n int32) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: fmt.Sprint(n)} }
 
-// ageOf is exact, which units.Duration is not always.
+// ageOf formats a duration exactly. It avoids units.Duration where that would round.
 func ageOf(n int64) *yaml.Node {
 	if back, err := config.ParseDuration(units.Duration(n)); err == nil && int64(back) == n {
 		return yamlfile.Word(units.Duration(n))
@@ -76,13 +76,13 @@ func ageOf(n int64) *yaml.Node {
 	return yamlfile.Word(time.Duration(n).String())
 }
 
-// Difference says for people how two policies differ, and whether the second lacks anything that the first has.
+// Difference returns a readable diff of two policies, and reports whether to lacks any line that from has.
 func Difference(from, to *metav1.RetentionPolicy) (text string, lacks bool) {
 	var out strings.Builder
-	compare := func(head string, was, is fields) {
-		gone, come := was.without(is, "-"), is.without(was, "+")
-		if lacks = lacks || gone != ""; gone+come != "" {
-			out.WriteString(head + "\n" + gone + come)
+	compare := func(head string, before, after fields) {
+		removed, added := before.without(after, "-"), after.without(before, "+")
+		if lacks = lacks || removed != ""; removed+added != "" {
+			out.WriteString(head + "\n" + removed + added)
 		}
 	}
 	compare("~ all projects", settingsOf(from), settingsOf(to))
@@ -95,18 +95,18 @@ func Difference(from, to *metav1.RetentionPolicy) (text string, lacks bool) {
 		}
 	}
 	for _, name := range slices.Sorted(maps.Keys(both)) {
-		was, is, sign := both[name][0], both[name][1], "~"
-		if was == nil {
+		before, after, sign := both[name][0], both[name][1], "~"
+		if before == nil {
 			sign = "+"
-		} else if is == nil {
+		} else if after == nil {
 			sign = "-"
 		}
-		compare(sign+" rule "+name, fieldsOf(was)[2:], fieldsOf(is)[2:]) // after the name
+		compare(sign+" rule "+name, fieldsOf(before)[2:], fieldsOf(after)[2:]) // skip the name
 	}
 	return out.String(), lacks
 }
 
-// without has a line for each field that the others do not have with this value.
+// without returns a diff line for each field that is missing or different in others.
 func (f fields) without(others fields, sign string) (text string) {
 	for _, line := range f.lines() {
 		if !slices.Contains(others.lines(), line) {

@@ -18,11 +18,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Harbor's rules only retain, and in a repository that any of them names it deletes the rest. So its rule N becomes two:
-// harbor.PROJECT.N keeps, and harbor.PROJECT.rest-N deletes all tags of the same repositories. Keeping wins.
+// Harbor's rules only retain, and Harbor deletes everything else in the repositories that they match. Rule N is therefore
+// converted to two rules: harbor.PROJECT.N keeps tags, and harbor.PROJECT.rest-N deletes all tags in the same
+// repositories. Keep rules override delete rules.
 
-// mostDays keeps an age within a duration. Longer ones keep always.
-const mostDays = 36500
+// maxDays keeps ages within the range of time.Duration. A longer age becomes "keep always".
+const maxDays = 36500
 
 var importedName = regexp.MustCompile(`^harbor\.(.+)\.(rest-)?\d+$`)
 
@@ -35,19 +36,20 @@ func isHarbor(root *yaml.Node) bool {
 	return false
 }
 
-// Onto answers the policy that the file makes of the present one, and all warnings. One of Harbor replaces only the rules that
-// were imported for its project. Its schedule is taken only if maySchedule, and if that starts nobody else's rules.
-func (f *File) Onto(now *metav1.RetentionPolicy, maySchedule bool) (*metav1.RetentionPolicy, []string) {
+// Onto returns the policy that results from applying the file to the current policy, and all warnings. A Harbor policy
+// replaces only the rules previously imported for its project. Its schedule is used only if maySchedule is true, no
+// schedule is set, and there are no other rules that the schedule would start.
+func (f *File) Onto(current *metav1.RetentionPolicy, maySchedule bool) (*metav1.RetentionPolicy, []string) {
 	if f.Project == "" {
 		return f.Policy, f.Warnings
 	}
-	others := slices.DeleteFunc(slices.Clone(now.GetRules()), func(r *metav1.RetentionRule) bool {
+	others := slices.DeleteFunc(slices.Clone(current.GetRules()), func(r *metav1.RetentionRule) bool {
 		m := importedName.FindStringSubmatch(r.GetName())
 		return m != nil && m[1] == f.Project
 	})
-	next := &metav1.RetentionPolicy{Schedule: now.GetSchedule(), ApproveAbove: now.GetApproveAbove(), Rules: slices.Concat(others, f.Policy.GetRules())}
+	next := &metav1.RetentionPolicy{Schedule: current.GetSchedule(), ApproveAbove: current.GetApproveAbove(), Rules: slices.Concat(others, f.Policy.GetRules())}
 	if maySchedule && len(others) == 0 {
-		next.Schedule = cmp.Or(now.GetSchedule(), f.Policy.GetSchedule())
+		next.Schedule = cmp.Or(current.GetSchedule(), f.Policy.GetSchedule())
 	}
 	warnings := slices.Clone(f.Warnings)
 	if next.GetSchedule() != f.Policy.GetSchedule() {
@@ -62,7 +64,7 @@ func (f *File) Onto(now *metav1.RetentionPolicy, maySchedule bool) (*metav1.Rete
 	return next, warnings
 }
 
-// object is a section of JSON, in which null is as good as left out.
+// object parses a JSON object, treating null values as omitted.
 func (r *reader) object(where string, n *yaml.Node, known ...string) yamlfile.Section {
 	if n == nil {
 		return nil
@@ -72,7 +74,7 @@ func (r *reader) object(where string, n *yaml.Node, known ...string) yamlfile.Se
 	return s
 }
 
-// oneOf reads a key that the object at n must have.
+// oneOf returns the value of a required key of the object n. The value must be one of words.
 func (r *reader) oneOf(n *yaml.Node, s yamlfile.Section, key string, words ...string) string {
 	got := r.Word(s, key)
 	if !slices.Contains(words, got) {
@@ -93,7 +95,7 @@ func (r *reader) harbor() {
 		r.harborRule(i+1, n, system)
 	}
 	r.trigger(top["trigger"])
-	r.differences()
+	r.warnOfDifferences()
 }
 
 func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
@@ -125,7 +127,7 @@ func (r *reader) harborRule(number int, n *yaml.Node, system bool) {
 	}
 }
 
-// template fills in what a rule keeps, and says whether that is anything.
+// template sets the keep conditions from a Harbor rule's template, and reports whether the rule keeps anything.
 func (r *reader) template(n *yaml.Node, s yamlfile.Section, keep *metav1.RetentionRule) bool {
 	counting := []string{"latestPushedK", "latestPulledN", "latestActiveK", "nDaysSinceLastPush", "nDaysSinceLastPull", "lastXDays"}
 	name := r.oneOf(n, s, "template", append(counting, "always", "nothing")...)
@@ -140,9 +142,9 @@ func (r *reader) template(n *yaml.Node, s yamlfile.Section, keep *metav1.Retenti
 	switch {
 	case name == "latestPushedK":
 		keep.KeepNewest, keep.CountImages = count, true
-	case name == "latestPulledN", name == "latestActiveK": // last_pulled keeps what either of them does
+	case name == "latestPulledN", name == "latestActiveK": // last_pulled keeps every image that either template keeps
 		keep.KeepLastPulled, keep.CountImages = count, true
-	case count > mostDays:
+	case count > maxDays:
 		keep.KeepAlways = true
 	case name == "nDaysSinceLastPull":
 		keep.KeepPulled = int64(count) * units.Day
@@ -152,7 +154,7 @@ func (r *reader) template(n *yaml.Node, s yamlfile.Section, keep *metav1.Retenti
 	return count > 0
 }
 
-// trigger reads a cron that begins with seconds.
+// trigger converts Harbor's cron expression, which starts with a seconds field.
 func (r *reader) trigger(n *yaml.Node) {
 	trigger := r.object("trigger", n, "kind", "settings", "references")
 	settings := r.object("settings", trigger["settings"], "cron", "next_scheduled_time")
@@ -168,20 +170,20 @@ func (r *reader) trigger(n *yaml.Node) {
 	r.schedule(settings["cron"], "CRON_TZ=UTC "+strings.Join(cron[1:], " "))
 }
 
-// differences tells where these rules do not do what Harbor does.
-func (r *reader) differences() {
-	tell := func(applies func(*metav1.RetentionRule) bool, text string) {
+// warnOfDifferences adds a warning for each way in which the converted rules differ from Harbor's behaviour.
+func (r *reader) warnOfDifferences() {
+	warnIf := func(applies func(*metav1.RetentionRule) bool, text string) {
 		if slices.ContainsFunc(r.Policy.GetRules(), applies) {
 			r.warn("%s", text)
 		}
 	}
 	deletes := func(k *metav1.RetentionRule) bool { return k.DeleteAfter != nil }
-	tell(func(k *metav1.RetentionRule) bool {
+	warnIf(func(k *metav1.RetentionRule) bool {
 		return !slices.Contains(k.GetTags(), "*") || len(k.GetExceptTags()) > 0 || k.GetKeepPushed() > 0 || k.GetKeepPulled() > 0
 	}, "may delete more than Harbor: in Harbor, one retained tag keeps all tags of its image; Pontoon keeps the image, but deletes tags that no rule keeps")
-	tell((*metav1.RetentionRule).GetCountImages,
+	warnIf((*metav1.RetentionRule).GetCountImages,
 		"may delete different images than Harbor: Pontoon dates an image by its newest tag, and orders images copied from other registries by their build date")
-	tell(retention.AsksPulls, "may delete different images than Harbor: only pulls from Pontoon are counted, and a push counts as a pull")
-	tell(deletes, "Harbor's immutable tags are not in this file, and are deleted like other tags unless a tag protection has `delete: nobody`")
-	tell(deletes, "these rules do not apply to untagged images, regardless of Harbor's policy: use delete_replaced or the gc.untagged setting")
+	warnIf(retention.AsksPulls, "may delete different images than Harbor: only pulls from Pontoon are counted, and a push counts as a pull")
+	warnIf(deletes, "Harbor's immutable tags are not in this file, and are deleted like other tags unless a tag protection has `delete: nobody`")
+	warnIf(deletes, "these rules do not apply to untagged images, regardless of Harbor's policy: use delete_replaced or the gc.untagged setting")
 }

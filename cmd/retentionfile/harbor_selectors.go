@@ -13,36 +13,36 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// Bounds of one of Harbor's patterns: its bytes, and the patterns that it comes to.
+// Limits for one Harbor pattern: its length in bytes, and the number of patterns to which it expands.
 const (
-	patternBound = 4096
-	choiceBound  = 100
+	maxPatternLength = 4096
+	maxAlternatives  = 100
 )
 
 var (
-	// choice is innermost braces, or a class of characters that is not negated.
+	// choice matches an innermost brace group, or a character class that is not negated.
 	choice = regexp.MustCompile(`\{[^{}]*\}|\[[\w.-]+\]`)
 	stars  = regexp.MustCompile(`\*+`)
 )
 
-// expand writes out the braces and classes of a pattern.
+// expand returns all patterns that result from expanding braces and character classes.
 func expand(pattern string) (done []string, err error) {
 	for todo := []string{pattern}; len(todo) > 0; todo = todo[1:] {
-		one := todo[0]
-		if len(one) > patternBound || len(done)+len(todo) > choiceBound {
-			return nil, fmt.Errorf("it is too long, or has more than %d alternatives", choiceBound)
+		current := todo[0]
+		if len(current) > maxPatternLength || len(done)+len(todo) > maxAlternatives {
+			return nil, fmt.Errorf("it is too long, or has more than %d alternatives", maxAlternatives)
 		}
-		at := choice.FindStringIndex(one)
+		at := choice.FindStringIndex(current)
 		if at == nil {
-			done = append(done, one)
+			done = append(done, current)
 			continue
 		}
-		words, err := alternatives(one[at[0]:at[1]])
+		words, err := alternatives(current[at[0]:at[1]])
 		if err != nil {
 			return nil, err
 		}
 		for _, word := range words {
-			todo = append(todo, one[:at[0]]+word+one[at[1]:])
+			todo = append(todo, current[:at[0]]+word+current[at[1]:])
 		}
 	}
 	slices.Sort(done)
@@ -60,7 +60,7 @@ func alternatives(group string) ([]string, error) {
 	return class.FindAllString("-._0123456789abcdefghijklmnopqrstuvwxyzABCDEFGHIJKLMNOPQRSTUVWXYZ", -1), nil
 }
 
-// selector answers the patterns of one, each converted, and whether its decoration is the one that excludes.
+// selector returns the converted patterns of a Harbor selector, and reports whether the selector excludes them.
 func (r *reader) selector(n *yaml.Node, matches, excludes string, convert func(string) (string, error)) ([]string, bool) {
 	s := r.object("selector", n, "kind", "decoration", "pattern", "extras")
 	r.oneOf(n, s, "kind", "doublestar")
@@ -80,7 +80,7 @@ func tagPattern(pattern string) (string, error) {
 	return pattern, policy.CheckTagPattern(pattern)
 }
 
-// repositoryPattern puts the project in front. Two stars cross slashes only as a whole component.
+// repositoryPattern prefixes a pattern with the project. ** matches across slashes only as a whole path component.
 func (r *reader) repositoryPattern(pattern string) (string, error) {
 	out := r.Project
 	for part := range strings.SplitSeq(pattern, "/") {
@@ -92,7 +92,8 @@ func (r *reader) repositoryPattern(pattern string) (string, error) {
 	return out, policy.CheckPattern(out)
 }
 
-// tags takes one selector only: of several, each may be met by another tag of an image.
+// tags converts a rule's tag selector. It rejects multiple selectors, because in Harbor each can match a different tag of
+// an image.
 func (r *reader) tags(n *yaml.Node, rule yamlfile.Section) (tags, except []string) {
 	all := r.Items(rule, "tag_selectors")
 	if len(all) != 1 {
@@ -106,7 +107,7 @@ func (r *reader) tags(n *yaml.Node, rule yamlfile.Section) (tags, except []strin
 	return list, nil
 }
 
-// repositories are those that pass all selectors.
+// repositories returns the patterns for the repositories that match all selectors.
 func (r *reader) repositories(scope yamlfile.Section) (names, except []string) {
 	all := r.Project + "/**"
 	names = []string{all}
@@ -123,7 +124,7 @@ func (r *reader) repositories(scope yamlfile.Section) (names, except []string) {
 	return names, except
 }
 
-// namesProject says whether a rule of a policy for the whole system is about the project.
+// namesProject reports whether a rule of a system-wide policy applies to the project.
 func (r *reader) namesProject(scope yamlfile.Section) bool {
 	return !slices.ContainsFunc(r.Items(scope, "project"), func(n *yaml.Node) bool {
 		list, excludes := r.selector(n, "nsMatches", "nsExcludes", tagPattern)

@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// retain is a rule of Harbor. A pattern that begins with ! excludes.
+// retain builds a Harbor rule. A pattern that starts with ! excludes.
 func retain(template string, n int, repositories, tags string) string {
 	selector := func(pattern, decoration, excludes string) string {
 		if rest, ok := strings.CutPrefix(pattern, "!"); ok {
@@ -27,7 +27,7 @@ func harbor(rules ...string) string {
 		`],"trigger":{"kind":"Schedule","references":null,"settings":{"cron":"0 30 2 ? * 1"}},"scope":{"level":"project","ref":1}}`
 }
 
-// kept judges four tags of team/web/app on day 100. The two newest are one image, and only the oldest was pulled.
+// kept evaluates p for four tags of team/web/app on day 100. The two newest share an image, and only the oldest was pulled.
 func kept(p *metav1.RetentionPolicy) string {
 	tags := []*retention.Tag{
 		{Name: "v1", Image: "1", Revision: 1, Pushed: 10 * units.Day, Pulled: 99 * units.Day},
@@ -92,16 +92,16 @@ func TestWhatCannotBeSaidIsRefusedByName(t *testing.T) {
 		{`"tag_selectors":[`, `"tag_selectors":[{},`, "tag_selectors"},
 		{`"repository":[`, `"repository":[{"kind":"doublestar","decoration":"repoMatches","pattern":"a*"},`, "must both match"},
 	} {
-		refused(t, strings.Replace(good, c[0], c[1], 1), "team", c[2])
+		wantRejected(t, strings.Replace(good, c[0], c[1], 1), "team", c[2])
 	}
-	refused(t, good, "**", "--project")
+	wantRejected(t, good, "**", "--project")
 }
 
 func TestAnImportReplacesOnlyItsOwnRulesAndSaysWhatDiffers(t *testing.T) {
 	rule := retain("always", 0, "**", "v*")
 	p, _ := parsed(t, harbor(rule, rule), "team").Onto(nil, true)
 	p, _ = parsed(t, harbor(rule), "team.1").Onto(p, true)
-	p.Rules = append(p.Rules, parsed(t, begun+"  delete: now\n", "").Policy.GetRules()...)
+	p.Rules = append(p.Rules, parsed(t, rulePrefix+"  delete: now\n", "").Policy.GetRules()...)
 	p, warnings := parsed(t, strings.Replace(harbor(rule), "0 30 2 ? * 1", "", 1), "team").Onto(p, true)
 	got := p.GetSchedule()
 	for _, r := range p.GetRules() {
