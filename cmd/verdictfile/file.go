@@ -1,7 +1,14 @@
-// Package verdictfile reads the policy of signers, requirements and gates from a YAML file, and the files that it names.
+// Package verdictfile reads signers, signature policies (requirements) and vulnerability policies (gates) from a YAML
+// file and the files that it references.
 //
-// It promises that each fault has its line, and that no value which is empty, misspelled or cut off loosens a rule unnoticed. It
-// asks no node.
+// # Guarantees
+//
+//   - Each problem is reported with its line.
+//   - An empty, misspelled or truncated value never weakens a rule silently.
+//
+// # Non-guarantees
+//
+//   - The package does not contact a node.
 package verdictfile
 
 import (
@@ -25,30 +32,31 @@ const (
 	day                = 24 * time.Hour
 )
 
-// File is what a file says.
+// File is a parsed policy file.
 type File struct {
 	Policy *metav1.VerdictPolicy
-	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
+	// Ragged is the number of the last line if it lacks a newline, which suggests truncation. Otherwise it is 0.
 	Ragged   int
 	Warnings []string
 }
 
 type reader struct {
 	*yamlfile.Reader
-	// folder is where relative paths begin.
+	// folder is the base directory for relative paths.
 	folder string
-	// lines has where each entry begins, by its section and name.
+	// lines holds the first line of each entry, by section and name.
 	lines map[[2]string]int
-	// signers has the names in the policy that a name in the file stands for.
+	// signers maps a signer's name in the file to the names of the signers that it expands to.
 	signers  map[string][]string
 	warnings []string
 }
 
-// Parse reads the file at path, whose bytes are body. Paths in it begin at its folder. The error is a *config.Error.
+// Parse parses body, the content of the file at path. Relative paths are resolved against the file's directory. The error
+// is a *config.Error.
 func Parse(path string, body []byte) (*File, error) {
 	r := &reader{folder: filepath.Dir(path), lines: map[[2]string]int{}, signers: map[string][]string{}}
 	r.Reader = kind.Parse(path, body, "the keys signers, require and gates")
-	if r.refusesPrivateKeys(); r.Err() != nil {
+	if r.rejectPrivateKeys(); r.Err() != nil {
 		return nil, r.Err()
 	}
 	p, top := &metav1.VerdictPolicy{Source: string(r.Body)}, r.Section("", r.Root, "signers", "require", "gates")
@@ -64,7 +72,7 @@ func Parse(path string, body []byte) (*File, error) {
 	for _, n := range r.Items(top, "gates") {
 		p.Gates = append(p.Gates, r.gate(n))
 	}
-	if r.Err() == nil { // else it would tell the same again
+	if r.Err() == nil { // avoid duplicate errors
 		r.check(p)
 	}
 	if err := r.Err(); err != nil {
@@ -82,10 +90,10 @@ func (r *reader) check(p *metav1.VerdictPolicy) {
 	}
 }
 
-// entry reads one of a list, and answers its name too.
+// entry parses a list entry and returns its keys and its name.
 func (r *reader) entry(section string, n *yaml.Node, known ...string) (yamlfile.Section, string) {
 	s := r.Section(section, n, append([]string{"name"}, known...)...)
-	r.needs(n, s, "name")
+	r.requireKeys(n, s, "name")
 	name := r.Word(s, "name")
 	if first := r.lines[[2]string{section, name}]; first > 0 && name != "" {
 		r.Fail(n.Line, "name", "%.80q is already used in line %d", name, first)
@@ -94,8 +102,8 @@ func (r *reader) entry(section string, n *yaml.Node, known ...string) (yamlfile.
 	return s, name
 }
 
-// needs notes the keys that a mapping lacks.
-func (r *reader) needs(n *yaml.Node, s yamlfile.Section, keys ...string) {
+// requireKeys reports each of the keys that the mapping lacks.
+func (r *reader) requireKeys(n *yaml.Node, s yamlfile.Section, keys ...string) {
 	for _, key := range keys {
 		if s[key] == nil && n.Kind == yaml.MappingNode {
 			r.Fail(n.Line, key, "is missing")
@@ -105,7 +113,7 @@ func (r *reader) needs(n *yaml.Node, s yamlfile.Section, keys ...string) {
 
 func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 	s, name := r.entry("require", n, "repositories", "tags", "signed_by", "signed_by_all", "pulls")
-	r.needs(n, s, "repositories")
+	r.requireKeys(n, s, "repositories")
 	q := &metav1.Requirement{
 		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
 		RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
@@ -126,7 +134,7 @@ func (r *reader) requirement(n *yaml.Node) *metav1.Requirement {
 
 func (r *reader) gate(n *yaml.Node) *metav1.Gate {
 	s, name := r.entry("gates", n, "repositories", "tags", "severity", "ignore_unfixed", "grace", "pulls", "unscanned")
-	r.needs(n, s, "repositories", "severity")
+	r.requireKeys(n, s, "repositories", "severity")
 	g := &metav1.Gate{
 		Name: name, Repositories: r.Patterns(s, "repositories", policy.CheckPattern), Tags: r.Patterns(s, "tags", policy.CheckTagPattern),
 		IgnoreUnfixed: r.choice(s, "ignore_unfixed", "false", "true"), RefusePulls: r.choice(s, "pulls", "warn", "refuse"),
@@ -144,16 +152,16 @@ func (r *reader) gate(n *yaml.Node) *metav1.Gate {
 	return g
 }
 
-// choice says whether a key has the second of two words. Left out, it has the first.
-func (r *reader) choice(s yamlfile.Section, key, usual, other string) bool {
+// choice parses a key with two possible values, and reports whether it has the value other. The default is def.
+func (r *reader) choice(s yamlfile.Section, key, def, other string) bool {
 	word := strings.ToLower(r.Word(s, key))
-	if s[key] != nil && word != usual && word != other {
-		r.Unexpected(s[key], key, usual+" or "+other)
+	if s[key] != nil && word != def && word != other {
+		r.Unexpected(s[key], key, def+" or "+other)
 	}
 	return word == other
 }
 
-// oneOf answers the one of these keys that a mapping has.
+// oneOf returns the one key among keys that the mapping has. It reports a problem unless there is exactly one.
 func (r *reader) oneOf(n *yaml.Node, s yamlfile.Section, keys ...string) string {
 	has := slices.DeleteFunc(slices.Clone(keys), func(key string) bool { return s[key] == nil })
 	if len(has) == 1 {

@@ -38,7 +38,7 @@ func statement(name, scope, level string) string {
 	return fmt.Sprintf(`{"name": %q, "registryScopes": [%q], "signatureVerification": {"level": %q}%s}`, name, scope, level, trust)
 }
 
-// folder has the files that policies name, each as save makes it.
+// folder creates a directory with the files that policies reference, each transformed by save.
 func folder(t *testing.T, save func(string) string) string {
 	t.Helper()
 	key := ed25519.NewKeyFromSeed(make([]byte, ed25519.SeedSize))

@@ -21,10 +21,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// fileBound is how long a file that a policy names may be, in bytes.
-const fileBound = 1 << 20
+// maxFileSize is the size limit of a file that a policy references, in bytes.
+const maxFileSize = 1 << 20
 
-// signer answers several for a trust policy of notation with several statements.
+// signer parses a signer. A Notation trust policy yields one signer for each statement.
 func (r *reader) signer(n *yaml.Node) []*metav1.Signer {
 	kinds := []string{"key", "certificate", "keyless", "notation"}
 	s, name := r.entry("signers", n, append(kinds, "repositories")...)
@@ -49,34 +49,34 @@ func (r *reader) signer(n *yaml.Node) []*metav1.Signer {
 		all = r.notation(name, s[kind])
 	}
 	r.signers[name] = nil
-	for _, one := range all {
-		r.signers[name], r.lines[[2]string{"signers", one.GetName()}] = append(r.signers[name], one.GetName()), n.Line
-		if r.Err() != nil { // it would tell the same again
+	for _, signer := range all {
+		r.signers[name], r.lines[[2]string{"signers", signer.GetName()}] = append(r.signers[name], signer.GetName()), n.Line
+		if r.Err() != nil { // avoid duplicate errors
 			continue
 		}
-		if err := signature.Check(one); err != nil {
-			r.Fail(n.Line, "", "signer %.100s: %v", one.GetName(), err)
+		if err := signature.Check(signer); err != nil {
+			r.Fail(n.Line, "", "signer %.100s: %v", signer.GetName(), err)
 		}
 	}
 	return all
 }
 
-// identity reads a mapping with these keys and a subject.
+// identity parses a mapping that must have the given keys and either subject or subject_pattern.
 func (r *reader) identity(where string, n *yaml.Node, keys ...string) yamlfile.Section {
 	s := r.Section(where, n, append(keys, "subject", "subject_pattern")...)
-	r.needs(n, s, keys...)
+	r.requireKeys(n, s, keys...)
 	r.oneOf(n, s, "subject", "subject_pattern")
 	return s
 }
 
-// contents joins the files that a key names. A value that is PEM stands for itself.
+// contents returns the concatenated contents of the files that a key names. A value in PEM format is used literally.
 func (r *reader) contents(s yamlfile.Section, key string) string {
 	var all []string
 	for _, value := range r.Patterns(s, key, func(string) error { return nil }) {
 		body, name, err := []byte(value), "the value", error(nil)
 		if !strings.Contains(value, "-----BEGIN ") {
 			name = r.path(value)
-			body, err = yamlfile.Read(name, nil, fileBound)
+			body, err = yamlfile.Read(name, nil, maxFileSize)
 		}
 		if unread, ok := errors.AsType[*config.Error](err); ok {
 			r.Fail(s[key].Line, key, "%.300s", unread.Problems[0].Text)
@@ -86,7 +86,8 @@ func (r *reader) contents(s yamlfile.Section, key string) string {
 		if err != nil {
 			r.Fail(s[key].Line, key, "%s %v", name, err)
 		}
-		// Where it was saved must make no new signer, for whom all images would be examined again.
+		// Normalize line endings. Otherwise the editor could change the signer's identity, and all images would be
+		// verified again.
 		all = append(all, strings.TrimSpace(strings.ReplaceAll(text, "\r\n", "\n"))+"\n")
 	}
 	return strings.Join(all, "")
@@ -99,11 +100,11 @@ func (r *reader) path(name string) string {
 	return r.folder + string(filepath.Separator) + name // not cleaned, so that it is never "-"
 }
 
-var noName = regexp.MustCompile(`[^a-z0-9]+`)
+var invalidNameChars = regexp.MustCompile(`[^a-z0-9]+`)
 
 func (r *reader) notation(name string, n *yaml.Node) []*metav1.Signer {
 	s := r.Section("notation", n, "trust_policy", "trust_store", "statement")
-	r.needs(n, s, "trust_policy")
+	r.requireKeys(n, s, "trust_policy")
 	text := r.contents(s, "trust_policy")
 	if r.Err() != nil {
 		return nil
@@ -116,28 +117,30 @@ func (r *reader) notation(name string, n *yaml.Node) []*metav1.Signer {
 	}
 	if s["statement"] == nil {
 		r.warnings = append(r.warnings, notes...)
-	} else if all = slices.DeleteFunc(all, func(one *metav1.Signer) bool { return one.GetName() != r.Word(s, "statement") }); len(all) == 0 {
+	} else if all = slices.DeleteFunc(all, func(signer *metav1.Signer) bool { return signer.GetName() != r.Word(s, "statement") }); len(all) == 0 {
 		r.Unexpected(s["statement"], "statement", "the name of a trust policy statement that verifies signatures")
 	}
-	for _, one := range all {
-		statement := strings.Trim(noName.ReplaceAllString(strings.ToLower(one.GetName()), "-"), "-")
-		if one.Name = name; len(all) > 1 {
-			one.Name += "-" + statement
+	for _, signer := range all {
+		statement := strings.Trim(invalidNameChars.ReplaceAllString(strings.ToLower(signer.GetName()), "-"), "-")
+		if signer.Name = name; len(all) > 1 {
+			signer.Name += "-" + statement
 		}
 	}
 	return all
 }
 
-// refusesPrivateKeys looks at comments and anchors too: the cluster keeps the text, and shows it to reviewers.
-func (r *reader) refusesPrivateKeys() {
+// rejectPrivateKeys searches the whole text, including comments and anchors, because the cluster stores it and shows it
+// to reviewers.
+func (r *reader) rejectPrivateKeys() {
 	if before, _, found := bytes.Cut(r.Body, []byte("PRIVATE KEY-----")); found {
 		r.Fail(1+bytes.Count(before, []byte("\n")), "", "contains a private key, which must not leave this machine: use the public key")
 	}
 }
 
-// KeyID answers, in hex, what a revocation calls the one public key or certificate in a file.
+// KeyID returns the hex ID by which a revocation identifies the public key or certificate in a file. The file must hold
+// exactly one.
 func KeyID(path string) (string, error) {
-	body, err := yamlfile.Read(path, os.Stdin, fileBound)
+	body, err := yamlfile.Read(path, os.Stdin, maxFileSize)
 	if err != nil {
 		return "", err
 	}

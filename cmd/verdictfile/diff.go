@@ -11,23 +11,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Difference says for people how two policies differ, and whether the second lacks anything that the first has. A key file that
-// has changed shows, also where the text of the policy has not.
+// Difference returns a readable diff of two policies, and reports whether to lacks any line that from has. A changed key
+// file appears in the diff even if the policy text is the same.
 func Difference(from, to *metav1.VerdictPolicy) (text string, lacks bool) {
-	was, is := entries(from), entries(to)
-	both := maps.Clone(was)
-	maps.Copy(both, is)
+	before, after := entries(from), entries(to)
+	both := maps.Clone(before)
+	maps.Copy(both, after)
 	var out strings.Builder
 	for _, name := range slices.Sorted(maps.Keys(both)) {
 		sign := "~"
-		if was[name] == nil {
+		if before[name] == nil {
 			sign = "+"
-		} else if is[name] == nil {
+		} else if after[name] == nil {
 			sign = "-"
 		}
-		gone, come := without(was[name], is[name], "-"), without(is[name], was[name], "+")
-		if lacks = lacks || gone != ""; gone+come != "" {
-			out.WriteString(sign + " " + name + "\n" + gone + come)
+		removed, added := without(before[name], after[name], "-"), without(after[name], before[name], "+")
+		if lacks = lacks || removed != ""; removed+added != "" {
+			out.WriteString(sign + " " + name + "\n" + removed + added)
 		}
 	}
 	return out.String(), lacks
@@ -42,7 +42,7 @@ func without(lines, others []string, sign string) (text string) {
 	return text
 }
 
-// entries has the lines of each signer and rule, by what it is called.
+// entries returns the diff lines of each signer and rule, keyed by its heading.
 func entries(p *metav1.VerdictPolicy) map[string][]string {
 	all := map[string][]string{}
 	add := func(entry string, given bool, key string, words ...string) {
@@ -55,8 +55,8 @@ func entries(p *metav1.VerdictPolicy) map[string][]string {
 		if kind := m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")); kind != nil {
 			add(entry, true, string(kind.Name()), fmt.Sprintf("content %.6x", meta.SignerID(s)))
 		}
-		who := cmp.Or(s.GetKeyless().GetSubject(), s.GetKeyless().GetSubjectPattern(), s.GetCertificate().GetSubject(), s.GetCertificate().GetSubjectPattern())
-		add(entry, who != "", "subject", meta.Line(who, 300))
+		subject := cmp.Or(s.GetKeyless().GetSubject(), s.GetKeyless().GetSubjectPattern(), s.GetCertificate().GetSubject(), s.GetCertificate().GetSubjectPattern())
+		add(entry, subject != "", "subject", meta.Line(subject, 300))
 		add(entry, true, "repositories", s.GetRepositories()...)
 		add(entry, true, "except", s.GetExcept()...)
 	}
