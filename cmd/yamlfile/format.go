@@ -11,10 +11,11 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// lineBound is how long the words of a list may be together, in bytes, and still stand in one line.
-const lineBound = 90
+// maxFlowLength is the maximum length of a list that is written on one line, in bytes.
+const maxFlowLength = 90
 
-// Format writes a file with both marks. comment is whole lines for its top.
+// Format encodes root between the begin and end markers. comment consists of complete lines, and follows the begin
+// marker.
 func (k Kind) Format(comment string, root *yaml.Node) ([]byte, error) {
 	out := bytes.NewBufferString(k.begin() + "\n" + comment)
 	enc := yaml.NewEncoder(out)
@@ -25,7 +26,7 @@ func (k Kind) Format(comment string, root *yaml.Node) ([]byte, error) {
 	return append(out.Bytes(), k.end()+"\n"...), nil
 }
 
-// Word is a text that is read back as it is.
+// Word returns a scalar node that is parsed back as exactly s.
 func Word(s string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
 	// A bare << would be read as a merge. Output is escaped, and escape sequences are valid only in double quotes.
@@ -35,10 +36,10 @@ func Word(s string) *yaml.Node {
 	return n
 }
 
-// Words is a list, in one line if it is short.
+// Words returns a list node. A short list is written on one line.
 func Words(list []string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.SequenceNode}
-	if len(strings.Join(list, ", ")) <= lineBound {
+	if len(strings.Join(list, ", ")) <= maxFlowLength {
 		n.Style = yaml.FlowStyle
 	}
 	for _, s := range list {

@@ -10,17 +10,18 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// Pairs calls each with the keys and values of a mapping.
+// Pairs calls each for every key and value of a mapping.
 func (r *Reader) Pairs(where string, n *yaml.Node, each func(key, value *yaml.Node)) {
-	if r.mapping(where, n) {
+	if r.checkMapping(where, n) {
 		for pair := range slices.Chunk(config.Entries(n), 2) {
 			each(config.Resolve(pair[0]), config.Resolve(pair[1]))
 		}
 	}
 }
 
-// mapping says whether a node is one with each name once, and so is all that it merges: what a merge passes over may be a limit.
-func (r *Reader) mapping(where string, n *yaml.Node) bool {
+// checkMapping reports whether n, and every mapping that it merges, is a mapping without duplicate keys. Merged mappings
+// are checked because a key that a merge drops could be a restriction.
+func (r *Reader) checkMapping(where string, n *yaml.Node) bool {
 	if n.Kind != yaml.MappingNode {
 		r.Unexpected(n, where, "a mapping of keys to values")
 		return false
@@ -36,7 +37,7 @@ func (r *Reader) mapping(where string, n *yaml.Node) bool {
 			r.Unexpected(key, where, "a name")
 		case first[key.Value] != 0:
 			r.Fail(key.Line, where, "%.80q is a duplicate, first used in line %d", key.Value, first[key.Value])
-		case key.ShortTag() != "!!merge", !slices.ContainsFunc(from, func(m *yaml.Node) bool { return !r.mapping("<<", config.Resolve(m)) }):
+		case key.ShortTag() != "!!merge", !slices.ContainsFunc(from, func(m *yaml.Node) bool { return !r.checkMapping("<<", config.Resolve(m)) }):
 			first[key.Value] = key.Line
 			continue
 		}
@@ -45,7 +46,7 @@ func (r *Reader) mapping(where string, n *yaml.Node) bool {
 	return true
 }
 
-// Unexpected notes that a node is not what was wanted.
+// Unexpected records a problem of the form "got X, expected want".
 func (r *Reader) Unexpected(n *yaml.Node, where, want string) {
 	got := fmt.Sprintf("%.80q", n.Value)
 	switch {
@@ -61,25 +62,25 @@ func (r *Reader) Unexpected(n *yaml.Node, where, want string) {
 	r.Fail(n.Line, where, "got %s, expected %s", got, want)
 }
 
-// Null says whether nothing was written as a value.
+// Null reports whether n is null, as an omitted value is.
 func Null(n *yaml.Node) bool { return n.ShortTag() == "!!null" }
 
-const tagged = "got %.80q: ! is reserved in YAML, and patterns cannot be negated"
+const tagMessage = "got %.80q: ! is reserved in YAML, and patterns cannot be negated"
 
-// Text is a value as it was written: 1.10 is not the number 1.1.
+// Text returns a scalar exactly as written, so 1.10 does not become the number 1.1.
 func (r *Reader) Text(where string, n *yaml.Node) string {
 	switch {
 	case n.Kind == yaml.MappingNode:
 		r.Unexpected(n, where, "a word, without a space after its colon")
 	case n.Style&yaml.TaggedStyle != 0 && n.Tag != "!!str":
-		r.Fail(n.Line, where, tagged, n.Tag)
+		r.Fail(n.Line, where, tagMessage, n.Tag)
 	case n.Kind != yaml.ScalarNode, Null(n):
 		r.Unexpected(n, where, "a word")
 	}
 	return n.Value
 }
 
-// List takes one value for a list of one.
+// List returns a list of strings. It accepts a single scalar as a list of one.
 func (r *Reader) List(where string, n *yaml.Node) (out []string) {
 	if n.Kind != yaml.SequenceNode {
 		if n.Style == 0 && strings.Contains(n.Value, ",") {
@@ -88,7 +89,7 @@ func (r *Reader) List(where string, n *yaml.Node) (out []string) {
 		return []string{r.Text(where, n)}
 	}
 	if n.ShortTag() != "!!seq" {
-		r.Fail(n.Line, where, tagged, n.Tag)
+		r.Fail(n.Line, where, tagMessage, n.Tag)
 	}
 	for _, item := range n.Content {
 		out = append(out, r.Text(where, config.Resolve(item)))

@@ -9,10 +9,10 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// Section is the values of a mapping by their keys.
+// Section holds the values of a mapping by key.
 type Section map[string]*yaml.Node
 
-// Section refuses all keys but the known ones. At the top, those that begin with x- are a place for anchors.
+// Section parses a mapping and rejects unknown keys. Top-level keys that start with x- are allowed, to hold anchors.
 func (r *Reader) Section(where string, n *yaml.Node, known ...string) Section {
 	out := Section{}
 	r.Pairs(where, n, func(key, value *yaml.Node) {
@@ -25,7 +25,7 @@ func (r *Reader) Section(where string, n *yaml.Node, known ...string) Section {
 	return out
 }
 
-// Items are those of a list, which may be left out.
+// Items returns the elements of an optional list.
 func (r *Reader) Items(s Section, key string) (out []*yaml.Node) {
 	if s[key] == nil {
 		return nil
@@ -40,7 +40,7 @@ func (r *Reader) Items(s Section, key string) (out []*yaml.Node) {
 	return out
 }
 
-// Word is the Text of a key, which may be left out.
+// Word returns the Text of an optional key, or "".
 func (r *Reader) Word(s Section, key string) string {
 	if s[key] == nil {
 		return ""
@@ -48,7 +48,7 @@ func (r *Reader) Word(s Section, key string) string {
 	return r.Text(key, s[key])
 }
 
-// Patterns is the List of a key, which may be left out but not empty. check judges each.
+// Patterns returns the List of an optional key and validates each element with check. An empty list is a problem.
 func (r *Reader) Patterns(s Section, key string, check func(string) error) []string {
 	n := s[key]
 	if n == nil {

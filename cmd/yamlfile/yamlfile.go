@@ -1,7 +1,14 @@
-// Package yamlfile reads and writes files of rules, as editors and shells save them.
+// Package yamlfile reads and writes YAML rule files, accepting the encodings that editors and shells produce.
 //
-// It promises that each fault has its line, that a value is taken as it was written, and that a file which it wrote is refused
-// once it is cut. It does not know what any key means.
+// # Guarantees
+//
+//   - Each problem is reported with its line.
+//   - Values are read exactly as written.
+//   - A file written by this package is rejected if it has been truncated.
+//
+// # Non-guarantees
+//
+//   - The package does not interpret keys; its callers do.
 package yamlfile
 
 import (
@@ -18,25 +25,26 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// Bounds of a file: its bytes, the keys and values that it comes to with its aliases followed, and the faults that are told.
+// Limits for a file: its size in bytes, the number of keys and values after expanding aliases, and the number of reported
+// problems.
 const (
-	MaxBytes     = 8 << 20
-	valueBound   = 1 << 20
-	problemBound = 20
+	MaxBytes    = 8 << 20
+	maxValues   = 1 << 20
+	maxProblems = 20
 )
 
-// Kind names a sort of file in the comments at its beginning and end. YAML has no end of its own, so a file that is cut between
-// two lines looks whole. One that has the first comment must have the second.
+// Kind names a type of file in the marker comments at its beginning and end. YAML that is truncated between two lines is
+// still valid, so a file with the begin marker must also have the end marker.
 type Kind string
 
 func (k Kind) begin() string { return "# begin of " + string(k) }
 func (k Kind) end() string   { return "# end of " + string(k) }
 
-// UTF8 drops a byte order mark, and converts the UTF-16 that Windows writes.
+// UTF8 returns a reader that drops a byte order mark and converts UTF-16, as written on Windows, to UTF-8.
 func UTF8(in io.Reader) io.Reader { return transform.NewReader(in, utf16.BOMOverride(transform.Nop)) }
 
-// Read answers a file of at most so many bytes, or for the path - what in has. The error is a *config.Error.
-func Read(path string, in io.Reader, most int64) ([]byte, error) {
+// Read returns the content of a file of at most limit bytes. If path is "-", it reads in. The error is a *config.Error.
+func Read(path string, in io.Reader, limit int64) ([]byte, error) {
 	unreadable := func(err error) error { return &config.Error{Problems: []config.Problem{{Text: err.Error()}}} }
 	if path != "-" {
 		f, err := os.Open(path)
@@ -46,9 +54,9 @@ func Read(path string, in io.Reader, most int64) ([]byte, error) {
 		defer f.Close()
 		in = f
 	}
-	body, err := io.ReadAll(io.LimitReader(in, most+1))
-	if int64(len(body)) > most {
-		err = fmt.Errorf("%s: is longer than %d MiB", path, most>>20)
+	body, err := io.ReadAll(io.LimitReader(in, limit+1))
+	if int64(len(body)) > limit {
+		err = fmt.Errorf("%s: is longer than %d MiB", path, limit>>20)
 	}
 	if err != nil {
 		return nil, unreadable(err)
@@ -56,26 +64,27 @@ func Read(path string, in io.Reader, most int64) ([]byte, error) {
 	return body, nil
 }
 
-// Reader collects the faults of one file while its caller walks it.
+// Reader collects the problems of one file while the caller walks its nodes.
 type Reader struct {
-	// Root is nil unless the file is whole and within its bounds. Body is its text in UTF-8.
+	// Root is nil unless the file is complete and within the limits. Body is its text in UTF-8.
 	Root *yaml.Node
 	Body []byte
-	// OpenLine is the number of the last line if that has no end, as in a file that was cut; else 0.
+	// OpenLine is the number of the last line if it lacks a newline, which suggests truncation. Otherwise it is 0.
 	OpenLine int
 
 	path     string
 	problems []config.Problem
 }
 
-// Parse begins to read the file that messages call path. want says what it should have.
+// Parse parses body and returns a Reader for it. path and want, a description of the expected content, are used in
+// messages.
 func (k Kind) Parse(path string, body []byte, want string) *Reader {
 	r := &Reader{path: path}
 	r.Root = r.document(k, body, want)
 	return r
 }
 
-// Err is a *config.Error with the faults so far, or nil.
+// Err returns a *config.Error with the problems so far, or nil.
 func (r *Reader) Err() error {
 	if len(r.problems) == 0 {
 		return nil
@@ -83,14 +92,14 @@ func (r *Reader) Err() error {
 	return &config.Error{Problems: r.problems}
 }
 
-// Fail notes a fault; for line 0, one of the whole file.
+// Fail records a problem. Line 0 means the whole file.
 func (r *Reader) Fail(line int, key, format string, args ...any) {
-	if len(r.problems) < problemBound {
+	if len(r.problems) < maxProblems {
 		r.problems = append(r.problems, config.ProblemAt(r.path, line, key, fmt.Sprintf(format, args...)))
 	}
 }
 
-// document answers the root of a file that is whole and within its bounds, else nil.
+// document returns the root node, or nil if the file is invalid, truncated or too large.
 func (r *Reader) document(k Kind, body []byte, want string) *yaml.Node {
 	if len(body) > MaxBytes {
 		r.Fail(0, "", "is longer than %d MiB", MaxBytes>>20)
@@ -108,7 +117,7 @@ func (r *Reader) document(k Kind, body []byte, want string) *yaml.Node {
 		r.problems = append(r.problems, *problem)
 	case bytes.HasPrefix(body, []byte(k.begin())) && !bytes.Contains(body, []byte(k.end())):
 		r.Fail(last, "", "is truncated: it begins with %q, but %q is missing", k.begin(), k.end())
-	case weigh(root, map[*yaml.Node]int{}) > valueBound:
+	case expandedSize(root, map[*yaml.Node]int{}) > maxValues:
 		r.Fail(0, "", "has a recursive alias, or exceeds the size limit when its aliases are expanded")
 	default:
 		tail := body[bytes.LastIndexAny(body, "\r\n")+1:]
@@ -116,7 +125,7 @@ func (r *Reader) document(k Kind, body []byte, want string) *yaml.Node {
 			r.OpenLine = last
 		}
 		r.Body = body
-		r.bareTags(body)
+		r.rejectBareTags(body)
 		return root
 	}
 	return nil
@@ -124,13 +133,13 @@ func (r *Reader) document(k Kind, body []byte, want string) *yaml.Node {
 
 var bareTag = regexp.MustCompile(`!(\s)`)
 
-// bareTags refuses `! v*`. The library drops a lone ! without a trace, so a copy is read in which each has a name; in comments
-// and texts that makes no tag.
-func (r *Reader) bareTags(body []byte) {
+// rejectBareTags rejects values such as `! v*`. The YAML library silently drops a lone !, so this parses a copy in which
+// each is replaced by a named tag. In comments and strings the replacement creates no tag.
+func (r *Reader) rejectBareTags(body []byte) {
 	var visit func(*yaml.Node)
 	visit = func(n *yaml.Node) {
 		if n.Tag == "!bare" {
-			r.Fail(n.Line, "", tagged, "!")
+			r.Fail(n.Line, "", tagMessage, "!")
 		}
 		for _, child := range n.Content {
 			visit(child)
@@ -141,19 +150,20 @@ func (r *Reader) bareTags(body []byte) {
 	}
 }
 
-// weigh counts the values below a node with its aliases followed, long ones as several. Beyond valueBound it counts no further.
-func weigh(n *yaml.Node, anchors map[*yaml.Node]int) int {
+// expandedSize counts the nodes under n with aliases expanded, counting long values as several. The result is capped at
+// maxValues+1.
+func expandedSize(n *yaml.Node, anchors map[*yaml.Node]int) int {
 	n = config.Resolve(n)
 	if known, ok := anchors[n]; ok {
 		return known
 	}
 	sum := 1 + len(n.Value)/16
 	if n.Anchor != "" {
-		anchors[n] = valueBound + 1 // for an alias inside it
+		anchors[n] = maxValues + 1 // a recursive alias exceeds the limit
 		defer func() { anchors[n] = sum }()
 	}
 	for _, child := range n.Content {
-		sum = min(sum+weigh(child, anchors), valueBound+1)
+		sum = min(sum+expandedSize(child, anchors), maxValues+1)
 	}
 	return sum
 }
