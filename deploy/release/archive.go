@@ -17,7 +17,7 @@ import (
 
 const unitFile = "deploy/pontoon.service"
 
-// file is an entry of a tar. The name of a directory ends with a slash.
+// file is a tar entry. A directory's name ends with a slash.
 type file struct {
 	name    string
 	mode    int64
@@ -25,14 +25,14 @@ type file struct {
 	content []byte
 }
 
-// writeArchive writes the program in a folder of its own, and its bill beside that.
+// writeArchive writes a tar.gz with the program in its own directory, and a separate SBOM file.
 func (r *release) writeArchive(p *program) error {
 	name := r.name(p.os, p.arch)
 	files, err := monitoring(name + "/")
 	if err != nil {
 		return err
 	}
-	files = slices.Concat(files, p.papers(name+"/"), []file{{name: name + "/pontoon", mode: 0o755, content: p.content}})
+	files = slices.Concat(files, p.legalFiles(name+"/"), []file{{name: name + "/pontoon", mode: 0o755, content: p.content}})
 	if p.os == "linux" {
 		unit, err := fromTree(name+"/", 0o644, unitFile)
 		if err != nil {
@@ -44,15 +44,15 @@ func (r *release) writeArchive(p *program) error {
 	if err != nil {
 		return err
 	}
-	return errors.Join(r.write(name+".tar.gz", archive), r.write(name+".cdx.json", p.bill))
+	return errors.Join(r.write(name+".tar.gz", archive), r.write(name+".cdx.json", p.sbom))
 }
 
-// monitoring is the folder with the alerts and the dashboard, for a directory.
+// monitoring returns the alert rules and the dashboard as entries under dir.
 func monitoring(dir string) ([]file, error) {
 	return fromTree(dir+"prometheus/", 0o644, "deploy/prometheus/alerts.yml", "deploy/prometheus/dashboard.json")
 }
 
-// fromTree reads files of the checkout for a directory. Their own modes depend on the umask, and do not count.
+// fromTree returns files from the source tree as entries under dir. It ignores their modes, which depend on the umask.
 func fromTree(dir string, mode int64, sources ...string) (files []file, _ error) {
 	for _, source := range sources {
 		content, err := os.ReadFile(source)
@@ -72,7 +72,7 @@ func (r *release) tarGz(files []file) ([]byte, error) {
 	return packed.Bytes(), err
 }
 
-// tar writes the files and the directories above them, in the order of their names.
+// tar writes the files and their parent directories, sorted by name.
 func (r *release) tar(to io.Writer, files []file) error {
 	all := map[string]file{}
 	for _, f := range files {
@@ -88,7 +88,7 @@ func (r *release) tar(to io.Writer, files []file) error {
 		f := all[name]
 		header := &tar.Header{
 			Typeflag: tar.TypeReg, Name: name, Mode: f.mode, Uid: f.owner, Gid: f.owner, Size: int64(len(f.content)),
-			ModTime: r.date, Format: tar.FormatGNU, // dpkg reads no PAX
+			ModTime: r.date, Format: tar.FormatGNU, // dpkg does not support PAX
 		}
 		if strings.HasSuffix(name, "/") {
 			header.Typeflag = tar.TypeDir

@@ -22,8 +22,8 @@ Description: ` + summary + `
  and one S3 bucket or shared directory holds the layers.
 `
 
-// writePackage writes a Debian package as deb(5) has it. The directories of configuration and data are made by postinst
-// and are no part of it, so that dpkg never removes them.
+// writePackage writes a Debian package; see deb(5). The configuration and data directories are created by postinst and
+// are not in the package, so dpkg never removes them.
 func (r *release) writePackage(p *program) error {
 	unit, err := fromTree("./usr/lib/systemd/system/", 0o644, unitFile)
 	if err != nil {
@@ -33,18 +33,18 @@ func (r *release) writePackage(p *program) error {
 	if err != nil {
 		return err
 	}
-	files := slices.Concat([]file{{name: "./usr/bin/pontoon", mode: 0o755, content: p.content}}, unit, shared, p.papers("./usr/share/doc/pontoon/"))
+	files := slices.Concat([]file{{name: "./usr/bin/pontoon", mode: 0o755, content: p.content}}, unit, shared, p.legalFiles("./usr/share/doc/pontoon/"))
 	data, err := r.tarGz(files)
 	if err != nil {
 		return err
 	}
-	about, err := r.controlOf(p.arch, files)
+	controlArchive, err := r.controlOf(p.arch, files)
 	if err != nil {
 		return err
 	}
 	deb := []byte("!<arch>\n")
 	for _, member := range []file{
-		{name: "debian-binary", content: []byte("2.0\n")}, {name: "control.tar.gz", content: about}, {name: "data.tar.gz", content: data},
+		{name: "debian-binary", content: []byte("2.0\n")}, {name: "control.tar.gz", content: controlArchive}, {name: "data.tar.gz", content: data},
 	} {
 		deb = fmt.Appendf(deb, "%-16s%-12d0     0     100644  %-10d`\n", member.name, r.date.Unix(), len(member.content))
 		if deb = append(deb, member.content...); len(deb)%2 == 1 {
@@ -54,14 +54,14 @@ func (r *release) writePackage(p *program) error {
 	return r.write(r.name(p.arch)+".deb", deb)
 }
 
-// controlOf is what dpkg reads and runs, for a package of these files.
+// controlOf returns control.tar.gz for a package with the given files.
 func (r *release) controlOf(arch string, files []file) ([]byte, error) {
 	const dir = "deploy/release/debian/"
 	scripts, err := fromTree("./", 0o755, dir+"postinst", dir+"prerm", dir+"postrm")
 	if err != nil {
 		return nil, err
 	}
-	var sums []byte // for dpkg --verify, which knows no other hash
+	var sums []byte // dpkg --verify supports only MD5
 	kib := 0
 	for _, f := range files {
 		sums = fmt.Appendf(sums, "%x  %s\n", md5.Sum(f.content), strings.TrimPrefix(f.name, "./"))

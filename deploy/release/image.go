@@ -21,14 +21,14 @@ import (
 
 const (
 	imageName = "ghcr.io/pontoon-registry/pontoon"
-	// imageUser is a number, so that Kubernetes can tell that it is not root.
+	// imageUser is numeric so that Kubernetes can verify that it is not root.
 	imageUser = 65532
-	// imageConfig is a file because a variable would override the file that an operator mounts. It says nothing of a login,
-	// so the node does not start until somebody does.
+	// imageConfig is a file because environment variables would override a file that an operator mounts. It has no auth
+	// section, so the node does not start until the operator chooses one.
 	imageConfig = "version: 0.1\nhttp:\n  addr: :5000\n"
 )
 
-// writeImage writes one image for all programs: an OCI layout, made in dir, as a tar.
+// writeImage builds a multi-platform image as an OCI layout in dir, and writes it as a tar.
 func (r *release) writeImage(programs []*program, dir string) error {
 	var index v1.ImageIndex = empty.Index
 	for _, p := range programs {
@@ -80,7 +80,7 @@ func (r *release) image(p *program) (v1.Image, error) {
 		Config: v1.Config{
 			Entrypoint: []string{"/usr/bin/pontoon"}, Cmd: []string{"serve"}, WorkingDir: "/",
 			User: fmt.Sprintf("%d:%[1]d", imageUser),
-			// The second makes /var/lib/pontoon the default of cluster.datadir, whichever file is mounted.
+			// XDG_DATA_HOME makes /var/lib/pontoon the default of cluster.datadir with any configuration file.
 			Env:          []string{"PATH=/usr/bin", "XDG_DATA_HOME=/var/lib"},
 			ExposedPorts: map[string]struct{}{"5000/tcp": {}},
 			Volumes:      map[string]struct{}{"/var/lib/pontoon": {}},
@@ -96,22 +96,22 @@ func (r *release) image(p *program) (v1.Image, error) {
 	return mutate.Append(base, mutate.Addendum{Layer: layer, History: v1.History{Created: created, CreatedBy: "make release"}})
 }
 
-// imageRoot is all that the image has. The time zones are in the program.
+// imageRoot returns all files of the image. Time zone data is embedded in the program.
 func imageRoot(p *program) []file {
 	const users = "root:x:0:0::/:/sbin/nologin\npontoon:x:%d:%[1]d::/var/lib/pontoon:/sbin/nologin\n"
-	return append(p.papers("usr/share/doc/pontoon/"),
+	return append(p.legalFiles("usr/share/doc/pontoon/"),
 		file{name: "usr/bin/pontoon", mode: 0o755, content: p.content},
 		file{name: "etc/pontoon/config.yml", mode: 0o644, content: []byte(imageConfig)},
 		file{name: "etc/passwd", mode: 0o644, content: fmt.Appendf(nil, users, imageUser)},
 		file{name: "etc/group", mode: 0o644, content: fmt.Appendf(nil, "root:x:0:\npontoon:x:%d:\n", imageUser)},
-		file{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: authorities()},
+		file{name: "etc/ssl/certs/ca-certificates.crt", mode: 0o644, content: rootCAs()},
 		file{name: "var/lib/pontoon/", mode: 0o700, owner: imageUser},
 		file{name: "tmp/", mode: 0o1777},
 	)
 }
 
-// authorities are those that Mozilla trusts without a condition: a PEM file cannot hold one.
-func authorities() (text []byte) {
+// rootCAs returns the CAs that Mozilla trusts without constraints, in PEM, which cannot express constraints.
+func rootCAs() (text []byte) {
 	for root := range bundle.Roots() {
 		if root.Constraint == nil {
 			text = append(text, pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: root.Certificate})...)

@@ -1,10 +1,15 @@
-// Command release makes what people install: archives, Debian packages and a container image, with bills of materials and
-// checksums. `make release` runs it in the root of the tree. It needs Go and git, and neither a container engine nor root.
+// Command release builds the release artifacts: archives, Debian packages and a container image, with SBOMs and
+// checksums. `make release` runs it in the repository root. It needs Go and git, but no container engine and no root
+// privileges.
 //
-// The same commit and the same release of Go give the same bytes: no file has the time, a path, the user or the umask of the
-// machine, and the authorities in the image come from a module that go.mod pins.
+// # Guarantees
 //
-// It signs nothing and publishes nothing.
+//   - The same commit and Go version produce identical bytes. No file depends on the build machine's time, paths, user or
+//     umask, and the CA certificates in the image come from a module pinned in go.mod.
+//
+// # Non-guarantees
+//
+//   - Artifacts are neither signed nor published.
 package main
 
 import (
@@ -27,12 +32,12 @@ const (
 	license  = "Apache-2.0"
 )
 
-// release is one run.
+// release holds the state of one build.
 type release struct {
 	version string    // such as 1.2.3
-	date    time.Time // of every file
+	date    time.Time // timestamp of every file
 	out     string
-	sums    map[string][sha256.Size]byte // of what is written so far
+	sums    map[string][sha256.Size]byte // checksums of the files written so far
 }
 
 func main() {
@@ -58,7 +63,7 @@ func run(ctx context.Context, out, version, systems, binary string) (err error) 
 	if r.version, err = versionOf(ctx, version, r.date); err != nil {
 		return err
 	}
-	if there, _ := os.ReadDir(out); len(there) > 0 { // what else is wrong with it shows at the first write
+	if existing, _ := os.ReadDir(out); len(existing) > 0 { // other errors surface at the first write
 		return fmt.Errorf("%s is not empty: files of two releases would mix", out)
 	}
 	work, err := os.MkdirTemp("", "pontoon-release-")
@@ -75,7 +80,7 @@ func run(ctx context.Context, out, version, systems, binary string) (err error) 
 	return r.pack(ctx, binaries, work)
 }
 
-// pack writes all files. The checksums come last, so a folder without them is no release.
+// pack writes all artifacts. It writes the checksums last, so a directory without them is incomplete.
 func (r *release) pack(ctx context.Context, binaries []string, work string) error {
 	var linux []*program
 	for _, binary := range binaries {
@@ -83,7 +88,7 @@ func (r *release) pack(ctx context.Context, binaries []string, work string) erro
 		if err != nil {
 			return err
 		}
-		if p.bill, err = r.bill(p); err != nil {
+		if p.sbom, err = r.sbom(p); err != nil {
 			return err
 		}
 		if err := r.writeArchive(p); err != nil {
@@ -108,7 +113,7 @@ func (r *release) pack(ctx context.Context, binaries []string, work string) erro
 	return r.write("SHA256SUMS", list)
 }
 
-// name is how the files of this release begin, such as pontoon_1.2.3_linux_amd64.
+// name returns an artifact's base name, such as pontoon_1.2.3_linux_amd64.
 func (r *release) name(parts ...string) string {
 	return "pontoon_" + r.version + "_" + strings.Join(parts, "_")
 }

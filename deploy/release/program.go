@@ -12,13 +12,13 @@ import (
 	"time"
 )
 
-// program is pontoon for one system.
+// program is the pontoon binary for one platform.
 type program struct {
 	os, arch string
 	content  []byte
 	info     *buildinfo.BuildInfo
 	licenses []byte
-	bill     []byte
+	sbom     []byte
 }
 
 // build compiles for each system, such as linux/amd64, and returns the paths.
@@ -27,7 +27,7 @@ func (r *release) build(ctx context.Context, systems []string, work string) (bin
 		fmt.Println("building", r.version, "for", system)
 		goos, arch, _ := strings.Cut(system, "/")
 		binary := filepath.Join(work, goos+"_"+arch)
-		env := []string{ // whatever the builder has set for other work
+		env := []string{ // override the builder's environment
 			"GOOS=" + goos, "GOARCH=" + arch, "CGO_ENABLED=0", "GOFLAGS=-buildvcs=false", "GOWORK=off",
 			"GOAMD64=v1", "GOARM64=v8.0", "GOFIPS140=off", "GOEXPERIMENT=",
 		}
@@ -39,7 +39,7 @@ func (r *release) build(ctx context.Context, systems []string, work string) (bin
 	return binaries, nil
 }
 
-// readProgram asks the binary itself what it is for and what is in it.
+// readProgram loads a binary, and reads its platform and modules from its build information.
 func readProgram(ctx context.Context, binary string) (_ *program, err error) {
 	p := &program{}
 	if p.content, err = os.ReadFile(binary); err != nil {
@@ -64,24 +64,24 @@ func readProgram(ctx context.Context, binary string) (_ *program, err error) {
 	return p, err
 }
 
-// papers are the files that go wherever the program goes.
-func (p *program) papers(dir string) []file {
+// legalFiles returns the licenses and the SBOM, which accompany the program in every artifact.
+func (p *program) legalFiles(dir string) []file {
 	return []file{
 		{name: dir + "copyright", mode: 0o644, content: p.licenses},
-		{name: dir + "sbom.cdx.json", mode: 0o644, content: p.bill},
+		{name: dir + "sbom.cdx.json", mode: 0o644, content: p.sbom},
 	}
 }
 
-// output runs a program with further variables.
+// output runs a command with additional environment variables and returns its trimmed standard output.
 func output(ctx context.Context, env []string, name string, args ...string) (string, error) {
 	ctx, cancel := context.WithTimeout(ctx, time.Hour)
 	defer cancel()
-	var complaints bytes.Buffer
+	var stderr bytes.Buffer
 	cmd := exec.CommandContext(ctx, name, args...)
-	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &complaints
+	cmd.Env, cmd.Stderr = append(os.Environ(), env...), &stderr
 	out, err := cmd.Output()
 	if err != nil {
-		return "", fmt.Errorf("run %s: %w: %s", name, err, bytes.TrimSpace(complaints.Bytes()))
+		return "", fmt.Errorf("run %s: %w: %s", name, err, bytes.TrimSpace(stderr.Bytes()))
 	}
 	return strings.TrimSpace(string(out)), nil
 }

@@ -11,48 +11,50 @@ import (
 )
 
 var (
-	// versionForm fits into the name of a file and the tag of an image.
+	// versionForm matches versions that are valid in file names and image tags.
 	versionForm = regexp.MustCompile(`^[0-9]+\.[0-9]+\.[0-9]+(-[0-9A-Za-z]+([.-][0-9A-Za-z]+)*)?$`)
-	// afterTag is what git describe adds to a tag.
+	// afterTag matches the suffix that git describe adds to a tag.
 	afterTag = regexp.MustCompile(`-([0-9]+-g[0-9a-f]+(-dirty)?|dirty)$`)
 )
 
-// maxVersion is the length of the longest tag of an image.
+// maxVersion is the maximum length of an image tag.
 const maxVersion = 128
 
-// sourceDate is the time of the commit, or the one of https://reproducible-builds.org/specs/source-date-epoch/.
+// sourceDate returns SOURCE_DATE_EPOCH (https://reproducible-builds.org/specs/source-date-epoch/), or else the commit
+// time.
 func sourceDate(ctx context.Context) (_ time.Time, err error) {
-	said := os.Getenv("SOURCE_DATE_EPOCH")
-	if said == "" {
-		if said, err = git(ctx, "log", "-1", "--no-show-signature", "--format=%ct"); err != nil {
+	given := os.Getenv("SOURCE_DATE_EPOCH")
+	if given == "" {
+		if given, err = git(ctx, "log", "-1", "--no-show-signature", "--format=%ct"); err != nil {
 			return time.Time{}, err
 		}
 	}
-	seconds, err := strconv.ParseUint(said, 10, 32)
+	seconds, err := strconv.ParseUint(given, 10, 32)
 	if err != nil {
-		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is %q, expected seconds since 1970", said)
+		return time.Time{}, fmt.Errorf("SOURCE_DATE_EPOCH is %q, expected seconds since 1970", given)
 	}
 	return time.Unix(int64(seconds), 0).UTC(), nil
 }
 
-// versionOf is the version that was said, else the commit's. Before the first tag the date orders commits.
-func versionOf(ctx context.Context, said string, date time.Time) (_ string, err error) {
-	if said == "" { // by default git abbreviates to a length that depends on the clone
-		if said, err = git(ctx, "describe", "--tags", "--match=v[0-9]*", "--always", "--dirty", "--abbrev=12"); err != nil {
+// versionOf validates the given version or, if it is empty, derives one from git. Before the first tag, the date orders
+// versions.
+func versionOf(ctx context.Context, given string, date time.Time) (_ string, err error) {
+	if given == "" { // git's default abbreviation length depends on the clone
+		if given, err = git(ctx, "describe", "--tags", "--match=v[0-9]*", "--always", "--dirty", "--abbrev=12"); err != nil {
 			return "", err
 		}
-		if !strings.HasPrefix(said, "v") {
-			said = "0.0.0-" + date.Format("20060102150405") + "-" + said
+		if !strings.HasPrefix(given, "v") {
+			given = "0.0.0-" + date.Format("20060102150405") + "-" + given
 		}
 	}
-	version := strings.TrimPrefix(said, "v")
+	version := strings.TrimPrefix(given, "v")
 	if !versionForm.MatchString(version) || len(version) > maxVersion {
-		return "", fmt.Errorf("the version is %q, expected one such as v1.2.3 or v1.2.3-rc.1", said)
+		return "", fmt.Errorf("the version is %q, expected one such as v1.2.3 or v1.2.3-rc.1", given)
 	}
 	return version, nil
 }
 
-// debianVersion spells a version so that dpkg puts a candidate before its release, and later commits after it.
+// debianVersion converts a version so that dpkg sorts a release candidate before its release, and later commits after it.
 func debianVersion(version string) string {
 	tag, after, later := strings.Cut(afterTag.ReplaceAllString(version, "+$1"), "+")
 	tag = strings.Replace(tag, "-", "~", 1)

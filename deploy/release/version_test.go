@@ -8,9 +8,9 @@ import (
 )
 
 func TestAVersionThatIsNoNameOfAFileOrTagIsRefused(t *testing.T) {
-	for _, said := range []string{"latest", "1.2", "v1.2.3+4", "1.2.3-", "1.2.3-a/../b", "1.2.3 -X a=b", "1.2.3\nDepends: x", "1.2.3-" + strings.Repeat("a", maxVersion)} {
-		if got, err := versionOf(t.Context(), said, time.Time{}); err == nil {
-			t.Errorf("%q is taken for %q", said, got)
+	for _, given := range []string{"latest", "1.2", "v1.2.3+4", "1.2.3-", "1.2.3-a/../b", "1.2.3 -X a=b", "1.2.3\nDepends: x", "1.2.3-" + strings.Repeat("a", maxVersion)} {
+		if got, err := versionOf(t.Context(), given, time.Time{}); err == nil {
+			t.Errorf("%q is taken for %q", given, got)
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 
 var licenseFile = regexp.MustCompile(`(?i)^(licen[cs]e|copying|notice|patents)`)
 
-// bill lists what the linker put into the program, which is less than go.mod names.
-func (r *release) bill(p *program) ([]byte, error) {
+// sbom returns a CycloneDX bill of materials for the modules linked into the program, a subset of those in go.mod.
+func (r *release) sbom(p *program) ([]byte, error) {
 	whole := component(p.info.Main.Path, "v"+r.version)
 	whole.Type = cdx.ComponentTypeApplication
 	whole.Licenses = &cdx.Licenses{{License: &cdx.License{ID: license}}}
@@ -49,7 +49,8 @@ func component(module, version string) cdx.Component {
 	return cdx.Component{Type: cdx.ComponentTypeLibrary, BOMRef: url, PackageURL: url, Name: module, Version: version}
 }
 
-// licenses are Pontoon's and those of all modules in the program: most of them demand to be passed on with it.
+// licenses returns the license texts of Pontoon and all linked modules. Most licenses require their distribution with the
+// program.
 func licenses(ctx context.Context, info *buildinfo.BuildInfo) ([]byte, error) {
 	args := []string{"list", "-m", "-f", "{{.Path}} {{.Dir}}", info.Main.Path}
 	for _, m := range info.Deps {
