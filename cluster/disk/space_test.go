@@ -23,7 +23,7 @@ func TestTheLevelOfADiskFollowsItsFreeSpace(t *testing.T) {
 			t.Errorf("%d: %d MiB free: %+v, %v, %v, closed %v", i, c.free, f, err, f.Err(), s.Closed())
 		}
 	}
-	// What the ballast lacks is not free.
+	// The missing part of the ballast does not count as free.
 	s.ballast, free = 64*mib, 160
 	if f, _ := s.Look(); f.Level != Low || !strings.Contains(f.Err().Error(), s.dir+" has 167772160 bytes (160.0 MiB) free; free up space until it has 198180864 (189.0 MiB)") {
 		t.Errorf("%+v: %v", f, f.Err())
@@ -33,7 +33,7 @@ func TestTheLevelOfADiskFollowsItsFreeSpace(t *testing.T) {
 	}
 }
 
-// TestTheBallastIsMadeOfRealBlocks, given back and made again.
+// The ballast is allocated, released and allocated again.
 func TestTheBallastIsMadeOfRealBlocks(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, ballastName)

@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-// TestAPauseOfTheProcessIsNoHangOfTheDisk: who was stopped for half a minute in the middle of a write must not end for it.
+// A process that was suspended for 30 s during a write must not exit because of it.
 func TestAPauseOfTheProcessIsNoHangOfTheDisk(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hung = 10 * time.Second
@@ -26,7 +26,7 @@ func TestAPauseOfTheProcessIsNoHangOfTheDisk(t *testing.T) {
 			t.Errorf("to %s has taken %v, of which it ran for a tick or two", op, took)
 		}
 		if _, took := w.Oldest(); took < 30*time.Second {
-			t.Errorf("the write began %v ago", took) // others may lead by now: the gate is shut
+			t.Errorf("the write began %v ago", took) // another node may be the leader by now, so Raft RPCs must stay blocked
 		}
 		run(11)
 		if _, took := w.Stuck(); took <= hung {

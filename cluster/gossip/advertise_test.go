@@ -13,8 +13,7 @@ func addrsOf(text string) (addrs []netip.Addr) {
 	return addrs
 }
 
-// TestTheJoinListTellsWhereANodeIs on hosts of every kind. An entry is written as "port addresses < addresses of this
-// host from which the way to them begins".
+// Each entry is written as "port addresses < local source addresses of the routes to them".
 func TestTheJoinListTellsWhereANodeIs(t *testing.T) {
 	t.Parallel()
 	const (
@@ -23,7 +22,7 @@ func TestTheJoinListTellsWhereANodeIs(t *testing.T) {
 	)
 	for name, c := range map[string]struct {
 		own, join, port string
-		want, how       string // empty: nothing fits
+		want, how       string // empty: no suitable address
 		warns           bool
 	}{
 		"itself among others":                {own: loop + " " + bridge + " " + eth, join: "7946 192.0.2.11 < 192.0.2.11|" + others, want: eth, how: "is listed in"},

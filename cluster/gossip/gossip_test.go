@@ -13,7 +13,7 @@ import (
 	"go.uber.org/goleak"
 )
 
-// keys are those of so many secrets.
+// keys returns one key for each given byte.
 func keys(of ...byte) (all [][]byte) {
 	for _, secret := range of {
 		all = append(all, bytes.Repeat([]byte{secret}, 32))
@@ -21,10 +21,10 @@ func keys(of ...byte) (all [][]byte) {
 	return all
 }
 
-// isID is a stand-in for what the nodes' certificates allow.
+// isID is a simplified check for node IDs.
 func isID(s string) bool { return s != "" && !strings.ContainsAny(s, "./") }
 
-// soon tries for as long as a busy machine may take.
+// soon retries check for as long as a busy machine may need.
 func soon(t testing.TB, what string, check func() error) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
@@ -38,7 +38,7 @@ func soon(t testing.TB, what string, check func() error) {
 	}
 }
 
-// gossiper is a running gossip; stop ends it and waits.
+// gossiper is a running Gossip. stop shuts it down and waits.
 type gossiper struct {
 	*Gossip
 	t    *testing.T
@@ -83,7 +83,7 @@ func startGossip(t *testing.T, cfg Config, join func() []string) *gossiper {
 	return s
 }
 
-// until waits for a change after which the peers are as wanted.
+// until waits for a change after which ok accepts the peers.
 func (g *gossiper) until(what string, ok func([]Peer) bool) {
 	g.t.Helper()
 	limit := time.After(time.Minute)
@@ -147,7 +147,7 @@ func TestNodesFindEachOtherThroughOneAddress(t *testing.T) {
 	c.until("saw b leave", ids("a"))
 	a.until("saw b leave", ids("c"))
 
-	// The same node elsewhere: its port is another one now.
+	// Restart the same node on another port.
 	back := startGossip(t, Config{NodeID: "b", Label: "x"}, joining(a))
 	c.until("saw b come back", func(peers []Peer) bool { return ids("a", "b")(peers) && peers[1].GossipAddr == back.Addr() })
 }
@@ -157,7 +157,7 @@ func TestANodeThatCrashedIsFoundAtItsNewAddress(t *testing.T) {
 	a := startGossip(t, Config{NodeID: "a"}, nobody)
 	b := startGossip(t, Config{NodeID: "b"}, joining(a))
 	a.until("saw b", ids("b"))
-	b.stop() // says nothing
+	b.stop() // without announcing it
 	back := startGossip(t, Config{NodeID: "b", Meta: PeerMeta{NodeAddr: "127.0.0.1:9009"}}, joining(a))
 	a.until("followed b", func(peers []Peer) bool { return ids("b")(peers) && peers[0].GossipAddr == back.Addr() })
 	if addr, _ := a.Resolve("b"); addr != "127.0.0.1:9009" {
@@ -173,7 +173,7 @@ func TestANodeWhoseJoinAddressesComeToLifeLaterFindsThem(t *testing.T) {
 	b := startGossip(t, Config{NodeID: "b"}, func() []string {
 		if turn++; turn == 1 {
 			asked <- struct{}{}
-			return []string{"127.0.0.1:1", "no such host:1", ""} // nobody there, nonsense, nothing
+			return []string{"127.0.0.1:1", "no such host:1", ""} // no listener, malformed, empty
 		}
 		return []string{a.Addr().String()}
 	})
@@ -291,6 +291,6 @@ func TestGossipLeavesNoGoroutineBehind(t *testing.T) {
 	a.until("saw b", ids("b"))
 	b.stop()
 	a.stop()
-	// A stream of memberlist's ends when its peer is gone or after TCPTimeout, a probe by its own timeout.
+	// memberlist's streams end when the peer is gone or after TCPTimeout. Probes have their own timeout.
 	soon(t, "all have ended", func() error { return goleak.Find(before) })
 }

@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-// TestWhoIsMissingIsSaidWithTheReason, in memberlist's own words behind it: another release of it may have others.
+// The reasons are derived from memberlist's error texts, which may change in another release.
 func TestWhoIsMissingIsSaidWithTheReason(t *testing.T) {
 	t.Parallel()
 	open := func(id, label string, secret byte) *Gossip {
@@ -37,7 +37,8 @@ func TestWhoIsMissingIsSaidWithTheReason(t *testing.T) {
 	if strings.Contains(lastLogged, friend.Addr().String()) {
 		t.Errorf("who was met is missing:\n%s", lastLogged)
 	}
-	// For who is in a cluster: a name counts as met where a node was met at one of its addresses, unless somebody else is at another.
+	// Missing omits an entry that was reached at one of its addresses, unless another address belongs to a different
+	// cluster.
 	a.absent = []Absence{{label: "1", entryReached: true}, {label: "2", entryReached: true, refused: true}, {label: "3"}, {label: "4", At: friend.Addr()}}
 	if m := a.Missing(); len(m) != 2 || m[0].label != "2" || m[1].label != "3" {
 		t.Errorf("missing are %v", m)

@@ -13,7 +13,7 @@ func TestOfTwoCandidatesOneLetsTheOtherWin(t *testing.T) {
 		if !p.beginPreVote() || p.endPreVote(false) {
 			t.Error("a vote that was refused counts")
 		}
-		p.deferTo("z") // this node has asked, and asks no more
+		p.deferTo("z") // this node has already requested pre-votes, and now stops
 		if p.beginPreVote() {
 			t.Error("it asks beside another candidate that was first")
 		}

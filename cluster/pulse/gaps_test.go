@@ -20,7 +20,7 @@ func TestPatienceFollowsTheSilencesOfTheLastMinute(t *testing.T) {
 		{time.Minute, 500 * time.Millisecond, 2 * time.Second}, // the window before counts too
 		{time.Minute, 100 * time.Millisecond, time.Second},
 		{time.Minute, 100 * time.Millisecond, timeout},
-		{time.Second, time.Hour, maxTimeoutFactor * timeout}, // bounded, whatever a machine was away for
+		{time.Second, time.Hour, maxTimeoutFactor * timeout}, // limited, however long the machine was unavailable
 		{time.Hour, 100 * time.Millisecond, timeout},
 	} {
 		at = at.Add(c.after)

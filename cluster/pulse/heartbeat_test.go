@@ -10,7 +10,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// peer answers each heartbeat after a while.
+// peer responds to each heartbeat after a delay.
 type peer struct {
 	after atomic.Int64 // nanoseconds
 	dead  atomic.Bool
@@ -63,7 +63,7 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 		p := New(Config{Timeout: 800 * ms, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
 		b, to := newHeartbeater(p, 1), &peer{}
-		// next is when a heartbeat goes out that Raft asks for after a rest of its own.
+		// next returns when a heartbeat is sent that Raft requests after its own delay.
 		began := time.Now()
 		next := func(raftRests time.Duration) time.Duration {
 			time.Sleep(raftRests)
@@ -94,7 +94,7 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 	})
 }
 
-// TestSilenceIsNoRefusal: an answer without success tells Raft of a later term.
+// A timeout must not look like a rejection, which Raft would take as a sign of a later term.
 func TestSilenceIsNoRefusal(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
@@ -108,7 +108,7 @@ func TestSilenceIsNoRefusal(t *testing.T) {
 	})
 }
 
-// TestARefusalOfATermThatIsOverDoesNotReachRaft: it would count against whatever term the node leads by then.
+// The rejection would count against the later term in which the node is the leader again.
 func TestARefusalOfATermThatIsOverDoesNotReachRaft(t *testing.T) {
 	var now atomic.Pointer[raft.Raft]
 	p := New(Config{Timeout: 800 * time.Millisecond, Raft: now.Load})

@@ -14,7 +14,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// checkedDisk notes each step of a deletion, and looks that the log never begins above what the state witnesses.
+// checkedDisk records each step of a deletion, and checks that the log never starts after the state's witness.
 type checkedDisk struct {
 	Disk
 	t         testing.TB
@@ -33,7 +33,7 @@ func (d *checkedDisk) DeleteRange(low, high uint64) error {
 	return err
 }
 
-// TestACrashBetweenAnyTwoStepsOfACompactionIsNone: after the witness, and after each step of the deletion.
+// The test simulates a crash after the witness is stored and after each step of the deletion.
 func TestACrashBetweenAnyTwoStepsOfACompactionIsNone(t *testing.T) {
 	logs := memoryLog(t, 1, 2000, 3)
 	if err := logs.SetUint64([]byte(TermKey), 3); err != nil {
@@ -45,7 +45,7 @@ func TestACrashBetweenAnyTwoStepsOfACompactionIsNone(t *testing.T) {
 	steps := 0
 	watch.onDelete = func() {
 		steps++
-		// The start after a kill here: nothing is refused, nothing is mended.
+		// A restart at this point must neither fail nor need a repair.
 		first, _ := logs.disk.FirstIndex()
 		if err := Mend(logs, w, 1980); err != nil {
 			t.Errorf("a start before step %d: %v", steps, err)
@@ -65,7 +65,7 @@ func TestACrashBetweenAnyTwoStepsOfACompactionIsNone(t *testing.T) {
 	}
 }
 
-// TestDeletionsLeaveNoHole, whichever end they begin at, and are interrupted only where that is safe.
+// Deletions from either end leave no gap, and are interrupted only where that is safe.
 func TestDeletionsLeaveNoHole(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -110,10 +110,10 @@ func TestDeletionsLeaveNoHole(t *testing.T) {
 	}
 }
 
-// TestWritesGoOnWhileTheLogIsCompacted: a write waits for one step, not for all.
+// A write waits for one step of the compaction, not for all of it.
 func TestWritesGoOnWhileTheLogIsCompacted(t *testing.T) {
 	var err error
-	for range 10 { // a busy machine may keep the writer away
+	for range 10 { // a busy machine may delay the writer
 		if err = writeWhileCompacting(t); err == nil {
 			return
 		}
@@ -158,7 +158,7 @@ func writeWhileCompacting(t testing.TB) error {
 	return nil
 }
 
-// slowDeletes does no step of a deletion before somebody wants to write, and then takes its time.
+// slowDeletes delays each step of a deletion until a writer is waiting.
 type slowDeletes struct {
 	memoryStore
 	writing atomic.Bool
@@ -169,7 +169,7 @@ func (s *slowDeletes) DeleteRange(low, high uint64) error {
 	for end := time.Now().Add(10 * time.Second); !s.writing.Load() && time.Now().Before(end); {
 		<-time.After(time.Millisecond)
 	}
-	<-time.After(10 * time.Millisecond) // until he waits
+	<-time.After(10 * time.Millisecond) // until the writer is blocked
 	defer s.steps.Add(1)
 	return s.memoryStore.DeleteRange(low, high)
 }

@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestTheStartComparesLogAndState in every way in which a crash or an operator may have left them.
+// The cases cover the ways in which a crash or an operator can leave the log and the state.
 func TestTheStartComparesLogAndState(t *testing.T) {
 	witness := func(i, term uint64) *metav1.Witness { return &metav1.Witness{Index: i, Term: term} }
 	for _, c := range []struct {

@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// TestTheSizeOfTheLogIsKnown against a sum that is kept the dull way.
+// The test compares the tracked size with a naive sum.
 func TestTheSizeOfTheLogIsKnown(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
@@ -51,7 +51,7 @@ func TestTheSizeOfTheLogIsKnown(t *testing.T) {
 	}
 }
 
-// TestATornLogIsNamedWithTheWayOn, wherever it is cut, unless only room was lost that nothing is in.
+// A truncated log is reported with recovery advice, unless only unused space was lost.
 func TestATornLogIsNamedWithTheWayOn(t *testing.T) {
 	open := func(dir string) (*Store, error) {
 		return Open(Config{Dir: dir, Fail: func(err error) { t.Error(err) }})

@@ -8,7 +8,7 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// memoryLog is a log of entries first to last, all of one term.
+// memoryLog returns a log with the entries first to last, all of one term.
 func memoryLog(t testing.TB, first, last, term uint64) *Store {
 	t.Helper()
 	mem := raft.NewInmemStore()

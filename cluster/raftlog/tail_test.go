@@ -18,14 +18,14 @@ import (
 
 var errCrash = errors.New("the process has ended")
 
-// mortal is a database whose process ends at one of its writes, before or after that is durable.
-type mortal struct {
+// crashingDB is a database that simulates a crash at one of its writes, before or after the write is durable.
+type crashingDB struct {
 	memoryStore
-	// left counts writes and their halves down to the crash; below 0 there is none.
+	// left counts down the half-writes until the crash. A negative value means no crash.
 	left, writes int
 }
 
-func (m *mortal) write(do func() error) error {
+func (m *crashingDB) write(do func() error) error {
 	m.writes++
 	if m.left--; m.left == -1 {
 		return errCrash
@@ -37,15 +37,15 @@ func (m *mortal) write(do func() error) error {
 	return err
 }
 
-func (m *mortal) StoreLogs(l []*raft.Log) error {
+func (m *crashingDB) StoreLogs(l []*raft.Log) error {
 	return m.write(func() error { return m.memoryStore.StoreLogs(l) })
 }
 
-func (m *mortal) DeleteRange(low, high uint64) error {
+func (m *crashingDB) DeleteRange(low, high uint64) error {
 	return m.write(func() error { return m.memoryStore.DeleteRange(low, high) })
 }
 
-func (m *mortal) SetUint64(k []byte, v uint64) error {
+func (m *crashingDB) SetUint64(k []byte, v uint64) error {
 	return m.write(func() error { return m.memoryStore.SetUint64(k, v) })
 }
 
@@ -77,7 +77,7 @@ func same(a, b []*raft.Log) bool {
 
 func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
-	db, path := &mortal{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}, filepath.Join(t.TempDir(), tailName)
+	db, path := &crashingDB{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}, filepath.Join(t.TempDir(), tailName)
 	var log *tailStore
 	start := func() {
 		for err := errCrash; err != nil; {
@@ -93,7 +93,7 @@ func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
 	for term := uint64(1); term <= 500; term++ {
 		after, err := slices.Clone(before), error(nil)
 		switch pick, n := rng.IntN(10), len(before); {
-		case pick < 2 && n > 0: // entries that lost, or a wipe
+		case pick < 2 && n > 0: // conflicting entries, or the whole log
 			cut := n - 1 - rng.IntN(min(n, 4))
 			after, err = after[:cut], log.DeleteRange(before[cut].Index, before[n-1].Index)
 		case pick < 4 && n > 1: // a compaction
@@ -124,7 +124,7 @@ func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
 }
 
 func TestSmallAppendsWriteTheDatabaseOnceALap(t *testing.T) {
-	db := &mortal{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
+	db := &crashingDB{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
 	log, _, err := openTail(db, filepath.Join(t.TempDir(), tailName), always)
 	if err != nil {
 		t.Fatal(err)
@@ -140,9 +140,9 @@ func TestSmallAppendsWriteTheDatabaseOnceALap(t *testing.T) {
 	}
 }
 
-// TestNothingIsChangedAfterAWriteThatFailed: it may have landed, and Raft goes on for a moment while the node ends.
+// A failed write may have reached the disk, and Raft keeps running briefly while the node stops.
 func TestNothingIsChangedAfterAWriteThatFailed(t *testing.T) {
-	db := &mortal{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
+	db := &crashingDB{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
 	log, _, err := openTail(db, filepath.Join(t.TempDir(), tailName), always)
 	if err != nil {
 		t.Fatal(err)
@@ -151,7 +151,7 @@ func TestNothingIsChangedAfterAWriteThatFailed(t *testing.T) {
 	if err := log.StoreLog(entry(1, 1, tailBytes/2)); err != nil {
 		t.Fatal(err)
 	}
-	db.left = 3 // the database has ended the lap, and says that it could not
+	db.left = 3 // the database ends the generation but reports a failure
 	if err := log.StoreLog(entry(2, 1, tailBytes/2)); !errors.Is(err, errCrash) {
 		t.Fatal(err)
 	}
@@ -163,7 +163,7 @@ func TestNothingIsChangedAfterAWriteThatFailed(t *testing.T) {
 	}
 }
 
-// crashed stores three entries one by one, and answers the folder as a crash leaves it, and as Close does.
+// crashed stores three entries one by one, and returns the directory as left by a crash and as left by Close.
 func crashed(t *testing.T, tail func() bool) (image, closed string) {
 	t.Helper()
 	image, closed = t.TempDir(), t.TempDir()
@@ -193,7 +193,7 @@ func TestATornLastRecordIsDroppedAndAllOtherLossIsRefused(t *testing.T) {
 	for name, c := range map[string]struct {
 		from   string
 		change func([]byte) []byte
-		last   uint64 // 0: refused
+		last   uint64 // 0: Open fails
 	}{
 		"whole":                          {image, bytes.Clone, 3},
 		"the last record is torn":        {image, flip(2*blockBytes + 100), 2},
@@ -235,7 +235,7 @@ func TestATornLastRecordIsDroppedAndAllOtherLossIsRefused(t *testing.T) {
 	}
 }
 
-// BenchmarkAppend is what one small proposal costs each voter. TMPDIR chooses the disk.
+// BenchmarkAppend measures the cost of one small proposal on a voter. TMPDIR selects the disk.
 func BenchmarkAppend(b *testing.B) {
 	for _, tail := range []bool{false, true} {
 		b.Run(fmt.Sprint("tail=", tail), func(b *testing.B) {

@@ -98,7 +98,7 @@ func TestAnArchiveNeverLeavesItsFolder(t *testing.T) {
 	}
 }
 
-// FuzzUnpack: whatever comes, nothing is written beside the folder, and nothing larger than what came.
+// FuzzUnpack checks that Unpack writes nothing outside its directory and no more data than it read.
 func FuzzUnpack(f *testing.F) {
 	f.Add(tarOf(f, &tar.Header{Typeflag: tar.TypeReg, Name: "000001.log", Size: 600, Format: tar.FormatUSTAR}))
 	f.Add(tarOf(f, &tar.Header{Typeflag: tar.TypeReg, Name: "../x", Size: 1, Format: tar.FormatUSTAR}))

@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// outgoingState is checkpoints over a state on disk, and the lowest entry that the log has.
+// outgoingState returns the checkpoints of an on-disk state, and a pointer to the log's first index.
 func outgoingState(t testing.TB) (c *Checkpoints, state *meta.State, lowest *uint64) {
 	t.Helper()
 	dir := t.TempDir()
@@ -65,7 +65,7 @@ func onDisk(t testing.TB, c *Checkpoints) int {
 	return len(entries)
 }
 
-// TestACheckpointServesAllWhileTheLogGoesOnFromIt, then there is a newer one, never more than two, and none for long.
+// A checkpoint is reused while the log continues from it. There are never more than two, and unused ones are removed.
 func TestACheckpointServesAllWhileTheLogGoesOnFromIt(t *testing.T) {
 	c, state, lowest := outgoingState(t)
 	applyAt(t, state, 10)
@@ -108,8 +108,8 @@ func TestACheckpointServesAllWhileTheLogGoesOnFromIt(t *testing.T) {
 	}
 }
 
-// TestACheckpointIsNotServedForEver to a node that asks again and again: one that
-// heals itself has no use for a state of before it was found odd, and an idle log goes on from that for ever.
+// A node that repairs a diverged state cannot use a checkpoint from before the divergence was found. An idle log would
+// continue from that checkpoint forever, so it must expire by age.
 func TestACheckpointIsNotServedForEver(t *testing.T) {
 	c, state, _ := outgoingState(t)
 	applyAt(t, state, 10)
@@ -118,7 +118,7 @@ func TestACheckpointIsNotServedForEver(t *testing.T) {
 		t.Fatal(err)
 	}
 	applyAt(t, state, 20)
-	age := func() { // as time does
+	age := func() { // simulate the passing of time
 		c.mu.Lock()
 		defer c.mu.Unlock()
 		for _, cp := range c.all {
@@ -144,8 +144,8 @@ func TestACheckpointIsNotServedForEver(t *testing.T) {
 	}
 }
 
-// TestACheckpointIsOfOneMoment while entries are applied all the time: what it says it
-// is, is what it holds, and its hash is the one that the state had there.
+// While entries are applied continuously, a checkpoint's contents must match its metadata and the state's hash at that
+// index.
 func TestACheckpointIsOfOneMoment(t *testing.T) {
 	t.Parallel()
 	c, state, lowest := outgoingState(t)
@@ -183,7 +183,7 @@ func TestACheckpointIsOfOneMoment(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		*lowest = 1 << 40 // the next is to be another one
+		*lowest = 1 << 40 // force a new checkpoint
 		archive, err := io.ReadAll(data)
 		if err := errors.Join(err, data.Close()); err != nil {
 			t.Fatal(err)

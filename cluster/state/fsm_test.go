@@ -15,8 +15,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestACompactionIsDurableBeforeRaftDeletes: once Create returns, a power cut leaves
-// a state that witnesses and holds everything that Raft may now delete.
+// Once Create returns, a power failure must leave a state that contains, and has a witness for, all entries that Raft may
+// delete.
 func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 	for _, percent := range []int{0, 50} {
 		memory := kv.NewMemory()
@@ -55,7 +55,6 @@ func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 	}
 }
 
-// TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted.
 func TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted(t *testing.T) {
 	var failed error
 	s := &snapshotStore{state: &brokenState{err: errors.New("disk on fire")}, fail: func(err error) { failed = err }}
@@ -64,7 +63,7 @@ func TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted(t *testing.T) {
 	}
 }
 
-// TestAnOlderWitnessNeverReplacesALaterOne: a compaction is told an index that the state has left behind meanwhile.
+// A compaction may pass an index that is older than the state's current witness.
 func TestAnOlderWitnessNeverReplacesALaterOne(t *testing.T) {
 	store, err := kv.OpenMemory()
 	if err != nil {
@@ -106,7 +105,7 @@ func TestRaftStartsFromTheWitness(t *testing.T) {
 	}
 }
 
-// brokenState fails when told to, and remembers what it was given.
+// brokenState records the entries that it receives, and fails on demand.
 type brokenState struct {
 	err     error
 	applied []meta.LogEntry
@@ -173,7 +172,7 @@ func TestTheStateWitnessesConfigurationsAndEveryThousandEntries(t *testing.T) {
 	}
 }
 
-// TestAnArchiveIsItsFolder, and names that lead elsewhere are refused.
+// An archive reproduces its directory, and names that escape the directory are rejected.
 func TestAnArchiveIsItsFolder(t *testing.T) {
 	for _, bad := range []string{"", ".", "..", "../x", "/etc/x", "a/b", `a\b`, ".hidden", "a\x00b", "ü", strings.Repeat("x", 101)} {
 		if checkFileName(bad) == nil {
@@ -185,7 +184,7 @@ func TestAnArchiveIsItsFolder(t *testing.T) {
 	}
 }
 
-// entryAt is a group without commands: it moves only the clock.
+// entryAt returns an entry without commands, which only advances the clock.
 func entryAt(t testing.TB, clock int64) []byte {
 	t.Helper()
 	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: clock, WallTime: 1})

@@ -10,8 +10,7 @@ import (
 	"time"
 )
 
-// TestTheStateComplainsNowAndThen: the first complaint at once, and of thousands a minute a few lines that say how many
-// they stand for.
+// The first error is logged immediately. Thousands per minute produce a few lines that count the suppressed errors.
 func TestTheStateComplainsNowAndThen(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer

@@ -10,8 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// TestADamagedStateComesWithAdvice. Pebble leaves a goroutine behind where it refuses a store, so this is said without
-// one.
+// Pebble leaks a goroutine when it rejects a store, so this test does not open one.
 func TestADamagedStateComesWithAdvice(t *testing.T) {
 	damaged, busy := error(&kv.Error{Op: "open", Err: os.ErrNotExist}), error(&kv.Error{Op: "open", Err: os.ErrPermission})
 	if got := withRecoveryAdvice(damaged); !errors.Is(got, damaged) || !strings.Contains(got.Error(), disk.StartAnew) {

@@ -24,13 +24,13 @@ import (
 const checkMethod = "/grpc.health.v1.Health/Check"
 
 func soon(t testing.TB) context.Context {
-	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // of a busy machine
+	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // generous, for a busy machine
 	t.Cleanup(cancel)
 	return ctx
 }
 
-// refused checks a refusal's code and the parts of its message.
-func refused(t *testing.T, err error, code codes.Code, parts ...string) {
+// wantRejected checks the code of an error and parts of its message.
+func wantRejected(t *testing.T, err error, code codes.Code, parts ...string) {
 	t.Helper()
 	if status.Code(err) != code {
 		t.Errorf("got %v, want %s", err, code)
@@ -88,19 +88,19 @@ func TestAnotherSecretIsRefused(t *testing.T) {
 	var log lockedBuffer
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = newCreds(t, "other", "node-a") })
 	startNode(t, b, "node-b", func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	refused(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
-	// A connection that is refused is not hammered, but tried again.
-	refused(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
+	wantRejected(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
+	// A rejected connection is retried, with backoff.
+	wantRejected(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
 	for !strings.Contains(log.String(), "rejected a node's connection") {
 		runtime.Gosched()
-		if soonOver(t) {
+		if timedOut(t) {
 			t.Fatalf("the server's log says only %q", log.String())
 		}
 	}
 }
 
-// soonOver is true when the test has run for too long.
-func soonOver(t *testing.T) bool {
+// timedOut reports whether the test has run for too long.
+func timedOut(t *testing.T) bool {
 	d, ok := t.Deadline()
 	return ok && time.Until(d) < 30*time.Second
 }
@@ -127,8 +127,8 @@ func TestAnotherNodeBehindAnAddressIsRefused(t *testing.T) {
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b")
 	b.set("node-c", n.Addr().String())
-	refused(t, a.callCheck(soon(t), "node-c", ""), codes.Unavailable, "node node-c was dialled, node node-b answers")
-	refused(t, a.callCheck(soon(t), "node-d", ""), codes.Unavailable, "no address is known for node node-d")
+	wantRejected(t, a.callCheck(soon(t), "node-c", ""), codes.Unavailable, "node node-c was dialled, node node-b answers")
+	wantRejected(t, a.callCheck(soon(t), "node-d", ""), codes.Unavailable, "no address is known for node node-d")
 }
 
 func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
@@ -144,18 +144,18 @@ func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
 		b := newAddressBook()
 		a := startNode(t, b, "node-a", func(cfg *Config) { cfg.Identity = func() (string, uint64) { return c.id, c.inc } })
 		startNode(t, b, "node-b")
-		refused(t, a.callCheck(soon(t), "node-b", ""), codes.FailedPrecondition, c.want)
+		wantRejected(t, a.callCheck(soon(t), "node-b", ""), codes.FailedPrecondition, c.want)
 		cc, err := a.Conn("node-b", Control)
 		must(t, err)
 		stream, err := grpc_health_v1.NewHealthClient(cc).Watch(soon(t), &grpc_health_v1.HealthCheckRequest{})
 		must(t, err)
 		_, err = stream.Recv()
-		refused(t, err, codes.FailedPrecondition, c.want)
+		wantRejected(t, err, codes.FailedPrecondition, c.want)
 		if c.id == "" { // and the other way round
 			n := &node{Host: a.Host}
 			b.set("node-a", n.Addr().String())
 			back := startNode(t, b, "node-x")
-			refused(t, back.callCheck(soon(t), "node-a", ""), codes.FailedPrecondition, "node node-a belongs to no cluster yet")
+			wantRejected(t, back.callCheck(soon(t), "node-a", ""), codes.FailedPrecondition, "node node-a belongs to no cluster yet")
 		}
 	}
 }
@@ -165,9 +165,9 @@ func TestOpenMethodsMayBeCalledByNodesOfNoCluster(t *testing.T) {
 	a := startNode(t, b, "node-a", func(cfg *Config) { cfg.Identity = func() (string, uint64) { return "", 0 } })
 	startNode(t, b, "node-b", func(cfg *Config) { cfg.Open = []string{checkMethod} })
 	must(t, a.callCheck(soon(t), "node-b", "node-a"))
-	// With another secret, not even those.
+	// A node with another secret cannot call even the open methods.
 	stranger := startNode(t, b, "node-s", func(cfg *Config) { cfg.Credentials = newCreds(t, "other", "node-s") })
-	refused(t, stranger.callCheck(soon(t), "node-b", ""), codes.Unavailable)
+	wantRejected(t, stranger.callCheck(soon(t), "node-b", ""), codes.Unavailable)
 }
 
 func TestAPanicEndsTheCallNotTheProcess(t *testing.T) {
@@ -175,13 +175,13 @@ func TestAPanicEndsTheCallNotTheProcess(t *testing.T) {
 	var log lockedBuffer
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	refused(t, a.callCheck(soon(t), "node-b", "panic"), codes.Internal, "panic in the handler of "+checkMethod)
+	wantRejected(t, a.callCheck(soon(t), "node-b", "panic"), codes.Internal, "panic in the handler of "+checkMethod)
 	cc, err := a.Conn("node-b", Control)
 	must(t, err)
 	stream, err := grpc_health_v1.NewHealthClient(cc).Watch(soon(t), &grpc_health_v1.HealthCheckRequest{})
 	must(t, err)
 	_, err = stream.Recv()
-	refused(t, err, codes.Internal, "panic in the handler of")
+	wantRejected(t, err, codes.Internal, "panic in the handler of")
 	must(t, a.callCheck(soon(t), "node-b", ""))
 	if !strings.Contains(log.String(), "as asked") || !strings.Contains(log.String(), "support_test.go") {
 		t.Errorf("the log says only %q", log.String())
@@ -201,7 +201,7 @@ func TestAPeerIsFollowedToItsNewAddress(t *testing.T) {
 	}
 }
 
-// until repeats until there is no error, for at most d, and says how long it took.
+// until retries do until it succeeds, for at most d, and returns the time that it took.
 func until(t testing.TB, d time.Duration, do func() error) time.Duration {
 	t.Helper()
 	start := time.Now()
@@ -220,7 +220,7 @@ func until(t testing.TB, d time.Duration, do func() error) time.Duration {
 func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
 	b := newAddressBook()
 	x, y := startNode(t, b, "node-x"), startNode(t, b, "node-y")
-	must(t, y.callCheck(t.Context(), "node-x", "")) // y's connection is all that x has of it
+	must(t, y.callCheck(t.Context(), "node-x", "")) // x has only the connection that y opened
 	if x.Ended(t.Context(), "node-y") {
 		t.Error("a process has ended that listens")
 	}
@@ -239,8 +239,7 @@ func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
 	}
 }
 
-// TestASilentPeerIsCutAndFoundAgain: the connection that was lost never comes
-// back, as when a machine is replaced; only a new one gets through.
+// The lost connection never recovers, as when a machine is replaced. Only a new connection works.
 //
 //test:race
 func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
@@ -280,7 +279,7 @@ func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
 }
 
 func TestASlowHandlerIsNotTakenForASilentPeer(t *testing.T) {
-	for n := 1; ; n++ { // where the machine itself stood still, nothing came in either
+	for n := 1; ; n++ { // retry, because nothing is received while the machine itself is stalled
 		err := hang(t)
 		if err == nil {
 			return
@@ -291,7 +290,7 @@ func TestASlowHandlerIsNotTakenForASilentPeer(t *testing.T) {
 	}
 }
 
-// hang calls a handler that hangs, and answers an error if the connection was cut for it.
+// hang calls a handler that blocks, and returns an error if that caused the connection to be closed.
 func hang(t *testing.T) error {
 	t.Helper()
 	b := newAddressBook()
@@ -334,8 +333,7 @@ func TestShutdownCutsWhatHangsAndLeavesNothingBehind(t *testing.T) {
 	unused, err := a.Conn("node-c", Bulk) // never connected
 	must(t, err)
 	_ = unused
-	// The call is under way once another one, sent after it, was answered; both
-	// orders are fine for the test, which only needs it to be likely.
+	// The call is probably in progress once a later call has returned. The test passes in either order.
 	must(t, a.callCheck(soon(t), "node-b", ""))
 	n.stop()
 	if err := <-hung; err == nil {

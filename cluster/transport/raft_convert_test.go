@@ -13,8 +13,8 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// fill sets every field below v to something that is not its zero value, and
-// fails on a kind of field it does not know, so that none slips by.
+// fill sets every field of v, recursively, to a nonzero value. It fails on an unknown kind of field, so that none is
+// missed.
 func fill(t *testing.T, r *rand.Rand, v reflect.Value) {
 	t.Helper()
 	switch v.Interface().(type) {
@@ -53,8 +53,8 @@ func fill(t *testing.T, r *rand.Rand, v reflect.Value) {
 	}
 }
 
-// wired sends a message through its encoding.
-func wired[M proto.Message](t *testing.T, m M) M {
+// roundTrip encodes and decodes a message.
+func roundTrip[M proto.Message](t *testing.T, m M) M {
 	t.Helper()
 	b, err := proto.Marshal(m)
 	must(t, err)
@@ -76,57 +76,60 @@ func TestEveryFieldOfEveryRaftStructCrossesTheWire(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		appendReq := new(raft.AppendEntriesRequest)
-		same(r, appendReq, func() (any, error) { return appendFromWire(wired(t, appendToWire(appendReq))) })
+		same(r, appendReq, func() (any, error) { return appendFromWire(roundTrip(t, appendToWire(appendReq))) })
 		same(r, appendReq, func() (any, error) {
 			// The stream has a converter of its own for the rest.
-			w := wired(t, appendHeadToWire(appendReq))
+			w := roundTrip(t, appendHeadToWire(appendReq))
 			for _, l := range appendReq.Entries {
-				w.Entries = append(w.Entries, wired(t, entryToWire(l)))
+				w.Entries = append(w.Entries, roundTrip(t, entryToWire(l)))
 			}
 			return appendFromWire(w)
 		})
 		appendResp := new(raft.AppendEntriesResponse)
 		same(r, appendResp, func() (any, error) {
-			v := appendResponseFromWire(wired(t, appendResponseToWire(appendResp)))
+			v := appendResponseFromWire(roundTrip(t, appendResponseToWire(appendResp)))
 			return &v, nil
 		})
 		voteReq := new(raft.RequestVoteRequest)
-		same(r, voteReq, func() (any, error) { return voteFromWire(wired(t, voteToWire(voteReq))), nil })
+		same(r, voteReq, func() (any, error) { return voteFromWire(roundTrip(t, voteToWire(voteReq))), nil })
 		voteResp := new(raft.RequestVoteResponse)
-		same(r, voteResp, func() (any, error) { v := voteResponseFromWire(wired(t, voteResponseToWire(voteResp))); return &v, nil })
+		same(r, voteResp, func() (any, error) {
+			v := voteResponseFromWire(roundTrip(t, voteResponseToWire(voteResp)))
+			return &v, nil
+		})
 		preReq := new(raft.RequestPreVoteRequest)
-		same(r, preReq, func() (any, error) { return preVoteFromWire(wired(t, preVoteToWire(preReq))), nil })
+		same(r, preReq, func() (any, error) { return preVoteFromWire(roundTrip(t, preVoteToWire(preReq))), nil })
 		preResp := new(raft.RequestPreVoteResponse)
 		same(r, preResp, func() (any, error) {
-			v := preVoteResponseFromWire(wired(t, preVoteResponseToWire(preResp)))
+			v := preVoteResponseFromWire(roundTrip(t, preVoteResponseToWire(preResp)))
 			return &v, nil
 		})
 		nowReq := new(raft.TimeoutNowRequest)
-		same(r, nowReq, func() (any, error) { return timeoutNowFromWire(wired(t, timeoutNowToWire(nowReq))), nil })
+		same(r, nowReq, func() (any, error) { return timeoutNowFromWire(roundTrip(t, timeoutNowToWire(nowReq))), nil })
 		nowResp := new(raft.TimeoutNowResponse)
 		same(r, nowResp, func() (any, error) {
-			v := timeoutNowResponseFromWire(wired(t, timeoutNowResponseToWire(nowResp)))
+			v := timeoutNowResponseFromWire(roundTrip(t, timeoutNowResponseToWire(nowResp)))
 			return &v, nil
 		})
 		installReq := new(raft.InstallSnapshotRequest)
-		same(r, installReq, func() (any, error) { return installFromWire(wired(t, installToWire(installReq))), nil })
+		same(r, installReq, func() (any, error) { return installFromWire(roundTrip(t, installToWire(installReq))), nil })
 		installResp := new(raft.InstallSnapshotResponse)
 		same(r, installResp, func() (any, error) {
-			v := installResponseFromWire(wired(t, installResponseToWire(installResp)))
+			v := installResponseFromWire(roundTrip(t, installResponseToWire(installResp)))
 			return &v, nil
 		})
 		entry := new(raft.Log)
-		same(r, entry, func() (any, error) { return entryFromWire(wired(t, entryToWire(entry))) })
+		same(r, entry, func() (any, error) { return entryFromWire(roundTrip(t, entryToWire(entry))) })
 	}
 }
 
 func TestZeroValuesStayZeroOnTheWire(t *testing.T) {
-	entry, err := entryFromWire(wired(t, entryToWire(&raft.Log{})))
+	entry, err := entryFromWire(roundTrip(t, entryToWire(&raft.Log{})))
 	must(t, err)
 	if !reflect.DeepEqual(entry, &raft.Log{}) {
 		t.Errorf("got %+v", entry)
 	}
-	req, err := appendFromWire(wired(t, appendToWire(&raft.AppendEntriesRequest{Term: 1})))
+	req, err := appendFromWire(roundTrip(t, appendToWire(&raft.AppendEntriesRequest{Term: 1})))
 	must(t, err)
 	if !IsHeartbeat(req) {
 		t.Errorf("got %+v", req)

@@ -69,7 +69,7 @@ func TestFramesArePutTogetherAsTheyWereCut(t *testing.T) {
 			if n := proto.Size(f); n > frameSize+4096 {
 				t.Errorf("sizes %v: a frame of %d bytes", s, n)
 			}
-			frames = append(frames, wired(t, f))
+			frames = append(frames, roundTrip(t, f))
 			return nil
 		}))
 		got, err := receiveFrames(size+frameSize, replay(frames))
@@ -79,7 +79,7 @@ func TestFramesArePutTogetherAsTheyWereCut(t *testing.T) {
 		if !reflect.DeepEqual(req, got) {
 			t.Fatalf("sizes %v: another request came out", s)
 		}
-		for lost := 1; lost < len(frames); lost++ { // no part may be missing unnoticed
+		for lost := 1; lost < len(frames); lost++ { // every missing frame must be detected
 			some := append(append([]*frame{}, frames[:lost]...), frames[lost+1:]...)
 			if _, err := receiveFrames(size+frameSize, replay(some)); err == nil {
 				t.Fatalf("sizes %v: frame %d of %d was not missed", s, lost, len(frames))

@@ -21,7 +21,7 @@ var (
 	_ raft.WithPreVote = (*Instance)(nil)
 )
 
-// echo answers every kind of request with something of its own.
+// echo responds to every kind of request with a recognizable response.
 func echo(rpc raft.RPC) {
 	switch req := rpc.Command.(type) {
 	case *raft.AppendEntriesRequest:
@@ -37,16 +37,16 @@ func echo(rpc raft.RPC) {
 	}
 }
 
-// patient has calls wait for a busy machine.
-func patient(c *Config) {
+// longTimeouts raises the RPC timeouts for a busy machine.
+func longTimeouts(c *Config) {
 	c.HeartbeatTimeout, c.VoteTimeout, c.AppendTimeout = time.Minute, time.Minute, time.Minute
 }
 
-// pair is two nodes, the first of which calls the second.
+// pair starts two nodes, the first of which calls the second.
 func pair(t *testing.T, respond func(raft.RPC), change ...func(*Config)) (from, to *node, i *Instance) {
 	t.Helper()
 	b := newAddressBook()
-	change = append([]func(*Config){patient}, change...)
+	change = append([]func(*Config){longTimeouts}, change...)
 	from, to = startNode(t, b, "node-a", change...), startNode(t, b, "node-b", change...)
 	i = to.Raft().Instance()
 	if respond != nil {
@@ -108,13 +108,13 @@ func TestTheReceiverHasItsOwnBoundOnAppends(t *testing.T) {
 	fakeRaft(t, n.Raft().Instance(), echo)
 	req := &raft.AppendEntriesRequest{RPCHeader: header("node-a"), Term: 1, PrevLogEntry: 1, Entries: request(40*mib, 1).Entries}
 	err := a.Raft().Instance().AppendEntries("node-b", "node-b", req, new(raft.AppendEntriesResponse))
-	refused(t, err, codes.ResourceExhausted, "size is 41943041 bytes, must be at most 2097152")
+	wantRejected(t, err, codes.ResourceExhausted, "size is 41943041 bytes, must be at most 2097152")
 }
 
 func TestARequestThatNamesAnotherSenderIsRefused(t *testing.T) {
 	a, _, _ := pair(t, echo)
 	err := a.Raft().Instance().AppendEntries("node-b", "node-b", heartbeat("node-c"), new(raft.AppendEntriesResponse))
-	refused(t, err, codes.PermissionDenied, `node node-a sent a raft request that names node "node-c" as its sender`)
+	wantRejected(t, err, codes.PermissionDenied, `node node-a sent a raft request that names node "node-c" as its sender`)
 }
 
 func TestHeartbeatsPassAMainLoopThatIsStuck(t *testing.T) {
@@ -130,12 +130,12 @@ func TestHeartbeatsPassAMainLoopThatIsStuck(t *testing.T) {
 	vote := new(raft.RequestVoteResponse)
 	began := time.Now()
 	err := from.RequestVote("node-b", "node-b", &raft.RequestVoteRequest{RPCHeader: header("node-a"), Term: 1}, vote)
-	refused(t, err, codes.DeadlineExceeded)
+	wantRejected(t, err, codes.DeadlineExceeded)
 	if took := time.Since(began); took > 20*time.Second { // its deadline is half a second; without one it would hang
 		t.Errorf("a vote took %s", took)
 	}
 	i.SetHeartbeatHandler(nil)
-	refused(t, beat(), codes.DeadlineExceeded)
+	wantRejected(t, beat(), codes.DeadlineExceeded)
 	i.SetHeartbeatHandler(func(raft.RPC) {}) // as Raft's does after its shutdown
 	until(t, time.Minute, func() error {
 		err = beat()
@@ -144,9 +144,9 @@ func TestHeartbeatsPassAMainLoopThatIsStuck(t *testing.T) {
 		}
 		return nil
 	})
-	refused(t, err, codes.Unavailable, "raft has shut down")
+	wantRejected(t, err, codes.Unavailable, "raft has shut down")
 	to.stop() // waits for all handlers
-	// Nothing that was given up is left for Raft to execute later (TRANSPORT-3).
+	// No expired request is left for Raft to execute later (TRANSPORT-3).
 	select {
 	case rpc := <-i.Consumer():
 		t.Errorf("a request was left behind: %+v", rpc.Command)
@@ -175,7 +175,7 @@ func TestALargeAppendDoesNotHoldUpHeartbeats(t *testing.T) {
 		select {
 		case err := <-done:
 			must(t, err)
-			if beats < 10 { // one that is held up is answered when the append is, however long either takes
+			if beats < 10 { // a blocked heartbeat would return only with the append, however long either takes
 				t.Errorf("only %d heartbeats were answered meanwhile", beats)
 			}
 			t.Logf("%d heartbeats during the append, the longest took %s", beats, longest)
@@ -200,18 +200,18 @@ func TestAnInstanceThatIsReplacedEndsItsCalls(t *testing.T) {
 	go func() { sockoptErr <- beat() }()
 	<-i.Consumer() // taken, never answered
 	to.Raft().Detach()
-	refused(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
-	refused(t, beat(), codes.Unavailable, "raft does not run on node node-b")
+	wantRejected(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
+	wantRejected(t, beat(), codes.Unavailable, "raft does not run on node node-b")
 	taken := make(chan struct{})
 	fakeRaft(t, to.Raft().Instance(), func(raft.RPC) { close(taken) })
 	go func() { sockoptErr <- beat() }()
 	<-taken
 	a.Raft().Instance()
-	refused(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
-	refused(t, beat(), codes.Unavailable, "this raft instance was replaced")
+	wantRejected(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
+	wantRejected(t, beat(), codes.Unavailable, "this raft instance was replaced")
 }
 
-// TestNoHeartbeatOutlivesItsRaft: one that is in Raft's handler when Raft is shut down would write its term afterwards.
+// A heartbeat that is still in Raft's handler at shutdown would write its term afterwards.
 //
 //test:race
 func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
@@ -227,7 +227,7 @@ func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
 	answered := make(chan struct{})
 	go func() {
 		defer close(answered)
-		_ = from.AppendEntries("node-b", "node-b", heartbeat("node-a"), new(raft.AppendEntriesResponse)) // whatever it hears
+		_ = from.AppendEntries("node-b", "node-b", heartbeat("node-a"), new(raft.AppendEntriesResponse)) // the result does not matter
 	}()
 	<-entered
 	to.Raft().Detach()
@@ -251,7 +251,7 @@ func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
 
 func TestAnAppendWaitsForAPeerThatIsNotReadyYet(t *testing.T) {
 	b := newAddressBook()
-	a := startNode(t, b, "node-a", patient)
+	a := startNode(t, b, "node-a", longTimeouts)
 	var cluster atomic.Pointer[string]
 	asked := make(chan struct{}, 100)
 	n := startNode(t, b, "node-b", func(c *Config) {
@@ -322,8 +322,7 @@ func TestTheGateStopsElectionsInBothDirections(t *testing.T) {
 					t.Errorf("gate of %s closed: %v; %s: %v", side, shut, what, err)
 				}
 			}
-			// Appends, with entries or without, are what a stuck leader must not
-			// send; a stuck follower may take them.
+			// A stuck leader must not send AppendEntries, even without entries. A stuck follower may accept them.
 			err := from.AppendEntries("node-b", "node-b", &raft.AppendEntriesRequest{RPCHeader: header("node-a"), Term: 1, PrevLogEntry: 1}, new(raft.AppendEntriesResponse))
 			if (err != nil) != (shut && side == "node-a") {
 				t.Errorf("gate of %s closed: %v; append: %v", side, shut, err)
@@ -335,14 +334,13 @@ func TestTheGateStopsElectionsInBothDirections(t *testing.T) {
 func TestErrorsOfRaftArriveWithTheirText(t *testing.T) {
 	a, _, _ := pair(t, func(rpc raft.RPC) { rpc.Respond(nil, errors.New("unexpected command")) })
 	err := a.Raft().Instance().RequestPreVote("node-b", "node-b", &raft.RequestPreVoteRequest{RPCHeader: header("node-a")}, new(raft.RequestPreVoteResponse))
-	refused(t, err, codes.Unknown, "unexpected command")
+	wantRejected(t, err, codes.Unknown, "unexpected command")
 	wrong, _, _ := pair(t, func(rpc raft.RPC) { rpc.Respond(&raft.TimeoutNowResponse{}, nil) })
 	err = wrong.Raft().Instance().RequestVote("node-b", "node-b", &raft.RequestVoteRequest{RPCHeader: header("node-a")}, new(raft.RequestVoteResponse))
-	refused(t, err, codes.Internal, "raft returned *raft.TimeoutNowResponse")
+	wantRejected(t, err, codes.Internal, "raft returned *raft.TimeoutNowResponse")
 }
 
-// TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines calls a peer that swallows
-// everything, with every kind of call, many times, and counts.
+// The test makes many calls of every kind to a peer that drops all traffic, and counts goroutines.
 func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a", func(c *Config) { c.AppendTimeout = 300 * time.Millisecond })
@@ -397,7 +395,7 @@ func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
 		}
 	}
 	until(t, time.Minute, func() error {
-		if now := runtime.NumGoroutine(); now > before+10 { // room for connections being made anew
+		if now := runtime.NumGoroutine(); now > before+10 { // allow for reconnects in progress
 			return errors.New("goroutines are left")
 		}
 		return nil
@@ -415,7 +413,7 @@ func TestRaftEndpointLeavesNothingBehind(t *testing.T) {
 	t.Run("", func(t *testing.T) {
 		a, n, _ := pair(t, nil)
 		from := a.Raft().Instance()
-		for range 8 { // nobody answers
+		for range 8 { // no response comes
 			go func() {
 				_ = from.AppendEntries("node-b", "node-b", &raft.AppendEntriesRequest{RPCHeader: header("node-a"), Term: 1, PrevLogEntry: 1, Entries: request(2 * mib).Entries}, new(raft.AppendEntriesResponse))
 			}()

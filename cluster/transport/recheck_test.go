@@ -12,20 +12,20 @@ import (
 	"google.golang.org/grpc/status"
 )
 
-// moody are credentials whose mind a test changes.
-type moody struct {
+// mutableCreds are credentials whose decisions a test can change.
+type mutableCreds struct {
 	*testCreds
 	shown   atomic.Int64
 	refuses atomic.Bool
-	// outgoing: the peer's signer is never the preferred one.
+	// outgoing makes every peer's certificate count as superseded.
 	outgoing atomic.Bool
-	// renewed is what it shows as a server, nil: what it shows otherwise.
+	// renewed, if not nil, replaces the server certificate.
 	renewed atomic.Pointer[tls.Certificate]
 }
 
-func (m *moody) Shown() string { return time.Duration(m.shown.Load()).String() }
+func (m *mutableCreds) Shown() string { return time.Duration(m.shown.Load()).String() }
 
-func (m *moody) Judge(cs tls.ConnectionState, e End) (Judgement, error) {
+func (m *mutableCreds) Judge(cs tls.ConnectionState, e End) (Judgement, error) {
 	if m.refuses.Load() {
 		return Judgement{}, errors.New("no longer trusted")
 	}
@@ -34,14 +34,14 @@ func (m *moody) Judge(cs tls.ConnectionState, e End) (Judgement, error) {
 	return j, err
 }
 
-func (m *moody) ServerTLS() *tls.Config {
+func (m *mutableCreds) ServerTLS() *tls.Config {
 	c := m.testCreds.ServerTLS()
 	c.GetCertificate = func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return m.renewed.Load(), nil }
 	return c
 }
 
-// standingOf waits until the host has so many connections to or from a peer, and answers when the first of them was made.
-func standingOf(t *testing.T, h *Host, count int) []*authConn {
+// waitForConns waits until the host has count authenticated connections, and returns them.
+func waitForConns(t *testing.T, h *Host, count int) []*authConn {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; {
 		all := h.authConns.list()
@@ -55,45 +55,45 @@ func standingOf(t *testing.T, h *Host, count int) []*authConn {
 	}
 }
 
-// TestACallOutlivesTheReplacementOfItsConnection: it ends when its caller says so, although the next call goes elsewhere.
+// The call continues until its caller ends it, although later calls use the new connection.
 //
 //test:race
 func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
 	b := newAddressBook()
-	creds := &moody{testCreds: newCreds(t, "s", "node-a")}
+	creds := &mutableCreds{testCreds: newCreds(t, "s", "node-a")}
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = creds })
 	startNode(t, b, "node-b")
 	must(t, a.callCheck(t.Context(), "node-b", "node-a"))
-	before := standingOf(t, a.Host, 1)[0]
+	before := waitForConns(t, a.Host, 1)[0]
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	ended := make(chan error, 1)
 	go func() { ended <- a.callCheck(ctx, "node-b", "hang") }()
 	creds.shown.Store(1)
 	a.Recheck()
-	standingOf(t, a.Host, 2) // the old one is kept for its call
+	waitForConns(t, a.Host, 2) // the old one is kept for its call
 	must(t, a.callCheck(t.Context(), "node-b", "node-a"))
-	<-time.After(3 * time.Second) // whatever may yet end it
+	<-time.After(3 * time.Second) // allow time for anything that might still end the call
 	cancel()
 	if err := <-ended; status.Code(err) != codes.Canceled {
 		t.Fatalf("the call under way ended with %v", err)
 	}
-	if after := standingOf(t, a.Host, 1)[0]; after == before {
+	if after := waitForConns(t, a.Host, 1)[0]; after == before {
 		t.Fatal("the old connection stands, the new one does not")
 	}
 }
 
-// TestWhoIsNoLongerTrustedIsCutOnBothSides, with a call under way or without.
+// The connection is closed whether or not a call is in progress.
 //
 //test:race
 func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 	b := newAddressBook()
-	dialler, listener := &moody{testCreds: newCreds(t, "s", "node-a")}, &moody{testCreds: newCreds(t, "s", "node-b")}
+	dialler, listener := &mutableCreds{testCreds: newCreds(t, "s", "node-a")}, &mutableCreds{testCreds: newCreds(t, "s", "node-b")}
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = dialler })
 	l := startNode(t, b, "node-b", func(c *Config) { c.Credentials = listener })
 	for name, side := range map[string]struct {
 		host  *node
-		creds *moody
+		creds *mutableCreds
 	}{"the dialler": {a, dialler}, "the listener": {l, listener}} {
 		must(t, a.callCheck(t.Context(), "node-b", "node-a"))
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
@@ -108,7 +108,7 @@ func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 		if took := time.Since(began); took > 15*time.Second {
 			t.Errorf("%s: cut after %v", name, took)
 		}
-		standingOf(t, side.host.Host, 0)
+		waitForConns(t, side.host.Host, 0)
 		side.creds.refuses.Store(false)
 		cancel()
 		for deadline := time.Now().Add(time.Minute); a.callCheck(t.Context(), "node-b", "node-a") != nil; {
@@ -120,11 +120,11 @@ func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 	}
 }
 
-// TestWhatAPeerShowsAnewIsTaken although its signer is still not the one that this node prefers; where it shows nothing new, the
-// connection stays.
+// A peer's new certificate is picked up even if its signer is still not the preferred one. If the certificate is
+// unchanged, the connection is kept.
 func TestWhatAPeerShowsAnewIsTaken(t *testing.T) {
 	b := newAddressBook()
-	dialler, listener := &moody{testCreds: newCreds(t, "s", "node-a")}, &moody{testCreds: newCreds(t, "s", "node-b")}
+	dialler, listener := &mutableCreds{testCreds: newCreds(t, "s", "node-a")}, &mutableCreds{testCreds: newCreds(t, "s", "node-b")}
 	dialler.outgoing.Store(true)
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials, c.RecheckEvery = dialler, 20*time.Millisecond })
 	startNode(t, b, "node-b", func(c *Config) { c.Credentials = listener })
@@ -135,7 +135,7 @@ func TestWhatAPeerShowsAnewIsTaken(t *testing.T) {
 	ln.mu.Lock()
 	before := ln.conn
 	ln.mu.Unlock()
-	for deadline := time.Now().Add(time.Minute); !ln.renewalPostponed(); <-time.After(time.Millisecond) { // it was asked in vain
+	for deadline := time.Now().Add(time.Minute); !ln.renewalPostponed(); <-time.After(time.Millisecond) { // the renewal found no new certificate
 		if time.Now().After(deadline) {
 			t.Fatal("the peer is not asked for anything newer")
 		}

@@ -19,7 +19,7 @@ import (
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
 
-// noise is so many bytes that do not compress and are the same each time.
+// noise returns n deterministic, incompressible bytes.
 func noise(n int) []byte {
 	b := make([]byte, n)
 	r := rand.New(rand.NewPCG(uint64(n), 1))
@@ -82,23 +82,23 @@ func TestASnapshotThatIsNotAsAnnouncedFails(t *testing.T) {
 	}
 	other := snapshotRequest(1)
 	other.ID = []byte("node-c")
-	refused(t, send(other, bytes.NewReader(noise(1))), codes.PermissionDenied, "names node")
+	wantRejected(t, send(other, bytes.NewReader(noise(1))), codes.PermissionDenied, "names node")
 	if got != nil {
 		t.Errorf("%d bytes were installed", len(got))
 	}
-	c := startNode(t, b, "node-c") // takes none
+	c := startNode(t, b, "node-c") // accepts no snapshots
 	_ = c
 	err := a.Raft().Instance().InstallSnapshot("node-c", "node-c", snapshotRequest(0), new(raft.InstallSnapshotResponse), bytes.NewReader(nil))
-	refused(t, err, codes.Unimplemented, "does not accept snapshots")
+	wantRejected(t, err, codes.Unimplemented, "does not accept snapshots")
 }
 
 type failing struct{}
 
 func (failing) Read([]byte) (int, error) { return 0, errors.New("input/output error") }
 
-// trickle gives a byte now and then, n times, and then hangs until its end.
+// trickle is a reader that returns data slowly, n times, and then blocks until it is released.
 type trickle struct {
-	data  []byte // made before, which takes its time under the race detector
+	data  []byte // generated in advance, because that is slow under the race detector
 	n     int
 	every time.Duration
 	hang  chan struct{}
@@ -120,7 +120,7 @@ func TestASnapshotIsEndedByLackOfProgressOnly(t *testing.T) {
 	short := func(c *Config) { c.SnapshotTimeout = time.Second }
 	a := startNode(t, b, "node-a", short)
 	startNode(t, b, "node-b", short, installer(&got))
-	// Slow, but never still: twice the timeout in all.
+	// The transfer takes twice the timeout but never stalls.
 	data := noise(frameSize)
 	for n := 1; ; n++ {
 		slow := io.LimitReader(&trickle{data: data, n: 12, every: 170 * time.Millisecond}, 12*frameSize)
@@ -128,14 +128,14 @@ func TestASnapshotIsEndedByLackOfProgressOnly(t *testing.T) {
 		if err == nil {
 			break
 		}
-		if n == 5 { // a busy machine may itself stand still for so long
+		if n == 5 { // a busy machine may itself stall for that long
 			t.Fatalf("not in %d tries, the last: %v", n, err)
 		}
 	}
 	if len(got) != 12*frameSize {
 		t.Errorf("%d bytes came", len(got))
 	}
-	// A sender that stands still is given up by the receiver, and its answer ends the sender's call.
+	// The receiver times out on a stalled sender, and its response ends the sender's call.
 	hang := make(chan struct{})
 	done := make(chan error, 1)
 	go func() {
@@ -243,7 +243,7 @@ type closing struct {
 
 func (c closing) Close() error { c.n.Add(1); return nil }
 
-// framesOf answers frames one after the other, then io.EOF.
+// framesOf returns a function that yields the frames and then io.EOF.
 func framesOf(frames ...*raftv1.SnapshotFrame) func() (*raftv1.SnapshotFrame, error) {
 	return func() (*raftv1.SnapshotFrame, error) {
 		if len(frames) == 0 {
@@ -295,7 +295,7 @@ func TestFramesThatMakeNoSnapshotAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzReceiveSnapshot: no sequence of frames yields data other than what its checksum is of.
+// FuzzReceiveSnapshot checks that no sequence of frames yields data that does not match its checksum.
 func FuzzReceiveSnapshot(f *testing.F) {
 	f.Add([]byte("ab"), []byte("cd"), int64(4), true)
 	f.Add([]byte(""), []byte("x"), int64(-1), false)

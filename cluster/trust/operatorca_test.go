@@ -24,8 +24,8 @@ func filesIn(dir string) *OperatorCA {
 	}
 }
 
-// operatedTrust is a node's trust with a certificate of the CA for the name.
-func operatedTrust(ca *trusttest.CA, nodeID, name string) (*Trust, error) {
+// operatorTrust returns a Trust with a certificate for name that is signed by ca.
+func operatorTrust(ca *trusttest.CA, nodeID, name string) (*Trust, error) {
 	dir := ca.T.TempDir()
 	ca.Issue(dir, name)
 	ca.Trust(dir)
@@ -33,7 +33,7 @@ func operatedTrust(ca *trusttest.CA, nodeID, name string) (*Trust, error) {
 	return tr, tr.LoadOperatorCA(*filesIn(dir))
 }
 
-// testBook is an address book.
+// testBook holds node records for a Book.
 type testBook []*metav1.Node
 
 func (b testBook) nodes() []*metav1.Node { return b }
@@ -49,28 +49,28 @@ func (b testBook) node(id string) (*metav1.Node, error) {
 
 func TestAnEndOfAConnectionMustBeWhoItJoinedAs(t *testing.T) {
 	ca := trusttest.New(t, "root", nil)
-	a, err := operatedTrust(ca, "node-a", "pontoon-a.example.com")
+	a, err := operatorTrust(ca, "node-a", "pontoon-a.example.com")
 	if err != nil {
 		t.Fatal(err)
 	}
-	b, err := operatedTrust(ca, "node-b", "pontoon-b.example.com")
+	b, err := operatorTrust(ca, "node-b", "pontoon-b.example.com")
 	if err != nil {
 		t.Fatal(err)
 	}
-	cs, ss, cerr, serr := shake(t, a.ClientTLS("node-b"), b.ServerTLS())
+	cs, ss, cerr, serr := handshake(t, a.ClientTLS("node-b"), b.ServerTLS())
 	if cerr != nil || serr != nil {
 		t.Fatalf("client %v, server %v", cerr, serr)
 	}
 	recorded := []*metav1.Node{
 		{Id: "node-a", CertificateName: "pontoon-a.example.com"},
 		{Id: "node-b", CertificateName: "pontoon-b.example.com"},
-		{Id: "node-d", CertificateName: "node-d"}, // joined by the derived CA
+		{Id: "node-d", CertificateName: "node-d"}, // joined with the derived CA
 	}
 	for _, c := range []struct {
 		name          string
 		book          []*metav1.Node
 		dialled, says string
-		refusal       []string // parts; empty: accepted
+		refusal       []string // parts of the error; empty: accepted
 	}{
 		{"nobody has joined yet", nil, "node-b", "node-b", nil},
 		{"as recorded", recorded, "node-b", "node-b", nil},
@@ -149,7 +149,7 @@ func TestOperatorsFilesAreReadOrRefusedByName(t *testing.T) {
 	}
 }
 
-// TestANewIntermediateIsShownAnew: the others have to see who signs for it now.
+// Peers must see a reissued intermediate certificate.
 func TestANewIntermediateIsShownAnew(t *testing.T) {
 	root, next := trusttest.New(t, "root", nil), trusttest.New(t, "next root", nil)
 	between := trusttest.New(t, "between", root)
@@ -178,7 +178,7 @@ func TestANewIntermediateIsShownAnew(t *testing.T) {
 	}
 }
 
-// TestAnAuthorityIsCountedOnce though the file has two certificates of it.
+// The file contains two certificates for the same CA.
 func TestAnAuthorityIsCountedOnce(t *testing.T) {
 	root := trusttest.New(t, "root", nil)
 	dir := t.TempDir()
@@ -195,7 +195,7 @@ func TestAnAuthorityIsCountedOnce(t *testing.T) {
 
 func TestAnOperatorIsWarnedBeforeHisCertificateExpires(t *testing.T) {
 	ca := trusttest.New(t, "root", nil)
-	tr, err := operatedTrust(ca, "node-a", "pontoon-a.example.com") // 91 days of life
+	tr, err := operatorTrust(ca, "node-a", "pontoon-a.example.com") // 91 days of life
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -211,7 +211,7 @@ func TestAnOperatorIsWarnedBeforeHisCertificateExpires(t *testing.T) {
 		}
 	}
 
-	// An authority above the certificate ends before it.
+	// A CA in the chain expires before the certificate.
 	root := trusttest.New(t, "root", nil)
 	root.Cert.NotAfter = time.Now().Add(40 * day)
 	short := root.Sign(root.Cert, root.Key)

@@ -29,8 +29,8 @@ func newTrust(t testing.TB, nodeID string, secrets ...string) *Trust {
 	return tr
 }
 
-// shake makes a TLS handshake and gives what each side says of it.
-func shake(t testing.TB, client, server *tls.Config) (cs, ss tls.ConnectionState, clientErr, serverErr error) {
+// handshake performs a TLS handshake and returns the state and error of each side.
+func handshake(t testing.TB, client, server *tls.Config) (cs, ss tls.ConnectionState, clientErr, serverErr error) {
 	t.Helper()
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
@@ -62,7 +62,7 @@ func shake(t testing.TB, client, server *tls.Config) (cs, ss tls.ConnectionState
 	conn := tls.Client(raw, client)
 	clientErr = conn.Handshake()
 	if clientErr == nil {
-		// In TLS 1.3 the server judges after the client is done.
+		// In TLS 1.3, the server verifies the client after the client has finished.
 		_, clientErr = conn.Read(make([]byte, 1))
 	}
 	cs = conn.ConnectionState()
@@ -74,7 +74,7 @@ func shake(t testing.TB, client, server *tls.Config) (cs, ss tls.ConnectionState
 func TestNodesOfOneSecretTrustAndKnowEachOther(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	for _, dialled := range []string{"node-b", ""} {
-		cs, ss, cerr, serr := shake(t, a.ClientTLS(dialled), b.ServerTLS())
+		cs, ss, cerr, serr := handshake(t, a.ClientTLS(dialled), b.ServerTLS())
 		if cerr != nil || serr != nil {
 			t.Fatalf("dialling %q: client %v, server %v", dialled, cerr, serr)
 		}
@@ -92,7 +92,7 @@ func TestNodesOfOneSecretTrustAndKnowEachOther(t *testing.T) {
 
 func TestAnotherNodeBehindTheAddressIsRefusedByName(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
-	_, _, cerr, _ := shake(t, a.ClientTLS("node-c"), b.ServerTLS())
+	_, _, cerr, _ := handshake(t, a.ClientTLS("node-c"), b.ServerTLS())
 	if cerr == nil || !strings.Contains(cerr.Error(), "dialled node node-c, but node node-b responded") {
 		t.Fatalf("got %v", cerr)
 	}
@@ -100,22 +100,22 @@ func TestAnotherNodeBehindTheAddressIsRefusedByName(t *testing.T) {
 
 func TestAnotherSecretIsRefusedWithAClearMessage(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", secondSecret)
-	_, _, cerr, serr := shake(t, a.ClientTLS("node-b"), b.ServerTLS())
+	_, _, cerr, serr := handshake(t, a.ClientTLS("node-b"), b.ServerTLS())
 	if cerr == nil || !strings.Contains(cerr.Error(), "does not have this cluster's secret") {
 		t.Errorf("client: %v", cerr)
 	}
 	if serr == nil {
 		t.Error("the server accepted")
 	}
-	// A client that does not care is refused by the server.
+	// The server rejects the client even if the client skips verification.
 	careless := a.ClientTLS("node-b")
 	careless.VerifyConnection = nil
-	_, _, cerr, serr = shake(t, careless, b.ServerTLS())
+	_, _, cerr, serr = handshake(t, careless, b.ServerTLS())
 	if cerr == nil || serr == nil || !strings.Contains(serr.Error(), "does not have this cluster's secret") {
 		t.Errorf("client %v, server %v", cerr, serr)
 	}
 	careless.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
-	if _, _, cerr, serr = shake(t, careless, b.ServerTLS()); cerr == nil || serr == nil {
+	if _, _, cerr, serr = handshake(t, careless, b.ServerTLS()); cerr == nil || serr == nil {
 		t.Errorf("without a certificate: client %v, server %v", cerr, serr)
 	}
 }
@@ -124,7 +124,7 @@ func TestOlderTLSIsRefused(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	old := a.ClientTLS("node-b")
 	old.MinVersion, old.MaxVersion = tls.VersionTLS12, tls.VersionTLS12
-	if _, _, cerr, serr := shake(t, old, b.ServerTLS()); cerr == nil || serr == nil {
+	if _, _, cerr, serr := handshake(t, old, b.ServerTLS()); cerr == nil || serr == nil {
 		t.Fatalf("client %v, server %v", cerr, serr)
 	}
 }
@@ -137,7 +137,7 @@ func TestCertificatesOfThePublicListenerAreNoNodeCertificates(t *testing.T) {
 	}
 	client := a.ClientTLS("node-b")
 	client.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return leaf, nil }
-	if _, _, cerr, serr := shake(t, client, b.ServerTLS()); cerr == nil || serr == nil {
+	if _, _, cerr, serr := handshake(t, client, b.ServerTLS()); cerr == nil || serr == nil {
 		t.Fatalf("client %v, server %v", cerr, serr)
 	}
 }
@@ -169,9 +169,8 @@ func TestEverythingDerivedIsTheSameOnEveryNodeAndDifferentPerSecret(t *testing.T
 	}
 }
 
-// TestDerivationNeverChanges pins version 1 of all labels: a release that
-// derives otherwise could not talk to its older neighbours, nor read what they
-// sealed.
+// TestDerivationNeverChanges pins version 1 of all labels. A release that derived different keys could neither connect to
+// older nodes nor decrypt their values.
 func TestDerivationNeverChanges(t *testing.T) {
 	a := newTrust(t, "node-a", firstSecret)
 	golden := filepath.Join("testdata", "trust-v1.pem")
@@ -193,13 +192,13 @@ func TestDerivationNeverChanges(t *testing.T) {
 
 func TestSecretsAreChangedWithoutLosingAnyone(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
-	server, client := b.ServerTLS(), a.ClientTLS("node-b") // made before, valid after
+	server, client := b.ServerTLS(), a.ClientTLS("node-b") // created before the change, and still valid after it
 	step := func(tr *Trust, secrets ...string) {
 		t.Helper()
 		if err := tr.Reload(secrets); err != nil {
 			t.Fatal(err)
 		}
-		if _, _, cerr, serr := shake(t, client, server); cerr != nil || serr != nil {
+		if _, _, cerr, serr := handshake(t, client, server); cerr != nil || serr != nil {
 			t.Fatalf("client %v, server %v", cerr, serr)
 		}
 	}
@@ -214,7 +213,7 @@ func TestSecretsAreChangedWithoutLosingAnyone(t *testing.T) {
 	}
 	step(b, secondSecret)
 	stale := newTrust(t, "node-c", firstSecret)
-	if _, _, cerr, _ := shake(t, stale.ClientTLS("node-b"), server); cerr == nil {
+	if _, _, cerr, _ := handshake(t, stale.ClientTLS("node-b"), server); cerr == nil {
 		t.Fatal("the old secret is still trusted")
 	}
 }
@@ -243,11 +242,11 @@ func TestTheLeafIsRenewedAtTwoThirdsOfItsLife(t *testing.T) {
 		t.Error("not renewed")
 	}
 	now = now.Add(300 * 24 * time.Hour) // both were idle for long
-	if _, _, cerr, serr := shake(t, client, server); cerr != nil || serr != nil {
+	if _, _, cerr, serr := handshake(t, client, server); cerr != nil || serr != nil {
 		t.Fatalf("client %v, server %v", cerr, serr)
 	}
 	now = now.Add(-200 * 24 * time.Hour) // the clock was wrong
-	if _, _, cerr, serr := shake(t, client, server); cerr != nil || serr != nil {
+	if _, _, cerr, serr := handshake(t, client, server); cerr != nil || serr != nil {
 		t.Fatalf("after a clock set back: client %v, server %v", cerr, serr)
 	}
 }
@@ -257,7 +256,7 @@ func TestClocksMayDifferByDays(t *testing.T) {
 	for _, skew := range []time.Duration{-6 * 24 * time.Hour, 6 * 24 * time.Hour} {
 		b.now = func() time.Time { return time.Now().Add(skew) }
 		b.state.Load().leaf.now, b.state.Load().leaf.cert = b.now, nil
-		if _, _, cerr, serr := shake(t, a.ClientTLS("node-b"), b.ServerTLS()); cerr != nil || serr != nil {
+		if _, _, cerr, serr := handshake(t, a.ClientTLS("node-b"), b.ServerTLS()); cerr != nil || serr != nil {
 			t.Errorf("skew %s: client %v, server %v", skew, cerr, serr)
 		}
 	}
@@ -275,12 +274,12 @@ func TestPublicCertificatesAreAcceptedByClientsOfThePublicCA(t *testing.T) {
 	}
 	for _, name := range []string{"registry.example", "127.0.0.1", "::1"} {
 		client := &tls.Config{RootCAs: roots, ServerName: name}
-		if _, _, cerr, serr := shake(t, client, &tls.Config{GetCertificate: get}); cerr != nil || serr != nil {
+		if _, _, cerr, serr := handshake(t, client, &tls.Config{GetCertificate: get}); cerr != nil || serr != nil {
 			t.Errorf("%s: client %v, server %v", name, cerr, serr)
 		}
 	}
 	client := &tls.Config{RootCAs: roots, ServerName: "other.example"}
-	if _, _, cerr, _ := shake(t, client, &tls.Config{GetCertificate: get}); cerr == nil {
+	if _, _, cerr, _ := handshake(t, client, &tls.Config{GetCertificate: get}); cerr == nil {
 		t.Error("another name was accepted")
 	}
 	one, _ := get(nil)

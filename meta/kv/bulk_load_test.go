@@ -9,10 +9,10 @@ import (
 	"testing"
 )
 
-// numbered is a key, in the order of numbers.
+// numbered returns a key that sorts in numeric order.
 func numbered(i uint64) []byte { return binary.BigEndian.AppendUint64(nil, i) }
 
-// fill sets rows of 100 bytes, several tables of them.
+// fill writes enough 100-byte rows for several tables.
 func fill(t *testing.T, f *Filling, count uint64) {
 	t.Helper()
 	f.tableLimit = 10_000
@@ -23,7 +23,7 @@ func fill(t *testing.T, f *Filling, count uint64) {
 	}
 }
 
-// TestAFillingIsThereAndDurable after its Close, in as many tables as it takes, and leaves nothing beside the store.
+// After Close, all rows are durable and no temporary files remain.
 func TestAFillingIsThereAndDurable(t *testing.T) {
 	m := NewMemory()
 	s := open(t, "db", Options{Memory: m})
@@ -45,7 +45,7 @@ func TestAFillingIsThereAndDurable(t *testing.T) {
 	ok(t, s.Close())
 }
 
-// TestAFillingThatIsDiscardedLeavesNoFile, nor one of rows out of order or without room.
+// No file remains after Discard, after rows out of order, or after a lack of space.
 func TestAFillingThatIsDiscardedLeavesNoFile(t *testing.T) {
 	full := errors.New("full")
 	var room error

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// TestADamagedStoreIsToldFromOneThatFailed empties, cuts or removes each file of a store in turn. What opens all the same is
-// no matter; whatever else it says is damage, and a disk that refuses is not.
+// The test empties, truncates or removes each file of a store in turn. Open may succeed, but any error must satisfy
+// IsDamage. An I/O error must not.
 func TestADamagedStoreIsToldFromOneThatFailed(t *testing.T) {
 	whole := filepath.Join(t.TempDir(), "whole")
 	s, err := Open(whole, Options{})

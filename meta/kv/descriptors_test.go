@@ -15,18 +15,19 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs"
 )
 
-// hungryEnv makes the test binary the process that has no descriptors; it holds the store's folder.
-const hungryEnv = "PONTOON_KV_HUNGRY"
+// noDescriptorsEnv makes the test binary run as the process that has no file descriptors left. Its value is the store's
+// directory.
+const noDescriptorsEnv = "PONTOON_KV_HUNGRY"
 
-// TestAStoreGoesOnWithoutFileDescriptors: others have taken all of them, and it still writes logs and tables.
+// The store must still write logs and tables when the rest of the process has used up all descriptors.
 func TestAStoreGoesOnWithoutFileDescriptors(t *testing.T) {
-	if dir := os.Getenv(hungryEnv); dir != "" {
+	if dir := os.Getenv(noDescriptorsEnv); dir != "" {
 		starve(t, dir)
 		return
 	}
 	dir := filepath.Join(t.TempDir(), "state")
 	cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^TestAStoreGoesOnWithoutFileDescriptors$", "-test.timeout=1m")
-	cmd.Env = append(os.Environ(), hungryEnv+"="+dir)
+	cmd.Env = append(os.Environ(), noDescriptorsEnv+"="+dir)
 	if out, err := cmd.CombinedOutput(); err != nil {
 		t.Fatalf("%v\n%s", err, out)
 	}
@@ -68,7 +69,7 @@ func starve(t *testing.T, dir string) {
 	ok(t, s.Close())
 }
 
-// TestWhatFailsInTheBackgroundIsTriedWithPauses, and is known as the store's trouble, and over once it works again.
+// Failed background work is retried with backoff, and Trouble reports it until it succeeds.
 func TestWhatFailsInTheBackgroundIsTriedWithPauses(t *testing.T) {
 	said := make(messages, 100)
 	s := open(t, "state", Options{Memory: NewMemory(), Logger: said})
@@ -76,7 +77,7 @@ func TestWhatFailsInTheBackgroundIsTriedWithPauses(t *testing.T) {
 	if err := s.Trouble(); err != nil {
 		t.Errorf("a new store has trouble: %v", err)
 	}
-	tables := &refusing{FS: s.disk.FS, tries: make(chan time.Time, 100)}
+	tables := &noTablesFS{FS: s.disk.FS, tries: make(chan time.Time, 100)}
 	tables.refuse.Store(true)
 	s.disk.FS = tables
 	ok(t, s.Set([]byte("a"), []byte("1")))
@@ -101,7 +102,7 @@ func TestWhatFailsInTheBackgroundIsTriedWithPauses(t *testing.T) {
 	}
 }
 
-// messages are the errors that a Logger was told, as many as there is room for.
+// messages is a Logger that collects errors up to its capacity.
 type messages chan string
 
 func (messages) Infof(string, ...any) {}
@@ -115,14 +116,14 @@ func (m messages) Errorf(format string, args ...any) {
 
 func (messages) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, args...)) }
 
-// refusing is a disk that takes no tables.
-type refusing struct {
+// noTablesFS is a file system that fails to create tables.
+type noTablesFS struct {
 	vfs.FS
 	refuse atomic.Bool
 	tries  chan time.Time
 }
 
-func (r *refusing) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (r *noTablesFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if filepath.Ext(name) != ".sst" || !r.refuse.Load() {
 		return r.FS.Create(name, c)
 	}

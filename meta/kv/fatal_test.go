@@ -14,8 +14,8 @@ import (
 	"github.com/cockroachdb/pebble/v2/vfs/errorfs"
 )
 
-// ending answers an Options.Fatal that never returns, and what checks the first thing that it is told.
-func ending(t *testing.T) (fatal func(error), told func(want error)) {
+// blockingFatal returns an Options.Fatal that never returns, and a function that checks its first error.
+func blockingFatal(t *testing.T) (fatal func(error), told func(want error)) {
 	ends := make(chan error)
 	return func(err error) { ends <- err; select {} }, func(want error) {
 		t.Helper()
@@ -30,7 +30,7 @@ func ending(t *testing.T) (fatal func(error), told func(want error)) {
 	}
 }
 
-// TestFatalIsToldBeforePebblePanics while it changes logs, or in a goroutine of its own.
+// The failures occur during log rotation or in a background goroutine.
 func TestFatalIsToldBeforePebblePanics(t *testing.T) {
 	for name, c := range map[string]struct {
 		op   errorfs.OpKind
@@ -51,7 +51,7 @@ func TestFatalIsToldBeforePebblePanics(t *testing.T) {
 				}
 				return nil
 			}))
-			fatal, told := ending(t)
+			fatal, told := blockingFatal(t)
 			s, err := openOn(&reserveFS{FS: disk}, "state", Options{Memtable: 64 << 10, Fatal: fatal})
 			ok(t, err)
 			failing.Store(true)
@@ -64,12 +64,12 @@ func TestFatalIsToldBeforePebblePanics(t *testing.T) {
 	}
 }
 
-// TestWhatCanBeAnsweredIsNotFatal: a commit and a Close that fail are errors.
+// A failed commit or Close returns an error instead of calling Fatal.
 func TestWhatCanBeAnsweredIsNotFatal(t *testing.T) {
 	for name, call := range map[string]func(*Store) error{
 		"close": (*Store).Close,
 		"commit": func(s *Store) (err error) {
-			for ; err == nil; time.Sleep(time.Millisecond) { // the log is written behind the commit: a later one fails
+			for ; err == nil; time.Sleep(time.Millisecond) { // the log is written asynchronously, so a later commit fails
 				err = s.Set([]byte("k"), make([]byte, 200))
 			}
 			return err
@@ -85,7 +85,7 @@ func TestWhatCanBeAnsweredIsNotFatal(t *testing.T) {
 	}
 }
 
-// TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction, which would try again for ever.
+// A compaction would otherwise retry forever.
 func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 	disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
 		if op.Kind == errorfs.OpOpen && filepath.Ext(op.Path) == ".sst" {
@@ -93,7 +93,7 @@ func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 		}
 		return nil
 	}))
-	fatal, told := ending(t)
+	fatal, told := blockingFatal(t)
 	s, err := openOn(&reserveFS{FS: disk}, "state", Options{Still: true, Fatal: fatal})
 	ok(t, err)
 	for range 2 {

@@ -68,7 +68,6 @@ func value(t *testing.T, r Reader, key string) string {
 	return string(v)
 }
 
-// TestABatchIsReadThroughAndInvisibleBeforeItsCommit.
 func TestABatchIsReadThroughAndInvisibleBeforeItsCommit(t *testing.T) {
 	s := memory(t)
 	ok(t, s.Set([]byte("a"), []byte("1")))
@@ -113,7 +112,7 @@ func TestABatchIsReadThroughAndInvisibleBeforeItsCommit(t *testing.T) {
 	}
 }
 
-// TestIteratorsSeek in their bounds.
+// Iterators seek only within their bounds.
 func TestIteratorsSeek(t *testing.T) {
 	s := memory(t)
 	for _, k := range []string{"a", "b", "c", "d"} {
@@ -135,7 +134,7 @@ func TestIteratorsSeek(t *testing.T) {
 	ok(t, it.Close())
 }
 
-// TestAPowerCutLeavesAPrefixOfTheBatches, and all that was synced.
+// The prefix includes every synced batch.
 func TestAPowerCutLeavesAPrefixOfTheBatches(t *testing.T) {
 	const batches, synced = 400, 150
 	for _, percent := range []int{0, 30, 60, 90, 100} {
@@ -171,7 +170,7 @@ func TestAPowerCutLeavesAPrefixOfTheBatches(t *testing.T) {
 	}
 }
 
-// TestACheckpointIsWholeAndDurable on disk, and stays as it was.
+// Later writes must not change the checkpoint.
 func TestACheckpointIsWholeAndDurable(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, filepath.Join(dir, "db"), Options{})
@@ -194,7 +193,6 @@ func TestACheckpointIsWholeAndDurable(t *testing.T) {
 	ok(t, again.Close())
 }
 
-// TestTablesAreIngested all at once.
 func TestTablesAreIngested(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, filepath.Join(dir, "db"), Options{})
@@ -228,7 +226,7 @@ func TestTablesAreIngested(t *testing.T) {
 	ok(t, s.Close())
 }
 
-// TestFailuresOfTheStoreAreErrorsOfItsOwn, panics in Pebble included.
+// This includes panics in Pebble.
 func TestFailuresOfTheStoreAreErrorsOfItsOwn(t *testing.T) {
 	s, err := OpenMemory()
 	if err != nil {
@@ -255,15 +253,15 @@ func TestFailuresOfTheStoreAreErrorsOfItsOwn(t *testing.T) {
 	}
 }
 
-// lines is a Logger that counts.
-type lines struct{ n int }
+// countingLogger is a Logger that counts messages.
+type countingLogger struct{ n int }
 
-func (l *lines) Infof(string, ...any)  { l.n++ }
-func (l *lines) Errorf(string, ...any) { l.n++ }
-func (l *lines) Fatalf(string, ...any) { panic("fatal") }
+func (l *countingLogger) Infof(string, ...any)  { l.n++ }
+func (l *countingLogger) Errorf(string, ...any) { l.n++ }
+func (l *countingLogger) Fatalf(string, ...any) { panic("fatal") }
 
-// TestAfterAWriteThatFailedNothingWaits: Pebble panics when its log cannot be written, and keeps its commit lock. A node on a
-// full disk waited for that lock in Close, for ever: no supervisor started it again.
+// Pebble panics and keeps its commit lock when it cannot write its log. If Close waited for that lock, a node with a full
+// disk would hang instead of being restarted by its supervisor.
 func TestAfterAWriteThatFailedNothingWaits(t *testing.T) {
 	memory := NewMemory()
 	s, err := Open("state", Options{Memory: memory, Memtable: 1 << 20, Cache: 1 << 20})
@@ -274,9 +272,9 @@ func TestAfterAWriteThatFailedNothingWaits(t *testing.T) {
 		t.Fatal(err)
 	}
 	memory.Fill()
-	for err == nil { // the log is written behind the commit: a later one fails
+	for err == nil { // the log is written asynchronously, so a later commit fails
 		err = s.Set([]byte("during"), make([]byte, 100))
-		time.Sleep(time.Millisecond) // or the log is full before that is known, and Pebble ends the process where it changes logs
+		time.Sleep(time.Millisecond) // otherwise the log fills up first, and Pebble ends the process during rotation
 	}
 	if !IsError(err) || !strings.Contains(err.Error(), "no space left") {
 		t.Fatalf("got %v", err)
@@ -306,9 +304,8 @@ func TestAfterAWriteThatFailedNothingWaits(t *testing.T) {
 	}
 }
 
-// TestPebblesMessagesGoToTheLogger that was given.
 func TestPebblesMessagesGoToTheLogger(t *testing.T) {
-	l := &lines{}
+	l := &countingLogger{}
 	s := open(t, "db", Options{Memory: NewMemory(), Logger: l})
 	ok(t, s.Close())
 	again := open(t, filepath.Join(t.TempDir(), "db"), Options{Logger: l, Cache: 1 << 20})
@@ -319,7 +316,7 @@ func TestPebblesMessagesGoToTheLogger(t *testing.T) {
 	}
 }
 
-// TestACommitWithoutRoomWritesNothing, and the store goes on.
+// The store remains usable afterwards.
 func TestACommitWithoutRoomWritesNothing(t *testing.T) {
 	full := errors.New("full")
 	var room error

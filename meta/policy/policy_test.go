@@ -26,7 +26,7 @@ rules {name: 'hr' who: 'robot:hr' role: 'viewer' repositories: 'hr/**'}
 rules {name: 'audit' who: 'user:otto' role: 'auditor' repositories: '**'}
 protections {name: 'releases' repositories: 'pay/**' tags: 'v*' move: 'nobody' delete: 'robot:cleaner'}`
 
-// change applies a policy as a subject. Its sections are those that have entries, and those that are named.
+// change applies a policy as subject. It includes the sections that have entries and those that are named.
 func change(t testing.TB, r *Rules, subject, text string, sections ...string) (*Rules, error) {
 	t.Helper()
 	c := &metav1.ApplyPolicy{Policy: &metav1.Policy{}, Sections: sections, EndInitial: subject == ""}
@@ -143,7 +143,7 @@ func TestAnAdminOfAPatternCannotWidenTheReachOfAForeignRobot(t *testing.T) {
 	}
 	changed(t, r, "user:carla", protection+`move: 'robot:ci'}`)
 	granted := changed(t, r, "", company+forGroup+`groups {name: 'hr' members: 'robot:hr'}`)
-	changed(t, granted, "user:carla", company+forGroup) // what an admin of both has granted, she may repeat
+	changed(t, granted, "user:carla", company+forGroup) // she may resubmit what an admin of both has granted
 }
 
 func TestAPolicyThatCannotBeMeantIsRefused(t *testing.T) {
@@ -199,7 +199,7 @@ func TestTheCostOfAChangeIsBounded(t *testing.T) {
 	if _, err := change(t, r, "", wide+many(501, " who: 'robot:r%d'")+"}"); err == nil || !strings.Contains(err.Error(), "501000 patterns") {
 		t.Errorf("robots times patterns: %v", err)
 	}
-	changed(t, changed(t, r, "", wide+many(400, " who: 'robot:r%d'")+"}"), "", "", SectionRules) // what was taken can be taken back
+	changed(t, changed(t, r, "", wide+many(400, " who: 'robot:r%d'")+"}"), "", "", SectionRules) // an accepted change can be reverted
 	if _, err := change(t, r, "", many(501, "protections {name: 'p%d' repositories: 'a/b' tags: 'v' move: 'nobody'}")); err == nil || !strings.Contains(err.Error(), "exceed the limit of 1000") {
 		t.Errorf("protections of one project: %v", err)
 	}
@@ -214,7 +214,8 @@ func TestALimitedTokenAdministersOnlyWithinItsLimit(t *testing.T) {
 	}
 }
 
-// FuzzPatterns: they match as a regular expression does, and one that covers another matches all that the other does.
+// FuzzPatterns checks that patterns match like the equivalent regular expression, and that a pattern that covers another
+// matches everything that the other does.
 func FuzzPatterns(f *testing.F) {
 	patterns := []string{"**", "a", "a/**", "a/*", "a/*/**", "a/b*", "a/*b", "a/b*b", "a/b/c"}
 	for i, wide := range patterns {
@@ -233,7 +234,7 @@ func FuzzPatterns(f *testing.F) {
 	})
 }
 
-// FuzzSecrets: scanners find each one, and nothing else is read as one.
+// FuzzSecrets checks that the scanner pattern matches every secret, and that no other text parses as a secret.
 func FuzzSecrets(f *testing.F) {
 	scanner := regexp.MustCompile(`^pontoon(robot|token)[A-Z2-7]{58}$`)
 	for _, text := range []string{"", "password", robotPrefix, personalPrefix + strings.Repeat("A", 58)} {
@@ -254,7 +255,7 @@ func FuzzSecrets(f *testing.F) {
 	})
 }
 
-// BenchmarkApply is what each node spends on a change, with as many rules and robots as fit.
+// BenchmarkApply measures the cost of a change on each node, with as many rules and robots as fit.
 func BenchmarkApply(b *testing.B) {
 	var text strings.Builder
 	for i := range 8000 {
