@@ -31,14 +31,14 @@ type Program struct {
 // Verbs builds the verbs.
 func Verbs(p Program) []*cobra.Command {
 	return []*cobra.Command{
-		p.Group("access", "Manage access rules, roles and tag protection (RBAC)", p.apply(), p.show(), p.history(), p.check(), p.verbs(), p.who()),
-		p.Group("robot", "Manage robot accounts for CI and other automation", p.robotCreate(), p.robotRotate(), p.robotList(), p.robotRevoke(), p.robotRemove(),
-			p.toggle(policy.KindRobot, "disable", "Disable a robot account without revoking its secrets"),
-			p.toggle(policy.KindRobot, "enable", "Enable a disabled robot account")),
-		p.Group("token", "Manage personal access tokens", p.tokenCreate(), p.tokenList(), p.tokenRevoke()),
-		p.Group("user", "List and disable users (to add a user, see `pontoon help password`)", p.userList(), p.userForget(),
-			p.toggle(policy.KindUser, "disable", "Disable a user and revoke the user's personal access tokens"),
-			p.toggle(policy.KindUser, "enable", "Enable a disabled user (revoked tokens stay revoked)")),
+		p.Group("access", "Manage access rules, roles and tag protection (RBAC)", p.newAccessApply(), p.newAccessShow(), p.newAccessHistory(), p.newAccessCheck(), p.newAccessPermissions(), p.newAccessSubjects()),
+		p.Group("robot", "Manage robot accounts for CI and other automation", p.newRobotCreate(), p.newRobotRotate(), p.newRobotList(), p.newRobotRevoke(), p.newRobotDelete(),
+			p.newEnableOrDisable(policy.KindRobot, "disable", "Disable a robot account without revoking its secrets"),
+			p.newEnableOrDisable(policy.KindRobot, "enable", "Enable a disabled robot account")),
+		p.Group("token", "Manage personal access tokens", p.newTokenCreate(), p.newTokenList(), p.newTokenRevoke()),
+		p.Group("user", "List and disable users (to add a user, see `pontoon help password`)", p.newUserList(), p.newUserDelete(),
+			p.newEnableOrDisable(policy.KindUser, "disable", "Disable a user and revoke the user's personal access tokens"),
+			p.newEnableOrDisable(policy.KindUser, "enable", "Enable a disabled user (revoked tokens stay revoked)")),
 	}
 }
 
@@ -59,21 +59,21 @@ func call[Req, Res any](ctx context.Context, p Program, method func(service, con
 }
 
 // span is a flag for a length of time, which stays nil unless it is given. zero is its word for 0.
-type span struct {
-	into **durationpb.Duration
-	zero string
+type optionalDuration struct {
+	value **durationpb.Duration
+	zero  string
 }
 
-func (s span) Set(text string) error {
+func (s optionalDuration) Set(text string) error {
 	d, err := config.ParseDuration(text)
 	if text != s.zero && (err != nil || d < 0 || d == 0 && s.zero == never) {
 		return fmt.Errorf("expected a duration such as 90d, 12h or 30m, or %s", s.zero)
 	}
-	*s.into = durationpb.New(d)
+	*s.value = durationpb.New(d)
 	return nil
 }
 
-func (span) String() string { return "" }
-func (span) Type() string   { return "time" }
+func (optionalDuration) String() string { return "" }
+func (optionalDuration) Type() string   { return "time" }
 
 const never = "never"

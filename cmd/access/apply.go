@@ -17,7 +17,7 @@ import (
 )
 
 // revisionOf answers --revision; nil unless it is given.
-func revisionOf(cmd *cobra.Command) *uint64 {
+func revisionFlag(cmd *cobra.Command) *uint64 {
 	n, err := cmd.Flags().GetUint64("revision")
 	if err != nil || !cmd.Flags().Changed("revision") {
 		return nil
@@ -25,7 +25,7 @@ func revisionOf(cmd *cobra.Command) *uint64 {
 	return &n
 }
 
-func (p Program) apply() *cobra.Command {
+func (p Program) newAccessApply() *cobra.Command {
 	var c verb.Consent
 	var end string
 	cmd := &cobra.Command{
@@ -41,15 +41,15 @@ func (p Program) apply() *cobra.Command {
 			if end != "" && end != policy.InitialName {
 				return p.Usage(cmd, "--remove-rule: got %q, expected %s: to remove any other rule, delete it from the file", end, policy.InitialName)
 			}
-			file, err := read(args[0], cmd.InOrStdin())
+			file, err := readAccessFile(args[0], cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			return p.change(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
+			return p.changeAccessRules(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
 				res, err := call(cmd.Context(), p, service.ApplyPolicy, &adminv1.ApplyPolicyRequest{
 					Policy: file.Policy, Sections: file.Sections, EndInitial: end != "", Revision: revision, DryRun: dry, Partial: file.Partial,
 				})
-				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), takesAway) {
+				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), removesEntries) {
 					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",
 						"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
 				}
@@ -65,14 +65,14 @@ func (p Program) apply() *cobra.Command {
 }
 
 // takesAway says whether a change could come of text that is missing.
-func takesAway(c *adminv1.EntryChange) bool {
+func removesEntries(c *adminv1.EntryChange) bool {
 	if c.GetSection() == policy.SectionRules && c.GetName() == policy.InitialName {
 		return false
 	}
 	return c.GetKind() == "removed" || slices.ContainsFunc(c.GetFields(), func(f *adminv1.FieldChange) bool { return len(f.GetRemoved()) > 0 })
 }
 
-func read(path string, in io.Reader) (*File, error) {
+func readAccessFile(path string, in io.Reader) (*File, error) {
 	body, err := yamlfile.Read(path, in, yamlfile.MaxBytes)
 	if err != nil {
 		return nil, err
@@ -81,12 +81,12 @@ func read(path string, in io.Reader) (*File, error) {
 }
 
 // change previews, asks, and changes the revision of that preview or none.
-func (p Program) change(cmd *cobra.Command, c verb.Consent, ask func(revision *uint64, dry bool) (*adminv1.PolicyChange, error)) error {
-	res, err := ask(revisionOf(cmd), true)
+func (p Program) changeAccessRules(cmd *cobra.Command, c verb.Consent, ask func(revision *uint64, dry bool) (*adminv1.PolicyChange, error)) error {
+	res, err := ask(revisionFlag(cmd), true)
 	if err != nil {
 		return err
 	}
-	preview, revision := difference(res), res.GetRevision()
+	preview, revision := formatAccessChange(res), res.GetRevision()
 	switch {
 	case len(res.GetChanges()) == 0:
 		return p.Show(res, func(w io.Writer) {
@@ -94,10 +94,10 @@ func (p Program) change(cmd *cobra.Command, c verb.Consent, ask func(revision *u
 		})
 	case c.Dry:
 		return p.Show(res, func(w io.Writer) {
-			verb.Say(w, "%swould change revision %d: %s", verb.Lines(preview), revision, tally(res.GetChanges()))
+			verb.Say(w, "%swould change revision %d: %s", verb.Lines(preview), revision, countAccessChanges(res.GetChanges()))
 		})
 	case !c.Yes:
-		if err := p.Confirm(cmd, fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, tally(res.GetChanges()))); err != nil {
+		if err := p.Confirm(cmd, fmt.Sprintf("%sThis changes revision %d: %s\n", preview, revision, countAccessChanges(res.GetChanges()))); err != nil {
 			return err
 		}
 		preview = ""
@@ -106,24 +106,24 @@ func (p Program) change(cmd *cobra.Command, c verb.Consent, ask func(revision *u
 		return err
 	}
 	return p.Show(res, func(w io.Writer) {
-		verb.Say(w, "%sapplied as revision %d: %s", verb.Lines(preview), revision+1, tally(res.GetChanges()))
+		verb.Say(w, "%sapplied as revision %d: %s", verb.Lines(preview), revision+1, countAccessChanges(res.GetChanges()))
 	})
 }
 
 var (
-	signs = map[string]string{"added": "+", "changed": "~", "removed": "-"}
-	nouns = map[string]string{policy.SectionGroups: "group", policy.SectionRules: "rule", policy.SectionProtect: "protection", policy.SectionRobots: "robot"}
+	changeSigns  = map[string]string{"added": "+", "changed": "~", "removed": "-"}
+	sectionNouns = map[string]string{policy.SectionGroups: "group", policy.SectionRules: "rule", policy.SectionProtect: "protection", policy.SectionRobots: "robot"}
 )
 
-func headline(c *adminv1.EntryChange) string {
-	return signs[c.GetKind()] + " " + nouns[c.GetSection()] + " " + c.GetName()
+func changeHeadline(c *adminv1.EntryChange) string {
+	return changeSigns[c.GetKind()] + " " + sectionNouns[c.GetSection()] + " " + c.GetName()
 }
 
 // difference is a change for people: its entries, who loses what, and the warnings.
-func difference(change *adminv1.PolicyChange) string {
+func formatAccessChange(change *adminv1.PolicyChange) string {
 	w := &strings.Builder{}
 	for _, c := range change.GetChanges() {
-		verb.Say(w, "%s", headline(c))
+		verb.Say(w, "%s", changeHeadline(c))
 		if c.GetKind() == "changed" && len(c.GetFields()) == 0 {
 			verb.Say(w, "    same entries in a different order")
 		}
@@ -146,7 +146,7 @@ func difference(change *adminv1.PolicyChange) string {
 	return w.String()
 }
 
-func tally(changes []*adminv1.EntryChange) string {
+func countAccessChanges(changes []*adminv1.EntryChange) string {
 	n := map[string]int{}
 	for _, c := range changes {
 		n[c.GetKind()]++

@@ -17,9 +17,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const kind yamlfile.Kind = "access rules"
+const fileKind yamlfile.Kind = "access rules"
 
-const partialMark = "# Only what touches the repositories of who printed it. Applied by an admin of more, it removes the rest."
+const partialComment = "# Only what touches the repositories of who printed it. Applied by an admin of more, it removes the rest."
 
 // File is what a file of rules says.
 type File struct {
@@ -54,51 +54,51 @@ func robotFields(r *metav1.Robot) []field {
 
 // Parse reads the file that messages call path. The error is a *config.Error, with the line of each fault.
 func Parse(path string, body []byte) (*File, error) {
-	r := &reader{File: File{Policy: &metav1.Policy{}}, Reader: kind.Parse(path, body, anySection), lines: map[string][]map[string]int{}}
+	r := &parser{File: File{Policy: &metav1.Policy{}}, Reader: fileKind.Parse(path, body, expectedSections), lines: map[string][]map[string]int{}}
 	if r.Root != nil {
-		r.Pairs("", r.Root, r.section)
+		r.Pairs("", r.Root, r.parseSection)
 	}
 	if r.Err() == nil {
-		r.check()
+		r.validate()
 	}
 	if err := r.Err(); err != nil {
 		return nil, err
 	}
-	r.Ragged, r.Partial = r.OpenLine, bytes.Contains(r.Body, []byte(partialMark))
+	r.Ragged, r.Partial = r.OpenLine, bytes.Contains(r.Body, []byte(partialComment))
 	return &r.File, nil
 }
 
-type reader struct {
+type parser struct {
 	File
 	*yamlfile.Reader
 	// lines has, for each entry of a section, the line of each key, and under "" its own.
 	lines map[string][]map[string]int
 }
 
-const anySection = "at least one of the sections groups, rules, protect and robots"
+const expectedSections = "at least one of the sections groups, rules, protect and robots"
 
-func (r *reader) section(key, value *yaml.Node) {
+func (r *parser) parseSection(key, value *yaml.Node) {
 	switch name := key.Value; {
 	case strings.HasPrefix(name, "x-"): // a place for anchors
 		return
 	case !slices.Contains([]string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}, name):
-		r.Unexpected(key, "unknown key", anySection)
+		r.Unexpected(key, "unknown key", expectedSections)
 	case yamlfile.Null(value):
 		r.Fail(key.Line, name, "is empty, so the file may be truncated. Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
 	case value.Kind != yaml.ScalarNode && len(value.Content) == 0:
 	case name == policy.SectionGroups:
-		r.Pairs(name, value, r.group)
+		r.Pairs(name, value, r.parseGroup)
 	case name == policy.SectionRules:
-		r.Policy.Rules = entries(r, name, value, ruleFields)
+		r.Policy.Rules = parseEntries(r, name, value, ruleFields)
 	case name == policy.SectionProtect:
-		r.Policy.Protections = entries(r, name, value, protectionFields)
+		r.Policy.Protections = parseEntries(r, name, value, protectionFields)
 	default:
-		r.Policy.Robots = entries(r, name, value, robotFields)
+		r.Policy.Robots = parseEntries(r, name, value, robotFields)
 	}
 	r.Sections = append(r.Sections, key.Value)
 }
 
-func (r *reader) group(key, value *yaml.Node) {
+func (r *parser) parseGroup(key, value *yaml.Node) {
 	where := fmt.Sprintf("%s: %.80q", policy.SectionGroups, key.Value)
 	if yamlfile.Null(value) {
 		r.Fail(key.Line, where, "is empty, so the file may be truncated. Write [] for a group without members")
@@ -108,7 +108,7 @@ func (r *reader) group(key, value *yaml.Node) {
 	r.lines[policy.SectionGroups] = append(r.lines[policy.SectionGroups], map[string]int{"": key.Line})
 }
 
-func entries[T any](r *reader, section string, n *yaml.Node, fieldsOf func(*T) []field) (out []*T) {
+func parseEntries[T any](r *parser, section string, n *yaml.Node, fieldsOf func(*T) []field) (out []*T) {
 	if n.Kind != yaml.SequenceNode {
 		r.Unexpected(n, section, "a list whose entries begin with `- name:`")
 		return nil
@@ -117,14 +117,14 @@ func entries[T any](r *reader, section string, n *yaml.Node, fieldsOf func(*T) [
 		entry, lines := new(T), map[string]int{"": item.Line}
 		r.Pairs(section, config.Resolve(item), func(key, value *yaml.Node) {
 			lines[key.Value] = key.Line
-			r.set(section, fieldsOf(entry), key, value)
+			r.setField(section, fieldsOf(entry), key, value)
 		})
 		out, r.lines[section] = append(out, entry), append(r.lines[section], lines)
 	}
 	return out
 }
 
-func (r *reader) set(section string, fields []field, key, value *yaml.Node) {
+func (r *parser) setField(section string, fields []field, key, value *yaml.Node) {
 	where := section + ": " + key.Value
 	switch i := slices.IndexFunc(fields, func(f field) bool { return f.key == key.Value }); {
 	case i < 0:
@@ -139,15 +139,15 @@ func (r *reader) set(section string, fields []field, key, value *yaml.Node) {
 		case *string:
 			*into = r.Text(where, value)
 		case *[]string:
-			*into = r.filled(where, key, value)
+			*into = r.nonEmptyList(where, key, value)
 		case *[]*metav1.Trust:
-			*into = r.trusts(where, value)
+			*into = r.parseTrusts(where, value)
 		}
 	}
 }
 
 // filled reads a list that must not be empty.
-func (r *reader) filled(where string, key, value *yaml.Node) []string {
+func (r *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
 	switch {
 	case !yamlfile.Null(value) && (value.Value != "" || len(value.Content) > 0):
 		return r.List(where, value)
@@ -160,9 +160,9 @@ func (r *reader) filled(where string, key, value *yaml.Node) []string {
 }
 
 // check gives the faults that package policy finds their lines. Those of a field begin with its key.
-func (r *reader) check() {
+func (r *parser) validate() {
 	if len(r.Sections) == 0 {
-		r.Fail(0, "", "is empty, expected %s", anySection)
+		r.Fail(0, "", "is empty, expected %s", expectedSections)
 	}
 	if n := proto.Size(r.Policy); n > policy.MaxPolicy {
 		r.Fail(0, "", "the rules take %d bytes, but the limit is %d: combine rules by using groups and patterns", n, policy.MaxPolicy)

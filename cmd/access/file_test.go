@@ -185,7 +185,7 @@ func TestTimesHaveDays(t *testing.T) {
 		"90d": 2160 * time.Hour, "1d12h": 36 * time.Hour, "2s": 2 * time.Second, never: 0, "0": -1, "90": -1, "-1h": -1, "": -1, "999999d": -1,
 	} {
 		var got *durationpb.Duration
-		if err := (span{&got, never}).Set(text); (err != nil) != (want < 0) || err == nil && got.AsDuration() != want {
+		if err := (optionalDuration{&got, never}).Set(text); (err != nil) != (want < 0) || err == nil && got.AsDuration() != want {
 			t.Errorf("%q: got %v, %v", text, got, err)
 		}
 	}

@@ -17,17 +17,17 @@ func Format(p *metav1.Policy, partial bool) ([]byte, error) {
 	}
 	comment := ""
 	if partial {
-		comment = partialMark + "\n"
+		comment = partialComment + "\n"
 	}
-	return kind.Format(comment, &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{
+	return fileKind.Format(comment, &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{
 		yamlfile.Word(policy.SectionGroups), groups,
-		yamlfile.Word(policy.SectionRules), section(p.GetRules(), ruleFields),
-		yamlfile.Word(policy.SectionProtect), section(p.GetProtections(), protectionFields),
-		yamlfile.Word(policy.SectionRobots), section(p.GetRobots(), robotFields),
+		yamlfile.Word(policy.SectionRules), formatSection(p.GetRules(), ruleFields),
+		yamlfile.Word(policy.SectionProtect), formatSection(p.GetProtections(), protectionFields),
+		yamlfile.Word(policy.SectionRobots), formatSection(p.GetRobots(), robotFields),
 	}})
 }
 
-func section[T any](entries []*T, fieldsOf func(*T) []field) *yaml.Node {
+func formatSection[T any](entries []*T, fieldsOf func(*T) []field) *yaml.Node {
 	list := &yaml.Node{Kind: yaml.SequenceNode}
 	for _, e := range entries {
 		entry := &yaml.Node{Kind: yaml.MappingNode}

@@ -13,13 +13,13 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) show() *cobra.Command {
+func (p Program) newAccessShow() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "show", Short: "Print the access rules in the format that `pontoon access apply` reads",
 		Example: "  pontoon access show > access.yml\n  pontoon access show --revision 7",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			res, err := call(cmd.Context(), p, service.GetPolicy, &adminv1.GetPolicyRequest{Revision: revisionOf(cmd)})
+			res, err := call(cmd.Context(), p, service.GetPolicy, &adminv1.GetPolicyRequest{Revision: revisionFlag(cmd)})
 			if err != nil {
 				return err
 			}
@@ -37,9 +37,9 @@ func (p Program) show() *cobra.Command {
 }
 
 // namedChanges is how many entries a line of the history names; more are counted.
-const namedChanges = 4
+const maxNamedChanges = 4
 
-func (p Program) history() *cobra.Command {
+func (p Program) newAccessHistory() *cobra.Command {
 	return &cobra.Command{
 		Use: "history", Short: "List changes to the access rules, newest first",
 		Example: "  pontoon access history\n  pontoon access history -o json     # includes the diff of each change",
@@ -57,7 +57,7 @@ func (p Program) history() *cobra.Command {
 			return p.Show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, r := range all.GetRevisions() {
-					rows = append(rows, []string{fmt.Sprint(r.GetRevision()), p.When(r.GetApplied()), verb.Cell(r.GetAppliedBy()), summary(r.GetChanges())})
+					rows = append(rows, []string{fmt.Sprint(r.GetRevision()), p.When(r.GetApplied()), verb.Cell(r.GetAppliedBy()), summarizeAccessChanges(r.GetChanges())})
 				}
 				p.Columns(w, "REVISION\tAPPLIED\tBY\tCHANGES", rows)
 			})
@@ -65,18 +65,18 @@ func (p Program) history() *cobra.Command {
 	}
 }
 
-func summary(changes []*adminv1.EntryChange) string {
-	if len(changes) > namedChanges {
-		return tally(changes)
+func summarizeAccessChanges(changes []*adminv1.EntryChange) string {
+	if len(changes) > maxNamedChanges {
+		return countAccessChanges(changes)
 	}
 	var lines []string
 	for _, c := range changes {
-		lines = append(lines, headline(c))
+		lines = append(lines, changeHeadline(c))
 	}
 	return verb.Cell(lines...)
 }
 
-func (p Program) target(cmd *cobra.Command, s string) (repository, tag string, err error) {
+func (p Program) parseAccessTarget(cmd *cobra.Command, s string) (repository, tag string, err error) {
 	repository, tag, tagged := strings.Cut(s, ":")
 	if tagged && tag == "" || strings.Contains(tag, "/") || strings.Contains(s, "@") {
 		err = p.Usage(cmd, "got %q, expected REPOSITORY or REPOSITORY:TAG, without a host or digest", s)
@@ -84,7 +84,7 @@ func (p Program) target(cmd *cobra.Command, s string) (repository, tag string, e
 	return repository, tag, err
 }
 
-func (p Program) check() *cobra.Command {
+func (p Program) newAccessCheck() *cobra.Command {
 	req := &adminv1.CheckAccessRequest{}
 	cmd := &cobra.Command{
 		Use: "check VERB REPOSITORY[:TAG]", Short: "Check whether a subject has a permission, and show the deciding rule",
@@ -95,7 +95,7 @@ func (p Program) check() *cobra.Command {
 		Args:    p.Exactly(2), PreRunE: p.Filled("as", "from"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			req.Verb = args[0]
-			if req.Repository, req.Tag, err = p.target(cmd, args[1]); err != nil {
+			if req.Repository, req.Tag, err = p.parseAccessTarget(cmd, args[1]); err != nil {
 				return err
 			}
 			res, err := call(cmd.Context(), p, service.CheckAccess, req)
@@ -109,7 +109,7 @@ func (p Program) check() *cobra.Command {
 			return cmp.Or(p.Show(res, func(w io.Writer) {
 				verb.Say(w, "%s: %s", answer, res.GetReason())
 				for _, g := range res.GetGroups() {
-					verb.Say(w, "%s", p.origin(g, res.GetRule()))
+					verb.Say(w, "%s", p.formatGroupOrigin(g, res.GetRule()))
 				}
 				verb.Warn(w, res.GetWarnings())
 			}), exit)
@@ -120,7 +120,7 @@ func (p Program) check() *cobra.Command {
 	return cmd
 }
 
-func (p Program) verbs() *cobra.Command {
+func (p Program) newAccessPermissions() *cobra.Command {
 	return &cobra.Command{
 		Use: "permissions PATTERN", Aliases: []string{"verbs"}, Short: "List your permissions on a repository or a repository pattern",
 		Example: "  pontoon --registry registry.example.com access permissions 'payments/**'",
@@ -135,7 +135,7 @@ func (p Program) verbs() *cobra.Command {
 	}
 }
 
-func (p Program) origin(g *adminv1.GroupOrigin, rule string) string {
+func (p Program) formatGroupOrigin(g *adminv1.GroupOrigin, rule string) string {
 	words := "in group " + g.GetGroup() + " through the groups section of the access rules"
 	if g.GetSource() != "" {
 		words = fmt.Sprintf("in group %s through %s (last change: %s)", g.GetGroup(), g.GetSource(), p.When(g.GetChanged()))
@@ -146,13 +146,13 @@ func (p Program) origin(g *adminv1.GroupOrigin, rule string) string {
 	return words
 }
 
-func (p Program) who() *cobra.Command {
+func (p Program) newAccessSubjects() *cobra.Command {
 	return &cobra.Command{
 		Use: "subjects REPOSITORY[:TAG]", Aliases: []string{"who"}, Short: "List the users, groups and robot accounts with access to a repository or tag",
 		Example: "  pontoon access subjects payments/api:v2",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			repository, tag, err := p.target(cmd, args[0])
+			repository, tag, err := p.parseAccessTarget(cmd, args[0])
 			if err != nil {
 				return err
 			}

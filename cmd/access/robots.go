@@ -16,7 +16,7 @@ import (
 // robotName takes a name with or without its kind.
 func robotName(s string) string { return strings.TrimPrefix(s, policy.KindRobot) }
 
-func (p Program) robotCreate() *cobra.Command {
+func (p Program) newRobotCreate() *cobra.Command {
 	req := &adminv1.CreateRobotRequest{}
 	cmd := &cobra.Command{
 		Use: "create NAME", Short: "Create a robot account and print its secret",
@@ -31,7 +31,7 @@ func (p Program) robotCreate() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.handOver(cmd, res.GetIssued())
+			return p.showIssuedSecret(cmd, res.GetIssued())
 		},
 	}
 	f := cmd.Flags()
@@ -40,7 +40,7 @@ func (p Program) robotCreate() *cobra.Command {
 	f.StringSliceVar(&req.Tags, "tags", nil, "the tag patterns that the robot account may push and delete (default: all)")
 	f.StringSliceVar(&req.From, "from", nil, "the IP addresses and CIDR ranges that the robot account may connect from (default: all)")
 	f.StringVar(&req.Description, "description", "", "a description of the robot account")
-	f.Var(span{&req.Lifetime, never}, "expires", "the lifetime of the secret, such as 90d (default: never expires)")
+	f.Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the secret, such as 90d (default: never expires)")
 	return cmd
 }
 
@@ -52,7 +52,7 @@ func roleNames() string {
 	return verb.Cell(names...)
 }
 
-func (p Program) robotRotate() *cobra.Command {
+func (p Program) newRobotRotate() *cobra.Command {
 	req := &adminv1.RotateRobotRequest{}
 	cmd := &cobra.Command{
 		Use: "rotate NAME", Short: "Create a new secret for a robot account and print it",
@@ -64,15 +64,15 @@ func (p Program) robotRotate() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.handOver(cmd, res.GetIssued())
+			return p.showIssuedSecret(cmd, res.GetIssued())
 		},
 	}
-	cmd.Flags().Var(span{&req.Overlap, "0"}, "overlap", "how long the previous secrets stay valid, such as 7d (default: they expire immediately)")
-	cmd.Flags().Var(span{&req.Lifetime, never}, "expires", "the lifetime of the new secret, such as 90d or never (default: same as the previous secret)")
+	cmd.Flags().Var(optionalDuration{&req.Overlap, "0"}, "overlap", "how long the previous secrets stay valid, such as 7d (default: they expire immediately)")
+	cmd.Flags().Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the new secret, such as 90d or never (default: same as the previous secret)")
 	return cmd
 }
 
-func (p Program) robotList() *cobra.Command {
+func (p Program) newRobotList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List robot accounts with the last use and expiry of their secrets",
 		Example: "  pontoon robot list\n  pontoon robot list -o json     # includes expired and revoked secrets",
@@ -92,7 +92,7 @@ func (p Program) robotList() *cobra.Command {
 				for _, r := range all.GetRobots() {
 					rows = append(rows, p.robotRows(r)...)
 				}
-				p.Columns(w, "ROBOT\tLOGIN\t"+secretHead+"\tFROM\tDESCRIPTION", rows)
+				p.Columns(w, "ROBOT\tLOGIN\t"+secretHeader+"\tFROM\tDESCRIPTION", rows)
 			})
 		},
 	}
@@ -100,7 +100,7 @@ func (p Program) robotList() *cobra.Command {
 
 // robotRows has a row for each secret that works, and for the newest in any case.
 func (p Program) robotRows(r *adminv1.Robot) (rows [][]string) {
-	login := loginOf(r.GetDisabled())
+	login := loginState(r.GetDisabled())
 	if r.GetRetired() {
 		login += " (not named)"
 	} else if issuers := r.GetIssuers(); len(issuers) > 0 {
@@ -118,10 +118,10 @@ func (p Program) robotRows(r *adminv1.Robot) (rows [][]string) {
 	return rows
 }
 
-func (p Program) robotRevoke() *cobra.Command {
+func (p Program) newRobotRevoke() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke NAME [ID]", Short: "Revoke one or all secrets of a robot account",
-		Long:    "Revoke one or all secrets of a robot account on all nodes at once.\n\n" + byText,
+		Long:    "Revoke one or all secrets of a robot account on all nodes at once.\n\n" + revokeLeakedHelp,
 		Example: "  pontoon robot revoke ci\n  pontoon robot revoke ci 3f9c2a7be01d4c55\n  pontoon robot revoke - < leaked",
 		Args:    cobra.ArbitraryArgs,
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -129,23 +129,23 @@ func (p Program) robotRevoke() *cobra.Command {
 			case len(args) == 0 || len(args) > 2 || slices.Contains(args, ""):
 				return p.Usage(cmd, "expected NAME, NAME ID, or - for a secret on standard input")
 			case len(args) == 2:
-				return p.revoke(cmd, policy.KindRobot+robotName(args[0]), args[1])
-			case args[0] == "-" || idOf(args[0]) != "":
-				return p.revoke(cmd, "", args[0])
+				return p.revokeSecret(cmd, policy.KindRobot+robotName(args[0]), args[1])
+			case args[0] == "-" || secretID(args[0]) != "":
+				return p.revokeSecret(cmd, "", args[0])
 			}
-			return p.revoke(cmd, policy.KindRobot+robotName(args[0]), "")
+			return p.revokeSecret(cmd, policy.KindRobot+robotName(args[0]), "")
 		},
 	}
 }
 
-func (p Program) robotRemove() *cobra.Command {
+func (p Program) newRobotDelete() *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Permanently delete a robot account and its secrets, and remove it from all rules",
 		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return p.change(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
+			return p.changeAccessRules(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
 				res, err := call(cmd.Context(), p, service.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robotName(args[0]), Revision: revision, DryRun: dry})
 				return res.GetChange(), err
 			})

@@ -17,42 +17,42 @@ import (
 )
 
 // handOver prints a new secret alone, so that it can be piped, and all words beside it on standard error.
-func (p Program) handOver(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
+func (p Program) showIssuedSecret(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
 	return p.Show(s, func(w io.Writer) {
 		_, name, _ := strings.Cut(s.GetSubject(), ":")
-		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It will not be shown again. Log in with the user name %s", s.GetId(), s.GetSubject(), p.whenEver(s.GetExpires()), name)
+		verb.Say(cmd.ErrOrStderr(), "secret %s of %s, expires %s. It will not be shown again. Log in with the user name %s", s.GetId(), s.GetSubject(), p.formatTimeOrNever(s.GetExpires()), name)
 		verb.Warn(cmd.ErrOrStderr(), s.GetWarnings())
 		verb.Say(w, "%s", s.GetSecret())
 	})
 }
 
-func (p Program) whenEver(t *timestamppb.Timestamp) string {
+func (p Program) formatTimeOrNever(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return never
 	}
 	return p.When(t)
 }
 
-const secretHead = "ID\tSTATE\tLAST USED\tEXPIRES"
+const secretHeader = "ID\tSTATE\tLAST USED\tEXPIRES"
 
 func (p Program) secretCells(s *adminv1.Secret) []string {
 	if s == nil {
 		return []string{"-", "no secret", "-", "-"}
 	}
-	expires := p.whenEver(s.GetExpires())
+	expires := p.formatTimeOrNever(s.GetExpires())
 	if s.GetExpiresSoon() {
 		expires += " SOON"
 	}
-	return []string{s.GetId(), s.GetState(), p.whenEver(s.GetLastUsed()), expires}
+	return []string{s.GetId(), s.GetState(), p.formatTimeOrNever(s.GetLastUsed()), expires}
 }
 
-const byText = "To revoke a leaked secret, use - and pass the secret on standard input. Only its ID is sent to the registry."
+const revokeLeakedHelp = "To revoke a leaked secret, use - and pass the secret on standard input. Only its ID is sent to the registry."
 
 // secretBound is how much of standard input is read for a secret, in bytes.
-const secretBound = 4096
+const maxSecretInput = 4096
 
 // idOf answers the id of a secret; empty for any other text.
-func idOf(text string) string {
+func secretID(text string) string {
 	if _, sum, ok := policy.ParseSecret(strings.TrimSpace(text)); ok {
 		return meta.SecretID(sum)
 	}
@@ -60,17 +60,17 @@ func idOf(text string) string {
 }
 
 // revoke ends a secret by its id or text, or for an empty one all of the subject.
-func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
+func (p Program) revokeSecret(cmd *cobra.Command, subject, id string) error {
 	if id == "-" {
-		text, err := io.ReadAll(yamlfile.UTF8(io.LimitReader(cmd.InOrStdin(), secretBound)))
+		text, err := io.ReadAll(yamlfile.UTF8(io.LimitReader(cmd.InOrStdin(), maxSecretInput)))
 		if err != nil {
 			return fmt.Errorf("read standard input: %w", err)
 		}
-		if id = idOf(string(text)); id == "" {
+		if id = secretID(string(text)); id == "" {
 			return p.Usage(cmd, "standard input must contain exactly one complete secret, starting with pontoonrobot or pontoontoken")
 		}
 	}
-	res, err := call(cmd.Context(), p, service.RevokeSecret, &adminv1.RevokeSecretRequest{Subject: subject, Id: cmp.Or(idOf(id), id)})
+	res, err := call(cmd.Context(), p, service.RevokeSecret, &adminv1.RevokeSecretRequest{Subject: subject, Id: cmp.Or(secretID(id), id)})
 	if err != nil {
 		return err
 	}
@@ -84,7 +84,7 @@ func (p Program) revoke(cmd *cobra.Command, subject, id string) error {
 }
 
 // toggle is the verb disable or enable, of users or robots.
-func (p Program) toggle(kind, name, short string) *cobra.Command {
+func (p Program) newEnableOrDisable(kind, name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " NAME", Short: short,
 		Example: fmt.Sprintf("  pontoon %s %s NAME", strings.TrimSuffix(kind, ":"), name),
@@ -97,7 +97,7 @@ func (p Program) toggle(kind, name, short string) *cobra.Command {
 			}
 			return p.Show(res, func(w io.Writer) {
 				verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
-				verb.Say(w, "%s is %s", subject, loginOf(name != "enable"))
+				verb.Say(w, "%s is %s", subject, loginState(name != "enable"))
 				if kind == policy.KindUser && name == "disable" {
 					verb.Say(w, "personal access tokens revoked: %d", res.GetEndedTokens())
 				}
@@ -106,7 +106,7 @@ func (p Program) toggle(kind, name, short string) *cobra.Command {
 	}
 }
 
-func loginOf(disabled bool) string {
+func loginState(disabled bool) string {
 	if disabled {
 		return "disabled"
 	}

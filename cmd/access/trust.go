@@ -11,7 +11,7 @@ import (
 )
 
 // trusts reads a robot's mappings. One may stand for a list of one.
-func (r *reader) trusts(where string, n *yaml.Node) (out []*metav1.Trust) {
+func (r *parser) parseTrusts(where string, n *yaml.Node) (out []*metav1.Trust) {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
@@ -24,7 +24,7 @@ func (r *reader) trusts(where string, n *yaml.Node) (out []*metav1.Trust) {
 				t.Issuer = r.Text(where+": issuer", value)
 			case "claims":
 				r.Pairs(where+": claims", value, func(key, value *yaml.Node) {
-					t.Claims = append(t.Claims, &metav1.Claim{Name: key.Value, Values: r.filled(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value)})
+					t.Claims = append(t.Claims, &metav1.Claim{Name: key.Value, Values: r.nonEmptyList(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value)})
 				})
 			default:
 				r.Unexpected(key, where+": unknown key", "issuer or claims")

@@ -14,7 +14,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) tokenCreate() *cobra.Command {
+func (p Program) newTokenCreate() *cobra.Command {
 	req := &adminv1.CreateTokenRequest{}
 	cmd := &cobra.Command{
 		Use: "create", Short: "Create a personal access token to use instead of a password, and print it",
@@ -27,7 +27,7 @@ func (p Program) tokenCreate() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.handOver(cmd, res.GetIssued())
+			return p.showIssuedSecret(cmd, res.GetIssued())
 		},
 	}
 	f := cmd.Flags()
@@ -35,11 +35,11 @@ func (p Program) tokenCreate() *cobra.Command {
 	f.StringVar(&req.Role, "role", "", "limit the token to this role: "+roleNames()+" (default: all of the user's permissions)")
 	f.StringSliceVar(&req.Repositories, "repositories", nil, "limit the token to these repository patterns (default: all of the user's repositories)")
 	f.StringVar(&req.Description, "description", "", "a description of the token")
-	f.Var(span{&req.Lifetime, never}, "expires", "the lifetime of the token, or never (default 90d)")
+	f.Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the token, or never (default 90d)")
 	return cmd
 }
 
-func (p Program) tokenList() *cobra.Command {
+func (p Program) newTokenList() *cobra.Command {
 	var user string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List personal access tokens with their last use and expiry",
@@ -65,7 +65,7 @@ func (p Program) tokenList() *cobra.Command {
 					}
 					rows = append(rows, slices.Concat([]string{owner}, p.secretCells(s), []string{limit, verb.Cell(s.GetDescription())}))
 				}
-				p.Columns(w, "USER\t"+secretHead+"\tAT MOST\tDESCRIPTION", rows)
+				p.Columns(w, "USER\t"+secretHeader+"\tAT MOST\tDESCRIPTION", rows)
 			})
 		},
 	}
@@ -73,22 +73,22 @@ func (p Program) tokenList() *cobra.Command {
 	return cmd
 }
 
-func (p Program) tokenRevoke() *cobra.Command {
+func (p Program) newTokenRevoke() *cobra.Command {
 	return &cobra.Command{
 		Use: "revoke ID", Short: "Revoke a personal access token",
-		Long:    "Revoke a personal access token on all nodes at once.\n\n" + byText,
+		Long:    "Revoke a personal access token on all nodes at once.\n\n" + revokeLeakedHelp,
 		Example: "  pontoon token revoke 3f9c2a7be01d4c55\n  pontoon token revoke - < leaked",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if args[0] == "" {
 				return p.Usage(cmd, "ID is empty")
 			}
-			return p.revoke(cmd, "", args[0])
+			return p.revokeSecret(cmd, "", args[0])
 		},
 	}
 }
 
-func (p Program) userList() *cobra.Command {
+func (p Program) newUserList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List users from the htpasswd file, the access rules and external identity providers",
 		Example: "  pontoon user list",
@@ -106,7 +106,7 @@ func (p Program) userList() *cobra.Command {
 			return p.Show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, u := range all.GetUsers() {
-					login := loginOf(u.GetDisabled())
+					login := loginState(u.GetDisabled())
 					switch {
 					case u.GetInHtpasswd(), u.GetDisabled():
 					case u.GetAbsent():
@@ -124,7 +124,7 @@ func (p Program) userList() *cobra.Command {
 	}
 }
 
-func (p Program) userForget() *cobra.Command {
+func (p Program) newUserDelete() *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"forget"}, Short: "Delete an LDAP or OIDC user and the user's personal access tokens",
 		Long: "Delete an LDAP or OIDC user and the user's personal access tokens. The next person who logs in with this name gets the\n" +

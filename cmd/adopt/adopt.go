@@ -24,7 +24,7 @@ type Program struct {
 }
 
 // tellEvery is how often a long pass says how far it is.
-const tellEvery = 5 * time.Second
+const importProgressInterval = 5 * time.Second
 
 // Verb builds it.
 func Verb(p Program) *cobra.Command {
@@ -38,7 +38,7 @@ func Verb(p Program) *cobra.Command {
 		Args:    p.Exactly(1), PreRunE: p.Filled("repositories", "harbor"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Store = args[0]
-			return p.adopt(cmd, req)
+			return p.importInPlace(cmd, req)
 		},
 	}
 	cmd.Flags().BoolVar(&req.DryRun, "dry-run", false, "show what would change without changing anything")
@@ -50,7 +50,7 @@ func Verb(p Program) *cobra.Command {
 	return cmd
 }
 
-func (p Program) adopt(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
+func (p Program) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
 	client, err := p.Dial(cmd.Context())
 	if err != nil {
 		return err
@@ -59,9 +59,9 @@ func (p Program) adopt(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
 	told := begun
 	err = verb.Receive(cmd.Context(), client.Adopt, req, func(m *adminv1.AdoptResponse) error {
 		all.Counts, all.Notes, all.Warnings = m.GetCounts(), append(all.Notes, m.GetNotes()...), append(all.Warnings, m.GetWarnings()...)
-		if n := m.GetCounts(); time.Since(told) >= tellEvery {
+		if n := m.GetCounts(); time.Since(told) >= importProgressInterval {
 			told = time.Now()
-			verb.Say(cmd.ErrOrStderr(), "so far: %s listed, %s, %s, %s", verb.Count(n.GetKeys(), "key"), repositories(n.GetRepositories()),
+			verb.Say(cmd.ErrOrStderr(), "so far: %s listed, %s, %s, %s", verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()),
 				verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetNewTags()+n.GetMovedTags(), "tag"))
 		}
 		return nil
@@ -73,16 +73,16 @@ func (p Program) adopt(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
 	case err != nil:
 		return err
 	}
-	if err := p.Show(all, func(w io.Writer) { describe(w, req, all, time.Since(begun)) }); err != nil {
+	if err := p.Show(all, func(w io.Writer) { writeImportResult(w, req, all, time.Since(begun)) }); err != nil {
 		return err
 	}
 	if n.GetFailedTags()+n.GetFailedRepositories() > 0 {
-		return fmt.Errorf("%s and %s cannot be imported; see the notes for the reasons", verb.Count(n.GetFailedTags(), "tag"), repositories(n.GetFailedRepositories()))
+		return fmt.Errorf("%s and %s cannot be imported; see the notes for the reasons", verb.Count(n.GetFailedTags(), "tag"), countRepositories(n.GetFailedRepositories()))
 	}
 	return nil
 }
 
-func describe(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse, took time.Duration) {
+func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse, took time.Duration) {
 	for _, note := range res.GetNotes() {
 		name := note.GetRepository()
 		if reference := note.GetReference(); strings.Contains(reference, ":") {
@@ -96,7 +96,7 @@ func describe(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse
 	if req.GetDryRun() {
 		did = "would import"
 	}
-	verb.Say(w, "listed %s of %s in %v", verb.Count(n.GetKeys(), "key"), repositories(n.GetRepositories()), took.Round(100*time.Millisecond))
+	verb.Say(w, "listed %s of %s in %v", verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()), took.Round(100*time.Millisecond))
 	verb.Say(w, "%s %s, %s of %s, and %s of tags", did, verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetBlobs(), "blob"),
 		units.Bytes(n.GetBytes()), verb.Count(n.GetFormerValues(), "former value"))
 	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept as they were written here",
@@ -106,12 +106,12 @@ func describe(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.AdoptResponse
 	}
 	if n.GetFailedTags()+n.GetFailedManifests()+n.GetFailedRepositories() > 0 {
 		verb.Say(w, "skipped: %s, %s, %s", verb.Count(n.GetFailedTags(), "tag"), verb.Count(n.GetFailedManifests(), "manifest"),
-			repositories(n.GetFailedRepositories()))
+			countRepositories(n.GetFailedRepositories()))
 	}
 	verb.Warn(w, res.GetWarnings())
 }
 
-func repositories(n int64) string {
+func countRepositories(n int64) string {
 	if n == 1 {
 		return "1 repository"
 	}

@@ -38,71 +38,71 @@ type Program struct {
 
 // Verb builds the verb.
 func Verb(p Program) *cobra.Command {
-	cmd := p.search()
-	cmd.AddCommand(p.verify(), p.keep())
+	cmd := p.newAudit()
+	cmd.AddCommand(p.newAuditVerify(), p.newAuditRetention())
 	return cmd
 }
 
 // reader is a node, or files.
-type reader interface {
+type auditSource interface {
 	Search(context.Context, *adminv1.SearchAuditRequest, func(*adminv1.SearchAuditResponse) error) error
 	Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error
 }
 
-const fromUsage = "read audit files from `FOLDER` instead of a node: an audit.directory, or a cluster's folder under pontoon-audit in the backups"
+const auditFromUsage = "read audit files from `FOLDER` instead of a node: an audit.directory, or a cluster's folder under pontoon-audit in the backups"
 
-func (p Program) open(cmd *cobra.Command) (reader, error) {
+func (p Program) openAuditSource(cmd *cobra.Command) (auditSource, error) {
 	if from := cmd.Flag("from"); from.Changed {
 		return trail.ReadFolder(cmd.Context(), from.Value.String())
 	}
 	c, err := p.Dial(cmd.Context())
-	return node{c}, err
+	return nodeAuditSource{c}, err
 }
 
-type node struct {
+type nodeAuditSource struct {
 	client adminv1connect.AuditServiceClient
 }
 
 // Search implements reader.
-func (n node) Search(ctx context.Context, q *adminv1.SearchAuditRequest, take func(*adminv1.SearchAuditResponse) error) error {
+func (n nodeAuditSource) Search(ctx context.Context, q *adminv1.SearchAuditRequest, take func(*adminv1.SearchAuditResponse) error) error {
 	return verb.Receive(ctx, n.client.SearchAudit, q, take)
 }
 
 // Verify implements reader.
-func (n node) Verify(ctx context.Context, take func(*adminv1.VerifyAuditResponse) error) error {
+func (n nodeAuditSource) Verify(ctx context.Context, take func(*adminv1.VerifyAuditResponse) error) error {
 	return verb.Receive(ctx, n.client.VerifyAudit, &adminv1.VerifyAuditRequest{}, take)
 }
 
 // incomplete is the error of an answer that lacks something; nil if it does not.
-func incomplete(missing []string) error {
+func incompleteAuditError(missing []string) error {
 	if len(missing) == 0 {
 		return nil
 	}
-	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the results may be incomplete. Missing:%s", listed(missing)))
+	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the results may be incomplete. Missing:%s", formatFirstItems(missing)))
 }
 
 // listed puts the first of some texts on a line each.
-func listed(texts []string) (out string) {
+func formatFirstItems(texts []string) (out string) {
 	const most = 10
 	for i, text := range texts {
 		if i == most {
 			return out + fmt.Sprintf("\n  and %d more", len(texts)-most)
 		}
-		out += "\n  " + printable(text)
+		out += "\n  " + quoteUnprintable(text)
 	}
 	return out
 }
 
-func (p Program) verify() *cobra.Command {
+func (p Program) newAuditVerify() *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "verify", Short: "Check the audit log for missing, modified or reordered records",
 		Long: "Verify the hashes in each node's audit log, compare its files with their copies in the backups, and compare\n" +
 			"the changes that the nodes recorded with each other.\n\n" +
 			"Exit codes: 0 the log is intact, apart from losses that a node recorded itself; 1 records are missing, modified or reordered;\n" +
 			"5 no fault was found, but a node or a file could not be read.",
-		Args: p.atMost(0),
+		Args: p.maxArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			from, err := p.open(cmd)
+			from, err := p.openAuditSource(cmd)
 			if err != nil {
 				return err
 			}
@@ -122,10 +122,10 @@ func (p Program) verify() *cobra.Command {
 			}
 			err = p.Show(all, func(w io.Writer) {
 				for _, f := range all.GetFindings() {
-					fmt.Fprintf(w, "%s: node %s: %s: %s\n", f.GetKind(), printable(f.GetNode()), f.GetFile(), printable(f.GetDetail()))
+					fmt.Fprintf(w, "%s: node %s: %s: %s\n", f.GetKind(), quoteUnprintable(f.GetNode()), f.GetFile(), quoteUnprintable(f.GetDetail()))
 				}
 				if faults > 0 && len(all.GetMissing()) > 0 {
-					fmt.Fprintf(w, "not read:%s\n", listed(all.GetMissing()))
+					fmt.Fprintf(w, "not read:%s\n", formatFirstItems(all.GetMissing()))
 				}
 				fmt.Fprintf(w, "records: %d, nodes: %d, faults: %d\n", all.GetLines(), all.GetNodes(), faults)
 			})
@@ -135,22 +135,22 @@ func (p Program) verify() *cobra.Command {
 			case faults > 0:
 				return errors.New("the audit log has missing, modified or reordered records")
 			}
-			return incomplete(all.GetMissing())
+			return incompleteAuditError(all.GetMissing())
 		},
 	}
-	cmd.Flags().String("from", "", fromUsage)
+	cmd.Flags().String("from", "", auditFromUsage)
 	return cmd
 }
 
 const day = 24 * time.Hour
 
-func (p Program) keep() *cobra.Command {
+func (p Program) newAuditRetention() *cobra.Command {
 	return &cobra.Command{
 		Use: "retention [DAYS]", Aliases: []string{"keep"}, Short: "Show or set the retention period of the audit log",
 		Long: "Show or set how long all nodes keep the audit log. The change is recorded in the log.\n" +
 			"A longer period takes effect immediately, a shorter one after a week.",
 		Example: "  pontoon audit retention\n  pontoon audit retention 400d",
-		Args:    p.atMost(1),
+		Args:    p.maxArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var set *adminv1.SetAuditRetentionRequest
 			if len(args) == 1 {
@@ -176,15 +176,15 @@ func (p Program) keep() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(now, func(w io.Writer) { describe(w, now) })
+			return p.Show(now, func(w io.Writer) { writeAuditRetention(w, now) })
 		},
 	}
 }
 
-func describe(w io.Writer, r *adminv1.GetAuditRetentionResponse) {
+func writeAuditRetention(w io.Writer, r *adminv1.GetAuditRetentionResponse) {
 	keep, inForce, by := r.GetKeep().AsDuration()/day, r.GetInForce().AsDuration()/day, "the default"
 	if r.GetSet() != nil {
-		by = fmt.Sprintf("set by %s on %s", word(r.GetSetBy()), r.GetSet().AsTime().Format(time.RFC3339))
+		by = fmt.Sprintf("set by %s on %s", auditCell(r.GetSetBy()), r.GetSet().AsTime().Format(time.RFC3339))
 	}
 	fmt.Fprintf(w, "the audit log is kept for %d days (%s)\n", keep, by)
 	if inForce != keep {
@@ -192,7 +192,7 @@ func describe(w io.Writer, r *adminv1.GetAuditRetentionResponse) {
 	}
 }
 
-func (p Program) atMost(n int) cobra.PositionalArgs {
+func (p Program) maxArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > n {
 			return p.Usage(cmd, "unexpected argument %q", args[n])

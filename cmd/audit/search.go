@@ -18,7 +18,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) search() *cobra.Command {
+func (p Program) newAudit() *cobra.Command {
 	q := &adminv1.SearchAuditRequest{}
 	cmd := &cobra.Command{
 		Use: "audit", Short: "Search the audit log",
@@ -27,9 +27,9 @@ func (p Program) search() *cobra.Command {
 		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
 			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
 			"  pontoon audit --action login --outcome refused --since 1h",
-		Args: p.atMost(0),
+		Args: p.maxArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			from, err := p.open(cmd)
+			from, err := p.openAuditSource(cmd)
 			if err != nil {
 				return err
 			}
@@ -43,10 +43,10 @@ func (p Program) search() *cobra.Command {
 						continue
 					}
 					if shown == 1 {
-						fmt.Fprintf(out, columns, "TIME", "ACTION", "OUTCOME", "WHO", "IP", "WHAT")
+						fmt.Fprintf(out, auditRowFormat, "TIME", "ACTION", "OUTCOME", "WHO", "IP", "WHAT")
 					}
-					fmt.Fprintf(out, columns, r.GetTimestamp().AsTime().Format(time.RFC3339), word(r.GetAction()), word(r.GetOutcome()),
-						word(r.GetUser()), word(r.GetIp()), what(r))
+					fmt.Fprintf(out, auditRowFormat, r.GetTimestamp().AsTime().Format(time.RFC3339), auditCell(r.GetAction()), auditCell(r.GetOutcome()),
+						auditCell(r.GetUser()), auditCell(r.GetIp()), auditDetails(r))
 				}
 				return out.Flush()
 			})
@@ -54,53 +54,53 @@ func (p Program) search() *cobra.Command {
 				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
 			}
 			if len(losses) > 0 {
-				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the audit log has lost records:%s\n", listed(losses))
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the audit log has lost records:%s\n", formatFirstItems(losses))
 			}
-			return cmp.Or(err, incomplete(missing))
+			return cmp.Or(err, incompleteAuditError(missing))
 		},
 	}
 	f := cmd.Flags()
-	f.Var(once{&q.User}, "actor", "filter by the actor's `NAME`, with or without its type: ann, robot:ci, anonymous")
+	f.Var(singleValue{&q.User}, "actor", "filter by the actor's `NAME`, with or without its type: ann, robot:ci, anonymous")
 	verb.FlagAlias(cmd, "who", "actor")
-	f.Var(once{&q.Repository}, "repository", "filter by repository `NAME`, or by a pattern such as payments/**")
-	f.Var(once{&q.Tag}, "tag", "filter by `TAG`, or by a pattern such as v*")
-	f.Var(once{&q.Action}, "action", "filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
-	f.Var(once{&q.Outcome}, "outcome", "filter by outcome: accepted, refused or failed")
-	f.Var(once{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
-	f.Var(once{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")
-	f.Var(once{&q.Subject}, "subject", "filter by the `NAME` of the affected robot account, user, secret or lock")
-	f.Var(moment{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
-	f.Var(moment{&q.Until}, "until", "show records before this time, in the same formats as --since")
-	f.String("from", "", fromUsage)
+	f.Var(singleValue{&q.Repository}, "repository", "filter by repository `NAME`, or by a pattern such as payments/**")
+	f.Var(singleValue{&q.Tag}, "tag", "filter by `TAG`, or by a pattern such as v*")
+	f.Var(singleValue{&q.Action}, "action", "filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
+	f.Var(singleValue{&q.Outcome}, "outcome", "filter by outcome: accepted, refused or failed")
+	f.Var(singleValue{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
+	f.Var(singleValue{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")
+	f.Var(singleValue{&q.Subject}, "subject", "filter by the `NAME` of the affected robot account, user, secret or lock")
+	f.Var(timeOrAge{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
+	f.Var(timeOrAge{&q.Until}, "until", "show records before this time, in the same formats as --since")
+	f.String("from", "", auditFromUsage)
 	return cmd
 }
 
 // columns have fixed widths: lines are shown as they come.
-const columns = "%-20s  %-17s  %-8s  %-20s  %-15s  %s\n"
+const auditRowFormat = "%-20s  %-17s  %-8s  %-20s  %-15s  %s\n"
 
-func what(r *trail.Record) string {
+func auditDetails(r *trail.Record) string {
 	var parts []string
 	add := func(format, value string, show func(string) string) {
 		if value != "" {
 			parts = append(parts, fmt.Sprintf(format, show(value)))
 		}
 	}
-	short := func(digest string) string { return word(fmt.Sprintf("%.19s", digest)) }
-	add("%s", strings.TrimSuffix(r.GetRepository()+":"+strings.Join(r.GetTags(), ","), ":"), word)
+	short := func(digest string) string { return auditCell(fmt.Sprintf("%.19s", digest)) }
+	add("%s", strings.TrimSuffix(r.GetRepository()+":"+strings.Join(r.GetTags(), ","), ":"), auditCell)
 	add("%s", r.GetDigest(), short)
 	add("was %s", r.GetBefore(), short)
-	add("%s", r.GetSubject(), printable)
+	add("%s", r.GetSubject(), quoteUnprintable)
 	if r.GetMethod() == "system" {
-		add("on node %.8s", r.GetNode(), word)
+		add("on node %.8s", r.GetNode(), auditCell)
 	} else if r.GetCount() > 0 {
 		parts = append(parts, fmt.Sprintf("%d times", r.GetCount()))
 	}
-	add("(%s)", r.GetReason(), printable)
+	add("(%s)", r.GetReason(), quoteUnprintable)
 	return cmp.Or(strings.Join(parts, " "), "-")
 }
 
 // printable quotes a text that would move the cursor, begin a line or turn the direction of writing.
-func printable(s string) string {
+func quoteUnprintable(s string) string {
 	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(s)
 	}
@@ -108,38 +108,38 @@ func printable(s string) string {
 }
 
 // word is a text as one column.
-func word(s string) string {
+func auditCell(s string) string {
 	if strings.Contains(s, " ") {
 		return strconv.Quote(s)
 	}
-	return printable(cmp.Or(s, "-"))
+	return quoteUnprintable(cmp.Or(s, "-"))
 }
 
 // once is a filter. An empty one, as of a variable that is not set, would match all; a second would hide the first.
-type once struct{ into *string }
+type singleValue struct{ value *string }
 
-func (o once) Set(text string) error {
-	if text = strings.TrimSpace(text); text == "" || *o.into != "" {
+func (o singleValue) Set(text string) error {
+	if text = strings.TrimSpace(text); text == "" || *o.value != "" {
 		return errors.New("expected a single non-empty value")
 	}
-	*o.into = text
+	*o.value = text
 	return nil
 }
 
-func (once) String() string { return "" }
-func (once) Type() string   { return "string" }
+func (singleValue) String() string { return "" }
+func (singleValue) Type() string   { return "string" }
 
 // moment is a flag for a time, or for so long ago.
-type moment struct{ into **timestamppb.Timestamp }
+type timeOrAge struct{ value **timestamppb.Timestamp }
 
-func (m moment) Set(text string) error {
+func (m timeOrAge) Set(text string) error {
 	t, ok := verb.ParseTimeOrAge(text, time.Now(), time.UTC)
 	if !ok {
 		return errors.New("expected a duration (30d, 12h), a date (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
 	}
-	*m.into = timestamppb.New(t)
+	*m.value = timestamppb.New(t)
 	return nil
 }
 
-func (moment) String() string { return "" }
-func (moment) Type() string   { return "time" }
+func (timeOrAge) String() string { return "" }
+func (timeOrAge) Type() string   { return "time" }

@@ -35,22 +35,22 @@ type Program struct {
 const pageSize = 1000
 
 // listing is the flags that all lists have.
-type listing struct {
+type listFlags struct {
 	search, sort string
 	limit        int
 }
 
-func (l *listing) flags(cmd *cobra.Command, orders string) {
+func (l *listFlags) addTo(cmd *cobra.Command, orders string) {
 	cmd.Flags().StringVar(&l.search, "search", "", "list only names that contain this text (case-insensitive)")
 	cmd.Flags().StringVar(&l.sort, "sort", "name", "the order: "+orders)
 	cmd.Flags().IntVar(&l.limit, "limit", 0, "the maximum number of results; 0 means no limit")
 }
 
 // pageOf reads one page of a list.
-type pageOf[T any] func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) (items []T, next string, err error)
+type pageReader[T any] func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) (items []T, next string, err error)
 
 // gather reads a list to its end, or to the limit. narrowed says that the verb has flags of its own that a node must know.
-func gather[T any](cmd *cobra.Command, p Program, l listing, narrowed bool, page pageOf[T]) (all []T, err error) {
+func readList[T any](cmd *cobra.Command, p Program, l listFlags, narrowed bool, page pageReader[T]) (all []T, err error) {
 	order, known := map[string]adminv1.Order{
 		"name": adminv1.Order_ORDER_UNSPECIFIED, "name-descending": adminv1.Order_ORDER_NAME_DESCENDING,
 		"newest": adminv1.Order_ORDER_NEWEST, "oldest": adminv1.Order_ORDER_OLDEST, "largest": adminv1.Order_ORDER_LARGEST,
@@ -64,7 +64,7 @@ func gather[T any](cmd *cobra.Command, p Program, l listing, narrowed bool, page
 	}
 	c, err := p.Dial(cmd.Context())
 	if err == nil && (narrowed || l.search != "" || l.sort != "name") {
-		err = p.understood(cmd.Context(), c)
+		err = p.checkNodeCanFilter(cmd.Context(), c)
 	}
 	if err != nil {
 		return nil, err
@@ -84,7 +84,7 @@ func gather[T any](cmd *cobra.Command, p Program, l listing, narrowed bool, page
 }
 
 // understood refuses a node of a release that would pass over a search or an order, and list everything by name.
-func (p Program) understood(ctx context.Context, c Client) error {
+func (p Program) checkNodeCanFilter(ctx context.Context, c Client) error {
 	ctx, cancel := context.WithTimeout(ctx, p.CallTime)
 	defer cancel()
 	_, err := c.Browse.ListProjects(ctx, &adminv1.ListProjectsRequest{Name: "any"})
@@ -96,4 +96,4 @@ func (p Program) understood(ctx context.Context, c Client) error {
 }
 
 // plain is foreign text as a column has it.
-func plain(text string) string { return cmp.Or(meta.Line(text, 8192), "-") }
+func imageText(text string) string { return cmp.Or(meta.Line(text, 8192), "-") }

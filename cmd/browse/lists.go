@@ -13,11 +13,11 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-const allOrders = "name, name-descending, newest, oldest or largest"
+const sizeSortOrders = "name, name-descending, newest, oldest or largest"
 
 // Project builds `project`.
 func (p Program) Project() *cobra.Command {
-	var l listing
+	var l listFlags
 	cmd := &cobra.Command{
 		Use: "list", Short: "List projects and their sizes",
 		Long: "List projects, with totals for the repositories that you may list. The project is the first component of a repository\n" +
@@ -25,7 +25,7 @@ func (p Program) Project() *cobra.Command {
 		Example: "  pontoon project list\n  pontoon project list --sort largest --limit 10",
 		Args:    p.Exactly(0), PreRunE: p.Filled("search"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := gather(cmd, p, l, false, func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Project, string, error) {
+			all, err := readList(cmd, p, l, false, func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Project, string, error) {
 				page, err := c.Browse.ListProjects(ctx, &adminv1.ListProjectsRequest{Search: l.search, Order: order, PageSize: size, PageToken: token})
 				return page.GetProjects(), page.GetNextPageToken(), err
 			})
@@ -41,20 +41,20 @@ func (p Program) Project() *cobra.Command {
 			})
 		},
 	}
-	l.flags(cmd, allOrders)
+	l.addTo(cmd, sizeSortOrders)
 	return p.Group("project", "List projects", cmd)
 }
 
 // RepoList builds `repo list`.
 func (p Program) RepoList() *cobra.Command {
-	var l listing
+	var l listFlags
 	var project string
 	cmd := &cobra.Command{
 		Use: "list", Short: "List repositories and their sizes",
 		Example: "  pontoon repo list\n  pontoon repo list --project team --sort largest --limit 10\n  pontoon repo list -o json | jq -r '.repositories[].name'",
 		Args:    p.Exactly(0), PreRunE: p.Filled("search", "project"),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			all, err := gather(cmd, p, l, project != "", func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Repository, string, error) {
+			all, err := readList(cmd, p, l, project != "", func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Repository, string, error) {
 				page, err := c.Repositories.ListRepositories(ctx, &adminv1.ListRepositoriesRequest{
 					Project: project, Search: l.search, Order: order, PageSize: size, PageToken: token,
 				})
@@ -72,14 +72,14 @@ func (p Program) RepoList() *cobra.Command {
 			})
 		},
 	}
-	l.flags(cmd, allOrders)
+	l.addTo(cmd, sizeSortOrders)
 	cmd.Flags().StringVar(&project, "project", "", "list only the repositories of this project")
 	return cmd
 }
 
 // TagList builds `tag list`.
 func (p Program) TagList() *cobra.Command {
-	var l listing
+	var l listFlags
 	var wide bool
 	cmd := &cobra.Command{
 		Use: "list REPOSITORY", Short: "List the tags of a repository",
@@ -87,9 +87,9 @@ func (p Program) TagList() *cobra.Command {
 		Args:    p.Exactly(1), PreRunE: p.Filled("search"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			out := &adminv1.ListTagsResponse{}
-			out.Tags, err = gather(cmd, p, l, wide, func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Tag, string, error) {
+			out.Tags, err = readList(cmd, p, l, wide, func(ctx context.Context, c Client, order adminv1.Order, size int32, token string) ([]*adminv1.Tag, string, error) {
 				if wide {
-					size = min(size, widePage)
+					size = min(size, widePageSize)
 				}
 				page, err := c.Repositories.ListTags(ctx, &adminv1.ListTagsRequest{
 					Repository: args[0], Search: l.search, Order: order, Outlines: wide, PageSize: size, PageToken: token,
@@ -104,41 +104,41 @@ func (p Program) TagList() *cobra.Command {
 				verb.Warn(cmd.ErrOrStderr(), []string{"the time index is still being built after the upgrade, so older tags may be missing: " +
 					"use --sort name to list all tags"})
 			}
-			return p.Show(out, func(w io.Writer) { p.tags(w, out.GetTags(), wide) })
+			return p.Show(out, func(w io.Writer) { p.writeTags(w, out.GetTags(), wide) })
 		},
 	}
-	l.flags(cmd, "name, name-descending, version, version-descending, newest or oldest")
+	l.addTo(cmd, "name, name-descending, version, version-descending, newest or oldest")
 	cmd.Flags().BoolVar(&wide, "wide", false, "also show kind, size, platforms, last pull, signatures and vulnerabilities (requires pull permission)")
 	return cmd
 }
 
 // widePage is so many tags that the store gives their configurations within the time of one call.
-const widePage = 100
+const widePageSize = 100
 
-func (p Program) tags(w io.Writer, tags []*adminv1.Tag, wide bool) {
+func (p Program) writeTags(w io.Writer, tags []*adminv1.Tag, wide bool) {
 	head, rows := "TAG\tDIGEST\tPUSHED\tBY", make([][]string, 0, len(tags))
 	if wide {
 		head += "\tKIND\tSIZE\tPLATFORMS\tPULLED\tSIGNED\tFINDINGS"
 	}
 	for _, t := range tags {
-		row := []string{t.GetName(), t.GetDigest(), p.When(t.GetPushed()), plain(t.GetPushedBy())}
+		row := []string{t.GetName(), t.GetDigest(), p.When(t.GetPushed()), imageText(t.GetPushedBy())}
 		if o := t.GetOutline(); o != nil {
 			var platforms []string
 			for _, platform := range o.GetPlatforms() {
-				platforms = append(platforms, plain(platform.GetName()))
+				platforms = append(platforms, imageText(platform.GetName()))
 			}
-			row = append(row, kind(o), size(o), plain(strings.Join(platforms, ",")), p.When(o.GetLastPulled()), plain(o.GetVerdict().GetSigned()), findings(o.GetVerdict()))
+			row = append(row, imageKind(o), imageSize(o), imageText(strings.Join(platforms, ",")), p.When(o.GetLastPulled()), imageText(o.GetVerdict().GetSigned()), vulnerabilityCounts(o.GetVerdict()))
 		}
 		rows = append(rows, row)
 	}
 	p.Columns(w, head, rows)
 }
 
-func kind(o *adminv1.Outline) string {
+func imageKind(o *adminv1.Outline) string {
 	return strings.ToLower(strings.TrimPrefix(o.GetKind().String(), "IMAGE_KIND_"))
 }
 
-func size(o *adminv1.Outline) string {
+func imageSize(o *adminv1.Outline) string {
 	if o.GetPartial() {
 		return "over " + units.Bytes(o.GetSize())
 	}
@@ -146,7 +146,7 @@ func size(o *adminv1.Outline) string {
 }
 
 // findings does not say none of what was not scanned.
-func findings(v *adminv1.TagVerdict) string {
+func vulnerabilityCounts(v *adminv1.TagVerdict) string {
 	var words []string
 	for _, severity := range []string{"critical", "high", "medium", "low", "negligible", "unknown"} {
 		if n := v.GetFindings()[severity]; n > 0 {

@@ -43,26 +43,26 @@ func (p Program) ManifestShow() *cobra.Command {
 			}
 			verb.Warn(cmd.ErrOrStderr(), res.GetGaps())
 			return p.Show(res, func(w io.Writer) {
-				p.facts(w, name, res)
-				p.parts(w, res)
+				p.writeImageProperties(w, name, res)
+				p.writeImageContents(w, res)
 			})
 		},
 	}
 }
 
-func (p Program) facts(w io.Writer, repository string, res *adminv1.DescribeImageResponse) {
+func (p Program) writeImageProperties(w io.Writer, repository string, res *adminv1.DescribeImageResponse) {
 	var rows [][]string
 	fact := func(name string, values ...string) {
 		for _, value := range values {
 			if value != "" && value != "-" {
-				rows, name = append(rows, []string{name, plain(value)}), ""
+				rows, name = append(rows, []string{name, imageText(value)}), ""
 			}
 		}
 	}
 	m, o, c := res.GetManifest(), res.GetOutline(), res.GetConfiguration()
 	fact("tags", verb.Cell(m.GetTags()...))
 	fact("type", cmp.Or(o.GetArtifactType(), o.GetMediaType()))
-	fact("size", size(o))
+	fact("size", imageSize(o))
 	if o.GetKind() == adminv1.ImageKind_IMAGE_KIND_IMAGE {
 		fact("platform", o.GetPlatforms()[0].GetName())
 	}
@@ -71,7 +71,7 @@ func (p Program) facts(w io.Writer, repository string, res *adminv1.DescribeImag
 	fact("last pulled", p.When(o.GetLastPulled()))
 	fact("signatures", o.GetVerdict().GetSigned())
 	fact("signers", o.GetVerdict().GetSigners()...)
-	fact("findings", findings(o.GetVerdict()))
+	fact("findings", vulnerabilityCounts(o.GetVerdict()))
 	fact("protections", res.GetTag().GetProtections()...)
 	if o.GetPinned() {
 		fact("pinned", "yes")
@@ -84,26 +84,26 @@ func (p Program) facts(w io.Writer, repository string, res *adminv1.DescribeImag
 	fact("app version", c.GetChart().GetAppVersion())
 	fact("created", p.When(c.GetCreated()))
 	fact("author", c.GetAuthor())
-	fact("entrypoint", arguments(c.GetEntrypoint()))
-	fact("command", arguments(c.GetCommand()))
+	fact("entrypoint", quoteArguments(c.GetEntrypoint()))
+	fact("command", quoteArguments(c.GetCommand()))
 	fact("user", c.GetUser())
 	fact("directory", c.GetWorkingDirectory())
 	fact("ports", verb.Cell(c.GetPorts()...))
 	fact("volumes", c.GetVolumes()...)
 	fact("environment", c.GetEnvironment()...)
-	fact("labels", pairs(c.GetLabels())...)
-	fact("annotations", pairs(res.GetAnnotations())...)
-	p.Columns(w, kind(o)+"\t"+repository+"@"+m.GetDigest(), rows)
+	fact("labels", sortedPairs(c.GetLabels())...)
+	fact("annotations", sortedPairs(res.GetAnnotations())...)
+	p.Columns(w, imageKind(o)+"\t"+repository+"@"+m.GetDigest(), rows)
 }
 
-func arguments(all []string) string {
+func quoteArguments(all []string) string {
 	if len(all) == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%q", all)
 }
 
-func pairs(all map[string]string) (out []string) {
+func sortedPairs(all map[string]string) (out []string) {
 	for _, key := range slices.Sorted(maps.Keys(all)) {
 		out = append(out, key+"="+all[key])
 	}
@@ -111,7 +111,7 @@ func pairs(all map[string]string) (out []string) {
 }
 
 // parts writes a table each of platforms, layers and referrers, if there are any.
-func (p Program) parts(w io.Writer, res *adminv1.DescribeImageResponse) {
+func (p Program) writeImageContents(w io.Writer, res *adminv1.DescribeImageResponse) {
 	table := func(head string, rows [][]string) {
 		if len(rows) > 0 {
 			verb.Say(w, "")
@@ -121,24 +121,24 @@ func (p Program) parts(w io.Writer, res *adminv1.DescribeImageResponse) {
 	var platforms, layers [][]string
 	for _, platform := range res.GetOutline().GetPlatforms() {
 		if platform.GetDigest() != res.GetManifest().GetDigest() {
-			platforms = append(platforms, []string{plain(platform.GetName() + " " + platform.GetOsVersion()), platform.GetDigest(), sizeHere(platform)})
+			platforms = append(platforms, []string{imageText(platform.GetName() + " " + platform.GetOsVersion()), platform.GetDigest(), storedSize(platform)})
 		}
 	}
 	table("PLATFORM\tDIGEST\tSIZE", platforms)
 	for _, l := range res.GetLayers() {
-		layers = append(layers, []string{l.GetDigest(), sizeHere(l), sharers(l), plain(meta.Line(cmp.Or(l.GetCreatedBy(), l.GetTitle()), 100))})
+		layers = append(layers, []string{l.GetDigest(), storedSize(l), sharingImages(l), imageText(meta.Line(cmp.Or(l.GetCreatedBy(), l.GetTitle()), 100))})
 	}
 	table("LAYER\tSIZE\tSHARED WITH\tMADE BY", layers)
 	if n := res.GetUnlistedLayers(); n > 0 {
 		verb.Say(w, "and %s", verb.Count(n, "more layer"))
 	}
-	table("ATTACHED\tDIGEST\tTYPE\tSIZE\tPUSHED\tTO", p.referrers(res.GetReferrers(), ""))
+	table("ATTACHED\tDIGEST\tTYPE\tSIZE\tPUSHED\tTO", p.referrerRows(res.GetReferrers(), ""))
 	if res.GetMoreReferrers() {
 		verb.Say(w, "and more: run `pontoon manifest list` to see all")
 	}
 }
 
-func sizeHere(part interface {
+func storedSize(part interface {
 	GetSize() int64
 	GetAbsent() bool
 }) string {
@@ -148,7 +148,7 @@ func sizeHere(part interface {
 	return units.Bytes(part.GetSize())
 }
 
-func sharers(l *adminv1.Layer) string {
+func sharingImages(l *adminv1.Layer) string {
 	var names []string
 	for _, s := range l.GetSharedWith() {
 		name := s.GetRepository() + ":" + s.GetTag()
@@ -163,10 +163,10 @@ func sharers(l *adminv1.Layer) string {
 	return verb.Cell(names...)
 }
 
-func (p Program) referrers(all []*adminv1.Referrer, indent string) (rows [][]string) {
+func (p Program) referrerRows(all []*adminv1.Referrer, indent string) (rows [][]string) {
 	for _, r := range all {
-		rows = append(rows, []string{indent + r.GetKind(), r.GetDigest(), plain(r.GetArtifactType()), units.Bytes(r.GetSize()), p.When(r.GetPushed()), plain(r.GetPlatform())})
-		rows = append(rows, p.referrers(r.GetReferrers(), indent+"  ")...)
+		rows = append(rows, []string{indent + r.GetKind(), r.GetDigest(), imageText(r.GetArtifactType()), units.Bytes(r.GetSize()), p.When(r.GetPushed()), imageText(r.GetPlatform())})
+		rows = append(rows, p.referrerRows(r.GetReferrers(), indent+"  ")...)
 	}
 	return rows
 }

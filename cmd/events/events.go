@@ -22,7 +22,7 @@ import (
 )
 
 // patience is for how long a follower tries again while no node answers.
-const patience = 10 * time.Minute
+const eventsRetryTimeout = 10 * time.Minute
 
 // Program is what the verb shares with all others. All fields are required.
 type Program struct {
@@ -49,7 +49,7 @@ func Verb(p Program) *cobra.Command {
 			for _, name := range args {
 				verb.WarnOfProject(cmd.ErrOrStderr(), name)
 			}
-			return p.watch(cmd, req)
+			return p.watchEvents(cmd, req)
 		},
 	}
 	f := cmd.Flags()
@@ -60,7 +60,7 @@ func Verb(p Program) *cobra.Command {
 }
 
 // watch tries again only once a node has answered: before that, the address is more likely wrong.
-func (p Program) watch(cmd *cobra.Command, req *adminv1.WatchEventsRequest) error {
+func (p Program) watchEvents(cmd *cobra.Command, req *adminv1.WatchEventsRequest) error {
 	ctx := cmd.Context()
 	client, err := p.Dial(ctx)
 	if err != nil {
@@ -70,14 +70,14 @@ func (p Program) watch(cmd *cobra.Command, req *adminv1.WatchEventsRequest) erro
 	for {
 		var unwritten error
 		err := verb.Receive(ctx, client.WatchEvents, req, func(res *adminv1.WatchEventsResponse) error {
-			unwritten = p.write(cmd.OutOrStdout(), res)
+			unwritten = p.writeEvents(cmd.OutOrStdout(), res)
 			req.After, heard = res.GetCursor(), time.Now()
 			return unwritten
 		})
 		switch code := connect.CodeOf(err); {
 		case req.GetFollow() && ctx.Err() != nil:
 			return nil
-		case !req.GetFollow(), unwritten != nil, time.Since(heard) > patience,
+		case !req.GetFollow(), unwritten != nil, time.Since(heard) > eventsRetryTimeout,
 			code == connect.CodeUnauthenticated, code == connect.CodePermissionDenied, code == connect.CodeFailedPrecondition:
 			return err
 		case warned != heard:
@@ -91,7 +91,7 @@ func (p Program) watch(cmd *cobra.Command, req *adminv1.WatchEventsRequest) erro
 	}
 }
 
-func (p Program) write(w io.Writer, res *adminv1.WatchEventsResponse) (err error) {
+func (p Program) writeEvents(w io.Writer, res *adminv1.WatchEventsResponse) (err error) {
 	line := func(m proto.Message, words ...string) {
 		if err == nil && p.JSON() {
 			err = p.Line(m)
@@ -104,13 +104,13 @@ func (p Program) write(w io.Writer, res *adminv1.WatchEventsResponse) (err error
 	}
 	for _, e := range res.GetEvents() {
 		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339), e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
-			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+found(e))
+			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+formatNewVulnerabilities(e))
 	}
 	return err
 }
 
 // found tells of new findings, if an event has some.
-func found(e *adminv1.Change) string {
+func formatNewVulnerabilities(e *adminv1.Change) string {
 	f := e.GetFindings()
 	if len(f.GetWorst()) == 0 {
 		return ""

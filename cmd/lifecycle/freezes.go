@@ -9,8 +9,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) freeze() *cobra.Command {
-	old, create := oldForm{p.freezeCreate()}, verb.Replaces("freeze PATTERN", p.freezeCreate())
+func (p Program) newFreeze() *cobra.Command {
+	old, create := implicitCreate{p.newFreezeCreate()}, verb.Replaces("freeze PATTERN", p.newFreezeCreate())
 	// As released, `freeze create --for 1h` without a further argument freezes the repository "create".
 	count, run := create.Args, create.RunE
 	withDefault := func(cmd *cobra.Command, args []string) []string {
@@ -21,10 +21,10 @@ func (p Program) freeze() *cobra.Command {
 	}
 	create.Args = func(cmd *cobra.Command, args []string) error { return count(cmd, withDefault(cmd, args)) }
 	create.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, withDefault(cmd, args)) }
-	return old.attach(p.Group("freeze", "Make repositories read-only for a limited time", create, p.freezeList(), p.freezeDelete(old)))
+	return old.attach(p.Group("freeze", "Make repositories read-only for a limited time", create, p.newFreezeList(), p.newFreezeDelete(old)))
 }
 
-func (p Program) freezeCreate() *cobra.Command {
+func (p Program) newFreezeCreate() *cobra.Command {
 	var span, until string
 	req := &adminv1.SetFreezeRequest{}
 	cmd := &cobra.Command{
@@ -32,9 +32,9 @@ func (p Program) freezeCreate() *cobra.Command {
 		Long: "Make repositories read-only on all nodes and for all users, for up to 400 days. '**' matches all repositories. Rejected writes show\n" +
 			"the reason and the end time. Pulls, logins and backups continue. Freezing the same pattern again replaces your own freeze.",
 		Example: "  pontoon freeze create '**' --for 2h --reason 'bucket migration'\n  pontoon freeze create 'prod/**' --until 2027-01-04 --reason holidays",
-		Args:    p.between(1, 1), PreRunE: p.Filled("for", "until"),
+		Args:    p.rangeArgs(1, 1), PreRunE: p.Filled("for", "until"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Ttl, err = p.lifetime(cmd, "freeze", span, until); err != nil {
+			if req.Ttl, err = p.parseLifetime(cmd, "freeze", span, until); err != nil {
 				return err
 			}
 			if req.Repositories = args[0]; req.GetReason() == "" {
@@ -50,7 +50,7 @@ func (p Program) freezeCreate() *cobra.Command {
 }
 
 // freezeDelete builds the delete command. Given the flags of old and no argument, it freezes the repository "delete".
-func (p Program) freezeDelete(old oldForm) *cobra.Command {
+func (p Program) newFreezeDelete(old implicitCreate) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete PATTERN", Aliases: []string{"end"}, Short: "Delete the freeze that has exactly this pattern", Example: "  pontoon freeze delete 'prod/**'",
 		RunE: func(cmd *cobra.Command, args []string) error {
@@ -59,7 +59,7 @@ func (p Program) freezeDelete(old oldForm) *cobra.Command {
 			} else if old.hasFlags(cmd) {
 				return p.Usage(cmd, "--for, --until and --reason apply only to `pontoon freeze create`")
 			}
-			if err := p.between(1, 1)(cmd, args); err != nil {
+			if err := p.rangeArgs(1, 1)(cmd, args); err != nil {
 				return err
 			}
 			return p.setFreeze(cmd, &adminv1.SetFreezeRequest{Repositories: args[0]}, "ended the freeze of")
@@ -76,7 +76,7 @@ func (p Program) setFreeze(cmd *cobra.Command, req *adminv1.SetFreezeRequest, di
 	}
 	return p.Show(res, func(w io.Writer) {
 		if verb.Say(w, "%s %s at index %d", did, req.GetRepositories(), res.GetIndex()); len(res.GetFreezes()) > 0 {
-			p.freezeTable(w, res.GetFreezes())
+			p.writeFreezes(w, res.GetFreezes())
 		}
 		verb.Warn(w, res.GetWarnings())
 		if req.GetTtl() != nil {
@@ -85,7 +85,7 @@ func (p Program) setFreeze(cmd *cobra.Command, req *adminv1.SetFreezeRequest, di
 	})
 }
 
-func (p Program) freezeList() *cobra.Command {
+func (p Program) newFreezeList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List active freezes", Example: "  pontoon freeze list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -93,12 +93,12 @@ func (p Program) freezeList() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { p.freezeTable(w, res.GetFreezes()) })
+			return p.Show(res, func(w io.Writer) { p.writeFreezes(w, res.GetFreezes()) })
 		},
 	}
 }
 
-func (p Program) freezeTable(w io.Writer, all []*adminv1.Freeze) {
+func (p Program) writeFreezes(w io.Writer, all []*adminv1.Freeze) {
 	var rows [][]string
 	for _, f := range all {
 		rows = append(rows, []string{f.GetRepositories(), p.When(f.GetUntil()), verb.Cell(f.GetSet().GetBy()), f.GetAuthority(), f.GetReason()})

@@ -16,12 +16,12 @@ import (
 // TagHistory builds `tag history`.
 func (p Program) TagHistory() *cobra.Command {
 	return &cobra.Command{
-		Use: "history " + byTag, Short: "List the images that a tag has pointed to, newest first",
+		Use: "history " + formTag, Short: "List the images that a tag has pointed to, newest first",
 		Long:    "List the images that a tag has pointed to, newest first. To restore one, pass its INDEX to `pontoon tag restore --to`.",
 		Example: "  pontoon tag history team/app:latest",
-		Args:    p.between(1, 1),
+		Args:    p.rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			r, err := p.reference(cmd, args[0], byTag)
+			r, err := p.parseReference(cmd, args[0], formTag)
 			if err != nil {
 				return err
 			}
@@ -41,7 +41,7 @@ func (p Program) TagHistory() *cobra.Command {
 					if v.GetRestored() {
 						began = "restored"
 					}
-					rows = append(rows, []string{fmt.Sprint(v.GetSince().GetIndex()), v.GetDigest(), p.act(v.GetSince(), began), p.ending(v), p.restorable(v)})
+					rows = append(rows, []string{fmt.Sprint(v.GetSince().GetIndex()), v.GetDigest(), p.formatAction(v.GetSince(), began), p.formatEnding(v), p.formatRestorable(v)})
 				}
 				p.Columns(w, "INDEX\tDIGEST\tSINCE\tENDED\tRESTORABLE", rows)
 			})
@@ -50,15 +50,15 @@ func (p Program) TagHistory() *cobra.Command {
 }
 
 // act says when what was done, and by whom.
-func (p Program) act(a *adminv1.Act, what string) string {
+func (p Program) formatAction(a *adminv1.Act, what string) string {
 	if a.GetBy() != "" {
 		what += " by " + a.GetBy()
 	}
 	return strings.TrimSpace(p.When(a.GetTime()) + " " + what)
 }
 
-func (p Program) ending(v *adminv1.Value) string {
-	text := p.act(v.GetEnded(), v.GetEnding())
+func (p Program) formatEnding(v *adminv1.Value) string {
+	text := p.formatAction(v.GetEnded(), v.GetEnding())
 	if v.GetRun() > 0 {
 		text += fmt.Sprintf(" (run %d, rule %s)", v.GetRun(), verb.Cell(v.GetRule()))
 	}
@@ -68,7 +68,7 @@ func (p Program) ending(v *adminv1.Value) string {
 	return text
 }
 
-func (p Program) restorable(v *adminv1.Value) string {
+func (p Program) formatRestorable(v *adminv1.Value) string {
 	why := map[string]string{"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash"}
 	switch released := cmp.Or(why[v.GetReleased()], v.GetReleased()); {
 	case v.GetEnded() == nil:

@@ -57,10 +57,10 @@ func NewClient(hc connect.HTTPClient, base string) *Client {
 // Verbs builds those at the top of the program.
 func (p Program) Verbs() []*cobra.Command {
 	return []*cobra.Command{
-		p.Group("trash", "List or empty the trash of deleted and overwritten images", p.trashList(), p.trashEmpty()),
-		p.Group("retention", "Manage tag retention rules and runs", p.set(), p.show(), p.plan(), p.apply(), p.runs(), p.undo()),
-		p.Group("quota", "Manage storage and tag quotas of projects", p.quotaSet(), p.quotaList(), p.quotaRemove()),
-		p.pin(), p.freeze(), p.du(), p.usage(), p.promote(),
+		p.Group("trash", "List or empty the trash of deleted and overwritten images", p.newTrashList(), p.newTrashEmpty()),
+		p.Group("retention", "Manage tag retention rules and runs", p.newRetentionUpdate(), p.newRetentionShow(), p.newRetentionPlan(), p.newRetentionRun(), p.newRetentionHistory(), p.newRetentionUndo()),
+		p.Group("quota", "Manage storage and tag quotas of projects", p.newQuotaUpdate(), p.newQuotaList(), p.newQuotaDelete()),
+		p.newPin(), p.newFreeze(), p.newDu(), p.newUsage(), p.newPromote(),
 	}
 }
 
@@ -112,7 +112,7 @@ func gather[Req, Res any](ctx context.Context, p Program, method streaming[Req, 
 }
 
 // agreed shows a preview as a dry run or as a question, and says whether to go on.
-func (p Program) agreed(cmd *cobra.Command, c verb.Consent, preview proto.Message, text func(io.Writer)) (bool, error) {
+func (p Program) confirmChange(cmd *cobra.Command, c verb.Consent, preview proto.Message, text func(io.Writer)) (bool, error) {
 	switch {
 	case c.Dry:
 		return false, p.Show(preview, text)
@@ -126,7 +126,7 @@ func (p Program) agreed(cmd *cobra.Command, c verb.Consent, preview proto.Messag
 }
 
 // between counts arguments, and refuses an empty one, as of a variable that is not set.
-func (p Program) between(least, most int) cobra.PositionalArgs {
+func (p Program) rangeArgs(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if slices.Contains(args, "") {
 			return p.Usage(cmd, "an argument is empty")
@@ -136,30 +136,30 @@ func (p Program) between(least, most int) cobra.PositionalArgs {
 }
 
 // optional is the argument that may be left out.
-func optional(args []string) string { return cmp.Or(args...) }
+func optionalArg(args []string) string { return cmp.Or(args...) }
 
 // The forms of a reference.
 const (
-	byName   = "PATTERN"
-	byTag    = "REPOSITORY:TAG"
-	byDigest = "REPOSITORY@DIGEST"
+	formPattern = "PATTERN"
+	formTag     = "REPOSITORY:TAG"
+	formDigest  = "REPOSITORY@DIGEST"
 )
 
 // reference has at most one of tag and digest.
 type reference struct{ repository, tag, digest string }
 
-func (p Program) reference(cmd *cobra.Command, text string, forms ...string) (r reference, err error) {
+func (p Program) parseReference(cmd *cobra.Command, text string, forms ...string) (r reference, err error) {
 	name, digest, digested := strings.Cut(text, "@")
 	name, tag, tagged := strings.Cut(name, ":")
 	form := ""
 	switch {
 	case !tagged && !digested:
-		form = byName
+		form = formPattern
 	case strings.Contains(name, "*"), strings.Contains(tag, "/"), tagged && digested:
 	case tag != "":
-		form = byTag
+		form = formTag
 	case strings.Contains(digest, ":"):
-		form = byDigest
+		form = formDigest
 	}
 	if name == "" || !slices.Contains(forms, form) {
 		return r, p.Usage(cmd, "got %q, expected %s, without a host", text, strings.Join(forms, " or "))

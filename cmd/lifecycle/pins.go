@@ -13,24 +13,24 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-const nameUsage = "a name that distinguishes your pins of the same image, such as a cluster or a ticket"
+const pinNameUsage = "a name that distinguishes your pins of the same image, such as a cluster or a ticket"
 
-func (p Program) pin() *cobra.Command {
-	return oldForm{p.pinCreate()}.attach(p.Group("pin", "Protect images from deletion for a limited time",
-		verb.Replaces("pin IMAGE", p.pinCreate()), p.pinList(), p.pinRemove(), p.pinKubernetes()))
+func (p Program) newPin() *cobra.Command {
+	return implicitCreate{p.newPinCreate()}.attach(p.Group("pin", "Protect images from deletion for a limited time",
+		verb.Replaces("pin IMAGE", p.newPinCreate()), p.newPinList(), p.newPinDelete(), p.newPinKubernetes()))
 }
 
-func (p Program) pinCreate() *cobra.Command {
+func (p Program) newPinCreate() *cobra.Command {
 	var span, until string
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
-		Use: "create " + byTag + "|" + byDigest, Short: "Pin an image to protect it from deletion for a limited time",
+		Use: "create " + formTag + "|" + formDigest, Short: "Pin an image to protect it from deletion for a limited time",
 		Long: "Protect an image from deletion by any user, for up to 400 days. If you specify a tag, its current image is pinned, and\n" +
 			"the tag can still move. Pinning again with the same name sets a new expiry time.",
 		Example: "  pontoon pin create team/app:v1 --for 30d\n  pontoon pin create team/app@sha256:... --until 2027-03-01 --name audit",
-		Args:    p.between(1, 1), PreRunE: p.Filled("for", "until", "name"),
+		Args:    p.rangeArgs(1, 1), PreRunE: p.Filled("for", "until", "name"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Ttl, err = p.lifetime(cmd, "pin", span, until); err != nil {
+			if req.Ttl, err = p.parseLifetime(cmd, "pin", span, until); err != nil {
 				return err
 			}
 			return p.setPin(cmd, args[0], req)
@@ -38,11 +38,11 @@ func (p Program) pinCreate() *cobra.Command {
 	}
 	cmd.Flags().StringVar(&span, "for", "", "the duration of the pin, such as 30d or 12h")
 	cmd.Flags().StringVar(&until, "until", "", "the expiry date or time, in local time unless it includes a time zone")
-	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
+	cmd.Flags().StringVar(&req.Name, "name", "manual", pinNameUsage)
 	return cmd
 }
 
-func (p Program) lifetime(cmd *cobra.Command, noun, span, until string) (*durationpb.Duration, error) {
+func (p Program) parseLifetime(cmd *cobra.Command, noun, span, until string) (*durationpb.Duration, error) {
 	if (span == "") == (until == "") {
 		return nil, p.Usage(cmd, "a %s needs an end time: use either --for or --until", noun)
 	}
@@ -57,7 +57,7 @@ func (p Program) lifetime(cmd *cobra.Command, noun, span, until string) (*durati
 }
 
 func (p Program) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinRequest) error {
-	r, err := p.reference(cmd, image, byTag, byDigest)
+	r, err := p.parseReference(cmd, image, formTag, formDigest)
 	if err != nil {
 		return err
 	}
@@ -78,12 +78,12 @@ func (p Program) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinReq
 	})
 }
 
-func (p Program) pinRemove() *cobra.Command {
+func (p Program) newPinDelete() *cobra.Command {
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
-		Use: "delete " + byTag + "|" + byDigest, Aliases: []string{"remove"}, Short: "Delete your pin of an image, or all its pins",
+		Use: "delete " + formTag + "|" + formDigest, Aliases: []string{"remove"}, Short: "Delete your pin of an image, or all its pins",
 		Example: "  pontoon pin delete team/app:v1\n  pontoon pin delete team/app@sha256:... --all",
-		Args:    p.between(1, 1), PreRunE: p.Filled("name"),
+		Args:    p.rangeArgs(1, 1), PreRunE: p.Filled("name"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if req.GetEndAll() && cmd.Flags().Changed("name") {
 				return p.Usage(cmd, "--all and --name cannot be used together: --all deletes the pins of every name")
@@ -91,18 +91,18 @@ func (p Program) pinRemove() *cobra.Command {
 			return p.setPin(cmd, args[0], req)
 		},
 	}
-	cmd.Flags().StringVar(&req.Name, "name", "manual", nameUsage)
+	cmd.Flags().StringVar(&req.Name, "name", "manual", pinNameUsage)
 	cmd.Flags().BoolVar(&req.EndAll, "all", false, "delete all users' pins of the image (admins only)")
 	return cmd
 }
 
-func (p Program) pinList() *cobra.Command {
+func (p Program) newPinList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list [PATTERN]", Short: "List active pins",
 		Example: "  pontoon pin list 'team/**'",
-		Args:    p.between(0, 1),
+		Args:    p.rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := gather(cmd.Context(), p, (*Client).ListPins, &adminv1.ListPinsRequest{Repositories: optional(args)})
+			all, err := gather(cmd.Context(), p, (*Client).ListPins, &adminv1.ListPinsRequest{Repositories: optionalArg(args)})
 			if err != nil {
 				return err
 			}

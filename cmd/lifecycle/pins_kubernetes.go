@@ -23,15 +23,15 @@ import (
 )
 
 // pinning is one use of `pin kubernetes`.
-type pinning struct {
+type podPinner struct {
 	Program
-	census     pod.Census
-	name, span string
-	dry        bool
+	census         pod.Census
+	name, duration string
+	dryRun         bool
 }
 
-func (p Program) pinKubernetes() *cobra.Command {
-	k := &pinning{Program: p}
+func (p Program) newPinKubernetes() *cobra.Command {
+	k := &podPinner{Program: p}
 	cmd := &cobra.Command{
 		Use: "kubernetes [-]", Short: "Pin the images that the pods of a Kubernetes cluster use",
 		Long: "Pin the images from this registry that Kubernetes pods are running or waiting for. With -, the pod list is read from standard input.\n" +
@@ -40,26 +40,26 @@ func (p Program) pinKubernetes() *cobra.Command {
 			"causes a warning. Exit codes: 1 some pins were rejected, and the others were created; 3 no pod uses any of the hosts.",
 		Example: "  kubectl get pods -A -o json | pontoon pin kubernetes - --host registry.example.com\n" +
 			"  pontoon --registry registry.example.com pin kubernetes --name production",
-		Args: p.between(0, 1), PreRunE: p.Filled("host", "name", "for"),
+		Args: p.rangeArgs(0, 1), PreRunE: p.Filled("host", "name", "for"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ttl, err := p.lifetime(cmd, "pin", k.span, "")
-			if err := cmp.Or(err, k.hosts(cmd)); err != nil {
+			ttl, err := p.parseLifetime(cmd, "pin", k.duration, "")
+			if err := cmp.Or(err, k.collectHosts(cmd)); err != nil {
 				return err
 			}
-			if err := k.find(cmd, optional(args)); err != nil {
+			if err := k.findImages(cmd, optionalArg(args)); err != nil {
 				return err
 			}
 			return k.pinAll(cmd, ttl)
 		},
 	}
 	cmd.Flags().StringSliceVar(&k.census.Hosts, "host", nil, "a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
-	cmd.Flags().StringVar(&k.span, "for", "7d", "the duration of the pins")
-	cmd.Flags().StringVar(&k.name, "name", "kubernetes", nameUsage)
-	cmd.Flags().BoolVar(&k.dry, "dry-run", false, "list the images without contacting the registry")
+	cmd.Flags().StringVar(&k.duration, "for", "7d", "the duration of the pins")
+	cmd.Flags().StringVar(&k.name, "name", "kubernetes", pinNameUsage)
+	cmd.Flags().BoolVar(&k.dryRun, "dry-run", false, "list the images without contacting the registry")
 	return cmd
 }
 
-func (k *pinning) hosts(cmd *cobra.Command) error {
+func (k *podPinner) collectHosts(cmd *cobra.Command) error {
 	if registry := cmd.Flag("registry").Value.String(); registry != "" {
 		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // without its scheme
 	}
@@ -69,7 +69,7 @@ func (k *pinning) hosts(cmd *cobra.Command) error {
 	return nil
 }
 
-func (k *pinning) find(cmd *cobra.Command, source string) error {
+func (k *podPinner) findImages(cmd *cobra.Command, source string) error {
 	switch {
 	case source == "-":
 		if err := k.census.Read(yamlfile.UTF8(cmd.InOrStdin())); err != nil {
@@ -83,7 +83,7 @@ func (k *pinning) find(cmd *cobra.Command, source string) error {
 }
 
 // pinAll goes on after what is wrong with one image: anybody who makes a pod can name any.
-func (k *pinning) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
+func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
 	images, all, refused := k.census.Images(), &adminv1.ListPinsResponse{}, 0
 	if len(images) == 0 {
 		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
@@ -110,19 +110,19 @@ func (k *pinning) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure 
 	}
 	return cmp.Or(k.Show(all, func(w io.Writer) {
 		done := "pinned"
-		if k.dry {
+		if k.dryRun {
 			done = "would pin"
 		}
 		for _, name := range slices.Sorted(maps.Keys(pinned)) {
 			verb.Say(w, "%s %s", done, strings.Trim(strconv.Quote(name), `"`))
 		}
-		verb.Say(w, "%s %s of %s for %s", done, verb.Count(len(pinned), "image"), verb.Count(k.census.Pods, "pod"), k.span)
+		verb.Say(w, "%s %s of %s for %s", done, verb.Count(len(pinned), "image"), verb.Count(k.census.Pods, "pod"), k.duration)
 	}), failure)
 }
 
 // pinOne leaves a tag in place of the digest in a dry run.
-func (k *pinning) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
-	if k.dry {
+func (k *podPinner) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
+	if k.dryRun {
 		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: k.name}, nil
 	}
 	res, err := call(ctx, k.Program, (*Client).SetPin, &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: k.name, Ttl: ttl})

@@ -24,19 +24,19 @@ import (
 )
 
 // planBound bounds the bytes of a plan's file: some three million tags.
-const planBound = 1 << 30
+const maxPlanFileSize = 1 << 30
 
 // plan is all verdicts with their summary. Its file is this in JSON, which cannot be cut unnoticed.
-type plan = adminv1.PlanRetentionResponse
+type retentionPlan = adminv1.PlanRetentionResponse
 
-func (p Program) plan() *cobra.Command {
+func (p Program) newRetentionPlan() *cobra.Command {
 	var rules, project, out string
 	cmd := &cobra.Command{
 		Use: "plan [PATTERN]", Short: "Preview which tags the retention rules keep or delete (dry run)",
 		Example: "  pontoon retention plan 'team/**' --out plan.json\n  pontoon retention plan --rules harbor.json --project team",
-		Args:    p.between(0, 1), PreRunE: p.Filled("rules", "project", "out"),
+		Args:    p.rangeArgs(0, 1), PreRunE: p.Filled("rules", "project", "out"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			req := &adminv1.PlanRetentionRequest{Repositories: optional(args)}
+			req := &adminv1.PlanRetentionRequest{Repositories: optionalArg(args)}
 			if project != "" {
 				if rules == "" {
 					return p.Usage(cmd, "--project requires --rules; to plan for a project, use the pattern '%s/**'", project)
@@ -45,18 +45,18 @@ func (p Program) plan() *cobra.Command {
 			}
 			var warnings []string
 			if rules != "" {
-				d, err := p.draft(cmd, rules, project)
+				d, err := p.readRetentionDraft(cmd, rules, project)
 				if err != nil {
 					return err
 				}
-				req.Policy, warnings = d.file.Onto(d.now.GetPolicy(), false)
+				req.Policy, warnings = d.file.Onto(d.current.GetPolicy(), false)
 			}
-			res, err := p.judge(cmd.Context(), req)
+			res, err := p.requestPlan(cmd.Context(), req)
 			if err != nil {
 				return err
 			}
 			if res.Summary.Warnings = append(warnings, res.Summary.Warnings...); out != "" {
-				if err := writePlan(out, res); err != nil {
+				if err := writePlanFile(out, res); err != nil {
 					return err
 				}
 			}
@@ -64,17 +64,17 @@ func (p Program) plan() *cobra.Command {
 		},
 	}
 	cmd.Flags().StringVar(&rules, "rules", "", "evaluate the rules as if this `FILE` had been applied")
-	cmd.Flags().StringVar(&project, "project", "", projectUsage)
+	cmd.Flags().StringVar(&project, "project", "", harborProjectUsage)
 	cmd.Flags().StringVar(&out, "out", "", "write the plan to this `FILE`, for pontoon retention run --plan")
 	return cmd
 }
 
 // judge answers a whole plan, or none.
-func (p Program) judge(ctx context.Context, req *adminv1.PlanRetentionRequest) (*plan, error) {
+func (p Program) requestPlan(ctx context.Context, req *adminv1.PlanRetentionRequest) (*retentionPlan, error) {
 	// Nearly all that comes stays. Collections would free little, and take all cores from a node on this machine.
 	debug.SetGCPercent(1000)
-	res := &plan{}
-	err := follow(ctx, p, (*Client).PlanRetention, req, func(part *plan) { // gather would copy each verdict
+	res := &retentionPlan{}
+	err := follow(ctx, p, (*Client).PlanRetention, req, func(part *retentionPlan) { // gather would copy each verdict
 		res.Verdicts, res.Summary = append(res.Verdicts, part.GetVerdicts()...), part.GetSummary()
 	})
 	if err == nil && res.GetSummary() == nil {
@@ -83,10 +83,10 @@ func (p Program) judge(ctx context.Context, req *adminv1.PlanRetentionRequest) (
 	return res, err
 }
 
-func (p Program) planText(res *plan) func(io.Writer) {
+func (p Program) planText(res *retentionPlan) func(io.Writer) {
 	return func(w io.Writer) {
 		if len(res.GetVerdicts()) > 0 {
-			p.verdictTable(w, res.GetVerdicts())
+			p.writePlanTable(w, res.GetVerdicts())
 		}
 		s := res.GetSummary()
 		verb.Warn(w, s.GetWarnings())
@@ -96,7 +96,7 @@ func (p Program) planText(res *plan) func(io.Writer) {
 }
 
 // verdictTable writes as Columns does, without keeping a cell: for a long plan that takes more CPU than judging it.
-func (p Program) verdictTable(w io.Writer, verdicts []*adminv1.Verdict) {
+func (p Program) writePlanTable(w io.Writer, verdicts []*adminv1.Verdict) {
 	const gap = 2
 	widths := [...]int{len("ACTION"), len("TAG"), len("PUSHED"), len("RULE")}
 	for _, v := range verdicts {
@@ -124,13 +124,13 @@ func (p Program) verdictTable(w io.Writer, verdicts []*adminv1.Verdict) {
 }
 
 // removals is a plan without the tags that stay.
-func removals(res *plan) *plan {
+func onlyDeletions(res *retentionPlan) *retentionPlan {
 	stays := func(v *adminv1.Verdict) bool { return !v.GetRemove() }
-	return &plan{Summary: res.GetSummary(), Verdicts: slices.DeleteFunc(slices.Clone(res.GetVerdicts()), stays)}
+	return &retentionPlan{Summary: res.GetSummary(), Verdicts: slices.DeleteFunc(slices.Clone(res.GetVerdicts()), stays)}
 }
 
-func writePlan(path string, res *plan) error {
-	body, err := protojson.MarshalOptions{Multiline: true}.Marshal(removals(res))
+func writePlanFile(path string, res *retentionPlan) error {
+	body, err := protojson.MarshalOptions{Multiline: true}.Marshal(onlyDeletions(res))
 	if err == nil {
 		err = os.WriteFile(path, append(body, '\n'), 0o666)
 	}
@@ -141,20 +141,20 @@ func writePlan(path string, res *plan) error {
 }
 
 // readPlan answers what a file removes; with a pattern, only in that part of its repositories.
-func readPlan(path string, in io.Reader, pattern string) (*plan, error) {
-	refuse := func(format string, args ...any) (*plan, error) {
+func readPlanFile(path string, in io.Reader, pattern string) (*retentionPlan, error) {
+	refuse := func(format string, args ...any) (*retentionPlan, error) {
 		return nil, &config.Error{Problems: []config.Problem{config.ProblemAt(path, 0, "", fmt.Sprintf(format, args...))}}
 	}
-	body, err := yamlfile.Read(path, in, planBound)
+	body, err := yamlfile.Read(path, in, maxPlanFileSize)
 	if err != nil {
 		return nil, err
 	}
-	res := &plan{}
+	res := &retentionPlan{}
 	body, err = io.ReadAll(yamlfile.UTF8(bytes.NewReader(body)))
 	if err := cmp.Or(err, protojson.Unmarshal(body, res)); err != nil {
 		return refuse("is truncated, or was not written by `pontoon retention plan --out`: %v", err)
 	}
-	res = removals(res)
+	res = onlyDeletions(res)
 	switch s := res.GetSummary(); {
 	case s.GetClusterId() == "" || s.GetRemoved() != int64(len(res.GetVerdicts())):
 		return refuse("is truncated or was edited: no summary matches the %s that it removes", verb.Count(len(res.GetVerdicts()), "tag"))

@@ -10,17 +10,17 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) promote() *cobra.Command {
+func (p Program) newPromote() *cobra.Command {
 	req := &adminv1.PromoteRequest{}
 	cmd := &cobra.Command{
-		Use: "promote " + byTag + "|" + byDigest + " " + byTag, Short: "Promote an image to another repository without copying layers",
+		Use: "promote " + formTag + "|" + formDigest + " " + formTag, Short: "Promote an image to another repository without copying layers",
 		Long: "Tag an image in another repository, together with its platforms, signatures and SBOMs. No layers are copied, and the source is kept.\n" +
 			"As with a push, an existing tag is overwritten unless it is protected. The tag is set last: if a promotion is interrupted, run it again.",
 		Example: "  pontoon promote staging/app:rc7 prod/app:v7 --dry-run\n  pontoon promote staging/app@sha256:... prod/app:v7",
-		Args:    p.between(2, 2),
+		Args:    p.rangeArgs(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			from, fromErr := p.reference(cmd, args[0], byTag, byDigest)
-			to, err := p.reference(cmd, args[1], byTag)
+			from, fromErr := p.parseReference(cmd, args[0], formTag, formDigest)
+			to, err := p.parseReference(cmd, args[1], formTag)
 			if err := cmp.Or(fromErr, err); err != nil {
 				return err
 			}
@@ -30,7 +30,7 @@ func (p Program) promote() *cobra.Command {
 				return err
 			}
 			verb.Warn(cmd.ErrOrStderr(), res.GetWarnings())
-			return p.Show(res, func(w io.Writer) { describePromotion(w, req, res) })
+			return p.Show(res, func(w io.Writer) { writePromotion(w, req, res) })
 		},
 	}
 	cmd.Flags().BoolVar(&req.Preview, "dry-run", false, "show what would change without changing anything")
@@ -38,7 +38,7 @@ func (p Program) promote() *cobra.Command {
 	return cmd
 }
 
-func describePromotion(w io.Writer, req *adminv1.PromoteRequest, res *adminv1.PromoteResponse) {
+func writePromotion(w io.Writer, req *adminv1.PromoteRequest, res *adminv1.PromoteResponse) {
 	did, target, same := "promoted", req.GetRepository()+":"+req.GetTag(), res.GetBefore() == res.GetDigest()
 	if same && res.GetManifests()+res.GetAttachedTags() == 0 {
 		verb.Say(w, "%s already points to %s, with all its referrers", target, res.GetDigest())

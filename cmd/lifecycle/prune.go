@@ -21,10 +21,10 @@ func (p Program) ManifestPrune() *cobra.Command {
 			"are pinned or were pulled within gc.grace are kept. `pontoon retention undo` restores the images that are still in the trash.\n\n" +
 			"To do this on a schedule, add delete_replaced to a retention rule.",
 		Example: "  pontoon manifest prune 'team/**' --dry-run",
-		Args:    p.between(1, 1),
+		Args:    p.rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			rule := &metav1.RetentionRule{Name: "manifest-prune", Repositories: args, Tags: []string{policy.AllTags}, DeleteReplaced: new(int64(0))}
-			res, err := p.judge(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: args[0], Once: rule})
+			res, err := p.requestPlan(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: args[0], Once: rule})
 			if err != nil {
 				return err
 			}
@@ -32,7 +32,7 @@ func (p Program) ManifestPrune() *cobra.Command {
 			if res.GetSummary().GetRemoved() == 0 {
 				return p.Show(res, p.planText(res))
 			}
-			return p.run(cmd, c, res)
+			return p.confirmAndRunPlan(cmd, c, res)
 		},
 	}
 	c.Flags(cmd)

@@ -16,14 +16,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (p Program) quotaSet() *cobra.Command {
-	size, tags, held, unnamed := limit{bytes: true}, limit{}, limit{bytes: true}, limit{bytes: true}
+func (p Program) newQuotaUpdate() *cobra.Command {
+	size, tags, held, unnamed := quotaLimit{isSize: true}, quotaLimit{}, quotaLimit{isSize: true}, quotaLimit{isSize: true}
 	cmd := &cobra.Command{
 		Use: "update PROJECT", Aliases: []string{"set"}, Short: "Create or update the quota of a project, or the default quota",
 		Long: "Create or update the quota of a project. '*' is the default quota for projects without their own. Limits that you omit do not\n" +
 			"change, including limits inherited from '*'. To remove a limit, set it to 0 or none.",
 		Example: "  pontoon quota update team --bytes 500GiB --trash 100GiB\n  pontoon quota update '*' --tags 10000",
-		Args:    p.between(1, 1),
+		Args:    p.rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if !size.given && !tags.given && !held.given && !unnamed.given {
 				return p.Usage(cmd, "expected at least one of --bytes, --tags, --trash and --unreferenced")
@@ -34,7 +34,7 @@ func (p Program) quotaSet() *cobra.Command {
 			}
 			was := cmp.Or(now.GetProjects()...).GetQuota()
 			return p.setQuota(cmd, args[0], now.GetCounting(), &metav1.Quota{
-				Bytes: size.or(was.GetBytes()), Tags: tags.or(was.GetTags()), Held: held.or(was.GetHeld()), Unnamed: unnamed.or(was.GetUnnamed()),
+				Bytes: size.orCurrent(was.GetBytes()), Tags: tags.orCurrent(was.GetTags()), Held: held.orCurrent(was.GetHeld()), Unnamed: unnamed.orCurrent(was.GetUnnamed()),
 			})
 		},
 	}
@@ -47,11 +47,11 @@ func (p Program) quotaSet() *cobra.Command {
 	return cmd
 }
 
-func (p Program) quotaRemove() *cobra.Command {
+func (p Program) newQuotaDelete() *cobra.Command {
 	return &cobra.Command{
 		Use: "delete PROJECT", Aliases: []string{"remove"}, Short: "Delete a project's quota, so that the default quota '*' applies",
 		Example: "  pontoon quota delete team",
-		Args:    p.between(1, 1),
+		Args:    p.rangeArgs(1, 1),
 		RunE:    func(cmd *cobra.Command, args []string) error { return p.setQuota(cmd, args[0], false, nil) },
 	}
 }
@@ -61,30 +61,30 @@ func (p Program) setQuota(cmd *cobra.Command, project string, counting bool, q *
 	if err != nil {
 		return err
 	}
-	return p.Show(res, func(w io.Writer) { p.quotaTable(w, counting, res.GetProject()) })
+	return p.Show(res, func(w io.Writer) { p.writeQuotas(w, counting, res.GetProject()) })
 }
 
-func (p Program) quotaList() *cobra.Command {
+func (p Program) newQuotaList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list [PROJECT]", Short: "List the usage and quotas of projects",
 		Example: "  pontoon quota list",
-		Args:    p.between(0, 1),
+		Args:    p.rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all := &adminv1.ListQuotasResponse{}
 			err := p.Pages(cmd.Context(), func(ctx context.Context, token string) (string, error) {
-				page, err := call(ctx, p, (*Client).ListQuotas, &adminv1.ListQuotasRequest{Project: optional(args), PageSize: pageSize, PageToken: token})
+				page, err := call(ctx, p, (*Client).ListQuotas, &adminv1.ListQuotasRequest{Project: optionalArg(args), PageSize: pageSize, PageToken: token})
 				all.Projects, all.Counting = append(all.Projects, page.GetProjects()...), all.GetCounting() || page.GetCounting()
 				return page.GetNextPageToken(), err
 			})
 			if err != nil {
 				return err
 			}
-			return p.Show(all, func(w io.Writer) { p.quotaTable(w, all.GetCounting(), all.GetProjects()...) })
+			return p.Show(all, func(w io.Writer) { p.writeQuotas(w, all.GetCounting(), all.GetProjects()...) })
 		},
 	}
 }
 
-func (p Program) quotaTable(w io.Writer, counting bool, projects ...*adminv1.ProjectQuota) {
+func (p Program) writeQuotas(w io.Writer, counting bool, projects ...*adminv1.ProjectQuota) {
 	number := func(n int64) string { return fmt.Sprint(n) }
 	of := func(write func(int64) string, has, most int64) string {
 		if most == 0 {
@@ -117,19 +117,19 @@ func (p Program) quotaTable(w io.Writer, counting bool, projects ...*adminv1.Pro
 }
 
 // limit is a flag for a number, or for bytes as the table and the bills of stores write them.
-type limit struct {
-	bytes, given bool
-	n            int64
+type quotaLimit struct {
+	isSize, given bool
+	n             int64
 }
 
-func (l *limit) Set(text string) error {
+func (l *quotaLimit) Set(text string) error {
 	const bits = 60
 	l.given, l.n = true, 0
 	if n, err := strconv.ParseUint(text, 10, bits); err == nil || text == "none" {
 		l.n = int64(n)
 		return nil
 	}
-	if !l.bytes {
+	if !l.isSize {
 		return errors.New("expected a whole number, or none")
 	}
 	if n, ok := units.ParseBytes(text); ok && n < 1<<bits {
@@ -139,10 +139,10 @@ func (l *limit) Set(text string) error {
 	return errors.New("expected a size such as 500GiB or 1.5TB, or none")
 }
 
-func (*limit) String() string { return "" }
-func (*limit) Type() string   { return "limit" }
+func (*quotaLimit) String() string { return "" }
+func (*quotaLimit) Type() string   { return "limit" }
 
-func (l *limit) or(was int64) int64 {
+func (l *quotaLimit) orCurrent(was int64) int64 {
 	if l.given {
 		return l.n
 	}

@@ -20,7 +20,7 @@ import (
 )
 
 // restoring is one use of a verb that brings something back.
-type restoring struct {
+type restorer struct {
 	Program
 	consent verb.Consent
 	req     adminv1.RestoreRequest
@@ -32,10 +32,10 @@ const restoreHelp = "\n\nSignatures and SBOMs are restored with their image. A t
 
 // TagRestore builds `tag restore`.
 func (p Program) TagRestore() *cobra.Command {
-	r := &restoring{Program: p}
-	cmd := r.ofReference(byTag, "Restore a tag to its previous image or an earlier one",
+	r := &restorer{Program: p}
+	cmd := r.newCommand(formTag, "Restore a tag to its previous image or an earlier one",
 		"  pontoon tag restore team/app:v1\n  pontoon tag restore team/app:latest --to 2h --overwrite")
-	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
+	cmd.Flags().Var(restorePoint{&r.req}, "to", restoreToUsage)
 	cmd.Flags().StringVar(&r.req.Digest, "digest", "", "restore the tag to the image with this digest")
 	cmd.PreRunE = p.Filled("digest")
 	return cmd
@@ -43,41 +43,41 @@ func (p Program) TagRestore() *cobra.Command {
 
 // ManifestRestore builds `manifest restore`.
 func (p Program) ManifestRestore() *cobra.Command {
-	return (&restoring{Program: p}).ofReference(byDigest, "Restore a deleted manifest and its tags", "  pontoon manifest restore team/app@sha256:...")
+	return (&restorer{Program: p}).newCommand(formDigest, "Restore a deleted manifest and its tags", "  pontoon manifest restore team/app@sha256:...")
 }
 
 // RepoRestore builds `repo restore`.
 func (p Program) RepoRestore() *cobra.Command {
-	r := &restoring{Program: p}
-	cmd := r.ofReference(byName, "Restore deleted repositories, or restore their tags to an earlier time with --to",
+	r := &restorer{Program: p}
+	cmd := r.newCommand(formPattern, "Restore deleted repositories, or restore their tags to an earlier time with --to",
 		"  pontoon repo restore team/app\n  pontoon repo restore 'team/**' --to '2026-11-20 09:00' --dry-run     # a project")
 	cmd.Use = "restore NAME|PATTERN"
-	cmd.Flags().Var(moment{&r.req}, "to", toUsage)
+	cmd.Flags().Var(restorePoint{&r.req}, "to", restoreToUsage)
 	return cmd
 }
 
-func (p Program) undo() *cobra.Command {
-	r := &restoring{Program: p}
-	return r.complete(&cobra.Command{
+func (p Program) newRetentionUndo() *cobra.Command {
+	r := &restorer{Program: p}
+	return r.addHelpAndFlags(&cobra.Command{
 		Use: "undo RUN [PATTERN]", Short: "Stop a retention run and restore what it deleted",
 		Example: "  pontoon retention undo 48213\n  pontoon retention undo 48213 'team/**'",
-		Args:    p.between(1, 2),
+		Args:    p.rangeArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
 			if r.req.Run, err = strconv.ParseUint(args[0], 10, 64); err != nil || r.req.GetRun() == 0 {
 				return p.Usage(cmd, "got %q, expected a run number from `pontoon retention history`", args[0])
 			}
-			r.req.Repositories = optional(args[1:])
+			r.req.Repositories = optionalArg(args[1:])
 			return r.run(cmd)
 		},
 	})
 }
 
-func (r *restoring) ofReference(form, short, example string) *cobra.Command {
-	return r.complete(&cobra.Command{
+func (r *restorer) newCommand(form, short, example string) *cobra.Command {
+	return r.addHelpAndFlags(&cobra.Command{
 		Use: "restore " + form, Short: short, Example: example,
-		Args: r.between(1, 1),
+		Args: r.rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ref, err := r.reference(cmd, args[0], form)
+			ref, err := r.parseReference(cmd, args[0], form)
 			if err != nil {
 				return err
 			}
@@ -87,7 +87,7 @@ func (r *restoring) ofReference(form, short, example string) *cobra.Command {
 	})
 }
 
-func (r *restoring) complete(cmd *cobra.Command) *cobra.Command {
+func (r *restorer) addHelpAndFlags(cmd *cobra.Command) *cobra.Command {
 	cmd.Long = cmd.Short + "." + restoreHelp
 	r.consent.Flags(cmd)
 	cmd.Flags().BoolVar(&r.req.Move, "overwrite", false, "also restore tags that now point to a different image")
@@ -95,7 +95,7 @@ func (r *restoring) complete(cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-func (r *restoring) run(cmd *cobra.Command) error {
+func (r *restorer) run(cmd *cobra.Command) error {
 	if r.consent.Dry || !r.consent.Yes {
 		if ok, err := r.preview(cmd); !ok {
 			return err
@@ -109,22 +109,22 @@ func (r *restoring) run(cmd *cobra.Command) error {
 		}
 		verb.Say(cmd.ErrOrStderr(), "the restore was interrupted: run the same command again to continue")
 	}
-	return cmp.Or(err, r.Show(res, restoredText("restored", res)), r.refusal(res))
+	return cmp.Or(err, r.Show(res, restoredText("restored", res)), r.rejectedError(res))
 }
 
 // preview says whether to go on, and binds the request to what was shown.
-func (r *restoring) preview(cmd *cobra.Command) (bool, error) {
+func (r *restorer) preview(cmd *cobra.Command) (bool, error) {
 	r.req.Preview = true
 	res, err := gather(cmd.Context(), r.Program, (*Client).Restore, &r.req)
 	if err != nil {
 		return false, err
 	}
 	// With nothing left to bring back, a run must still be stopped and a repository shown.
-	if back, _, _ := tally(res); back == 0 && r.narrow() || res.GetNote() != "" {
+	if back, _, _ := countRestored(res); back == 0 && r.isSingleImage() || res.GetNote() != "" {
 		r.consent.Dry = true
 	}
-	if ok, err := r.agreed(cmd, r.consent, res, restoredText("would restore", res)); !ok {
-		return false, cmp.Or(err, r.refusal(res))
+	if ok, err := r.confirmChange(cmd, r.consent, res, restoredText("would restore", res)); !ok {
+		return false, cmp.Or(err, r.rejectedError(res))
 	}
 	if r.req.Seen = res.GetIndex(); r.req.GetTag() != "" {
 		r.req.Digest = res.GetRestored()[0].GetValue().GetDigest() // its last value may be another by now
@@ -132,9 +132,9 @@ func (r *restoring) preview(cmd *cobra.Command) (bool, error) {
 	return true, nil
 }
 
-func (r *restoring) narrow() bool { return r.req.GetTag() != "" || r.req.GetDigest() != "" }
+func (r *restorer) isSingleImage() bool { return r.req.GetTag() != "" || r.req.GetDigest() != "" }
 
-func tally(res *adminv1.RestoreResponse) (back, unchanged, refused int) {
+func countRestored(res *adminv1.RestoreResponse) (back, unchanged, refused int) {
 	for _, one := range res.GetRestored() {
 		switch {
 		case one.GetRefusal() != "":
@@ -161,15 +161,15 @@ func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
 			case one.GetRefusal() != "":
 				verb.Say(w, "refused %s: %s", name, one.GetRefusal())
 			case !one.GetUnchanged():
-				verb.Say(w, "%s %s%s", done, name, particulars(one))
+				verb.Say(w, "%s %s%s", done, name, restoredDetails(one))
 			}
 		}
-		back, unchanged, refused := tally(res)
+		back, unchanged, refused := countRestored(res)
 		verb.Say(w, "%s %d; %d in place already, %d refused", done, back, unchanged, refused)
 	}
 }
 
-func particulars(one *adminv1.Restored) (text string) {
+func restoredDetails(one *adminv1.Restored) (text string) {
 	if one.GetReplaces() != "" {
 		text += ", replacing " + one.GetReplaces()
 	}
@@ -180,13 +180,13 @@ func particulars(one *adminv1.Restored) (text string) {
 }
 
 // refusal is the error of a restore that leaves something out, with what may help; nil if it does not.
-func (r *restoring) refusal(res *adminv1.RestoreResponse) error {
-	_, _, refused := tally(res)
+func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
+	_, _, refused := countRestored(res)
 	if refused == 0 {
 		return nil
 	}
 	// A repository that is back is no longer in the trash, so the same command would find nothing.
-	revived := !r.req.GetPreview() && !r.narrow() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
+	revived := !r.req.GetPreview() && !r.isSingleImage() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
 	before, taken := map[string]uint64{}, false
 	for _, one := range res.GetRestored() {
 		if one.GetRefusal() == "" {
@@ -207,23 +207,23 @@ func (r *restoring) refusal(res *adminv1.RestoreResponse) error {
 	return connect.NewError(connect.CodeFailedPrecondition, errors.New(text))
 }
 
-const toUsage = "restore to a log index (48213), a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
+const restoreToUsage = "restore to a log index (48213), a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
 
 // moment is the flag --to.
-type moment struct{ into *adminv1.RestoreRequest }
+type restorePoint struct{ req *adminv1.RestoreRequest }
 
-func (m moment) Set(text string) error {
-	m.into.ToIndex, m.into.ToTime = 0, nil
+func (m restorePoint) Set(text string) error {
+	m.req.ToIndex, m.req.ToTime = 0, nil
 	now := time.Now()
 	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
-		m.into.ToIndex = index
+		m.req.ToIndex = index
 	} else if t, ok := verb.ParseTimeOrAge(text, now, time.Local); ok && !t.Equal(now) {
-		m.into.ToTime = timestamppb.New(t)
+		m.req.ToTime = timestamppb.New(t)
 	} else {
 		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or a duration (2h, 3d)")
 	}
 	return nil
 }
 
-func (moment) String() string { return "" }
-func (moment) Type() string   { return "moment" }
+func (restorePoint) String() string { return "" }
+func (restorePoint) Type() string   { return "moment" }

@@ -21,18 +21,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-const projectUsage = "read the file as this project's Harbor retention policy (JSON), replacing only the rules imported for the project"
+const harborProjectUsage = "read the file as this project's Harbor retention policy (JSON), replacing only the rules imported for the project"
 
 // namedTags is how many of the tags that new rules would remove are listed.
-const namedTags = 20
+const maxPreviewTags = 20
 
-func (p Program) show() *cobra.Command {
+func (p Program) newRetentionShow() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Print the retention rules in the format that `pontoon retention update` reads",
 		Example: "  pontoon retention show > retention.yml",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			now, err := p.retention(cmd)
+			now, err := p.getRetention(cmd)
 			if err != nil {
 				return err
 			}
@@ -46,7 +46,7 @@ func (p Program) show() *cobra.Command {
 }
 
 // retention answers rules and runs, and warns if the schedule waits.
-func (p Program) retention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, error) {
+func (p Program) getRetention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, error) {
 	now, err := call(cmd.Context(), p, (*Client).GetRetention, &adminv1.GetRetentionRequest{})
 	if now.GetWaiting() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{now.GetWaiting()})
@@ -55,13 +55,13 @@ func (p Program) retention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, e
 }
 
 // draft is a file of rules beside the present ones.
-type draft struct {
+type retentionDraft struct {
 	Program
-	file *retentionfile.File
-	now  *adminv1.GetRetentionResponse
+	file    *retentionfile.File
+	current *adminv1.GetRetentionResponse
 }
 
-func (p Program) draft(cmd *cobra.Command, path, project string) (d draft, err error) {
+func (p Program) readRetentionDraft(cmd *cobra.Command, path, project string) (d retentionDraft, err error) {
 	d.Program = p
 	body, err := yamlfile.Read(path, cmd.InOrStdin(), yamlfile.MaxBytes)
 	if err != nil {
@@ -70,11 +70,11 @@ func (p Program) draft(cmd *cobra.Command, path, project string) (d draft, err e
 	if d.file, err = retentionfile.Parse(path, body, project); err != nil {
 		return d, err
 	}
-	d.now, err = p.retention(cmd)
+	d.current, err = p.getRetention(cmd)
 	return d, err
 }
 
-func (p Program) set() *cobra.Command {
+func (p Program) newRetentionUpdate() *cobra.Command {
 	var c verb.Consent
 	var project string
 	cmd := &cobra.Command{
@@ -85,9 +85,9 @@ func (p Program) set() *cobra.Command {
 			"      keep: {newest: 5, pulled: 3d}     # or always; also last_pulled, pushed, count: images\n" +
 			"      delete: {after: 7d}               # or now\n\nExit code 4 means that the rules changed after the preview.",
 		Example: "  pontoon retention update retention.yml --dry-run\n  pontoon retention update harbor.json --project team",
-		Args:    p.between(1, 1), PreRunE: p.Filled("project"),
+		Args:    p.rangeArgs(1, 1), PreRunE: p.Filled("project"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			d, err := p.draft(cmd, args[0], project)
+			d, err := p.readRetentionDraft(cmd, args[0], project)
 			if err != nil {
 				return err
 			}
@@ -95,19 +95,19 @@ func (p Program) set() *cobra.Command {
 		},
 	}
 	c.Flags(cmd)
-	cmd.Flags().StringVar(&project, "project", "", projectUsage)
+	cmd.Flags().StringVar(&project, "project", "", harborProjectUsage)
 	return cmd
 }
 
-func denied(err error) bool { return connect.CodeOf(err) == connect.CodePermissionDenied }
+func isPermissionDenied(err error) bool { return connect.CodeOf(err) == connect.CodePermissionDenied }
 
-func (d draft) save(cmd *cobra.Command, c verb.Consent, path string) error {
-	ctx, revision := cmd.Context(), d.now.GetRevision()
-	next, warnings := d.file.Onto(d.now.GetPolicy(), true)
-	changes, err := d.changes(ctx, next)
-	if denied(err) && d.file.Project != "" { // the admin of a project imports without the schedule
-		next, warnings = d.file.Onto(d.now.GetPolicy(), false)
-		changes, err = d.changes(ctx, next)
+func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) error {
+	ctx, revision := cmd.Context(), d.current.GetRevision()
+	next, warnings := d.file.Onto(d.current.GetPolicy(), true)
+	changes, err := d.wouldChange(ctx, next)
+	if isPermissionDenied(err) && d.file.Project != "" { // the admin of a project imports without the schedule
+		next, warnings = d.file.Onto(d.current.GetPolicy(), false)
+		changes, err = d.wouldChange(ctx, next)
 	}
 	if err != nil {
 		return err
@@ -121,7 +121,7 @@ func (d draft) save(cmd *cobra.Command, c verb.Consent, path string) error {
 	if err != nil {
 		return err
 	}
-	ok, err := d.agreed(cmd, c, &adminv1.SetRetentionResponse{Revision: revision + 1}, func(w io.Writer) {
+	ok, err := d.confirmChange(cmd, c, &adminv1.SetRetentionResponse{Revision: revision + 1}, func(w io.Writer) {
 		verb.Say(w, "%swould change revision %d", verb.Lines(preview), revision)
 		preview = "" // it is shown once
 	})
@@ -139,15 +139,15 @@ func (d draft) save(cmd *cobra.Command, c verb.Consent, path string) error {
 }
 
 // changes asks the node whether setting a policy would change anything.
-func (d draft) changes(ctx context.Context, next *metav1.RetentionPolicy) (bool, error) {
-	res, err := call(ctx, d.Program, (*Client).SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: d.now.GetRevision(), Preview: true})
-	return res.GetRevision() != d.now.GetRevision(), err
+func (d retentionDraft) wouldChange(ctx context.Context, next *metav1.RetentionPolicy) (bool, error) {
+	res, err := call(ctx, d.Program, (*Client).SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: d.current.GetRevision(), Preview: true})
+	return res.GetRevision() != d.current.GetRevision(), err
 }
 
 // outcome adds to a policy what it lacks and the caller cannot take away: the schedule, and rules that they only review.
-func (d draft) outcome(ctx context.Context, next *metav1.RetentionPolicy) (*metav1.RetentionPolicy, error) {
-	now, out := d.now.GetPolicy(), proto.CloneOf(next)
-	ownsSchedule, err := d.changes(ctx, &metav1.RetentionPolicy{Rules: now.GetRules()})
+func (d retentionDraft) effectivePolicy(ctx context.Context, next *metav1.RetentionPolicy) (*metav1.RetentionPolicy, error) {
+	now, out := d.current.GetPolicy(), proto.CloneOf(next)
+	ownsSchedule, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: now.GetRules()})
 	if err != nil || ownsSchedule {
 		return out, err
 	}
@@ -156,7 +156,7 @@ func (d draft) outcome(ctx context.Context, next *metav1.RetentionPolicy) (*meta
 		if slices.ContainsFunc(next.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == rule.GetName() }) {
 			continue
 		}
-		goes, err := d.changes(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(now.GetRules()[:i], now.GetRules()[i+1:])})
+		goes, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(now.GetRules()[:i], now.GetRules()[i+1:])})
 		if err != nil {
 			return nil, err
 		}
@@ -168,19 +168,19 @@ func (d draft) outcome(ctx context.Context, next *metav1.RetentionPolicy) (*meta
 }
 
 // preview is the difference, and what a run would remove then.
-func (d draft) preview(ctx context.Context, next *metav1.RetentionPolicy, path string) (string, error) {
-	outcome, err := d.outcome(ctx, next)
+func (d retentionDraft) preview(ctx context.Context, next *metav1.RetentionPolicy, path string) (string, error) {
+	outcome, err := d.effectivePolicy(ctx, next)
 	if err != nil {
 		return "", err
 	}
-	difference, lacks := retentionfile.Difference(d.now.GetPolicy(), outcome)
+	difference, lacks := retentionfile.Difference(d.current.GetPolicy(), outcome)
 	if lacks && d.file.Ragged > 0 {
 		return "", &config.Error{Problems: []config.Problem{config.ProblemAt(path, d.file.Ragged, "",
 			"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
 	}
 	w := bytes.NewBufferString(difference)
-	if err = d.effect(ctx, w, next, policy.Everything); denied(err) { // who reviews less sees what their rules name
-		err = d.effect(ctx, w, next, widest(slices.Concat(d.now.GetPolicy().GetRules(), next.GetRules()))...)
+	if err = d.writeRetentionEffect(ctx, w, next, policy.Everything); isPermissionDenied(err) { // who reviews less sees what their rules name
+		err = d.writeRetentionEffect(ctx, w, next, outermostPatterns(slices.Concat(d.current.GetPolicy().GetRules(), next.GetRules()))...)
 	}
 	if outcome.GetSchedule() == "" {
 		verb.Say(w, "there is no schedule: tags are deleted only when you run `pontoon retention run`")
@@ -188,15 +188,15 @@ func (d draft) preview(ctx context.Context, next *metav1.RetentionPolicy, path s
 	return w.String(), err
 }
 
-func (p Program) effect(ctx context.Context, w io.Writer, next *metav1.RetentionPolicy, patterns ...string) error {
+func (p Program) writeRetentionEffect(ctx context.Context, w io.Writer, next *metav1.RetentionPolicy, patterns ...string) error {
 	for _, pattern := range patterns {
-		plan, err := p.judge(ctx, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, OnlyRemoved: true})
+		plan, err := p.requestPlan(ctx, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, OnlyRemoved: true})
 		if err != nil {
 			return err
 		}
-		if len(plan.GetVerdicts()) > namedTags {
-			plan.Verdicts = plan.Verdicts[:namedTags]
-			verb.Say(w, "the first %d tags; `pontoon retention plan --rules FILE` lists all:", namedTags)
+		if len(plan.GetVerdicts()) > maxPreviewTags {
+			plan.Verdicts = plan.Verdicts[:maxPreviewTags]
+			verb.Say(w, "the first %d tags; `pontoon retention plan --rules FILE` lists all:", maxPreviewTags)
 		}
 		p.planText(plan)(w)
 	}
@@ -204,7 +204,7 @@ func (p Program) effect(ctx context.Context, w io.Writer, next *metav1.Retention
 }
 
 // widest answers the rules' patterns of repositories that no other of them covers.
-func widest(rules []*metav1.RetentionRule) (out []string) {
+func outermostPatterns(rules []*metav1.RetentionRule) (out []string) {
 	for _, r := range rules {
 		for _, pattern := range r.GetRepositories() {
 			if !policy.Covers(out, pattern) {

@@ -16,9 +16,9 @@ import (
 )
 
 // tagsAtOnce is how many one call removes. With the longest names and digests they have 2.7 MB, and a node takes 4 MiB.
-const tagsAtOnce = 5000
+const deleteBatchSize = 5000
 
-func (p Program) apply() *cobra.Command {
+func (p Program) newRetentionRun() *cobra.Command {
 	var c verb.Consent
 	var path string
 	cmd := &cobra.Command{
@@ -27,21 +27,21 @@ func (p Program) apply() *cobra.Command {
 			"was written after the plan was made.\n\n" +
 			"If the schedule is waiting for approval, this command approves it, even if the plan deletes nothing.",
 		Example: "  pontoon retention run 'team/**'\n  pontoon retention run --plan plan.json --yes",
-		Args:    p.between(0, 1), PreRunE: p.Filled("plan"),
+		Args:    p.rangeArgs(0, 1), PreRunE: p.Filled("plan"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			var res *plan
+			var res *retentionPlan
 			if path != "" {
-				res, err = readPlan(path, cmd.InOrStdin(), optional(args))
+				res, err = readPlanFile(path, cmd.InOrStdin(), optionalArg(args))
 			} else {
-				res, err = p.judge(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: optional(args), OnlyRemoved: true})
-				if code := connect.CodeOf(err); (code == connect.CodeNotFound || code == connect.CodeInvalidArgument) && isFile(optional(args)) {
+				res, err = p.requestPlan(cmd.Context(), &adminv1.PlanRetentionRequest{Repositories: optionalArg(args), OnlyRemoved: true})
+				if code := connect.CodeOf(err); (code == connect.CodeNotFound || code == connect.CodeInvalidArgument) && isFile(optionalArg(args)) {
 					return p.Usage(cmd, "%s is a file, not a repository: use --plan %[1]s", args[0])
 				}
 			}
 			if err != nil {
 				return err
 			}
-			return p.run(cmd, c, res)
+			return p.confirmAndRunPlan(cmd, c, res)
 		},
 	}
 	c.Flags(cmd)
@@ -55,8 +55,8 @@ func isFile(path string) bool {
 }
 
 // run shows a plan, asks, and carries it out.
-func (p Program) run(cmd *cobra.Command, c verb.Consent, res *plan) error {
-	if ok, err := p.agreed(cmd, c, res, p.planText(res)); !ok {
+func (p Program) confirmAndRunPlan(cmd *cobra.Command, c verb.Consent, res *retentionPlan) error {
+	if ok, err := p.confirmChange(cmd, c, res, p.planText(res)); !ok {
 		return err
 	}
 	if c.Yes {
@@ -66,11 +66,11 @@ func (p Program) run(cmd *cobra.Command, c verb.Consent, res *plan) error {
 			verb.Say(cmd.ErrOrStderr(), "the plan keeps %s%s: use --dry-run to see why", verb.Count(kept-images, "matching tag"), andReplaced(images))
 		}
 	}
-	return p.carryOut(cmd, removals(res))
+	return p.runPlan(cmd, onlyDeletions(res))
 }
 
 // carryOut begins with a call that removes nothing, so that the run's id is known whatever becomes of the others.
-func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
+func (p Program) runPlan(cmd *cobra.Command, res *retentionPlan) error {
 	summary := proto.CloneOf(res.GetSummary())
 	summary.Warnings = nil
 	all, err := call(cmd.Context(), p, (*Client).ApplyRetention, &adminv1.ApplyRetentionRequest{Plan: summary, More: len(res.GetVerdicts()) > 0})
@@ -82,7 +82,7 @@ func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
 		progress = cmd.ErrOrStderr()
 	}
 	verb.Say(progress, "run %d has started; to stop and undo it, run `pontoon retention undo %[1]d`", all.GetRun())
-	for _, req := range parts(res.GetVerdicts()) {
+	for _, req := range deleteBatches(res.GetVerdicts()) {
 		req.Plan, req.Run = summary, all.GetRun()
 		part, err := call(cmd.Context(), p.patient(), (*Client).ApplyRetention, req)
 		if err != nil {
@@ -102,9 +102,9 @@ func (p Program) carryOut(cmd *cobra.Command, res *plan) error {
 }
 
 // parts cuts verdicts into calls, without their words for people. The last one ends the run.
-func parts(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
+func deleteBatches(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
 	left := len(verdicts)
-	for some := range slices.Chunk(verdicts, tagsAtOnce) {
+	for some := range slices.Chunk(verdicts, deleteBatchSize) {
 		left -= len(some)
 		req := &adminv1.ApplyRetentionRequest{More: left > 0}
 		for _, v := range some {
@@ -117,13 +117,13 @@ func parts(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
 	return out
 }
 
-func (p Program) runs() *cobra.Command {
+func (p Program) newRetentionHistory() *cobra.Command {
 	return &cobra.Command{
 		Use: "history", Aliases: []string{"runs"}, Short: "List retention runs, newest first",
 		Example: "  pontoon retention history",
 		Args:    p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			now, err := p.retention(cmd)
+			now, err := p.getRetention(cmd)
 			if err != nil {
 				return err
 			}
@@ -132,7 +132,7 @@ func (p Program) runs() *cobra.Command {
 				for _, r := range now.GetRuns() {
 					begun, state := r.GetBegun(), "running or interrupted"
 					if r.GetUndone() != nil {
-						state = p.act(r.GetUndone(), "undone")
+						state = p.formatAction(r.GetUndone(), "undone")
 					} else if r.GetEnded() != nil {
 						state = "ended"
 					}

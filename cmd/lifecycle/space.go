@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) du() *cobra.Command {
+func (p Program) newDu() *cobra.Command {
 	req := &adminv1.MeasureSpaceRequest{}
 	cmd := &cobra.Command{
 		Use: "du [PATTERN | REPOSITORY@DIGEST]", Short: "Show the storage used by projects, repositories or tags",
@@ -25,24 +25,24 @@ func (p Program) du() *cobra.Command {
 			"  TRASH   layers that only deleted images use (not part of SIZE)\n\n" +
 			"For other uses of storage space, see `pontoon help space`.",
 		Example: "  pontoon du\n  pontoon du 'team/**'\n  pontoon du team/app\n  pontoon du 'team/**' --by tag -o json",
-		Args:    p.between(0, 1), PreRunE: p.Filled("by"),
+		Args:    p.rangeArgs(0, 1), PreRunE: p.Filled("by"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			var image bool
-			if req.Repositories, req.Digest, image = strings.Cut(optional(args), "@"); image && req.GetDigest() == "" {
+			if req.Repositories, req.Digest, image = strings.Cut(optionalArg(args), "@"); image && req.GetDigest() == "" {
 				return p.Usage(cmd, "got %q, expected a digest after the @", args[0])
 			}
 			res, err := gather(cmd.Context(), p, (*Client).MeasureSpace, req)
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { p.spaceTable(w, res) })
+			return p.Show(res, func(w io.Writer) { p.writeSpace(w, res) })
 		},
 	}
 	cmd.Flags().StringVar(&req.By, "by", "", "group by project, repository or tag (default: one level below the pattern)")
 	return cmd
 }
 
-func (p Program) spaceTable(w io.Writer, res *adminv1.MeasureSpaceResponse) {
+func (p Program) writeSpace(w io.Writer, res *adminv1.MeasureSpaceResponse) {
 	var rows [][]string
 	for _, s := range append(res.GetRows(), res.GetTotal()) {
 		row := []string{cmp.Or(s.GetName(), "(together)")}

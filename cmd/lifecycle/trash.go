@@ -11,20 +11,20 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) trashList() *cobra.Command {
+func (p Program) newTrashList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list [PATTERN]", Short: "List restorable items and when they expire",
 		Example: "  pontoon trash list 'team/**'",
-		Args:    p.between(0, 1),
+		Args:    p.rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			all, err := gather(cmd.Context(), p, (*Client).ListTrash, &adminv1.ListTrashRequest{Repositories: optional(args)})
+			all, err := gather(cmd.Context(), p, (*Client).ListTrash, &adminv1.ListTrashRequest{Repositories: optionalArg(args)})
 			if err != nil {
 				return err
 			}
 			return p.Show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, v := range all.GetValues() {
-					rows = append(rows, []string{v.GetRepository(), verb.Cell(v.GetTag()), v.GetDigest(), p.ending(v), p.When(v.GetHeldUntil())})
+					rows = append(rows, []string{v.GetRepository(), verb.Cell(v.GetTag()), v.GetDigest(), p.formatEnding(v), p.When(v.GetHeldUntil())})
 				}
 				p.Columns(w, "REPOSITORY\tTAG\tDIGEST\tENDED\tKEPT UNTIL", rows)
 			})
@@ -32,25 +32,25 @@ func (p Program) trashList() *cobra.Command {
 	}
 }
 
-func (p Program) trashEmpty() *cobra.Command {
+func (p Program) newTrashEmpty() *cobra.Command {
 	var c verb.Consent
 	req := &adminv1.EmptyTrashRequest{}
 	cmd := &cobra.Command{
-		Use: "empty PATTERN|" + byTag + "|" + byDigest, Short: "Permanently delete items from the trash",
+		Use: "empty PATTERN|" + formTag + "|" + formDigest, Short: "Permanently delete items from the trash",
 		Example: "  pontoon trash empty team/app:latest --dry-run\n  pontoon trash empty --project team",
-		Args:    p.between(0, 1), PreRunE: p.Filled("project"),
+		Args:    p.rangeArgs(0, 1), PreRunE: p.Filled("project"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 0) == (req.GetProject() == "") {
 				return p.Usage(cmd, "expected either an argument or --project; '**' matches all repositories")
 			}
 			if len(args) > 0 {
-				r, err := p.reference(cmd, args[0], byName, byTag, byDigest)
+				r, err := p.parseReference(cmd, args[0], formPattern, formTag, formDigest)
 				if err != nil {
 					return err
 				}
 				req.Repositories, req.Tag, req.Digest = r.repository, r.tag, r.digest
 			}
-			return p.empty(cmd, c, req, cmp.Or(optional(args), "project "+req.GetProject()))
+			return p.emptyTrash(cmd, c, req, cmp.Or(optionalArg(args), "project "+req.GetProject()))
 		},
 	}
 	c.Flags(cmd)
@@ -58,7 +58,7 @@ func (p Program) trashEmpty() *cobra.Command {
 	return cmd
 }
 
-func (p Program) empty(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTrashRequest, what string) error {
+func (p Program) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTrashRequest, what string) error {
 	req.Preview = true
 	res, err := call(cmd.Context(), p.patient(), (*Client).EmptyTrash, req)
 	if err != nil {
@@ -70,12 +70,12 @@ func (p Program) empty(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTra
 	text := func(done string) func(io.Writer) {
 		return func(w io.Writer) {
 			verb.Say(w, "%s %s of %s from the trash", done, verb.Count(res.GetValues(), "value"), what)
-			if p.erasure(w, res.GetErasure()); res.GetErasure().GetRemains() != "" {
+			if p.writeErasure(w, res.GetErasure()); res.GetErasure().GetRemains() != "" {
 				verb.Warn(w, []string{res.GetErasure().GetRemains()})
 			}
 		}
 	}
-	if ok, err := p.agreed(cmd, c, res, text("would remove")); !ok {
+	if ok, err := p.confirmChange(cmd, c, res, text("would remove")); !ok {
 		return err
 	}
 	req.Preview, req.Seen = false, res.GetIndex()
@@ -85,7 +85,7 @@ func (p Program) empty(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTra
 	return p.Show(res, text("removed"))
 }
 
-func (p Program) erasure(w io.Writer, e *adminv1.Erasure) {
+func (p Program) writeErasure(w io.Writer, e *adminv1.Erasure) {
 	verb.Say(w, "this is permanent: layers that nothing else uses stay readable by digest until %s, and are deleted from storage after %s",
 		p.When(e.GetReadableUntil()), p.When(e.GetNotBefore()))
 	switch snapshots := verb.Count(e.GetSnapshots(), "snapshot"); {
@@ -129,7 +129,7 @@ func (f *Fate) Describe(w io.Writer, r Removal, undo string) {
 	case r.GetErasure().GetRemains() != "":
 		verb.Say(w, "the image is not erased: %s", r.GetErasure().GetRemains())
 	case r.GetErasure() != nil:
-		f.p.erasure(w, r.GetErasure())
+		f.p.writeErasure(w, r.GetErasure())
 	case f.ForEver:
 		verb.Say(w, "warning: the node's release does not support --permanent, and treats this as a normal deletion")
 	case r.GetHeldUntil() != nil:

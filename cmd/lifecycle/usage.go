@@ -13,7 +13,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func (p Program) usage() *cobra.Command {
+func (p Program) newUsage() *cobra.Command {
 	var days int32
 	cmd := &cobra.Command{
 		Use: "usage [PROJECT]", Short: "Show daily storage usage and pull counts",
@@ -21,34 +21,34 @@ func (p Program) usage() *cobra.Command {
 			"USED is the content that manifests reference at the end of the day. TRASH is content that is only in the trash. A layer counts once per project.\n" +
 			"Each manifest request is one pull, so an index and its platform count as two. -o json includes hourly counts.",
 		Example: "  pontoon usage\n  pontoon usage team --days 180\n  pontoon usage team --days 1 -o json | jq .days[0].pulls",
-		Args:    p.between(0, 1),
+		Args:    p.rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if days < 1 {
 				return p.Usage(cmd, "--days: got %d, expected 1 or more", days)
 			}
-			res, err := call(cmd.Context(), p, (*Client).GetUsage, &adminv1.GetUsageRequest{Project: optional(args), Days: days})
+			res, err := call(cmd.Context(), p, (*Client).GetUsage, &adminv1.GetUsageRequest{Project: optionalArg(args), Days: days})
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { p.usageTables(w, res) })
+			return p.Show(res, func(w io.Writer) { p.writeUsage(w, res) })
 		},
 	}
 	cmd.Flags().Int32Var(&days, "days", 30, "the number of days to show, ending today (at most 180)")
 	return cmd
 }
 
-func (p Program) usageTables(w io.Writer, res *adminv1.GetUsageResponse) {
+func (p Program) writeUsage(w io.Writer, res *adminv1.GetUsageResponse) {
 	var rows [][]string
 	for _, d := range res.GetDays() {
-		if d.GetMeasured() || pulls(d) > 0 || len(rows) > 0 { // from the first that has a record
-			rows = append(rows, []string{d.GetDate(), measured(d, d.GetUsed()), measured(d, d.GetHeld()), strconv.FormatInt(pulls(d), 10), busiest(d)})
+		if d.GetMeasured() || totalPulls(d) > 0 || len(rows) > 0 { // from the first that has a record
+			rows = append(rows, []string{d.GetDate(), measuredSize(d, d.GetUsed()), measuredSize(d, d.GetHeld()), strconv.FormatInt(totalPulls(d), 10), busiestHour(d)})
 		}
 	}
 	p.Columns(w, "DAY\tUSED\tTRASH\tPULLS\tBUSIEST HOUR", rows)
 	rows = nil
 	for _, one := range res.GetLargest() {
 		now := one.GetDays()[len(one.GetDays())-1]
-		rows = append(rows, []string{one.GetProject(), units.Bytes(now.GetUsed()), units.Bytes(now.GetHeld()), strconv.FormatInt(pulls(one.GetDays()...), 10)})
+		rows = append(rows, []string{one.GetProject(), units.Bytes(now.GetUsed()), units.Bytes(now.GetHeld()), strconv.FormatInt(totalPulls(one.GetDays()...), 10)})
 	}
 	if len(rows) > 0 {
 		verb.Say(w, "")
@@ -59,14 +59,14 @@ func (p Program) usageTables(w io.Writer, res *adminv1.GetUsageResponse) {
 	}
 }
 
-func measured(d *adminv1.UsageDay, size int64) string {
+func measuredSize(d *adminv1.UsageDay, size int64) string {
 	if !d.GetMeasured() {
 		return "-"
 	}
 	return units.Bytes(size)
 }
 
-func pulls(days ...*adminv1.UsageDay) (sum int64) {
+func totalPulls(days ...*adminv1.UsageDay) (sum int64) {
 	for _, d := range days {
 		for _, n := range d.GetPulls() {
 			sum += n
@@ -75,8 +75,8 @@ func pulls(days ...*adminv1.UsageDay) (sum int64) {
 	return sum
 }
 
-func busiest(d *adminv1.UsageDay) string {
-	if pulls(d) == 0 {
+func busiestHour(d *adminv1.UsageDay) string {
+	if totalPulls(d) == 0 {
 		return "-"
 	}
 	most := slices.Max(d.GetPulls())

@@ -15,16 +15,16 @@ import (
 )
 
 // overwrites are the words of --overwrite, by the numbers of metav1.Overwrite.
-var overwrites = []string{"older", "always", "never"}
+var overwriteModes = []string{"older", "always", "never"}
 
 // wish is what create is given beside the fields of the rule.
-type wish struct {
+type mirrorFlags struct {
 	overwrite, bandwidth string
 	noEvents             bool
 }
 
-func (p Program) create() *cobra.Command {
-	req, w := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, wish{}
+func (p Program) newMirrorCreate() *cobra.Command {
+	req, w := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, mirrorFlags{}
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME SOURCE TARGET", Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
 		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
@@ -38,7 +38,7 @@ func (p Program) create() *cobra.Command {
 		Args: p.Exactly(3), PreRunE: p.Filled("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
-			if err := w.fill(cmd.ErrOrStderr(), req.GetRule(), args[1], args[2]); err != nil {
+			if err := w.applyTo(cmd.ErrOrStderr(), req.GetRule(), args[1], args[2]); err != nil {
 				return p.Usage(cmd, "%v", err)
 			}
 			res, err := call(cmd, p, client.CreateMirror, req)
@@ -61,7 +61,7 @@ func (p Program) create() *cobra.Command {
 	f.StringSliceVar(&rule.ExceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
 	f.StringVar(&rule.Schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
 	f.BoolVar(&w.noEvents, "no-events", false, "do not replicate after every push")
-	f.StringVar(&w.overwrite, "overwrite", overwrites[0], "when to overwrite a different tag at the target: always, never, "+
+	f.StringVar(&w.overwrite, "overwrite", overwriteModes[0], "when to overwrite a different tag at the target: always, never, "+
 		"or older (keep the tag if a Pontoon target received it later)")
 	f.BoolVar(&rule.Deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
 	f.StringVar(&w.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
@@ -70,7 +70,7 @@ func (p Program) create() *cobra.Command {
 	return cmd
 }
 
-func (w wish) fill(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
+func (w mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
 	if strings.Contains(source+" "+target, "://") {
 		return errors.New("got a URL, expected the name of a remote before the colon: create one with `pontoon remote create`")
 	}
@@ -85,7 +85,7 @@ func (w wish) fill(warnings io.Writer, rule *metav1.MirrorRule, source, target s
 	if rule.GetRepositories() == "" || rule.GetRemote() == "" {
 		return errors.New("the local repository pattern or the remote name is empty")
 	}
-	if rule.Overwrite = metav1.Overwrite(slices.Index(overwrites, w.overwrite)); rule.GetOverwrite() < 0 {
+	if rule.Overwrite = metav1.Overwrite(slices.Index(overwriteModes, w.overwrite)); rule.GetOverwrite() < 0 {
 		return fmt.Errorf("--overwrite: got %q, expected older, always or never", w.overwrite)
 	}
 	if w.bandwidth == "" {

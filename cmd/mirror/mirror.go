@@ -26,10 +26,10 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("mirror", "Replicate images to and from other registries", p.create(), p.status(), p.show(), p.run(), p.verify(),
-		p.switcher("pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
-		p.switcher("resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME),
-		p.forget(), p.remove())
+	return p.Group("mirror", "Replicate images to and from other registries", p.newMirrorCreate(), p.newMirrorList(), p.newMirrorShow(), p.newMirrorRun(), p.newMirrorVerify(),
+		p.newMirrorPauseOrResume("pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
+		p.newMirrorPauseOrResume("resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME),
+		p.newMirrorClearFailures(), p.newMirrorDelete())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -47,27 +47,27 @@ func (p Program) say(res proto.Message, format string, args ...any) error {
 }
 
 // named takes one name. An empty one, as of a variable that is not set, would mean all mirrors.
-func (p Program) named(cmd *cobra.Command, args []string) error {
+func (p Program) nameArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && args[0] == "" {
 		return p.Usage(cmd, "NAME is empty")
 	}
 	return p.Exactly(1)(cmd, args)
 }
 
-func (p Program) steer(cmd *cobra.Command, name string, how metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
+func (p Program) controlMirror(cmd *cobra.Command, name string, how metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
 	return call(cmd, p, client.SteerMirror, &adminv1.SteerMirrorRequest{Name: name, Steering: how})
 }
 
-func (p Program) switcher(word, short string, how metav1.Steering) *cobra.Command {
+func (p Program) newMirrorPauseOrResume(word, short string, how metav1.Steering) *cobra.Command {
 	return &cobra.Command{
-		Use: word + " NAME", Short: short, Example: "  pontoon mirror " + word + " team/dr", Args: p.named,
+		Use: word + " NAME", Short: short, Example: "  pontoon mirror " + word + " team/dr", Args: p.nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := p.steer(cmd, args[0], how)
+			res, err := p.controlMirror(cmd, args[0], how)
 			if err != nil {
 				return err
 			}
 			if how == metav1.Steering_STEERING_RESUME {
-				if err := p.copies(cmd, args[0]); err != nil {
+				if err := p.checkMirrorActive(cmd, args[0]); err != nil {
 					return err
 				}
 			}
@@ -77,7 +77,7 @@ func (p Program) switcher(word, short string, how metav1.Steering) *cobra.Comman
 }
 
 // copies says why a mirror that was resumed still copies nothing: the cluster was restored, or its maker has lost their rights.
-func (p Program) copies(cmd *cobra.Command, name string) error {
+func (p Program) checkMirrorActive(cmd *cobra.Command, name string) error {
 	res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
 	for _, m := range res.GetMirrors() {
 		if state := m.GetState(); state == "paused" || state == "stopped" {
@@ -88,30 +88,30 @@ func (p Program) copies(cmd *cobra.Command, name string) error {
 }
 
 // agreed shows a mirror, and says whether to go on.
-func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name, what string) (bool, error) {
+func (p Program) confirmMirrorChange(cmd *cobra.Command, consent verb.Consent, name, what string) (bool, error) {
 	res, err := call(cmd, p, client.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
 	if err != nil || consent.Yes && !consent.Dry {
 		return err == nil, err
 	}
 	var preview strings.Builder
-	if p.table(&preview, res); consent.Dry {
+	if p.writeMirrors(&preview, res); consent.Dry {
 		return false, p.say(res, "%swould %s", &preview, what)
 	}
 	err = p.Confirm(cmd, preview.String()+"would "+what+"\n")
 	return err == nil, err
 }
 
-func (p Program) forget() *cobra.Command {
+func (p Program) newMirrorClearFailures() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop retrying the failed tags and deletions of a mirror",
 		Long:    "Stop retrying the failed tags and deletions of a mirror. The next run tries the tags again if they still exist.",
-		Example: "  pontoon mirror clear-failures team/dr", Args: p.named,
+		Example: "  pontoon mirror clear-failures team/dr", Args: p.nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := p.agreed(cmd, consent, args[0], "clear the failures of this mirror"); !yes {
+			if yes, err := p.confirmMirrorChange(cmd, consent, args[0], "clear the failures of this mirror"); !yes {
 				return err
 			}
-			res, err := p.steer(cmd, args[0], metav1.Steering_STEERING_FORGET)
+			res, err := p.controlMirror(cmd, args[0], metav1.Steering_STEERING_FORGET)
 			if err != nil {
 				return err
 			}
@@ -122,13 +122,13 @@ func (p Program) forget() *cobra.Command {
 	return cmd
 }
 
-func (p Program) remove() *cobra.Command {
+func (p Program) newMirrorDelete() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a mirror, keeping the images in both registries",
-		Example: "  pontoon mirror delete team/dr", Args: p.named,
+		Example: "  pontoon mirror delete team/dr", Args: p.nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := p.agreed(cmd, consent, args[0], "remove this mirror; the images are kept in both registries"); !yes {
+			if yes, err := p.confirmMirrorChange(cmd, consent, args[0], "remove this mirror; the images are kept in both registries"); !yes {
 				return err
 			}
 			res, err := call(cmd, p, client.RemoveMirror, &adminv1.RemoveMirrorRequest{Name: args[0]})

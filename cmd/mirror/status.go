@@ -15,15 +15,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (p Program) show() *cobra.Command {
+func (p Program) newMirrorShow() *cobra.Command {
 	return verb.Replaces("mirror status NAME", &cobra.Command{
 		Use: "show NAME", Short: "Show a mirror with its rule, progress and failures",
-		Example: "  pontoon mirror show team/dr -o json", Args: p.named, RunE: p.status().RunE,
+		Example: "  pontoon mirror show team/dr -o json", Args: p.nameArg, RunE: p.newMirrorList().RunE,
 	})
 }
 
 // status builds the list command. As released, it also accepts a name, and then does the same as show.
-func (p Program) status() *cobra.Command {
+func (p Program) newMirrorList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Aliases: []string{"status"}, Short: "List mirrors with their state and lag",
 		Example: "  pontoon mirror list",
@@ -34,22 +34,22 @@ func (p Program) status() *cobra.Command {
 				return err
 			}
 			return p.Show(res, func(w io.Writer) {
-				if p.table(w, res); cmp.Or(args...) != "" {
-					p.details(w, res.GetMirrors()[0])
+				if p.writeMirrors(w, res); cmp.Or(args...) != "" {
+					p.writeMirrorDetails(w, res.GetMirrors()[0])
 				}
 			})
 		},
 	}
 }
 
-func atLeast[N int32 | int64](n N, more bool) string {
+func formatAtLeast[N int32 | int64](n N, more bool) string {
 	if more {
 		return fmt.Sprint(n, "+")
 	}
 	return fmt.Sprint(n)
 }
 
-func (p Program) table(w io.Writer, list *adminv1.ListMirrorsResponse) {
+func (p Program) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 	var rows, failures [][]string
 	var warnings []string
 	for _, m := range list.GetMirrors() {
@@ -59,13 +59,13 @@ func (p Program) table(w io.Writer, list *adminv1.ListMirrorsResponse) {
 			source, target = target, source
 		}
 		if r.GetEvents() {
-			events = atLeast(m.GetEventsBehind(), m.GetMoreBehind())
+			events = formatAtLeast(m.GetEventsBehind(), m.GetMoreBehind())
 		}
 		if m.GetRunning() != nil {
 			run = "running"
 		}
 		rows = append(rows, []string{
-			m.GetName(), source, target, deletions(r), m.GetState(), events, m.GetLag().AsDuration().Round(time.Second).String(), atLeast(m.GetFailed(), m.GetMoreFailed()), run,
+			m.GetName(), source, target, formatDeletes(r), m.GetState(), events, m.GetLag().AsDuration().Round(time.Second).String(), formatAtLeast(m.GetFailed(), m.GetMoreFailed()), run,
 		})
 		if m.GetReason() != "" {
 			warnings = append(warnings, m.GetName()+": "+m.GetReason())
@@ -89,14 +89,14 @@ func (p Program) table(w io.Writer, list *adminv1.ListMirrorsResponse) {
 	}
 }
 
-func deletions(r *metav1.MirrorRule) string {
+func formatDeletes(r *metav1.MirrorRule) string {
 	if r.GetDeletes() {
 		return "YES"
 	}
 	return "no"
 }
 
-func (p Program) details(w io.Writer, m *adminv1.Mirror) {
+func (p Program) writeMirrorDetails(w io.Writer, m *adminv1.Mirror) {
 	r := m.GetRule()
 	line := func(shown bool, name, format string, args ...any) {
 		if shown {
@@ -107,22 +107,22 @@ func (p Program) details(w io.Writer, m *adminv1.Mirror) {
 	line(true, "made", "%s by %s", p.When(m.GetCreated()), cmp.Or(m.GetMaker(), "an operator"))
 	line(true, "tags", "%s", cmp.Or(strings.Join(r.GetTags(), ", "), "all"))
 	line(len(r.GetExceptTags()) > 0, "except", "%s", verb.Cell(r.GetExceptTags()...))
-	if i := int(r.GetOverwrite()); i < len(overwrites) {
-		line(true, "overwrite", "%s", overwrites[i])
+	if i := int(r.GetOverwrite()); i < len(overwriteModes) {
+		line(true, "overwrite", "%s", overwriteModes[i])
 	}
 	line(r.GetSchedule() != "", "schedule", "%s, next at %s", r.GetSchedule(), p.When(m.GetNextRun()))
 	line(r.GetBytesPerSecond() > 0, "bandwidth", "%s per second", units.Bytes(r.GetBytesPerSecond()))
 	line(r.GetRequestsPerSecond() > 0, "requests", "%v per second", r.GetRequestsPerSecond())
 	line(m.GetChanged() != nil, "changed", "%s", p.When(m.GetChanged()))
-	line(true, "in all", "%s", counted(m.GetCount()))
+	line(true, "in all", "%s", formatMirrorCount(m.GetCount()))
 	run := func(name string, r *adminv1.MirrorRun) {
-		line(r != nil, name, "started %s (%s): %s", p.When(r.GetBegun()), r.GetReason(), counted(r.GetCount()))
+		line(r != nil, name, "started %s (%s): %s", p.When(r.GetBegun()), r.GetReason(), formatMirrorCount(r.GetCount()))
 	}
 	run("running", m.GetRunning())
 	run("last run", m.GetLastRun())
 }
 
-func counted(c *metav1.MirrorCount) string {
+func formatMirrorCount(c *metav1.MirrorCount) string {
 	return fmt.Sprintf("%d copied (%s), %d the same, %d kept although they differ, %d deleted, %d failed",
 		c.GetCopied(), units.Bytes(c.GetBytes()), c.GetSame(), c.GetKept(), c.GetDeleted(), c.GetFailed())
 }

@@ -29,7 +29,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("proxy", "Manage pull-through caches (proxy caches) of other registries", p.add(), p.set(), p.list(), p.remove())
+	return p.Group("proxy", "Manage pull-through caches (proxy caches) of other registries", p.newProxyCreate(), p.newProxyUpdate(), p.newProxyList(), p.newProxyDelete())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -43,7 +43,7 @@ func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, conte
 }
 
 // patternOf takes hub and hub/ for hub/**, which a shell may expand.
-func patternOf(prefix string) string {
+func proxyPattern(prefix string) string {
 	if strings.Contains(prefix, "*") {
 		return prefix
 	}
@@ -51,19 +51,19 @@ func patternOf(prefix string) string {
 }
 
 // find answers the proxy of a prefix.
-func (p Program) find(cmd *cobra.Command, prefix string) (*adminv1.Proxy, error) {
+func (p Program) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, error) {
 	res, err := call(cmd, p, client.ListProxies, &adminv1.ListProxiesRequest{})
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(res.GetProxies(), func(one *adminv1.Proxy) bool { return one.GetRepositories() == patternOf(prefix) })
+	i := slices.IndexFunc(res.GetProxies(), func(one *adminv1.Proxy) bool { return one.GetRepositories() == proxyPattern(prefix) })
 	if i < 0 {
-		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", patternOf(prefix))
+		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", proxyPattern(prefix))
 	}
 	return res.GetProxies()[i], nil
 }
 
-func (p Program) list() *cobra.Command {
+func (p Program) newProxyList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List pull-through caches with their usage and upstream errors", Example: "  pontoon proxy list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -71,12 +71,12 @@ func (p Program) list() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { p.table(w, res.GetProxies()...) })
+			return p.Show(res, func(w io.Writer) { p.writeProxies(w, res.GetProxies()...) })
 		},
 	}
 }
 
-func (p Program) table(w io.Writer, all ...*adminv1.Proxy) {
+func (p Program) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 	span := func(d *durationpb.Duration, zero string) string {
 		if d.AsDuration() == 0 {
 			return zero
@@ -106,19 +106,19 @@ func (p Program) table(w io.Writer, all ...*adminv1.Proxy) {
 	verb.Warn(w, warnings)
 }
 
-func (p Program) remove() *cobra.Command {
+func (p Program) newProxyDelete() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Delete a pull-through cache; cached images are kept until you delete their repositories",
 		Example: "  pontoon proxy delete hub", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			one, err := p.find(cmd, args[0])
+			one, err := p.findProxy(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			const rest = "its cached images are still served, but are no longer refreshed or evicted"
 			var preview strings.Builder
-			p.table(&preview, one)
+			p.writeProxies(&preview, one)
 			verb.Say(&preview, "would remove this proxy; %s", rest)
 			if consent.Dry {
 				return p.Show(one, func(w io.Writer) { fmt.Fprint(w, preview.String()) })

@@ -16,21 +16,21 @@ import (
 )
 
 // wishes are the flags of add and set.
-type wishes struct {
-	remote, upstream, fresh, stale, keep, size string
-	allow, namespaces                          []string
+type proxyFlags struct {
+	remote, upstream, tagTTL, maxStale, keep, size string
+	allow, namespaces                              []string
 }
 
 // flags begins with the values that w has, which are then the defaults.
-func (w *wishes) flags(p Program, cmd *cobra.Command) {
+func (w *proxyFlags) addTo(p Program, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
 	f.StringVar(&w.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
 	f.StringSliceVar(&w.allow, "allow", nil, "allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
 	f.StringSliceVar(&w.namespaces, "ns", nil, "serve containerd's mirror requests for this `REGISTRY`, such as docker.io")
-	f.StringVar(&w.fresh, "tag-ttl", w.fresh, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
+	f.StringVar(&w.tagTTL, "tag-ttl", w.tagTTL, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
 	verb.FlagAlias(cmd, "fresh", "tag-ttl")
-	f.StringVar(&w.stale, "max-stale", w.stale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
+	f.StringVar(&w.maxStale, "max-stale", w.maxStale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
 	verb.FlagAlias(cmd, "stale", "max-stale")
 	f.StringVar(&w.keep, "keep", w.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
 	f.StringVar(&w.size, "size", w.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
@@ -38,7 +38,7 @@ func (w *wishes) flags(p Program, cmd *cobra.Command) {
 }
 
 // into changes what has a value. An empty --upstream or --ns takes those away.
-func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
+func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	f := cmd.Flags()
 	if f.Changed("remote") {
 		p.Remote = w.remote
@@ -47,18 +47,18 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 		p.Upstream = strings.Trim(w.upstream, "/")
 	}
 	if f.Changed("allow") {
-		p.Allow = words(w.allow, strings.TrimSpace)
+		p.Allow = cleanList(w.allow, strings.TrimSpace)
 	}
-	if under := p.GetUpstream() + "/"; under != "/" && !slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return mayBegin(pattern, under) }) {
+	if under := p.GetUpstream() + "/"; under != "/" && !slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return canMatchPrefix(pattern, under) }) {
 		return fmt.Errorf("--allow matches no repository: use patterns of upstream names, which all start with %s, such as '%[1]s**'", under)
 	}
 	if f.Changed("ns") {
-		p.Namespaces = words(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
+		p.Namespaces = cleanList(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
 	}
 	for _, one := range []struct {
 		flag, text string
 		into       **durationpb.Duration
-	}{{"tag-ttl", w.fresh, &p.Fresh}, {"max-stale", w.stale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
+	}{{"tag-ttl", w.tagTTL, &p.Fresh}, {"max-stale", w.maxStale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
 		if one.text == "" {
 			continue
 		}
@@ -69,7 +69,7 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 		*one.into = durationpb.New(d)
 	}
 	verb.WarnOfMinutes(cmd.ErrOrStderr(), "keep", w.keep)
-	verb.WarnOfMinutes(cmd.ErrOrStderr(), "max-stale", w.stale)
+	verb.WarnOfMinutes(cmd.ErrOrStderr(), "max-stale", w.maxStale)
 	if w.size != "" {
 		var ok bool
 		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
@@ -80,12 +80,12 @@ func (w *wishes) into(cmd *cobra.Command, p *adminv1.Proxy) error {
 }
 
 // mayBegin answers false if no name that a pattern matches begins with prefix.
-func mayBegin(pattern, prefix string) bool {
+func canMatchPrefix(pattern, prefix string) bool {
 	literal, _, open := strings.Cut(pattern, "*")
 	return strings.HasPrefix(literal, prefix) || open && strings.HasPrefix(prefix, literal)
 }
 
-func words(given []string, clean func(string) string) (out []string) {
+func cleanList(given []string, clean func(string) string) (out []string) {
 	for _, word := range given {
 		if word = clean(word); word != "" {
 			out = append(out, word)
@@ -94,8 +94,8 @@ func words(given []string, clean func(string) string) (out []string) {
 	return out
 }
 
-func (p Program) add() *cobra.Command {
-	w := &wishes{fresh: "30s", keep: "7d"}
+func (p Program) newProxyCreate() *cobra.Command {
+	w := &proxyFlags{tagTTL: "30s", keep: "7d"}
 	cmd := &cobra.Command{
 		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Create a pull-through cache of a remote registry",
 		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). These repositories reject pushes.\n" +
@@ -107,39 +107,39 @@ func (p Program) add() *cobra.Command {
 			if w.remote == "" || len(w.allow) == 0 {
 				return p.Usage(cmd, "--remote and --allow are required; --allow lists the upstream repositories to cache, or '**' for all that the remote can read")
 			}
-			return p.send(cmd, w, &adminv1.Proxy{Repositories: patternOf(args[0])})
+			return p.saveProxy(cmd, w, &adminv1.Proxy{Repositories: proxyPattern(args[0])})
 		},
 	}
-	w.flags(p, cmd)
+	w.addTo(p, cmd)
 	return cmd
 }
 
-func (p Program) set() *cobra.Command {
-	w := &wishes{}
+func (p Program) newProxyUpdate() *cobra.Command {
+	w := &proxyFlags{}
 	cmd := &cobra.Command{
 		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Update a pull-through cache",
 		Long:    "Update a pull-through cache. Settings that you omit do not change. --allow and --ns replace their lists.\nChanges also apply to cached images.",
 		Example: "  pontoon proxy update hub --keep 30d --size 500GiB\n  pontoon proxy update hub --allow 'library/*,grafana/*'",
 		Args:    p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			one, err := p.find(cmd, args[0])
+			one, err := p.findProxy(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			return p.send(cmd, w, one)
+			return p.saveProxy(cmd, w, one)
 		},
 	}
-	w.flags(p, cmd)
+	w.addTo(p, cmd)
 	return cmd
 }
 
-func (p Program) send(cmd *cobra.Command, w *wishes, one *adminv1.Proxy) error {
-	if err := w.into(cmd, one); err != nil {
+func (p Program) saveProxy(cmd *cobra.Command, w *proxyFlags, one *adminv1.Proxy) error {
+	if err := w.applyTo(cmd, one); err != nil {
 		return p.Usage(cmd, "%v", err)
 	}
 	res, err := call(cmd, p, client.SetProxy, &adminv1.SetProxyRequest{Proxy: one})
 	if err != nil {
 		return err
 	}
-	return p.Show(res, func(w io.Writer) { p.table(w, one) })
+	return p.Show(res, func(w io.Writer) { p.writeProxies(w, one) })
 }

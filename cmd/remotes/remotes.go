@@ -38,7 +38,7 @@ type Program struct {
 
 // Verb builds the group.
 func (p Program) Verb() *cobra.Command {
-	return p.Group("remote", "Manage remote registries for replication and pull-through caches", p.add(), p.set(), p.list(), p.check(), p.remove())
+	return p.Group("remote", "Manage remote registries for replication and pull-through caches", p.newRemoteCreate(), p.newRemoteUpdate(), p.newRemoteList(), p.newRemoteCheck(), p.newRemoteDelete())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(*Client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -56,7 +56,7 @@ func (p Program) say(res proto.Message, format string, args ...any) error {
 }
 
 // named counts the arguments, of which the first is a name. Names go into the audit trail, and a URL may hold a password.
-func (p Program) named(least, most int) cobra.PositionalArgs {
+func (p Program) remoteArgs(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && strings.ContainsAny(args[0], ":@") {
 			return p.Usage(cmd, "expected the name of the remote first")
@@ -65,7 +65,7 @@ func (p Program) named(least, most int) cobra.PositionalArgs {
 	}
 }
 
-func (p Program) list() *cobra.Command {
+func (p Program) newRemoteList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your remote registries and the shared ones", Example: "  pontoon remote list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -73,12 +73,12 @@ func (p Program) list() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { p.table(w, res.GetRemotes()) })
+			return p.Show(res, func(w io.Writer) { p.writeRemotes(w, res.GetRemotes()) })
 		},
 	}
 }
 
-func (p Program) table(w io.Writer, all []*adminv1.Remote) {
+func (p Program) writeRemotes(w io.Writer, all []*adminv1.Remote) {
 	var rows [][]string
 	var warnings []string
 	for _, r := range all {
@@ -102,19 +102,19 @@ func (p Program) table(w io.Writer, all []*adminv1.Remote) {
 	verb.Warn(w, warnings)
 }
 
-func (p Program) check() *cobra.Command {
+func (p Program) newRemoteCheck() *cobra.Command {
 	return &cobra.Command{
 		Use: "check NAME [REPOSITORY[:TAG]]", Short: "Test the connection to a remote registry, or look up an image there",
 		Long: "Log in to a remote registry, or look up an image there. The exit code is 1 on failure.\n" +
 			"Docker Hub reports the remaining pulls, and does not count this check.",
-		Example: "  pontoon remote check hub\n  pontoon remote check hub alpine:3", Args: p.named(1, 2),
+		Example: "  pontoon remote check hub\n  pontoon remote check hub alpine:3", Args: p.remoteArgs(1, 2),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.CheckRemoteRequest{Name: args[0], Image: strings.Join(args[1:], "")}
 			res, err := call(cmd, p, (*Client).CheckRemote, req)
 			if err != nil {
 				return err
 			}
-			if err := p.Show(res, func(w io.Writer) { tellCheck(w, req, res) }); err != nil || res.GetProblem() == "" {
+			if err := p.Show(res, func(w io.Writer) { writeRemoteCheck(w, req, res) }); err != nil || res.GetProblem() == "" {
 				return err
 			}
 			return errors.New(res.GetProblem())
@@ -122,7 +122,7 @@ func (p Program) check() *cobra.Command {
 	}
 }
 
-func tellCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckRemoteResponse) {
+func writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckRemoteResponse) {
 	switch {
 	case res.GetDigest() != "":
 		verb.Say(w, "%s has %s as %s", req.GetName(), req.GetImage(), res.GetDigest())
@@ -134,11 +134,11 @@ func tellCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckR
 	}
 }
 
-func (p Program) remove() *cobra.Command {
+func (p Program) newRemoteDelete() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a remote registry that no proxy or mirror uses, with its password",
-		Example: "  pontoon remote delete team/ghcr", Args: p.named(1, 1),
+		Example: "  pontoon remote delete team/ghcr", Args: p.remoteArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			all, err := call(cmd, p, (*Client).ListRemotes, &adminv1.ListRemotesRequest{})
 			if err != nil {
@@ -147,7 +147,7 @@ func (p Program) remove() *cobra.Command {
 			// Of one that is not there nothing is asked: the node refuses it.
 			all.Remotes = slices.DeleteFunc(all.Remotes, func(r *adminv1.Remote) bool { return r.GetName() != args[0] })
 			var preview strings.Builder
-			p.table(&preview, all.GetRemotes())
+			p.writeRemotes(&preview, all.GetRemotes())
 			switch removable := len(all.GetRemotes()) == 1 && len(all.GetRemotes()[0].GetUsedBy()) == 0; {
 			case consent.Dry && removable:
 				return p.say(all, "%swould remove this remote", &preview)

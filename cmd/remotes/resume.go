@@ -22,7 +22,7 @@ func (p Program) Resume() *cobra.Command {
 			"newer, asks for confirmation, and resumes the jobs. Do not run it in a restore drill.",
 		Example: "  pontoon cluster resume --dry-run\n  pontoon cluster resume", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if yes, err := p.agreed(cmd, consent); !yes {
+			if yes, err := p.confirmResume(cmd, consent); !yes {
 				return err
 			}
 			res, err := call(cmd, p, (*Client).ResumeCluster, &adminv1.ResumeClusterRequest{})
@@ -40,7 +40,7 @@ func (p Program) Resume() *cobra.Command {
 }
 
 // agreed shows what is paused, and says whether to go on.
-func (p Program) agreed(cmd *cobra.Command, consent verb.Consent) (bool, error) {
+func (p Program) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, error) {
 	if consent.Yes && !consent.Dry {
 		return true, nil
 	}

@@ -19,16 +19,16 @@ import (
 )
 
 // maxFile bounds a file with a password or certificates, in bytes.
-const maxFile = 16 << 10
+const maxRemoteFileSize = 16 << 10
 
 // flags are those of add and set.
-type flags struct {
+type remoteFlags struct {
 	url, user, passwordFile, caFile, bandwidth string
 	requests                                   float64
 	shared, anonymous, noCA                    bool
 }
 
-func (f *flags) give(cmd *cobra.Command) {
+func (f *remoteFlags) addTo(cmd *cobra.Command) {
 	set := cmd.Flags()
 	set.StringVar(&f.user, "user", "", "log in as this `USER`")
 	set.StringVar(&f.passwordFile, "password-file", "", "read the password or token from this `FILE`, or - for standard input")
@@ -39,11 +39,11 @@ func (f *flags) give(cmd *cobra.Command) {
 }
 
 // settings has what was given, and nothing else.
-func (f *flags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, err error) {
+func (f *remoteFlags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, err error) {
 	given := cmd.Flags().Changed
 	s = &adminv1.RemoteSettings{
-		Url: where(f.url != "", f.url), User: where(given("user") || f.anonymous, f.user), Password: where(f.anonymous, ""), Ca: where(f.noCA, ""),
-		RequestsPerSecond: where(given("requests"), f.requests), Shared: where(given("shared"), f.shared),
+		Url: pointerIf(f.url != "", f.url), User: pointerIf(given("user") || f.anonymous, f.user), Password: pointerIf(f.anonymous, ""), Ca: pointerIf(f.noCA, ""),
+		RequestsPerSecond: pointerIf(given("requests"), f.requests), Shared: pointerIf(given("shared"), f.shared),
 	}
 	if given("bandwidth") {
 		n, err := verb.ParseBandwidth(cmd.ErrOrStderr(), f.bandwidth)
@@ -53,15 +53,15 @@ func (f *flags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, err err
 		s.BytesPerSecond = &n
 	}
 	if given("password-file") {
-		s.Password, err = textOf(cmd.InOrStdin(), "--password-file", f.passwordFile)
+		s.Password, err = readRemoteFile(cmd.InOrStdin(), "--password-file", f.passwordFile)
 	}
 	if given("ca-file") && err == nil {
-		s.Ca, err = textOf(cmd.InOrStdin(), "--ca-file", f.caFile)
+		s.Ca, err = readRemoteFile(cmd.InOrStdin(), "--ca-file", f.caFile)
 	}
 	return s, err
 }
 
-func where[T any](given bool, value T) *T {
+func pointerIf[T any](given bool, value T) *T {
 	if !given {
 		return nil
 	}
@@ -69,7 +69,7 @@ func where[T any](given bool, value T) *T {
 }
 
 // textOf does not repeat the name of the file, which by a slip may be the password.
-func textOf(in io.Reader, flag, path string) (*string, error) {
+func readRemoteFile(in io.Reader, flag, path string) (*string, error) {
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
@@ -78,8 +78,8 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 		defer f.Close()
 		in = f
 	}
-	body, err := io.ReadAll(io.LimitReader(yamlfile.UTF8(in), maxFile+1))
-	if flag == "--ca-file" && len(body) <= maxFile && bytes.Contains(pemfile.Normalize(body), []byte("-----BEGIN ")) {
+	body, err := io.ReadAll(io.LimitReader(yamlfile.UTF8(in), maxRemoteFileSize+1))
+	if flag == "--ca-file" && len(body) <= maxRemoteFileSize && bytes.Contains(pemfile.Normalize(body), []byte("-----BEGIN ")) {
 		body = pemfile.Normalize(body)
 	}
 	text := strings.TrimSpace(string(body))
@@ -90,20 +90,20 @@ func textOf(in io.Reader, flag, path string) (*string, error) {
 		return nil, fmt.Errorf("%s: the file is empty", flag)
 	case flag == "--ca-file" && bytes.HasPrefix(body, []byte{0x30, 0x82}):
 		return nil, errors.New("--ca-file: got DER, expected PEM: convert it with `openssl x509 -inform der -in FILE`")
-	case len(body) > maxFile, !utf8.Valid(body), strings.ContainsAny(text, "\x00\ufffd"):
-		return nil, fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", flag, maxFile)
+	case len(body) > maxRemoteFileSize, !utf8.Valid(body), strings.ContainsAny(text, "\x00\ufffd"):
+		return nil, fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", flag, maxRemoteFileSize)
 	}
 	return &text, nil
 }
 
-func (p Program) add() *cobra.Command {
-	var f flags
+func (p Program) newRemoteCreate() *cobra.Command {
+	var f remoteFlags
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Register a remote registry and its credentials",
 		Long: "Register a remote registry and its credentials. Without PROJECT/, the remote belongs to the whole cluster.\n" +
 			"The password is stored encrypted and is never shown again.",
 		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB",
-		Args:    p.named(2, 2), PreRunE: p.Filled("user", "password-file", "ca-file", "bandwidth"),
+		Args:    p.remoteArgs(2, 2), PreRunE: p.Filled("user", "password-file", "ca-file", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			f.url = args[1]
 			s, err := f.settings(cmd)
@@ -114,20 +114,20 @@ func (p Program) add() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.done(cmd, res, "added", res.GetRemote())
+			return p.showSavedRemote(cmd, res, "added", res.GetRemote())
 		},
 	}
-	f.give(cmd)
+	f.addTo(cmd)
 	return cmd
 }
 
-func (p Program) set() *cobra.Command {
-	var f flags
+func (p Program) newRemoteUpdate() *cobra.Command {
+	var f remoteFlags
 	cmd := &cobra.Command{
 		Use: "update NAME", Aliases: []string{"set"}, Short: "Update a remote registry, for example its password",
 		Long:    "Update a remote registry. Settings that you omit do not change, but the stored password is not reused for a new URL or user.",
 		Example: "  pontoon remote update hub --password-file token.txt\n  pontoon remote update hub --requests 10",
-		Args:    p.named(1, 1), PreRunE: p.Filled("url", "user", "password-file", "ca-file", "bandwidth"),
+		Args:    p.remoteArgs(1, 1), PreRunE: p.Filled("url", "user", "password-file", "ca-file", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			s, err := f.settings(cmd)
 			switch {
@@ -142,17 +142,17 @@ func (p Program) set() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.done(cmd, res, "changed", res.GetRemote())
+			return p.showSavedRemote(cmd, res, "changed", res.GetRemote())
 		},
 	}
-	f.give(cmd)
+	f.addTo(cmd)
 	cmd.Flags().StringVar(&f.url, "url", "", "the new `URL` of the remote")
 	cmd.Flags().BoolVar(&f.anonymous, "anonymous", false, "remove the stored user name and password")
 	cmd.Flags().BoolVar(&f.noCA, "no-ca", false, "trust only the system CA certificates")
 	return cmd
 }
 
-func (p Program) done(cmd *cobra.Command, res proto.Message, did string, r *adminv1.Remote) error {
+func (p Program) showSavedRemote(cmd *cobra.Command, res proto.Message, did string, r *adminv1.Remote) error {
 	if strings.HasPrefix(r.GetUrl(), "http://") && r.GetUser() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
 	}

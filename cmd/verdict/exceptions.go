@@ -22,7 +22,7 @@ import (
 
 const reasonUsage = "the reason (required); everyone who can pull from the repositories can read it"
 
-func (p Program) exempt() *cobra.Command {
+func (p Program) newExemptionCreate() *cobra.Command {
 	var span, until string
 	e := &adminv1.Exemption{}
 	cmd := &cobra.Command{
@@ -38,16 +38,16 @@ func (p Program) exempt() *cobra.Command {
 			if len(ids) > 1 && e.GetName() != "" {
 				return p.Usage(cmd, "--name applies to one exemption, but %d IDs were given", len(ids))
 			}
-			if e.Repositories, e.Digest, err = p.place(cmd, args[len(ids)], false); err != nil {
+			if e.Repositories, e.Digest, err = p.parseImageOrPattern(cmd, args[len(ids)], false); err != nil {
 				return err
 			}
-			if e.Until, err = p.end(cmd, span, until); err != nil {
+			if e.Until, err = p.parseExemptionEnd(cmd, span, until); err != nil {
 				return err
 			}
 			if e.GetReason() == "" {
 				return p.Usage(cmd, "--reason is missing: explain why the vulnerability is acceptable")
 			}
-			return p.exemptAll(cmd.Context(), e, ids)
+			return p.createExemptions(cmd.Context(), e, ids)
 		},
 	}
 	f := cmd.Flags()
@@ -60,15 +60,15 @@ func (p Program) exempt() *cobra.Command {
 }
 
 // exemptAll sets a copy of an exemption for each ID. It stops at the first error; repeating it is safe.
-func (p Program) exemptAll(ctx context.Context, template *adminv1.Exemption, ids []string) error {
+func (p Program) createExemptions(ctx context.Context, template *adminv1.Exemption, ids []string) error {
 	all := &adminv1.ListExceptionsResponse{}
 	var result proto.Message = all
 	for i, id := range ids {
 		e := proto.CloneOf(template)
-		e.Id, e.Name = id, nameOf(cmp.Or(e.GetName(), strings.TrimSuffix(id+"-"+e.GetPackage(), "-")))
+		e.Id, e.Name = id, exemptionName(cmp.Or(e.GetName(), strings.TrimSuffix(id+"-"+e.GetPackage(), "-")))
 		res, err := call(ctx, p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
 		if err != nil && i > 0 {
-			return fmt.Errorf("exempt %s, after %d of %d IDs were exempted: %w", plain(id), i, len(ids), err)
+			return fmt.Errorf("exempt %s, after %d of %d IDs were exempted: %w", reportText(id), i, len(ids), err)
 		} else if err != nil {
 			return err
 		}
@@ -78,19 +78,19 @@ func (p Program) exemptAll(ctx context.Context, template *adminv1.Exemption, ids
 	}
 	return p.Show(result, func(w io.Writer) {
 		for _, e := range all.GetExemptions() {
-			verb.Say(w, "exempted %s in %s as %s until %s", plain(e.GetId()), scope(e), plain(e.GetName()), p.When(e.GetUntil()))
+			verb.Say(w, "exempted %s in %s as %s until %s", reportText(e.GetId()), exemptionScope(e), reportText(e.GetName()), p.When(e.GetUntil()))
 		}
 	})
 }
 
 // nameOf makes a name of an id such as RHSA-2024:1234.
-func nameOf(id string) string { return strings.ToLower(strings.ReplaceAll(id, ":", "-")) }
+func exemptionName(id string) string { return strings.ToLower(strings.ReplaceAll(id, ":", "-")) }
 
-func scope(e *adminv1.Exemption) string {
+func exemptionScope(e *adminv1.Exemption) string {
 	return strings.TrimSuffix(e.GetRepositories()+"@"+e.GetDigest(), "@")
 }
 
-func (p Program) end(cmd *cobra.Command, span, until string) (*timestamppb.Timestamp, error) {
+func (p Program) parseExemptionEnd(cmd *cobra.Command, span, until string) (*timestamppb.Timestamp, error) {
 	if (span == "") == (until == "") {
 		return nil, p.Usage(cmd, "an exemption must expire: expected either --for or --until")
 	}
@@ -103,14 +103,14 @@ func (p Program) end(cmd *cobra.Command, span, until string) (*timestamppb.Times
 	return nil, p.Usage(cmd, "got %q, expected a time in the future, as in --for 30d or --until 2027-03-01", span+until)
 }
 
-func (p Program) unexempt() *cobra.Command {
+func (p Program) newExemptionDelete() *cobra.Command {
 	return &cobra.Command{
 		Use: "delete NAME REPOSITORY|PATTERN", Short: "Delete an exemption before it expires",
 		Example: "  pontoon vulnerability exemption delete cve-2024-3094 'team/**'",
 		Args:    p.between(2, 2),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			e := &adminv1.Exemption{Name: nameOf(args[0])}
-			if e.Repositories, _, err = p.place(cmd, args[1], false); err != nil {
+			e := &adminv1.Exemption{Name: exemptionName(args[0])}
+			if e.Repositories, _, err = p.parseImageOrPattern(cmd, args[1], false); err != nil {
 				return err
 			}
 			res, err := call(cmd.Context(), p, client.SetExemption, &adminv1.SetExemptionRequest{Exemption: e})
@@ -122,7 +122,7 @@ func (p Program) unexempt() *cobra.Command {
 	}
 }
 
-func (p Program) exemptions() *cobra.Command {
+func (p Program) newExemptionList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List active exemptions", Example: "  pontoon vulnerability exemption list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -135,7 +135,7 @@ func (p Program) exemptions() *cobra.Command {
 				var rows [][]string
 				for _, e := range res.GetExemptions() {
 					rows = append(rows, []string{
-						plain(e.GetName()), scope(e), plain(e.GetId()), plain(e.GetPackage()), p.When(e.GetUntil()), plain(e.GetSet().GetBy()), plain(e.GetReason()),
+						reportText(e.GetName()), exemptionScope(e), reportText(e.GetId()), reportText(e.GetPackage()), p.When(e.GetUntil()), reportText(e.GetSet().GetBy()), reportText(e.GetReason()),
 					})
 				}
 				p.Columns(w, "NAME\tIN\tVULNERABILITY\tPACKAGE\tUNTIL\tBY\tREASON", rows)
@@ -144,9 +144,9 @@ func (p Program) exemptions() *cobra.Command {
 	}
 }
 
-func (p Program) revoke() *cobra.Command {
+func (p Program) newRevocationCreate() *cobra.Command {
 	req := &adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}}
-	cmd := p.setRevocation(req, &cobra.Command{
+	cmd := p.withRevocationRequest(req, &cobra.Command{
 		Use: "create IMAGE|REPOSITORY|PATTERN", Short: "Revoke the signatures of an image, one signature, or a signing key",
 		Long: "Revoke all signatures of an image, including future ones. With --image, --key or --signature, revoke the matching\n" +
 			"signatures in repositories that you administer.\n\n" +
@@ -158,24 +158,24 @@ func (p Program) revoke() *cobra.Command {
 	return cmd
 }
 
-func (p Program) unrevoke() *cobra.Command {
-	return p.setRevocation(&adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}, Lift: true}, &cobra.Command{
+func (p Program) newRevocationDelete() *cobra.Command {
+	return p.withRevocationRequest(&adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}, Lift: true}, &cobra.Command{
 		Use: "delete IMAGE|REPOSITORY|PATTERN", Short: "Delete a revocation, so that the signatures are valid again",
 		Example: "  pontoon signature revocation delete '**' --key cosign.pub",
 	})
 }
 
 // revokeOrLift builds `verdict revoke`, which creates a revocation, or deletes it with --lift.
-func (p Program) revokeOrLift() *cobra.Command {
+func (p Program) newVerdictRevoke() *cobra.Command {
 	req := &adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}}
-	cmd := p.setRevocation(req, &cobra.Command{Use: "revoke IMAGE|REPOSITORY|PATTERN", Short: "Create or delete a signature revocation"})
+	cmd := p.withRevocationRequest(req, &cobra.Command{Use: "revoke IMAGE|REPOSITORY|PATTERN", Short: "Create or delete a signature revocation"})
 	cmd.Flags().StringVar(&req.Revocation.Reason, "reason", "", reasonUsage)
 	cmd.Flags().BoolVar(&req.Lift, "lift", false, "delete the revocation")
 	return cmd
 }
 
 // setRevocation completes a command that sends req.
-func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Command) *cobra.Command {
+func (p Program) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobra.Command) *cobra.Command {
 	var key, signature string
 	cmd.Args, cmd.PreRunE = p.between(1, 1), p.Filled("image", "key", "signature")
 	r, f := req.GetRevocation(), cmd.Flags()
@@ -184,10 +184,10 @@ func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Com
 	f.StringVar(&signature, "signature", "", "`ID` of one signature, as shown by policy explain")
 	cmd.RunE = func(cmd *cobra.Command, args []string) (err error) {
 		var image string
-		if r.Repositories, image, err = p.place(cmd, args[0], false); err != nil {
+		if r.Repositories, image, err = p.parseImageOrPattern(cmd, args[0], false); err != nil {
 			return err
 		}
-		if err := p.revoked(cmd, r, [][2]string{{"image", image}, {"image", r.GetId()}, {"key", key}, {"signature", signature}}); err != nil {
+		if err := p.setRevocationTarget(cmd, r, [][2]string{{"image", image}, {"image", r.GetId()}, {"key", key}, {"signature", signature}}); err != nil {
 			return err
 		}
 		if r.GetReason() == "" && !req.GetLift() {
@@ -214,7 +214,7 @@ func (p Program) setRevocation(req *adminv1.SetRevocationRequest, cmd *cobra.Com
 }
 
 // revoked fills in the one of the kinds that has an id.
-func (p Program) revoked(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]string) (err error) {
+func (p Program) setRevocationTarget(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]string) (err error) {
 	given := 0
 	for _, kind := range kinds {
 		if kind[1] != "" {
@@ -230,7 +230,7 @@ func (p Program) revoked(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]s
 	return err
 }
 
-func (p Program) revocations() *cobra.Command {
+func (p Program) newRevocationList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List revocations", Example: "  pontoon signature revocation list", Args: p.Exactly(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
@@ -242,7 +242,7 @@ func (p Program) revocations() *cobra.Command {
 			return p.Show(res, func(w io.Writer) {
 				var rows [][]string
 				for _, r := range res.GetRevocations() {
-					rows = append(rows, []string{r.GetWhat(), r.GetId(), r.GetRepositories(), p.When(r.GetSet().GetTime()), plain(r.GetSet().GetBy()), plain(r.GetReason())})
+					rows = append(rows, []string{r.GetWhat(), r.GetId(), r.GetRepositories(), p.When(r.GetSet().GetTime()), reportText(r.GetSet().GetBy()), reportText(r.GetReason())})
 				}
 				p.Columns(w, "KIND\tID\tIN\tSINCE\tBY\tREASON", rows)
 			})

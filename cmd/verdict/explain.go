@@ -16,9 +16,9 @@ import (
 )
 
 // askAgain is how often --wait asks.
-const askAgain = time.Second
+const explainPollInterval = time.Second
 
-func (p Program) explain() *cobra.Command {
+func (p Program) newPolicyExplain() *cobra.Command {
 	var wait time.Duration
 	req := &adminv1.ExplainVerdictRequest{}
 	cmd := &cobra.Command{
@@ -31,22 +31,22 @@ func (p Program) explain() *cobra.Command {
 		Example: "  pontoon policy explain team/app:v1\n  pontoon policy explain team/app@sha256:... --tag prod-1 --wait 5m     # in a pipeline",
 		Args:    p.between(1, 1), PreRunE: p.Filled("tag", "severity"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Repository, req.Reference, err = p.place(cmd, args[0], true); err != nil {
+			if req.Repository, req.Reference, err = p.parseImageOrPattern(cmd, args[0], true); err != nil {
 				return err
 			}
-			res, err := p.settled(cmd.Context(), req, time.Now().Add(wait))
+			res, err := p.waitForEvaluation(cmd.Context(), req, time.Now().Add(wait))
 			if err != nil {
 				return err
 			}
 			err = p.Show(res, func(w io.Writer) {
-				p.signatures(w, res)
-				p.reports(w, res)
-				p.rulings(w, res, req.GetTag())
+				p.writeSignatures(w, res)
+				p.writeScanReports(w, res)
+				p.writeRuleResults(w, res, req.GetTag())
 			})
 			switch {
-			case err != nil, res.GetStanding() == met:
+			case err != nil, res.GetStanding() == ruleMet:
 				return err
-			case res.GetStanding() == pending:
+			case res.GetStanding() == rulePending:
 				return p.Pending
 			}
 			return p.Unmet
@@ -60,31 +60,31 @@ func (p Program) explain() *cobra.Command {
 }
 
 // settled asks until no rule waits for an examination, or the time is over.
-func (p Program) settled(ctx context.Context, req *adminv1.ExplainVerdictRequest, end time.Time) (*adminv1.ExplainVerdictResponse, error) {
+func (p Program) waitForEvaluation(ctx context.Context, req *adminv1.ExplainVerdictRequest, end time.Time) (*adminv1.ExplainVerdictResponse, error) {
 	for {
 		res, err := call(ctx, p, client.ExplainVerdict, req)
-		if res.GetStanding() != pending || !time.Now().Before(end) {
+		if res.GetStanding() != rulePending || !time.Now().Before(end) {
 			return res, err
 		}
 		select {
-		case <-time.After(askAgain):
+		case <-time.After(explainPollInterval):
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
 
-func (p Program) signatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
+func (p Program) writeSignatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 	image := res.GetImage()
-	verb.Say(w, "image       %s@%s\nsignatures  %s", image.GetRepository(), image.GetDigest(), signed(image))
+	verb.Say(w, "image       %s@%s\nsignatures  %s", image.GetRepository(), image.GetDigest(), formatSigners(image))
 	if at := res.GetExamined(); at != nil {
 		verb.Say(w, "            verified %s with revision %d of the policy", p.When(at.GetTime()), res.GetPolicy())
 	}
 	for _, s := range res.GetSignatures() {
-		text := plain(s.GetFormat()) + " signature " + s.GetId()
+		text := reportText(s.GetFormat()) + " signature " + s.GetId()
 		for _, line := range [][2]string{{"signer", s.GetSigner()}, {"subject", s.GetIdentity()}, {"key", cmp.Or(s.GetKeys()...)}, {"reason", s.GetReason()}} {
 			if line[1] != "" {
-				text += "\n            " + line[0] + ": " + plain(line[1])
+				text += "\n            " + line[0] + ": " + reportText(line[1])
 			}
 		}
 		if s.GetUntil() != nil {
@@ -93,25 +93,25 @@ func (p Program) signatures(w io.Writer, res *adminv1.ExplainVerdictResponse) {
 		verb.Say(w, "  %-9s %s", s.GetResult(), verb.Lines(text))
 	}
 	for _, a := range res.GetAttachments() {
-		verb.Say(w, "%-11s %s %s", plain(a.GetKind()), plain(a.GetType()), a.GetDigest())
+		verb.Say(w, "%-11s %s %s", reportText(a.GetKind()), reportText(a.GetType()), a.GetDigest())
 	}
 }
 
-func (p Program) reports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
-	verb.Say(w, "vulnerabilities: %s", findings(res.GetImage()))
+func (p Program) writeScanReports(w io.Writer, res *adminv1.ExplainVerdictResponse) {
+	verb.Say(w, "vulnerabilities: %s", formatVulnerabilities(res.GetImage()))
 	for _, r := range res.GetReports() {
-		verb.Say(w, "\nscan of %s by %s: %s", short(r.GetPlatform()), r.GetScanner(), strings.TrimSuffix(r.GetOutcome()+": "+plain(r.GetTrouble()), ": -"))
+		verb.Say(w, "\nscan of %s by %s: %s", shortDigest(r.GetPlatform()), r.GetScanner(), strings.TrimSuffix(r.GetOutcome()+": "+reportText(r.GetTrouble()), ": -"))
 		if r.GetScanned() != nil {
 			verb.Say(w, "last scanned %s in %v by %s, with a database from %s", p.When(r.GetScanned()), r.GetDuration().AsDuration().Round(time.Millisecond),
-				plain(r.GetProgram()), p.When(r.GetDatabaseTime()))
+				reportText(r.GetProgram()), p.When(r.GetDatabaseTime()))
 		}
 		if len(r.GetCovered()) > 0 {
-			verb.Say(w, "scanned: %s", plain(strings.Join(r.GetCovered(), ", ")))
+			verb.Say(w, "scanned: %s", reportText(strings.Join(r.GetCovered(), ", ")))
 		}
 		var rows [][]string
 		for _, f := range r.GetFindings() {
 			rows = append(rows, []string{
-				plain(f.GetId()), f.GetSeverity(), plain(f.GetPackage()), plain(f.GetVersion()), plain(f.GetFixed()), p.When(f.GetFirstSeen()), note(f),
+				reportText(f.GetId()), f.GetSeverity(), reportText(f.GetPackage()), reportText(f.GetVersion()), reportText(f.GetFixed()), p.When(f.GetFirstSeen()), vulnerabilityNote(f),
 			})
 		}
 		if len(rows) > 0 {
@@ -128,25 +128,25 @@ func policyKind(kind string) string {
 	return cmp.Or(map[string]string{"require": "signature policy", "gate": "vulnerability policy"}[kind], kind)
 }
 
-func note(f *adminv1.Vulnerability) string {
+func vulnerabilityNote(f *adminv1.Vulnerability) string {
 	switch {
 	case f.GetExemption() != "":
-		return "exempt: " + plain(f.GetExemption())
+		return "exempt: " + reportText(f.GetExemption())
 	case f.GetVexHonoured():
-		return "suppressed by VEX: " + plain(f.GetVex())
+		return "suppressed by VEX: " + reportText(f.GetVex())
 	case f.GetVex() != "":
-		return "not suppressed, despite VEX: " + plain(f.GetVex())
+		return "not suppressed, despite VEX: " + reportText(f.GetVex())
 	}
-	return plain(meta.Line(f.GetTitle(), 80))
+	return reportText(meta.Line(f.GetTitle(), 80))
 }
 
-func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
+func (p Program) writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
 	image, all := res.GetImage(), true
 	if verb.Say(w, ""); len(image.GetRulings()) == 0 {
 		verb.Say(w, "no policy rule applies to this image")
 	}
 	for _, r := range image.GetRulings() {
-		verb.Say(w, "%s %s: %s", policyKind(r.GetKind()), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+plain(r.GetWhy()), ": -"))
+		verb.Say(w, "%s %s: %s", policyKind(r.GetKind()), r.GetRule(), strings.TrimSuffix(r.GetStanding()+": "+reportText(r.GetWhy()), ": -"))
 		if r.GetDeniesUnscanned() {
 			verb.Say(w, "  fails closed: an image without a completed scan is denied")
 		} else if r.GetKind() == "gate" {
@@ -155,13 +155,13 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag s
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  ignored: %d exempt, %d in their grace period", r.GetExempt(), r.GetInGrace())
 		}
-		if all = all && r.GetStanding() == met; r.GetStanding() != met && res.GetStanding() != met {
-			verb.Say(w, "  %s", remedy(res, r))
+		if all = all && r.GetStanding() == ruleMet; r.GetStanding() != ruleMet && res.GetStanding() != ruleMet {
+			verb.Say(w, "  %s", suggestFix(res, r))
 		}
 	}
 	switch {
 	case tag == "":
-	case res.GetStanding() != met:
+	case res.GetStanding() != ruleMet:
 		verb.Say(w, "tag %s cannot be set to this image now", tag)
 	case all:
 		verb.Say(w, "tag %s can be set to this image", tag)
@@ -171,14 +171,14 @@ func (p Program) rulings(w io.Writer, res *adminv1.ExplainVerdictResponse, tag s
 }
 
 // remedy returns what to do about a rule that is not met.
-func remedy(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
+func suggestFix(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	image, gate := res.GetImage(), r.GetKind() == "gate"
 	switch {
-	case r.GetStanding() == pending:
+	case r.GetStanding() == rulePending:
 		return "try again later, or use --wait"
 	case len(r.GetFindings()) > 0 && len(res.GetBlocking()) > 0:
 		return fmt.Sprintf("rebuild it with the fixed packages, or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`",
-			plain(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
+			reportText(strings.Join(res.GetBlocking(), " ")), image.GetRepository())
 	case len(r.GetFindings()) > 0:
 		return "rebuild it with the fixed packages"
 	case r.GetDeniesUnscanned() && r.GetUnscanned():

@@ -16,47 +16,47 @@ import (
 )
 
 // How an image stands with a rule.
-const met, pending, unmet = "met", "pending", "unmet"
+const ruleMet, rulePending, ruleUnmet = "met", "pending", "unmet"
 
 const severityUsage = "critical, high, medium, low, negligible or unknown"
 
-func (p Program) status() *cobra.Command {
+func (p Program) newPolicyStatus() *cobra.Command {
 	req := &adminv1.ListVerdictsRequest{}
-	cmd := p.listTags(req, "status", "List tags with their signers, vulnerabilities and policy status",
+	cmd := p.newTagResultList(req, "status", "List tags with their signers, vulnerabilities and policy status",
 		"  pontoon policy status 'team/**' --failing")
 	cmd.Flags().BoolVar(&req.Failing, "failing", false, "list only tags that violate a policy")
-	unsignedFlag(cmd, req)
-	p.vulnerabilityFlags(cmd, req)
+	addUnsignedFlag(cmd, req)
+	p.addVulnerabilityFlags(cmd, req)
 	return cmd
 }
 
-func (p Program) signatureList() *cobra.Command {
+func (p Program) newSignatureList() *cobra.Command {
 	req := &adminv1.ListVerdictsRequest{}
-	cmd := p.listTags(req, "list", "List tags with their signers", "  pontoon signature list 'team/**' --unsigned")
-	unsignedFlag(cmd, req)
+	cmd := p.newTagResultList(req, "list", "List tags with their signers", "  pontoon signature list 'team/**' --unsigned")
+	addUnsignedFlag(cmd, req)
 	return cmd
 }
 
-func (p Program) vulnerabilityList() *cobra.Command {
+func (p Program) newVulnerabilityList() *cobra.Command {
 	req := &adminv1.ListVerdictsRequest{}
-	cmd := p.listTags(req, "list", "List tags with their vulnerability counts",
+	cmd := p.newTagResultList(req, "list", "List tags with their vulnerability counts",
 		"  pontoon vulnerability list 'team/**' --severity high\n  pontoon vulnerability list --id CVE-2024-3094 -o json")
-	p.vulnerabilityFlags(cmd, req)
+	p.addVulnerabilityFlags(cmd, req)
 	return cmd
 }
 
-func unsignedFlag(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
+func addUnsignedFlag(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
 	cmd.Flags().BoolVar(&req.Unsigned, "unsigned", false, "list only tags without a valid signature by a signer of the policy")
 }
 
-func (p Program) vulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
+func (p Program) addVulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
 	cmd.Flags().StringVar(&req.Severity, "severity", "", "list only tags with a vulnerability of this `SEVERITY` or higher: "+severityUsage)
 	cmd.Flags().StringVar(&req.Vulnerability, "id", "", "list only tags with the vulnerability that has this `ID`, such as CVE-2024-3094")
 	cmd.PreRunE = p.Filled("severity", "id")
 }
 
 // listTags builds a command that prints the tags that req selects.
-func (p Program) listTags(req *adminv1.ListVerdictsRequest, name, summary, example string) *cobra.Command {
+func (p Program) newTagResultList(req *adminv1.ListVerdictsRequest, name, summary, example string) *cobra.Command {
 	req.PageSize = 1000
 	return &cobra.Command{
 		Use: name + " [REPOSITORY|PATTERN]", Short: summary, Example: example, Args: p.between(0, 1),
@@ -81,7 +81,7 @@ func (p Program) listTags(req *adminv1.ListVerdictsRequest, name, summary, examp
 			return p.Show(all, func(w io.Writer) {
 				var rows [][]string
 				for _, t := range all.GetTags() {
-					rows = append(rows, []string{t.GetRepository() + ":" + t.GetTag(), short(t.GetDigest()), signed(t), findings(t), standing(t)})
+					rows = append(rows, []string{t.GetRepository() + ":" + t.GetTag(), shortDigest(t.GetDigest()), formatSigners(t), formatVulnerabilities(t), formatPolicyStatus(t)})
 				}
 				p.Columns(w, "IMAGE\tDIGEST\tSIGNED\tVULNERABILITIES\tPOLICY", rows)
 			})
@@ -90,9 +90,9 @@ func (p Program) listTags(req *adminv1.ListVerdictsRequest, name, summary, examp
 }
 
 // short is enough of a digest to tell it from others.
-func short(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
 
-func signed(t *adminv1.TagVerdict) string {
+func formatSigners(t *adminv1.TagVerdict) string {
 	if t.GetSigned() == meta.Signed {
 		return "by " + strings.Join(t.GetSigners(), ", ")
 	}
@@ -100,7 +100,7 @@ func signed(t *adminv1.TagVerdict) string {
 }
 
 // findings says "none" only of what was scanned whole.
-func findings(t *adminv1.TagVerdict) string {
+func formatVulnerabilities(t *adminv1.TagVerdict) string {
 	var counts []string
 	for s := metav1.Severity_SEVERITY_CRITICAL; s >= 0; s-- {
 		if n := t.GetFindings()[meta.SeverityName(s)]; n > 0 {
@@ -117,17 +117,17 @@ func findings(t *adminv1.TagVerdict) string {
 	}
 }
 
-func standing(t *adminv1.TagVerdict) string {
+func formatPolicyStatus(t *adminv1.TagVerdict) string {
 	var words []string
 	for _, r := range t.GetRulings() {
-		if r.GetStanding() != met {
+		if r.GetStanding() != ruleMet {
 			words = append(words, r.GetRule()+" "+r.GetStanding())
 		} else if r.GetWhy() != "" {
 			words = append(words, r.GetRule()+" passes unscanned")
 		}
 	}
 	if len(words) == 0 && len(t.GetRulings()) > 0 {
-		return met
+		return ruleMet
 	}
 	return verb.Cell(words...)
 }

@@ -17,9 +17,9 @@ import (
 )
 
 // previewTime bounds the look at all tags.
-const previewTime = 10 * time.Minute
+const policyPreviewTimeout = 10 * time.Minute
 
-func (p Program) show() *cobra.Command {
+func (p Program) newPolicyShow() *cobra.Command {
 	return &cobra.Command{
 		Use: "show", Short: "Print the policy file",
 		Long: "Print the policy file as it was applied. With -o json, the output also includes the files that the policy refers\n" +
@@ -38,21 +38,21 @@ func (p Program) show() *cobra.Command {
 				case now.GetSource() == "":
 					verb.Say(w, "# revision %d was set without a file: see -o json", now.GetRevision())
 				default:
-					fmt.Fprint(w, strings.Map(printable, strings.ReplaceAll(now.GetSource(), "\r\n", "\n")))
+					fmt.Fprint(w, strings.Map(controlToNewline, strings.ReplaceAll(now.GetSource(), "\r\n", "\n")))
 				}
 			})
 		},
 	}
 }
 
-func printable(r rune) rune {
+func controlToNewline(r rune) rune {
 	if unicode.IsControl(r) && r != '\n' && r != '\t' {
 		return '\n' // of those, YAML has only line ends
 	}
 	return r
 }
 
-func (p Program) apply() *cobra.Command {
+func (p Program) newPolicyApply() *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{
 		Use: "apply FILE", Short: "Replace the policy with a file, after a preview of the changes and violations",
@@ -76,14 +76,14 @@ func (p Program) apply() *cobra.Command {
 				return err
 			}
 			verb.Warn(cmd.ErrOrStderr(), file.Warnings)
-			return p.save(cmd, c, args[0], file)
+			return p.applyPolicy(cmd, c, args[0], file)
 		},
 	}
 	c.Flags(cmd)
 	return cmd
 }
 
-func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *verdictfile.File) error {
+func (p Program) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file *verdictfile.File) error {
 	ctx := cmd.Context()
 	now, err := call(ctx, p, client.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
 	if err != nil {
@@ -95,7 +95,7 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 			"may be truncated: it does not end with a newline, and it removes part of the current policy. If the file is complete, add a newline")}}
 	}
 	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: now.GetPolicy().GetRevision(), Preview: true}
-	p.CallTime = previewTime
+	p.CallTime = policyPreviewTimeout
 	preview, err := call(ctx, p, client.SetVerdictPolicy, req)
 	if err != nil {
 		return err
@@ -104,7 +104,7 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 	if difference == "" && preview.GetRevision() != req.GetRevision() {
 		difference = "only the text of the file differs\n"
 	}
-	text := difference + p.effect(preview)
+	text := difference + p.formatPolicyEffect(preview)
 	switch {
 	case preview.GetRevision() == req.GetRevision():
 		return p.Show(preview, func(w io.Writer) {
@@ -128,13 +128,13 @@ func (p Program) save(cmd *cobra.Command, c verb.Consent, path string, file *ver
 }
 
 // effect says how the present tags stand under a policy.
-func (p Program) effect(preview *adminv1.SetVerdictPolicyResponse) string {
+func (p Program) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) string {
 	w := &strings.Builder{}
 	var rows [][]string
 	for _, line := range preview.GetExamples() {
 		for _, r := range line.GetRulings() {
-			if r.GetStanding() == unmet {
-				rows = append(rows, []string{line.GetRepository() + ":" + line.GetTag(), r.GetRule(), plain(r.GetWhy())})
+			if r.GetStanding() == ruleUnmet {
+				rows = append(rows, []string{line.GetRepository() + ":" + line.GetTag(), r.GetRule(), reportText(r.GetWhy())})
 			}
 		}
 	}

@@ -16,37 +16,37 @@ import (
 )
 
 func TestExplainShowsOnlyTheAttachmentsOfItsRepository(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.do(`set_scanners {scanners {name: "trivy"}}`)
 		d, vex := w.push("team/app:v1", "app"), w.push("team/app:vex", "vex")
 		w.push("other/app:v1", "app")
-		w.scanned("team/app", d, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
+		w.storeScanReport("team/app", d, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
 		w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
 			Repository: "team/app", Digest: d.Bytes(), Scanner: "trivy", Attachments: &metav1.AttachmentReport{
 				Documents:  []*metav1.Document{{Kind: "vex", Format: "openvex", Manifest: vex.Bytes(), Trouble: "it is broken"}},
 				Statements: []*metav1.Finding{{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH, Vex: "fixed", VexHonoured: true}},
 			},
 		}}})
-		w.says("explain team/app:v1", "suppressed by VEX: fixed", "the VEX document in "+vex.String()+" was not read: it is broken", "!1 high")
-		w.says("explain other/app:v1", "1 high", "!VEX", "!openvex")
+		w.wantOutput("explain team/app:v1", "suppressed by VEX: fixed", "the VEX document in "+vex.String()+" was not read: it is broken", "!1 high")
+		w.wantOutput("explain other/app:v1", "1 high", "!VEX", "!openvex")
 
 		config := digest.FromString("app")
 		referrer := fmt.Sprintf(`{"schemaVersion":2,"artifactType":"application/vnd.openvex+json","layers":[],"config":{"mediaType":"a/b","digest":%q,"size":3},`+
 			`"subject":{"mediaType":%q,"digest":%q,"size":1}}`, config, meta.MediaTypeImage, d)
 		w.send(http.MethodPut, "team/app/manifests/"+digest.FromString(referrer).String(), referrer)
-		w.says("explain team/app:v1", "the VEX document in "+digest.FromString(referrer).String()+" is not read yet")
+		w.wantOutput("explain team/app:v1", "the VEX document in "+digest.FromString(referrer).String()+" is not read yet")
 	})
 }
 
 func TestProblemsOfScannersShowInExplainAndStatus(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.push("team/app:v1", "app")
 		w.do(`set_scanners {scanners {name: "trivy" trouble: "10.0.0.1 is away"}}`)
-		w.says("explain team/app:v1", "the scanner is down", "!10.0.0.1")
+		w.wantOutput("explain team/app:v1", "the scanner is down", "!10.0.0.1")
 		w.do(`set_scanners {scanners {name: "trivy" database_time: 1 database_age: %d}}`, meta.MaxProxyTime)
-		w.says("explain team/app:v1", "the scanner's database is out of date")
+		w.wantOutput("explain team/app:v1", "the scanner's database is out of date")
 		w.do(`set_scanners {scanners {name: "trivy" warning: "10.0.0.1 is away" failures: "scans fail"}}`)
-		w.says("explain team/app:v1", "has a problem with its database", "!10.0.0.1")
+		w.wantOutput("explain team/app:v1", "has a problem with its database", "!10.0.0.1")
 
 		status, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
 		want := []string{"scanner trivy: 10.0.0.1 is away", "scanner trivy: scans fail"}

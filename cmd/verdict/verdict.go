@@ -32,14 +32,14 @@ type Program struct {
 func Commands(p Program) []*cobra.Command {
 	commands := []*cobra.Command{
 		p.Group("policy", "Manage signature and vulnerability policies",
-			verb.Replaces("verdict policy apply", p.apply()), verb.Replaces("verdict policy show", p.show()),
-			verb.Replaces("verdict explain", p.explain()), verb.Replaces("verdict list", p.status())),
-		p.Group("signature", "List image signatures and revoke them", p.signatureList(),
-			p.Group("revocation", "Revoke signatures and signing keys", verb.Replaces("verdict revoke", p.revoke()),
-				verb.Replaces("verdict revocations", p.revocations()), verb.Replaces("verdict revoke --lift", p.unrevoke()))),
-		p.Group("vulnerability", "List vulnerabilities (CVEs) and manage exemptions", p.vulnerabilityList(),
-			p.Group("exemption", "Exempt vulnerabilities from policies for a limited time", verb.Replaces("verdict exempt", p.exempt()),
-				verb.Replaces("verdict exemptions", p.exemptions()), verb.Replaces("verdict unexempt", p.unexempt()))),
+			verb.Replaces("verdict policy apply", p.newPolicyApply()), verb.Replaces("verdict policy show", p.newPolicyShow()),
+			verb.Replaces("verdict explain", p.newPolicyExplain()), verb.Replaces("verdict list", p.newPolicyStatus())),
+		p.Group("signature", "List image signatures and revoke them", p.newSignatureList(),
+			p.Group("revocation", "Revoke signatures and signing keys", verb.Replaces("verdict revoke", p.newRevocationCreate()),
+				verb.Replaces("verdict revocations", p.newRevocationList()), verb.Replaces("verdict revoke --lift", p.newRevocationDelete()))),
+		p.Group("vulnerability", "List vulnerabilities (CVEs) and manage exemptions", p.newVulnerabilityList(),
+			p.Group("exemption", "Exempt vulnerabilities from policies for a limited time", verb.Replaces("verdict exempt", p.newExemptionCreate()),
+				verb.Replaces("verdict exemptions", p.newExemptionList()), verb.Replaces("verdict unexempt", p.newExemptionDelete()))),
 	}
 	for i, page := range []string{"policies", "image-signing", "vulnerability-scanning"} {
 		commands[i].Long = commands[i].Short + ".\n\nManual: deploy/docs/admin/" + page + ".md"
@@ -50,9 +50,9 @@ func Commands(p Program) []*cobra.Command {
 // Verb builds the hidden command `verdict`, which has the commands of Commands under their old names.
 func Verb(p Program) *cobra.Command {
 	cmd := p.Group("verdict", "Old name of the commands policy, signature and vulnerability",
-		renamed("list", p.status()), p.explain(), p.Group("policy", "Show and apply the policy", p.show(), p.apply()),
-		renamed("exempt", p.exempt()), renamed("unexempt", p.unexempt()), renamed("exemptions", p.exemptions()),
-		p.revokeOrLift(), renamed("revocations", p.revocations()))
+		renamed("list", p.newPolicyStatus()), p.newPolicyExplain(), p.Group("policy", "Show and apply the policy", p.newPolicyShow(), p.newPolicyApply()),
+		renamed("exempt", p.newExemptionCreate()), renamed("unexempt", p.newExemptionDelete()), renamed("exemptions", p.newExemptionList()),
+		p.newVerdictRevoke(), renamed("revocations", p.newRevocationList()))
 	cmd.Hidden = true
 	return cmd
 }
@@ -84,7 +84,7 @@ func (p Program) between(least, most int) cobra.PositionalArgs {
 }
 
 // place reads an image, or unless one is needed a name or a pattern. reference is a tag or a digest; of both, the digest.
-func (p Program) place(cmd *cobra.Command, text string, needed bool) (repository, reference string, err error) {
+func (p Program) parseImageOrPattern(cmd *cobra.Command, text string, needed bool) (repository, reference string, err error) {
 	name, digest, digested := strings.Cut(text, "@")
 	name, tag, tagged := strings.Cut(name, ":")
 	if !tagged && !digested && !needed {
@@ -97,4 +97,4 @@ func (p Program) place(cmd *cobra.Command, text string, needed bool) (repository
 }
 
 // plain is a text of others, as a cell or a part of a line.
-func plain(text string) string { return cmp.Or(meta.Line(text, 4096), "-") }
+func reportText(text string) string { return cmp.Or(meta.Line(text, 4096), "-") }

@@ -39,23 +39,23 @@ func mild() *metav1.Finding {
 }
 
 func TestAPreviewExaminesThePresentTagsAndChangesNothing(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.sign("team/app", w.push("team/app:prod-good", "good"), "release")
 		w.sign("team/app", w.push("team/app:prod-wrong", "wrong"), "other")
 		w.push("team/app:prod-bare", "bare")
 		w.push("team/app:dev", "dev")
 		w.write("policy.yml", requiring)
-		w.says("policy apply $policy.yml --dry-run", "+ requirement signed\n    + repositories: team/**", "team/app:prod-bare|signed|", "team/app:prod-wrong|signed|",
+		w.wantOutput("policy apply $policy.yml --dry-run", "+ requirement signed\n    + repositories: team/**", "team/app:prod-bare|signed|", "team/app:prod-wrong|signed|",
 			"!prod-good", "applies to 3 existing tags, of which 2 would not pass\n", "with a warning", "would change revision 0")
-		w.says("policy apply $policy.yml", "error: asked about + requirement")
-		w.says("policy show", "require: []")
+		w.wantOutput("policy apply $policy.yml", "error: asked about + requirement")
+		w.wantOutput("policy show", "require: []")
 		w.apply(strings.Replace(requiring, "release}", "release, pulls: refuse}", 1), "PULLS OF 2 OF THEM WOULD BE DENIED", "set as revision 1")
-		w.says("list team/app", "team/app:prod-good|", "|pending|not scanned|signed pending")
+		w.wantOutput("list team/app", "team/app:prod-good|", "|pending|not scanned|signed pending")
 	})
 }
 
 func TestThePolicyIsShownAsItWasGiven(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.apply(requiring, "revision 1")
 		shown, err := w.cli("policy show")
 		if w.must(err); shown != requiring {
@@ -70,7 +70,7 @@ func TestThePolicyIsShownAsItWasGiven(t *testing.T) {
 }
 
 func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.push("team/app:v1", "a")
 		w.apply(strings.Replace(gating, "team/**", "team", 1), "warning: gate sound applies to repositories that have no scanner", "all repositories below it is 'team/**'")
 		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(gating), "no repository matches taem/**", "prod-.* is not a regular expression")
@@ -91,7 +91,7 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 }
 
 // shelf has one tag for each way in which an image can stand.
-func (w *world) shelf() map[string]meta.Digest {
+func (w *policyRig) shelf() map[string]meta.Digest {
 	all := map[string]meta.Digest{}
 	for _, name := range []string{"good", "bare", "wrong", "expired", "revoked", "holed", "new"} {
 		all[name] = w.push("team/app:prod-"+name, name)
@@ -103,117 +103,117 @@ func (w *world) shelf() map[string]meta.Digest {
 	}
 	w.sign("team/app", all["wrong"], "other")
 	for _, name := range []string{"good", "wrong", "revoked", "holed"} {
-		w.examined("team/app", all[name])
+		w.storeVerification("team/app", all[name])
 	}
-	w.examined("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
-	w.says("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revocation create '**' --image sha256:")
-	w.scanned("team/app", all["good"], mild())
-	w.scanned("team/app", all["bare"])
-	w.scanned("team/app", all["holed"], critical(), mild())
+	w.storeVerification("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
+	w.wantOutput("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revocation create '**' --image sha256:")
+	w.storeScanReport("team/app", all["good"], mild())
+	w.storeScanReport("team/app", all["bare"])
+	w.storeScanReport("team/app", all["holed"], critical(), mild())
 	return all
 }
 
 func TestTheListSaysHowEachTagStands(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.shelf()
-		w.says("list", "|by release|1 low|met\n", "|unsigned|none|signed unmet\n", "|untrusted|not scanned|signed unmet, sound pending", "|expired|", "|revoked|",
+		w.wantOutput("list", "|by release|1 low|met\n", "|unsigned|none|signed unmet\n", "|untrusted|not scanned|signed unmet, sound pending", "|expired|", "|revoked|",
 			"|by release|1 critical, 1 low|sound unmet\n", "|pending|not scanned|signed pending, sound pending", "!.sig")
-		w.says("list --unsigned", "prod-bare", "prod-wrong", "prod-revoked", "!prod-good", "!prod-holed")
-		w.says("list --failing", "prod-bare", "prod-holed", "!prod-good", "!prod-new")
-		w.says("list --severity HIGH", "prod-holed", "!prod-good")
-		w.says("list --severity low json", `"findings":{"critical":1,"low":1}`, "prod-good", "!prod-bare")
-		w.says("list --id cve-2024-3094", "prod-holed", "!prod-good")
-		w.says("list --severity grave", "error: ", "expected critical")
-		w.says("list team", "error: ", "'team/**'")
+		w.wantOutput("list --unsigned", "prod-bare", "prod-wrong", "prod-revoked", "!prod-good", "!prod-holed")
+		w.wantOutput("list --failing", "prod-bare", "prod-holed", "!prod-good", "!prod-new")
+		w.wantOutput("list --severity HIGH", "prod-holed", "!prod-good")
+		w.wantOutput("list --severity low json", `"findings":{"critical":1,"low":1}`, "prod-good", "!prod-bare")
+		w.wantOutput("list --id cve-2024-3094", "prod-holed", "!prod-good")
+		w.wantOutput("list --severity grave", "error: ", "expected critical")
+		w.wantOutput("list team", "error: ", "'team/**'")
 	})
 }
 
 func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		all := w.shelf()
-		w.says("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "signature policy signed: met", "scanned: debian 12")
-		w.says("explain team/app:prod-holed", "error: exit 4", "CVE-2024-3094|critical|xz|5.6.0|5.6.2|2000-01-01|back [31mdoor", "!\x1b",
+		w.wantOutput("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "signature policy signed: met", "scanned: debian 12")
+		w.wantOutput("explain team/app:prod-holed", "error: exit 4", "CVE-2024-3094|critical|xz|5.6.0|5.6.2|2000-01-01|back [31mdoor", "!\x1b",
 			"pontoon vulnerability exemption create CVE-2024-3094 team/app --for")
-		w.says("explain team/app:prod-holed --severity high", "error: exit 4", "!CVE-2020-1", "1 more are not listed")
-		w.says("explain team/app@"+all["bare"].String(), "error: exit 4", "have it signed by release")
-		w.says("explain team/app:prod-revoked", "error: exit 4", "was revoked (bad commit)")
-		w.says("explain team/app:prod-bare --tag dev-1", "no policy rule applies", "tag dev-1 can be set to this image\n")
-		w.says("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "policyviolation")
-		w.says("explain team/app:prod-bare --tag prod-bare", "can still be set")
-		w.says("explain team/app:prod-new --tag prod-2 --wait 10s", "error: exit 5", "by trivy: pending")
-		w.says("explain registry.test:5000/team/app:v1", "error: ", "without a host")
+		w.wantOutput("explain team/app:prod-holed --severity high", "error: exit 4", "!CVE-2020-1", "1 more are not listed")
+		w.wantOutput("explain team/app@"+all["bare"].String(), "error: exit 4", "have it signed by release")
+		w.wantOutput("explain team/app:prod-revoked", "error: exit 4", "was revoked (bad commit)")
+		w.wantOutput("explain team/app:prod-bare --tag dev-1", "no policy rule applies", "tag dev-1 can be set to this image\n")
+		w.wantOutput("explain team/app:prod-bare --tag prod-2 json", "error: exit 4", "policyviolation")
+		w.wantOutput("explain team/app:prod-bare --tag prod-bare", "can still be set")
+		w.wantOutput("explain team/app:prod-new --tag prod-2 --wait 10s", "error: exit 5", "by trivy: pending")
+		w.wantOutput("explain registry.test:5000/team/app:v1", "error: ", "without a host")
 
 		var late sync.WaitGroup
 		defer late.Wait()
 		late.Go(func() {
 			time.Sleep(time.Minute)
-			w.examined("team/app", all["new"])
-			w.scanned("team/app", all["new"])
+			w.storeVerification("team/app", all["new"])
+			w.storeScanReport("team/app", all["new"])
 		})
-		w.says("explain team/app:prod-new --tag prod-2 --wait 5m", "tag prod-2 can be set to this image\n")
+		w.wantOutput("explain team/app:prod-new --tag prod-2 --wait 5m", "tag prod-2 can be set to this image\n")
 	})
 }
 
 func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.shelf()
 		w.as = "ann"
-		w.says("exempt CVE-2024-3094 team/app --reason r", "error: an exemption must expire")
-		w.says("exempt CVE-2024-3094 team/app --for 1d", "error: --reason")
-		w.says("exempt CVE-2024-3094 team/app --until 9999-01-01 --reason r", "error: ", "near future")
-		w.says("exempt CVE-2024-3094 team/app:prod-good --for 9d --reason r --name Elsewhere", "in team/app@sha256:")
-		w.says("unexempt Elsewhere team/app", "deleted exemption")
-		w.says("exempt CVE-2024-3094 team/app --for 1d --reason r --package libssl", "as cve-2024-3094-libssl")
-		w.says("exempt CVE-2024-3094 team/** --for 9d --reason r --name tar --package tar")
-		w.says("explain team/app:prod-holed", "error: exit 4")
-		w.says("exempt CVE-2024-3094 team/** --for 2d --reason not~run", "until 2000-01-03")
-		w.says("explain team/app:prod-holed", "exempt: cve-2024-3094", "1 exempt")
-		w.says("exemptions", "cve-2024-3094|team/**|CVE-2024-3094|-|2000-01-03|ann|not run")
+		w.wantOutput("exempt CVE-2024-3094 team/app --reason r", "error: an exemption must expire")
+		w.wantOutput("exempt CVE-2024-3094 team/app --for 1d", "error: --reason")
+		w.wantOutput("exempt CVE-2024-3094 team/app --until 9999-01-01 --reason r", "error: ", "near future")
+		w.wantOutput("exempt CVE-2024-3094 team/app:prod-good --for 9d --reason r --name Elsewhere", "in team/app@sha256:")
+		w.wantOutput("unexempt Elsewhere team/app", "deleted exemption")
+		w.wantOutput("exempt CVE-2024-3094 team/app --for 1d --reason r --package libssl", "as cve-2024-3094-libssl")
+		w.wantOutput("exempt CVE-2024-3094 team/** --for 9d --reason r --name tar --package tar")
+		w.wantOutput("explain team/app:prod-holed", "error: exit 4")
+		w.wantOutput("exempt CVE-2024-3094 team/** --for 2d --reason not~run", "until 2000-01-03")
+		w.wantOutput("explain team/app:prod-holed", "exempt: cve-2024-3094", "1 exempt")
+		w.wantOutput("exemptions", "cve-2024-3094|team/**|CVE-2024-3094|-|2000-01-03|ann|not run")
 		time.Sleep(49 * time.Hour)
-		w.says("explain team/app:prod-holed", "error: exit 4")
-		w.says("exempt CVE-2024-3094 team/app:prod-holed --for 1d --reason r")
-		w.says("explain team/app:prod-holed", "sound: met")
-		w.says("unexempt CVE-2024-3094 team/app", "deleted exemption")
-		w.says("explain team/app:prod-holed", "error: exit 4")
+		w.wantOutput("explain team/app:prod-holed", "error: exit 4")
+		w.wantOutput("exempt CVE-2024-3094 team/app:prod-holed --for 1d --reason r")
+		w.wantOutput("explain team/app:prod-holed", "sound: met")
+		w.wantOutput("unexempt CVE-2024-3094 team/app", "deleted exemption")
+		w.wantOutput("explain team/app:prod-holed", "error: exit 4")
 		w.as = "root"
-		w.says("exempt CVE-2024-3094 team --for 1d --reason r", "error: ", "'team/**'")
+		w.wantOutput("exempt CVE-2024-3094 team --for 1d --reason r", "error: ", "'team/**'")
 	})
 }
 
 func TestAKeyOrASignatureIsRevokedAsExplainShowsIt(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		all := w.shelf()
 		out, _ := w.cli("explain team/app:prod-good")
 		word := func(after string) string { _, rest, _ := strings.Cut(out, after); return rest[:64] }
 		for _, what := range []string{"--key $release.pub", "--key " + word("key: "), "--signature " + word("cosign signature "), "--image " + all["good"].String()} {
-			w.says("revoke team/** --reason leaked " + what)
-			w.says("explain team/app:prod-good", "error: exit 4", "signatures  revoked")
-			w.says("revocations", "|team/**|2000-01-01|root|leaked")
-			w.says("revoke team/** --lift "+what, "deleted the revocation")
-			w.says("explain team/app:prod-good", "signed: met")
+			w.wantOutput("revoke team/** --reason leaked " + what)
+			w.wantOutput("explain team/app:prod-good", "error: exit 4", "signatures  revoked")
+			w.wantOutput("revocations", "|team/**|2000-01-01|root|leaked")
+			w.wantOutput("revoke team/** --lift "+what, "deleted the revocation")
+			w.wantOutput("explain team/app:prod-good", "signed: met")
 		}
-		w.says("revoke team/app --reason r", "error: expected an image")
-		w.says("revoke team/app:prod-good --key $release.pub --reason r", "error: expected an image")
-		w.says("revoke team/** --signature abc --reason r", "error: ", "64 hex digits")
+		w.wantOutput("revoke team/app --reason r", "error: expected an image")
+		w.wantOutput("revoke team/app:prod-good --key $release.pub --reason r", "error: expected an image")
+		w.wantOutput("revoke team/** --signature abc --reason r", "error: ", "64 hex digits")
 	})
 }
 
 func TestPeopleSeeAndChangeOnlyWhatIsTheirs(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.shelf()
 		secret := w.push("secret/app:v1", "secret")
 		w.push("zebra/app:v1", "zebra")
-		w.scanned("secret/app", secret, critical())
-		w.says("exempt CVE-1 secret/** --for 1d --reason r")
-		w.says("exempt CVE-2 ** --for 1d --reason r")
-		w.says("revoke secret/app:v1 --reason r")
+		w.storeScanReport("secret/app", secret, critical())
+		w.wantOutput("exempt CVE-1 secret/** --for 1d --reason r")
+		w.wantOutput("exempt CVE-2 ** --for 1d --reason r")
+		w.wantOutput("revoke secret/app:v1 --reason r")
 		w.as = "viewer"
-		w.says("list", "prod-good", "!secret")
-		w.says("list --id CVE-2024-3094", "!secret")
-		w.says("exemptions", "CVE-2", "!secret")
-		w.says("revocations", "team/app", "!secret")
-		w.says("explain secret/app:v1", "error: permission_denied")
-		w.says("explain team/app@"+secret.String(), "error: not_found", "!CVE")
+		w.wantOutput("list", "prod-good", "!secret")
+		w.wantOutput("list --id CVE-2024-3094", "!secret")
+		w.wantOutput("exemptions", "CVE-2", "!secret")
+		w.wantOutput("revocations", "team/app", "!secret")
+		w.wantOutput("explain secret/app:v1", "error: permission_denied")
+		w.wantOutput("explain team/app@"+secret.String(), "error: not_found", "!CVE")
 		var tags []string
 		c, req := adminv1connect.NewVerdictServiceClient(w.client(), remotetest.URL), &adminv1.ListVerdictsRequest{PageSize: 1}
 		for more := true; more; more = req.GetPageToken() != "" {
@@ -230,22 +230,22 @@ func TestPeopleSeeAndChangeOnlyWhatIsTheirs(t *testing.T) {
 			t.Errorf("the pages have %s", got)
 		}
 		for _, w.as = range []string{"viewer", "dev"} {
-			w.says("exempt CVE-2024-3094 team/app --for 1d --reason r", "error: permission_denied")
-			w.says("revoke team/app:prod-revoked --lift", "error: permission_denied")
+			w.wantOutput("exempt CVE-2024-3094 team/app --for 1d --reason r", "error: permission_denied")
+			w.wantOutput("revoke team/app:prod-revoked --lift", "error: permission_denied")
 		}
 		w.as = "ann"
 		w.apply("require: []\n", "error: permission_denied")
-		w.says("exempt CVE-2024-3094 ** --for 1d --reason r", "error: permission_denied")
+		w.wantOutput("exempt CVE-2024-3094 ** --for 1d --reason r", "error: permission_denied")
 	})
 }
 
 func TestTheFeedTellsOfNewFindingsOnce(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		w.do(withScanner)
 		d := w.push("team/app:v1", "a")
-		w.scanned("team/app", d, mild())
-		w.scanned("team/app", d, mild())
-		w.scanned("team/app", d, mild(), critical())
+		w.storeScanReport("team/app", d, mild())
+		w.storeScanReport("team/app", d, mild())
+		w.storeScanReport("team/app", d, mild(), critical())
 		var got []string
 		feed := adminv1connect.NewFeedServiceClient(w.client(), remotetest.URL)
 		w.must(verb.Receive(w.t.Context(), feed.WatchEvents, &adminv1.WatchEventsRequest{Actions: []string{"finding"}}, func(res *adminv1.WatchEventsResponse) error {
@@ -261,7 +261,7 @@ func TestTheFeedTellsOfNewFindingsOnce(t *testing.T) {
 }
 
 func TestTheCensusCountsWhatTheListShows(t *testing.T) {
-	inWorld(t, func(w *world) {
+	withPolicyRig(t, func(w *policyRig) {
 		c := &census.Census{Ledger: w}
 		ctx, end := context.WithCancel(w.t.Context())
 		var leader sync.WaitGroup
@@ -275,7 +275,7 @@ func TestTheCensusCountsWhatTheListShows(t *testing.T) {
 		w.push("team/app:twin", "holed")
 		counts(time.Minute, "<nil>")
 		w.shelf()
-		w.says("exempt CVE-2024-3094 team/** --for 1h --reason r")
+		w.wantOutput("exempt CVE-2024-3094 team/** --for 1h --reason r")
 		const figures = "&{Signatures:map[expired:1 pending:1 revoked:1 signed:2 unsigned:1 untrusted:1] Findings:map[critical:1 low:1] " +
 			"Scanned:3 Unscannable:0 Unscanned:4 Ruled:7 Unsigned:4 Gated:%d Unwatched:0 Old:0}"
 		counts(time.Minute, fmt.Sprintf(figures, 0))

@@ -45,7 +45,7 @@ var errUnmet, errPending = errors.New("exit 4"), errors.New("exit 5")
 
 // world is a Pontoon of one node, from its verbs down to its rows, in simulated time. The tests write verdicts and reports in the
 // place of examiner and scanners, which chaos has for real.
-type world struct {
+type policyRig struct {
 	*meta.Solo
 	t        *testing.T
 	v2       http.Handler
@@ -56,30 +56,30 @@ type world struct {
 }
 
 // others are the parts of a node that these verbs do not ask.
-type others struct {
+type unusedNodeParts struct {
 	admin.Membership
 	admin.Collector
 	admin.Backups
 }
 
-func (others) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+func (unusedNodeParts) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
 	return nil, errors.ErrUnsupported
 }
 
-func (others) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+func (unusedNodeParts) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	return &adminv1.GetStatusResponse{}, nil
 }
 
 // Authorize believes whoever comes.
-func (w *world) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+func (w *policyRig) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
 	return policy.Identity{Name: w.as, Subject: "user:" + w.as, Method: "htpasswd"}, nil
 }
 
-func (*world) Allows(policy.Identity, policy.Access) bool { return true }
+func (*policyRig) Allows(policy.Identity, policy.Access) bool { return true }
 
-func inWorld(t *testing.T, test func(*world)) {
+func withPolicyRig(t *testing.T, test func(*policyRig)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &world{t: t, as: "root", dir: t.TempDir(), keys: map[meta.Digest]string{}}
+		w := &policyRig{t: t, as: "root", dir: t.TempDir(), keys: map[meta.Digest]string{}}
 		store, err := kv.OpenMemory()
 		w.must(err)
 		w.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
@@ -88,7 +88,7 @@ func inWorld(t *testing.T, test func(*world)) {
 		w.v2, err = oci.New(oci.Config{Ledger: w, Store: mem.New(0), StoreName: "main", Access: w, Delete: true})
 		w.must(err)
 		services, err := admin.New(admin.Config{
-			Ledger: w, Members: others{}, Membership: others{}, Trust: others{}, Collector: others{}, Backups: others{}, Applied: w.State().Wait,
+			Ledger: w, Members: unusedNodeParts{}, Membership: unusedNodeParts{}, Trust: unusedNodeParts{}, Collector: unusedNodeParts{}, Backups: unusedNodeParts{}, Applied: w.State().Wait,
 			Signatures: &admin.Signatures{Check: signature.Check, Examine: w.examine},
 		})
 		w.must(err)
@@ -114,31 +114,31 @@ func publicKey(name string) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: keyDER(name)}))
 }
 
-func (w *world) must(err error) {
+func (w *policyRig) must(err error) {
 	w.t.Helper()
 	if err != nil {
 		w.t.Fatal(err)
 	}
 }
 
-func (w *world) write(name, content string) {
+func (w *policyRig) write(name, content string) {
 	w.must(os.WriteFile(filepath.Join(w.dir, name), []byte(content), 0o600))
 }
 
-func (w *world) propose(c *metav1.Command) {
+func (w *policyRig) propose(c *metav1.Command) {
 	w.t.Helper()
 	_, err := w.Propose(w.t.Context(), c)
 	w.must(err)
 }
 
-func (w *world) do(format string, args ...any) {
+func (w *policyRig) do(format string, args ...any) {
 	w.t.Helper()
 	c := &metav1.Command{}
 	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
 	w.propose(c)
 }
 
-func (w *world) send(method, path, body string) {
+func (w *policyRig) send(method, path, body string) {
 	w.t.Helper()
 	r, answer := httptest.NewRequestWithContext(w.t.Context(), method, "/v2/"+path, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
@@ -148,7 +148,7 @@ func (w *world) send(method, path, body string) {
 }
 
 // push makes the image of a name under repository:tag.
-func (w *world) push(where, name string) meta.Digest {
+func (w *policyRig) push(where, name string) meta.Digest {
 	w.t.Helper()
 	repository, tag, _ := strings.Cut(where, ":")
 	blob := digest.FromString(name)
@@ -162,12 +162,12 @@ func (w *world) push(where, name string) meta.Digest {
 }
 
 // sign gives an image cosign's tag, which examine takes for a signature of the key.
-func (w *world) sign(repository string, d meta.Digest, key string) {
+func (w *policyRig) sign(repository string, d meta.Digest, key string) {
 	w.push(repository+":"+strings.Replace(d.String(), ":", "-", 1)+".sig", key+" for "+d.String())
 	w.keys[d] = key
 }
 
-func (w *world) examine(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
+func (w *policyRig) examine(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
 	v := w.State().View()
 	defer v.Close()
 	seen, err := v.Signatures(repository, d)
@@ -186,7 +186,7 @@ func (w *world) examine(_ context.Context, repository string, d meta.Digest, sig
 }
 
 // examined writes the verdict of a signed image, after edits of its signature.
-func (w *world) examined(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
+func (w *policyRig) storeVerification(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
 	v := w.State().View()
 	defer v.Close()
 	verdict, err := w.examine(w.t.Context(), repository, d, v.VerdictPolicy().GetSigners())
@@ -198,7 +198,7 @@ func (w *world) examined(repository string, d meta.Digest, edits ...func(*metav1
 }
 
 // scanned writes a report of the scanner trivy.
-func (w *world) scanned(repository string, d meta.Digest, found ...*metav1.Finding) {
+func (w *policyRig) storeScanReport(repository string, d meta.Digest, found ...*metav1.Finding) {
 	v := w.State().View()
 	defer v.Close()
 	steps, err := v.PlanReport(repository, d, &metav1.Report{Scanner: "trivy", Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Covered: []string{"debian 12"}}, found)
@@ -208,12 +208,12 @@ func (w *world) scanned(repository string, d meta.Digest, found ...*metav1.Findi
 	}
 }
 
-func (w *world) client() *http.Client {
+func (w *policyRig) client() *http.Client {
 	return &http.Client{Transport: remotetest.Transport(w.services)}
 }
 
 // cli runs `pontoon verdict`, with JSON where the last word is that. ~ is a space within a word, and $ the folder of files.
-func (w *world) cli(line string) (string, error) {
+func (w *policyRig) cli(line string) (string, error) {
 	line, asJSON := strings.CutSuffix(line, " json")
 	var out bytes.Buffer
 	cmd := Verb(Program{
@@ -264,7 +264,7 @@ func (w *world) cli(line string) (string, error) {
 
 // says runs a verb whose output and error must have each text, and lack those that begin with !. An error must be asked for
 // with "error: ".
-func (w *world) says(line string, texts ...string) {
+func (w *policyRig) wantOutput(line string, texts ...string) {
 	w.t.Helper()
 	out, err := w.cli(line)
 	if err != nil {
@@ -280,8 +280,8 @@ func (w *world) says(line string, texts ...string) {
 	}
 }
 
-func (w *world) apply(file string, texts ...string) {
+func (w *policyRig) apply(file string, texts ...string) {
 	w.t.Helper()
 	w.write("policy.yml", file)
-	w.says("policy apply $policy.yml --yes", texts...)
+	w.wantOutput("policy apply $policy.yml --yes", texts...)
 }

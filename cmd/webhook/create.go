@@ -16,9 +16,9 @@ import (
 )
 
 // maxFile bounds a file with a URL, a secret or headers, in bytes.
-const maxFile = 16 << 10
+const maxWebhookFileSize = 16 << 10
 
-func (p Program) create() *cobra.Command {
+func (p Program) newWebhookCreate() *cobra.Command {
 	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}}, ""
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
@@ -34,7 +34,7 @@ func (p Program) create() *cobra.Command {
 			}
 			req.Name, req.Target.Url = args[0], args[1]
 			req.Repositories = cmp.Or(req.GetRepositories(), args[0][:strings.Index(args[0], "/")+1]+"**")
-			if err := readTarget(cmd.InOrStdin(), req.GetTarget(), secretFile); err != nil {
+			if err := readWebhookTarget(cmd.InOrStdin(), req.GetTarget(), secretFile); err != nil {
 				return p.Usage(cmd, "%v", err)
 			}
 			res, err := call(cmd, p, client.CreateWebhook, req)
@@ -58,9 +58,9 @@ func (p Program) create() *cobra.Command {
 }
 
 // readTarget puts what files hold in the place of their names.
-func readTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err error) {
-	if t.Url, err = textOf(in, "URL", t.GetUrl()); err == nil && secretFile != "" {
-		t.Secret, err = textOf(in, "--secret-file", "@"+secretFile)
+func readWebhookTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err error) {
+	if t.Url, err = valueOrFile(in, "URL", t.GetUrl()); err == nil && secretFile != "" {
+		t.Secret, err = valueOrFile(in, "--secret-file", "@"+secretFile)
 	}
 	var headers []string
 	for i := 0; err == nil && i < len(t.GetHeaders()); i++ {
@@ -68,7 +68,7 @@ func readTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err 
 			return errors.New("--header: only a whole header can be read from a file: put the line `Name: value` in the file, and use --header @FILE")
 		}
 		var text string
-		text, err = textOf(in, "--header", t.GetHeaders()[i])
+		text, err = valueOrFile(in, "--header", t.GetHeaders()[i])
 		headers = append(headers, strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })...)
 	}
 	t.Headers = headers
@@ -76,7 +76,7 @@ func readTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err 
 }
 
 // textOf does not repeat the name of a file, which by a slip may be the secret.
-func textOf(in io.Reader, what, given string) (string, error) {
+func valueOrFile(in io.Reader, what, given string) (string, error) {
 	path, isFile := strings.CutPrefix(given, "@")
 	if !isFile {
 		return given, nil
@@ -89,15 +89,15 @@ func textOf(in io.Reader, what, given string) (string, error) {
 		defer f.Close()
 		in = f
 	}
-	body, err := io.ReadAll(io.LimitReader(yamlfile.UTF8(in), maxFile+1))
+	body, err := io.ReadAll(io.LimitReader(yamlfile.UTF8(in), maxWebhookFileSize+1))
 	text := strings.TrimSpace(string(body))
 	switch {
 	case err != nil:
 		return "", fmt.Errorf("%s: %w", what, err)
 	case text == "":
 		return "", fmt.Errorf("%s: the file is empty", what)
-	case len(body) > maxFile, strings.ContainsAny(text, "\x00\ufffd"):
-		return "", fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", what, maxFile)
+	case len(body) > maxWebhookFileSize, strings.ContainsAny(text, "\x00\ufffd"):
+		return "", fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", what, maxWebhookFileSize)
 	}
 	return text, nil
 }

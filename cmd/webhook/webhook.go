@@ -29,7 +29,7 @@ type Program struct {
 
 // Verb builds the group.
 func Verb(p Program) *cobra.Command {
-	return p.Group("webhook", "Manage webhooks for push, pull and delete events", p.create(), p.list(), p.show(), p.remove(), p.test(), p.resend())
+	return p.Group("webhook", "Manage webhooks for push, pull and delete events", p.newWebhookCreate(), p.newWebhookList(), p.newWebhookShow(), p.newWebhookDelete(), p.newWebhookTest(), p.newWebhookResend())
 }
 
 func call[Req, Res any](cmd *cobra.Command, p Program, method func(client, context.Context, *Req) (*Res, error), req *Req) (*Res, error) {
@@ -46,7 +46,7 @@ func (p Program) say(res proto.Message, format string, args ...any) error {
 	return p.Show(res, func(w io.Writer) { verb.Say(w, format, args...) })
 }
 
-func (p Program) show() *cobra.Command {
+func (p Program) newWebhookShow() *cobra.Command {
 	return verb.Replaces("webhook list NAME", &cobra.Command{
 		Use: "show NAME", Short: "Show a webhook with its dead-lettered events", Example: "  pontoon webhook show team/flux",
 		Args: func(cmd *cobra.Command, args []string) error {
@@ -55,12 +55,12 @@ func (p Program) show() *cobra.Command {
 			}
 			return p.Exactly(1)(cmd, args)
 		},
-		RunE: p.list().RunE,
+		RunE: p.newWebhookList().RunE,
 	})
 }
 
 // list builds the list command. As released, it also accepts a name, and then does the same as show.
-func (p Program) list() *cobra.Command {
+func (p Program) newWebhookList() *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your webhooks with their state and lag",
 		Example: "  pontoon webhook list",
@@ -70,12 +70,12 @@ func (p Program) list() *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return p.Show(res, func(w io.Writer) { p.table(w, res) })
+			return p.Show(res, func(w io.Writer) { p.writeWebhooks(w, res) })
 		},
 	}
 }
 
-func (p Program) table(w io.Writer, list *adminv1.ListWebhooksResponse) {
+func (p Program) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 	var rows, events [][]string
 	var warnings []string
 	for _, h := range list.GetWebhooks() {
@@ -102,7 +102,7 @@ func (p Program) table(w io.Writer, list *adminv1.ListWebhooksResponse) {
 }
 
 // agreed shows a webhook, with the events of these ids or with all, and says whether to go on.
-func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name string, ids []string, what string) (bool, error) {
+func (p Program) confirmWebhookChange(cmd *cobra.Command, consent verb.Consent, name string, ids []string, what string) (bool, error) {
 	if name == "" {
 		return false, p.Usage(cmd, "NAME is empty")
 	}
@@ -114,20 +114,20 @@ func (p Program) agreed(cmd *cobra.Command, consent verb.Consent, name string, i
 		h.Events = slices.DeleteFunc(h.Events, func(e *adminv1.SetAsideEvent) bool { return len(ids) > 0 && !slices.Contains(ids, e.GetId()) })
 	}
 	var preview strings.Builder
-	if p.table(&preview, res); consent.Dry {
+	if p.writeWebhooks(&preview, res); consent.Dry {
 		return false, p.say(res, "%swould %s", &preview, what)
 	}
 	err = p.Confirm(cmd, preview.String()+"would "+what+"\n")
 	return err == nil, err
 }
 
-func (p Program) remove() *cobra.Command {
+func (p Program) newWebhookDelete() *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a webhook and its undelivered events",
 		Example: "  pontoon webhook delete team/flux", Args: p.Exactly(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if yes, err := p.agreed(cmd, consent, args[0], nil, "remove this webhook and its undelivered events"); !yes {
+			if yes, err := p.confirmWebhookChange(cmd, consent, args[0], nil, "remove this webhook and its undelivered events"); !yes {
 				return err
 			}
 			res, err := call(cmd, p, client.RemoveWebhook, &adminv1.RemoveWebhookRequest{Name: args[0]})
@@ -144,7 +144,7 @@ func (p Program) remove() *cobra.Command {
 	return cmd
 }
 
-func (p Program) test() *cobra.Command {
+func (p Program) newWebhookTest() *cobra.Command {
 	return &cobra.Command{
 		Use: "test NAME", Short: "Send a test request, which refers to no image; the exit code is 1 if it fails",
 		Example: "  pontoon webhook test team/flux", Args: p.Exactly(1),
@@ -161,7 +161,7 @@ func (p Program) test() *cobra.Command {
 	}
 }
 
-func (p Program) resend() *cobra.Command {
+func (p Program) newWebhookResend() *cobra.Command {
 	var consent verb.Consent
 	req := &adminv1.ResendEventsRequest{}
 	cmd := &cobra.Command{
@@ -175,7 +175,7 @@ func (p Program) resend() *cobra.Command {
 			if req.GetDrop() {
 				what, done = "drop these events", "events dropped"
 			}
-			if yes, err := p.agreed(cmd, consent, args[0], args[1:], what); !yes {
+			if yes, err := p.confirmWebhookChange(cmd, consent, args[0], args[1:], what); !yes {
 				return err
 			}
 			res, err := call(cmd, p, client.ResendEvents, req)

@@ -44,7 +44,7 @@ func TestTheVerbsSayWhatToDoNext(t *testing.T) {
 			Exactly: cobra.ExactArgs, Show: func(_ proto.Message, text func(io.Writer)) error { text(&out); return nil },
 		}}
 		root := &cobra.Command{}
-		root.AddCommand(p.create(), p.resend())
+		root.AddCommand(p.newWebhookCreate(), p.newWebhookResend())
 		root.SetErr(&out)
 		root.SetArgs(strings.Fields(c.line))
 		if err := root.Execute(); err != nil || strings.Contains(out.String(), c.words) != c.want {

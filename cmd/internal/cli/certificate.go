@@ -18,7 +18,7 @@ func newCertificate(a *app) *cobra.Command {
 			"after a failure or a restore. Each order counts against the rate limits of the certificate authority. Regular\n" +
 			"renewals are automatic.\n\n" +
 			"For other certificates, see `pontoon help tls`.",
-		Example: "  pontoon certificate renew", Args: exactly(0),
+		Example: "  pontoon certificate renew", Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), callTime)
 			defer cancel()

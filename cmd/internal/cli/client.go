@@ -65,7 +65,7 @@ func (a *app) dial(ctx context.Context) (*client, error) {
 	var d net.Dialer
 	c, err := d.DialContext(ctx, "unix", path)
 	if err != nil {
-		return nil, unreachable(path, err)
+		return nil, socketError(path, err)
 	}
 	_ = c.Close() // it was only to see who is there
 	hc := &http.Client{Transport: &http.Transport{
@@ -90,25 +90,25 @@ func (a *app) dialRegistry(ctx context.Context) (*client, error) {
 }
 
 // machineVerbs mean this machine, its files or its node. With --registry they would seem to mean another.
-var machineVerbs = []string{
+var localCommands = []string{
 	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster prestop", "cluster recover",
 	"snapshot inspect", "snapshot verify", "snapshot restore",
 }
 
 // checkRegistry refuses a --registry that would not decide where the verb acts.
-func (a *app) checkRegistry(cmd *cobra.Command) error {
+func (a *app) checkRegistryFlag(cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed("registry"); {
 	case !given && a.registry.CA == "":
 	case slices.Contains([]string{"login", "logout", "credential-provider"}, cmd.Name()):
 		if given {
-			return usage(cmd, "got --registry, expected the registry as the argument")
+			return usageErrorf(cmd, "got --registry, expected the registry as the argument")
 		}
 	case a.registry.Registry == "":
-		return usage(cmd, "--registry is missing or empty, expected HOST[:PORT]")
+		return usageErrorf(cmd, "--registry is missing or empty, expected HOST[:PORT]")
 	case a.socket != "":
-		return usage(cmd, "got --registry and --socket, expected one of them")
-	case slices.Contains(machineVerbs, commandPath(cmd)):
-		return usage(cmd, "this command works only on the local machine: run it on the node, without --registry")
+		return usageErrorf(cmd, "got --registry and --socket, expected one of them")
+	case slices.Contains(localCommands, commandPath(cmd)):
+		return usageErrorf(cmd, "this command works only on the local machine: run it on the node, without --registry")
 	}
 	return nil
 }
@@ -146,7 +146,7 @@ func (a *app) socketPath() (string, error) {
 	if a.socket != "" {
 		return a.socket, nil
 	}
-	c, err := config.Load(a.config, a.process.Host)
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return "", err
 	}
@@ -154,24 +154,24 @@ func (a *app) socketPath() (string, error) {
 }
 
 // unreachable says why there is no node at path, and what to do.
-func unreachable(path string, err error) error {
+func socketError(path string, err error) error {
 	advice := err.Error()
 	switch {
-	case errors.Is(err, fs.ErrNotExist) && inUse(filepath.Dir(path)):
+	case errors.Is(err, fs.ErrNotExist) && isDataDirLocked(filepath.Dir(path)):
 		advice = "a node is running here, but its admin socket is missing: the node is starting or stopping, or the socket was deleted. " +
 			"Try again in a few seconds, when the node has recreated it (a node of an earlier release must be restarted)"
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ECONNREFUSED):
 		advice = "no node runs here: start one with `pontoon serve`, or select one with --registry, --socket or --config"
 	case errors.Is(err, fs.ErrPermission):
-		return &codedError{exitUnavailable, fmt.Errorf("%s: the admin socket belongs to another user: run this command as root or as the user of the node (your user ID is %d): %w",
+		return &exitError{exitUnavailable, fmt.Errorf("%s: the admin socket belongs to another user: run this command as root or as the user of the node (your user ID is %d): %w",
 			path, os.Geteuid(), fs.ErrPermission)}
 	}
-	return &codedError{exitUnavailable, fmt.Errorf("%s: %s", path, advice)}
+	return &exitError{exitUnavailable, fmt.Errorf("%s: %s", path, advice)}
 }
 
 // traces adds to the error of a node that does not answer what is left of it: where its data directory was taken away it has
 // ended a moment ago, or is about to, and its socket is gone already.
-func (a *app) traces(err error) error {
+func (a *app) explainMissingData(err error) error {
 	socket, serr := a.socketPath()
 	if serr != nil || a.registry.Registry != "" {
 		return err
@@ -186,7 +186,7 @@ func (a *app) traces(err error) error {
 
 // inUse says whether a process holds the lock of a data directory: a node runs there, whether its socket is to be found or not.
 // It reads what Linux tells of locks (proc_locks(5)), since trying the lock would be in the way of a node that starts. Elsewhere it knows of none.
-func inUse(dataDir string) bool {
+func isDataDirLocked(dataDir string) bool {
 	info, err := os.Stat(filepath.Join(dataDir, "LOCK"))
 	if err != nil {
 		return false

@@ -18,7 +18,7 @@ import (
 
 // newOption returns an option in a request that not all releases support, and the command version that it needs. The version is 0
 // if there is no such option.
-func newOption(request connect.AnyRequest) (name string, version int) {
+func findNewOption(request connect.AnyRequest) (name string, version int) {
 	switch req := request.Any().(type) {
 	case *adminv1.ApplyPolicyRequest:
 		if policy.HasExceptions(req.GetPolicy()) {
@@ -53,7 +53,7 @@ func checkNodeVersion(next connect.UnaryFunc) connect.UnaryFunc {
 			return nil, err
 		}
 		supported, _ := strconv.Atoi(header.Get(admin.VersionHeader)) // 0 without the header
-		if option, needed := newOption(req); supported < needed {
+		if option, needed := findNewOption(req); supported < needed {
 			return nil, connect.NewError(connect.CodeFailedPrecondition,
 				fmt.Errorf("the node's release does not support %q: upgrade all nodes and finalize the upgrade first", option))
 		}

@@ -38,12 +38,12 @@ func serveAsOldNode(t *testing.T, socket, node string) {
 }
 
 func TestNewOptionsAreNotWrittenThroughAnOldNode(t *testing.T) {
-	s := newSite(t)
+	s := newTestHost(t)
 	s.serve("data")
 	node, old := filepath.Join(s.path("data"), config.SocketName), s.path("old.sock")
 	serveAsOldNode(t, old, node)
 	pontoon := func(socket, command string) (string, error) {
-		var out, errs output
+		var out, errs syncBuffer
 		err := run(t.Context(), append(strings.Fields(command), "--socket", socket), stdio{strings.NewReader(""), &out, &errs})
 		return out.String(), err
 	}

@@ -19,13 +19,13 @@ func newAudit(a *app) *cobra.Command {
 			}
 			return c.audit, nil
 		},
-		CallTime: callTime, JSON: a.json, Show: a.show, Usage: usage,
+		CallTime: callTime, JSON: a.wantsJSON, Show: a.show, Usage: usageErrorf,
 	})
 	// audit runs a search and has subcommands too, so an argument is a misspelled subcommand.
 	cmd.SuggestionsMinimumDistance = 2
 	cmd.Args = func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 {
-			return unknownVerb(cmd, args)
+			return unknownCommand(cmd, args)
 		}
 		return nil
 	}
@@ -33,7 +33,7 @@ func newAudit(a *app) *cobra.Command {
 }
 
 func newEvents(a *app) *cobra.Command {
-	return events.Verb(events.Program{Frame: a.frame(), JSON: a.json, Line: a.showLine, Dial: func(ctx context.Context) (adminv1connect.FeedServiceClient, error) {
+	return events.Verb(events.Program{Frame: a.frame(), JSON: a.wantsJSON, Line: a.showJSONLine, Dial: func(ctx context.Context) (adminv1connect.FeedServiceClient, error) {
 		c, err := a.dial(ctx)
 		if err != nil {
 			return nil, err

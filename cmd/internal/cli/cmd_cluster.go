@@ -19,7 +19,7 @@ func newCluster(a *app) *cobra.Command {
 		newClusterSecret(a), newClusterCA(a), newClusterTrust(a),
 		newClusterMembers(a), newClusterLeave(a), newClusterRemove(a), newClusterTransfer(a), newClusterFinalize(a), newClusterRecover(a),
 		a.remotes().Resume(),
-		pod.Verb(pod.Program{Dial: a.dialMembers, Getenv: a.process.Getenv, Usage: usage}),
+		pod.Verb(pod.Program{Dial: a.dialMembers, Getenv: a.process.Getenv, Usage: usageErrorf}),
 	)
 }
 
@@ -48,16 +48,16 @@ func newClusterSecret(a *app) *cobra.Command {
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 0 {
-				return a.tellSecret(cluster.GenerateSecret())
+				return a.showSecret(cluster.GenerateSecret())
 			}
 			err := config.WriteSecret(args[0])
 			if errors.Is(err, fs.ErrExist) {
-				return &codedError{exitConflict, fmt.Errorf("%s already exists and was not changed: delete it first if no node uses it", args[0])}
+				return &exitError{exitConflict, fmt.Errorf("%s already exists and was not changed: delete it first if no node uses it", args[0])}
 			}
 			if err != nil {
 				return err
 			}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.showJSON(map[string]string{"file": args[0]})
 			}
 			_, err = fmt.Fprintf(a.out, "wrote %s; copy it to every node and set cluster.secretfile: %s\n", args[0], args[0])
@@ -66,8 +66,8 @@ func newClusterSecret(a *app) *cobra.Command {
 	}
 }
 
-func (o *printer) tellSecret(secret string) error {
-	if o.json() {
+func (o *printer) showSecret(secret string) error {
+	if o.wantsJSON() {
 		return o.showJSON(map[string]string{"secret": secret})
 	}
 	_, err := fmt.Fprintln(o.out, secret)
@@ -80,15 +80,15 @@ func newClusterCA(a *app) *cobra.Command {
 		Long: "Print the certificate authority (CA), in PEM format, that signs the cluster's own registry certificates. The CA is\n" +
 			"derived from the cluster secret and is the same on every node. No node needs to be running.",
 		Example: "  pontoon cluster ca > /etc/docker/certs.d/registry.example.com:5000/ca.crt",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
-			c, err := config.Load(a.config, a.process.Host)
+			c, err := config.Load(a.configPath, a.process.Host)
 			if err != nil {
 				return err
 			}
 			secrets, _, err := cluster.ReadSecretFile(c.SecretPath())
 			if errors.Is(err, fs.ErrNotExist) {
-				return &codedError{exitNotFound, fmt.Errorf("%s does not exist, so the node has no secret yet: "+
+				return &exitError{exitNotFound, fmt.Errorf("%s does not exist, so the node has no secret yet: "+
 					"start the node once, or select another configuration with --config", c.SecretPath())}
 			}
 			if err != nil {
@@ -98,7 +98,7 @@ func newClusterCA(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.showJSON(map[string]string{"pem": string(trust.PublicCA())})
 			}
 			_, err = a.out.Write(trust.PublicCA())

@@ -19,7 +19,7 @@ func newClusterMembers(a *app) *cobra.Command {
 		Long: "List the members of the cluster with their role, reachability, last contact with the leader, replication lag,\n" +
 			"release, supported command versions and disk usage. This command also works without a quorum.",
 		Example: "  pontoon cluster members\n  pontoon cluster members -o json | jq .cluster.failureTolerance",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -40,10 +40,10 @@ func newClusterMembers(a *app) *cobra.Command {
 }
 
 // leaveTime bounds a leave: http.draintimeout may be long.
-const leaveTime = 10 * time.Minute
+const leaveTimeout = 10 * time.Minute
 
 func newClusterLeave(a *app) *cobra.Command {
-	var d destructive
+	var d deleteFlags
 	var force bool
 	cmd := &cobra.Command{
 		Use: "leave", Short: "Remove the local node from the cluster permanently and stop it",
@@ -53,7 +53,7 @@ func newClusterLeave(a *app) *cobra.Command {
 			"The command fails if the cluster would lose its quorum, or would no longer tolerate a node failure. Add another\n" +
 			"node first (`pontoon status --wait 10m --tolerance 1`), or use --force. The last voter cannot leave.",
 		Example: "  pontoon cluster leave --dry-run\n  pontoon cluster leave --yes",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -65,13 +65,13 @@ func newClusterLeave(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if d.dry {
+			if d.dryRun {
 				return a.show(judged, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s may leave\n", judged.GetId()) })
 			}
-			if err := a.confirm(cmd, d, fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", judged.GetId())); err != nil {
+			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", judged.GetId())); err != nil {
 				return err
 			}
-			ctx, cancel := context.WithTimeout(cmd.Context(), leaveTime)
+			ctx, cancel := context.WithTimeout(cmd.Context(), leaveTimeout)
 			defer cancel()
 			res, err := c.members.LeaveCluster(ctx, &adminv1.LeaveClusterRequest{Force: force})
 			if err != nil {
@@ -82,13 +82,13 @@ func newClusterLeave(a *app) *cobra.Command {
 			})
 		},
 	}
-	d.flags(cmd)
+	d.addTo(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "leave even if the cluster loses its quorum or no longer tolerates a node failure")
 	return cmd
 }
 
 func newClusterRemove(a *app) *cobra.Command {
-	var d destructive
+	var d deleteFlags
 	var force bool
 	cmd := &cobra.Command{
 		Use: "remove NODE", Short: "Remove another node from the cluster permanently",
@@ -100,7 +100,7 @@ func newClusterRemove(a *app) *cobra.Command {
 			"Without --force, the command fails if the cluster would lose its quorum, or would no longer tolerate a node\n" +
 			"failure.",
 		Example: "  pontoon cluster remove node-3 --dry-run\n  pontoon cluster remove node-3 --yes",
-		Args:    exactly(1),
+		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -115,10 +115,10 @@ func newClusterRemove(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			if d.dry {
+			if d.dryRun {
 				return a.show(judged, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s would be removed\n", judged.GetId()) })
 			}
-			if err := a.confirm(cmd, d, fmt.Sprintf("Node %s will be removed permanently.\n", judged.GetId())); err != nil {
+			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will be removed permanently.\n", judged.GetId())); err != nil {
 				return err
 			}
 			res, err := remove(false)
@@ -128,7 +128,7 @@ func newClusterRemove(a *app) *cobra.Command {
 			return a.show(res, func(w io.Writer) { _, _ = fmt.Fprintf(w, "removed node %s\n", res.GetId()) })
 		},
 	}
-	d.flags(cmd)
+	d.addTo(cmd)
 	cmd.Flags().BoolVar(&force, "force", false, "remove the node even if the cluster loses its quorum or no longer tolerates a node failure")
 	return cmd
 }
@@ -141,7 +141,7 @@ func newClusterTransfer(a *app) *cobra.Command {
 		Example: "  pontoon cluster transfer\n  pontoon cluster transfer node-2",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 {
-				return usage(cmd, "got %d arguments, expected at most one node", len(args))
+				return usageErrorf(cmd, "got %d arguments, expected at most one node", len(args))
 			}
 			return nil
 		},
@@ -174,7 +174,7 @@ func newClusterFinalize(a *app) *cobra.Command {
 			"new release. Afterwards, you cannot downgrade, and nodes of the previous release cannot join. With cluster.upgrade:\n" +
 			"auto, the leader does this one minute after the last node is upgraded.",
 		Example: "  pontoon cluster finalize",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {

@@ -29,26 +29,26 @@ func newClusterRecover(a *app) *cobra.Command {
 			"5. Empty the data directories of all other nodes and start them. They join as new nodes.\n\n" +
 			"Recovery increases the cluster's incarnation number, so an old member that returns is rejected.",
 		Example: "  pontoon cluster recover            # show the log position\n  pontoon cluster recover --yes      # on the chosen node",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
-			c, err := config.Load(a.config, a.process.Host)
+			c, err := config.Load(a.configPath, a.process.Host)
 			if err != nil {
 				return err
 			}
-			return a.recover(c.Cluster.DataDir, yes)
+			return a.recoverCluster(c.Cluster.DataDir, yes)
 		},
 	}
 	cmd.Flags().BoolVarP(&yes, "yes", "y", false, "recover the cluster; without this flag, only show the log position")
 	return cmd
 }
 
-func (a *app) recover(dataDir string, yes bool) (err error) {
+func (a *app) recoverCluster(dataDir string, yes bool) (err error) {
 	r, err := cluster.OpenRecovery(dataDir)
 	if errors.Is(err, syscall.EWOULDBLOCK) { // the directory's lock
 		err = fmt.Errorf("stop the node first: %w", err)
 	}
 	if err != nil {
-		return &codedError{exitConflict, err}
+		return &exitError{exitConflict, err}
 	}
 	defer func() { err = errors.Join(err, r.Close()) }()
 	before := r.Standing
@@ -57,7 +57,7 @@ func (a *app) recover(dataDir string, yes bool) (err error) {
 			return err
 		}
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.showJSON(struct {
 			Node        string   `json:"node"`
 			Cluster     string   `json:"cluster"`
@@ -69,7 +69,7 @@ func (a *app) recover(dataDir string, yes bool) (err error) {
 			Recovered   bool     `json:"recovered"`
 		}{r.NodeID, r.ClusterID, r.Incarnation, r.LastTerm, r.LastIndex, r.Applied, r.Voters, yes})
 	}
-	writeStanding(a.out, before)
+	writeLogPosition(a.out, before)
 	if !yes {
 		_, err = fmt.Fprint(a.out, "\nNothing was changed. Choose the remaining node with the highest last term, or if terms are equal, with the highest\n"+
 			"last index. Run `pontoon cluster recover --yes` on that node only. See --help for details.\n")
@@ -80,7 +80,7 @@ func (a *app) recover(dataDir string, yes bool) (err error) {
 	return err
 }
 
-func writeStanding(w io.Writer, s cluster.Standing) {
+func writeLogPosition(w io.Writer, s cluster.Standing) {
 	for _, l := range [][2]string{
 		{"node", s.NodeID}, {"cluster", fmt.Sprintf("%s, incarnation %d", s.ClusterID, s.Incarnation)},
 		{"last term", fmt.Sprint(s.LastTerm)}, {"last index", fmt.Sprint(s.LastIndex)}, {"applied", fmt.Sprint(s.Applied)},

@@ -21,7 +21,7 @@ func newClusterTrust(a *app) *cobra.Command {
 			"connections use each secret, when the node's certificate expires, and the next safe step of a rotation, including\n" +
 			"how long registry tokens still need the old secret.",
 		Example: "  pontoon cluster trust\n  pontoon cluster trust -o json | jq '.nodes[].secrets'",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			ctx, cancel := context.WithTimeout(cmd.Context(), callTime)
 			defer cancel()
@@ -42,29 +42,29 @@ func writeTrust(w io.Writer, t *adminv1.GetTrustResponse) {
 	var rows [][]string
 	operated := false
 	for _, n := range t.GetNodes() {
-		row := []string{n.GetId(), dash(n.GetName()), keysText(n.GetSecrets()), dash(n.GetCertificateName()), when(n.GetCertificateExpires())}
+		row := []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetSecrets()), orDash(n.GetCertificateName()), formatTime(n.GetCertificateExpires())}
 		if n.GetError() != "" {
 			row[2] = "UNREACHABLE"
 		}
 		operated = operated || len(n.GetAuthorities()) > 0
 		rows = append(rows, row)
 	}
-	columns(w, "MEMBER\tNAME\tSECRETS (*: SIGNS)\tCERTIFICATE FOR\tEXPIRES", rows)
+	writeTable(w, "MEMBER\tNAME\tSECRETS (*: SIGNS)\tCERTIFICATE FOR\tEXPIRES", rows)
 	if operated {
 		rows = nil
 		for _, n := range t.GetNodes() {
-			rows = append(rows, []string{n.GetId(), dash(n.GetName()), keysText(n.GetAuthorities())})
+			rows = append(rows, []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetAuthorities())})
 		}
 		_, _ = fmt.Fprintln(w) // a bytes.Buffer takes all
-		columns(w, "MEMBER\tNAME\tAUTHORITIES (*: SIGNS)", rows)
+		writeTable(w, "MEMBER\tNAME\tAUTHORITIES (*: SIGNS)", rows)
 	}
-	_, _ = fmt.Fprintf(w, "\nnext: %s\n", nextStep("secret", t.GetNodes(), (*adminv1.NodeTrust).GetSecrets))
+	_, _ = fmt.Fprintf(w, "\nnext: %s\n", nextRotationStep("secret", t.GetNodes(), (*adminv1.NodeTrust).GetSecrets))
 	if operated {
-		_, _ = fmt.Fprintf(w, "next for cluster.tls: %s\n", nextStep("authority", t.GetNodes(), (*adminv1.NodeTrust).GetAuthorities))
+		_, _ = fmt.Fprintf(w, "next for cluster.tls: %s\n", nextRotationStep("authority", t.GetNodes(), (*adminv1.NodeTrust).GetAuthorities))
 	}
 }
 
-func keysText(keys []*adminv1.TrustedKey) string {
+func formatTrustedKeys(keys []*adminv1.TrustedKey) string {
 	var parts []string
 	for _, k := range keys {
 		text := k.GetId()
@@ -73,17 +73,17 @@ func keysText(keys []*adminv1.TrustedKey) string {
 		}
 		parts = append(parts, fmt.Sprintf("%s (%d conn)", text, k.GetConnections()))
 	}
-	return dash(strings.Join(parts, ", "))
+	return orDash(strings.Join(parts, ", "))
 }
 
 // rotation is where a cluster stands between two secrets, by id, each with the nodes that it counts for.
 type rotation struct {
-	what                  string
+	noun                  string
 	nodes                 int
 	order                 []string // ids as they were met
 	trusted, signs, lacks map[string][]string
 	connections           map[string]uint32
-	silent                []string
+	unreachable           []string
 	// tokens is the need that ends last; signed says that some node knows of its tokens, and does not just assume them.
 	tokens map[string]*adminv1.TokenNeed
 	signed map[string]bool
@@ -91,13 +91,13 @@ type rotation struct {
 	sealed uint32
 }
 
-func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
-	r := rotation{what: what, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
+func newRotation(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
+	r := rotation{noun: what, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
 		tokens: map[string]*adminv1.TokenNeed{}, signed: map[string]bool{}}
 	for _, n := range nodes {
 		who := cmp.Or(n.GetName(), n.GetId())
 		if n.GetError() != "" {
-			r.silent = append(r.silent, who)
+			r.unreachable = append(r.unreachable, who)
 			continue
 		}
 		for _, k := range keys(n) {
@@ -106,7 +106,7 @@ func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Node
 			}
 			r.trusted[k.GetId()] = append(r.trusted[k.GetId()], who)
 			r.connections[k.GetId()] += k.GetConnections()
-			r.need(k.GetId(), k.GetTokens())
+			r.addTokenNeed(k.GetId(), k.GetTokens())
 			if k.GetSigns() {
 				r.signs[k.GetId()] = append(r.signs[k.GetId()], who)
 			} else {
@@ -117,7 +117,7 @@ func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Node
 	for _, n := range nodes {
 		who := cmp.Or(n.GetName(), n.GetId())
 		for _, id := range r.order {
-			if n.GetError() == "" && !holds(keys(n), id) {
+			if n.GetError() == "" && !containsKey(keys(n), id) {
 				r.lacks[id] = append(r.lacks[id], who)
 			}
 		}
@@ -126,7 +126,7 @@ func rotationOf(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Node
 }
 
 // need takes in what the tokens of one node need.
-func (r rotation) need(id string, n *adminv1.TokenNeed) {
+func (r rotation) addTokenNeed(id string, n *adminv1.TokenNeed) {
 	if n == nil {
 		return
 	}
@@ -136,7 +136,7 @@ func (r rotation) need(id string, n *adminv1.TokenNeed) {
 	}
 }
 
-func holds(keys []*adminv1.TrustedKey, id string) bool {
+func containsKey(keys []*adminv1.TrustedKey, id string) bool {
 	for _, k := range keys {
 		if k.GetId() == id {
 			return true
@@ -148,22 +148,22 @@ func holds(keys []*adminv1.TrustedKey, id string) bool {
 // nextStep says what is safe to do next:
 //
 //	{old} ─► {old, new} on all ─► {new, old} on all ─► no connection or token needs old ─► {new} on all
-func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
-	r := rotationOf(what, nodes, keys)
+func nextRotationStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
+	r := newRotation(what, nodes, keys)
 	for _, id := range r.order { // what is broken comes first
 		if len(r.signs[id]) > 0 && len(r.lacks[id]) > 0 {
 			return fmt.Sprintf("%s signs on %s, but %s do not trust it and reject those nodes: add it there immediately",
-				id, sentenceList(r.signs[id]), sentenceList(r.lacks[id]))
+				id, joinWithAnd(r.signs[id]), joinWithAnd(r.lacks[id]))
 		}
 	}
-	if len(r.silent) > 0 {
+	if len(r.unreachable) > 0 {
 		return fmt.Sprintf("nothing yet: %s did not respond, so what they trust is unknown; a node without the signing %s is disconnected",
-			sentenceList(r.silent), what)
+			joinWithAnd(r.unreachable), what)
 	}
 	for _, id := range r.order {
 		if len(r.lacks[id]) > 0 {
 			return fmt.Sprintf("%s is trusted by %s but not by %s, and no node signs with it: to introduce it, add it there in second place; "+
-				"to retire it, remove it from the other nodes", id, sentenceList(r.trusted[id]), sentenceList(r.lacks[id]))
+				"to retire it, remove it from the other nodes", id, joinWithAnd(r.trusted[id]), joinWithAnd(r.lacks[id]))
 		}
 	}
 	switch {
@@ -176,7 +176,7 @@ func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTr
 		var parts []string
 		for _, id := range r.order {
 			if len(r.signs[id]) > 0 {
-				parts = append(parts, id+" signs on "+sentenceList(r.signs[id]))
+				parts = append(parts, id+" signs on "+joinWithAnd(r.signs[id]))
 			}
 		}
 		return strings.Join(parts, ", ") + ": all nodes trust both; make the new one sign on the remaining nodes"
@@ -186,14 +186,14 @@ func nextStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTr
 			"The leader is encrypting them again: check again in a minute", r.sealed)
 	}
 	if len(r.tokens) > 0 {
-		return r.tokensLast()
+		return r.stepWithLiveTokens()
 	}
-	return r.oneSigns()
+	return r.stepWithOneSigner()
 }
 
 // tokensLast is oneSigns while tokens need a secret that signs nowhere. Where that is only assumed, it may as well be the new
 // one, for which nobody has to wait.
-func (r rotation) tokensLast() string {
+func (r rotation) stepWithLiveTokens() string {
 	var parts []string
 	for _, id := range r.order {
 		need := r.tokens[id]
@@ -218,7 +218,7 @@ func (r rotation) tokensLast() string {
 }
 
 // oneSigns is nextStep where all nodes trust the same and one of it signs everywhere.
-func (r rotation) oneSigns() string {
+func (r rotation) stepWithOneSigner() string {
 	var signs string
 	var idle, busy []string
 	for _, id := range r.order {
@@ -234,14 +234,14 @@ func (r rotation) oneSigns() string {
 	if len(busy) > 0 {
 		return fmt.Sprintf("wait: some connections still use %s, which no node signs with any more. Nodes reconnect within a minute, "+
 			"or within ten minutes during a transfer. A connection that remains after that belongs to a non-member "+
-			"or an attacker: remove the old one from every node to close it", sentenceList(busy))
+			"or an attacker: remove the old one from every node to close it", joinWithAnd(busy))
 	}
 	return fmt.Sprintf("all %d nodes trust %s, %s signs. If %s is the new one: it is safe to make it sign on every node. "+
-		"If it is the old one: it is safe to remove it from every node", r.nodes, sentenceList(append([]string{signs}, idle...)), signs, sentenceList(idle))
+		"If it is the old one: it is safe to remove it from every node", r.nodes, joinWithAnd(append([]string{signs}, idle...)), signs, joinWithAnd(idle))
 }
 
 // sentenceList joins words for a sentence.
-func sentenceList(words []string) string {
+func joinWithAnd(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")
 	}

@@ -60,7 +60,7 @@ func TestTheNextStepOfARotationIsSafe(t *testing.T) {
 			}
 			nodes = append(nodes, n)
 		}
-		got := nextStep("secret", nodes, (*adminv1.NodeTrust).GetSecrets)
+		got := nextRotationStep("secret", nodes, (*adminv1.NodeTrust).GetSecrets)
 		for _, part := range c.want {
 			if !strings.Contains(got, part) {
 				t.Errorf("%s: %q lacks %q", c.name, got, part)
@@ -76,7 +76,7 @@ func TestARotationWaitsForSealedValues(t *testing.T) {
 	for i, want := range []string{"safe to remove", "wait: stored values (2)"} {
 		keys := []*adminv1.TrustedKey{{Id: "new", Signs: true}, {Id: "old"}}
 		keys[i].Sealed = 2
-		if got := nextStep("secret", []*adminv1.NodeTrust{{Secrets: keys}}, (*adminv1.NodeTrust).GetSecrets); !strings.Contains(got, want) {
+		if got := nextRotationStep("secret", []*adminv1.NodeTrust{{Secrets: keys}}, (*adminv1.NodeTrust).GetSecrets); !strings.Contains(got, want) {
 			t.Errorf("sealed with %s: %s", keys[i].GetId(), got)
 		}
 	}

@@ -27,13 +27,13 @@ func newConfigCheck(a *app) *cobra.Command {
 			"listed with its location. Notices point out valid settings that may be unintended. `pontoon serve` runs the same\n" +
 			"checks when it starts.",
 		Example: "  pontoon config check /etc/pontoon/config.yml",
-		Args:    a.fileArgument,
+		Args:    a.configFileArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			on := config.Asked
 			if syntax {
 				on = config.Elsewhere
 			}
-			c, err := a.examined(cmd.Context(), on)
+			c, err := a.loadAndValidate(cmd.Context(), on)
 			var bad *config.Error
 			if err != nil && !errors.As(err, &bad) {
 				return err
@@ -41,8 +41,8 @@ func newConfigCheck(a *app) *cobra.Command {
 			if c == nil {
 				c = &config.Loaded{} // nothing more is known of it
 			}
-			if a.json() {
-				return a.checkJSON(c, bad)
+			if a.wantsJSON() {
+				return a.showConfigCheckJSON(c, bad)
 			}
 			for _, n := range c.Notices {
 				if _, err := fmt.Fprintf(a.err, "notice: %s\n", n); err != nil {
@@ -50,7 +50,7 @@ func newConfigCheck(a *app) *cobra.Command {
 				}
 			}
 			if bad != nil {
-				return &codedError{exitUsage, bad} // whatever a start would end with
+				return &exitError{exitUsage, bad} // whatever a start would end with
 			}
 			text := cmp.Or(c.File, "no file, defaults and environment") + ": fine\n"
 			if r := c.Reach; r.Node != "" {
@@ -64,7 +64,7 @@ func newConfigCheck(a *app) *cobra.Command {
 	return cmd
 }
 
-func (o *printer) checkJSON(c *config.Loaded, bad *config.Error) error {
+func (o *printer) showConfigCheckJSON(c *config.Loaded, bad *config.Error) error {
 	answer := struct {
 		OK       bool             `json:"ok"`
 		Problems []config.Problem `json:"problems"`
@@ -78,7 +78,7 @@ func (o *printer) checkJSON(c *config.Loaded, bad *config.Error) error {
 	if err := o.showJSON(answer); err != nil || answer.OK {
 		return err
 	}
-	return &codedError{code: exitUsage}
+	return &exitError{code: exitUsage}
 }
 
 func newConfigPrint(a *app) *cobra.Command {
@@ -87,13 +87,13 @@ func newConfigPrint(a *app) *cobra.Command {
 		Long: "Print the effective configuration as an equivalent configuration file, with the source of each value. Secrets are\n" +
 			"redacted.",
 		Example: "  pontoon config print\n  REGISTRY_HTTP_ADDR=:5000 pontoon config print -o json",
-		Args:    a.fileArgument,
+		Args:    a.configFileArg,
 		RunE: func(*cobra.Command, []string) error {
-			c, err := config.Load(a.config, a.process.Host)
+			c, err := config.Load(a.configPath, a.process.Host)
 			if err != nil {
 				return err
 			}
-			if a.json() {
+			if a.wantsJSON() {
 				return a.showJSON(c.Settings())
 			}
 			body, err := c.YAML()
@@ -113,42 +113,42 @@ func newConfigKeys(a *app) *cobra.Command {
 			"no effect in Pontoon: they are either unnecessary, or rejected if they enable a feature. Each setting has an\n" +
 			"environment variable, such as REGISTRY_HTTP_ADDR for http.addr.",
 		Example: "  pontoon config keys | grep cluster",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(*cobra.Command, []string) error {
 			all := config.Keys(a.process.Host)
-			if a.json() {
+			if a.wantsJSON() {
 				return a.showJSON(all)
 			}
 			rows := make([][]string, len(all))
 			for i, d := range all {
-				rows[i] = []string{d.Key, dash(d.Default), strings.TrimPrefix(d.Class+": "+d.Doc, "honoured: ")}
+				rows[i] = []string{d.Key, orDash(d.Default), strings.TrimPrefix(d.Class+": "+d.Doc, "honoured: ")}
 			}
-			_, err := io.WriteString(a.out, textOf(func(w io.Writer) { columns(w, "KEY\tDEFAULT\tDESCRIPTION", rows) }))
+			_, err := io.WriteString(a.out, render(func(w io.Writer) { writeTable(w, "KEY\tDEFAULT\tDESCRIPTION", rows) }))
 			return err
 		},
 	}
 }
 
 // fileArgument takes the file as an argument too, as distribution's serve does.
-func (a *app) fileArgument(cmd *cobra.Command, args []string) error {
+func (a *app) configFileArg(cmd *cobra.Command, args []string) error {
 	switch {
-	case len(args) > 1 || (len(args) == 1 && a.config != ""):
-		return usage(cmd, "got more than one file, expected at most one")
+	case len(args) > 1 || (len(args) == 1 && a.configPath != ""):
+		return usageErrorf(cmd, "got more than one file, expected at most one")
 	case len(args) == 1:
-		a.config = args[0]
+		a.configPath = args[0]
 	}
 	return nil
 }
 
 // examined is a configuration that was read and held against this host. It is there, with its notices, also when this host is what is wrong.
-func (a *app) examined(ctx context.Context, on config.Occasion) (*config.Loaded, error) {
-	l, err := config.Load(a.config, a.process.Host)
+func (a *app) loadAndValidate(ctx context.Context, on config.Occasion) (*config.Loaded, error) {
+	l, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return nil, err
 	}
 	err = l.Examine(ctx, a.process.Host, on)
 	if err != nil && on == config.Starting && !errors.Is(err, cluster.ErrDeparted) {
-		err = &codedError{exitFailure, err} // the configuration may be right and a mount late: worth another start
+		err = &exitError{exitFailure, err} // the configuration may be right and a mount late: worth another start
 	}
 	return l, err
 }

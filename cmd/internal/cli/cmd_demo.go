@@ -24,10 +24,10 @@ func newDemo(a *app) *cobra.Command {
 			"The nodes are processes of this program. They listen on loopback addresses and store their data in a temporary\n" +
 			"directory.",
 		Example: "  pontoon demo\n  pontoon demo --once --addr 127.0.0.1:0     # exit after the demonstration",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.serving(func() error {
-				c.Out, c.JSON, c.Env, c.Status = a.out, a.json(), unconfigured(os.Environ()), statusOf
+			return a.withQueuedOutput(func() error {
+				c.Out, c.JSON, c.Env, c.Status = a.out, a.wantsJSON(), withoutSettings(os.Environ()), nodeStatus
 				return demo.Run(cmd.Context(), c)
 			})
 		},
@@ -39,12 +39,12 @@ func newDemo(a *app) *cobra.Command {
 }
 
 // unconfigured is an environment without settings of a node.
-func unconfigured(env []string) []string {
+func withoutSettings(env []string) []string {
 	return slices.DeleteFunc(env, func(kv string) bool { return strings.HasPrefix(kv, config.EnvPrefix) })
 }
 
 // statusOf asks the node with this data directory.
-func statusOf(ctx context.Context, dataDir string) (*adminv1.GetStatusResponse, error) {
+func nodeStatus(ctx context.Context, dataDir string) (*adminv1.GetStatusResponse, error) {
 	a := &app{socket: filepath.Join(dataDir, config.SocketName)}
-	return a.statusOnce(ctx)
+	return a.getStatus(ctx)
 }

@@ -14,7 +14,7 @@ import (
 )
 
 func newDoctor(a *app) *cobra.Command {
-	load := sync.OnceValues(a.configOfSocket) // it may come from a pipe
+	load := sync.OnceValues(a.loadConfigForSocket) // it may come from a pipe
 	return doctor.Verb(doctor.Program{
 		Dial: func(ctx context.Context) (adminv1connect.DoctorServiceClient, adminv1connect.StatusServiceClient, error) {
 			if a.socket == "" && a.registry.Registry == "" {
@@ -31,15 +31,15 @@ func newDoctor(a *app) *cobra.Command {
 			return c.doctor, c.status, nil
 		},
 		Remote: func() bool { return a.registry.Registry != "" },
-		Load:   load, Host: a.process.Host, Args: exactly(0), Show: a.show, Columns: columns,
-		Problems: &codedError{code: exitFailure}, Warnings: &codedError{code: exitWarnings},
+		Load:   load, Host: a.process.Host, Args: exactArgs(0), Show: a.show, Columns: writeTable,
+		Problems: &exitError{code: exitFailure}, Warnings: &exitError{code: exitWarnings},
 	})
 }
 
 // configOfSocket refuses a configuration that was found by itself and is that of another node than --socket names.
-func (a *app) configOfSocket() (*config.Loaded, error) {
-	c, err := config.Load(a.config, a.process.Host)
-	if err == nil && a.socket != "" && a.config == "" && filepath.Dir(a.socket) != filepath.Clean(c.Cluster.DataDir) {
+func (a *app) loadConfigForSocket() (*config.Loaded, error) {
+	c, err := config.Load(a.configPath, a.process.Host)
+	if err == nil && a.socket != "" && a.configPath == "" && filepath.Dir(a.socket) != filepath.Clean(c.Cluster.DataDir) {
 		return nil, fmt.Errorf("this host was not checked, because the configuration of the node at %s is unknown: select it with --config", a.socket)
 	}
 	return c, err

@@ -11,8 +11,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func newGCAdopt(a *app) *cobra.Command {
-	var d destructive
+func newGCTakeOwnership(a *app) *cobra.Command {
+	var d deleteFlags
 	req := &adminv1.AdoptStoreRequest{}
 	cmd := &cobra.Command{
 		Use: "take-ownership", Aliases: []string{"adopt"}, Short: "Take ownership of the object store, so that this cluster can delete from it",
@@ -29,17 +29,17 @@ func newGCAdopt(a *app) *cobra.Command {
 			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.",
 		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
 			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when you need nothing from the old cluster",
-		Args: exactly(0),
+		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return a.adopt(cmd, c, d, req)
+			return a.takeOwnership(cmd, c, d, req)
 		},
 	}
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&d.dry, "dry-run", false, "show what would change, without changing anything")
+	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would change, without changing anything")
 	cmd.Flags().StringVar(&req.From, "from", "", "`ID` of the cluster that currently owns the store")
 	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "continue even if required layers are missing, and mark them as lost")
 	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "replace a permanently lost store with the current one, and mark all layers as lost")
@@ -48,51 +48,51 @@ func newGCAdopt(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) adopt(cmd *cobra.Command, c *client, d destructive, req *adminv1.AdoptStoreRequest) error {
+func (a *app) takeOwnership(cmd *cobra.Command, c *client, d deleteFlags, req *adminv1.AdoptStoreRequest) error {
 	req.DryRun = true
-	judged, err := a.adoptOnce(cmd.Context(), c, req)
+	judged, err := a.requestOwnership(cmd.Context(), c, req)
 	if err != nil {
 		return err
 	}
-	if d.dry {
-		return a.show(judged, func(w io.Writer) { _, _ = io.WriteString(w, adoptionPreview(judged, req.GetForgetEpochs())) })
+	if d.dryRun {
+		return a.show(judged, func(w io.Writer) { _, _ = io.WriteString(w, ownershipPreview(judged, req.GetForgetEpochs())) })
 	}
 	if !judged.GetNeedless() || len(req.GetForgetEpochs()) > 0 {
-		if err := a.confirm(cmd, d, adoptionPreview(judged, req.GetForgetEpochs())); err != nil {
+		if err := a.confirmDelete(cmd, d, ownershipPreview(judged, req.GetForgetEpochs())); err != nil {
 			return err
 		}
 	}
 	req.DryRun = false
-	done, err := a.adoptOnce(cmd.Context(), c, req)
+	done, err := a.requestOwnership(cmd.Context(), c, req)
 	if err != nil {
 		return err
 	}
-	return a.show(done, func(w io.Writer) { writeAdoption(w, done) })
+	return a.show(done, func(w io.Writer) { writeOwnershipResult(w, done) })
 }
 
 // adoptOnce makes the call and answers its last message; on the way it shows how the search for layers goes.
-func (a *app) adoptOnce(ctx context.Context, c *client, req *adminv1.AdoptStoreRequest) (*adminv1.Adoption, error) {
+func (a *app) requestOwnership(ctx context.Context, c *client, req *adminv1.AdoptStoreRequest) (*adminv1.Adoption, error) {
 	stream, err := c.collection.AdoptStore(ctx, req)
 	if err != nil {
 		return nil, err
 	}
 	var out *adminv1.Adoption
-	p := a.progress()
+	p := a.startProgress()
 	defer p.end()
 	return out, receive(stream, func(m *adminv1.AdoptStoreResponse) error {
 		if s := m.GetSearch(); s != nil {
-			if a.json() {
+			if a.wantsJSON() {
 				return nil // the adoption has the sum
 			}
-			return a.tellVerify(p, s)
+			return a.showVerifyMessage(p, s)
 		}
 		out = m.GetAdoption()
 		return nil
 	})
 }
 
-func adoptionPreview(j *adminv1.Adoption, forget []string) string {
-	return textOf(func(w io.Writer) {
+func ownershipPreview(j *adminv1.Adoption, forget []string) string {
+	return render(func(w io.Writer) {
 		say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 		switch b := j.GetBefore(); {
 		case j.GetNeedless():
@@ -112,7 +112,7 @@ func adoptionPreview(j *adminv1.Adoption, forget []string) string {
 	})
 }
 
-func writeAdoption(w io.Writer, done *adminv1.Adoption) {
+func writeOwnershipResult(w io.Writer, done *adminv1.Adoption) {
 	if done.GetNeedless() {
 		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
 	} else {

@@ -22,18 +22,18 @@ import (
 
 func newGC(a *app) *cobra.Command {
 	return group("gc", "Run and inspect garbage collection",
-		newGCRun(a), newGCStatus(a), newGCHistory(a), newGCVerify(a), newGCAdopt(a))
+		newGCRun(a), newGCStatus(a), newGCHistory(a), newGCVerify(a), newGCTakeOwnership(a))
 }
 
 // gcRun is what `gc run` was told.
-type gcRun struct {
-	destructive
-	wait   bool
-	giveUp string
+type gcRunOptions struct {
+	deleteFlags
+	wait         bool
+	expireBefore string
 }
 
 func newGCRun(a *app) *cobra.Command {
-	var r gcRun
+	var r gcRunOptions
 	cmd := &cobra.Command{
 		Use: "run", Short: "Start a garbage collection cycle now",
 		Long: "Start a garbage collection cycle on the leader. Pushes and pulls continue while it runs. A cycle marks unreferenced\n" +
@@ -44,46 +44,46 @@ func newGCRun(a *app) *cobra.Command {
 			"gc.delay still applies.",
 		Example: "  pontoon gc run --dry-run\n  pontoon gc run --wait\n" +
 			"  pontoon gc run --expire-backups-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
-		Args: exactly(0),
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.gcRun(cmd, r) },
+		Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.runGC(cmd, r) },
 	}
 	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait for the cycle to finish; exit with code 1 if it was incomplete")
-	cmd.Flags().StringVar(&r.giveUp, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
+	cmd.Flags().StringVar(&r.expireBefore, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
 	verb.FlagAlias(cmd, "give-up-restore-before", "expire-backups-before")
 	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "expire backups without asking for confirmation")
-	cmd.Flags().BoolVar(&r.dry, "dry-run", false, "list what would be collected, without changing anything")
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "list what would be collected, without changing anything")
 	return cmd
 }
 
-func (a *app) gcRun(cmd *cobra.Command, r gcRun) error {
-	if r.wait && r.dry {
-		return usage(cmd, "--wait cannot be combined with --dry-run")
+func (a *app) runGC(cmd *cobra.Command, r gcRunOptions) error {
+	if r.wait && r.dryRun {
+		return usageErrorf(cmd, "--wait cannot be combined with --dry-run")
 	}
 	var before time.Time
 	if cmd.Flags().Changed("expire-backups-before") {
 		var err error
-		if before, err = parseMoment(r.giveUp, time.Now()); err != nil {
-			return usage(cmd, "--expire-backups-before: %s", err)
+		if before, err = parsePastTime(r.expireBefore, time.Now()); err != nil {
+			return usageErrorf(cmd, "--expire-backups-before: %s", err)
 		}
-		verb.WarnOfMinutes(a.err, "expire-backups-before", r.giveUp)
+		verb.WarnOfMinutes(a.err, "expire-backups-before", r.expireBefore)
 	}
 	c, err := a.dial(cmd.Context())
 	if err != nil {
 		return err
 	}
 	if !before.IsZero() {
-		if err := a.giveUp(cmd, c, r, before); err != nil {
+		if err := a.expireBackups(cmd, c, r, before); err != nil {
 			return err
 		}
 	}
-	if r.dry {
-		return a.gcPlan(cmd.Context(), c)
+	if r.dryRun {
+		return a.showGCPlan(cmd.Context(), c)
 	}
-	return a.gcCycle(cmd.Context(), c, r.wait)
+	return a.runGCCycle(cmd.Context(), c, r.wait)
 }
 
 // parseMoment parses a time or an age, and rejects a time in the future.
-func parseMoment(s string, now time.Time) (time.Time, error) {
+func parsePastTime(s string, now time.Time) (time.Time, error) {
 	at, ok := verb.ParseTimeOrAge(s, now, now.Location())
 	if !ok {
 		return time.Time{}, fmt.Errorf("got %q, expected now, a duration ago such as 72h, a day such as 2026-11-20, or a time such as 2026-11-20T15:04:05Z", s)
@@ -95,7 +95,7 @@ func parseMoment(s string, now time.Time) (time.Time, error) {
 }
 
 // giveUp shows what can no longer be restored, asks, and gives it up.
-func (a *app) giveUp(cmd *cobra.Command, c *client, r gcRun, before time.Time) error {
+func (a *app) expireBackups(cmd *cobra.Command, c *client, r gcRunOptions, before time.Time) error {
 	req := &adminv1.GiveUpRestoreRequest{Before: timestamppb.New(before), DryRun: true}
 	ask := func(ctx context.Context) (*adminv1.GiveUpRestoreResponse, error) {
 		return c.collection.GiveUpRestore(ctx, req)
@@ -104,31 +104,31 @@ func (a *app) giveUp(cmd *cobra.Command, c *client, r gcRun, before time.Time) e
 	if err != nil {
 		return err
 	}
-	preview := textOf(func(w io.Writer) { writeGivenUp(w, res, "would expire") })
-	if !r.dry && len(res.GetGivenUp()) > 0 {
-		if err := a.confirm(cmd, r.destructive, preview); err != nil {
+	preview := render(func(w io.Writer) { writeExpiredBackups(w, res, "would expire") })
+	if !r.dryRun && len(res.GetGivenUp()) > 0 {
+		if err := a.confirmDelete(cmd, r.deleteFlags, preview); err != nil {
 			return err
 		}
 		req.DryRun = false
 		if res, err = call(cmd.Context(), ask); err != nil {
 			return err
 		}
-		preview = textOf(func(w io.Writer) { writeGivenUp(w, res, "expired") })
+		preview = render(func(w io.Writer) { writeExpiredBackups(w, res, "expired") })
 	}
-	if a.json() {
-		return a.showLine(res)
+	if a.wantsJSON() {
+		return a.showJSONLine(res)
 	}
 	_, err = io.WriteString(a.out, preview)
 	return err
 }
 
-func writeGivenUp(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) {
+func writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	for _, b := range res.GetGivenUp() {
-		say("%s: %s", verb, words.Restorable(b, when))
+		say("%s: %s", verb, words.Restorable(b, formatTime))
 	}
 	for _, b := range res.GetHeld() {
-		say("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, when))
+		say("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, formatTime))
 	}
 	switch o := res.GetOldest(); {
 	case len(res.GetGivenUp()) == 0:
@@ -137,33 +137,33 @@ func writeGivenUp(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) 
 	case o == nil:
 		say("NO BACKUP WILL REMAIN: no earlier state can be restored, and deleted data is lost permanently")
 	case !o.GetComplete():
-		say("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", when(o.GetTime()))
+		say("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", formatTime(o.GetTime()))
 	default:
-		say("states before %s (index %d) can no longer be restored afterwards", when(o.GetTime()), o.GetIndex())
+		say("states before %s (index %d) can no longer be restored afterwards", formatTime(o.GetTime()), o.GetIndex())
 	}
 	say("gc.delay still applies: an object is deleted only when that time has passed since it was marked for deletion")
 }
 
 // gcPlan lists what a cycle would take.
-func (a *app) gcPlan(ctx context.Context, c *client) error {
+func (a *app) showGCPlan(ctx context.Context, c *client) error {
 	stream, err := c.collection.PlanCycle(ctx, &adminv1.PlanCycleRequest{})
 	if err != nil {
 		return err
 	}
 	err = receive(stream, func(m *adminv1.PlanCycleResponse) error {
-		if a.json() {
-			return a.showLine(m)
+		if a.wantsJSON() {
+			return a.showJSONLine(m)
 		}
-		return writePlan(a.out, m)
+		return writeGCPlan(a.out, m)
 	})
 	if err != nil {
 		return err
 	}
-	a.showHolds(ctx, c)
+	a.showRetainedSpace(ctx, c)
 	return nil
 }
 
-func writePlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
+func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 	if i := m.GetItem(); i != nil {
 		what := i.GetDigest()
 		if i.GetRepository() != "" {
@@ -207,8 +207,8 @@ func receive[T any](stream *connect.ServerStreamForClient[T], take func(*T) erro
 }
 
 // gcCycle asks for a cycle, and waits for its end if told to.
-func (a *app) gcCycle(ctx context.Context, c *client, wait bool) error {
-	s, err := c.standing(ctx, false)
+func (a *app) runGCCycle(ctx context.Context, c *client, wait bool) error {
+	s, err := c.gcStatus(ctx, false)
 	if err != nil {
 		return err
 	}
@@ -220,7 +220,7 @@ func (a *app) gcCycle(ctx context.Context, c *client, wait bool) error {
 		return err
 	}
 	var last *adminv1.RunCycleResponse
-	p := a.progress()
+	p := a.startProgress()
 	err = receive(stream, func(m *adminv1.RunCycleResponse) error {
 		last = m
 		p.show(cycleProgress(m))
@@ -230,14 +230,14 @@ func (a *app) gcCycle(ctx context.Context, c *client, wait bool) error {
 	if err != nil {
 		return err
 	}
-	if err := a.show(last, func(w io.Writer) { writeCycleEnd(w, last, wait) }); err != nil {
+	if err := a.show(last, func(w io.Writer) { writeCycleResult(w, last, wait) }); err != nil {
 		return err
 	}
 	if wait {
-		a.showHolds(ctx, c)
+		a.showRetainedSpace(ctx, c)
 	}
 	if wait && last.GetCycle().GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
-		return &codedError{exitFailure, fmt.Errorf("cycle %d is incomplete: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
+		return &exitError{exitFailure, fmt.Errorf("cycle %d is incomplete: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
 	}
 	return nil
 }
@@ -253,7 +253,7 @@ func cycleProgress(m *adminv1.RunCycleResponse) string {
 	return fmt.Sprintf("cycle %d: %s, %s", c.GetId(), words.Phase(c.GetPhase()), words.Count(c.GetCount()))
 }
 
-func writeCycleEnd(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
+func writeCycleResult(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
 	if !wait {
 		_, _ = fmt.Fprintln(w, "requested a cycle: see `pontoon gc status`")
 		return

@@ -22,7 +22,7 @@ func newGCVerify(a *app) *cobra.Command {
 			"The command changes nothing unless you use --mark-lost. That flag marks layers that are missing from the store as\n" +
 			"lost. The registry then reports them as absent, and the next push of such a layer repairs every image that uses it.",
 		Example: "  pontoon gc verify\n  pontoon gc verify --mark-lost\n  pontoon gc verify -o json | jq .difference",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -33,10 +33,10 @@ func newGCVerify(a *app) *cobra.Command {
 				return err
 			}
 			var sum *adminv1.VerifySum
-			p := a.progress()
+			p := a.startProgress()
 			err = receive(stream, func(m *adminv1.VerifyStoreResponse) error {
 				sum = m.GetSum()
-				return a.tellVerify(p, m)
+				return a.showVerifyMessage(p, m)
 			})
 			p.end()
 			if err != nil {
@@ -46,9 +46,9 @@ func newGCVerify(a *app) *cobra.Command {
 			case 0:
 				return nil
 			case 1:
-				return &codedError{exitFailure, errors.New("1 difference")}
+				return &exitError{exitFailure, errors.New("1 difference")}
 			default:
-				return &codedError{exitFailure, fmt.Errorf("%d differences", n)}
+				return &exitError{exitFailure, fmt.Errorf("%d differences", n)}
 			}
 		},
 	}
@@ -57,14 +57,14 @@ func newGCVerify(a *app) *cobra.Command {
 }
 
 // tellVerify writes one message of a verification.
-func (a *app) tellVerify(p *progress, m *adminv1.VerifyStoreResponse) error {
+func (a *app) showVerifyMessage(p *progress, m *adminv1.VerifyStoreResponse) error {
 	if s := m.GetProgress(); s != nil {
 		p.show(s.GetStep())
 		return nil
 	}
 	p.end()
-	if a.json() {
-		return a.showLine(m)
+	if a.wantsJSON() {
+		return a.showJSONLine(m)
 	}
 	var err error
 	if d := m.GetDifference(); d != nil {
@@ -72,12 +72,12 @@ func (a *app) tellVerify(p *progress, m *adminv1.VerifyStoreResponse) error {
 		_, err = fmt.Fprintf(a.out, "%-10s  %s: %s\n", d.GetKind(), where, d.GetText())
 	}
 	if s := m.GetSum(); s != nil {
-		_, err = io.WriteString(a.out, textOf(func(w io.Writer) { writeVerifySum(w, s) }))
+		_, err = io.WriteString(a.out, render(func(w io.Writer) { writeVerifySummary(w, s) }))
 	}
 	return err
 }
 
-func writeVerifySum(w io.Writer, s *adminv1.VerifySum) {
+func writeVerifySummary(w io.Writer, s *adminv1.VerifySum) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	for _, line := range words.Findings(s.GetFindings()) {
 		say("%s: %s", line.Name, line.Text)

@@ -20,13 +20,13 @@ func newLock(a *app) *cobra.Command {
 }
 
 // wanted is what `lock acquire` was asked for.
-type wanted struct {
+type lockOptions struct {
 	name, holder string
 	ttl, wait    time.Duration
 }
 
 func newLockAcquire(a *app) *cobra.Command {
-	var w wanted
+	var w lockOptions
 	cmd := &cobra.Command{
 		Use:   "acquire NAME [-- COMMAND ARGS...]",
 		Short: "Acquire a lock, and hold it while a command runs",
@@ -43,11 +43,11 @@ func newLockAcquire(a *app) *cobra.Command {
 			case dash < 0 && len(args) == 1, dash == 1 && len(args) > 1:
 				return nil
 			}
-			return usage(cmd, "expected one name, and a command after --")
+			return usageErrorf(cmd, "expected one name, and a command after --")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			w.name = args[0]
-			return a.acquire(cmd.Context(), w, args[1:])
+			return a.acquireLock(cmd.Context(), w, args[1:])
 		},
 	}
 	cmd.Flags().Var(verb.Duration(&w.ttl, 30*time.Second), "ttl", "how long the lock is held unless it is renewed, 1s to 24h")
@@ -56,17 +56,17 @@ func newLockAcquire(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) acquire(ctx context.Context, w wanted, command []string) error {
+func (a *app) acquireLock(ctx context.Context, w lockOptions, command []string) error {
 	c, err := a.dial(ctx)
 	if err != nil {
 		return err
 	}
-	g, err := acquire(ctx, c, w)
+	g, err := waitForLock(ctx, c, w)
 	if err != nil {
 		return err
 	}
 	if len(command) > 0 {
-		return a.holding(ctx, c, w, g, command)
+		return a.runWithLock(ctx, c, w, g, command)
 	}
 	return a.show(&adminv1.AcquireLockResponse{Token: g.token, Ttl: durationpb.New(w.ttl)}, func(out io.Writer) {
 		_, _ = fmt.Fprintln(out, g.token)
@@ -74,18 +74,18 @@ func (a *app) acquire(ctx context.Context, w wanted, command []string) error {
 }
 
 // grant is a lock that is ours until an instant of our own clock: the one before the request was sent plus the ttl (CLUSTER-4).
-type grant struct {
+type lockGrant struct {
 	token uint64
 	until time.Time
 }
 
 // lockPoll is how often --wait tries.
-const lockPoll = 500 * time.Millisecond
+const lockPollInterval = 500 * time.Millisecond
 
 // acquire tries until it has the lock or w.wait is over.
-func acquire(ctx context.Context, c *client, w wanted) (grant, error) {
+func waitForLock(ctx context.Context, c *client, w lockOptions) (lockGrant, error) {
 	end := time.Now().Add(w.wait)
-	tick := time.NewTicker(lockPoll)
+	tick := time.NewTicker(lockPollInterval)
 	defer tick.Stop()
 	for {
 		sent := time.Now()
@@ -93,15 +93,15 @@ func acquire(ctx context.Context, c *client, w wanted) (grant, error) {
 			return c.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: w.name, Holder: w.holder, Ttl: durationpb.New(w.ttl)})
 		})
 		if err == nil {
-			return grant{res.GetToken(), sent.Add(w.ttl)}, nil
+			return lockGrant{res.GetToken(), sent.Add(w.ttl)}, nil
 		}
 		if connect.CodeOf(err) != connect.CodeAborted || !time.Now().Before(end) {
-			return grant{}, err
+			return lockGrant{}, err
 		}
 		select {
 		case <-tick.C:
 		case <-ctx.Done():
-			return grant{}, context.Cause(ctx)
+			return lockGrant{}, context.Cause(ctx)
 		}
 	}
 }
@@ -119,9 +119,9 @@ func newLockRenew(a *app) *cobra.Command {
 		Use: "renew NAME TOKEN", Short: "Extend a lock",
 		Long:    "Extend a lock. The exit code is 4 if the token no longer holds the lock.",
 		Example: "  pontoon lock renew promote 4711 --ttl 10m",
-		Args:    exactly(2),
+		Args:    exactArgs(2),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			token, err := parseToken(cmd, args[1])
+			token, err := parseLockToken(cmd, args[1])
 			if err != nil {
 				return err
 			}
@@ -153,14 +153,14 @@ func newLockRelease(a *app) *cobra.Command {
 		Example: "  pontoon lock release promote 4711\n  pontoon lock release promote --force     # without the token",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if (len(args) == 2) == (force && len(args) == 1) {
-				return usage(cmd, "expected a name and a token, or a name and --force")
+				return usageErrorf(cmd, "expected a name and a token, or a name and --force")
 			}
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req := &adminv1.ReleaseLockRequest{Name: args[0], Force: force}
 			if len(args) == 2 {
-				token, err := parseToken(cmd, args[1])
+				token, err := parseLockToken(cmd, args[1])
 				if err != nil {
 					return err
 				}
@@ -183,10 +183,10 @@ func newLockRelease(a *app) *cobra.Command {
 	return cmd
 }
 
-func parseToken(cmd *cobra.Command, s string) (uint64, error) {
+func parseLockToken(cmd *cobra.Command, s string) (uint64, error) {
 	token, err := strconv.ParseUint(s, 10, 64)
 	if err != nil || token == 0 {
-		return 0, usage(cmd, "got token %q, expected the number that acquire printed", s)
+		return 0, usageErrorf(cmd, "got token %q, expected the number that acquire printed", s)
 	}
 	return token, nil
 }
@@ -195,7 +195,7 @@ func newLockList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List the locks that are held",
 		Example: "  pontoon lock list -o json",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -214,9 +214,9 @@ func newLockList(a *app) *cobra.Command {
 				rows := make([][]string, 0, len(all.GetLocks()))
 				for _, l := range all.GetLocks() {
 					rows = append(rows, []string{l.GetName(), l.GetHolder(), strconv.FormatUint(l.GetToken(), 10),
-						l.GetExpiresIn().AsDuration().Round(time.Second).String(), when(l.GetAcquired())})
+						l.GetExpiresIn().AsDuration().Round(time.Second).String(), formatTime(l.GetAcquired())})
 				}
-				columns(w, "LOCK\tHOLDER\tTOKEN\tEXPIRES IN\tACQUIRED", rows)
+				writeTable(w, "LOCK\tHOLDER\tTOKEN\tEXPIRES IN\tACQUIRED", rows)
 			})
 		},
 	}

@@ -24,18 +24,18 @@ const killDelay = 5 * time.Second
 var errLockLost = errors.New("the lock was lost")
 
 // holding runs the command under a context that dies with the lock (CLUSTER-4).
-func (a *app) holding(ctx context.Context, c *client, w wanted, g grant, command []string) error {
+func (a *app) runWithLock(ctx context.Context, c *client, w lockOptions, g lockGrant, command []string) error {
 	ctx, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
 	held, done := context.WithCancel(ctx)
 	group := errgroup.Group{}
-	group.Go(func() error { keep(held, c, w, g, lose); return nil })
-	runErr := a.child(ctx, w, g, command)
+	group.Go(func() error { keepLock(held, c, w, g, lose); return nil })
+	runErr := a.runChild(ctx, w, g, command)
 	done()
 	_ = group.Wait() // keep answers nil; it tells by lose
 	lost := errors.Is(context.Cause(ctx), errLockLost)
 	if lost {
-		return &codedError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", w.name, context.Cause(ctx))}
+		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", w.name, context.Cause(ctx))}
 	}
 	// The command's end may have come from our own: release the lock in any case.
 	_, err := call(context.WithoutCancel(ctx), func(ctx context.Context) (*adminv1.ReleaseLockResponse, error) {
@@ -51,7 +51,7 @@ func (a *app) holding(ctx context.Context, c *client, w wanted, g grant, command
 }
 
 // keep renews the lock at every third of its ttl, and calls lose when it is gone or may be.
-func keep(ctx context.Context, c *client, w wanted, g grant, lose context.CancelCauseFunc) {
+func keepLock(ctx context.Context, c *client, w lockOptions, g lockGrant, lose context.CancelCauseFunc) {
 	tick := time.NewTicker(w.ttl / 3)
 	defer tick.Stop()
 	for {
@@ -70,14 +70,14 @@ func keep(ctx context.Context, c *client, w wanted, g grant, lose context.Cancel
 		case err == nil:
 			g.until = sent.Add(w.ttl)
 		case connect.CodeOf(err) == connect.CodeAborted, connect.CodeOf(err) == connect.CodeNotFound, !time.Now().Before(g.until):
-			lose(fmt.Errorf("%w: %s", errLockLost, sentence(err)))
+			lose(fmt.Errorf("%w: %s", errLockLost, errorMessage(err)))
 			return
 		}
 	}
 }
 
 // child runs the command with the lock in its environment; its exit code becomes ours.
-func (a *app) child(ctx context.Context, w wanted, g grant, command []string) error {
+func (a *app) runChild(ctx context.Context, w lockOptions, g lockGrant, command []string) error {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.raw.in, a.raw.out, a.raw.err
 	cmd.Env = append(os.Environ(), "PONTOON_LOCK_NAME="+w.name, "PONTOON_LOCK_TOKEN="+strconv.FormatUint(g.token, 10))
@@ -86,7 +86,7 @@ func (a *app) child(ctx context.Context, w wanted, g grant, command []string) er
 	err := cmd.Run()
 	var exit *exec.ExitError
 	if errors.As(err, &exit) && exit.Exited() {
-		return &codedError{code: exit.ExitCode()}
+		return &exitError{code: exit.ExitCode()}
 	}
 	if err != nil {
 		return fmt.Errorf("run %s: %w", command[0], err)

@@ -15,14 +15,14 @@ import (
 
 func newManifest(a *app) *cobra.Command {
 	return group("manifest", "List, show, delete, prune and restore manifests",
-		newManifestList(a), a.browse().ManifestShow(), newManifestRemove(a), a.lifecycle().ManifestPrune(), a.lifecycle().ManifestRestore())
+		newManifestList(a), a.browse().ManifestShow(), newManifestDelete(a), a.lifecycle().ManifestPrune(), a.lifecycle().ManifestRestore())
 }
 
 func newManifestList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list REPOSITORY", Short: "List the manifests of a repository, tagged or not",
 		Example: "  pontoon manifest list team/app\n  pontoon manifest list team/app -o json | jq -r '.manifests[] | select(.tags == []) | .digest'",
-		Args:    exactly(1),
+		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -40,17 +40,17 @@ func newManifestList(a *app) *cobra.Command {
 			return a.show(all, func(w io.Writer) {
 				rows := make([][]string, 0, len(all.GetManifests()))
 				for _, m := range all.GetManifests() {
-					rows = append(rows, []string{m.GetDigest(), dash(strings.Join(m.GetTags(), ",")),
-						cmp.Or(m.GetArtifactType(), m.GetMediaType()), when(m.GetPushed()), dash(m.GetSubject())})
+					rows = append(rows, []string{m.GetDigest(), orDash(strings.Join(m.GetTags(), ",")),
+						cmp.Or(m.GetArtifactType(), m.GetMediaType()), formatTime(m.GetPushed()), orDash(m.GetSubject())})
 				}
-				columns(w, "DIGEST\tTAGS\tTYPE\tPUSHED\tSUBJECT", rows)
+				writeTable(w, "DIGEST\tTAGS\tTYPE\tPUSHED\tSUBJECT", rows)
 			})
 		},
 	}
 }
 
-func newManifestRemove(a *app) *cobra.Command {
-	var d destructive
+func newManifestDelete(a *app) *cobra.Command {
+	var d deleteFlags
 	fate := a.lifecycle().Fate()
 	var whole bool
 	cmd := &cobra.Command{
@@ -58,7 +58,7 @@ func newManifestRemove(a *app) *cobra.Command {
 		Long: "Delete a manifest and its tags. The command fails with exit code 4 if an image index in the repository references\n" +
 			"the manifest. Its referrers, such as signatures and SBOMs, are kept.",
 		Example: "  pontoon manifest delete team/app@sha256:... --dry-run\n  pontoon manifest delete team/app@sha256:... --yes",
-		Args:    exactly(1),
+		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			repository, digest, err := splitReference(cmd, args[0], "@", "REPOSITORY@DIGEST")
 			if err != nil {
@@ -68,12 +68,12 @@ func newManifestRemove(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
+			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
 				return c.repositories.RemoveManifest(cmd.Context(), &adminv1.RemoveManifestRequest{
 					Repository: repository, Digest: digest, Preview: preview, ForEver: fate.ForEver, Whole: whole,
 				})
 			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
-				describeManifest(w, verb, repository, res)
+				writeDeletedManifest(w, verb, repository, res)
 				if whole && !res.GetWhole() {
 					_, _ = fmt.Fprintln(w, "its platforms and signatures are kept: --recursive takes effect only after the upgrade is finalized")
 				}
@@ -81,14 +81,14 @@ func newManifestRemove(a *app) *cobra.Command {
 			})
 		},
 	}
-	d.flags(cmd)
+	d.addTo(cmd)
 	fate.Flag(cmd)
 	cmd.Flags().BoolVar(&whole, "recursive", false, "also delete its platform manifests and signatures, unless they are still in use")
 	verb.FlagAlias(cmd, "whole", "recursive")
 	return cmd
 }
 
-func describeManifest(w io.Writer, verb, repository string, res *adminv1.RemoveManifestResponse) {
+func writeDeletedManifest(w io.Writer, verb, repository string, res *adminv1.RemoveManifestResponse) {
 	_, _ = fmt.Fprintf(w, "%s %s@%s\n", verb, repository, res.GetManifest().GetDigest())
 	if tags := res.GetManifest().GetTags(); len(tags) > 0 {
 		_, _ = fmt.Fprintf(w, "with the tags %s\n", strings.Join(tags, ", "))

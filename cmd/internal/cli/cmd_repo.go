@@ -13,39 +13,39 @@ import (
 )
 
 func newRepo(a *app) *cobra.Command {
-	return group("repo", "List, delete and restore repositories", a.browse().RepoList(), newRepoRemove(a), a.lifecycle().RepoRestore())
+	return group("repo", "List, delete and restore repositories", a.browse().RepoList(), newRepoDelete(a), a.lifecycle().RepoRestore())
 }
 
-func newRepoRemove(a *app) *cobra.Command {
-	var d destructive
+func newRepoDelete(a *app) *cobra.Command {
+	var d deleteFlags
 	fate := a.lifecycle().Fate()
 	cmd := &cobra.Command{
 		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a repository with all its tags and manifests",
 		Long: "Delete a repository with all its tags and manifests. Garbage collection frees the storage later.\n\n" +
 			"If the command is interrupted, you can run it again.",
 		Example: "  pontoon repo delete team/app --dry-run\n  pontoon repo delete team/app --yes",
-		Args:    exactly(1),
+		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			c, err := a.dial(cmd.Context())
 			if err != nil {
 				return err
 			}
-			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveRepositoryResponse, error) {
+			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveRepositoryResponse, error) {
 				return c.repositories.RemoveRepository(cmd.Context(), &adminv1.RemoveRepositoryRequest{
 					Name: args[0], Preview: preview, ForEver: fate.ForEver,
 				})
 			}, func(w io.Writer, verb string, res *adminv1.RemoveRepositoryResponse) {
-				describeRepository(w, verb, res)
+				writeDeletedRepository(w, verb, res)
 				fate.Describe(w, res, "repo restore "+args[0])
 			})
 		},
 	}
-	d.flags(cmd)
+	d.addTo(cmd)
 	fate.Flag(cmd)
 	return cmd
 }
 
-func describeRepository(w io.Writer, did string, res *adminv1.RemoveRepositoryResponse) {
+func writeDeletedRepository(w io.Writer, did string, res *adminv1.RemoveRepositoryResponse) {
 	r := res.GetRepository()
 	_, _ = fmt.Fprintf(w, "%s %s: %s, %s, %s\n", did, r.GetName(), verb.Count(r.GetTags(), "tag"), verb.Count(r.GetManifests(), "manifest"), units.Bytes(r.GetBytes()))
 }

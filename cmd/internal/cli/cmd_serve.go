@@ -22,9 +22,9 @@ func newServe(a *app) *cobra.Command {
 			"root, and otherwise under $XDG_DATA_HOME.",
 		Example: "  pontoon serve\n  pontoon serve --config /etc/pontoon/config.yml\n" +
 			"  REGISTRY_HTTP_ADDR=127.0.0.1:5050 pontoon serve",
-		Args: a.fileArgument,
+		Args: a.configFileArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			return a.serving(func() error { return a.serve(cmd.Context(), rejoin) })
+			return a.withQueuedOutput(func() error { return a.serve(cmd.Context(), rejoin) })
 		},
 	}
 	cmd.Flags().BoolVar(&rejoin, "rejoin", false, "if this node has left the cluster or was removed, discard its data and join as a new node")
@@ -32,8 +32,8 @@ func newServe(a *app) *cobra.Command {
 }
 
 // discardDeparted is --rejoin. Without cluster.join the new node would found an empty registry, so the old one stays.
-func (a *app) discardDeparted() (id string, err error) {
-	c, err := config.Load(a.config, a.process.Host)
+func (a *app) discardRemovedNode() (id string, err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil || c.Cluster.Alone() {
 		return "", err
 	}
@@ -44,22 +44,22 @@ func (a *app) discardDeparted() (id string, err error) {
 func (a *app) serve(ctx context.Context, rejoin bool) (err error) {
 	discarded := ""
 	if rejoin {
-		if discarded, err = a.discardDeparted(); err != nil {
+		if discarded, err = a.discardRemovedNode(); err != nil {
 			return err
 		}
 	}
-	c, err := a.examined(ctx, config.Starting)
+	c, err := a.loadAndValidate(ctx, config.Starting)
 	if err != nil {
 		return err
 	}
 	return server.Serve(ctx, server.Options{
-		Config: c, ConfigPath: a.config, Process: a.process, Log: a.err, DiscardedNode: discarded,
-		OnReady: func(url string) { a.announce(c, url) },
+		Config: c, ConfigPath: a.configPath, Process: a.process, Log: a.err, DiscardedNode: discarded,
+		OnReady: func(url string) { a.announceReady(c, url) },
 	})
 }
 
 // announce says once what to type next. It is for people: scripts ask /readyz or `pontoon status --wait`.
-func (a *app) announce(c *config.Loaded, url string) {
+func (a *app) announceReady(c *config.Loaded, url string) {
 	host := url[len(c.HTTP.TLS.Scheme())+len("://"):]
 	text := fmt.Sprintf("registry ready at %s\n", url)
 	if c.Log.Formatter == "text" && c.Console.Enabled {

@@ -24,40 +24,40 @@ import (
 )
 
 // output is a writer that tests read while it is written.
-type output struct {
+type syncBuffer struct {
 	mu  sync.Mutex // guards buf
 	buf bytes.Buffer
 }
 
-func (o *output) Write(p []byte) (int, error) {
+func (o *syncBuffer) Write(p []byte) (int, error) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.Write(p)
 }
 
-func (o *output) String() string {
+func (o *syncBuffer) String() string {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.buf.String()
 }
 
 // serving is `pontoon serve` in this process.
-type serving struct {
+type testNode struct {
 	config   string
-	out, err output
+	out, err syncBuffer
 	stop     context.CancelFunc
 	done     chan error
 }
 
 // verb runs another verb against the same configuration.
-func (s *serving) verb(ctx context.Context, args ...string) (string, error) {
-	var out, errs output
+func (s *testNode) run(ctx context.Context, args ...string) (string, error) {
+	var out, errs syncBuffer
 	err := run(ctx, append(args, "--config", s.config), stdio{strings.NewReader(""), &out, &errs})
 	return out.String(), err
 }
 
 // end stops the node and answers what serve answered.
-func (s *serving) end(t *testing.T) error {
+func (s *testNode) shutDown(t *testing.T) error {
 	t.Helper()
 	s.stop()
 	select {
@@ -71,12 +71,12 @@ func (s *serving) end(t *testing.T) error {
 }
 
 // serveWith starts a node with a configuration and waits until it is ready.
-func serveWith(t *testing.T, dir, config string) *serving {
+func startNode(t *testing.T, dir, config string) *testNode {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
 	}
-	s := &serving{config: filepath.Join(dir, "config.yml"), done: make(chan error, 1)}
+	s := &testNode{config: filepath.Join(dir, "config.yml"), done: make(chan error, 1)}
 	if err := os.WriteFile(s.config, []byte(config), 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -86,11 +86,11 @@ func serveWith(t *testing.T, dir, config string) *serving {
 		s.done <- run(ctx, []string{"serve", "--config", s.config}, stdio{strings.NewReader(""), &s.out, &s.err})
 	}()
 	t.Cleanup(func() {
-		if err := s.end(t); err != nil {
+		if err := s.shutDown(t); err != nil {
 			t.Errorf("serve: %v\n%s", err, s.err.String())
 		}
 	})
-	if _, err := s.verb(t.Context(), "status", "--wait", "1m"); err != nil {
+	if _, err := s.run(t.Context(), "status", "--wait", "1m"); err != nil {
 		t.Fatalf("status: %v\n%s", err, s.err.String())
 	}
 	return s
@@ -107,9 +107,9 @@ func socketDir(t *testing.T) string {
 	return dir
 }
 
-func (s *serving) url(t *testing.T) string {
+func (s *testNode) url(t *testing.T) string {
 	t.Helper()
-	out, err := s.verb(t.Context(), "status")
+	out, err := s.run(t.Context(), "status")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -131,7 +131,7 @@ func TestTheClustersAuthorityAndTheLoginGuardTheRegistry(t *testing.T) {
 	if err := os.WriteFile(filepath.Join(dir, "users"), []byte("ada:"+string(hash)+"\n"), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	s := serveWith(t, dir, fmt.Sprintf(`version: 0.1
+	s := startNode(t, dir, fmt.Sprintf(`version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}, tls: {names: [127.0.0.1, registry.test]}}
 auth: {htpasswd: {realm: Tests, path: %[1]s/users}}
 cluster: {datadir: %[1]s/data}
@@ -140,7 +140,7 @@ cluster: {datadir: %[1]s/data}
 	if !strings.HasPrefix(url, "https://127.0.0.1:") {
 		t.Fatalf("got %s", url)
 	}
-	ca, err := s.verb(t.Context(), "cluster", "ca")
+	ca, err := s.run(t.Context(), "cluster", "ca")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -186,11 +186,11 @@ func TestAHangupChangesTheSecretOfARunningNode(t *testing.T) {
 	if err := config.WriteSecret(secret); err != nil {
 		t.Fatal(err)
 	}
-	s := serveWith(t, dir, fmt.Sprintf(`version: 0.1
+	s := startNode(t, dir, fmt.Sprintf(`version: 0.1
 http: {addr: "127.0.0.1:0", debug: {addr: none}, tls: {names: [127.0.0.1]}}
 cluster: {datadir: %[1]s/data, secretfile: %[1]s/secret}
 `, dir))
-	before, err := s.verb(t.Context(), "cluster", "ca")
+	before, err := s.run(t.Context(), "cluster", "ca")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -200,7 +200,7 @@ cluster: {datadir: %[1]s/data, secretfile: %[1]s/secret}
 	if err := config.WriteSecret(secret); err != nil {
 		t.Fatal(err)
 	}
-	after, err := s.verb(t.Context(), "cluster", "ca")
+	after, err := s.run(t.Context(), "cluster", "ca")
 	if err != nil || after == before {
 		t.Fatalf("another secret has the same authority, %v", err)
 	}
@@ -236,7 +236,7 @@ func TestARegistryPortThatIsTakenEndsServeWithItsName(t *testing.T) {
 	if err := os.WriteFile(file, []byte(body), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	var out, errs output
+	var out, errs syncBuffer
 	err = run(t.Context(), []string{"serve", file}, stdio{strings.NewReader(""), &out, &errs})
 	if err == nil || !strings.Contains(err.Error(), "http.addr") || exitCode(err) != exitFailure {
 		t.Errorf("got %v", err)
@@ -251,7 +251,7 @@ func TestNothingStartsANodeAgainWhoseDataOnlyItHad(t *testing.T) {
 	if code := exitCode(fmt.Errorf("%w: %w", cluster.ErrTaken, cluster.ErrOnly)); code != exitConflict {
 		t.Errorf("a node alone ends with %d", code)
 	}
-	if code := exitCode(fmt.Errorf("serve: %w", cluster.ErrTaken)); code != exitTaken {
+	if code := exitCode(fmt.Errorf("serve: %w", cluster.ErrTaken)); code != exitDataDirRemoved {
 		t.Errorf("a member ends with %d", code)
 	}
 }

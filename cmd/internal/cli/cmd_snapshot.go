@@ -20,16 +20,16 @@ import (
 func newSnapshot(a *app) *cobra.Command {
 	return group("snapshot", "Back up and restore the cluster's metadata",
 		newSnapshotSave(a), newSnapshotList(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a),
-		newSnapshotRelease(a), newSnapshotRetire(a))
+		newSnapshotDelete(a), newSnapshotExpire(a))
 }
 
 // choice is how an operator names a state in an archive.
-type choice struct {
+type snapshotSelection struct {
 	src, to, cluster string
 }
 
 // chosen is an opened snapshot and the moment that is wanted of it.
-type chosen struct {
+type openedSnapshot struct {
 	*backup.Snapshot
 	target backup.Target
 	source *snapshotSource
@@ -37,40 +37,40 @@ type chosen struct {
 
 // choose opens what a choice names. A snapshot that is named is meant as it is: the log behind it counts only up to --to,
 // which is latest for all of it: so an older snapshot stands in for a damaged one, and nothing is lost by it.
-func (a *app) choose(ctx context.Context, c *config.Config, what choice) (*chosen, error) {
-	target, err := parseTarget(what.to, time.Now())
+func (a *app) openSnapshot(ctx context.Context, c *config.Config, what snapshotSelection) (*openedSnapshot, error) {
+	target, err := parseRestoreTarget(what.to, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	source, err := openSource(ctx, c, what.src)
+	source, err := openSnapshotSource(ctx, c, what.src)
 	if err != nil {
-		return nil, coded(err)
+		return nil, withSnapshotExitCode(err)
 	}
 	snap, err := source.open(ctx, what.cluster, target)
 	if err != nil {
-		return nil, errors.Join(coded(err), source.close())
+		return nil, errors.Join(withSnapshotExitCode(err), source.close())
 	}
-	if source.sel.Name != "" && what.to == "" {
+	if source.selector.Name != "" && what.to == "" {
 		target.Index = snap.Manifest().Index
 	}
-	return &chosen{Snapshot: snap, target: target, source: source}, nil
+	return &openedSnapshot{Snapshot: snap, target: target, source: source}, nil
 }
 
 // Close lets go of the snapshot and its place.
-func (c *chosen) Close() error { return errors.Join(c.Snapshot.Close(), c.source.close()) }
+func (c *openedSnapshot) Close() error { return errors.Join(c.Snapshot.Close(), c.source.close()) }
 
 // load fills an empty store with the chosen state.
-func (c *chosen) load(ctx context.Context, store *kv.Store, m *progress) (*backup.Loaded, error) {
+func (c *openedSnapshot) load(ctx context.Context, store *kv.Store, m *progress) (*backup.Loaded, error) {
 	defer m.end()
-	loaded, err := backup.Load(ctx, c.Snapshot, store, c.target, loading(m, ""))
-	return loaded, coded(err)
+	loaded, err := backup.Load(ctx, c.Snapshot, store, c.target, loadProgress(m, ""))
+	return loaded, withSnapshotExitCode(err)
 }
 
 // loading shows how far a load has come, after the words that say what it is for.
-func loading(m *progress, purpose string) func(backup.Progress) {
+func loadProgress(m *progress, purpose string) func(backup.Progress) {
 	return func(p backup.Progress) {
 		if p.Entries > 0 {
-			m.count(purpose+"replaying the log, entries", p.Entries, 0, decimal)
+			m.count(purpose+"replaying the log, entries", p.Entries, 0, formatDecimal)
 			return
 		}
 		m.count(purpose+"reading the snapshot", p.Rows, p.Size, units.Bytes)
@@ -78,15 +78,15 @@ func loading(m *progress, purpose string) func(backup.Progress) {
 }
 
 // coded gives errors of an archive their exit codes.
-func coded(err error) error {
+func withSnapshotExitCode(err error) error {
 	if errors.Is(err, backup.ErrNoSnapshot) || errors.Is(err, backup.ErrUnreached) || errors.Is(err, os.ErrNotExist) {
-		return &codedError{exitNotFound, err}
+		return &exitError{exitNotFound, err}
 	}
 	return err
 }
 
 // looking is a state that was loaded to be looked at, in a folder for the time being.
-type looking struct {
+type temporaryState struct {
 	*backup.Loaded
 	*meta.State
 	store *kv.Store
@@ -94,17 +94,17 @@ type looking struct {
 }
 
 // look loads a choice into a folder below $TMPDIR. The state takes the disk there that it takes on a node.
-func (a *app) look(ctx context.Context, c *config.Config, what choice) (_ *looking, err error) {
-	from, err := a.choose(ctx, c, what)
+func (a *app) loadTemporary(ctx context.Context, c *config.Config, what snapshotSelection) (_ *temporaryState, err error) {
+	from, err := a.openSnapshot(ctx, c, what)
 	if err != nil {
 		return nil, err
 	}
 	defer func() { err = errors.Join(err, from.Close()) }()
-	return a.lookAt(ctx, from)
+	return a.unpackTemporary(ctx, from)
 }
 
-func (a *app) lookAt(ctx context.Context, from *chosen) (_ *looking, err error) {
-	l := &looking{}
+func (a *app) unpackTemporary(ctx context.Context, from *openedSnapshot) (_ *temporaryState, err error) {
+	l := &temporaryState{}
 	defer func() {
 		if err != nil {
 			err = errors.Join(err, l.Close())
@@ -116,7 +116,7 @@ func (a *app) lookAt(ctx context.Context, from *chosen) (_ *looking, err error) 
 	if l.store, err = kv.Open(l.dir, kv.Options{Room: cluster.Room(l.dir)}); err != nil {
 		return nil, err
 	}
-	if l.Loaded, err = from.load(ctx, l.store, a.progress()); err != nil {
+	if l.Loaded, err = from.load(ctx, l.store, a.startProgress()); err != nil {
 		return nil, err
 	}
 	l.State, err = meta.Open(l.store)
@@ -124,7 +124,7 @@ func (a *app) lookAt(ctx context.Context, from *chosen) (_ *looking, err error) 
 }
 
 // Close removes the folder.
-func (l *looking) Close() error {
+func (l *temporaryState) Close() error {
 	var errs []error
 	if l.State != nil {
 		errs = append(errs, l.State.Close())

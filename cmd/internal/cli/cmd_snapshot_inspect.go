@@ -18,17 +18,17 @@ import (
 )
 
 func newSnapshotInspect(a *app) *cobra.Command {
-	what := choice{}
+	what := snapshotSelection{}
 	tags := false
 	cmd := &cobra.Command{
 		Use: "inspect SRC [SRC2]", Short: "Show the contents of a snapshot, or compare two snapshots",
 		Long: "Show the repositories, tags and sizes in a snapshot, or the changes from SRC to SRC2. No running node is needed.\n\n" +
-			sourceHelp + "\n" +
+			snapshotSourceHelp + "\n" +
 			"The metadata is unpacked temporarily under $TMPDIR, where it needs as much disk space as on a node.",
 		Example: "  pontoon snapshot inspect latest --tags\n  pontoon snapshot inspect old.tar new.tar -o json",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) < 1 || len(args) > 2 {
-				return usage(cmd, "got %d arguments, expected SRC, or SRC and SRC2", len(args))
+				return usageErrorf(cmd, "got %d arguments, expected SRC, or SRC and SRC2", len(args))
 			}
 			return nil
 		},
@@ -36,11 +36,11 @@ func newSnapshotInspect(a *app) *cobra.Command {
 			what.src = args[0]
 			if len(args) == 2 {
 				if what.to != "" {
-					return usage(cmd, "--to cannot be used with two snapshots: select each snapshot by name")
+					return usageErrorf(cmd, "--to cannot be used with two snapshots: select each snapshot by name")
 				}
-				return a.compare(cmd.Context(), what, args[1])
+				return a.compareSnapshots(cmd.Context(), what, args[1])
 			}
-			return a.inspect(cmd.Context(), what, tags)
+			return a.inspectSnapshot(cmd.Context(), what, tags)
 		},
 	}
 	cmd.Flags().StringVar(&what.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
@@ -63,12 +63,12 @@ type inspectedTag struct {
 	Digest string `json:"digest"`
 }
 
-func (a *app) inspect(ctx context.Context, what choice, tags bool) (err error) {
-	c, err := config.Load(a.config, a.process.Host)
+func (a *app) inspectSnapshot(ctx context.Context, what snapshotSelection, tags bool) (err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	l, err := a.look(ctx, c.Config, what)
+	l, err := a.loadTemporary(ctx, c.Config, what)
 	if err != nil {
 		return err
 	}
@@ -92,23 +92,23 @@ func (a *app) inspect(ctx context.Context, what choice, tags bool) (err error) {
 	if err != nil {
 		return err
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.showJSON(struct {
-			State        stateOf               `json:"state"`
+			State        stateSummary          `json:"state"`
 			Release      string                `json:"release"`
 			Rows         map[string]int64      `json:"rows"`
 			Repositories []inspectedRepository `json:"repositories"`
-		}{stateFrom(l.Loaded), l.Snapshot.Release, l.Snapshot.Rows, repositories})
+		}{summarizeState(l.Loaded), l.Snapshot.Release, l.Snapshot.Rows, repositories})
 	}
-	return a.write(func(w io.Writer) { describeState(w, l.Loaded); describeRepositories(w, repositories) })
+	return a.showText(func(w io.Writer) { writeSnapshotState(w, l.Loaded); writeSnapshotRepositories(w, repositories) })
 }
 
-func describeState(w io.Writer, l *backup.Loaded) {
+func writeSnapshotState(w io.Writer, l *backup.Loaded) {
 	_, _ = fmt.Fprintf(w, "cluster %s, incarnation %d, at index %d, %s\nsnapshot of index %d by release %s, followed by %d log entries\n\n",
-		l.System.GetClusterId(), l.System.GetIncarnation(), l.Index, stamp(l.WallTime), l.Snapshot.Index, cmp.Or(l.Snapshot.Release, "(unknown)"), l.Replayed)
+		l.System.GetClusterId(), l.System.GetIncarnation(), l.Index, formatWallTime(l.WallTime), l.Snapshot.Index, cmp.Or(l.Snapshot.Release, "(unknown)"), l.Replayed)
 }
 
-func describeRepositories(w io.Writer, all []inspectedRepository) {
+func writeSnapshotRepositories(w io.Writer, all []inspectedRepository) {
 	var rows [][]string
 	var sum inspectedRepository
 	for _, r := range all {
@@ -116,7 +116,7 @@ func describeRepositories(w io.Writer, all []inspectedRepository) {
 		sum.Tags, sum.Manifests, sum.Bytes = sum.Tags+r.Tags, sum.Manifests+r.Manifests, sum.Bytes+r.Bytes
 	}
 	rows = append(rows, []string{fmt.Sprintf("(%d repositories)", len(all)), strconv.FormatInt(sum.Tags, 10), strconv.FormatInt(sum.Manifests, 10), units.Bytes(sum.Bytes)})
-	columns(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE", rows)
+	writeTable(w, "REPOSITORY\tTAGS\tMANIFESTS\tSIZE", rows)
 	for _, r := range all {
 		for _, t := range r.Tagged {
 			_, _ = fmt.Fprintf(w, "%s:%s  %s\n", r.Name, t.Tag, t.Digest)
@@ -125,7 +125,7 @@ func describeRepositories(w io.Writer, all []inspectedRepository) {
 }
 
 // changed is a difference for JSON; Tag is empty for a repository as a whole.
-type changed struct {
+type snapshotChange struct {
 	Repository string `json:"repository"`
 	Tag        string `json:"tag,omitempty"`
 	Change     string `json:"change"`
@@ -135,15 +135,15 @@ type changed struct {
 	Bytes      int64  `json:"bytes,omitempty"`
 }
 
-func (a *app) compare(ctx context.Context, what choice, src2 string) (err error) {
-	c, err := config.Load(a.config, a.process.Host)
+func (a *app) compareSnapshots(ctx context.Context, what snapshotSelection, src2 string) (err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	var both [2]*looking
+	var both [2]*temporaryState
 	for i, src := range []string{what.src, src2} {
 		what.src = src
-		if both[i], err = a.look(ctx, c.Config, what); err != nil {
+		if both[i], err = a.loadTemporary(ctx, c.Config, what); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, both[i].Close()) }()
@@ -151,23 +151,23 @@ func (a *app) compare(ctx context.Context, what choice, src2 string) (err error)
 	before, after := both[0].View(), both[1].View()
 	defer before.Close()
 	defer after.Close()
-	changes := []changed{}
+	changes := []snapshotChange{}
 	if err := backup.Changes(before, after, func(c backup.Change) error {
-		changes = append(changes, changedBy(c))
+		changes = append(changes, newSnapshotChange(c))
 		return nil
 	}); err != nil {
 		return err
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.showJSON(struct {
-			Before  stateOf   `json:"before"`
-			After   stateOf   `json:"after"`
-			Changes []changed `json:"changes"`
-		}{stateFrom(both[0].Loaded), stateFrom(both[1].Loaded), changes})
+			Before  stateSummary     `json:"before"`
+			After   stateSummary     `json:"after"`
+			Changes []snapshotChange `json:"changes"`
+		}{summarizeState(both[0].Loaded), summarizeState(both[1].Loaded), changes})
 	}
-	return a.write(func(w io.Writer) {
+	return a.showText(func(w io.Writer) {
 		for _, l := range both {
-			describeState(w, l.Loaded)
+			writeSnapshotState(w, l.Loaded)
 		}
 		for _, c := range changes {
 			_, _ = fmt.Fprintln(w, c)
@@ -178,8 +178,8 @@ func (a *app) compare(ctx context.Context, what choice, src2 string) (err error)
 	})
 }
 
-func changedBy(c backup.Change) changed {
-	out := changed{Repository: c.Repository, Tag: c.Tag, Before: c.Before.String(), After: c.After.String(), Change: "changed"}
+func newSnapshotChange(c backup.Change) snapshotChange {
+	out := snapshotChange{Repository: c.Repository, Tag: c.Tag, Before: c.Before.String(), After: c.After.String(), Change: "changed"}
 	gone, fresh := c.Before != "" && c.After == "", c.Before == "" && c.After != ""
 	if c.Tag == "" {
 		gone, fresh = c.New == nil, c.Old == nil
@@ -197,21 +197,21 @@ func changedBy(c backup.Change) changed {
 }
 
 // String is a line for people.
-func (c changed) String() string {
+func (c snapshotChange) String() string {
 	sign := map[string]string{"removed": "-", "added": "+"}[c.Change]
 	if sign == "" {
 		sign = "~"
 	}
 	switch {
 	case c.Tag == "":
-		return fmt.Sprintf("%s %s  %+d manifests, %s", sign, c.Repository, c.Manifests, signedSize(c.Bytes))
+		return fmt.Sprintf("%s %s  %+d manifests, %s", sign, c.Repository, c.Manifests, formatSizeChange(c.Bytes))
 	case c.Before == "" || c.After == "":
 		return fmt.Sprintf("%s %s:%s  %s", sign, c.Repository, c.Tag, c.Before+c.After)
 	}
 	return fmt.Sprintf("%s %s:%s  %s -> %s", sign, c.Repository, c.Tag, c.Before, c.After)
 }
 
-func signedSize(n int64) string {
+func formatSizeChange(n int64) string {
 	if n < 0 {
 		return "-" + units.Bytes(-n)
 	}
@@ -219,4 +219,4 @@ func signedSize(n int64) string {
 }
 
 // listed names at most ten of something.
-func listed(names []string) string { return strings.Join(names, ", ") }
+func joinNames(names []string) string { return strings.Join(names, ", ") }

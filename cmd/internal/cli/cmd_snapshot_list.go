@@ -27,7 +27,7 @@ func newSnapshotList(a *app) *cobra.Command {
 		Args:    cobra.MaximumNArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if len(args) == 1 {
-				return a.listPlace(cmd.Context(), args[0])
+				return a.listStoredSnapshots(cmd.Context(), args[0])
 			}
 			c, err := a.dial(cmd.Context())
 			if err != nil {
@@ -55,16 +55,16 @@ func writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 		if s.GetIndex() > 0 {
 			index, stored = strconv.FormatUint(s.GetIndex(), 10), units.Bytes(s.GetSize())
 		}
-		rows = append(rows, []string{s.GetId(), state, s.GetPlace(), index, when(s.GetTime()), stored, dash(s.GetName())})
+		rows = append(rows, []string{s.GetId(), state, s.GetPlace(), index, formatTime(s.GetTime()), stored, orDash(s.GetName())})
 	}
-	columns(w, "SNAPSHOT\tSTATE\tPLACE\tINDEX\tOF\tSIZE\tNAME", rows)
+	writeTable(w, "SNAPSHOT\tSTATE\tPLACE\tINDEX\tOF\tSIZE\tNAME", rows)
 	if res.GetOldestRestorable() > 0 {
 		_, _ = fmt.Fprintf(w, "the store keeps the layers needed to restore index %d or later\n", res.GetOldestRestorable())
 	}
 }
 
-func newSnapshotRelease(a *app) *cobra.Command {
-	return newSnapshotGiveUp(a, true, &cobra.Command{
+func newSnapshotDelete(a *app) *cobra.Command {
+	return withSnapshotRetirement(a, true, &cobra.Command{
 		Use: "delete ID", Aliases: []string{"release"}, Short: "Delete a snapshot, even if it is on hold",
 		Long: "Delete a snapshot, even if it is on hold. Layers that only this snapshot needs can then be garbage collected. The\n" +
 			"snapshot is deleted from the backup location, but a snapshot that was saved to a file is left on disk.",
@@ -72,16 +72,16 @@ func newSnapshotRelease(a *app) *cobra.Command {
 	})
 }
 
-func newSnapshotRetire(a *app) *cobra.Command {
-	return newSnapshotGiveUp(a, false, &cobra.Command{
+func newSnapshotExpire(a *app) *cobra.Command {
+	return withSnapshotRetirement(a, false, &cobra.Command{
 		Use: "expire ID", Aliases: []string{"retire"}, Short: "Expire a snapshot, unless it is on hold",
 		Long:    "Expire a snapshot now, as backup retention would do later. A snapshot on hold is not expired.",
 		Example: "  pontoon snapshot expire 6f0e4c0d9a3b4f0f8c0a4f6d1e2b3c4d",
 	})
 }
 
-func newSnapshotGiveUp(a *app, release bool, cmd *cobra.Command) *cobra.Command {
-	cmd.Args = exactly(1)
+func withSnapshotRetirement(a *app, release bool, cmd *cobra.Command) *cobra.Command {
+	cmd.Args = exactArgs(1)
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		c, err := a.dial(cmd.Context())
 		if err != nil {
@@ -99,7 +99,7 @@ func newSnapshotGiveUp(a *app, release bool, cmd *cobra.Command) *cobra.Command 
 }
 
 // placed is a snapshot that lies in a place, for JSON.
-type placed struct {
+type storedSnapshot struct {
 	Name        string `json:"name"`
 	Cluster     string `json:"cluster"`
 	Incarnation uint64 `json:"incarnation"`
@@ -109,30 +109,30 @@ type placed struct {
 }
 
 // listPlace lists what lies in a place, by names alone: nothing of it is read.
-func (a *app) listPlace(ctx context.Context, src string) (err error) {
-	c, err := config.Load(a.config, a.process.Host)
+func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	s, err := openSource(ctx, c.Config, src)
+	s, err := openSnapshotSource(ctx, c.Config, src)
 	if err != nil {
-		return coded(err)
+		return withSnapshotExitCode(err)
 	}
 	defer func() { err = errors.Join(err, s.close()) }()
 	if s.archive == nil {
 		return &usageError{fmt.Sprintf("%s is a file with a single snapshot: use pontoon snapshot inspect to show it", src)}
 	}
-	stored, err := backup.List(ctx, s.archive, s.sel.ClusterID)
+	stored, err := backup.List(ctx, s.archive, s.selector.ClusterID)
 	if err != nil {
 		return err
 	}
-	all := []placed{}
+	all := []storedSnapshot{}
 	for _, x := range stored {
-		all = append(all, placed{x.Folder, x.ClusterID, x.Incarnation, x.Index, x.Size, x.Complete})
+		all = append(all, storedSnapshot{x.Folder, x.ClusterID, x.Incarnation, x.Index, x.Size, x.Complete})
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		return a.showJSON(struct {
-			Snapshots []placed `json:"snapshots"`
+			Snapshots []storedSnapshot `json:"snapshots"`
 		}{all})
 	}
 	rows := make([][]string, 0, len(all))
@@ -143,5 +143,5 @@ func (a *app) listPlace(ctx context.Context, src string) (err error) {
 		}
 		rows = append(rows, []string{x.Cluster, strconv.FormatUint(x.Incarnation, 10), strconv.FormatUint(x.Index, 10), state, units.Bytes(x.Size), x.Name})
 	}
-	return a.write(func(w io.Writer) { columns(w, "CLUSTER\tINCARNATION\tINDEX\tSTATE\tSIZE\tNAME", rows) })
+	return a.showText(func(w io.Writer) { writeTable(w, "CLUSTER\tINCARNATION\tINDEX\tSTATE\tSIZE\tNAME", rows) })
 }

@@ -22,19 +22,19 @@ import (
 )
 
 // restoring is one `pontoon snapshot restore`.
-type restoring struct {
-	choice
+type snapshotRestoreOptions struct {
+	snapshotSelection
 	ifEmpty, acceptMissing     bool
 	revokeSecrets, keepSecrets bool
 }
 
 func newSnapshotRestore(a *app) *cobra.Command {
-	r := restoring{}
+	r := snapshotRestoreOptions{}
 	cmd := &cobra.Command{
 		Use: "restore SRC", Short: "Restore a snapshot as the first node of a new cluster",
 		Long: "Restore a snapshot as the first node of a new cluster. The node must be stopped, and its data directory must be\n" +
 			"empty. The other nodes then join with empty data directories.\n\n" +
-			sourceHelp + "\n" +
+			snapshotSourceHelp + "\n" +
 			"The new cluster has its own ID and epoch. It reads the layers of the old cluster, writes new layers under its own\n" +
 			"keys, and deletes nothing from the store until you run `pontoon gc take-ownership`. A restore therefore cannot harm\n" +
 			"the old cluster, even if that cluster is still running.\n\n" +
@@ -49,13 +49,13 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"  pontoon snapshot restore latest --to 10m              # as it was ten minutes ago\n" +
 			"  pontoon snapshot restore s3://other-bucket --to 2026-11-26T09:30:00Z\n" +
 			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
-		Args: exactly(1),
+		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			if r.revokeSecrets && r.keepSecrets {
-				return usage(cmd, "got --revoke-secrets and --keep-secrets, expected one of them")
+				return usageErrorf(cmd, "got --revoke-secrets and --keep-secrets, expected one of them")
 			}
 			r.src = args[0]
-			return a.restore(cmd.Context(), r)
+			return a.restoreSnapshot(cmd.Context(), r)
 		},
 	}
 	cmd.Flags().StringVar(&r.to, "to", "", "point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log (default: the time of NAME, otherwise latest)")
@@ -67,15 +67,15 @@ func newSnapshotRestore(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) restore(ctx context.Context, r restoring) (err error) {
-	c, err := config.Load(a.config, a.process.Host)
+func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
 	if err := cluster.HasState(c.Cluster.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && r.ifEmpty {
-		return a.leftAlone(err)
+		return a.showRestoreSkipped(err)
 	} else if err != nil {
-		return &codedError{exitConflict, err}
+		return &exitError{exitConflict, err}
 	}
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil { // the layers may be in it
 		return fmt.Errorf("create cluster.datadir: %w", err)
@@ -86,7 +86,7 @@ func (a *app) restore(ctx context.Context, r restoring) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	from, err := a.choose(ctx, c.Config, r.choice)
+	from, err := a.openSnapshot(ctx, c.Config, r.snapshotSelection)
 	if err != nil {
 		return err
 	}
@@ -96,36 +96,36 @@ func (a *app) restore(ctx context.Context, r restoring) (err error) {
 		return err
 	}
 	defer func() { err = errors.Join(err, into.Close()) }()
-	done := &restored{from: from.Manifest()}
-	if done.Loaded, err = from.load(ctx, into.Store(), a.progress()); err != nil {
+	done := &restoredSnapshot{from: from.Manifest()}
+	if done.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
 		return err
 	}
-	if err := done.judge(ctx, store.OwnerMark(log), r.acceptMissing); err != nil {
+	if err := done.checkLayersKept(ctx, store.OwnerMark(log), r.acceptMissing); err != nil {
 		return err
 	}
-	if done.rights, err = a.foundWithRights(ctx, into, from, done.Loaded); err != nil {
+	if done.permissions, err = a.bootstrapWithPermissions(ctx, into, from, done.Loaded); err != nil {
 		return err
 	}
-	if err := a.settleSecrets(into, r, done.rights); err != nil {
+	if err := a.revokeSecretsIfRequested(into, r, done.permissions); err != nil {
 		return err
 	}
 	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
 		return err
 	}
 	if r.acceptMissing {
-		if err := a.markMissing(ctx, into, store, done); err != nil {
+		if err := a.markMissingLayers(ctx, into, store, done); err != nil {
 			return err
 		}
 	}
 	if done.system, err = into.Finish(); err != nil {
 		return err
 	}
-	return a.showRestored(c.Config, done)
+	return a.showRestoredSnapshot(c.Config, done)
 }
 
 // leftAlone is the success of --if-empty.
-func (o *printer) leftAlone(why error) error {
-	if o.json() {
+func (o *printer) showRestoreSkipped(why error) error {
+	if o.wantsJSON() {
 		return o.showJSON(struct {
 			Restored bool   `json:"restored"`
 			Why      string `json:"why"`
@@ -136,36 +136,36 @@ func (o *printer) leftAlone(why error) error {
 }
 
 // restored is what a restore has done so far.
-type restored struct {
+type restoredSnapshot struct {
 	*backup.Loaded
-	from   *backup.Manifest
-	rights *restoredRights
+	from        *backup.Manifest
+	permissions *restoredPermissions
 	// system is the new cluster's row.
 	system *metav1.System
 	// unproven says why layers were looked for; missing are those that were not found.
-	unproven string
-	missing  []backup.Layer
+	checkReason string
+	missing     []backup.Layer
 }
 
 // judge refuses a state whose layers may be gone, unless they are looked for. It only reads the mark.
-func (d *restored) judge(ctx context.Context, m owner.Mark, acceptMissing bool) error {
+func (d *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, acceptMissing bool) error {
 	var err error
-	if d.unproven, err = m.Unproven(ctx, d.System, d.Index); err != nil {
+	if d.checkReason, err = m.Unproven(ctx, d.System, d.Index); err != nil {
 		return fmt.Errorf("read the garbage collection record of the store: %w", err)
 	}
-	if d.unproven == "" || acceptMissing {
+	if d.checkReason == "" || acceptMissing {
 		return nil
 	}
-	return &codedError{exitConflict, fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. Restore to a later time, or use --accept-missing "+
-		"to check every layer and mark the missing ones as lost", d.unproven)}
+	return &exitError{exitConflict, fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. Restore to a later time, or use --accept-missing "+
+		"to check every layer and mark the missing ones as lost", d.checkReason)}
 }
 
 // lostAtOnce bounds the commands of one entry.
-const lostAtOnce = 500
+const markLostBatchSize = 500
 
 // markMissing looks for every layer, names those that are gone on standard error, and marks them lost.
-func (a *app) markMissing(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, d *restored) error {
-	v, m := into.View(), a.progress()
+func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, d *restoredSnapshot) error {
+	v, m := into.View(), a.startProgress()
 	defer v.Close()
 	defer m.end()
 	var batch []*metav1.Command
@@ -179,13 +179,13 @@ func (a *app) markMissing(ctx context.Context, into *cluster.Restoration, s *ser
 	looked := int64(0)
 	each := func(l backup.Layer) error {
 		looked++
-		m.count("checking layers", looked, 0, decimal)
+		m.count("checking layers", looked, 0, formatDecimal)
 		if l.Wrong == nil {
 			return nil
 		}
 		d.missing = append(d.missing, l)
 		batch = append(batch, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}}})
-		if len(batch) < lostAtOnce {
+		if len(batch) < markLostBatchSize {
 			return nil
 		}
 		return mark()
@@ -210,12 +210,12 @@ type missingLayer struct {
 	Repositories []string `json:"repositories"`
 }
 
-func missingOf(l backup.Layer) missingLayer {
+func newMissingLayer(l backup.Layer) missingLayer {
 	return missingLayer{l.Digest.String(), l.GetSize(), l.GetKey(), l.Wrong.Error(), l.Repositories}
 }
 
 // stateOf names a state for JSON.
-type stateOf struct {
+type stateSummary struct {
 	Cluster     string    `json:"cluster"`
 	Name        string    `json:"name"`
 	Epoch       string    `json:"epoch"`
@@ -227,45 +227,45 @@ type stateOf struct {
 	Replayed int64  `json:"replayed"`
 }
 
-func stateFrom(l *backup.Loaded) stateOf {
-	return stateOf{l.System.GetClusterId(), l.System.GetName(), l.System.GetEpoch(), l.System.GetIncarnation(), l.Index,
+func summarizeState(l *backup.Loaded) stateSummary {
+	return stateSummary{l.System.GetClusterId(), l.System.GetName(), l.System.GetEpoch(), l.System.GetIncarnation(), l.Index,
 		time.Unix(0, l.WallTime).UTC(), l.Snapshot.Index, l.Replayed}
 }
 
-func (a *app) showRestored(c *config.Config, d *restored) error {
-	if a.json() {
+func (a *app) showRestoredSnapshot(c *config.Config, d *restoredSnapshot) error {
+	if a.wantsJSON() {
 		out := struct {
-			Restored bool            `json:"restored"`
-			From     stateOf         `json:"from"`
-			Cluster  string          `json:"cluster"`
-			Epoch    string          `json:"epoch"`
-			Missing  []missingLayer  `json:"missing"`
-			Rights   *restoredRights `json:"rights"`
-		}{true, stateFrom(d.Loaded), d.system.GetClusterId(), d.system.GetEpoch(), []missingLayer{}, d.rights}
+			Restored bool                 `json:"restored"`
+			From     stateSummary         `json:"from"`
+			Cluster  string               `json:"cluster"`
+			Epoch    string               `json:"epoch"`
+			Missing  []missingLayer       `json:"missing"`
+			Rights   *restoredPermissions `json:"rights"`
+		}{true, summarizeState(d.Loaded), d.system.GetClusterId(), d.system.GetEpoch(), []missingLayer{}, d.permissions}
 		for _, l := range d.missing {
-			out.Missing = append(out.Missing, missingOf(l))
+			out.Missing = append(out.Missing, newMissingLayer(l))
 		}
 		return a.showJSON(out)
 	}
-	return a.write(func(w io.Writer) {
+	return a.showText(func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, followed by %d log entries).\n"+
-			"It is cluster %s now, with this node as its only voter.\n", d.from.ClusterID, d.Index, stamp(d.WallTime), d.from.Index, d.Replayed, d.system.GetClusterId())
-		d.rights.describe(w)
-		describeMissing(w, d)
-		nextSteps(w, c, d)
+			"It is cluster %s now, with this node as its only voter.\n", d.from.ClusterID, d.Index, formatWallTime(d.WallTime), d.from.Index, d.Replayed, d.system.GetClusterId())
+		d.permissions.write(w)
+		writeMissingLayers(w, d)
+		writeStepsAfterRestore(w, c, d)
 	})
 }
 
-func describeMissing(w io.Writer, d *restored) {
-	if d.unproven != "" {
-		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", d.unproven, len(d.missing))
+func writeMissingLayers(w io.Writer, d *restoredSnapshot) {
+	if d.checkReason != "" {
+		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", d.checkReason, len(d.missing))
 	}
 	for _, l := range d.missing {
-		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), listed(l.Repositories), l.Wrong)
+		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), joinNames(l.Repositories), l.Wrong)
 	}
 }
 
-func nextSteps(w io.Writer, c *config.Config, d *restored) {
+func writeStepsAfterRestore(w io.Writer, c *config.Config, d *restoredSnapshot) {
 	_, _ = fmt.Fprintf(w, "\nWhat to do next:\n"+
 		"  1. Start this node: pontoon serve. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.\n"+
 		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n"+
@@ -280,4 +280,4 @@ func nextSteps(w io.Writer, c *config.Config, d *restored) {
 }
 
 // stamp is a wall time of a state for people.
-func stamp(wall int64) string { return time.Unix(0, wall).UTC().Format(time.RFC3339) }
+func formatWallTime(wall int64) string { return time.Unix(0, wall).UTC().Format(time.RFC3339) }

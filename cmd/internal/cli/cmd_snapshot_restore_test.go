@@ -22,7 +22,7 @@ import (
 )
 
 // site is a machine with a directory of layers, on which registries come and go.
-type site struct {
+type testHost struct {
 	t      *testing.T
 	dir    string
 	client *demo.Client
@@ -30,8 +30,8 @@ type site struct {
 	pushed map[string]*demo.Image
 }
 
-func newSite(t *testing.T) *site {
-	s := &site{t: t, dir: socketDir(t), client: demo.NewClient(), pushed: map[string]*demo.Image{}}
+func newTestHost(t *testing.T) *testHost {
+	s := &testHost{t: t, dir: socketDir(t), client: demo.NewClient(), pushed: map[string]*demo.Image{}}
 	if err := os.Mkdir(filepath.Join(s.dir, "layers"), 0o700); err != nil {
 		t.Fatal(err)
 	}
@@ -39,24 +39,24 @@ func newSite(t *testing.T) *site {
 }
 
 // config is that of a node with the data directory.
-func (s *site) config(data string) string {
+func (s *testHost) config(data string) string {
 	return fmt.Sprintf("version: 0.1\nhttp: {addr: \"127.0.0.1:0\", debug: {addr: none}}\n"+
 		"storage: {filesystem: {rootdirectory: %[1]s/layers}, delete: {enabled: true}}\ncluster: {datadir: %[1]s/%[2]s}\n", s.dir, data)
 }
 
-func (s *site) path(name string) string { return filepath.Join(s.dir, name) }
+func (s *testHost) path(name string) string { return filepath.Join(s.dir, name) }
 
 // serve runs a node with the data directory.
-func (s *site) serve(data string) *serving {
+func (s *testHost) serve(data string) *testNode {
 	s.t.Helper()
 	folder := s.path(data + "-config")
 	if err := os.MkdirAll(folder, 0o700); err != nil {
 		s.t.Fatal(err)
 	}
-	return serveWith(s.t, folder, s.config(data))
+	return startNode(s.t, folder, s.config(data))
 }
 
-func (s *site) push(at *serving, repository, tag string) *demo.Image {
+func (s *testHost) push(at *testNode, repository, tag string) *demo.Image {
 	s.t.Helper()
 	i, err := demo.NewImage(repository + tag)
 	if err == nil {
@@ -70,7 +70,7 @@ func (s *site) push(at *serving, repository, tag string) *demo.Image {
 }
 
 // pulls pulls everything that was pushed, byte for byte.
-func (s *site) pulls(at *serving) {
+func (s *testHost) pullAll(at *testNode) {
 	s.t.Helper()
 	for name, i := range s.pushed {
 		repository, tag, _ := strings.Cut(name, ":")
@@ -81,7 +81,7 @@ func (s *site) pulls(at *serving) {
 }
 
 // save writes the state of a node that does not run into a file, and answers what it says of the cluster.
-func (s *site) save(data, file string) *metav1.System {
+func (s *testHost) save(data, file string) *metav1.System {
 	s.t.Helper()
 	store, err := kv.Open(filepath.Join(s.path(data), "state"), kv.Options{})
 	if err != nil {
@@ -118,21 +118,21 @@ func closeAll(t *testing.T, closers ...func() error) {
 }
 
 // verb runs a verb of a node that does not run, with the data directory.
-func (s *site) verb(data string, args ...string) (out, errs string, err error) {
+func (s *testHost) run(data string, args ...string) (out, errs string, err error) {
 	s.t.Helper()
 	config := s.path(data + ".yml")
 	if err := os.WriteFile(config, []byte(s.config(data)), 0o600); err != nil {
 		s.t.Fatal(err)
 	}
-	var o, e output
+	var o, e syncBuffer
 	err = run(s.t.Context(), append(args, "--config", config), stdio{strings.NewReader(""), &o, &e})
 	return o.String(), e.String(), err
 }
 
 // refused fails unless a verb ends with the exit code and says all of the texts.
-func (s *site) refused(code int, texts []string, data string, args ...string) {
+func (s *testHost) wantFailure(code int, texts []string, data string, args ...string) {
 	s.t.Helper()
-	out, _, err := s.verb(data, args...)
+	out, _, err := s.run(data, args...)
 	if err == nil || exitCode(err) != code {
 		s.t.Errorf("%s: exit code %d, expected %d: %v\n%s", strings.Join(args, " "), exitCode(err), code, err, out)
 		return
@@ -145,14 +145,14 @@ func (s *site) refused(code int, texts []string, data string, args ...string) {
 }
 
 // aSite has a cluster of one node, which pushed a few images and stopped, and its state in file.tar.
-func aSite(t *testing.T) (*site, *metav1.System) {
+func hostWithSnapshot(t *testing.T) (*testHost, *metav1.System) {
 	t.Helper()
-	s := newSite(t)
+	s := newTestHost(t)
 	at := s.serve("one")
 	s.push(at, "team/app", "v1")
 	s.push(at, "team/app", "v2")
 	s.push(at, "team/tool", "latest")
-	if err := at.end(t); err != nil {
+	if err := at.shutDown(t); err != nil {
 		t.Fatal(err)
 	}
 	return s, s.save("one", "file.tar")
@@ -160,12 +160,12 @@ func aSite(t *testing.T) (*site, *metav1.System) {
 
 // TestARestoredRegistryServesEverything by another secret, since its new data directory makes its own, and leaves the owner mark as it was.
 func TestARestoredRegistryServesEverything(t *testing.T) {
-	s, old := aSite(t)
+	s, old := hostWithSnapshot(t)
 	before, err := os.ReadFile(s.path("layers/_objects/" + owner.MarkName))
 	if err != nil {
 		t.Fatal(err)
 	}
-	out, _, err := s.verb("two", "snapshot", "restore", s.path("file.tar"))
+	out, _, err := s.run("two", "snapshot", "restore", s.path("file.tar"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -176,10 +176,10 @@ func TestARestoredRegistryServesEverything(t *testing.T) {
 	}
 	secrets := [2][]byte{}
 	at := s.serve("two")
-	s.pulls(at)
+	s.pullAll(at)
 	s.push(at, "team/app", "v3")
-	s.pulls(at)
-	if err := at.end(t); err != nil {
+	s.pullAll(at)
+	if err := at.shutDown(t); err != nil {
 		t.Fatal(err)
 	}
 	for i, data := range []string{"one", "two"} {
@@ -196,13 +196,13 @@ func TestARestoredRegistryServesEverything(t *testing.T) {
 	// Beside it the old cluster lives on as if nothing had been.
 	delete(s.pushed, "team/app:v3")
 	one := s.serve("one")
-	s.pulls(one)
+	s.pullAll(one)
 	s.push(one, "team/app", "v4")
 }
 
 // TestARestoreIsRefused wherever it would lose something or believe something wrong, and says what and where.
 func TestARestoreIsRefused(t *testing.T) {
-	s, system := aSite(t)
+	s, system := hostWithSnapshot(t)
 	file := s.path("file.tar")
 	whole, err := os.ReadFile(file)
 	if err != nil {
@@ -210,10 +210,10 @@ func TestARestoreIsRefused(t *testing.T) {
 	}
 	restore := func(code int, texts []string, args ...string) {
 		t.Helper()
-		s.refused(code, texts, "two", append([]string{"snapshot", "restore"}, args...)...)
+		s.wantFailure(code, texts, "two", append([]string{"snapshot", "restore"}, args...)...)
 	}
-	s.refused(exitConflict, []string{"holds a node's state", system.GetClusterId()}, "one", "snapshot", "restore", file)
-	if out, _, err := s.verb("one", "snapshot", "restore", file, "--if-empty"); err != nil || !strings.Contains(out, "nothing was restored") {
+	s.wantFailure(exitConflict, []string{"holds a node's state", system.GetClusterId()}, "one", "snapshot", "restore", file)
+	if out, _, err := s.run("one", "snapshot", "restore", file, "--if-empty"); err != nil || !strings.Contains(out, "nothing was restored") {
 		t.Errorf("--if-empty: %v\n%s", err, out)
 	}
 	restore(exitNotFound, []string{"no such file"}, s.path("nothing.tar"))
@@ -237,12 +237,12 @@ func TestARestoreIsRefused(t *testing.T) {
 	if err := os.MkdirAll(s.path("started/state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
-	s.refused(exitConflict, []string{"found state in", "no cluster"}, "started", "snapshot", "restore", file, "--if-empty")
+	s.wantFailure(exitConflict, []string{"found state in", "no cluster"}, "started", "snapshot", "restore", file, "--if-empty")
 	// Each of these ended before anything was believed: the directory is free for the right one.
-	if _, _, err := s.verb("two", "snapshot", "restore", file); err != nil {
+	if _, _, err := s.run("two", "snapshot", "restore", file); err != nil {
 		t.Fatal(err)
 	}
-	s.pulls(s.serve("two"))
+	s.pullAll(s.serve("two"))
 }
 
 // rewriteMark changes the owner mark in a store as its owner would.
@@ -266,9 +266,9 @@ func rewriteMark(t *testing.T, objects blobs.Objects, change func(*owner.Ownersh
 }
 
 // rewriteMark changes the owner mark of the site as its owner would.
-func (s *site) rewriteMark(change func(*owner.Ownership)) {
+func (s *testHost) rewriteMark(change func(*owner.Ownership)) {
 	s.t.Helper()
-	c := parsed(s.t, s.config("mark"))
+	c := parseConfig(s.t, s.config("mark"))
 	store, err := blobsfs.Open(s.t.Context(), blobsfs.Config{Root: c.Storage.Filesystem.RootDirectory})
 	if err != nil {
 		s.t.Fatal(err)
@@ -279,13 +279,13 @@ func (s *site) rewriteMark(change func(*owner.Ownership)) {
 
 // TestARestoreBelowWhatWasSweptNamesWhatIsGone is GC-9: refused, unless every layer is looked for; what is gone is named, marked lost and healed by a push.
 func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
-	s, _ := aSite(t)
+	s, _ := hostWithSnapshot(t)
 	s.rewriteMark(func(o *owner.Ownership) { o.SweptThrough = 1 << 20 })
-	s.refused(exitConflict, []string{"has collected garbage", "--accept-missing"}, "two", "snapshot", "restore", s.path("file.tar"))
+	s.wantFailure(exitConflict, []string{"has collected garbage", "--accept-missing"}, "two", "snapshot", "restore", s.path("file.tar"))
 	gone := s.pushed["team/tool:latest"]
 	layer := gone.Layer
 	s.removeLayer(layer)
-	out, _, err := s.verb("two", "snapshot", "restore", s.path("file.tar"), "--accept-missing", "-o", "json")
+	out, _, err := s.run("two", "snapshot", "restore", s.path("file.tar"), "--accept-missing", "-o", "json")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -311,11 +311,11 @@ func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	if err := s.client.Push(t.Context(), []string{at.url(t)}, "team/tool", "latest", gone); err != nil {
 		t.Fatal(err)
 	}
-	s.pulls(at)
+	s.pullAll(at)
 }
 
 // removeLayer takes the file of a layer away behind the registry.
-func (s *site) removeLayer(layer []byte) {
+func (s *testHost) removeLayer(layer []byte) {
 	s.t.Helper()
 	removed := 0
 	err := filepath.Walk(s.path("layers"), func(path string, info os.FileInfo, err error) error {
@@ -337,16 +337,16 @@ func (s *site) removeLayer(layer []byte) {
 // TestSnapshotsAreInspectedAndVerifiedWithoutANode.
 func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 	t.Setenv("TMPDIR", socketDir(t)) // others may have files of these names, left by a kill too
-	s, system := aSite(t)
+	s, system := hostWithSnapshot(t)
 	file := s.path("file.tar")
 	at := s.serve("one")
 	s.push(at, "team/app", "v3")
-	if err := at.end(t); err != nil {
+	if err := at.shutDown(t); err != nil {
 		t.Fatal(err)
 	}
 	s.save("one", "later.tar")
 
-	out, _, err := s.verb("two", "snapshot", "inspect", file, "--tags")
+	out, _, err := s.run("two", "snapshot", "inspect", file, "--tags")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -355,11 +355,11 @@ func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 			t.Errorf("%q is not in\n%s", text, out)
 		}
 	}
-	out, _, err = s.verb("two", "snapshot", "inspect", file, s.path("later.tar"), "-o", "json")
+	out, _, err = s.run("two", "snapshot", "inspect", file, s.path("later.tar"), "-o", "json")
 	if err != nil {
 		t.Fatal(err)
 	}
-	var diff struct{ Changes []changed }
+	var diff struct{ Changes []snapshotChange }
 	if err := json.Unmarshal([]byte(out), &diff); err != nil {
 		t.Fatal(err)
 	}
@@ -372,19 +372,19 @@ func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 		if how != "" {
 			args = append(args, how)
 		}
-		if out, _, err := s.verb("two", args...); err != nil || !strings.Contains(out, "valid: cluster "+system.GetClusterId()) {
+		if out, _, err := s.run("two", args...); err != nil || !strings.Contains(out, "valid: cluster "+system.GetClusterId()) {
 			t.Errorf("verify %s: %v\n%s", how, err, out)
 		}
 	}
 	layer := s.pushed["team/tool:latest"].Layer
 	s.removeLayer(layer)
 	for _, how := range []string{"--blobs", "--deep"} {
-		out, _, err := s.verb("two", "snapshot", "verify", file, how)
+		out, _, err := s.run("two", "snapshot", "verify", file, how)
 		if exitCode(err) != exitFailure || !strings.Contains(out, "it is missing from the store") || !strings.Contains(out, "team/tool") {
 			t.Errorf("verify %s: %v\n%s", how, err, out)
 		}
 	}
-	if _, _, err := s.verb("two", "snapshot", "verify", file); err != nil {
+	if _, _, err := s.run("two", "snapshot", "verify", file); err != nil {
 		t.Errorf("without its layers: %v", err)
 	}
 	if _, err := os.Lstat(s.path("two")); !errors.Is(err, os.ErrNotExist) {

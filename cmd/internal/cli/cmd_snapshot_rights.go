@@ -13,8 +13,8 @@ import (
 )
 
 // restoredRights says where the rights of a restored cluster are from.
-type restoredRights struct {
-	From stateOf `json:"from"`
+type restoredPermissions struct {
+	From stateSummary `json:"from"`
 	// Doubt says why that may not be the newest state that was backed up.
 	Doubt string `json:"doubt,omitempty"`
 	// Revision is that of the rules. Secrets counts those that were alive; Revoked says that the restore ended them.
@@ -24,10 +24,10 @@ type restoredRights struct {
 }
 
 // foundWithRights makes the loaded state a new cluster's, with the rights of the newest state that can be read.
-func (a *app) foundWithRights(ctx context.Context, into *cluster.Restoration, from *chosen, have *backup.Loaded) (*restoredRights, error) {
-	m := a.progress()
+func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restoration, from *openedSnapshot, have *backup.Loaded) (*restoredPermissions, error) {
+	m := a.startProgress()
 	defer m.end()
-	newest, err := backup.LoadNewest(ctx, from.Snapshot, have, into.Scratch, loading(m, "newest permissions: "))
+	newest, err := backup.LoadNewest(ctx, from.Snapshot, have, into.Scratch, loadProgress(m, "newest permissions: "))
 	if err != nil {
 		return nil, err
 	}
@@ -37,7 +37,7 @@ func (a *app) foundWithRights(ctx context.Context, into *cluster.Restoration, fr
 	}
 	v := into.View()
 	defer v.Close()
-	rights := &restoredRights{From: stateFrom(newest.Loaded), Revision: v.Access().Rules().Policy().GetRevision()}
+	rights := &restoredPermissions{From: summarizeState(newest.Loaded), Revision: v.Access().Rules().Policy().GetRevision()}
 	if newest.Doubt != nil {
 		rights.Doubt = newest.Doubt.Error()
 	}
@@ -46,7 +46,7 @@ func (a *app) foundWithRights(ctx context.Context, into *cluster.Restoration, fr
 }
 
 // settleSecrets revokes them if the operator wants it. Where some are in doubt, the operator has to say.
-func (a *app) settleSecrets(into *cluster.Restoration, r restoring, rights *restoredRights) (err error) {
+func (a *app) revokeSecretsIfRequested(into *cluster.Restoration, r snapshotRestoreOptions, rights *restoredPermissions) (err error) {
 	rights.Revoked = r.revokeSecrets
 	if rights.Doubt != "" && rights.Secrets > 0 && !r.revokeSecrets && !r.keepSecrets {
 		rights.Revoked, err = a.askToRevoke(rights)
@@ -58,9 +58,9 @@ func (a *app) settleSecrets(into *cluster.Restoration, r restoring, rights *rest
 }
 
 // askToRevoke has no default: one answer stops every pipeline, the other may let a thief in. A script's input is not read.
-func (o *printer) askToRevoke(rights *restoredRights) (bool, error) {
+func (o *printer) askToRevoke(rights *restoredPermissions) (bool, error) {
 	_, _ = io.WriteString(o.err, rights.origin()) // the answer decides, not the question
-	if terminal(o.in) && terminal(o.raw.err) {
+	if isTerminal(o.in) && isTerminal(o.raw.err) {
 		_, _ = fmt.Fprintf(o.err, "Revoke all robot secrets and personal access tokens (%d)? [y/n] ", rights.Secrets)
 		line, _ := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
 		switch strings.ToLower(strings.TrimSpace(line)) {
@@ -75,7 +75,7 @@ func (o *printer) askToRevoke(rights *restoredRights) (bool, error) {
 }
 
 // origin says as of when the rights are.
-func (r *restoredRights) origin() string {
+func (r *restoredPermissions) origin() string {
 	text := "Permissions come from the newest state in the backup."
 	if r.Doubt != "" {
 		text = "The newest permissions may be missing: " + r.Doubt + "."
@@ -85,7 +85,7 @@ func (r *restoredRights) origin() string {
 		text, r.Revision, r.From.Index, r.From.Time.Format(time.RFC3339))
 }
 
-func (r *restoredRights) describe(w io.Writer) {
+func (r *restoredPermissions) write(w io.Writer) {
 	_, _ = fmt.Fprintf(w, "\n%s", r.origin())
 	switch {
 	case r.Secrets == 0:

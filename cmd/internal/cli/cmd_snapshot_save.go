@@ -19,13 +19,13 @@ import (
 )
 
 // snapshotSave is what `snapshot save` was told.
-type snapshotSave struct {
+type snapshotSaveOptions struct {
 	file         string
 	hold, noWait bool
 }
 
 func newSnapshotSave(a *app) *cobra.Command {
-	var s snapshotSave
+	var s snapshotSaveOptions
 	cmd := &cobra.Command{
 		Use: "save [FILE]", Short: "Save a snapshot to the backup location or to a file",
 		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. A snapshot contains no layers. They\n" +
@@ -38,7 +38,7 @@ func newSnapshotSave(a *app) *cobra.Command {
 		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold",
 		Args: func(cmd *cobra.Command, args []string) error {
 			if len(args) > 1 || s.noWait && len(args) == 1 {
-				return usage(cmd, "expected at most one file, and none with --no-wait")
+				return usageErrorf(cmd, "expected at most one file, and none with --no-wait")
 			}
 			return nil
 		},
@@ -48,10 +48,10 @@ func newSnapshotSave(a *app) *cobra.Command {
 				return err
 			}
 			if len(args) == 0 {
-				return a.saveInPlace(cmd.Context(), c, s)
+				return a.saveToBackupLocation(cmd.Context(), c, s)
 			}
 			s.file = args[0]
-			return a.saveFile(cmd.Context(), c, s)
+			return a.saveToFile(cmd.Context(), c, s)
 		},
 	}
 	cmd.Flags().BoolVar(&s.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
@@ -60,13 +60,13 @@ func newSnapshotSave(a *app) *cobra.Command {
 }
 
 // saveInPlace asks the leader and waits.
-func (a *app) saveInPlace(ctx context.Context, c *client, s snapshotSave) error {
+func (a *app) saveToBackupLocation(ctx context.Context, c *client, s snapshotSaveOptions) error {
 	stream, err := c.snapshots.SaveSnapshot(ctx, &adminv1.SaveSnapshotRequest{Hold: s.hold, NoWait: s.noWait})
 	if err != nil {
 		return err
 	}
 	defer func() { _ = stream.Close() }() // what was said counts
-	line := a.progress()
+	line := a.startProgress()
 	defer line.end()
 	var last *adminv1.Snapshot
 	var warnings []string
@@ -89,13 +89,13 @@ func (a *app) saveInPlace(ctx context.Context, c *client, s snapshotSave) error 
 }
 
 // saveFile writes a file, reads it back, gives it its name, and says so to the ledger.
-func (a *app) saveFile(ctx context.Context, c *client, s snapshotSave) (err error) {
+func (a *app) saveToFile(ctx context.Context, c *client, s snapshotSaveOptions) (err error) {
 	path, err := filepath.Abs(s.file)
 	if err != nil {
 		return err
 	}
 	if _, err := os.Lstat(path); err == nil {
-		return &codedError{exitConflict, fmt.Errorf("%s already exists: choose another file name", path)}
+		return &exitError{exitConflict, fmt.Errorf("%s already exists: choose another file name", path)}
 	}
 	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
 	if err != nil {
@@ -105,14 +105,14 @@ func (a *app) saveFile(ctx context.Context, c *client, s snapshotSave) (err erro
 	defer func() {
 		_ = f.Close() // closed before it counts
 		if err != nil {
-			err = errors.Join(err, os.Remove(f.Name()), giveUp(ctx, c, id))
+			err = errors.Join(err, os.Remove(f.Name()), discardSnapshot(ctx, c, id))
 		}
 	}()
-	written, err := a.receive(ctx, c, s.hold, f, &id)
+	written, err := a.downloadSnapshot(ctx, c, s.hold, f, &id)
 	if err != nil {
 		return fmt.Errorf("save snapshot to %s: %w", path, err)
 	}
-	if err := checkSaved(ctx, f.Name(), written); err != nil {
+	if err := verifySavedFile(ctx, f.Name(), written); err != nil {
 		return fmt.Errorf("save snapshot to %s: read back: %w", path, err)
 	}
 	// A link never replaces what somebody else put there meanwhile.
@@ -136,7 +136,7 @@ func (a *app) saveFile(ctx context.Context, c *client, s snapshotSave) (err erro
 }
 
 // receive writes what comes to f, durably; id is set as soon as it is known.
-func (a *app) receive(ctx context.Context, c *client, hold bool, f *os.File, id *string) (*adminv1.WrittenSnapshot, error) {
+func (a *app) downloadSnapshot(ctx context.Context, c *client, hold bool, f *os.File, id *string) (*adminv1.WrittenSnapshot, error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel() // a stream that is left early gives the snapshot up
 	stream, err := c.snapshots.ReadSnapshot(ctx, &adminv1.ReadSnapshotRequest{Hold: hold})
@@ -144,7 +144,7 @@ func (a *app) receive(ctx context.Context, c *client, hold bool, f *os.File, id 
 		return nil, err
 	}
 	defer func() { _ = stream.Close() }() // what was received counts
-	line := a.progress()
+	line := a.startProgress()
 	defer line.end()
 	var written *adminv1.WrittenSnapshot
 	for total := int64(0); stream.Receive(); {
@@ -170,7 +170,7 @@ func (a *app) receive(ctx context.Context, c *client, hold bool, f *os.File, id 
 }
 
 // checkSaved reads the file back and compares it with what the node says that it wrote.
-func checkSaved(ctx context.Context, path string, w *adminv1.WrittenSnapshot) error {
+func verifySavedFile(ctx context.Context, path string, w *adminv1.WrittenSnapshot) error {
 	s, err := backup.OpenFile(path)
 	if err != nil {
 		return err
@@ -183,7 +183,7 @@ func checkSaved(ctx context.Context, path string, w *adminv1.WrittenSnapshot) er
 }
 
 // giveUp retires a snapshot that came to nothing; the node does too, when it notices.
-func giveUp(ctx context.Context, c *client, id string) error {
+func discardSnapshot(ctx context.Context, c *client, id string) error {
 	if id == "" {
 		return nil
 	}

@@ -17,26 +17,26 @@ import (
 )
 
 // verifying is one `pontoon snapshot verify`.
-type verifying struct {
-	choice
+type snapshotVerifyOptions struct {
+	snapshotSelection
 	blobs, deep bool
 }
 
 func newSnapshotVerify(a *app) *cobra.Command {
-	v := verifying{}
+	v := snapshotVerifyOptions{}
 	cmd := &cobra.Command{
 		Use: "verify SRC", Short: "Verify that a snapshot is complete and can be restored",
 		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
 			"hash. --blobs also checks that each required layer is in the store. --deep reads every layer, which takes as long\n" +
 			"as pulling all images once. The command changes nothing and needs no running node.\n\n" +
-			sourceHelp + "\n" +
+			snapshotSourceHelp + "\n" +
 			"A restore to an earlier time takes its permissions from the newest state, so also verify latest. The metadata is\n" +
 			"unpacked temporarily under $TMPDIR. Problems are listed, and the exit code is then 1.",
 		Example: "  pontoon snapshot verify latest\n  pontoon snapshot verify latest --blobs -o json",
-		Args:    exactly(1),
+		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			v.src = args[0]
-			return a.verify(cmd.Context(), v)
+			return a.verifySnapshot(cmd.Context(), v)
 		},
 	}
 	cmd.Flags().StringVar(&v.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
@@ -47,20 +47,20 @@ func newSnapshotVerify(a *app) *cobra.Command {
 }
 
 // verification is what was found.
-type verification struct {
-	State stateOf `json:"state"`
+type snapshotVerification struct {
+	State stateSummary `json:"state"`
 	// Layers and Bytes are those that were compared; -1 when none were asked for.
 	Layers int64          `json:"layers"`
 	Bytes  int64          `json:"bytes"`
 	Wrong  []missingLayer `json:"wrong"`
 }
 
-func (a *app) verify(ctx context.Context, what verifying) (err error) {
-	c, err := config.Load(a.config, a.process.Host)
+func (a *app) verifySnapshot(ctx context.Context, what snapshotVerifyOptions) (err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	l, err := a.look(ctx, c.Config, what.choice)
+	l, err := a.loadTemporary(ctx, c.Config, what.snapshotSelection)
 	if err != nil {
 		return err
 	}
@@ -68,40 +68,40 @@ func (a *app) verify(ctx context.Context, what verifying) (err error) {
 	if err := a.warnOfMissingSecret(c.Config, l.View()); err != nil {
 		return err
 	}
-	found := &verification{State: stateFrom(l.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
+	found := &snapshotVerification{State: summarizeState(l.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
 	if what.blobs || what.deep {
 		if err := a.verifyLayers(ctx, c.Config, l, what.deep, found); err != nil {
 			return err
 		}
 	}
-	if a.json() {
+	if a.wantsJSON() {
 		err = a.showJSON(found)
 	} else {
-		err = a.write(func(w io.Writer) { found.describe(w, l.Loaded) })
+		err = a.showText(func(w io.Writer) { found.write(w, l.Loaded) })
 	}
 	if err == nil && len(found.Wrong) > 0 {
-		return &codedError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(found.Wrong))}
+		return &exitError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(found.Wrong))}
 	}
 	return err
 }
 
-func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, deep bool, found *verification) (err error) {
+func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporaryState, deep bool, found *snapshotVerification) (err error) {
 	s, err := server.OpenOfflineStore(ctx, c)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	m := a.progress()
+	m := a.startProgress()
 	defer m.end()
 	found.Layers, found.Bytes = 0, 0
 	each := func(l backup.Layer) error {
 		found.Layers++
 		found.Bytes += l.GetSize()
 		if l.Wrong != nil {
-			found.Wrong = append(found.Wrong, missingOf(l))
+			found.Wrong = append(found.Wrong, newMissingLayer(l))
 		}
 		if !deep {
-			m.count("checking layers", found.Layers, 0, decimal)
+			m.count("checking layers", found.Layers, 0, formatDecimal)
 		}
 		return nil
 	}
@@ -116,13 +116,13 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *looking, de
 	}, func(why error) error { return why })
 }
 
-func (f *verification) describe(w io.Writer, l *backup.Loaded) {
+func (f *snapshotVerification) write(w io.Writer, l *backup.Loaded) {
 	_, _ = fmt.Fprintf(w, "valid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
-		f.State.Cluster, f.State.Index, stamp(l.WallTime), f.State.Snapshot, f.State.Replayed)
+		f.State.Cluster, f.State.Index, formatWallTime(l.WallTime), f.State.Snapshot, f.State.Replayed)
 	if f.Layers >= 0 {
 		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them missing or damaged\n", f.Layers, units.Bytes(f.Bytes), len(f.Wrong))
 	}
 	for _, x := range f.Wrong {
-		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), listed(x.Repositories), x.Wrong)
+		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), joinNames(x.Repositories), x.Wrong)
 	}
 }

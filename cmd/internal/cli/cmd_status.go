@@ -16,7 +16,7 @@ import (
 )
 
 func newStatus(a *app) *cobra.Command {
-	var w goal
+	var w statusGoal
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the node and its cluster",
@@ -28,17 +28,17 @@ func newStatus(a *app) *cobra.Command {
 			"if no node responds, it is 5 (with --wait, after the timeout). Problems are written to standard output.",
 		Example: "  pontoon status\n  pontoon status -o json | jq .cluster.leader\n  pontoon status --wait 1m     # until it is ready\n" +
 			"  pontoon status --wait 10m --tolerance 1     # until the next node may be replaced",
-		Args: exactly(0),
+		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			if w.tolerance < 0 {
-				return usage(cmd, "got --tolerance %d, expected a number of node failures, 0 or more", w.tolerance)
+				return usageErrorf(cmd, "got --tolerance %d, expected a number of node failures, 0 or more", w.tolerance)
 			}
-			w.redundant = cmd.Flags().Changed("tolerance")
-			res, err := a.status(cmd.Context(), w)
+			w.checkTolerance = cmd.Flags().Changed("tolerance")
+			res, err := a.waitForStatus(cmd.Context(), w)
 			if err != nil {
 				return err
 			}
-			missing := w.missing(res)
+			missing := w.failedToleranceCheck(res)
 			if missing != nil {
 				res.Node.Checks = append(res.Node.Checks, missing)
 			}
@@ -46,7 +46,7 @@ func newStatus(a *app) *cobra.Command {
 				return err
 			}
 			if !res.GetNode().GetReady() || missing != nil {
-				return &codedError{code: exitUnavailable}
+				return &exitError{code: exitUnavailable}
 			}
 			return nil
 		},
@@ -57,27 +57,27 @@ func newStatus(a *app) *cobra.Command {
 }
 
 // goal is what status waits for.
-type goal struct {
+type statusGoal struct {
 	wait time.Duration
 	// redundant: besides, as many more nodes may fail as tolerance says.
-	redundant bool
-	tolerance int
+	checkTolerance bool
+	tolerance      int
 }
 
 // missing is the check that fails while fewer nodes may fail than asked.
-func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
+func (g statusGoal) failedToleranceCheck(s *adminv1.GetStatusResponse) *adminv1.Check {
 	c := s.GetCluster()
-	if !g.redundant || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
+	if !g.checkTolerance || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
 		return nil
 	}
 	detail := fmt.Sprintf("%s; --tolerance requires %d.", words.Tolerance(c), g.tolerance)
 	var silent, standing []string
 	for _, m := range s.GetMembers() {
-		who := fmt.Sprintf("%s (%s)", dash(m.GetName()), m.GetId())
+		who := fmt.Sprintf("%s (%s)", orDash(m.GetName()), m.GetId())
 		switch {
 		case m.GetVoter() && !m.GetReachable():
 			silent = append(silent, who+": "+words.Silence(m))
-		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > leaderSilent:
+		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > maxLeaderSilence:
 			silent = append(silent, who+" has no contact with the leader")
 		case !m.GetVoter():
 			standing = append(standing, who)
@@ -96,19 +96,19 @@ func (g goal) missing(s *adminv1.GetStatusResponse) *adminv1.Check {
 }
 
 // leaderSilent is for how long a voter may have heard no leader and still be well.
-const leaderSilent = 5 * time.Second
+const maxLeaderSilence = 5 * time.Second
 
 // statusPoll is how often --wait asks.
-const statusPoll = 200 * time.Millisecond
+const statusPollInterval = 200 * time.Millisecond
 
 // status asks the node once, or until the goal is reached or its time is over.
-func (a *app) status(ctx context.Context, g goal) (*adminv1.GetStatusResponse, error) {
+func (a *app) waitForStatus(ctx context.Context, g statusGoal) (*adminv1.GetStatusResponse, error) {
 	end := time.Now().Add(g.wait)
-	tick := time.NewTicker(statusPoll)
+	tick := time.NewTicker(statusPollInterval)
 	defer tick.Stop()
 	for {
-		res, err := a.statusOnce(ctx)
-		if (err == nil && res.GetNode().GetReady() && g.missing(res) == nil) || !time.Now().Before(end) {
+		res, err := a.getStatus(ctx)
+		if (err == nil && res.GetNode().GetReady() && g.failedToleranceCheck(res) == nil) || !time.Now().Before(end) {
 			return res, err
 		}
 		select {
@@ -119,18 +119,18 @@ func (a *app) status(ctx context.Context, g goal) (*adminv1.GetStatusResponse, e
 	}
 }
 
-func (a *app) statusOnce(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+func (a *app) getStatus(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 	ctx, cancel := context.WithTimeout(ctx, callTime)
 	defer cancel()
 	c, err := a.dial(ctx)
 	if err != nil {
-		return nil, a.traces(err)
+		return nil, a.explainMissingData(err)
 	}
 	return c.status.GetStatus(ctx, &adminv1.GetStatusRequest{})
 }
 
 func writeStatus(w io.Writer, s *adminv1.GetStatusResponse) {
-	words.Status(s, time.Now(), when).Write(w, 9)
+	words.Status(s, time.Now(), formatTime).Write(w, 9)
 	_, _ = fmt.Fprintln(w)
 	writeMembers(w, s.GetMembers(), false)
 }
@@ -142,12 +142,12 @@ func writeMembers(w io.Writer, members []*adminv1.Member, disks bool) {
 	}
 	rows := make([][]string, 0, len(members))
 	for _, m := range members {
-		row := []string{m.GetId(), dash(m.GetName()), dash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
-			strconv.FormatUint(m.GetLag(), 10), dash(m.GetRelease()), words.Commands(m)}
+		row := []string{m.GetId(), orDash(m.GetName()), orDash(m.GetAddress()), words.Role(m), words.Reach(m), words.LastHeard(m),
+			strconv.FormatUint(m.GetLag(), 10), orDash(m.GetRelease()), words.Commands(m)}
 		if disks {
 			row = append(row, words.Disk(m))
 		}
 		rows = append(rows, row)
 	}
-	columns(w, head, rows)
+	writeTable(w, head, rows)
 }

@@ -13,11 +13,11 @@ import (
 )
 
 func newTag(a *app) *cobra.Command {
-	return group("tag", "List, delete and restore tags", a.browse().TagList(), newTagRemove(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
+	return group("tag", "List, delete and restore tags", a.browse().TagList(), newTagDelete(a), a.lifecycle().TagHistory(), a.lifecycle().TagRestore())
 }
 
-func newTagRemove(a *app) *cobra.Command {
-	var d destructive
+func newTagDelete(a *app) *cobra.Command {
+	var d deleteFlags
 	fate := a.lifecycle().Fate()
 	var digest string
 	cmd := &cobra.Command{
@@ -28,7 +28,7 @@ func newTagRemove(a *app) *cobra.Command {
 			"but the configured retention rules are ignored. `pontoon retention undo` restores what the run deleted.",
 		Example: "  pontoon tag delete team/app:v1 --dry-run\n  pontoon tag delete team/app:v1 --if-digest sha256:... --yes\n" +
 			"  pontoon tag delete 'team/**:dev-*' --older-than 30d",
-		Args: exactly(1),
+		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			repository, tag, err := splitReference(cmd, args[0], ":", "REPOSITORY:TAG")
 			if err != nil {
@@ -38,26 +38,26 @@ func newTagRemove(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return remove(a, cmd, d, func(preview bool) (*adminv1.RemoveTagResponse, error) {
+			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveTagResponse, error) {
 				res, err := c.repositories.RemoveTag(cmd.Context(), &adminv1.RemoveTagRequest{
 					Repository: repository, Tag: tag, Digest: digest, Preview: preview, ForEver: fate.ForEver,
 				})
 				digest = cmp.Or(digest, res.GetTag().GetDigest()) // a tag that moves after the preview is left alone
 				return res, err
 			}, func(w io.Writer, verb string, res *adminv1.RemoveTagResponse) {
-				describeTag(w, verb, repository, res)
+				writeDeletedTag(w, verb, repository, res)
 				fate.Describe(w, res, "tag restore "+args[0])
 			})
 		},
 	}
-	d.flags(cmd)
+	d.addTo(cmd)
 	fate.Flag(cmd)
-	a.lifecycle().ManyTags(cmd, func() verb.Consent { return verb.Consent{Yes: d.yes, Dry: d.dry} })
+	a.lifecycle().ManyTags(cmd, func() verb.Consent { return verb.Consent{Yes: d.yes, Dry: d.dryRun} })
 	cmd.Flags().StringVar(&digest, "if-digest", "", "delete the tag only if it points to this `DIGEST`")
 	return cmd
 }
 
-func describeTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagResponse) {
+func writeDeletedTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagResponse) {
 	_, _ = fmt.Fprintf(w, "%s %s:%s, which points to %s\n", verb, repository, res.GetTag().GetName(), res.GetTag().GetDigest())
 	if others := res.GetRemainingTags(); len(others) > 0 {
 		_, _ = fmt.Fprintf(w, "the manifest keeps the tags %s\n", strings.Join(others, ", "))
@@ -73,12 +73,12 @@ func describeTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagRes
 func splitReference(cmd *cobra.Command, s, sep, form string) (name, rest string, err error) {
 	i := strings.LastIndex(s, sep)
 	if i <= 0 || i == len(s)-1 {
-		return "", "", usage(cmd, "got %q, expected %s", s, form)
+		return "", "", usageErrorf(cmd, "got %q, expected %s", s, form)
 	}
 	return s[:i], s[i+1:], nil
 }
 
-func textOf(write func(io.Writer)) string {
+func render(write func(io.Writer)) string {
 	var b strings.Builder
 	write(&b)
 	return b.String()

@@ -28,7 +28,7 @@ func newVersion(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "version", Short: "Show the versions of Pontoon, Go and the cluster commands",
 		Example: "  pontoon version -o json",
-		Args:    exactly(0),
+		Args:    exactArgs(0),
 		RunE:    func(*cobra.Command, []string) error { return a.showVersion() },
 	}
 }
@@ -40,7 +40,7 @@ func (o *printer) showVersion() error {
 		System  string `json:"system"`
 		Command int    `json:"commandVersion"`
 	}{releaseName(), runtime.Version(), runtime.GOOS + "/" + runtime.GOARCH, cluster.CommandVersion}
-	if o.json() {
+	if o.wantsJSON() {
 		return o.showJSON(v)
 	}
 	_, err := fmt.Fprintf(o.out, "pontoon %s (%s, %s), command version %d\n", v.Release, v.Go, v.System, v.Command)

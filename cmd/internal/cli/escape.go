@@ -15,8 +15,8 @@ type escapingWriter struct {
 	// edit, if set before the first write, changes the text before it is escaped.
 	edit func(string) string
 
-	mu sync.Mutex // guards the fields below
-	to io.Writer
+	mu  sync.Mutex // guards the fields below
+	dst io.Writer
 	// partial is the start of a character that the previous write ended in.
 	partial string
 }
@@ -35,7 +35,7 @@ func (w *escapingWriter) Write(p []byte) (int, error) {
 	if text = text[:end]; w.edit != nil {
 		text = w.edit(text)
 	}
-	if _, err := io.WriteString(w.to, escapeLines(text)); err != nil {
+	if _, err := io.WriteString(w.dst, escapeLines(text)); err != nil {
 		return 0, err
 	}
 	return len(p), nil
@@ -59,5 +59,5 @@ func escapeLines(text string) string {
 
 // newPrinter returns a printer that escapes what is written to the streams.
 func newPrinter(raw stdio) printer {
-	return printer{stdio: stdio{raw.in, &escapingWriter{to: raw.out}, &escapingWriter{to: raw.err}}, raw: raw}
+	return printer{stdio: stdio{raw.in, &escapingWriter{dst: raw.out}, &escapingWriter{dst: raw.err}}, raw: raw}
 }

@@ -28,7 +28,7 @@ const (
 )
 
 // exitTaken ends a node whose data directory was taken away, and whose place a start takes.
-const exitTaken = 71
+const exitDataDirRemoved = 71
 
 // exitCodes describes every exit code, for `pontoon help exit-codes` and the reference page. Package cluster ends the
 // process with 70 and 72.
@@ -45,7 +45,7 @@ var exitCodes = []struct {
 	{exitUnavailable, "Unavailable: no node responds, the node is not ready, the cluster has no quorum, or a timeout or limit was reached."},
 	{exitWarnings, "`pontoon doctor` found only warnings."},
 	{70, "The node stopped because its disk is not responding."},
-	{exitTaken, "The node stopped because its data directory was removed. It is a cluster member and can be started again."},
+	{exitDataDirRemoved, "The node stopped because its data directory was removed. It is a cluster member and can be started again."},
 	{72, "The node stopped because it ran out of file descriptors."},
 }
 
@@ -66,39 +66,39 @@ type usageError struct{ text string }
 
 func (e *usageError) Error() string { return e.text }
 
-func usage(cmd *cobra.Command, format string, args ...any) error {
+func usageErrorf(cmd *cobra.Command, format string, args ...any) error {
 	return &usageError{fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), fmt.Sprintf(format, args...), cmd.UseLine())}
 }
 
 // codedError is an error with an exit code of its own; without text nothing more is to be said.
-type codedError struct {
+type exitError struct {
 	code int
 	err  error
 }
 
-func (e *codedError) Error() string {
+func (e *exitError) Error() string {
 	if e.err == nil {
 		return ""
 	}
 	return e.err.Error()
 }
 
-func (e *codedError) Unwrap() error { return e.err }
+func (e *exitError) Unwrap() error { return e.err }
 
 // saidError is an error that whoever reads the output knows already.
-type saidError struct{ error }
+type reportedError struct{ error }
 
-func (e *saidError) Unwrap() error { return e.error }
+func (e *reportedError) Unwrap() error { return e.error }
 
 // silent says whether there is nothing to say of an error, or nothing more.
-func silent(err error) bool {
-	var said *saidError
+func isSilent(err error) bool {
+	var said *reportedError
 	return err.Error() == "" || errors.As(err, &said)
 }
 
 // exitCode is the one place where errors become exit codes.
 func exitCode(err error) int {
-	var coded *codedError
+	var coded *exitError
 	var used *usageError
 	var config *config.Error
 	var call *connect.Error
@@ -112,18 +112,18 @@ func exitCode(err error) int {
 	case errors.Is(err, setup.ErrExists):
 		return exitConflict
 	case errors.Is(err, cluster.ErrTaken):
-		return exitTaken
+		return exitDataDirRemoved
 	case errors.As(err, &used), errors.As(err, &config):
 		return exitUsage
 	case errors.As(err, &call):
-		return exitOfCode(call.Code())
+		return exitCodeOfStatus(call.Code())
 	case errors.Is(err, context.DeadlineExceeded):
 		return exitUnavailable
 	}
 	return exitFailure
 }
 
-func exitOfCode(code connect.Code) int {
+func exitCodeOfStatus(code connect.Code) int {
 	switch code {
 	case connect.CodeInvalidArgument, connect.CodeOutOfRange:
 		return exitUsage
@@ -138,8 +138,8 @@ func exitOfCode(code connect.Code) int {
 }
 
 // say writes the last sentence of a process that failed.
-func say(w io.Writer, err error) {
-	text := sentence(err)
+func printError(w io.Writer, err error) {
+	text := errorMessage(err)
 	if connect.IsWireError(err) { // a newline may come from a name that another user chose
 		text = strings.ReplaceAll(text, "\n", "\n  ")
 	}
@@ -151,7 +151,7 @@ func say(w io.Writer, err error) {
 }
 
 // sentence is an error for people: a call's error without its code in front.
-func sentence(err error) string {
+func errorMessage(err error) string {
 	if completed, ok := errors.AsType[*completedError](err); ok {
 		return completed.text
 	}

@@ -69,8 +69,8 @@ func rowsByRange(store *kv.Store) (rows [256][]filledRow, err error) {
 
 // traitsOf are the bytes in which the rows of an image differ from those of another. All but the first are its alone.
 func traitsOf(i int) [][]byte {
-	blob, upload := packed(filledConfig(i))[1:], filledUpload(i)
-	return [][]byte{[]byte(filledRepository(i)), []byte(filledNumber(i)), blob, hex.AppendEncode(nil, blob), packed(filledManifest(i))[1:],
+	blob, upload := packedDigest(filledConfig(i))[1:], filledUpload(i)
+	return [][]byte{[]byte(filledRepository(i)), []byte(filledNumber(i)), blob, hex.AppendEncode(nil, blob), packedDigest(filledManifest(i))[1:],
 		hex.AppendEncode(nil, upload[:16]), hex.AppendEncode(nil, upload[16:])}
 }
 

@@ -50,14 +50,14 @@ func TestADataDirectoryIsFilledWithoutRequests(t *testing.T) {
 		t.Fatal(err)
 	}
 	fillDirectory(t, file, *fillCount)
-	s := serveWith(t, dir, config)
+	s := startNode(t, dir, config)
 	for _, i := range []int{0, *fillCount / 2, *fillCount - 1} {
 		if got, want := pulledManifest(t, s.url(t)+"/v2/"+filledRepository(i)+"/manifests/"+filledTag(i)), string(filledManifest(i)); got != want {
 			t.Errorf("manifest %d: got %.300s, expected %s", i, got, want)
 		}
 	}
 	garbage := filledBlobs(*fillCount) - *fillCount
-	out, err := s.verb(t.Context(), "gc", "run", "--wait")
+	out, err := s.run(t.Context(), "gc", "run", "--wait")
 	if err != nil || !strings.Contains(out, fmt.Sprintf("%d blobs checked, %d marked for deletion", filledBlobs(*fillCount), garbage)) {
 		t.Errorf("%v: %s", err, out)
 	}
@@ -199,13 +199,13 @@ func (f *filler) fill(first, n, needed int) error {
 		opens = append(opens, &metav1.Command{Kind: &metav1.Command_OpenUpload{OpenUpload: &metav1.OpenUpload{
 			Repository: repository, Id: id, Algorithm: uint32(meta.SHA256), Store: f.store}}})
 		rest = append(rest, &metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: &metav1.CommitUpload{
-			Id: id, Repository: repository, Revision: f.index + 1, Digest: packed(blob), Size: int64(len(blob)),
+			Id: id, Repository: repository, Revision: f.index + 1, Digest: packedDigest(blob), Size: int64(len(blob)),
 			Key: f.epoch + "/" + id + "/" + hex.EncodeToString(sum[16:])}}})
 		if i < needed {
 			body := filledManifest(i)
 			rest = append(rest, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
-				Repository: repository, Digest: packed(body), MediaType: meta.MediaTypeImage, Body: body, Size: int64(len(body)),
-				Blobs: [][]byte{packed(blob)}, ArtifactType: filledType, Tags: []string{filledTag(i)},
+				Repository: repository, Digest: packedDigest(body), MediaType: meta.MediaTypeImage, Body: body, Size: int64(len(body)),
+				Blobs: [][]byte{packedDigest(blob)}, ArtifactType: filledType, Tags: []string{filledTag(i)},
 				Annotations: []*metav1.Annotation{{Key: "number", Value: filledNumber(i)}, {Key: "padding", Value: filledPadding}}}}})
 		}
 	}
@@ -267,7 +267,7 @@ func filledManifest(i int) []byte {
 }
 
 // packed is a content's digest as the ledger has it.
-func packed(content []byte) []byte {
+func packedDigest(content []byte) []byte {
 	sum := sha256.Sum256(content)
 	return append([]byte{meta.SHA256}, sum[:]...)
 }

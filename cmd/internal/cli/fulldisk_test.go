@@ -18,12 +18,12 @@ import (
 // wait ends by itself, and the rest of a real disk, is chaos' to show.)
 func TestANodeThatWaitsForSpaceSaysSoToEveryVerb(t *testing.T) {
 	dir := socketDir(t)
-	c := parsed(t, "", "REGISTRY_CLUSTER_DATADIR="+dir, "REGISTRY_HTTP_ADDR=127.0.0.1:0", "REGISTRY_HTTP_DEBUG_ADDR=none")
+	c := parseConfig(t, "", "REGISTRY_CLUSTER_DATADIR="+dir, "REGISTRY_HTTP_ADDR=127.0.0.1:0", "REGISTRY_HTTP_DEBUG_ADDR=none")
 	c.Cluster.MinFree, c.Cluster.Ballast = 1<<60, 0 // no disk has as much
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {
-		done <- server.Serve(ctx, server.Options{Config: c, Process: desk(), Log: io.Discard, OnReady: func(string) {}})
+		done <- server.Serve(ctx, server.Options{Config: c, Process: testProcess(), Log: io.Discard, OnReady: func(string) {}})
 	}()
 	t.Cleanup(func() {
 		cancel()

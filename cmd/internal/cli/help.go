@@ -11,7 +11,7 @@ import (
 // topic leads from a search term, or from a command of another registry, to the commands of Pontoon.
 type topic struct {
 	// words are the search terms, separated by spaces. A term of several words is written with hyphens.
-	words string
+	terms string
 	// short is shown next to the first term in the help of the root command.
 	short string
 	// pages are paths in the manual, separated by spaces.
@@ -20,7 +20,7 @@ type topic struct {
 }
 
 // manual is the directory of the manual in the source tree.
-const manual = "deploy/docs/"
+const manualDir = "deploy/docs/"
 
 // addTopics adds the topics as hidden commands, and lists them in the help of root.
 func addTopics(root *cobra.Command) {
@@ -35,9 +35,9 @@ func addTopics(root *cobra.Command) {
 
 // command prints the topic as its help. Running it fails, so that a script cannot mistake it for a command that worked.
 func (t topic) command() *cobra.Command {
-	words, text := strings.Fields(t.words), t.text
+	words, text := strings.Fields(t.terms), t.text
 	if t.pages != "" {
-		text += "\n\nManual: " + manual + strings.ReplaceAll(t.pages, " ", ", "+manual)
+		text += "\n\nManual: " + manualDir + strings.ReplaceAll(t.pages, " ", ", "+manualDir)
 	}
 	cmd := &cobra.Command{
 		Use: words[0], Aliases: words[1:], Short: t.short, Hidden: true, DisableFlagParsing: true,
@@ -53,7 +53,7 @@ func (t topic) command() *cobra.Command {
 }
 
 // searchHelp makes the help command accept search terms, and fail on an unknown one.
-func searchHelp(root *cobra.Command) {
+func enableHelpSearch(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})
 	help.Use, help.Short = "help [COMMAND|TOPIC]", "Show help for a command or a topic"
@@ -86,7 +86,7 @@ func findHelp(root *cobra.Command, words []string) ([]string, error) {
 		}
 	}
 	if cmd.HasSubCommands() {
-		return nil, unknownVerb(cmd, rest)
+		return nil, unknownCommand(cmd, rest)
 	}
 	return words, nil
 }

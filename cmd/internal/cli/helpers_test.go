@@ -9,7 +9,7 @@ import (
 )
 
 // desk is a process on a host for tests, with an environment.
-func desk(env ...string) server.Process {
+func testProcess(env ...string) server.Process {
 	return server.Process{
 		Host: config.Host{Env: append([]string{"HOME=/home/ada"}, env...), EUID: 1000, Name: "laptop"},
 		Exit: func(code int) { panic(fmt.Sprintf("the process ends with %d", code)) },
@@ -17,13 +17,13 @@ func desk(env ...string) server.Process {
 }
 
 // parsed is a configuration that is right; without a body it is that of no file.
-func parsed(t *testing.T, body string, env ...string) *config.Loaded {
+func parseConfig(t *testing.T, body string, env ...string) *config.Loaded {
 	t.Helper()
 	path := "p.yml"
 	if body == "" {
 		path = ""
 	}
-	c, err := config.Parse(path, []byte(body), desk(env...).Host)
+	c, err := config.Parse(path, []byte(body), testProcess(env...).Host)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -22,9 +22,9 @@ func newImport(a *app) *cobra.Command {
 
 func (a *app) importer() importer.Program {
 	return importer.Program{
-		Frame: a.frame(), JSON: a.json, ShowJSON: a.showJSON,
+		Frame: a.frame(), JSON: a.wantsJSON, ShowJSON: a.showJSON,
 		Progress: func() (show func(string), end func()) {
-			p := a.progress()
+			p := a.startProgress()
 			return p.show, p.end
 		},
 		Registry: func() remote.Config {

@@ -66,7 +66,7 @@ func newTenantRegistry(t *testing.T) *tenantRegistry {
 	for name, content := range map[string]string{"users": users, "scanner": isolationScanner, "secret": strings.Repeat("s", 43)} {
 		g.must(os.WriteFile(filepath.Join(dir, name), []byte(content), 0o600))
 	}
-	g.url = serveWith(t, dir, fmt.Sprintf(`version: 0.1
+	g.url = startNode(t, dir, fmt.Sprintf(`version: 0.1
 log: {accesslog: {disabled: true}}
 http: {addr: '127.0.0.1:0', debug: {addr: none}}
 cluster: {datadir: %[1]s/data, secretfile: %[1]s/secret}
@@ -103,13 +103,13 @@ protect:
   - {name: spanning-protection, repositories: ["shop/**", "bank/vault-*"], tags: ["stable"], delete: ["user:operator1"]}
 `
 
-func (s *serving) withTenantRules(t *testing.T, dir string) *serving {
+func (s *testNode) withTenantRules(t *testing.T, dir string) *testNode {
 	t.Helper()
 	path := filepath.Join(dir, "access.yml")
 	if err := os.WriteFile(path, []byte(tenantRules), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := s.verb(t.Context(), "access", "apply", path, "--end", "initial", "--yes"); err != nil {
+	if out, err := s.run(t.Context(), "access", "apply", path, "--end", "initial", "--yes"); err != nil {
 		t.Fatal(err, out)
 	}
 	return s

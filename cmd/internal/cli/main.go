@@ -39,8 +39,8 @@ func Main(version string) {
 	// The first signal begins an orderly end; from then on a second one ends the process at once.
 	context.AfterFunc(ctx, stop)
 	err := run(ctx, os.Args[1:], stdio{os.Stdin, os.Stdout, os.Stderr})
-	if err != nil && !silent(err) {
-		say(os.Stderr, err)
+	if err != nil && !isSilent(err) {
+		printError(os.Stderr, err)
 	}
 	os.Exit(exitCode(err))
 }
@@ -51,8 +51,8 @@ func run(ctx context.Context, args []string, io stdio) error {
 	root := newRoot(a)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
-	if _, misused := errors.AsType[*usageError](err); err != nil && !misused && a.complete != nil {
-		return &completedError{err, a.complete(sentence(err))}
+	if _, misused := errors.AsType[*usageError](err); err != nil && !misused && a.addConnectionFlags != nil {
+		return &completedError{err, a.addConnectionFlags(errorMessage(err))}
 	}
 	return err
 }

@@ -31,7 +31,7 @@ type printer struct {
 
 // show writes a message as JSON, or as text does.
 func (o *printer) show(m proto.Message, text func(io.Writer)) error {
-	if !o.json() {
+	if !o.wantsJSON() {
 		w := bufio.NewWriterSize(o.out, 64<<10)
 		text(w)
 		return w.Flush()
@@ -50,7 +50,7 @@ func (o *printer) show(m proto.Message, text func(io.Writer)) error {
 }
 
 // write writes what text writes, all at once.
-func (o *printer) write(text func(io.Writer)) error {
+func (o *printer) showText(text func(io.Writer)) error {
 	var buf bytes.Buffer
 	text(&buf)
 	_, err := o.out.Write(buf.Bytes())
@@ -65,7 +65,7 @@ func (o *printer) showJSON(v any) error {
 }
 
 // columns writes rows as a table. Cells are escaped, so that a cell cannot add a column or a row.
-func columns(w io.Writer, head string, rows [][]string) {
+func writeTable(w io.Writer, head string, rows [][]string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
 	_, _ = fmt.Fprintln(tw, head) // w is a buffer, which keeps its error
 	for _, row := range rows {
@@ -79,7 +79,7 @@ func columns(w io.Writer, head string, rows [][]string) {
 }
 
 // when formats a time in the local zone, with its offset. Every flag that takes a time accepts the result.
-func when(t *timestamppb.Timestamp) string {
+func formatTime(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
 	}
@@ -87,53 +87,53 @@ func when(t *timestamppb.Timestamp) string {
 }
 
 // dash stands for an empty column.
-func dash(s string) string { return cmp.Or(s, "-") }
+func orDash(s string) string { return cmp.Or(s, "-") }
 
 // destructive are the flags of a verb that removes something.
-type destructive struct{ yes, dry bool }
+type deleteFlags struct{ yes, dryRun bool }
 
-func (d *destructive) flags(cmd *cobra.Command) {
+func (d *deleteFlags) addTo(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&d.dry, "dry-run", false, "show what would be removed, without removing anything")
+	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would be removed, without removing anything")
 }
 
 // confirm asks for a yes unless --yes said it. Without somebody to ask it refuses.
-func (o *printer) confirm(cmd *cobra.Command, d destructive, preview string) error {
+func (o *printer) confirmDelete(cmd *cobra.Command, d deleteFlags, preview string) error {
 	if d.yes {
 		return nil
 	}
-	return o.ask(cmd, preview, "nothing was removed")
+	return o.confirm(cmd, preview, "nothing was removed")
 }
 
 // ask answers nil for a yes, and for a no an error that says otherwise.
-func (o *printer) ask(cmd *cobra.Command, preview, otherwise string) error {
+func (o *printer) confirm(cmd *cobra.Command, preview, otherwise string) error {
 	_, _ = fmt.Fprintf(o.err, "%sContinue? [y/N] ", preview) // the answer decides, not the question
 	line, err := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
 	if err != nil && line == "" {
 		_, _ = fmt.Fprintln(o.err)
-		return usage(cmd, "confirmation required: use --yes to continue without a prompt")
+		return usageErrorf(cmd, "confirmation required: use --yes to continue without a prompt")
 	}
 	switch strings.ToLower(strings.TrimSpace(line)) {
 	case "y", "yes":
 		return nil
 	}
-	return &codedError{exitFailure, errors.New(otherwise)}
+	return &exitError{exitFailure, errors.New(otherwise)}
 }
 
 // remove shows what call would take away, asks, and has it taken away. A preview changes nothing.
-func remove[T proto.Message](a *app, cmd *cobra.Command, d destructive, call func(preview bool) (T, error), describe func(w io.Writer, verb string, res T)) error {
+func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags, call func(preview bool) (T, error), describe func(w io.Writer, verb string, res T)) error {
 	tell := func(verb string, res T) func(io.Writer) {
 		return func(w io.Writer) { describe(w, verb, res) }
 	}
-	if d.dry || !d.yes {
+	if d.dryRun || !d.yes {
 		res, err := call(true)
 		if err != nil {
 			return err
 		}
-		if d.dry {
+		if d.dryRun {
 			return a.show(res, tell("would remove", res))
 		}
-		if err := a.confirm(cmd, d, textOf(tell("This removes", res))); err != nil {
+		if err := a.confirmDelete(cmd, d, render(tell("This removes", res))); err != nil {
 			return err
 		}
 	}
@@ -145,7 +145,7 @@ func remove[T proto.Message](a *app, cmd *cobra.Command, d destructive, call fun
 }
 
 // showLine writes one message of many as a line of JSON.
-func (o *printer) showLine(m proto.Message) error {
+func (o *printer) showJSONLine(m proto.Message) error {
 	body, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
 	if err != nil {
 		return fmt.Errorf("encode response: %w", err)

@@ -15,28 +15,28 @@ import (
 type progress struct {
 	out io.Writer // nil: nobody watches
 
-	mu    sync.Mutex // guards what follows
-	drawn time.Time
-	shown bool
+	mu        sync.Mutex // guards what follows
+	lastDrawn time.Time
+	shown     bool
 }
 
 const (
 	// progressEvery is how often a count is drawn anew.
-	progressEvery = 200 * time.Millisecond
+	progressInterval = 200 * time.Millisecond
 	// lineBound keeps the line within a terminal's, in bytes.
-	lineBound = 100
+	maxProgressLine = 100
 )
 
-func (o *printer) progress() *progress {
+func (o *printer) startProgress() *progress {
 	p := &progress{}
-	if terminal(o.raw.err) && !o.json() {
+	if isTerminal(o.raw.err) && !o.wantsJSON() {
 		p.out = o.raw.err
 	}
 	return p
 }
 
 // terminal says whether somebody may sit at the other end of a stream.
-func terminal(stream any) bool {
+func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	if !ok {
 		return false
@@ -56,7 +56,7 @@ func (p *progress) show(text string) {
 func (p *progress) count(what string, done, all int64, unit func(int64) string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.out == nil || time.Since(p.drawn) < progressEvery {
+	if p.out == nil || time.Since(p.lastDrawn) < progressInterval {
 		return
 	}
 	text := fmt.Sprintf("%s: %s", what, unit(done))
@@ -70,8 +70,8 @@ func (p *progress) count(what string, done, all int64, unit func(int64) string) 
 func (p *progress) write(text string) {
 	if p.out != nil {
 		text = units.Escape(text)
-		_, _ = fmt.Fprintf(p.out, "\r\x1b[K%s", text[:min(len(text), lineBound)]) // a terminal that is gone misses nothing
-		p.drawn, p.shown = time.Now(), true
+		_, _ = fmt.Fprintf(p.out, "\r\x1b[K%s", text[:min(len(text), maxProgressLine)]) // a terminal that is gone misses nothing
+		p.lastDrawn, p.shown = time.Now(), true
 	}
 }
 
@@ -86,4 +86,4 @@ func (p *progress) end() {
 }
 
 // decimal writes a count for people.
-func decimal(n int64) string { return fmt.Sprint(n) }
+func formatDecimal(n int64) string { return fmt.Sprint(n) }

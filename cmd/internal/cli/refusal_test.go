@@ -56,7 +56,7 @@ func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
 		t.Errorf("the end of an upload: %s, %s", res.Status, body)
 	}
 	eventuallyTrue(t, "status says that the access key is unknown", func() bool {
-		out, err := s.verb(t.Context(), "status")
+		out, err := s.run(t.Context(), "status")
 		return err == nil && strings.Contains(out, "problem   store: it rejects writes: the access key is unknown: if it was rotated")
 	})
 }
@@ -66,24 +66,24 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
 	s := serveRereading(t, writeBucketConfig(t, dir, bucket, "layers"))
-	if err := s.end(t); err != nil {
+	if err := s.shutDown(t); err != nil {
 		t.Fatal(err)
 	}
 	s = startRereading(t, writeBucketConfig(t, dir, bucket, "typo"))
 	eventuallyTrue(t, "status asks about the bucket by its name", func() bool {
-		out, _ := s.verb(t.Context(), "status")
+		out, _ := s.run(t.Context(), "status")
 		return strings.Contains(out, "NOT READY") && strings.Contains(out, "is the bucket typo right (storage.s3.bucket)")
 	})
 	if log := s.err.String(); strings.Contains(log, "create it first") {
 		t.Errorf("a member is told to create a bucket:\n%s", log)
 	}
-	if err := s.end(t); err != nil {
+	if err := s.shutDown(t); err != nil {
 		t.Fatal(err)
 	}
 	bucket.rotate("another")
 	s = serveRereading(t, writeBucketConfig(t, dir, bucket, "layers"))
 	eventuallyTrue(t, "status says that the secret is wrong", func() bool {
-		out, _ := s.verb(t.Context(), "status")
+		out, _ := s.run(t.Context(), "status")
 		return strings.Contains(out, "the secret key does not match the access key")
 	})
 	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {

@@ -25,12 +25,12 @@ type app struct {
 	printer
 	process server.Process
 	// Flags of every verb.
-	config, socket string
-	registry       remote.Config
+	configPath, socket string
+	registry           remote.Config
 	// remote is the client of that registry, once it was dialled.
 	remote *client
 	// complete adds the connection flags to suggested commands. It is nil if there are none.
-	complete func(text string) string
+	addConnectionFlags func(text string) string
 }
 
 // newRoot builds the tree of verbs.
@@ -54,19 +54,19 @@ func newRoot(a *app) *cobra.Command {
 			if version && len(args) == 0 {
 				return a.showVersion()
 			}
-			return unknownVerb(cmd, args)
+			return unknownCommand(cmd, args)
 		},
 		PersistentPreRunE: func(cmd *cobra.Command, _ []string) error {
 			a.completeSuggestions(cmd)
-			return cmp.Or(a.checkFlags(), a.checkRegistry(cmd))
+			return cmp.Or(a.checkOutputFlag(), a.checkRegistryFlag(cmd))
 		},
 	}
 	root.SetIn(a.in)
 	root.SetOut(a.out)
 	root.SetErr(a.err)
-	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usage(cmd, "%s", err) })
+	root.SetFlagErrorFunc(func(cmd *cobra.Command, err error) error { return usageErrorf(cmd, "%s", err) })
 	flags := root.PersistentFlags()
-	flags.StringVarP(&a.config, "config", "c", "", "configuration file (default $"+config.PathVariable+", otherwise "+config.SystemConfig+" if it exists)")
+	flags.StringVarP(&a.configPath, "config", "c", "", "configuration file (default $"+config.PathVariable+", otherwise "+config.SystemConfig+" if it exists)")
 	flags.StringVar(&a.socket, "socket", "", "admin socket of the node (default: pontoon.sock in cluster.datadir)")
 	flags.StringVar(&a.registry.Registry, "registry", "", "use the admin API at `HOST[:PORT]` with the credentials of docker login, instead of the local node; requires admin.allow")
 	flags.StringVar(&a.registry.CA, "registry-ca", "", "`FILE` with the CA certificate of --registry (default: the system's CAs and Docker's certs.d)")
@@ -79,16 +79,16 @@ func newRoot(a *app) *cobra.Command {
 	root.AddCommand(a.browse().Project())
 	root.AddCommand(access.Verbs(a.program())...)
 	root.AddCommand(a.lifecycle().Verbs()...)
-	wizard := setup.Verb(setup.Program{Usage: usage, JSON: a.json, ShowJSON: a.showJSON})
+	wizard := setup.Verb(setup.Program{Usage: usageErrorf, JSON: a.wantsJSON, ShowJSON: a.showJSON})
 	wizard.SetErr(a.raw.err) // its prompts control the terminal
 	root.AddCommand(wizard)
-	root.AddCommand(login.Verbs(login.Program{Frame: a.frame(), JSON: a.json, ShowJSON: a.showJSON})...)
+	root.AddCommand(login.Verbs(login.Program{Frame: a.frame(), JSON: a.wantsJSON, ShowJSON: a.showJSON})...)
 	root.AddCommand(newCertificate(a), newDoctor(a), newAudit(a), newEvents(a), newWebhook(a))
 	root.AddCommand(a.remotes().Verb(), newProxy(a), newMirror(a))
 	root.AddCommand(newImport(a))
 	root.AddCommand(newPolicyCommands(a)...)
 	addTopics(root)
-	searchHelp(root)
+	enableHelpSearch(root)
 	groupCommands(root)
 	verb.HideAliases(root)
 	root.CompletionOptions.HiddenDefaultCmd = false
@@ -105,22 +105,22 @@ func (a *app) program() access.Program {
 			}
 			return c.access, nil
 		},
-		Frame: a.frame(), No: &codedError{code: exitFailure},
+		Frame: a.frame(), No: &exitError{code: exitFailure},
 	}
 }
 
 // frame is what verbs in other packages share with those here.
 func (a *app) frame() verb.Frame {
 	return verb.Frame{
-		CallTime: callTime, Pages: pages, Show: a.show, Columns: columns, When: when,
-		Confirm: func(cmd *cobra.Command, preview string) error { return a.ask(cmd, preview, "nothing was changed") },
-		Group:   group, Exactly: exactly, Usage: usage,
+		CallTime: callTime, Pages: pages, Show: a.show, Columns: writeTable, When: formatTime,
+		Confirm: func(cmd *cobra.Command, preview string) error { return a.confirm(cmd, preview, "nothing was changed") },
+		Group:   group, Exactly: exactArgs, Usage: usageErrorf,
 	}
 }
 
 // lifecycle has the verbs of history, trash, retention, quotas and pins.
 func (a *app) lifecycle() lifecycle.Program {
-	return lifecycle.Program{Frame: a.frame(), JSON: a.json, Getenv: a.process.Getenv, Dial: func(ctx context.Context) (*lifecycle.Client, error) {
+	return lifecycle.Program{Frame: a.frame(), JSON: a.wantsJSON, Getenv: a.process.Getenv, Dial: func(ctx context.Context) (*lifecycle.Client, error) {
 		c, err := a.dial(ctx)
 		if err != nil {
 			return nil, err
@@ -129,14 +129,14 @@ func (a *app) lifecycle() lifecycle.Program {
 	}}
 }
 
-func (o *printer) checkFlags() error {
+func (o *printer) checkOutputFlag() error {
 	if o.output != "text" && o.output != "json" {
 		return &usageError{fmt.Sprintf("--output: got %q, expected text or json", o.output)}
 	}
 	return nil
 }
 
-func (o *printer) json() bool { return o.output == "json" }
+func (o *printer) wantsJSON() bool { return o.output == "json" }
 
 // synonyms has the words that other tools use for a subcommand. They lead to a suggestion.
 var synonyms = map[string][]string{
@@ -149,7 +149,7 @@ func group(use, short string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short,
 		Args: cobra.ArbitraryArgs,
-		RunE: unknownVerb,
+		RunE: unknownCommand,
 
 		SuggestionsMinimumDistance: 2,
 	}
@@ -173,21 +173,21 @@ func newGarbageCollect() *cobra.Command {
 }
 
 // unknownVerb answers for a verb that only holds others: none of them was named.
-func unknownVerb(cmd *cobra.Command, args []string) error {
+func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
-		return usage(cmd, "a command is missing, expected one of%s", verbs(cmd))
+		return usageErrorf(cmd, "a command is missing, expected one of%s", listSubcommands(cmd))
 	}
 	if near := cmd.SuggestionsFor(args[0]); len(near) > 0 {
-		return usage(cmd, "unknown command %q (did you mean %s?)", args[0], strings.Join(slices.Compact(near), " or "))
+		return usageErrorf(cmd, "unknown command %q (did you mean %s?)", args[0], strings.Join(slices.Compact(near), " or "))
 	}
 	if cmd.HasParent() {
-		return usage(cmd, "unknown command %q, expected one of%s", args[0], verbs(cmd))
+		return usageErrorf(cmd, "unknown command %q, expected one of%s", args[0], listSubcommands(cmd))
 	}
-	return usage(cmd, "unknown command %q: `pontoon help` lists all commands and topics", args[0])
+	return usageErrorf(cmd, "unknown command %q: `pontoon help` lists all commands and topics", args[0])
 }
 
 // verbs lists what a verb that only holds others has.
-func verbs(cmd *cobra.Command) string {
+func listSubcommands(cmd *cobra.Command) string {
 	var list strings.Builder
 	for _, verb := range cmd.Commands() {
 		if verb.IsAvailableCommand() {
@@ -198,10 +198,10 @@ func verbs(cmd *cobra.Command) string {
 }
 
 // exactly asks for so many arguments, and says their names when they are not there.
-func exactly(n int) cobra.PositionalArgs {
+func exactArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
-			return usage(cmd, "got %d arguments, expected %d", len(args), n)
+			return usageErrorf(cmd, "got %d arguments, expected %d", len(args), n)
 		}
 		return nil
 	}

@@ -84,22 +84,22 @@ func eventuallyTrue(t *testing.T, what string, is func() bool) {
 }
 
 // serveRereading is serveWith for a node that reads its configuration again.
-func serveRereading(t *testing.T, config string) *serving {
+func serveRereading(t *testing.T, config string) *testNode {
 	t.Helper()
 	s := startRereading(t, config)
-	if _, err := s.verb(t.Context(), "status", "--wait", "1m"); err != nil {
+	if _, err := s.run(t.Context(), "status", "--wait", "1m"); err != nil {
 		t.Fatalf("status: %v\n%s", err, s.err.String())
 	}
 	return s
 }
 
 // startRereading does not wait until the node is ready.
-func startRereading(t *testing.T, path string) *serving {
+func startRereading(t *testing.T, path string) *testNode {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
 	}
-	s := &serving{config: path, done: make(chan error, 1)}
+	s := &testNode{config: path, done: make(chan error, 1)}
 	h := config.ThisHost()
 	c, err := config.Load(path, h)
 	if err != nil {
@@ -110,7 +110,7 @@ func startRereading(t *testing.T, path string) *serving {
 	o := server.Options{Config: c, ConfigPath: path, Process: server.Process{Host: h, Exit: os.Exit}, Log: &s.err, OnReady: func(string) {}}
 	go func() { s.done <- server.Serve(ctx, o) }()
 	t.Cleanup(func() {
-		if err := s.end(t); err != nil {
+		if err := s.shutDown(t); err != nil {
 			t.Errorf("serve: %v\n%s", err, s.err.String())
 		}
 	})
@@ -161,7 +161,7 @@ cluster: {datadir: %s/data}
 		t.Errorf("a push while the keys are wrong: %s, %v, %s", res.Status, res.Header, body)
 	}
 	status := func() string {
-		out, err := s.verb(t.Context(), "status")
+		out, err := s.run(t.Context(), "status")
 		if err != nil {
 			t.Errorf("the node is not ready: %v", err)
 		}
@@ -205,13 +205,13 @@ func beginUpload(t *testing.T, url string) string {
 }
 
 // answered is an answer whose body was read.
-type answered struct {
+type httpResult struct {
 	Status     string
 	StatusCode int
 	Header     http.Header
 }
 
-func request(t *testing.T, method, url, body string) (answered, string) {
+func request(t *testing.T, method, url, body string) (httpResult, string) {
 	t.Helper()
 	req, err := http.NewRequestWithContext(t.Context(), method, url, strings.NewReader(body))
 	if err != nil {
@@ -220,7 +220,7 @@ func request(t *testing.T, method, url, body string) (answered, string) {
 	return send(t, req)
 }
 
-func send(t *testing.T, req *http.Request) (answered, string) {
+func send(t *testing.T, req *http.Request) (httpResult, string) {
 	t.Helper()
 	res, err := http.DefaultClient.Do(req)
 	if err != nil {
@@ -231,5 +231,5 @@ func send(t *testing.T, req *http.Request) (answered, string) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	return answered{res.Status, res.StatusCode, res.Header}, string(answer)
+	return httpResult{res.Status, res.StatusCode, res.Header}, string(answer)
 }

@@ -51,7 +51,7 @@ func TestScripts(t *testing.T) {
 }
 
 // scriptPatience bounds every wait of a script.
-const scriptPatience = time.Minute
+const scriptTimeout = time.Minute
 
 // exits CODE COMMAND ARGS... runs the command and asserts its exit code.
 func exits(ts *testscript.TestScript, neg bool, args []string) {
@@ -82,13 +82,13 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	ts.Check(err)
 	tick := time.NewTicker(250 * time.Millisecond) // each look starts a process
 	defer tick.Stop()
-	for end := time.Now().Add(scriptPatience); ; <-tick.C {
+	for end := time.Now().Add(scriptTimeout); ; <-tick.C {
 		_ = ts.Exec(args[1], args[2:]...) // its output decides
 		if pattern.MatchString(ts.ReadFile("stdout")) {
 			return
 		}
 		if time.Now().After(end) {
-			ts.Fatalf("no %q from %s within %s", args[0], strings.Join(args[1:], " "), scriptPatience)
+			ts.Fatalf("no %q from %s within %s", args[0], strings.Join(args[1:], " "), scriptTimeout)
 		}
 	}
 }
@@ -131,7 +131,7 @@ func registryURL(ts *testscript.TestScript) string {
 func push(ts *testscript.TestScript, neg bool, args []string) {
 	i, err := demo.NewImage("from a script")
 	ts.Check(err)
-	ctx, cancel := context.WithTimeout(context.Background(), scriptPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
 	for range 5 {
 		err = demo.NewClient().Push(ctx, []string{registryURL(ts)}, args[0], args[1], i)
@@ -152,7 +152,7 @@ func pull(ts *testscript.TestScript, neg bool, args []string) {
 	if i == nil {
 		ts.Fatalf("the script has not pushed %s:%s", args[0], args[1])
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), scriptPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
 	expect(ts, neg, demo.NewClient().Pull(ctx, registryURL(ts), args[0], args[1], i))
 }
@@ -165,17 +165,17 @@ func expect(ts *testscript.TestScript, neg bool, err error) {
 }
 
 // choosing is held by the script that chooses ports.
-var choosing sync.Mutex
+var portMutex sync.Mutex
 
 // ports NAME... sets variables to free addresses on loopback.
 func ports(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) == 0 {
 		ts.Fatalf("usage: ports NAME...")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), scriptPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
-	choosing.Lock() // or another script finds a port free before this one holds it
-	defer choosing.Unlock()
+	portMutex.Lock() // or another script finds a port free before this one holds it
+	defer portMutex.Unlock()
 	for _, name := range args {
 		addr, release, err := heldPort(ctx)
 		ts.Check(err)
@@ -191,7 +191,7 @@ func heldPort(ctx context.Context) (addr string, release func(), err error) {
 		if err != nil {
 			return "", nil, err
 		}
-		release, err := hold(free[0])
+		release, err := holdPort(free[0])
 		if !errors.Is(err, syscall.EADDRINUSE) {
 			return free[0], release, err
 		}
@@ -201,7 +201,7 @@ func heldPort(ctx context.Context) (addr string, release func(), err error) {
 
 // hold keeps a port for the script until it needs it, bound and not listened on: a node takes it over, since both say
 // SO_REUSEADDR, and the kernel gives it to nobody's connection meanwhile.
-func hold(addr string) (release func(), err error) {
+func holdPort(addr string) (release func(), err error) {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil {
 		return nil, err
@@ -227,7 +227,7 @@ func bucket(ts *testscript.TestScript, neg bool, args []string) {
 	if neg || len(args) != 1 {
 		ts.Fatalf("usage: bucket DIR")
 	}
-	ctx, cancel := context.WithTimeout(context.Background(), scriptPatience)
+	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
 	dir := ts.MkAbs(args[0])
 	server, err := blobstest.NewS3(ctx, dir, io.Discard)

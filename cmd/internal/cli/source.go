@@ -27,7 +27,7 @@ import (
 const latestSource = "latest"
 
 // sourceHelp says in every verb what SRC may be.
-const sourceHelp = "SRC is one of:\n" +
+const snapshotSourceHelp = "SRC is one of:\n" +
 	"  latest                    the newest snapshot in the configured backup location, and the log that follows it\n" +
 	"  NAME                      a snapshot in that location, as shown by `pontoon snapshot list`\n" +
 	"  s3://BUCKET[/PREFIX]      the newest snapshot in another bucket; PREFIX is its rootdirectory, other settings are unchanged\n" +
@@ -38,30 +38,30 @@ const sourceHelp = "SRC is one of:\n" +
 // snapshotSource is a place of snapshots as an operator names it.
 type snapshotSource struct {
 	// file is the path of a snapshot's file; else archive has it.
-	file    string
-	archive blobs.Archive
-	sel     backup.Selector
-	close   func() error
+	file     string
+	archive  blobs.Archive
+	selector backup.Selector
+	close    func() error
 }
 
 // snapshotName is what `pontoon snapshot list` shows: a folder in the place of backups, or its last element.
 var snapshotName = regexp.MustCompile(`^(pontoon-backup/.*/)?[0-9]{20}-[0-9a-zA-Z]+/?$`)
 
 // openSource opens the place; it reads nothing of it yet.
-func openSource(ctx context.Context, c *config.Config, src string) (*snapshotSource, error) {
+func openSnapshotSource(ctx context.Context, c *config.Config, src string) (*snapshotSource, error) {
 	s := &snapshotSource{close: func() error { return nil }}
 	var err error
 	switch {
 	case src == latestSource:
 		s.archive, s.close, err = server.OpenBackups(ctx, c)
 	case snapshotName.MatchString(src):
-		if _, selected, ok := splitArchive(src); ok {
-			s.sel = selected
+		if _, selected, ok := splitArchivePath(src); ok {
+			s.selector = selected
 		}
-		s.sel.Name = src
+		s.selector.Name = src
 		s.archive, s.close, err = server.OpenBackups(ctx, c)
 	case strings.HasPrefix(src, "s3://"):
-		s.archive, s.close, s.sel, err = openBucketSource(ctx, c, src)
+		s.archive, s.close, s.selector, err = openBucketSource(ctx, c, src)
 	default:
 		err = s.openPath(ctx, src)
 	}
@@ -77,7 +77,7 @@ func openBucketSource(ctx context.Context, c *config.Config, src string) (blobs.
 	if err != nil || u.Host == "" {
 		return nil, nil, backup.Selector{}, &usageError{fmt.Sprintf("got %q, expected s3://BUCKET or s3://BUCKET/PREFIX", src)}
 	}
-	root, sel, _ := splitArchive(strings.Trim(u.Path, "/"))
+	root, sel, _ := splitArchivePath(strings.Trim(u.Path, "/"))
 	config := c.Backup.S3
 	config.Bucket, config.RootDirectory = u.Host, root
 	archive, shut, err := server.OpenBucketArchive(ctx, config)
@@ -86,7 +86,7 @@ func openBucketSource(ctx context.Context, c *config.Config, src string) (blobs.
 
 // openPath opens a file or a directory. It must be there: opening a store would make it.
 func (s *snapshotSource) openPath(ctx context.Context, src string) error {
-	root, sel, _ := splitArchive(filepath.ToSlash(src))
+	root, sel, _ := splitArchivePath(filepath.ToSlash(src))
 	info, err := os.Stat(src)
 	switch {
 	case err != nil:
@@ -95,13 +95,13 @@ func (s *snapshotSource) openPath(ctx context.Context, src string) error {
 		s.file = src
 		return nil
 	}
-	s.sel = sel
+	s.selector = sel
 	s.archive, s.close, err = server.OpenDirectoryArchive(ctx, filepath.FromSlash(cmp.Or(root, ".")))
 	return err
 }
 
 // splitArchive cuts a path where the names of backups begin.
-func splitArchive(p string) (root string, sel backup.Selector, cut bool) {
+func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 	e := strings.Split(strings.TrimRight(p, "/"), "/")
 	at := slices.Index(e, strings.TrimSuffix(backup.Prefix, "/"))
 	if at < 0 {
@@ -128,20 +128,20 @@ func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.T
 	if s.file != "" {
 		return backup.OpenFile(s.file)
 	}
-	sel := s.sel
+	sel := s.selector
 	if clusterID != "" {
 		sel.ClusterID = clusterID
 	}
 	sel.MaxIndex, sel.MaxWallTime = to.Index, to.WallTime
 	snap, err := backup.OpenBucket(ctx, s.archive, sel)
 	if errors.Is(err, backup.ErrNoSnapshot) {
-		return nil, s.none(ctx, sel, to)
+		return nil, s.notFoundError(ctx, sel, to)
 	}
 	return snap, err
 }
 
 // none says what is there instead.
-func (s *snapshotSource) none(ctx context.Context, sel backup.Selector, to backup.Target) error {
+func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector, to backup.Target) error {
 	all, err := backup.List(ctx, s.archive, sel.ClusterID)
 	if err != nil {
 		return err
@@ -161,7 +161,7 @@ func (s *snapshotSource) none(ctx context.Context, sel backup.Selector, to backu
 }
 
 // parseTarget reads --to: an index, a date, how long ago, or the last moment that there is.
-func parseTarget(s string, now time.Time) (backup.Target, error) {
+func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 	if s == "" || s == latestSource {
 		return backup.Target{}, nil
 	}

@@ -2,5 +2,5 @@ package cli
 
 import "os"
 
-// apart changes nothing here: this system does not open a pipe anew.
-func apart(stderr *os.File) *os.File { return stderr }
+// detachStderr changes nothing here: this system does not open a pipe anew.
+func detachStderr(stderr *os.File) *os.File { return stderr }

@@ -13,12 +13,12 @@ import (
 // serving runs a verb that serves, and whose output therefore nobody waits for: whoever reads it may stand still, as a stopped
 // `tee` does, or go. What the verb writes, its last words included, goes through queues, and its end waits for them for a few
 // seconds at most. Other verbs end with their reader, as `pontoon repo list | head` should.
-func (a *app) serving(verb func() error) error {
+func (a *app) withQueuedOutput(verb func() error) error {
 	// A signal that nobody takes out of here, until the process ends. Ignored it would be so in child processes, too.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	a.stdio = a.raw // the logger quotes values itself
 	if a.err == io.Writer(os.Stderr) {
-		a.err = apart(os.Stderr)
+		a.err = detachStderr(os.Stderr)
 	}
 	errs := api.OpenLog(a.err)
 	queues := []*api.LogQueue{errs}
@@ -38,11 +38,11 @@ func (a *app) serving(verb func() error) error {
 	a.process.Exit = func(code int) { flush(); exit(code) }
 	defer flush()
 	err := verb()
-	if err == nil || silent(err) {
+	if err == nil || isSilent(err) {
 		return err
 	}
-	say(errs, err)
-	return &saidError{err}
+	printError(errs, err)
+	return &reportedError{err}
 }
 
 // sameFile says whether two streams are one, as after 2>&1: then their lines keep their order.

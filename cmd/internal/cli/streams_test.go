@@ -18,18 +18,18 @@ import (
 )
 
 // unread is a stream whose reader stands still until the test ends.
-type unread chan struct{}
+type blockedWriter chan struct{}
 
-func (u unread) Write(p []byte) (int, error) { <-u; return len(p), nil }
+func (u blockedWriter) Write(p []byte) (int, error) { <-u; return len(p), nil }
 
-func newUnread(t *testing.T) unread {
-	u := make(unread)
+func newBlockedWriter(t *testing.T) blockedWriter {
+	u := make(blockedWriter)
 	t.Cleanup(func() { close(u) })
 	return u
 }
 
 // lone is the configuration of a node alone, in a directory.
-func lone(t *testing.T, dir, registry string) (config string) {
+func writeSingleNodeConfig(t *testing.T, dir, registry string) (config string) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -43,10 +43,10 @@ func lone(t *testing.T, dir, registry string) (config string) {
 }
 
 // use pushes and pulls through the node of a configuration once it is ready.
-func use(t *testing.T, config string) {
+func pushAndPull(t *testing.T, config string) {
 	t.Helper()
-	s := &serving{config: config}
-	if _, err := s.verb(t.Context(), "status", "--wait", "1m"); err != nil {
+	s := &testNode{config: config}
+	if _, err := s.run(t.Context(), "status", "--wait", "1m"); err != nil {
 		t.Fatalf("it does not become ready: %v", err)
 	}
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
@@ -70,18 +70,18 @@ func use(t *testing.T, config string) {
 
 // A node serves, and ends, while nobody takes a word of it on either stream.
 func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
-	config := lone(t, socketDir(t), "127.0.0.1:0")
+	config := writeSingleNodeConfig(t, socketDir(t), "127.0.0.1:0")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	done, silence := make(chan error, 1), newUnread(t)
+	done, silence := make(chan error, 1), newBlockedWriter(t)
 	go func() {
 		done <- run(ctx, []string{"serve", "--config", config}, stdio{strings.NewReader(""), silence, silence})
 	}()
-	use(t, config)
+	pushAndPull(t, config)
 	tick := time.NewTicker(50 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(scriptPatience); ; <-tick.C {
-		status, _ := (&serving{config: config}).verb(ctx, "status")
+	for end := time.Now().Add(scriptTimeout); ; <-tick.C {
+		status, _ := (&testNode{config: config}).run(ctx, "status")
 		if strings.Contains(status, "log: the log has not been read for") {
 			break
 		}
@@ -95,13 +95,13 @@ func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
 		if err != nil {
 			t.Error(err)
 		}
-	case <-time.After(scriptPatience):
+	case <-time.After(scriptTimeout):
 		t.Error("it does not end")
 	}
 }
 
 // piped starts this program with one pipe as both of its streams, which is full, and whose reader stands still or has gone.
-func piped(t *testing.T, gone bool, args ...string) *exec.Cmd {
+func startPiped(t *testing.T, gone bool, args ...string) *exec.Cmd {
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -140,10 +140,10 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			config := lone(t, socketDir(t), "127.0.0.1:0")
-			cmd := piped(t, c.gone, "serve", "--config", config)
-			use(t, config)
-			late := time.AfterFunc(scriptPatience, func() { _ = cmd.Process.Kill() })
+			config := writeSingleNodeConfig(t, socketDir(t), "127.0.0.1:0")
+			cmd := startPiped(t, c.gone, "serve", "--config", config)
+			pushAndPull(t, config)
+			late := time.AfterFunc(scriptTimeout, func() { _ = cmd.Process.Kill() })
 			defer late.Stop()
 			if err := cmd.Process.Signal(c.end); err != nil {
 				t.Fatal(err)
@@ -161,13 +161,13 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 // What serves ends with its own code, and all else with its reader, as a shell expects.
 func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
 	var exit *exec.ExitError
-	if err := piped(t, true, "serve", "--config", "/nowhere.yml").Wait(); !errors.As(err, &exit) || exit.ExitCode() != exitUsage {
+	if err := startPiped(t, true, "serve", "--config", "/nowhere.yml").Wait(); !errors.As(err, &exit) || exit.ExitCode() != exitUsage {
 		t.Errorf("serve ended with %v, want code %d", err, exitUsage)
 	}
-	if err := piped(t, false, "serve", "--config", "/nowhere.yml").Wait(); !errors.As(err, &exit) || exit.ExitCode() != exitUsage {
+	if err := startPiped(t, false, "serve", "--config", "/nowhere.yml").Wait(); !errors.As(err, &exit) || exit.ExitCode() != exitUsage {
 		t.Errorf("serve, whose reader stands still, ended with %v, want code %d", err, exitUsage)
 	}
-	err := piped(t, true, "version").Wait()
+	err := startPiped(t, true, "version").Wait()
 	if !errors.As(err, &exit) || exit.Sys().(syscall.WaitStatus).Signal() != syscall.SIGPIPE {
 		t.Errorf("version ended with %v, want a broken pipe", err)
 	}
@@ -175,21 +175,21 @@ func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
 
 // What a process says last is in its log, however it ends.
 func TestLastWordsAreInTheLog(t *testing.T) {
-	var out, errs output
+	var out, errs syncBuffer
 	ended := 0
 	a := &app{printer: newPrinter(stdio{strings.NewReader(""), &out, &errs}), process: server.Process{Exit: func(code int) { ended = code }}}
-	err := a.serving(func() error {
+	err := a.withQueuedOutput(func() error {
 		_, _ = fmt.Fprintln(a.out, "registry ready")
 		return &config.Error{Problems: []config.Problem{{Text: "the last word"}}}
 	})
-	if exitCode(err) != exitUsage || !silent(err) {
-		t.Errorf("%v has code %d, and is to be said again: %v", err, exitCode(err), !silent(err))
+	if exitCode(err) != exitUsage || !isSilent(err) {
+		t.Errorf("%v has code %d, and is to be said again: %v", err, exitCode(err), !isSilent(err))
 	}
 	if out.String() != "registry ready\n" || errs.String() != "pontoon: configuration: the last word\n" {
 		t.Errorf("got %q and %q", out.String(), errs.String())
 	}
 	a.err = &errs
-	_ = a.serving(func() error {
+	_ = a.withQueuedOutput(func() error {
 		_, _ = fmt.Fprintln(a.err, "cut off")
 		a.process.Exit(exitNotFound) // a real one does not return
 		if ended != exitNotFound || !strings.HasSuffix(errs.String(), "cut off\n") {

@@ -18,24 +18,24 @@ func (a *app) completeSuggestions(cmd *cobra.Command) {
 	if flags == "" || !callsNode(cmd) {
 		return
 	}
-	a.complete = func(text string) string {
+	a.addConnectionFlags = func(text string) string {
 		return suggest.AddFlags(text, flags, func(words []string) bool {
 			suggested, _, err := cmd.Root().Find(words)
 			return err == nil && callsNode(suggested)
 		})
 	}
 	if w, ok := a.err.(*escapingWriter); ok {
-		w.edit = a.complete
+		w.edit = a.addConnectionFlags
 	}
-	if w, ok := a.out.(*escapingWriter); ok && !a.json() && !slices.Contains(documentCommands, commandPath(cmd)) {
-		w.edit = a.complete
+	if w, ok := a.out.(*escapingWriter); ok && !a.wantsJSON() && !slices.Contains(documentCommands, commandPath(cmd)) {
+		w.edit = a.addConnectionFlags
 	}
 }
 
 // connectionFlags returns the flags that selected the node or registry, quoted for a shell.
 func (a *app) connectionFlags() string {
 	var words []string
-	for _, flag := range [][2]string{{"--registry", a.registry.Registry}, {"--registry-ca", a.registry.CA}, {"--socket", a.socket}, {"--config", a.config}} {
+	for _, flag := range [][2]string{{"--registry", a.registry.Registry}, {"--registry-ca", a.registry.CA}, {"--socket", a.socket}, {"--config", a.configPath}} {
 		if flag[1] != "" && (flag[0] != "--registry" || !strings.Contains(flag[1], "@")) { // an address with "@" may hold a password
 			words = append(words, flag[0], suggest.ShellWord(flag[1]))
 		}
@@ -46,7 +46,7 @@ func (a *app) connectionFlags() string {
 // callsNode reports whether a command sends its requests to the node or registry that the connection flags select.
 func callsNode(cmd *cobra.Command) bool {
 	path := commandPath(cmd)
-	return cmd.HasParent() && !slices.Contains(machineVerbs, path) &&
+	return cmd.HasParent() && !slices.Contains(localCommands, path) &&
 		!slices.Contains([]string{"login", "logout", "credential-provider", "setup", "help", "version", "config keys"}, path)
 }
 

@@ -8,7 +8,7 @@ import (
 )
 
 // typed runs pontoon and answers its output and its error.
-func typed(t *testing.T, args ...string) (string, error) {
+func runTyped(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
 	err := run(t.Context(), args, stdio{strings.NewReader(""), &out, &out})
@@ -17,7 +17,7 @@ func typed(t *testing.T, args ...string) (string, error) {
 
 // TestWhatPeopleTypeLeadsToTheVerb: words that other registries and docker have for it, and those that people ask with.
 func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
-	help, err := typed(t, "--help")
+	help, err := runTyped(t, "--help")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -26,11 +26,11 @@ func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
 			t.Errorf("%s does not lead to %s in\n%s", word, verb, help)
 		}
 		for _, args := range [][]string{{"help", word}, {word, "--help"}} {
-			if out, err := typed(t, args...); err != nil || !strings.Contains(out, verb) {
+			if out, err := runTyped(t, args...); err != nil || !strings.Contains(out, verb) {
 				t.Errorf("%v: got %v,\n%s", args, err, out)
 			}
 		}
-		if _, err := typed(t, word, "now"); exitCode(err) != exitUsage || !strings.Contains(err.Error(), verb) {
+		if _, err := runTyped(t, word, "now"); exitCode(err) != exitUsage || !strings.Contains(err.Error(), verb) {
 			t.Errorf("%s: got %v", word, err)
 		}
 	}
@@ -38,11 +38,11 @@ func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
 
 // TestTopicsNameVerbsThatAreThere, and no word is a verb too.
 func TestTopicsNameVerbsThatAreThere(t *testing.T) {
-	root := newRoot(&app{printer: printer{stdio: stdio{out: &bytes.Buffer{}, err: &bytes.Buffer{}}}, process: desk()})
+	root := newRoot(&app{printer: printer{stdio: stdio{out: &bytes.Buffer{}, err: &bytes.Buffer{}}}, process: testProcess()})
 	named := regexp.MustCompile(`pontoon ([a-z]+)(?: ([a-z][a-z-]*))?`)
 	seen := map[string]bool{}
 	for _, topic := range topics {
-		words := strings.Fields(topic.words)
+		words := strings.Fields(topic.terms)
 		for _, word := range words {
 			if seen[word] {
 				t.Errorf("%s is there twice", word)
@@ -93,7 +93,7 @@ func TestHelpFindsSearchTerms(t *testing.T) {
 		"configure ldap": "pontoon user list", "exit codes": "  72  ",
 	} {
 		for _, words := range [][]string{{term}, strings.Fields(strings.ToLower(term)), strings.Fields(strings.ToUpper(term))} {
-			if out, err := typed(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manual) {
+			if out, err := runTyped(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manualDir) {
 				t.Errorf("help %q: got %v, want %q and a page in\n%s", words, err, want, out)
 			}
 		}

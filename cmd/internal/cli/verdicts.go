@@ -11,7 +11,7 @@ import (
 
 func newPolicyCommands(a *app) []*cobra.Command {
 	p := verdict.Program{
-		Frame: a.frame(), Unmet: &codedError{code: exitConflict}, Pending: &codedError{code: exitUnavailable},
+		Frame: a.frame(), Unmet: &exitError{code: exitConflict}, Pending: &exitError{code: exitUnavailable},
 		Dial: func(ctx context.Context) (adminv1connect.VerdictServiceClient, error) {
 			c, err := a.dial(ctx)
 			if err != nil {
