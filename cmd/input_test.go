@@ -13,10 +13,10 @@ func TestInputAndTablesHaveOneImplementation(t *testing.T) {
 	rules := []struct{ pattern, within, except, instead string }{
 		// Segment names and the fault injection API are not written by users.
 		{`time\.ParseDuration\(`, `^(api|blobs|cluster|cmd)/`, `^(cluster/journal|cmd/faults)/`, "units.ParseDuration"},
-		{`\.Duration(Slice)?(VarP?|P)\(|\.Duration\("`, `^cmd/`, `^$`, "verb.Duration"},
+		{`\.Duration(Slice)?(VarP?|P)\(|\.Duration\("`, `^cmd/`, `^$`, "newDurationFlag in cmd/internal/cli"},
 		{`time\.Parse(InLocation)?\(`, `^cmd/`, `^cmd/verb/time\.go$`, "verb.ParseTime"},
 		{`Format\(time\.DateTime\)`, `^(api|cluster|cmd)/`, `^$`, "a layout with a zone"},
-		{`"text/tabwriter"`, `^(api|cluster|cmd)/`, `^cmd/internal/cli/output\.go$`, "verb.Frame.Columns"},
+		{`"text/tabwriter"`, `^(api|cluster|cmd)/`, `^cmd/internal/cli/output\.go$`, "writeTable in cmd/internal/cli"},
 	}
 	tree := os.DirFS("..")
 	err := fs.WalkDir(tree, ".", func(name string, entry fs.DirEntry, err error) error {

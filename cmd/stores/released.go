@@ -7,10 +7,15 @@ package stores
 import (
 	"context"
 
+	"github.com/spf13/cobra"
+
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cluster/adopted"
 	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/cli"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
 // Own holds the driver of the cluster's own store.
@@ -40,4 +45,20 @@ func Open(ctx context.Context, all []config.OldStoreConfig, own Own, watch func(
 // Deprecated: Use adopted.New.
 func Join(c adopted.Config, node *cluster.Node) *adopted.Stores {
 	return server.JoinLegacyStores(c, node)
+}
+
+// Program holds the functions that the commands call.
+//
+// Deprecated: Run the pontoon program instead.
+type Program struct {
+	verb.Frame
+	// Dial connects to the node.
+	Dial func(context.Context) (adminv1connect.OldStoreServiceClient, error)
+}
+
+// Verbs returns the commands "import status", "import migrate" and "import decommission".
+//
+// Deprecated: Run the pontoon program instead.
+func Verbs(p Program) []*cobra.Command {
+	return cli.Released{Frame: p.Frame, Dial: cli.ReleasedDial(p.Dial)}.Commands("import status", "import migrate", "import decommission")
 }

@@ -1,8 +1,6 @@
 package verb
 
 import (
-	"errors"
-	"io"
 	"strings"
 	"time"
 
@@ -39,40 +37,3 @@ func ParseTimeOrAge(text string, now time.Time, zone *time.Location) (time.Time,
 	}
 	return ParseTime(text, zone)
 }
-
-// WarnOfMinutes prints a warning if a flag that decides how long data is kept has a value such as 6m.
-func WarnOfMinutes(w io.Writer, flag, value string) {
-	if warning := units.MinutesWarning(value); warning != "" {
-		Say(w, "warning: --%s: %s", flag, warning)
-	}
-}
-
-// DurationFlag is a flag value that, unlike the duration flags of pflag, accepts days and weeks.
-type DurationFlag time.Duration
-
-// Duration sets *into to the default and returns a flag value that is stored there.
-func Duration(into *time.Duration, def time.Duration) *DurationFlag {
-	*into = def
-	return (*DurationFlag)(into)
-}
-
-// Set implements pflag.Value.
-func (d *DurationFlag) Set(text string) error {
-	n, ok := units.ParseDuration(text)
-	if !ok {
-		return errors.New("expected a duration such as 30s, 12h or 7d")
-	}
-	*d = DurationFlag(n)
-	return nil
-}
-
-// String implements pflag.Value.
-func (d *DurationFlag) String() string {
-	if *d == 0 {
-		return "0" // pflag omits this default from the help, but not "0s"
-	}
-	return time.Duration(*d).String()
-}
-
-// Type implements pflag.Value.
-func (*DurationFlag) Type() string { return "duration" }

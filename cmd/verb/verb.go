@@ -14,29 +14,9 @@ import (
 
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/timestamppb"
 
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
-
-// Frame is what the program does for all of its verbs. All fields are required.
-type Frame struct {
-	// CallTime bounds a call to the node.
-	CallTime time.Duration
-	// Pages calls next until it answers no further token.
-	Pages func(ctx context.Context, next func(ctx context.Context, token string) (string, error)) error
-	// Show writes an answer as JSON, or as text does; Columns and When write tables and times of such a text.
-	Show    func(m proto.Message, text func(io.Writer)) error
-	Columns func(w io.Writer, head string, rows [][]string)
-	When    func(*timestamppb.Timestamp) string
-	// Confirm shows a preview and asks for a yes.
-	Confirm func(cmd *cobra.Command, preview string) error
-	// Group makes a verb that only holds others, Exactly counts arguments, and Usage makes the error of a verb used wrongly.
-	Group   func(use, short string, children ...*cobra.Command) *cobra.Command
-	Exactly func(n int) cobra.PositionalArgs
-	Usage   func(cmd *cobra.Command, format string, args ...any) error
-}
 
 // Consent is the flags of a verb that shows a change before it makes it.
 type Consent struct{ Yes, Dry bool }
@@ -96,18 +76,6 @@ func WarnOfProject(w io.Writer, name string) {
 
 // Cell is a list as a column has it.
 func Cell(words ...string) string { return cmp.Or(strings.Join(words, ", "), "-") }
-
-// Filled refuses flags that are given empty, as by a variable that is not set: left out, each of them means "no limit".
-func (p Frame) Filled(names ...string) func(*cobra.Command, []string) error {
-	return func(cmd *cobra.Command, _ []string) error {
-		for _, name := range names {
-			if f := cmd.Flag(name); f.Changed && strings.Trim(f.Value.String(), "[]") == "" {
-				return p.Usage(cmd, "--%s is empty: give it a value, or leave it out", name)
-			}
-		}
-		return nil
-	}
-}
 
 // silence is how long a node may send nothing. It sends between its steps, and gives up on one well before.
 const silence = 3 * time.Minute

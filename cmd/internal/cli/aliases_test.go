@@ -1,14 +1,14 @@
 package cli
 
 import (
+	"io"
 	"regexp"
 	"slices"
 	"strings"
 	"testing"
 
 	"github.com/spf13/cobra"
-
-	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/spf13/pflag"
 )
 
 // Released names and their replacements.
@@ -63,10 +63,10 @@ func wantHidden(t *testing.T, path, name string) {
 }
 
 func TestOldNamesAreHiddenAliases(t *testing.T) {
-	root := newRoot(&app{})
-	listed := verb.OldNames(root)
+	root := newRoot(newTestApp(io.Discard))
+	listed := oldNames(root)
 	wantListed := func(old, now string) {
-		if !slices.Contains(listed, verb.OldName{Old: old, New: now}) {
+		if !slices.Contains(listed, oldName{Old: old, New: now}) {
 			t.Errorf("OldNames does not map %q to %q", old, now)
 		}
 	}
@@ -111,4 +111,37 @@ func TestUnknownCommandsGetASuggestion(t *testing.T) {
 			t.Errorf("%s: got %v, want %q", line, err, want)
 		}
 	}
+}
+
+// oldName is an old command line and its replacement, both without the name of the program: "tag remove" and
+// "tag delete", or "audit --who" and "audit --actor".
+type oldName struct{ Old, New string }
+
+// oldNames returns the old names of the visible commands below root and of their flags, sorted by the old name.
+func oldNames(root *cobra.Command) []oldName {
+	names := oldNamesBelow(root, "")
+	slices.SortStableFunc(names, func(a, b oldName) int { return strings.Compare(a.Old, b.Old) })
+	return names
+}
+
+func oldNamesBelow(parent *cobra.Command, prefix string) (names []oldName) {
+	for _, cmd := range parent.Commands() {
+		if cmd.Hidden {
+			continue
+		}
+		path := prefix + cmd.Name()
+		for _, alias := range cmd.Aliases {
+			names = append(names, oldName{prefix + alias, path})
+		}
+		if old := cmd.Annotations[formerly]; old != "" {
+			names = append(names, oldName{old, path})
+		}
+		cmd.Flags().VisitAll(func(f *pflag.Flag) {
+			for _, old := range f.Annotations[formerly] {
+				names = append(names, oldName{path + " --" + old, path + " --" + f.Name})
+			}
+		})
+		names = append(names, oldNamesBelow(cmd, path+" ")...)
+	}
+	return names
 }

@@ -34,12 +34,10 @@ func TestNoConnectionWaitsForTheNextCall(t *testing.T) {
 	}
 	go func() { _ = server.Serve(l) }()
 	defer func() { _ = server.Close() }()
-	c, err := (&app{socket: socket}).dial(t.Context())
-	if err != nil {
-		t.Fatal(err)
-	}
+	a := newTestApp(io.Discard)
+	a.socket = socket
 	for range 3 {
-		if _, err := c.locks.AcquireLock(t.Context(), &adminv1.AcquireLockRequest{}); err != nil {
+		if _, err := call(t.Context(), a, lockService, lockClient.AcquireLock, &adminv1.AcquireLockRequest{}); err != nil {
 			t.Fatal(err)
 		}
 	}

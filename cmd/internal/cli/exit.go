@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/setup"
+	"github.com/pontoon-registry/pontoon/cmd/internal/setup"
 )
 
 // Exit codes. exitCodes describes them.
@@ -62,12 +62,17 @@ func exitCodeHelp() string {
 }
 
 // usageError is a verb used wrongly.
-type usageError struct{ text string }
+type usageError struct {
+	text string
+	// reason, if set, is the text without the command and its usage line.
+	reason string
+}
 
 func (e *usageError) Error() string { return e.text }
 
 func usageErrorf(cmd *cobra.Command, format string, args ...any) error {
-	return &usageError{fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), fmt.Sprintf(format, args...), cmd.UseLine())}
+	reason := fmt.Sprintf(format, args...)
+	return &usageError{text: fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), reason, cmd.UseLine()), reason: reason}
 }
 
 // codedError is an error with an exit code of its own; without text nothing more is to be said.

@@ -45,7 +45,7 @@ func (t topic) command() *cobra.Command {
 			if slices.Contains(args, "--help") || slices.Contains(args, "-h") {
 				return cmd.Help()
 			}
-			return &usageError{fmt.Sprintf("%s %s: this is a help topic, not a command.\n%s", cmd.Root().Name(), cmd.CalledAs(), text)}
+			return &usageError{text: fmt.Sprintf("%s %s: this is a help topic, not a command.\n%s", cmd.Root().Name(), cmd.CalledAs(), text)}
 		},
 	}
 	cmd.SetHelpFunc(func(cmd *cobra.Command, _ []string) { _, _ = fmt.Fprintln(cmd.OutOrStdout(), text) })
@@ -89,4 +89,10 @@ func findHelp(root *cobra.Command, words []string) ([]string, error) {
 		return nil, unknownCommand(cmd, rest)
 	}
 	return words, nil
+}
+
+// withManualPage adds a page of the administration manual to the help of cmd, and returns cmd.
+func withManualPage(page string, cmd *cobra.Command) *cobra.Command {
+	cmd.Long = cmd.Short + ".\n\nManual: " + manualDir + "admin/" + page + ".md"
+	return cmd
 }

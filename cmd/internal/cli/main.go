@@ -1,20 +1,43 @@
-// Package cli implements the commands of pontoon: `serve` runs a node, `demo` a
-// cluster of three on one machine, and the other verbs talk to a node through its
-// operators' socket, or with --registry through its public port (cmd/remote).
+// Package cli implements the commands of the pontoon program.
 //
-// Package cmd/internal/server builds and runs the node. Each verb is in a file of its name: cmd_gc_run.go has `pontoon gc run`. Those about who may do
-// what are in cmd/access.
+// "pontoon serve" runs a node, which package cmd/internal/server builds. Most other commands call the admin API of a node,
+// through its admin socket or, with --registry, through its public port.
 //
-// It does not promise a stable text output: scripts use -o json and the exit code. `serve` and `demo` go on when nobody reads
-// their output; the other verbs end with their reader.
+// # Layout
 //
-// The table exitCodes describes the exit codes.
+// The name of a command gives its file: "quota list" is in quota.go, and "gc take-ownership" is in gc_take_ownership.go.
+// These files are shared by all commands:
+//
+//   - app.go, root.go and group.go: the state of an invocation and the command tree.
+//   - client*.go: connecting to a node, and call, callPages and stream, which call a method of the admin API.
+//   - output*.go and confirm.go: printing results as text or JSON, and asking for confirmation.
+//   - args*.go, listing.go and aliases*.go: arguments, flags, and old names that still work.
+//   - exit.go: error messages and exit codes.
+//   - help*.go: help topics and headings.
+//
+// To add a command, write a function like newFreezeList and list it in the parent command. To use a new admin service, declare
+// it next to the command, like lockService.
+//
+// # Guarantees
+//
+//   - Control characters in text from a node, a registry or a file are escaped before they reach the terminal.
+//   - The node validates, authorizes and previews every change, so a preview describes the state that is then changed.
+//   - After a confirmation, restores, retention runs and "trash empty" delete or replace no more than the preview showed.
+//   - In those commands, and in the flags that nonEmptyFlags checks, an empty value is an error. It never means "all".
+//   - A restore that was partly rejected, and an audit result that may be incomplete, end with an error.
+//   - A new secret is the only text on standard output.
+//   - "events --follow" prints each event once and in order while nodes fail, or else reports a gap.
+//   - "policy explain" exits with code 0 only for an image that passes.
+//   - "serve" and "demo" keep running when nothing reads their output. Other commands end when their reader does.
+//
+// # Non-guarantees
+//
+//   - Text output is not stable. Scripts use -o json and the exit code, which the table exitCodes describes.
 package cli
 
 import (
 	"context"
 	"errors"
-	"io"
 	"os"
 	"os/signal"
 	"syscall"
@@ -24,12 +47,6 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 )
-
-// stdio is the world as a verb sees it.
-type stdio struct {
-	in       io.Reader
-	out, err io.Writer
-}
 
 // Main runs the command in os.Args and exits the process. version is the release that the linker stamped, or empty.
 func Main(version string) {
@@ -46,8 +63,12 @@ func Main(version string) {
 }
 
 // run is the whole program.
-func run(ctx context.Context, args []string, io stdio) error {
-	a := &app{printer: newPrinter(io), process: server.Process{Host: config.ThisHost(), Release: releaseName(), Exit: os.Exit}}
+func run(ctx context.Context, args []string, std stdio) error {
+	return newApp(std, server.Process{Host: config.ThisHost(), Release: releaseName(), Exit: os.Exit}).execute(ctx, args)
+}
+
+// execute runs the command that args name.
+func (a *app) execute(ctx context.Context, args []string) error {
 	root := newRoot(a)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)

@@ -5,7 +5,6 @@ import (
 	"bytes"
 	"cmp"
 	"encoding/json"
-	"errors"
 	"fmt"
 	"io"
 	"strings"
@@ -17,22 +16,38 @@ import (
 	"google.golang.org/protobuf/proto"
 	"google.golang.org/protobuf/types/known/timestamppb"
 
+	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// printer tells people or scripts what a verb has to say.
-type printer struct {
-	stdio
-	// raw has the same streams without escaping, for terminal control, child processes and the log of a node.
-	raw stdio
-	// output is text or json.
-	output string
+// printer is how commands print results and ask for confirmation.
+type printer interface {
+	// wantsJSON reports whether the output format is JSON.
+	wantsJSON() bool
+	// show prints m as JSON, or else calls text to print it. Write errors are returned by show, so text can ignore them.
+	show(m proto.Message, text func(io.Writer)) error
+	// showJSON prints a value that is not a protobuf message as JSON.
+	showJSON(v any) error
+	// showJSONLine prints one message of a stream as a single line of JSON.
+	showJSONLine(m proto.Message) error
+	// writeTable writes rows under a tab-separated header. Cells are escaped, so a cell cannot add a column or a row.
+	writeTable(w io.Writer, header string, rows [][]string)
+	// formatTime formats a time in the local zone, with its offset. Every flag that takes a time accepts the result.
+	formatTime(t *timestamppb.Timestamp) string
+	// prompt prints a preview and asks whether to continue. It returns nil for yes, and an error with the text declined for no.
+	prompt(cmd *cobra.Command, preview, declined string) error
+	// startProgress starts a progress line, which the caller must end.
+	startProgress() *progress
 }
 
-// show writes a message as JSON, or as text does.
-func (o *printer) show(m proto.Message, text func(io.Writer)) error {
-	if !o.wantsJSON() {
-		w := bufio.NewWriterSize(o.out, 64<<10)
+// streamPrinter is the printer of the pontoon program. It uses the standard streams.
+type streamPrinter struct{ *streams }
+
+func (p streamPrinter) wantsJSON() bool { return p.format == "json" }
+
+func (p streamPrinter) show(m proto.Message, text func(io.Writer)) error {
+	if !p.wantsJSON() {
+		w := bufio.NewWriterSize(p.out, 64<<10)
 		text(w)
 		return w.Flush()
 	}
@@ -45,29 +60,32 @@ func (o *printer) show(m proto.Message, text func(io.Writer)) error {
 	if err := json.Indent(&buf, body, "", "  "); err != nil {
 		return fmt.Errorf("encode response: %w", err)
 	}
-	_, err = fmt.Fprintln(o.out, buf.String())
+	_, err = fmt.Fprintln(p.out, buf.String())
 	return err
 }
 
-// write writes what text writes, all at once.
-func (o *printer) showText(text func(io.Writer)) error {
-	var buf bytes.Buffer
-	text(&buf)
-	_, err := o.out.Write(buf.Bytes())
-	return err
-}
-
-// showJSON writes any value as JSON.
-func (o *printer) showJSON(v any) error {
-	enc := json.NewEncoder(o.out)
+func (p streamPrinter) showJSON(v any) error {
+	enc := json.NewEncoder(p.out)
 	enc.SetIndent("", "  ")
 	return enc.Encode(v)
 }
 
-// columns writes rows as a table. Cells are escaped, so that a cell cannot add a column or a row.
-func writeTable(w io.Writer, head string, rows [][]string) {
+func (p streamPrinter) showJSONLine(m proto.Message) error {
+	body, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
+	if err != nil {
+		return fmt.Errorf("encode response: %w", err)
+	}
+	var buf bytes.Buffer
+	if err := json.Compact(&buf, body); err != nil { // protojson varies its spaces on purpose
+		return fmt.Errorf("encode response: %w", err)
+	}
+	_, err = fmt.Fprintln(p.out, buf.String())
+	return err
+}
+
+func (streamPrinter) writeTable(w io.Writer, header string, rows [][]string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(tw, head) // w is a buffer, which keeps its error
+	_, _ = fmt.Fprintln(tw, header) // w is a buffer, which keeps its error
 	for _, row := range rows {
 		cells := make([]string, len(row))
 		for i, cell := range row {
@@ -78,82 +96,31 @@ func writeTable(w io.Writer, head string, rows [][]string) {
 	_ = tw.Flush()
 }
 
-// when formats a time in the local zone, with its offset. Every flag that takes a time accepts the result.
-func formatTime(t *timestamppb.Timestamp) string {
+func (streamPrinter) formatTime(t *timestamppb.Timestamp) string {
 	if t == nil {
 		return "-"
 	}
 	return t.AsTime().Local().Format(time.DateTime + "Z07:00")
 }
 
+// showf prints m as JSON, or else one formatted line.
+func (a *app) showf(m proto.Message, format string, args ...any) error {
+	return a.show(m, func(w io.Writer) { verb.Say(w, format, args...) })
+}
+
+// write writes what text writes, all at once.
+func (a *app) showText(text func(io.Writer)) error {
+	var buf bytes.Buffer
+	text(&buf)
+	_, err := a.out.Write(buf.Bytes())
+	return err
+}
+
 // dash stands for an empty column.
 func orDash(s string) string { return cmp.Or(s, "-") }
 
-// destructive are the flags of a verb that removes something.
-type deleteFlags struct{ yes, dryRun bool }
-
-func (d *deleteFlags) addTo(cmd *cobra.Command) {
-	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
-	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would be removed, without removing anything")
-}
-
-// confirm asks for a yes unless --yes said it. Without somebody to ask it refuses.
-func (o *printer) confirmDelete(cmd *cobra.Command, d deleteFlags, preview string) error {
-	if d.yes {
-		return nil
-	}
-	return o.confirm(cmd, preview, "nothing was removed")
-}
-
-// ask answers nil for a yes, and for a no an error that says otherwise.
-func (o *printer) confirm(cmd *cobra.Command, preview, otherwise string) error {
-	_, _ = fmt.Fprintf(o.err, "%sContinue? [y/N] ", preview) // the answer decides, not the question
-	line, err := bufio.NewReader(io.LimitReader(o.in, 1024)).ReadString('\n')
-	if err != nil && line == "" {
-		_, _ = fmt.Fprintln(o.err)
-		return usageErrorf(cmd, "confirmation required: use --yes to continue without a prompt")
-	}
-	switch strings.ToLower(strings.TrimSpace(line)) {
-	case "y", "yes":
-		return nil
-	}
-	return &exitError{exitFailure, errors.New(otherwise)}
-}
-
-// remove shows what call would take away, asks, and has it taken away. A preview changes nothing.
-func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags, call func(preview bool) (T, error), describe func(w io.Writer, verb string, res T)) error {
-	tell := func(verb string, res T) func(io.Writer) {
-		return func(w io.Writer) { describe(w, verb, res) }
-	}
-	if d.dryRun || !d.yes {
-		res, err := call(true)
-		if err != nil {
-			return err
-		}
-		if d.dryRun {
-			return a.show(res, tell("would remove", res))
-		}
-		if err := a.confirmDelete(cmd, d, render(tell("This removes", res))); err != nil {
-			return err
-		}
-	}
-	res, err := call(false)
-	if err != nil {
-		return err
-	}
-	return a.show(res, tell("removed", res))
-}
-
-// showLine writes one message of many as a line of JSON.
-func (o *printer) showJSONLine(m proto.Message) error {
-	body, err := protojson.MarshalOptions{EmitUnpopulated: true}.Marshal(m)
-	if err != nil {
-		return fmt.Errorf("encode response: %w", err)
-	}
-	var buf bytes.Buffer
-	if err := json.Compact(&buf, body); err != nil { // protojson varies its spaces on purpose
-		return fmt.Errorf("encode response: %w", err)
-	}
-	_, err = fmt.Fprintln(o.out, buf.String())
-	return err
+func render(write func(io.Writer)) string {
+	var b strings.Builder
+	write(&b)
+	return b.String()
 }

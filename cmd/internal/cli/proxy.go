@@ -1,20 +1,120 @@
 package cli
 
 import (
-	"context"
+	"cmp"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
 
 	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
 
-	"github.com/pontoon-registry/pontoon/cmd/proxying"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
+type proxyClient = adminv1connect.ProxyServiceClient
+
+var proxyService = newService(adminv1connect.NewProxyServiceClient)
+
 func newProxy(a *app) *cobra.Command {
-	return proxying.Verb(proxying.Program{Frame: a.frame(), Dial: func(ctx context.Context) (adminv1connect.ProxyServiceClient, error) {
-		c, err := a.dial(ctx)
-		if err != nil {
-			return nil, err
+	return group("proxy", "Manage pull-through caches (proxy caches) of other registries",
+		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyDelete(a))
+}
+
+// patternOf takes hub and hub/ for hub/**, which a shell may expand.
+func proxyPattern(prefix string) string {
+	if strings.Contains(prefix, "*") {
+		return prefix
+	}
+	return strings.TrimSuffix(prefix, "/") + "/" + policy.Everything
+}
+
+// find answers the proxy of a prefix.
+func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, error) {
+	res, err := call(cmd.Context(), a, proxyService, proxyClient.ListProxies, &adminv1.ListProxiesRequest{})
+	if err != nil {
+		return nil, err
+	}
+	i := slices.IndexFunc(res.GetProxies(), func(one *adminv1.Proxy) bool { return one.GetRepositories() == proxyPattern(prefix) })
+	if i < 0 {
+		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", proxyPattern(prefix))
+	}
+	return res.GetProxies()[i], nil
+}
+
+func newProxyList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List pull-through caches with their usage and upstream errors", Example: "  pontoon proxy list", Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := call(cmd.Context(), a, proxyService, proxyClient.ListProxies, &adminv1.ListProxiesRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(res, func(w io.Writer) { a.writeProxies(w, res.GetProxies()...) })
+		},
+	}
+}
+
+func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
+	span := func(d *durationpb.Duration, zero string) string {
+		if d.AsDuration() == 0 {
+			return zero
 		}
-		return c.proxies, nil
-	}})
+		return units.Duration(int64(d.AsDuration()))
+	}
+	var rows [][]string
+	var warnings []string
+	for _, one := range all {
+		from, size := cmp.Or(one.GetRemote(), "proxy.remoteurl"), "no limit"
+		if one.GetUpstream() != "" {
+			from += " (" + one.GetUpstream() + ")"
+		}
+		if one.GetSize() > 0 {
+			size = units.Bytes(one.GetSize())
+		}
+		rows = append(rows, []string{
+			one.GetRepositories(), from, verb.Cell(one.GetAllow()...), verb.Cell(one.GetNamespaces()...),
+			span(one.GetFresh(), "0s"), span(one.GetStale(), "no limit"), span(one.GetKeep(), "no limit"), size,
+			fmt.Sprint(one.GetFetchedRepositories()), fmt.Sprint(one.GetFetchedTags()),
+		})
+		if one.GetTrouble() != "" {
+			warnings = append(warnings, one.GetRepositories()+": "+one.GetTrouble())
+		}
+	}
+	a.writeTable(w, "PROXY\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
+	verb.Warn(w, warnings)
+}
+
+func newProxyDelete(a *app) *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Delete a pull-through cache; cached images are kept until you delete their repositories",
+		Example: "  pontoon proxy delete hub", Args: exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			one, err := a.findProxy(cmd, args[0])
+			if err != nil {
+				return err
+			}
+			const rest = "its cached images are still served, but are no longer refreshed or evicted"
+			preview := func(w io.Writer) {
+				a.writeProxies(w, one)
+				verb.Say(w, "would remove this proxy; %s", rest)
+			}
+			if ok, err := a.confirmChange(cmd, consent, one, preview); !ok {
+				return err
+			}
+			res, err := call(cmd.Context(), a, proxyService, proxyClient.RemoveProxy, &adminv1.RemoveProxyRequest{Repositories: one.GetRepositories()})
+			if err != nil {
+				return err
+			}
+			return a.showf(res, "removed proxy %s; %s", one.GetRepositories(), rest)
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
 }

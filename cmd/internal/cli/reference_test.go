@@ -3,6 +3,7 @@ package cli
 import (
 	"bytes"
 	stdflag "flag"
+	"io"
 	"os"
 	"path/filepath"
 	"slices"
@@ -17,7 +18,6 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/verb"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
@@ -105,7 +105,7 @@ func referenceSettings(*testing.T) any {
 }
 
 func referenceCommands(*testing.T) any {
-	root := newRoot(&app{})
+	root := newRoot(newTestApp(io.Discard))
 	root.InitDefaultCompletionCmd()
 	var top, all []*cobra.Command
 	var walk func(*cobra.Command)
@@ -121,7 +121,7 @@ func referenceCommands(*testing.T) any {
 		}
 	}
 	walk(root)
-	return map[string]any{"Root": root, "Top": top, "All": all, "Earlier": verb.OldNames(root)}
+	return map[string]any{"Root": root, "Top": top, "All": all, "Earlier": oldNames(root)}
 }
 
 type referenceFlag struct{ Name, Default, Usage string }

@@ -42,8 +42,8 @@ func TestScripts(t *testing.T) {
 			"exits":      exits,
 			"eventually": eventually,
 			"capture":    capture,
-			"push":       push,
-			"pull":       pull,
+			"push":       pushImage,
+			"pull":       pullImage,
 			"ports":      ports,
 			"bucket":     bucket,
 		},
@@ -127,8 +127,8 @@ func registryURL(ts *testscript.TestScript) string {
 	return s.Node.RegistryURL
 }
 
-// push REPOSITORY TAG pushes a new image to the script's node.
-func push(ts *testscript.TestScript, neg bool, args []string) {
+// pushImage REPOSITORY TAG pushes a new image to the script's node.
+func pushImage(ts *testscript.TestScript, neg bool, args []string) {
 	i, err := demo.NewImage("from a script")
 	ts.Check(err)
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
@@ -146,8 +146,8 @@ func push(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// pull REPOSITORY TAG pulls an image that the script pushed and compares its bytes.
-func pull(ts *testscript.TestScript, neg bool, args []string) {
+// pullImage REPOSITORY TAG pulls an image that the script pushed and compares its bytes.
+func pullImage(ts *testscript.TestScript, neg bool, args []string) {
 	i := images(ts)[scriptImage{args[0], args[1]}]
 	if i == nil {
 		ts.Fatalf("the script has not pushed %s:%s", args[0], args[1])

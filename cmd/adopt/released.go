@@ -1,0 +1,30 @@
+// Package adopt builds the command "import in-place".
+//
+// Deprecated: The commands are now internal to the pontoon program. This package remains for compatibility.
+package adopt
+
+import (
+	"context"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/cli"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+// Program holds the functions that the commands call.
+//
+// Deprecated: Run the pontoon program instead.
+type Program struct {
+	verb.Frame
+	// Dial connects to the node.
+	Dial func(context.Context) (adminv1connect.AdoptServiceClient, error)
+}
+
+// Verb returns the command "import in-place".
+//
+// Deprecated: Run the pontoon program instead.
+func Verb(p Program) *cobra.Command {
+	return cli.Released{Frame: p.Frame, Dial: cli.ReleasedDial(p.Dial)}.Command("import in-place")
+}

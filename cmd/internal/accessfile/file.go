@@ -1,0 +1,189 @@
+// Package accessfile reads and writes the YAML file of access rules.
+//
+// # Guarantees
+//
+//   - Parse reads the output of Format as the same policy.
+//   - A list that is written empty is an error. It never means "no limit".
+//
+// # Non-guarantees
+//
+//   - The package neither evaluates permissions nor compares policies. The node does both.
+package accessfile
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const fileKind yamlfile.Kind = "access rules"
+
+const partialComment = "# Only what touches the repositories of who printed it. Applied by an admin of more, it removes the rest."
+
+// File is what a file of rules says.
+type File struct {
+	Policy *metav1.Policy
+	// Sections are those that it has, also as empty lists.
+	Sections []string
+	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
+	Ragged int
+	// Partial says that it was printed by somebody who sees only a part of the rules.
+	Partial bool
+}
+
+// field is a key of an entry, with the place of its value: a *string, *[]string or *[]*metav1.Trust.
+type field struct {
+	key   string
+	value any
+}
+
+func ruleFields(r *metav1.Rule) []field {
+	return []field{{"name", &r.Name}, {"who", &r.Who}, {"role", &r.Role}, {"repositories", &r.Repositories}, {"tags", &r.Tags}}
+}
+
+func protectionFields(p *metav1.Protection) []field {
+	return []field{
+		{"name", &p.Name}, {"repositories", &p.Repositories}, {"tags", &p.Tags}, {"except_tags", &p.ExceptTags}, {"move", &p.Move}, {"delete", &p.Delete},
+	}
+}
+
+func robotFields(r *metav1.Robot) []field {
+	return []field{{"name", &r.Name}, {"description", &r.Description}, {"from", &r.From}, {"trust", &r.Trust}}
+}
+
+// Parse reads the file that messages call path. The error is a *config.Error, with the line of each fault.
+func Parse(path string, body []byte) (*File, error) {
+	r := &parser{File: File{Policy: &metav1.Policy{}}, Reader: fileKind.Parse(path, body, expectedSections), lines: map[string][]map[string]int{}}
+	if r.Root != nil {
+		r.Pairs("", r.Root, r.parseSection)
+	}
+	if r.Err() == nil {
+		r.validate()
+	}
+	if err := r.Err(); err != nil {
+		return nil, err
+	}
+	r.Ragged, r.Partial = r.OpenLine, bytes.Contains(r.Body, []byte(partialComment))
+	return &r.File, nil
+}
+
+type parser struct {
+	File
+	*yamlfile.Reader
+	// lines has, for each entry of a section, the line of each key, and under "" its own.
+	lines map[string][]map[string]int
+}
+
+const expectedSections = "at least one of the sections groups, rules, protect and robots"
+
+func (r *parser) parseSection(key, value *yaml.Node) {
+	switch name := key.Value; {
+	case strings.HasPrefix(name, "x-"): // a place for anchors
+		return
+	case !slices.Contains([]string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}, name):
+		r.Unexpected(key, "unknown key", expectedSections)
+	case yamlfile.Null(value):
+		r.Fail(key.Line, name, "is empty, so the file may be truncated. Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
+	case value.Kind != yaml.ScalarNode && len(value.Content) == 0:
+	case name == policy.SectionGroups:
+		r.Pairs(name, value, r.parseGroup)
+	case name == policy.SectionRules:
+		r.Policy.Rules = parseEntries(r, name, value, ruleFields)
+	case name == policy.SectionProtect:
+		r.Policy.Protections = parseEntries(r, name, value, protectionFields)
+	default:
+		r.Policy.Robots = parseEntries(r, name, value, robotFields)
+	}
+	r.Sections = append(r.Sections, key.Value)
+}
+
+func (r *parser) parseGroup(key, value *yaml.Node) {
+	where := fmt.Sprintf("%s: %.80q", policy.SectionGroups, key.Value)
+	if yamlfile.Null(value) {
+		r.Fail(key.Line, where, "is empty, so the file may be truncated. Write [] for a group without members")
+		return
+	}
+	r.Policy.Groups = append(r.Policy.Groups, &metav1.Group{Name: key.Value, Members: r.List(where, value)})
+	r.lines[policy.SectionGroups] = append(r.lines[policy.SectionGroups], map[string]int{"": key.Line})
+}
+
+func parseEntries[T any](r *parser, section string, n *yaml.Node, fieldsOf func(*T) []field) (out []*T) {
+	if n.Kind != yaml.SequenceNode {
+		r.Unexpected(n, section, "a list whose entries begin with `- name:`")
+		return nil
+	}
+	for _, item := range n.Content {
+		entry, lines := new(T), map[string]int{"": item.Line}
+		r.Pairs(section, config.Resolve(item), func(key, value *yaml.Node) {
+			lines[key.Value] = key.Line
+			r.setField(section, fieldsOf(entry), key, value)
+		})
+		out, r.lines[section] = append(out, entry), append(r.lines[section], lines)
+	}
+	return out
+}
+
+func (r *parser) setField(section string, fields []field, key, value *yaml.Node) {
+	where := section + ": " + key.Value
+	switch i := slices.IndexFunc(fields, func(f field) bool { return f.key == key.Value }); {
+	case i < 0:
+		var keys []string
+		for _, f := range fields {
+			keys = append(keys, f.key)
+		}
+		r.Unexpected(key, section+": unknown key", "one of "+verb.Cell(keys...))
+	case key.Value == "description" && yamlfile.Null(value):
+	default:
+		switch into := fields[i].value.(type) {
+		case *string:
+			*into = r.Text(where, value)
+		case *[]string:
+			*into = r.nonEmptyList(where, key, value)
+		case *[]*metav1.Trust:
+			*into = r.parseTrusts(where, value)
+		}
+	}
+}
+
+// filled reads a list that must not be empty.
+func (r *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
+	switch {
+	case !yamlfile.Null(value) && (value.Value != "" || len(value.Content) > 0):
+		return r.List(where, value)
+	case key.Value == "move" || key.Value == "delete":
+		r.Fail(key.Line, where, "is empty, which is ambiguous: write nobody, list the allowed subjects, or omit the key")
+	default:
+		r.Fail(key.Line, where, "is empty, which is ambiguous: list at least one value")
+	}
+	return nil
+}
+
+// check gives the faults that package policy finds their lines. Those of a field begin with its key.
+func (r *parser) validate() {
+	if len(r.Sections) == 0 {
+		r.Fail(0, "", "is empty, expected %s", expectedSections)
+	}
+	if n := proto.Size(r.Policy); n > policy.MaxPolicy {
+		r.Fail(0, "", "the rules take %d bytes, but the limit is %d: combine rules by using groups and patterns", n, policy.MaxPolicy)
+		return
+	}
+	for _, fault := range policy.Check(r.Policy) {
+		key, _, _ := strings.Cut(fault.Err.Error(), ":")
+		lines, text := r.lines[fault.Section][fault.Index], fault.Error()
+		if strings.Contains(text, `\u00a0`) {
+			text += ` (\u00a0 is a no-break space, which is common in text copied from web pages)`
+		}
+		r.Fail(cmp.Or(lines[key], lines[""]), "", "%s", text)
+	}
+}

@@ -1,0 +1,51 @@
+package accessfile
+
+import (
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Format writes a policy as a file. It has all sections, so that applying it also removes what came later. One that is
+// partial says so at its top.
+func Format(p *metav1.Policy, partial bool) ([]byte, error) {
+	groups := &yaml.Node{Kind: yaml.MappingNode}
+	for _, g := range p.GetGroups() {
+		groups.Content = append(groups.Content, yamlfile.Word(g.GetName()), yamlfile.Words(g.GetMembers()))
+	}
+	comment := ""
+	if partial {
+		comment = partialComment + "\n"
+	}
+	return fileKind.Format(comment, &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{
+		yamlfile.Word(policy.SectionGroups), groups,
+		yamlfile.Word(policy.SectionRules), formatSection(p.GetRules(), ruleFields),
+		yamlfile.Word(policy.SectionProtect), formatSection(p.GetProtections(), protectionFields),
+		yamlfile.Word(policy.SectionRobots), formatSection(p.GetRobots(), robotFields),
+	}})
+}
+
+func formatSection[T any](entries []*T, fieldsOf func(*T) []field) *yaml.Node {
+	list := &yaml.Node{Kind: yaml.SequenceNode}
+	for _, e := range entries {
+		entry := &yaml.Node{Kind: yaml.MappingNode}
+		for _, f := range fieldsOf(e) {
+			var value *yaml.Node
+			switch from := f.value.(type) {
+			case *string:
+				value = yamlfile.Word(*from)
+			case *[]string:
+				value = yamlfile.Words(*from)
+			case *[]*metav1.Trust:
+				value = formatTrusts(*from)
+			}
+			if value.Value != "" || len(value.Content) > 0 {
+				entry.Content = append(entry.Content, yamlfile.Word(f.key), value)
+			}
+		}
+		list.Content = append(list.Content, entry)
+	}
+	return list
+}

@@ -1,0 +1,50 @@
+package accessfile
+
+import (
+	"fmt"
+
+	"go.yaml.in/yaml/v3"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// trusts reads a robot's mappings. One may stand for a list of one.
+func (r *parser) parseTrusts(where string, n *yaml.Node) (out []*metav1.Trust) {
+	items := []*yaml.Node{n}
+	if n.Kind == yaml.SequenceNode {
+		items = n.Content
+	}
+	for _, item := range items {
+		t := &metav1.Trust{}
+		r.Pairs(where, config.Resolve(item), func(key, value *yaml.Node) {
+			switch key.Value {
+			case "issuer":
+				t.Issuer = r.Text(where+": issuer", value)
+			case "claims":
+				r.Pairs(where+": claims", value, func(key, value *yaml.Node) {
+					t.Claims = append(t.Claims, &metav1.Claim{Name: key.Value, Values: r.nonEmptyList(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value)})
+				})
+			default:
+				r.Unexpected(key, where+": unknown key", "issuer or claims")
+			}
+		})
+		out = append(out, t)
+	}
+	return out
+}
+
+func formatTrusts(trusts []*metav1.Trust) *yaml.Node {
+	list := &yaml.Node{Kind: yaml.SequenceNode}
+	for _, t := range trusts {
+		claims := &yaml.Node{Kind: yaml.MappingNode}
+		for _, c := range t.GetClaims() {
+			claims.Content = append(claims.Content, yamlfile.Word(c.GetName()), yamlfile.Words(c.GetValues()))
+		}
+		list.Content = append(list.Content, &yaml.Node{Kind: yaml.MappingNode, Content: []*yaml.Node{
+			yamlfile.Word("issuer"), yamlfile.Word(t.GetIssuer()), yamlfile.Word("claims"), claims,
+		}})
+	}
+	return list
+}

@@ -1,0 +1,158 @@
+package cli
+
+import (
+	"bufio"
+	"cmp"
+	"errors"
+	"fmt"
+	"strconv"
+	"strings"
+	"time"
+	"unicode"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	trail "github.com/pontoon-registry/pontoon/cluster/audit"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type auditClient = adminv1connect.AuditServiceClient
+
+var auditService = newService(adminv1connect.NewAuditServiceClient)
+
+func newAudit(a *app) *cobra.Command {
+	q := &adminv1.SearchAuditRequest{}
+	cmd := &cobra.Command{
+		Use: "audit", Short: "Search the audit log",
+		Long: "Show the audit records of all nodes that match all filters, oldest first. Times are in UTC. -o json prints one record per line.\n" +
+			"Nodes and files that could not be read are listed at the end, and the exit code is then 5.",
+		Example: "  pontoon audit --repository payments/api --tag v1.4 --action delete\n" +
+			"  pontoon audit --actor robot:payments-ci --since 30d\n" +
+			"  pontoon audit --action login --outcome refused --since 1h",
+		// audit runs a search and also has subcommands, so an argument is a misspelled subcommand.
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return unknownCommand(cmd, args)
+			}
+			return nil
+		},
+		SuggestionsMinimumDistance: 2,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			from, err := a.openAuditSource(cmd)
+			if err != nil {
+				return err
+			}
+			var missing, losses []string
+			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
+			err = from.Search(cmd.Context(), q, func(some *adminv1.SearchAuditResponse) error {
+				missing, losses = append(missing, some.GetMissing()...), append(losses, some.GetLosses()...)
+				for _, r := range some.GetRecords() {
+					if shown++; a.wantsJSON() {
+						fmt.Fprintf(out, "%s\n", trail.JSON.Encode(r))
+						continue
+					}
+					if shown == 1 {
+						fmt.Fprintf(out, auditRowFormat, "TIME", "ACTION", "OUTCOME", "WHO", "IP", "WHAT")
+					}
+					fmt.Fprintf(out, auditRowFormat, r.GetTimestamp().AsTime().Format(time.RFC3339), auditCell(r.GetAction()), auditCell(r.GetOutcome()),
+						auditCell(r.GetUser()), auditCell(r.GetIp()), auditDetails(r))
+				}
+				return out.Flush()
+			})
+			if err == nil && shown == 0 && !a.wantsJSON() {
+				fmt.Fprintln(cmd.ErrOrStderr(), "no record matches")
+			}
+			if len(losses) > 0 {
+				fmt.Fprintf(cmd.ErrOrStderr(), "warning: the audit log has lost records:%s\n", formatFirstItems(losses))
+			}
+			return cmp.Or(err, incompleteAuditError(missing))
+		},
+	}
+	f := cmd.Flags()
+	f.Var(singleValue{&q.User}, "actor", "filter by the actor's `NAME`, with or without its type: ann, robot:ci, anonymous")
+	flagAlias(cmd, "who", "actor")
+	f.Var(singleValue{&q.Repository}, "repository", "filter by repository `NAME`, or by a pattern such as payments/**")
+	f.Var(singleValue{&q.Tag}, "tag", "filter by `TAG`, or by a pattern such as v*")
+	f.Var(singleValue{&q.Action}, "action", "filter by `ACTION`, such as tag.delete, or by one part of it: delete, push, pull, tag, secret, login")
+	f.Var(singleValue{&q.Outcome}, "outcome", "filter by outcome: accepted, refused or failed")
+	f.Var(singleValue{&q.Ip}, "ip", "filter by client `ADDRESS`, or by a range such as 10.1.0.0/16")
+	f.Var(singleValue{&q.Digest}, "digest", "filter by the `DIGEST` before or after the action, or by a prefix of it")
+	f.Var(singleValue{&q.Subject}, "subject", "filter by the `NAME` of the affected robot account, user, secret or lock")
+	f.Var(timeOrAge{&q.Since}, "since", "show records since this time: 30d, 12h, 2026-11-01 (UTC) or 2026-11-01T09:00:00+01:00")
+	f.Var(timeOrAge{&q.Until}, "until", "show records before this time, in the same formats as --since")
+	f.String("from", "", auditFromUsage)
+	cmd.AddCommand(newAuditVerify(a), newAuditRetention(a))
+	return cmd
+}
+
+// columns have fixed widths: lines are shown as they come.
+const auditRowFormat = "%-20s  %-17s  %-8s  %-20s  %-15s  %s\n"
+
+func auditDetails(r *trail.Record) string {
+	var parts []string
+	add := func(format, value string, show func(string) string) {
+		if value != "" {
+			parts = append(parts, fmt.Sprintf(format, show(value)))
+		}
+	}
+	short := func(digest string) string { return auditCell(fmt.Sprintf("%.19s", digest)) }
+	add("%s", strings.TrimSuffix(r.GetRepository()+":"+strings.Join(r.GetTags(), ","), ":"), auditCell)
+	add("%s", r.GetDigest(), short)
+	add("was %s", r.GetBefore(), short)
+	add("%s", r.GetSubject(), quoteUnprintable)
+	if r.GetMethod() == "system" {
+		add("on node %.8s", r.GetNode(), auditCell)
+	} else if r.GetCount() > 0 {
+		parts = append(parts, fmt.Sprintf("%d times", r.GetCount()))
+	}
+	add("(%s)", r.GetReason(), quoteUnprintable)
+	return cmp.Or(strings.Join(parts, " "), "-")
+}
+
+// printable quotes a text that would move the cursor, begin a line or turn the direction of writing.
+func quoteUnprintable(s string) string {
+	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
+		return strconv.Quote(s)
+	}
+	return s
+}
+
+// word is a text as one column.
+func auditCell(s string) string {
+	if strings.Contains(s, " ") {
+		return strconv.Quote(s)
+	}
+	return quoteUnprintable(cmp.Or(s, "-"))
+}
+
+// once is a filter. An empty one, as of a variable that is not set, would match all; a second would hide the first.
+type singleValue struct{ value *string }
+
+func (o singleValue) Set(text string) error {
+	if text = strings.TrimSpace(text); text == "" || *o.value != "" {
+		return errors.New("expected a single non-empty value")
+	}
+	*o.value = text
+	return nil
+}
+
+func (singleValue) String() string { return "" }
+func (singleValue) Type() string   { return "string" }
+
+// moment is a flag for a time, or for so long ago.
+type timeOrAge struct{ value **timestamppb.Timestamp }
+
+func (m timeOrAge) Set(text string) error {
+	t, ok := verb.ParseTimeOrAge(text, time.Now(), time.UTC)
+	if !ok {
+		return errors.New("expected a duration (30d, 12h), a date (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
+	}
+	*m.value = timestamppb.New(t)
+	return nil
+}
+
+func (timeOrAge) String() string { return "" }
+func (timeOrAge) Type() string   { return "time" }

@@ -1,0 +1,248 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type trustClient = adminv1connect.TrustServiceClient
+
+var trustService = newService(adminv1connect.NewTrustServiceClient, connect.WithProtoJSON())
+
+func newClusterTrust(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "trust", Short: "Show which secrets every node trusts, and the next safe step of a rotation",
+		Long: "Show the cluster secrets (or, with cluster.tls, the certificate authorities) that each node trusts. Secrets are\n" +
+			"shown as IDs that do not reveal them, and * marks the one that the node signs with. The output also shows how many\n" +
+			"connections use each secret, when the node's certificate expires, and the next safe step of a rotation, including\n" +
+			"how long registry tokens still need the old secret.",
+		Example: "  pontoon cluster trust\n  pontoon cluster trust -o json | jq '.nodes[].secrets'",
+		Args:    exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := call(cmd.Context(), a, trustService, trustClient.GetTrust, &adminv1.GetTrustRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(res, func(w io.Writer) { a.writeTrust(w, res) })
+		},
+	}
+}
+
+func (a *app) writeTrust(w io.Writer, t *adminv1.GetTrustResponse) {
+	var rows [][]string
+	operated := false
+	for _, n := range t.GetNodes() {
+		row := []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetSecrets()), orDash(n.GetCertificateName()), a.formatTime(n.GetCertificateExpires())}
+		if n.GetError() != "" {
+			row[2] = "UNREACHABLE"
+		}
+		operated = operated || len(n.GetAuthorities()) > 0
+		rows = append(rows, row)
+	}
+	a.writeTable(w, "MEMBER\tNAME\tSECRETS (*: SIGNS)\tCERTIFICATE FOR\tEXPIRES", rows)
+	if operated {
+		rows = nil
+		for _, n := range t.GetNodes() {
+			rows = append(rows, []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetAuthorities())})
+		}
+		_, _ = fmt.Fprintln(w) // a bytes.Buffer takes all
+		a.writeTable(w, "MEMBER\tNAME\tAUTHORITIES (*: SIGNS)", rows)
+	}
+	_, _ = fmt.Fprintf(w, "\nnext: %s\n", nextRotationStep("secret", t.GetNodes(), (*adminv1.NodeTrust).GetSecrets))
+	if operated {
+		_, _ = fmt.Fprintf(w, "next for cluster.tls: %s\n", nextRotationStep("authority", t.GetNodes(), (*adminv1.NodeTrust).GetAuthorities))
+	}
+}
+
+func formatTrustedKeys(keys []*adminv1.TrustedKey) string {
+	var parts []string
+	for _, k := range keys {
+		text := k.GetId()
+		if k.GetSigns() {
+			text += "*"
+		}
+		parts = append(parts, fmt.Sprintf("%s (%d conn)", text, k.GetConnections()))
+	}
+	return orDash(strings.Join(parts, ", "))
+}
+
+// rotation is where a cluster stands between two secrets, by id, each with the nodes that it counts for.
+type rotation struct {
+	noun                  string
+	nodes                 int
+	order                 []string // ids as they were met
+	trusted, signs, lacks map[string][]string
+	connections           map[string]uint32
+	unreachable           []string
+	// tokens is the need that ends last; signed says that some node knows of its tokens, and does not just assume them.
+	tokens map[string]*adminv1.TokenNeed
+	signed map[string]bool
+	// sealed is the most values that a node has of a secret which does not sign there.
+	sealed uint32
+}
+
+func newRotation(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
+	r := rotation{noun: what, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
+		tokens: map[string]*adminv1.TokenNeed{}, signed: map[string]bool{}}
+	for _, n := range nodes {
+		who := cmp.Or(n.GetName(), n.GetId())
+		if n.GetError() != "" {
+			r.unreachable = append(r.unreachable, who)
+			continue
+		}
+		for _, k := range keys(n) {
+			if r.trusted[k.GetId()] == nil {
+				r.order = append(r.order, k.GetId())
+			}
+			r.trusted[k.GetId()] = append(r.trusted[k.GetId()], who)
+			r.connections[k.GetId()] += k.GetConnections()
+			r.addTokenNeed(k.GetId(), k.GetTokens())
+			if k.GetSigns() {
+				r.signs[k.GetId()] = append(r.signs[k.GetId()], who)
+			} else {
+				r.sealed = max(r.sealed, k.GetSealed())
+			}
+		}
+	}
+	for _, n := range nodes {
+		who := cmp.Or(n.GetName(), n.GetId())
+		for _, id := range r.order {
+			if n.GetError() == "" && !containsKey(keys(n), id) {
+				r.lacks[id] = append(r.lacks[id], who)
+			}
+		}
+	}
+	return r
+}
+
+// need takes in what the tokens of one node need.
+func (r rotation) addTokenNeed(id string, n *adminv1.TokenNeed) {
+	if n == nil {
+		return
+	}
+	r.signed[id] = r.signed[id] || !n.GetAssumed()
+	if n.GetUntil().AsTime().After(r.tokens[id].GetUntil().AsTime()) {
+		r.tokens[id] = n
+	}
+}
+
+func containsKey(keys []*adminv1.TrustedKey, id string) bool {
+	for _, k := range keys {
+		if k.GetId() == id {
+			return true
+		}
+	}
+	return false
+}
+
+// nextStep says what is safe to do next:
+//
+//	{old} ─► {old, new} on all ─► {new, old} on all ─► no connection or token needs old ─► {new} on all
+func nextRotationStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
+	r := newRotation(what, nodes, keys)
+	for _, id := range r.order { // what is broken comes first
+		if len(r.signs[id]) > 0 && len(r.lacks[id]) > 0 {
+			return fmt.Sprintf("%s signs on %s, but %s do not trust it and reject those nodes: add it there immediately",
+				id, joinWithAnd(r.signs[id]), joinWithAnd(r.lacks[id]))
+		}
+	}
+	if len(r.unreachable) > 0 {
+		return fmt.Sprintf("nothing yet: %s did not respond, so what they trust is unknown; a node without the signing %s is disconnected",
+			joinWithAnd(r.unreachable), what)
+	}
+	for _, id := range r.order {
+		if len(r.lacks[id]) > 0 {
+			return fmt.Sprintf("%s is trusted by %s but not by %s, and no node signs with it: to introduce it, add it there in second place; "+
+				"to retire it, remove it from the other nodes", id, joinWithAnd(r.trusted[id]), joinWithAnd(r.lacks[id]))
+		}
+	}
+	switch {
+	case len(r.order) == 0:
+		return "no node reports what it trusts"
+	case len(r.order) == 1:
+		return fmt.Sprintf("no rotation is in progress: all %d nodes trust only %s. To rotate, add a new %s on every node, after the one that signs",
+			r.nodes, r.order[0], what)
+	case len(r.signs) > 1:
+		var parts []string
+		for _, id := range r.order {
+			if len(r.signs[id]) > 0 {
+				parts = append(parts, id+" signs on "+joinWithAnd(r.signs[id]))
+			}
+		}
+		return strings.Join(parts, ", ") + ": all nodes trust both; make the new one sign on the remaining nodes"
+	}
+	if r.sealed > 0 {
+		return fmt.Sprintf("wait: stored values (%d), such as webhook URLs, are encrypted with a secret that no node signs with. "+
+			"The leader is encrypting them again: check again in a minute", r.sealed)
+	}
+	if len(r.tokens) > 0 {
+		return r.stepWithLiveTokens()
+	}
+	return r.stepWithOneSigner()
+}
+
+// tokensLast is oneSigns while tokens need a secret that signs nowhere. Where that is only assumed, it may as well be the new
+// one, for which nobody has to wait.
+func (r rotation) stepWithLiveTokens() string {
+	var parts []string
+	for _, id := range r.order {
+		need := r.tokens[id]
+		until := need.GetUntil().AsTime().Format(time.RFC3339)
+		wait := fmt.Sprintf("wait until %s, when the last registry token signed with %s expires, and check again", until, id)
+		if need.GetUploads() > 0 {
+			wait = fmt.Sprintf("wait for the open uploads (%d) that a registry token signed with %s may finish, until %s at the latest",
+				need.GetUploads(), id, until)
+		}
+		switch {
+		case len(r.signs[id]) > 0:
+		case need == nil:
+			parts = append(parts, "no token needs "+id+", and it is safe to make it sign on every node")
+		case r.signed[id]:
+			parts = append(parts, wait)
+		default:
+			parts = append(parts, fmt.Sprintf("if %s is the new one: it is safe to make it sign on every node. "+
+				"If it is the old one, a node may have signed with it before its last start: %s", id, wait))
+		}
+	}
+	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: it can be used to forge any user's token until it is removed from every node"
+}
+
+// oneSigns is nextStep where all nodes trust the same and one of it signs everywhere.
+func (r rotation) stepWithOneSigner() string {
+	var signs string
+	var idle, busy []string
+	for _, id := range r.order {
+		switch {
+		case len(r.signs[id]) > 0:
+			signs = id
+		case r.connections[id] > 0:
+			busy = append(busy, fmt.Sprintf("%s (%d connections)", id, r.connections[id]))
+		default:
+			idle = append(idle, id)
+		}
+	}
+	if len(busy) > 0 {
+		return fmt.Sprintf("wait: some connections still use %s, which no node signs with any more. Nodes reconnect within a minute, "+
+			"or within ten minutes during a transfer. A connection that remains after that belongs to a non-member "+
+			"or an attacker: remove the old one from every node to close it", joinWithAnd(busy))
+	}
+	return fmt.Sprintf("all %d nodes trust %s, %s signs. If %s is the new one: it is safe to make it sign on every node. "+
+		"If it is the old one: it is safe to remove it from every node", r.nodes, joinWithAnd(append([]string{signs}, idle...)), signs, joinWithAnd(idle))
+}
+
+// sentenceList joins words for a sentence.
+func joinWithAnd(words []string) string {
+	if len(words) < 2 {
+		return strings.Join(words, "")
+	}
+	return strings.Join(words[:len(words)-1], ", ") + " and " + words[len(words)-1]
+}

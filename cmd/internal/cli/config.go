@@ -1,0 +1,155 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+func newConfig(a *app) *cobra.Command {
+	return group("config", "Validate and print the configuration, and list all settings", newConfigCheck(a), newConfigPrint(a), newConfigKeys(a))
+}
+
+func newConfigCheck(a *app) *cobra.Command {
+	syntax := false
+	cmd := &cobra.Command{
+		Use: "check [FILE]", Short: "Validate the configuration without starting a node",
+		Long: "Validate the configuration (file and environment variables), the files and directories that it refers to, and the\n" +
+			"bucket if it responds within 2s. Nothing is started or changed. Run this command as the user that runs the node.\n\n" +
+			"Exit code 0 means that a node would start on this machine. Exit code 2 means that it would not; each problem is\n" +
+			"listed with its location. Notices point out valid settings that may be unintended. `pontoon serve` runs the same\n" +
+			"checks when it starts.",
+		Example: "  pontoon config check /etc/pontoon/config.yml",
+		Args:    a.configFileArg,
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			on := config.Asked
+			if syntax {
+				on = config.Elsewhere
+			}
+			c, err := a.loadAndValidate(cmd.Context(), on)
+			var bad *config.Error
+			if err != nil && !errors.As(err, &bad) {
+				return err
+			}
+			if c == nil {
+				c = &config.Loaded{} // nothing more is known of it
+			}
+			if a.wantsJSON() {
+				return a.showConfigCheckJSON(c, bad)
+			}
+			for _, n := range c.Notices {
+				if _, err := fmt.Fprintf(a.err, "notice: %s\n", n); err != nil {
+					return err
+				}
+			}
+			if bad != nil {
+				return &exitError{exitUsage, bad} // whatever a start would end with
+			}
+			text := cmp.Or(c.File, "no file, defaults and environment") + ": fine\n"
+			if r := c.Reach; r.Node != "" {
+				text += fmt.Sprintf("this node advertises the address %s to other nodes: %s\n", r.Node, r.How)
+			}
+			_, err = io.WriteString(a.out, text)
+			return err
+		},
+	}
+	cmd.Flags().BoolVar(&syntax, "syntax-only", false, "do not check files, directories, addresses or buckets; use this to validate on another machine")
+	return cmd
+}
+
+func (a *app) showConfigCheckJSON(c *config.Loaded, bad *config.Error) error {
+	answer := struct {
+		OK       bool             `json:"ok"`
+		Problems []config.Problem `json:"problems"`
+		Notices  []string         `json:"notices"`
+		// Advertise is where other nodes are told that this one is.
+		Advertise string `json:"advertise,omitempty"`
+	}{OK: bad == nil, Problems: []config.Problem{}, Notices: append([]string{}, c.Notices...), Advertise: c.Reach.Node}
+	if bad != nil {
+		answer.Problems = bad.Problems
+	}
+	if err := a.showJSON(answer); err != nil || answer.OK {
+		return err
+	}
+	return &exitError{code: exitUsage}
+}
+
+func newConfigPrint(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "print [FILE]", Short: "Print the effective configuration and the source of each value",
+		Long: "Print the effective configuration as an equivalent configuration file, with the source of each value. Secrets are\n" +
+			"redacted.",
+		Example: "  pontoon config print\n  REGISTRY_HTTP_ADDR=:5000 pontoon config print -o json",
+		Args:    a.configFileArg,
+		RunE: func(*cobra.Command, []string) error {
+			c, err := config.Load(a.configPath, a.process.Host)
+			if err != nil {
+				return err
+			}
+			if a.wantsJSON() {
+				return a.showJSON(c.Settings())
+			}
+			body, err := c.YAML()
+			if err != nil {
+				return err
+			}
+			_, err = a.raw.out.Write(body) // escaping would change the values of the file
+			return err
+		},
+	}
+}
+
+func newConfigKeys(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "keys", Short: "List all settings with their defaults and descriptions",
+		Long: "List all settings with their defaults and descriptions. The list includes settings of CNCF distribution that have\n" +
+			"no effect in Pontoon: they are either unnecessary, or rejected if they enable a feature. Each setting has an\n" +
+			"environment variable, such as REGISTRY_HTTP_ADDR for http.addr.",
+		Example: "  pontoon config keys | grep cluster",
+		Args:    exactArgs(0),
+		RunE: func(*cobra.Command, []string) error {
+			all := config.Keys(a.process.Host)
+			if a.wantsJSON() {
+				return a.showJSON(all)
+			}
+			rows := make([][]string, len(all))
+			for i, d := range all {
+				rows[i] = []string{d.Key, orDash(d.Default), strings.TrimPrefix(d.Class+": "+d.Doc, "honoured: ")}
+			}
+			_, err := io.WriteString(a.out, render(func(w io.Writer) { a.writeTable(w, "KEY\tDEFAULT\tDESCRIPTION", rows) }))
+			return err
+		},
+	}
+}
+
+// fileArgument takes the file as an argument too, as distribution's serve does.
+func (a *app) configFileArg(cmd *cobra.Command, args []string) error {
+	switch {
+	case len(args) > 1 || (len(args) == 1 && a.configPath != ""):
+		return usageErrorf(cmd, "got more than one file, expected at most one")
+	case len(args) == 1:
+		a.configPath = args[0]
+	}
+	return nil
+}
+
+// examined is a configuration that was read and held against this host. It is there, with its notices, also when this host is what is wrong.
+func (a *app) loadAndValidate(ctx context.Context, on config.Occasion) (*config.Loaded, error) {
+	l, err := config.Load(a.configPath, a.process.Host)
+	if err != nil {
+		return nil, err
+	}
+	err = l.Examine(ctx, a.process.Host, on)
+	if err != nil && on == config.Starting && !errors.Is(err, cluster.ErrDeparted) {
+		err = &exitError{exitFailure, err} // the configuration may be right and a mount late: worth another start
+	}
+	return l, err
+}

@@ -1,0 +1,106 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type feedClient = adminv1connect.FeedServiceClient
+
+var feedService = newService(adminv1connect.NewFeedServiceClient)
+
+// patience is for how long a follower tries again while no node answers.
+const eventsRetryTimeout = 10 * time.Minute
+
+// newEvents builds the verb.
+func newEvents(a *app) *cobra.Command {
+	req := &adminv1.WatchEventsRequest{}
+	cmd := &cobra.Command{
+		Use: "events [REPOSITORY|PATTERN]...", Short: "List or follow repository events, such as pushes and deletions",
+		Long: "List or follow the events of repositories that you may pull from, oldest first. -o json prints one event per line.\n" +
+			"--follow starts with new events unless you set --after. If a node stops, it continues from the last event.",
+		Example: "  pontoon events --follow --action tag.push 'team/**'\n  pontoon events --after 4711.2 -o json",
+		Args:    cobra.ArbitraryArgs, PreRunE: nonEmptyFlags("after", "action"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if req.Repositories = args; req.GetFollow() {
+				req.After = cmp.Or(req.GetAfter(), "now")
+			}
+			for _, name := range args {
+				verb.WarnOfProject(cmd.ErrOrStderr(), name)
+			}
+			return a.watchEvents(cmd, req)
+		},
+	}
+	f := cmd.Flags()
+	f.BoolVarP(&req.Follow, "follow", "f", false, "keep running and print new events")
+	f.StringVar(&req.After, "after", "", "start after the event with this `ID`, or after this log index")
+	f.StringSliceVar(&req.Actions, "action", nil, "show only these actions, such as tag.push, or tag for all tag actions")
+	return cmd
+}
+
+// watch tries again only once a node has answered: before that, the address is more likely wrong.
+func (a *app) watchEvents(cmd *cobra.Command, req *adminv1.WatchEventsRequest) error {
+	ctx := cmd.Context()
+	var heard, warned time.Time
+	for {
+		var unwritten error
+		err := stream(ctx, a, feedService, feedClient.WatchEvents, req, func(res *adminv1.WatchEventsResponse) error {
+			unwritten = a.writeEvents(cmd.OutOrStdout(), res)
+			req.After, heard = res.GetCursor(), time.Now()
+			return unwritten
+		})
+		switch code := connect.CodeOf(err); {
+		case req.GetFollow() && ctx.Err() != nil:
+			return nil
+		case !req.GetFollow(), unwritten != nil, time.Since(heard) > eventsRetryTimeout,
+			code == connect.CodeUnauthenticated, code == connect.CodePermissionDenied, code == connect.CodeFailedPrecondition:
+			return err
+		case warned != heard:
+			warned = heard
+			verb.Say(cmd.ErrOrStderr(), "warning: %v; retrying after %s", err, req.GetAfter())
+		}
+		select {
+		case <-ctx.Done():
+		case <-time.After(time.Second):
+		}
+	}
+}
+
+func (a *app) writeEvents(w io.Writer, res *adminv1.WatchEventsResponse) (err error) {
+	line := func(m proto.Message, words ...string) {
+		if err == nil && a.wantsJSON() {
+			err = a.showJSONLine(m)
+		} else if err == nil {
+			_, err = fmt.Fprintln(w, strings.Join(words, "  "))
+		}
+	}
+	if gap := res.GetGap(); gap != nil {
+		line(&adminv1.WatchEventsResponse{Gap: gap}, "gap", gap.GetTime().AsTime().Format(time.RFC3339), gap.GetCause()+": list the tags again to get the current state")
+	}
+	for _, e := range res.GetEvents() {
+		line(e, e.GetId(), e.GetTime().AsTime().Format(time.RFC3339), e.GetAction(), strings.TrimSuffix(e.GetRepository()+":"+e.GetTag(), ":"),
+			verb.Cell(e.GetDigest()), verb.Cell(e.GetUser())+formatNewVulnerabilities(e))
+	}
+	return err
+}
+
+// found tells of new findings, if an event has some.
+func formatNewVulnerabilities(e *adminv1.Change) string {
+	f := e.GetFindings()
+	if len(f.GetWorst()) == 0 {
+		return ""
+	}
+	worst := f.GetWorst()[0]
+	return fmt.Sprintf("  %d new from %s, most severe %q (%s) in %q", f.GetCount(), f.GetScanner(), worst.GetId(), worst.GetSeverity(), worst.GetPackage())
+}

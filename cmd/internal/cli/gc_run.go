@@ -1,0 +1,238 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+	"time"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// gcRun is what `gc run` was told.
+type gcRunOptions struct {
+	deleteFlags
+	wait         bool
+	expireBefore string
+}
+
+func newGCRun(a *app) *cobra.Command {
+	var r gcRunOptions
+	cmd := &cobra.Command{
+		Use: "run", Short: "Start a garbage collection cycle now",
+		Long: "Start a garbage collection cycle on the leader. Pushes and pulls continue while it runs. A cycle marks unreferenced\n" +
+			"layers for deletion. It deletes marked layers from the store after gc.delay, if no backup needs them.\n\n" +
+			"--dry-run lists what a cycle would collect now, with the reason for each object.\n\n" +
+			"--expire-backups-before frees space sooner. It expires older backups, so that layers that only those backups need\n" +
+			"can be deleted. The command lists the affected backups and asks for confirmation. Backups on hold are kept, and\n" +
+			"gc.delay still applies.",
+		Example: "  pontoon gc run --dry-run\n  pontoon gc run --wait\n" +
+			"  pontoon gc run --expire-backups-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
+		Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.runGC(cmd, r) },
+	}
+	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait for the cycle to finish; exit with code 1 if it was incomplete")
+	cmd.Flags().StringVar(&r.expireBefore, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
+	flagAlias(cmd, "give-up-restore-before", "expire-backups-before")
+	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "expire backups without asking for confirmation")
+	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "list what would be collected, without changing anything")
+	return cmd
+}
+
+func (a *app) runGC(cmd *cobra.Command, r gcRunOptions) error {
+	if r.wait && r.dryRun {
+		return usageErrorf(cmd, "--wait cannot be combined with --dry-run")
+	}
+	var before time.Time
+	if cmd.Flags().Changed("expire-backups-before") {
+		var err error
+		if before, err = parsePastTime(r.expireBefore, time.Now()); err != nil {
+			return usageErrorf(cmd, "--expire-backups-before: %s", err)
+		}
+		warnIfMinutes(a.err, "expire-backups-before", r.expireBefore)
+	}
+	if !before.IsZero() {
+		if err := a.expireBackups(cmd, r, before); err != nil {
+			return err
+		}
+	}
+	if r.dryRun {
+		return a.showGCPlan(cmd.Context())
+	}
+	return a.runGCCycle(cmd.Context(), r.wait)
+}
+
+// parseMoment parses a time or an age, and rejects a time in the future.
+func parsePastTime(s string, now time.Time) (time.Time, error) {
+	at, ok := verb.ParseTimeOrAge(s, now, now.Location())
+	if !ok {
+		return time.Time{}, fmt.Errorf("got %q, expected now, a duration ago such as 72h, a day such as 2026-11-20, or a time such as 2026-11-20T15:04:05Z", s)
+	}
+	if at.After(now) {
+		return time.Time{}, fmt.Errorf("got %s, expected a time in the past", s)
+	}
+	return at, nil
+}
+
+// giveUp shows what can no longer be restored, asks, and gives it up.
+func (a *app) expireBackups(cmd *cobra.Command, r gcRunOptions, before time.Time) error {
+	req := &adminv1.GiveUpRestoreRequest{Before: timestamppb.New(before), DryRun: true}
+	res, err := call(cmd.Context(), a, collectionService, collectionClient.GiveUpRestore, req)
+	if err != nil {
+		return err
+	}
+	preview := render(func(w io.Writer) { a.writeExpiredBackups(w, res, "would expire") })
+	if !r.dryRun && len(res.GetGivenUp()) > 0 {
+		if err := a.confirmDelete(cmd, r.deleteFlags, preview); err != nil {
+			return err
+		}
+		req.DryRun = false
+		if res, err = call(cmd.Context(), a, collectionService, collectionClient.GiveUpRestore, req); err != nil {
+			return err
+		}
+		preview = render(func(w io.Writer) { a.writeExpiredBackups(w, res, "expired") })
+	}
+	if a.wantsJSON() {
+		return a.showJSONLine(res)
+	}
+	_, err = io.WriteString(a.out, preview)
+	return err
+}
+
+func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) {
+	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+	for _, b := range res.GetGivenUp() {
+		say("%s: %s", verb, words.Restorable(b, a.formatTime))
+	}
+	for _, b := range res.GetHeld() {
+		say("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, a.formatTime))
+	}
+	switch o := res.GetOldest(); {
+	case len(res.GetGivenUp()) == 0:
+		say("no backup expires")
+		return
+	case o == nil:
+		say("NO BACKUP WILL REMAIN: no earlier state can be restored, and deleted data is lost permanently")
+	case !o.GetComplete():
+		say("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", a.formatTime(o.GetTime()))
+	default:
+		say("states before %s (index %d) can no longer be restored afterwards", a.formatTime(o.GetTime()), o.GetIndex())
+	}
+	say("gc.delay still applies: an object is deleted only when that time has passed since it was marked for deletion")
+}
+
+// gcPlan lists what a cycle would take.
+func (a *app) showGCPlan(ctx context.Context) error {
+	req := &adminv1.PlanCycleRequest{}
+	err := stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.PlanCycle, req, func(m *adminv1.PlanCycleResponse) error {
+		if a.wantsJSON() {
+			return a.showJSONLine(m)
+		}
+		return writeGCPlan(a.out, m)
+	})
+	if err != nil {
+		return err
+	}
+	a.showRetainedSpace(ctx)
+	return nil
+}
+
+func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
+	if i := m.GetItem(); i != nil {
+		what := i.GetDigest()
+		if i.GetRepository() != "" {
+			what = i.GetRepository() + "@" + what
+		}
+		what = cmp.Or(what, i.GetKey())
+		if i.GetMultipart() != "" {
+			what += " upload " + i.GetMultipart()
+		}
+		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", i.GetAction(), units.Bytes(i.GetBytes()), what, i.GetReason())
+		return err
+	}
+	totals := m.GetSum().GetTotals()
+	for _, action := range []string{"delete-manifest", "condemn-blob", "delete-key", "delete-orphan", "abort-multipart", "keep-key"} {
+		if t := totals[action]; t != nil {
+			if _, err := fmt.Fprintf(w, "sum of %-15s %d, %s\n", action, t.GetCount(), units.Bytes(t.GetBytes())); err != nil {
+				return err
+			}
+		}
+	}
+	if len(totals) == 0 {
+		_, err := fmt.Fprintln(w, "nothing to collect")
+		return err
+	}
+	if p := m.GetSum().GetProblem(); p != "" {
+		_, err := fmt.Fprintf(w, "NOTHING WILL BE DELETED from the store: %s\n", p)
+		return err
+	}
+	return nil
+}
+
+// gcCycle asks for a cycle, and waits for its end if told to.
+func (a *app) runGCCycle(ctx context.Context, wait bool) error {
+	s, err := a.gcStatus(ctx, false)
+	if err != nil {
+		return err
+	}
+	if !s.GetEnabled() {
+		_, _ = fmt.Fprintln(a.err, "gc.enabled is false on this node: if it is also false on the leader, no cycle will start") // only a hint
+	}
+	req := &adminv1.RunCycleRequest{Wait: wait}
+	var last *adminv1.RunCycleResponse
+	p := a.startProgress()
+	err = stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.RunCycle, req, func(m *adminv1.RunCycleResponse) error {
+		last = m
+		p.show(cycleProgress(m))
+		return nil
+	})
+	p.end()
+	if err != nil {
+		return err
+	}
+	if err := a.show(last, func(w io.Writer) { writeCycleResult(w, last, wait) }); err != nil {
+		return err
+	}
+	if wait {
+		a.showRetainedSpace(ctx)
+	}
+	if wait && last.GetCycle().GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_DONE {
+		return &exitError{exitFailure, fmt.Errorf("cycle %d is incomplete: %s", last.GetCycle().GetId(), cmp.Or(last.GetCycle().GetTrouble(), words.Outcome(last.GetCycle().GetOutcome())))}
+	}
+	return nil
+}
+
+func cycleProgress(m *adminv1.RunCycleResponse) string {
+	c := m.GetCycle()
+	switch {
+	case c == nil && m.GetLinking() != nil:
+		return words.Linking(m.GetLinking())
+	case c == nil:
+		return "waiting for the leader to start the cycle"
+	}
+	return fmt.Sprintf("cycle %d: %s, %s", c.GetId(), words.Phase(c.GetPhase()), words.Count(c.GetCount()))
+}
+
+func writeCycleResult(w io.Writer, m *adminv1.RunCycleResponse, wait bool) {
+	if !wait {
+		_, _ = fmt.Fprintln(w, "requested a cycle: see `pontoon gc status`")
+		return
+	}
+	c := m.GetCycle()
+	_, _ = fmt.Fprintf(w, "cycle %d %s: %s\n", c.GetId(), words.Outcome(c.GetOutcome()), words.Count(c.GetCount()))
+	if c.GetTrouble() != "" {
+		_, _ = fmt.Fprintf(w, "problem: %s\n", c.GetTrouble())
+	}
+	if slices.Max([]int64{c.GetKept().GetKeys(), c.GetKept().GetBytes()}) > 0 {
+		_, _ = fmt.Fprintf(w, "waiting: %s\n", words.Kept(c.GetKept()))
+	}
+}

@@ -1,0 +1,119 @@
+package cli
+
+import (
+	"context"
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newGCTakeOwnership(a *app) *cobra.Command {
+	var d deleteFlags
+	req := &adminv1.AdoptStoreRequest{}
+	cmd := &cobra.Command{
+		Use: "take-ownership", Aliases: []string{"adopt"}, Short: "Take ownership of the object store, so that this cluster can delete from it",
+		Long: "Only the cluster named in the store's ownership marker deletes from the store. A restored cluster serves pulls and\n" +
+			"pushes without the marker but deletes nothing, so a restore cannot harm a running cluster. When the old cluster is\n" +
+			"permanently gone, take ownership with --from. The old cluster then deletes nothing, even if it returns. Without\n" +
+			"--from, a marker is created if the store has none.\n\n" +
+			"If layers that this cluster needs may have been deleted, the command checks them first. If some are missing, it\n" +
+			"lists them and changes nothing. Use --accept-missing to mark them as lost and continue.\n\n" +
+			"A node that uses a different store than the other nodes cannot take ownership. If no node has the original store\n" +
+			"and its layers are permanently lost, use --new-store to continue with the current store.\n\n" +
+			"Objects that the old cluster wrote are kept even after you delete their images here, because that cluster may still\n" +
+			"need them. Once it is gone, use --delete-epoch with its epoch. This deletes the objects of that epoch that were\n" +
+			"deleted here, and those that the old cluster received after the restore point. You cannot undo this.",
+		Example: "  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --dry-run\n  pontoon gc take-ownership --from 5a0c1f1e2d3b4a59 --yes\n" +
+			"  pontoon gc take-ownership --delete-epoch 6f1c2b3a --yes       # later, when you need nothing from the old cluster",
+		Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			return a.takeOwnership(cmd, d, req)
+		},
+	}
+	cmd.Flags().BoolVarP(&d.yes, "yes", "y", false, "do not ask for confirmation")
+	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would change, without changing anything")
+	cmd.Flags().StringVar(&req.From, "from", "", "`ID` of the cluster that currently owns the store")
+	cmd.Flags().BoolVar(&req.AcceptMissing, "accept-missing", false, "continue even if required layers are missing, and mark them as lost")
+	cmd.Flags().BoolVar(&req.NewStore, "new-store", false, "replace a permanently lost store with the current one, and mark all layers as lost")
+	cmd.Flags().StringArrayVar(&req.ForgetEpochs, "delete-epoch", nil, "delete the objects of this `EPOCH` that this cluster does not use; can be repeated")
+	flagAlias(cmd, "forget-epoch", "delete-epoch")
+	return cmd
+}
+
+func (a *app) takeOwnership(cmd *cobra.Command, d deleteFlags, req *adminv1.AdoptStoreRequest) error {
+	req.DryRun = true
+	judged, err := a.requestOwnership(cmd.Context(), req)
+	if err != nil {
+		return err
+	}
+	if d.dryRun {
+		return a.show(judged, func(w io.Writer) { _, _ = io.WriteString(w, ownershipPreview(judged, req.GetForgetEpochs())) })
+	}
+	if !judged.GetNeedless() || len(req.GetForgetEpochs()) > 0 {
+		if err := a.confirmDelete(cmd, d, ownershipPreview(judged, req.GetForgetEpochs())); err != nil {
+			return err
+		}
+	}
+	req.DryRun = false
+	done, err := a.requestOwnership(cmd.Context(), req)
+	if err != nil {
+		return err
+	}
+	return a.show(done, func(w io.Writer) { writeOwnershipResult(w, done) })
+}
+
+// adoptOnce makes the call and answers its last message; on the way it shows how the search for layers goes.
+func (a *app) requestOwnership(ctx context.Context, req *adminv1.AdoptStoreRequest) (*adminv1.Adoption, error) {
+	var out *adminv1.Adoption
+	p := a.startProgress()
+	defer p.end()
+	err := stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.AdoptStore, req, func(m *adminv1.AdoptStoreResponse) error {
+		if s := m.GetSearch(); s != nil {
+			if a.wantsJSON() {
+				return nil // the adoption has the sum
+			}
+			return a.showVerifyMessage(p, s)
+		}
+		out = m.GetAdoption()
+		return nil
+	})
+	return out, err
+}
+
+func ownershipPreview(j *adminv1.Adoption, forget []string) string {
+	return render(func(w io.Writer) {
+		say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+		switch b := j.GetBefore(); {
+		case j.GetNeedless():
+			say("This cluster already owns the store.")
+		case b == nil:
+			say("The store has no ownership marker. A marker will be created, and this cluster will then delete from the store.")
+		default:
+			say("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. From then on, only this cluster deletes from the store.",
+				b.GetCluster(), b.GetEpoch(), b.GetSweptThrough())
+		}
+		if j.GetSearch() {
+			say("Layers that this cluster needs may have been deleted, so they will be checked first.")
+		}
+		for _, e := range forget {
+			say("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use.", e)
+		}
+	})
+}
+
+func writeOwnershipResult(w io.Writer, done *adminv1.Adoption) {
+	if done.GetNeedless() {
+		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
+	} else {
+		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n", done.GetAfter().GetSweptThrough())
+	}
+	if done.GetLost() > 0 {
+		_, _ = fmt.Fprintf(w, "%d layers are missing and were marked lost: push them again\n", done.GetLost())
+	}
+	if done.GetRequest() > 0 {
+		_, _ = fmt.Fprintln(w, "requested a cycle that deletes the objects of these epochs: see `pontoon gc status`")
+	}
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"bytes"
+	"io"
+	"regexp"
+	"strings"
+	"testing"
+)
+
+// typed runs pontoon and answers its output and its error.
+func runTyped(t *testing.T, args ...string) (string, error) {
+	t.Helper()
+	var out bytes.Buffer
+	err := run(t.Context(), args, stdio{strings.NewReader(""), &out, &out})
+	return out.String(), err
+}
+
+// TestWhatPeopleTypeLeadsToTheVerb: words that other registries and docker have for it, and those that people ask with.
+func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
+	help, err := runTyped(t, "--help")
+	if err != nil {
+		t.Fatal(err)
+	}
+	for word, verb := range map[string]string{"backup": "snapshot save", "read-only": "status", "slow": "status", "space": "gc status", "images": "repo list", "password": "htpasswd"} {
+		if !regexp.MustCompile(`(?m)^ +` + word + `\b.*` + verb).MatchString(help) {
+			t.Errorf("%s does not lead to %s in\n%s", word, verb, help)
+		}
+		for _, args := range [][]string{{"help", word}, {word, "--help"}} {
+			if out, err := runTyped(t, args...); err != nil || !strings.Contains(out, verb) {
+				t.Errorf("%v: got %v,\n%s", args, err, out)
+			}
+		}
+		if _, err := runTyped(t, word, "now"); exitCode(err) != exitUsage || !strings.Contains(err.Error(), verb) {
+			t.Errorf("%s: got %v", word, err)
+		}
+	}
+}
+
+// TestTopicsNameVerbsThatAreThere, and no word is a verb too.
+func TestTopicsNameVerbsThatAreThere(t *testing.T) {
+	root := newRoot(newTestApp(io.Discard))
+	named := regexp.MustCompile(`pontoon ([a-z]+)(?: ([a-z][a-z-]*))?`)
+	seen := map[string]bool{}
+	for _, topic := range topics {
+		words := strings.Fields(topic.terms)
+		for _, word := range words {
+			if seen[word] {
+				t.Errorf("%s is there twice", word)
+			}
+			seen[word] = true
+			if c, _, err := root.Find([]string{word}); err != nil || c.Name() != words[0] {
+				t.Errorf("%s: got %v, %v", word, c.Name(), err)
+			}
+		}
+		for _, m := range named.FindAllStringSubmatch(topic.text, -1) {
+			c, _, err := root.Find([]string{m[1]})
+			if m[1] == "help" {
+				if _, err := findHelp(root, []string{m[2]}); err != nil {
+					t.Errorf("%s names %q", words[0], m[0])
+				}
+				continue
+			}
+			if err != nil || c == root {
+				t.Errorf("%s names %q", words[0], m[0])
+			}
+			if m[2] == "" || !c.HasSubCommands() {
+				continue
+			}
+			if sub, _, err := c.Find([]string{m[2]}); err != nil || sub.Name() != m[2] {
+				t.Errorf("%s names %q", words[0], m[0])
+			}
+		}
+	}
+	for _, c := range root.Commands() {
+		if c.Hidden || c.Name() == "help" {
+			continue
+		}
+		if seen[c.Name()] {
+			t.Errorf("%s is a verb", c.Name())
+		}
+	}
+}
+
+func TestHelpFindsSearchTerms(t *testing.T) {
+	for term, want := range map[string]string{
+		"replication": "pontoon mirror create", "proxy cache": "pontoon proxy create", "pull-through cache": "pontoon proxy create",
+		"robot account": "pontoon robot create", "robot accounts": "pontoon robot create", "vulnerability": "pontoon vulnerability [command]",
+		"vulnerability scanning": "pontoon vulnerability list", "immutable": "pontoon access apply", "immutable tags": "pontoon access apply",
+		"garbage collection": "pontoon gc run", "rate limit": "access.requests.perminute", "RBAC": "pontoon access apply", "SSO": "pontoon login",
+		"high availability": "pontoon setup", "troubleshooting": "pontoon doctor", "disaster recovery": "pontoon snapshot restore",
+		"tutorial": "pontoon demo", "CVE": "pontoon vulnerability list", "scan": "pontoon vulnerability list", "sign": "pontoon signature list",
+		"signature": "pontoon signature [command]", "signatures": "pontoon signature [command]", "OIDC": "pontoon login", "LDAP": "pontoon user list",
+		"configure ldap": "pontoon user list", "exit codes": "  72  ",
+	} {
+		for _, words := range [][]string{{term}, strings.Fields(strings.ToLower(term)), strings.Fields(strings.ToUpper(term))} {
+			if out, err := runTyped(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manualDir) {
+				t.Errorf("help %q: got %v, want %q and a page in\n%s", words, err, want, out)
+			}
+		}
+	}
+}

@@ -1,0 +1,102 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/login"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+)
+
+// loginFlags holds the flags of the login command.
+type loginFlags struct {
+	login.Options
+	expires string
+}
+
+func newLogin(a *app) *cobra.Command {
+	var o loginFlags
+	cmd := &cobra.Command{
+		Use: "login HOST[:PORT]", Short: "Log in with single sign-on (SSO) or with the ID token of a CI job",
+		Long: "Exchange an ID token from an issuer in auth.oidc for a registry secret, and store the secret for docker and podman.\n" +
+			"Users get the ID token by logging in with a browser. CI jobs provide their own ID token.\n\n" +
+			"htpasswd and LDAP users run `docker login` instead: see `pontoon help password`.",
+		Example: "  pontoon login registry.example.com\n" +
+			"  pontoon login registry.example.com --audience registry.example.com    # on GitHub Actions\n" +
+			"  printenv ID_TOKEN | pontoon login registry.example.com --id-token -",
+		Args: exactArgs(1), PreRunE: nonEmptyFlags("provider", "id-token", "audience", "robot", "expires"),
+		RunE: func(cmd *cobra.Command, args []string) error { return a.logIn(cmd, args[0], o) },
+	}
+	flags := cmd.Flags()
+	flags.StringVar(&o.Provider, "provider", "", "`NAME` of the issuer, if the registry has several for interactive login")
+	flags.BoolVar(&o.Device, "device", false, "show a code to enter on another device (default if no browser is available)")
+	flags.Uint16Var(&o.Port, "port", 0, "redirect the browser to http://127.0.0.1:`PORT`"+login.CallbackPath+" (default: any free port)")
+	flags.StringVar(&o.TokenFile, "id-token", "", "`FILE` with the ID token of a job, or - for standard input")
+	flags.StringVar(&o.Audience, "audience", "", "on GitHub Actions: fetch the job's ID token for this `AUDIENCE`")
+	flags.StringVar(&o.Robot, "robot", "", "`NAME` of the robot account, if several accounts trust the job")
+	flags.StringVar(&o.expires, "expires", "", "the secret expires after this `TIME`, such as 30m or 2d (default and maximum: the issuer's lifetime)")
+	flags.BoolVar(&o.Print, "print", false, "print the secret instead of storing it")
+	return cmd
+}
+
+// validate rejects flags that conflict, and sets Lifetime from --expires.
+func (o *loginFlags) validate(cmd *cobra.Command) error {
+	job := o.TokenFile != "" || o.Audience != ""
+	var err error
+	o.Lifetime, err = config.ParseDuration(cmp.Or(o.expires, "0s"))
+	switch {
+	case err != nil || o.expires != "" && o.Lifetime < time.Second:
+		return usageErrorf(cmd, "--expires: got %q, expected a duration such as 30m, 12h or 2d", o.expires)
+	case o.TokenFile != "" && o.Audience != "":
+		return usageErrorf(cmd, "--id-token and --audience cannot be used together")
+	case o.Device && o.Port != 0:
+		return usageErrorf(cmd, "--device and --port cannot be used together")
+	case job && (o.Device || o.Port != 0 || o.Provider != ""):
+		return usageErrorf(cmd, "--provider, --device and --port are for interactive login, and cannot be used with --id-token or --audience")
+	case !job && o.Robot != "":
+		return usageErrorf(cmd, "--robot needs --id-token or --audience")
+	}
+	return nil
+}
+
+func connectForLogin(cmd *cobra.Command, host string) (login.Registry, error) {
+	r, err := login.Connect(cmd.Context(), host, cmd.Flag("registry-ca").Value.String())
+	if err != nil {
+		return r, usageErrorf(cmd, "%v", err)
+	}
+	return r, nil
+}
+
+func (a *app) logIn(cmd *cobra.Command, host string, o loginFlags) error {
+	if err := o.validate(cmd); err != nil {
+		return err
+	}
+	r, err := connectForLogin(cmd, host)
+	if err != nil {
+		return err
+	}
+	s, files, err := r.Login(cmd.Context(), o.Options, cmd.InOrStdin(), cmd.ErrOrStderr())
+	if err != nil {
+		return err
+	}
+	message := fmt.Sprintf("Logged in as %s until %s.", login.Printable(s.Subject), s.ExpiresAt.Format(time.RFC3339))
+	switch {
+	case a.wantsJSON():
+		if !o.Print {
+			s.Password = ""
+		}
+		return a.showJSON(s)
+	case o.Print:
+		verb.Say(cmd.ErrOrStderr(), "%s The user name is %s.", message, login.Printable(s.Username))
+		message = login.Printable(s.Password)
+	default:
+		message += " Stored for " + strings.Join(files, " and ") + "."
+	}
+	_, err = fmt.Fprintln(cmd.OutOrStdout(), message)
+	return err
+}

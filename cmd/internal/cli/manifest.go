@@ -1,0 +1,94 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newManifest(a *app) *cobra.Command {
+	return group("manifest", "List, show, delete, prune and restore manifests",
+		newManifestList(a), newManifestShow(a), newManifestDelete(a), newManifestPrune(a), newManifestRestore(a))
+}
+
+func newManifestList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list REPOSITORY", Short: "List the manifests of a repository, tagged or not",
+		Example: "  pontoon manifest list team/app\n  pontoon manifest list team/app -o json | jq -r '.manifests[] | select(.tags == []) | .digest'",
+		Args:    exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := callPages(cmd.Context(), a, repositoryService, repositoryClient.ListManifests, &adminv1.ListManifestsRequest{Repository: args[0], PageSize: pageSize})
+			if err != nil {
+				return err
+			}
+			return a.show(all, func(w io.Writer) {
+				rows := make([][]string, 0, len(all.GetManifests()))
+				for _, m := range all.GetManifests() {
+					rows = append(rows, []string{m.GetDigest(), orDash(strings.Join(m.GetTags(), ",")),
+						cmp.Or(m.GetArtifactType(), m.GetMediaType()), a.formatTime(m.GetPushed()), orDash(m.GetSubject())})
+				}
+				a.writeTable(w, "DIGEST\tTAGS\tTYPE\tPUSHED\tSUBJECT", rows)
+			})
+		},
+	}
+}
+
+func newManifestDelete(a *app) *cobra.Command {
+	var d deleteFlags
+	var permanent bool
+	var whole bool
+	cmd := &cobra.Command{
+		Use: "delete REPOSITORY@DIGEST", Aliases: []string{"remove"}, Short: "Delete a manifest and its tags",
+		Long: "Delete a manifest and its tags. The command fails with exit code 4 if an image index in the repository references\n" +
+			"the manifest. Its referrers, such as signatures and SBOMs, are kept.",
+		Example: "  pontoon manifest delete team/app@sha256:... --dry-run\n  pontoon manifest delete team/app@sha256:... --yes",
+		Args:    exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			repository, digest, err := splitReference(cmd, args[0], "@", "REPOSITORY@DIGEST")
+			if err != nil {
+				return err
+			}
+			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
+				return call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveManifest, &adminv1.RemoveManifestRequest{
+					Repository: repository, Digest: digest, Preview: preview, ForEver: permanent, Whole: whole,
+				})
+			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
+				writeDeletedManifest(w, verb, repository, res)
+				if whole && !res.GetWhole() {
+					_, _ = fmt.Fprintln(w, "its platforms and signatures are kept: --recursive takes effect only after the upgrade is finalized")
+				}
+				a.writeTrashOutcome(w, res, permanent, "manifest restore "+args[0])
+			})
+		},
+	}
+	d.addTo(cmd)
+	addPermanentFlag(cmd, &permanent)
+	cmd.Flags().BoolVar(&whole, "recursive", false, "also delete its platform manifests and signatures, unless they are still in use")
+	flagAlias(cmd, "whole", "recursive")
+	return cmd
+}
+
+func writeDeletedManifest(w io.Writer, verb, repository string, res *adminv1.RemoveManifestResponse) {
+	_, _ = fmt.Fprintf(w, "%s %s@%s\n", verb, repository, res.GetManifest().GetDigest())
+	if tags := res.GetManifest().GetTags(); len(tags) > 0 {
+		_, _ = fmt.Fprintf(w, "with the tags %s\n", strings.Join(tags, ", "))
+	}
+	if users := res.GetUsers(); len(users) > 0 {
+		_, _ = fmt.Fprintf(w, "it is referenced by %s, and cannot be deleted until those indexes are deleted\n", strings.Join(users, ", "))
+	}
+	if res.GetWhole() {
+		_, _ = fmt.Fprintln(w, "with its platforms and signatures, unless they are still in use")
+	} else if referrers := res.GetReferrers(); len(referrers) > 0 {
+		_, _ = fmt.Fprintf(w, "%d manifests refer to it and are kept: %s\n", len(referrers), strings.Join(referrers, ", "))
+	}
+}
+
+// newManifestRestore builds `manifest restore`.
+func newManifestRestore(a *app) *cobra.Command {
+	return (&restorer{app: a}).newCommand(formDigest, "Restore a deleted manifest and its tags", "  pontoon manifest restore team/app@sha256:...")
+}

@@ -1,0 +1,110 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+type mirrorClient = adminv1connect.MirrorServiceClient
+
+var mirrorService = newService(adminv1connect.NewMirrorServiceClient)
+
+func newMirror(a *app) *cobra.Command {
+	return group("mirror", "Replicate images to and from other registries",
+		newMirrorCreate(a), newMirrorList(a), newMirrorShow(a), newMirrorRun(a), newMirrorVerify(a), newMirrorClearFailures(a), newMirrorDelete(a),
+		newMirrorPauseOrResume(a, "pause", "Pause a mirror; its events are queued", metav1.Steering_STEERING_PAUSE),
+		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME))
+}
+
+func (a *app) controlMirror(cmd *cobra.Command, name string, how metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
+	return call(cmd.Context(), a, mirrorService, mirrorClient.SteerMirror, &adminv1.SteerMirrorRequest{Name: name, Steering: how})
+}
+
+func newMirrorPauseOrResume(a *app, word, short string, how metav1.Steering) *cobra.Command {
+	return &cobra.Command{
+		Use: word + " NAME", Short: short, Example: "  pontoon mirror " + word + " team/dr", Args: nameArg,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := a.controlMirror(cmd, args[0], how)
+			if err != nil {
+				return err
+			}
+			if how == metav1.Steering_STEERING_RESUME {
+				if err := a.checkMirrorActive(cmd, args[0]); err != nil {
+					return err
+				}
+			}
+			return a.showf(res, "%sd mirror %s", word, args[0])
+		},
+	}
+}
+
+// copies says why a mirror that was resumed still copies nothing: the cluster was restored, or its maker has lost their rights.
+func (a *app) checkMirrorActive(cmd *cobra.Command, name string) error {
+	res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
+	for _, m := range res.GetMirrors() {
+		if state := m.GetState(); state == "paused" || state == "stopped" {
+			return fmt.Errorf("mirror %s itself is no longer paused, but it is still %s: %s", name, state, m.GetReason())
+		}
+	}
+	return err
+}
+
+// agreed shows a mirror, and says whether to go on.
+func (a *app) confirmMirrorChange(cmd *cobra.Command, consent verb.Consent, name, what string) (bool, error) {
+	res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
+	if err != nil {
+		return false, err
+	}
+	return a.confirmChange(cmd, consent, res, func(w io.Writer) {
+		a.writeMirrors(w, res)
+		verb.Say(w, "would %s", what)
+	})
+}
+
+func newMirrorClearFailures(a *app) *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "clear-failures NAME", Aliases: []string{"forget"}, Short: "Stop retrying the failed tags and deletions of a mirror",
+		Long:    "Stop retrying the failed tags and deletions of a mirror. The next run tries the tags again if they still exist.",
+		Example: "  pontoon mirror clear-failures team/dr", Args: nameArg,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], "clear the failures of this mirror"); !yes {
+				return err
+			}
+			res, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_FORGET)
+			if err != nil {
+				return err
+			}
+			return a.showf(res, "cleared %s", verb.Count(res.GetForgotten(), "failure"))
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}
+
+func newMirrorDelete(a *app) *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a mirror, keeping the images in both registries",
+		Example: "  pontoon mirror delete team/dr", Args: nameArg,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if yes, err := a.confirmMirrorChange(cmd, consent, args[0], "remove this mirror; the images are kept in both registries"); !yes {
+				return err
+			}
+			res, err := call(cmd.Context(), a, mirrorService, mirrorClient.RemoveMirror, &adminv1.RemoveMirrorRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return a.showf(res, "removed mirror %s", args[0])
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}

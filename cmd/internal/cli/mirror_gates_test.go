@@ -1,0 +1,51 @@
+package cli
+
+import (
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster/transfer"
+)
+
+const gatedProd = `set_verdict_policy {policy {gates {name: "g" repositories: "team/**" tags: "prod" severity: SEVERITY_HIGH}}}`
+
+func (w *mirrorRig) scanned(repository string, im remotetest.Image, findings string) {
+	w.do(`put_report {repository: %q digest: "%s" scanner: "s" %s report {outcome: SCAN_OUTCOME_DONE}}`, repository, escapeBytes(metaDigest(im.Digest).Bytes()), findings)
+}
+
+func TestAPullBringsAnImageForItsScanAndTheTagOnlyThroughTheGate(t *testing.T) {
+	withMirrorRig(t, remotetest.Options{}, func(w *mirrorRig) {
+		w.do(`set_scanners {scanners {name: "s"}}`)
+		w.do(gatedProd)
+		good, bad := w.far.AddImage("library/good", "prod", []byte("good")), w.far.AddImage("library/bad", "prod", []byte("bad"))
+		w.wantOutput("create team/in far:library/** team/up/** --schedule @daily")
+		waitForMirrors()
+		waitForMirrors() // longer than a move waits
+		w.wantEqual(w.tag("team/up/good", "prod"), "")
+		w.scanned("team/up/good", good, "")
+		w.scanned("team/up/bad", bad, `add {id: "CVE-1" severity: SEVERITY_HIGH}`)
+		waitForMirrors()
+		w.wantEqual(w.tag("team/up/good", "prod"), good.Digest)
+		w.wantEqual(w.tag("team/up/bad", "prod"), "")
+		w.wantOutput("status team/in", "CVE-1")
+	})
+}
+
+// An import copies through the registry's API, which keeps only the words of a refusal.
+func TestACopyThroughTheDoorPassesAGate(t *testing.T) {
+	withMirrorRig(t, remotetest.Options{}, func(w *mirrorRig) {
+		w.do(`set_scanners {scanners {name: "s"}}`)
+		w.do(gatedProd)
+		im, done := w.far.AddImage("app", "prod", []byte("layer")), make(chan error)
+		copier := transfer.New(transfer.Config{Source: transfer.Remote(w.client), Target: transfer.Remote(w.registry)})
+		go func() {
+			_, err := copier.Copy(w.t.Context(), transfer.Image{From: "app", To: "team/app", Tag: "prod"})
+			done <- err
+		}()
+		time.Sleep(10 * time.Second)
+		w.scanned("team/app", im, "")
+		w.must(<-done)
+		w.wantEqual(w.tag("team/app", "prod"), im.Digest)
+	})
+}

@@ -1,0 +1,300 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"net/http"
+	"strings"
+	"sync"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/api/push"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/blobs/remote"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	copying "github.com/pontoon-registry/pontoon/cluster/mirror"
+	"github.com/pontoon-registry/pontoon/cluster/transfer"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// world is a Pontoon of one node, from its verbs down to its store, in simulated time. Nothing opens a socket.
+type mirrorRig struct {
+	*meta.Solo
+	t        *testing.T
+	kv       *kv.Store
+	store    *mem.Store
+	skew     time.Duration
+	v2       *oci.Handler
+	m        *copying.Mirrors
+	stop     func()
+	registry *remote.Client
+	as       string
+	writes   atomic.Int64
+	// far is the registry of the remotes far and team/far, unless reach says otherwise. studio makes images.
+	far, studio *remotetest.Registry
+	client      *remote.Client
+}
+
+// others are the parts of a node that mirrors do not ask.
+type unusedServices struct {
+	admin.Members
+	admin.Membership
+	admin.Collector
+	admin.Backups
+}
+
+func (unusedServices) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+	return nil, errors.ErrUnsupported
+}
+
+// user believes whoever comes.
+type trustedUser func() string
+
+func (u trustedUser) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{Name: u(), Subject: "user:" + u(), Method: "htpasswd"}, nil
+}
+
+func (trustedUser) Allows(policy.Identity, policy.Access) bool { return true }
+
+func withMirrorRig(t *testing.T, o remotetest.Options, test func(*mirrorRig)) {
+	synctest.Test(t, func(t *testing.T) { test(newMirrorRig(t, o, 0)) })
+}
+
+func newMirrorRig(t *testing.T, o remotetest.Options, skew time.Duration) *mirrorRig {
+	time.Sleep(time.Second / 7) // mirrors look at full seconds, and so never between two steps of a test
+	w := &mirrorRig{t: t, store: mem.New(0), skew: skew, as: "root", stop: func() {}, far: remotetest.New(o), studio: remotetest.New(remotetest.Options{})}
+	var err error
+	w.kv, err = kv.OpenMemory()
+	w.must(err)
+	w.open()
+	t.Cleanup(func() { w.stop(); w.must(errors.Join(w.Close(), w.kv.Close())) })
+	w.do(`apply_policy {sections: "rules" end_initial: true policy {
+		rules {name: "root" who: "user:root" role: "admin" repositories: "**"}
+		rules {name: "ann" who: "user:ann" role: "admin" repositories: "team/**"}}}`)
+	w.do(`put_remote {remote {name: "far" url: %q shared: true}}`, remotetest.URL)
+	w.do(`put_remote {remote {name: "team/far" url: %q}}`, remotetest.URL)
+	w.setRemote(w.far)
+	return w
+}
+
+func (w *mirrorRig) open() {
+	var err error
+	w.Solo, err = meta.NewSolo(w.kv, func() int64 { return time.Now().Add(w.skew).UnixNano() })
+	w.must(err)
+	w.v2, err = oci.New(oci.Config{Ledger: w, Store: w.store, StoreName: "main", Access: trustedUser(func() string { return "root" }), Delete: true})
+	w.must(err)
+	w.registry = w.clientOf(w.v2)
+}
+
+func (w *mirrorRig) clientOf(h http.Handler) *remote.Client {
+	c, err := remote.New(remote.Config{URL: remotetest.URL, Transport: remotetest.Transport(h)})
+	w.must(err)
+	return c
+}
+
+// reach makes a handler the registry of the remotes.
+func (w *mirrorRig) setRemote(h http.Handler) {
+	w.stop()
+	w.client = w.clientOf(h)
+	w.restartLeader()
+}
+
+// lead ends the leader, and lets one begin that remembers nothing.
+func (w *mirrorRig) restartLeader() {
+	w.stop()
+	w.m = copying.New(copying.Config{
+		Ledger: w, Log: slog.New(slog.DiscardHandler), HasUser: func(string) bool { return true },
+		Remote: func(context.Context, string) (*remote.Client, error) { return w.client, nil },
+		Into: func(repository string, by *metav1.Envelope) copying.Pusher {
+			return w.v2.Pusher().Into(repository, push.Caller{Envelope: by})
+		},
+		Open: func(ctx context.Context, b *metav1.Blob, offset int64) (io.ReadCloser, error) {
+			return w.store.Open(ctx, b.GetKey(), offset, b.GetSize()-offset)
+		},
+	})
+	var leader sync.WaitGroup
+	ctx, cancel := context.WithCancel(w.t.Context())
+	leader.Go(func() { w.m.Lead(ctx) })
+	w.stop = func() { cancel(); leader.Wait() }
+	synctest.Wait()
+}
+
+func (w *mirrorRig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	w.writes.Add(1)
+	return w.Solo.Propose(ctx, c)
+}
+
+func (w *mirrorRig) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *mirrorRig) try(format string, args ...any) (uint64, error) {
+	w.t.Helper()
+	c := &metav1.Command{}
+	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	result, err := w.Propose(w.t.Context(), c)
+	return result.GetIndex(), err
+}
+
+func (w *mirrorRig) do(format string, args ...any) uint64 {
+	w.t.Helper()
+	index, err := w.try(format, args...)
+	w.must(err)
+	return index
+}
+
+// cli runs `pontoon mirror`, with JSON where the last word is that. ~ is a space within a word.
+func (w *mirrorRig) cli(line string) (string, error) {
+	services, err := admin.New(admin.Config{Ledger: w, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}, Mirrors: w.m})
+	w.must(err)
+	hc := &http.Client{Transport: remotetest.Transport(admin.Remote(services, trustedUser(func() string { return w.as })))}
+	var out bytes.Buffer
+	a := newApp(stdio{strings.NewReader(""), &out, io.Discard}, testProcess())
+	a.printer = compactPrinter{a.printer, " ", time.TimeOnly}
+	useConnection(a, connection{http: hc, url: remotetest.URL})
+	args := strings.Fields("mirror " + line)
+	for i := range args {
+		args[i] = strings.ReplaceAll(args[i], "~", " ")
+	}
+	err = a.execute(w.t.Context(), args)
+	return out.String(), err
+}
+
+// says runs a verb that succeeds.
+func (w *mirrorRig) wantOutput(line string, words ...string) {
+	w.t.Helper()
+	out, err := w.cli(line)
+	w.must(err)
+	w.wantContains(out, words...)
+}
+
+// fails runs a verb that does not.
+func (w *mirrorRig) wantFailure(line string, words ...string) {
+	w.t.Helper()
+	out, err := w.cli(line)
+	if err == nil {
+		w.t.Errorf("%s has succeeded: %s", line, out)
+	}
+	w.wantContains(fmt.Sprint(out, err), words...)
+}
+
+func (w *mirrorRig) wantContains(text string, words ...string) {
+	w.t.Helper()
+	for _, word := range words {
+		if !strings.Contains(text, word) {
+			w.t.Errorf("got %q, expected %q in it", text, word)
+		}
+	}
+}
+
+func (w *mirrorRig) status(name string) *adminv1.Mirror {
+	w.t.Helper()
+	out, err := w.cli("status " + name + " -o json")
+	list := &adminv1.ListMirrorsResponse{}
+	w.must(cmp.Or(err, protojson.Unmarshal([]byte(out), list)))
+	return list.GetMirrors()[0]
+}
+
+func (w *mirrorRig) advice() string {
+	v := w.State().View()
+	defer v.Close()
+	advice, err := w.m.Advice(v)
+	w.must(err)
+	return strings.Join(advice, "\n")
+}
+
+// publish pushes a manifest of the studio as it is now, with all that it names and nothing that is attached to it.
+func (w *mirrorRig) publish(im remotetest.Image, repository, tag string) remotetest.Image {
+	w.t.Helper()
+	ctx, studio := w.t.Context(), w.clientOf(w.studio)
+	_, err := transfer.New(transfer.Config{Source: withoutReferrers{transfer.Remote(studio)}, Target: transfer.Remote(w.registry)}).Copy(ctx,
+		transfer.Image{From: "studio", To: repository, Digest: metaDigest(im.Digest)})
+	if w.must(err); tag != "" {
+		w.must(w.registry.PutManifest(ctx, repository, tag, remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
+	}
+	return im
+}
+
+type withoutReferrers struct{ transfer.Registry }
+
+func (withoutReferrers) Referrers(context.Context, string, meta.Digest) ([]meta.Digest, error) {
+	return nil, nil
+}
+
+func metaDigest(d digest.Digest) meta.Digest {
+	out, _ := meta.ParseDigest(d.String())
+	return out
+}
+
+// image has a layer for each word.
+func (w *mirrorRig) image(layers string) remotetest.Image {
+	return w.studio.AddImage("studio", "", bytes.Fields([]byte(layers))...)
+}
+
+// push takes repository:tag.
+func (w *mirrorRig) push(reference, layers string) remotetest.Image {
+	w.t.Helper()
+	repository, tag, _ := strings.Cut(reference, ":")
+	return w.publish(w.image(layers), repository, tag)
+}
+
+// pushMany gives one image tags with numbers.
+func (w *mirrorRig) pushMany(repository, prefix string, n int) {
+	im := w.push(repository+":"+prefix+"0", prefix)
+	for i := 1; i < n; i++ {
+		w.must(w.registry.PutManifest(w.t.Context(), repository, fmt.Sprint(prefix, i), remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
+	}
+}
+
+func (w *mirrorRig) remove(repository, reference string) {
+	w.t.Helper()
+	w.must(w.registry.DeleteManifest(w.t.Context(), repository, reference))
+}
+
+// tag is empty for one that is not there.
+func (w *mirrorRig) tag(repository, tag string) digest.Digest {
+	found, _ := w.registry.HeadManifest(w.t.Context(), repository, tag)
+	return found.Digest
+}
+
+// settle gives mirrors more time than any of them waits for a remote that is down.
+func waitForMirrors() { time.Sleep(45 * time.Second) }
+
+// arrive checks the tags of a repository of the remote.
+func (w *mirrorRig) wantRemoteTags(repository, tags string) {
+	w.t.Helper()
+	waitForMirrors()
+	if got := strings.Join(w.far.Tags(repository), " "); got != tags {
+		w.t.Errorf("the remote has in %s the tags %q, expected %q", repository, got, tags)
+	}
+}
+
+func (w *mirrorRig) wantEqual(got, want any) {
+	w.t.Helper()
+	if fmt.Sprint(got) != fmt.Sprint(want) {
+		w.t.Errorf("got %v, expected %v", got, want)
+	}
+}
+
+func signatureTag(im remotetest.Image) string { return remote.FallbackTag(im.Digest) + ".sig" }

@@ -1,0 +1,84 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"fmt"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// A run is asked after each askEvery, and told of each tellEvery.
+	mirrorPollInterval, mirrorProgressInterval = time.Second, 10 * time.Second
+	// patience is for how long run waits while the mirror fails or the node does not answer.
+	mirrorFailureTimeout = time.Minute
+)
+
+func newMirrorRun(a *app) *cobra.Command {
+	var detach bool
+	cmd := &cobra.Command{
+		Use: "run NAME", Short: "Run a mirror now: compare all tags, copy differences and retry failures",
+		Long: "Compare all tags now, copy the differences and retry failures. If a run is in progress, the new run starts after it.\n" +
+			"The run continues on the leader if this command exits. The exit code is 1 if tags failed, or if the remote failed for a minute.",
+		Example: "  pontoon mirror run team/alpine", Args: nameArg,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			asked, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_RUN)
+			switch {
+			case err != nil:
+				return err
+			case detach:
+				return a.showf(asked, "requested a run: see `pontoon mirror show %s`", args[0])
+			}
+			m, err := a.waitForMirrorRun(cmd, args[0], asked.GetIndex())
+			if err != nil {
+				return err
+			}
+			if err := a.showf(m, "%s: %s", args[0], formatMirrorCount(m.GetLastRun().GetCount())); err != nil || m.GetFailed() == 0 {
+				return err
+			}
+			return fmt.Errorf("%s failed and will be retried: see `pontoon mirror show %s`", verb.Count(m.GetFailed(), "tag"), args[0])
+		},
+	}
+	cmd.Flags().BoolVar(&detach, "detach", false, "do not wait for the run to finish")
+	return cmd
+}
+
+// await waits for the run that answers a request, also across a change of leader.
+func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, request uint64) (*adminv1.Mirror, error) {
+	well, told := time.Now(), time.Now()
+	for {
+		var m *adminv1.Mirror
+		res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
+		if err == nil {
+			m = res.GetMirrors()[0]
+		}
+		switch state := m.GetState(); {
+		case err != nil:
+			if connect.CodeOf(err) != connect.CodeUnavailable || time.Since(well) >= mirrorFailureTimeout {
+				return nil, err
+			}
+		case m.GetLastRun().GetAnswers() >= request && (m.GetFailed() > 0 || !m.GetMoreFailed() && m.GetRunning().GetReason() != "failures"):
+			return m, nil
+		case state == "active":
+			well = time.Now()
+		case state != "failing" || time.Since(well) >= mirrorFailureTimeout:
+			return nil, fmt.Errorf("mirror %s is %s, and its run will continue when the mirror is active again: %s", name, state, m.GetReason())
+		}
+		if m.GetRunning() != nil && time.Since(told) >= mirrorProgressInterval {
+			told = time.Now()
+			verb.Say(cmd.ErrOrStderr(), "%s: %s", cmp.Or(m.GetReason(), m.GetRunning().GetRepository(), name), formatMirrorCount(m.GetRunning().GetCount()))
+		}
+		select {
+		case <-cmd.Context().Done():
+			return nil, context.Cause(cmd.Context())
+		case <-time.After(mirrorPollInterval):
+		}
+	}
+}

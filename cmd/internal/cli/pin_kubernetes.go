@@ -1,0 +1,140 @@
+package cli
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"path"
+	"slices"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cmd/internal/pod"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// pinning is one use of `pin kubernetes`.
+type podPinner struct {
+	app            *app
+	census         pod.Census
+	name, duration string
+	dryRun         bool
+}
+
+func newPinKubernetes(a *app) *cobra.Command {
+	k := &podPinner{app: a}
+	cmd := &cobra.Command{
+		Use: "kubernetes [-]", Short: "Pin the images that the pods of a Kubernetes cluster use",
+		Long: "Pin the images from this registry that Kubernetes pods are running or waiting for. With -, the pod list is read from standard input.\n" +
+			"Otherwise, run the command in a pod whose service account can list pods in all namespaces.\n\n" +
+			"Run it at a much shorter interval than --for. Pins of images that are no longer used expire automatically. A missing image\n" +
+			"causes a warning. Exit codes: 1 some pins were rejected, and the others were created; 3 no pod uses any of the hosts.",
+		Example: "  kubectl get pods -A -o json | pontoon pin kubernetes - --host registry.example.com\n" +
+			"  pontoon --registry registry.example.com pin kubernetes --name production",
+		Args: rangeArgs(0, 1), PreRunE: nonEmptyFlags("host", "name", "for"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ttl, err := parseLifetime(cmd, "pin", k.duration, "")
+			if err := cmp.Or(err, k.collectHosts(cmd)); err != nil {
+				return err
+			}
+			if err := k.findImages(cmd, optionalArg(args)); err != nil {
+				return err
+			}
+			return k.pinAll(cmd, ttl)
+		},
+	}
+	cmd.Flags().StringSliceVar(&k.census.Hosts, "host", nil, "a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
+	cmd.Flags().StringVar(&k.duration, "for", "7d", "the duration of the pins")
+	cmd.Flags().StringVar(&k.name, "name", "kubernetes", pinNameUsage)
+	cmd.Flags().BoolVar(&k.dryRun, "dry-run", false, "list the images without contacting the registry")
+	return cmd
+}
+
+func (k *podPinner) collectHosts(cmd *cobra.Command) error {
+	if registry := cmd.Flag("registry").Value.String(); registry != "" {
+		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // without its scheme
+	}
+	if len(k.census.Hosts) == 0 || slices.ContainsFunc(k.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
+		return usageErrorf(cmd, "--host or --registry is required, with the HOST[:PORT] that pods use in their image names")
+	}
+	return nil
+}
+
+func (k *podPinner) findImages(cmd *cobra.Command, source string) error {
+	switch {
+	case source == "-":
+		if err := k.census.Read(yamlfile.UTF8(cmd.InOrStdin())); err != nil {
+			return usageErrorf(cmd, "standard input is not the output of `kubectl get pods -A -o json`: %v", err)
+		}
+		return nil
+	case source != "" || k.app.getenv("KUBERNETES_SERVICE_HOST") == "":
+		return usageErrorf(cmd, "not running in a pod: use -, and pass the output of `kubectl get pods -A -o json` on standard input")
+	}
+	return k.census.Ask(cmd.Context(), k.app.getenv)
+}
+
+// pinAll goes on after what is wrong with one image: anybody who makes a pod can name any.
+func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
+	images, all, refused := k.census.Images(), &adminv1.ListPinsResponse{}, 0
+	if len(images) == 0 {
+		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
+			verb.Count(k.census.Pods, "pod"), verb.Cell(k.census.Hosts...)))
+	}
+	pinned := map[string]bool{}
+	for _, image := range images {
+		pin, err := k.pinOne(cmd.Context(), image, ttl)
+		if err == nil {
+			if name := imageName(pin.GetRepository(), pin.GetDigest()); !pinned[name] {
+				pinned[name], all.Pins = true, append(all.Pins, pin)
+			}
+			continue
+		}
+		switch connect.CodeOf(err) {
+		case connect.CodeNotFound:
+		case connect.CodePermissionDenied, connect.CodeInvalidArgument, connect.CodeOutOfRange, connect.CodeAborted:
+			refused++
+			failure = fmt.Errorf("%d of %s refused", refused, verb.Count(len(images), "pin"))
+		default:
+			return err
+		}
+		verb.Say(cmd.ErrOrStderr(), "warning: %q is not pinned: %v", imageName(image.Repository, image.Reference), errors.Unwrap(err))
+	}
+	return cmp.Or(k.app.show(all, func(w io.Writer) {
+		done := "pinned"
+		if k.dryRun {
+			done = "would pin"
+		}
+		for _, name := range slices.Sorted(maps.Keys(pinned)) {
+			verb.Say(w, "%s %s", done, strings.Trim(strconv.Quote(name), `"`))
+		}
+		verb.Say(w, "%s %s of %s for %s", done, verb.Count(len(pinned), "image"), verb.Count(k.census.Pods, "pod"), k.duration)
+	}), failure)
+}
+
+// pinOne leaves a tag in place of the digest in a dry run.
+func (k *podPinner) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
+	if k.dryRun {
+		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: k.name}, nil
+	}
+	res, err := call(ctx, k.app, pinService, pinClient.SetPin, &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: k.name, Ttl: ttl})
+	if connect.CodeOf(err) == connect.CodeNotFound && image.Otherwise != "" {
+		return k.pinOne(ctx, pod.Image{Repository: image.Repository, Reference: image.Otherwise}, ttl)
+	}
+	return res.GetPin(), err
+}
+
+func imageName(repository, reference string) string {
+	if strings.Contains(reference, ":") {
+		return repository + "@" + reference
+	}
+	return repository + ":" + reference
+}

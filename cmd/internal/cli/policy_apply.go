@@ -1,0 +1,123 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/verdictfile"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// previewTime bounds the look at all tags.
+const policyPreviewTimeout = 10 * time.Minute
+
+func newPolicyApply(a *app) *cobra.Command {
+	var c verb.Consent
+	cmd := &cobra.Command{
+		Use: "apply FILE", Short: "Replace the policy with a file, after a preview of the changes and violations",
+		Long: "Replace the signature and vulnerability policy with the contents of FILE, or of standard input if FILE is -.\n" +
+			"Paths in the file are relative to its directory. Applying a policy does not change or delete any tag.\n" +
+			"The rules are evaluated when a tag is created or moved.\n\n" +
+			"  signers:\n    - {name: release, key: cosign.pub}\n" +
+			"  require:    # signature policies\n    - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}\n" +
+			"  gates:      # vulnerability policies\n" +
+			"    - {name: no-high, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true, grace: 7d, unscanned: deny}\n\n" +
+			"The exit code is 4 if the policy was changed after the preview.",
+		Example: "  pontoon policy apply policy.yml --dry-run",
+		Args:    rangeArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			body, err := yamlfile.Read(args[0], cmd.InOrStdin(), yamlfile.MaxBytes)
+			if err != nil {
+				return err
+			}
+			file, err := verdictfile.Parse(args[0], body)
+			if err != nil {
+				return err
+			}
+			verb.Warn(cmd.ErrOrStderr(), file.Warnings)
+			return a.applyPolicy(cmd, c, args[0], file)
+		},
+	}
+	c.Flags(cmd)
+	return cmd
+}
+
+func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file *verdictfile.File) error {
+	ctx := cmd.Context()
+	now, err := call(ctx, a, verdictService, verdictClient.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
+	if err != nil {
+		return err
+	}
+	difference, lacks := verdictfile.Difference(now.GetPolicy(), file.Policy)
+	if lacks && file.Ragged > 0 {
+		return &config.Error{Problems: []config.Problem{config.ProblemAt(path, file.Ragged, "",
+			"may be truncated: it does not end with a newline, and it removes part of the current policy. If the file is complete, add a newline")}}
+	}
+	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: now.GetPolicy().GetRevision(), Preview: true}
+	slow := verdictService.withTimeout(policyPreviewTimeout)
+	preview, err := call(ctx, a, slow, verdictClient.SetVerdictPolicy, req)
+	if err != nil {
+		return err
+	}
+	verb.Warn(cmd.ErrOrStderr(), preview.GetWarnings())
+	if difference == "" && preview.GetRevision() != req.GetRevision() {
+		difference = "only the text of the file differs\n"
+	}
+	text := difference + a.formatPolicyEffect(preview)
+	switch {
+	case preview.GetRevision() == req.GetRevision():
+		return a.show(preview, func(w io.Writer) {
+			verb.Say(w, "%snothing to change: the policy stays at revision %d", verb.Lines(text), req.GetRevision())
+		})
+	case c.Dry:
+		return a.showf(preview, "%swould change revision %d", verb.Lines(text), req.GetRevision())
+	case !c.Yes:
+		if err := a.confirm(cmd, text); err != nil {
+			return err
+		}
+		text = "" // it is shown once
+	}
+	req.Preview = false
+	res, err := call(ctx, a, slow, verdictClient.SetVerdictPolicy, req)
+	if err != nil {
+		return err
+	}
+	preview.Revision = res.GetRevision()
+	return a.showf(preview, "%sset as revision %d", verb.Lines(text), res.GetRevision())
+}
+
+// effect says how the present tags stand under a policy.
+func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) string {
+	w := &strings.Builder{}
+	var rows [][]string
+	for _, line := range preview.GetExamples() {
+		for _, r := range line.GetRulings() {
+			if r.GetStanding() == ruleUnmet {
+				rows = append(rows, []string{line.GetRepository() + ":" + line.GetTag(), r.GetRule(), reportText(r.GetWhy())})
+			}
+		}
+	}
+	if len(rows) > 0 {
+		a.writeTable(w, "TAG\tRULE\tREASON", rows)
+	}
+	fmt.Fprintf(w, "the policy applies to %s, of which %d would not pass", verb.Count(preview.GetTags(), "existing tag"), preview.GetUnmet())
+	if n := len(preview.GetExamples()); int64(n) < preview.GetUnmet() {
+		fmt.Fprintf(w, " (the first %d are shown)", n)
+	}
+	if preview.GetPending() > 0 {
+		fmt.Fprintf(w, "; %d must be verified or scanned first", preview.GetPending())
+	}
+	if verb.Say(w, ""); preview.GetPullsRefused() > 0 {
+		verb.Say(w, "PULLS OF %d OF THEM WOULD BE DENIED, including pulls for running workloads", preview.GetPullsRefused())
+	} else if preview.GetUnmet() > 0 {
+		verb.Say(w, "those tags are kept, and can be pulled with a warning")
+	}
+	return w.String()
+}

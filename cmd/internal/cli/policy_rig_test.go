@@ -1,0 +1,254 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"crypto/ed25519"
+	"crypto/sha256"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"fmt"
+	"net/http"
+	"net/http/httptest"
+	"os"
+	"path/filepath"
+	"strings"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"github.com/opencontainers/go-digest"
+	"google.golang.org/protobuf/encoding/prototext"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/oci"
+	"github.com/pontoon-registry/pontoon/blobs/mem"
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/cluster/signature"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// world is a Pontoon of one node, from its verbs down to its rows, in simulated time. The tests write verdicts and reports in the
+// place of examiner and scanners, which chaos has for real.
+type policyRig struct {
+	*meta.Solo
+	t        *testing.T
+	v2       http.Handler
+	services http.Handler
+	as, dir  string
+	// keys has the name of the key that has signed an image.
+	keys map[meta.Digest]string
+}
+
+// others are the parts of a node that these verbs do not ask.
+type unusedNodeParts struct {
+	admin.Membership
+	admin.Collector
+	admin.Backups
+}
+
+func (unusedNodeParts) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+	return nil, errors.ErrUnsupported
+}
+
+func (unusedNodeParts) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+	return &adminv1.GetStatusResponse{}, nil
+}
+
+// Authorize believes whoever comes.
+func (w *policyRig) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{Name: w.as, Subject: "user:" + w.as, Method: "htpasswd"}, nil
+}
+
+func (*policyRig) Allows(policy.Identity, policy.Access) bool { return true }
+
+func withPolicyRig(t *testing.T, test func(*policyRig)) {
+	synctest.Test(t, func(t *testing.T) {
+		w := &policyRig{t: t, as: "root", dir: t.TempDir(), keys: map[meta.Digest]string{}}
+		store, err := kv.OpenMemory()
+		w.must(err)
+		w.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
+		w.must(err)
+		t.Cleanup(func() { w.must(errors.Join(w.Close(), store.Close())) })
+		w.v2, err = oci.New(oci.Config{Ledger: w, Store: mem.New(0), StoreName: "main", Access: w, Delete: true})
+		w.must(err)
+		services, err := admin.New(admin.Config{
+			Ledger: w, Members: unusedNodeParts{}, Membership: unusedNodeParts{}, Trust: unusedNodeParts{}, Collector: unusedNodeParts{}, Backups: unusedNodeParts{}, Applied: w.State().Wait,
+			Signatures: &admin.Signatures{Check: signature.Check, Examine: w.examine},
+		})
+		w.must(err)
+		w.services = admin.Remote(services, w)
+		w.do(`apply_policy {sections: "rules" end_initial: true policy {
+			rules {name: "root" who: "user:root" role: "admin" repositories: "**"}
+			rules {name: "ann" who: "user:ann" role: "admin" repositories: "team/**"}
+			rules {name: "dev" who: "user:dev" role: "maintainer" repositories: "team/**"}
+			rules {name: "viewer" who: "user:viewer" role: "viewer" repositories: "team/**"}}}`)
+		w.write("release.pub", publicKey("release"))
+		w.write("other.pub", publicKey("other"))
+		test(w)
+	})
+}
+
+func keyDER(name string) []byte {
+	seed := sha256.Sum256([]byte(name))
+	der, _ := x509.MarshalPKIXPublicKey(ed25519.NewKeyFromSeed(seed[:]).Public())
+	return der
+}
+
+func publicKey(name string) string {
+	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: keyDER(name)}))
+}
+
+func (w *policyRig) must(err error) {
+	w.t.Helper()
+	if err != nil {
+		w.t.Fatal(err)
+	}
+}
+
+func (w *policyRig) write(name, content string) {
+	w.must(os.WriteFile(filepath.Join(w.dir, name), []byte(content), 0o600))
+}
+
+func (w *policyRig) propose(c *metav1.Command) {
+	w.t.Helper()
+	_, err := w.Propose(w.t.Context(), c)
+	w.must(err)
+}
+
+func (w *policyRig) do(format string, args ...any) {
+	w.t.Helper()
+	c := &metav1.Command{}
+	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	w.propose(c)
+}
+
+func (w *policyRig) send(method, path, body string) {
+	w.t.Helper()
+	r, answer := httptest.NewRequestWithContext(w.t.Context(), method, "/v2/"+path, strings.NewReader(body)), httptest.NewRecorder()
+	r.Header.Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
+	if w.v2.ServeHTTP(answer, r); answer.Code != http.StatusCreated {
+		w.t.Fatalf("%s %s: %d %s", method, path, answer.Code, answer.Body)
+	}
+}
+
+// push makes the image of a name under repository:tag.
+func (w *policyRig) push(where, name string) meta.Digest {
+	w.t.Helper()
+	repository, tag, _ := strings.Cut(where, ":")
+	blob := digest.FromString(name)
+	w.send(http.MethodPost, repository+"/blobs/uploads/?digest="+blob.String(), name)
+	body := fmt.Sprintf(`{"schemaVersion":2,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
+		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%[1]q,"size":%[2]d}]}`, blob, len(name))
+	w.send(http.MethodPut, repository+"/manifests/"+tag, body)
+	d, err := meta.ParseDigest(digest.FromString(body).String())
+	w.must(err)
+	return d
+}
+
+// sign gives an image cosign's tag, which examine takes for a signature of the key.
+func (w *policyRig) sign(repository string, d meta.Digest, key string) {
+	w.push(repository+":"+strings.Replace(d.String(), ":", "-", 1)+".sig", key+" for "+d.String())
+	w.keys[d] = key
+}
+
+func (w *policyRig) examine(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
+	v := w.State().View()
+	defer v.Close()
+	seen, err := v.Signatures(repository, d)
+	key, id := sha256.Sum256(keyDER(w.keys[d])), sha256.Sum256(seen[0].Bytes())
+	j := &metav1.Judgement{
+		Manifest: seen[0].Bytes(), Signature: id[:], Keys: [][]byte{key[:]}, Format: "cosign", Identity: "CN=\x1b[2Jmallory\nmet",
+		Result: metav1.SignatureResult_SIGNATURE_RESULT_UNTRUSTED,
+	}
+	verdict := &metav1.Verdict{Seen: [][]byte{seen[0].Bytes()}, Judgements: []*metav1.Judgement{j}}
+	for _, s := range signers {
+		if verdict.Signers = append(verdict.Signers, meta.SignerID(s)); s.GetKey().GetPem() == publicKey(w.keys[d]) {
+			j.Signer, j.Result = meta.SignerID(s), metav1.SignatureResult_SIGNATURE_RESULT_VALID
+		}
+	}
+	return verdict, err
+}
+
+// examined writes the verdict of a signed image, after edits of its signature.
+func (w *policyRig) storeVerification(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
+	v := w.State().View()
+	defer v.Close()
+	verdict, err := w.examine(w.t.Context(), repository, d, v.VerdictPolicy().GetSigners())
+	w.must(err)
+	for _, edit := range edits {
+		edit(verdict.GetJudgements()[0])
+	}
+	w.propose(&metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: repository, Digest: d.Bytes(), Verdict: verdict}}})
+}
+
+// scanned writes a report of the scanner trivy.
+func (w *policyRig) storeScanReport(repository string, d meta.Digest, found ...*metav1.Finding) {
+	v := w.State().View()
+	defer v.Close()
+	steps, err := v.PlanReport(repository, d, &metav1.Report{Scanner: "trivy", Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Covered: []string{"debian 12"}}, found)
+	w.must(err)
+	for _, step := range steps {
+		w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: step}})
+	}
+}
+
+func (w *policyRig) client() *http.Client {
+	return &http.Client{Transport: remotetest.Transport(w.services)}
+}
+
+// cli runs `pontoon verdict`, with JSON where the last word is that. ~ is a space within a word, and $ the folder of files.
+func (w *policyRig) cli(line string) (string, error) {
+	line, asJSON := strings.CutSuffix(line, " json")
+	var out bytes.Buffer
+	a := newTestApp(&out)
+	a.printer = compactPrinter{a.printer, "|", time.DateOnly}
+	useConnection(a, connection{http: w.client(), url: remotetest.URL})
+	args := strings.Fields("verdict " + line)
+	for i := range args {
+		args[i] = strings.NewReplacer("~", " ", "$", w.dir+"/").Replace(args[i])
+	}
+	if asJSON {
+		args = append(args, "--output=json")
+	}
+	err := a.execute(w.t.Context(), args)
+	if usage, ok := errors.AsType[*usageError](err); ok {
+		err = errors.New(usage.reason)
+	} else if err != nil && isSilent(err) {
+		err = fmt.Errorf("exit %d", exitCode(err))
+	}
+	if asJSON {
+		return strings.Join(strings.Fields(out.String()), ""), err
+	}
+	return out.String(), err
+}
+
+// says runs a verb whose output and error must have each text, and lack those that begin with !. An error must be asked for
+// with "error: ".
+func (w *policyRig) wantOutput(line string, texts ...string) {
+	w.t.Helper()
+	out, err := w.cli(line)
+	if err != nil {
+		out += "error: " + err.Error()
+	}
+	if err != nil && !strings.HasPrefix(cmp.Or(texts...), "error: ") {
+		w.t.Fatalf("%s: %s", line, out)
+	}
+	for _, text := range texts {
+		if bare, absent := strings.CutPrefix(text, "!"); strings.Contains(out, bare) == absent {
+			w.t.Errorf("%s: expected %q in:\n%s", line, text, out)
+		}
+	}
+}
+
+func (w *policyRig) apply(file string, texts ...string) {
+	w.t.Helper()
+	w.write("policy.yml", file)
+	w.wantOutput("policy apply $policy.yml --yes", texts...)
+}

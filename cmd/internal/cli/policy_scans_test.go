@@ -1,0 +1,57 @@
+package cli
+
+import (
+	"fmt"
+	"net/http"
+	"slices"
+	"testing"
+
+	"github.com/opencontainers/go-digest"
+
+	"github.com/pontoon-registry/pontoon/blobs/remotetest"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+func TestExplainShowsOnlyTheAttachmentsOfItsRepository(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.do(`set_scanners {scanners {name: "trivy"}}`)
+		d, vex := w.push("team/app:v1", "app"), w.push("team/app:vex", "vex")
+		w.push("other/app:v1", "app")
+		w.storeScanReport("team/app", d, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
+		w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+			Repository: "team/app", Digest: d.Bytes(), Scanner: "trivy", Attachments: &metav1.AttachmentReport{
+				Documents:  []*metav1.Document{{Kind: "vex", Format: "openvex", Manifest: vex.Bytes(), Trouble: "it is broken"}},
+				Statements: []*metav1.Finding{{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH, Vex: "fixed", VexHonoured: true}},
+			},
+		}}})
+		w.wantOutput("explain team/app:v1", "suppressed by VEX: fixed", "the VEX document in "+vex.String()+" was not read: it is broken", "!1 high")
+		w.wantOutput("explain other/app:v1", "1 high", "!VEX", "!openvex")
+
+		config := digest.FromString("app")
+		referrer := fmt.Sprintf(`{"schemaVersion":2,"artifactType":"application/vnd.openvex+json","layers":[],"config":{"mediaType":"a/b","digest":%q,"size":3},`+
+			`"subject":{"mediaType":%q,"digest":%q,"size":1}}`, config, meta.MediaTypeImage, d)
+		w.send(http.MethodPut, "team/app/manifests/"+digest.FromString(referrer).String(), referrer)
+		w.wantOutput("explain team/app:v1", "the VEX document in "+digest.FromString(referrer).String()+" is not read yet")
+	})
+}
+
+func TestProblemsOfScannersShowInExplainAndStatus(t *testing.T) {
+	withPolicyRig(t, func(w *policyRig) {
+		w.push("team/app:v1", "app")
+		w.do(`set_scanners {scanners {name: "trivy" trouble: "10.0.0.1 is away"}}`)
+		w.wantOutput("explain team/app:v1", "the scanner is down", "!10.0.0.1")
+		w.do(`set_scanners {scanners {name: "trivy" database_time: 1 database_age: %d}}`, meta.MaxProxyTime)
+		w.wantOutput("explain team/app:v1", "the scanner's database is out of date")
+		w.do(`set_scanners {scanners {name: "trivy" warning: "10.0.0.1 is away" failures: "scans fail"}}`)
+		w.wantOutput("explain team/app:v1", "has a problem with its database", "!10.0.0.1")
+
+		status, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
+		want := []string{"scanner trivy: 10.0.0.1 is away", "scanner trivy: scans fail"}
+		if err != nil || !slices.Equal(status.GetScanAdvice(), want) || !slices.Contains(status.GetAdvice(), want[1]) {
+			t.Errorf("got %v, %v", status, err)
+		}
+	})
+}

@@ -1,0 +1,107 @@
+package cli
+
+import (
+	"cmp"
+	"fmt"
+	"io"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// How an image stands with a rule.
+const ruleMet, rulePending, ruleUnmet = "met", "pending", "unmet"
+
+const severityUsage = "critical, high, medium, low, negligible or unknown"
+
+func newPolicyStatus(a *app) *cobra.Command {
+	req := &adminv1.ListVerdictsRequest{}
+	cmd := newTagResultList(a, req, "status", "List tags with their signers, vulnerabilities and policy status",
+		"  pontoon policy status 'team/**' --failing")
+	cmd.Flags().BoolVar(&req.Failing, "failing", false, "list only tags that violate a policy")
+	addUnsignedFlag(cmd, req)
+	addVulnerabilityFlags(cmd, req)
+	return cmd
+}
+
+func addUnsignedFlag(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
+	cmd.Flags().BoolVar(&req.Unsigned, "unsigned", false, "list only tags without a valid signature by a signer of the policy")
+}
+
+func addVulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest) {
+	cmd.Flags().StringVar(&req.Severity, "severity", "", "list only tags with a vulnerability of this `SEVERITY` or higher: "+severityUsage)
+	cmd.Flags().StringVar(&req.Vulnerability, "id", "", "list only tags with the vulnerability that has this `ID`, such as CVE-2024-3094")
+	cmd.PreRunE = nonEmptyFlags("severity", "id")
+}
+
+// listTags builds a command that prints the tags that req selects.
+func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, example string) *cobra.Command {
+	req.PageSize = 1000
+	return &cobra.Command{
+		Use: name + " [REPOSITORY|PATTERN]", Short: summary, Example: example, Args: rangeArgs(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if req.Repositories = cmp.Or(args...); req.GetVulnerability() != "" { // each tag has its findings read
+				req.PageSize = 50
+			}
+			all, err := callPages(cmd.Context(), a, verdictService, verdictClient.ListVerdicts, req)
+			if err != nil {
+				return err
+			}
+			return a.show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, t := range all.GetTags() {
+					rows = append(rows, []string{t.GetRepository() + ":" + t.GetTag(), shortDigest(t.GetDigest()), formatSigners(t), formatVulnerabilities(t), formatPolicyStatus(t)})
+				}
+				a.writeTable(w, "IMAGE\tDIGEST\tSIGNED\tVULNERABILITIES\tPOLICY", rows)
+			})
+		},
+	}
+}
+
+// short is enough of a digest to tell it from others.
+func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
+
+func formatSigners(t *adminv1.TagVerdict) string {
+	if t.GetSigned() == meta.Signed {
+		return "by " + strings.Join(t.GetSigners(), ", ")
+	}
+	return t.GetSigned()
+}
+
+// findings says "none" only of what was scanned whole.
+func formatVulnerabilities(t *adminv1.TagVerdict) string {
+	var counts []string
+	for s := metav1.Severity_SEVERITY_CRITICAL; s >= 0; s-- {
+		if n := t.GetFindings()[meta.SeverityName(s)]; n > 0 {
+			counts = append(counts, fmt.Sprint(n, " ", meta.SeverityName(s)))
+		}
+	}
+	switch text := cmp.Or(strings.Join(counts, ", "), "none"); {
+	case t.GetScanned() == 0:
+		return "not scanned"
+	case t.GetScanned() < t.GetPlatforms():
+		return fmt.Sprintf("%s in %d of %d platforms", text, t.GetScanned(), t.GetPlatforms())
+	default:
+		return text
+	}
+}
+
+func formatPolicyStatus(t *adminv1.TagVerdict) string {
+	var words []string
+	for _, r := range t.GetRulings() {
+		if r.GetStanding() != ruleMet {
+			words = append(words, r.GetRule()+" "+r.GetStanding())
+		} else if r.GetWhy() != "" {
+			words = append(words, r.GetRule()+" passes unscanned")
+		}
+	}
+	if len(words) == 0 && len(t.GetRulings()) > 0 {
+		return ruleMet
+	}
+	return verb.Cell(words...)
+}

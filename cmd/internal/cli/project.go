@@ -1,0 +1,47 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type browseClient = adminv1connect.BrowseServiceClient
+
+var browseService = newService(adminv1connect.NewBrowseServiceClient)
+
+// newProject builds `project`.
+func newProject(a *app) *cobra.Command {
+	var l listFlags
+	cmd := &cobra.Command{
+		Use: "list", Short: "List projects and their sizes",
+		Long: "List projects, with totals for the repositories that you may list. The project is the first component of a repository\n" +
+			"name. Repositories whose name has only one component belong to the project library.",
+		Example: "  pontoon project list\n  pontoon project list --sort largest --limit 10",
+		Args:    exactArgs(0), PreRunE: nonEmptyFlags("search"),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := readList(cmd, a, l, false, func(order adminv1.Order, size int32, token string) ([]*adminv1.Project, string, error) {
+				page, err := call(cmd.Context(), a, browseService, browseClient.ListProjects,
+					&adminv1.ListProjectsRequest{Search: l.search, Order: order, PageSize: size, PageToken: token})
+				return page.GetProjects(), page.GetNextPageToken(), err
+			})
+			if err != nil {
+				return err
+			}
+			return a.show(&adminv1.ListProjectsResponse{Projects: all}, func(w io.Writer) {
+				rows := make([][]string, 0, len(all))
+				for _, r := range all {
+					rows = append(rows, []string{r.GetName(), fmt.Sprint(r.GetRepositories()), fmt.Sprint(r.GetTags()), units.Bytes(r.GetBytes()), a.formatTime(r.GetCreated())})
+				}
+				a.writeTable(w, "PROJECT\tREPOSITORIES\tTAGS\tSIZE\tCREATED", rows)
+			})
+		},
+	}
+	l.addTo(cmd, sizeSortOrders)
+	return group("project", "List projects", cmd)
+}

@@ -1,0 +1,125 @@
+package cli
+
+import (
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/durationpb"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// wishes are the flags of add and set.
+type proxyFlags struct {
+	remote, upstream, tagTTL, maxStale, keep, size string
+	allow, namespaces                              []string
+}
+
+// flags begins with the values that w has, which are then the defaults.
+func (w *proxyFlags) addTo(a *app, cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
+	f.StringVar(&w.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
+	f.StringSliceVar(&w.allow, "allow", nil, "allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
+	f.StringSliceVar(&w.namespaces, "ns", nil, "serve containerd's mirror requests for this `REGISTRY`, such as docker.io")
+	f.StringVar(&w.tagTTL, "tag-ttl", w.tagTTL, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
+	flagAlias(cmd, "fresh", "tag-ttl")
+	f.StringVar(&w.maxStale, "max-stale", w.maxStale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
+	flagAlias(cmd, "stale", "max-stale")
+	f.StringVar(&w.keep, "keep", w.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
+	f.StringVar(&w.size, "size", w.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
+	cmd.PreRunE = nonEmptyFlags("remote", "allow", "tag-ttl", "max-stale", "keep", "size")
+}
+
+// into changes what has a value. An empty --upstream or --ns takes those away.
+func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
+	f := cmd.Flags()
+	if f.Changed("remote") {
+		p.Remote = w.remote
+	}
+	if f.Changed("upstream") {
+		p.Upstream = strings.Trim(w.upstream, "/")
+	}
+	if f.Changed("allow") {
+		p.Allow = cleanList(w.allow, strings.TrimSpace)
+	}
+	if under := p.GetUpstream() + "/"; under != "/" && !slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return canMatchPrefix(pattern, under) }) {
+		return fmt.Errorf("--allow matches no repository: use patterns of upstream names, which all start with %s, such as '%[1]s**'", under)
+	}
+	if f.Changed("ns") {
+		p.Namespaces = cleanList(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
+	}
+	for _, one := range []struct {
+		flag, text string
+		into       **durationpb.Duration
+	}{{"tag-ttl", w.tagTTL, &p.Fresh}, {"max-stale", w.maxStale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
+		if one.text == "" {
+			continue
+		}
+		d, err := config.ParseDuration(one.text)
+		if err != nil {
+			return fmt.Errorf("--%s: got %q, expected a duration such as 30s, 12h or 7d, or 0", one.flag, one.text)
+		}
+		*one.into = durationpb.New(d)
+	}
+	warnIfMinutes(cmd.ErrOrStderr(), "keep", w.keep)
+	warnIfMinutes(cmd.ErrOrStderr(), "max-stale", w.maxStale)
+	if w.size != "" {
+		var ok bool
+		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
+			return fmt.Errorf("--size: got %q, expected a size of at least 1MiB, such as 500GiB, or 0", w.size)
+		}
+	}
+	return nil
+}
+
+// mayBegin answers false if no name that a pattern matches begins with prefix.
+func canMatchPrefix(pattern, prefix string) bool {
+	literal, _, open := strings.Cut(pattern, "*")
+	return strings.HasPrefix(literal, prefix) || open && strings.HasPrefix(prefix, literal)
+}
+
+func cleanList(given []string, clean func(string) string) (out []string) {
+	for _, word := range given {
+		if word = clean(word); word != "" {
+			out = append(out, word)
+		}
+	}
+	return out
+}
+
+func newProxyCreate(a *app) *cobra.Command {
+	w := &proxyFlags{tagTTL: "30s", keep: "7d"}
+	cmd := &cobra.Command{
+		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Create a pull-through cache of a remote registry",
+		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). These repositories reject pushes.\n" +
+			"Anyone who may pull from them can read every upstream repository that --allow matches, using the remote's credentials.",
+		Example: "  pontoon proxy create hub --remote hub --allow 'library/*' --ns docker.io\n" +
+			"  pontoon proxy create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
+		Args: exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if w.remote == "" || len(w.allow) == 0 {
+				return usageErrorf(cmd, "--remote and --allow are required; --allow lists the upstream repositories to cache, or '**' for all that the remote can read")
+			}
+			return a.saveProxy(cmd, w, &adminv1.Proxy{Repositories: proxyPattern(args[0])})
+		},
+	}
+	w.addTo(a, cmd)
+	return cmd
+}
+
+func (a *app) saveProxy(cmd *cobra.Command, w *proxyFlags, one *adminv1.Proxy) error {
+	if err := w.applyTo(cmd, one); err != nil {
+		return usageErrorf(cmd, "%v", err)
+	}
+	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: one})
+	if err != nil {
+		return err
+	}
+	return a.show(res, func(w io.Writer) { a.writeProxies(w, one) })
+}

@@ -1,0 +1,206 @@
+package cli
+
+import (
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type remoteClient = adminv1connect.RemoteServiceClient
+
+var remoteService = newService(adminv1connect.NewRemoteServiceClient)
+
+func newRemote(a *app) *cobra.Command {
+	return group("remote", "Manage remote registries for replication and pull-through caches",
+		newRemoteCreate(a), newRemoteUpdate(a), newRemoteList(a), newRemoteCheck(a), newRemoteDelete(a))
+}
+
+// named counts the arguments, of which the first is a name. Names go into the audit trail, and a URL may hold a password.
+func remoteArgs(least, most int) cobra.PositionalArgs {
+	return func(cmd *cobra.Command, args []string) error {
+		if len(args) > 0 && strings.ContainsAny(args[0], ":@") {
+			return usageErrorf(cmd, "expected the name of the remote first")
+		}
+		return exactArgs(min(max(len(args), least), most))(cmd, args)
+	}
+}
+
+func newRemoteList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List your remote registries and the shared ones", Example: "  pontoon remote list", Args: exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{})
+			if err != nil {
+				return err
+			}
+			return a.show(res, func(w io.Writer) { a.writeRemotes(w, res.GetRemotes()) })
+		},
+	}
+}
+
+func (a *app) writeRemotes(w io.Writer, all []*adminv1.Remote) {
+	var rows [][]string
+	var warnings []string
+	for _, r := range all {
+		var limits []string
+		if n := r.GetRequestsPerSecond(); n > 0 {
+			limits = append(limits, fmt.Sprintf("%v requests/s", n))
+		}
+		if n := r.GetBytesPerSecond(); n > 0 {
+			limits = append(limits, units.Bytes(n)+"/s")
+		}
+		shared := "no"
+		if r.GetShared() {
+			shared = "yes"
+		}
+		rows = append(rows, []string{r.GetName(), r.GetUrl(), verb.Cell(r.GetUser()), shared, verb.Cell(limits...), verb.Cell(r.GetUsedBy()...), a.formatTime(r.GetChanged())})
+		if r.GetProblem() != "" {
+			warnings = append(warnings, r.GetProblem())
+		}
+	}
+	a.writeTable(w, "NAME\tURL\tUSER\tSHARED\tLIMITS\tUSED BY\tCHANGED", rows)
+	verb.Warn(w, warnings)
+}
+
+func newRemoteCheck(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "check NAME [REPOSITORY[:TAG]]", Short: "Test the connection to a remote registry, or look up an image there",
+		Long: "Log in to a remote registry, or look up an image there. The exit code is 1 on failure.\n" +
+			"Docker Hub reports the remaining pulls, and does not count this check.",
+		Example: "  pontoon remote check hub\n  pontoon remote check hub alpine:3", Args: remoteArgs(1, 2),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req := &adminv1.CheckRemoteRequest{Name: args[0], Image: strings.Join(args[1:], "")}
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.CheckRemote, req)
+			if err != nil {
+				return err
+			}
+			if err := a.show(res, func(w io.Writer) { writeRemoteCheck(w, req, res) }); err != nil || res.GetProblem() == "" {
+				return err
+			}
+			return errors.New(res.GetProblem())
+		},
+	}
+}
+
+func writeRemoteCheck(w io.Writer, req *adminv1.CheckRemoteRequest, res *adminv1.CheckRemoteResponse) {
+	switch {
+	case res.GetDigest() != "":
+		verb.Say(w, "%s has %s as %s", req.GetName(), req.GetImage(), res.GetDigest())
+	case res.GetProblem() == "":
+		verb.Say(w, "%s is reachable and accepts this cluster's requests", req.GetName())
+	}
+	if res.GetPullLimit() > 0 {
+		verb.Say(w, "%d of %d pulls in %s are left", res.GetPullsRemaining(), res.GetPullLimit(), units.Duration(int64(res.GetPullWindow().AsDuration())))
+	}
+}
+
+func newRemoteDelete(a *app) *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a remote registry that no proxy or mirror uses, with its password",
+		Example: "  pontoon remote delete team/ghcr", Args: remoteArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := call(cmd.Context(), a, remoteService, remoteClient.ListRemotes, &adminv1.ListRemotesRequest{})
+			if err != nil {
+				return err
+			}
+			// Of one that is not there nothing is asked: the node refuses it.
+			all.Remotes = slices.DeleteFunc(all.Remotes, func(r *adminv1.Remote) bool { return r.GetName() != args[0] })
+			var preview strings.Builder
+			a.writeRemotes(&preview, all.GetRemotes())
+			switch removable := len(all.GetRemotes()) == 1 && len(all.GetRemotes()[0].GetUsedBy()) == 0; {
+			case consent.Dry && removable:
+				return a.showf(all, "%swould remove this remote", &preview)
+			case consent.Dry:
+				return a.showf(all, "%swould remove nothing: %s is in use, or does not exist", &preview, args[0])
+			case !consent.Yes && len(all.GetRemotes()) == 1:
+				if err := a.confirm(cmd, preview.String()+"would remove this remote\n"); err != nil {
+					return err
+				}
+			}
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.RemoveRemote, &adminv1.RemoveRemoteRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			return a.showf(res, "removed remote %s", args[0])
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}
+
+func newRemoteCreate(a *app) *cobra.Command {
+	var f remoteFlags
+	cmd := &cobra.Command{
+		Use: "create [PROJECT/]NAME URL", Aliases: []string{"add"}, Short: "Register a remote registry and its credentials",
+		Long: "Register a remote registry and its credentials. Without PROJECT/, the remote belongs to the whole cluster.\n" +
+			"The password is stored encrypted and is never shown again.",
+		Example: "  pontoon remote create hub docker.io --user ada --password-file token.txt\n  pontoon remote create team/ghcr https://ghcr.io --bandwidth 50MiB",
+		Args:    remoteArgs(2, 2), PreRunE: nonEmptyFlags("user", "password-file", "ca-file", "bandwidth"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			f.url = args[1]
+			s, err := f.settings(cmd)
+			if err != nil {
+				return usageErrorf(cmd, "%v", err)
+			}
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.AddRemote, &adminv1.AddRemoteRequest{Name: args[0], Settings: s})
+			if err != nil {
+				return err
+			}
+			return a.showSavedRemote(cmd, res, "added", res.GetRemote())
+		},
+	}
+	f.addTo(cmd)
+	return cmd
+}
+
+func newRemoteUpdate(a *app) *cobra.Command {
+	var f remoteFlags
+	cmd := &cobra.Command{
+		Use: "update NAME", Aliases: []string{"set"}, Short: "Update a remote registry, for example its password",
+		Long:    "Update a remote registry. Settings that you omit do not change, but the stored password is not reused for a new URL or user.",
+		Example: "  pontoon remote update hub --password-file token.txt\n  pontoon remote update hub --requests 10",
+		Args:    remoteArgs(1, 1), PreRunE: nonEmptyFlags("url", "user", "password-file", "ca-file", "bandwidth"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			s, err := f.settings(cmd)
+			switch {
+			case err != nil:
+				return usageErrorf(cmd, "%v", err)
+			case f.anonymous && f.user+f.passwordFile != "", f.noCA && f.caFile != "":
+				return usageErrorf(cmd, "a flag and its opposite cannot be used together")
+			case proto.Size(s) == 0:
+				return usageErrorf(cmd, "nothing to update: specify at least one flag")
+			}
+			res, err := call(cmd.Context(), a, remoteService, remoteClient.ChangeRemote, &adminv1.ChangeRemoteRequest{Name: args[0], Settings: s})
+			if err != nil {
+				return err
+			}
+			return a.showSavedRemote(cmd, res, "changed", res.GetRemote())
+		},
+	}
+	f.addTo(cmd)
+	cmd.Flags().StringVar(&f.url, "url", "", "the new `URL` of the remote")
+	cmd.Flags().BoolVar(&f.anonymous, "anonymous", false, "remove the stored user name and password")
+	cmd.Flags().BoolVar(&f.noCA, "no-ca", false, "trust only the system CA certificates")
+	return cmd
+}
+
+func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, did string, r *adminv1.Remote) error {
+	if strings.HasPrefix(r.GetUrl(), "http://") && r.GetUser() != "" {
+		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
+	}
+	if r.GetProblem() != "" {
+		verb.Warn(cmd.ErrOrStderr(), []string{r.GetProblem()})
+	}
+	return a.showf(res, "%s remote %s, %s; try it with `pontoon remote check %[2]s`", did, r.GetName(), r.GetUrl())
+}

@@ -1,0 +1,192 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"maps"
+	"slices"
+	"strconv"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type historyClient = adminv1connect.HistoryServiceClient
+
+var historyService = newService(adminv1connect.NewHistoryServiceClient)
+
+// restoring is one use of a verb that brings something back.
+type restorer struct {
+	app     *app
+	consent verb.Consent
+	req     adminv1.RestoreRequest
+}
+
+const restoreHelp = "\n\nSignatures and SBOMs are restored with their image. A tag that now points to a different image is skipped unless you use\n" +
+	"--overwrite. A tag that is pushed after the preview is always skipped.\n\n" +
+	"Exit codes: 3 not found; 4 some items were rejected, and the rest were restored."
+
+func (r *restorer) newCommand(form, short, example string) *cobra.Command {
+	return r.addHelpAndFlags(&cobra.Command{
+		Use: "restore " + form, Short: short, Example: example,
+		Args: rangeArgs(1, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			ref, err := parseReference(cmd, args[0], form)
+			if err != nil {
+				return err
+			}
+			r.req.Repositories, r.req.Tag, r.req.Digest = ref.repository, ref.tag, cmp.Or(ref.digest, r.req.GetDigest())
+			return r.run(cmd)
+		},
+	})
+}
+
+func (r *restorer) addHelpAndFlags(cmd *cobra.Command) *cobra.Command {
+	cmd.Long = cmd.Short + "." + restoreHelp
+	r.consent.Flags(cmd)
+	cmd.Flags().BoolVar(&r.req.Move, "overwrite", false, "also restore tags that now point to a different image")
+	flagAlias(cmd, "move", "overwrite")
+	return cmd
+}
+
+func (r *restorer) run(cmd *cobra.Command) error {
+	if r.consent.Dry || !r.consent.Yes {
+		if ok, err := r.preview(cmd); !ok {
+			return err
+		}
+	}
+	r.req.Preview = false
+	res, err := streamAll(cmd.Context(), r.app, historyService, historyClient.Restore, &r.req)
+	if err != nil {
+		if len(res.GetRestored()) == 0 {
+			return err
+		}
+		verb.Say(cmd.ErrOrStderr(), "the restore was interrupted: run the same command again to continue")
+	}
+	return cmp.Or(err, r.app.show(res, restoredText("restored", res)), r.rejectedError(res))
+}
+
+// preview says whether to go on, and binds the request to what was shown.
+func (r *restorer) preview(cmd *cobra.Command) (bool, error) {
+	r.req.Preview = true
+	res, err := streamAll(cmd.Context(), r.app, historyService, historyClient.Restore, &r.req)
+	if err != nil {
+		return false, err
+	}
+	// With nothing left to bring back, a run must still be stopped and a repository shown.
+	if back, _, _ := countRestored(res); back == 0 && r.isSingleImage() || res.GetNote() != "" {
+		r.consent.Dry = true
+	}
+	if ok, err := r.app.confirmChange(cmd, r.consent, res, restoredText("would restore", res)); !ok {
+		return false, cmp.Or(err, r.rejectedError(res))
+	}
+	if r.req.Seen = res.GetIndex(); r.req.GetTag() != "" {
+		r.req.Digest = res.GetRestored()[0].GetValue().GetDigest() // its last value may be another by now
+	}
+	return true, nil
+}
+
+func (r *restorer) isSingleImage() bool { return r.req.GetTag() != "" || r.req.GetDigest() != "" }
+
+func countRestored(res *adminv1.RestoreResponse) (back, unchanged, refused int) {
+	for _, one := range res.GetRestored() {
+		switch {
+		case one.GetRefusal() != "":
+			refused++
+		case one.GetUnchanged():
+			unchanged++
+		default:
+			back++
+		}
+	}
+	return back, unchanged, refused
+}
+
+func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
+	return func(w io.Writer) {
+		if res.GetNote() != "" {
+			verb.Say(w, "nothing to do for %s", res.GetNote())
+			return
+		}
+		for _, one := range res.GetRestored() {
+			v := one.GetValue()
+			name := strings.TrimSuffix(v.GetRepository()+":"+v.GetTag(), ":") + "@" + v.GetDigest()
+			switch {
+			case one.GetRefusal() != "":
+				verb.Say(w, "refused %s: %s", name, one.GetRefusal())
+			case !one.GetUnchanged():
+				verb.Say(w, "%s %s%s", done, name, restoredDetails(one))
+			}
+		}
+		back, unchanged, refused := countRestored(res)
+		verb.Say(w, "%s %d; %d in place already, %d refused", done, back, unchanged, refused)
+	}
+}
+
+func restoredDetails(one *adminv1.Restored) (text string) {
+	if one.GetReplaces() != "" {
+		text += ", replacing " + one.GetReplaces()
+	}
+	if one.GetManifests() > 1 || one.GetAttachedTags() > 0 {
+		text += fmt.Sprintf(" (%s, %s)", verb.Count(one.GetManifests(), "manifest"), verb.Count(one.GetAttachedTags(), "attached tag"))
+	}
+	return text
+}
+
+// refusal is the error of a restore that leaves something out, with what may help; nil if it does not.
+func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
+	_, _, refused := countRestored(res)
+	if refused == 0 {
+		return nil
+	}
+	// A repository that is back is no longer in the trash, so the same command would find nothing.
+	revived := !r.req.GetPreview() && !r.isSingleImage() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
+	before, taken := map[string]uint64{}, false
+	for _, one := range res.GetRestored() {
+		if one.GetRefusal() == "" {
+			continue
+		}
+		taken = taken || one.GetReplaces() != "" && one.GetValue().GetRestorable()
+		if name, index := one.GetValue().GetRepository(), one.GetValue().GetEnded().GetIndex()-1; revived {
+			before[name] = min(index, cmp.Or(before[name], index))
+		}
+	}
+	text := fmt.Sprintf("%d of %d refused", refused, len(res.GetRestored()))
+	if taken && !r.req.GetMove() {
+		text += "\nuse --overwrite to also restore tags that now point to a different image"
+	}
+	for _, name := range slices.Sorted(maps.Keys(before)) {
+		text += fmt.Sprintf("\nto retry the rest, run `pontoon repo restore %s --to %d`", name, before[name])
+	}
+	return connect.NewError(connect.CodeFailedPrecondition, errors.New(text))
+}
+
+const restoreToUsage = "restore to a log index (48213), a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
+
+// moment is the flag --to.
+type restorePoint struct{ req *adminv1.RestoreRequest }
+
+func (m restorePoint) Set(text string) error {
+	m.req.ToIndex, m.req.ToTime = 0, nil
+	now := time.Now()
+	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
+		m.req.ToIndex = index
+	} else if t, ok := verb.ParseTimeOrAge(text, now, time.Local); ok && !t.Equal(now) {
+		m.req.ToTime = timestamppb.New(t)
+	} else {
+		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or a duration (2h, 3d)")
+	}
+	return nil
+}
+
+func (restorePoint) String() string { return "" }
+func (restorePoint) Type() string   { return "moment" }

@@ -1,0 +1,188 @@
+package cli
+
+import (
+	"bytes"
+	"cmp"
+	"context"
+	"fmt"
+	"io"
+	"slices"
+
+	"connectrpc.com/connect"
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/retentionfile"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const harborProjectUsage = "read the file as this project's Harbor retention policy (JSON), replacing only the rules imported for the project"
+
+// namedTags is how many of the tags that new rules would remove are listed.
+const maxPreviewTags = 20
+
+// draft is a file of rules beside the present ones.
+type retentionDraft struct {
+	app     *app
+	file    *retentionfile.File
+	current *adminv1.GetRetentionResponse
+}
+
+func (a *app) readRetentionDraft(cmd *cobra.Command, path, project string) (d retentionDraft, err error) {
+	d.app = a
+	body, err := yamlfile.Read(path, cmd.InOrStdin(), yamlfile.MaxBytes)
+	if err != nil {
+		return d, err
+	}
+	if d.file, err = retentionfile.Parse(path, body, project); err != nil {
+		return d, err
+	}
+	d.current, err = a.getRetention(cmd)
+	return d, err
+}
+
+func newRetentionUpdate(a *app) *cobra.Command {
+	var c verb.Consent
+	var project string
+	cmd := &cobra.Command{
+		Use: "update FILE", Aliases: []string{"set"}, Short: "Preview and update the retention rules from a file",
+		Long: "Replace the retention rules of the repositories that you administer. Use - as FILE to read standard input. This deletes no tags:\n" +
+			"the schedule or `pontoon retention run` does. Keep rules override delete rules. Tags that match no rule are kept.\n\n" +
+			"  schedule: \"0 3 * * *\"\n  rules:\n    - name: dev\n      repositories: team/**\n      tags: dev-*\n" +
+			"      keep: {newest: 5, pulled: 3d}     # or always; also last_pulled, pushed, count: images\n" +
+			"      delete: {after: 7d}               # or now\n\nExit code 4 means that the rules changed after the preview.",
+		Example: "  pontoon retention update retention.yml --dry-run\n  pontoon retention update harbor.json --project team",
+		Args:    rangeArgs(1, 1), PreRunE: nonEmptyFlags("project"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			d, err := a.readRetentionDraft(cmd, args[0], project)
+			if err != nil {
+				return err
+			}
+			return d.save(cmd, c, args[0])
+		},
+	}
+	c.Flags(cmd)
+	cmd.Flags().StringVar(&project, "project", "", harborProjectUsage)
+	return cmd
+}
+
+func isPermissionDenied(err error) bool { return connect.CodeOf(err) == connect.CodePermissionDenied }
+
+func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) error {
+	ctx, revision := cmd.Context(), d.current.GetRevision()
+	next, warnings := d.file.Onto(d.current.GetPolicy(), true)
+	changes, err := d.wouldChange(ctx, next)
+	if isPermissionDenied(err) && d.file.Project != "" { // the admin of a project imports without the schedule
+		next, warnings = d.file.Onto(d.current.GetPolicy(), false)
+		changes, err = d.wouldChange(ctx, next)
+	}
+	if err != nil {
+		return err
+	}
+	if verb.Warn(cmd.ErrOrStderr(), warnings); !changes {
+		return d.app.show(&adminv1.SetRetentionResponse{Revision: revision}, func(w io.Writer) {
+			verb.Say(w, "nothing to change: the rules stay at revision %d", revision)
+		})
+	}
+	preview, err := d.preview(ctx, next, path)
+	if err != nil {
+		return err
+	}
+	ok, err := d.app.confirmChange(cmd, c, &adminv1.SetRetentionResponse{Revision: revision + 1}, func(w io.Writer) {
+		verb.Say(w, "%swould change revision %d", verb.Lines(preview), revision)
+		preview = "" // it is shown once
+	})
+	if d.app.wantsJSON() {
+		fmt.Fprint(cmd.ErrOrStderr(), preview)
+	}
+	if !ok {
+		return err
+	}
+	res, err := call(ctx, d.app, retentionService, retentionClient.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: revision})
+	if err != nil {
+		return err
+	}
+	return d.app.showf(res, "%sset as revision %d", verb.Lines(preview), res.GetRevision())
+}
+
+// changes asks the node whether setting a policy would change anything.
+func (d retentionDraft) wouldChange(ctx context.Context, next *metav1.RetentionPolicy) (bool, error) {
+	res, err := call(ctx, d.app, retentionService, retentionClient.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: d.current.GetRevision(), Preview: true})
+	return res.GetRevision() != d.current.GetRevision(), err
+}
+
+// outcome adds to a policy what it lacks and the caller cannot take away: the schedule, and rules that they only review.
+func (d retentionDraft) effectivePolicy(ctx context.Context, next *metav1.RetentionPolicy) (*metav1.RetentionPolicy, error) {
+	now, out := d.current.GetPolicy(), proto.CloneOf(next)
+	ownsSchedule, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: now.GetRules()})
+	if err != nil || ownsSchedule {
+		return out, err
+	}
+	out.Schedule, out.ApproveAbove = cmp.Or(next.GetSchedule(), now.GetSchedule()), cmp.Or(next.GetApproveAbove(), now.GetApproveAbove())
+	for i, rule := range now.GetRules() {
+		if slices.ContainsFunc(next.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == rule.GetName() }) {
+			continue
+		}
+		goes, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(now.GetRules()[:i], now.GetRules()[i+1:])})
+		if err != nil {
+			return nil, err
+		}
+		if !goes {
+			out.Rules = append(out.Rules, rule)
+		}
+	}
+	return out, nil
+}
+
+// preview is the difference, and what a run would remove then.
+func (d retentionDraft) preview(ctx context.Context, next *metav1.RetentionPolicy, path string) (string, error) {
+	outcome, err := d.effectivePolicy(ctx, next)
+	if err != nil {
+		return "", err
+	}
+	difference, lacks := retentionfile.Difference(d.current.GetPolicy(), outcome)
+	if lacks && d.file.Ragged > 0 {
+		return "", &config.Error{Problems: []config.Problem{config.ProblemAt(path, d.file.Ragged, "",
+			"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
+	}
+	w := bytes.NewBufferString(difference)
+	if err = d.app.writeRetentionEffect(ctx, w, next, policy.Everything); isPermissionDenied(err) { // who reviews less sees what their rules name
+		err = d.app.writeRetentionEffect(ctx, w, next, outermostPatterns(slices.Concat(d.current.GetPolicy().GetRules(), next.GetRules()))...)
+	}
+	if outcome.GetSchedule() == "" {
+		verb.Say(w, "there is no schedule: tags are deleted only when you run `pontoon retention run`")
+	}
+	return w.String(), err
+}
+
+func (a *app) writeRetentionEffect(ctx context.Context, w io.Writer, next *metav1.RetentionPolicy, patterns ...string) error {
+	for _, pattern := range patterns {
+		plan, err := a.requestPlan(ctx, &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: next, OnlyRemoved: true})
+		if err != nil {
+			return err
+		}
+		if len(plan.GetVerdicts()) > maxPreviewTags {
+			plan.Verdicts = plan.Verdicts[:maxPreviewTags]
+			verb.Say(w, "the first %d tags; `pontoon retention plan --rules FILE` lists all:", maxPreviewTags)
+		}
+		a.planText(plan)(w)
+	}
+	return nil
+}
+
+// widest answers the rules' patterns of repositories that no other of them covers.
+func outermostPatterns(rules []*metav1.RetentionRule) (out []string) {
+	for _, r := range rules {
+		for _, pattern := range r.GetRepositories() {
+			if !policy.Covers(out, pattern) {
+				out = append(slices.DeleteFunc(out, func(o string) bool { return policy.Covers([]string{pattern}, o) }), pattern)
+			}
+		}
+	}
+	return out
+}

@@ -1,0 +1,157 @@
+package cli
+
+import (
+	"io"
+	"slices"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newRobot(a *app) *cobra.Command {
+	return group("robot", "Manage robot accounts for CI and other automation",
+		newRobotCreate(a), newRobotRotate(a), newRobotList(a), newRobotRevoke(a), newRobotDelete(a),
+		newEnableOrDisable(a, policy.KindRobot, "disable", "Disable a robot account without revoking its secrets"),
+		newEnableOrDisable(a, policy.KindRobot, "enable", "Enable a disabled robot account"))
+}
+
+// robotName takes a name with or without its kind.
+func robotName(s string) string { return strings.TrimPrefix(s, policy.KindRobot) }
+
+func newRobotCreate(a *app) *cobra.Command {
+	req := &adminv1.CreateRobotRequest{}
+	cmd := &cobra.Command{
+		Use: "create NAME", Short: "Create a robot account and print its secret",
+		Example: "  pontoon robot create ci --role developer --repositories 'team/**' --tags 'dev-*' > secret",
+		Args:    exactArgs(1), PreRunE: nonEmptyFlags("role", "repositories", "tags", "from"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (req.GetRole() == "") != (len(req.GetRepositories()) == 0) || req.GetRole() == "" && len(req.GetTags()) > 0 {
+				return usageErrorf(cmd, "--role and --repositories must be used together, and --tags requires both")
+			}
+			req.Name = robotName(args[0])
+			res, err := call(cmd.Context(), a, accessService, accessClient.CreateRobot, req)
+			if err != nil {
+				return err
+			}
+			return a.showIssuedSecret(cmd, res.GetIssued())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&req.Role, "role", "", "its role: "+roleNames())
+	f.StringSliceVar(&req.Repositories, "repositories", nil, "the repository patterns that the role applies to")
+	f.StringSliceVar(&req.Tags, "tags", nil, "the tag patterns that the robot account may push and delete (default: all)")
+	f.StringSliceVar(&req.From, "from", nil, "the IP addresses and CIDR ranges that the robot account may connect from (default: all)")
+	f.StringVar(&req.Description, "description", "", "a description of the robot account")
+	f.Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the secret, such as 90d (default: never expires)")
+	return cmd
+}
+
+func roleNames() string {
+	var names []string
+	for _, r := range policy.Roles() {
+		names = append(names, r.Name)
+	}
+	return verb.Cell(names...)
+}
+
+func newRobotRotate(a *app) *cobra.Command {
+	req := &adminv1.RotateRobotRequest{}
+	cmd := &cobra.Command{
+		Use: "rotate NAME", Short: "Create a new secret for a robot account and print it",
+		Example: "  pontoon robot rotate payments-ci --overlap 7d > secret",
+		Args:    exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.Name = robotName(args[0])
+			res, err := call(cmd.Context(), a, accessService, accessClient.RotateRobot, req)
+			if err != nil {
+				return err
+			}
+			return a.showIssuedSecret(cmd, res.GetIssued())
+		},
+	}
+	cmd.Flags().Var(optionalDuration{&req.Overlap, "0"}, "overlap", "how long the previous secrets stay valid, such as 7d (default: they expire immediately)")
+	cmd.Flags().Var(optionalDuration{&req.Lifetime, never}, "expires", "the lifetime of the new secret, such as 90d or never (default: same as the previous secret)")
+	return cmd
+}
+
+func newRobotList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List robot accounts with the last use and expiry of their secrets",
+		Example: "  pontoon robot list\n  pontoon robot list -o json     # includes expired and revoked secrets",
+		Args:    exactArgs(0),
+		RunE: func(cmd *cobra.Command, _ []string) error {
+			all, err := callPages(cmd.Context(), a, accessService, accessClient.ListRobots, &adminv1.ListRobotsRequest{PageSize: pageSize})
+			if err != nil {
+				return err
+			}
+			return a.show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, r := range all.GetRobots() {
+					rows = append(rows, a.robotRows(r)...)
+				}
+				a.writeTable(w, "ROBOT\tLOGIN\t"+secretHeader+"\tFROM\tDESCRIPTION", rows)
+			})
+		},
+	}
+}
+
+// robotRows has a row for each secret that works, and for the newest in any case.
+func (a *app) robotRows(r *adminv1.Robot) (rows [][]string) {
+	login := loginState(r.GetDisabled())
+	if r.GetRetired() {
+		login += " (not named)"
+	} else if issuers := r.GetIssuers(); len(issuers) > 0 {
+		login += " (ID tokens of " + verb.Cell(issuers...) + ")"
+	}
+	secrets := r.GetSecrets()
+	if len(secrets) == 0 {
+		secrets = []*adminv1.Secret{nil}
+	}
+	for i, s := range secrets {
+		if s.GetState() == "active" || s.GetState() == "replaced" || i == len(secrets)-1 {
+			rows = append(rows, slices.Concat([]string{r.GetName(), login}, a.secretCells(s), []string{verb.Cell(r.GetFrom()...), verb.Cell(r.GetDescription())}))
+		}
+	}
+	return rows
+}
+
+func newRobotRevoke(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "revoke NAME [ID]", Short: "Revoke one or all secrets of a robot account",
+		Long:    "Revoke one or all secrets of a robot account on all nodes at once.\n\n" + revokeLeakedHelp,
+		Example: "  pontoon robot revoke ci\n  pontoon robot revoke ci 3f9c2a7be01d4c55\n  pontoon robot revoke - < leaked",
+		Args:    cobra.ArbitraryArgs,
+		RunE: func(cmd *cobra.Command, args []string) error {
+			switch {
+			case len(args) == 0 || len(args) > 2 || slices.Contains(args, ""):
+				return usageErrorf(cmd, "expected NAME, NAME ID, or - for a secret on standard input")
+			case len(args) == 2:
+				return a.revokeSecret(cmd, policy.KindRobot+robotName(args[0]), args[1])
+			case args[0] == "-" || secretID(args[0]) != "":
+				return a.revokeSecret(cmd, "", args[0])
+			}
+			return a.revokeSecret(cmd, policy.KindRobot+robotName(args[0]), "")
+		},
+	}
+}
+
+func newRobotDelete(a *app) *cobra.Command {
+	var c verb.Consent
+	cmd := &cobra.Command{
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Permanently delete a robot account and its secrets, and remove it from all rules",
+		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
+		Args:    exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			return a.changeAccessRules(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
+				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robotName(args[0]), Revision: revision, DryRun: dry})
+				return res.GetChange(), err
+			})
+		},
+	}
+	c.Flags(cmd)
+	return cmd
+}

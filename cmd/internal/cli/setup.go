@@ -1,0 +1,67 @@
+package cli
+
+import (
+	"errors"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/setup"
+)
+
+func newSetup(a *app) *cobra.Command {
+	p := &setup.Plan{}
+	cmd := &cobra.Command{
+		Use: "setup", Short: "Generate the configuration files for a new cluster and its load balancer",
+		Long: "Generate the configuration, cluster secret, certificates, first user and load balancer configuration, and print the installation\n" +
+			"steps. Run it once, on one of the hosts. In a terminal, it prompts for missing values.\n\n" +
+			"It starts no services and makes no network connections. If any of its files exists, it writes nothing and exits with code 4.",
+		Example: "  pontoon setup\n" +
+			"  pontoon setup --hosts 192.0.2.11,192.0.2.12,192.0.2.13 --name registry.example.com \\\n" +
+			"    --balancer-from 192.0.2.10 --bucket my-layers --region us-east-1 --user ann",
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 0 {
+				return usageErrorf(cmd, "unexpected argument %q: separate list items with commas, without spaces", args[0])
+			}
+			if cmd.Flags().Changed("config") {
+				return usageErrorf(cmd, "setup does not read --config; use --dir to choose the output directory")
+			}
+			return a.runSetup(cmd, p)
+		},
+	}
+	cmd.SetErr(a.raw.err) // the prompts control the terminal
+	f := cmd.Flags()
+	f.SortFlags = false
+	f.StringSliceVar(&p.Hosts, "hosts", nil, "comma-separated `ADDRESSES` or names that the hosts use to reach each other")
+	f.StringSliceVar(&p.Names, "name", nil, "one or more `HOST[:PORT]` names that clients use; the load balancer listens on PORT (default 443)")
+	f.StringVar(&p.Balancer, "balancer", setup.HAProxy, "`KIND` of load balancer: "+setup.BalancerKinds)
+	f.StringSliceVar(&p.From, "balancer-from", nil, "`ADDRESSES` or ranges that load balancers connect from (default: --name, if it is an IP address)")
+	f.StringVar(&p.Bucket, "bucket", "", "`NAME` of the S3 bucket for the layers")
+	f.StringVar(&p.Region, "region", "", "`REGION` of the bucket")
+	f.StringVar(&p.Endpoint, "endpoint", "", "`URL` of an S3-compatible object store (default: Amazon S3)")
+	f.StringVar(&p.EndpointCA, "endpoint-ca", "", "`FILE` with the private CA certificate of the object store")
+	f.StringVar(&p.AccessKey, "access-key", "", "access key `ID` for the bucket (default: the nodes find credentials, such as an instance role)")
+	f.StringVar(&p.SecretKeyFile, "secret-key-file", "", "`FILE` with the secret access key")
+	f.StringVar(&p.Mount, "mount", "", "store layers in this shared `DIR`, which every host mounts, instead of a bucket")
+	f.StringVar(&p.CertificateFile, "certificate", "", "`FILE` with your certificate for --name (default: the cluster issues one)")
+	f.StringVar(&p.KeyFile, "key", "", "`FILE` with the private key of the certificate")
+	f.StringVar(&p.User, "user", "", "`NAME` of the first user")
+	f.StringVar(&p.PasswordFile, "password-file", "", "`FILE` with the first user's password (default: generate and print a password)")
+	f.BoolVar(&p.Console, "console", false, "serve the web console at /ui/")
+	f.StringVar(&p.Dir, "dir", filepath.Dir(config.SystemConfig), "`DIR` for the generated files, on this host and the other hosts")
+	return cmd
+}
+
+func (a *app) runSetup(cmd *cobra.Command, p *setup.Plan) error {
+	report, err := p.Run(cmd.InOrStdin(), cmd.ErrOrStderr(), cmd.Flags().Changed("balancer"))
+	switch {
+	case errors.As(err, new(*setup.InvalidError)):
+		return usageErrorf(cmd, "%s", err)
+	case err != nil:
+		return err
+	case a.wantsJSON():
+		return a.showJSON(report)
+	}
+	return report.Print(cmd.OutOrStdout())
+}

@@ -1,0 +1,17 @@
+package cli
+
+import (
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type snapshotClient = adminv1connect.SnapshotServiceClient
+
+var snapshotService = newService(adminv1connect.NewSnapshotServiceClient)
+
+func newSnapshot(a *app) *cobra.Command {
+	return group("snapshot", "Back up and restore the cluster's metadata",
+		newSnapshotSave(a), newSnapshotList(a), newSnapshotInspect(a), newSnapshotVerify(a), newSnapshotRestore(a),
+		newSnapshotDelete(a), newSnapshotExpire(a))
+}

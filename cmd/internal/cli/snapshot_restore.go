@@ -1,0 +1,262 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"log/slog"
+	"os"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cluster/owner"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+	"github.com/pontoon-registry/pontoon/cmd/internal/server"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// restoring is one `pontoon snapshot restore`.
+type snapshotRestoreOptions struct {
+	snapshotSelection
+	ifEmpty, acceptMissing     bool
+	revokeSecrets, keepSecrets bool
+}
+
+func newSnapshotRestore(a *app) *cobra.Command {
+	r := snapshotRestoreOptions{}
+	cmd := &cobra.Command{
+		Use: "restore SRC", Short: "Restore a snapshot as the first node of a new cluster",
+		Long: "Restore a snapshot as the first node of a new cluster. The node must be stopped, and its data directory must be\n" +
+			"empty. The other nodes then join with empty data directories.\n\n" +
+			snapshotSourceHelp + "\n" +
+			"The new cluster has its own ID and epoch. It reads the layers of the old cluster, writes new layers under its own\n" +
+			"keys, and deletes nothing from the store until you run `pontoon gc take-ownership`. A restore therefore cannot harm\n" +
+			"the old cluster, even if that cluster is still running.\n\n" +
+			"The command fails if layers that the snapshot needs may have been deleted. With --accept-missing, it checks every\n" +
+			"layer, lists the missing ones and marks them as lost. Pushing a lost layer again repairs it.\n\n" +
+			"A restore to an earlier time restores images, but not permissions. Access rules, secrets and disabled accounts come\n" +
+			"from the cluster's newest state in the backup location. Revocations after that state are lost. If the newest state\n" +
+			"is unavailable (SRC is a file, or the backup has a gap or is damaged) and secrets exist, the command asks whether\n" +
+			"to revoke all secrets. In scripts, use --revoke-secrets or --keep-secrets.\n\n" +
+			"If the command is interrupted, no node can start on the data directory. Run the command again.",
+		Example: "  pontoon snapshot restore latest\n" +
+			"  pontoon snapshot restore latest --to 10m              # as it was ten minutes ago\n" +
+			"  pontoon snapshot restore s3://other-bucket --to 2026-11-26T09:30:00Z\n" +
+			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
+		Args: exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if r.revokeSecrets && r.keepSecrets {
+				return usageErrorf(cmd, "got --revoke-secrets and --keep-secrets, expected one of them")
+			}
+			r.src = args[0]
+			return a.restoreSnapshot(cmd.Context(), r)
+		},
+	}
+	cmd.Flags().StringVar(&r.to, "to", "", "point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&r.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&r.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
+	cmd.Flags().BoolVar(&r.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
+	cmd.Flags().BoolVar(&r.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
+	cmd.Flags().BoolVar(&r.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
+	return cmd
+}
+
+func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (err error) {
+	c, err := config.Load(a.configPath, a.process.Host)
+	if err != nil {
+		return err
+	}
+	if err := cluster.HasState(c.Cluster.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && r.ifEmpty {
+		return a.showRestoreSkipped(err)
+	} else if err != nil {
+		return &exitError{exitConflict, err}
+	}
+	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil { // the layers may be in it
+		return fmt.Errorf("create cluster.datadir: %w", err)
+	}
+	log := slog.New(slog.DiscardHandler)
+	store, err := server.OpenOfflineStore(ctx, c.Config)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, store.Close()) }()
+	from, err := a.openSnapshot(ctx, c.Config, r.snapshotSelection)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, from.Close()) }()
+	into, err := cluster.OpenRestoration(c.Cluster.DataDir)
+	if err != nil {
+		return err
+	}
+	defer func() { err = errors.Join(err, into.Close()) }()
+	done := &restoredSnapshot{from: from.Manifest()}
+	if done.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
+		return err
+	}
+	if err := done.checkLayersKept(ctx, store.OwnerMark(log), r.acceptMissing); err != nil {
+		return err
+	}
+	if done.permissions, err = a.bootstrapWithPermissions(ctx, into, from, done.Loaded); err != nil {
+		return err
+	}
+	if err := a.revokeSecretsIfRequested(into, r, done.permissions); err != nil {
+		return err
+	}
+	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
+		return err
+	}
+	if r.acceptMissing {
+		if err := a.markMissingLayers(ctx, into, store, done); err != nil {
+			return err
+		}
+	}
+	if done.system, err = into.Finish(); err != nil {
+		return err
+	}
+	return a.showRestoredSnapshot(c.Config, done)
+}
+
+// leftAlone is the success of --if-empty.
+func (a *app) showRestoreSkipped(why error) error {
+	if a.wantsJSON() {
+		return a.showJSON(struct {
+			Restored bool   `json:"restored"`
+			Why      string `json:"why"`
+		}{false, why.Error()})
+	}
+	_, err := fmt.Fprintf(a.out, "nothing was restored: %s\n", why)
+	return err
+}
+
+// restored is what a restore has done so far.
+type restoredSnapshot struct {
+	*backup.Loaded
+	from        *backup.Manifest
+	permissions *restoredPermissions
+	// system is the new cluster's row.
+	system *metav1.System
+	// unproven says why layers were looked for; missing are those that were not found.
+	checkReason string
+	missing     []backup.Layer
+}
+
+// judge refuses a state whose layers may be gone, unless they are looked for. It only reads the mark.
+func (d *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, acceptMissing bool) error {
+	var err error
+	if d.checkReason, err = m.Unproven(ctx, d.System, d.Index); err != nil {
+		return fmt.Errorf("read the garbage collection record of the store: %w", err)
+	}
+	if d.checkReason == "" || acceptMissing {
+		return nil
+	}
+	return &exitError{exitConflict, fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. Restore to a later time, or use --accept-missing "+
+		"to check every layer and mark the missing ones as lost", d.checkReason)}
+}
+
+// lostAtOnce bounds the commands of one entry.
+const markLostBatchSize = 500
+
+// markMissing looks for every layer, names those that are gone on standard error, and marks them lost.
+func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, d *restoredSnapshot) error {
+	v, m := into.View(), a.startProgress()
+	defer v.Close()
+	defer m.end()
+	var batch []*metav1.Command
+	mark := func() (err error) {
+		if len(batch) > 0 {
+			err = into.Record(time.Now(), batch...)
+		}
+		batch = batch[:0]
+		return err
+	}
+	looked := int64(0)
+	each := func(l backup.Layer) error {
+		looked++
+		m.count("checking layers", looked, 0, formatDecimal)
+		if l.Wrong == nil {
+			return nil
+		}
+		d.missing = append(d.missing, l)
+		batch = append(batch, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}}})
+		if len(batch) < markLostBatchSize {
+			return nil
+		}
+		return mark()
+	}
+	err := s.Each(ctx, v, func(name string, store blobs.Store) error { return backup.Layers(ctx, v, store, name, each) },
+		func(why error) error { // no reason to go without a cluster: its pulls of them fail until the store is back, or is called gone
+			_, err := fmt.Fprintf(a.err, "warning: %v\n", why)
+			return err
+		})
+	if err != nil {
+		return err
+	}
+	return mark()
+}
+
+// missingLayer is a layer that is not as it should be, for JSON.
+type missingLayer struct {
+	Digest       string   `json:"digest"`
+	Size         int64    `json:"size"`
+	Key          string   `json:"key"`
+	Wrong        string   `json:"wrong"`
+	Repositories []string `json:"repositories"`
+}
+
+func newMissingLayer(l backup.Layer) missingLayer {
+	return missingLayer{l.Digest.String(), l.GetSize(), l.GetKey(), l.Wrong.Error(), l.Repositories}
+}
+
+func (a *app) showRestoredSnapshot(c *config.Config, d *restoredSnapshot) error {
+	if a.wantsJSON() {
+		out := struct {
+			Restored bool                 `json:"restored"`
+			From     stateSummary         `json:"from"`
+			Cluster  string               `json:"cluster"`
+			Epoch    string               `json:"epoch"`
+			Missing  []missingLayer       `json:"missing"`
+			Rights   *restoredPermissions `json:"rights"`
+		}{true, summarizeState(d.Loaded), d.system.GetClusterId(), d.system.GetEpoch(), []missingLayer{}, d.permissions}
+		for _, l := range d.missing {
+			out.Missing = append(out.Missing, newMissingLayer(l))
+		}
+		return a.showJSON(out)
+	}
+	return a.showText(func(w io.Writer) {
+		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, followed by %d log entries).\n"+
+			"It is cluster %s now, with this node as its only voter.\n", d.from.ClusterID, d.Index, formatWallTime(d.WallTime), d.from.Index, d.Replayed, d.system.GetClusterId())
+		d.permissions.write(w)
+		writeMissingLayers(w, d)
+		writeStepsAfterRestore(w, c, d)
+	})
+}
+
+func writeMissingLayers(w io.Writer, d *restoredSnapshot) {
+	if d.checkReason != "" {
+		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", d.checkReason, len(d.missing))
+	}
+	for _, l := range d.missing {
+		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), joinNames(l.Repositories), l.Wrong)
+	}
+}
+
+func writeStepsAfterRestore(w io.Writer, c *config.Config, d *restoredSnapshot) {
+	_, _ = fmt.Fprintf(w, "\nWhat to do next:\n"+
+		"  1. Start this node: pontoon serve. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.\n"+
+		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n"+
+		"  3. Nothing is deleted from the store yet. If the old cluster is permanently gone and you restored the right point in time:\n"+
+		"     pontoon gc take-ownership --from %s\n"+
+		"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
+		"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n"+
+		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", d.from.ClusterID, d.from.Epoch)
+	if c.Cluster.ID != "" && c.Cluster.ID != d.system.GetClusterId() {
+		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, d.system.GetClusterId())
+	}
+}

@@ -1,0 +1,192 @@
+package cli
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"path/filepath"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/api/words"
+	"github.com/pontoon-registry/pontoon/cluster/backup"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// snapshotSave is what `snapshot save` was told.
+type snapshotSaveOptions struct {
+	file         string
+	hold, noWait bool
+}
+
+func newSnapshotSave(a *app) *cobra.Command {
+	var s snapshotSaveOptions
+	cmd := &cobra.Command{
+		Use: "save [FILE]", Short: "Save a snapshot to the backup location or to a file",
+		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. A snapshot contains no layers. They\n" +
+			"remain in the object store, which keeps the layers that a snapshot needs.\n\n" +
+			"Without FILE, the leader writes the snapshot to the backup location (the backup section of the configuration) and\n" +
+			"verifies it, and the command waits for the result. With FILE, the snapshot is written to this machine. The file\n" +
+			"gets its final name only after it is verified.\n\n" +
+			"A snapshot protects its layers according to backup.keep and backup.keepfor. For a file, only backup.keepfor\n" +
+			"applies. With --hold, it protects them until you run `pontoon snapshot delete`.",
+		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if len(args) > 1 || s.noWait && len(args) == 1 {
+				return usageErrorf(cmd, "expected at most one file, and none with --no-wait")
+			}
+			return nil
+		},
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if _, err := a.connect(cmd.Context()); err != nil { // fail before a file is created
+				return err
+			}
+			if len(args) == 0 {
+				return a.saveToBackupLocation(cmd.Context(), s)
+			}
+			s.file = args[0]
+			return a.saveToFile(cmd.Context(), s)
+		},
+	}
+	cmd.Flags().BoolVar(&s.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
+	cmd.Flags().BoolVar(&s.noWait, "no-wait", false, "request the snapshot from the leader without waiting for it")
+	return cmd
+}
+
+// saveInPlace asks the leader and waits.
+func (a *app) saveToBackupLocation(ctx context.Context, s snapshotSaveOptions) error {
+	line := a.startProgress()
+	var last *adminv1.Snapshot
+	var warnings []string
+	req := &adminv1.SaveSnapshotRequest{Hold: s.hold, NoWait: s.noWait}
+	err := stream(ctx, a, snapshotService.withTimeout(noTimeout), snapshotClient.SaveSnapshot, req, func(m *adminv1.SaveSnapshotResponse) error {
+		last, warnings = m.GetSnapshot(), m.GetWarnings()
+		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), words.BackupState(last.GetState())))
+		return nil
+	})
+	line.end()
+	if err != nil {
+		return err
+	}
+	verb.Warn(a.err, warnings)
+	return a.show(last, func(w io.Writer) {
+		if last.GetState() != metav1.BackupState_BACKUP_STATE_COMPLETE {
+			_, _ = fmt.Fprintf(w, "requested snapshot %s\n", last.GetId())
+			return
+		}
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", last.GetId(), units.Bytes(last.GetSize()), last.GetIndex(), last.GetName())
+	})
+}
+
+// saveFile writes a file, reads it back, gives it its name, and says so to the ledger.
+func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error) {
+	path, err := filepath.Abs(s.file)
+	if err != nil {
+		return err
+	}
+	if _, err := os.Lstat(path); err == nil {
+		return &exitError{exitConflict, fmt.Errorf("%s already exists: choose another file name", path)}
+	}
+	f, err := os.CreateTemp(filepath.Dir(path), "."+filepath.Base(path)+".*")
+	if err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	id := ""
+	defer func() {
+		_ = f.Close() // closed before it counts
+		if err != nil {
+			err = errors.Join(err, os.Remove(f.Name()), a.discardSnapshot(ctx, id))
+		}
+	}()
+	written, err := a.downloadSnapshot(ctx, s.hold, f, &id)
+	if err != nil {
+		return fmt.Errorf("save snapshot to %s: %w", path, err)
+	}
+	if err := verifySavedFile(ctx, f.Name(), written); err != nil {
+		return fmt.Errorf("save snapshot to %s: read back: %w", path, err)
+	}
+	// A link never replaces what somebody else put there meanwhile.
+	if err := os.Link(f.Name(), path); err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	res, err := call(ctx, a, snapshotService, snapshotClient.CompleteSnapshot, &adminv1.CompleteSnapshotRequest{Written: written, Name: path})
+	if err != nil {
+		return errors.Join(err, os.Remove(path))
+	}
+	if err := errors.Join(os.Remove(f.Name()), syncDirectory(filepath.Dir(path))); err != nil {
+		return fmt.Errorf("save snapshot: %w", err)
+	}
+	verb.Warn(a.err, res.GetWarnings())
+	done := res.GetSnapshot()
+	return a.show(done, func(w io.Writer) {
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", done.GetId(), units.Bytes(done.GetSize()), done.GetIndex(), path)
+	})
+}
+
+// receive writes what comes to f, durably; id is set as soon as it is known.
+func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *string) (*adminv1.WrittenSnapshot, error) {
+	line := a.startProgress()
+	defer line.end()
+	var written *adminv1.WrittenSnapshot
+	var total int64
+	req := &adminv1.ReadSnapshotRequest{Hold: hold}
+	// If the stream ends early, the node discards the snapshot.
+	err := stream(ctx, a, snapshotService.withTimeout(noTimeout), snapshotClient.ReadSnapshot, req, func(m *adminv1.ReadSnapshotResponse) error {
+		if m.GetId() != "" {
+			*id = m.GetId()
+		}
+		n, err := f.Write(m.GetData())
+		if err != nil {
+			return err
+		}
+		total += int64(n)
+		line.show(fmt.Sprintf("snapshot %s: %s", *id, units.Bytes(total)))
+		written = m.GetWritten()
+		return nil
+	})
+	if err != nil {
+		return nil, err
+	}
+	if written == nil {
+		return nil, errors.New("the node ended the transfer before the snapshot was complete")
+	}
+	return written, f.Sync()
+}
+
+// checkSaved reads the file back and compares it with what the node says that it wrote.
+func verifySavedFile(ctx context.Context, path string, w *adminv1.WrittenSnapshot) error {
+	s, err := backup.OpenFile(path)
+	if err != nil {
+		return err
+	}
+	err = s.Verify(ctx, nil)
+	if err == nil && string(s.SHA256()) != string(w.GetSha256()) {
+		err = errors.New("the file differs from the snapshot that the node sent")
+	}
+	return errors.Join(err, s.Close())
+}
+
+// giveUp retires a snapshot that came to nothing; the node does too, when it notices.
+func (a *app) discardSnapshot(ctx context.Context, id string) error {
+	if id == "" {
+		return nil
+	}
+	_, err := call(context.WithoutCancel(ctx), a, snapshotService, snapshotClient.RetireSnapshot, &adminv1.RetireSnapshotRequest{Id: id, Release: true})
+	if err != nil && exitCode(err) != exitNotFound {
+		return fmt.Errorf("discard snapshot %s (to retry, run `pontoon snapshot delete %s`): %w", id, id, err)
+	}
+	return nil
+}
+
+func syncDirectory(path string) error {
+	d, err := os.Open(path)
+	if err != nil {
+		return err
+	}
+	return errors.Join(d.Sync(), d.Close())
+}

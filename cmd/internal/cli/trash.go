@@ -1,0 +1,133 @@
+package cli
+
+import (
+	"cmp"
+	"io"
+
+	"github.com/spf13/cobra"
+	"google.golang.org/protobuf/types/known/timestamppb"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+func newTrash(a *app) *cobra.Command {
+	return group("trash", "List or empty the trash of deleted and overwritten images", newTrashList(a), newTrashEmpty(a))
+}
+
+func newTrashList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list [PATTERN]", Short: "List restorable items and when they expire",
+		Example: "  pontoon trash list 'team/**'",
+		Args:    rangeArgs(0, 1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			all, err := streamAll(cmd.Context(), a, historyService, historyClient.ListTrash, &adminv1.ListTrashRequest{Repositories: optionalArg(args)})
+			if err != nil {
+				return err
+			}
+			return a.show(all, func(w io.Writer) {
+				var rows [][]string
+				for _, v := range all.GetValues() {
+					rows = append(rows, []string{v.GetRepository(), verb.Cell(v.GetTag()), v.GetDigest(), a.formatEnding(v), a.formatTime(v.GetHeldUntil())})
+				}
+				a.writeTable(w, "REPOSITORY\tTAG\tDIGEST\tENDED\tKEPT UNTIL", rows)
+			})
+		},
+	}
+}
+
+func newTrashEmpty(a *app) *cobra.Command {
+	var c verb.Consent
+	req := &adminv1.EmptyTrashRequest{}
+	cmd := &cobra.Command{
+		Use: "empty PATTERN|" + formTag + "|" + formDigest, Short: "Permanently delete items from the trash",
+		Example: "  pontoon trash empty team/app:latest --dry-run\n  pontoon trash empty --project team",
+		Args:    rangeArgs(0, 1), PreRunE: nonEmptyFlags("project"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if (len(args) == 0) == (req.GetProject() == "") {
+				return usageErrorf(cmd, "expected either an argument or --project; '**' matches all repositories")
+			}
+			if len(args) > 0 {
+				r, err := parseReference(cmd, args[0], formPattern, formTag, formDigest)
+				if err != nil {
+					return err
+				}
+				req.Repositories, req.Tag, req.Digest = r.repository, r.tag, r.digest
+			}
+			return a.emptyTrash(cmd, c, req, cmp.Or(optionalArg(args), "project "+req.GetProject()))
+		},
+	}
+	c.Flags(cmd)
+	cmd.Flags().StringVar(&req.Project, "project", "", "empty all trash that counts toward this project's quota (instead of the argument)")
+	return cmd
+}
+
+func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTrashRequest, what string) error {
+	req.Preview = true
+	res, err := call(cmd.Context(), a, historyService.withTimeout(bulkTimeout), historyClient.EmptyTrash, req)
+	if err != nil {
+		return err
+	}
+	if res.GetValues() == 0 {
+		return a.showf(res, "the trash has no items for %s", what)
+	}
+	text := func(done string) func(io.Writer) {
+		return func(w io.Writer) {
+			verb.Say(w, "%s %s of %s from the trash", done, verb.Count(res.GetValues(), "value"), what)
+			if a.writeErasure(w, res.GetErasure()); res.GetErasure().GetRemains() != "" {
+				verb.Warn(w, []string{res.GetErasure().GetRemains()})
+			}
+		}
+	}
+	if ok, err := a.confirmChange(cmd, c, res, text("would remove")); !ok {
+		return err
+	}
+	req.Preview, req.Seen = false, res.GetIndex()
+	if res, err = call(cmd.Context(), a, historyService.withTimeout(bulkTimeout), historyClient.EmptyTrash, req); err != nil {
+		return err
+	}
+	return a.show(res, text("removed"))
+}
+
+func (a *app) writeErasure(w io.Writer, e *adminv1.Erasure) {
+	verb.Say(w, "this is permanent: layers that nothing else uses stay readable by digest until %s, and are deleted from storage after %s",
+		a.formatTime(e.GetReadableUntil()), a.formatTime(e.GetNotBefore()))
+	switch snapshots := verb.Count(e.GetSnapshots(), "snapshot"); {
+	case e.GetSnapshots() == 0:
+		verb.Say(w, "no backup references these layers")
+	case e.GetSnapshotsUntil() == nil:
+		verb.Say(w, "backups (%s) keep these layers until the backups expire", snapshots)
+	default:
+		verb.Say(w, "backups (%s) keep these layers until about %s", snapshots, a.formatTime(e.GetSnapshotsUntil()))
+	}
+	if held := e.GetHeldSnapshots(); len(held) > 0 {
+		verb.Say(w, "these snapshots are on hold, and keep the layers until you delete the snapshots: %s", verb.Cell(held...))
+	}
+}
+
+// deletionResult is the answer that such a verb gets.
+type deletionResult interface {
+	GetErasure() *adminv1.Erasure
+	GetHeldUntil() *timestamppb.Timestamp
+}
+
+func addPermanentFlag(cmd *cobra.Command, permanent *bool) {
+	cmd.Flags().BoolVar(permanent, "permanent", false, "bypass the trash, so that the deletion cannot be undone (admins only)")
+	flagAlias(cmd, "for-ever", "permanent")
+}
+
+// writeTrashOutcome writes when deleted content is erased, or until when the command line undo can restore it.
+func (a *app) writeTrashOutcome(w io.Writer, r deletionResult, permanent bool, undo string) {
+	switch {
+	case r.GetErasure().GetRemains() != "":
+		verb.Say(w, "the image is not erased: %s", r.GetErasure().GetRemains())
+	case r.GetErasure() != nil:
+		a.writeErasure(w, r.GetErasure())
+	case permanent:
+		verb.Say(w, "warning: the node's release does not support --permanent, and treats this as a normal deletion")
+	case r.GetHeldUntil() != nil:
+		verb.Say(w, "until %s, you can undo this with `pontoon %s`", a.formatTime(r.GetHeldUntil()), undo)
+	default:
+		verb.Say(w, "it is not kept in the trash: see the trash.keep setting")
+	}
+}

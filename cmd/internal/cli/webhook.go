@@ -1,0 +1,171 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"slices"
+	"strings"
+	"time"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
+)
+
+type webhookClient = adminv1connect.WebhookServiceClient
+
+var webhookService = newService(adminv1connect.NewWebhookServiceClient)
+
+func newWebhook(a *app) *cobra.Command {
+	return group("webhook", "Manage webhooks for push, pull and delete events",
+		newWebhookCreate(a), newWebhookList(a), newWebhookShow(a), newWebhookDelete(a), newWebhookTest(a), newWebhookResend(a))
+}
+
+func newWebhookShow(a *app) *cobra.Command {
+	return replaces("webhook list NAME", &cobra.Command{
+		Use: "show NAME", Short: "Show a webhook with its dead-lettered events", Example: "  pontoon webhook show team/flux",
+		Args: func(cmd *cobra.Command, args []string) error {
+			if slices.Contains(args, "") {
+				return usageErrorf(cmd, "NAME is empty")
+			}
+			return exactArgs(1)(cmd, args)
+		},
+		RunE: newWebhookList(a).RunE,
+	})
+}
+
+// list builds the list command. As released, it also accepts a name, and then does the same as show.
+func newWebhookList(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "list", Short: "List your webhooks with their state and lag",
+		Example: "  pontoon webhook list",
+		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(min(len(args), 1))(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := call(cmd.Context(), a, webhookService, webhookClient.ListWebhooks, &adminv1.ListWebhooksRequest{Name: cmp.Or(args...)})
+			if err != nil {
+				return err
+			}
+			return a.show(res, func(w io.Writer) { a.writeWebhooks(w, res) })
+		},
+	}
+}
+
+func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
+	var rows, events [][]string
+	var warnings []string
+	for _, h := range list.GetWebhooks() {
+		rows = append(rows, []string{
+			h.GetName(), h.GetRepositories(), verb.Cell(h.GetActions()...), h.GetFormat(), verb.Cell(h.GetReceiver()), verb.Cell(h.GetMaker()),
+			h.GetState(), h.GetLag().AsDuration().Round(time.Second).String(), fmt.Sprint(h.GetSetAside()), a.formatTime(h.GetDelivered()),
+		})
+		if h.GetReason() != "" {
+			warnings = append(warnings, h.GetName()+": "+h.GetReason())
+		}
+		for _, e := range h.GetEvents() {
+			why := e.GetReason()
+			if e.GetAgain() {
+				why += "; waiting to be resent"
+			}
+			events = append(events, []string{e.GetId(), a.formatTime(e.GetTime()), e.GetAction(), e.GetRepository(), verb.Cell(e.GetTag()), why})
+		}
+	}
+	a.writeTable(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED", rows)
+	if verb.Warn(w, warnings); len(events) > 0 {
+		verb.Say(w, "")
+		a.writeTable(w, "DEAD-LETTERED\tTIME\tACTION\tREPOSITORY\tTAG\tWHY", events)
+	}
+}
+
+// agreed shows a webhook, with the events of these ids or with all, and says whether to go on.
+func (a *app) confirmWebhookChange(cmd *cobra.Command, consent verb.Consent, name string, ids []string, what string) (bool, error) {
+	if name == "" {
+		return false, usageErrorf(cmd, "NAME is empty")
+	}
+	res, err := call(cmd.Context(), a, webhookService, webhookClient.ListWebhooks, &adminv1.ListWebhooksRequest{Name: name})
+	if err != nil {
+		return false, err
+	}
+	for _, h := range res.GetWebhooks() {
+		h.Events = slices.DeleteFunc(h.Events, func(e *adminv1.SetAsideEvent) bool { return len(ids) > 0 && !slices.Contains(ids, e.GetId()) })
+	}
+	return a.confirmChange(cmd, consent, res, func(w io.Writer) {
+		a.writeWebhooks(w, res)
+		verb.Say(w, "would %s", what)
+	})
+}
+
+func newWebhookDelete(a *app) *cobra.Command {
+	var consent verb.Consent
+	cmd := &cobra.Command{
+		Use: "delete NAME", Aliases: []string{"remove"}, Short: "Delete a webhook and its undelivered events",
+		Example: "  pontoon webhook delete team/flux", Args: exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if yes, err := a.confirmWebhookChange(cmd, consent, args[0], nil, "remove this webhook and its undelivered events"); !yes {
+				return err
+			}
+			res, err := call(cmd.Context(), a, webhookService, webhookClient.RemoveWebhook, &adminv1.RemoveWebhookRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			if strings.HasPrefix(args[0], "config:") {
+				return a.showf(res, "removed webhook %s; it is created again if a node's configuration still contains it", args[0])
+			}
+			return a.showf(res, "removed webhook %s", args[0])
+		},
+	}
+	consent.Flags(cmd)
+	return cmd
+}
+
+func newWebhookTest(a *app) *cobra.Command {
+	return &cobra.Command{
+		Use: "test NAME", Short: "Send a test request, which refers to no image; the exit code is 1 if it fails",
+		Example: "  pontoon webhook test team/flux", Args: exactArgs(1),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			res, err := call(cmd.Context(), a, webhookService, webhookClient.TestWebhook, &adminv1.TestWebhookRequest{Name: args[0]})
+			if err != nil {
+				return err
+			}
+			if err := a.showf(res, "%s: %s", args[0], res.GetOutcome()); err != nil || res.GetAccepted() {
+				return err
+			}
+			return errors.New("the receiver did not accept the test request")
+		},
+	}
+}
+
+func newWebhookResend(a *app) *cobra.Command {
+	var consent verb.Consent
+	req := &adminv1.ResendEventsRequest{}
+	cmd := &cobra.Command{
+		Use: "resend NAME [ID]...", Short: "Resend or drop the dead-lettered events of a webhook",
+		Long:    "Resend or drop the dead-lettered events of a webhook. A resent event stays dead-lettered until the receiver accepts it.",
+		Example: "  pontoon webhook resend team/flux\n  pontoon webhook resend team/flux 4711.2 --drop",
+		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(max(len(args), 1))(cmd, args) },
+		RunE: func(cmd *cobra.Command, args []string) error {
+			req.Name, req.Ids, consent.Yes = args[0], args[1:], consent.Yes || !req.GetDrop()
+			what, done := "send these events again", "events to be sent again"
+			if req.GetDrop() {
+				what, done = "drop these events", "events dropped"
+			}
+			if yes, err := a.confirmWebhookChange(cmd, consent, args[0], args[1:], what); !yes {
+				return err
+			}
+			res, err := call(cmd.Context(), a, webhookService, webhookClient.ResendEvents, req)
+			if err != nil {
+				return err
+			}
+			if !req.GetDrop() && res.GetEvents() > 0 {
+				return a.showf(res, "%s: %d; delivered events disappear from `pontoon webhook show %s` within a minute", done, res.GetEvents(), args[0])
+			}
+			return a.showf(res, "%s: %d", done, res.GetEvents())
+		},
+	}
+	cmd.Flags().BoolVar(&req.Drop, "drop", false, "drop the events instead of resending them")
+	consent.Flags(cmd)
+	return cmd
+}

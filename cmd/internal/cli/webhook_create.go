@@ -1,0 +1,103 @@
+package cli
+
+import (
+	"cmp"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+
+	"github.com/spf13/cobra"
+
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// maxFile bounds a file with a URL, a secret or headers, in bytes.
+const maxWebhookFileSize = 16 << 10
+
+func newWebhookCreate(a *app) *cobra.Command {
+	req, secretFile := &adminv1.CreateWebhookRequest{Target: &adminv1.WebhookTarget{}}, ""
+	cmd := &cobra.Command{
+		Use: "create [PROJECT/]NAME URL", Short: "Create a webhook that sends a project's events to a URL",
+		Long: "Create a webhook that sends a project's future events to a URL. Without PROJECT/, it applies to all repositories.\n" +
+			"The webhook has your permissions, and stops if you are no longer an admin of its repositories.\n" +
+			"If the URL or a header contains a secret, pass the whole value as @FILE, or as @- to read standard input.",
+		Example: "  pontoon webhook create team/flux https://flux.example.com/hook/bed6d00b --secret-file token\n" +
+			"  pontoon webhook create team/chat @url.txt --repositories team/app --action tag --header @headers.txt",
+		Args: exactArgs(2), PreRunE: nonEmptyFlags("repositories", "action", "format", "secret-file", "header"),
+		RunE: func(cmd *cobra.Command, args []string) error {
+			if strings.Contains(args[0], "://") { // names go into the audit trail
+				return usageErrorf(cmd, "expected the name first, then the URL")
+			}
+			req.Name, req.Target.Url = args[0], args[1]
+			req.Repositories = cmp.Or(req.GetRepositories(), args[0][:strings.Index(args[0], "/")+1]+"**")
+			if err := readWebhookTarget(cmd.InOrStdin(), req.GetTarget(), secretFile); err != nil {
+				return usageErrorf(cmd, "%v", err)
+			}
+			res, err := call(cmd.Context(), a, webhookService, webhookClient.CreateWebhook, req)
+			if err != nil {
+				return err
+			}
+			if !strings.ContainsAny(req.GetRepositories(), "/*") {
+				verb.Say(cmd.ErrOrStderr(), "warning: %s matches only the repository with exactly that name. For the whole project, "+
+					"delete the webhook and create it for '%[1]s/**'", req.GetRepositories())
+			}
+			return a.showf(res, "created webhook %s for %s; try it with `pontoon webhook test %[1]s`", req.GetName(), req.GetRepositories())
+		},
+	}
+	f := cmd.Flags()
+	f.StringVar(&req.Repositories, "repositories", "", "send events only for this repository or `PATTERN` in the project")
+	f.StringSliceVar(&req.Actions, "action", nil, "the actions to send: those of pontoon events, manifest.pull or blob.pull (default tag.push)")
+	f.StringVar(&req.Format, "format", "cloudevents", "the payload format: cloudevents, distribution or harbor")
+	f.StringVar(&secretFile, "secret-file", "", "sign each request with the key in this `FILE`, or - for standard input")
+	f.StringArrayVar(&req.Target.Headers, "header", nil, "add a request header: 'Name: value', or @FILE with one header per line")
+	return cmd
+}
+
+// readTarget puts what files hold in the place of their names.
+func readWebhookTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err error) {
+	if t.Url, err = valueOrFile(in, "URL", t.GetUrl()); err == nil && secretFile != "" {
+		t.Secret, err = valueOrFile(in, "--secret-file", "@"+secretFile)
+	}
+	var headers []string
+	for i := 0; err == nil && i < len(t.GetHeaders()); i++ {
+		if _, value, _ := strings.Cut(t.GetHeaders()[i], ":"); strings.HasPrefix(strings.TrimSpace(value), "@") {
+			return errors.New("--header: only a whole header can be read from a file: put the line `Name: value` in the file, and use --header @FILE")
+		}
+		var text string
+		text, err = valueOrFile(in, "--header", t.GetHeaders()[i])
+		headers = append(headers, strings.FieldsFunc(text, func(r rune) bool { return r == '\n' || r == '\r' })...)
+	}
+	t.Headers = headers
+	return err
+}
+
+// textOf does not repeat the name of a file, which by a slip may be the secret.
+func valueOrFile(in io.Reader, what, given string) (string, error) {
+	path, isFile := strings.CutPrefix(given, "@")
+	if !isFile {
+		return given, nil
+	}
+	if path != "-" {
+		f, err := os.Open(path)
+		if err != nil {
+			return "", fmt.Errorf("%s: %w", what, errors.Unwrap(err))
+		}
+		defer f.Close()
+		in = f
+	}
+	body, err := io.ReadAll(io.LimitReader(yamlfile.UTF8(in), maxWebhookFileSize+1))
+	text := strings.TrimSpace(string(body))
+	switch {
+	case err != nil:
+		return "", fmt.Errorf("%s: %w", what, err)
+	case text == "":
+		return "", fmt.Errorf("%s: the file is empty", what)
+	case len(body) > maxWebhookFileSize, strings.ContainsAny(text, "\x00\ufffd"):
+		return "", fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", what, maxWebhookFileSize)
+	}
+	return text, nil
+}

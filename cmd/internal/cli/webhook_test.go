@@ -1,0 +1,44 @@
+package cli
+
+import (
+	"context"
+	"strings"
+	"testing"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// acceptingNode is a node that agrees.
+type acceptingNode struct{ webhookClient }
+
+func (acceptingNode) CreateWebhook(context.Context, *adminv1.CreateWebhookRequest) (*adminv1.CreateWebhookResponse, error) {
+	return &adminv1.CreateWebhookResponse{}, nil
+}
+
+func (acceptingNode) ListWebhooks(context.Context, *adminv1.ListWebhooksRequest) (*adminv1.ListWebhooksResponse, error) {
+	return &adminv1.ListWebhooksResponse{}, nil
+}
+
+func (acceptingNode) ResendEvents(context.Context, *adminv1.ResendEventsRequest) (*adminv1.ResendEventsResponse, error) {
+	return &adminv1.ResendEventsResponse{Events: 1}, nil
+}
+
+func TestTheVerbsSayWhatToDoNext(t *testing.T) {
+	for _, c := range []struct {
+		line, words string
+		want        bool
+	}{
+		{"create team/w URL --repositories team", "team/**", true},
+		{"create team/w URL --repositories team/app", "warning", false},
+		{"create w URL", "warning", false},
+		{"resend team/w", "pontoon webhook show team/w", true},
+		{"resend team/w --drop --yes", "pontoon webhook show", false},
+	} {
+		var out strings.Builder
+		a := newTestApp(&out)
+		useConnection(a, connection{client: acceptingNode{}})
+		if err := a.execute(t.Context(), strings.Fields("webhook "+c.line)); err != nil || strings.Contains(out.String(), c.words) != c.want {
+			t.Errorf("%s: %s%v", c.line, &out, err)
+		}
+	}
+}

@@ -1,0 +1,153 @@
+// Package importer has the verbs `pontoon import registry` and `pontoon import layout`. This process reads the source, with the
+// logins and the network of who runs it, and pushes to /v2/ of a node's socket or of --registry. So a node judges an import as it
+// judges any push, and never connects anywhere for it.
+//
+// It promises that a run ends without an error only if both sides were compared after the copy, and agree in all that was selected.
+// It keeps no state: what is here already is the progress. It deletes nothing, on either side.
+package importer
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"io/fs"
+	"net"
+	"strings"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/cmd/layout"
+	"github.com/pontoon-registry/pontoon/cmd/remote"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// Options selects the images to import and controls how they are copied.
+type Options struct {
+	// Images and Exclude have entries of the form NAME, NAME:TAG or, only in Images, NAME@DIGEST. Names and tags can be patterns.
+	// Empty Images selects all images.
+	Images, Exclude []string
+	// Rename has entries of the form OLD=NEW. Prefix is added to every repository name after renaming.
+	Rename []string
+	Prefix string
+	// Overwrite replaces tags that point to a different image in the target.
+	Overwrite bool
+	// DryRun reports what would be copied without changing anything.
+	DryRun bool
+	// Parallel is the number of images, and of layers, that are copied at the same time.
+	Parallel int
+	// RetryTimeout is how long to retry while the source or target is unavailable.
+	RetryTimeout time.Duration
+}
+
+// Importer is one import into Pontoon. All fields except ShowJSON are required.
+type Importer struct {
+	Options
+	// Registry is the target. If it has no address, the target is the node whose admin socket FindSocket returns.
+	Registry   remote.Config
+	FindSocket func(context.Context) (dial func(context.Context) (net.Conn, error), err error)
+	// Stdout and Stderr receive the text report.
+	Stdout, Stderr io.Writer
+	// ShowJSON, if set, prints a summary that replaces the text report.
+	ShowJSON func(any) error
+	// ShowProgress replaces the progress line, and ClearProgress removes it. Both must be safe for concurrent use.
+	ShowProgress  func(string)
+	ClearProgress func()
+}
+
+// InvalidError reports an invalid argument or option.
+type InvalidError struct{ error }
+
+func invalidf(format string, args ...any) error { return &InvalidError{fmt.Errorf(format, args...)} }
+
+// Agent is the User-Agent of an import. What it looks up in Pontoon must not count as pulled.
+const Agent = "pontoon-import"
+
+// maxParallel bounds --parallel.
+const maxParallel = 64
+
+// plan checks all that can be checked without asking anybody.
+func (imp Importer) plan() (*run, error) {
+	switch {
+	case imp.Parallel < 1 || imp.Parallel > maxParallel:
+		return nil, invalidf("--parallel: got %d, expected 1 to %d", imp.Parallel, maxParallel)
+	case imp.RetryTimeout < 0:
+		return nil, invalidf("--retry-timeout: got %v, expected 0 or more", imp.RetryTimeout)
+	}
+	r := &run{Options: imp.Options}
+	var errs [3]error
+	r.wanted, errs[0] = parseSelectors(imp.Images)
+	r.excluded, errs[1] = parseExclusions(imp.Exclude)
+	r.names, errs[2] = parseNames(imp.Prefix, imp.Rename)
+	if err := cmp.Or(errs[:]...); err != nil {
+		return nil, invalidf("%w", err)
+	}
+	return r, nil
+}
+
+func (imp Importer) open(ctx context.Context, c layout.Config) (*layout.Layout, error) {
+	defer imp.ClearProgress()
+	imp.ShowProgress("reading the layout")
+	l, err := layout.Open(ctx, c)
+	switch {
+	case err == nil:
+		return l, nil
+	case errors.Is(err, layout.ErrNameless):
+		return nil, invalidf("%w: specify a repository with --as NAME", err)
+	case errors.Is(err, fs.ErrNotExist):
+		return nil, connect.NewError(connect.CodeNotFound, errors.New(plain(err.Error())))
+	}
+	return nil, errors.New(plain(c.Path + ": " + err.Error()))
+}
+
+// FromRegistry imports from the registry at address. If caFile is empty, the system's and docker's CA certificates are trusted.
+func (imp Importer) FromRegistry(ctx context.Context, address, caFile string) error {
+	r, err := imp.plan()
+	if err != nil {
+		return err
+	}
+	source, err := imp.source(ctx, address, caFile)
+	if err != nil {
+		return err
+	}
+	defer source.close()
+	here, err := imp.target(ctx)
+	if err != nil {
+		return err
+	}
+	defer here.close()
+	return imp.finish(ctx, r, source, here)
+}
+
+// FromLayout imports from the OCI layout or archive at path, or from stdin if path is "-". If as is not empty, it is the NAME or
+// NAME:TAG that the images get.
+func (imp Importer) FromLayout(ctx context.Context, path, as string, stdin io.Reader) error {
+	r, err := imp.plan()
+	if err != nil {
+		return err
+	}
+	c, tagged := layout.Config{Path: path, Stdin: stdin}, false
+	if c.Repository, c.Tag, tagged = strings.Cut(as, ":"); as != "" && meta.ParseRepository(c.Repository) != nil || tagged && meta.ParseTag(c.Tag) != nil {
+		return invalidf("--as: got %q, expected NAME or NAME:TAG, the name in lower case and without a registry", as)
+	}
+	here, err := imp.target(ctx) // before an archive is unpacked, which may take long
+	if err != nil {
+		return err
+	}
+	defer here.close()
+	source, err := imp.open(ctx, c)
+	if err != nil {
+		return err
+	}
+	defer func() { _ = source.Close() }() // it was only read
+	return imp.finish(ctx, r, source, here)
+}
+
+// finish runs the import and reports how far it got, even if it was interrupted.
+func (imp Importer) finish(ctx context.Context, r *run, source origin, here *registry) error {
+	r.report = newReport(imp)
+	r.source, r.here = source, here
+	return r.report.end(r.all(ctx))
+}

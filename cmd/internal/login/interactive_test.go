@@ -1,0 +1,99 @@
+package login
+
+import (
+	"encoding/base64"
+	"fmt"
+	"io"
+	"net/http"
+	"net/http/httptest"
+	"net/url"
+	"strings"
+	"testing"
+
+	"golang.org/x/oauth2"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+)
+
+func tokenWith(nonce string) string {
+	return "eyJhbGciOiJFUzI1NiJ9." + base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"nonce": %q}`, nonce)) + ".c2ln"
+}
+
+func TestAnIssuerIsHeldToItsNameAndToHTTPS(t *testing.T) {
+	for _, c := range []struct {
+		document, want string
+		local          bool
+	}{
+		{`"issuer": "SELF", "authorization_endpoint": "SELF"`, "<nil>", true},
+		{`"issuer": "SELF", "authorization_endpoint": "SELF"`, "expected an https URL", false},
+		{`"issuer": "SELF/other", "authorization_endpoint": "SELF"`, "reports the issuer", true},
+		{`"issuer": "SELF", "authorization_endpoint": "file:///page"`, "expected an https URL", true},
+	} {
+		s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+			io.WriteString(w, strings.ReplaceAll(`{"token_endpoint": "SELF", `+c.document+"}", "SELF", "http://"+r.Host))
+		}))
+		if _, err := discover(t.Context(), auth.Provider{Issuer: s.URL}, c.local); !strings.Contains(fmt.Sprint(err), c.want) {
+			t.Errorf("%+v: got %v", c, err)
+		}
+		s.Close()
+	}
+	if _, err := secureURL("http://id.invalid", true); err == nil {
+		t.Error("plain HTTP passes beyond loopback")
+	}
+}
+
+// screen hands on the query of each URL that is shown.
+type screen chan url.Values
+
+func (s screen) Write(text []byte) (int, error) {
+	_, query, _ := strings.Cut(strings.TrimSpace(string(text)), "?")
+	values, err := url.ParseQuery(query)
+	s <- values
+	return len(text), err
+}
+
+func TestTheBrowserFlowTakesOnlyItsOwnAnswer(t *testing.T) {
+	t.Setenv("BROWSER", "")
+	t.Setenv("PATH", t.TempDir()) // no browser is found
+	// The code is CHALLENGE.NONCE, so that the issuer need not remember them.
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if challenge, nonce, _ := strings.Cut(r.FormValue("code"), "."); challenge == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) {
+			io.WriteString(w, "access_token=a&id_token="+tokenWith(nonce))
+		}
+	}))
+	defer s.Close()
+	for answer, want := range map[string]string{"code=CODE": "<nil>", "code=CODEx": "nonce differs", "error=access_denied": "denied the login: access_denied"} {
+		shown, done := make(screen), make(chan error)
+		go func() {
+			_, err := byBrowser(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{AuthURL: s.URL, TokenURL: s.URL}}, 0, shown)
+			done <- err
+		}()
+		q := <-shown
+		answer = strings.Replace(answer, "CODE", q.Get("code_challenge")+"."+q.Get("nonce"), 1)
+		for _, query := range []string{"code=foreign", "code=foreign&state=guess", answer + "&state=" + q.Get("state")} {
+			res, err := http.Get(q.Get("redirect_uri") + "?" + query)
+			if err != nil {
+				t.Fatal(err)
+			}
+			res.Body.Close()
+		}
+		if err := <-done; !strings.Contains(fmt.Sprint(err), want) {
+			t.Errorf("%s: got %v, want %s", answer, err, want)
+		}
+	}
+}
+
+func TestTheDeviceFlowProvesThatItAskedForTheCode(t *testing.T) {
+	// The device's code is the challenge, so that the issuer need not remember it. The interval cannot be less than a second.
+	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		if r.FormValue("code_challenge_method") == "S256" {
+			fmt.Fprintf(w, `{"device_code": %q, "interval": 1}`, r.FormValue("code_challenge"))
+		} else if r.FormValue("device_code") == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) {
+			io.WriteString(w, "access_token=a&id_token="+tokenWith(""))
+		}
+	}))
+	defer s.Close()
+	if _, err := byDevice(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{DeviceAuthURL: s.URL, TokenURL: s.URL}}, io.Discard); err != nil {
+		t.Error(err)
+	}
+}

@@ -1,0 +1,115 @@
+// Package login is the client's side of logging in by an ID token: the verbs login, logout and credential-provider.
+//
+// It promises that an ID token goes only to the registry that was named and is never stored, that nothing travels in the clear
+// beyond loopback or follows a redirect, and that a secret is printed only on request. It proves no token: the registry does.
+package login
+
+import (
+	"context"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"os"
+	"strconv"
+	"strings"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+)
+
+// Options selects how Login obtains an ID token and what it does with the secret. Without TokenFile and Audience, the user logs
+// in interactively.
+type Options struct {
+	// Provider names the issuer for an interactive login, if the registry has several.
+	Provider string
+	// Device selects the device flow instead of a browser on this machine.
+	Device bool
+	// Port is the loopback port that the browser is redirected to. Zero means any free port.
+	Port uint16
+
+	// TokenFile is the file with the ID token of a CI job, or "-" for standard input.
+	TokenFile string
+	// Audience, if set, requests an ID token for this audience from GitHub Actions.
+	Audience string
+	// Robot names the robot account, if several trust the job.
+	Robot string
+
+	// Lifetime is the lifetime of the secret. Zero means the lifetime that is configured for the issuer.
+	Lifetime time.Duration
+	// Print leaves the credential files unchanged, for a caller that prints the secret instead.
+	Print bool
+}
+
+// Login exchanges an ID token for a secret and stores the secret for docker and podman. It returns the session and the names
+// of the credential files. Instructions for an interactive login are written to prompts.
+func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts io.Writer) (s auth.Session, stored []string, err error) {
+	var files loginFiles
+	if !o.Print { // open the files first: a token can be exchanged only once, and a broken file must not waste it
+		if files, err = openFiles(r.Host()); err != nil {
+			return s, nil, err
+		}
+	}
+	token, err := o.idToken(ctx, r, stdin, prompts)
+	if err != nil {
+		return s, nil, err
+	}
+	machine, _ := os.Hostname() // the name only helps to tell tokens apart
+	form := url.Values{
+		"id_token": {token}, "username": {o.Robot}, "expires_in": {strconv.FormatInt(int64(o.Lifetime/time.Second), 10)},
+		"description": {fmt.Sprintf("login on %.64s", Printable(machine))},
+	}
+	if err := r.call(ctx, http.MethodPost, form, nil, &s); err != nil {
+		return s, nil, err
+	}
+	if err := o.keep(ctx, r, files, s); err != nil {
+		_, _ = r.revoke(ctx, credential{s.Username, s.Password}) // if this fails, the secret expires unused
+		return s, nil, err
+	}
+	return s, files.names(), nil
+}
+
+func (o Options) idToken(ctx context.Context, r Registry, stdin io.Reader, prompts io.Writer) (string, error) {
+	switch {
+	case o.TokenFile != "":
+		return readToken(stdin, o.TokenFile)
+	case o.Audience != "":
+		return fromGitHub(ctx, o.Audience)
+	}
+	return o.fromPerson(ctx, r, prompts)
+}
+
+func (o Options) keep(ctx context.Context, r Registry, files loginFiles, s auth.Session) error {
+	switch {
+	case s.Username == "" || s.Password == "":
+		return fmt.Errorf("%s responded to %s without a name and a secret", r.Host(), auth.LoginPath)
+	case o.Robot != "" && s.Username != o.Robot:
+		return fmt.Errorf("--robot: %s does not trust this ID token, which belongs to %s", o.Robot, Printable(s.Subject))
+	}
+	var former []credential
+	if !strings.HasPrefix(s.Subject, "robot:") { // jobs may share a file, and the other may be pushing
+		former, _ = files.erase(ctx, r.Host()) // store tells of a file that cannot be written
+	}
+	err := files.store(ctx, r.Host(), credential{s.Username, s.Password})
+	for _, c := range former {
+		_, _ = r.revoke(ctx, c) // else it expires unused
+	}
+	return err
+}
+
+// Logout removes the stored credentials, even if the registry is unreachable, and revokes a secret that was issued for an ID
+// token. It reports whether it removed and revoked anything.
+func (r Registry) Logout(ctx context.Context) (removed, revoked bool, err error) {
+	files, err := openFiles(r.Host())
+	if err != nil {
+		return false, false, err
+	}
+	erased, failure := files.erase(ctx, r.Host())
+	for _, c := range erased {
+		ended, err := r.revoke(ctx, c)
+		if revoked = revoked || ended; err != nil && failure == nil {
+			failure = fmt.Errorf("the stored credentials were removed, but the secret stays valid until it expires: %s", err.Error())
+		}
+	}
+	return len(erased) > 0, revoked, failure
+}

@@ -1,0 +1,152 @@
+package login
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"io"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+	"time"
+
+	"golang.org/x/oauth2"
+
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/cmd/remote"
+	"github.com/pontoon-registry/pontoon/cmd/verb"
+)
+
+// personTime is how long somebody may take at their issuer.
+const personTime = 10 * time.Minute
+
+// fromPerson gets an ID token from an issuer that the registry names.
+func (o Options) fromPerson(ctx context.Context, r Registry, say io.Writer) (string, error) {
+	var offered auth.Providers
+	if err := r.call(ctx, http.MethodGet, nil, nil, &offered); err != nil {
+		return "", err
+	}
+	p, err := choose(offered.Providers, o.Provider)
+	if err != nil {
+		return "", err
+	}
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, oauth2.HTTPClient, issuerClient()), personTime)
+	defer cancel()
+	var token string
+	c, err := discover(ctx, p, r.Local())
+	switch {
+	case err != nil:
+	case o.Device || o.Port == 0 && browser() == nil && c.Endpoint.DeviceAuthURL != "":
+		token, err = byDevice(ctx, c, say)
+	default:
+		token, err = byBrowser(ctx, c, o.Port, say)
+	}
+	if err != nil {
+		return "", fmt.Errorf("log in at %.200s: %.500s", Printable(p.Issuer), Printable(err.Error()))
+	}
+	return token, nil
+}
+
+func choose(providers []auth.Provider, name string) (auth.Provider, error) {
+	var names []string
+	for _, p := range providers {
+		if p.Name == name || name == "" && len(providers) == 1 {
+			return p, nil
+		}
+		names = append(names, p.Name)
+	}
+	if names == nil {
+		return auth.Provider{}, errors.New("the registry has no issuer for interactive login: run `docker login`, or use --id-token in a CI job")
+	}
+	return auth.Provider{}, fmt.Errorf("expected --provider with one of %.500s", Printable(strings.Join(names, ", ")))
+}
+
+// discover reads the document of OpenID Connect Discovery 1.0, section 4. Only a local registry may name plain HTTP on loopback.
+func discover(ctx context.Context, p auth.Provider, local bool) (*oauth2.Config, error) {
+	if _, err := secureURL(p.Issuer, local); err != nil {
+		return nil, err
+	}
+	var d struct {
+		Issuer    string   `json:"issuer"`
+		Authorize string   `json:"authorization_endpoint"`
+		Token     string   `json:"token_endpoint"`
+		Device    string   `json:"device_authorization_endpoint"`
+		Methods   []string `json:"token_endpoint_auth_methods_supported"`
+	}
+	if err := fetch(ctx, strings.TrimSuffix(p.Issuer, "/")+"/.well-known/openid-configuration", http.Header{}, &d); err != nil {
+		return nil, err
+	}
+	if d.Issuer != p.Issuer {
+		return nil, fmt.Errorf("the provider reports the issuer %.200q, which must exactly match the issuer in auth.oidc", d.Issuer)
+	}
+	for _, endpoint := range []string{d.Authorize, d.Token, cmp.Or(d.Device, d.Token)} {
+		if _, err := secureURL(endpoint, local); err != nil {
+			return nil, fmt.Errorf("the provider's endpoints: %w", err)
+		}
+	}
+	style := oauth2.AuthStyleInParams // left to guess, the library would poll twice each time
+	if p.ClientSecret != "" && !slices.Contains(d.Methods, "client_secret_post") {
+		style = oauth2.AuthStyleInHeader
+	}
+	return &oauth2.Config{ClientID: p.ClientID, ClientSecret: p.ClientSecret, Scopes: p.Scopes,
+		Endpoint: oauth2.Endpoint{AuthURL: d.Authorize, TokenURL: d.Token, DeviceAuthURL: d.Device, AuthStyle: style}}, nil
+}
+
+func secureURL(text string, local bool) (*url.URL, error) {
+	if u, err := url.Parse(text); err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http" && local && remote.Loopback(u)) {
+		return u, nil
+	}
+	return nil, fmt.Errorf("got %.200q, expected an https URL", text)
+}
+
+func issuerClient() *http.Client {
+	return &http.Client{Timeout: callTime, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+}
+
+func fetch(ctx context.Context, address string, header http.Header, answer any) error {
+	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
+	if err != nil {
+		return err
+	}
+	req.Header = header
+	res, err := issuerClient().Do(req)
+	if err != nil {
+		return err
+	}
+	defer res.Body.Close()
+	if res.StatusCode != http.StatusOK {
+		return fmt.Errorf("%s%s responded with %d, expected 200", req.URL.Host, req.URL.Path, res.StatusCode)
+	}
+	return decode(res.Body, "the provider's response", answer)
+}
+
+// byDevice is the flow of RFC 8628.
+func byDevice(ctx context.Context, c *oauth2.Config, say io.Writer) (string, error) {
+	if c.Endpoint.DeviceAuthURL == "" {
+		return "", errors.New("the provider does not support the device flow: omit --device. Over SSH, forward a port and specify it with --port")
+	}
+	verifier := oauth2.GenerateVerifier() // RFC 8628 has no PKCE, but Keycloak can demand it, and others ignore it
+	asked := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier)}
+	if c.ClientSecret != "" {
+		asked = append(asked, oauth2.SetAuthURLParam("client_secret", c.ClientSecret))
+	}
+	code, err := c.DeviceAuth(ctx, asked...)
+	if err != nil {
+		return "", err
+	}
+	verb.Say(say, "On any device, open %s and enter the code %s", Printable(code.VerificationURI), Printable(code.UserCode))
+	token, err := c.DeviceAccessToken(ctx, code, oauth2.VerifierOption(verifier))
+	if err != nil {
+		return "", fmt.Errorf("wait for the code to be entered: %w", err)
+	}
+	return idTokenOf(token)
+}
+
+func idTokenOf(t *oauth2.Token) (string, error) {
+	if token, _ := t.Extra("id_token").(string); compactJWT.MatchString(token) {
+		return token, nil
+	}
+	return "", errors.New("the provider returned no signed ID token: allow the openid scope for the client")
+}

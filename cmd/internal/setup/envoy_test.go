@@ -1,0 +1,76 @@
+package setup
+
+import (
+	"encoding/json"
+	"strings"
+	"testing"
+
+	bootstrapv3 "github.com/envoyproxy/go-control-plane/envoy/config/bootstrap/v3"
+	tcpv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/filters/network/tcp_proxy/v3"
+	proxyv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/proxy_protocol/v3"
+	rawv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/raw_buffer/v3"
+	tlsv3 "github.com/envoyproxy/go-control-plane/envoy/extensions/transport_sockets/tls/v3"
+	"go.yaml.in/yaml/v3"
+	"google.golang.org/protobuf/encoding/protojson"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/reflect/protopath"
+	"google.golang.org/protobuf/reflect/protorange"
+)
+
+// decodeEnvoy refuses unknown fields and what breaks a rule of Envoy's API, also inside each typed_config.
+func decodeEnvoy(text string) (*bootstrapv3.Bootstrap, error) {
+	var tree any
+	if err := yaml.Unmarshal([]byte(text), &tree); err != nil {
+		return nil, err
+	}
+	plain, err := json.Marshal(tree)
+	if err != nil {
+		return nil, err
+	}
+	b := &bootstrapv3.Bootstrap{}
+	if err := protojson.Unmarshal(plain, b); err != nil {
+		return nil, err
+	}
+	return b, protorange.Range(b.ProtoReflect(), func(v protopath.Values) error {
+		if last := v.Index(-1); last.Step.Kind() == protopath.RootStep || last.Step.Kind() == protopath.AnyExpandStep {
+			return last.Value.Message().Interface().(interface{ ValidateAll() error }).ValidateAll()
+		}
+		return nil
+	})
+}
+
+func TestEnvoysFileFitsItsAPI(t *testing.T) {
+	shipped, dir := contentOf(t, "../../../deploy/envoy.yaml"), t.TempDir()
+	p := &Plan{
+		Hosts: []string{"a.example.com", "no", "2001:db8::1"}, Names: []string{"192.0.2.10"}, Mount: "/mnt", User: "ann", Balancer: envoy, Dir: dir,
+	}
+	_, err := p.Run(nil, nil, true)
+	must(t, err)
+	for discovery, text := range map[string]string{"STATIC": shipped, "STRICT_DNS": contentOf(t, dir, "envoy.yaml")} {
+		b, err := decodeEnvoy(text)
+		must(t, err)
+		nodes := b.GetStaticResources().GetClusters()[0]
+		filter := &tcpv3.TcpProxy{}
+		must(t, b.GetStaticResources().GetListeners()[0].GetFilterChains()[0].GetFilters()[0].GetTypedConfig().UnmarshalTo(filter))
+		if filter.GetCluster() != nodes.GetName() || nodes.GetType().String() != discovery || len(nodes.GetLoadAssignment().GetEndpoints()[0].GetLbEndpoints()) != 3 {
+			t.Errorf("clients do not reach three nodes by %s:\n%s", discovery, text)
+		}
+
+		// Both begin with a PROXY header. Then clients pass as they are, and the check speaks TLS.
+		socket, check, match := &proxyv3.ProxyProtocolUpstreamTransport{}, nodes.GetHealthChecks()[0], nodes.GetTransportSocketMatches()[0]
+		must(t, nodes.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
+		must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&rawv3.RawBuffer{}))
+		must(t, match.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
+		must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&tlsv3.UpstreamTlsContext{}))
+		if !proto.Equal(check.GetTransportSocketMatchCriteria(), match.GetMatch()) || check.GetHttpHealthCheck().GetPath() != "/readyz" {
+			t.Errorf("the check does not ask /readyz over TLS: %v", check)
+		}
+	}
+	for right, wrong := range map[string]string{
+		"lb_policy": "policy", "idle_timeout": "idle", "port_value: 5000": "port_value: 70000", "max_connect_attempts: 3": "max_connect_attempts: 0",
+	} {
+		if _, err := decodeEnvoy(strings.Replace(shipped, right, wrong, 1)); err == nil {
+			t.Errorf("%q passes in place of %q", wrong, right)
+		}
+	}
+}

@@ -1,0 +1,172 @@
+package setup
+
+import (
+	"crypto/rand"
+	"crypto/x509"
+	"errors"
+	"fmt"
+	"io"
+	"os"
+	"strings"
+	"unicode"
+
+	"golang.org/x/crypto/bcrypt"
+
+	"github.com/pontoon-registry/pontoon/blobs/pemfile"
+	"github.com/pontoon-registry/pontoon/cluster"
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+const (
+	configFile      = "config.yml"
+	secretFile      = "secret"
+	usersFile       = "htpasswd"
+	authorityFile   = "ca.crt"
+	certificateFile = "tls.crt"
+	keyFile         = "tls.key"
+	storeCAFile     = "store-ca.crt"
+	mountFile       = "mount.conf"
+
+	// maxInput bounds a file that a flag names, in bytes.
+	maxInput = 1 << 20
+)
+
+// file is one to write. forNodes says that every node needs it.
+type file struct {
+	name     string
+	content  []byte
+	forNodes bool
+}
+
+// files makes them all, in memory.
+func (p *Plan) files() (all []file, err error) {
+	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.ownCertificate, p.store, p.balancerFile} {
+		files, err := part()
+		if err != nil {
+			return nil, err
+		}
+		all = append(all, files...)
+	}
+	return all, nil
+}
+
+// configuration is checked as a node reads it, without this shell's variables.
+func (p *Plan) configuration() (_ []file, err error) {
+	if p.SecretKeyFile != "" {
+		if p.SecretKey, err = readLine(p.SecretKeyFile); err != nil {
+			return nil, about("--secret-key-file", err)
+		}
+	}
+	content, err := p.render(configFile)
+	if err != nil {
+		return nil, err
+	}
+	_, err = config.Parse(configFile, content, config.Host{Name: "localhost"})
+	return []file{{configFile, content, true}}, err
+}
+
+func (p *Plan) secret() ([]file, error) {
+	secret := cluster.GenerateSecret()
+	files := []file{{secretFile, []byte(secret + "\n"), true}}
+	if !p.Issued() {
+		return files, nil
+	}
+	trust, err := cluster.NewTrust([]string{secret}, "setup", nil)
+	if err != nil {
+		return nil, err
+	}
+	return append(files, file{authorityFile, trust.PublicCA(), false}), nil
+}
+
+func (p *Plan) login() (_ []file, err error) {
+	if p.PasswordFile != "" {
+		if p.password, err = readLine(p.PasswordFile); err != nil {
+			return nil, about("--password-file", err)
+		}
+	}
+	if p.password == "" {
+		p.password, p.passwordGenerated = rand.Text(), true
+	}
+	hash, err := bcrypt.GenerateFromPassword([]byte(p.password), bcrypt.DefaultCost)
+	return []file{{usersFile, fmt.Appendf(nil, "%s:%s\n", p.User, hash), true}}, err
+}
+
+// ownCertificate refuses one that clients would refuse whatever authority they trust.
+func (p *Plan) ownCertificate() ([]file, error) {
+	if p.CertificateFile == "" {
+		return nil, nil
+	}
+	chain, err := read(p.CertificateFile)
+	if err != nil {
+		return nil, about("--certificate", err)
+	}
+	key, err := read(p.KeyFile)
+	if err != nil {
+		return nil, about("--key", err)
+	}
+	pair, err := pemfile.KeyPair(chain, key)
+	if err != nil {
+		return nil, about("--certificate and --key", err)
+	}
+	itself := x509.NewCertPool()
+	itself.AddCert(pair.Leaf)
+	for _, name := range p.Names {
+		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: itself, DNSName: name}); err != nil {
+			return nil, about("--certificate", err)
+		}
+	}
+	// The load balancer may read these files too, and it accepts only plain PEM.
+	return []file{{certificateFile, pemfile.Normalize(chain), !p.EndsTLS()}, {keyFile, pemfile.Normalize(key), !p.EndsTLS()}}, nil
+}
+
+func (p *Plan) store() ([]file, error) {
+	if p.Mount != "" {
+		content, err := p.render(mountFile)
+		return []file{{mountFile, content, true}}, err
+	}
+	if p.EndpointCA == "" {
+		return nil, nil
+	}
+	content, err := read(p.EndpointCA)
+	if err != nil {
+		return nil, about("--endpoint-ca", err)
+	}
+	if err := pemfile.AddTo(x509.NewCertPool(), content); err != nil {
+		return nil, about("--endpoint-ca", fmt.Errorf("%s %w", p.EndpointCA, err))
+	}
+	return []file{{storeCAFile, pemfile.Normalize(content), true}}, nil
+}
+
+func (p *Plan) balancerFile() ([]file, error) {
+	b, ok := balancers()[p.Balancer]
+	if !ok {
+		return nil, nil
+	}
+	content, err := p.render(b.file)
+	return []file{{b.file, content, false}}, err
+}
+
+func read(path string) ([]byte, error) {
+	f, err := os.Open(path)
+	if err != nil {
+		return nil, err
+	}
+	content, err := io.ReadAll(io.LimitReader(f, maxInput+1))
+	if len(content) > maxInput {
+		err = fmt.Errorf("%s is longer than %d bytes", path, maxInput)
+	}
+	return content, errors.Join(err, f.Close())
+}
+
+// readLine reads a secret, without what editors put around it.
+func readLine(path string) (string, error) {
+	if config.Misplaced(path) {
+		return "", config.ErrMisplaced
+	}
+	content, err := read(path)
+	line := strings.TrimPrefix(strings.TrimRight(string(content), "\r\n"), "\ufeff")
+	if err == nil && (line == "" || strings.ContainsFunc(line, unicode.IsControl)) {
+		err = fmt.Errorf("%s: expected one line of text", path)
+	}
+	return line, err
+}

@@ -1,0 +1,227 @@
+package setup
+
+import (
+	"errors"
+	"fmt"
+	"net"
+	"net/netip"
+	"path/filepath"
+	"regexp"
+	"slices"
+	"strconv"
+	"strings"
+	"unicode/utf8"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+)
+
+const (
+	nodePort  = 5000
+	httpsPort = 443
+)
+
+// Plan describes the cluster to set up. The flags of "pontoon setup" fill it in, and the templates read it.
+type Plan struct {
+	// Hosts are the addresses or names that the nodes use to reach each other.
+	Hosts []string
+	// Names are the HOST[:PORT] names that clients use.
+	Names []string
+	// Port is the port that clients use. Run derives it from Names.
+	Port int
+	// Balancer is the kind of load balancer, one of BalancerKinds. From lists the addresses that it connects from.
+	Balancer string
+	From     []string
+
+	// These fields configure an S3 bucket for the layers.
+	Bucket, Region, Endpoint, EndpointCA string
+	AccessKey, SecretKey, SecretKeyFile  string
+	// Mount is a shared directory that stores the layers instead of a bucket.
+	Mount string
+
+	// CertificateFile and KeyFile are the operator's own certificate. Without them, the cluster issues one.
+	CertificateFile, KeyFile string
+	// User is the first user. Without PasswordFile, the password is prompted for or generated.
+	User, PasswordFile string
+	// Console enables the web console.
+	Console bool
+	// Dir is the directory of the generated files on every host.
+	Dir string
+
+	password          string
+	passwordGenerated bool
+}
+
+// missing names the flags without which nothing can be written.
+func (p *Plan) missing() (flags []string) {
+	for flag, lacks := range map[string]bool{
+		"--hosts":                len(p.Hosts) == 0,
+		"--name":                 len(p.Names) == 0,
+		"--user":                 p.User == "",
+		"--balancer-from":        len(p.Names) > 0 && p.Balancer != none && len(p.From) == 0 && p.namedAddress() == "",
+		"--bucket or --mount":    p.Bucket == "" && p.Mount == "",
+		"--region or --endpoint": p.Bucket != "" && p.Region == "" && p.Endpoint == "",
+		"--access-key":           p.AccessKey == "" && p.SecretKeyFile != "",
+		"--secret-key-file":      p.AccessKey != "" && p.SecretKeyFile == "" && p.SecretKey == "",
+		"--certificate":          p.CertificateFile == "" && (p.KeyFile != "" || p.EndsTLS()),
+		"--key":                  p.KeyFile == "" && (p.CertificateFile != "" || p.EndsTLS()),
+	} {
+		if lacks {
+			flags = append(flags, flag)
+		}
+	}
+	slices.Sort(flags)
+	return flags
+}
+
+// namedAddress is the first name if that is an address, and so the balancer's.
+func (p *Plan) namedAddress() string {
+	if len(p.Names) > 0 {
+		if host, _, _ := splitName(p.Names[0]); isAddress(host) {
+			return host
+		}
+	}
+	return ""
+}
+
+// settle checks the plan and fills in what follows from it.
+func (p *Plan) settle() (err error) {
+	if flags := p.missing(); len(flags) > 0 {
+		return fmt.Errorf("missing: %s", strings.Join(flags, ", "))
+	}
+	if len(p.Hosts) == 1 {
+		return errors.New("--hosts: got one host, expected all hosts of a cluster; for a single node, just run `pontoon serve`")
+	}
+	if p.Dir == "" {
+		return errors.New("--dir is empty: give it a value, or omit it")
+	}
+	if p.Dir, err = filepath.Abs(p.Dir); err != nil {
+		return about("--dir", err)
+	}
+	if err := errors.Join(
+		about("--hosts", each(p.Hosts, checkHost)), about("--name", each(p.Names, checkName)),
+		about("--balancer", checkKind(p.Balancer)), about("--balancer-from", each(p.From, checkRange)),
+		about("--user", checkUser(p.User)), about("--dir", checkPath(p.Dir)), p.checkStore(),
+	); err != nil {
+		return err
+	}
+	if len(p.From) == 0 && p.Balancer != none {
+		p.From = []string{p.namedAddress()}
+	}
+	return about("--name", p.settlePort())
+}
+
+func (p *Plan) checkStore() error {
+	switch {
+	case p.Mount == "":
+		return about("--bucket", checkBucket(p.Bucket))
+	case p.Bucket+p.Region+p.Endpoint+p.EndpointCA+p.AccessKey != "":
+		return errors.New("--mount cannot be used with the bucket flags: choose one location for the layers")
+	case strings.HasPrefix(filepath.Clean(p.Mount)+"/", "/var/lib/pontoon/"):
+		return errors.New("--mount is inside the data directory, which is emptied when a node is replaced: choose another location, such as /srv/pontoon")
+	}
+	return about("--mount", checkPath(p.Mount))
+}
+
+func (p *Plan) settlePort() error {
+	for i, name := range p.Names {
+		host, port, _ := splitName(name) // checked
+		if port != 0 && p.Port != 0 && port != p.Port {
+			return fmt.Errorf("got the ports %d and %d, expected one", p.Port, port)
+		}
+		p.Names[i], p.Port = host, max(p.Port, port)
+	}
+	switch {
+	case p.Port == 0 && p.Balancer == none && len(p.From) == 0:
+		p.Port = nodePort
+	case p.Port == 0:
+		p.Port = httpsPort
+	case p.Port == nodePort && p.Balancer != none && slices.ContainsFunc(p.From, func(a string) bool { return slices.Contains(p.Hosts, a) }):
+		return fmt.Errorf("the load balancer shares its host with a node that uses port %d: choose another port", nodePort)
+	}
+	return nil
+}
+
+// about says of which flag an error speaks.
+func about(flag string, err error) error {
+	if err != nil {
+		return fmt.Errorf("%s: %w", flag, err)
+	}
+	return nil
+}
+
+func each(list []string, check func(string) error) error {
+	for i, entry := range list {
+		if err := check(entry); err != nil {
+			return err
+		}
+		if slices.ContainsFunc(list[:i], func(other string) bool { return strings.EqualFold(other, entry) }) {
+			return fmt.Errorf("got %q twice", entry)
+		}
+	}
+	return nil
+}
+
+var (
+	// The last label has a letter, so that a mistyped address is no name.
+	dnsName    = regexp.MustCompile(`^([a-zA-Z0-9][a-zA-Z0-9-]*\.)*([0-9][0-9-]*)?[a-zA-Z][a-zA-Z0-9-]*$`)
+	bucketName = regexp.MustCompile(`^[\w.:-]+$`)
+	// Within quotes nginx or systemd give these a meaning, and nginx has no escape for $.
+	notInPaths = regexp.MustCompile(`["\\$%\pC]`)
+)
+
+func isAddress(text string) bool {
+	a, err := netip.ParseAddr(text)
+	return err == nil && a.Zone() == "" && !a.IsUnspecified()
+}
+
+func checkHost(host string) error {
+	if !isAddress(host) && (len(host) > 253 || !dnsName.MatchString(host)) {
+		return fmt.Errorf("got %q, expected an address or a DNS name, without a port", host)
+	}
+	return nil
+}
+
+// splitName reads HOST[:PORT]; port is 0 without one.
+func splitName(name string) (host string, port int, ok bool) {
+	host, digits, err := net.SplitHostPort(name)
+	if err != nil {
+		return name, 0, checkHost(name) == nil
+	}
+	n, err := strconv.ParseUint(digits, 10, 16)
+	return host, int(n), err == nil && n > 0 && checkHost(host) == nil
+}
+
+func checkName(name string) error {
+	if _, _, ok := splitName(name); !ok {
+		return fmt.Errorf("got %q, expected HOST or HOST:PORT, such as registry.example.com", name)
+	}
+	return nil
+}
+
+func checkRange(text string) error {
+	if prefix, err := netip.ParsePrefix(text); (err != nil || prefix.Bits() == 0) && !isAddress(text) {
+		return fmt.Errorf("got %q, expected an address, or a range that contains only load balancers, such as 192.0.2.8/30", text)
+	}
+	return nil
+}
+
+func checkBucket(name string) error {
+	if !bucketName.MatchString(name) {
+		return fmt.Errorf("got %q, expected the name of a bucket, such as my-layers", name)
+	}
+	return nil
+}
+
+func checkUser(name string) error {
+	if strings.Contains(name, ":") || strings.HasPrefix(name, "#") || strings.TrimSpace(name) != name || !utf8.ValidString(name) {
+		return fmt.Errorf("got %q, expected a name without a colon, a leading # or surrounding spaces", name)
+	}
+	return policy.CheckSubject(policy.KindUser + name)
+}
+
+func checkPath(path string) error {
+	if !filepath.IsAbs(path) || notInPaths.MatchString(path) || strings.TrimSpace(path) != path || !utf8.ValidString(path) {
+		return fmt.Errorf(`got %q, expected an absolute path without " \ $ %%, control characters or a space at its end`, path)
+	}
+	return nil
+}

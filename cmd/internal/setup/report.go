@@ -1,0 +1,179 @@
+package setup
+
+import (
+	"fmt"
+	"io"
+	"net"
+	"regexp"
+	"strconv"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/cmd/config"
+)
+
+// Report is what was written, and what is left to do. It has the password only if that was generated.
+type Report struct {
+	Dir      string   `json:"dir"`
+	Files    []string `json:"files"`
+	Registry string   `json:"registry"`
+	User     string   `json:"user"`
+	Password string   `json:"password,omitempty"`
+	Steps    []step   `json:"steps"`
+}
+
+type step struct {
+	Text     string   `json:"text"`
+	Commands []string `json:"commands"`
+}
+
+// report is told whether the nodes' group may read the files already.
+func (p *Plan) report(files []file, shared bool) Report {
+	r := Report{Dir: p.Dir, User: p.User, Registry: p.registry()}
+	if p.passwordGenerated {
+		r.Password = p.password
+	}
+	var forNodes []string
+	for _, f := range files {
+		r.Files = append(r.Files, f.name)
+		if f.forNodes {
+			forNodes = append(forNodes, f.name)
+		}
+	}
+	names := strings.Join(forNodes, " ")
+	r.Steps = []step{
+		{"Install Pontoon on " + strings.Join(p.Hosts, ", ") + ". Copy the node files to every other HOST", []string{p.copyCommand(names)}},
+		p.startStep(names, shared),
+		{"On one of the hosts, wait until the cluster is ready", []string{p.waitCommand()}},
+	}
+	if b, ok := balancers()[p.Balancer]; ok {
+		r.Steps = append(r.Steps, p.balancerSteps(b)...)
+	}
+	r.Steps = append(r.Steps, p.clientStep())
+	if p.Console {
+		r.Steps = append(r.Steps, p.consoleSteps()...)
+	}
+	return r
+}
+
+// registry is what clients type.
+func (p *Plan) registry() string {
+	name := net.JoinHostPort(p.Names[0], strconv.Itoa(p.Port))
+	if !strings.ContainsAny(p.Names[0], ".:") { // without dot or port, docker takes it for a user of Docker Hub
+		return name
+	}
+	return strings.TrimSuffix(name, ":"+strconv.Itoa(httpsPort))
+}
+
+// copyCommand keeps group and mode, and refuses to replace a file.
+func (p *Plan) copyCommand(names string) string {
+	dir := word(p.Dir)
+	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, word("mkdir -p "+dir+" && tar -xkC "+dir))
+}
+
+// forUnit says that the configuration is where the unit and the verbs look for it.
+func (p *Plan) forUnit() bool { return p.Path(configFile) == config.SystemConfig }
+
+func (p *Plan) startStep(names string, shared bool) step {
+	s := step{Text: "On each host, start the node"}
+	if p.Mount != "" {
+		s.Text = "On each host, mount the same shared file system at " + p.Mount + ", and start the node"
+	}
+	if !p.forUnit() {
+		if p.Mount != "" {
+			s.Text = "The node's user needs the same uid on all hosts, and must own " + p.Mount + ". If you run the node with systemd, copy " +
+				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d. " + s.Text
+		}
+		s.Commands = []string{"pontoon serve " + word(p.Path(configFile))}
+		return s
+	}
+	if !shared {
+		s.Commands = append(s.Commands, fmt.Sprintf("cd %s && chgrp pontoon %s && chmod 0640 %[2]s", p.Dir, names))
+	}
+	if p.Mount != "" {
+		s.Text = "The user pontoon needs the same uid on all hosts. " + s.Text
+		s.Commands = append(s.Commands, "chown pontoon: "+word(p.Mount),
+			"install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
+	}
+	s.Commands = append(s.Commands, "systemctl enable --now pontoon")
+	return s
+}
+
+func (p *Plan) configFlag() string {
+	if p.forUnit() {
+		return ""
+	}
+	return " --config " + word(p.Path(configFile))
+}
+
+func (p *Plan) consoleSteps() []step {
+	rules := fmt.Sprintf(`rules: [{name: admins, who: %q, role: admin, repositories: "**"}]`, "user:"+p.User)
+	visit := "In a browser, log in at https://" + p.registry() + "/ui/"
+	if p.CertificateFile == "" {
+		visit = "Import " + authorityFile + " into your browser as a certificate authority, and log in at https://" + p.registry() + "/ui/"
+	}
+	return []step{
+		{
+			"On a node, make " + p.User + " the first admin, which the console's robot account and cluster pages require. Other users then need an access rule",
+			[]string{"echo " + word(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
+		},
+		{visit, []string{}},
+	}
+}
+
+func (p *Plan) waitCommand() string {
+	wait := "pontoon status --wait 5m" + p.configFlag()
+	if len(p.Hosts) < 3 {
+		return wait + "    # fewer than three hosts cannot tolerate a failure"
+	}
+	return wait + " --tolerance 1"
+}
+
+func (p *Plan) balancerSteps(b balancer) []step {
+	names := b.file
+	if p.EndsTLS() {
+		names = strings.Join([]string{b.file, certificateFile, keyFile, authorityFile}, " ")
+	}
+	return []step{
+		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to every other load balancer HOST", []string{p.copyCommand(names)}},
+		{"On each load balancer host, replace the configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", word(p.Path(b.file)), b.place, b.unit)}},
+	}
+}
+
+func (p *Plan) clientStep() step {
+	login := "docker login -u " + word(p.User) + " " + word(p.registry())
+	if p.CertificateFile != "" {
+		return step{"On a client, log in", []string{login}}
+	}
+	return step{
+		"Copy " + p.Path(authorityFile) + " to each client. Make docker, podman and skopeo trust it, and log in",
+		[]string{"install -D -m 0644 " + authorityFile + " " + word("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
+	}
+}
+
+// Print writes the report as text.
+func (r Report) Print(w io.Writer) error {
+	var text strings.Builder
+	fmt.Fprintf(&text, "Wrote into %s: %s\n\nuser: %s\n", r.Dir, strings.Join(r.Files, ", "), r.User)
+	if r.Password != "" {
+		fmt.Fprintf(&text, "password: %s\nSave this password now: it is not stored in any file.\n", r.Password)
+	}
+	for i, s := range r.Steps {
+		if len(s.Commands) == 0 {
+			fmt.Fprintf(&text, "\n%d. %s\n", i+1, s.Text)
+			continue
+		}
+		fmt.Fprintf(&text, "\n%d. %s:\n     %s\n", i+1, s.Text, strings.Join(s.Commands, "\n     "))
+	}
+	_, err := io.WriteString(w, text.String())
+	return err
+}
+
+var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
+
+// word is text as one word of a shell.
+func word(text string) string {
+	if plainWord.MatchString(text) {
+		return text
+	}
+	return "'" + strings.ReplaceAll(text, "'", `'\''`) + "'"
+}
