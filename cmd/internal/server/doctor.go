@@ -3,7 +3,7 @@ package server
 import (
 	"context"
 
-	"github.com/pontoon-registry/pontoon/cmd/doctor"
+	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 )
 
 // openDoctor creates the node's side of `pontoon doctor`.

@@ -7,7 +7,7 @@ import (
 
 	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/api/oci"
-	"github.com/pontoon-registry/pontoon/cmd/importer"
+	"github.com/pontoon-registry/pontoon/cmd/internal/importer"
 )
 
 // openOCI creates the handlers of the registry API (/v2/), together with the layer cache and the pull-through proxy.

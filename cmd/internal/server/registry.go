@@ -27,8 +27,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/remotes"
 	"github.com/pontoon-registry/pontoon/cluster/scan"
 	"github.com/pontoon-registry/pontoon/cmd/config"
-	"github.com/pontoon-registry/pontoon/cmd/doctor"
 	"github.com/pontoon-registry/pontoon/cmd/faults"
+	"github.com/pontoon-registry/pontoon/cmd/internal/doctor"
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
