@@ -1,24 +1,26 @@
-// Package owner says whose a store of layers is. It decides from which bucket anything may be deleted.
+// Package owner tracks which cluster owns a blob store, and so decides whether anything may be deleted from it.
 //
-// A store has one owner mark, an object that names a cluster, its epoch and its life, and how far that cluster has swept.
-// The mark is only ever changed by conditional writes, so of two clusters one gets it.
+// A store has one ownership marker: an object that names a cluster, its epoch and its incarnation, and the log index up
+// to which that cluster has collected garbage. The marker is changed only by conditional writes, so only one of two
+// competing clusters gets it.
 //
-//	Mark      what the mark says, to anybody who asks: who founds a cluster, and who restores one
-//	HeldMark  the mark in the hands of a cluster: what gives its collector leave to delete
-//	Watch     whether this node has the store at all that the cluster's layers are in, or a directory that is not mounted
+//   - [Mark] reads and creates the marker, for example when a cluster is created or restored.
+//   - [HeldMark] is the marker as used by a running cluster. It authorizes the garbage collector's deletes.
+//   - [Watch] checks that this node's store is the one that holds the cluster's layers, and not, say, an unmounted
+//     directory.
 //
-// # What it promises
+// # Guarantees
 //
-//	GC-9  Nothing is deleted from a store unless its mark said just before that it is this cluster's, and that keys
-//	    condemned up to some index may be gone. Whoever takes the mark later was restored to a point at or above that
-//	    index, or has looked for each of its layers.
-//	    Nobody takes a mark that is another's but for an operator who names that owner.
-//	    A store that ignores conditions, has none, or forgets them where writes come at once, is never deleted from: two
-//	    clusters could own it.
-//	    A store that does not answer changes nothing of what is known.
+//   - GC-9: nothing is deleted from a store unless its marker was just seen to name this cluster and to record that keys
+//     marked for deletion up to the relevant log index may be deleted. A later owner has either been restored at or above
+//     that index, or has searched for each of its layers.
+//   - Another cluster's marker is taken over only when an operator names that cluster.
+//   - Nothing is deleted from a store that lacks conditional writes, ignores their conditions, or does not enforce them
+//     for concurrent writes, because two clusters could own it.
+//   - A store that does not respond leaves the last known state unchanged.
 //
-// # What it does not promise
+// # Non-guarantees
 //
-//	That copies of all disks of a cluster, which go on as they were, are told apart: they have one life.
-//	That a layer is where the ledger says: it looks for a few only. package gc verifies all of them.
+//   - A cluster cannot be distinguished from a running copy of all its disks, because both have the same incarnation.
+//   - Only a few layers are checked for existence. Package gc verifies all of them.
 package owner

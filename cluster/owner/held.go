@@ -11,101 +11,106 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// HeldMark is the owner mark in the hands of one cluster: what gives its collector leave to delete (GC-9).
+// HeldMark is the ownership marker as used by a running cluster. It authorizes the garbage collector's deletes (GC-9).
 type HeldMark struct {
 	Mark
-	// we answers what the mark must say to be ours, from a linearizable read of the state.
-	we func(context.Context) (Ownership, error)
-	// proven is set once the store has refused a write whose condition did not hold, and taken one whose condition held;
-	// unfit is why it can guard no mark, once that is known.
-	proven atomic.Bool
-	unfit  atomic.Pointer[error]
-	// seen is the last look, for status and metrics. Nothing that deletes may believe it.
+	// identity returns the contents that the marker must have to belong to this cluster, from a linearizable read.
+	identity func(context.Context) (Ownership, error)
+	// proven is set once the store has been seen to enforce write conditions. unsupported holds the reason why it cannot
+	// protect a marker, once that is known.
+	proven      atomic.Bool
+	unsupported atomic.Pointer[error]
+	// seen is the result of the last read, for status and metrics. It must never be used to authorize a delete.
 	seen atomic.Pointer[MarkSeen]
 }
 
-// MarkSeen is what one look at the mark found.
+// MarkSeen is the result of reading the marker once.
 type MarkSeen struct {
 	At time.Time
-	// Of the mark, zero without one.
+	// Ownership is the contents of the marker. It is zero if there is no marker.
 	Ownership Ownership
 	version   string
-	// Missing: the store was asked and has no mark.
+	// Missing is true if the store has no marker.
 	Missing  bool
-	standing standing
-	// Held is nil when deleting is allowed, and says why not otherwise.
+	relation relation
+	// Held is nil if deleting is allowed, and otherwise the reason why deletes are held back.
 	Held error
 }
 
-// ErrNotOwner says that the store is not this cluster's, or cannot say whose it is, so nothing may be deleted from it.
+// ErrNotOwner means that the store does not belong to this cluster or that its owner cannot be determined, so nothing may
+// be deleted from it.
 var ErrNotOwner = errors.New("the store's ownership marker does not belong to this cluster: nothing is deleted")
 
-// markRounds bounds the rounds of a change of the mark that somebody else's keeps undoing.
-const markRounds = 8
+// maxMarkAttempts limits the attempts at a conditional write that conflicts with other writers.
+const maxMarkAttempts = 8
 
-// NewHeldMark is the mark in a store as a cluster holds it, or does not. we answers what it must say to be ours.
-func NewHeldMark(objects blobs.Objects, we func(context.Context) (Ownership, error), log *slog.Logger) *HeldMark {
-	return &HeldMark{Mark: Mark{objects, log}, we: we}
+// NewHeldMark returns the marker in objects for use by a cluster, which need not own it. identity returns the contents
+// that the marker must have to belong to the cluster.
+func NewHeldMark(objects blobs.Objects, identity func(context.Context) (Ownership, error), log *slog.Logger) *HeldMark {
+	return &HeldMark{Mark: Mark{objects, log}, identity: identity}
 }
 
-// Raise is gc.Mark's: nil says that the store was this cluster's just now, and that its mark says so of sweptThrough. Keys
-// condemned up to there may be deleted then, however late: whoever takes the mark afterwards was restored to a later
-// point, or has looked for each of its layers (GC-9). It reads the mark each time, and writes it if it says less.
+// Raise implements gc.Mark. It returns nil if the store belongs to this cluster and the marker's index is at least
+// sweptThrough. Keys marked for deletion up to that index may then be deleted at any later time, because a later owner
+// has either been restored to a later point or has searched for each of its layers (GC-9). Raise reads the marker on
+// every call, and writes it if necessary.
 func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 	if err := m.Prove(ctx); err != nil {
 		return err
 	}
 	var last error
-	for range markRounds {
+	for range maxMarkAttempts {
 		s, err := m.Look(ctx)
 		switch {
 		case err != nil:
 			return fmt.Errorf("check the ownership marker: %w", err)
 		case s.Held != nil:
 			return s.Held
-		case s.standing == ours && s.Ownership.SweptThrough >= sweptThrough:
+		case s.relation == ours && s.Ownership.SweptThrough >= sweptThrough:
 			return nil
 		}
 		taken, err := m.take(ctx, s, sweptThrough)
 		if err == nil {
-			if s.standing == earlier {
-				m.tellTakenUp(s.Ownership, taken.Ownership)
+			if s.relation == ancestor {
+				m.logTakeover(s.Ownership, taken.Ownership)
 			}
 			return nil
 		}
-		if last = err; !undecided(err) {
+		if last = err; !needsReread(err) {
 			break
 		}
-		// The next round reads whether it had its effect.
+		// The next attempt reads whether the write took effect.
 	}
 	return fmt.Errorf("advance the ownership marker to %d: %w", sweptThrough, last)
 }
 
-// tellTakenUp says what it may mean that the mark was of an earlier life. The log was cut then: what was condemned by
-// entries that are lost may be swept, and needed once more; no row says which (BLOB-7).
-func (m *HeldMark) tellTakenUp(was, is Ownership) {
+// logTakeover logs that the marker of an earlier incarnation was taken over. The recovery may have lost log entries that
+// marked keys for deletion. Those keys may be deleted although they are needed again, and no row identifies them
+// (BLOB-7).
+func (m *HeldMark) logTakeover(previous, current Ownership) {
 	switch {
-	case was.Incarnation == 0:
-		m.log.Info("took over the ownership marker of an earlier release", "incarnation", is.Incarnation)
-	case was.SweptThrough == 0:
-		m.log.Info("took over the ownership marker after a recovery", "incarnation", is.Incarnation)
+	case previous.Incarnation == 0:
+		m.log.Info("took over the ownership marker of an earlier release", "incarnation", current.Incarnation)
+	case previous.SweptThrough == 0:
+		m.log.Info("took over the ownership marker after a recovery", "incarnation", current.Incarnation)
 	default:
 		m.log.Warn("took over the ownership marker after a recovery: log entries that are now lost may have caused layers to be deleted; find them with "+
-			"pontoon gc verify --mark-lost", "incarnation", is.Incarnation, "swept_through", was.SweptThrough)
+			"pontoon gc verify --mark-lost", "incarnation", current.Incarnation, "swept_through", previous.SweptThrough)
 	}
 }
 
-// undecided says that a write of the mark lost against another, or that its answer did: a look tells.
-func undecided(err error) bool {
+// needsReread reports whether a write of the marker lost a race or has an unknown outcome, so that the marker must be
+// read again.
+func needsReread(err error) bool {
 	return errors.Is(err, blobs.ErrChanged) || errors.Is(err, blobs.ErrExists) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable)
 }
 
-// Look reads the mark and says how it stands to this cluster now. Its error says that nobody knows.
+// Look reads the marker and compares it with this cluster's identity. An error means that the ownership is unknown.
 func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	if m.objects == nil {
-		return m.note(MarkSeen{At: time.Now(), Missing: true, Held: fmt.Errorf("%w: the store does not support the ownership marker %s", ErrNotOwner, MarkName)}), nil
+		return m.record(MarkSeen{At: time.Now(), Missing: true, Held: fmt.Errorf("%w: the store does not support the ownership marker %s", ErrNotOwner, MarkName)}), nil
 	}
-	we, err := m.we(ctx)
+	self, err := m.identity(ctx)
 	if err != nil {
 		return MarkSeen{}, err
 	}
@@ -115,7 +120,7 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	case errors.Is(err, errNoMark):
 		s.Missing = true
 		s.Held = fmt.Errorf("%w: %w", ErrNotOwner, errNoMark)
-		if err := m.Prove(ctx); errors.Is(err, ErrNotOwner) { // it never had one, and nobody can adopt it
+		if err := m.Prove(ctx); errors.Is(err, ErrNotOwner) { // The store cannot hold a marker, so taking ownership would not help.
 			s.Held = err
 		}
 	case errors.Is(err, blobs.ErrCorrupt):
@@ -123,19 +128,19 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 	case err != nil:
 		return MarkSeen{}, err
 	default:
-		if s.standing = o.to(we); s.standing == stranger {
-			s.Held = fmt.Errorf("%w: %s", ErrNotOwner, o.whose(we))
+		if s.relation = o.relationTo(self); s.relation == foreign {
+			s.Held = fmt.Errorf("%w: %s", ErrNotOwner, o.describeOwner(self))
 		}
 	}
-	if unfit := m.unfit.Load(); unfit != nil && (s.Held == nil || s.Missing) {
-		s.Held = *unfit // nobody removed what the store never guarded
+	if unfit := m.unsupported.Load(); unfit != nil && (s.Held == nil || s.Missing) {
+		s.Held = *unfit // The store never supported a marker, so do not report it as removed.
 	}
-	return m.note(s), nil
+	return m.record(s), nil
 }
 
-// note keeps a look for status and metrics, and says loudly when this cluster may not delete: at the first look, and
-// whenever that changes.
-func (m *HeldMark) note(s MarkSeen) MarkSeen {
+// record keeps s for status and metrics. It logs an error when this cluster may not delete, initially and whenever the
+// reason changes.
+func (m *HeldMark) record(s MarkSeen) MarkSeen {
 	switch before := m.seen.Swap(&s); {
 	case s.Held != nil && (before == nil || before.Problem() != s.Problem()):
 		m.log.Error("NOTHING IS DELETED from the layer store: " + s.Problem())
@@ -145,17 +150,18 @@ func (m *HeldMark) note(s MarkSeen) MarkSeen {
 	return s
 }
 
-// Last is the last look, for status and metrics; nil before the first. Nothing that deletes may believe it.
+// Last returns the result of the last read, or nil before the first. It is for status and metrics and must never be used
+// to authorize a delete.
 func (m *HeldMark) Last() *MarkSeen { return m.seen.Load() }
 
-// Problem says why nothing is deleted, and what to do; empty when the mark is held.
+// Problem explains why nothing is deleted and what to do about it. It is empty if this cluster owns the store.
 func (s MarkSeen) Problem() string {
 	switch {
 	case s.Held == nil:
 		return ""
 	case errors.Is(s.Held, errNoMark):
-		return fmt.Sprintf("%v: it was removed. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held) // look has tried whether it can hold one
-	case s.standing == stranger && s.Ownership.Cluster != "":
+		return fmt.Sprintf("%v: it was removed. If no other cluster uses this store, run: pontoon gc take-ownership", s.Held) // Look has checked that the store supports a marker.
+	case s.relation == foreign && s.Ownership.Cluster != "":
 		return fmt.Sprintf("%v. This is expected if this cluster is a copy of that cluster; if that cluster is permanently gone, run: pontoon gc take-ownership --from %s",
 			s.Held, s.Ownership.Cluster)
 	case errors.Is(s.Held, blobs.ErrCorrupt):
@@ -164,18 +170,19 @@ func (s MarkSeen) Problem() string {
 	return s.Held.Error()
 }
 
-// take writes the mark as ours over what s saw, never with a lower index. blobs.ErrChanged or ErrExists: it was changed since.
+// take replaces the marker that s saw with this cluster's, without lowering its index. It returns blobs.ErrChanged or
+// blobs.ErrExists if the marker has changed since.
 func (m *HeldMark) take(ctx context.Context, s MarkSeen, sweptThrough uint64) (MarkSeen, error) {
-	we, err := m.we(ctx)
+	self, err := m.identity(ctx)
 	if err != nil {
 		return s, err
 	}
-	we.SweptThrough = max(s.Ownership.SweptThrough, sweptThrough)
+	self.SweptThrough = max(s.Ownership.SweptThrough, sweptThrough)
 	var version string
 	if s.Missing {
-		version, err = m.create(ctx, we)
+		version, err = m.create(ctx, self)
 	} else {
-		version, err = m.replace(ctx, we, s.version)
+		version, err = m.replace(ctx, self, s.version)
 	}
 	if errors.Is(err, blobs.ErrUnsupported) {
 		return s, fmt.Errorf("%w: the store does not support conditional writes: %w", ErrNotOwner, err)
@@ -183,5 +190,5 @@ func (m *HeldMark) take(ctx context.Context, s MarkSeen, sweptThrough uint64) (M
 	if err != nil {
 		return s, fmt.Errorf("write the ownership marker: %w", err)
 	}
-	return m.note(MarkSeen{At: time.Now(), Ownership: we, version: version, standing: ours}), nil
+	return m.record(MarkSeen{At: time.Now(), Ownership: self, version: version, relation: ours}), nil
 }

@@ -180,11 +180,11 @@ func TestRacesForTheMarkHaveOneWinnerAndLoseNoIndex(t *testing.T) {
 		for i, we := range lives {
 			for j, err := range errs[i] {
 				switch {
-				case o.to(we) != ours && !errors.Is(err, ErrNotOwner):
+				case o.relationTo(we) != ours && !errors.Is(err, ErrNotOwner):
 					t.Errorf("life %s, raise %d: got %v, but the mark is of %s", we.Life, j, err, o.Life)
-				case o.to(we) == ours && err == nil && o.SweptThrough < uint64(10*j+1):
+				case o.relationTo(we) == ours && err == nil && o.SweptThrough < uint64(10*j+1):
 					t.Errorf("life %s was told that %d is swept, the mark says %d", we.Life, 10*j+1, o.SweptThrough)
-				case o.to(we) == ours && errors.Is(err, ErrNotOwner):
+				case o.relationTo(we) == ours && errors.Is(err, ErrNotOwner):
 					t.Errorf("life %s owns the mark and was told %v", we.Life, err)
 				}
 			}
@@ -475,7 +475,7 @@ func FuzzOwnership(f *testing.F) {
 		if again, err := parseOwnership(written); err != nil || again != o {
 			t.Fatalf("%+v was written and read as %+v, %v", o, again, err)
 		}
-		if o.to(o) != ours {
+		if o.relationTo(o) != ours {
 			t.Fatalf("%+v is not its own", o)
 		}
 	})

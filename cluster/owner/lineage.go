@@ -8,17 +8,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lineage is how far the layers of a restored state can be trusted to be in a store, by its owner mark alone (GC-9).
+// lineage says whether the marker alone proves that a restored state's layers are still in the store (GC-9).
 //
-// Whoever has the mark deletes keys that were condemned up to swept_through, in its own log. A state of that log at or
-// above it has them condemned, too: nobody misses them. That is the only proof there is. What the mark cannot prove has
-// to be looked for, layer by layer.
+// The owner deletes keys that were marked for deletion up to swept_through in its own log. A state of that log at or
+// above that index has marked them too, and does not need them. There is no other proof; in all other cases each layer
+// must be searched for.
 type lineage struct {
-	// unproven says why layers may be gone; empty: none can be.
+	// unproven explains why layers may be missing. It is empty if none can be.
 	unproven string
 }
 
-// Unproven says why layers that a restored state needs may be gone from the store; empty: none can be. It only reads the mark.
+// Unproven explains why layers that a restored state needs may have been deleted from the store, or returns "" if none
+// can have been. It reads only the marker.
 func (m Mark) Unproven(ctx context.Context, s *metav1.System, index uint64) (string, error) {
 	o, _, err := m.read(ctx)
 	marked := !errors.Is(err, errNoMark)
@@ -28,23 +29,25 @@ func (m Mark) Unproven(ctx context.Context, s *metav1.System, index uint64) (str
 	return lineageOf(o, marked, s, index).unproven, nil
 }
 
-// lineageOf judges the state with this row about its cluster, at this index, by the mark; marked is false without one.
+// lineageOf compares the marker o with a state that has the system row s and the given index. marked is false if there is
+// no marker.
 func lineageOf(o Ownership, marked bool, s *metav1.System, index uint64) lineage {
 	switch r := s.GetRestored(); {
 	case !marked:
 		return lineage{fmt.Sprintf("it has no ownership marker %s: it may not be the store that holds the layers", MarkName)}
 	case o.Cluster == s.GetClusterId() && o.Epoch == s.GetEpoch():
-		return below(o, s.GetIncarnation(), index)
+		return compareSweptIndex(o, s.GetIncarnation(), index)
 	case o.Cluster == r.GetClusterId() && o.Epoch == r.GetEpoch():
-		// A restored cluster that never took the mark: the old one went on sweeping, by the log that both have up to there.
-		return below(o, r.GetIncarnation(), r.GetIndex())
+		// The restored cluster never took ownership. The original kept sweeping, and both share the log up to the restore
+		// point.
+		return compareSweptIndex(o, r.GetIncarnation(), r.GetIndex())
 	}
 	return lineage{fmt.Sprintf("it belongs to cluster %s, which the snapshot has no record of", o.Cluster)}
 }
 
-// below compares the mark with a state of its cluster. A recovery cuts the log: an index names other entries in the life
-// before it and the one after it, so an index of one life proves nothing about a state of another.
-func below(o Ownership, incarnation, index uint64) lineage {
+// compareSweptIndex compares the marker with a state of the same cluster. A recovery truncates the log and reuses its
+// indexes, so an index of one incarnation proves nothing about a state of another.
+func compareSweptIndex(o Ownership, incarnation, index uint64) lineage {
 	switch {
 	case o.SweptThrough == 0:
 		return lineage{}

@@ -10,24 +10,25 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// MarkName is where the owner mark is, outside every epoch's prefix. It never changes: two releases must find the same mark.
+// MarkName is the object name of the ownership marker, outside the prefixes of all epochs. It must never change, so that
+// all releases find the same marker.
 const MarkName = "pontoon-owner.json"
 
-// Mark is cluster.Mark over blobs.Objects: whose bucket this is (GC-9). It is
-// changed by conditional writes only, so of two clusters one gets it. What it says
-// is read anew wherever something depends on it; nothing of it is kept.
+// Mark is a store's ownership marker (GC-9). It implements cluster.Mark. The marker is changed only by conditional
+// writes, so only one of two competing clusters gets it. Mark caches nothing and reads the marker on every call.
 type Mark struct {
 	objects blobs.Objects
 	log     *slog.Logger
 }
 
-// MarkIn is the owner mark in a store.
+// MarkIn returns the ownership marker of a store.
 func MarkIn(objects blobs.Objects, log *slog.Logger) Mark { return Mark{objects, log} }
 
-// errNoMark says that the store has no owner mark. Whoever had it cannot tell why it is gone, so nobody takes it by itself.
+// errNoMark means that the store has no marker. The previous owner cannot know why it was removed, so it is never
+// recreated automatically.
 var errNoMark = fmt.Errorf("it has no ownership marker %s", MarkName)
 
-// Claim creates the mark; one that says the same already is as good.
+// Claim creates the marker for a new cluster. It also succeeds if the marker already names that cluster and epoch.
 func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 	_, err := m.create(ctx, Ownership{Cluster: clusterID, Epoch: epoch, Incarnation: 1})
 	if err == nil {
@@ -50,7 +51,8 @@ func (m Mark) Claim(ctx context.Context, clusterID, epoch string) error {
 	return nil
 }
 
-// Holds answers nil when the store has the mark of one of the clusters. One that cannot have a mark is never sure.
+// Holds returns nil if the marker names one of the clusters. It always returns an error for a store that cannot hold a
+// marker.
 func (m Mark) Holds(ctx context.Context, clusters ...string) error {
 	if m.objects == nil {
 		return fmt.Errorf("it does not support the ownership marker %s", MarkName)
@@ -67,7 +69,7 @@ func (m Mark) Holds(ctx context.Context, clusters ...string) error {
 	return fmt.Errorf("it belongs to cluster %s (according to %s)", o.Cluster, MarkName)
 }
 
-// Owner answers who has the mark, empty when nobody has.
+// Owner returns the cluster and epoch that the marker names, or empty strings if there is no marker.
 func (m Mark) Owner(ctx context.Context) (clusterID, epoch string, err error) {
 	o, _, err := m.read(ctx)
 	if errors.Is(err, errNoMark) {
@@ -76,7 +78,7 @@ func (m Mark) Owner(ctx context.Context) (clusterID, epoch string, err error) {
 	return o.Cluster, o.Epoch, err
 }
 
-// read answers what the mark says now, and its version; errNoMark when there is none.
+// read returns the marker's contents and version, or errNoMark.
 func (m Mark) read(ctx context.Context) (Ownership, string, error) {
 	body, version, err := m.objects.Get(ctx, MarkName)
 	if errors.Is(err, blobs.ErrNotFound) {
@@ -92,7 +94,7 @@ func (m Mark) read(ctx context.Context) (Ownership, string, error) {
 	return o, version, nil
 }
 
-// create writes the first mark and answers its version.
+// create writes the first marker and returns its version.
 func (m Mark) create(ctx context.Context, o Ownership) (string, error) {
 	body, err := o.encode(rand.Text())
 	if err != nil {
@@ -101,9 +103,9 @@ func (m Mark) create(ctx context.Context, o Ownership) (string, error) {
 	return m.objects.PutIfAbsent(ctx, MarkName, body)
 }
 
-// replace writes the mark in place of the version. blobs.ErrChanged: somebody was first. blobs.ErrUnavailable says
-// nothing of the effect, and the write may even come late: it meets no version that it could replace then, since no two
-// writes have the same bytes (S3's versions are sums of them).
+// replace overwrites the given version of the marker. It returns blobs.ErrChanged if another write came first. After
+// blobs.ErrUnavailable the outcome is unknown, and the write may even arrive late. It cannot overwrite a newer marker,
+// because no two writes have the same bytes and therefore no version recurs (S3 versions are checksums).
 func (m Mark) replace(ctx context.Context, o Ownership, version string) (string, error) {
 	body, err := o.encode(rand.Text())
 	if err != nil {

@@ -10,24 +10,26 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Ownership is the mark's body. Fields are only ever added: a mark of the first release has cluster, epoch and swept_through.
+// Ownership is the contents of the marker. Fields may only be added. A marker of the first release has only cluster,
+// epoch and swept_through.
 type Ownership struct {
 	Cluster string `json:"cluster"`
 	Epoch   string `json:"epoch"`
-	// SweptThrough is the highest log index whose condemned keys may already be gone (GC-9); the sweep raises it,
-	// and nothing lowers it.
+	// SweptThrough is the highest log index whose keys marked for deletion may already be deleted (GC-9). The sweep
+	// raises it, and it never decreases.
 	SweptThrough uint64 `json:"swept_through"`
-	// Incarnation and Life are those of the owner's state: a recovery begins another one (see standing).
+	// Incarnation and Life identify the owner's incarnation, which each recovery changes. Life also lists the
+	// incarnations from which it descends.
 	Incarnation uint64 `json:"incarnation,omitempty"`
 	Life        string `json:"life,omitempty"`
-	// Turn is random, so that no two writes of the mark are equal and a version never comes back.
+	// Turn is a random nonce, so that no two writes of the marker are equal and no version recurs.
 	Turn string `json:"turn,omitempty"`
 }
 
-// ownershipBound bounds each text of the mark, in bytes.
-const ownershipBound = 255
+// maxFieldBytes limits the length of each string in the marker.
+const maxFieldBytes = 255
 
-// parseOwnership reads a mark. What cannot be read is nobody's to take.
+// parseOwnership parses a marker. It returns blobs.ErrCorrupt for an invalid marker, which no cluster may take over.
 func parseOwnership(body []byte) (Ownership, error) {
 	var o Ownership
 	if err := json.Unmarshal(body, &o); err != nil {
@@ -37,16 +39,16 @@ func parseOwnership(body []byte) (Ownership, error) {
 		return Ownership{}, fmt.Errorf("it names no cluster or no epoch: %w", blobs.ErrCorrupt)
 	}
 	for field, text := range map[string]string{"cluster": o.Cluster, "epoch": o.Epoch, "life": o.Life, "turn": o.Turn} {
-		if len(text) > ownershipBound {
-			return Ownership{}, fmt.Errorf("%s has %d bytes, at most %d: %w", field, len(text), ownershipBound, blobs.ErrCorrupt)
+		if len(text) > maxFieldBytes {
+			return Ownership{}, fmt.Errorf("%s has %d bytes, at most %d: %w", field, len(text), maxFieldBytes, blobs.ErrCorrupt)
 		}
 	}
 	return o, nil
 }
 
-// encode is the body of the write that turn names.
-func (o Ownership) encode(turn string) ([]byte, error) {
-	o.Turn = turn
+// encode returns the marker's body with the given nonce.
+func (o Ownership) encode(nonce string) ([]byte, error) {
+	o.Turn = nonce
 	body, err := json.Marshal(o)
 	if err != nil {
 		return nil, fmt.Errorf("encode the ownership marker: %w", err)
@@ -54,46 +56,47 @@ func (o Ownership) encode(turn string) ([]byte, error) {
 	return body, nil
 }
 
-// OwnershipOf is what the mark says of a cluster whose state has this row.
+// OwnershipOf returns the marker contents for the cluster that has the system row s.
 func OwnershipOf(s *metav1.System) Ownership {
 	return Ownership{Cluster: s.GetClusterId(), Epoch: s.GetEpoch(), Incarnation: s.GetIncarnation(), Life: s.GetLife()}
 }
 
-// standing is how a mark stands to a cluster.
-type standing int
+// relation is the relation of a marker to a cluster.
+type relation int
 
 const (
-	// stranger: the mark is another cluster's, or of a life that is not this one's.
-	stranger standing = iota
-	// earlier: the mark is of an earlier life of this cluster, which takes it up by a conditional write.
-	earlier
-	// ours: the mark is this cluster's.
+	// foreign: the marker belongs to another cluster, or to an incarnation from which this one does not descend.
+	foreign relation = iota
+	// ancestor: the marker belongs to an earlier incarnation of this cluster, which takes it over with a conditional
+	// write.
+	ancestor
+	// ours: the marker belongs to this cluster.
 	ours
 )
 
-// to says how the mark o stands to the cluster that we are:
+// relationTo returns the relation of the marker o to the cluster self:
 //
-//	another cluster or epoch                               stranger: a restored cluster, or the wrong bucket
-//	same incarnation, same life                            owner
-//	same incarnation, another life                         stranger: two directories were recovered apart
-//	lower incarnation, a life that ours came from          earlier: we were recovered from it
-//	anything else                                          stranger: recovered elsewhere, we are what was left behind
+//	another cluster or epoch                       foreign: a restored cluster, or the wrong bucket
+//	same incarnation, same life                    ours
+//	same incarnation, another life                 foreign: two data directories were recovered separately
+//	lower incarnation, a life that ours lists      ancestor: this cluster was recovered from it
+//	anything else                                  foreign: the cluster was recovered elsewhere, and this one is obsolete
 //
-// A life names those before it (cluster/recover.go), so that of two directories that were recovered apart the one that
-// lost the mark does not get it by being recovered once more. A mark from before lives is everybody's ancestor.
-func (o Ownership) to(we Ownership) standing {
+// A life lists its predecessors. Of two separately recovered directories, the one that lost the marker therefore cannot
+// regain it by being recovered again. A marker without a life, from an earlier release, is an ancestor of every life.
+func (o Ownership) relationTo(self Ownership) relation {
 	switch {
-	case o.Cluster != we.Cluster || o.Epoch != we.Epoch:
-		return stranger
-	case o.Incarnation == we.Incarnation && o.Life == we.Life:
+	case o.Cluster != self.Cluster || o.Epoch != self.Epoch:
+		return foreign
+	case o.Incarnation == self.Incarnation && o.Life == self.Life:
 		return ours
-	case o.Incarnation < we.Incarnation && descends(we.Life, o.Life):
-		return earlier
+	case o.Incarnation < self.Incarnation && descends(self.Life, o.Life):
+		return ancestor
 	}
-	return stranger
+	return foreign
 }
 
-// descends says whether a life came from another: its last element is among ours.
+// descends reports whether life descends from the life from, that is, whether it contains the last element of from.
 func descends(life, from string) bool {
 	if from == "" {
 		return true
@@ -102,9 +105,9 @@ func descends(life, from string) bool {
 	return slices.Contains(strings.Split(life, "."), last)
 }
 
-// whose names the owner for people.
-func (o Ownership) whose(we Ownership) string {
-	if o.Cluster != we.Cluster || o.Epoch != we.Epoch {
+// describeOwner describes the marker's owner for messages.
+func (o Ownership) describeOwner(self Ownership) string {
+	if o.Cluster != self.Cluster || o.Epoch != self.Epoch {
 		return fmt.Sprintf("it belongs to cluster %s, epoch %s", o.Cluster, o.Epoch)
 	}
 	return fmt.Sprintf("it belongs to incarnation %d of this cluster: the cluster was recovered in two places", o.Incarnation)

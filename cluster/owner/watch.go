@@ -16,144 +16,149 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Watch watches whether this node has the store that the cluster's layers are in. A directory that is not mounted and
-// a bucket whose name is mistyped take every push, and no other node finds what was pushed there. So a node that has
-// another store takes and serves no layers, is not ready, collects nothing, and marks nothing lost.
+// Watch periodically checks that this node's store is the one that holds the cluster's layers. An unmounted directory or
+// a mistyped bucket name would accept pushes that no other node can read. A node with the wrong store therefore accepts
+// and serves no layers, is not ready, collects no garbage and marks nothing lost.
 //
-//	look: owner mark, newest layers ─► all is here ──────────────────────────► right
-//	                                └► something is missing ─► ask the others ─► judge
+//	check the marker and the newest layers ─► all present ───────────────────────────────► right store
+//	                                       └► something is missing ─► ask other members ─► evaluate
 //
-// A store that does not answer says nothing: what was known before stays.
+// If the store does not respond, the previous result remains in effect.
 type Watch struct {
 	store   Store
 	cluster Cluster
 	mark    Mark
 	log     *slog.Logger
-	// known is the last judgement; nil before the store has answered once.
-	known atomic.Pointer[judgement]
-	// looked is closed when the first look has ended, however it did.
-	looked chan struct{}
+	// known is the last result, or nil until the store has responded once.
+	known atomic.Pointer[checkResult]
+	// firstDone is closed when the first check has ended, with any outcome.
+	firstDone chan struct{}
 
-	// looking is held by who looks. It guards what follows.
-	looking sync.Mutex
-	// began is when the first look did, checked the newest layer that was found here.
+	// mu is held during a check and guards the fields below.
+	mu sync.Mutex
+	// began is the start of the first check, and checked is the key of the newest layer that was found in the store.
 	began   time.Time
 	checked string
 }
 
-// Store is the store that this node has, as a watch asks it.
+// Store describes this node's store to a Watch.
 type Store struct {
 	Blobs blobs.Store
-	// Objects is where the owner mark is; nil: the store can hold none.
+	// Objects holds the marker. It is nil if the store cannot hold one.
 	Objects blobs.Objects
-	// Place names the store in full. Ask asks an operator by name whether it is the right one, Hint asks so without names.
+	// Place is the store's full location. Ask is the advice for operators, which names the location. Hint is the advice
+	// for clients, which does not.
 	Place, Ask, Hint string
-	// Follow goes on with the directory that is at the store's path by now. Make makes one there. Both are nil for a bucket.
+	// Follow switches to the directory that is now at the store's path, and Make creates a directory there. Both are nil
+	// for a bucket.
 	Follow func() (changed, missing bool, err error)
 	Make   func() error
-	// NoBucket says whether an error says that there is no such bucket.
+	// NoBucket reports whether an error means that the bucket does not exist.
 	NoBucket func(error) bool
-	// Heard takes each answer of the store. Refused is what clients hear while the store refuses everybody, else nil.
+	// Heard is called with the result of each request to the store. Refused returns the error for clients while the store
+	// rejects all requests, and nil otherwise.
 	Heard   func(error)
 	Refused func() error
 }
 
-// Cluster is what a watch asks of the cluster that this node is in.
+// Cluster gives a Watch access to this node's cluster.
 type Cluster struct {
-	// Ours are the clusters whose owner mark is as good as ours: this one, and that which it was restored from. None:
-	// this node is in no cluster yet.
+	// Ours returns the clusters whose marker is valid for this store: this cluster and the one from which it was
+	// restored. It returns none if the node is not in a cluster yet.
 	Ours func() ([]string, error)
-	// Layers are some that must be in the store, the newest first.
+	// Layers returns a sample of the layers that must be in the store, newest first.
 	Layers func(context.Context) ([]Layer, error)
-	// Others answers what the other members see, and looks for the keys there. Nil: this node is the only one for good.
+	// Others returns the other members' observations of the marker and the keys. It is nil if this node can never have
+	// peers.
 	Others func(ctx context.Context, keys []string) []Sight
-	// Markable answers ErrNotOwner for a store that can hold no mark.
+	// Markable returns ErrNotOwner if the store cannot hold a marker.
 	Markable func(context.Context) error
 }
 
-// Layer is where a layer is, and how long it must be.
+// Layer is the key and the expected size of a layer.
 type Layer struct {
 	key  string
 	size int64
 }
 
 const (
-	// directoryEvery is how often a directory is looked at: two calls of the system and a small file. bucketLookEvery is
-	// that of a bucket, one small call: its place is configured, and changes only with what answers at the endpoint.
-	directoryEvery, bucketLookEvery = time.Second, 10 * time.Second
-	// doubtEvery is how often a node looks that has another store, or does not know.
-	doubtEvery = time.Second
-	// firstLook bounds the first look, which readiness waits for.
-	firstLook = 3 * time.Second
-	// companyPatience is for how long the silence of other members at the start leaves open whether they see the mark.
-	companyPatience = 5 * time.Second
-	// watchTime bounds each later look.
-	watchTime = 10 * time.Second
+	// directoryInterval is how often a directory is checked, which takes two system calls and reading a small file.
+	// bucketInterval is how often a bucket is checked, with one small request. It is longer because a bucket's identity
+	// changes only if its endpoint does.
+	directoryInterval, bucketInterval = time.Second, 10 * time.Second
+	// retryInterval is the interval between checks while the store is wrong or the result is unknown.
+	retryInterval = time.Second
+	// firstCheckTimeout limits the first check, for which readiness waits.
+	firstCheckTimeout = 3 * time.Second
+	// peerGracePeriod is how long after startup a decision is postponed while other members do not respond.
+	peerGracePeriod = 5 * time.Second
+	// checkTimeout limits each later check.
+	checkTimeout = 10 * time.Second
 )
 
-// errStoreUnseen says that nobody knows yet whose store this is.
+// errStoreUnseen is returned while it is not yet known whether this is the right store.
 var errStoreUnseen = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 	"the layer store has not responded since this node started")
 
-// NewWatch answers a watch. It looks once Run does.
+// NewWatch returns a Watch. Checks begin when Run is called.
 func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
-	return &Watch{store: store, cluster: cluster, mark: Mark{store.Objects, log}, log: log, looked: make(chan struct{})}
+	return &Watch{store: store, cluster: cluster, mark: Mark{store.Objects, log}, log: log, firstDone: make(chan struct{})}
 }
 
-// Run looks until ctx ends.
+// Run checks the store periodically until ctx is canceled.
 func (s *Watch) Run(ctx context.Context) error {
 	for first := true; ; {
 		if ours, err := s.cluster.Ours(); err == nil && len(ours) > 0 {
-			limit := watchTime
+			limit := checkTimeout
 			if first {
-				limit = firstLook
+				limit = firstCheckTimeout
 			}
-			looking, cancel := context.WithTimeout(ctx, limit)
-			err := s.Look(looking)
+			checkCtx, cancel := context.WithTimeout(ctx, limit)
+			err := s.Look(checkCtx)
 			cancel()
 			if err != nil && ctx.Err() == nil {
 				s.log.Debug("failed to determine which cluster owns the store", "error", err)
 			}
 			if first {
 				first = false
-				close(s.looked)
+				close(s.firstDone)
 			}
 		}
-		if !pace.Wait(ctx, s.pause()) {
+		if !pace.Wait(ctx, s.interval()) {
 			return nil
 		}
 	}
 }
 
-// pause is how long to wait before the next look.
-func (s *Watch) pause() time.Duration {
+// interval returns the time to wait before the next check.
+func (s *Watch) interval() time.Duration {
 	switch known := s.known.Load(); {
-	case known == nil || known.wrong != "":
-		return doubtEvery
+	case known == nil || known.problem != "":
+		return retryInterval
 	case s.store.Follow != nil:
-		return directoryEvery
+		return directoryInterval
 	}
-	return bucketLookEvery
+	return bucketInterval
 }
 
-// Problem says what is wrong with the store that this node has; empty while nothing is known to be.
+// Problem explains why this node has the wrong store. It is empty if no problem is known.
 func (s *Watch) Problem() string {
 	if known := s.known.Load(); known != nil {
-		return known.wrong
+		return known.problem
 	}
 	return ""
 }
 
-// Alone says whether this node has another store, and no other node has seen the one that is missed here.
+// Alone reports whether this node has the wrong store and no other node has seen the expected store either.
 func (s *Watch) Alone() bool {
 	known := s.known.Load()
 	return known != nil && known.alone
 }
 
-// Looked is closed when the first look has ended, however it did.
-func (s *Watch) Looked() <-chan struct{} { return s.looked }
+// Looked returns a channel that is closed when the first check has ended, with any outcome.
+func (s *Watch) Looked() <-chan struct{} { return s.firstDone }
 
-// Right answers an error while this node has another store than the cluster.
+// Right returns an error while this node is known to have the wrong store.
 func (s *Watch) Right() error {
 	if text := s.Problem(); text != "" {
 		return errors.New(text)
@@ -161,13 +166,13 @@ func (s *Watch) Right() error {
 	return nil
 }
 
-// Ready is a check of health. It waits for nobody: a store that does not answer is a matter of another check.
+// Ready is a readiness check. It does not block or contact the store; a different check covers an unresponsive store.
 func (s *Watch) Ready(context.Context) error {
 	if err := s.Right(); err != nil {
 		return err
 	}
 	select {
-	case <-s.looked:
+	case <-s.firstDone:
 		return nil
 	default:
 	}
@@ -177,12 +182,13 @@ func (s *Watch) Ready(context.Context) error {
 	return errors.New("checking that the store holds the cluster's layers")
 }
 
-// Admit answers nil when layers may be written to the store and read from it. Clients hear what is wrong, not where.
+// Admit returns nil if layers may be written to and read from the store. Its error is meant for clients and does not
+// reveal the store's location.
 func (s *Watch) Admit(ctx context.Context) error {
 	known := s.known.Load()
 	if known == nil {
 		select {
-		case <-s.looked:
+		case <-s.firstDone:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
@@ -193,17 +199,17 @@ func (s *Watch) Admit(ctx context.Context) error {
 			return errStoreUnseen
 		}
 	}
-	if known.wrong == "" {
+	if known.problem == "" {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", s.store.Hint)
 }
 
-// Look finds out whose store this is. Its error says that nobody knows now; what was known stays.
+// Look checks the store once. An error means that the check was inconclusive, and the previous result remains in effect.
 func (s *Watch) Look(ctx context.Context) error {
-	s.looking.Lock()
-	defer s.looking.Unlock()
+	s.mu.Lock()
+	defer s.mu.Unlock()
 	if s.began.IsZero() {
 		s.began = time.Now()
 	}
@@ -212,10 +218,10 @@ func (s *Watch) Look(ctx context.Context) error {
 		return err
 	}
 	if s.store.Objects == nil {
-		s.settle(judgement{}) // it can hold no mark
+		s.setResult(checkResult{}) // The store cannot hold a marker.
 		return nil
 	}
-	own, err := s.see(ctx, nil)
+	own, err := s.observe(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -225,83 +231,83 @@ func (s *Watch) Look(ctx context.Context) error {
 	}
 	marked := slices.Contains(ours, own.owner)
 	if marked && (len(layers) == 0 || layers[0].key == s.checked) {
-		s.settle(judgement{})
+		s.setResult(checkResult{})
 		return nil
 	}
 	if marked {
-		layers = layers[:1] // the newest one tells a copy from the store that it is of
+		layers = layers[:1] // The newest layer distinguishes the store from an older copy of it.
 	}
 	keys := make([]string, len(layers))
 	for i, l := range layers {
 		keys[i] = l.key
 	}
 	if own.missing {
-		own.sizes = noneOf(keys)
+		own.sizes = allMissing(keys)
 	} else if own.sizes, err = s.sizes(ctx, keys); err != nil {
 		return err
 	}
 	if marked && own.sizes[0] == layers[0].size {
 		s.checked = layers[0].key
-		s.settle(judgement{})
+		s.setResult(checkResult{})
 		return nil
 	}
-	return s.compare(ctx, ours, own, layers, keys)
+	return s.compareWithPeers(ctx, ours, own, layers, keys)
 }
 
-// compare asks the others about what this node misses.
-func (s *Watch) compare(ctx context.Context, ours []string, own Sight, layers []Layer, keys []string) error {
+// compareWithPeers asks the other members about the marker and layers that this node lacks, and records the result.
+func (s *Watch) compareWithPeers(ctx context.Context, ours []string, own Sight, layers []Layer, keys []string) error {
 	var others []Sight
 	if s.cluster.Others != nil {
 		others = s.cluster.Others(ctx, keys)
 	}
-	j := judgeStore(ours, own, others, layers)
+	j := evaluateStore(ours, own, others, layers)
 	switch {
-	case j.silent && time.Since(s.began) < companyPatience:
+	case j.silent && time.Since(s.began) < peerGracePeriod:
 		return errors.New("waiting for the other members to report whether they see the ownership marker")
 	case j.alone:
 		if err := s.cluster.Markable(ctx); errors.Is(err, ErrNotOwner) {
-			j = judgement{} // there never was a mark to miss
+			j = checkResult{} // The store never had a marker.
 		} else if err != nil && ctx.Err() != nil {
 			return err
 		}
 	}
-	if j.wrong == "" && own.missing && s.store.Make == nil {
-		j.wrong = "there is no bucket at " + s.store.Place
+	if j.problem == "" && own.missing && s.store.Make == nil {
+		j.problem = "there is no bucket at " + s.store.Place
 	}
-	if j.wrong != "" {
-		j.wrong += ": " + s.store.Ask
+	if j.problem != "" {
+		j.problem += ": " + s.store.Ask
 	}
-	if j.alone && own.owner == "" { // that of another cluster is never taken
-		j.wrong += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
+	if j.alone && own.owner == "" { // Never suggest taking over another cluster's store.
+		j.problem += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
 	}
-	if j.wrong == "" && own.missing {
+	if j.problem == "" && own.missing {
 		s.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", s.store.Place)
 		if err := s.store.Make(); err != nil {
 			return err
 		}
 	}
-	s.settle(j)
+	s.setResult(j)
 	return nil
 }
 
-// settle keeps a judgement, and says what changes.
-func (s *Watch) settle(j judgement) {
+// setResult records the result of a check and logs any change.
+func (s *Watch) setResult(j checkResult) {
 	switch before := s.known.Swap(&j); {
-	case j.wrong != "" && (before == nil || before.wrong != j.wrong):
-		s.log.Error("this node is not ready, and does not accept or serve layers: " + j.wrong)
-	case j.wrong == "" && before != nil && before.wrong != "":
+	case j.problem != "" && (before == nil || before.problem != j.problem):
+		s.log.Error("this node is not ready, and does not accept or serve layers: " + j.problem)
+	case j.problem == "" && before != nil && before.problem != "":
 		s.log.Info("the store holds the cluster's layers: this node serves layers again")
 	}
 }
 
-// see is what this node sees in its store now. An error says that it does not answer.
-func (s *Watch) see(ctx context.Context, keys []string) (Sight, error) {
+// observe reads the marker and the sizes of keys from this node's store. An error means that the store does not respond.
+func (s *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
 	sight := Sight{store: s.store.Place}
 	if s.store.Follow != nil {
 		switch changed, missing, err := s.store.Follow(); {
 		case missing:
 			sight.missing = true
-			sight.sizes = noneOf(keys)
+			sight.sizes = allMissing(keys)
 			return sight, nil
 		case err != nil:
 			s.store.Heard(err)
@@ -311,13 +317,13 @@ func (s *Watch) see(ctx context.Context, keys []string) (Sight, error) {
 		}
 	}
 	owner, _, err := s.mark.Owner(ctx)
-	s.store.Heard(err) // nobody has to pull for a refusal to be noticed
-	if known := s.known.Load(); s.store.NoBucket(err) && (known == nil || known.wrong != "") {
-		sight.missing = true // one that was right since the start was deleted, for every node
-		sight.sizes = noneOf(keys)
+	s.store.Heard(err) // This detects rejected requests even when no client is pulling.
+	if known := s.known.Load(); s.store.NoBucket(err) && (known == nil || known.problem != "") {
+		sight.missing = true // Only if the bucket was never right. Otherwise it was deleted, which affects all nodes.
+		sight.sizes = allMissing(keys)
 		return sight, nil
 	}
-	if err != nil && !errors.Is(err, blobs.ErrCorrupt) { // one that cannot be read is nobody's
+	if err != nil && !errors.Is(err, blobs.ErrCorrupt) { // A corrupt marker has no owner.
 		return sight, err
 	}
 	sight.owner = owner
@@ -325,10 +331,10 @@ func (s *Watch) see(ctx context.Context, keys []string) (Sight, error) {
 	return sight, err
 }
 
-// noneOf are the sizes of objects that are not there.
-func noneOf(keys []string) []int64 { return slices.Repeat([]int64{-1}, len(keys)) }
+// allMissing returns a size of -1 for each key.
+func allMissing(keys []string) []int64 { return slices.Repeat([]int64{-1}, len(keys)) }
 
-// sizes looks for objects: -1 for one that is not there.
+// sizes returns the size of each object, or -1 if it does not exist.
 func (s *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 	sizes := make([]int64, 0, len(keys))
 	for _, key := range keys {
@@ -344,7 +350,8 @@ func (s *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 	return sizes, nil
 }
 
-// Elsewhere answers an error when another node has an object whole that this one lacks: then it is not lost (BLOB-7).
+// Elsewhere returns an error if this node lacks an object that another node has with the right size. Such an object must
+// not be marked lost (BLOB-7).
 func (s *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
 	own, err := s.sizes(ctx, []string{key})
 	if err != nil {

@@ -11,45 +11,46 @@ import (
 )
 
 const (
-	// probeName is the object on which a store shows that it honours conditions.
+	// probeName is the object that is used to test conditional writes.
 	probeName = "pontoon-probe"
-	// probeVersion is one that no object has: it looks like an ETag, since some stores refuse other text as malformed.
+	// probeVersion is a version that no object has. It has the form of an ETag, because some stores reject other text as
+	// malformed.
 	probeVersion = `"00000000000000000000000000000000"`
-	// racers is how many writes compete for a version.
+	// racers is the number of concurrent writes that compete for one version.
 	racers = 4
 )
 
-// Prove has the store show, once in a process, that it honours conditions: some take a conditional write and ignore the
-// condition, and with those a mark guards nothing; some refuse the very version that they answered, and with those it could
-// never be changed.
+// Prove tests that the store enforces conditional writes. After one success it does nothing. Some stores ignore the
+// condition, so that a marker protects nothing. Others reject the version that they returned themselves, so that a marker
+// could never be updated.
 func (m *HeldMark) Prove(ctx context.Context) error {
 	if m.objects == nil || m.proven.Load() {
-		return nil // without objects look says why nothing is held
+		return nil // Without objects, Look reports why deleting is not allowed.
 	}
-	err := m.try(ctx)
+	err := m.probe(ctx)
 	if errors.Is(err, ErrNotOwner) {
-		m.unfit.Store(&err)
+		m.unsupported.Store(&err)
 	}
 	if err == nil {
-		m.unfit.Store(nil)
+		m.unsupported.Store(nil)
 		m.proven.Store(true)
 	}
 	return err
 }
 
-func (m *HeldMark) try(ctx context.Context) error {
+func (m *HeldMark) probe(ctx context.Context) error {
 	_, err := m.objects.PutIfAbsent(ctx, probeName, []byte("pontoon tries whether conditions hold\n"))
-	if err == nil { // it is there now: the next one must be refused
+	if err == nil { // The object exists now, so a second write must be rejected.
 		_, err = m.objects.PutIfAbsent(ctx, probeName, []byte("this must not be written\n"))
 	}
-	if err := refusal("if absent", err, blobs.ErrExists); err != nil {
+	if err := expectRejection("if absent", err, blobs.ErrExists); err != nil {
 		return err
 	}
 	_, err = m.objects.PutIfMatch(ctx, probeName, []byte("nor this\n"), probeVersion)
-	if err := refusal("if it matches", err, blobs.ErrChanged); err != nil {
+	if err := expectRejection("if it matches", err, blobs.ErrChanged); err != nil {
 		return err
 	}
-	for range markRounds { // another node may try at the same time
+	for range maxMarkAttempts { // Another node may be probing at the same time.
 		if err = m.race(ctx); !errors.Is(err, blobs.ErrChanged) {
 			break
 		}
@@ -60,8 +61,8 @@ func (m *HeldMark) try(ctx context.Context) error {
 	return err
 }
 
-// race has several writes compete for one version, as two clusters would for the mark: one must win. Some stores look at the
-// condition when a write begins, and then take all that began together.
+// race makes several concurrent writes for one version, as two clusters would for the marker. Exactly one must succeed.
+// Some stores check the condition only when a write begins, and so accept all writes that began together.
 func (m *HeldMark) race(ctx context.Context) error {
 	_, version, err := m.objects.Get(ctx, probeName)
 	if err != nil {
@@ -70,7 +71,7 @@ func (m *HeldMark) race(ctx context.Context) error {
 	var racing sync.WaitGroup
 	results := make([]error, racers)
 	for i := range results {
-		racing.Go(func() { // no two bodies are equal: versions may be sums of them
+		racing.Go(func() { // The bodies differ, because versions may be checksums of them.
 			_, results[i] = m.objects.PutIfMatch(ctx, probeName, []byte("pontoon tries whether conditions hold: "+rand.Text()+"\n"), version)
 		})
 	}
@@ -80,7 +81,7 @@ func (m *HeldMark) race(ctx context.Context) error {
 		if result == nil {
 			won++
 		} else if !errors.Is(result, blobs.ErrChanged) {
-			err = fmt.Errorf("test a conditional write: %w", result) // it may have won too
+			err = fmt.Errorf("test a conditional write: %w", result) // This write may have succeeded too.
 		}
 	}
 	if won > 1 {
@@ -92,8 +93,8 @@ func (m *HeldMark) race(ctx context.Context) error {
 	return err
 }
 
-// refusal judges the answer to a write that had to be refused.
-func refusal(condition string, err, want error) error {
+// expectRejection checks the result of a write whose condition did not hold.
+func expectRejection(condition string, err, want error) error {
 	switch {
 	case errors.Is(err, want):
 		return nil
@@ -105,8 +106,8 @@ func refusal(condition string, err, want error) error {
 	return fmt.Errorf("test a conditional write: %w", err)
 }
 
-// TryToWrite asks for a write that a bucket lets pass if the keys may write, and that its condition keeps from being done:
-// nothing is left behind, and a bucket that keeps versions gets none.
+// TryToWrite checks that the credentials allow writing, with a write whose condition always fails. It leaves no object
+// behind, and no version in a versioned bucket.
 func TryToWrite(ctx context.Context, objects blobs.Objects) error {
 	_, err := objects.PutIfMatch(ctx, probeName, []byte("pontoon tries whether it may write\n"), probeVersion)
 	for _, passed := range []error{blobs.ErrChanged, blobs.ErrNotFound, blobs.ErrUnsupported} {

@@ -10,28 +10,30 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Adoption is the taking of a mark that is not ours, as an operator asks for it: nothing else ever takes one.
+// Adoption is the plan for taking ownership of a store at an operator's request, which is the only way to take over
+// another cluster's marker:
 //
-//	judge ─► look for every layer, unless nothing can be gone ─► take, at the version that was judged
+//	check the marker ─► search for every layer, unless none can be missing ─► write the marker at the checked version
 //
-// Taking at that version means that the owner before has not raised the index since: what it deletes from then on, however
-// late, was condemned up to the index that was judged (GC-9). Where that is at or below the point of our restore, none of
-// it is ours. Where it is not, a delete that was on its way during the search may still take a layer that was found: its
-// next pull finds it lost (BLOB-7), and so does `pontoon gc verify`.
+// The conditional write proves that the previous owner has not raised the index since the check. Anything that it still
+// deletes, however late, was marked for deletion at or below that index (GC-9). If the index is at or below this
+// cluster's restore point, this cluster needs none of those keys. Otherwise, a delete that was in flight during the
+// search may still remove a layer that the search found. The next pull, or `pontoon gc verify`, then detects it as lost
+// (BLOB-7).
 type Adoption struct {
 	Seen MarkSeen
-	// From is who has the mark, empty when nobody has.
+	// From is the cluster that owns the marker, or empty if there is no marker.
 	From string
-	// Needless: the mark is ours already.
+	// Needless is true if this cluster already owns the marker.
 	Needless bool
-	// Search: layers that this cluster needs may have been swept, so they are looked for first.
+	// Search is true if layers that this cluster needs may have been deleted, so the caller must search for them first.
 	Search bool
 }
 
-// JudgeAdoption says what an adoption from the named cluster would do, or refuses it.
+// JudgeAdoption checks a request to take ownership from the cluster named by from, and returns the plan for it.
 func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *metav1.Restored) (Adoption, error) {
 	if err := m.Prove(ctx); err != nil {
-		return Adoption{}, unadoptable(err)
+		return Adoption{}, takeOwnershipError(err)
 	}
 	s, err := m.Look(ctx)
 	if err != nil {
@@ -40,9 +42,9 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 	a := Adoption{Seen: s, From: s.Ownership.Cluster}
 	switch {
 	case m.objects == nil || errors.Is(s.Held, blobs.ErrCorrupt):
-		return a, unadoptable(s.Held)
-	case !s.Missing && s.standing != stranger:
-		a.Needless = s.standing == ours
+		return a, takeOwnershipError(s.Held)
+	case !s.Missing && s.relation != foreign:
+		a.Needless = s.relation == ours
 		return a, nil
 	case s.Missing && from != "":
 		return a, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
@@ -58,22 +60,24 @@ func (m *HeldMark) JudgeAdoption(ctx context.Context, from string, restored *met
 	return a, nil
 }
 
-func unadoptable(err error) error {
+func takeOwnershipError(err error) error {
 	if errors.Is(err, blobs.ErrUnavailable) {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "take ownership: %s", err)
 }
 
-// mayBeSwept says whether layers that this cluster knows may have been deleted by who has the mark, or had it. Only one
-// case is safe: restored from that very cluster, in that very life of it, to a point at or above all that it has swept (GC-9).
+// mayBeSwept reports whether the current or a previous owner may have deleted layers that this cluster needs. Only one
+// case is safe: this cluster was restored from the same incarnation of the owner, at or above the index up to which the
+// owner has swept (GC-9).
 func mayBeSwept(s MarkSeen, restored *metav1.Restored) bool {
 	o := s.Ownership
 	return s.Missing || o.Cluster != restored.GetClusterId() || o.Epoch != restored.GetEpoch() ||
-		below(o, restored.GetIncarnation(), restored.GetIndex()).unproven != ""
+		compareSweptIndex(o, restored.GetIncarnation(), restored.GetIndex()).unproven != ""
 }
 
-// Adopt carries out what was judged. floor is what this cluster itself may have swept, for a mark that is made anew.
+// Adopt takes ownership as planned by JudgeAdoption. floor is the index up to which this cluster itself may have swept.
+// It is used only if a new marker is created.
 func (m *HeldMark) Adopt(ctx context.Context, a Adoption, floor uint64) (MarkSeen, error) {
 	if !a.Seen.Missing {
 		floor = 0
@@ -84,8 +88,8 @@ func (m *HeldMark) Adopt(ctx context.Context, a Adoption, floor uint64) (MarkSee
 		m.log.Warn("took ownership of the store: this cluster now deletes from it", "from", a.From, "swept_through", s.Ownership.SweptThrough)
 		return s, nil
 	case errors.Is(err, ErrNotOwner):
-		return s, unadoptable(err)
-	case undecided(err) && !errors.Is(err, blobs.ErrUnavailable):
+		return s, takeOwnershipError(err)
+	case needsReread(err) && !errors.Is(err, blobs.ErrUnavailable):
 		return s, meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_STORE,
 			"take ownership: the ownership marker changed in the meantime, so cluster %s is still collecting garbage: stop it, then try again", cmp.Or(a.From, "(unknown)"))
 	}

@@ -13,22 +13,24 @@ import (
 )
 
 const (
-	// keysAsked bounds the layers that one node asks another to look for.
-	keysAsked = 16
-	// newestEvents is how far back the newest layers are looked for, layersLooked how many layers tell a store.
-	newestEvents, layersLooked = 256, 6
-	// layersSeen is how many rows are read for those of any age.
-	layersSeen = 64
+	// maxRequestKeys limits the layers that one node may ask another to check.
+	maxRequestKeys = 16
+	// newestEvents is the number of log entries searched for the newest layers. sampleLayers is the number of layers used
+	// to identify a store.
+	newestEvents, sampleLayers = 256, 6
+	// sampleRows is the number of rows that are read to find layers of any age.
+	sampleRows = 64
 )
 
-// Identity says in which cluster a node is.
+// Identity identifies the cluster to which a node belongs.
 type Identity interface {
-	// ClusterID is empty for a node that is in none.
+	// ClusterID returns "" if the node is not in a cluster.
 	ClusterID() string
 	System() (*metav1.System, error)
 }
 
-// Ours answers the clusters whose mark a layer of this one may lie under. A state that has no row about its cluster yet is at its beginning.
+// Ours returns the IDs of the clusters whose marker is valid for this node's store: its own, and the one from which it
+// was restored, if any. A state without a system row counts as new.
 func Ours(n Identity) ([]string, error) {
 	id := n.ClusterID()
 	if id == "" {
@@ -44,12 +46,12 @@ func Ours(n Identity) ([]string, error) {
 	return []string{id}, nil
 }
 
-// Layers answers some layers that the ledger knows to be in the store: the newest, then any.
+// Layers returns a sample of the layers that the metadata locates in the store: first the newest, then layers of any age.
 func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer, err error) {
 	err = ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		known := map[string]bool{}
 		add := func(b *metav1.Blob) {
-			if b != nil && !b.GetLost() && b.GetStore() == store && b.GetSize() > 0 && !known[b.GetKey()] && len(out) < layersLooked {
+			if b != nil && !b.GetLost() && b.GetStore() == store && b.GetSize() > 0 && !known[b.GetKey()] && len(out) < sampleLayers {
 				known[b.GetKey()] = true
 				out = append(out, Layer{b.GetKey(), b.GetSize()})
 			}
@@ -58,7 +60,7 @@ func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer,
 		if err != nil {
 			return err
 		}
-		for i := len(events) - 1; i >= 0 && len(out) < layersLooked/2; i-- {
+		for i := len(events) - 1; i >= 0 && len(out) < sampleLayers/2; i-- {
 			if events[i].GetAction() != metav1.Action_ACTION_PUSH_BLOB {
 				continue
 			}
@@ -72,8 +74,8 @@ func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer,
 			}
 			add(b)
 		}
-		// A store that was emptied lacks all, one that only lost its newest layers not: so some of any age.
-		row, _, err := v.Objects(store, "", "", layersSeen)
+		// Add layers of any age, to distinguish an emptied store from one that lost only its newest layers.
+		row, _, err := v.Objects(store, "", "", sampleRows)
 		for _, o := range row {
 			if d, derr := meta.UnpackDigest(o.GetLive().GetDigest()); o.GetLive() != nil && derr == nil {
 				b, berr := v.StoredBlob(d)
@@ -88,32 +90,33 @@ func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer,
 	return out, err
 }
 
-// Ask asks a member what it sees in its store, and fills that in. Of one that does not answer nothing more is known.
+// Ask requests a member's observation of its store and writes it to into. If the member does not respond, into is
+// unchanged.
 func Ask(ctx context.Context, conn grpc.ClientConnInterface, keys []string, into *Sight) {
-	answer, err := clusterv1.NewStoreServiceClient(conn).Look(ctx, &clusterv1.LookRequest{Keys: keys})
+	response, err := clusterv1.NewStoreServiceClient(conn).Look(ctx, &clusterv1.LookRequest{Keys: keys})
 	switch status.Code(err) {
 	case codes.OK:
-		into.Silent, into.owner, into.store, into.sizes = false, answer.GetOwner(), answer.GetStore(), answer.GetSizes()
-	case codes.Unimplemented, codes.FailedPrecondition: // an earlier release, or a store that does not answer
+		into.Silent, into.owner, into.store, into.sizes = false, response.GetOwner(), response.GetStore(), response.GetSizes()
+	case codes.Unimplemented, codes.FailedPrecondition: // an older release, or a store that does not respond
 		into.Silent = false
 	}
 }
 
-// storeService answers what this node sees in its store.
+// storeService reports this node's observation of its store to other members.
 type storeService struct {
 	clusterv1.UnimplementedStoreServiceServer
-	same *Watch
+	watch *Watch
 }
 
-// Service answers other members what this node sees in its store.
-func (s *Watch) Service() clusterv1.StoreServiceServer { return &storeService{same: s} }
+// Service returns the gRPC service through which other members query this node's store.
+func (s *Watch) Service() clusterv1.StoreServiceServer { return &storeService{watch: s} }
 
 // Look implements StoreService.
 func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*clusterv1.LookResponse, error) {
-	if n := len(req.GetKeys()); n > keysAsked {
-		return nil, status.Errorf(codes.InvalidArgument, "got %d keys, expected at most %d", n, keysAsked)
+	if n := len(req.GetKeys()); n > maxRequestKeys {
+		return nil, status.Errorf(codes.InvalidArgument, "got %d keys, expected at most %d", n, maxRequestKeys)
 	}
-	sight, err := s.same.see(ctx, req.GetKeys())
+	sight, err := s.watch.observe(ctx, req.GetKeys())
 	if err != nil {
 		return nil, status.Errorf(codes.FailedPrecondition, "the store of this node is not responding: %v", err)
 	}

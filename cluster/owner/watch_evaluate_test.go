@@ -46,8 +46,8 @@ func TestANodeKnowsWhetherItHasTheClustersStore(t *testing.T) {
 		"a layer was lost for all":                     {own: sees("us", old), others: []Sight{sees("us", old), sees("us", old)}, layers: layers},
 		"all of an upgrade's other members are silent": {own: sees("us", here), others: []Sight{mute, mute}, layers: layers},
 	} {
-		j := judgeStore([]string{"us", "parent"}, c.own, c.others, c.layers)
-		if (j.wrong == "") != (c.wrong == "") || !strings.Contains(j.wrong, c.wrong) || j.alone != c.alone || j.silent != c.silent {
+		j := evaluateStore([]string{"us", "parent"}, c.own, c.others, c.layers)
+		if (j.problem == "") != (c.wrong == "") || !strings.Contains(j.problem, c.wrong) || j.alone != c.alone || j.silent != c.silent {
 			t.Errorf("%s: got %+v", name, j)
 		}
 	}

@@ -1,0 +1,99 @@
+package owner
+
+import (
+	"fmt"
+	"slices"
+)
+
+// Sight is a node's observation of its store.
+type Sight struct {
+	// Node is the node's display name, and Leads is true if it is the leader.
+	Node  string
+	Leads bool
+	// Silent is true if the node did not respond. A node that runs an older release, or whose store does not respond, is
+	// not silent but has no observation.
+	Silent bool
+	// missing is true if the store's directory or bucket does not exist.
+	missing bool
+	// store is the location of the store, for messages.
+	store string
+	// owner is the cluster that the marker names, or empty if there is no marker.
+	owner string
+	// sizes holds the sizes of the requested layers, with -1 for a missing layer. It is empty if the node has not
+	// checked.
+	sizes []int64
+}
+
+// checkResult says whether a node's store is the one that holds the cluster's layers.
+type checkResult struct {
+	// problem explains why it is the wrong store. It is empty if there is no evidence of that.
+	problem string
+	// alone is true if no other node has seen the expected store either.
+	alone bool
+	// silent is true if a member that did not respond could change the result.
+	silent bool
+}
+
+// evaluateStore decides whether this node has the right store. The first matching rule applies:
+//
+//	another node sees the cluster's marker, but this node does not           wrong
+//	this node lacks a layer that most nodes have, or half with the leader    wrong, even with the marker: a copy of the store
+//	this node sees the marker                                                right
+//	no marker, and none of the expected layers                               wrong, unless the store cannot hold a marker
+//	no marker on any node, but some expected layers, or none are expected    right: the marker was removed
+func evaluateStore(ours []string, own Sight, others []Sight, layers []Layer) checkResult {
+	marked := slices.Contains(ours, own.owner)
+	silent := false
+	for _, o := range others {
+		silent = silent || o.Silent
+		if !marked && slices.Contains(ours, o.owner) {
+			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: node %s sees the ownership marker %s in %s, but this node does "+
+				"not see it in %s", o.Node, MarkName, o.store, own.store)}
+		}
+	}
+	missing := 0
+	for i, l := range layers {
+		if own.sizes[i] == l.size {
+			continue
+		}
+		missing++
+		if holder := majorityHolder(i, l.size, own, others); holder != nil {
+			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: node %s has layers in %s that this node does not find in %s",
+				holder.Node, holder.store, own.store)}
+		}
+	}
+	switch {
+	case marked, missing < len(layers):
+		return checkResult{}
+	case len(layers) == 0:
+		return checkResult{silent: silent}
+	}
+	problem := fmt.Sprintf("neither the ownership marker %s nor any of the cluster's layers is in %s", MarkName, own.store)
+	if own.owner != "" { // For example, two disks swapped names at boot.
+		problem = fmt.Sprintf("none of the cluster's layers is in %s, which belongs to cluster %s", own.store, own.owner)
+	}
+	return checkResult{problem: problem, silent: silent, alone: true}
+}
+
+// majorityHolder returns a node that has layer i, which this node lacks, if more nodes have it than lack it. The leader
+// breaks a tie, because either a store or its copy must be chosen. Otherwise it returns nil.
+func majorityHolder(i int, size int64, own Sight, others []Sight) (holder *Sight) {
+	have, lack, leader := 0, 1, false
+	for n, o := range others {
+		switch {
+		case len(o.sizes) <= i:
+		case o.sizes[i] == size:
+			have++
+			leader = leader || o.Leads
+			if holder == nil || o.Leads {
+				holder = &others[n]
+			}
+		default:
+			lack++
+		}
+	}
+	if have > lack || have == lack && leader {
+		return holder
+	}
+	return nil
+}
