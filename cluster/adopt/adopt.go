@@ -23,34 +23,36 @@ import (
 )
 
 const (
-	// atOnce repositories are listed, and as many worked on. These have at most readers requests to the old store or to Harbor under way.
-	atOnce, readers = 8, 32
-	// page is how many rows one View looks up.
+	// parallelRepositories is the number of concurrent listings, and also of repositories imported at once. readers
+	// limits their concurrent requests to the old store or to Harbor.
+	parallelRepositories, readers = 8, 32
+	// page is the number of rows that one view reads.
 	page = 500
 )
 
-// Stores are those of the settings: package adopted.
+// Stores gives access to the configured old stores. Package adopted implements it.
 type Stores interface {
 	Source(name string) (blobs.Source, error)
-	// Glance answers at most n keys from the root of a store on, whoever wrote them.
+	// Glance returns up to n keys from the root of a store, whatever its layout.
 	Glance(ctx context.Context, name string, n int) ([]string, error)
-	// Adopt makes a store one that rows may name. It can be repeated.
+	// Adopt registers a store in the metadata, so that blobs may refer to it. It is idempotent.
 	Adopt(ctx context.Context, by *metav1.Envelope, name string) error
 }
 
-// Adopter makes passes. It is safe for concurrent use. Ledger, Stores and Remote are required.
+// Adopter runs in-place imports. It is safe for concurrent use. Ledger, Stores and Remote are required.
 type Adopter struct {
 	Ledger meta.Ledger
 	Stores Stores
-	// Remote answers the client of a named remote.
+	// Remote returns the client for a named remote.
 	Remote func(ctx context.Context, name string) (*remote.Client, error)
-	// Untagged says that garbage collection takes manifests without a tag.
+	// Untagged is true if garbage collection deletes untagged manifests.
 	Untagged bool
-	// Patience is for how long a step is tried again while ledger, store or Harbor do not answer. 0: not at all.
+	// Patience is how long a step is retried while the cluster, the store or Harbor is unavailable. Zero disables
+	// retries.
 	Patience time.Duration
 }
 
-// pass is one call of Adopt.
+// pass is the state of one call of Adopt.
 type pass struct {
 	*Adopter
 	req *adminv1.AdoptRequest
@@ -58,19 +60,21 @@ type pass struct {
 	// pattern is never empty.
 	pattern string
 	store   layout
-	// harbor is nil where the store has the tags.
+	// harbor is nil if the tags are read from the store.
 	harbor             *harbor
 	reading, proposing *semaphore.Weighted
-	objects            objects
+	objects            objectCache
 	report             report
-	// index is that of the last command, met when another's was last before one; proposing guards both. crowded: that was lately.
-	index   uint64
-	met     time.Time
-	crowded atomic.Bool
+	// index is the log index of the last command, and lastContention is when another writer was last detected. proposing
+	// guards both. contended is true if that was within the last second.
+	index          uint64
+	lastContention time.Time
+	contended      atomic.Bool
 }
 
-// Adopt makes one pass in the name of by, whose right Apply judges. It calls send about once a second, from one goroutine at a
-// time, and a last time before it returns. What was passed over is no error.
+// Adopt runs one import pass on behalf of the caller in by, whom Apply authorizes. It calls send with progress about once
+// a second, from one goroutine at a time, and once more before it returns. Skipped items are reported through send and
+// are not an error.
 func (a *Adopter) Adopt(ctx context.Context, req *adminv1.AdoptRequest, by *metav1.Envelope, send func(*adminv1.AdoptResponse) error) error {
 	p := &pass{
 		Adopter: a, req: req, by: by, pattern: cmp.Or(req.GetRepositories(), policy.Everything),
@@ -87,14 +91,14 @@ func (a *Adopter) Adopt(ctx context.Context, req *adminv1.AdoptRequest, by *meta
 		return p.run(ctx)
 	})
 	err := g.Wait()
-	return cmp.Or(err, p.report.tell())
+	return cmp.Or(err, p.report.sendProgress())
 }
 
 func (p *pass) run(ctx context.Context) error {
 	if err := p.begin(ctx); err != nil {
 		return err
 	}
-	if err := p.regain(ctx); err != nil {
+	if err := p.recheckLost(ctx); err != nil {
 		return err
 	}
 	seen, err := p.seenRepositories(ctx)
@@ -102,14 +106,14 @@ func (p *pass) run(ctx context.Context) error {
 		return err
 	}
 	g, working := errgroup.WithContext(ctx)
-	g.SetLimit(1 + atOnce)
+	g.SetLimit(1 + parallelRepositories)
 	g.Go(func() error {
 		var listed sync.Map
 		start := func(in *inventory) {
 			listed.Store(in.name, true)
 			g.Go(func() error { return p.adoptRepository(working, in) })
 		}
-		if err := each(working, stretches(seen), func(ctx context.Context, s stretch) error { return p.list(ctx, s, start) }); err != nil {
+		if err := forEachParallel(working, splitListing(seen), func(ctx context.Context, s keyRange) error { return p.list(ctx, s, start) }); err != nil {
 			return err
 		}
 		for _, name := range seen {
@@ -125,9 +129,9 @@ func (p *pass) run(ctx context.Context) error {
 	return p.warn(ctx)
 }
 
-// begin refuses what cannot be adopted, before anything is written.
+// begin rejects a store that cannot be imported, before anything is written, and then registers the store.
 func (p *pass) begin(ctx context.Context) (err error) {
-	if p.store.source, err = p.Stores.Source(p.req.GetStore()); err != nil { // the settings lack it: to wait does not help
+	if p.store.source, err = p.Stores.Source(p.req.GetStore()); err != nil { // The store is not configured, so retrying would not help.
 		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_STORE, "%v", err)
 	}
 	if name := p.req.GetHarbor(); name != "" {
@@ -135,20 +139,20 @@ func (p *pass) begin(ctx context.Context) (err error) {
 			return err
 		}
 	}
-	if err := p.recognise(ctx); err != nil {
+	if err := p.checkLayout(ctx); err != nil {
 		return err
 	}
 	if p.req.GetDryRun() {
 		return p.try(ctx)
 	}
-	return p.patiently(ctx, func() error { return p.Stores.Adopt(ctx, proto.CloneOf(p.by), p.req.GetStore()) })
+	return p.retry(ctx, func() error { return p.Stores.Adopt(ctx, proto.CloneOf(p.by), p.req.GetStore()) })
 }
 
 func (p *pass) covers(repository string) bool {
 	return p.pattern == policy.Everything || policy.Covers([]string{p.pattern}, repository)
 }
 
-// seenRepositories answers those of the pattern that a pass has seen.
+// seenRepositories returns the repositories that match the pattern and were seen by an earlier pass.
 func (p *pass) seenRepositories(ctx context.Context) (all []string, err error) {
 	for after := ""; ; {
 		var names []string
@@ -167,14 +171,14 @@ func (p *pass) seenRepositories(ctx context.Context) (all []string, err error) {
 	}
 }
 
-// view may call fn more than once.
+// view reads the metadata with retries, so it may call fn more than once.
 func (p *pass) view(ctx context.Context, fn func(*meta.View) error) error {
-	return p.patiently(ctx, func() error { return p.Ledger.View(ctx, meta.Read{}, fn) })
+	return p.retry(ctx, func() error { return p.Ledger.View(ctx, meta.Read{}, fn) })
 }
 
-// read makes a request to the old store or to Harbor.
+// read makes a request to the old store or to Harbor, with retries and within the concurrency limit.
 func (p *pass) read(ctx context.Context, request func() error) error {
-	return p.patiently(ctx, func() error {
+	return p.retry(ctx, func() error {
 		if err := p.reading.Acquire(ctx, 1); err != nil {
 			return err
 		}
@@ -183,25 +187,25 @@ func (p *pass) read(ctx context.Context, request func() error) error {
 	})
 }
 
-// patiently repeats a step while its error may pass.
-func (p *pass) patiently(ctx context.Context, step func() error) error {
+// retry repeats a step while its error is transient, for at most Patience.
+func (p *pass) retry(ctx context.Context, step func() error) error {
 	end := time.Now().Add(p.Patience)
 	backoff := job.Backoff{Initial: 50 * time.Millisecond, Max: 2 * time.Second}
 	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
-		if err := step(); !passing(err) || !time.Now().Before(end) || !pace.Sleep(ctx, wait) {
+		if err := step(); !isTransient(err) || !time.Now().Before(end) || !pace.Sleep(ctx, wait) {
 			return err
 		}
 	}
 }
 
-func passing(err error) bool {
+func isTransient(err error) bool {
 	kind := meta.KindOf(err)
 	return kind == metav1.Kind_KIND_UNAVAILABLE || kind == metav1.Kind_KIND_OUTCOME_UNKNOWN ||
 		errors.Is(err, blobs.ErrUnavailable) || errors.Is(err, remote.ErrUnavailable) || errors.Is(err, remote.ErrLimited)
 }
 
-// each calls fn for the items side by side, until the first error.
-func each[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
+// forEachParallel calls fn concurrently for the items, and stops at the first error.
+func forEachParallel[T any](ctx context.Context, items []T, fn func(context.Context, T) error) error {
 	g, working := errgroup.WithContext(ctx)
 	g.SetLimit(readers)
 	for i := 0; i < len(items) && working.Err() == nil; i++ {

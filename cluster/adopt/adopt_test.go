@@ -14,7 +14,7 @@ import (
 )
 
 func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	amd, arm := s.image(app, "", "amd"), s.image(app, "", "arm", doc{"mediaType": ""})
 	list := s.index(app, "v1", amd, arm)
 	docker := s.image(app, "_layers", "amd", doc{"mediaType": meta.MediaTypeDockerManifest})
@@ -40,8 +40,8 @@ func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
 	if first.GetRepositories() != 5 || first.GetBytes() != int64(len("{}amdarmlargealonesbom")) {
 		t.Errorf("got %v", first)
 	}
-	s.has(app, map[string]string{"v1": list, "_layers": docker, "large": large, fallbackTag: fallback})
-	s.has(app+"/0/tags", map[string]string{"v1": deep})
+	s.expectTags(app, map[string]string{"v1": list, "_layers": docker, "large": large, fallbackTag: fallback})
+	s.expectTags(app+"/0/tags", map[string]string{"v1": deep})
 	for body, want := range map[string]string{arm: meta.MediaTypeImage, list: meta.MediaTypeIndex, docker: meta.MediaTypeDockerManifest, alone: meta.MediaTypeImage} {
 		if got := s.manifest(body).GetMediaType(); got != want {
 			t.Errorf("%s is %q, expected %s", body, got, want)
@@ -71,7 +71,7 @@ func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
 }
 
 func TestDatesAndHistoriesComeAlong(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	var bodies []string
 	var dates []int64
 	move := func(n int) {
@@ -106,11 +106,11 @@ func TestDatesAndHistoriesComeAlong(t *testing.T) {
 }
 
 func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	good := s.image(app, "good", "good")
 	s.write(tagKey(app, "mended"), "\ufeff"+digestOfText(good).String()+"\r\n")
 	liar := s.image(app, "liar", "x", doc{"layers": []doc{{"digest": s.blob(app, "whole")["digest"], "size": 1}}})
-	gone, zero, short := s.image(app, "gone", "gone"), s.image(app, "zero", "zero"), s.image(app, "short", "short")
+	removed, zero, short := s.image(app, "gone", "gone"), s.image(app, "zero", "zero"), s.image(app, "short", "short")
 	s.remove(dataKey(digestOfText("gone")))
 	s.write(dataKey(digestOfText("zero")), "")
 	s.write(dataKey(digestOfText("short")), "sho")
@@ -127,13 +127,13 @@ func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
 	s.image("Team/App", "v1", "good")
 
 	res := s.pass("", "manifests: 2 blobs: 3 new_tags: 3 failed_tags: 8 failed_manifests: 8 failed_repositories: 1",
-		about(missing, gone, "its object is missing"), "missing team/app gone|its blob "+digestOfText("gone").String(),
-		about(damaged, zero, "has 0 bytes"), "damaged team/app zero", about(damaged, short, "does not match its digest: it has 3 bytes, expected 5"), "damaged team/app short",
-		about(missing, orphaned, digestOfText(child).String()), "missing team/app orphaned|validation.manifests.sparse",
-		about(missing, bodiless, "its object is missing"), about(damaged, altered, "does not match its digest"), about(damaged, garbage, "JSON"),
-		about(schema1, ancient, ""), "schema1 team/app ancient", "damaged team/app empty|expected a digest", "missing team/app dangling",
+		manifestNote(noteMissing, removed, "its object is missing"), "missing team/app gone|its blob "+digestOfText("gone").String(),
+		manifestNote(noteDamaged, zero, "has 0 bytes"), "damaged team/app zero", manifestNote(noteDamaged, short, "does not match its digest: it has 3 bytes, expected 5"), "damaged team/app short",
+		manifestNote(noteMissing, orphaned, digestOfText(child).String()), "missing team/app orphaned|validation.manifests.sparse",
+		manifestNote(noteMissing, bodiless, "its object is missing"), manifestNote(noteDamaged, altered, "does not match its digest"), manifestNote(noteDamaged, garbage, "JSON"),
+		manifestNote(noteSchema1, ancient, ""), "schema1 team/app ancient", "damaged team/app empty|expected a digest", "missing team/app dangling",
 		`name team/app "a\x1b[2J\xff"`, "name Team/App|lowercase")
-	s.has(app, map[string]string{"good": good, "mended": good, "liar": liar})
+	s.expectTags(app, map[string]string{"good": good, "mended": good, "liar": liar})
 	if s.layer(app, "whole").GetSize() != 5 || !strings.Contains(fmt.Sprint(res.GetWarnings()), "--harbor") {
 		t.Errorf("got %v, and warnings %q", s.layer(app, "whole"), res.GetWarnings())
 	}
@@ -143,27 +143,27 @@ func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
 	must(t, s.solo.Configure(t.Context(), settings))
 	_, err := s.try("")
 	must(t, err)
-	s.has(app, map[string]string{"good": good, "mended": good, "liar": liar, "orphaned": orphaned, "gone": gone, "zero": zero, "short": short})
+	s.expectTags(app, map[string]string{"good": good, "mended": good, "liar": liar, "orphaned": orphaned, "gone": removed, "zero": zero, "short": short})
 	if b := s.layer(app, "short"); b != nil {
 		t.Errorf("a damaged layer is served: %v", b)
 	}
 }
 
 func TestNamingALayerOfAnotherRepositoryGrantsNothing(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.image("secret/app", "v1", "secret")
 	thief := s.image(app, "", "x", doc{"layers": []doc{describe("x/y", "secret")}})
 	const foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
 	s.blob(app, "own")
 	s.image(app, "foreign", "x", doc{"layers": []doc{describe(foreign, "secret"), describe(foreign, "own")}})
-	s.pass("", "manifests: 2 blobs: 3 new_tags: 2 failed_manifests: 1", about(missing, thief, "does not have it"))
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 2 failed_manifests: 1", manifestNote(noteMissing, thief, "does not have it"))
 	if s.layer(app, "secret") != nil || s.layer(app, "own") == nil {
 		t.Errorf("got %v and %v", s.layer(app, "secret"), s.layer(app, "own"))
 	}
 }
 
 func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	v1 := s.image(app, "", "1")
 	for _, tag := range []string{"same", "moved", "deleted", "renewed", "ours", "both", "ours-deleted", "removed", "removed-moved", "confirmed"} {
 		s.put(app, tag, v1)
@@ -193,12 +193,12 @@ func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
 	s.do(`delete_manifest {repository: %q digest: %+q}`, app, digestOfText(unwanted).Bytes())
 
 	s.pass("", "manifests: 1 blobs: 1 new_tags: 2 moved_tags: 2 deleted_tags: 1 unchanged_tags: 5 kept_tags: 3",
-		"kept team/whole v1|whole repository was deleted", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), about(deleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
+		"kept team/whole v1|whole repository was deleted", "kept team/app earlier", "kept team/app both|"+digestOfText(v2).String(), manifestNote(noteDeleted, retracted, ""), "deleted team/whole "+digestOfText(v1).String())
 	want := map[string]string{
 		"same": v1, "moved": v2, "renewed": v1, "ours": ours, "both": ours, "ours-deleted": ours, "removed-moved": v2, "new": v2, "earlier": earlier, "confirmed": v1,
 	}
-	s.has(app, want)
-	s.has("team/whole", map[string]string{"v1": v1})
+	s.expectTags(app, want)
+	s.expectTags("team/whole", map[string]string{"v1": v1})
 	s.do(`delete_tag {repository: "team/whole" tag: "v1"}`)
 	if s.manifest(unwanted) != nil || slices.Contains(s.reads, "open "+tagKey(app, "same")) {
 		t.Errorf("what was deleted here is %v; it has read %q", s.manifest(unwanted), s.reads)
@@ -207,11 +207,11 @@ func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
 	s.do(`delete_tag {repository: %q tag: "both"}`, app)
 	s.pass("again: true", "manifests: 1 new_tags: 2 unchanged_tags: 7 kept_tags: 1", "kept team/app earlier")
 	want["both"], want["removed"] = v2, v1
-	s.has(app, want)
+	s.expectTags(app, want)
 }
 
 func TestAPushBetweenViewAndCommandStays(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.image(app, "raced", "1")
 	other := s.image(app, "other", "2")
 	s.beforePropose = func(*metav1.Command) error {
@@ -219,11 +219,11 @@ func TestAPushBetweenViewAndCommandStays(t *testing.T) {
 		return nil
 	}
 	s.pass("", "manifests: 2 blobs: 3 new_tags: 1 kept_tags: 1", "kept team/app raced")
-	s.has(app, map[string]string{"raced": "ours", "other": other})
+	s.expectTags(app, map[string]string{"raced": "ours", "other": other})
 }
 
 func TestASlowPassDoesNotUndoALaterOne(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.image(app, "latest", "1")
 	var newer string
 	s.beforePropose = func(*metav1.Command) error {
@@ -232,18 +232,18 @@ func TestASlowPassDoesNotUndoALaterOne(t *testing.T) {
 		return err
 	}
 	s.pass("", "manifests: 1 blobs: 2 failed_tags: 1", "refused team/app latest|another import")
-	s.has(app, map[string]string{"latest": newer})
+	s.expectTags(app, map[string]string{"latest": newer})
 }
 
 func TestTwoWritesWithOneDateAreToldApart(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.date = time.Now().Add(-time.Hour)
 	s.image(app, "latest", "1")
 	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
 	s.date = s.date.Add(-time.Hour)
 	second := s.image(app, "latest", "2")
 	s.pass("", "manifests: 1 blobs: 1 moved_tags: 1")
-	s.has(app, map[string]string{"latest": second})
+	s.expectTags(app, map[string]string{"latest": second})
 	s.view(func(v *meta.View) {
 		if row, _ := v.Tag(app, "latest"); meta.ProvenanceOf(row).GetTime() <= row.GetPushed().GetWallTime() {
 			t.Errorf("a mirror would not take the second for later: %v", row)
@@ -252,7 +252,7 @@ func TestTwoWritesWithOneDateAreToldApart(t *testing.T) {
 }
 
 func TestWhatTheListingMissesIsNotAbsent(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	v1 := s.image(app, "v1", "1")
 	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
 	v2 := s.image(app, "v2", "2")
@@ -260,11 +260,11 @@ func TestWhatTheListingMissesIsNotAbsent(t *testing.T) {
 		return strings.Contains(key, "/tags/v1/") || strings.Contains(key, "/_layers/") || key == linkKey(app, inRevisions, digestOfText(v2))
 	}
 	s.pass("", "manifests: 1 blobs: 1 new_tags: 1 unchanged_tags: 1")
-	s.has(app, map[string]string{"v1": v1, "v2": v2})
+	s.expectTags(app, map[string]string{"v1": v1, "v2": v2})
 }
 
 func TestAStoreThatFailsOrVanishesDeletesNoTag(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	want := map[string]string{"v1": s.image(app, "v1", "1"), "v2": s.image(app, "v2", "2")}
 	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
 	s.untag(app, "v1")
@@ -286,11 +286,11 @@ func TestAStoreThatFailsOrVanishesDeletesNoTag(t *testing.T) {
 	if _, err := s.try(""); err == nil || !strings.Contains(err.Error(), "is now empty") {
 		t.Errorf("got %v", err)
 	}
-	s.has(app, want)
+	s.expectTags(app, want)
 }
 
 func TestAPassThatIsCutAnywhereGoesOn(t *testing.T) {
-	s, want := newSite(t), map[string]string{}
+	s, want := newFixture(t), map[string]string{}
 	for i := range 60 {
 		tag := fmt.Sprint("v", i)
 		want[tag] = s.index(app, tag, s.image(app, "", tag))
@@ -312,13 +312,13 @@ func TestAPassThatIsCutAnywhereGoesOn(t *testing.T) {
 			t.Fatalf("it does not end: %v", err)
 		}
 	}
-	if s.has(app, want); passes < 5 {
+	if s.expectTags(app, want); passes < 5 {
 		t.Errorf("it took %d passes", passes)
 	}
 }
 
 func TestAPassWaitsForLedgerAndStore(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.Patience = time.Hour
 	s.image(app, "latest", "1")
 	latest := s.image(app, "latest", "2")
@@ -340,7 +340,7 @@ func TestAPassWaitsForLedgerAndStore(t *testing.T) {
 		return errors.Join(err, meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader has died"))
 	}
 	s.pass("", "manifests: 3 blobs: 3 new_tags: 2 former_values: 1")
-	s.has(app, map[string]string{"latest": latest})
+	s.expectTags(app, map[string]string{"latest": latest})
 	s.view(func(v *meta.View) {
 		life, _, _ := v.History().Life(nobody(), app, meta.Point{})
 		if values, _, _ := v.History().Of(life, "latest", "", 10); len(values) != 2 || len(failed) != 3 {
@@ -350,13 +350,13 @@ func TestAPassWaitsForLedgerAndStore(t *testing.T) {
 }
 
 func TestAPatternLeavesOtherRepositoriesAlone(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	v1 := s.image(app, "v1", "1")
 	s.image("teams/app", "v1", "1")
 	s.pass(`repositories: "team/**"`, "manifests: 1 blobs: 2 new_tags: 1")
 	s.untag(app, "v1")
 	s.pass(`repositories: "teams/app"`, "manifests: 1 new_tags: 1")
-	s.has(app, map[string]string{"v1": v1})
+	s.expectTags(app, map[string]string{"v1": v1})
 	if _, err := s.try(`repositories: "Team/["`); meta.KindOf(err) != metav1.Kind_KIND_INVALID {
 		t.Errorf("got %v", err)
 	}
@@ -374,14 +374,14 @@ func TestOtherStoresAreRecognised(t *testing.T) {
 		dataKey(digestOfText("x")):                         "has nothing under",
 		linkKey(app, inRevisions, digestOfText("tagless")): "Harbor keeps tags in its database",
 	} {
-		s := newSite(t)
+		s := newFixture(t)
 		s.write(key, "")
 		before := s.logIndex()
 		if _, err := s.try(""); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED || !strings.Contains(err.Error(), want) || s.logIndex() != before {
 			t.Errorf("%s: got %v, expected %q", key, err, want)
 		}
 	}
-	s := newSite(t)
+	s := newFixture(t)
 	s.image(app, "", "1")
 	s.pass("without_tags: true", "manifests: 1 blobs: 2")
 }

@@ -12,13 +12,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A command has about batchWork manifests, links and tags, and batchBytes of bodies: pushes wait some milliseconds behind it.
+// A command contains about batchWork manifests, links and tags, and batchBytes of bodies, so that it delays pushes by
+// only a few milliseconds.
 const batchWork, batchBytes = 64, 256 << 10
 
-// While others write too, a command has politeWork, and is followed by a rest as long as it took, of at most longestRest.
-const politeWork, longestRest = 16, 100 * time.Millisecond
+// While other clients are writing, a command contains only contendedWork items and is followed by a pause as long as it
+// took, up to maxPause.
+const contendedWork, maxPause = 16, 100 * time.Millisecond
 
-// item is one of manifest, tag and forget.
+// item is one change in a batch. Exactly one of manifest, tag and forget is set.
 type item struct {
 	manifest *metav1.AdoptManifest
 	objects  []*object
@@ -26,7 +28,7 @@ type item struct {
 	forget   meta.Digest
 }
 
-// batch is what a repository has still to propose.
+// batch holds a repository's changes that have not been proposed yet.
 type batch struct {
 	items       []item
 	work, bytes int
@@ -39,36 +41,37 @@ func (r *repository) add(ctx context.Context, it item) error {
 	if b.bytes += len(it.manifest.GetBody()); it.tag != nil {
 		b.work += len(it.tag.GetFormer())
 	}
-	most := batchWork
-	if r.crowded.Load() {
-		most = politeWork
+	limit := batchWork
+	if r.contended.Load() {
+		limit = contendedWork
 	}
-	if b.work < most && b.bytes < batchBytes {
+	if b.work < limit && b.bytes < batchBytes {
 		return nil
 	}
 	return r.flush(ctx)
 }
 
-// flush writes the batch. If that is refused, it finds out what is: the repository, whose flaw it answers, or single items.
+// flush proposes the batch. If it is rejected, flush determines whether the cause is the whole repository, which it
+// returns as a skipError, or single items, which it skips.
 func (r *repository) flush(ctx context.Context) error {
 	items := r.batch.items
 	if r.batch = (batch{}); len(items) == 0 {
 		return nil
 	}
-	if err := r.write(ctx, items); !isRefusal(err) {
+	if err := r.write(ctx, items); !isRejection(err) {
 		return err
 	}
-	if err := r.try(ctx, r.command(nil)); isRefusal(err) {
-		return refusal(err)
+	if err := r.try(ctx, r.command(nil)); isRejection(err) {
+		return skipForRejection(err)
 	} else if err != nil {
 		return err
 	}
 	for _, it := range items {
 		switch err := r.write(ctx, []item{it}); {
 		case meta.KindOf(err) == metav1.Kind_KIND_QUOTA:
-			return flawed(refused, "the rest of it is skipped: %v", err)
-		case isRefusal(err):
-			if err := r.passOver(it, refusal(err)); err != nil {
+			return skipf(noteRejected, "the rest of it is skipped: %v", err)
+		case isRejection(err):
+			if err := r.skipItem(it, skipForRejection(err)); err != nil {
 				return err
 			}
 		case err != nil:
@@ -78,19 +81,19 @@ func (r *repository) flush(ctx context.Context) error {
 	return nil
 }
 
-// isRefusal says whether the ledger has refused content, and may take other.
-func isRefusal(err error) bool {
+// isRejection reports whether the state machine rejected this content but may accept other content.
+func isRejection(err error) bool {
 	kind := meta.KindOf(err)
-	return kind != metav1.Kind_KIND_UNSPECIFIED && kind != metav1.Kind_KIND_UNAUTHENTICATED && !passing(err)
+	return kind != metav1.Kind_KIND_UNSPECIFIED && kind != metav1.Kind_KIND_UNAUTHENTICATED && !isTransient(err)
 }
 
-func (r *repository) passOver(it item, f *flaw) error {
+func (r *repository) skipItem(it item, f *skipError) error {
 	if it.tag != nil {
-		return r.tellTag(it.tag.GetName(), f)
+		return r.reportSkippedTag(it.tag.GetName(), f)
 	}
 	d := meta.Digest(it.manifest.GetDigest()) + it.forget
 	r.done[d] = f
-	return r.tell(d.String(), f, &adminv1.AdoptCounts{FailedManifests: 1})
+	return r.reportSkip(d.String(), f, &adminv1.AdoptCounts{FailedManifests: 1})
 }
 
 func (r *repository) command(items []item) *metav1.Command {
@@ -108,12 +111,12 @@ func (r *repository) command(items []item) *metav1.Command {
 	return &metav1.Command{Envelope: proto.CloneOf(r.by), Kind: &metav1.Command_AdoptContent{AdoptContent: c}}
 }
 
-// write proposes items and counts them. A dry run only asks whether the repository takes any.
+// write proposes items and counts them. A dry run only checks that the repository accepts writes.
 func (r *repository) write(ctx context.Context, items []item) (err error) {
 	if r.req.GetDryRun() {
 		err = r.try(ctx, r.command(nil))
 	} else if err = r.proposing.Acquire(ctx, 1); err == nil {
-		err = r.patiently(ctx, func() error { return r.propose(ctx, r.command(items)) })
+		err = r.retry(ctx, func() error { return r.propose(ctx, r.command(items)) })
 		r.proposing.Release(1)
 	}
 	for i := 0; i < len(items) && err == nil; i++ {
@@ -122,7 +125,8 @@ func (r *repository) write(ctx context.Context, items []item) (err error) {
 	return err
 }
 
-// propose is for whoever holds proposing. A gap in the log before its command tells that others write.
+// propose commits a command. The caller must hold p.proposing. A gap between the log indexes of two commands shows that
+// other clients are writing.
 func (p *pass) propose(ctx context.Context, c *metav1.Command) error {
 	began := time.Now()
 	result, err := p.Ledger.Propose(ctx, c)
@@ -130,16 +134,16 @@ func (p *pass) propose(ctx context.Context, c *metav1.Command) error {
 		return err
 	}
 	if p.index != 0 && result.GetIndex() != p.index+1 {
-		p.met = time.Now()
+		p.lastContention = time.Now()
 	}
 	p.index = result.GetIndex()
-	if p.crowded.Store(time.Since(p.met) < time.Second); p.crowded.Load() {
-		pace.Sleep(ctx, min(time.Since(began), longestRest))
+	if p.contended.Store(time.Since(p.lastContention) < time.Second); p.contended.Load() {
+		pace.Sleep(ctx, min(time.Since(began), maxPause))
 	}
 	return nil
 }
 
-// try answers the refusal that commands would get once the store is adopted.
+// try returns the error that commands would cause once the store is registered, without committing anything.
 func (p *pass) try(ctx context.Context, commands ...*metav1.Command) error {
 	first := &metav1.Command{Envelope: p.by, Kind: &metav1.Command_AdoptStore{AdoptStore: &metav1.AdoptStore{Name: p.req.GetStore()}}}
 	return p.view(ctx, func(v *meta.View) error {
@@ -152,7 +156,7 @@ func (r *repository) count(it item) error {
 	n := &adminv1.AdoptCounts{}
 	switch {
 	case it.forget != "":
-		return r.tell(it.forget.String(), flawed(deleted, "it was deleted at the source. Only its tags are deleted here; to delete the manifest, use pontoon manifest delete"), nil)
+		return r.reportSkip(it.forget.String(), skipf(noteDeleted, "it was deleted at the source. Only its tags are deleted here; to delete the manifest, use pontoon manifest delete"), nil)
 	case it.manifest.GetFacts() != nil:
 		n.Manifests = 1
 	case it.tag == nil:

@@ -1,24 +1,31 @@
-// Package adopt takes over the images in distribution's own bucket or directory: it reads that layout, and writes rows.
+// Package adopt imports the images in a distribution registry's bucket or directory in place. It reads distribution's
+// layout and writes only metadata, without copying layers. In exported names, "adopt" means to import in place.
 //
-// A pass lists the repositories once, and compares each with what the pass before saw there (meta.Seen). It reads only the
-// links and manifests that are new or have another date, so the last pass, for which the old registry is read-only, costs
-// little more than the listing.
+// An import pass lists the repositories once and compares each with what the previous pass recorded (meta.Seen). It reads
+// only the links and manifests that are new or have a different timestamp. The final pass, during which the old registry
+// is read-only, therefore takes little longer than the listing.
 //
-// # What it promises
+// # Guarantees
 //
-//	ADOPT-1  It writes nothing to the old store, and a dry run nothing at all.
-//	ADOPT-2  A repository gets only what the old registry let it read: a layer needs its link there.
-//	ADOPT-3  A manifest is hashed before it is adopted. So is a layer whose length is not what its manifest says.
-//	ADOPT-4  A tag comes after all that it needs, and goes only when the old registry, asked for that very tag, has none, and
-//	    still has the repository.
-//	ADOPT-5  What was written here since stays (meta.TagCourse).
-//	ADOPT-6  What is missing, damaged or refused is told and passed over. What does not answer ends the pass, and is never taken for absent.
-//	ADOPT-7  A pass keeps no state but in the ledger. It may be cut anywhere, repeated on any node, and run beside another.
-//	ADOPT-8  Memory grows with the largest repositories and with the names of all, not with the store. One small command is under way at
-//	    a time, and while others write, for half of the time at most.
+//   - ADOPT-1: nothing is written to the old store, and a dry run writes nothing at all.
+//   - ADOPT-2: a repository gains access only to what it could read in the old registry. A layer needs a link in that
+//     repository.
+//   - ADOPT-3: a manifest's digest is verified before it is imported. So is a layer's, if its size differs from the size
+//     in the manifest.
+//   - ADOPT-4: a tag is written after everything that it needs. It is deleted only if a direct lookup shows that the old
+//     registry no longer has the tag but still has the repository.
+//   - ADOPT-5: changes made in Pontoon since an earlier pass are preserved (meta.TagCourse).
+//   - ADOPT-6: items that are missing, damaged or rejected are reported and skipped. An unavailable store or server ends
+//     the pass, and is never treated as a missing item.
+//   - ADOPT-7: a pass keeps its state only in the metadata. It may be interrupted at any point, repeated on any node, and
+//     run concurrently with another pass.
+//   - ADOPT-8: memory use depends on the largest repositories and the number of repository names, not on the size of the
+//     store. Only one small command is in flight at a time, and for at most half of the time while other clients are
+//     writing.
 //
-// # What it does not promise
+// # Non-guarantees
 //
-// That the other layers have their digests: package adopted verifies them later. That a pass beside a registry which takes
-// pushes has them all. It deletes no manifest.
+//   - The digests of other layers are not verified here. Package adopted verifies them later.
+//   - A pass may miss pushes that the old registry accepts while the pass runs.
+//   - Manifests are never deleted.
 package adopt

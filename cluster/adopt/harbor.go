@@ -12,11 +12,11 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Harbor keeps layers and manifests in distribution's layout, and the truth in its database. From 2.15 on it writes no tag to
-// the store, and before that it left deleted ones there. A deleted artifact stays in the store until Harbor collects garbage.
-// The calls are those of its api/v2.0/swagger.yaml.
+// Harbor stores layers and manifests in distribution's layout, but its database is authoritative. Since 2.15 it writes no
+// tags to the store, and earlier versions left deleted tags there. A deleted artifact stays in the store until Harbor
+// collects garbage. The requests below follow Harbor's api/v2.0/swagger.yaml.
 
-// harborPage is the most artifacts that Harbor lists at once.
+// harborPage is the maximum page size of Harbor's artifact list.
 const harborPage = 100
 
 type harbor struct {
@@ -24,7 +24,7 @@ type harbor struct {
 	client *remote.Client
 }
 
-// artifact has what is needed of one.
+// artifact holds the fields of a Harbor artifact that the import needs.
 type artifact struct {
 	Digest string `json:"digest"`
 	Tags   []struct {
@@ -36,7 +36,8 @@ type artifact struct {
 	} `json:"references"`
 }
 
-// openHarbor makes sure that Harbor answers: from any other server a 404 would not mean that a tag is gone.
+// openHarbor checks that the remote really is Harbor, because a 404 from any other server would not mean that a tag was
+// deleted.
 func (p *pass) openHarbor(ctx context.Context, name string) (*harbor, error) {
 	client, err := p.Remote(ctx, name)
 	if err != nil {
@@ -54,7 +55,7 @@ func (p *pass) openHarbor(ctx context.Context, name string) (*harbor, error) {
 	return &harbor{p, client}, err
 }
 
-// get asks about the artifacts of a repository. What Harbor does not have leaves into as it is.
+// get requests a path below a repository's artifacts. If Harbor does not have it, found is false and into is unchanged.
 func (h *harbor) get(ctx context.Context, repository, rest string, into any) (found bool, err error) {
 	project, name, ok := strings.Cut(repository, "/")
 	if !ok {
@@ -64,44 +65,44 @@ func (h *harbor) get(ctx context.Context, repository, rest string, into any) (fo
 	switch err := h.read(ctx, func() error { return h.client.GetJSON(ctx, path, into) }); {
 	case errors.Is(err, remote.ErrNotFound):
 		return false, nil
-	case err == nil, passing(err), ctx.Err() != nil:
+	case err == nil, isTransient(err), ctx.Err() != nil:
 		return err == nil, err
 	default:
-		return false, flawed(refused, "Harbor returned no information about it: %v", err)
+		return false, skipf(noteRejected, "Harbor returned no information about it: %v", err)
 	}
 }
 
-// artifact answers nil for a tag or digest that Harbor does not have.
+// artifact looks up a tag or digest. It returns nil if Harbor does not have it.
 func (h *harbor) artifact(ctx context.Context, repository, reference string) (found *artifact, err error) {
 	_, err = h.get(ctx, repository, "/"+reference+"?with_tag=true", &found)
 	return found, err
 }
 
-// artifacts lists those of a repository by digest, without children that have no tag, and without signatures and SBOMs. It
-// answers nil if Harbor has no such repository.
+// artifacts returns a repository's artifacts by digest, or nil if Harbor has no such repository. Harbor's list omits
+// untagged children, signatures and SBOMs.
 func (h *harbor) artifacts(ctx context.Context, repository string) (map[string]*artifact, error) {
 	all := map[string]*artifact{}
 	for n := 1; ; n++ {
-		var some []artifact
-		found, err := h.get(ctx, repository, fmt.Sprintf("?with_tag=true&sort=id&page_size=%d&page=%d", harborPage, n), &some)
+		var chunk []artifact
+		found, err := h.get(ctx, repository, fmt.Sprintf("?with_tag=true&sort=id&page_size=%d&page=%d", harborPage, n), &chunk)
 		if !found {
 			return nil, err
 		}
 		before := len(all)
-		for i := range some {
-			all[some[i].Digest] = &some[i]
+		for i := range chunk {
+			all[chunk[i].Digest] = &chunk[i]
 		}
 		switch {
-		case len(some) < harborPage:
+		case len(chunk) < harborPage:
 			return all, nil
 		case len(all) == before, len(all) > maxKeys:
-			return nil, flawed(refused, "Harbor's list of its artifacts has too many pages")
+			return nil, skipf(noteRejected, "Harbor's list of its artifacts has too many pages")
 		}
 	}
 }
 
-// askHarbor puts Harbor's manifests and tags in the place of the store's.
-func (r *repository) askHarbor(ctx context.Context) error {
+// loadFromHarbor replaces the manifests and tags listed in the store with those that Harbor reports.
+func (r *repository) loadFromHarbor(ctx context.Context) error {
 	if r.harbor == nil {
 		return nil
 	}
@@ -122,7 +123,7 @@ func (r *repository) askHarbor(ctx context.Context) error {
 	for _, a := range all {
 		d, err := meta.ParseDigest(a.Digest)
 		if err != nil {
-			return flawed(damaged, "list its artifacts in Harbor: %v", err)
+			return skipf(noteDamaged, "list its artifacts in Harbor: %v", err)
 		}
 		for _, tag := range a.Tags {
 			r.tags[tag.Name] = &metav1.SeenTag{Digest: d.Bytes(), Date: max(0, tag.Pushed.UnixMilli()) * 1e6, Harbor: r.req.GetHarbor()}
@@ -133,14 +134,14 @@ func (r *repository) askHarbor(ctx context.Context) error {
 			r.report.stale.Add(1)
 		}
 	}
-	if gone := before - len(r.manifests); gone > 0 {
-		return r.tell("", flawed(deleted, "skipped manifests that are in the store but deleted in Harbor: %d", gone), nil)
+	if removed := before - len(r.manifests); removed > 0 {
+		return r.reportSkip("", skipf(noteDeleted, "skipped manifests that are in the store but deleted in Harbor: %d", removed), nil)
 	}
 	return nil
 }
 
-// addUnlisted adds the children of the artifacts, and asks for each other manifest of the store: it is a signature, which may
-// have a tag, or was deleted.
+// addUnlisted adds the children of the artifacts, and looks up each remaining manifest of the store in Harbor. Such a
+// manifest is either a signature, which may have a tag, or was deleted.
 func (r *repository) addUnlisted(ctx context.Context, all map[string]*artifact) error {
 	var children []string
 	for _, a := range all {
@@ -153,23 +154,23 @@ func (r *repository) addUnlisted(ctx context.Context, all map[string]*artifact) 
 			all[d] = &artifact{Digest: d}
 		}
 	}
-	type question struct {
+	type lookup struct {
 		digest string
-		answer *artifact
+		result *artifact
 	}
-	var open []*question
+	var open []*lookup
 	for d := range r.manifests {
 		if all[d.String()] == nil {
-			open = append(open, &question{digest: d.String()})
+			open = append(open, &lookup{digest: d.String()})
 		}
 	}
-	err := each(ctx, open, func(ctx context.Context, q *question) (err error) {
-		q.answer, err = r.harbor.artifact(ctx, r.name, q.digest)
+	err := forEachParallel(ctx, open, func(ctx context.Context, q *lookup) (err error) {
+		q.result, err = r.harbor.artifact(ctx, r.name, q.digest)
 		return err
 	})
 	for _, q := range open {
-		if q.answer != nil {
-			all[q.digest] = q.answer
+		if q.result != nil {
+			all[q.digest] = q.result
 		}
 	}
 	return err

@@ -101,7 +101,7 @@ func (h *standIn) handler() http.Handler {
 	})
 }
 
-func (s *site) remote(h http.Handler) {
+func (s *fixture) remote(h http.Handler) {
 	server := httptest.NewServer(h)
 	s.t.Cleanup(server.Close)
 	s.Remote = func(context.Context, string) (*remote.Client, error) {
@@ -110,7 +110,7 @@ func (s *site) remote(h http.Handler) {
 }
 
 func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	child, removed := s.image(app, "", "child"), s.image(app, "stale", "removed")
 	list, signature := s.index(app, "", child), s.image(app, "", "signature")
 	signed := strings.Replace(digestOfText(list).String(), ":", "-", 1) + ".sig"
@@ -133,8 +133,8 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	want := map[string]string{"latest": list, "soon-gone": list, signed: signature}
-	s.has(app, want)
-	s.has("team/a/b", many)
+	s.expectTags(app, want)
+	s.expectTags("team/a/b", many)
 	s.view(func(v *meta.View) {
 		date, _ := time.Parse(time.RFC3339, pushedThere)
 		if row, _ := v.Tag(app, "latest"); row.GetPushed().GetWallTime() != date.UnixNano() || s.manifest(removed) != nil {
@@ -147,12 +147,12 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	h.change(func() { h.status = http.StatusForbidden })
 	s.pass(harbor+only, "failed_repositories: 1", "refused team/app|Harbor returned no information")
 	h.change(func() { h.status = http.StatusBadGateway })
-	if _, err := s.try(harbor); !passing(err) {
+	if _, err := s.try(harbor); !isTransient(err) {
 		t.Errorf("got %v", err)
 	}
 	h.change(func() { h.status, latest.unlisted = 0, true }) // as if it had slipped between two pages
 	s.pass(harbor+only, "unchanged_tags: 3", left[0])
-	s.has(app, want)
+	s.expectTags(app, want)
 
 	h.change(func() { latest.tags = latest.tags[:1] })
 	s.pass(harbor+only, "deleted_tags: 1 unchanged_tags: 2", left[0])
@@ -161,5 +161,5 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	if _, err := s.try(harbor); err == nil || !strings.Contains(err.Error(), "expected Harbor 2") {
 		t.Errorf("got %v", err)
 	}
-	s.has(app, want)
+	s.expectTags(app, want)
 }

@@ -30,17 +30,19 @@ import (
 
 const app = "team/app"
 
-// site is a directory as distribution writes it, and a ledger that adopts it as the store "old". Tests in chaos have the real one.
-type site struct {
+// fixture is a directory in distribution's layout, and a state machine that imports it as the store "old". The end-to-end
+// tests use a real distribution registry.
+type fixture struct {
 	*Adopter
 	t    *testing.T
 	dir  string
 	solo *meta.Solo
-	// date is that of the next file; each manifest moves it on by an hour. ahead is added to the ledger's clock.
+	// date is the timestamp of the next file; each manifest advances it by an hour. ahead is added to the cluster's
+	// clock.
 	date  time.Time
 	ahead atomic.Int64
 	by    *metav1.Envelope
-	// beforeRead and beforePropose may be nil. Their errors are the answer; hidden keys are in no listing.
+	// beforeRead and beforePropose inject errors, and hidden omits keys from listings. All may be nil.
 	beforeRead    func(verb, key string) error
 	beforePropose func(*metav1.Command) error
 	hidden        func(key string) bool
@@ -49,8 +51,8 @@ type site struct {
 	reads []string
 }
 
-func newSite(t *testing.T) *site {
-	s := &site{t: t, dir: t.TempDir(), date: time.Now().AddDate(-2, 0, 0).Truncate(time.Second), by: &metav1.Envelope{}}
+func newFixture(t *testing.T) *fixture {
+	s := &fixture{t: t, dir: t.TempDir(), date: time.Now().AddDate(-2, 0, 0).Truncate(time.Second), by: &metav1.Envelope{}}
 	store, err := kv.OpenMemory()
 	must(t, err)
 	s.solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() + s.ahead.Load() })
@@ -59,7 +61,7 @@ func newSite(t *testing.T) *site {
 		s.solo.Close()
 		store.Close()
 	})
-	s.Adopter = &Adopter{Ledger: watched{s.solo, s}, Stores: stores{s}}
+	s.Adopter = &Adopter{Ledger: interceptedLedger{s.solo, s}, Stores: stores{s}}
 	return s
 }
 
@@ -70,12 +72,12 @@ func must(t *testing.T, err error) {
 	}
 }
 
-type watched struct {
+type interceptedLedger struct {
 	meta.Ledger
-	s *site
+	s *fixture
 }
 
-func (w watched) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (w interceptedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if w.s.beforePropose != nil {
 		if err := w.s.beforePropose(c); err != nil {
 			return nil, err
@@ -84,7 +86,7 @@ func (w watched) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result
 	return w.Ledger.Propose(ctx, c)
 }
 
-type stores struct{ s *site }
+type stores struct{ s *fixture }
 
 func (o stores) Source(string) (blobs.Source, error) { return source{fs.OpenOld(o.s.dir), o.s}, nil }
 
@@ -99,7 +101,7 @@ func (o stores) Adopt(ctx context.Context, by *metav1.Envelope, name string) err
 
 type source struct {
 	blobs.Source
-	s *site
+	s *fixture
 }
 
 func (o source) note(verb, key string) error {
@@ -141,7 +143,7 @@ func (o source) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.
 	}
 }
 
-func (s *site) write(key, content string) {
+func (s *fixture) write(key, content string) {
 	s.t.Helper()
 	path := filepath.Join(s.dir, key)
 	must(s.t, os.MkdirAll(filepath.Dir(path), 0o755))
@@ -149,7 +151,7 @@ func (s *site) write(key, content string) {
 	must(s.t, os.Chtimes(path, s.date, s.date))
 }
 
-func (s *site) remove(key string) { must(s.t, os.RemoveAll(filepath.Join(s.dir, key))) }
+func (s *fixture) remove(key string) { must(s.t, os.RemoveAll(filepath.Join(s.dir, key))) }
 
 func digestOfText(content string) meta.Digest {
 	d, _ := meta.ParseDigest(digest.FromString(content).String())
@@ -167,15 +169,15 @@ func encode(m doc) string {
 	return string(body)
 }
 
-func (s *site) blob(repository, content string) doc {
+func (s *fixture) blob(repository, content string) doc {
 	d := digestOfText(content)
 	s.write(dataKey(d), content)
 	s.write(linkKey(repository, inLayers, d), d.String())
 	return describe("application/vnd.oci.image.layer.v1.tar", content)
 }
 
-// put pushes a manifest there, and answers its body.
-func (s *site) put(repository, tag, body string) string {
+// put writes a manifest to the old store and returns its body.
+func (s *fixture) put(repository, tag, body string) string {
 	d := digestOfText(body)
 	s.date = s.date.Add(time.Hour)
 	s.write(dataKey(d), body)
@@ -187,8 +189,8 @@ func (s *site) put(repository, tag, body string) string {
 	return body
 }
 
-// image has a shared config and one layer.
-func (s *site) image(repository, tag, layer string, more ...doc) string {
+// image writes an image with a shared config and one layer.
+func (s *fixture) image(repository, tag, layer string, more ...doc) string {
 	m := doc{"schemaVersion": 2, "mediaType": meta.MediaTypeImage, "config": s.blob(repository, "{}"), "layers": []doc{s.blob(repository, layer)}}
 	for _, fields := range more {
 		maps.Copy(m, fields)
@@ -196,7 +198,7 @@ func (s *site) image(repository, tag, layer string, more ...doc) string {
 	return s.put(repository, tag, encode(m))
 }
 
-func (s *site) index(repository, tag string, children ...string) string {
+func (s *fixture) index(repository, tag string, children ...string) string {
 	var list []doc
 	for _, child := range children {
 		list = append(list, describe(meta.MediaTypeImage, child))
@@ -204,12 +206,12 @@ func (s *site) index(repository, tag string, children ...string) string {
 	return s.put(repository, tag, encode(doc{"schemaVersion": 2, "manifests": list}))
 }
 
-func (s *site) untag(repository, tag string) {
+func (s *fixture) untag(repository, tag string) {
 	s.remove(repositories + repository + "/_manifests/tags/" + tag)
 }
 
-// try makes a pass. Its request is in text format.
-func (s *site) try(request string) (*adminv1.AdoptResponse, error) {
+// try runs a pass with a request in protobuf text format.
+func (s *fixture) try(request string) (*adminv1.AdoptResponse, error) {
 	req, all := &adminv1.AdoptRequest{}, &adminv1.AdoptResponse{}
 	must(s.t, prototext.Unmarshal([]byte(`store: "old" `+request), req))
 	s.reads = nil
@@ -221,8 +223,9 @@ func (s *site) try(request string) (*adminv1.AdoptResponse, error) {
 	})
 }
 
-// pass expects counts, but for those of keys, repositories and bytes, and notes that begin with "kind name" and hold what follows a |.
-func (s *site) pass(request, counts string, notes ...string) *adminv1.AdoptResponse {
+// pass runs a pass and checks its counts, except keys, repositories and bytes, and its notes. Each expected note has the
+// form "kind name|part of the reason".
+func (s *fixture) pass(request, counts string, notes ...string) *adminv1.AdoptResponse {
 	s.t.Helper()
 	res, err := s.try(request)
 	must(s.t, err)
@@ -249,11 +252,11 @@ func (s *site) pass(request, counts string, notes ...string) *adminv1.AdoptRespo
 	return res
 }
 
-func about(kind, body, reason string) string {
+func manifestNote(kind, body, reason string) string {
 	return fmt.Sprintf("%s %s %s|%s", kind, app, digestOfText(body), reason)
 }
 
-func (s *site) view(fn func(v *meta.View)) {
+func (s *fixture) view(fn func(v *meta.View)) {
 	s.t.Helper()
 	must(s.t, s.solo.View(s.t.Context(), meta.Read{}, func(v *meta.View) error {
 		fn(v)
@@ -261,7 +264,7 @@ func (s *site) view(fn func(v *meta.View)) {
 	}))
 }
 
-func (s *site) do(format string, args ...any) *metav1.Result {
+func (s *fixture) do(format string, args ...any) *metav1.Result {
 	s.t.Helper()
 	c := &metav1.Command{}
 	must(s.t, prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
@@ -270,16 +273,16 @@ func (s *site) do(format string, args ...any) *metav1.Result {
 	return result
 }
 
-// push makes a tag here, of a manifest that names nothing.
-func (s *site) push(repository, tag, body string) string {
+// push pushes a tagged manifest without references directly to Pontoon.
+func (s *fixture) push(repository, tag, body string) string {
 	s.t.Helper()
 	s.do(`put_manifest {repository: %q tags: %q body: %q size: %d digest: %+q media_type: %q}`,
 		repository, tag, body, len(body), digestOfText(body).Bytes(), meta.MediaTypeImage)
 	return body
 }
 
-// has expects exactly these tags, by the bodies that they name.
-func (s *site) has(repository string, want map[string]string) {
+// expectTags checks that the repository has exactly these tags, which want maps to their manifest bodies.
+func (s *fixture) expectTags(repository string, want map[string]string) {
 	s.t.Helper()
 	s.view(func(v *meta.View) {
 		tags, _, err := v.Tags(repository, "", 1000)
@@ -295,17 +298,17 @@ func (s *site) has(repository string, want map[string]string) {
 	})
 }
 
-func (s *site) manifest(body string) (row *metav1.Manifest) {
+func (s *fixture) manifest(body string) (row *metav1.Manifest) {
 	s.view(func(v *meta.View) { row, _ = v.Manifest(app, digestOfText(body)) })
 	return row
 }
 
-func (s *site) layer(repository, content string) (row *metav1.Blob) {
+func (s *fixture) layer(repository, content string) (row *metav1.Blob) {
 	s.view(func(v *meta.View) { row, _ = v.Blob(repository, digestOfText(content)) })
 	return row
 }
 
-func (s *site) logIndex() (index uint64) {
+func (s *fixture) logIndex() (index uint64) {
 	s.view(func(v *meta.View) { index = v.Index() })
 	return index
 }

@@ -11,19 +11,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxKeys bounds the keys of one repository, each of which takes some 100 bytes of memory.
+// maxKeys limits the keys of one repository. Each takes about 100 bytes of memory.
 const maxKeys = 2_000_000
 
-// inventory is what the listing says of one repository. Dates are Unix nanoseconds. What it lacks may have been written
-// since, so nothing counts as absent for that alone.
+// inventory is the listing of one repository. Dates are Unix nanoseconds. An item may have been written after the
+// listing, so its absence here does not prove that it does not exist.
 type inventory struct {
 	name      string
 	layers    map[meta.Digest]bool
 	manifests map[meta.Digest]int64
-	// tags have no digest until their link is read.
+	// A tag has no digest until its link is read.
 	tags    map[string]*metav1.SeenTag
 	history map[string][]*metav1.SeenTag
-	// upload is the id of the last of the uploads.
+	// upload is the ID of the last upload that was counted.
 	upload        string
 	uploads, keys int
 }
@@ -39,7 +39,7 @@ func (in *inventory) add(below []string, date int64) {
 	if in.keys++; in.keys > maxKeys || len(below) < 3 {
 		return
 	}
-	switch tag := currentOf(below); {
+	switch tag := currentTagOf(below); {
 	case tag != "":
 		in.tags[strings.Clone(tag)] = &metav1.SeenTag{Date: date}
 	case below[0] == inUploads:
@@ -59,26 +59,27 @@ func (in *inventory) add(below []string, date int64) {
 	}
 }
 
-// stretch is a part of the listing: the keys above after and below before. Either may be empty.
-type stretch struct{ after, before string }
+// keyRange is the part of the listing between after and before. An empty string means no limit.
+type keyRange struct{ after, before string }
 
-// stretches divides the listing at repositories that are known, since a store answers the pages of one listing in turn. No cut
-// falls among the keys of a repository: these stand side by side, and no element of a name begins with an underscore.
-func stretches(known []string) []stretch {
+// splitListing splits the listing at known repositories so that the parts can be listed concurrently; the pages of one
+// listing are sequential. A split never divides a repository, because its keys are contiguous and no element of a name
+// begins with an underscore.
+func splitListing(known []string) []keyRange {
 	var cuts []string
-	for i, n := 1, min(atOnce, len(known)); i < n; i++ {
+	for i, n := 1, min(parallelRepositories, len(known)); i < n; i++ {
 		cuts = append(cuts, repositories+known[i*len(known)/n]+"/")
 	}
 	slices.Sort(cuts)
-	all, after := []stretch{}, ""
+	all, after := []keyRange{}, ""
 	for _, cut := range append(cuts, "") {
-		all, after = append(all, stretch{after, cut}), cut
+		all, after = append(all, keyRange{after, cut}), cut
 	}
 	return all
 }
 
-// list calls found with each repository of a stretch. A listing that breaks goes on where it was.
-func (p *pass) list(ctx context.Context, s stretch, found func(*inventory)) error {
+// list calls found for each repository in a key range. An interrupted listing resumes at the last key.
+func (p *pass) list(ctx context.Context, s keyRange, found func(*inventory)) error {
 	begin, _, _ := strings.Cut(p.pattern, "*")
 	prefix := repositories + strings.TrimSuffix(begin, "/")
 	var in *inventory
@@ -99,9 +100,9 @@ func (p *pass) list(ctx context.Context, s stretch, found func(*inventory)) erro
 	}
 	for more := true; more; {
 		from := s.after
-		err := p.patiently(ctx, func() error {
+		err := p.retry(ctx, func() error {
 			for o, err := range p.store.source.List(ctx, prefix, s.after) {
-				if passing(err) && s.after != from { // it has come further: patience begins anew
+				if isTransient(err) && s.after != from { // There was progress, so restart the retry timeout.
 					return nil
 				}
 				if err != nil {

@@ -11,11 +11,11 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Distribution's keys, as its registry/storage/paths.go has them. A link holds a digest as text.
+// The key layout of distribution, as defined in its registry/storage/paths.go. A link contains a digest as text.
 //
 //	docker/registry/v2/
 //	  blobs/<algorithm>/<2 hex>/<hex>/data                            layers, configs and manifests
-//	  repositories/<name>/_layers/<algorithm>/<hex>/link              the right to read a blob there
+//	  repositories/<name>/_layers/<algorithm>/<hex>/link              grants the repository access to a blob
 //	  repositories/<name>/_manifests/revisions/<algorithm>/<hex>/link
 //	  repositories/<name>/_manifests/tags/<tag>/current/link
 //	  repositories/<name>/_manifests/tags/<tag>/index/<algorithm>/<hex>/link   each digest that the tag has had
@@ -30,10 +30,10 @@ const (
 	inRevisions = inManifests + "/revisions"
 )
 
-// maxLink is more bytes than any link has.
+// maxLink limits the bytes read from a link. Every valid link is shorter.
 const maxLink = 256
 
-// layout reads single objects of the old store. What is not there is blobs.ErrNotFound.
+// layout reads single objects from the old store. It returns blobs.ErrNotFound for a missing object.
 type layout struct{ source blobs.Source }
 
 func dataKey(d meta.Digest) string {
@@ -49,7 +49,7 @@ func tagKey(repository, tag string) string {
 	return repositories + repository + "/" + inManifests + "/tags/" + tag + "/current/link"
 }
 
-// get answers at most limit bytes of an object.
+// get returns at most limit bytes of an object.
 func (l layout) get(ctx context.Context, key string, limit int64) ([]byte, error) {
 	r, err := l.source.Open(ctx, key, 0, -1)
 	if err != nil {
@@ -57,18 +57,18 @@ func (l layout) get(ctx context.Context, key string, limit int64) ([]byte, error
 	}
 	defer r.Close()
 	body, err := io.ReadAll(io.LimitReader(r, limit))
-	return body, broken(err)
+	return body, truncatedAsTransient(err)
 }
 
-// broken makes a stream that has ended early an error which may pass.
-func broken(err error) error {
+// truncatedAsTransient turns the unexpected end of a stream into a transient error.
+func truncatedAsTransient(err error) error {
 	if errors.Is(err, io.ErrUnexpectedEOF) {
 		return fmt.Errorf("%w: %w", blobs.ErrUnavailable, err)
 	}
 	return err
 }
 
-// link reads one. It takes the white space and the byte order mark of one that somebody has mended by hand.
+// link reads the digest in a link. It tolerates the white space and byte order mark of a link that was edited by hand.
 func (l layout) link(ctx context.Context, key string) (meta.Digest, error) {
 	text, err := l.get(ctx, key, maxLink)
 	if err != nil {
@@ -76,12 +76,12 @@ func (l layout) link(ctx context.Context, key string) (meta.Digest, error) {
 	}
 	d, err := meta.ParseDigest(strings.Trim(string(text), "\ufeff \t\r\n"))
 	if err != nil {
-		return "", flawed(damaged, "its link holds %.40q, expected a digest", text)
+		return "", skipf(noteDamaged, "its link holds %.40q, expected a digest", text)
 	}
 	return d, nil
 }
 
-// empty says whether the store has no repository.
+// empty reports whether the store has no repositories.
 func (l layout) empty(ctx context.Context) (bool, error) {
 	for _, err := range l.source.List(ctx, repositories, "") {
 		return false, err
@@ -89,8 +89,8 @@ func (l layout) empty(ctx context.Context) (bool, error) {
 	return true, nil
 }
 
-// splitKey answers the repository of a key, and the elements below it; none for a key that is not distribution's. A name has
-// any depth, but none of its elements begins with an underscore.
+// splitKey returns the repository of a key and the path elements below it, or zero values if the key is not in
+// distribution's layout. A repository name may have any depth, but none of its elements begins with an underscore.
 func splitKey(key string) (repository string, below []string) {
 	repository, rest, _ := strings.Cut(strings.TrimPrefix(key, repositories), "/_")
 	switch below = strings.Split("_"+rest, "/"); below[0] {
@@ -100,19 +100,19 @@ func splitKey(key string) (repository string, below []string) {
 	return "", nil
 }
 
-// currentOf answers the tag whose present value the elements of a key name, or nothing.
-func currentOf(below []string) string {
+// currentTagOf returns the tag whose current link the elements name, or "" if they name something else.
+func currentTagOf(below []string) string {
 	if len(below) == 5 && below[0] == inManifests && below[1] == "tags" && below[3] == "current" && below[4] == "link" {
 		return below[2]
 	}
 	return ""
 }
 
-// digestOf answers the digest of the last elements of a key, <algorithm>/<hex>/link, or nothing.
+// digestOf returns the digest in the final elements of a key, <algorithm>/<hex>/link, or "" if there is none.
 func digestOf(last []string) meta.Digest {
 	if len(last) != 3 || last[2] != "link" {
 		return ""
 	}
-	d, _ := meta.ParseDigest(last[0] + ":" + last[1]) // distribution would not find it either
+	d, _ := meta.ParseDigest(last[0] + ":" + last[1]) // Distribution ignores an invalid digest too.
 	return d
 }

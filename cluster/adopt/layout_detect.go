@@ -12,8 +12,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// glance is how many keys are looked at to tell whose a store is.
-const glance = 5000
+// sampleKeys is the number of keys that are examined to identify a store's layout.
+const sampleKeys = 5000
 
 var (
 	zotKey  = regexp.MustCompile(`(^|/)blobs/sha256/[0-9a-f]{64}$`)
@@ -21,44 +21,45 @@ var (
 	deepKey = regexp.MustCompile(`^((registry/)?v2/)?blobs/sha256/[0-9a-f]{2}/[0-9a-f]{64}/data$`)
 )
 
-// recognise refuses a store that is not distribution's, and one without any tag. Mostly the first repository tells.
-func (p *pass) recognise(ctx context.Context) error {
+// checkLayout rejects a store that does not have distribution's layout, or that has no tags. The first repository is
+// usually enough to decide.
+func (p *pass) checkLayout(ctx context.Context) error {
 	found := false
 	for o, err := range p.store.source.List(ctx, repositories, "") {
 		if err != nil && found {
 			return fmt.Errorf("list store %s: %w", p.req.GetStore(), err)
 		}
 		if err != nil {
-			return p.other(ctx, err)
+			return p.diagnoseLayout(ctx, err)
 		}
 		_, below := splitKey(o.Key)
-		if found = true; currentOf(below) != "" || p.harbor != nil || p.req.GetWithoutTags() {
+		if found = true; currentTagOf(below) != "" || p.harbor != nil || p.req.GetWithoutTags() {
 			return nil
 		}
 	}
 	if !found {
-		return p.other(ctx, nil)
+		return p.diagnoseLayout(ctx, nil)
 	}
-	return p.refuse("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, add Harbor as a remote (pontoon remote " +
+	return p.unsupportedStore("has repositories but no tags. Harbor keeps tags in its database: if this is Harbor's store, add Harbor as a remote (pontoon remote " +
 		"create) and pass its name with --harbor. Otherwise, use --without-tags")
 }
 
-// other says what a store is whose listing had no repository, or failed at once.
-func (p *pass) other(ctx context.Context, failed error) error {
-	keys, err := p.Stores.Glance(ctx, p.req.GetStore(), glance)
+// diagnoseLayout returns an error that identifies a store whose listing had no repositories or failed immediately.
+func (p *pass) diagnoseLayout(ctx context.Context, failed error) error {
+	keys, err := p.Stores.Glance(ctx, p.req.GetStore(), sampleKeys)
 	for _, key := range keys {
-		if what := whose(key); what != "" {
-			return p.refuse(what)
+		if detail := identifyKey(key); detail != "" {
+			return p.unsupportedStore(detail)
 		}
 	}
 	if err = cmp.Or(failed, err); err != nil {
-		return p.refuse(fmt.Sprintf("cannot be listed: %v", err))
+		return p.unsupportedStore(fmt.Sprintf("cannot be listed: %v", err))
 	}
-	return p.refuse("has nothing under " + repositories + ": use the bucket and rootdirectory from distribution's own configuration")
+	return p.unsupportedStore("has nothing under " + repositories + ": use the bucket and rootdirectory from distribution's own configuration")
 }
 
-// whose says what a key tells of its store, and what to do; nothing for most.
-func whose(key string) string {
+// identifyKey returns what a key reveals about its store's layout, with advice. It returns "" for most keys.
+func identifyKey(key string) string {
 	above, _, nested := strings.Cut(key, "/"+root)
 	switch {
 	case nested:
@@ -74,6 +75,6 @@ func whose(key string) string {
 	return ""
 }
 
-func (p *pass) refuse(what string) error {
-	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "store %s %s", p.req.GetStore(), what)
+func (p *pass) unsupportedStore(detail string) error {
+	return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_STORE, "store %s %s", p.req.GetStore(), detail)
 }

@@ -10,8 +10,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// regain looks for the blobs that were found missing since they were adopted: somebody may have put them back.
-func (p *pass) regain(ctx context.Context) error {
+// recheckLost searches for imported blobs that were later found missing, because they may have been restored.
+func (p *pass) recheckLost(ctx context.Context) error {
 	var after meta.Digest
 	for more := true; more; {
 		var lost []meta.AdoptedBlob
@@ -23,10 +23,10 @@ func (p *pass) regain(ctx context.Context) error {
 			return err
 		}
 		after = lost[len(lost)-1].Digest
-		back, err := p.back(ctx, lost)
-		if err == nil && len(back) > 0 && !p.req.GetDryRun() {
-			c := &metav1.Command_RegainBlobs{RegainBlobs: &metav1.RegainBlobs{Store: p.req.GetStore(), Digests: packed(back)}}
-			err = p.patiently(ctx, func() error {
+		restored, err := p.findRestored(ctx, lost)
+		if err == nil && len(restored) > 0 && !p.req.GetDryRun() {
+			c := &metav1.Command_RegainBlobs{RegainBlobs: &metav1.RegainBlobs{Store: p.req.GetStore(), Digests: packDigests(restored)}}
+			err = p.retry(ctx, func() error {
 				_, err := p.Ledger.Propose(ctx, &metav1.Command{Envelope: proto.CloneOf(p.by), Kind: c})
 				return err
 			})
@@ -34,19 +34,19 @@ func (p *pass) regain(ctx context.Context) error {
 		if err != nil {
 			return err
 		}
-		p.report.add("", &adminv1.AdoptCounts{RegainedBlobs: int64(len(back))})
+		p.report.add("", &adminv1.AdoptCounts{RegainedBlobs: int64(len(restored))})
 	}
 	return nil
 }
 
-// back answers those whose objects have their length again.
-func (p *pass) back(ctx context.Context, lost []meta.AdoptedBlob) (back []meta.Digest, err error) {
+// findRestored returns the lost blobs whose objects exist again with the right size.
+func (p *pass) findRestored(ctx context.Context, lost []meta.AdoptedBlob) (restored []meta.Digest, err error) {
 	for _, b := range lost {
 		if b.Faulty.GetFault() == metav1.BlobFault_BLOB_FAULT_WRONG {
 			continue
 		}
 		var size int64
-		f, err := flawOf(ctx, p.read(ctx, func() (err error) {
+		f, err := classifyError(ctx, p.read(ctx, func() (err error) {
 			size, err = p.store.source.Stat(ctx, b.GetKey())
 			return err
 		}))
@@ -54,8 +54,8 @@ func (p *pass) back(ctx context.Context, lost []meta.AdoptedBlob) (back []meta.D
 			return nil, err
 		}
 		if f == nil && size == b.GetSize() {
-			back = append(back, b.Digest)
+			restored = append(restored, b.Digest)
 		}
 	}
-	return back, nil
+	return restored, nil
 }

@@ -12,30 +12,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxDepth bounds indexes of indexes: each level holds the bodies of some manifests.
+// maxDepth limits the nesting of indexes, because each level keeps several manifest bodies in memory.
 const maxDepth = 8
 
-// manifest is one of the old store. It has facts, or a flaw.
+// manifest is a manifest in the old store. After fetch, it has either facts or a reason to skip it.
 type manifest struct {
 	digest meta.Digest
-	flaw   *flaw
+	skip   *skipError
 	key    string
 	body   []byte
 	facts  *meta.Facts
-	// sizes are what its descriptors say, by their digests.
+	// sizes maps digests to the sizes in the manifest's descriptors.
 	sizes   map[string]int64
 	objects []*object
 }
 
-// adoptManifests puts those that are not here into the batch, each after its children. Afterwards all are done.
+// adoptManifests adds the manifests that are not yet in Pontoon to the batch, each after its children. Afterwards, all of
+// them are in r.done.
 func (r *repository) adoptManifests(ctx context.Context, wanted []meta.Digest, depth int) error {
-	for some := range slices.Chunk(wanted, readers) {
-		absent, err := r.absent(ctx, some)
+	for chunk := range slices.Chunk(wanted, readers) {
+		absent, err := r.absent(ctx, chunk)
 		if err != nil {
 			return err
 		}
-		err = each(ctx, absent, func(ctx context.Context, m *manifest) (err error) {
-			m.flaw, err = flawOf(ctx, r.fetch(ctx, m))
+		err = forEachParallel(ctx, absent, func(ctx context.Context, m *manifest) (err error) {
+			m.skip, err = classifyError(ctx, r.fetch(ctx, m))
 			return err
 		})
 		if err != nil {
@@ -50,21 +51,22 @@ func (r *repository) adoptManifests(ctx context.Context, wanted []meta.Digest, d
 	return nil
 }
 
-// absent answers those that are neither done nor here. Those that are here are noted as seen.
+// absent returns the manifests that are neither processed nor in Pontoon. It records those that are already in Pontoon as
+// seen.
 func (r *repository) absent(ctx context.Context, digests []meta.Digest) (out []*manifest, err error) {
-	here := map[meta.Digest]bool{}
+	present := map[meta.Digest]bool{}
 	for _, d := range digests {
 		if _, done := r.done[d]; !done {
-			here[d] = false
+			present[d] = false
 		}
 	}
-	if len(here) == 0 {
+	if len(present) == 0 {
 		return nil, nil
 	}
 	err = r.view(ctx, func(v *meta.View) error {
-		for d := range here {
+		for d := range present {
 			_, err := v.Manifest(r.name, d)
-			if here[d] = err == nil; err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+			if present[d] = err == nil; err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 				return err
 			}
 		}
@@ -72,21 +74,21 @@ func (r *repository) absent(ctx context.Context, digests []meta.Digest) (out []*
 	})
 	for i := 0; i < len(digests) && err == nil; i++ {
 		d := digests[i]
-		is, open := here[d]
-		if delete(here, d); open && !is {
+		exists, open := present[d]
+		if delete(present, d); open && !exists {
 			out = append(out, &manifest{digest: d})
 		}
-		if is {
+		if exists {
 			r.done[d] = nil
 		}
-		if is && !r.seenManifests[d] {
+		if exists && !r.seenManifests[d] {
 			err = r.add(ctx, item{manifest: &metav1.AdoptManifest{Digest: d.Bytes()}})
 		}
 	}
 	return out, err
 }
 
-// fetch reads a manifest, and finds its blobs.
+// fetch reads a manifest and locates its blobs.
 func (r *repository) fetch(ctx context.Context, m *manifest) (err error) {
 	_, listed := r.manifests[m.digest]
 	// Distribution 2.1 linked manifests as layers, and 2.8 still serves them.
@@ -106,17 +108,18 @@ func (r *repository) fetch(ctx context.Context, m *manifest) (err error) {
 	return r.findBlobs(ctx, m)
 }
 
-// parse is ADOPT-3. The store has no media type: as in distribution, it is the manifest's own, or follows from its shape.
+// parse verifies the manifest's digest (ADOPT-3) and parses it. The store has no media types, so, as in distribution, the
+// type comes from the manifest's own field or its structure.
 func (m *manifest) parse() (err error) {
 	if d := digest.Digest(m.digest.String()); len(m.body) <= meta.MaxManifest && d.Algorithm().FromBytes(m.body) != d {
-		return flawed(damaged, "its object (%d bytes) does not match its digest", len(m.body))
+		return skipf(noteDamaged, "its object (%d bytes) does not match its digest", len(m.body))
 	}
 	var shape struct {
 		MediaType                string
 		Config                   descriptor
 		Layers, Blobs, Manifests []descriptor
 	}
-	_ = json.Unmarshal(m.body, &shape) // ParseManifest says what is wrong with it
+	_ = json.Unmarshal(m.body, &shape) // ParseManifest reports any error.
 	switch {
 	case shape.MediaType != "":
 	case shape.Manifests != nil:
@@ -126,9 +129,9 @@ func (m *manifest) parse() (err error) {
 	}
 	switch m.facts, err = meta.ParseManifest(shape.MediaType, m.body); {
 	case meta.KindOf(err) == metav1.Kind_KIND_UNSUPPORTED:
-		return flawed(schema1, "Docker schema 1 is not supported: convert the image with skopeo copy --format v2s2")
+		return skipf(noteSchema1, "Docker schema 1 is not supported: convert the image with skopeo copy --format v2s2")
 	case err != nil:
-		return flawed(damaged, "%v", err)
+		return skipf(noteDamaged, "%v", err)
 	}
 	m.sizes = map[string]int64{}
 	for _, d := range slices.Concat(shape.Layers, shape.Blobs, shape.Manifests, []descriptor{shape.Config}) {
@@ -143,27 +146,27 @@ type descriptor struct {
 }
 
 func (r *repository) adoptManifest(ctx context.Context, m *manifest, depth int) error {
-	if m.flaw == nil && len(m.facts.Children) > 0 {
+	if m.skip == nil && len(m.facts.Children) > 0 {
 		if err := r.adoptChildren(ctx, m, depth); err != nil {
 			return err
 		}
 	}
-	if _, done := r.done[m.digest]; done { // as the child of one before it
+	if _, done := r.done[m.digest]; done { // It was a child of an earlier manifest.
 		return nil
 	}
-	if r.done[m.digest] = m.flaw; m.flaw == nil {
+	if r.done[m.digest] = m.skip; m.skip == nil {
 		return r.add(ctx, item{manifest: m.command(r.manifests[m.digest]), objects: m.objects})
 	}
-	if _, listed := r.manifests[m.digest]; !listed { // what names it tells
+	if _, listed := r.manifests[m.digest]; !listed { // The tag or index that refers to it reports the problem.
 		return nil
 	}
-	return r.tell(m.digest.String(), m.flaw, &adminv1.AdoptCounts{FailedManifests: 1})
+	return r.reportSkip(m.digest.String(), m.skip, &adminv1.AdoptCounts{FailedManifests: 1})
 }
 
-// adoptChildren gives an index a flaw if it cannot do without one that has one.
+// adoptChildren imports the children of an index, and skips the index if a required child is skipped.
 func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) error {
 	if depth == maxDepth {
-		m.flaw = flawed(refused, "it is an index nested inside %d other indexes", maxDepth)
+		m.skip = skipf(noteRejected, "it is an index nested inside %d other indexes", maxDepth)
 		return nil
 	}
 	if err := r.adoptManifests(ctx, m.facts.Children, depth+1); err != nil || r.settings.GetSparseIndexes() {
@@ -171,7 +174,7 @@ func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) 
 	}
 	for _, child := range m.facts.Children {
 		if f := r.done[child]; f != nil {
-			m.flaw = flawed(f.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests", child, f.reason)
+			m.skip = skipf(f.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests", child, f.reason)
 			break
 		}
 	}
@@ -182,7 +185,7 @@ func (m *manifest) command(date int64) *metav1.AdoptManifest {
 	f, size := m.facts, int64(len(m.body))
 	c := &metav1.AdoptManifest{Digest: m.digest.Bytes(), Date: date, Facts: &metav1.Manifest{
 		MediaType: f.MediaType, Size: size, Subject: f.Subject.Bytes(), ArtifactType: f.ArtifactType,
-		Blobs: packed(f.Blobs), Children: packed(f.Children), OptionalBlobs: packed(f.Optional), Large: size > meta.MaxInlineBody,
+		Blobs: packDigests(f.Blobs), Children: packDigests(f.Children), OptionalBlobs: packDigests(f.Optional), Large: size > meta.MaxInlineBody,
 	}}
 	for _, o := range m.objects {
 		c.Blobs = append(c.Blobs, o.row)
@@ -195,7 +198,7 @@ func (m *manifest) command(date int64) *metav1.AdoptManifest {
 	return c
 }
 
-func packed(digests []meta.Digest) (out [][]byte) {
+func packDigests(digests []meta.Digest) (out [][]byte) {
 	for _, d := range digests {
 		out = append(out, d.Bytes())
 	}

@@ -13,31 +13,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// remembered bounds the objects that a pass keeps in mind. Those that it has written, the ledger knows.
-const remembered = 100_000
+// maxCachedObjects limits the objects that a pass caches. Objects that it has already imported are found in the metadata.
+const maxCachedObjects = 100_000
 
-// object is a blob of the old store. Its length is asked for when a new manifest needs it: a listing of all blobs would
-// take the last pass as long as the first.
+// object is a blob in the old store. Its size is requested only when a new manifest needs it, because listing all blobs
+// would make the final pass as slow as the first.
 type object struct {
-	// examined sets row or err.
-	examined sync.Once
-	row      *metav1.AdoptBlob
-	err      error
-	// counted is true once the report has it, or if it was known here.
+	// once guards the initialization of row and err.
+	once sync.Once
+	row  *metav1.AdoptBlob
+	err  error
+	// counted is true once the report includes the object, or if Pontoon already had it.
 	counted atomic.Bool
 }
 
-// objects are those that a pass has met lately.
-type objects struct {
+// objectCache holds the objects that a pass has used recently.
+type objectCache struct {
 	mu  sync.Mutex // guards all
 	all map[meta.Digest]*object
 }
 
-func (s *objects) get(d meta.Digest) *object {
+func (s *objectCache) get(d meta.Digest) *object {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if s.all[d] == nil {
-		if s.all == nil || len(s.all) >= remembered {
+		if s.all == nil || len(s.all) >= maxCachedObjects {
 			s.all = map[meta.Digest]*object{}
 		}
 		s.all[d] = &object{}
@@ -45,17 +45,17 @@ func (s *objects) get(d meta.Digest) *object {
 	return s.all[d]
 }
 
-// findBlobs finds the objects of a manifest, and answers the flaw of one that it cannot do without.
+// findBlobs locates the blobs of a manifest. It returns a skipError if a required blob is unusable.
 func (r *repository) findBlobs(ctx context.Context, m *manifest) error {
 	for i, d := range slices.Concat(m.facts.Blobs, m.facts.Optional) {
 		o, err := r.findBlob(ctx, d, m.sizes[d.String()])
-		switch f, err := flawOf(ctx, err); {
+		switch f, err := classifyError(ctx, err); {
 		case err != nil:
 			return err
 		case f == nil:
 			m.objects = append(m.objects, o)
 		case i < len(m.facts.Blobs) && !r.settings.GetSparseImages():
-			return flawed(f.kind, "its blob %s: %s", d, f.reason)
+			return skipf(f.kind, "its blob %s: %s", d, f.reason)
 		}
 	}
 	return nil
@@ -67,28 +67,28 @@ func (r *repository) findBlob(ctx context.Context, d meta.Digest, size int64) (*
 		return nil, err
 	}
 	o := r.objects.get(d)
-	o.examined.Do(func() {
+	o.once.Do(func() {
 		o.row = &metav1.AdoptBlob{Digest: d.Bytes(), Key: key}
-		o.err = r.examine(ctx, o, size)
+		o.err = r.determineSize(ctx, o, size)
 	})
 	return o, o.err
 }
 
-// examine finds the length of an object. Distribution does not compare it with what manifests say, so where the two differ
+// determineSize finds the size of an object. Distribution does not check the sizes in manifests, so if the two differ
 // either may be wrong, and the digest decides (ADOPT-3).
-func (p *pass) examine(ctx context.Context, o *object, said int64) error {
+func (p *pass) determineSize(ctx context.Context, o *object, declared int64) error {
 	d, key := meta.Digest(o.row.GetDigest()), o.row.GetKey()
 	var known *metav1.Blob
 	err := p.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
 		known, err = v.BlobLocation(d)
 		return err
 	})
-	if o.counted.Store(err == nil); err == nil && known.GetSize() == said {
-		o.row.Size = said
+	if o.counted.Store(err == nil); err == nil && known.GetSize() == declared {
+		o.row.Size = declared
 		return nil
 	}
 	return p.read(ctx, func() (err error) {
-		if o.row.Size, err = p.store.source.Stat(ctx, key); err != nil || o.row.GetSize() == said && said > 0 {
+		if o.row.Size, err = p.store.source.Stat(ctx, key); err != nil || o.row.GetSize() == declared && declared > 0 {
 			return err
 		}
 		content, err := p.store.source.Open(ctx, key, 0, o.row.GetSize())
@@ -98,8 +98,8 @@ func (p *pass) examine(ctx context.Context, o *object, said int64) error {
 		defer content.Close()
 		sum := digest.Digest(d.String()).Verifier()
 		if _, err := io.Copy(sum, content); err != nil || sum.Verified() {
-			return broken(err)
+			return truncatedAsTransient(err)
 		}
-		return flawed(damaged, "its object does not match its digest: it has %d bytes, expected %d", o.row.GetSize(), said)
+		return skipf(noteDamaged, "its object does not match its digest: it has %d bytes, expected %d", o.row.GetSize(), declared)
 	})
 }

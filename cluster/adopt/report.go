@@ -19,16 +19,17 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// maxNotes are in one message. A pass that has more waits for its caller.
+// maxNotes limits the notes in one message. When it is reached, the pass blocks until the message is sent.
 const maxNotes = 200
 
-// report tells the caller how a pass goes. It is safe for concurrent use.
+// report sends the progress of a pass to the caller. It is safe for concurrent use.
 type report struct {
 	listed atomic.Int64
-	// tagless counts repositories, dangling the tags of manifests that are gone, and stale those that Harbor has not so.
+	// tagless counts repositories without tags, dangling counts tags whose manifest is missing, and stale counts tags
+	// that are in the store but not in Harbor.
 	tagless, dangling, stale atomic.Int64
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	send     func(*adminv1.AdoptResponse) error
 	counts   adminv1.AdoptCounts
 	projects map[string]growth
@@ -36,23 +37,23 @@ type report struct {
 	warnings []string
 }
 
-// growth is what a pass adds to a project.
+// growth is the usage that a pass adds to a project.
 type growth struct{ bytes, tags int64 }
 
 func (r *report) run(ctx context.Context) error {
 	for pace.Sleep(ctx, time.Second) {
-		if err := r.tell(); err != nil {
+		if err := r.sendProgress(); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// add takes nil for none.
+// add adds n, which may be nil, to the counts.
 func (r *report) add(repository string, n *adminv1.AdoptCounts) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	sum(&r.counts, n)
+	addCounts(&r.counts, n)
 	if n.GetBytes()+n.GetNewTags()+n.GetDeletedTags() > 0 {
 		if r.projects == nil {
 			r.projects = map[string]growth{}
@@ -62,7 +63,7 @@ func (r *report) add(repository string, n *adminv1.AdoptCounts) {
 	}
 }
 
-func sum(into, n *adminv1.AdoptCounts) {
+func addCounts(into, n *adminv1.AdoptCounts) {
 	m := into.ProtoReflect()
 	n.ProtoReflect().Range(func(f protoreflect.FieldDescriptor, v protoreflect.Value) bool {
 		m.Set(f, protoreflect.ValueOfInt64(m.Get(f).Int()+v.Int()))
@@ -70,39 +71,39 @@ func sum(into, n *adminv1.AdoptCounts) {
 	})
 }
 
-func (r *report) note(repository, reference string, f *flaw) error {
+func (r *report) note(repository, reference string, f *skipError) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.notes = append(r.notes, &adminv1.AdoptNote{Repository: plain(repository), Reference: plain(reference), Kind: f.kind, Reason: plain(f.reason)})
+	r.notes = append(r.notes, &adminv1.AdoptNote{Repository: sanitize(repository), Reference: sanitize(reference), Kind: f.kind, Reason: sanitize(f.reason)})
 	if len(r.notes) < maxNotes {
 		return nil
 	}
 	return r.flush()
 }
 
-// plain keeps a name of the old store from being more than text.
-func plain(text string) string {
+// sanitize quotes text from the old store if it contains anything but printable ASCII.
+func sanitize(text string) string {
 	if strings.ContainsFunc(text, func(c rune) bool { return c < ' ' || c > '~' }) {
 		return strconv.QuoteToASCII(text)
 	}
 	return text
 }
 
-func (r *report) tell() error {
+func (r *report) sendProgress() error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.flush()
 }
 
-// flush is for whoever holds mu.
+// flush sends a message. The caller must hold r.mu.
 func (r *report) flush() error {
 	m := &adminv1.AdoptResponse{Counts: &adminv1.AdoptCounts{Keys: r.listed.Load()}, Notes: r.notes, Warnings: r.warnings}
-	sum(m.GetCounts(), &r.counts)
+	addCounts(m.GetCounts(), &r.counts)
 	r.notes, r.warnings = nil, nil
 	return r.send(m)
 }
 
-// warn ends a pass with what its operator should look at.
+// warn adds the final warnings for the operator to the report.
 func (p *pass) warn(ctx context.Context) error {
 	r := &p.report
 	r.mu.Lock()
@@ -110,7 +111,7 @@ func (p *pass) warn(ctx context.Context) error {
 	r.mu.Unlock()
 	var warnings []string
 	err := p.view(ctx, func(v *meta.View) error {
-		warnings = p.aboutHarbor()
+		warnings = p.harborWarnings()
 		retention, err := v.Retention()
 		if stay := units.Duration(meta.AdoptedStay); wrote {
 			if len(retention.Policy.GetRules()) > 0 {
@@ -133,7 +134,7 @@ func (p *pass) warn(ctx context.Context) error {
 	return err
 }
 
-func (p *pass) aboutHarbor() []string {
+func (p *pass) harborWarnings() []string {
 	tagless, dangling, stale := p.report.tagless.Load(), p.report.dangling.Load(), p.report.stale.Load()
 	switch {
 	case stale > 0:

@@ -13,50 +13,52 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// repository is the work of a pass on one. Only its reads run side by side, and they change nothing here.
+// repository is the state of importing one repository. Only its reads run concurrently, and they do not modify it.
 type repository struct {
 	*pass
 	*inventory
 	settings *metav1.Settings
-	// seenManifests and seenTags are what the pass before found.
+	// seenManifests and seenTags are what the previous pass recorded.
 	seenManifests map[meta.Digest]bool
 	seenTags      map[string]*metav1.SeenTag
-	// done has the manifests that were dealt with: nil for one that is here or in the batch, else why it is not.
-	done  map[meta.Digest]*flaw
+	// done holds the processed manifests. The value is nil if the manifest is in Pontoon or in the batch, and otherwise
+	// the reason why it was skipped.
+	done  map[meta.Digest]*skipError
 	batch batch
 }
 
-// adoptRepository answers an error only if the pass cannot go on.
+// adoptRepository imports one repository. It returns an error only if the pass cannot continue.
 func (p *pass) adoptRepository(ctx context.Context, in *inventory) error {
-	r := &repository{pass: p, inventory: in, done: map[meta.Digest]*flaw{}}
+	r := &repository{pass: p, inventory: in, done: map[meta.Digest]*skipError{}}
 	err := r.adopt(ctx)
 	p.report.add(in.name, &adminv1.AdoptCounts{Repositories: 1})
-	if f, ok := errors.AsType[*flaw](err); ok {
-		return r.tell("", f, &adminv1.AdoptCounts{FailedRepositories: 1})
+	if f, ok := errors.AsType[*skipError](err); ok {
+		return r.reportSkip("", f, &adminv1.AdoptCounts{FailedRepositories: 1})
 	}
 	return err
 }
 
 func (r *repository) adopt(ctx context.Context) error {
 	if err := meta.ParseRepository(r.name); err != nil {
-		return flawed(badName, "%v", err)
+		return skipf(noteBadName, "%v", err)
 	}
 	if r.keys > maxKeys {
-		return flawed(refused, "it has %d keys, and at most %d are read: copy it with pontoon import registry", r.keys, maxKeys)
+		return skipf(noteRejected, "it has %d keys, and at most %d are read: copy it with pontoon import registry", r.keys, maxKeys)
 	}
-	for _, step := range []func(context.Context) error{r.recall, r.askHarbor, r.follow, r.forget, r.flush} {
+	for _, step := range []func(context.Context) error{r.loadSeen, r.loadFromHarbor, r.importChanges, r.forgetDeleted, r.flush} {
 		if err := step(ctx); err != nil {
 			return err
 		}
 	}
 	if r.uploads > 0 {
-		return r.tell("", flawed(uploads, "unfinished uploads are not imported: %d", r.uploads), nil)
+		return r.reportSkip("", skipf(noteUploads, "unfinished uploads are not imported: %d", r.uploads), nil)
 	}
 	return nil
 }
 
-// recall reads what the pass before saw. It refuses to take the tags from elsewhere than that did, which would delete them.
-func (r *repository) recall(ctx context.Context) error {
+// loadSeen reads what the previous pass recorded. If that pass read the tags from Harbor, it rejects a different source
+// of tags, which would delete them.
+func (r *repository) loadSeen(ctx context.Context) error {
 	err := r.view(ctx, func(v *meta.View) error {
 		system, err := v.System()
 		if r.settings = system.GetSettings(); err == nil {
@@ -66,14 +68,14 @@ func (r *repository) recall(ctx context.Context) error {
 	})
 	for _, seen := range r.seenTags {
 		if from := seen.GetHarbor(); from != "" && from != r.req.GetHarbor() {
-			return flawed(refused, "its tags came from Harbor's API: repeat with --harbor %s", from)
+			return skipf(noteRejected, "its tags came from Harbor's API: repeat with --harbor %s", from)
 		}
 	}
 	return err
 }
 
-// follow writes the new manifests, and then the tags (ADOPT-4).
-func (r *repository) follow(ctx context.Context) error {
+// importChanges writes the new manifests and then the tags (ADOPT-4).
+func (r *repository) importChanges(ctx context.Context) error {
 	if r.harbor == nil && len(r.tags) == 0 && len(r.manifests) > 0 {
 		r.report.tagless.Add(1)
 	}
@@ -106,9 +108,9 @@ func (r *repository) follow(ctx context.Context) error {
 	return nil
 }
 
-// forget tells of the manifests that the old registry has deleted since the pass before. They stay: somebody may have been
-// told here that they exist.
-func (r *repository) forget(ctx context.Context) error {
+// forgetDeleted reports the manifests that the old registry has deleted since the previous pass. They stay in Pontoon,
+// because a client may already rely on them.
+func (r *repository) forgetDeleted(ctx context.Context) error {
 	for _, d := range slices.Sorted(maps.Keys(r.seenManifests)) {
 		_, listed := r.manifests[d]
 		if _, needed := r.done[d]; listed || needed || r.layers[d] {
@@ -121,12 +123,13 @@ func (r *repository) forget(ctx context.Context) error {
 	return nil
 }
 
-func (r *repository) tell(reference string, f *flaw, counts *adminv1.AdoptCounts) error {
+func (r *repository) reportSkip(reference string, f *skipError, counts *adminv1.AdoptCounts) error {
 	r.report.add(r.name, counts)
 	return r.report.note(r.name, reference, f)
 }
 
-// locate answers the key of a digest that the repository has a link to (ADOPT-2). listed spares the look at the link.
+// locate returns the key of a blob, if the repository has a link to it (ADOPT-2). If listed is true, the link is known to
+// exist.
 func (r *repository) locate(ctx context.Context, in string, d meta.Digest, listed bool) (key string, err error) {
 	if !listed {
 		err = r.read(ctx, func() error {
@@ -136,9 +139,9 @@ func (r *repository) locate(ctx context.Context, in string, d meta.Digest, liste
 	}
 	switch {
 	case errors.Is(err, blobs.ErrNotFound):
-		return "", flawed(missing, "the repository does not have it")
+		return "", skipf(noteMissing, "the repository does not have it")
 	case err == nil && d.Algorithm() != meta.SHA256:
-		return "", flawed(refused, "distribution stores it under its SHA-256 digest instead: copy it with pontoon import registry")
+		return "", skipf(noteRejected, "distribution stores it under its SHA-256 digest instead: copy it with pontoon import registry")
 	}
 	return dataKey(d), err
 }

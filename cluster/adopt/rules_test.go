@@ -18,7 +18,7 @@ import (
 
 func nobody() policy.Identity { return policy.Identity{} }
 
-func (s *site) rules() {
+func (s *fixture) rules() {
 	s.do(`apply_policy {end_initial: true sections: ["rules", "protect"] policy {
 		rules {name: "ann" who: "user:ann" role: "admin" repositories: "**"}
 		rules {name: "ben" who: "user:ben" role: "admin" repositories: "team/**"}
@@ -26,13 +26,13 @@ func (s *site) rules() {
 }
 
 // wait lets time pass in the ledger.
-func (s *site) wait(d int64) {
+func (s *fixture) wait(d int64) {
 	s.ahead.Add(d)
 	s.do(`tidy {}`)
 }
 
 func TestOnlyAnAdminOfAllAdopts(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.rules()
 	s.image(app, "v1", "1")
 	s.by.Actor = &metav1.Actor{Subject: "user:ann"}
@@ -47,7 +47,7 @@ func TestOnlyAnAdminOfAllAdopts(t *testing.T) {
 }
 
 func TestProtectionsFreezesAndProxiesHold(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.rules()
 	v1, v2 := s.image(app, "v1", "1"), s.image(app, "v2", "2")
 	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
@@ -63,12 +63,12 @@ func TestProtectionsFreezesAndProxiesHold(t *testing.T) {
 		s.pass(request, "manifests: 1 blobs: 1 new_tags: 1 failed_tags: 2 failed_repositories: 2", "refused hub/app|pull-through cache",
 			"refused team/app v1|releases", "refused team/app v2|releases", "refused cold/app|frozen")
 	}
-	s.has(app, map[string]string{"v1": v1, "v2": v2, "v3": v3})
-	s.has("cold/app", nil)
+	s.expectTags(app, map[string]string{"v1": v1, "v2": v2, "v3": v3})
+	s.expectTags("cold/app", nil)
 }
 
 func TestQuotasHoldAndADryRunSaysSo(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	want := map[string]string{"a": s.image(app, "a", "1")}
 	b, c := s.image(app, "b", "2"), s.image(app, "c", "3")
 	s.do(`set_quota {project: "team" quota {tags: 1}}`)
@@ -76,15 +76,15 @@ func TestQuotasHoldAndADryRunSaysSo(t *testing.T) {
 		t.Errorf("got %q", got)
 	}
 	s.pass("", "manifests: 3 blobs: 4 new_tags: 1 failed_repositories: 1", "refused team/app|quota of project team")
-	s.has(app, want)
+	s.expectTags(app, want)
 	s.do(`set_quota {project: "team"}`)
 	s.pass("", "new_tags: 2 unchanged_tags: 1")
 	want["b"], want["c"] = b, c
-	s.has(app, want)
+	s.expectTags(app, want)
 }
 
 // doomed answers the tags that a rule would remove now.
-func (s *site) doomed(rule string) (tags []string) {
+func (s *fixture) doomed(rule string) (tags []string) {
 	s.view(func(v *meta.View) {
 		r, err := v.Retention()
 		must(s.t, err)
@@ -102,7 +102,7 @@ func (s *site) doomed(rule string) (tags []string) {
 }
 
 func TestNothingGoesTheNightAfter(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.Untagged = true
 	s.push(app, "here", "pushed before the adoption")
 	for _, tag := range []string{"z-oldest", "m-older", "a-old"} {
@@ -140,7 +140,7 @@ func TestNothingGoesTheNightAfter(t *testing.T) {
 }
 
 // upload commits a layer as a push does.
-func (s *site) upload(repository, content string) {
+func (s *fixture) upload(repository, content string) {
 	id := digestOfText(repository + content).String()[7:39]
 	opened := s.do(`open_upload {repository: %q id: %q algorithm: 1 store: "main"}`, repository, id)
 	s.do(`commit_upload {repository: %q id: %q revision: %d digest: %+q size: %d key: "solo/%[2]s/a"}`,
@@ -148,7 +148,7 @@ func (s *site) upload(repository, content string) {
 }
 
 func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	for _, content := range []string{"before", "after", "short", "found"} {
 		s.image(app, content, content)
 		s.write(dataKey(digestOfText(content)), strings.ToUpper(content))
@@ -166,14 +166,14 @@ func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
 	}
 	s.do(`note_verified {store: "old" blobs {digest: %+q fault: BLOB_FAULT_WRONG}}`, digestOfText("found").Bytes())
 	again := s.image(app, "", "found", doc{"annotations": doc{"a": "b"}})
-	s.pass("", "manifests: 1 new_tags: 1 unchanged_tags: 3 failed_manifests: 1", about(damaged, again, "missing or corrupt"))
+	s.pass("", "manifests: 1 new_tags: 1 unchanged_tags: 3 failed_manifests: 1", manifestNote(noteDamaged, again, "missing or corrupt"))
 	if b := s.layer(app, "found"); b != nil {
 		t.Errorf("what was found wrong is served again: %v", b)
 	}
 }
 
 func TestALostLayerThatIsPutBackIsServedAgain(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	s.image(app, "a", "back")
 	s.image(app, "b", "half")
 	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
@@ -192,7 +192,7 @@ func TestALostLayerThatIsPutBackIsServedAgain(t *testing.T) {
 }
 
 func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
-	s := newSite(t)
+	s := newFixture(t)
 	v1 := s.image(app, "", "1")
 	for i := range 450 {
 		s.write(tagKey(app, fmt.Sprint(i)), digestOfText(v1).String())
@@ -217,7 +217,7 @@ func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
 func TestAPassMakesSmallCommandsWhileOthersWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, others := range []bool{false, true} {
-			s, commands, began := newSite(t), 0, time.Now()
+			s, commands, began := newFixture(t), 0, time.Now()
 			v1 := s.image(app, "", "1")
 			for i := range 4 * batchWork {
 				s.put(app, fmt.Sprint("v", i), v1)

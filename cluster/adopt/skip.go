@@ -10,47 +10,50 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The kinds of notes. Scripts read these words.
+// The kinds of notes in a report. Scripts depend on these values.
 const (
-	missing = "missing"
-	damaged = "damaged"
-	schema1 = "schema1"
-	badName = "name"
-	refused = "refused"
-	kept    = "kept"
-	deleted = "deleted"
-	uploads = "uploads"
+	noteMissing  = "missing"
+	noteDamaged  = "damaged"
+	noteSchema1  = "schema1"
+	noteBadName  = "name"
+	noteRejected = "refused"
+	noteKept     = "kept"
+	noteDeleted  = "deleted"
+	noteUploads  = "uploads"
 )
 
-// flaw is why one thing is passed over, while the pass goes on (ADOPT-6).
-type flaw struct{ kind, reason string }
+// skipError is the reason why one item is skipped while the pass continues (ADOPT-6).
+type skipError struct{ kind, reason string }
 
-func (f *flaw) Error() string { return f.reason }
+func (f *skipError) Error() string { return f.reason }
 
-func flawed(kind, format string, args ...any) *flaw { return &flaw{kind, fmt.Sprintf(format, args...)} }
+func skipf(kind, format string, args ...any) *skipError {
+	return &skipError{kind, fmt.Sprintf(format, args...)}
+}
 
-// flawOf sorts the error of a read: it is about that one thing, or it ends the pass.
-func flawOf(ctx context.Context, err error) (*flaw, error) {
-	if f, ok := errors.AsType[*flaw](err); ok {
+// classifyError separates a read error that affects only one item, returned as a skipError, from an error that ends the
+// pass.
+func classifyError(ctx context.Context, err error) (*skipError, error) {
+	if f, ok := errors.AsType[*skipError](err); ok {
 		return f, nil
 	}
 	switch {
-	case err == nil, ctx.Err() != nil, passing(err):
+	case err == nil, ctx.Err() != nil, isTransient(err):
 		return nil, err
 	case errors.Is(err, blobs.ErrNotFound):
-		return flawed(missing, "its link exists, but its object is missing"), nil
+		return skipf(noteMissing, "its link exists, but its object is missing"), nil
 	}
-	return flawed(damaged, "it cannot be read: %v", err), nil
+	return skipf(noteDamaged, "it cannot be read: %v", err), nil
 }
 
-// refusal is the flaw of what the ledger refuses.
-func refusal(err error) *flaw {
+// skipForRejection converts a rejection by the state machine to a skipError.
+func skipForRejection(err error) *skipError {
 	e, _ := errors.AsType[*meta.Error](err)
 	switch {
 	case e.Kind == metav1.Kind_KIND_PRECONDITION && e.Noun == metav1.Noun_NOUN_TAG:
-		return flawed(kept, "%v", err)
+		return skipf(noteKept, "%v", err)
 	case e.Kind == metav1.Kind_KIND_UNKNOWN && e.Noun == metav1.Noun_NOUN_BLOB && len(e.Names) > 0:
-		return flawed(damaged, "its blob %s is missing or corrupt; push the blob again to repair it", e.Names[0])
+		return skipf(noteDamaged, "its blob %s is missing or corrupt; push the blob again to repair it", e.Names[0])
 	}
-	return flawed(refused, "%v", err)
+	return skipf(noteRejected, "%v", err)
 }

@@ -17,28 +17,28 @@ import (
 )
 
 const (
-	// settling is how old the date of a link must be to tell that it has not changed. Dates may be whole seconds, so two writes
-	// can share one, and S3 lets its clock differ from ours by 15 minutes.
-	settling = 20 * time.Minute
-	// maxFormer is how many former values of a tag one pass takes, the newest.
+	// stableAge is the age after which an unchanged timestamp proves that a link is unchanged. Timestamps may be whole
+	// seconds, so two writes can share one, and S3 allows a clock skew of 15 minutes.
+	stableAge = 20 * time.Minute
+	// maxFormer limits the former values of a tag that one pass imports. The newest are kept.
 	maxFormer = 1000
 )
 
-// change is a tag that is not as the pass before saw it.
+// change is a tag that differs from what the previous pass recorded.
 type change struct {
 	*metav1.AdoptTag
 	course meta.TagCourse
-	flaw   *flaw
+	skip   *skipError
 }
 
 func (c *change) digest() meta.Digest { return meta.Digest(c.GetNow().GetDigest()) }
 
 func (c *change) writes() bool {
-	return c.flaw == nil && (c.course == meta.TagNew || c.course == meta.TagMoved)
+	return c.skip == nil && (c.course == meta.TagNew || c.course == meta.TagMoved)
 }
 
-// rank puts deleted tags first, which make room in a quota, and then those of signatures, without which a gate would call a
-// signed image unsigned.
+// rank orders changes. Deleted tags come first, because they free quota. Signature tags come next, because without them a
+// signature policy would treat a signed image as unsigned.
 func (c *change) rank() int {
 	switch {
 	case c.GetNow() == nil:
@@ -49,7 +49,7 @@ func (c *change) rank() int {
 	return 2
 }
 
-// changedTags answers them by rank and date.
+// changedTags returns the changed tags, ordered by rank and date.
 func (r *repository) changedTags(ctx context.Context) ([]*change, error) {
 	names := slices.AppendSeq(slices.Collect(maps.Keys(r.tags)), maps.Keys(r.seenTags))
 	slices.Sort(names)
@@ -61,32 +61,33 @@ func (r *repository) changedTags(ctx context.Context) ([]*change, error) {
 			changes = append(changes, &change{AdoptTag: &metav1.AdoptTag{Name: name, Was: seen.GetDigest(), Again: r.req.GetAgain()}})
 		}
 	}
-	err := each(ctx, changes, func(ctx context.Context, c *change) (err error) {
+	err := forEachParallel(ctx, changes, func(ctx context.Context, c *change) (err error) {
 		c.Now, err = r.readTag(ctx, c.GetName())
-		c.flaw, err = flawOf(ctx, err)
+		c.skip, err = classifyError(ctx, err)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
 	changes = slices.DeleteFunc(changes, func(c *change) bool {
-		return c.flaw == nil && !c.GetAgain() && sameTag(c.GetNow(), r.seenTags[c.GetName()])
+		return c.skip == nil && !c.GetAgain() && sameTag(c.GetNow(), r.seenTags[c.GetName()])
 	})
 	r.report.add(r.name, &adminv1.AdoptCounts{UnchangedTags: int64(len(names) - len(changes))})
 	slices.SortStableFunc(changes, func(a, b *change) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), cmp.Compare(a.GetNow().GetDate(), b.GetNow().GetDate()))
 	})
-	return changes, r.judge(ctx, changes)
+	return changes, r.planTags(ctx, changes)
 }
 
 func sameTag(a, b *metav1.SeenTag) bool {
 	return bytes.Equal(a.GetDigest(), b.GetDigest()) && a.GetDate() == b.GetDate() && a.GetSettled() == b.GetSettled() && a.GetHarbor() == b.GetHarbor()
 }
 
-// readTag answers what a tag names there, nil if it is gone (ADOPT-4). One that the listing missed is left to the next pass.
+// readTag returns the tag's value in the old registry, or nil if it was deleted (ADOPT-4). A tag that exists but was
+// missing from the listing is left for the next pass.
 func (r *repository) readTag(ctx context.Context, name string) (*metav1.SeenTag, error) {
 	if err := meta.ParseTag(name); err != nil {
-		return nil, flawed(badName, "%v", err)
+		return nil, skipf(noteBadName, "%v", err)
 	}
 	listed := r.tags[name]
 	if r.harbor != nil && listed != nil {
@@ -100,7 +101,7 @@ func (r *repository) readTag(ctx context.Context, name string) (*metav1.SeenTag,
 		return r.seenTags[name], nil
 	}
 	var d meta.Digest
-	settled := time.Since(time.Unix(0, listed.GetDate())) > settling
+	settled := time.Since(time.Unix(0, listed.GetDate())) > stableAge
 	err := r.read(ctx, func() (err error) {
 		d, err = r.store.link(ctx, tagKey(r.name, name))
 		return err
@@ -116,24 +117,26 @@ func (r *repository) readTag(ctx context.Context, name string) (*metav1.SeenTag,
 	return &metav1.SeenTag{Digest: d.Bytes(), Date: listed.GetDate(), Settled: settled}, nil
 }
 
-// judge finds the course of each change, so that nothing is fetched or proposed for one that would be refused.
-func (r *repository) judge(ctx context.Context, changes []*change) error {
-	for some := range slices.Chunk(changes, page) {
+// planTags determines the effect of each change, so that nothing is fetched or proposed for a change that would be
+// rejected.
+func (r *repository) planTags(ctx context.Context, changes []*change) error {
+	for chunk := range slices.Chunk(changes, page) {
 		err := r.view(ctx, func(v *meta.View) error {
 			seen, guard := v.Seen(r.req.GetStore()), v.Access().Guard(v.Access().Rules().For(policy.Identity{}, nil), r.name)
-			for _, c := range some {
+			for _, c := range chunk {
 				var err error
-				if c.flaw == nil {
+				if c.skip == nil {
 					c.course, err = seen.Course(guard, c.AdoptTag)
 				}
 				switch {
 				case meta.KindOf(err) != metav1.Kind_KIND_UNSPECIFIED:
-					c.flaw = refusal(err)
+					c.skip = skipForRejection(err)
 				case err != nil:
 					return err
 				case c.course == meta.TagDeleted && r.keys == 0 && r.harbor == nil:
-					// Distribution never removes the folder of a repository. Somebody has, as one does after moving its clients.
-					c.flaw = flawed(kept, "the whole repository was deleted at the source, and its tags are kept here; to delete them, use pontoon repo delete")
+					// Distribution never removes a repository's folder. An operator did, typically after moving its
+					// clients.
+					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; to delete them, use pontoon repo delete")
 				}
 			}
 			return nil
@@ -145,45 +148,46 @@ func (r *repository) judge(ctx context.Context, changes []*change) error {
 	if !slices.ContainsFunc(changes, func(c *change) bool { return c.course == meta.TagDeleted }) {
 		return nil
 	}
-	return r.read(ctx, func() error { // a directory that was unmounted has no link either
+	return r.read(ctx, func() error { // An unmounted directory has no links either.
 		if empty, err := r.store.empty(ctx); err != nil || !empty {
 			return err
 		}
-		return r.refuse("is now empty at the source: no tags are deleted")
+		return r.unsupportedStore("is now empty at the source: no tags are deleted")
 	})
 }
 
 func (r *repository) adoptTag(ctx context.Context, c *change) error {
 	if f := r.done[c.digest()]; c.writes() && f != nil {
-		c.flaw = flawed(f.kind, "its manifest %s: %s", c.digest(), f.reason)
+		c.skip = skipf(f.kind, "its manifest %s: %s", c.digest(), f.reason)
 		if _, listed := r.manifests[c.digest()]; !listed {
 			r.report.dangling.Add(1)
 		}
 	}
-	if c.flaw != nil {
-		return r.tellTag(c.GetName(), c.flaw)
+	if c.skip != nil {
+		return r.reportSkippedTag(c.GetName(), c.skip)
 	}
 	if c.writes() {
-		c.Former = r.former(c)
+		c.Former = r.formerValues(c)
 	}
 	return r.add(ctx, item{tag: c})
 }
 
-func (r *repository) tellTag(name string, f *flaw) error {
-	if f.kind == kept {
-		return r.tell(name, f, &adminv1.AdoptCounts{KeptTags: 1})
+func (r *repository) reportSkippedTag(name string, f *skipError) error {
+	if f.kind == noteKept {
+		return r.reportSkip(name, f, &adminv1.AdoptCounts{KeptTags: 1})
 	}
-	return r.tell(name, f, &adminv1.AdoptCounts{FailedTags: 1})
+	return r.reportSkip(name, f, &adminv1.AdoptCounts{FailedTags: 1})
 }
 
-// former answers what a tag has named since the pass before and is still there, oldest first.
-func (r *repository) former(c *change) []*metav1.SeenTag {
+// formerValues returns the values that a tag has had since the previous pass and whose manifests still exist, oldest
+// first.
+func (r *repository) formerValues(c *change) []*metav1.SeenTag {
 	seen := r.seenTags[c.GetName()]
 	values := slices.DeleteFunc(r.history[c.GetName()], func(v *metav1.SeenTag) bool {
 		d := meta.Digest(v.GetDigest())
 		f, done := r.done[d]
 		return d == c.digest() || d == meta.Digest(seen.GetDigest()) || v.GetDate() < seen.GetDate() || f != nil || !done && !r.seenManifests[d] ||
-			v.GetDate() == seen.GetDate() && r.seenManifests[d] // dates may be whole seconds
+			v.GetDate() == seen.GetDate() && r.seenManifests[d] // Timestamps may be whole seconds.
 	})
 	slices.SortStableFunc(values, func(a, b *metav1.SeenTag) int { return cmp.Compare(a.GetDate(), b.GetDate()) })
 	return values[max(0, len(values)-maxFormer):]
