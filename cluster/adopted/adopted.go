@@ -1,20 +1,25 @@
-// Package adopted looks after layers that were adopted where they lie: in the bucket or directory of a registry that was there
-// before. Each node reads such stores, and the leader verifies their layers and copies them to the cluster's own store.
+// Package adopted manages layers that were imported in place and are still in the old registry's bucket or directory.
+// Every node reads from these stores. The leader verifies their layers and, on request, migrates them to the cluster's
+// own store.
 //
-// It promises:
+// # Guarantees
 //
-//	ADOPTED-1  Nothing is written to an old store. Garbage collection gets one to delete from only once it was given up in this
-//	    cluster, and only at a place that the nodes had then.
-//	ADOPTED-2  A node that cannot read a store says so, and marks none of its layers lost. Nor is one lost that another node has.
-//	ADOPTED-3  Every digest is computed, at a bounded pace. A new leader goes on where the last one ended, but for one batch.
-//	ADOPTED-4  A copy is known to the ledger before its bytes exist (GC-1). It takes the place of a layer only once it is whole, and its
-//	    digest or that of its source was computed. The old key is condemned then, so pulls that are under way end well (GC-6).
+//   - ADOPTED-1: nothing is written to an old store. Garbage collection may delete from it only after it was
+//     decommissioned in this cluster, and only at a location that the nodes used at that time.
+//   - ADOPTED-2: a node that cannot read a store reports that, and marks none of its layers lost. A layer that another
+//     node can read is not marked lost either.
+//   - ADOPTED-3: every layer's digest is verified, at a limited rate. A new leader repeats at most one batch.
+//   - ADOPTED-4: a copy is recorded in the metadata before its bytes are written (GC-1). It replaces the layer only when
+//     it is complete and its digest, or that of its source, is verified. The old key is then marked for deletion, so
+//     pulls in progress can finish (GC-6).
 //
-// An old store has no owner mark. It counts as the right one if it has layers of a registry, and either its place is one that a
-// node had at the adoption, or it has some of the adopted layers.
+// An old store has no ownership marker. It is accepted as the right store if it contains a registry's layers, and either
+// has a location that a node used at the import or contains some of the imported layers.
 //
-// It does not promise that the old registry leaves the layers alone, nor that one which was verified stays as it was. It does not
-// know distribution's layout, and writes no row of a repository.
+// # Non-guarantees
+//
+//   - The old registry may still delete or change layers, even after they were verified.
+//   - This package does not parse distribution's layout or write repository metadata. Package adopt does.
 package adopted
 
 import (
@@ -37,61 +42,64 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Store is an old registry's store as this node's settings have it.
+// Store is an old registry's store, as configured on this node.
 type Store struct {
-	// Name is how the ledger knows it; Place names the bucket or directory, for people and to tell it from another.
+	// Name is the store's name in the metadata. Place is the location of the bucket or directory, which is shown to users
+	// and distinguishes stores.
 	Name, Place string
 	Blobs       blobs.Old
-	// Glance answers at most n keys of the whole place, also outside blobs.OldFolder.
+	// Glance returns up to n keys from the whole location, including keys outside blobs.OldFolder.
 	Glance func(ctx context.Context, n int) ([]string, error)
-	// Copy puts an object of size bytes under the first key of an attempt in the cluster's own store, without reading it, and answers
-	// that key. Nil, or any error: the bytes go through this node.
+	// Copy makes a server-side copy of an object of size bytes to the first key of the attempt to in the cluster's own
+	// store, and returns that key. If Copy is nil or fails, the data is streamed through this node.
 	Copy func(ctx context.Context, key string, size int64, to blobs.Name) (string, error)
-	// Redirect says that clients may be sent there.
+	// Redirect is true if clients may be redirected to the store.
 	Redirect bool
-	// BytesPerSecond bounds what the leader reads of it to verify and to copy; above 0.
+	// BytesPerSecond limits the rate at which the leader reads the store to verify and copy layers. It must be positive.
 	BytesPerSecond int64
 }
 
-// Peer is another member of the cluster. Conn is nil for one that cannot be dialled.
+// Peer is another member of the cluster. Conn is nil if the member cannot be dialed.
 type Peer struct {
 	Name string
 	Conn grpc.ClientConnInterface
 }
 
-// Config is what Stores stand on. All fields are required, but for Stores and Peers.
+// Config configures Stores. All fields except Stores and Peers are required.
 type Config struct {
 	Ledger meta.Ledger
 	Stores []Store
-	// Own is the cluster's own store, which the ledger knows as OwnName. Admit answers why nothing may be written there now.
+	// Own is the cluster's own store, and OwnName is its name in the metadata. Admit returns an error while it must not
+	// be written to.
 	Own     blobs.Store
 	OwnName string
 	Admit   func(context.Context) error
-	// Node is this node's name, and Peers answers the others.
+	// Node is this node's name, and Peers returns the other members.
 	Node  string
 	Peers func(context.Context) []Peer
 	Log   *slog.Logger
 }
 
-// Stores are the old stores of one node. Safe for concurrent use.
+// Stores manages the old stores on one node. It is safe for concurrent use.
 type Stores struct {
 	cfg Config
 
-	mu sync.Mutex // guards what follows, each by the name of a store
-	// unreadable is why this node could not read it at its last look, trouble why the duty does not get on.
-	unreadable, trouble map[string]error
+	mu sync.Mutex // guards the maps below, which are keyed by store name
+	// unreadable holds the error of this node's last failed check of a store. jobErrors holds the error that blocks the
+	// leader's job.
+	unreadable, jobErrors map[string]error
 }
 
-// New answers Stores; it starts nothing.
+// New returns a Stores. It starts no goroutines.
 func New(c Config) *Stores {
-	return &Stores{cfg: c, unreadable: map[string]error{}, trouble: map[string]error{}}
+	return &Stores{cfg: c, unreadable: map[string]error{}, jobErrors: map[string]error{}}
 }
 
-// ledgerTime bounds one view or proposal.
-const ledgerTime = 10 * time.Second
+// ledgerTimeout limits one view or proposal.
+const ledgerTimeout = 10 * time.Second
 
-// named answers the store of that name in the settings.
-func (s *Stores) named(name string) (*Store, error) {
+// lookup returns the configured store with the given name.
+func (s *Stores) lookup(name string) (*Store, error) {
 	names := []string{}
 	for i, store := range s.cfg.Stores {
 		if store.Name == name {
@@ -103,61 +111,62 @@ func (s *Stores) named(name string) (*Store, error) {
 		"store %.80q: not in the `stores` setting of node %s, which lists %q: add it on every node", name, s.cfg.Node, names)
 }
 
-// Source answers the store of that name, to read from. Where the settings lack it, the error is a refusal that says so.
+// Source returns the named store for reading, or an error if it is not configured on this node.
 func (s *Stores) Source(name string) (blobs.Source, error) {
-	store, err := s.named(name)
+	store, err := s.lookup(name)
 	if err != nil {
 		return nil, err
 	}
-	return front{store.Blobs, store, s}, nil
+	return storeReader{store.Blobs, store, s}, nil
 }
 
-// Glance answers at most n keys of the place of that name, which tell whose it is.
+// Glance returns up to n keys of the named store, from which its layout can be identified.
 func (s *Stores) Glance(ctx context.Context, name string, n int) ([]string, error) {
-	store, err := s.named(name)
+	store, err := s.lookup(name)
 	if err != nil {
 		return nil, err
 	}
 	return store.Glance(ctx, n)
 }
 
-// front is a store as its readers meet it.
-type front struct {
+// storeReader adapts an old store for the code that serves its layers.
+type storeReader struct {
 	blobs.Source
 	store  *Store
 	stores *Stores
 }
 
-// Open implements blobs.Source. A store that denies is unavailable: an operator mends that.
-func (f front) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+// Open implements blobs.Source. It reports denied access as blobs.ErrUnavailable, because an operator can fix it.
+func (f storeReader) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	r, err := f.Source.Open(ctx, key, offset, length)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, blobs.ErrUnavailable) {
-		if size, unknown := f.Stat(ctx, key); unknown != nil || offset <= size { // else the object is too short, which its reader finds out
+		if size, checkErr := f.Stat(ctx, key); checkErr != nil || offset <= size { // Otherwise the object is too short, which the caller detects.
 			err = fmt.Errorf("store %s: %w: %w", f.store.Name, blobs.ErrUnavailable, err)
 		}
 	}
 	return r, err
 }
 
-// Presign implements blobs.Source. A client that is sent to the wrong store would hear that the layer does not exist.
-func (f front) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
-	if !f.store.Redirect || f.stores.noted(f.stores.unreadable, f.store.Name) != nil {
+// Presign implements blobs.Source. It declines while the store is unreadable, because a client redirected to the wrong
+// store would conclude that the layer does not exist.
+func (f storeReader) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
+	if !f.store.Redirect || f.stores.lastError(f.stores.unreadable, f.store.Name) != nil {
 		return "", blobs.ErrUnsupported
 	}
 	return f.Source.Presign(ctx, key, lifetime)
 }
 
-// Adopt lets layers be adopted in a store, once every node that answers was seen to read it. It may be repeated.
+// Adopt registers a store for in-place import, after checking that every responding node can read it. It is idempotent.
 func (s *Stores) Adopt(ctx context.Context, by *metav1.Envelope, name string) error {
-	places, err := s.agreed(ctx, name)
+	places, err := s.agreedLocations(ctx, name)
 	if err != nil {
 		return err
 	}
 	return s.propose(ctx, by, &metav1.Command{Kind: &metav1.Command_AdoptStore{AdoptStore: &metav1.AdoptStore{Name: name, Places: places}}})
 }
 
-// Decide records an operator's verdict. A store is given up only while every node that answers reads it, and called gone only while
-// none does.
+// Decide records an operator's decision about a store. A store can be decommissioned only if every responding node can
+// read it, and declared lost only if none can.
 func (s *Stores) Decide(ctx context.Context, by *metav1.Envelope, name string, verdict metav1.StoreVerdict) (err error) {
 	if _, err := s.row(ctx, meta.Read{}, name); err != nil {
 		return err
@@ -165,9 +174,9 @@ func (s *Stores) Decide(ctx context.Context, by *metav1.Envelope, name string, v
 	c := &metav1.DecideStore{Name: name, Verdict: verdict}
 	switch verdict {
 	case metav1.StoreVerdict_STORE_VERDICT_GIVE_UP:
-		c.Places, err = s.agreed(ctx, name)
+		c.Places, err = s.agreedLocations(ctx, name)
 	case metav1.StoreVerdict_STORE_VERDICT_GONE:
-		for _, seen := range s.ask(ctx, name, nil) {
+		for _, seen := range s.observeAll(ctx, name, nil) {
 			if !seen.silent && seen.GetProblem() == "" {
 				err = meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE,
 					"store %s: is not lost, node %s can read it at %s; run `pontoon import migrate %[1]s` to copy its layers", name, seen.node, seen.GetPlace())
@@ -180,9 +189,10 @@ func (s *Stores) Decide(ctx context.Context, by *metav1.Envelope, name string, v
 	return s.propose(ctx, by, &metav1.Command{Kind: &metav1.Command_DecideStore{DecideStore: c}})
 }
 
-// Deletable answers a store that was given up, to delete from, or why nothing may be deleted there now (ADOPTED-1).
+// Deletable returns a decommissioned store for deleting, or an error that explains why nothing may be deleted from it
+// (ADOPTED-1).
 func (s *Stores) Deletable(ctx context.Context, name string) (blobs.Old, error) {
-	store, err := s.named(name)
+	store, err := s.lookup(name)
 	if err != nil {
 		return nil, err
 	}
@@ -199,7 +209,7 @@ func (s *Stores) Deletable(ctx context.Context, name string) (blobs.Old, error) 
 }
 
 func (s *Stores) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	return s.cfg.Ledger.View(ctx, read, func(v *meta.View) error {
 		if v.Stale() && !read.Local {
@@ -217,7 +227,7 @@ func (s *Stores) row(ctx context.Context, read meta.Read, name string) (row meta
 	return row, err
 }
 
-// rows answers the adopted stores as this node's own state has them.
+// rows returns the imported stores from this node's local state.
 func (s *Stores) rows(ctx context.Context) (rows []meta.Adopted, err error) {
 	err = s.view(ctx, meta.Read{Local: true}, func(v *meta.View) error {
 		rows, err = v.AdoptedStores()
@@ -226,17 +236,18 @@ func (s *Stores) rows(ctx context.Context) (rows []meta.Adopted, err error) {
 	return rows, err
 }
 
-// propose commits a command; without an envelope it is the duty's.
+// propose commits a command. If by is nil, it is proposed as the system actor for imports.
 func (s *Stores) propose(ctx context.Context, by *metav1.Envelope, c *metav1.Command) error {
-	ctx, cancel := context.WithTimeout(ctx, ledgerTime)
+	ctx, cancel := context.WithTimeout(ctx, ledgerTimeout)
 	defer cancel()
 	c.Envelope = cmp.Or(proto.CloneOf(by), job.Envelope("system:import", ""))
 	_, err := s.cfg.Ledger.Propose(ctx, c)
 	return err
 }
 
-// note keeps an error of a store in one of the maps, and says whether there was none before and is one now, or the reverse.
-func (s *Stores) note(in map[string]error, name string, err error) (changed bool) {
+// setError stores or clears a store's error in one of the maps, and reports whether the store changed between failing and
+// not failing.
+func (s *Stores) setError(in map[string]error, name string, err error) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	changed = (in[name] == nil) != (err == nil)
@@ -246,7 +257,7 @@ func (s *Stores) note(in map[string]error, name string, err error) (changed bool
 	return changed
 }
 
-func (s *Stores) noted(in map[string]error, name string) error {
+func (s *Stores) lastError(in map[string]error, name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return in[name]

@@ -22,32 +22,35 @@ import (
 )
 
 const (
-	// lookEvery is how often a node looks at the stores that it serves from; lookTime bounds a look, also another node's.
-	lookEvery = 30 * time.Second
-	lookTime  = 5 * time.Second
-	// witnesses is how many layers tell a store; keysAsked bounds those that one node asks another for.
-	witnesses = 8
-	keysAsked = 16
-	// layerFolder is where distribution keeps layers.
+	// checkInterval is how often a node checks the stores from which it serves layers. checkTimeout limits one check, on
+	// this or another node.
+	checkInterval = 30 * time.Second
+	checkTimeout  = 5 * time.Second
+	// sampleLayers is the number of layers used to identify a store. maxRequestKeys limits the keys that one node may ask
+	// another to check.
+	sampleLayers   = 8
+	maxRequestKeys = 16
+	// layerFolder is the prefix under which distribution stores layers.
 	layerFolder = blobs.OldFolder + "blobs/"
 )
 
-// Run looks now and then whether this node can read the stores that layers are served from, until ctx ends. It answers nil.
+// Run periodically checks that this node can read the stores from which layers are served. It returns nil when ctx is
+// canceled.
 func (s *Stores) Run(ctx context.Context) error {
-	for wait := time.Second; pace.Wait(ctx, wait); wait = lookEvery { // first soon, once the state has been replayed
-		rows, _ := s.rows(ctx) // other checks tell of a state that cannot be read
+	for wait := time.Second; pace.Wait(ctx, wait); wait = checkInterval { // The first check is early, but leaves time to replay the log.
+		rows, _ := s.rows(ctx) // Other checks report an unreadable state.
 		for _, row := range rows {
 			if row.GetServed().GetBlobs() == 0 {
-				s.note(s.unreadable, row.Name, nil)
+				s.setError(s.unreadable, row.Name, nil)
 				continue
 			}
-			_, _ = s.look(ctx, row.Name) // it notes its error
+			_, _ = s.checkStore(ctx, row.Name) // checkStore records its error.
 		}
 	}
 	return nil
 }
 
-// Check answers why this node could not read stores that layers are served from. It asks nobody.
+// Check returns the errors of the stores that this node could not read at their last check. It performs no I/O.
 func (s *Stores) Check(context.Context) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -58,21 +61,21 @@ func (s *Stores) Check(context.Context) error {
 	return errors.Join(all...)
 }
 
-// look answers the store of that name if this node can read it now, and it is the right one (ADOPTED-2).
-func (s *Stores) look(ctx context.Context, name string) (*Store, error) {
-	var known signs
+// checkStore returns the named store, with an error unless this node can read it and it is the right store (ADOPTED-2).
+func (s *Stores) checkStore(ctx context.Context, name string) (*Store, error) {
+	var known fingerprint
 	err := s.view(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
-		known, err = signsOf(v, name)
+		known, err = fingerprintOf(v, name)
 		return err
 	})
 	if err != nil {
 		return nil, err
 	}
-	store, err := s.named(name)
+	store, err := s.lookup(name)
 	if err == nil {
-		err = store.judge(ctx, known)
+		err = store.checkFingerprint(ctx, known)
 	}
-	if len(known.served) > 0 && ctx.Err() == nil && s.note(s.unreadable, name, err) {
+	if len(known.served) > 0 && ctx.Err() == nil && s.setError(s.unreadable, name, err) {
 		if err != nil {
 			s.cfg.Log.ErrorContext(ctx, "this node cannot read an imported store: pulls of its layers fail on this node", "store", name, "error", err)
 		} else {
@@ -82,49 +85,50 @@ func (s *Stores) look(ctx context.Context, name string) (*Store, error) {
 	return store, err
 }
 
-// signs are what a store is known by: its places, and some of the layers that are served from it. A new one has neither.
-type signs struct {
+// fingerprint identifies a store by its known locations and a sample of the layers served from it. A new store has
+// neither.
+type fingerprint struct {
 	places []string
 	served []meta.AdoptedBlob
-	// left are some objects that layers have left, once none is served.
+	// left is a sample of the objects that remain after a migration. It is set only if no layers are served.
 	left []meta.AdoptedBlob
 }
 
-func signsOf(v *meta.View, name string) (signs, error) {
+func fingerprintOf(v *meta.View, name string) (fingerprint, error) {
 	row, err := v.AdoptedStore(name)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
-		return signs{}, nil
+		return fingerprint{}, nil
 	}
-	served, _, err := v.ServedFrom(name, "", witnesses) // an error of the store sticks
-	known := signs{places: row.GetPlaces(), served: served}
+	served, _, err := v.ServedFrom(name, "", sampleLayers) // A storage error from the previous call is returned again here.
+	known := fingerprint{places: row.GetPlaces(), served: served}
 	if err != nil || len(served) > 0 {
 		return known, err
 	}
-	unused, _, _, err := v.Condemned(name, "", witnesses)
+	unused, _, _, err := v.Condemned(name, "", sampleLayers)
 	for _, o := range unused {
 		known.left = append(known.left, meta.AdoptedBlob{Blob: &metav1.Blob{Key: o.Key, Size: o.GetSize()}})
 	}
 	return known, err
 }
 
-// Right answers why the store cannot be read, or is not the one that the state of v means.
+// Right returns an error if the store cannot be read or is not the store to which the state in v refers.
 func (s *Store) Right(ctx context.Context, v *meta.View) error {
-	known, err := signsOf(v, s.Name)
+	known, err := fingerprintOf(v, s.Name)
 	if err != nil {
 		return err
 	}
-	return s.judge(ctx, known)
+	return s.checkFingerprint(ctx, known)
 }
 
-func (s *Store) judge(ctx context.Context, by signs) error {
+func (s *Store) checkFingerprint(ctx context.Context, by fingerprint) error {
 	served, known := by.served, slices.Contains(by.places, s.Place)
-	if len(served) == 0 && !known { // a pass over another registry's store would delete the tags that it lacks
+	if len(served) == 0 && !known { // Importing from another registry's store would delete the tags that it lacks.
 		served = by.left
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for _, b := range served {
-		switch err := s.readable(ctx, b.GetKey(), b.GetSize()); {
+		switch err := s.checkReadable(ctx, b.GetKey(), b.GetSize()); {
 		case err == nil:
 			return nil
 		case !errors.Is(err, blobs.ErrNotFound) && b.GetKey() == served[len(served)-1].GetKey(), errors.Is(err, blobs.ErrUnavailable):
@@ -135,23 +139,23 @@ func (s *Store) judge(ctx context.Context, by signs) error {
 		return fmt.Errorf("store %s (%s) has none of the layers that were imported from %s: check its location. The store of a different registry needs a different name",
 			s.Name, s.Place, strings.Join(by.places, ", "))
 	}
-	// Where the old registry, or the collector, has deleted every layer, links are left.
+	// Links remain even if the old registry or garbage collection has deleted every layer.
 	folder := layerFolder
 	if known {
 		folder = blobs.OldFolder
 	}
-	switch some, err := s.first(ctx, folder, 1); {
+	switch objects, err := s.listFirst(ctx, folder, 1); {
 	case err != nil && !errors.Is(err, blobs.ErrNotFound):
 		return fmt.Errorf("store %s (%s) cannot be read: %w", s.Name, s.Place, err)
-	case len(some) == 0:
+	case len(objects) == 0:
 		return fmt.Errorf("store %s (%s) has nothing below %s: check that it is mounted and is distribution's rootdirectory. For other layouts, such as zot "+
 			"and Quay, use `pontoon import registry`", s.Name, s.Place, folder)
 	}
 	return nil
 }
 
-// readable opens an object: to list or to stat it takes other rights.
-func (s *Store) readable(ctx context.Context, key string, size int64) error {
+// checkReadable opens an object, because listing and stat require different permissions from reading.
+func (s *Store) checkReadable(ctx context.Context, key string, size int64) error {
 	r, err := s.Blobs.Open(ctx, key, 0, min(size, 1))
 	if err != nil {
 		return err
@@ -159,45 +163,45 @@ func (s *Store) readable(ctx context.Context, key string, size int64) error {
 	return r.Close()
 }
 
-// first answers up to n objects of a folder.
-func (s *Store) first(ctx context.Context, folder string, n int) (some []blobs.Object, err error) {
+// listFirst returns up to n objects under a prefix.
+func (s *Store) listFirst(ctx context.Context, folder string, n int) (objects []blobs.Object, err error) {
 	for o, err := range s.Blobs.List(ctx, folder, "") {
 		if err != nil {
 			return nil, err
 		}
-		if some = append(some, o); len(some) == n {
+		if objects = append(objects, o); len(objects) == n {
 			break
 		}
 	}
-	return some, nil
+	return objects, nil
 }
 
-// sight is what one node sees in a store.
-type sight struct {
+// observation is one node's view of a store.
+type observation struct {
 	*clusterv1.LookAtAdoptedResponse
 	node string
-	// silent: it did not answer.
+	// silent is true if the node did not respond.
 	silent bool
 }
 
-// see answers what this node sees.
-func (s *Stores) see(ctx context.Context, name string, keys []string) *clusterv1.LookAtAdoptedResponse {
+// observe checks the store and the sizes of keys on this node.
+func (s *Stores) observe(ctx context.Context, name string, keys []string) *clusterv1.LookAtAdoptedResponse {
 	out := &clusterv1.LookAtAdoptedResponse{}
-	if err := s.noted(s.trouble, name); err != nil {
+	if err := s.lastError(s.jobErrors, name); err != nil {
 		out.Trouble = strings.ToValidUTF8(err.Error(), "?")
 	}
-	store, err := s.look(ctx, name)
+	store, err := s.checkStore(ctx, name)
 	if store != nil {
 		out.Place = store.Place
 	}
-	ctx, cancel := context.WithTimeout(ctx, lookTime)
+	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
 	for i := 0; i < len(keys) && err == nil; i++ {
 		var size int64
 		if size, err = store.Blobs.Stat(ctx, keys[i]); errors.Is(err, blobs.ErrNotFound) {
 			size, err = -1, nil
 		} else if err == nil {
-			err = store.readable(ctx, keys[i], size)
+			err = store.checkReadable(ctx, keys[i], size)
 		}
 		out.Sizes = append(out.Sizes, size)
 	}
@@ -207,58 +211,59 @@ func (s *Stores) see(ctx context.Context, name string, keys []string) *clusterv1
 	return out
 }
 
-// ask answers what each node sees, this one first.
-func (s *Stores) ask(ctx context.Context, name string, keys []string) []sight {
+// observeAll returns the observations of all nodes, starting with this node's.
+func (s *Stores) observeAll(ctx context.Context, name string, keys []string) []observation {
 	var peers []Peer
 	if s.cfg.Peers != nil {
 		peers = s.cfg.Peers(ctx)
 	}
-	all := make([]sight, 1+len(peers))
-	var asking sync.WaitGroup
+	all := make([]observation, 1+len(peers))
+	var wg sync.WaitGroup
 	for i, p := range peers {
-		all[1+i] = sight{node: p.Name, silent: true}
+		all[1+i] = observation{node: p.Name, silent: true}
 		if p.Conn == nil {
 			continue
 		}
-		asking.Go(func() {
-			ctx, cancel := context.WithTimeout(ctx, lookTime+time.Second)
+		wg.Go(func() {
+			ctx, cancel := context.WithTimeout(ctx, checkTimeout+time.Second)
 			defer cancel()
 			seen, err := clusterv1.NewAdoptedServiceClient(p.Conn).LookAtAdopted(ctx, &clusterv1.LookAtAdoptedRequest{Store: name, Keys: keys})
-			all[1+i] = sight{seen, p.Name, err != nil}
+			all[1+i] = observation{seen, p.Name, err != nil}
 		})
 	}
-	all[0] = sight{LookAtAdoptedResponse: s.see(ctx, name, keys), node: s.cfg.Node}
-	asking.Wait()
+	all[0] = observation{LookAtAdoptedResponse: s.observe(ctx, name, keys), node: s.cfg.Node}
+	wg.Wait()
 	return all
 }
 
-// agreed answers the places that the nodes have for a store, if all that answer read it and see the same layers there.
-func (s *Stores) agreed(ctx context.Context, name string) (places []string, err error) {
-	refuse := func(format string, args ...any) error {
+// agreedLocations returns the locations that the nodes have configured for a store. It fails unless all responding nodes
+// can read the store and see the same layers.
+func (s *Stores) agreedLocations(ctx context.Context, name string) (places []string, err error) {
+	reject := func(format string, args ...any) error {
 		return meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_STORE, format, args...)
 	}
-	store, err := s.look(ctx, name)
+	store, err := s.checkStore(ctx, name)
 	if err != nil {
-		return nil, refuse("node %s: %v", s.cfg.Node, err)
+		return nil, reject("node %s: %v", s.cfg.Node, err)
 	}
-	listing, cancel := context.WithTimeout(ctx, lookTime)
+	listing, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
-	some, err := store.first(listing, layerFolder, witnesses)
+	objects, err := store.listFirst(listing, layerFolder, sampleLayers)
 	if err != nil {
-		return nil, refuse("node %s: store %s (%s) cannot be listed: %v", s.cfg.Node, name, store.Place, err)
+		return nil, reject("node %s: store %s (%s) cannot be listed: %v", s.cfg.Node, name, store.Place, err)
 	}
 	var keys []string
-	for _, o := range some {
+	for _, o := range objects {
 		keys = append(keys, o.Key)
 	}
-	all := s.ask(ctx, name, keys)
+	all := s.observeAll(ctx, name, keys)
 	for _, seen := range all {
 		switch {
-		case seen.silent: // it looks for itself when it is back
+		case seen.silent: // The node checks the store itself when it returns.
 		case seen.GetProblem() != "":
-			return nil, refuse("node %s: %s", seen.node, seen.GetProblem())
+			return nil, reject("node %s: %s", seen.node, seen.GetProblem())
 		case !slices.Equal(seen.GetSizes(), all[0].GetSizes()):
-			return nil, refuse("store %s: node %s sees different layers in %s than node %s in %s; every node needs the same bucket or mount",
+			return nil, reject("store %s: node %s sees different layers in %s than node %s in %s; every node needs the same bucket or mount",
 				name, seen.node, seen.GetPlace(), s.cfg.Node, store.Place)
 		case !slices.Contains(places, seen.GetPlace()):
 			places = append(places, seen.GetPlace())
@@ -267,20 +272,21 @@ func (s *Stores) agreed(ctx context.Context, name string) (places []string, err 
 	return places, nil
 }
 
-// MayBeLost answers why an object that is missing or wrong here, and should have size bytes, does not count as lost (ADOPTED-2).
+// MayBeLost returns nil if an object of size bytes that is missing or corrupt on this node may be marked lost, and
+// otherwise the reason why it may not (ADOPTED-2).
 func (s *Stores) MayBeLost(ctx context.Context, name, key string, size int64) error {
-	all := s.ask(ctx, name, []string{key})
+	all := s.observeAll(ctx, name, []string{key})
 	if problem := all[0].GetProblem(); problem != "" {
 		return errors.New(problem)
 	}
-	has := func(seen sight) bool { return slices.Equal(seen.GetSizes(), []int64{size}) }
+	has := func(seen observation) bool { return slices.Equal(seen.GetSizes(), []int64{size}) }
 	if i := slices.IndexFunc(all, has); i > 0 {
 		return fmt.Errorf("store %s: node %s has %s in %s, but this node does not find it in %s", name, all[i].node, key, all[i].GetPlace(), all[0].GetPlace())
 	}
 	return nil
 }
 
-// Serve offers other nodes what this one sees.
+// Serve registers the gRPC service through which other nodes query this node's stores.
 func (s *Stores) Serve(to grpc.ServiceRegistrar) {
 	clusterv1.RegisterAdoptedServiceServer(to, service{stores: s})
 }
@@ -292,15 +298,16 @@ type service struct {
 
 // LookAtAdopted implements AdoptedService.
 func (s service) LookAtAdopted(ctx context.Context, req *clusterv1.LookAtAdoptedRequest) (*clusterv1.LookAtAdoptedResponse, error) {
-	if n := len(req.GetKeys()); n > keysAsked {
-		return nil, status.Errorf(codes.InvalidArgument, "got %d keys, expected at most %d", n, keysAsked)
+	if n := len(req.GetKeys()); n > maxRequestKeys {
+		return nil, status.Errorf(codes.InvalidArgument, "got %d keys, expected at most %d", n, maxRequestKeys)
 	}
-	return s.stores.see(ctx, req.GetStore(), req.GetKeys()), nil
+	return s.stores.observe(ctx, req.GetStore(), req.GetKeys()), nil
 }
 
-// Problems says why nodes cannot read a store, and why the leader does not get on with it: a sentence each.
+// Problems returns one sentence for each node that does not respond or cannot read the store, and for an error that
+// blocks the leader's job.
 func (s *Stores) Problems(ctx context.Context, name string) (out []string) {
-	for _, seen := range s.ask(ctx, name, nil) {
+	for _, seen := range s.observeAll(ctx, name, nil) {
 		switch {
 		case seen.silent:
 			out = append(out, fmt.Sprintf("node %s is not responding", seen.node))
@@ -313,17 +320,19 @@ func (s *Stores) Problems(ctx context.Context, name string) (out []string) {
 	return out
 }
 
-// Figures sum all adopted stores, as this node knows them.
+// Figures holds statistics over all imported stores, as known to this node.
 type Figures struct {
-	// Served, Unverified and Lost count layers. Exposed are those served from a store whose registry was not given up.
+	// Served, Unverified and Lost count layers. Exposed counts the layers served from stores that are not decommissioned,
+	// which the old registry could still delete.
 	Served, Unverified, Lost, Exposed int64
-	// Unreadable counts the stores that this node cannot read, Stuck those with which it leads and does not get on.
+	// Unreadable counts the stores that this node cannot read. Stuck counts the stores for which its leader job is
+	// failing.
 	Unreadable, Stuck int
 }
 
-// Figures asks no other node.
+// Figures returns the statistics without contacting other nodes.
 func (s *Stores) Figures() (f Figures) {
-	rows, _ := s.rows(context.Background()) // other figures tell of a state that cannot be read
+	rows, _ := s.rows(context.Background()) // Other metrics report an unreadable state.
 	for _, row := range rows {
 		f.Served += row.GetServed().GetBlobs()
 		f.Unverified += row.GetUnverified().GetBlobs()
@@ -333,6 +342,6 @@ func (s *Stores) Figures() (f Figures) {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	f.Unreadable, f.Stuck = len(s.unreadable), len(s.trouble)
+	f.Unreadable, f.Stuck = len(s.unreadable), len(s.jobErrors)
 	return f
 }

@@ -18,63 +18,67 @@ import (
 )
 
 const (
-	// A batch is what one command records, and what a new leader does again: at most batchBlobs, and batchBytes unless it is one blob.
+	// A batch is recorded by one command, and is the most that a new leader repeats. It has at most batchBlobs blobs, and
+	// at most batchBytes unless it is a single blob.
 	batchBlobs = 64
 	batchBytes = 1 << 30
-	// readers is how many blobs of a store are read or copied at once, blobsPerSecond how many are begun.
+	// readers is the number of a store's blobs that are read or copied concurrently. blobsPerSecond limits how many are
+	// started.
 	readers        = 4
 	blobsPerSecond = 100
-	// After a pass over a store in which something failed, the leader waits restLeast, and twice as long each time up to restMost.
-	restLeast = 5 * time.Second
-	restMost  = 30 * time.Minute
+	// After a pass with failures, the leader waits retryInitial. The delay doubles up to retryMax.
+	retryInitial = 5 * time.Second
+	retryMax     = 30 * time.Minute
 )
 
-// Lead is the leader's duty: it verifies adopted layers, and copies them where an operator has asked for that. The stores take turns,
-// a batch each. It ends with ctx, and answers nil.
+// Lead is the leader's job. It verifies imported layers, and copies them if an operator has requested a migration. It
+// processes one batch of each store in turn. It returns nil when ctx is canceled.
 func (s *Stores) Lead(ctx context.Context) error {
 	passes := map[string]*pass{}
 	defer func() {
 		for name := range passes {
-			s.note(s.trouble, name, nil)
+			s.setError(s.jobErrors, name, nil)
 		}
 	}()
 	for busy := false; ctx.Err() == nil && (busy || pace.Wait(ctx, time.Second)); {
 		busy = false
-		rows, _ := s.rows(ctx) // other duties tell of a state that cannot be read
+		rows, _ := s.rows(ctx) // Other jobs report an unreadable state.
 		for _, row := range rows {
 			if passes[row.Name] == nil {
 				passes[row.Name] = &pass{Stores: s, name: row.Name, blobs: rate.NewLimiter(blobsPerSecond, batchBlobs)}
 			}
-			busy = passes[row.Name].turn(ctx, row) || busy
+			busy = passes[row.Name].runBatch(ctx, row) || busy
 		}
 	}
 	return nil
 }
 
-// pass goes through the blobs of one store that there is something to do for. What is done leaves that list, so the ledger
-// needs no cursor.
+// pass iterates over the blobs of one store that need work. Finished blobs leave that list, so no cursor is stored in the
+// metadata.
 type pass struct {
 	*Stores
 	name string
-	// after is the last blob that was tried, so that one which fails does not keep the others waiting. failed is its error.
+	// after is the last blob that was attempted, so that a failing blob does not block the others. failed is the last
+	// error of this pass.
 	after  meta.Digest
 	failed error
-	// rest is how long the last pass waited, until when this one does. asked is the last word of an operator, which ends that.
-	rest  time.Duration
-	until time.Time
-	asked uint64
-	// blobs and bytes are the pace.
+	// backoff is the last retry delay, and until is the end of the current delay. lastDecision is the log index of the
+	// operator's last decision; a new decision ends the delay.
+	backoff      time.Duration
+	until        time.Time
+	lastDecision uint64
+	// blobs and bytes are the rate limiters.
 	blobs, bytes *rate.Limiter
 }
 
-// turn does a batch if one is due, and says whether it did.
-func (p *pass) turn(ctx context.Context, row meta.Adopted) bool {
-	if asked := max(row.GetSettling().GetMade().GetIndex(), row.GetGone().GetMade().GetIndex()); asked != p.asked {
-		p.asked, p.after, p.until, p.rest = asked, "", time.Time{}, 0
+// runBatch processes a batch if one is due, and reports whether more work can start immediately.
+func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
+	if decision := max(row.GetSettling().GetMade().GetIndex(), row.GetGone().GetMade().GetIndex()); decision != p.lastDecision {
+		p.lastDecision, p.after, p.until, p.backoff = decision, "", time.Time{}, 0
 	}
 	if row.GetServed().GetBlobs() == 0 || row.GetUnverified().GetBlobs() == 0 && !row.IsSettling && !row.IsGone {
-		p.after, p.failed, p.rest = "", nil, 0
-		p.note(p.trouble, p.name, nil)
+		p.after, p.failed, p.backoff = "", nil, 0
+		p.setError(p.jobErrors, p.name, nil)
 		return false
 	}
 	if time.Now().Before(p.until) {
@@ -86,37 +90,38 @@ func (p *pass) turn(ctx context.Context, row meta.Adopted) bool {
 	}
 	if err != nil {
 		p.failed = err
-		p.note(p.trouble, p.name, err)
+		p.setError(p.jobErrors, p.name, err)
 	}
 	if more {
 		return true
 	}
-	if p.note(p.trouble, p.name, p.failed); p.failed == nil {
-		p.rest = 0
+	if p.setError(p.jobErrors, p.name, p.failed); p.failed == nil {
+		p.backoff = 0
 	} else {
-		p.rest = job.Backoff{Initial: restLeast, Max: restMost}.Next(p.rest)
-		p.until = time.Now().Add(p.rest)
-		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.rest, "error", p.failed)
+		p.backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.backoff)
+		p.until = time.Now().Add(p.backoff)
+		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.backoff, "error", p.failed)
 	}
 	p.after, p.failed = "", nil
 	return false
 }
 
-// batch is some blobs as one view had them, and what became of each.
+// batch holds the blobs that one view returned, and their results.
 type batch struct {
 	row   meta.Adopted
 	epoch string
 	blobs []meta.AdoptedBlob
 	more  bool
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards the fields below
 	verified []*metav1.VerifiedBlob
 	copied   []*metav1.CopiedBlob
-	// failed is the last error of a single blob.
+	// failed is the last error that affected a single blob.
 	failed error
 }
 
-// step does the next batch. more says that the pass goes on, which it does after errors of single blobs only.
+// step processes the next batch. more reports whether the pass continues, which it also does after errors that affect
+// single blobs.
 func (p *pass) step(ctx context.Context) (more bool, err error) {
 	b, err := p.next(ctx)
 	if err != nil || len(b.blobs) == 0 {
@@ -125,7 +130,7 @@ func (p *pass) step(ctx context.Context) (more bool, err error) {
 	p.after = b.blobs[len(b.blobs)-1].Digest
 	if b.row.IsGone {
 		for _, blob := range b.blobs {
-			b.found(blob, metav1.BlobFault_BLOB_FAULT_MISSING)
+			b.addResult(blob, metav1.BlobFault_BLOB_FAULT_MISSING)
 		}
 	} else {
 		err = p.work(ctx, b)
@@ -163,9 +168,9 @@ func (p *pass) next(ctx context.Context) (*batch, error) {
 	return b, err
 }
 
-// work verifies or copies the blobs of a batch. Its error is one that all further blobs would meet too.
+// work verifies or copies the blobs of a batch. It returns only errors that would affect all further blobs.
 func (p *pass) work(ctx context.Context, b *batch) error {
-	store, err := p.look(ctx, p.name)
+	store, err := p.checkStore(ctx, p.name)
 	if err != nil {
 		return err
 	}
@@ -183,8 +188,8 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err := p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: &metav1.OpenCopies{Id: id, Store: p.cfg.OwnName}}}); err != nil {
 		return fmt.Errorf("open an upload for copies: %w", err)
 	}
-	failed := j.each(ctx, func(ctx context.Context, blob meta.AdoptedBlob) error { return j.settle(ctx, blob, id) })
-	if err := p.cfg.Admit(ctx); err != nil { // the copies may be in another store than the cluster's
+	failed := j.each(ctx, func(ctx context.Context, blob meta.AdoptedBlob) error { return j.migrate(ctx, blob, id) })
+	if err := p.cfg.Admit(ctx); err != nil { // The copies may have been written to the wrong store.
 		return err
 	}
 	commit := &metav1.CommitCopies{Id: id, From: p.name, Blobs: b.copied}
@@ -194,7 +199,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	return failed
 }
 
-// record tells the ledger what was found.
+// record commits the verification results.
 func (p *pass) record(ctx context.Context, b *batch) error {
 	if len(b.verified) == 0 {
 		return nil
@@ -204,7 +209,7 @@ func (p *pass) record(ctx context.Context, b *batch) error {
 		return fmt.Errorf("record %d verified layers: %w", len(b.verified), err)
 	}
 	for _, found := range b.verified {
-		if found.GetFault() != sound && !b.row.IsGone {
+		if found.GetFault() != noFault && !b.row.IsGone {
 			p.cfg.Log.ErrorContext(ctx, "a blob that was imported in place is lost: push it again, to any repository",
 				"store", p.name, "digest", meta.Digest(found.GetDigest()).String(), "fault", found.GetFault().String())
 		}
@@ -212,15 +217,15 @@ func (p *pass) record(ctx context.Context, b *batch) error {
 	return nil
 }
 
-func (b *batch) found(blob meta.AdoptedBlob, fault metav1.BlobFault) {
+func (b *batch) addResult(blob meta.AdoptedBlob, fault metav1.BlobFault) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.verified = append(b.verified, &metav1.VerifiedBlob{Digest: blob.Digest.Bytes(), Fault: fault})
 }
 
-// randomName answers 32 lowercase hexadecimal digits, for uploads and attempts.
+// randomName returns 32 lowercase hexadecimal digits, to name an upload or attempt.
 func randomName() string {
 	var b [16]byte
-	_, _ = rand.Read(b[:]) // it never fails (crypto/rand)
+	_, _ = rand.Read(b[:]) // never fails
 	return hex.EncodeToString(b[:])
 }

@@ -14,20 +14,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// readSize is how much is read at once, in bytes.
+// readSize is the size of one read, in bytes.
 const readSize = 256 << 10
 
-// sound is the fault of a blob that has none.
-const sound = metav1.BlobFault_BLOB_FAULT_UNSPECIFIED
+// noFault is the fault value of an intact blob.
+const noFault = metav1.BlobFault_BLOB_FAULT_UNSPECIFIED
 
-// storeWorker is the work on one batch.
+// storeWorker processes one batch.
 type storeWorker struct {
 	pass  *pass
 	store *Store
 	batch *batch
 }
 
-// each calls fn for the blobs, a few at once. It ends early only with an error that the others would meet too.
+// each calls fn for the blobs of the batch, several at a time. It stops early only for an error that would affect all
+// blobs.
 func (j storeWorker) each(ctx context.Context, fn func(context.Context, meta.AdoptedBlob) error) error {
 	group, ctx := errgroup.WithContext(ctx)
 	group.SetLimit(readers)
@@ -53,31 +54,32 @@ func (j storeWorker) each(ctx context.Context, fn func(context.Context, meta.Ado
 	return group.Wait()
 }
 
-// verify computes the digest of a blob in the old store, and notes what it finds.
+// verify checks the digest of a blob in the old store and records the result in the batch.
 func (j storeWorker) verify(ctx context.Context, blob meta.AdoptedBlob) error {
-	fault, err := j.examine(ctx, blob)
-	if err == nil && fault != sound {
+	fault, err := j.findFault(ctx, blob)
+	if err == nil && fault != noFault {
 		err = j.pass.MayBeLost(ctx, j.store.Name, blob.GetKey(), blob.GetSize())
 	}
 	if err == nil {
-		j.batch.found(blob, fault)
+		j.batch.addResult(blob, fault)
 	}
 	return err
 }
 
-// examine calls bytes wrong only if they come the same twice: what spoils bytes on their way spoils others each time.
-func (j storeWorker) examine(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFault, error) {
+// findFault reads a blob and returns its fault, if any. Content counts as wrong only if two reads have the same wrong
+// digest, because corruption in transit differs each time.
+func (j storeWorker) findFault(ctx context.Context, blob meta.AdoptedBlob) (metav1.BlobFault, error) {
 	first, err := j.read(ctx, j.store.Blobs, blob.GetKey(), blob, io.Discard)
 	switch {
 	case errors.Is(err, blobs.ErrNotFound):
 		return metav1.BlobFault_BLOB_FAULT_MISSING, nil
 	case err != nil:
-		if size, unknown := j.store.Blobs.Stat(ctx, blob.GetKey()); unknown == nil && size < blob.GetSize() {
+		if size, checkErr := j.store.Blobs.Stat(ctx, blob.GetKey()); checkErr == nil && size < blob.GetSize() {
 			return metav1.BlobFault_BLOB_FAULT_WRONG, nil
 		}
-		return sound, err
+		return noFault, err
 	case first == blob.Digest.String():
-		return sound, nil
+		return noFault, nil
 	}
 	second, err := j.read(ctx, j.store.Blobs, blob.GetKey(), blob, io.Discard)
 	if err == nil && second != first {
@@ -86,42 +88,43 @@ func (j storeWorker) examine(ctx context.Context, blob meta.AdoptedBlob) (metav1
 	return metav1.BlobFault_BLOB_FAULT_WRONG, err
 }
 
-// read passes as many bytes of an object as the blob has to w, at the pace, and answers their digest.
+// read copies the blob's size in bytes from an object to w, within the rate limit, and returns their digest.
 func (j storeWorker) read(ctx context.Context, from blobs.Source, key string, blob meta.AdoptedBlob, w io.Writer) (string, error) {
 	r, err := from.Open(ctx, key, 0, blob.GetSize())
 	if err != nil {
 		return "", err
 	}
-	defer func() { _ = r.Close() }() // only read
+	defer func() { _ = r.Close() }() // read-only, so the error does not matter
 	sum := digest.Digest(blob.Digest.String()).Algorithm().Digester()
 	w = io.MultiWriter(sum.Hash(), w)
 	buffer := make([]byte, min(blob.GetSize(), readSize))
 	for left := blob.GetSize(); left > 0; left -= readSize {
-		some := buffer[:min(left, readSize)]
-		if err := j.pass.bytes.WaitN(ctx, len(some)); err != nil {
+		chunk := buffer[:min(left, readSize)]
+		if err := j.pass.bytes.WaitN(ctx, len(chunk)); err != nil {
 			return "", err
 		}
-		if _, err := io.ReadFull(r, some); err != nil {
+		if _, err := io.ReadFull(r, chunk); err != nil {
 			return "", fmt.Errorf("read %s: %w", key, err)
 		}
-		if _, err := w.Write(some); err != nil {
+		if _, err := w.Write(chunk); err != nil {
 			return "", err
 		}
 	}
 	return sum.Digest().String(), nil
 }
 
-// errDiffers ends a copy whose bytes are not those of the digest.
-var errDiffers = errors.New("the copy has a different digest")
+// errDigestMismatch means that a copy does not match the blob's digest.
+var errDigestMismatch = errors.New("the copy has a different digest")
 
-// settle copies a blob under an upload (ADOPTED-4): inside the store where that can be done, else through this node.
-func (j storeWorker) settle(ctx context.Context, blob meta.AdoptedBlob, upload string) error {
-	key, err := j.attempt(ctx, blob, upload, j.copyInside)
+// migrate copies a blob as part of an upload (ADOPTED-4), with a server-side copy if possible and otherwise through this
+// node.
+func (j storeWorker) migrate(ctx context.Context, blob meta.AdoptedBlob, upload string) error {
+	key, err := j.attempt(ctx, blob, upload, j.copyServerSide)
 	if err != nil && ctx.Err() == nil {
 		if !errors.Is(err, blobs.ErrUnsupported) {
 			j.pass.cfg.Log.DebugContext(ctx, "copying an imported blob through this node", "digest", blob.Digest.String(), "why", err)
 		}
-		key, err = j.attempt(ctx, blob, upload, j.copyThrough)
+		key, err = j.attempt(ctx, blob, upload, j.copyThroughNode)
 	}
 	if err == nil {
 		j.batch.mu.Lock()
@@ -129,27 +132,27 @@ func (j storeWorker) settle(ctx context.Context, blob meta.AdoptedBlob, upload s
 		j.batch.copied = append(j.batch.copied, &metav1.CopiedBlob{Digest: blob.Digest.Bytes(), Size: blob.GetSize(), Key: key})
 		return nil
 	}
-	if errors.Is(err, errDiffers) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, io.ErrUnexpectedEOF) {
-		if fault, unknown := j.examine(ctx, blob); unknown == nil && fault != sound {
+	if errors.Is(err, errDigestMismatch) || errors.Is(err, blobs.ErrNotFound) || errors.Is(err, io.ErrUnexpectedEOF) {
+		if fault, checkErr := j.findFault(ctx, blob); checkErr == nil && fault != noFault {
 			if err = j.pass.MayBeLost(ctx, j.store.Name, blob.GetKey(), blob.GetSize()); err == nil {
-				j.batch.found(blob, fault)
+				j.batch.addResult(blob, fault)
 			}
 		}
 	}
 	return err
 }
 
-// attempt tries one way to copy, under a name of its own (BLOB-6), and removes what that leaves if it fails.
-func (j storeWorker) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, way func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
+// attempt tries one copy method under a unique name (BLOB-6), and deletes the partial result if it fails.
+func (j storeWorker) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, method func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
 	to := blobs.Name{Epoch: j.batch.epoch, Upload: upload, Attempt: randomName()}
-	key, err := way(ctx, blob, to)
+	key, err := method(ctx, blob, to)
 	if err != nil && !errors.Is(err, blobs.ErrUnsupported) {
-		_ = j.pass.cfg.Own.Delete(ctx, to.Key(0)) // what stays is an orphan, which garbage collection finds
+		_ = j.pass.cfg.Own.Delete(ctx, to.Key(0)) // If this fails, garbage collection deletes the orphan.
 	}
 	return key, err
 }
 
-func (j storeWorker) copyInside(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
+func (j storeWorker) copyServerSide(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
 	if j.store.Copy == nil {
 		return "", blobs.ErrUnsupported
 	}
@@ -159,12 +162,12 @@ func (j storeWorker) copyInside(ctx context.Context, blob meta.AdoptedBlob, to b
 	}
 	computed, err := j.read(ctx, j.pass.cfg.Own, key, blob, io.Discard)
 	if err == nil && computed != blob.Digest.String() {
-		err = errDiffers
+		err = errDigestMismatch
 	}
 	return key, err
 }
 
-func (j storeWorker) copyThrough(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
+func (j storeWorker) copyThroughNode(ctx context.Context, blob meta.AdoptedBlob, to blobs.Name) (string, error) {
 	own := j.pass.cfg.Own
 	w, err := own.Writer(ctx, blobs.Attempt{Name: to, Length: blob.GetSize()})
 	if err != nil {
@@ -176,7 +179,7 @@ func (j storeWorker) copyThrough(ctx context.Context, blob meta.AdoptedBlob, to 
 		return "", err
 	}
 	if computed != blob.Digest.String() {
-		return "", errDiffers
+		return "", errDigestMismatch
 	}
 	p, err := w.Close(ctx)
 	if err != nil {
