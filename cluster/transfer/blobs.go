@@ -15,15 +15,16 @@ import (
 )
 
 const (
-	// pieceSize is the buffer of a blob that travels.
-	pieceSize = 256 << 10
-	// maxBreaks is how often one blob goes on at once after it broke off.
-	maxBreaks = 100
+	// bufferSize is the size of the buffer for copying a blob.
+	bufferSize = 256 << 10
+	// maxResumes limits how often an interrupted blob is resumed without a delay.
+	maxResumes = 100
 )
 
-// blobsOf makes the Target have the blobs of a manifest. It asks also for those of one that is there: layers get lost. After a
-// failure no further blob begins, but those under way arrive, or the next try would fetch them again.
-func (j *imageCopy) blobsOf(ctx context.Context, m *manifest) error {
+// copyBlobs ensures that the Target has the blobs of a manifest. It checks them even if the Target has the manifest,
+// because layers can be lost. After a failure it starts no more blobs, but lets those in progress finish, so that a retry
+// need not fetch them again.
+func (j *imageCopy) copyBlobs(ctx context.Context, m *manifest) error {
 	g, failed := errgroup.WithContext(ctx)
 	g.SetLimit(j.config.Parallel)
 	for i, d := range slices.Concat(m.facts.Blobs, m.facts.Optional) {
@@ -32,8 +33,8 @@ func (j *imageCopy) blobsOf(ctx context.Context, m *manifest) error {
 				return context.Cause(failed)
 			}
 			optional := i >= len(m.facts.Blobs)
-			err := j.blob(ctx, d, m.sizes[d], optional)
-			// A layer that is not distributable travels if the Source has it, as it may behind an air gap.
+			err := j.copyBlob(ctx, d, m.sizes[d], optional)
+			// A non-distributable layer is copied only if the Source has it, as it may in an air-gapped network.
 			if err == nil || optional && errors.Is(err, ErrIncomplete) {
 				return nil
 			}
@@ -43,34 +44,34 @@ func (j *imageCopy) blobsOf(ctx context.Context, m *manifest) error {
 	return g.Wait()
 }
 
-// blob takes the turn before the slot: a caller that waits must hold no slot.
-func (j *imageCopy) blob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
-	leave, err := j.turns.take(ctx, d)
+// copyBlob locks the digest before it takes a concurrency slot, so that a waiting caller holds no slot.
+func (j *imageCopy) copyBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
+	unlock, err := j.locks.lock(ctx, d)
 	if err != nil {
 		return err
 	}
-	defer leave()
-	if err := j.insist(ctx, func() error { return j.provide(ctx, d, size, optional) }); err != nil {
+	defer unlock()
+	if err := j.retry(ctx, func() error { return j.ensureBlob(ctx, d, size, optional) }); err != nil {
 		return err
 	}
-	j.places.note(d, j.To)
+	j.locations.set(d, j.To)
 	return nil
 }
 
-func (j *imageCopy) provide(ctx context.Context, d meta.Digest, size int64, optional bool) error {
-	place := j.places.of(d)
-	if has, err := j.config.Target.HasBlob(ctx, j.To, d); has || err != nil || j.config.Dry && place == j.To {
+func (j *imageCopy) ensureBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
+	location := j.locations.get(d)
+	if has, err := j.config.Target.HasBlob(ctx, j.To, d); has || err != nil || j.config.Dry && location == j.To {
 		return err
 	}
-	mounted, err := j.mount(ctx, d, place)
+	mounted, err := j.mount(ctx, d, location)
 	switch {
 	case err != nil, mounted:
 	case !j.config.Dry:
 		err = j.send(ctx, d, size)
-	case optional: // it would travel only if the Source has it
+	case optional: // It would be copied only if the Source has it.
 		var in io.ReadCloser
 		if in, err = j.open(ctx, d, 0); err == nil {
-			_ = in.Close() // nothing was read
+			_ = in.Close() // Nothing was read.
 		}
 	}
 	if err != nil {
@@ -87,7 +88,7 @@ func (j *imageCopy) provide(ctx context.Context, d meta.Digest, size int64, opti
 	return nil
 }
 
-// mount takes a refusal for a no: the blob can still be sent.
+// mount tries to mount a blob. A permanent error counts as not mounted, because the blob can still be uploaded.
 func (j *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
 	if j.config.Dry {
 		return from != "", nil
@@ -102,7 +103,7 @@ func (j *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (bool
 	return mounted && err == nil, nil
 }
 
-// send opens the Source first, so that a layer which is gone leaves no upload at the Target.
+// send streams a blob to the Target. It opens the Source first, so that a missing layer leaves no upload at the Target.
 func (j *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
 	select {
 	case j.slots <- struct{}{}:
@@ -119,16 +120,16 @@ func (j *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
 	r, w := io.Pipe()
 	var source errgroup.Group
 	source.Go(func() error {
-		err := j.pump(reading, in, &checked{to: w, digest: d, size: size, sum: algorithm(d).Digester(), sent: j.config.Sent})
-		over := reading.Err() != nil || errors.Is(err, io.ErrClosedPipe) // the Target was first to end
-		if _ = w.CloseWithError(err); over {                             // it always answers nil
+		err := j.stream(reading, in, &blobVerifier{to: w, digest: d, size: size, sum: algorithm(d).Digester(), sent: j.config.Sent})
+		targetStopped := reading.Err() != nil || errors.Is(err, io.ErrClosedPipe) // The Target stopped first.
+		if _ = w.CloseWithError(err); targetStopped {                             // always returns nil
 			return nil
 		}
 		return err
 	})
 	err = j.config.Target.PutBlob(ctx, j.To, d, size, r)
 	stop()
-	_ = r.Close() // it always answers nil
+	_ = r.Close() // always returns nil
 	if cause := source.Wait(); cause != nil {
 		return cause
 	}
@@ -143,35 +144,35 @@ func (j *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.R
 	return in, err
 }
 
-// pump writes a blob, from in and, where that breaks off, from further streams. It closes in.
-func (j *imageCopy) pump(ctx context.Context, in io.ReadCloser, out *checked) error {
-	buffer := make([]byte, min(out.size, pieceSize-1)+1)
-	for breaks := 0; ; breaks++ {
+// stream copies a blob from in to out, and reopens it at the current offset after an interruption. It closes in.
+func (j *imageCopy) stream(ctx context.Context, in io.ReadCloser, out *blobVerifier) error {
+	buffer := make([]byte, min(out.size, bufferSize-1)+1)
+	for resumes := 0; ; resumes++ {
 		began := out.offset
-		err := j.insist(ctx, func() (err error) {
+		err := j.retry(ctx, func() (err error) {
 			if in == nil {
 				if in, err = j.open(ctx, out.digest, out.offset); err != nil {
 					return err
 				}
 			}
-			err = out.take(in, buffer)
-			_ = in.Close() // nothing was written to it
-			if in = nil; Passing(err) && out.offset > began && breaks < maxBreaks {
-				return errBroke
+			err = out.copyFrom(in, buffer)
+			_ = in.Close() // read-only, so the error does not matter
+			if in = nil; Passing(err) && out.offset > began && resumes < maxResumes {
+				return errInterrupted
 			}
 			return err
 		})
-		if !errors.Is(err, errBroke) {
+		if !errors.Is(err, errInterrupted) {
 			return err
 		}
 	}
 }
 
-// errBroke ends a step that has brought bytes: the next begins at once, with all its patience.
-var errBroke = errors.New("interrupted")
+// errInterrupted ends an attempt that made progress. The next attempt starts immediately, with a new retry timeout.
+var errInterrupted = errors.New("interrupted")
 
-// checked passes a blob on, and its last bytes only if the digest is right.
-type checked struct {
+// blobVerifier forwards a blob, and forwards its last bytes only if the digest matches.
+type blobVerifier struct {
 	to           io.Writer
 	digest       meta.Digest
 	size, offset int64
@@ -179,12 +180,12 @@ type checked struct {
 	sent         func(int64)
 }
 
-// take reads until the blob is whole, or in fails.
-func (c *checked) take(in io.Reader, buffer []byte) error {
+// copyFrom reads from in until the blob is complete or in fails.
+func (c *blobVerifier) copyFrom(in io.Reader, buffer []byte) error {
 	for {
 		n, err := in.Read(buffer)
 		piece := buffer[:n]
-		_, _ = c.sum.Hash().Write(piece) // a hash takes all
+		_, _ = c.sum.Hash().Write(piece) // never fails
 		c.offset += int64(n)
 		switch {
 		case c.offset > c.size:

@@ -1,16 +1,23 @@
-// Package transfer copies an image from a Source to a Target: for imports and for mirrors, in either direction.
+// Package transfer copies an image from a Source to a Target. Imports and mirrors use it, in both directions. The order
+// is:
 //
 //	layers ─► children ─► the manifest ─► referrers and cosign's tags ─► the tag
 //
-// It promises that
+// # Guarantees
 //
-//  1. a tag is resolved once and all else is read by digest, so a tag that moves meanwhile mixes no two images;
-//  2. no digest changes: bytes are passed on as they are, and a Target never gets the last byte of what differs from its digest;
-//  3. the tag is written last, so whoever sees it finds the image and its signatures;
-//  4. what the Target has is not fetched, and what two calls of one Copier need is fetched once, then mounted;
-//  5. a layer that breaks off at the Source goes on at its offset;
-//  6. depth, count and parallelism are bounded, and memory does not grow with the size of a layer.
+//   - A tag is resolved once and everything else is read by digest, so a tag that moves during the copy cannot mix two
+//     images.
+//   - Digests never change. Content is forwarded unmodified, and the Target never receives the last byte of content that
+//     does not match its digest.
+//   - The tag is written last, so a client that sees the tag also finds the image and its signatures.
+//   - Content that the Target already has is not fetched. Content that two calls of one Copier need is fetched once and
+//     then mounted.
+//   - A download that is interrupted at the Source resumes at its offset.
+//   - Depth, count and parallelism are limited, and memory use does not depend on the size of a layer.
+//   - A crash loses no state, because the Target's content is the only record of progress.
 //
-// It keeps no state that a crash could lose: what the Target has is the progress. So a layer that was on its way when the Target
-// or the process failed begins anew. It deletes nothing, converts nothing, and never follows the urls of a descriptor.
+// # Non-guarantees
+//
+//   - A layer that was in transit when the Target or the process failed is copied again from the start.
+//   - Nothing is deleted or converted, and the URLs in a descriptor are never followed.
 package transfer

@@ -11,21 +11,22 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// imageCopy is one call of Copy. Its manifests are copied one after the other, the blobs of each at once.
+// imageCopy is the state of one call of Copy. It copies manifests sequentially, and the blobs of each manifest
+// concurrently.
 type imageCopy struct {
 	*Copier
 	Image
 	seen map[meta.Digest]bool
-	// fresh are the manifests whose attachments have not been looked for yet.
-	fresh []meta.Digest
-	// named counts the children and attachments that were found.
-	named int
+	// pendingSubjects holds the manifests whose attachments have not been listed yet.
+	pendingSubjects []meta.Digest
+	// found counts the children and attachments found so far.
+	found int
 
-	mu     sync.Mutex // guards result while blobs travel
+	mu     sync.Mutex // guards result while blobs are being copied
 	result Result
 }
 
-// attachment is a referrer, or what one of cosign's tags names.
+// attachment is a referrer, or the manifest of one of cosign's tags.
 type attachment struct {
 	digest meta.Digest
 	tag    string
@@ -41,21 +42,21 @@ func (j *imageCopy) run(ctx context.Context) (err error) {
 			return fmt.Errorf("tag %s: %w", j.Tag, ErrGone)
 		}
 	}
-	tag, err := j.claim(ctx, cmp.Or(j.ToTag, j.Tag), d)
+	tag, err := j.planTag(ctx, cmp.Or(j.ToTag, j.Tag), d)
 	if j.result.Digest, j.result.Was = d, tag.Was; err != nil {
 		return err
 	}
-	return j.whole(ctx, d, tag, 0)
+	return j.copyTree(ctx, d, tag, 0)
 }
 
-func (j *imageCopy) insist(ctx context.Context, step func() error) error {
+func (j *imageCopy) retry(ctx context.Context, step func() error) error {
 	return Insist(ctx, j.config.Patience, step)
 }
 
-// resolve answers the empty digest for a tag that is not there.
-func (j *imageCopy) resolve(ctx context.Context, side Reader, repository, tag string) (d meta.Digest, err error) {
-	err = j.insist(ctx, func() (err error) {
-		d, err = side.Resolve(ctx, repository, tag)
+// resolve returns the digest of a tag, or an empty digest if the tag does not exist.
+func (j *imageCopy) resolve(ctx context.Context, reader Reader, repository, tag string) (d meta.Digest, err error) {
+	err = j.retry(ctx, func() (err error) {
+		d, err = reader.Resolve(ctx, repository, tag)
 		return err
 	})
 	if err != nil && !Absent(err) {
@@ -64,8 +65,8 @@ func (j *imageCopy) resolve(ctx context.Context, side Reader, repository, tag st
 	return d, nil
 }
 
-// claim says how a tag must be written to name d. It has no name where nothing is to be done.
-func (j *imageCopy) claim(ctx context.Context, name string, d meta.Digest) (Tag, error) {
+// planTag returns the write that makes the tag point to d at the Target. The result has no name if no write is needed.
+func (j *imageCopy) planTag(ctx context.Context, name string, d meta.Digest) (Tag, error) {
 	if name == "" {
 		return Tag{}, nil
 	}
@@ -79,13 +80,13 @@ func (j *imageCopy) claim(ctx context.Context, name string, d meta.Digest) (Tag,
 	return Tag{Name: name, Was: was}, nil
 }
 
-// whole copies a manifest with what it names and what is attached to any of that, and then sets the tag.
-func (j *imageCopy) whole(ctx context.Context, d meta.Digest, tag Tag, depth int) error {
-	leave, err := j.turns.take(ctx, d)
+// copyTree copies a manifest, everything that it references, and the attachments of all of those. It then sets the tag.
+func (j *imageCopy) copyTree(ctx context.Context, d meta.Digest, tag Tag, depth int) error {
+	unlock, err := j.locks.lock(ctx, d)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	m, err := j.prepare(ctx, d, depth)
 	if err != nil {
 		return err
@@ -95,11 +96,11 @@ func (j *imageCopy) whole(ctx context.Context, d meta.Digest, tag Tag, depth int
 		return err
 	}
 	if len(attached) > 0 {
-		// Some registries refuse a referrer whose subject they lack.
+		// Some registries reject a referrer whose subject does not exist.
 		if err := j.put(ctx, m, Tag{}); err != nil {
 			return err
 		}
-		leave() // an attachment may be an index that names d
+		unlock() // An attachment may be an index that references d.
 	}
 	for _, a := range attached {
 		if err := j.attach(ctx, a, depth+1); err != nil {
@@ -107,7 +108,7 @@ func (j *imageCopy) whole(ctx context.Context, d meta.Digest, tag Tag, depth int
 		}
 	}
 	if depth == 0 && tag.Name != "" && j.config.PushTime != nil && !j.config.Dry {
-		err := j.insist(ctx, func() (err error) {
+		err := j.retry(ctx, func() (err error) {
 			tag.Pushed, err = j.config.PushTime(ctx, j.Image, m.Manifest)
 			return err
 		})
@@ -115,21 +116,23 @@ func (j *imageCopy) whole(ctx context.Context, d meta.Digest, tag Tag, depth int
 			return fmt.Errorf("find the push time of tag %s: %w", tag.Name, err)
 		}
 	}
-	if err := j.put(ctx, m, tag); m.there || !meta.IsNewAtGate(err) {
+	if err := j.put(ctx, m, tag); m.atTarget || !meta.IsNewAtGate(err) {
 		return err
 	}
-	// A gate scans only what is there, and waits for that when the tag comes by itself.
+	// A vulnerability policy can scan only a stored manifest. Push it by digest first; the push of the tag then waits for
+	// the scan.
 	if err := j.put(ctx, m, Tag{}); err != nil {
 		return err
 	}
 	return j.put(ctx, m, tag)
 }
 
-// attach copies an attachment. One that is broken at the Source is of no use there either, and does not keep its image back.
+// attach copies an attachment. An attachment that is broken at the Source is useless, so it is skipped with a note and
+// does not block the image.
 func (j *imageCopy) attach(ctx context.Context, a attachment, depth int) error {
-	tag, err := j.claim(ctx, a.tag, a.digest)
+	tag, err := j.planTag(ctx, a.tag, a.digest)
 	if err == nil && (tag.Name != "" || !j.seen[a.digest]) {
-		err = j.whole(ctx, a.digest, tag, depth)
+		err = j.copyTree(ctx, a.digest, tag, depth)
 	}
 	name := cmp.Or(a.tag, a.digest.String())
 	switch {
@@ -141,13 +144,13 @@ func (j *imageCopy) attach(ctx context.Context, a attachment, depth int) error {
 	return nil
 }
 
-// attachments asks the Source for those of the fresh manifests.
+// attachments lists the attachments of the pending subjects at the Source.
 func (j *imageCopy) attachments(ctx context.Context) (all []attachment, err error) {
-	subjects := j.fresh
-	j.fresh = nil
+	subjects := j.pendingSubjects
+	j.pendingSubjects = nil
 	for _, subject := range subjects {
 		var referrers []meta.Digest
-		err := j.insist(ctx, func() (err error) {
+		err := j.retry(ctx, func() (err error) {
 			referrers, err = j.config.Source.Referrers(ctx, j.From, subject)
 			return err
 		})
@@ -175,13 +178,14 @@ func (j *imageCopy) attachments(ctx context.Context) (all []attachment, err erro
 }
 
 func (j *imageCopy) count(manifests int) error {
-	if j.named += manifests; j.named > maxManifests {
+	if j.found += manifests; j.found > maxManifests {
 		return fmt.Errorf("%w: it has more than %d children and referrers", ErrBounds, maxManifests)
 	}
 	return nil
 }
 
-// cosignTags are where cosign 2 keeps signatures, attestations and the SBOM. A longer digest does not fit into a tag.
+// cosignTags returns the tags under which cosign 2 stores signatures, attestations and the SBOM. Digests longer than
+// SHA-256 do not fit into a tag.
 func cosignTags(subject meta.Digest) []string {
 	if subject.Algorithm() != meta.SHA256 {
 		return nil

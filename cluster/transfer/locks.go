@@ -7,33 +7,33 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// turns lets one call at a time work on a digest; the next finds it at the Target. The holder of a turn takes only those of what
-// its manifest names, and digests cannot name each other, so there is no deadlock.
-type turns struct {
+// digestLocks lets only one call at a time copy a digest; the next call finds it at the Target. The holder of a lock
+// acquires only the locks of digests that its manifest references. Digests cannot form cycles, so there is no deadlock.
+type digestLocks struct {
 	mu   sync.Mutex // guards held
 	held map[meta.Digest]chan struct{}
 }
 
-// take waits for the turn. leave may be called more than once.
-func (t *turns) take(ctx context.Context, d meta.Digest) (leave func(), err error) {
+// lock waits for the lock of d. unlock may be called more than once.
+func (t *digestLocks) lock(ctx context.Context, d meta.Digest) (unlock func(), err error) {
 	for {
-		over, mine := t.try(d)
-		if mine {
-			return sync.OnceFunc(func() { t.end(d) }), nil
+		released, acquired := t.tryLock(d)
+		if acquired {
+			return sync.OnceFunc(func() { t.unlock(d) }), nil
 		}
 		select {
-		case <-over:
+		case <-released:
 		case <-ctx.Done():
 			return nil, context.Cause(ctx)
 		}
 	}
 }
 
-func (t *turns) try(d meta.Digest) (over <-chan struct{}, mine bool) {
+func (t *digestLocks) tryLock(d meta.Digest) (released <-chan struct{}, acquired bool) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
-	if over, ok := t.held[d]; ok {
-		return over, false
+	if released, ok := t.held[d]; ok {
+		return released, false
 	}
 	if t.held == nil {
 		t.held = map[meta.Digest]chan struct{}{}
@@ -42,33 +42,34 @@ func (t *turns) try(d meta.Digest) (over <-chan struct{}, mine bool) {
 	return nil, true
 }
 
-func (t *turns) end(d meta.Digest) {
+func (t *digestLocks) unlock(d meta.Digest) {
 	t.mu.Lock()
 	defer t.mu.Unlock()
 	close(t.held[d])
 	delete(t.held, d)
 }
 
-// maxPlaces is how many of the latest places are kept at least; twice as many take about 8 MB.
-const maxPlaces = 32 << 10
+// maxLocations is the size of one generation of a locationCache. Both generations together take about 8 MB.
+const maxLocations = 32 << 10
 
-// places remembers in which repository of the Target a digest was last seen. That is a hint: the Target is asked each time.
-type places struct {
-	mu           sync.Mutex // guards what follows
+// locationCache remembers the Target repository in which a digest was last seen. It is only a hint, and the Target is
+// always checked.
+type locationCache struct {
+	mu           sync.Mutex // guards the maps below
 	newer, older map[meta.Digest]string
 }
 
-func (p *places) note(d meta.Digest, repository string) {
+func (p *locationCache) set(d meta.Digest, repository string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	if p.newer == nil || len(p.newer) >= maxPlaces {
+	if p.newer == nil || len(p.newer) >= maxLocations {
 		p.newer, p.older = map[meta.Digest]string{}, p.newer
 	}
 	p.newer[d] = repository
 }
 
-// of is empty for a digest that was not seen.
-func (p *places) of(d meta.Digest) string {
+// get returns the repository of d, or "" if it is unknown.
+func (p *locationCache) get(d meta.Digest) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if repository, ok := p.newer[d]; ok {

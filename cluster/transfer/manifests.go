@@ -13,19 +13,19 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// manifest is one that was read and checked.
+// manifest is a manifest that has been read and validated.
 type manifest struct {
 	Manifest
 	facts *meta.Facts
-	// sizes are those that the descriptors of its blobs give.
+	// sizes holds the blob sizes from the manifest's descriptors.
 	sizes map[meta.Digest]int64
-	// there says that the Target has it in the repository of the job.
-	there bool
-	// gone are its children that neither side has.
-	gone []meta.Digest
+	// atTarget is true if the target repository has the manifest.
+	atTarget bool
+	// missing lists the children that neither the Source nor the Target has.
+	missing []meta.Digest
 }
 
-// prepare reads a manifest, and copies all that it names. The caller has its turn.
+// prepare reads a manifest and copies everything that it references. The caller must hold the lock for d.
 func (j *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("%w: indexes and referrers are nested more than %d deep", ErrBounds, maxDepth)
@@ -37,39 +37,39 @@ func (j *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*man
 	if err := j.count(len(m.facts.Children)); err != nil {
 		return nil, err
 	}
-	if err := j.blobsOf(ctx, m); err != nil {
+	if err := j.copyBlobs(ctx, m); err != nil {
 		return nil, err
 	}
 	for _, child := range m.facts.Children {
-		switch err := j.child(ctx, child, depth+1); {
+		switch err := j.copyChild(ctx, child, depth+1); {
 		case errors.Is(err, ErrGone):
-			m.gone = append(m.gone, child)
+			m.missing = append(m.missing, child)
 		case err != nil:
 			return nil, err
 		}
 	}
-	if len(m.gone) > 0 {
-		j.note("%s", m.lack())
+	if len(m.missing) > 0 {
+		j.note("%s", m.describeMissing())
 	}
 	if !j.seen[d] {
-		j.seen[d], j.fresh = true, append(j.fresh, d)
+		j.seen[d], j.pendingSubjects = true, append(j.pendingSubjects, d)
 	}
 	return m, nil
 }
 
-func (m *manifest) lack() string {
-	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.gone), len(m.facts.Children), m.Digest, m.gone[0])
+func (m *manifest) describeMissing() string {
+	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.missing), len(m.facts.Children), m.Digest, m.missing[0])
 }
 
-func (j *imageCopy) child(ctx context.Context, d meta.Digest, depth int) error {
+func (j *imageCopy) copyChild(ctx context.Context, d meta.Digest, depth int) error {
 	if j.seen[d] {
 		return nil
 	}
-	leave, err := j.turns.take(ctx, d)
+	unlock, err := j.locks.lock(ctx, d)
 	if err != nil {
 		return err
 	}
-	defer leave()
+	defer unlock()
 	m, err := j.prepare(ctx, d, depth)
 	if err != nil {
 		return err
@@ -77,19 +77,20 @@ func (j *imageCopy) child(ctx context.Context, d meta.Digest, depth int) error {
 	return j.put(ctx, m, Tag{})
 }
 
-// read asks the Target first: Docker Hub counts each manifest that it gives out.
+// read reads a manifest. It tries the Target first, because Docker Hub counts every manifest download against its rate
+// limit.
 func (j *imageCopy) read(ctx context.Context, d meta.Digest) (*manifest, error) {
 	m, err := j.readAt(ctx, j.config.Target, j.To, d)
 	if err == nil {
-		m.there = true
-		j.places.note(d, j.To)
+		m.atTarget = true
+		j.locations.set(d, j.To)
 	}
 	if !Absent(err) {
 		return m, err
 	}
-	place := j.places.of(d)
-	if place != "" && place != j.To {
-		if m, err := j.readAt(ctx, j.config.Target, place, d); err == nil {
+	location := j.locations.get(d)
+	if location != "" && location != j.To {
+		if m, err := j.readAt(ctx, j.config.Target, location, d); err == nil {
 			return m, nil
 		}
 	}
@@ -97,15 +98,15 @@ func (j *imageCopy) read(ctx context.Context, d meta.Digest) (*manifest, error) 
 	case Absent(err):
 		return nil, ErrGone
 	case err == nil:
-		m.there = j.config.Dry && place == j.To // another call has counted it
+		m.atTarget = j.config.Dry && location == j.To // Another call has already counted it.
 	}
 	return m, err
 }
 
-func (j *imageCopy) readAt(ctx context.Context, side Reader, repository string, d meta.Digest) (*manifest, error) {
+func (j *imageCopy) readAt(ctx context.Context, reader Reader, repository string, d meta.Digest) (*manifest, error) {
 	var got Manifest
-	err := j.insist(ctx, func() (err error) {
-		got, err = side.Manifest(ctx, repository, d)
+	err := j.retry(ctx, func() (err error) {
+		got, err = reader.Manifest(ctx, repository, d)
 		return err
 	})
 	if err != nil {
@@ -115,22 +116,24 @@ func (j *imageCopy) readAt(ctx context.Context, side Reader, repository string, 
 	return parse(got)
 }
 
-// fields is a JSON object by its exact keys, as meta.ParseManifest reads it. A struct would also take "Size", which nobody has checked.
+// fields is a JSON object with case-sensitive keys, as in meta.ParseManifest. A struct would also accept "Size", which
+// has not been validated.
 type fields map[string]json.RawMessage
 
-// field is the zero value for one that is absent, or of another type: meta.ParseManifest says better what is wrong.
+// field returns the value of a key, or the zero value if it is absent or has another type. meta.ParseManifest reports
+// such errors.
 func field[T any](of fields, key string) (value T) {
 	_ = json.Unmarshal(of[key], &value)
 	return value
 }
 
-// parse checks a manifest against its digest, and by the rules of a push.
+// parse verifies a manifest's digest and validates it like a pushed manifest.
 func parse(got Manifest) (*manifest, error) {
 	var o fields
-	_ = json.Unmarshal(got.Body, &o) // as in field
-	// The digest of a signed schema 1 is not that of its bytes: it is refused below, by its name.
-	if is := algorithm(got.Digest).FromBytes(got.Body); field[int](o, "schemaVersion") != 1 && is.String() != got.Digest.String() {
-		return nil, fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, is)
+	_ = json.Unmarshal(got.Body, &o) // ParseManifest reports any error.
+	// The digest of a signed schema 1 manifest is not the hash of its bytes. It is rejected below, with a clearer error.
+	if actual := algorithm(got.Digest).FromBytes(got.Body); field[int](o, "schemaVersion") != 1 && actual.String() != got.Digest.String() {
+		return nil, fmt.Errorf("%w: the received content has digest %s", remote.ErrCorrupt, actual)
 	}
 	got.MediaType = o.mediaType(got.MediaType)
 	facts, err := meta.ParseManifest(got.MediaType, got.Body)
@@ -146,13 +149,14 @@ func parse(got Manifest) (*manifest, error) {
 	return m, nil
 }
 
-// mediaType believes the body before the Source. Early OCI manifests do not say what they are, nor do files or plain web servers.
-func (o fields) mediaType(said string) string {
+// mediaType returns the manifest's media type, and prefers the body's own field to the type that the Source reported.
+// Early OCI manifests have no such field, and files and plain web servers report no useful type.
+func (o fields) mediaType(reported string) string {
 	switch own := field[string](o, "mediaType"); {
 	case own != "":
 		return own
-	case said == meta.MediaTypeDockerManifest, said == meta.MediaTypeDockerList, said == meta.MediaTypeArtifact:
-		return said
+	case reported == meta.MediaTypeDockerManifest, reported == meta.MediaTypeDockerList, reported == meta.MediaTypeArtifact:
+		return reported
 	case field[fields](o, "config") == nil:
 		return meta.MediaTypeIndex
 	}
@@ -161,32 +165,33 @@ func (o fields) mediaType(said string) string {
 
 func algorithm(d meta.Digest) godigest.Algorithm { return godigest.Digest(d.String()).Algorithm() }
 
-// put writes the manifest unless it is there, and the tag if that has a name.
+// put writes the manifest unless the Target has it, and sets the tag if it has a name.
 func (j *imageCopy) put(ctx context.Context, m *manifest, tag Tag) error {
-	if m.there && tag.Name == "" {
+	if m.atTarget && tag.Name == "" {
 		return nil
 	}
 	if !j.config.Dry {
-		err := j.insist(ctx, func() error { return j.config.Target.PutManifest(ctx, j.To, m.Manifest, tag) })
-		if err = j.explain(ctx, m, tag, err); err != nil {
+		err := j.retry(ctx, func() error { return j.config.Target.PutManifest(ctx, j.To, m.Manifest, tag) })
+		if err = j.explainRejection(ctx, m, tag, err); err != nil {
 			return fmt.Errorf("put manifest %s (%s): %w", m.Digest, m.MediaType, err)
 		}
 	}
-	if !m.there {
+	if !m.atTarget {
 		j.result.Manifests++
 	}
 	if tag.Name != "" {
 		j.result.Tags++
 	}
-	m.there = true
-	j.places.note(m.Digest, j.To)
+	m.atTarget = true
+	j.locations.set(m.Digest, j.To)
 	return nil
 }
 
-// explain looks for the cause of a refusal. A condition fails too after a write whose answer was lost, which is no error.
-func (j *imageCopy) explain(ctx context.Context, m *manifest, tag Tag, refusal error) error {
-	if refusal == nil || Passing(refusal) || ctx.Err() != nil {
-		return refusal
+// explainRejection determines why the Target rejected a write. It returns nil if the tag already points to m, because a
+// conditional write also fails when it is retried after a lost response.
+func (j *imageCopy) explainRejection(ctx context.Context, m *manifest, tag Tag, rejection error) error {
+	if rejection == nil || Passing(rejection) || ctx.Err() != nil {
+		return rejection
 	}
 	if tag.Name != "" {
 		switch now, err := j.resolve(ctx, j.config.Target, j.To, tag.Name); {
@@ -197,8 +202,8 @@ func (j *imageCopy) explain(ctx context.Context, m *manifest, tag Tag, refusal e
 			return fmt.Errorf("%w: %s was changed at the target during the copy", ErrDiffers, tag.Name)
 		}
 	}
-	if len(m.gone) > 0 && !m.there {
-		return fmt.Errorf("%w: %s, and the target rejects it: %w", ErrIncomplete, m.lack(), refusal)
+	if len(m.missing) > 0 && !m.atTarget {
+		return fmt.Errorf("%w: %s, and the target rejects it: %w", ErrIncomplete, m.describeMissing(), rejection)
 	}
-	return refusal
+	return rejection
 }

@@ -23,7 +23,7 @@ const (
 	firstImageYear = 2013
 )
 
-// ForJob returns a client whose requests do not count as pulls at a Pontoon.
+// ForJob returns a client whose requests a Pontoon server does not count as pulls.
 func ForJob(c *remote.Client, job string) *remote.Client {
 	return c.With(http.Header{meta.HeaderJob: {job}})
 }
@@ -45,15 +45,15 @@ func (r Registry) Inspect(ctx context.Context, repository, reference string) (s 
 	}
 	s.Written, _ = meta.ParseWritten(header.Get(meta.HeaderWritten))
 	s.Pushed, s.Writable = meta.ParsePushed(header.Get(meta.HeaderPushed)), header.Get(meta.HeaderPushedWritable) != ""
-	if s.Pushed == nil && s.Written != nil { // an earlier release has only the time of the last write
+	if s.Pushed == nil && s.Written != nil { // An earlier release reports only the time of the last write.
 		s.Pushed = &metav1.PushTime{Time: s.Written.GetTime(), Basis: metav1.PushBasis_PUSH_BASIS_ESTIMATED}
 	}
 	s.Digest, err = meta.ParseDigest(found.Digest.String())
 	return s, err
 }
 
-// EstimatePushTime returns the time at which an image was built, as a substitute for a push time that its source does not report.
-// The result is unknown if the image has no plausible date. It returns only errors that are Passing.
+// EstimatePushTime returns the time at which an image was built, as a substitute for a push time that its source does not
+// report. The result is unknown if the image has no plausible date. It returns only transient errors (see Passing).
 func EstimatePushTime(ctx context.Context, from Source, repository string, m Manifest) (*metav1.PushTime, error) {
 	created, err := creationTime(ctx, from, repository, m, true)
 	if created == 0 {
@@ -69,7 +69,7 @@ func creationTime(ctx context.Context, from Source, repository string, m Manifes
 		Manifests   []v1.Descriptor
 		Annotations map[string]string
 	}
-	_ = json.Unmarshal(m.Body, &doc) // a field that cannot be read has no date
+	_ = json.Unmarshal(m.Body, &doc) // An unreadable field has no date.
 	if d, invalid := meta.ParseDigest(doc.Config.Digest.String()); invalid == nil && meta.IsImageType(doc.Config.MediaType) {
 		created, err = configTime(ctx, from, repository, d)
 	}
@@ -100,11 +100,11 @@ func configTime(ctx context.Context, from Source, repository string, d meta.Dige
 	defer in.Close()
 	body, err := io.ReadAll(io.LimitReader(in, maxConfig))
 	var config struct{ Created string }
-	_ = json.Unmarshal(body, &config) // a configuration that cannot be read has no date
+	_ = json.Unmarshal(body, &config) // An unreadable configuration has no date.
 	return plausibleTime(config.Created), err
 }
 
-// plausibleTime parses an RFC 3339 time. It returns 0 for one that cannot be the time of a build.
+// plausibleTime parses an RFC 3339 time. It returns 0 if that cannot be the time of a build.
 func plausibleTime(text string) int64 {
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || at.Year() < firstImageYear || time.Until(at) > time.Hour {

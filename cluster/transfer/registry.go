@@ -11,15 +11,16 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Registry is a Source and a Target behind /v2/. Its errors are those of package remote.
+// Registry is a Source and Target that uses the OCI distribution API. It returns the errors of package remote.
 type Registry struct{ client *remote.Client }
 
-// Remote makes a side of a registry. As a Target it is given the condition of a tag, which few registries heed.
+// Remote returns a Registry that uses c. As a Target it makes tag writes conditional, but few registries enforce the
+// condition.
 func Remote(c *remote.Client) Registry { return Registry{c} }
 
-func spelled(d meta.Digest) godigest.Digest { return godigest.Digest(d.String()) }
+func ociDigest(d meta.Digest) godigest.Digest { return godigest.Digest(d.String()) }
 
-// Resolve implements Reader, by a HEAD.
+// Resolve implements Reader with a HEAD request.
 func (r Registry) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
 	found, err := r.client.HeadManifest(ctx, repository, tag)
 	if err != nil {
@@ -34,14 +35,14 @@ func (r Registry) Manifest(ctx context.Context, repository string, d meta.Digest
 	return Manifest{d, m.MediaType, m.Body}, err
 }
 
-// Referrers implements Source, by the API or else by the fallback tag.
+// Referrers implements Source with the referrers API or, without it, the fallback tag.
 func (r Registry) Referrers(ctx context.Context, repository string, subject meta.Digest) (all []meta.Digest, err error) {
-	found, err := r.client.Referrers(ctx, repository, spelled(subject))
+	found, err := r.client.Referrers(ctx, repository, ociDigest(subject))
 	if err != nil {
 		return nil, err
 	}
-	for _, one := range found {
-		d, err := meta.ParseDigest(one.Digest.String())
+	for _, referrer := range found {
+		d, err := meta.ParseDigest(referrer.Digest.String())
 		if err != nil {
 			return nil, err
 		}
@@ -52,35 +53,36 @@ func (r Registry) Referrers(ctx context.Context, repository string, subject meta
 
 // OpenBlob implements Source.
 func (r Registry) OpenBlob(ctx context.Context, repository string, d meta.Digest, offset int64) (io.ReadCloser, error) {
-	in, _, err := r.client.OpenBlob(ctx, repository, spelled(d), offset)
+	in, _, err := r.client.OpenBlob(ctx, repository, ociDigest(d), offset)
 	return in, err
 }
 
 // HasBlob implements Target.
 func (r Registry) HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error) {
-	_, err := r.client.StatBlob(ctx, repository, spelled(d))
+	_, err := r.client.StatBlob(ctx, repository, ociDigest(d))
 	if Absent(err) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-// MountBlob implements Target. Without from it does not ask: most registries would begin an upload instead.
+// MountBlob implements Target. If from is empty it makes no request, because most registries would start an upload
+// instead.
 func (r Registry) MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error) {
 	if from == "" {
 		return false, nil
 	}
-	return r.client.MountBlob(ctx, repository, from, spelled(d))
+	return r.client.MountBlob(ctx, repository, from, ociDigest(d))
 }
 
 // PutBlob implements Target.
 func (r Registry) PutBlob(ctx context.Context, repository string, d meta.Digest, size int64, content io.Reader) error {
-	return r.client.PushBlob(ctx, repository, spelled(d), size, content)
+	return r.client.PushBlob(ctx, repository, ociDigest(d), size, content)
 }
 
-// PutManifest implements Target. Where there is no referrers API, a referrer is added to its subject's fallback tag.
+// PutManifest implements Target. If the registry has no referrers API, a referrer is added to its subject's fallback tag.
 func (r Registry) PutManifest(ctx context.Context, repository string, m Manifest, tag Tag) error {
-	put := remote.Manifest{MediaType: m.MediaType, Digest: spelled(m.Digest), Body: m.Body}
+	put := remote.Manifest{MediaType: m.MediaType, Digest: ociDigest(m.Digest), Body: m.Body}
 	if tag.Name == "" {
 		return r.client.PutManifest(ctx, repository, m.Digest.String(), put)
 	}
@@ -90,5 +92,5 @@ func (r Registry) PutManifest(ctx context.Context, repository string, m Manifest
 			meta.HeaderPushed: {meta.FormatPushed(tag.Pushed)}, meta.HeaderWritten: {meta.FormatWritten(meta.WriteTimeOf(tag.Pushed))},
 		})
 	}
-	return client.PutTag(ctx, repository, tag.Name, put, spelled(tag.Was))
+	return client.PutTag(ctx, repository, tag.Name, put, ociDigest(tag.Was))
 }

@@ -10,32 +10,34 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Manifest is one as it is stored. MediaType may be empty where a Source does not know it.
+// Manifest is a manifest as stored. MediaType may be empty if the Source does not know it.
 type Manifest struct {
 	Digest    meta.Digest
 	MediaType string
 	Body      []byte
 }
 
-// Reader is what both sides can tell. All methods of both sides must be safe for concurrent use and end by themselves when nobody
-// answers. Their errors are sorted by Absent and Passing.
+// Reader is the part that Source and Target have in common. All methods of both must be safe for concurrent use and must
+// time out by themselves. Their errors are classified by Absent and Passing.
 type Reader interface {
-	// Resolve answers where a tag points.
+	// Resolve returns the digest to which a tag points.
 	Resolve(ctx context.Context, repository, tag string) (meta.Digest, error)
-	// Manifest reads one of at most meta.MaxManifest bytes.
+	// Manifest reads a manifest of at most meta.MaxManifest bytes.
 	Manifest(ctx context.Context, repository string, d meta.Digest) (Manifest, error)
 }
 
-// Source is where images come from.
+// Source is a location from which images are copied.
 type Source interface {
 	Reader
-	// Referrers lists the manifests that have this subject; none is no error.
+	// Referrers lists the manifests that have the given subject. An empty list is not an error.
 	Referrers(ctx context.Context, repository string, subject meta.Digest) ([]meta.Digest, error)
-	// OpenBlob reads from offset to the end; ctx bounds the stream too. One that breaks off must not end with io.EOF.
+	// OpenBlob reads a blob from offset to its end. ctx also applies to the stream. An interrupted stream must not end
+	// with io.EOF.
 	OpenBlob(ctx context.Context, repository string, d meta.Digest, offset int64) (io.ReadCloser, error)
 }
 
-// Tag is a tag to be written. Was is where it pointed when the copy began, empty if nowhere: the condition of the write.
+// Tag is a tag to be written. Was is the condition of the write: the tag's digest when the copy began, or empty if it did
+// not exist.
 type Tag struct {
 	Name string
 	Was  meta.Digest
@@ -43,78 +45,82 @@ type Tag struct {
 	Pushed *metav1.PushTime
 }
 
-// Target is where images go.
+// Target is a location to which images are copied.
 type Target interface {
 	Reader
 	HasBlob(ctx context.Context, repository string, d meta.Digest) (bool, error)
-	// MountBlob says whether the blob could be taken from another repository; from any, if from is empty.
+	// MountBlob tries to mount a blob from the repository from, or from any repository if from is empty, and reports
+	// whether it succeeded.
 	MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error)
-	// PutBlob stores size bytes, and nothing if content ends with an error.
+	// PutBlob stores a blob of size bytes. It stores nothing if content returns an error.
 	PutBlob(ctx context.Context, repository string, d meta.Digest, size int64, content io.Reader) error
-	// PutManifest stores a manifest under its digest, and sets the tag if that has a name.
+	// PutManifest stores a manifest under its digest, and sets the tag if it has a name.
 	PutManifest(ctx context.Context, repository string, m Manifest, tag Tag) error
 }
 
-// Config says from where to where. Source and Target are required.
+// Config configures a Copier. Source and Target are required.
 type Config struct {
 	Source Source
 	Target Target
-	// Parallel is how many blobs travel at once, over all calls of Copy. Default: 4.
+	// Parallel is the number of blobs that are copied concurrently, over all calls of Copy. The default is 4.
 	Parallel int
-	// Patience is how long a step is tried again after an error that may pass. Default: not at all.
+	// Patience is how long a step is retried after a transient error. By default, steps are not retried.
 	Patience time.Duration
-	// Dry writes nothing and reads no layer: a Result counts what would be written.
+	// Dry selects a dry run, which writes nothing and reads no layers. The Result counts what would be written.
 	Dry bool
-	// Sent is told of bytes of layers as they travel, from many goroutines. May be nil.
+	// Sent is called concurrently with the number of layer bytes sent. It may be nil.
 	Sent func(bytes int64)
-	// PushTime returns the push time to send with an image's own tag. The Target has all that m names by then. May be nil.
+	// PushTime returns the push time to send with an image's own tag. When it is called, the Target has everything that m
+	// references. It may be nil.
 	PushTime func(ctx context.Context, im Image, m Manifest) (*metav1.PushTime, error)
 }
 
-// Image is one thing to copy. It needs Tag or Digest.
+// Image identifies an image to copy. Tag or Digest must be set.
 type Image struct {
-	// From and To are repositories, of the Source and of the Target.
+	// From and To are the repositories at the Source and at the Target.
 	From, To string
-	// Tag is resolved at the Source unless Digest is given, and is set at the Target, as ToTag if that is given.
+	// Tag is resolved at the Source unless Digest is set. It is written to the Target, under the name ToTag if that is
+	// set.
 	Tag, ToTag string
 	Digest     meta.Digest
-	// Overwrite moves tags that point elsewhere at the Target. Without it the image's tag ends the copy with ErrDiffers before
-	// anything travels, and one of cosign's is left with a note.
+	// Overwrite allows moving tags that point to a different image at the Target. Without it, a conflict on the image's
+	// tag fails with ErrDiffers before anything is copied, and a conflicting cosign tag is skipped with a note.
 	Overwrite bool
 }
 
-// Result counts what a copy has written, also one that failed.
+// Result counts what a copy has written, even if the copy failed.
 type Result struct {
-	// Digest is that of the image; Was where its tag pointed at the Target, empty if nowhere.
+	// Digest is the image's digest. Was is the tag's previous digest at the Target, or empty if the tag did not exist.
 	Digest, Was meta.Digest
-	// Blobs were sent, with so many Bytes; Mounted ones were not. Tags counts cosign's too.
+	// Blobs and Bytes count uploaded blobs, and Mounted counts mounted blobs. Tags includes cosign's tags.
 	Manifests, Blobs, Mounted, Tags int
 	Bytes                           int64
-	// Notes are sentences on what belongs to the image and was left out; at most maxNotes.
+	// Notes describes up to ten parts of the image that were skipped.
 	Notes []string
 }
 
-// Changed says whether anything was written.
+// Changed reports whether anything was written.
 func (r Result) Changed() bool { return r.Manifests+r.Blobs+r.Mounted+r.Tags > 0 }
 
-// Bounds of one image.
+// Limits for one image.
 const (
-	// maxDepth is how far indexes and referrers may be nested. Each level holds one manifest in memory.
+	// maxDepth limits the nesting of indexes and referrers. Each level keeps one manifest in memory.
 	maxDepth = 16
-	// maxManifests counts children and referrers together.
+	// maxManifests limits the total number of children and referrers.
 	maxManifests = 10_000
 	maxNotes     = 10
 )
 
-// Copier copies images. It may live long, and is safe for concurrent use: callers bound how many images they copy at once.
+// Copier copies images. It may be long-lived and is safe for concurrent use. Callers must limit how many images they copy
+// at once.
 type Copier struct {
-	config Config
-	slots  chan struct{}
-	turns  turns
-	places places
+	config    Config
+	slots     chan struct{}
+	locks     digestLocks
+	locations locationCache
 }
 
-// New makes a Copier.
+// New returns a Copier.
 func New(c Config) *Copier {
 	c.Parallel = cmp.Or(max(c.Parallel, 0), 4)
 	if c.Sent == nil {
@@ -123,9 +129,9 @@ func New(c Config) *Copier {
 	return &Copier{config: c, slots: make(chan struct{}, c.Parallel)}
 }
 
-// Copy makes the Target have the image, with all that is attached to it or to its children. Called again it writes nothing.
-// Besides the errors of the two sides it answers those of this package, remote.ErrCorrupt for content that is not what its digest
-// says, and the refusals of meta.ParseManifest.
+// Copy copies an image to the Target, with the attachments of the image and its children. Repeating it writes nothing. In
+// addition to the errors of the Source and the Target, it returns the errors of this package, remote.ErrCorrupt for
+// content that does not match its digest, and the errors of meta.ParseManifest.
 func (c *Copier) Copy(ctx context.Context, im Image) (Result, error) {
 	j := &imageCopy{Copier: c, Image: im, seen: map[meta.Digest]bool{}}
 	err := j.run(ctx)
