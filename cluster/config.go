@@ -19,164 +19,172 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// CommandVersion is the newest version of commands and rows that this release
-// writes and understands, OldestVersion the oldest that a cluster may have which it joins (META-7).
+// CommandVersion is the newest version of commands and rows that this release supports. OldestVersion is the oldest
+// cluster version that this release can join (META-7).
 const (
 	CommandVersion = meta.NewestVersion
 	OldestVersion  = 1
 )
 
-// Bounds of Config that Validate names.
+// Limits that Config.Validate enforces.
 const (
 	maxExpect = 9
 	maxVoters = 9
 	minHold   = 100 * time.Millisecond
-	// minLogBytes is a few of the largest groups; anything useful is far above.
+	// minLogBytes holds only a few command batches. Useful values are much larger.
 	minLogBytes = 64 << 10
 )
 
-// Mark is the bucket's owner mark (GC-9), the tie-breaker of a first start. cmd makes it
-// from blobs.Objects; nil where the store knows no conditional writes: then the pledge alone guards.
+// Mark accesses the object store's ownership marker (GC-9), which breaks the tie if two clusters bootstrap at once. A
+// store without conditional writes has no Mark, and only the nodes' pledges prevent a second cluster.
 type Mark interface {
-	// Claim creates the mark unless there is one; claiming again what the same
-	// cluster owns succeeds.
+	// Claim creates the marker if none exists. It also succeeds if the same cluster already owns the store.
 	Claim(ctx context.Context, clusterID, epoch string) error
-	// Owner answers who owns the bucket; an empty cluster id: nobody.
+	// Owner returns the cluster that owns the store. The cluster ID is empty if there is no owner.
 	Owner(ctx context.Context) (clusterID, epoch string, err error)
 }
 
-// Metrics is told what a node does. Every method is called on hot paths: it must not block.
+// Metrics receives a node's measurements. Its methods are called on hot paths and must not block.
 type Metrics interface {
 	ledger.Metrics
-	// Diverged: a comparison found voters whose states differ (META-9); own: this node's is the odd one.
+	// Diverged records that the states of the voters differ (META-9). own is true if this node differs from the majority.
 	Diverged(own bool)
 }
 
-// Config is what a Node needs. The zero value of a field means its default.
+// Config configures a Node. The zero value of a field selects its default.
 type Config struct {
-	// DataDir holds state, log and identity of this node. Required. Never copy
-	// it to another node, and never restore an older copy: the node forgets votes and
-	// entries that it has acknowledged.
+	// DataDir holds the node's state, Raft log and identity. Required. Never copy it to another node or restore an older
+	// copy: the node would forget votes and entries that it has acknowledged.
 	DataDir string
-	// Name is what the operator calls the node; for showing only. Default: the node id.
+	// Name is the node's display name. Default: the node ID.
 	Name string
-	// HostName says that Name is the host's, which nobody chose: other hosts may have it too, and then the address is added.
+	// HostName is true if Name was taken from the host name. If another node has the same name, the address is appended.
 	HostName bool
-	// Release is the version of the binary, for showing only.
+	// Release is the version of the binary, for display only.
 	Release string
 
-	// Listen is the host:port of the node-to-node listener; port 0 picks a free one. Empty:
-	// the node is alone, without any network; then Join must be empty.
+	// Listen is the host:port of the node-to-node listener. Port 0 picks a free port. If Listen is empty, the node runs
+	// standalone without a network, and Join must be empty.
 	Listen string
-	// Advertise is the host:port under which other nodes reach Listen. Default: the listener's own address or, where
-	// it listens on every one, the one that Join names or that leads to the others (see Reach).
+	// Advertise is the host:port at which other nodes reach Listen. Default: the listener's address or, if it listens on
+	// all interfaces, the local address that is listed in Join or routes to the other nodes (see Reach).
 	Advertise string
-	// GossipListen is the host:port of gossip (TCP and UDP). Empty: no gossip, so no other
-	// node can find this one; required with Join.
+	// GossipListen is the host:port for gossip (TCP and UDP). Required with Join. If it is empty, gossip is disabled and
+	// other nodes cannot discover this node.
 	GossipListen string
-	// GossipAdvertise is the host:port under which other nodes reach gossip. Default: the host of Advertise, the port of GossipListen.
+	// GossipAdvertise is the gossip host:port that other nodes use. Default: the host of Advertise and the port of
+	// GossipListen.
 	GossipAdvertise string
-	// Join are gossip addresses of other nodes, own included or not. Empty: the node
-	// forms a cluster of its own at its first start, and others may join it later.
+	// Join lists the gossip addresses of other nodes and may include this node's. If it is empty, the node bootstraps a
+	// single-node cluster at its first start, which other nodes can join later.
 	Join []string
-	// Expect is the exact number of nodes that form the cluster at the first start,
-	// 1 to 9. Default: 1 without Join, else the number of Join addresses, at
-	// least 2. Must be equal on all nodes; required when an entry resolves to several addresses.
+	// Expect is the exact number of nodes that bootstrap the cluster, 1 to 9. Default: 1 without Join, otherwise the
+	// number of Join addresses, at least 2. It must be equal on all nodes, and is required if a Join entry resolves to
+	// several addresses.
 	Expect int
 
-	// Secrets are the cluster secrets: the first signs, all are trusted. Equal on all nodes. Required with Listen.
+	// Secrets are the cluster secrets. The first one signs, and all are trusted. Required with Listen, and equal on all
+	// nodes.
 	Secrets []string
-	// OperatorCA replaces the CA that follows from the secret; nil: it does not. The same on all nodes, and from the first start on.
+	// OperatorCA, if not nil, replaces the CA that is derived from the secret. It must be the same on all nodes and set
+	// from the first start.
 	OperatorCA *trust.OperatorCA
-	// ClusterName is the label of gossip: nodes with another one ignore each other. Default "pontoon".
+	// ClusterName is the gossip label. Nodes with different labels ignore each other. Default "pontoon".
 	ClusterName string
-	// ClusterID pins the cluster: the node joins and starts in no other. Needed only when two are in sight.
+	// ClusterID restricts the node to joining and starting in this cluster. It is needed only if gossip finds two
+	// clusters.
 	ClusterID string
-	// Settings are what Apply needs of the configuration; while this node leads, they count for all. Required.
+	// Settings configure the state machine. The leader's settings apply to all nodes. Required.
 	Settings *metav1.Settings
-	// Mark is the bucket's owner mark; nil: none.
+	// Mark is the object store's ownership marker, or nil.
 	Mark Mark
-	// PrivateStore says that the bytes are in a directory that other nodes do
-	// not share: then nobody may join, and this node joins nobody.
+	// PrivateStore is true if blobs are stored in a directory that other nodes do not share. Such a node neither joins a
+	// cluster nor accepts joins.
 	PrivateStore bool
-	// Voters is how many nodes vote at most, 1 to 9, odd. Default 5. The rest replicates without a vote. The leader's counts.
+	// Voters is the maximum number of voters, an odd number from 1 to 9. Further members are non-voters. Default 5. The
+	// leader's value applies.
 	Voters int
-	// DeadReplace is for how long a voter must have been silent before its vote goes to a node
-	// without one that stands by, 1 s to 24 h. Default 1 min. It stays a member and may come back. The leader's counts.
+	// DeadReplace is how long a voter must be unreachable before a non-voter replaces it, 1 s to 24 h. The replaced node
+	// remains a member and may return. Default 1 min. The leader's value applies.
 	DeadReplace time.Duration
-	// DeadForget is for how long a node without a vote must have been silent before it is removed,
-	// at least DeadReplace. Default 72 h. It must then join as a new one. The leader's counts.
+	// DeadForget is how long a non-voter must be unreachable before it is removed, at least DeadReplace. It can then join
+	// only as a new node. Default 72 h. The leader's value applies.
 	DeadForget time.Duration
-	// ManualUpgrade leaves the cluster's command version where it is until Finalize (META-7): as long as it is,
-	// the release before can be installed again. The leader's counts.
+	// ManualUpgrade keeps the cluster's command version unchanged until Finalize is called (META-7). Until then, the
+	// previous release can be reinstalled. The leader's value applies.
 	ManualUpgrade bool
 
-	// LogBytes bounds Raft's log on disk: beyond it the log is compacted to half of
-	// that, which is what a node that was away briefly catches up from; a node that lacks more is sent
-	// the whole state. At least 64 KiB. Default 512 MiB.
+	// LogBytes limits the size of the Raft log on disk. A larger log is compacted to half this size. A follower that lags
+	// further behind receives a snapshot of the whole state. At least 64 KiB. Default 512 MiB.
 	LogBytes int64
 
-	// ReadsOffline is for how long after its last proven-fresh instant a node without a quorum still
-	// answers content by digest from its own state; 0: never.
+	// ReadsOffline is how long a node without a quorum serves content by digest from its local state, measured from when
+	// that state was last confirmed fresh. Zero disables this fallback.
 	ReadsOffline time.Duration
-	// ReadsStale is the age up to which every read may be answered so; 0, the default: never. Danger: tags go back in time.
+	// ReadsStale extends the same fallback to all reads, up to this age. Such reads may return outdated tags. Default 0:
+	// disabled.
 	ReadsStale time.Duration
-	// Hold is for how long a write waits for a leader before KIND_UNAVAILABLE, at least 100 ms. Default 3 s.
+	// Hold is how long a write waits for a leader before it fails with KIND_UNAVAILABLE. At least 100 ms. Default 3 s.
 	Hold time.Duration
-	// TimeScale multiplies Raft's timeouts (heartbeat, election and lease 800 ms: see package pulse);
-	// 0.1 to 20, default 1. Below 1 is for tests, above for slow links. Equal on all nodes.
+	// TimeScale multiplies Raft's heartbeat, election and lease timeouts of 800 ms (see package pulse), by 0.1 to 20.
+	// Values below 1 are for tests, and values above 1 for slow links. It must be equal on all nodes. Default 1.
 	TimeScale float64
 
-	// MinFree is how many bytes of the disk under DataDir must be free, else the node does not lead
-	// and is not ready, and below a quarter of it keeps out of Raft; 0: it never asks.
+	// MinFree is the required free space under DataDir, in bytes. Below it, the node avoids leadership and is not ready.
+	// Below a quarter of it, the node stops taking part in Raft. Zero disables the check.
 	MinFree int64
-	// Ballast is the size of a file that holds room for a start on a full disk, in bytes; 0: none. See Space.
+	// Ballast is the size in bytes of a file that reserves space for starting on a full disk. Zero disables it. See
+	// Space.
 	Ballast int64
 
-	// Share is what the node may take of what its process has.
+	// Share limits the node's use of memory and file descriptors.
 	Share Share
 
-	// Tokens tells of the registry tokens that this process signs, for TrustReport; nil: it signs none.
+	// Tokens describes the registry tokens that this process signs, for TrustReport. It is nil if the process signs none.
 	Tokens *Tokens
 
-	// Abort ends the process when the disk has hung for 10 s, or the state's store cannot go on: what waits for them cannot
-	// be waited for, and the others must see this node gone. Default: exit with AbortCode.
+	// Abort terminates the process when the disk has hung for 10 s or the state store has failed fatally. A clean
+	// shutdown would block, and the other nodes must detect the failure. Default: exit with AbortCode.
 	Abort func(error)
-	// Log gets what an operator should know. Default: slog.Default.
+	// Log receives messages for operators. Default: slog.Default.
 	Log *slog.Logger
-	// Metrics is told what happens; nil: nobody.
+	// Metrics receives measurements. It may be nil.
 	Metrics Metrics
 
-	// Seams are for tests that break things.
+	// Seams are hooks for fault injection in tests.
 	Seams
-	// listen opens Listen, and packets carries what goes through GossipListen: the simulation has its network there.
+	// listen and packets open Listen and GossipListen. The simulation replaces them with its own network.
 	listen  func(ctx context.Context, addr string) (net.Listener, error)
 	packets func(addr string) (memberlist.Transport, error)
-	// commitTimeout is Raft's CommitTimeout, 500 ms; tests lengthen it, and tellAfter, 25 ms.
-	commitTimeout, tellAfter time.Duration
-	// compareEvery is how often hashes are compared, 30 s; tests shorten it.
-	compareEvery time.Duration
-	// hurry multiplies the intervals of the node's own duties, at most 1; tests shorten them. 0: by TimeScale, where that is below 1.
-	hurry float64
-	// stableFor is for how long a node must have been healthy before it votes, 10 s; tests shorten it.
-	stableFor time.Duration
-	// ghostFor is how long a row of the address book may be without a member, 1 min; tests, which write rows of nobody, lengthen it.
-	ghostFor time.Duration
-	// upgradeAfter is for how long all members must have understood a newer version, 1 min; tests shorten it.
+	// commitTimeout is Raft's CommitTimeout (default 1 s), and notifyDelay the commitNotifier's delay (default 25 ms).
+	// Tests lengthen both.
+	commitTimeout, notifyDelay time.Duration
+	// compareInterval is how often state hashes are compared. Default 30 s; tests shorten it.
+	compareInterval time.Duration
+	// intervalScale multiplies the intervals of background work in tests, by at most 1. Default: TimeScale, if that is
+	// below 1.
+	intervalScale float64
+	// stabilizationTime is how long a node must be healthy before it becomes a voter. Default 10 s; tests shorten it.
+	stabilizationTime time.Duration
+	// orphanTimeout is how long an address book row may exist without a member. Default 1 min; tests that write such rows
+	// lengthen it.
+	orphanTimeout time.Duration
+	// upgradeAfter is how long all members must support a newer version before the cluster adopts it. Default 1 min;
+	// tests shorten it.
 	upgradeAfter time.Duration
-	// oldest and newest are the command versions that the node claims to understand; tests play an older release.
-	oldest, newest uint32
-	// stateMemory is where tests put a state whose disk hangs; nil: the disk.
+	// minVersion and maxVersion are the supported command versions. Tests change them to simulate an older release.
+	minVersion, maxVersion uint32
+	// stateMemory, if not nil, holds the state in memory so that tests can simulate a hung disk.
 	stateMemory *kv.Memory
 }
 
-// Validate answers what is wrong, naming field and bound, after filling the defaults.
+// Validate fills in the defaults and checks the configuration. The error names the invalid field and its limits.
 func (c *Config) Validate() error {
-	c.fill()
+	c.setDefaults()
 	return errors.Join(c.validateNetwork(), c.validateBounds())
 }
 
-func (c *Config) fill() {
+func (c *Config) setDefaults() {
 	if c.ClusterName == "" {
 		c.ClusterName = "pontoon"
 	}
@@ -191,19 +199,19 @@ func (c *Config) fill() {
 			return new(net.ListenConfig).Listen(ctx, "tcp", addr)
 		}
 	}
-	c.Seams.fill()
-	c.fillMembership()
+	c.Seams.setDefaults()
+	c.setMembershipDefaults()
 	if c.commitTimeout == 0 {
 		c.commitTimeout = commitTimeout
 	}
-	if c.tellAfter == 0 {
-		c.tellAfter = tellAfter
+	if c.notifyDelay == 0 {
+		c.notifyDelay = notifyDelay
 	}
 	if c.LogBytes == 0 {
 		c.LogBytes = 512 << 20
 	}
-	if c.compareEvery == 0 {
-		c.compareEvery = 30 * time.Second
+	if c.compareInterval == 0 {
+		c.compareInterval = 30 * time.Second
 	}
 	if c.TimeScale == 0 {
 		c.TimeScale = 1
@@ -219,24 +227,24 @@ func (c *Config) fill() {
 	}
 }
 
-func (c *Config) fillMembership() {
+func (c *Config) setMembershipDefaults() {
 	if c.DeadReplace == 0 {
 		c.DeadReplace = time.Minute
 	}
 	if c.DeadForget == 0 {
 		c.DeadForget = 72 * time.Hour
 	}
-	if c.stableFor == 0 {
-		c.stableFor = stableFor
+	if c.stabilizationTime == 0 {
+		c.stabilizationTime = stabilizationTime
 	}
-	if c.ghostFor == 0 {
-		c.ghostFor = ghostFor
+	if c.orphanTimeout == 0 {
+		c.orphanTimeout = orphanTimeout
 	}
 	if c.upgradeAfter == 0 {
 		c.upgradeAfter = upgradeAfter
 	}
-	if c.newest == 0 {
-		c.oldest, c.newest = OldestVersion, CommandVersion
+	if c.maxVersion == 0 {
+		c.minVersion, c.maxVersion = OldestVersion, CommandVersion
 	}
 }
 
@@ -247,7 +255,7 @@ func (c *Config) validateBounds() error {
 	case c.Settings == nil:
 		return errors.New("cluster: Settings are required")
 	case c.Settings.GetGrace() < 1 || c.Settings.GetUploadLifetime() < 1:
-		// The state refuses such a term, and a leader without one would try for ever.
+		// The state machine would reject OpenTerm, and the leader would retry forever.
 		return fmt.Errorf("cluster: Settings have a grace of %d ns and an upload lifetime of %d ns, both must be at least 1",
 			c.Settings.GetGrace(), c.Settings.GetUploadLifetime())
 	case min(c.Settings.GetDeleteDelay(), c.Settings.GetEventCount(), c.Settings.GetEventAge()) < 0:
@@ -300,11 +308,11 @@ func (c *Config) validateNetwork() error {
 		return errors.New("cluster: Join with a directory store that is not shared: set storage.filesystem.shared " +
 			"if every node mounts the same directory, or use storage.s3")
 	}
-	return errors.Join(hostPort("Listen", c.Listen), hostPort("Advertise", c.Advertise),
-		hostPort("GossipListen", c.GossipListen), hostPort("GossipAdvertise", c.GossipAdvertise))
+	return errors.Join(validateHostPort("Listen", c.Listen), validateHostPort("Advertise", c.Advertise),
+		validateHostPort("GossipListen", c.GossipListen), validateHostPort("GossipAdvertise", c.GossipAdvertise))
 }
 
-func hostPort(field, value string) error {
+func validateHostPort(field, value string) error {
 	if value == "" {
 		return nil
 	}
@@ -314,8 +322,8 @@ func hostPort(field, value string) error {
 	return nil
 }
 
-// expected is how many nodes form the cluster at the first start.
-func (c *Config) expected(ctx context.Context) (int, error) {
+// expectedNodes returns the number of nodes that bootstrap the cluster.
+func (c *Config) expectedNodes(ctx context.Context) (int, error) {
 	if c.Expect > 0 {
 		return c.Expect, nil
 	}
@@ -327,17 +335,17 @@ func (c *Config) expected(ctx context.Context) (int, error) {
 		if err != nil {
 			host = entry
 		}
-		// A name that does not resolve yet is one node that has not started yet.
+		// A name that does not resolve yet counts as one node that has not started.
 		addresses, err := net.DefaultResolver.LookupHost(ctx, host)
-		if err == nil && len(distinctFamilies(addresses)) > 1 {
+		if err == nil && len(largerFamily(addresses)) > 1 {
 			return 0, fmt.Errorf("cluster.join entry %q resolves to %d addresses: set cluster.expect to the number of nodes that form the cluster", entry, len(addresses))
 		}
 	}
 	return max(2, len(c.Join)), nil
 }
 
-// distinctFamilies drops the second family of a host that has one IPv4 and one IPv6 address.
-func distinctFamilies(addresses []string) []string {
+// largerFamily returns the IPv4 or the IPv6 addresses, whichever are more, so that a dual-stack host counts once.
+func largerFamily(addresses []string) []string {
 	var four, six []string
 	for _, a := range addresses {
 		if ip := net.ParseIP(a); ip != nil && ip.To4() != nil {
@@ -352,14 +360,14 @@ func distinctFamilies(addresses []string) []string {
 	return six
 }
 
-// scaled is a timeout as TimeScale makes it.
-func (c *Config) scaled(d time.Duration) time.Duration {
+// scaleTimeout multiplies a Raft timeout by TimeScale.
+func (c *Config) scaleTimeout(d time.Duration) time.Duration {
 	return time.Duration(float64(d) * c.TimeScale)
 }
 
-// brisk is an interval of our own duties: shorter in tests, never longer.
-func (c *Config) brisk(d time.Duration) time.Duration {
-	return time.Duration(float64(d) * cmp.Or(c.hurry, min(1, c.TimeScale)))
+// scaleInterval scales an interval of background work. The result is shorter in tests, and never longer than d.
+func (c *Config) scaleInterval(d time.Duration) time.Duration {
+	return time.Duration(float64(d) * cmp.Or(c.intervalScale, min(1, c.TimeScale)))
 }
 
 type noMetrics struct{}
@@ -369,7 +377,7 @@ func (noMetrics) Committed(int)                       {}
 func (noMetrics) ReadRound(int, time.Duration, error) {}
 func (noMetrics) Diverged(bool)                       {}
 
-// Short names of what this package refuses with most.
+// Abbreviations for the most common error kind and noun.
 const (
 	preconditionKind = metav1.Kind_KIND_PRECONDITION
 	clusterNoun      = metav1.Noun_NOUN_CLUSTER

@@ -10,40 +10,42 @@ import (
 	"time"
 )
 
-// removalTakes is how long a removal that is under way is given: what it leaves decides the advice and the exit code.
-const removalTakes = 250 * time.Millisecond
+// removalDelay lets a running removal of the data directory finish. The remaining files determine the advice and the exit
+// code.
+const removalDelay = 250 * time.Millisecond
 
-// storeEnd ends the process for a store of the state that cannot go on. Run cannot: the store keeps its locks, and Raft waits for it.
-type storeEnd struct {
+// fatalHandler terminates the process when the state store fails fatally. Run cannot return then, because the store keeps
+// its locks and Raft waits for it.
+type fatalHandler struct {
 	cfg *Config
 	log *slog.Logger
-	// taken is nil until the node is assembled.
-	taken atomic.Pointer[takenWatch]
-	once  sync.Once
+	// dirWatch is nil until the node is assembled.
+	dirWatch atomic.Pointer[dataDirWatch]
+	once     sync.Once
 }
 
-// fatal is kv.Options.Fatal. Later callers wait for the first, which does not return.
-func (e *storeEnd) fatal(err error) {
-	e.once.Do(func() { abort(e.cfg, e.log, e.explained(err)) })
+// fatal implements kv.Options.Fatal. The first call does not return, and later calls block.
+func (e *fatalHandler) fatal(err error) {
+	e.once.Do(func() { abort(e.cfg, e.log, e.addCause(err)) })
 }
 
-// explained adds that the data directory was taken away, if the disk says so in time.
-func (e *storeEnd) explained(err error) error {
-	taken := e.taken.Load()
+// addCause adds to err that the data directory has disappeared, if that can be determined in time.
+func (e *fatalHandler) addCause(err error) error {
+	taken := e.dirWatch.Load()
 	if taken == nil {
 		return err
 	}
 	if errors.Is(err, fs.ErrNotExist) {
-		time.Sleep(removalTakes)
+		time.Sleep(removalDelay)
 	}
-	why := briefly(func() error {
-		if what := taken.missing(); what != "" {
-			return taken.because(what)
+	cause := callWithTimeout(func() error {
+		if problem := taken.missing(); problem != "" {
+			return taken.lossError(problem)
 		}
 		return nil
 	})
-	if why == nil {
+	if cause == nil {
 		return err
 	}
-	return fmt.Errorf("%w (%w)", why, err)
+	return fmt.Errorf("%w (%w)", cause, err)
 }

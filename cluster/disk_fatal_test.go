@@ -42,9 +42,9 @@ func TestAStateThatCannotChangeLogsEndsTheProcessWithOneLine(t *testing.T) {
 				cmd := exec.CommandContext(t.Context(), os.Args[0], "-test.run=^"+t.Name()+"$", "-test.timeout=2m")
 				cmd.Env = append(os.Environ(), child+"=1", "TMPDIR="+t.TempDir(), "GOTMPDIR=")
 				out, err := cmd.CombinedOutput()
-				if said := string(out); cmd.ProcessState.ExitCode() != c.code || strings.Count(said, "\n") != 1 ||
-					!strings.Contains(said, c.says) || strings.Contains(said, ".go:") {
-					t.Fatalf("%v, want code %d and one line with %q:\n%.600s", err, c.code, c.says, said)
+				if output := string(out); cmd.ProcessState.ExitCode() != c.code || strings.Count(output, "\n") != 1 ||
+					!strings.Contains(output, c.says) || strings.Contains(output, ".go:") {
+					t.Fatalf("%v, want code %d and one line with %q:\n%.600s", err, c.code, c.says, output)
 				}
 				return
 			}

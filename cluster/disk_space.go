@@ -13,40 +13,40 @@ import (
 )
 
 const (
-	// spaceEvery is how often the free space is asked for, spaceClosely how often while it is low: what is
-	// left then must last until the node is out of Raft.
-	spaceEvery   = time.Second
-	spaceClosely = 50 * time.Millisecond
-	// handOverTime bounds one attempt to hand leadership over for want of space.
-	handOverTime = 2 * time.Second
+	// spaceInterval is how often free space is checked. While space is low, lowSpaceInterval applies, so that the node
+	// leaves Raft before the disk is full.
+	spaceInterval    = time.Second
+	lowSpaceInterval = 50 * time.Millisecond
+	// lowSpaceTransferTimeout limits one attempt to transfer leadership because of low disk space.
+	lowSpaceTransferTimeout = 2 * time.Second
 )
 
-// spaceWatch keeps leadership away from a node without space.
+// spaceWatch monitors free disk space and moves leadership away from a node that is low on space.
 type spaceWatch struct {
 	cfg      *Config
 	log      *slog.Logger
-	raft     *handle
+	raft     *raftHandle
 	disk     *disk.Watch
 	space    *disk.Space
-	taken    *takenWatch
-	handover *handover
-	// after hears of each look.
-	after []func(free int64)
+	dirWatch *dataDirWatch
+	transfer *leadershipTransfer
+	// callbacks are called after each check.
+	callbacks []func(free int64)
 }
 
-// AfterLook has a function called with the free bytes under the data directory, about every second: for whoever would else wake the
-// node by a timer of its own. Call it before Run. The function must not block.
-func (n *Node) AfterLook(hear func(free int64)) {
-	n.spaceWatch.after = append(n.spaceWatch.after, hear)
+// AfterLook registers a function that receives the free bytes under the data directory about once a second. Periodic work
+// can use it instead of a timer that would wake an idle node. Call AfterLook before Run. The function must not block.
+func (n *Node) AfterLook(callback func(free int64)) {
+	n.spaceWatch.callbacks = append(n.spaceWatch.callbacks, callback)
 }
 
-// run keeps the level current, the ballast whole, and leadership away from a node without space.
+// run tracks the space level, maintains the ballast file, and transfers leadership while space is low.
 func (s *spaceWatch) run(ctx context.Context) error {
-	said := ""
+	lastWarning := ""
 	for before := disk.Roomy; ; {
-		now := s.look(&said)
-		for _, hear := range s.after {
-			hear(s.space.Last().Free)
+		now := s.check(&lastWarning)
+		for _, callback := range s.callbacks {
+			callback(s.space.Last().Free)
 		}
 		switch {
 		case now != before && now == disk.Roomy:
@@ -55,12 +55,12 @@ func (s *spaceWatch) run(ctx context.Context) error {
 			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can", "error", s.space.Low(), "raft", map[bool]string{true: "out", false: "follows"}[now == disk.Full])
 		}
 		before = now
-		if _, leads := s.raft.leads(); leads && now > disk.Roomy {
-			s.yield(ctx)
+		if _, isLeader := s.raft.isLeader(); isLeader && now > disk.Roomy {
+			s.transferLeadership(ctx)
 		}
-		next := spaceClosely
+		next := lowSpaceInterval
 		if now == disk.Roomy {
-			next = pace.Next(s.cfg.brisk(spaceEvery))
+			next = pace.Next(s.cfg.scaleInterval(spaceInterval))
 		}
 		if !pace.Sleep(ctx, next) {
 			return nil
@@ -68,36 +68,37 @@ func (s *spaceWatch) run(ctx context.Context) error {
 	}
 }
 
-// look answers the level, and says once what keeps it from knowing.
-func (s *spaceWatch) look(said *string) disk.Level {
-	done := s.disk.Begin("check the free space") // a hung disk may not answer this either
+// check measures and returns the space level. It logs an error only if it differs from lastWarning.
+func (s *spaceWatch) check(lastWarning *string) disk.Level {
+	done := s.disk.Begin("check the free space") // this can hang too
 	_, err := s.space.Look()
-	ours := s.taken.missing() == ""
+	intact := s.dirWatch.missing() == ""
 	done()
-	if err == nil && ours {
-		// Not watched: where the file system cannot allocate it is written, and a large one takes longer than abortAfter.
+	if err == nil && intact {
+		// This is not watched for hangs: without preallocation the ballast is written, which can take longer than
+		// abortAfter.
 		err = s.space.Secure()
 	}
-	if text := fmt.Sprint(err); err != nil && ours && text != *said { // else takenWatch has the word
+	if text := fmt.Sprint(err); err != nil && intact && text != *lastWarning { // dataDirWatch reports a missing directory
 		s.log.Warn("failed to check the free space or to create the ballast file", "error", err)
-		*said = text
+		*lastWarning = text
 	}
 	return s.space.Last().Level
 }
 
-// yield gives leadership to a voter with space. Where none has, this node goes on leading: it takes no
-// writes (stamp), but reads need a leader.
-func (s *spaceWatch) yield(ctx context.Context) {
-	ctx, cancel := context.WithTimeout(ctx, handOverTime)
+// transferLeadership transfers leadership to a voter that has space. If there is none, this node remains the leader: it
+// rejects writes, but reads need a leader.
+func (s *spaceWatch) transferLeadership(ctx context.Context) {
+	ctx, cancel := context.WithTimeout(ctx, lowSpaceTransferTimeout)
 	defer cancel()
-	id, low, err := s.handover.ablest(ctx)
+	id, low, err := s.transfer.bestTarget(ctx)
 	if err != nil || low {
 		return
 	}
-	if _, err := s.handover.over(ctx, func() raft.Future { return s.handover.to(id) }); err != nil {
+	if _, err := s.transfer.runUntilNewLeader(ctx, func() raft.Future { return s.transfer.startTo(id) }); err != nil {
 		s.log.Debug("failed to transfer leadership while disk space is low; retrying", "to", id, "error", err)
 	}
 }
 
-// Space is where this node's disk stands.
+// Space returns the latest measurement of the node's disk.
 func (n *Node) Space() disk.Figures { return n.space.Last() }

@@ -1,36 +1,32 @@
-// Package cluster decides who agrees: it makes several nodes one registry by
-// replicating commands through Raft into meta.State, and implements
-// meta.Ledger on every one of them.
+// Package cluster implements a Raft node. It replicates commands into meta.State, so that several nodes form one
+// registry, and provides meta.Ledger on each of them.
 //
-// # What is promised
+// # Guarantees
 //
-//   - CLUSTER-1: an acknowledged write survives the loss of any minority of the voters,
-//     kill -9 and power cuts included. Raft's log is synced before a node
-//     acknowledges; the state is a prefix of it.
-//   - CLUSTER-2: after Propose returns on a node, the next View there contains it; a
-//     View on any node contains everything acknowledged anywhere before it
-//     began. Fallbacks of meta.Read.Content are excepted, and marked by View.Stale.
-//   - CLUSTER-3: two leaders never act. Every effect of a Duty is a proposal that Apply
-//     decides again. Leadership is acted on only after the term-opening
-//     command is applied, and the duty's context ends with it.
-//   - CLUSTER-4: a lock grants a fencing token (the log index of the grant) and a context
-//     that dies with it: at the monotonic instant before the last successful
-//     renewal was sent, plus the ttl.
+//   - CLUSTER-1: An acknowledged write survives the loss of any minority of the voters, including kill -9 and power cuts.
+//     A node syncs its Raft log before it acknowledges an entry, and its state reflects a prefix of that log.
+//   - CLUSTER-2: After Propose returns, the next View on that node contains the write. A View on any node contains every
+//     write that was acknowledged anywhere before the View began. The fallbacks of meta.Read.Content are the exception,
+//     and View.Stale reports them.
+//   - CLUSTER-3: Two leaders never act at once. Every effect of a leader job (Duty) is a proposal that the state machine
+//     validates again. Jobs start only after the term's OpenTerm command is applied, and their context ends with the
+//     leadership.
+//   - CLUSTER-4: A lock provides a fencing token (the log index of the grant) and a context that ends with the lock: one
+//     TTL after the last successful renewal was sent, by the monotonic clock.
 //
-// # What is not promised
+// # Non-guarantees
 //
-//   - Progress without a majority of the voters. Writes answer KIND_UNAVAILABLE
-//     after Config.Hold, reads too unless a fallback was allowed.
-//   - That a lock alone excludes anybody: a paused holder wakes up believing. Whatever
-//     it guards must carry the token and refuse a stale one.
-//   - An outcome for every write: when a connection or a leader dies at the wrong
-//     moment and the retries run out of time, the answer is
+//   - There is no progress without a majority of the voters. Writes fail with KIND_UNAVAILABLE after Config.Hold, and so
+//     do reads unless a fallback is allowed.
+//   - A lock alone does not ensure mutual exclusion, because a paused holder can resume after the lock has expired. The
+//     guarded operation must carry the token and reject a stale one.
+//   - The outcome of a write may be unknown. If a connection or the leader fails and the retries time out, the error is
 //     KIND_OUTCOME_UNKNOWN, and the command may or may not have taken effect.
-//   - That a node which missed more than half of Config.LogBytes catches up from the log:
-//     it is sent the whole state. The log itself is bounded by LogBytes, and overshoots
-//     it by what is written while it is compacted.
-//   - That a damaged row is found which no command reads: nodes compare what commands wrote (META-9).
-//   - Protection from a peer that holds the cluster secret and lies.
+//   - A node that has missed more than half of Config.LogBytes may not catch up from the log. It receives a snapshot of
+//     the whole state. The log exceeds LogBytes by the amount that is written during a compaction.
+//   - A corrupt row that no command reads is not detected, because nodes compare only what commands have written
+//     (META-9).
+//   - There is no protection against a malicious peer that holds the cluster secret.
 //
-// DESIGN.md beside this file says how, and what each decision costs.
+// DESIGN.md explains the mechanisms and their costs.
 package cluster

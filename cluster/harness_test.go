@@ -25,7 +25,7 @@ import (
 
 func TestMain(m *testing.M) {
 	code := m.Run()
-	// memberlist's Shutdown does not wait for a probe that is under way, nor for a stream; they end by their own timeouts.
+	// memberlist's Shutdown does not wait for running probes or streams. They end by their own timeouts.
 	probe := goleak.IgnoreTopFunction("github.com/hashicorp/memberlist.(*Memberlist).probeNode")
 	for until := time.Now().Add(time.Minute); code == 0; {
 		err := goleak.Find(probe)
@@ -42,7 +42,7 @@ func TestMain(m *testing.M) {
 
 const testSecret = "correct-horse-battery-staple-0123456789abcdef"
 
-// testMark is a bucket's owner mark in memory.
+// testMark is an in-memory ownership marker.
 type testMark struct {
 	mu           sync.Mutex
 	owner, epoch string
@@ -70,10 +70,10 @@ type running struct {
 	cfg   Config
 	stop  context.CancelFunc
 	ended chan struct{}
-	err   error // after ended
+	err   error // valid once ended is closed
 }
 
-// testLog shows what nodes say when PONTOON_TEST_LOG is set to a level.
+// testLog returns a logger that prints to the test's output if PONTOON_TEST_LOG is set to a numeric slog level.
 func testLog(t testing.TB) *slog.Logger {
 	level, err := strconv.Atoi(os.Getenv("PONTOON_TEST_LOG"))
 	if err != nil {
@@ -82,7 +82,7 @@ func testLog(t testing.TB) *slog.Logger {
 	return slog.New(slog.NewTextHandler(t.Output(), &slog.HandlerOptions{Level: slog.Level(level)}))
 }
 
-// network can cut nodes off. Nodes are known by their listen address, dialled or dialling.
+// network can isolate nodes. It identifies both ends of a connection by their listen addresses.
 type network struct {
 	dial  func(context.Context, string) (net.Conn, error)
 	mu    sync.Mutex
@@ -94,14 +94,14 @@ func newNetwork(t testing.TB) *network {
 	return &network{dial: dialOf(t), cut: map[string]bool{}, conns: map[net.Conn][2]string{}}
 }
 
-// name says which address own stands for, once it is known; a node may dial already.
-func (w *network) name(own *string, address string) {
+// setAddress stores a node's address in own, synchronized with dials that may already be running.
+func (w *network) setAddress(own *string, address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	*own = address
 }
 
-// dialer is the dial of the node at from.
+// dialer returns the dial function for the node whose address is *from.
 func (w *network) dialer(from *string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
 		w.mu.Lock()
@@ -116,7 +116,7 @@ func (w *network) dialer(from *string) func(context.Context, string) (net.Conn, 
 		}
 		w.mu.Lock()
 		defer w.mu.Unlock()
-		if w.cut[*from] || w.cut[to] { // since it was looked at
+		if w.cut[*from] || w.cut[to] { // isolated during the dial
 			_ = c.Close()
 			return nil, errors.New("cut off by the test")
 		}
@@ -125,14 +125,14 @@ func (w *network) dialer(from *string) func(context.Context, string) (net.Conn, 
 	}
 }
 
-// isolate cuts a node off: its connections break, and no new ones are made.
+// isolate closes a node's connections and rejects new ones.
 func (w *network) isolate(address string) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.cut[address] = true
 	for c, ends := range w.conns {
 		if ends[0] == address || ends[1] == address {
-			_ = c.Close() // closed by its owner already, perhaps
+			_ = c.Close() // its owner may have closed it already
 		}
 	}
 }
@@ -143,14 +143,14 @@ func (w *network) heal() {
 	clear(w.cut)
 }
 
-// testConfig has thrice Raft's timeouts of production, so that a busy machine costs no leader now and then, and hurries all
-// else. Requests wait for as long as an election may take on such a machine; what is about the wait itself sets a shorter one.
+// testConfig returns a configuration with three times the production Raft timeouts, so that a busy machine does not cause
+// elections, and with shorter background intervals. Hold covers a slow election; tests of that wait set a shorter one.
 func testConfig(t testing.TB, mark Mark) Config {
 	c := Config{
 		DataDir: t.TempDir(), Listen: "127.0.0.1:0", GossipListen: "127.0.0.1:0", Secrets: []string{testSecret},
 		Settings: meta.DefaultSettings(), Mark: mark, Log: testLog(t), Hold: 30 * time.Second,
-		TimeScale: 3, hurry: 0.4, stableFor: time.Second,
-		ghostFor: time.Hour, // the rows that tests write are nobody's: they must not go while a busy machine takes its time
+		TimeScale: 3, intervalScale: 0.4, stabilizationTime: time.Second,
+		orphanTimeout: time.Hour, // tests write rows without members, which must survive a slow run
 	}
 	if b, simulated := t.(*bubble); simulated {
 		c.TimeScale, c.commitTimeout = 1, 40*time.Millisecond
@@ -159,7 +159,7 @@ func testConfig(t testing.TB, mark Mark) Config {
 	return c
 }
 
-// start opens and runs a node; it is stopped at the end of the test.
+// start opens and runs a node, and stops it when the test ends.
 func start(t testing.TB, cfg Config) *running {
 	t.Helper()
 	r, err := tryStart(t, cfg)
@@ -174,7 +174,7 @@ func tryStart(t testing.TB, cfg Config) (*running, error) {
 	return startWith(t, cfg, func(*Node) {})
 }
 
-// startWith lets a test change the node between Open and Run.
+// startWith is like tryStart, but calls change between Open and Run.
 func startWith(t testing.TB, cfg Config, change func(*Node)) (*running, error) {
 	t.Helper()
 	if testing.Short() {
@@ -184,7 +184,7 @@ func startWith(t testing.TB, cfg Config, change func(*Node)) (*running, error) {
 		b.place(&cfg)
 	}
 	n, err := Open(t.Context(), cfg)
-	// A node that comes back to its address may find another test on it, for as long as that takes.
+	// A node that restarts at its old address may have to wait until another test has released the port.
 	for until := time.Now().Add(3 * time.Minute); err != nil && strings.Contains(err.Error(), syscall.EADDRINUSE.Error()) && time.Now().Before(until); {
 		<-time.After(50 * time.Millisecond)
 		n, err = Open(t.Context(), cfg)
@@ -203,7 +203,7 @@ func startWith(t testing.TB, cfg Config, change func(*Node)) (*running, error) {
 	return r, nil
 }
 
-// halt stops the node as a supervisor would, without stepping down; again does nothing.
+// halt stops the node without stepping down. It is idempotent.
 func (r *running) halt(t testing.TB) {
 	t.Helper()
 	r.stop()
@@ -221,7 +221,7 @@ func (r *running) halt(t testing.TB) {
 	r.cfg.DataDir = ""
 }
 
-// restart halts the node and starts another process on its data, at new addresses.
+// restart halts the node and starts a new one on the same data directory, at new addresses.
 func (r *running) restart(t testing.TB, join ...string) *running {
 	t.Helper()
 	cfg := r.cfg
@@ -232,20 +232,20 @@ func (r *running) restart(t testing.TB, join ...string) *running {
 	return start(t, cfg)
 }
 
-// trio starts three nodes that form one cluster, and waits until all are ready voters.
+// trio starts a cluster of three nodes and waits until all are ready voters.
 func trio(t testing.TB) []*running {
 	t.Helper()
 	return form(t, 3, &testMark{})
 }
 
-// form starts expect fresh nodes.
+// form starts a cluster of expect new nodes.
 func form(t testing.TB, expect int, mark Mark) []*running {
 	t.Helper()
 	nodes, _ := formWith(t, expect, mark, func(int, *Config) {}, func(*Node) {})
 	return nodes
 }
 
-// formWith also answers the network between them, and lets a test change each node before it runs.
+// formWith is like form, but lets the test change each node before it runs, and also returns the network.
 func formWith(t testing.TB, expect int, mark Mark, configure func(int, *Config), change func(*Node)) ([]*running, *network) {
 	t.Helper()
 	wires := newNetwork(t)
@@ -255,24 +255,24 @@ func formWith(t testing.TB, expect int, mark Mark, configure func(int, *Config),
 		cfg := testConfig(t, mark)
 		cfg.Name, cfg.Expect, cfg.Join = fmt.Sprintf("n%d", i), expect, join
 		if i == 0 && expect > 1 {
-			cfg.Join = []string{"127.0.0.1:1"} // nobody; the others find this one
+			cfg.Join = []string{"127.0.0.1:1"} // a dead address: the other nodes contact this one
 		}
 		own := new(string)
 		cfg.Dial = wires.dialer(own)
 		configure(i, &cfg)
 		var err error
-		if nodes[i], err = startWith(t, cfg, func(n *Node) { wires.name(own, n.advertise); change(n) }); err != nil {
+		if nodes[i], err = startWith(t, cfg, func(n *Node) { wires.setAddress(own, n.advertise); change(n) }); err != nil {
 			t.Fatalf("open node: %v", err)
 		}
 		_, gossip := nodes[i].Addresses()
 		join = append(join, gossip)
 	}
-	settle(t, nodes)
+	awaitVoters(t, nodes)
 	return nodes, wires
 }
 
-// settle waits until every node is ready and votes.
-func settle(t testing.TB, nodes []*running) {
+// awaitVoters waits until every node is ready and a voter.
+func awaitVoters(t testing.TB, nodes []*running) {
 	t.Helper()
 	for _, n := range nodes {
 		eventually(t, "node "+n.id+" is ready", func() error { return n.Ready(t.Context()) })
@@ -287,10 +287,10 @@ func settle(t testing.TB, nodes []*running) {
 	})
 }
 
-// eventually looks every few milliseconds until check is satisfied.
+// eventually polls check until it returns nil, and fails the test after a timeout.
 func eventually(t testing.TB, what string, check func() error) {
 	t.Helper()
-	deadline := time.Now().Add(3 * time.Minute) // of a machine that does much else, and of the race detector
+	deadline := time.Now().Add(3 * time.Minute) // long enough for a busy machine with the race detector
 	for {
 		err := check()
 		if err == nil {
@@ -303,9 +303,9 @@ func eventually(t testing.TB, what string, check func() error) {
 	}
 }
 
-// inSomeTry is for what a busy machine may be too slow for, such as two steps within one lease: it is done again, however
-// long one try takes.
-func inSomeTry(t testing.TB, what string, try func() error) {
+// retryAttempts calls try up to ten times, however long each call takes. It is for checks that a busy machine may be too
+// slow for, such as two steps within one lease.
+func retryAttempts(t testing.TB, what string, try func() error) {
 	t.Helper()
 	const tries = 10
 	for n := 1; ; n++ {
@@ -319,11 +319,11 @@ func inSomeTry(t testing.TB, what string, try func() error) {
 	}
 }
 
-// unlessBusy does a try, and again only where goroutines were late meanwhile, which whoever did not answer in time may have
-// been too: a defect shows at once on a machine that has time.
-func unlessBusy(t testing.TB, what string, try func() error) {
+// retryIfBusy retries a failed try only if goroutines were scheduled late meanwhile. On an idle machine, a bug fails the
+// test at once.
+func retryIfBusy(t testing.TB, what string, try func() error) {
 	t.Helper()
-	inSomeTry(t, what, func() error {
+	retryAttempts(t, what, func() error {
 		done, late := make(chan struct{}), make(chan time.Duration)
 		go func() {
 			var sum time.Duration
@@ -367,8 +367,8 @@ func leaderOf(t testing.TB, nodes []*running) (leader *running, followers []*run
 	return leader, followers
 }
 
-// mustWrite commits a command that may be committed twice: where the leader is lost, which a busy machine may do to it, again.
-// That requests do not fail is load's to show.
+// mustWrite commits an idempotent command, and retries if a busy machine causes a leader change. Tests that require
+// requests never to fail use load instead.
 func mustWrite(t testing.TB, n *running, c *metav1.Command) {
 	t.Helper()
 	eventually(t, "write on "+n.id, func() error {
@@ -382,7 +382,7 @@ func mustWrite(t testing.TB, n *running, c *metav1.Command) {
 	})
 }
 
-// putNode is a small write whose effect can be read back: the address book.
+// putNode returns a small write to the address book, which addressOf can read back.
 func putNode(id, address string) *metav1.Command {
 	return &metav1.Command{
 		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "test", Method: "system"}},
@@ -390,7 +390,7 @@ func putNode(id, address string) *metav1.Command {
 	}
 }
 
-// addressOf reads it, linearizably.
+// addressOf reads a node's address from the address book with a linearizable read.
 func addressOf(ctx context.Context, n *running, id string) (string, error) {
 	var at string
 	err := n.View(ctx, meta.Read{}, func(v *meta.View) error {
@@ -405,7 +405,7 @@ func addressOf(ctx context.Context, n *running, id string) (string, error) {
 	return at, err
 }
 
-// dataOf is where a node keeps its data, halted or not.
+// dataOf returns a node's data directory, even after halt.
 func dataOf(n *running) string { return n.Node.cfg.DataDir }
 
 func raftID(n *running) raft.ServerID           { return raft.ServerID(n.id) }

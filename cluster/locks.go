@@ -14,22 +14,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ErrLockLost ends the context of a lock that was not renewed in time, or whose
-// token the ledger no longer knows.
+// ErrLockLost is the cause with which a lock's context ends if the lock was not renewed in time, or if its token is no
+// longer valid.
 var ErrLockLost = errors.New("the lock was lost")
 
-// Lock acquires a lock of the whole cluster. The context that it answers ends
-// with the lock: at the monotonic instant before the last successful renewal
-// was sent, plus ttl (CLUSTER-4), so always before the ledger lets anybody else in,
-// clocks of equal speed given. The token must travel with whatever the lock
-// guards, since a paused holder does not know that it is late. ttl is 1 s to
-// 24 h; it is renewed every third of it. A lock that somebody holds is refused,
-// KIND_CONFLICT.
+// Lock acquires a cluster-wide lock. It fails with KIND_CONFLICT if the lock is held. ttl is 1 s to 24 h, and the lock is
+// renewed every third of it.
 //
-// release gives the lock back and waits for the renewing to end; call it
-// exactly once, before Run ends. Its error means that the lock goes by itself after ttl.
+// The returned context ends one ttl after the last successful renewal was sent, by the monotonic clock (CLUSTER-4). If
+// clocks run at the same rate, that is before another holder can acquire the lock. Guarded operations must still carry
+// the fencing token, because a paused holder does not notice the expiry.
+//
+// release stops the renewals and releases the lock. Call it exactly once, before Run ends. If it fails, the lock expires
+// after ttl.
 func (n *Node) Lock(ctx context.Context, name string, ttl time.Duration) (_ context.Context, token uint64, release func() error, err error) {
-	h := &holding{id: n.id, hold: n.cfg.Hold, leaders: n.leaders, ledger: n, name: name, ttl: ttl}
+	h := &heldLock{id: n.id, releaseTimeout: n.cfg.Hold, leaders: n.leaders, ledger: n, name: name, ttl: ttl}
 	sent := time.Now()
 	result, err := n.Propose(ctx, h.command(&metav1.Command{Kind: &metav1.Command_AcquireLock{
 		AcquireLock: &metav1.AcquireLock{Name: name, Holder: n.id + "/" + randomID(), Ttl: int64(ttl)}}}))
@@ -38,37 +37,37 @@ func (n *Node) Lock(ctx context.Context, name string, ttl time.Duration) (_ cont
 	}
 	h.token = result.GetLock().GetToken()
 	if late := time.Since(sent); late >= ttl {
-		// The ledger may have let somebody else in already: such a context would be dead from the start.
-		_ = h.release(ctx) // else it goes by itself
+		// The lock may already have expired and been granted to another holder.
+		_ = h.release(ctx) // otherwise it expires
 		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("acquiring the lock took %v, longer than its lease", late.Round(time.Millisecond)))
 	}
-	held, lose := context.WithCancelCause(ctx)
+	held, cancel := context.WithCancelCause(ctx)
 	renewed := make(chan struct{})
 	if !n.locks.start(func() {
 		defer close(renewed)
-		lose(h.keep(held, sent))
+		cancel(h.keepAlive(held, sent))
 	}) {
-		lose(context.Canceled)
-		_ = h.release(ctx) // else it goes by itself
+		cancel(context.Canceled)
+		_ = h.release(ctx) // otherwise it expires
 		return nil, 0, nil, fmt.Errorf("lock %s: %w", name, refusal.Unavailable("node %s is stopping", n.id))
 	}
 	return held, h.token, sync.OnceValue(func() error {
-		lose(context.Canceled)
+		cancel(context.Canceled)
 		<-renewed
 		return h.release(ctx)
 	}), nil
 }
 
-// holdings are the locks that the node renews. Run owns their goroutines: none begins once it waits for the last.
-type holdings struct {
+// lockRenewals tracks the goroutines that renew locks, so that Run can wait for them.
+type lockRenewals struct {
 	renewing sync.WaitGroup
 
-	mu     sync.Mutex // guards what follows
+	mu     sync.Mutex // guards closed
 	closed bool
 }
 
-// start runs fn, or answers false after wait.
-func (h *holdings) start(fn func()) bool {
+// start runs fn in a goroutine. It returns false instead once wait has been called.
+func (h *lockRenewals) start(fn func()) bool {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if !h.closed {
@@ -77,27 +76,27 @@ func (h *holdings) start(fn func()) bool {
 	return !h.closed
 }
 
-// wait ends start, and waits for what it started.
-func (h *holdings) wait() {
+// wait prevents further starts and waits for the running goroutines.
+func (h *lockRenewals) wait() {
 	h.mu.Lock()
 	h.closed = true
 	h.mu.Unlock()
 	h.renewing.Wait()
 }
 
-// holding is one held lock.
-type holding struct {
-	id      string
-	hold    time.Duration
-	leaders *ledger.Leaders
-	ledger  meta.Ledger
-	name    string
-	ttl     time.Duration
-	token   uint64
+// heldLock is a lock that this node holds.
+type heldLock struct {
+	id             string
+	releaseTimeout time.Duration
+	leaders        *ledger.Leaders
+	ledger         meta.Ledger
+	name           string
+	ttl            time.Duration
+	token          uint64
 }
 
-// keep renews until ctx ends, or the lock is lost.
-func (h *holding) keep(ctx context.Context, sent time.Time) error {
+// keepAlive renews the lock until ctx ends or the lock is lost.
+func (h *heldLock) keepAlive(ctx context.Context, sent time.Time) error {
 	for {
 		if !pace.Sleep(ctx, time.Until(sent.Add(h.ttl/3))) {
 			return context.Cause(ctx)
@@ -110,8 +109,8 @@ func (h *holding) keep(ctx context.Context, sent time.Time) error {
 	}
 }
 
-// renew tries until the deadline, which is when the lock is lost.
-func (h *holding) renew(ctx context.Context, deadline time.Time) (sent time.Time, err error) {
+// renew retries the renewal until deadline, when the lock expires.
+func (h *heldLock) renew(ctx context.Context, deadline time.Time) (sent time.Time, err error) {
 	ctx, cancel := context.WithDeadlineCause(ctx, deadline, ErrLockLost)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
@@ -132,9 +131,9 @@ func (h *holding) renew(ctx context.Context, deadline time.Time) (sent time.Time
 	}
 }
 
-func (h *holding) release(ctx context.Context) error {
-	// The caller's context may be over, which is often why it lets go.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.hold)
+func (h *heldLock) release(ctx context.Context) error {
+	// The caller's context may have ended, which is often the reason for the release.
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.releaseTimeout)
 	defer cancel()
 	_, err := h.ledger.Propose(ctx, h.command(&metav1.Command{Kind: &metav1.Command_ReleaseLock{
 		ReleaseLock: &metav1.ReleaseLock{Name: h.name, Token: h.token}}}))
@@ -144,4 +143,4 @@ func (h *holding) release(ctx context.Context) error {
 	return nil
 }
 
-func (h *holding) command(c *metav1.Command) *metav1.Command { return systemCommand(h.id, c) }
+func (h *heldLock) command(c *metav1.Command) *metav1.Command { return systemCommand(h.id, c) }

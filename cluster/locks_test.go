@@ -29,7 +29,7 @@ func TestAGrantThatComesTooLateIsNoLock(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		late.Store(true)
 		if _, token, _, err := n.Lock(t.Context(), "late", time.Second); !refusal.IsUnavailable(err) {
 			t.Errorf("token %d, %v; want unavailable", token, err)
@@ -47,7 +47,7 @@ func TestAGrantThatComesTooLateIsNoLock(t *testing.T) {
 // TestNoLockIsRenewedByANodeThatStopped: nobody would wait for its goroutine.
 func TestNoLockIsRenewedByANodeThatStopped(t *testing.T) {
 	simulated(t, func(t testing.TB) {
-		var h holdings
+		var h lockRenewals
 		held, done := make(chan struct{}), make(chan struct{})
 		if !h.start(func() { <-held }) {
 			t.Fatal("a lock was refused before the end")

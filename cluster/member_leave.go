@@ -18,55 +18,57 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// membership is whether this node still belongs to its cluster, and how it leaves it.
+// membership detects that this node was removed from its cluster, and implements leaving.
 type membership struct {
 	id      string
 	cfg     *Config
 	dir     *directory
-	raft    *handle
+	raft    *raftHandle
 	roster  *roster
 	leaders *ledger.Leaders
-	// host and gossip are nil on a node without them.
+	// host and gossip are nil if they are not configured.
 	host    *transport.Host
 	gossip  *gossip.Gossip
 	peers   *peers
 	term    *leaderTerm
-	reading *reading
+	reader  *stateReader
 	removal *removal
-	// leaving is set while leave is under way: then the end of the membership is no surprise.
+	// leaving is set during leave, when the removal is expected.
 	leaving atomic.Bool
 
-	// heard is when there was a leader last, members are those of the last look. Both belong to watch.
-	heard   time.Time
-	members map[string]bool
+	// leaderSeen is when a leader was last known, and members are the members at the last check. Only watch accesses
+	// them.
+	leaderSeen time.Time
+	members    map[string]bool
 }
 
 const (
-	// membersEvery is how often a node looks whether it, and those it knows, still belong.
-	membersEvery = time.Second
-	// leaderless is for how long a node has heard no leader before it asks around whether it was removed.
-	leaderless = 2 * time.Second
-	// proofTime is how long a leader tries to prove that it leads, for whoever asks with askTimeout.
-	proofTime = time.Second
+	// membershipInterval is how often a node checks its own and its peers' membership.
+	membershipInterval = time.Second
+	// leaderlessTimeout is how long a node has no leader before it asks its peers whether it was removed.
+	leaderlessTimeout = 2 * time.Second
+	// confirmTimeout is how long a leader tries to confirm its leadership for a Membership request. It is below
+	// rpcTimeout.
+	confirmTimeout = time.Second
 )
 
-// ErrDeparted ends a node that is no member of its cluster any more.
+// ErrDeparted stops a node that is no longer a member of its cluster.
 var ErrDeparted = errors.New("this node is no longer a member of its cluster")
 
-// Ways to end a membership, as node.json says them.
+// The values of departure.How. They are stored in node.json.
 const (
-	howLeft      = "left the cluster"
-	howRemoved   = "was removed from the cluster"
-	howRecovered = "was left behind when the cluster was recovered without it"
+	departedLeft     = "left the cluster"
+	departedRemoved  = "was removed from the cluster"
+	departedRecovery = "was left behind when the cluster was recovered without it"
 )
 
-// departedError says what to do.
-func departedError(node, cluster string, d *departed) error {
+// departedError returns an ErrDeparted error with advice for the operator.
+func departedError(node, cluster string, d *departure) error {
 	return fmt.Errorf("%w: node %s of cluster %s %s at %s; to join again as a new node, empty the data directory",
 		ErrDeparted, node, cluster, d.How, d.When.UTC().Format(time.RFC3339))
 }
 
-// leave is Node.Leave.
+// leave implements Node.Leave.
 func (m *membership) leave(ctx context.Context, force bool, by *metav1.Envelope) error {
 	m.leaving.Store(true)
 	_, err := m.removal.remove(ctx, m.id, force, false, by)
@@ -77,52 +79,52 @@ func (m *membership) leave(ctx context.Context, force bool, by *metav1.Envelope)
 		_, err = m.removal.remove(ctx, m.id, force, false, by)
 	}
 	if err != nil {
-		// The answer may have been lost, or the node removed by an earlier call.
+		// The response may have been lost, or an earlier call may have removed the node.
 		if !m.wasRemoved(ctx) {
 			m.leaving.Store(false)
 			return fmt.Errorf("leave the cluster: %w", err)
 		}
 	}
-	return m.depart(howLeft)
+	return m.recordDeparture(departedLeft)
 }
 
-// depart makes the end of the membership durable.
-func (m *membership) depart(how string) error {
-	_, err := m.dir.change(func(i *identity) bool {
+// recordDeparture records durably that the membership has ended.
+func (m *membership) recordDeparture(how string) error {
+	_, err := m.dir.updateIdentity(func(i *identity) bool {
 		if i.Departed != nil {
 			return false
 		}
-		i.Departed = &departed{How: how, When: time.Now()}
+		i.Departed = &departure{How: how, When: time.Now()}
 		return true
 	})
 	return err
 }
 
-// watch ends a node that is no member any more, and forgets the
-// addresses of those that are none. A removed node hears from nobody: so it asks.
+// watch stops this node if it is no longer a member, and drops the addresses of former members. The leader does not
+// contact a removed node, so the node has to ask.
 func (m *membership) watch(ctx context.Context) error {
-	m.heard, m.members = time.Now(), map[string]bool{}
-	return every(ctx, m.cfg.brisk(membersEvery), func(ctx context.Context) error {
-		if m.dir.who().ClusterID == "" || m.leaving.Load() {
+	m.leaderSeen, m.members = time.Now(), map[string]bool{}
+	return every(ctx, m.cfg.scaleInterval(membershipInterval), func(ctx context.Context) error {
+		if m.dir.currentIdentity().ClusterID == "" || m.leaving.Load() {
 			return nil
 		}
-		if err := m.forgetOthers(); err != nil {
+		if err := m.forgetRemovedPeers(); err != nil {
 			return err
 		}
-		how := m.ended(ctx)
+		how := m.departureReason(ctx)
 		if how == "" || ctx.Err() != nil || m.leaving.Load() {
-			return nil // Leave marks the directory, and whoever called it ends the node
+			return nil // during Leave, that method marks the directory and its caller stops the node
 		}
-		if err := m.depart(how); err != nil {
+		if err := m.recordDeparture(how); err != nil {
 			return err
 		}
-		who := m.dir.who()
-		return departedError(m.id, who.ClusterID, who.Departed)
+		ident := m.dir.currentIdentity()
+		return departedError(m.id, ident.ClusterID, ident.Departed)
 	})
 }
 
-// forgetOthers closes what is open to nodes that were members at the last look.
-func (m *membership) forgetOthers() error {
+// forgetRemovedPeers closes the connections to nodes that were removed since the last check, and drops their addresses.
+func (m *membership) forgetRemovedPeers() error {
 	now := map[string]bool{}
 	for _, s := range m.raft.configuration().Servers {
 		now[string(s.ID)] = true
@@ -139,13 +141,13 @@ func (m *membership) forgetOthers() error {
 	return m.forgetAddresses(now)
 }
 
-// forgetAddresses drops those of who is no member, whenever it was removed: before this process
-// began, between two looks, or while gossip still told of it.
+// forgetAddresses drops the saved addresses of all non-members, including those that were removed before this process
+// started or are still visible in gossip.
 func (m *membership) forgetAddresses(members map[string]bool) error {
 	if leader, _ := m.leaders.Now(); leader == "" || !members[m.id] {
-		return nil // this node may not know yet who the members are
+		return nil // this node may not know the members yet
 	}
-	for _, id := range m.dir.acquainted() {
+	for _, id := range m.dir.peerIDs() {
 		if members[id] {
 			continue
 		}
@@ -156,58 +158,58 @@ func (m *membership) forgetAddresses(members map[string]bool) error {
 	return nil
 }
 
-// ended answers how this node's membership ended, or nothing.
-func (m *membership) ended(ctx context.Context) string {
-	if m.leftBehind(ctx) {
-		return howRecovered
+// departureReason returns how this node's membership ended, or "" if it is not known to have ended.
+func (m *membership) departureReason(ctx context.Context) string {
+	if m.wasLeftBehind(ctx) {
+		return departedRecovery
 	}
 	leader, _ := m.leaders.Now()
 	known := len(m.raft.configuration().Servers) > 0
-	if leader != "" && (m.raft.configured(m.id) || !known) {
-		m.heard = time.Now()
+	if leader != "" && (m.raft.isMember(m.id) || !known) {
+		m.leaderSeen = time.Now()
 		return ""
 	}
-	if known && !m.raft.configured(m.id) || time.Since(m.heard) > m.cfg.brisk(leaderless) {
+	if known && !m.raft.isMember(m.id) || time.Since(m.leaderSeen) > m.cfg.scaleInterval(leaderlessTimeout) {
 		if m.wasRemoved(ctx) {
-			return howRemoved
+			return departedRemoved
 		}
 	}
 	return ""
 }
 
-// wasRemoved asks every node that may lead, all at once: one that swallows the question must not
-// use up the time of the others. Only a leader's committed configuration counts: a
-// member that lags, or a change that was never committed, must end nobody.
+// wasRemoved asks all possible leaders whether this node was removed. It asks concurrently, so that a hanging peer cannot
+// use up the timeout. Only a leader's committed configuration counts: a lagging member or an uncommitted change must not
+// stop a node.
 func (m *membership) wasRemoved(ctx context.Context) bool {
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	var removed atomic.Bool
-	var asking sync.WaitGroup
-	for _, id := range m.acquaintances() {
-		asking.Go(func() {
-			peer, err := m.peers.service(id)
+	var wg sync.WaitGroup
+	for _, id := range m.knownPeers() {
+		wg.Go(func() {
+			peer, err := m.peers.client(id)
 			if err != nil {
 				return
 			}
 			if a, err := peer.Membership(ctx, &clusterv1.MembershipRequest{}); err == nil && a.GetRemoved() {
 				removed.Store(true)
-				cancel() // one is enough
+				cancel() // one confirmation is enough
 			}
 		})
 	}
-	asking.Wait()
+	wg.Wait()
 	return removed.Load()
 }
 
-// acquaintances are the members that this node knows of, and who gossips to be of this cluster.
-func (m *membership) acquaintances() []string {
+// knownPeers returns the other members, and the nodes whose gossip names this cluster.
+func (m *membership) knownPeers() []string {
 	ids := map[string]bool{}
 	for _, s := range m.raft.configuration().Servers {
 		ids[string(s.ID)] = true
 	}
 	if m.gossip != nil {
 		for _, p := range m.gossip.Peers() {
-			if p.ClusterID == m.dir.who().ClusterID {
+			if p.ClusterID == m.dir.currentIdentity().ClusterID {
 				ids[p.ID] = true
 			}
 		}
@@ -216,34 +218,34 @@ func (m *membership) acquaintances() []string {
 	return slices.Sorted(maps.Keys(ids))
 }
 
-// leftBehind says whether this cluster lives on in a later incarnation: an operator
-// recovered it without this node, which was taken for lost. Gossip suggests it, the node itself must say so.
-func (m *membership) leftBehind(ctx context.Context) bool {
+// wasLeftBehind reports whether the cluster has a later incarnation, because an operator recovered it without this node.
+// Gossip is only a hint, so the peer must confirm it by RPC.
+func (m *membership) wasLeftBehind(ctx context.Context) bool {
 	if m.gossip == nil {
 		return false
 	}
-	who := m.dir.who()
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	ident := m.dir.currentIdentity()
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	for _, p := range m.gossip.Peers() {
-		if p.ClusterID != who.ClusterID || p.Incarnation <= who.Incarnation {
+		if p.ClusterID != ident.ClusterID || p.Incarnation <= ident.Incarnation {
 			continue
 		}
 		d, err := m.peers.describe(ctx, p.ID)
-		if err == nil && d.GetClusterId() == who.ClusterID && d.GetIncarnation() > who.Incarnation {
+		if err == nil && d.GetClusterId() == ident.ClusterID && d.GetIncarnation() > ident.Incarnation {
 			return true
 		}
 	}
 	return false
 }
 
-// answer tells the caller, as the leader; a node that does not lead says nothing. Nor does one that cannot
-// prove that it still leads: the caller may have joined under a leader that it has not heard of yet, and "removed" is for good.
-func (m *membership) answer(ctx context.Context, caller string) *clusterv1.MembershipResponse {
+// checkRemoved tells the caller whether it was removed. Only a leader that confirms its leadership reports a removal: the
+// caller may have joined under a newer leader, and a reported removal is final.
+func (m *membership) checkRemoved(ctx context.Context, caller string) *clusterv1.MembershipResponse {
 	before, err := m.term.readIndex()
-	if err != nil || !m.roster.expelled(caller) || m.reading.catchUp(ctx, proofTime, 0) != nil {
+	if err != nil || !m.roster.isRemoved(caller) || m.reader.catchUp(ctx, confirmTimeout, 0) != nil {
 		return &clusterv1.MembershipResponse{}
 	}
 	after, err := m.term.readIndex()
-	return &clusterv1.MembershipResponse{Removed: err == nil && after.Term == before.Term && m.roster.expelled(caller)}
+	return &clusterv1.MembershipResponse{Removed: err == nil && after.Term == before.Term && m.roster.isRemoved(caller)}
 }

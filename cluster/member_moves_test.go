@@ -23,7 +23,7 @@ func TestNodesThatSwappedAddressesAreReachedAtOnce(t *testing.T) {
 			other.live().halt()
 			one.ip, other.ip = other.ip, one.ip
 			began := time.Now()
-			if err := errors.Join(one.start(), other.start(), s.settled(time.Minute)); err != nil {
+			if err := errors.Join(one.start(), other.start(), s.awaitStable(time.Minute)); err != nil {
 				t.Fatal(err)
 			}
 			for err := s.reached(t); err != nil; err = s.reached(t) {

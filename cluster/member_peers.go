@@ -13,21 +13,21 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// peers are the other nodes: where they are, and how to call them. Safe for concurrent use.
+// peers resolves the addresses of other nodes and provides clients for them. It is safe for concurrent use.
 type peers struct {
 	id     string
 	cfg    *Config
 	log    *slog.Logger
 	dir    *directory
-	raft   *handle
+	raft   *raftHandle
 	roster *roster
-	// host is nil without a listener, gossip where the node takes no part in it.
+	// host is nil without a listener, and gossip is nil if gossip is disabled.
 	host   *transport.Host
 	gossip *gossip.Gossip
 }
 
-// service is that of another node, on the control lane.
-func (p *peers) service(id string) (clusterv1.NodeServiceClient, error) {
+// client returns a client for another node, on the control connection.
+func (p *peers) client(id string) (clusterv1.NodeServiceClient, error) {
 	if p.host == nil {
 		return nil, refusal.Unavailable("this node has no cluster listener, so it has no peers")
 	}
@@ -38,8 +38,8 @@ func (p *peers) service(id string) (clusterv1.NodeServiceClient, error) {
 	return clusterv1.NewNodeServiceClient(conn), nil
 }
 
-// resolve finds a node's address: gossip knows best, then the state's address
-// book, then what was last seen, as after a full restart. The join list is gossip's to ask.
+// resolve returns a node's address. It tries gossip, then the address book, then the saved addresses, which are needed
+// after a restart of the whole cluster.
 func (p *peers) resolve(id string) (string, bool) {
 	if p.gossip != nil {
 		if a, ok := p.gossip.Resolve(id); ok {
@@ -55,7 +55,7 @@ func (p *peers) resolve(id string) (string, bool) {
 	return a.Node, a.Node != ""
 }
 
-// joinList is whom gossip contacts: the configured, and all that were ever known.
+// joinList returns the addresses that gossip contacts: the configured ones and those of all known peers.
 func (p *peers) joinList() []string {
 	list := append(slices.Clone(p.cfg.Join), p.dir.gossipAddresses()...)
 	for _, m := range p.roster.nodes() {
@@ -67,22 +67,22 @@ func (p *peers) joinList() []string {
 	return slices.Compact(list)
 }
 
-// identity is what every call says and checks.
+// identity returns the cluster ID and incarnation that every RPC carries and checks.
 func (p *peers) identity() (string, uint64) {
-	who := p.dir.who()
-	return who.ClusterID, who.Incarnation
+	ident := p.dir.currentIdentity()
+	return ident.ClusterID, ident.Incarnation
 }
 
-// describe asks a node who it is.
+// describe calls Describe on a node.
 func (p *peers) describe(ctx context.Context, id string) (*clusterv1.DescribeResponse, error) {
-	peer, err := p.service(id)
+	peer, err := p.client(id)
 	if err != nil {
 		return nil, err
 	}
 	return peer.Describe(ctx, &clusterv1.DescribeRequest{})
 }
 
-// describeAt asks whatever node is at an address who it is.
+// describeAt calls Describe on whichever node listens at address.
 func (p *peers) describeAt(ctx context.Context, address string) (*clusterv1.DescribeResponse, error) {
 	if p.host == nil || address == "" {
 		return nil, refusal.Unavailable("no peer address is known")
@@ -91,29 +91,29 @@ func (p *peers) describeAt(ctx context.Context, address string) (*clusterv1.Desc
 	if err != nil {
 		return nil, err
 	}
-	defer func() { _ = conn.Close() }() // it was only asked a question
-	ctx, cancel := context.WithTimeout(ctx, askTimeout)
+	defer func() { _ = conn.Close() }() // the connection was used for one read-only call
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	return clusterv1.NewNodeServiceClient(conn).Describe(ctx, &clusterv1.DescribeRequest{})
 }
 
-// gone says whether a node's process has ended, as far as its machine tells.
-func (p *peers) gone(ctx context.Context, id string) bool {
+// hasExited reports whether a node's host indicates that the node's process has exited.
+func (p *peers) hasExited(ctx context.Context, id string) bool {
 	return p.host != nil && p.host.Ended(ctx, id)
 }
 
-// isAt says whether a node answers at an address.
+// isAt reports whether the node responds at address.
 func (p *peers) isAt(ctx context.Context, id, address string) bool {
 	d, err := p.describeAt(ctx, address)
 	return err == nil && d.GetNode().GetId() == id
 }
 
-// watch saves where peers are, so that a full restart finds them again.
+// watch saves the peers' addresses, so that the nodes find each other after a restart of the whole cluster.
 func (p *peers) watch(ctx context.Context) error {
 	if p.gossip == nil {
 		return nil
 	}
-	tick := time.NewTicker(peersEvery)
+	tick := time.NewTicker(saveAddressesInterval)
 	defer tick.Stop()
 	for {
 		select {
@@ -122,46 +122,46 @@ func (p *peers) watch(ctx context.Context) error {
 		case <-p.gossip.Changed():
 		case <-tick.C:
 		}
-		seen, own := map[string]address{}, p.dir.who().ClusterID
+		seen, own := map[string]address{}, p.dir.currentIdentity().ClusterID
 		for _, other := range p.gossip.Peers() {
-			if own != "" && other.ClusterID == own && p.raft.configured(other.ID) {
+			if own != "" && other.ClusterID == own && p.raft.isMember(other.ID) {
 				seen[other.ID] = address{Node: other.NodeAddr, Gossip: other.GossipAddr.String()}
 			}
 		}
-		if err := p.dir.remember(seen); err != nil {
+		if err := p.dir.saveAddresses(seen); err != nil {
 			return fmt.Errorf("save addresses of peers: %w", err)
 		}
 	}
 }
 
-// returnsEvery is how often it is looked whether a node that was followed has gone back.
-const returnsEvery = 5 * time.Second
+// returnCheckInterval is how often moved nodes are checked for a return to their previous address.
+const returnCheckInterval = 5 * time.Second
 
-// watchMoves finds nodes that have come back under other addresses. Gossip holds on to the old one until it has found the node
-// dead there, which takes up to half a minute when somebody else answers there now, such as the node it swapped addresses with.
-// Until then no call would reach it. Believed is only an address at which the node itself answers while it does not at the old one.
-// A node that goes back before gossip has noticed anything is no news to gossip, so that is looked for.
+// watchMoves detects nodes that restarted at a new address. Gossip keeps the old address until it declares the node dead
+// there, which takes up to 30 s if another node now uses that address. Until then, no RPC would reach the node. A new
+// address is accepted only if the node responds there and not at the old one. Gossip does not report a quick return to
+// the old address, so watchMoves polls for that.
 func (p *peers) watchMoves(ctx context.Context) error {
 	if p.gossip == nil {
 		return nil
 	}
-	tick := time.NewTicker(p.cfg.brisk(returnsEvery))
+	tick := time.NewTicker(p.cfg.scaleInterval(returnCheckInterval))
 	defer tick.Stop()
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
 		case moved := <-p.gossip.Moves():
-			p.follow(ctx, moved)
+			p.acceptMove(ctx, moved)
 		case <-tick.C:
-			p.seekReturned(ctx)
+			p.checkReturned(ctx)
 		}
 	}
 }
 
-func (p *peers) follow(ctx context.Context, moved gossip.Peer) {
+func (p *peers) acceptMove(ctx context.Context, moved gossip.Peer) {
 	known, _ := p.gossip.Resolve(moved.ID)
-	// Both: gossip repeats old news, and of two copies of a directory (twins) neither has moved.
+	// Check both addresses: gossip repeats outdated messages, and two copies of a data directory respond at both.
 	if moved.NodeAddr == known || !p.isAt(ctx, moved.ID, moved.NodeAddr) || p.isAt(ctx, moved.ID, known) {
 		return
 	}
@@ -169,7 +169,7 @@ func (p *peers) follow(ctx context.Context, moved gossip.Peer) {
 	p.log.Info("a node changed its address", "id", moved.ID, "from", known, "to", moved.NodeAddr)
 }
 
-func (p *peers) seekReturned(ctx context.Context) {
+func (p *peers) checkReturned(ctx context.Context) {
 	for id, m := range p.gossip.Moved() {
 		if !p.isAt(ctx, id, m.To) && p.isAt(ctx, id, m.From) {
 			p.gossip.Unfollow(id, m)

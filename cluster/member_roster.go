@@ -19,22 +19,22 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// roster says who the members are: by Raft's configuration, which is the truth, and by the address book in this
-// node's own state, which has their names and addresses. Safe for concurrent use.
+// roster provides the member list. The Raft configuration is authoritative, and the address book in the local state adds
+// names and addresses. It is safe for concurrent use.
 type roster struct {
 	log   *slog.Logger
-	raft  *handle
+	raft  *raftHandle
 	state *meta.State
 }
 
-// systemOf is the row about the cluster in a state.
+// systemOf returns the row of the state that describes the cluster.
 func systemOf(state *meta.State) (*metav1.System, error) {
 	v := state.View()
 	defer v.Close()
 	return v.System()
 }
 
-// nodes is the address book in this node's own state, as far as that came.
+// nodes returns the address book from the local state, which may lag.
 func (r *roster) nodes() []*metav1.Node {
 	v := r.state.View()
 	defer v.Close()
@@ -45,15 +45,15 @@ func (r *roster) nodes() []*metav1.Node {
 	return nodes
 }
 
-// node is one entry of the address book in this node's own state.
+// node returns one address book row from the local state.
 func (r *roster) node(id string) (*metav1.Node, error) {
 	v := r.state.View()
 	defer v.Close()
 	return v.Node(id)
 }
 
-// named finds a member by its id, or by its name if only one has it.
-func (r *roster) named(name string) (string, error) {
+// lookupID returns the ID of the member with the given ID or unique name.
+func (r *roster) lookupID(name string) (string, error) {
 	var found []string
 	book := r.nodes()
 	for _, s := range r.raft.configuration().Servers {
@@ -74,9 +74,9 @@ func (r *roster) named(name string) (string, error) {
 	return "", meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_NODE, "node %q: the members %s have this name: specify a node id instead", name, strings.Join(found, " and "))
 }
 
-// agreed is the last configuration that was committed and applied, and its index, which
-// Raft tells nobody: GetConfiguration answers one that may yet be lost, with index 0.
-func (r *roster) agreed() (raft.Configuration, uint64) {
+// committedConfiguration returns the last applied configuration and its index. Raft's GetConfiguration cannot provide
+// this: it returns the latest configuration, which may be uncommitted, with index 0.
+func (r *roster) committedConfiguration() (raft.Configuration, uint64) {
 	w := r.state.Witness()
 	if len(w.GetConfiguration()) == 0 {
 		return raft.Configuration{}, 0
@@ -84,8 +84,8 @@ func (r *roster) agreed() (raft.Configuration, uint64) {
 	return raft.DecodeConfiguration(w.GetConfiguration()), w.GetConfigurationIndex()
 }
 
-// memberIn answers a node's suffrage in a configuration, and whether it is in it.
-func memberIn(c raft.Configuration, id string) (raft.ServerSuffrage, bool) {
+// suffrageOf returns a node's suffrage in a configuration, and whether the node is a member.
+func suffrageOf(c raft.Configuration, id string) (raft.ServerSuffrage, bool) {
 	for _, s := range c.Servers {
 		if string(s.ID) == id {
 			return s.Suffrage, true
@@ -94,15 +94,15 @@ func memberIn(c raft.Configuration, id string) (raft.ServerSuffrage, bool) {
 	return raft.Nonvoter, false
 }
 
-// expelled says whether a node is neither in the last configuration that was committed
-// nor in a later one: a removal that was not committed may yet be lost with its leader.
-func (r *roster) expelled(id string) bool {
-	agreed, index := r.agreed()
-	return index > 0 && !r.raft.configured(id) &&
+// isRemoved reports whether a node is absent from both the committed and the latest configuration. An uncommitted removal
+// may still be lost with its leader.
+func (r *roster) isRemoved(id string) bool {
+	agreed, index := r.committedConfiguration()
+	return index > 0 && !r.raft.isMember(id) &&
 		!slices.ContainsFunc(agreed.Servers, func(s raft.Server) bool { return string(s.ID) == id })
 }
 
-// version is the cluster's command version in this node's state; 0 before there is one.
+// version returns the cluster's command version from the local state, or 0 if it has none yet.
 func (r *roster) version() uint32 {
 	system, err := systemOf(r.state)
 	if err != nil {
@@ -111,10 +111,10 @@ func (r *roster) version() uint32 {
 	return system.GetVersion()
 }
 
-// health asks members how they are: whether they answer, hear the leader, and keep up.
+// health queries whether members respond, have contact with the leader and keep up with the log.
 type health struct {
 	id        string
-	raft      *handle
+	raft      *raftHandle
 	applied   func() uint64
 	roster    *roster
 	elections *elections
@@ -122,10 +122,10 @@ type health struct {
 	peers     *peers
 }
 
-// own is what this node says of itself.
-func (h *health) own() *clusterv1.HealthResponse {
-	r, space := h.raft.now(), h.space()
-	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft's own figure
+// local returns this node's health.
+func (h *health) local() *clusterv1.HealthResponse {
+	r, space := h.raft.current(), h.space()
+	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft always reports a number
 	own := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
 		Elections: h.elections.toWire(time.Now()), DiskSize: space.Size, DiskFree: space.Free, LowOnSpace: space.Level != disk.Roomy}
 	if r.State() == raft.Leader {
@@ -136,25 +136,25 @@ func (h *health) own() *clusterv1.HealthResponse {
 	return own
 }
 
-// of asks a member, or this node itself.
-func (h *health) of(ctx context.Context, id string) (*clusterv1.HealthResponse, error) {
+// fetch returns the health of a member, which may be this node.
+func (h *health) fetch(ctx context.Context, id string) (*clusterv1.HealthResponse, error) {
 	if id == h.id {
-		return h.own(), nil
+		return h.local(), nil
 	}
-	peer, err := h.peers.service(id)
+	peer, err := h.peers.client(id)
 	if err != nil {
 		return nil, err
 	}
-	return healthBy(ctx, peer)
+	return fetchHealth(ctx, peer)
 }
 
-// healthBy is what a member of this release, or of the previous one, says of itself.
-func healthBy(ctx context.Context, peer clusterv1.NodeServiceClient) (*clusterv1.HealthResponse, error) {
+// fetchHealth returns a peer's health. It falls back to the Term RPC if the peer does not implement Health.
+func fetchHealth(ctx context.Context, peer clusterv1.NodeServiceClient) (*clusterv1.HealthResponse, error) {
 	h, err := peer.Health(ctx, &clusterv1.HealthRequest{})
 	if status.Code(err) != codes.Unimplemented {
 		return h, err
 	}
-	// A release of command version 1, which has not been upgraded yet. It answers, so it is not dead, and follows who asks.
+	// The peer still runs a release of command version 1. It responds, so assume that it has contact with the leader.
 	a, err := peer.Term(ctx, &clusterv1.TermRequest{})
 	if err != nil {
 		return nil, err
@@ -162,7 +162,7 @@ func healthBy(ctx context.Context, peer clusterv1.NodeServiceClient) (*clusterv1
 	return &clusterv1.HealthResponse{LastLog: a.GetLastLog(), LastLogTerm: a.GetTerm(), Applied: a.GetApplied()}, nil
 }
 
-// members asks all of them at once, each for statusTimeout at most.
+// members queries all members concurrently, for at most statusTimeout.
 func (h *health) members(ctx context.Context, leader string) []Member {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
@@ -172,25 +172,25 @@ func (h *health) members(ctx context.Context, leader string) []Member {
 	}
 	servers := h.raft.configuration().Servers
 	members := make([]Member, len(servers))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, s := range servers {
 		m := &members[i]
 		m.Node, m.Voter, m.Leader = book[string(s.ID)], s.Suffrage == raft.Voter, string(s.ID) == leader
 		if m.Node == nil {
 			m.Node = &metav1.Node{Id: string(s.ID)}
 		}
-		asking.Go(func() { h.contact(ctx, m) })
+		wg.Go(func() { h.fillMember(ctx, m) })
 	}
-	asking.Wait()
+	wg.Wait()
 	return members
 }
 
-// contact fills what a member says of itself.
-func (h *health) contact(ctx context.Context, m *Member) {
+// fillMember queries a member and stores the response in m.
+func (h *health) fillMember(ctx context.Context, m *Member) {
 	began, own := time.Now(), h.applied()
-	a, err := h.of(ctx, m.GetId())
+	a, err := h.fetch(ctx, m.GetId())
 	if err != nil {
-		m.Heard, m.Problem = -1, h.silence(m.GetId(), err)
+		m.Heard, m.Problem = -1, h.describeFailure(m.GetId(), err)
 		return
 	}
 	m.elections = electionsOf(m.GetId(), a, time.Now())

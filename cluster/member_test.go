@@ -188,7 +188,7 @@ func TestAWipedNodeTakesThePlaceOfItsName(t *testing.T) {
 func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		unlessBusy(t, "the holder answers in time", func() error { // a busy machine may be too slow for askHealth
+		retryIfBusy(t, "the holder answers in time", func() error { // a busy machine may be too slow for askHealth
 			nodes := trio(t)
 			crewed(t, nodes, nil) // a founder votes before the address book has its name
 			second := newcomer(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
@@ -222,15 +222,15 @@ func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
 func TestARenamedNodeTakesNobodysPlace(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		unlessBusy(t, "it keeps its name", func() error { // a holder that a busy machine keeps from answering in time loses it
+		retryIfBusy(t, "it keeps its name", func() error { // a holder that a busy machine keeps from answering in time loses it
 			nodes := trio(t)
 			crewed(t, nodes, nil)
 			leader, followers := leaderOf(t, nodes)
-			was := followers[0].entry.row().GetName()
+			was := followers[0].registration.row().GetName()
 			cfg := followers[0].cfg
 			followers[0].halt(t)
 			_, gossip := leader.Addresses()
-			cfg.Dial, cfg.Join, cfg.Name = nil, []string{gossip}, leader.entry.row().GetName()
+			cfg.Dial, cfg.Join, cfg.Name = nil, []string{gossip}, leader.registration.row().GetName()
 			again := start(t, cfg)
 			eventually(t, "its entry is as it will be", func() error {
 				row, err := leader.roster.node(again.id)
@@ -302,7 +302,7 @@ func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
 func TestTheLastVoterStays(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		for _, force := range []bool{false, true} {
 			if err := n.MayLeave(t.Context(), force, operator()); meta.KindOf(err) != preconditionKind || !strings.Contains(err.Error(), "last voter") {
 				t.Errorf("force %v: %v", force, err)
@@ -369,21 +369,21 @@ func TestANodeThatIsOnlyCutOffWasNotRemoved(t *testing.T) {
 		})
 		own := followers[0].membership
 		m := &membership{id: own.id, cfg: own.cfg, dir: own.dir, raft: own.raft, leaders: own.leaders, gossip: own.gossip, peers: own.peers} // heard of a leader never
-		if how := m.ended(t.Context()); how != "" {
+		if how := m.departureReason(t.Context()); how != "" {
 			t.Errorf("it believes that it %s", how)
 		}
 		eventually(t, "a node that does not lead says of nobody that he was removed", func() error { // it may have come to lead meanwhile
 			_, rest := leaderOf(t, []*running{leader, followers[1]})
-			if rest[0].membership.answer(t.Context(), followers[0].id).GetRemoved() {
+			if rest[0].membership.checkRemoved(t.Context(), followers[0].id).GetRemoved() {
 				t.Fatal("a member was removed")
 			}
-			if rest[0].membership.answer(t.Context(), "stranger").GetRemoved() {
+			if rest[0].membership.checkRemoved(t.Context(), "stranger").GetRemoved() {
 				return errors.New("it does")
 			}
 			return nil
 		})
 		wires.heal()
-		settle(t, nodes)
+		awaitVoters(t, nodes)
 	})
 }
 
@@ -395,24 +395,24 @@ func TestALeaderThatIsCutOffTellsNobodyThatItWasRemoved(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.TimeScale = 4 }, func(*Node) {}) // a lease of a second
 		eventually(t, "a leader that leads says that a stranger is no member", func() error {
-			if leader, _ := leaderOf(t, nodes); !leader.membership.answer(t.Context(), "stranger").GetRemoved() {
+			if leader, _ := leaderOf(t, nodes); !leader.membership.checkRemoved(t.Context(), "stranger").GetRemoved() {
 				return errors.New("it does not")
 			}
 			return nil
 		})
-		inSomeTry(t, "one that was cut off is asked within its lease", func() error { // a busy machine may be slower than that
+		retryAttempts(t, "one that was cut off is asked within its lease", func() error { // a busy machine may be slower than that
 			leader, _ := leaderOf(t, nodes)
 			wires.isolate(leader.advertise)
 			defer wires.heal()
-			if _, leads := leader.raft.leads(); !leads {
+			if _, isLeader := leader.raft.isLeader(); !isLeader {
 				return errors.New("it has stepped down")
 			}
-			if leader.membership.answer(t.Context(), "stranger").GetRemoved() {
+			if leader.membership.checkRemoved(t.Context(), "stranger").GetRemoved() {
 				t.Error("a leader that was cut off ends a membership that it may not know of")
 			}
 			return nil
 		})
-		settle(t, nodes)
+		awaitVoters(t, nodes)
 	})
 }
 
@@ -426,17 +426,17 @@ func TestARemovalThatIsNotCommittedEndsNobody(t *testing.T) {
 			leader, followers := leaderOf(t, nodes)
 			wires.isolate(leader.advertise)
 			defer wires.heal()
-			change := leader.raft.now().RemoveServer(raftID(followers[0]), 0, time.Second)
+			change := leader.raft.current().RemoveServer(raftID(followers[0]), 0, time.Second)
 			ended := make(chan error, 1)
 			go func() { ended <- change.Error() }()
-			for leader.raft.configured(followers[0].id) {
+			for leader.raft.isMember(followers[0].id) {
 				select {
 				case err := <-ended:
 					return fmt.Errorf("never: %w", err)
 				case <-time.After(time.Millisecond):
 				}
 			}
-			if leader.roster.expelled(followers[0].id) {
+			if leader.roster.isRemoved(followers[0].id) {
 				t.Error("it is told that it was removed")
 			}
 			if err := <-ended; err == nil {
@@ -460,7 +460,7 @@ func TestARemovedNodeHearsOfItBesideOneThatSwallowsTheQuestion(t *testing.T) {
 		if _, err := voting[2].Remove(t.Context(), removed.id, false, false, operator()); err != nil {
 			t.Fatal(err)
 		}
-		inSomeTry(t, "the leader is heard", func() error { // a busy machine may be late with the answer, or lose the leader
+		retryAttempts(t, "the leader is heard", func() error { // a busy machine may be late with the answer, or lose the leader
 			eventually(t, "the last one leads", func() error {
 				_, err := voting[0].Transfer(t.Context(), voting[2].id, operator())
 				return err
@@ -489,12 +489,12 @@ func TestAutopilotGivesNoVoteToWhoWasRemoved(t *testing.T) {
 			t.Fatal(err)
 		}
 		for name, change := range map[string]func(raft.ServerID, raft.ServerAddress, uint64, time.Duration) raft.IndexFuture{
-			"a vote": raftNow{leader.voting}.AddVoter, "a place": raftNow{leader.voting}.AddNonvoter,
+			"a vote": autopilotRaft{leader.voterJob}.AddVoter, "a place": autopilotRaft{leader.voterJob}.AddNonvoter,
 		} {
 			if err := change(raftID(followers[0]), raftAddress(followers[0]), 0, 0).Error(); err != nil {
 				t.Errorf("%s: %v", name, err)
 			}
-			if leader.raft.configured(followers[0].id) {
+			if leader.raft.isMember(followers[0].id) {
 				t.Fatalf("it was given %s", name)
 			}
 		}
@@ -512,7 +512,7 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 		if _, err := leader.Remove(t.Context(), removed.id, true, false, operator()); err != nil {
 			t.Fatal(err)
 		}
-		late := registration(removed.id, "late")
+		late := registerOriginCommand(removed.id, "late")
 		for name, send := range map[string]func(context.Context) error{
 			"to the leader":      func(ctx context.Context) error { _, err := leader.Propose(ctx, late); return err },
 			"through a follower": func(ctx context.Context) error { _, err := followers[1].Propose(ctx, late); return err },
@@ -531,7 +531,7 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 			})
 		}
 		eventually(t, "a member registers one", func() error {
-			_, err := leader.Propose(t.Context(), registration(followers[1].id, "late"))
+			_, err := leader.Propose(t.Context(), registerOriginCommand(followers[1].id, "late"))
 			return err
 		})
 		crewed(t, []*running{leader, followers[1]}, nil)
@@ -591,12 +591,12 @@ func TestARowWithoutAMemberIsSweptUp(t *testing.T) {
 			return nil
 		})
 		mustWrite(t, leader, putNode("ghost", "a:1"))
-		b := &bookkeeper{cfg: &leader.Node.cfg, log: leader.log, raft: leader.raft, roster: leader.roster, removal: leader.removal,
-			ghosts: map[string]time.Time{}}
-		if err := b.sweep(t.Context()); err != nil || len(b.ghosts) != 1 || len(leader.roster.nodes()) != 4 {
-			t.Errorf("at first it waits: %v, %v", b.ghosts, err)
+		b := &addressBookJob{cfg: &leader.Node.cfg, log: leader.log, raft: leader.raft, roster: leader.roster, removal: leader.removal,
+			orphans: map[string]time.Time{}}
+		if err := b.sweep(t.Context()); err != nil || len(b.orphans) != 1 || len(leader.roster.nodes()) != 4 {
+			t.Errorf("at first it waits: %v, %v", b.orphans, err)
 		}
-		b.ghosts["ghost"] = time.Now().Add(-2 * leader.Node.cfg.ghostFor)
+		b.orphans["ghost"] = time.Now().Add(-2 * leader.Node.cfg.orphanTimeout)
 		if err := b.sweep(t.Context()); err != nil {
 			t.Error(err)
 		}
@@ -631,17 +631,17 @@ func TestAJoinWaitsForTheQuorum(t *testing.T) {
 func TestTheLeaderSaysWhyLessMayFail(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		inSomeTry(t, "one leads all the time", func() error { // the next one looks for the first time, and has nothing to compare with
-			said := &lines{}
-			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Log = said.logger() }, func(*Node) {})
-			eventually(t, "it rose", func() error { return said.has("failure tolerance rose", "to=1") })
+		retryAttempts(t, "one leads all the time", func() error { // the next one looks for the first time, and has nothing to compare with
+			logged := &lines{}
+			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Log = logged.logger() }, func(*Node) {})
+			eventually(t, "it rose", func() error { return logged.has("failure tolerance rose", "to=1") })
 			leader, followers := leaderOf(t, nodes)
-			term, _ := leader.raft.leads()
+			term, _ := leader.raft.isLeader()
 			followers[0].halt(t)
 			var missing error
 			eventually(t, "it dropped", func() error {
-				missing = said.has("failure tolerance dropped", "to=0", "node "+followers[0].id, "has not responded for")
-				if now, leads := leader.raft.leads(); !leads || now != term {
+				missing = logged.has("failure tolerance dropped", "to=0", "node "+followers[0].id, "has not responded for")
+				if now, isLeader := leader.raft.isLeader(); !isLeader || now != term {
 					return nil
 				}
 				return missing
@@ -686,14 +686,14 @@ func TestAStaleJudgementBringsNobodyBack(t *testing.T) {
 		if _, err := leader.Remove(t.Context(), followers[0].id, true, false, operator()); err != nil {
 			t.Fatal(err)
 		}
-		late := raftNow{leader.voting}
+		late := autopilotRaft{leader.voterJob}
 		if err := late.AddVoter(raftID(followers[0]), raftAddress(followers[0]), 0, 0).Error(); err != nil {
 			t.Error(err)
 		}
 		if err := late.DemoteVoter(raftID(followers[0]), 0, 0).Error(); err != nil {
 			t.Error(err)
 		}
-		if leader.raft.configured(followers[0].id) {
+		if leader.raft.isMember(followers[0].id) {
 			t.Error("the removed node is a member again")
 		}
 	})

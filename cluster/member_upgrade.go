@@ -13,42 +13,44 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// upgrade raises the cluster's command version (META-7) once all members understand it, and keeps what is newer out of
-// the log.
+// upgrade raises the cluster's command version once all members support it, and keeps newer commands out of the log
+// (META-7).
 type upgrade struct {
 	id     string
 	cfg    *Config
 	log    *slog.Logger
-	raft   *handle
+	raft   *raftHandle
 	roster *roster
 	term   *leaderTerm
 	ledger meta.Ledger
 }
 
 const (
-	upgradeEvery = 5 * time.Second
-	// upgradeAfter is for how long all members must have understood a newer version
-	// before the cluster takes it: a rolling upgrade that goes wrong is seen sooner.
+	upgradeInterval = 5 * time.Second
+	// upgradeAfter is how long all members must support a newer version before the cluster adopts it. A failed rolling
+	// upgrade can be rolled back during this time.
 	upgradeAfter = time.Minute
 )
 
-// permit is the leader's door: no kind of command that is newer than the cluster (META-7), and no origin of a node
-// that was removed: forgotten with the node, it would stay for ever where the node came back from a partition
-// and sent what it had, before it heard that it is no member (META-5). One that was let in before the removal was
-// committed, and comes after it in the log, stays: a row of some hundred bytes, which nothing uses.
+// permit validates a command on the leader before it is appended. It rejects commands that are newer than the cluster's
+// version (META-7).
+//
+// It also rejects the origin registration of a removed node (META-5). Origins are deleted with their node, so a
+// registration that arrives later, for example after a partition, would remain forever. A registration that is accepted
+// before the removal commits, but follows it in the log, does remain: an unused row of a few hundred bytes.
 func (u *upgrade) permit(c *metav1.Command) error {
-	if o := c.GetRegisterOrigin(); o != nil && u.roster.expelled(o.GetNodeId()) {
+	if o := c.GetRegisterOrigin(); o != nil && u.roster.isRemoved(o.GetNodeId()) {
 		return refusal.Unavailable("node %s is not a member", o.GetNodeId())
 	}
 	needed := meta.NeededVersion(c)
 	if needed <= OldestVersion && c.GetRaiseVersion() == nil {
-		return nil // nearly all: without a look at the state
+		return nil // the common case, which needs no state access
 	}
 	if have := u.roster.version(); needed > have && have > 0 {
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
 			"this operation requires command version %d, the cluster has %d: upgrade all nodes%s", needed, have, finalizeHint(u.cfg.ManualUpgrade))
 	}
-	all, behind := u.byAll()
+	all, behind := u.commonVersion()
 	if next := c.GetRaiseVersion().GetVersion(); next > all {
 		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "command version %d is not supported by %s", next, behind)
 	}
@@ -62,14 +64,14 @@ func finalizeHint(manual bool) string {
 	return ""
 }
 
-// byAll answers the newest command version that all members understand,
-// by the address book, and who does not understand a newer one.
-func (u *upgrade) byAll() (version uint32, behind string) {
+// commonVersion returns the newest command version that all members support according to the address book, and a
+// description of the node that limits it.
+func (u *upgrade) commonVersion() (version uint32, behind string) {
 	book := map[string]*metav1.Node{}
 	for _, m := range u.roster.nodes() {
 		book[m.GetId()] = m
 	}
-	version = u.cfg.newest
+	version = u.cfg.maxVersion
 	behind = "this release"
 	for _, s := range u.raft.configuration().Servers {
 		m := book[string(s.ID)]
@@ -80,16 +82,16 @@ func (u *upgrade) byAll() (version uint32, behind string) {
 	return version, behind
 }
 
-// by refuses a node that could not apply what the cluster logs, with what to do.
-func (u *upgrade) by(node *metav1.Node) error {
-	if err := understands(u.roster.version(), node.GetMinVersion(), node.GetMaxVersion()); err != nil {
+// checkNode rejects a node that does not support the cluster's command version.
+func (u *upgrade) checkNode(node *metav1.Node) error {
+	if err := checkVersion(u.roster.version(), node.GetMinVersion(), node.GetMaxVersion()); err != nil {
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s (release %q): %v", node.GetId(), node.GetRelease(), err)
 	}
 	return nil
 }
 
-// understands refuses a cluster that a release of these versions cannot go on from.
-func understands(cluster, oldest, newest uint32) error {
+// checkVersion returns an error, with advice, if the cluster's version is outside the range from oldest to newest.
+func checkVersion(cluster, oldest, newest uint32) error {
 	switch {
 	case cluster > newest:
 		return fmt.Errorf("the cluster has command version %d, this release supports %d to %d: install the release that the other nodes run, or a newer one",
@@ -101,15 +103,15 @@ func understands(cluster, oldest, newest uint32) error {
 	return nil
 }
 
-// run is the duty that raises the cluster's version once all members have understood it for a while.
+// run is the leader job that raises the cluster's version once all members have supported a newer one for upgradeAfter.
 func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 	if u.cfg.ManualUpgrade {
 		return nil
 	}
 	var since time.Time
 	var goal uint32
-	return every(ctx, u.cfg.brisk(min(upgradeEvery, u.cfg.upgradeAfter)), func(ctx context.Context) error {
-		all, _ := u.byAll()
+	return every(ctx, u.cfg.scaleInterval(min(upgradeInterval, u.cfg.upgradeAfter)), func(ctx context.Context) error {
+		all, _ := u.commonVersion()
 		now := u.roster.version()
 		if now == 0 || all <= now {
 			goal = 0
@@ -136,15 +138,15 @@ func (u *upgrade) raise(ctx context.Context, before, version uint32, by *metav1.
 	return nil
 }
 
-// here is Node.Finalize on the leader.
-func (u *upgrade) here(ctx context.Context, by *metav1.Envelope) (*clusterv1.FinalizeResponse, error) {
+// finalizeOnLeader implements Node.Finalize on the leader.
+func (u *upgrade) finalizeOnLeader(ctx context.Context, by *metav1.Envelope) (*clusterv1.FinalizeResponse, error) {
 	if u.term.opened.Load() == nil {
 		return nil, refusal.Unavailable("node %s is not the leader, or was only just elected", u.id)
 	}
 	now := u.roster.version()
-	all, behind := u.byAll()
+	all, behind := u.commonVersion()
 	switch {
-	case all < u.cfg.newest && all <= now:
+	case all < u.cfg.maxVersion && all <= now:
 		return nil, meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "the command version stays at %d: %s does not support a newer one; upgrade it, "+
 			"or remove it if it is permanently gone", now, behind)
 	case all <= now:

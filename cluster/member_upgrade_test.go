@@ -17,7 +17,7 @@ import (
 )
 
 // older plays the release before the command version could rise.
-func older(_ int, c *Config) { c.oldest, c.newest = 1, 1 }
+func older(_ int, c *Config) { c.minVersion, c.maxVersion = 1, 1 }
 
 // upgraded restarts a node as the release that this is.
 func upgraded(t testing.TB, n *running, join *running, change func(*Config)) *running {
@@ -25,7 +25,7 @@ func upgraded(t testing.TB, n *running, join *running, change func(*Config)) *ru
 	cfg := n.cfg
 	n.halt(t)
 	_, gossip := join.Addresses()
-	cfg.oldest, cfg.newest, cfg.Dial, cfg.Join = 0, 0, nil, []string{gossip}
+	cfg.minVersion, cfg.maxVersion, cfg.Dial, cfg.Join = 0, 0, nil, []string{gossip}
 	cfg.upgradeAfter = 10 * time.Millisecond
 	change(&cfg)
 	again := start(t, cfg)
@@ -72,7 +72,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 		}
 		for i := range nodes {
 			nodes[i] = upgraded(t, nodes[i], nodes[(i+1)%3], func(*Config) {})
-			settle(t, nodes)
+			awaitVoters(t, nodes)
 			if i < 2 && slices.ContainsFunc(nodes, func(n *running) bool { return n.roster.version() != 1 }) {
 				t.Error("it rose too early")
 			}
@@ -81,7 +81,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 
 		// There is no way back.
 		cfg := nodes[0].cfg
-		cfg.oldest, cfg.newest = 1, 1
+		cfg.minVersion, cfg.maxVersion = 1, 1
 		nodes[0].halt(t)
 		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("the cluster has command version %d, this release supports 1 to 1: install", CommandVersion)) {
 			t.Errorf("an old release on an upgraded directory: %v", err)
@@ -96,9 +96,9 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 
 func TestTheLogHasNoTailWhileAnOlderReleaseMayComeBack(t *testing.T) {
 	t.Parallel()
-	for version, want := range map[uint32]bool{versionOfTail - 1: false, versionOfTail: true} {
+	for version, want := range map[uint32]bool{logTailVersion - 1: false, logTailVersion: true} {
 		simulated(t, func(t testing.TB) {
-			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.oldest, c.newest = 1, version }, func(*Node) {})
+			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.minVersion, c.maxVersion = 1, version }, func(*Node) {})
 			versionIs(t, nodes, version)
 			tail, err := os.ReadFile(filepath.Join(dataOf(nodes[0]), "raft", "log.tail"))
 			if used := slices.ContainsFunc(tail, func(b byte) bool { return b != 0 }); err != nil || used != want {
@@ -115,7 +115,7 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) { older(i, c); manual(c) }, func(*Node) {})
 		for i := range 2 {
 			nodes[i] = upgraded(t, nodes[i], nodes[(i+1)%3], manual)
-			settle(t, nodes)
+			awaitVoters(t, nodes)
 		}
 		eventually(t, "the old node alone is in the way", func() error {
 			if leader, _ := leaderOf(t, nodes); leader == nodes[2] {
@@ -128,13 +128,13 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 			}
 			return nil
 		})
-		newer := newcomer(t, nodes[0], func(c *Config) { c.oldest, c.newest = 2, CommandVersion+1 })
+		newer := newcomer(t, nodes[0], func(c *Config) { c.minVersion, c.maxVersion = 2, CommandVersion+1 })
 		<-newer.ended
 		if newer.err == nil || !strings.Contains(newer.err.Error(), "this release needs at least 2: install an intermediate release") {
 			t.Errorf("a release that has forgotten version 1: %v", newer.err)
 		}
 		nodes[2] = upgraded(t, nodes[2], nodes[0], manual)
-		settle(t, nodes)
+		awaitVoters(t, nodes)
 		versionIs(t, nodes, 1)
 		var before, now uint32
 		eventually(t, "all have said what they understand", func() (err error) {

@@ -22,93 +22,94 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Node is one member of a cluster, or one about to become it. It is a
-// meta.Ledger. All methods are safe for concurrent use, except Lead.
+// Node is a member of a cluster, or a node that is about to become one. It implements meta.Ledger. All methods except
+// Lead are safe for concurrent use.
 //
-// It owns what follows and ties it together (assemble); each part has one job and the fields that it needs for it.
+// Node owns the components below, which assemble creates and connects.
 type Node struct {
 	cfg Config
 	log *slog.Logger
 	id  string
-	// boot is this start of the process, began is when that was.
+	// boot is a random ID for this start of the process, and began is the start time.
 	boot  string
 	began time.Time
 
-	// The disk: what is on it, and who looks after it.
+	// Storage and disk monitoring.
 	storage
 	disk       *disk.Watch
 	space      *disk.Space
 	gate       *diskGate
 	spaceWatch *spaceWatch
-	taken      *takenWatch
+	dirWatch   *dataDirWatch
 
-	// The network. trust is nil without Secrets, listener and host without Listen, gossip without GossipListen.
+	// Networking. trust is nil without Secrets, listener and host without Listen, and gossip without GossipListen.
 	trust     *trust.Trust
 	listener  net.Listener
 	host      *transport.Host
 	gossip    *gossip.Gossip
 	advertise string
-	// misplaced is what Placed answers.
-	misplaced error
+	// advertiseErr is the result of Placed.
+	advertiseErr error
 
-	// Raft, and who leads. raft is how all code reaches it, since an install makes it anew: never keep what now answers.
-	raft    *handle
-	engine  *engine
-	pulse   *pulse.Pulse
-	leaders *ledger.Leaders
-	turns   *turns
+	// Raft and leader tracking. All code accesses Raft through the handle, because a snapshot install replaces the
+	// instance.
+	raft          *raftHandle
+	lifecycle     *raftLifecycle
+	pulse         *pulse.Pulse
+	leaders       *ledger.Leaders
+	leaderChanges *notifier
 
-	// The ledger: how commands come to the log, and how reads are proven fresh.
+	// Writes, reads and locks.
 	ledger  *ledger.Ledger
-	reading *reading
+	reader  *stateReader
 	fresh   *freshness
-	learner *learner
-	locks   holdings
+	learner *commitLearner
+	locks   lockRenewals
 
-	// What this node does as the leader.
-	term      *leaderTerm
-	leading   *leading
-	voting    *voting
-	elections *elections
-	handover  *handover
-	teller    *teller
+	// Leader-only components.
+	term           *leaderTerm
+	leaderLoop     *leaderLoop
+	voterJob       *voterJob
+	elections      *elections
+	transfer       *leadershipTransfer
+	commitNotifier *commitNotifier
 
-	// Who belongs to the cluster, this node among them.
-	roster     *roster
-	peers      *peers
-	health     *health
-	calls      *leaderCalls
-	entry      *ownEntry
-	forming    *forming
-	arrival    *arrival
-	membership *membership
-	admission  *admission
-	removal    *removal
-	upgrade    *upgrade
-	twins      *twins
-	reports    *trustReports
+	// Membership.
+	roster        *roster
+	peers         *peers
+	health        *health
+	leaderCalls   *leaderCalls
+	registration  *registration
+	bootstrapper  *bootstrapper
+	joinReadiness *joinReadiness
+	membership    *membership
+	admission     *admission
+	removal       *removal
+	upgrade       *upgrade
+	clones        *cloneDetector
+	reports       *trustReports
 
-	// States that are installed.
+	// Snapshot installs and divergence repair.
 	installer *installer
-	healing   *healing
+	repair    *stateRepair
 	integrity *integrity
 
 	fatal *firstError
-	// ending is closed when Run begins to end.
+	// ending is closed when Run begins to shut down.
 	ending chan struct{}
 	phase  *phase
 }
 
 var _ meta.Ledger = (*Node)(nil)
 
-// Open reads the data directory, compares log and state, opens the listeners
-// and starts Raft. It pairs with Close; nothing is served before Run.
+// Open reads the data directory, checks the log against the state, opens the listeners and starts Raft. The node serves
+// nothing until Run is called. The caller must call Close.
 func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 	if err := cfg.Validate(); err != nil {
 		return nil, err
 	}
 	n := &Node{cfg: cfg, boot: randomID(), began: time.Now(), fatal: newFirstError(), ending: make(chan struct{}), phase: newPhase(),
-		elections: &elections{}, leaders: ledger.NewLeaders(), turns: newTurns(), raft: newHandle(), fresh: &freshness{start: time.Now()},
+		elections: &elections{}, leaders: ledger.NewLeaders(), leaderChanges: newNotifier(), raft: newRaftHandle(), fresh: &freshness{start: time.Now()},
 		disk: &disk.Watch{}, space: disk.NewSpace(cfg.DataDir, cfg.MinFree, cfg.Ballast)}
 	if cfg.FreeSpace != nil {
 		n.space.Ask(cfg.FreeSpace)
@@ -122,10 +123,10 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.dir.watch = n.disk
-	n.id = n.dir.who().NodeID
+	n.id = n.dir.currentIdentity().NodeID
 	n.log = cfg.Log.With("node", n.id)
-	end := &storeEnd{cfg: &n.cfg, log: n.log}
-	if err := n.openStorage(&n.cfg, n.log, n.disk, n.fatal.fail, end.fatal); err != nil {
+	onFatal := &fatalHandler{cfg: &n.cfg, log: n.log}
+	if err := n.openStorage(&n.cfg, n.log, n.disk, n.fatal.fail, onFatal.fatal); err != nil {
 		return nil, err
 	}
 	n.roster = &roster{log: n.log, raft: n.raft, state: n.state}
@@ -135,17 +136,17 @@ func Open(ctx context.Context, cfg Config) (_ *Node, err error) {
 		return nil, err
 	}
 	n.assemble()
-	end.taken.Store(n.taken)
-	if err := n.twins.refuse(ctx); err != nil {
+	onFatal.dirWatch.Store(n.dirWatch)
+	if err := n.clones.checkAtStart(ctx); err != nil {
 		return nil, err
 	}
-	if err := n.engine.start(); err != nil {
+	if err := n.lifecycle.start(); err != nil {
 		return nil, err
 	}
 	return n, nil
 }
 
-// openNetwork opens listener, trust, transport and gossip, if there is to be a network.
+// openNetwork sets up trust, the listener, the transport and gossip, as far as they are configured.
 func (n *Node) openNetwork(ctx context.Context) (err error) {
 	if len(n.cfg.Secrets) > 0 {
 		if n.trust, err = openTrust(&n.cfg, n.id, n.roster); err != nil {
@@ -160,16 +161,16 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 		return fmt.Errorf("listen for nodes: %w", err)
 	}
 	n.listener = listener
-	reach, err := awaitReach(ctx, &n.cfg, n.log, n.dir, listener.Addr())
+	reach, err := awaitAdvertised(ctx, &n.cfg, n.log, n.dir, listener.Addr())
 	if err != nil {
 		return err
 	}
 	for _, w := range reach.Warnings {
-		n.misplaced = errors.Join(n.misplaced, errors.New(w))
+		n.advertiseErr = errors.Join(n.advertiseErr, errors.New(w))
 	}
 	n.advertise = reach.Node
 	n.host, err = transport.New(transport.Config{
-		NodeID: n.id, Listener: listener, Credentials: n.trust, Resolve: n.peers.resolve, Identity: n.peers.identity, Gate: n.gate.closed, Dial: n.cfg.Dial, Log: n.log,
+		NodeID: n.id, Listener: listener, Credentials: n.trust, Resolve: n.peers.resolve, Identity: n.peers.identity, Gate: n.gate.checkWritable, Dial: n.cfg.Dial, Log: n.log,
 		MaxConns: n.cfg.Share.Accepted,
 		Open: []string{
 			clusterv1.NodeService_Describe_FullMethodName,
@@ -177,10 +178,10 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 			clusterv1.NodeService_Join_FullMethodName,
 		},
 		Install: func(ctx context.Context, r *raft.InstallSnapshotRequest, data io.Reader) (*raft.InstallSnapshotResponse, error) {
-			return n.installer.install(ctx, r, data) // there by the time that anybody calls
+			return n.installer.install(ctx, r, data) // installer is set before the transport serves requests
 		},
-		Snapshot:         func() (*raft.InstallSnapshotRequest, io.ReadCloser, error) { return n.healing.give() },
-		HeartbeatTimeout: 2 * n.cfg.scaled(raftTimeout), VoteTimeout: 4 * n.cfg.scaled(raftTimeout), HandTimeout: n.cfg.scaled(raftTimeout) / 2, RecheckEvery: n.cfg.brisk(recheckEvery),
+		Snapshot:         func() (*raft.InstallSnapshotRequest, io.ReadCloser, error) { return n.repair.openSnapshot() },
+		HeartbeatTimeout: 2 * n.cfg.scaleTimeout(raftTimeout), VoteTimeout: 4 * n.cfg.scaleTimeout(raftTimeout), HandTimeout: n.cfg.scaleTimeout(raftTimeout) / 2, RecheckEvery: n.cfg.scaleInterval(recheckInterval),
 	})
 	if err != nil {
 		return err
@@ -191,48 +192,48 @@ func (n *Node) openNetwork(ctx context.Context) (err error) {
 	}
 	n.gossip, err = gossip.Open(gossip.Config{
 		NodeID: n.id, Label: n.cfg.ClusterName, Listen: n.cfg.GossipListen, Advertise: reach.Gossip,
-		Keys: n.trust.GossipKeys(), IsNodeID: trust.IsNodeID, Meta: gossipMeta(&n.cfg, n.advertise, n.dir.who()), Log: n.log, Packets: n.cfg.packets,
+		Keys: n.trust.GossipKeys(), IsNodeID: trust.IsNodeID, Meta: gossipMeta(&n.cfg, n.advertise, n.dir.currentIdentity()), Log: n.log, Packets: n.cfg.packets,
 	})
 	n.peers.gossip = n.gossip
 	return err
 }
 
-// raftTimeout is Raft's for heartbeats, elections and its lease: pulse says what follows from it.
+// raftTimeout is Raft's heartbeat, election and leader lease timeout. Package pulse describes its effects.
 const raftTimeout = 800 * time.Millisecond
 
-// Propose is meta.Ledger's.
+// Propose implements meta.Ledger.
 func (n *Node) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if err := n.integrity.trusted(); err != nil {
+	if err := n.integrity.checkNotDiverged(); err != nil {
 		return nil, err
 	}
 	return n.ledger.Propose(ctx, c)
 }
 
-// View is meta.Ledger's.
+// View implements meta.Ledger.
 func (n *Node) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	return n.reading.view(ctx, read, fn)
+	return n.reader.view(ctx, read, fn)
 }
 
-// Wait returns once this node's own state has an index. It asks nobody.
+// Wait blocks until the local state has reached index. It does not contact other nodes.
 func (n *Node) Wait(ctx context.Context, index uint64) error { return n.state.Wait(ctx, index) }
 
-// ID is the node's id: random, made with the data directory.
+// ID returns the node's ID, which is generated randomly when the data directory is created.
 func (n *Node) ID() string { return n.id }
 
-// ClusterID is the id of the cluster that this node belongs to, from its
-// directory; empty before it has founded or joined one.
-func (n *Node) ClusterID() string { return n.dir.who().ClusterID }
+// ClusterID returns the cluster ID from the data directory. It is empty until the node has bootstrapped or joined a
+// cluster.
+func (n *Node) ClusterID() string { return n.dir.currentIdentity().ClusterID }
 
-// Trust is what the node shows and accepts; nil without Secrets.
+// Trust returns the node's certificates and trusted CAs, or nil without Secrets.
 func (n *Node) Trust() *trust.Trust { return n.trust }
 
-// Transport is where cmd registers further services before Run; nil without a listener.
+// Transport returns the node-to-node server, or nil without a listener. Register further services on it before Run.
 func (n *Node) Transport() *transport.Host { return n.host }
 
-// Gossip knows which nodes are in sight; nil where the node takes no part in it.
+// Gossip returns the node's peer discovery, or nil if gossip is disabled.
 func (n *Node) Gossip() *gossip.Gossip { return n.gossip }
 
-// Addresses are those that other nodes are told; empty without a listener or gossip.
+// Addresses returns the advertised node and gossip addresses. Each is empty if its listener is not configured.
 func (n *Node) Addresses() (node, gossip string) {
 	if n.gossip != nil {
 		gossip = n.gossip.Addr().String()
@@ -240,12 +241,12 @@ func (n *Node) Addresses() (node, gossip string) {
 	return n.advertise, gossip
 }
 
-// System is the row about the cluster in this node's own state.
+// System returns the row of the local state that describes the cluster.
 func (n *Node) System() (*metav1.System, error) {
 	return systemOf(n.state)
 }
 
-// State answers the index that the state has reached and its hash there (META-9).
+// State returns the applied index and the state's hash at that index (META-9).
 func (n *Node) State() (applied uint64, hash []byte) {
 	index, sum := n.state.Hash()
 	return index, sum

@@ -67,11 +67,11 @@ func TestOneNodeNeedsNoNetwork(t *testing.T) {
 		cfg := testConfig(t, nil)
 		cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
 		n := start(t, cfg)
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		roundTrip(t, n, n, "one:1")
 		cluster := n.Status(t.Context()).ClusterID
 		n = n.restart(t)
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		if got := n.Status(t.Context()).ClusterID; got != cluster {
 			t.Errorf("after a restart the cluster is %s, was %s", got, cluster)
 		}
@@ -114,9 +114,9 @@ func TestReadsWaitForNothingThatNoStateSees(t *testing.T) {
 		// Less than until anybody writes, as duties do now and then.
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 3 * time.Second }, func(*Node) {})
 		roundTrip(t, nodes[0], nodes[0], "before:1")
-		inSomeTry(t, "all read after a barrier", func() error { // a busy machine may lose the leader, or be slower than that
+		retryAttempts(t, "all read after a barrier", func() error { // a busy machine may lose the leader, or be slower than that
 			leader, _ := leaderOf(t, nodes)
-			if err := leader.raft.now().Barrier(5 * time.Second).Error(); err != nil {
+			if err := leader.raft.current().Barrier(5 * time.Second).Error(); err != nil {
 				return err
 			}
 			for _, n := range nodes {
@@ -213,11 +213,11 @@ func TestSteppingDownHandsOverBeforeTheEnd(t *testing.T) {
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
-			term, _ := leader.raft.leads()
+			term, _ := leader.raft.isLeader()
 			if err := leader.StepDown(ctx); err != nil {
 				t.Fatal(err)
 			}
-			if now, leads := leader.raft.leads(); leads && now == term {
+			if now, isLeader := leader.raft.isLeader(); isLeader && now == term {
 				t.Fatal("it has stepped down and leads")
 			}
 			t.Log("handed over in", time.Since(began))
@@ -255,7 +255,7 @@ func TestAForwardedWriteWhoseAnswerWasLostTakesEffectOnce(t *testing.T) {
 			}
 		})
 		try := 0
-		inSomeTry(t, "answers are lost", func() error { // none are while the node itself leads, which a busy machine may bring about
+		retryAttempts(t, "answers are lost", func() error { // none are while the node itself leads, which a busy machine may bring about
 			_, followers := leaderOf(t, nodes)
 			roundTrip(t, followers[0], followers[0], "registered:1") // the origin is known from here on
 			try++
@@ -305,7 +305,7 @@ func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 			})
 			return func() { cancel(); beating.Wait() }
 		}
-		inSomeTry(t, "a deposed leader is asked before it steps down", func() error { // a busy machine may take longer than its lease
+		retryAttempts(t, "a deposed leader is asked before it steps down", func() error { // a busy machine may take longer than its lease
 			stop := beats()
 			defer stop()
 			eventually(t, "the patient node leads", func() error {
@@ -313,7 +313,7 @@ func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 					return nil
 				}
 				leader, _ := leaderOf(t, nodes)
-				_ = leader.raft.now().LeadershipTransferToServer(raftID(nodes[0]), raftAddress(nodes[0])).Error() // tried again
+				_ = leader.raft.current().LeadershipTransferToServer(raftID(nodes[0]), raftAddress(nodes[0])).Error() // tried again
 				return errors.New("not yet")
 			})
 			roundTrip(t, nodes[0], nodes[1], "old:1")
@@ -414,7 +414,7 @@ func TestAFullRestartUnderNewAddressesFindsItselfAgain(t *testing.T) {
 			_, gossip := fresh[i].Addresses()
 			contact = []string{gossip}
 		}
-		settle(t, fresh)
+		awaitVoters(t, fresh)
 		moved := 0
 		for i, n := range fresh {
 			if n.advertise != nodes[i].advertise {
@@ -469,7 +469,7 @@ func TestKilledNodesComeBackFromWhatIsOnDisk(t *testing.T) {
 			_, gossip := back[i].Addresses()
 			contact = []string{gossip}
 		}
-		settle(t, back)
+		awaitVoters(t, back)
 		for _, n := range back {
 			if got, err := addressOf(t.Context(), n, "x"); err != nil || got != "host-29:1" {
 				t.Errorf("node %s reads %q, %v", n.id, got, err)
@@ -541,7 +541,7 @@ func TestACrashInTheMiddleOfABootstrapIsMended(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := d.change(func(i *identity) bool {
+		if _, err := d.updateIdentity(func(i *identity) bool {
 			i.Founding = &founding{ClusterID: "c1", Epoch: "e1"}
 			return true
 		}); err != nil {
@@ -555,7 +555,7 @@ func TestACrashInTheMiddleOfABootstrapIsMended(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := start(t, cfg)
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		roundTrip(t, n, n, "mended:1")
 	})
 }
@@ -565,7 +565,7 @@ func TestACopiedDataDirectoryIsAClone(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		_, followers := leaderOf(t, nodes)
-		unlessBusy(t, "the original answers in time", func() error { // a busy machine may be too slow for askTimeout
+		retryIfBusy(t, "the original answers in time", func() error { // a busy machine may be too slow for askTimeout
 			dir := filepath.Join(t.TempDir(), "data")
 			if err := copyLive(dataOf(followers[0]), dir); err != nil {
 				t.Fatal(err)
@@ -601,7 +601,7 @@ func TestForwardedRubbishNeverReachesTheLog(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		leader, followers := leaderOf(t, nodes)
-		peer, err := followers[0].peers.service(leader.id)
+		peer, err := followers[0].peers.client(leader.id)
 		if err != nil {
 			t.Fatal(err)
 		}

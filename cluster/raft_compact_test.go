@@ -74,14 +74,14 @@ func TestTheLogIsBoundedInBytesAndNeverBeginsBeyondTheState(t *testing.T) {
 		cfg.LogBytes = 256 << 10
 		seam := &seamLog{t: t}
 		cfg.LogDisk = seam.under
-		one, err := startWith(t, cfg, func(n *Node) { seam.node = n })
+		node, err := startWith(t, cfg, func(n *Node) { seam.node = n })
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it is ready", func() error { return one.Ready(t.Context()) })
-		fill(t, one, 1<<20)
+		eventually(t, "it is ready", func() error { return node.Ready(t.Context()) })
+		fill(t, node, 1<<20)
 		eventually(t, "the log is within its bound", func() error {
-			if got := one.logs.Bytes(); got > cfg.LogBytes {
+			if got := node.logs.Bytes(); got > cfg.LogBytes {
 				return fmt.Errorf("%d bytes", got)
 			}
 			return nil
@@ -91,17 +91,17 @@ func TestTheLogIsBoundedInBytesAndNeverBeginsBeyondTheState(t *testing.T) {
 			t.Error("nothing was deleted")
 		}
 		seam.mu.Unlock()
-		got := standingOf(t, one.Node)
-		if got.first < 2 || got.first > got.witness+1 || one.logs.Bytes() < cfg.LogBytes/8 {
-			t.Errorf("got %+v with %d bytes: some of the log is kept for nodes that were away", got, one.logs.Bytes())
+		got := positionOf(t, node.Node)
+		if got.first < 2 || got.first > got.witness+1 || node.logs.Bytes() < cfg.LogBytes/8 {
+			t.Errorf("got %+v with %d bytes: some of the log is kept for nodes that were away", got, node.logs.Bytes())
 		}
-		counted := one.logs.Bytes()
-		hashed, sum := one.State()
-		one = one.restart(t)
-		if measured := one.logs.Bytes(); measured < counted*9/10 || measured > counted*11/10 {
+		counted := node.logs.Bytes()
+		hashed, sum := node.State()
+		node = node.restart(t)
+		if measured := node.logs.Bytes(); measured < counted*9/10 || measured > counted*11/10 {
 			t.Errorf("the log was measured to have %d bytes, counted to have %d", measured, counted)
 		}
-		if again, after := one.State(); again < hashed || again == hashed && !bytes.Equal(sum, after) {
+		if again, after := node.State(); again < hashed || again == hashed && !bytes.Equal(sum, after) {
 			t.Errorf("after the restart the state is at %d, it was at %d", again, hashed)
 		}
 	})
@@ -114,16 +114,16 @@ func TestAFailedDeletionEndsTheNodeAndTheNextStartGoesOn(t *testing.T) {
 		cfg := testConfig(t, &testMark{})
 		seam := &seamLog{t: t}
 		cfg.LogDisk = seam.under
-		one, err := startWith(t, cfg, func(n *Node) { seam.node = n })
+		node, err := startWith(t, cfg, func(n *Node) { seam.node = n })
 		if err != nil {
 			t.Fatal(err)
 		}
-		eventually(t, "it is ready", func() error { return one.Ready(t.Context()) })
-		count := fill(t, one, (deletedAtOnce*2+200)*4200)
+		eventually(t, "it is ready", func() error { return node.Ready(t.Context()) })
+		count := fill(t, node, (deletedAtOnce*2+200)*4200)
 		seam.mu.Lock()
 		seam.failAt = 2
 		seam.mu.Unlock()
-		r := one.raft.now()
+		r := node.raft.current()
 		c := r.ReloadableConfig()
 		c.TrailingLogs = 10
 		if err := r.ReloadConfig(c); err != nil {
@@ -132,13 +132,13 @@ func TestAFailedDeletionEndsTheNodeAndTheNextStartGoesOn(t *testing.T) {
 		if err := r.Snapshot().Error(); err == nil {
 			t.Fatal("the compaction went on after a failed deletion")
 		}
-		<-one.ended
-		if one.err == nil || !strings.Contains(one.err.Error(), "input/output error") {
-			t.Errorf("the node ended with %v", one.err)
+		<-node.ended
+		if node.err == nil || !strings.Contains(node.err.Error(), "input/output error") {
+			t.Errorf("the node ended with %v", node.err)
 		}
-		again := one.restart(t)
+		again := node.restart(t)
 		eventually(t, "it is ready again", func() error { return again.Ready(t.Context()) })
-		got := standingOf(t, again.Node)
+		got := positionOf(t, again.Node)
 		if got.first != seam.deletions[0][1]+1 || got.applied < uint64(count) {
 			t.Errorf("got %+v, the first step deleted up to %d", got, seam.deletions[0][1])
 		}

@@ -13,47 +13,46 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 )
 
-// handle is how all code reaches Raft: an install shuts Raft down and makes it
-// anew. Raft forgets to answer what it has queued when it is shut down, so who
-// waits for an answer does so through apply, and who replaces waits for them.
-type handle struct {
+// raftHandle provides access to the current Raft instance, which a snapshot install replaces. Raft never completes
+// futures that are queued when it shuts down. Proposals therefore go through apply, and an install waits for them first.
+type raftHandle struct {
 	running atomic.Pointer[raft.Raft]
-	// reloading orders changes of Raft's configuration, each of which reads the whole of it first.
+	// reloading serializes the read-modify-write of Raft's reloadable configuration.
 	reloading sync.Mutex
-	// asking has one share for each answer that is waited for; replacing takes all.
-	asking *semaphore.Weighted
-	// replaced has a token after running was.
+	// inFlight has one unit acquired for each pending future. An install acquires all units.
+	inFlight *semaphore.Weighted
+	// replaced is signaled after running has changed.
 	replaced chan struct{}
 }
 
-const allShares = 1 << 30
+const allUnits = 1 << 30
 
-func newHandle() *handle {
-	return &handle{asking: semaphore.NewWeighted(allShares), replaced: make(chan struct{}, 1)}
+func newRaftHandle() *raftHandle {
+	return &raftHandle{inFlight: semaphore.NewWeighted(allUnits), replaced: make(chan struct{}, 1)}
 }
 
-func (h *handle) set(r *raft.Raft) {
+func (h *raftHandle) set(r *raft.Raft) {
 	h.running.Store(r)
 	select {
 	case h.replaced <- struct{}{}:
-	default: // one is waiting already
+	default: // a signal is already pending
 	}
 }
 
-// apply is Raft.Apply of the Raft that runs. The caller must wait for the
-// answer: Raft is not replaced before. While it is being replaced apply waits, for seconds.
-func (h *handle) apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
-	_ = h.asking.Acquire(context.Background(), 1) // fails only when the context ends
-	release := func() { h.asking.Release(1) }
-	r := h.now()
-	if r.State() == raft.Shutdown { // an install failed: Raft might take the entry yet, and never answer
-		return &answered{ApplyFuture: neverTaken{}, release: release}
+// apply calls Apply on the current Raft instance. The caller must call Error on the future, because Raft cannot be
+// replaced before that. During a replacement, apply blocks, possibly for seconds.
+func (h *raftHandle) apply(entry []byte, timeout time.Duration) raft.ApplyFuture {
+	_ = h.inFlight.Acquire(context.Background(), 1) // fails only if the context ends
+	release := func() { h.inFlight.Release(1) }
+	r := h.current()
+	if r.State() == raft.Shutdown { // an install failed, and Raft might accept the entry but never complete the future
+		return &trackedFuture{ApplyFuture: shutdownFuture{}, release: release}
 	}
-	return &answered{ApplyFuture: r.Apply(entry, timeout), release: release}
+	return &trackedFuture{ApplyFuture: r.Apply(entry, timeout), release: release}
 }
 
-// reload changes the configuration of a Raft while it runs.
-func (h *handle) reload(r *raft.Raft, change func(*raft.ReloadableConfig)) error {
+// reload changes the reloadable configuration of a running Raft instance.
+func (h *raftHandle) reload(r *raft.Raft, change func(*raft.ReloadableConfig)) error {
 	h.reloading.Lock()
 	defer h.reloading.Unlock()
 	c := r.ReloadableConfig()
@@ -61,51 +60,51 @@ func (h *handle) reload(r *raft.Raft, change func(*raft.ReloadableConfig)) error
 	return r.ReloadConfig(c)
 }
 
-// neverTaken is the answer of a Raft that is down.
-type neverTaken struct{}
+// shutdownFuture is the result of a proposal to a Raft instance that has shut down.
+type shutdownFuture struct{}
 
-func (neverTaken) Error() error  { return raft.ErrRaftShutdown }
-func (neverTaken) Index() uint64 { return 0 }
-func (neverTaken) Response() any { return nil }
+func (shutdownFuture) Error() error  { return raft.ErrRaftShutdown }
+func (shutdownFuture) Index() uint64 { return 0 }
+func (shutdownFuture) Response() any { return nil }
 
-// answered gives the share back with the answer.
-type answered struct {
+// trackedFuture releases its unit of raftHandle.inFlight when it completes.
+type trackedFuture struct {
 	raft.ApplyFuture
 	once    sync.Once
 	release func()
 }
 
-func (a *answered) Error() error {
+func (a *trackedFuture) Error() error {
 	err := a.ApplyFuture.Error()
 	a.once.Do(a.release)
 	return err
 }
 
-// alone waits until nobody waits for Raft and keeps others out until release.
-func (h *handle) alone(ctx context.Context) (release func(), err error) {
-	if err := h.asking.Acquire(ctx, allShares); err != nil {
+// acquireExclusive waits for all pending futures, and blocks new proposals until release is called.
+func (h *raftHandle) acquireExclusive(ctx context.Context) (release func(), err error) {
+	if err := h.inFlight.Acquire(ctx, allUnits); err != nil {
 		return nil, err
 	}
-	return func() { h.asking.Release(allShares) }, nil
+	return func() { h.inFlight.Release(allUnits) }, nil
 }
 
-// now is the Raft that runs: never keep it.
-func (h *handle) now() *raft.Raft { return h.running.Load() }
+// current returns the current Raft instance. Callers must not retain it.
+func (h *raftHandle) current() *raft.Raft { return h.running.Load() }
 
-// configuration is Raft's latest, committed or not.
-func (h *handle) configuration() raft.Configuration {
-	return h.now().GetConfiguration().Configuration()
+// configuration returns Raft's latest configuration, which may be uncommitted.
+func (h *raftHandle) configuration() raft.Configuration {
+	return h.current().GetConfiguration().Configuration()
 }
 
-// leads answers Raft's term, and whether this node leads it.
-func (h *handle) leads() (uint64, bool) {
-	r := h.now()
+// isLeader returns the current term and whether this node is its leader.
+func (h *raftHandle) isLeader() (uint64, bool) {
+	r := h.current()
 	term := r.CurrentTerm()
 	return term, r.State() == raft.Leader && r.CurrentTerm() == term
 }
 
-// configured says whether Raft's latest configuration has the node.
-func (h *handle) configured(id string) bool {
+// isMember reports whether the node is in Raft's latest configuration.
+func (h *raftHandle) isMember(id string) bool {
 	for _, s := range h.configuration().Servers {
 		if string(s.ID) == id {
 			return true
@@ -114,26 +113,26 @@ func (h *handle) configured(id string) bool {
 	return false
 }
 
-// turnCheck is how often it is looked at who leads, besides Raft's own notices: those say all, but are the library's word.
-const turnCheck = time.Second
+// leaderPollInterval is how often the leader is polled, as a safeguard in addition to Raft's observations.
+const leaderPollInterval = time.Second
 
-// turn is who leads, as Raft has it.
-type turn struct {
-	raft   *raft.Raft
-	leader raft.ServerID
-	term   uint64
-	leads  bool
+// leaderState is Raft's view of the leadership at one moment.
+type leaderState struct {
+	raft     *raft.Raft
+	leader   raft.ServerID
+	term     uint64
+	isLeader bool
 }
 
-func (h *handle) turn() turn {
-	t := turn{raft: h.now()}
-	t.term, t.leads = h.leads()
+func (h *raftHandle) leaderState() leaderState {
+	t := leaderState{raft: h.current()}
+	t.term, t.isLeader = h.isLeader()
 	_, t.leader = t.raft.LeaderWithID()
 	return t
 }
 
-// watch keeps leaders current, and tells of each turn. Notices are dropped only while one waits that is as good.
-func (h *handle) watch(ctx context.Context, leaders *ledger.Leaders, turns *turns) error {
+// watch keeps leaders current and signals every leadership change. An observation is dropped only if another is pending.
+func (h *raftHandle) watch(ctx context.Context, leaders *ledger.Leaders, changes *notifier) error {
 	notices := make(chan raft.Observation, 1)
 	observer := raft.NewObserver(notices, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
@@ -142,22 +141,22 @@ func (h *handle) watch(ctx context.Context, leaders *ledger.Leaders, turns *turn
 		}
 		return false
 	})
-	var before turn
+	var before leaderState
 	defer func() { before.raft.DeregisterObserver(observer) }()
-	look := time.NewTimer(pace.Next(turnCheck))
+	look := time.NewTimer(pace.Next(leaderPollInterval))
 	defer look.Stop()
 	for {
-		if r := h.now(); r != before.raft { // the first, or one that an install has made
+		if r := h.current(); r != before.raft { // the first instance, or a new one after an install
 			if before.raft != nil {
 				before.raft.DeregisterObserver(observer)
 			}
 			r.RegisterObserver(observer)
 			before.raft = r
 		}
-		if now := h.turn(); now != before {
+		if now := h.leaderState(); now != before {
 			leaders.Set(string(now.leader))
-			turns.tell()
-			before = turn{before.raft, now.leader, now.term, now.leads}
+			changes.notify()
+			before = leaderState{before.raft, now.leader, now.term, now.isLeader}
 		}
 		select {
 		case <-ctx.Done():
@@ -165,7 +164,7 @@ func (h *handle) watch(ctx context.Context, leaders *ledger.Leaders, turns *turn
 		case <-notices:
 		case <-h.replaced:
 		case <-look.C:
-			look.Reset(pace.Next(turnCheck))
+			look.Reset(pace.Next(leaderPollInterval))
 		}
 	}
 }

@@ -14,7 +14,7 @@ func TestFollowersLearnOfACommitFromTheLeadersAnswer(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		const late = 8 * time.Second
-		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.commitTimeout, c.tellAfter = late, late }, func(*Node) {})
+		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.commitTimeout, c.notifyDelay = late, late }, func(*Node) {})
 		_, followers := leaderOf(t, nodes)
 		roundTrip(t, followers[0], followers[1], "warm:1")
 		trips := make([]time.Duration, 20)

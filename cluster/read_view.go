@@ -11,38 +11,39 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// reading shows this node's state to readers, once it contains what was acknowledged before.
-type reading struct {
+// stateReader serves reads from the local state, once it contains all previously acknowledged writes.
+type stateReader struct {
 	cfg     *Config
 	state   *meta.State
 	applied func() uint64
-	// index proves a read fresh: it is Ledger.Index.
+	// index returns a read index. It is Ledger.Index.
 	index func(ctx context.Context, until time.Time) (uint64, time.Time, error)
 	fresh *freshness
-	// trusted refuses while this node's state is known to be wrong (META-9).
-	trusted func() error
-	// alone says that a read has fallen back since the last proof.
-	alone atomic.Bool
+	// checkNotDiverged returns an error while this node's state is known to have diverged (META-9).
+	checkNotDiverged func() error
+	// fellBack is true if a read has fallen back to stale state since the state was last confirmed fresh.
+	fellBack atomic.Bool
 }
 
 const (
 	// fallbackAfter is how long a read that may fall back waits for a read index.
 	fallbackAfter = 250 * time.Millisecond
-	// freshEvery is how often a node looks at the age of its proof. An idle one renews it at every second look.
-	freshEvery = time.Second
-	// readyAge is how old the last proof may be for the node to be ready.
-	readyAge = 5 * time.Second
+	// freshnessInterval is how often the age of the last confirmation is checked. An idle node renews it at every second
+	// check.
+	freshnessInterval = time.Second
+	// maxReadyAge is the maximum age of the last confirmation on a ready node.
+	maxReadyAge = 5 * time.Second
 )
 
-// freshness is when this node's state was last proven to contain everything
-// acknowledged before; it only rises. Safe for concurrent use.
+// freshness records when the local state was last confirmed to contain all acknowledged writes. The time never moves
+// back. It is safe for concurrent use.
 type freshness struct {
 	start time.Time
 	nanos atomic.Int64
 }
 
-// prove notes that the state has reached the read index of a batch closed at t.
-func (f *freshness) prove(t time.Time) {
+// confirm records that the state has reached the read index of a batch that closed at t.
+func (f *freshness) confirm(t time.Time) {
 	next := int64(t.Sub(f.start)) | 1
 	for {
 		old := f.nanos.Load()
@@ -52,48 +53,48 @@ func (f *freshness) prove(t time.Time) {
 	}
 }
 
-// age answers how long ago that was; false: never since the start, before which a power cut may have taken the state
-// back.
+// age returns the time since the last confirmation. It returns false if there was none since the process started; a power
+// cut may have rolled the state back before that.
 func (f *freshness) age() (time.Duration, bool) {
 	n := f.nanos.Load()
 	return time.Since(f.start) - time.Duration(n), n != 0
 }
 
-// view is Node.View.
-func (r *reading) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	if err := r.trusted(); err != nil {
+// view implements Node.View.
+func (r *stateReader) view(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	if err := r.checkNotDiverged(); err != nil {
 		return err
 	}
 	allowed := r.cfg.ReadsStale
 	if read.Content {
 		allowed = max(allowed, r.cfg.ReadsOffline)
 	}
-	if read.Local || read.Recent && r.mayFallBack(3*freshEvery, read.MinIndex) {
-		return r.show(fn, false)
+	if read.Local || read.Recent && r.mayFallBack(3*freshnessInterval, read.MinIndex) {
+		return r.viewLocal(fn, false)
 	}
-	// Only a node that has something to fall back to gives up early; one that has
-	// just started waits for the leader as any other read does. So does one with rules of access, until that was in
-	// vain once: a node that is only slow must not let a revoked secret in.
-	patience := r.cfg.Hold
-	if r.mayFallBack(allowed, read.MinIndex) && (r.alone.Load() || !r.state.HasRules()) {
-		patience = fallbackAfter
+	// A read gives up early only if it can fall back. On a node that has just started, it waits for the leader as usual.
+	// With access rules it also waits, until one read has timed out: a node that is merely slow must not accept a revoked
+	// credential.
+	timeout := r.cfg.Hold
+	if r.mayFallBack(allowed, read.MinIndex) && (r.fellBack.Load() || !r.state.HasRules()) {
+		timeout = fallbackAfter
 	}
-	err := r.catchUp(ctx, patience, read.MinIndex)
+	err := r.catchUp(ctx, timeout, read.MinIndex)
 	stale := false
 	if err != nil {
 		if !refusal.IsUnavailable(err) || ctx.Err() != nil || !r.mayFallBack(allowed, read.MinIndex) {
 			return err
 		}
 		stale = true
-		r.alone.Store(true)
+		r.fellBack.Store(true)
 	}
-	return r.show(fn, stale)
+	return r.viewLocal(fn, stale)
 }
 
-func (r *reading) show(fn func(*meta.View) error, stale bool) error {
+func (r *stateReader) viewLocal(fn func(*meta.View) error, stale bool) error {
 	view := r.state.View()
 	defer view.Close()
-	if err := r.trusted(); err != nil { // found out meanwhile
+	if err := r.checkNotDiverged(); err != nil { // a divergence may have been detected meanwhile
 		return err
 	}
 	if stale {
@@ -102,16 +103,16 @@ func (r *reading) show(fn func(*meta.View) error, stale bool) error {
 	return fn(view)
 }
 
-// mayFallBack says whether the state as it is may be served: proven fresh since
-// the start, no longer ago than allowed, and not older than what the reader has seen.
-func (r *reading) mayFallBack(allowed time.Duration, minIndex uint64) bool {
-	age, ever := r.fresh.age()
-	return allowed > 0 && ever && age <= allowed && r.applied() >= minIndex
+// mayFallBack reports whether the local state may be served without a read index. It must have been confirmed fresh
+// within allowed, in this process, and must have reached minIndex.
+func (r *stateReader) mayFallBack(allowed time.Duration, minIndex uint64) bool {
+	age, confirmed := r.fresh.age()
+	return allowed > 0 && confirmed && age <= allowed && r.applied() >= minIndex
 }
 
-// catchUp waits until the state contains what was acknowledged before the call.
-func (r *reading) catchUp(ctx context.Context, patience time.Duration, minIndex uint64) error {
-	until := time.Now().Add(patience)
+// catchUp waits until the state contains all writes that were acknowledged before the call.
+func (r *stateReader) catchUp(ctx context.Context, timeout time.Duration, minIndex uint64) error {
+	until := time.Now().Add(timeout)
 	index, closed, err := r.index(ctx, until)
 	if err != nil {
 		return err
@@ -126,66 +127,64 @@ func (r *reading) catchUp(ctx context.Context, patience time.Duration, minIndex 
 			return refusal.Unavailable("this node has not reached index %d in time: %v", index, err)
 		}
 	}
-	r.fresh.prove(closed)
-	if r.alone.Load() { // a store by each read would pass the word from core to core
-		r.alone.Store(false)
+	r.fresh.confirm(closed)
+	if r.fellBack.Load() { // storing on every read would cause cache line contention
+		r.fellBack.Store(false)
 	}
 	return nil
 }
 
-// keepFresh proves the state fresh on an idle node too: readiness and the
-// fallbacks are measured from the last proof.
-func (r *reading) keepFresh(ctx context.Context) error {
-	return every(ctx, r.cfg.brisk(freshEvery), func(ctx context.Context) error {
-		if age, ever := r.fresh.age(); !ever || age > r.cfg.brisk(freshEvery)*3/2 {
-			_ = r.catchUp(ctx, freshEvery, 0) // Ready and Status tell how old the last proof is
+// keepFresh confirms the state's freshness on an idle node. Readiness and the fallbacks depend on the last confirmation.
+func (r *stateReader) keepFresh(ctx context.Context) error {
+	return every(ctx, r.cfg.scaleInterval(freshnessInterval), func(ctx context.Context) error {
+		if age, confirmed := r.fresh.age(); !confirmed || age > r.cfg.scaleInterval(freshnessInterval)*3/2 {
+			_ = r.catchUp(ctx, freshnessInterval, 0) // Ready and Status report the age of the last confirmation
 		}
 		return nil
 	})
 }
 
-// learner tells this node's Raft of commits, before the leader's next append does.
-type learner struct {
+// commitLearner advances a follower's commit index before the leader's next append does.
+type commitLearner struct {
 	applied func() uint64
 	logs    *raftlog.Store
 	// host is nil without a listener.
 	host    *transport.Host
-	lessons chan transport.Commit
+	pending chan transport.Commit
 }
 
-// learnFor bounds the wait for an entry that is known to be committed: a node that does not get it is out of reach, or far behind.
-const learnFor = time.Second
+// learnTimeout limits the wait for a committed entry to arrive. A node that waits longer is disconnected or far behind.
+const learnTimeout = time.Second
 
-// lessonsMost is how many commits may wait to be learned.
-const lessonsMost = 16
+// maxPendingCommits is the capacity of the queue of commits to learn.
+const maxPendingCommits = 16
 
-// learn brings forward what the leader's next append would say. Raft tells a follower of a commit only with the append after
-// the one that carried the entry, but the leader's answer to a forwarded command or to a read index says it already. The caller
-// waits for its own state; so nobody waits here.
-func (l *learner) learn(_ context.Context, c transport.Commit) {
+// learn queues a commit that the leader reported in its response to a forwarded command or a read index request. Raft
+// would report it only with the next append. learn does not block, because the caller waits for the state itself.
+func (l *commitLearner) learn(_ context.Context, c transport.Commit) {
 	if l.host == nil || c.Term == 0 || l.applied() >= c.Index {
 		return
 	}
 	select {
-	case l.lessons <- c:
-	default: // there are others under way; whoever is missed is told by the leader (teller)
+	case l.pending <- c:
+	default: // the queue is full, and the leader's commitNotifier reports this commit
 	}
 }
 
-// run tells this node's Raft what learn was told, each as soon as the entry is here.
-func (l *learner) run(ctx context.Context) error {
+// run passes each queued commit to Raft as soon as its entry is in the local log.
+func (l *commitLearner) run(ctx context.Context) error {
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case c := <-l.lessons:
-			l.once(ctx, c)
+		case c := <-l.pending:
+			l.deliver(ctx, c)
 		}
 	}
 }
 
-func (l *learner) once(ctx context.Context, c transport.Commit) {
-	ctx, cancel := context.WithTimeout(ctx, learnFor)
+func (l *commitLearner) deliver(ctx context.Context, c transport.Commit) {
+	ctx, cancel := context.WithTimeout(ctx, learnTimeout)
 	defer cancel()
 	for l.applied() < c.Index {
 		next := l.logs.Grown()

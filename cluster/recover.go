@@ -21,20 +21,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Standing is how far a data directory has come, read while its node does not
-// run. Of those that are left after a lost quorum the one with the highest LastTerm
-// is the best, and among equals the one with the highest LastIndex: that is
-// Raft's own order, so it has everything that was acknowledged and is still anywhere.
+// Standing describes the log and state in the data directory of a stopped node. After the loss of a quorum, recover from
+// the node with the highest LastTerm and, among those, the highest LastIndex. By Raft's ordering, that log holds every
+// acknowledged entry that survives on any node.
 type Standing struct {
 	NodeID, ClusterID string
 	Incarnation       uint64
-	// LastTerm and LastIndex are those of the last entry of the log, Applied what the state contains.
+	// LastTerm and LastIndex identify the last log entry. Applied is the state's index.
 	LastTerm, LastIndex, Applied uint64
-	// Voters are those of the last configuration in the log, committed or not.
+	// Voters are the voters of the latest configuration, which may be uncommitted.
 	Voters []string
 }
 
-// Recovery is the data directory of a node that does not run. OpenRecovery pairs with Close.
+// Recovery is the opened data directory of a stopped node. The caller must call Close.
 type Recovery struct {
 	Standing
 	storage
@@ -42,11 +41,11 @@ type Recovery struct {
 	term   uint64
 }
 
-// OpenRecovery opens a data directory to look at it. It is refused while the node
-// runs, and for a directory that must not be started either.
+// OpenRecovery opens a data directory for inspection or recovery. It fails if the node is running, or if a start would
+// reject the directory.
 func OpenRecovery(dataDir string) (_ *Recovery, err error) {
 	cfg, log := Config{DataDir: dataDir}, slog.New(slog.DiscardHandler)
-	cfg.fill()
+	cfg.setDefaults()
 	r := &Recovery{}
 	defer func() {
 		if err != nil {
@@ -54,28 +53,28 @@ func OpenRecovery(dataDir string) (_ *Recovery, err error) {
 		}
 	}()
 	if _, err := os.Stat(filepath.Join(dataDir, "node.json")); err != nil {
-		return nil, fmt.Errorf("check for a node in %s: %w", dataDir, err) // opening would make one
+		return nil, fmt.Errorf("check for a node in %s: %w", dataDir, err) // opening the directory would create a node
 	}
 	if r.dir, err = openDirectory(dataDir); err != nil {
 		return nil, err
 	}
-	if who := r.dir.who(); who.ClusterID == "" {
-		return nil, fmt.Errorf("node %s belongs to no cluster yet: there is nothing to recover in %s", who.NodeID, dataDir)
+	if ident := r.dir.currentIdentity(); ident.ClusterID == "" {
+		return nil, fmt.Errorf("node %s belongs to no cluster yet: there is nothing to recover in %s", ident.NodeID, dataDir)
 	}
-	if err := r.openStorage(&cfg, log, nil, func(error) {}, nil); err != nil { // each write answers its own error
+	if err := r.openStorage(&cfg, log, nil, func(error) {}, nil); err != nil { // each write returns its own error
 		return nil, err
 	}
 	r.roster = &roster{log: log, state: r.state}
-	return r, r.look()
+	return r, r.loadStanding()
 }
 
-// Close gives the directory back.
+// Close closes and unlocks the data directory.
 func (r *Recovery) Close() error { return r.closeStorage() }
 
-// look reads the standing.
-func (r *Recovery) look() error {
-	who := r.dir.who()
-	r.Standing = Standing{NodeID: who.NodeID, ClusterID: who.ClusterID, Incarnation: who.Incarnation, Applied: r.applied()}
+// loadStanding fills in r.Standing.
+func (r *Recovery) loadStanding() error {
+	ident := r.dir.currentIdentity()
+	r.Standing = Standing{NodeID: ident.NodeID, ClusterID: ident.ClusterID, Incarnation: ident.Incarnation, Applied: r.applied()}
 	last, err := r.logs.LastIndex()
 	if err != nil {
 		return fmt.Errorf("read the end of the log: %w", err)
@@ -96,7 +95,7 @@ func (r *Recovery) look() error {
 	return err
 }
 
-// configuration is the last one: in the log above the witness, else the witness's.
+// configuration returns the latest configuration from the log above the witness, or else from the witness.
 func (r *Recovery) configuration() (raft.Configuration, error) {
 	w := r.state.Witness()
 	for i := r.LastIndex; i > w.GetIndex(); i-- {
@@ -114,15 +113,14 @@ func (r *Recovery) configuration() (raft.Configuration, error) {
 	return raft.DecodeConfiguration(w.GetConfiguration()), nil
 }
 
-// Recover makes the node the only voter of another life of the cluster. Whatever
-// its log holds, acknowledged or not, becomes true; what only the others had is lost. The others are
-// refused from then on by their incarnation. Its order makes a crash at any
-// step harmless, and doing it again right:
+// Recover makes the node the only voter of a new incarnation of the cluster. Every entry in its log becomes committed,
+// whether or not it was acknowledged. Entries that only other nodes had are lost, and those nodes are rejected from then
+// on because of their old incarnation. The order of the steps makes a crash harmless, and Recover can be repeated:
 //
-//	raise the stable term ─► raise the directory's incarnation ─► one write of the log: configuration, commands
+//	raise the stable term ─► raise the incarnation in node.json ─► append configuration and commands in one write
 //
-// The entries are of a term that nobody led and nobody ever will, since the node starts above it.
-// Nothing is rewritten: log, state and witness stay as raftlog.Mend wants them.
+// The new entries have a term that never had a leader and never will, because the node campaigns above it. Nothing is
+// rewritten, so the log, state and witness remain consistent for raftlog.Mend.
 func (r *Recovery) Recover(wall time.Time) error {
 	term := max(r.term, r.LastTerm) + 1
 	if err := r.logs.SetUint64([]byte(raftlog.TermKey), term); err != nil {
@@ -132,7 +130,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return fmt.Errorf("read cluster: %w", err)
 	}
-	who, err := r.dir.change(func(i *identity) bool {
+	ident, err := r.dir.updateIdentity(func(i *identity) bool {
 		i.Incarnation = max(i.Incarnation, system.GetIncarnation()) + 1
 		return true
 	})
@@ -147,7 +145,7 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil {
 		return err
 	}
-	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, last, who.Incarnation)...)
+	entry, err := ledger.EncodeEntry(clock, wall.UnixNano(), r.commands(system, last, ident.Incarnation)...)
 	if err != nil {
 		return fmt.Errorf("encode commands: %w", err)
 	}
@@ -158,10 +156,11 @@ func (r *Recovery) Recover(wall time.Time) error {
 	if err != nil {
 		return err
 	}
-	return r.look()
+	return r.loadStanding()
 }
 
-// commands forget the others, and begin the new life. The version rises with it: nobody is left who does not know it.
+// commands returns the commands that remove the other nodes and start the new incarnation. They also raise the command
+// version, because no node with an older release remains.
 func (r *Recovery) commands(system *metav1.System, config raft.Configuration, incarnation uint64) []*metav1.Command {
 	var all []*metav1.Command
 	own, others := &metav1.Node{Id: r.NodeID}, map[string]bool{}
@@ -171,7 +170,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 			own = proto.CloneOf(m)
 		}
 	}
-	for _, s := range config.Servers { // the rows of some may be in entries that the state has not applied
+	for _, s := range config.Servers { // some members' rows may be in entries that are not applied yet
 		others[string(s.ID)] = true
 	}
 	delete(others, r.NodeID)
@@ -179,7 +178,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 		all = append(all, &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
 	}
 	if system.GetVersion() < CommandVersion {
-		// Upgraded since it could say so last: its row would keep the version below what is logged here.
+		// The node's row may predate an upgrade, and would then prevent the version change.
 		own.MinVersion, own.MaxVersion = OldestVersion, CommandVersion
 		all = append(all, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: own}}})
 		all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: CommandVersion}}})
@@ -193,16 +192,17 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 	return all
 }
 
-// lifeElements bounds a life, which has at most 255 bytes.
-const lifeElements = 7
+// maxLifeElements keeps a life within its limit of 255 bytes.
+const maxLifeElements = 7
 
-// nextLife names a life that begins: random, after the names of those that it comes from. Of two directories that were
-// recovered apart neither comes from the other, so that only one of the two takes up the store's owner mark (GC-9).
+// nextLife returns the life (the lineage of recoveries) of a new incarnation: the previous life followed by a random
+// element. If two directories are recovered separately, neither life descends from the other, so only one of them can
+// take over the store's ownership marker (GC-9).
 func nextLife(before string) string {
 	var elements []string
 	if before != "" {
 		elements = strings.Split(before, ".")
 	}
 	elements = append(elements, randomID())
-	return strings.Join(elements[max(0, len(elements)-lifeElements):], ".")
+	return strings.Join(elements[max(0, len(elements)-maxLifeElements):], ".")
 }

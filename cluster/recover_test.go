@@ -65,17 +65,17 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 		}
 
 		alone := start(t, cfgs[0])
-		settle(t, []*running{alone})
+		awaitVoters(t, []*running{alone})
 		for id, want := range map[string]string{"y": "never acknowledged:1"} {
 			if got, err := addressOf(t.Context(), alone, id); err != nil || got != want {
 				t.Errorf("row %s reads %q, %v", id, got, err)
 			}
 		}
 		system, err := alone.System()
-		if err != nil || system.GetIncarnation() != 2 || alone.dir.who().Incarnation != 2 || system.GetClusterId() != cluster {
+		if err != nil || system.GetIncarnation() != 2 || alone.dir.currentIdentity().Incarnation != 2 || system.GetClusterId() != cluster {
 			t.Errorf("the state says %v, %v", system, err)
 		}
-		if term := alone.raft.now().CurrentTerm(); term <= after.LastTerm {
+		if term := alone.raft.current().CurrentTerm(); term <= after.LastTerm {
 			t.Errorf("it leads in term %d, the log ends in %d", term, after.LastTerm)
 		}
 
@@ -95,8 +95,8 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 		}
 		fresh := newcomer(t, alone, asIs)
 		eventually(t, "a new node joins", func() error { return fresh.Ready(t.Context()) })
-		if fresh.dir.who().Incarnation != 2 {
-			t.Errorf("the new node has incarnation %d", fresh.dir.who().Incarnation)
+		if fresh.dir.currentIdentity().Incarnation != 2 {
+			t.Errorf("the new node has incarnation %d", fresh.dir.currentIdentity().Incarnation)
 		}
 		roundTrip(t, fresh, alone, "after:1")
 	})
@@ -180,7 +180,7 @@ func TestARecoveryThatACrashCutShortIsDoneAgain(t *testing.T) {
 			t.Errorf("incarnation %d, expected 3: one for each time that was begun", got)
 		}
 		alone := start(t, cfg)
-		settle(t, []*running{alone})
+		awaitVoters(t, []*running{alone})
 		system, err := alone.System()
 		if err != nil || system.GetIncarnation() != 3 {
 			t.Errorf("the state says %v, %v", system, err)
@@ -192,7 +192,7 @@ func TestARecoveryThatACrashCutShortIsDoneAgain(t *testing.T) {
 func TestARecoveryIsRefusedWhereItWouldHarm(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		if _, err := OpenRecovery(n.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "another process uses it") {
 			t.Errorf("of a node that runs: %v", err)
 		}
@@ -218,7 +218,7 @@ func TestARecoveryByANewerReleaseRaisesTheVersion(t *testing.T) {
 		crewed(t, nodes, nil)
 		cfg := lost(t, nodes)[0]
 		recovered(t, cfg.DataDir)
-		cfg.oldest, cfg.newest = 0, 0
+		cfg.minVersion, cfg.maxVersion = 0, 0
 		alone := start(t, cfg)
 		eventually(t, "ready", func() error { return alone.Ready(t.Context()) })
 		if system, err := alone.System(); err != nil || system.GetVersion() != CommandVersion || system.GetIncarnation() != 2 {

@@ -10,49 +10,49 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/trust"
 )
 
-// Names that this package had in a release and that have moved to a room of their own: programs that use them here go on.
+// Released names that forward to other packages, for compatibility.
 type (
-	// Peer is gossip's.
+	// Peer is an alias for [gossip.Peer].
 	Peer = gossip.Peer
-	// PeerMeta is gossip's.
+	// PeerMeta is an alias for [gossip.PeerMeta].
 	PeerMeta = gossip.PeerMeta
-	// LogDisk is raftlog's.
+	// LogDisk is an alias for [raftlog.Disk].
 	LogDisk = raftlog.Disk
-	// Applier is state's.
+	// Applier is an alias for [state.Applier].
 	Applier = state.Applier
-	// Space is disk's.
+	// Space is an alias for [disk.Space].
 	Space = disk.Space
-	// SpaceFigures is disk's.
+	// SpaceFigures is an alias for [disk.Figures].
 	SpaceFigures = disk.Figures
-	// SpaceLevel is disk's.
+	// SpaceLevel is an alias for [disk.Level].
 	SpaceLevel = disk.Level
-	// Trust is trust's.
+	// Trust is an alias for [trust.Trust].
 	Trust = trust.Trust
-	// OperatorCA is trust's.
+	// OperatorCA is an alias for [trust.OperatorCA].
 	OperatorCA = trust.OperatorCA
-	// SealingKey is trust's.
+	// SealingKey is an alias for [trust.SealingKey].
 	SealingKey = trust.SealingKey
 )
 
-// NewTrust is trust.New.
+// NewTrust calls [trust.New].
 func NewTrust(secrets []string, nodeID string, now func() time.Time) (*Trust, error) {
 	return trust.New(secrets, nodeID, now)
 }
 
-// GenerateSecret is trust's.
+// GenerateSecret calls [trust.GenerateSecret].
 func GenerateSecret() string { return trust.GenerateSecret() }
 
-// ReadSecretFile is trust's.
+// ReadSecretFile calls [trust.ReadSecretFile].
 func ReadSecretFile(path string) (secrets []string, warning string, err error) {
 	return trust.ReadSecretFile(path)
 }
 
-// Roomy, Low and Full are disk's.
+// Roomy, Low and Full are the space levels of package disk.
 const (
 	Roomy = disk.Roomy
 	Low   = disk.Low
 	Full  = disk.Full
 )
 
-// NewSpace is disk's.
+// NewSpace calls [disk.NewSpace].
 func NewSpace(dir string, minFree, ballast int64) *Space { return disk.NewSpace(dir, minFree, ballast) }

@@ -21,37 +21,37 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ErrHasState is answered for a data directory that holds a node already: a restore never writes over one.
+// ErrHasState is returned for a data directory that already holds a node. A restore never overwrites a node.
 var ErrHasState = errors.New("the data directory already holds a node's state")
 
-// ErrUnclaimed is answered beside ErrHasState when that node is of no cluster yet: a start on the directory could still found
-// an empty one.
+// ErrUnclaimed accompanies ErrHasState if that node belongs to no cluster yet. Starting it could bootstrap an empty
+// cluster.
 var ErrUnclaimed = errors.New("the node belongs to no cluster")
 
-// Restoration makes the first node of a new cluster in an empty data directory, from the state of another cluster. Its
-// caller fills Store, calls perhaps TakeRights, then Found, perhaps Record, and Finish. OpenRestoration pairs with Close.
+// Restoration creates the first node of a new cluster in an empty data directory, from the state of another cluster. The
+// caller fills Store and then calls TakeRights (optional), Found, Record (optional), Finish and Close.
 //
-//	node.json says restoring ─► state-… filled ─► given its new name ─► term and stub in the log ─► CURRENT ─► node.json names the cluster
+//	mark node.json as restoring ─► fill the state ─► new cluster ID ─► write term and stub ─► CURRENT ─► cluster ID in node.json
 //
-// Until the last step nothing starts on the directory, and another OpenRestoration throws away what is there and begins
-// anew; the last one replaces one file. So a crash at any step is harmless, and doing it again is right. The
-// owner mark of a store is neither read nor written: a node that belongs to a cluster claims none (GC-9).
+// No node starts on the directory before the last step, which replaces one file atomically. Until then, another
+// OpenRestoration discards the files and starts over, so a crash at any step is harmless. The store's ownership marker is
+// neither read nor written, because a node that already belongs to a cluster does not claim it (GC-9).
 type Restoration struct {
 	dir   *directory
 	path  string
 	store *kv.Store
-	// newest has the rights, if store does not; scratch is where a caller may put it.
+	// newest is the state from which access rights are taken, if not from store. scratch is a store that can hold it.
 	newest, scratch *kv.Store
 	scratchPath     string
-	// state is there from Found on.
+	// state is set by Found.
 	state *meta.State
-	// finished: the directory is a node's, and stays.
+	// finished is true once the directory belongs to a node and must be kept.
 	finished bool
-	// step is told between any two steps and ends it there with its error; tests crash there.
+	// step is called between steps, and its error aborts the restore. Tests simulate crashes with it.
 	step func(name string) error
 }
 
-// OpenRestoration locks an empty data directory, or one in which a restore began and did not end. ErrHasState otherwise.
+// OpenRestoration locks a data directory that is empty or holds an unfinished restore. Otherwise it returns ErrHasState.
 func OpenRestoration(dataDir string) (*Restoration, error) {
 	return openRestoration(dataDir, func(string) error { return nil })
 }
@@ -69,10 +69,10 @@ func openRestoration(dataDir string, step func(string) error) (_ *Restoration, e
 	if r.dir, err = lockDirectory(dataDir); err != nil {
 		return nil, err
 	}
-	if err := HasState(dataDir); err != nil { // somebody may have been faster
+	if err := HasState(dataDir); err != nil { // another process may have used it before the lock was taken
 		return nil, err
 	}
-	if _, err := r.dir.change(func(i *identity) bool { i.Restoring = true; return true }); err != nil {
+	if _, err := r.dir.updateIdentity(func(i *identity) bool { i.Restoring = true; return true }); err != nil {
 		return nil, err
 	}
 	if err := r.step("begun"); err != nil {
@@ -91,34 +91,35 @@ func openRestoration(dataDir string, step func(string) error) (_ *Restoration, e
 	return r, nil
 }
 
-// restoreRoom is what a restore leaves free at least, in bytes: the store writes that much behind a commit.
-const restoreRoom = 64 << 20
+// restoreMinFree is the space in bytes that a restore leaves free, for the store's background writes after a commit.
+const restoreMinFree = 64 << 20
 
-// Room answers a kv.Options.Room for who fills a store below dir: it ends before the disk is full, which the store would not survive.
+// Room returns a kv.Options.Room function for a store under dir. The function fails before the disk is full, which the
+// store would not survive.
 func Room(dir string) func() error {
 	return func() error {
 		free, err := disk.Free(dir)
-		if err == nil && free < restoreRoom {
-			err = fmt.Errorf("disk full: %s has %d MiB free, and %d MiB must stay free: %w", dir, free>>20, restoreRoom>>20, syscall.ENOSPC)
+		if err == nil && free < restoreMinFree {
+			err = fmt.Errorf("disk full: %s has %d MiB free, and %d MiB must stay free: %w", dir, free>>20, restoreMinFree>>20, syscall.ENOSPC)
 		}
 		return err
 	}
 }
 
-// HasState answers ErrHasState, and why, for a directory into which nothing can be restored. It changes nothing. An
-// identity that has done nothing yet is no state.
+// HasState returns an ErrHasState error with the reason if dataDir cannot be restored into. It changes nothing. An
+// identity that has never been used does not count as state.
 func HasState(dataDir string) error {
-	who := identity{}
-	if err := disk.ReadJSON(filepath.Join(dataDir, "node.json"), &who); err != nil && !errors.Is(err, fs.ErrNotExist) {
+	ident := identity{}
+	if err := disk.ReadJSON(filepath.Join(dataDir, "node.json"), &ident); err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("check for a node in %s: %w", dataDir, err)
 	}
-	if who.ClusterID != "" {
-		return fmt.Errorf("%w: %s belongs to node %s of cluster %s; restore into an empty directory", ErrHasState, dataDir, who.NodeID, who.ClusterID)
+	if ident.ClusterID != "" {
+		return fmt.Errorf("%w: %s belongs to node %s of cluster %s; restore into an empty directory", ErrHasState, dataDir, ident.NodeID, ident.ClusterID)
 	}
-	if who.Pledge != nil || who.Founding != nil {
-		return fmt.Errorf("%w: node %s in %s has already agreed to form a cluster; restore into an empty directory", ErrHasState, who.NodeID, dataDir)
+	if ident.Pledge != nil || ident.Founding != nil {
+		return fmt.Errorf("%w: node %s in %s has already agreed to form a cluster; restore into an empty directory", ErrHasState, ident.NodeID, dataDir)
 	}
-	if who.Restoring {
+	if ident.Restoring {
 		return nil
 	}
 	for _, name := range []string{state.PointerFile, state.FirstStore, filepath.Join("raft", "log.db")} {
@@ -130,18 +131,19 @@ func HasState(dataDir string) error {
 	return nil
 }
 
-// wipe removes what an earlier restore left.
+// wipe removes the files of an earlier restore.
 func (r *Restoration) wipe() error {
 	return errors.Join(state.Unstage(r.dir.path), os.RemoveAll(filepath.Join(r.dir.path, logFile)), disk.SyncFolder(r.dir.path))
 }
 
-// NodeID is that of the node that is made.
-func (r *Restoration) NodeID() string { return r.dir.who().NodeID }
+// NodeID returns the ID of the new node.
+func (r *Restoration) NodeID() string { return r.dir.currentIdentity().NodeID }
 
-// Store is to be filled before Found, and not used after it: by meta.Import, and by a State that is closed again.
+// Store returns the store to fill, with meta.Import or through a State that is closed afterwards. Do not use it after
+// Found.
 func (r *Restoration) Store() *kv.Store { return r.store }
 
-// Found makes the state in Store that of a new cluster, with this node as its only voter.
+// Found turns the state in Store into that of a new cluster, with this node as the only voter.
 func (r *Restoration) Found(wall time.Time) error {
 	if err := r.step("filled"); err != nil {
 		return err
@@ -159,15 +161,15 @@ func (r *Restoration) Found(wall time.Time) error {
 	return r.step("founded")
 }
 
-// soleVoter is Raft's configuration of one voter.
+// soleVoter returns a Raft configuration with one voter.
 func soleVoter(id string) raft.Configuration {
 	return raft.Configuration{Servers: []raft.Server{{Suffrage: raft.Voter, ID: raft.ServerID(id), Address: raft.ServerAddress(id)}}}
 }
 
-// View is the new cluster's state, after Found. The caller closes it before Finish.
+// View returns a view of the new cluster's state. Call it after Found, and close the view before Finish.
 func (r *Restoration) View() *meta.View { return r.state.View() }
 
-// Record applies commands as the new cluster's, in one entry, after Found. A command that is refused is an error.
+// Record applies commands to the new cluster's state as one entry. Call it after Found. A rejected command is an error.
 func (r *Restoration) Record(wall time.Time, commands ...*metav1.Command) error {
 	for _, c := range commands {
 		c.Envelope = job.Envelope("system:restore", r.NodeID())
@@ -193,7 +195,7 @@ func (r *Restoration) Record(wall time.Time, commands ...*metav1.Command) error 
 	return nil
 }
 
-// Finish makes the directory a node's: from here on it can be started.
+// Finish completes the restore, after which a node can start on the directory.
 func (r *Restoration) Finish() (*metav1.System, error) {
 	v := r.state.View()
 	system, err := v.System()
@@ -210,7 +212,7 @@ func (r *Restoration) Finish() (*metav1.System, error) {
 	if err := r.step("state closed"); err != nil {
 		return nil, err
 	}
-	if err := r.stub(w); err != nil {
+	if err := r.writeStub(w); err != nil {
 		return nil, err
 	}
 	if err := state.Point(r.dir.path, r.path); err != nil {
@@ -219,7 +221,7 @@ func (r *Restoration) Finish() (*metav1.System, error) {
 	if err := r.step("pointed"); err != nil {
 		return nil, err
 	}
-	_, err = r.dir.change(func(i *identity) bool {
+	_, err = r.dir.updateIdentity(func(i *identity) bool {
 		i.ClusterID, i.Incarnation, i.Restoring = system.GetClusterId(), system.GetIncarnation(), false
 		return true
 	})
@@ -227,8 +229,9 @@ func (r *Restoration) Finish() (*metav1.System, error) {
 	return system, err
 }
 
-// stub makes the log that goes with the state: one entry where it ends, and a term that is above all that the old cluster had.
-func (r *Restoration) stub(w *metav1.Witness) (err error) {
+// writeStub creates the log for the restored state: one entry at its last index, with a term above all terms of the old
+// cluster.
+func (r *Restoration) writeStub(w *metav1.Witness) (err error) {
 	logs, err := raftlog.Open(raftlog.Config{Dir: filepath.Join(r.dir.path, "raft"), Fail: func(error) {}})
 	if err != nil {
 		return err
@@ -246,7 +249,7 @@ func (r *Restoration) stub(w *metav1.Witness) (err error) {
 	return r.step("stub written")
 }
 
-// Close gives the directory back, and the space of a restore that did not end.
+// Close unlocks the directory. It deletes the state of an unfinished restore.
 func (r *Restoration) Close() error {
 	errs := []error{r.dropScratch()}
 	if r.state != nil {

@@ -15,7 +15,7 @@ import (
 // read. (Fetching and unpacking the snapshot is cluster/backup's, the first pull chaos'.)
 func BenchmarkRestore(b *testing.B) {
 	n := start(b, testConfig(b, nil))
-	settle(b, []*running{n})
+	awaitVoters(b, []*running{n})
 	fillManifests(b, n, manifests(b))
 	path := filepath.Join(b.TempDir(), "rows")
 	f, err := os.Create(path)

@@ -17,7 +17,7 @@ import (
 func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		want := tagged(t, n, "kept")
 		rng := rand.NewChaCha8([32]byte{1})
 		for range 300 { // 18 MiB that do not compress
@@ -64,7 +64,7 @@ func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
 			t.Fatal(err)
 		}
 		again := start(t, cfg)
-		settle(t, []*running{again})
+		awaitVoters(t, []*running{again})
 		if got := theTags(t, again); got["kept"] != want {
 			t.Errorf("tags %v", got)
 		}

@@ -13,8 +13,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Scratch answers an empty store for a second state, and throws away the one that it answered before. Found and Close remove
-// it; after a crash the next OpenRestoration does.
+// Scratch returns an empty store for a second state, and discards the store of the previous call. Found and Close remove
+// the store. After a crash, the next OpenRestoration does.
 func (r *Restoration) Scratch() (_ *kv.Store, err error) {
 	if err := r.dropScratch(); err != nil {
 		return nil, err
@@ -35,10 +35,10 @@ func (r *Restoration) dropScratch() (err error) {
 	return err
 }
 
-// TakeRights makes Found take the rights from a later state of the same cluster (meta.Restoration.Newest).
+// TakeRights makes Found take the access rights from a later state of the same cluster (meta.Restoration.Newest).
 func (r *Restoration) TakeRights(newest *kv.Store) { r.newest = newest }
 
-// LiveSecrets counts the robots' and jobs' secrets and the personal tokens that have not ended, after Found.
+// LiveSecrets counts the robot secrets, job secrets and personal tokens that are still valid. Call it after Found.
 func (r *Restoration) LiveSecrets(wall time.Time) (n int, err error) {
 	v := r.View()
 	defer v.Close()
@@ -51,7 +51,7 @@ func (r *Restoration) LiveSecrets(wall time.Time) (n int, err error) {
 	return n, err
 }
 
-// RevokeSecrets ends all secrets, each with its event, after Found.
+// RevokeSecrets revokes all secrets and records the corresponding events. Call it after Found.
 func (r *Restoration) RevokeSecrets(wall time.Time) error {
 	v := r.View()
 	defer v.Close()

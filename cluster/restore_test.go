@@ -92,7 +92,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 			want[tag] = tagged(t, old[i%3], tag)
 		}
 		leader, _ := leaderOf(t, old)
-		oldID, oldIncarnation := leader.ClusterID(), leader.dir.who().Incarnation
+		oldID, oldIncarnation := leader.ClusterID(), leader.dir.currentIdentity().Incarnation
 		var file []byte
 		var oldIndex uint64
 		eventually(t, "it is saved while nothing is applied", func() error {
@@ -103,7 +103,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 			}
 			return nil
 		})
-		oldTerm := leader.raft.now().CurrentTerm()
+		oldTerm := leader.raft.current().CurrentTerm()
 		owner, epoch, err := mark.Owner(t.Context())
 		if err != nil {
 			t.Fatal(err)
@@ -118,12 +118,12 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		// A node that could found another cluster would be asked for three; this one is of a cluster already.
 		cfg.Join, cfg.Expect = []string{"127.0.0.1:1"}, 3
 		first := start(t, cfg)
-		settle(t, []*running{first})
-		if first.ClusterID() == oldID || first.ClusterID() != system.GetClusterId() || first.dir.who().Incarnation != oldIncarnation+1 {
-			t.Errorf("it belongs to %+v, the old cluster was %s", first.dir.who(), oldID)
+		awaitVoters(t, []*running{first})
+		if first.ClusterID() == oldID || first.ClusterID() != system.GetClusterId() || first.dir.currentIdentity().Incarnation != oldIncarnation+1 {
+			t.Errorf("it belongs to %+v, the old cluster was %s", first.dir.currentIdentity(), oldID)
 		}
-		if first.applied() <= oldIndex+1<<32 || first.raft.now().CurrentTerm() <= oldTerm+1 {
-			t.Errorf("it is at index %d in term %d, the old cluster was at %d in %d", first.applied(), first.raft.now().CurrentTerm(), oldIndex, oldTerm)
+		if first.applied() <= oldIndex+1<<32 || first.raft.current().CurrentTerm() <= oldTerm+1 {
+			t.Errorf("it is at index %d in term %d, the old cluster was at %d in %d", first.applied(), first.raft.current().CurrentTerm(), oldIndex, oldTerm)
 		}
 		if r := system.GetRestored(); r.GetClusterId() != oldID || r.GetIndex() != oldIndex {
 			t.Errorf("it says that it was restored from %v", r)
@@ -135,7 +135,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 			c.Secrets, c.Name, c.Join, c.Expect = cfg.Secrets, fmt.Sprintf("new%d", i), []string{gossip}, 3
 			all = append(all, start(t, c))
 		}
-		settle(t, all)
+		awaitVoters(t, all)
 		for _, n := range all {
 			if got := theTags(t, n); fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("node %s has the tags %v, expected %v", n.id, got, want)
@@ -170,7 +170,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 			return err
 		})
 		eventually(t, "the new cluster refuses a node of the old one", func() error {
-			peer, err := lost.peers.service(first.id)
+			peer, err := lost.peers.client(first.id)
 			if err != nil {
 				return err
 			}
@@ -194,7 +194,7 @@ var errKilled = errors.New("killed by the test")
 // TestARestoreThatWasKilledIsDoneAgain at every step: nothing starts on what it left, and the next one is whole.
 func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 	n := start(t, testConfig(t, nil))
-	settle(t, []*running{n})
+	awaitVoters(t, []*running{n})
 	want := tagged(t, n, "kept")
 	file := saved(t, n)
 	n.halt(t)
@@ -237,7 +237,7 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 					t.Errorf("it holds %v, %v", stores, err)
 				}
 				again := start(t, cfg)
-				settle(t, []*running{again})
+				awaitVoters(t, []*running{again})
 				if got := theTags(t, again); len(got) != 1 || got["kept"] != want {
 					t.Errorf("tags %v", got)
 				}
@@ -276,7 +276,7 @@ func TestARestoreThatFailsGivesItsSpaceBack(t *testing.T) {
 func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		member := start(t, testConfig(t, nil))
-		settle(t, []*running{member})
+		awaitVoters(t, []*running{member})
 		waits := testConfig(t, nil)
 		waits.Join, waits.Expect = []string{"127.0.0.1:1"}, 3
 		waiting := start(t, waits)
@@ -286,7 +286,7 @@ func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		if _, err := d.change(func(i *identity) bool { i.Pledge = &pledge{Founder: "f", Members: []string{"f"}}; return true }); err != nil {
+		if _, err := d.updateIdentity(func(i *identity) bool { i.Pledge = &pledge{Founder: "f", Members: []string{"f"}}; return true }); err != nil {
 			t.Fatal(err)
 		}
 		if err := d.Close(); err != nil {
@@ -315,7 +315,7 @@ func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 		if d, err = openDirectory(fresh); err != nil {
 			t.Fatal(err)
 		}
-		id := d.who().NodeID
+		id := d.currentIdentity().NodeID
 		if err := d.Close(); err != nil {
 			t.Fatal(err)
 		}
@@ -352,7 +352,7 @@ func readTree(t testing.TB, dir string) string {
 func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		tagged(t, n, "kept")
 		file := saved(t, n)
 		n.halt(t)
@@ -380,7 +380,7 @@ func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
 			t.Fatal(err)
 		}
 		again := start(t, cfg)
-		settle(t, []*running{again})
+		awaitVoters(t, []*running{again})
 		if at, err := addressOf(t.Context(), again, "y"); err != nil || at != "recorded:1" {
 			t.Errorf("it reads %q, %v", at, err)
 		}
@@ -391,7 +391,7 @@ func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
 func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		settle(t, []*running{n})
+		awaitVoters(t, []*running{n})
 		for i := range 5 {
 			tagged(t, n, fmt.Sprintf("t%d", i))
 		}
@@ -449,11 +449,11 @@ func exportOf(t testing.TB, dir string, system *metav1.System) []byte {
 	}
 	_, hash := state.Hash()
 	out := b.Bytes()[:b.Len()-32] // the sum at the end
-	var who identity
-	if err := disk.ReadJSON(filepath.Join(dir, "node.json"), &who); err != nil {
+	var ident identity
+	if err := disk.ReadJSON(filepath.Join(dir, "node.json"), &ident); err != nil {
 		t.Fatal(err)
 	}
-	for _, name := range []string{system.GetClusterId(), system.GetEpoch(), system.GetLife(), who.NodeID, string(hash)} {
+	for _, name := range []string{system.GetClusterId(), system.GetEpoch(), system.GetLife(), ident.NodeID, string(hash)} {
 		if !bytes.Contains(out, []byte(name)) {
 			t.Errorf("%x is not in it", name)
 		}

@@ -17,27 +17,27 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// bystander is what the driver sees of all nodes while they run.
-type bystander struct {
+// observer records what the driver has seen of the running nodes.
+type observer struct {
 	hashes map[uint64][]byte
 	opener map[uint64]string
-	// compactions and installs that were seen.
+	// compactions and installs count the observed log compactions and snapshot installs.
 	compactions, installs int
 }
 
-func newBystander() *bystander {
-	return &bystander{hashes: map[uint64][]byte{}, opener: map[uint64]string{}}
+func newObserver() *observer {
+	return &observer{hashes: map[uint64][]byte{}, opener: map[uint64]string{}}
 }
 
-// look compares nodes with each other and with what they were: equal states at
-// equal indexes (META-9), one opener of a term (CLUSTER-3), no state that goes back.
-func (s *simCluster) look(w *bystander) {
+// observe checks that states are equal at equal indexes (META-9), that one node opens each term (CLUSTER-3), and that no
+// ready node's state moves back.
+func (s *simCluster) observe(w *observer) {
 	for _, sl := range s.slots {
 		p := sl.live()
 		if p == nil {
 			continue
 		}
-		w.lookAtLog(sl, p)
+		w.observeLog(sl, p)
 		index, hash := p.State()
 		if old := w.hashes[index]; old != nil && !bytes.Equal(old, hash) {
 			s.problem("META-9: at index %d node %d has another hash than was seen before", index, sl.i)
@@ -65,12 +65,12 @@ func (s *simCluster) look(w *bystander) {
 	}
 }
 
-// lookAtLog counts what moved the beginning of the log.
-func (w *bystander) lookAtLog(sl *slot, p *process) {
+// observeLog counts compactions and snapshot installs.
+func (w *observer) observeLog(sl *slot, p *process) {
 	first, err := p.logs.FirstIndex()
 	store, serr := state.Path(sl.data)
 	if err != nil || serr != nil {
-		return // the node says so itself
+		return // the node reports the error itself
 	}
 	store = filepath.Base(store)
 	switch {
@@ -82,9 +82,9 @@ func (w *bystander) lookAtLog(sl *slot, p *process) {
 	sl.first, sl.store = first, store
 }
 
-// checkEnd judges a cluster that has healed and that nobody uses any more.
-func (s *simCluster) checkEnd(h *history, w *bystander) {
-	if err := s.settled(30 * time.Second); err != nil {
+// checkEnd runs the final checks, after all faults and clients have ended.
+func (s *simCluster) checkEnd(h *history, w *observer) {
+	if err := s.awaitStable(30 * time.Second); err != nil {
 		s.problem("liveness: 30 s after the last fault: %v", err)
 		return
 	}
@@ -96,34 +96,35 @@ func (s *simCluster) checkEnd(h *history, w *bystander) {
 		cancel()
 	}
 	s.checkConverged()
-	s.look(w)
+	s.observe(w)
 	for _, sl := range s.slots {
 		s.checkState(sl.live(), h)
 	}
 	s.checkHistory(h)
 }
 
-// checkConverged: all states are one.
+// checkConverged checks that all nodes reach the same state.
 func (s *simCluster) checkConverged() {
-	deadline, said := time.Now().Add(10*time.Second), ""
+	deadline, mismatch := time.Now().Add(10*time.Second), ""
 	for time.Now().Before(deadline) {
 		first, hash := s.slots[0].live().State()
-		said = ""
+		mismatch = ""
 		for _, sl := range s.slots[1:] {
 			index, other := sl.live().State()
 			if index != first || !bytes.Equal(hash, other) {
-				said = fmt.Sprintf("node 0 is at %d with %.8x, node %d at %d with %.8x", first, hash, sl.i, index, other)
+				mismatch = fmt.Sprintf("node 0 is at %d with %.8x, node %d at %d with %.8x", first, hash, sl.i, index, other)
 			}
 		}
-		if said == "" {
+		if mismatch == "" {
 			return
 		}
 		time.Sleep(50 * time.Millisecond)
 	}
-	s.problem("the states do not become one: %s", said)
+	s.problem("the states do not become one: %s", mismatch)
 }
 
-// checkState: what was acknowledged is there (CLUSTER-1), once (META-5), and nothing is that was refused.
+// checkState checks that every acknowledged write took effect (CLUSTER-1) exactly once (META-5), and that no rejected
+// write did.
 func (s *simCluster) checkState(p *process, h *history) {
 	ctx, cancel := context.WithTimeout(context.Background(), 10*time.Second)
 	defer cancel()
@@ -146,7 +147,7 @@ func (s *simCluster) checkState(p *process, h *history) {
 			}
 		}
 		for i, d := range duty {
-			if want := simDutyStep(i + 1); d != want {
+			if want := simJobStep(i + 1); d != want {
 				s.problem("CLUSTER-3: step %d of the duty is %s, want %s (node %d)", i+1, d, want, p.slot.i)
 				break
 			}
@@ -156,7 +157,7 @@ func (s *simCluster) checkState(p *process, h *history) {
 			if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 				return err
 			}
-			h.record(1000+p.slot.i, tagOp{tag: tag, verb: "get"}, time.Now(), tagAnswer{outcome: "ok", value: meta.Digest(row.GetDigest()).String()})
+			h.record(1000+p.slot.i, tagOp{tag: tag, verb: "get"}, time.Now(), tagResult{outcome: "ok", value: meta.Digest(row.GetDigest()).String()})
 		}
 		return nil
 	})
@@ -175,7 +176,7 @@ func tagsOf(h *history) map[string]bool {
 	return tags
 }
 
-// effects reads from the events how often each write took effect, and the duty's steps in order.
+// effects reads from the events how often each write took effect, and the leader job's steps in order.
 func effects(v *meta.View) (puts map[string]int, duty []string, err error) {
 	puts = map[string]int{}
 	var at meta.EventCursor
@@ -188,7 +189,7 @@ func effects(v *meta.View) (puts map[string]int, duty []string, err error) {
 			at = e.EventCursor
 			switch {
 			case e.GetAction() != metav1.Action_ACTION_PUT_TAG:
-			case e.GetTag() == simDutyTag:
+			case e.GetTag() == simJobTag:
 				duty = append(duty, meta.Digest(e.GetAfter()).String())
 			default:
 				puts[meta.Digest(e.GetAfter()).String()]++
@@ -200,7 +201,7 @@ func effects(v *meta.View) (puts map[string]int, duty []string, err error) {
 	}
 }
 
-// checkHistory: every tag was one register to all clients (CLUSTER-2).
+// checkHistory checks that the history of every tag is linearizable (CLUSTER-2).
 func (s *simCluster) checkHistory(h *history) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -209,13 +210,13 @@ func (s *simCluster) checkHistory(h *history) {
 		switch porcupine.CheckOperationsTimeout(model, part, 0) {
 		case porcupine.Ok:
 		default:
-			s.problem("CLUSTER-2: the history of tag %s is not linearizable (%d operations):\n%s", part[0].Input.(tagOp).tag, len(part), tell(part))
+			s.problem("CLUSTER-2: the history of tag %s is not linearizable (%d operations):\n%s", part[0].Input.(tagOp).tag, len(part), formatHistory(part))
 			return
 		}
 	}
 }
 
-func tell(ops []porcupine.Operation) string {
+func formatHistory(ops []porcupine.Operation) string {
 	slices.SortFunc(ops, func(a, b porcupine.Operation) int { return int(a.Call - b.Call) })
 	var b bytes.Buffer
 	for _, o := range ops {
@@ -224,44 +225,44 @@ func tell(ops []porcupine.Operation) string {
 	return b.String()
 }
 
-const simDutyTag = "duty"
+const simJobTag = "duty"
 
-func simDutyStep(n int) string {
+func simJobStep(n int) string {
 	d, _ := meta.UnpackDigest(simManifest(fmt.Sprintf("duty step %d", n)).GetPutManifest().GetDigest())
 	return d.String()
 }
 
-// simDuty goes on from what the ledger says: each step names the one before.
-// Two leaders that acted would do a step twice, or skip one.
-func simDuty(n *Node) Duty {
+// simLeaderJob returns a leader job in which each step is conditional on the previous one. Two active leaders would
+// repeat or skip a step.
+func simLeaderJob(n *Node) Duty {
 	return Duty{Name: "sim", Run: func(ctx context.Context, _ Leadership) error {
 		return every(ctx, time.Second, func(ctx context.Context) error {
-			now, err := readTag(ctx, n, simDutyTag)
+			now, err := readTag(ctx, n, simJobTag)
 			if err != nil {
 				return err
 			}
 			step := 1
-			for now != "" && simDutyStep(step) != now {
+			for now != "" && simJobStep(step) != now {
 				step++
 			}
 			if now != "" {
 				step++
 			}
 			c := simManifest(fmt.Sprintf("duty step %d", step))
-			c.GetPutManifest().Tags = []string{simDutyTag}
+			c.GetPutManifest().Tags = []string{simJobTag}
 			c.GetPutManifest().Condition = &metav1.TagCondition{Absent: now == ""}
 			if d, err := meta.ParseDigest(now); err == nil {
 				c.GetPutManifest().Condition.Digest = d.Bytes()
 			}
 			if _, err = n.Propose(ctx, c); meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION {
-				return errors.New("another leader was faster") // tried again
+				return errors.New("another leader was faster") // the job is retried
 			}
 			return err
 		})
 	}}
 }
 
-// summary is what a run did, in one line.
+// summary returns the operation counts as one line.
 func (h *history) summary() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -18,7 +18,7 @@ import (
 
 const (
 	simRepository = "sim/registers"
-	// simGeneration is how long a key is used: histories of a key stay short enough to be checked.
+	// simGeneration is how long a key is used. It keeps each key's history short enough to check.
 	simGeneration = 20 * time.Second
 	simKeys       = 3
 )
@@ -27,20 +27,20 @@ const (
 type tagOp struct {
 	tag  string
 	verb string // get, put, cas, delete
-	// old is the precondition of cas and delete: "" is absence. new is what put and cas write.
+	// old is the expected value for cas and delete, with "" for absent. new is the value that put and cas write.
 	old, new string
 }
 
-// tagAnswer is what came of it.
-type tagAnswer struct {
-	outcome string // ok, refused (the precondition), missing (no such tag), unknown
-	value   string // of get; of a refusal: what the tag is instead
+// tagResult is the result of a tagOp.
+type tagResult struct {
+	outcome string // ok, refused (precondition failed), missing (no such tag), unknown
+	value   string // the tag's value, after get or a failed precondition
 }
 
-// tagStep is a tag as META-6 wants it. An operation of unknown outcome may take
-// effect at any later time, or at the end, which is never.
+// tagStep is the sequential model of a tag (META-6). An operation with an unknown outcome may take effect at any later
+// time. Ordering it last models that it never did.
 func tagStep(state any, input, output any) (bool, any) {
-	now, op, got := state.(string), input.(tagOp), output.(tagAnswer)
+	now, op, got := state.(string), input.(tagOp), output.(tagResult)
 	if op.verb == "get" {
 		return got.value == now, now
 	}
@@ -78,13 +78,13 @@ func tagModel() porcupine.Model {
 	}
 }
 
-// history is what clients did and saw.
+// history records the clients' operations and results.
 type history struct {
 	began time.Time
 
-	mu  sync.Mutex // guards what follows
+	mu  sync.Mutex // guards the fields below
 	ops []porcupine.Operation
-	// acked and maybe are the digests whose write was acknowledged, or whose outcome nobody knows.
+	// acked, maybe and refused hold the digests whose write was acknowledged, has an unknown outcome, or was rejected.
 	acked, maybe map[string]bool
 	refused      map[string]bool
 	counts       map[string]int
@@ -94,7 +94,7 @@ func newHistory() *history {
 	return &history{began: time.Now(), acked: map[string]bool{}, maybe: map[string]bool{}, refused: map[string]bool{}, counts: map[string]int{}}
 }
 
-func (h *history) record(client int, op tagOp, call time.Time, got tagAnswer) {
+func (h *history) record(client int, op tagOp, call time.Time, got tagResult) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	h.counts[op.verb+" "+got.outcome]++
@@ -121,14 +121,14 @@ func (h *history) count(what string) {
 	h.counts[what]++
 }
 
-// simClient does operations one after the other, on whichever nodes it likes.
+// simClient performs operations sequentially, each on a random node.
 type simClient struct {
 	sim  *simCluster
 	id   int
 	rng  *rand.Rand
 	hist *history
 	n    int
-	// seen is what the client last saw of a tag: what it bases conditions on.
+	// seen holds the last value that the client saw for each tag. Its preconditions use it.
 	seen map[string]string
 }
 
@@ -136,7 +136,7 @@ func (s *simCluster) client(id int, h *history) *simClient {
 	return &simClient{sim: s, id: id, rng: rand.New(rand.NewPCG(s.seed, uint64(100+id))), hist: h, seen: map[string]string{}}
 }
 
-// run works until ctx ends, about once in the pause given.
+// run performs operations until ctx ends, with an average delay of pause.
 func (c *simClient) run(ctx context.Context, pause time.Duration) {
 	for ctx.Err() == nil {
 		time.Sleep(time.Duration(c.rng.Int64N(int64(2 * pause))))
@@ -164,12 +164,12 @@ func (c *simClient) operate(ctx context.Context, p *process) {
 func (c *simClient) get(ctx context.Context, p *process, op tagOp) {
 	call := time.Now()
 	value, err := readTag(ctx, p.Node, op.tag)
-	if err != nil || p.down.Load() { // an answer of a dead process reached nobody
+	if err != nil || p.down.Load() { // a killed process cannot deliver its response
 		c.hist.count("get failed")
 		return
 	}
 	c.seen[op.tag] = value
-	c.hist.record(c.id, op, call, tagAnswer{outcome: "ok", value: value})
+	c.hist.record(c.id, op, call, tagResult{outcome: "ok", value: value})
 }
 
 func readTag(ctx context.Context, n *Node, tag string) (string, error) {
@@ -191,9 +191,9 @@ func (c *simClient) write(ctx context.Context, p *process, op tagOp) {
 	if err == nil && p.live() && p.applied() < result.GetIndex() {
 		c.sim.problem("CLUSTER-2: node %d answered index %d but its state is at %d", p.slot.i, result.GetIndex(), p.applied())
 	}
-	got := c.answerOf(err)
+	got := c.resultOf(err)
 	if p.down.Load() { // the client's connection died with the process
-		got = tagAnswer{outcome: "unknown"}
+		got = tagResult{outcome: "unknown"}
 	}
 	switch got.outcome {
 	case "":
@@ -211,28 +211,28 @@ func (c *simClient) write(ctx context.Context, p *process, op tagOp) {
 
 func (p *process) live() bool { return !p.down.Load() }
 
-// answerOf sorts what Propose answered; "" is "certainly not applied".
-func (c *simClient) answerOf(err error) tagAnswer {
+// resultOf classifies an error from Propose. An empty outcome means that the command was certainly not applied.
+func (c *simClient) resultOf(err error) tagResult {
 	if err == nil {
-		return tagAnswer{outcome: "ok"}
+		return tagResult{outcome: "ok"}
 	}
 	switch meta.KindOf(err) {
 	case metav1.Kind_KIND_PRECONDITION:
 		var e *meta.Error
 		errors.As(err, &e)
-		return tagAnswer{outcome: "refused", value: e.Current}
+		return tagResult{outcome: "refused", value: e.Current}
 	case metav1.Kind_KIND_UNKNOWN:
-		return tagAnswer{outcome: "missing"}
+		return tagResult{outcome: "missing"}
 	case metav1.Kind_KIND_UNAVAILABLE:
-		return tagAnswer{}
+		return tagResult{}
 	case metav1.Kind_KIND_OUTCOME_UNKNOWN:
 	default:
 		c.sim.problem("a client was answered %v", err)
 	}
-	return tagAnswer{outcome: "unknown"}
+	return tagResult{outcome: "unknown"}
 }
 
-// command makes the operation's command; what put and cas write is unique.
+// command returns the command for op. Every put and cas writes a unique value.
 func (c *simClient) command(op *tagOp) *metav1.Command {
 	condition := &metav1.TagCondition{}
 	if op.verb != "put" {

@@ -10,40 +10,40 @@ import (
 	"time"
 )
 
-// parcel is what one Write sent, or the end of the stream.
-type parcel struct {
+// segment is the data of one Write, or the end of the stream.
+type segment struct {
 	data []byte
 	end  error
-	// at is when it arrives; zero: held.
+	// at is the arrival time. It is zero while the segment is held.
 	at time.Time
 }
 
-// pipe is one direction of a connection; wires.mu guards it. Writes never
-// wait: HTTP/2's own windows bound what is under way.
+// pipe is one direction of a connection, guarded by simNetwork.mu. Writes never block, because HTTP/2 flow control limits
+// the data in flight.
 type pipe struct {
 	from, to *simHost
-	parcels  []parcel
+	segments []segment
 	last     time.Time
 	wake     chan struct{}
 }
 
-func (p *pipe) push(c parcel) {
+func (p *pipe) push(c segment) {
 	w := p.from.net
-	if !w.holds(p.from, p.to) && (len(p.parcels) == 0 || !p.parcels[len(p.parcels)-1].at.IsZero()) {
+	if !w.holds(p.from, p.to) && (len(p.segments) == 0 || !p.segments[len(p.segments)-1].at.IsZero()) {
 		c.at = time.Now().Add(w.delay(p.from.ip, p.to.ip))
 		if c.at.Before(p.last) {
 			c.at = p.last
 		}
 		p.last = c.at
 	}
-	p.parcels = append(p.parcels, c)
+	p.segments = append(p.segments, c)
 	p.signal()
 }
 
 func (p *pipe) release(at time.Time) {
-	for i := range p.parcels {
-		if p.parcels[i].at.IsZero() {
-			p.parcels[i].at, p.last = at, at
+	for i := range p.segments {
+		if p.segments[i].at.IsZero() {
+			p.segments[i].at, p.last = at, at
 		}
 	}
 	p.signal()
@@ -64,10 +64,10 @@ type simConn struct {
 	local, remote net.Addr
 	dialled       bool
 	readBy        *deadline
-	err           error // guarded by wires.mu: why nothing goes any more
+	err           error // why the connection has ended; guarded by simNetwork.mu
 }
 
-// fail ends this end; wires.mu is held.
+// fail ends this side of the connection. The caller holds simNetwork.mu.
 func (c *simConn) fail(err error) {
 	if c.err == nil {
 		c.err = err
@@ -104,10 +104,10 @@ func (c *simConn) take(b []byte) (n int, wait time.Duration, err error) {
 	if c.err != nil {
 		return 0, 0, c.err
 	}
-	if len(c.in.parcels) == 0 || c.in.parcels[0].at.IsZero() {
+	if len(c.in.segments) == 0 || c.in.segments[0].at.IsZero() {
 		return 0, 0, nil
 	}
-	p := &c.in.parcels[0]
+	p := &c.in.segments[0]
 	if wait = time.Until(p.at); wait > 0 {
 		return 0, wait, nil
 	}
@@ -119,7 +119,7 @@ func (c *simConn) take(b []byte) (n int, wait time.Duration, err error) {
 	}
 	n = copy(b, p.data)
 	if p.data = p.data[n:]; len(p.data) == 0 {
-		c.in.parcels = c.in.parcels[1:]
+		c.in.segments = c.in.segments[1:]
 	}
 	return n, 0, nil
 }
@@ -132,14 +132,14 @@ func (c *simConn) Write(b []byte) (int, error) {
 		return 0, c.err
 	}
 	if c.peer.err != nil && !w.holds(c.host, c.peer.host) {
-		// Whoever has that address now knows nothing of this connection; nobody there: silence.
+		// A host at that address resets the unknown connection. Without a host, there is no response.
 		if now := w.hosts[c.peer.host.ip]; now != nil && (!now.dead || !now.silent) {
 			c.fail(syscall.ECONNRESET)
 			return 0, c.err
 		}
 	}
 	w.sent++
-	c.out.push(parcel{data: append([]byte(nil), b...)})
+	c.out.push(segment{data: append([]byte(nil), b...)})
 	return len(b), nil
 }
 
@@ -148,7 +148,7 @@ func (c *simConn) Close() error {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	if c.err == nil {
-		c.out.push(parcel{end: io.EOF})
+		c.out.push(segment{end: io.EOF})
 	}
 	c.fail(net.ErrClosed)
 	return nil
@@ -158,9 +158,9 @@ func (c *simConn) LocalAddr() net.Addr                { return c.local }
 func (c *simConn) RemoteAddr() net.Addr               { return c.remote }
 func (c *simConn) SetDeadline(t time.Time) error      { return c.SetReadDeadline(t) }
 func (c *simConn) SetReadDeadline(t time.Time) error  { c.readBy.set(t); return nil }
-func (c *simConn) SetWriteDeadline(_ time.Time) error { return nil } // a write never waits
+func (c *simConn) SetWriteDeadline(_ time.Time) error { return nil } // writes never block
 
-// deadline ends waits at an instant, as net.Pipe's does.
+// deadline implements a read deadline, like that of net.Pipe.
 type deadline struct {
 	mu    sync.Mutex
 	timer *time.Timer

@@ -15,17 +15,16 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/state"
 )
 
-// simDisk is the disk under a log: each write takes a while, before and after it
-// is durable, and hangs while the machine is paused or the disk is stuck.
+// simDisk wraps the disk of a Raft log. It delays each write before and after it becomes durable, and can hang.
 type simDisk struct {
 	raftlog.Disk
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu   sync.Mutex
 	rng  *rand.Rand
 	slow time.Duration
-	// writes is how many there were.
+	// writes counts the writes.
 	writes int
-	// hung is closed when the disk works again; nil: it works.
+	// hung is closed when the disk resumes. It is nil while the disk works.
 	hung chan struct{}
 }
 
@@ -33,7 +32,7 @@ func newSimDisk(seed uint64, slow time.Duration) *simDisk {
 	return &simDisk{rng: rand.New(rand.NewPCG(seed, 11)), slow: slow}
 }
 
-// hang stops the disk, work lets it go on.
+// hang blocks all writes until resume is called.
 func (d *simDisk) hang() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
@@ -42,13 +41,13 @@ func (d *simDisk) hang() {
 	}
 }
 
-func (d *simDisk) hangs() bool {
+func (d *simDisk) isHung() bool {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	return d.hung != nil
 }
 
-func (d *simDisk) work() {
+func (d *simDisk) resume() {
 	d.mu.Lock()
 	defer d.mu.Unlock()
 	if d.hung != nil {
@@ -57,16 +56,16 @@ func (d *simDisk) work() {
 	}
 }
 
-// free ends all waiting, when the machine is gone: what its process still writes,
-// it writes into a directory that nobody opens again.
+// free removes all delays after the process was killed. Its remaining writes go to a directory that is never opened
+// again.
 func (d *simDisk) free() {
 	d.mu.Lock()
 	d.slow = 0
 	d.mu.Unlock()
-	d.work()
+	d.resume()
 }
 
-// wait is one half of what a write takes.
+// wait blocks for the delay before or after a write.
 func (d *simDisk) wait() {
 	d.mu.Lock()
 	hung, pause := d.hung, time.Duration(0)
@@ -108,10 +107,10 @@ func (d *simDisk) SetUint64(k []byte, v uint64) error {
 	return d.write(func() error { return d.Disk.SetUint64(k, v) })
 }
 
-// simFolder is a folder for data whose syncs cost nothing, where the machine has one.
+// simFolder returns a temporary directory in /dev/shm, where syncs are free, or else an ordinary one.
 func simFolder(t testing.TB) string {
 	if around, err := os.MkdirTemp("/dev/shm", "pontoon-sim-"); err == nil {
-		t.Cleanup(func() { _ = os.RemoveAll(around) }) // and what the test has put beside its folder
+		t.Cleanup(func() { _ = os.RemoveAll(around) }) // including what the test created next to dir
 		dir := filepath.Join(around, "data")
 		if err := os.Mkdir(dir, 0o700); err != nil {
 			t.Fatal(err)
@@ -121,14 +120,13 @@ func simFolder(t testing.TB) string {
 	return t.TempDir()
 }
 
-// image copies a data directory as a crash leaves it. Nothing else runs
-// meanwhile: the caller has waited until all others wait, and time stands.
+// image copies a data directory as a crash would leave it. The caller must ensure that all other goroutines are blocked.
 func image(from, to string) error {
 	return os.CopyFS(to, os.DirFS(from))
 }
 
-// imageState takes only the state, for a power cut that loses what came after
-// it. Not across a compaction or an install: those sync the state first.
+// imageState replaces only the state with an older copy, to simulate a power cut that loses unsynced writes. It must not
+// cross a compaction or a snapshot install, which sync the state.
 func imageState(from, to string) error {
 	old, err := state.Path(from)
 	if err != nil {

@@ -9,39 +9,39 @@ import (
 	"time"
 )
 
-// A fault begins, lasts, and ends. The seed decides which, where and when; it
-// does not decide how goroutines interleave, nor what Raft's own timers draw.
+// fault is a kind of failure that the simulation injects. The seed determines which faults occur, where and when. It does
+// not determine goroutine scheduling or Raft's random timeouts.
 type fault struct {
 	name string
-	// begin answers what ends it; nil: it did not apply.
+	// begin starts the fault and returns a function that ends it, or nil if the fault was not applicable.
 	begin func(d *driver) (end func())
-	// most is how long it lasts at most.
-	most time.Duration
+	// maxDuration is the longest that the fault lasts.
+	maxDuration time.Duration
 }
 
-// driver is the one goroutine that does faults and looks at the nodes.
+// driver injects the faults and observes the nodes, from one goroutine.
 type driver struct {
 	*simCluster
-	rng  *rand.Rand
-	seen *bystander
-	// older are images of states, by slot, for power cuts; each is some seconds old.
+	rng      *rand.Rand
+	observer *observer
+	// older holds a copy of each slot's data directory from a few seconds ago, for power cuts.
 	older  map[*slot]olderImage
 	counts map[string]int
-	// lying disks lose with the power what they said was synced: a defect that CLUSTER-1 must show.
+	// lying makes disks lose synced data in a power cut. The CLUSTER-1 check must detect that.
 	lying bool
 }
 
 func newDriver(s *simCluster) *driver {
-	return &driver{simCluster: s, rng: rand.New(rand.NewPCG(s.seed, 3)), seen: newBystander(), older: map[*slot]olderImage{}, counts: map[string]int{}}
+	return &driver{simCluster: s, rng: rand.New(rand.NewPCG(s.seed, 3)), observer: newObserver(), older: map[*slot]olderImage{}, counts: map[string]int{}}
 }
 
-// olderImage is a copy of a data directory, whose log began at first.
+// olderImage is a copy of a data directory, with the first index of its log.
 type olderImage struct {
 	dir   string
 	first uint64
 }
 
-// simFaults are all of them.
+// simFaults returns all kinds of faults.
 func simFaults() []fault {
 	return []fault{
 		{"isolate a node", func(d *driver) func() { return d.hold(pairsOf(d.any(), d.slots, true, true)) }, 6 * time.Second},
@@ -54,7 +54,7 @@ func simFaults() []fault {
 		{"bridge", (*driver).bridge, 6 * time.Second},
 		{"flap", (*driver).flap, 6 * time.Second},
 		{"slow a node", (*driver).slow, 5 * time.Second},
-		{"reset connections", func(d *driver) func() { d.wires.reset(d.any().ip, ""); return func() {} }, time.Second},
+		{"reset connections", func(d *driver) func() { d.net.reset(d.any().ip, ""); return func() {} }, time.Second},
 		{"pause a node", func(d *driver) func() { return d.pause(d.any()) }, 8 * time.Second},
 		{"pause the leader", func(d *driver) func() { return d.pause(d.leader()) }, 8 * time.Second},
 		{"hang a disk", func(d *driver) func() { return d.hang(d.any()) }, 14 * time.Second},
@@ -66,11 +66,11 @@ func simFaults() []fault {
 		{"cut all power", (*driver).blackout, 3 * time.Second},
 		{"restart a node", func(d *driver) func() { return d.restart(false) }, 2 * time.Second},
 		{"move a node", func(d *driver) func() { return d.restart(true) }, 2 * time.Second},
-		{"hand over", (*driver).handOver, time.Second},
+		{"hand over", (*driver).transferLeadership, time.Second},
 	}
 }
 
-// run does faults until the time is over, one or two at once, and ends all it began.
+// run injects faults, at most two at a time, for the given duration. It ends all of them before it returns.
 func (d *driver) run(duration time.Duration) error {
 	type open struct {
 		end func()
@@ -81,7 +81,7 @@ func (d *driver) run(duration time.Duration) error {
 	next := time.Now().Add(time.Second)
 	for time.Now().Before(deadline) && len(d.failed()) == 0 {
 		time.Sleep(20 * time.Millisecond)
-		d.look(d.seen)
+		d.observe(d.observer)
 		if d.rng.IntN(200) == 0 {
 			if err := d.keepImage(); err != nil {
 				return err
@@ -102,20 +102,20 @@ func (d *driver) run(duration time.Duration) error {
 		f := pick(d.rng, faults)
 		if end := f.begin(d); end != nil {
 			d.counts[f.name]++
-			going = append(going, open{end, time.Now().Add(time.Duration(d.rng.Int64N(int64(f.most))))})
+			going = append(going, open{end, time.Now().Add(time.Duration(d.rng.Int64N(int64(f.maxDuration))))})
 		}
 		next = time.Now().Add(time.Duration(d.rng.Int64N(int64(6 * time.Second))))
 	}
 	for _, g := range going {
 		g.end()
 	}
-	d.wires.heal()
+	d.net.heal()
 	return nil
 }
 
 func (d *driver) any() *slot { return pick(d.rng, d.slots) }
 
-// leader is a node that leads, or believes it does; else any.
+// leader returns a node that considers itself the leader, or a random node if there is none.
 func (d *driver) leader() *slot {
 	for _, i := range d.rng.Perm(len(d.slots)) {
 		if p := d.slots[i].live(); p != nil && p.term.opened.Load() != nil {
@@ -125,7 +125,7 @@ func (d *driver) leader() *slot {
 	return d.any()
 }
 
-// pairsOf are the directions between a node and all others: out of it, into it.
+// pairsOf returns the outgoing links, the incoming links, or both, between a node and all others.
 func pairsOf(sl *slot, all []*slot, out, in bool) (pairs [][2]string) {
 	for _, o := range all {
 		if o != sl && out {
@@ -139,16 +139,16 @@ func pairsOf(sl *slot, all []*slot, out, in bool) (pairs [][2]string) {
 }
 
 func (d *driver) hold(pairs [][2]string) func() {
-	d.wires.set(pairs, func(l *link) { l.held = true })
-	return func() { d.wires.set(pairs, func(l *link) { l.held = false }) }
+	d.net.set(pairs, func(l *link) { l.held = true })
+	return func() { d.net.set(pairs, func(l *link) { l.held = false }) }
 }
 
 func (d *driver) refuse(pairs [][2]string) func() {
-	d.wires.set(pairs, func(l *link) { l.refused = true })
-	return func() { d.wires.set(pairs, func(l *link) { l.refused = false }) }
+	d.net.set(pairs, func(l *link) { l.refused = true })
+	return func() { d.net.set(pairs, func(l *link) { l.refused = false }) }
 }
 
-// split cuts the nodes into two groups.
+// split partitions the nodes into two groups.
 func (d *driver) split() func() {
 	order, at := d.rng.Perm(len(d.slots)), 1+d.rng.IntN(len(d.slots)-1)
 	var pairs [][2]string
@@ -160,7 +160,7 @@ func (d *driver) split() func() {
 	return d.hold(pairs)
 }
 
-// bridge leaves one node that all others reach, and cuts those from each other.
+// bridge disconnects all nodes from each other, except for one node that all can reach.
 func (d *driver) bridge() func() {
 	middle := d.any()
 	var pairs [][2]string
@@ -176,7 +176,7 @@ func (d *driver) bridge() func() {
 	return d.hold(pairs)
 }
 
-// flap opens and closes a node's way every while.
+// flap repeatedly disconnects and reconnects a node.
 func (d *driver) flap() func() {
 	sl, stop, done := d.any(), make(chan struct{}), make(chan struct{})
 	go func() {
@@ -193,7 +193,7 @@ func (d *driver) flap() func() {
 	return func() { close(stop); <-done }
 }
 
-// sleepOr says whether stop came first.
+// sleepOr sleeps for t, and reports whether stop was closed first.
 func sleepOr(stop chan struct{}, t time.Duration) bool {
 	select {
 	case <-stop:
@@ -206,8 +206,8 @@ func sleepOr(stop chan struct{}, t time.Duration) bool {
 func (d *driver) slow() func() {
 	pairs := pairsOf(d.any(), d.slots, true, true)
 	by := time.Duration(d.rng.Int64N(int64(300 * time.Millisecond)))
-	d.wires.set(pairs, func(l *link) { l.slow = by })
-	return func() { d.wires.set(pairs, func(l *link) { l.slow = 0 }) }
+	d.net.set(pairs, func(l *link) { l.slow = by })
+	return func() { d.net.set(pairs, func(l *link) { l.slow = 0 }) }
 }
 
 func (d *driver) pause(sl *slot) func() {
@@ -219,7 +219,7 @@ func (d *driver) pause(sl *slot) func() {
 	return p.unfreeze
 }
 
-// hang may outlast what the node bears: then it ends itself, and is started again.
+// hang stalls a node's disk. If the stall lasts until the node aborts, the node is restarted afterwards.
 func (d *driver) hang(sl *slot) func() {
 	p := sl.live()
 	if p == nil {
@@ -227,14 +227,14 @@ func (d *driver) hang(sl *slot) func() {
 	}
 	p.disk.hang()
 	return func() {
-		p.disk.work()
+		p.disk.resume()
 		if p.down.Load() {
 			d.revive(sl)
 		}
 	}
 }
 
-// crash kills a node, and starts it again on what is on its disk.
+// crash kills a node. The returned function restarts it from its disk.
 func (d *driver) crash(sl *slot, power bool) func() {
 	if sl.live() == nil || sl.busy.Load() {
 		return nil
@@ -251,7 +251,8 @@ func (d *driver) crash(sl *slot, power bool) func() {
 	return func() { d.revive(sl) }
 }
 
-// olderOf answers an image that the state may fall back to: a compaction syncs it, and deletes what the image lacks.
+// olderOf returns the copy that the state may roll back to, or "" if the log was compacted since. A compaction syncs the
+// state and deletes entries that the copy lacks.
 func (d *driver) olderOf(sl *slot) string {
 	first, err := sl.live().logs.FirstIndex()
 	if o := d.older[sl]; d.lying || err == nil && o.first == first {
@@ -287,11 +288,11 @@ func (d *driver) blackout() func() {
 	}
 }
 
-// restart stops a node as a supervisor does, and starts it again, perhaps at another address.
+// restart stops a node cleanly and starts it again, at a new address if move is set.
 func (d *driver) restart(move bool) func() {
 	sl := d.any()
 	p := sl.live()
-	if p == nil || p.disk.hangs() || sl.busy.Swap(true) { // nobody ends in good order on a hung disk
+	if p == nil || p.disk.isHung() || sl.busy.Swap(true) { // a clean stop is impossible on a hung disk
 		return nil
 	}
 	d.work.Go(func() {
@@ -309,7 +310,7 @@ func (d *driver) restart(move bool) func() {
 	return func() {}
 }
 
-func (d *driver) handOver() func() {
+func (d *driver) transferLeadership() func() {
 	p := d.leader().live()
 	if p == nil {
 		return nil
@@ -317,12 +318,12 @@ func (d *driver) handOver() func() {
 	d.work.Go(func() {
 		ctx, cancel := context.WithTimeout(context.Background(), 5*time.Second)
 		defer cancel()
-		_ = p.StepDown(ctx) // an election is as good
+		_ = p.StepDown(ctx) // if it fails, an election follows
 	})
 	return func() {}
 }
 
-// keepImage notes what a node's state is now, for a power cut later.
+// keepImage copies a random node's data directory for a later power cut.
 func (d *driver) keepImage() error {
 	sl := d.any()
 	if sl.live() == nil || sl.busy.Load() {
@@ -333,7 +334,7 @@ func (d *driver) keepImage() error {
 	if err := image(sl.data, dir); err != nil {
 		return fmt.Errorf("keep an image of node %d: %w", sl.i, err)
 	}
-	_ = os.RemoveAll(d.older[sl].dir) // only to save room
+	_ = os.RemoveAll(d.older[sl].dir) // only to save space
 	d.older[sl] = olderImage{dir: dir, first: sl.first}
 	return nil
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/hashicorp/memberlist"
 )
 
-// simPackets carries gossip over the simulated network, so that it is cut along with the rest.
+// simPackets carries gossip over the simulated network, so that network faults affect it too.
 type simPackets struct {
 	*simListener
 	packets chan *memberlist.Packet
 }
 
-// openPackets is Config.packets of a machine.
+// openPackets implements Config.packets for a host.
 func (h *simHost) openPackets(addr string) (memberlist.Transport, error) {
 	l, err := h.listen(addr)
 	if err != nil {
@@ -41,7 +41,7 @@ func (p *simPackets) DialTimeout(addr string, timeout time.Duration) (net.Conn, 
 	return p.host.dial(ctx, addr)
 }
 
-// WriteTo sends a packet, which vanishes where the way is not open.
+// WriteTo sends a packet. The packet is dropped unless the link is open.
 func (p *simPackets) WriteTo(b []byte, addr string) (time.Time, error) {
 	ip, port, err := net.SplitHostPort(addr)
 	if err != nil {
@@ -62,7 +62,7 @@ func (p *simPackets) WriteTo(b []byte, addr string) (time.Time, error) {
 			packet.Timestamp = time.Now()
 			select {
 			case l.packets <- packet:
-			default: // as a full socket buffer does
+			default: // dropped, as by a full socket buffer
 			}
 		}
 	})

@@ -11,9 +11,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lockWatch is what CLUSTER-4 forbids: two holders whose contexts live at once, and tokens that do not rise.
+// lockWatch checks CLUSTER-4: no two holders have live contexts at once, and fencing tokens increase.
 type lockWatch struct {
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	holders map[string][]*lockHolder
 	token   map[string]uint64
 	grants  int
@@ -32,8 +32,8 @@ func newLockWatch() *lockWatch {
 	return &lockWatch{holders: map[string][]*lockHolder{}, token: map[string]uint64{}}
 }
 
-// granted notes a holder, and judges. Grants are noted in the order of their
-// answers, so a token may come late, but only to a holder that is dead by then.
+// granted records and checks a new holder. Grants are recorded in response order, so a token may arrive out of order, but
+// only for a holder whose context has already ended.
 func (l *lockWatch) granted(s *simCluster, name string, h *lockHolder) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,7 +56,7 @@ func (l *lockWatch) granted(s *simCluster, name string, h *lockHolder) {
 	l.holders[name] = append(alive, h)
 }
 
-// older answers a token that certainly does not hold the lock any more, or 0.
+// older reports whether a token higher than than has been granted, so that than is certainly stale.
 func (l *lockWatch) older(name string, than uint64) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -69,8 +69,7 @@ func (l *lockWatch) release(h *lockHolder) {
 	h.released = true
 }
 
-// lockClient takes a lock, holds it for a while, and now and then tries to renew
-// with a token that somebody else's has overtaken.
+// lockClient repeatedly acquires and holds a lock, and sometimes tries to renew it with a stale token.
 func (s *simCluster) lockClient(ctx context.Context, id int, l *lockWatch) {
 	rng := rand.New(rand.NewPCG(s.seed, uint64(500+id)))
 	stale := map[string]uint64{}
@@ -91,9 +90,9 @@ func (s *simCluster) lockClient(ctx context.Context, id int, l *lockWatch) {
 }
 
 func (s *simCluster) holdLock(ctx context.Context, p *process, rng *rand.Rand, name string, l *lockWatch) uint64 {
-	asking, cancel := context.WithTimeout(ctx, time.Minute)
+	lockCtx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
-	held, token, release, err := p.Lock(asking, name, time.Second+time.Duration(rng.Int64N(int64(3*time.Second))))
+	held, token, release, err := p.Lock(lockCtx, name, time.Second+time.Duration(rng.Int64N(int64(3*time.Second))))
 	if err != nil {
 		return 0
 	}
@@ -106,11 +105,11 @@ func (s *simCluster) holdLock(ctx context.Context, p *process, rng *rand.Rand, n
 	case <-t.C:
 	}
 	l.release(h)
-	_ = release() // where it fails the lock goes by itself
+	_ = release() // if it fails, the lock expires
 	return token
 }
 
-// renewStale: whatever a lock guards refuses a token that was overtaken; renewal is such a thing.
+// renewStale checks that a renewal with a stale fencing token is rejected.
 func (s *simCluster) renewStale(ctx context.Context, p *process, name string, token uint64) {
 	ctx, cancel := context.WithTimeout(ctx, 2*time.Second)
 	defer cancel()

@@ -17,14 +17,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// bentPeer is another node's service, with a defect of the caller on the way.
-type bentPeer struct {
+// mutantPeer wraps a peer's client and alters requests or responses to simulate a bug in the caller.
+type mutantPeer struct {
 	clusterv1.NodeServiceClient
 	readIndex func(*clusterv1.ReadIndexResponse)
 	propose   func(*clusterv1.ProposeRequest)
 }
 
-func (p bentPeer) ReadIndex(ctx context.Context, in *clusterv1.ReadIndexRequest, o ...grpc.CallOption) (*clusterv1.ReadIndexResponse, error) {
+func (p mutantPeer) ReadIndex(ctx context.Context, in *clusterv1.ReadIndexRequest, o ...grpc.CallOption) (*clusterv1.ReadIndexResponse, error) {
 	out, err := p.NodeServiceClient.ReadIndex(ctx, in, o...)
 	if err == nil && p.readIndex != nil {
 		p.readIndex(out)
@@ -32,7 +32,7 @@ func (p bentPeer) ReadIndex(ctx context.Context, in *clusterv1.ReadIndexRequest,
 	return out, err
 }
 
-func (p bentPeer) Propose(ctx context.Context, in *clusterv1.ProposeRequest, o ...grpc.CallOption) (*clusterv1.ProposeResponse, error) {
+func (p mutantPeer) Propose(ctx context.Context, in *clusterv1.ProposeRequest, o ...grpc.CallOption) (*clusterv1.ProposeResponse, error) {
 	if p.propose != nil {
 		p.propose(in)
 	}
@@ -41,7 +41,7 @@ func (p bentPeer) Propose(ctx context.Context, in *clusterv1.ProposeRequest, o .
 
 type peerFunc = func(id string) (clusterv1.NodeServiceClient, error)
 
-func bend(peer peerFunc, with func(id string) bentPeer) peerFunc {
+func wrapPeer(peer peerFunc, with func(id string) mutantPeer) peerFunc {
 	return func(id string) (clusterv1.NodeServiceClient, error) {
 		c, err := peer(id)
 		b := with(id)
@@ -50,30 +50,30 @@ func bend(peer peerFunc, with func(id string) bentPeer) peerFunc {
 	}
 }
 
-// readWithoutVoters believes whoever says that it leads.
+// readWithoutVoters trusts any node that claims to be the leader.
 func readWithoutVoters(n *Node) {
 	n.ledger.OwnIndex = func() (ledger.ReadIndex, error) {
 		at, err := n.term.readIndex()
 		at.Voters = []string{n.id}
 		return at, err
 	}
-	n.ledger.Peer = bend(n.ledger.Peer, func(id string) bentPeer {
-		return bentPeer{readIndex: func(r *clusterv1.ReadIndexResponse) { r.Voters = []string{id} }}
+	n.ledger.Peer = wrapPeer(n.ledger.Peer, func(id string) mutantPeer {
+		return mutantPeer{readIndex: func(r *clusterv1.ReadIndexResponse) { r.Voters = []string{id} }}
 	})
 }
 
-// readWithoutWaiting serves from the state as it is.
+// readWithoutWaiting serves reads without waiting for the read index.
 func readWithoutWaiting(n *Node) {
-	n.ledger.Peer = bend(n.ledger.Peer, func(string) bentPeer {
-		return bentPeer{readIndex: func(r *clusterv1.ReadIndexResponse) { r.Index = 1 }}
+	n.ledger.Peer = wrapPeer(n.ledger.Peer, func(string) mutantPeer {
+		return mutantPeer{readIndex: func(r *clusterv1.ReadIndexResponse) { r.Index = 1 }}
 	})
 }
 
-// retryAsAnother gives every copy of a command an id of its own, as a cluster without META-5 would.
+// retryAsAnother gives every copy of a command its own sequence, which defeats deduplication (META-5).
 func retryAsAnother(n *Node) {
 	next := new(atomic.Uint64)
-	n.ledger.Peer = bend(n.ledger.Peer, func(string) bentPeer {
-		return bentPeer{propose: func(r *clusterv1.ProposeRequest) {
+	n.ledger.Peer = wrapPeer(n.ledger.Peer, func(string) mutantPeer {
+		return mutantPeer{propose: func(r *clusterv1.ProposeRequest) {
 			for i, encoded := range r.GetCommands() {
 				var c metav1.Command
 				if proto.Unmarshal(encoded, &c) != nil || c.GetEnvelope().GetOrigin() == nil {
@@ -86,13 +86,13 @@ func retryAsAnother(n *Node) {
 	})
 }
 
-// answerWithoutWaiting answers a write before the own state has it.
-func answerWithoutWaiting(n *Node) {
+// returnWithoutWaiting acknowledges a write before the local state has applied it.
+func returnWithoutWaiting(n *Node) {
 	n.ledger.Wait = func(context.Context, uint64) error { return nil }
 }
 
-// hurryTheClock lets leases run out early.
-func hurryTheClock(n *Node) {
+// advanceClock makes leases expire early.
+func advanceClock(n *Node) {
 	stamp := n.ledger.Stamp
 	n.ledger.Stamp = func() (int64, int64, error) {
 		clock, wall, err := stamp()
@@ -100,11 +100,11 @@ func hurryTheClock(n *Node) {
 	}
 }
 
-// simMutantSeeds is how many seeds a defect may stay unseen.
+// simMutantSeeds is the number of seeds within which a bug must be detected.
 const simMutantSeeds = 25
 
-// TestTheSimulationCatches shows that the checks see what they are for: each of
-// these nodes breaks one promise, and a few seeds must find it.
+// TestTheSimulationCatches verifies the simulation's checks. Each mutant violates one guarantee, and a few seeds must
+// detect it.
 //
 //test:norace
 func TestTheSimulationCatches(t *testing.T) {
@@ -113,20 +113,20 @@ func TestTheSimulationCatches(t *testing.T) {
 		change func(*Node)
 		lying  bool
 		breaks string
-		first  uint64 // a seed that tends to show it
+		first  uint64 // a seed that usually detects it
 	}{
 		{"reads without a quorum of the voters", readWithoutVoters, false, "CLUSTER-2", 5},
 		{"reads that do not wait for the state", readWithoutWaiting, false, "CLUSTER-1 CLUSTER-2", 1},
 		{"retries under another id", retryAsAnother, false, "META-5 CLUSTER-2", 1},
-		{"writes answered before the own state has them", answerWithoutWaiting, false, "CLUSTER-2", 1},
-		{"a clock that runs ahead", hurryTheClock, false, "CLUSTER-4", 2},
+		{"writes answered before the own state has them", returnWithoutWaiting, false, "CLUSTER-2", 1},
+		{"a clock that runs ahead", advanceClock, false, "CLUSTER-4", 2},
 		{"disks that lose what they said was synced", nil, true, "CLUSTER-1 CLUSTER-2 META-9", 1},
 	} {
 		t.Run(m.name, func(t *testing.T) {
 			for i := range uint64(simMutantSeeds) {
 				seed := 1 + (m.first-1+i)%simMutantSeeds
 				began := time.Now()
-				report := simulation{seed: seed, nodes: 3, duration: 3 * time.Minute, change: m.change, lying: m.lying, patient: true}.run(t)
+				report := simulation{seed: seed, nodes: 3, duration: 3 * time.Minute, change: m.change, lying: m.lying, longLease: true}.run(t)
 				if slices.ContainsFunc(report.problems, func(p string) bool {
 					rule, _, _ := strings.Cut(p, ":")
 					return slices.Contains(strings.Fields(m.breaks), rule)

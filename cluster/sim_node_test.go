@@ -18,44 +18,43 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// simCluster is the cluster under simulation. Its nodes are real, as is all
-// below them but the network and the time.
+// simCluster is a cluster of real nodes on a simulated network and clock.
 type simCluster struct {
 	t     testing.TB
 	seed  uint64
-	wires *wires
+	net   *simNetwork
 	mark  *testMark
 	dir   string
 	slots []*slot
-	// change is a test's own defect, put into every node before it runs.
+	// change, if set, modifies every node before it runs.
 	change func(*Node)
 	dirs   atomic.Int64
 	work   sync.WaitGroup
 
-	mu       sync.Mutex // guards what follows
+	mu       sync.Mutex // guards problems
 	problems []string
 }
 
-// slot is a place for a node: its address, and the data directory that stays with it.
+// slot is a node's address and data directory, which persist across restarts.
 type slot struct {
 	sim  *simCluster
 	i    int
 	ip   string
 	data string
-	// scale is Config.TimeScale. One node's above the others': its lease outlasts their
-	// elections, so cut off it believes to lead on, as after a pause of the process.
+	// scale is Config.TimeScale. If one node's is higher, its lease outlasts the others' elections. When isolated, it
+	// keeps acting as the leader, as it would after a process pause.
 	scale float64
 	proc  atomic.Pointer[process]
-	// highest is the largest index that its state was seen at; only the driver looks, as at what follows.
+	// highest is the highest applied index that was observed. Only the driver accesses highest, first and store.
 	highest uint64
-	// first is where its log began when last looked at, store where its state was.
+	// first is the log's first index, and store the state's folder, at the last observation.
 	first uint64
 	store string
-	// busy while somebody starts or stops it.
+	// busy is true while the node is being started or stopped.
 	busy atomic.Bool
 }
 
-// process is one start of a node. down is when it was killed; what it answers after is nobody's.
+// process is one run of a node. down is set once it was killed, and its responses are ignored from then on.
 type process struct {
 	*Node
 	slot  *slot
@@ -63,11 +62,11 @@ type process struct {
 	disk  *simDisk
 	stop  context.CancelFunc
 	ended chan struct{}
-	err   error // after ended
-	// cleared is closed when nothing of it uses the disk any more.
+	err   error // valid once ended is closed
+	// cleared is closed when the process no longer uses the disk.
 	cleared chan struct{}
 	down    atomic.Bool
-	// readied: it was ready once, and its state compared with what it had before.
+	// readied is true once the process has been ready and its index was compared with that before the restart.
 	readied bool
 }
 
@@ -86,9 +85,9 @@ func (s *simCluster) failed() []string {
 }
 
 func newSimCluster(t testing.TB, seed uint64, size int, change func(*Node)) *simCluster {
-	// Certificates of the cluster begin in 2020, the bubble in 2000.
+	// The cluster's certificates are valid from 2020, and the bubble's clock starts in 2000.
 	time.Sleep(time.Until(time.Date(2026, 1, 1, 0, 0, 0, 0, time.UTC)))
-	s := &simCluster{t: t, seed: seed, wires: newWires(seed), mark: &testMark{}, dir: simFolder(t), change: change}
+	s := &simCluster{t: t, seed: seed, net: newSimNetwork(seed), mark: &testMark{}, dir: simFolder(t), change: change}
 	for i := range size {
 		s.slots = append(s.slots, &slot{sim: s, i: i, ip: fmt.Sprintf("10.0.0.%d", i+1), data: s.newDir(), scale: 1})
 	}
@@ -107,18 +106,18 @@ func (s *simCluster) newDir() string {
 func (sl *slot) config(host *simHost, disk *simDisk) Config {
 	s := sl.sim
 	settings := meta.DefaultSettings()
-	settings.EventCount, settings.EventAge = 1<<40, int64(1000*time.Hour) // the checks read them all
+	settings.EventCount, settings.EventAge = 1<<40, int64(1000*time.Hour) // the checks read all events
 	c := Config{
 		DataDir: sl.data, Name: fmt.Sprintf("n%d", sl.i), Listen: sl.ip + ":7947", GossipListen: sl.ip + ":7946",
 		Secrets: []string{testSecret}, Settings: settings, Mark: s.mark, Expect: len(s.slots), Log: testLog(s.t), TimeScale: sl.scale,
-		LogBytes: minLogBytes, stableFor: time.Second,
-		compareEvery: 5 * time.Second, packets: host.openPackets,
+		LogBytes: minLogBytes, stabilizationTime: time.Second,
+		compareInterval: 5 * time.Second, packets: host.openPackets,
 		listen: func(_ context.Context, addr string) (net.Listener, error) { return host.listen(addr) },
 		Seams: Seams{Dial: host.dial, Step: host.step,
 			LogDisk: func(b raftlog.Disk) raftlog.Disk { disk.Disk = b; return disk }},
 	}
 	if sl.scale > 1 {
-		c.commitTimeout = 40 * time.Millisecond // its heartbeats are rare, so appends keep the others from electing while they reach them
+		c.commitTimeout = 40 * time.Millisecond // its heartbeats are rare, so frequent appends prevent elections while it is connected
 	}
 	for _, other := range s.slots {
 		if other != sl {
@@ -128,10 +127,10 @@ func (sl *slot) config(host *simHost, disk *simDisk) Config {
 	return c
 }
 
-// start runs a node on the slot's data.
+// start runs a node on the slot's data directory.
 func (sl *slot) start() error {
 	s, n := sl.sim, uint64(sl.sim.dirs.Add(1))
-	host := s.wires.boot(sl.ip)
+	host := s.net.boot(sl.ip)
 	disk := newSimDisk(s.seed*1000+n, 3*time.Millisecond)
 	cfg := sl.config(host, disk)
 	p := &process{slot: sl, host: host, disk: disk, ended: make(chan struct{}), cleared: make(chan struct{})}
@@ -157,7 +156,7 @@ func (sl *slot) start() error {
 	return nil
 }
 
-// live answers the process, or nil.
+// live returns the running process, or nil.
 func (sl *slot) live() *process {
 	if p := sl.proc.Load(); p != nil && !p.down.Load() {
 		return p
@@ -165,15 +164,14 @@ func (sl *slot) live() *process {
 	return nil
 }
 
-// crash is kill -9, or with power the end of the machine's power: the state loses
-// what came after the image in older, a prefix as any (kv's promise 2); a lying
-// disk loses everything since then. Only the driver calls it.
+// crash simulates kill -9 or, if power is set, a power cut. In a power cut, the state rolls back to the copy in older,
+// which is a valid prefix. A lying disk rolls back the whole directory. Only the driver calls crash.
 func (sl *slot) crash(power bool, older string, lying bool) error {
 	p := sl.live()
 	if p == nil {
 		return nil
 	}
-	synctest.Wait() // all others wait, and time stands: the directory is as a crash leaves it
+	synctest.Wait() // all other goroutines are blocked, so the directory is as a crash would leave it
 	next := sl.sim.newDir()
 	if err := image(sl.data, next); err != nil {
 		return err
@@ -189,11 +187,11 @@ func (sl *slot) crash(power bool, older string, lying bool) error {
 	old := sl.data
 	sl.data = next
 	p.kill(power)
-	sl.sim.work.Go(func() { <-p.cleared; _ = os.RemoveAll(old) }) // only to save room
+	sl.sim.work.Go(func() { <-p.cleared; _ = os.RemoveAll(old) }) // only to save space
 	return nil
 }
 
-// kill takes the process off the network and its disk, and clears it away.
+// kill disconnects the process from the network and its disk, and cleans it up in the background.
 func (p *process) kill(silent bool) {
 	if p.down.Swap(true) {
 		return
@@ -204,7 +202,7 @@ func (p *process) kill(silent bool) {
 	p.slot.sim.work.Go(func() { p.clear() })
 }
 
-// halt is SIGTERM without stepping down first.
+// halt simulates SIGTERM without stepping down first.
 func (p *process) halt() {
 	if p.down.Swap(true) {
 		return
@@ -220,30 +218,29 @@ func (p *process) clear() error {
 	defer close(p.cleared)
 	p.stop()
 	<-p.ended
-	time.Sleep(10 * time.Millisecond) // time passes only when nobody uses it any more
+	time.Sleep(10 * time.Millisecond) // simulated time passes only once no goroutine is using the node
 	return errors.Join(p.err, p.Close())
 }
 
-// freeze is SIGSTOP as far as it can be had: nothing reaches the node or leaves
-// it, and its disk hangs. Its goroutines run on, its clocks too.
+// freeze approximates SIGSTOP: the node's network and disk stop, but its goroutines and clocks keep running.
 func (p *process) freeze()   { p.host.pause(); p.disk.hang() }
-func (p *process) unfreeze() { p.disk.work(); p.host.resume() }
+func (p *process) unfreeze() { p.disk.resume(); p.host.resume() }
 
-// form starts all nodes and waits until they are one cluster.
+// form starts all nodes and waits until they form one cluster.
 func (s *simCluster) form() error {
 	for _, sl := range s.slots {
 		if err := sl.start(); err != nil {
 			return err
 		}
 	}
-	return s.settled(time.Minute)
+	return s.awaitStable(time.Minute)
 }
 
-// settled waits until every node is ready and knows all voters.
-func (s *simCluster) settled(within time.Duration) error {
+// awaitStable waits until every node is ready, knows all voters and has no queued commands.
+func (s *simCluster) awaitStable(within time.Duration) error {
 	deadline := time.Now().Add(within)
 	for {
-		err := s.unsettled()
+		err := s.checkStable()
 		if err == nil || time.Now().After(deadline) {
 			return err
 		}
@@ -251,7 +248,7 @@ func (s *simCluster) settled(within time.Duration) error {
 	}
 }
 
-func (s *simCluster) unsettled() error {
+func (s *simCluster) checkStable() error {
 	for _, sl := range s.slots {
 		p := sl.live()
 		if p == nil {
@@ -270,7 +267,7 @@ func (s *simCluster) unsettled() error {
 	return nil
 }
 
-// end stops all nodes, and lets what they leave behind run out.
+// end stops all nodes and waits for their goroutines.
 func (s *simCluster) end() {
 	for _, sl := range s.slots {
 		if p := sl.live(); p != nil {
@@ -278,7 +275,7 @@ func (s *simCluster) end() {
 		}
 	}
 	s.work.Wait()
-	time.Sleep(2 * time.Minute) // memberlist's probes, gRPC's linger: by their own timeouts
+	time.Sleep(2 * time.Minute) // let memberlist's probes and gRPC's connections time out
 }
 
 func pick[T any](r *rand.Rand, from []T) T { return from[r.IntN(len(from))] }

@@ -23,7 +23,7 @@ var (
 	simNodes    = flag.Int("sim.nodes", 3, "its nodes")
 )
 
-// sized is full, or brief where BRIEF is set, as by make check.
+// sized returns brief if the environment variable BRIEF is set, and full otherwise.
 func sized[T any](full, brief T) T {
 	if os.Getenv("BRIEF") != "" {
 		return brief
@@ -31,7 +31,7 @@ func sized[T any](full, brief T) T {
 	return full
 }
 
-// simDefault is shorter under the race detector, which takes several times as long.
+// simDefault returns the default duration. It is shorter under the race detector, which is several times slower.
 func simDefault() time.Duration {
 	info, _ := debug.ReadBuildInfo()
 	if info != nil && slices.Contains(info.Settings, debug.BuildSetting{Key: "-race", Value: "true"}) {
@@ -40,41 +40,41 @@ func simDefault() time.Duration {
 	return sized(10*time.Minute, 4*time.Minute)
 }
 
-// simulation is one run.
+// simulation configures one run.
 type simulation struct {
 	seed     uint64
 	nodes    int
 	duration time.Duration
-	// change is a defect, put into every node between Open and Run; lying one of the disks.
+	// change injects a bug into every node between Open and Run. lying makes disks lose synced data.
 	change func(*Node)
 	lying  bool
-	// patient makes one node's lease outlast the others' elections.
-	patient bool
+	// longLease makes one node's lease outlast the others' elections.
+	longLease bool
 }
 
-// outcome of a run: what went against the promises, and what was done.
+// simReport lists the violations that a run found, and summarizes what it did.
 type simReport struct {
 	problems []string
 	summary  string
 }
 
-// run simulates in a bubble of its own.
+// run runs the simulation in its own synctest bubble.
 func (r simulation) run(t *testing.T) (report simReport) {
 	if testing.Short() {
 		t.Skip("simulates for long: make test has it")
 	}
-	// In a bubble time passes when the last goroutine has come to rest. One processor
-	// finds that several times faster than two that wake each other.
+	// Simulated time advances when all goroutines are blocked. One processor reaches that point several times faster than
+	// two.
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	defer debug.SetGCPercent(debug.SetGCPercent(400))
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimCluster(t, r.seed, r.nodes, func(n *Node) {
-			n.Lead(simDuty(n))
+			n.Lead(simLeaderJob(n))
 			if r.change != nil {
 				r.change(n)
 			}
 		})
-		if r.patient {
+		if r.longLease {
 			pick(rand.New(rand.NewPCG(s.seed, 1)), s.slots).scale = 8
 		}
 		if err := s.form(); err != nil {
@@ -105,11 +105,11 @@ func (r simulation) run(t *testing.T) (report simReport) {
 			d.revive(sl)
 		}
 		if len(s.failed()) == 0 {
-			s.checkEnd(h, d.seen)
+			s.checkEnd(h, d.observer)
 		}
 		s.end()
 		report.problems = s.failed()
-		report.summary = fmt.Sprintf("%s; %d locks; %d compactions, %d installs; faults:", h.summary(), l.grants, d.seen.compactions, d.seen.installs)
+		report.summary = fmt.Sprintf("%s; %d locks; %d compactions, %d installs; faults:", h.summary(), l.grants, d.observer.compactions, d.observer.installs)
 		for _, k := range slices.Sorted(maps.Keys(d.counts)) {
 			report.summary += fmt.Sprintf(" %s %d,", k, d.counts[k])
 		}
@@ -127,7 +127,7 @@ func TestTheClusterKeepsItsPromisesUnderSimulatedFaults(t *testing.T) {
 	t.Logf("seed %d, %d nodes, %v of cluster time; repeat with: go test ./cluster -run '^%s$' -sim.seed=%d -sim.nodes=%d -sim.duration=%v",
 		seed, *simNodes, *simDuration, t.Name(), seed, *simNodes, *simDuration)
 	began := time.Now()
-	report := simulation{seed: seed, nodes: *simNodes, duration: *simDuration, patient: seed%2 == 0}.run(t)
+	report := simulation{seed: seed, nodes: *simNodes, duration: *simDuration, longLease: seed%2 == 0}.run(t)
 	t.Logf("%v: %s", time.Since(began).Round(time.Millisecond), report.summary)
 	if len(report.problems) > 0 {
 		t.Errorf("seed %d:\n%s", seed, strings.Join(report.problems, "\n"))

@@ -15,18 +15,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// storage is what a node has on its disk: who it is, the state, and Raft's log, which go together.
+// storage holds a node's persistent data: its identity, state and Raft log.
 type storage struct {
 	dir    *directory
 	stores *state.Stores
 	state  *meta.State
 	logs   *raftlog.Store
-	// outgoing are the checkpoints that are sent.
+	// outgoing holds the checkpoints that are sent as snapshots.
 	outgoing *state.Checkpoints
 }
 
-// openStorage opens state and log in the directory, and mends or refuses the seam between them. Fail is told when the log
-// fails; fatal is kv.Options.Fatal of every store.
+// openStorage opens the state and the log, and repairs or rejects inconsistencies between them. fail is called when the
+// log fails. fatal is kv.Options.Fatal for every state store.
 func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, fail, fatal func(error)) (err error) {
 	if s.stores, err = state.Open(cfg.DataDir, stateOptions(cfg, log, watch, fatal)); err != nil {
 		return err
@@ -35,81 +35,81 @@ func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, 
 		return fmt.Errorf("open state: %w", err)
 	}
 	if s.logs, err = raftlog.Open(raftlog.Config{Dir: filepath.Join(cfg.DataDir, "raft"), Fail: fail, Begin: watch.Begin,
-		Disk: cfg.LogDisk, Grain: cfg.LogBytes / 64, Tail: s.pastOlderReleases}); err != nil {
+		Disk: cfg.LogDisk, Grain: cfg.LogBytes / 64, Tail: s.mayUseLogTail}); err != nil {
 		return err
 	}
 	if err := raftlog.Mend(s.logs, s.state.Witness(), s.applied()); err != nil {
-		return fmt.Errorf("start node %s: %w", s.dir.who().NodeID, err)
+		return fmt.Errorf("start node %s: %w", s.dir.currentIdentity().NodeID, err)
 	}
 	s.outgoing = state.NewCheckpoints(cfg.DataDir, s.state, s.logs.Holds, func(archive io.Reader) io.Reader {
 		return cfg.Stream("give", archive)
 	}, fatal)
-	if err := mendBootstrap(s.logs, s.dir.who()); err != nil {
+	if err := repairBootstrap(s.logs, s.dir.currentIdentity()); err != nil {
 		return err
 	}
 	return checkCluster(cfg, s.dir, s.state)
 }
 
-// versionOfTail is the first command version all of whose releases read the tail of the log.
-const versionOfTail = 7
+// logTailVersion is the first command version whose releases can all read the log's tail file.
+const logTailVersion = 7
 
-// pastOlderReleases says that no release which knows nothing of the log's tail can be started on this directory any more.
-func (s *storage) pastOlderReleases() bool {
+// mayUseLogTail reports whether releases that cannot read the tail file can no longer start on this directory.
+func (s *storage) mayUseLogTail() bool {
 	v := s.state.View()
 	defer v.Close()
 	system, err := v.System()
-	return err == nil && system.GetVersion() >= versionOfTail
+	return err == nil && system.GetVersion() >= logTailVersion
 }
 
-// mendBootstrap takes back the first half of a bootstrap that a crash cut in two:
-// Raft writes the term before the entry, and would refuse for ever to begin
-// again. The node was in no cluster, so it has voted for nobody.
-func mendBootstrap(logs *raftlog.Store, who identity) error {
+// repairBootstrap undoes a bootstrap that a crash interrupted. Raft writes the term before the first entry, and then
+// refuses to bootstrap again. Resetting the term is safe, because the node was in no cluster and has never voted.
+func repairBootstrap(logs *raftlog.Store, ident identity) error {
 	last, err := logs.LastIndex()
-	if err != nil || last > 0 || who.Founding == nil || who.ClusterID != "" {
+	if err != nil || last > 0 || ident.Founding == nil || ident.ClusterID != "" {
 		return err
 	}
 	return logs.SetUint64([]byte(raftlog.TermKey), 0)
 }
 
-// checkCluster refuses a directory whose halves belong to different clusters, or that is not the pinned one.
+// checkCluster rejects a directory whose state and identity belong to different clusters, or to a cluster other than
+// Config.ClusterID.
 func checkCluster(cfg *Config, dir *directory, state *meta.State) error {
 	system, err := systemOf(state)
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return fmt.Errorf("read cluster: %w", err)
 	}
-	who := dir.who()
+	ident := dir.currentIdentity()
 	if in := system.GetClusterId(); in != "" {
-		if who.ClusterID != "" && who.ClusterID != in {
-			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes", in, who.ClusterID)
+		if ident.ClusterID != "" && ident.ClusterID != in {
+			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes", in, ident.ClusterID)
 		}
-		if who, err = dir.change(func(i *identity) bool {
-			// Recover raises the directory's first: the state hears of it by the log.
+		if ident, err = dir.updateIdentity(func(i *identity) bool {
+			// Recover raises the incarnation in node.json first. The state follows through the log.
 			i.ClusterID, i.Incarnation = in, max(i.Incarnation, system.GetIncarnation())
 			return true
 		}); err != nil {
 			return err
 		}
-		if err := understands(system.GetVersion(), cfg.oldest, cfg.newest); err != nil {
+		if err := checkVersion(system.GetVersion(), cfg.minVersion, cfg.maxVersion); err != nil {
 			return err
 		}
 	}
-	if cfg.ClusterID != "" && who.ClusterID != "" && cfg.ClusterID != who.ClusterID {
-		return otherCluster(cfg.ClusterID, who.ClusterID)
+	if cfg.ClusterID != "" && ident.ClusterID != "" && cfg.ClusterID != ident.ClusterID {
+		return otherClusterError(cfg.ClusterID, ident.ClusterID)
 	}
 	return nil
 }
 
-// applied is the index that the state has reached.
+// applied returns the state's applied index.
 func (s *storage) applied() uint64 {
 	index, _ := s.state.Applied()
 	return index
 }
 
-// viewPatience is for how long closeStorage waits for who still looks at the state: each look is short.
-const viewPatience = 2 * time.Second
+// viewCloseTimeout is how long closeStorage waits for open views, all of which are short-lived.
+const viewCloseTimeout = 2 * time.Second
 
-// closeStorage closes what is open of it. Raft must be down.
+// closeStorage closes the parts that are open. Raft must be stopped.
 func (s *storage) closeStorage() error {
 	var errs []error
 	if s.logs != nil {
@@ -117,9 +117,9 @@ func (s *storage) closeStorage() error {
 	}
 	if s.state != nil {
 		errs = append(errs, s.state.Close())
-		select { // a dial that is given up reads the address book, and nobody waits for it
+		select { // an abandoned dial may still be reading the address book
 		case <-s.state.Unviewed():
-		case <-time.After(viewPatience):
+		case <-time.After(viewCloseTimeout):
 		}
 	}
 	if s.outgoing != nil {

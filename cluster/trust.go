@@ -19,45 +19,46 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// MemberTrust is what one member shows and trusts.
+// MemberTrust describes the certificate of one member, and the secrets and CAs that it trusts.
 type MemberTrust struct {
 	*metav1.Node
-	// Report is nil when the member did not answer; Err says why.
+	// Report is nil if the member did not respond, and Err is the reason.
 	Report *clusterv1.TrustResponse
 	Err    error
 }
 
-// Tokens says for how long registry tokens need the secret that signed them.
+// Tokens describes how long registry tokens depend on the secret that signed them.
 type Tokens struct {
-	// SignedUntil answers, by the id of each secret, when the last token expires that this process has signed with it. It is
-	// not called before Run.
+	// SignedUntil returns, for each secret ID, the latest expiry of a token that this process signed with it. It is not
+	// called before Run.
 	SignedUntil func() map[string]time.Time
-	// Lifetime is that of a token. After it a token counts for Leeway, and finishes uploads for UploadGrace.
+	// Lifetime is a token's lifetime. An expired token is still accepted for Leeway, and can finish uploads for
+	// UploadGrace.
 	Lifetime, Leeway, UploadGrace time.Duration
 }
 
-// trustReports tells what members show and trust, and of certificates that end.
+// trustReports reports the members' certificates and trusted secrets, and warns of expiring certificates.
 type trustReports struct {
 	id     string
 	log    *slog.Logger
-	raft   *handle
+	raft   *raftHandle
 	roster *roster
 	peers  *peers
-	// host is nil without a listener, trust without a secret.
+	// host is nil without a listener, and trust is nil without a secret.
 	host  *transport.Host
 	trust *trust.Trust
 	state *meta.State
-	// tokens may be nil. began is when the process started, first are the ids of the secrets that it had then.
-	tokens *Tokens
-	began  time.Time
-	first  []string
+	// tokens may be nil. began is when the process started, and initialSecrets are the IDs of its secrets at that time.
+	tokens         *Tokens
+	began          time.Time
+	initialSecrets []string
 }
 
-// TrustReport asks every member of the Raft configuration what it shows and trusts, for at most half a second.
-func (n *Node) TrustReport(ctx context.Context) []MemberTrust { return n.reports.all(ctx) }
+// TrustReport queries every member for its certificate and trusted secrets, for at most half a second.
+func (n *Node) TrustReport(ctx context.Context) []MemberTrust { return n.reports.fetchAll(ctx) }
 
-// all is Node.TrustReport.
-func (t *trustReports) all(ctx context.Context) []MemberTrust {
+// fetchAll implements Node.TrustReport.
+func (t *trustReports) fetchAll(ctx context.Context) []MemberTrust {
 	ctx, cancel := context.WithTimeout(ctx, statusTimeout)
 	defer cancel()
 	book := map[string]*metav1.Node{}
@@ -66,37 +67,37 @@ func (t *trustReports) all(ctx context.Context) []MemberTrust {
 	}
 	servers := t.raft.configuration().Servers
 	out := make([]MemberTrust, len(servers))
-	var asking sync.WaitGroup
+	var wg sync.WaitGroup
 	for i, s := range servers {
 		m := &out[i]
 		if m.Node = book[string(s.ID)]; m.Node == nil {
 			m.Node = &metav1.Node{Id: string(s.ID)}
 		}
-		asking.Go(func() { m.Report, m.Err = t.ask(ctx, m.GetId()) })
+		wg.Go(func() { m.Report, m.Err = t.fetch(ctx, m.GetId()) })
 	}
-	asking.Wait()
+	wg.Wait()
 	return out
 }
 
-func (t *trustReports) ask(ctx context.Context, id string) (*clusterv1.TrustResponse, error) {
+func (t *trustReports) fetch(ctx context.Context, id string) (*clusterv1.TrustResponse, error) {
 	if id == t.id {
-		return t.own()
+		return t.local()
 	}
-	peer, err := t.peers.service(id)
+	peer, err := t.peers.client(id)
 	if err != nil {
 		return nil, err
 	}
-	answer, err := peer.Trust(ctx, &clusterv1.TrustRequest{})
-	return answer, refusal.FromStatus(err)
+	resp, err := peer.Trust(ctx, &clusterv1.TrustRequest{})
+	return resp, refusal.FromStatus(err)
 }
 
-// Trust answers what this node shows and trusts.
+// Trust describes this node's certificate and trusted secrets.
 func (s *service) Trust(context.Context, *clusterv1.TrustRequest) (*clusterv1.TrustResponse, error) {
-	answer, err := s.reports.own()
-	return answer, refusal.ToStatus(err)
+	resp, err := s.reports.local()
+	return resp, refusal.ToStatus(err)
 }
 
-func (t *trustReports) own() (*clusterv1.TrustResponse, error) {
+func (t *trustReports) local() (*clusterv1.TrustResponse, error) {
 	if t.trust == nil {
 		return nil, refusal.Unavailable("node %s was started without a secret", t.id)
 	}
@@ -110,7 +111,7 @@ func (t *trustReports) own() (*clusterv1.TrustResponse, error) {
 			standing[s.By]++
 		}
 	}
-	sealed, err := t.sealed()
+	sealed, err := t.countSealed()
 	if err != nil {
 		return nil, fmt.Errorf("sealed values of node %s: %w", t.id, err)
 	}
@@ -131,8 +132,8 @@ func (t *trustReports) own() (*clusterv1.TrustResponse, error) {
 	return out, nil
 }
 
-// sealed counts the values of the state by the id of the secret that opens them.
-func (t *trustReports) sealed() (map[string]uint32, error) {
+// countSealed counts the encrypted values in the state by the ID of the secret that decrypts them.
+func (t *trustReports) countSealed() (map[string]uint32, error) {
 	v := t.state.View()
 	defer v.Close()
 	counts := map[string]uint32{}
@@ -143,28 +144,29 @@ func (t *trustReports) sealed() (map[string]uint32, error) {
 	return counts, err
 }
 
-// tokenNeed answers until when this node's tokens need a secret; nil if they do not. Without rules no client is sent for a token.
+// tokenNeed returns until when this node's tokens need a secret, or nil if they do not. Without access rules, clients use
+// no tokens.
 func (t *trustReports) tokenNeed(id string) (*clusterv1.TokenNeed, error) {
 	v := t.state.View()
 	defer v.Close()
 	expiry, signed := t.tokens.SignedUntil()[id]
-	if !signed && slices.Contains(t.first, id) { // the process before this one may have signed with it to its end
+	if !signed && slices.Contains(t.initialSecrets, id) { // the previous process may have signed with it until it exited
 		expiry = t.began.Add(t.tokens.Lifetime)
 	}
 	if v.Access().Rules().Policy().GetRevision() == 0 || time.Since(expiry) >= t.tokens.UploadGrace {
 		return nil, nil
 	}
-	if until := expiry.Add(t.tokens.Leeway); !time.Now().After(until) { // most uploads of now will have ended by then
+	if until := expiry.Add(t.tokens.Leeway); !time.Now().After(until) { // most current uploads will have ended by then
 		return &clusterv1.TokenNeed{Until: timestamppb.New(until), Assumed: !signed}, nil
 	}
-	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway)) // the token's leeway, and the leader's clock
+	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway)) // one leeway for the token and one for the leader's clock
 	if err != nil || uploads == 0 {
 		return nil, err
 	}
 	return &clusterv1.TokenNeed{Until: timestamppb.New(expiry.Add(t.tokens.UploadGrace)), Uploads: uploads, Assumed: !signed}, nil
 }
 
-// uploadsBegunBy counts the open uploads that were begun no later than at.
+// uploadsBegunBy counts the open uploads that began no later than at.
 func uploadsBegunBy(v *meta.View, at time.Time) (n uint32, err error) {
 	const page = 100
 	for after := ""; ; {
@@ -180,7 +182,7 @@ func uploadsBegunBy(v *meta.View, at time.Time) (n uint32, err error) {
 	}
 }
 
-// watchExpiry is trust's, for a node that has any.
+// watchExpiry warns of expiring certificates, if the node has any.
 func (t *trustReports) watchExpiry(ctx context.Context) error {
 	if t.trust == nil {
 		return nil
@@ -188,11 +190,11 @@ func (t *trustReports) watchExpiry(ctx context.Context) error {
 	return t.trust.WatchExpiry(ctx, t.log)
 }
 
-// recheckEvery is how often connections that stand are judged by what is trusted then.
-const recheckEvery = 5 * time.Second
+// recheckInterval is how often established connections are verified against the current trust settings.
+const recheckInterval = 5 * time.Second
 
-// openTrust derives or reads what a node shows and accepts. It knows the pairs of its state from the start: a
-// node with another's certificate is refused by itself.
+// openTrust derives or loads the node's certificate and trusted CAs. It checks them against the address book, so that a
+// node refuses to start with another node's certificate.
 func openTrust(cfg *Config, node string, book *roster) (*trust.Trust, error) {
 	t, err := trust.New(cfg.Secrets, node, cfg.Now)
 	if err != nil {
@@ -205,9 +207,8 @@ func openTrust(cfg *Config, node string, book *roster) (*trust.Trust, error) {
 	return t, t.CheckDerived()
 }
 
-// SetSecrets replaces the cluster secrets while the node runs: the first signs,
-// all are trusted. Connections that only a removed one vouches for are cut
-// within seconds. On an error nothing changes.
+// SetSecrets replaces the cluster secrets of a running node. The first one signs, and all are trusted. Connections that
+// depend on a removed secret are closed within seconds. After an error, nothing has changed.
 func (n *Node) SetSecrets(secrets []string) error {
 	if n.trust == nil {
 		return errors.New("replace cluster secrets: this node was started without one")
@@ -226,7 +227,7 @@ func (n *Node) SetSecrets(secrets []string) error {
 	return nil
 }
 
-// ReloadOperatorCA reads the operator's files again. On an error nothing changes.
+// ReloadOperatorCA reloads the operator's certificate files. After an error, nothing has changed.
 func (n *Node) ReloadOperatorCA() error {
 	if n.trust == nil || n.cfg.OperatorCA == nil {
 		return nil
@@ -240,8 +241,9 @@ func (n *Node) ReloadOperatorCA() error {
 	return nil
 }
 
-// certifiedAs refuses a node that asks to be recorded under a name that its connection does not show.
-func certifiedAs(ctx context.Context, node *metav1.Node) error {
+// checkCertificateName rejects a node that asks to be recorded under another name than the one in its connection's
+// certificate.
+func checkCertificateName(ctx context.Context, node *metav1.Node) error {
 	if name, ok := transport.PeerName(ctx); ok && node.GetCertificateName() != name {
 		return meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_NODE,
 			"node %s wants to join with the certificate name %q, but its certificate is for %q", node.GetId(), node.GetCertificateName(), name)

@@ -15,43 +15,41 @@ import (
 )
 
 const (
-	// entriesInFlight is how many log entries of ours Raft works on at once:
-	// while one waits for followers the next is written to disk, and while all are
-	// busy commands gather, which is what makes groups (group commit).
+	// entriesInFlight limits the entries that Raft processes at once. While one waits for followers, the next is written
+	// to disk. At the limit, commands accumulate into larger batches (group commit).
 	entriesInFlight = 4
-	// EnqueueTimeout is how long Raft's main loop may be too busy to take an entry.
+	// EnqueueTimeout is how long a proposal waits for Raft's main loop to accept it.
 	EnqueueTimeout = 2 * time.Second
 	entryFormat    = 1
 	// entryCommands is the field number of Entry.commands.
 	entryCommands = 4
 )
 
-// committer is the leader's group commit: calls that wait go into one log
-// entry, stamped with the time. It runs on every node and refuses all
-// while the node does not lead.
+// committer implements the leader's group commit: it combines queued calls into one timestamped log entry. It runs on
+// every node, and rejects all calls while the node is not the leader.
 //
-//	queue ─take→ dispatch ─Raft.Apply→ flight ─FSM→ complete ─→ calls
+//	queue ─take→ dispatch ─Raft.Apply→ inFlight ─FSM→ complete ─→ calls
 type committer struct {
 	*Config
-	queue  *queue
-	flight chan group
+	queue    *queue
+	inFlight chan group
 }
 
-// group is a dispatched log entry.
+// group is a batch of calls that was passed to Raft as one entry.
 type group struct {
 	calls  []*call
 	future raft.ApplyFuture
 }
 
 func newCommitter(cfg *Config) *committer {
-	// One is held by complete, one by dispatch.
-	return &committer{Config: cfg, queue: newQueue(), flight: make(chan group, entriesInFlight-2)}
+	// complete and dispatch each hold one more group.
+	return &committer{Config: cfg, queue: newQueue(), inFlight: make(chan group, entriesInFlight-2)}
 }
 
-// dispatch hands groups to Raft until ctx ends, then refuses what waits. It
-// ends before Raft is shut down: Raft forgets to answer what it has queued then.
+// dispatch passes batches to Raft until ctx ends, and then rejects the queued calls. It must return before Raft shuts
+// down, because Raft never completes futures that are still queued then.
 func (c *committer) dispatch(ctx context.Context) error {
-	defer close(c.flight)
+	defer close(c.inFlight)
 	for {
 		calls, err := c.queue.take(ctx)
 		if err != nil {
@@ -60,30 +58,30 @@ func (c *committer) dispatch(ctx context.Context) error {
 		}
 		clusterTime, wallTime, err := c.Stamp()
 		if err != nil {
-			answerAll(calls, outcome{err: err})
+			finishAll(calls, outcome{err: err})
 			continue
 		}
-		c.flight <- group{calls: calls, future: c.Apply(encodeGroup(clusterTime, wallTime, calls), EnqueueTimeout)}
+		c.inFlight <- group{calls: calls, future: c.Apply(encodeGroup(clusterTime, wallTime, calls), EnqueueTimeout)}
 	}
 }
 
-// complete answers the calls of each group once its entry is applied, or lost.
-// It ends when dispatch has, and all in flight is answered.
+// complete delivers the outcomes of each group once its entry is applied or has failed. It returns after dispatch has
+// returned and all groups are complete.
 func (c *committer) complete() error {
-	for g := range c.flight {
-		c.answer(g)
+	for g := range c.inFlight {
+		c.finish(g)
 	}
 	return nil
 }
 
-func (c *committer) answer(g group) {
+func (c *committer) finish(g group) {
 	if err := g.future.Error(); err != nil {
-		answerAll(g.calls, outcome{err: classify(err)})
+		finishAll(g.calls, outcome{err: classify(err)})
 		return
 	}
 	results, ok := g.future.Response().([]*metav1.Result)
 	if !ok || len(results) != len(g.calls) {
-		answerAll(g.calls, outcome{err: refusal.UnknownOutcome("the state of this node failed while it applied the command")})
+		finishAll(g.calls, outcome{err: refusal.UnknownOutcome("the state of this node failed while it applied the command")})
 		return
 	}
 	c.Metrics.Committed(len(results))
@@ -92,8 +90,8 @@ func (c *committer) answer(g group) {
 	}
 }
 
-// classify sorts Raft's errors: what certainly was not appended may be tried
-// again freely; of all else the outcome is unknown.
+// classify converts a Raft error. The result is KIND_UNAVAILABLE if the entry was certainly not appended, which is safe
+// to retry, and KIND_OUTCOME_UNKNOWN otherwise.
 func classify(err error) error {
 	for _, never := range []error{raft.ErrNotLeader, raft.ErrLeadershipTransferInProgress, raft.ErrEnqueueTimeout, raft.ErrAbortedByRestore} {
 		if errors.Is(err, never) {
@@ -103,14 +101,13 @@ func classify(err error) error {
 	return refusal.UnknownOutcome("the leader lost leadership while the command was in progress: %v", err)
 }
 
-// EncodeEntry is the log entry of some commands, for who gives it to Raft or to the state himself.
+// EncodeEntry encodes commands as one log entry, for callers that pass it directly to Raft or the state machine.
 func EncodeEntry(clusterTime, wallTime int64, commands ...*metav1.Command) ([]byte, error) {
 	return proto.MarshalOptions{Deterministic: true}.Marshal(
 		&metav1.Entry{Format: entryFormat, ClusterTime: clusterTime, WallTime: wallTime, Commands: commands})
 }
 
-// encodeGroup writes an Entry around commands that are encoded already; it is
-// what proto.Marshal would write, without decoding them.
+// encodeGroup wraps encoded commands in an Entry without decoding them. The result equals the output of proto.Marshal.
 func encodeGroup(clusterTime, wallTime int64, calls []*call) []byte {
 	size := 64
 	for _, c := range calls {
@@ -128,8 +125,8 @@ func encodeGroup(clusterTime, wallTime int64, calls []*call) []byte {
 	return head
 }
 
-// checkCommand refuses what must never reach the log: every node would stop at
-// a command that it cannot read (META-2), an older one at a kind that it does not know (META-7).
+// checkCommand rejects commands that must never reach the log. An undecodable command would stop every node (META-2), and
+// a kind that is too new would stop the older nodes (META-7).
 func checkCommand(encoded []byte, permit func(*metav1.Command) error) error {
 	if len(encoded) > meta.MaxCommand {
 		return meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_SIZE, "the command has %d bytes, the limit is %d", len(encoded), meta.MaxCommand)

@@ -13,14 +13,14 @@ import (
 )
 
 const (
-	// forwardCalls is how many batches one node has on their way to the leader.
+	// forwardCalls limits the concurrent RPCs that forward commands to the leader.
 	forwardCalls = 4
-	// forwardTimeout ends a call to a leader that hangs but is not deposed.
+	// forwardTimeout limits an RPC to a leader that hangs but keeps its leadership.
 	forwardTimeout = 5 * time.Second
 )
 
-// forwarder carries the commands of a node that does not lead to the leader:
-// those that wait share a call. One hop: the leader commits or refuses.
+// forwarder sends a follower's queued commands to the leader in batches. The leader commits or rejects them, and never
+// forwards them again.
 type forwarder struct {
 	*Config
 	queue *queue
@@ -38,31 +38,31 @@ func (f *forwarder) run(ctx context.Context) error {
 	}
 }
 
-// send answers every call.
+// send forwards one batch and delivers an outcome to every call.
 func (f *forwarder) send(ctx context.Context, calls []*call) {
 	id, tenure := f.Leaders.Now()
 	if id == "" || id == f.NodeID {
-		answerAll(calls, outcome{err: refusal.Unavailable("the leader changed before the command was sent")})
+		finishAll(calls, outcome{err: refusal.Unavailable("the leader changed before the command was sent")})
 		return
 	}
 	service, err := f.Peer(id)
 	if err != nil {
-		answerAll(calls, outcome{err: refusal.Unavailable("no connection to the leader %s: %v", id, err)})
+		finishAll(calls, outcome{err: refusal.Unavailable("no connection to the leader %s: %v", id, err)})
 		return
 	}
 	request := &clusterv1.ProposeRequest{Commands: make([][]byte, len(calls))}
 	for i, c := range calls {
 		request.Commands[i] = c.command
 	}
-	ctx, cancel := within(ctx, tenure, forwardTimeout)
+	ctx, cancel := withTenure(ctx, tenure, forwardTimeout)
 	defer cancel()
-	var reached peer.Peer // gRPC fills it in once the call has a connection
+	var reached peer.Peer // set by gRPC once the RPC has a connection
 	response, err := service.Propose(ctx, request, grpc.Peer(&reached))
 	if err == nil && len(response.GetOutcomes()) != len(calls) {
 		err = refusal.UnknownOutcome("the leader returned results for %d of %d commands", len(response.GetOutcomes()), len(calls))
 	}
 	if err != nil {
-		answerAll(calls, outcome{err: refusal.LostCall(id, err, reached.Addr != nil)})
+		finishAll(calls, outcome{err: refusal.LostCall(id, err, reached.Addr != nil)})
 		return
 	}
 	var last uint64

@@ -1,9 +1,15 @@
-// Package ledger is a node's way to the log: it takes commands to whoever leads, answers once this node's state has
-// them, and proves how far the state must have come for a read to be fresh.
+// Package ledger implements a node's write and read paths. It sends commands to the Raft leader, waits until the local
+// state has applied them, and obtains the read index for linearizable reads.
 //
-// It promises that a command takes effect at most once, however often it is sent; that an answer says whether it has
-// taken effect, certainly has not, or that nobody knows; and that a read index covers all that was acknowledged before
-// the read began. It knows Raft by one function only, and does not decide who leads.
+// # Guarantees
+//
+//   - A command takes effect at most once, however often it is sent.
+//   - The result of a write states that it took effect, that it certainly did not, or that the outcome is unknown.
+//   - A read index covers every write that was acknowledged before the read began.
+//
+// # Non-guarantees
+//
+//   - The package does not elect or detect the leader. It submits entries to Raft only through Config.Apply.
 package ledger
 
 import (
@@ -19,46 +25,46 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Config is what a Ledger needs of its node. All is required.
+// Config connects a Ledger to its node. All fields are required.
 type Config struct {
-	// NodeID is this node's, BootID that of this start of its process.
+	// NodeID identifies the node, and BootID this start of its process.
 	NodeID, BootID string
-	// Leaders knows who leads.
+	// Leaders tracks the current leader.
 	Leaders *Leaders
-	// Peer answers the service of another node.
+	// Peer returns a client for another node.
 	Peer func(id string) (clusterv1.NodeServiceClient, error)
-	// Apply is Raft's: it gives an entry to the log.
+	// Apply submits an entry to Raft.
 	Apply func(entry []byte, timeout time.Duration) raft.ApplyFuture
-	// Stamp answers cluster time and wall time, or a refusal while this node does not lead an opened term.
+	// Stamp returns the cluster time and wall time for a new entry. It fails unless this node leads an opened term.
 	Stamp func() (clusterTime, wallTime int64, err error)
-	// Permit refuses what this node, as the leader, must not let into the log (META-7).
+	// Permit rejects commands that the leader must not append, such as those newer than the cluster's version (META-7).
 	Permit func(*metav1.Command) error
-	// Wait blocks until this node's state has reached an index.
+	// Wait blocks until the local state has reached index.
 	Wait func(ctx context.Context, index uint64) error
-	// OwnIndex answers as the leader, refusing when this node is not one.
+	// OwnIndex returns this node's read index. It fails unless this node is the leader.
 	OwnIndex func() (ReadIndex, error)
-	// Term is this node's current term.
+	// Term returns this node's current term.
 	Term func() uint64
-	// Learn is told of a commit that another node's answer speaks of.
+	// Learn receives the commits that the leader reports in its responses.
 	Learn func(context.Context, transport.Commit)
-	// Hold is for how long a write waits for a leader.
+	// Hold is how long a write waits for a leader.
 	Hold time.Duration
-	// Metrics is told what happens.
+	// Metrics receives measurements.
 	Metrics Metrics
 }
 
-// Metrics is told what a ledger does. Every method is called on hot paths: it must not block.
+// Metrics receives a Ledger's measurements. Its methods are called on hot paths and must not block.
 type Metrics interface {
-	// Proposed: one command has its answer, after that long; kind is the refusal's.
+	// Proposed records one finished proposal, with the kind of its error and its duration.
 	Proposed(kind metav1.Kind, took time.Duration)
-	// Committed: one log entry of so many commands was applied on the leader.
+	// Committed records that the leader applied a log entry with this number of commands.
 	Committed(commands int)
-	// ReadRound: one round trip of the read index served so many reads.
+	// ReadRound records one read index round and the number of reads that it served.
 	ReadRound(reads int, took time.Duration, err error)
 }
 
-// Ledger takes the commands of one node to the log, wherever the leader is, and proves its reads fresh. Its
-// configuration does not change once Run has begun. All methods are safe for concurrent use.
+// Ledger sends one node's commands to the leader and obtains read indexes for its reads. Its Config must not change once
+// Run has started. All methods are safe for concurrent use.
 type Ledger struct {
 	Config
 	proposer *proposer
@@ -67,7 +73,7 @@ type Ledger struct {
 	reader   *reader
 }
 
-// New ties the parts together; nothing runs yet.
+// New returns a Ledger. It starts no goroutines.
 func New(cfg Config) *Ledger {
 	l := &Ledger{Config: cfg}
 	c := &l.Config
@@ -75,11 +81,11 @@ func New(cfg Config) *Ledger {
 	l.forward = &forwarder{Config: c, queue: newQueue()}
 	l.proposer = &proposer{Config: c, origin: newOrigin(c.NodeID, c.BootID), local: l.commit.queue, forward: l.forward.queue,
 		registering: make(chan struct{}, 1)}
-	l.reader = &reader{Config: c, wake: make(chan struct{}, 1), forming: newReadBatch()}
+	l.reader = &reader{Config: c, wake: make(chan struct{}, 1), pending: newReadBatch()}
 	return l
 }
 
-// Run takes commands and reads on their way until ctx ends. Then it refuses what waits.
+// Run processes commands and reads until ctx ends, and then rejects those that are still queued.
 func (l *Ledger) Run(ctx context.Context) error {
 	var g errgroup.Group
 	g.Go(func() error { return l.reader.run(ctx) })
@@ -90,26 +96,27 @@ func (l *Ledger) Run(ctx context.Context) error {
 	return g.Wait()
 }
 
-// Complete answers the commands that Raft has taken. It runs beside Run, and ends when that has ended and all are
-// answered: shut Raft down only after it.
+// Complete delivers the outcomes of the commands that Raft has accepted. Call it concurrently with Run. It returns after
+// Run has returned and all outcomes are delivered. Shut Raft down only after that.
 func (l *Ledger) Complete() error { return l.commit.complete() }
 
-// Propose takes a command to the log and waits until this node's state has it.
+// Propose commits a command and waits until the local state has applied it.
 func (l *Ledger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	return l.proposer.propose(ctx, c)
 }
 
-// Index answers how far the state must have come for a read that begins now, and the instant for which that is proven;
-// it tries again until ctx ends, or until then. The error is KIND_UNAVAILABLE.
+// Index returns the index that the state must reach for a read that begins now, and the time as of which that index is
+// current. It retries until ctx ends or the deadline until passes. The error is KIND_UNAVAILABLE.
 func (l *Ledger) Index(ctx context.Context, until time.Time) (uint64, time.Time, error) {
 	return l.reader.index(ctx, until)
 }
 
-// Waiting is the bytes of the commands that wait on this node, for the log or for the leader.
+// Waiting returns the size in bytes of the commands on this node that wait to be appended or forwarded.
 func (l *Ledger) Waiting() int64 { return l.commit.queue.size() + l.forward.queue.size() }
 
-// Take commits, as the leader, what another node forwards, or refuses: never a second hop. It answers the outcome of
-// each command, and the last index among them. After an error the outcome of every one is unknown.
+// Take commits commands that another node has forwarded. If this node is not the leader, it rejects them and never
+// forwards them again. It returns each command's outcome and the highest index among them. After an error, all outcomes
+// are unknown.
 func (l *Ledger) Take(ctx context.Context, commands [][]byte) (outcomes []*clusterv1.Outcome, last uint64, err error) {
 	if len(commands) > batchCommands {
 		return nil, 0, meta.Refuse(metav1.Kind_KIND_TOO_LARGE, metav1.Noun_NOUN_CLUSTER, "%d commands in one call, the limit is %d", len(commands), batchCommands)
@@ -131,7 +138,7 @@ func (l *Ledger) Take(ctx context.Context, commands [][]byte) (outcomes []*clust
 		case o := <-c.done:
 			outcomes[i] = o.proto()
 			last = max(last, o.result.GetIndex())
-		case <-ctx.Done(): // the caller is gone or out of time
+		case <-ctx.Done(): // the caller canceled or timed out
 			return nil, 0, ctx.Err()
 		}
 	}

@@ -104,9 +104,9 @@ func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.proposer.origin.end(id.GetSequence())
-	doubtful := rowOf("y", "first:1")
-	doubtful.Envelope.Origin = id
-	if result, _, err := l.proposer.encoded(t.Context(), doubtful); err != nil || result.GetRefusal() != nil {
+	resent := rowOf("y", "first:1")
+	resent.Envelope.Origin = id
+	if result, _, err := l.proposer.commitAndWait(t.Context(), resent); err != nil || result.GetRefusal() != nil {
 		t.Fatal(result, err)
 	}
 	if _, err := l.Propose(t.Context(), of("me", &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: "me"}}})); err != nil {
@@ -115,7 +115,7 @@ func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 	if _, err := l.Propose(t.Context(), rowOf("y", "second:1")); err != nil { // registers again
 		t.Fatal(err)
 	}
-	if result, _, err := l.proposer.encoded(t.Context(), doubtful); err != nil || !originUnknown(result) {
+	if result, _, err := l.proposer.commitAndWait(t.Context(), resent); err != nil || !isOriginUnregistered(result) {
 		t.Errorf("the copy was answered %v, %v", result, err)
 	}
 	view := state.View()
@@ -191,15 +191,15 @@ func TestAWriteInDoubtEndsWithItsNode(t *testing.T) {
 			if err != nil {
 				t.Error(err)
 			}
-			answerAll(calls, outcome{err: refusal.UnknownOutcome("the call was lost")})
+			finishAll(calls, outcome{err: refusal.UnknownOutcome("the call was lost")})
 			q.drain()
 			l.Set("me too") // tried again at once
 			l.Set("other")
 		}()
 		began := time.Now()
-		_, doubtful, err := p.untilDecided(ctx, []byte("command"))
-		if meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN || !doubtful {
-			t.Errorf("got %v, doubtful %v; want outcome unknown", err, doubtful)
+		_, resent, err := p.sendWithRetries(ctx, []byte("command"))
+		if meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN || !resent {
+			t.Errorf("got %v, doubtful %v; want outcome unknown", err, resent)
 		}
 		if took := time.Since(began); took > time.Second {
 			t.Errorf("it took %v", took)

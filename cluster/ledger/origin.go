@@ -11,26 +11,24 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxOutstanding bounds the commands that one node has under way.
+// maxOutstanding limits the commands that one node has in progress.
 const maxOutstanding = 8192
 
-// origin numbers this boot's commands, so that a retried one takes effect once
-// (META-5). A sequence is outstanding from begin to end. end is right only when
-// nobody will send a copy again: the command is answered, certainly was
-// not taken, or was given up as "outcome unknown". In that last case a copy may
-// still lie in a queue or a log somewhere; once the lowest outstanding
-// sequence has risen past it, such a copy has no effect, which is one of the
-// two outcomes that the caller was told to reckon with. It must not rise while
-// a retry may yet be sent: the retry would be answered "stale" although the
-// first copy took effect. So a client that goes away ends its command's
-// sequence, but only when Propose has stopped retrying. Safe for concurrent use.
+// origin assigns sequence numbers to this process's commands, so that a retried command takes effect once (META-5). It is
+// safe for concurrent use.
+//
+// A sequence is outstanding from begin to end. Call end only when no further copy of the command will be sent: it has a
+// result, was certainly not accepted, or was abandoned with an unknown outcome. In the last case a copy may remain in a
+// queue or log. It has no effect once the lowest outstanding sequence has passed it, which is consistent with an unknown
+// outcome. Ending a sequence while a retry is still possible would get the retry rejected as stale, although the first
+// copy took effect. A canceled request therefore ends its sequence only when Propose has stopped retrying.
 type origin struct {
 	node  string
 	slots chan struct{}
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu sync.Mutex
-	// boot is this start of the process, or what renew put in its place.
+	// boot is the process's boot ID, or its replacement after renew.
 	boot        string
 	next        uint64
 	lowest      uint64
@@ -42,7 +40,7 @@ func newOrigin(node, boot string) *origin {
 	return &origin{node: node, slots: make(chan struct{}, maxOutstanding), boot: boot, next: 1, lowest: 1, outstanding: map[uint64]bool{}}
 }
 
-// begin takes the next sequence; it waits while too many are outstanding.
+// begin returns the next sequence. It blocks while too many are outstanding.
 func (o *origin) begin(ctx context.Context) (*metav1.Origin, error) {
 	select {
 	case o.slots <- struct{}{}:
@@ -60,7 +58,7 @@ func (o *origin) begin(ctx context.Context) (*metav1.Origin, error) {
 	return &metav1.Origin{NodeId: o.node, BootId: o.boot, Sequence: seq, LowestOutstanding: o.lowest}, nil
 }
 
-// end gives a sequence up for good.
+// end releases a sequence permanently.
 func (o *origin) end(seq uint64) {
 	o.mu.Lock()
 	delete(o.outstanding, seq)
@@ -71,33 +69,32 @@ func (o *origin) end(seq uint64) {
 	<-o.slots
 }
 
-// known says whether the cluster knows this origin.
-func (o *origin) known() bool {
+// isRegistered reports whether the origin is registered in the cluster.
+func (o *origin) isRegistered() bool {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return o.registered
 }
 
-// setKnown notes that the cluster knows the boot.
-func (o *origin) setKnown(boot string) {
+// markRegistered records that boot is registered, unless it has been replaced meanwhile.
+func (o *origin) markRegistered(boot string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	o.registered = o.registered || o.boot == boot
 }
 
-// renew gives up a boot that the cluster has forgotten or closed; sequences go
-// on. Were the same boot registered again, a copy of a command that took effect
-// before would find neither its result nor a refusal, and take effect twice.
+// renew replaces a boot ID that the cluster has forgotten or closed. Sequence numbers continue. If the same boot ID were
+// registered again, a copy of an already applied command would not be deduplicated and would take effect twice.
 func (o *origin) renew(boot string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.boot == boot {
-		o.boot, o.registered = randomBoot(), false
+		o.boot, o.registered = randomBootID(), false
 	}
 }
 
-// register is the command that makes the origin known and closes older boots' ones.
-func (o *origin) register() *metav1.Command {
+// registerCommand returns the command that registers this origin and closes the origins of the node's earlier boots.
+func (o *origin) registerCommand() *metav1.Command {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	return &metav1.Command{
@@ -106,8 +103,8 @@ func (o *origin) register() *metav1.Command {
 	}
 }
 
-// randomBoot is 128 random bits in hexadecimal.
-func randomBoot() string {
+// randomBootID returns 128 random bits in hexadecimal.
+func randomBootID() string {
 	b := make([]byte, 16)
 	_, _ = rand.Read(b) // never fails (crypto/rand)
 	return hex.EncodeToString(b)

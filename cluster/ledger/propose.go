@@ -13,33 +13,33 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// registerAttempts bounds how often a command is given a new id because its origin was unknown.
+// registerAttempts limits the attempts of a command that is rejected because its origin is not registered.
 const registerAttempts = 3
 
-// longestPropose ends a Propose whose caller set no deadline.
-const longestPropose = 60 * time.Second
+// maxProposeTime limits every Propose, including one without a deadline.
+const maxProposeTime = 60 * time.Second
 
-// proposer takes a command to the log and waits until this node's state has it.
+// proposer commits a command and waits until the local state has applied it.
 //
-//	           ┌──────────── certainly not applied: again, up to hold ───────────┐
-//	Propose ─► leader known? ─ self ─► committer ─┬─► result ─► wait for the index ─► answer
+//	           ┌──────────── certainly not applied: retry for Hold ─────────────┐
+//	Propose ─► leader known? ─ self ─► committer ─┬─► result ─► wait for the index ─► return
 //	           └─ other ─► forwarder ─────────────┤
-//	           ┌──────────── unknown: the same id again, up to the deadline ─────┘
+//	           ┌──────────── unknown: retry with the same sequence until the deadline ─┘
 type proposer struct {
 	*Config
 	origin *origin
-	// local and forward are where commands wait for the log and for another leader.
+	// local and forward are the queues of the committer and the forwarder.
 	local, forward *queue
-	// registering has room for the one goroutine that registers the origin while the others wait.
+	// registering admits one goroutine at a time to register the origin.
 	registering chan struct{}
 }
 
-// propose is Ledger.Propose.
+// propose implements Ledger.Propose.
 func (p *proposer) propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, longestPropose)
+	ctx, cancel := context.WithTimeout(ctx, maxProposeTime)
 	defer cancel()
-	result, err := p.withOrigin(ctx, c)
+	result, err := p.commitWithOrigin(ctx, c)
 	if err == nil {
 		err = meta.FromRefusal(result.GetRefusal())
 	}
@@ -47,19 +47,19 @@ func (p *proposer) propose(ctx context.Context, c *metav1.Command) (*metav1.Resu
 	return result, err
 }
 
-// withOrigin gives the command its id and commits it; again with a new one only when
-// the origin was unknown, so that nothing was done under the first.
-func (p *proposer) withOrigin(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+// commitWithOrigin registers the origin if necessary and commits the command. It retries with a new sequence only if the
+// origin was not registered, in which case the first attempt had no effect.
+func (p *proposer) commitWithOrigin(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	for attempt := 1; ; attempt++ {
 		if err := p.register(ctx); err != nil {
 			return nil, err
 		}
-		result, doubtful, err := p.numbered(ctx, c)
-		if err != nil || !originUnknown(result) {
+		result, resent, err := p.commitWithSequence(ctx, c)
+		if err != nil || !isOriginUnregistered(result) {
 			return result, err
 		}
-		if doubtful {
-			// An earlier copy may have taken effect under the origin that is now forgotten.
+		if resent {
+			// An earlier copy may have taken effect before the origin was forgotten.
 			return nil, refusal.UnknownOutcome("the cluster no longer has a record of this node's earlier commands")
 		}
 		if attempt == registerAttempts {
@@ -69,8 +69,8 @@ func (p *proposer) withOrigin(ctx context.Context, c *metav1.Command) (*metav1.R
 	}
 }
 
-// numbered commits the command under the next sequence. doubtful: more than one copy was sent.
-func (p *proposer) numbered(ctx context.Context, c *metav1.Command) (result *metav1.Result, doubtful bool, err error) {
+// commitWithSequence commits the command under the next sequence. resent is true if more than one copy was sent.
+func (p *proposer) commitWithSequence(ctx context.Context, c *metav1.Command) (result *metav1.Result, resent bool, err error) {
 	id, err := p.origin.begin(ctx)
 	if err != nil {
 		return nil, false, err
@@ -83,14 +83,14 @@ func (p *proposer) numbered(ctx context.Context, c *metav1.Command) (result *met
 		c.Envelope.NodeId = p.NodeID
 	}
 	c.Envelope.Origin = id
-	return p.encoded(ctx, c)
+	return p.commitAndWait(ctx, c)
 }
 
-// encoded commits the command as it is and waits until the own state contains it.
-func (p *proposer) encoded(ctx context.Context, c *metav1.Command) (*metav1.Result, bool, error) {
+// commitAndWait commits the command unchanged and waits until the local state has applied it.
+func (p *proposer) commitAndWait(ctx context.Context, c *metav1.Command) (*metav1.Result, bool, error) {
 	command, err := proto.Marshal(c)
 	if err == nil && c.GetKind() == nil {
-		err = errors.New("the command has no type") // every node would stop at it (META-2)
+		err = errors.New("the command has no type") // it would stop every node (META-2)
 	}
 	if err != nil {
 		return nil, false, meta.Refuse(metav1.Kind_KIND_INVALID, metav1.Noun_NOUN_CLUSTER, "the command cannot be encoded: %v", err)
@@ -98,57 +98,57 @@ func (p *proposer) encoded(ctx context.Context, c *metav1.Command) (*metav1.Resu
 	if len(command) > meta.MaxCommand {
 		return nil, false, checkCommand(command, p.Permit)
 	}
-	if leader, _ := p.Leaders.Now(); leader == p.NodeID { // another leader judges at its own door
+	if leader, _ := p.Leaders.Now(); leader == p.NodeID { // a remote leader checks forwarded commands itself
 		if err := p.Permit(c); err != nil {
 			return nil, false, err
 		}
 	}
-	result, doubtful, err := p.untilDecided(ctx, command)
+	result, resent, err := p.sendWithRetries(ctx, command)
 	if err != nil {
-		return nil, doubtful, err
+		return nil, resent, err
 	}
 	if err := p.Wait(ctx, result.GetIndex()); err != nil {
-		return nil, doubtful, refusal.UnknownOutcome("the command has index %d, but this node did not reach it in time: %v", result.GetIndex(), err)
+		return nil, resent, refusal.UnknownOutcome("the command has index %d, but this node did not reach it in time: %v", result.GetIndex(), err)
 	}
-	return result, doubtful, nil
+	return result, resent, nil
 }
 
-// untilDecided sends the same bytes until there is a result or no time left. Once an
-// outcome was unknown it stays so: a later "not taken" speaks of a later copy.
-func (p *proposer) untilDecided(ctx context.Context, command []byte) (*metav1.Result, bool, error) {
-	var doubt error
+// sendWithRetries sends the same bytes until there is a result or the time is up. An unknown outcome is sticky, because a
+// later rejection applies only to a later copy.
+func (p *proposer) sendWithRetries(ctx context.Context, command []byte) (*metav1.Result, bool, error) {
+	var unknownErr error
 	began := time.Now()
 	for attempt := 0; ; attempt++ {
 		_, tenure := p.Leaders.Now()
 		o := p.send(ctx, command)
 		if o.err == nil {
-			return o.result, doubt != nil, nil
+			return o.result, unknownErr != nil, nil
 		}
 		switch meta.KindOf(o.err) {
 		case metav1.Kind_KIND_OUTCOME_UNKNOWN:
-			doubt = o.err
+			unknownErr = o.err
 		case metav1.Kind_KIND_UNAVAILABLE:
-			if doubt == nil && (time.Since(began) >= p.Hold || errors.Is(o.err, errFull)) {
+			if unknownErr == nil && (time.Since(began) >= p.Hold || errors.Is(o.err, errFull)) {
 				return nil, false, o.err
 			}
-			if errors.Is(o.err, errStopped) { // no copy will be sent from here again
-				return nil, true, doubt
+			if errors.Is(o.err, errStopped) { // this node cannot send another copy
+				return nil, true, unknownErr
 			}
 		default:
-			if doubt == nil {
+			if unknownErr == nil {
 				return nil, false, o.err
 			}
 		}
 		if !Pause(ctx, tenure, attempt) {
-			if doubt != nil {
-				return nil, true, doubt
+			if unknownErr != nil {
+				return nil, true, unknownErr
 			}
 			return nil, false, o.err
 		}
 	}
 }
 
-// errFull marks a refusal of this node's own queue: waiting would only add to it.
+// errFull marks a rejection by this node's own queue. It is not retried, because that would add to the load.
 var errFull = errors.New("queue full")
 
 // send makes one attempt.
@@ -173,10 +173,10 @@ func (p *proposer) send(ctx context.Context, command []byte) outcome {
 	}
 }
 
-// register makes the origin known, once per boot and whenever the cluster has
-// forgotten it. It takes no longer than hold, waiting for others included.
+// register registers the origin, once per boot and whenever the cluster has forgotten it. It takes at most Hold,
+// including the wait for a concurrent registration.
 func (p *proposer) register(ctx context.Context) error {
-	if p.origin.known() {
+	if p.origin.isRegistered() {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, p.Hold)
@@ -187,13 +187,13 @@ func (p *proposer) register(ctx context.Context) error {
 	case <-ctx.Done():
 		return refusal.Unavailable("register this node's origin: waiting for another command that is registering it: %v", context.Cause(ctx))
 	}
-	for attempt := 1; !p.origin.known(); attempt++ {
-		// The command is its own retry: registering twice is registering once.
-		c := p.origin.register()
+	for attempt := 1; !p.origin.isRegistered(); attempt++ {
+		// Registration is idempotent, so it needs no sequence.
+		c := p.origin.registerCommand()
 		boot := c.GetRegisterOrigin().GetBootId()
-		result, _, err := p.encoded(ctx, c)
-		if err == nil && originUnknown(result) && attempt < registerAttempts {
-			// Closed: a copy of an older boot's registration came after ours.
+		result, _, err := p.commitAndWait(ctx, c)
+		if err == nil && isOriginUnregistered(result) && attempt < registerAttempts {
+			// A delayed registration of an earlier boot has closed this origin.
 			p.origin.renew(boot)
 			continue
 		}
@@ -201,20 +201,19 @@ func (p *proposer) register(ctx context.Context) error {
 			err = meta.FromRefusal(result.GetRefusal())
 		}
 		if meta.KindOf(err) == metav1.Kind_KIND_OUTCOME_UNKNOWN {
-			// Whether the origin is registered matters to nobody: the caller's own command was not sent.
+			// The caller's own command was not sent, so its outcome is known.
 			return refusal.Unavailable("register this node's origin: %v", err)
 		}
 		if err != nil {
 			return fmt.Errorf("register this node's origin: %w", err)
 		}
-		p.origin.setKnown(boot)
+		p.origin.markRegistered(boot)
 	}
 	return nil
 }
 
-// originUnknown says that the command had no effect because its origin is not
-// registered. The other conflict about an origin, a stale sequence, cannot meet
-// the first copy of an outstanding one.
-func originUnknown(r *metav1.Result) bool {
+// isOriginUnregistered reports whether the command had no effect because its origin is not registered. The other origin
+// conflict, a stale sequence, cannot occur for the first copy of an outstanding command.
+func isOriginUnregistered(r *metav1.Result) bool {
 	return r.GetRefusal().GetKind() == metav1.Kind_KIND_CONFLICT && r.GetRefusal().GetNoun() == metav1.Noun_NOUN_ORIGIN
 }

@@ -13,13 +13,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Bounds of one batch of commands, for a log entry as for a forwarded call.
+// Limits of batches and queues. They apply to both log entries and forwarding RPCs.
 const (
-	// batchCommands and batchBytes bound a batch; one command alone may be as long as meta.MaxCommand.
+	// batchCommands and batchBytes limit a batch. A single command may be as large as meta.MaxCommand.
 	batchCommands = 256
 	batchBytes    = 256 << 10
-	// queueBytes and queueAge bound what waits on a node; beyond them a command
-	// is refused at once, which a client can act on, instead of late.
+	// queueBytes and queueAge limit a queue. Beyond them, commands are rejected immediately instead of timing out later.
 	queueBytes = 32 << 20
 	queueAge   = 5 * time.Second
 )
@@ -28,13 +27,12 @@ const (
 type call struct {
 	command []byte
 	queued  time.Time
-	// done gets exactly one outcome; it is buffered, so that nobody waits for a caller that left.
+	// done receives exactly one outcome. It is buffered, so that the sender does not block if the caller has left.
 	done chan outcome
 }
 
-// outcome is what became of a call: a result of Apply (a refusal among them),
-// or why there is none: KIND_UNAVAILABLE (certainly not applied, no copy left),
-// KIND_OUTCOME_UNKNOWN, or what is wrong with the command.
+// outcome is either the state machine's result for a call, which may be a rejection, or an error. The error is
+// KIND_UNAVAILABLE (certainly not applied, and no copy remains), KIND_OUTCOME_UNKNOWN, or describes an invalid command.
 type outcome struct {
 	result *metav1.Result
 	err    error
@@ -44,26 +42,25 @@ func newCall(command []byte) *call {
 	return &call{command: command, queued: time.Now(), done: make(chan outcome, 1)}
 }
 
-// queue holds calls in order until somebody takes a batch of them. Bounded in
-// bytes and age. Safe for concurrent use.
+// queue is a FIFO of calls that are taken in batches. It is limited in size and age, and is safe for concurrent use.
 type queue struct {
-	// wake has a token while there may be calls to take.
+	// wake is signaled while there may be calls to take.
 	wake chan struct{}
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu    sync.Mutex
 	calls []*call
 	bytes int
-	// closed: nobody will take anything any more.
+	// closed is set by drain.
 	closed bool
 }
 
-// errStopped marks a refusal that waiting does not change: nobody takes from this queue any more.
+// errStopped marks a rejection by a drained queue. Retrying cannot succeed.
 var errStopped = errors.New("queue stopped")
 
 func newQueue() *queue { return &queue{wake: make(chan struct{}, 1)} }
 
-// put adds a call, or refuses: KIND_UNAVAILABLE.
+// put appends a call, or returns KIND_UNAVAILABLE.
 func (q *queue) put(c *call) error {
 	q.mu.Lock()
 	defer q.mu.Unlock()
@@ -78,28 +75,28 @@ func (q *queue) put(c *call) error {
 	}
 	q.calls = append(q.calls, c)
 	q.bytes += len(c.command)
-	q.token()
+	q.signal()
 	return nil
 }
 
-// size answers the bytes that wait.
+// size returns the queued bytes.
 func (q *queue) size() int64 {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	return int64(q.bytes)
 }
 
-func (q *queue) token() {
+func (q *queue) signal() {
 	select {
 	case q.wake <- struct{}{}:
 	default:
 	}
 }
 
-// take waits for calls and takes a batch in order. It answers ctx's error once that has ended.
+// take waits for calls and returns the next batch. It returns the context's error if ctx ends while the queue is empty.
 func (q *queue) take(ctx context.Context) ([]*call, error) {
 	for {
-		if batch := q.cut(); len(batch) > 0 {
+		if batch := q.popBatch(); len(batch) > 0 {
 			return batch, nil
 		}
 		select {
@@ -110,7 +107,7 @@ func (q *queue) take(ctx context.Context) ([]*call, error) {
 	}
 }
 
-func (q *queue) cut() []*call {
+func (q *queue) popBatch() []*call {
 	q.mu.Lock()
 	defer q.mu.Unlock()
 	n, size := 0, 0
@@ -125,35 +122,35 @@ func (q *queue) cut() []*call {
 	batch := q.calls[:n:n]
 	q.calls, q.bytes = q.calls[n:], q.bytes-size
 	if len(q.calls) > 0 {
-		q.token()
+		q.signal()
 	} else {
-		q.calls = nil // let the array go
+		q.calls = nil // release the backing array
 	}
 	return batch
 }
 
-// drain refuses everything that waits or comes later: nobody will take it any more.
+// drain closes the queue and rejects all queued and future calls.
 func (q *queue) drain() {
-	why := refusal.Unavailable("this node is shutting down")
+	err := refusal.Unavailable("this node is shutting down")
 	q.mu.Lock()
 	q.closed = true
 	q.mu.Unlock()
 	for {
-		batch := q.cut()
+		batch := q.popBatch()
 		if len(batch) == 0 {
 			return
 		}
-		answerAll(batch, outcome{err: why})
+		finishAll(batch, outcome{err: err})
 	}
 }
 
-func answerAll(calls []*call, o outcome) {
+func finishAll(calls []*call, o outcome) {
 	for _, c := range calls {
 		c.done <- o
 	}
 }
 
-// outcomeOf is what another node said of a command.
+// outcomeOf converts an outcome from its wire format.
 func outcomeOf(o *clusterv1.Outcome) outcome {
 	if r := o.GetRefusal(); r != nil {
 		return outcome{err: meta.FromRefusal(r)}
@@ -164,7 +161,7 @@ func outcomeOf(o *clusterv1.Outcome) outcome {
 	return outcome{result: o.GetResult()}
 }
 
-// proto is the outcome as it crosses the wire.
+// proto converts the outcome to its wire format.
 func (o outcome) proto() *clusterv1.Outcome {
 	var refused *meta.Error
 	switch {

@@ -14,73 +14,71 @@ import (
 )
 
 const (
-	// roundTimeout ends one round of the read index.
+	// roundTimeout limits one read index round.
 	roundTimeout = time.Second
-	// hedgeAfter is when a further voter is asked although the first may yet answer.
+	// hedgeAfter is the delay after which another voter is queried while earlier requests are still pending.
 	hedgeAfter = 25 * time.Millisecond
-	// From the crowd-th read of a batch on, reads share one timer of promptly. Only then each looks at its context and sets a
-	// timer of its own, so it may end that much too late.
-	crowd    = 4
-	promptly = 20 * time.Millisecond
+	// From position sharedTimerFrom in a batch, reads wait on one shared timer of sharedTimerDelay. Only after that do
+	// they watch their own context and deadline, so they may end late by that delay.
+	sharedTimerFrom  = 4
+	sharedTimerDelay = 20 * time.Millisecond
 )
 
-// ReadIndex is what a leader knows: its term, the last index that any state may
-// have shown (committed), and the voters of its latest configuration.
+// ReadIndex is the leader's response to a read: its term, the last committed index that any node may have served, and the
+// voters of its latest configuration.
 type ReadIndex struct {
 	Term   uint64
 	Index  uint64
 	Voters []string
-	// IndexTerm is the term of the entry at index.
+	// IndexTerm is the term of the entry at Index.
 	IndexTerm uint64
 }
 
-// reader answers how far the state must have come for a read to be
-// linearizable, by the term-quorum read index. Never VerifyLeader, which
-// counts answers to questions asked before.
+// reader obtains read indexes for linearizable reads by sampling the terms of a quorum. It does not use Raft's
+// VerifyLeader, which also counts responses to heartbeats that were sent before the read began.
 //
-// A batch of reads closes at t0. Only then the leader is asked for (T, R,
-// voters), and a majority of those voters for their terms. If none exceeds T,
-// nobody had won an election of a later term by t0: a winner's majority would
-// have persisted that term first. So all that was acknowledged before t0 is
-// of terms ≤ T, hence within R.
+// A batch of reads closes at t0. Only then does the reader ask the leader for its term T, read index R and voters V, and
+// a majority of V for their terms. If no term exceeds T, no later election had been won by t0, because the winner's
+// majority would have persisted its term first. Every write acknowledged before t0 therefore has a term ≤ T and is
+// covered by R.
 //
-//	reads ─► forming ─close at t0─► in flight: leader (T,R,V) ─► terms of V ≤ T ─► wait for R ─► View
-//	            ▲ reads that come meanwhile form the next batch
+//	reads ─► pending ─close at t0─► in flight: leader (T,R,V) ─► terms of V ≤ T ─► wait for R ─► View
+//	            ▲ reads that arrive meanwhile form the next batch
 type reader struct {
 	*Config
 	wake chan struct{}
-	// good is the voter that answered last: asked first.
-	good atomic.Pointer[string]
+	// preferred is the voter that responded last. It is queried first.
+	preferred atomic.Pointer[string]
 
-	// mu guards forming.
+	// mu guards pending.
 	mu      sync.Mutex
-	forming *readBatch
+	pending *readBatch
 }
 
-// readBatch is written by run before done is closed, and read after.
+// readBatch is a set of reads that share one round. run writes the result before it closes done.
 type readBatch struct {
 	reads  int
 	done   chan struct{}
 	closed time.Time
 	index  uint64
 	err    error
-	// prompt is closed after done, or by late, which the crowd-th read sets.
-	prompt chan struct{}
-	late   *time.Timer
+	// wakeup is closed after done, or earlier by sharedTimer. The read at position sharedTimerFrom creates both.
+	wakeup      chan struct{}
+	sharedTimer *time.Timer
 }
 
 func newReadBatch() *readBatch { return &readBatch{done: make(chan struct{})} }
 
-// run makes one round after the other while reads wait.
+// run performs one round at a time while reads are waiting.
 func (r *reader) run(ctx context.Context) error {
 	for attempt := 0; ; {
 		select {
 		case <-r.wake:
 		case <-ctx.Done():
-			r.finish(r.close(), 0, refusal.Unavailable("this node is shutting down"))
+			r.finish(r.closeBatch(), 0, refusal.Unavailable("this node is shutting down"))
 			return nil
 		}
-		b := r.close()
+		b := r.closeBatch()
 		index, err := r.round(ctx)
 		r.Metrics.ReadRound(b.reads, time.Since(b.closed), err)
 		r.finish(b, index, err)
@@ -94,12 +92,12 @@ func (r *reader) run(ctx context.Context) error {
 	}
 }
 
-// close ends the forming batch: from this instant on terms may be sampled for it.
-func (r *reader) close() *readBatch {
+// closeBatch closes the pending batch and returns it. Terms may be sampled for it only from this moment.
+func (r *reader) closeBatch() *readBatch {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	b := r.forming
-	r.forming = newReadBatch()
+	b := r.pending
+	r.pending = newReadBatch()
 	b.closed = time.Now()
 	return b
 }
@@ -107,20 +105,20 @@ func (r *reader) close() *readBatch {
 func (r *reader) finish(b *readBatch, index uint64, err error) {
 	b.index, b.err = index, err
 	close(b.done)
-	if b.late != nil && b.late.Stop() {
-		close(b.prompt)
+	if b.sharedTimer != nil && b.sharedTimer.Stop() {
+		close(b.wakeup)
 	}
 }
 
-// join adds a read to the batch that is forming, and says whether it is one of a crowd.
-func (r *reader) join() (b *readBatch, crowded bool) {
+// join adds a read to the pending batch, and reports whether the read uses the shared timer.
+func (r *reader) join() (b *readBatch, shared bool) {
 	r.mu.Lock()
-	b = r.forming
+	b = r.pending
 	b.reads++
 	place := b.reads
-	if place == crowd {
-		prompt := make(chan struct{})
-		b.prompt, b.late = prompt, time.AfterFunc(promptly, func() { close(prompt) })
+	if place == sharedTimerFrom {
+		wakeup := make(chan struct{})
+		b.wakeup, b.sharedTimer = wakeup, time.AfterFunc(sharedTimerDelay, func() { close(wakeup) })
 	}
 	r.mu.Unlock()
 	if place == 1 {
@@ -129,15 +127,15 @@ func (r *reader) join() (b *readBatch, crowded bool) {
 		default:
 		}
 	}
-	return b, place >= crowd
+	return b, place >= sharedTimerFrom
 }
 
-// index answers R of a batch that closed after the call began, and the instant
-// it closed; it tries again until ctx ends, or until then. The error is KIND_UNAVAILABLE.
+// index returns the read index of a batch that closed after the call began, and the time when it closed. It retries until
+// ctx ends or the deadline until passes. The error is KIND_UNAVAILABLE.
 func (r *reader) index(ctx context.Context, until time.Time) (uint64, time.Time, error) {
-	b, crowded := r.join()
-	if crowded {
-		<-b.prompt
+	b, shared := r.join()
+	if shared {
+		<-b.wakeup
 		select {
 		case <-b.done:
 			if b.err == nil {
@@ -164,39 +162,39 @@ func (r *reader) index(ctx context.Context, until time.Time) (uint64, time.Time,
 	}
 }
 
-// round asks the leader, then enough voters.
+// round gets the read index from the leader and confirms the leader's term with a majority of the voters.
 func (r *reader) round(ctx context.Context) (uint64, error) {
 	leader, tenure := r.Leaders.Now()
 	if leader == "" {
 		return 0, refusal.Unavailable("no leader: a majority of the voters cannot be reached, or an election is in progress")
 	}
-	ctx, cancel := within(ctx, tenure, roundTimeout)
+	ctx, cancel := withTenure(ctx, tenure, roundTimeout)
 	defer cancel()
-	at, err := r.ask(ctx, leader)
+	at, err := r.fetchReadIndex(ctx, leader)
 	if err != nil {
 		return 0, err
 	}
 	missing, others := len(at.Voters)/2+1, make([]string, 0, len(at.Voters))
 	for _, v := range at.Voters {
 		switch v {
-		case leader: // its term is T, read while it answered
+		case leader: // its response already carried its term
 			missing--
 		case r.NodeID:
 			if term := r.Term(); term > at.Term {
-				return 0, laterTerm(r.NodeID, term, at.Term)
+				return 0, laterTermError(r.NodeID, term, at.Term)
 			}
 			missing--
 		default:
 			others = append(others, v)
 		}
 	}
-	if err := r.sample(ctx, others, missing, at.Term); err != nil {
+	if err := r.sampleTerms(ctx, others, missing, at.Term); err != nil {
 		return 0, err
 	}
 	return at.Index, nil
 }
 
-func (r *reader) ask(ctx context.Context, leader string) (ReadIndex, error) {
+func (r *reader) fetchReadIndex(ctx context.Context, leader string) (ReadIndex, error) {
 	if leader == r.NodeID {
 		return r.OwnIndex()
 	}
@@ -213,25 +211,25 @@ func (r *reader) ask(ctx context.Context, leader string) (ReadIndex, error) {
 	return at, nil
 }
 
-// sample asks voters for their terms until enough have answered one that does
-// not exceed term. It asks as few as possible, more when one is slow or fails.
-func (r *reader) sample(ctx context.Context, voters []string, missing int, term uint64) error {
+// sampleTerms queries voters until missing of them have reported a term no higher than term. It queries as few as
+// possible, and adds another when one is slow or fails.
+func (r *reader) sampleTerms(ctx context.Context, voters []string, missing int, term uint64) error {
 	if missing <= 0 {
 		return nil
 	}
-	if good := r.good.Load(); good != nil {
-		slices.SortStableFunc(voters, func(a, b string) int { return rank(a, *good) - rank(b, *good) })
+	if preferred := r.preferred.Load(); preferred != nil {
+		slices.SortStableFunc(voters, func(a, b string) int { return rank(a, *preferred) - rank(b, *preferred) })
 	}
 	ctx, cancel := context.WithCancel(ctx)
-	var asking sync.WaitGroup
-	defer asking.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	defer cancel()
-	answers, asked, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
+	responses, asked, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
 	ask := func() {
 		if asked < len(voters) {
 			id := voters[asked]
 			asked++
-			asking.Go(func() { answers <- r.termAtMost(ctx, id, term) })
+			wg.Go(func() { responses <- r.checkTerm(ctx, id, term) })
 		}
 	}
 	for range missing {
@@ -239,12 +237,12 @@ func (r *reader) sample(ctx context.Context, voters []string, missing int, term 
 	}
 	hedge := time.NewTicker(hedgeAfter)
 	defer hedge.Stop()
-	for answered := 0; answered < asked || asked < len(voters); {
+	for received := 0; received < asked || asked < len(voters); {
 		select {
 		case <-hedge.C:
 			ask()
-		case err := <-answers:
-			answered++
+		case err := <-responses:
+			received++
 			if err == nil {
 				if missing--; missing == 0 {
 					return nil
@@ -258,15 +256,15 @@ func (r *reader) sample(ctx context.Context, voters []string, missing int, term 
 	return fmt.Errorf("sample the voters' terms: %w", failed)
 }
 
-func rank(id, good string) int {
-	if id == good {
+func rank(id, preferred string) int {
+	if id == preferred {
 		return 0
 	}
 	return 1
 }
 
-// termAtMost asks one voter; the call begins after the batch closed, so its sample does too.
-func (r *reader) termAtMost(ctx context.Context, id string, term uint64) error {
+// checkTerm fails if the voter's term exceeds term. The RPC begins after the batch has closed, as the protocol requires.
+func (r *reader) checkTerm(ctx context.Context, id string, term uint64) error {
 	peer, err := r.Peer(id)
 	if err != nil {
 		return err
@@ -276,12 +274,12 @@ func (r *reader) termAtMost(ctx context.Context, id string, term uint64) error {
 		return fmt.Errorf("ask %s for its term: %w", id, refusal.FromStatus(err))
 	}
 	if a.GetTerm() > term {
-		return laterTerm(id, a.GetTerm(), term)
+		return laterTermError(id, a.GetTerm(), term)
 	}
-	r.good.Store(&id)
+	r.preferred.Store(&id)
 	return nil
 }
 
-func laterTerm(id string, has, leads uint64) error {
-	return refusal.Unavailable("node %s is in term %d, but the queried leader is in term %d: it may have lost leadership", id, has, leads)
+func laterTermError(id string, nodeTerm, leaderTerm uint64) error {
+	return refusal.Unavailable("node %s is in term %d, but the queried leader is in term %d: it may have lost leadership", id, nodeTerm, leaderTerm)
 }

@@ -54,7 +54,7 @@ func fakeReader(self string, term uint64, leader string, peers map[string]*fakeP
 		},
 		Peer:  func(id string) (clusterv1.NodeServiceClient, error) { return peers[id], nil },
 		Learn: func(context.Context, transport.Commit) {}}
-	return &reader{Config: cfg, wake: make(chan struct{}, 1), forming: newReadBatch()}
+	return &reader{Config: cfg, wake: make(chan struct{}, 1), pending: newReadBatch()}
 }
 
 // TestTheTermQuorumIsOfTheLeadersVoters, not of those that the asker knows, and no voter of it is in a later term.
@@ -125,7 +125,7 @@ func shareRounds(t *testing.T) {
 	}
 	synctest.Wait() // the others wait
 	r.mu.Lock()
-	if forming := r.forming.reads; forming != 500 || leader.asked.Load() != 1 {
+	if forming := r.pending.reads; forming != 500 || leader.asked.Load() != 1 {
 		t.Errorf("%d wait for the second round, %d were begun", forming, leader.asked.Load())
 	}
 	r.mu.Unlock()
@@ -170,7 +170,7 @@ func TestAReadInACrowdEndsAsOneThatIsAlone(t *testing.T) {
 				running, stop := context.WithCancel(t.Context())
 				var reads, rounds sync.WaitGroup
 				began := time.Now()
-				for i := range 4 * crowd {
+				for i := range 4 * sharedTimerFrom {
 					reads.Go(func() {
 						ends := 100 * time.Millisecond << (i % 2)
 						ctx, cancel := context.WithTimeout(t.Context(), ends)

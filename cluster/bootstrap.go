@@ -1,0 +1,356 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"maps"
+	"slices"
+	"strings"
+	"sync"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/gossip"
+	"github.com/pontoon-registry/pontoon/cluster/refusal"
+	"github.com/pontoon-registry/pontoon/meta"
+	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// bootstrapper makes a new node a member. It joins a discovered cluster, or bootstraps a cluster with other new nodes.
+type bootstrapper struct {
+	id           string
+	cfg          *Config
+	log          *slog.Logger
+	dir          *directory
+	raft         *raftHandle
+	peers        *peers
+	gossip       *gossip.Gossip
+	advertise    string
+	registration *registration
+	phase        *phase
+}
+
+const (
+	// bootstrapInterval is how often a node without a cluster tries to join or bootstrap one.
+	bootstrapInterval = 500 * time.Millisecond
+	// rpcTimeout limits one request to another node.
+	rpcTimeout = 2 * time.Second
+)
+
+// startOverAdvice is the advice for a node that pledged and then disappeared. Pledges do not expire.
+const startOverAdvice = "; if that node has exited, see its log; if it will never return, stop all nodes that agreed to form a cluster with it, empty their " +
+	"data directories (they hold no data yet) and start again"
+
+// errRefused marks errors that stop the node because only an operator can resolve them.
+var errRefused = errors.New("refused")
+
+// run makes the node a member of a cluster, and then keeps its address book row current.
+//
+//	no cluster ─► cluster discovered: Join ───────────────────────────────────────┐
+//	          └─► none: pledge ─► founder: all pledged ─► claim store ─► bootstrap ─► member ─► announce
+func (f *bootstrapper) run(ctx context.Context) error {
+	for f.dir.currentIdentity().ClusterID == "" {
+		if err := f.attempt(ctx); ctx.Err() != nil {
+			return nil
+		} else if errors.Is(err, errRefused) {
+			return err
+		} else if err != nil {
+			f.reportWaiting(ctx, err)
+		}
+		if !f.cfg.waitInterval(ctx, bootstrapInterval) {
+			return nil
+		}
+	}
+	f.phase.set("waiting for the first read index")
+	f.registration.updateGossip()
+	return f.registration.announce(ctx)
+}
+
+// reportWaiting logs each new reason for waiting. A store failure is a warning, because starting other nodes does not fix
+// it.
+func (f *bootstrapper) reportWaiting(ctx context.Context, err error) {
+	what, level := err.Error(), slog.LevelInfo
+	if errors.Is(err, errClaim) {
+		level = slog.LevelWarn
+	}
+	if f.phase.get() != what {
+		f.phase.set(what)
+		f.log.Log(ctx, level, "not in a cluster yet", "reason", what)
+	}
+}
+
+// attempt tries once to join or bootstrap a cluster. The error describes what the node is waiting for.
+func (f *bootstrapper) attempt(ctx context.Context) error {
+	expect, err := f.cfg.expectedNodes(ctx)
+	if err != nil {
+		return fmt.Errorf("%w: %w", errRefused, err)
+	}
+	if as := f.dir.currentIdentity().Founding; as != nil {
+		return f.bootstrap(ctx, *as)
+	}
+	discovered, err := f.describePeers(ctx)
+	if err != nil {
+		return err
+	}
+	joined, err := f.tryJoin(ctx, discovered)
+	if joined || err != nil {
+		return err
+	}
+	return f.negotiate(ctx, expect, discovered)
+}
+
+// describePeers calls Describe on every node that gossip has discovered.
+func (f *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1.DescribeResponse, error) {
+	if f.gossip == nil {
+		return nil, nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	var mu sync.Mutex
+	var wg sync.WaitGroup
+	discovered, silent := map[string]*clusterv1.DescribeResponse{}, map[string]string{}
+	peers := f.gossip.Peers()
+	for _, p := range peers {
+		wg.Go(func() {
+			d, err := f.peers.describe(ctx, p.ID)
+			mu.Lock()
+			defer mu.Unlock()
+			if err != nil {
+				silent[p.ID] = p.ClusterID
+				f.log.Debug("a discovered node is not responding", "peer", p.ID, "address", p.NodeAddr, "error", err)
+				return
+			}
+			discovered[p.ID] = d
+		})
+	}
+	wg.Wait()
+	// A node that does not respond may belong to a cluster, so this node must neither bootstrap nor choose a cluster yet.
+	// The exception is a node whose gossip names a cluster that a responding node also belongs to.
+	for _, s := range discovered {
+		maps.DeleteFunc(silent, func(_, cluster string) bool { return cluster != "" && cluster == s.GetClusterId() })
+	}
+	if len(silent) > 0 {
+		reason := "it was discovered by gossip, but its node address does not respond"
+		// Containers on different hosts often have the same address, each in its own network.
+		if slices.ContainsFunc(peers, func(p gossip.Peer) bool { _, is := silent[p.ID]; return is && p.NodeAddr == f.advertise }) {
+			reason = "it advertises " + f.advertise + ", the same address as this node: set cluster.advertise on each node to the address where the others reach it"
+		}
+		return nil, fmt.Errorf("waiting for %s to respond: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "), reason)
+	}
+	return discovered, nil
+}
+
+// tryJoin joins a discovered cluster, if there is one. Joining always takes precedence over bootstrapping.
+func (f *bootstrapper) tryJoin(ctx context.Context, discovered map[string]*clusterv1.DescribeResponse) (bool, error) {
+	members := map[string][]string{}
+	for id, s := range discovered {
+		if c := s.GetClusterId(); c != "" {
+			members[c] = append(members[c], id)
+		}
+	}
+	ids := slices.Sorted(maps.Keys(members))
+	switch {
+	case len(ids) == 0:
+		return false, nil
+	case f.cfg.ClusterID != "" && members[f.cfg.ClusterID] == nil:
+		return false, fmt.Errorf("ClusterID is %s, but only %s was discovered: check cluster.id", f.cfg.ClusterID, strings.Join(ids, " and "))
+	case f.cfg.ClusterID != "":
+		return true, f.join(ctx, members[f.cfg.ClusterID])
+	case len(ids) > 1: // for example, an old cluster and one restored from its backup
+		return false, fmt.Errorf("discovered %d clusters, %s: set cluster.id to the cluster to join", len(ids), strings.Join(ids, " and "))
+	}
+	return true, f.join(ctx, members[ids[0]])
+}
+
+// join sends Join to the members in turn, and follows redirects to the leader.
+func (f *bootstrapper) join(ctx context.Context, members []string) error {
+	slices.Sort(members)
+	err := error(errors.New("no member of the cluster responded"))
+	for asked := 0; len(members) > 0 && asked < 2*maxExpect; asked++ {
+		var resp *clusterv1.JoinResponse
+		if resp, err = f.sendJoin(ctx, members[0]); err != nil {
+			if refusal.Is(err) && !refusal.IsUnavailable(err) && meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN {
+				return fmt.Errorf("join cluster: %w by node %s: %w", errRefused, members[0], err)
+			}
+			members = members[1:]
+			continue
+		}
+		if resp.GetAdmitted() {
+			return f.saveMembership(resp)
+		}
+		members = members[1:]
+		if leader := resp.GetLeaderId(); leader != "" {
+			members = append([]string{leader}, members...)
+		}
+		err = errors.New("the cluster has no leader; if this persists, bring a majority of its voters back")
+	}
+	return fmt.Errorf("join cluster: %w", err)
+}
+
+func (f *bootstrapper) sendJoin(ctx context.Context, id string) (*clusterv1.JoinResponse, error) {
+	peer, err := f.peers.client(id)
+	if err != nil {
+		return nil, err
+	}
+	ctx, cancel := context.WithTimeout(ctx, 5*rpcTimeout)
+	defer cancel()
+	resp, err := peer.Join(ctx, &clusterv1.JoinRequest{Node: f.registration.row(), ClusterId: f.cfg.ClusterID, PrivateStore: f.cfg.PrivateStore})
+	return resp, refusal.FromStatus(err)
+}
+
+// saveMembership records the cluster durably. From then on, the leader's RPCs are accepted.
+func (f *bootstrapper) saveMembership(a *clusterv1.JoinResponse) error {
+	seen := map[string]address{}
+	for _, m := range a.GetNodes() {
+		seen[m.GetId()] = address{Node: m.GetAddress(), Gossip: m.GetGossipAddress()}
+	}
+	if err := f.dir.saveAddresses(seen); err != nil {
+		return err
+	}
+	_, err := f.dir.updateIdentity(func(i *identity) bool {
+		i.ClusterID, i.Incarnation = a.GetClusterId(), a.GetIncarnation()
+		return true
+	})
+	if err == nil {
+		f.log.Info("joined a cluster", "cluster", a.GetClusterId())
+	}
+	return err
+}
+
+// negotiate updates this node's pledge. If this node is the founder and all members agree, it bootstraps the cluster.
+func (f *bootstrapper) negotiate(ctx context.Context, expect int, discovered map[string]*clusterv1.DescribeResponse) error {
+	if f.cfg.ClusterID != "" { // a new cluster would have another ID
+		return fmt.Errorf("waiting for a node of cluster %s (cluster.id)", f.cfg.ClusterID)
+	}
+	seen := map[string]*pledge{}
+	for id, s := range discovered {
+		seen[id] = pledgeOf(s.GetPledge())
+	}
+	ident, err := f.dir.updateIdentity(func(i *identity) bool {
+		next := choosePledge(f.id, expect, i.Pledge, seen)
+		if i.Founding != nil || i.ClusterID != "" || next == nil || next.equal(i.Pledge) {
+			return false
+		}
+		i.Pledge = next
+		return true
+	})
+	switch {
+	case err != nil:
+		return err
+	case ident.Pledge == nil:
+		return fmt.Errorf("waiting for %d nodes to form a cluster, %d discovered%s", expect, len(discovered)+1, f.describeAbsent())
+	case ident.Pledge.Founder != f.id && discovered[ident.Pledge.Founder] == nil:
+		return fmt.Errorf("waiting for node %s, which is unreachable, to bootstrap the cluster of %s%s",
+			ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "), startOverAdvice)
+	case ident.Pledge.Founder != f.id:
+		return fmt.Errorf("waiting for node %s to bootstrap the cluster of %s", ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "))
+	case len(ident.Pledge.Members) != expect:
+		return fmt.Errorf("this node agreed to form a cluster of %d nodes, but cluster.expect is now %d: empty the data directory to start over", len(ident.Pledge.Members), expect)
+	}
+	if err := f.confirmPledges(ctx, ident.Pledge); err != nil {
+		return err
+	}
+	ident, err = f.dir.updateIdentity(func(i *identity) bool {
+		if i.Founding != nil || !i.Pledge.equal(ident.Pledge) {
+			return false
+		}
+		i.Founding = &founding{ClusterID: randomID(), Epoch: randomID()[:12]}
+		return true
+	})
+	if err != nil || ident.Founding == nil {
+		return err
+	}
+	return f.bootstrap(ctx, *ident.Founding)
+}
+
+// describeAbsent lists the join addresses that gossip has not reached, with the reasons.
+func (f *bootstrapper) describeAbsent() string {
+	if f.gossip == nil {
+		return ""
+	}
+	ident := f.gossip.Absent()
+	if len(ident) == 0 {
+		return ""
+	}
+	return ": " + strings.Join(ident[:min(len(ident), maxExpect)], "; ")
+}
+
+// confirmPledges verifies that every member has durably made the pledge p.
+func (f *bootstrapper) confirmPledges(ctx context.Context, p *pledge) error {
+	for _, id := range p.Members {
+		if id == f.id {
+			continue
+		}
+		peer, err := f.peers.client(id)
+		if err != nil {
+			return err
+		}
+		ask, cancel := context.WithTimeout(ctx, rpcTimeout)
+		resp, err := peer.Pledge(ask, &clusterv1.PledgeRequest{Pledge: p.proto()})
+		cancel()
+		if err != nil {
+			return fmt.Errorf("waiting for node %s to agree to form the cluster: %w%s", id, refusal.FromStatus(err), startOverAdvice)
+		}
+		if !resp.GetAgreed() {
+			return fmt.Errorf("waiting for node %s to agree to the members %s; it has agreed to %q", id, strings.Join(p.Members, ", "), resp.GetPledge().GetMembers())
+		}
+	}
+	return nil
+}
+
+// bootstrap claims the store and bootstraps Raft with this node as the only voter. Every step is idempotent.
+func (f *bootstrapper) bootstrap(ctx context.Context, as founding) error {
+	if err := f.claimStore(ctx, as); err != nil {
+		return err
+	}
+	err := f.raft.current().BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
+		Suffrage: raft.Voter, ID: raft.ServerID(f.id), Address: raft.ServerAddress(f.id),
+	}}}).Error()
+	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // already bootstrapped before a crash
+		return fmt.Errorf("bootstrap: %w", err)
+	}
+	_, err = f.dir.updateIdentity(func(i *identity) bool {
+		i.ClusterID, i.Incarnation = as.ClusterID, 1
+		return true
+	})
+	if err == nil {
+		f.log.Info("bootstrapped a new cluster", "cluster", as.ClusterID, "epoch", as.Epoch)
+	}
+	return err
+}
+
+// claimStore writes the ownership marker. If another cluster owns the store, the error stops the node.
+func (f *bootstrapper) claimStore(ctx context.Context, as founding) error {
+	if f.cfg.Mark == nil {
+		return nil
+	}
+	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
+	defer cancel()
+	owner, epoch, err := f.cfg.Mark.Owner(ctx)
+	if err == nil && owner == "" {
+		claimErr := f.cfg.Mark.Claim(ctx, as.ClusterID, as.Epoch)
+		if claimErr == nil {
+			return nil
+		}
+		if owner, epoch, err = f.cfg.Mark.Owner(ctx); err == nil && owner == "" {
+			err = claimErr
+		}
+	}
+	switch {
+	case err != nil:
+		return fmt.Errorf("%w: %w", errClaim, err)
+	case owner != as.ClusterID:
+		return otherOwnerError(owner, epoch)
+	}
+	return nil
+}
+
+// errClaim marks failures to read or write the ownership marker.
+var errClaim = errors.New("claim the store for the new cluster")
+
+// claimTimeout limits one attempt to read and write the ownership marker.
+const claimTimeout = 30 * time.Second

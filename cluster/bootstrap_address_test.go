@@ -1,0 +1,26 @@
+package cluster
+
+import (
+	"errors"
+	"strings"
+	"testing"
+)
+
+// TestNodesOfOneAddressAreTold what to set, as when containers on several hosts have the same one behind translated addresses.
+func TestNodesOfOneAddressAreTold(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		cfg := testConfig(t, &testMark{})
+		cfg.Expect, cfg.Join = 2, []string{"127.0.0.1:1"}
+		first := start(t, cfg)
+		address, gossip := first.Addresses()
+		cfg.DataDir, cfg.Advertise, cfg.Join = t.TempDir(), address, []string{gossip}
+		start(t, cfg)
+		eventually(t, "the first node names cluster.advertise", func() error {
+			if what := first.phase.get(); !strings.Contains(what, "advertises "+address+", the same address as this node: set cluster.advertise") {
+				return errors.New(what)
+			}
+			return nil
+		})
+	})
+}

@@ -1,0 +1,258 @@
+package cluster
+
+import (
+	"context"
+	"encoding/hex"
+	"log/slog"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/cluster/ledger"
+	"github.com/pontoon-registry/pontoon/cluster/pace"
+	"github.com/pontoon-registry/pontoon/cluster/raftlog"
+	"github.com/pontoon-registry/pontoon/cluster/refusal"
+	"github.com/pontoon-registry/pontoon/cluster/state"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/meta"
+	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
+)
+
+// Divergence detection (META-9). Every node records the hash of its state at every 1,000th index, and the nodes compare
+// these hashes. If a majority of the voters agrees on another hash, this node's state is wrong, for example because of a
+// corrupt row or faulty hardware. Its log is still correct, because Raft agreed on every entry. The node then takes these
+// steps:
+//
+//	stop serving ─ transfer leadership ─ pull the leader's state ─ replay its own log ─ resume serving
+//
+// It keeps voting throughout, because a vote depends only on the log.
+const (
+	// maxHashIndexes limits the number of indexes in one Hashes request.
+	maxHashIndexes = 64
+	// initialCompareInterval applies until the first comparison succeeds, because a diverged state survives a restart.
+	initialCompareInterval = time.Second
+)
+
+// divergence describes how this node's state differs from the majority's.
+type divergence struct {
+	// index is where the divergence was detected, and majorityHash is the majority's hash at that index.
+	index        uint64
+	majorityHash string
+	// applied is this node's applied index at detection. The node resumes serving when it reaches that index again.
+	applied uint64
+	// replaced is true once the state was replaced and only the replay remains.
+	replaced bool
+}
+
+// integrity records whether this node's state is known to have diverged (META-9). It is safe for concurrent use.
+type integrity struct {
+	id       string
+	diverged atomic.Pointer[divergence]
+}
+
+// checkNotDiverged returns an error while this node's state is known to have diverged.
+func (i *integrity) checkNotDiverged() error {
+	d := i.diverged.Load()
+	if d == nil {
+		return nil
+	}
+	return refusal.Unavailable("the state of node %s diverged from the majority of the voters at or before index %d: the node serves no requests until it "+
+		"has automatically replaced its state with the leader's", i.id, d.index)
+}
+
+// stateRepair compares this node's state with the voters' and replaces it if it has diverged.
+type stateRepair struct {
+	id        string
+	cfg       *Config
+	log       *slog.Logger
+	raft      *raftHandle
+	applied   func() uint64
+	state     *meta.State
+	logs      *raftlog.Store
+	outgoing  *state.Checkpoints
+	leaders   *ledger.Leaders
+	peers     *peers
+	host      *transport.Host
+	transfer  *leadershipTransfer
+	installer *installer
+	integrity *integrity
+}
+
+// run compares hashes periodically and repairs a diverged state.
+func (h *stateRepair) run(ctx context.Context) error {
+	if h.host == nil {
+		return nil // a standalone node never has peers
+	}
+	wait := min(initialCompareInterval, h.cfg.compareInterval)
+	for {
+		if h.compare(ctx) {
+			wait = h.cfg.compareInterval
+		}
+		if h.integrity.diverged.Load() != nil {
+			wait = min(initialCompareInterval, h.cfg.compareInterval)
+			h.advanceRepair(ctx)
+		}
+		if !pace.Wait(ctx, wait) {
+			return nil
+		}
+	}
+}
+
+// compare fetches the voters' hashes, records a divergence, and reports whether a majority agrees on a hash.
+func (h *stateRepair) compare(ctx context.Context) bool {
+	if h.integrity.diverged.Load() != nil {
+		return false
+	}
+	own := map[uint64]string{}
+	indexes := h.state.NotedIndexes(maxHashIndexes)
+	for _, index := range indexes {
+		if sum, err := h.state.HashAt(index); err == nil {
+			own[index] = string(sum)
+		}
+	}
+	if len(own) == 0 {
+		return false
+	}
+	voters := voters(h.raft.configuration())
+	v := compareHashes(h.id, own, voters, h.fetchHashes(ctx, voters, indexes))
+	switch v.result {
+	case noMajority:
+		h.cfg.Metrics.Diverged(false)
+		h.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; see "+
+			"deploy/docs/admin/failures.md, \"A node's state diverged\"", "index", v.index, "hashes", v.shortHashes())
+	case othersDiverged:
+		h.cfg.Metrics.Diverged(false)
+		h.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically", "index", v.index, "odd", v.differing)
+	case selfDiverged:
+		h.cfg.Metrics.Diverged(true)
+		h.log.Error("the state of this node diverged from the majority: the node stops serving and replaces its state", "index", v.index, "hashes", v.shortHashes())
+		h.integrity.diverged.Store(&divergence{index: v.index, majorityHash: v.majorityHash, applied: h.applied()})
+	}
+	return v.result != hashesMissing && v.result != noMajority
+}
+
+// fetchHashes returns the other voters' hashes by node ID and index. It omits voters that do not respond.
+func (h *stateRepair) fetchHashes(ctx context.Context, voters []string, indexes []uint64) map[string]map[uint64]string {
+	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
+	defer cancel()
+	var wg sync.WaitGroup
+	var mu sync.Mutex
+	responses := map[string]map[uint64]string{}
+	for _, v := range voters {
+		if v == h.id {
+			continue
+		}
+		wg.Go(func() {
+			peer, err := h.peers.client(v)
+			if err != nil {
+				return
+			}
+			a, err := peer.Hashes(ctx, &clusterv1.HashesRequest{Indexes: indexes})
+			if err != nil {
+				return
+			}
+			notes := map[uint64]string{}
+			for _, note := range a.GetNotes() {
+				notes[note.GetIndex()] = string(note.GetSha256())
+			}
+			mu.Lock()
+			defer mu.Unlock()
+			responses[v] = notes
+		})
+	}
+	wg.Wait()
+	return responses
+}
+
+type comparisonResult int
+
+const (
+	// hashesMissing means that no index has hashes from a majority.
+	hashesMissing comparisonResult = iota
+	// hashesAgree means that this node agrees with a majority, and no responding voter differs.
+	hashesAgree
+	// noMajority means that the hashes differ and none has a majority, because of a tie or too few responses.
+	noMajority
+	// othersDiverged means that this node agrees with a majority, but other voters differ.
+	othersDiverged
+	// selfDiverged means that a majority agrees on a hash that differs from this node's.
+	selfDiverged
+)
+
+// comparison is the result of comparing the hashes at one index.
+type comparison struct {
+	result       comparisonResult
+	index        uint64
+	majorityHash string
+	differing    []string
+	byNode       map[string]string // node ID → hash
+}
+
+func (v comparison) shortHashes() map[string]string {
+	short := map[string]string{}
+	for id, sum := range v.byNode {
+		short[id] = hex.EncodeToString([]byte(sum))[:16]
+	}
+	return short
+}
+
+// compareHashes evaluates the newest index at which a majority of the voters agrees. The hash is a chain, so a difference
+// persists at all later indexes. Only voters count, and a voter that did not respond counts as not agreeing.
+func compareHashes(self string, own map[uint64]string, voters []string, responses map[string]map[uint64]string) comparison {
+	indexes := make([]uint64, 0, len(own))
+	for index := range own {
+		indexes = append(indexes, index)
+	}
+	slices.Sort(indexes)
+	slices.Reverse(indexes)
+	tie := comparison{result: hashesMissing}
+	for _, index := range indexes {
+		v := tallyHashes(self, own[index], index, voters, responses)
+		switch {
+		case v.majorityHash == "" && len(v.differing) > 0 && tie.result == hashesMissing:
+			v.result = noMajority
+			tie = v
+		case v.majorityHash == "": // too few voters have reached this index
+		case v.majorityHash != own[index]:
+			v.result = selfDiverged
+			return v
+		case tie.result == noMajority:
+			return tie // the states agreed here, but differ at a later index
+		case len(v.differing) > 0:
+			v.result = othersDiverged
+			return v
+		default:
+			v.result = hashesAgree
+			return v
+		}
+	}
+	return tie
+}
+
+// tallyHashes counts the hashes at one index. In the result, majorityHash is empty if no hash has a majority, and
+// differing lists the voters whose hash differs from this node's.
+func tallyHashes(self, own string, index uint64, voters []string, responses map[string]map[uint64]string) comparison {
+	v := comparison{index: index, byNode: map[string]string{self: own}}
+	votes := map[string]int{}
+	for _, id := range voters {
+		sum, ok := responses[id][index]
+		if id == self {
+			sum, ok = own, true
+		}
+		if ok {
+			v.byNode[id] = sum
+			votes[sum]++
+		}
+	}
+	for id, sum := range v.byNode {
+		if votes[sum] > len(voters)/2 {
+			v.majorityHash = sum
+		}
+		if sum != own {
+			v.differing = append(v.differing, id)
+		}
+	}
+	slices.Sort(v.differing)
+	return v
+}

@@ -1,0 +1,190 @@
+package cluster
+
+import (
+	"errors"
+	"fmt"
+	"slices"
+	"strings"
+	"testing"
+	"time"
+
+	"github.com/hashicorp/raft"
+)
+
+// sightsOf reads members in the order in which they joined, one word each: l the leader, v a voter, s one without a vote,
+// c one that has pledged to come, V and S those that do not answer. A number behind it is its name, without one it has its own.
+func sightsOf(text string) []memberView {
+	var all []memberView
+	for i, word := range strings.Fields(text) {
+		kind, name := word[:1], word[1:]
+		if name == "" {
+			name = fmt.Sprint("own", i)
+		}
+		all = append(all, memberView{id: fmt.Sprintf("%s%d", kind, i), name: "n" + name, voter: strings.Contains("lvV", kind), leader: kind == "l",
+			healthy: !strings.Contains("VS", kind), pending: kind == "c"})
+	}
+	return all
+}
+
+func TestANewcomerSettlesOnceTheVotesAreWhereTheyBelong(t *testing.T) {
+	for _, c := range []struct {
+		members, why string // of the last one
+		most         int
+		waits        string // empty: it has settled
+	}{
+		{"l", "it founded a cluster alone, or was restored", 5, ""},
+		{"l v v", "it votes", 5, ""},
+		{"l v s", "a third gets a vote", 5, "waiting to become a voter"},
+		{"l s", "a second gets one", 5, "waiting to become a voter"},
+		{"l s", "one votes, the rest stands by", 1, ""},
+		{"l v v s", "the fourth of four stands by", 5, ""},
+		{"l v v s s", "the fifth makes five voters", 5, "waiting to become a voter"},
+		{"l v v s s", "three vote", 3, ""},
+		{"l v v v v s", "five vote", 5, ""},
+		{"l v1 V2 s2", "its disk was wiped", 5, "Unreachable: V2 n2"},
+		{"l v1 V2 S2", "its disk was wiped, and it has not heard the leader for a while", 5, "Unreachable: V2 n2"},
+		{"l v1 V2 v2", "it votes, its old self too: of four three must answer, and three do", 5, "one more failure could stop"},
+		{"l v1 S2 v2", "its old self is a member and votes no more", 5, ""},
+		{"l v1 v2", "its old self is forgotten", 5, ""},
+		{"l v1 v2 V3 s3", "wiped, of four", 5, "Unreachable: V3 n3"},
+		{"l v1 v2 V3 V4 s3 s4", "two were wiped, of five", 5, "Unreachable"},
+		{"l v1 v2 v3 V4 v3 s4", "the other one of them does not vote yet", 5, "waiting"},
+		{"l V2 v2", "of two there is nothing to win by taking the old vote away", 5, ""},
+		{"l v V s", "a voter is down: this one gets its vote, or it comes back", 5, "cluster.dead.replace"},
+		{"l v v v V s s", "another one gets the dead one's vote; until then two more failures are too many", 5, "other nodes"},
+		{"l v V v", "a voter is down: of four three must answer", 5, "one more failure could stop"},
+		{"l v v V v", "a voter is down, and nobody stands by for it", 5, ""},
+		{"l v v S s", "one that stood by is down", 5, ""},
+		{"l c c", "it founded, the others are on their way", 5, "other nodes"},
+		{"c l c", "it is on its way itself", 5, "waiting for the member list"},
+	} {
+		members := sightsOf(c.members)
+		reason := pendingVoterChange(members, members[len(members)-1].id, c.most)
+		if c.members == "l c c" {
+			reason = pendingVoterChange(members, members[0].id, c.most)
+		}
+		if (reason == "") != (c.waits == "") || !strings.Contains(reason, c.waits) {
+			t.Errorf("%s of %d (%s): got %q, want %q", c.members, c.most, c.why, reason, c.waits)
+		}
+	}
+}
+
+// wipe halts a node and starts another on an empty disk under its name.
+func wipe(t testing.TB, nodes []*running, lost int, change func(*Config)) *running {
+	t.Helper()
+	name := nodes[lost].cfg.Name
+	nodes[lost].halt(t)
+	return newcomer(t, nodes[(lost+1)%len(nodes)], func(c *Config) { c.Name = name; change(c) })
+}
+
+// TestDisksAreReplacedInTurnAsReadinessSays wipes one node after the other, the leader among them, each at the moment at which
+// the last one is ready. What was written before the first is there after the last.
+//
+//test:norace
+func TestDisksAreReplacedInTurnAsReadinessSays(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes := trio(t)
+		roundTrip(t, nodes[0], nodes[1], "before:1")
+		leader, _ := leaderOf(t, nodes)
+		first := slices.Index(nodes, leader)
+		for turn := range nodes {
+			lost := (first + turn) % len(nodes)
+			nodes[lost] = wipe(t, nodes, lost, asIs)
+			eventually(t, "the new node is ready", func() error { return nodes[lost].Ready(t.Context()) })
+			config, _ := nodes[lost].roster.committedConfiguration()
+			if v := voters(config); len(v) != len(nodes) || !slices.Contains(v, nodes[lost].id) {
+				t.Fatalf("turn %d: ready while the voters are %v", turn, v)
+			}
+		}
+		for _, n := range nodes {
+			if at, err := addressOf(t.Context(), n, "x"); err != nil || at != "before:1" {
+				t.Errorf("what was written at first is %q on %s: %v", at, n.id, err)
+			}
+		}
+	})
+}
+
+// TestWhoJoinsWhileAVoterIsDownWaitsForItsVote joins a host under a name of its own: the dead one's vote is what it is for.
+// It has started meanwhile, and says what it waits for. What it has not reached it waits for after a restart too.
+func TestWhoJoinsWhileAVoterIsDownWaitsForItsVote(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		slowly := func(c *Config) { c.DeadReplace = 10 * time.Second }
+		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { slowly(c) }, func(*Node) {})
+		_, followers := leaderOf(t, nodes)
+		dead := followers[0]
+		dead.halt(t)
+		alive := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == dead })
+		fresh := newcomer(t, alive[0], slowly)
+		for range 2 {
+			eventually(t, "it says what it waits for", func() error {
+				err := fresh.Ready(t.Context())
+				if err == nil {
+					t.Fatal("ready without a vote")
+				}
+				if !strings.Contains(err.Error(), "cluster.dead.replace") || !strings.Contains(err.Error(), dead.id) || !fresh.Started() ||
+					!strings.Contains(fresh.Status(t.Context()).Phase, "waiting to become a voter") {
+					return err
+				}
+				return nil
+			})
+			_, gossip := alive[1].Addresses()
+			fresh = fresh.restart(t, gossip)
+		}
+		eventually(t, "it is ready", func() error { return fresh.Ready(t.Context()) })
+		if config, _ := fresh.roster.committedConfiguration(); !slices.Contains(voters(config), fresh.id) || slices.Contains(voters(config), dead.id) {
+			t.Errorf("ready while the voters are %v", voters(config))
+		}
+	})
+}
+
+// TestWhoHasSettledStartsWhoeverIsDown restarts one that stands by while a voter is down for longer than the test lasts.
+func TestWhoHasSettledStartsWhoeverIsDown(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes := trio(t)
+		spare := newcomer(t, nodes[0], asIs)
+		eventually(t, "the fourth is ready", func() error { return spare.Ready(t.Context()) })
+		_, followers := leaderOf(t, nodes)
+		followers[0].halt(t)
+		_, gossip := followers[1].Addresses()
+		spare = spare.restart(t, gossip)
+		eventually(t, "it is ready again", func() error { return spare.Ready(t.Context()) })
+		config, _ := spare.roster.committedConfiguration()
+		if suffrage, member := suffrageOf(config, spare.id); !member || suffrage == raft.Voter {
+			t.Fatalf("the fourth votes: %v", config)
+		}
+	})
+}
+
+// TestALeaderThatGivesNoVoteForLongHasDecided: the newcomer's own settings may be others than the leader's.
+func TestALeaderThatGivesNoVoteForLongHasDecided(t *testing.T) {
+	t.Parallel()
+	simulated(t, func(t testing.TB) {
+		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Voters = 3 }, func(*Node) {})
+		four, five := newcomer(t, nodes[0], asIs), newcomer(t, nodes[0], asIs)
+		crewedBut := func(n *running) error {
+			config, _ := n.roster.committedConfiguration()
+			if len(config.Servers) != 5 {
+				return errors.New("it does not know all members")
+			}
+			return nil
+		}
+		for _, n := range []*running{four, five} {
+			eventually(t, "it knows the members", func() error { return crewedBut(n) })
+			a := &joinReadiness{id: n.id, cfg: &n.Node.cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster, leaders: n.leaders,
+				health: n.health, fresh: n.fresh, phase: n.phase}
+			eventually(t, "it waits, and then no longer", func() error {
+				if reason := a.waitReason(t.Context()); !strings.Contains(reason, "waiting to become a voter") {
+					return fmt.Errorf("at first it says %q", reason)
+				}
+				a.since = a.since.Add(-time.Hour)
+				if reason := a.waitReason(t.Context()); reason != "" {
+					return fmt.Errorf("after an hour it says %q", reason)
+				}
+				return nil
+			})
+		}
+	})
+}

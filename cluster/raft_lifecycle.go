@@ -1,0 +1,217 @@
+package cluster
+
+import (
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"math"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"github.com/hashicorp/raft"
+
+	"github.com/pontoon-registry/pontoon/cluster/disk"
+	"github.com/pontoon-registry/pontoon/cluster/pulse"
+	"github.com/pontoon-registry/pontoon/cluster/raftlog"
+	"github.com/pontoon-registry/pontoon/cluster/state"
+	"github.com/pontoon-registry/pontoon/cluster/transport"
+	"github.com/pontoon-registry/pontoon/meta"
+)
+
+// raftLifecycle starts and stops Raft, both with the node and during a snapshot install, and triggers log compaction.
+type raftLifecycle struct {
+	id    string
+	cfg   *Config
+	log   *slog.Logger
+	raft  *raftHandle
+	state *meta.State
+	logs  *raftlog.Store
+	// outgoing holds the checkpoints that are sent as snapshots.
+	outgoing *state.Checkpoints
+	pulse    *pulse.Pulse
+	space    *disk.Space
+	fatal    *firstError
+	// host is nil without a listener.
+	host *transport.Host
+	// applying is signaled after Raft has passed entries to the state machine.
+	applying chan<- struct{}
+
+	// replacing is held while Raft is stopped or replaced, and during a compaction. It guards stopped.
+	replacing sync.Mutex
+	stopped   bool
+	// started is when the current Raft instance was created.
+	started atomic.Pointer[time.Time]
+}
+
+// config returns the Raft configuration. Package pulse explains the timeouts.
+func (e *raftLifecycle) config() *raft.Config {
+	c := raft.DefaultConfig()
+	c.LocalID = raft.ServerID(e.id)
+	c.LeaderLeaseTimeout = e.cfg.scaleTimeout(raftTimeout)
+	c.HeartbeatTimeout = c.LeaderLeaseTimeout + time.Millisecond
+	c.ElectionTimeout = c.HeartbeatTimeout
+	// This timeout can be long, because commitNotifier and commitLearner propagate the commit index sooner.
+	c.CommitTimeout = e.cfg.commitTimeout
+	c.MaxAppendEntries = 64
+	c.BatchApplyCh = true
+	c.ShutdownOnRemove = false
+	// The live state serves as the snapshot. Raft's trigger counts entries and is disabled; compact triggers by bytes.
+	c.NoSnapshotRestoreOnStart = true
+	c.SnapshotThreshold = math.MaxUint64
+	c.SnapshotInterval = 24 * time.Hour
+	c.TrailingLogs = math.MaxUint64
+	c.NoLegacyTelemetry = true
+	c.Logger = raftlog.NewLogger(e.log)
+	return c
+}
+
+// start creates a Raft instance on the current log and state.
+func (e *raftLifecycle) start() error {
+	var trans raft.Transport
+	if e.host == nil {
+		_, trans = raft.NewInmemTransport(raft.ServerAddress(e.id))
+	} else {
+		trans = lowSpaceTransport{e.pulse.Over(e.host.Raft().Instance()), e.checkMayCampaign}
+	}
+	e.started.Store(new(time.Now()))
+	snaps := state.NewSnapshots(e.state, e.outgoing.Open, e.fatal.fail)
+	feed := state.NewFSM(e.cfg.Applier(e.state), e.state.Witness(), e.fatal.fail, e.applying)
+	r, err := raft.NewRaft(e.config(), feed, e.logs, e.logs, snaps, trans)
+	if err != nil {
+		return fmt.Errorf("start raft: %w", err)
+	}
+	e.raft.set(r)
+	return nil
+}
+
+// stop shuts Raft down permanently.
+func (e *raftLifecycle) stop() error {
+	if e.logs != nil {
+		e.logs.Interrupt() // a compaction may take longer than stopTimeout
+	}
+	if err := lockWithin(&e.replacing, stopTimeout); err != nil {
+		return fmt.Errorf("stop: %w", err)
+	}
+	defer e.replacing.Unlock()
+	if e.stopped || e.raft.current() == nil {
+		return nil
+	}
+	e.stopped = true
+	if e.host != nil {
+		e.host.Raft().Detach() // Raft's shutdown waits for its RPCs to peers
+	}
+	return e.shutdown()
+}
+
+// shutdown stops the current Raft instance and waits for it and for running heartbeat handlers. Nothing writes to the log
+// afterwards.
+func (e *raftLifecycle) shutdown() error {
+	done := make(chan error, 1)
+	go func() {
+		err := e.raft.current().Shutdown().Error()
+		if e.host != nil {
+			e.host.Raft().Quiesce()
+		}
+		done <- err
+	}()
+	select {
+	case err := <-done:
+		return err
+	case <-time.After(stopTimeout):
+		return errors.New("stop: Raft is not responding")
+	}
+}
+
+// checkMayCampaign returns an error if this node should not request votes now, because it is low on disk space.
+func (e *raftLifecycle) checkMayCampaign() error {
+	low := e.space.Low()
+	r := e.raft.current()
+	if low == nil || r == nil || e.space.Closed() != nil {
+		return low
+	}
+	lastContact := r.LastContact()
+	if start := e.started.Load(); lastContact.Before(*start) {
+		lastContact = *start
+	}
+	if time.Since(lastContact) < lowSpaceCampaignDelay*e.cfg.scaleTimeout(raftTimeout) {
+		return low
+	}
+	return nil
+}
+
+// lowSpaceCampaignDelay is how long a node that is low on space waits for another node to be elected, in Raft timeouts.
+// It covers several elections, so that a node with space wins if there is one.
+const lowSpaceCampaignDelay = 12
+
+// lowSpaceTransport is a Raft transport that sends no vote requests while this node is low on space and another node may
+// be elected. If all nodes are low on space, one must eventually lead, because reads need a leader.
+type lowSpaceTransport struct {
+	*pulse.Transport
+	checkMayCampaign func() error
+}
+
+// RequestVote implements raft.Transport.
+func (r lowSpaceTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := r.checkMayCampaign(); err != nil && !args.LeadershipTransfer {
+		return err // a transfer is exempt: the leader has no better target, and failing it would leave no leader
+	}
+	return r.Transport.RequestVote(id, at, args, resp)
+}
+
+// RequestPreVote implements raft.WithPreVote.
+func (r lowSpaceTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := r.checkMayCampaign(); err != nil {
+		return err
+	}
+	return r.Transport.RequestPreVote(id, at, args, resp)
+}
+
+// compactInterval is how often the size of the log is checked.
+const compactInterval = time.Second
+
+// compact keeps the log within LogBytes. Raft counts entries, whose sizes vary by a factor of ten thousand, so compact
+// decides when to compact and how many entries to keep.
+func (e *raftLifecycle) compact(ctx context.Context) error {
+	defer context.AfterFunc(ctx, e.logs.Interrupt)()
+	return every(ctx, e.cfg.scaleInterval(compactInterval), func(context.Context) error {
+		_ = e.outgoing.Sweep(state.CheckpointIdle) // the next start removes a folder that cannot be removed now
+		if e.logs.Bytes() <= e.cfg.LogBytes {
+			return nil
+		}
+		if e.raft.current().AppliedIndex() <= e.state.Witness().GetIndex() {
+			return nil // Raft has applied nothing new since it started
+		}
+		began, before := time.Now(), e.logs.Bytes()
+		if err := e.compactNow(); err != nil {
+			e.log.Info("log compaction was skipped", "bytes", before, "bound", e.cfg.LogBytes, "error", err)
+			return nil // a disk error has already stopped the node
+		}
+		e.log.Info("the log was compacted", "before", before, "after", e.logs.Bytes(), "took", time.Since(began))
+		return nil
+	})
+}
+
+// compactNow makes Raft compact the log to half of LogBytes. It fails during a snapshot install, which clears the log
+// anyway.
+func (e *raftLifecycle) compactNow() error {
+	if !e.replacing.TryLock() {
+		return errors.New("a snapshot is being installed, or the node is stopping")
+	}
+	defer e.replacing.Unlock()
+	from, next := e.logs.Tail(e.cfg.LogBytes / 2)
+	r := e.raft.current()
+	err := e.raft.reload(r, func(c *raft.ReloadableConfig) {
+		c.TrailingLogs = max(next-from, 1) // keep the last entry even if it alone exceeds the limit
+	})
+	if err != nil {
+		return err
+	}
+	// The request channel is unbuffered, so the future also completes on shutdown.
+	err = r.Snapshot().Error()
+	if errors.Is(err, raft.ErrNothingNewToSnapshot) || errors.Is(err, raft.ErrRaftShutdown) {
+		return nil
+	}
+	return err
+}

@@ -1,0 +1,28 @@
+package cluster
+
+import (
+	"sync"
+)
+
+// notifier broadcasts a change, such as a new leader, to all waiting goroutines. It is safe for concurrent use.
+type notifier struct {
+	mu sync.Mutex // guards ch
+	ch chan struct{}
+}
+
+func newNotifier() *notifier { return &notifier{ch: make(chan struct{})} }
+
+// next returns a channel that is closed at the next change. Call it before checking the condition, so that no change is
+// missed.
+func (t *notifier) next() <-chan struct{} {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	return t.ch
+}
+
+func (t *notifier) notify() {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	close(t.ch)
+	t.ch = make(chan struct{})
+}
