@@ -15,7 +15,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 
-	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/cluster/pace"
 	raftv1 "github.com/pontoon-registry/pontoon/proto/pontoon/raft/v1"
 )
@@ -172,8 +171,8 @@ func (i *Instance) AppendEntries(id raft.ServerID, _ raft.ServerAddress, args *r
 // know its cluster yet). If the call failed immediately, Raft would double its backoff each time, reaching 10 s after a
 // dozen failures, and would not shorten it when the peer returns. AppendEntries is idempotent, so retrying is safe.
 func (i *Instance) retryUntilDeadline(ctx context.Context, call func() error) error {
-	backoff := job.Backoff{Initial: 10 * time.Millisecond, Max: 250 * time.Millisecond}
-	for pause := backoff.Initial; ; pause = backoff.Next(pause) {
+	// job.Backoff is not used, because this package must not depend on meta.
+	for pause := 10 * time.Millisecond; ; pause = min(2*pause, 250*time.Millisecond) {
 		err := call()
 		if c := status.Code(err); c != codes.Unavailable && c != codes.FailedPrecondition {
 			return err
