@@ -1,10 +1,10 @@
-// The console's one script. Every page works without it.
+// The console's script. Every page also works without it.
 "use strict";
 
 const announcer = document.getElementById("announcer");
 let announcing;
 
-// announce tells screen readers something, and with shown everybody else too.
+// announce sends a message to screen readers. If shown is true, it also displays the message.
 function announce(text, shown) {
   clearTimeout(announcing);
   announcer.textContent = text;
@@ -15,7 +15,7 @@ function announce(text, shown) {
   }, 1500 + 60 * text.length);
 }
 
-// Times come in UTC, and are shown in the reader's zone.
+// Convert times from UTC to the browser's time zone.
 
 const language = document.documentElement.lang;
 const clock = new Intl.DateTimeFormat(navigator.languages.find((l) => l.startsWith(language.slice(0, 2))) ?? language, {
@@ -29,7 +29,7 @@ function localize(root) {
   }
 }
 
-// A long name breaks where its parts meet, which no style can say. Without this it breaks anywhere.
+// Let long names wrap at their separators, which CSS cannot express. Otherwise they wrap at any character.
 
 function loosen(root) {
   for (const place of root.querySelectorAll("h1, .crumbs li, tbody th, td.text, .facts :is(dt, dd), .copy code")) {
@@ -37,14 +37,14 @@ function loosen(root) {
       if (text.nodeType !== Node.TEXT_NODE || !/\S{12}/.test(text.data)) continue;
       const parts = text.data.slice(0, 1000).replace(/([/@_=]+|:(?!\/|\d+\/|[0-9a-f]{64})|\.(?=[a-z]))/g, "$1\0").split("\0");
       if (parts.length === 1) continue;
-      const name = document.createElement("span"); // one item, where the place is a flex box
+      const name = document.createElement("span"); // stays one item in a flex container
       name.append(...parts.flatMap((part) => [document.createElement("wbr"), part]).slice(1), text.data.slice(1000));
       text.replaceWith(name);
     }
   }
 }
 
-// Copying. Browsers have navigator.clipboard only on HTTPS and loopback.
+// Copy buttons. Browsers provide navigator.clipboard only on HTTPS and loopback.
 
 async function toClipboard(text) {
   try {
@@ -69,7 +69,7 @@ async function copy(button) {
   setTimeout(() => button.removeAttribute("data-copied"), 1500);
 }
 
-// Searching as one types: the page is fetched as the form would, and its parts marked data-live replace ours.
+// Search as you type: fetch the page that the form would load, and replace the elements marked data-live.
 
 let typing, searching;
 
@@ -83,7 +83,7 @@ async function search(form) {
   try {
     const answer = await fetch(url, { signal });
     const page = new DOMParser().parseFromString(await answer.text(), "text/html");
-    if ([...live].some((part) => !page.getElementById(part.id))) return location.assign(url); // a login, or an error
+    if ([...live].some((part) => !page.getElementById(part.id))) return location.assign(url); // login or error page
     for (const part of live) {
       const focused = part.contains(document.activeElement);
       part.replaceChildren(...page.getElementById(part.id).childNodes);
@@ -111,15 +111,15 @@ function typed(event) {
 document.addEventListener("input", typed);
 document.addEventListener("compositionend", typed);
 
-// Clicks.
+// Click handlers.
 
 document.addEventListener("click", (event) => {
   const button = event.target.closest("[data-copy]");
   if (button) copy(button);
-  if (event.target.closest(".switch > [open] > summary")) event.preventDefault(); // one of them stays open
+  if (event.target.closest(".switch > [open] > summary")) event.preventDefault(); // keep one tab open
 });
 
-// A double click sends a form once. The mark goes after a while, as the visitor may have stopped the browser.
+// Submit a form only once on a double click. The mark expires, because the user may have cancelled the request.
 
 document.addEventListener("submit", (event) => {
   const form = event.target;
@@ -132,7 +132,7 @@ document.addEventListener("submit", (event) => {
 
 addEventListener("pageshow", () => document.querySelectorAll("[data-sent]").forEach((form) => form.removeAttribute("data-sent")));
 
-// A proxy that changes Host, or hides that it ends TLS, makes every command wrong, and only the browser can tell.
+// Detect a proxy that rewrites Host or hides TLS termination. It makes all commands wrong, and only the browser can see it.
 
 if (announcer.dataset.site && new URL(announcer.dataset.site).origin !== location.origin && document.querySelector("[data-copy]")) {
   document.getElementById("main").prepend(Object.assign(document.createElement("p"), { className: "note warn", textContent: announcer.dataset.elsewhere }));
