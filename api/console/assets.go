@@ -12,7 +12,7 @@ import (
 
 const assetPath = home + "static/"
 
-// assets are the files of static/, by name.
+// assets holds the files of static/ by name.
 type assets map[string]asset
 
 type asset struct {
@@ -21,7 +21,7 @@ type asset struct {
 }
 
 func readAssets() (assets, error) {
-	// Package mime asks the machine, whose table may be wrong, and browsers then refuse the file.
+	// Package mime uses the host's table, which may be wrong, and browsers reject files with the wrong type.
 	kinds := map[string]string{".css": "text/css; charset=utf-8", ".js": "text/javascript; charset=utf-8", ".svg": "image/svg+xml"}
 	names, err := fs.Glob(embedded, "static/*")
 	if err != nil {
@@ -39,11 +39,11 @@ func readAssets() (assets, error) {
 	return all, nil
 }
 
-// url names a file with its version, so that browsers may keep it.
+// url returns the URL of a file with its version, so that browsers can cache it.
 func (all assets) url(name string) string { return link(assetPath+name, "v", all[name].version) }
 
-// ServeHTTP serves a file. During an upgrade a page of one release may ask a node of another: it gets that node's file, which
-// the browser must not keep under the version that it asked for.
+// ServeHTTP serves a static file. During an upgrade, a page may request a file from a node of another release. The
+// response is cacheable only if the requested version matches.
 func (all assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	file, ok := all[r.PathValue("name")]
 	if !ok {
@@ -55,5 +55,5 @@ func (all assets) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 	w.Header().Set("Content-Type", file.kind)
 	w.Header().Set("Content-Length", strconv.Itoa(len(file.content)))
-	_, _ = w.Write(file.content) // fails only for a browser that is gone
+	_, _ = w.Write(file.content) // fails only if the client has disconnected
 }

@@ -9,29 +9,29 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// pullDays is how many days are drawn by the hour, today among them.
+// pullDays is the number of days in the hourly pull chart, including today.
 const pullDays = 7
 
-// charts is what the template "charts" draws: storage by day, and pulls by hour.
+// charts is the data of the template "charts": storage by day and pulls by hour.
 type charts struct {
 	Problem *problem
-	// Gap is the server's sentence on why days are not recorded.
+	// Gap is the server's explanation of why days are not recorded.
 	Gap   string
 	Spans []chartSpan
 
-	// Series name the parts of Storage's bars, from the bottom. Days has a row for each that was measured, the newest first.
+	// Series names the segments of Storage's bars, from the bottom. Days has a row for each measured day, newest first.
 	Storage plot
 	Series  []chartSeries
 	Days    []dayRow
 
-	// Hours has those with pulls, the newest first.
+	// Pulls is the hourly chart. Hours lists the hours that had pulls, newest first.
 	Pulls   plot
 	Hours   []hourRow
 	Busiest hourRow
 	Pulled  int64
 }
 
-// chartSpan is a link to the same page with another number of days.
+// chartSpan is a link to the same page with a different number of days.
 type chartSpan struct {
 	Days    int32
 	Href    string
@@ -40,9 +40,9 @@ type chartSpan struct {
 
 type chartSeries struct {
 	Name, Class string
-	// Href is empty unless it is a project.
+	// Href is empty unless the series is a project.
 	Href string
-	// Now is its bytes today.
+	// Now is today's size in bytes.
 	Now int64
 }
 
@@ -57,7 +57,8 @@ type hourRow struct {
 	Pulls int64
 }
 
-// charts asks for the usage of a project, or of all if it is empty. A failure is in the answer.
+// charts fetches the usage of a project, or of all projects if project is empty. An error is returned in the Problem
+// field.
 func (c *Console) charts(v *visit, project string) *charts {
 	out, days := &charts{}, int32(30)
 	for _, n := range []int32{30, 90, 180} {
@@ -69,7 +70,7 @@ func (c *Console) charts(v *visit, project string) *charts {
 	for i := range out.Spans {
 		out.Spans[i].Current = out.Spans[i].Days == days
 	}
-	res, err := ask(v, c.calls.Usage.GetUsage, &adminv1.GetUsageRequest{Project: project, Days: days})
+	res, err := invoke(v, c.api.Usage.GetUsage, &adminv1.GetUsageRequest{Project: project, Days: days})
 	if out.Problem, out.Gap = v.problem(err), res.GetGap(); err != nil {
 		return out
 	}
@@ -83,7 +84,7 @@ func (c *Console) charts(v *visit, project string) *charts {
 	return out
 }
 
-// byProject draws the largest projects, and what the others make up of the sum, if there is any.
+// byProject draws the largest projects, and any remainder as one more series.
 func (c *charts) byProject(v *visit, res *adminv1.GetUsageResponse) {
 	for _, p := range res.GetLargest() {
 		c.Series = append(c.Series, chartSeries{Name: p.GetProject(), Href: home + "projects/" + p.GetProject()})
@@ -126,10 +127,10 @@ func (c *charts) drawStorage(days []*adminv1.UsageDay, partsOf func(day int) []i
 func (c *charts) drawPulls(days []*adminv1.UsageDay) {
 	var stacks []stack
 	for i, d := range days {
-		midnight, _ := time.Parse(time.DateOnly, d.GetDate()) // the server's own
+		midnight, _ := time.Parse(time.DateOnly, d.GetDate()) // the server always sends a valid date
 		for hour, n := range d.GetPulls() {
 			row := hourRow{midnight.Add(time.Duration(hour) * time.Hour), n}
-			s := stack{title: row.From.Format("2006-01-02 15:04 UTC: ") + grouped(n), parts: []int64{n}}
+			s := stack{title: row.From.Format("2006-01-02 15:04 UTC: ") + formatNumber(n), parts: []int64{n}}
 			if hour == 0 {
 				s.rule = true
 			} else if hour == 12 && i%2 == 0 {
@@ -147,13 +148,13 @@ func (c *charts) drawPulls(days []*adminv1.UsageDay) {
 	c.Pulls = plotOf(stacks, []string{"s0"}, countScale)
 }
 
-// monthAndDay is 01-04 for the fourth of January, in every language.
+// monthAndDay formats a day as MM-DD in every language.
 func monthAndDay(d *adminv1.UsageDay) string {
 	date := d.GetDate()
 	return date[max(0, len(date)-len("01-04")):]
 }
 
-// Stored is the bytes of today.
+// Stored returns the size in bytes on the latest measured day.
 func (c *charts) Stored() int64 {
 	if len(c.Days) == 0 {
 		return 0

@@ -5,30 +5,30 @@ import (
 	"strings"
 )
 
-// A plot is as wide as its card and has a fixed height: x is in percent and y in pixels. So its text keeps its size on a phone,
-// which that of a scaled viewBox does not.
+// A plot fills the width of its card and has a fixed height, so x is in percent and y in pixels. Unlike with a scaled
+// viewBox, text keeps its size on a phone.
 const (
 	plotLeft, plotRight = 16.0, 98.0
 	plotTop, plotBottom = 10.0, 170.0
-	// plotSteps is how many steps the vertical axis has at most.
+	// plotSteps is the maximum number of steps on the vertical axis.
 	plotSteps = 4
-	// barShare of its place is what a bar fills.
+	// barShare is the fraction of its slot that a bar fills.
 	barShare = 0.8
-	// othersClass is the colour of what has no name.
+	// othersClass is the CSS class of the "others" series.
 	othersClass = "s7"
 )
 
-// stack is one bar to be drawn, of parts from the bottom up.
+// stack is one stacked bar, with its parts from the bottom up.
 type stack struct {
-	// title is told to who points at it; label, if any, stands below it; rule draws a line before it.
+	// title is the tooltip, and label is optional text below the bar. rule draws a vertical line before the bar.
 	title, label string
 	rule         bool
 	parts        []int64
 }
 
-// plot is a chart of bars, in the coordinates of its SVG.
+// plot is a bar chart in SVG coordinates.
 type plot struct {
-	// Levels are the lines across, Labels what stands below, Rules the lines upward.
+	// Levels are the horizontal grid lines, Labels the x-axis labels, and Rules the vertical lines.
 	Levels, Labels []plotMark
 	Rules          []string
 	Bars           []plotBar
@@ -43,7 +43,7 @@ type plotBar struct {
 
 type plotPart struct{ Class, Y, Height string }
 
-// A scale answers the least round step of at least so much, and how its multiples are written.
+// A scale returns the smallest round step that is not less than least, and a formatter for its multiples.
 type scale func(least int64) (step int64, write func(int64) string)
 
 func bytesScale(least int64) (int64, func(int64) string) {
@@ -64,14 +64,14 @@ func countScale(least int64) (int64, func(int64) string) {
 		}
 	}
 	return step, func(n int64) string {
-		if step >= 1e6 && n > 0 { // there is no room for more digits
-			return grouped(n/1e6) + "M"
+		if step >= 1e6 && n > 0 { // the axis has no room for more digits
+			return formatNumber(n/1e6) + "M"
 		}
-		return grouped(n)
+		return formatNumber(n)
 	}
 }
 
-// plotOf draws stacks side by side. classes has the colour of each of their parts.
+// plotOf lays out stacks side by side. classes holds the CSS class of each part.
 func plotOf(stacks []stack, classes []string, scale scale) (p plot) {
 	most := int64(1)
 	for _, s := range stacks {
@@ -98,7 +98,7 @@ func plotOf(stacks []stack, classes []string, scale scale) (p plot) {
 		}
 		bar := plotBar{Title: s.title, X: decimal(x+place*(1-barShare)/2) + "%", Width: decimal(place*barShare) + "%"}
 		for j, part := range s.parts {
-			if height := max(float64(part)*pixels, 1); part > 0 { // a little must not look like nothing
+			if height := max(float64(part)*pixels, 1); part > 0 { // keep small values visible
 				y -= height
 				bar.Parts = append(bar.Parts, plotPart{classes[j], decimal(y), decimal(height)})
 			}

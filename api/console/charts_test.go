@@ -12,8 +12,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// command proposes one that is given as text, and answers its index.
-func (g *rig) command(format string, args ...any) uint64 {
+// command proposes a command given in text format, and returns its log index.
+func (g *harness) command(format string, args ...any) uint64 {
 	g.t.Helper()
 	c := &metav1.Command{}
 	g.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
@@ -22,8 +22,8 @@ func (g *rig) command(format string, args ...any) uint64 {
 	return result.GetIndex()
 }
 
-// weigh gives a repository an image of one layer with that size, and pulls it so often.
-func (g *rig) weigh(repository string, size, pulls int) {
+// weigh pushes an image with one layer of the given size, and records the given number of pulls.
+func (g *harness) weigh(repository string, size, pulls int) {
 	g.t.Helper()
 	sum := sha256.Sum256(fmt.Append(nil, repository, size))
 	id, layer, image := fmt.Sprintf("%x", sum[:16]), fmt.Sprintf(`\x01%x`, sum[:16]), fmt.Sprintf(`\x01%x`, sum[16:])
@@ -34,7 +34,7 @@ func (g *rig) weigh(repository string, size, pulls int) {
 }
 
 func TestChartsHaveTheirFiguresInTables(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	g.get(clusterPath).has("No storage used", "No pulls in this period")
 	then := time.Now().UTC().Truncate(24 * time.Hour).Add(-3*24*time.Hour + 5*time.Hour)
 	g.clock.Store(then.UnixNano())

@@ -18,9 +18,9 @@ import (
 )
 
 const (
-	// partTime bounds the calls for the parts of the cluster's page: people open it when something hangs.
-	partTime = 5 * time.Second
-	// backupRows is how many backups are listed.
+	// partTimeout limits the calls for the sections of the cluster page, which people open when something hangs.
+	partTimeout = 5 * time.Second
+	// backupRows is the number of backups listed.
 	backupRows = 5
 )
 
@@ -30,81 +30,81 @@ type clusterPage struct {
 	*adminv1.GetStatusResponse
 	// Troubles are the messages of `pontoon status` that need attention.
 	Troubles []sentence
-	// Tone and Verdict, the key of a text, sum them up.
+	// Tone and Verdict, a translation key, summarize the cluster's health.
 	Tone    tone
 	Verdict string
 
 	Elections words.ElectionSummary
 	// Collection is nil if the state of garbage collection could not be read.
 	Collection *collectionState
-	// Backups has the newest first.
+	// Backups is sorted newest first.
 	Backups  []*adminv1.Snapshot
 	Mirrors  []*adminv1.Mirror
 	Webhooks []*adminv1.Webhook
 	Charts   *charts
-	// SeesFeeds says that the visitor may list mirrors and webhooks.
+	// SeesFeeds is true if the visitor may list mirrors and webhooks.
 	SeesFeeds bool
 
 	CollectionProblem, BackupProblem, MirrorProblem, WebhookProblem *problem
 }
 
 func (c *Console) cluster(v *visit) error {
-	status, err := ask(v, c.calls.Status.GetStatus, &adminv1.GetStatusRequest{})
+	status, err := invoke(v, c.api.Status.GetStatus, &adminv1.GetStatusRequest{})
 	if err != nil {
 		return err
 	}
 	page := &clusterPage{GetStatusResponse: status, Elections: words.SummarizeElections(status.GetCluster().GetElections(), time.Now())}
-	if !page.Lost() { // else the other calls would wait, and be refused
+	if !page.Lost() { // without a quorum, the other calls would block and then fail
 		c.clusterParts(v, page)
 	}
-	page.judge(words.Status(status, time.Now(), markTime))
+	page.summarize(words.Status(status, time.Now(), markTime))
 	return v.render("cluster", page)
 }
 
-// clusterParts asks for all parts at once. Each writes fields of its own.
+// clusterParts fetches all sections concurrently. Each goroutine writes its own fields.
 func (c *Console) clusterParts(v *visit, page *clusterPage) {
-	ctx, cancel := context.WithTimeout(v.r.Context(), partTime)
+	ctx, cancel := context.WithTimeout(v.r.Context(), partTimeout)
 	defer cancel()
-	brief := *v
-	brief.r = v.r.WithContext(ctx)
-	v = &brief
+	limited := *v
+	limited.r = v.r.WithContext(ctx)
+	v = &limited
 
 	var parts sync.WaitGroup
 	defer parts.Wait()
-	v.aside(&parts, func() { page.Charts = c.charts(v, "") })
-	v.aside(&parts, func() {
-		res, err := ask(v, c.calls.Collection.GetCollection, &adminv1.GetCollectionRequest{})
+	v.goPart(&parts, func() { page.Charts = c.charts(v, "") })
+	v.goPart(&parts, func() {
+		res, err := invoke(v, c.api.Collection.GetCollection, &adminv1.GetCollectionRequest{})
 		if page.CollectionProblem = v.problem(err); err == nil {
 			page.Collection = &collectionState{res}
 		}
 	})
-	v.aside(&parts, func() {
-		res, err := ask(v, c.calls.Snapshot.ListSnapshots, &adminv1.ListSnapshotsRequest{})
+	v.goPart(&parts, func() {
+		res, err := invoke(v, c.api.Snapshot.ListSnapshots, &adminv1.ListSnapshotsRequest{})
 		page.Backups, page.BackupProblem = res.GetSnapshots(), v.problem(err)
 		slices.SortStableFunc(page.Backups, func(a, b *adminv1.Snapshot) int { return b.GetOpened().AsTime().Compare(a.GetOpened().AsTime()) })
 	})
-	// A call that is refused leaves a record in the audit trail, so the right is asked for first.
-	may, err := ask(v, c.calls.Access.ListVerbs, &adminv1.ListVerbsRequest{})
+	// Check the permission first, because a denied call is recorded in the audit log.
+	may, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{})
 	if page.SeesFeeds = err != nil || slices.Contains(may.GetVerbs(), string(policy.Administer)); err != nil || !page.SeesFeeds {
 		page.MirrorProblem, page.WebhookProblem = v.problem(err), v.problem(err)
 		return
 	}
-	v.aside(&parts, func() {
-		res, err := ask(v, c.calls.Mirror.ListMirrors, &adminv1.ListMirrorsRequest{})
+	v.goPart(&parts, func() {
+		res, err := invoke(v, c.api.Mirror.ListMirrors, &adminv1.ListMirrorsRequest{})
 		page.Mirrors, page.MirrorProblem = res.GetMirrors(), v.problem(err)
 	})
-	hooks, err := ask(v, c.calls.Webhook.ListWebhooks, &adminv1.ListWebhooksRequest{})
+	hooks, err := invoke(v, c.api.Webhook.ListWebhooks, &adminv1.ListWebhooksRequest{})
 	page.Webhooks, page.WebhookProblem = hooks.GetWebhooks(), v.problem(err)
 }
 
-func (p *clusterPage) judge(lines words.Lines) {
-	grave := p.partAils()
+func (p *clusterPage) summarize(lines words.Lines) {
+	serious := p.hasUnhealthyPart()
 	var advice []sentence
 	for _, s := range sentencesOf(lines) {
 		switch s.Name {
 		case "problem", "missing":
 			s.Tone = bad
-			grave, p.Troubles = true, append(p.Troubles, s)
+			serious, p.Troubles = true, append(p.Troubles, s)
 		case "expires", "advice":
 			s.Tone = info
 			advice = append(advice, s)
@@ -120,7 +120,7 @@ func (p *clusterPage) judge(lines words.Lines) {
 		p.Tone, p.Verdict = bad, "cluster.verdict.unready"
 	case cluster.GetVoters() > 1 && cluster.GetFailureTolerance() == 0:
 		p.Tone, p.Verdict = warn, "cluster.verdict.brink"
-	case grave:
+	case serious:
 		p.Tone, p.Verdict = warn, "cluster.verdict.troubled"
 	case len(p.Troubles) > 0 || p.BackupSchedule() != "":
 		p.Tone, p.Verdict = info, "cluster.verdict.advised"
@@ -129,8 +129,8 @@ func (p *clusterPage) judge(lines words.Lines) {
 	}
 }
 
-// partAils says whether the page shows, below the lines of status, something that needs attention, or could not look.
-func (p *clusterPage) partAils() bool {
+// hasUnhealthyPart reports whether a section below the status messages needs attention or failed to load.
+func (p *clusterPage) hasUnhealthyPart() bool {
 	return cmp.Or(p.CollectionProblem, p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
 		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() }) ||
 		p.Collection != nil && p.Collection.GetLast().GetTrouble() != "" ||
@@ -138,10 +138,10 @@ func (p *clusterPage) partAils() bool {
 		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.FeedTone(w.GetState()) == bad })
 }
 
-// Lost says that there is no quorum.
+// Lost reports whether the cluster has no quorum.
 func (p *clusterPage) Lost() bool { return p.GetCluster().GetFailureTolerance() < 0 }
 
-// Leader is the name of the node that leads; empty while none does.
+// Leader returns the name of the leader, or "" if there is none.
 func (p *clusterPage) Leader() string {
 	for _, m := range p.GetMembers() {
 		if m.GetLeader() {
@@ -151,7 +151,7 @@ func (p *clusterPage) Leader() string {
 	return p.GetCluster().GetLeader()
 }
 
-// Answering counts the members that this node reaches.
+// Answering returns the number of members that this node can reach.
 func (p *clusterPage) Answering() (n int) {
 	for _, m := range p.GetMembers() {
 		if m.GetReachable() {
@@ -161,7 +161,7 @@ func (p *clusterPage) Answering() (n int) {
 	return n
 }
 
-// LastBackup is the time of the newest state in a complete backup; nil without one.
+// LastBackup returns the time of the newest state in a complete backup, or nil if there is none.
 func (p *clusterPage) LastBackup() *timestamppb.Timestamp {
 	for _, s := range p.Backups {
 		if s.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
@@ -171,7 +171,7 @@ func (p *clusterPage) LastBackup() *timestamppb.Timestamp {
 	return nil
 }
 
-// BackupSchedule is the key of what is wrong with it; empty if nothing is.
+// BackupSchedule returns a translation key if backups are disabled or overdue, and otherwise "".
 func (p *clusterPage) BackupSchedule() string {
 	switch due, on := p.GetNode().GetDue()["backup"]; {
 	case !on:
@@ -182,7 +182,7 @@ func (p *clusterPage) BackupSchedule() string {
 	return ""
 }
 
-// NewestBackups are those that are listed.
+// NewestBackups returns the backups to list.
 func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
 	return p.Backups[:min(len(p.Backups), backupRows)]
 }
@@ -190,7 +190,7 @@ func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
 // BackupState returns the state of a backup, as the end of a text key.
 func (*clusterPage) BackupState(s *adminv1.Snapshot) string { return words.BackupState(s.GetState()) }
 
-// FeedTone is for the state of a mirror or a webhook.
+// FeedTone returns the tone for the state of a mirror or webhook.
 func (*clusterPage) FeedTone(state string) tone {
 	switch state {
 	case "active":
@@ -213,15 +213,15 @@ func (s *collectionState) Outcome() string { return words.Outcome(s.GetLast().Ge
 // Took returns the duration of the last cycle.
 func (s *collectionState) Took() string { return words.Took(s.GetLast()) }
 
-// nodeRow is a member. Its labels are translated, so only its role is a word of `pontoon status`.
+// nodeRow is a row of the member table. Only Role uses the wording of `pontoon status`; the other labels are translated.
 type nodeRow struct {
 	*adminv1.Member
 	Role string
-	// Took is the time of its answer, and Heard that since it heard from a leader.
+	// Took is the member's response time, and Heard is the time since its last contact with a leader.
 	Took, Heard time.Duration
 }
 
-// Nodes are the members by name.
+// Nodes returns the members sorted by name.
 func (p *clusterPage) Nodes() (rows []nodeRow) {
 	members := slices.Clone(p.GetMembers())
 	slices.SortStableFunc(members, func(a, b *adminv1.Member) int { return cmp.Compare(a.GetName(), b.GetName()) })
@@ -231,25 +231,26 @@ func (p *clusterPage) Nodes() (rows []nodeRow) {
 	return rows
 }
 
-// sentence is a line of the command line, cut so that its times can be shown in the reader's zone and its commands as code.
+// sentence is a line of CLI output, split so that times can be shown in the browser's time zone and commands as code.
 type sentence struct {
-	// Name is the end of the key of the word before it.
+	// Name is the end of the translation key of the line's label.
 	Name  string
 	Tone  tone
 	Parts []sentencePart
 }
 
-// sentencePart is text, and after it a command or a time in Unix nanoseconds, or neither.
+// sentencePart is text, optionally followed by a command or by a time in Unix nanoseconds.
 type sentencePart struct {
 	Text, Code string
 	At         int64
 }
 
-// sentenceMark finds what markTime wrote, and commands. Foreign text that looks like either is still only a time or code.
+// sentenceMark matches the output of markTime, and commands in backticks. Untrusted text that matches is harmless,
+// because it is only shown as a time or as code.
 var sentenceMark = regexp.MustCompile("\x00([0-9]+)\x00|`([^`\x00]+)`")
 
 func markTime(t *timestamppb.Timestamp) string {
-	if at, known := moment(t); known {
+	if at, known := toTime(t); known {
 		return "\x00" + strconv.FormatInt(at.UnixNano(), 10) + "\x00"
 	}
 	return "-"

@@ -19,23 +19,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// idleCollector tells its settings, and is asked nothing else.
+// idleCollector reports only its settings.
 type idleCollector struct{ admin.Collector }
 
 func (idleCollector) Settings(_ context.Context, into *adminv1.GetCollectionResponse) {
 	into.Enabled, into.Schedule, into.Mark = true, "@daily", &adminv1.OwnerMark{Held: true}
 }
 
-// toldStatus is a node that always says the same.
-type toldStatus struct{ *adminv1.GetStatusResponse }
+// fixedStatus is a node with a constant status.
+type fixedStatus struct{ *adminv1.GetStatusResponse }
 
-func (s toldStatus) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+func (s fixedStatus) Status(context.Context) (*adminv1.GetStatusResponse, error) {
 	return proto.CloneOf(s.GetStatusResponse), nil
 }
 
-func (s toldStatus) serve(c *admin.Config) { c.Members = s }
+func (s fixedStatus) serve(c *admin.Config) { c.Members = s }
 
-func threeNodes() toldStatus {
+func threeNodes() fixedStatus {
 	s := &adminv1.GetStatusResponse{
 		Node:    &adminv1.NodeStatus{Id: "n1", Name: "a", Ready: true, Release: "v1", Store: "s3 layers", Due: map[string]bool{"backup": false}},
 		Cluster: &adminv1.ClusterStatus{Id: "c", Name: "main", Leader: "n2", Voters: 3, FailureTolerance: 1},
@@ -47,7 +47,7 @@ func threeNodes() toldStatus {
 			LastContact: durationpb.New(time.Millisecond), Disk: &adminv1.Disk{Size: 100 << 30, Free: 40 << 30},
 		})
 	}
-	return toldStatus{s}
+	return fixedStatus{s}
 }
 
 func TestClusterPageLabelsTheStatus(t *testing.T) {
@@ -58,7 +58,7 @@ func TestClusterPageLabelsTheStatus(t *testing.T) {
 		s.Cluster.Elections = append(s.Cluster.Elections, &adminv1.Election{At: timestamppb.New(time.Now().Add(-5 * time.Minute)), Cause: "silence"})
 	}
 	s.Node.Checks = []*adminv1.Check{{Name: "store", Detail: "failed at " + markTime(s.Store.Collected)}}
-	g := newRig(t, s.serve)
+	g := newHarness(t, s.serve)
 	p := g.get(clusterPath)
 	p.has("Reachable nodes 2 of 3", "Leader b Failure tolerance 0", "voter This node 1ms ago", "voter Unreachable", "40.0 GiB of 100.0 GiB free",
 		"Cluster name main Cluster ID c Leader b Raft term 7 Voters 3 Failure tolerance 0 more nodes can fail",
@@ -103,7 +103,7 @@ func TestClusterPageLabelsGarbageCollection(t *testing.T) {
 		Oldest:   &adminv1.Restorable{Backup: "b1", Time: at(0)},
 		Findings: []*adminv1.Finding{{Grave: true, Text: "a lifecycle rule expires objects"}},
 	}
-	g := newRig(t, threeNodes().serve, func(c *admin.Config) { c.Collector = fixedCollector{state: state} })
+	g := newHarness(t, threeNodes().serve, func(c *admin.Config) { c.Collector = fixedCollector{state: state} })
 	g.get(clusterPath).has("something needs attention", "Schedule @hourly Unsafe", "40% (12 read)", "Cycle requested 2026-01-02 03:04 UTC",
 		"Current cycle Deleting marked blobs Started 2026-01-02 03:04 UTC",
 		"Last cycle 2026-01-02 03:04 UTC Completed with errors Duration: 2s Blobs checked: 1,200 Untagged manifests deleted: 1",
@@ -117,8 +117,8 @@ func TestClusterPageLabelsGarbageCollection(t *testing.T) {
 }
 
 func TestEveryPageLinksToTheManual(t *testing.T) {
-	g := newLoginRig(t)
-	for _, p := range []shown{g.get(loginPath), g.get(home + "nothing"), g.logIn("root").get(home)} {
+	g := newLoginHarness(t)
+	for _, p := range []testPage{g.get(loginPath), g.get(home + "nothing"), g.logIn("root").get(home)} {
 		if !strings.Contains(p.body, `href="https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/README.md" rel="noreferrer">Help</a>`) {
 			t.Errorf("%s has no Help link", p.url)
 		}
@@ -127,7 +127,7 @@ func TestEveryPageLinksToTheManual(t *testing.T) {
 
 func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
 	s := threeNodes()
-	g := newRig(t, s.serve)
+	g := newHarness(t, s.serve)
 	for _, step := range []struct {
 		worsen func()
 		want   string
@@ -151,7 +151,7 @@ func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
 	p.lacks("Backups", "Storage by day")
 }
 
-// lagging is mirrors and webhooks that are all behind.
+// lagging provides mirrors and webhooks that are all behind.
 type lagging struct{ admin.Notifier }
 
 func (lagging) Advice(*meta.View) ([]string, error) { return nil, nil }
@@ -169,7 +169,7 @@ func (laggingMirrors) Describe(_ *meta.View, row *metav1.Mirror) (*adminv1.Mirro
 }
 
 func TestEachPartOfTheClustersPageGoesByItsRightAndFailsAlone(t *testing.T) {
-	g := newLoginRig(t, threeNodes().serve)
+	g := newLoginHarness(t, threeNodes().serve)
 	g.grant("user:ann", "auditor", policy.Everything)
 	g.grant("user:ben", "admin", "shop/**")
 	if p := g.get(clusterPath); !strings.HasPrefix(p.url, loginPath) {
@@ -185,7 +185,7 @@ func TestEachPartOfTheClustersPageGoesByItsRightAndFailsAlone(t *testing.T) {
 }
 
 func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
-	g := newLoginRig(t, threeNodes().serve, func(c *admin.Config) { c.Notifier, c.Mirrors = lagging{}, laggingMirrors{} })
+	g := newLoginHarness(t, threeNodes().serve, func(c *admin.Config) { c.Notifier, c.Mirrors = lagging{}, laggingMirrors{} })
 	g.command(`create_webhook {webhook {name: "ci" repositories: "**" format: "cloudevents" sealed: "s"}}`)
 	g.command(`put_remote {remote {name: "far" url: "https://far.example"}}`)
 	g.command(`create_mirror {name: "shop/dr" rule {repositories: "shop/**" remote: "far" remote_repositories: "copy/**" events: true overwrite: 1}}`)

@@ -6,7 +6,8 @@ import (
 	"strings"
 )
 
-// components are the functions of templates. Those that make markup do it by a template of pages/parts/frame.html (CONSOLE-3).
+// components returns the template functions. Those that produce markup use the templates in pages/parts/frame.html
+// (CONSOLE-3).
 func (l *language) components(files assets) template.FuncMap {
 	type list = []any
 	one := func(name string) any { return func(a any) (template.HTML, error) { return l.part(name, a) } }
@@ -15,14 +16,14 @@ func (l *language) components(files assets) template.FuncMap {
 	}
 	return template.FuncMap{
 		"t": l.html, "n": l.counted, "link": link, "asset": files.url,
-		"number": grouped, "bytes": size, "duration": l.duration, "time": l.time, "ago": l.ago,
+		"number": formatNumber, "bytes": size, "duration": l.duration, "time": l.time, "ago": l.ago,
 
 		"icon": one("icon"), "search": one("search"), "column": one("column"),
 		"pager": one("pager"), "problem": one("problem"),
 		"badge": two("badge"), "note": two("note"), "empty": two("empty"), "copy": two("copy"), "copyButton": two("copyButton"),
 
 		"toneIcon": toneIcon,
-		"english":  func(said any) (template.HTML, error) { return l.part("english", quotes(fmt.Sprint(said))) },
+		"english":  func(message any) (template.HTML, error) { return l.part("english", quotes(fmt.Sprint(message))) },
 		"digest":   func(d string) (template.HTML, error) { return l.part("digest", list{d, shortDigest(d)}) },
 		"meter": func(used, limit any) (template.HTML, error) {
 			return l.part("meter", list{integer(used), max(integer(limit), 1)})
@@ -43,22 +44,22 @@ func (l *language) part(name string, data any) (template.HTML, error) {
 	return template.HTML(out.String()), err
 }
 
-// quote is a piece of a sentence: words, and then a command if that is not empty.
+// quote is a piece of a message: text, optionally followed by a command.
 type quote struct{ Words, Command string }
 
-// quotes cuts a sentence of the server at the commands that it has between backticks.
-func quotes(said string) (all []quote) {
+// quotes splits a server message at the commands in backticks.
+func quotes(message string) (all []quote) {
 	for {
-		words, rest, _ := strings.Cut(said, "`")
+		words, rest, _ := strings.Cut(message, "`")
 		command, rest, closed := strings.Cut(rest, "`")
 		if !closed {
-			return append(all, quote{Words: said})
+			return append(all, quote{Words: message})
 		}
-		all, said = append(all, quote{words, command}), rest
+		all, message = append(all, quote{words, command}), rest
 	}
 }
 
-// toneIcon is the shape of a tone; empty if it has none.
+// toneIcon returns the name of a tone's icon, or "" if it has none.
 func toneIcon(t tone) string {
 	switch t {
 	case good:
@@ -71,15 +72,15 @@ func toneIcon(t tone) string {
 	return ""
 }
 
-// searchBox is a field whose text is sent as the parameter q. The script sends it as one types.
+// searchBox is a field that is submitted as the parameter q. The script submits it while the user types.
 type searchBox struct {
-	// Key is the text of its label.
+	// Key is the translation key of the label.
 	Key, Action, Value string
-	// Keep are the other parameters that are sent.
+	// Keep holds the other parameters to submit.
 	Keep map[string]string
 }
 
-// search is the box that searches this page. Of the page's parameters it keeps those that are named.
+// search returns a search box for the current page that preserves the parameters in keep.
 func (v *visit) search(key string, keep ...string) searchBox {
 	box := searchBox{Key: key, Action: v.r.URL.EscapedPath(), Value: v.query("q"), Keep: map[string]string{}}
 	for _, name := range keep {
@@ -90,15 +91,15 @@ func (v *visit) search(key string, keep ...string) searchBox {
 	return box
 }
 
-// column is the head of a column by which a table can be sorted.
+// column is the header of a sortable table column.
 type column struct {
-	// Key is the text of its name, and Href the page that is sorted by it, or the other way round.
+	// Key is the translation key of the name. Href sorts by this column, or reverses the order.
 	Key, Href string
 	// Sorted is "ascending" or "descending" if the table is sorted by this column.
 	Sorted string
-	// Number aligns it to the right, and Wide hides it on narrow screens.
+	// Number aligns the column to the right, and Wide hides it on narrow screens.
 	Number, Wide bool
 }
 
-// pager has the URLs of other pages of a list. An empty one is not offered.
+// pager holds the URLs of a list's other pages. Empty URLs are not shown.
 type pager struct{ First, Previous, Next string }

@@ -17,66 +17,67 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// Path is where the console is mounted. Its pages lie below home.
+// Path is the URL path at which the console is mounted.
 const (
 	Path = "/ui"
 	home = Path + "/"
 )
 
 const (
-	// pageTime bounds a request with all its calls. It is below the default of http.requesttimeout, so that a page can still
-	// say what took too long.
-	pageTime = 25 * time.Second
-	// pagesAtOnce bounds the pages that are worked on, and turnTime how long one more waits for its turn. Strangers have turns
-	// of their own, so that they keep out nobody who has logged in.
-	pagesAtOnce     = 64
-	strangersAtOnce = 16
-	turnTime        = 2 * time.Second
-	// formBound is how long the body of a form may be, in bytes. It is held while it arrives, by any number of strangers.
-	formBound         = 1 << 20
-	strangerFormBound = 64 << 10
+	// pageTimeout limits a request, including all its API calls. It is shorter than the server's request timeout, so that
+	// the page can still report what timed out.
+	pageTimeout = 25 * time.Second
+	// maxPages limits concurrent page requests, and slotTimeout is how long another request waits for a slot. Anonymous
+	// visitors have separate slots, so they cannot lock out users who are logged in.
+	maxPages          = 64
+	maxAnonymousPages = 16
+	slotTimeout       = 2 * time.Second
+	// maxFormSize and maxAnonymousFormSize limit a form's body, in bytes. The anonymous limit is lower because bodies are
+	// buffered before a slot is acquired.
+	maxFormSize          = 1 << 20
+	maxAnonymousFormSize = 64 << 10
 )
 
-// contentPolicy lets a page load the console's own files and nothing else (CONSOLE-3).
+// contentPolicy allows a page to load only the console's own files (CONSOLE-3).
 const contentPolicy = "default-src 'none'; script-src 'self'; style-src 'self'; img-src 'self'; connect-src 'self'; " +
 	"form-action 'self'; base-uri 'none'; frame-ancestors 'none'"
 
-// Config is what the console stands on.
+// Config holds the console's dependencies.
 type Config struct {
-	// Operators serves the operators' API. It finds the visitor in the context of a request. Required.
+	// Operators is the handler of the admin API. It reads the visitor's identity from the request context. Required.
 	Operators http.Handler
-	// Logins knows who a visitor is, also in a registry without logins. Required.
+	// Logins identifies visitors. Required, even if the registry has no authentication.
 	Logins *auth.Authenticator
-	// OnPanic logs and counts a panic. It is called while that unwinds, so the stack is still there. Required.
+	// OnPanic logs and counts a panic. It is called during recovery, so the stack is available. Required.
 	OnPanic func(r *http.Request, cause any)
-	// Log takes the other defects of pages. Default: discarded.
+	// Log receives other internal errors. Default: discard.
 	Log *slog.Logger
 }
 
-// Console is the handler of Path and all below it. It is safe for concurrent use.
+// Console is the HTTP handler for Path and everything under it. It is safe for concurrent use.
 type Console struct {
 	cfg       Config
-	calls     calls
+	api       apiClients
 	languages languages
 	assets    assets
 	mux       *http.ServeMux
 	origins   *http.CrossOriginProtection
-	// limit is nil without access.requests.perminute. Its turns are not those of pulls.
-	limit                func(*http.Request, policy.Identity) error
-	turns, strangerTurns chan struct{}
-	// patterns are those of all pages and forms.
+	// limit is nil unless access.requests.perminute is set. Its budget is separate from that of pulls.
+	limit                 func(*http.Request, policy.Identity) error
+	slots, anonymousSlots chan struct{}
+	// patterns lists the routes of all pages and forms.
 	patterns []string
 }
 
-// New reads the embedded templates and texts, and starts nothing.
+// New returns a console with the embedded templates and translations. It starts no goroutines.
 func New(cfg Config) (*Console, error) {
 	if cfg.Operators == nil || cfg.Logins == nil || cfg.OnPanic == nil {
 		return nil, errors.New("console: Operators, Logins and OnPanic are required")
 	}
 	cfg.Log = cmp.Or(cfg.Log, slog.New(slog.DiscardHandler))
 	c := &Console{
-		cfg: cfg, calls: newCalls(cfg.Operators), mux: http.NewServeMux(), origins: http.NewCrossOriginProtection(),
-		limit: cfg.Logins.Limiter(), turns: make(chan struct{}, pagesAtOnce), strangerTurns: make(chan struct{}, strangersAtOnce),
+		cfg: cfg, api: newAPIClients(cfg.Operators), mux: http.NewServeMux(), origins: http.NewCrossOriginProtection(),
+		limit: cfg.Logins.Limiter(), slots: make(chan struct{}, maxPages), anonymousSlots: make(chan struct{}, maxAnonymousPages),
 	}
 	var err error
 	if c.assets, err = readAssets(); err != nil {
@@ -92,12 +93,12 @@ func New(cfg Config) (*Console, error) {
 // Routes returns the patterns of all pages and forms, in the syntax of http.ServeMux.
 func (c *Console) Routes() []string { return slices.Clone(c.patterns) }
 
-// routes has a line for each area.
+// routes registers the routes of each area.
 func (c *Console) routes() {
 	c.routeFrame()
 	c.routeLogin()
-	c.routeLook()
-	c.routeAct()
+	c.routeBrowse()
+	c.routeActions()
 	c.routeCluster()
 }
 
@@ -111,7 +112,7 @@ func (c *Console) routeFrame() {
 // ServeHTTP implements http.Handler.
 func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	h := w.Header()
-	// What http.headers opens of /v2/ to other origins, it does not open of a visitor's pages.
+	// CORS headers from http.headers are meant for /v2/ and must not expose console pages to other origins.
 	maps.DeleteFunc(h, func(name string, _ []string) bool { return strings.HasPrefix(name, "Access-Control-") })
 	h.Set("Content-Security-Policy", contentPolicy)
 	h.Set("X-Content-Type-Options", "nosniff")
@@ -123,27 +124,28 @@ func (c *Console) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	c.mux.ServeHTTP(w, r)
 }
 
-// handler answers a visit. If it returns an error it has written nothing, and the error's page is the answer.
+// handler serves a visit. If it returns an error, it must not have written anything; the error page is then rendered.
 type handler func(*visit) error
 
-// get and post add a page and a form's target, by a pattern of http.ServeMux.
+// get and post register a page and a form handler, with an http.ServeMux pattern.
 func (c *Console) get(pattern string, h handler)  { c.route("GET "+pattern, h, false) }
 func (c *Console) post(pattern string, h handler) { c.route("POST "+pattern, h, false) }
 
-// open adds a route, with its method, that is served also when the visitor cannot be identified. It needs no turn, so that anybody
-// can log in and out at any time: it must be cheap, or have bounds of its own.
+// open registers a route that is served even if the visitor cannot be identified. The pattern includes the method. The
+// route needs no slot, so that logging in and out always works. Its handler must therefore be cheap or have its own
+// limits.
 func (c *Console) open(pattern string, h handler) { c.route(pattern, h, true) }
 
 func (c *Console) route(pattern string, h handler, open bool) {
 	c.patterns = append(c.patterns, pattern)
 	c.mux.HandleFunc(pattern, func(w http.ResponseWriter, r *http.Request) {
-		ctx, cancel := context.WithTimeout(r.Context(), pageTime)
+		ctx, cancel := context.WithTimeout(r.Context(), pageTimeout)
 		defer cancel()
 		v := &visit{
-			console: c, w: w, r: r.WithContext(ctx), language: c.languages.of(r), yield: func() {},
-			gone: func() bool { return errors.Is(r.Context().Err(), context.Canceled) },
+			console: c, w: w, r: r.WithContext(ctx), language: c.languages.of(r), releaseSlot: func() {},
+			clientGone: func() bool { return errors.Is(r.Context().Err(), context.Canceled) },
 		}
-		if err := v.guarded(func() error { return c.serve(v, h, open) }); err != nil {
+		if err := v.recovering(func() error { return c.serve(v, h, open) }); err != nil {
 			v.fail(err)
 		}
 	})
@@ -154,40 +156,40 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 	switch {
 	case c.origins.Check(v.r) != nil:
 		return refuse(http.StatusForbidden, "frame.origin")
-	case !utf8.ValidString(v.r.URL.Path): // no call would take a part of it
+	case !utf8.ValidString(v.r.URL.Path): // the API accepts only UTF-8
 		return refuse(http.StatusNotFound, "frame.nopage")
 	case unknown != nil && !open:
 		return unknown
 	}
-	if err := v.readForm(); err != nil { // before the turn, which a slow sender would hold
+	if err := v.readForm(); err != nil { // before acquiring a slot, which a slow client would hold
 		return err
 	}
 	if !open {
-		if err := c.takeTurn(v); err != nil {
+		if err := c.acquireSlot(v); err != nil {
 			return err
 		}
-		defer v.yield()
+		defer v.releaseSlot()
 	}
-	own := *v // a context that the handler ends must not be that of the error's page
+	own := *v // a copy, so that a context cancelled by the handler does not affect the error page
 	return h(&own)
 }
 
-// takeTurn sets v.yield, unless it refuses.
-func (c *Console) takeTurn(v *visit) error {
+// acquireSlot applies the rate limit and waits for a slot. On success it sets v.releaseSlot.
+func (c *Console) acquireSlot(v *visit) error {
 	if c.limit != nil {
-		if err := c.limit(v.r, policy.Identity{Subject: v.who.Subject}); err != nil { // by address without a login
+		if err := c.limit(v.r, policy.Identity{Subject: v.user.Subject}); err != nil { // anonymous visitors are limited by address
 			return err
 		}
 	}
-	turns := c.turns
-	if v.who.stranger() {
-		turns = c.strangerTurns
+	slots := c.slots
+	if v.user.anonymous() {
+		slots = c.anonymousSlots
 	}
 	select {
-	case turns <- struct{}{}:
-		v.yield = sync.OnceFunc(func() { <-turns })
+	case slots <- struct{}{}:
+		v.releaseSlot = sync.OnceFunc(func() { <-slots })
 		return nil
-	case <-time.After(turnTime):
+	case <-time.After(slotTimeout):
 		return refuse(http.StatusTooManyRequests, "frame.busy")
 	}
 }

@@ -17,7 +17,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (p shown) is(status int) shown {
+func (p testPage) is(status int) testPage {
 	p.t.Helper()
 	if p.status != status {
 		p.t.Errorf("%s: got %d, expected %d:\n%s", p.url, p.status, status, p.text())
@@ -26,11 +26,11 @@ func (p shown) is(status int) shown {
 }
 
 func TestAnUnknownAddressSaysWhereToGo(t *testing.T) {
-	newRig(t).get("/ui/nothing").is(http.StatusNotFound).has("Not found", "go to the project list")
+	newHarness(t).get("/ui/nothing").is(http.StatusNotFound).has("Not found", "go to the project list")
 }
 
 func TestEveryAnswerCarriesThePolicyAndIsClosedToOtherOrigins(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	for _, path := range []string{"/ui", "/ui/", "/ui/nothing", "/ui/static/console.js", "/ui/static/nothing"} {
 		res := httptest.NewRecorder()
 		res.Header().Set("Access-Control-Allow-Origin", "https://other.example") // as http.headers does
@@ -45,7 +45,7 @@ func TestEveryAnswerCarriesThePolicyAndIsClosedToOtherOrigins(t *testing.T) {
 }
 
 func TestEveryFormRefusesOtherOrigins(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	for _, from := range []http.Header{
 		{"Sec-Fetch-Site": {"cross-site"}}, {"Sec-Fetch-Site": {"same-site"}}, {"Origin": {"https://other.example"}}, {"Origin": {"null"}},
 	} {
@@ -61,14 +61,14 @@ func TestEveryFormRefusesOtherOrigins(t *testing.T) {
 }
 
 func TestAFormThatIsTooLargeOrBrokenDoesNothing(t *testing.T) {
-	g := newRig(t)
-	g.post("/ui/language", url.Values{"language": {"zh"}, "more": {strings.Repeat("x", formBound)}}).is(http.StatusRequestEntityTooLarge).has("1.0 MiB")
+	g := newHarness(t)
+	g.post("/ui/language", url.Values{"language": {"zh"}, "more": {strings.Repeat("x", maxFormSize)}}).is(http.StatusRequestEntityTooLarge).has("1.0 MiB")
 	g.send(http.MethodPost, "/ui/language", "language=zh&next=%zz").is(http.StatusBadRequest).has("form data was incomplete")
 	g.get("/ui/nothing").has("Not found")
 }
 
 func TestOnlyTheVersionThatAPageNamesIsKeptByBrowsers(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	files := regexp.MustCompile(`/ui/static/[^"]+`).FindAllString(g.get("/ui/nothing").body, -1)
 	if len(files) < 3 {
 		t.Fatalf("the page names %q", files)
@@ -82,18 +82,18 @@ func TestOnlyTheVersionThatAPageNamesIsKeptByBrowsers(t *testing.T) {
 }
 
 func TestTheLanguageIsTheChosenOneOrElseTheBrowsers(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	speaks := func(want string) {
 		t.Helper()
 		if body := g.get("/ui/nothing").body; !strings.Contains(body, `<html lang="`+want+`">`) {
 			t.Errorf("with %q: expected %s, got %.50s", g.header.Get("Accept-Language"), want, body)
 		}
 	}
-	for wish, want := range map[string]string{
+	for preference, want := range map[string]string{
 		"": "en", "*": "en", "de": "en", "zh-CN,zh;q=0.9,en;q=0.8": "zh-Hans", "en-GB,zh": "en", "de, en;q=0.3, ZH ; q=0.5": "zh-Hans",
 		"zh;q=0": "en", "zh;q=x": "en", ",;,": "en",
 	} {
-		g.header.Set("Accept-Language", wish)
+		g.header.Set("Accept-Language", preference)
 		speaks(want)
 	}
 	g.header.Set("Accept-Language", "zh")
@@ -119,9 +119,9 @@ func TestNoLinkLeadsOutOfTheConsole(t *testing.T) {
 }
 
 func TestANoticeIsShownOnceAndAsText(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	g.console.open("POST /ui/test", func(v *visit) error {
-		return v.done("/ui/nothing", notice{Tone: good, Key: "frame.copy", Args: []string{v.form("name")}, Link: "//other.example", LinkKey: "frame.again"})
+		return v.redirectWith("/ui/nothing", notice{Tone: good, Key: "frame.copy", Args: []string{v.form("name")}, Link: "//other.example", LinkKey: "frame.again"})
 	})
 	p := g.post("/ui/test", url.Values{"name": {`"><script>` + strings.Repeat("<", 5000)}})
 	p.has(`Copy: "><script><<<`, "<… Try again")
@@ -132,32 +132,32 @@ func TestANoticeIsShownOnceAndAsText(t *testing.T) {
 }
 
 func TestAnErrorSaysWhatHappenedAndWhatToDo(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	var failure error
 	g.console.open("/ui/test", func(*visit) error { return failure })
-	said := errors.New("the <server> says so")
+	message := errors.New("the <server> says so")
 	for _, c := range []struct {
 		err    error
 		status int
 		advice string
 	}{
-		{connect.NewWireError(connect.CodeNotFound, said), http.StatusNotFound, "trash"},
-		{connect.NewWireError(connect.CodeInvalidArgument, said), http.StatusBadRequest, "Correct the input"},
-		{connect.NewWireError(connect.CodeFailedPrecondition, said), http.StatusConflict, "see the current state"},
-		{connect.NewWireError(connect.CodeUnavailable, said), http.StatusServiceUnavailable, "Run pontoon status on a node. Try again"},
-		{meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, 0, "%s", said), http.StatusServiceUnavailable, "View cluster status"},
-		{fmt.Errorf("%w: %w", said, context.DeadlineExceeded), http.StatusGatewayTimeout, "timed out"},
-		{said, http.StatusInternalServerError, "This is a bug"},
+		{connect.NewWireError(connect.CodeNotFound, message), http.StatusNotFound, "trash"},
+		{connect.NewWireError(connect.CodeInvalidArgument, message), http.StatusBadRequest, "Correct the input"},
+		{connect.NewWireError(connect.CodeFailedPrecondition, message), http.StatusConflict, "see the current state"},
+		{connect.NewWireError(connect.CodeUnavailable, message), http.StatusServiceUnavailable, "Run pontoon status on a node. Try again"},
+		{meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, 0, "%s", message), http.StatusServiceUnavailable, "View cluster status"},
+		{fmt.Errorf("%w: %w", message, context.DeadlineExceeded), http.StatusGatewayTimeout, "timed out"},
+		{message, http.StatusInternalServerError, "This is a bug"},
 	} {
 		failure = c.err
-		g.get("/ui/test").is(c.status).has(said.Error(), c.advice)
+		g.get("/ui/test").is(c.status).has(message.Error(), c.advice)
 	}
-	failure = connect.NewWireError(connect.CodeUnknown, said)
+	failure = connect.NewWireError(connect.CodeUnknown, message)
 	g.post("/ui/test", nil).has("The result is unknown", "before you retry")
 }
 
 func TestCommandsInTheServersSentencesAreSetAsCode(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	g.console.open("/ui/test", func(*visit) error { return errors.New("run `pontoon <verb>`, not `this") })
 	if p := g.get("/ui/test"); !strings.Contains(p.body, "run <code>pontoon &lt;verb&gt;</code>, not `this") {
 		t.Errorf("got %s", p.text())
@@ -165,7 +165,7 @@ func TestCommandsInTheServersSentencesAreSetAsCode(t *testing.T) {
 }
 
 func TestEveryPageParses(t *testing.T) {
-	for name, parsed := range newRig(t).console.languages.named("en").pages {
+	for name, parsed := range newHarness(t).console.languages.named("en").pages {
 		if page, err := parsed(); err != nil || page.Lookup("title") == nil || page.Lookup("main") == nil {
 			t.Errorf("%s lacks a title or its main part: %v", name, err)
 		}
@@ -173,7 +173,7 @@ func TestEveryPageParses(t *testing.T) {
 }
 
 func TestTheNavigationOffersWhatTheVisitorMaySee(t *testing.T) {
-	g := newLoginRig(t)
+	g := newLoginHarness(t)
 	g.grant("user:ann", "admin", "shop/**")
 	g.get("/ui/nothing").has("Pontoon Projects Help Log in")
 	g.logIn("ben").get("/ui/").has("Pontoon Projects Tokens Help ben Log out")
@@ -183,5 +183,5 @@ func TestTheNavigationOffersWhatTheVisitorMaySee(t *testing.T) {
 	if !strings.Contains(p.body, `href="/ui/robots" aria-current`) || strings.Contains(p.body, `href="/ui/" aria-current`) {
 		t.Error("another entry than Robots is marked")
 	}
-	newRig(t).get("/ui/").has("Pontoon Projects Cluster")
+	newHarness(t).get("/ui/").has("Pontoon Projects Cluster")
 }

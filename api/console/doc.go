@@ -1,19 +1,25 @@
-// Package console serves the web console at /ui/: pages that the server renders, over the calls of the operators' API.
+// Package console serves the web console at /ui/. Its pages are rendered on the server from admin API calls.
 //
-// It promises:
+// Each area of the console consists of a Go file with routes and handlers, templates in pages/, and a translation file
+// for each language in texts/. The files browse*.go hold the read-only pages (translation keys look.*), and action*.go
+// the pages that make changes (templates act-*.html, translation keys act.*).
 //
-//   - CONSOLE-1. A page learns and changes things only by calls that the command line makes too, as the visitor. The console reads
-//     no ledger and no store, and judges no right.
-//   - CONSOLE-2. GET changes nothing, but that the return from an issuer opens a session. A form from another origin is refused.
-//   - CONSOLE-3. Foreign text stays text. Only html/template writes markup, the Content-Security-Policy allows no inline script or
-//     style, and characters that would reorder or hide text are shown by their number.
-//   - CONSOLE-4. Links and forms work without the script.
-//   - CONSOLE-5. A request has bounds: its time, its form, and how many are served at once. A page makes a bounded number of calls.
-//     Who has not logged in, or reads slowly, takes no turn from who has.
-//   - CONSOLE-6. Every sentence of its own is in texts/, in each language. Sentences of the server stay English.
+// # Guarantees
 //
-// It does not keep anything between requests, so any node may serve the next one. It is no API: markup may change with any
-// release.
+//   - CONSOLE-1: Pages read and change data only through the API calls that the CLI also uses, with the visitor's
+//     identity. The console accesses neither the metadata nor the layer store, and makes no authorization decisions.
+//   - CONSOLE-2: GET requests change nothing, except that the OIDC callback starts a session. Cross-origin forms are
+//     rejected.
+//   - CONSOLE-3: Untrusted text is never interpreted as markup. Only html/template produces markup, the
+//     Content-Security-Policy forbids inline scripts and styles, and characters that would reorder or hide text are shown
+//     as code points.
+//   - CONSOLE-4: Links and forms work without JavaScript.
+//   - CONSOLE-5: Request duration, form size and concurrency are limited, and a page makes a bounded number of API calls.
+//     Anonymous visitors and slow readers do not take slots from users who are logged in.
+//   - CONSOLE-6: All of the console's own text is in texts/, in every language. Server messages remain in English.
+//   - No state is kept between requests, so any node can serve the next request.
 //
-// An area of the console is a file with its routes and handlers, templates in pages/, and a file of texts for each language.
+// # Non-guarantees
+//
+//   - The markup is not an API and may change in any release.
 package console

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// integer takes a number of any type from a template; what is none is 0.
+// integer converts a template argument of any numeric type to int64. Other values yield 0.
 func integer(n any) int64 {
 	switch v := reflect.Indirect(reflect.ValueOf(n)); {
 	case v.CanInt():
@@ -26,8 +26,8 @@ func integer(n any) int64 {
 	return 0
 }
 
-// grouped writes a number such as 1,234,567.
-func grouped(n any) string {
+// formatNumber formats a number with thousands separators, such as 1,234,567.
+func formatNumber(n any) string {
 	digits := strconv.FormatInt(integer(n), 10)
 	for i := len(digits) - 3; i > 0 && digits[i-1] != '-'; i -= 3 {
 		digits = digits[:i] + "," + digits[i:]
@@ -35,10 +35,10 @@ func grouped(n any) string {
 	return digits
 }
 
-// size writes bytes as the command line does.
+// size formats a number of bytes as the CLI does.
 func size(n any) string { return units.Bytes(integer(n)) }
 
-// shortDigest is the beginning of a digest by which docker and git users know one.
+// shortDigest returns the first 12 hex digits of a digest, as Docker shows them.
 func shortDigest(d string) string {
 	const digits = 12
 	if _, hex, ok := strings.Cut(d, ":"); ok && len(hex) > digits {
@@ -47,8 +47,8 @@ func shortDigest(d string) string {
 	return d
 }
 
-// moment takes a time.Time, a timestamp or Unix nanoseconds.
-func moment(t any) (_ time.Time, known bool) {
+// toTime converts a time.Time, a protobuf timestamp or Unix nanoseconds to UTC. known is false for an unset time.
+func toTime(t any) (_ time.Time, known bool) {
 	var at time.Time
 	switch t := t.(type) {
 	case time.Time:
@@ -61,10 +61,10 @@ func moment(t any) (_ time.Time, known bool) {
 	return at.UTC(), at.Unix() > 0
 }
 
-// shownTime is a time in UTC. The script puts it into the reader's zone.
+// shownTime is a time formatted in UTC. The script converts it to the browser's time zone.
 type shownTime struct {
 	Machine, Exact string
-	// Distance is empty where the time itself is shown.
+	// Distance is the relative time, or empty to show the absolute time.
 	Distance template.HTML
 }
 
@@ -72,7 +72,7 @@ func (l *language) time(t any) (template.HTML, error) { return l.showTime(t, fal
 func (l *language) ago(t any) (template.HTML, error)  { return l.showTime(t, true) }
 
 func (l *language) showTime(t any, relative bool) (template.HTML, error) {
-	at, known := moment(t)
+	at, known := toTime(t)
 	if !known {
 		return l.part("nothing", nil)
 	}
@@ -87,13 +87,13 @@ func (l *language) distance(past time.Duration) template.HTML {
 	switch {
 	case past.Abs() < time.Minute:
 		return l.html("time.now")
-	case past < 0: // what was given 30 days a moment ago has 30 days
+	case past < 0: // round, so that a new 30-day lifetime shows as 30 days
 		return l.html("time.in", l.span(past.Abs(), time.Duration.Round))
 	}
 	return l.html("time.ago", l.span(past, time.Duration.Truncate))
 }
 
-// duration writes a time.Duration or a duration of the API by its largest unit.
+// duration formats a time.Duration or a protobuf duration in its largest unit.
 func (l *language) duration(d any) template.HTML {
 	if d, ok := d.(*durationpb.Duration); ok {
 		return l.span(d.AsDuration(), time.Duration.Round)

@@ -14,23 +14,23 @@ const (
 	languageSeconds = 365 * 24 * 60 * 60
 )
 
-// language is the console in one language: the texts of a folder of texts/, and the pages that use them.
+// language holds the translations from one directory of texts/, and the templates that use them.
 type language struct {
-	// Code is the folder's name, and the first part of a language tag.
+	// Code is the directory name and the primary subtag of the language tag.
 	Code  string
 	texts map[string]string
-	// untold is ownWord. Tests put one here that shows.
-	untold func(key string) string
+	// fallback returns the text for a missing key. It is untranslated, except in tests, which make missing keys visible.
+	fallback func(key string) string
 	// parts are the templates that all pages share.
 	parts *template.Template
 	pages map[string]func() (*template.Template, error)
 }
 
-// Name is what the language calls itself, and Tag its tag by BCP 47.
+// Name returns the language's own name, and Tag its BCP 47 tag.
 func (l *language) Name() string { return l.texts["language.name"] }
 func (l *language) Tag() string  { return l.texts["language.tag"] }
 
-// languages are sorted by code.
+// languages is a list sorted by code.
 type languages []*language
 
 func readLanguages(files assets) (languages, error) {
@@ -40,7 +40,7 @@ func readLanguages(files assets) (languages, error) {
 	}
 	var all languages
 	for _, folder := range folders {
-		l := &language{Code: folder.Name(), untold: ownWord}
+		l := &language{Code: folder.Name(), fallback: untranslated}
 		if l.texts, err = readTexts(l.Code); err != nil {
 			return nil, err
 		}
@@ -52,7 +52,7 @@ func readLanguages(files assets) (languages, error) {
 	return all, nil
 }
 
-// readTexts reads lines of "key = text".
+// readTexts loads a language's translations from lines of the form "key = text".
 func readTexts(code string) (map[string]string, error) {
 	names, err := fs.Glob(embedded, "texts/"+code+"/*.txt")
 	if err != nil {
@@ -88,17 +88,18 @@ func (all languages) named(code string) *language {
 	return nil
 }
 
-// of is the language that the visitor chose, else the one that the browser likes best (RFC 9110, 12.5.4), else English.
+// of returns the language that the visitor chose, or else the best match for Accept-Language (RFC 9110, 12.5.4), or else
+// English.
 func (all languages) of(r *http.Request) *language {
 	if cookie, err := r.Cookie(languageCookie); err == nil && all.named(cookie.Value) != nil {
 		return all.named(cookie.Value)
 	}
 	best, most := all.named("en"), 0.0
-	for wish := range strings.SplitSeq(r.Header.Get("Accept-Language"), ",") {
-		tag, weight, weighed := strings.Cut(wish, ";")
+	for preference := range strings.SplitSeq(r.Header.Get("Accept-Language"), ",") {
+		tag, weight, weighed := strings.Cut(preference, ";")
 		q := 1.0
 		if weighed {
-			q, _ = strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64) // 0 if it is no number
+			q, _ = strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64) // 0 if invalid
 		}
 		code, _, _ := strings.Cut(strings.TrimSpace(tag), "-")
 		if l := all.named(code); l != nil && q > most {
@@ -110,32 +111,32 @@ func (all languages) of(r *http.Request) *language {
 
 func (c *Console) chooseLanguage(v *visit) error {
 	if l := c.languages.named(v.form("language")); l != nil {
-		v.remember(languageCookie, l.Code, languageSeconds)
+		v.setCookie(languageCookie, l.Code, languageSeconds)
 	}
 	return v.redirect(localPath(v.form("next")))
 }
 
-// lookup is the text of a key.
+// lookup returns the translation of a key.
 func (l *language) lookup(key string) string {
 	if text, ok := l.texts[key]; ok {
 		return text
 	}
-	return l.untold(key)
+	return l.fallback(key)
 }
 
-// ownWord stands for a text that is missing. Such a key is AREA.KIND.WORD, with a word of the server that this release has no
-// text for: it is shown as the server said it.
-func ownWord(key string) string {
+// untranslated is the fallback for a missing translation. Such a key has the form AREA.KIND.WORD, where WORD is a value
+// from the server that this release does not know. The value is shown untranslated.
+func untranslated(key string) string {
 	parts := strings.SplitN(key, ".", 3)
 	return strings.ReplaceAll(parts[len(parts)-1], "_", " ")
 }
 
-// plain is a text with its placeholders filled, without markup.
+// plain returns a translation with its placeholders filled, as plain text.
 func (l *language) plain(key string, args ...any) string {
 	return fill(strings.ReplaceAll(l.lookup(key), "`", ""), args, func(arg any) string { return fmt.Sprint(arg) })
 }
 
-// html is a text with its placeholders filled. Arguments are escaped, unless a component made them.
+// html returns a translation with its placeholders filled, as HTML. Arguments are escaped unless they are template.HTML.
 func (l *language) html(key string, args ...any) template.HTML {
 	var text strings.Builder
 	for i, part := range strings.Split(template.HTMLEscapeString(l.lookup(key)), "`") {
@@ -152,16 +153,17 @@ func (l *language) html(key string, args ...any) template.HTML {
 	}))
 }
 
-// counted is html for a text about a number of things, which is its {0}. It takes key.one for 1 if the language has that.
+// counted is like html for a text whose {0} is a count. It uses key.one for 1 if the language has it, and otherwise
+// key.other.
 func (l *language) counted(key string, count any, args ...any) template.HTML {
 	form := key + ".other"
 	if integer(count) == 1 && l.texts[key+".one"] != "" {
 		form = key + ".one"
 	}
-	return l.html(form, append([]any{grouped(count)}, args...)...)
+	return l.html(form, append([]any{formatNumber(count)}, args...)...)
 }
 
-// fill puts arguments in the place of {0} to {9}. What an argument holds is not looked at again.
+// fill replaces {0} to {9} with the arguments. Placeholders inside arguments are not expanded.
 func fill(text string, args []any, write func(any) string) string {
 	if len(args) == 0 {
 		return text

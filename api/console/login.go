@@ -19,35 +19,35 @@ func (c *Console) routeLogin() {
 
 type loginPage struct {
 	auth.Doors
-	// Next is the page to go on with, and User what was typed as the name.
+	// Next is the page to open after the login, and User is the name that was entered.
 	Next, User string
-	// Ended says that the visitor's session no longer counts, and Why may have the reason.
+	// Ended is true if the visitor's session is no longer valid. Why may hold the reason.
 	Ended bool
 	Why   string
-	// Shut is the key of the text that says why there is no form; empty if there is one.
+	// Shut is the translation key of the reason why login is unavailable, or empty.
 	Shut    string
 	Problem *problem
 }
 
-// offerLogin shows the form also to who has logged in: this node may not have heard yet that their session has ended.
+// offerLogin shows the form even to a logged-in visitor, because this node may not know yet that the session has ended.
 func (c *Console) offerLogin(v *visit) error {
-	page := loginPage{Next: v.query("next"), Ended: v.who.ended != nil}
-	if page.Ended && !errors.Is(v.who.ended, auth.ErrSessionEnded) {
-		page.Why = auth.Reason(v.who.ended)
+	page := loginPage{Next: v.query("next"), Ended: v.user.ended != nil}
+	if page.Ended && !errors.Is(v.user.ended, auth.ErrSessionEnded) {
+		page.Why = auth.Reason(v.user.ended)
 	}
 	return c.showLogin(v, page, nil)
 }
 
 func (c *Console) logIn(v *visit) error {
 	page := loginPage{Next: v.form("next"), User: v.form("user")}
-	if err := c.cfg.Logins.LogIn(v.w, v.r, page.User, v.r.PostForm.Get("password")); err != nil { // spaces count in a password
+	if err := c.cfg.Logins.LogIn(v.w, v.r, page.User, v.r.PostForm.Get("password")); err != nil { // do not trim a password
 		return c.showLogin(v, page, err)
 	}
 	return v.redirect(localPath(page.Next))
 }
 
-// goToIssuer takes a click on the console's own page: an issuer asks nothing of who is logged in there, so another site could
-// undo a logout, or put a session with all rights in the place of a token's.
+// goToIssuer starts an OIDC login, unless the request comes from another site. An issuer does not prompt a user who is
+// logged in there, so another site could otherwise undo a logout, or replace a token's limited session with a full one.
 func (c *Console) goToIssuer(v *visit) error {
 	next := localPath(v.query("next"))
 	if from := v.r.Header.Get("Sec-Fetch-Site"); from == "cross-site" || from == "same-site" {
@@ -71,16 +71,16 @@ func (c *Console) backFromIssuer(v *visit) error {
 func (c *Console) logOut(v *visit) error {
 	switch err := c.cfg.Logins.LogOut(v.w, v.r); {
 	case errors.Is(err, auth.ErrNotTold):
-		return v.done(loginPath, notice{Tone: warn, Key: "login.out.here"})
+		return v.redirectWith(loginPath, notice{Tone: warn, Key: "login.out.here"})
 	case err != nil:
 		return err
 	}
-	return v.done(loginPath, notice{Tone: good, Key: "login.out"})
+	return v.redirectWith(loginPath, notice{Tone: good, Key: "login.out"})
 }
 
-// showLogin answers with the form, and with why a login failed if one did.
+// showLogin renders the login form, with the reason if a login failed.
 func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
-	if !v.who.CanLogIn {
+	if !v.user.CanLogIn {
 		return v.redirect(home)
 	}
 	page.Doors, page.Next = c.cfg.Logins.Doors(), localPath(page.Next)
@@ -99,7 +99,7 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 	page.Problem = v.problem(failed)
 	switch page.Problem.Title = v.text("login.failed"); meta.KindOf(failed) {
 	case metav1.Kind_KIND_UNAUTHENTICATED:
-		// A 401 needs a challenge, for which a browser would open a form of its own.
+		// A 401 requires a challenge, which would make the browser open its own login dialog.
 		page.Problem.Status = http.StatusForbidden
 		page.Problem.Said, page.Problem.Advice = auth.Reason(failed), v.language.html("login.advice.refused")
 		if errors.Is(failed, auth.ErrWrongLogin) {
@@ -108,6 +108,6 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
 		page.Problem.Advice = v.language.html("login.advice.later")
 	}
-	v.tellWait(failed)
+	v.setRetryAfter(failed)
 	return v.renderAs(page.Problem.Status, "login", page)
 }

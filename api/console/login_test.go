@@ -14,8 +14,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// calling adds a page that makes a call, and answers a function that visits it and tells the call's error.
-func (g *rig) calling(path string, call func(*visit) error) func() error {
+// calling adds a page that makes an API call, and returns a function that visits it and returns the call's error.
+func (g *harness) calling(path string, call func(*visit) error) func() error {
 	errs := make(chan error, 1)
 	g.console.get(path, func(v *visit) error {
 		errs <- call(v)
@@ -28,7 +28,7 @@ func (g *rig) calling(path string, call func(*visit) error) func() error {
 }
 
 func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
-	g := newLoginRig(t)
+	g := newLoginHarness(t)
 	const wanted = "/ui/repositories/team/app?q=v1"
 	p := g.get(wanted)
 	if p.url != link(loginPath, "next", wanted) || !strings.Contains(p.body, `name="next" value="`+wanted+`"`) {
@@ -56,7 +56,7 @@ func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
 }
 
 func TestALoginLeadsToNoOtherSite(t *testing.T) {
-	g := newLoginRig(t)
+	g := newLoginHarness(t)
 	g.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	for _, next := range []string{"", "https://other.test/ui/", "//other.test/ui/", `/\other.test`, "/ui/../v2/", "/ui/%2e%2e/v2/", "/ui/..//other.test", "javascript:1", "/ui/\n"} {
 		if got := g.post(loginPath, url.Values{"user": {"ann"}, "password": {"ann"}, "next": {next}}).header.Get("Location"); got != home {
@@ -66,7 +66,7 @@ func TestALoginLeadsToNoOtherSite(t *testing.T) {
 }
 
 func TestNoOtherSiteLogsAnybodyInOrOut(t *testing.T) {
-	g := newLoginRig(t).logIn("root")
+	g := newLoginHarness(t).logIn("root")
 	g.header.Set("Sec-Fetch-Site", "same-site")
 	g.logInWith("ann", "ann").has("sent from another site")
 	g.post("/ui/logout", nil).has("sent from another site")
@@ -75,7 +75,7 @@ func TestNoOtherSiteLogsAnybodyInOrOut(t *testing.T) {
 }
 
 func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
-	g := newLoginRig(t)
+	g := newLoginHarness(t)
 	for _, method := range []string{http.MethodGet, http.MethodPost} {
 		r, w := httptest.NewRequest(method, "http://registry.test"+loginPath, strings.NewReader("user=ann&password=ann")), httptest.NewRecorder()
 		r.Header.Set("Content-Type", "application/x-www-form-urlencoded")
@@ -88,43 +88,43 @@ func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
 
 func TestALogoutThatDidNothingDoesNotSayItDid(t *testing.T) {
 	w := httptest.NewRecorder()
-	newLoginRig(t).console.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://registry.test/ui/logout", nil))
+	newLoginHarness(t).console.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://registry.test/ui/logout", nil))
 	if w.Code != http.StatusConflict || w.Header()["Set-Cookie"] != nil {
 		t.Errorf("got %d %v", w.Code, w.Header())
 	}
 }
 
 func TestASessionIsNoWiderThanItsToken(t *testing.T) {
-	g := newLoginRig(t).logIn("root")
+	g := newLoginHarness(t).logIn("root")
 	secrets := make(chan string, 2)
 	create := g.calling("/ui/create", func(v *visit) error {
-		res, err := ask(v, g.console.calls.Access.CreateToken, &adminv1.CreateTokenRequest{Role: "viewer"})
+		res, err := invoke(v, g.console.api.Access.CreateToken, &adminv1.CreateTokenRequest{Role: "viewer"})
 		secrets <- res.GetIssued().GetSecret()
 		return err
 	})
 	status := g.calling("/ui/status", func(v *visit) error {
-		_, err := ask(v, g.console.calls.Status.GetStatus, &adminv1.GetStatusRequest{})
+		_, err := invoke(v, g.console.api.Status.GetStatus, &adminv1.GetStatusRequest{})
 		return err
 	})
 	g.must(status())
 	g.must(create())
 	g.logInWith("root", <-secrets+"\r\n").has("root Log out")
-	if made, told := create(), status(); connect.CodeOf(made) != connect.CodePermissionDenied || connect.CodeOf(told) != connect.CodePermissionDenied {
-		t.Errorf("a viewer's token makes a token: %v; and reads the status: %v", made, told)
+	if made, flash := create(), status(); connect.CodeOf(made) != connect.CodePermissionDenied || connect.CodeOf(flash) != connect.CodePermissionDenied {
+		t.Errorf("a viewer's token makes a token: %v; and reads the status: %v", made, flash)
 	}
 }
 
 func TestWithoutLoginsAVisitorLooksAndAdministersNothing(t *testing.T) {
-	g := newRig(t)
+	g := newHarness(t)
 	if p := g.get(loginPath); p.url != home {
 		t.Errorf("the login leads to %s", p.url)
 	}
 	g.must(g.calling("/ui/status", func(v *visit) error {
-		_, err := ask(v, g.console.calls.Status.GetStatus, &adminv1.GetStatusRequest{})
+		_, err := invoke(v, g.console.api.Status.GetStatus, &adminv1.GetStatusRequest{})
 		return err
 	})())
 	err := g.calling("/ui/robot", func(v *visit) error {
-		_, err := ask(v, g.console.calls.Access.CreateRobot, &adminv1.CreateRobotRequest{Name: "ci", Role: "admin", Repositories: []string{"**"}})
+		_, err := invoke(v, g.console.api.Access.CreateRobot, &adminv1.CreateRobotRequest{Name: "ci", Role: "admin", Repositories: []string{"**"}})
 		return err
 	})()
 	if connect.CodeOf(err) != connect.CodePermissionDenied || !strings.Contains(err.Error(), "requires the admin socket of a node") {
@@ -132,7 +132,7 @@ func TestWithoutLoginsAVisitorLooksAndAdministersNothing(t *testing.T) {
 	}
 }
 
-// slowIssuer is the provider corp. It says when it is asked, and fails when it is told to.
+// slowIssuer is the identity provider corp. It signals each request, and fails on demand.
 type slowIssuer struct {
 	auth.Issuers
 	asked, fail chan struct{}
@@ -153,14 +153,14 @@ func (s slowIssuer) Begin(context.Context, auth.Trip) (string, error) {
 //test:race
 func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 	issuer := slowIssuer{asked: make(chan struct{}), fail: make(chan struct{})}
-	g := newRigWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
+	g := newHarnessWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
 	p := g.get(loginPath)
 	p.has("Log in with corp", "Personal access token")
 	p.lacks("Password")
 	held := make(chan int, 1)
 	go func() {
 		<-issuer.asked
-		held <- len(g.console.turns)
+		held <- len(g.console.slots)
 		close(issuer.fail)
 	}()
 	g.get("/ui/login/oidc?provider=corp").has("Login failed", "is unavailable", "Log in with corp")
@@ -172,7 +172,7 @@ func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 func TestAnotherSiteBeginsNoLoginAtAnIssuer(t *testing.T) {
 	issuer := slowIssuer{asked: make(chan struct{}, 1), fail: make(chan struct{})}
 	close(issuer.fail)
-	g := newRigWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
+	g := newHarnessWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
 	g.header.Set("Sec-Fetch-Site", "cross-site")
 	if p := g.get("/ui/login/oidc?provider=corp&next=/ui/tokens"); p.url != link(loginPath, "next", "/ui/tokens") || len(issuer.asked) != 0 {
 		t.Errorf("the browser is at %s", p.url)
@@ -184,7 +184,7 @@ func TestAnotherSiteBeginsNoLoginAtAnIssuer(t *testing.T) {
 
 func TestCommandsNameAGuessedHostThatTheScriptCanCheck(t *testing.T) {
 	for host, want := range map[string]bool{"": true, "https://registry.test": false} {
-		g := newRigWith(t, auth.Config{Mode: auth.ModeNone, Host: host})
+		g := newHarnessWith(t, auth.Config{Mode: auth.ModeNone, Host: host})
 		if got := strings.Contains(g.get(home).body, `data-site="`+g.server.URL+`"`); got != want {
 			t.Errorf("with http.host %q: got %t", host, got)
 		}

@@ -11,31 +11,31 @@ import (
 
 const clusterPath = home + "cluster"
 
-// place is an entry of the navigation.
-type place struct {
+// navItem is an entry of the navigation bar.
+type navItem struct {
 	Key, Icon, Href string
 	Current         bool
 }
 
-// places are those that have something for the visitor, on a page with this status.
-func (v *visit) places(status int) []place {
+// navItems returns the entries that are useful to the visitor, on a page with the given HTTP status.
+func (v *visit) navItems(status int) []navItem {
 	at := func(href string) bool { return strings.HasPrefix(v.r.URL.Path, href) }
-	loggedIn := v.who.Name != ""
-	cluster, robots := loggedIn || !v.who.CanLogIn, loggedIn
-	// Without a quorum a question would only delay the pages that say so.
+	loggedIn := v.user.Name != ""
+	cluster, robots := loggedIn || !v.user.CanLogIn, loggedIn
+	// Skip the permission check on pages that may be reporting a lost quorum, because it would only delay them.
 	if loggedIn && status < http.StatusInternalServerError && (!at(clusterPath) || status != http.StatusOK) {
 		cluster = v.mayReview(policy.Everything)
 		robots = cluster || v.mayReview("")
 	}
-	all := []place{{Key: "nav.projects", Icon: "folder", Href: home}}
+	all := []navItem{{Key: "nav.projects", Icon: "folder", Href: home}}
 	if robots {
-		all = append(all, place{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"})
+		all = append(all, navItem{Key: "nav.robots", Icon: "robot", Href: "/ui/robots"})
 	}
 	if loggedIn {
-		all = append(all, place{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
+		all = append(all, navItem{Key: "nav.tokens", Icon: "key", Href: "/ui/tokens"})
 	}
 	if cluster {
-		all = append(all, place{Key: "nav.cluster", Icon: "server", Href: clusterPath})
+		all = append(all, navItem{Key: "nav.cluster", Icon: "server", Href: clusterPath})
 	}
 	for i := len(all) - 1; i >= 0 && !at(loginPath); i-- {
 		if all[i].Current = at(all[i].Href); all[i].Current {
@@ -45,8 +45,9 @@ func (v *visit) places(status int) []place {
 	return all
 }
 
-// mayReview takes a pattern, or nothing for any repository. Where that is not known the entry stays: its page will say.
+// mayReview reports whether the visitor may review a pattern, or any repository if it is empty. It returns true on an
+// error, so that the entry stays and its page reports the problem.
 func (v *visit) mayReview(repositories string) bool {
-	res, err := ask(v, v.console.calls.Access.ListVerbs, &adminv1.ListVerbsRequest{Repositories: repositories})
+	res, err := invoke(v, v.console.api.Access.ListVerbs, &adminv1.ListVerbsRequest{Repositories: repositories})
 	return err != nil || slices.Contains(res.GetVerbs(), string(policy.Review))
 }

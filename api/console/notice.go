@@ -8,7 +8,7 @@ import (
 	"strings"
 )
 
-// tone is how a badge or a notice looks. Each has a shape beside its colour.
+// tone is the style of a badge or notice. Each tone has an icon as well as a colour.
 type tone = string
 
 const (
@@ -20,39 +20,39 @@ const (
 
 const (
 	noticeCookie = "pontoon-notice"
-	// noticeSeconds is how long a notice waits for its page, and noticeArgBound the characters of one of its arguments:
-	// browsers drop a cookie of more than 4096 bytes.
-	noticeSeconds  = 60
-	noticeArgBound = 400
+	// noticeSeconds is the lifetime of the notice cookie. maxNoticeArg limits each argument, in characters, because
+	// browsers drop cookies over 4096 bytes.
+	noticeSeconds = 60
+	maxNoticeArg  = 400
 )
 
-// notice tells on the next page what a form did. It travels in a cookie, since any node may serve that page and a link must
-// not be able to put words on it. It holds no secret.
+// notice is a flash message that reports a form's result on the next page. It is stored in a cookie, because any node may
+// serve that page and a link must not be able to inject text. It must not contain secrets.
 type notice struct {
 	Tone tone
 	Key  string
 	Args []string
-	// Link is a page of the console to go on with, and LinkKey its text. Both may be empty.
+	// Link is an optional console URL to continue at, and LinkKey is the translation key of its text.
 	Link, LinkKey string
 }
 
-// done sends the browser on to a page, which shows the notice once.
-func (v *visit) done(to string, n notice) error {
+// redirectWith redirects to a page, which shows the notice once.
+func (v *visit) redirectWith(to string, n notice) error {
 	args := make([]string, len(n.Args))
 	for i, arg := range n.Args {
-		args[i] = shorten(arg, noticeArgBound)
+		args[i] = shorten(arg, maxNoticeArg)
 	}
 	n.Args = args
 	encoded, err := json.Marshal(n)
 	if err != nil {
 		return err
 	}
-	v.remember(noticeCookie, base64.RawURLEncoding.EncodeToString(encoded), noticeSeconds)
+	v.setCookie(noticeCookie, base64.RawURLEncoding.EncodeToString(encoded), noticeSeconds)
 	return v.redirect(to)
 }
 
-// remember sets a cookie that is worth nothing to a thief, or with seconds below zero removes it.
-func (v *visit) remember(name, value string, seconds int) {
+// setCookie sets a cookie that holds nothing sensitive. A negative lifetime deletes it.
+func (v *visit) setCookie(name, value string, seconds int) {
 	http.SetCookie(v.w, &http.Cookie{
 		Name: name, Value: value, Path: home, MaxAge: seconds,
 		HttpOnly: true, SameSite: http.SameSiteLaxMode, Secure: v.r.TLS != nil || strings.HasPrefix(v.r.Header.Get("Origin"), "https:"),
@@ -66,17 +66,17 @@ type shownNotice struct {
 	Link           string
 }
 
-// takeNotice is the notice that waits for this page, or nil.
+// takeNotice returns and clears the pending notice. It returns nil if there is none.
 func (v *visit) takeNotice() *shownNotice {
 	cookie, err := v.r.Cookie(noticeCookie)
 	if err != nil {
 		return nil
 	}
-	v.remember(noticeCookie, "", -1)
+	v.setCookie(noticeCookie, "", -1)
 	var n notice
 	encoded, err := base64.RawURLEncoding.DecodeString(cookie.Value)
 	if err != nil || json.Unmarshal(encoded, &n) != nil || v.language.texts[n.Key] == "" {
-		return nil // of another release, or not ours
+		return nil // from another release, or not set by the console
 	}
 	args := make([]any, len(n.Args))
 	for i, arg := range n.Args {
@@ -89,10 +89,10 @@ func (v *visit) takeNotice() *shownNotice {
 	return shown
 }
 
-// shorten cuts a text after so many characters.
-func shorten(s string, most int) string {
+// shorten truncates s to limit characters and marks the cut with an ellipsis.
+func shorten(s string, limit int) string {
 	for i := range s {
-		if most--; most < 0 {
+		if limit--; limit < 0 {
 			return s[:i] + "…"
 		}
 	}

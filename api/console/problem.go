@@ -12,31 +12,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// refusal is an error of the console's own, in words that are translated.
-type refusal struct {
+// consoleError is an error raised by the console itself, with a translated message.
+type consoleError struct {
 	status int
 	key    string
 	args   []any
 }
 
-func (r *refusal) Error() string { return r.key }
+func (r *consoleError) Error() string { return r.key }
 
-func refuse(status int, key string, args ...any) error { return &refusal{status, key, args} }
+func refuse(status int, key string, args ...any) error { return &consoleError{status, key, args} }
 
-// badRequest refuses an address or a form with a text.
+// badRequest returns a 400 error with a translated message.
 func badRequest(key string, args ...any) error { return refuse(http.StatusBadRequest, key, args...) }
 
-// problem is an error as a page shows it: what kind it is, what the server said, and what to do.
+// problem is an error prepared for display: a title, the server's message, and advice.
 type problem struct {
-	// Status is that of HTTP, for a page that has nothing else to show.
+	// Status is the HTTP status to use if the problem is the page's only content.
 	Status int
 	Title  string
-	// Said is the server's sentence, in English. It may be empty.
+	// Said is the server's message, in English. It may be empty.
 	Said   string
 	Advice template.HTML
 }
 
-// Tone is how alarming the problem looks: a missing right or name is no fault.
+// Tone returns warn for a missing permission or name, and bad for other problems.
 func (p *problem) Tone() tone {
 	switch p.Status {
 	case http.StatusUnauthorized, http.StatusForbidden, http.StatusNotFound:
@@ -45,27 +45,27 @@ func (p *problem) Tone() tone {
 	return bad
 }
 
-// problem puts an error into words. It is nil for nil.
+// problem converts err for display. It returns nil if err is nil.
 func (v *visit) problem(err error) *problem {
 	if err == nil {
 		return nil
 	}
-	if own, ok := errors.AsType[*refusal](err); ok {
+	if own, ok := errors.AsType[*consoleError](err); ok {
 		return &problem{Status: own.status, Title: v.text("problem.title." + kindOfStatus(own.status)), Advice: v.language.html(own.key, own.args...)}
 	}
-	status, said := statusOf(err), err.Error()
+	status, message := statusOf(err), err.Error()
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
-		said = coded.Message()
+		message = coded.Message()
 	}
 	kind := kindOfStatus(status)
 	if status == http.StatusGatewayTimeout && v.r.Method == http.MethodPost {
 		kind = "unknown"
 	}
-	return &problem{Status: status, Title: v.text("problem.title." + kind), Said: said, Advice: v.language.html("problem.advice." + kind)}
+	return &problem{Status: status, Title: v.text("problem.title." + kind), Said: message, Advice: v.language.html("problem.advice." + kind)}
 }
 
 func statusOf(err error) int {
-	if own, ok := errors.AsType[*meta.Error](err); ok { // of the door, which makes no call
+	if own, ok := errors.AsType[*meta.Error](err); ok { // from the authenticator, not from an API call
 		switch own.Kind {
 		case metav1.Kind_KIND_UNAUTHENTICATED:
 			return http.StatusUnauthorized
@@ -107,7 +107,7 @@ func statusOf(err error) int {
 	return http.StatusInternalServerError
 }
 
-// kindOfStatus is the last part of the keys of a problem's texts.
+// kindOfStatus returns the last element of the translation keys for a problem with this HTTP status.
 func kindOfStatus(status int) string {
 	switch status {
 	case http.StatusBadRequest, http.StatusRequestEntityTooLarge, http.StatusUnprocessableEntity:
@@ -130,39 +130,39 @@ func kindOfStatus(status int) string {
 	return "defect"
 }
 
-// errorPage is the page of a request that has nothing to show but its problem.
+// errorPage is the page for a request that failed entirely.
 type errorPage struct {
 	*problem
-	// Again is the page to try again; empty where that would not help.
+	// Again is the URL for a retry, or empty if retrying would not help.
 	Again     string
 	RequestID string
-	// Cluster says that its page may tell the visitor more.
+	// Cluster is true if the cluster page may have more information.
 	Cluster bool
 }
 
-// tellWait passes on how long a brake lasts.
-func (v *visit) tellWait(err error) {
-	var brake interface{ RetryAfter() string }
-	if errors.As(err, &brake) {
-		v.w.Header().Set("Retry-After", brake.RetryAfter())
+// setRetryAfter sets the Retry-After header if err comes from a rate limit or login throttling.
+func (v *visit) setRetryAfter(err error) {
+	var throttled interface{ RetryAfter() string }
+	if errors.As(err, &throttled) {
+		v.w.Header().Set("Retry-After", throttled.RetryAfter())
 	}
 }
 
-// fail answers with the page of an error, or with the way to the login if that may help.
+// fail renders the error page, or redirects to the login page if logging in may help.
 func (v *visit) fail(err error) {
 	page := errorPage{problem: v.problem(err), RequestID: v.w.Header().Get(requestIDHeader)}
-	_, own := errors.AsType[*refusal](err)
-	denied := v.who.stranger() && page.Status == http.StatusForbidden && !own
-	if v.who.CanLogIn && v.r.URL.Path != loginPath && (denied || page.Status == http.StatusUnauthorized) {
+	_, own := errors.AsType[*consoleError](err)
+	denied := v.user.anonymous() && page.Status == http.StatusForbidden && !own
+	if v.user.CanLogIn && v.r.URL.Path != loginPath && (denied || page.Status == http.StatusUnauthorized) {
 		if v.r.Method == http.MethodPost {
-			_ = v.done(v.loginLink(), notice{Tone: warn, Key: "login.unsent"}) // never fails
+			_ = v.redirectWith(v.loginLink(), notice{Tone: warn, Key: "login.unsent"}) // never fails
 			return
 		}
 		_ = v.redirect(v.loginLink()) // never fails
 		return
 	}
-	v.tellWait(err)
-	page.Cluster = page.Status >= http.StatusServiceUnavailable && !v.who.stranger()
+	v.setRetryAfter(err)
+	page.Cluster = page.Status >= http.StatusServiceUnavailable && !v.user.anonymous()
 	if page.Status == http.StatusTooManyRequests || page.Status >= http.StatusInternalServerError {
 		page.Again = v.here()
 	}

@@ -20,14 +20,14 @@ var embedded embed.FS
 
 const (
 	loginPath = home + "login"
-	// statusClientClosed keeps a page that nobody waits for out of the node's errors, as at /v2/.
+	// statusClientClosed keeps abandoned requests out of the node's server errors, as at /v2/.
 	statusClientClosed = 499
 )
 
-// readPages parses the files of pages/parts/. A file of pages/ is parsed with them when it is first asked for: each takes a copy
-// of all parts, and most nodes serve few pages in few languages.
+// readPages parses the shared templates in pages/parts/. Each page is parsed on first use, because it needs its own copy
+// of the shared templates and most nodes serve few pages in few languages.
 func (l *language) readPages(files assets) error {
-	unused, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html") // only such can be copied
+	unused, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html") // only unexecuted templates can be cloned
 	if err == nil {
 		l.parts, err = unused.Clone()
 	}
@@ -51,26 +51,26 @@ func (l *language) readPages(files assets) error {
 	return nil
 }
 
-// layout is what stands around every page.
+// layout is the data of the frame around every page.
 type layout struct {
 	Data      any
 	Who       visitor
 	Language  *language
 	Languages languages
-	Places    []place
+	Places    []navItem
 	Notice    *shownNotice
-	// Here is where a change of language leads back to. Login is empty on the page of the login.
+	// Here is the URL to return to after changing the language. Login is empty on the login page.
 	Here, Login string
-	// Once says that the page cannot be asked for again, in this or another language: it may show a secret.
+	// Once is true if the page cannot be requested again, even in another language, because it may show a secret.
 	Once bool
-	// Guessed is the origin that commands name, unless that is configured. The script compares it with the browser's.
+	// Guessed is the origin used in commands if http.host is not set. The script compares it with the browser's origin.
 	Guessed string
 }
 
-// Name is the visitor's, as they typed it.
+// Name returns the visitor's name without the "user:" prefix.
 func (l layout) Name() string { return strings.TrimPrefix(l.Who.Name, "user:") }
 
-// loginLink leads to the login, and from there back here.
+// loginLink returns the URL of the login page, which then redirects back to the current page.
 func (v *visit) loginLink() string {
 	if v.here() == home {
 		return loginPath
@@ -78,12 +78,12 @@ func (v *visit) loginLink() string {
 	return link(loginPath, "next", v.here())
 }
 
-// render answers with pages/NAME.html, whose dot is data.
+// render responds with the template pages/NAME.html, executed with data.
 func (v *visit) render(name string, data any) error { return v.renderAs(http.StatusOK, name, data) }
 
-// renderAs is render with another status. On an error nothing was written.
+// renderAs is like render with the given status. If it returns an error, it has written nothing.
 func (v *visit) renderAs(status int, name string, data any) error {
-	if status >= http.StatusInternalServerError && v.gone() {
+	if status >= http.StatusInternalServerError && v.clientGone() {
 		v.w.WriteHeader(statusClientClosed)
 		return nil
 	}
@@ -96,12 +96,12 @@ func (v *visit) renderAs(status int, name string, data any) error {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
 	around := layout{
-		Data: data, Who: v.who, Language: v.language, Languages: v.console.languages,
-		Places: v.places(status), Notice: v.takeNotice(), Here: v.here(),
+		Data: data, Who: v.user, Language: v.language, Languages: v.console.languages,
+		Places: v.navItems(status), Notice: v.takeNotice(), Here: v.here(),
 		Once: v.r.Method == http.MethodPost && status == http.StatusOK,
 	}
 	if !v.console.cfg.Logins.HasHost() {
-		around.Guessed = v.who.Site.String()
+		around.Guessed = v.user.Site.String()
 	}
 	if !strings.HasPrefix(v.r.URL.Path, loginPath) {
 		around.Login = v.loginLink()
@@ -110,8 +110,8 @@ func (v *visit) renderAs(status int, name string, data any) error {
 	if err := page.ExecuteTemplate(&out, "layout", around); err != nil {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
-	body := reveal(out.Bytes())
-	v.yield() // a slow reader holds no turn
+	body := escapeInvisible(out.Bytes())
+	v.releaseSlot() // a slow client must not hold a slot
 	v.w.Header().Set("Content-Type", "text/html; charset=utf-8")
 	v.w.Header().Set("Content-Length", strconv.Itoa(len(body)))
 	v.w.WriteHeader(status)
@@ -119,16 +119,17 @@ func (v *visit) renderAs(status int, name string, data any) error {
 	return nil
 }
 
-// reveal writes characters that would reorder or hide text, or steer a terminal into which they are pasted, by their number
-// (CONSOLE-3). It works on the whole page, so that no template can forget it; none of ours has such a character.
-func reveal(page []byte) []byte {
+// escapeInvisible replaces characters that could reorder or hide text, or control a terminal when pasted, with their code
+// points (CONSOLE-3). It processes the whole page so that no template can omit it. The templates contain no such
+// characters.
+func escapeInvisible(page []byte) []byte {
 	out := make([]byte, 0, len(page))
 	for len(page) > 0 {
 		r, size := utf8.DecodeRune(page)
 		switch {
 		case r >= ' ' && r <= '~':
 			out = append(out, byte(r))
-		case unseen(r):
+		case isInvisible(r):
 			out = fmt.Appendf(out, "‹U+%04X›", r)
 		default:
 			out = utf8.AppendRune(out, r)
@@ -138,7 +139,7 @@ func reveal(page []byte) []byte {
 	return out
 }
 
-func unseen(r rune) bool {
+func isInvisible(r rune) bool {
 	switch r {
 	case '\n', '\r', '\t', '\u200C', '\u200D': // Persian and emoji need the joiners
 		return false

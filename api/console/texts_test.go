@@ -14,7 +14,7 @@ import (
 var (
 	placeholder = regexp.MustCompile("\\{[0-9]\\}|`[^`]*`")
 	literal     = regexp.MustCompile(`"([a-z][a-zA-Z0-9_-]*(?:\.[a-zA-Z0-9_-]*)+)"`)
-	// asked finds a key that is handed whole to what translates.
+	// asked matches a complete key that is passed to a translation function.
 	asked  = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
 	plural = regexp.MustCompile(`\.(one|other)$`)
 )
@@ -51,7 +51,7 @@ func TestEachLanguageHasEachTextWithItsPlaceholders(t *testing.T) {
 		return slices.Compact(slices.Sorted(slices.Values(placeholder.FindAllString(text, -1))))
 	}
 	english := textsOf(t, "en")
-	for _, l := range newRig(t).console.languages {
+	for _, l := range newHarness(t).console.languages {
 		for _, key := range slices.Sorted(maps.Keys(english)) {
 			switch text, ok := l.texts[key]; {
 			case !ok && strings.HasSuffix(key, ".one") && l.texts[plural.ReplaceAllString(key, ".other")] != "":
@@ -94,7 +94,7 @@ func TestEachTextIsUsedAndEachKeyHasAText(t *testing.T) {
 	}
 }
 
-// Words of a template would stay English in every language. Commands and names stand in <code>.
+// Literal words in a template would not be translated. Commands and names belong in <code>.
 func TestTemplatesHaveNoWordsOfTheirOwn(t *testing.T) {
 	action := regexp.MustCompile(`(?s)\{\{.*?\}\}`)
 	markup := regexp.MustCompile(`(?s)<code[^>]*>.*?</code>|<[^>]*>|&\w+;|Pontoon|UTC`)

@@ -15,65 +15,65 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// visit is one request for a page, or one form that was sent.
+// visit holds the state of one page request or form submission.
 type visit struct {
 	console  *Console
 	w        http.ResponseWriter
 	r        *http.Request
-	who      visitor
+	user     visitor
 	language *language
-	// yield gives up the request's turn, if it still has one.
-	yield func()
-	// gone says that the browser waits no longer, as with each search that typing overtakes.
-	gone func() bool
+	// releaseSlot releases the request's concurrency slot, if it still holds one.
+	releaseSlot func()
+	// clientGone reports whether the browser has cancelled the request, as it does with superseded searches.
+	clientGone func() bool
 }
 
 type visitKey struct{}
 
-// ctx is the context for calls: they are made as the visitor (CONSOLE-1).
+// ctx returns the context for API calls, which carries the visitor's identity (CONSOLE-1).
 func (v *visit) ctx() context.Context { return context.WithValue(v.r.Context(), visitKey{}, v) }
 
-// guarded makes an error of a panic in fn.
-func (v *visit) guarded(fn func() error) (err error) {
+// recovering calls fn and converts a panic to an error.
+func (v *visit) recovering(fn func() error) (err error) {
 	defer func() {
 		if cause := recover(); cause != nil {
 			v.console.cfg.OnPanic(v.r, cause)
-			err = panicked()
+			err = panicError()
 		}
 	}()
 	return fn()
 }
 
-func panicked() error {
+func panicError() error {
 	return connect.NewError(connect.CodeInternal, errors.New("internal error; see the node's log for the cause"))
 }
 
-// aside works on a part of a page in a goroutine of its own, where a panic would else end the node.
-func (v *visit) aside(parts *sync.WaitGroup, fn func()) {
-	parts.Go(func() { _ = v.guarded(func() error { fn(); return nil }) }) // the part stays empty
+// goPart loads a section of a page in a goroutine. It recovers from panics, which would otherwise crash the node.
+func (v *visit) goPart(parts *sync.WaitGroup, fn func()) {
+	parts.Go(func() { _ = v.recovering(func() error { fn(); return nil }) }) // after a panic, the section stays empty
 }
 
-// query is a parameter of the URL, without space around it.
-func (v *visit) query(name string) string { return tidy(v.r.URL.Query().Get(name)) }
+// query returns a trimmed URL parameter.
+func (v *visit) query(name string) string { return cleanInput(v.r.URL.Query().Get(name)) }
 
-// form is a field of the form that was sent, without space around it.
-func (v *visit) form(name string) string { return tidy(v.r.PostForm.Get(name)) }
+// form returns a trimmed field of the submitted form.
+func (v *visit) form(name string) string { return cleanInput(v.r.PostForm.Get(name)) }
 
-// tidy makes what was typed or pasted fit for a message of the API, which takes only UTF-8.
-func tidy(s string) string { return strings.TrimSpace(strings.ToValidUTF8(s, "\uFFFD")) }
+// cleanInput trims user input and makes it valid UTF-8, which the API requires.
+func cleanInput(s string) string { return strings.TrimSpace(strings.ToValidUTF8(s, "\uFFFD")) }
 
 func (v *visit) readForm() error {
 	if v.r.Method != http.MethodPost {
 		return nil
 	}
-	var most int64 = formBound
-	if v.who.stranger() {
-		most = strangerFormBound
+	var most int64 = maxFormSize
+	if v.user.anonymous() {
+		most = maxAnonymousFormSize
 	}
 	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, most)
 	err := v.r.ParseForm()
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return cmp.Or(v.who.ended, refuse(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(most)))
+		return cmp.Or(v.user.ended, refuse(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(most)))
 	}
 	if err != nil {
 		return badRequest("frame.form.broken")
@@ -81,24 +81,25 @@ func (v *visit) readForm() error {
 	return nil
 }
 
-// text is a text in the visitor's language, without markup.
+// text returns a translation in the visitor's language, as plain text.
 func (v *visit) text(key string, args ...any) string { return v.language.plain(key, args...) }
 
-// redirect sends the browser on to a page, which it asks for by GET.
+// redirect responds with 303 See Other.
 func (v *visit) redirect(to string) error {
 	v.w.Header().Set("Location", to)
 	v.w.WriteHeader(http.StatusSeeOther)
 	return nil
 }
 
-// with is the URL of this page with parameters changed, given as pairs of name and value. An empty value removes one.
+// with returns the current URL with the given name and value pairs set. An empty value removes the parameter.
 func (v *visit) with(pairs ...string) string {
 	return linkWith(v.r.URL.EscapedPath(), v.r.URL.Query(), pairs)
 }
 
-// here is the page to come back to after a login or a change of language. For a form that is the page it stood on.
+// here returns the URL to return to after a login or a language change. For a POST, that is the page that contained the
+// form.
 func (v *visit) here() string {
-	if strings.HasPrefix(v.r.URL.Path, loginPath+"/") { // a step of a login is not taken twice
+	if strings.HasPrefix(v.r.URL.Path, loginPath+"/") { // login steps must not be repeated
 		return loginPath
 	}
 	if v.r.Method != http.MethodPost {
@@ -111,7 +112,7 @@ func (v *visit) here() string {
 	return localPath(from.RequestURI())
 }
 
-// link is the URL of a path with parameters, given as pairs of name and value. Those without a value are left out.
+// link returns path with the given name and value pairs as its query. Empty values are omitted.
 func link(path string, pairs ...string) string { return linkWith(path, url.Values{}, pairs) }
 
 func linkWith(path string, query url.Values, pairs []string) string {
@@ -126,7 +127,7 @@ func linkWith(path string, query url.Values, pairs []string) string {
 	return path + "?" + query.Encode()
 }
 
-// localPath is next if that is a page of the console, and else the first page: it is safe to send a browser to.
+// localPath returns next if it is a console URL, and otherwise the start page. The result is safe to redirect to.
 func localPath(next string) string {
 	u, err := url.Parse(next)
 	if err != nil || !strings.HasPrefix(next, home) || strings.Contains(u.Path, `\`) || slices.Contains(strings.Split(u.Path, "/"), "..") {

@@ -6,29 +6,29 @@ import (
 	"github.com/pontoon-registry/pontoon/api/admin"
 )
 
-// visitor is who looks at a page.
+// visitor is the user who makes a request.
 type visitor struct {
-	// Name and Subject (user:ann) are empty for who has not logged in.
+	// Name and Subject (such as user:ann) are empty for an anonymous visitor.
 	Name, Subject string
-	// CanLogIn says that the registry has a login.
+	// CanLogIn is true if the registry has authentication.
 	CanLogIn bool
-	// MakesTokens is false for who came by a personal token, or has not logged in.
+	// MakesTokens is false if the visitor is anonymous or logged in with a personal token.
 	MakesTokens bool
-	// Site has the scheme and host at which clients reach the registry.
+	// Site holds the scheme and host at which clients reach the registry.
 	Site url.URL
-	// ended says why the cookie that came no longer counts.
+	// ended is the reason why the request's session cookie is no longer valid.
 	ended error
 }
 
-// stranger says that the visitor could log in and has not.
-func (who visitor) stranger() bool { return who.CanLogIn && who.Name == "" }
+// anonymous reports whether the registry has authentication and the visitor has not logged in.
+func (who visitor) anonymous() bool { return who.CanLogIn && who.Name == "" }
 
-// identify sets v.who, and puts the visitor into the context of v.r. After an error that is an anonymous one.
+// identify sets v.user and adds the identity to the context of v.r. After an error, the visitor is anonymous.
 func (c *Console) identify(v *visit) error {
 	who, err := c.cfg.Logins.Visitor(v.r)
-	v.who = visitor{CanLogIn: !who.Open(), MakesTokens: who.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: who.Ended}
+	v.user = visitor{CanLogIn: !who.Open(), MakesTokens: who.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: who.Ended}
 	if who.LoggedIn() {
-		v.who.Name, v.who.Subject = who.Name, who.Subject
+		v.user.Name, v.user.Subject = who.Name, who.Subject
 	}
 	v.r = v.r.WithContext(admin.Visit(v.r, v.w.Header().Get(requestIDHeader), who.Identity))
 	return err

@@ -1,0 +1,186 @@
+package console
+
+import (
+	"cmp"
+	"net/http"
+	"net/url"
+	"slices"
+	"strings"
+
+	"connectrpc.com/connect"
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// protectTries limits the attempts to change a protection when the access rules are modified concurrently.
+	protectTries = 5
+	// maxGeneratedName keeps a generated protection name within the API's limit, in characters.
+	maxGeneratedName = 200
+)
+
+// touches reports whether any of the patterns contains the scope or is contained in it.
+func (s scope) touches(patterns []string) bool {
+	return policy.Covers(patterns, s.Pattern()) || slices.ContainsFunc(patterns, func(p string) bool { return policy.Covers([]string{s.Pattern()}, p) })
+}
+
+func (c *Console) showProtections(v *visit) error {
+	in, tag := scope(v.query("repository")), v.query("tag")
+	return c.renderProtections(v, url.Values{
+		"repository": {in.Text()}, "repositories": {in.Text()}, "tags": {tag}, "move": {"on"}, "delete": {"on"},
+	}, nil)
+}
+
+func (c *Console) renderProtections(v *visit, form url.Values, cause error) error {
+	now, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+	if err != nil {
+		return err
+	}
+	in := scope(form.Get("repository"))
+	p := struct {
+		Scope   scope
+		Rows    []*metav1.Protection
+		Fields  formFields
+		Problem *problem
+		Verbs   verbs
+	}{
+		in, slices.DeleteFunc(now.GetPolicy().GetProtections(), func(p *metav1.Protection) bool { return !in.touches(p.GetRepositories()) }),
+		filled(form,
+			formField{Name: "repositories", Key: "repositories", Required: true}, formField{Name: "tags", Key: "tags", Required: true},
+			formField{Name: "except_tags", Key: "except"},
+			formField{Name: "move", Key: "move", Kind: "check"}, formField{Name: "delete", Key: "delete", Kind: "check"},
+			formField{Name: "name", Key: "protection"}),
+		v.problem(cause), c.verbsOn(v, in.Text()),
+	}
+	return v.renderAs(statusOfForm(p.Problem), "act-protect", p)
+}
+
+// editProtection replaces the named protection with the result of edit. Nil stands for no protection, in both the
+// argument and the result. The update is conditional on the revision that was read, so concurrent changes are not lost.
+// It returns nil if nothing would change.
+func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*metav1.Protection) (*metav1.Protection, error)) (*adminv1.PolicyChange, error) {
+	for try := 1; ; try++ {
+		now, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+		if err != nil {
+			return nil, err
+		}
+		apply := func(all []*metav1.Protection, dryRun bool) (*adminv1.PolicyChange, error) {
+			res, err := invoke(v, c.api.Access.ApplyPolicy, &adminv1.ApplyPolicyRequest{
+				Policy: &metav1.Policy{Protections: all}, Sections: []string{policy.SectionProtect}, Revision: new(now.GetPolicy().GetRevision()), DryRun: dryRun,
+			})
+			return res.GetChange(), err
+		}
+		var previous *metav1.Protection
+		all := slices.Clone(now.GetPolicy().GetProtections())
+		if i := slices.IndexFunc(all, func(p *metav1.Protection) bool { return p.GetName() == name }); i >= 0 {
+			previous = all[i]
+			all = slices.Delete(all, i, i+1)
+		}
+		next, err := edit(previous)
+		if err != nil || proto.Equal(previous, next) {
+			return nil, err
+		}
+		if next != nil {
+			all = append(all, next)
+		}
+		var change *adminv1.PolicyChange
+		unchanged, err := apply(now.GetPolicy().GetProtections(), true)
+		if err == nil {
+			change, err = apply(all, dryRun)
+		}
+		if err == nil { // drop warnings that exist without this change
+			change.Warnings = slices.DeleteFunc(change.Warnings, func(w string) bool { return slices.Contains(unchanged.GetWarnings(), w) })
+		}
+		if !hasCode(err, connect.CodeAborted) || try == protectTries {
+			return change, err
+		}
+	}
+}
+
+func parseProtection(v *visit) *metav1.Protection {
+	p := &metav1.Protection{Repositories: splitList(v.form("repositories")), Tags: splitList(v.form("tags")), ExceptTags: splitList(v.form("except_tags"))}
+	p.Name = cmp.Or(v.form("name"), shorten(strings.Join(p.GetRepositories(), ",")+":"+strings.Join(p.GetTags(), ","), maxGeneratedName))
+	if v.form("move") != "" {
+		p.Move = []string{policy.Nobody}
+	}
+	if v.form("delete") != "" {
+		p.Delete = []string{policy.Nobody}
+	}
+	return p
+}
+
+func (c *Console) protect(v *visit) error {
+	if err := c.expandProjects(v, v.r.PostForm, "repositories"); err != nil {
+		return c.renderProtections(v, v.r.PostForm, err)
+	}
+	next, taken := parseProtection(v), badRequest("act.protect.taken")
+	var isTaken bool
+	change, err := c.editProtection(v, next.GetName(), false, func(previous *metav1.Protection) (*metav1.Protection, error) {
+		if isTaken = previous != nil && !proto.Equal(previous, next); isTaken {
+			return nil, taken
+		}
+		return next, nil
+	})
+	flash := notice{Tone: good, Key: "act.protect.done", Args: []string{next.GetName()}}
+	switch warnings := change.GetWarnings(); {
+	case isTaken || isRejection(err):
+		return c.renderProtections(v, v.r.PostForm, err)
+	case err != nil:
+		return err
+	case change == nil:
+		flash.Tone, flash.Key = info, "act.protect.already"
+	case len(warnings) > 0:
+		flash.Tone, flash.Key, flash.Args = warn, "act.protect.warned", append(flash.Args, warnings[0])
+	}
+	return v.redirectWith(link("/ui/protect", "repository", v.form("repository")), flash)
+}
+
+type removeProtectionPage struct {
+	Scope      scope
+	Protection *metav1.Protection
+	Change     *adminv1.PolicyChange
+}
+
+// Seen returns the fingerprint of the protection.
+func (p *removeProtectionPage) Seen() string {
+	previous := p.Protection
+	return fingerprint(previous.GetRepositories(), previous.GetTags(), previous.GetExceptTags(), previous.GetMove(), previous.GetDelete())
+}
+
+// Back returns the URL of the list that the visitor came from.
+func (p *removeProtectionPage) Back() string {
+	return link("/ui/protect", "repository", p.Scope.Text())
+}
+
+// removeProtection previews the removal of a protection if seen is empty, and otherwise removes it if its fingerprint is
+// still seen. The name is always read from the URL, because it may contain characters that pages escape or that
+// cleanInput trims.
+func (c *Console) removeProtection(v *visit, seen string) (err error) {
+	p, name := &removeProtectionPage{Scope: scope(v.query("repository"))}, v.r.URL.Query().Get("name")
+	p.Change, err = c.editProtection(v, name, seen == "", func(previous *metav1.Protection) (*metav1.Protection, error) {
+		if p.Protection = previous; seen != "" && seen != p.Seen() {
+			return previous, nil
+		}
+		return nil, nil
+	})
+	switch {
+	case err != nil:
+		return err
+	case p.Protection == nil:
+		return v.redirectWith(p.Back(), notice{Tone: info, Key: "act.lift.already", Args: []string{name}})
+	case p.Change == nil:
+		return v.redirectWith(link("/ui/protect/lift", "repository", p.Scope.Text(), "name", name), notice{Tone: warn, Key: "act.changed"})
+	case len(p.Change.GetChanges()) == 0: // the API ignores protections that the visitor does not administer
+		return v.renderAs(http.StatusForbidden, "act-lift", p)
+	case seen == "":
+		return v.render("act-lift", p)
+	}
+	return v.redirectWith(p.Back(), notice{Tone: good, Key: "act.lift.done", Args: []string{name}})
+}
+
+func (c *Console) showProtectionRemoval(v *visit) error { return c.removeProtection(v, "") }
+
+func (c *Console) doProtectionRemoval(v *visit) error { return c.removeProtection(v, v.form("seen")) }

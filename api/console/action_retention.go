@@ -1,0 +1,141 @@
+package console
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/encoding/protojson"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// planRows is the maximum number of tags in a plan. It also limits a run from the console, because the form carries
+	// the tags.
+	planRows = 500
+	runRows  = 20
+)
+
+func (c *Console) showRetention(v *visit) error {
+	now, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	if err != nil {
+		return err
+	}
+	in := scope(v.query("repositories"))
+	runs := slices.DeleteFunc(now.GetRuns(), func(r *adminv1.RetentionRun) bool { return !in.touches([]string{r.GetRepositories()}) })
+	rules := slices.DeleteFunc(now.GetPolicy().GetRules(), func(r *metav1.RetentionRule) bool { return !in.touches(r.GetRepositories()) })
+	return v.render("act-retention", struct {
+		Scope             scope
+		Schedule, Waiting string
+		Rules             []ruleView
+		Runs              []*adminv1.RetentionRun
+		Verbs             verbs
+		// Partial is true if rules that the visitor cannot see may also apply.
+		Partial bool
+	}{
+		in, now.GetPolicy().GetSchedule(), now.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, in.Pattern()),
+		!c.verbsOn(v, policy.Everything).Has("review"),
+	})
+}
+
+// plan holds the first tags to delete, and a summary of all of them.
+type plan struct {
+	Rows    []*adminv1.Verdict
+	Summary *adminv1.PlanSummary
+}
+
+// Cut reports whether the plan deletes more than Rows lists.
+func (p plan) Cut() bool { return int64(len(p.Rows)) < p.Summary.GetRemoved() }
+
+// RemovedTags returns how many tags the plan removes, without the replaced images.
+func (p plan) RemovedTags() int64 { return p.Summary.GetRemoved() - p.Summary.GetReplacedImages() }
+
+// Carried encodes the summary for the form.
+func (p plan) Carried() (string, error) {
+	s := p.Summary
+	text, err := protojson.Marshal(&adminv1.PlanSummary{ClusterId: s.GetClusterId(), Index: s.GetIndex(), Repositories: s.GetRepositories(), Era: s.GetEra()})
+	return string(text), err
+}
+
+// Lines encodes the rows for the form.
+func (p plan) Lines() string {
+	var lines []string
+	for _, r := range p.Rows {
+		lines = append(lines, fmt.Sprint(r.GetRepository(), " ", r.GetTag(), " ", r.GetDigest(), " ", r.GetRevision()))
+	}
+	return strings.Join(lines, " ")
+}
+
+// parsePlan decodes the output of Carried and Lines. The input need not be trusted, because the API evaluates each tag
+// again.
+func parsePlan(v *visit) (*adminv1.ApplyRetentionRequest, error) {
+	const wordsOfRow = 4
+	req, words := &adminv1.ApplyRetentionRequest{Plan: &adminv1.PlanSummary{}}, strings.Fields(v.form("tags"))
+	if protojson.Unmarshal([]byte(v.form("plan")), req.GetPlan()) != nil || len(words)%wordsOfRow != 0 || len(words) > planRows*wordsOfRow {
+		return nil, badRequest("act.bad.index")
+	}
+	req.Plan.Once = nil
+	for row := range slices.Chunk(words, wordsOfRow) {
+		revision, err := parseIndex(row[3])
+		if err != nil {
+			return nil, err
+		}
+		req.Verdicts = append(req.Verdicts, &adminv1.Verdict{Repository: row[0], Tag: row[1], Digest: row[2], Revision: revision, Remove: true})
+	}
+	return req, nil
+}
+
+// makePlan evaluates the given rules, or the current rules if nil. It keeps at most the given number of rows.
+func (c *Console) makePlan(v *visit, pattern string, rules *metav1.RetentionPolicy, rows int) (p plan, err error) {
+	req := &adminv1.PlanRetentionRequest{Repositories: pattern, Policy: rules, OnlyRemoved: true}
+	err = invokeStream(v, c.api.Retention.PlanRetention, req, func(m *adminv1.PlanRetentionResponse) bool {
+		p.Rows, p.Summary = append(p.Rows, m.GetVerdicts()[:min(len(m.GetVerdicts()), rows-len(p.Rows))]...), m.GetSummary()
+		return true
+	})
+	return p, err
+}
+
+func (c *Console) showPlan(v *visit) error {
+	in := scope(v.query("repositories"))
+	p, err := c.makePlan(v, in.Pattern(), nil, planRows)
+	if err != nil {
+		return err
+	}
+	now, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	if err != nil {
+		return err
+	}
+	return v.render("act-plan", struct {
+		Scope   scope
+		Plan    plan
+		Waiting bool
+		Verbs   verbs
+	}{in, p, now.GetWaiting() != "", c.verbsOn(v, in.Pattern())})
+}
+
+// runPlan deletes only tags that the page listed and that are unchanged since. Resubmitting the form deletes nothing.
+func (c *Console) runPlan(v *visit) error {
+	req, err := parsePlan(v)
+	if err != nil {
+		return err
+	}
+	res, err := invoke(v, c.api.Retention.ApplyRetention, req)
+	if err != nil {
+		return err
+	}
+	in, run := scope(v.form("repositories")), fmt.Sprint(res.GetRun())
+	if len(res.GetSpared()) > 0 {
+		return v.render("act-run", struct {
+			Scope scope
+			*adminv1.ApplyRetentionResponse
+		}{in, res})
+	}
+	flash := notice{Tone: good, Key: "act.run.done", Args: []string{run, fmt.Sprint(res.GetRemoved())}}
+	if res.GetRemoved() > 0 {
+		flash.Link, flash.LinkKey = link("/ui/restore", "run", run, "repositories", in.Text()), "act.undo"
+	}
+	return v.redirectWith(link("/ui/retention", "repositories", in.Text()), flash)
+}

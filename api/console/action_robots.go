@@ -1,0 +1,239 @@
+package console
+
+import (
+	"net/http"
+	"net/url"
+	"slices"
+	"time"
+
+	"connectrpc.com/connect"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// robotRow is a robot account with the access rules that apply to it, directly or through a group.
+type robotRow struct {
+	*adminv1.Robot
+	Rules []*metav1.Rule
+}
+
+// Newest returns the robot's latest secret, or nil if it never had one.
+func (r robotRow) Newest() *adminv1.Secret { return lastSecret(r.GetSecrets()) }
+
+// Used returns the time at which any of the robot's secrets was last used.
+func (r robotRow) Used() (last time.Time) {
+	for _, s := range r.GetSecrets() {
+		if at := s.GetLastUsed().AsTime(); at.After(last) {
+			last = at
+		}
+	}
+	return last
+}
+
+func robotRowsOf(robots []*adminv1.Robot, p *metav1.Policy) (rows []robotRow) {
+	for _, robot := range robots {
+		subject := policy.KindRobot + robot.GetName()
+		names := map[string]bool{subject: true}
+		for _, g := range p.GetGroups() {
+			names[policy.KindGroup+g.GetName()] = slices.Contains(g.GetMembers(), subject)
+		}
+		row := robotRow{Robot: robot}
+		for _, rule := range p.GetRules() {
+			if slices.ContainsFunc(rule.GetWho(), func(who string) bool { return names[who] }) {
+				row.Rules = append(row.Rules, rule)
+			}
+		}
+		rows = append(rows, row)
+	}
+	return rows
+}
+
+func (c *Console) showRobots(v *visit) error {
+	list, err := invoke(v, c.api.Access.ListRobots, &adminv1.ListRobotsRequest{PageSize: listRows, PageToken: v.query("page")})
+	if err != nil {
+		return err
+	}
+	rules, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+	return v.render("act-robots", struct {
+		Rows         []robotRow
+		RulesProblem *problem
+		Pager        pager
+		Verbs        verbs
+		New          string
+	}{
+		robotRowsOf(list.GetRobots(), rules.GetPolicy()), v.problem(err), pagerOf(v, "", list.GetNextPageToken()), c.verbsOn(v, ""),
+		link("/ui/robots/new", "repositories", v.query("repositories")),
+	})
+}
+
+// findRobot returns nil if the robot does not exist or the visitor cannot see it.
+func (c *Console) findRobot(v *visit, name string) (*adminv1.Robot, error) {
+	if name == "" {
+		return nil, badRequest("act.bad.name")
+	}
+	list, err := invoke(v, c.api.Access.ListRobots, &adminv1.ListRobotsRequest{Name: name})
+	if len(list.GetRobots()) == 0 {
+		return nil, err
+	}
+	return list.GetRobots()[0], nil
+}
+
+func (c *Console) showNewRobot(v *visit) error {
+	form := url.Values{"role": {"developer"}, "repositories": {v.query("repositories")}, "lifetime": {"never"}}
+	return c.renderNewRobot(v, form, nil)
+}
+
+func (c *Console) renderNewRobot(v *visit, form url.Values, cause error) error {
+	p := struct {
+		Fields, More formFields
+		Problem      *problem
+		Verbs        verbs
+	}{
+		filled(form,
+			formField{Name: "name", Key: "robot", Required: true},
+			formField{Name: "description", Key: "robot_description"},
+			roleField("role"),
+			formField{Name: "repositories", Key: "repositories", Required: true},
+			lifetimeField()),
+		filled(form, formField{Name: "tags", Key: "robot_tags"}, formField{Name: "from", Key: "from"}),
+		v.problem(cause), c.verbsOn(v, ""),
+	}
+	return v.renderAs(statusOfForm(p.Problem), "act-robot-new", p)
+}
+
+func (c *Console) createRobot(v *visit) error {
+	if err := c.expandProjects(v, v.r.PostForm, "repositories"); err != nil {
+		return c.renderNewRobot(v, v.r.PostForm, err)
+	}
+	lifetime, err := parseSpan(v.form("lifetime"))
+	if err != nil {
+		return err
+	}
+	res, err := invoke(v, c.api.Access.CreateRobot, &adminv1.CreateRobotRequest{
+		Name: v.form("name"), Description: v.form("description"), Role: v.form("role"), Lifetime: lifetime,
+		Repositories: splitList(v.form("repositories")), Tags: splitList(v.form("tags")), From: splitList(v.form("from")),
+	})
+	if hasCode(err, connect.CodeAborted) { // possibly created by this form, if the response was lost
+		if robot, _ := c.findRobot(v, v.form("name")); robot != nil {
+			return v.redirectWith(link("/ui/robots/secrets", "name", robot.GetName()), notice{Tone: warn, Key: "act.robot.exists", Args: []string{robot.GetName()}})
+		}
+	}
+	if isRejection(err) {
+		return c.renderNewRobot(v, v.r.PostForm, err)
+	}
+	if err != nil {
+		return err
+	}
+	return c.showSecret(v, res.GetIssued())
+}
+
+func (c *Console) showRobot(v *visit) error {
+	return c.renderRobot(v, v.query("name"), url.Values{"overlap": {"24h"}, "lifetime": {"same"}}, nil)
+}
+
+func (c *Console) renderRobot(v *visit, name string, form url.Values, cause error) error {
+	robot, err := c.findRobot(v, name)
+	if err != nil {
+		return err
+	}
+	if robot == nil {
+		return robotGone(v, name)
+	}
+	rules, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+	lifetime := lifetimeField()
+	lifetime.Choices = append([]string{"same"}, lifetime.Choices...)
+	p := struct {
+		Robot                 robotRow
+		Secrets               secretTable
+		Fields                formFields
+		Problem, RulesProblem *problem
+		Verbs                 verbs
+	}{
+		robotRowsOf([]*adminv1.Robot{robot}, rules.GetPolicy())[0], secretTableOf(robot.GetSecrets()),
+		filled(form, spanField("overlap", "now", "1h", "24h", "168h"), lifetime), v.problem(cause), v.problem(err), c.verbsOn(v, ""),
+	}
+	return v.renderAs(statusOfForm(p.Problem), "act-robot", p)
+}
+
+func robotGone(v *visit, name string) error {
+	return v.redirectWith("/ui/robots", notice{Tone: info, Key: "act.robot.gone", Args: []string{name}})
+}
+
+// rotateRobot does nothing if the robot has a newer secret than the page showed. Otherwise a resubmitted form would
+// expire the secret that it issued the first time.
+func (c *Console) rotateRobot(v *visit) (err error) {
+	req := &adminv1.RotateRobotRequest{Name: v.form("name"), Newest: new(v.form("seen"))}
+	if req.Overlap, err = parseSpan(v.form("overlap")); err != nil {
+		return err
+	}
+	if req.Lifetime, err = parseSpan(v.form("lifetime")); err != nil {
+		return err
+	}
+	res, err := invoke(v, c.api.Access.RotateRobot, req)
+	if hasCode(err, connect.CodeAborted) {
+		return v.redirectWith(link("/ui/robots/secrets", "name", req.GetName()), notice{Tone: warn, Key: "act.robot.rotated"})
+	}
+	if isRejection(err) {
+		return c.renderRobot(v, req.GetName(), v.r.PostForm, err)
+	}
+	if err != nil {
+		return err
+	}
+	return c.showSecret(v, res.GetIssued())
+}
+
+type robotRemovalPage struct {
+	Name    string
+	Seen    string
+	Changed bool
+	Change  *adminv1.PolicyChange
+}
+
+// Words formats a change as `pontoon access apply` does.
+func (robotRemovalPage) Words(c *adminv1.EntryChange) string {
+	return c.GetSection() + ": " + c.GetName() + " " + c.GetKind()
+}
+
+func (c *Console) showRobotRemoval(v *visit) error {
+	return c.robotRemoval(v, v.query("name"), func(p robotRemovalPage) error { return v.render("act-robot-remove", p) })
+}
+
+// robotRemoval calls then with a preview of the removal, if the robot exists.
+func (c *Console) robotRemoval(v *visit, name string, then func(robotRemovalPage) error) error {
+	robot, err := c.findRobot(v, name)
+	if err != nil {
+		return err
+	}
+	if robot == nil {
+		return robotGone(v, name)
+	}
+	res, err := invoke(v, c.api.Access.RemoveRobot, &adminv1.RemoveRobotRequest{Name: name, DryRun: true})
+	if err != nil {
+		return err
+	}
+	p := robotRemovalPage{Name: name, Change: res.GetChange()}
+	shown := []any{lastSecret(robot.GetSecrets()).GetId()} // distinguishes a new robot with the same name
+	for _, change := range p.Change.GetChanges() {
+		shown = append(shown, p.Words(change))
+	}
+	p.Seen = fingerprint(shown...)
+	return then(p)
+}
+
+func (c *Console) removeRobot(v *visit) error {
+	return c.robotRemoval(v, v.form("name"), func(p robotRemovalPage) (err error) {
+		if p.Changed = p.Seen != v.form("seen"); !p.Changed {
+			_, err = invoke(v, c.api.Access.RemoveRobot, &adminv1.RemoveRobotRequest{Name: p.Name, Revision: new(p.Change.GetRevision())})
+			p.Changed = hasCode(err, connect.CodeAborted)
+		}
+		if p.Changed {
+			return v.renderAs(http.StatusConflict, "act-robot-remove", p)
+		}
+		if err != nil {
+			return err
+		}
+		return v.redirectWith("/ui/robots", notice{Tone: good, Key: "act.robot.removed", Args: []string{p.Name}})
+	})
+}

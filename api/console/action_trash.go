@@ -1,0 +1,113 @@
+package console
+
+import (
+	"cmp"
+	"net/http"
+	"strconv"
+	"strings"
+
+	"connectrpc.com/connect"
+
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+type trashRow struct {
+	What content
+	*adminv1.Value
+}
+
+// How returns the translation key for the way in which the value was removed.
+func (r trashRow) How() string { return "act.ending." + strings.ReplaceAll(r.GetEnding(), " ", "_") }
+
+// Restore returns the URL of the page that restores the row. Where a name was reused, the log index selects the repository.
+func (r trashRow) Restore() string {
+	if r.GetNameReused() {
+		return r.What.At("/ui/restore", "moment", strconv.FormatUint(r.GetEnded().GetIndex()-1, 10))
+	}
+	return r.What.At("/ui/restore")
+}
+
+func (c *Console) showTrash(v *visit) error {
+	p := struct {
+		Scope             scope
+		Rows              []trashRow
+		Pager             pager
+		Restores, Empties bool
+		Problem           *problem
+	}{Scope: scope(v.query("repositories"))}
+	req := &adminv1.ListTrashRequest{Repositories: p.Scope.Pattern(), PageSize: listRows, PageToken: v.query("page")}
+	err := invokeStream(v, c.api.History.ListTrash, req, func(m *adminv1.ListTrashResponse) bool {
+		for _, value := range m.GetValues() {
+			p.Rows = append(p.Rows, trashRow{content{Repository: value.GetRepository(), Tag: value.GetTag(), Digest: value.GetDigest()}, value})
+		}
+		p.Pager = pagerOf(v, "", m.GetNextPageToken())
+		return true
+	})
+	if isRejection(err) && c.meansProject(v, p.Scope.Text()) {
+		return v.redirect(link("/ui/trash", "repositories", p.Scope.Text()+"/**"))
+	}
+	if hasCode(err, connect.CodeInvalidArgument, connect.CodeNotFound) || isRejection(err) && v.user.Name != "" { // anonymous visitors are redirected to the login
+		p.Problem = v.problem(err)
+		return v.renderAs(p.Problem.Status, "act-trash", p)
+	}
+	if err != nil {
+		return err
+	}
+	may := c.verbsOn(v, p.Scope.Pattern())
+	p.Restores, p.Empties = may.Has("push"), may.Has("administer") && may.Has("delete")
+	if !p.Restores && strings.Contains(p.Scope.Pattern(), "*") { // the visitor may have permission in part of the scope
+		p.Restores = c.verbsOn(v, "").Has("push")
+	}
+	return v.render("act-trash", p)
+}
+
+type emptyingPage struct {
+	Scope scope
+	// Warning is the translation key of the reason why a submitted form is shown again.
+	Warning string
+	*adminv1.EmptyTrashResponse
+}
+
+func (c *Console) showEmptying(v *visit) error {
+	return c.renderEmptying(v, http.StatusOK, emptyingPage{Scope: scope(v.query("repositories"))})
+}
+
+func (c *Console) renderEmptying(v *visit, status int, p emptyingPage) (err error) {
+	p.EmptyTrashResponse, err = invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: p.Scope.Pattern(), Preview: true})
+	if err != nil {
+		return err
+	}
+	return v.renderAs(status, "act-empty", p)
+}
+
+// doEmptying empties the trash, except for entries added since the preview. It does nothing if a removed freeze or new
+// permissions would make it delete more than was previewed.
+func (c *Console) doEmptying(v *visit) error {
+	in := scope(v.form("repositories"))
+	seen, seenErr := parseSeenIndex(v.form("seen"))
+	shown, err := parseIndex(v.form("values"))
+	if err := cmp.Or(seenErr, err); err != nil {
+		return err
+	}
+	if v.form("name") != in.Pattern() {
+		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: in, Warning: "act.delete.mistyped"})
+	}
+	now, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen, Preview: true})
+	if err != nil {
+		return err
+	}
+	if uint64(now.GetValues()) > shown {
+		return c.renderEmptying(v, http.StatusConflict, emptyingPage{Scope: in, Warning: "act.delete.changed"})
+	}
+	res, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen})
+	flash := notice{Tone: good, Key: "act.empty.done", Args: []string{strconv.FormatInt(res.GetValues(), 10)}}
+	switch frozen := now.GetErasure().GetRemains(); {
+	case frozen != "" && hasCode(err, connect.CodeFailedPrecondition): // the call empties the rest and then reports the frozen entries
+		flash = notice{Tone: warn, Key: "act.empty.partly", Args: []string{frozen}}
+	case err != nil:
+		return err
+	case res.GetValues() == 0:
+		flash = notice{Tone: info, Key: "act.empty.already"}
+	}
+	return v.redirectWith(link("/ui/trash", "repositories", in.Text()), flash)
+}

@@ -1,0 +1,166 @@
+package console
+
+import (
+	"net/url"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// listRows is the page size of lists.
+const listRows = 50
+
+// routeBrowse adds the read-only pages that show the registry's contents.
+func (c *Console) routeBrowse() {
+	c.get("/ui/{$}", c.projects)
+	c.get("/ui/projects/{project}", c.project)
+	c.get("/ui/repositories/{name...}", c.tags)
+	c.get("/ui/manifests", c.manifests)
+	c.get("/ui/image", c.image)
+	c.get("/ui/verdict", c.verdict)
+	c.get("/ui/history", c.history)
+}
+
+// verbs lists the visitor's permissions, as reported by the API. They only select the links on a page; the API authorizes
+// each action again.
+type verbs []string
+
+// Has reports whether the list contains the named policy.Verb.
+func (s verbs) Has(verb string) bool { return slices.Contains(s, verb) }
+
+// repositoryName builds a repository's URLs. The name must have passed meta.ParseRepository or come from the API.
+type repositoryName string
+
+// Name returns the name as a string.
+func (r repositoryName) Name() string { return string(r) }
+
+// Project returns the first path component, or "library" for a name without a slash.
+func (r repositoryName) Project() string { return meta.ProjectOf(string(r)) }
+
+// InProject returns the name without its project.
+func (r repositoryName) InProject() string { return strings.TrimPrefix(string(r), r.Project()+"/") }
+
+// ProjectURL returns the URL of the project page.
+func (r repositoryName) ProjectURL() string { return "/ui/projects/" + r.Project() }
+
+// URL returns the URL of the tag list.
+func (r repositoryName) URL() string { return "/ui/repositories/" + string(r) }
+
+// ImageURL returns the URL of the image page for a tag or digest.
+func (r repositoryName) ImageURL(reference string) string {
+	return link("/ui/image", "repository", string(r), "reference", reference)
+}
+
+// VerdictURL returns the URL of the signatures and vulnerabilities of a tag or digest.
+func (r repositoryName) VerdictURL(reference string) string {
+	return link("/ui/verdict", "repository", string(r), "reference", reference)
+}
+
+// HistoryURL returns the URL of a tag's history.
+func (r repositoryName) HistoryURL(tag string) string {
+	return link("/ui/history", "repository", string(r), "tag", tag)
+}
+
+// sorting is the order of a list, selected by the parameter "order".
+type sorting struct {
+	v     *visit
+	order adminv1.Order
+}
+
+// sortingOf returns the requested order, or def if it is missing or unknown.
+func sortingOf(v *visit, def adminv1.Order) sorting {
+	for order := range adminv1.Order_ORDER_LARGEST + 1 { // version order is omitted: tags use it for "name"
+		if orderName(order) == v.query("order") {
+			return sorting{v, order}
+		}
+	}
+	return sorting{v, def}
+}
+
+func orderName(order adminv1.Order) string {
+	switch order {
+	case adminv1.Order_ORDER_NAME_DESCENDING:
+		return "-name"
+	case adminv1.Order_ORDER_NEWEST:
+		return "newest"
+	case adminv1.Order_ORDER_OLDEST:
+		return "oldest"
+	case adminv1.Order_ORDER_LARGEST:
+		return "largest"
+	}
+	return "name"
+}
+
+// ByName returns the header of the name column, with the given translation key. ByTime, ByCreation and BySize are
+// analogous.
+func (s sorting) ByName(key string) column {
+	return s.column(key, adminv1.Order_ORDER_UNSPECIFIED, adminv1.Order_ORDER_NAME_DESCENDING)
+}
+
+func (s sorting) ByTime(key string) column {
+	return s.column(key, adminv1.Order_ORDER_NEWEST, adminv1.Order_ORDER_OLDEST)
+}
+
+func (s sorting) ByCreation(key string) column {
+	c := s.ByTime(key)
+	c.Wide = true
+	return c
+}
+
+func (s sorting) BySize(key string) column {
+	c := s.column(key, adminv1.Order_ORDER_LARGEST, adminv1.Order_ORDER_LARGEST)
+	c.Number = true
+	return c
+}
+
+// column returns a header that selects the order first, or second if first is active. It drops the page token, which is
+// valid for only one order.
+func (s sorting) column(key string, first, second adminv1.Order) column {
+	c, next := column{Key: key}, first
+	if s.order == first {
+		next = second
+	}
+	c.Href = s.v.with("order", orderName(next), "page", "")
+	switch {
+	case s.order != first && s.order != second:
+	case s.order == adminv1.Order_ORDER_UNSPECIFIED, s.order == adminv1.Order_ORDER_OLDEST:
+		c.Sorted = "ascending"
+	default:
+		c.Sorted = "descending"
+	}
+	return c
+}
+
+// pagerOf builds page links from the API's page tokens, using the parameter "page".
+func pagerOf(v *visit, previous, next string) (p pager) {
+	if v.query("page") != "" {
+		p.First = v.with("page", "")
+	}
+	if previous != "" {
+		p.Previous = v.with("page", previous)
+	}
+	if next != "" {
+		p.Next = v.with("page", next)
+	}
+	return p
+}
+
+// coveringFreezes returns the freezes that cover an entire repository or pattern.
+func (c *Console) coveringFreezes(v *visit, repositories string) ([]*adminv1.Freeze, *problem) {
+	res, err := invoke(v, c.api.Care.ListFreezes, &adminv1.ListFreezesRequest{})
+	return slices.DeleteFunc(res.GetFreezes(), func(f *adminv1.Freeze) bool {
+		return !policy.Covers([]string{f.GetRepositories()}, repositories)
+	}), v.problem(err)
+}
+
+// externalLink returns a URL from an image or a scanner if it is safe to link to, and otherwise "". It rejects user
+// information, which can make one site look like another.
+func externalLink(text string) string {
+	if u, err := url.Parse(text); err != nil || u.Scheme != "https" || u.Hostname() == "" || u.User != nil || meta.Line(text, len(text)) != text {
+		return ""
+	}
+	return text
+}

@@ -1,0 +1,104 @@
+package console
+
+import (
+	"maps"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/api/suggest"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// stepInRow is the number of characters of a build step that a collapsed row shows.
+const stepInRow = 120
+
+// imageContent holds the layers and configuration of one manifest.
+type imageContent struct {
+	// Platform is the manifest's platform name within an index.
+	Platform string
+	*adminv1.Configuration
+	Layers   []layerRow
+	Unlisted int32
+	// Largest is the size of the largest layer. Shared is the total size of the distinct layers that other manifests also
+	// use.
+	Largest, Shared int64
+	Labels          []labelRow
+	Gaps            []string
+}
+
+type layerRow struct {
+	*adminv1.Layer
+	Number int
+}
+
+func contentOf(platform string, image *adminv1.DescribeImageResponse) *imageContent {
+	content := &imageContent{
+		Platform: platform, Configuration: image.GetConfiguration(), Unlisted: image.GetUnlistedLayers(),
+		Labels: labelsOf(image.GetConfiguration().GetLabels()), Gaps: image.GetGaps(),
+	}
+	counted := map[string]bool{}
+	for i, layer := range image.GetLayers() {
+		content.Layers = append(content.Layers, layerRow{layer, i + 1})
+		content.Largest = max(content.Largest, layer.GetSize())
+		if len(layer.GetSharedWith()) > 0 && !counted[layer.GetDigest()] {
+			content.Shared, counted[layer.GetDigest()] = content.Shared+layer.GetSize(), true
+		}
+	}
+	return content
+}
+
+// Step returns the instruction that created the layer, without the prefixes and suffixes that builders add.
+func (l layerRow) Step() string {
+	step := strings.TrimSuffix(l.GetCreatedBy(), " # buildkit")
+	if instruction, ok := strings.CutPrefix(step, "/bin/sh -c #(nop)"); ok {
+		return strings.TrimSpace(instruction)
+	}
+	if script, ok := strings.CutPrefix(strings.TrimPrefix(step, "RUN "), "/bin/sh -c "); ok {
+		return "RUN " + script
+	}
+	return step
+}
+
+// LongStep returns the truncated step if it is too long for a row, and otherwise "".
+func (l layerRow) LongStep() string {
+	step := []rune(strings.Join(strings.Fields(l.Step()), " "))
+	if len(step) <= stepInRow {
+		return ""
+	}
+	return string(step[:stepInRow]) + "…"
+}
+
+// Sharers returns links to the other images that use the layer.
+func (l layerRow) Sharers() (links []choice) {
+	for _, s := range l.GetSharedWith() {
+		head := imageHead{Repository: repositoryName(s.GetRepository()), Tag: s.GetTag(), Digest: s.GetDigest()}
+		link := choice{Name: s.GetRepository() + head.Separator() + head.Short(), URL: head.Repository.ImageURL(head.Reference())}
+		if !slices.Contains(links, link) { // the platforms of an index share its tag
+			links = append(links, link)
+		}
+	}
+	return links
+}
+
+// Line formats arguments as a shell command line.
+func (*imageContent) Line(arguments []string) string {
+	var words []string
+	for _, argument := range arguments {
+		words = append(words, suggest.ShellWord(argument))
+	}
+	return strings.Join(words, " ")
+}
+
+// labelRow is a label or an annotation.
+type labelRow struct {
+	Name, Value string
+	// Link is empty unless the value is a URL that is safe to link to.
+	Link string
+}
+
+func labelsOf(labels map[string]string) (rows []labelRow) {
+	for _, name := range slices.Sorted(maps.Keys(labels)) {
+		rows = append(rows, labelRow{name, labels[name], externalLink(labels[name])})
+	}
+	return rows
+}

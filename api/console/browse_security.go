@@ -1,0 +1,190 @@
+package console
+
+import (
+	"cmp"
+	"slices"
+	"strconv"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// statusBadge is the tone and translation key for a status from the server.
+type statusBadge struct {
+	Tone tone
+	Key  string
+}
+
+// badgeFor returns the badge for the status of a signature, scan or policy, or for a severity. Only known good statuses
+// get the good tone.
+func badgeFor(word string) statusBadge {
+	j := statusBadge{"plain", "look.word." + word}
+	switch word {
+	case "signed", "valid", "met", "done":
+		j.Tone = good
+	case "pending":
+		j.Tone = info
+	case "untrusted", "expired", "failed", "medium":
+		j.Tone = warn
+	case "revoked", "invalid", "unmet", "high", "critical":
+		j.Tone = bad
+	}
+	return j
+}
+
+// verdictBadges summarizes an image's signature and scan results.
+type verdictBadges struct {
+	*adminv1.TagVerdict
+	Signature statusBadge
+	// Counts lists the severities found, highest first.
+	Counts []severityCount
+	// Unmet is true if a policy is violated, and Refused if that blocks pulls.
+	Unmet, Refused bool
+}
+
+type severityCount struct {
+	Word  statusBadge
+	Count int32
+}
+
+// badgesOf summarizes verdict. It returns nil if verdict is nil.
+func badgesOf(verdict *adminv1.TagVerdict) *verdictBadges {
+	if verdict == nil {
+		return nil
+	}
+	b := &verdictBadges{TagVerdict: verdict, Signature: badgeFor(verdict.GetSigned())}
+	for s := metav1.Severity_SEVERITY_CRITICAL; s >= 0; s-- {
+		if name := meta.SeverityName(s); verdict.GetFindings()[name] > 0 {
+			b.Counts = append(b.Counts, severityCount{badgeFor(name), verdict.GetFindings()[name]})
+		}
+	}
+	for _, r := range verdict.GetRulings() {
+		if r.GetStanding() == "unmet" {
+			b.Unmet, b.Refused = true, b.Refused || r.GetRefusesPulls()
+		}
+	}
+	return b
+}
+
+// Lesser returns the number of vulnerabilities below the highest severity found.
+func (b *verdictBadges) Lesser() (n int32) {
+	for _, c := range b.Counts[min(1, len(b.Counts)):] {
+		n += c.Count
+	}
+	return n
+}
+
+// Whole reports whether every platform was scanned. Only then may a page state that there are no vulnerabilities.
+func (b *verdictBadges) Whole() bool { return b.GetScanned() > 0 && b.GetScanned() >= b.GetPlatforms() }
+
+type verdictPage struct {
+	Head imageHead
+	*adminv1.ExplainVerdictResponse
+	Verdict *verdictBadges
+	outline *adminv1.Outline
+
+	Search     searchBox
+	Severities []choice
+	// Findings is one page of the Matching vulnerabilities. Unlisted counts those that the API omitted, excluding
+	// severities below the filter.
+	Findings []*findingRow
+	Matching int
+	Unlisted int32
+	Narrowed bool
+	Pager    pager
+}
+
+// findingRow is a vulnerability in a package, with all platforms for which it was reported identically.
+type findingRow struct {
+	*adminv1.Vulnerability
+	Platforms []string
+}
+
+func (c *Console) verdict(v *visit) error {
+	image, err := c.describe(v)
+	if image == nil {
+		return err
+	}
+	page := verdictPage{Head: c.imageHead(v, "verdict", image), outline: image.GetOutline(), Search: v.search("look.search.findings", "repository", "reference", "severity")}
+	// Query by digest, so that a tag that moves concurrently cannot show one image's vulnerabilities under another image.
+	page.ExplainVerdictResponse, err = invoke(v, c.api.Verdict.ExplainVerdict, &adminv1.ExplainVerdictRequest{
+		Repository: page.Head.Repository.Name(), Reference: page.Head.Digest, Tag: page.Head.Tag, Severity: v.query("severity"),
+	})
+	if err != nil {
+		return err
+	}
+	page.Verdict = badgesOf(page.GetImage())
+	for _, name := range []string{"", "medium", "high", "critical"} {
+		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Chosen: name == v.query("severity")})
+	}
+	all := page.findings(strings.ToLower(v.query("q")))
+	page.Matching, page.Narrowed = len(all), v.query("q") != "" || v.query("severity") != ""
+	page.Findings, page.Pager = pageOf(v, all)
+	for _, r := range page.GetReports() {
+		page.Unlisted += r.GetUnlisted()
+	}
+	return v.render("verdict", page)
+}
+
+// findings returns the vulnerabilities whose ID or package contains search, most severe first.
+func (p verdictPage) findings(search string) (rows []*findingRow) {
+	seen := map[[7]string]*findingRow{}
+	for _, report := range p.GetReports() {
+		platform := p.PlatformName(report.GetPlatform())
+		for _, f := range report.GetFindings() {
+			if !strings.Contains(strings.ToLower(f.GetId()+"\n"+f.GetPackage()), search) {
+				continue
+			}
+			key := [7]string{f.GetId(), f.GetSeverity(), f.GetPackage(), f.GetVersion(), f.GetFixed(), f.GetExemption(), f.GetVex() + strconv.FormatBool(f.GetVexHonoured())}
+			if seen[key] == nil {
+				seen[key] = &findingRow{Vulnerability: f}
+				rows = append(rows, seen[key])
+			}
+			if row := seen[key]; !slices.Contains(row.Platforms, platform) {
+				row.Platforms = append(row.Platforms, platform)
+				slices.Sort(row.Platforms)
+			}
+		}
+	}
+	slices.SortStableFunc(rows, func(a, b *findingRow) int { return cmp.Compare(b.rank(), a.rank()) })
+	return rows
+}
+
+// pageOf returns the page of rows that contains the offset in the parameter "page". An offset past the end selects the
+// last page.
+func pageOf[Row any](v *visit, rows []Row) ([]Row, pager) {
+	from, _ := strconv.Atoi(v.query("page")) // an invalid offset selects the first page
+	from = max(0, min(from, len(rows)-1)) / listRows * listRows
+	var previous, next string
+	if from > 0 {
+		previous = strconv.Itoa(from - listRows)
+	}
+	to := min(from+listRows, len(rows))
+	if to < len(rows) {
+		next = strconv.Itoa(to)
+	}
+	return rows[from:to], pagerOf(v, previous, next)
+}
+
+// Judge exposes badgeFor to the template.
+func (verdictPage) Judge(word string) statusBadge { return badgeFor(word) }
+
+// PlatformName returns the name of the platform with the given digest, or else the digest.
+func (p verdictPage) PlatformName(digest string) string {
+	for _, platform := range p.outline.GetPlatforms() {
+		if platform.GetDigest() == digest {
+			return cmp.Or(platform.GetName(), digest)
+		}
+	}
+	return digest
+}
+
+func (f *findingRow) rank() metav1.Severity {
+	severity, _ := meta.ParseSeverity(f.GetSeverity()) // an unknown severity ranks lowest
+	return severity
+}
+
+// URL returns the scanner's link if it is safe to link to, and otherwise "".
+func (f *findingRow) URL() string { return externalLink(f.GetLink()) }

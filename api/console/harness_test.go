@@ -1,0 +1,183 @@
+package console
+
+import (
+	"context"
+	"html"
+	"io"
+	"net/http"
+	"net/http/cookiejar"
+	"net/http/httptest"
+	"net/url"
+	"regexp"
+	"runtime/debug"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"time"
+
+	"github.com/pontoon-registry/pontoon/api/admin"
+	"github.com/pontoon-registry/pontoon/api/auth"
+	"github.com/pontoon-registry/pontoon/meta"
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
+)
+
+// harness runs the console over the real admin API and state machine, with an HTTP client that keeps cookies.
+type harness struct {
+	t       testing.TB
+	ledger  *meta.Solo
+	clock   atomic.Int64
+	console *Console
+	logins  *auth.Authenticator
+	server  *httptest.Server
+	client  *http.Client
+	// header is sent with every request.
+	header http.Header
+}
+
+// stubNode is the node of a harness. It provides only its status and trust information.
+type stubNode struct{}
+
+func (stubNode) Status(context.Context) (*adminv1.GetStatusResponse, error) {
+	return &adminv1.GetStatusResponse{Node: &adminv1.NodeStatus{Id: "n1", Ready: true}}, nil
+}
+
+func (stubNode) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+	return &adminv1.GetTrustResponse{}, nil
+}
+
+func newHarnessWith(t testing.TB, logins auth.Config, changes ...func(*admin.Config)) *harness {
+	t.Helper()
+	g := &harness{t: t, header: http.Header{}}
+	g.clock.Store(time.Now().UnixNano())
+	store, err := kv.OpenMemory()
+	g.must(err)
+	g.ledger, err = meta.NewSolo(store, g.clock.Load)
+	g.must(err)
+	t.Cleanup(func() {
+		g.must(g.ledger.Close())
+		g.must(store.Close())
+	})
+	services := admin.Config{
+		Ledger: g.ledger, Members: stubNode{}, Trust: stubNode{},
+		Membership: struct{ admin.Membership }{}, Collector: idleCollector{}, Backups: struct{ admin.Backups }{},
+	}
+	for _, change := range changes {
+		change(&services)
+	}
+	g.openLogins(logins, &services)
+	operators, err := admin.New(services)
+	g.must(err)
+	g.console, err = New(Config{Logins: g.logins, Operators: operators, OnPanic: func(r *http.Request, cause any) {
+		t.Errorf("%s panics: %v\n%s", r.URL, cause, debug.Stack())
+	}})
+	g.must(err)
+	for _, l := range g.console.languages {
+		l.fallback = func(key string) string { return "⟦" + key + "⟧" }
+	}
+	g.server = httptest.NewTLSServer(g.console)
+	t.Cleanup(g.server.Close)
+	g.client = g.server.Client()
+	g.client.Jar, err = cookiejar.New(nil)
+	g.must(err)
+	return g
+}
+
+func (g *harness) must(err error) {
+	g.t.Helper()
+	if err != nil {
+		g.t.Fatal(err)
+	}
+}
+
+// testPage is the final response to a request, after redirects.
+type testPage struct {
+	t      testing.TB
+	status int
+	header http.Header
+	// url is its path and query.
+	url, body string
+}
+
+func (g *harness) get(path string) testPage {
+	g.t.Helper()
+	return g.send(http.MethodGet, path, "")
+}
+
+func (g *harness) post(path string, form url.Values) testPage {
+	g.t.Helper()
+	return g.send(http.MethodPost, path, form.Encode())
+}
+
+func (g *harness) send(method, path, body string) testPage {
+	g.t.Helper()
+	req, err := http.NewRequest(method, g.server.URL+path, strings.NewReader(body))
+	g.must(err)
+	req.Header = g.header.Clone()
+	if method == http.MethodPost {
+		req.Header.Set("Content-Type", "application/x-www-form-urlencoded")
+	}
+	res, err := g.client.Do(req)
+	g.must(err)
+	defer res.Body.Close()
+	content, err := io.ReadAll(res.Body)
+	g.must(err)
+	p := testPage{g.t, res.StatusCode, res.Header, res.Request.URL.RequestURI(), string(content)}
+	if strings.HasPrefix(res.Header.Get("Content-Type"), "text/html") && res.StatusCode/100 != 3 {
+		p.check()
+		if found := unfilled.FindString(p.body); found != "" {
+			g.t.Errorf("%s shows %s", p.url, found)
+		}
+	}
+	return p
+}
+
+var (
+	anyTag = regexp.MustCompile(`<[^>]*>`)
+	quoted = regexp.MustCompile(`"[^"]*"`)
+	inline = regexp.MustCompile(`(?i)^<style|^<script>|\s(style|on[a-z]+)=`)
+	// unfilled matches a missing translation, a placeholder without an argument, and a URL that html/template rejected.
+	unfilled = regexp.MustCompile(`⟦[^⟧]*⟧|\{[0-9]\}|ZgotmplZ`)
+)
+
+// check fails the test if the page contains anything that no page may contain.
+func (p testPage) check() {
+	p.t.Helper()
+	for _, tag := range anyTag.FindAllString(p.body, -1) {
+		if inline.MatchString(quoted.ReplaceAllString(tag, `""`)) {
+			p.t.Errorf("%s has inline script or style: %s", p.url, tag)
+		}
+	}
+	if h1, scripts := strings.Count(p.body, "<h1"), strings.Count(p.body, "<script"); h1 != 1 || scripts != 1 {
+		p.t.Errorf("%s has %d h1 and %d scripts, expected one of each", p.url, h1, scripts)
+	}
+}
+
+// text returns the visible text with white space collapsed.
+func (p testPage) text() string {
+	return strings.Join(strings.Fields(html.UnescapeString(anyTag.ReplaceAllStringFunc(p.body, func(tag string) string {
+		name, _, _ := strings.Cut(strings.Trim(tag, "</>"), " ")
+		if name == "code" || name == "strong" || name == "bdi" || name == "time" {
+			return ""
+		}
+		return " "
+	}))), " ")
+}
+
+func (p testPage) has(texts ...string) {
+	p.t.Helper()
+	for _, text := range texts {
+		if !strings.Contains(p.text(), text) {
+			p.t.Errorf("%s (%d) lacks %q:\n%s", p.url, p.status, text, p.text())
+		}
+	}
+}
+
+func (p testPage) lacks(texts ...string) {
+	p.t.Helper()
+	for _, text := range texts {
+		if strings.Contains(p.text(), text) {
+			p.t.Errorf("%s (%d) has %q:\n%s", p.url, p.status, text, p.text())
+		}
+	}
+}
