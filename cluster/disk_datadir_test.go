@@ -12,8 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// lonely starts a node without a network.
-func lonely(t testing.TB) *running {
+// startStandalone starts a node without a network.
+func startStandalone(t testing.TB) *running {
 	t.Helper()
 	cfg := testConfig(t, nil)
 	cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
@@ -65,7 +65,7 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
 			simulated(t, func(t testing.TB) {
-				n := lonely(t)
+				n := startStandalone(t)
 				cfg := n.cfg
 				if err := c.harm(cfg.DataDir); err != nil {
 					t.Fatal(err)
@@ -99,7 +99,7 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 func TestADirectoryThatIsBackAtTheNextLookEndsNobody(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		n := lonely(t)
+		n := startStandalone(t)
 		dir := dataOf(n)
 		if n.dirWatch.missing() != "" {
 			t.Fatal("something is missing at first")

@@ -51,7 +51,7 @@ func TestAStateThatCannotChangeLogsEndsTheProcessWithOneLine(t *testing.T) {
 			cfg := testConfig(t, nil)
 			if c.alone {
 				simulated(t, func(b testing.TB) {
-					n := lonely(b)
+					n := startStandalone(b)
 					n.halt(b)
 					if err := os.CopyFS(cfg.DataDir, os.DirFS(dataOf(n))); err != nil {
 						b.Fatal(err)

@@ -201,7 +201,7 @@ func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 					t.Errorf("its log began at %d before, at %d after: it forgot what it had acknowledged", firstBefore, firstAfter)
 				}
 				mustWrite(t, odd, putNode("after", "healing:1"))
-				same(t, leader, rest, odd)
+				awaitSameState(t, leader, rest, odd)
 				for _, index := range odd.state.NotedIndexes(1) {
 					a, _ := odd.state.HashAt(index)
 					b, _ := leader.state.HashAt(index)

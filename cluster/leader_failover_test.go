@@ -18,7 +18,7 @@ func TestALeaderThatIsLateStays(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		s.enthrone(s.slots[0].live())
 		term := s.slots[0].live().raft.current().CurrentTerm()
 		stays := func(after string) {
@@ -55,7 +55,7 @@ func TestPatienceEndsWithTheLeadersProcess(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		s.enthrone(s.slots[0].live())
 		beLate(s.slots[0].live(), 700*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond)
 		if err := s.slots[0].crash(false, "", false); err != nil {
@@ -87,7 +87,7 @@ func TestPatienceEndsWithALeaderThatWasSilentBefore(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		leader := s.slots[0].live()
 		s.enthrone(leader)
 		for d := 600 * time.Millisecond; d < 2*time.Second; d += 200 * time.Millisecond {
@@ -118,7 +118,7 @@ func TestALateLeaderStaysWhereNewConnectionsAreRefused(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		leader := s.slots[0].live()
 		s.enthrone(leader)
 		beLate(leader, 700*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond)
@@ -144,7 +144,7 @@ func TestWhoLacksEntriesIsNotLetWin(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		byID := slices.SortedFunc(slices.Values(s.slots), func(a, b *slot) int { return strings.Compare(a.live().id, b.live().id) })
 		behind, ahead, leader := byID[0], byID[1], byID[2]
 		s.enthrone(leader.live())
@@ -169,7 +169,7 @@ func TestWhoLacksEntriesIsNotLetWin(t *testing.T) {
 
 // TestAHandOverIsOneElection: whoever hands leadership over does not want it back.
 func TestAHandOverIsOneElection(t *testing.T) {
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		for i := range 10 {
 			leader := newDriver(s).leader().live()
 			term := leader.raft.current().CurrentTerm()
@@ -190,7 +190,7 @@ func TestAHandOverIsOneElection(t *testing.T) {
 // TestStatusRemembersLeadersThatCrashed, as those do whose machine is too small for them.
 func TestStatusRemembersLeadersThatCrashed(t *testing.T) {
 	const crashes = 3
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		for i := range crashes {
 			leader := newDriver(s).leader()
 			if err := leader.crash(false, "", false); err != nil {
@@ -213,7 +213,7 @@ func TestStatusRemembersLeadersThatCrashed(t *testing.T) {
 
 // TestANewLeaderStaysWhereAnswersAreSlow although it has not heard yet how slow they are.
 func TestANewLeaderStaysWhereAnswersAreSlow(t *testing.T) {
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		s.enthrone(s.slots[0].live())
 		for wait := 50 * time.Millisecond; wait <= 450*time.Millisecond; wait += 100 * time.Millisecond {
 			for _, sl := range s.slots {
@@ -277,7 +277,7 @@ func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 		},
 	} {
 		t.Run(name, func(t *testing.T) {
-			inSettledCluster(t, func(s *simCluster) {
+			withIdleCluster(t, func(s *simCluster) {
 				var pauses []time.Duration
 				waits := 0
 				for i := range 20 {

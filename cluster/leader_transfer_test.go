@@ -177,7 +177,7 @@ func TestNobodyIsHandedTheLeadBeforeHeLeads(t *testing.T) {
 // TestLeadershipGoesToWhoeverLacksLeast: a voter whose disk is slow answers like the others, but lacks entries. Raft takes no writes
 // while it waits for them.
 func TestLeadershipGoesToWhoeverLacksLeast(t *testing.T) {
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		leader, slow := s.slots[0].live(), s.slots[1].live()
 		for i := range 8 {
 			s.enthrone(leader)
@@ -290,7 +290,7 @@ func TestAVerbWhoseCallIsLostIsUnknown(t *testing.T) {
 // TestARemovalIsAskedForUntilItIsKnown: a leader that dies takes its answer with it.
 func TestARemovalIsAskedForUntilItIsKnown(t *testing.T) {
 	simulated(t, func(t testing.TB) {
-		n := alone(t)
+		n := startSingle(t)
 		lost := refusal.UnknownOutcome("lost")
 		gone := meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_NODE, "no member has this id")
 		for name, c := range map[string]struct {

@@ -11,21 +11,21 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// member answers, or does not, as one of some release would.
-type member struct {
+// fakeMember responds to Health and Term as a member of some release would.
+type fakeMember struct {
 	clusterv1.NodeServiceClient
 	health, term error
 	terms        int
 }
 
-func (m *member) Health(context.Context, *clusterv1.HealthRequest, ...grpc.CallOption) (*clusterv1.HealthResponse, error) {
+func (m *fakeMember) Health(context.Context, *clusterv1.HealthRequest, ...grpc.CallOption) (*clusterv1.HealthResponse, error) {
 	if m.health != nil {
 		return nil, m.health
 	}
 	return &clusterv1.HealthResponse{LastLog: 12, LastLogTerm: 3, Applied: 11, LastContact: 5}, nil
 }
 
-func (m *member) Term(context.Context, *clusterv1.TermRequest, ...grpc.CallOption) (*clusterv1.TermResponse, error) {
+func (m *fakeMember) Term(context.Context, *clusterv1.TermRequest, ...grpc.CallOption) (*clusterv1.TermResponse, error) {
 	m.terms++
 	if m.term != nil {
 		return nil, m.term
@@ -38,17 +38,17 @@ func (m *member) Term(context.Context, *clusterv1.TermRequest, ...grpc.CallOptio
 func TestAMemberOfThePreviousReleaseIsJudgedByWhatItCanAnswer(t *testing.T) {
 	unknown, down := status.Error(codes.Unimplemented, "unknown method Health"), status.Error(codes.Unavailable, "connection refused")
 	for name, c := range map[string]struct {
-		member member
+		member fakeMember
 		// index, applied, term and contact are what autopilot judges by; terms is how often it was asked for less.
 		index, applied, term uint64
 		contact              int64
 		terms                int
 		err                  codes.Code
 	}{
-		"this release":                          {member: member{}, index: 12, applied: 11, term: 3, contact: 5},
-		"this release, out of reach":            {member: member{health: down}, err: codes.Unavailable},
-		"the previous release":                  {member: member{health: unknown}, index: 22, applied: 21, term: 4, terms: 1},
-		"the previous release, lost in between": {member: member{health: unknown, term: down}, terms: 1, err: codes.Unavailable},
+		"this release":                          {member: fakeMember{}, index: 12, applied: 11, term: 3, contact: 5},
+		"this release, out of reach":            {member: fakeMember{health: down}, err: codes.Unavailable},
+		"the previous release":                  {member: fakeMember{health: unknown}, index: 22, applied: 21, term: 4, terms: 1},
+		"the previous release, lost in between": {member: fakeMember{health: unknown, term: down}, terms: 1, err: codes.Unavailable},
 	} {
 		h, err := fetchHealth(t.Context(), &c.member)
 		if status.Code(err) != c.err || h.GetLastLog() != c.index || h.GetApplied() != c.applied || h.GetLastLogTerm() != c.term || h.GetLastContact() != c.contact {

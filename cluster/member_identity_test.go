@@ -19,23 +19,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lines is a log that tests read.
-type lines struct {
+// logBuffer collects log lines for a test to inspect.
+type logBuffer struct {
 	mu  sync.Mutex
 	all []string
 }
 
-func (l *lines) Write(b []byte) (int, error) {
+func (l *logBuffer) Write(b []byte) (int, error) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.all = append(l.all, string(bytes.TrimSpace(b)))
 	return len(b), nil
 }
 
-func (l *lines) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
+func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
 // has wants a line with all the words.
-func (l *lines) has(words ...string) error {
+func (l *logBuffer) has(words ...string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 search:
@@ -50,7 +50,7 @@ search:
 	return fmt.Errorf("no line has %q", words)
 }
 
-func (l *lines) count() int {
+func (l *logBuffer) count() int {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return len(l.all)
@@ -66,7 +66,7 @@ func TestTwoClustersInSightAreRefusedUntilOneIsNamed(t *testing.T) {
 			_, a := one.Addresses()
 			_, b := two.Addresses()
 			join := func(c *Config) { c.Join, c.Expect = []string{a, b}, 2 }
-			undecided := newcomer(t, one, join)
+			undecided := startJoining(t, one, join)
 			joined := false
 			eventually(t, "it says that there are two, or joins one", func() error {
 				err := undecided.Ready(t.Context())
@@ -82,7 +82,7 @@ func TestTwoClustersInSightAreRefusedUntilOneIsNamed(t *testing.T) {
 				two.halt(t)
 				return errors.New("it joined one")
 			}
-			named := newcomer(t, one, func(c *Config) { join(c); c.ClusterID = two.ClusterID() })
+			named := startJoining(t, one, func(c *Config) { join(c); c.ClusterID = two.ClusterID() })
 			eventually(t, "it joins the one that is named", func() error { return named.Ready(t.Context()) })
 			if named.ClusterID() != two.ClusterID() || one.raft.isMember(named.id) {
 				t.Errorf("it is of cluster %s", named.ClusterID())
@@ -94,7 +94,7 @@ func TestTwoClustersInSightAreRefusedUntilOneIsNamed(t *testing.T) {
 
 // TestStrangersInGossipChangeNothing sends what is no gossip, and gossip of another secret and of another name.
 func TestStrangersInGossipChangeNothing(t *testing.T) {
-	logged := &lines{}
+	logged := &logBuffer{}
 	cfg := testConfig(t, nil)
 	cfg.Log = logged.logger()
 	n := start(t, cfg)
@@ -115,7 +115,7 @@ func TestStrangersInGossipChangeNothing(t *testing.T) {
 		func(c *Config) { c.Secrets = []string{"another-" + testSecret} },
 		func(c *Config) { c.ClusterName = "another" },
 	} {
-		stranger := newcomer(t, n, change)
+		stranger := startJoining(t, n, change)
 		eventually(t, "the stranger has tried", func() error {
 			if err := stranger.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "1 discovered") {
 				return fmt.Errorf("got %w", err)

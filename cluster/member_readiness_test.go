@@ -74,7 +74,7 @@ func wipe(t testing.TB, nodes []*running, lost int, change func(*Config)) *runni
 	t.Helper()
 	name := nodes[lost].cfg.Name
 	nodes[lost].halt(t)
-	return newcomer(t, nodes[(lost+1)%len(nodes)], func(c *Config) { c.Name = name; change(c) })
+	return startJoining(t, nodes[(lost+1)%len(nodes)], func(c *Config) { c.Name = name; change(c) })
 }
 
 // TestDisksAreReplacedInTurnAsReadinessSays wipes one node after the other, the leader among them, each at the moment at which
@@ -116,7 +116,7 @@ func TestWhoJoinsWhileAVoterIsDownWaitsForItsVote(t *testing.T) {
 		dead := followers[0]
 		dead.halt(t)
 		alive := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == dead })
-		fresh := newcomer(t, alive[0], slowly)
+		fresh := startJoining(t, alive[0], slowly)
 		for range 2 {
 			eventually(t, "it says what it waits for", func() error {
 				err := fresh.Ready(t.Context())
@@ -144,7 +144,7 @@ func TestWhoHasSettledStartsWhoeverIsDown(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
-		spare := newcomer(t, nodes[0], asIs)
+		spare := startJoining(t, nodes[0], asIs)
 		eventually(t, "the fourth is ready", func() error { return spare.Ready(t.Context()) })
 		_, followers := leaderOf(t, nodes)
 		followers[0].halt(t)
@@ -163,7 +163,7 @@ func TestALeaderThatGivesNoVoteForLongHasDecided(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Voters = 3 }, func(*Node) {})
-		four, five := newcomer(t, nodes[0], asIs), newcomer(t, nodes[0], asIs)
+		four, five := startJoining(t, nodes[0], asIs), startJoining(t, nodes[0], asIs)
 		crewedBut := func(n *running) error {
 			config, _ := n.roster.committedConfiguration()
 			if len(config.Servers) != 5 {

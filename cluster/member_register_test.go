@@ -12,7 +12,7 @@ func TestHostsOfOneNameAreToldApart(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		clone := func(_ int, cfg *Config) { cfg.Name, cfg.HostName = "debian", true }
 		nodes, _ := formWith(t, 3, &testMark{}, clone, func(*Node) {})
-		crewed(t, nodes, nil)
+		awaitMembers(t, nodes, nil)
 		var names []string
 		for _, m := range nodes[0].roster.nodes() {
 			names = append(names, m.GetName())
@@ -26,10 +26,10 @@ func TestHostsOfOneNameAreToldApart(t *testing.T) {
 		lost := followers[0]
 		lost.halt(t)
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == lost })
-		fresh := newcomer(t, rest[0], func(c *Config) {
+		fresh := startJoining(t, rest[0], func(c *Config) {
 			clone(0, c)
 			c.Listen = lost.advertise
 		})
-		crewed(t, append(rest, fresh), nil) // DeadReplace is a minute: the name alone decides
+		awaitMembers(t, append(rest, fresh), nil) // DeadReplace is a minute: the name alone decides
 	})
 }

@@ -16,13 +16,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// operator is who asks in these tests.
+// operator returns the envelope of the administrator in these tests.
 func operator() *metav1.Envelope {
 	return &metav1.Envelope{Actor: &metav1.Actor{Name: "ada", Method: "socket"}}
 }
 
-// newcomer starts a node that joins through another one.
-func newcomer(t testing.TB, at *running, change func(*Config)) *running {
+// startJoining starts a node that joins the cluster through at.
+func startJoining(t testing.TB, at *running, change func(*Config)) *running {
 	t.Helper()
 	cfg := testConfig(t, nil)
 	_, gossip := at.Addresses()
@@ -33,8 +33,8 @@ func newcomer(t testing.TB, at *running, change func(*Config)) *running {
 
 func asIs(*Config) {}
 
-// crewed waits until every node sees exactly these voters, and these others, and the address book has exactly all of them.
-func crewed(t testing.TB, voting, others []*running) {
+// awaitMembers waits until every node's configuration and address book hold exactly these voters and non-voters.
+func awaitMembers(t testing.TB, voting, others []*running) {
 	t.Helper()
 	all := slices.Concat(voting, others)
 	want := func(nodes []*running) (ids []string) {
@@ -71,12 +71,12 @@ func TestAFourthStandsByAndAFifthMakesFiveVoters(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
-		fourth := newcomer(t, nodes[1], asIs)
-		crewed(t, nodes, []*running{fourth})
-		fifth := newcomer(t, nodes[2], asIs)
-		crewed(t, append(nodes, fourth, fifth), nil)
-		sixth := newcomer(t, fifth, asIs)
-		crewed(t, append(nodes, fourth, fifth), []*running{sixth})
+		fourth := startJoining(t, nodes[1], asIs)
+		awaitMembers(t, nodes, []*running{fourth})
+		fifth := startJoining(t, nodes[2], asIs)
+		awaitMembers(t, append(nodes, fourth, fifth), nil)
+		sixth := startJoining(t, fifth, asIs)
+		awaitMembers(t, append(nodes, fourth, fifth), []*running{sixth})
 		// Without a vote it serves like any other, forwarding what it does not decide.
 		roundTrip(t, sixth, fourth, "by the sixth:1")
 		roundTrip(t, nodes[0], sixth, "for the sixth:1")
@@ -125,8 +125,8 @@ func TestADeadVoterIsReplacedByWhoStandsByAndMayComeBack(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, replacing, func(*Node) {})
-		spare := newcomer(t, nodes[0], func(c *Config) { replacing(0, c) })
-		crewed(t, nodes, []*running{spare})
+		spare := startJoining(t, nodes[0], func(c *Config) { replacing(0, c) })
+		awaitMembers(t, nodes, []*running{spare})
 		_, followers := leaderOf(t, nodes)
 		dead := followers[0]
 		dead.halt(t)
@@ -141,7 +141,7 @@ func TestADeadVoterIsReplacedByWhoStandsByAndMayComeBack(t *testing.T) {
 		cfg := dead.Node.cfg
 		_, gossip := spare.Addresses()
 		cfg.Join, cfg.Dial = []string{gossip}, nil
-		crewed(t, alive, []*running{start(t, cfg)})
+		awaitMembers(t, alive, []*running{start(t, cfg)})
 	})
 }
 
@@ -150,11 +150,11 @@ func TestANodeThatIsSilentForLongIsForgottenAndSaysSoWhenItComesBack(t *testing.
 	simulated(t, func(t testing.TB) {
 		forgetting := func(_ int, c *Config) { c.DeadReplace, c.DeadForget = 4*time.Second, 5*time.Second }
 		nodes, _ := formWith(t, 3, &testMark{}, forgetting, func(*Node) {})
-		spare := newcomer(t, nodes[0], func(c *Config) { forgetting(0, c) })
-		crewed(t, nodes, []*running{spare})
+		spare := startJoining(t, nodes[0], func(c *Config) { forgetting(0, c) })
+		awaitMembers(t, nodes, []*running{spare})
 		cfg := spare.cfg
 		spare.halt(t)
-		crewed(t, nodes, nil)
+		awaitMembers(t, nodes, nil)
 		_, gossip := nodes[0].Addresses()
 		cfg.Join = []string{gossip}
 		back := start(t, cfg)
@@ -166,7 +166,7 @@ func TestANodeThatIsSilentForLongIsForgottenAndSaysSoWhenItComesBack(t *testing.
 		if _, err := tryStart(t, back.Node.cfg); !errors.Is(err, ErrDeparted) {
 			t.Errorf("started again: %v", err)
 		}
-		crewed(t, nodes, nil)
+		awaitMembers(t, nodes, nil)
 	})
 }
 
@@ -179,8 +179,8 @@ func TestAWipedNodeTakesThePlaceOfItsName(t *testing.T) {
 		name := lost.cfg.Name
 		lost.halt(t)
 		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == lost })
-		fresh := newcomer(t, rest[0], func(c *Config) { c.Name = name })
-		crewed(t, append(rest, fresh), nil)
+		fresh := startJoining(t, rest[0], func(c *Config) { c.Name = name })
+		awaitMembers(t, append(rest, fresh), nil)
 		roundTrip(t, fresh, rest[1], "wiped:1")
 	})
 }
@@ -190,8 +190,8 @@ func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		retryIfBusy(t, "the holder answers in time", func() error { // a busy machine may be too slow for askHealth
 			nodes := trio(t)
-			crewed(t, nodes, nil) // a founder votes before the address book has its name
-			second := newcomer(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
+			awaitMembers(t, nodes, nil) // a founder votes before the address book has its name
+			second := startJoining(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
 			joined := false
 			eventually(t, "it ends, or joins", func() error {
 				select {
@@ -212,7 +212,7 @@ func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
 			if second.err == nil || !strings.Contains(second.err.Error(), "give this node another name") {
 				t.Errorf("got %v", second.err)
 			}
-			crewed(t, nodes, nil)
+			awaitMembers(t, nodes, nil)
 			return nil
 		})
 	})
@@ -224,7 +224,7 @@ func TestARenamedNodeTakesNobodysPlace(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		retryIfBusy(t, "it keeps its name", func() error { // a holder that a busy machine keeps from answering in time loses it
 			nodes := trio(t)
-			crewed(t, nodes, nil)
+			awaitMembers(t, nodes, nil)
 			leader, followers := leaderOf(t, nodes)
 			was := followers[0].registration.row().GetName()
 			cfg := followers[0].cfg
@@ -268,8 +268,8 @@ func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
 			}
 			return nil
 		})
-		spare := newcomer(t, nodes[0], asIs)
-		crewed(t, nodes, []*running{spare})
+		spare := startJoining(t, nodes[0], asIs)
+		awaitMembers(t, nodes, []*running{spare})
 		eventually(t, "with a spare it may", func() error { return leader.MayLeave(t.Context(), false, operator()) })
 		eventually(t, "it leaves", func() error {
 			return errors.Join(leader.StepDown(t.Context()), leader.Leave(t.Context(), false, operator()))
@@ -280,7 +280,7 @@ func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
 			t.Errorf("the end of a node that left: %v", leader.err)
 		}
 		rest := append(slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == leader }), spare)
-		crewed(t, rest, nil)
+		awaitMembers(t, rest, nil)
 		if _, err := tryStart(t, cfg); !errors.Is(err, ErrDeparted) || !strings.Contains(err.Error(), "left the cluster at") {
 			t.Errorf("started again: %v", err)
 		}
@@ -344,7 +344,7 @@ func TestARemovedNodeStopsAndSaysSo(t *testing.T) {
 		if !errors.Is(removed.err, ErrDeparted) {
 			t.Errorf("it ended with %v", removed.err)
 		}
-		crewed(t, []*running{leader, other}, nil)
+		awaitMembers(t, []*running{leader, other}, nil)
 		eventually(t, "its address is forgotten", func() error {
 			if at := other.dir.address(removed.id); at != (address{}) {
 				return fmt.Errorf("it is %v", at)
@@ -453,8 +453,8 @@ func TestARemovedNodeHearsOfItBesideOneThatSwallowsTheQuestion(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		s := newSwamp(t)
 		voting := trio(t)
-		removed := newcomer(t, voting[0], func(c *Config) { c.Dial = s.dialer(new(string)) })
-		crewed(t, voting, []*running{removed})
+		removed := startJoining(t, voting[0], func(c *Config) { c.Dial = s.dialer(new(string)) })
+		awaitMembers(t, voting, []*running{removed})
 		slices.SortFunc(voting, func(a, b *running) int { return strings.Compare(a.id, b.id) })
 		removed.membership.leaving.Store(true) // it is asked here
 		if _, err := voting[2].Remove(t.Context(), removed.id, false, false, operator()); err != nil {
@@ -498,7 +498,7 @@ func TestAutopilotGivesNoVoteToWhoWasRemoved(t *testing.T) {
 				t.Fatalf("it was given %s", name)
 			}
 		}
-		crewed(t, []*running{leader, followers[1]}, nil)
+		awaitMembers(t, []*running{leader, followers[1]}, nil)
 	})
 }
 
@@ -534,7 +534,7 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 			_, err := leader.Propose(t.Context(), registerOriginCommand(followers[1].id, "late"))
 			return err
 		})
-		crewed(t, []*running{leader, followers[1]}, nil)
+		awaitMembers(t, []*running{leader, followers[1]}, nil)
 	})
 }
 
@@ -542,8 +542,8 @@ func TestLeadershipGoesWhereItIsSent(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
-		spare := newcomer(t, nodes[0], asIs)
-		crewed(t, nodes, []*running{spare})
+		spare := startJoining(t, nodes[0], asIs)
+		awaitMembers(t, nodes, []*running{spare})
 		_, followers := leaderOf(t, nodes)
 		to := followers[1]
 		// A transfer fails where the other one is slower than an election, and leadership may move by itself on a busy machine.
@@ -582,7 +582,7 @@ func TestARowWithoutAMemberIsSweptUp(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
-		crewed(t, nodes, nil)
+		awaitMembers(t, nodes, nil)
 		leader, _ := leaderOf(t, nodes)
 		eventually(t, "every member has its row", func() error {
 			if n := len(leader.roster.nodes()); n != len(nodes) {
@@ -600,7 +600,7 @@ func TestARowWithoutAMemberIsSweptUp(t *testing.T) {
 		if err := b.sweep(t.Context()); err != nil {
 			t.Error(err)
 		}
-		crewed(t, nodes, nil)
+		awaitMembers(t, nodes, nil)
 	})
 }
 
@@ -612,7 +612,7 @@ func TestAJoinWaitsForTheQuorum(t *testing.T) {
 		leader, followers := leaderOf(t, nodes)
 		leader.halt(t)
 		followers[0].halt(t)
-		late := newcomer(t, followers[1], asIs)
+		late := startJoining(t, followers[1], asIs)
 		eventually(t, "it says what it waits for", func() error {
 			if err := late.Ready(t.Context()); err == nil || !strings.Contains(err.Error(), "bring a majority of its voters back") {
 				return fmt.Errorf("got %w", err)
@@ -632,7 +632,7 @@ func TestTheLeaderSaysWhyLessMayFail(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		retryAttempts(t, "one leads all the time", func() error { // the next one looks for the first time, and has nothing to compare with
-			logged := &lines{}
+			logged := &logBuffer{}
 			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Log = logged.logger() }, func(*Node) {})
 			eventually(t, "it rose", func() error { return logged.has("failure tolerance rose", "to=1") })
 			leader, followers := leaderOf(t, nodes)

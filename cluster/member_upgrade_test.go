@@ -16,8 +16,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// older plays the release before the command version could rise.
-func older(_ int, c *Config) { c.minVersion, c.maxVersion = 1, 1 }
+// asVersion1 configures a node as a release that supports only command version 1.
+func asVersion1(_ int, c *Config) { c.minVersion, c.maxVersion = 1, 1 }
 
 // upgraded restarts a node as the release that this is.
 func upgraded(t testing.TB, n *running, join *running, change func(*Config)) *running {
@@ -56,7 +56,7 @@ func versionIs(t testing.TB, nodes []*running, want uint32) {
 func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, _ := formWith(t, 3, &testMark{}, older, func(*Node) {})
+		nodes, _ := formWith(t, 3, &testMark{}, asVersion1, func(*Node) {})
 		versionIs(t, nodes, 1)
 		tooNew := &metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "x"}}}
 		for i := range nodes {
@@ -86,7 +86,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 		if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), fmt.Sprintf("the cluster has command version %d, this release supports 1 to 1: install", CommandVersion)) {
 			t.Errorf("an old release on an upgraded directory: %v", err)
 		}
-		late := newcomer(t, nodes[1], func(c *Config) { older(0, c) })
+		late := startJoining(t, nodes[1], func(c *Config) { asVersion1(0, c) })
 		<-late.ended
 		if !errors.Is(late.err, errRefused) || !strings.Contains(late.err.Error(), "install the release that the other nodes run") {
 			t.Errorf("an old release that joins: %v", late.err)
@@ -112,7 +112,7 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		manual := func(c *Config) { c.ManualUpgrade = true }
-		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) { older(i, c); manual(c) }, func(*Node) {})
+		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) { asVersion1(i, c); manual(c) }, func(*Node) {})
 		for i := range 2 {
 			nodes[i] = upgraded(t, nodes[i], nodes[(i+1)%3], manual)
 			awaitVoters(t, nodes)
@@ -128,7 +128,7 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 			}
 			return nil
 		})
-		newer := newcomer(t, nodes[0], func(c *Config) { c.minVersion, c.maxVersion = 2, CommandVersion+1 })
+		newer := startJoining(t, nodes[0], func(c *Config) { c.minVersion, c.maxVersion = 2, CommandVersion+1 })
 		<-newer.ended
 		if newer.err == nil || !strings.Contains(newer.err.Error(), "this release needs at least 2: install an intermediate release") {
 			t.Errorf("a release that has forgotten version 1: %v", newer.err)

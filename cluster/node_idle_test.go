@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// inSettledCluster runs three nodes that are one cluster and have settled, in a bubble of their own. They end with it.
-func inSettledCluster(t *testing.T, with func(s *simCluster)) {
+// withIdleCluster calls with on a simulated cluster of three nodes that has been idle for a minute, and then stops it.
+func withIdleCluster(t *testing.T, with func(s *simCluster)) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimCluster(t, 1, 3, nil)
@@ -42,7 +42,7 @@ func (s *simCluster) spent() (sent, writes int) {
 // are heartbeats, of Raft and of gossip, and a proof every two seconds that their states are fresh; what they write is the clock.
 func TestAnIdleClusterIsIdle(t *testing.T) {
 	const minutes, packets, entries = 4, 25, 2
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		sent, writes := s.spent()
 		time.Sleep(minutes * time.Minute)
 		sentNow, writesNow := s.spent()
@@ -60,7 +60,7 @@ func TestAnIdleClusterIsIdle(t *testing.T) {
 // TestAFollowerHearsOfEveryCommitSoon although nobody there waits for it, and no later write brings the news.
 func TestAFollowerHearsOfEveryCommitSoon(t *testing.T) {
 	const soon = 100 * time.Millisecond
-	inSettledCluster(t, func(s *simCluster) {
+	withIdleCluster(t, func(s *simCluster) {
 		leader := s.slots[0].live()
 		s.enthrone(leader)
 		for i := range 20 {

@@ -10,7 +10,7 @@ import (
 // TestADefectIsToldOnce, with the log index that whoever sent the command was told.
 func TestADefectIsToldOnce(t *testing.T) {
 	t.Parallel()
-	output := &lines{}
+	output := &logBuffer{}
 	all := []*metav1.Defect{{Index: 3, Command: "put_tag", Message: "old"}, {Index: 7, Command: "acquire_lock", Message: "panic: nil"},
 		{Index: 7, Command: "put_tag", Message: "another of the same entry"}}
 	logged := logDefects(output.logger(), all, 3)

@@ -12,7 +12,7 @@ import (
 func TestTheLeaderNamesNoTermForWhatAnEarlierTermCommitted(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		n := alone(t)
+		n := startSingle(t)
 		if err := n.raft.current().AddNonvoter("other", "other", 0, 0).Error(); err != nil { // only members have origins
 			t.Fatal(err)
 		}

@@ -54,7 +54,7 @@ func (s *seamLog) under(disk raftlog.Disk) raftlog.Disk {
 // deletedAtOnce is how many entries raftlog deletes at once.
 const deletedAtOnce = 512
 
-// fill writes about so many bytes of commands, and answers how many there were.
+// fill writes about the given number of bytes, and returns the number of commands.
 func fill(t testing.TB, n *running, bytes int) (count int) {
 	t.Helper()
 	for written := 0; written < bytes; count++ {

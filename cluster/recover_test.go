@@ -14,8 +14,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// lost halts all nodes and answers their configurations: each may be started again.
-func lost(t testing.TB, nodes []*running) (cfgs []Config) {
+// haltAll halts all nodes and returns configurations with which they can be restarted.
+func haltAll(t testing.TB, nodes []*running) (cfgs []Config) {
 	t.Helper()
 	for _, n := range nodes {
 		cfg := n.cfg
@@ -44,7 +44,7 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 		nodes := trio(t)
 		roundTrip(t, nodes[0], nodes[1], "before:1")
 		cluster := nodes[0].ClusterID()
-		cfgs := lost(t, nodes)
+		cfgs := haltAll(t, nodes)
 
 		r, err := OpenRecovery(cfgs[0].DataDir)
 		if err != nil {
@@ -93,7 +93,7 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 				t.Errorf("it ended with %v", old.err)
 			}
 		}
-		fresh := newcomer(t, alone, asIs)
+		fresh := startJoining(t, alone, asIs)
 		eventually(t, "a new node joins", func() error { return fresh.Ready(t.Context()) })
 		if fresh.dir.currentIdentity().Incarnation != 2 {
 			t.Errorf("the new node has incarnation %d", fresh.dir.currentIdentity().Incarnation)
@@ -147,7 +147,7 @@ func TestARecoveryThatACrashCutShortIsDoneAgain(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		roundTrip(t, nodes[0], nodes[1], "kept:1")
-		cfg := lost(t, nodes)[0]
+		cfg := haltAll(t, nodes)[0]
 		for _, broken := range []brokenLog{{term: true}, {entries: true}} {
 			r, err := OpenRecovery(cfg.DataDir)
 			if err != nil {
@@ -214,9 +214,9 @@ func TestARecoveryIsRefusedWhereItWouldHarm(t *testing.T) {
 func TestARecoveryByANewerReleaseRaisesTheVersion(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, _ := formWith(t, 3, &testMark{}, older, func(*Node) {})
-		crewed(t, nodes, nil)
-		cfg := lost(t, nodes)[0]
+		nodes, _ := formWith(t, 3, &testMark{}, asVersion1, func(*Node) {})
+		awaitMembers(t, nodes, nil)
+		cfg := haltAll(t, nodes)[0]
 		recovered(t, cfg.DataDir)
 		cfg.minVersion, cfg.maxVersion = 0, 0
 		alone := start(t, cfg)

@@ -16,7 +16,7 @@ import (
 func BenchmarkRestore(b *testing.B) {
 	n := start(b, testConfig(b, nil))
 	awaitVoters(b, []*running{n})
-	fillManifests(b, n, manifests(b))
+	fillManifests(b, n, manifestCount(b))
 	path := filepath.Join(b.TempDir(), "rows")
 	f, err := os.Create(path)
 	if err != nil {

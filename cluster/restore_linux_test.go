@@ -18,7 +18,7 @@ func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
-		want := tagged(t, n, "kept")
+		want := pushTag(t, n, "kept")
 		rng := rand.NewChaCha8([32]byte{1})
 		for range 300 { // 18 MiB that do not compress
 			body := make([]byte, 60<<10)
@@ -30,7 +30,7 @@ func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		file := saved(t, n)
+		file := exportState(t, n)
 		n.halt(t)
 
 		cfg := testConfig(t, nil)
@@ -47,7 +47,7 @@ func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
 				t.Error(err)
 			}
 		})
-		if _, err := restoredInto(cfg.DataDir, file, noStep); err == nil || !strings.Contains(err.Error(), "disk full: "+cfg.DataDir) || !errors.Is(err, syscall.ENOSPC) {
+		if _, err := restoreInto(cfg.DataDir, file, noStep); err == nil || !strings.Contains(err.Error(), "disk full: "+cfg.DataDir) || !errors.Is(err, syscall.ENOSPC) {
 			t.Fatalf("got %v", err)
 		}
 		var s syscall.Statfs_t
@@ -60,12 +60,12 @@ func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
 		if err := syscall.Mount("tmpfs", cfg.DataDir, "tmpfs", syscall.MS_REMOUNT, "size=200m"); err != nil {
 			t.Fatal(err)
 		}
-		if _, err := restoredInto(cfg.DataDir, file, noStep); err != nil {
+		if _, err := restoreInto(cfg.DataDir, file, noStep); err != nil {
 			t.Fatal(err)
 		}
 		again := start(t, cfg)
 		awaitVoters(t, []*running{again})
-		if got := theTags(t, again); got["kept"] != want {
+		if got := readTags(t, again); got["kept"] != want {
 			t.Errorf("tags %v", got)
 		}
 		again.halt(t)

@@ -21,7 +21,7 @@ func TestARestoreCountsAndRevokesTheSecretsOfJobs(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		file := saved(t, form(t, 1, &testMark{})[0])
+		file := exportState(t, form(t, 1, &testMark{})[0])
 		r, err := OpenRestoration(t.TempDir())
 		sure(err)
 		defer r.Close()

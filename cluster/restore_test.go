@@ -18,8 +18,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// tagged pushes a manifest without layers under a tag.
-func tagged(t testing.TB, n *running, tag string) meta.Digest {
+// pushTag pushes a manifest without layers under a tag.
+func pushTag(t testing.TB, n *running, tag string) meta.Digest {
 	t.Helper()
 	body := []byte("{" + tag + "}")
 	sum := sha256.Sum256(body)
@@ -33,8 +33,8 @@ func tagged(t testing.TB, n *running, tag string) meta.Digest {
 	return d
 }
 
-// theTags reads all tags of the repository, linearizably.
-func theTags(t testing.TB, n *running) map[string]meta.Digest {
+// readTags returns all tags of the repository, with a linearizable read.
+func readTags(t testing.TB, n *running) map[string]meta.Digest {
 	t.Helper()
 	out := map[string]meta.Digest{}
 	err := n.View(t.Context(), meta.Read{}, func(v *meta.View) error {
@@ -50,8 +50,8 @@ func theTags(t testing.TB, n *running) map[string]meta.Digest {
 	return out
 }
 
-// saved answers the state of a node as Export writes it.
-func saved(t testing.TB, n *running) []byte {
+// exportState returns a node's state as Export writes it.
+func exportState(t testing.TB, n *running) []byte {
 	t.Helper()
 	v := n.state.View()
 	defer v.Close()
@@ -62,8 +62,8 @@ func saved(t testing.TB, n *running) []byte {
 	return b.Bytes()
 }
 
-// restoredInto makes a node of a saved state.
-func restoredInto(dir string, file []byte, step func(string) error) (_ *metav1.System, err error) {
+// restoreInto restores an exported state into dir.
+func restoreInto(dir string, file []byte, step func(string) error) (_ *metav1.System, err error) {
 	r, err := openRestoration(dir, step)
 	if err != nil {
 		return nil, err
@@ -89,7 +89,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		want := map[string]meta.Digest{}
 		for i := range 20 {
 			tag := fmt.Sprintf("t%d", i)
-			want[tag] = tagged(t, old[i%3], tag)
+			want[tag] = pushTag(t, old[i%3], tag)
 		}
 		leader, _ := leaderOf(t, old)
 		oldID, oldIncarnation := leader.ClusterID(), leader.dir.currentIdentity().Incarnation
@@ -97,7 +97,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		var oldIndex uint64
 		eventually(t, "it is saved while nothing is applied", func() error {
 			oldIndex = leader.applied()
-			file = saved(t, leader)
+			file = exportState(t, leader)
 			if now := leader.applied(); now != oldIndex {
 				return fmt.Errorf("from %d to %d", oldIndex, now)
 			}
@@ -111,7 +111,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 
 		cfg := testConfig(t, mark)
 		cfg.Secrets = []string{"another-secret-0123456789-abcdefghijklmnop"}
-		system, err := restoredInto(cfg.DataDir, file, noStep)
+		system, err := restoreInto(cfg.DataDir, file, noStep)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -137,12 +137,12 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		}
 		awaitVoters(t, all)
 		for _, n := range all {
-			if got := theTags(t, n); fmt.Sprint(got) != fmt.Sprint(want) {
+			if got := readTags(t, n); fmt.Sprint(got) != fmt.Sprint(want) {
 				t.Errorf("node %s has the tags %v, expected %v", n.id, got, want)
 			}
 		}
-		tagged(t, all[2], "after")
-		if got := theTags(t, all[1]); len(got) != len(want)+1 {
+		pushTag(t, all[2], "after")
+		if got := readTags(t, all[1]); len(got) != len(want)+1 {
 			t.Errorf("a push after the restore: %d tags", len(got))
 		}
 		if now, nowEpoch, err := mark.Owner(t.Context()); err != nil || now != owner || nowEpoch != epoch || now != oldID {
@@ -150,8 +150,8 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		}
 
 		// The old cluster lives on beside it, and knows nothing.
-		tagged(t, old[0], "of the old cluster")
-		if _, there := theTags(t, first)["of the old cluster"]; there {
+		pushTag(t, old[0], "of the old cluster")
+		if _, there := readTags(t, first)["of the old cluster"]; there {
 			t.Error("the new cluster heard of it")
 		}
 		// A node of the old cluster that finds the new one, by the same secret, is none of it.
@@ -195,13 +195,13 @@ var errKilled = errors.New("killed by the test")
 func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 	n := start(t, testConfig(t, nil))
 	awaitVoters(t, []*running{n})
-	want := tagged(t, n, "kept")
-	file := saved(t, n)
+	want := pushTag(t, n, "kept")
+	file := exportState(t, n)
 	n.halt(t)
 
 	var steps []string
 	probe := func(name string) error { steps = append(steps, name); return nil }
-	if _, err := restoredInto(t.TempDir(), file, probe); err != nil {
+	if _, err := restoreInto(t.TempDir(), file, probe); err != nil {
 		t.Fatal(err)
 	}
 	if len(steps) < 8 {
@@ -213,7 +213,7 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 				cfg := testConfig(t, nil)
 				// What a kill leaves: a copy of all files as they are then.
 				left := t.TempDir()
-				_, err := restoredInto(cfg.DataDir, file, func(name string) error {
+				_, err := restoreInto(cfg.DataDir, file, func(name string) error {
 					if name != at {
 						return nil
 					}
@@ -229,7 +229,7 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 				if _, err := OpenRecovery(left); err == nil {
 					t.Fatal("half a restore can be recovered")
 				}
-				if _, err := restoredInto(left, file, noStep); err != nil {
+				if _, err := restoreInto(left, file, noStep); err != nil {
 					t.Fatalf("the second time: %v", err)
 				}
 				stores, err := filepath.Glob(filepath.Join(left, "state*"))
@@ -238,11 +238,11 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 				}
 				again := start(t, cfg)
 				awaitVoters(t, []*running{again})
-				if got := theTags(t, again); len(got) != 1 || got["kept"] != want {
+				if got := readTags(t, again); len(got) != 1 || got["kept"] != want {
 					t.Errorf("tags %v", got)
 				}
 				again.halt(t)
-				if _, err := restoredInto(left, file, noStep); !errors.Is(err, ErrHasState) {
+				if _, err := restoreInto(left, file, noStep); !errors.Is(err, ErrHasState) {
 					t.Errorf("restored over a node: %v", err)
 				}
 			})
@@ -253,7 +253,7 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 // TestARestoreThatFailsGivesItsSpaceBack, and leaves a directory that is taken up again.
 func TestARestoreThatFailsGivesItsSpaceBack(t *testing.T) {
 	dir := t.TempDir()
-	if _, err := restoredInto(dir, []byte("no export"), noStep); !errors.Is(err, meta.ErrExport) {
+	if _, err := restoreInto(dir, []byte("no export"), noStep); !errors.Is(err, meta.ErrExport) {
 		t.Fatalf("got %v", err)
 	}
 	left, err := filepath.Glob(filepath.Join(dir, "state*"))
@@ -353,8 +353,8 @@ func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
-		tagged(t, n, "kept")
-		file := saved(t, n)
+		pushTag(t, n, "kept")
+		file := exportState(t, n)
 		n.halt(t)
 		cfg := testConfig(t, nil)
 		r, err := OpenRestoration(cfg.DataDir)
@@ -393,14 +393,14 @@ func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
 		for i := range 5 {
-			tagged(t, n, fmt.Sprintf("t%d", i))
+			pushTag(t, n, fmt.Sprintf("t%d", i))
 		}
-		file := saved(t, n)
+		file := exportState(t, n)
 		var exports [2][]byte
 		var ids [2]string
 		for i := range exports {
 			dir := t.TempDir()
-			system, err := restoredInto(dir, file, noStep)
+			system, err := restoreInto(dir, file, noStep)
 			if err != nil {
 				t.Fatal(err)
 			}

@@ -20,8 +20,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// manifests is how many the figures are about: PONTOON_BENCH_MANIFESTS, or a million.
-func manifests(b *testing.B) int {
+// manifestCount returns the benchmark's size: PONTOON_BENCH_MANIFESTS, or a million.
+func manifestCount(b *testing.B) int {
 	b.Helper()
 	n, err := strconv.Atoi(os.Getenv("PONTOON_BENCH_MANIFESTS"))
 	if err != nil {
@@ -30,8 +30,7 @@ func manifests(b *testing.B) int {
 	return n
 }
 
-// fillManifests commits so many manifests of 700 bytes, in groups as the committer
-// makes them, through Raft's log, without the calls around it.
+// fillManifests commits count manifests of 700 bytes directly through Raft, batched as the committer would.
 func fillManifests(b *testing.B, n *running, count int) {
 	b.Helper()
 	body := bytes.Repeat([]byte("m"), 700)
@@ -123,7 +122,7 @@ func (l *hammering) take() (count int, p99, longest time.Duration) {
 // the log of a million manifests and the longest write meanwhile, a restart until ready,
 // and a node that joins under load. Small figures: PONTOON_BENCH_MANIFESTS=20000.
 func BenchmarkMillionManifests(b *testing.B) {
-	count := manifests(b)
+	count := manifestCount(b)
 	cfg := testConfig(b, &testMark{})
 	cfg.intervalScale, cfg.LogBytes = 1, 1<<40 // nothing is compacted before it is measured
 	node := start(b, cfg)
@@ -171,7 +170,7 @@ func BenchmarkMillionManifests(b *testing.B) {
 	if l.fails > 0 {
 		b.Errorf("%d writes failed", l.fails)
 	}
-	same(b, node, two)
+	awaitSameState(b, node, two)
 	for _, r := range []struct {
 		name string
 		node *running

@@ -13,8 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 )
 
-// same waits until all nodes have the same state at the same index.
-func same(t testing.TB, nodes ...*running) {
+// awaitSameState waits until all nodes have the same state at the same index.
+func awaitSameState(t testing.TB, nodes ...*running) {
 	t.Helper()
 	eventually(t, "all have the same state", func() error {
 		index, sum := nodes[0].State()
@@ -64,9 +64,9 @@ func TestAFollowerThatMissedMoreThanTheLogHoldsConverges(t *testing.T) {
 		leader, rest, _, cfg := miss(t, nodes)
 		back := start(t, cfg)
 		eventually(t, "it is ready", func() error { return back.Ready(t.Context()) })
-		same(t, leader, rest, back)
+		awaitSameState(t, leader, rest, back)
 		mustWrite(t, back, putNode("after", "the.install:1"))
-		same(t, leader, rest, back)
+		awaitSameState(t, leader, rest, back)
 		if got := positionOf(t, back.Node); got.first > got.witness+1 {
 			t.Errorf("got %+v", got)
 		}
@@ -111,7 +111,7 @@ func TestAFollowerKilledAtAnyStepOfAnInstallConverges(t *testing.T) {
 			cfg.DataDir, cfg.Step = copied, nil
 			back := start(t, cfg)
 			eventually(t, "it is ready", func() error { return back.Ready(t.Context()) })
-			same(t, leader, rest, back)
+			awaitSameState(t, leader, rest, back)
 			back.halt(t)
 		}
 	})
@@ -157,7 +157,7 @@ func TestADivergentFollowerConverges(t *testing.T) {
 		leaderOf(t, []*running{one, two})
 		back := start(t, again[2])
 		eventually(t, "it is ready", func() error { return back.Ready(t.Context()) })
-		same(t, one, two, back)
+		awaitSameState(t, one, two, back)
 		eventually(t, "what nobody else has is gone", func() error { // the state is installed before the log is wiped
 			if got := positionOf(t, back.Node); got.last > got.applied+100 {
 				return fmt.Errorf("%+v", got)
@@ -187,6 +187,6 @@ func TestANewNodeJoinsAClusterThatHasCompacted(t *testing.T) {
 		cfg.Join, cfg.LogBytes = []string{gossip}, 128<<10
 		fourth := start(t, cfg)
 		eventually(t, "the fourth is ready", func() error { return fourth.Ready(t.Context()) })
-		same(t, append(nodes, fourth)...)
+		awaitSameState(t, append(nodes, fourth)...)
 	})
 }

@@ -331,8 +331,8 @@ func TestACrashBetweenAnyTwoStepsOfAnInstallIsMended(t *testing.T) {
 
 var errNotCopied = errors.New("the files were not copied")
 
-// copyLive copies the files of a node that runs, as a kill would leave them: what
-// it holds in memory is not among them. A file that Pebble removes meanwhile is no loss: begin again.
+// copyLive copies the files of a running node as a kill would leave them. It starts over if Pebble removes a file
+// meanwhile.
 func copyLive(from, to string) (err error) {
 	for range 20 {
 		if err = os.CopyFS(to, os.DirFS(from)); err == nil {

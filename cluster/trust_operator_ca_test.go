@@ -69,7 +69,7 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 			}
 			return nil
 		})
-		standBy(t, nodes[0], root.ID(), 3)
+		awaitTrustedBy(t, nodes[0], root.ID(), 3)
 
 		// A new root, as the secret rotates: trusted by all, then used, then the old one removed; under load.
 		stop := load(t, nodes)
@@ -89,7 +89,7 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 				}
 			}
 			if step > 0 {
-				standBy(t, nodes[0], next.ID(), 3)
+				awaitTrustedBy(t, nodes[0], next.ID(), 3)
 			}
 		}
 		stop()

@@ -18,7 +18,8 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// load writes and reads through every node until stop, which answers how many requests there were and fails the test for each that failed.
+// load writes and reads through every node until stop is called. stop returns the number of requests, and fails the test
+// for each failed request.
 func load(t testing.TB, nodes []*running) (stop func() int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
@@ -60,8 +61,8 @@ func load(t testing.TB, nodes []*running) (stop func() int64) {
 	return stop
 }
 
-// standBy waits until every member's connections are authenticated by the one authority, as TrustReport tells.
-func standBy(t testing.TB, asked *running, id string, members int) {
+// awaitTrustedBy waits until TrustReport shows that the secret or CA id authenticates all members' connections.
+func awaitTrustedBy(t testing.TB, asked *running, id string, members int) {
 	t.Helper()
 	eventually(t, "all connections stand by "+id, func() error {
 		report := asked.TrustReport(t.Context())
@@ -94,7 +95,7 @@ func TestTheSecretRotatesUnderLoadWithoutAFailedRequest(t *testing.T) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Secrets = []string{secretA} }, func(*Node) {})
 		old, next := mustTrust(t, "x", secretA).SecretIDs()[0], mustTrust(t, "x", secretB).SecretIDs()[0]
 		stop := load(t, nodes)
-		standBy(t, nodes[0], old, 3)
+		awaitTrustedBy(t, nodes[0], old, 3)
 		for _, step := range []struct {
 			secrets []string
 			by      string
@@ -108,7 +109,7 @@ func TestTheSecretRotatesUnderLoadWithoutAFailedRequest(t *testing.T) {
 					t.Fatal(err)
 				}
 			}
-			standBy(t, nodes[0], step.by, 3)
+			awaitTrustedBy(t, nodes[0], step.by, 3)
 			for _, n := range nodes {
 				eventually(t, "gossip goes on", func() error { // a busy machine may have it take a peer for dead, for a moment
 					if peers := n.gossip.Peers(); len(peers) != 2 {
@@ -127,7 +128,7 @@ func TestTheSecretRotatesUnderLoadWithoutAFailedRequest(t *testing.T) {
 	})
 }
 
-// hostOf is a host that does not run: it is told nothing, and keeps whatever it has opened as long as it can.
+// hostOf returns a transport that is not run, so it keeps its connections open regardless of trust changes.
 func hostOf(t testing.TB, creds *trust.Trust, nodeID string) *transport.Host {
 	t.Helper()
 	h, err := transport.New(transport.Config{
@@ -236,7 +237,7 @@ func TestASecretReplacedAtOnceCostsSecondsOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		standBy(t, nodes[0], mustTrust(t, "x", secretB).SecretIDs()[0], 3)
+		awaitTrustedBy(t, nodes[0], mustTrust(t, "x", secretB).SecretIDs()[0], 3)
 		for i, n := range nodes {
 			eventually(t, "writes go on", func() error {
 				_, err := n.Propose(t.Context(), putNode(fmt.Sprintf("n%d", i), "a:1"))

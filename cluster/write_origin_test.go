@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// alone starts one node without a network.
-func alone(t testing.TB) *running {
+// startSingle starts one node without a network.
+func startSingle(t testing.TB) *running {
 	t.Helper()
 	cfg := testConfig(t, nil)
 	cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
@@ -23,7 +23,7 @@ func alone(t testing.TB) *running {
 
 func TestALateRegistrationOfAnOlderBootDoesNotSilenceTheNode(t *testing.T) {
 	simulated(t, func(t testing.TB) {
-		n := alone(t)
+		n := startSingle(t)
 		roundTrip(t, n, n, "before:1")
 		// The copy lay in a queue while the node was started anew.
 		if _, err := n.Propose(t.Context(), registerOriginCommand(n.id, "an-older-boot")); err != nil {

@@ -28,7 +28,7 @@ func (f *fakeFuture) Index() uint64 { return 1 }
 
 func encodedCommand(t testing.TB, id string) []byte {
 	t.Helper()
-	b, err := proto.Marshal(rowOf(id, "h:1"))
+	b, err := proto.Marshal(putNode(id, "h:1"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -52,7 +52,7 @@ func TestCommandsThatWaitShareAnEntry(t *testing.T) {
 			entries, futures = append(entries, &e), append(futures, f)
 			return f
 		}
-		c := newCommitter(&Config{Apply: apply, Stamp: func() (int64, int64, error) { return 7, 8, nil }, Metrics: unmeasured{}})
+		c := newCommitter(&Config{Apply: apply, Stamp: func() (int64, int64, error) { return 7, 8, nil }, Metrics: noMetrics{}})
 		ctx, stop := context.WithCancel(t.Context())
 		go func() { _ = c.dispatch(ctx) }()
 		go func() { _ = c.complete() }()

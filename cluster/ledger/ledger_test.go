@@ -19,12 +19,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// unmeasured is told and tells nobody.
-type unmeasured struct{}
+// noMetrics discards all measurements.
+type noMetrics struct{}
 
-func (unmeasured) Proposed(metav1.Kind, time.Duration) {}
-func (unmeasured) Committed(int)                       {}
-func (unmeasured) ReadRound(int, time.Duration, error) {}
+func (noMetrics) Proposed(metav1.Kind, time.Duration) {}
+func (noMetrics) Committed(int)                       {}
+func (noMetrics) ReadRound(int, time.Duration, error) {}
 
 // of is a command as a node sends it.
 func of(node string, c *metav1.Command) *metav1.Command {
@@ -32,8 +32,8 @@ func of(node string, c *metav1.Command) *metav1.Command {
 	return c
 }
 
-// rowOf writes a row of the address book.
-func rowOf(id, address string) *metav1.Command {
+// putNode returns a command that writes an address book row.
+func putNode(id, address string) *metav1.Command {
 	return of("me", &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Address: address, MinVersion: 1, MaxVersion: meta.NewestVersion}}}})
 }
 
@@ -76,7 +76,7 @@ func soleLedger(t testing.TB) (*Ledger, *meta.State) {
 	if err := apply(first, 0).Error(); err != nil {
 		t.Fatal(err)
 	}
-	l := New(Config{NodeID: "me", BootID: "b", Leaders: NewLeaders(), Apply: apply, Hold: time.Second, Metrics: unmeasured{},
+	l := New(Config{NodeID: "me", BootID: "b", Leaders: NewLeaders(), Apply: apply, Hold: time.Second, Metrics: noMetrics{},
 		Stamp: func() (int64, int64, error) { return time.Now().UnixNano(), time.Now().UnixNano(), nil }, Wait: state.Wait,
 		Permit: func(*metav1.Command) error { return nil }, Learn: func(context.Context, transport.Commit) {}})
 	l.Leaders.Set("me")
@@ -95,7 +95,7 @@ func soleLedger(t testing.TB) (*Ledger, *meta.State) {
 
 func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 	l, state := soleLedger(t)
-	if _, err := l.Propose(t.Context(), rowOf("me", "m:1")); err != nil {
+	if _, err := l.Propose(t.Context(), putNode("me", "m:1")); err != nil {
 		t.Fatal(err)
 	}
 	// A command takes effect, its answer is lost, so its sequence stays outstanding.
@@ -104,7 +104,7 @@ func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer l.proposer.origin.end(id.GetSequence())
-	resent := rowOf("y", "first:1")
+	resent := putNode("y", "first:1")
 	resent.Envelope.Origin = id
 	if result, _, err := l.proposer.commitAndWait(t.Context(), resent); err != nil || result.GetRefusal() != nil {
 		t.Fatal(result, err)
@@ -112,7 +112,7 @@ func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 	if _, err := l.Propose(t.Context(), of("me", &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: "me"}}})); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Propose(t.Context(), rowOf("y", "second:1")); err != nil { // registers again
+	if _, err := l.Propose(t.Context(), putNode("y", "second:1")); err != nil { // registers again
 		t.Fatal(err)
 	}
 	if result, _, err := l.proposer.commitAndWait(t.Context(), resent); err != nil || !isOriginUnregistered(result) {
@@ -138,12 +138,12 @@ func registerWithAStuckLeader(t *testing.T) {
 		return nil, status.FromContextError(ctx.Err()).Err()
 	})
 	first := make(chan error, 1)
-	go func() { _, err := stuck.propose(t.Context(), rowOf("x", "a:1")); first <- err }()
+	go func() { _, err := stuck.propose(t.Context(), putNode("x", "a:1")); first <- err }()
 	<-asked
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	began := time.Now()
-	_, err := stuck.propose(ctx, rowOf("x", "b:1"))
+	_, err := stuck.propose(ctx, putNode("x", "b:1"))
 	if took := time.Since(began); took > 20*time.Millisecond || !refusal.IsUnavailable(err) {
 		t.Errorf("a caller with 10 ms waited %v for %v", took, err)
 	}
@@ -157,7 +157,7 @@ func fakeProposer(t testing.TB, answer func(context.Context) (*clusterv1.Propose
 	t.Helper()
 	l := NewLeaders()
 	l.Set("leader")
-	cfg := &Config{NodeID: "me", BootID: "b", Leaders: l, Hold: 2 * time.Second, Metrics: unmeasured{},
+	cfg := &Config{NodeID: "me", BootID: "b", Leaders: l, Hold: 2 * time.Second, Metrics: noMetrics{},
 		Peer:   func(string) (clusterv1.NodeServiceClient, error) { return answering{propose: answer}, nil },
 		Permit: func(*metav1.Command) error { return nil }, Wait: func(context.Context, uint64) error { return nil }}
 	f := &forwarder{Config: cfg, queue: newQueue()}
@@ -183,7 +183,7 @@ func TestAWriteInDoubtEndsWithItsNode(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, l := newQueue(), NewLeaders()
 		l.Set("other")
-		p := &proposer{Config: &Config{NodeID: "me", Leaders: l, Hold: time.Second, Metrics: unmeasured{}}, forward: q}
+		p := &proposer{Config: &Config{NodeID: "me", Leaders: l, Hold: time.Second, Metrics: noMetrics{}}, forward: q}
 		ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 		defer cancel()
 		go func() {

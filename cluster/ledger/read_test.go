@@ -47,7 +47,7 @@ func (p *fakePeer) Term(context.Context, *clusterv1.TermRequest, ...grpc.CallOpt
 func fakeReader(self string, term uint64, leader string, peers map[string]*fakePeer) *reader {
 	l := NewLeaders()
 	l.Set(leader)
-	cfg := &Config{NodeID: self, Leaders: l, Term: func() uint64 { return term }, Metrics: unmeasured{},
+	cfg := &Config{NodeID: self, Leaders: l, Term: func() uint64 { return term }, Metrics: noMetrics{},
 		OwnIndex: func() (ReadIndex, error) {
 			a := peers[self].index
 			return ReadIndex{Term: a.GetTerm(), Index: a.GetIndex(), Voters: a.GetVoters()}, nil
