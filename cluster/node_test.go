@@ -565,7 +565,7 @@ func TestACopiedDataDirectoryIsAClone(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		_, followers := leaderOf(t, nodes)
-		retryIfBusy(t, "the original answers in time", func() error { // a busy machine may be too slow for askTimeout
+		retryIfBusy(t, "the original answers in time", func() error { // a busy machine may be too slow for rpcTimeout
 			dir := filepath.Join(t.TempDir(), "data")
 			if err := copyLive(dataOf(followers[0]), dir); err != nil {
 				t.Fatal(err)
