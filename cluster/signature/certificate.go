@@ -12,71 +12,71 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// certified is a signer who holds a certificate of the operator's own authority. Nobody attests when it signed, so the signature
-// ends with the first certificate of its chain that does.
-type certified struct {
-	// roots may have intermediates too, which cosign 3 does not put into its bundles.
+// certificateVerifier verifies signatures made with a certificate from the operator's own certificate authority. Nothing
+// attests the time of signing, so a signature expires as soon as any certificate in its chain does.
+type certificateVerifier struct {
+	// The configured roots may include intermediates, because cosign 3 omits them from its bundles.
 	roots, intermediates *x509.CertPool
 	subject              subject
 }
 
-func readCertified(s *metav1.CertificateSigner) (c certified, err error) {
+func newCertificateVerifier(s *metav1.CertificateSigner) (c certificateVerifier, err error) {
 	all, err := readCertificates(s.GetRoots())
 	if err != nil {
 		return c, fmt.Errorf("roots: %w", err)
 	}
 	c.roots, c.intermediates = x509.NewCertPool(), x509.NewCertPool()
-	for _, one := range all {
-		// A chain goes on to the highest that was given, so that the revocation of its key finds the signature.
-		above := func(other *x509.Certificate) bool {
-			return !bytes.Equal(other.RawSubjectPublicKeyInfo, one.RawSubjectPublicKeyInfo) &&
-				bytes.Equal(other.RawSubject, one.RawIssuer) && one.CheckSignatureFrom(other) == nil
+	for _, cert := range all {
+		// Extend chains to the highest configured certificate, so that revoking its key affects the signature.
+		isIssuer := func(other *x509.Certificate) bool {
+			return !bytes.Equal(other.RawSubjectPublicKeyInfo, cert.RawSubjectPublicKeyInfo) &&
+				bytes.Equal(other.RawSubject, cert.RawIssuer) && cert.CheckSignatureFrom(other) == nil
 		}
-		if slices.ContainsFunc(all, above) {
-			c.intermediates.AddCert(one)
+		if slices.ContainsFunc(all, isIssuer) {
+			c.intermediates.AddCert(cert)
 		} else {
-			c.roots.AddCert(one)
+			c.roots.AddCert(cert)
 		}
 	}
 	c.subject, err = readSubject(s.GetSubject(), s.GetSubjectPattern())
 	return c, err
 }
 
-func (c certified) vouch(_ context.Context, s *signed) (proof, error) {
+func (c certificateVerifier) verify(_ context.Context, s *parsedSignature) (match, error) {
 	given, err := s.chain()
 	if err != nil {
-		return proof{}, err
+		return match{}, err
 	}
 	leaf, now := given[0], time.Now()
 	chain, err := c.chainAt(now, given)
 	current := err == nil
-	if !current { // it may be the signer's all the same, of another time
+	if !current { // The certificate may be the signer's, but expired or not yet valid.
 		if chain, _ = c.chainAt(leaf.NotBefore, given); chain == nil {
-			return proof{}, fmt.Errorf("has a certificate of %q that does not lead to the roots, which need the intermediates too: %w", leaf.Issuer, err)
+			return match{}, fmt.Errorf("has a certificate of %q that does not lead to the roots, which need the intermediates too: %w", leaf.Issuer, err)
 		}
 	}
 	names := namesOf(leaf)
 	i := slices.IndexFunc(names, c.subject.matches)
 	if i < 0 {
-		return proof{}, fmt.Errorf("names %q, expected %s", names, c.subject)
+		return match{}, fmt.Errorf("names %q, expected %s", names, c.subject)
 	}
-	if !made(leaf.PublicKey, s.claim) {
-		return proof{}, errors.New("was not made with the key of its certificate")
+	if !isSignedBy(leaf.PublicKey, s.cosignSignature) {
+		return match{}, errors.New("was not made with the key of its certificate")
 	}
-	p := proof{identity: names[i], keys: idsOf(chain), said: s.message, until: endOf(chain)}
+	p := match{identity: names[i], keys: idsOf(chain), payload: s.message, until: chainExpiry(chain)}
 	switch {
 	case current:
 		return p, nil
 	case now.Before(leaf.NotBefore):
-		return proof{}, early{leaf.NotBefore}
+		return match{}, notYetValidError{leaf.NotBefore}
 	}
-	return p.ended(p.until), nil
+	return p.expiredAt(p.until), nil
 }
 
-func (c certified) chainAt(t time.Time, given []*x509.Certificate) ([]*x509.Certificate, error) {
+func (c certificateVerifier) chainAt(t time.Time, given []*x509.Certificate) ([]*x509.Certificate, error) {
 	intermediates := c.intermediates.Clone()
-	for _, one := range given[1:] {
-		intermediates.AddCert(one)
+	for _, cert := range given[1:] {
+		intermediates.AddCert(cert)
 	}
 	chains, err := given[0].Verify(x509.VerifyOptions{
 		Roots: c.roots, Intermediates: intermediates, CurrentTime: t, KeyUsages: []x509.ExtKeyUsage{x509.ExtKeyUsageCodeSigning},
@@ -95,14 +95,14 @@ func namesOf(c *x509.Certificate) []string {
 	return append(names, c.Subject.String())
 }
 
-func endOf(chain []*x509.Certificate) (end time.Time) {
+func chainExpiry(chain []*x509.Certificate) (end time.Time) {
 	for _, c := range chain {
 		end = earlier(end, c.NotAfter)
 	}
 	return end
 }
 
-// earlier takes zero for never.
+// earlier returns the earlier of two times. The zero time means never.
 func earlier(a, b time.Time) time.Time {
 	if a.IsZero() || !b.IsZero() && b.Before(a) {
 		return b

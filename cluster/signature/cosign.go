@@ -19,47 +19,49 @@ import (
 )
 
 const (
-	// signingPredicate is what cosign sign states. Any other is an attestation, which may as well say that the image is bad.
+	// signingPredicate is the predicate type that `cosign sign` writes. Any other type is an attestation, which could
+	// just as well say that the image is bad.
 	signingPredicate = "https://sigstore.dev/cosign/sign/v1"
 	inTotoType       = "application/vnd.in-toto+json"
 )
 
-// claim is a signature of cosign in either format, whose payload names the image (SIGNATURE-1). Who made it is not known yet.
-type claim struct {
+// cosignSignature is a cosign signature, in either format, whose payload names the image (SIGNATURE-1). Its signer has
+// not been verified yet.
+type cosignSignature struct {
 	message, signature []byte
-	// bundle has what came with it: certificates, the log's entry, timestamps.
+	// bundle holds the verification material: certificates, transparency log entries and timestamps.
 	bundle *bundlev1.Bundle
-	// These hashes of the message are made once, since each key of a policy is tried on it.
-	short  [sha256.Size]byte
-	middle [sha512.Size384]byte
-	long   [sha512.Size]byte
+	// The hashes of the message are computed once, because every key of a policy is tried.
+	sum256 [sha256.Size]byte
+	sum384 [sha512.Size384]byte
+	sum512 [sha512.Size]byte
 }
 
-func newClaim(message, signature []byte, b *bundlev1.Bundle) claim {
-	return claim{message, signature, b, sha256.Sum256(message), sha512.Sum384(message), sha512.Sum512(message)}
+func newCosignSignature(message, signature []byte, b *bundlev1.Bundle) cosignSignature {
+	return cosignSignature{message, signature, b, sha256.Sum256(message), sha512.Sum384(message), sha512.Sum512(message)}
 }
 
-// chain answers the certificates that came with it, the signer's first. Without any it is errStranger.
-func (c claim) chain() ([]*x509.Certificate, error) {
+// chain returns the signature's certificates, leaf first, or errUnknownSigner if it has none.
+func (c cosignSignature) chain() ([]*x509.Certificate, error) {
 	material := c.bundle.GetVerificationMaterial()
 	given := material.GetX509CertificateChain().GetCertificates()
-	if one := material.GetCertificate(); one != nil {
-		given = []*commonv1.X509Certificate{one}
+	if cert := material.GetCertificate(); cert != nil {
+		given = []*commonv1.X509Certificate{cert}
 	}
 	if len(given) == 0 {
-		return nil, errStranger
+		return nil, errUnknownSigner
 	}
 	var ders [][]byte
-	for _, one := range given {
-		ders = append(ders, one.GetRawBytes())
+	for _, cert := range given {
+		ders = append(ders, cert.GetRawBytes())
 	}
 	return readChain(ders)
 }
 
-func readBundle(body []byte, image digest.Digest) (claim, error) {
+func readBundle(body []byte, image digest.Digest) (cosignSignature, error) {
 	b := &bundlev1.Bundle{}
 	if err := (protojson.UnmarshalOptions{DiscardUnknown: true}).Unmarshal(body, b); err != nil {
-		return claim{}, fmt.Errorf("is no bundle: %w", err)
+		return cosignSignature{}, fmt.Errorf("is no bundle: %w", err)
 	}
 	envelope := b.GetDsseEnvelope()
 	var statement struct {
@@ -67,23 +69,24 @@ func readBundle(body []byte, image digest.Digest) (claim, error) {
 		Subject       []struct{ Digest map[string]string }
 	}
 	if envelope.GetPayloadType() != inTotoType || len(envelope.GetSignatures()) != 1 || json.Unmarshal(envelope.GetPayload(), &statement) != nil {
-		return claim{}, errors.New("has no in-toto statement with one signature")
+		return cosignSignature{}, errors.New("has no in-toto statement with one signature")
 	}
 	if statement.PredicateType != signingPredicate {
-		return claim{}, fmt.Errorf("is an attestation of %s, and no signature", statement.PredicateType)
+		return cosignSignature{}, fmt.Errorf("is an attestation of %s, and no signature", statement.PredicateType)
 	}
 	for _, subject := range statement.Subject {
 		if subject.Digest[image.Algorithm().String()] == image.Encoded() {
 			// DSSE's "pre-authentication encoding".
 			message := fmt.Appendf(nil, "DSSEv1 %d %s %d %s", len(inTotoType), inTotoType, len(envelope.GetPayload()), envelope.GetPayload())
-			return newClaim(message, envelope.GetSignatures()[0].GetSig(), b), nil
+			return newCosignSignature(message, envelope.GetSignatures()[0].GetSig(), b), nil
 		}
 	}
-	return claim{}, errors.New("is of another image")
+	return cosignSignature{}, errors.New("is of another image")
 }
 
-// readLayer reads cosign 2's form, and puts its annotations into the bundle that sigstore-go verifies.
-func readLayer(annotations map[string]string, body []byte, image digest.Digest) (claim, error) {
+// readLayer parses a signature in cosign 2's format, and converts its annotations to a bundle that sigstore-go can
+// verify.
+func readLayer(annotations map[string]string, body []byte, image digest.Digest) (cosignSignature, error) {
 	var payload struct {
 		Critical struct {
 			Type  string
@@ -94,10 +97,10 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 	}
 	signature, err := base64.StdEncoding.DecodeString(annotations["dev.cosignproject.cosign/signature"])
 	if err != nil || json.Unmarshal(body, &payload) != nil || payload.Critical.Type != "cosign container image signature" {
-		return claim{}, errors.New("is not written as cosign writes one")
+		return cosignSignature{}, errors.New("is not written as cosign writes one")
 	}
 	if payload.Critical.Image.Digest != image {
-		return claim{}, fmt.Errorf("is of another image, %s", payload.Critical.Image.Digest)
+		return cosignSignature{}, fmt.Errorf("is of another image, %s", payload.Critical.Image.Digest)
 	}
 	chain := &commonv1.X509CertificateChain{}
 	rest := []byte(annotations["dev.sigstore.cosign/certificate"] + "\n" + annotations["dev.sigstore.cosign/chain"])
@@ -105,8 +108,8 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 		chain.Certificates = append(chain.Certificates, &commonv1.X509Certificate{RawBytes: block.Bytes})
 	}
 	sum := sha256.Sum256(body)
-	return newClaim(body, signature, &bundlev1.Bundle{
-		MediaType: "application/vnd.dev.sigstore.bundle+json;version=0.1", // the last that takes a log's promise for a proof
+	return newCosignSignature(body, signature, &bundlev1.Bundle{
+		MediaType: "application/vnd.dev.sigstore.bundle+json;version=0.1", // the last version that accepts an inclusion promise instead of a proof
 		Content: &bundlev1.Bundle_MessageSignature{MessageSignature: &commonv1.MessageSignature{
 			MessageDigest: &commonv1.HashOutput{Algorithm: commonv1.HashAlgorithm_SHA2_256, Digest: sum[:]}, Signature: signature,
 		}},
@@ -118,7 +121,8 @@ func readLayer(annotations map[string]string, body []byte, image digest.Digest) 
 	}), nil
 }
 
-// logEntries and timestamps take what cannot be read for absent: a signer who needs it says that it lacks.
+// logEntries parses cosign's bundle annotation. Like timestamps, it treats an invalid annotation as absent; a signer that
+// needs it reports it as missing.
 func logEntries(annotation string) []*rekorv1.TransparencyLogEntry {
 	var promise struct {
 		SignedEntryTimestamp []byte

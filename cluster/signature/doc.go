@@ -1,23 +1,29 @@
-// Package signature finds the signatures of an image and says whose they are.
+// Package signature finds the signatures of an image and verifies them against trusted signers. In exported names,
+// "judge" means verify, and a judgement is the result for one signature.
 //
-//	made by                 found                        signed is
-//	cosign 2                tag sha256-<hex>.sig         a payload that names the digest, in each layer
+//	tool                    location                     signed content
+//	cosign 2                tag sha256-<hex>.sig         in each layer, a payload that names the digest
 //	cosign 2, experimental  referrer                     the same
-//	cosign 3                referrer, a Sigstore bundle  an in-toto statement with cosign's predicate of signing
+//	cosign 3                referrer, a Sigstore bundle  an in-toto statement with cosign's signing predicate
 //	notation                referrer, JWS or COSE        digest, size and media type
 //
-// # What it promises
+// # Guarantees
 //
-//	SIGNATURE-1  A signature counts only for the digest that was signed, wherever it is attached. An attestation is no signature.
-//	SIGNATURE-2  It asks no network: no TUF, Rekor, timestamp authority, OCSP or CRL, and runs no plugin. All trust is in the Signer.
-//	SIGNATURE-3  What could not be read is an error, or is to be judged again at once: never a signature that is absent or bad.
-//	SIGNATURE-4  The work for an image is bounded. Of too many signatures the oldest and the newest are examined, so junk takes away none
-//	    that was there before it, and signing again helps. A judgement says that some were left out.
-//	SIGNATURE-5  A judgement says until when it holds. A panic of a library fails one signature for one signer.
+//   - SIGNATURE-1: a signature is valid only for the digest that was signed, wherever it is attached. An attestation is
+//     not a signature.
+//   - SIGNATURE-2: verification is offline. It uses no TUF, Rekor, timestamp authority, OCSP, CRL or plugin. All trust
+//     comes from the Signer.
+//   - SIGNATURE-3: a signature that could not be read causes an error or a result that expires immediately. It is never
+//     treated as absent or invalid.
+//   - SIGNATURE-4: the work for one image is limited. If there are too many signatures, the oldest and the newest are
+//     verified, so junk cannot displace an earlier signature and signing again always helps. The result says that some
+//     were skipped.
+//   - SIGNATURE-5: each result says until when it is valid. A panic in a library fails only one signature for one signer.
 //
-// # What it does not promise
+// # Non-guarantees
 //
-// That an authority has not revoked a certificate (SIGNATURE-2): revocations are rows of the ledger, which name keys and signatures as
-// judgements do. Nor that the signer meant this repository: bundles name none, and the name in older payloads is ignored, as
-// cosign ignores it.
+//   - Revocation by a certificate authority is not checked (SIGNATURE-2). Pontoon stores its own revocations in the
+//     metadata, using the key and signature IDs from the results.
+//   - A signature is not tied to a repository. Bundles name none, and the name in older payloads is ignored, as it is by
+//     cosign.
 package signature

@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// format is a way to write a signature down, as Judgement.format names it.
+// format is a signature format, as named in Judgement.format.
 type format string
 
 const (
@@ -27,7 +27,8 @@ const (
 
 const coseLayer = "application/cose"
 
-// formatOf knows the media types of cosign's SIGNATURE_SPEC and BUNDLE_SPEC, and of the Notary Project's specification.
+// formatOf returns the format of a layer media type, or "" if it is not a signature. The types come from cosign's
+// SIGNATURE_SPEC and BUNDLE_SPEC and from the Notary Project's specification.
 func formatOf(layerType string) format {
 	switch {
 	case layerType == "application/vnd.dev.cosign.simplesigning.v1+json":
@@ -41,35 +42,37 @@ func formatOf(layerType string) format {
 }
 
 const (
-	// maxUnderTag and maxInReferrer bound the signatures that are examined of one manifest; meta.MaxSignatures bounds those.
+	// maxUnderTag and maxInReferrer limit the signatures that are verified in one manifest. meta.MaxSignatures limits the
+	// manifests.
 	maxUnderTag, maxInReferrer = 128, 4
-	// maxSize bounds one signature, and the manifest of a referrer, in bytes. Real ones have up to 20 KiB.
+	// maxSize limits the size of one signature and of a referrer's manifest, in bytes. Real ones have up to 20 KiB.
 	maxSize = 256 << 10
 )
 
-// Reader reads signatures. Safe for concurrent use.
+// Reader reads and verifies signatures. It is safe for concurrent use.
 type Reader struct {
 	Ledger meta.Ledger
-	// Open reads a blob from the store that has it.
+	// Open opens a blob in the store that holds it.
 	Open func(context.Context, *metav1.Blob) (io.ReadCloser, error)
 }
 
-// Found is an image and the manifests that hold its signatures, as one View had them.
+// Found is an image and the manifests that contain its signatures, as seen by one view.
 type Found struct {
 	repository string
 	image      ocispec.Descriptor
-	holders    []holder
+	manifests  []signatureManifest
 }
 
-// holder is a manifest whose layers are signatures. Without a body it is in the store.
-type holder struct {
+// signatureManifest is a manifest whose layers are signatures. If body is nil, the manifest is stored as a blob.
+type signatureManifest struct {
 	digest meta.Digest
 	tagged bool
 	blobs  [][]byte
 	body   []byte
 }
 
-// Find looks up where the signatures of an image are. It reads only rows. An image that is not there is KIND_UNKNOWN.
+// Find looks up the manifests that contain an image's signatures. It reads only metadata. If the image does not exist,
+// the error has KIND_UNKNOWN.
 func Find(v *meta.View, repository string, d meta.Digest) (*Found, error) {
 	image, err := v.Manifest(repository, d)
 	if err != nil {
@@ -86,25 +89,26 @@ func Find(v *meta.View, repository string, d meta.Digest) (*Found, error) {
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return nil, err
 	}
-	for _, one := range all {
-		row, err := v.Manifest(repository, one)
+	for _, manifestDigest := range all {
+		row, err := v.Manifest(repository, manifestDigest)
 		if err != nil {
 			return nil, err
 		}
-		body, err := v.ManifestBody(one)
+		body, err := v.ManifestBody(manifestDigest)
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return nil, err
 		}
-		f.holders = append(f.holders, holder{one, one == meta.Digest(tag.GetDigest()), row.GetBlobs(), body})
+		f.manifests = append(f.manifests, signatureManifest{manifestDigest, manifestDigest == meta.Digest(tag.GetDigest()), row.GetBlobs(), body})
 	}
 	return f, nil
 }
 
-// layers lists the signatures in a manifest. Of too many it keeps the first and the last (SIGNATURE-4): cosign appends.
-func (r Reader) layers(ctx context.Context, repository string, h holder) (kept []ocispec.Descriptor, leftOut int, err error) {
-	most, size := maxInReferrer, int64(maxSize)
+// layers lists the signatures in a manifest. If there are too many, it keeps the first and the last ones (SIGNATURE-4),
+// because cosign appends new signatures.
+func (r Reader) layers(ctx context.Context, repository string, h signatureManifest) (kept []ocispec.Descriptor, leftOut int, err error) {
+	limit, size := maxInReferrer, int64(maxSize)
 	if h.tagged {
-		most, size = maxUnderTag, meta.MaxManifest
+		limit, size = maxUnderTag, meta.MaxManifest
 	}
 	if h.body == nil {
 		if h.body, err = r.read(ctx, repository, h.digest.String(), size); err != nil {
@@ -113,9 +117,10 @@ func (r Reader) layers(ctx context.Context, repository string, h holder) (kept [
 	}
 	var m struct{ Layers []ocispec.Descriptor }
 	if err := json.Unmarshal(h.body, &m); err != nil {
-		return nil, 0, flaw{fmt.Errorf("its manifest cannot be read: %w", err)}
+		return nil, 0, invalidError{fmt.Errorf("its manifest cannot be read: %w", err)}
 	}
-	// Package json also takes "Layers" and "Digest". Only what meta has parsed is kept with the manifest.
+	// Package json also accepts "Layers" and "Digest". Use only the layers that package meta parsed, because only those
+	// are protected from garbage collection.
 	named := map[digest.Digest]bool{}
 	for _, b := range h.blobs {
 		named[digest.Digest(meta.Digest(b).String())] = true
@@ -123,21 +128,22 @@ func (r Reader) layers(ctx context.Context, repository string, h holder) (kept [
 	all := slices.DeleteFunc(m.Layers, func(l ocispec.Descriptor) bool { return formatOf(l.MediaType) == "" || !named[l.Digest] })
 	switch {
 	case len(all) == 0:
-		return nil, 0, flaw{errors.New("its manifest has no layer that is a signature")}
-	case len(all) <= most:
+		return nil, 0, invalidError{errors.New("its manifest has no layer that is a signature")}
+	case len(all) <= limit:
 		return all, 0, nil
 	}
-	return slices.Concat(all[:most/2], all[len(all)-most/2:]), len(all) - most, nil
+	return slices.Concat(all[:limit/2], all[len(all)-limit/2:]), len(all) - limit, nil
 }
 
-// flaw is a fault of a signature itself, for any signer.
-type flaw struct{ error }
+// invalidError is a defect of the signature itself, regardless of the signer.
+type invalidError struct{ error }
 
-// read answers a blob of the repository, whose digest it has compared. An error that is no flaw is the registry's.
+// read returns a blob of the repository after verifying its digest. Any error other than an invalidError is a failure of
+// the registry.
 func (r Reader) read(ctx context.Context, repository, name string, limit int64) ([]byte, error) {
 	d, err := meta.ParseDigest(name)
 	if err != nil {
-		return nil, flaw{err}
+		return nil, invalidError{err}
 	}
 	var blob *metav1.Blob
 	err = r.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) (err error) {
@@ -148,7 +154,7 @@ func (r Reader) read(ctx context.Context, repository, name string, limit int64) 
 		return nil, fmt.Errorf("look up a signature: %w", err)
 	}
 	if blob.GetSize() > limit {
-		return nil, flaw{fmt.Errorf("has %d bytes, and at most %d are read", blob.GetSize(), limit)}
+		return nil, invalidError{fmt.Errorf("has %d bytes, and at most %d are read", blob.GetSize(), limit)}
 	}
 	stream, err := r.Open(ctx, blob)
 	if err != nil {

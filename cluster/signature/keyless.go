@@ -15,16 +15,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// keyless is a signer to whom a Fulcio gave a certificate for some minutes. A log or a timestamp authority attests that the
-// signature was made within them, so it never ends.
-type keyless struct {
+// keylessVerifier verifies signatures made with a short-lived Fulcio certificate. A transparency log or a timestamp
+// authority attests that the certificate was valid at the time of signing, so the signature never expires.
+type keylessVerifier struct {
 	trusted  *root.TrustedRoot
 	verifier *verify.Verifier
 	issuer   string
 	subject  subject
 }
 
-func readKeyless(s *metav1.KeylessSigner) (k keyless, err error) {
+func newKeylessVerifier(s *metav1.KeylessSigner) (k keylessVerifier, err error) {
 	if k.issuer = strings.TrimSpace(s.GetIssuer()); k.issuer == "" {
 		return k, errors.New("issuer: is empty, expected one such as https://token.actions.githubusercontent.com")
 	}
@@ -34,7 +34,8 @@ func readKeyless(s *metav1.KeylessSigner) (k keyless, err error) {
 	if k.trusted, err = readTrustedRoot(s.GetTrustedRoot()); err != nil {
 		return k, fmt.Errorf("trusted root: %w", err)
 	}
-	// It asks of signatures what the root has. Private instances, such as GitHub's, have no logs.
+	// Require only the kinds of evidence that the trusted root supports. Private instances, such as GitHub's, have no
+	// logs.
 	options := []verify.VerifierOption{verify.WithObserverTimestamps(1)}
 	if len(k.trusted.RekorLogs()) > 0 {
 		options = append(options, verify.WithTransparencyLog(1))
@@ -63,39 +64,39 @@ func readTrustedRoot(text string) (*root.TrustedRoot, error) {
 	return trusted, nil
 }
 
-func (k keyless) vouch(_ context.Context, s *signed) (proof, error) {
+func (k keylessVerifier) verify(_ context.Context, s *parsedSignature) (match, error) {
 	chain, err := s.chain()
 	if err != nil {
-		return proof{}, err
+		return match{}, err
 	}
-	// The identity comes first, since it costs least. It counts once the certificate is verified.
-	who, err := certificate.SummarizeCertificate(chain[0])
+	// Compare the identity first, because that is cheapest. It is trusted only after the certificate is verified.
+	identity, err := certificate.SummarizeCertificate(chain[0])
 	switch {
-	case err != nil || who.Issuer == "":
-		return proof{}, errStranger
-	case who.Issuer != k.issuer:
-		return proof{}, fmt.Errorf("names the issuer %q, expected %q", who.Issuer, k.issuer)
-	case !k.subject.matches(who.SubjectAlternativeName):
-		return proof{}, fmt.Errorf("names %q, expected %s", who.SubjectAlternativeName, k.subject)
+	case err != nil || identity.Issuer == "":
+		return match{}, errUnknownSigner
+	case identity.Issuer != k.issuer:
+		return match{}, fmt.Errorf("names the issuer %q, expected %q", identity.Issuer, k.issuer)
+	case !k.subject.matches(identity.SubjectAlternativeName):
+		return match{}, fmt.Errorf("names %q, expected %s", identity.SubjectAlternativeName, k.subject)
 	}
-	if err := checkWitnesses(witnessesOf(s.bundle.GetVerificationMaterial())...); err != nil {
-		return proof{}, err
+	if err := checkTimeProofs(timeProofsOf(s.bundle.GetVerificationMaterial())...); err != nil {
+		return match{}, err
 	}
 	b, err := bundle.NewBundle(s.bundle)
 	if err != nil {
-		return proof{}, fmt.Errorf("is damaged: %w", err)
+		return match{}, fmt.Errorf("is damaged: %w", err)
 	}
-	artifact := verify.WithoutArtifactUnsafe() // an envelope has its message, whose digest the claim has compared
+	artifact := verify.WithoutArtifactUnsafe() // An envelope contains its message, and readBundle has already compared the digest.
 	if s.format == cosignFormat {
 		artifact = verify.WithArtifact(bytes.NewReader(s.message))
 	}
 	result, err := k.verifier.Verify(b, verify.NewPolicy(artifact, verify.WithoutIdentitiesUnsafe()))
 	if err != nil {
-		return proof{}, fmt.Errorf("does not hold against the trusted root: %w", err)
+		return match{}, fmt.Errorf("does not hold against the trusted root: %w", err)
 	}
-	chains, err := verify.VerifyLeafCertificate(result.VerifiedTimestamps[0].Timestamp, chain[0], k.trusted) // for the keys above it
+	chains, err := verify.VerifyLeafCertificate(result.VerifiedTimestamps[0].Timestamp, chain[0], k.trusted) // to get the keys of the issuing certificates
 	if err != nil {
-		return proof{}, fmt.Errorf("does not hold against the trusted root: %w", err)
+		return match{}, fmt.Errorf("does not hold against the trusted root: %w", err)
 	}
-	return proof{identity: who.SubjectAlternativeName, keys: idsOf(chains[0]), said: s.message}, nil
+	return match{identity: identity.SubjectAlternativeName, keys: idsOf(chains[0]), payload: s.message}, nil
 }

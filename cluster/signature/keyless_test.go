@@ -78,9 +78,9 @@ func (s sigstore) layer(image ocispec.Descriptor, logged time.Time) st.Layer {
 	e, err := s.SignAtTime(builds, issuer, st.Payload(image), logged)
 	st.Must(s.t, err)
 	content, _ := e.SignatureContent()
-	who, _ := e.VerificationContent()
+	identity, _ := e.VerificationContent()
 	a := map[string]string{
-		"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(content.Signature()), "dev.sigstore.cosign/certificate": st.PEM(who.Certificate()),
+		"dev.cosignproject.cosign/signature": base64.StdEncoding.EncodeToString(content.Signature()), "dev.sigstore.cosign/certificate": st.PEM(identity.Certificate()),
 	}
 	if stamps, _ := e.Timestamps(); logged.IsZero() {
 		a["dev.sigstore.cosign/rfc3161timestamp"] = fmt.Sprintf(`{"SignedRFC3161Timestamp":%q}`, base64.StdEncoding.EncodeToString(stamps[0]))
@@ -111,9 +111,9 @@ func (s sigstore) bundle(image ocispec.Descriptor, rekor int, change ...func(*bu
 		material.TimestampVerificationData = &bundlev1.TimestampVerificationData{Rfc3161Timestamps: []*commonv1.RFC3161SignedTimestamp{{SignedTimestamp: stamps[0]}}}
 	}
 	content, _ := e.SignatureContent()
-	who, _ := e.VerificationContent()
+	identity, _ := e.VerificationContent()
 	material.TlogEntries = []*rekorv1.TransparencyLogEntry{entry}
-	material.Content = &bundlev1.VerificationMaterial_Certificate{Certificate: &commonv1.X509Certificate{RawBytes: who.Certificate().Raw}}
+	material.Content = &bundlev1.VerificationMaterial_Certificate{Certificate: &commonv1.X509Certificate{RawBytes: identity.Certificate().Raw}}
 	b := &bundlev1.Bundle{MediaType: st.Bundle, VerificationMaterial: material, Content: &bundlev1.Bundle_DsseEnvelope{
 		DsseEnvelope: &dssev1.Envelope{Payload: statementOf(image), PayloadType: inTotoType, Signatures: []*dssev1.Signature{{Sig: content.Signature()}}},
 	}}
@@ -155,7 +155,7 @@ func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 			{s.bundle(elsewhere, 2, func(b *bundlev1.Bundle) { b.GetDsseEnvelope().Payload = statementOf(image) }), private, fails},
 			{other.bundle(image, 1), ci, fails},
 			{s.bundle(image, 2, func(b *bundlev1.Bundle) {
-				b.VerificationMaterial.TlogEntries[0].CanonicalizedBody = make([]byte, maxWitness+1)
+				b.VerificationMaterial.TlogEntries[0].CanonicalizedBody = make([]byte, maxTimeProofBytes+1)
 			}), ci, "UNTRUSTED…log entry or timestamp of 16385 bytes"},
 			{s.bundle(image, 1), byIdentity(s.root(s.RekorLogs(), s.CTLogs()), issuer, builds, ""), "UNTRUSTED…signed certificate timestamp"},
 			{s.bundle(image, 1), byIdentity(logged, "https://else.example.com", builds, ""), `UNTRUSTED…names the issuer "https://ci.example.com"`},
@@ -167,7 +167,7 @@ func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 			w := newWorld(t)
 			t.Log("case", i)
 			w.Attach(app, image, st.Bundle, c.layer)
-			if j := w.says(only(c.signer), c.want); j.GetUntil() != 0 || valid(j) && len(j.GetKeys()) != 3 {
+			if j := w.says(only(c.signer), c.want); j.GetUntil() != 0 || isValid(j) && len(j.GetKeys()) != 3 {
 				t.Errorf("got %v, want no end and three keys", j)
 			}
 		}
@@ -178,8 +178,8 @@ func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 func TestThePublicSigstoreIsVerifiedWithItsRootAlone(t *testing.T) {
 	trusted, err := data.TrustedRoot(t, "public-good.json").MarshalJSON()
 	st.Must(t, err)
-	k, err := read(byIdentity(string(trusted), "https://token.actions.githubusercontent.com", "", `https://github\.com/sigstore/sigstore-js/.*`))
+	k, err := newSignerVerifier(byIdentity(string(trusted), "https://token.actions.githubusercontent.com", "", `https://github\.com/sigstore/sigstore-js/.*`))
 	st.Must(t, err)
-	_, err = k.vouch(context.Background(), &signed{format: bundleFormat, claim: claim{bundle: data.Bundle(t, "sigstore.js@2.0.0-provenance.sigstore.json").Bundle}})
+	_, err = k.verify(context.Background(), &parsedSignature{format: bundleFormat, cosignSignature: cosignSignature{bundle: data.Bundle(t, "sigstore.js@2.0.0-provenance.sigstore.json").Bundle}})
 	st.Must(t, err)
 }

@@ -12,18 +12,19 @@ import (
 	"strings"
 )
 
-// maxKeys bounds the keys of a signer, each of which is tried on each signature.
+// maxKeys limits the keys of a signer, because each key is tried on each signature.
 const maxKeys = 16
 
-// keys is a signer who holds one of these. As with cosign's --insecure-ignore-tlog, no log is asked for: a key has no time.
-type keys []publicKey
+// keyVerifier verifies signatures made with one of a list of keys. As with cosign's --insecure-ignore-tlog, it requires
+// no transparency log, because a key has no validity period.
+type keyVerifier []publicKey
 
 type publicKey struct {
 	crypto.PublicKey
 	der []byte
 }
 
-func readKeys(text string) (keys, error) {
+func readKeys(text string) (keyVerifier, error) {
 	blocks, err := readPEM(text, pemKey)
 	if err != nil {
 		return nil, err
@@ -31,7 +32,7 @@ func readKeys(text string) (keys, error) {
 	if len(blocks) > maxKeys {
 		return nil, fmt.Errorf("has %d keys, and at most %d are accepted", len(blocks), maxKeys)
 	}
-	var all keys
+	var all keyVerifier
 	for i, der := range blocks {
 		key, err := x509.ParsePKIXPublicKey(der)
 		if err != nil {
@@ -51,19 +52,19 @@ func readKeys(text string) (keys, error) {
 	return all, nil
 }
 
-func (k keys) vouch(_ context.Context, s *signed) (proof, error) {
+func (k keyVerifier) verify(_ context.Context, s *parsedSignature) (match, error) {
 	if s.format == notationFormat {
-		return proof{}, errStranger
+		return match{}, errUnknownSigner
 	}
 	for _, key := range k {
-		if made(key.PublicKey, s.claim) {
-			return proof{keys: [][]byte{keyID(key.der)}, said: s.message}, nil
+		if isSignedBy(key.PublicKey, s.cosignSignature) {
+			return match{keys: [][]byte{keyID(key.der)}, payload: s.message}, nil
 		}
 	}
-	return proof{}, errStranger
+	return match{}, errUnknownSigner
 }
 
-// KeyIDs answers what judgements and revocations call each public key, or the key of each certificate, in a file.
+// KeyIDs returns the IDs, as used in results and revocations, of the public keys or of the certificates' keys in a file.
 func KeyIDs(file []byte) (ids [][]byte, err error) {
 	text, err := Text(file)
 	if err != nil {
@@ -92,22 +93,23 @@ func idsOf(chain []*x509.Certificate) (ids [][]byte) {
 	return ids
 }
 
-// made says whether a key made a signature. A signature does not say how: cosign 2 hashes with SHA-256 for every curve, cosign 3
-// with the hash that fits it, and key services pad RSA in either way.
-func made(key crypto.PublicKey, c claim) bool {
-	short, middle, long := c.short, c.middle, c.long
+// isSignedBy reports whether key made the signature. A signature does not name its algorithm, so several are tried:
+// cosign 2 uses SHA-256 for every curve, cosign 3 uses the hash that matches the curve, and key services use either RSA
+// padding.
+func isSignedBy(key crypto.PublicKey, c cosignSignature) bool {
+	sum256, sum384, sum512 := c.sum256, c.sum384, c.sum512
 	switch key := key.(type) {
 	case *ecdsa.PublicKey:
-		fitting := map[int][]byte{384: middle[:], 521: long[:]}[key.Params().BitSize]
-		return ecdsa.VerifyASN1(key, short[:], c.signature) || fitting != nil && ecdsa.VerifyASN1(key, fitting, c.signature)
+		fitting := map[int][]byte{384: sum384[:], 521: sum512[:]}[key.Params().BitSize]
+		return ecdsa.VerifyASN1(key, sum256[:], c.signature) || fitting != nil && ecdsa.VerifyASN1(key, fitting, c.signature)
 	case *rsa.PublicKey:
-		return rsa.VerifyPKCS1v15(key, crypto.SHA256, short[:], c.signature) == nil ||
-			rsa.VerifyPKCS1v15(key, crypto.SHA384, middle[:], c.signature) == nil ||
-			rsa.VerifyPKCS1v15(key, crypto.SHA512, long[:], c.signature) == nil ||
-			rsa.VerifyPSS(key, crypto.SHA256, short[:], c.signature, nil) == nil
+		return rsa.VerifyPKCS1v15(key, crypto.SHA256, sum256[:], c.signature) == nil ||
+			rsa.VerifyPKCS1v15(key, crypto.SHA384, sum384[:], c.signature) == nil ||
+			rsa.VerifyPKCS1v15(key, crypto.SHA512, sum512[:], c.signature) == nil ||
+			rsa.VerifyPSS(key, crypto.SHA256, sum256[:], c.signature, nil) == nil
 	case ed25519.PublicKey:
 		return ed25519.Verify(key, c.message, c.signature) ||
-			ed25519.VerifyWithOptions(key, long[:], c.signature, &ed25519.Options{Hash: crypto.SHA512}) == nil
+			ed25519.VerifyWithOptions(key, sum512[:], c.signature, &ed25519.Options{Hash: crypto.SHA512}) == nil
 	}
 	return false
 }

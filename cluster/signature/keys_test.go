@@ -17,7 +17,7 @@ func TestAnRSAKeyCountsWithEachHashOfKeyServices(t *testing.T) {
 		sum.Write([]byte("signed"))
 		signature, err := key.Sign(rand.Reader, sum.Sum(nil), hash)
 		st.Must(t, err)
-		if !made(key.Public(), newClaim([]byte("signed"), signature, nil)) || made(key.Public(), newClaim([]byte("other"), signature, nil)) {
+		if !isSignedBy(key.Public(), newCosignSignature([]byte("signed"), signature, nil)) || isSignedBy(key.Public(), newCosignSignature([]byte("other"), signature, nil)) {
 			t.Errorf("%v: it must count for its message, and no other", hash)
 		}
 	}

@@ -21,15 +21,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// notary is a signer whom a statement of notation's trust policy describes. It answers as `notation verify` does, but for
-// revocation and plugins (SIGNATURE-2).
-type notary struct {
+// notationVerifier verifies signatures against one statement of a notation trust policy. It behaves like `notation
+// verify`, but without revocation checks and plugins (SIGNATURE-2).
+type notationVerifier struct {
 	statement trustpolicy.TrustPolicy
 	verifier  notation.Verifier
 }
 
-func readNotary(s *metav1.NotationSigner) (*notary, error) {
-	n := &notary{}
+func newNotationVerifier(s *metav1.NotationSigner) (*notationVerifier, error) {
+	n := &notationVerifier{}
 	text, err := readJSON([]byte(s.GetStatement()))
 	if err == nil {
 		err = json.Unmarshal([]byte(text), &n.statement)
@@ -37,7 +37,7 @@ func readNotary(s *metav1.NotationSigner) (*notary, error) {
 	if err != nil {
 		return nil, fmt.Errorf("statement: %w", err)
 	}
-	n.statement.RegistryScopes = []string{"*"} // gates compare Signer.repositories
+	n.statement.RegistryScopes = []string{"*"} // Signature policies check the scope, using Signer.repositories.
 	stores := trustStores{}
 	for _, store := range s.GetStores() {
 		certificates, err := readCertificates(store.GetPem())
@@ -51,7 +51,7 @@ func readNotary(s *metav1.NotationSigner) (*notary, error) {
 	}
 	policy := &trustpolicy.Document{Version: "1.0", TrustPolicies: []trustpolicy.TrustPolicy{n.statement}}
 	n.verifier, err = verifier.NewWithOptions(policy, stores, nil, verifier.VerifierOptions{
-		RevocationCodeSigningValidator: offline{}, RevocationTimestampingValidator: offline{},
+		RevocationCodeSigningValidator: offlineRevocation{}, RevocationTimestampingValidator: offlineRevocation{},
 	})
 	if err != nil {
 		return nil, err
@@ -64,7 +64,7 @@ func readNotary(s *metav1.NotationSigner) (*notary, error) {
 	return n, checkAuthentic(n.statement)
 }
 
-// checkAuthentic refuses a statement under which anybody's image passes.
+// checkAuthentic rejects a statement that does not enforce authenticity, because it would accept any image.
 func checkAuthentic(s trustpolicy.TrustPolicy) error {
 	level, err := s.SignatureVerification.GetVerificationLevel()
 	if err == nil && level.Enforcement[trustpolicy.TypeAuthenticity] != trustpolicy.ActionEnforce {
@@ -74,8 +74,8 @@ func checkAuthentic(s trustpolicy.TrustPolicy) error {
 	return err
 }
 
-// checkEnvelope finds what is wrong with a signature of notation whoever made it. The library would compare the digest last, and the
-// expired signature of another image is not this one's (SIGNATURE-1).
+// checkEnvelope performs the checks of a notation signature that do not depend on the signer. The library compares the
+// digest last, and would report another image's expired signature as this image's (SIGNATURE-1).
 func checkEnvelope(mediaType string, body []byte, image ocispec.Descriptor) error {
 	chain, err := chainOfEnvelope(mediaType, body)
 	if err != nil {
@@ -96,71 +96,72 @@ func checkEnvelope(mediaType string, body []byte, image ocispec.Descriptor) erro
 	if json.Unmarshal(content.Payload.Content, &payload) != nil || payload.TargetArtifact.Digest != image.Digest {
 		return fmt.Errorf("is of another image, %s", payload.TargetArtifact.Digest)
 	}
-	return checkWitnesses(content.SignerInfo.UnsignedAttributes.TimestampSignature)
+	return checkTimeProofs(content.SignerInfo.UnsignedAttributes.TimestampSignature)
 }
 
-func (n *notary) vouch(ctx context.Context, s *signed) (proof, error) {
+func (n *notationVerifier) verify(ctx context.Context, s *parsedSignature) (match, error) {
 	if s.format != notationFormat {
-		return proof{}, errStranger
+		return match{}, errUnknownSigner
 	}
 	began := time.Now()
 	outcome, err := n.verifier.Verify(ctx, s.image, s.body, notation.VerifierVerifyOptions{
 		ArtifactReference: "any/repository@" + s.image.Digest.String(), SignatureMediaType: s.mediaType,
 	})
 	if outcome == nil || outcome.EnvelopeContent == nil {
-		return proof{}, fmt.Errorf("is damaged: %w", err)
+		return match{}, fmt.Errorf("is damaged: %w", err)
 	}
 	info, now := outcome.EnvelopeContent.SignerInfo, time.Now()
 	leaf := info.CertificateChain[0]
-	p := proof{
+	p := match{
 		identity: leaf.Subject.String(), keys: idsOf(info.CertificateChain),
-		said: fmt.Appendf(nil, "%d %d %s", info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
+		payload: fmt.Appendf(nil, "%d %d %s", info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
 	}
 	for _, r := range outcome.VerificationResults {
-		switch end := endOfCheck(r.Type, info, n.statement); {
+		switch end := checkExpiresAt(r.Type, info, n.statement); {
 		case r.Action != trustpolicy.ActionEnforce:
 			if r.Error != nil {
 				p.remark = fmt.Sprintf("passes, since the statement only logs that %s fails: %v", r.Type, r.Error)
 			}
 		case r.Error == nil:
-			if !end.Before(began) { // else it has outlived that by a timestamp
+			if !end.Before(began) { // Otherwise a timestamp keeps the signature valid beyond that time.
 				p.until = earlier(p.until, end)
 			}
 		case !end.IsZero() && !now.Before(end):
-			return p.ended(end), nil
+			return p.expiredAt(end), nil
 		case r.Type == trustpolicy.TypeAuthenticTimestamp && now.Before(leaf.NotBefore):
-			return proof{}, early{leaf.NotBefore}
+			return match{}, notYetValidError{leaf.NotBefore}
 		}
 	}
 	if err != nil {
-		return proof{}, fmt.Errorf("does not hold: %w", err)
+		return match{}, fmt.Errorf("does not hold: %w", err)
 	}
 	return p, nil
 }
 
-// endOfCheck answers when a check may begin to fail; zero: never. Certificates outlive their end by a timestamp.
-func endOfCheck(check trustpolicy.ValidationType, info envelope.SignerInfo, s trustpolicy.TrustPolicy) time.Time {
+// checkExpiresAt returns the time at which a check may start to fail, or zero for never. A trusted timestamp keeps a
+// signature valid after its certificates expire.
+func checkExpiresAt(check trustpolicy.ValidationType, info envelope.SignerInfo, s trustpolicy.TrustPolicy) time.Time {
 	stamped := s.SignatureVerification.VerifyTimestamp != trustpolicy.OptionAfterCertExpiry &&
 		slices.ContainsFunc(s.TrustStores, func(name string) bool { return strings.HasPrefix(name, "tsa:") })
 	switch {
 	case check == trustpolicy.TypeExpiry:
 		return info.SignedAttributes.Expiry
 	case check == trustpolicy.TypeAuthenticTimestamp && info.SignedAttributes.SigningScheme == envelope.SigningSchemeX509 && !stamped:
-		return endOf(info.CertificateChain)
+		return chainExpiry(info.CertificateChain)
 	}
 	return time.Time{}
 }
 
-// trustStores has certificates by names such as "ca:acme".
+// trustStores holds certificates by trust store name, such as "ca:acme".
 type trustStores map[string][]*x509.Certificate
 
 func (s trustStores) GetCertificates(_ context.Context, kind truststore.Type, name string) ([]*x509.Certificate, error) {
 	return s[string(kind)+":"+name], nil
 }
 
-// offline stands where the library would ask the addresses that a certificate names (SIGNATURE-2).
-type offline struct{}
+// offlineRevocation replaces the library's revocation check, which would contact the URLs in a certificate (SIGNATURE-2).
+type offlineRevocation struct{}
 
-func (offline) ValidateContext(_ context.Context, o revocation.ValidateContextOptions) ([]*result.CertRevocationResult, error) {
+func (offlineRevocation) ValidateContext(_ context.Context, o revocation.ValidateContextOptions) ([]*result.CertRevocationResult, error) {
 	return slices.Repeat([]*result.CertRevocationResult{{Result: result.ResultNonRevokable}}, len(o.CertChain)), nil
 }

@@ -15,73 +15,74 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Signer is somebody whose signatures count, ready to verify. Safe for concurrent use.
+// Signer is a trusted signer, prepared for verification. It is safe for concurrent use.
 type Signer struct {
 	name string
 	id   []byte
-	kind
+	signerVerifier
 }
 
-// kind is one way to know a signer.
-type kind interface {
-	// vouch answers an error if the signature is not the signer's.
-	vouch(context.Context, *signed) (proof, error)
+// signerVerifier verifies signatures for one type of signer.
+type signerVerifier interface {
+	// verify returns an error if the signer did not make the signature.
+	verify(context.Context, *parsedSignature) (match, error)
 }
 
-// proof is a signature of a signer.
-type proof struct {
+// match describes a signature that a signer made.
+type match struct {
 	identity string
-	// keys are the id of the key that made it, then those of the authorities above; said is what that key has signed.
-	keys [][]byte
-	said []byte
-	// until is when it may end; zero: never.
+	// keys holds the ID of the signing key, followed by those of the issuing authorities. payload is the signed content.
+	keys    [][]byte
+	payload []byte
+	// until is the time at which the signature may expire, or zero for never.
 	until   time.Time
 	expired bool
 	remark  string
 }
 
-func (p proof) ended(at time.Time) proof {
+func (p match) expiredAt(at time.Time) match {
 	p.expired, p.until, p.remark = true, time.Time{}, "it or its certificate ended at "+at.UTC().Format(time.RFC3339)
 	return p
 }
 
-// errStranger is of a signature that has nothing to do with a signer, so that there is no more to say.
-var errStranger = errors.New("is of no signer in the policy")
+// errUnknownSigner means that a signature is unrelated to a signer, so there is no more specific reason to report.
+var errUnknownSigner = errors.New("is of no signer in the policy")
 
-// early is the error of a signature that will count later.
-type early struct{ from time.Time }
+// notYetValidError is the error for a signature whose certificate is not valid yet.
+type notYetValidError struct{ from time.Time }
 
-func (e early) Error() string {
+func (e notYetValidError) Error() string {
 	return "has a certificate that begins only at " + e.from.UTC().Format(time.RFC3339)
 }
 
-// Check says why a signer could verify nothing, for who sets one. It refuses a private key in any field, and never repeats it.
+// Check validates a signer's configuration. It rejects a private key in any field, and never quotes it.
 func Check(s *metav1.Signer) error {
-	_, err := read(s)
+	_, err := newSignerVerifier(s)
 	return err
 }
 
-// NewSigner prepares a signer. One that Check refuses vouches for nothing and says why, so that the others of its policy go on.
+// NewSigner prepares a signer for verification. If Check would reject s, the signer fails every signature with that
+// reason, so that the other signers of its policy keep working.
 func NewSigner(s *metav1.Signer) *Signer {
-	k, err := read(s)
+	k, err := newSignerVerifier(s)
 	if err != nil {
-		k = broken{err}
+		k = invalidSigner{err}
 	}
 	return &Signer{s.GetName(), meta.SignerID(s), k}
 }
 
-type broken struct{ why error }
+type invalidSigner struct{ err error }
 
-func (b broken) vouch(context.Context, *signed) (proof, error) {
-	return proof{}, fmt.Errorf("cannot be verified, since this release refuses the signer: %w", b.why)
+func (b invalidSigner) verify(context.Context, *parsedSignature) (match, error) {
+	return match{}, fmt.Errorf("cannot be verified, since this release refuses the signer: %w", b.err)
 }
 
-func read(s *metav1.Signer) (_ kind, err error) {
-	defer survive(&err)
+func newSignerVerifier(s *metav1.Signer) (_ signerVerifier, err error) {
+	defer recoverPanic(&err)
 	if all, err := proto.Marshal(s); err != nil {
 		return nil, errors.New("has text that is not UTF-8: save the file as UTF-8")
 	} else if bytes.Contains(all, []byte("PRIVATE KEY")) {
-		return nil, errPrivate
+		return nil, errPrivateKey
 	}
 	switch s := s.GetKind().(type) {
 	case *metav1.Signer_Key:
@@ -91,23 +92,23 @@ func read(s *metav1.Signer) (_ kind, err error) {
 		}
 		return all, nil
 	case *metav1.Signer_Certificate:
-		return readCertified(s.Certificate)
+		return newCertificateVerifier(s.Certificate)
 	case *metav1.Signer_Keyless:
-		return readKeyless(s.Keyless)
+		return newKeylessVerifier(s.Keyless)
 	case *metav1.Signer_Notation:
-		return readNotary(s.Notation)
+		return newNotationVerifier(s.Notation)
 	}
 	return nil, errors.New("has no type, expected a key, a certificate, keyless or notation")
 }
 
-// survive turns the panic of a library into an error (SIGNATURE-5). It must be deferred itself.
-func survive(err *error) {
+// recoverPanic turns a panic in a library into an error (SIGNATURE-5). It must be deferred directly.
+func recoverPanic(err *error) {
 	if p := recover(); p != nil {
 		*err = fmt.Errorf("made a library panic: %v", p)
 	}
 }
 
-// subject is whom a certificate must name.
+// subject is the identity that a certificate must name.
 type subject struct {
 	exact   string
 	pattern *regexp.Regexp
@@ -121,7 +122,7 @@ func readSubject(exact, pattern string) (subject, error) {
 	case exact != "":
 		return subject{exact: exact}, nil
 	}
-	if _, err := regexp.Compile(pattern); err != nil { // alone, or "a)|(b" would leave the group below
+	if _, err := regexp.Compile(pattern); err != nil { // Compile it alone first, or "a)|(b" would escape the group below.
 		return subject{}, fmt.Errorf("subject pattern: is not a valid regular expression (use .* to match any text): %w", err)
 	}
 	whole, err := regexp.Compile(`^(?:` + pattern + `)$`)

@@ -58,7 +58,7 @@ func TestAPrivateKeyIsRefusedAndNotRepeated(t *testing.T) {
 		all = append(all, Check(s))
 	}
 	for i, err := range all {
-		if err == nil || !strings.HasSuffix(err.Error(), errPrivate.Error()) || strings.Contains(err.Error(), bare[:40]) {
+		if err == nil || !strings.HasSuffix(err.Error(), errPrivateKey.Error()) || strings.Contains(err.Error(), bare[:40]) {
 			t.Errorf("%d: got %v", i, err)
 		}
 	}

@@ -15,9 +15,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// ReadNotation makes a signer of each statement of a trustpolicy.json, with the statement's name. store is notation's folder
-// truststore. A scope counts without its host, since a registry has many names. Statements under which anybody's image passes are
-// left out, each with a note for the operator.
+// ReadNotation converts each statement of a trustpolicy.json to a signer with the same name. store is notation's
+// truststore directory. The host of a scope is ignored, because a registry has many names. Statements that would accept
+// any image are skipped, each with a note for the operator.
 func ReadNotation(trustPolicy []byte, store fs.FS) (signers []*metav1.Signer, notes []string, err error) {
 	text, err := readJSON(trustPolicy)
 	if err != nil {
@@ -48,7 +48,7 @@ func ReadNotation(trustPolicy []byte, store fs.FS) (signers []*metav1.Signer, no
 		if err != nil {
 			return nil, nil, err
 		}
-		if len(s.GetRepositories()) == 0 { // "*" holds where no other statement does
+		if len(s.GetRepositories()) == 0 { // The scope "*" applies only where no other statement does.
 			s.Except = slices.Sorted(slices.Values(named))
 		}
 		signers = append(signers, s)
@@ -71,7 +71,7 @@ func repositoriesOf(s trustpolicy.TrustPolicy) (all []string) {
 
 func signerOf(statement trustpolicy.TrustPolicy, store fs.FS) (*metav1.Signer, error) {
 	repositories := repositoriesOf(statement)
-	statement.RegistryScopes = []string{"*"} // so that another scope leaves the signer's id, and with it the verdicts
+	statement.RegistryScopes = []string{"*"} // A change of scope must not change the signer's ID, which would invalidate stored results.
 	text, err := json.Marshal(statement)
 	if err != nil {
 		return nil, fmt.Errorf("write statement %q: %w", statement.Name, err)
@@ -88,7 +88,8 @@ func signerOf(statement trustpolicy.TrustPolicy, store fs.FS) (*metav1.Signer, e
 	return s, Check(s)
 }
 
-// readStore passes over what file managers and Kubernetes put into folders, whose names begin with a dot.
+// readStore returns the certificates in a folder as PEM. It skips names that begin with a dot, which file managers and
+// Kubernetes create.
 func readStore(store fs.FS, folder string) (string, error) {
 	entries, err := fs.ReadDir(store, folder)
 	if err != nil {

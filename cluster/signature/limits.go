@@ -10,13 +10,15 @@ import (
 	"github.com/veraison/go-cose"
 )
 
-// The libraries compute with keys that a signature brings before they know whose they are, and one RSA key of some ten kilobytes
-// takes seconds that no context ends. So all that may hold a key is bounded first (SIGNATURE-4).
+// The libraries compute with the keys in a signature before they know whether the keys are trusted, and one RSA key of
+// about ten kilobytes takes seconds that cannot be canceled. Everything that may contain a key is therefore limited first
+// (SIGNATURE-4).
 const (
-	// maxChain bounds the certificates that come with a signature, maxBits their keys.
+	// maxChain limits the certificates in a signature, and maxBits the size of their RSA keys.
 	maxChain, maxBits = 10, 8192
-	// maxWitnesses bounds its entries of logs and timestamps together, maxWitness the bytes of each.
-	maxWitnesses, maxWitness = 8, 16 << 10
+	// maxTimeProofs limits a signature's transparency log entries and timestamps together, and maxTimeProofBytes the size
+	// of each.
+	maxTimeProofs, maxTimeProofBytes = 8, 16 << 10
 )
 
 func readChain(given [][]byte) (all []*x509.Certificate, err error) {
@@ -36,19 +38,19 @@ func readChain(given [][]byte) (all []*x509.Certificate, err error) {
 	return all, nil
 }
 
-func checkWitnesses(all ...[]byte) error {
-	if len(all) > maxWitnesses {
-		return fmt.Errorf("has %d log entries and timestamps, and at most %d are accepted", len(all), maxWitnesses)
+func checkTimeProofs(all ...[]byte) error {
+	if len(all) > maxTimeProofs {
+		return fmt.Errorf("has %d log entries and timestamps, and at most %d are accepted", len(all), maxTimeProofs)
 	}
-	for _, one := range all {
-		if len(one) > maxWitness {
-			return fmt.Errorf("has a log entry or timestamp of %d bytes, and at most %d are accepted", len(one), maxWitness)
+	for _, item := range all {
+		if len(item) > maxTimeProofBytes {
+			return fmt.Errorf("has a log entry or timestamp of %d bytes, and at most %d are accepted", len(item), maxTimeProofBytes)
 		}
 	}
 	return nil
 }
 
-func witnessesOf(m *bundlev1.VerificationMaterial) (all [][]byte) {
+func timeProofsOf(m *bundlev1.VerificationMaterial) (all [][]byte) {
 	for _, entry := range m.GetTlogEntries() {
 		all = append(all, entry.GetCanonicalizedBody())
 	}
@@ -58,7 +60,8 @@ func witnessesOf(m *bundlev1.VerificationMaterial) (all [][]byte) {
 	return all
 }
 
-// chainOfEnvelope reads the certificates of notation's envelope as its library will, which has no way to show them unverified.
+// chainOfEnvelope extracts the certificates of a notation envelope in the same way as notation's library, which offers no
+// access to them before verification.
 func chainOfEnvelope(mediaType string, body []byte) (chain [][]byte, err error) {
 	if mediaType != coseLayer {
 		var jws struct{ Header struct{ X5C [][]byte } }
@@ -68,8 +71,8 @@ func chainOfEnvelope(mediaType string, body []byte) (chain [][]byte, err error) 
 	var message cose.Sign1Message
 	err = message.UnmarshalCBOR(body)
 	list, _ := message.Headers.Unprotected[cose.HeaderLabelX5Chain].([]any)
-	for _, one := range list {
-		der, _ := one.([]byte) // nil is no certificate
+	for _, item := range list {
+		der, _ := item.([]byte) // nil later fails to parse as a certificate.
 		chain = append(chain, der)
 	}
 	return chain, err

@@ -229,7 +229,7 @@ func TestAFloodUnderTheTagHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T
 	}
 	w.says(only(first.Signer("first"), middle.Signer("middle"), last.Signer("last")), append([]string{
 		"VALID cosign first:", "VALID cosign last:", "INVALID: 110 more were examined", "INVALID: 275 signatures of this manifest were not examined",
-	}, slices.Repeat([]string{"UNTRUSTED"}, maxStrangers)...)...)
+	}, slices.Repeat([]string{"UNTRUSTED"}, maxUnmatched)...)...)
 }
 
 func TestAFloodOfReferrersHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T) {
@@ -241,7 +241,7 @@ func TestAFloodOfReferrersHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T
 	w.Attach(app, w.image, st.CosignArtifact, last.Signs(w.image))
 	w.says(only(first.Signer("first"), last.Signer("last")), append([]string{
 		"VALID", "VALID", "INVALID: 81 more were examined", "INVALID: at most 99 referrers",
-	}, slices.Repeat([]string{"UNTRUSTED"}, maxStrangers)...)...)
+	}, slices.Repeat([]string{"UNTRUSTED"}, maxUnmatched)...)...)
 }
 
 func TestJunkIsInvalidAndItsTextHarmless(t *testing.T) {
@@ -272,15 +272,15 @@ func TestALayerThatTheLedgerDoesNotKeepIsNoSignature(t *testing.T) {
 
 type panics struct{}
 
-func (panics) vouch(context.Context, *signed) (proof, error) { panic("out of range") }
+func (panics) verify(context.Context, *parsedSignature) (match, error) { panic("out of range") }
 
 func TestASignerThatPanicsOrIsRefusedHarmsNoOther(t *testing.T) {
 	w, key := newWorld(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image), st.NewKey(t).Signs(w.image))
-	verdict, err := w.judge(&Signer{name: "p", kind: panics{}}, NewSigner(byKey("b", "none")), NewSigner(key.Signer("k")))
+	verdict, err := w.judge(&Signer{name: "p", signerVerifier: panics{}}, NewSigner(byKey("b", "none")), NewSigner(key.Signer("k")))
 	st.Must(t, err)
 	all := verdict.GetJudgements()
-	if len(all) != 2 || !valid(all[0]) || !strings.Contains(all[1].GetReason(), "panic: out of range; for b it cannot be verified") {
+	if len(all) != 2 || !isValid(all[0]) || !strings.Contains(all[1].GetReason(), "panic: out of range; for b it cannot be verified") {
 		t.Errorf("got %v", verdict)
 	}
 }
@@ -295,7 +295,7 @@ func FuzzParse(f *testing.F) {
 		text := string(body)
 		layer, _ := readLayer(map[string]string{"dev.sigstore.cosign/bundle": text, "dev.sigstore.cosign/chain": text}, body, image)
 		bundle, _ := readBundle(body, image)
-		for _, c := range []claim{layer, bundle} {
+		for _, c := range []cosignSignature{layer, bundle} {
 			if chain, err := c.chain(); len(chain) > maxChain || err == nil && len(chain) == 0 {
 				t.Errorf("got %d certificates, %v", len(chain), err)
 			}

@@ -20,23 +20,24 @@ import (
 
 const (
 	pemKey, pemCertificate = "PUBLIC KEY", "CERTIFICATE"
-	// maxFile bounds a file of keys, certificates or trust, in bytes.
+	// maxFile limits the size of a key, certificate or trust file, in bytes.
 	maxFile = 256 << 10
 )
 
-// errPrivate repeats nothing of what was given.
-var errPrivate = errors.New("contains a private key: give only the public key, such as cosign.pub")
+// errPrivateKey deliberately quotes none of the input.
+var errPrivateKey = errors.New("contains a private key: give only the public key, such as cosign.pub")
 
-// pemBlock is more lenient than package pem: YAML indents, forms join lines, and variables have "\n" for their ends.
+// pemBlock is more lenient than package pem, because YAML indents lines, web forms join them, and environment variables
+// contain a literal "\n".
 var pemBlock = regexp.MustCompile(`(?s)-----BEGIN ([A-Z0-9 ]{1,40})-----(.*?)-----END ([A-Z0-9 ]{1,40})-----`)
 
-// Text answers a file as a signer holds it: UTF-8 without a mark, and PEM where the file has DER or PEM in base64. It refuses a
-// private key, so that a client does not even send one.
+// Text normalizes a file to the form in which a signer stores it: UTF-8 without a byte order mark, with DER and
+// base64-encoded PEM converted to PEM. It rejects a private key, so that a client never sends one.
 func Text(file []byte) (string, error) {
 	if len(file) > maxFile {
 		return "", fmt.Errorf("exceeds the limit of %d bytes", maxFile)
 	}
-	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // PowerShell's > writes UTF-16
+	text, _, err := transform.Bytes(unicode.BOMOverride(transform.Nop), file) // PowerShell's > operator writes UTF-16.
 	if err != nil {
 		return "", fmt.Errorf("is not text: %w", err)
 	}
@@ -44,13 +45,13 @@ func Text(file []byte) (string, error) {
 		text = ascii // UTF-16 without a byte order mark
 	}
 	der := file
-	if plain, err := decode(string(text)); err == nil && bytes.Contains(plain, []byte("-----BEGIN ")) {
-		text = plain // as a Secret of Kubernetes has it
+	if plain, err := decodeBase64(string(text)); err == nil && bytes.Contains(plain, []byte("-----BEGIN ")) {
+		text = plain // base64-encoded PEM, as in a Kubernetes Secret
 	} else if err == nil {
-		der = plain // PEM without its first and last line
+		der = plain // PEM without its BEGIN and END lines
 	}
 	if bytes.Contains(text, []byte("PRIVATE KEY")) || isPrivate(der) {
-		return "", errPrivate
+		return "", errPrivateKey
 	}
 	if _, err := x509.ParsePKIXPublicKey(der); err == nil {
 		return writePEM(pemKey, der), nil
@@ -71,19 +72,19 @@ func isPrivate(der []byte) bool {
 	return pkcs8 == nil || pkcs1 == nil || ec == nil
 }
 
-func decode(s string) ([]byte, error) {
+func decodeBase64(s string) ([]byte, error) {
 	s = strings.NewReplacer(`\n`, "", `\r`, "").Replace(s)
 	return base64.StdEncoding.DecodeString(strings.Join(strings.Fields(s), ""))
 }
 
-// readPEM answers the blocks of a text, all of which must be of one kind. What stands between them is a comment.
+// readPEM returns the PEM blocks in text, which must all be of the given kind. Text between the blocks is ignored.
 func readPEM(text, kind string) (all [][]byte, err error) {
 	if text, err = Text([]byte(text)); err != nil {
 		return nil, err
 	}
 	blocks := pemBlock.FindAllStringSubmatch(text, -1)
 	for i, block := range blocks {
-		der, err := decode(block[2])
+		der, err := decodeBase64(block[2])
 		switch got := block[1]; {
 		case err != nil || got != block[3]:
 			return nil, fmt.Errorf("block %d is damaged between its BEGIN and END: copy the file again", i+1)
@@ -129,7 +130,7 @@ func readCertificates(text string) (all []*x509.Certificate, err error) {
 	return all, err
 }
 
-// readJSON is Text for JSON. It names the line of a fault, which the libraries do not.
+// readJSON is like Text, for JSON. Unlike the libraries, it reports the line of a syntax error.
 func readJSON(file []byte) (string, error) {
 	text, err := Text(file)
 	if err != nil {
