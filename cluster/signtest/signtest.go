@@ -1,5 +1,6 @@
-// Package signtest has a registry without doors and a key that signs as cosign does, for tests of cluster/signature and
-// cluster/examine. It stands in for cosign, whose own signatures are in the testdata of the first. No product code uses it.
+// Package signtest provides an in-memory registry without listeners, and keys that sign like cosign, for tests of
+// signature verification. Signatures made by the real cosign are in the testdata of package signature. No product code
+// imports it.
 package signtest
 
 import (
@@ -31,14 +32,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Media types of cosign's layers, and of its experimental referrers.
+// The media types of cosign's signature layers, experimental referrers and bundles.
 const (
 	CosignLayer    = "application/vnd.dev.cosign.simplesigning.v1+json"
 	CosignArtifact = "application/vnd.dev.cosign.artifact.sig.v1+json"
 	Bundle         = "application/vnd.dev.sigstore.bundle.v0.3+json"
 )
 
-// Must ends the test on an error.
+// Must fails the test if err is not nil.
 func Must(t testing.TB, err error) {
 	t.Helper()
 	if err != nil {
@@ -46,19 +47,19 @@ func Must(t testing.TB, err error) {
 	}
 }
 
-// Registry is a ledger with blobs in memory. Open is safe for concurrent use.
+// Registry is a metadata store with blobs in memory. Its Open method is safe for concurrent use.
 type Registry struct {
 	*meta.Solo
-	// Blobs has the bytes by their digest as a string. A test may lose or spoil them.
+	// Blobs maps digest strings to contents. A test may delete or corrupt them.
 	Blobs sync.Map
-	// Actor does all that goes through its Propose; nil: nobody, who may do everything.
+	// Actor is the caller of all commands that pass through Propose. If it is nil, everything is allowed.
 	Actor *metav1.Actor
 
 	t       testing.TB
 	uploads int
 }
 
-// NewRegistry answers an empty one, which ends with the test.
+// NewRegistry returns an empty registry that is closed when the test ends.
 func NewRegistry(t testing.TB) *Registry {
 	t.Helper()
 	store, err := kv.OpenMemory()
@@ -78,13 +79,13 @@ func (r *Registry) Open(_ context.Context, b *metav1.Blob) (io.ReadCloser, error
 	return io.NopCloser(bytes.NewReader(body.([]byte))), nil
 }
 
-// Propose is that of Solo, as Actor.
+// Propose proposes a command on behalf of r.Actor.
 func (r *Registry) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	c.Envelope = &metav1.Envelope{Actor: r.Actor}
 	return r.Solo.Propose(ctx, c)
 }
 
-// Do proposes a command in protobuf's text format, which must succeed.
+// Do proposes a command given in protobuf text format, and fails the test on an error.
 func (r *Registry) Do(format string, args ...any) *metav1.Result {
 	r.t.Helper()
 	c := &metav1.Command{}
@@ -94,9 +95,9 @@ func (r *Registry) Do(format string, args ...any) *metav1.Result {
 	return result
 }
 
-// Packed is a digest as the ledger has it.
+// Packed converts a digest to the binary form of package meta.
 func Packed(d digest.Digest) meta.Digest {
-	packed, _ := meta.ParseDigest(d.String()) // empty for what is none
+	packed, _ := meta.ParseDigest(d.String()) // empty if d is invalid
 	return packed
 }
 
@@ -111,7 +112,7 @@ func (r *Registry) upload(repository string, body []byte) *metav1.CommitUpload {
 	}
 }
 
-// Put pushes a manifest without its blobs, with a tag unless that is empty.
+// Put pushes a manifest without uploading its blobs, and tags it unless tag is empty.
 func (r *Registry) Put(repository, tag string, body []byte) ocispec.Descriptor {
 	r.t.Helper()
 	facts, err := meta.ParseManifest("", body)
@@ -134,13 +135,13 @@ func (r *Registry) Put(repository, tag string, body []byte) ocispec.Descriptor {
 	return d
 }
 
-// Image pushes an image that is tagged with its name. Equal names make equal digests.
+// Image pushes an image that is tagged with name. The same name always gives the same digest.
 func (r *Registry) Image(repository, name string) ocispec.Descriptor {
 	r.t.Helper()
 	return r.Put(repository, name, fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"name":%q}}`, meta.MediaTypeIndex, name))
 }
 
-// Layer is a signature.
+// Layer is a signature layer.
 type Layer struct {
 	MediaType   string
 	Body        []byte
@@ -154,7 +155,8 @@ func (r *Registry) Blob(repository string, body []byte) {
 	Must(r.t, err)
 }
 
-// Attach pushes signatures in one manifest: a referrer, or without an artifact type what cosign's tag names.
+// Attach pushes one manifest with the signature layers. It is a referrer of image or, if artifactType is empty, has
+// cosign's signature tag.
 func (r *Registry) Attach(repository string, image ocispec.Descriptor, artifactType string, layers ...Layer) ocispec.Descriptor {
 	r.t.Helper()
 	m, tag := ocispec.Manifest{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: meta.MediaTypeImage, Config: ocispec.DescriptorEmptyJSON}, TagOf(image)
@@ -175,16 +177,16 @@ func (r *Registry) Attach(repository string, image ocispec.Descriptor, artifactT
 	return r.Put(repository, tag, body)
 }
 
-// TagOf is cosign's tag for the signatures of an image.
+// TagOf returns cosign's tag for the signatures of an image.
 func TagOf(image ocispec.Descriptor) string { return "sha256-" + image.Digest.Encoded() + ".sig" }
 
-// Key signs as cosign 2 does.
+// Key is a private key that signs like cosign 2.
 type Key struct {
 	*ecdsa.PrivateKey
 	t testing.TB
 }
 
-// NewKey answers a random one.
+// NewKey generates a random key.
 func NewKey(t testing.TB) Key {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -192,24 +194,24 @@ func NewKey(t testing.TB) Key {
 	return Key{key, t}
 }
 
-// PEM is its public key.
+// PEM returns the public key as PEM.
 func (k Key) PEM() string {
 	der, err := x509.MarshalPKIXPublicKey(k.Public())
 	Must(k.t, err)
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: der}))
 }
 
-// Signer is who holds it.
+// Signer returns a signer that trusts the key.
 func (k Key) Signer(name string) *metav1.Signer {
 	return &metav1.Signer{Name: name, Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: k.PEM()}}}
 }
 
-// Payload is what cosign 2 signs.
+// Payload returns the payload that cosign 2 signs for an image.
 func Payload(image ocispec.Descriptor) []byte {
 	return fmt.Appendf(nil, `{"critical":{"image":{"docker-manifest-digest":%q},"type":"cosign container image signature"}}`, image.Digest)
 }
 
-// Signs answers a signature of an image, with the key's certificate and those above it if any are given.
+// Signs returns a signature of an image. If chain is given, it includes the key's certificate and its issuers.
 func (k Key) Signs(image ocispec.Descriptor, chain ...*x509.Certificate) Layer {
 	sum := sha256.Sum256(Payload(image))
 	signature, err := ecdsa.SignASN1(rand.Reader, k.PrivateKey, sum[:])
@@ -221,7 +223,7 @@ func (k Key) Signs(image ocispec.Descriptor, chain ...*x509.Certificate) Layer {
 	return l
 }
 
-// PEM writes certificates.
+// PEM encodes certificates as PEM.
 func PEM(all ...*x509.Certificate) (text string) {
 	for _, c := range all {
 		text += string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: c.Raw}))
@@ -229,13 +231,13 @@ func PEM(all ...*x509.Certificate) (text string) {
 	return text
 }
 
-// Authority certifies keys for signing code.
+// Authority is a certificate authority for code signing.
 type Authority struct {
 	Certificate *x509.Certificate
 	key         Key
 }
 
-// NewAuthority answers a root that does not end.
+// NewAuthority returns a root authority that never expires.
 func NewAuthority(t testing.TB) Authority {
 	a := Authority{key: NewKey(t), Certificate: &x509.Certificate{
 		NotBefore: time.Unix(0, 0), NotAfter: time.Date(9999, 12, 31, 23, 59, 59, 0, time.UTC),
@@ -246,8 +248,8 @@ func NewAuthority(t testing.TB) Authority {
 	return a
 }
 
-// Certify answers a certificate of builds@example.com, "CN=builds,O=Acme,ST=WA,C=US", for the time that is given. change may
-// alter it first.
+// Certify issues a certificate for builds@example.com, "CN=builds,O=Acme,ST=WA,C=US", with the given validity period. The
+// change functions may modify the template first.
 func (a Authority) Certify(k Key, from, to time.Time, change ...func(*x509.Certificate)) *x509.Certificate {
 	c := &x509.Certificate{
 		NotBefore: from, NotAfter: to, EmailAddresses: []string{"builds@example.com"},
@@ -268,7 +270,7 @@ func (a Authority) issue(c *x509.Certificate, k Key) *x509.Certificate {
 	return c
 }
 
-// Signer is who holds a certificate of builds@example.com from it.
+// Signer returns a signer that trusts the authority's certificates for builds@example.com.
 func (a Authority) Signer(name string) *metav1.Signer {
 	return &metav1.Signer{Name: name, Kind: &metav1.Signer_Certificate{
 		Certificate: &metav1.CertificateSigner{Roots: PEM(a.Certificate), Subject: "builds@example.com"},
