@@ -7,76 +7,76 @@ import (
 	"slices"
 )
 
-// The kinds of a Finding.
+// The kinds of findings: missing lines, modified lines, and lines out of order.
 const (
 	Gap   = "gap"
 	Edit  = "edit"
 	Order = "order"
 )
 
-// Finding is something that is wrong with a segment.
+// Finding is an integrity problem in a segment.
 type Finding struct{ Kind, Detail string }
 
-// Chain verifies the segments of a stream, which it is given in order. Whether a whole segment may be missing is for
-// its caller to judge.
+// Chain verifies the hash chain of a stream's segments, which must be passed to Verify in order. The caller decides
+// whether a missing segment is a problem.
 type Chain struct {
-	// end is the number that the segment before ended with, last its last line that is intact.
+	// end is the last sequence number of the previous segment, and last is the last intact line.
 	end  uint64
 	last link
 }
 
-// placed is an intact line, where it stands in its file, and how many damaged ones stand before it there.
-type placed struct {
+// intactLine is an intact line, its line number in the file, and the number of damaged lines before it.
+type intactLine struct {
 	link
-	row, damaged int
+	lineNumber, damaged int
 }
 
-// Verify answers what is wrong with the lines of the next segment.
+// Verify returns the problems in the lines of the next segment.
 func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
-	say := func(kind, format string, args ...any) {
+	report := func(kind, format string, args ...any) {
 		found = append(found, Finding{kind, fmt.Sprintf(format, args...)})
 	}
 	if s.First <= c.end {
-		say(Order, "it begins with record %d, but the previous file ends with %d: the audit log was rolled back", s.First, c.end)
+		report(Order, "it begins with record %d, but the previous file ends with %d: the audit log was rolled back", s.First, c.end)
 	}
-	var intact []placed
-	row, damaged := 0, 0
+	var intact []intactLine
+	lineNumber, damaged := 0, 0
 	for line := range bytes.Lines(lines) {
-		row++
+		lineNumber++
 		l, ok := linkOf(line)
 		switch {
 		case !ok:
 			damaged++
-			say(Edit, "line %d does not match its hash", row)
+			report(Edit, "line %d does not match its hash", lineNumber)
 		case l.seq < s.First || l.seq > s.Last && !s.Open:
-			say(Order, "line %d is record %d, which belongs in another file", row, l.seq)
+			report(Order, "line %d is record %d, which belongs in another file", lineNumber, l.seq)
 		default:
 			if n := len(intact); n > 0 && l.seq <= intact[n-1].seq {
-				say(Order, "line %d is record %d, but comes after record %d", row, l.seq, intact[n-1].seq)
+				report(Order, "line %d is record %d, but comes after record %d", lineNumber, l.seq, intact[n-1].seq)
 			}
-			intact = append(intact, placed{l, row, damaged})
+			intact = append(intact, intactLine{l, lineNumber, damaged})
 		}
 	}
-	slices.SortStableFunc(intact, func(a, b placed) int { return cmp.Compare(a.seq, b.seq) })
-	before := placed{link: link{seq: s.First - 1}}
-	lacks := func(next placed) bool { return next.seq > before.seq+1+uint64(max(next.damaged-before.damaged, 0)) }
+	slices.SortStableFunc(intact, func(a, b intactLine) int { return cmp.Compare(a.seq, b.seq) })
+	before := intactLine{link: link{seq: s.First - 1}}
+	hasGapBefore := func(next intactLine) bool { return next.seq > before.seq+1+uint64(max(next.damaged-before.damaged, 0)) }
 	for _, l := range intact {
-		if lacks(l) {
-			say(Gap, "%s missing before line %d", Span(before.seq+1, l.seq-1), l.row)
+		if hasGapBefore(l) {
+			report(Gap, "%s missing before line %d", Span(before.seq+1, l.seq-1), l.lineNumber)
 		}
 		if c.last.seq != 0 && l.seq == c.last.seq+1 && l.prev != c.last.hash {
-			say(Edit, "line %d does not continue the hash chain of record %d: one of the two was rewritten", l.row, c.last.seq)
+			report(Edit, "line %d does not continue the hash chain of record %d: one of the two was rewritten", l.lineNumber, c.last.seq)
 		}
 		before, c.last = l, l.link
 	}
-	if lacks(placed{link: link{seq: s.Last + 1}, damaged: damaged}) {
-		say(Gap, "%s missing at its end", Span(before.seq+1, s.Last))
+	if hasGapBefore(intactLine{link: link{seq: s.Last + 1}, damaged: damaged}) {
+		report(Gap, "%s missing at its end", Span(before.seq+1, s.Last))
 	}
 	c.end = s.Last
 	return found
 }
 
-// Span begins a sentence about the records with these numbers.
+// Span returns the start of a sentence about a range of records, such as "records 3 to 5 are".
 func Span(first, last uint64) string {
 	if first == last {
 		return fmt.Sprintf("record %d is", first)

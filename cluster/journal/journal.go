@@ -14,52 +14,53 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// fileMode lets a log shipper in the group read.
+// fileMode allows a log shipper in the same group to read the files.
 const fileMode = 0o640
 
-// writeBytes is about how much is written at once, from one buffer.
+// writeBytes is the approximate size of one write.
 const writeBytes = 128 << 10
 
-// Config names a journal.
+// Config configures a Journal.
 type Config struct {
-	// Dir must be there. Stream is a word of lowercase letters.
+	// Dir is an existing directory. Stream is the journal's name and consists of lowercase letters.
 	Dir, Stream string
-	// TimeOf reads the time that a line was appended with.
+	// TimeOf returns the time with which a line was appended.
 	TimeOf func(line []byte) time.Time
-	// Clock is one that never jumps, by which the age of segments can be judged. Only writers need it.
+	// Clock is a clock that never jumps, used to determine the age of segments. Only writers need it.
 	Clock func() time.Duration
 }
 
-// Entry is what is appended: a JSON object that is not empty, without a line end, of at most 64 KiB.
+// Entry is a record to append. Object is a non-empty JSON object of at most 64 KiB, without a newline.
 type Entry struct {
 	Time   time.Time
 	Object []byte
 }
 
-// Journal is one stream in a folder. Safe for concurrent use; one process at most may write.
+// Journal is one stream in a directory. It is safe for concurrent use, but only one process may write to it.
 type Journal struct {
 	cfg Config
 
-	mu     sync.Mutex // guards the files and what follows
+	mu     sync.Mutex // guards the files and the fields below
 	sealed []Segment
-	// open is empty while Last is below First; opened is when it got its first line.
+	// open is the segment being written. It is empty while Last is less than First. opened is when it got its first line.
 	open   Segment
 	opened time.Time
-	// head is the end of the last line, last the last one that is intact.
+	// head is the chain link of the last line, and last is the last intact line.
 	head link
 	last []byte
-	// torn says that the open file has more than open.Size: the rest of a write that failed, or what is sealed already.
+	// torn is true if the open file has bytes beyond open.Size: the remains of a failed write, or lines that are already
+	// sealed.
 	torn, unsynced bool
 }
 
-// Open finds where a journal stands. It changes no file and keeps none open.
+// Open reads the current position of a journal. It changes no files and keeps none open.
 func Open(c Config) (_ *Journal, err error) {
 	j := &Journal{cfg: c, head: link{hash: hashOf(nil)}, open: Segment{Stream: c.Stream, Open: true}}
-	if j.sealed, err = sealedIn(c.Dir, c.Stream); err != nil {
+	if j.sealed, err = listSealed(c.Dir, c.Stream); err != nil {
 		return nil, err
 	}
 	var before []byte
-	for i := len(j.sealed) - 1; i >= 0 && j.last == nil; i-- { // more than one only where the newest is damaged, which Chain names
+	for i := len(j.sealed) - 1; i >= 0 && j.last == nil; i-- { // This reads more than one segment only if the newest is damaged, which Chain reports.
 		content, err := readFile(c.Dir, j.sealed[i])
 		if err != nil {
 			return nil, err
@@ -75,7 +76,7 @@ func Open(c Config) (_ *Journal, err error) {
 		return nil, err
 	}
 	lines := content[:bytes.LastIndexByte(content, '\n')+1]
-	// A crash may leave the file that was sealed, and a power cut bring back as much of it as was synced.
+	// A crash may leave the open file behind after it was sealed, and a power failure may bring back its synced part.
 	if first := lines[:bytes.IndexByte(lines, '\n')+1]; bytes.HasPrefix(before, first) {
 		lines = nil
 	}
@@ -83,13 +84,14 @@ func Open(c Config) (_ *Journal, err error) {
 		if len(j.sealed) == 0 && j.open.From.IsZero() {
 			j.open.First = j.head.seq
 		}
-		j.open.cover(c.TimeOf(line))
+		j.open.extendTo(c.TimeOf(line))
 	})
 	j.open.Last, j.open.Size, j.torn = j.head.seq, int64(len(lines)), len(lines) < len(content)
 	return j, nil
 }
 
-// advance moves the head over lines. Damaged ones at the end keep their numbers, so that they stay an edit.
+// advance moves the head past lines. Damaged lines at the end keep their sequence numbers, so that they are still
+// reported as edits.
 func (j *Journal) advance(lines []byte, moved func(line []byte)) {
 	damaged := uint64(0)
 	for line := range bytes.Lines(lines) {
@@ -104,28 +106,30 @@ func (j *Journal) advance(lines []byte, moved func(line []byte)) {
 	j.last = bytes.Clone(j.last)
 }
 
-// Reached says that the journal had a line of this number at some time. If it has lost its end, that stays a gap.
+// Reached records that the journal once had a line with this sequence number. If the journal has lost its last lines,
+// they remain detectable as a gap.
 func (j *Journal) Reached(seq uint64, at time.Time) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	if seq > j.head.seq {
 		j.head.seq, j.open.Last = seq, seq
-		j.open.cover(at)
+		j.open.extendTo(at)
 	}
 }
 
-// Last answers the last line that is intact; nil without one. It must not be changed.
+// Last returns the last intact line, or nil if there is none. The caller must not modify it.
 func (j *Journal) Last() []byte {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.last
 }
 
-// Append writes entries, and answers how many; fewer than all with an error. They are durable after Sync.
+// Append writes entries and returns how many it wrote, which is fewer than all only with an error. They are durable after
+// Sync.
 func (j *Journal) Append(entries ...Entry) (written int, err error) {
 	j.mu.Lock()
 	defer j.mu.Unlock()
-	lines := make([]byte, 0, min(room(entries), writeBytes+maxLine))
+	lines := make([]byte, 0, min(maxEncodedSize(entries), writeBytes+maxLine))
 	for written < len(entries) {
 		if j.open.Size >= segmentBytes {
 			if err := j.seal(); err != nil {
@@ -140,7 +144,7 @@ func (j *Journal) Append(entries ...Entry) (written int, err error) {
 			}
 			last = len(lines)
 			lines, head = head.extend(lines, entries[n].Object)
-			open.cover(entries[n].Time)
+			open.extendTo(entries[n].Time)
 		}
 		if open.Size, err = j.write(lines); err != nil {
 			return written, err
@@ -154,8 +158,8 @@ func (j *Journal) Append(entries ...Entry) (written int, err error) {
 	return written, nil
 }
 
-// room answers how many bytes the lines of entries have at most.
-func room(entries []Entry) (bytes int) {
+// maxEncodedSize returns an upper limit for the size of the entries' lines.
+func maxEncodedSize(entries []Entry) (bytes int) {
 	for _, e := range entries {
 		bytes += len(e.Object) + len(seqKey) + len("18446744073709551615") + prevSize + hashSize
 	}
@@ -165,7 +169,8 @@ func room(entries []Entry) (bytes int) {
 func (j *Journal) empty() bool  { return j.open.Last < j.open.First }
 func (j *Journal) path() string { return filepath.Join(j.cfg.Dir, j.open.File()) }
 
-// write answers the size of the file. It opens that each time: an editor or logrotate may have put another in its place.
+// write appends lines and returns the new size of the file. It reopens the file each time, because an editor or logrotate
+// may have replaced it.
 func (j *Journal) write(lines []byte) (size int64, err error) {
 	f, err := os.OpenFile(j.path(), os.O_WRONLY|os.O_APPEND|os.O_CREATE, fileMode)
 	if err != nil {
@@ -201,7 +206,7 @@ func (j *Journal) Sync() error {
 	return err
 }
 
-// Seal closes the open segment if it has had lines for so long, or since before Open.
+// Seal seals the open segment if its first line is at least age old, or was written before Open.
 func (j *Journal) Seal(age time.Duration) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -222,12 +227,12 @@ func (j *Journal) seal() error {
 	}
 	s := j.open
 	s.Open, s.Clock, s.Size = false, j.cfg.Clock().Truncate(time.Second), int64(len(packed))
-	// Under one name first, so that failures leave one file at most.
+	// Use a fixed temporary name, so that repeated failures leave at most one file.
 	draft := filepath.Join(j.cfg.Dir, s.Stream+".sealing")
 	if err := disk.WriteFile(draft, packed); err != nil {
 		return err
 	}
-	_ = os.Chmod(draft, fileMode) // where it has no modes, the file system decides who reads
+	_ = os.Chmod(draft, fileMode) // Some file systems do not support modes.
 	if err := os.Rename(draft, filepath.Join(j.cfg.Dir, s.Name())); err != nil {
 		return err
 	}
@@ -246,7 +251,8 @@ func remove(path string) error {
 	return nil
 }
 
-// Remove deletes the oldest sealed segments, up to the one that ends with a line. The newest line always stays.
+// Remove deletes the oldest sealed segments that end at or before the sequence number through. It never deletes the
+// newest line.
 func (j *Journal) Remove(through uint64) error {
 	j.mu.Lock()
 	defer j.mu.Unlock()
@@ -259,7 +265,8 @@ func (j *Journal) Remove(through uint64) error {
 	return nil
 }
 
-// Segments lists what the journal has written and not removed, oldest first, whether the files are still there or not.
+// Segments lists the segments that the journal has written and not removed, oldest first, even if their files are
+// missing.
 func (j *Journal) Segments() []Segment {
 	j.mu.Lock()
 	defer j.mu.Unlock()

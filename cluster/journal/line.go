@@ -1,18 +1,22 @@
-// Package journal keeps JSON objects in files, a line each, so that a later change shows.
+// Package journal implements a tamper-evident, append-only log of JSON objects, one per line.
 //
-// Each line ends with its number, the hash of the line before it, and its own:
+// Each line ends with its sequence number, the hash of the previous line, and its own hash:
 //
 //	{"action":"tag.push",…,"seq":7,"prev":"<32 hex digits>","hash":"<32 hex digits>"}
 //
-// The hash is the first half of the SHA-256 of all that stands before ,"hash". Lines are appended to <stream>.jsonl, which is
-// sealed now and then into a compressed segment that never changes; Segment has its name. It promises:
+// The hash is the first half of the SHA-256 of everything before ,"hash". Lines are appended to <stream>.jsonl, which is
+// periodically sealed into an immutable, compressed segment. [Segment] describes the file names.
 //
-//	JOURNAL-1  After a crash or a failed write, the journal goes on behind the last whole line.
-//	JOURNAL-2  Chain names each line that was edited, is missing or stands out of order, and blames no other.
-//	JOURNAL-3  Memory is bounded by a segment, and the list of their names.
+// # Guarantees
 //
-// The hash has no key: whoever computes all later lines anew is found only by comparing with a copy. The package does not
-// know what lines mean, nor when they may go.
+//   - JOURNAL-1: after a crash or a failed write, the journal continues after the last complete line.
+//   - JOURNAL-2: [Chain] reports every line that was edited, is missing or is out of order, and no other line.
+//   - JOURNAL-3: memory use is limited to one segment and the list of segment names.
+//
+// # Non-guarantees
+//
+//   - The hash has no key. An attacker who recomputes all later lines can be detected only by comparison with a copy.
+//   - The package does not interpret lines or decide when they may be deleted.
 package journal
 
 import (
@@ -22,10 +26,10 @@ import (
 	"strconv"
 )
 
-// hash is in hex digits.
+// hash is a line's hash in hexadecimal.
 type hash [32]byte
 
-// link is the end of a line.
+// link holds the hash chain fields at the end of a line.
 type link struct {
 	seq        uint64
 	prev, hash hash
@@ -33,7 +37,7 @@ type link struct {
 
 const (
 	seqKey, prevKey, hashKey, lineEnd = `,"seq":`, `,"prev":"`, `,"hash":"`, `"}`
-	// prevSize and hashSize are the lengths of these members, with what closes them.
+	// prevSize and hashSize are the lengths of these JSON members, including their closing characters.
 	prevSize, hashSize = len(prevKey) + len(hash{}) + 1, len(hashKey) + len(hash{}) + len(lineEnd)
 )
 
@@ -43,7 +47,7 @@ func hashOf(text []byte) (h hash) {
 	return h
 }
 
-// extend appends an object as the line that follows l.
+// extend appends object to lines as the line that follows l, and returns the new line's link.
 func (l link) extend(lines, object []byte) ([]byte, link) {
 	next, begin := link{seq: l.seq + 1, prev: l.hash}, len(lines)
 	lines = strconv.AppendUint(append(append(lines, object[:len(object)-1]...), seqKey...), next.seq, 10)
@@ -52,7 +56,8 @@ func (l link) extend(lines, object []byte) ([]byte, link) {
 	return append(append(append(lines, hashKey...), next.hash[:]...), lineEnd+"\n"...), next
 }
 
-// linkOf reads the end of a line; false if the line is not what its hash says. How it ends does not count.
+// linkOf parses the chain fields of a line. intact is false if the line does not match its hash. The line ending is
+// ignored.
 func linkOf(line []byte) (l link, intact bool) {
 	line = bytes.TrimRight(line, "\r\n")
 	end := len(line) - hashSize
@@ -67,7 +72,7 @@ func linkOf(line []byte) (l link, intact bool) {
 	return l, err == nil && string(line[end:]) == hashKey+string(l.hash[:])+lineEnd
 }
 
-// Intact says whether a line is what its hash says.
+// Intact reports whether a line matches its hash.
 func Intact(line []byte) bool {
 	_, intact := linkOf(line)
 	return intact

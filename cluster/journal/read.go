@@ -9,36 +9,36 @@ import (
 	"slices"
 )
 
-// Read answers the file of the segment that begins with a line, for Unpack, or fs.ErrNotExist. One that was open when it was
-// listed may have grown, and been sealed.
+// Read returns the file contents of the segment whose first sequence number is first, for Unpack, or fs.ErrNotExist. A
+// segment that was open when it was listed may have grown or been sealed since.
 func (j *Journal) Read(first uint64) ([]byte, error) {
-	s, content, err := j.holding(first)
+	s, content, err := j.readSegmentAt(first)
 	if err == nil && s.First != first {
 		return nil, fmt.Errorf("%s from line %d on: %w", j.cfg.Stream, first, fs.ErrNotExist)
 	}
 	return content, err
 }
 
-// End is the number of the last line.
+// End returns the sequence number of the last line.
 func (j *Journal) End() uint64 {
 	j.mu.Lock()
 	defer j.mu.Unlock()
 	return j.head.seq
 }
 
-// Line is one with its end, and its number.
+// Line is a line, including its newline, and its sequence number.
 type Line struct {
 	Seq  uint64
 	Text []byte
 }
 
-// Tail answers the intact lines that follow on one, up to the end of their segment, and the number of that end. What is gone or
-// damaged is passed over: Chain names it.
+// Tail returns the intact lines after the sequence number after, up to the end of their segment, and the segment's last
+// sequence number. It skips missing and damaged lines, which Chain reports.
 func (j *Journal) Tail(after uint64) (lines []Line, end uint64, err error) {
 	if end := j.End(); after >= end {
 		return nil, end, nil
 	}
-	s, content, err := j.holding(after + 1)
+	s, content, err := j.readSegmentAt(after + 1)
 	if err != nil && !errors.Is(err, fs.ErrNotExist) {
 		return nil, after, err
 	}
@@ -55,8 +55,8 @@ func (j *Journal) Tail(after uint64) (lines []Line, end uint64, err error) {
 	return lines, s.Last, nil
 }
 
-// holding reads the segment that has a line, or else the next.
-func (j *Journal) holding(seq uint64) (s Segment, content []byte, err error) {
+// readSegmentAt reads the segment that contains seq, or else the next segment.
+func (j *Journal) readSegmentAt(seq uint64) (s Segment, content []byte, err error) {
 	j.mu.Lock()
 	i, _ := slices.BinarySearchFunc(j.sealed, seq, func(s Segment, seq uint64) int { return cmp.Compare(s.Last, seq) })
 	if i < len(j.sealed) {

@@ -18,25 +18,26 @@ import (
 )
 
 const (
-	// segmentBytes is where a file is sealed. maxLine bounds an object, and readBytes what is taken for a segment.
+	// segmentBytes is the size at which a file is sealed. maxLine limits one object, and readBytes the size of a segment
+	// that is read.
 	segmentBytes = 4 << 20
 	maxLine      = 64 << 10
 	readBytes    = 6 << 20
 )
 
-// Segment is some lines of a stream. A sealed one has all this in the name of its file:
+// Segment describes a consecutive range of a stream's lines. A sealed segment's file name encodes the description:
 //
 //	<stream>-<first>-<last>-<from>-<to>-<clock>.jsonl.gz
 type Segment struct {
 	Stream string
-	// First and Last are numbers of lines; From and To bound their times, in whole seconds.
+	// First and Last are sequence numbers. The lines' times are in the range [From, To), in whole seconds.
 	First, Last uint64
 	From, To    time.Time
-	// Clock is what Config.Clock said when it was sealed.
+	// Clock is the value of Config.Clock when the segment was sealed.
 	Clock time.Duration
-	// Open says that lines are still added to it.
+	// Open is true if lines are still being appended.
 	Open bool
-	// Size is that of its file in bytes, where that is known.
+	// Size is the file size in bytes, if known.
 	Size int64
 }
 
@@ -44,7 +45,7 @@ const timeLayout = "20060102T150405Z"
 
 var segmentName = regexp.MustCompile(`^([a-z]+)-(\d{12,18})-(\d{12,18})-(\w{16})-(\w{16})-(\d{1,9})\.jsonl(\.gz)?$`)
 
-// Name is what ParseName reads.
+// Name returns the segment's name, which ParseName parses.
 func (s Segment) Name() string {
 	name := fmt.Sprintf("%s-%012d-%012d-%s-%s-%d.jsonl", s.Stream, s.First, s.Last,
 		s.From.UTC().Format(timeLayout), s.To.UTC().Format(timeLayout), int64(s.Clock/time.Second))
@@ -54,7 +55,7 @@ func (s Segment) Name() string {
 	return name + ".gz"
 }
 
-// File is the name of its file.
+// File returns the name of the segment's file. For an open segment it differs from Name.
 func (s Segment) File() string {
 	if s.Open {
 		return s.Stream + ".jsonl"
@@ -62,13 +63,13 @@ func (s Segment) File() string {
 	return s.Name()
 }
 
-// ParseName answers false for what is no name of a segment.
+// ParseName parses a segment's name. ok is false for any other name.
 func ParseName(name string) (s Segment, ok bool) {
 	m := segmentName.FindStringSubmatch(name)
 	if m == nil {
 		return s, false
 	}
-	// What cannot be read gives another name below.
+	// Parse errors are detected below, by comparing the result's name with the input.
 	s.Stream, s.Open = m[1], m[7] == ""
 	s.First, _ = strconv.ParseUint(m[2], 10, 64)
 	s.Last, _ = strconv.ParseUint(m[3], 10, 64)
@@ -83,10 +84,10 @@ func (s Segment) Compare(other Segment) int {
 	return cmp.Or(cmp.Compare(s.First, other.First), s.From.Compare(other.From))
 }
 
-// Covers says whether a line of that time may be in the segment.
+// Covers reports whether the segment may contain a line with the time t.
 func (s Segment) Covers(t time.Time) bool { return s.Open || !t.Before(s.From) && t.Before(s.To) }
 
-func (s *Segment) cover(t time.Time) {
+func (s *Segment) extendTo(t time.Time) {
 	t = t.Truncate(time.Second)
 	if s.From.IsZero() || t.Before(s.From) {
 		s.From = t
@@ -96,8 +97,8 @@ func (s *Segment) cover(t time.Time) {
 	}
 }
 
-// sealedIn lists the sealed segments of a stream in a folder, in order.
-func sealedIn(dir, stream string) (sealed []Segment, err error) {
+// listSealed returns the sealed segments of a stream in a directory, in order.
+func listSealed(dir, stream string) (sealed []Segment, err error) {
 	entries, err := os.ReadDir(dir)
 	for _, e := range entries {
 		if s, ok := ParseName(e.Name()); ok && s.Stream == stream && !s.Open {
@@ -111,7 +112,8 @@ func sealedIn(dir, stream string) (sealed []Segment, err error) {
 	return sealed, err
 }
 
-// Unpack answers the lines of a segment's file, compressed or not. With an error come those before the damage.
+// Unpack returns the lines in a segment's file, which may be compressed. On an error, it also returns the lines before
+// the damage.
 func Unpack(content []byte) ([]byte, error) {
 	r, err := NewReader(content)
 	if err != nil {
@@ -120,7 +122,7 @@ func Unpack(content []byte) ([]byte, error) {
 	return readBounded(r, min(8*len(content), readBytes))
 }
 
-// NewReader is Unpack for who reads many segments side by side.
+// NewReader is a streaming form of Unpack, for callers that read many segments at once.
 func NewReader(content []byte) (io.Reader, error) {
 	if !bytes.HasPrefix(content, []byte{0x1f, 0x8b}) {
 		return bytes.NewReader(content), nil
@@ -151,7 +153,7 @@ func readBounded(r io.Reader, expected int) ([]byte, error) {
 	return all.Bytes(), err
 }
 
-// readFile reads a segment's file. The open one has no lines if it is not there.
+// readFile reads a segment's file. A missing file of an open segment is treated as empty.
 func readFile(dir string, s Segment) ([]byte, error) {
 	f, err := os.Open(filepath.Join(dir, s.File()))
 	if s.Open && errors.Is(err, fs.ErrNotExist) {
