@@ -72,7 +72,7 @@ func TestTheNarrowestRangeDecides(t *testing.T) {
 			for _, host := range []string{address, "receiver.test"} {
 				n := &nowhere{names: map[string]string{"receiver.test": address, "node.test": "10.0.0.2"}}
 				_, err := n.dialer(c.allow, c.deny).DialContext(t.Context(), "tcp", net.JoinHostPort(host, "80"))
-				if open := slices.Contains(strings.Fields(c.open), address); errors.Is(err, ErrForbidden) == open || (n.dialed != nil) != open {
+				if usable := slices.Contains(strings.Fields(c.open), address); errors.Is(err, ErrForbidden) == usable || (n.dialed != nil) != usable {
 					t.Errorf("allow %q, deny %q: %s as %s: dialed %v, %v", c.allow, c.deny, address, host, n.dialed, err)
 				}
 			}
@@ -111,7 +111,7 @@ func TestMembersThatDoNotResolveAreWaitedForTogether(t *testing.T) {
 			return strings.Fields("a.test b.test c.test d.test e.test"), nil
 		}
 		d.cfg.Resolve = func(ctx context.Context, _, _ string) ([]netip.Addr, error) { <-ctx.Done(); return nil, ctx.Err() }
-		if _, err := d.Addresses(t.Context(), "192.0.2.1"); err != nil || time.Since(began) > tryTime {
+		if _, err := d.Addresses(t.Context(), "192.0.2.1"); err != nil || time.Since(began) > tryTimeout {
 			t.Errorf("took %v, %v", time.Since(began), err)
 		}
 	})
