@@ -10,16 +10,17 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// ErrNoInterval is wrapped for @every with a time that is not above zero. Releases before this one took it for a second.
+// ErrNoInterval is wrapped in the error for an @every duration that is not positive. Earlier releases treated that as one
+// second.
 var ErrNoInterval = errors.New("expected a duration above zero, such as @every 6h")
 
-// named are the texts that have a name.
-var named = map[string]string{
+// shorthands maps the predefined schedules to their cron fields.
+var shorthands = map[string]string{
 	"@yearly": "0 0 1 1 *", "@annually": "0 0 1 1 *", "@monthly": "0 0 1 * *", "@weekly": "0 0 * * 0",
 	"@daily": "0 0 * * *", "@midnight": "0 0 * * *", "@hourly": "0 * * * *",
 }
 
-// Parse reads a text. Its error says what is wrong with it.
+// Parse parses a schedule.
 func Parse(text string) (*Schedule, error) {
 	s := &Schedule{}
 	text = strings.TrimSpace(text)
@@ -28,15 +29,15 @@ func Parse(text string) (*Schedule, error) {
 		if text = strings.TrimSpace(rest); text == "" {
 			return nil, errors.New("a time zone needs a schedule after it, such as CRON_TZ=Europe/Berlin 30 3 * * *")
 		}
-		if err := s.in(zone[strings.Index(zone, "=")+1:]); err != nil {
+		if err := s.setZone(zone[strings.Index(zone, "=")+1:]); err != nil {
 			return nil, err
 		}
 	}
-	if every, is := strings.CutPrefix(text, "@every "); is {
+	if every, found := strings.CutPrefix(text, "@every "); found {
 		return s, s.readEvery(every)
 	}
 	if strings.HasPrefix(text, "@") {
-		fields, known := named[text]
+		fields, known := shorthands[text]
 		if !known {
 			return nil, fmt.Errorf("%s is not known, expected @hourly, @daily, @weekly, @monthly, @yearly or @every 6h", text)
 		}
@@ -45,13 +46,13 @@ func Parse(text string) (*Schedule, error) {
 	if err := s.readFields(strings.Fields(text)); err != nil {
 		return nil, err
 	}
-	if s.Next(time.Now()).IsZero() { // by its zero time it would be due always
+	if s.Next(time.Now()).IsZero() { // The zero time would make it always due.
 		return nil, errors.New("the schedule matches no date")
 	}
 	return s, nil
 }
 
-func (s *Schedule) in(zone string) error {
+func (s *Schedule) setZone(zone string) error {
 	at, err := time.LoadLocation(zone)
 	if err != nil {
 		return fmt.Errorf("time zone %q: %w", zone, err)
@@ -62,7 +63,7 @@ func (s *Schedule) in(zone string) error {
 	return nil
 }
 
-// readEvery takes whole seconds, one at least.
+// readEvery parses the duration of @every. It rounds down to whole seconds, with a minimum of one.
 func (s *Schedule) readEvery(text string) error {
 	n, ok := units.ParseDuration(text)
 	if !ok {
@@ -75,12 +76,12 @@ func (s *Schedule) readEvery(text string) error {
 	return nil
 }
 
-// field is one of the five.
+// field describes one of the five cron fields.
 type field struct {
 	name string
-	// least and most bound its numbers; most is where an open range such as */2 ends.
-	least, most int
-	// names stand for the numbers from least on.
+	// lowest and highest limit the field's values. An open range such as */2 ends at highest.
+	lowest, highest int
+	// names lists the names of the values, starting at lowest.
 	names string
 }
 
@@ -100,7 +101,7 @@ func (s *Schedule) readFields(texts []string) error {
 	for i, into := range []struct {
 		field
 		set *set
-	}{{minutes, &s.minutes}, {hours, &s.hours}, {days, &s.days}, {months, &s.months}, {weekdays, &s.weekly}} {
+	}{{minutes, &s.minutes}, {hours, &s.hours}, {days, &s.days}, {months, &s.months}, {weekdays, &s.weekdays}} {
 		var err error
 		if *into.set, all[i], err = into.read(texts[i]); err != nil {
 			return fmt.Errorf("%s %q: %w", into.name, texts[i], err)
@@ -110,17 +111,17 @@ func (s *Schedule) readFields(texts []string) error {
 	return nil
 }
 
-// read takes a list such as 1-5,10,20/2. all: it has a star, and so does not choose.
+// read parses a list such as 1-5,10,20/2. all is true if the list contains a wildcard and so does not restrict the field.
 func (f field) read(text string) (numbers set, all bool, err error) {
 	for part := range strings.SplitSeq(text, ",") {
 		if part == "" {
 			continue
 		}
-		some, star, err := f.readRange(part)
+		values, star, err := f.readRange(part)
 		if err != nil {
 			return 0, false, err
 		}
-		numbers, all = numbers|some, all || star
+		numbers, all = numbers|values, all || star
 	}
 	if numbers == 0 {
 		return 0, false, errors.New("is empty")
@@ -128,11 +129,11 @@ func (f field) read(text string) (numbers set, all bool, err error) {
 	return numbers, all, nil
 }
 
-// readRange takes *, 3, 3-5, each with a step behind it: */2, 3/2, 3-5/2.
+// readRange parses *, 3 or 3-5, each with an optional step: */2, 3/2, 3-5/2.
 func (f field) readRange(text string) (numbers set, all bool, err error) {
 	bounds, stepText, stepped := strings.Cut(text, "/")
 	firstText, lastText, ranged := strings.Cut(bounds, "-")
-	first, last, step := f.least, f.most, 1
+	first, last, step := f.lowest, f.highest, 1
 	if all = firstText == "*" || firstText == "?"; !all {
 		if first, err = f.number(firstText); err != nil {
 			return 0, false, err
@@ -158,30 +159,30 @@ func (f field) readRange(text string) (numbers set, all bool, err error) {
 	return f.numbers(first, last, step), all && step == 1, nil
 }
 
-// numbers is a set of them. A week's seventh day is Sunday, as 0 is.
+// numbers returns the set of the values in a range. Day 7 of the week is Sunday, like day 0.
 func (f field) numbers(first, last, step int) (s set) {
-	for n := first; n <= last; n += min(step, f.most+1) {
-		s |= 1 << (n % (f.most + 1))
+	for n := first; n <= last; n += min(step, f.highest+1) {
+		s |= 1 << (n % (f.highest + 1))
 	}
 	return s
 }
 
-// whole is the set of all numbers.
-func (f field) whole() set { return f.numbers(f.least, f.most, 1) }
+// allValues returns the set of all values of the field.
+func (f field) allValues() set { return f.numbers(f.lowest, f.highest, 1) }
 
 func (f field) number(text string) (int, error) {
 	for i, name := range strings.Fields(f.names) {
 		if strings.EqualFold(text, name) {
-			return f.least + i, nil
+			return f.lowest + i, nil
 		}
 	}
 	n, err := strconv.Atoi(text)
-	most := f.most
+	highest := f.highest
 	if f.name == weekdays.name {
-		most++ // Sunday again
+		highest++ // 7 also means Sunday.
 	}
-	if err != nil || n < f.least || n > most {
-		return 0, fmt.Errorf("got %s, expected %d to %d", text, f.least, most)
+	if err != nil || n < f.lowest || n > highest {
+		return 0, fmt.Errorf("got %s, expected %d to %d", text, f.lowest, highest)
 	}
 	return n, nil
 }

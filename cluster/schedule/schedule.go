@@ -1,46 +1,51 @@
-// Package schedule reads the texts that say when something is due, as gc.schedule and backup.schedule do, and tells when that
-// is next. It is the one judge of such texts: who checks a configuration and who runs by it ask here.
+// Package schedule parses cron-style schedules, such as the settings gc.schedule and backup.schedule, and computes when
+// they are next due. Configuration validation and the jobs themselves both use it, so they always agree.
 //
 //	30 2 * * 1-5                     minute, hour, day of the month, month, day of the week, as in cron
-//	@daily, @hourly, @weekly, …      names for some of these
-//	@every 6h                        so long after the last time
-//	CRON_TZ=Europe/Berlin 0 3 * * *  by the clocks there; else by those of the time that Next is asked with
+//	@daily, @hourly, @weekly, …      predefined schedules
+//	@every 6h                        a fixed interval after the previous time
+//	CRON_TZ=Europe/Berlin 0 3 * * *  in that time zone; by default, in the zone of the time passed to Next
 //
-// It promises that
+// # Guarantees
 //
-//	SCHEDULE-1 each time of day comes once a day, whatever the clocks do. One that they skip comes by as much later as they were put
-//	   forward, and one that they show twice comes the first time;
-//	SCHEDULE-2 what is due in every hour keeps its rhythm then: it comes in both of two equal hours, and in none that is skipped;
-//	S3 every text that Parse takes is due again within eight years.
+//   - SCHEDULE-1: each time of day occurs once a day, even when daylight saving time begins or ends. A skipped time is
+//     postponed by the amount that the clocks moved forward, and a repeated time is due only the first time.
+//   - SCHEDULE-2: a schedule that matches every hour keeps its interval across such a change. It is due in both repeated
+//     hours, and not for a skipped hour.
+//   - SCHEDULE-3: every cron expression that Parse accepts is due again within eight years.
 //
-// It runs nothing and waits for nobody. It does not know the other forms of some crons: seconds, years, @reboot, L, W and #.
+// # Non-guarantees
+//
+//   - The package does not run jobs or wait.
+//   - The extensions of some cron implementations are not supported: seconds, years, @reboot, L, W and #.
 package schedule
 
 import (
 	"time"
-	_ "time/tzdata" // CRON_TZ=Europe/Berlin also where nothing but this program is installed
+	_ "time/tzdata" // so that CRON_TZ works on hosts without a time zone database
 )
 
-// Schedule says when something is due. Parse makes one.
+// Schedule is a parsed schedule. Use Parse to create one.
 type Schedule struct {
-	// every is the distance of two times; 0: the sets below count.
+	// every is the interval of @every. If it is 0, the sets below apply.
 	every time.Duration
-	// zone is where the clocks are that count; nil: where Next is asked.
-	zone                                 *time.Location
-	minutes, hours, days, months, weekly set
-	// eitherDay: days and weekly both name some, so what either has is meant.
+	// zone is the schedule's time zone. If it is nil, the zone of the time passed to Next is used.
+	zone                                   *time.Location
+	minutes, hours, days, months, weekdays set
+	// eitherDay is true if both the day of the month and the day of the week are restricted. As in cron, either may then
+	// match.
 	eitherDay bool
 }
 
-// set has the bit 1<<n for each number n.
+// set is a bit set: bit n is set if it contains the number n.
 type set uint64
 
 func (s set) has(n int) bool { return s&(1<<n) != 0 }
 
-// farthest is beyond the longest time between two 29ths of February.
-const farthest = 8*366 + 1
+// maxSearchDays exceeds the longest time between two leap days.
+const maxSearchDays = 8*366 + 1
 
-// Next answers when it is due after t: the zero time if that is never.
+// Next returns the first time after t at which the schedule is due, or the zero time if there is none.
 func (s *Schedule) Next(t time.Time) time.Time {
 	second := t.Add(-time.Duration(t.Nanosecond()))
 	if s.every > 0 {
@@ -50,9 +55,9 @@ func (s *Schedule) Next(t time.Time) time.Time {
 	if s.zone != nil {
 		local = local.In(s.zone)
 	}
-	for last := local.AddDate(0, 0, farthest); local.Before(last); {
-		clocks, until := s.stretch(local)
-		if at := s.first(local, until, clocks); at.Before(until) {
+	for last := local.AddDate(0, 0, maxSearchDays); local.Before(last); {
+		offsets, until := s.offsetsAt(local)
+		if at := s.firstMatch(local, until, offsets); at.Before(until) {
 			return at.In(t.Location())
 		}
 		local = until
@@ -60,21 +65,22 @@ func (s *Schedule) Next(t time.Time) time.Time {
 	return time.Time{}
 }
 
-// stretch answers until when the same clocks count as at t, and which: their seconds ahead of UTC. After a change that skips
-// hours those of before count too, for as long as was skipped; after one that repeats hours none does, until they are over (SCHEDULE-1).
+// offsetsAt returns the UTC offsets, in seconds, in which the schedule is evaluated at t, and the time until which they
+// apply. After the clocks move forward, the old offset also applies for as long as was skipped. After they move back, no
+// offset applies until the repeated time is over (SCHEDULE-1).
 //
 //	clocks forward   …01:59│03:00 … 03:59│04:00…     clocks back   …02:59│02:00 … 02:59│03:00…
-//	that count        old  │ old and new │ new                       old  │    none     │ new
-func (s *Schedule) stretch(t time.Time) (clocks []int, until time.Time) {
+//	offsets           old  │ old and new │ new                       old  │    none     │ new
+func (s *Schedule) offsetsAt(t time.Time) (offsets []int, until time.Time) {
 	start, until := t.ZoneBounds()
-	if !until.After(t) { // none is known, or that of a year ends a day early in a leap year
+	if !until.After(t) { // The zone has no known end, or the reported end is a day early in a leap year.
 		until = t.Add(24 * time.Hour)
 	}
 	_, now := t.Zone()
 	_, before := start.Add(-time.Second).Zone()
 	settled := start.Add(time.Duration(max(now-before, before-now)) * time.Second)
 	switch {
-	case start.IsZero() || !t.Before(settled) || s.hours == hours.whole():
+	case start.IsZero() || !t.Before(settled) || s.hours == hours.allValues():
 		return []int{now}, until
 	case settled.After(until):
 		settled = until
@@ -85,10 +91,10 @@ func (s *Schedule) stretch(t time.Time) (clocks []int, until time.Time) {
 	return []int{before, now}, settled
 }
 
-// first answers the first time from t on at which one of the clocks shows what is due, and until if none does before.
-func (s *Schedule) first(t, until time.Time, clocks []int) time.Time {
-	for _, ahead := range clocks {
-		shift := time.Duration(ahead) * time.Second
+// firstMatch returns the first time from t on that matches in one of the offsets, or until if there is no earlier match.
+func (s *Schedule) firstMatch(t, until time.Time, offsets []int) time.Time {
+	for _, offset := range offsets {
+		shift := time.Duration(offset) * time.Second
 		if at := s.match(t.UTC().Add(shift), until.UTC().Add(shift)).Add(-shift); at.Before(until) {
 			until = at
 		}
@@ -96,7 +102,8 @@ func (s *Schedule) first(t, until time.Time, clocks []int) time.Time {
 	return until
 }
 
-// match looks for a time that is in all sets, on a clock that nobody changes. It answers one from until on if there is none before.
+// match returns the first time from t on that is in all sets, on a clock with a fixed offset. If there is none before
+// until, it returns a time at or after until.
 func (s *Schedule) match(t, until time.Time) time.Time {
 	if whole := t.Truncate(time.Minute); whole.Before(t) {
 		t = whole.Add(time.Minute)
@@ -120,7 +127,7 @@ func (s *Schedule) match(t, until time.Time) time.Time {
 }
 
 func (s *Schedule) onDay(t time.Time) bool {
-	day, weekday := s.days.has(t.Day()), s.weekly.has(int(t.Weekday()))
+	day, weekday := s.days.has(t.Day()), s.weekdays.has(int(t.Weekday()))
 	if s.eitherDay {
 		return day || weekday
 	}
