@@ -225,7 +225,7 @@ func (w *verifier) wasDue(v *meta.View, o blobs.Object, lifetime int64, swept *m
 	}
 	name, _, err := blobs.ParseKey(o.Key)
 	if err != nil {
-		return false, nil //nolint:nilerr // not ours: no stray either
+		return false, nil //nolint:nilerr // an invalid key is not an orphan of this cluster
 	}
 	u, err := v.StoredUpload(name.Upload)
 	if err != nil || u == nil {
