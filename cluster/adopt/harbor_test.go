@@ -18,9 +18,9 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// standIn is no Harbor. It answers listProjects, listArtifacts and getArtifact as api/v2.0/swagger.yaml of Harbor 2.16 describes
-// them, and leaves out of its lists what Harbor's src/pkg/artifact/dao does: accessories, and children without a tag.
-type standIn struct {
+// fakeHarbor implements listProjects, listArtifacts and getArtifact as described in api/v2.0/swagger.yaml of Harbor 2.16.
+// Like Harbor's src/pkg/artifact/dao, it omits accessories and untagged children from lists.
+type fakeHarbor struct {
 	// mu guards the rest: a request that a pass has given up may still be served.
 	mu           sync.Mutex
 	repositories map[string][]*stoodIn
@@ -28,7 +28,7 @@ type standIn struct {
 	status int
 }
 
-func (h *standIn) change(f func()) {
+func (h *fakeHarbor) change(f func()) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	f()
@@ -54,7 +54,7 @@ func (a *stoodIn) json() doc {
 	return doc{"digest": digestOfText(a.body).String(), "type": "IMAGE", "tags": tags, "references": references}
 }
 
-func (h *standIn) handler() http.Handler {
+func (h *fakeHarbor) handler() http.Handler {
 	refuse := func(w http.ResponseWriter, status int) {
 		w.WriteHeader(status)
 		fmt.Fprintf(w, `{"errors":[{"code":%q,"message":"no"}]}`, strings.ToUpper(strings.ReplaceAll(http.StatusText(status), " ", "_")))
@@ -117,7 +117,7 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	s.put(app, "latest", removed)
 	s.image("team/dropped", "v1", "removed")
 	latest := &stoodIn{body: list, tags: []string{"latest", "soon-gone"}, children: []string{child}}
-	h := &standIn{repositories: map[string][]*stoodIn{app: {
+	h := &fakeHarbor{repositories: map[string][]*stoodIn{app: {
 		latest, {body: child, unlisted: true}, {body: signature, tags: []string{signed}, unlisted: true},
 	}}}
 	many := map[string]string{}

@@ -25,7 +25,7 @@ func (s *fixture) rules() {
 		protections {name: "releases" repositories: "**" tags: "v*" move: "nobody" delete: "nobody"}}}`)
 }
 
-// wait lets time pass in the ledger.
+// wait advances the cluster's clock.
 func (s *fixture) wait(d int64) {
 	s.ahead.Add(d)
 	s.do(`tidy {}`)
@@ -83,8 +83,8 @@ func TestQuotasHoldAndADryRunSaysSo(t *testing.T) {
 	s.expectTags(app, want)
 }
 
-// doomed answers the tags that a rule would remove now.
-func (s *fixture) doomed(rule string) (tags []string) {
+// expiredTags returns the tags that a retention rule would remove now.
+func (s *fixture) expiredTags(rule string) (tags []string) {
 	s.view(func(v *meta.View) {
 		r, err := v.Retention()
 		must(s.t, err)
@@ -127,7 +127,7 @@ func TestNothingGoesTheNightAfter(t *testing.T) {
 		{30 * units.Day, month, []string{"a-old", "here", "m-older", "z-oldest"}, 1},
 	} {
 		s.wait(step.wait)
-		if got := s.doomed(step.rule); !slices.Equal(got, step.want) {
+		if got := s.expiredTags(step.rule); !slices.Equal(got, step.want) {
 			t.Errorf("%s after %s: got %q, expected %q", step.rule, units.Duration(s.ahead.Load()), got, step.want)
 		}
 		s.view(func(v *meta.View) {

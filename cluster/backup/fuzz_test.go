@@ -9,7 +9,7 @@ import (
 	"github.com/klauspost/compress/zstd"
 )
 
-// unpacked answers what is in a segment's frame.
+// unpacked returns the decompressed content of a segment.
 func unpacked(t testing.TB, body []byte) []byte {
 	t.Helper()
 	z, err := zstd.NewReader(nil)
@@ -60,7 +60,7 @@ func FuzzSegment(f *testing.F) {
 	if err != nil {
 		f.Fatal(err)
 	}
-	body, err := p.encode(segmentOf(aLog(f), 0, 20))
+	body, err := p.encode(segmentOf(sampleLog(f), 0, 20))
 	if err != nil {
 		f.Fatal(err)
 	}

@@ -209,14 +209,14 @@ func TestACopyOfTheClusterIsNoticed(t *testing.T) {
 		wait time.Duration
 		make func(w *fixture) *Segment
 	}{
-		"it is ahead": {0, func(w *fixture) *Segment { return segmentOf(aLog(w.t), 10, 90) }},
+		"it is ahead": {0, func(w *fixture) *Segment { return segmentOf(sampleLog(w.t), 10, 90) }},
 		"its last entries differ": {0, func(w *fixture) *Segment {
 			applied, _ := w.state.Hash()
-			return segmentOf(aLog(w.t), applied-1, applied)
+			return segmentOf(sampleLog(w.t), applied-1, applied)
 		}},
 		"it was quicker": {5 * time.Second, func(w *fixture) *Segment {
 			applied, _ := w.state.Hash()
-			return segmentOf(aLog(w.t), applied, applied+1)
+			return segmentOf(sampleLog(w.t), applied, applied+1)
 		}},
 	} {
 		t.Run(name, func(t *testing.T) {
@@ -468,7 +468,7 @@ func TestAFileIsKeptAccountOf(t *testing.T) {
 
 var errNoSpace = errors.New("no space left on device")
 
-// fullDisk is a file on a disk with so much room.
+// fullDisk is a writer that fails after room bytes.
 type fullDisk struct{ room int }
 
 func (f *fullDisk) Write(p []byte) (int, error) {

@@ -33,8 +33,7 @@ func TestBackupsAreTakenShippedAndRetired(t *testing.T) {
 	})
 }
 
-// scenario is one life in which everything happens: a first backup, writes that are shipped, a second backup, the first retired and
-// removed, and what is left of the log swept.
+// scenario exercises every step: a first backup, log archiving, a second backup, the expiry of the first, and the log sweep.
 func scenario(w *fixture) {
 	for n := range 6 {
 		w.write(n)
@@ -94,7 +93,8 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 	}
 }
 
-// killed runs the scenario under a leader that dies at its nth step, whose effect stands or not; from then on another leads.
+// killed runs the scenario with a leader that dies at its nth step, with or without the step's effect. Another leader then
+// takes over.
 func (w *fixture) killed(arm func(dies func(at int) (before, after error)), n int, effect bool) (dead bool) {
 	ctx, die := context.WithCancel(w.t.Context())
 	defer die()

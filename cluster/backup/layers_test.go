@@ -29,7 +29,7 @@ type layered struct {
 
 func newLayered(t testing.TB) *layered { return &layered{newRecorder(t), mem.New(0), "e0"} }
 
-// layer pushes a layer of some bytes; wrote is what the store really gets, nil for nothing.
+// layer pushes a layer. wrote is the content that the store actually gets, or nil for none.
 func (l *layered) layer(repository, id string, body, wrote []byte) meta.Digest {
 	l.t.Helper()
 	sum := sha256.Sum256(body)
@@ -84,7 +84,7 @@ func (l *layered) needing(repository string, layers ...meta.Digest) {
 
 func id(n int) string { return fmt.Sprintf("%032x", n) }
 
-// found answers what Layers or DeepLayers says, by digest.
+// found returns the results of Layers or DeepLayers by digest.
 func (l *layered) found(deep bool) (all map[meta.Digest]Layer, read int64) {
 	l.t.Helper()
 	all = map[meta.Digest]Layer{}
@@ -216,10 +216,10 @@ func TestALayerOfAnotherEpochIsLookedForThere(t *testing.T) {
 	}
 }
 
-// failing is a store that cannot be listed.
-type failing struct{ blobs.Store }
+// unlistableStore is a store that cannot be listed.
+type unlistableStore struct{ blobs.Store }
 
-func (failing) List(context.Context, string, string) iter.Seq2[blobs.Object, error] {
+func (unlistableStore) List(context.Context, string, string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) { yield(blobs.Object{}, blobs.ErrUnavailable) }
 }
 
@@ -228,7 +228,7 @@ func TestAStoreThatFailsIsNoMissingLayer(t *testing.T) {
 	l := newLayered(t)
 	d := l.layer("p/a", id(1), []byte("there"), []byte("there"))
 	l.needing("p/a", d)
-	if err := Layers(t.Context(), l.view(), failing{l.store}, "main", func(x Layer) error {
+	if err := Layers(t.Context(), l.view(), unlistableStore{l.store}, "main", func(x Layer) error {
 		t.Errorf("told of %v", x)
 		return nil
 	}); !errors.Is(err, blobs.ErrUnavailable) {
@@ -236,10 +236,10 @@ func TestAStoreThatFailsIsNoMissingLayer(t *testing.T) {
 	}
 }
 
-// shuffled is a store that lists in no order.
-type shuffled struct{ blobs.Store }
+// unorderedStore is a store that lists keys out of order.
+type unorderedStore struct{ blobs.Store }
 
-func (s shuffled) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+func (s unorderedStore) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		var all []blobs.Object
 		for o, err := range s.Store.List(ctx, prefix, after) {
@@ -270,7 +270,7 @@ func TestALayerThatIsListedOutOfOrderIsNotMissing(t *testing.T) {
 		l.needing("p/a", part...)
 	}
 	reported := 0
-	if err := Layers(t.Context(), l.view(), shuffled{l.store}, "main", func(x Layer) error {
+	if err := Layers(t.Context(), l.view(), unorderedStore{l.store}, "main", func(x Layer) error {
 		reported++
 		if (x.Wrong != nil) != (x.Digest == gone) {
 			t.Errorf("%s: %v", x.Digest, x.Wrong)

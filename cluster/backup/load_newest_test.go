@@ -14,7 +14,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// twoSnapshots has them at the indexes 4 and 8, and a segment up to each of 4, 6, 8, 10 and 12.
+// twoSnapshots returns an archive with snapshots at indexes 4 and 8, and segments that end at 4, 6, 8, 10 and 12.
 func twoSnapshots(t *testing.T) *archived {
 	a := newArchived(t)
 	for i := range 5 {
@@ -26,7 +26,7 @@ func twoSnapshots(t *testing.T) *archived {
 	return a
 }
 
-// newestFrom loads the first snapshot up to a target, and then the newest state. It counts the stores that this took.
+// newestFrom loads the first snapshot up to a target, and then the newest state. It counts the stores used.
 func (a *archived) newestFrom(ctx context.Context, to Target, room func() error) (_ *Newest, stores int, err error) {
 	a.t.Helper()
 	s, err := OpenBucket(a.t.Context(), a.archive, Selector{Incarnation: 1, MaxIndex: 4})

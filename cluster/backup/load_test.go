@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// archived is a recorder whose state was saved at some indexes and whose log was shipped, with true heads.
+// archived is a recorder with snapshots and an archived log that has real hash chain heads.
 type archived struct {
 	*recorder
 	archive *mem.Archive
@@ -28,7 +28,7 @@ func newArchived(t testing.TB) *archived {
 	return &archived{recorder: newRecorder(t), archive: mem.New(0).Archive(), rows: map[uint64][]byte{}, hashes: map[uint64][]byte{}}
 }
 
-// grow adds n manifests and remembers the state after each. Every 13th index is Raft's own.
+// grow adds n manifests and records the state after each. Every 13th index is internal to Raft.
 func (a *archived) grow(n int) {
 	for range n {
 		applied, _ := a.state.Applied()
@@ -58,7 +58,7 @@ func (a *archived) save() {
 	a.saved = index
 }
 
-// ship sends what was not sent yet.
+// ship archives the entries that are not archived yet.
 func (a *archived) ship() (name string) {
 	a.t.Helper()
 	through, hash := a.state.Hash()
@@ -68,7 +68,7 @@ func (a *archived) ship() (name string) {
 	return putSegment(a.t, a.archive, s)
 }
 
-// loadTo loads a target as restore does, and answers the store.
+// loadTo loads a target as a restore does, and returns the state.
 func (a *archived) loadTo(to Target) (*Loaded, *meta.State, error) {
 	a.t.Helper()
 	s, err := OpenBucket(a.t.Context(), a.archive, Selector{MaxIndex: to.Index, MaxWallTime: to.WallTime})
@@ -245,8 +245,8 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 	}
 }
 
-// filed is a snapshot of a few entries, in a file.
-func filed(t *testing.T) *Snapshot {
+// snapshotFile returns a snapshot file of a few entries.
+func snapshotFile(t *testing.T) *Snapshot {
 	t.Helper()
 	a := newArchived(t)
 	a.grow(3)
@@ -263,7 +263,7 @@ func filed(t *testing.T) *Snapshot {
 
 // TestASnapshotOfANewerReleaseIsRefusedAtOnce before any of its rows are read.
 func TestASnapshotOfANewerReleaseIsRefusedAtOnce(t *testing.T) {
-	s := filed(t)
+	s := snapshotFile(t)
 	s.manifest.CommandVersion = meta.NewestVersion + 1
 	store, err := kv.OpenMemory()
 	if err != nil {
@@ -284,7 +284,7 @@ func TestARowsManifestThatLiesIsRefused(t *testing.T) {
 		"epoch":   func(m *Manifest) { m.Epoch = "e9" },
 		"cluster": func(m *Manifest) { m.ClusterID = "c1" },
 	} {
-		s := filed(t)
+		s := snapshotFile(t)
 		lie(s.manifest)
 		if _, _, err := loadInto(t, s, Target{}); !errors.Is(err, ErrAltered) && !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), "f.tar: manifest.json") {
 			t.Errorf("%s: %v", detail, err)

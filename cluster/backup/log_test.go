@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// segmentOf is the entries after from up to through; the chain's head is made up from through.
+// segmentOf returns a segment with the entries in (from, through] and a fake hash chain head.
 func segmentOf(log []meta.LogEntry, from, through uint64) *Segment {
 	s := &Segment{SegmentHeader: SegmentHeader{ClusterID: "c0", Incarnation: 1, After: from, Through: through,
 		Chain: hex.EncodeToString(bytes.Repeat([]byte{byte(through)}, 32)), WallTime: int64(through)}}
@@ -44,7 +44,7 @@ func putSegment(t testing.TB, archive *mem.Archive, s *Segment) string {
 	return name
 }
 
-// collect answers the entries of a log and the first error.
+// collect returns the entries of a log and the first error.
 func collect(t testing.TB, archive *mem.Archive, from, to uint64) (all []Entry, err error) {
 	for e, err := range OpenLog(archive, "c0", 1).Entries(t.Context(), from, to) {
 		if err != nil {
@@ -55,8 +55,8 @@ func collect(t testing.TB, archive *mem.Archive, from, to uint64) (all []Entry, 
 	return all, nil
 }
 
-// aLog is 100 entries, some without data, with gaps where Raft has its own.
-func aLog(t testing.TB) []meta.LogEntry {
+// sampleLog returns 100 entries, some without data, with gaps for Raft's internal entries.
+func sampleLog(t testing.TB) []meta.LogEntry {
 	var log []meta.LogEntry
 	for i := uint64(1); i <= 100; i++ {
 		switch {
@@ -72,7 +72,7 @@ func aLog(t testing.TB) []meta.LogEntry {
 
 // TestTheLogComesBackInOrder: whatever the cuts, overlaps and bounds, each entry comes once, with the heads that were recorded.
 func TestTheLogComesBackInOrder(t *testing.T) {
-	log := aLog(t)
+	log := sampleLog(t)
 	archive := mem.New(0).Archive()
 	for _, r := range [][2]uint64{{0, 10}, {10, 30}, {20, 30}, {20, 50}, {25, 40}, {50, 99}, {50, 100}, {60, 80}} {
 		putSegment(t, archive, segmentOf(log, r[0], r[1]))
@@ -106,7 +106,7 @@ func TestTheLogComesBackInOrder(t *testing.T) {
 }
 
 func TestAGapInTheLogIsNamed(t *testing.T) {
-	log := aLog(t)
+	log := sampleLog(t)
 	archive := mem.New(0).Archive()
 	putSegment(t, archive, segmentOf(log, 0, 10))
 	putSegment(t, archive, segmentOf(log, 20, 30))
@@ -128,7 +128,7 @@ func TestAGapInTheLogIsNamed(t *testing.T) {
 // TestADamagedSegmentIsFoundAndNamed is BACKUP-3 for a segment, at every byte of it.
 func TestADamagedSegmentIsFoundAndNamed(t *testing.T) {
 	archive := mem.New(0).Archive()
-	name := putSegment(t, archive, segmentOf(aLog(t), 0, 20))
+	name := putSegment(t, archive, segmentOf(sampleLog(t), 0, 20))
 	body, err := archive.Get(t.Context(), name)
 	if err != nil {
 		t.Fatal(err)
@@ -182,7 +182,7 @@ func TestANewerFormatIsNamed(t *testing.T) {
 	if _, err := OpenBucket(t.Context(), archive, Selector{}); !errors.Is(err, ErrNewerFormat) || !strings.Contains(err.Error(), to.folder+manifestName) {
 		t.Errorf("a manifest of a newer format: %v", err)
 	}
-	s := segmentOf(aLog(t), 0, 20)
+	s := segmentOf(sampleLog(t), 0, 20)
 	p, err := newSegmentEncoder()
 	if err != nil {
 		t.Fatal(err)
@@ -211,7 +211,7 @@ func TestTheChosenSnapshotIsTheOneAskedFor(t *testing.T) {
 		}
 		places = append(places, p)
 	}
-	putSegment(t, archive, segmentOf(aLog(t), 0, 50))
+	putSegment(t, archive, segmentOf(sampleLog(t), 0, 50))
 	half := fmt.Sprintf("%s%020d-%032d/%s", fullFolder("c0", 1), 90, 1, chunkName(0))
 	if err := archive.Put(t.Context(), half, []byte("x")); err != nil {
 		t.Fatal(err)
@@ -257,7 +257,7 @@ func TestTheChosenSnapshotIsTheOneAskedFor(t *testing.T) {
 	}
 }
 
-// slowArchive answers each Get after a while, as a bucket does.
+// slowArchive delays each Get, like a remote bucket.
 type slowArchive struct{ *mem.Archive }
 
 func (a slowArchive) Get(ctx context.Context, name string) ([]byte, error) {
@@ -269,7 +269,7 @@ func (a slowArchive) Get(ctx context.Context, name string) ([]byte, error) {
 func TestADayOfSegmentsIsNotReadOneByOne(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := slowArchive{mem.New(0).Archive()}
-		log := aLog(t)
+		log := sampleLog(t)
 		after := uint64(0)
 		for _, e := range log {
 			putSegment(t, a.Archive, segmentOf(log, after, e.Index))

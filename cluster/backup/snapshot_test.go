@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 )
 
-// folderOf answers the place of a snapshot in an archive of its own.
+// folderOf returns the location of a snapshot in a new archive.
 func folderOf(r *recorder) (Place, *bucketSink, *mem.Archive) {
 	index, _ := r.state.Applied()
 	archive := mem.New(0).Archive()
@@ -108,7 +108,7 @@ func TestTheBytesAreTheSameFromAnyNode(t *testing.T) {
 	}
 }
 
-// fileOf answers a snapshot as a file.
+// fileOf returns the contents of a snapshot file.
 func fileOf(t testing.TB, r *recorder) []byte {
 	t.Helper()
 	var b bytes.Buffer
@@ -181,7 +181,7 @@ func TestWhateverIsWrongIsFoundAndNamed(t *testing.T) {
 	}
 	for name, body := range whole {
 		set := func(b []byte) { archive.Change(name, func([]byte) []byte { return b }) }
-		for _, at := range places(len(body)) {
+		for _, at := range sampleOffsets(len(body)) {
 			flipped := bytes.Clone(body)
 			flipped[at] ^= 1 << (at % 8)
 			set(flipped)
@@ -225,8 +225,8 @@ func isAny(err error, kinds []error) bool {
 	return false
 }
 
-// places are offsets all over n bytes, the first and the last among them.
-func places(n int) []int {
+// sampleOffsets returns offsets spread over n bytes, including the first and the last.
+func sampleOffsets(n int) []int {
 	all := []int{0, 1, n / 3, n / 2, n - 2, n - 1}
 	for i := 7; i < n; i += 1 + n/20 {
 		all = append(all, i)

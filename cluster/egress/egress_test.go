@@ -17,15 +17,15 @@ import (
 	"time"
 )
 
-// nowhere is a network that exists only here: no test opens a socket.
-type nowhere struct {
+// fakeNetwork simulates a network, so that no test opens a socket.
+type fakeNetwork struct {
 	names  map[string]string
 	dialed []string
 	// answer is what a connection says to a request.
 	answer string
 }
 
-func (n *nowhere) dialer(allow, deny string) *Dialer {
+func (n *fakeNetwork) dialer(allow, deny string) *Dialer {
 	return New(Config{
 		Allow: each(allow, netip.MustParsePrefix), Deny: each(deny, netip.MustParsePrefix),
 		Own: func(context.Context) ([]string, error) { return []string{"10.0.0.1", "node.test"}, nil },
@@ -70,7 +70,7 @@ func TestTheNarrowestRangeDecides(t *testing.T) {
 	} {
 		for _, address := range strings.Fields(c.open + " " + c.closed) {
 			for _, host := range []string{address, "receiver.test"} {
-				n := &nowhere{names: map[string]string{"receiver.test": address, "node.test": "10.0.0.2"}}
+				n := &fakeNetwork{names: map[string]string{"receiver.test": address, "node.test": "10.0.0.2"}}
 				_, err := n.dialer(c.allow, c.deny).DialContext(t.Context(), "tcp", net.JoinHostPort(host, "80"))
 				if usable := slices.Contains(strings.Fields(c.open), address); errors.Is(err, ErrForbidden) == usable || (n.dialed != nil) != usable {
 					t.Errorf("allow %q, deny %q: %s as %s: dialed %v, %v", c.allow, c.deny, address, host, n.dialed, err)
@@ -81,7 +81,7 @@ func TestTheNarrowestRangeDecides(t *testing.T) {
 }
 
 func TestEachConnectionIsJudgedByWhatNamesMeanThen(t *testing.T) {
-	n := &nowhere{names: map[string]string{"node.test": "10.0.0.2"}}
+	n := &fakeNetwork{names: map[string]string{"node.test": "10.0.0.2"}}
 	d := n.dialer("", "")
 	for _, now := range []string{"192.0.2.1 127.0.0.1 192.0.2.2", "127.0.0.1", "10.0.0.2"} {
 		n.names["receiver.test"] = now
@@ -94,7 +94,7 @@ func TestEachConnectionIsJudgedByWhatNamesMeanThen(t *testing.T) {
 }
 
 func TestARedirectIsJudgedToo(t *testing.T) {
-	n := &nowhere{names: map[string]string{"inner.test": "127.0.0.1"}, answer: "HTTP/1.1 307 Go\r\nLocation: http://inner.test/\r\n\r\n"}
+	n := &fakeNetwork{names: map[string]string{"inner.test": "127.0.0.1"}, answer: "HTTP/1.1 307 Go\r\nLocation: http://inner.test/\r\n\r\n"}
 	res, err := (&http.Client{Transport: n.dialer("", "").Transport()}).Get("http://192.0.2.1/")
 	if err == nil {
 		res.Body.Close()
@@ -106,7 +106,7 @@ func TestARedirectIsJudgedToo(t *testing.T) {
 
 func TestMembersThatDoNotResolveAreWaitedForTogether(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d, began := (&nowhere{}).dialer("", ""), time.Now()
+		d, began := (&fakeNetwork{}).dialer("", ""), time.Now()
 		d.cfg.Own = func(context.Context) ([]string, error) {
 			return strings.Fields("a.test b.test c.test d.test e.test"), nil
 		}

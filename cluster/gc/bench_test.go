@@ -20,7 +20,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// blobCount is how many the figures are about: PONTOON_BENCH_BLOBS, or a million.
+// blobCount returns the number of blobs to benchmark: PONTOON_BENCH_BLOBS, or a million.
 func blobCount(b *testing.B) int {
 	b.Helper()
 	n, err := strconv.Atoi(os.Getenv("PONTOON_BENCH_BLOBS"))
@@ -30,7 +30,7 @@ func blobCount(b *testing.B) int {
 	return n
 }
 
-// filled is a ledger on disk with so many blobs, ten to a manifest; every garbageOf-th manifest was never pushed.
+// filled returns a metadata store on disk with count blobs, ten per manifest. Every garbageOf-th manifest is omitted.
 func filled(b *testing.B, count, garbageOf int) *meta.Solo {
 	b.Helper()
 	store, err := kv.Open(b.TempDir(), kv.Options{})
@@ -42,7 +42,7 @@ func filled(b *testing.B, count, garbageOf int) *meta.Solo {
 		b.Fatal(err)
 	}
 	v := solo.State().View()
-	f := &filling{b: b, state: solo.State(), index: v.Index()}
+	f := &filler{b: b, state: solo.State(), index: v.Index()}
 	v.Close()
 	for group := range count / 10 {
 		f.image(group, 10, group%garbageOf == 0)
@@ -73,19 +73,19 @@ func filled(b *testing.B, count, garbageOf int) *meta.Solo {
 	return solo
 }
 
-// filling applies commands in entries as the committer makes them, without the calls around it.
-type filling struct {
+// filler applies commands directly, batched into entries as the committer does.
+type filler struct {
 	b        *testing.B
 	state    *meta.State
 	index    uint64
 	commands []*metav1.Command
 }
 
-func (f *filling) add(c *metav1.Command) {
+func (f *filler) add(c *metav1.Command) {
 	f.commands = append(f.commands, c)
 }
 
-func (f *filling) flush() {
+func (f *filler) flush() {
 	f.b.Helper()
 	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: 1, WallTime: 1, Commands: f.commands})
 	if err != nil {
@@ -105,7 +105,7 @@ func (f *filling) flush() {
 }
 
 // image adds blobs and, unless they are garbage, the manifest that needs them.
-func (f *filling) image(group, count int, garbage bool) {
+func (f *filler) image(group, count int, garbage bool) {
 	repository := fmt.Sprintf("team-%d/app-%d", group%100, group%5000)
 	put := &metav1.PutManifest{Repository: repository, MediaType: meta.MediaTypeImage, Tags: []string{fmt.Sprint("v", group/5000)},
 		Body: []byte(fmt.Sprint("manifest ", group))}
@@ -129,18 +129,18 @@ func (f *filling) image(group, count int, garbage bool) {
 	}
 }
 
-// pushing is clients that push small images all the time.
-type pushing struct {
+// pushLoad simulates clients that continuously push small images.
+type pushLoad struct {
 	stop context.CancelFunc
 	done sync.WaitGroup
 	mu   sync.Mutex
 	took []time.Duration
 }
 
-func pushers(b *testing.B, solo *meta.Solo, count int) *pushing {
+func pushers(b *testing.B, solo *meta.Solo, count int) *pushLoad {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
-	p := &pushing{stop: cancel}
+	p := &pushLoad{stop: cancel}
 	for range count {
 		p.done.Go(func() {
 			for ctx.Err() == nil {
@@ -163,7 +163,7 @@ func pushers(b *testing.B, solo *meta.Solo, count int) *pushing {
 	return p
 }
 
-func (p *pushing) take() (count int, p99 time.Duration) {
+func (p *pushLoad) take() (count int, p99 time.Duration) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	t := p.took

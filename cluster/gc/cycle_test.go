@@ -8,7 +8,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// inBubble runs a test with a clock of its own.
+// inBubble runs a test with a simulated clock.
 func inBubble(t *testing.T, fn func(t *testing.T, w *fixture)) {
 	t.Helper()
 	synctest.Test(t, func(t *testing.T) { fn(t, newFixture(t)) })

@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// scene is a world in which every phase has something to do and something to spare.
+// scene is a fixture in which every phase has something to delete and something to keep.
 type scene struct {
 	*fixture
 	// spared are keys that must stay whatever happens, besides those of the images.
@@ -24,14 +24,14 @@ type scene struct {
 	openMultipart string
 }
 
-// sceneGrace and sceneDelay are short: the store's own timers tick through every hour of the bubble.
+// sceneGrace and sceneDelay are short, because the store's own timers fire throughout the simulated time.
 const (
 	sceneGrace  = time.Minute
 	sceneDelay  = 2 * time.Minute
 	sceneOrphan = 5 * time.Minute
 )
 
-// short makes the times of the ledger those of the scene.
+// short sets the grace period and the deletion delay to those of the scene.
 func (w *fixture) short() {
 	w.t.Helper()
 	settings := meta.DefaultSettings()
@@ -106,7 +106,7 @@ func newScene(t testing.TB) *scene {
 	return s
 }
 
-// safe fails the test if anything is gone that must not be.
+// safe fails the test if needed data was deleted.
 func (s *scene) safe(when string) {
 	s.t.Helper()
 	s.requirePullable()
@@ -121,7 +121,7 @@ func (s *scene) safe(when string) {
 	}
 }
 
-// clean fails the test if anything is left that should go, after some more cycles.
+// clean runs more cycles and fails the test if garbage remains.
 func (s *scene) clean(when string) {
 	s.t.Helper()
 	for range 3 {
@@ -150,7 +150,7 @@ func (s *scene) clean(when string) {
 	})
 }
 
-// calls are those of one undisturbed cycle, and its row.
+// sceneCalls returns the calls and the row of one cycle without faults.
 func sceneCalls(t *testing.T) (calls []string, row *metav1.Cycle) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
@@ -222,8 +222,8 @@ func TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing(t *testing.T)
 	}
 }
 
-// checkCounts: what commands did is counted once, whatever happened. Only orphans have no row that remembers them, and a
-// blob that was condemned just before is not looked at again.
+// checkCounts checks that the effects of commands are counted exactly once. Other counts may be lower: orphans have no row,
+// and a blob that was just marked for deletion is not visited again.
 func checkCounts(t *testing.T, when string, got, want *metav1.CycleCount) {
 	t.Helper()
 	got, want = proto.CloneOf(got), proto.CloneOf(want)
@@ -269,7 +269,7 @@ func TestACallThatFailsAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
 	}
 }
 
-// failure is what a call answers that fails for now.
+// failure returns the transient error for a call.
 func failure(action string) error {
 	switch action {
 	case "view":

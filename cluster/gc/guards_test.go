@@ -48,14 +48,14 @@ func TestWithoutTheMarkNothingIsDeleted(t *testing.T) {
 	}
 }
 
-// lawful is a store that fails the test when it is asked to delete what must stay: a key that is not condemned, not due
-// (GC-6), or above what the mark says (GC-9); or an orphan that may be written still.
-type lawful struct {
+// checkedStore fails the test on a forbidden delete: of a key that is not marked, not due (GC-6) or above the ownership
+// marker's index (GC-9), or of an orphan that may still be written.
+type checkedStore struct {
 	blobs.Store
 	s *scene
 }
 
-func (l lawful) Delete(ctx context.Context, keys ...string) error {
+func (l checkedStore) Delete(ctx context.Context, keys ...string) error {
 	l.s.t.Helper()
 	highest := slices.Max(append([]uint64{0}, l.s.mark.raised...))
 	l.s.view(func(v *meta.View) {
@@ -90,7 +90,7 @@ func TestABackupKeepsWhatItNeeds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		cfg := s.config()
-		cfg.Store = lawful{cfg.Store, s}
+		cfg.Store = checkedStore{cfg.Store, s}
 		id := randomID()
 		s.propose(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "backup"}}})
 		for range 3 { // what was condemned before goes, what is condemned after it stays
@@ -134,7 +134,7 @@ func TestADeposedCollectorDoesNoHarm(t *testing.T) {
 				return call()
 			}}
 			cfg := p.config(s.config())
-			cfg.Store = lawful{cfg.Store, s}
+			cfg.Store = checkedStore{cfg.Store, s}
 			s.request()
 			s.finish(s.collector(cfg))
 			s.safe(when)
@@ -172,7 +172,7 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 				ctx, kill := context.WithCancel(t.Context())
 				defer kill()
 				other := s.config()
-				other.Ledger = endless{other.Ledger, kill}
+				other.Ledger = stopBeforeEnd{other.Ledger, kill}
 				if err := s.collector(other).Run(ctx); err != nil {
 					t.Fatal(err)
 				}
@@ -222,13 +222,13 @@ func TestWhatIsPushedAgainBeforeTheCommandStays(t *testing.T) {
 	}
 }
 
-// endless ends the collector instead of the cycle.
-type endless struct {
+// stopBeforeEnd stops the collector instead of letting it finish the cycle.
+type stopBeforeEnd struct {
 	meta.Ledger
 	kill func()
 }
 
-func (e endless) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (e stopBeforeEnd) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	if c.GetAdvanceCycle().GetOutcome() != metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
 		e.kill()
 		return nil, context.Canceled
@@ -247,7 +247,7 @@ func (w *fixture) history() (rows []*metav1.Cycle) {
 	return rows
 }
 
-// undisturbedID is the cycle of the scene: the second.
+// undisturbedID returns the ID of the scene's cycle, which is the second.
 func undisturbedID(s *scene) uint64 {
 	rows := s.history()
 	return rows[len(rows)-2].GetBegun().GetIndex()
@@ -359,14 +359,14 @@ func TestAStoreThatAsksToSlowDownIsLeftAlone(t *testing.T) {
 	}
 }
 
-// refusing is a store that does not let some keys go, as S3 says it: key by key.
-type refusing struct {
+// lockingStore rejects the deletion of some keys, with an error per key as S3 does.
+type lockingStore struct {
 	blobs.Store
 	locked func(key string) bool
 	calls  *int
 }
 
-func (r refusing) Delete(ctx context.Context, keys ...string) error {
+func (r lockingStore) Delete(ctx context.Context, keys ...string) error {
 	*r.calls++
 	var failed []error
 	for _, key := range keys {
@@ -390,7 +390,7 @@ func TestKeysThatDoNotGoAreCountedAndComeAgain(t *testing.T) {
 		}
 		calls := 0
 		cfg := s.config()
-		cfg.Store = refusing{cfg.Store, func(key string) bool { return slices.Contains(locked, key) }, &calls}
+		cfg.Store = lockingStore{cfg.Store, func(key string) bool { return slices.Contains(locked, key) }, &calls}
 		c := s.collector(cfg)
 		c.limits.page = 6 // three refused in a row are no reason to stop
 		s.request()
@@ -423,7 +423,7 @@ func TestAStoreThatLetsNothingGoIsLeftAlone(t *testing.T) {
 		time.Sleep(sceneOrphan)
 		cfg.UnsafeShort, cfg.OrphanAge = true, sceneOrphan
 		calls, before := 0, w.keys()
-		cfg.Store = refusing{cfg.Store, func(string) bool { return true }, &calls}
+		cfg.Store = lockingStore{cfg.Store, func(string) bool { return true }, &calls}
 		c := w.cycle(cfg)
 		if calls > 4 || c.GetKept().GetKeys() != 20 || !slices.Equal(w.keys(), before) {
 			t.Errorf("%d deletes were asked for, want a page of keys in each phase: %v", calls, c)
@@ -434,10 +434,10 @@ func TestAStoreThatLetsNothingGoIsLeftAlone(t *testing.T) {
 	})
 }
 
-// shy lists no multipart uploads, as some servers do not by prefix.
-type shy struct{ blobs.Store }
+// noMultipartListing lists no multipart uploads, like servers that cannot list them by prefix.
+type noMultipartListing struct{ blobs.Store }
 
-func (shy) ListMultiparts(context.Context, string) iter.Seq2[blobs.Multipart, error] {
+func (noMultipartListing) ListMultiparts(context.Context, string) iter.Seq2[blobs.Multipart, error] {
 	return func(func(blobs.Multipart, error) bool) {}
 }
 
@@ -445,7 +445,7 @@ func TestMultipartUploadsThatTheLedgerKnowsNeedNoListing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		cfg := s.config()
-		cfg.Store = shy{cfg.Store}
+		cfg.Store = noMultipartListing{cfg.Store}
 		s.request()
 		n := s.finish(s.collector(cfg)).GetCount()
 		if n.GetAbortedMultiparts() != 3 || len(s.multiparts()) != 4 {
@@ -568,10 +568,10 @@ func TestDeletesKeepTheirPace(t *testing.T) {
 	})
 }
 
-// old answers views that were not proven fresh.
-type old struct{ meta.Ledger }
+// staleLedger returns stale views.
+type staleLedger struct{ meta.Ledger }
 
-func (o old) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (o staleLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	return o.Ledger.View(ctx, read, func(v *meta.View) error {
 		v.MarkStale()
 		return fn(v)
@@ -584,8 +584,8 @@ func TestAViewThatMayBeOldDecidesNothing(t *testing.T) {
 		before, at := s.keys(), s.index()
 		s.request()
 		cfg := s.config()
-		cfg.Ledger = old{cfg.Ledger}
-		s.reign(cfg, time.Minute)
+		cfg.Ledger = staleLedger{cfg.Ledger}
+		s.runFor(cfg, time.Minute)
 		if !slices.Equal(s.keys(), before) || s.index() != at+1 {
 			t.Error("something was done by an old view")
 		}
@@ -639,19 +639,19 @@ func TestAnOlderClusterHasNoCycles(t *testing.T) {
 	})
 }
 
-// watching remembers what a Watcher is told.
-type watching struct {
+// recordingWatcher is a Watcher that records its calls.
+type recordingWatcher struct {
 	phases []metav1.CyclePhase
 	ended  []*metav1.Cycle
 }
 
-func (w *watching) Running(p metav1.CyclePhase) { w.phases = append(w.phases, p) }
-func (w *watching) Ended(c *metav1.Cycle)       { w.ended = append(w.ended, c) }
+func (w *recordingWatcher) Running(p metav1.CyclePhase) { w.phases = append(w.phases, p) }
+func (w *recordingWatcher) Ended(c *metav1.Cycle)       { w.ended = append(w.ended, c) }
 
 func TestAWatcherHearsOfPhasesAndEnds(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
-		var told watching
+		var told recordingWatcher
 		cfg := s.config()
 		cfg.Watcher = &told
 		s.request()

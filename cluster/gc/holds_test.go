@@ -17,7 +17,7 @@ func (w *fixture) untag(repository, tag string) {
 	w.propose(&metav1.Command{Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: repository, Tag: tag}}})
 }
 
-// held writes what Holds answers, as "untagged 3 12".
+// held formats the result of Holds, for example as "untagged 3 12".
 func (w *fixture) held() string {
 	w.t.Helper()
 	holds, partial, err := w.collector(w.config()).Holds(w.t.Context())
@@ -35,7 +35,7 @@ func (w *fixture) held() string {
 	return strings.Join(out, "; ")
 }
 
-// holds compares all but the keys that each push leaves behind, which wait for their delay.
+// holds checks the result of Holds, ignoring the keys that each push leaves waiting for the deletion delay.
 func (w *fixture) holds(when, want string) {
 	w.t.Helper()
 	got, _, _ := strings.Cut(w.held(), "delay ")

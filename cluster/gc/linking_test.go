@@ -23,7 +23,7 @@ const (
 	dockerForeign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
 )
 
-// foreign is an image of a config that must be there, and of layers that clients may fetch elsewhere. pad makes its body long.
+// foreign returns an image with a config and non-distributable layers. pad lengthens its body.
 func foreign(mediaType string, pad int, config []byte, layers ...[]byte) []byte {
 	c := describe("application/vnd.oci.image.config.v1+json", config)
 	m := manifestJSON{SchemaVersion: 2, MediaType: meta.MediaTypeImage, Config: &c}
@@ -36,7 +36,7 @@ func foreign(mediaType string, pad int, config []byte, layers ...[]byte) []byte 
 	return encode(m)
 }
 
-// has says whether the repository answers the layer, byte for byte.
+// has reports whether the repository serves the layer, byte for byte.
 func (w *fixture) has(repository string, layer []byte) (there bool) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
@@ -46,15 +46,15 @@ func (w *fixture) has(repository string, layer []byte) (there bool) {
 	return there
 }
 
-// forgetful puts a manifest as a release did that did not link what may be absent.
-func (w *fixture) forgetful(repository string, body []byte, tags ...string) {
+// putUnlinked puts a manifest as a release before command version 4 did, without links to optional layers.
+func (w *fixture) putUnlinked(repository string, body []byte, tags ...string) {
 	w.t.Helper()
 	w.older = true
 	defer func() { w.older = false }()
 	w.putManifest(repository, body, tags...)
 }
 
-// ages lets graces and delays run out, with cycles between.
+// ages lets grace periods and deletion delays expire, with cycles in between.
 func (w *fixture) ages(cfg Config) {
 	w.t.Helper()
 	for range 3 {
@@ -93,7 +93,7 @@ func TestALayerThatMayBeAbsentStaysWithItsManifest(t *testing.T) {
 	})
 }
 
-// verifies demands that a verification finds nothing.
+// verifies fails the test if Verify finds a difference.
 func (w *fixture) verifies(t *testing.T) {
 	t.Helper()
 	_, err := w.collector(w.config()).Verify(t.Context(), VerifyOptions{Folder: t.TempDir()}, func(d Difference) error {
@@ -105,9 +105,9 @@ func (w *fixture) verifies(t *testing.T) {
 	}
 }
 
-// earlier is a registry of a release that linked nothing that may be absent: small and large manifests in several repositories,
-// whose layers' graces are over.
-func earlier(t *testing.T, w *fixture) (layers map[string][]byte) {
+// legacyRegistry pushes small and large manifests without links to optional layers to several repositories, and lets the
+// grace periods of their layers expire.
+func legacyRegistry(t *testing.T, w *fixture) (layers map[string][]byte) {
 	t.Helper()
 	w.short()
 	w.store = mem.New(1 << 20) // large bodies have few parts
@@ -117,8 +117,8 @@ func earlier(t *testing.T, w *fixture) (layers map[string][]byte) {
 		repository, layer := fmt.Sprintf("a/r%d", i), fmt.Appendf(nil, "layer %d of another place", i)
 		w.push(repository, config)
 		w.push(repository, layer)
-		w.forgetful(repository, foreign([]string{ociForeign, dockerForeign}[i%2], i%3*40_000, config, layer), "v1")
-		w.forgetful(repository, foreign(ociForeign, 0, config, []byte("never pushed")))
+		w.putUnlinked(repository, foreign([]string{ociForeign, dockerForeign}[i%2], i%3*40_000, config, layer), "v1")
+		w.putUnlinked(repository, foreign(ociForeign, 0, config, []byte("never pushed")))
 		layers[repository] = layer
 	}
 	time.Sleep(2 * sceneGrace)
@@ -138,7 +138,7 @@ func (w *fixture) allThere(t *testing.T, layers map[string][]byte) {
 
 func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		layers := earlier(t, w)
+		layers := legacyRegistry(t, w)
 		w.ages(w.config())
 		w.allThere(t, layers)
 		walk := w.collection().GetLinking()
@@ -154,12 +154,12 @@ func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
 // TestTheWalkGoesOnUnderAnyLeader lets collectors fail at every call of the ledger or the store, each where another one went on.
 func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		layers := earlier(t, w)
+		layers := legacyRegistry(t, w)
 		for calls := 1; w.collection().GetLinking().GetEnded() == nil; calls++ {
 			ctx, cancel := context.WithCancel(t.Context())
 			left := calls % 7
 			cfg := w.config()
-			cfg.Ledger = dying{Ledger: cfg.Ledger, left: &left, cancel: cancel}
+			cfg.Ledger = crashingLedger{Ledger: cfg.Ledger, left: &left, cancel: cancel}
 			w.request()
 			_ = w.collector(cfg).runOnce(ctx) // it dies
 			cancel()
@@ -175,14 +175,14 @@ func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
 	})
 }
 
-// dying is a ledger whose caller dies after some proposals, each of which took effect.
-type dying struct {
+// crashingLedger stops its caller after a number of successful proposals.
+type crashingLedger struct {
 	meta.Ledger
 	left   *int
 	cancel context.CancelFunc
 }
 
-func (d dying) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (d crashingLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	r, err := d.Ledger.Propose(ctx, c)
 	if *d.left--; *d.left <= 0 {
 		d.cancel()
@@ -190,8 +190,8 @@ func (d dying) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, 
 	return r, err
 }
 
-// outage is a store that answers reads of bodies, and its mark, with an error until it is over. Both are asked by the collector
-// while the test goes on.
+// outage is a store whose manifest reads and ownership marker fail until the outage ends. The collector calls both
+// concurrently with the test.
 type outage struct {
 	blobs.Store
 	Mark
@@ -221,7 +221,7 @@ func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			inBubble(t, func(t *testing.T, w *fixture) {
-				layers := earlier(t, w)
+				layers := legacyRegistry(t, w)
 				cfg := w.config()
 				o := &outage{Store: cfg.Store, Mark: cfg.Mark, reads: c.store, marks: c.mark}
 				cfg.Store, cfg.Mark = o, o
@@ -251,7 +251,7 @@ func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
 // TestAManifestThatTheStoreLostStopsNobody where the store is proved to be the right one.
 func TestAManifestThatTheStoreLostStopsNobody(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		layers := earlier(t, w)
+		layers := legacyRegistry(t, w)
 		var lost []string
 		for _, repository := range slices.Sorted(func(yield func(string) bool) {
 			for r := range layers {

@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// reign lets a collector run for so long, as a leader does.
-func (w *fixture) reign(cfg Config, d time.Duration) {
+// runFor runs a collector for the duration d, as a leader does.
+func (w *fixture) runFor(cfg Config, d time.Duration) {
 	w.t.Helper()
 	ctx, cancel := context.WithTimeout(w.t.Context(), d)
 	defer cancel()
@@ -21,7 +21,7 @@ func (w *fixture) reign(cfg Config, d time.Duration) {
 	}
 }
 
-// begun are the wall times at which cycles began, the oldest first, as hours since the start.
+// begun returns the start times of the cycles in hours since start, oldest first.
 func (w *fixture) begun(start time.Time) (hours []float64) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
@@ -49,7 +49,7 @@ func sameHours(t *testing.T, got []float64, want ...float64) {
 	}
 }
 
-// ticking keeps the cluster's clock going, as its leader does.
+// ticking keeps the cluster's clock advancing, as the leader does.
 func (w *fixture) ticking(d time.Duration) func() {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan struct{})
@@ -69,7 +69,7 @@ func TestLeaderChangesNeitherSkipNorDoubleACycle(t *testing.T) {
 		cfg.Schedule, cfg.Poll = "@every 6h", 10*time.Second
 		start := time.Now()
 		for range 7 * 2 { // the first cycle at once, and then each six hours, whoever leads
-			w.reign(cfg, 25*time.Minute)
+			w.runFor(cfg, 25*time.Minute)
 			time.Sleep(5 * time.Minute)
 		}
 		sameHours(t, w.begun(start), 0, 6)
@@ -85,12 +85,12 @@ func TestACronScheduleIsKeptAndARequestNeedsNone(t *testing.T) {
 		cfg := w.config()
 		cfg.Schedule, cfg.Poll = "0 3 * * *", 10*time.Second
 		start := time.Now() // midnight
-		w.reign(cfg, 2*time.Hour)
+		w.runFor(cfg, 2*time.Hour)
 		w.request()
-		w.reign(cfg, 2*time.Hour)
+		w.runFor(cfg, 2*time.Hour)
 		sameHours(t, w.begun(start), 0, 2, 3)
 		cfg.Schedule = "never"
-		w.reign(cfg, 24*time.Hour)
+		w.runFor(cfg, 24*time.Hour)
 		sameHours(t, w.begun(start), 0, 2, 3)
 	})
 }

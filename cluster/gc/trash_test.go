@@ -18,7 +18,7 @@ const (
 	rowMeter byte = 0x49
 )
 
-// withTrash gives the cluster a window, and ends the walk over old manifests.
+// withTrash enables the trash and completes the linking of old manifests.
 func (w *fixture) withTrash(keep time.Duration) {
 	settings := meta.DefaultSettings()
 	settings.Trash = &metav1.Trash{Keep: int64(keep)}
@@ -28,7 +28,7 @@ func (w *fixture) withTrash(keep time.Duration) {
 	w.cycle(w.config())
 }
 
-// later lets time pass, and ends the windows that are over.
+// later advances the clock and expires items in the trash.
 func (w *fixture) later(d time.Duration) {
 	time.Sleep(d)
 	w.propose(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})

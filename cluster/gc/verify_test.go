@@ -20,7 +20,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// verify answers the differences, in a folder that must be empty again afterwards.
+// verify runs Verify and returns the differences. Its temporary directory must be empty afterwards.
 func (w *fixture) verify(cfg Config, o VerifyOptions) (Verified, []Difference) {
 	w.t.Helper()
 	o.Folder = w.t.TempDir()
@@ -46,7 +46,7 @@ func kinds(all []Difference) (out []Kind) {
 	return slices.Compact(out)
 }
 
-// Keys of rows as in meta/keys.go: the test writes them behind the ledger's back.
+// Row keys as in package meta. The tests use them to corrupt the state directly.
 const (
 	rowBody       byte = 0x12
 	rowTag        byte = 0x14
@@ -96,7 +96,7 @@ func (w *fixture) readRow(key []byte, row proto.Message) {
 	}
 }
 
-// publish makes rows that were written behind the ledger's back part of a new view.
+// publish makes directly written rows visible to new views.
 func (w *fixture) publish() {
 	w.propose(&metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Limit: 1}}})
 }
@@ -258,7 +258,7 @@ func (s *scene) miscount(repository string, n int64) {
 	s.setRow(nameKey(rowRepository, repository), row)
 }
 
-// dropUpload forgets an open upload with its keys.
+// dropUpload removes an open upload and its keys from the metadata.
 func (s *scene) dropUpload() {
 	s.view(func(v *meta.View) {
 		rows, _, err := v.Uploads("", 100)
@@ -292,15 +292,15 @@ func (s *scene) rewrite(key string, data []byte) {
 	s.write(&upload{name: name}, data)
 }
 
-// skipCycle is a cycle that did nothing and says that it is done.
+// skipCycle records a successful cycle without doing its work.
 func (w *fixture) skipCycle() {
 	r := w.propose(&metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: &metav1.BeginCycle{Trigger: metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE}}})
 	w.propose(&metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: &metav1.AdvanceCycle{
 		Cycle: r.GetIndex(), Outcome: metav1.CycleOutcome_CYCLE_OUTCOME_DONE}}})
 }
 
-// A try of an upload left bytes that nobody saved, and the client went on with the upload for longer than orphans are
-// spared. The cycles of that time had to leave them, so they are no difference, until one has passed them by.
+// An upload attempt left unsaved bytes, and the upload stayed open for longer than OrphanAge. Cycles had to keep the bytes
+// meanwhile, so they become a difference only when a later cycle misses them.
 func TestVerifyCallsNoOrphanWhatACycleHadToLeave(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
@@ -379,20 +379,20 @@ func TestVerifyAsksTwiceBeforeItComplains(t *testing.T) {
 			s.finish(s.collector(s.config()))
 		}}
 		cfg := p.config(s.config())
-		cfg.Store = blind{cfg.Store, s.keyOf("busy/x", []byte("short"))}
+		cfg.Store = hidingStore{cfg.Store, s.keyOf("busy/x", []byte("short"))}
 		if _, all := s.verify(cfg, VerifyOptions{}); len(all) > 0 || !slices.Contains(p.calls, "stat") {
 			t.Errorf("differences: %+v", all)
 		}
 	})
 }
 
-// blind is a store that neither lists a key nor has it.
-type blind struct {
+// hidingStore is a store that hides one key from listings and lookups.
+type hidingStore struct {
 	blobs.Store
 	key string
 }
 
-func (b blind) Stat(ctx context.Context, key string) (int64, error) {
+func (b hidingStore) Stat(ctx context.Context, key string) (int64, error) {
 	n, err := b.Store.Stat(ctx, key)
 	if key == b.key {
 		return 0, blobs.ErrNotFound
@@ -400,7 +400,7 @@ func (b blind) Stat(ctx context.Context, key string) (int64, error) {
 	return n, err
 }
 
-func (b blind) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+func (b hidingStore) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
 	return func(yield func(blobs.Object, error) bool) {
 		for o, err := range b.Store.List(ctx, prefix, after) {
 			if o.Key != b.key && !yield(o, err) {

@@ -32,7 +32,7 @@ func add(j *Journal, n int, text string) {
 	must(j.Append(slices.Repeat([]Entry{{noon, fmt.Appendf(nil, `{"text":%q}`, text)}}, n)...))
 }
 
-// whole answers all lines, and fails if Chain finds anything.
+// whole returns all lines, and fails the test if Chain finds a problem.
 func whole(t *testing.T, j *Journal, want int) (all []byte) {
 	t.Helper()
 	var chain Chain

@@ -19,7 +19,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// everyObjects runs a test against each kind of store, a real S3 server among them.
+// everyObjects runs a test against each kind of store, including a real S3 server.
 func everyObjects(t *testing.T, test func(t *testing.T, objects blobs.Objects)) {
 	t.Run("mem", func(t *testing.T) { test(t, mem.New(0)) })
 	t.Run("fs", func(t *testing.T) {
@@ -42,7 +42,7 @@ func everyObjects(t *testing.T, test func(t *testing.T, objects blobs.Objects)) 
 	})
 }
 
-// held is the mark of a store as a cluster has it.
+// held returns a store's marker as used by the given cluster.
 func held(objects blobs.Objects, we Ownership) *HeldMark {
 	return NewHeldMark(objects, func(context.Context) (Ownership, error) { return we, nil }, slog.New(slog.DiscardHandler))
 }
@@ -51,8 +51,8 @@ func life(incarnation uint64, name string) Ownership {
 	return Ownership{Cluster: "one", Epoch: "e1", Incarnation: incarnation, Life: name}
 }
 
-// says fails unless the mark says this.
-func says(t *testing.T, objects blobs.Objects, cluster string, incarnation, swept uint64) {
+// expectMarker fails the test unless the marker has these values.
+func expectMarker(t *testing.T, objects blobs.Objects, cluster string, incarnation, swept uint64) {
 	t.Helper()
 	o, _, err := Mark{objects: objects}.read(t.Context())
 	if err != nil || o.Cluster != cluster || o.Incarnation != incarnation || o.SweptThrough != swept {
@@ -75,7 +75,7 @@ func TestTheOwnerRaisesItsMarkAndNeverLowersIt(t *testing.T) {
 			if err := m.Raise(t.Context(), step[0]); err != nil {
 				t.Fatal(err)
 			}
-			says(t, objects, "one", 1, step[1])
+			expectMarker(t, objects, "one", 1, step[1])
 		}
 	})
 }
@@ -99,7 +99,7 @@ func TestOnlyTheOwnerMayDelete(t *testing.T) {
 				}
 			}
 		}
-		says(t, objects, "one", 1, 0)
+		expectMarker(t, objects, "one", 1, 0)
 	})
 }
 
@@ -113,23 +113,23 @@ func TestOfTwoDirectoriesThatWereRecoveredApartOneOwnsTheStore(t *testing.T) {
 		if err := a.Raise(t.Context(), 5); err != nil {
 			t.Fatal(err)
 		}
-		says(t, objects, "one", 2, 5)
+		expectMarker(t, objects, "one", 2, 5)
 		again := held(objects, life(3, "b.c")) // recovered once more: still not what the mark is of
 		for name, m := range map[string]*HeldMark{"left behind": before, "the other": b, "the other, recovered again": again} {
 			if err := m.Raise(t.Context(), 9); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "recovered in two places") {
 				t.Errorf("%s: got %v", name, err)
 			}
 		}
-		says(t, objects, "one", 2, 5)
+		expectMarker(t, objects, "one", 2, 5)
 		if err := held(objects, life(3, "a.d")).Raise(t.Context(), 1); err != nil {
 			t.Errorf("recovered from the owner: %v", err)
 		}
-		says(t, objects, "one", 3, 5)
+		expectMarker(t, objects, "one", 3, 5)
 	})
 }
 
-// A recovery may bring back a state that still needs what was swept by entries that it lost: no row says so, so the log
-// does. A mark of the first release names no incarnation, and says nothing of a recovery.
+// A recovery may restore a state that needs keys which lost log entries had deleted. No row records that, so it must be
+// logged. A marker of the first release has no incarnation and does not indicate a recovery.
 func TestTakingUpAMarkSaysWhatItMayMean(t *testing.T) {
 	for name, test := range map[string]struct {
 		mark Ownership
@@ -158,8 +158,8 @@ func TestTakingUpAMarkSaysWhatItMayMean(t *testing.T) {
 	}
 }
 
-// Two leaders of one cluster, and two lives of it, raise at once: the index is the highest that an owner was told, and
-// the lives that took it up are one.
+// Two leaders and two incarnations of one cluster raise the marker concurrently. The final index is the highest that was
+// acknowledged, and only one incarnation takes over.
 func TestRacesForTheMarkHaveOneWinnerAndLoseNoIndex(t *testing.T) {
 	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
@@ -192,21 +192,21 @@ func TestRacesForTheMarkHaveOneWinnerAndLoseNoIndex(t *testing.T) {
 	})
 }
 
-// trick is a store that does something else first.
-type trick struct {
+// interceptedStore lets a test intercept conditional writes.
+type interceptedStore struct {
 	blobs.Objects
 	absent func(ctx context.Context, name string, body []byte) (string, error)
 	match  func(ctx context.Context, name string, body []byte, version string) (string, error)
 }
 
-func (s trick) PutIfAbsent(ctx context.Context, name string, body []byte) (string, error) {
+func (s interceptedStore) PutIfAbsent(ctx context.Context, name string, body []byte) (string, error) {
 	if s.absent != nil && name != MarkName {
 		return s.absent(ctx, name, body)
 	}
 	return s.Objects.PutIfAbsent(ctx, name, body)
 }
 
-func (s trick) PutIfMatch(ctx context.Context, name string, body []byte, version string) (string, error) {
+func (s interceptedStore) PutIfMatch(ctx context.Context, name string, body []byte, version string) (string, error) {
 	if s.match != nil && (name == MarkName || s.absent != nil) {
 		return s.match(ctx, name, body, version)
 	}
@@ -218,7 +218,7 @@ func TestAnAnswerThatWasLostIsReadFromTheMark(t *testing.T) {
 		store := mem.New(0)
 		claim(t, store)
 		calls := 0
-		lossy := trick{Objects: store, match: func(ctx context.Context, name string, body []byte, version string) (string, error) {
+		lossy := interceptedStore{Objects: store, match: func(ctx context.Context, name string, body []byte, version string) (string, error) {
 			if calls++; calls > 1 {
 				return store.PutIfMatch(ctx, name, body, version)
 			}
@@ -232,12 +232,12 @@ func TestAnAnswerThatWasLostIsReadFromTheMark(t *testing.T) {
 		if err := held(lossy, life(1, "")).Raise(t.Context(), 4); err != nil {
 			t.Errorf("effect %v: %v", effect, err)
 		}
-		says(t, store, "one", 1, 4)
+		expectMarker(t, store, "one", 1, 4)
 	}
 }
 
-// A write that is delivered late meets a mark that has been elsewhere meanwhile, and is back: it must not land (its
-// version is a sum of the bytes in S3).
+// A delayed write must fail even if the marker has changed and changed back, although S3 versions are checksums of the
+// content.
 func TestALateWriteOfTheMarkHasNoEffect(t *testing.T) {
 	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
@@ -264,7 +264,7 @@ func TestALateWriteOfTheMarkHasNoEffect(t *testing.T) {
 		if _, err := m.replace(t.Context(), other, version); !errors.Is(err, blobs.ErrChanged) {
 			t.Errorf("the late write: got %v", err)
 		}
-		says(t, objects, "one", 1, 4)
+		expectMarker(t, objects, "one", 1, 4)
 	})
 }
 
@@ -275,7 +275,7 @@ func TestAStoreThatIgnoresConditionsIsNeverDeletedFrom(t *testing.T) {
 	exists := func(context.Context, string, []byte) (string, error) { return "", blobs.ErrExists }
 	take := func(context.Context, string, []byte, string) (string, error) { return "2", nil }
 	lacks := func(context.Context, string, []byte) (string, error) { return "", blobs.ErrUnsupported }
-	for name, s := range map[string]trick{
+	for name, s := range map[string]interceptedStore{
 		"if absent": {Objects: store, absent: accept}, "if it matches": {Objects: store, absent: exists, match: take},
 		"does not support conditional writes": {Objects: store, absent: lacks},
 	} {
@@ -286,7 +286,7 @@ func TestAStoreThatIgnoresConditionsIsNeverDeletedFrom(t *testing.T) {
 	if err := held(nil, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) {
 		t.Errorf("without objects: got %v", err)
 	}
-	if err := held(away{store}, life(1, "")).Raise(t.Context(), 0); err == nil || errors.Is(err, ErrNotOwner) {
+	if err := held(unavailableStore{store}, life(1, "")).Raise(t.Context(), 0); err == nil || errors.Is(err, ErrNotOwner) {
 		t.Errorf("a store that does not answer: got %v", err)
 	}
 }
@@ -311,7 +311,7 @@ func TestAMarkIsAdoptedOnlyByNamingItsOwner(t *testing.T) {
 		if _, err := newer.Adopt(t.Context(), a, 99); err != nil {
 			t.Fatal(err)
 		}
-		says(t, objects, "two", 2, 8)
+		expectMarker(t, objects, "two", 2, 8)
 		if err := old.Raise(t.Context(), 8); !errors.Is(err, ErrNotOwner) {
 			t.Errorf("the old owner: got %v", err)
 		}
@@ -328,7 +328,8 @@ func TestAMarkIsAdoptedOnlyByNamingItsOwner(t *testing.T) {
 	})
 }
 
-// Only of who restored from the very owner, to a point at or above all that it swept, is it certain that nothing is gone.
+// No layer can be missing only if the cluster was restored from the owner, at or above the index up to which the owner has
+// swept.
 func TestLayersAreLookedForUnlessNothingCanBeGone(t *testing.T) {
 	restored := &metav1.Restored{ClusterId: "one", Epoch: "e1", Incarnation: 2, Index: 10}
 	seen := func(cluster, epoch string, swept uint64) MarkSeen {
@@ -359,7 +360,7 @@ func TestLayersAreLookedForUnlessNothingCanBeGone(t *testing.T) {
 	}
 }
 
-// The old owner sweeps on while layers are looked for: what was judged does not hold any more.
+// The old owner keeps sweeping during the search for layers, which invalidates the plan.
 func TestAnAdoptionIsRefusedWhenTheOwnerSweepsMeanwhile(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
@@ -374,7 +375,7 @@ func TestAnAdoptionIsRefusedWhenTheOwnerSweepsMeanwhile(t *testing.T) {
 	}
 	_, err = newer.Adopt(t.Context(), a, 0)
 	matches(t, "adopt", err, metav1.Kind_KIND_CONFLICT, "changed in the meantime")
-	says(t, store, "one", 1, 11)
+	expectMarker(t, store, "one", 1, 11)
 	if a, err := newer.JudgeAdoption(t.Context(), "one", restored); err != nil || !a.Search {
 		t.Errorf("swept above the point of the restore: got %+v, %v", a, err)
 	}
@@ -392,17 +393,17 @@ func TestALostMarkIsMadeAnewAtWhatMayBeSwept(t *testing.T) {
 	if _, err := m.Adopt(t.Context(), a, 42); err != nil {
 		t.Fatal(err)
 	}
-	says(t, store, "one", 2, 42)
+	expectMarker(t, store, "one", 2, 42)
 	if _, err := m.Adopt(t.Context(), a, 42); meta.KindOf(err) != metav1.Kind_KIND_CONFLICT {
 		t.Errorf("once more, as it was judged: got %v", err)
 	}
 }
 
-// The answer to an adoption is lost: whoever adopts again finds that it is done.
+// The response to taking ownership is lost. A retry finds that it has succeeded.
 func TestAnAdoptionWhoseAnswerWasLostMayBeRepeated(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
-	lossy := trick{Objects: store, match: func(ctx context.Context, name string, body []byte, version string) (string, error) {
+	lossy := interceptedStore{Objects: store, match: func(ctx context.Context, name string, body []byte, version string) (string, error) {
 		if _, err := store.PutIfMatch(ctx, name, body, version); err != nil {
 			t.Error(err)
 		}
@@ -443,10 +444,10 @@ func TestAMarkOfTheFirstReleaseIsUnderstood(t *testing.T) {
 	if err := held(store, life(2, "a")).Raise(t.Context(), 3); err != nil {
 		t.Fatal(err)
 	}
-	says(t, store, "one", 2, 3)
+	expectMarker(t, store, "one", 2, 3)
 }
 
-// matches fails unless err is a refusal of the kind with words like want.
+// matches fails the test unless err has the given kind and matches want.
 func matches(t *testing.T, what string, err error, kind metav1.Kind, want string) {
 	t.Helper()
 	if meta.KindOf(err) != kind || !regexp.MustCompile(want).MatchString(err.Error()) {
@@ -483,7 +484,7 @@ func FuzzOwnership(f *testing.F) {
 
 func TestNobodyIsToldToAdoptAStoreThatCanHoldNoMark(t *testing.T) {
 	accept := func(context.Context, string, []byte) (string, error) { return "1", nil }
-	for name, objects := range map[string]blobs.Objects{"refuses conditions": plain{}, "ignores conditions": trick{Objects: mem.New(0), absent: accept}} {
+	for name, objects := range map[string]blobs.Objects{"refuses conditions": unconditionalStore{}, "ignores conditions": interceptedStore{Objects: mem.New(0), absent: accept}} {
 		s, err := held(objects, life(1, "")).Look(t.Context())
 		if err != nil || s.Held == nil || strings.Contains(s.Problem(), "gc take-ownership") {
 			t.Errorf("%s: %v, %q", name, err, s.Problem())

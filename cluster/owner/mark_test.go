@@ -57,32 +57,34 @@ func TestAMarkThatCannotBeReadIsNobodysToTake(t *testing.T) {
 	}
 }
 
-// plain is a store without conditional writes.
-type plain struct{ blobs.Objects }
+// unconditionalStore is a store without conditional writes.
+type unconditionalStore struct{ blobs.Objects }
 
-func (plain) PutIfAbsent(context.Context, string, []byte) (string, error) {
+func (unconditionalStore) PutIfAbsent(context.Context, string, []byte) (string, error) {
 	return "", blobs.ErrUnsupported
 }
 
-func (plain) Get(context.Context, string) ([]byte, string, error) { return nil, "", blobs.ErrNotFound }
+func (unconditionalStore) Get(context.Context, string) ([]byte, string, error) {
+	return nil, "", blobs.ErrNotFound
+}
 
 func TestAStoreWithoutConditionalWritesIsNamedAndTaken(t *testing.T) {
 	var log strings.Builder
-	m := Mark{plain{}, slog.New(slog.NewTextHandler(&log, nil))}
+	m := Mark{unconditionalStore{}, slog.New(slog.NewTextHandler(&log, nil))}
 	if err := m.Claim(t.Context(), "one", "e1"); err != nil || !strings.Contains(log.String(), "does not support conditional writes") {
 		t.Errorf("got %v, log %s", err, log.String())
 	}
 }
 
-// away is a store that does not answer.
-type away struct{ blobs.Objects }
+// unavailableStore is a store that does not respond.
+type unavailableStore struct{ blobs.Objects }
 
-func (away) PutIfAbsent(context.Context, string, []byte) (string, error) {
+func (unavailableStore) PutIfAbsent(context.Context, string, []byte) (string, error) {
 	return "", blobs.ErrUnavailable
 }
 
 func TestAStoreThatDoesNotAnswerIsNotClaimed(t *testing.T) {
-	if err := (Mark{away{}, nil}).Claim(t.Context(), "one", "e1"); !errors.Is(err, blobs.ErrUnavailable) {
+	if err := (Mark{unavailableStore{}, nil}).Claim(t.Context(), "one", "e1"); !errors.Is(err, blobs.ErrUnavailable) {
 		t.Errorf("got %v", err)
 	}
 }

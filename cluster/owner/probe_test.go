@@ -13,7 +13,7 @@ import (
 func TestAStoreThatRefusesItsOwnVersionsCanHoldNoMark(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
-	s := trick{Objects: store,
+	s := interceptedStore{Objects: store,
 		absent: func(context.Context, string, []byte) (string, error) { return "", blobs.ErrExists },
 		match:  func(context.Context, string, []byte, string) (string, error) { return "", blobs.ErrChanged },
 	}
@@ -26,7 +26,7 @@ func TestAStoreThatRefusesItsOwnVersionsCanHoldNoMark(t *testing.T) {
 }
 
 func TestWhoNeverHadAMarkIsNotToldThatItWasRemoved(t *testing.T) {
-	m := held(trick{Objects: mem.New(0), absent: func(context.Context, string, []byte) (string, error) { return "", blobs.ErrUnsupported }}, life(1, ""))
+	m := held(interceptedStore{Objects: mem.New(0), absent: func(context.Context, string, []byte) (string, error) { return "", blobs.ErrUnsupported }}, life(1, ""))
 	if err := m.Raise(t.Context(), 1); !errors.Is(err, ErrNotOwner) {
 		t.Fatal(err)
 	}

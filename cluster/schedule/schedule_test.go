@@ -47,7 +47,7 @@ func TestATextThatIsWrongIsRefusedWithItsReason(t *testing.T) {
 	}
 }
 
-// texts are all forms that people write.
+// texts covers all common forms of schedules.
 var texts = []string{
 	"* * * * *", "*/15 * * * *", "5/20 * * * *", "30 * * * *", "0 */6 * * *", "*/7 1-3 * * *", "30 2 * * *", "0 3 * * *", "15,45 0,12 * * *",
 	"0 0 * * *", "59 23 * * *", "0 0 1 * *", "0 4 29 2 *", "0 4 31 * *", "10 1 */2 * 1", "30 3 * * 1-5", "30 3 * * mon-FRI", "0 5 13 * 5", "0 5 * jan,Jul sun",
@@ -56,7 +56,7 @@ var texts = []string{
 	"TZ=Asia/Tokyo 30 4 * * *", "CRON_TZ=America/New_York  @daily", "CRON_TZ=UTC 0 3 * * *", "TZ= 0 3 * * *", "CRON_TZ=Local 0 3 * * *", "TZ=UTC @every 5h",
 }
 
-// changes are when the clocks of a zone are changed.
+// changes returns the times at which a zone's offset changes.
 func changes(at *time.Location, from, to time.Time) (all []time.Time) {
 	for t := from.In(at); t.Before(to); t = t.Add(time.Hour) {
 		_, before := t.Zone()
@@ -95,14 +95,14 @@ func must(t testing.TB, text string) cron.Schedule {
 	return s
 }
 
-// near says whether one of the times is on the day of a change, or on one beside it.
+// near reports whether any of the times is within a day of a change.
 func near(changed []time.Time, times ...time.Time) bool {
 	return slices.ContainsFunc(changed, func(c time.Time) bool {
 		return slices.ContainsFunc(times, func(t time.Time) bool { return t.Sub(c).Abs() < 26*time.Hour })
 	})
 }
 
-// compare asks both for the next times from many moments on: a few in a row, then a step ahead.
+// compare compares the next times of both implementations from many starting points.
 func compare(t *testing.T, what string, s *Schedule, before cron.Schedule, changed []time.Time, from, to time.Time) {
 	t.Helper()
 	for start := from; start.Before(to); start = start.Add(19*24*time.Hour + 7*time.Hour + 11*time.Minute) {
@@ -123,7 +123,7 @@ func compare(t *testing.T, what string, s *Schedule, before cron.Schedule, chang
 	}
 }
 
-// due are the times of a day, by its clocks, at which a text is due.
+// due returns the local times on one day at which a schedule is due.
 func due(t *testing.T, text, at string, year int, month time.Month, day int) string {
 	t.Helper()
 	s, loc := parse(t, text), zone(t, at)

@@ -28,8 +28,7 @@ import (
 
 const issuer, builds = "https://ci.example.com", "builds@example.com"
 
-// sigstore is sigstore-go's virtual one, which stands in for Fulcio, Rekor and a timestamp authority. Its signatures are written
-// down here as cosign writes them.
+// sigstore wraps sigstore-go's virtual Fulcio, Rekor and timestamp authority, and encodes signatures as cosign does.
 type sigstore struct {
 	*ca.VirtualSigstore
 	t *testing.T
@@ -60,7 +59,7 @@ func byIdentity(trustedRoot, issuer, subject, pattern string) *metav1.Signer {
 	}}
 }
 
-// promise answers an entry of Rekor 1 with the log's promise, and the same as cosign 2's annotation.
+// promise returns a Rekor 1 entry with an inclusion promise, and the same entry as cosign 2's annotation.
 func (s sigstore) promise(e *ca.TestEntity) (*rekorv1.TransparencyLogEntry, string) {
 	entries, _ := e.TlogEntries()
 	entry := entries[0].TransparencyLogEntry()
@@ -73,7 +72,7 @@ func (s sigstore) promise(e *ca.TestEntity) (*rekorv1.TransparencyLogEntry, stri
 	return entry, string(text)
 }
 
-// layer has a log's entry of that time, or else a timestamp.
+// layer returns a signature with a log entry at the given time, or else with a timestamp.
 func (s sigstore) layer(image ocispec.Descriptor, logged time.Time) st.Layer {
 	e, err := s.SignAtTime(builds, issuer, st.Payload(image), logged)
 	st.Must(s.t, err)
@@ -95,7 +94,7 @@ func statementOf(image ocispec.Descriptor) []byte {
 		image.Digest.Encoded(), signingPredicate)
 }
 
-// bundle is of Rekor 1, or of Rekor 2 with a timestamp. change may alter it.
+// bundle returns a bundle for Rekor 1, or for Rekor 2 with a timestamp. change may modify it.
 func (s sigstore) bundle(image ocispec.Descriptor, rekor int, change ...func(*bundlev1.Bundle)) st.Layer {
 	material := &bundlev1.VerificationMaterial{}
 	e, err := s.AttestAtTime(builds, issuer, statementOf(image), time.Now(), true)
@@ -127,7 +126,7 @@ func (s sigstore) bundle(image ocispec.Descriptor, rekor int, change ...func(*bu
 
 func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, other, image := newSigstore(t), newSigstore(t), newWorld(t).image
+		s, other, image := newSigstore(t), newSigstore(t), newFixture(t).image
 		logged, unlogged := s.root(s.RekorLogs(), nil), s.root(nil, nil)
 		ci, private := byIdentity(logged, issuer, builds, ""), byIdentity(unlogged, issuer, builds, "")
 		leaf, key, err := s.GenerateLeafCert(builds, issuer)
@@ -164,17 +163,18 @@ func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 		}
 		time.Sleep(1000 * time.Hour) // every certificate has ended
 		for i, c := range cases {
-			w := newWorld(t)
+			w := newFixture(t)
 			t.Log("case", i)
 			w.Attach(app, image, st.Bundle, c.layer)
-			if j := w.says(only(c.signer), c.want); j.GetUntil() != 0 || isValid(j) && len(j.GetKeys()) != 3 {
+			if j := w.expectResults(only(c.signer), c.want); j.GetUntil() != 0 || isValid(j) && len(j.GetKeys()) != 3 {
 				t.Errorf("got %v, want no end and three keys", j)
 			}
 		}
 	})
 }
 
-// The library has a bundle that the public Sigstore made. It is an attestation, so the test enters below the claim.
+// The library includes a bundle from the public Sigstore. It is an attestation, so the test bypasses the check of the
+// payload.
 func TestThePublicSigstoreIsVerifiedWithItsRootAlone(t *testing.T) {
 	trusted, err := data.TrustedRoot(t, "public-good.json").MarshalJSON()
 	st.Must(t, err)

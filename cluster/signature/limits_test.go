@@ -23,7 +23,7 @@ func TestNothingIsComputedWithAHugeKeyOrAnEndlessChain(t *testing.T) {
 		"RSA key of 8193 bits":          {ca.Certificate, {Raw: der}},
 		"more than the 10 certificates": slices.Repeat([]*x509.Certificate{ca.Certificate}, maxChain+1),
 	} {
-		w := newWorld(t)
+		w := newFixture(t)
 		var ders []any
 		for _, c := range chain {
 			ders = append(ders, c.Raw)
@@ -34,6 +34,6 @@ func TestNothingIsComputedWithAHugeKeyOrAnEndlessChain(t *testing.T) {
 		asCOSE, err := message.MarshalCBOR()
 		st.Must(t, err)
 		w.Attach(app, w.image, "", key.Signs(w.image, chain...), st.Layer{MediaType: jws, Body: asJWS}, st.Layer{MediaType: coseLayer, Body: asCOSE})
-		w.says(only(ca.Signer("ca")), "UNTRUSTED cosign…"+want, "INVALID notation…"+want, "INVALID notation…"+want)
+		w.expectResults(only(ca.Signer("ca")), "UNTRUSTED cosign…"+want, "INVALID notation…"+want, "INVALID notation…"+want)
 	}
 }

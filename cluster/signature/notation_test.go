@@ -62,7 +62,7 @@ func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
 					t.Errorf("got %v, want an end after %v", j, after)
 				}
 			}
-			brief, lasting, moved, retyped := newWorld(t), newWorld(t), newWorld(t), newWorld(t)
+			brief, lasting, moved, retyped := newFixture(t), newFixture(t), newFixture(t), newFixture(t)
 			brief.Attach(app, brief.image, notationType, notarize(t, ca, brief.image, mediaType, time.Hour))
 			lasting.Attach(app, lasting.image, notationType, notarize(t, ca, lasting.image, mediaType, 0))
 			moved.Attach(app, moved.image, notationType, notarize(t, ca, moved.Image(app, "other"), mediaType, time.Hour))
@@ -70,22 +70,22 @@ func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
 			other.MediaType = ocispec.MediaTypeImageManifest
 			retyped.Attach(app, retyped.image, notationType, notarize(t, ca, other, mediaType, 0))
 
-			ends(brief.says(strict, "VALID notation acme CN=builds,O=Acme,ST=WA,C=US:"), time.Hour)
-			ends(lasting.says(strict, "VALID"), 24*time.Hour)
-			ends(brief.says(permissive, "VALID"), 0)
-			retyped.says(strict, "UNTRUSTED…descriptor mismatch")
-			brief.says(byStatement(t, ca, "strict", "x509.subject: C=US, ST=WA, O=Else"), "UNTRUSTED…does not match")
-			brief.says(byStatement(t, st.NewAuthority(t), "strict", "*"), "UNTRUSTED…for acme it does not hold")
-			brief.says(only(ca.Signer("ca"), st.NewKey(t).Signer("k")), "UNTRUSTED notation: is of no signer")
+			ends(brief.expectResults(strict, "VALID notation acme CN=builds,O=Acme,ST=WA,C=US:"), time.Hour)
+			ends(lasting.expectResults(strict, "VALID"), 24*time.Hour)
+			ends(brief.expectResults(permissive, "VALID"), 0)
+			retyped.expectResults(strict, "UNTRUSTED…descriptor mismatch")
+			brief.expectResults(byStatement(t, ca, "strict", "x509.subject: C=US, ST=WA, O=Else"), "UNTRUSTED…does not match")
+			brief.expectResults(byStatement(t, st.NewAuthority(t), "strict", "*"), "UNTRUSTED…for acme it does not hold")
+			brief.expectResults(only(ca.Signer("ca"), st.NewKey(t).Signer("k")), "UNTRUSTED notation: is of no signer")
 
 			time.Sleep(time.Hour)
-			ends(brief.says(strict, "EXPIRED notation acme…ended at 2000-01-01T01:00:00Z"), 0)
-			brief.says(byStatement(t, st.NewAuthority(t), "strict", "*"), "UNTRUSTED")
-			brief.says(permissive, "VALID…only logs that expiry fails")
-			moved.says(strict, "INVALID notation: is of another image")
-			lasting.says(strict, "VALID")
+			ends(brief.expectResults(strict, "EXPIRED notation acme…ended at 2000-01-01T01:00:00Z"), 0)
+			brief.expectResults(byStatement(t, st.NewAuthority(t), "strict", "*"), "UNTRUSTED")
+			brief.expectResults(permissive, "VALID…only logs that expiry fails")
+			moved.expectResults(strict, "INVALID notation: is of another image")
+			lasting.expectResults(strict, "VALID")
 			time.Sleep(24 * time.Hour)
-			lasting.says(strict, "EXPIRED notation acme…ended at 2000-01-02T00:00:00Z")
+			lasting.expectResults(strict, "EXPIRED notation acme…ended at 2000-01-02T00:00:00Z")
 		})
 	}
 }
@@ -93,11 +93,11 @@ func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
 func TestNoAddressInACertificateIsAsked(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was asked", r.URL) }))
 	defer server.Close()
-	w, ca := newWorld(t), st.NewAuthority(t)
+	w, ca := newFixture(t), st.NewAuthority(t)
 	w.Attach(app, w.image, notationType, notarize(t, ca, w.image, jws, 0, func(c *x509.Certificate) {
 		c.OCSPServer, c.CRLDistributionPoints, c.IssuingCertificateURL = []string{server.URL + "/ocsp"}, []string{server.URL + "/crl"}, []string{server.URL}
 	}))
-	w.says(byStatement(t, ca, "strict", "*"), "VALID")
+	w.expectResults(byStatement(t, ca, "strict", "*"), "VALID")
 }
 
 func TestEachStatementHoldsWhereNotationWouldUseIt(t *testing.T) {

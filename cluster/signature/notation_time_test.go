@@ -21,7 +21,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// stamper stands in for a timestamp authority.
+// stamper is a fake timestamp authority.
 type stamper struct {
 	st.Authority
 	key st.Key
@@ -50,8 +50,8 @@ func TestNotationOutlivesItsCertificateOnlyByATimeThatIsTrusted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, tsa, key := st.NewAuthority(t), stamper{st.NewAuthority(t), st.NewKey(t)}, st.NewKey(t)
 		leaf := ca.Certify(key, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))
-		signed := func(scheme envelope.SigningScheme, by tspclient.Timestamper) *world {
-			w := newWorld(t)
+		signed := func(scheme envelope.SigningScheme, by tspclient.Timestamper) *fixture {
+			w := newFixture(t)
 			r := &envelope.SignRequest{SigningTime: time.Now(), SigningScheme: scheme, Timestamper: by, TSARootCAs: x509.NewCertPool()}
 			r.TSARootCAs.AddCert(tsa.Certificate)
 			payload, err := json.Marshal(map[string]any{"targetArtifact": w.image})
@@ -78,7 +78,7 @@ func TestNotationOutlivesItsCertificateOnlyByATimeThatIsTrusted(t *testing.T) {
 		plain, stamped := signed(envelope.SigningSchemeX509, nil), signed(envelope.SigningSchemeX509, tsa)
 		authority := signed(envelope.SigningSchemeX509SigningAuthority, nil)
 		cases := []struct {
-			w             *world
+			w             *fixture
 			signers       []*metav1.Signer
 			ends          bool
 			before, after string
@@ -95,13 +95,13 @@ func TestNotationOutlivesItsCertificateOnlyByATimeThatIsTrusted(t *testing.T) {
 			{authority, trusting(`"ca:a"`, ""), false, "UNTRUSTED", "UNTRUSTED"},
 		}
 		for i, c := range cases {
-			if j := c.w.says(c.signers, c.before); (j.GetUntil() == leaf.NotAfter.UnixNano()) != c.ends {
+			if j := c.w.expectResults(c.signers, c.before); (j.GetUntil() == leaf.NotAfter.UnixNano()) != c.ends {
 				t.Errorf("case %d: got %v, and the certificate ends at %v", i, j, leaf.NotAfter)
 			}
 		}
 		time.Sleep(2 * time.Hour)
 		for i, c := range cases {
-			if j := c.w.says(c.signers, c.after); j.GetUntil() != 0 {
+			if j := c.w.expectResults(c.signers, c.after); j.GetUntil() != 0 {
 				t.Errorf("case %d: got %v, want no end", i, j)
 			}
 		}

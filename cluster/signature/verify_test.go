@@ -22,15 +22,15 @@ import (
 
 const app = "team/app"
 
-// world is a registry with an image.
-type world struct {
+// fixture is a registry with an image.
+type fixture struct {
 	*st.Registry
 	t     *testing.T
 	image ocispec.Descriptor
 }
 
-func newWorld(t *testing.T) *world {
-	w := &world{Registry: st.NewRegistry(t), t: t}
+func newFixture(t *testing.T) *fixture {
+	w := &fixture{Registry: st.NewRegistry(t), t: t}
 	w.image = w.Put(app, "v1", file(t, "image.manifest"))
 	return w
 }
@@ -42,7 +42,7 @@ func file(t testing.TB, name string) []byte {
 	return body
 }
 
-func (w *world) judge(signers ...*Signer) (*metav1.Verdict, error) {
+func (w *fixture) judge(signers ...*Signer) (*metav1.Verdict, error) {
 	var found *Found
 	st.Must(w.t, w.View(w.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
 		found, err = Find(v, app, st.Packed(w.image.Digest))
@@ -51,9 +51,9 @@ func (w *world) judge(signers ...*Signer) (*metav1.Verdict, error) {
 	return Reader{w, w.Open}.Judge(w.t.Context(), found, signers)
 }
 
-// says fails unless the judgements, as lines of "RESULT format signer identity: reason", begin with these, and have what follows
-// on a "…" somewhere after that. It answers the first.
-func (w *world) says(signers []*metav1.Signer, want ...string) *metav1.Judgement {
+// expectResults formats the results as "RESULT format signer identity: reason" and checks that each starts with the wanted
+// text. Text after a "…" may appear anywhere later. It returns the first result.
+func (w *fixture) expectResults(signers []*metav1.Signer, want ...string) *metav1.Judgement {
 	w.t.Helper()
 	var prepared []*Signer
 	names := map[string]string{}
@@ -91,7 +91,7 @@ func byCertificate(roots, subject, pattern string) *metav1.Signer {
 }
 
 // replay pushes what cosign pushed (testdata/make.sh), for w.image.
-func (w *world) replay(name string) {
+func (w *fixture) replay(name string) {
 	w.Blob(app, file(w.t, name+".layer"))
 	tag := ""
 	if strings.HasPrefix(name, "tag") {
@@ -125,23 +125,23 @@ func TestWhatCosignSignedCountsForItsSignerAndItsImage(t *testing.T) {
 		{"bundle-certificate", only(byCertificate(root+string(file(t, "middle.pem")), "", `.*@example\.com`)), []string{"VALID bundle ca builds@example.com:"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
-			w := newWorld(t)
-			w.says(c.signers)
+			w := newFixture(t)
+			w.expectResults(c.signers)
 			w.replay(c.name)
-			w.says(c.signers, c.want...)
-			w.says(only(st.NewKey(t).Signer("stranger"), st.NewAuthority(t).Signer("other")), slices.Repeat([]string{"UNTRUSTED"}, len(c.want))...)
+			w.expectResults(c.signers, c.want...)
+			w.expectResults(only(st.NewKey(t).Signer("stranger"), st.NewAuthority(t).Signer("other")), slices.Repeat([]string{"UNTRUSTED"}, len(c.want))...)
 
 			w.image = w.Image(app, "other")
 			w.replay(c.name)
-			w.says(c.signers, slices.Repeat([]string{"INVALID…is of another image"}, len(c.want))...)
+			w.expectResults(c.signers, slices.Repeat([]string{"INVALID…is of another image"}, len(c.want))...)
 		})
 	}
 }
 
 func TestAnAttestationIsNoSignatureWhateverItsManifestSays(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.Attach(app, w.image, st.Bundle, st.Layer{MediaType: st.Bundle, Body: file(t, "attestation.layer")})
-	w.says(only(byKey("first", string(file(t, "first.pub")))), "INVALID bundle: is an attestation of https://example.com/tested")
+	w.expectResults(only(byKey("first", string(file(t, "first.pub")))), "INVALID bundle: is an attestation of https://example.com/tested")
 }
 
 func TestACertificateCountsForItsSubjectWithinItsTime(t *testing.T) {
@@ -167,39 +167,39 @@ func TestACertificateCountsForItsSubjectWithinItsTime(t *testing.T) {
 		{key, current, st.NewAuthority(t).Signer("ca"), "UNTRUSTED…does not lead to the roots", 0},
 		{st.NewKey(t), current, ca.Signer("ca"), "UNTRUSTED…not made with the key of its certificate", 0},
 	} {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.Attach(app, w.image, "", c.key.Signs(w.image, c.leaf, ca.Certificate))
-		if j := w.says(only(c.signer), c.want); j.GetUntil() != c.until {
+		if j := w.expectResults(only(c.signer), c.want); j.GetUntil() != c.until {
 			t.Errorf("%s: until %d, want %d", c.want, j.GetUntil(), c.until)
 		}
 	}
 }
 
 func TestRevocationsFindASignatureInAnyWrappingAndEachKeyAboveIt(t *testing.T) {
-	w, key := newWorld(t), st.NewKey(t)
+	w, key := newFixture(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image))
-	first := w.says(only(key.Signer("k")), "VALID")
+	first := w.expectResults(only(key.Signer("k")), "VALID")
 	w.Attach(app, w.image, "", key.Signs(w.image), key.Signs(w.image))
 	ids, err := KeyIDs([]byte(key.PEM()))
 	st.Must(t, err)
-	if again := w.says(only(key.Signer("k")), "VALID"); !bytes.Equal(again.GetSignature(), first.GetSignature()) || !slices.EqualFunc(again.GetKeys(), ids, bytes.Equal) {
+	if again := w.expectResults(only(key.Signer("k")), "VALID"); !bytes.Equal(again.GetSignature(), first.GetSignature()) || !slices.EqualFunc(again.GetKeys(), ids, bytes.Equal) {
 		t.Errorf("signed again it is %v, and was %v; the key is %x", again, first, ids)
 	}
 	w.Attach(app, w.image, st.CosignArtifact, key.Signs(w.image))
-	w.says(only(key.Signer("k")), "VALID", "VALID") // either manifest may go
+	w.expectResults(only(key.Signer("k")), "VALID", "VALID") // either manifest may go
 
-	w = newWorld(t)
+	w = newFixture(t)
 	w.replay("bundle-certificate")
 	above := slices.Concat(file(t, "middle.pem"), file(t, "root.pem"))
 	ids, err = KeyIDs(above)
 	st.Must(t, err)
-	if j := w.says(only(byCertificate(string(above), "builds@example.com", "")), "VALID"); len(ids) != 2 || !slices.EqualFunc(j.GetKeys()[1:], ids, bytes.Equal) {
+	if j := w.expectResults(only(byCertificate(string(above), "builds@example.com", "")), "VALID"); len(ids) != 2 || !slices.EqualFunc(j.GetKeys()[1:], ids, bytes.Equal) {
 		t.Errorf("got the keys %x, want %x after the first", j.GetKeys(), ids)
 	}
 }
 
 func TestWhatCannotBeReadIsNeverABadSignature(t *testing.T) {
-	w, key := newWorld(t), st.NewKey(t)
+	w, key := newFixture(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image))
 	payload, signer := digest.FromBytes(st.Payload(w.image)).String(), NewSigner(key.Signer("k"))
 	for _, spoil := range []func(){
@@ -214,32 +214,32 @@ func TestWhatCannotBeReadIsNeverABadSignature(t *testing.T) {
 	}
 	w.replay("bundle")
 	first := byKey("first", string(file(t, "first.pub")))
-	w.says(only(first), "VALID bundle first:", "INVALID cosign: is not examined yet")
+	w.expectResults(only(first), "VALID bundle first:", "INVALID cosign: is not examined yet")
 	if verdict, err := w.judge(NewSigner(first)); err != nil || !Partial(verdict) {
 		t.Errorf("got %v, %v; want a verdict that is partial", verdict, err)
 	}
 }
 
 func TestAFloodUnderTheTagHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T) {
-	w, first, middle, last := newWorld(t), st.NewKey(t), st.NewKey(t), st.NewKey(t)
+	w, first, middle, last := newFixture(t), st.NewKey(t), st.NewKey(t), st.NewKey(t)
 	junk := slices.Repeat([]st.Layer{st.NewKey(t).Signs(w.image)}, 200)
 	held := w.Attach(app, w.image, "", slices.Concat([]st.Layer{first.Signs(w.image)}, junk, []st.Layer{middle.Signs(w.image)}, junk, []st.Layer{last.Signs(w.image)})...)
 	if held.Size <= 64<<10 {
 		t.Fatal("the manifest is not one of those in the store")
 	}
-	w.says(only(first.Signer("first"), middle.Signer("middle"), last.Signer("last")), append([]string{
+	w.expectResults(only(first.Signer("first"), middle.Signer("middle"), last.Signer("last")), append([]string{
 		"VALID cosign first:", "VALID cosign last:", "INVALID: 110 more were examined", "INVALID: 275 signatures of this manifest were not examined",
 	}, slices.Repeat([]string{"UNTRUSTED"}, maxUnmatched)...)...)
 }
 
 func TestAFloodOfReferrersHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T) {
-	w, first, last, junk := newWorld(t), st.NewKey(t), st.NewKey(t), st.NewKey(t)
+	w, first, last, junk := newFixture(t), st.NewKey(t), st.NewKey(t), st.NewKey(t)
 	w.Attach(app, w.image, st.CosignArtifact, first.Signs(w.image))
 	for range 5 * meta.MaxSignatures {
 		w.Attach(app, w.image, st.CosignArtifact, junk.Signs(w.image))
 	}
 	w.Attach(app, w.image, st.CosignArtifact, last.Signs(w.image))
-	w.says(only(first.Signer("first"), last.Signer("last")), append([]string{
+	w.expectResults(only(first.Signer("first"), last.Signer("last")), append([]string{
 		"VALID", "VALID", "INVALID: 81 more were examined", "INVALID: at most 99 referrers",
 	}, slices.Repeat([]string{"UNTRUSTED"}, maxUnmatched)...)...)
 }
@@ -255,19 +255,19 @@ func TestJunkIsInvalidAndItsTextHarmless(t *testing.T) {
 		"no layer that is a sig": {MediaType: "text/plain", Body: []byte("x")},
 		"is of another image":    {MediaType: st.CosignLayer, Body: bytes.Replace(st.Payload(ocispec.Descriptor{Digest: "?"}), []byte("?"), bytes.Repeat([]byte(`\u001b[2J\n`), 999), 1)},
 	} {
-		w := newWorld(t)
+		w := newFixture(t)
 		w.Attach(app, w.image, st.Bundle, l)
-		if reason := w.says(only(key.Signer("k")), "INVALID…"+want).GetReason(); len(reason) > maxText || strings.ContainsFunc(reason, unicode.IsControl) {
+		if reason := w.expectResults(only(key.Signer("k")), "INVALID…"+want).GetReason(); len(reason) > maxText || strings.ContainsFunc(reason, unicode.IsControl) {
 			t.Errorf("got the reason %q", reason)
 		}
 	}
 }
 
 func TestALayerThatTheLedgerDoesNotKeepIsNoSignature(t *testing.T) {
-	w := newWorld(t)
+	w := newFixture(t)
 	w.Blob(app, file(t, "tag-two.layer"))
 	w.Put(app, st.TagOf(w.image), bytes.Replace(file(t, "tag-two.manifest"), []byte(`"layers":`), []byte(`"layers":[],"Layers":`), 1))
-	w.says(only(byKey("first", string(file(t, "first.pub")))), "INVALID…no layer that is a signature")
+	w.expectResults(only(byKey("first", string(file(t, "first.pub")))), "INVALID…no layer that is a signature")
 }
 
 type panics struct{}
@@ -275,7 +275,7 @@ type panics struct{}
 func (panics) verify(context.Context, *parsedSignature) (match, error) { panic("out of range") }
 
 func TestASignerThatPanicsOrIsRefusedHarmsNoOther(t *testing.T) {
-	w, key := newWorld(t), st.NewKey(t)
+	w, key := newFixture(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image), st.NewKey(t).Signs(w.image))
 	verdict, err := w.judge(&Signer{name: "p", signerVerifier: panics{}}, NewSigner(byKey("b", "none")), NewSigner(key.Signer("k")))
 	st.Must(t, err)

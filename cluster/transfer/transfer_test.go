@@ -57,7 +57,7 @@ func (p *pair) try(im transfer.Image) (transfer.Result, error) {
 	return transfer.New(p.config).Copy(p.Context(), im)
 }
 
-// copies app:v1, which must arrive.
+// copies copies app:v1 and expects success.
 func (p *pair) copies() transfer.Result {
 	p.Helper()
 	result, err := p.try(appV1)
@@ -67,8 +67,8 @@ func (p *pair) copies() transfer.Result {
 	return result
 }
 
-// refuses app:v1, and sets no tag.
-func (p *pair) refuses(want error, words string) {
+// expectFailure copies app:v1 and expects an error and no tag.
+func (p *pair) expectFailure(want error, words string) {
 	p.Helper()
 	if _, err := p.try(appV1); err == nil || want != nil && !errors.Is(err, want) || !strings.Contains(err.Error(), words) || p.to.Tag("app", "v1") != "" {
 		p.Errorf("got %v and the tag at %q, want %v with %q", err, p.to.Tag("app", "v1"), want, words)
@@ -247,13 +247,13 @@ func TestHalfALayerGoesOnWhereItBrokeOff(t *testing.T) {
 	}
 }
 
-// credulous takes whatever it is given.
-type credulous struct {
+// uncheckedTarget is a Target that accepts any content.
+type uncheckedTarget struct {
 	transfer.Target
 	whole *sync.Map
 }
 
-func (c credulous) PutBlob(ctx context.Context, repo string, d meta.Digest, size int64, r io.Reader) error {
+func (c uncheckedTarget) PutBlob(ctx context.Context, repo string, d meta.Digest, size int64, r io.Reader) error {
 	body := make([]byte, size)
 	if _, err := io.ReadFull(r, body); err != nil {
 		return err
@@ -262,14 +262,14 @@ func (c credulous) PutBlob(ctx context.Context, repo string, d meta.Digest, size
 	return c.Target.PutBlob(ctx, repo, d, size, bytes.NewReader(body))
 }
 
-// forger is a Source that checks nothing, as a file is.
-type forger struct {
+// uncheckedSource is a Source that verifies nothing, like a file.
+type uncheckedSource struct {
 	transfer.Source
 	of     meta.Digest
 	change func([]byte) []byte
 }
 
-func (f forger) OpenBlob(ctx context.Context, repo string, d meta.Digest, offset int64) (io.ReadCloser, error) {
+func (f uncheckedSource) OpenBlob(ctx context.Context, repo string, d meta.Digest, offset int64) (io.ReadCloser, error) {
 	in, err := f.Source.OpenBlob(ctx, repo, d, offset)
 	if err != nil || d != f.of {
 		return in, err
@@ -279,7 +279,7 @@ func (f forger) OpenBlob(ctx context.Context, repo string, d meta.Digest, offset
 	return io.NopCloser(bytes.NewReader(f.change(body))), err
 }
 
-func (f forger) Manifest(ctx context.Context, repo string, d meta.Digest) (transfer.Manifest, error) {
+func (f uncheckedSource) Manifest(ctx context.Context, repo string, d meta.Digest) (transfer.Manifest, error) {
 	m, err := f.Source.Manifest(ctx, repo, d)
 	if d == f.of {
 		m.Body = f.change(m.Body)
@@ -295,13 +295,13 @@ func TestALieNeverArrivesWhole(t *testing.T) {
 	} {
 		plainly(t, func(p *pair) {
 			im, source, whole := p.from.AddImage("app", "v1", layer("a")), p.config.Source, new(sync.Map)
-			p.config.Source, p.config.Target = forger{source, packed(im.Layers[0].Digest), change}, credulous{p.config.Target, whole}
-			p.refuses(remote.ErrCorrupt, words)
+			p.config.Source, p.config.Target = uncheckedSource{source, packed(im.Layers[0].Digest), change}, uncheckedTarget{p.config.Target, whole}
+			p.expectFailure(remote.ErrCorrupt, words)
 			if _, ok := whole.Load(packed(im.Layers[0].Digest)); ok {
 				p.Errorf("%s: the target got all bytes", words)
 			}
-			p.config.Source = forger{source, packed(im.Digest), change}
-			p.refuses(remote.ErrCorrupt, "read manifest")
+			p.config.Source = uncheckedSource{source, packed(im.Digest), change}
+			p.expectFailure(remote.ErrCorrupt, "read manifest")
 		})
 	}
 }
@@ -334,7 +334,7 @@ func TestAFullTargetIsNotAskedAgain(t *testing.T) {
 		p.image("v1")
 		p.to.Fail("PUT", "/uploads/", 0, remotetest.Full())
 		p.config.Patience = time.Minute
-		if p.refuses(remote.ErrNoRoom, "no space"); p.to.Count("PUT", "") != 1 {
+		if p.expectFailure(remote.ErrNoRoom, "no space"); p.to.Count("PUT", "") != 1 {
 			p.Errorf("asked %q", p.to.Requests())
 		}
 	})
@@ -342,14 +342,14 @@ func TestAFullTargetIsNotAskedAgain(t *testing.T) {
 
 func TestWhatTheSourceLacksIsNamed(t *testing.T) {
 	plainly(t, func(p *pair) {
-		p.refuses(transfer.ErrGone, "tag v1")
+		p.expectFailure(transfer.ErrGone, "tag v1")
 		kept, gone := p.from.AddImage("app", "", layer("a")), p.from.AddImage("app", "v1", layer("b"))
 		p.from.Remove("app", gone.Layers[0].Digest.String())
-		p.refuses(transfer.ErrIncomplete, gone.Layers[0].Digest.String())
+		p.expectFailure(transfer.ErrIncomplete, gone.Layers[0].Digest.String())
 
 		p.from.Remove("app", gone.Digest.String())
 		p.from.AddIndex("app", "v1", gone.Descriptor, kept.Descriptor)
-		p.refuses(transfer.ErrIncomplete, "lacks 1 of the 2 manifests")
+		p.expectFailure(transfer.ErrIncomplete, "lacks 1 of the 2 manifests")
 		p.to.Fail("PUT", "/manifests/", 0, func(w http.ResponseWriter, r *http.Request, _ http.Handler) { // a target that takes it
 			if strings.HasSuffix(r.URL.Path, "/v1") {
 				p.to.AddIndex("app", "v1", gone.Descriptor, kept.Descriptor)
@@ -368,7 +368,7 @@ func TestASignatureThatTheTargetRefusesKeepsTheTagBack(t *testing.T) {
 	plainly(t, func(p *pair) {
 		seal := p.from.AddReferrer("app", p.image("v1"), "application/seal", []byte("seal"))
 		p.to.Fail("PUT", seal.Digest.String(), 0, remotetest.Status(http.StatusForbidden))
-		p.refuses(remote.ErrDenied, "attachment "+seal.Digest.String())
+		p.expectFailure(remote.ErrDenied, "attachment "+seal.Digest.String())
 	})
 }
 
@@ -403,7 +403,7 @@ func TestSchema1IsRefusedByName(t *testing.T) {
 	for _, mediaType := range []string{"application/vnd.docker.distribution.manifest.v1+prettyjws", "application/json"} {
 		plainly(t, func(p *pair) {
 			p.from.AddManifest("app", "v1", mediaType, []byte(`{"schemaVersion":1,"fsLayers":[]}`))
-			p.refuses(nil, "schema 1")
+			p.expectFailure(nil, "schema 1")
 		})
 	}
 }
@@ -418,14 +418,14 @@ func TestDepthAndCountAreBounded(t *testing.T) {
 			p.Errorf("at the bound: %v", err)
 		}
 		p.from.AddIndex("app", "v1", d)
-		p.refuses(transfer.ErrBounds, "nested")
+		p.expectFailure(transfer.ErrBounds, "nested")
 
 		var many []v1.Descriptor
 		for i := range 10_001 {
 			many = append(many, v1.Descriptor{MediaType: v1.MediaTypeImageManifest, Digest: digest.FromString(fmt.Sprint(i)), Size: 1})
 		}
 		p.from.AddIndex("app", "v1", many...)
-		p.refuses(transfer.ErrBounds, "more than 10000")
+		p.expectFailure(transfer.ErrBounds, "more than 10000")
 	})
 }
 
@@ -481,11 +481,11 @@ func TestFieldsInAnotherCaseMisleadNoCopy(t *testing.T) {
 	plainly(t, func(p *pair) {
 		p.from.AddImage("app", "v1", layer("a"))
 		p.config.Source = swapped{p.config.Source, `{"schemaVersion":2,"SchemaVersion":1,"manifests":[]}`}
-		p.refuses(remote.ErrCorrupt, "the received content has digest")
+		p.expectFailure(remote.ErrCorrupt, "the received content has digest")
 	})
 }
 
-// swapped has one body under each digest, as a file of a layout may.
+// swapped returns the same body for every digest, as a file in an OCI layout may.
 type swapped struct {
 	transfer.Source
 	body string
