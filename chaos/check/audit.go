@@ -9,14 +9,14 @@ import (
 	"strings"
 )
 
-// Place is where a change stands in the log.
+// Place is the position of a change in the replicated log.
 type Place struct{ Revision, Step uint64 }
 
 func (p Place) compare(o Place) int {
 	return cmp.Or(cmp.Compare(p.Revision, o.Revision), cmp.Compare(p.Step, o.Step))
 }
 
-// Change is a line of a node's changes.jsonl, without its number and hashes.
+// Change is a record of a node's changes.jsonl, without its sequence number and hashes.
 type Change struct {
 	Place
 	Action, Repository      string
@@ -31,26 +31,26 @@ func (c *Change) tag() string { return strings.Join(c.Tags, ",") }
 
 func (c *Change) String() string {
 	return fmt.Sprintf("%d.%d %s %s:%s%s, from %q to %q, by %s in request %q",
-		c.Revision, c.Step, c.Action, c.Repository, c.tag(), c.Subject, short(c.Before), short(c.Digest), c.User, c.Request)
+		c.Revision, c.Step, c.Action, c.Repository, c.tag(), c.Subject, shortDigest(c.Before), shortDigest(c.Digest), c.User, c.Request)
 }
 
-// Trail is the changes in the files of one node, in their order.
+// Trail is one node's audit log, in file order.
 type Trail struct {
 	Node    string
 	Changes []Change
-	// Gone is a node of which only copies are left: its trail may end anywhere.
+	// Gone means that the node no longer exists and only copies of its files remain, so its trail may end early.
 	Gone bool
 }
 
-// Audit judges I14: every accepted change is in every node's audit trail once, in order, and nothing else is. It takes trails
-// one by one, since those of a long run do not fit into memory together.
+// Audit checks I14: every node's audit trail contains each accepted change once, in order, and nothing else. Trails are
+// added one at a time, because those of a long run do not fit in memory together.
 type Audit struct {
 	all   map[Place]*Change
 	spans []span
 	nodes Finding
 }
 
-// span is what is kept of a trail: it has count changes after one place, up to and with another.
+// span summarizes a trail: it has count changes in the range (after, last].
 type span struct {
 	node        string
 	after, last Place
@@ -58,12 +58,12 @@ type span struct {
 	gone        bool
 }
 
-// NewAudit has no trail yet.
+// NewAudit returns an Audit with no trails.
 func NewAudit() *Audit {
 	return &Audit{all: map[Place]*Change{}, nodes: Finding{Rule: "I14 nodes", Text: "all audit trails have the ledger's changes, once and in order"}}
 }
 
-// Add holds a trail against those before it.
+// Add compares a trail with the trails added before it.
 func (a *Audit) Add(t Trail) {
 	s, restored := span{node: t.Node, gone: t.Gone}, false
 	for i, c := range t.Changes {
@@ -73,18 +73,18 @@ func (a *Audit) Add(t Trail) {
 		case i == 0 && c.Action == "audit.start":
 			s.after, s.last = c.Place, c.Place
 		case c.User == "system:audit":
-			a.nodes.broken(t.Node, "it has lost changes: %s: %s", c.Action, c.Reason)
+			a.nodes.violatef(t.Node, "it has lost changes: %s: %s", c.Action, c.Reason)
 		case c.compare(s.last) <= 0:
-			a.nodes.broken(t.Node, "twice or out of order: %v comes after %d.%d", &c, s.last.Revision, s.last.Step)
-		case restored: // another cluster from here on, to which no client writes
+			a.nodes.violatef(t.Node, "twice or out of order: %v comes after %d.%d", &c, s.last.Revision, s.last.Step)
+		case restored: // later records belong to the restored cluster, to which no client writes
 			if c.Repository != "" {
-				a.nodes.broken(t.Node, "after the restore nobody asked for %v", &c)
+				a.nodes.violatef(t.Node, "after the restore nobody asked for %v", &c)
 			}
 		default:
 			if other == nil {
 				a.all[c.Place] = &c
 			} else if !reflect.DeepEqual(*other, c) {
-				a.nodes.broken(t.Node, "it has %+v, another node %+v", c, *other)
+				a.nodes.violatef(t.Node, "it has %+v, another node %+v", c, *other)
 			}
 			s.last = c.Place
 			s.count++
@@ -93,10 +93,11 @@ func (a *Audit) Add(t Trail) {
 	a.spans = append(a.spans, s)
 }
 
-// Findings holds the trails against all that clients asked for, and against the ledger's events as Facts has them.
+// Findings compares the trails with the clients' requests and with the cluster's event log. The effects and trimmed
+// arguments have the same meaning as in Facts.
 func (a *Audit) Findings(asks []Ask, effects []Effect, trimmed bool) []Finding {
 	all := slices.SortedFunc(maps.Values(a.all), func(x, y *Change) int { return x.compare(y.Place) })
-	clients, acknowledged := changesWereAsked(all, asks)
+	clients, acknowledged := checkAuditRequests(all, asks)
 	upTo := func(p Place) int {
 		i, _ := slices.BinarySearchFunc(all, p, func(c *Change, p Place) int { return cmp.Or(c.compare(p), -1) })
 		return i
@@ -106,17 +107,17 @@ func (a *Audit) Findings(asks []Ask, effects []Effect, trimmed bool) []Finding {
 		if !s.gone && s.last.compare(acknowledged) < 0 {
 			s.last = acknowledged
 		}
-		if !trimmed { // else a new node begins with what the ledger still has
+		if !trimmed { // otherwise a new node starts at the oldest retained event
 			s.after = Place{}
 		}
 		if want := upTo(s.last) - upTo(s.after); s.count < want {
-			nodes.broken(s.node, "it lacks %d of the %d changes that others have up to revision %d", want-s.count, want, s.last.Revision)
+			nodes.violatef(s.node, "it lacks %d of the %d changes that others have up to revision %d", want-s.count, want, s.last.Revision)
 		}
 	}
-	// The cluster's own changes never cease, so either may have been read with more of them.
+	// The cluster keeps making changes of its own, so either list may be longer. Compare the common prefix.
 	for i := 0; !trimmed && i < min(len(all), len(effects)); i++ {
 		if c, e := all[i], effects[i]; c.Request != e.Request || c.Repository != e.Repo || c.tag() != e.Tag || !strings.HasPrefix(c.Subject, e.Subject) {
-			nodes.broken("all", "the trails have %v, the ledger %+v", c, e)
+			nodes.violatef("all", "the trails have %v, the ledger %+v", c, e)
 			break
 		}
 	}

@@ -8,35 +8,35 @@ import (
 	"time"
 )
 
-// All and Calm are the windows beside those that are called like faults: the whole run, and when no fault was on.
+// All and Calm name the windows that are not named after a fault: the whole run, and the time when no fault was active.
 const (
 	All  = "(all)"
 	Calm = "(no fault)"
 )
 
-// Row is the availability of a class of request in the windows of one name.
+// Row is the availability of one request class in one window.
 type Row struct {
 	Window, Class    string
 	Attempts, Failed int
-	// Longest is the longest time in a window until a request of the class succeeded: from the begin of the window or
-	// the success before, to the next one, even if that is after the window (a fault's, not the calm one); to its end where
-	// none came any more.
+	// Longest is the longest wait for a successful request of the class, measured from the start of the window or the
+	// previous success. The wait may extend past the end of a fault's window, but not of the Calm window. If no success
+	// follows, it ends with the window.
 	Longest time.Duration
-	// P50 and P99 are latencies of the requests that were answered.
+	// P50 and P99 are latency percentiles of the requests that did not fail.
 	P50, P99 time.Duration
 }
 
-// interval is a piece of time, both ends included.
+// interval is a time range that includes both ends.
 type interval struct{ from, until time.Duration }
 
-// window is what is told together: all faults of a name.
+// window is a set of intervals that is reported as a unit, such as all faults with the same name.
 type window struct {
 	name   string
-	pieces []interval // in order, without overlap
+	pieces []interval // sorted, not overlapping
 }
 
-// Availability tells for each window and class how requests fared that ran, wholly or partly, in the window. A request
-// that ran in several windows counts in each, and one that ran in any fault is not calm.
+// Availability returns statistics for each window and request class. A request counts in every fault window that it
+// overlaps. It counts as Calm only if it overlaps no fault.
 func Availability(samples []Sample, faults []Fault) []Row {
 	ordered := slices.Clone(samples)
 	slices.SortStableFunc(ordered, func(a, b Sample) int { return cmp.Compare(a.Call, b.Call) })
@@ -86,7 +86,7 @@ func union(pieces []interval) []interval {
 	return out
 }
 
-// gapsOf is the time up to end that no piece covers.
+// gapsOf returns the intervals up to end that pieces do not cover.
 func gapsOf(pieces []interval, end time.Duration) []interval {
 	var out []interval
 	var at time.Duration
@@ -102,7 +102,7 @@ func gapsOf(pieces []interval, end time.Duration) []interval {
 	return out
 }
 
-// covers tells whether the sample counts in the piece of a window.
+// covers reports whether the sample counts in interval p of the window.
 func (w *window) covers(p interval, s *Sample) bool {
 	if w.name == Calm {
 		return s.Call >= p.from && s.Return <= p.until
@@ -110,7 +110,8 @@ func (w *window) covers(p interval, s *Sample) bool {
 	return s.Call <= p.until && s.Return >= p.from
 }
 
-// rows needs the samples in the order of their calls, and the ends of the successes of each class in order.
+// rows returns the window's statistics. Samples must be sorted by call time, and each class's success times must be
+// sorted.
 func (w *window) rows(samples []Sample, successes map[string][]time.Duration) []Row {
 	rows, latencies := map[string]*Row{}, map[string][]time.Duration{}
 	piece := 0
@@ -147,7 +148,8 @@ func (w *window) rows(samples []Sample, successes map[string][]time.Duration) []
 	return out
 }
 
-// longestWait needs the successes in order. What a fault keeps waiting waits beyond its end too; calm ends where it ends.
+// longestWait returns the longest time without a success in p. Successes must be sorted. Unless clip is set, a wait that
+// starts in p is measured past its end.
 func longestWait(successes []time.Duration, p interval, clip bool) time.Duration {
 	i, _ := slices.BinarySearch(successes, p.from)
 	last, longest := p.from, time.Duration(0)
@@ -165,7 +167,7 @@ func longestWait(successes []time.Duration, p interval, clip bool) time.Duration
 	return longest
 }
 
-// quantile is the nearest rank of sorted values.
+// quantile returns the q-quantile of sorted values by the nearest-rank method.
 func quantile(sorted []time.Duration, q float64) time.Duration {
 	if len(sorted) == 0 {
 		return 0
@@ -173,26 +175,26 @@ func quantile(sorted []time.Duration, q float64) time.Duration {
 	return sorted[max(0, int(math.Ceil(q*float64(len(sorted))))-1)]
 }
 
-// Gaps are the longest pauses of writes around faults, one for each fault.
+// Gaps summarizes the longest pause in successful writes around each fault.
 type Gaps struct {
 	Faults            int
 	P50, P99, Longest time.Duration
 }
 
-// gapHorizon is how long after a fault a pause is looked for.
+// gapHorizon is how long after the start of a fault a pause is attributed to it.
 const gapHorizon = 30 * time.Second
 
-// WriteGaps tells how long nobody's write succeeded around each fault that which picks: the longest time between two
-// successes, of which the second came after the begin of the fault and the first before the next one, the horizon, or the
-// last request of anybody: nobody waits for a write then.
-func WriteGaps(samples []Sample, faults []Fault, which func(Fault) bool) Gaps {
+// WriteGaps measures the longest time between two successful writes around each fault that matches. The second write must
+// complete after the fault starts. The first must complete before the next matching fault, the 30-second horizon and the
+// end of the run's last request.
+func WriteGaps(samples []Sample, faults []Fault, match func(Fault) bool) Gaps {
 	end := time.Duration(math.MaxInt64)
 	if len(samples) > 0 {
 		end = slices.MaxFunc(samples, func(a, b Sample) int { return cmp.Compare(a.Return, b.Return) }).Return
 	}
 	var begins, successes, gaps []time.Duration
 	for _, f := range faults {
-		if which(f) {
+		if match(f) {
 			begins = append(begins, f.From)
 		}
 	}
@@ -226,7 +228,7 @@ func pauseAround(successes []time.Duration, from, until time.Duration) time.Dura
 		last = successes[i]
 	}
 	if last < until && i == len(successes) {
-		longest = max(longest, until-last) // no write succeeded any more
+		longest = max(longest, until-last) // no later write succeeded
 	}
 	return longest
 }

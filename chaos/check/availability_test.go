@@ -109,7 +109,7 @@ func TestWriteGapsAreThoseAroundTheFaults(t *testing.T) {
 }
 
 func TestTheVerdictIsOneLine(t *testing.T) {
-	judged := &Judgement{Models: map[string]Count{"tags": {1, 10}}}
+	checked := &Judgement{Models: map[string]Count{"tags": {1, 10}}}
 	undecided := &Judgement{Models: map[string]Count{"tags": {1, 10}}, Bad: []Partition{{Decision: Undecided}}}
 	illegal := &Judgement{Models: map[string]Count{"tags": {1, 10}}, Bad: []Partition{{Decision: NotLinear}, {Decision: Undecided}}}
 	for _, c := range []struct {
@@ -139,7 +139,7 @@ func TestTheVerdictIsOneLine(t *testing.T) {
 		{func(o *Outcomes) { o.Findings[0].Broken = 3 }, "verdict: FAIL seed=7 operations=500 (50/s) faults=1 violations=3"},
 		{func(o *Outcomes) { o.Others = []Violation{{Rule: "panic"}} }, "verdict: FAIL seed=7 operations=500 (50/s) faults=1 violations=1"},
 	} {
-		o := &Outcomes{Run: Run{Seed: 7}, Took: 10 * time.Second, Samples: make([]Sample, 500), Faults: make([]Fault, 1), Judgement: judged,
+		o := &Outcomes{Run: Run{Seed: 7}, Took: 10 * time.Second, Samples: make([]Sample, 500), Faults: make([]Fault, 1), Judgement: checked,
 			Findings: []Finding{{Rule: "I5", Judged: 1}}, Required: []string{"tags", "I5"}}
 		c.change(o)
 		if got := fmt.Sprint(o.Verdict()); got != c.want {

@@ -1,15 +1,17 @@
-// Package check judges what clients of a registry saw while faults ran: a pure function of a recorded history and of
-// observations, which anybody can repeat from the files of a run.
+// Package check verifies what a registry's clients observed during fault injection. Its results are a pure function of
+// the recorded history and observations, so they can be reproduced from the files of a run.
 //
-// What it promises:
+// # Guarantees
 //
-//  1. A history is all that was called, also what was never answered. When it had no room for an operation, it says so,
-//     and the run is void: a checker that misses a write accuses the innocent, one that misses a read sees nothing.
-//  2. What is not certain stays open. An operation of unknown outcome may take effect at any time after its call, or
-//     never; only an answer that certainly tells of no effect counts as refused (Judge).
-//  3. "Not decided in time" is never a pass.
-//  4. A violation names its rule and carries its evidence.
+//   - A history contains every call, including calls that got no response. If it overflows, it reports an error and the
+//     run is void, because a missing write causes false violations and a missing read hides real ones.
+//   - An operation with an unknown outcome may take effect at any time after its call, or never. It counts as rejected
+//     only if the response proves that it had no effect (see [Judge]).
+//   - A check that times out never counts as a pass.
+//   - Each violation names its rule and includes evidence.
 //
-// What it does not: it measures nothing and talks to nobody; it believes the clock of the recorder, one monotonic clock
-// for all clients. It imports nothing of ours, so that a mistake there is not repeated here.
+// # Non-guarantees
+//
+// The package takes no measurements and makes no network calls. It trusts the recorder's clock, a single monotonic clock
+// for all clients. It imports no other Pontoon package, so that it cannot inherit their bugs.
 package check

@@ -10,33 +10,33 @@ import (
 	"time"
 )
 
-// ErrFull is a history that had no room for an operation. What it holds proves nothing any more.
+// ErrFull means that a history had no room for an operation. An incomplete history proves nothing.
 var ErrFull = errors.New("the history is full: take what is judged out of it more often, or make it larger")
 
-// maxError bounds the text of an error in the file.
+// maxError is the maximum length of a recorded error message, in bytes.
 const maxError = 512
 
-// Record is one line of a history's file; one of its fields is set.
+// Record is one line of a history file. Exactly one field is set.
 type Record struct {
 	Run       *Run       `json:"run,omitempty"`
 	Operation *Operation `json:"op,omitempty"`
 	Fault     *Fault     `json:"fault,omitempty"`
 }
 
-// Run is the first line of a history's file.
+// Run is the first line of a history file.
 type Run struct {
 	Seed  uint64    `json:"seed"`
 	Began time.Time `json:"began"`
 }
 
-// History records what all clients do at once. It writes every operation to a file as a line of JSON and keeps it until
-// it is taken, at most limit of them; of those that were taken a Sample stays, and each TagPut whole, some 400 bytes.
-// Safe for concurrent use.
+// History records the operations of concurrent clients. It writes each operation as a line of JSON and keeps it in memory
+// until Take removes it. After that it retains only a Sample, and a full copy of each TagPut (about 400 bytes). It is
+// safe for concurrent use.
 type History struct {
 	began time.Time
 	limit int
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	out     *bufio.Writer
 	encoder *json.Encoder
 	ops     []Operation
@@ -46,7 +46,8 @@ type History struct {
 	err     error
 }
 
-// NewHistory begins a history of a seed now. Out may be nil; limit bounds the operations that are kept and not yet taken.
+// NewHistory starts the history of a run with the given seed. The writer may be nil. At most limit operations are kept
+// until Take removes them.
 func NewHistory(out io.Writer, seed uint64, limit int) *History {
 	if out == nil {
 		out = io.Discard
@@ -57,13 +58,13 @@ func NewHistory(out io.Writer, seed uint64, limit int) *History {
 	return h
 }
 
-// Began is the zero of all times of the history.
+// Began returns the instant from which all times in the history are measured.
 func (h *History) Began() time.Time { return h.began }
 
-// Now is the time since the begin, by the monotonic clock.
+// Now returns the monotonic time since the history began.
 func (h *History) Now() time.Duration { return time.Since(h.began) }
 
-// Add records an operation that is over. A zero Return is now.
+// Add records a completed operation. A zero Return is replaced with the current time.
 func (h *History) Add(o Operation) {
 	if o.Return == 0 {
 		o.Return = h.Now()
@@ -89,7 +90,7 @@ func (h *History) Add(o Operation) {
 	h.write(Record{Operation: &o})
 }
 
-// AddFault records a fault that is over.
+// AddFault records a fault that has ended.
 func (h *History) AddFault(f Fault) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
@@ -103,21 +104,22 @@ func (h *History) write(r Record) {
 	}
 }
 
-// fail keeps the first failure.
+// fail records err unless an earlier error is recorded.
 func (h *History) fail(err error) {
 	if h.err == nil {
 		h.err = err
 	}
 }
 
-// Take removes and returns, in the order of their end, the operations that which picks; nil picks all. A repository is
-// taken when nobody uses it any more and its requests are over, so that its whole history is judged together.
-func (h *History) Take(which func(*Operation) bool) []Operation {
+// Take removes and returns the matching operations in order of completion. A nil function matches all. Take a
+// repository's operations only when it is no longer in use and its requests have completed, so that its whole history is
+// checked together.
+func (h *History) Take(match func(*Operation) bool) []Operation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	var taken, left []Operation
 	for i := range h.ops {
-		if which == nil || which(&h.ops[i]) {
+		if match == nil || match(&h.ops[i]) {
 			taken = append(taken, h.ops[i])
 		} else {
 			left = append(left, h.ops[i])
@@ -127,42 +129,42 @@ func (h *History) Take(which func(*Operation) bool) []Operation {
 	return taken
 }
 
-// Writes are all operations of the kind TagPut so far, the taken ones too.
+// Writes returns all TagPut operations so far, including those removed by Take.
 func (h *History) Writes() []Operation {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]Operation(nil), h.writes...)
 }
 
-// Samples are the times and outcomes of all requests so far, the taken ones too.
+// Samples returns the times and outcomes of all requests so far, including those removed by Take.
 func (h *History) Samples() []Sample {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]Sample(nil), h.samples...)
 }
 
-// Faults are those that are over.
+// Faults returns the faults that have ended.
 func (h *History) Faults() []Fault {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return append([]Fault(nil), h.faults...)
 }
 
-// Len is the number of requests so far, the taken ones too.
+// Len returns the number of requests so far, including those removed by Take.
 func (h *History) Len() int {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return len(h.samples)
 }
 
-// Err is the first failure: the history is not whole, and the run void.
+// Err returns the first recording error. If it is not nil, the history is incomplete and the run is void.
 func (h *History) Err() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	return h.err
 }
 
-// Flush writes what is buffered.
+// Flush writes buffered records and returns the first recording error.
 func (h *History) Flush() error {
 	h.mu.Lock()
 	defer h.mu.Unlock()

@@ -90,8 +90,8 @@ func TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence(t *testing.T) {
 func TestWhatAsksForAChangeIsAWrite(t *testing.T) {
 	for class, want := range map[string]bool{PutManifest: true, WriteTag: true, UploadBlob: true, Delete: true, Lock: true,
 		PullByDigest: false, PullByTag: false, List: false, "": false} {
-		if o := (Operation{Class: class, Kind: "x"}); o.writes() != want {
-			t.Errorf("%q writes: %v, want %v", class, o.writes(), want)
+		if o := (Operation{Class: class, Kind: "x"}); o.isWrite() != want {
+			t.Errorf("%q writes: %v, want %v", class, o.isWrite(), want)
 		}
 	}
 }

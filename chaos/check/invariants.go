@@ -2,26 +2,26 @@ package check
 
 import "time"
 
-// Facts are what a run saw beside its operations. What is left empty is not judged.
+// Facts holds the operations and other observations of a run. Checks whose input is empty are skipped.
 type Facts struct {
 	Operations []Operation
-	// Held are the manifests that must be there (HeldBy of operations that are not in Operations any more).
+	// Held lists further manifests that must exist: the result of HeldBy for operations that are no longer in Operations.
 	Held []Held
-	// Images say what each pushed manifest names.
+	// Images lists the blobs that each pushed manifest references.
 	Images []Image
-	// Nodes are those that must serve all that is held; Contents are their answers at the end.
+	// Nodes lists the nodes that must serve every held manifest. Contents holds their responses at the end of the run.
 	Nodes    []string
 	Contents []Content
-	// Visible are the images that a client can name at the end; Objects are the layers in the bucket, at the same time.
-	// BucketRead says that Objects is all of it, so that an empty one is an empty bucket.
+	// Visible lists the images that clients can reach at the end of the run, and Objects the layers in the bucket at that
+	// time. BucketRead means that Objects is complete, so that an empty list means an empty bucket.
 	Visible    []Image
 	Objects    []Object
 	BucketRead bool
 	States     []State
 	Leaders    []Leader
-	// Writes are all operations of the kind TagPut, those too that are not in Operations any more.
+	// Writes lists all TagPut operations, including those that are no longer in Operations.
 	Writes []Operation
-	// Effects are the ledger's events in their order; EffectsTrimmed says that the oldest are not there any more.
+	// Effects is the cluster's event log, in order. EffectsTrimmed means that its oldest events have been dropped.
 	Effects        []Effect
 	EffectsTrimmed bool
 	Absences       []Absence
@@ -32,96 +32,99 @@ type Facts struct {
 	Bounds         Bounds
 }
 
-// Bounds are the times and sizes that rules allow.
+// Bounds holds the limits that the invariants allow.
 type Bounds struct {
-	// Stale is the oldest state that an answer with a Warning may be made of (cluster.reads.offline). Default 1 h.
+	// Stale is the maximum age of the state behind a response with a Warning header (cluster.reads.offline). The default
+	// is one hour.
 	Stale time.Duration
-	// Leak is how long a layer that nothing needs may stay in the bucket: grace, delay and a few cycles. 0 judges nothing.
+	// Leak is how long an unreferenced layer may stay in the bucket: the grace period, the deletion delay and a few
+	// collection cycles. Zero disables the check.
 	Leak time.Duration
-	// Heal is how long after the last fault a node may be unhealthy. Default 10 s.
+	// Heal is how long a node may stay unhealthy after the last fault. The default is 10 seconds.
 	Heal time.Duration
-	// Bands say how far a gauge may be from what it was, by name.
+	// Bands limits the growth of each gauge, by name.
 	Bands map[string]Band
 }
 
-// Band is what a gauge may rise to: Factor times what it was, and More.
+// Band limits a gauge to Factor times its initial value, plus More.
 type Band struct{ Factor, More float64 }
 
-// Held is a manifest whose push was answered and whose deletion nobody asked for.
+// Held identifies a manifest that must exist because it was pushed successfully and not deleted afterwards.
 type Held struct{ Repo, Digest string }
 
-// Image is a manifest with the digests that it names.
+// Image is a manifest and the blobs that it references.
 type Image struct {
 	Repo, Digest string
 	Blobs        []string
 }
 
-// Content is a node's answer for a digest: Bytes is the digest of what came, "" is "not there".
+// Content is a node's response to a request for a digest. Bytes is the digest of the body, or empty for "not found".
 type Content struct {
 	Node, Repo, Digest string
 	Bytes              string
 	Error              string
 }
 
-// Object is what lies under a key of the bucket: Digest is of its bytes. Idle is how long it is certain that nothing has
-// needed it, if nothing does: since the last request that may have needed or freed it, not since it was written.
+// Object is an object in the bucket. Digest is computed from its bytes. For an unreferenced object, Idle is the time
+// since the last request that may have referenced or released it, not the time since it was written.
 type Object struct {
 	Key, Digest string
 	Idle        time.Duration
 }
 
-// State is what a ready node says of its state. Node is its identity: a wiped node is another one.
+// State is the applied index and state hash that a ready node reports. Node is its identity, which changes if it is
+// wiped.
 type State struct {
 	Node  string
 	At    time.Duration
 	Index uint64
-	Hash  string // "" is not told
+	Hash  string // empty if not reported
 }
 
-// Leader is a node that opened a term.
+// Leader records that a node became the leader of a term.
 type Leader struct {
 	Term uint64
 	Node string
 }
 
-// Effect is what the ledger's events tell of a change.
+// Effect is a change as recorded in the cluster's event log.
 type Effect struct {
-	Request string // "" is a change that no request asked for
-	Kind    Kind   // TagPut, or what the ledger calls it
-	Repo    string // "" with what is of no repository
+	Request string // empty if no request caused the change
+	Kind    Kind   // TagPut, or the event's own type name
+	Repo    string // empty if the change concerns no repository
 	Tag     string
-	Digest  string // what came, or what was removed
-	Subject string // of what is no content: a lock
+	Digest  string // the digest that was added or removed
+	Subject string // the subject of a change that is not content, such as a lock
 }
 
-// Absence is the time that a node was no member: from the answer to its removal until it was asked to join again.
+// Absence is a period when a node was not a member, from the response to its removal until it was asked to rejoin.
 type Absence struct {
 	Node        string
 	From, Until time.Duration
 }
 
-// Recovery is a node after the last fault: how long until it was healthy, what a write through it gave, how many
-// entries its state lacked in the end.
+// Recovery describes a node after the last fault: the time until it was healthy, the result of a write through it, and
+// the number of log entries that it had not applied at the end.
 type Recovery struct {
 	Node    string
 	Healthy time.Duration
-	Write   string // the error, "" is none
+	Write   string // the write's error, or empty on success
 	Lag     uint64
 }
 
-// Gauge is a number of a node, in peace.
+// Gauge is a node's resource measurement, taken while no fault is active.
 type Gauge struct {
 	Node, Name string
 	Value      float64
 }
 
-// Loss is a time without a quorum, with the nodes that lived through it.
+// Loss is a period without a quorum, and the nodes that ran throughout it.
 type Loss struct {
 	From, Until time.Duration
 	Live        []string
 }
 
-// CheckInvariants judges every rule. The rules and their numbers are those of the plan of the suite.
+// CheckInvariants checks invariants I1 to I13 and returns their findings. Audit checks I14.
 func CheckInvariants(f *Facts) []Finding {
 	bounds := f.Bounds
 	if bounds.Stale == 0 {
@@ -131,20 +134,20 @@ func CheckInvariants(f *Facts) []Finding {
 		bounds.Heal = 10 * time.Second
 	}
 	return []Finding{
-		everyNodeServes(f),
-		layersExist(f),
-		bytesMatch(f.Operations),
-		nothingLeaks(f, bounds.Leak),
-		statesAgree(f.States),
-		stateNeverGoesBack(f.States),
-		answersNeverGoBack(f.Operations),
-		staleIsBounded(f.Operations, bounds.Stale),
-		oneLeader(f.Leaders),
-		oneEffect(f),
-		writesTakeEffect(f),
-		removedTakesNoWrites(f.Operations, f.Absences),
-		heals(f.Recoveries, bounds.Heal),
-		returnsToBand(f.Before, f.After, bounds.Bands),
-		servesWithoutQuorum(f.Operations, f.Losses),
+		checkPushesServed(f),
+		checkLayersExist(f),
+		checkDigestsMatch(f.Operations),
+		checkNoLeaks(f, bounds.Leak),
+		checkStatesEqual(f.States),
+		checkNodeIndexes(f.States),
+		checkResponseRevisions(f.Operations),
+		checkStaleness(f.Operations, bounds.Stale),
+		checkSingleLeader(f.Leaders),
+		checkSingleEffect(f),
+		checkWriteEffects(f),
+		checkRemovedNodes(f.Operations, f.Absences),
+		checkRecovery(f.Recoveries, bounds.Heal),
+		checkResourceUse(f.Before, f.After, bounds.Bands),
+		checkReadsWithoutQuorum(f.Operations, f.Losses),
 	}
 }

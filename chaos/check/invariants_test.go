@@ -319,11 +319,11 @@ func TestEveryRuleHasSomethingToJudgeInAGoodRun(t *testing.T) {
 // TestOneNodeAloneAgreesWithNobody: I5 has judged an index when two nodes have told of it, and a node goes back from the
 // highest that it was at, however often it is looked at there.
 func TestOneNodeAloneAgreesWithNobody(t *testing.T) {
-	alone := []State{{"n1", 1 * second, 9, "h9"}, {"n1", 2 * second, 9, "h9"}, {"n1", 3 * second, 8, "h8"}, {"n1", 4 * second, 8, "h8"}}
-	if f := statesAgree(alone); f.Judged != 0 {
+	isolated := []State{{"n1", 1 * second, 9, "h9"}, {"n1", 2 * second, 9, "h9"}, {"n1", 3 * second, 8, "h8"}, {"n1", 4 * second, 8, "h8"}}
+	if f := checkStatesEqual(isolated); f.Judged != 0 {
 		t.Errorf("one node alone: %d judged", f.Judged)
 	}
-	if f := stateNeverGoesBack(alone); f.Broken != 2 {
+	if f := checkNodeIndexes(isolated); f.Broken != 2 {
 		t.Errorf("two looks below 9: %d broken", f.Broken)
 	}
 }
@@ -332,7 +332,7 @@ func TestOneNodeAloneAgreesWithNobody(t *testing.T) {
 func TestOnlyWhatARemovedNodeAnswersIsJudged(t *testing.T) {
 	answered, unheard := removedWrite(Unknown), removedWrite(Unknown)
 	answered.Status = 503
-	f := removedTakesNoWrites([]Operation{answered, unheard}, []Absence{{"n4", 30 * second, 0}})
+	f := checkRemovedNodes([]Operation{answered, unheard}, []Absence{{"n4", 30 * second, 0}})
 	if f.Judged != 1 || f.Broken != 0 {
 		t.Errorf("of one that was answered and one that was not, %d were judged, %d broken", f.Judged, f.Broken)
 	}

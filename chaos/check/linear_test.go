@@ -194,11 +194,11 @@ func TestModelsKnowGoodFromBad(t *testing.T) {
 			if got := strings.Join(slices.Compact(bad), " "); got != c.bad {
 				t.Errorf("objects: %q, want %q: %v", got, c.bad, j.Violations())
 			}
-			judged := 0
+			checked := 0
 			for _, n := range j.Models {
-				judged += n.Operations
+				checked += n.Operations
 			}
-			if judged == 0 && len(c.ops) > 1 {
+			if checked == 0 && len(c.ops) > 1 {
 				t.Error("nothing was judged")
 			}
 		})
@@ -243,7 +243,7 @@ func TestATimeOutIsNoPass(t *testing.T) {
 	}
 	// Nor is a piece of a partition that no time was left for.
 	p := partitions([]Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "x")})[0]
-	pieces := p.segments(p.settle(p.ops), all)
+	pieces := p.segments(p.bound(p.ops), rankAll)
 	if _, decision := search(pieces, 0); decision != Undecided {
 		t.Errorf("without time: %s", decision)
 	}
@@ -273,7 +273,7 @@ func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
 	}
 	ops = append(ops, get(0, 1, "a", ""), get(2, 3, "a", "")) // so that the first read of a round is one where a cut is due
 	parts := partitions(ops)
-	if n := len(parts[0].segments(parts[0].settle(parts[0].ops), all)); n < 5 {
+	if n := len(parts[0].segments(parts[0].bound(parts[0].ops), rankAll)); n < 5 {
 		t.Errorf("%d segments of %d operations", n, len(ops))
 	}
 	if j := CheckLinear(ops, 10*time.Second); len(j.Bad) != 0 {
@@ -291,7 +291,7 @@ func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
 		}
 	}
 	open := append(slices.Clone(ops), untag(5, 6, "a", "", Unknown))
-	if parts := partitions(open); len(parts[0].segments(parts[0].settle(parts[0].ops), all)) != 1 {
+	if parts := partitions(open); len(parts[0].segments(parts[0].bound(parts[0].ops), rankAll)) != 1 {
 		t.Error("cut although a deletion may come at any time")
 	}
 }
@@ -313,7 +313,7 @@ func TestAPieceKnowsWhatWasBefore(t *testing.T) {
 			ops = append(ops, kinds[1](2+2*i))
 		}
 		p := partitions(ops)[0]
-		if n := len(p.segments(p.settle(p.ops), all)); n < 2 {
+		if n := len(p.segments(p.bound(p.ops), rankAll)); n < 2 {
 			t.Errorf("%s: not cut", model)
 		}
 		if j := CheckLinear(ops, 10*time.Second); len(j.Bad) != 0 {

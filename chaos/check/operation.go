@@ -7,66 +7,71 @@ import (
 	"time"
 )
 
-// Outcome is what a client may conclude from its answer.
+// Outcome is what a client can conclude from a response.
 type Outcome string
 
 const (
-	// Done is an operation that took effect between call and return. A read that says "not there" is done.
+	// Done means that the operation took effect between its call and its return. A read that finds nothing is done.
 	Done Outcome = "done"
-	// Refused is one that certainly had no effect.
+	// Refused means that the operation certainly had no effect.
 	Refused Outcome = "refused"
-	// Unknown is one that may take effect at any time after its call, or never.
+	// Unknown means that the operation may take effect at any time after its call, or never.
 	Unknown Outcome = "unknown"
 )
 
-// Kind is what an operation does; the models know these.
+// Kind is the type of an operation. The constants below are the kinds that this package understands.
 type Kind string
 
 const (
-	// TagPut writes tags: Key is the tag, or several with commas between, which one request writes together. Input is the
-	// digest; Expect is the precondition. Done, Output is the digest that the answer named. Refused with 412, Output is the digest that the tag had instead ("" is none).
+	// TagPut writes tags. Key is a tag, or a comma-separated list of tags that one request writes atomically. Input is
+	// the digest and Expect the precondition. On success, Output is the digest in the response. After a 412, Output is
+	// the tag's actual digest, or empty if it had none.
 	TagPut Kind = "tag-put"
-	// TagGet reads a tag: Output is the digest of the bytes (of a HEAD: the one it names), "" is "not there". Input, when
-	// set, is the digest that the answer named.
+	// TagGet reads a tag. Output is the digest of the body (for HEAD, the digest in the response), or empty for "not
+	// found". Input, if set, is the digest in the response.
 	TagGet Kind = "tag-get"
-	// TagDelete removes a tag; Expect may be a digest. Refused with 404, there was none.
+	// TagDelete deletes a tag. Expect may be a digest. A 404 means that the tag did not exist.
 	TagDelete Kind = "tag-delete"
-	// ManifestPut puts a manifest by digest: Input is the digest, Output the one that the answer named. Key is empty.
+	// ManifestPut pushes a manifest by digest. Input is the digest, Output is the digest in the response, and Key is
+	// empty.
 	ManifestPut Kind = "manifest-put"
-	// ManifestGet reads a manifest by digest: Input is the digest, Output the digest of the bytes, "" is "not there".
+	// ManifestGet reads the manifest with digest Input. Output is the digest of the body, or empty for "not found".
 	ManifestGet Kind = "manifest-get"
-	// ManifestDelete removes the manifest Input and every tag that names it. Refused with 404, there was none.
+	// ManifestDelete deletes the manifest Input and every tag that points to it. A 404 means that it did not exist.
 	ManifestDelete Kind = "manifest-delete"
-	// LockAcquire takes the lock Key for holder Input: Token is the grant. Refused with 409, it was held.
+	// LockAcquire acquires the lock Key for the holder Input. Token is the granted token. A 409 means that the lock was
+	// held.
 	LockAcquire Kind = "lock-acquire"
-	// LockRenew keeps the lock Key that Token holds. Refused with 409, Token does not hold it.
+	// LockRenew extends the lock Key held by Token. A 409 means that Token does not hold it.
 	LockRenew Kind = "lock-renew"
-	// LockRelease gives back the lock Key that Token holds; a Token of 0 is force. Refused with 409, Token does not hold it.
+	// LockRelease releases the lock Key held by Token, or by force if Token is 0. A 409 means that Token does not hold
+	// it.
 	LockRelease Kind = "lock-release"
-	// GuardWrite writes Input under Token to what the lock Key protects; Refused with 409, a higher token was there before.
+	// GuardWrite writes Input with Token to the register that the lock Key protects. A 409 means that the register has
+	// seen a higher token.
 	GuardWrite Kind = "guard-write"
-	// GuardRead reads it: Output is the value, Token the token it was written under.
+	// GuardRead reads the register. Output is its value, and Token is the token of the write.
 	GuardRead Kind = "guard-read"
-	// BlobPut uploads a blob: Input is the digest, Output, when set, that of the bytes that were sent.
+	// BlobPut uploads the blob with digest Input. Output, if set, is the digest of the bytes that were sent.
 	BlobPut Kind = "blob-put"
 	// BlobMount mounts the blob Input from the repository Key.
 	BlobMount Kind = "blob-mount"
-	// BlobGet reads a blob: Input is the digest, Output that of the bytes, "" is "not there".
+	// BlobGet reads the blob with digest Input. Output is the digest of the body, or empty for "not found".
 	BlobGet Kind = "blob-get"
 	// BlobDelete removes the blob Input from the repository.
 	BlobDelete Kind = "blob-delete"
-	// TagList and the other lists are counted and timed; no model judges them.
+	// TagList lists tags. List operations are counted and timed, but no model checks them.
 	TagList Kind = "tag-list"
 	// RepoList lists repositories.
 	RepoList Kind = "repo-list"
-	// ReferrerList lists what refers to the manifest Input.
+	// ReferrerList lists the referrers of the manifest Input.
 	ReferrerList Kind = "referrer-list"
 )
 
-// Absent is the precondition If-None-Match: *; any other but "" is the digest of If-Match.
+// Absent is the precondition "If-None-Match: *". Any other non-empty precondition is the digest of an If-Match header.
 const Absent = "*"
 
-// The classes of request whose availability is told.
+// The request classes for which availability is reported.
 const (
 	PullByDigest = "pull by digest"
 	PullByTag    = "pull by tag"
@@ -78,36 +83,38 @@ const (
 	Lock         = "lock"
 )
 
-// Operation is one request of a client with its answer. Times are since the begin of the history.
+// Operation is one client request and its response. Times are measured from the start of the history.
 type Operation struct {
 	Client int    `json:"client"`
-	Node   string `json:"node,omitempty"` // that was asked, or the balancer
+	Node   string `json:"node,omitempty"` // the node or load balancer that received the request
 	Class  string `json:"class"`
 	Kind   Kind   `json:"kind"`
 	Repo   string `json:"repo,omitempty"`
 	Key    string `json:"key,omitempty"` // see Kind
 	Input  string `json:"input,omitempty"`
 	Output string `json:"output,omitempty"`
-	// Expect is the precondition: "" is none, Absent, or a digest.
+	// Expect is the precondition: empty for none, Absent, or a digest.
 	Expect string `json:"expect,omitempty"`
 	Token  uint64 `json:"token,omitempty"`
-	// TTL is how long LockAcquire and LockRenew asked for.
+	// TTL is the duration requested by LockAcquire or LockRenew.
 	TTL    time.Duration `json:"ttl,omitempty"`
-	Status int           `json:"status,omitempty"` // of HTTP; 0 is no answer
-	// Revision is the index that the answer was made at (Pontoon-Revision); 0 is not told.
+	Status int           `json:"status,omitempty"` // HTTP status; 0 if there was no response
+	// Revision is the log index that the response reflects (Pontoon-Revision), or 0 if it was not reported.
 	Revision uint64 `json:"revision,omitempty"`
-	// Stale: the answer said that it may be old (Warning: 110). Such reads are judged by I7 only.
+	// Stale means that the response was marked as possibly outdated (Warning: 110). Such reads are checked against the
+	// staleness bound (I7), not for linearizability.
 	Stale bool `json:"stale,omitempty"`
-	// Request names the request in the logs of the nodes.
+	// Request is the request ID in the nodes' logs.
 	Request string        `json:"request,omitempty"`
 	Error   string        `json:"error,omitempty"`
 	Call    time.Duration `json:"call"`
-	// Return is when the client had the answer or gave up; an unknown outcome may come later.
+	// Return is when the client received the response or gave up. An operation with an unknown outcome may take effect
+	// later.
 	Return  time.Duration `json:"return"`
 	Outcome Outcome       `json:"outcome"`
 }
 
-// Fault is what was done to the deployment.
+// Fault records a fault that was injected into the deployment.
 type Fault struct {
 	Name   string        `json:"name"`
 	Target string        `json:"target,omitempty"`
@@ -115,10 +122,10 @@ type Fault struct {
 	Until  time.Duration `json:"until"`
 }
 
-// Judge is what an answer to a request allows to conclude. Only what the registry decided not to do is refused: every
-// 4xx but those that speak of a body or a client that stopped (408, 499) or of a racing attempt of the same upload
-// (416), whose bytes were perhaps kept. 5xx is always unknown, 503 too: the registry answers it for "certainly not
-// done" and for "outcome unknown" alike. A read that finds nothing (404) is done.
+// Judge classifies a response. A 4xx status is Refused, with two exceptions. A read that gets a 404 is Done. The statuses
+// 408 and 499 (a stalled body or client) and 416 (a concurrent attempt at the same upload) are Unknown, because the bytes
+// may have been stored. Every 5xx status is Unknown, including 503, which the registry uses both for "not applied" and
+// for "outcome unknown".
 func Judge(kind Kind, status int, err error) Outcome {
 	switch {
 	case err != nil, status < 200, status >= 500:
@@ -133,7 +140,7 @@ func Judge(kind Kind, status int, err error) Outcome {
 	return Refused
 }
 
-// Reads tells whether the kind changes nothing.
+// Reads reports whether operations of this kind are read-only.
 func (k Kind) Reads() bool {
 	switch k {
 	case TagGet, ManifestGet, BlobGet, TagList, RepoList, ReferrerList, GuardRead:
@@ -142,9 +149,9 @@ func (k Kind) Reads() bool {
 	return false
 }
 
-// writes tells whether the request asks the registry for a change. It goes by the class, so that it holds for kinds that
-// no model knows.
-func (o *Operation) writes() bool {
+// isWrite reports whether the request asks the registry for a change. It uses the class, so that it also works for kinds
+// that no model understands.
+func (o *Operation) isWrite() bool {
 	switch o.Class {
 	case PutManifest, WriteTag, UploadBlob, Delete, Lock:
 		return true
@@ -152,7 +159,7 @@ func (o *Operation) writes() bool {
 	return false
 }
 
-// validate refuses what no recorder writes.
+// validate rejects operations that a correct recorder cannot produce.
 func (o *Operation) validate() error {
 	switch {
 	case o.Kind == "":

@@ -190,7 +190,7 @@ func (t *toy) put(o *Operation, refuse func(int, string)) {
 		if o.Expect == "" {
 			o.Expect = Absent
 		}
-		if !meets(now, o.Expect) && !t.wrong("condition ignored") {
+		if !meetsPrecondition(now, o.Expect) && !t.wrong("condition ignored") {
 			refuse(412, now)
 			if !t.wrong("refused and done") {
 				return
@@ -311,7 +311,7 @@ func TestSilenceIsDecided(t *testing.T) {
 // TestWhatIsSettledChangesNoDecision searches short histories, good and bad, with and without all that makes a search
 // short.
 func TestWhatIsSettledChangesNoDecision(t *testing.T) {
-	plainly := func(ops []*Operation) []settled { return settleBy(ops, func(*Operation) int { return needed }) }
+	plainly := func(ops []*Operation) []boundedOp { return rankOps(ops, func(*Operation) int { return rankRequired }) }
 	decisions := map[Decision]int{}
 	for seed := range uint64(400) {
 		defect := []string{"", "stale read", "late duplicate", "lost write", "tags stay", "half of several", "two holders", "token reuse", "lower token taken"}[seed%9]
@@ -319,7 +319,7 @@ func TestWhatIsSettledChangesNoDecision(t *testing.T) {
 		for _, p := range partitions(ops) {
 			got := p.check(20 * time.Second).Decision
 			short := *p
-			short.settle, short.pin = plainly, nil
+			short.bound, short.stateAfter = plainly, nil
 			want := short.check(20 * time.Second).Decision
 			decisions[want]++
 			if got != want {

@@ -13,10 +13,10 @@ import (
 //go:embed report.html
 var pages embed.FS
 
-// maxPages bounds the pages of porcupine that a report carries; each is 40 KB and more.
+// maxPages limits the Porcupine visualizations in a report. Each takes at least 40 KB.
 const maxPages = 10
 
-// page is what the template shows.
+// page is the data for the report template.
 type page struct {
 	*Outcomes
 	Verdict    Verdict
@@ -25,7 +25,7 @@ type page struct {
 	Models     []model
 	Undecided  []Partition
 	Drawings   []drawing
-	Omitted    int // pages of porcupine that are not carried
+	Omitted    int // number of visualizations left out
 	Chart      chart
 	Rows       []Row
 	Gaps       []gapRow
@@ -36,7 +36,8 @@ type model struct {
 	Count
 }
 
-// drawing is porcupine's page of a partition, as text: what is marked as HTML loses its tags in the attribute of a frame.
+// drawing is Porcupine's visualization of a partition. Page is a plain string because html/template strips the tags from
+// a template.HTML value in an iframe attribute.
 type drawing struct {
 	Partition
 	Page string
@@ -47,9 +48,9 @@ type gapRow struct {
 	Gaps
 }
 
-// WriteReport writes a page that stands by itself: no other file, nothing from the network.
+// WriteReport writes a self-contained HTML report that loads no other files or network resources.
 func (o *Outcomes) WriteReport(w io.Writer) error {
-	t, err := template.New("report.html").Funcs(template.FuncMap{"time": showTime, "share": share, "join": joinViolations}).ParseFS(pages, "report.html")
+	t, err := template.New("report.html").Funcs(template.FuncMap{"time": formatDuration, "share": formatPercent, "join": formatViolationCount}).ParseFS(pages, "report.html")
 	if err != nil {
 		return fmt.Errorf("parse template of report: %w", err)
 	}
@@ -57,7 +58,7 @@ func (o *Outcomes) WriteReport(w io.Writer) error {
 	p := &page{Outcomes: o, Verdict: v, Word: v.Word(), Violations: o.Violations(), Chart: draw(o.Samples, o.Faults),
 		Rows: Availability(o.Samples, o.Faults), Gaps: o.gaps()}
 	if o.Judgement != nil {
-		p.judged(o.Judgement)
+		p.addLinearizability(o.Judgement)
 	}
 	if err := t.Execute(w, p); err != nil {
 		return fmt.Errorf("write report: %w", err)
@@ -65,7 +66,7 @@ func (o *Outcomes) WriteReport(w io.Writer) error {
 	return nil
 }
 
-func (p *page) judged(j *Judgement) {
+func (p *page) addLinearizability(j *Judgement) {
 	for _, name := range slices.Sorted(maps.Keys(j.Models)) {
 		p.Models = append(p.Models, model{name, j.Models[name]})
 	}
@@ -81,7 +82,7 @@ func (p *page) judged(j *Judgement) {
 	}
 }
 
-// gaps are the pauses of writes around each kind of fault.
+// gaps returns the write pauses for each kind of fault.
 func (o *Outcomes) gaps() []gapRow {
 	var names []string
 	for _, f := range o.Faults {
@@ -97,8 +98,8 @@ func (o *Outcomes) gaps() []gapRow {
 	return rows
 }
 
-// showTime keeps three digits of a duration.
-func showTime(d time.Duration) string {
+// formatDuration rounds a duration to about three digits.
+func formatDuration(d time.Duration) string {
 	switch {
 	case d >= 10*time.Second:
 		return d.Round(100 * time.Millisecond).String()
@@ -108,15 +109,16 @@ func showTime(d time.Duration) string {
 	return d.Round(10 * time.Microsecond).String()
 }
 
-func share(failed, attempts int) string {
+func formatPercent(failed, attempts int) string {
 	if attempts == 0 {
 		return ""
 	}
 	return fmt.Sprintf("%.2f %%", 100*float64(failed)/float64(attempts))
 }
 
-// joinViolations tells how many of a rule's violations are not listed. Of a rule that nothing was seen of it says nothing, not 0.
-func joinViolations(f Finding) string {
+// formatViolationCount formats the number of a rule's violations, and how many are listed if some were dropped. It
+// returns "" rather than "0" for a rule that checked nothing.
+func formatViolationCount(f Finding) string {
 	if f.Judged == 0 && f.Broken == 0 {
 		return ""
 	}

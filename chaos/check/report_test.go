@@ -45,7 +45,7 @@ func example(requests int) *Outcomes {
 	unseen := *good()
 	unseen.Effects = nil
 	o.Findings = CheckInvariants(&unseen)
-	o.Findings[0].broken("r@x", "a node <b> misses it")
+	o.Findings[0].violatef("r@x", "a node <b> misses it")
 	o.Others = []Violation{{Rule: "panic", Where: "node1", Text: "it <em>panicked</em>", Evidence: []string{"goroutine 1 <running>"}}}
 	return o
 }

@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-// Sample is what availability needs of a request; small, since a long run has millions.
+// Sample holds the fields of a request that availability statistics need. It is small because a long run has millions.
 type Sample struct {
 	Class   string
 	Outcome Outcome
@@ -15,13 +15,14 @@ type Sample struct {
 	Return  time.Duration
 }
 
-// sampleOf answers the sample of a request; what a lock protects is the suite's own and no request.
+// sampleOf returns the sample for o. It reports false for operations on a lock's register, which is part of the test
+// suite.
 func sampleOf(o *Operation) (Sample, bool) {
-	s := Sample{Class: o.Class, Outcome: o.Outcome, Writes: o.writes(), Status: int16(o.Status), Call: o.Call, Return: o.Return}
+	s := Sample{Class: o.Class, Outcome: o.Outcome, Writes: o.isWrite(), Status: int16(o.Status), Call: o.Call, Return: o.Return}
 	return s, o.Kind != GuardWrite && o.Kind != GuardRead
 }
 
-// SamplesOf makes the samples of operations, as a history does.
+// SamplesOf returns the samples that a History would record for ops.
 func SamplesOf(ops []Operation) []Sample {
 	var samples []Sample
 	for i := range ops {
@@ -32,7 +33,7 @@ func SamplesOf(ops []Operation) []Sample {
 	return samples
 }
 
-// failed: the client got no answer that it can use. A refusal, or "not there", is one.
+// failed reports whether the client got no usable response. A rejection other than 429 is usable, as is "not found".
 func (s *Sample) failed() bool {
 	return s.Outcome == Unknown || s.Status == http.StatusTooManyRequests
 }

@@ -7,25 +7,25 @@ import (
 	"time"
 )
 
-// MinRate is how many requests a second a run needs: one with less tries nothing.
+// MinRate is the minimum number of requests per second for a run to be meaningful.
 const MinRate = 50
 
-// Verdict is what came of a run, in one line.
+// Verdict summarizes the result of a run.
 type Verdict struct {
 	Seed       uint64
 	Operations int
 	Took       time.Duration
 	Faults     int
 	Violations int
-	// Short is a run that need not have a rate, only requests.
+	// Short exempts the run from MinRate. It must still have at least one request.
 	Short bool
-	// Unobserved are the rules that had nothing to judge, though none of them is required: the run says nothing of them.
+	// Unobserved lists the optional rules that had nothing to check. The run proves nothing about them.
 	Unobserved []string
-	// Void are the reasons why the run proves nothing, apart from its rate.
+	// Void lists the reasons why the run is inconclusive, other than its request rate.
 	Void []string
 }
 
-// Word is PASS, FAIL or VOID. A violation that was seen stands, whatever else the run lacked.
+// Word returns PASS, FAIL or VOID. A run with a violation fails even if it is otherwise inconclusive.
 func (v Verdict) Word() string {
 	switch {
 	case v.Violations > 0:
@@ -36,7 +36,7 @@ func (v Verdict) Word() string {
 	return "PASS"
 }
 
-// Passed tells what the exit code shall be.
+// Passed reports whether the run passed.
 func (v Verdict) Passed() bool { return v.Word() == "PASS" }
 
 func (v Verdict) rate() float64 {
@@ -57,7 +57,7 @@ func (v Verdict) reasons() []string {
 	return out
 }
 
-// String is the last line of a run; what it says nothing of, and what makes it void, stand at its end.
+// String returns the final line of a run's output. Unobserved rules and reasons for a void result come last.
 func (v Verdict) String() string {
 	line := fmt.Sprintf("verdict: %s seed=%d operations=%d (%.0f/s) faults=%d violations=%d",
 		v.Word(), v.Seed, v.Operations, v.rate(), v.Faults, v.Violations)
@@ -70,29 +70,29 @@ func (v Verdict) String() string {
 	return line
 }
 
-// Outcomes is all that is known of a run when it is over: what the verdict and the report are made of.
+// Outcomes holds all results of a finished run. The verdict and the report are computed from it.
 type Outcomes struct {
 	Run Run
-	// Took is how long clients were at work.
+	// Took is how long the clients ran.
 	Took      time.Duration
 	Samples   []Sample
 	Faults    []Fault
 	Judgement *Judgement
 	Findings  []Finding
-	// Others are violations that the suite found itself.
+	// Others lists violations that the test suite found outside this package.
 	Others []Violation
-	// Required are the rules and models that must have judged something.
+	// Required lists the rules and models that must have checked something.
 	Required []string
-	// History is the error of the recorder.
+	// History is the recorder's error, if any.
 	History error
-	// Short is a run that need not have a rate; Void are reasons of the suite's own why the run proves nothing.
+	// Short exempts the run from MinRate. Void lists the suite's own reasons why the run is inconclusive.
 	Short bool
 	Void  []string
-	// Notes are lines for the reader: the binary, the command, what is missing.
+	// Notes holds extra lines for the report, such as the binary, the command and anything that is missing.
 	Notes []string
 }
 
-// Violations are all that were found.
+// Violations returns all recorded violations.
 func (o *Outcomes) Violations() []Violation {
 	out := slices.Clone(o.Others)
 	if o.Judgement != nil {
@@ -104,29 +104,30 @@ func (o *Outcomes) Violations() []Violation {
 	return out
 }
 
-// Verdict decides. What is undecided, was not judged although it is required, or was not recorded makes a run void.
+// Verdict computes the result. A run is void if a partition is undecided, a required rule checked nothing, or the history
+// is incomplete.
 func (o *Outcomes) Verdict() Verdict {
 	v := Verdict{Seed: o.Run.Seed, Operations: len(o.Samples), Took: o.Took, Faults: len(o.Faults), Violations: len(o.Others),
 		Short: o.Short, Void: slices.Clone(o.Void)}
-	judged := map[string]int{}
+	checked := map[string]int{}
 	if o.Judgement != nil {
 		v.Violations += len(o.Judgement.Violations())
 		if n := o.Judgement.Undecided(); n > 0 {
 			v.Void = append(v.Void, fmt.Sprintf("%d partitions of the history are not decided", n))
 		}
 		for model, n := range o.Judgement.Models {
-			judged[model] = n.Operations
+			checked[model] = n.Operations
 		}
 	}
 	for _, f := range o.Findings {
 		v.Violations += f.Broken
-		judged[f.Rule] = f.Judged
+		checked[f.Rule] = f.Judged
 		if f.Judged == 0 && f.Broken == 0 && !slices.Contains(o.Required, f.Rule) {
 			v.Unobserved = append(v.Unobserved, f.Rule)
 		}
 	}
 	for _, rule := range o.Required {
-		if judged[rule] == 0 {
+		if checked[rule] == 0 {
 			v.Void = append(v.Void, rule+" had nothing to judge")
 		}
 	}

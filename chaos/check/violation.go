@@ -2,10 +2,10 @@ package check
 
 import "fmt"
 
-// Violation is a broken rule with what shows it.
+// Violation describes a violated rule and the evidence for it.
 type Violation struct {
-	Rule string // of the list in invariants.go, or "linearizable …"
-	// Where is what it is about: a repository, a node, an index.
+	Rule string // an invariant's label, or "linearizable" and a model's name
+	// Where identifies the affected repository, node or index.
 	Where    string
 	Text     string
 	Evidence []string
@@ -13,41 +13,41 @@ type Violation struct {
 
 func (v Violation) String() string { return v.Rule + " " + v.Where + ": " + v.Text }
 
-// maxViolations bounds what is kept of one rule: the first ones tell what is wrong.
+// maxViolations limits the violations kept for one rule. The first few are enough for diagnosis.
 const maxViolations = 100
 
-// Finding is what came of one rule.
+// Finding is the result of checking one rule.
 type Finding struct {
 	Rule, Text string
-	// Judged counts what was compared. A rule that judged nothing says nothing.
+	// Judged is the number of items checked. If it is zero, the finding proves nothing.
 	Judged     int
 	Violations []Violation
-	// Broken counts all violations, the kept and the others.
+	// Broken is the total number of violations, including those not kept in Violations.
 	Broken int
 }
 
-// broken notes a violation.
-func (f *Finding) broken(where, format string, args ...any) {
-	f.note(Violation{Rule: f.Rule, Where: where, Text: fmt.Sprintf(format, args...)})
+// violatef records a violation with a formatted message.
+func (f *Finding) violatef(where, format string, args ...any) {
+	f.addViolation(Violation{Rule: f.Rule, Where: where, Text: fmt.Sprintf(format, args...)})
 }
 
-// brokenBy notes a violation that operations show.
-func (f *Finding) brokenBy(where, text string, ops ...*Operation) {
+// violateWith records a violation with operations as evidence.
+func (f *Finding) violateWith(where, text string, ops ...*Operation) {
 	v := Violation{Rule: f.Rule, Where: where, Text: text}
 	for _, o := range ops {
 		v.Evidence = append(v.Evidence, o.String())
 	}
-	f.note(v)
+	f.addViolation(v)
 }
 
-func (f *Finding) note(v Violation) {
+func (f *Finding) addViolation(v Violation) {
 	f.Broken++
 	if len(f.Violations) < maxViolations {
 		f.Violations = append(f.Violations, v)
 	}
 }
 
-// JoinFindings adds findings of other parts of a run, rule by rule.
+// JoinFindings merges more into all, rule by rule, and returns the result.
 func JoinFindings(all, more []Finding) []Finding {
 	for _, m := range more {
 		known := false

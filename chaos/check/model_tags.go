@@ -9,17 +9,17 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// This file is the model of tags (META-6). Tags that one request wrote together are one partition, since the registry
-// promises that all are written or none; any other tag is a partition of its own.
+// This file models tags (META-6). Tags that one request wrote together share a partition, because the registry writes
+// them atomically. Every other tag is a partition of its own.
 
-// between keeps the digests of a state apart; no digest has it.
-const between = "\x00"
+// separator separates the digests in a state string. It cannot occur in a digest.
+const separator = "\x00"
 
-// tagModel is a model of the tags in keys, which begin with the digests of initial.
+// tagModel returns a model of the tags in keys, which start with the digests in initial.
 func tagModel(keys []string, initial []string) porcupine.Model {
 	m := &tagStates{keys: keys}
 	return porcupine.Model{
-		Init:              func() any { return strings.Join(initial, between) },
+		Init:              func() any { return strings.Join(initial, separator) },
 		Step:              func(state, input, _ any) (bool, any) { return m.step(state.(string), input.(*Operation)) },
 		DescribeOperation: func(input, _ any) string { return input.(*Operation).brief() },
 		DescribeState:     m.describe,
@@ -30,34 +30,34 @@ type tagStates struct{ keys []string }
 
 func (m *tagStates) describe(state any) string {
 	var b strings.Builder
-	for i, digest := range strings.Split(state.(string), between) {
-		fmt.Fprintf(&b, "%s=%s ", m.keys[i], short(digest))
+	for i, digest := range strings.Split(state.(string), separator) {
+		fmt.Fprintf(&b, "%s=%s ", m.keys[i], shortDigest(digest))
 	}
 	return b.String()
 }
 
 func (m *tagStates) step(state string, o *Operation) (bool, string) {
-	tags := strings.Split(state, between)
+	tags := strings.Split(state, separator)
 	switch o.Kind {
 	case TagGet:
 		return m.all(tags, o, func(now string) bool { return now == o.Output }), state
 	case TagPut:
-		holds := m.all(tags, o, func(now string) bool { return meets(now, o.Expect) })
+		holds := m.all(tags, o, func(now string) bool { return meetsPrecondition(now, o.Expect) })
 		if o.Outcome == Refused {
-			return m.refusedPut(tags, o), state
+			return m.explainsRejection(tags, o), state
 		}
 		if !holds {
 			return o.Outcome == Unknown, state
 		}
 		return true, m.set(tags, o, o.Input)
 	case TagDelete:
-		there := m.all(tags, o, func(now string) bool { return now != "" })
-		holds := there && m.all(tags, o, func(now string) bool { return meets(now, o.Expect) })
+		exists := m.all(tags, o, func(now string) bool { return now != "" })
+		holds := exists && m.all(tags, o, func(now string) bool { return meetsPrecondition(now, o.Expect) })
 		switch {
 		case o.Outcome == Refused && o.Status == http.StatusNotFound:
-			return !there, state
+			return !exists, state
 		case o.Outcome == Refused:
-			return there && m.refusedPut(tags, o), state
+			return exists && m.explainsRejection(tags, o), state
 		case !holds:
 			return o.Outcome == Unknown, state
 		}
@@ -65,24 +65,25 @@ func (m *tagStates) step(state string, o *Operation) (bool, string) {
 	case ManifestDelete:
 		named := slices.Contains(tags, o.Input)
 		if o.Outcome == Refused {
-			return !named, state // a manifest that a tag names is there
+			return !named, state // a tagged manifest exists
 		}
 		for i := range tags {
 			if tags[i] == o.Input {
 				tags[i] = ""
 			}
 		}
-		return true, strings.Join(tags, between)
+		return true, strings.Join(tags, separator)
 	}
 	return false, state
 }
 
-// refusedPut: one of the tags was what the answer says, and that was not what was expected.
-func (m *tagStates) refusedPut(tags []string, o *Operation) bool {
-	return !m.all(tags, o, func(now string) bool { return now != o.Output || meets(now, o.Expect) })
+// explainsRejection reports whether one of the tags has the digest that the response reported, and that digest fails the
+// precondition.
+func (m *tagStates) explainsRejection(tags []string, o *Operation) bool {
+	return !m.all(tags, o, func(now string) bool { return now != o.Output || meetsPrecondition(now, o.Expect) })
 }
 
-// all tells whether every tag of the operation is as wanted.
+// all reports whether the current digest of every tag in o satisfies want.
 func (m *tagStates) all(tags []string, o *Operation, want func(now string) bool) bool {
 	for key := range strings.SplitSeq(o.Key, ",") {
 		if !want(tags[slices.Index(m.keys, key)]) {
@@ -96,11 +97,11 @@ func (m *tagStates) set(tags []string, o *Operation, digest string) string {
 	for key := range strings.SplitSeq(o.Key, ",") {
 		tags[slices.Index(m.keys, key)] = digest
 	}
-	return strings.Join(tags, between)
+	return strings.Join(tags, separator)
 }
 
-// meets judges a precondition.
-func meets(now, expect string) bool {
+// meetsPrecondition reports whether a tag's current digest satisfies expect.
+func meetsPrecondition(now, expect string) bool {
 	switch expect {
 	case "":
 		return true
@@ -110,9 +111,9 @@ func meets(now, expect string) bool {
 	return now == expect
 }
 
-// judgesTags tells whether the operation says something about tags: refusals do only when a condition or an absence
-// was their reason, reads only when they were answered from the latest state.
-func judgesTags(o *Operation) bool {
+// constrainsTags reports whether o gives information about tags. A rejection does so only if the cause was a failed
+// precondition or "not found". A read does so only if it succeeded and was not stale.
+func constrainsTags(o *Operation) bool {
 	switch o.Kind {
 	case TagGet:
 		return o.Outcome == Done && !o.Stale
@@ -126,9 +127,9 @@ func judgesTags(o *Operation) bool {
 	return false
 }
 
-// tagPartitions splits the operations of one repository.
+// tagPartitions splits the operations of one repository by tag.
 func tagPartitions(repo string, ops []*Operation) []*partition {
-	groups := newGroups()
+	groups := newDisjointSets()
 	for _, o := range ops {
 		if o.Kind != ManifestDelete {
 			groups.join(strings.Split(o.Key, ","))
@@ -163,17 +164,17 @@ func tagPartitions(repo string, ops []*Operation) []*partition {
 	for _, keys := range groups.all() {
 		p := parts[keys[0]]
 		p.build = func(initial []string) porcupine.Model { return tagModel(p.keys, initial) }
-		p.settle = settleTags
+		p.bound = boundTags
 		if len(keys) == 1 {
-			p.pin = pinsTag
+			p.stateAfter = tagStateAfter
 		}
 		out = append(out, p)
 	}
 	return out
 }
 
-// pinsTag answers the state after an operation that leaves no doubt about it.
-func pinsTag(o *Operation) (string, bool) {
+// tagStateAfter returns the tag's digest after o, and whether o determines it.
+func tagStateAfter(o *Operation) (string, bool) {
 	switch {
 	case o.Kind == TagGet:
 		return o.Output, true
@@ -185,12 +186,12 @@ func pinsTag(o *Operation) (string, bool) {
 	return "", false
 }
 
-// groups are keys that belong together.
-type groups struct{ parent map[string]string }
+// disjointSets is a union-find structure over keys.
+type disjointSets struct{ parent map[string]string }
 
-func newGroups() *groups { return &groups{parent: map[string]string{}} }
+func newDisjointSets() *disjointSets { return &disjointSets{parent: map[string]string{}} }
 
-func (g *groups) root(key string) string {
+func (g *disjointSets) root(key string) string {
 	if _, known := g.parent[key]; !known {
 		g.parent[key] = key
 	}
@@ -201,14 +202,14 @@ func (g *groups) root(key string) string {
 	return key
 }
 
-func (g *groups) join(keys []string) {
+func (g *disjointSets) join(keys []string) {
 	for _, key := range keys {
 		g.parent[g.root(key)] = g.root(keys[0])
 	}
 }
 
-// all answers the groups with their keys in order, ordered by their first.
-func (g *groups) all() [][]string {
+// all returns the sets, each sorted, in order of their first keys.
+func (g *disjointSets) all() [][]string {
 	members := map[string][]string{}
 	for key := range g.parent {
 		members[g.root(key)] = append(members[g.root(key)], key)

@@ -8,9 +8,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// tell names the first operation that the longest order has no place for, and the last ones that were called before
-// it was over.
-func tell(ops []porcupine.Operation, placed map[*Operation]bool) []string {
+// describeFailure lists the first operation that is missing from the longest partial linearization, followed by the last
+// operations that were called before it returned.
+func describeFailure(ops []porcupine.Operation, placed map[*Operation]bool) []string {
 	var first *Operation
 	for _, o := range ops {
 		in := o.Input.(*Operation)
@@ -35,16 +35,16 @@ func tell(ops []porcupine.Operation, placed map[*Operation]bool) []string {
 	return lines
 }
 
-// brief is the operation in a drawing that shows its times and its client.
+// brief formats the operation for a visualization, which already shows its times and client.
 func (o *Operation) brief() string {
 	words := []string{string(o.Kind)}
-	for _, word := range []string{o.Key, short(o.Input)} {
+	for _, word := range []string{o.Key, shortDigest(o.Input)} {
 		if word != "" {
 			words = append(words, word)
 		}
 	}
 	if o.Expect != "" {
-		words = append(words, "if "+short(o.Expect))
+		words = append(words, "if "+shortDigest(o.Expect))
 	}
 	if o.Token != 0 {
 		words = append(words, fmt.Sprintf("token %d", o.Token))
@@ -53,16 +53,16 @@ func (o *Operation) brief() string {
 		words = append(words, string(o.Outcome))
 	}
 	if o.Kind.Reads() || o.Output != "" {
-		words = append(words, "-> "+orNothing(short(o.Output)))
+		words = append(words, "-> "+orNothing(shortDigest(o.Output)))
 	}
 	return strings.Join(words, " ")
 }
 
-// String is the operation in a line.
+// String formats the operation on one line.
 func (o *Operation) String() string {
 	var b strings.Builder
 	fmt.Fprintf(&b, "%.4fs to %.4fs client %d", o.Call.Seconds(), o.Return.Seconds(), o.Client)
-	for _, word := range []string{"at " + o.Node, string(o.Kind), o.Repo, o.Key, short(o.Input), "expecting " + short(o.Expect)} {
+	for _, word := range []string{"at " + o.Node, string(o.Kind), o.Repo, o.Key, shortDigest(o.Input), "expecting " + shortDigest(o.Expect)} {
 		if word != "" && word != "at " && word != "expecting " {
 			b.WriteString(" " + word)
 		}
@@ -78,7 +78,7 @@ func (o *Operation) String() string {
 		fmt.Fprintf(&b, " at index %d", o.Revision)
 	}
 	if o.Kind.Reads() || o.Output != "" {
-		fmt.Fprintf(&b, " %s", orNothing(short(o.Output)))
+		fmt.Fprintf(&b, " %s", orNothing(shortDigest(o.Output)))
 	}
 	return b.String()
 }
@@ -90,8 +90,8 @@ func orNothing(s string) string {
 	return s
 }
 
-// short keeps a digest to what tells it apart.
-func short(digest string) string {
+// shortDigest abbreviates a SHA-256 digest to 12 characters.
+func shortDigest(digest string) string {
 	if rest, ok := strings.CutPrefix(digest, "sha256:"); ok && len(rest) > 12 {
 		return rest[:12]
 	}

@@ -2,8 +2,8 @@ package check
 
 import "time"
 
-// HeldBy are the manifests that must be there after the operations: a push was answered, and every deletion was over
-// before that push was called. A deletion of unknown outcome is never over.
+// HeldBy returns the manifests that must exist after ops: a push succeeded, and every deletion completed before that push
+// was called. A deletion with an unknown outcome never counts as completed.
 func HeldBy(ops []Operation) []Held {
 	pushed, deleted := map[Held]time.Duration{}, map[Held]time.Duration{}
 	var order []Held
@@ -33,8 +33,8 @@ func HeldBy(ops []Operation) []Held {
 	return held
 }
 
-// everyNodeServes is I1.
-func everyNodeServes(f *Facts) Finding {
+// checkPushesServed checks I1: every node serves every acknowledged push until it is deleted.
+func checkPushesServed(f *Facts) Finding {
 	found := Finding{Rule: "I1", Text: "an acknowledged push is pullable byte for byte from every node until it is deleted"}
 	if len(f.Nodes) == 0 {
 		return found
@@ -56,13 +56,13 @@ func everyNodeServes(f *Facts) Finding {
 				where := held.Repo + "@" + digest
 				switch c := seen[place{node, held.Repo, digest}]; {
 				case c == nil:
-					found.broken(where, "nobody asked %s for it", node)
+					found.violatef(where, "nobody asked %s for it", node)
 				case c.Error != "":
-					found.broken(where, "%s failed: %s", node, c.Error)
+					found.violatef(where, "%s failed: %s", node, c.Error)
 				case c.Bytes == "":
-					found.broken(where, "%s has it not", node)
+					found.violatef(where, "%s has it not", node)
 				case c.Bytes != digest:
-					found.broken(where, "%s serves the bytes of %s", node, c.Bytes)
+					found.violatef(where, "%s serves the bytes of %s", node, c.Bytes)
 				}
 			}
 		}
@@ -70,29 +70,29 @@ func everyNodeServes(f *Facts) Finding {
 	return found
 }
 
-// layersExist is I2.
-func layersExist(f *Facts) Finding {
+// checkLayersExist checks I2: the bucket holds every layer of every visible manifest.
+func checkLayersExist(f *Facts) Finding {
 	found := Finding{Rule: "I2", Text: "every layer of a visible manifest lies in the bucket with the right digest"}
 	if !f.BucketRead {
 		return found
 	}
-	there := map[string]bool{}
+	exists := map[string]bool{}
 	for _, object := range f.Objects {
-		there[object.Digest] = true
+		exists[object.Digest] = true
 	}
 	for _, image := range f.Visible {
 		for _, blob := range image.Blobs {
 			found.Judged++
-			if !there[blob] {
-				found.broken(image.Repo+"@"+image.Digest, "no key of the bucket holds the bytes of %s", blob)
+			if !exists[blob] {
+				found.violatef(image.Repo+"@"+image.Digest, "no key of the bucket holds the bytes of %s", blob)
 			}
 		}
 	}
 	return found
 }
 
-// nothingLeaks is I4. A digest needs one key.
-func nothingLeaks(f *Facts, bound time.Duration) Finding {
+// checkNoLeaks checks I4: unreferenced objects are deleted within bound. A referenced digest needs only one key.
+func checkNoLeaks(f *Facts, bound time.Duration) Finding {
 	found := Finding{Rule: "I4", Text: "what nothing needs leaves the bucket"}
 	if !f.BucketRead || bound == 0 {
 		return found
@@ -115,11 +115,11 @@ func nothingLeaks(f *Facts, bound time.Duration) Finding {
 		digest := object.Digest
 		spare := old[digest]
 		if needed[digest] && young[digest] == 0 && len(spare) > 0 {
-			spare = spare[1:] // one of them is the one that is needed
+			spare = spare[1:] // one copy is needed
 		}
 		delete(old, digest)
 		for _, o := range spare {
-			found.broken(o.Key, "nothing needs this key of %s since %v, at most %v", short(digest), o.Idle, bound)
+			found.violatef(o.Key, "nothing needs this key of %s since %v, at most %v", shortDigest(digest), o.Idle, bound)
 		}
 	}
 	return found

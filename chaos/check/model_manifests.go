@@ -6,9 +6,9 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// This file is the model of the set of manifests of a repository. Manifests do not depend on each other in what it
-// judges, so each digest is a partition. A collector that may remove an untagged manifest is recorded as a
-// ManifestDelete of unknown outcome; otherwise only clients remove.
+// This file models the set of manifests in a repository. The model treats manifests as independent, so each digest is a
+// partition. Only clients delete manifests: a garbage collection that may delete an untagged manifest must be recorded as
+// a ManifestDelete with an unknown outcome.
 
 func manifestModel(initial []string) porcupine.Model {
 	return porcupine.Model{
@@ -24,25 +24,25 @@ func manifestModel(initial []string) porcupine.Model {
 	}
 }
 
-func manifestStep(there bool, o *Operation) (bool, bool) {
+func manifestStep(exists bool, o *Operation) (bool, bool) {
 	switch o.Kind {
 	case ManifestGet:
-		return there == (o.Output != ""), there
+		return exists == (o.Output != ""), exists
 	case ManifestPut, TagPut:
 		return true, true
 	case ManifestDelete:
 		if o.Outcome == Refused {
-			return !there, there
+			return !exists, exists
 		}
-		return there || o.Outcome == Unknown, false
+		return exists || o.Outcome == Unknown, false
 	case TagGet:
-		return there, there // only those that found it are here
+		return exists, exists // the partition has only reads that found this manifest
 	}
-	return false, there
+	return false, exists
 }
 
-// manifestOf is the digest that the operation tells something about, "" is none. A conditional write of unknown outcome
-// is one that may have written.
+// manifestOf returns the digest of the manifest that o gives information about, or "" if there is none. A conditional
+// write with an unknown outcome counts as a possible write.
 func manifestOf(o *Operation) string {
 	switch o.Kind {
 	case ManifestGet:
@@ -65,7 +65,7 @@ func manifestOf(o *Operation) string {
 	return ""
 }
 
-// manifestPartitions splits the operations of one repository.
+// manifestPartitions splits the operations of one repository by digest.
 func manifestPartitions(repo string, ops []*Operation) []*partition {
 	parts := map[string]*partition{}
 	var out []*partition
@@ -77,7 +77,7 @@ func manifestPartitions(repo string, ops []*Operation) []*partition {
 		p := parts[digest]
 		if p == nil {
 			p = &partition{model: "manifests", name: repo + "@" + digest, keys: []string{digest},
-				build: manifestModel, pin: pinsManifest, settle: settleManifests}
+				build: manifestModel, stateAfter: manifestStateAfter, bound: boundManifests}
 			parts[digest] = p
 			out = append(out, p)
 		}
@@ -86,7 +86,7 @@ func manifestPartitions(repo string, ops []*Operation) []*partition {
 	return out
 }
 
-func pinsManifest(o *Operation) (string, bool) {
+func manifestStateAfter(o *Operation) (string, bool) {
 	switch o.Kind {
 	case ManifestGet, TagGet:
 		return o.Output, true

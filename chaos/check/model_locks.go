@@ -9,25 +9,25 @@ import (
 	"github.com/anishathalye/porcupine"
 )
 
-// This file is the model of a lock with fencing tokens (CLUSTER-4), together with the register that it protects, which refuses
-// writes under a lower token than it has seen.
+// This file models a lock with fencing tokens (CLUSTER-4) and the register that it protects. The register rejects a write
+// whose token is lower than one that it has already seen.
 //
-// A lock expires by the cluster's clock, which nobody outside sees. But it never runs faster than real time, so a lock
-// whose grant was asked for at t with a time to live of d is held until t+d at least; it may be held longer, for as long
-// as there was no leader. The model therefore knows when a lock is certainly still held, and judges only that.
+// A lock expires by the cluster's clock, which clients cannot observe but which never runs faster than real time. A lock
+// requested at time t with a TTL of d is therefore held until at least t+d, and longer if the cluster had no leader for a
+// while. The model checks only the period in which a lock is certainly still held.
 
-// lockSlack is what the clocks of the recorder and of a leader may differ over the life of a lock.
+// lockSlack is the drift allowed between the recorder's clock and the leader's during the life of a lock.
 const lockSlack = 50 * time.Millisecond
 
 const never = time.Duration(math.MaxInt64)
 
-// lockState is one lock and its register. It is compared by value.
+// lockState is the state of one lock and its register. It is compared by value.
 type lockState struct {
 	held  bool
-	token uint64        // of the holder; 0 is a grant whose answer nobody got
-	until time.Duration // before this the lock has certainly not expired
-	last  uint64        // the highest token that was granted
-	// guardToken and guardValue are what the register holds.
+	token uint64        // the holder's token; 0 if the response to the grant was lost
+	until time.Duration // the earliest time at which the lock can expire
+	last  uint64        // the highest token granted so far
+	// guardToken and guardValue are the register's contents.
 	guardToken uint64
 	guardValue string
 }
@@ -64,18 +64,18 @@ func (s lockState) step(o *Operation) (bool, lockState) {
 	return false, s
 }
 
-// certainly tells whether the lock cannot have expired when the operation was over.
-func (s lockState) certainly(o *Operation) bool {
+// isCertainlyHeld reports whether the lock is held and cannot have expired by the end of o.
+func (s lockState) isCertainlyHeld(o *Operation) bool {
 	return s.held && s.until-lockSlack > o.end()
 }
 
 func (s lockState) acquire(o *Operation) (bool, lockState) {
 	if o.Outcome == Refused {
-		// One that shares a log entry with a grant and its release is refused although the lock is free; it ran at the
-		// same time as the release, so it fits before it.
+		// An acquire that shares a log entry with a grant and its release is rejected although the lock is free. It is
+		// concurrent with the release, so it can be ordered before it.
 		return s.held, s
 	}
-	if s.certainly(o) {
+	if s.isCertainlyHeld(o) {
 		return o.Outcome == Unknown, s
 	}
 	if o.Outcome == Done {
@@ -92,7 +92,7 @@ func (s lockState) renew(o *Operation) (bool, lockState) {
 	holds := s.held && s.token == o.Token
 	switch {
 	case o.Outcome == Refused:
-		return !holds || !s.certainly(o), s
+		return !holds || !s.isCertainlyHeld(o), s
 	case !holds:
 		return o.Outcome == Unknown, s
 	}
@@ -104,7 +104,7 @@ func (s lockState) release(o *Operation) (bool, lockState) {
 	holds := s.held && (s.token == o.Token || o.Token == 0)
 	switch {
 	case o.Outcome == Refused:
-		return !holds || !s.certainly(o), s
+		return !holds || !s.isCertainlyHeld(o), s
 	case !holds:
 		return o.Outcome == Unknown, s
 	}
@@ -114,7 +114,7 @@ func (s lockState) release(o *Operation) (bool, lockState) {
 
 func (s lockState) write(o *Operation) (bool, lockState) {
 	if o.Outcome == Refused {
-		return s.guardToken > o.Token, s // so it is never that of the holder, which is the highest
+		return s.guardToken > o.Token, s // never true of the holder's token, which is the highest
 	}
 	if s.guardToken > o.Token || o.Token > s.last {
 		return o.Outcome == Unknown, s
@@ -123,7 +123,7 @@ func (s lockState) write(o *Operation) (bool, lockState) {
 	return true, s
 }
 
-func judgesLocks(o *Operation) bool {
+func constrainsLocks(o *Operation) bool {
 	switch o.Kind {
 	case LockAcquire, LockRenew, LockRelease, GuardWrite:
 		return o.Outcome != Refused || o.Status == http.StatusConflict
@@ -139,7 +139,7 @@ func lockPartitions(ops []*Operation) []*partition {
 	for _, o := range ops {
 		p := parts[o.Key]
 		if p == nil {
-			p = &partition{model: "locks", name: o.Key, keys: []string{o.Key}, build: lockModel, settle: settleLocks}
+			p = &partition{model: "locks", name: o.Key, keys: []string{o.Key}, build: lockModel, bound: boundLocks}
 			parts[o.Key] = p
 			out = append(out, p)
 		}

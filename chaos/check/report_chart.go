@@ -9,18 +9,19 @@ import (
 	"time"
 )
 
-// This file draws the timeline of faults above the latencies of each class, as numbers that the template puts into SVG.
+// This file computes the coordinates of the report's SVG chart: a timeline of faults above the latencies of each request
+// class.
 
 const (
 	chartWidth  = 1200
 	panelHeight = 90
 	barHeight   = 12
-	cell        = 2 // points of one class that fall into one cell are drawn once
-	fastest     = 500 * time.Microsecond
-	slowest     = 60 * time.Second
+	cellSize    = 2 // points of a class that fall in the same cell are drawn once
+	minLatency  = 500 * time.Microsecond
+	maxLatency  = 60 * time.Second
 )
 
-// chart is the drawing. Bands and ticks are as high as a panel.
+// chart holds the chart's coordinates. Bands and ticks span the height of a panel.
 type chart struct {
 	Width, PanelHeight, BarHeight int
 	Lanes                         []lane
@@ -30,7 +31,7 @@ type chart struct {
 	Levels                        []tick
 }
 
-// lane is the faults of one name.
+// lane shows all faults with the same name.
 type lane struct {
 	Name string
 	Bars []bar
@@ -41,13 +42,13 @@ type bar struct {
 	Title    string
 }
 
-// panel is a class: paths of small squares.
+// panel shows the requests of one class as SVG paths of small squares.
 type panel struct {
 	Class        string
 	Good, Failed string
 }
 
-// tick is a line with a label, at a place.
+// tick is a labeled grid line.
 type tick struct {
 	At   float64
 	Text string
@@ -67,7 +68,7 @@ func draw(samples []Sample, faults []Fault) chart {
 	c.panels(samples, x)
 	for i := range 11 {
 		at := end * time.Duration(i) / 10
-		c.Ticks = append(c.Ticks, tick{x(at), showTime(at.Round(time.Second / 10))})
+		c.Ticks = append(c.Ticks, tick{x(at), formatDuration(at.Round(time.Second / 10))})
 	}
 	for _, d := range []time.Duration{time.Millisecond, 10 * time.Millisecond, 100 * time.Millisecond, time.Second, 10 * time.Second} {
 		c.Levels = append(c.Levels, tick{height(d), d.String()})
@@ -79,7 +80,7 @@ func (c *chart) faults(faults []Fault, x func(time.Duration) float64) {
 	lanes := map[string][]bar{}
 	for _, f := range faults {
 		b := bar{X: x(f.From), Width: max(1, x(f.Until)-x(f.From)),
-			Title: fmt.Sprintf("%s %s: %s to %s", f.Name, f.Target, showTime(f.From), showTime(f.Until))}
+			Title: fmt.Sprintf("%s %s: %s to %s", f.Name, f.Target, formatDuration(f.From), formatDuration(f.Until))}
 		lanes[f.Name] = append(lanes[f.Name], b)
 		c.Bands = append(c.Bands, b)
 	}
@@ -88,11 +89,11 @@ func (c *chart) faults(faults []Fault, x func(time.Duration) float64) {
 	}
 }
 
-// place is a cell of a panel.
-type place struct{ x, y int }
+// point is the position of a cell in a panel.
+type point struct{ x, y int }
 
 func (c *chart) panels(samples []Sample, x func(time.Duration) float64) {
-	good, failed := map[string]map[place]bool{}, map[string]map[place]bool{}
+	good, failed := map[string]map[point]bool{}, map[string]map[point]bool{}
 	for i := range samples {
 		s := &samples[i]
 		of := good
@@ -100,23 +101,23 @@ func (c *chart) panels(samples []Sample, x func(time.Duration) float64) {
 			of = failed
 		}
 		if good[s.Class] == nil {
-			good[s.Class], failed[s.Class] = map[place]bool{}, map[place]bool{}
+			good[s.Class], failed[s.Class] = map[point]bool{}, map[point]bool{}
 		}
-		of[s.Class][place{int(x(s.Call)) / cell, int(height(s.Return-s.Call)) / cell}] = true
+		of[s.Class][point{int(x(s.Call)) / cellSize, int(height(s.Return-s.Call)) / cellSize}] = true
 	}
 	for _, class := range slices.Sorted(maps.Keys(good)) {
 		c.Panels = append(c.Panels, panel{class, path(good[class]), path(failed[class])})
 	}
 }
 
-// height is where a latency stands in a panel, on a logarithmic scale, from above.
+// height returns the distance of a latency from the top of a panel, on a logarithmic scale.
 func height(d time.Duration) float64 {
-	d = min(max(d, fastest), slowest)
-	return (panelHeight - cell) * (1 - math.Log(float64(d)/float64(fastest))/math.Log(float64(slowest)/float64(fastest)))
+	d = min(max(d, minLatency), maxLatency)
+	return (panelHeight - cellSize) * (1 - math.Log(float64(d)/float64(minLatency))/math.Log(float64(maxLatency)/float64(minLatency)))
 }
 
-func path(cells map[place]bool) string {
-	places := slices.SortedFunc(maps.Keys(cells), func(a, b place) int {
+func path(cells map[point]bool) string {
+	places := slices.SortedFunc(maps.Keys(cells), func(a, b point) int {
 		if a.x != b.x {
 			return a.x - b.x
 		}
@@ -124,7 +125,7 @@ func path(cells map[place]bool) string {
 	})
 	var b strings.Builder
 	for _, p := range places {
-		fmt.Fprintf(&b, "M%d %dh%d", p.x*cell, p.y*cell+cell/2, cell)
+		fmt.Fprintf(&b, "M%d %dh%d", p.x*cellSize, p.y*cellSize+cellSize/2, cellSize)
 	}
 	return b.String()
 }

@@ -9,19 +9,19 @@ import (
 	"io"
 )
 
-// maxLine bounds a line of a history's file.
+// maxLine is the maximum length of a line in a history file, in bytes.
 const maxLine = 64 << 10
 
-// Log is a history's file, read.
+// Log is a parsed history file.
 type Log struct {
 	Run        Run
 	Operations []Operation
 	Faults     []Fault
-	// Torn: the last line has no end; the recorder was killed.
+	// Torn means that the last line is incomplete because the recorder was killed.
 	Torn bool
 }
 
-// Read reads a history's file. A line that no recorder wrote is an error that names it.
+// Read parses a history file. The error for an invalid line includes the line number.
 func Read(r io.Reader) (*Log, error) {
 	log, in := &Log{}, bufio.NewReaderSize(r, maxLine)
 	for n := 1; ; n++ {

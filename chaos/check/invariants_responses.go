@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// bytesMatch is I3.
-func bytesMatch(ops []Operation) Finding {
+// checkDigestsMatch checks I3: no successful request has content that differs from its digest.
+func checkDigestsMatch(ops []Operation) Finding {
 	found := Finding{Rule: "I3", Text: "no answer of success for a digest whose bytes do not match"}
 	for i := range ops {
 		o := &ops[i]
@@ -22,34 +22,34 @@ func bytesMatch(ops []Operation) Finding {
 		case ManifestGet, BlobGet, TagGet:
 			found.Judged++
 			if o.Output != o.Input {
-				found.brokenBy(o.Repo+"@"+o.Input, "the bytes are those of "+o.Output, o)
+				found.violateWith(o.Repo+"@"+o.Input, "the bytes are those of "+o.Output, o)
 			}
-		case BlobPut, ManifestPut, TagPut: // Output is of the bytes, or what the answer calls them
+		case BlobPut, ManifestPut, TagPut: // Output is the digest of the bytes, or the digest in the response
 			found.Judged++
 			if o.Output != o.Input {
-				found.brokenBy(o.Repo+"@"+o.Input, o.Output+" was taken for it", o)
+				found.violateWith(o.Repo+"@"+o.Input, o.Output+" was taken for it", o)
 			}
 		}
 	}
 	return found
 }
 
-// answersNeverGoBack is the half of I6 that clients see: an answer that was asked for after another was there is made of
-// the same state or a later one, whatever nodes gave the two.
-func answersNeverGoBack(ops []Operation) Finding {
+// checkResponseRevisions checks the client side of I6: a request that starts after another has completed is served from
+// the same revision or a later one, whichever nodes serve them.
+func checkResponseRevisions(ops []Operation) Finding {
 	found := Finding{Rule: "I6 answers", Text: "the state that answers are made of never goes back, across nodes and leaders"}
-	var told []*Operation
+	var withRevision []*Operation
 	for i := range ops {
 		if o := &ops[i]; o.Revision > 0 && !o.Stale && o.Outcome == Done {
-			told = append(told, o)
+			withRevision = append(withRevision, o)
 		}
 	}
-	byEnd := slices.Clone(told)
-	slices.SortStableFunc(told, func(a, b *Operation) int { return cmp.Compare(a.Call, b.Call) })
+	byEnd := slices.Clone(withRevision)
+	slices.SortStableFunc(withRevision, func(a, b *Operation) int { return cmp.Compare(a.Call, b.Call) })
 	slices.SortStableFunc(byEnd, func(a, b *Operation) int { return cmp.Compare(a.Return, b.Return) })
 	var highest *Operation
 	next := 0
-	for _, o := range told {
+	for _, o := range withRevision {
 		for ; next < len(byEnd) && byEnd[next].Return < o.Call; next++ {
 			if highest == nil || byEnd[next].Revision > highest.Revision {
 				highest = byEnd[next]
@@ -60,15 +60,15 @@ func answersNeverGoBack(ops []Operation) Finding {
 		}
 		found.Judged++
 		if o.Revision < highest.Revision {
-			found.brokenBy(o.Repo+" "+o.Key, fmt.Sprintf("the answer is of index %d, one that was there before it was asked for is of %d", o.Revision, highest.Revision), highest, o)
+			found.violateWith(o.Repo+" "+o.Key, fmt.Sprintf("the answer is of index %d, one that was there before it was asked for is of %d", o.Revision, highest.Revision), highest, o)
 		}
 	}
 	return found
 }
 
-// staleIsBounded is I7, for the answers that say they may be old. Content by digest never changes, so old means: it was
-// pushed by then, and it was not gone for longer than the bound.
-func staleIsBounded(ops []Operation, bound time.Duration) Finding {
+// checkStaleness checks I7 for responses that are marked as stale. Content addressed by digest never changes, so the
+// check is whether the manifest could have been present (or absent) at some time within the bound.
+func checkStaleness(ops []Operation, bound time.Duration) Finding {
 	found := Finding{Rule: "I7", Text: fmt.Sprintf("an answer that says it may be old is at most %v old", bound)}
 	type content struct{ repo, digest string }
 	changes, stale := map[content][]*Operation{}, []*Operation(nil)
@@ -79,7 +79,7 @@ func staleIsBounded(ops []Operation, bound time.Duration) Finding {
 			stale = append(stale, o)
 		case o.Stale && o.Outcome == Done && o.Kind == TagGet:
 			found.Judged++
-			found.brokenBy(o.Repo+":"+o.Key, "a tag was answered from a state that may be old", o)
+			found.violateWith(o.Repo+":"+o.Key, "a tag was answered from a state that may be old", o)
 		case o.Outcome != Refused && (o.Kind == ManifestPut || o.Kind == TagPut || o.Kind == ManifestDelete):
 			changes[content{o.Repo, o.Input}] = append(changes[content{o.Repo, o.Input}], o)
 		}
@@ -87,7 +87,7 @@ func staleIsBounded(ops []Operation, bound time.Duration) Finding {
 	for _, o := range stale {
 		found.Judged++
 		possible := false
-		// The state may be that of any instant from bound before the call to the return.
+		// The response may reflect any instant from bound before the call until the return.
 		window := [2]time.Duration{o.Call - bound, o.Return}
 		if o.Output == "" {
 			possible = mayBeAbsent(changes[content{o.Repo, o.Input}], window)
@@ -95,14 +95,14 @@ func staleIsBounded(ops []Operation, bound time.Duration) Finding {
 			possible = mayBePresent(changes[content{o.Repo, o.Input}], window)
 		}
 		if !possible {
-			found.brokenBy(o.Repo+"@"+o.Input, fmt.Sprintf("it was not so at any time within %v", bound), o)
+			found.violateWith(o.Repo+"@"+o.Input, fmt.Sprintf("it was not so at any time within %v", bound), o)
 		}
 	}
 	return found
 }
 
-// mayBePresent: some push may have taken effect before the end, and no deletion that is certain lies between it and the
-// beginning.
+// mayBePresent reports whether a push may have taken effect before the window ends, with no confirmed deletion between
+// that push and the start of the window.
 func mayBePresent(changes []*Operation, window [2]time.Duration) bool {
 	return slices.ContainsFunc(changes, func(p *Operation) bool {
 		return p.Kind != ManifestDelete && p.Call <= window[1] && !slices.ContainsFunc(changes, func(d *Operation) bool {
@@ -111,7 +111,7 @@ func mayBePresent(changes []*Operation, window [2]time.Duration) bool {
 	})
 }
 
-// mayBeAbsent: no push was certainly over before the beginning, or a deletion may have come after it.
+// mayBeAbsent reports whether every push that was confirmed before the window may have been followed by a deletion.
 func mayBeAbsent(changes []*Operation, window [2]time.Duration) bool {
 	return !slices.ContainsFunc(changes, func(p *Operation) bool {
 		return p.Kind != ManifestDelete && p.Outcome == Done && p.Return < window[0] && !slices.ContainsFunc(changes, func(d *Operation) bool {
@@ -120,8 +120,8 @@ func mayBeAbsent(changes []*Operation, window [2]time.Duration) bool {
 	})
 }
 
-// oneEffect is I9 by what the events say themselves: no request has the same effect twice.
-func oneEffect(f *Facts) Finding {
+// checkSingleEffect checks I9 against the event log: no request has the same effect twice.
+func checkSingleEffect(f *Facts) Finding {
 	found := Finding{Rule: "I9 requests", Text: "each request has one effect"}
 	asked := map[Effect]int{}
 	for _, e := range f.Effects {
@@ -130,23 +130,23 @@ func oneEffect(f *Facts) Finding {
 		}
 		found.Judged++
 		if asked[e]++; asked[e] == 2 {
-			found.broken(e.Repo+":"+e.Tag, "request %s had the effect %s of %s%s twice", e.Request, e.Kind, short(e.Digest), e.Subject)
+			found.violatef(e.Repo+":"+e.Tag, "request %s had the effect %s of %s%s twice", e.Request, e.Kind, shortDigest(e.Digest), e.Subject)
 		}
 	}
 	return found
 }
 
-// writesTakeEffect is I9 by what clients saw, for the digests that were written once: a write of a tag is in the events once if
-// it was done, never if it was refused, at most once if nobody knows.
-func writesTakeEffect(f *Facts) Finding {
+// checkWriteEffects checks I9 against the client history, for digests that were written to a tag once. A successful write
+// must appear in the event log once, a rejected write never, and a write with an unknown outcome at most once.
+func checkWriteEffects(f *Facts) Finding {
 	found := Finding{Rule: "I9 writes", Text: "each write of a tag takes effect once, a refused one never"}
-	count := map[Effect]int{} // without the request
+	count := map[Effect]int{} // keyed without the request ID
 	for _, e := range f.Effects {
 		e.Request = ""
 		count[e]++
 	}
-	writes := writesOnce(f.Writes)
-	since := firstTold(f, writes)
+	writes := uniqueWrites(f.Writes)
+	since := eventsCompleteSince(f, writes)
 	for e, o := range writes {
 		if o.Call <= since {
 			continue
@@ -154,18 +154,18 @@ func writesTakeEffect(f *Facts) Finding {
 		found.Judged++
 		switch n := count[e]; {
 		case n > 1:
-			found.brokenBy(e.Repo+":"+e.Tag, fmt.Sprintf("one write of %s took effect %d times", short(e.Digest), n), o)
+			found.violateWith(e.Repo+":"+e.Tag, fmt.Sprintf("one write of %s took effect %d times", shortDigest(e.Digest), n), o)
 		case o.Outcome == Done && n == 0:
-			found.brokenBy(e.Repo+":"+e.Tag, "an acknowledged write of "+short(e.Digest)+" took no effect", o)
+			found.violateWith(e.Repo+":"+e.Tag, "an acknowledged write of "+shortDigest(e.Digest)+" took no effect", o)
 		case o.Outcome == Refused && n > 0:
-			found.brokenBy(e.Repo+":"+e.Tag, "a refused write of "+short(e.Digest)+" took effect", o)
+			found.violateWith(e.Repo+":"+e.Tag, "a refused write of "+shortDigest(e.Digest)+" took effect", o)
 		}
 	}
 	return found
 }
 
-// writesOnce are the writes whose digest nobody wrote to the same tag a second time, by the effect that they should have.
-func writesOnce(ops []Operation) map[Effect]*Operation {
+// uniqueWrites returns the writes whose digest was written to the same tag only once, keyed by their expected effect.
+func uniqueWrites(ops []Operation) map[Effect]*Operation {
 	writes := map[Effect]*Operation{}
 	for i := range ops {
 		if ops[i].Kind != TagPut {
@@ -183,9 +183,10 @@ func writesOnce(ops []Operation) map[Effect]*Operation {
 	return writes
 }
 
-// firstTold is the time from which on every effect is in the events: after the oldest write in them was answered. Without
-// any effect it is never; where none were trimmed, always.
-func firstTold(f *Facts, writes map[Effect]*Operation) time.Duration {
+// eventsCompleteSince returns the time after which the event log contains every effect, which is when the oldest write in
+// the log returned. It returns the maximum duration if the log has no such write, and -1 if the log is complete and not
+// empty.
+func eventsCompleteSince(f *Facts, writes map[Effect]*Operation) time.Duration {
 	if len(f.Effects) > 0 && !f.EffectsTrimmed {
 		return -1
 	}
@@ -198,29 +199,30 @@ func firstTold(f *Facts, writes map[Effect]*Operation) time.Duration {
 	return math.MaxInt64
 }
 
-// removedTakesNoWrites is I10, by the writes that a node answered while it was no member, whatever it said.
-func removedTakesNoWrites(ops []Operation, absences []Absence) Finding {
+// checkRemovedNodes checks I10: a node that is not a member never responds to a write with success.
+func checkRemovedNodes(ops []Operation, absences []Absence) Finding {
 	found := Finding{Rule: "I10", Text: "a removed node never answers success to a write"}
 	for i := range ops {
 		o := &ops[i]
 		for _, a := range absences {
-			if !o.writes() || o.Node != a.Node || o.Call <= a.From || a.Until > 0 && o.Call >= a.Until {
+			if !o.isWrite() || o.Node != a.Node || o.Call <= a.From || a.Until > 0 && o.Call >= a.Until {
 				continue
 			}
 			if o.Status == 0 && o.Outcome == Unknown {
-				continue // nobody answered: most of these find that it has ended
+				continue // no response, usually because the node has exited
 			}
 			found.Judged++
 			if o.Outcome == Done {
-				found.brokenBy(o.Node, fmt.Sprintf("it was removed at %v", a.From), o)
+				found.violateWith(o.Node, fmt.Sprintf("it was removed at %v", a.From), o)
 			}
 		}
 	}
 	return found
 }
 
-// servesWithoutQuorum is I13. That the answer is right is for the models and I7.
-func servesWithoutQuorum(ops []Operation, losses []Loss) Finding {
+// checkReadsWithoutQuorum checks I13: live nodes serve content by digest without a quorum. The models and the staleness
+// check verify that the content is correct.
+func checkReadsWithoutQuorum(ops []Operation, losses []Loss) Finding {
 	found := Finding{Rule: "I13", Text: "without a quorum every live node serves content by digest"}
 	for i := range ops {
 		o := &ops[i]
@@ -233,7 +235,7 @@ func servesWithoutQuorum(ops []Operation, losses []Loss) Finding {
 			}
 			found.Judged++
 			if o.Outcome != Done {
-				found.brokenBy(o.Node, "it lived, and did not serve: "+o.Error, o)
+				found.violateWith(o.Node, "it lived, and did not serve: "+o.Error, o)
 			}
 		}
 	}
