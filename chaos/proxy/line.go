@@ -13,18 +13,18 @@ import (
 )
 
 const (
-	maxConns    = 1024            // of a line, held ones among them; further ones wait in the kernel's queue, then their SYN is not answered
-	dialTimeout = 5 * time.Second // to the target
+	maxConns    = 1024            // per line, including held ones; more wait in the kernel's backlog, and then their SYNs are ignored
+	dialTimeout = 5 * time.Second // for connecting to the target
 )
 
-// Line is a TCP proxy of one directed pair: from all who dial its address to one target.
+// Line is a TCP proxy that forwards all connections to one target and can inject faults.
 type Line struct {
 	listener *net.TCPListener
 	stop     context.CancelFunc
 	group    sync.WaitGroup
-	slots    chan struct{} // one per connection
+	slots    chan struct{} // semaphore that limits connections
 
-	mu     sync.Mutex // guards what follows, and cuts of the state
+	mu     sync.Mutex // guards the fields below and state.cuts
 	target string
 	state  *state
 	links  map[*link]struct{}
@@ -38,19 +38,19 @@ type counters struct {
 	bytes, cuts                         [2]atomic.Int64
 }
 
-// Counts is what a line has done since it was opened.
+// Counts holds a line's statistics since it was opened.
 type Counts struct {
-	Accepted    int64 // connections
-	Open        int64 // now
-	Held        int64 // new connections that came while nothing was carried
-	Resets      int64 // connections ended by a mode with Reset
-	Unreachable int64 // connections reset because the target did not take them
-	Up, Down    int64 // bytes carried
-	CutUp       int64 // connections cut in the middle, by the way that had carried enough
+	Accepted    int64 // connections accepted
+	Open        int64 // connections currently open
+	Held        int64 // new connections that arrived during a black hole
+	Resets      int64 // connections ended by Mode.Reset
+	Unreachable int64 // connections reset because the target was unreachable
+	Up, Down    int64 // bytes delivered
+	CutUp       int64 // connections cut by Flow.CutAfter, for each direction
 	CutDown     int64
 }
 
-// OpenLine listens on an address, of which the port may be 0, and passes all to the target.
+// OpenLine listens on an address, whose port may be 0, and forwards connections to target.
 func OpenLine(listen, target string) (*Line, error) {
 	ctx, stop := context.WithCancel(context.Background())
 	listener, err := (&net.ListenConfig{}).Listen(ctx, "tcp", listen)
@@ -66,24 +66,24 @@ func OpenLine(listen, target string) (*Line, error) {
 	return l, nil
 }
 
-// Addr is what to dial instead of the target.
+// Addr returns the address to dial instead of the target.
 func (l *Line) Addr() string { return l.listener.Addr().String() }
 
-// Target is where the line leads.
+// Target returns the address that the line forwards to.
 func (l *Line) Target() string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.target
 }
 
-// Aim leads new connections elsewhere: the target has another address now.
+// Aim changes the target for new connections.
 func (l *Line) Aim(target string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.target = target
 }
 
-// Set puts a mode in force, for connections that are open too.
+// Set applies a mode to both open and new connections.
 func (l *Line) Set(m Mode) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -98,10 +98,10 @@ func (l *Line) Set(m Mode) {
 	}
 }
 
-// Mode is the one in force.
-func (l *Line) Mode() Mode { return l.look().mode }
+// Mode returns the current mode.
+func (l *Line) Mode() Mode { return l.currentState().mode }
 
-// Counts says what the line has done.
+// Counts returns the line's statistics.
 func (l *Line) Counts() Counts {
 	l.mu.Lock()
 	open := len(l.links)
@@ -113,7 +113,7 @@ func (l *Line) Counts() Counts {
 	}
 }
 
-// Close resets all connections and waits until nothing of the line runs.
+// Close resets all connections and waits for the line's goroutines to exit.
 func (l *Line) Close() error {
 	l.stop()
 	err := l.listener.Close()
@@ -130,7 +130,7 @@ func (l *Line) Close() error {
 	return nil
 }
 
-func (l *Line) look() *state {
+func (l *Line) currentState() *state {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.state
@@ -145,9 +145,9 @@ func (l *Line) accept(ctx context.Context) {
 		}
 		conn, err := l.listener.AcceptTCP()
 		if err != nil {
-			if ctx.Err() == nil && !errors.Is(err, net.ErrClosed) { // such as no more file descriptors
+			if ctx.Err() == nil && !errors.Is(err, net.ErrClosed) { // for example, out of file descriptors
 				<-l.slots
-				wait(ctx, 10*time.Millisecond)
+				sleep(ctx, 10*time.Millisecond)
 				continue
 			}
 			return
@@ -155,42 +155,43 @@ func (l *Line) accept(ctx context.Context) {
 		l.count.accepted.Add(1)
 		l.group.Go(func() {
 			defer func() { <-l.slots }()
-			l.carry(ctx, conn)
+			l.serveConn(ctx, conn)
 		})
 	}
 }
 
-// carry takes one connection from its first byte to its end.
-func (l *Line) carry(ctx context.Context, client *net.TCPConn) {
-	defer end(client)
+// serveConn proxies one connection until it ends.
+func (l *Line) serveConn(ctx context.Context, client *net.TCPConn) {
+	defer closeConn(client)
 	if !l.admit(ctx, client) {
 		return
 	}
 	dialing, cancel := context.WithTimeout(ctx, dialTimeout)
 	conn, err := (&net.Dialer{}).DialContext(dialing, "tcp", l.Target())
 	cancel()
-	if err != nil { // as if the target's kernel had said so itself
+	if err != nil { // reset, as the target's kernel would
 		l.count.unreachable.Add(1)
 		reset(client)
 		return
 	}
 	server := conn.(*net.TCPConn)
-	defer end(server)
+	defer closeConn(server)
 	linked, stop := context.WithCancel(ctx)
 	defer stop()
 	k := &link{line: l, client: client, server: server, stop: stop}
-	if !l.keep(k) {
+	if !l.addLink(k) {
 		k.reset()
 		return
 	}
-	defer l.drop(k)
+	defer l.removeLink(k)
 	k.run(linked)
 }
 
-// admit holds a new connection while the way to the target carries nothing. It says false when it came to nothing.
+// admit holds a new connection while the upstream direction is black-holed. It returns false if the connection was reset
+// or abandoned, or the line was closed.
 func (l *Line) admit(ctx context.Context, client *net.TCPConn) bool {
 	for held := false; ; held = true {
-		s := l.look()
+		s := l.currentState()
 		if s.mode.Reset {
 			l.count.resets.Add(1)
 			reset(client)
@@ -209,14 +210,14 @@ func (l *Line) admit(ctx context.Context, client *net.TCPConn) bool {
 		case <-poll.C:
 		}
 		poll.Stop()
-		// Whoever gave up meanwhile has sent his last SYN: nothing of him reaches the target after the line has healed.
-		if ctx.Err() != nil || gone(client) {
+		// A client that gave up would send no more SYNs, so its data must not reach the target after the line heals.
+		if ctx.Err() != nil || isPeerClosed(client) {
 			return false
 		}
 	}
 }
 
-func (l *Line) keep(k *link) bool {
+func (l *Line) addLink(k *link) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if l.closed {
@@ -230,14 +231,14 @@ func (l *Line) keep(k *link) bool {
 	return true
 }
 
-func (l *Line) drop(k *link) {
+func (l *Line) removeLink(k *link) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	delete(l.links, k)
 }
 
-// cut claims one of the cuts that the mode allows.
-func (l *Line) cut(s *state, way Way) bool {
+// claimCut counts a cut and returns true, unless the mode's limit on cuts has been reached.
+func (l *Line) claimCut(s *state, way Way) bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	if most := s.mode.flow(way).Cuts; most > 0 && s.cuts[way] >= most {
@@ -248,17 +249,17 @@ func (l *Line) cut(s *state, way Way) bool {
 	return true
 }
 
-// reset ends a connection by RST.
+// reset closes a connection with an RST.
 func reset(conn *net.TCPConn) {
-	_ = conn.SetLinger(0) // fails on a connection that is closed already
-	end(conn)
+	_ = conn.SetLinger(0) // fails if the connection is already closed
+	closeConn(conn)
 }
 
-// end closes a connection; that it has been closed before is no error.
-func end(conn *net.TCPConn) { _ = conn.Close() }
+// closeConn closes a connection, which may already be closed.
+func closeConn(conn *net.TCPConn) { _ = conn.Close() }
 
-// gone says whether the peer has closed a connection from which nobody reads.
-func gone(conn *net.TCPConn) bool {
+// isPeerClosed reports, without reading, whether the peer has closed the connection.
+func isPeerClosed(conn *net.TCPConn) bool {
 	raw, err := conn.SyscallConn()
 	if err != nil {
 		return true
@@ -272,8 +273,8 @@ func gone(conn *net.TCPConn) bool {
 	return err != nil || closed
 }
 
-// wait passes time unless the context ends.
-func wait(ctx context.Context, d time.Duration) {
+// sleep waits for d or until ctx ends.
+func sleep(ctx context.Context, d time.Duration) {
 	t := time.NewTimer(d)
 	defer t.Stop()
 	select {

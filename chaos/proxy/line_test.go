@@ -366,7 +366,7 @@ func TestBandwidthIsLimited(t *testing.T) {
 	say(t, c, strings.Repeat("x", size))
 	hear(t, c, strings.Repeat("x", size))
 	// The first piece is free.
-	if took, least := time.Since(began), time.Second*(size-2*pieceSize)/per; took < least {
+	if took, least := time.Since(began), time.Second*(size-2*chunkSize)/per; took < least {
 		t.Errorf("%d bytes took %v at %d per second, want at least %v", size, took, per, least)
 	}
 }
@@ -376,10 +376,10 @@ func TestALimitEndsWithItsMode(t *testing.T) {
 	l := openLine(t, echo(t))
 	l.Set(Narrow(1))
 	c := dial(t, l)
-	say(t, c, strings.Repeat("x", 3*pieceSize))
+	say(t, c, strings.Repeat("x", 3*chunkSize))
 	until(t, "the first piece", func() bool { return l.Counts().Up > 0 })
 	l.Set(Mode{})
-	hear(t, c, strings.Repeat("x", 3*pieceSize))
+	hear(t, c, strings.Repeat("x", 3*chunkSize))
 }
 
 func TestResetEndsWhatIsOpenAndWhatComes(t *testing.T) {
@@ -470,7 +470,7 @@ func TestCloseEndsWhatIsUnderWay(t *testing.T) {
 			l.Set(mode)
 			held := dial(t, l)
 			say(t, held, "y")
-			say(t, c, strings.Repeat("z", 5*pieceSize))
+			say(t, c, strings.Repeat("z", 5*chunkSize))
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}

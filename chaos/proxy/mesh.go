@@ -10,31 +10,31 @@ import (
 	"time"
 )
 
-// Mesh is the lines of a cluster: one for every directed pair of nodes, and one from a node to whatever else it dials.
-// A mode reaches a pair by the names of its ends.
+// Mesh holds the lines of a cluster: one for each directed pair of nodes, and one from a node to each other service that
+// it dials. Lines are identified by the names of their ends.
 type Mesh struct {
-	mu    sync.Mutex // guards what follows
+	mu    sync.Mutex // guards the fields below
 	nodes map[string]string
 	lines map[Pair]*Line
-	// settings are the modes in force, in the order in which they were set.
+	// settings lists the active modes in the order in which they were set.
 	settings []*setting
 }
 
-// setting is a mode on some pairs.
+// setting is a mode applied to some pairs.
 type setting struct {
 	pairs []Pair
 	mode  Mode
 }
 
-// Pair is one direction between two ends: From dials To.
+// Pair identifies a line: From dials To.
 type Pair struct{ From, To string }
 
 func (p Pair) String() string { return p.From + "→" + p.To }
 
-// NewMesh is a mesh without nodes.
+// NewMesh returns an empty mesh.
 func NewMesh() *Mesh { return &Mesh{nodes: map[string]string{}, lines: map[Pair]*Line{}} }
 
-// Join opens the lines between a node, at the address where others reach it, and all nodes that have joined before.
+// Join adds a node that listens at addr, and opens lines between it and every existing node.
 func (m *Mesh) Join(name, addr string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -52,7 +52,7 @@ func (m *Mesh) Join(name, addr string) error {
 	return nil
 }
 
-// Connect opens one more line, to what is no node, such as the store.
+// Connect opens a line to a service that is not a node, such as the object store.
 func (m *Mesh) Connect(from, to, target string) (*Line, error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -75,7 +75,7 @@ func (m *Mesh) open(pair Pair, target string) error {
 	return nil
 }
 
-// Move leads all lines to a node to its new address. Routes are others then.
+// Move redirects all lines to a node to its new address. This changes the result of Routes.
 func (m *Mesh) Move(name, addr string) error {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -91,7 +91,7 @@ func (m *Mesh) Move(name, addr string) error {
 	return nil
 }
 
-// Leave closes all lines of a node, those to what is no node too.
+// Leave removes a node and closes all its lines, including those to other services.
 func (m *Mesh) Leave(name string) error {
 	m.mu.Lock()
 	var lines []*Line
@@ -106,14 +106,14 @@ func (m *Mesh) Leave(name string) error {
 	return closeAll(lines)
 }
 
-// Nodes are the names of all that have joined, sorted.
+// Nodes returns the sorted names of the nodes.
 func (m *Mesh) Nodes() []string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return slices.Sorted(maps.Keys(m.nodes))
 }
 
-// Routes is the dial table of a node: address of another → address of the line to it.
+// Routes returns a node's dial table, which maps each peer's address to the address of the line to that peer.
 func (m *Mesh) Routes(from string) map[string]string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -126,15 +126,15 @@ func (m *Mesh) Routes(from string) map[string]string {
 	return routes
 }
 
-// Line is the one of a pair, nil when there is none.
+// Line returns the line for a pair, or nil if there is none.
 func (m *Mesh) Line(from, to string) *Line {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	return m.lines[Pair{from, to}]
 }
 
-// Set puts a mode in force on some pairs, or on none when one of them has no line. What is returned takes it back: a pair
-// then has the mode that was set on it last and not taken back, or passes.
+// Set applies a mode to the pairs. If any pair has no line, it changes nothing and returns an error. Calling heal removes
+// the mode: each pair reverts to the most recent mode that is still active, or to normal forwarding.
 func (m *Mesh) Set(pairs []Pair, mode Mode) (heal func(), err error) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -156,7 +156,7 @@ func (m *Mesh) heal(set *setting) {
 	m.apply(set.pairs)
 }
 
-// apply gives pairs the mode that is theirs now. Those whose line was closed need none.
+// apply sets the current mode on each pair whose line is still open.
 func (m *Mesh) apply(pairs []Pair) {
 	for _, pair := range pairs {
 		l := m.lines[pair]
@@ -169,13 +169,13 @@ func (m *Mesh) apply(pairs []Pair) {
 				mode = s.mode
 			}
 		}
-		if mode != l.Mode() { // setting it again would forget how many connections it has cut
+		if mode != l.Mode() { // setting the same mode again would reset its count of cuts
 			l.Set(mode)
 		}
 	}
 }
 
-// Pairs are all lines that there are, sorted.
+// Pairs returns the sorted pairs of all lines.
 func (m *Mesh) Pairs() []Pair {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -184,16 +184,17 @@ func (m *Mesh) Pairs() []Pair {
 	})
 }
 
-// Flap puts a mode in force and takes it back, by turns, until the context ends; then it is taken back.
+// Flap alternately applies a mode for the duration bad and removes it for the duration good, until ctx ends. The mode is
+// removed before Flap returns.
 func (m *Mesh) Flap(ctx context.Context, pairs []Pair, mode Mode, bad, good time.Duration) error {
 	for ctx.Err() == nil {
 		heal, err := m.Set(pairs, mode)
 		if err != nil {
 			return fmt.Errorf("flap: %w", err)
 		}
-		wait(ctx, bad)
+		sleep(ctx, bad)
 		heal()
-		wait(ctx, good)
+		sleep(ctx, good)
 	}
 	return nil
 }

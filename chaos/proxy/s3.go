@@ -18,106 +18,108 @@ import (
 )
 
 const (
-	maxBody  = 16 << 20  // of a request that is kept to be done later, in bytes
-	maxKept  = 128 << 20 // of all such
-	lateTime = time.Minute
+	maxBody         = 16 << 20  // bytes buffered for one delayed request
+	maxBuffered     = 128 << 20 // bytes buffered for all delayed requests
+	deliveryTimeout = time.Minute
 )
 
-// S3Config is what a fault layer is opened with.
+// S3Config configures an S3 proxy.
 type S3Config struct {
-	Target string // of the server, host:port
-	Seed   uint64 // of every chance
+	Target string // the server's host:port
+	Seed   uint64 // seed for all random choices
 }
 
-// S3 is the fault layer before an S3 server. Clients come by doors, one for each node, so that a rule can be for one.
+// S3 is a fault-injecting proxy for an S3 server. Each node connects to its own listener, so that rules can select a
+// node.
 type S3 struct {
 	target    string
 	transport *http.Transport
 	proxy     *httputil.ReverseProxy
 	stop      context.CancelFunc
-	late      context.Context // what is done later ends with it; ended by stop alone
-	group     sync.WaitGroup  // serving, answering and delivering
+	lifetime  context.Context // context of delayed requests; canceled only by stop
+	group     sync.WaitGroup  // listeners, handlers and delayed deliveries
 
-	mu       sync.Mutex // guards what follows
-	chance   *rand.Rand
-	rules    []*armed
-	counts   map[string]*Count
-	requests map[Operation]int64
-	doors    map[string]*door
-	lists    lists
-	kept     int64 // bytes of requests to be done later
-	pending  int   // such requests
-	closed   bool
+	mu        sync.Mutex // guards the fields below
+	random    *rand.Rand
+	rules     []*activeRule
+	counts    map[string]*Count
+	requests  map[Operation]int64
+	listeners map[string]*nodeListener
+	lists     listCache
+	buffered  int64 // bytes buffered for delayed requests
+	pending   int   // number of delayed requests
+	closed    bool
 }
 
-type door struct {
+type nodeListener struct {
 	addr   string
 	server *http.Server
 }
 
-// request is one on its way to the server.
+// request is a request that is being proxied.
 type request struct {
 	*http.Request
 	node      string
 	operation Operation
 	key       string
-	spoil     *armed // nil: nothing
-	at        float64
+	rule      *activeRule // the rule to apply, or nil
+	corruptAt float64
 }
 
 type requestKey struct{}
 
-// NewS3 is a layer without doors.
+// NewS3 returns a proxy with no listeners. Use Door to open them.
 func NewS3(c S3Config) *S3 {
 	late, stop := context.WithCancel(context.Background())
 	s := &S3{
-		target: c.Target, stop: stop, late: late,
+		target: c.Target, stop: stop, lifetime: late,
 		transport: &http.Transport{
 			DialContext:         (&net.Dialer{Timeout: dialTimeout}).DialContext,
 			MaxIdleConnsPerHost: 64, IdleConnTimeout: time.Minute, ExpectContinueTimeout: time.Second,
-			DisableCompression: true, // an Accept-Encoding of ours would not be in the signature
+			DisableCompression: true, // an added Accept-Encoding header would not be signed
 		},
-		chance: rand.New(rand.NewPCG(c.Seed, c.Seed)), counts: map[string]*Count{},
-		requests: map[Operation]int64{}, doors: map[string]*door{}, lists: lists{},
+		random: rand.New(rand.NewPCG(c.Seed, c.Seed)), counts: map[string]*Count{},
+		requests: map[Operation]int64{}, listeners: map[string]*nodeListener{}, lists: listCache{},
 	}
 	s.proxy = &httputil.ReverseProxy{
-		Rewrite: s.rewrite, Transport: s.transport, ModifyResponse: s.answered, ErrorHandler: s.broken,
-		ErrorLog: log.New(io.Discard, "", 0), // every error is one that a test asked for, or that it sees
+		Rewrite: s.rewrite, Transport: s.transport, ModifyResponse: s.modifyResponse, ErrorHandler: s.handleProxyError,
+		ErrorLog: log.New(io.Discard, "", 0), // errors are either injected or visible to the test
 	}
 	return s
 }
 
-// Door is the address by which a node reaches the server; it is opened when it is asked for first.
+// Door returns the address of the node's listener, opening it on first use.
 func (s *S3) Door(node string) (string, error) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if d := s.doors[node]; d != nil {
+	if d := s.listeners[node]; d != nil {
 		return d.addr, nil
 	}
 	if s.closed {
 		return "", fmt.Errorf("open a door for %s: the layer is closed", node)
 	}
-	listener, err := (&net.ListenConfig{}).Listen(s.late, "tcp", "127.0.0.1:0")
+	listener, err := (&net.ListenConfig{}).Listen(s.lifetime, "tcp", "127.0.0.1:0")
 	if err != nil {
 		return "", fmt.Errorf("open a door for %s: %w", node, err)
 	}
-	d := &door{addr: listener.Addr().String(), server: &http.Server{
+	d := &nodeListener{addr: listener.Addr().String(), server: &http.Server{
 		Handler:           http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) { s.serve(w, r, node) }),
 		ReadHeaderTimeout: time.Minute, ErrorLog: s.proxy.ErrorLog,
 	}}
-	s.doors[node] = d
-	s.group.Go(func() { _ = d.server.Serve(listener) }) // ends by Close
+	s.listeners[node] = d
+	s.group.Go(func() { _ = d.server.Serve(listener) }) // Close stops it
 	return d.addr, nil
 }
 
-// Arm puts rules in force, after those that are. Of all that meet a request the first is done. The function takes them back.
+// Arm appends rules to the active rules. The first rule that fires for a request is applied. Calling lift removes the
+// rules.
 func (s *S3) Arm(rules ...Rule) (lift func(), err error) {
-	var added []*armed
+	var added []*activeRule
 	for _, r := range rules {
 		if err := r.Validate(); err != nil {
 			return nil, err
 		}
-		added = append(added, &armed{Rule: r, lifted: make(chan struct{})})
+		added = append(added, &activeRule{Rule: r, removed: make(chan struct{})})
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -127,19 +129,19 @@ func (s *S3) Arm(rules ...Rule) (lift func(), err error) {
 			s.counts[r.Name] = &Count{}
 		}
 	}
-	return sync.OnceFunc(func() { s.lift(added) }), nil
+	return sync.OnceFunc(func() { s.removeRules(added) }), nil
 }
 
-func (s *S3) lift(rules []*armed) {
+func (s *S3) removeRules(rules []*activeRule) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.rules = slices.DeleteFunc(slices.Clone(s.rules), func(r *armed) bool { return slices.Contains(rules, r) })
+	s.rules = slices.DeleteFunc(slices.Clone(s.rules), func(r *activeRule) bool { return slices.Contains(rules, r) })
 	for _, r := range rules {
-		close(r.lifted)
+		close(r.removed)
 	}
 }
 
-// Counts is what became of every rule that there was, by its name.
+// Counts returns the statistics of all current and removed rules, by name.
 func (s *S3) Counts() map[string]Count {
 	s.mu.Lock()
 	defer s.mu.Unlock()
@@ -150,29 +152,29 @@ func (s *S3) Counts() map[string]Count {
 	return counts
 }
 
-// Requests counts what was asked for, whatever became of it.
+// Requests returns the number of requests received for each operation, regardless of outcome.
 func (s *S3) Requests() map[Operation]int64 {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return maps.Clone(s.requests)
 }
 
-// Pending is how many requests are still to be done later.
+// Pending returns the number of delayed requests that have not completed.
 func (s *S3) Pending() int {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	return s.pending
 }
 
-// Close ends every connection, drops what was to be done later, and waits until nothing of the layer runs.
+// Close closes all connections, drops delayed requests and waits for the proxy's goroutines to exit.
 func (s *S3) Close() error {
 	s.mu.Lock()
 	s.closed = true
-	doors := slices.Collect(maps.Values(s.doors))
+	listeners := slices.Collect(maps.Values(s.listeners))
 	s.mu.Unlock()
 	s.stop()
 	var errs []error
-	for _, d := range doors {
+	for _, d := range listeners {
 		errs = append(errs, d.server.Close())
 	}
 	s.group.Wait()
@@ -183,8 +185,8 @@ func (s *S3) Close() error {
 	return nil
 }
 
-// enter lets the handlers be waited for; it says false once the layer is closed.
-func (s *S3) enter() bool {
+// trackHandler registers a handler for Close to wait for. It returns false if the proxy is closed.
+func (s *S3) trackHandler() bool {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	if !s.closed {
@@ -193,45 +195,45 @@ func (s *S3) enter() bool {
 	return !s.closed
 }
 
-// pick finds the rule that is done to a request, and takes the chance.
-func (s *S3) pick(q *request) *armed {
+// selectRule returns the rule that fires for a request, or nil, and updates the statistics.
+func (s *S3) selectRule(q *request) *activeRule {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.requests[q.operation]++
 	for _, r := range s.rules {
-		if !r.meets(q) {
+		if !r.matches(q) {
 			continue
 		}
 		count := s.counts[r.Name]
 		count.Met++
-		r.met++
-		if r.met <= r.After || (r.Times > 0 && r.fired == r.Times) || (r.Chance > 0 && s.chance.Float64() >= r.Chance) {
+		r.matched++
+		if r.matched <= r.After || (r.Times > 0 && r.fired == r.Times) || (r.Chance > 0 && s.random.Float64() >= r.Chance) {
 			continue
 		}
-		if r.Effect.keeps() && (q.ContentLength < 0 || q.ContentLength > maxBody || s.kept+q.ContentLength > maxKept) {
+		if r.Effect.needsBody() && (q.ContentLength < 0 || q.ContentLength > maxBody || s.buffered+q.ContentLength > maxBuffered) {
 			count.TooBig++
 			continue
 		}
 		if r.Effect.Do == Stale && s.lists[listKey(q.Request)] == nil {
-			continue // nobody has asked this before: it is answered, and the answer remembered
+			continue // nothing is cached yet, so the request is forwarded and its response cached
 		}
 		r.fired++
 		count.Fired++
-		q.at = s.chance.Float64()
+		q.corruptAt = s.random.Float64()
 		return r
 	}
 	return nil
 }
 
-// rewrite sends a request on as it came. The path, the query and the Host header are in its signature.
+// rewrite directs a request to the server. It preserves the path, query and Host header, which are signed.
 func (s *S3) rewrite(p *httputil.ProxyRequest) {
 	p.Out.URL.Scheme, p.Out.URL.Host = "http", s.target
 	p.Out.URL.RawQuery = p.In.URL.RawQuery
 	p.Out.Host = p.In.Host
 }
 
-// keep reads the body of a request that is done later or again, within the bounds that pick has looked at.
-func (s *S3) keep(q *request) ([]byte, error) {
+// bufferBody reads the body of a request that is delayed or repeated. selectRule has already checked the size limits.
+func (s *S3) bufferBody(q *request) ([]byte, error) {
 	body := make([]byte, q.ContentLength)
 	if _, err := io.ReadFull(q.Body, body); err != nil {
 		return nil, fmt.Errorf("read the body of %s %s: %w", q.operation, q.key, err)
@@ -239,15 +241,15 @@ func (s *S3) keep(q *request) ([]byte, error) {
 	q.Body = io.NopCloser(bytes.NewReader(body))
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kept += int64(len(body))
+	s.buffered += int64(len(body))
 	s.pending++
 	return body, nil
 }
 
-// forget gives back what keep has taken.
-func (s *S3) forget(body []byte) {
+// releaseBody undoes the accounting of bufferBody.
+func (s *S3) releaseBody(body []byte) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.kept -= int64(len(body))
+	s.buffered -= int64(len(body))
 	s.pending--
 }

@@ -295,7 +295,7 @@ func TestRulesChoose(t *testing.T) {
 			t.Fatal(err)
 		}
 		for range 100 {
-			got = append(got, s.pick(&request{Request: &http.Request{}}) != nil)
+			got = append(got, s.selectRule(&request{Request: &http.Request{}}) != nil)
 		}
 		return got
 	}

@@ -6,10 +6,10 @@ import (
 	"strings"
 )
 
-// Operation is a call of S3, by the name that its API has.
+// Operation is the name of an S3 API operation.
 type Operation string
 
-// The operations that can be told apart; all others are Other.
+// The operations that the proxy recognizes. All others are reported as Other.
 const (
 	PutObject               Operation = "PutObject"
 	CopyObject              Operation = "CopyObject"
@@ -29,27 +29,27 @@ const (
 	Other                   Operation = "Other"
 )
 
-// Writes are the operations that change something.
+// Writes returns the operations that modify the bucket.
 func Writes() []Operation {
 	return []Operation{PutObject, CopyObject, UploadPart, CompleteMultipartUpload, CreateMultipartUpload, AbortMultipartUpload, DeleteObject, DeleteObjects}
 }
 
-// Lists are the operations that tell what there is.
+// Lists returns the operations that list objects, uploads or parts.
 func Lists() []Operation {
 	return []Operation{ListObjectsV2, ListObjects, ListMultipartUploads, ListParts}
 }
 
-// operationOf tells what a request in path style asks for, of which bucket and key.
+// operationOf returns the operation, bucket and key of a path-style request.
 func operationOf(method string, u *url.URL, header http.Header) (op Operation, bucket, key string) {
 	bucket, key, _ = strings.Cut(strings.TrimPrefix(u.Path, "/"), "/")
 	query := u.Query()
 	if key == "" {
-		return ofBucket(method, query), bucket, ""
+		return bucketOperation(method, query), bucket, ""
 	}
-	return ofObject(method, query, header), bucket, key
+	return objectOperation(method, query, header), bucket, key
 }
 
-func ofBucket(method string, query url.Values) Operation {
+func bucketOperation(method string, query url.Values) Operation {
 	switch method {
 	case http.MethodHead:
 		return HeadBucket
@@ -74,7 +74,7 @@ func ofBucket(method string, query url.Values) Operation {
 	return Other
 }
 
-func ofObject(method string, query url.Values, header http.Header) Operation {
+func objectOperation(method string, query url.Values, header http.Header) Operation {
 	upload := query.Has("uploadId")
 	switch method {
 	case http.MethodHead:
