@@ -84,7 +84,7 @@ func TestASideWithoutAWholeResultHasNoRatio(t *testing.T) {
 			if calls++; calls%2 == 0 {
 				return Done{}, io.EOF
 			}
-			time.Sleep(200*time.Millisecond - afterFailure)
+			time.Sleep(200*time.Millisecond - failureBackoff)
 			return Done{}, nil
 		}),
 	} {
@@ -115,7 +115,7 @@ func TestAWrongAnswerIsAFailure(t *testing.T) {
 	list := func(c *Client) Work { return Once(t.Context(), 1, Tags(2).Read(c)) }
 	push := func(c *Client) Work {
 		return Once(t.Context(), 1, func(ctx context.Context) (Done, error) {
-			return Done{}, c.door().putManifest(ctx, "a", "b", mediaIndex, []byte("{}"))
+			return Done{}, c.nextEndpoint().putManifest(ctx, "a", "b", mediaIndex, []byte("{}"))
 		})
 	}
 	hammer := func(c *Client) (w Work) {

@@ -13,50 +13,51 @@ import (
 	"time"
 )
 
-// Client speaks HTTP/1.1 to a server, whichever it is. Operations go to its addresses in turn, as connections do behind a balancer.
+// Client is an HTTP/1.1 client for any server under test. It sends operations to its addresses round-robin, like a load
+// balancer.
 type Client struct {
 	addrs     []string
-	trust     *tls.Config
+	tlsConfig *tls.Config
 	transport *http.Transport
 	buffers   *sync.Pool
 	next      atomic.Uint64
 }
 
-// NewClient has no connection yet. Without trust it speaks no TLS.
-func NewClient(trust *tls.Config, addrs ...string) *Client {
-	return &Client{addrs: addrs, trust: trust,
-		transport: &http.Transport{TLSClientConfig: trust, MaxIdleConnsPerHost: 256, DisableCompression: true},
+// NewClient returns a client for the addresses. If the TLS configuration is nil, it uses plain HTTP.
+func NewClient(tlsConfig *tls.Config, addrs ...string) *Client {
+	return &Client{addrs: addrs, tlsConfig: tlsConfig,
+		transport: &http.Transport{TLSClientConfig: tlsConfig, MaxIdleConnsPerHost: 256, DisableCompression: true},
 		buffers:   &sync.Pool{New: func() any { return new(make([]byte, 256<<10)) }}}
 }
 
-// Close ends the connections that are idle. The client can be used again.
+// Close closes idle connections. The client remains usable.
 func (c *Client) Close() { c.transport.CloseIdleConnections() }
 
-// door is the way to one address.
-type door struct {
+// endpoint is a client bound to one address.
+type endpoint struct {
 	*Client
 	base *url.URL
 }
 
-func (c *Client) door() door {
+func (c *Client) nextEndpoint() endpoint {
 	base := &url.URL{Scheme: "http", Host: c.addr()}
-	if c.trust != nil {
+	if c.tlsConfig != nil {
 		base.Scheme = "https"
 	}
-	return door{c, base}
+	return endpoint{c, base}
 }
 
 func (c *Client) addr() string { return c.addrs[c.next.Add(1)%uint64(len(c.addrs))] }
 
-// request is one to a door. A redirect is a failure: each server must send the bytes itself.
+// request is a request to an endpoint. A redirect counts as a failure, because each server must send the bytes itself.
 type request struct {
 	method, path string
 	header       http.Header
 	body         *io.SectionReader
-	status       int // that is wanted
+	status       int // expected status
 }
 
-// statusError is an answer with another status than was wanted.
+// statusError reports a response with an unexpected status.
 type statusError struct {
 	status int
 	text   string
@@ -64,8 +65,8 @@ type statusError struct {
 
 func (e *statusError) Error() string { return e.text }
 
-// do hands the body of the wanted answer to read.
-func (d door) do(ctx context.Context, r request, read func(io.Reader) error) (http.Header, error) {
+// do sends a request and, if the status is as expected, passes the response body to read.
+func (d endpoint) do(ctx context.Context, r request, read func(io.Reader) error) (http.Header, error) {
 	target, err := d.base.Parse(r.path)
 	if err != nil {
 		return nil, err
@@ -77,16 +78,16 @@ func (d door) do(ctx context.Context, r request, read func(io.Reader) error) (ht
 	if r.body != nil {
 		q.Body, q.ContentLength = io.NopCloser(r.body), r.body.Size()
 	}
-	answer, err := d.transport.RoundTrip(q.WithContext(ctx))
+	response, err := d.transport.RoundTrip(q.WithContext(ctx))
 	if err != nil {
 		return nil, fmt.Errorf("%s %s: %w", r.method, target.Path, err)
 	}
-	defer answer.Body.Close()
-	if answer.StatusCode != r.status {
-		said, _ := io.ReadAll(io.LimitReader(answer.Body, 300)) // as much as comes: the status is the error
-		return nil, &statusError{answer.StatusCode, fmt.Sprintf("%s %s: answered %d: %s", r.method, target.Path, answer.StatusCode, said)}
+	defer response.Body.Close()
+	if response.StatusCode != r.status {
+		got, _ := io.ReadAll(io.LimitReader(response.Body, 300)) // best effort; the status is the error
+		return nil, &statusError{response.StatusCode, fmt.Sprintf("%s %s: answered %d: %s", r.method, target.Path, response.StatusCode, got)}
 	}
-	return answer.Header, read(answer.Body)
+	return response.Header, read(response.Body)
 }
 
 func discard(body io.Reader) error {
@@ -100,8 +101,9 @@ func section(content []byte) *io.SectionReader {
 
 func contentType(media string) http.Header { return http.Header{"Content-Type": {media}} }
 
-// pushBlob is POST and one PUT, or, streamed as docker does, POST, PATCH and an empty PUT. It says how long the PUT took.
-func (d door) pushBlob(ctx context.Context, repo, digest string, content *io.SectionReader, streamed bool) (time.Duration, error) {
+// pushBlob uploads a blob with POST and PUT or, if streamed, with POST, PATCH and an empty PUT, as Docker does. It
+// returns the duration of the PUT.
+func (d endpoint) pushBlob(ctx context.Context, repo, digest string, content *io.SectionReader, streamed bool) (time.Duration, error) {
 	const octets = "application/octet-stream"
 	header, err := d.do(ctx, request{method: http.MethodPost, path: "/v2/" + repo + "/blobs/uploads/", status: http.StatusAccepted}, discard)
 	if err == nil && streamed {
@@ -123,21 +125,21 @@ func (d door) pushBlob(ctx context.Context, repo, digest string, content *io.Sec
 	return time.Since(began), err
 }
 
-func (d door) putManifest(ctx context.Context, repo, reference, media string, body []byte) error {
+func (d endpoint) putManifest(ctx context.Context, repo, reference, media string, body []byte) error {
 	return d.create(ctx, ManifestPath(repo, reference), media, section(body), digestOf(body))
 }
 
-// create is a PUT whose answer must name the digest.
-func (d door) create(ctx context.Context, path, media string, body *io.SectionReader, digest string) error {
+// create sends a PUT and verifies the digest in the response.
+func (d endpoint) create(ctx context.Context, path, media string, body *io.SectionReader, digest string) error {
 	header, err := d.do(ctx, request{http.MethodPut, path, contentType(media), body, http.StatusCreated}, discard)
-	if said := header.Get("Docker-Content-Digest"); err == nil && said != digest {
-		return fmt.Errorf("PUT %s: %s was created as %q", path, digest, said)
+	if got := header.Get("Docker-Content-Digest"); err == nil && got != digest {
+		return fmt.Errorf("PUT %s: %s was created as %q", path, digest, got)
 	}
 	return err
 }
 
 // pushImage pushes a layer, its config and a manifest.
-func (d door) pushImage(ctx context.Context, repo, tag string, l *Layer, manifest []byte) error {
+func (d endpoint) pushImage(ctx context.Context, repo, tag string, l *Layer, manifest []byte) error {
 	if _, err := d.pushBlob(ctx, repo, l.Digest, l.Reader(), false); err != nil {
 		return err
 	}
@@ -149,7 +151,7 @@ func (d door) pushImage(ctx context.Context, repo, tag string, l *Layer, manifes
 }
 
 // pull reads a layer, or a range of it.
-func (d door) pull(ctx context.Context, path string, l *Layer, offset, length int64) (Done, error) {
+func (d endpoint) pull(ctx context.Context, path string, l *Layer, offset, length int64) (Done, error) {
 	r := request{method: http.MethodGet, path: path, status: http.StatusOK}
 	if length < l.Size {
 		r.header, r.status = http.Header{"Range": {fmt.Sprintf("bytes=%d-%d", offset, offset+length-1)}}, http.StatusPartialContent
@@ -158,25 +160,25 @@ func (d door) pull(ctx context.Context, path string, l *Layer, offset, length in
 	return Done{Bytes: length}, err
 }
 
-// get reads an answer whole.
-func (d door) get(ctx context.Context, path string) (content []byte, header http.Header, err error) {
-	const most = 64 << 20
+// get returns the whole body and the headers of a response.
+func (d endpoint) get(ctx context.Context, path string) (content []byte, header http.Header, err error) {
+	const maxBytes = 64 << 20
 	r := request{method: http.MethodGet, path: path, header: http.Header{"Accept": {mediaManifest}}, status: http.StatusOK}
 	header, err = d.do(ctx, r, func(body io.Reader) (err error) {
-		content, err = io.ReadAll(io.LimitReader(body, most))
+		content, err = io.ReadAll(io.LimitReader(body, maxBytes))
 		return err
 	})
 	return content, header, err
 }
 
-// Answers is nil once the server answers a path with 200.
+// Answers returns nil if the server responds to a GET of path with 200.
 func (c *Client) Answers(ctx context.Context, path string) error {
-	_, _, err := c.door().get(ctx, path)
+	_, _, err := c.nextEndpoint().get(ctx, path)
 	return err
 }
 
-// ManifestPath is where a registry has a manifest.
+// ManifestPath returns the URL path of a manifest.
 func ManifestPath(repo, reference string) string { return "/v2/" + repo + "/manifests/" + reference }
 
-// BlobPath is where a registry has a layer.
+// BlobPath returns the URL path of a layer.
 func BlobPath(repo string, l *Layer) string { return "/v2/" + repo + "/blobs/" + l.Digest }

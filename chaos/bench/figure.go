@@ -2,79 +2,79 @@ package bench
 
 import "slices"
 
-// Figure is a number that is read from each turn, and a row of the table.
+// Figure is a metric that is computed from each turn and shown as a row of the table.
 type Figure struct {
-	Name    string // with its unit
+	Name    string // including the unit
 	Of      func(Turn) float64
-	Lower   bool // is better
-	NoRatio bool // the sides' numbers stand side by side, and no more
+	Lower   bool // lower values are better
+	NoRatio bool // show the values without ratios
 }
 
-// Rate is operations a second.
+// Rate returns the metric for operations per second.
 func Rate() Figure {
 	return Figure{Name: "a second", Of: func(t Turn) float64 { return float64(t.Operations) / t.Took.Seconds() }}
 }
 
-// Throughput is in 10⁶ bytes a second.
+// Throughput returns the metric for megabytes (10⁶ bytes) per second.
 func Throughput() Figure {
 	return Figure{Name: "MB/s", Of: func(t Turn) float64 { return float64(t.Bytes) / 1e6 / t.Took.Seconds() }}
 }
 
-// Median is the latency of half of the operations.
+// Median returns the metric for median latency.
 func Median(name string) Figure {
 	return Figure{Name: name, Lower: true, Of: func(t Turn) float64 { return t.P50 }}
 }
 
-// Tail is the latency of 99 in 100.
+// Tail returns the metric for 99th-percentile latency.
 func Tail() Figure {
 	return Figure{Name: "p99, ms", Lower: true, Of: func(t Turn) float64 { return t.P99 }}
 }
 
-// Failures is how many operations failed in a turn.
+// Failures returns the metric for failed operations per turn.
 func Failures() Figure {
 	return Figure{Name: "failed", NoRatio: true, Of: func(t Turn) float64 { return float64(t.Failed) }}
 }
 
-// StoreRequests is the requests to S3 for each operation. What a server sends in the background is among them.
+// StoreRequests returns the metric for S3 requests per operation, including the server's background requests.
 func StoreRequests() Figure {
 	return Figure{Name: "S3 requests each", NoRatio: true, Of: func(t Turn) float64 {
 		return float64(t.requests()) / float64(max(t.Operations, 1))
 	}}
 }
 
-// StoreReads is how often S3 was asked for content in a turn.
+// StoreReads returns the metric for S3 GetObject requests per turn.
 func StoreReads() Figure {
 	return Figure{Name: "GETs at S3", NoRatio: true, Of: func(t Turn) float64 { return float64(t.S3["GetObject"]) }}
 }
 
-// StoreBytes is what S3 sent in a turn that wrote nothing to it.
+// StoreBytes returns the metric for MiB sent by S3. It is valid only for turns that write nothing to S3.
 func StoreBytes() Figure {
 	return Figure{Name: "MiB from S3", NoRatio: true, Of: func(t Turn) float64 { return float64(t.S3Bytes) / (1 << 20) }}
 }
 
-// Row is a figure of all sides.
+// Row holds one metric for all sides.
 type Row struct {
 	Figure string `json:"figure"`
 	Cells  []Cell `json:"cells"`
 }
 
-// Cell is a figure of one side.
+// Cell holds one metric for one side.
 type Cell struct {
 	Side   string  `json:"side"`
 	Absent string  `json:"absent,omitempty"`
 	Failed int     `json:"failed,omitempty"`
 	Value  *Spread `json:"value,omitempty"`
-	Ratio  *Spread `json:"ratio,omitempty"` // by how much the first side is ahead of this one
+	Ratio  *Spread `json:"ratio,omitempty"` // the first side's advantage over this side
 }
 
-// Spread is a number over the rounds.
+// Spread summarizes a value over all rounds.
 type Spread struct {
 	Median  float64 `json:"median"`
 	Lowest  float64 `json:"lowest"`
 	Highest float64 `json:"highest"`
 }
 
-// spread is nil without values.
+// spread summarizes values. It returns nil if there are none.
 func spread(values []float64) *Spread {
 	n := len(values)
 	if n == 0 {
@@ -99,7 +99,7 @@ func (f Figure) row(sides []Side, outcomes []Outcome) Row {
 	return row
 }
 
-// values has one for each round, or none.
+// values returns the metric for each round, or nil if the side is absent.
 func (f Figure) values(o Outcome) (values []float64) {
 	if o.Absent != "" {
 		return nil

@@ -7,29 +7,29 @@ import (
 	"path/filepath"
 )
 
-// Settings tells how the configurations below treat the peers.
+// Settings describes, for the report, how the other servers are configured.
 const Settings = "The peers are one process each, log errors only, keep no access log, and send the bytes themselves. " +
 	"distribution has its cache of descriptors in memory. zot has `commit: true`, and neither `dedupe` nor `gc`. nginx uses `sendfile`."
 
-// Peer is where another server listens and keeps its files.
+// Peer holds the address and directories of a server that Pontoon is compared with.
 type Peer struct {
 	Addr        string
-	Dir         string // for its configuration and what else it needs
-	Root        string // of what it stores; with a bucket, the S3 server's folder of that
-	Certificate string // the path of both files without .crt and .key; empty: no TLS
+	Dir         string // directory for configuration and working files
+	Root        string // storage directory; with a Bucket, the bucket's directory on the S3 server
+	Certificate string // path of the certificate and key without .crt and .key; empty disables TLS
 	Bucket      *Bucket
 }
 
-// Bucket is one on an S3 server without TLS.
+// Bucket identifies a bucket on an S3 server that does not use TLS.
 type Bucket struct{ Endpoint, Name, AccessKey, SecretKey string }
 
-// fields are the keys of distribution's driver, which zot uses too.
+// fields returns the settings of distribution's S3 driver, which zot also uses.
 func (b *Bucket) fields() string {
 	return fmt.Sprintf(`"region": "us-east-1", "regionendpoint": %q, "bucket": %q, "accesskey": %q, "secretkey": %q, "forcepathstyle": true, "secure": false`,
 		b.Endpoint, b.Name, b.AccessKey, b.SecretKey)
 }
 
-// Environment is that of a peer. Without it distribution sends traces to a collector that it expects on this host.
+// Environment returns the environment variables for a peer. Without them, distribution sends traces to a local collector.
 func Environment() []string {
 	return []string{"OTEL_TRACES_EXPORTER=none", "AWS_EC2_METADATA_DISABLED=true"}
 }
@@ -64,7 +64,8 @@ func (p Peer) Zot() ([]string, error) {
 		storage = fmt.Sprintf(`"rootDirectory": %q, "storageDriver": {"name": "s3", "rootdirectory": "/zot", %s}`, p.Dir, p.Bucket.fields())
 		root = filepath.Join(root, "zot")
 	}
-	// Without this mark zot looks through all blobs soon after its start, in the time of whichever side has its turn then.
+	// Without this marker, zot scans all blobs soon after it starts, which would disturb whichever side is being
+	// measured.
 	if err := os.MkdirAll(root, 0o755); err != nil {
 		return nil, err
 	}
@@ -95,7 +96,7 @@ http {
 	return []string{"-e", "stderr", "-p", p.Dir, "-c", file}, err
 }
 
-// tls puts the certificate and its key into a text, or is empty.
+// tls formats the paths of the certificate and key. It returns "" if TLS is disabled.
 func (p Peer) tls(format string) string {
 	if p.Certificate == "" {
 		return ""

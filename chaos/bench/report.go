@@ -9,15 +9,15 @@ import (
 	"strings"
 )
 
-// Report is a whole run.
+// Report holds the results of a whole run.
 type Report struct {
 	Rounds     int      `json:"rounds"`
-	Conditions []string `json:"conditions"` // sentences on the machine, the programs and their settings
-	Missing    []string `json:"missing"`    // sentences on what did not run
+	Conditions []string `json:"conditions"` // descriptions of the machine, programs and settings
+	Missing    []string `json:"missing"`    // descriptions of what did not run
 	Results    []Result `json:"results"`
 }
 
-// Save writes the report as JSON. The file is whole at every moment.
+// Save writes the report as JSON, replacing the file atomically.
 func (r *Report) Save(path string) error {
 	content, err := json.MarshalIndent(r, "", " ")
 	if err != nil {
@@ -29,7 +29,7 @@ func (r *Report) Save(path string) error {
 	return os.Rename(path+".new", path)
 }
 
-// Markdown is the conditions, and one table of all figures.
+// Markdown formats the conditions and a table of all metrics.
 func (r *Report) Markdown() string {
 	var out strings.Builder
 	for _, line := range r.Conditions {
@@ -53,7 +53,8 @@ func (r *Report) Markdown() string {
 	return out.String()
 }
 
-// columns are the first side, then the figure and the ratio of distribution, of zot, and of all others.
+// columns returns the first side's value, followed by the value and ratio for distribution, for zot and for all other
+// sides.
 func (r Row) columns() []string {
 	columns := make([]string, 7)
 	columns[0] = r.Cells[0].text()
@@ -80,19 +81,19 @@ func (c Cell) text() string {
 	case c.Value == nil:
 		return c.Absent
 	case c.Failed > 0:
-		return fmt.Sprintf("%s (%d failed in all)", number(c.Value.Median), c.Failed)
+		return fmt.Sprintf("%s (%d failed in all)", formatNumber(c.Value.Median), c.Failed)
 	}
-	return number(c.Value.Median)
+	return formatNumber(c.Value.Median)
 }
 
 func (c Cell) ratio() string {
 	if c.Ratio == nil {
 		return "none"
 	}
-	return fmt.Sprintf("%s (%s to %s)", number(c.Ratio.Median), number(c.Ratio.Lowest), number(c.Ratio.Highest))
+	return fmt.Sprintf("%s (%s to %s)", formatNumber(c.Ratio.Median), formatNumber(c.Ratio.Lowest), formatNumber(c.Ratio.Highest))
 }
 
-// String tells the figures of a load, and what an operation cost each side.
+// String formats a load's metrics and each side's cost per operation.
 func (r Result) String() string {
 	var out strings.Builder
 	fmt.Fprintf(&out, "%s: %s (%.0f s)", r.Name, r.Title, r.Seconds)
@@ -128,16 +129,16 @@ func (o Outcome) costs() string {
 		sum.Proposals += t.Proposals
 		sum.Memory = max(sum.Memory, t.Memory)
 	}
-	each := func(all float64) string { return number(all / float64(max(operations, 1))) }
-	text := fmt.Sprintf("%d MiB, %s s of CPU for %d operations; each %s ms of CPU", sum.Memory>>20, number(sum.CPU), operations, each(1000*sum.CPU))
+	each := func(all float64) string { return formatNumber(all / float64(max(operations, 1))) }
+	text := fmt.Sprintf("%d MiB, %s s of CPU for %d operations; each %s ms of CPU", sum.Memory>>20, formatNumber(sum.CPU), operations, each(1000*sum.CPU))
 	if sum.Proposals > 0 {
 		text += fmt.Sprintf(", %s proposals", each(float64(sum.Proposals)))
 	}
 	return text + fmt.Sprintf(", %s S3 requests, %s ms of S3's CPU", each(float64(requests)), each(1000*sum.S3CPU))
 }
 
-// number has three digits or so, and commas between thousands.
-func number(v float64) string {
+// formatNumber formats v with about three significant digits and thousands separators.
+func formatNumber(v float64) string {
 	decimals := 0
 	switch {
 	case v == math.Trunc(v) || v >= 100:

@@ -15,39 +15,39 @@ const (
 	Zot          = "zot"
 )
 
-// defaultLimit bounds a turn, and what is prepared for it.
+// defaultLimit is the timeout for preparing a turn, and the default timeout for running it.
 const defaultLimit = 2 * time.Minute
 
-// Load is one thing that several servers are asked to do.
+// Load is a workload that runs against several servers.
 type Load struct {
-	Name    string // by which it is chosen
-	Title   string // for the table
+	Name    string // used to select the load
+	Title   string // shown in the table
 	Figures []Figure
 	Sides   []Side        // the first is compared with each of the others
-	Rounds  int           // where it is to have fewer or more than the others; 0: as many
-	Limit   time.Duration // of a turn; a side that needs longer has no further ones. 0: two minutes
+	Rounds  int           // overrides the number of rounds, unless 0
+	Limit   time.Duration // timeout per turn, default 2 minutes; a side that exceeds it gets no more turns
 }
 
 // Side is one server under a load.
 type Side struct {
 	Name   string
-	Absent string // why it takes no part; empty: it does
-	Only   string // the name of the one figure that says something of it; empty: all do
-	// Prepare comes before each turn, and is neither timed nor metered; nil: nothing.
+	Absent string // why the side does not take part; empty if it does
+	Only   string // name of the only figure that applies to this side; empty for all
+	// Prepare, if not nil, runs before each turn and is neither timed nor metered.
 	Prepare func(context.Context) error
 	Turn    func(context.Context) Work
-	// Meter begins to count what a turn costs, and returns what ends that; nil: nothing is known.
+	// Meter, if not nil, starts measuring a turn's cost and returns a function that ends the measurement.
 	Meter func() func() Cost
 }
 
-// Cost is what the servers spent during a turn, on whatever they did.
+// Cost is the resource usage of the servers during a turn, including background work.
 type Cost struct {
-	CPU       float64        `json:"cpu_seconds"`  // of the side's processes together
-	Memory    int64          `json:"memory_bytes"` // their peaks together
+	CPU       float64        `json:"cpu_seconds"`  // total for the side's processes
+	Memory    int64          `json:"memory_bytes"` // sum of the processes' peaks
 	Proposals int            `json:"proposals,omitempty"`
 	S3        map[string]int `json:"s3_requests,omitempty"` // by operation
 	S3CPU     float64        `json:"s3_cpu_seconds"`
-	S3Bytes   int64          `json:"s3_bytes"` // that the S3 server wrote, to connections and files
+	S3Bytes   int64          `json:"s3_bytes"` // written by the S3 server to sockets and files
 }
 
 func (c Cost) requests() (sum int) {
@@ -57,7 +57,7 @@ func (c Cost) requests() (sum int) {
 	return sum
 }
 
-// Turn is what a side did in one round.
+// Turn holds the measurements of one side in one round.
 type Turn struct {
 	Work
 	Cost
@@ -65,21 +65,21 @@ type Turn struct {
 	P99 float64 `json:"p99_ms"`
 }
 
-// Result is what became of a load.
+// Result holds the results of a load.
 type Result struct {
 	Name    string    `json:"name"`
 	Title   string    `json:"title"`
-	Seconds float64   `json:"seconds"` // with all that was prepared
+	Seconds float64   `json:"seconds"` // including preparation
 	Rows    []Row     `json:"rows"`
 	Sides   []Outcome `json:"sides"`
 }
 
-// Outcome is what became of a side.
+// Outcome holds the results of one side.
 type Outcome struct {
 	Name    string `json:"name"`
 	Absent  string `json:"absent,omitempty"`
 	Failed  int    `json:"failed"`
-	Failure string `json:"failure,omitempty"` // one of them
+	Failure string `json:"failure,omitempty"` // one of the errors
 	Turns   []Turn `json:"turns"`
 }
 
@@ -92,7 +92,7 @@ func (l Load) Run(ctx context.Context, rounds int) Result {
 	for round := range cmp.Or(l.Rounds, rounds) {
 		for i := range l.Sides {
 			if i = (i + round) % len(l.Sides); r.Sides[i].Absent == "" {
-				r.Sides[i].take(ctx, l.Sides[i], cmp.Or(l.Limit, defaultLimit))
+				r.Sides[i].runTurn(ctx, l.Sides[i], cmp.Or(l.Limit, defaultLimit))
 			}
 		}
 	}
@@ -103,8 +103,8 @@ func (l Load) Run(ctx context.Context, rounds int) Result {
 	return r
 }
 
-// take adds a turn, or says why the side has no more.
-func (o *Outcome) take(ctx context.Context, s Side, limit time.Duration) {
+// runTurn runs and records one turn. It sets Absent if the side cannot continue.
+func (o *Outcome) runTurn(ctx context.Context, s Side, limit time.Duration) {
 	if s.Prepare != nil {
 		ctx, cancel := context.WithTimeout(ctx, defaultLimit)
 		defer cancel()
@@ -120,14 +120,14 @@ func (o *Outcome) take(ctx context.Context, s Side, limit time.Duration) {
 	ctx, cancel := context.WithTimeout(ctx, limit)
 	defer cancel()
 	w := s.Turn(ctx)
-	late := ctx.Err() != nil
+	timedOut := ctx.Err() != nil
 	turn := Turn{Work: w, Cost: spent(), P50: w.percentile(50), P99: w.percentile(99)}
 	turn.Latencies = nil
 	if errors.Is(w.Err, ErrNoAPI) {
 		o.Absent = ErrNoAPI.Error()
 		return
 	}
-	if late {
+	if timedOut {
 		o.Absent = fmt.Sprintf("takes more than %v", limit)
 	} else if w.Operations == 0 && w.Failed > 0 { // its latency would be 0
 		o.Absent = "failed"

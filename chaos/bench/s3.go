@@ -15,13 +15,14 @@ import (
 	"golang.org/x/sync/errgroup"
 )
 
-// PlainS3 is a client of the S3 server alone.
+// PlainS3 is a client that accesses the S3 server directly, without a registry.
 type PlainS3 struct {
 	Client *s3.Client
 	Bucket string
 }
 
-// Push uploads a layer with the SDK, in signed parts of 8 MiB, eight at a time. Its latency is that of joining the parts.
+// Push returns an operation that uploads a layer with the SDK in signed 8 MiB parts, eight at a time. Its latency is that
+// of completing the multipart upload.
 func (p PlainS3) Push(l *Layer) Operation {
 	const part, parallel = 8 << 20, 8
 	return func(ctx context.Context) (Done, error) {
@@ -54,7 +55,7 @@ func (p PlainS3) Push(l *Layer) Operation {
 	}
 }
 
-// Path is signed, so that the client which pulls from the registries can pull from the S3 server too.
+// Path returns a presigned path for the layer, so that the client that pulls from registries can also pull from S3.
 func (p PlainS3) Path(ctx context.Context, l *Layer) (string, error) {
 	signed, err := s3.NewPresignClient(p.Client).PresignGetObject(ctx, &s3.GetObjectInput{Bucket: &p.Bucket, Key: new(keyOf(l))},
 		s3.WithPresignExpires(24*time.Hour))
@@ -70,8 +71,8 @@ func (p PlainS3) Path(ctx context.Context, l *Layer) (string, error) {
 
 func keyOf(l *Layer) string { return strings.Replace(l.Digest, ":", "/", 1) }
 
-// CountRequests reads versitygw's access log from an offset on, and counts the operations on one bucket. A line of that log
-// costs far less than a proxy would, through which all bytes must pass.
+// CountRequests counts the operations on a bucket in versitygw's access log, starting at offset. The log costs far less
+// than a proxy, through which all data would have to pass.
 func CountRequests(log string, offset int64, bucket string) (map[string]int, error) {
 	const bucketField, operationField, keyField = 1, 7, 8
 	file, err := os.Open(log)
@@ -89,7 +90,7 @@ func CountRequests(log string, offset int64, bucket string) (map[string]int, err
 			continue
 		}
 		operation := strings.TrimPrefix(fields[operationField], "s3_")
-		if strings.Contains(fields[keyField], "pontoon-") { // what a node writes and reads back by itself, unlike layers
+		if strings.Contains(fields[keyField], "pontoon-") { // a node's own objects, as opposed to layers
 			operation += " of backups and marks"
 		}
 		counts[operation]++

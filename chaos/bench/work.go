@@ -8,33 +8,33 @@ import (
 	"time"
 )
 
-// ErrNoAPI is the answer of a server that does not offer what a load asks for.
+// ErrNoAPI means that a server does not implement the API that a load uses.
 var ErrNoAPI = errors.New("lacks the API")
 
-// afterFailure is how long a client rests when an operation failed, so that a server that is down is not asked in a tight loop.
-const afterFailure = 50 * time.Millisecond
+// failureBackoff is the pause after a failed operation, which avoids a tight loop against a server that is down.
+const failureBackoff = 50 * time.Millisecond
 
-// Done is what one operation gave.
+// Done is the result of one operation.
 type Done struct {
 	Bytes int64
-	// Waited is the operation's latency, where that is only a part of its time; 0: all of it.
+	// Waited is the latency to report if it is only part of the operation's duration. Zero means the whole duration.
 	Waited time.Duration
 }
 
-// An Operation is one thing that a client does, of one request or of several. Many run at once.
+// An Operation is one client action, which consists of one or more requests. It is called concurrently.
 type Operation func(context.Context) (Done, error)
 
-// Work is what clients did in one turn. Operations, Bytes and Latencies are of those that succeeded.
+// Work summarizes what the clients did in one turn. Operations, Bytes and Latencies cover only successful operations.
 type Work struct {
 	Operations int             `json:"operations"`
 	Failed     int             `json:"failed"`
 	Bytes      int64           `json:"bytes"`
 	Took       time.Duration   `json:"nanoseconds"`
 	Latencies  []time.Duration `json:"-"`
-	Err        error           `json:"-"` // one of the failures
+	Err        error           `json:"-"` // one of the errors
 }
 
-func (w *Work) note(done Done, took time.Duration, err error) {
+func (w *Work) record(done Done, took time.Duration, err error) {
 	if err != nil {
 		w.add(Work{Failed: 1, Err: err})
 		return
@@ -57,7 +57,7 @@ func (w *Work) add(more Work) {
 	}
 }
 
-// percentile is in milliseconds.
+// percentile returns the p-th latency percentile in milliseconds.
 func (w *Work) percentile(p int) float64 {
 	if len(w.Latencies) == 0 {
 		return 0
@@ -66,32 +66,33 @@ func (w *Work) percentile(p int) float64 {
 	return w.Latencies[(len(w.Latencies)*p+99)/100-1].Seconds() * 1000
 }
 
-// Once has each client do the operation once, all at the same moment.
+// Once runs the operation once on each of the concurrent clients.
 func Once(ctx context.Context, clients int, do Operation) Work {
 	return For(ctx, clients, 0, do)
 }
 
-// For has each client do the operation, and again until the time is over. What has begun is finished, and its time counts.
+// For repeats the operation on each client for the given duration, and at least once. Operations in progress are
+// completed, and their time is included.
 func For(ctx context.Context, clients int, during time.Duration, do Operation) Work {
 	end := time.Now().Add(during)
 	return repeat(ctx, clients, func() bool { return time.Now().Before(end) }, do)
 }
 
-// While is For, for as long as a function takes. That runs in the caller's goroutine.
+// While is like For, but runs until meanwhile returns. It calls meanwhile in the caller's goroutine.
 func While(ctx context.Context, clients int, meanwhile func(), do Operation) (w Work) {
-	going, stop := context.WithCancel(ctx)
+	running, stop := context.WithCancel(ctx)
 	var group sync.WaitGroup
 	defer group.Wait()
 	defer stop()
-	group.Go(func() { w = repeat(ctx, clients, func() bool { return going.Err() == nil }, do) })
+	group.Go(func() { w = repeat(ctx, clients, func() bool { return running.Err() == nil }, do) })
 	meanwhile()
 	return
 }
 
-// times does the operation so often, by many clients.
-func times(ctx context.Context, count int, do func(ctx context.Context, i int) error) error {
+// runTimes calls do count times, spread over concurrent clients.
+func runTimes(ctx context.Context, count int, do func(ctx context.Context, i int) error) error {
 	const clients = 64
-	return together(clients, func(client int, w *Work) {
+	return runClients(clients, func(client int, w *Work) {
 		for i := client; i < count && w.Err == nil; i += clients {
 			w.Err = do(ctx, i)
 		}
@@ -99,20 +100,20 @@ func times(ctx context.Context, count int, do func(ctx context.Context, i int) e
 }
 
 func repeat(ctx context.Context, clients int, more func() bool, do Operation) Work {
-	return together(clients, func(_ int, w *Work) {
+	return runClients(clients, func(_ int, w *Work) {
 		for again := true; again; again = more() && ctx.Err() == nil {
 			began := time.Now()
 			done, err := do(ctx)
-			w.note(done, time.Since(began), err)
+			w.record(done, time.Since(began), err)
 			if err != nil {
-				time.Sleep(afterFailure)
+				time.Sleep(failureBackoff)
 			}
 		}
 	})
 }
 
-// together runs the clients and sums their work.
-func together(clients int, run func(client int, w *Work)) (sum Work) {
+// runClients runs the clients concurrently and sums their work.
+func runClients(clients int, run func(client int, w *Work)) (sum Work) {
 	all, began := make([]Work, clients), time.Now()
 	var group sync.WaitGroup
 	for i := range all {

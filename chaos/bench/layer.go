@@ -12,51 +12,51 @@ import (
 )
 
 const (
-	// blockSize is no multiple of any part or page, so bytes from a wrong place are other bytes.
-	blockSize = 1<<20 + 13
-	ownSize   = 16
+	// blockSize is not a multiple of any part or page size, so data from a wrong offset is detected.
+	blockSize  = 1<<20 + 13
+	suffixSize = 16
 )
 
-// Layer is bytes that cost a client next to nothing to send and to check: one block of noise over and over, and an end of its own.
+// Layer is test data that is cheap to send and verify: one repeated random block, followed by a unique suffix.
 type Layer struct {
-	Size   int64
-	Digest string
-	block  []byte
-	before hash.Cloner // has seen all but the end
-	end    [ownSize]byte
+	Size       int64
+	Digest     string
+	block      []byte
+	prefixHash hash.Cloner // hash state of everything before the suffix
+	suffix     [suffixSize]byte
 }
 
-// NewLayer makes a layer of at least 16 bytes, which takes the time to hash it once.
+// NewLayer returns a layer of the given size, which must be at least 16 bytes. It hashes the whole layer once.
 func NewLayer(size int64) (*Layer, error) {
 	sum, ok := sha256.New().(hash.Cloner)
 	if !ok {
 		return nil, errors.New("make a layer: the hash cannot be cloned")
 	}
-	l := &Layer{Size: size, block: make([]byte, min(size, blockSize)), before: sum}
+	l := &Layer{Size: size, block: make([]byte, min(size, blockSize)), prefixHash: sum}
 	rand.Read(l.block)
-	if _, err := io.CopyN(sum, l.Reader(), size-ownSize); err != nil {
+	if _, err := io.CopyN(sum, l.Reader(), size-suffixSize); err != nil {
 		return nil, fmt.Errorf("make a layer: %w", err)
 	}
 	return l.Another()
 }
 
-// Another is a layer of the same size that nobody has seen. It takes no time.
+// Another returns a new, unique layer of the same size. It hashes only the suffix, so it is fast.
 func (l *Layer) Another() (*Layer, error) {
 	other := *l
-	rand.Read(other.end[:])
-	sum, err := l.before.Clone()
+	rand.Read(other.suffix[:])
+	sum, err := l.prefixHash.Clone()
 	if err != nil {
 		return nil, fmt.Errorf("make a layer: %w", err)
 	}
-	sum.Write(other.end[:])
+	sum.Write(other.suffix[:])
 	other.Digest = fmt.Sprintf("sha256:%x", sum.Sum(nil))
 	return &other, nil
 }
 
-// Reader gives all bytes.
+// Reader returns a reader for the layer's content.
 func (l *Layer) Reader() *io.SectionReader { return io.NewSectionReader(l, 0, l.Size) }
 
-// ReadAt is io.ReaderAt's.
+// ReadAt implements io.ReaderAt.
 func (l *Layer) ReadAt(p []byte, offset int64) (n int, err error) {
 	for n < len(p) {
 		next := l.at(offset + int64(n))
@@ -68,17 +68,18 @@ func (l *Layer) ReadAt(p []byte, offset int64) (n int, err error) {
 	return n, nil
 }
 
-// at is some of the bytes from an offset on; none at the end.
+// at returns some of the bytes that start at offset, or none at the end of the layer.
 func (l *Layer) at(offset int64) []byte {
-	left := l.Size - ownSize - offset
+	left := l.Size - suffixSize - offset
 	if left <= 0 {
-		return l.end[min(-left, ownSize):]
+		return l.suffix[min(-left, suffixSize):]
 	}
 	rest := l.block[offset%int64(len(l.block)):]
 	return rest[:min(int64(len(rest)), left)]
 }
 
-// check reads to the end, and demands these bytes of the layer and no more. It takes a *[]byte from the pool.
+// check reads to EOF and verifies that the data is exactly the given range of the layer. The pool must hold *[]byte
+// values.
 func (l *Layer) check(from io.Reader, offset, length int64, buffers *sync.Pool) error {
 	buffer := buffers.Get().(*[]byte)
 	defer buffers.Put(buffer)
@@ -110,23 +111,23 @@ const (
 
 func digestOf(content []byte) string { return fmt.Sprintf("sha256:%x", sha256.Sum256(content)) }
 
-// configOf is the config of an image of one layer.
+// configOf returns the configuration of a single-layer image.
 func configOf(l *Layer) []byte {
 	return fmt.Appendf(nil, `{"architecture":"amd64","os":"linux","rootfs":{"type":"layers","diff_ids":[%q]}}`, l.Digest)
 }
 
-// manifestOf is the manifest of that image; a note gives it a size.
+// manifestOf returns the manifest of a single-layer image. The note annotation pads its size.
 func manifestOf(l *Layer, note string) []byte {
 	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"config":{%s},"layers":[{"mediaType":%q,"digest":%q,"size":%d}],"annotations":{"note":%q}}`,
 		mediaManifest, describe(mediaConfig, configOf(l)), mediaLayer, l.Digest, l.Size, note)
 }
 
-// indexOf is an index with these descriptors, and further fields.
+// indexOf returns an image index with the given descriptors and additional JSON fields.
 func indexOf(descriptors, more string) []byte {
 	return fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[%s]%s}`, mediaIndex, descriptors, more)
 }
 
-// describe is the fields of a descriptor.
+// describe returns the JSON fields of a descriptor for content.
 func describe(mediaType string, content []byte) string {
 	return fmt.Sprintf(`"mediaType":%q,"digest":%q,"size":%d`, mediaType, digestOf(content), len(content))
 }

@@ -13,20 +13,20 @@ import (
 	"time"
 )
 
-// Hammer is one GET of a small answer, sent over and over on connections that are kept. It writes and reads the bytes itself:
-// on a machine that runs server and client alike, net/http's client would be what is measured.
+// Hammer is a load that repeats one small GET on persistent connections. It writes and parses HTTP itself, because on a
+// machine shared with the server the cost of net/http's client would dominate the measurement.
 type Hammer struct {
 	Path        string
-	Headers     []string // whole lines
-	Want        []byte   // the body; nil: any
+	Headers     []string // complete header lines
+	Want        []byte   // expected body; nil accepts any
 	Connections int
 	During      time.Duration
 }
 
-// patience is how long after the end of a hammer's time an answer may come.
-const patience = 10 * time.Second
+// responseTimeout is how long after the end of a Hammer load a response may still arrive.
+const responseTimeout = 10 * time.Second
 
-// Hammer spreads the connections over the client's addresses. They are made before the time begins.
+// Hammer runs h with its connections spread over the client's addresses. It connects before timing starts.
 func (c *Client) Hammer(ctx context.Context, h Hammer) Work {
 	conns, requests := make([]net.Conn, h.Connections), make([][]byte, h.Connections)
 	for i := range conns {
@@ -40,23 +40,23 @@ func (c *Client) Hammer(ctx context.Context, h Hammer) Work {
 		conns[i], requests[i] = conn, []byte(strings.Join(lines, "\r\n")+"\r\n\r\n")
 	}
 	end := time.Now().Add(h.During)
-	return together(h.Connections, func(i int, w *Work) {
+	return runClients(h.Connections, func(i int, w *Work) {
 		if err := h.drive(conns[i], requests[i], end, w); err != nil {
-			w.note(Done{}, 0, err)
+			w.record(Done{}, 0, err)
 		}
 	})
 }
 
 func (c *Client) dial(ctx context.Context, addr string) (net.Conn, error) {
-	if c.trust != nil {
-		return (&tls.Dialer{Config: c.trust}).DialContext(ctx, "tcp", addr)
+	if c.tlsConfig != nil {
+		return (&tls.Dialer{Config: c.tlsConfig}).DialContext(ctx, "tcp", addr)
 	}
 	return (&net.Dialer{}).DialContext(ctx, "tcp", addr)
 }
 
-// drive repeats the request on one connection until the end. Its error is one that ends the connection.
+// drive repeats the request on one connection until end. It returns only errors that make the connection unusable.
 func (h Hammer) drive(conn net.Conn, request []byte, end time.Time, w *Work) error {
-	if err := conn.SetDeadline(end.Add(patience)); err != nil {
+	if err := conn.SetDeadline(end.Add(responseTimeout)); err != nil {
 		return err
 	}
 	in := bufio.NewReaderSize(conn, 16<<10)
@@ -72,20 +72,21 @@ func (h Hammer) drive(conn net.Conn, request []byte, end time.Time, w *Work) err
 			err = fmt.Errorf("GET %s: answered %d: %.300s", h.Path, status, body)
 		}
 		now := time.Now()
-		w.note(Done{Bytes: int64(len(body))}, now.Sub(at), err)
+		w.record(Done{Bytes: int64(len(body))}, now.Sub(at), err)
 		at = now
 	}
 	return nil
 }
 
-// ReadAnswer reads one HTTP/1.1 answer that tells its length and fits into the reader's buffer. The body holds until the next read.
+// ReadAnswer reads one HTTP/1.1 response, which must have a Content-Length and fit in the reader's buffer. The body is
+// valid until the next read.
 func ReadAnswer(in *bufio.Reader) (status int, body []byte, err error) {
 	line, err := in.ReadSlice('\n')
 	if err != nil {
 		return 0, nil, err
 	}
 	if len(line) > 12 {
-		status, _ = strconv.Atoi(string(line[9:12])) // 0 is no status that anybody wants
+		status, _ = strconv.Atoi(string(line[9:12])) // on error the status is 0, which no caller accepts
 	}
 	length := -1
 	for len(line) > 2 {

@@ -17,50 +17,51 @@ const (
 	tagsRepo      = "bench/tags"
 	referrersRepo = "bench/referrers"
 	manyRepos     = "many/"
-	// largestPage is asked of a catalog, so that each server gives as much at once as it will.
+	// largestPage is the page size requested from the catalog, so that each server returns its maximum.
 	largestPage = 100_000
 )
 
-// List is a long list of names, and the ways to give it to each registry. Pontoon gets it by pushes. The others get it as
-// directories, since pushes would take them many minutes. Every manifest is an empty index, which needs no layer.
+// List is a long list of names that can be loaded into each registry. Pontoon is loaded by pushes. The others are loaded
+// by writing their directories, because pushes would take many minutes. Every manifest is an empty index, which needs no
+// layers.
 type List struct {
 	path     string
 	names    []string // sorted
-	optional bool     // a registry may lack its API
+	optional bool     // a registry may not implement this API
 	repos    map[string][]entry
 }
 
-// entry is a manifest of a repository.
+// entry is a manifest and its tags.
 type entry struct {
 	body []byte
 	tags []string
 }
 
-// Tags is a repository with so many tags, a hundred of each manifest.
+// Tags returns a list of count tags in one repository, with 100 tags per manifest.
 func Tags(count int) *List {
 	l := &List{path: "/v2/" + tagsRepo + "/tags/list", names: numbered("build-", count), repos: map[string][]entry{}}
 	for tags := range slices.Chunk(l.names, 100) {
-		l.repos[tagsRepo] = append(l.repos[tagsRepo], entry{noted(tags[0], ""), tags})
+		l.repos[tagsRepo] = append(l.repos[tagsRepo], entry{annotatedIndex(tags[0], ""), tags})
 	}
 	return l
 }
 
-// Catalog is so many repositories with one tag each.
+// Catalog returns a list of count repositories with one tag each.
 func Catalog(count int) *List {
 	l := &List{path: fmt.Sprint("/v2/_catalog?n=", largestPage), names: numbered(manyRepos+"app-", count), repos: map[string][]entry{}}
 	for _, name := range l.names {
-		l.repos[name] = []entry{{noted(name, ""), []string{"latest"}}}
+		l.repos[name] = []entry{{annotatedIndex(name, ""), []string{"latest"}}}
 	}
 	return l
 }
 
-// Referrers is a manifest to which so many others refer.
+// Referrers returns a list of count referrers of one manifest.
 func Referrers(count int) *List {
-	subject := noted("subject", "")
+	subject := annotatedIndex("subject", "")
 	l := &List{path: "/v2/" + referrersRepo + "/referrers/" + digestOf(subject), optional: true}
 	entries := []entry{{subject, []string{"latest"}}}
 	for _, name := range numbered("signature-", count) {
-		body := noted(name, `,"artifactType":"application/vnd.example.signature","subject":{`+describe(mediaIndex, subject)+"}")
+		body := annotatedIndex(name, `,"artifactType":"application/vnd.example.signature","subject":{`+describe(mediaIndex, subject)+"}")
 		entries, l.names = append(entries, entry{body: body}), append(l.names, digestOf(body))
 	}
 	slices.Sort(l.names)
@@ -75,18 +76,18 @@ func numbered(prefix string, count int) (names []string) {
 	return names
 }
 
-func noted(note, more string) []byte {
+func annotatedIndex(note, more string) []byte {
 	return indexOf("", fmt.Sprintf(`,"annotations":{"note":%q}%s`, note, more))
 }
 
-// Read asks for the whole list, page after page. Its latency ends with the last byte, before the names are checked.
+// Read returns an operation that fetches all pages of the list. Its latency excludes the verification of the names.
 func (l *List) Read(c *Client) Operation {
 	return func(ctx context.Context) (done Done, _ error) {
-		d, began := c.door(), time.Now()
+		d, began := c.nextEndpoint(), time.Now()
 		var pages [][]byte
 		for path := l.path; path != "" && len(pages) <= len(l.names); {
 			page, header, err := d.get(ctx, path)
-			if refused, ok := errors.AsType[*statusError](err); ok && l.optional && refused.status == http.StatusNotFound {
+			if statusErr, ok := errors.AsType[*statusError](err); ok && l.optional && statusErr.status == http.StatusNotFound {
 				return done, ErrNoAPI
 			}
 			if err != nil {
@@ -122,23 +123,24 @@ func (l *List) check(pages [][]byte) error {
 	return nil
 }
 
-// Push gives the list to a registry that sets many tags by one PUT.
+// Push loads the list into a registry, which must support setting several tags in one PUT.
 func (l *List) Push(ctx context.Context, c *Client) error {
 	var repos []string
 	var entries []entry
-	for repo, its := range l.repos {
-		repos, entries = append(repos, slices.Repeat([]string{repo}, len(its))...), append(entries, its...)
+	for repo, repoEntries := range l.repos {
+		repos, entries = append(repos, slices.Repeat([]string{repo}, len(repoEntries))...), append(entries, repoEntries...)
 	}
-	return times(ctx, len(entries), func(ctx context.Context, i int) error {
+	return runTimes(ctx, len(entries), func(ctx context.Context, i int) error {
 		reference := digestOf(entries[i].body)
 		if tags := entries[i].tags; len(tags) > 0 {
 			reference += "?tag=" + strings.Join(tags, "&tag=")
 		}
-		return c.door().putManifest(ctx, repos[i], reference, mediaIndex, entries[i].body)
+		return c.nextEndpoint().putManifest(ctx, repos[i], reference, mediaIndex, entries[i].body)
 	})
 }
 
-// WriteDistribution writes as much of distribution's tree as its lists look at: a directory for each repository and tag.
+// WriteDistribution writes the part of distribution's storage tree that listing reads: a directory for each repository
+// and tag.
 func (l *List) WriteDistribution(root string) error {
 	for repo, entries := range l.repos {
 		tags := filepath.Join(root, "docker/registry/v2/repositories", repo, "_manifests/tags")
