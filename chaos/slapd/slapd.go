@@ -1,5 +1,6 @@
-// Package slapd runs Debian's OpenLDAP server for a test, on loopback, with the habits that trouble clients: 5 entries for a search
-// without pages, and success for a bind without a password. It imitates no rule of Active Directory.
+// Package slapd runs Debian's OpenLDAP server on loopback for tests. It enables two behaviors that often break clients: a
+// search without paging returns at most 5 entries, and a bind without a password succeeds. It does not emulate Active
+// Directory.
 package slapd
 
 import (
@@ -19,7 +20,7 @@ import (
 	"time"
 )
 
-// What every server has. Only Service may search.
+// The entries that every server has, and the service account's password. Only Service may search.
 const (
 	Suffix          = "dc=example,dc=org"
 	People          = "ou=people," + Suffix
@@ -46,18 +47,18 @@ directory %[1]s
 access to * by dn.exact=` + Service + ` read by * auth
 `
 
-const skeleton = "dn: " + Suffix + "\nobjectClass: domain\n\n" +
+const baseEntries = "dn: " + Suffix + "\nobjectClass: domain\n\n" +
 	"dn: " + People + "\nobjectClass: organizationalUnit\n\n" +
 	"dn: " + Groups + "\nobjectClass: organizationalUnit\n\n" +
 	"dn: " + Service + "\nobjectClass: person\nsn: -\nuserPassword: " + ServicePassword + "\n\n"
 
-// Person is the LDIF of somebody whose password is NAME-password, with further lines.
+// Person returns the LDIF of a user with the password NAME-password, followed by additional lines.
 func Person(name string, more ...string) string {
 	return fmt.Sprintf("dn: uid=%[1]s,%[2]s\nobjectClass: inetOrgPerson\nuid: %[1]s\ncn: -\nsn: -\nuserPassword: %[1]s-password\n%[3]s\n\n",
 		name, People, strings.Join(more, "\n"))
 }
 
-// Group is the LDIF of a groupOfNames. Members are uid=PERSON or cn=GROUP.
+// Group returns the LDIF of a groupOfNames. Each member has the form uid=PERSON or cn=GROUP.
 func Group(name string, members ...string) string {
 	ldif := "dn: cn=" + name + "," + Groups + "\nobjectClass: groupOfNames\n"
 	for _, m := range members {
@@ -70,9 +71,10 @@ func Group(name string, members ...string) string {
 	return ldif + "\n"
 }
 
-// Server ends with its test. It is for one goroutine.
+// Server is a slapd process that stops when its test ends. It is not safe for concurrent use.
 type Server struct {
-	// Addr takes plain LDAP and StartTLS, and TLSAddr LDAPS. CA is the file that proves 127.0.0.1 for both.
+	// Addr accepts plain LDAP and StartTLS, and TLSAddr accepts LDAPS. CA is the path of the certificate that verifies
+	// both for 127.0.0.1.
 	Addr, TLSAddr, CA string
 
 	t   testing.TB
@@ -80,31 +82,31 @@ type Server struct {
 	cmd *exec.Cmd
 }
 
-// Start serves some entries, with further lines for the database in slapd.conf.
+// Start starts a server with the given entries. Settings are added to the database section of slapd.conf.
 func Start(t testing.TB, ldif string, settings ...string) *Server {
 	t.Helper()
 	s := &Server{t: t, dir: t.TempDir()}
 	s.CA = filepath.Join(s.dir, "ca.crt")
-	s.certify()
+	s.writeCertificate()
 	s.write("slapd.conf", fmt.Appendf(nil, configuration, s.dir, strings.Join(settings, "\n")))
 	t.Cleanup(s.Kill)
 	s.Serve(ldif)
 	return s
 }
 
-// Serve starts the server anew at the same addresses, with these entries only.
+// Serve restarts the server at the same addresses and replaces its entries with ldif.
 func (s *Server) Serve(ldif string) {
 	s.t.Helper()
 	s.Kill()
 	s.must(os.RemoveAll(filepath.Join(s.dir, "data.mdb")))
 	fill := s.command("-T", "add")
-	fill.Stdin = strings.NewReader(skeleton + ldif)
+	fill.Stdin = strings.NewReader(baseEntries + ldif)
 	s.must(fill.Run())
 	if s.Addr == "" {
-		one, other := s.listen(), s.listen()
-		s.Addr, s.TLSAddr = one.Addr().String(), other.Addr().String()
-		one.Close()
-		other.Close()
+		plain, secure := s.listen(), s.listen()
+		s.Addr, s.TLSAddr = plain.Addr().String(), secure.Addr().String()
+		plain.Close()
+		secure.Close()
 	}
 	cmd := s.command("-d", "0", "-h", "ldap://"+s.Addr+" ldaps://"+s.TLSAddr)
 	s.must(cmd.Start())
@@ -119,13 +121,13 @@ func (s *Server) Serve(ldif string) {
 	s.t.Fatal("slapd does not listen")
 }
 
-// Signal is sent to the running server.
+// Signal sends a signal to the running server.
 func (s *Server) Signal(signal os.Signal) { s.must(s.cmd.Process.Signal(signal)) }
 
-// Kill ends the server if it runs.
+// Kill stops the server if it is running.
 func (s *Server) Kill() {
 	if s.cmd != nil {
-		_, _ = s.cmd.Process.Kill(), s.cmd.Wait() // which says that it was killed
+		_, _ = s.cmd.Process.Kill(), s.cmd.Wait() // Wait only reports the kill
 		s.cmd = nil
 	}
 }
@@ -142,14 +144,14 @@ func (s *Server) listen() net.Listener {
 	return l
 }
 
-func (s *Server) certify() {
+func (s *Server) writeCertificate() {
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
 	s.must(err)
-	own := &x509.Certificate{
+	template := &x509.Certificate{
 		Subject: pkix.Name{CommonName: "slapd"}, IPAddresses: []net.IP{net.IPv4(127, 0, 0, 1)},
 		NotBefore: time.Now().Add(-time.Hour), NotAfter: time.Now().Add(24 * time.Hour),
 	}
-	certificate, err := x509.CreateCertificate(rand.Reader, own, own, key.Public(), key)
+	certificate, err := x509.CreateCertificate(rand.Reader, template, template, key.Public(), key)
 	s.must(err)
 	private, err := x509.MarshalPKCS8PrivateKey(key)
 	s.must(err)
