@@ -12,26 +12,26 @@ import (
 	"time"
 )
 
-// exhibit is one patch. Its file begins with a header, as a letter does:
+// exhibit is a patch that plants a defect. Its file starts with a MIME-style header:
 //
-//	Breaks: what the patch takes away
-//	Rule:   which rule that is
-//	Run:    the command that must fail, without a shell
-//	Fails:  by which text, a regular expression
-//	Within: how long the command may take
+//	Breaks: the behavior that the patch breaks
+//	Rule:   the invariant that it violates
+//	Run:    the command that must fail, run without a shell
+//	Fails:  a regular expression that the command's output must match
+//	Within: the command's timeout
 //
-// After an empty line there may be words on why the defect looks as it does here, and then comes the diff.
+// A blank line, an optional explanation and the diff follow.
 type exhibit struct {
 	name, breaks, rule, run string
 	fails                   *regexp.Regexp
-	within                  time.Duration
+	timeout                 time.Duration
 	patch                   []byte
 }
 
-// folder is where the exhibits are, in the tree.
+// folder is the directory of the patches, relative to the repository root.
 const folder = "chaos/exhibits"
 
-// load reads all exhibits of a tree, in the order of their names.
+// load reads all exhibits under root, sorted by name.
 func load(root string) ([]*exhibit, error) {
 	paths, err := filepath.Glob(filepath.Join(root, folder, "*.patch"))
 	if err != nil {
@@ -53,7 +53,7 @@ func load(root string) ([]*exhibit, error) {
 	return all, nil
 }
 
-// parse reads one exhibit.
+// parse parses a patch file.
 func parse(name string, body []byte) (*exhibit, error) {
 	header, err := textproto.NewReader(bufio.NewReader(bytes.NewReader(body))).ReadMIMEHeader()
 	if err != nil {
@@ -71,7 +71,7 @@ func parse(name string, body []byte) (*exhibit, error) {
 	if e.fails, err = regexp.Compile(header.Get("Fails")); err != nil {
 		return nil, fmt.Errorf("header Fails: %w", err)
 	}
-	if e.within, err = time.ParseDuration(header.Get("Within")); err != nil {
+	if e.timeout, err = time.ParseDuration(header.Get("Within")); err != nil {
 		return nil, fmt.Errorf("header Within: %w", err)
 	}
 	if !bytes.Contains(body, []byte("\ndiff --git ")) {
@@ -80,17 +80,17 @@ func parse(name string, body []byte) (*exhibit, error) {
 	return e, nil
 }
 
-// outcome is what a command did.
+// outcome is the result of running a command.
 type outcome struct {
 	output string
-	// err is nil when it passed.
+	// err is nil if the command succeeded.
 	err error
-	// late: it was ended at the end of its time.
-	late bool
+	// timedOut means that the command was killed at its deadline.
+	timedOut bool
 }
 
-// unbroken says what is wrong with what the command did without the patch; "" when it passed.
-func (e *exhibit) unbroken(o outcome) string {
+// checkBaseline returns what is wrong with a run without the patch, or "" if it passed.
+func (e *exhibit) checkBaseline(o outcome) string {
 	switch {
 	case o.err != nil:
 		return fmt.Sprintf("the suite fails without it: %v", o.err)
@@ -100,11 +100,11 @@ func (e *exhibit) unbroken(o outcome) string {
 	return ""
 }
 
-// judge says why what the command did with the patch is no catch; "" when it is one.
-func (e *exhibit) judge(o outcome) string {
+// checkDetected returns why a run with the patch does not count as detecting the defect, or "" if it does.
+func (e *exhibit) checkDetected(o outcome) string {
 	switch {
-	case o.late:
-		return fmt.Sprintf("the command did not end within %v", e.within)
+	case o.timedOut:
+		return fmt.Sprintf("the command did not end within %v", e.timeout)
 	case o.err == nil:
 		return "the command passes"
 	case strings.Contains(o.output, "[build failed]") || strings.Contains(o.output, "[setup failed]"):

@@ -38,7 +38,7 @@ func TestEveryExhibitStillApplies(t *testing.T) {
 			if len(names) == 0 {
 				t.Fatal("it changes no file that is there")
 			}
-			if err := copied.take(root, names); err != nil {
+			if err := copied.copyFiles(root, names); err != nil {
 				t.Fatal(err)
 			}
 			if err := copied.apply(t.Context(), e.patch); err != nil {
@@ -51,8 +51,8 @@ func TestEveryExhibitStillApplies(t *testing.T) {
 					t.Errorf("%s is as it was: %v", name, errors.Join(berr, aerr))
 				}
 			}
-			if e.within > 10*time.Minute || !strings.HasPrefix(e.run, "go test ") {
-				t.Errorf("%q within %v: an exhibit is caught by a test, in minutes", e.run, e.within)
+			if e.timeout > 10*time.Minute || !strings.HasPrefix(e.run, "go test ") {
+				t.Errorf("%q within %v: an exhibit is caught by a test, in minutes", e.run, e.timeout)
 			}
 			if !bytes.Contains(readme, []byte("`"+e.name+"`")) {
 				t.Error("README.md does not name it")
@@ -65,7 +65,7 @@ func TestEveryExhibitStillApplies(t *testing.T) {
 func TestAHeaderIsReadOrRefusedByName(t *testing.T) {
 	good := "Breaks: all\n  of it\nRule: C1\nRun: go test ./x\nFails: lost .* entries\nWithin: 2m\n\nWhy.\n\ndiff --git a/x b/x\n"
 	e, err := parse("x", []byte(good))
-	if err != nil || e.breaks != "all of it" || e.run != "go test ./x" || e.within != 2*time.Minute || !e.fails.MatchString("lost 3 entries") {
+	if err != nil || e.breaks != "all of it" || e.run != "go test ./x" || e.timeout != 2*time.Minute || !e.fails.MatchString("lost 3 entries") {
 		t.Errorf("got %+v, %v", e, err)
 	}
 	for want, body := range map[string]string{
@@ -167,12 +167,12 @@ func TestACommandEndsWithAllThatItStarted(t *testing.T) {
 		t.Fatal(err)
 	}
 	got, took := here.command(t.Context(), time.Second, filepath.Join(here.dir, "run"))
-	if !got.late || took > 30*time.Second {
+	if !got.timedOut || took > 30*time.Second {
 		t.Errorf("got %+v after %v", got, took)
 	}
-	e := &exhibit{fails: regexp.MustCompile("one is"), within: time.Second}
-	if wrong := e.judge(got); wrong != "the command did not end within 1s" {
-		t.Errorf("judged %q", wrong)
+	e := &exhibit{fails: regexp.MustCompile("one is"), timeout: time.Second}
+	if problem := e.checkDetected(got); problem != "the command did not end within 1s" {
+		t.Errorf("judged %q", problem)
 	}
 }
 

@@ -1,15 +1,18 @@
-// Command exhibits shows that the suite sees what it is for. Each *.patch beside it is a defect that somebody has once
-// built, or would build if he did not know better. The command puts each into a copy of the tree, and demands that the
-// suite fails there by the words that the patch names.
+// Command exhibits verifies that the test suite detects known defects. Each *.patch file in its directory plants a past
+// or plausible bug. The command applies each patch to a copy of the source tree and requires a test to fail with the
+// output that the patch specifies.
 //
-// What it promises:
+// # Guarantees
 //
-//  1. The tree itself is never changed: the copy is of what git knows, and of what it would add.
-//  2. Caught means: the same command passes without the patch, and with it still builds, runs, and fails with the
-//     text that was named. What does not build, fails by other words or takes too long is not caught.
-//  3. A patch that does not apply any more is an error. The test of this package, which `make check` runs, says so first.
+//   - The source tree is never modified. The copy contains the tracked files and the untracked files that Git does not
+//     ignore.
+//   - A defect counts as caught only if the command passes without the patch, and builds, runs and fails with the
+//     expected output with it. A build failure, a different failure or a timeout does not count.
+//   - A patch that no longer applies is an error. This package's test, which `make check` runs, also reports it.
 //
-// What it does not: one defect stands for its kind only, and chance has a part in some of the tests. README.md says which.
+// # Non-guarantees
+//
+// Each patch is only one example of its kind of defect, and some of the tests are probabilistic. README.md lists them.
 package main
 
 import (
@@ -37,7 +40,7 @@ func main() {
 	}
 }
 
-// run shows all exhibits whose name matches.
+// run checks all exhibits whose names match only.
 func run(ctx context.Context, root, only string, out io.Writer) (err error) {
 	match, err := regexp.Compile(only)
 	if err != nil {
@@ -53,43 +56,43 @@ func run(ctx context.Context, root, only string, out io.Writer) (err error) {
 	}
 	defer func() { err = errors.Join(err, copied.remove()) }()
 	r := runner{tree: copied, out: out, passed: map[string]bool{}}
-	shown, caught := 0, 0
+	checked, caught := 0, 0
 	for _, e := range all {
 		if !match.MatchString(e.name) {
 			continue
 		}
-		shown++
-		if ok, err := r.show(ctx, e); err != nil {
+		checked++
+		if ok, err := r.check(ctx, e); err != nil {
 			return fmt.Errorf("%s: %w", e.name, err)
 		} else if ok {
 			caught++
 		}
 	}
-	fmt.Fprintf(out, "%d of %d caught\n", caught, shown)
-	if shown == 0 || caught < shown {
-		return fmt.Errorf("%d of %d exhibits are not caught: a suite that does not see them is the defect", shown-caught, shown)
+	fmt.Fprintf(out, "%d of %d caught\n", caught, checked)
+	if checked == 0 || caught < checked {
+		return fmt.Errorf("%d of %d exhibits are not caught: a suite that does not see them is the defect", checked-caught, checked)
 	}
 	return nil
 }
 
-// runner shows one exhibit after the other in one copy of the tree.
+// runner checks exhibits one at a time in a single copy of the tree.
 type runner struct {
 	tree *tree
 	out  io.Writer
-	// passed are commands that pass without a patch.
+	// passed holds the commands that are known to pass without a patch.
 	passed map[string]bool
 }
 
-// show demands that the exhibit's command passes, and fails once the patch is in the tree. An error ends everything: the
-// copy is not what it should be.
-func (r *runner) show(ctx context.Context, e *exhibit) (caught bool, err error) {
+// check verifies that the exhibit's command passes without the patch and fails with it. An error aborts the whole run,
+// because the copy may be in an unexpected state.
+func (r *runner) check(ctx context.Context, e *exhibit) (caught bool, err error) {
 	if command := e.run; !r.passed[command] {
-		got, took := r.tree.command(ctx, e.within, command)
+		got, took := r.tree.command(ctx, e.timeout, command)
 		if ctx.Err() != nil {
 			return false, context.Cause(ctx)
 		}
-		if wrong := e.unbroken(got); wrong != "" {
-			r.say(e, wrong, took, got.output)
+		if problem := e.checkBaseline(got); problem != "" {
+			r.printResult(e, problem, took, got.output)
 			return false, nil
 		}
 		r.passed[command] = true
@@ -97,27 +100,27 @@ func (r *runner) show(ctx context.Context, e *exhibit) (caught bool, err error) 
 	if err := r.tree.apply(ctx, e.patch); err != nil {
 		return false, err
 	}
-	defer func() { err = errors.Join(err, r.tree.takeBack(ctx, e.patch)) }()
-	got, took := r.tree.command(ctx, e.within, e.run)
+	defer func() { err = errors.Join(err, r.tree.revert(ctx, e.patch)) }()
+	got, took := r.tree.command(ctx, e.timeout, e.run)
 	if ctx.Err() != nil {
 		return false, context.Cause(ctx)
 	}
-	wrong := e.judge(got)
-	r.say(e, wrong, took, got.output)
-	return wrong == "", nil
+	problem := e.checkDetected(got)
+	r.printResult(e, problem, took, got.output)
+	return problem == "", nil
 }
 
-// tail is how much of an output is shown of what is not caught.
-const tail = 4000
+// outputTail is the number of bytes of output shown for a defect that was not caught.
+const outputTail = 4000
 
-// say writes a line of the table.
-func (r *runner) say(e *exhibit, wrong string, took time.Duration, output string) {
+// printResult prints one row of the result table.
+func (r *runner) printResult(e *exhibit, problem string, took time.Duration, output string) {
 	verdict := "caught"
-	if wrong != "" {
-		verdict = "NOT CAUGHT: " + wrong
+	if problem != "" {
+		verdict = "NOT CAUGHT: " + problem
 	}
 	fmt.Fprintf(r.out, "%-34s %-12s %6s  %s\n", e.name, e.rule, took.Round(time.Second/10), verdict)
-	if wrong != "" {
-		fmt.Fprintf(r.out, "  %s\n%s\n", e.run, output[max(0, len(output)-tail):])
+	if problem != "" {
+		fmt.Fprintf(r.out, "  %s\n%s\n", e.run, output[max(0, len(output)-outputTail):])
 	}
 }

@@ -15,19 +15,19 @@ import (
 )
 
 const (
-	// gitTime ends a call of git.
-	gitTime = time.Minute
-	// afterEnd is how long the pipes of a command that was ended are waited for.
-	afterEnd = 5 * time.Second
+	// gitTimeout limits each Git command.
+	gitTimeout = time.Minute
+	// waitDelay is how long to wait for the pipes of a killed command to close.
+	waitDelay = 5 * time.Second
 )
 
-// tree is a copy of the tree that patches are put into.
+// tree is a copy of the source tree to which patches are applied.
 type tree struct{ dir string }
 
-// copyTree copies what git knows of the tree at root, as it is now, and what it would add.
+// copyTree copies the working tree at root to a temporary directory, except for the files that Git ignores.
 func copyTree(ctx context.Context, root string) (_ *tree, err error) {
 	here := &tree{dir: root}
-	listed, _ := here.exec(ctx, gitTime, nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
+	listed, _ := here.exec(ctx, gitTimeout, nil, "git", "ls-files", "-z", "--cached", "--others", "--exclude-standard")
 	if listed.err != nil {
 		return nil, fmt.Errorf("list the files of %s: %w: %s", root, listed.err, listed.output)
 	}
@@ -41,11 +41,11 @@ func copyTree(ctx context.Context, root string) (_ *tree, err error) {
 			err = errors.Join(err, to.remove())
 		}
 	}()
-	return to, to.take(root, strings.Split(strings.TrimSuffix(listed.output, "\x00"), "\x00"))
+	return to, to.copyFiles(root, strings.Split(strings.TrimSuffix(listed.output, "\x00"), "\x00"))
 }
 
-// take copies files of the tree at root; one that was removed there and not yet from git's index is none.
-func (t *tree) take(root string, names []string) error {
+// copyFiles copies the named regular files from root. It skips files that were deleted but are still in Git's index.
+func (t *tree) copyFiles(root string, names []string) error {
 	for _, name := range names {
 		from, to := filepath.Join(root, name), filepath.Join(t.dir, name)
 		info, err := os.Lstat(from)
@@ -71,42 +71,42 @@ func (t *tree) take(root string, names []string) error {
 
 func (t *tree) remove() error { return os.RemoveAll(t.dir) }
 
-// apply puts a patch into the tree.
+// apply applies a patch to the tree.
 func (t *tree) apply(ctx context.Context, patch []byte) error {
-	done, _ := t.exec(ctx, gitTime, patch, "git", "apply", "--whitespace=nowarn")
+	done, _ := t.exec(ctx, gitTimeout, patch, "git", "apply", "--whitespace=nowarn")
 	if done.err != nil {
 		return fmt.Errorf("it does not apply any more: make it anew for the code as it is: %s", done.output)
 	}
 	return nil
 }
 
-// takeBack makes the tree what it was.
-func (t *tree) takeBack(ctx context.Context, patch []byte) error {
-	done, _ := t.exec(context.WithoutCancel(ctx), gitTime, patch, "git", "apply", "--whitespace=nowarn", "--reverse")
+// revert reverses a patch.
+func (t *tree) revert(ctx context.Context, patch []byte) error {
+	done, _ := t.exec(context.WithoutCancel(ctx), gitTimeout, patch, "git", "apply", "--whitespace=nowarn", "--reverse")
 	if done.err != nil {
 		return fmt.Errorf("take the patch back: %w: %s", done.err, done.output)
 	}
 	return nil
 }
 
-// command runs a command line in the tree. There is no shell: words are what stands between spaces.
-func (t *tree) command(ctx context.Context, within time.Duration, line string) (outcome, time.Duration) {
+// command runs a command line in the tree. It splits the line at spaces and does not use a shell.
+func (t *tree) command(ctx context.Context, timeout time.Duration, line string) (outcome, time.Duration) {
 	words := strings.Fields(line)
-	return t.exec(ctx, within, nil, words[0], words[1:]...)
+	return t.exec(ctx, timeout, nil, words[0], words[1:]...)
 }
 
-// exec runs a program in the tree, with all that it starts in a group of its own, so that all of it ends.
-func (t *tree) exec(ctx context.Context, within time.Duration, input []byte, name string, args ...string) (outcome, time.Duration) {
+// exec runs a program in the tree in its own process group, so that cancellation also kills its children.
+func (t *tree) exec(ctx context.Context, timeout time.Duration, input []byte, name string, args ...string) (outcome, time.Duration) {
 	began := time.Now()
-	ctx, cancel := context.WithTimeout(ctx, within)
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	c := exec.CommandContext(ctx, name, args...)
 	c.Dir, c.Stdin = t.dir, bytes.NewReader(input)
-	// Git must not take the copy for a folder of a repository that happens to be above it: it would apply nothing, and say so to nobody.
+	// Prevent Git from finding an enclosing repository, in which case it would silently apply nothing.
 	c.Env = append(os.Environ(), "GIT_CEILING_DIRECTORIES="+filepath.Dir(t.dir))
 	c.SysProcAttr = &syscall.SysProcAttr{Setpgid: true}
 	c.Cancel = func() error { return syscall.Kill(-c.Process.Pid, syscall.SIGKILL) }
-	c.WaitDelay = afterEnd
+	c.WaitDelay = waitDelay
 	output, err := c.CombinedOutput()
-	return outcome{output: string(output), err: err, late: errors.Is(ctx.Err(), context.DeadlineExceeded)}, time.Since(began)
+	return outcome{output: string(output), err: err, timedOut: errors.Is(ctx.Err(), context.DeadlineExceeded)}, time.Since(began)
 }
