@@ -1,6 +1,14 @@
-// Package verb has what the packages of the command line share: how a verb asks, shows, reads a time and follows a stream.
+// Package verb provides helpers for commands: printing lines and warnings, confirmation flags, parsing times, and reading
+// a response stream. "Verb" is an older word for a command.
 //
-// It promises that a stream which falls silent ends with an error. It knows no service, and no exit code.
+// # Guarantees
+//
+//   - Say and Warn escape control characters in their string and error arguments.
+//   - Receive returns an error if a stream stays silent for three minutes.
+//
+// # Non-guarantees
+//
+//   - The package does not connect to a node, and assigns no exit codes.
 package verb
 
 import (
@@ -18,16 +26,16 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// Consent is the flags of a verb that shows a change before it makes it.
+// Consent holds the flags --yes and --dry-run of a command that previews a change before it applies it.
 type Consent struct{ Yes, Dry bool }
 
-// Flags gives them to a verb.
+// Flags adds --yes and --dry-run to cmd.
 func (c *Consent) Flags(cmd *cobra.Command) {
 	cmd.Flags().BoolVarP(&c.Yes, "yes", "y", false, "do not ask for confirmation")
 	cmd.Flags().BoolVar(&c.Dry, "dry-run", false, "show what would change, without changing anything")
 }
 
-// Lines is an argument of Say that the program has composed of several lines.
+// Lines is an argument of Say whose newlines are kept. Use it only for text that the program composed itself.
 type Lines string
 
 // Say writes a line and ignores write errors. Strings and errors among args are escaped, so only format and Lines can start
@@ -67,42 +75,44 @@ func Warn(w io.Writer, warnings []string) {
 	}
 }
 
-// WarnOfProject tells who may have meant a project that a bare name is not one.
+// WarnOfProject prints a warning if name has no slash or wildcard, because the user may have meant a whole project.
 func WarnOfProject(w io.Writer, name string) {
 	if name != "" && !strings.ContainsAny(name, "/*") {
 		Say(w, "warning: %s matches only one repository. Use '%[1]s/**' for the project, or '**' for all repositories", name)
 	}
 }
 
-// Cell is a list as a column has it.
+// Cell joins words with commas for a table cell. It returns "-" if the result is empty.
 func Cell(words ...string) string { return cmp.Or(strings.Join(words, ", "), "-") }
 
-// silence is how long a node may send nothing. It sends between its steps, and gives up on one well before.
-const silence = 3 * time.Minute
+// streamIdleTimeout is how long a node may send nothing. A node sends a message between the steps of its work, and each
+// step has a much shorter timeout.
+const streamIdleTimeout = 3 * time.Minute
 
-// Receive makes a call that answers with a stream, and hands each message to take.
-func Receive[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, take func(*Res) error) error {
+// Receive opens a server stream with call, and passes each message to handle. It fails if the node sends nothing for
+// three minutes.
+func Receive[Req, Res any](ctx context.Context, call func(context.Context, *Req) (*connect.ServerStreamForClient[Res], error), req *Req, handle func(*Res) error) error {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	patience := time.AfterFunc(silence, cancel)
-	defer patience.Stop()
+	idle := time.AfterFunc(streamIdleTimeout, cancel)
+	defer idle.Stop()
 	stream, err := call(ctx, req)
 	if err != nil {
 		return err
 	}
-	for stream.Receive() && patience.Stop() { // a pager may take its time
-		if err := take(stream.Msg()); err != nil {
+	for stream.Receive() && idle.Stop() { // time in handle does not count: a pager may block it
+		if err := handle(stream.Msg()); err != nil {
 			return err
 		}
-		patience.Reset(silence)
+		idle.Reset(streamIdleTimeout)
 	}
-	if !patience.Stop() {
-		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the node has sent nothing for %v", silence))
+	if !idle.Stop() {
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the node has sent nothing for %v", streamIdleTimeout))
 	}
 	return stream.Err()
 }
 
-// Count is a number with its noun.
+// Count formats a number and a noun, such as "1 tag" or "2 tags".
 func Count[N int | int32 | int64](n N, noun string) string {
 	if n != 1 {
 		noun += "s"

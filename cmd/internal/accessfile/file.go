@@ -31,18 +31,18 @@ const fileKind yamlfile.Kind = "access rules"
 
 const partialComment = "# Only what touches the repositories of who printed it. Applied by an admin of more, it removes the rest."
 
-// File is what a file of rules says.
+// File is a parsed file of access rules.
 type File struct {
 	Policy *metav1.Policy
-	// Sections are those that it has, also as empty lists.
+	// Sections names the sections in the file, including those that are empty lists.
 	Sections []string
-	// Ragged is the number of its last line if that has no end, as in a file that was cut; else 0.
+	// Ragged is the number of the last line if that line has no final newline, as in a truncated file. Otherwise it is 0.
 	Ragged int
-	// Partial says that it was printed by somebody who sees only a part of the rules.
+	// Partial reports that the file was printed for a user who can see only part of the rules.
 	Partial bool
 }
 
-// field is a key of an entry, with the place of its value: a *string, *[]string or *[]*metav1.Trust.
+// field is a key of an entry and a pointer to its value: a *string, *[]string or *[]*metav1.Trust.
 type field struct {
 	key   string
 	value any
@@ -62,7 +62,7 @@ func robotFields(r *metav1.Robot) []field {
 	return []field{{"name", &r.Name}, {"description", &r.Description}, {"from", &r.From}, {"trust", &r.Trust}}
 }
 
-// Parse reads the file that messages call path. The error is a *config.Error, with the line of each fault.
+// Parse parses body. path is used only in messages. The error is a *config.Error with the line of each problem.
 func Parse(path string, body []byte) (*File, error) {
 	r := &parser{File: File{Policy: &metav1.Policy{}}, Reader: fileKind.Parse(path, body, expectedSections), lines: map[string][]map[string]int{}}
 	if r.Root != nil {
@@ -81,7 +81,7 @@ func Parse(path string, body []byte) (*File, error) {
 type parser struct {
 	File
 	*yamlfile.Reader
-	// lines has, for each entry of a section, the line of each key, and under "" its own.
+	// lines has, for each entry of each section, the line of each key. The key "" has the line of the entry itself.
 	lines map[string][]map[string]int
 }
 
@@ -89,7 +89,7 @@ const expectedSections = "at least one of the sections groups, rules, protect an
 
 func (r *parser) parseSection(key, value *yaml.Node) {
 	switch name := key.Value; {
-	case strings.HasPrefix(name, "x-"): // a place for anchors
+	case strings.HasPrefix(name, "x-"): // extension keys can hold YAML anchors
 		return
 	case !slices.Contains([]string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}, name):
 		r.Unexpected(key, "unknown key", expectedSections)
@@ -156,7 +156,7 @@ func (r *parser) setField(section string, fields []field, key, value *yaml.Node)
 	}
 }
 
-// filled reads a list that must not be empty.
+// nonEmptyList parses a list that must not be empty.
 func (r *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
 	switch {
 	case !yamlfile.Null(value) && (value.Value != "" || len(value.Content) > 0):
@@ -169,7 +169,7 @@ func (r *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
 	return nil
 }
 
-// check gives the faults that package policy finds their lines. Those of a field begin with its key.
+// validate checks the policy and reports each problem with its line. The message for a field starts with the field's key.
 func (r *parser) validate() {
 	if len(r.Sections) == 0 {
 		r.Fail(0, "", "is empty, expected %s", expectedSections)

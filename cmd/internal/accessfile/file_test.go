@@ -160,7 +160,7 @@ func TestACutWithinALineIsNoticed(t *testing.T) {
 	}
 }
 
-// FuzzParse: what is read is valid, and is the same once it is printed and read again.
+// FuzzParse checks that a parsed policy is valid, and is unchanged after it is formatted and parsed again.
 func FuzzParse(f *testing.F) {
 	f.Add(example(f))
 	f.Add("groups: {'<<': [], 'null': ['user:a, b'], '1.10': 'user:#é'}\nrobots: [{name: '1', description: ' a: b ', from: '::1'}]")

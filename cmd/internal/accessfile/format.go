@@ -8,8 +8,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Format writes a policy as a file. It has all sections, so that applying it also removes what came later. One that is
-// partial says so at its top.
+// Format formats a policy as a file. The file has all sections, so applying it also removes entries that were added
+// later. If partial is set, the file starts with a comment that says so.
 func Format(p *metav1.Policy, partial bool) ([]byte, error) {
 	groups := &yaml.Node{Kind: yaml.MappingNode}
 	for _, g := range p.GetGroups() {

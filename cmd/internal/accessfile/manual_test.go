@@ -26,7 +26,7 @@ func manual(t *testing.T) string {
 	return all.String()
 }
 
-// table answers the cells of the manual's table whose first column has this head, without the line below the heads.
+// table returns the cells of the manual's table whose first column has this heading, without the separator row.
 func table(t *testing.T, head string) (rows [][]string) {
 	t.Helper()
 	text := regexp.MustCompile(`(?m)^\| ` + head + ` \|.*\n(\|.*\n)+`).FindString(manual(t))

@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// trusts reads a robot's mappings. One may stand for a list of one.
+// parseTrusts parses the trust entries of a robot account. A single entry can be written without a list.
 func (r *parser) parseTrusts(where string, n *yaml.Node) (out []*metav1.Trust) {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {

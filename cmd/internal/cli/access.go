@@ -23,7 +23,7 @@ func newAccess(a *app) *cobra.Command {
 		newAccessApply(a), newAccessShow(a), newAccessHistory(a), newAccessCheck(a), newAccessPermissions(a), newAccessSubjects(a))
 }
 
-// revisionOf answers --revision; nil unless it is given.
+// revisionFlag returns the value of --revision, or nil if the flag was not given.
 func revisionFlag(cmd *cobra.Command) *uint64 {
 	n, err := cmd.Flags().GetUint64("revision")
 	if err != nil || !cmd.Flags().Changed("revision") {
@@ -47,7 +47,7 @@ func newAccessShow(a *app) *cobra.Command {
 				return err
 			}
 			return a.show(res, func(w io.Writer) {
-				_, _ = w.Write(text) // Show tells what goes wrong
+				_, _ = w.Write(text) // show returns write errors
 			})
 		},
 	}
@@ -55,7 +55,7 @@ func newAccessShow(a *app) *cobra.Command {
 	return cmd
 }
 
-// namedChanges is how many entries a line of the history names; more are counted.
+// maxNamedChanges is the most entries that a line of the history names. Larger changes are only counted.
 const maxNamedChanges = 4
 
 func newAccessHistory(a *app) *cobra.Command {
@@ -125,13 +125,13 @@ func newAccessSubjects(a *app) *cobra.Command {
 					rows = append(rows, []string{g.GetSubject(), verb.Cell(g.GetVerbs()...), verb.Cell(g.GetRules()...), verb.Cell(g.GetGroups()...), verb.Cell(g.GetNotes()...)})
 				}
 				a.writeTable(w, "WHO\tMAY\tRULES\tGROUPS\tNOTES", rows)
-				may := func(who []string) string { return cmp.Or(strings.Join(who, ", "), "anyone that the rules allow") }
-				for _, one := range res.GetProtections() {
-					tags := verb.Cell(one.GetTags()...)
-					if except := one.GetExceptTags(); len(except) > 0 {
+				may := func(member []string) string { return cmp.Or(strings.Join(member, ", "), "anyone that the rules allow") }
+				for _, protection := range res.GetProtections() {
+					tags := verb.Cell(protection.GetTags()...)
+					if except := protection.GetExceptTags(); len(except) > 0 {
 						tags += " except " + verb.Cell(except...)
 					}
-					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", one.GetName(), tags, may(one.GetMove()), may(one.GetDelete()))
+					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", protection.GetName(), tags, may(protection.GetMove()), may(protection.GetDelete()))
 				}
 				verb.Warn(w, res.GetWarnings())
 			})

@@ -19,7 +19,7 @@ import (
 
 func newAccessApply(a *app) *cobra.Command {
 	var c verb.Consent
-	var end string
+	var removeRule string
 	cmd := &cobra.Command{
 		Use: "apply FILE", Short: "Preview and apply access rules from a file",
 		Long: "Apply access rules from a file to all nodes at once. Use - as FILE to read standard input.\n\n" +
@@ -30,16 +30,16 @@ func newAccessApply(a *app) *cobra.Command {
 			"  pontoon access show --revision 7 | pontoon access apply - --yes     # roll back",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if end != "" && end != policy.InitialName {
-				return usageErrorf(cmd, "--remove-rule: got %q, expected %s: to remove any other rule, delete it from the file", end, policy.InitialName)
+			if removeRule != "" && removeRule != policy.InitialName {
+				return usageErrorf(cmd, "--remove-rule: got %q, expected %s: to remove any other rule, delete it from the file", removeRule, policy.InitialName)
 			}
 			file, err := readAccessFile(args[0], cmd.InOrStdin())
 			if err != nil {
 				return err
 			}
-			return a.changeAccessRules(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
+			return a.changeAccessRules(cmd, c, func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error) {
 				res, err := call(cmd.Context(), a, accessService, accessClient.ApplyPolicy, &adminv1.ApplyPolicyRequest{
-					Policy: file.Policy, Sections: file.Sections, EndInitial: end != "", Revision: revision, DryRun: dry, Partial: file.Partial,
+					Policy: file.Policy, Sections: file.Sections, EndInitial: removeRule != "", Revision: revision, DryRun: dryRun, Partial: file.Partial,
 				})
 				if file.Ragged > 0 && slices.ContainsFunc(res.GetChange().GetChanges(), removesEntries) {
 					err = &config.Error{Problems: []config.Problem{config.ProblemAt(args[0], file.Ragged, "",
@@ -51,12 +51,12 @@ func newAccessApply(a *app) *cobra.Command {
 	}
 	c.Flags(cmd)
 	cmd.Flags().Uint64("revision", 0, "apply only if the rules are still at this revision, which --dry-run prints")
-	cmd.Flags().StringVar(&end, "remove-rule", "", "remove the rule `initial`, which gives every user in the htpasswd file full access")
+	cmd.Flags().StringVar(&removeRule, "remove-rule", "", "remove the rule `initial`, which gives every user in the htpasswd file full access")
 	flagAlias(cmd, "end", "remove-rule")
 	return cmd
 }
 
-// takesAway says whether a change could come of text that is missing.
+// removesEntries reports whether a change removes something, and could therefore result from a truncated file.
 func removesEntries(c *adminv1.EntryChange) bool {
 	if c.GetSection() == policy.SectionRules && c.GetName() == policy.InitialName {
 		return false
@@ -72,9 +72,10 @@ func readAccessFile(path string, in io.Reader) (*accessfile.File, error) {
 	return accessfile.Parse(path, body)
 }
 
-// change previews, asks, and changes the revision of that preview or none.
-func (a *app) changeAccessRules(cmd *cobra.Command, c verb.Consent, ask func(revision *uint64, dry bool) (*adminv1.PolicyChange, error)) error {
-	res, err := ask(revisionFlag(cmd), true)
+// changeAccessRules previews a change, asks for confirmation, and applies it. The change fails if the rules are no longer
+// at the revision of the preview.
+func (a *app) changeAccessRules(cmd *cobra.Command, c verb.Consent, send func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error)) error {
+	res, err := send(revisionFlag(cmd), true)
 	if err != nil {
 		return err
 	}
@@ -94,7 +95,7 @@ func (a *app) changeAccessRules(cmd *cobra.Command, c verb.Consent, ask func(rev
 		}
 		preview = ""
 	}
-	if res, err = ask(&revision, false); err != nil {
+	if res, err = send(&revision, false); err != nil {
 		return err
 	}
 	return a.show(res, func(w io.Writer) {
@@ -111,7 +112,7 @@ func changeHeadline(c *adminv1.EntryChange) string {
 	return changeSigns[c.GetKind()] + " " + sectionNouns[c.GetSection()] + " " + c.GetName()
 }
 
-// difference is a change for people: its entries, who loses what, and the warnings.
+// formatAccessChange formats the changed entries, the permissions that users lose, and the warnings.
 func formatAccessChange(change *adminv1.PolicyChange) string {
 	w := &strings.Builder{}
 	for _, c := range change.GetChanges() {

@@ -29,12 +29,12 @@ func newAccessCheck(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			answer, exit := "no", error(&exitError{code: exitFailure})
+			result, exit := "no", error(&exitError{code: exitFailure})
 			if res.GetAllowed() {
-				answer, exit = "yes", nil
+				result, exit = "yes", nil
 			}
 			return cmp.Or(a.show(res, func(w io.Writer) {
-				verb.Say(w, "%s: %s", answer, res.GetReason())
+				verb.Say(w, "%s: %s", result, res.GetReason())
 				for _, g := range res.GetGroups() {
 					verb.Say(w, "%s", a.formatGroupOrigin(g, res.GetRule()))
 				}

@@ -16,7 +16,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// handOver prints a new secret alone, so that it can be piped, and all words beside it on standard error.
+// showIssuedSecret prints only the new secret on standard output, so that it can be piped. The details go to standard
+// error.
 func (a *app) showIssuedSecret(cmd *cobra.Command, s *adminv1.IssuedSecret) error {
 	return a.show(s, func(w io.Writer) {
 		_, name, _ := strings.Cut(s.GetSubject(), ":")
@@ -48,10 +49,10 @@ func (a *app) secretCells(s *adminv1.Secret) []string {
 
 const revokeLeakedHelp = "To revoke a leaked secret, use - and pass the secret on standard input. Only its ID is sent to the registry."
 
-// secretBound is how much of standard input is read for a secret, in bytes.
+// maxSecretInput is the number of bytes that are read from standard input for a secret.
 const maxSecretInput = 4096
 
-// idOf answers the id of a secret; empty for any other text.
+// secretID returns the ID of a secret, or "" if text is not a secret.
 func secretID(text string) string {
 	if _, sum, ok := policy.ParseSecret(strings.TrimSpace(text)); ok {
 		return meta.SecretID(sum)
@@ -59,7 +60,8 @@ func secretID(text string) string {
 	return ""
 }
 
-// revoke ends a secret by its id or text, or for an empty one all of the subject.
+// revokeSecret revokes one secret. id is its ID, the secret itself, or "-" to read the secret from standard input. An
+// empty id revokes all secrets of the subject.
 func (a *app) revokeSecret(cmd *cobra.Command, subject, id string) error {
 	if id == "-" {
 		text, err := io.ReadAll(yamlfile.UTF8(io.LimitReader(cmd.InOrStdin(), maxSecretInput)))
@@ -83,7 +85,7 @@ func (a *app) revokeSecret(cmd *cobra.Command, subject, id string) error {
 	})
 }
 
-// toggle is the verb disable or enable, of users or robots.
+// newEnableOrDisable returns the command "enable" or "disable" for users or for robot accounts.
 func newEnableOrDisable(a *app, kind, name, short string) *cobra.Command {
 	return &cobra.Command{
 		Use: name + " NAME", Short: short,

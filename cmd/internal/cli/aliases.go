@@ -13,8 +13,8 @@ import (
 //   - A renamed flag is declared with flagAlias.
 //   - A command that has moved stays at its old path as a hidden command, and its successor is marked with replaces.
 
-// formerly is the key of the annotation that holds the old name of a flag or the old path of a command.
-const formerly = "formerly"
+// oldNameAnnotation is the key of the annotation that holds the old name of a flag or the old path of a command.
+const oldNameAnnotation = "formerly"
 
 // hideAliases removes the "Aliases" section from the help of root and all its subcommands.
 func hideAliases(root *cobra.Command) {
@@ -24,7 +24,7 @@ func hideAliases(root *cobra.Command) {
 // flagAlias makes cmd accept old as another name of its flag name, which must already be defined.
 func flagAlias(cmd *cobra.Command, old, name string) {
 	flags := cmd.Flags()
-	flags.Lookup(name).Annotations = map[string][]string{formerly: {old}}
+	flags.Lookup(name).Annotations = map[string][]string{oldNameAnnotation: {old}}
 	next := flags.GetNormalizeFunc()
 	flags.SetNormalizeFunc(func(f *pflag.FlagSet, given string) pflag.NormalizedName {
 		if given == old {
@@ -36,6 +36,6 @@ func flagAlias(cmd *cobra.Command, old, name string) {
 
 // replaces records that cmd is the successor of an old command line, such as "verdict explain". It returns cmd.
 func replaces(old string, cmd *cobra.Command) *cobra.Command {
-	cmd.Annotations = map[string]string{formerly: old}
+	cmd.Annotations = map[string]string{oldNameAnnotation: old}
 	return cmd
 }

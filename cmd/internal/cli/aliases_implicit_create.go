@@ -7,8 +7,8 @@ import (
 	"github.com/spf13/pflag"
 )
 
-// oldForm is a create command that was released without the word "create", as in `pontoon pin IMAGE --for 30d`. That
-// form keeps working, but the help does not show it.
+// implicitCreate is a create command that was released without the word "create", as in `pontoon pin IMAGE --for 30d`.
+// That form keeps working, but the help does not show it.
 type implicitCreate struct {
 	// create is an instance of the command that is not part of the command tree.
 	create *cobra.Command

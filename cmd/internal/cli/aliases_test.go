@@ -133,11 +133,11 @@ func oldNamesBelow(parent *cobra.Command, prefix string) (names []oldName) {
 		for _, alias := range cmd.Aliases {
 			names = append(names, oldName{prefix + alias, path})
 		}
-		if old := cmd.Annotations[formerly]; old != "" {
+		if old := cmd.Annotations[oldNameAnnotation]; old != "" {
 			names = append(names, oldName{old, path})
 		}
 		cmd.Flags().VisitAll(func(f *pflag.Flag) {
-			for _, old := range f.Annotations[formerly] {
+			for _, old := range f.Annotations[oldNameAnnotation] {
 				names = append(names, oldName{path + " --" + old, path + " --" + f.Name})
 			}
 		})

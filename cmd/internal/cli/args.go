@@ -15,7 +15,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// exactly asks for so many arguments, and says their names when they are not there.
+// exactArgs requires exactly n arguments.
 func exactArgs(n int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) != n {
@@ -25,7 +25,7 @@ func exactArgs(n int) cobra.PositionalArgs {
 	}
 }
 
-// splitReference cuts name<sep>rest at the last sep.
+// splitReference splits s at the last sep, and requires both parts to be non-empty. form describes s in the error.
 func splitReference(cmd *cobra.Command, s, sep, form string) (name, rest string, err error) {
 	i := strings.LastIndex(s, sep)
 	if i <= 0 || i == len(s)-1 {
@@ -43,7 +43,7 @@ func maxArgs(n int) cobra.PositionalArgs {
 	}
 }
 
-// between counts arguments, and refuses an empty one, as of a variable that is not set.
+// rangeArgs requires between least and most arguments. It rejects an empty argument, such as an unset shell variable.
 func rangeArgs(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if slices.Contains(args, "") {
@@ -53,17 +53,17 @@ func rangeArgs(least, most int) cobra.PositionalArgs {
 	}
 }
 
-// optional is the argument that may be left out.
+// optionalArg returns the first argument, or "" if there is none.
 func optionalArg(args []string) string { return cmp.Or(args...) }
 
-// The forms of a reference.
+// The forms of a reference, as they appear in help and error messages.
 const (
 	formPattern = "PATTERN"
 	formTag     = "REPOSITORY:TAG"
 	formDigest  = "REPOSITORY@DIGEST"
 )
 
-// reference has at most one of tag and digest.
+// reference is a repository name or pattern, with either a tag, a digest or neither.
 type reference struct{ repository, tag, digest string }
 
 func parseReference(cmd *cobra.Command, text string, forms ...string) (r reference, err error) {
@@ -85,18 +85,18 @@ func parseReference(cmd *cobra.Command, text string, forms ...string) (r referen
 	return reference{name, tag, digest}, nil
 }
 
-func parseLifetime(cmd *cobra.Command, noun, span, until string) (*durationpb.Duration, error) {
-	if (span == "") == (until == "") {
+func parseLifetime(cmd *cobra.Command, noun, duration, until string) (*durationpb.Duration, error) {
+	if (duration == "") == (until == "") {
 		return nil, usageErrorf(cmd, "a %s needs an end time: use either --for or --until", noun)
 	}
-	if ttl, err := config.ParseDuration(span); err == nil && ttl > 0 {
-		warnIfMinutes(cmd.ErrOrStderr(), "for", span)
+	if ttl, err := config.ParseDuration(duration); err == nil && ttl > 0 {
+		warnIfMinutes(cmd.ErrOrStderr(), "for", duration)
 		return durationpb.New(ttl), nil
 	}
 	if end, ok := verb.ParseTime(until, time.Local); ok && time.Until(end) > 0 {
 		return durationpb.New(time.Until(end)), nil
 	}
-	return nil, usageErrorf(cmd, "got %q, expected an end in the future, as in --for 30d or --until 2027-03-01", span+until)
+	return nil, usageErrorf(cmd, "got %q, expected an end in the future, as in --for 30d or --until 2027-03-01", duration+until)
 }
 
 func (a *app) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinRequest) error {
@@ -121,7 +121,7 @@ func (a *app) setPin(cmd *cobra.Command, image string, req *adminv1.SetPinReques
 	})
 }
 
-// named takes one name. An empty one, as of a variable that is not set, would mean all mirrors.
+// nameArg requires one non-empty name. An empty name, such as an unset shell variable, would select all mirrors.
 func nameArg(cmd *cobra.Command, args []string) error {
 	if len(args) == 1 && args[0] == "" {
 		return usageErrorf(cmd, "NAME is empty")

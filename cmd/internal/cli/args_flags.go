@@ -28,7 +28,7 @@ func nonEmptyFlags(names ...string) func(*cobra.Command, []string) error {
 	}
 }
 
-// span is a flag for a length of time, which stays nil unless it is given. zero is its word for 0.
+// optionalDuration is a duration flag whose value stays nil unless the flag is given. zero is the word that stands for 0.
 type optionalDuration struct {
 	value **durationpb.Duration
 	zero  string

@@ -47,9 +47,9 @@ func newAudit(a *app) *cobra.Command {
 			}
 			var missing, losses []string
 			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
-			err = from.Search(cmd.Context(), q, func(some *adminv1.SearchAuditResponse) error {
-				missing, losses = append(missing, some.GetMissing()...), append(losses, some.GetLosses()...)
-				for _, r := range some.GetRecords() {
+			err = from.Search(cmd.Context(), q, func(part *adminv1.SearchAuditResponse) error {
+				missing, losses = append(missing, part.GetMissing()...), append(losses, part.GetLosses()...)
+				for _, r := range part.GetRecords() {
 					if shown++; a.wantsJSON() {
 						fmt.Fprintf(out, "%s\n", trail.JSON.Encode(r))
 						continue
@@ -88,7 +88,7 @@ func newAudit(a *app) *cobra.Command {
 	return cmd
 }
 
-// columns have fixed widths: lines are shown as they come.
+// auditRowFormat has fixed column widths, because records are printed as they arrive.
 const auditRowFormat = "%-20s  %-17s  %-8s  %-20s  %-15s  %s\n"
 
 func auditDetails(r *trail.Record) string {
@@ -112,7 +112,7 @@ func auditDetails(r *trail.Record) string {
 	return cmp.Or(strings.Join(parts, " "), "-")
 }
 
-// printable quotes a text that would move the cursor, begin a line or turn the direction of writing.
+// quoteUnprintable quotes s if it has characters that could move the cursor, start a line or change the text direction.
 func quoteUnprintable(s string) string {
 	if strings.ContainsFunc(s, func(r rune) bool { return !unicode.IsPrint(r) }) {
 		return strconv.Quote(s)
@@ -120,7 +120,7 @@ func quoteUnprintable(s string) string {
 	return s
 }
 
-// word is a text as one column.
+// auditCell formats s as one column of the audit table. It quotes text that contains spaces.
 func auditCell(s string) string {
 	if strings.Contains(s, " ") {
 		return strconv.Quote(s)
@@ -128,7 +128,8 @@ func auditCell(s string) string {
 	return quoteUnprintable(cmp.Or(s, "-"))
 }
 
-// once is a filter. An empty one, as of a variable that is not set, would match all; a second would hide the first.
+// singleValue is a filter flag that takes one non-empty value. An empty value, such as an unset shell variable, would
+// match all records, and a second value would silently replace the first.
 type singleValue struct{ value *string }
 
 func (o singleValue) Set(text string) error {
@@ -142,7 +143,7 @@ func (o singleValue) Set(text string) error {
 func (singleValue) String() string { return "" }
 func (singleValue) Type() string   { return "string" }
 
-// moment is a flag for a time, or for so long ago.
+// timeOrAge is a flag for a time, in UTC by default, or for a duration before now.
 type timeOrAge struct{ value **timestamppb.Timestamp }
 
 func (m timeOrAge) Set(text string) error {

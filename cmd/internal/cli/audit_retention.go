@@ -36,11 +36,11 @@ func newAuditRetention(a *app) *cobra.Command {
 					return err
 				}
 			}
-			now, err := call(cmd.Context(), a, auditService, auditClient.GetAuditRetention, &adminv1.GetAuditRetentionRequest{})
+			current, err := call(cmd.Context(), a, auditService, auditClient.GetAuditRetention, &adminv1.GetAuditRetentionRequest{})
 			if err != nil {
 				return err
 			}
-			return a.show(now, func(w io.Writer) { writeAuditRetention(w, now) })
+			return a.show(current, func(w io.Writer) { writeAuditRetention(w, current) })
 		},
 	}
 }

@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// reader is a node, or files.
+// auditSource reads the audit log from a node or from files.
 type auditSource interface {
 	Search(context.Context, *adminv1.SearchAuditRequest, func(*adminv1.SearchAuditResponse) error) error
 	Verify(context.Context, func(*adminv1.VerifyAuditResponse) error) error
@@ -28,17 +28,17 @@ func (a *app) openAuditSource(cmd *cobra.Command) (auditSource, error) {
 
 type nodeAuditSource struct{ app *app }
 
-// Search implements reader.
-func (n nodeAuditSource) Search(ctx context.Context, q *adminv1.SearchAuditRequest, take func(*adminv1.SearchAuditResponse) error) error {
-	return stream(ctx, n.app, auditService, auditClient.SearchAudit, q, take)
+// Search implements auditSource.
+func (n nodeAuditSource) Search(ctx context.Context, q *adminv1.SearchAuditRequest, handle func(*adminv1.SearchAuditResponse) error) error {
+	return stream(ctx, n.app, auditService, auditClient.SearchAudit, q, handle)
 }
 
-// Verify implements reader.
-func (n nodeAuditSource) Verify(ctx context.Context, take func(*adminv1.VerifyAuditResponse) error) error {
-	return stream(ctx, n.app, auditService, auditClient.VerifyAudit, &adminv1.VerifyAuditRequest{}, take)
+// Verify implements auditSource.
+func (n nodeAuditSource) Verify(ctx context.Context, handle func(*adminv1.VerifyAuditResponse) error) error {
+	return stream(ctx, n.app, auditService, auditClient.VerifyAudit, &adminv1.VerifyAuditRequest{}, handle)
 }
 
-// incomplete is the error of an answer that lacks something; nil if it does not.
+// incompleteAuditError returns an error that lists the nodes and files that could not be read, or nil if there are none.
 func incompleteAuditError(missing []string) error {
 	if len(missing) == 0 {
 		return nil
@@ -46,7 +46,7 @@ func incompleteAuditError(missing []string) error {
 	return connect.NewError(connect.CodeUnavailable, fmt.Errorf("the results may be incomplete. Missing:%s", formatFirstItems(missing)))
 }
 
-// listed puts the first of some texts on a line each.
+// formatFirstItems formats the first ten texts as indented lines, and counts the rest.
 func formatFirstItems(texts []string) (out string) {
 	const most = 10
 	for i, text := range texts {

@@ -25,9 +25,9 @@ func newAuditVerify(a *app) *cobra.Command {
 				return err
 			}
 			all, faults := &adminv1.VerifyAuditResponse{}, 0
-			err = from.Verify(cmd.Context(), func(some *adminv1.VerifyAuditResponse) error {
-				all.Findings, all.Missing = append(all.Findings, some.GetFindings()...), append(all.Missing, some.GetMissing()...)
-				all.Lines, all.Nodes = all.GetLines()+some.GetLines(), all.GetNodes()+some.GetNodes()
+			err = from.Verify(cmd.Context(), func(part *adminv1.VerifyAuditResponse) error {
+				all.Findings, all.Missing = append(all.Findings, part.GetFindings()...), append(all.Missing, part.GetMissing()...)
+				all.Lines, all.Nodes = all.GetLines()+part.GetLines(), all.GetNodes()+part.GetNodes()
 				return nil
 			})
 			if err != nil {

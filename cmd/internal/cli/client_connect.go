@@ -78,7 +78,7 @@ func (a *app) socketPath() (string, error) {
 	return cmp.Or(a.socket, a.configuredSocket), nil
 }
 
-// unreachable says why there is no node at path, and what to do.
+// socketError explains why no node listens on the socket at path, and what to do.
 func socketError(path string, err error) error {
 	advice := err.Error()
 	switch {
@@ -94,23 +94,24 @@ func socketError(path string, err error) error {
 	return &exitError{exitUnavailable, fmt.Errorf("%s: %s", path, advice)}
 }
 
-// traces adds to the error of a node that does not answer what is left of it: where its data directory was taken away it has
-// ended a moment ago, or is about to, and its socket is gone already.
+// explainMissingData extends a connection error if the data directory has no node data. A node whose data directory was
+// removed has lost its socket too, and has stopped or is about to stop.
 func (a *app) explainMissingData(err error) error {
-	socket, serr := a.socketPath()
-	if serr != nil || a.registry.Registry != "" {
+	socket, pathErr := a.socketPath()
+	if pathErr != nil || a.registry.Registry != "" {
 		return err
 	}
 	dir := filepath.Dir(socket)
-	if _, serr := os.Stat(filepath.Join(dir, "node.json")); !errors.Is(serr, fs.ErrNotExist) {
+	if _, pathErr := os.Stat(filepath.Join(dir, "node.json")); !errors.Is(pathErr, fs.ErrNotExist) {
 		return err
 	}
 	return fmt.Errorf("%w. %s contains no node data either. If a node ran here, its data directory was emptied, moved or unmounted, "+
 		"and the node has stopped or is about to stop (see its log). The next start creates a new node", err, dir)
 }
 
-// inUse says whether a process holds the lock of a data directory: a node runs there, whether its socket is to be found or not.
-// It reads what Linux tells of locks (proc_locks(5)), since trying the lock would be in the way of a node that starts. Elsewhere it knows of none.
+// isDataDirLocked reports whether a process holds the lock of a data directory, which means that a node runs there even
+// if its socket is missing. It reads /proc/locks (see proc_locks(5)), because taking the lock could block a node that is
+// starting. On systems other than Linux it returns false.
 func isDataDirLocked(dataDir string) bool {
 	info, err := os.Stat(filepath.Join(dataDir, "LOCK"))
 	if err != nil {

@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// TestNoConnectionWaitsForTheNextCall: the node closes those that idle when its places are taken, and a call that begins just then would fail.
+// The node closes idle connections when its socket is full, which would fail a call that is just starting on one.
 func TestNoConnectionWaitsForTheNextCall(t *testing.T) {
 	socket := filepath.Join(socketDir(t), "s")
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)

@@ -16,8 +16,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// newOption returns an option in a request that not all releases support, and the command version that it needs. The version is 0
-// if there is no such option.
+// findNewOption returns an option in a request that not all releases support, and the command version that it needs. The
+// version is 0 if there is no such option.
 func findNewOption(request connect.AnyRequest) (name string, version int) {
 	switch req := request.Any().(type) {
 	case *adminv1.ApplyPolicyRequest:

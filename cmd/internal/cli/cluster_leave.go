@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// leaveTime bounds a leave: http.draintimeout may be long.
+// leaveTimeout limits the call that makes a node leave. The node first drains, and http.draintimeout may be long.
 const leaveTimeout = 10 * time.Minute
 
 func newClusterLeave(a *app) *cobra.Command {
@@ -26,14 +26,14 @@ func newClusterLeave(a *app) *cobra.Command {
 		Example: "  pontoon cluster leave --dry-run\n  pontoon cluster leave --yes",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			judged, err := call(cmd.Context(), a, memberService, memberClient.LeaveCluster, &adminv1.LeaveClusterRequest{Force: force, DryRun: true})
+			preview, err := call(cmd.Context(), a, memberService, memberClient.LeaveCluster, &adminv1.LeaveClusterRequest{Force: force, DryRun: true})
 			if err != nil {
 				return err
 			}
 			if d.dryRun {
-				return a.show(judged, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s may leave\n", judged.GetId()) })
+				return a.show(preview, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s may leave\n", preview.GetId()) })
 			}
-			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", judged.GetId())); err != nil {
+			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will leave the cluster permanently and stop.\n", preview.GetId())); err != nil {
 				return err
 			}
 			res, err := call(cmd.Context(), a, memberService.withTimeout(leaveTimeout), memberClient.LeaveCluster, &adminv1.LeaveClusterRequest{Force: force})

@@ -44,7 +44,7 @@ func newClusterRecover(a *app) *cobra.Command {
 
 func (a *app) recoverCluster(dataDir string, yes bool) (err error) {
 	r, err := cluster.OpenRecovery(dataDir)
-	if errors.Is(err, syscall.EWOULDBLOCK) { // the directory's lock
+	if errors.Is(err, syscall.EWOULDBLOCK) { // a running node holds the lock of the data directory
 		err = fmt.Errorf("stop the node first: %w", err)
 	}
 	if err != nil {

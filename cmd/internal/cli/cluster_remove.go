@@ -24,17 +24,17 @@ func newClusterRemove(a *app) *cobra.Command {
 		Example: "  pontoon cluster remove node-3 --dry-run\n  pontoon cluster remove node-3 --yes",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			remove := func(dry bool) (*adminv1.RemoveMemberResponse, error) {
-				return call(cmd.Context(), a, memberService, memberClient.RemoveMember, &adminv1.RemoveMemberRequest{Node: args[0], Force: force, DryRun: dry})
+			remove := func(dryRun bool) (*adminv1.RemoveMemberResponse, error) {
+				return call(cmd.Context(), a, memberService, memberClient.RemoveMember, &adminv1.RemoveMemberRequest{Node: args[0], Force: force, DryRun: dryRun})
 			}
-			judged, err := remove(true)
+			preview, err := remove(true)
 			if err != nil {
 				return err
 			}
 			if d.dryRun {
-				return a.show(judged, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s would be removed\n", judged.GetId()) })
+				return a.show(preview, func(w io.Writer) { _, _ = fmt.Fprintf(w, "node %s would be removed\n", preview.GetId()) })
 			}
-			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will be removed permanently.\n", judged.GetId())); err != nil {
+			if err := a.confirmDelete(cmd, d, fmt.Sprintf("Node %s will be removed permanently.\n", preview.GetId())); err != nil {
 				return err
 			}
 			res, err := remove(false)

@@ -18,7 +18,6 @@ var resumeService = newService(adminv1connect.NewResumeServiceClient)
 
 const notPaused = "the cluster is not paused"
 
-// newClusterResume builds the verb of `pontoon cluster`.
 func newClusterResume(a *app) *cobra.Command {
 	var consent verb.Consent
 	cmd := &cobra.Command{
@@ -45,7 +44,7 @@ func newClusterResume(a *app) *cobra.Command {
 	return cmd
 }
 
-// agreed shows what is paused, and says whether to go on.
+// confirmResume previews the paused jobs and reports whether to resume them.
 func (a *app) confirmResume(cmd *cobra.Command, consent verb.Consent) (bool, error) {
 	if consent.Yes && !consent.Dry {
 		return true, nil

@@ -39,26 +39,26 @@ func newClusterTrust(a *app) *cobra.Command {
 
 func (a *app) writeTrust(w io.Writer, t *adminv1.GetTrustResponse) {
 	var rows [][]string
-	operated := false
+	hasAuthorities := false
 	for _, n := range t.GetNodes() {
 		row := []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetSecrets()), orDash(n.GetCertificateName()), a.formatTime(n.GetCertificateExpires())}
 		if n.GetError() != "" {
 			row[2] = "UNREACHABLE"
 		}
-		operated = operated || len(n.GetAuthorities()) > 0
+		hasAuthorities = hasAuthorities || len(n.GetAuthorities()) > 0
 		rows = append(rows, row)
 	}
 	a.writeTable(w, "MEMBER\tNAME\tSECRETS (*: SIGNS)\tCERTIFICATE FOR\tEXPIRES", rows)
-	if operated {
+	if hasAuthorities {
 		rows = nil
 		for _, n := range t.GetNodes() {
 			rows = append(rows, []string{n.GetId(), orDash(n.GetName()), formatTrustedKeys(n.GetAuthorities())})
 		}
-		_, _ = fmt.Fprintln(w) // a bytes.Buffer takes all
+		_, _ = fmt.Fprintln(w) // show returns write errors
 		a.writeTable(w, "MEMBER\tNAME\tAUTHORITIES (*: SIGNS)", rows)
 	}
 	_, _ = fmt.Fprintf(w, "\nnext: %s\n", nextRotationStep("secret", t.GetNodes(), (*adminv1.NodeTrust).GetSecrets))
-	if operated {
+	if hasAuthorities {
 		_, _ = fmt.Fprintf(w, "next for cluster.tls: %s\n", nextRotationStep("authority", t.GetNodes(), (*adminv1.NodeTrust).GetAuthorities))
 	}
 }
@@ -75,56 +75,59 @@ func formatTrustedKeys(keys []*adminv1.TrustedKey) string {
 	return orDash(strings.Join(parts, ", "))
 }
 
-// rotation is where a cluster stands between two secrets, by id, each with the nodes that it counts for.
+// rotation is the state of a rotation of cluster secrets or certificate authorities. Its maps are keyed by the ID of a
+// secret. trusted, signs and lacks list the nodes that trust the secret, sign with it, and do not have it.
 type rotation struct {
 	noun                  string
 	nodes                 int
-	order                 []string // ids as they were met
+	order                 []string // IDs in order of first appearance
 	trusted, signs, lacks map[string][]string
 	connections           map[string]uint32
 	unreachable           []string
-	// tokens is the need that ends last; signed says that some node knows of its tokens, and does not just assume them.
+	// tokens has, for each secret, the requirement of registry tokens that ends last. signed records that a node knows of
+	// such tokens, rather than assuming them.
 	tokens map[string]*adminv1.TokenNeed
 	signed map[string]bool
-	// sealed is the most values that a node has of a secret which does not sign there.
+	// sealed is the largest number of stored values that a node reports as encrypted with a secret that it does not sign
+	// with.
 	sealed uint32
 }
 
-func newRotation(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
-	r := rotation{noun: what, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
+func newRotation(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
+	r := rotation{noun: noun, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
 		tokens: map[string]*adminv1.TokenNeed{}, signed: map[string]bool{}}
 	for _, n := range nodes {
-		who := cmp.Or(n.GetName(), n.GetId())
+		member := cmp.Or(n.GetName(), n.GetId())
 		if n.GetError() != "" {
-			r.unreachable = append(r.unreachable, who)
+			r.unreachable = append(r.unreachable, member)
 			continue
 		}
 		for _, k := range keys(n) {
 			if r.trusted[k.GetId()] == nil {
 				r.order = append(r.order, k.GetId())
 			}
-			r.trusted[k.GetId()] = append(r.trusted[k.GetId()], who)
+			r.trusted[k.GetId()] = append(r.trusted[k.GetId()], member)
 			r.connections[k.GetId()] += k.GetConnections()
 			r.addTokenNeed(k.GetId(), k.GetTokens())
 			if k.GetSigns() {
-				r.signs[k.GetId()] = append(r.signs[k.GetId()], who)
+				r.signs[k.GetId()] = append(r.signs[k.GetId()], member)
 			} else {
 				r.sealed = max(r.sealed, k.GetSealed())
 			}
 		}
 	}
 	for _, n := range nodes {
-		who := cmp.Or(n.GetName(), n.GetId())
+		member := cmp.Or(n.GetName(), n.GetId())
 		for _, id := range r.order {
 			if n.GetError() == "" && !containsKey(keys(n), id) {
-				r.lacks[id] = append(r.lacks[id], who)
+				r.lacks[id] = append(r.lacks[id], member)
 			}
 		}
 	}
 	return r
 }
 
-// need takes in what the tokens of one node need.
+// addTokenNeed records how long the registry tokens of one node need a secret.
 func (r rotation) addTokenNeed(id string, n *adminv1.TokenNeed) {
 	if n == nil {
 		return
@@ -144,12 +147,12 @@ func containsKey(keys []*adminv1.TrustedKey, id string) bool {
 	return false
 }
 
-// nextStep says what is safe to do next:
+// nextRotationStep describes the next safe step of a rotation, which goes through these states:
 //
 //	{old} ─► {old, new} on all ─► {new, old} on all ─► no connection or token needs old ─► {new} on all
-func nextRotationStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
-	r := newRotation(what, nodes, keys)
-	for _, id := range r.order { // what is broken comes first
+func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
+	r := newRotation(noun, nodes, keys)
+	for _, id := range r.order { // report a broken rotation first
 		if len(r.signs[id]) > 0 && len(r.lacks[id]) > 0 {
 			return fmt.Sprintf("%s signs on %s, but %s do not trust it and reject those nodes: add it there immediately",
 				id, joinWithAnd(r.signs[id]), joinWithAnd(r.lacks[id]))
@@ -157,7 +160,7 @@ func nextRotationStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv
 	}
 	if len(r.unreachable) > 0 {
 		return fmt.Sprintf("nothing yet: %s did not respond, so what they trust is unknown; a node without the signing %s is disconnected",
-			joinWithAnd(r.unreachable), what)
+			joinWithAnd(r.unreachable), noun)
 	}
 	for _, id := range r.order {
 		if len(r.lacks[id]) > 0 {
@@ -170,7 +173,7 @@ func nextRotationStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv
 		return "no node reports what it trusts"
 	case len(r.order) == 1:
 		return fmt.Sprintf("no rotation is in progress: all %d nodes trust only %s. To rotate, add a new %s on every node, after the one that signs",
-			r.nodes, r.order[0], what)
+			r.nodes, r.order[0], noun)
 	case len(r.signs) > 1:
 		var parts []string
 		for _, id := range r.order {
@@ -190,8 +193,8 @@ func nextRotationStep(what string, nodes []*adminv1.NodeTrust, keys func(*adminv
 	return r.stepWithOneSigner()
 }
 
-// tokensLast is oneSigns while tokens need a secret that signs nowhere. Where that is only assumed, it may as well be the new
-// one, for which nobody has to wait.
+// stepWithLiveTokens returns the next step while registry tokens need a secret that no node signs with. If the need is
+// only assumed, that secret may be the new one, and then no wait is necessary.
 func (r rotation) stepWithLiveTokens() string {
 	var parts []string
 	for _, id := range r.order {
@@ -216,7 +219,7 @@ func (r rotation) stepWithLiveTokens() string {
 	return strings.Join(parts, "; ") + ". If the old secret was stolen, do not wait: it can be used to forge any user's token until it is removed from every node"
 }
 
-// oneSigns is nextStep where all nodes trust the same and one of it signs everywhere.
+// stepWithOneSigner returns the next step when all nodes trust the same secrets and sign with the same one.
 func (r rotation) stepWithOneSigner() string {
 	var signs string
 	var idle, busy []string
@@ -239,7 +242,7 @@ func (r rotation) stepWithOneSigner() string {
 		"If it is the old one: it is safe to remove it from every node", r.nodes, joinWithAnd(append([]string{signs}, idle...)), signs, joinWithAnd(idle))
 }
 
-// sentenceList joins words for a sentence.
+// joinWithAnd joins words as in "a, b and c".
 func joinWithAnd(words []string) string {
 	if len(words) < 2 {
 		return strings.Join(words, "")

@@ -9,7 +9,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// keysWith makes trusted keys of "a0*!/signed": id, signs, connections, tokens.
+// keysWith parses trusted keys from a text such as "a0*!/signed": ID, signs, connections, tokens.
 func keysWith(t *testing.T, text string) (keys []*adminv1.TrustedKey) {
 	t.Helper()
 	for word := range strings.FieldsSeq(text) {
@@ -32,7 +32,7 @@ func keysWith(t *testing.T, text string) (keys []*adminv1.TrustedKey) {
 func TestTheNextStepOfARotationIsSafe(t *testing.T) {
 	for _, c := range []struct {
 		name  string
-		nodes [3]string // "*": signs, "!": connections stand by it, "?": does not answer
+		nodes [3]string // "*": signs, "!": has connections, "?": does not respond
 		want  []string
 		never string
 	}{

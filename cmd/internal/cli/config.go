@@ -40,7 +40,7 @@ func newConfigCheck(a *app) *cobra.Command {
 				return err
 			}
 			if c == nil {
-				c = &config.Loaded{} // nothing more is known of it
+				c = &config.Loaded{} // the file could not be parsed
 			}
 			if a.wantsJSON() {
 				return a.showConfigCheckJSON(c, bad)
@@ -51,7 +51,7 @@ func newConfigCheck(a *app) *cobra.Command {
 				}
 			}
 			if bad != nil {
-				return &exitError{exitUsage, bad} // whatever a start would end with
+				return &exitError{exitUsage, bad} // even if serve would exit with another code
 			}
 			text := cmp.Or(c.File, "no file, defaults and environment") + ": fine\n"
 			if r := c.Reach; r.Node != "" {
@@ -66,17 +66,17 @@ func newConfigCheck(a *app) *cobra.Command {
 }
 
 func (a *app) showConfigCheckJSON(c *config.Loaded, bad *config.Error) error {
-	answer := struct {
+	result := struct {
 		OK       bool             `json:"ok"`
 		Problems []config.Problem `json:"problems"`
 		Notices  []string         `json:"notices"`
-		// Advertise is where other nodes are told that this one is.
+		// Advertise is the address that this node announces to other nodes.
 		Advertise string `json:"advertise,omitempty"`
 	}{OK: bad == nil, Problems: []config.Problem{}, Notices: append([]string{}, c.Notices...), Advertise: c.Reach.Node}
 	if bad != nil {
-		answer.Problems = bad.Problems
+		result.Problems = bad.Problems
 	}
-	if err := a.showJSON(answer); err != nil || answer.OK {
+	if err := a.showJSON(result); err != nil || result.OK {
 		return err
 	}
 	return &exitError{code: exitUsage}
@@ -130,7 +130,7 @@ func newConfigKeys(a *app) *cobra.Command {
 	}
 }
 
-// fileArgument takes the file as an argument too, as distribution's serve does.
+// configFileArg accepts the configuration file as an argument instead of --config, as distribution's serve command does.
 func (a *app) configFileArg(cmd *cobra.Command, args []string) error {
 	switch {
 	case len(args) > 1 || (len(args) == 1 && a.configPath != ""):
@@ -141,7 +141,8 @@ func (a *app) configFileArg(cmd *cobra.Command, args []string) error {
 	return nil
 }
 
-// examined is a configuration that was read and held against this host. It is there, with its notices, also when this host is what is wrong.
+// loadAndValidate reads the configuration and checks it against this host. If only that check fails, it returns the
+// configuration with its notices as well as the error.
 func (a *app) loadAndValidate(ctx context.Context, on config.Occasion) (*config.Loaded, error) {
 	l, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
@@ -149,7 +150,7 @@ func (a *app) loadAndValidate(ctx context.Context, on config.Occasion) (*config.
 	}
 	err = l.Examine(ctx, a.process.Host, on)
 	if err != nil && on == config.Starting && !errors.Is(err, cluster.ErrDeparted) {
-		err = &exitError{exitFailure, err} // the configuration may be right and a mount late: worth another start
+		err = &exitError{exitFailure, err} // a restart may help, for example if a mount is late
 	}
 	return l, err
 }

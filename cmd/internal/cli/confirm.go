@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
-// destructive are the flags of a verb that removes something.
+// deleteFlags holds --yes and --dry-run of a command that deletes something.
 type deleteFlags struct{ yes, dryRun bool }
 
 func (d *deleteFlags) addTo(cmd *cobra.Command) {
@@ -21,7 +21,7 @@ func (d *deleteFlags) addTo(cmd *cobra.Command) {
 	cmd.Flags().BoolVar(&d.dryRun, "dry-run", false, "show what would be removed, without removing anything")
 }
 
-// confirm asks for a yes unless --yes said it. Without somebody to ask it refuses.
+// confirmDelete asks for confirmation unless --yes was given. It fails if no reply can be read.
 func (a *app) confirmDelete(cmd *cobra.Command, d deleteFlags, preview string) error {
 	if d.yes {
 		return nil
@@ -34,10 +34,11 @@ func (a *app) confirm(cmd *cobra.Command, preview string) error {
 	return a.prompt(cmd, preview, "nothing was changed")
 }
 
-// remove shows what call would take away, asks, and has it taken away. A preview changes nothing.
-func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags, call func(preview bool) (T, error), describe func(w io.Writer, verb string, res T)) error {
-	tell := func(verb string, res T) func(io.Writer) {
-		return func(w io.Writer) { describe(w, verb, res) }
+// previewAndDelete previews a deletion, asks for confirmation, and deletes. call sends the request, and must change
+// nothing if preview is set. describe prints a response, with an action such as "would remove".
+func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags, call func(preview bool) (T, error), describe func(w io.Writer, action string, res T)) error {
+	text := func(action string, res T) func(io.Writer) {
+		return func(w io.Writer) { describe(w, action, res) }
 	}
 	if d.dryRun || !d.yes {
 		res, err := call(true)
@@ -45,9 +46,9 @@ func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags
 			return err
 		}
 		if d.dryRun {
-			return a.show(res, tell("would remove", res))
+			return a.show(res, text("would remove", res))
 		}
-		if err := a.confirmDelete(cmd, d, render(tell("This removes", res))); err != nil {
+		if err := a.confirmDelete(cmd, d, render(text("This removes", res))); err != nil {
 			return err
 		}
 	}
@@ -55,10 +56,11 @@ func previewAndDelete[T proto.Message](a *app, cmd *cobra.Command, d deleteFlags
 	if err != nil {
 		return err
 	}
-	return a.show(res, tell("removed", res))
+	return a.show(res, text("removed", res))
 }
 
-// agreed shows a preview as a dry run or as a question, and says whether to go on.
+// confirmChange reports whether to apply a change. With --dry-run it prints the preview and returns false. Without --yes
+// it prints the preview and asks for confirmation.
 func (a *app) confirmChange(cmd *cobra.Command, c verb.Consent, preview proto.Message, text func(io.Writer)) (bool, error) {
 	switch {
 	case c.Dry:
@@ -71,7 +73,7 @@ func (a *app) confirmChange(cmd *cobra.Command, c verb.Consent, preview proto.Me
 }
 
 func (p streamPrinter) prompt(cmd *cobra.Command, preview, declined string) error {
-	_, _ = fmt.Fprintf(p.err, "%sContinue? [y/N] ", preview) // the answer decides, not the question
+	_, _ = fmt.Fprintf(p.err, "%sContinue? [y/N] ", preview) // only the reply matters, so a write error is ignored
 	line, err := bufio.NewReader(io.LimitReader(p.in, 1024)).ReadString('\n')
 	if err != nil && line == "" {
 		_, _ = fmt.Fprintln(p.err)

@@ -39,12 +39,12 @@ func newDemo(a *app) *cobra.Command {
 	return cmd
 }
 
-// unconfigured is an environment without settings of a node.
+// withoutSettings removes the variables that configure a node from env.
 func withoutSettings(env []string) []string {
 	return slices.DeleteFunc(env, func(kv string) bool { return strings.HasPrefix(kv, config.EnvPrefix) })
 }
 
-// statusOf asks the node with this data directory.
+// nodeStatus returns the status of the node with this data directory.
 func nodeStatus(ctx context.Context, dataDir string) (*adminv1.GetStatusResponse, error) {
 	a := newApp(stdio{}, server.Process{})
 	a.socket = filepath.Join(dataDir, config.SocketName)

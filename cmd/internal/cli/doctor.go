@@ -70,7 +70,7 @@ func (a *app) diagnose(ctx context.Context) (*adminv1.ExamineResponse, error) {
 	return d.Run(ctx)
 }
 
-// configOfSocket refuses a configuration that was found by itself and is that of another node than --socket names.
+// loadConfigForSocket loads the configuration. It rejects the default configuration if --socket selects a different node.
 func (a *app) loadConfigForSocket() (*config.Loaded, error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err == nil && a.socket != "" && a.configPath == "" && filepath.Dir(a.socket) != filepath.Clean(c.Cluster.DataDir) {
@@ -95,5 +95,5 @@ func (a *app) writeDiagnosis(w io.Writer, res *adminv1.ExamineResponse) {
 	if res.GetVerdict() != doctor.LevelOK {
 		last = fmt.Sprintf("problems: %d, warnings: %d", count[doctor.LevelProblem], count[doctor.LevelWarning])
 	}
-	_, _ = fmt.Fprintln(w, last) // a buffer takes all
+	_, _ = fmt.Fprintln(w, last) // show returns write errors
 }

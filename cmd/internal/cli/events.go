@@ -20,10 +20,9 @@ type feedClient = adminv1connect.FeedServiceClient
 
 var feedService = newService(adminv1connect.NewFeedServiceClient)
 
-// patience is for how long a follower tries again while no node answers.
+// eventsRetryTimeout is how long --follow keeps retrying while no node responds.
 const eventsRetryTimeout = 10 * time.Minute
 
-// newEvents builds the verb.
 func newEvents(a *app) *cobra.Command {
 	req := &adminv1.WatchEventsRequest{}
 	cmd := &cobra.Command{
@@ -49,25 +48,26 @@ func newEvents(a *app) *cobra.Command {
 	return cmd
 }
 
-// watch tries again only once a node has answered: before that, the address is more likely wrong.
+// watchEvents prints events. With --follow it reconnects after a failure, but only if a node has responded before. A
+// failure at the start more likely means a wrong address.
 func (a *app) watchEvents(cmd *cobra.Command, req *adminv1.WatchEventsRequest) error {
 	ctx := cmd.Context()
-	var heard, warned time.Time
+	var lastResponse, warned time.Time
 	for {
-		var unwritten error
+		var writeErr error
 		err := stream(ctx, a, feedService, feedClient.WatchEvents, req, func(res *adminv1.WatchEventsResponse) error {
-			unwritten = a.writeEvents(cmd.OutOrStdout(), res)
-			req.After, heard = res.GetCursor(), time.Now()
-			return unwritten
+			writeErr = a.writeEvents(cmd.OutOrStdout(), res)
+			req.After, lastResponse = res.GetCursor(), time.Now()
+			return writeErr
 		})
 		switch code := connect.CodeOf(err); {
 		case req.GetFollow() && ctx.Err() != nil:
 			return nil
-		case !req.GetFollow(), unwritten != nil, time.Since(heard) > eventsRetryTimeout,
+		case !req.GetFollow(), writeErr != nil, time.Since(lastResponse) > eventsRetryTimeout,
 			code == connect.CodeUnauthenticated, code == connect.CodePermissionDenied, code == connect.CodeFailedPrecondition:
 			return err
-		case warned != heard:
-			warned = heard
+		case warned != lastResponse:
+			warned = lastResponse
 			verb.Say(cmd.ErrOrStderr(), "warning: %v; retrying after %s", err, req.GetAfter())
 		}
 		select {
@@ -95,7 +95,7 @@ func (a *app) writeEvents(w io.Writer, res *adminv1.WatchEventsResponse) (err er
 	return err
 }
 
-// found tells of new findings, if an event has some.
+// formatNewVulnerabilities summarizes the new vulnerabilities in an event. It returns "" if there are none.
 func formatNewVulnerabilities(e *adminv1.Change) string {
 	f := e.GetFindings()
 	if len(f.GetWorst()) == 0 {

@@ -27,7 +27,8 @@ const (
 	exitWarnings
 )
 
-// exitTaken ends a node whose data directory was taken away, and whose place a start takes.
+// exitDataDirRemoved is the exit code of a cluster member whose data directory was removed. A new start replaces the
+// member.
 const exitDataDirRemoved = 71
 
 // exitCodes describes every exit code, for `pontoon help exit-codes` and the reference page. Package cluster ends the
@@ -61,7 +62,7 @@ func exitCodeHelp() string {
 	return text.String() + "\n" + exitCodeNote
 }
 
-// usageError is a verb used wrongly.
+// usageError reports invalid arguments or flags.
 type usageError struct {
 	text string
 	// reason, if set, is the text without the command and its usage line.
@@ -75,7 +76,7 @@ func usageErrorf(cmd *cobra.Command, format string, args ...any) error {
 	return &usageError{text: fmt.Sprintf("%s: %s\nUsage: %s (see --help)", cmd.CommandPath(), reason, cmd.UseLine()), reason: reason}
 }
 
-// codedError is an error with an exit code of its own; without text nothing more is to be said.
+// exitError is an error with a specific exit code. If err is nil, no message is printed.
 type exitError struct {
 	code int
 	err  error
@@ -90,21 +91,21 @@ func (e *exitError) Error() string {
 
 func (e *exitError) Unwrap() error { return e.err }
 
-// saidError is an error that whoever reads the output knows already.
+// reportedError is an error that has already been printed.
 type reportedError struct{ error }
 
 func (e *reportedError) Unwrap() error { return e.error }
 
-// silent says whether there is nothing to say of an error, or nothing more.
+// isSilent reports whether an error has no message, or has already been printed.
 func isSilent(err error) bool {
-	var said *reportedError
-	return err.Error() == "" || errors.As(err, &said)
+	var reported *reportedError
+	return err.Error() == "" || errors.As(err, &reported)
 }
 
-// exitCode is the one place where errors become exit codes.
+// exitCode returns the exit code for the error of a command.
 func exitCode(err error) int {
 	var coded *exitError
-	var used *usageError
+	var usage *usageError
 	var config *config.Error
 	var call *connect.Error
 	switch {
@@ -112,13 +113,13 @@ func exitCode(err error) int {
 		return exitOK
 	case errors.As(err, &coded):
 		return coded.code
-	case errors.Is(err, cluster.ErrDeparted), errors.Is(err, cluster.ErrOnly): // starting it again helps nobody: see deploy/pontoon.service
+	case errors.Is(err, cluster.ErrDeparted), errors.Is(err, cluster.ErrOnly): // a restart cannot help: see deploy/pontoon.service
 		return exitConflict
 	case errors.Is(err, setup.ErrExists):
 		return exitConflict
 	case errors.Is(err, cluster.ErrTaken):
 		return exitDataDirRemoved
-	case errors.As(err, &used), errors.As(err, &config):
+	case errors.As(err, &usage), errors.As(err, &config):
 		return exitUsage
 	case errors.As(err, &call):
 		return exitCodeOfStatus(call.Code())
@@ -142,20 +143,20 @@ func exitCodeOfStatus(code connect.Code) int {
 	return exitFailure
 }
 
-// say writes the last sentence of a process that failed.
+// printError prints the error that ends the program, with secrets redacted and control characters escaped.
 func printError(w io.Writer, err error) {
 	text := errorMessage(err)
 	if connect.IsWireError(err) { // a newline may come from a name that another user chose
 		text = strings.ReplaceAll(text, "\n", "\n  ")
 	}
 	first, _, _ := strings.Cut(text, " ")
-	if wrong := (*usageError)(nil); !errors.As(err, &wrong) || strings.TrimSuffix(first, ":") != "pontoon" { // usage names the program
+	if wrong := (*usageError)(nil); !errors.As(err, &wrong) || strings.TrimSuffix(first, ":") != "pontoon" { // a usage error already starts with the program name
 		text = "pontoon: " + text
 	}
 	_, _ = fmt.Fprintln(w, escapeLines(redact.Text(text)))
 }
 
-// sentence is an error for people: a call's error without its code in front.
+// errorMessage returns the text of an error. For an API error, it omits the status code.
 func errorMessage(err error) string {
 	if completed, ok := errors.AsType[*completedError](err); ok {
 		return completed.text

@@ -9,12 +9,12 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// eventRange is that of events in meta/keys.go. A filled state has none, as when they have aged out.
+// eventRange is the key range of events. A filled state has no events, as if they had expired.
 const eventRange = 0x21
 
-// multiply writes a new store with the rows of one that has the first image of each repository, and with copies of the last of them
-// for all further images. Applying their commands would take ten times as long. The tables are laid out as a restore does it, and the
-// counters of repositories and projects know only the first images.
+// multiply writes a new store from one that has the first image of each repository. It copies the rows of the last image for
+// all further images, which is ten times faster than applying their commands. The tables are laid out as after a restore. The
+// counters of repositories and projects include only the first images.
 func multiply(from *kv.Store, dir string, count int) error {
 	rows, err := rowsByRange(from)
 	if err != nil {
@@ -30,7 +30,7 @@ func multiply(from *kv.Store, dir string, count int) error {
 	}
 	filling, original := to.Fill(), traitsOf(filledRepositories-1)
 	for _, all := range rows {
-		for _, r := range all { // the originals alone
+		for _, r := range all { // only the original rows
 			if places := r.places(original); places != nil {
 				all = slices.Grow(all, len(copies))
 				for _, traits := range copies {
@@ -48,7 +48,7 @@ func multiply(from *kv.Store, dir string, count int) error {
 	return errors.Join(filling.Close(), to.Close())
 }
 
-// filledRow is a key of so many bytes and its value.
+// filledRow is a key and its value, with the length of the key.
 type filledRow struct {
 	bytes []byte
 	key   int
@@ -67,17 +67,17 @@ func rowsByRange(store *kv.Store) (rows [256][]filledRow, err error) {
 	return rows, it.Close()
 }
 
-// traitsOf are the bytes in which the rows of an image differ from those of another. All but the first are its alone.
+// traitsOf returns the byte strings in which the rows of two images differ. All but the first are unique to the image.
 func traitsOf(i int) [][]byte {
 	blob, upload := packedDigest(filledConfig(i))[1:], filledUpload(i)
 	return [][]byte{[]byte(filledRepository(i)), []byte(filledNumber(i)), blob, hex.AppendEncode(nil, blob), packedDigest(filledManifest(i))[1:],
 		hex.AppendEncode(nil, upload[:16]), hex.AppendEncode(nil, upload[16:])}
 }
 
-// traitPlace says that so many bytes at an offset of a row are those at another of the joined traits.
+// traitPlace maps a range of bytes in a row to a range in the concatenated traits.
 type traitPlace struct{ row, traits, size int }
 
-// places finds the traits of an image in a row; nil if its key is not of that image.
+// places locates the traits of an image in a row. It returns nil if the key does not belong to that image.
 func (r filledRow) places(traits [][]byte) (places []traitPlace) {
 	if !slices.ContainsFunc(traits[1:], func(trait []byte) bool { return bytes.Contains(r.bytes[:r.key], trait) }) {
 		return nil
@@ -94,7 +94,7 @@ func (r filledRow) places(traits [][]byte) (places []traitPlace) {
 	return places
 }
 
-// with is a copy of the row for the image with those traits.
+// with returns a copy of the row for the image with the given traits.
 func (r filledRow) with(traits []byte, places []traitPlace) filledRow {
 	r.bytes = bytes.Clone(r.bytes)
 	for _, p := range places {

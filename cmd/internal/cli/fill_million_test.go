@@ -32,10 +32,10 @@ var (
 	fillCount  = goflag.Int("fill.count", 1500, "how many manifests to fill it with, each with a tag and a blob of its own; a hundredth as many blobs come that nothing needs")
 )
 
-// TestADataDirectoryIsFilledWithoutRequests applies the commands that push manifests and blobs to the state of a node that
-// alone is a cluster, one image for each repository, and copies their rows for all others: without requests, log, and files of layers,
-// so that a million are there in a minute. The figures of chaos are measured on such a directory. By itself it fills a small one, and
-// sees that a node serves it and collects its garbage.
+// TestADataDirectoryIsFilledWithoutRequests fills the state of a single node without requests, log entries or layer files, so
+// that a million images take a minute. It pushes one image to each repository and copies the rows for the rest. The benchmarks
+// in chaos use such a directory. Without flags, the test fills a small one and checks that a node serves it and collects its
+// garbage.
 func TestADataDirectoryIsFilledWithoutRequests(t *testing.T) {
 	if *fillConfig != "" {
 		fillDirectory(t, *fillConfig, *fillCount)
@@ -80,8 +80,8 @@ func pulledManifest(t *testing.T, url string) string {
 	return string(body)
 }
 
-// fillDirectory makes the node of a configuration found its cluster, stops it, and adds to its state. The log ends before
-// the state then, as where a snapshot was installed and the log not begun anew: the next start mends that.
+// fillDirectory bootstraps the configured node, stops it, and adds images to its state. The log then ends before the state, as
+// it does right after a snapshot was installed. The next start repairs that.
 func fillDirectory(t *testing.T, file string, count int) {
 	t.Helper()
 	c, err := config.Load(file, config.ThisHost())
@@ -107,7 +107,7 @@ func fillDirectory(t *testing.T, file string, count int) {
 	}
 }
 
-// foundCluster runs a node until it is a cluster. No duty runs meanwhile.
+// foundCluster runs a node, without leader jobs, until it has bootstrapped a cluster.
 func foundCluster(t *testing.T, c *config.Config) {
 	t.Helper()
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
@@ -138,7 +138,7 @@ func foundCluster(t *testing.T, c *config.Config) {
 	}
 }
 
-// awaitFounded waits until the node is a cluster.
+// awaitFounded waits until the node has bootstrapped a cluster.
 func awaitFounded(ctx context.Context, node *cluster.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
@@ -157,27 +157,27 @@ func awaitFounded(ctx context.Context, node *cluster.Node) error {
 	}
 }
 
-// fillState pushes the first image of each repository, and the garbage, in entries of as many commands as the committer makes them.
+// fillState pushes the first image of each repository and the garbage, in batches as large as the committer's.
 func fillState(state *meta.State, count int) error {
-	const lot = 100 // blobs: each is opened, committed and then needed
+	const lot = 100 // blobs per batch: each is opened, committed and then referenced
 	v := state.View()
 	system, err := v.System()
 	f := filler{state: state, store: config.OwnStore, epoch: system.GetEpoch(), clock: v.ClusterTime(), witness: state.Witness(),
 		lifetime: system.GetSettings().GetUploadLifetime()}
 	f.index = v.Index()
 	v.Close()
-	for _, span := range [][2]int{{0, min(count, filledRepositories)}, {count, filledBlobs(count)}} {
-		for first := span[0]; first < span[1] && err == nil; first += lot {
-			err = f.fill(first, min(lot, span[1]-first), count)
+	for _, duration := range [][2]int{{0, min(count, filledRepositories)}, {count, filledBlobs(count)}} {
+		for first := duration[0]; first < duration[1] && err == nil; first += lot {
+			err = f.fill(first, min(lot, duration[1]-first), count)
 		}
 	}
 	return err
 }
 
-// filledBlobs is how many blobs come with so many manifests: one for each, and a hundredth more that nothing needs.
+// filledBlobs returns the number of blobs for count manifests: one each, plus 1% that are unreferenced.
 func filledBlobs(count int) int { return count + count/100 }
 
-// filler makes commands as the registry's door does, with contents that depend on a number alone.
+// filler builds the same commands as a push, with contents that depend only on a number.
 type filler struct {
 	state        *meta.State
 	store, epoch string
@@ -187,8 +187,8 @@ type filler struct {
 	witness      *metav1.Witness
 }
 
-// fill commits blobs and, unless they are garbage, the manifests that need them. Then their uploads expire, as they do with
-// time: a leader that had a million of them to tidy would not be at rest.
+// fill commits blobs and, unless they are garbage, their manifests. It then expires their uploads, because a leader with a
+// million uploads to clean up would not be idle.
 func (f *filler) fill(first, n, needed int) error {
 	var opens, rest []*metav1.Command
 	var ids []string
@@ -216,7 +216,7 @@ func (f *filler) fill(first, n, needed int) error {
 	return f.apply([]*metav1.Command{{Kind: &metav1.Command_ExpireUploads{ExpireUploads: &metav1.ExpireUploads{Ids: ids}}}})
 }
 
-// apply applies one entry, which the witness names.
+// apply applies the commands as one log entry.
 func (f *filler) apply(commands []*metav1.Command) error {
 	for _, c := range commands {
 		c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:fill", Method: "system"}}
@@ -244,10 +244,10 @@ const (
 	filledRepositories = 1000
 )
 
-// filledPadding makes a manifest one of about 500 bytes.
+// filledPadding brings a manifest to about 500 bytes.
 var filledPadding = strings.Repeat("x", 150)
 
-// Names and numbers are of one length for all images, so that one can be written over another.
+// Names and numbers have the same length for all images, so that one can be overwritten with another.
 
 func filledNumber(i int) string { return fmt.Sprintf("%09d", i) }
 
@@ -266,7 +266,7 @@ func filledManifest(i int) []byte {
 		`"layers":[],"annotations":{"number":%q,"padding":%q}}`, meta.MediaTypeImage, filledType, sum, len(config), filledNumber(i), filledPadding)
 }
 
-// packed is a content's digest as the ledger has it.
+// packedDigest returns the digest of content in the binary form that the state stores.
 func packedDigest(content []byte) []byte {
 	sum := sha256.Sum256(content)
 	return append([]byte{meta.SHA256}, sum[:]...)

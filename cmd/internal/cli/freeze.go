@@ -31,7 +31,7 @@ func newFreeze(a *app) *cobra.Command {
 }
 
 func newFreezeCreate(a *app) *cobra.Command {
-	var span, until string
+	var duration, until string
 	req := &adminv1.SetFreezeRequest{}
 	cmd := &cobra.Command{
 		Use: "create PATTERN", Short: "Freeze repositories: make them read-only for a limited time",
@@ -40,7 +40,7 @@ func newFreezeCreate(a *app) *cobra.Command {
 		Example: "  pontoon freeze create '**' --for 2h --reason 'bucket migration'\n  pontoon freeze create 'prod/**' --until 2027-01-04 --reason holidays",
 		Args:    rangeArgs(1, 1), PreRunE: nonEmptyFlags("for", "until"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Ttl, err = parseLifetime(cmd, "freeze", span, until); err != nil {
+			if req.Ttl, err = parseLifetime(cmd, "freeze", duration, until); err != nil {
 				return err
 			}
 			if req.Repositories = args[0]; req.GetReason() == "" {
@@ -49,13 +49,13 @@ func newFreezeCreate(a *app) *cobra.Command {
 			return a.setFreeze(cmd, req, "froze")
 		},
 	}
-	cmd.Flags().StringVar(&span, "for", "", "the duration of the freeze, such as 2h or 7d")
+	cmd.Flags().StringVar(&duration, "for", "", "the duration of the freeze, such as 2h or 7d")
 	cmd.Flags().StringVar(&until, "until", "", "the end date or time, in local time unless it includes a time zone")
 	cmd.Flags().StringVar(&req.Reason, "reason", "", "a one-line reason, shown to clients whose writes are rejected")
 	return cmd
 }
 
-// freezeDelete builds the delete command. Given the flags of old and no argument, it freezes the repository "delete".
+// newFreezeDelete returns the delete command. Given the flags of old and no argument, it freezes the repository "delete".
 func newFreezeDelete(a *app, old implicitCreate) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete PATTERN", Aliases: []string{"end"}, Short: "Delete the freeze that has exactly this pattern", Example: "  pontoon freeze delete 'prod/**'",
@@ -75,13 +75,13 @@ func newFreezeDelete(a *app, old implicitCreate) *cobra.Command {
 	return cmd
 }
 
-func (a *app) setFreeze(cmd *cobra.Command, req *adminv1.SetFreezeRequest, did string) error {
+func (a *app) setFreeze(cmd *cobra.Command, req *adminv1.SetFreezeRequest, action string) error {
 	res, err := call(cmd.Context(), a, careService, careClient.SetFreeze, req)
 	if err != nil {
 		return err
 	}
 	return a.show(res, func(w io.Writer) {
-		if verb.Say(w, "%s %s at index %d", did, req.GetRepositories(), res.GetIndex()); len(res.GetFreezes()) > 0 {
+		if verb.Say(w, "%s %s at index %d", action, req.GetRepositories(), res.GetIndex()); len(res.GetFreezes()) > 0 {
 			a.writeFreezes(w, res.GetFreezes())
 		}
 		verb.Warn(w, res.GetWarnings())

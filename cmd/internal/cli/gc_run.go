@@ -18,7 +18,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// gcRun is what `gc run` was told.
+// gcRunOptions holds the flags of `gc run`.
 type gcRunOptions struct {
 	deleteFlags
 	wait         bool
@@ -71,7 +71,7 @@ func (a *app) runGC(cmd *cobra.Command, r gcRunOptions) error {
 	return a.runGCCycle(cmd.Context(), r.wait)
 }
 
-// parseMoment parses a time or an age, and rejects a time in the future.
+// parsePastTime parses a time or an age, and rejects a time in the future.
 func parsePastTime(s string, now time.Time) (time.Time, error) {
 	at, ok := verb.ParseTimeOrAge(s, now, now.Location())
 	if !ok {
@@ -83,7 +83,7 @@ func parsePastTime(s string, now time.Time) (time.Time, error) {
 	return at, nil
 }
 
-// giveUp shows what can no longer be restored, asks, and gives it up.
+// expireBackups previews which backups would expire, asks for confirmation, and expires them.
 func (a *app) expireBackups(cmd *cobra.Command, r gcRunOptions, before time.Time) error {
 	req := &adminv1.GiveUpRestoreRequest{Before: timestamppb.New(before), DryRun: true}
 	res, err := call(cmd.Context(), a, collectionService, collectionClient.GiveUpRestore, req)
@@ -108,10 +108,10 @@ func (a *app) expireBackups(cmd *cobra.Command, r gcRunOptions, before time.Time
 	return err
 }
 
-func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreResponse, verb string) {
+func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreResponse, action string) {
 	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	for _, b := range res.GetGivenUp() {
-		say("%s: %s", verb, words.Restorable(b, a.formatTime))
+		say("%s: %s", action, words.Restorable(b, a.formatTime))
 	}
 	for _, b := range res.GetHeld() {
 		say("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, a.formatTime))
@@ -130,7 +130,7 @@ func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreRespons
 	say("gc.delay still applies: an object is deleted only when that time has passed since it was marked for deletion")
 }
 
-// gcPlan lists what a cycle would take.
+// showGCPlan lists what a cycle would collect.
 func (a *app) showGCPlan(ctx context.Context) error {
 	req := &adminv1.PlanCycleRequest{}
 	err := stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.PlanCycle, req, func(m *adminv1.PlanCycleResponse) error {
@@ -148,15 +148,15 @@ func (a *app) showGCPlan(ctx context.Context) error {
 
 func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 	if i := m.GetItem(); i != nil {
-		what := i.GetDigest()
+		object := i.GetDigest()
 		if i.GetRepository() != "" {
-			what = i.GetRepository() + "@" + what
+			object = i.GetRepository() + "@" + object
 		}
-		what = cmp.Or(what, i.GetKey())
+		object = cmp.Or(object, i.GetKey())
 		if i.GetMultipart() != "" {
-			what += " upload " + i.GetMultipart()
+			object += " upload " + i.GetMultipart()
 		}
-		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", i.GetAction(), units.Bytes(i.GetBytes()), what, i.GetReason())
+		_, err := fmt.Fprintf(w, "%-15s %10s  %s: %s\n", i.GetAction(), units.Bytes(i.GetBytes()), object, i.GetReason())
 		return err
 	}
 	totals := m.GetSum().GetTotals()
@@ -178,14 +178,14 @@ func writeGCPlan(w io.Writer, m *adminv1.PlanCycleResponse) error {
 	return nil
 }
 
-// gcCycle asks for a cycle, and waits for its end if told to.
+// runGCCycle requests a cycle. If wait is set, it waits until the cycle ends.
 func (a *app) runGCCycle(ctx context.Context, wait bool) error {
 	s, err := a.gcStatus(ctx, false)
 	if err != nil {
 		return err
 	}
 	if !s.GetEnabled() {
-		_, _ = fmt.Fprintln(a.err, "gc.enabled is false on this node: if it is also false on the leader, no cycle will start") // only a hint
+		_, _ = fmt.Fprintln(a.err, "gc.enabled is false on this node: if it is also false on the leader, no cycle will start")
 	}
 	req := &adminv1.RunCycleRequest{Wait: wait}
 	var last *adminv1.RunCycleResponse

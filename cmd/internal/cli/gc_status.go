@@ -33,12 +33,14 @@ func newGCStatus(a *app) *cobra.Command {
 	}
 }
 
-// standing asks how collection stands. holds: and what keeps space, which may take the node some seconds.
+// gcStatus returns the status of garbage collection. If holds is set, the node also reports what retains space, which may
+// take several seconds.
 func (a *app) gcStatus(ctx context.Context, holds bool) (*adminv1.GetCollectionResponse, error) {
 	return call(ctx, a, collectionService, collectionClient.GetCollection, &adminv1.GetCollectionRequest{Holds: holds})
 }
 
-// showHolds says what keeps the rest, after what was asked for is done: where the node does not answer now, nothing. Scripts ask `gc status`.
+// showRetainedSpace prints what retains the remaining space. The command has already succeeded, so errors are ignored. It
+// prints nothing with -o json: scripts use `gc status`.
 func (a *app) showRetainedSpace(ctx context.Context) {
 	if a.wantsJSON() {
 		return

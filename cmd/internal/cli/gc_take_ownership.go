@@ -45,15 +45,15 @@ func newGCTakeOwnership(a *app) *cobra.Command {
 
 func (a *app) takeOwnership(cmd *cobra.Command, d deleteFlags, req *adminv1.AdoptStoreRequest) error {
 	req.DryRun = true
-	judged, err := a.requestOwnership(cmd.Context(), req)
+	preview, err := a.requestOwnership(cmd.Context(), req)
 	if err != nil {
 		return err
 	}
 	if d.dryRun {
-		return a.show(judged, func(w io.Writer) { _, _ = io.WriteString(w, ownershipPreview(judged, req.GetForgetEpochs())) })
+		return a.show(preview, func(w io.Writer) { _, _ = io.WriteString(w, ownershipPreview(preview, req.GetForgetEpochs())) })
 	}
-	if !judged.GetNeedless() || len(req.GetForgetEpochs()) > 0 {
-		if err := a.confirmDelete(cmd, d, ownershipPreview(judged, req.GetForgetEpochs())); err != nil {
+	if !preview.GetNeedless() || len(req.GetForgetEpochs()) > 0 {
+		if err := a.confirmDelete(cmd, d, ownershipPreview(preview, req.GetForgetEpochs())); err != nil {
 			return err
 		}
 	}
@@ -65,7 +65,7 @@ func (a *app) takeOwnership(cmd *cobra.Command, d deleteFlags, req *adminv1.Adop
 	return a.show(done, func(w io.Writer) { writeOwnershipResult(w, done) })
 }
 
-// adoptOnce makes the call and answers its last message; on the way it shows how the search for layers goes.
+// requestOwnership sends req and returns the result. It shows the progress of the check for missing layers.
 func (a *app) requestOwnership(ctx context.Context, req *adminv1.AdoptStoreRequest) (*adminv1.Adoption, error) {
 	var out *adminv1.Adoption
 	p := a.startProgress()
@@ -73,7 +73,7 @@ func (a *app) requestOwnership(ctx context.Context, req *adminv1.AdoptStoreReque
 	err := stream(ctx, a, collectionService.withTimeout(noTimeout), collectionClient.AdoptStore, req, func(m *adminv1.AdoptStoreResponse) error {
 		if s := m.GetSearch(); s != nil {
 			if a.wantsJSON() {
-				return nil // the adoption has the sum
+				return nil // the result includes the totals
 			}
 			return a.showVerifyMessage(p, s)
 		}

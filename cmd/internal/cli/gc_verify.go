@@ -49,7 +49,7 @@ func newGCVerify(a *app) *cobra.Command {
 	return cmd
 }
 
-// tellVerify writes one message of a verification.
+// showVerifyMessage prints one message of a store verification.
 func (a *app) showVerifyMessage(p *progress, m *adminv1.VerifyStoreResponse) error {
 	if s := m.GetProgress(); s != nil {
 		p.show(s.GetStep())

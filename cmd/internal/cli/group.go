@@ -14,7 +14,7 @@ var synonyms = map[string][]string{
 	"delete": {"remove", "rm"}, "remove": {"delete", "rm"}, "apply": {"set", "update"},
 }
 
-// group is a verb that only holds others.
+// group returns a command that only has subcommands.
 func group(use, short string, children ...*cobra.Command) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: use, Short: short,
@@ -30,7 +30,7 @@ func group(use, short string, children ...*cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// unknownVerb answers for a verb that only holds others: none of them was named.
+// unknownCommand returns the error for a missing or unknown subcommand, with a suggestion if there is one.
 func unknownCommand(cmd *cobra.Command, args []string) error {
 	if len(args) == 0 {
 		return usageErrorf(cmd, "a command is missing, expected one of%s", listSubcommands(cmd))
@@ -44,7 +44,7 @@ func unknownCommand(cmd *cobra.Command, args []string) error {
 	return usageErrorf(cmd, "unknown command %q: `pontoon help` lists all commands and topics", args[0])
 }
 
-// verbs lists what a verb that only holds others has.
+// listSubcommands formats the visible subcommands of cmd, one on each line.
 func listSubcommands(cmd *cobra.Command) string {
 	var list strings.Builder
 	for _, sub := range cmd.Commands() {

@@ -10,7 +10,7 @@ import (
 
 // topic leads from a search term, or from a command of another registry, to the commands of Pontoon.
 type topic struct {
-	// words are the search terms, separated by spaces. A term of several words is written with hyphens.
+	// terms are the search terms, separated by spaces. A term of several words is written with hyphens.
 	terms string
 	// short is shown next to the first term in the help of the root command.
 	short string
@@ -19,7 +19,7 @@ type topic struct {
 	text  string
 }
 
-// manual is the directory of the manual in the source tree.
+// manualDir is the directory of the manual in the source tree.
 const manualDir = "deploy/docs/"
 
 // addTopics adds the topics as hidden commands, and lists them in the help of root.
@@ -52,7 +52,7 @@ func (t topic) command() *cobra.Command {
 	return cmd
 }
 
-// searchHelp makes the help command accept search terms, and fail on an unknown one.
+// enableHelpSearch makes the help command accept search terms, and fail on an unknown one.
 func enableHelpSearch(root *cobra.Command) {
 	root.InitDefaultHelpCmd()
 	help, _, _ := root.Find([]string{"help"})

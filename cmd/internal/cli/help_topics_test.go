@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// typed runs pontoon and answers its output and its error.
+// runTyped runs pontoon and returns its output and error.
 func runTyped(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
@@ -16,7 +16,7 @@ func runTyped(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-// TestWhatPeopleTypeLeadsToTheVerb: words that other registries and docker have for it, and those that people ask with.
+// TestWhatPeopleTypeLeadsToTheVerb tries the terms that docker and other registries use, and common search terms.
 func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
 	help, err := runTyped(t, "--help")
 	if err != nil {
@@ -37,7 +37,7 @@ func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
 	}
 }
 
-// TestTopicsNameVerbsThatAreThere, and no word is a verb too.
+// TestTopicsNameVerbsThatAreThere also checks that no search term is the name of a command.
 func TestTopicsNameVerbsThatAreThere(t *testing.T) {
 	root := newRoot(newTestApp(io.Discard))
 	named := regexp.MustCompile(`pontoon ([a-z]+)(?: ([a-z][a-z-]*))?`)

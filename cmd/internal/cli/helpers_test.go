@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
-// desk is a process on a host for tests, with an environment.
+// testProcess returns a process on a fictional host, with additional environment variables.
 func testProcess(env ...string) server.Process {
 	return server.Process{
 		Host: config.Host{Env: append([]string{"HOME=/home/ada"}, env...), EUID: 1000, Name: "laptop"},
@@ -24,7 +24,7 @@ func testProcess(env ...string) server.Process {
 	}
 }
 
-// parsed is a configuration that is right; without a body it is that of no file.
+// parseConfig parses a valid configuration. An empty body stands for no configuration file.
 func parseConfig(t *testing.T, body string, env ...string) *config.Loaded {
 	t.Helper()
 	path := "p.yml"

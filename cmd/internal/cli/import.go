@@ -18,7 +18,6 @@ type oldStoreClient = adminv1connect.OldStoreServiceClient
 
 var oldStoreService = newService(adminv1connect.NewOldStoreServiceClient, connect.WithProtoJSON())
 
-// newImport holds the verbs that bring images here from elsewhere.
 func newImport(a *app) *cobra.Command {
 	return group("import", "Import images from another registry, its storage, or a file",
 		newImportRegistry(a), newImportLayout(a), newImportInPlace(a), newImportStatus(a), newImportMigrate(a), newImportDecommission(a))

@@ -13,7 +13,7 @@ import (
 
 func newImportDecommission(a *app) *cobra.Command {
 	var consent verb.Consent
-	var gone bool
+	var storeLost bool
 	cmd := &cobra.Command{
 		Use: "decommission STORE", Aliases: []string{"give-up"}, Short: "Decommission the old registry, so that garbage collection can delete imported objects",
 		Long: "Declare that the old registry will never run again. Garbage collection then treats imported objects as the cluster's own, and deletes\n" +
@@ -26,7 +26,7 @@ func newImportDecommission(a *app) *cobra.Command {
 				return err
 			}
 			decision, preview := "give-up", decommissionPreview(s)
-			if gone {
+			if storeLost {
 				decision, preview = "gone", fmt.Sprintf("would mark %s as lost: images that need them cannot be pulled until they are pushed again, "+
 					"or imported again\n", formatLayerCount(s.GetServed(), "layer"))
 			}
@@ -39,7 +39,7 @@ func newImportDecommission(a *app) *cobra.Command {
 			return a.showLegacyStore(cmd, args[0])
 		},
 	}
-	cmd.Flags().BoolVar(&gone, "store-lost", false, "the store no longer exists: mark its layers as lost, so that pushes can repair them; nothing is deleted")
+	cmd.Flags().BoolVar(&storeLost, "store-lost", false, "the store no longer exists: mark its layers as lost, so that pushes can repair them; nothing is deleted")
 	flagAlias(cmd, "gone", "store-lost")
 	consent.Flags(cmd)
 	return cmd

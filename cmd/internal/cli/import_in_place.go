@@ -18,10 +18,9 @@ type adoptClient = adminv1connect.AdoptServiceClient
 
 var adoptService = newService(adminv1connect.NewAdoptServiceClient)
 
-// tellEvery is how often a long pass says how far it is.
+// importProgressInterval is the time between progress lines of an in-place import.
 const importProgressInterval = 5 * time.Second
 
-// newImportInPlace builds it.
 func newImportInPlace(a *app) *cobra.Command {
 	req := &adminv1.AdoptRequest{}
 	cmd := &cobra.Command{
@@ -46,12 +45,12 @@ func newImportInPlace(a *app) *cobra.Command {
 }
 
 func (a *app) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error {
-	all, begun := &adminv1.AdoptResponse{}, time.Now()
-	told := begun
+	all, start := &adminv1.AdoptResponse{}, time.Now()
+	lastProgress := start
 	err := stream(cmd.Context(), a, adoptService, adoptClient.Adopt, req, func(m *adminv1.AdoptResponse) error {
 		all.Counts, all.Notes, all.Warnings = m.GetCounts(), append(all.Notes, m.GetNotes()...), append(all.Warnings, m.GetWarnings()...)
-		if n := m.GetCounts(); time.Since(told) >= importProgressInterval {
-			told = time.Now()
+		if n := m.GetCounts(); time.Since(lastProgress) >= importProgressInterval {
+			lastProgress = time.Now()
 			verb.Say(cmd.ErrOrStderr(), "so far: %s listed, %s, %s, %s", verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()),
 				verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetNewTags()+n.GetMovedTags(), "tag"))
 		}
@@ -64,7 +63,7 @@ func (a *app) importInPlace(cmd *cobra.Command, req *adminv1.AdoptRequest) error
 	case err != nil:
 		return err
 	}
-	if err := a.show(all, func(w io.Writer) { writeImportResult(w, req, all, time.Since(begun)) }); err != nil {
+	if err := a.show(all, func(w io.Writer) { writeImportResult(w, req, all, time.Since(start)) }); err != nil {
 		return err
 	}
 	if n.GetFailedTags()+n.GetFailedRepositories() > 0 {
@@ -83,12 +82,12 @@ func writeImportResult(w io.Writer, req *adminv1.AdoptRequest, res *adminv1.Adop
 		}
 		verb.Say(w, "%-8s %s: %s", note.GetKind(), name, note.GetReason())
 	}
-	n, did := res.GetCounts(), "imported"
+	n, action := res.GetCounts(), "imported"
 	if req.GetDryRun() {
-		did = "would import"
+		action = "would import"
 	}
 	verb.Say(w, "listed %s of %s in %v", verb.Count(n.GetKeys(), "key"), countRepositories(n.GetRepositories()), took.Round(100*time.Millisecond))
-	verb.Say(w, "%s %s, %s of %s, and %s of tags", did, verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetBlobs(), "blob"),
+	verb.Say(w, "%s %s, %s of %s, and %s of tags", action, verb.Count(n.GetManifests(), "manifest"), verb.Count(n.GetBlobs(), "blob"),
 		units.Bytes(n.GetBytes()), verb.Count(n.GetFormerValues(), "former value"))
 	verb.Say(w, "tags: %d new, %d moved, %d deleted, %d unchanged, %d kept as they were written here",
 		n.GetNewTags(), n.GetMovedTags(), n.GetDeletedTags(), n.GetUnchangedTags(), n.GetKeptTags())

@@ -57,32 +57,32 @@ func newImportMigrate(a *app) *cobra.Command {
 }
 
 const (
-	// maxFailedPolls is how many looks in a row may fail, as they do during an election.
+	// maxFailedPolls is how many consecutive polls may fail, as they do during a leader election.
 	maxFailedPolls = 60
-	// pollsPerProgressLine is after how many looks the progress is told, a second each.
+	// pollsPerProgressLine is the number of polls, one each second, between progress lines.
 	pollsPerProgressLine = 10
 )
 
-// await tells on standard error how settling goes, until it is done.
+// waitForMigration waits until no layer is served from the store, and prints progress on standard error.
 func (a *app) waitForMigration(cmd *cobra.Command, name string) error {
-	for looks, silent := 1, 0; ; looks++ {
-		tell := looks%pollsPerProgressLine == 0
-		s, err := a.getLegacyStore(cmd, name, !tell)
+	for polls, failures := 1, 0; ; polls++ {
+		showProgress := polls%pollsPerProgressLine == 0
+		s, err := a.getLegacyStore(cmd, name, !showProgress)
 		switch {
-		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || silent == maxFailedPolls):
+		case err != nil && (connect.CodeOf(err) != connect.CodeUnavailable || failures == maxFailedPolls):
 			return fmt.Errorf("copying continues, see `pontoon import status`: %w", err)
 		case err != nil:
-			silent++
+			failures++
 		case s.GetServed().GetLayers() == 0:
 			return nil
 		case !s.GetSettling():
 			return fmt.Errorf("the migration was stopped with %s left", formatLayerCount(s.GetServed(), "layer"))
-		case tell:
+		case showProgress:
 			verb.Say(cmd.ErrOrStderr(), "still to copy: %s", formatLayerCount(s.GetServed(), "layer"))
 			verb.Warn(cmd.ErrOrStderr(), s.GetProblems())
 			fallthrough
 		default:
-			silent = 0
+			failures = 0
 		}
 		if !pace.Sleep(cmd.Context(), time.Second) {
 			return context.Cause(cmd.Context())

@@ -38,7 +38,7 @@ func newImportStatus(a *app) *cobra.Command {
 	}
 }
 
-// one answers the store that an argument names.
+// getLegacyStore returns the state of a store that was imported in place.
 func (a *app) getLegacyStore(cmd *cobra.Command, name string, brief bool) (*adminv1.OldStore, error) {
 	if name == "" {
 		return nil, usageErrorf(cmd, "STORE is empty")
@@ -58,7 +58,7 @@ func (a *app) decideLegacyStore(ctx context.Context, name, decision string) erro
 	return err
 }
 
-// show writes how a store is now.
+// showLegacyStore prints the current state of a store.
 func (a *app) showLegacyStore(cmd *cobra.Command, name string) error {
 	s, err := a.getLegacyStore(cmd, name, false)
 	if err != nil {
@@ -95,7 +95,7 @@ func (a *app) writeLegacyStore(w io.Writer, s *adminv1.OldStore) {
 	verb.Say(w, "These layers are reported as missing. Pushing a layer to any repository repairs it for all repositories.")
 }
 
-// legacyStoreState says how a store is, and what to do next.
+// legacyStoreState describes the state of a store and the next step.
 func legacyStoreState(s *adminv1.OldStore) string {
 	served, unused := s.GetServed().GetLayers() > 0, s.GetUnused().GetLayers() > 0
 	switch {
@@ -114,5 +114,5 @@ func legacyStoreState(s *adminv1.OldStore) string {
 	case unused && s.GetGivenUp():
 		return "decommissioned: no layer is served from it, and garbage collection deletes the unused objects"
 	}
-	return "no longer needed: you can delete its docker/ folder and its entry in the stores setting" // the rest may be the cluster's own
+	return "no longer needed: you can delete its docker/ folder and its entry in the stores setting" // other folders may belong to the cluster's own store
 }

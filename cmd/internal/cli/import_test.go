@@ -27,7 +27,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// importRig is the real rules behind a socket, and a source in memory.
+// importRig is a real registry behind an admin socket, and an in-memory source registry.
 type importRig struct {
 	*testing.T
 	source  *remotetest.Registry
@@ -38,7 +38,7 @@ type importRig struct {
 }
 
 func newImportRig(t *testing.T, o remotetest.Options) *importRig {
-	dir, err := os.MkdirTemp("", "import") // short, for the socket
+	dir, err := os.MkdirTemp("", "import") // a socket path must be short
 	must(t, err)
 	t.Setenv("HOME", dir)
 	t.Setenv("DOCKER_CONFIG", dir)
@@ -65,7 +65,7 @@ func newImportRig(t *testing.T, o remotetest.Options) *importRig {
 	return r
 }
 
-// importResult is how a verb ended.
+// importResult is the JSON summary, the output and the error of an import.
 type importResult struct {
 	Complete                        bool
 	Images, Equal, Manifests, Blobs int
@@ -93,7 +93,7 @@ func (r *importRig) importRegistry(args ...string) importResult {
 	return r.run(true, append([]string{"registry", r.address, "--patience=0"}, args...)...)
 }
 
-// here lists all tags of Pontoon.
+// targetTags lists all tags in the target.
 func (r *importRig) targetTags() string {
 	var all []string
 	must(r, r.ledger.View(r.Context(), meta.Read{}, func(v *meta.View) error {
@@ -114,7 +114,7 @@ func (r *importRig) fill(images ...string) {
 	}
 }
 
-// ends holds a run against its code, which is 0 for none, and its problems.
+// wantResult checks the status code of an import, which is 0 for success, and its problems.
 func (r *importRig) wantResult(got importResult, code connect.Code, problems string) {
 	r.Helper()
 	var kinds []string
@@ -206,9 +206,9 @@ func TestATagThatDiffersHereStaysUnlessAsked(t *testing.T) {
 	r.wantResult(r.importRegistry(), 0, "")
 	r.source.AddImage("app", "v1", []byte("moved"))
 	r.wantResult(r.importRegistry(), connect.CodeAborted, "app:v1 differs")
-	dry := r.run(false, "registry", r.address, "--overwrite", "--dry-run")
-	if dry.err != nil || !strings.HasPrefix(dry.text, "would copy app:v1") || !strings.Contains(dry.text, "replacing sha256:") || strings.Contains(dry.text, "compared") {
-		t.Errorf("got %v, %s", dry.err, dry.text)
+	dryRun := r.run(false, "registry", r.address, "--overwrite", "--dry-run")
+	if dryRun.err != nil || !strings.HasPrefix(dryRun.text, "would copy app:v1") || !strings.Contains(dryRun.text, "replacing sha256:") || strings.Contains(dryRun.text, "compared") {
+		t.Errorf("got %v, %s", dryRun.err, dryRun.text)
 	}
 	r.wantResult(r.importRegistry(), connect.CodeAborted, "app:v1 differs")
 	r.wantResult(r.importRegistry("--overwrite"), 0, "")

@@ -239,7 +239,7 @@ func (g *tenantRegistry) fill(p *tenant) {
 		g.push(p, repository, "pinned", "")
 	}
 	g.v2(admin, http.MethodGet, app+"/manifests/v1", "")
-	eventuallyTrue(g.t, "all images are scanned", func() bool {
+	waitFor(g.t, "all images are scanned", func() bool {
 		list := g.do(admin, "ListVerdicts", "")
 		return strings.Count(list, `"scanned"`) == strings.Count(list, `"tag"`)
 	})
@@ -269,7 +269,7 @@ func (g *tenantRegistry) fill(p *tenant) {
 		do(admin, c[0], c[1])
 	}
 	do(clusterAdmin, "RemoveRepository", "{'name':'shop/$marker-removed'}")
-	eventuallyTrue(g.t, "the pull is counted", func() bool {
+	waitFor(g.t, "the pull is counted", func() bool {
 		return strings.Contains(do(admin, "DescribeImage", "{'repository':'shop/app','reference':'v1'}"), `"pulls"`)
 	})
 }

@@ -90,7 +90,7 @@ func (g isolation) copyFromBank() {
 	if response, code := g.call(clusterAdmin, "Promote", "{'from':'bank/vault-source','reference':'vault-0','repository':'shop/copy','tag':'copy'}"); code != "not_found" {
 		g.t.Fatal(response)
 	}
-	eventuallyTrue(g.t, "the source is scanned and the promotion is in the audit log", func() bool {
+	waitFor(g.t, "the source is scanned and the promotion is in the audit log", func() bool {
 		return strings.Contains(g.do(bankAdmin, "ListVerdicts", "{'repositories':'bank/vault-source'}"), `"scanned"`) &&
 			strings.Contains(g.do(clusterAdmin, "SearchAudit", ""), "promoted from bank/vault-source")
 	})
@@ -218,7 +218,7 @@ func (g isolation) checkAuditorSeesAllChanges() {
 		}
 		return all
 	}
-	eventuallyTrue(g.t, "the last change is in the audit log", func() bool { return len(search(clusterAdmin, "{'action':'proxy.remove','outcome':'accepted'}")) > 0 })
+	waitFor(g.t, "the last change is in the audit log", func() bool { return len(search(clusterAdmin, "{'action':'proxy.remove','outcome':'accepted'}")) > 0 })
 	shown, actions := search(shopAuditor, "{'outcome':'accepted'}"), map[string]bool{}
 	for _, r := range search(clusterAdmin, "{'outcome':'accepted'}") {
 		personal := strings.HasPrefix(r.Action, "session.") || strings.HasPrefix(r.Subject, "user:")

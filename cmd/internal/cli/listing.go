@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// listing is the flags that all lists have.
+// listFlags holds the flags that the lists of projects, repositories and tags share.
 type listFlags struct {
 	search, sort string
 	limit        int
@@ -25,10 +25,11 @@ func (l *listFlags) addTo(cmd *cobra.Command, orders string) {
 
 const sizeSortOrders = "name, name-descending, newest, oldest or largest"
 
-// pageOf reads one page of a list.
+// pageReader reads one page of a list.
 type pageReader[T any] func(order adminv1.Order, size int32, token string) (items []T, next string, err error)
 
-// gather reads a list to its end, or to the limit. narrowed says that the verb has flags of its own that a node must know.
+// readList reads a list to its end, or up to --limit. narrowed reports that the command was given flags of its own that
+// an old node would ignore.
 func readList[T any](cmd *cobra.Command, a *app, l listFlags, narrowed bool, page pageReader[T]) (all []T, err error) {
 	order, known := map[string]adminv1.Order{
 		"name": adminv1.Order_ORDER_UNSPECIFIED, "name-descending": adminv1.Order_ORDER_NAME_DESCENDING,
@@ -60,7 +61,7 @@ func readList[T any](cmd *cobra.Command, a *app, l listFlags, narrowed bool, pag
 	return all, err
 }
 
-// understood refuses a node of a release that would pass over a search or an order, and list everything by name.
+// checkNodeCanFilter fails if the node's release would ignore the search and the order, and list everything by name.
 func (a *app) checkNodeCanFilter(ctx context.Context) error {
 	_, err := call(ctx, a, browseService, browseClient.ListProjects, &adminv1.ListProjectsRequest{Name: "any"})
 	if connect.CodeOf(err) == connect.CodeUnimplemented {

@@ -18,7 +18,7 @@ import (
 
 const hostile = "a\x1b[2J\u202e\r\nb"
 
-// hostileNode has a hostile text wherever a pusher can put one. It finds a tag only on its second page.
+// hostileNode returns terminal control sequences in every field that a pusher controls. Its only tag is on the second page.
 type hostileNode struct {
 	adminv1connect.RepositoryServiceClient
 	released bool

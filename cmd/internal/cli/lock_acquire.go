@@ -19,14 +19,14 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// wanted is what `lock acquire` was asked for.
+// lockOptions holds the arguments and flags of `lock acquire`.
 type lockOptions struct {
 	name, holder string
 	ttl, wait    time.Duration
 }
 
 func newLockAcquire(a *app) *cobra.Command {
-	var w lockOptions
+	var opts lockOptions
 	cmd := &cobra.Command{
 		Use:   "acquire NAME [-- COMMAND ARGS...]",
 		Short: "Acquire a lock, and hold it while a command runs",
@@ -46,48 +46,49 @@ func newLockAcquire(a *app) *cobra.Command {
 			return usageErrorf(cmd, "expected one name, and a command after --")
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			w.name = args[0]
-			return a.acquireLock(cmd.Context(), w, args[1:])
+			opts.name = args[0]
+			return a.acquireLock(cmd.Context(), opts, args[1:])
 		},
 	}
-	cmd.Flags().Var(newDurationFlag(&w.ttl, 30*time.Second), "ttl", "how long the lock is held unless it is renewed, 1s to 24h")
-	cmd.Flags().Var(newDurationFlag(&w.wait, 0), "wait", "how long to wait if the lock is already held")
-	cmd.Flags().StringVar(&w.holder, "holder", "", "name to record as the holder of the lock (default: the user)")
+	cmd.Flags().Var(newDurationFlag(&opts.ttl, 30*time.Second), "ttl", "how long the lock is held unless it is renewed, 1s to 24h")
+	cmd.Flags().Var(newDurationFlag(&opts.wait, 0), "wait", "how long to wait if the lock is already held")
+	cmd.Flags().StringVar(&opts.holder, "holder", "", "name to record as the holder of the lock (default: the user)")
 	return cmd
 }
 
-func (a *app) acquireLock(ctx context.Context, w lockOptions, command []string) error {
-	g, err := a.waitForLock(ctx, w)
+func (a *app) acquireLock(ctx context.Context, opts lockOptions, command []string) error {
+	g, err := a.waitForLock(ctx, opts)
 	if err != nil {
 		return err
 	}
 	if len(command) > 0 {
-		return a.runWithLock(ctx, w, g, command)
+		return a.runWithLock(ctx, opts, g, command)
 	}
-	return a.show(&adminv1.AcquireLockResponse{Token: g.token, Ttl: durationpb.New(w.ttl)}, func(out io.Writer) {
+	return a.show(&adminv1.AcquireLockResponse{Token: g.token, Ttl: durationpb.New(opts.ttl)}, func(out io.Writer) {
 		_, _ = fmt.Fprintln(out, g.token)
 	})
 }
 
-// grant is a lock that is ours until an instant of our own clock: the one before the request was sent plus the ttl (CLUSTER-4).
+// lockGrant is an acquired lock. It is valid until the TTL has passed on this machine's clock, counted from before the
+// request was sent, so it cannot outlast the lock on the cluster (CLUSTER-4).
 type lockGrant struct {
 	token uint64
 	until time.Time
 }
 
-// lockPoll is how often --wait tries.
+// lockPollInterval is the time between attempts with --wait.
 const lockPollInterval = 500 * time.Millisecond
 
-// acquire tries until it has the lock or w.wait is over.
-func (a *app) waitForLock(ctx context.Context, w lockOptions) (lockGrant, error) {
-	end := time.Now().Add(w.wait)
+// waitForLock tries to acquire the lock until it succeeds or the time of --wait has passed.
+func (a *app) waitForLock(ctx context.Context, opts lockOptions) (lockGrant, error) {
+	end := time.Now().Add(opts.wait)
 	tick := time.NewTicker(lockPollInterval)
 	defer tick.Stop()
 	for {
 		sent := time.Now()
-		res, err := call(ctx, a, lockService, lockClient.AcquireLock, &adminv1.AcquireLockRequest{Name: w.name, Holder: w.holder, Ttl: durationpb.New(w.ttl)})
+		res, err := call(ctx, a, lockService, lockClient.AcquireLock, &adminv1.AcquireLockRequest{Name: opts.name, Holder: opts.holder, Ttl: durationpb.New(opts.ttl)})
 		if err == nil {
-			return lockGrant{res.GetToken(), sent.Add(w.ttl)}, nil
+			return lockGrant{res.GetToken(), sent.Add(opts.ttl)}, nil
 		}
 		if connect.CodeOf(err) != connect.CodeAborted || !time.Now().Before(end) {
 			return lockGrant{}, err
@@ -100,40 +101,41 @@ func (a *app) waitForLock(ctx context.Context, w lockOptions) (lockGrant, error)
 	}
 }
 
-// killDelay is how long a command that lost its lock has between SIGTERM and SIGKILL.
+// killDelay is the time between SIGTERM and SIGKILL for a command whose lock was lost.
 const killDelay = 5 * time.Second
 
-// errLockLost is the cause with which the context of a lock's holder ends.
+// errLockLost is the cause with which the command's context is canceled when the lock is lost.
 var errLockLost = errors.New("the lock was lost")
 
-// holding runs the command under a context that dies with the lock (CLUSTER-4).
-func (a *app) runWithLock(ctx context.Context, w lockOptions, g lockGrant, command []string) error {
+// runWithLock runs a command while it renews the lock, and then releases the lock. It stops the command as soon as the
+// lock may have expired (CLUSTER-4).
+func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, command []string) error {
 	ctx, lose := context.WithCancelCause(ctx)
 	defer lose(nil)
 	held, done := context.WithCancel(ctx)
 	group := errgroup.Group{}
-	group.Go(func() error { a.keepLock(held, w, g, lose); return nil })
-	runErr := a.runChild(ctx, w, g, command)
+	group.Go(func() error { a.keepLock(held, opts, g, lose); return nil })
+	runErr := a.runChild(ctx, opts, g, command)
 	done()
-	_ = group.Wait() // keep answers nil; it tells by lose
+	_ = group.Wait() // keepLock reports a failure by calling lose
 	lost := errors.Is(context.Cause(ctx), errLockLost)
 	if lost {
-		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", w.name, context.Cause(ctx))}
+		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", opts.name, context.Cause(ctx))}
 	}
-	// The command's end may have come from our own: release the lock in any case.
-	_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, &adminv1.ReleaseLockRequest{Name: w.name, Token: g.token})
+	// Release the lock even if ctx was canceled by a signal.
+	_, err := call(context.WithoutCancel(ctx), a, lockService, lockClient.ReleaseLock, &adminv1.ReleaseLockRequest{Name: opts.name, Token: g.token})
 	if runErr != nil {
 		return runErr
 	}
 	if err != nil {
-		return fmt.Errorf("release lock %s: %w", w.name, err)
+		return fmt.Errorf("release lock %s: %w", opts.name, err)
 	}
 	return nil
 }
 
-// keep renews the lock at every third of its ttl, and calls lose when it is gone or may be.
-func (a *app) keepLock(ctx context.Context, w lockOptions, g lockGrant, lose context.CancelCauseFunc) {
-	tick := time.NewTicker(w.ttl / 3)
+// keepLock renews the lock three times per TTL. It calls lose when the lock is lost or may have expired.
+func (a *app) keepLock(ctx context.Context, opts lockOptions, g lockGrant, lose context.CancelCauseFunc) {
+	tick := time.NewTicker(opts.ttl / 3)
 	defer tick.Stop()
 	for {
 		select {
@@ -144,13 +146,13 @@ func (a *app) keepLock(ctx context.Context, w lockOptions, g lockGrant, lose con
 		sent := time.Now()
 		renewCtx, cancel := context.WithDeadline(ctx, g.until)
 		_, err := call(renewCtx, a, lockService.withTimeout(noTimeout), lockClient.RenewLock,
-			&adminv1.RenewLockRequest{Name: w.name, Token: g.token, Ttl: durationpb.New(w.ttl)})
+			&adminv1.RenewLockRequest{Name: opts.name, Token: g.token, Ttl: durationpb.New(opts.ttl)})
 		cancel()
 		switch {
 		case ctx.Err() != nil:
 			return
 		case err == nil:
-			g.until = sent.Add(w.ttl)
+			g.until = sent.Add(opts.ttl)
 		case connect.CodeOf(err) == connect.CodeAborted, connect.CodeOf(err) == connect.CodeNotFound, !time.Now().Before(g.until):
 			lose(fmt.Errorf("%w: %s", errLockLost, errorMessage(err)))
 			return
@@ -158,11 +160,11 @@ func (a *app) keepLock(ctx context.Context, w lockOptions, g lockGrant, lose con
 	}
 }
 
-// child runs the command with the lock in its environment; its exit code becomes ours.
-func (a *app) runChild(ctx context.Context, w lockOptions, g lockGrant, command []string) error {
+// runChild runs a command with the lock's name and token in its environment, and passes on its exit code.
+func (a *app) runChild(ctx context.Context, opts lockOptions, g lockGrant, command []string) error {
 	cmd := exec.CommandContext(ctx, command[0], command[1:]...)
 	cmd.Stdin, cmd.Stdout, cmd.Stderr = a.raw.in, a.raw.out, a.raw.err
-	cmd.Env = append(os.Environ(), "PONTOON_LOCK_NAME="+w.name, "PONTOON_LOCK_TOKEN="+strconv.FormatUint(g.token, 10))
+	cmd.Env = append(os.Environ(), "PONTOON_LOCK_NAME="+opts.name, "PONTOON_LOCK_TOKEN="+strconv.FormatUint(g.token, 10))
 	cmd.Cancel = func() error { return cmd.Process.Signal(syscall.SIGTERM) }
 	cmd.WaitDelay = killDelay
 	err := cmd.Run()

@@ -28,7 +28,8 @@ func idTokenWithNonce(nonce string) string {
 	return "eyJhbGciOiJFUzI1NiJ9." + base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"nonce": %q}`, nonce)) + ".c2ln"
 }
 
-// loginRig is a home, which is the working directory, and a server that trades one token. Real nodes are met in chaos.
+// loginRig is a home directory, which is also the working directory, and a server that exchanges one ID token. The tests in
+// chaos use real nodes.
 type loginRig struct {
 	*httptest.Server
 	t                  *testing.T
@@ -36,7 +37,7 @@ type loginRig struct {
 	exchanged, revoked atomic.Int32
 }
 
-// newLoginRig writes files, in which HOST stands for the server.
+// newLoginRig creates the files, and replaces HOST in them with the server's address.
 func newLoginRig(t *testing.T, files map[string]string) *loginRig {
 	d, dir := &loginRig{t: t}, t.TempDir()
 	d.secret, _ = policy.NewSecret("robot:ci", [32]byte{1})
@@ -65,7 +66,7 @@ func newLoginRig(t *testing.T, files map[string]string) *loginRig {
 	return d
 }
 
-// wantOutput runs a line, and demands words of its output or error.
+// wantOutput runs a command line and checks that its output or error contains want.
 func (d *loginRig) wantOutput(line, input, want string) string {
 	d.t.Helper()
 	var out bytes.Buffer

@@ -20,8 +20,8 @@
 //
 // # Guarantees
 //
-//   - Control characters in text from a node, a registry or a file are escaped before they reach the terminal.
-//   - The node validates, authorizes and previews every change, so a preview describes the state that is then changed.
+//   - Control characters in text from a node, a registry or an archive are escaped before they reach the terminal.
+//   - The node, not the command, evaluates rules and permissions, so a preview reflects the state that is then changed.
 //   - After a confirmation, restores, retention runs and "trash empty" delete or replace no more than the preview showed.
 //   - In those commands, and in the flags that nonEmptyFlags checks, an empty value is an error. It never means "all".
 //   - A restore that was partly rejected, and an audit result that may be incomplete, end with an error.
@@ -53,7 +53,7 @@ func Main(version string) {
 	release = version
 	grpclog.SetLoggerV2(server.GRPCLogger(os.Getenv))
 	ctx, stop := signal.NotifyContext(context.Background(), os.Interrupt, syscall.SIGTERM)
-	// The first signal begins an orderly end; from then on a second one ends the process at once.
+	// The first signal starts a graceful shutdown. A second signal ends the process immediately.
 	context.AfterFunc(ctx, stop)
 	err := run(ctx, os.Args[1:], stdio{os.Stdin, os.Stdout, os.Stderr})
 	if err != nil && !isSilent(err) {
@@ -62,7 +62,7 @@ func Main(version string) {
 	os.Exit(exitCode(err))
 }
 
-// run is the whole program.
+// run runs the program with the given arguments and streams.
 func run(ctx context.Context, args []string, std stdio) error {
 	return newApp(std, server.Process{Host: config.ThisHost(), Release: releaseName(), Exit: os.Exit}).execute(ctx, args)
 }
@@ -72,7 +72,7 @@ func (a *app) execute(ctx context.Context, args []string) error {
 	root := newRoot(a)
 	root.SetArgs(args)
 	err := root.ExecuteContext(ctx)
-	if _, misused := errors.AsType[*usageError](err); err != nil && !misused && a.addConnectionFlags != nil {
+	if _, isUsage := errors.AsType[*usageError](err); err != nil && !isUsage && a.addConnectionFlags != nil {
 		return &completedError{err, a.addConnectionFlags(errorMessage(err))}
 	}
 	return err

@@ -41,7 +41,7 @@ func newManifestList(a *app) *cobra.Command {
 func newManifestDelete(a *app) *cobra.Command {
 	var d deleteFlags
 	var permanent bool
-	var whole bool
+	var recursive bool
 	cmd := &cobra.Command{
 		Use: "delete REPOSITORY@DIGEST", Aliases: []string{"remove"}, Short: "Delete a manifest and its tags",
 		Long: "Delete a manifest and its tags. The command fails with exit code 4 if an image index in the repository references\n" +
@@ -55,11 +55,11 @@ func newManifestDelete(a *app) *cobra.Command {
 			}
 			return previewAndDelete(a, cmd, d, func(preview bool) (*adminv1.RemoveManifestResponse, error) {
 				return call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveManifest, &adminv1.RemoveManifestRequest{
-					Repository: repository, Digest: digest, Preview: preview, ForEver: permanent, Whole: whole,
+					Repository: repository, Digest: digest, Preview: preview, ForEver: permanent, Whole: recursive,
 				})
-			}, func(w io.Writer, verb string, res *adminv1.RemoveManifestResponse) {
-				writeDeletedManifest(w, verb, repository, res)
-				if whole && !res.GetWhole() {
+			}, func(w io.Writer, action string, res *adminv1.RemoveManifestResponse) {
+				writeDeletedManifest(w, action, repository, res)
+				if recursive && !res.GetWhole() {
 					_, _ = fmt.Fprintln(w, "its platforms and signatures are kept: --recursive takes effect only after the upgrade is finalized")
 				}
 				a.writeTrashOutcome(w, res, permanent, "manifest restore "+args[0])
@@ -68,13 +68,13 @@ func newManifestDelete(a *app) *cobra.Command {
 	}
 	d.addTo(cmd)
 	addPermanentFlag(cmd, &permanent)
-	cmd.Flags().BoolVar(&whole, "recursive", false, "also delete its platform manifests and signatures, unless they are still in use")
+	cmd.Flags().BoolVar(&recursive, "recursive", false, "also delete its platform manifests and signatures, unless they are still in use")
 	flagAlias(cmd, "whole", "recursive")
 	return cmd
 }
 
-func writeDeletedManifest(w io.Writer, verb, repository string, res *adminv1.RemoveManifestResponse) {
-	_, _ = fmt.Fprintf(w, "%s %s@%s\n", verb, repository, res.GetManifest().GetDigest())
+func writeDeletedManifest(w io.Writer, action, repository string, res *adminv1.RemoveManifestResponse) {
+	_, _ = fmt.Fprintf(w, "%s %s@%s\n", action, repository, res.GetManifest().GetDigest())
 	if tags := res.GetManifest().GetTags(); len(tags) > 0 {
 		_, _ = fmt.Fprintf(w, "with the tags %s\n", strings.Join(tags, ", "))
 	}
@@ -88,7 +88,6 @@ func writeDeletedManifest(w io.Writer, verb, repository string, res *adminv1.Rem
 	}
 }
 
-// newManifestRestore builds `manifest restore`.
 func newManifestRestore(a *app) *cobra.Command {
 	return (&restorer{app: a}).newCommand(formDigest, "Restore a deleted manifest and its tags", "  pontoon manifest restore team/app@sha256:...")
 }

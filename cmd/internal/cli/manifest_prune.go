@@ -12,7 +12,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// newManifestPrune builds `manifest prune`, a retention run with one rule that deletes all replaced images.
+// newManifestPrune returns `manifest prune`, a retention run with one rule that deletes all replaced images.
 func newManifestPrune(a *app) *cobra.Command {
 	var c verb.Consent
 	cmd := &cobra.Command{

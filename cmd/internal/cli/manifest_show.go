@@ -16,7 +16,6 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// newManifestShow builds `manifest show`.
 func newManifestShow(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "show REPOSITORY:TAG|REPOSITORY@DIGEST", Short: "Show the layers, configuration and referrers of an image",
@@ -104,7 +103,7 @@ func sortedPairs(all map[string]string) (out []string) {
 	return out
 }
 
-// parts writes a table each of platforms, layers and referrers, if there are any.
+// writeImageContents writes a table each for the platforms, layers and referrers of an image. It omits empty tables.
 func (a *app) writeImageContents(w io.Writer, res *adminv1.DescribeImageResponse) {
 	table := func(head string, rows [][]string) {
 		if len(rows) > 0 {
@@ -165,5 +164,5 @@ func (a *app) referrerRows(all []*adminv1.Referrer, indent string) (rows [][]str
 	return rows
 }
 
-// plain is foreign text as a column has it.
+// imageText formats untrusted text from an image as plain text on one line, or "-" if it is empty.
 func imageText(text string) string { return cmp.Or(meta.Line(text, 8192), "-") }

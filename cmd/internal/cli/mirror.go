@@ -23,19 +23,19 @@ func newMirror(a *app) *cobra.Command {
 		newMirrorPauseOrResume(a, "resume", "Resume a paused mirror from where it stopped", metav1.Steering_STEERING_RESUME))
 }
 
-func (a *app) controlMirror(cmd *cobra.Command, name string, how metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
-	return call(cmd.Context(), a, mirrorService, mirrorClient.SteerMirror, &adminv1.SteerMirrorRequest{Name: name, Steering: how})
+func (a *app) controlMirror(cmd *cobra.Command, name string, control metav1.Steering) (*adminv1.SteerMirrorResponse, error) {
+	return call(cmd.Context(), a, mirrorService, mirrorClient.SteerMirror, &adminv1.SteerMirrorRequest{Name: name, Steering: control})
 }
 
-func newMirrorPauseOrResume(a *app, word, short string, how metav1.Steering) *cobra.Command {
+func newMirrorPauseOrResume(a *app, word, short string, control metav1.Steering) *cobra.Command {
 	return &cobra.Command{
 		Use: word + " NAME", Short: short, Example: "  pontoon mirror " + word + " team/dr", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			res, err := a.controlMirror(cmd, args[0], how)
+			res, err := a.controlMirror(cmd, args[0], control)
 			if err != nil {
 				return err
 			}
-			if how == metav1.Steering_STEERING_RESUME {
+			if control == metav1.Steering_STEERING_RESUME {
 				if err := a.checkMirrorActive(cmd, args[0]); err != nil {
 					return err
 				}
@@ -45,7 +45,8 @@ func newMirrorPauseOrResume(a *app, word, short string, how metav1.Steering) *co
 	}
 }
 
-// copies says why a mirror that was resumed still copies nothing: the cluster was restored, or its maker has lost their rights.
+// checkMirrorActive returns an error if a resumed mirror still cannot replicate, because the cluster was restored or
+// because the mirror's creator has lost the required permissions.
 func (a *app) checkMirrorActive(cmd *cobra.Command, name string) error {
 	res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
 	for _, m := range res.GetMirrors() {
@@ -56,15 +57,15 @@ func (a *app) checkMirrorActive(cmd *cobra.Command, name string) error {
 	return err
 }
 
-// agreed shows a mirror, and says whether to go on.
-func (a *app) confirmMirrorChange(cmd *cobra.Command, consent verb.Consent, name, what string) (bool, error) {
+// confirmMirrorChange previews a change to a mirror and reports whether to apply it.
+func (a *app) confirmMirrorChange(cmd *cobra.Command, consent verb.Consent, name, change string) (bool, error) {
 	res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
 	if err != nil {
 		return false, err
 	}
 	return a.confirmChange(cmd, consent, res, func(w io.Writer) {
 		a.writeMirrors(w, res)
-		verb.Say(w, "would %s", what)
+		verb.Say(w, "would %s", change)
 	})
 }
 

@@ -14,10 +14,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// overwrites are the words of --overwrite, by the numbers of metav1.Overwrite.
+// overwriteModes are the values of --overwrite, indexed by metav1.Overwrite.
 var overwriteModes = []string{"older", "always", "never"}
 
-// wish is what create is given beside the fields of the rule.
+// mirrorFlags holds the flags of `mirror create` that are not stored directly in the rule.
 type mirrorFlags struct {
 	overwrite, bandwidth string
 	noEvents             bool

@@ -18,10 +18,10 @@ func TestAPullBringsAnImageForItsScanAndTheTagOnlyThroughTheGate(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{}, func(w *mirrorRig) {
 		w.do(`set_scanners {scanners {name: "s"}}`)
 		w.do(gatedProd)
-		good, bad := w.far.AddImage("library/good", "prod", []byte("good")), w.far.AddImage("library/bad", "prod", []byte("bad"))
+		good, bad := w.remote.AddImage("library/good", "prod", []byte("good")), w.remote.AddImage("library/bad", "prod", []byte("bad"))
 		w.wantOutput("create team/in far:library/** team/up/** --schedule @daily")
 		waitForMirrors()
-		waitForMirrors() // longer than a move waits
+		waitForMirrors() // longer than a tag update waits for verification
 		w.wantEqual(w.tag("team/up/good", "prod"), "")
 		w.scanned("team/up/good", good, "")
 		w.scanned("team/up/bad", bad, `add {id: "CVE-1" severity: SEVERITY_HIGH}`)
@@ -32,12 +32,12 @@ func TestAPullBringsAnImageForItsScanAndTheTagOnlyThroughTheGate(t *testing.T) {
 	})
 }
 
-// An import copies through the registry's API, which keeps only the words of a refusal.
+// An import copies through the distribution API, which preserves only the message of an error.
 func TestACopyThroughTheDoorPassesAGate(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{}, func(w *mirrorRig) {
 		w.do(`set_scanners {scanners {name: "s"}}`)
 		w.do(gatedProd)
-		im, done := w.far.AddImage("app", "prod", []byte("layer")), make(chan error)
+		im, done := w.remote.AddImage("app", "prod", []byte("layer")), make(chan error)
 		copier := transfer.New(transfer.Config{Source: transfer.Remote(w.client), Target: transfer.Remote(w.registry)})
 		go func() {
 			_, err := copier.Copy(w.t.Context(), transfer.Image{From: "app", To: "team/app", Tag: "prod"})

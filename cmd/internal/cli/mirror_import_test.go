@@ -10,7 +10,7 @@ import (
 func TestAMirrorCopiesATagThatIsImportedAfterItsDeletion(t *testing.T) {
 	for _, config := range []string{`{}`, `{"created":"2025-06-01T00:00:00Z"}`} {
 		inBothDirections(t, func(source, target, owner *mirrorRig) {
-			imported := source.publish(addWithConfig(source.studio, "studio", "", v1.MediaTypeImageConfig, config), appRepository, "latest")
+			imported := source.publish(addWithConfig(source.builder, "studio", "", v1.MediaTypeImageConfig, config), appRepository, "latest")
 			export := source.exportLayout("latest")
 			source.push(appRepository+":latest", "earlier")
 			owner.runMirror()

@@ -22,7 +22,7 @@ func newMirrorShow(a *app) *cobra.Command {
 	})
 }
 
-// status builds the list command. As released, it also accepts a name, and then does the same as show.
+// newMirrorList returns `mirror list`. For compatibility it also accepts a name, and then does the same as `mirror show`.
 func newMirrorList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Aliases: []string{"status"}, Short: "List mirrors with their state and lag",
@@ -75,11 +75,11 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 				" compares all tags. Deletions among those events are not replicated")
 		}
 		for _, f := range m.GetFailures() {
-			what := cmp.Or(f.GetReference(), "(tag list)")
+			subject := cmp.Or(f.GetReference(), "(tag list)")
 			if f.GetDeletion() {
-				what += " (deletion)"
+				subject += " (deletion)"
 			}
-			failures = append(failures, []string{f.GetRepository(), what, a.formatTime(f.GetSince()), a.formatTime(f.GetNextTry()), f.GetReason()})
+			failures = append(failures, []string{f.GetRepository(), subject, a.formatTime(f.GetSince()), a.formatTime(f.GetNextTry()), f.GetReason()})
 		}
 	}
 	a.writeTable(w, "NAME\tSOURCE\tTARGET\tDELETES\tSTATE\tEVENTS BEHIND\tLAG\tFAILED\tLAST RUN", rows)

@@ -15,7 +15,7 @@ import (
 // retainedTags is how many tags the retention rule of both registries keeps. The properties are checked up to this number.
 const retainedTags = 3
 
-// scenario applies random operations to a source registry and its mirror target.
+// retentionScenario applies random operations to a source registry and its mirror target.
 type retentionScenario struct {
 	source, target, owner *mirrorRig
 	rng                   *rand.Rand
@@ -93,8 +93,8 @@ func (s *retentionScenario) step() {
 		either.pull(tag)
 	case op == 8:
 		s.imported++
-		addBuiltOn(s.source.far, fmt.Sprint("old-", s.imported), 1+s.rng.IntN(300))
-		s.source.importFrom(s.source.far)
+		addBuiltOn(s.source.remote, fmt.Sprint("old-", s.imported), 1+s.rng.IntN(300))
+		s.source.importFrom(s.source.remote)
 	case op == 9:
 		s.target.importFrom(s.source.v2)
 	case op > 9 && found:

@@ -104,7 +104,7 @@ func addBuiltOn(r *remotetest.Registry, tag string, day int) remotetest.Image {
 }
 
 func (w *mirrorRig) pushChart(tag string) {
-	w.publish(addWithConfig(w.studio, "studio", "", helmConfig, fmt.Sprintf(`{"version":%q}`, tag)), appRepository, tag)
+	w.publish(addWithConfig(w.builder, "studio", "", helmConfig, fmt.Sprintf(`{"version":%q}`, tag)), appRepository, tag)
 }
 
 func (w *mirrorRig) pull(tag string) {
@@ -202,7 +202,7 @@ func (w *mirrorRig) newestFirst(n int) string {
 	return strings.Join(page.Items, " ")
 }
 
-// developer authenticates like user, and has no permission to delete.
+// developer authenticates like trustedUser, but has no permission to delete.
 type developer struct{ trustedUser }
 
 func (developer) Allows(_ policy.Identity, a policy.Access) bool { return a.Verb != policy.Delete }
@@ -265,7 +265,7 @@ func (w *mirrorRig) revisionOf(tag string) uint64 {
 func TestAMirrorReplacesTheImportedTagOfAStandby(t *testing.T) {
 	for _, config := range []string{`{}`, `{"created":"2025-06-01T00:00:00Z"}`} {
 		inBothDirections(t, func(source, target, owner *mirrorRig) {
-			source.publish(addWithConfig(source.studio, "studio", "", v1.MediaTypeImageConfig, config), appRepository, "latest")
+			source.publish(addWithConfig(source.builder, "studio", "", v1.MediaTypeImageConfig, config), appRepository, "latest")
 			export := source.exportLayout("latest")
 			time.Sleep(time.Second)
 			current := source.push(appRepository+":latest", "current")
@@ -279,9 +279,9 @@ func TestAMirrorReplacesTheImportedTagOfAStandby(t *testing.T) {
 
 func TestCopiesFromOtherRegistriesAreOrderedByTheirBuildDates(t *testing.T) {
 	for name, copyAll := range map[string]func(*mirrorRig){
-		"import": func(w *mirrorRig) { w.importFrom(w.far) },
+		"import": func(w *mirrorRig) { w.importFrom(w.remote) },
 		"mirror": func(w *mirrorRig) {
-			w.setRemote(w.far)
+			w.setRemote(w.remote)
 			w.wantOutput("create team/dr team/far:team/app team/app")
 			w.runMirror()
 		},
@@ -289,12 +289,12 @@ func TestCopiesFromOtherRegistriesAreOrderedByTheirBuildDates(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			inPair(t, 0, func(_, w *mirrorRig) {
 				for i := 1; i <= 11; i++ {
-					addBuiltOn(w.far, fmt.Sprint("build-", i), i)
+					addBuiltOn(w.remote, fmt.Sprint("build-", i), i)
 				}
-				w.far.AddIndex(appRepository, "build-12", addBuiltOn(w.far, "", 12).Descriptor)
-				addWithConfig(w.far, appRepository, "reproducible", v1.MediaTypeImageConfig, `{"created":"1980-01-01T00:00:01Z"}`)
-				addWithConfig(w.far, appRepository, "future", v1.MediaTypeImageConfig, `{"created":"2099-01-01T00:00:00Z"}`)
-				addWithConfig(w.far, appRepository, "undated", v1.MediaTypeImageConfig, `{}`)
+				w.remote.AddIndex(appRepository, "build-12", addBuiltOn(w.remote, "", 12).Descriptor)
+				addWithConfig(w.remote, appRepository, "reproducible", v1.MediaTypeImageConfig, `{"created":"1980-01-01T00:00:01Z"}`)
+				addWithConfig(w.remote, appRepository, "future", v1.MediaTypeImageConfig, `{"created":"2099-01-01T00:00:00Z"}`)
+				addWithConfig(w.remote, appRepository, "undated", v1.MediaTypeImageConfig, `{}`)
 				copyAll(w)
 				kept, warnings := w.plan(keepRule(3, 0))
 				w.wantEqual(kept, "build-10 build-11 build-12 future reproducible undated")
@@ -373,8 +373,8 @@ func TestMirrorsAndImportsDoNotCountAsPulls(t *testing.T) {
 func TestEachArtifactTypeHasItsOwnPlaces(t *testing.T) {
 	inPair(t, 0, func(w, _ *mirrorRig) {
 		w.push(appRepository+":oci", "oci")
-		w.publish(addWithConfig(w.studio, "studio", "", "application/vnd.docker.container.image.v1+json", `{}`), appRepository, "docker")
-		w.publish(w.studio.AddIndex("studio", "", w.image("platform").Descriptor), appRepository, "index")
+		w.publish(addWithConfig(w.builder, "studio", "", "application/vnd.docker.container.image.v1+json", `{}`), appRepository, "docker")
+		w.publish(w.builder.AddIndex("studio", "", w.image("platform").Descriptor), appRepository, "index")
 		for _, tag := range []string{"0.1", "0.2", "0.3"} {
 			w.pushChart(tag)
 		}

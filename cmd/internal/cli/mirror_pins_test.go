@@ -42,8 +42,8 @@ func TestAPinStartsACopyUnlessTheRuleExcludesTheImage(t *testing.T) {
 		w.pin(appRepository, excluded)
 		waitForMirrors()
 		w.wantOutput("run team/releases")
-		w.wantEqual(w.far.Has("all/app", untagged.Digest), true)
-		w.wantEqual(w.far.Has("all/app", excluded.Digest), false)
-		w.wantEqual(w.far.Has("releases/app", untagged.Digest), false)
+		w.wantEqual(w.remote.Has("all/app", untagged.Digest), true)
+		w.wantEqual(w.remote.Has("all/app", excluded.Digest), false)
+		w.wantEqual(w.remote.Has("releases/app", untagged.Digest), false)
 	})
 }

@@ -14,27 +14,27 @@ import (
 func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
 	for _, o := range []remotetest.Options{{PageSize: 2}, {NoReferrers: true}} {
 		withMirrorRig(t, o, func(w *mirrorRig) {
-			first := w.far.AddImage("library/a", "1", []byte("base"), []byte("a"))
-			w.far.AddImage("library/b", "1", []byte("base"), []byte("b"))
-			w.far.AddImage("library/b", "edge", []byte("edge"))
-			w.far.AddImage("private/c", "1", []byte("c"))
+			first := w.remote.AddImage("library/a", "1", []byte("base"), []byte("a"))
+			w.remote.AddImage("library/b", "1", []byte("base"), []byte("b"))
+			w.remote.AddImage("library/b", "edge", []byte("edge"))
+			w.remote.AddImage("private/c", "1", []byte("c"))
 			w.wantOutput("create team/in far:library/** team/up/** --except-tag edge --schedule @hourly")
 			waitForMirrors()
 			w.wantEqual(w.tag("team/up/a", "1"), first.Digest)
 			w.wantEqual(w.tag("team/up/b", "edge"), "")
-			w.wantEqual(w.far.Count("", "private"), 0)
-			w.wantEqual(w.far.Count("GET", first.Layers[0].Digest.String()), 1)
+			w.wantEqual(w.remote.Count("", "private"), 0)
+			w.wantEqual(w.remote.Count("GET", first.Layers[0].Digest.String()), 1)
 
-			fetched := w.far.Count("GET", "/manifests/sha256:") + w.far.Count("GET", "/manifests/1")
+			fetched := w.remote.Count("GET", "/manifests/sha256:") + w.remote.Count("GET", "/manifests/1")
 			time.Sleep(time.Hour)
 			w.wantOutput("status team/in", "(schedule): 0 copied (0 B), 2 the same")
-			w.wantEqual(w.far.Count("GET", "/manifests/sha256:")+w.far.Count("GET", "/manifests/1"), fetched)
+			w.wantEqual(w.remote.Count("GET", "/manifests/sha256:")+w.remote.Count("GET", "/manifests/1"), fetched)
 
-			referrer := w.far.AddReferrer("library/a", first.Descriptor, "application/x", []byte("late"))
+			referrer := w.remote.AddReferrer("library/a", first.Descriptor, "application/x", []byte("late"))
 			time.Sleep(time.Hour)
 			w.wantEqual(w.tag("team/up/a", referrer.Digest.String()), referrer.Digest)
-			signature := w.far.AddImage("library/a", signatureTag(first), []byte("signature"))
-			w.far.Remove("library/b", "1")
+			signature := w.remote.AddImage("library/a", signatureTag(first), []byte("signature"))
+			w.remote.Remove("library/b", "1")
 			time.Sleep(time.Hour)
 			w.wantEqual(w.tag("team/up/a", signatureTag(first)), signature.Digest)
 			w.wantOutput("verify team/in", "team/up/b 1 extra", "1 the same, 0 different")
@@ -44,19 +44,19 @@ func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
 
 func TestASourceThatLiesOrLacksOrIsLimitedCostsOnlyThoseTags(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{PullLimit: 3}, func(w *mirrorRig) {
-		liar, half := w.far.AddImage("app", "a-liar", []byte("lies")), w.far.AddImage("app", "half", []byte("half of it"))
-		child := w.far.AddImage("app", "", []byte("child"))
-		w.far.AddIndex("app", "hollow", child.Descriptor)
-		w.far.Remove("app", child.Digest.String())
-		good := w.far.AddImage("app", "z-good", []byte("good"))
-		mend := w.far.Fail("GET", liar.Layers[0].Digest.String(), 0, remotetest.Lie())
-		w.far.Fail("GET", half.Layers[0].Digest.String(), 1, remotetest.Half())
+		liar, half := w.remote.AddImage("app", "a-liar", []byte("lies")), w.remote.AddImage("app", "half", []byte("half of it"))
+		child := w.remote.AddImage("app", "", []byte("child"))
+		w.remote.AddIndex("app", "hollow", child.Descriptor)
+		w.remote.Remove("app", child.Digest.String())
+		good := w.remote.AddImage("app", "z-good", []byte("good"))
+		mend := w.remote.Fail("GET", liar.Layers[0].Digest.String(), 0, remotetest.Lie())
+		w.remote.Fail("GET", half.Layers[0].Digest.String(), 1, remotetest.Half())
 		w.wantOutput("create team/in far:app team/app")
 		w.wantOutput("run team/in --detach")
 		time.Sleep(150 * time.Second) // a copy that has begun waits two minutes for the limit
 		w.wantOutput("status", "failing", "too many requests")
 		for range 12 {
-			w.far.Refill()
+			w.remote.Refill()
 			time.Sleep(5 * time.Minute)
 		}
 		w.wantEqual(w.tag("team/app", "z-good"), good.Digest)
@@ -69,13 +69,13 @@ func TestASourceThatLiesOrLacksOrIsLimitedCostsOnlyThoseTags(t *testing.T) {
 
 func TestAPullSaysWhenTheSourceHasNoCatalogOrNoSuchRepository(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.far.Fail("GET", "_catalog", 0, remotetest.Status(403))
+		w.remote.Fail("GET", "_catalog", 0, remotetest.Status(403))
 		w.wantOutput("create team/all far: team/**")
 		w.wantFailure("run team/all", "specify one repository instead")
 		w.wantOutput("create team/one far:alpine team/alpine")
 		w.wantFailure("run team/one", "1 tag failed")
 		w.wantOutput("status team/one", "(tag list)", "not found")
-		im := w.far.AddImage("alpine", "3", []byte("3"))
+		im := w.remote.AddImage("alpine", "3", []byte("3"))
 		time.Sleep(5 * time.Minute)
 		w.wantEqual(w.tag("team/alpine", "3"), im.Digest)
 	})
@@ -86,18 +86,18 @@ func TestProtectionsFreezesAndQuotasHoldForWhatIsPulled(t *testing.T) {
 		ours := w.push("team/app:v1", "ours")
 		w.do(`apply_policy {revision: 1 sections: "protect" policy {protections {name: "releases" repositories: "team/**" tags: "v*" move: "user:ann"}}}`)
 		w.do(`set_freeze {repositories: "team/cold" reason: "audit" ttl: %d}`, time.Hour)
-		theirs := w.far.AddImage("team/app", "v1", []byte("theirs"))
-		cold := w.far.AddImage("team/cold", "v1", []byte("cold"))
-		w.far.AddImage("team/app", "v2", []byte("new"))
+		theirs := w.remote.AddImage("team/app", "v1", []byte("theirs"))
+		cold := w.remote.AddImage("team/cold", "v1", []byte("cold"))
+		w.remote.AddImage("team/app", "v2", []byte("new"))
 		w.as = "ann"
 		w.wantOutput("create team/in team/far: team/** --overwrite always")
 		w.wantFailure("run team/in", "1 copied", "2 tags failed")
 		w.wantOutput("status team/in", "protected by rule releases", "frozen")
 		w.wantEqual(w.tag("team/app", "v1"), ours.Digest)
-		w.wantEqual(w.far.Count("GET", theirs.Digest.String())+w.far.Count("GET", cold.Digest.String()), 0)
+		w.wantEqual(w.remote.Count("GET", theirs.Digest.String())+w.remote.Count("GET", cold.Digest.String()), 0)
 
 		w.do(`set_quota {project: "team" quota {bytes: 10000}}`)
-		w.far.AddImage("team/app", "large", []byte(strings.Repeat("x", 20000)))
+		w.remote.AddImage("team/app", "large", []byte(strings.Repeat("x", 20000)))
 		w.wantFailure("run team/in")
 		w.wantOutput("status team/in", "quota")
 		w.wantEqual(w.tag("team/app", "large"), "")
@@ -111,8 +111,8 @@ func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.do(`set_proxy {proxy {repositories: "team/hub/**" remote: "far" allow: "**"}}`)
 		w.wantFailure("create team/in far:app team/hub/app", "pull-through cache")
-		w.far.AddImage("team/hub/app", "v1", []byte("1"))
-		w.far.AddImage("team/app", "v1", []byte("2"))
+		w.remote.AddImage("team/hub/app", "v1", []byte("1"))
+		w.remote.AddImage("team/app", "v1", []byte("2"))
 		w.wantOutput("create team/in far: team/**")
 		w.wantFailure("run team/in", "1 copied", "1 tag failed")
 		w.wantOutput("status team/in", "does not accept pushes")
@@ -125,7 +125,7 @@ func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
 		w.must(err)
 		waitForMirrors()
 		w.wantOutput("run team/out", "1 the same")
-		w.wantEqual(w.far.Count("", "out/hub"), 0)
+		w.wantEqual(w.remote.Count("", "out/hub"), 0)
 	})
 }
 
@@ -144,8 +144,8 @@ func TestTheMirrorOfAProjectStaysInIt(t *testing.T) {
 		w.wantEqual(out, "")
 
 		// The remote names a layer of another project, and does not have it.
-		w.far.AddImage("app", "v1", []byte("salaries"))
-		w.far.Remove("app", secret.Layers[0].Digest.String())
+		w.remote.AddImage("app", "v1", []byte("salaries"))
+		w.remote.Remove("app", secret.Layers[0].Digest.String())
 		w.wantOutput("create team/in far:app team/app")
 		w.wantFailure("run team/in")
 		if _, err := w.registry.StatBlob(w.t.Context(), "team/app", secret.Layers[0].Digest); err == nil {

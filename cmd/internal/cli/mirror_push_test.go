@@ -23,25 +23,25 @@ func TestARuleSendsWhatItsPatternsMatchUnderTheirNewNamesAndThenRests(t *testing
 		}
 		w.wantOutput("create team/dr team/** far:copy/of/** --tag v* --except-tag *-rc", "team/** to far:copy/of/**")
 		w.wantRemoteTags("copy/of/app", "v1")
-		large := w.studio.AddImage("studio", "", slices.Repeat([][]byte{[]byte("again")}, 600)...) // its body is a blob here
-		index := w.publish(w.studio.AddIndex("studio", "", w.image("amd64").Descriptor, large.Descriptor), "team/app", "v2")
+		large := w.builder.AddImage("studio", "", slices.Repeat([][]byte{[]byte("again")}, 600)...) // its body is a blob here
+		index := w.publish(w.builder.AddIndex("studio", "", w.image("amd64").Descriptor, large.Descriptor), "team/app", "v2")
 		w.push("team/app:v2-rc", "rc")
 		w.push("hr/app:v2", "secret")
 		w.wantRemoteTags("copy/of/app", "v1 v2")
-		w.wantEqual(w.far.Tag("copy/of/app", "v2"), index.Digest)
-		w.wantEqual(w.far.Tags("copy/of/deep/er"), "[v1]")
-		w.wantEqual(w.far.Count("", "/v2/copy/of/"), w.far.Count("", "")-1)
-		w.wantEqual(w.far.Count("GET", "/manifests/"), 0)
+		w.wantEqual(w.remote.Tag("copy/of/app", "v2"), index.Digest)
+		w.wantEqual(w.remote.Tags("copy/of/deep/er"), "[v1]")
+		w.wantEqual(w.remote.Count("", "/v2/copy/of/"), w.remote.Count("", "")-1)
+		w.wantEqual(w.remote.Count("GET", "/manifests/"), 0)
 		w.wantOutput("verify team/dr", "3 the same, 0 different")
 		w.wantOutput("status team/dr", "active 0 0s 0", "3 copied")
 
-		writes, requests := w.writes.Load(), w.far.Count("", "")
+		writes, requests := w.writes.Load(), w.remote.Count("", "")
 		time.Sleep(10 * time.Minute)
 		w.wantEqual(w.writes.Load()-writes, 0)
-		w.wantEqual(w.far.Count("", "")-requests, 0)
-		puts := w.far.Count("PUT", "")
+		w.wantEqual(w.remote.Count("", "")-requests, 0)
+		puts := w.remote.Count("PUT", "")
 		w.wantOutput("run team/dr", "0 copied", "3 the same")
-		w.wantEqual(w.far.Count("PUT", ""), puts)
+		w.wantEqual(w.remote.Count("PUT", ""), puts)
 	})
 }
 
@@ -53,7 +53,7 @@ func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
 			withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 				w.wantOutput("create dr ** far:")
 				waitForMirrors()
-				mend := w.far.Fail("", "", 0, fault)
+				mend := w.remote.Fail("", "", 0, fault)
 				first := w.push("team/app:latest", "first")
 				last := w.push("team/app:latest", "last")
 				w.push("team/app:v1", "v1")
@@ -63,13 +63,13 @@ func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
 				w.wantOutput("status", "failing 3 20m0s 0", "warning: dr: ")
 				w.wantContains(w.advice(), "mirror dr is 20m0s behind; it is failing")
 				w.wantEqual(w.m.Figures().Lag, 20*time.Minute)
-				if n := w.far.Count("", ""); n > 100 {
+				if n := w.remote.Count("", ""); n > 100 {
 					t.Errorf("%d requests in 20 minutes", n)
 				}
 				mend()
 				w.wantRemoteTags("team/app", "latest v1")
-				w.wantEqual(w.far.Tag("team/app", "latest"), last.Digest)
-				w.wantEqual(w.far.Has("team/app", first.Layers[0].Digest), false)
+				w.wantEqual(w.remote.Tag("team/app", "latest"), last.Digest)
+				w.wantEqual(w.remote.Has("team/app", first.Layers[0].Digest), false)
 				w.wantEqual(w.advice(), "")
 			})
 		})
@@ -79,7 +79,7 @@ func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
 func TestABadTagHoldsUpNoOtherAndIsNotForgotten(t *testing.T) {
 	for _, status := range []int{400, 403, 500} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			mend := w.far.Fail("PUT", "/manifests/bad", 0, remotetest.Status(status))
+			mend := w.remote.Fail("PUT", "/manifests/bad", 0, remotetest.Status(status))
 			w.push("team/app:bad-before", "1")
 			w.push("team/app:before", "2")
 			w.wantOutput("create dr ** far:")
@@ -92,7 +92,7 @@ func TestABadTagHoldsUpNoOtherAndIsNotForgotten(t *testing.T) {
 			w.wantFailure("run dr", "2 tags failed")
 			w.restartLeader()
 			time.Sleep(20 * time.Minute)
-			if n := w.far.Count("PUT", "/manifests/bad"); n > 30 {
+			if n := w.remote.Count("PUT", "/manifests/bad"); n > 30 {
 				t.Errorf("%d tries", n)
 			}
 			mend()
@@ -111,14 +111,14 @@ func TestMoreBadTagsThanAreListedAreFoundAgainByARun(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		waitForMirrors()
-		mend := w.far.Fail("HEAD", "/manifests/bad", 0, remotetest.Status(400))
+		mend := w.remote.Fail("HEAD", "/manifests/bad", 0, remotetest.Status(400))
 		w.pushMany("team/app", "bad", meta.MaxSetbacks+5)
 		w.push("team/app:good", "1")
 		w.wantRemoteTags("team/app", "good")
 		w.wantOutput("status", "active 0 0s 1000+")
 		mend()
 		time.Sleep(time.Hour)
-		w.wantEqual(len(w.far.Tags("team/app")), meta.MaxSetbacks+6)
+		w.wantEqual(len(w.remote.Tags("team/app")), meta.MaxSetbacks+6)
 		w.wantOutput("status dr", "active 0 0s 0 ", "(failures)")
 	})
 }
@@ -127,25 +127,25 @@ func TestAFullTargetIsNotHammered(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		waitForMirrors()
-		mend := w.far.Fail("PUT", "/uploads/", 0, remotetest.Full())
+		mend := w.remote.Fail("PUT", "/uploads/", 0, remotetest.Full())
 		for i := range 40 {
 			w.push(fmt.Sprint("team/app:v", i), fmt.Sprint(i))
 		}
 		time.Sleep(time.Hour)
 		w.wantOutput("status", "failing", "no space")
-		if n := w.far.Count("PUT", "/uploads/"); n > 8*8 { // rounds, and what is under way in each
+		if n := w.remote.Count("PUT", "/uploads/"); n > 8*8 { // rounds, and what is under way in each
 			t.Errorf("%d uploads in an hour", n)
 		}
 		mend()
 		time.Sleep(30 * time.Minute)
-		w.wantEqual(len(w.far.Tags("team/app")), 40)
+		w.wantEqual(len(w.remote.Tags("team/app")), 40)
 	})
 }
 
 func TestTheRuleOfADeadTargetIsRemovedAndAPausedOneWaits(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.push("team/app:v1", "1")
-		mend := w.far.Fail("", "", 0, remotetest.Hang())
+		mend := w.remote.Fail("", "", 0, remotetest.Hang())
 		w.wantOutput("create dr ** far:")
 		w.wantFailure("run dr", "is failing")
 		w.wantFailure("verify dr", "unavailable")
@@ -154,10 +154,10 @@ func TestTheRuleOfADeadTargetIsRemovedAndAPausedOneWaits(t *testing.T) {
 		}
 		w.wantOutput("remove dr --yes", "removed")
 		time.Sleep(2 * time.Second)
-		requests := w.far.Count("", "")
+		requests := w.remote.Count("", "")
 		mend()
 		w.wantRemoteTags("team/app", "")
-		w.wantEqual(w.far.Count("", ""), requests)
+		w.wantEqual(w.remote.Count("", ""), requests)
 
 		w.wantOutput("create dr ** far: --paused")
 		w.wantFailure("run dr", "mirror resume dr")
@@ -179,24 +179,24 @@ func TestRunsDoNotOverlapAndANewLeaderGoesOn(t *testing.T) {
 	const tags = 200
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", tags)
-		w.far.Fail("PUT", "/manifests/v", 0, remotetest.Slow(4*time.Second))
+		w.remote.Fail("PUT", "/manifests/v", 0, remotetest.Slow(4*time.Second))
 		w.wantOutput("create dr ** far: --schedule @hourly")
 		time.Sleep(time.Minute)
-		begun := w.status("dr").GetRunning().GetBegun().AsTime()
+		start := w.status("dr").GetRunning().GetBegun().AsTime()
 		w.wantOutput("run dr --detach")
 		w.wantOutput("run dr --detach")
 		w.push("team/app:urgent", "1")
 		time.Sleep(70 * time.Second)
 		w.restartLeader()
-		asked := w.far.Count("HEAD", "/manifests/v10")
+		request := w.remote.Count("HEAD", "/manifests/v10")
 		time.Sleep(10 * time.Second)
-		w.wantEqual(w.status("dr").GetRunning().GetBegun().AsTime(), begun)
-		w.wantEqual(w.far.Count("HEAD", "/manifests/v10"), asked)
-		w.wantEqual(w.far.Tag("team/app", "urgent") != "", true)
+		w.wantEqual(w.status("dr").GetRunning().GetBegun().AsTime(), start)
+		w.wantEqual(w.remote.Count("HEAD", "/manifests/v10"), request)
+		w.wantEqual(w.remote.Tag("team/app", "urgent") != "", true)
 		time.Sleep(10 * time.Minute)
 		w.wantOutput("status dr", "(request): 0 copied (0 B), 201 the same")
-		w.wantEqual(w.far.Count("HEAD", "/manifests/urgent"), 2+1) // for its event before and after the copy, and in one run
-		if n := w.far.Count("PUT", "/manifests/v"); n > tags+4 {
+		w.wantEqual(w.remote.Count("HEAD", "/manifests/urgent"), 2+1) // for its event before and after the copy, and in one run
+		if n := w.remote.Count("PUT", "/manifests/v"); n > tags+4 {
 			t.Errorf("%d tags were put", n)
 		}
 		time.Sleep(time.Hour)
@@ -210,7 +210,7 @@ func TestForTrimmedEventsAllTagsAreComparedAndNoneIsDeleted(t *testing.T) {
 		w.push("team/app:moved", "2")
 		w.wantOutput("create dr ** far: --delete")
 		w.wantRemoteTags("team/app", "gone moved")
-		mend := w.far.Fail("", "", 0, remotetest.Down())
+		mend := w.remote.Fail("", "", 0, remotetest.Down())
 		w.remove("team/app", "gone")
 		moved := w.push("team/app:moved", "3")
 		w.push("team/app:new", "4")
@@ -220,7 +220,7 @@ func TestForTrimmedEventsAllTagsAreComparedAndNoneIsDeleted(t *testing.T) {
 		w.wantOutput("status", "failing 0+")
 		mend()
 		w.wantRemoteTags("team/app", "gone moved new")
-		w.wantEqual(w.far.Tag("team/app", "moved"), moved.Digest)
+		w.wantEqual(w.remote.Tag("team/app", "moved"), moved.Digest)
 		w.wantOutput("status", "active 0 0s", "events were trimmed")
 		w.wantOutput("verify dr", "team/app gone extra", "2 the same, 0 different, 1 only at the target")
 	})
@@ -231,7 +231,7 @@ func TestSignaturesArriveWhetherTheyComeBeforeOrAfterTheirImage(t *testing.T) {
 		withMirrorRig(t, o, func(w *mirrorRig) {
 			w.wantOutput("create dr ** far: --tag v* --overwrite never")
 			attach := func(subject remotetest.Image, text string) remotetest.Image {
-				return w.publish(w.studio.AddReferrer("studio", subject.Descriptor, "application/x", []byte(text)), "team/app", "")
+				return w.publish(w.builder.AddReferrer("studio", subject.Descriptor, "application/x", []byte(text)), "team/app", "")
 			}
 			listed := func(subject, referrer remotetest.Image) {
 				t.Helper()
@@ -241,16 +241,16 @@ func TestSignaturesArriveWhetherTheyComeBeforeOrAfterTheirImage(t *testing.T) {
 				w.wantContains(fmt.Sprint(all), referrer.Digest.String())
 			}
 			child := w.image("amd64")
-			index := w.studio.AddIndex("studio", "", child.Descriptor)
+			index := w.builder.AddIndex("studio", "", child.Descriptor)
 			early, cosigned := attach(index, "early"), w.push("team/app:"+signatureTag(index), "one")
 			w.wantRemoteTags("team/app", "")
 			w.publish(index, "team/app", "v1")
 			listed(index, early)
-			w.wantEqual(w.far.Tag("team/app", signatureTag(index)), cosigned.Digest)
+			w.wantEqual(w.remote.Tag("team/app", signatureTag(index)), cosigned.Digest)
 
 			w.push("team/app:v1", "the tag moves on here")
 			if o.NoReferrers { // between the referrer and the tag that lists it
-				w.far.Fail("PUT", "/manifests/"+remote.FallbackTag(child.Digest), 1, remotetest.Down())
+				w.remote.Fail("PUT", "/manifests/"+remote.FallbackTag(child.Digest), 1, remotetest.Down())
 			}
 			sbom := attach(child, "late")
 			listed(child, sbom)
@@ -259,7 +259,7 @@ func TestSignaturesArriveWhetherTheyComeBeforeOrAfterTheirImage(t *testing.T) {
 			waitForMirrors()
 			w.push("team/app:"+signatureTag(index), "another")
 			waitForMirrors()
-			w.wantEqual(w.far.Tag("team/app", signatureTag(index)), twice.Digest)
+			w.wantEqual(w.remote.Tag("team/app", signatureTag(index)), twice.Digest)
 			w.wantEqual(w.status("dr").GetFailed(), 0)
 		})
 	}
@@ -279,14 +279,14 @@ func TestSignaturesThatAreKeptApartAndTagsThatOnlyLookSoTravel(t *testing.T) {
 func TestTheRuleChoosesWhetherToOverwrite(t *testing.T) {
 	for choice, moves := range map[string]bool{"older": true, "always": true, "never": false} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			w.far.AddImage("team/app", "v1", []byte("theirs"))
+			w.remote.AddImage("team/app", "v1", []byte("theirs"))
 			ours := w.push("team/app:v1", "ours")
 			w.wantOutput("create dr ** far: --no-events --overwrite "+choice, "has no schedule")
 			w.wantRemoteTags("team/app", "v1")
-			w.wantEqual(w.far.Count("", ""), 0)
+			w.wantEqual(w.remote.Count("", ""), 0)
 			w.wantOutput("run dr", map[bool]string{true: "1 copied", false: "1 kept"}[moves])
-			w.wantEqual(w.far.Tag("team/app", "v1") == ours.Digest, moves)
-			w.wantEqual(w.far.Has("team/app", ours.Layers[0].Digest), moves)
+			w.wantEqual(w.remote.Tag("team/app", "v1") == ours.Digest, moves)
+			w.wantEqual(w.remote.Has("team/app", ours.Layers[0].Digest), moves)
 		})
 	}
 }
@@ -299,8 +299,8 @@ func TestOnlyWhatSomebodyDeletesIsDeletedAndOnlyByName(t *testing.T) {
 		w.wantOutput("create team/without team/app far:without")
 		w.wantOutput("status", "far:with YES", "far:without no")
 		waitForMirrors()
-		w.far.AddManifest("with", "theirs", whole.MediaType, whole.Body)
-		w.far.AddManifest("with", "v4", whole.MediaType, whole.Body)
+		w.remote.AddManifest("with", "theirs", whole.MediaType, whole.Body)
+		w.remote.AddManifest("with", "v4", whole.MediaType, whole.Body)
 
 		w.remove("team/app", "v0")
 		w.remove("team/app", "v4")
@@ -319,7 +319,7 @@ func TestOnlyWhatSomebodyDeletesIsDeletedAndOnlyByName(t *testing.T) {
 		w.wantOutput("run team/with")
 		w.wantRemoteTags("with", "theirs v1 v2 v3 v4")
 		w.wantRemoteTags("without", "v0 v1 v2 v3 v4 whole")
-		w.wantEqual(w.far.Count(http.MethodDelete, ""), 2)
+		w.wantEqual(w.remote.Count(http.MethodDelete, ""), 2)
 	})
 }
 
@@ -330,7 +330,7 @@ func TestATargetThatDeletesOnlyByDigestKeepsTheImage(t *testing.T) {
 		waitForMirrors()
 		w.remove("team/app", "v0")
 		w.wantRemoteTags("team/app", "v0 v1")
-		w.wantEqual(w.far.Count(http.MethodDelete, "sha256:"), 0)
+		w.wantEqual(w.remote.Count(http.MethodDelete, "sha256:"), 0)
 		w.wantOutput("status dr", "v0 (deletion)", "does not support deleting a tag by name")
 		w.wantOutput("forget dr --yes", "cleared 1 failure")
 		w.wantEqual(w.advice(), "")
@@ -355,7 +355,7 @@ func TestATightLimitOfTheRemoteSlowsAMirrorAndDoesNotStopIt(t *testing.T) {
 		w.push("team/app:wide", "a b c d e f g h i j k l m n o p q r s t u v w x y z")
 		var mu sync.Mutex
 		minutes := map[int64]int{}
-		w.far.Fail("", "", 0, func(rw http.ResponseWriter, req *http.Request, next http.Handler) {
+		w.remote.Fail("", "", 0, func(rw http.ResponseWriter, req *http.Request, next http.Handler) {
 			mu.Lock()
 			minutes[time.Now().Unix()/60]++
 			over := minutes[time.Now().Unix()/60] > 20
@@ -381,16 +381,16 @@ func TestVerifyFindsWhatIsMissingOtherwiseOrInPart(t *testing.T) {
 		}
 		w.wantOutput("create dr ** far: --no-events")
 		w.wantOutput("run dr", "6 copied")
-		w.far.Remove("team/app", "missing")
-		w.far.AddImage("team/app", "moved", []byte("theirs"))
-		w.far.Remove("team/app", images["hollow"].Layers[0].Digest.String())
+		w.remote.Remove("team/app", "missing")
+		w.remote.AddImage("team/app", "moved", []byte("theirs"))
+		w.remote.Remove("team/app", images["hollow"].Layers[0].Digest.String())
 		w.push("team/app:"+signatureTag(images["unsigned"]), "signature")
 		w.push("team/app:behind", "newer")
-		w.far.Fail("GET", "/tags/list", 1, remotetest.Before(func() { w.push("team/app:same", "after the index") }))
-		writes := w.far.Count("PUT", "") + w.far.Count("POST", "")
+		w.remote.Fail("GET", "/tags/list", 1, remotetest.Before(func() { w.push("team/app:same", "after the index") }))
+		writes := w.remote.Count("PUT", "") + w.remote.Count("POST", "")
 		w.wantFailure("verify dr", "missing missing", "moved differs", " there -", " here -", "hollow incomplete", "lacks layers (1)", "signatures (1)", "1 the same, 5 different")
 		w.wantFailure("verify dr --tags-only", "2 the same, 4 different")
-		w.wantEqual(w.far.Count("PUT", "")+w.far.Count("POST", ""), writes)
+		w.wantEqual(w.remote.Count("PUT", "")+w.remote.Count("POST", ""), writes)
 		w.wantOutput("run dr")
 		w.wantOutput("verify dr", "6 the same, 0 different")
 	})
@@ -404,8 +404,8 @@ func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t
 		w.stop()
 		w.push("team/app:latest", "of the restored moment")
 		w.push("team/app:unsent", "2")
-		living := w.far.AddImage("team/app", "latest", []byte("of the living cluster"))
-		w.far.AddImage("team/app", "v2", []byte("too"))
+		living := w.remote.AddImage("team/app", "latest", []byte("of the living cluster"))
+		w.remote.AddImage("team/app", "v2", []byte("too"))
 		w.must(w.Close())
 		w.must(meta.Restore(w.kv, meta.Restoration{ClusterID: "drill", Epoch: "drill", Life: "drill", NodeID: "drill", Configuration: []byte("drill")}))
 		w.open()
@@ -418,7 +418,7 @@ func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t
 		newer, err := w.m.Newer(w.t.Context())
 		w.must(err)
 		w.wantContains(fmt.Sprint(newer), "newer at the target: 2, newer here: 1, identical: 1", "THE TARGET IS AHEAD, for example team/app:")
-		w.wantEqual(w.far.Tag("team/app", "latest"), living.Digest)
+		w.wantEqual(w.remote.Tag("team/app", "latest"), living.Digest)
 		w.do(`resume_webhooks {}`)
 		w.wantRemoteTags("team/app", "latest unsent v1 v2")
 	})

@@ -16,7 +16,7 @@ import (
 func TestATargetThatDeniesALookAtWhatItLacksGetsTheImage(t *testing.T) {
 	for choice, tags := range map[string]string{"older": "v1", "never": ""} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			w.far.Fail(http.MethodHead, "", 0, remotetest.Status(http.StatusForbidden))
+			w.remote.Fail(http.MethodHead, "", 0, remotetest.Status(http.StatusForbidden))
 			w.push("team/app:v1", "1")
 			w.wantOutput("create dr ** far: --overwrite " + choice)
 			w.wantRemoteTags("team/app", tags)
@@ -26,9 +26,9 @@ func TestATargetThatDeniesALookAtWhatItLacksGetsTheImage(t *testing.T) {
 
 func TestASignatureThatIsServedOnlyByItsTagIsPulled(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		im := w.far.AddImage("team/app", "v1", []byte("1"))
-		signature := w.far.AddImage("team/app", signatureTag(im), []byte("signature"))
-		w.far.Fail("", "/manifests/"+signature.Digest.String(), 0, remotetest.Status(http.StatusNotFound))
+		im := w.remote.AddImage("team/app", "v1", []byte("1"))
+		signature := w.remote.AddImage("team/app", signatureTag(im), []byte("signature"))
+		w.remote.Fail("", "/manifests/"+signature.Digest.String(), 0, remotetest.Status(http.StatusNotFound))
 		w.wantOutput("create in far: **")
 		w.wantOutput("run in")
 		w.wantEqual(w.tag("team/app", signatureTag(im)), signature.Digest)
@@ -37,9 +37,9 @@ func TestASignatureThatIsServedOnlyByItsTagIsPulled(t *testing.T) {
 
 func TestVerifyDoesNotMissAForeignLayerThatNeitherSideHas(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.far.AddManifest("team/app", "v1", v1.MediaTypeImageManifest, fmt.Appendf(nil,
+		w.remote.AddManifest("team/app", "v1", v1.MediaTypeImageManifest, fmt.Appendf(nil,
 			`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":2},"layers":[{"mediaType":%q,"digest":%q,"size":1,"urls":["https://example.com/l"]}]}`,
-			w.far.AddBlob("team/app", []byte("{}")).Digest, "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip", digest.FromString("w")))
+			w.remote.AddBlob("team/app", []byte("{}")).Digest, "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip", digest.FromString("w")))
 		w.wantOutput("create in far: **")
 		w.wantOutput("run in", "1 copied")
 		w.wantOutput("verify in", "1 the same")
@@ -48,7 +48,7 @@ func TestVerifyDoesNotMissAForeignLayerThatNeitherSideHas(t *testing.T) {
 
 func TestALayerThatIsTooLargeForTheTargetHoldsUpNoOther(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.far.Fail(http.MethodPut, "/team/large/blobs/", 0, remotetest.Status(http.StatusRequestEntityTooLarge))
+		w.remote.Fail(http.MethodPut, "/team/large/blobs/", 0, remotetest.Status(http.StatusRequestEntityTooLarge))
 		w.push("team/large:v1", "large")
 		w.wantOutput("create dr ** far:")
 		time.Sleep(10 * time.Second)
@@ -61,7 +61,7 @@ func TestALayerThatIsTooLargeForTheTargetHoldsUpNoOther(t *testing.T) {
 func TestVerifyTellsARefusedLoginFromAnOutage(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far: --paused")
-		w.far.Fail("", "", 0, remotetest.Status(http.StatusForbidden))
+		w.remote.Fail("", "", 0, remotetest.Status(http.StatusForbidden))
 		_, err := w.cli("verify dr")
 		w.wantEqual(strings.HasPrefix(fmt.Sprint(err), "permission_denied"), true)
 	})

@@ -35,7 +35,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// world is a Pontoon of one node, from its verbs down to its store, in simulated time. Nothing opens a socket.
+// mirrorRig is a single-node Pontoon, from its commands down to its store, in simulated time. It opens no sockets.
 type mirrorRig struct {
 	*meta.Solo
 	t        *testing.T
@@ -48,12 +48,12 @@ type mirrorRig struct {
 	registry *remote.Client
 	as       string
 	writes   atomic.Int64
-	// far is the registry of the remotes far and team/far, unless reach says otherwise. studio makes images.
-	far, studio *remotetest.Registry
-	client      *remote.Client
+	// remote is the registry behind the remotes far and team/far, unless setRemote replaces it. builder creates images.
+	remote, builder *remotetest.Registry
+	client          *remote.Client
 }
 
-// others are the parts of a node that mirrors do not ask.
+// unusedServices stands in for the parts of a node that mirrors do not call.
 type unusedServices struct {
 	admin.Members
 	admin.Membership
@@ -65,7 +65,7 @@ func (unusedServices) Trust(context.Context) (*adminv1.GetTrustResponse, error) 
 	return nil, errors.ErrUnsupported
 }
 
-// user believes whoever comes.
+// trustedUser authenticates every request as the user that it returns.
 type trustedUser func() string
 
 func (u trustedUser) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
@@ -79,8 +79,8 @@ func withMirrorRig(t *testing.T, o remotetest.Options, test func(*mirrorRig)) {
 }
 
 func newMirrorRig(t *testing.T, o remotetest.Options, skew time.Duration) *mirrorRig {
-	time.Sleep(time.Second / 7) // mirrors look at full seconds, and so never between two steps of a test
-	w := &mirrorRig{t: t, store: mem.New(0), skew: skew, as: "root", stop: func() {}, far: remotetest.New(o), studio: remotetest.New(remotetest.Options{})}
+	time.Sleep(time.Second / 7) // mirrors poll at full seconds, so they never run between two steps of a test
+	w := &mirrorRig{t: t, store: mem.New(0), skew: skew, as: "root", stop: func() {}, remote: remotetest.New(o), builder: remotetest.New(remotetest.Options{})}
 	var err error
 	w.kv, err = kv.OpenMemory()
 	w.must(err)
@@ -91,7 +91,7 @@ func newMirrorRig(t *testing.T, o remotetest.Options, skew time.Duration) *mirro
 		rules {name: "ann" who: "user:ann" role: "admin" repositories: "team/**"}}}`)
 	w.do(`put_remote {remote {name: "far" url: %q shared: true}}`, remotetest.URL)
 	w.do(`put_remote {remote {name: "team/far" url: %q}}`, remotetest.URL)
-	w.setRemote(w.far)
+	w.setRemote(w.remote)
 	return w
 }
 
@@ -110,14 +110,14 @@ func (w *mirrorRig) clientOf(h http.Handler) *remote.Client {
 	return c
 }
 
-// reach makes a handler the registry of the remotes.
+// setRemote makes h the registry behind the remotes.
 func (w *mirrorRig) setRemote(h http.Handler) {
 	w.stop()
 	w.client = w.clientOf(h)
 	w.restartLeader()
 }
 
-// lead ends the leader, and lets one begin that remembers nothing.
+// restartLeader stops the leader job and starts a new one without any in-memory state.
 func (w *mirrorRig) restartLeader() {
 	w.stop()
 	w.m = copying.New(copying.Config{
@@ -164,7 +164,7 @@ func (w *mirrorRig) do(format string, args ...any) uint64 {
 	return index
 }
 
-// cli runs `pontoon mirror`, with JSON where the last word is that. ~ is a space within a word.
+// cli runs `pontoon mirror` with the arguments in line. A final "json" selects JSON output, and ~ is a space in an argument.
 func (w *mirrorRig) cli(line string) (string, error) {
 	services, err := admin.New(admin.Config{Ledger: w, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}, Mirrors: w.m})
 	w.must(err)
@@ -181,7 +181,7 @@ func (w *mirrorRig) cli(line string) (string, error) {
 	return out.String(), err
 }
 
-// says runs a verb that succeeds.
+// wantOutput runs a command that must succeed and print all the texts.
 func (w *mirrorRig) wantOutput(line string, words ...string) {
 	w.t.Helper()
 	out, err := w.cli(line)
@@ -189,7 +189,7 @@ func (w *mirrorRig) wantOutput(line string, words ...string) {
 	w.wantContains(out, words...)
 }
 
-// fails runs a verb that does not.
+// wantFailure runs a command that must fail and print all the texts.
 func (w *mirrorRig) wantFailure(line string, words ...string) {
 	w.t.Helper()
 	out, err := w.cli(line)
@@ -224,10 +224,10 @@ func (w *mirrorRig) advice() string {
 	return strings.Join(advice, "\n")
 }
 
-// publish pushes a manifest of the studio as it is now, with all that it names and nothing that is attached to it.
+// publish pushes a manifest from builder with everything that it references, but without its referrers.
 func (w *mirrorRig) publish(im remotetest.Image, repository, tag string) remotetest.Image {
 	w.t.Helper()
-	ctx, studio := w.t.Context(), w.clientOf(w.studio)
+	ctx, studio := w.t.Context(), w.clientOf(w.builder)
 	_, err := transfer.New(transfer.Config{Source: withoutReferrers{transfer.Remote(studio)}, Target: transfer.Remote(w.registry)}).Copy(ctx,
 		transfer.Image{From: "studio", To: repository, Digest: metaDigest(im.Digest)})
 	if w.must(err); tag != "" {
@@ -247,19 +247,19 @@ func metaDigest(d digest.Digest) meta.Digest {
 	return out
 }
 
-// image has a layer for each word.
+// image builds an image with one layer for each word.
 func (w *mirrorRig) image(layers string) remotetest.Image {
-	return w.studio.AddImage("studio", "", bytes.Fields([]byte(layers))...)
+	return w.builder.AddImage("studio", "", bytes.Fields([]byte(layers))...)
 }
 
-// push takes repository:tag.
+// push pushes a new image to a reference of the form repository:tag.
 func (w *mirrorRig) push(reference, layers string) remotetest.Image {
 	w.t.Helper()
 	repository, tag, _ := strings.Cut(reference, ":")
 	return w.publish(w.image(layers), repository, tag)
 }
 
-// pushMany gives one image tags with numbers.
+// pushMany pushes one image under n numbered tags.
 func (w *mirrorRig) pushMany(repository, prefix string, n int) {
 	im := w.push(repository+":"+prefix+"0", prefix)
 	for i := 1; i < n; i++ {
@@ -272,20 +272,20 @@ func (w *mirrorRig) remove(repository, reference string) {
 	w.must(w.registry.DeleteManifest(w.t.Context(), repository, reference))
 }
 
-// tag is empty for one that is not there.
+// tag returns the digest of a tag, or "" if the tag does not exist.
 func (w *mirrorRig) tag(repository, tag string) digest.Digest {
 	found, _ := w.registry.HeadManifest(w.t.Context(), repository, tag)
 	return found.Digest
 }
 
-// settle gives mirrors more time than any of them waits for a remote that is down.
+// waitForMirrors lets more simulated time pass than a mirror waits before it retries an unavailable remote.
 func waitForMirrors() { time.Sleep(45 * time.Second) }
 
-// arrive checks the tags of a repository of the remote.
+// wantRemoteTags waits for the mirrors, and then checks the tags of a repository at the remote.
 func (w *mirrorRig) wantRemoteTags(repository, tags string) {
 	w.t.Helper()
 	waitForMirrors()
-	if got := strings.Join(w.far.Tags(repository), " "); got != tags {
+	if got := strings.Join(w.remote.Tags(repository), " "); got != tags {
 		w.t.Errorf("the remote has in %s the tags %q, expected %q", repository, got, tags)
 	}
 }

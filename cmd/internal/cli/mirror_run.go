@@ -15,9 +15,9 @@ import (
 )
 
 const (
-	// A run is asked after each askEvery, and told of each tellEvery.
+	// These are the times between polls of a run, and between progress lines.
 	mirrorPollInterval, mirrorProgressInterval = time.Second, 10 * time.Second
-	// patience is for how long run waits while the mirror fails or the node does not answer.
+	// mirrorFailureTimeout is how long `mirror run` keeps waiting while the mirror fails or the node does not respond.
 	mirrorFailureTimeout = time.Minute
 )
 
@@ -29,14 +29,14 @@ func newMirrorRun(a *app) *cobra.Command {
 			"The run continues on the leader if this command exits. The exit code is 1 if tags failed, or if the remote failed for a minute.",
 		Example: "  pontoon mirror run team/alpine", Args: nameArg,
 		RunE: func(cmd *cobra.Command, args []string) error {
-			asked, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_RUN)
+			request, err := a.controlMirror(cmd, args[0], metav1.Steering_STEERING_RUN)
 			switch {
 			case err != nil:
 				return err
 			case detach:
-				return a.showf(asked, "requested a run: see `pontoon mirror show %s`", args[0])
+				return a.showf(request, "requested a run: see `pontoon mirror show %s`", args[0])
 			}
-			m, err := a.waitForMirrorRun(cmd, args[0], asked.GetIndex())
+			m, err := a.waitForMirrorRun(cmd, args[0], request.GetIndex())
 			if err != nil {
 				return err
 			}
@@ -50,9 +50,9 @@ func newMirrorRun(a *app) *cobra.Command {
 	return cmd
 }
 
-// await waits for the run that answers a request, also across a change of leader.
+// waitForMirrorRun waits for the run that was requested at a log index. It tolerates a change of leader.
 func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, request uint64) (*adminv1.Mirror, error) {
-	well, told := time.Now(), time.Now()
+	lastHealthy, lastProgress := time.Now(), time.Now()
 	for {
 		var m *adminv1.Mirror
 		res, err := call(cmd.Context(), a, mirrorService, mirrorClient.ListMirrors, &adminv1.ListMirrorsRequest{Name: name})
@@ -61,18 +61,18 @@ func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, request uint64) 
 		}
 		switch state := m.GetState(); {
 		case err != nil:
-			if connect.CodeOf(err) != connect.CodeUnavailable || time.Since(well) >= mirrorFailureTimeout {
+			if connect.CodeOf(err) != connect.CodeUnavailable || time.Since(lastHealthy) >= mirrorFailureTimeout {
 				return nil, err
 			}
 		case m.GetLastRun().GetAnswers() >= request && (m.GetFailed() > 0 || !m.GetMoreFailed() && m.GetRunning().GetReason() != "failures"):
 			return m, nil
 		case state == "active":
-			well = time.Now()
-		case state != "failing" || time.Since(well) >= mirrorFailureTimeout:
+			lastHealthy = time.Now()
+		case state != "failing" || time.Since(lastHealthy) >= mirrorFailureTimeout:
 			return nil, fmt.Errorf("mirror %s is %s, and its run will continue when the mirror is active again: %s", name, state, m.GetReason())
 		}
-		if m.GetRunning() != nil && time.Since(told) >= mirrorProgressInterval {
-			told = time.Now()
+		if m.GetRunning() != nil && time.Since(lastProgress) >= mirrorProgressInterval {
+			lastProgress = time.Now()
 			verb.Say(cmd.ErrOrStderr(), "%s: %s", cmp.Or(m.GetReason(), m.GetRunning().GetRepository(), name), formatMirrorCount(m.GetRunning().GetCount()))
 		}
 		select {

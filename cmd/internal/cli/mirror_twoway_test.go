@@ -15,7 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// ring is Pontoons of which each has the next as its remote, a second away. The clock of each is a minute behind the one before.
+// mirrorRing is a ring of registries, each with the next as its remote, one second away. Each clock is a minute behind the
+// previous one.
 type mirrorRing struct {
 	all  []*mirrorRig
 	puts atomic.Int64
@@ -41,7 +42,7 @@ func newMirrorRing(t *testing.T, n int) *mirrorRing {
 	return r
 }
 
-// rests checks that all agree on a tag and that nobody writes it again, also not in a run. It answers the digest.
+// rests checks that all registries agree on a tag and that none rewrites it, even in a full run. It returns the digest.
 func (r *mirrorRing) rests(t *testing.T) string {
 	t.Helper()
 	time.Sleep(5 * time.Minute)
@@ -60,7 +61,7 @@ func (r *mirrorRing) rests(t *testing.T) string {
 	return agreed.String()
 }
 
-// twoWays are the rules of the first cluster, and those of the others.
+// twoWays has pairs of mirror rules: one for the first cluster, and one for the others.
 var twoWays = map[string][2]string{
 	"both push":        {"** far:", "** far:"},
 	"both push always": {"** far: --overwrite always", "** far: --overwrite always"},
@@ -89,14 +90,14 @@ func TestTwoWayRulesComeToRestAlsoWhenBothSidesMoveATagAtOnce(t *testing.T) {
 				a.push("team/app:latest", "x")
 				b.push("team/app:latest", "y")
 				a.wantEqual(r.rests(t) != first.Digest.String(), true)
-				if strings.Contains(name, "both pull") { // by "always", whoever runs first has the say
+				if strings.Contains(name, "both pull") { // with "always", the mirror that runs first wins
 					return
 				}
 				moved := a.push("team/app:latest", "z")
 				for b.tag("team/app", "latest") != moved.Digest {
 					time.Sleep(time.Second / 10)
 				}
-				b.push("team/app:latest", "first") // back, at once, and by a clock that is behind
+				b.push("team/app:latest", "first") // move the tag back immediately, on a clock that is behind
 				a.wantEqual(r.rests(t), first.Digest)
 			})
 		})
@@ -167,23 +168,23 @@ func TestAWriterWhoseClockIsYearsAheadHoldsATagForAnHour(t *testing.T) {
 
 func TestTwoWaysWithARegistryThatTellsNoTimesLoseNoWrite(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		w.far.AddImage("team/app", "latest", []byte("1"))
+		w.remote.AddImage("team/app", "latest", []byte("1"))
 		w.wantOutput("create out ** far: --paused")
 		w.wantOutput("create in far: **")
 		w.wantOutput("run in")
-		theirs := w.far.AddImage("team/app", "latest", []byte("2"))
+		theirs := w.remote.AddImage("team/app", "latest", []byte("2"))
 		w.wantOutput("resume out")
 		waitForMirrors()
-		w.wantEqual(w.far.Tag("team/app", "latest"), theirs.Digest)
+		w.wantEqual(w.remote.Tag("team/app", "latest"), theirs.Digest)
 		w.wantOutput("run in")
 		w.wantEqual(w.tag("team/app", "latest"), theirs.Digest)
 
-		mend := w.far.Fail("PUT", "", 0, remotetest.Status(500))
+		mend := w.remote.Fail("PUT", "", 0, remotetest.Status(500))
 		ours := w.push("team/app:latest", "3")
 		w.wantOutput("run in", "1 kept")
 		mend()
 		waitForMirrors()
-		w.wantEqual(w.far.Tag("team/app", "latest"), ours.Digest)
+		w.wantEqual(w.remote.Tag("team/app", "latest"), ours.Digest)
 	})
 }
 
@@ -237,14 +238,14 @@ func TestAPushAndAPullThatLengthenNamesComeToRest(t *testing.T) {
 
 func TestASlowPullDoesNotUndoAPushThatHasOvertakenIt(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-		theirs := w.far.AddImage("team/app", "latest", []byte("theirs"))
-		w.far.Fail(http.MethodGet, theirs.Layers[0].Digest.String(), 1, remotetest.Slow(10*time.Second))
+		theirs := w.remote.AddImage("team/app", "latest", []byte("theirs"))
+		w.remote.Fail(http.MethodGet, theirs.Layers[0].Digest.String(), 1, remotetest.Slow(10*time.Second))
 		w.wantOutput("create out ** far:")
 		w.wantOutput("create in far: ** --schedule @daily")
 		time.Sleep(7 * time.Second)
 		ours := w.push("team/app:latest", "ours")
 		waitForMirrors()
-		w.wantEqual(w.far.Tag("team/app", "latest"), ours.Digest)
+		w.wantEqual(w.remote.Tag("team/app", "latest"), ours.Digest)
 		w.wantEqual(w.tag("team/app", "latest"), ours.Digest)
 	})
 }
@@ -254,15 +255,15 @@ func TestARunThatHasListedATagDoesNotForgetItsDeletion(t *testing.T) {
 		w.pushMany("team/app", "v", 80)
 		w.wantOutput("create dr ** far: --delete")
 		waitForMirrors()
-		mend := w.far.Fail(http.MethodDelete, "", 0, remotetest.Status(http.StatusForbidden))
-		w.far.Fail(http.MethodHead, "/manifests/v0", 1, remotetest.Slow(5*time.Second))
+		mend := w.remote.Fail(http.MethodDelete, "", 0, remotetest.Status(http.StatusForbidden))
+		w.remote.Fail(http.MethodHead, "/manifests/v0", 1, remotetest.Slow(5*time.Second))
 		w.do(`steer_mirror {name: "dr" steering: STEERING_RUN}`)
 		time.Sleep(3 * time.Second)
 		w.remove("team/app", "v9") // the last of the list
 		waitForMirrors()
 		mend()
 		time.Sleep(5 * time.Minute)
-		w.wantEqual(w.far.Tag("team/app", "v9"), "")
+		w.wantEqual(w.remote.Tag("team/app", "v9"), "")
 	})
 }
 

@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// shownMost bounds the differences that verify keeps to show.
+// maxMirrorDifferences is the most differences that `mirror verify` lists.
 const maxMirrorDifferences = 100_000
 
 func newMirrorVerify(a *app) *cobra.Command {
@@ -26,11 +26,11 @@ func newMirrorVerify(a *app) *cobra.Command {
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
 			var all *adminv1.VerifyMirrorResponse
-			told := time.Now()
+			lastProgress := time.Now()
 			err := stream(cmd.Context(), a, mirrorService, mirrorClient.VerifyMirror, req, func(next *adminv1.VerifyMirrorResponse) error {
 				found := append(all.GetDifferences(), next.GetDifferences()...)
-				if all, next.Differences = next, found[:min(len(found), maxMirrorDifferences)]; time.Since(told) >= mirrorProgressInterval {
-					told = time.Now()
+				if all, next.Differences = next, found[:min(len(found), maxMirrorDifferences)]; time.Since(lastProgress) >= mirrorProgressInterval {
+					lastProgress = time.Now()
 					verb.Say(cmd.ErrOrStderr(), "so far %s", formatMirrorComparison(all))
 				}
 				return nil

@@ -55,7 +55,7 @@ func (p streamPrinter) show(m proto.Message, text func(io.Writer)) error {
 	if err != nil {
 		return fmt.Errorf("encode response: %w", err)
 	}
-	// protojson varies its spaces on purpose; scripts and diffs want them still.
+	// protojson randomizes its whitespace, but scripts and diffs need stable output.
 	var buf bytes.Buffer
 	if err := json.Indent(&buf, body, "", "  "); err != nil {
 		return fmt.Errorf("encode response: %w", err)
@@ -76,7 +76,7 @@ func (p streamPrinter) showJSONLine(m proto.Message) error {
 		return fmt.Errorf("encode response: %w", err)
 	}
 	var buf bytes.Buffer
-	if err := json.Compact(&buf, body); err != nil { // protojson varies its spaces on purpose
+	if err := json.Compact(&buf, body); err != nil { // protojson randomizes its whitespace
 		return fmt.Errorf("encode response: %w", err)
 	}
 	_, err = fmt.Fprintln(p.out, buf.String())
@@ -85,7 +85,7 @@ func (p streamPrinter) showJSONLine(m proto.Message) error {
 
 func (streamPrinter) writeTable(w io.Writer, header string, rows [][]string) {
 	tw := tabwriter.NewWriter(w, 0, 0, 2, ' ', 0)
-	_, _ = fmt.Fprintln(tw, header) // w is a buffer, which keeps its error
+	_, _ = fmt.Fprintln(tw, header) // w is a buffer, whose error the caller checks
 	for _, row := range rows {
 		cells := make([]string, len(row))
 		for i, cell := range row {
@@ -108,7 +108,7 @@ func (a *app) showf(m proto.Message, format string, args ...any) error {
 	return a.show(m, func(w io.Writer) { verb.Say(w, format, args...) })
 }
 
-// write writes what text writes, all at once.
+// showText prints the output of text with a single write, regardless of the output format.
 func (a *app) showText(text func(io.Writer)) error {
 	var buf bytes.Buffer
 	text(&buf)
@@ -116,7 +116,7 @@ func (a *app) showText(text func(io.Writer)) error {
 	return err
 }
 
-// dash stands for an empty column.
+// orDash returns s, or "-" for an empty table cell.
 func orDash(s string) string { return cmp.Or(s, "-") }
 
 func render(write func(io.Writer)) string {

@@ -9,26 +9,26 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// progress is one line that is written over, for somebody who watches a terminal; for all others it does nothing. Safe for
-// concurrent use.
+// progress is a status line that is overwritten in place. It prints nothing unless standard error is a terminal and the
+// output format is text. It is safe for concurrent use.
 type progress struct {
 	// draw replaces the line and clear removes it. Both are nil if no progress is shown.
 	draw  func(text string)
 	clear func()
 
-	mu        sync.Mutex // guards what follows
+	mu        sync.Mutex // guards the fields below
 	lastDrawn time.Time
 	shown     bool
 }
 
 const (
-	// progressEvery is how often a count is drawn anew.
+	// progressInterval is the minimum time between updates of a count.
 	progressInterval = 200 * time.Millisecond
-	// lineBound keeps the line within a terminal's, in bytes.
+	// maxProgressLine is the maximum length of the line in bytes, so that it fits a terminal.
 	maxProgressLine = 100
 )
 
-// terminal says whether somebody may sit at the other end of a stream.
+// isTerminal reports whether a stream is a character device, such as a terminal.
 func isTerminal(stream any) bool {
 	f, ok := stream.(*os.File)
 	if !ok {
@@ -38,28 +38,28 @@ func isTerminal(stream any) bool {
 	return err == nil && info.Mode()&os.ModeCharDevice != 0
 }
 
-// show writes over the line.
+// show replaces the line.
 func (p *progress) show(text string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	p.write(text)
 }
 
-// count shows what has been done of all, now and then; all 0 is not known.
-func (p *progress) count(what string, done, all int64, unit func(int64) string) {
+// count shows that done of total units are complete, at most once per progressInterval. A total of 0 means unknown.
+func (p *progress) count(label string, done, total int64, unit func(int64) string) {
 	p.mu.Lock()
 	defer p.mu.Unlock()
 	if p.draw == nil || time.Since(p.lastDrawn) < progressInterval {
 		return
 	}
-	text := fmt.Sprintf("%s: %s", what, unit(done))
-	if all > 0 {
-		text += fmt.Sprintf(" of %s (%d %%)", unit(all), done*100/all)
+	text := fmt.Sprintf("%s: %s", label, unit(done))
+	if total > 0 {
+		text += fmt.Sprintf(" of %s (%d %%)", unit(total), done*100/total)
 	}
 	p.write(text)
 }
 
-// write is for whoever holds mu.
+// write replaces the line. The caller must hold p.mu.
 func (p *progress) write(text string) {
 	if p.draw != nil {
 		p.draw(text)
@@ -77,7 +77,6 @@ func (p *progress) end() {
 	}
 }
 
-// decimal writes a count for people.
 func formatDecimal(n int64) string { return fmt.Sprint(n) }
 
 func (p streamPrinter) startProgress() *progress {

@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/suggest"
 )
 
-// documentCommands print a file that can be applied again, so their standard output is never completed.
+// documentCommands print a file that can be applied again, so connection flags are never added to their standard output.
 var documentCommands = []string{"access show", "retention show", "policy show", "verdict policy show"}
 
 // completeSuggestions adds the connection flags of this invocation to the commands that its output suggests.

@@ -22,7 +22,7 @@ func newPin(a *app) *cobra.Command {
 }
 
 func newPinCreate(a *app) *cobra.Command {
-	var span, until string
+	var duration, until string
 	req := &adminv1.SetPinRequest{}
 	cmd := &cobra.Command{
 		Use: "create " + formTag + "|" + formDigest, Short: "Pin an image to protect it from deletion for a limited time",
@@ -31,13 +31,13 @@ func newPinCreate(a *app) *cobra.Command {
 		Example: "  pontoon pin create team/app:v1 --for 30d\n  pontoon pin create team/app@sha256:... --until 2027-03-01 --name audit",
 		Args:    rangeArgs(1, 1), PreRunE: nonEmptyFlags("for", "until", "name"),
 		RunE: func(cmd *cobra.Command, args []string) (err error) {
-			if req.Ttl, err = parseLifetime(cmd, "pin", span, until); err != nil {
+			if req.Ttl, err = parseLifetime(cmd, "pin", duration, until); err != nil {
 				return err
 			}
 			return a.setPin(cmd, args[0], req)
 		},
 	}
-	cmd.Flags().StringVar(&span, "for", "", "the duration of the pin, such as 30d or 12h")
+	cmd.Flags().StringVar(&duration, "for", "", "the duration of the pin, such as 30d or 12h")
 	cmd.Flags().StringVar(&until, "until", "", "the expiry date or time, in local time unless it includes a time zone")
 	cmd.Flags().StringVar(&req.Name, "name", "manual", pinNameUsage)
 	return cmd

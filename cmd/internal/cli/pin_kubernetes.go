@@ -22,7 +22,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// pinning is one use of `pin kubernetes`.
+// podPinner holds the state of one run of `pin kubernetes`.
 type podPinner struct {
 	app            *app
 	census         pod.Census
@@ -61,7 +61,7 @@ func newPinKubernetes(a *app) *cobra.Command {
 
 func (k *podPinner) collectHosts(cmd *cobra.Command) error {
 	if registry := cmd.Flag("registry").Value.String(); registry != "" {
-		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // without its scheme
+		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // remove the scheme
 	}
 	if len(k.census.Hosts) == 0 || slices.ContainsFunc(k.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
 		return usageErrorf(cmd, "--host or --registry is required, with the HOST[:PORT] that pods use in their image names")
@@ -82,9 +82,9 @@ func (k *podPinner) findImages(cmd *cobra.Command, source string) error {
 	return k.census.Ask(cmd.Context(), k.app.getenv)
 }
 
-// pinAll goes on after what is wrong with one image: anybody who makes a pod can name any.
+// pinAll pins all images. A problem with one image does not stop it, because anyone who creates a pod can name any image.
 func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
-	images, all, refused := k.census.Images(), &adminv1.ListPinsResponse{}, 0
+	images, all, rejected := k.census.Images(), &adminv1.ListPinsResponse{}, 0
 	if len(images) == 0 {
 		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
 			verb.Count(k.census.Pods, "pod"), verb.Cell(k.census.Hosts...)))
@@ -101,8 +101,8 @@ func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failur
 		switch connect.CodeOf(err) {
 		case connect.CodeNotFound:
 		case connect.CodePermissionDenied, connect.CodeInvalidArgument, connect.CodeOutOfRange, connect.CodeAborted:
-			refused++
-			failure = fmt.Errorf("%d of %s refused", refused, verb.Count(len(images), "pin"))
+			rejected++
+			failure = fmt.Errorf("%d of %s refused", rejected, verb.Count(len(images), "pin"))
 		default:
 			return err
 		}
@@ -120,7 +120,7 @@ func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failur
 	}), failure)
 }
 
-// pinOne leaves a tag in place of the digest in a dry run.
+// pinOne pins an image. In a dry run it does not contact the node, so the returned digest may be a tag.
 func (k *podPinner) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
 	if k.dryRun {
 		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: k.name}, nil

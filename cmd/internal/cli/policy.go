@@ -38,13 +38,13 @@ func newPolicyShow(a *app) *cobra.Command {
 				return err
 			}
 			return a.show(res, func(w io.Writer) {
-				switch now := res.GetPolicy(); {
-				case now.GetRevision() == 0:
+				switch current := res.GetPolicy(); {
+				case current.GetRevision() == 0:
 					verb.Say(w, "signers: []\nrequire: []\ngates: []")
-				case now.GetSource() == "":
-					verb.Say(w, "# revision %d was set without a file: see -o json", now.GetRevision())
+				case current.GetSource() == "":
+					verb.Say(w, "# revision %d was set without a file: see -o json", current.GetRevision())
 				default:
-					fmt.Fprint(w, strings.Map(controlToNewline, strings.ReplaceAll(now.GetSource(), "\r\n", "\n")))
+					fmt.Fprint(w, strings.Map(controlToNewline, strings.ReplaceAll(current.GetSource(), "\r\n", "\n")))
 				}
 			})
 		},
@@ -53,16 +53,17 @@ func newPolicyShow(a *app) *cobra.Command {
 
 func controlToNewline(r rune) rune {
 	if unicode.IsControl(r) && r != '\n' && r != '\t' {
-		return '\n' // of those, YAML has only line ends
+		return '\n' // the only other control characters that YAML allows are line breaks
 	}
 	return r
 }
 
-// place reads an image, or unless one is needed a name or a pattern. reference is a tag or a digest; of both, the digest.
-func parseImageOrPattern(cmd *cobra.Command, text string, needed bool) (repository, reference string, err error) {
+// parseImageOrPattern parses an image reference or, unless needImage is set, a repository name or pattern. The returned
+// reference is a tag or a digest. If text has both, it is the digest.
+func parseImageOrPattern(cmd *cobra.Command, text string, needImage bool) (repository, reference string, err error) {
 	name, digest, digested := strings.Cut(text, "@")
 	name, tag, tagged := strings.Cut(name, ":")
-	if !tagged && !digested && !needed {
+	if !tagged && !digested && !needImage {
 		return name, "", nil
 	}
 	if reference = cmp.Or(digest, tag); reference == "" || digested != strings.Contains(digest, ":") || strings.Contains(tag, "/") || meta.ParseRepository(name) != nil {
@@ -71,5 +72,5 @@ func parseImageOrPattern(cmd *cobra.Command, text string, needed bool) (reposito
 	return name, reference, nil
 }
 
-// plain is a text of others, as a cell or a part of a line.
+// reportText formats untrusted text from a scan report or a certificate as plain text on one line, or "-" if it is empty.
 func reportText(text string) string { return cmp.Or(meta.Line(text, 4096), "-") }

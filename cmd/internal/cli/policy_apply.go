@@ -15,7 +15,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// previewTime bounds the look at all tags.
+// policyPreviewTimeout limits a call that evaluates a policy for all tags.
 const policyPreviewTimeout = 10 * time.Minute
 
 func newPolicyApply(a *app) *cobra.Command {
@@ -51,16 +51,16 @@ func newPolicyApply(a *app) *cobra.Command {
 
 func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file *verdictfile.File) error {
 	ctx := cmd.Context()
-	now, err := call(ctx, a, verdictService, verdictClient.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
+	current, err := call(ctx, a, verdictService, verdictClient.GetVerdictPolicy, &adminv1.GetVerdictPolicyRequest{})
 	if err != nil {
 		return err
 	}
-	difference, lacks := verdictfile.Difference(now.GetPolicy(), file.Policy)
-	if lacks && file.Ragged > 0 {
+	difference, removes := verdictfile.Difference(current.GetPolicy(), file.Policy)
+	if removes && file.Ragged > 0 {
 		return &config.Error{Problems: []config.Problem{config.ProblemAt(path, file.Ragged, "",
 			"may be truncated: it does not end with a newline, and it removes part of the current policy. If the file is complete, add a newline")}}
 	}
-	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: now.GetPolicy().GetRevision(), Preview: true}
+	req := &adminv1.SetVerdictPolicyRequest{Policy: file.Policy, Revision: current.GetPolicy().GetRevision(), Preview: true}
 	slow := verdictService.withTimeout(policyPreviewTimeout)
 	preview, err := call(ctx, a, slow, verdictClient.SetVerdictPolicy, req)
 	if err != nil {
@@ -82,7 +82,7 @@ func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file 
 		if err := a.confirm(cmd, text); err != nil {
 			return err
 		}
-		text = "" // it is shown once
+		text = "" // the prompt has shown it
 	}
 	req.Preview = false
 	res, err := call(ctx, a, slow, verdictClient.SetVerdictPolicy, req)
@@ -93,7 +93,7 @@ func (a *app) applyPolicy(cmd *cobra.Command, c verb.Consent, path string, file 
 	return a.showf(preview, "%sset as revision %d", verb.Lines(text), res.GetRevision())
 }
 
-// effect says how the present tags stand under a policy.
+// formatPolicyEffect describes which existing tags would violate a policy.
 func (a *app) formatPolicyEffect(preview *adminv1.SetVerdictPolicyResponse) string {
 	w := &strings.Builder{}
 	var rows [][]string

@@ -15,7 +15,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// askAgain is how often --wait asks.
+// explainPollInterval is the time between polls with --wait.
 const explainPollInterval = time.Second
 
 func newPolicyExplain(a *app) *cobra.Command {
@@ -59,7 +59,7 @@ func newPolicyExplain(a *app) *cobra.Command {
 	return cmd
 }
 
-// settled asks until no rule waits for an examination, or the time is over.
+// waitForEvaluation polls until no rule is waiting for a verification or a scan, or until the time end.
 func (a *app) waitForEvaluation(ctx context.Context, req *adminv1.ExplainVerdictRequest, end time.Time) (*adminv1.ExplainVerdictResponse, error) {
 	for {
 		res, err := call(ctx, a, verdictService, verdictClient.ExplainVerdict, req)
@@ -170,7 +170,7 @@ func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag stri
 	}
 }
 
-// remedy returns what to do about a rule that is not met.
+// suggestFix returns what to do about a rule that is not met.
 func suggestFix(res *adminv1.ExplainVerdictResponse, r *adminv1.Ruling) string {
 	image, gate := res.GetImage(), r.GetKind() == "gate"
 	switch {

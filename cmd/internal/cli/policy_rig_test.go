@@ -34,19 +34,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// world is a Pontoon of one node, from its verbs down to its rows, in simulated time. The tests write verdicts and reports in the
-// place of examiner and scanners, which chaos has for real.
+// policyRig is a single-node Pontoon, from its commands down to its state, in simulated time. The tests write verification
+// results and scan reports themselves. The tests in chaos use real verification and scanners.
 type policyRig struct {
 	*meta.Solo
 	t        *testing.T
 	v2       http.Handler
 	services http.Handler
 	as, dir  string
-	// keys has the name of the key that has signed an image.
+	// keys maps an image to the name of the key that signed it.
 	keys map[meta.Digest]string
 }
 
-// others are the parts of a node that these verbs do not ask.
+// unusedNodeParts stands in for the parts of a node that these commands do not call.
 type unusedNodeParts struct {
 	admin.Membership
 	admin.Collector
@@ -61,7 +61,7 @@ func (unusedNodeParts) Status(context.Context) (*adminv1.GetStatusResponse, erro
 	return &adminv1.GetStatusResponse{}, nil
 }
 
-// Authorize believes whoever comes.
+// Authorize authenticates every request as the user w.as.
 func (w *policyRig) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
 	return policy.Identity{Name: w.as, Subject: "user:" + w.as, Method: "htpasswd"}, nil
 }
@@ -138,7 +138,7 @@ func (w *policyRig) send(method, path, body string) {
 	}
 }
 
-// push makes the image of a name under repository:tag.
+// push pushes an image, whose content derives from name, to repository:tag.
 func (w *policyRig) push(where, name string) meta.Digest {
 	w.t.Helper()
 	repository, tag, _ := strings.Cut(where, ":")
@@ -152,7 +152,7 @@ func (w *policyRig) push(where, name string) meta.Digest {
 	return d
 }
 
-// sign gives an image cosign's tag, which examine takes for a signature of the key.
+// sign pushes cosign's signature tag for an image. examine treats it as a signature by the key.
 func (w *policyRig) sign(repository string, d meta.Digest, key string) {
 	w.push(repository+":"+strings.Replace(d.String(), ":", "-", 1)+".sig", key+" for "+d.String())
 	w.keys[d] = key
@@ -176,7 +176,7 @@ func (w *policyRig) examine(_ context.Context, repository string, d meta.Digest,
 	return verdict, err
 }
 
-// examined writes the verdict of a signed image, after edits of its signature.
+// storeVerification stores the verification result of a signed image, after applying edits to it.
 func (w *policyRig) storeVerification(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
 	v := w.State().View()
 	defer v.Close()
@@ -188,7 +188,7 @@ func (w *policyRig) storeVerification(repository string, d meta.Digest, edits ..
 	w.propose(&metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: repository, Digest: d.Bytes(), Verdict: verdict}}})
 }
 
-// scanned writes a report of the scanner trivy.
+// storeScanReport stores a report from the scanner trivy.
 func (w *policyRig) storeScanReport(repository string, d meta.Digest, found ...*metav1.Finding) {
 	v := w.State().View()
 	defer v.Close()
@@ -203,7 +203,8 @@ func (w *policyRig) client() *http.Client {
 	return &http.Client{Transport: remotetest.Transport(w.services)}
 }
 
-// cli runs `pontoon verdict`, with JSON where the last word is that. ~ is a space within a word, and $ the folder of files.
+// cli runs `pontoon verdict` with the arguments in line. A final "json" selects JSON output, ~ is a space in an argument, and
+// $ is the directory of the test's files.
 func (w *policyRig) cli(line string) (string, error) {
 	line, asJSON := strings.CutSuffix(line, " json")
 	var out bytes.Buffer
@@ -229,8 +230,8 @@ func (w *policyRig) cli(line string) (string, error) {
 	return out.String(), err
 }
 
-// says runs a verb whose output and error must have each text, and lack those that begin with !. An error must be asked for
-// with "error: ".
+// wantOutput runs a command and checks that its output and error contain each text, and lack each text that starts with "!".
+// The command may fail only if the first text starts with "error: ".
 func (w *policyRig) wantOutput(line string, texts ...string) {
 	w.t.Helper()
 	out, err := w.cli(line)

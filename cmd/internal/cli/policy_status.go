@@ -14,7 +14,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// How an image stands with a rule.
+// The results of evaluating a policy rule for an image.
 const ruleMet, rulePending, ruleUnmet = "met", "pending", "unmet"
 
 const severityUsage = "critical, high, medium, low, negligible or unknown"
@@ -39,13 +39,14 @@ func addVulnerabilityFlags(cmd *cobra.Command, req *adminv1.ListVerdictsRequest)
 	cmd.PreRunE = nonEmptyFlags("severity", "id")
 }
 
-// listTags builds a command that prints the tags that req selects.
+// newTagResultList returns a command that lists the tags that req selects, with their signers, vulnerabilities and policy
+// status.
 func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, example string) *cobra.Command {
 	req.PageSize = 1000
 	return &cobra.Command{
 		Use: name + " [REPOSITORY|PATTERN]", Short: summary, Example: example, Args: rangeArgs(0, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if req.Repositories = cmp.Or(args...); req.GetVulnerability() != "" { // each tag has its findings read
+			if req.Repositories = cmp.Or(args...); req.GetVulnerability() != "" { // the node reads each tag's vulnerabilities
 				req.PageSize = 50
 			}
 			all, err := callPages(cmd.Context(), a, verdictService, verdictClient.ListVerdicts, req)
@@ -63,7 +64,7 @@ func newTagResultList(a *app, req *adminv1.ListVerdictsRequest, name, summary, e
 	}
 }
 
-// short is enough of a digest to tell it from others.
+// shortDigest abbreviates a digest for a table.
 func shortDigest(digest string) string { return digest[:min(len(digest), len("sha256:")+12)] }
 
 func formatSigners(t *adminv1.TagVerdict) string {
@@ -73,7 +74,8 @@ func formatSigners(t *adminv1.TagVerdict) string {
 	return t.GetSigned()
 }
 
-// findings says "none" only of what was scanned whole.
+// formatVulnerabilities formats the number of vulnerabilities by severity. It returns a plain "none" only if all
+// platforms were scanned.
 func formatVulnerabilities(t *adminv1.TagVerdict) string {
 	var counts []string
 	for s := metav1.Severity_SEVERITY_CRITICAL; s >= 0; s-- {

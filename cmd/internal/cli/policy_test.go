@@ -90,7 +90,7 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 	})
 }
 
-// shelf has one tag for each way in which an image can stand.
+// shelf pushes one tag for each possible policy status.
 func (w *policyRig) shelf() map[string]meta.Digest {
 	all := map[string]meta.Digest{}
 	for _, name := range []string{"good", "bare", "wrong", "expired", "revoked", "holed", "new"} {

@@ -15,7 +15,6 @@ type browseClient = adminv1connect.BrowseServiceClient
 
 var browseService = newService(adminv1connect.NewBrowseServiceClient)
 
-// newProject builds `project`.
 func newProject(a *app) *cobra.Command {
 	var l listFlags
 	cmd := &cobra.Command{

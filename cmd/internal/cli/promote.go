@@ -39,15 +39,15 @@ func newPromote(a *app) *cobra.Command {
 }
 
 func writePromotion(w io.Writer, req *adminv1.PromoteRequest, res *adminv1.PromoteResponse) {
-	did, target, same := "promoted", req.GetRepository()+":"+req.GetTag(), res.GetBefore() == res.GetDigest()
+	action, target, same := "promoted", req.GetRepository()+":"+req.GetTag(), res.GetBefore() == res.GetDigest()
 	if same && res.GetManifests()+res.GetAttachedTags() == 0 {
 		verb.Say(w, "%s already points to %s, with all its referrers", target, res.GetDigest())
 		return
 	}
 	if req.GetPreview() {
-		did = "would promote"
+		action = "would promote"
 	}
-	verb.Say(w, "%s %s@%s to %s: %s and %s", did, req.GetFrom(), res.GetDigest(), target,
+	verb.Say(w, "%s %s@%s to %s: %s and %s", action, req.GetFrom(), res.GetDigest(), target,
 		verb.Count(res.GetManifests(), "new manifest"), verb.Count(res.GetAttachedTags(), "attached tag"))
 	if !same && res.GetBefore() != "" {
 		verb.Say(w, "this replaces %s", res.GetBefore())

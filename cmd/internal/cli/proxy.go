@@ -26,7 +26,7 @@ func newProxy(a *app) *cobra.Command {
 		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyDelete(a))
 }
 
-// patternOf takes hub and hub/ for hub/**, which a shell may expand.
+// proxyPattern turns the prefixes hub and hub/ into the pattern hub/**, which a shell might expand if it were typed.
 func proxyPattern(prefix string) string {
 	if strings.Contains(prefix, "*") {
 		return prefix
@@ -34,13 +34,13 @@ func proxyPattern(prefix string) string {
 	return strings.TrimSuffix(prefix, "/") + "/" + policy.Everything
 }
 
-// find answers the proxy of a prefix.
+// findProxy returns the pull-through cache with a prefix.
 func (a *app) findProxy(cmd *cobra.Command, prefix string) (*adminv1.Proxy, error) {
 	res, err := call(cmd.Context(), a, proxyService, proxyClient.ListProxies, &adminv1.ListProxiesRequest{})
 	if err != nil {
 		return nil, err
 	}
-	i := slices.IndexFunc(res.GetProxies(), func(one *adminv1.Proxy) bool { return one.GetRepositories() == proxyPattern(prefix) })
+	i := slices.IndexFunc(res.GetProxies(), func(proxy *adminv1.Proxy) bool { return proxy.GetRepositories() == proxyPattern(prefix) })
 	if i < 0 {
 		return nil, fmt.Errorf("you have no proxy with the pattern %q: see `pontoon proxy list`", proxyPattern(prefix))
 	}
@@ -61,7 +61,7 @@ func newProxyList(a *app) *cobra.Command {
 }
 
 func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
-	span := func(d *durationpb.Duration, zero string) string {
+	duration := func(d *durationpb.Duration, zero string) string {
 		if d.AsDuration() == 0 {
 			return zero
 		}
@@ -69,21 +69,21 @@ func (a *app) writeProxies(w io.Writer, all ...*adminv1.Proxy) {
 	}
 	var rows [][]string
 	var warnings []string
-	for _, one := range all {
-		from, size := cmp.Or(one.GetRemote(), "proxy.remoteurl"), "no limit"
-		if one.GetUpstream() != "" {
-			from += " (" + one.GetUpstream() + ")"
+	for _, proxy := range all {
+		from, size := cmp.Or(proxy.GetRemote(), "proxy.remoteurl"), "no limit"
+		if proxy.GetUpstream() != "" {
+			from += " (" + proxy.GetUpstream() + ")"
 		}
-		if one.GetSize() > 0 {
-			size = units.Bytes(one.GetSize())
+		if proxy.GetSize() > 0 {
+			size = units.Bytes(proxy.GetSize())
 		}
 		rows = append(rows, []string{
-			one.GetRepositories(), from, verb.Cell(one.GetAllow()...), verb.Cell(one.GetNamespaces()...),
-			span(one.GetFresh(), "0s"), span(one.GetStale(), "no limit"), span(one.GetKeep(), "no limit"), size,
-			fmt.Sprint(one.GetFetchedRepositories()), fmt.Sprint(one.GetFetchedTags()),
+			proxy.GetRepositories(), from, verb.Cell(proxy.GetAllow()...), verb.Cell(proxy.GetNamespaces()...),
+			duration(proxy.GetFresh(), "0s"), duration(proxy.GetStale(), "no limit"), duration(proxy.GetKeep(), "no limit"), size,
+			fmt.Sprint(proxy.GetFetchedRepositories()), fmt.Sprint(proxy.GetFetchedTags()),
 		})
-		if one.GetTrouble() != "" {
-			warnings = append(warnings, one.GetRepositories()+": "+one.GetTrouble())
+		if proxy.GetTrouble() != "" {
+			warnings = append(warnings, proxy.GetRepositories()+": "+proxy.GetTrouble())
 		}
 	}
 	a.writeTable(w, "PROXY\tREMOTE\tALLOWS\tNS\tFRESH\tSTALE\tKEEP\tSIZE\tREPOSITORIES\tTAGS", rows)
@@ -96,23 +96,23 @@ func newProxyDelete(a *app) *cobra.Command {
 		Use: "delete PREFIX", Aliases: []string{"remove"}, Short: "Delete a pull-through cache; cached images are kept until you delete their repositories",
 		Example: "  pontoon proxy delete hub", Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			one, err := a.findProxy(cmd, args[0])
+			proxy, err := a.findProxy(cmd, args[0])
 			if err != nil {
 				return err
 			}
 			const rest = "its cached images are still served, but are no longer refreshed or evicted"
 			preview := func(w io.Writer) {
-				a.writeProxies(w, one)
+				a.writeProxies(w, proxy)
 				verb.Say(w, "would remove this proxy; %s", rest)
 			}
-			if ok, err := a.confirmChange(cmd, consent, one, preview); !ok {
+			if ok, err := a.confirmChange(cmd, consent, proxy, preview); !ok {
 				return err
 			}
-			res, err := call(cmd.Context(), a, proxyService, proxyClient.RemoveProxy, &adminv1.RemoveProxyRequest{Repositories: one.GetRepositories()})
+			res, err := call(cmd.Context(), a, proxyService, proxyClient.RemoveProxy, &adminv1.RemoveProxyRequest{Repositories: proxy.GetRepositories()})
 			if err != nil {
 				return err
 			}
-			return a.showf(res, "removed proxy %s; %s", one.GetRepositories(), rest)
+			return a.showf(res, "removed proxy %s; %s", proxy.GetRepositories(), rest)
 		},
 	}
 	consent.Flags(cmd)

@@ -14,13 +14,13 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// wishes are the flags of add and set.
+// proxyFlags holds the flags of `proxy create` and `proxy update`.
 type proxyFlags struct {
 	remote, upstream, tagTTL, maxStale, keep, size string
 	allow, namespaces                              []string
 }
 
-// flags begins with the values that w has, which are then the defaults.
+// addTo adds the flags to cmd. The current values of the fields become the defaults.
 func (w *proxyFlags) addTo(a *app, cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
@@ -36,7 +36,7 @@ func (w *proxyFlags) addTo(a *app, cmd *cobra.Command) {
 	cmd.PreRunE = nonEmptyFlags("remote", "allow", "tag-ttl", "max-stale", "keep", "size")
 }
 
-// into changes what has a value. An empty --upstream or --ns takes those away.
+// applyTo copies the flags that have a value to p. An empty --upstream or --ns clears that setting.
 func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	f := cmd.Flags()
 	if f.Changed("remote") {
@@ -54,18 +54,18 @@ func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	if f.Changed("ns") {
 		p.Namespaces = cleanList(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
 	}
-	for _, one := range []struct {
+	for _, entry := range []struct {
 		flag, text string
 		into       **durationpb.Duration
 	}{{"tag-ttl", w.tagTTL, &p.Fresh}, {"max-stale", w.maxStale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
-		if one.text == "" {
+		if entry.text == "" {
 			continue
 		}
-		d, err := config.ParseDuration(one.text)
+		d, err := config.ParseDuration(entry.text)
 		if err != nil {
-			return fmt.Errorf("--%s: got %q, expected a duration such as 30s, 12h or 7d, or 0", one.flag, one.text)
+			return fmt.Errorf("--%s: got %q, expected a duration such as 30s, 12h or 7d, or 0", entry.flag, entry.text)
 		}
-		*one.into = durationpb.New(d)
+		*entry.into = durationpb.New(d)
 	}
 	warnIfMinutes(cmd.ErrOrStderr(), "keep", w.keep)
 	warnIfMinutes(cmd.ErrOrStderr(), "max-stale", w.maxStale)
@@ -78,7 +78,7 @@ func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	return nil
 }
 
-// mayBegin answers false if no name that a pattern matches begins with prefix.
+// canMatchPrefix returns false if no name that matches pattern can start with prefix.
 func canMatchPrefix(pattern, prefix string) bool {
 	literal, _, open := strings.Cut(pattern, "*")
 	return strings.HasPrefix(literal, prefix) || open && strings.HasPrefix(prefix, literal)
@@ -113,13 +113,13 @@ func newProxyCreate(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) saveProxy(cmd *cobra.Command, w *proxyFlags, one *adminv1.Proxy) error {
-	if err := w.applyTo(cmd, one); err != nil {
+func (a *app) saveProxy(cmd *cobra.Command, w *proxyFlags, entry *adminv1.Proxy) error {
+	if err := w.applyTo(cmd, entry); err != nil {
 		return usageErrorf(cmd, "%v", err)
 	}
-	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: one})
+	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: entry})
 	if err != nil {
 		return err
 	}
-	return a.show(res, func(w io.Writer) { a.writeProxies(w, one) })
+	return a.show(res, func(w io.Writer) { a.writeProxies(w, entry) })
 }

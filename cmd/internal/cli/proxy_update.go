@@ -10,11 +10,11 @@ func newProxyUpdate(a *app) *cobra.Command {
 		Example: "  pontoon proxy update hub --keep 30d --size 500GiB\n  pontoon proxy update hub --allow 'library/*,grafana/*'",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			one, err := a.findProxy(cmd, args[0])
+			proxy, err := a.findProxy(cmd, args[0])
 			if err != nil {
 				return err
 			}
-			return a.saveProxy(cmd, w, one)
+			return a.saveProxy(cmd, w, proxy)
 		},
 	}
 	w.addTo(a, cmd)

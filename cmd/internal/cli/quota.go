@@ -25,7 +25,7 @@ func newQuota(a *app) *cobra.Command {
 }
 
 func newQuotaUpdate(a *app) *cobra.Command {
-	size, tags, held, unnamed := quotaLimit{isSize: true}, quotaLimit{}, quotaLimit{isSize: true}, quotaLimit{isSize: true}
+	size, tags, trash, unreferenced := quotaLimit{isSize: true}, quotaLimit{}, quotaLimit{isSize: true}, quotaLimit{isSize: true}
 	cmd := &cobra.Command{
 		Use: "update PROJECT", Aliases: []string{"set"}, Short: "Create or update the quota of a project, or the default quota",
 		Long: "Create or update the quota of a project. '*' is the default quota for projects without their own. Limits that you omit do not\n" +
@@ -33,24 +33,24 @@ func newQuotaUpdate(a *app) *cobra.Command {
 		Example: "  pontoon quota update team --bytes 500GiB --trash 100GiB\n  pontoon quota update '*' --tags 10000",
 		Args:    rangeArgs(1, 1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if !size.given && !tags.given && !held.given && !unnamed.given {
+			if !size.given && !tags.given && !trash.given && !unreferenced.given {
 				return usageErrorf(cmd, "expected at least one of --bytes, --tags, --trash and --unreferenced")
 			}
-			now, err := call(cmd.Context(), a, quotaService, quotaClient.ListQuotas, &adminv1.ListQuotasRequest{Project: args[0]})
+			current, err := call(cmd.Context(), a, quotaService, quotaClient.ListQuotas, &adminv1.ListQuotasRequest{Project: args[0]})
 			if err != nil {
 				return err
 			}
-			was := cmp.Or(now.GetProjects()...).GetQuota()
-			return a.setQuota(cmd, args[0], now.GetCounting(), &metav1.Quota{
-				Bytes: size.orCurrent(was.GetBytes()), Tags: tags.orCurrent(was.GetTags()), Held: held.orCurrent(was.GetHeld()), Unnamed: unnamed.orCurrent(was.GetUnnamed()),
+			was := cmp.Or(current.GetProjects()...).GetQuota()
+			return a.setQuota(cmd, args[0], current.GetCounting(), &metav1.Quota{
+				Bytes: size.orCurrent(was.GetBytes()), Tags: tags.orCurrent(was.GetTags()), Held: trash.orCurrent(was.GetHeld()), Unnamed: unreferenced.orCurrent(was.GetUnnamed()),
 			})
 		},
 	}
 	cmd.Flags().Var(&size, "bytes", "maximum `SIZE` of the content that the project's manifests reference, such as 500GiB or 1.5TB")
 	cmd.Flags().Var(&tags, "tags", "maximum `NUMBER` of tags")
-	cmd.Flags().Var(&held, "trash", "maximum `SIZE` of the trash; above it, the oldest overwritten images are purged")
+	cmd.Flags().Var(&trash, "trash", "maximum `SIZE` of the trash; above it, the oldest overwritten images are purged")
 	flagAlias(cmd, "held", "trash")
-	cmd.Flags().Var(&unnamed, "unreferenced", "maximum `SIZE` of uploads that no manifest references yet (default: twice --bytes)")
+	cmd.Flags().Var(&unreferenced, "unreferenced", "maximum `SIZE` of uploads that no manifest references yet (default: twice --bytes)")
 	flagAlias(cmd, "unnamed", "unreferenced")
 	return cmd
 }
@@ -98,15 +98,15 @@ func (a *app) writeQuotas(w io.Writer, counting bool, projects ...*adminv1.Proje
 	var rows [][]string
 	var warnings []string
 	for _, s := range projects {
-		q, whose := s.GetQuota(), "own"
+		q, source := s.GetQuota(), "own"
 		if q == nil {
-			whose = "none"
+			source = "none"
 		} else if s.GetInherited() {
-			whose = "from *"
+			source = "from *"
 		}
 		rows = append(rows, []string{
 			s.GetProject(), of(units.Bytes, s.GetUsed(), q.GetBytes()), of(number, s.GetTags(), q.GetTags()),
-			of(units.Bytes, s.GetHeld(), q.GetHeld()), of(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())), whose,
+			of(units.Bytes, s.GetHeld(), q.GetHeld()), of(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())), source,
 		})
 		if s.GetWarning() != "" {
 			warnings = append(warnings, s.GetWarning())
@@ -119,7 +119,7 @@ func (a *app) writeQuotas(w io.Writer, counting bool, projects ...*adminv1.Proje
 	verb.Warn(w, warnings)
 }
 
-// limit is a flag for a number, or for bytes as the table and the bills of stores write them.
+// quotaLimit is a flag for a count or, if isSize is set, for a size with a binary or decimal unit.
 type quotaLimit struct {
 	isSize, given bool
 	n             int64

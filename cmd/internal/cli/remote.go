@@ -25,7 +25,8 @@ func newRemote(a *app) *cobra.Command {
 		newRemoteCreate(a), newRemoteUpdate(a), newRemoteList(a), newRemoteCheck(a), newRemoteDelete(a))
 }
 
-// named counts the arguments, of which the first is a name. Names go into the audit trail, and a URL may hold a password.
+// remoteArgs checks the number of arguments, and that the first is a name rather than a URL. Names are recorded in the
+// audit log, and a URL may contain a password.
 func remoteArgs(least, most int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && strings.ContainsAny(args[0], ":@") {
@@ -114,7 +115,7 @@ func newRemoteDelete(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			// Of one that is not there nothing is asked: the node refuses it.
+			// If the remote does not exist, there is no prompt: the node rejects the deletion.
 			all.Remotes = slices.DeleteFunc(all.Remotes, func(r *adminv1.Remote) bool { return r.GetName() != args[0] })
 			var preview strings.Builder
 			a.writeRemotes(&preview, all.GetRemotes())
@@ -195,12 +196,12 @@ func newRemoteUpdate(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, did string, r *adminv1.Remote) error {
+func (a *app) showSavedRemote(cmd *cobra.Command, res proto.Message, action string, r *adminv1.Remote) error {
 	if strings.HasPrefix(r.GetUrl(), "http://") && r.GetUser() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{"with http://, the password is sent unencrypted"})
 	}
 	if r.GetProblem() != "" {
 		verb.Warn(cmd.ErrOrStderr(), []string{r.GetProblem()})
 	}
-	return a.showf(res, "%s remote %s, %s; try it with `pontoon remote check %[2]s`", did, r.GetName(), r.GetUrl())
+	return a.showf(res, "%s remote %s, %s; try it with `pontoon remote check %[2]s`", action, r.GetName(), r.GetUrl())
 }

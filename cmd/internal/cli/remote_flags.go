@@ -16,10 +16,10 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// maxFile bounds a file with a password or certificates, in bytes.
+// maxRemoteFileSize is the maximum size of a password or certificate file, in bytes.
 const maxRemoteFileSize = 16 << 10
 
-// flags are those of add and set.
+// remoteFlags holds the flags of `remote create` and `remote update`.
 type remoteFlags struct {
 	url, user, passwordFile, caFile, bandwidth string
 	requests                                   float64
@@ -36,7 +36,7 @@ func (f *remoteFlags) addTo(cmd *cobra.Command) {
 	set.BoolVar(&f.shared, "shared", false, "let the admins of all projects pull with this remote's credentials")
 }
 
-// settings has what was given, and nothing else.
+// settings returns the settings for the flags that were given. All other fields are nil.
 func (f *remoteFlags) settings(cmd *cobra.Command) (s *adminv1.RemoteSettings, err error) {
 	given := cmd.Flags().Changed
 	s = &adminv1.RemoteSettings{
@@ -66,7 +66,8 @@ func pointerIf[T any](given bool, value T) *T {
 	return &value
 }
 
-// textOf does not repeat the name of the file, which by a slip may be the password.
+// readRemoteFile reads a password or certificate file, or standard input for "-". Its errors omit the path, because the
+// user may have passed the password instead by mistake.
 func readRemoteFile(in io.Reader, flag, path string) (*string, error) {
 	if path != "-" {
 		f, err := os.Open(path)

@@ -35,8 +35,8 @@ func newRepoDelete(a *app) *cobra.Command {
 				return call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveRepository, &adminv1.RemoveRepositoryRequest{
 					Name: args[0], Preview: preview, ForEver: permanent,
 				})
-			}, func(w io.Writer, verb string, res *adminv1.RemoveRepositoryResponse) {
-				writeDeletedRepository(w, verb, res)
+			}, func(w io.Writer, action string, res *adminv1.RemoveRepositoryResponse) {
+				writeDeletedRepository(w, action, res)
 				a.writeTrashOutcome(w, res, permanent, "repo restore "+args[0])
 			})
 		},
@@ -46,12 +46,11 @@ func newRepoDelete(a *app) *cobra.Command {
 	return cmd
 }
 
-func writeDeletedRepository(w io.Writer, did string, res *adminv1.RemoveRepositoryResponse) {
+func writeDeletedRepository(w io.Writer, action string, res *adminv1.RemoveRepositoryResponse) {
 	r := res.GetRepository()
-	_, _ = fmt.Fprintf(w, "%s %s: %s, %s, %s\n", did, r.GetName(), verb.Count(r.GetTags(), "tag"), verb.Count(r.GetManifests(), "manifest"), units.Bytes(r.GetBytes()))
+	_, _ = fmt.Fprintf(w, "%s %s: %s, %s, %s\n", action, r.GetName(), verb.Count(r.GetTags(), "tag"), verb.Count(r.GetManifests(), "manifest"), units.Bytes(r.GetBytes()))
 }
 
-// newRepoList builds `repo list`.
 func newRepoList(a *app) *cobra.Command {
 	var l listFlags
 	var project string
@@ -83,7 +82,6 @@ func newRepoList(a *app) *cobra.Command {
 	return cmd
 }
 
-// newRepoRestore builds `repo restore`.
 func newRepoRestore(a *app) *cobra.Command {
 	r := &restorer{app: a}
 	cmd := r.newCommand(formPattern, "Restore deleted repositories, or restore their tags to an earlier time with --to",

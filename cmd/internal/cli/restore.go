@@ -24,7 +24,8 @@ type historyClient = adminv1connect.HistoryServiceClient
 
 var historyService = newService(adminv1connect.NewHistoryServiceClient)
 
-// restoring is one use of a verb that brings something back.
+// restorer implements the commands that restore deleted or overwritten content: `tag restore`, `manifest restore`, `repo
+// restore` and `retention undo`.
 type restorer struct {
 	app     *app
 	consent verb.Consent
@@ -75,40 +76,41 @@ func (r *restorer) run(cmd *cobra.Command) error {
 	return cmp.Or(err, r.app.show(res, restoredText("restored", res)), r.rejectedError(res))
 }
 
-// preview says whether to go on, and binds the request to what was shown.
+// preview prints what would be restored and reports whether to continue. It then limits the request to what was shown.
 func (r *restorer) preview(cmd *cobra.Command) (bool, error) {
 	r.req.Preview = true
 	res, err := streamAll(cmd.Context(), r.app, historyService, historyClient.Restore, &r.req)
 	if err != nil {
 		return false, err
 	}
-	// With nothing left to bring back, a run must still be stopped and a repository shown.
-	if back, _, _ := countRestored(res); back == 0 && r.isSingleImage() || res.GetNote() != "" {
+	// Skip the restore if a single image needs none. A retention run must still be stopped, and a repository made visible
+	// again.
+	if restored, _, _ := countRestored(res); restored == 0 && r.isSingleImage() || res.GetNote() != "" {
 		r.consent.Dry = true
 	}
 	if ok, err := r.app.confirmChange(cmd, r.consent, res, restoredText("would restore", res)); !ok {
 		return false, cmp.Or(err, r.rejectedError(res))
 	}
 	if r.req.Seen = res.GetIndex(); r.req.GetTag() != "" {
-		r.req.Digest = res.GetRestored()[0].GetValue().GetDigest() // its last value may be another by now
+		r.req.Digest = res.GetRestored()[0].GetValue().GetDigest() // the tag's previous image may change meanwhile
 	}
 	return true, nil
 }
 
 func (r *restorer) isSingleImage() bool { return r.req.GetTag() != "" || r.req.GetDigest() != "" }
 
-func countRestored(res *adminv1.RestoreResponse) (back, unchanged, refused int) {
-	for _, one := range res.GetRestored() {
+func countRestored(res *adminv1.RestoreResponse) (restored, unchanged, rejected int) {
+	for _, item := range res.GetRestored() {
 		switch {
-		case one.GetRefusal() != "":
-			refused++
-		case one.GetUnchanged():
+		case item.GetRefusal() != "":
+			rejected++
+		case item.GetUnchanged():
 			unchanged++
 		default:
-			back++
+			restored++
 		}
 	}
-	return back, unchanged, refused
+	return restored, unchanged, rejected
 }
 
 func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
@@ -117,50 +119,50 @@ func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
 			verb.Say(w, "nothing to do for %s", res.GetNote())
 			return
 		}
-		for _, one := range res.GetRestored() {
-			v := one.GetValue()
+		for _, item := range res.GetRestored() {
+			v := item.GetValue()
 			name := strings.TrimSuffix(v.GetRepository()+":"+v.GetTag(), ":") + "@" + v.GetDigest()
 			switch {
-			case one.GetRefusal() != "":
-				verb.Say(w, "refused %s: %s", name, one.GetRefusal())
-			case !one.GetUnchanged():
-				verb.Say(w, "%s %s%s", done, name, restoredDetails(one))
+			case item.GetRefusal() != "":
+				verb.Say(w, "refused %s: %s", name, item.GetRefusal())
+			case !item.GetUnchanged():
+				verb.Say(w, "%s %s%s", done, name, restoredDetails(item))
 			}
 		}
-		back, unchanged, refused := countRestored(res)
-		verb.Say(w, "%s %d; %d in place already, %d refused", done, back, unchanged, refused)
+		restored, unchanged, rejected := countRestored(res)
+		verb.Say(w, "%s %d; %d in place already, %d refused", done, restored, unchanged, rejected)
 	}
 }
 
-func restoredDetails(one *adminv1.Restored) (text string) {
-	if one.GetReplaces() != "" {
-		text += ", replacing " + one.GetReplaces()
+func restoredDetails(item *adminv1.Restored) (text string) {
+	if item.GetReplaces() != "" {
+		text += ", replacing " + item.GetReplaces()
 	}
-	if one.GetManifests() > 1 || one.GetAttachedTags() > 0 {
-		text += fmt.Sprintf(" (%s, %s)", verb.Count(one.GetManifests(), "manifest"), verb.Count(one.GetAttachedTags(), "attached tag"))
+	if item.GetManifests() > 1 || item.GetAttachedTags() > 0 {
+		text += fmt.Sprintf(" (%s, %s)", verb.Count(item.GetManifests(), "manifest"), verb.Count(item.GetAttachedTags(), "attached tag"))
 	}
 	return text
 }
 
-// refusal is the error of a restore that leaves something out, with what may help; nil if it does not.
+// rejectedError returns an error with advice if the node rejected some items of a restore, and nil otherwise.
 func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
-	_, _, refused := countRestored(res)
-	if refused == 0 {
+	_, _, rejected := countRestored(res)
+	if rejected == 0 {
 		return nil
 	}
-	// A repository that is back is no longer in the trash, so the same command would find nothing.
-	revived := !r.req.GetPreview() && !r.isSingleImage() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
+	// A restored repository is no longer in the trash, so repeating the same command would find nothing.
+	repositoryRestored := !r.req.GetPreview() && !r.isSingleImage() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
 	before, taken := map[string]uint64{}, false
-	for _, one := range res.GetRestored() {
-		if one.GetRefusal() == "" {
+	for _, item := range res.GetRestored() {
+		if item.GetRefusal() == "" {
 			continue
 		}
-		taken = taken || one.GetReplaces() != "" && one.GetValue().GetRestorable()
-		if name, index := one.GetValue().GetRepository(), one.GetValue().GetEnded().GetIndex()-1; revived {
+		taken = taken || item.GetReplaces() != "" && item.GetValue().GetRestorable()
+		if name, index := item.GetValue().GetRepository(), item.GetValue().GetEnded().GetIndex()-1; repositoryRestored {
 			before[name] = min(index, cmp.Or(before[name], index))
 		}
 	}
-	text := fmt.Sprintf("%d of %d refused", refused, len(res.GetRestored()))
+	text := fmt.Sprintf("%d of %d refused", rejected, len(res.GetRestored()))
 	if taken && !r.req.GetMove() {
 		text += "\nuse --overwrite to also restore tags that now point to a different image"
 	}
@@ -172,7 +174,7 @@ func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
 
 const restoreToUsage = "restore to a log index (48213), a time ('2026-11-20 09:00', local unless it has a time zone) or a duration ago (2h, 3d)"
 
-// moment is the flag --to.
+// restorePoint is the flag --to. It accepts a log index, a time or a duration before now.
 type restorePoint struct{ req *adminv1.RestoreRequest }
 
 func (m restorePoint) Set(text string) error {

@@ -28,26 +28,26 @@ func newRetentionShow(a *app) *cobra.Command {
 		Example: "  pontoon retention show > retention.yml",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			now, err := a.getRetention(cmd)
+			current, err := a.getRetention(cmd)
 			if err != nil {
 				return err
 			}
-			text, err := retentionfile.Format(now.GetPolicy())
+			text, err := retentionfile.Format(current.GetPolicy())
 			if err != nil {
 				return err
 			}
-			return a.show(now, func(w io.Writer) { fmt.Fprintf(w, "%s", text) })
+			return a.show(current, func(w io.Writer) { fmt.Fprintf(w, "%s", text) })
 		},
 	}
 }
 
-// retention answers rules and runs, and warns if the schedule waits.
+// getRetention returns the retention rules and runs. It prints a warning if the schedule is waiting.
 func (a *app) getRetention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, error) {
-	now, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{})
-	if now.GetWaiting() != "" {
-		verb.Warn(cmd.ErrOrStderr(), []string{now.GetWaiting()})
+	current, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{})
+	if current.GetWaiting() != "" {
+		verb.Warn(cmd.ErrOrStderr(), []string{current.GetWaiting()})
 	}
-	return now, err
+	return current, err
 }
 
 func newRetentionHistory(a *app) *cobra.Command {
@@ -56,21 +56,21 @@ func newRetentionHistory(a *app) *cobra.Command {
 		Example: "  pontoon retention history",
 		Args:    exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			now, err := a.getRetention(cmd)
+			current, err := a.getRetention(cmd)
 			if err != nil {
 				return err
 			}
-			return a.show(now, func(w io.Writer) {
+			return a.show(current, func(w io.Writer) {
 				var rows [][]string
-				for _, r := range now.GetRuns() {
-					begun, state := r.GetBegun(), "running or interrupted"
+				for _, r := range current.GetRuns() {
+					start, state := r.GetBegun(), "running or interrupted"
 					if r.GetUndone() != nil {
 						state = a.formatAction(r.GetUndone(), "undone")
 					} else if r.GetEnded() != nil {
 						state = "ended"
 					}
 					rows = append(rows, []string{
-						fmt.Sprint(begun.GetIndex()), a.formatTime(begun.GetTime()), verb.Cell(begun.GetBy()), r.GetRepositories(), fmt.Sprint(r.GetRemoved()), state,
+						fmt.Sprint(start.GetIndex()), a.formatTime(start.GetTime()), verb.Cell(start.GetBy()), r.GetRepositories(), fmt.Sprint(r.GetRemoved()), state,
 					})
 				}
 				a.writeTable(w, "RUN\tBEGUN\tBY\tREPOSITORIES\tREMOVED\tSTATE", rows)

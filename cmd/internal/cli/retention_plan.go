@@ -24,10 +24,11 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// planBound bounds the bytes of a plan's file: some three million tags.
+// maxPlanFileSize is the maximum size of a plan file in bytes. It is enough for about three million tags.
 const maxPlanFileSize = 1 << 30
 
-// plan is all verdicts with their summary. Its file is this in JSON, which cannot be cut unnoticed.
+// retentionPlan holds the decision for each tag and a summary. A plan file is this message in JSON, so truncation is
+// detected.
 type retentionPlan = adminv1.PlanRetentionResponse
 
 func newRetentionPlan(a *app) *cobra.Command {
@@ -70,9 +71,10 @@ func newRetentionPlan(a *app) *cobra.Command {
 	return cmd
 }
 
-// judge answers a whole plan, or none.
+// requestPlan asks the node to evaluate the retention rules. It returns an error if the plan is incomplete.
 func (a *app) requestPlan(ctx context.Context, req *adminv1.PlanRetentionRequest) (*retentionPlan, error) {
-	// Nearly all that comes stays. Collections would free little, and take all cores from a node on this machine.
+	// Nearly all received data stays in use. Go's garbage collector would free little, and take all CPUs from a node on
+	// this machine.
 	debug.SetGCPercent(1000)
 	res := &retentionPlan{}
 	err := stream(ctx, a, retentionService, retentionClient.PlanRetention, req, func(part *retentionPlan) error {
@@ -98,7 +100,8 @@ func (a *app) planText(res *retentionPlan) func(io.Writer) {
 	}
 }
 
-// verdictTable writes as Columns does, without keeping a cell: for a long plan that takes more CPU than judging it.
+// writePlanTable writes the same layout as writeTable, but without buffering the cells. For a long plan, buffering takes
+// more CPU than evaluating the rules.
 func (a *app) writePlanTable(w io.Writer, verdicts []*adminv1.Verdict) {
 	const gap = 2
 	widths := [...]int{len("ACTION"), len("TAG"), len("PUSHED"), len("RULE")}
@@ -114,7 +117,7 @@ func (a *app) writePlanTable(w io.Writer, verdicts []*adminv1.Verdict) {
 			line = append(append(line, cells[i]...), spaces[:max(0, width-len(cells[i]))+gap]...)
 		}
 		line = append(append(line, cells[len(widths)]...), '\n')
-		_, _ = w.Write(line) // as verb.Say
+		_, _ = w.Write(line) // show returns write errors
 	}
 	write("ACTION", "TAG", "PUSHED", "RULE", "WHY")
 	for _, v := range verdicts {
@@ -126,7 +129,7 @@ func (a *app) writePlanTable(w io.Writer, verdicts []*adminv1.Verdict) {
 	}
 }
 
-// removals is a plan without the tags that stay.
+// onlyDeletions returns a copy of a plan without the tags that it keeps.
 func onlyDeletions(res *retentionPlan) *retentionPlan {
 	stays := func(v *adminv1.Verdict) bool { return !v.GetRemove() }
 	return &retentionPlan{Summary: res.GetSummary(), Verdicts: slices.DeleteFunc(slices.Clone(res.GetVerdicts()), stays)}
@@ -143,7 +146,8 @@ func writePlanFile(path string, res *retentionPlan) error {
 	return nil
 }
 
-// readPlan answers what a file removes; with a pattern, only in that part of its repositories.
+// readPlanFile reads the deletions in a plan file. If pattern is not empty, it returns only those in matching
+// repositories.
 func readPlanFile(path string, in io.Reader, pattern string) (*retentionPlan, error) {
 	refuse := func(format string, args ...any) (*retentionPlan, error) {
 		return nil, &config.Error{Problems: []config.Problem{config.ProblemAt(path, 0, "", fmt.Sprintf(format, args...))}}
@@ -171,7 +175,7 @@ func readPlanFile(path string, in io.Reader, pattern string) (*retentionPlan, er
 	return res, nil
 }
 
-// countReplaced returns how many of the verdicts are about replaced images.
+// countReplaced returns how many entries of a plan are replaced images rather than tags.
 func countReplaced(verdicts []*adminv1.Verdict) (n int64) {
 	for _, v := range verdicts {
 		if meta.NamesReplacedImage(v.GetTag()) {

@@ -63,7 +63,7 @@ remove  team:v1  1970-01-01 00:00:00  builds  y
 	}
 }
 
-// BenchmarkThePlanOfAHundredThousandTags is written to its file and read again.
+// BenchmarkThePlanOfAHundredThousandTags writes a plan file and reads it again.
 func BenchmarkThePlanOfAHundredThousandTags(b *testing.B) {
 	file, whole := filepath.Join(b.TempDir(), "plan"), planOf(100000, "team/app")
 	for b.Loop() {

@@ -14,7 +14,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// tagsAtOnce is how many one call removes. With the longest names and digests they have 2.7 MB, and a node takes 4 MiB.
+// deleteBatchSize is the number of tags that one call deletes. With the longest names and digests the request has 2.7 MB,
+// and a node accepts 4 MiB.
 const deleteBatchSize = 5000
 
 func newRetentionRun(a *app) *cobra.Command {
@@ -53,7 +54,7 @@ func isFile(path string) bool {
 	return err == nil && info.Mode().IsRegular()
 }
 
-// run shows a plan, asks, and carries it out.
+// confirmAndRunPlan previews a plan, asks for confirmation, and runs it.
 func (a *app) confirmAndRunPlan(cmd *cobra.Command, c verb.Consent, res *retentionPlan) error {
 	if ok, err := a.confirmChange(cmd, c, res, a.planText(res)); !ok {
 		return err
@@ -68,7 +69,8 @@ func (a *app) confirmAndRunPlan(cmd *cobra.Command, c verb.Consent, res *retenti
 	return a.runPlan(cmd, onlyDeletions(res))
 }
 
-// carryOut begins with a call that removes nothing, so that the run's id is known whatever becomes of the others.
+// runPlan deletes the tags of a plan. The first call deletes nothing, so the ID of the run is known even if a later call
+// fails.
 func (a *app) runPlan(cmd *cobra.Command, res *retentionPlan) error {
 	summary := proto.CloneOf(res.GetSummary())
 	summary.Warnings = nil
@@ -100,13 +102,13 @@ func (a *app) runPlan(cmd *cobra.Command, res *retentionPlan) error {
 	})
 }
 
-// parts cuts verdicts into calls, without their words for people. The last one ends the run.
+// deleteBatches splits a plan into requests, without the explanatory texts. The last request ends the run.
 func deleteBatches(verdicts []*adminv1.Verdict) (out []*adminv1.ApplyRetentionRequest) {
 	left := len(verdicts)
-	for some := range slices.Chunk(verdicts, deleteBatchSize) {
-		left -= len(some)
+	for part := range slices.Chunk(verdicts, deleteBatchSize) {
+		left -= len(part)
 		req := &adminv1.ApplyRetentionRequest{More: left > 0}
-		for _, v := range some {
+		for _, v := range part {
 			req.Verdicts = append(req.Verdicts, &adminv1.Verdict{
 				Repository: v.GetRepository(), Tag: v.GetTag(), Digest: v.GetDigest(), Revision: v.GetRevision(), Remove: v.GetRemove(),
 			})

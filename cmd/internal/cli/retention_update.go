@@ -23,10 +23,10 @@ import (
 
 const harborProjectUsage = "read the file as this project's Harbor retention policy (JSON), replacing only the rules imported for the project"
 
-// namedTags is how many of the tags that new rules would remove are listed.
+// maxPreviewTags is the most tags that the preview of new rules lists as deleted.
 const maxPreviewTags = 20
 
-// draft is a file of rules beside the present ones.
+// retentionDraft holds a file of retention rules and the rules that are currently set.
 type retentionDraft struct {
 	app     *app
 	file    *retentionfile.File
@@ -77,7 +77,7 @@ func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) er
 	ctx, revision := cmd.Context(), d.current.GetRevision()
 	next, warnings := d.file.Onto(d.current.GetPolicy(), true)
 	changes, err := d.wouldChange(ctx, next)
-	if isPermissionDenied(err) && d.file.Project != "" { // the admin of a project imports without the schedule
+	if isPermissionDenied(err) && d.file.Project != "" { // a project admin may import rules, but not the schedule
 		next, warnings = d.file.Onto(d.current.GetPolicy(), false)
 		changes, err = d.wouldChange(ctx, next)
 	}
@@ -95,7 +95,7 @@ func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) er
 	}
 	ok, err := d.app.confirmChange(cmd, c, &adminv1.SetRetentionResponse{Revision: revision + 1}, func(w io.Writer) {
 		verb.Say(w, "%swould change revision %d", verb.Lines(preview), revision)
-		preview = "" // it is shown once
+		preview = "" // print it only once
 	})
 	if d.app.wantsJSON() {
 		fmt.Fprint(cmd.ErrOrStderr(), preview)
@@ -110,48 +110,49 @@ func (d retentionDraft) save(cmd *cobra.Command, c verb.Consent, path string) er
 	return d.app.showf(res, "%sset as revision %d", verb.Lines(preview), res.GetRevision())
 }
 
-// changes asks the node whether setting a policy would change anything.
+// wouldChange asks the node whether setting a policy would change anything.
 func (d retentionDraft) wouldChange(ctx context.Context, next *metav1.RetentionPolicy) (bool, error) {
 	res, err := call(ctx, d.app, retentionService, retentionClient.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: d.current.GetRevision(), Preview: true})
 	return res.GetRevision() != d.current.GetRevision(), err
 }
 
-// outcome adds to a policy what it lacks and the caller cannot take away: the schedule, and rules that they only review.
+// effectivePolicy returns the policy that would be in effect after setting next. It adds the parts that next omits but
+// the caller may not remove: the schedule, and rules that the caller may only read.
 func (d retentionDraft) effectivePolicy(ctx context.Context, next *metav1.RetentionPolicy) (*metav1.RetentionPolicy, error) {
-	now, out := d.current.GetPolicy(), proto.CloneOf(next)
-	ownsSchedule, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: now.GetRules()})
+	current, out := d.current.GetPolicy(), proto.CloneOf(next)
+	ownsSchedule, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: current.GetRules()})
 	if err != nil || ownsSchedule {
 		return out, err
 	}
-	out.Schedule, out.ApproveAbove = cmp.Or(next.GetSchedule(), now.GetSchedule()), cmp.Or(next.GetApproveAbove(), now.GetApproveAbove())
-	for i, rule := range now.GetRules() {
+	out.Schedule, out.ApproveAbove = cmp.Or(next.GetSchedule(), current.GetSchedule()), cmp.Or(next.GetApproveAbove(), current.GetApproveAbove())
+	for i, rule := range current.GetRules() {
 		if slices.ContainsFunc(next.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == rule.GetName() }) {
 			continue
 		}
-		goes, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(now.GetRules()[:i], now.GetRules()[i+1:])})
+		removable, err := d.wouldChange(ctx, &metav1.RetentionPolicy{Rules: slices.Concat(current.GetRules()[:i], current.GetRules()[i+1:])})
 		if err != nil {
 			return nil, err
 		}
-		if !goes {
+		if !removable {
 			out.Rules = append(out.Rules, rule)
 		}
 	}
 	return out, nil
 }
 
-// preview is the difference, and what a run would remove then.
+// preview describes the changes to the rules, and the tags that a run would then delete.
 func (d retentionDraft) preview(ctx context.Context, next *metav1.RetentionPolicy, path string) (string, error) {
 	outcome, err := d.effectivePolicy(ctx, next)
 	if err != nil {
 		return "", err
 	}
-	difference, lacks := retentionfile.Difference(d.current.GetPolicy(), outcome)
-	if lacks && d.file.Ragged > 0 {
+	difference, removes := retentionfile.Difference(d.current.GetPolicy(), outcome)
+	if removes && d.file.Ragged > 0 {
 		return "", &config.Error{Problems: []config.Problem{config.ProblemAt(path, d.file.Ragged, "",
 			"may be truncated: it has no final newline, and it omits part of the current rules. If the file is complete, add a final newline")}}
 	}
 	w := bytes.NewBufferString(difference)
-	if err = d.app.writeRetentionEffect(ctx, w, next, policy.Everything); isPermissionDenied(err) { // who reviews less sees what their rules name
+	if err = d.app.writeRetentionEffect(ctx, w, next, policy.Everything); isPermissionDenied(err) { // retry within the rules' repositories
 		err = d.app.writeRetentionEffect(ctx, w, next, outermostPatterns(slices.Concat(d.current.GetPolicy().GetRules(), next.GetRules()))...)
 	}
 	if outcome.GetSchedule() == "" {
@@ -175,7 +176,7 @@ func (a *app) writeRetentionEffect(ctx context.Context, w io.Writer, next *metav
 	return nil
 }
 
-// widest answers the rules' patterns of repositories that no other of them covers.
+// outermostPatterns returns the repository patterns of the rules, without those that another pattern covers.
 func outermostPatterns(rules []*metav1.RetentionRule) (out []string) {
 	for _, r := range rules {
 		for _, pattern := range r.GetRepositories() {

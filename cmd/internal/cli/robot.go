@@ -19,7 +19,7 @@ func newRobot(a *app) *cobra.Command {
 		newEnableOrDisable(a, policy.KindRobot, "enable", "Enable a disabled robot account"))
 }
 
-// robotName takes a name with or without its kind.
+// robotName removes the optional prefix "robot:" from a name.
 func robotName(s string) string { return strings.TrimPrefix(s, policy.KindRobot) }
 
 func newRobotCreate(a *app) *cobra.Command {
@@ -99,7 +99,7 @@ func newRobotList(a *app) *cobra.Command {
 	}
 }
 
-// robotRows has a row for each secret that works, and for the newest in any case.
+// robotRows returns a table row for each valid secret of a robot account, and always one for the newest secret.
 func (a *app) robotRows(r *adminv1.Robot) (rows [][]string) {
 	login := loginState(r.GetDisabled())
 	if r.GetRetired() {
@@ -146,8 +146,8 @@ func newRobotDelete(a *app) *cobra.Command {
 		Example: "  pontoon robot delete ci --dry-run\n  pontoon robot delete ci --yes",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			return a.changeAccessRules(cmd, c, func(revision *uint64, dry bool) (*adminv1.PolicyChange, error) {
-				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robotName(args[0]), Revision: revision, DryRun: dry})
+			return a.changeAccessRules(cmd, c, func(revision *uint64, dryRun bool) (*adminv1.PolicyChange, error) {
+				res, err := call(cmd.Context(), a, accessService, accessClient.RemoveRobot, &adminv1.RemoveRobotRequest{Name: robotName(args[0]), Revision: revision, DryRun: dryRun})
 				return res.GetChange(), err
 			})
 		},

@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// newRoot builds the tree of verbs.
+// newRoot returns the command tree.
 func newRoot(a *app) *cobra.Command {
 	version := false
 	root := &cobra.Command{
@@ -73,11 +73,11 @@ func (a *app) checkOutputFlag() error {
 	return nil
 }
 
-// newGarbageCollect answers who calls distribution's verb, as a script of before does.
+// newGarbageCollect returns a hidden command that points scripts for distribution's garbage-collect command to `gc run`.
 func newGarbageCollect() *cobra.Command {
 	return &cobra.Command{
 		Use: "garbage-collect", Hidden: true,
-		DisableFlagParsing: true, // they are distribution's too
+		DisableFlagParsing: true, // accept distribution's flags
 		RunE: func(cmd *cobra.Command, _ []string) error {
 			return &usageError{text: cmd.CommandPath() + ": use `pontoon gc run`, which runs on a live cluster, or set gc.schedule. " +
 				"--dry-run works the same way. Instead of --delete-untagged, set gc.untagged in the configuration"}
@@ -85,13 +85,14 @@ func newGarbageCollect() *cobra.Command {
 	}
 }
 
-// machineVerbs mean this machine, its files or its node. With --registry they would seem to mean another.
+// localCommands act on this machine, its files or its node. They reject --registry, which would suggest that they act
+// elsewhere.
 var localCommands = []string{
 	"serve", "demo", "config check", "config print", "cluster secret", "cluster ca", "cluster leave", "cluster prestop", "cluster recover",
 	"snapshot inspect", "snapshot verify", "snapshot restore",
 }
 
-// checkRegistry refuses a --registry that would not decide where the verb acts.
+// checkRegistryFlag rejects --registry if it would not determine where the command acts.
 func (a *app) checkRegistryFlag(cmd *cobra.Command) error {
 	switch given := cmd.Flags().Changed("registry"); {
 	case !given && a.registry.CA == "":

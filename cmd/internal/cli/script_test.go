@@ -26,7 +26,7 @@ func TestMain(m *testing.M) {
 	testscript.Main(m, map[string]func(){"pontoon": func() { Main("") }})
 }
 
-// TestScripts runs testdata/script: the program as an operator meets it.
+// TestScripts runs the scripts in testdata/script, which use the program as an operator does.
 func TestScripts(t *testing.T) {
 	if testing.Short() {
 		t.Skip("scripts start nodes: make test has them")
@@ -50,7 +50,7 @@ func TestScripts(t *testing.T) {
 	})
 }
 
-// scriptPatience bounds every wait of a script.
+// scriptTimeout limits every wait in a script.
 const scriptTimeout = time.Minute
 
 // exits CODE COMMAND ARGS... runs the command and asserts its exit code.
@@ -80,10 +80,10 @@ func eventually(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	pattern, err := regexp.Compile(args[0])
 	ts.Check(err)
-	tick := time.NewTicker(250 * time.Millisecond) // each look starts a process
+	tick := time.NewTicker(250 * time.Millisecond) // each attempt starts a process
 	defer tick.Stop()
 	for end := time.Now().Add(scriptTimeout); ; <-tick.C {
-		_ = ts.Exec(args[1], args[2:]...) // its output decides
+		_ = ts.Exec(args[1], args[2:]...) // only the output matters
 		if pattern.MatchString(ts.ReadFile("stdout")) {
 			return
 		}
@@ -110,12 +110,12 @@ type scriptImage struct{ repository, tag string }
 
 type imagesKey struct{}
 
-// images are those that the script has pushed.
+// images returns the images that the script has pushed.
 func images(ts *testscript.TestScript) map[scriptImage]*demo.Image {
 	return ts.Value(imagesKey{}).(map[scriptImage]*demo.Image)
 }
 
-// registryURL asks the node of the script where it listens.
+// registryURL returns the URL of the script's node.
 func registryURL(ts *testscript.TestScript) string {
 	ts.Check(ts.Exec("pontoon", "status", "-o", "json"))
 	var s struct {
@@ -135,7 +135,7 @@ func pushImage(ts *testscript.TestScript, neg bool, args []string) {
 	defer cancel()
 	for range 5 {
 		err = demo.NewClient().Push(ctx, []string{registryURL(ts)}, args[0], args[1], i)
-		// Where a script has gc.grace at a second, a busy machine may take longer between a layer and its manifest.
+		// If a script sets gc.grace to a second, a busy machine may take longer than that between a layer and its manifest.
 		if neg || err == nil || !strings.Contains(err.Error(), "MANIFEST_BLOB_UNKNOWN") {
 			break
 		}
@@ -164,7 +164,7 @@ func expect(ts *testscript.TestScript, neg bool, err error) {
 	_, _ = fmt.Fprintf(ts.Stdout(), "%v\n", err)
 }
 
-// choosing is held by the script that chooses ports.
+// portMutex is held while a script chooses ports.
 var portMutex sync.Mutex
 
 // ports NAME... sets variables to free addresses on loopback.
@@ -174,7 +174,7 @@ func ports(ts *testscript.TestScript, neg bool, args []string) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), scriptTimeout)
 	defer cancel()
-	portMutex.Lock() // or another script finds a port free before this one holds it
+	portMutex.Lock() // otherwise another script could take a port before this one holds it
 	defer portMutex.Unlock()
 	for _, name := range args {
 		addr, release, err := heldPort(ctx)
@@ -184,7 +184,7 @@ func ports(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
-// heldPort finds a free port and holds it. Whoever else looks for one, such as a server of another test, may come between.
+// heldPort finds a free port and holds it. Another process, such as a server of another test, may take the port first.
 func heldPort(ctx context.Context) (addr string, release func(), err error) {
 	for range 100 {
 		free, err := demo.FreePorts(ctx, 1)
@@ -199,8 +199,8 @@ func heldPort(ctx context.Context) (addr string, release func(), err error) {
 	return "", nil, errors.New("a hundred free ports were taken before they could be held")
 }
 
-// hold keeps a port for the script until it needs it, bound and not listened on: a node takes it over, since both say
-// SO_REUSEADDR, and the kernel gives it to nobody's connection meanwhile.
+// holdPort binds a port without listening on it, so that the kernel does not assign it to an outgoing connection. A node can
+// still bind it, because both sockets set SO_REUSEADDR.
 func holdPort(addr string) (release func(), err error) {
 	at, err := netip.ParseAddrPort(addr)
 	if err != nil {

@@ -31,7 +31,8 @@ func newServe(a *app) *cobra.Command {
 	return cmd
 }
 
-// discardDeparted is --rejoin. Without cluster.join the new node would found an empty registry, so the old one stays.
+// discardRemovedNode implements --rejoin, and returns the ID of the discarded node. Without cluster.join it keeps the
+// data, because the new node would start an empty registry.
 func (a *app) discardRemovedNode() (id string, err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil || c.Cluster.Alone() {
@@ -58,7 +59,8 @@ func (a *app) serve(ctx context.Context, rejoin bool) (err error) {
 	})
 }
 
-// announce says once what to type next. It is for people: scripts ask /readyz or `pontoon status --wait`.
+// announceReady prints the address of the registry and what to try next. Scripts use /readyz or `pontoon status --wait`
+// instead.
 func (a *app) announceReady(c *config.Loaded, url string) {
 	host := url[len(c.HTTP.TLS.Scheme())+len("://"):]
 	text := fmt.Sprintf("registry ready at %s\n", url)
@@ -71,5 +73,5 @@ func (a *app) announceReady(c *config.Loaded, url string) {
 	if c.Log.Formatter == "text" && c.HTTP.TLS.Mode == "issued" {
 		text += fmt.Sprintf("clients must trust the cluster's CA: pontoon cluster ca > /etc/docker/certs.d/%s/ca.crt\n", host)
 	}
-	_, _ = fmt.Fprint(a.out, text) // nobody to tell when it fails
+	_, _ = fmt.Fprint(a.out, text) // a write error cannot be reported
 }

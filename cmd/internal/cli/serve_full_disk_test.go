@@ -14,12 +14,12 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 )
 
-// A node that waits for space has an operators' door like any other, and every verb there says why it is refused. (That the
-// wait ends by itself, and the rest of a real disk, is chaos' to show.)
+// A node that waits for disk space still serves its admin socket, and every command explains why it is rejected. The tests in
+// chaos use a real disk, and show that the wait ends.
 func TestANodeThatWaitsForSpaceSaysSoToEveryVerb(t *testing.T) {
 	dir := socketDir(t)
 	c := parseConfig(t, "", "REGISTRY_CLUSTER_DATADIR="+dir, "REGISTRY_HTTP_ADDR=127.0.0.1:0", "REGISTRY_HTTP_DEBUG_ADDR=none")
-	c.Cluster.MinFree, c.Cluster.Ballast = 1<<60, 0 // no disk has as much
+	c.Cluster.MinFree, c.Cluster.Ballast = 1<<60, 0 // more than any disk has
 	ctx, cancel := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() {

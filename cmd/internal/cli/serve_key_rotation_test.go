@@ -22,11 +22,11 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 )
 
-// bucketServer is an S3 server whose keys can be rotated: a new process on the same port and files.
+// bucketServer is an S3 server whose keys can be rotated, by starting a new process on the same port and files.
 type bucketServer struct {
 	t         *testing.T
 	dir, addr string
-	// access is the id of its only key.
+	// access is the ID of its only access key.
 	access string
 	stop   func()
 }
@@ -53,7 +53,7 @@ func newBucketServer(t *testing.T, secret string) *bucketServer {
 	return s
 }
 
-// rotate makes this the only secret that the server knows.
+// rotate makes secret the only secret key that the server accepts.
 func (s *bucketServer) rotate(secret string) {
 	s.t.Helper()
 	s.stop()
@@ -62,7 +62,7 @@ func (s *bucketServer) rotate(secret string) {
 		s.t.Fatalf("start versitygw: %v", err)
 	}
 	s.stop = func() { _ = cmd.Process.Kill(); _ = cmd.Wait() }
-	eventuallyTrue(s.t, "versitygw answers", func() bool {
+	waitFor(s.t, "versitygw answers", func() bool {
 		conn, err := new(net.Dialer).DialContext(s.t.Context(), "tcp", s.addr)
 		if err == nil {
 			_ = conn.Close()
@@ -71,8 +71,8 @@ func (s *bucketServer) rotate(secret string) {
 	})
 }
 
-// eventuallyTrue waits for what is said to become true.
-func eventuallyTrue(t *testing.T, what string, is func() bool) {
+// waitFor waits until a condition is true.
+func waitFor(t *testing.T, what string, is func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
@@ -83,18 +83,18 @@ func eventuallyTrue(t *testing.T, what string, is func() bool) {
 	}
 }
 
-// serveRereading is serveWith for a node that reads its configuration again.
-func serveRereading(t *testing.T, config string) *testNode {
+// startReloadingNode is startNode for a node that reloads its configuration.
+func startReloadingNode(t *testing.T, config string) *testNode {
 	t.Helper()
-	s := startRereading(t, config)
+	s := launchReloadingNode(t, config)
 	if _, err := s.run(t.Context(), "status", "--wait", "1m"); err != nil {
 		t.Fatalf("status: %v\n%s", err, s.err.String())
 	}
 	return s
 }
 
-// startRereading does not wait until the node is ready.
-func startRereading(t *testing.T, path string) *testNode {
+// launchReloadingNode starts such a node without waiting until it is ready.
+func launchReloadingNode(t *testing.T, path string) *testNode {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -140,7 +140,7 @@ cluster: {datadir: %s/data}
 		}
 	}
 	write("old-secret", "layers")
-	s := serveRereading(t, config)
+	s := startReloadingNode(t, config)
 	url := s.url(t)
 	i, err := demo.NewImage("before")
 	if err != nil {
@@ -149,7 +149,7 @@ cluster: {datadir: %s/data}
 	push := func(tag string) error {
 		return demo.NewClient().Push(t.Context(), []string{url}, "team/app", tag, i)
 	}
-	pull := func(tag string) error { return demo.NewClient().Pull(t.Context(), url, "team/app", tag, i) } // by a signed URL
+	pull := func(tag string) error { return demo.NewClient().Pull(t.Context(), url, "team/app", tag, i) } // through a signed URL
 	if err := errors.Join(push("v1"), pull("v1")); err != nil {
 		t.Fatal(err)
 	}
@@ -167,18 +167,18 @@ cluster: {datadir: %s/data}
 		}
 		return out
 	}
-	eventuallyTrue(t, "status says that the secret key is wrong", func() bool {
+	waitFor(t, "status says that the secret key is wrong", func() bool {
 		return strings.Contains(status(), "problem   store: it rejects writes: the secret key does not match the access key")
 	})
 
 	write("wrong-secret", "layers")
 	hangup()
-	eventuallyTrue(t, "new keys are refused that the store refuses", func() bool {
+	waitFor(t, "new keys are refused that the store refuses", func() bool {
 		return strings.Contains(s.err.String(), "the old credentials remain in use")
 	})
 	write("new-secret", "others")
 	hangup()
-	eventuallyTrue(t, "the store serves again", func() bool { return !strings.Contains(status(), "problem   store") })
+	waitFor(t, "the store serves again", func() bool { return !strings.Contains(status(), "problem   store") })
 	if log := s.err.String(); !strings.Contains(log, "require a restart: storage.s3.bucket") || strings.Contains(log, "new-secret") {
 		t.Errorf("the log does not say that the bucket needs a restart, or has a secret:\n%s", log)
 	}
@@ -190,7 +190,7 @@ cluster: {datadir: %s/data}
 	}
 }
 
-// beginUpload sends the first bytes of "other" and answers where the upload goes on.
+// beginUpload sends the first bytes of the blob "other" and returns the URL for the rest.
 func beginUpload(t *testing.T, url string) string {
 	t.Helper()
 	res, body := request(t, http.MethodPost, url+"/v2/team/app/blobs/uploads/", "")
@@ -204,7 +204,7 @@ func beginUpload(t *testing.T, url string) string {
 	return upload
 }
 
-// answered is an answer whose body was read.
+// httpResult is a response whose body has been read.
 type httpResult struct {
 	Status     string
 	StatusCode int

@@ -10,11 +10,11 @@ import (
 	"github.com/pontoon-registry/pontoon/api"
 )
 
-// serving runs a verb that serves, and whose output therefore nobody waits for: whoever reads it may stand still, as a stopped
-// `tee` does, or go. What the verb writes, its last words included, goes through queues, and its end waits for them for a few
-// seconds at most. Other verbs end with their reader, as `pontoon repo list | head` should.
-func (a *app) withQueuedOutput(verb func() error) error {
-	// A signal that nobody takes out of here, until the process ends. Ignored it would be so in child processes, too.
+// withQueuedOutput runs a long-running command, such as serve, whose output must never block it. The reader may stall,
+// like a stopped `tee`, or exit. All output, including the final error, goes through queues, which get a few seconds to
+// drain at the end. Other commands end when their reader does, as `pontoon repo list | head` should.
+func (a *app) withQueuedOutput(command func() error) error {
+	// Catch SIGPIPE until the process ends. Ignoring the signal instead would be inherited by child processes.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	a.stdio = a.raw // the logger quotes values itself
 	if a.err == io.Writer(os.Stderr) {
@@ -37,7 +37,7 @@ func (a *app) withQueuedOutput(verb func() error) error {
 	exit := a.process.Exit
 	a.process.Exit = func(code int) { flush(); exit(code) }
 	defer flush()
-	err := verb()
+	err := command()
 	if err == nil || isSilent(err) {
 		return err
 	}
@@ -45,14 +45,15 @@ func (a *app) withQueuedOutput(verb func() error) error {
 	return &reportedError{err}
 }
 
-// sameFile says whether two streams are one, as after 2>&1: then their lines keep their order.
+// sameFile reports whether two streams are the same file, as after 2>&1. They then share a queue, which keeps their lines
+// in order.
 func sameFile(a, b io.Writer) bool {
-	one, _ := a.(*os.File)
-	other, _ := b.(*os.File)
-	if one == nil || other == nil {
+	fileA, _ := a.(*os.File)
+	fileB, _ := b.(*os.File)
+	if fileA == nil || fileB == nil {
 		return false
 	}
-	first, err := one.Stat()
-	second, err2 := other.Stat()
+	first, err := fileA.Stat()
+	second, err2 := fileB.Stat()
 	return err == nil && err2 == nil && os.SameFile(first, second)
 }

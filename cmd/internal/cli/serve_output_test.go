@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
 )
 
-// unread is a stream whose reader stands still until the test ends.
+// blockedWriter blocks every write until the test ends.
 type blockedWriter chan struct{}
 
 func (u blockedWriter) Write(p []byte) (int, error) { <-u; return len(p), nil }
@@ -28,7 +28,7 @@ func newBlockedWriter(t *testing.T) blockedWriter {
 	return u
 }
 
-// lone is the configuration of a node alone, in a directory.
+// writeSingleNodeConfig writes the configuration of a single node into dir.
 func writeSingleNodeConfig(t *testing.T, dir, registry string) (config string) {
 	t.Helper()
 	if testing.Short() {
@@ -42,7 +42,7 @@ func writeSingleNodeConfig(t *testing.T, dir, registry string) (config string) {
 	return config
 }
 
-// use pushes and pulls through the node of a configuration once it is ready.
+// pushAndPull waits until the configured node is ready, and then pushes and pulls an image.
 func pushAndPull(t *testing.T, config string) {
 	t.Helper()
 	s := &testNode{config: config}
@@ -68,7 +68,7 @@ func pushAndPull(t *testing.T, config string) {
 	}
 }
 
-// A node serves, and ends, while nobody takes a word of it on either stream.
+// A node serves requests and shuts down although neither output stream is read.
 func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
 	config := writeSingleNodeConfig(t, socketDir(t), "127.0.0.1:0")
 	ctx, stop := context.WithCancel(t.Context())
@@ -100,7 +100,7 @@ func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
 	}
 }
 
-// piped starts this program with one pipe as both of its streams, which is full, and whose reader stands still or has gone.
+// startPiped starts this program with one full pipe as both output streams. The pipe's reader is stalled or closed.
 func startPiped(t *testing.T, gone bool, args ...string) *exec.Cmd {
 	t.Helper()
 	r, w, err := os.Pipe()
@@ -108,7 +108,7 @@ func startPiped(t *testing.T, gone bool, args ...string) *exec.Cmd {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() { _ = r.Close() })
-	if raw, err := w.SyscallConn(); err == nil { // as large as the process makes it (F_SETPIPE_SZ), where there is such a thing
+	if raw, err := w.SyscallConn(); err == nil { // grow the pipe as the process will (F_SETPIPE_SZ), where supported
 		_ = raw.Control(func(fd uintptr) { _, _, _ = syscall.Syscall(syscall.SYS_FCNTL, fd, 1031, 1<<20) })
 	}
 	if err := w.SetWriteDeadline(time.Now().Add(10 * time.Millisecond)); err != nil {
@@ -149,7 +149,8 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 				t.Fatal(err)
 			}
 			err := cmd.Wait()
-			// On a busy machine the runtime may die while it writes the stacks. It has not waited for the reader then either.
+			// On a busy machine the runtime may die while it writes the stacks. That also shows that it did not wait for the
+			// reader.
 			stumbled := c.end == syscall.SIGQUIT && cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGSEGV
 			if cmd.ProcessState.ExitCode() != c.code && !stumbled {
 				t.Errorf("it ended with %v, want code %d", err, c.code)
@@ -158,7 +159,7 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 	}
 }
 
-// What serves ends with its own code, and all else with its reader, as a shell expects.
+// serve exits with its own code. Other commands end when their reader does, as a shell expects.
 func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
 	var exit *exec.ExitError
 	if err := startPiped(t, true, "serve", "--config", "/nowhere.yml").Wait(); !errors.As(err, &exit) || exit.ExitCode() != exitUsage {
@@ -173,7 +174,7 @@ func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
 	}
 }
 
-// What a process says last is in its log, however it ends.
+// The final message of a process reaches its log, however the process ends.
 func TestLastWordsAreInTheLog(t *testing.T) {
 	var out, errs syncBuffer
 	ended := 0
@@ -191,7 +192,7 @@ func TestLastWordsAreInTheLog(t *testing.T) {
 	a.err = &errs
 	_ = a.withQueuedOutput(func() error {
 		_, _ = fmt.Fprintln(a.err, "cut off")
-		a.process.Exit(exitNotFound) // a real one does not return
+		a.process.Exit(exitNotFound) // the real function does not return
 		if ended != exitNotFound || !strings.HasSuffix(errs.String(), "cut off\n") {
 			t.Errorf("ended with %d after %q", ended, errs.String())
 		}

@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// TestALayerInChunksIsPushedAndPulledOnEachService, from the first start on, and with no setting that names the service.
+// TestALayerInChunksIsPushedAndPulledOnEachService uses a new node, without any setting that names the S3 service.
 func TestALayerInChunksIsPushedAndPulledOnEachService(t *testing.T) {
 	bucket := newBucketServer(t, "secret")
 	for _, service := range []string{"r2", "google", "b2"} {
@@ -24,7 +24,7 @@ func TestALayerInChunksIsPushedAndPulledOnEachService(t *testing.T) {
 			if err := os.Mkdir(filepath.Join(bucket.dir, name), 0o750); err != nil {
 				t.Fatal(err)
 			}
-			s := serveRereading(t, writeBucketConfig(t, dir, &bucketServer{addr: strings.TrimPrefix(front.Endpoint, "http://")}, name))
+			s := startReloadingNode(t, writeBucketConfig(t, dir, &bucketServer{addr: strings.TrimPrefix(front.Endpoint, "http://")}, name))
 			layer := string(blobstest.Bytes(24_000_000))
 			sum := digest.FromString(layer).String()
 			res, _ := request(t, http.MethodPost, s.url(t)+"/v2/team/app/blobs/uploads/", "")

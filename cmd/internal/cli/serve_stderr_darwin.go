@@ -2,5 +2,5 @@ package cli
 
 import "os"
 
-// detachStderr changes nothing here: this system does not open a pipe anew.
+// detachStderr returns stderr unchanged, because macOS cannot reopen a pipe.
 func detachStderr(stderr *os.File) *os.File { return stderr }

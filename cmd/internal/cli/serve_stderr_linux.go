@@ -6,13 +6,14 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// crashBytes is how much a pipe shall hold of what a process says when it crashes: more than that may be cut.
+// crashPipeSize is the requested capacity of the pipe, in bytes. Crash output beyond this size may be lost.
 const crashPipeSize = 1 << 20
 
-// apart lets the log alone wait for who reads standard error, through the stream that it answers. All else that writes there
-// does so by itself: the Go runtime, which would not end the process after a panic before that was read, libraries, and
-// programs that they start. For them a pipe becomes one that does not block. That is ours alone: other processes that write to
-// the pipe notice nothing. Nothing changes where it cannot be opened anew, as a socket cannot.
+// detachStderr makes file descriptor 2 non-blocking if it is a pipe, and returns a blocking copy for the log.
+//
+// The Go runtime, libraries and the programs that they start write directly to descriptor 2. If the reader has stalled, a
+// blocking write would keep the process alive after a panic. The pipe is reopened, so other processes that write to it
+// are not affected. If it cannot be reopened, or standard error is not a pipe, stderr is returned unchanged.
 func detachStderr(stderr *os.File) *os.File {
 	info, err := stderr.Stat()
 	if err != nil || info.Mode()&os.ModeNamedPipe == 0 {
@@ -22,12 +23,12 @@ func detachStderr(stderr *os.File) *os.File {
 	if err != nil {
 		return stderr
 	}
-	defer func() { _ = unix.Close(own) }() // standard error is a copy of it
+	defer func() { _ = unix.Close(own) }() // descriptor 2 is a duplicate of it
 	kept, err := unix.FcntlInt(2, unix.F_DUPFD_CLOEXEC, 3)
 	if err != nil {
 		return stderr
 	}
-	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, crashPipeSize) // refused, it holds 64 KiB
+	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, crashPipeSize) // on failure the capacity stays 64 KiB
 	if err := unix.Dup3(own, 2, 0); err != nil {
 		_ = unix.Close(kept)
 		return stderr

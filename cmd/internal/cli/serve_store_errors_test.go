@@ -15,7 +15,7 @@ import (
 	"github.com/opencontainers/go-digest"
 )
 
-// writeBucketConfig writes the configuration of a node alone whose layers are in a bucket of the server.
+// writeBucketConfig writes the configuration of a single node that stores its layers in a bucket of the server.
 func writeBucketConfig(t *testing.T, dir string, s *bucketServer, bucket string) (path string) {
 	t.Helper()
 	path = filepath.Join(dir, "config.yml")
@@ -32,7 +32,7 @@ cluster: {datadir: %s/data}
 	return path
 }
 
-// refusedPush pushes a layer and says with which words it was refused for now.
+// refusedPush pushes a layer and returns the message with which it was temporarily rejected.
 func refusedPush(t *testing.T, url string) string {
 	t.Helper()
 	res, body := request(t, http.MethodPost, url+"/v2/team/app/blobs/uploads/?digest="+digest.FromString("other").String(), "other")
@@ -45,7 +45,7 @@ func refusedPush(t *testing.T, url string) string {
 func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
-	s := serveRereading(t, writeBucketConfig(t, dir, bucket, "layers"))
+	s := startReloadingNode(t, writeBucketConfig(t, dir, bucket, "layers"))
 	upload := beginUpload(t, s.url(t))
 	bucket.access = "another"
 	bucket.rotate("secret")
@@ -55,22 +55,22 @@ func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
 	if res, body := request(t, http.MethodPut, upload+"?digest="+digest.FromString("other").String(), "er"); res.StatusCode != http.StatusServiceUnavailable {
 		t.Errorf("the end of an upload: %s, %s", res.Status, body)
 	}
-	eventuallyTrue(t, "status says that the access key is unknown", func() bool {
+	waitFor(t, "status says that the access key is unknown", func() bool {
 		out, err := s.run(t.Context(), "status")
 		return err == nil && strings.Contains(out, "problem   store: it rejects writes: the access key is unknown: if it was rotated")
 	})
 }
 
-// TestAMemberStartsWithoutItsBucket: a name that is mistyped makes it unready, and a key that is refused does not.
+// A mistyped bucket name makes a member unready, but a rejected access key does not.
 func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
-	s := serveRereading(t, writeBucketConfig(t, dir, bucket, "layers"))
+	s := startReloadingNode(t, writeBucketConfig(t, dir, bucket, "layers"))
 	if err := s.shutDown(t); err != nil {
 		t.Fatal(err)
 	}
-	s = startRereading(t, writeBucketConfig(t, dir, bucket, "typo"))
-	eventuallyTrue(t, "status asks about the bucket by its name", func() bool {
+	s = launchReloadingNode(t, writeBucketConfig(t, dir, bucket, "typo"))
+	waitFor(t, "status asks about the bucket by its name", func() bool {
 		out, _ := s.run(t.Context(), "status")
 		return strings.Contains(out, "NOT READY") && strings.Contains(out, "is the bucket typo right (storage.s3.bucket)")
 	})
@@ -81,8 +81,8 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 		t.Fatal(err)
 	}
 	bucket.rotate("another")
-	s = serveRereading(t, writeBucketConfig(t, dir, bucket, "layers"))
-	eventuallyTrue(t, "status says that the secret is wrong", func() bool {
+	s = startReloadingNode(t, writeBucketConfig(t, dir, bucket, "layers"))
+	waitFor(t, "status says that the secret is wrong", func() bool {
 		out, _ := s.run(t.Context(), "status")
 		return strings.Contains(out, "the secret key does not match the access key")
 	})
@@ -91,7 +91,7 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 	}
 }
 
-// TestAStoreThatTakesNoClusterIsSaidLoudly: the node waits, and everything else is well.
+// The node waits and reports the problem, although everything else is healthy.
 func TestAStoreThatTakesNoClusterIsSaidLoudly(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
@@ -105,8 +105,8 @@ func TestAStoreThatTakesNoClusterIsSaidLoudly(t *testing.T) {
 		_, _ = io.WriteString(w, "<Error><Code>InvalidStorageClass</Code><Message>by the test</Message></Error>")
 	}))
 	t.Cleanup(front.Close)
-	s := startRereading(t, writeBucketConfig(t, dir, &bucketServer{addr: front.Listener.Addr().String()}, "layers"))
-	eventuallyTrue(t, "the log names the setting", func() bool {
+	s := launchReloadingNode(t, writeBucketConfig(t, dir, &bucketServer{addr: front.Listener.Addr().String()}, "layers"))
+	waitFor(t, "the log names the setting", func() bool {
 		for line := range strings.Lines(s.err.String()) {
 			if strings.Contains(line, "level=WARN") && strings.Contains(line, "not in a cluster yet") && strings.Contains(line, "check storageclass") {
 				return true

@@ -23,7 +23,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// output is a writer that tests read while it is written.
+// syncBuffer is a buffer that a test can read while it is being written.
 type syncBuffer struct {
 	mu  sync.Mutex // guards buf
 	buf bytes.Buffer
@@ -41,7 +41,7 @@ func (o *syncBuffer) String() string {
 	return o.buf.String()
 }
 
-// serving is `pontoon serve` in this process.
+// testNode is `pontoon serve` running in this process.
 type testNode struct {
 	config   string
 	out, err syncBuffer
@@ -49,14 +49,14 @@ type testNode struct {
 	done     chan error
 }
 
-// verb runs another verb against the same configuration.
+// run runs another command with the node's configuration.
 func (s *testNode) run(ctx context.Context, args ...string) (string, error) {
 	var out, errs syncBuffer
 	err := run(ctx, append(args, "--config", s.config), stdio{strings.NewReader(""), &out, &errs})
 	return out.String(), err
 }
 
-// end stops the node and answers what serve answered.
+// shutDown stops the node and returns the error of serve.
 func (s *testNode) shutDown(t *testing.T) error {
 	t.Helper()
 	s.stop()
@@ -70,7 +70,7 @@ func (s *testNode) shutDown(t *testing.T) error {
 	}
 }
 
-// serveWith starts a node with a configuration and waits until it is ready.
+// startNode starts a node with a configuration and waits until it is ready.
 func startNode(t *testing.T, dir, config string) *testNode {
 	t.Helper()
 	if testing.Short() {
@@ -246,7 +246,7 @@ func TestARegistryPortThatIsTakenEndsServeWithItsName(t *testing.T) {
 	}
 }
 
-// TestNothingStartsANodeAgainWhoseDataOnlyItHad: the unit does not after exitConflict. The next start would be an empty registry.
+// The systemd unit does not restart a node after exitConflict. A restart would create an empty registry.
 func TestNothingStartsANodeAgainWhoseDataOnlyItHad(t *testing.T) {
 	if code := exitCode(fmt.Errorf("%w: %w", cluster.ErrTaken, cluster.ErrOnly)); code != exitConflict {
 		t.Errorf("a node alone ends with %d", code)

@@ -28,7 +28,7 @@ const (
 	setupFlags = setupHosts + "--bucket my-layers --region us-east-1 "
 )
 
-// runSetup runs the verb with the words of line, and more that may have spaces.
+// runSetup runs `pontoon setup` with the words of line, followed by arguments that may contain spaces.
 func runSetup(dir, line string, more ...string) (r setup.Report, err error) {
 	var out bytes.Buffer
 	args := slices.Concat([]string{"setup", "--output=json", "--dir", dir}, strings.Fields(line), more)

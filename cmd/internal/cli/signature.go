@@ -46,7 +46,7 @@ func newRevocationDelete(a *app) *cobra.Command {
 	})
 }
 
-// setRevocation completes a command that sends req.
+// withRevocationRequest adds the arguments and flags of a revocation to cmd, makes it send req, and returns cmd.
 func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobra.Command) *cobra.Command {
 	var key, signature string
 	cmd.Args, cmd.PreRunE = rangeArgs(1, 1), nonEmptyFlags("image", "key", "signature")
@@ -70,12 +70,12 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 			return err
 		}
 		return a.show(res, func(w io.Writer) {
-			what := r.GetWhat() + " " + res.GetRevocation().GetId() + " in " + r.GetRepositories()
+			target := r.GetWhat() + " " + res.GetRevocation().GetId() + " in " + r.GetRepositories()
 			if req.GetLift() {
-				verb.Say(w, "deleted the revocation of %s", what)
+				verb.Say(w, "deleted the revocation of %s", target)
 				return
 			}
-			verb.Say(w, "revoked %s; `pontoon policy status --failing` lists the affected tags", what)
+			verb.Say(w, "revoked %s; `pontoon policy status --failing` lists the affected tags", target)
 			if r.GetRepositories() != "**" {
 				verb.Say(w, "copies in other repositories still pass, including future ones. To revoke it everywhere, run `pontoon signature revocation create '**' --%s %s --reason TEXT`",
 					r.GetWhat(), res.GetRevocation().GetId())
@@ -85,7 +85,7 @@ func (a *app) withRevocationRequest(req *adminv1.SetRevocationRequest, cmd *cobr
 	return cmd
 }
 
-// revoked fills in the one of the kinds that has an id.
+// setRevocationTarget sets the kind and ID of r. Exactly one of the (kind, ID) pairs must have an ID.
 func setRevocationTarget(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]string) (err error) {
 	given := 0
 	for _, kind := range kinds {

@@ -18,7 +18,7 @@ import (
 )
 
 func newSnapshotInspect(a *app) *cobra.Command {
-	what := snapshotSelection{}
+	selection := snapshotSelection{}
 	tags := false
 	cmd := &cobra.Command{
 		Use: "inspect SRC [SRC2]", Short: "Show the contents of a snapshot, or compare two snapshots",
@@ -33,23 +33,23 @@ func newSnapshotInspect(a *app) *cobra.Command {
 			return nil
 		},
 		RunE: func(cmd *cobra.Command, args []string) error {
-			what.src = args[0]
+			selection.src = args[0]
 			if len(args) == 2 {
-				if what.to != "" {
+				if selection.to != "" {
 					return usageErrorf(cmd, "--to cannot be used with two snapshots: select each snapshot by name")
 				}
-				return a.compareSnapshots(cmd.Context(), what, args[1])
+				return a.compareSnapshots(cmd.Context(), selection, args[1])
 			}
-			return a.inspectSnapshot(cmd.Context(), what, tags)
+			return a.inspectSnapshot(cmd.Context(), selection, tags)
 		},
 	}
-	cmd.Flags().StringVar(&what.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
-	cmd.Flags().StringVar(&what.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().StringVar(&selection.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&selection.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
 	cmd.Flags().BoolVar(&tags, "tags", false, "also list every tag")
 	return cmd
 }
 
-// inspectedRepository is a repository for JSON.
+// inspectedRepository is the JSON form of a repository in a snapshot.
 type inspectedRepository struct {
 	Name      string         `json:"name"`
 	Tags      int64          `json:"tags"`
@@ -63,12 +63,12 @@ type inspectedTag struct {
 	Digest string `json:"digest"`
 }
 
-func (a *app) inspectSnapshot(ctx context.Context, what snapshotSelection, tags bool) (err error) {
+func (a *app) inspectSnapshot(ctx context.Context, selection snapshotSelection, tags bool) (err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	l, err := a.loadTemporary(ctx, c.Config, what)
+	l, err := a.loadTemporary(ctx, c.Config, selection)
 	if err != nil {
 		return err
 	}
@@ -124,7 +124,8 @@ func (a *app) writeSnapshotRepositories(w io.Writer, all []inspectedRepository) 
 	}
 }
 
-// changed is a difference for JSON; Tag is empty for a repository as a whole.
+// snapshotChange is the JSON form of a difference between two snapshots. Tag is empty if the change applies to a
+// repository.
 type snapshotChange struct {
 	Repository string `json:"repository"`
 	Tag        string `json:"tag,omitempty"`
@@ -135,15 +136,15 @@ type snapshotChange struct {
 	Bytes      int64  `json:"bytes,omitempty"`
 }
 
-func (a *app) compareSnapshots(ctx context.Context, what snapshotSelection, src2 string) (err error) {
+func (a *app) compareSnapshots(ctx context.Context, selection snapshotSelection, src2 string) (err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
 	var both [2]*temporaryState
-	for i, src := range []string{what.src, src2} {
-		what.src = src
-		if both[i], err = a.loadTemporary(ctx, c.Config, what); err != nil {
+	for i, src := range []string{selection.src, src2} {
+		selection.src = src
+		if both[i], err = a.loadTemporary(ctx, c.Config, selection); err != nil {
 			return err
 		}
 		defer func() { err = errors.Join(err, both[i].Close()) }()
@@ -196,7 +197,7 @@ func newSnapshotChange(c backup.Change) snapshotChange {
 	return out
 }
 
-// String is a line for people.
+// String formats the change as one line.
 func (c snapshotChange) String() string {
 	sign := map[string]string{"removed": "-", "added": "+"}[c.Change]
 	if sign == "" {
@@ -218,5 +219,4 @@ func formatSizeChange(n int64) string {
 	return "+" + units.Bytes(n)
 }
 
-// listed names at most ten of something.
 func joinNames(names []string) string { return strings.Join(names, ", ") }

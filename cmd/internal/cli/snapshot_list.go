@@ -60,7 +60,7 @@ func (a *app) writeSnapshots(w io.Writer, res *adminv1.ListSnapshotsResponse) {
 	}
 }
 
-// placed is a snapshot that lies in a place, for JSON.
+// storedSnapshot is the JSON form of a snapshot in a backup location.
 type storedSnapshot struct {
 	Name        string `json:"name"`
 	Cluster     string `json:"cluster"`
@@ -70,7 +70,7 @@ type storedSnapshot struct {
 	Complete    bool   `json:"complete"`
 }
 
-// listPlace lists what lies in a place, by names alone: nothing of it is read.
+// listStoredSnapshots lists the snapshots in a backup location. It uses only object names, and reads no contents.
 func (a *app) listStoredSnapshots(ctx context.Context, src string) (err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {

@@ -15,50 +15,50 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// choice is how an operator names a state in an archive.
+// snapshotSelection holds the argument SRC and the flags --to and --cluster, which select a state in a backup.
 type snapshotSelection struct {
 	src, to, cluster string
 }
 
-// chosen is an opened snapshot and the moment that is wanted of it.
+// openedSnapshot is an open snapshot, and the point in time up to which its log is replayed.
 type openedSnapshot struct {
 	*backup.Snapshot
 	target backup.Target
 	source *snapshotSource
 }
 
-// choose opens what a choice names. A snapshot that is named is meant as it is: the log behind it counts only up to --to,
-// which is latest for all of it: so an older snapshot stands in for a damaged one, and nothing is lost by it.
-func (a *app) openSnapshot(ctx context.Context, c *config.Config, what snapshotSelection) (*openedSnapshot, error) {
-	target, err := parseRestoreTarget(what.to, time.Now())
+// openSnapshot opens the selected snapshot. If the snapshot is selected by name, its log is replayed only if --to is
+// given. With --to latest, an older snapshot can therefore replace a damaged one without losing data.
+func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snapshotSelection) (*openedSnapshot, error) {
+	target, err := parseRestoreTarget(selection.to, time.Now())
 	if err != nil {
 		return nil, err
 	}
-	source, err := openSnapshotSource(ctx, c, what.src)
+	source, err := openSnapshotSource(ctx, c, selection.src)
 	if err != nil {
 		return nil, withSnapshotExitCode(err)
 	}
-	snap, err := source.open(ctx, what.cluster, target)
+	snap, err := source.open(ctx, selection.cluster, target)
 	if err != nil {
 		return nil, errors.Join(withSnapshotExitCode(err), source.close())
 	}
-	if source.selector.Name != "" && what.to == "" {
+	if source.selector.Name != "" && selection.to == "" {
 		target.Index = snap.Manifest().Index
 	}
 	return &openedSnapshot{Snapshot: snap, target: target, source: source}, nil
 }
 
-// Close lets go of the snapshot and its place.
+// Close closes the snapshot and its backup location.
 func (c *openedSnapshot) Close() error { return errors.Join(c.Snapshot.Close(), c.source.close()) }
 
-// load fills an empty store with the chosen state.
+// load loads the selected state into an empty store.
 func (c *openedSnapshot) load(ctx context.Context, store *kv.Store, m *progress) (*backup.Loaded, error) {
 	defer m.end()
 	loaded, err := backup.Load(ctx, c.Snapshot, store, c.target, loadProgress(m, ""))
 	return loaded, withSnapshotExitCode(err)
 }
 
-// loading shows how far a load has come, after the words that say what it is for.
+// loadProgress returns a function that shows the progress of a load, prefixed with purpose.
 func loadProgress(m *progress, purpose string) func(backup.Progress) {
 	return func(p backup.Progress) {
 		if p.Entries > 0 {
@@ -69,7 +69,7 @@ func loadProgress(m *progress, purpose string) func(backup.Progress) {
 	}
 }
 
-// coded gives errors of an archive their exit codes.
+// withSnapshotExitCode gives exitNotFound to the errors for a snapshot or point in time that does not exist.
 func withSnapshotExitCode(err error) error {
 	if errors.Is(err, backup.ErrNoSnapshot) || errors.Is(err, backup.ErrUnreached) || errors.Is(err, os.ErrNotExist) {
 		return &exitError{exitNotFound, err}
@@ -77,7 +77,7 @@ func withSnapshotExitCode(err error) error {
 	return err
 }
 
-// looking is a state that was loaded to be looked at, in a folder for the time being.
+// temporaryState is a snapshot that was loaded into a temporary directory for reading.
 type temporaryState struct {
 	*backup.Loaded
 	*meta.State
@@ -85,9 +85,10 @@ type temporaryState struct {
 	dir   string
 }
 
-// look loads a choice into a folder below $TMPDIR. The state takes the disk there that it takes on a node.
-func (a *app) loadTemporary(ctx context.Context, c *config.Config, what snapshotSelection) (_ *temporaryState, err error) {
-	from, err := a.openSnapshot(ctx, c, what)
+// loadTemporary loads the selected state into a directory under $TMPDIR. It needs as much disk space as the state does on
+// a node.
+func (a *app) loadTemporary(ctx context.Context, c *config.Config, selection snapshotSelection) (_ *temporaryState, err error) {
+	from, err := a.openSnapshot(ctx, c, selection)
 	if err != nil {
 		return nil, err
 	}
@@ -115,7 +116,7 @@ func (a *app) unpackTemporary(ctx context.Context, from *openedSnapshot) (_ *tem
 	return l, err
 }
 
-// Close removes the folder.
+// Close closes the state and removes its directory.
 func (l *temporaryState) Close() error {
 	var errs []error
 	if l.State != nil {
@@ -130,7 +131,7 @@ func (l *temporaryState) Close() error {
 	return errors.Join(errs...)
 }
 
-// stateOf names a state for JSON.
+// stateSummary is the JSON form of the identity of a loaded state.
 type stateSummary struct {
 	Cluster     string    `json:"cluster"`
 	Name        string    `json:"name"`
@@ -138,7 +139,7 @@ type stateSummary struct {
 	Incarnation uint64    `json:"incarnation"`
 	Index       uint64    `json:"index"`
 	Time        time.Time `json:"time"`
-	// Snapshot is the index of the snapshot, Replayed how many entries of the log were added.
+	// Snapshot is the index of the snapshot. Replayed is the number of log entries that were applied after it.
 	Snapshot uint64 `json:"snapshot"`
 	Replayed int64  `json:"replayed"`
 }
@@ -148,5 +149,5 @@ func summarizeState(l *backup.Loaded) stateSummary {
 		time.Unix(0, l.WallTime).UTC(), l.Snapshot.Index, l.Replayed}
 }
 
-// stamp is a wall time of a state for people.
+// formatWallTime formats nanoseconds since the Unix epoch as a time in UTC.
 func formatWallTime(wall int64) string { return time.Unix(0, wall).UTC().Format(time.RFC3339) }

@@ -21,7 +21,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// restoring is one `pontoon snapshot restore`.
+// snapshotRestoreOptions holds the argument and flags of `snapshot restore`.
 type snapshotRestoreOptions struct {
 	snapshotSelection
 	ifEmpty, acceptMissing     bool
@@ -77,7 +77,7 @@ func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (er
 	} else if err != nil {
 		return &exitError{exitConflict, err}
 	}
-	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil { // the layers may be in it
+	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil { // the layer store may be inside it
 		return fmt.Errorf("create cluster.datadir: %w", err)
 	}
 	log := slog.New(slog.DiscardHandler)
@@ -123,31 +123,33 @@ func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (er
 	return a.showRestoredSnapshot(c.Config, done)
 }
 
-// leftAlone is the success of --if-empty.
-func (a *app) showRestoreSkipped(why error) error {
+// showRestoreSkipped reports that --if-empty found an existing node.
+func (a *app) showRestoreSkipped(reason error) error {
 	if a.wantsJSON() {
 		return a.showJSON(struct {
 			Restored bool   `json:"restored"`
 			Why      string `json:"why"`
-		}{false, why.Error()})
+		}{false, reason.Error()})
 	}
-	_, err := fmt.Fprintf(a.out, "nothing was restored: %s\n", why)
+	_, err := fmt.Fprintf(a.out, "nothing was restored: %s\n", reason)
 	return err
 }
 
-// restored is what a restore has done so far.
+// restoredSnapshot collects the results of a restore.
 type restoredSnapshot struct {
 	*backup.Loaded
 	from        *backup.Manifest
 	permissions *restoredPermissions
-	// system is the new cluster's row.
+	// system is the system record of the new cluster.
 	system *metav1.System
-	// unproven says why layers were looked for; missing are those that were not found.
+	// checkReason explains why layers may have been deleted, and is empty otherwise. missing lists the layers that were
+	// not found.
 	checkReason string
 	missing     []backup.Layer
 }
 
-// judge refuses a state whose layers may be gone, unless they are looked for. It only reads the mark.
+// checkLayersKept fails if garbage collection may have deleted layers of the state, unless acceptMissing is set. It does
+// not change the ownership marker.
 func (d *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, acceptMissing bool) error {
 	var err error
 	if d.checkReason, err = m.Unproven(ctx, d.System, d.Index); err != nil {
@@ -160,10 +162,10 @@ func (d *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, ac
 		"to check every layer and mark the missing ones as lost", d.checkReason)}
 }
 
-// lostAtOnce bounds the commands of one entry.
+// markLostBatchSize is the most commands in one log entry.
 const markLostBatchSize = 500
 
-// markMissing looks for every layer, names those that are gone on standard error, and marks them lost.
+// markMissingLayers checks every layer, marks the missing ones as lost, and records them in d.
 func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, d *restoredSnapshot) error {
 	v, m := into.View(), a.startProgress()
 	defer v.Close()
@@ -176,10 +178,10 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 		batch = batch[:0]
 		return err
 	}
-	looked := int64(0)
+	checked := int64(0)
 	each := func(l backup.Layer) error {
-		looked++
-		m.count("checking layers", looked, 0, formatDecimal)
+		checked++
+		m.count("checking layers", checked, 0, formatDecimal)
 		if l.Wrong == nil {
 			return nil
 		}
@@ -191,8 +193,8 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 		return mark()
 	}
 	err := s.Each(ctx, v, func(name string, store blobs.Store) error { return backup.Layers(ctx, v, store, name, each) },
-		func(why error) error { // no reason to go without a cluster: its pulls of them fail until the store is back, or is called gone
-			_, err := fmt.Fprintf(a.err, "warning: %v\n", why)
+		func(reason error) error { // only warn: pulls from this store fail until it returns or is declared lost
+			_, err := fmt.Fprintf(a.err, "warning: %v\n", reason)
 			return err
 		})
 	if err != nil {
@@ -201,7 +203,7 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 	return mark()
 }
 
-// missingLayer is a layer that is not as it should be, for JSON.
+// missingLayer is the JSON form of a missing or damaged layer.
 type missingLayer struct {
 	Digest       string   `json:"digest"`
 	Size         int64    `json:"size"`

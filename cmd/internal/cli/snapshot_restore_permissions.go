@@ -12,18 +12,20 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 )
 
-// restoredRights says where the rights of a restored cluster are from.
+// restoredPermissions describes the source of the access rules and secrets of a restored cluster.
 type restoredPermissions struct {
 	From stateSummary `json:"from"`
-	// Doubt says why that may not be the newest state that was backed up.
+	// Doubt, if set, explains why From may not be the newest state that was backed up.
 	Doubt string `json:"doubt,omitempty"`
-	// Revision is that of the rules. Secrets counts those that were alive; Revoked says that the restore ended them.
+	// Revision is the revision of the access rules. Secrets counts the valid secrets, and Revoked reports that the
+	// restore revoked them.
 	Revision uint64 `json:"revision"`
 	Secrets  int    `json:"secrets"`
 	Revoked  bool   `json:"revoked"`
 }
 
-// foundWithRights makes the loaded state a new cluster's, with the rights of the newest state that can be read.
+// bootstrapWithPermissions turns the loaded state into a new cluster, with the permissions of the newest state that can
+// be read.
 func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restoration, from *openedSnapshot, have *backup.Loaded) (*restoredPermissions, error) {
 	m := a.startProgress()
 	defer m.end()
@@ -37,31 +39,33 @@ func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restor
 	}
 	v := into.View()
 	defer v.Close()
-	rights := &restoredPermissions{From: summarizeState(newest.Loaded), Revision: v.Access().Rules().Policy().GetRevision()}
+	permissions := &restoredPermissions{From: summarizeState(newest.Loaded), Revision: v.Access().Rules().Policy().GetRevision()}
 	if newest.Doubt != nil {
-		rights.Doubt = newest.Doubt.Error()
+		permissions.Doubt = newest.Doubt.Error()
 	}
-	rights.Secrets, err = into.LiveSecrets(time.Now())
-	return rights, err
+	permissions.Secrets, err = into.LiveSecrets(time.Now())
+	return permissions, err
 }
 
-// settleSecrets revokes them if the operator wants it. Where some are in doubt, the operator has to say.
-func (a *app) revokeSecretsIfRequested(into *cluster.Restoration, r snapshotRestoreOptions, rights *restoredPermissions) (err error) {
-	rights.Revoked = r.revokeSecrets
-	if rights.Doubt != "" && rights.Secrets > 0 && !r.revokeSecrets && !r.keepSecrets {
-		rights.Revoked, err = a.askToRevoke(rights)
+// revokeSecretsIfRequested revokes all secrets if the operator asks for that. If the newest permissions may be missing,
+// the operator must choose.
+func (a *app) revokeSecretsIfRequested(into *cluster.Restoration, r snapshotRestoreOptions, permissions *restoredPermissions) (err error) {
+	permissions.Revoked = r.revokeSecrets
+	if permissions.Doubt != "" && permissions.Secrets > 0 && !r.revokeSecrets && !r.keepSecrets {
+		permissions.Revoked, err = a.askToRevoke(permissions)
 	}
-	if err != nil || !rights.Revoked {
+	if err != nil || !permissions.Revoked {
 		return err
 	}
 	return into.RevokeSecrets(time.Now())
 }
 
-// askToRevoke has no default: one answer stops every pipeline, the other may let a thief in. A script's input is not read.
-func (a *app) askToRevoke(rights *restoredPermissions) (bool, error) {
-	_, _ = io.WriteString(a.err, rights.origin()) // the answer decides, not the question
+// askToRevoke asks whether to revoke all secrets. There is no default: revoking stops every pipeline, and keeping may
+// revive a leaked secret. It reads a reply only from a terminal.
+func (a *app) askToRevoke(permissions *restoredPermissions) (bool, error) {
+	_, _ = io.WriteString(a.err, permissions.origin()) // only the reply matters, so a write error is ignored
 	if isTerminal(a.in) && isTerminal(a.raw.err) {
-		_, _ = fmt.Fprintf(a.err, "Revoke all robot secrets and personal access tokens (%d)? [y/n] ", rights.Secrets)
+		_, _ = fmt.Fprintf(a.err, "Revoke all robot secrets and personal access tokens (%d)? [y/n] ", permissions.Secrets)
 		line, _ := bufio.NewReader(io.LimitReader(a.in, 1024)).ReadString('\n')
 		switch strings.ToLower(strings.TrimSpace(line)) {
 		case "y", "yes":
@@ -71,10 +75,10 @@ func (a *app) askToRevoke(rights *restoredPermissions) (bool, error) {
 		}
 	}
 	return false, &usageError{text: fmt.Sprintf("nothing was restored: secrets that were revoked after the snapshot would work again. "+
-		"Use --revoke-secrets to revoke all robot secrets and personal access tokens (%d), or --keep-secrets", rights.Secrets)}
+		"Use --revoke-secrets to revoke all robot secrets and personal access tokens (%d), or --keep-secrets", permissions.Secrets)}
 }
 
-// origin says as of when the rights are.
+// origin describes the point in time that the permissions come from.
 func (r *restoredPermissions) origin() string {
 	text := "Permissions come from the newest state in the backup."
 	if r.Doubt != "" {

@@ -21,12 +21,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// site is a machine with a directory of layers, on which registries come and go.
+// testHost is a machine with one directory of layers, which successive registries use.
 type testHost struct {
 	t      *testing.T
 	dir    string
 	client *demo.Client
-	// pushed are the images by repository:tag.
+	// pushed has the pushed images by repository:tag.
 	pushed map[string]*demo.Image
 }
 
@@ -38,7 +38,7 @@ func newTestHost(t *testing.T) *testHost {
 	return s
 }
 
-// config is that of a node with the data directory.
+// config returns the configuration of a node with the data directory.
 func (s *testHost) config(data string) string {
 	return fmt.Sprintf("version: 0.1\nhttp: {addr: \"127.0.0.1:0\", debug: {addr: none}}\n"+
 		"storage: {filesystem: {rootdirectory: %[1]s/layers}, delete: {enabled: true}}\ncluster: {datadir: %[1]s/%[2]s}\n", s.dir, data)
@@ -69,7 +69,7 @@ func (s *testHost) push(at *testNode, repository, tag string) *demo.Image {
 	return i
 }
 
-// pulls pulls everything that was pushed, byte for byte.
+// pullAll pulls all pushed images and compares their bytes.
 func (s *testHost) pullAll(at *testNode) {
 	s.t.Helper()
 	for name, i := range s.pushed {
@@ -80,7 +80,7 @@ func (s *testHost) pullAll(at *testNode) {
 	}
 }
 
-// save writes the state of a node that does not run into a file, and answers what it says of the cluster.
+// save writes the state of a stopped node to a file, and returns the cluster's system record.
 func (s *testHost) save(data, file string) *metav1.System {
 	s.t.Helper()
 	store, err := kv.Open(filepath.Join(s.path(data), "state"), kv.Options{})
@@ -117,7 +117,7 @@ func closeAll(t *testing.T, closers ...func() error) {
 	}
 }
 
-// verb runs a verb of a node that does not run, with the data directory.
+// run runs a command with the configuration of a stopped node.
 func (s *testHost) run(data string, args ...string) (out, errs string, err error) {
 	s.t.Helper()
 	config := s.path(data + ".yml")
@@ -129,7 +129,7 @@ func (s *testHost) run(data string, args ...string) (out, errs string, err error
 	return o.String(), e.String(), err
 }
 
-// refused fails unless a verb ends with the exit code and says all of the texts.
+// wantFailure checks that a command fails with the exit code and with all the texts in its error.
 func (s *testHost) wantFailure(code int, texts []string, data string, args ...string) {
 	s.t.Helper()
 	out, _, err := s.run(data, args...)
@@ -144,7 +144,7 @@ func (s *testHost) wantFailure(code int, texts []string, data string, args ...st
 	}
 }
 
-// aSite has a cluster of one node, which pushed a few images and stopped, and its state in file.tar.
+// hostWithSnapshot returns a host with a stopped single-node cluster, a few images, and a snapshot in file.tar.
 func hostWithSnapshot(t *testing.T) (*testHost, *metav1.System) {
 	t.Helper()
 	s := newTestHost(t)
@@ -158,7 +158,7 @@ func hostWithSnapshot(t *testing.T) (*testHost, *metav1.System) {
 	return s, s.save("one", "file.tar")
 }
 
-// TestARestoredRegistryServesEverything by another secret, since its new data directory makes its own, and leaves the owner mark as it was.
+// The restored node generates a new cluster secret in its data directory, and leaves the ownership marker unchanged.
 func TestARestoredRegistryServesEverything(t *testing.T) {
 	s, old := hostWithSnapshot(t)
 	before, err := os.ReadFile(s.path("layers/_objects/" + owner.MarkName))
@@ -193,14 +193,14 @@ func TestARestoredRegistryServesEverything(t *testing.T) {
 	if after, err := os.ReadFile(s.path("layers/_objects/" + owner.MarkName)); err != nil || !bytes.Equal(before, after) {
 		t.Errorf("the owner mark was\n%s\nand is\n%s\n%v", before, after, err)
 	}
-	// Beside it the old cluster lives on as if nothing had been.
+	// The old cluster is not affected.
 	delete(s.pushed, "team/app:v3")
 	one := s.serve("one")
 	s.pullAll(one)
 	s.push(one, "team/app", "v4")
 }
 
-// TestARestoreIsRefused wherever it would lose something or believe something wrong, and says what and where.
+// A restore that would lose data or use invalid data fails, and its error names the problem and its location.
 func TestARestoreIsRefused(t *testing.T) {
 	s, system := hostWithSnapshot(t)
 	file := s.path("file.tar")
@@ -233,19 +233,19 @@ func TestARestoreIsRefused(t *testing.T) {
 	restore(exitFailure, []string{"cannot read", "newer.tar: manifest.json"}, damaged("newer.tar", func(b []byte) []byte {
 		return bytes.Replace(b, []byte(`"format": 1`), []byte(`"format": 9`), 1)
 	}))
-	// A node that was started and found no cluster: with --if-empty, the start that follows would found an empty one.
+	// This node was started but found no cluster. With --if-empty, the next start would bootstrap an empty one.
 	if err := os.MkdirAll(s.path("started/state"), 0o700); err != nil {
 		t.Fatal(err)
 	}
 	s.wantFailure(exitConflict, []string{"found state in", "no cluster"}, "started", "snapshot", "restore", file, "--if-empty")
-	// Each of these ended before anything was believed: the directory is free for the right one.
+	// All these restores failed before they stored anything, so the directory can still be restored into.
 	if _, _, err := s.run("two", "snapshot", "restore", file); err != nil {
 		t.Fatal(err)
 	}
 	s.pullAll(s.serve("two"))
 }
 
-// rewriteMark changes the owner mark in a store as its owner would.
+// rewriteMark changes the ownership marker in a store, as its owner would.
 func rewriteMark(t *testing.T, objects blobs.Objects, change func(*owner.Ownership)) {
 	t.Helper()
 	body, version, err := objects.Get(t.Context(), owner.MarkName)
@@ -265,7 +265,7 @@ func rewriteMark(t *testing.T, objects blobs.Objects, change func(*owner.Ownersh
 	}
 }
 
-// rewriteMark changes the owner mark of the site as its owner would.
+// rewriteMark changes the ownership marker of the host's store, as its owner would.
 func (s *testHost) rewriteMark(change func(*owner.Ownership)) {
 	s.t.Helper()
 	c := parseConfig(s.t, s.config("mark"))
@@ -277,7 +277,8 @@ func (s *testHost) rewriteMark(change func(*owner.Ownership)) {
 	rewriteMark(s.t, store, change)
 }
 
-// TestARestoreBelowWhatWasSweptNamesWhatIsGone is GC-9: refused, unless every layer is looked for; what is gone is named, marked lost and healed by a push.
+// A restore to a state whose layers may have been collected fails unless every layer is checked (GC-9). Missing layers are
+// listed, marked as lost, and repaired by a push.
 func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	s, _ := hostWithSnapshot(t)
 	s.rewriteMark(func(o *owner.Ownership) { o.SweptThrough = 1 << 20 })
@@ -289,19 +290,19 @@ func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var told struct {
+	var lastProgress struct {
 		Restored bool `json:"restored"`
 		Missing  []missingLayer
 	}
-	if err := json.Unmarshal([]byte(out), &told); err != nil {
+	if err := json.Unmarshal([]byte(out), &lastProgress); err != nil {
 		t.Fatal(err)
 	}
-	if !told.Restored || len(told.Missing) != 1 || told.Missing[0].Size != int64(len(layer)) || strings.Join(told.Missing[0].Repositories, " ") != "team/tool" {
+	if !lastProgress.Restored || len(lastProgress.Missing) != 1 || lastProgress.Missing[0].Size != int64(len(layer)) || strings.Join(lastProgress.Missing[0].Repositories, " ") != "team/tool" {
 		t.Fatalf("it says %s", out)
 	}
 	at := s.serve("two")
-	// Before anybody pulls: a client that asks whether the layer is there must send it (BLOB-7).
-	head := at.url(t) + "/v2/team/tool/blobs/" + told.Missing[0].Digest
+	// Even before the first pull, a client must be told that the layer is absent, so that it sends the layer (BLOB-7).
+	head := at.url(t) + "/v2/team/tool/blobs/" + lastProgress.Missing[0].Digest
 	if res, _ := request(t, http.MethodHead, head, ""); res.StatusCode != http.StatusNotFound {
 		t.Errorf("HEAD of the lost layer: %s", res.Status)
 	}
@@ -314,7 +315,7 @@ func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	s.pullAll(at)
 }
 
-// removeLayer takes the file of a layer away behind the registry.
+// removeLayer deletes the file of a layer without the registry's knowledge.
 func (s *testHost) removeLayer(layer []byte) {
 	s.t.Helper()
 	removed := 0
@@ -334,9 +335,8 @@ func (s *testHost) removeLayer(layer []byte) {
 	}
 }
 
-// TestSnapshotsAreInspectedAndVerifiedWithoutANode.
 func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
-	t.Setenv("TMPDIR", socketDir(t)) // others may have files of these names, left by a kill too
+	t.Setenv("TMPDIR", socketDir(t)) // the shared directory may have files with these names
 	s, system := hostWithSnapshot(t)
 	file := s.path("file.tar")
 	at := s.serve("one")
@@ -367,21 +367,21 @@ func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 		t.Errorf("changes are %+v", diff.Changes)
 	}
 
-	for _, how := range []string{"", "--blobs", "--deep"} {
+	for _, control := range []string{"", "--blobs", "--deep"} {
 		args := []string{"snapshot", "verify", file}
-		if how != "" {
-			args = append(args, how)
+		if control != "" {
+			args = append(args, control)
 		}
 		if out, _, err := s.run("two", args...); err != nil || !strings.Contains(out, "valid: cluster "+system.GetClusterId()) {
-			t.Errorf("verify %s: %v\n%s", how, err, out)
+			t.Errorf("verify %s: %v\n%s", control, err, out)
 		}
 	}
 	layer := s.pushed["team/tool:latest"].Layer
 	s.removeLayer(layer)
-	for _, how := range []string{"--blobs", "--deep"} {
-		out, _, err := s.run("two", "snapshot", "verify", file, how)
+	for _, control := range []string{"--blobs", "--deep"} {
+		out, _, err := s.run("two", "snapshot", "verify", file, control)
 		if exitCode(err) != exitFailure || !strings.Contains(out, "it is missing from the store") || !strings.Contains(out, "team/tool") {
-			t.Errorf("verify %s: %v\n%s", how, err, out)
+			t.Errorf("verify %s: %v\n%s", control, err, out)
 		}
 	}
 	if _, _, err := s.run("two", "snapshot", "verify", file); err != nil {

@@ -18,7 +18,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// snapshotSave is what `snapshot save` was told.
+// snapshotSaveOptions holds the argument and flags of `snapshot save`.
 type snapshotSaveOptions struct {
 	file         string
 	hold, noWait bool
@@ -58,7 +58,7 @@ func newSnapshotSave(a *app) *cobra.Command {
 	return cmd
 }
 
-// saveInPlace asks the leader and waits.
+// saveToBackupLocation asks the leader to save a snapshot and, without --no-wait, waits for it.
 func (a *app) saveToBackupLocation(ctx context.Context, s snapshotSaveOptions) error {
 	line := a.startProgress()
 	var last *adminv1.Snapshot
@@ -83,7 +83,8 @@ func (a *app) saveToBackupLocation(ctx context.Context, s snapshotSaveOptions) e
 	})
 }
 
-// saveFile writes a file, reads it back, gives it its name, and says so to the ledger.
+// saveToFile downloads a snapshot to a temporary file, verifies the file, gives it its final name, and records it as
+// complete.
 func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error) {
 	path, err := filepath.Abs(s.file)
 	if err != nil {
@@ -98,7 +99,7 @@ func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error)
 	}
 	id := ""
 	defer func() {
-		_ = f.Close() // closed before it counts
+		_ = f.Close() // the data was synced, or the file is removed
 		if err != nil {
 			err = errors.Join(err, os.Remove(f.Name()), a.discardSnapshot(ctx, id))
 		}
@@ -110,7 +111,7 @@ func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error)
 	if err := verifySavedFile(ctx, f.Name(), written); err != nil {
 		return fmt.Errorf("save snapshot to %s: read back: %w", path, err)
 	}
-	// A link never replaces what somebody else put there meanwhile.
+	// Unlike a rename, a link never replaces a file that was created in the meantime.
 	if err := os.Link(f.Name(), path); err != nil {
 		return fmt.Errorf("save snapshot: %w", err)
 	}
@@ -128,7 +129,7 @@ func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error)
 	})
 }
 
-// receive writes what comes to f, durably; id is set as soon as it is known.
+// downloadSnapshot writes a snapshot to f and syncs it. It sets *id as soon as the ID is known.
 func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *string) (*adminv1.WrittenSnapshot, error) {
 	line := a.startProgress()
 	defer line.end()
@@ -158,7 +159,7 @@ func (a *app) downloadSnapshot(ctx context.Context, hold bool, f *os.File, id *s
 	return written, f.Sync()
 }
 
-// checkSaved reads the file back and compares it with what the node says that it wrote.
+// verifySavedFile verifies the file and compares its checksum with the one that the node reported.
 func verifySavedFile(ctx context.Context, path string, w *adminv1.WrittenSnapshot) error {
 	s, err := backup.OpenFile(path)
 	if err != nil {
@@ -171,7 +172,7 @@ func verifySavedFile(ctx context.Context, path string, w *adminv1.WrittenSnapsho
 	return errors.Join(err, s.Close())
 }
 
-// giveUp retires a snapshot that came to nothing; the node does too, when it notices.
+// discardSnapshot deletes a snapshot that could not be saved. The node also does this when it notices the failure.
 func (a *app) discardSnapshot(ctx context.Context, id string) error {
 	if id == "" {
 		return nil

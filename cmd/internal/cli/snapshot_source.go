@@ -23,10 +23,11 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
-// latestSource is the name of the newest snapshot in the configured place.
+// latestSource is the SRC that selects the newest snapshot in the configured backup location.
 const latestSource = "latest"
 
-// splitArchive cuts a path where the names of backups begin.
+// splitArchivePath splits a path into the root of a backup location and a selector for the part that starts with
+// pontoon-backup.
 func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 	e := strings.Split(strings.TrimRight(p, "/"), "/")
 	at := slices.Index(e, strings.TrimSuffix(backup.Prefix, "/"))
@@ -40,7 +41,7 @@ func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 	if rest := e[at+1:]; len(rest) > 0 {
 		sel.ClusterID = rest[0]
 		if len(rest) > 1 {
-			sel.Incarnation, _ = strconv.ParseUint(rest[1], 10, 64) // 0 is any
+			sel.Incarnation, _ = strconv.ParseUint(rest[1], 10, 64) // 0 selects any incarnation
 		}
 		if len(rest) > 3 {
 			sel.Name = path.Join(e[at:]...)
@@ -49,7 +50,7 @@ func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 	return root, sel, true
 }
 
-// open chooses the snapshot from which the target is reached. The caller closes it.
+// open opens the snapshot from which the target can be reached. The caller must close it.
 func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.Target) (*backup.Snapshot, error) {
 	if s.file != "" {
 		return backup.OpenFile(s.file)
@@ -66,7 +67,7 @@ func (s *snapshotSource) open(ctx context.Context, clusterID string, to backup.T
 	return snap, err
 }
 
-// none says what is there instead.
+// notFoundError returns an error that describes which snapshots exist instead.
 func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector, to backup.Target) error {
 	all, err := backup.List(ctx, s.archive, sel.ClusterID)
 	if err != nil {
@@ -86,7 +87,7 @@ func (s *snapshotSource) notFoundError(ctx context.Context, sel backup.Selector,
 		to, len(all), m.Index, time.Unix(0, m.WallTime).UTC().Format(time.RFC3339), m.ClusterID)
 }
 
-// parseTarget reads --to: an index, a date, how long ago, or the last moment that there is.
+// parseRestoreTarget parses --to: a log index, a time, a duration before now, or "latest".
 func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 	if s == "" || s == latestSource {
 		return backup.Target{}, nil
@@ -100,7 +101,7 @@ func parseRestoreTarget(s string, now time.Time) (backup.Target, error) {
 	return backup.Target{}, &usageError{text: fmt.Sprintf("--to: got %q, expected an index such as 48213, a time such as 2026-11-26T09:30:00Z, an age such as 10m, or latest", s)}
 }
 
-// openSource opens the place; it reads nothing of it yet.
+// openSnapshotSource opens the location that SRC names, without reading a snapshot.
 func openSnapshotSource(ctx context.Context, c *config.Config, src string) (*snapshotSource, error) {
 	s := &snapshotSource{close: func() error { return nil }}
 	var err error
@@ -124,7 +125,7 @@ func openSnapshotSource(ctx context.Context, c *config.Config, src string) (*sna
 	return s, nil
 }
 
-// openBucketSource opens s3://BUCKET/PREFIX with the keys of backup.s3 otherwise, which are those of storage.s3 unless they say more.
+// openBucketSource opens s3://BUCKET/PREFIX. All other settings come from backup.s3, which defaults to storage.s3.
 func openBucketSource(ctx context.Context, c *config.Config, src string) (blobs.Archive, func() error, backup.Selector, error) {
 	u, err := url.Parse(src)
 	if err != nil || u.Host == "" {
@@ -133,11 +134,11 @@ func openBucketSource(ctx context.Context, c *config.Config, src string) (blobs.
 	root, sel, _ := splitArchivePath(strings.Trim(u.Path, "/"))
 	config := c.Backup.S3
 	config.Bucket, config.RootDirectory = u.Host, root
-	archive, shut, err := server.OpenBucketArchive(ctx, config)
-	return archive, shut, sel, err
+	archive, closeArchive, err := server.OpenBucketArchive(ctx, config)
+	return archive, closeArchive, sel, err
 }
 
-// openPath opens a file or a directory. It must be there: opening a store would make it.
+// openPath opens a file or a directory. It checks that the path exists, because opening a store would create it.
 func (s *snapshotSource) openPath(ctx context.Context, src string) error {
 	root, sel, _ := splitArchivePath(filepath.ToSlash(src))
 	info, err := os.Stat(src)
@@ -153,7 +154,7 @@ func (s *snapshotSource) openPath(ctx context.Context, src string) error {
 	return err
 }
 
-// sourceHelp says in every verb what SRC may be.
+// snapshotSourceHelp explains SRC in the help of the snapshot commands.
 const snapshotSourceHelp = "SRC is one of:\n" +
 	"  latest                    the newest snapshot in the configured backup location, and the log that follows it\n" +
 	"  NAME                      a snapshot in that location, as shown by `pontoon snapshot list`\n" +
@@ -162,14 +163,14 @@ const snapshotSourceHelp = "SRC is one of:\n" +
 	"  FILE.tar                  a snapshot that was saved to a file\n" +
 	"A bucket or directory can be followed by /pontoon-backup/CLUSTER[/INCARNATION[/full/SNAPSHOT]].\n"
 
-// snapshotSource is a place of snapshots as an operator names it.
+// snapshotSource is a snapshot file or a backup location.
 type snapshotSource struct {
-	// file is the path of a snapshot's file; else archive has it.
+	// file is the path of a snapshot file. If it is empty, the snapshots are in archive.
 	file     string
 	archive  blobs.Archive
 	selector backup.Selector
 	close    func() error
 }
 
-// snapshotName is what `pontoon snapshot list` shows: a folder in the place of backups, or its last element.
+// snapshotName matches a name from `pontoon snapshot list`: a folder in the backup location, or its last element.
 var snapshotName = regexp.MustCompile(`^(pontoon-backup/.*/)?[0-9]{20}-[0-9a-zA-Z]+/?$`)

@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// verifying is one `pontoon snapshot verify`.
+// snapshotVerifyOptions holds the argument and flags of `snapshot verify`.
 type snapshotVerifyOptions struct {
 	snapshotSelection
 	blobs, deep bool
@@ -46,21 +46,21 @@ func newSnapshotVerify(a *app) *cobra.Command {
 	return cmd
 }
 
-// verification is what was found.
+// snapshotVerification is the result of `snapshot verify`.
 type snapshotVerification struct {
 	State stateSummary `json:"state"`
-	// Layers and Bytes are those that were compared; -1 when none were asked for.
+	// Layers and Bytes count the checked layers. They are -1 if no layer check was requested.
 	Layers int64          `json:"layers"`
 	Bytes  int64          `json:"bytes"`
 	Wrong  []missingLayer `json:"wrong"`
 }
 
-func (a *app) verifySnapshot(ctx context.Context, what snapshotVerifyOptions) (err error) {
+func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) (err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	l, err := a.loadTemporary(ctx, c.Config, what.snapshotSelection)
+	l, err := a.loadTemporary(ctx, c.Config, opts.snapshotSelection)
 	if err != nil {
 		return err
 	}
@@ -69,8 +69,8 @@ func (a *app) verifySnapshot(ctx context.Context, what snapshotVerifyOptions) (e
 		return err
 	}
 	found := &snapshotVerification{State: summarizeState(l.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
-	if what.blobs || what.deep {
-		if err := a.verifyLayers(ctx, c.Config, l, what.deep, found); err != nil {
+	if opts.blobs || opts.deep {
+		if err := a.verifyLayers(ctx, c.Config, l, opts.deep, found); err != nil {
 			return err
 		}
 	}
@@ -113,7 +113,7 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 			return backup.Layers(ctx, v, store, name, each)
 		}
 		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, units.Bytes) })
-	}, func(why error) error { return why })
+	}, func(reason error) error { return reason })
 }
 
 func (f *snapshotVerification) write(w io.Writer, l *backup.Loaded) {

@@ -20,7 +20,7 @@ type statusClient = adminv1connect.StatusServiceClient
 var statusService = newService(adminv1connect.NewStatusServiceClient, connect.WithProtoJSON())
 
 func newStatus(a *app) *cobra.Command {
-	var w statusGoal
+	var goal statusGoal
 	cmd := &cobra.Command{
 		Use:   "status",
 		Short: "Show the health of the node and its cluster",
@@ -34,19 +34,19 @@ func newStatus(a *app) *cobra.Command {
 			"  pontoon status --wait 10m --tolerance 1     # until the next node may be replaced",
 		Args: exactArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			if w.tolerance < 0 {
-				return usageErrorf(cmd, "got --tolerance %d, expected a number of node failures, 0 or more", w.tolerance)
+			if goal.tolerance < 0 {
+				return usageErrorf(cmd, "got --tolerance %d, expected a number of node failures, 0 or more", goal.tolerance)
 			}
-			w.checkTolerance = cmd.Flags().Changed("tolerance")
-			res, err := a.waitForStatus(cmd.Context(), w)
+			goal.checkTolerance = cmd.Flags().Changed("tolerance")
+			res, err := a.waitForStatus(cmd.Context(), goal)
 			if err != nil {
 				return err
 			}
-			missing := w.failedToleranceCheck(res)
+			missing := goal.failedToleranceCheck(res)
 			if missing != nil {
 				res.Node.Checks = append(res.Node.Checks, missing)
 			}
-			if err := a.show(res, func(w io.Writer) { a.writeStatus(w, res) }); err != nil {
+			if err := a.show(res, func(goal io.Writer) { a.writeStatus(goal, res) }); err != nil {
 				return err
 			}
 			if !res.GetNode().GetReady() || missing != nil {
@@ -55,43 +55,43 @@ func newStatus(a *app) *cobra.Command {
 			return nil
 		},
 	}
-	cmd.Flags().Var(newDurationFlag(&w.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
-	cmd.Flags().IntVar(&w.tolerance, "tolerance", 0, "number of further node failures that the cluster must tolerate (default: not checked)")
+	cmd.Flags().Var(newDurationFlag(&goal.wait, 0), "wait", "how long to wait until the node is ready and --tolerance is met")
+	cmd.Flags().IntVar(&goal.tolerance, "tolerance", 0, "number of further node failures that the cluster must tolerate (default: not checked)")
 	return cmd
 }
 
-// goal is what status waits for.
+// statusGoal holds the conditions that `status` checks, and how long it waits for them.
 type statusGoal struct {
 	wait time.Duration
-	// redundant: besides, as many more nodes may fail as tolerance says.
+	// checkTolerance also requires that the cluster can tolerate the number of node failures in tolerance.
 	checkTolerance bool
 	tolerance      int
 }
 
-// missing is the check that fails while fewer nodes may fail than asked.
+// failedToleranceCheck returns a failed check if the cluster tolerates fewer failures than requested, and nil otherwise.
 func (g statusGoal) failedToleranceCheck(s *adminv1.GetStatusResponse) *adminv1.Check {
 	c := s.GetCluster()
 	if !g.checkTolerance || c.GetVoters() > 0 && int(c.GetFailureTolerance()) >= g.tolerance {
 		return nil
 	}
 	detail := fmt.Sprintf("%s; --tolerance requires %d.", words.Tolerance(c), g.tolerance)
-	var silent, standing []string
+	var unhealthy, nonVoters []string
 	for _, m := range s.GetMembers() {
-		who := fmt.Sprintf("%s (%s)", orDash(m.GetName()), m.GetId())
+		member := fmt.Sprintf("%s (%s)", orDash(m.GetName()), m.GetId())
 		switch {
 		case m.GetVoter() && !m.GetReachable():
-			silent = append(silent, who+": "+words.Silence(m))
+			unhealthy = append(unhealthy, member+": "+words.Silence(m))
 		case m.GetVoter() && m.GetLastContact() == nil || m.GetLastContact().AsDuration() > maxLeaderSilence:
-			silent = append(silent, who+" has no contact with the leader")
+			unhealthy = append(unhealthy, member+" has no contact with the leader")
 		case !m.GetVoter():
-			standing = append(standing, who)
+			nonVoters = append(nonVoters, member)
 		}
 	}
-	if len(silent) > 0 {
-		detail += " Voters with problems: " + strings.Join(silent, ", ") + "."
+	if len(unhealthy) > 0 {
+		detail += " Voters with problems: " + strings.Join(unhealthy, ", ") + "."
 	}
-	if len(standing) > 0 {
-		detail += " Non-voting members: " + strings.Join(standing, ", ") + "."
+	if len(nonVoters) > 0 {
+		detail += " Non-voting members: " + strings.Join(nonVoters, ", ") + "."
 	}
 	if need := 2*g.tolerance + 1; int(c.GetVoters()) < need {
 		detail += fmt.Sprintf(" This requires %d nodes as voters, and cluster.voters must allow that many.", need)
@@ -99,13 +99,13 @@ func (g statusGoal) failedToleranceCheck(s *adminv1.GetStatusResponse) *adminv1.
 	return &adminv1.Check{Name: "tolerance", Detail: detail}
 }
 
-// leaderSilent is for how long a voter may have heard no leader and still be well.
+// maxLeaderSilence is how long a healthy voter may go without contact with the leader.
 const maxLeaderSilence = 5 * time.Second
 
-// statusPoll is how often --wait asks.
+// statusPollInterval is the time between polls with --wait.
 const statusPollInterval = 200 * time.Millisecond
 
-// status asks the node once, or until the goal is reached or its time is over.
+// waitForStatus polls the node until the goal is reached or its time has passed. It polls at least once.
 func (a *app) waitForStatus(ctx context.Context, g statusGoal) (*adminv1.GetStatusResponse, error) {
 	end := time.Now().Add(g.wait)
 	tick := time.NewTicker(statusPollInterval)

@@ -11,7 +11,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// TestStatusSaysWhoIsMissingAndWhy, also where an earlier release was asked, which does not tell why.
+// TestStatusSaysWhoIsMissingAndWhy also covers a node of an earlier release, which reports no reason.
 func TestStatusSaysWhoIsMissingAndWhy(t *testing.T) {
 	var out strings.Builder
 	newTestApp(io.Discard).writeStatus(&out, &adminv1.GetStatusResponse{

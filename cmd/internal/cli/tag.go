@@ -6,7 +6,6 @@ func newTag(a *app) *cobra.Command {
 	return group("tag", "List, delete and restore tags", newTagList(a), newTagDelete(a), newTagHistory(a), newTagRestore(a))
 }
 
-// newTagRestore builds `tag restore`.
 func newTagRestore(a *app) *cobra.Command {
 	r := &restorer{app: a}
 	cmd := r.newCommand(formTag, "Restore a tag to its previous image or an earlier one",

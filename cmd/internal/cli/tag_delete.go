@@ -38,10 +38,10 @@ func newTagDelete(a *app) *cobra.Command {
 				res, err := call(cmd.Context(), a, repositoryService.withTimeout(noTimeout), repositoryClient.RemoveTag, &adminv1.RemoveTagRequest{
 					Repository: repository, Tag: tag, Digest: digest, Preview: preview, ForEver: permanent,
 				})
-				digest = cmp.Or(digest, res.GetTag().GetDigest()) // a tag that moves after the preview is left alone
+				digest = cmp.Or(digest, res.GetTag().GetDigest()) // do not delete a tag that moves after the preview
 				return res, err
-			}, func(w io.Writer, verb string, res *adminv1.RemoveTagResponse) {
-				writeDeletedTag(w, verb, repository, res)
+			}, func(w io.Writer, action string, res *adminv1.RemoveTagResponse) {
+				writeDeletedTag(w, action, repository, res)
 				a.writeTrashOutcome(w, res, permanent, "tag restore "+args[0])
 			})
 		},
@@ -53,8 +53,8 @@ func newTagDelete(a *app) *cobra.Command {
 	return cmd
 }
 
-func writeDeletedTag(w io.Writer, verb, repository string, res *adminv1.RemoveTagResponse) {
-	_, _ = fmt.Fprintf(w, "%s %s:%s, which points to %s\n", verb, repository, res.GetTag().GetName(), res.GetTag().GetDigest())
+func writeDeletedTag(w io.Writer, action, repository string, res *adminv1.RemoveTagResponse) {
+	_, _ = fmt.Fprintf(w, "%s %s:%s, which points to %s\n", action, repository, res.GetTag().GetName(), res.GetTag().GetDigest())
 	if others := res.GetRemainingTags(); len(others) > 0 {
 		_, _ = fmt.Fprintf(w, "the manifest keeps the tags %s\n", strings.Join(others, ", "))
 	} else if res.GetErasure() == nil {
@@ -70,14 +70,14 @@ const (
 	daysPerMonth  = 30
 )
 
-// addBulkDelete gives the verb that removes one tag its form for a pattern or an age: a run of retention by one rule. consent
-// answers that verb's flags.
+// addBulkDelete makes `tag delete` also accept a pattern or --older-than, which start a retention run with a single rule.
+// consent returns the command's --yes and --dry-run.
 func (a *app) addBulkDelete(cmd *cobra.Command, consent func() verb.Consent) {
-	one := cmd.RunE
+	deleteOne := cmd.RunE
 	age := cmd.Flags().String(olderThanFlag, "", "delete only tags that were pushed at least this long ago, such as 30d")
 	cmd.RunE = func(cmd *cobra.Command, args []string) error {
 		if !strings.Contains(args[0], "*") && !cmd.Flags().Changed(olderThanFlag) {
-			return one(cmd, args)
+			return deleteOne(cmd, args)
 		}
 		rule, err := bulkDeleteRule(cmd, args[0], *age)
 		if err != nil {
@@ -87,7 +87,7 @@ func (a *app) addBulkDelete(cmd *cobra.Command, consent func() verb.Consent) {
 		switch {
 		case err != nil:
 			return err
-		case res.GetSummary().GetOnce() == nil: // it has judged by the rules that are set
+		case res.GetSummary().GetOnce() == nil: // an old node evaluated the configured rules instead
 			return usageErrorf(cmd, "the node's release cannot delete tags by pattern: upgrade the node")
 		case res.GetSummary().GetRemoved() == 0:
 			return a.show(res, a.planText(res))

@@ -12,7 +12,6 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// newTagHistory builds `tag history`.
 func newTagHistory(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "history " + formTag, Short: "List the images that a tag has pointed to, newest first",
@@ -43,12 +42,12 @@ func newTagHistory(a *app) *cobra.Command {
 	}
 }
 
-// act says when what was done, and by whom.
-func (a *app) formatAction(action *adminv1.Act, what string) string {
+// formatAction formats the time, description and actor of an action.
+func (a *app) formatAction(action *adminv1.Act, description string) string {
 	if action.GetBy() != "" {
-		what += " by " + action.GetBy()
+		description += " by " + action.GetBy()
 	}
-	return strings.TrimSpace(a.formatTime(action.GetTime()) + " " + what)
+	return strings.TrimSpace(a.formatTime(action.GetTime()) + " " + description)
 }
 
 func (a *app) formatEnding(v *adminv1.Value) string {
@@ -63,8 +62,8 @@ func (a *app) formatEnding(v *adminv1.Value) string {
 }
 
 func (a *app) formatRestorable(v *adminv1.Value) string {
-	why := map[string]string{"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash"}
-	switch released := cmp.Or(why[v.GetReleased()], v.GetReleased()); {
+	reason := map[string]string{"window": "trash retention expired", "quota": "purged by the trash quota", "emptied": "emptied from the trash"}
+	switch released := cmp.Or(reason[v.GetReleased()], v.GetReleased()); {
 	case v.GetEnded() == nil:
 		return "-"
 	case v.GetHeldUntil() != nil:

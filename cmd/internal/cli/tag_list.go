@@ -12,7 +12,6 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// newTagList builds `tag list`.
 func newTagList(a *app) *cobra.Command {
 	var l listFlags
 	var wide bool
@@ -47,7 +46,8 @@ func newTagList(a *app) *cobra.Command {
 	return cmd
 }
 
-// widePage is so many tags that the store gives their configurations within the time of one call.
+// widePageSize is the page size with --wide. The node must read the configuration of each image within the timeout of one
+// call.
 const widePageSize = 100
 
 func (a *app) writeTags(w io.Writer, tags []*adminv1.Tag, wide bool) {
@@ -80,7 +80,8 @@ func imageSize(o *adminv1.Outline) string {
 	return units.Bytes(o.GetSize())
 }
 
-// findings does not say none of what was not scanned.
+// vulnerabilityCounts formats the number of vulnerabilities by severity. It returns "none" only if all platforms were
+// scanned.
 func vulnerabilityCounts(v *adminv1.TagVerdict) string {
 	var words []string
 	for _, severity := range []string{"critical", "high", "medium", "low", "negligible", "unknown"} {

@@ -62,18 +62,18 @@ func newTrashEmpty(a *app) *cobra.Command {
 	return cmd
 }
 
-func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTrashRequest, what string) error {
+func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyTrashRequest, target string) error {
 	req.Preview = true
 	res, err := call(cmd.Context(), a, historyService.withTimeout(bulkTimeout), historyClient.EmptyTrash, req)
 	if err != nil {
 		return err
 	}
 	if res.GetValues() == 0 {
-		return a.showf(res, "the trash has no items for %s", what)
+		return a.showf(res, "the trash has no items for %s", target)
 	}
 	text := func(done string) func(io.Writer) {
 		return func(w io.Writer) {
-			verb.Say(w, "%s %s of %s from the trash", done, verb.Count(res.GetValues(), "value"), what)
+			verb.Say(w, "%s %s of %s from the trash", done, verb.Count(res.GetValues(), "value"), target)
 			if a.writeErasure(w, res.GetErasure()); res.GetErasure().GetRemains() != "" {
 				verb.Warn(w, []string{res.GetErasure().GetRemains()})
 			}
@@ -105,7 +105,7 @@ func (a *app) writeErasure(w io.Writer, e *adminv1.Erasure) {
 	}
 }
 
-// deletionResult is the answer that such a verb gets.
+// deletionResult is the response to deleting a tag, a manifest or a repository.
 type deletionResult interface {
 	GetErasure() *adminv1.Erasure
 	GetHeldUntil() *timestamppb.Timestamp

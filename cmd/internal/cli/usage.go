@@ -45,15 +45,15 @@ func newUsage(a *app) *cobra.Command {
 func (a *app) writeUsage(w io.Writer, res *adminv1.GetUsageResponse) {
 	var rows [][]string
 	for _, d := range res.GetDays() {
-		if d.GetMeasured() || totalPulls(d) > 0 || len(rows) > 0 { // from the first that has a record
+		if d.GetMeasured() || totalPulls(d) > 0 || len(rows) > 0 { // skip the days before the first record
 			rows = append(rows, []string{d.GetDate(), measuredSize(d, d.GetUsed()), measuredSize(d, d.GetHeld()), strconv.FormatInt(totalPulls(d), 10), busiestHour(d)})
 		}
 	}
 	a.writeTable(w, "DAY\tUSED\tTRASH\tPULLS\tBUSIEST HOUR", rows)
 	rows = nil
-	for _, one := range res.GetLargest() {
-		now := one.GetDays()[len(one.GetDays())-1]
-		rows = append(rows, []string{one.GetProject(), units.Bytes(now.GetUsed()), units.Bytes(now.GetHeld()), strconv.FormatInt(totalPulls(one.GetDays()...), 10)})
+	for _, project := range res.GetLargest() {
+		now := project.GetDays()[len(project.GetDays())-1]
+		rows = append(rows, []string{project.GetProject(), units.Bytes(now.GetUsed()), units.Bytes(now.GetHeld()), strconv.FormatInt(totalPulls(project.GetDays()...), 10)})
 	}
 	if len(rows) > 0 {
 		verb.Say(w, "")

@@ -8,7 +8,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// newVerdict builds the hidden command `verdict`, which has the commands of Commands under their old names.
+// newVerdict returns the hidden command `verdict`, which has the commands of policy, signature and vulnerability under
+// their old names.
 func newVerdict(a *app) *cobra.Command {
 	cmd := group("verdict", "Old name of the commands policy, signature and vulnerability",
 		renamed("list", newPolicyStatus(a)), newPolicyExplain(a), group("policy", "Show and apply the policy", newPolicyShow(a), newPolicyApply(a)),
@@ -23,7 +24,7 @@ func renamed(name string, cmd *cobra.Command) *cobra.Command {
 	return cmd
 }
 
-// revokeOrLift builds `verdict revoke`, which creates a revocation, or deletes it with --lift.
+// newVerdictRevoke returns `verdict revoke`, which creates a revocation, or deletes it with --lift.
 func newVerdictRevoke(a *app) *cobra.Command {
 	req := &adminv1.SetRevocationRequest{Revocation: &adminv1.Revocation{}}
 	cmd := a.withRevocationRequest(req, &cobra.Command{Use: "revoke IMAGE|REPOSITORY|PATTERN", Short: "Create or delete a signature revocation"})

@@ -13,7 +13,7 @@ import (
 // release is the version that the linker stamped. Main sets it.
 var release = ""
 
-// releaseName is the stamp, else what the Go tool knows of the module.
+// releaseName returns the version that the linker stamped, or else the module version from the build information.
 func releaseName() string {
 	if release != "" {
 		return release

@@ -38,7 +38,8 @@ func newWebhookShow(a *app) *cobra.Command {
 	})
 }
 
-// list builds the list command. As released, it also accepts a name, and then does the same as show.
+// newWebhookList returns `webhook list`. For compatibility it also accepts a name, and then does the same as `webhook
+// show`.
 func newWebhookList(a *app) *cobra.Command {
 	return &cobra.Command{
 		Use: "list", Short: "List your webhooks with their state and lag",
@@ -66,11 +67,11 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 			warnings = append(warnings, h.GetName()+": "+h.GetReason())
 		}
 		for _, e := range h.GetEvents() {
-			why := e.GetReason()
+			reason := e.GetReason()
 			if e.GetAgain() {
-				why += "; waiting to be resent"
+				reason += "; waiting to be resent"
 			}
-			events = append(events, []string{e.GetId(), a.formatTime(e.GetTime()), e.GetAction(), e.GetRepository(), verb.Cell(e.GetTag()), why})
+			events = append(events, []string{e.GetId(), a.formatTime(e.GetTime()), e.GetAction(), e.GetRepository(), verb.Cell(e.GetTag()), reason})
 		}
 	}
 	a.writeTable(w, "NAME\tREPOSITORIES\tACTIONS\tFORMAT\tRECEIVER\tCREATOR\tSTATE\tLAG\tDEAD-LETTERED\tDELIVERED", rows)
@@ -80,8 +81,9 @@ func (a *app) writeWebhooks(w io.Writer, list *adminv1.ListWebhooksResponse) {
 	}
 }
 
-// agreed shows a webhook, with the events of these ids or with all, and says whether to go on.
-func (a *app) confirmWebhookChange(cmd *cobra.Command, consent verb.Consent, name string, ids []string, what string) (bool, error) {
+// confirmWebhookChange previews a change to a webhook and reports whether to apply it. The preview lists the events with
+// the given IDs, or all events if there are none.
+func (a *app) confirmWebhookChange(cmd *cobra.Command, consent verb.Consent, name string, ids []string, change string) (bool, error) {
 	if name == "" {
 		return false, usageErrorf(cmd, "NAME is empty")
 	}
@@ -94,7 +96,7 @@ func (a *app) confirmWebhookChange(cmd *cobra.Command, consent verb.Consent, nam
 	}
 	return a.confirmChange(cmd, consent, res, func(w io.Writer) {
 		a.writeWebhooks(w, res)
-		verb.Say(w, "would %s", what)
+		verb.Say(w, "would %s", change)
 	})
 }
 
@@ -148,11 +150,11 @@ func newWebhookResend(a *app) *cobra.Command {
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(max(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name, req.Ids, consent.Yes = args[0], args[1:], consent.Yes || !req.GetDrop()
-			what, done := "send these events again", "events to be sent again"
+			change, done := "send these events again", "events to be sent again"
 			if req.GetDrop() {
-				what, done = "drop these events", "events dropped"
+				change, done = "drop these events", "events dropped"
 			}
-			if yes, err := a.confirmWebhookChange(cmd, consent, args[0], args[1:], what); !yes {
+			if yes, err := a.confirmWebhookChange(cmd, consent, args[0], args[1:], change); !yes {
 				return err
 			}
 			res, err := call(cmd.Context(), a, webhookService, webhookClient.ResendEvents, req)

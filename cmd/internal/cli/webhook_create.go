@@ -15,7 +15,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// maxFile bounds a file with a URL, a secret or headers, in bytes.
+// maxWebhookFileSize is the maximum size of a file with a URL, a secret or headers, in bytes.
 const maxWebhookFileSize = 16 << 10
 
 func newWebhookCreate(a *app) *cobra.Command {
@@ -29,7 +29,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 			"  pontoon webhook create team/chat @url.txt --repositories team/app --action tag --header @headers.txt",
 		Args: exactArgs(2), PreRunE: nonEmptyFlags("repositories", "action", "format", "secret-file", "header"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if strings.Contains(args[0], "://") { // names go into the audit trail
+			if strings.Contains(args[0], "://") { // names are recorded in the audit log, and a URL may be secret
 				return usageErrorf(cmd, "expected the name first, then the URL")
 			}
 			req.Name, req.Target.Url = args[0], args[1]
@@ -57,7 +57,7 @@ func newWebhookCreate(a *app) *cobra.Command {
 	return cmd
 }
 
-// readTarget puts what files hold in the place of their names.
+// readWebhookTarget replaces each @FILE in t with the contents of the file, and reads the secret from secretFile.
 func readWebhookTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string) (err error) {
 	if t.Url, err = valueOrFile(in, "URL", t.GetUrl()); err == nil && secretFile != "" {
 		t.Secret, err = valueOrFile(in, "--secret-file", "@"+secretFile)
@@ -75,8 +75,9 @@ func readWebhookTarget(in io.Reader, t *adminv1.WebhookTarget, secretFile string
 	return err
 }
 
-// textOf does not repeat the name of a file, which by a slip may be the secret.
-func valueOrFile(in io.Reader, what, given string) (string, error) {
+// valueOrFile returns given, or the contents of a file if given is @FILE or @-. Its errors omit the path, because the
+// user may have passed the secret instead by mistake.
+func valueOrFile(in io.Reader, label, given string) (string, error) {
 	path, isFile := strings.CutPrefix(given, "@")
 	if !isFile {
 		return given, nil
@@ -84,7 +85,7 @@ func valueOrFile(in io.Reader, what, given string) (string, error) {
 	if path != "-" {
 		f, err := os.Open(path)
 		if err != nil {
-			return "", fmt.Errorf("%s: %w", what, errors.Unwrap(err))
+			return "", fmt.Errorf("%s: %w", label, errors.Unwrap(err))
 		}
 		defer f.Close()
 		in = f
@@ -93,11 +94,11 @@ func valueOrFile(in io.Reader, what, given string) (string, error) {
 	text := strings.TrimSpace(string(body))
 	switch {
 	case err != nil:
-		return "", fmt.Errorf("%s: %w", what, err)
+		return "", fmt.Errorf("%s: %w", label, err)
 	case text == "":
-		return "", fmt.Errorf("%s: the file is empty", what)
+		return "", fmt.Errorf("%s: the file is empty", label)
 	case len(body) > maxWebhookFileSize, strings.ContainsAny(text, "\x00\ufffd"):
-		return "", fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", what, maxWebhookFileSize)
+		return "", fmt.Errorf("%s: expected a file of at most %d bytes of text: save it as UTF-8", label, maxWebhookFileSize)
 	}
 	return text, nil
 }

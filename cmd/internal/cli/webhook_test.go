@@ -8,7 +8,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// acceptingNode is a node that agrees.
+// acceptingNode accepts every webhook request.
 type acceptingNode struct{ webhookClient }
 
 func (acceptingNode) CreateWebhook(context.Context, *adminv1.CreateWebhookRequest) (*adminv1.CreateWebhookResponse, error) {

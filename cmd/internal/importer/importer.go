@@ -1,9 +1,19 @@
-// Package importer has the verbs `pontoon import registry` and `pontoon import layout`. This process reads the source, with the
-// logins and the network of who runs it, and pushes to /v2/ of a node's socket or of --registry. So a node judges an import as it
-// judges any push, and never connects anywhere for it.
+// Package importer copies images into Pontoon from another registry or an OCI layout. It implements `pontoon import
+// registry` and `pontoon import layout`.
 //
-// It promises that a run ends without an error only if both sides were compared after the copy, and agree in all that was selected.
-// It keeps no state: what is here already is the progress. It deletes nothing, on either side.
+// The calling process reads the source, with the credentials and network access of its user. It pushes through the
+// distribution API on a node's admin socket or at --registry. A node therefore validates an import like any other push,
+// and opens no connections for it.
+//
+// # Guarantees
+//
+//   - Except in a dry run, an import succeeds only if a comparison after the copy finds all selected images equal on both
+//     sides.
+//   - Nothing is deleted on either side.
+//
+// # Non-guarantees
+//
+//   - No progress is saved. A repeated import skips the content that the target already has.
 package importer
 
 import (
@@ -62,14 +72,14 @@ type InvalidError struct{ error }
 
 func invalidf(format string, args ...any) error { return &InvalidError{fmt.Errorf(format, args...)} }
 
-// Agent is the User-Agent of an import. What it looks up in Pontoon must not count as pulled.
+// Agent is the User-Agent of an import. Nodes do not count its requests as pulls.
 const Agent = "pontoon-import"
 
-// maxParallel bounds --parallel.
+// maxParallel is the maximum value of --parallel.
 const maxParallel = 64
 
-// plan checks all that can be checked without asking anybody.
-func (imp Importer) plan() (*run, error) {
+// newRun validates the options, without network access, and returns a run for them.
+func (imp Importer) newRun() (*run, error) {
 	switch {
 	case imp.Parallel < 1 || imp.Parallel > maxParallel:
 		return nil, invalidf("--parallel: got %d, expected 1 to %d", imp.Parallel, maxParallel)
@@ -80,14 +90,14 @@ func (imp Importer) plan() (*run, error) {
 	var errs [3]error
 	r.wanted, errs[0] = parseSelectors(imp.Images)
 	r.excluded, errs[1] = parseExclusions(imp.Exclude)
-	r.names, errs[2] = parseNames(imp.Prefix, imp.Rename)
+	r.names, errs[2] = parseNameMapping(imp.Prefix, imp.Rename)
 	if err := cmp.Or(errs[:]...); err != nil {
 		return nil, invalidf("%w", err)
 	}
 	return r, nil
 }
 
-func (imp Importer) open(ctx context.Context, c layout.Config) (*layout.Layout, error) {
+func (imp Importer) openLayout(ctx context.Context, c layout.Config) (*layout.Layout, error) {
 	defer imp.ClearProgress()
 	imp.ShowProgress("reading the layout")
 	l, err := layout.Open(ctx, c)
@@ -97,34 +107,34 @@ func (imp Importer) open(ctx context.Context, c layout.Config) (*layout.Layout, 
 	case errors.Is(err, layout.ErrNameless):
 		return nil, invalidf("%w: specify a repository with --as NAME", err)
 	case errors.Is(err, fs.ErrNotExist):
-		return nil, connect.NewError(connect.CodeNotFound, errors.New(plain(err.Error())))
+		return nil, connect.NewError(connect.CodeNotFound, errors.New(sanitize(err.Error())))
 	}
-	return nil, errors.New(plain(c.Path + ": " + err.Error()))
+	return nil, errors.New(sanitize(c.Path + ": " + err.Error()))
 }
 
 // FromRegistry imports from the registry at address. If caFile is empty, the system's and docker's CA certificates are trusted.
 func (imp Importer) FromRegistry(ctx context.Context, address, caFile string) error {
-	r, err := imp.plan()
+	r, err := imp.newRun()
 	if err != nil {
 		return err
 	}
-	source, err := imp.source(ctx, address, caFile)
+	source, err := imp.openSource(ctx, address, caFile)
 	if err != nil {
 		return err
 	}
 	defer source.close()
-	here, err := imp.target(ctx)
+	target, err := imp.openTarget(ctx)
 	if err != nil {
 		return err
 	}
-	defer here.close()
-	return imp.finish(ctx, r, source, here)
+	defer target.close()
+	return imp.finish(ctx, r, source, target)
 }
 
 // FromLayout imports from the OCI layout or archive at path, or from stdin if path is "-". If as is not empty, it is the NAME or
 // NAME:TAG that the images get.
 func (imp Importer) FromLayout(ctx context.Context, path, as string, stdin io.Reader) error {
-	r, err := imp.plan()
+	r, err := imp.newRun()
 	if err != nil {
 		return err
 	}
@@ -132,22 +142,22 @@ func (imp Importer) FromLayout(ctx context.Context, path, as string, stdin io.Re
 	if c.Repository, c.Tag, tagged = strings.Cut(as, ":"); as != "" && meta.ParseRepository(c.Repository) != nil || tagged && meta.ParseTag(c.Tag) != nil {
 		return invalidf("--as: got %q, expected NAME or NAME:TAG, the name in lower case and without a registry", as)
 	}
-	here, err := imp.target(ctx) // before an archive is unpacked, which may take long
+	target, err := imp.openTarget(ctx) // fail early: unpacking an archive may take long
 	if err != nil {
 		return err
 	}
-	defer here.close()
-	source, err := imp.open(ctx, c)
+	defer target.close()
+	source, err := imp.openLayout(ctx, c)
 	if err != nil {
 		return err
 	}
 	defer func() { _ = source.Close() }() // it was only read
-	return imp.finish(ctx, r, source, here)
+	return imp.finish(ctx, r, source, target)
 }
 
 // finish runs the import and reports how far it got, even if it was interrupted.
-func (imp Importer) finish(ctx context.Context, r *run, source origin, here *registry) error {
+func (imp Importer) finish(ctx context.Context, r *run, source imageSource, target *registry) error {
 	r.report = newReport(imp)
-	r.source, r.here = source, here
-	return r.report.end(r.all(ctx))
+	r.source, r.target = source, target
+	return r.report.end(r.copyAndCompare(ctx))
 }

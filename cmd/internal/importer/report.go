@@ -22,51 +22,53 @@ import (
 
 // summary is the output of -o json.
 type summary struct {
-	// Complete says that the run came to its end without a problem.
+	// Complete reports that the import finished without problems.
 	Complete bool `json:"complete"`
 	DryRun   bool `json:"dryRun"`
-	// Images were selected; for so many something was Copied; so many were Equal on both sides afterwards.
+	// Images counts the selected images, Copied those for which something was copied, and Equal those that matched
+	// afterwards.
 	Images int `json:"images"`
 	Copied int `json:"copied"`
 	Equal  int `json:"equal"`
-	// Manifests and Blobs were sent, the latter with so many Bytes; Mounted blobs were here already, in another repository.
-	Manifests int       `json:"manifests"`
-	Blobs     int       `json:"blobs"`
-	Mounted   int       `json:"mounted"`
-	Bytes     int64     `json:"bytes"`
-	Problems  []finding `json:"problems"`
-	Notes     []finding `json:"notes"`
-	// Error is what ended the run before its time.
+	// Manifests, Blobs and Bytes count what was sent. Mounted counts the blobs that another repository of the target
+	// already had.
+	Manifests int     `json:"manifests"`
+	Blobs     int     `json:"blobs"`
+	Mounted   int     `json:"mounted"`
+	Bytes     int64   `json:"bytes"`
+	Problems  []issue `json:"problems"`
+	Notes     []issue `json:"notes"`
+	// Error is the error that ended the import early.
 	Error string `json:"error,omitempty"`
 }
 
-// finding is about an image or a repository, by its name at the source.
-type finding struct {
-	Image   string `json:"image"`
-	Kind    kind   `json:"kind,omitempty"`
-	Message string `json:"message"`
+// issue is a problem or a note about an image or a repository, which has its name at the source.
+type issue struct {
+	Image   string      `json:"image"`
+	Kind    problemKind `json:"kind,omitempty"`
+	Message string      `json:"message"`
 }
 
-// kind sorts problems by what helps.
-type kind string
+// problemKind classifies problems by their remedy.
+type problemKind string
 
 const (
-	kindFailed      kind = "failed"
-	kindIncomplete  kind = "incomplete"
-	kindUnavailable kind = "unavailable"
-	kindMissing     kind = "missing"
-	kindChanged     kind = "changed"
-	kindDiffers     kind = "differs"
+	kindFailed      problemKind = "failed"
+	kindIncomplete  problemKind = "incomplete"
+	kindUnavailable problemKind = "unavailable"
+	kindMissing     problemKind = "missing"
+	kindChanged     problemKind = "changed"
+	kindDiffers     problemKind = "differs"
 )
 
-// outcome is what a kind of problem means for the run.
+// outcome is the status code and the advice for a kind of problem.
 type outcome struct {
-	kind   kind
+	kind   problemKind
 	code   connect.Code
 	advice string
 }
 
-// outcomes are worst first: the first that a run has gives its exit code.
+// outcomes returns all outcomes, most severe first. The most severe problem of an import determines its exit code.
 func outcomes() []outcome {
 	return []outcome{
 		{kindFailed, connect.CodeUnknown, "failed"},
@@ -79,7 +81,7 @@ func outcomes() []outcome {
 	}
 }
 
-func kindOf(err error) kind {
+func classify(err error) problemKind {
 	switch {
 	case errors.Is(err, transfer.ErrDiffers):
 		return kindDiffers
@@ -95,70 +97,70 @@ func kindOf(err error) kind {
 	return kindFailed
 }
 
-// drawEvery is how often the line of progress is written anew.
-const drawEvery = 200 * time.Millisecond
+// progressInterval is the minimum time between updates of the progress line.
+const progressInterval = 200 * time.Millisecond
 
-// report tells how a run goes: a line for each image that was copied or failed, and a summary. Safe for concurrent use.
+// report prints a line for each image that was copied or failed, and a summary. It is safe for concurrent use.
 type report struct {
 	showJSON func(any) error
 	out, err io.Writer
 	show     func(string)
 	clear    func()
 
-	mu sync.Mutex // guards what follows, and the streams
+	mu sync.Mutex // guards the fields below and the output streams
 	summary
-	// told has the names of the problems, and of what was passed over.
-	told map[string]bool
-	// inARow counts the problems of unavailability since anything else happened to an image.
-	inARow                   int
+	// reported has the names of the images and repositories that failed or were skipped.
+	reported map[string]bool
+	// unavailableStreak counts the consecutive images that failed because the source or target was unavailable.
+	unavailableStreak        int
 	phase                    string
 	repository, repositories int
-	flowed                   int64
-	drawn                    time.Time
+	bytesSent                int64
+	lastDrawn                time.Time
 }
 
 func newReport(p Importer) *report {
-	r := &report{showJSON: p.ShowJSON, out: p.Stdout, err: p.Stderr, show: p.ShowProgress, clear: p.ClearProgress, told: map[string]bool{}, phase: "copying"}
-	r.summary = summary{DryRun: p.DryRun, Problems: []finding{}, Notes: []finding{}}
+	r := &report{showJSON: p.ShowJSON, out: p.Stdout, err: p.Stderr, show: p.ShowProgress, clear: p.ClearProgress, reported: map[string]bool{}, phase: "copying"}
+	r.summary = summary{DryRun: p.DryRun, Problems: []issue{}, Notes: []issue{}}
 	if p.ShowJSON != nil {
 		r.out, r.err = io.Discard, io.Discard
 	}
 	return r
 }
 
-// nameOf is as the source has it.
-func nameOf(im transfer.Image) string {
+// imageName returns the name of an image at the source.
+func imageName(im transfer.Image) string {
 	if im.Tag == "" {
 		return im.From + "@" + im.Digest.String()
 	}
 	return im.From + ":" + im.Tag
 }
 
-// update changes the report, and shows that now and then.
+// update calls change with r.mu held, and redraws the progress line at most once per progressInterval.
 func (r *report) update(change func()) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if change(); time.Since(r.drawn) >= drawEvery {
-		r.drawn = time.Now()
+	if change(); time.Since(r.lastDrawn) >= progressInterval {
+		r.lastDrawn = time.Now()
 		r.show(fmt.Sprintf("%s: repository %d of %d, %s, %s sent, %d compared, %s", r.phase, r.repository, r.repositories,
-			verb.Count(r.Images, "image"), units.Bytes(r.flowed), r.Equal, verb.Count(len(r.Problems), "problem")))
+			verb.Count(r.Images, "image"), units.Bytes(r.bytesSent), r.Equal, verb.Count(len(r.Problems), "problem")))
 	}
 }
 
-// say is for whoever holds mu.
-func (r *report) say(w io.Writer, format string, args ...any) {
+// printLine clears the progress line and prints a line. The caller must hold r.mu.
+func (r *report) printLine(w io.Writer, format string, args ...any) {
 	r.clear()
-	verb.Say(w, "%s", plain(fmt.Sprintf(format, args...)))
+	verb.Say(w, "%s", sanitize(fmt.Sprintf(format, args...)))
 }
 
-func (r *report) sent(bytes int64) { r.update(func() { r.flowed += bytes }) }
+func (r *report) sent(bytes int64) { r.update(func() { r.bytesSent += bytes }) }
 func (r *report) comparing()       { r.update(func() { r.phase = "comparing" }) }
-func (r *report) equal()           { r.update(func() { r.Equal, r.inARow = r.Equal+1, 0 }) }
-func (r *report) reached(n, of int) {
+func (r *report) equal()           { r.update(func() { r.Equal, r.unavailableStreak = r.Equal+1, 0 }) }
+func (r *report) startRepository(n, of int) {
 	r.update(func() { r.repository, r.repositories = n, of })
 }
 
-// copied counts what was written, also by a copy that failed.
+// copied records the result of a copy. It also counts the content that a failed copy has written.
 func (r *report) copied(im transfer.Image, result transfer.Result, err error) {
 	r.update(func() {
 		r.Images++
@@ -166,110 +168,110 @@ func (r *report) copied(im transfer.Image, result transfer.Result, err error) {
 		if err != nil {
 			return
 		}
-		r.inARow = 0
+		r.unavailableStreak = 0
 		for _, note := range result.Notes {
-			r.Notes = append(r.Notes, finding{Image: plain(nameOf(im)), Message: plain(note)})
-			r.say(r.err, "warning: %s: %s", nameOf(im), note)
+			r.Notes = append(r.Notes, issue{Image: sanitize(imageName(im)), Message: sanitize(note)})
+			r.printLine(r.err, "warning: %s: %s", imageName(im), note)
 		}
 		if !result.Changed() {
 			return
 		}
 		r.Copied++
 		im.From = im.To
-		line := fmt.Sprintf("%s %s  %.19s  %s", r.verb(), nameOf(im), result.Digest, units.Bytes(result.Bytes))
+		line := fmt.Sprintf("%s %s  %.19s  %s", r.action(), imageName(im), result.Digest, units.Bytes(result.Bytes))
 		if result.Was != "" && result.Was != result.Digest {
 			line += fmt.Sprintf(", replacing %.19s", result.Was)
 		}
-		r.say(r.out, "%s", line)
+		r.printLine(r.out, "%s", line)
 	})
 }
 
-// passOver warns of an image that is neither copied nor compared.
-func (r *report) passOver(im transfer.Image, why string) {
+// skip records and prints a warning for an image that is neither copied nor compared.
+func (r *report) skip(im transfer.Image, reason string) {
 	r.update(func() {
-		r.told[nameOf(im)], r.Notes = true, append(r.Notes, finding{Image: plain(nameOf(im)), Message: why})
-		r.say(r.err, "warning: %s: %s", nameOf(im), why)
+		r.reported[imageName(im)], r.Notes = true, append(r.Notes, issue{Image: sanitize(imageName(im)), Message: reason})
+		r.printLine(r.err, "warning: %s: %s", imageName(im), reason)
 	})
 }
 
-func (r *report) verb() string {
+func (r *report) action() string {
 	if r.DryRun {
 		return "would copy"
 	}
 	return "copied"
 }
 
-// problem notes the first of a name, and answers how many in a row were of unavailability.
-func (r *report) problem(name string, err error) (inARow int) {
+// problem records the first error for a name, and returns the updated unavailableStreak.
+func (r *report) problem(name string, err error) (streak int) {
 	r.update(func() {
-		if r.told[name] {
+		if r.reported[name] {
 			return
 		}
-		r.told[name] = true
-		f := finding{plain(name), kindOf(err), plain(err.Error())}
-		if r.inARow++; f.Kind != kindUnavailable {
-			r.inARow = 0
+		r.reported[name] = true
+		f := issue{sanitize(name), classify(err), sanitize(err.Error())}
+		if r.unavailableStreak++; f.Kind != kindUnavailable {
+			r.unavailableStreak = 0
 		}
-		r.Problems, inARow = append(r.Problems, f), r.inARow
-		r.say(r.err, "%s: %s", f.Image, f.Message)
+		r.Problems, streak = append(r.Problems, f), r.unavailableStreak
+		r.printLine(r.err, "%s: %s", f.Image, f.Message)
 	})
-	return inARow
+	return streak
 }
 
-// failed says whether a problem of the image has been told.
+// failed reports whether the image has failed or was skipped.
 func (r *report) failed(im transfer.Image) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	return r.told[nameOf(im)]
+	return r.reported[imageName(im)]
 }
 
-// end writes the summary, when all else is over, and answers the error that gives the exit code.
+// end prints the summary and returns the error that determines the exit code. All copies must have finished.
 func (r *report) end(cause error) error {
 	r.clear()
-	err := r.verdict(cause)
+	err := r.finalError(cause)
 	if r.Complete = err == nil; cause != nil {
-		r.Error = plain(cause.Error())
+		r.Error = sanitize(cause.Error())
 	}
 	if r.showJSON != nil {
-		slices.SortFunc(r.Problems, func(a, b finding) int { return cmp.Compare(a.Image, b.Image) })
+		slices.SortFunc(r.Problems, func(a, b issue) int { return cmp.Compare(a.Image, b.Image) })
 		return cmp.Or(r.showJSON(r.summary), err)
 	}
-	r.say(r.out, "%s %d of %s: %s, %s with %s, %d mounted", r.verb(), r.Copied, verb.Count(r.Images, "image"),
+	r.printLine(r.out, "%s %d of %s: %s, %s with %s, %d mounted", r.action(), r.Copied, verb.Count(r.Images, "image"),
 		verb.Count(r.Manifests, "manifest"), verb.Count(r.Blobs, "blob"), units.Bytes(r.Bytes), r.Mounted)
 	if cause == nil && !r.DryRun {
-		r.say(r.out, "compared: %s equal on both sides", verb.Count(r.Equal, "image"))
+		r.printLine(r.out, "compared: %s equal on both sides", verb.Count(r.Equal, "image"))
 	}
 	return err
 }
 
-func (r *report) verdict(cause error) error {
+func (r *report) finalError(cause error) error {
 	switch {
 	case errors.Is(cause, context.Canceled):
 		return errors.New("the import was interrupted: run it again to continue")
 	case transfer.Passing(cause):
-		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s. Run the import again to continue; --retry-timeout sets how long it retries", plain(cause.Error())))
+		return connect.NewError(connect.CodeUnavailable, fmt.Errorf("%s. Run the import again to continue; --retry-timeout sets how long it retries", sanitize(cause.Error())))
 	case cause != nil:
-		return errors.New(plain(cause.Error()))
+		return errors.New(sanitize(cause.Error()))
 	}
-	counts := map[kind]int{}
+	counts := map[problemKind]int{}
 	for _, p := range r.Problems {
 		counts[p.Kind]++
 	}
 	var code connect.Code
-	var said []string
+	var parts []string
 	for _, o := range outcomes() {
 		if counts[o.kind] > 0 {
-			code, said = cmp.Or(code, o.code), append(said, fmt.Sprintf("%d %s", counts[o.kind], o.advice))
+			code, parts = cmp.Or(code, o.code), append(parts, fmt.Sprintf("%d %s", counts[o.kind], o.advice))
 		}
 	}
-	if said == nil {
+	if parts == nil {
 		return nil
 	}
-	return connect.NewError(code, errors.New("the import is incomplete: "+strings.Join(said, "; ")))
+	return connect.NewError(code, errors.New("the import is incomplete: "+strings.Join(parts, "; ")))
 }
 
-// plain makes text that others have chosen, such as the names in an archive, fit for a line of a terminal.
-func plain(text string) string {
+// sanitize makes untrusted text, such as a name in an archive, safe to print on one line. It also redacts secrets.
+func sanitize(text string) string {
 	return strings.Map(func(r rune) rune {
 		if !unicode.IsPrint(r) {
 			return '?'

@@ -15,30 +15,31 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// run is one import: two walks over the source, the first to copy and the second to compare.
+// run is one import. It walks the source twice: first to copy, then to compare.
 type run struct {
 	Options
 	wanted, excluded []selector
-	names            names
-	source           origin
-	here             *registry
+	names            nameMapping
+	source           imageSource
+	target           *registry
 	report           *report
-	// signatures has, by the name of a repository that was listed, the set of its tags that belong to another image.
+	// signatures maps each listed repository to the set of its tags that are attached to another image, such as cosign's.
 	signatures sync.Map
 	// undatedSource is set once the source has turned out not to report push times.
 	undatedSource atomic.Bool
 }
 
-// all answers what ended the run before its time. What is wrong with one image is in the report.
-func (r *run) all(ctx context.Context) error {
+// copyAndCompare runs the import, and returns an error only if it ended early. Problems with single images are in the
+// report.
+func (r *run) copyAndCompare(ctx context.Context) error {
 	copier := transfer.New(transfer.Config{
-		Source: listed{r.source, &r.signatures}, Target: pontoon{r.here},
+		Source: listedSource{r.source, &r.signatures}, Target: pontoonTarget{r.target},
 		Parallel: r.Parallel, Patience: r.RetryTimeout, Dry: r.DryRun, Sent: r.report.sent, PushTime: r.pushTime,
 	})
 	err := r.walk(ctx, func(ctx context.Context, im transfer.Image) error {
 		result, err := copier.Copy(ctx, im)
-		if errors.Is(err, transfer.ErrGone) && result.Digest == "" && !r.named(im) {
-			r.report.passOver(im, "the source lists this tag, but cannot return it")
+		if errors.Is(err, transfer.ErrGone) && result.Digest == "" && !r.isNamedExactly(im) {
+			r.report.skip(im, "the source lists this tag, but cannot return it")
 			return nil
 		}
 		r.report.copied(im, result, err)
@@ -60,40 +61,40 @@ func (r *run) all(ctx context.Context) error {
 	})
 }
 
-// named says whether an image was asked for by its very name.
-func (r *run) named(im transfer.Image) bool {
+// isNamedExactly reports whether an image was selected by its exact name rather than by a pattern.
+func (r *run) isNamedExactly(im transfer.Image) bool {
 	return slices.ContainsFunc(r.wanted, func(s selector) bool { return s.name == im.From && s.tag == im.Tag })
 }
 
-// errChanged is what the comparison finds after a copy that went well.
+// errChanged reports that the comparison found a difference after a successful copy.
 var errChanged = errors.New("it was pushed, moved or deleted during the import")
 
 func (r *run) compare(ctx context.Context, im transfer.Image) error {
 	if im.Tag == "" {
-		_, err := r.here.Manifest(ctx, im.To, im.Digest)
+		_, err := r.target.Manifest(ctx, im.To, im.Digest)
 		if transfer.Absent(err) {
 			return fmt.Errorf("%w: it is missing from this registry", errChanged)
 		}
 		return err
 	}
-	there, err := r.source.Resolve(ctx, im.From, im.Tag)
+	atSource, err := r.source.Resolve(ctx, im.From, im.Tag)
 	if transfer.Absent(err) {
 		return fmt.Errorf("%w: the source no longer has it", errChanged)
 	}
 	if err != nil {
 		return err
 	}
-	switch here, err := r.here.Resolve(ctx, im.To, im.Tag); {
+	switch inTarget, err := r.target.Resolve(ctx, im.To, im.Tag); {
 	case transfer.Absent(err):
 		return fmt.Errorf("%w: it is missing from this registry", errChanged)
-	case err == nil && here != there:
-		return fmt.Errorf("%w: it is %s here, and %s at the source", errChanged, here, there)
+	case err == nil && inTarget != atSource:
+		return fmt.Errorf("%w: it is %s here, and %s at the source", errChanged, inTarget, atSource)
 	default:
 		return err
 	}
 }
 
-// walk calls visit for each image that is selected, several at once. It holds the tags of one repository at a time.
+// walk calls visit for each selected image, in parallel. It keeps the tags of only one repository in memory at a time.
 func (r *run) walk(ctx context.Context, visit func(context.Context, transfer.Image) error) error {
 	repositories, err := r.repositories(ctx)
 	if err != nil {
@@ -104,16 +105,16 @@ func (r *run) walk(ctx context.Context, visit func(context.Context, transfer.Ima
 	g.Go(func() error {
 		matched := map[string]bool{}
 		for i, repository := range repositories {
-			r.report.reached(i+1, len(repositories))
+			r.report.startRepository(i+1, len(repositories))
 			images, err := r.images(ctx, repository, matched)
-			if err := r.judge(ctx, repository, err); err != nil {
+			if err := r.handleError(ctx, repository, err); err != nil {
 				return err
 			}
 			for _, im := range images {
 				if ctx.Err() != nil {
 					return context.Cause(ctx)
 				}
-				g.Go(func() error { return r.judge(ctx, nameOf(im), visit(ctx, im)) })
+				g.Go(func() error { return r.handleError(ctx, imageName(im), visit(ctx, im)) })
 			}
 		}
 		for _, s := range r.wanted {
@@ -128,14 +129,15 @@ func (r *run) walk(ctx context.Context, visit func(context.Context, transfer.Ima
 
 var errUnmatched = fmt.Errorf("%w: no image matches this name", transfer.ErrGone)
 
-// judge reports the error of one image or repository. It answers it if all others would fail alike, each after its patience.
-func (r *run) judge(ctx context.Context, name string, err error) error {
+// handleError records the error of one image or repository. It returns an error, which ends the import, if the remaining
+// images would fail in the same way, each after its own retry timeout.
+func (r *run) handleError(ctx context.Context, name string, err error) error {
 	switch {
 	case err == nil:
 		return nil
 	case ctx.Err() != nil:
 		return context.Cause(ctx)
-	case errors.Is(err, remote.ErrLimited), transfer.Passing(err) && !r.bothAnswer(ctx):
+	case errors.Is(err, remote.ErrLimited), transfer.Passing(err) && !r.bothRespond(ctx):
 		return fmt.Errorf("%s: %w", name, err)
 	}
 	if r.report.problem(name, err) > maxUnavailable {
@@ -144,24 +146,25 @@ func (r *run) judge(ctx context.Context, name string, err error) error {
 	return nil
 }
 
-// maxUnavailable is how many images in a row may find a side unavailable that answers /v2/, as one without its store does.
+// maxUnavailable is how many consecutive images may fail as unavailable although both registries respond to /v2/. That
+// happens when a registry has lost its storage.
 const maxUnavailable = 16
 
-func (r *run) bothAnswer(ctx context.Context) bool {
+func (r *run) bothRespond(ctx context.Context) bool {
 	source, remote := r.source.(*registry)
-	return r.here.Ping(ctx) == nil && (!remote || source.Ping(ctx) == nil)
+	return r.target.Ping(ctx) == nil && (!remote || source.Ping(ctx) == nil)
 }
 
-// repositories asks for the catalog only if a pattern needs it.
+// repositories returns the selected repositories. It reads the catalog only if a pattern requires that.
 func (r *run) repositories(ctx context.Context) (all []string, err error) {
-	if slices.ContainsFunc(r.wanted, selector.pattern) {
+	if slices.ContainsFunc(r.wanted, selector.isPattern) {
 		err = transfer.Insist(ctx, r.RetryTimeout, func() (err error) {
 			all, err = r.source.Repositories(ctx)
 			return err
 		})
 	}
 	for _, s := range r.wanted {
-		if !s.pattern() {
+		if !s.isPattern() {
 			all = append(all, s.name)
 		}
 	}
@@ -171,37 +174,38 @@ func (r *run) repositories(ctx context.Context) (all []string, err error) {
 	}), err
 }
 
-func covering(all []selector, repository string) (some []selector) {
+func covering(all []selector, repository string) (matching []selector) {
 	for _, s := range all {
 		if s.covers(repository) {
-			some = append(some, s)
+			matching = append(matching, s)
 		}
 	}
-	return some
+	return matching
 }
 
-// images lists what is selected of a repository, and notes the selectors that have found something.
+// images returns the selected images of a repository, and records in matched which selectors found one.
 func (r *run) images(ctx context.Context, repository string, matched map[string]bool) (all []transfer.Image, err error) {
 	wanted, excluded := covering(r.wanted, repository), covering(r.excluded, repository)
 	tags, untagged, err := r.list(ctx, repository, wanted)
 	add := func(tag string, d meta.Digest) {
 		taken := false
 		for _, s := range wanted {
-			if s.takes(tag) || d != "" && s.digest == d {
+			if s.matchesTag(tag) || d != "" && s.digest == d {
 				matched[s.text], taken = true, true
 			}
 		}
-		if taken && !slices.ContainsFunc(excluded, func(s selector) bool { return s.takes(tag) }) {
+		if taken && !slices.ContainsFunc(excluded, func(s selector) bool { return s.matchesTag(tag) }) {
 			all = append(all, transfer.Image{From: repository, Tag: tag, Digest: d, Overwrite: r.Overwrite})
 		}
 	}
 	if err != nil {
 		for _, s := range wanted {
-			matched[s.text] = true // that is not known, and the error says more
+			matched[s.text] = true // unknown, and the listing error is more useful
 		}
 		return nil, err
 	}
-	// Signatures come with their images. Those that are left at the end have lost theirs, or belong to one without a tag.
+	// Signature tags go last, because they are copied with their images. Only those whose image is missing or untagged
+	// remain.
 	for _, last := range []bool{false, true} {
 		for _, tag := range tags {
 			if last == (meta.SubjectOfTag(tag) != "") {
@@ -212,7 +216,7 @@ func (r *run) images(ctx context.Context, repository string, matched map[string]
 	for _, d := range untagged {
 		add("", d)
 	}
-	to, err := r.names.of(repository)
+	to, err := r.names.targetName(repository)
 	if err != nil && len(all) > 0 {
 		return nil, err
 	}
@@ -222,9 +226,9 @@ func (r *run) images(ctx context.Context, repository string, matched map[string]
 	return all, nil
 }
 
-// list has what the selectors name, and what the source lists if one of them needs that.
+// list returns the tags and digests that the selectors name, and the source's listing if a selector requires it.
 func (r *run) list(ctx context.Context, repository string, wanted []selector) (tags []string, untagged []meta.Digest, err error) {
-	if slices.ContainsFunc(wanted, selector.lists) {
+	if slices.ContainsFunc(wanted, selector.needsListing) {
 		err = transfer.Insist(ctx, r.RetryTimeout, func() (err error) {
 			tags, untagged, err = r.source.Images(ctx, repository)
 			return err
@@ -244,7 +248,7 @@ func (r *run) list(ctx context.Context, repository string, wanted []selector) (t
 	for _, s := range wanted {
 		if s.digest != "" {
 			untagged = append(untagged, s.digest)
-		} else if !s.lists() {
+		} else if !s.needsListing() {
 			tags = append(tags, s.tag)
 		}
 	}
@@ -253,14 +257,15 @@ func (r *run) list(ctx context.Context, repository string, wanted []selector) (t
 	return slices.Compact(tags), slices.Compact(untagged), nil
 }
 
-// listed spares the source three requests for each manifest: which of cosign's tags there are, its list has said.
-type listed struct {
+// listedSource saves three requests to the source for each manifest. It uses the tag list to know which cosign tags do
+// not exist.
+type listedSource struct {
 	transfer.Source
 	signatures *sync.Map
 }
 
 // Resolve implements transfer.Reader.
-func (l listed) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
+func (l listedSource) Resolve(ctx context.Context, repository, tag string) (meta.Digest, error) {
 	if known, ok := l.signatures.Load(repository); ok && meta.SubjectOfTag(tag) != "" && !known.(map[string]bool)[tag] {
 		return "", remote.ErrNotFound
 	}

@@ -17,7 +17,7 @@ type selector struct {
 	digest          meta.Digest
 }
 
-// parseSelectors answers the selector of all for none.
+// parseSelectors parses the IMAGES arguments. Without arguments, it returns a selector for all images.
 func parseSelectors(texts []string) (all []selector, err error) {
 	if len(texts) == 0 {
 		texts = []string{policy.Everything}
@@ -47,16 +47,17 @@ func parseExclusions(texts []string) (all []selector, err error) {
 }
 
 func parseSelector(text string) (s selector, err error) {
-	s.text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) // as xargs passes a line of a list from Windows
+	s.text = strings.TrimSpace(strings.TrimPrefix(text, "\ufeff")) // xargs keeps the BOM and CR of a Windows file
 	name, digest, pinned := strings.Cut(s.text, "@")
 	var tagged bool
 	s.name, s.tag, tagged = strings.Cut(name, ":")
-	// A pattern of rights names its project. Here it may be any: what stands before it changes no rule of its grammar.
+	// An access pattern must start with a project, but a selector need not. The prefix "x/" changes no other rule of the
+	// syntax.
 	switch {
 	case policy.CheckPattern("x/"+s.name) != nil:
 		return s, fmt.Errorf("got %q, expected a lowercase repository name, where * matches any characters except a slash, "+
 			"and a final ** matches all nested repositories", text)
-	case pinned && (tagged || s.pattern()):
+	case pinned && (tagged || s.isPattern()):
 		return s, fmt.Errorf("got %q, expected a digest after one repository, without a tag", text)
 	case pinned:
 		s.digest, err = meta.ParseDigest(digest)
@@ -66,28 +67,29 @@ func parseSelector(text string) (s selector, err error) {
 	return s, err
 }
 
-func (s selector) pattern() bool { return strings.Contains(s.name, "*") }
+func (s selector) isPattern() bool { return strings.Contains(s.name, "*") }
 
-// lists says whether the tags of a repository must be listed for it.
-func (s selector) lists() bool {
-	return s.digest == "" && (s.tag == "" || strings.Contains(s.tag, "*") || s.pattern())
+// needsListing reports whether the selector requires listing the tags of a repository.
+func (s selector) needsListing() bool {
+	return s.digest == "" && (s.tag == "" || strings.Contains(s.tag, "*") || s.isPattern())
 }
 
 func (s selector) covers(repository string) bool { return policy.Covers([]string{s.name}, repository) }
 
-// takes is true for all tags if the selector names none, and then for the empty one too.
-func (s selector) takes(tag string) bool {
+// matchesTag reports whether the selector matches a tag. A selector without a tag or digest matches every tag, and also
+// "", which stands for an untagged manifest.
+func (s selector) matchesTag(tag string) bool {
 	return s.digest == "" && (s.tag == "" || tag != "" && policy.MatchesTag([]string{s.tag}, tag))
 }
 
-// names says what a repository of the source is called here.
-type names struct {
+// nameMapping maps repository names at the source to names in the target.
+type nameMapping struct {
 	prefix string
-	// renames are longest first.
+	// renames holds (OLD, NEW) pairs, with the longest OLD first.
 	renames [][2]string
 }
 
-func parseNames(prefix string, renames []string) (n names, err error) {
+func parseNameMapping(prefix string, renames []string) (n nameMapping, err error) {
 	if n.prefix = strings.TrimSuffix(prefix, "/"); prefix != "" {
 		if err := meta.ParseRepository(n.prefix); err != nil {
 			return n, fmt.Errorf("--prefix: %w", err)
@@ -109,14 +111,14 @@ func parseNames(prefix string, renames []string) (n names, err error) {
 	return n, nil
 }
 
-func (n names) of(repository string) (string, error) {
+func (n nameMapping) targetName(repository string) (string, error) {
 	for _, r := range n.renames {
 		if rest, ok := strings.CutPrefix(repository+"/", r[0]+"/"); ok {
 			repository = strings.Trim(r[1]+"/"+rest, "/")
 			break
 		}
 	}
-	// Before the prefix is joined, so that no name of an archive climbs out of it.
+	// Validate before joining the prefix, so that a name from an archive cannot escape it with "..".
 	if err := meta.ParseRepository(repository); err != nil {
 		return "", fmt.Errorf("%w; use --rename to choose another name", err)
 	}

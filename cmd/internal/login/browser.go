@@ -24,10 +24,11 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
+// CallbackPath is the path on loopback that the browser is redirected to after a login.
 const CallbackPath = "/callback"
 
-// browser is the command that opens a URL; nil if there is none.
-func browser() []string {
+// browserCommand returns the command that opens a URL, or nil if there is none.
+func browserCommand() []string {
 	command := strings.Fields(os.Getenv("BROWSER"))
 	switch {
 	case len(command) > 0:
@@ -44,57 +45,58 @@ func browser() []string {
 	return command
 }
 
-// visit shows an address, and starts a browser that outlives this program.
-func visit(ctx context.Context, address string, say io.Writer) {
-	verb.Say(say, "Log in with a browser at\n  %s", Printable(address))
-	if command := browser(); command != nil {
+// openBrowser prints a URL and, if possible, opens it in a browser that keeps running after this program exits.
+func openBrowser(ctx context.Context, address string, prompts io.Writer) {
+	verb.Say(prompts, "Log in with a browser at\n  %s", Printable(address))
+	if command := browserCommand(); command != nil {
 		if err := exec.CommandContext(context.WithoutCancel(ctx), command[0], append(command[1:], address)...).Start(); err != nil {
-			verb.Say(say, "Open the URL manually: %v", err)
+			verb.Say(prompts, "Open the URL manually: %v", err)
 		}
 	}
 }
 
-// byBrowser is the code flow of RFC 8252, with PKCE, state and nonce.
-func byBrowser(ctx context.Context, c *oauth2.Config, port uint16, say io.Writer) (string, error) {
+// browserFlow returns an ID token from the authorization code flow of RFC 8252, with PKCE, state and nonce.
+func browserFlow(ctx context.Context, c *oauth2.Config, port uint16, prompts io.Writer) (string, error) {
 	l, err := new(net.ListenConfig).Listen(ctx, "tcp", fmt.Sprintf("127.0.0.1:%d", port))
 	if err != nil {
 		return "", fmt.Errorf("%w: choose another --port, or use --device", err)
 	}
 	c.RedirectURL = "http://" + l.Addr().String() + CallbackPath
 	state, nonce, verifier := rand.Text(), rand.Text(), oauth2.GenerateVerifier()
-	visit(ctx, c.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), oauth2.SetAuthURLParam("nonce", nonce)), say)
-	answer, err := awaitBrowser(ctx, l, state)
+	openBrowser(ctx, c.AuthCodeURL(state, oauth2.S256ChallengeOption(verifier), oauth2.SetAuthURLParam("nonce", nonce)), prompts)
+	response, err := awaitCallback(ctx, l, state)
 	if err != nil {
 		return "", err
 	}
-	if answer.Get("code") == "" {
-		return "", fmt.Errorf("the identity provider denied the login: %s %s", answer.Get("error"), answer.Get("error_description"))
+	if response.Get("code") == "" {
+		return "", fmt.Errorf("the identity provider denied the login: %s %s", response.Get("error"), response.Get("error_description"))
 	}
-	granted, err := c.Exchange(ctx, answer.Get("code"), oauth2.VerifierOption(verifier))
+	granted, err := c.Exchange(ctx, response.Get("code"), oauth2.VerifierOption(verifier))
 	if err != nil {
 		return "", err
 	}
-	token, err := idTokenOf(granted)
-	if err == nil && nonceOf(token) != nonce {
+	token, err := extractIDToken(granted)
+	if err == nil && tokenNonce(token) != nonce {
 		return "", errors.New("the ID token belongs to another login: the nonce differs")
 	}
 	return token, err
 }
 
-// awaitBrowser answers the query of the first request with this state, and closes the listener. Others do not end the wait.
-func awaitBrowser(ctx context.Context, l net.Listener, state string) (url.Values, error) {
+// awaitCallback returns the query of the first request that has the expected state, and closes the listener. Other
+// requests are rejected and do not end the wait.
+func awaitCallback(ctx context.Context, l net.Listener, state string) (url.Values, error) {
 	const page = "You can close this page. The result of the login is shown in the terminal.\n"
-	answers := make(chan url.Values, 1)
-	server := &http.Server{ReadTimeout: callTime, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+	responses := make(chan url.Values, 1)
+	server := &http.Server{ReadTimeout: requestTimeout, Handler: http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != CallbackPath || subtle.ConstantTimeCompare([]byte(r.URL.Query().Get("state")), []byte(state)) != 1 {
 			http.Error(w, "This request does not belong to the current pontoon login.", http.StatusBadRequest)
 			return
 		}
 		w.Header().Set("Content-Length", strconv.Itoa(len(page)))
 		fmt.Fprint(w, page)
-		_ = http.NewResponseController(w).Flush() // the login does not need the page
+		_ = http.NewResponseController(w).Flush() // the login succeeds even if the page is not delivered
 		select {
-		case answers <- r.URL.Query():
+		case responses <- r.URL.Query():
 		default:
 		}
 	})}
@@ -104,15 +106,16 @@ func awaitBrowser(ctx context.Context, l net.Listener, state string) (url.Values
 	defer serving.Wait()
 	defer io.Closer(server).Close()
 	select {
-	case answer := <-answers:
-		return answer, nil
+	case response := <-responses:
+		return response, nil
 	case <-ctx.Done():
 		return nil, fmt.Errorf("wait for the browser: %w", context.Cause(ctx))
 	}
 }
 
-// nonceOf reads a compactJWT that came straight from its issuer. It is empty if there is none.
-func nonceOf(token string) string {
+// tokenNonce returns the nonce of a token that matches compactJWT, or "" if it has none. It does not verify the
+// signature: the token came directly from the issuer.
+func tokenNonce(token string) string {
 	var claims struct{ Nonce string }
 	payload, err := base64.RawURLEncoding.DecodeString(strings.TrimRight(strings.Split(token, ".")[1], "="))
 	if err != nil || json.Unmarshal(payload, &claims) != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-func tokenWith(nonce string) string {
+func tokenWithNonce(nonce string) string {
 	return "eyJhbGciOiJFUzI1NiJ9." + base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"nonce": %q}`, nonce)) + ".c2ln"
 }
 
@@ -37,15 +37,15 @@ func TestAnIssuerIsHeldToItsNameAndToHTTPS(t *testing.T) {
 		}
 		s.Close()
 	}
-	if _, err := secureURL("http://id.invalid", true); err == nil {
+	if _, err := parseSecureURL("http://id.invalid", true); err == nil {
 		t.Error("plain HTTP passes beyond loopback")
 	}
 }
 
-// screen hands on the query of each URL that is shown.
-type screen chan url.Values
+// urlRecorder sends the query of each printed URL to the channel.
+type urlRecorder chan url.Values
 
-func (s screen) Write(text []byte) (int, error) {
+func (s urlRecorder) Write(text []byte) (int, error) {
 	_, query, _ := strings.Cut(strings.TrimSpace(string(text)), "?")
 	values, err := url.ParseQuery(query)
 	s <- values
@@ -58,19 +58,19 @@ func TestTheBrowserFlowTakesOnlyItsOwnAnswer(t *testing.T) {
 	// The code is CHALLENGE.NONCE, so that the issuer need not remember them.
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if challenge, nonce, _ := strings.Cut(r.FormValue("code"), "."); challenge == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) {
-			io.WriteString(w, "access_token=a&id_token="+tokenWith(nonce))
+			io.WriteString(w, "access_token=a&id_token="+tokenWithNonce(nonce))
 		}
 	}))
 	defer s.Close()
-	for answer, want := range map[string]string{"code=CODE": "<nil>", "code=CODEx": "nonce differs", "error=access_denied": "denied the login: access_denied"} {
-		shown, done := make(screen), make(chan error)
+	for response, want := range map[string]string{"code=CODE": "<nil>", "code=CODEx": "nonce differs", "error=access_denied": "denied the login: access_denied"} {
+		shown, done := make(urlRecorder), make(chan error)
 		go func() {
-			_, err := byBrowser(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{AuthURL: s.URL, TokenURL: s.URL}}, 0, shown)
+			_, err := browserFlow(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{AuthURL: s.URL, TokenURL: s.URL}}, 0, shown)
 			done <- err
 		}()
 		q := <-shown
-		answer = strings.Replace(answer, "CODE", q.Get("code_challenge")+"."+q.Get("nonce"), 1)
-		for _, query := range []string{"code=foreign", "code=foreign&state=guess", answer + "&state=" + q.Get("state")} {
+		response = strings.Replace(response, "CODE", q.Get("code_challenge")+"."+q.Get("nonce"), 1)
+		for _, query := range []string{"code=foreign", "code=foreign&state=guess", response + "&state=" + q.Get("state")} {
 			res, err := http.Get(q.Get("redirect_uri") + "?" + query)
 			if err != nil {
 				t.Fatal(err)
@@ -78,7 +78,7 @@ func TestTheBrowserFlowTakesOnlyItsOwnAnswer(t *testing.T) {
 			res.Body.Close()
 		}
 		if err := <-done; !strings.Contains(fmt.Sprint(err), want) {
-			t.Errorf("%s: got %v, want %s", answer, err, want)
+			t.Errorf("%s: got %v, want %s", response, err, want)
 		}
 	}
 }
@@ -89,11 +89,11 @@ func TestTheDeviceFlowProvesThatItAskedForTheCode(t *testing.T) {
 		if r.FormValue("code_challenge_method") == "S256" {
 			fmt.Fprintf(w, `{"device_code": %q, "interval": 1}`, r.FormValue("code_challenge"))
 		} else if r.FormValue("device_code") == oauth2.S256ChallengeFromVerifier(r.FormValue("code_verifier")) {
-			io.WriteString(w, "access_token=a&id_token="+tokenWith(""))
+			io.WriteString(w, "access_token=a&id_token="+tokenWithNonce(""))
 		}
 	}))
 	defer s.Close()
-	if _, err := byDevice(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{DeviceAuthURL: s.URL, TokenURL: s.URL}}, io.Discard); err != nil {
+	if _, err := deviceFlow(t.Context(), &oauth2.Config{Endpoint: oauth2.Endpoint{DeviceAuthURL: s.URL, TokenURL: s.URL}}, io.Discard); err != nil {
 		t.Error(err)
 	}
 }

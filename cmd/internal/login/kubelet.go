@@ -9,12 +9,13 @@ import (
 
 const (
 	kubeletAPI = "credentialprovider.kubelet.k8s.io/v1"
-	// robotAnnotation of a service account chooses among the robots that trust it. noRobot is a user name that no robot can have.
+	// robotAnnotation on a service account selects one of the robot accounts that trust it. Without it, the user name is
+	// noRobot, which is not a valid robot name.
 	robotAnnotation = "pontoon/robot"
 	noRobot         = "_kubelet"
 )
 
-// kubeletRequest and KubeletResponse are those of k8s.io/kubelet/pkg/apis/credentialprovider/v1 (KEP-4412).
+// kubeletRequest is the CredentialProviderRequest of k8s.io/kubelet/pkg/apis/credentialprovider/v1 (KEP-4412).
 type kubeletRequest struct {
 	APIVersion  string            `json:"apiVersion"`
 	Kind        string            `json:"kind"`
@@ -23,6 +24,7 @@ type kubeletRequest struct {
 	Annotations map[string]string `json:"serviceAccountAnnotations"`
 }
 
+// KubeletResponse is the CredentialProviderResponse of the same API.
 type KubeletResponse struct {
 	APIVersion    string                `json:"apiVersion"`
 	Kind          string                `json:"kind"`
@@ -41,12 +43,12 @@ func RespondToKubelet(in io.Reader, host string) (KubeletResponse, error) {
 	if r.APIVersion != kubeletAPI || r.Kind != "CredentialProviderRequest" {
 		return KubeletResponse{}, fmt.Errorf("got a %.80q of %.80q, expected a CredentialProviderRequest of %s", r.Kind, r.APIVersion, kubeletAPI)
 	}
-	return r.answer(host), nil
+	return r.response(host), nil
 }
 
-// answer is never to be cached: so no pod pulls with the token of another or with an expired one, whatever cacheType says.
-// The kubelet keeps the tokens themselves.
-func (r kubeletRequest) answer(host string) KubeletResponse {
+// response returns the credentials for the request. Caching is disabled, so that no pod pulls with another pod's token or
+// an expired one, whatever cacheType is configured. The kubelet caches the tokens itself.
+func (r kubeletRequest) response(host string) KubeletResponse {
 	out := KubeletResponse{APIVersion: kubeletAPI, Kind: "CredentialProviderResponse", CacheKeyType: "Registry", CacheDuration: "0s"}
 	if r.Token != "" && strings.HasPrefix(r.Image, host+"/") {
 		robot := strings.TrimPrefix(strings.TrimSpace(r.Annotations[robotAnnotation]), "robot:")

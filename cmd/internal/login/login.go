@@ -1,7 +1,15 @@
-// Package login is the client's side of logging in by an ID token: the verbs login, logout and credential-provider.
+// Package login implements the client side of single sign-on. It exchanges an OIDC ID token for a registry secret, stores
+// the secret for docker and podman, and responds to the kubelet's credential provider requests.
 //
-// It promises that an ID token goes only to the registry that was named and is never stored, that nothing travels in the clear
-// beyond loopback or follows a redirect, and that a secret is printed only on request. It proves no token: the registry does.
+// # Guarantees
+//
+//   - An ID token is sent only to the named registry, and is never stored.
+//   - Requests use TLS, except on loopback, and never follow a redirect.
+//   - A secret is printed only on request.
+//
+// # Non-guarantees
+//
+//   - The package does not verify ID tokens. The registry does.
 package login
 
 import (
@@ -44,9 +52,9 @@ type Options struct {
 // Login exchanges an ID token for a secret and stores the secret for docker and podman. It returns the session and the names
 // of the credential files. Instructions for an interactive login are written to prompts.
 func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts io.Writer) (s auth.Session, stored []string, err error) {
-	var files loginFiles
+	var files credentialFiles
 	if !o.Print { // open the files first: a token can be exchanged only once, and a broken file must not waste it
-		if files, err = openFiles(r.Host()); err != nil {
+		if files, err = openCredentialFiles(r.Host()); err != nil {
 			return s, nil, err
 		}
 	}
@@ -62,7 +70,7 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 	if err := r.call(ctx, http.MethodPost, form, nil, &s); err != nil {
 		return s, nil, err
 	}
-	if err := o.keep(ctx, r, files, s); err != nil {
+	if err := o.storeSession(ctx, r, files, s); err != nil {
 		_, _ = r.revoke(ctx, credential{s.Username, s.Password}) // if this fails, the secret expires unused
 		return s, nil, err
 	}
@@ -74,25 +82,25 @@ func (o Options) idToken(ctx context.Context, r Registry, stdin io.Reader, promp
 	case o.TokenFile != "":
 		return readToken(stdin, o.TokenFile)
 	case o.Audience != "":
-		return fromGitHub(ctx, o.Audience)
+		return tokenFromGitHub(ctx, o.Audience)
 	}
-	return o.fromPerson(ctx, r, prompts)
+	return o.interactiveToken(ctx, r, prompts)
 }
 
-func (o Options) keep(ctx context.Context, r Registry, files loginFiles, s auth.Session) error {
+func (o Options) storeSession(ctx context.Context, r Registry, files credentialFiles, s auth.Session) error {
 	switch {
 	case s.Username == "" || s.Password == "":
 		return fmt.Errorf("%s responded to %s without a name and a secret", r.Host(), auth.LoginPath)
 	case o.Robot != "" && s.Username != o.Robot:
 		return fmt.Errorf("--robot: %s does not trust this ID token, which belongs to %s", o.Robot, Printable(s.Subject))
 	}
-	var former []credential
-	if !strings.HasPrefix(s.Subject, "robot:") { // jobs may share a file, and the other may be pushing
-		former, _ = files.erase(ctx, r.Host()) // store tells of a file that cannot be written
+	var previous []credential
+	if !strings.HasPrefix(s.Subject, "robot:") { // jobs may share a file, and another job may be pushing
+		previous, _ = files.erase(ctx, r.Host()) // store reports a file that cannot be written
 	}
 	err := files.store(ctx, r.Host(), credential{s.Username, s.Password})
-	for _, c := range former {
-		_, _ = r.revoke(ctx, c) // else it expires unused
+	for _, c := range previous {
+		_, _ = r.revoke(ctx, c) // if this fails, the secret expires unused
 	}
 	return err
 }
@@ -100,14 +108,14 @@ func (o Options) keep(ctx context.Context, r Registry, files loginFiles, s auth.
 // Logout removes the stored credentials, even if the registry is unreachable, and revokes a secret that was issued for an ID
 // token. It reports whether it removed and revoked anything.
 func (r Registry) Logout(ctx context.Context) (removed, revoked bool, err error) {
-	files, err := openFiles(r.Host())
+	files, err := openCredentialFiles(r.Host())
 	if err != nil {
 		return false, false, err
 	}
 	erased, failure := files.erase(ctx, r.Host())
 	for _, c := range erased {
-		ended, err := r.revoke(ctx, c)
-		if revoked = revoked || ended; err != nil && failure == nil {
+		wasRevoked, err := r.revoke(ctx, c)
+		if revoked = revoked || wasRevoked; err != nil && failure == nil {
 			failure = fmt.Errorf("the stored credentials were removed, but the secret stays valid until it expires: %s", err.Error())
 		}
 	}

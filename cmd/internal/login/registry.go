@@ -22,12 +22,12 @@ import (
 )
 
 const (
-	// callTime bounds one request to anybody, maxInput the bytes of an answer or a file.
-	callTime = 30 * time.Second
-	maxInput = 1 << 20
+	// requestTimeout limits each HTTP request. maxInput is the maximum size of a response or a file, in bytes.
+	requestTimeout = 30 * time.Second
+	maxInput       = 1 << 20
 )
 
-// Registry is the client of auth.LoginPath.
+// Registry is a client of a registry's login endpoint, auth.LoginPath.
 type Registry struct{ *remote.Client }
 
 type credential struct {
@@ -41,18 +41,18 @@ func Connect(ctx context.Context, host, caFile string) (Registry, error) {
 	return Registry{c}, err
 }
 
-// refusedError is an answer other than 200.
-type refusedError struct {
+// statusError is a response with a status other than 200.
+type statusError struct {
 	status int
 	reason string
 }
 
-func (e *refusedError) Error() string {
+func (e *statusError) Error() string {
 	return fmt.Sprintf("the registry responded with %d: %.500s", e.status, Printable(cmp.Or(e.reason, http.StatusText(e.status))))
 }
 
-func (r Registry) call(ctx context.Context, method string, form url.Values, as *credential, answer any) error {
-	ctx, cancel := context.WithTimeout(ctx, callTime)
+func (r Registry) call(ctx context.Context, method string, form url.Values, as *credential, response any) error {
+	ctx, cancel := context.WithTimeout(ctx, requestTimeout)
 	defer cancel()
 	req, err := http.NewRequestWithContext(ctx, method, r.URL()+auth.LoginPath, strings.NewReader(form.Encode()))
 	if err != nil {
@@ -68,39 +68,40 @@ func (r Registry) call(ctx context.Context, method string, form url.Values, as *
 	}
 	defer res.Body.Close()
 	if res.StatusCode == http.StatusOK {
-		return decode(res.Body, "the response from "+r.Host(), answer)
+		return decode(res.Body, "the response from "+r.Host(), response)
 	}
-	var said struct{ Details string }
-	_ = decode(res.Body, "", &said) // a proxy's refusal has none
+	var body struct{ Details string }
+	_ = decode(res.Body, "", &body) // an error from a proxy has no details
 	switch {
 	case res.StatusCode == http.StatusNotFound:
-		said.Details = "auth.oidc is not configured, or a proxy does not forward " + auth.LoginPath
+		body.Details = "auth.oidc is not configured, or a proxy does not forward " + auth.LoginPath
 	case res.StatusCode > http.StatusInternalServerError:
-		return connect.NewError(connect.CodeUnavailable, &refusedError{res.StatusCode, said.Details})
+		return connect.NewError(connect.CodeUnavailable, &statusError{res.StatusCode, body.Details})
 	}
-	return &refusedError{res.StatusCode, said.Details}
+	return &statusError{res.StatusCode, body.Details}
 }
 
-// revoke says whether it ended a secret. One that has ended, or that no trade gave, is no error. A password is not sent.
+// revoke revokes a secret and reports whether it did. A secret that is no longer valid, or was not issued for an ID
+// token, is not an error. An ordinary password is never sent.
 func (r Registry) revoke(ctx context.Context, c credential) (bool, error) {
-	if _, _, ours := policy.ParseSecret(c.Password); !ours {
+	if _, _, isSecret := policy.ParseSecret(c.Password); !isSecret {
 		return false, nil
 	}
 	err := r.call(ctx, http.MethodDelete, nil, &c, &struct{}{})
-	if no, ok := errors.AsType[*refusedError](err); ok && (no.status == http.StatusBadRequest || no.status == http.StatusUnauthorized) {
+	if rejected, ok := errors.AsType[*statusError](err); ok && (rejected.status == http.StatusBadRequest || rejected.status == http.StatusUnauthorized) {
 		return false, nil
 	}
 	return err == nil, err
 }
 
-func decode(from io.Reader, what string, into any) error {
+func decode(from io.Reader, description string, into any) error {
 	if err := json.NewDecoder(io.LimitReader(from, maxInput)).Decode(into); err != nil {
-		return fmt.Errorf("read %s as JSON: %w", what, err)
+		return fmt.Errorf("read %s as JSON: %w", description, err)
 	}
 	return nil
 }
 
-// Printable keeps the words of a server from steering the terminal.
+// Printable replaces unprintable characters with spaces, so that text from a server cannot control the terminal.
 func Printable(s string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsPrint(r) {

@@ -17,17 +17,21 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/pemfile"
 )
 
-// accountDir is where a pod has its service account (kubernetes.io, "Accessing the Kubernetes API from a Pod").
+// accountDir is where Kubernetes mounts the service account of a pod (kubernetes.io, "Accessing the Kubernetes API from a
+// Pod").
 const accountDir = "/var/run/secrets/kubernetes.io/serviceaccount"
 
-// apiServer is that of this pod's cluster. It gets two kinds of GET, which are not worth the size of client-go.
+// apiServer is a client of the Kubernetes API server. Only two kinds of GET request are needed, which do not justify the
+// size of client-go.
 type apiServer struct {
 	base, namespace, token string
-	// No proxy and no redirects: HTTPS_PROXY is for the store, and the token is for this server alone.
+	// transport uses no proxy and follows no redirects. HTTPS_PROXY is meant for the object store, and the token only for
+	// this server.
 	transport *http.Transport
 }
 
-// openAPI reads the service account in a folder. No connection is kept, so there is nothing to close.
+// openAPI returns a client that uses the service account in a directory. It keeps no connections, so it need not be
+// closed.
 func openAPI(account string, getenv func(string) string) (*apiServer, error) {
 	host, port := getenv("KUBERNETES_SERVICE_HOST"), getenv("KUBERNETES_SERVICE_PORT")
 	if host == "" || port == "" {
@@ -51,7 +55,7 @@ func openAPI(account string, getenv func(string) string) (*apiServer, error) {
 	}, nil
 }
 
-// get hands the body of a 200 to read.
+// get sends a GET request and passes the body of a 200 response to read.
 func (a *apiServer) get(ctx context.Context, path string, read func(io.Reader) error) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, a.base+path, nil)
 	if err != nil {
@@ -66,7 +70,7 @@ func (a *apiServer) get(ctx context.Context, path string, read func(io.Reader) e
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
 		var status struct{ Message string }
-		_ = json.NewDecoder(io.LimitReader(res.Body, answerBound)).Decode(&status) // the code is told in any case
+		_ = json.NewDecoder(io.LimitReader(res.Body, maxResponseSize)).Decode(&status) // the message is optional
 		return fmt.Errorf("get %s: got %s", req.URL, strings.TrimSpace(res.Status+" "+status.Message))
 	}
 	if err := read(res.Body); err != nil {

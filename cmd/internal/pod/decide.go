@@ -10,12 +10,14 @@ import (
 )
 
 const (
-	// founders are the pods that stay members however few replicas there are: fewer tolerate no failure.
-	founders = 3
-	// unknown stands for replicas that could not be read.
-	unknown = -1
-	// leaderSilent is for how long a voter may have heard no leader and still count for the cluster's tolerance.
-	leaderSilent = 5 * time.Second
+	// minMembers is the number of pods that stay members however few replicas there are. Fewer members tolerate no
+	// failure.
+	minMembers = 3
+	// unknownReplicas means that the replica count could not be read.
+	unknownReplicas = -1
+	// maxLeaderSilence is how long a voter may go without contact with the leader and still count toward failure
+	// tolerance.
+	maxLeaderSilence = 5 * time.Second
 )
 
 type action int
@@ -30,66 +32,68 @@ const (
 // step is what the hook does next.
 type step struct {
 	action action
-	// member is the id of who is removed.
+	// member is the ID of the member to remove.
 	member string
-	// why is for people.
-	why string
-	// doubtful: it follows from a silence, which an election or a busy machine causes too. It counts once it has lasted.
-	doubtful bool
+	// reason explains the step in the hook's output.
+	reason string
+	// uncertain marks a step that follows from a missing response, which an election or a busy machine can also cause.
+	// The hook takes the step only after it has persisted for confirmDelay.
+	uncertain bool
 }
 
-// scale is a StatefulSet's name and replicas.
+// scale holds the name and replica count of a StatefulSet.
 type scale struct {
 	set      string
 	replicas int
 }
 
-// surplus answers the ordinal of a node whose pod is scaled away, and 0 for any other.
+// surplus returns the ordinal of a node whose pod is being scaled down, and 0 for any other node.
 func (s scale) surplus(name string) int {
-	number, ours := strings.CutPrefix(name, s.set+"-")
+	number, inSet := strings.CutPrefix(name, s.set+"-")
 	ordinal, err := strconv.Atoi(number)
-	if !ours || err != nil || strconv.Itoa(ordinal) != number || s.replicas <= 0 || ordinal < max(s.replicas, founders) {
+	if !inSet || err != nil || strconv.Itoa(ordinal) != number || s.replicas <= 0 || ordinal < max(s.replicas, minMembers) {
 		return 0
 	}
 	return ordinal
 }
 
-// decide is all rules of the hook. The status is nil if the node does not answer.
+// decide returns the next step of the hook. status is nil if the node does not respond.
 //
-// Surplus members go before all others and one at a time, so that nobody counts on a vote that is about to go.
+// Members that are being scaled down leave before other nodes stop, and one at a time, so that no node relies on a vote
+// that is about to disappear.
 func decide(s scale, status *adminv1.GetStatusResponse) step {
 	own := s.surplus(status.GetNode().GetName())
-	var me, before, silent *adminv1.Member
+	var self, before, unreachable *adminv1.Member
 	for _, m := range status.GetMembers() {
 		switch ordinal := s.surplus(m.GetName()); {
 		case m.GetId() == status.GetNode().GetId():
-			me = m
+			self = m
 		case ordinal > 0 && !m.GetReachable():
-			silent = m
+			unreachable = m
 		case ordinal > own:
 			before = m
 		}
 	}
 	switch tolerance := status.GetCluster().GetFailureTolerance(); {
 	case s.replicas == 0:
-		return step{action: stop, why: "all pods are stopping, and all nodes stay members"}
-	case me == nil:
-		return step{action: stop, why: "the node does not respond, or is not in a cluster", doubtful: true}
-	case tolerance < 0 || me.GetLastContact() == nil || me.GetLastContact().AsDuration() > leaderSilent:
+		return step{action: stop, reason: "all pods are stopping, and all nodes stay members"}
+	case self == nil:
+		return step{action: stop, reason: "the node does not respond, or is not in a cluster", uncertain: true}
+	case tolerance < 0 || self.GetLastContact() == nil || self.GetLastContact().AsDuration() > maxLeaderSilence:
 		if own > 0 {
-			return step{why: "the node is being scaled down, but cannot leave without a leader"}
+			return step{reason: "the node is being scaled down, but cannot leave without a leader"}
 		}
-		return step{action: stop, why: "the node is not part of a quorum", doubtful: true}
-	case silent != nil:
-		return step{action: remove, member: silent.GetId(), why: silent.GetName() + " is being scaled down and does not respond", doubtful: true}
+		return step{action: stop, reason: "the node is not part of a quorum", uncertain: true}
+	case unreachable != nil:
+		return step{action: remove, member: unreachable.GetId(), reason: unreachable.GetName() + " is being scaled down and does not respond", uncertain: true}
 	case before != nil:
-		return step{why: before.GetName() + " is being scaled down and must leave first"}
+		return step{reason: before.GetName() + " is being scaled down and must leave first"}
 	case own > 0:
-		return step{action: leave, why: fmt.Sprintf("the node leaves: %s has %d replicas", s.set, s.replicas)}
-	case me.GetVoter() && tolerance == 0:
-		return step{why: "the other nodes have no quorum without this node"}
+		return step{action: leave, reason: fmt.Sprintf("the node leaves: %s has %d replicas", s.set, s.replicas)}
+	case self.GetVoter() && tolerance == 0:
+		return step{reason: "the other nodes have no quorum without this node"}
 	}
-	// Whether a pod beyond the founders must leave is worth some more questions to the API server.
-	unsure := s.replicas == unknown && scale{s.set, founders}.surplus(status.GetNode().GetName()) > 0
-	return step{action: stop, why: "the other nodes have a quorum without this node", doubtful: unsure}
+	// A pod beyond the first minMembers may have to leave, so keep trying to read the replica count for a while.
+	unsure := s.replicas == unknownReplicas && scale{s.set, minMembers}.surplus(status.GetNode().GetName()) > 0
+	return step{action: stop, reason: "the other nodes have a quorum without this node", uncertain: unsure}
 }

@@ -11,16 +11,16 @@ import (
 )
 
 const (
-	lookEvery = time.Second
-	// askTime bounds one question to the node or the API server.
-	askTime = 5 * time.Second
-	// doubtTime is how long a silence must last: several elections.
-	doubtTime = 10 * time.Second
-	// leaveTime bounds a leave, which drains the node.
-	leaveTime = 10 * time.Minute
+	pollInterval = time.Second
+	// requestTimeout limits one request to the node or the API server.
+	requestTimeout = 5 * time.Second
+	// confirmDelay is how long an uncertain step must persist. It spans several elections.
+	confirmDelay = 10 * time.Second
+	// leaveTimeout limits the call that makes the node leave, which includes draining it.
+	leaveTimeout = 10 * time.Minute
 )
 
-// hook carries out what decide says, look after look.
+// hook polls the node and carries out the steps that decide returns.
 type hook struct {
 	set      string
 	replicas func(context.Context) (int, error)
@@ -28,70 +28,71 @@ type hook struct {
 	out      io.Writer
 }
 
-// run returns when the node may be stopped, has left, or wait is over.
+// run returns when the node can be stopped or has left, or when wait has passed.
 func (h hook) run(ctx context.Context, wait time.Duration) error {
-	end, s := time.Now().Add(wait), scale{h.set, unknown}
+	end, s := time.Now().Add(wait), scale{h.set, unknownReplicas}
 	var last step
 	var since time.Time
 	for {
-		var unread error
+		var replicasErr error
 		if replicas, err := h.replicas(ctx); err == nil {
 			s.replicas = replicas
-		} else if s.replicas == unknown { // else the last answer stands
-			unread = fmt.Errorf("the node stays a member, because the replica count of %s is unknown: %w", h.set, err)
+		} else if s.replicas == unknownReplicas { // otherwise keep the last known count
+			replicasErr = fmt.Errorf("the node stays a member, because the replica count of %s is unknown: %w", h.set, err)
 		}
-		node, status := h.node, h.look(ctx)
+		node, status := h.node, h.nodeStatus(ctx)
 		next := decide(s, status)
 		if next != last {
 			last, since = next, time.Now()
-			fmt.Fprintln(h.out, next.why)
+			fmt.Fprintln(h.out, next.reason)
 		}
-		var refused error
+		var rejected error
 		switch {
-		case next.doubtful && time.Since(since) < doubtTime:
+		case next.uncertain && time.Since(since) < confirmDelay:
 		case next.action == stop:
-			return unread
+			return replicasErr
 		case next.action == remove:
-			_, refused = call(ctx, askTime, node.RemoveMember, &adminv1.RemoveMemberRequest{Node: next.member})
+			_, rejected = withTimeout(ctx, requestTimeout, node.RemoveMember, &adminv1.RemoveMemberRequest{Node: next.member})
 		case next.action == leave:
-			if _, refused = call(ctx, askTime, node.LeaveCluster, &adminv1.LeaveClusterRequest{DryRun: true}); refused == nil {
-				return depart(ctx, node)
+			if _, rejected = withTimeout(ctx, requestTimeout, node.LeaveCluster, &adminv1.LeaveClusterRequest{DryRun: true}); rejected == nil {
+				return forceLeave(ctx, node)
 			}
 		}
 		if !time.Now().Before(end) {
 			if s.surplus(status.GetNode().GetName()) > 0 {
-				return depart(ctx, node)
+				return forceLeave(ctx, node)
 			}
-			if refused != nil {
-				next.why += ": " + refused.Error()
+			if rejected != nil {
+				next.reason += ": " + rejected.Error()
 			}
-			return errors.Join(fmt.Errorf("timed out after %v: %s", wait, next.why), unread)
+			return errors.Join(fmt.Errorf("timed out after %v: %s", wait, next.reason), replicasErr)
 		}
 		select {
-		case <-time.After(lookEvery):
+		case <-time.After(pollInterval):
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
 	}
 }
 
-// look asks the node. The status is nil if it does not answer.
-func (h hook) look(ctx context.Context) *adminv1.GetStatusResponse {
-	status, err := call(ctx, askTime, h.node.GetStatus, &adminv1.GetStatusRequest{})
+// nodeStatus returns the status of the node, or nil if it does not respond.
+func (h hook) nodeStatus(ctx context.Context) *adminv1.GetStatusResponse {
+	status, err := withTimeout(ctx, requestTimeout, h.node.GetStatus, &adminv1.GetStatusRequest{})
 	if err != nil {
 		return nil
 	}
 	return status
 }
 
-// depart forces the leave. The pod ends either way, and a voter that is gone costs the cluster more than one that has left.
-func depart(ctx context.Context, node Node) error {
-	_, err := call(ctx, leaveTime, node.LeaveCluster, &adminv1.LeaveClusterRequest{Force: true})
+// forceLeave makes the node leave despite the safety checks. The pod stops either way, and a dead voter harms the cluster
+// more than one that has left.
+func forceLeave(ctx context.Context, node Node) error {
+	_, err := withTimeout(ctx, leaveTimeout, node.LeaveCluster, &adminv1.LeaveClusterRequest{Force: true})
 	return err
 }
 
-func call[Req, Res any](ctx context.Context, most time.Duration, method func(context.Context, Req) (Res, error), req Req) (Res, error) {
-	ctx, cancel := context.WithTimeout(ctx, most)
+func withTimeout[Req, Res any](ctx context.Context, timeout time.Duration, method func(context.Context, Req) (Res, error), req Req) (Res, error) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
 	return method(ctx, req)
 }

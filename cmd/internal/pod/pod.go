@@ -1,13 +1,18 @@
-// Package pod is what Pontoon asks of Kubernetes: which images its pods run (Census), and what a node does before its own pod
-// is stopped, the verb `cluster prestop`.
+// Package pod integrates Pontoon with Kubernetes. Census lists the images that pods use, and PreStop is the preStop hook
+// of a node's own pod (`pontoon cluster prestop`).
 //
-// It promises that the hook ends in bounded time, that until then it keeps a node running whose vote the majority needs, and
-// that only a node beyond the replicas of its StatefulSet leaves or is removed, never one of the first three.
+// The hook waits for quorum, rather than a probe doing so. A probe that required failure tolerance would take healthy
+// pods out of service when a peer dies, and two pods could never start without the third.
 //
-// The wait is here and not in a probe: a probe that asked for tolerance would take healthy pods out of service when a peer
-// dies, and two pods whose third is gone could never start.
+// # Guarantees
 //
-// It does not put pods in order that are deleted at the same moment: the StatefulSet and the disruption budget do that.
+//   - The hook ends in bounded time. Until then, it keeps a node running whose vote the quorum needs.
+//   - Only a node beyond the replica count of its StatefulSet leaves or is removed, and never one of the first three.
+//
+// # Non-guarantees
+//
+//   - The hook does not order pods that are deleted at the same moment. The StatefulSet and the disruption budget do
+//     that.
 package pod
 
 import (
@@ -18,7 +23,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Node is the node in this pod.
+// Node is the part of the admin API that the hook calls on the node in its pod.
 type Node interface {
 	GetStatus(context.Context, *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error)
 	LeaveCluster(context.Context, *adminv1.LeaveClusterRequest) (*adminv1.LeaveClusterResponse, error)

@@ -21,10 +21,11 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// statusOf has a letter for each pod: v votes, n has no vote, d is a voter that is down, c one that hears no leader.
-func statusOf(pods string, me int, tolerance int32) *adminv1.GetStatusResponse {
+// statusOf builds a status from one letter for each pod: v is a voter, n a non-voter, d a voter that is down, and c a voter
+// without contact with the leader.
+func statusOf(pods string, self int, tolerance int32) *adminv1.GetStatusResponse {
 	s := &adminv1.GetStatusResponse{
-		Node:    &adminv1.NodeStatus{Id: fmt.Sprint(me), Name: fmt.Sprint("p-", me)},
+		Node:    &adminv1.NodeStatus{Id: fmt.Sprint(self), Name: fmt.Sprint("p-", self)},
 		Cluster: &adminv1.ClusterStatus{FailureTolerance: tolerance},
 	}
 	for i, is := range pods {
@@ -45,11 +46,11 @@ func TestAPodWaitsStopsOrLeaves(t *testing.T) {
 	}{
 		"all are well":               {3, statusOf("vvv", 2, 1), step{action: stop}},
 		"a peer is down":             {3, statusOf("dvv", 2, 0), step{action: hold}},
-		"and so is the API":          {unknown, statusOf("dvv", 2, 0), step{action: hold}},
+		"and so is the API":          {unknownReplicas, statusOf("dvv", 2, 0), step{action: hold}},
 		"no vote to lose":            {4, statusOf("dvvn", 3, 0), step{action: stop}},
-		"it is the one that is ill":  {3, statusOf("vvc", 2, 0), step{action: stop, doubtful: true}},
-		"no quorum to keep":          {3, statusOf("ddv", 2, -1), step{action: stop, doubtful: true}},
-		"no node":                    {3, nil, step{action: stop, doubtful: true}},
+		"it is the one that is ill":  {3, statusOf("vvc", 2, 0), step{action: stop, uncertain: true}},
+		"no quorum to keep":          {3, statusOf("ddv", 2, -1), step{action: stop, uncertain: true}},
+		"no node":                    {3, nil, step{action: stop, uncertain: true}},
 		"all stop":                   {0, statusOf("ddvvv", 4, 0), step{action: stop}},
 		"founders stay":              {1, statusOf("vvv", 2, 1), step{action: stop}},
 		"the last of five rolls":     {5, statusOf("vvvvv", 4, 2), step{action: stop}},
@@ -57,11 +58,11 @@ func TestAPodWaitsStopsOrLeaves(t *testing.T) {
 		"the next waits for it":      {3, statusOf("vvvvv", 3, 2), step{action: hold}},
 		"and so does a rollout":      {3, statusOf("vvvvv", 2, 2), step{action: hold}},
 		"a leave waits for a leader": {3, statusOf("dddvv", 4, -1), step{action: hold}},
-		"a surplus pod is dead":      {3, statusOf("vvvdv", 4, 1), step{action: remove, member: "3", doubtful: true}},
-		"nobody goes on a guess":     {unknown, statusOf("vvvdv", 4, 1), step{action: stop, doubtful: true}},
+		"a surplus pod is dead":      {3, statusOf("vvvdv", 4, 1), step{action: remove, member: "3", uncertain: true}},
+		"nobody goes on a guess":     {unknownReplicas, statusOf("vvvdv", 4, 1), step{action: stop, uncertain: true}},
 	} {
 		got := decide(scale{"p", c.replicas}, c.status)
-		if c.want.why = got.why; got != c.want {
+		if c.want.reason = got.reason; got != c.want {
 			t.Errorf("%s: got %+v, want %+v", name, got, c.want)
 		}
 	}
@@ -81,7 +82,7 @@ func TestAHookWithoutANodeEndsOnceItIsSureOrItsTimeIsOver(t *testing.T) {
 			node: stoppedNode{}}
 		for _, wait := range []time.Duration{0, 3 * time.Second, time.Hour} {
 			begun := time.Now()
-			if err := h.run(t.Context(), wait); time.Since(begun) != min(wait, doubtTime) || (err != nil) != (wait < doubtTime) {
+			if err := h.run(t.Context(), wait); time.Since(begun) != min(wait, confirmDelay) || (err != nil) != (wait < confirmDelay) {
 				t.Errorf("--wait %v: after %v: %v", wait, time.Since(begun), err)
 			}
 		}
@@ -112,7 +113,7 @@ func TestOnlyAScaleTellsTheReplicas(t *testing.T) {
 	}
 }
 
-// accountAt is the folder and the environment of a pod of that server.
+// accountAt returns the service account directory and the environment of a pod that uses the server.
 func accountAt(t *testing.T, api *httptest.Server) (string, func(string) string) {
 	dir, ca := t.TempDir(), pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: api.Certificate().Raw})
 	for name, text := range map[string]string{"ca.crt": string(ca), "namespace": "n", "token": "t\n"} {

@@ -17,7 +17,7 @@ import (
 	"google.golang.org/protobuf/reflect/protorange"
 )
 
-// decodeEnvoy refuses unknown fields and what breaks a rule of Envoy's API, also inside each typed_config.
+// decodeEnvoy rejects unknown fields and violations of Envoy's API rules, including those inside each typed_config.
 func decodeEnvoy(text string) (*bootstrapv3.Bootstrap, error) {
 	var tree any
 	if err := yaml.Unmarshal([]byte(text), &tree); err != nil {
@@ -56,7 +56,7 @@ func TestEnvoysFileFitsItsAPI(t *testing.T) {
 			t.Errorf("clients do not reach three nodes by %s:\n%s", discovery, text)
 		}
 
-		// Both begin with a PROXY header. Then clients pass as they are, and the check speaks TLS.
+		// Both connections start with a PROXY header. Client traffic then passes unchanged, and the health check uses TLS.
 		socket, check, match := &proxyv3.ProxyProtocolUpstreamTransport{}, nodes.GetHealthChecks()[0], nodes.GetTransportSocketMatches()[0]
 		must(t, nodes.GetTransportSocket().GetTypedConfig().UnmarshalTo(socket))
 		must(t, socket.GetTransportSocket().GetTypedConfig().UnmarshalTo(&rawv3.RawBuffer{}))

@@ -27,18 +27,18 @@ const (
 	storeCAFile     = "store-ca.crt"
 	mountFile       = "mount.conf"
 
-	// maxInput bounds a file that a flag names, in bytes.
+	// maxInput is the maximum size of a file that a flag names, in bytes.
 	maxInput = 1 << 20
 )
 
-// file is one to write. forNodes says that every node needs it.
+// file is a file to write. forNodes reports that every node needs it.
 type file struct {
 	name     string
 	content  []byte
 	forNodes bool
 }
 
-// files makes them all, in memory.
+// files generates all files in memory.
 func (p *Plan) files() (all []file, err error) {
 	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.ownCertificate, p.store, p.balancerFile} {
 		files, err := part()
@@ -50,11 +50,12 @@ func (p *Plan) files() (all []file, err error) {
 	return all, nil
 }
 
-// configuration is checked as a node reads it, without this shell's variables.
+// configuration generates the configuration file, and validates it as a node would, without this shell's environment
+// variables.
 func (p *Plan) configuration() (_ []file, err error) {
 	if p.SecretKeyFile != "" {
 		if p.SecretKey, err = readLine(p.SecretKeyFile); err != nil {
-			return nil, about("--secret-key-file", err)
+			return nil, flagError("--secret-key-file", err)
 		}
 	}
 	content, err := p.render(configFile)
@@ -81,7 +82,7 @@ func (p *Plan) secret() ([]file, error) {
 func (p *Plan) login() (_ []file, err error) {
 	if p.PasswordFile != "" {
 		if p.password, err = readLine(p.PasswordFile); err != nil {
-			return nil, about("--password-file", err)
+			return nil, flagError("--password-file", err)
 		}
 	}
 	if p.password == "" {
@@ -91,28 +92,29 @@ func (p *Plan) login() (_ []file, err error) {
 	return []file{{usersFile, fmt.Appendf(nil, "%s:%s\n", p.User, hash), true}}, err
 }
 
-// ownCertificate refuses one that clients would refuse whatever authority they trust.
+// ownCertificate reads the operator's certificate and key. It rejects a certificate that clients would reject even if
+// they trusted its CA.
 func (p *Plan) ownCertificate() ([]file, error) {
 	if p.CertificateFile == "" {
 		return nil, nil
 	}
-	chain, err := read(p.CertificateFile)
+	chain, err := readFile(p.CertificateFile)
 	if err != nil {
-		return nil, about("--certificate", err)
+		return nil, flagError("--certificate", err)
 	}
-	key, err := read(p.KeyFile)
+	key, err := readFile(p.KeyFile)
 	if err != nil {
-		return nil, about("--key", err)
+		return nil, flagError("--key", err)
 	}
 	pair, err := pemfile.KeyPair(chain, key)
 	if err != nil {
-		return nil, about("--certificate and --key", err)
+		return nil, flagError("--certificate and --key", err)
 	}
 	itself := x509.NewCertPool()
 	itself.AddCert(pair.Leaf)
 	for _, name := range p.Names {
 		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: itself, DNSName: name}); err != nil {
-			return nil, about("--certificate", err)
+			return nil, flagError("--certificate", err)
 		}
 	}
 	// The load balancer may read these files too, and it accepts only plain PEM.
@@ -127,12 +129,12 @@ func (p *Plan) store() ([]file, error) {
 	if p.EndpointCA == "" {
 		return nil, nil
 	}
-	content, err := read(p.EndpointCA)
+	content, err := readFile(p.EndpointCA)
 	if err != nil {
-		return nil, about("--endpoint-ca", err)
+		return nil, flagError("--endpoint-ca", err)
 	}
 	if err := pemfile.AddTo(x509.NewCertPool(), content); err != nil {
-		return nil, about("--endpoint-ca", fmt.Errorf("%s %w", p.EndpointCA, err))
+		return nil, flagError("--endpoint-ca", fmt.Errorf("%s %w", p.EndpointCA, err))
 	}
 	return []file{{storeCAFile, pemfile.Normalize(content), true}}, nil
 }
@@ -146,7 +148,7 @@ func (p *Plan) balancerFile() ([]file, error) {
 	return []file{{b.file, content, false}}, err
 }
 
-func read(path string) ([]byte, error) {
+func readFile(path string) ([]byte, error) {
 	f, err := os.Open(path)
 	if err != nil {
 		return nil, err
@@ -158,12 +160,12 @@ func read(path string) ([]byte, error) {
 	return content, errors.Join(err, f.Close())
 }
 
-// readLine reads a secret, without what editors put around it.
+// readLine reads a secret from a file with one line. It removes a byte order mark and the line ending.
 func readLine(path string) (string, error) {
 	if config.Misplaced(path) {
 		return "", config.ErrMisplaced
 	}
-	content, err := read(path)
+	content, err := readFile(path)
 	line := strings.TrimPrefix(strings.TrimRight(string(content), "\r\n"), "\ufeff")
 	if err == nil && (line == "" || strings.ContainsFunc(line, unicode.IsControl)) {
 		err = fmt.Errorf("%s: expected one line of text", path)

@@ -51,8 +51,8 @@ type Plan struct {
 	passwordGenerated bool
 }
 
-// missing names the flags without which nothing can be written.
-func (p *Plan) missing() (flags []string) {
+// missingFlags returns the required flags that have no value.
+func (p *Plan) missingFlags() (flags []string) {
 	for flag, lacks := range map[string]bool{
 		"--hosts":                len(p.Hosts) == 0,
 		"--name":                 len(p.Names) == 0,
@@ -73,7 +73,8 @@ func (p *Plan) missing() (flags []string) {
 	return flags
 }
 
-// namedAddress is the first name if that is an address, and so the balancer's.
+// namedAddress returns the first client-facing name if it is an IP address, which is then the load balancer's. Otherwise
+// it returns "".
 func (p *Plan) namedAddress() string {
 	if len(p.Names) > 0 {
 		if host, _, _ := splitName(p.Names[0]); isAddress(host) {
@@ -83,9 +84,9 @@ func (p *Plan) namedAddress() string {
 	return ""
 }
 
-// settle checks the plan and fills in what follows from it.
-func (p *Plan) settle() (err error) {
-	if flags := p.missing(); len(flags) > 0 {
+// validate checks the plan and fills in the derived values.
+func (p *Plan) validate() (err error) {
+	if flags := p.missingFlags(); len(flags) > 0 {
 		return fmt.Errorf("missing: %s", strings.Join(flags, ", "))
 	}
 	if len(p.Hosts) == 1 {
@@ -95,36 +96,36 @@ func (p *Plan) settle() (err error) {
 		return errors.New("--dir is empty: give it a value, or omit it")
 	}
 	if p.Dir, err = filepath.Abs(p.Dir); err != nil {
-		return about("--dir", err)
+		return flagError("--dir", err)
 	}
 	if err := errors.Join(
-		about("--hosts", each(p.Hosts, checkHost)), about("--name", each(p.Names, checkName)),
-		about("--balancer", checkKind(p.Balancer)), about("--balancer-from", each(p.From, checkRange)),
-		about("--user", checkUser(p.User)), about("--dir", checkPath(p.Dir)), p.checkStore(),
+		flagError("--hosts", checkEach(p.Hosts, checkHost)), flagError("--name", checkEach(p.Names, checkName)),
+		flagError("--balancer", checkKind(p.Balancer)), flagError("--balancer-from", checkEach(p.From, checkRange)),
+		flagError("--user", checkUser(p.User)), flagError("--dir", checkPath(p.Dir)), p.checkStore(),
 	); err != nil {
 		return err
 	}
 	if len(p.From) == 0 && p.Balancer != none {
 		p.From = []string{p.namedAddress()}
 	}
-	return about("--name", p.settlePort())
+	return flagError("--name", p.derivePort())
 }
 
 func (p *Plan) checkStore() error {
 	switch {
 	case p.Mount == "":
-		return about("--bucket", checkBucket(p.Bucket))
+		return flagError("--bucket", checkBucket(p.Bucket))
 	case p.Bucket+p.Region+p.Endpoint+p.EndpointCA+p.AccessKey != "":
 		return errors.New("--mount cannot be used with the bucket flags: choose one location for the layers")
 	case strings.HasPrefix(filepath.Clean(p.Mount)+"/", "/var/lib/pontoon/"):
 		return errors.New("--mount is inside the data directory, which is emptied when a node is replaced: choose another location, such as /srv/pontoon")
 	}
-	return about("--mount", checkPath(p.Mount))
+	return flagError("--mount", checkPath(p.Mount))
 }
 
-func (p *Plan) settlePort() error {
+func (p *Plan) derivePort() error {
 	for i, name := range p.Names {
-		host, port, _ := splitName(name) // checked
+		host, port, _ := splitName(name) // validated by the caller
 		if port != 0 && p.Port != 0 && port != p.Port {
 			return fmt.Errorf("got the ports %d and %d, expected one", p.Port, port)
 		}
@@ -141,15 +142,15 @@ func (p *Plan) settlePort() error {
 	return nil
 }
 
-// about says of which flag an error speaks.
-func about(flag string, err error) error {
+// flagError prefixes err with the name of a flag. It returns nil if err is nil.
+func flagError(flag string, err error) error {
 	if err != nil {
 		return fmt.Errorf("%s: %w", flag, err)
 	}
 	return nil
 }
 
-func each(list []string, check func(string) error) error {
+func checkEach(list []string, check func(string) error) error {
 	for i, entry := range list {
 		if err := check(entry); err != nil {
 			return err
@@ -162,10 +163,10 @@ func each(list []string, check func(string) error) error {
 }
 
 var (
-	// The last label has a letter, so that a mistyped address is no name.
+	// The last label must contain a letter, so that a mistyped IP address is not accepted as a name.
 	dnsName    = regexp.MustCompile(`^([a-zA-Z0-9][a-zA-Z0-9-]*\.)*([0-9][0-9-]*)?[a-zA-Z][a-zA-Z0-9-]*$`)
 	bucketName = regexp.MustCompile(`^[\w.:-]+$`)
-	// Within quotes nginx or systemd give these a meaning, and nginx has no escape for $.
+	// These characters are special within quotes for nginx or systemd, and nginx cannot escape $.
 	notInPaths = regexp.MustCompile(`["\\$%\pC]`)
 )
 
@@ -181,7 +182,7 @@ func checkHost(host string) error {
 	return nil
 }
 
-// splitName reads HOST[:PORT]; port is 0 without one.
+// splitName parses HOST[:PORT]. port is 0 if there is none.
 func splitName(name string) (host string, port int, ok bool) {
 	host, digits, err := net.SplitHostPort(name)
 	if err != nil {

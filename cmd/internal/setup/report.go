@@ -11,7 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// Report is what was written, and what is left to do. It has the password only if that was generated.
+// Report lists the written files and the remaining installation steps. It includes the password only if that was
+// generated.
 type Report struct {
 	Dir      string   `json:"dir"`
 	Files    []string `json:"files"`
@@ -26,8 +27,8 @@ type step struct {
 	Commands []string `json:"commands"`
 }
 
-// report is told whether the nodes' group may read the files already.
-func (p *Plan) report(files []file, shared bool) Report {
+// report builds the report. groupReadable reports that the nodes' group can already read the files.
+func (p *Plan) report(files []file, groupReadable bool) Report {
 	r := Report{Dir: p.Dir, User: p.User, Registry: p.registry()}
 	if p.passwordGenerated {
 		r.Password = p.password
@@ -42,7 +43,7 @@ func (p *Plan) report(files []file, shared bool) Report {
 	names := strings.Join(forNodes, " ")
 	r.Steps = []step{
 		{"Install Pontoon on " + strings.Join(p.Hosts, ", ") + ". Copy the node files to every other HOST", []string{p.copyCommand(names)}},
-		p.startStep(names, shared),
+		p.startStep(names, groupReadable),
 		{"On one of the hosts, wait until the cluster is ready", []string{p.waitCommand()}},
 	}
 	if b, ok := balancers()[p.Balancer]; ok {
@@ -55,43 +56,45 @@ func (p *Plan) report(files []file, shared bool) Report {
 	return r
 }
 
-// registry is what clients type.
+// registry returns the HOST[:PORT] that clients use in image names.
 func (p *Plan) registry() string {
 	name := net.JoinHostPort(p.Names[0], strconv.Itoa(p.Port))
-	if !strings.ContainsAny(p.Names[0], ".:") { // without dot or port, docker takes it for a user of Docker Hub
+	if !strings.ContainsAny(p.Names[0], ".:") { // without a dot or port, docker would take it for a Docker Hub user
 		return name
 	}
 	return strings.TrimSuffix(name, ":"+strconv.Itoa(httpsPort))
 }
 
-// copyCommand keeps group and mode, and refuses to replace a file.
+// copyCommand returns a shell command that copies files to another host. It keeps group and mode, and never replaces a
+// file.
 func (p *Plan) copyCommand(names string) string {
-	dir := word(p.Dir)
-	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, word("mkdir -p "+dir+" && tar -xkC "+dir))
+	dir := shellWord(p.Dir)
+	return fmt.Sprintf("tar -cC %s %s | ssh root@HOST %s", dir, names, shellWord("mkdir -p "+dir+" && tar -xkC "+dir))
 }
 
-// forUnit says that the configuration is where the unit and the verbs look for it.
-func (p *Plan) forUnit() bool { return p.Path(configFile) == config.SystemConfig }
+// usesSystemConfig reports whether the configuration is at the path that the systemd unit and the commands use by
+// default.
+func (p *Plan) usesSystemConfig() bool { return p.Path(configFile) == config.SystemConfig }
 
-func (p *Plan) startStep(names string, shared bool) step {
+func (p *Plan) startStep(names string, groupReadable bool) step {
 	s := step{Text: "On each host, start the node"}
 	if p.Mount != "" {
 		s.Text = "On each host, mount the same shared file system at " + p.Mount + ", and start the node"
 	}
-	if !p.forUnit() {
+	if !p.usesSystemConfig() {
 		if p.Mount != "" {
 			s.Text = "The node's user needs the same uid on all hosts, and must own " + p.Mount + ". If you run the node with systemd, copy " +
 				p.Path(mountFile) + " into /etc/systemd/system/UNIT.service.d. " + s.Text
 		}
-		s.Commands = []string{"pontoon serve " + word(p.Path(configFile))}
+		s.Commands = []string{"pontoon serve " + shellWord(p.Path(configFile))}
 		return s
 	}
-	if !shared {
+	if !groupReadable {
 		s.Commands = append(s.Commands, fmt.Sprintf("cd %s && chgrp pontoon %s && chmod 0640 %[2]s", p.Dir, names))
 	}
 	if p.Mount != "" {
 		s.Text = "The user pontoon needs the same uid on all hosts. " + s.Text
-		s.Commands = append(s.Commands, "chown pontoon: "+word(p.Mount),
+		s.Commands = append(s.Commands, "chown pontoon: "+shellWord(p.Mount),
 			"install -D -m 0644 -t /etc/systemd/system/pontoon.service.d "+p.Path(mountFile)+" && systemctl daemon-reload")
 	}
 	s.Commands = append(s.Commands, "systemctl enable --now pontoon")
@@ -99,10 +102,10 @@ func (p *Plan) startStep(names string, shared bool) step {
 }
 
 func (p *Plan) configFlag() string {
-	if p.forUnit() {
+	if p.usesSystemConfig() {
 		return ""
 	}
-	return " --config " + word(p.Path(configFile))
+	return " --config " + shellWord(p.Path(configFile))
 }
 
 func (p *Plan) consoleSteps() []step {
@@ -114,7 +117,7 @@ func (p *Plan) consoleSteps() []step {
 	return []step{
 		{
 			"On a node, make " + p.User + " the first admin, which the console's robot account and cluster pages require. Other users then need an access rule",
-			[]string{"echo " + word(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
+			[]string{"echo " + shellWord(rules) + " | pontoon access apply - --yes --remove-rule initial" + p.configFlag()},
 		},
 		{visit, []string{}},
 	}
@@ -135,18 +138,18 @@ func (p *Plan) balancerSteps(b balancer) []step {
 	}
 	return []step{
 		{"Install " + b.unit + " on " + strings.Join(p.From, ", ") + ". Copy its files to every other load balancer HOST", []string{p.copyCommand(names)}},
-		{"On each load balancer host, replace the configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", word(p.Path(b.file)), b.place, b.unit)}},
+		{"On each load balancer host, replace the configuration", []string{fmt.Sprintf("cp -b %s %s && systemctl restart %s", shellWord(p.Path(b.file)), b.installPath, b.unit)}},
 	}
 }
 
 func (p *Plan) clientStep() step {
-	login := "docker login -u " + word(p.User) + " " + word(p.registry())
+	login := "docker login -u " + shellWord(p.User) + " " + shellWord(p.registry())
 	if p.CertificateFile != "" {
 		return step{"On a client, log in", []string{login}}
 	}
 	return step{
 		"Copy " + p.Path(authorityFile) + " to each client. Make docker, podman and skopeo trust it, and log in",
-		[]string{"install -D -m 0644 " + authorityFile + " " + word("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
+		[]string{"install -D -m 0644 " + authorityFile + " " + shellWord("/etc/docker/certs.d/"+p.registry()+"/ca.crt"), login},
 	}
 }
 
@@ -170,8 +173,8 @@ func (r Report) Print(w io.Writer) error {
 
 var plainWord = regexp.MustCompile(`^[\w./:@-]+$`)
 
-// word is text as one word of a shell.
-func word(text string) string {
+// shellWord quotes text as one word for a shell, if necessary.
+func shellWord(text string) string {
 	if plainWord.MatchString(text) {
 		return text
 	}

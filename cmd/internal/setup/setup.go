@@ -1,10 +1,18 @@
-// Package setup is `pontoon setup`: from flags or answers it writes all files that the hosts of a new cluster share, and the
-// file of their balancer. The balancers' files in deploy/ come from the same templates: `go test ./cmd/internal/setup -update`.
+// Package setup generates the files that the hosts of a new cluster share, and the configuration of their load balancer.
+// It implements `pontoon setup`.
 //
-// It promises that it overwrites nothing, that a run which fails takes its files back, that the configuration is one that a
-// node reads, and that what was typed stays a value in every file and printed command.
+// The load balancer examples in deploy/ come from the same templates. To regenerate them, run `go test
+// ./cmd/internal/setup -update`.
 //
-// It starts nothing and uses no network, so it does not know whether hosts, mount or bucket are there.
+// # Guarantees
+//
+//   - No file is overwritten, and a failed run removes the files that it wrote.
+//   - A node can parse the generated configuration.
+//   - Input is quoted or validated, so it stays a plain value in every file and printed command.
+//
+// # Non-guarantees
+//
+//   - The package starts nothing and uses no network, so it does not check that the hosts, the mount or the bucket exist.
 package setup
 
 import (
@@ -12,7 +20,7 @@ import (
 	"io"
 )
 
-// ErrExists says that a file which setup would write is there.
+// ErrExists reports that a file that setup would write already exists.
 var ErrExists = errors.New("no files were written, because setup never overwrites files")
 
 // InvalidError reports a plan that is incomplete or cannot work.
@@ -21,13 +29,13 @@ type InvalidError struct{ error }
 // Run completes the plan, writes its files, and returns the remaining installation steps. If in is a terminal, Run prompts
 // for missing values, and for the load balancer unless balancerChosen is set.
 func (p *Plan) Run(in io.Reader, prompts io.Writer, balancerChosen bool) (*Report, error) {
-	if err := absent(p.Dir, configFile, secretFile, usersFile); err != nil { // fail before the first prompt
+	if err := checkAbsent(p.Dir, configFile, secretFile, usersFile); err != nil { // fail before the first prompt
 		return nil, err
 	}
-	if err := askAtTerminal(in, prompts, p, balancerChosen); err != nil {
+	if err := promptForMissing(in, prompts, p, balancerChosen); err != nil {
 		return nil, err
 	}
-	if err := p.settle(); err != nil {
+	if err := p.validate(); err != nil {
 		return nil, &InvalidError{err}
 	}
 	files, err := p.files()
@@ -35,7 +43,7 @@ func (p *Plan) Run(in io.Reader, prompts io.Writer, balancerChosen bool) (*Repor
 		return nil, &InvalidError{err}
 	}
 	group := nodesGroup()
-	if err := write(p.Dir, files, group); err != nil {
+	if err := writeFiles(p.Dir, files, group); err != nil {
 		return nil, err
 	}
 	return new(p.report(files, group != noGroup)), nil

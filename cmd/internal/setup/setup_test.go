@@ -48,14 +48,14 @@ func TestItAsksForWhatIsMissingUntilTheAnswerFits(t *testing.T) {
 	for n := range len(answers) + 1 {
 		var shown strings.Builder
 		p := &Plan{User: "ann", Dir: "/etc/pontoon"}
-		err := newDialogue(strings.NewReader(strings.Join(append(answers[:n:n], "\x03"), "\r")), &shown).complete(p, false)
+		err := newPrompter(strings.NewReader(strings.Join(append(answers[:n:n], "\x03"), "\r")), &shown).complete(p, false)
 		if n < len(answers) {
 			if err == nil {
 				t.Errorf("it goes on after %d answers and Ctrl-C", n)
 			}
 			continue
 		}
-		must(t, errors.Join(err, p.settle()))
+		must(t, errors.Join(err, p.validate()))
 		got := fmt.Sprintln(p.Hosts, p.registry(), p.Balancer, p.From, p.Bucket, p.Region, p.AccessKey, p.SecretKey, p.password)
 		if got != "[a b c] 192.0.2.10:8443 haproxy [192.0.2.10] layers us-east-1 id hidden-key hidden-3\n" || strings.Contains(shown.String(), "hidden") {
 			t.Errorf("it took %s after\n%s", got, &shown)

@@ -15,7 +15,7 @@ import (
 //go:embed templates
 var templates embed.FS
 
-// Kinds of balancers.
+// The kinds of load balancer, and a list of them for messages.
 const (
 	HAProxy       = "haproxy"
 	nginxStream   = "nginx-stream"
@@ -25,8 +25,9 @@ const (
 	BalancerKinds = HAProxy + ", " + nginxStream + ", " + nginxHTTP + ", " + envoy + " or " + none
 )
 
-// balancer has the name of its template, where its program reads that file, and its unit.
-type balancer struct{ file, place, unit string }
+// balancer describes a kind of load balancer: the name of its template, the path where it reads that file, and its
+// systemd unit.
+type balancer struct{ file, installPath, unit string }
 
 func balancers() map[string]balancer {
 	return map[string]balancer{
@@ -44,7 +45,8 @@ func checkKind(kind string) error {
 	return nil
 }
 
-// render fills a template in. Go's quoted strings are YAML's too; the other formats get only what settle has checked.
+// render executes a template. Go's quoted strings are also valid YAML. The other formats receive only values that
+// validate has checked.
 func (p *Plan) render(name string) ([]byte, error) {
 	t, err := template.New(name).Funcs(template.FuncMap{"quote": strconv.Quote, "list": quotedList}).ParseFS(templates, "templates/"+name)
 	if err != nil {
@@ -63,16 +65,16 @@ func quotedList(list []string) string {
 	return "[" + strings.Join(quoted, ", ") + "]"
 }
 
-// Path is where a file is, on every host.
+// Path returns the path of a generated file, which is the same on every host.
 func (p *Plan) Path(name string) string { return filepath.Join(p.Dir, name) }
 
-// EndsTLS says whether clients see the balancer's certificate, and not the nodes'.
+// EndsTLS reports whether the load balancer terminates TLS, so that clients see its certificate rather than the nodes'.
 func (p *Plan) EndsTLS() bool { return p.Balancer == nginxHTTP }
 
-// Issued says whether the cluster issues the nodes' certificates.
+// Issued reports whether the cluster issues the nodes' certificates.
 func (p *Plan) Issued() bool { return p.CertificateFile == "" || p.EndsTLS() }
 
-// IssuedNames are the names in those certificates.
+// IssuedNames returns the names in the certificates that the cluster issues.
 func (p *Plan) IssuedNames() []string {
 	names := slices.Concat(p.Names, p.Hosts)
 	if p.EndsTLS() {
@@ -82,15 +84,16 @@ func (p *Plan) IssuedNames() []string {
 	return slices.Compact(names)
 }
 
-// NodeName is what nginx expects in the certificate of every node: it compares one name, and no addresses.
+// NodeName returns the name that nginx expects in every node's certificate. nginx verifies a single name, and no IP
+// addresses.
 func (*Plan) NodeName() string { return "pontoon" }
 
-// NodePort is where nodes serve.
+// NodePort returns the port that the nodes listen on.
 func (*Plan) NodePort() int { return nodePort }
 
 type node struct{ Name, Address string }
 
-// Nodes are the hosts as a balancer has them.
+// Nodes returns the backends of the load balancer.
 func (p *Plan) Nodes() (nodes []node) {
 	for i, host := range p.Hosts {
 		nodes = append(nodes, node{"node" + strconv.Itoa(i+1), net.JoinHostPort(host, strconv.Itoa(nodePort))})
@@ -98,12 +101,13 @@ func (p *Plan) Nodes() (nodes []node) {
 	return nodes
 }
 
-// Resolves says whether a host is given by name.
+// Resolves reports whether a host is given by a DNS name.
 func (p *Plan) Resolves() bool {
 	return slices.ContainsFunc(p.Hosts, func(host string) bool { return !isAddress(host) })
 }
 
-// IPv6 says whether the network is known to have it. Elsewhere a balancer that listens on it might not start.
+// IPv6 reports whether the plan contains an IPv6 address. Without IPv6, a load balancer that listens on it might not
+// start.
 func (p *Plan) IPv6() bool {
 	return slices.ContainsFunc(slices.Concat(p.Names, p.Hosts, p.From), func(a string) bool { return strings.Contains(a, ":") })
 }

@@ -12,10 +12,10 @@ import (
 	"strings"
 )
 
-// noGroup leaves files to their owner alone.
+// noGroup makes the files readable only by their owner.
 const noGroup = -1
 
-// nodesGroup is the group of the unit's user, if it is there and this process may give files to it.
+// nodesGroup returns the ID of the group "pontoon" if it exists and this process runs as root, and noGroup otherwise.
 func nodesGroup() int {
 	if g, err := user.LookupGroup("pontoon"); err == nil && os.Geteuid() == 0 {
 		if id, err := strconv.Atoi(g.Gid); err == nil {
@@ -25,29 +25,29 @@ func nodesGroup() int {
 	return noGroup
 }
 
-// absent answers ErrExists for the names that are taken, also by a link that leads nowhere.
-func absent(dir string, names ...string) error {
-	var taken []string
+// checkAbsent returns ErrExists if any of the names exists in dir, even as a dangling symbolic link.
+func checkAbsent(dir string, names ...string) error {
+	var existing []string
 	for _, name := range names {
 		if _, err := os.Lstat(filepath.Join(dir, name)); err == nil {
-			taken = append(taken, name)
+			existing = append(existing, name)
 		}
 	}
-	if len(taken) > 0 {
-		return fmt.Errorf("%s already contains %s: %w. Move away the files that no cluster uses, or choose another --dir", dir, strings.Join(taken, ", "), ErrExists)
+	if len(existing) > 0 {
+		return fmt.Errorf("%s already contains %s: %w. Move away the files that no cluster uses, or choose another --dir", dir, strings.Join(existing, ", "), ErrExists)
 	}
 	return nil
 }
 
-// write makes all files, or none.
-func write(dir string, files []file, group int) (err error) {
-	var made []string
+// writeFiles writes all files. After an error, it removes those that it has written.
+func writeFiles(dir string, files []file, group int) (err error) {
+	var created []string
 	defer func() {
 		if errors.Is(err, fs.ErrPermission) {
 			err = fmt.Errorf("%w: run setup as root, or choose another --dir", err)
 		}
 		if err != nil {
-			for _, path := range made {
+			for _, path := range created {
 				err = errors.Join(err, os.Remove(path))
 			}
 		}
@@ -58,18 +58,18 @@ func write(dir string, files []file, group int) (err error) {
 	for _, f := range files {
 		out, err := os.OpenFile(filepath.Join(dir, f.name), os.O_CREATE|os.O_EXCL|os.O_WRONLY, 0o600)
 		if err != nil {
-			return cmp.Or(absent(dir, f.name), err)
+			return cmp.Or(checkAbsent(dir, f.name), err)
 		}
-		made = append(made, out.Name())
+		created = append(created, out.Name())
 		_, err = out.Write(f.content)
-		if err := errors.Join(err, f.share(out, group), out.Sync(), out.Close()); err != nil {
+		if err := errors.Join(err, f.setPermissions(out, group), out.Sync(), out.Close()); err != nil {
 			return err
 		}
 	}
 	return nil
 }
 
-// makeDir lets the node into a new folder whatever the umask is. One that is there stays as it is.
+// makeDir creates a directory that the node can read regardless of the umask. An existing directory is not changed.
 func makeDir(dir string) error {
 	if _, err := os.Stat(dir); !errors.Is(err, fs.ErrNotExist) {
 		return err
@@ -80,12 +80,13 @@ func makeDir(dir string) error {
 	return os.Chmod(dir, 0o755)
 }
 
-// share opens a file to the nodes' group if they need it, and to all if it is for clients or a balancer and no secret.
-func (f file) share(out *os.File, group int) error {
+// setPermissions lets the nodes' group read a file that nodes need. Files for clients or the load balancer become
+// readable by everyone, unless they may hold a secret.
+func (f file) setPermissions(out *os.File, group int) error {
 	switch {
 	case f.forNodes && group != noGroup:
 		return errors.Join(out.Chown(-1, group), out.Chmod(0o640))
-	case f.forNodes, f.name == keyFile, f.name == certificateFile: // which may have its key inside
+	case f.forNodes, f.name == keyFile, f.name == certificateFile: // the certificate file may include the key
 		return nil
 	}
 	return out.Chmod(0o644)

@@ -23,15 +23,15 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// origin is a source that can say what it has.
-type origin interface {
+// imageSource is a source that can list its contents.
+type imageSource interface {
 	transfer.Source
 	Repositories(context.Context) ([]string, error)
-	// Images lists tags, and the manifests without one if it knows them.
+	// Images lists the tags of a repository, and its untagged manifests if the source knows them.
 	Images(ctx context.Context, repository string) (tags []string, untagged []meta.Digest, err error)
 }
 
-// registry is a side behind /v2/.
+// registry is a source or target that is reached through the distribution API.
 type registry struct {
 	transfer.Registry
 	client *remote.Client
@@ -47,7 +47,7 @@ func newRegistry(url string, t *http.Transport, login func(context.Context) (rem
 	return &registry{transfer.Remote(c), c, t.CloseIdleConnections}, nil
 }
 
-// Ping says whether it answers at all.
+// Ping checks that the registry responds.
 func (r *registry) Ping(ctx context.Context) error { return r.client.Ping(ctx) }
 
 // Repositories reads the catalog.
@@ -59,7 +59,7 @@ func (r *registry) Repositories(ctx context.Context) ([]string, error) {
 	return all, err
 }
 
-// Images lists the tags: /v2/ does not tell of other manifests.
+// Images lists the tags. The distribution API cannot list untagged manifests.
 func (r *registry) Images(ctx context.Context, repository string) ([]string, []meta.Digest, error) {
 	tags, err := sorted(r.client.Tags(ctx, repository))
 	return tags, nil, err
@@ -76,17 +76,18 @@ func sorted(names iter.Seq2[string, error]) (all []string, err error) {
 	return slices.Compact(all), nil
 }
 
-// pontoon is the target.
-type pontoon struct{ *registry }
+// pontoonTarget is the target of an import.
+type pontoonTarget struct{ *registry }
 
-// MountBlob asks also without a repository: Pontoon finds one that the caller may read. So a run sends nothing that an earlier
-// one, or anybody else, has brought.
-func (p pontoon) MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error) {
+// MountBlob tries to mount a blob even if from is empty, because Pontoon then looks for a repository that the caller may
+// read. An import therefore does not resend content that the target already has.
+func (p pontoonTarget) MountBlob(ctx context.Context, repository string, d meta.Digest, from string) (bool, error) {
 	return p.client.MountBlob(ctx, repository, from, digest.Digest(d.String()))
 }
 
-// source reaches the other registry. Beyond loopback it speaks plain HTTP only if the address says so.
-func (imp Importer) source(ctx context.Context, address, caFile string) (*registry, error) {
+// openSource connects to the source registry. Except on loopback, it uses plain HTTP only if the address starts with
+// http://.
+func (imp Importer) openSource(ctx context.Context, address, caFile string) (*registry, error) {
 	u, err := remote.ParseURL(address)
 	if err != nil {
 		return nil, invalidf("SOURCE: %w", err)
@@ -98,7 +99,7 @@ func (imp Importer) source(ctx context.Context, address, caFile string) (*regist
 	}
 	c := reach.Config{Registry: u.Host, CA: caFile, CertDirs: imp.Registry.CertDirs}
 	if written {
-		c.Registry = "https://" + u.Host // nothing is to be found out, and of the result only the transport is taken
+		c.Registry = "https://" + u.Host // skip the TLS probe: only the transport is used
 	}
 	client, err := reach.Reach(ctx, c)
 	if err != nil {
@@ -109,20 +110,20 @@ func (imp Importer) source(ctx context.Context, address, caFile string) (*regist
 	}
 	host := u.Host
 	if host == "registry-1.docker.io" {
-		host = "index.docker.io" // under which docker keeps that login
+		host = "index.docker.io" // docker stores the login under this name
 	}
 	r, err := newRegistry(u.String(), client.Transport(connections(imp.Parallel)), storedLogin(host))
 	if err != nil {
 		return nil, err
 	}
-	return r, r.greet(ctx, "--source-ca", "add http:// before the host name")
+	return r, r.checkReachable(ctx, "--source-ca", "add http:// before the host name")
 }
 
-// connections is what images and layers may need at once.
+// connections returns the number of connections that parallel images and their layers can need at once.
 func connections(parallel int) int { return parallel * (parallel + 1) }
 
-// target reaches Pontoon.
-func (imp Importer) target(ctx context.Context) (r *registry, err error) {
+// openTarget connects to Pontoon.
+func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 	if c := imp.Registry; c.Registry != "" {
 		client, err := reach.Reach(ctx, c)
 		if err != nil {
@@ -131,13 +132,13 @@ func (imp Importer) target(ctx context.Context) (r *registry, err error) {
 		if r, err = newRegistry(client.URL(), client.Transport(connections(imp.Parallel)), storedLogin(client.Host())); err != nil {
 			return nil, err
 		}
-		return r, r.greet(ctx, "--registry-ca", "run this on a node, without --registry")
+		return r, r.checkReachable(ctx, "--registry-ca", "run this on a node, without --registry")
 	}
 	dial, err := imp.FindSocket(ctx)
 	if err != nil {
 		return nil, err
 	}
-	// HTTP/2 over one connection: the socket has few places, and others must be able to ask meanwhile.
+	// Use HTTP/2 over one connection, because the socket allows few connections and other commands must still get one.
 	t := &http.Transport{Protocols: new(http.Protocols), MaxConnsPerHost: 1, DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return dial(ctx) }}
 	t.Protocols.SetUnencryptedHTTP2(true)
 	if r, err = newRegistry("http://pontoon", t, nil); err != nil {
@@ -151,8 +152,9 @@ func (imp Importer) target(ctx context.Context) (r *registry, err error) {
 	return r, nil
 }
 
-// greet asks once, without patience: what fails at the start is most often a mistake.
-func (r *registry) greet(ctx context.Context, flag, withoutTLS string) error {
+// checkReachable pings the registry without retries, because a failure at the start is usually a mistake in the
+// arguments. It closes r after a failure.
+func (r *registry) checkReachable(ctx context.Context, flag, withoutTLS string) error {
 	err := r.Ping(ctx)
 	if err != nil {
 		r.close()
@@ -170,12 +172,13 @@ func (r *registry) greet(ctx context.Context, flag, withoutTLS string) error {
 	return err
 }
 
-// loginTime is how long a login is kept. Credential helpers take their time, and what they give out ends within hours.
-const loginTime = 5 * time.Minute
+// loginCacheTime is how long credentials are cached. Credential helpers are slow, but their tokens expire within hours.
+const loginCacheTime = 5 * time.Minute
 
-// storedLogin asks docker's or podman's files, and only once a registry wants a login.
+// storedLogin returns a function that reads docker's or podman's credentials for host. It is called only if the registry
+// requires a login.
 func storedLogin(host string) func(context.Context) (remote.Login, error) {
-	var mu sync.Mutex // guards what follows, and lets one helper run at a time
+	var mu sync.Mutex // guards the variables below, and lets one helper run at a time
 	var login remote.Login
 	var until time.Time
 	return func(ctx context.Context) (remote.Login, error) {
@@ -187,7 +190,7 @@ func storedLogin(host string) func(context.Context) (remote.Login, error) {
 				return remote.Login{}, err
 			}
 			login = remote.Login{User: stored.Username, Password: stored.Password, IdentityToken: stored.IdentityToken}
-			until = time.Now().Add(loginTime)
+			until = time.Now().Add(loginCacheTime)
 		}
 		return login, nil
 	}

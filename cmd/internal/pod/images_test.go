@@ -71,7 +71,7 @@ func TestACensusAsksForEachPage(t *testing.T) {
 			t.Fatal(err)
 		}
 		census := Census{Hosts: []string{"r.test"}}
-		if err := census.ask(t.Context(), api); !strings.Contains(fmt.Sprint(err), want) || len(census.Images()) != 2 {
+		if err := census.listPods(t.Context(), api); !strings.Contains(fmt.Sprint(err), want) || len(census.Images()) != 2 {
 			t.Errorf("got %v and %v, want two images and %s", census.Images(), err, want)
 		}
 	}

@@ -21,5 +21,5 @@ func (r *run) pushTime(ctx context.Context, im transfer.Image, m transfer.Manife
 			r.undatedSource.Store(true)
 		}
 	}
-	return transfer.EstimatePushTime(ctx, r.here, im.To, m)
+	return transfer.EstimatePushTime(ctx, r.target, im.To, m)
 }

@@ -19,29 +19,29 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/verb"
 )
 
-// personTime is how long somebody may take at their issuer.
-const personTime = 10 * time.Minute
+// interactiveTimeout is how long a user has to log in at the issuer.
+const interactiveTimeout = 10 * time.Minute
 
-// fromPerson gets an ID token from an issuer that the registry names.
-func (o Options) fromPerson(ctx context.Context, r Registry, say io.Writer) (string, error) {
+// interactiveToken lets the user log in at one of the registry's issuers, and returns the ID token.
+func (o Options) interactiveToken(ctx context.Context, r Registry, prompts io.Writer) (string, error) {
 	var offered auth.Providers
 	if err := r.call(ctx, http.MethodGet, nil, nil, &offered); err != nil {
 		return "", err
 	}
-	p, err := choose(offered.Providers, o.Provider)
+	p, err := chooseProvider(offered.Providers, o.Provider)
 	if err != nil {
 		return "", err
 	}
-	ctx, cancel := context.WithTimeout(context.WithValue(ctx, oauth2.HTTPClient, issuerClient()), personTime)
+	ctx, cancel := context.WithTimeout(context.WithValue(ctx, oauth2.HTTPClient, issuerClient()), interactiveTimeout)
 	defer cancel()
 	var token string
 	c, err := discover(ctx, p, r.Local())
 	switch {
 	case err != nil:
-	case o.Device || o.Port == 0 && browser() == nil && c.Endpoint.DeviceAuthURL != "":
-		token, err = byDevice(ctx, c, say)
+	case o.Device || o.Port == 0 && browserCommand() == nil && c.Endpoint.DeviceAuthURL != "":
+		token, err = deviceFlow(ctx, c, prompts)
 	default:
-		token, err = byBrowser(ctx, c, o.Port, say)
+		token, err = browserFlow(ctx, c, o.Port, prompts)
 	}
 	if err != nil {
 		return "", fmt.Errorf("log in at %.200s: %.500s", Printable(p.Issuer), Printable(err.Error()))
@@ -49,7 +49,7 @@ func (o Options) fromPerson(ctx context.Context, r Registry, say io.Writer) (str
 	return token, nil
 }
 
-func choose(providers []auth.Provider, name string) (auth.Provider, error) {
+func chooseProvider(providers []auth.Provider, name string) (auth.Provider, error) {
 	var names []string
 	for _, p := range providers {
 		if p.Name == name || name == "" && len(providers) == 1 {
@@ -63,9 +63,10 @@ func choose(providers []auth.Provider, name string) (auth.Provider, error) {
 	return auth.Provider{}, fmt.Errorf("expected --provider with one of %.500s", Printable(strings.Join(names, ", ")))
 }
 
-// discover reads the document of OpenID Connect Discovery 1.0, section 4. Only a local registry may name plain HTTP on loopback.
+// discover reads the provider's configuration (OpenID Connect Discovery 1.0, section 4). Plain HTTP is accepted only on
+// loopback, and only if the registry is local.
 func discover(ctx context.Context, p auth.Provider, local bool) (*oauth2.Config, error) {
-	if _, err := secureURL(p.Issuer, local); err != nil {
+	if _, err := parseSecureURL(p.Issuer, local); err != nil {
 		return nil, err
 	}
 	var d struct {
@@ -75,18 +76,18 @@ func discover(ctx context.Context, p auth.Provider, local bool) (*oauth2.Config,
 		Device    string   `json:"device_authorization_endpoint"`
 		Methods   []string `json:"token_endpoint_auth_methods_supported"`
 	}
-	if err := fetch(ctx, strings.TrimSuffix(p.Issuer, "/")+"/.well-known/openid-configuration", http.Header{}, &d); err != nil {
+	if err := getJSON(ctx, strings.TrimSuffix(p.Issuer, "/")+"/.well-known/openid-configuration", http.Header{}, &d); err != nil {
 		return nil, err
 	}
 	if d.Issuer != p.Issuer {
 		return nil, fmt.Errorf("the provider reports the issuer %.200q, which must exactly match the issuer in auth.oidc", d.Issuer)
 	}
 	for _, endpoint := range []string{d.Authorize, d.Token, cmp.Or(d.Device, d.Token)} {
-		if _, err := secureURL(endpoint, local); err != nil {
+		if _, err := parseSecureURL(endpoint, local); err != nil {
 			return nil, fmt.Errorf("the provider's endpoints: %w", err)
 		}
 	}
-	style := oauth2.AuthStyleInParams // left to guess, the library would poll twice each time
+	style := oauth2.AuthStyleInParams // with auto-detection, the library would send each poll twice
 	if p.ClientSecret != "" && !slices.Contains(d.Methods, "client_secret_post") {
 		style = oauth2.AuthStyleInHeader
 	}
@@ -94,7 +95,7 @@ func discover(ctx context.Context, p auth.Provider, local bool) (*oauth2.Config,
 		Endpoint: oauth2.Endpoint{AuthURL: d.Authorize, TokenURL: d.Token, DeviceAuthURL: d.Device, AuthStyle: style}}, nil
 }
 
-func secureURL(text string, local bool) (*url.URL, error) {
+func parseSecureURL(text string, local bool) (*url.URL, error) {
 	if u, err := url.Parse(text); err == nil && u.Host != "" && (u.Scheme == "https" || u.Scheme == "http" && local && remote.Loopback(u)) {
 		return u, nil
 	}
@@ -102,10 +103,10 @@ func secureURL(text string, local bool) (*url.URL, error) {
 }
 
 func issuerClient() *http.Client {
-	return &http.Client{Timeout: callTime, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
+	return &http.Client{Timeout: requestTimeout, CheckRedirect: func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }}
 }
 
-func fetch(ctx context.Context, address string, header http.Header, answer any) error {
+func getJSON(ctx context.Context, address string, header http.Header, response any) error {
 	req, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return err
@@ -119,32 +120,32 @@ func fetch(ctx context.Context, address string, header http.Header, answer any) 
 	if res.StatusCode != http.StatusOK {
 		return fmt.Errorf("%s%s responded with %d, expected 200", req.URL.Host, req.URL.Path, res.StatusCode)
 	}
-	return decode(res.Body, "the provider's response", answer)
+	return decode(res.Body, "the provider's response", response)
 }
 
-// byDevice is the flow of RFC 8628.
-func byDevice(ctx context.Context, c *oauth2.Config, say io.Writer) (string, error) {
+// deviceFlow returns an ID token from the device authorization flow of RFC 8628.
+func deviceFlow(ctx context.Context, c *oauth2.Config, prompts io.Writer) (string, error) {
 	if c.Endpoint.DeviceAuthURL == "" {
 		return "", errors.New("the provider does not support the device flow: omit --device. Over SSH, forward a port and specify it with --port")
 	}
-	verifier := oauth2.GenerateVerifier() // RFC 8628 has no PKCE, but Keycloak can demand it, and others ignore it
-	asked := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier)}
+	verifier := oauth2.GenerateVerifier() // RFC 8628 has no PKCE, but Keycloak can require it, and others ignore it
+	options := []oauth2.AuthCodeOption{oauth2.S256ChallengeOption(verifier)}
 	if c.ClientSecret != "" {
-		asked = append(asked, oauth2.SetAuthURLParam("client_secret", c.ClientSecret))
+		options = append(options, oauth2.SetAuthURLParam("client_secret", c.ClientSecret))
 	}
-	code, err := c.DeviceAuth(ctx, asked...)
+	code, err := c.DeviceAuth(ctx, options...)
 	if err != nil {
 		return "", err
 	}
-	verb.Say(say, "On any device, open %s and enter the code %s", Printable(code.VerificationURI), Printable(code.UserCode))
+	verb.Say(prompts, "On any device, open %s and enter the code %s", Printable(code.VerificationURI), Printable(code.UserCode))
 	token, err := c.DeviceAccessToken(ctx, code, oauth2.VerifierOption(verifier))
 	if err != nil {
 		return "", fmt.Errorf("wait for the code to be entered: %w", err)
 	}
-	return idTokenOf(token)
+	return extractIDToken(token)
 }
 
-func idTokenOf(t *oauth2.Token) (string, error) {
+func extractIDToken(t *oauth2.Token) (string, error) {
 	if token, _ := t.Extra("id_token").(string); compactJWT.MatchString(token) {
 		return token, nil
 	}

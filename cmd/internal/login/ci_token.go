@@ -15,7 +15,8 @@ import (
 
 var compactJWT = regexp.MustCompile(`^e[wy][\w=-]{10,}\.[\w=-]{10,}\.[\w=-]*$`)
 
-// readToken lets nothing but a JWT through: the wrong file may hold another secret.
+// readToken reads an ID token from a file, or from in for "-". It accepts only a JWT, because a wrong file may hold
+// another secret.
 func readToken(in io.Reader, file string) (string, error) {
 	if compactJWT.MatchString(file) {
 		return "", errors.New("--id-token: expected a file, or - for standard input. Do not pass the token itself: other users can read it in the process list")
@@ -41,26 +42,26 @@ func readToken(in io.Reader, file string) (string, error) {
 	}
 }
 
-// fromGitHub asks the runner of GitHub Actions. The audience is the job's own word: a registry that could choose it would get
-// tokens for other services.
-func fromGitHub(ctx context.Context, audience string) (string, error) {
+// tokenFromGitHub requests an ID token from the GitHub Actions runner. The job must choose the audience: a registry that
+// could choose it would be able to obtain tokens for other services.
+func tokenFromGitHub(ctx context.Context, audience string) (string, error) {
 	address, bearer := os.Getenv("ACTIONS_ID_TOKEN_REQUEST_URL"), os.Getenv("ACTIONS_ID_TOKEN_REQUEST_TOKEN")
 	if address == "" || bearer == "" {
 		return "", errors.New("--audience requires a GitHub Actions job with the permission id-token: write; on other systems, use --id-token")
 	}
-	u, err := secureURL(address, true)
+	u, err := parseSecureURL(address, true)
 	if err != nil {
 		return "", fmt.Errorf("ACTIONS_ID_TOKEN_REQUEST_URL: %w", err)
 	}
 	query := u.Query()
 	query.Set("audience", audience)
 	u.RawQuery = query.Encode()
-	var answer struct{ Value string }
-	if err := fetch(ctx, u.String(), http.Header{"Authorization": {"Bearer " + bearer}}, &answer); err != nil {
+	var response struct{ Value string }
+	if err := getJSON(ctx, u.String(), http.Header{"Authorization": {"Bearer " + bearer}}, &response); err != nil {
 		return "", fmt.Errorf("request an ID token from GitHub: %w", err)
 	}
-	if !compactJWT.MatchString(answer.Value) {
+	if !compactJWT.MatchString(response.Value) {
 		return "", errors.New("GitHub's response contains no ID token")
 	}
-	return answer.Value, nil
+	return response.Value, nil
 }

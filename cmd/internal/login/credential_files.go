@@ -18,12 +18,16 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/yamlfile"
 )
 
-// loginFiles are docker's config.json and podman's auth.json, which have one format, with the helpers that they name.
-type loginFiles []*configfile.ConfigFile
+// credentialFiles are docker's config.json and podman's auth.json. Both have the same format, and may name credential
+// helpers.
+type credentialFiles []*configfile.ConfigFile
 
-// paths answers where logins belong; docker may be empty. Variables name the only files, since jobs keep apart by them.
-// Podman reads docker's file after its own, so it needs none, but an old login in one that it has would win.
-func paths() (docker string, podman []string, err error) {
+// credentialPaths returns the paths of docker's file, which may be empty, and of podman's files.
+//
+// If DOCKER_CONFIG or REGISTRY_AUTH_FILE is set, only those files are used, because CI jobs use the variables to isolate
+// their logins. Otherwise podman's files are included only if they exist. Podman falls back to docker's file, but an old
+// login in its own file would take precedence.
+func credentialPaths() (docker string, podman []string, err error) {
 	if dir := os.Getenv("DOCKER_CONFIG"); dir != "" {
 		docker = filepath.Join(dir, "config.json")
 	}
@@ -41,24 +45,25 @@ func paths() (docker string, podman []string, err error) {
 	if dir := os.Getenv("XDG_RUNTIME_DIR"); dir != "" {
 		session = filepath.Join(dir, "containers/auth.json")
 	}
-	lasting := filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "containers/auth.json")
-	return filepath.Join(home, ".docker/config.json"), slices.DeleteFunc([]string{session, lasting}, absent), nil
+	persistent := filepath.Join(cmp.Or(os.Getenv("XDG_CONFIG_HOME"), filepath.Join(home, ".config")), "containers/auth.json")
+	return filepath.Join(home, ".docker/config.json"), slices.DeleteFunc([]string{session, persistent}, isAbsent), nil
 }
 
-func absent(path string) bool {
+func isAbsent(path string) bool {
 	_, err := os.Stat(path)
 	return err != nil
 }
 
-// openFiles leaves docker's out where creating it would hide podman's other logins from crane, cosign and pontoon itself.
-func openFiles(host string) (files loginFiles, _ error) {
-	docker, podman, err := paths()
+// openCredentialFiles opens the files that should hold the login for host. It omits docker's file if creating it would
+// hide podman's other logins from crane, cosign and pontoon itself.
+func openCredentialFiles(host string) (files credentialFiles, _ error) {
+	docker, podman, err := credentialPaths()
 	if err != nil {
 		return nil, err
 	}
 	others := false
 	for _, path := range podman {
-		f, err := openFile(path)
+		f, err := openCredentialFile(path)
 		if err != nil {
 			return nil, err
 		}
@@ -67,20 +72,20 @@ func openFiles(host string) (files loginFiles, _ error) {
 			others = others || name != host
 		}
 	}
-	if docker == "" || others && absent(docker) && os.Getenv("DOCKER_CONFIG") == "" {
+	if docker == "" || others && isAbsent(docker) && os.Getenv("DOCKER_CONFIG") == "" {
 		return files, nil
 	}
-	f, err := openFile(docker)
+	f, err := openCredentialFile(docker)
 	if err != nil {
 		return nil, err
 	}
-	if !f.ContainsAuth() { // as docker does, and only until its file has a login
+	if !f.ContainsAuth() { // like docker, detect a helper only while the file has no login
 		f.CredentialsStore = credentials.DetectDefaultStore("")
 	}
 	return append(files, f), nil
 }
 
-func openFile(path string) (*configfile.ConfigFile, error) {
+func openCredentialFile(path string) (*configfile.ConfigFile, error) {
 	f := configfile.New(path)
 	in, err := os.Open(path)
 	if err == nil {
@@ -93,14 +98,14 @@ func openFile(path string) (*configfile.ConfigFile, error) {
 	return f, nil
 }
 
-func (files loginFiles) names() (names []string) {
+func (files credentialFiles) names() (names []string) {
 	for _, f := range files {
 		names = append(names, f.Filename)
 	}
 	return names
 }
 
-func (files loginFiles) store(ctx context.Context, host string, c credential) error {
+func (files credentialFiles) store(ctx context.Context, host string, c credential) error {
 	for _, f := range files {
 		if err := remote.WithHelper(ctx, func() error {
 			return f.GetCredentialsStore(host).Store(types.AuthConfig{ServerAddress: host, Username: c.Username, Password: c.Password})
@@ -111,8 +116,8 @@ func (files loginFiles) store(ctx context.Context, host string, c credential) er
 	return nil
 }
 
-// erase answers the different logins that it found, also beside an error.
-func (files loginFiles) erase(ctx context.Context, host string) (found []credential, failure error) {
+// erase removes the logins for host, and returns the distinct ones that it found, even with an error.
+func (files credentialFiles) erase(ctx context.Context, host string) (found []credential, failure error) {
 	for _, f := range files {
 		var stored types.AuthConfig
 		store := f.GetCredentialsStore(host)

@@ -14,77 +14,79 @@ import (
 	"time"
 )
 
-// Bounds of a census: the pods of a page, the time for one, the pages, and the bytes of one list.
+// Limits for listing pods: pods per page, time per page, number of pages, and bytes per list.
 const (
-	podsAtOnce = 500
-	pageTime   = time.Minute
-	pageBound  = 10000
-	listBound  = 4 << 30
+	podsPerPage = 500
+	pageTimeout = time.Minute
+	maxPages    = 10000
+	maxListSize = 4 << 30
 )
 
-// Image is one that a pod needs.
+// Image is an image that a pod uses.
 type Image struct {
-	// Reference is a digest, or a tag where the pod's node has told none.
+	// Reference is a digest, or a tag if the pod's node has not reported a digest.
 	Repository, Reference string
-	// Otherwise is what the pod asked for, where the node knows the digest from another repository and this one may lack it.
+	// Otherwise is the reference in the pod's spec. It is set if the node reported the digest for another repository, so
+	// that this repository may not have the digest.
 	Otherwise string
 }
 
-// Census finds the images that pods run, or wait for, from one registry.
+// Census collects the images from one registry that pods are running or waiting for.
 type Census struct {
 	// Hosts are the names of the registry, as HOST[:PORT].
 	Hosts []string
-	// Pods counts those that have not ended, whatever they run.
+	// Pods counts the pods that have not terminated, regardless of their images.
 	Pods   int
 	images map[Image]bool
 }
 
-// Images are those found so far, each once and in order.
+// Images returns the images found so far, sorted and without duplicates.
 func (c *Census) Images() []Image {
 	return slices.SortedFunc(maps.Keys(c.images), func(a, b Image) int {
 		return cmp.Or(cmp.Compare(a.Repository, b.Repository), cmp.Compare(a.Reference, b.Reference), cmp.Compare(a.Otherwise, b.Otherwise))
 	})
 }
 
-// Ask counts the pods of all namespaces, with the service account of the pod that this program runs in.
+// Ask adds the pods of all namespaces, which it lists with the service account of the pod that this program runs in.
 func (c *Census) Ask(ctx context.Context, getenv func(string) string) error {
 	api, err := openAPI(accountDir, getenv)
 	if err != nil {
 		return err
 	}
-	return c.ask(ctx, api)
+	return c.listPods(ctx, api)
 }
 
-func (c *Census) ask(ctx context.Context, api *apiServer) error {
+func (c *Census) listPods(ctx context.Context, api *apiServer) error {
 	next := ""
-	for range pageBound {
-		ctx, cancel := context.WithTimeout(ctx, pageTime)
-		err := api.get(ctx, fmt.Sprintf("/api/v1/pods?limit=%d&continue=%s", podsAtOnce, url.QueryEscape(next)), func(body io.Reader) (err error) {
-			next, err = c.page(body)
+	for range maxPages {
+		ctx, cancel := context.WithTimeout(ctx, pageTimeout)
+		err := api.get(ctx, fmt.Sprintf("/api/v1/pods?limit=%d&continue=%s", podsPerPage, url.QueryEscape(next)), func(body io.Reader) (err error) {
+			next, err = c.readPage(body)
 			return err
 		})
 		if cancel(); err != nil || next == "" {
 			return err
 		}
 	}
-	return fmt.Errorf("list pods: still incomplete after %d pages", pageBound)
+	return fmt.Errorf("list pods: still incomplete after %d pages", maxPages)
 }
 
-// Read counts the pods of a whole list in JSON.
+// Read adds the pods of a complete list in JSON.
 func (c *Census) Read(in io.Reader) error {
-	next, err := c.page(in)
+	next, err := c.readPage(in)
 	if err == nil && next != "" {
 		return errors.New("got one page of a longer list")
 	}
 	return err
 }
 
-// page reads a list pod by pod, since that of a large cluster has gigabytes, and answers the token of the next one.
-func (c *Census) page(in io.Reader) (next string, err error) {
+// readPage adds the pods of one page and returns the token of the next page. It decodes one pod at a time, because the
+// list of a large cluster takes gigabytes.
+func (c *Census) readPage(in io.Reader) (next string, err error) {
 	var kind string
 	var metadata struct{ Continue string }
-	dec := json.NewDecoder(io.LimitReader(in, listBound))
-	err = within(dec, '{', func() error {
+	dec := json.NewDecoder(io.LimitReader(in, maxListSize))
+	err = forEachMember(dec, '{', func() error {
 		switch key, err := dec.Token(); {
 		case err != nil:
 			return err
@@ -93,7 +95,7 @@ func (c *Census) page(in io.Reader) (next string, err error) {
 		case key == "metadata":
 			return dec.Decode(&metadata)
 		case key == "items":
-			return within(dec, '[', func() error { return c.pod(dec) })
+			return forEachMember(dec, '[', func() error { return c.readPod(dec) })
 		}
 		return dec.Decode(new(json.RawMessage))
 	})
@@ -108,8 +110,8 @@ func (c *Census) page(in io.Reader) (next string, err error) {
 	return metadata.Continue, nil
 }
 
-// within calls each for the members of an object or array; null has none.
-func within(dec *json.Decoder, open json.Delim, each func() error) error {
+// forEachMember calls each for every member of a JSON object or array. null has no members.
+func forEachMember(dec *json.Decoder, open json.Delim, each func() error) error {
 	first, err := dec.Token()
 	if err != nil || first == nil {
 		return err
@@ -126,7 +128,7 @@ func within(dec *json.Decoder, open json.Delim, each func() error) error {
 	return err
 }
 
-func (c *Census) pod(dec *json.Decoder) error {
+func (c *Census) readPod(dec *json.Decoder) error {
 	type containers []struct{ Name, Image, ImageID string }
 	var p struct {
 		Kind   string
@@ -150,21 +152,22 @@ func (c *Census) pod(dec *json.Decoder) error {
 		ids[s.Name] = strings.TrimPrefix(s.ImageID, "docker-pullable://")
 	}
 	for _, s := range slices.Concat(p.Spec.Containers, p.Spec.InitContainers, p.Spec.EphemeralContainers) {
-		c.container(s.Image, ids[s.Name])
+		c.addContainer(s.Image, ids[s.Name])
 	}
 	return nil
 }
 
-// container counts what one asks for and what it runs. An id without @ is the digest of a configuration, and names no manifest.
-func (c *Census) container(image, id string) {
-	asked, runs := c.ours(image), c.ours(id)
+// addContainer adds the image in a container's spec and the image that it runs. An id without "@" is the digest of a
+// configuration, and does not identify a manifest.
+func (c *Census) addContainer(image, id string) {
+	asked, runs := c.parseImage(image), c.parseImage(id)
 	_, digest, known := strings.Cut(id, "@")
 	if known {
 		c.add(runs)
 	}
 	if !known || strings.Contains(image, "@") {
 		c.add(asked)
-	} else if asked.Repository != runs.Repository { // a node that has an image under several names tells any of them
+	} else if asked.Repository != runs.Repository { // a node that has an image under several names may report any of them
 		c.add(Image{asked.Repository, digest, asked.Reference})
 	}
 }
@@ -178,8 +181,8 @@ func (c *Census) add(i Image) {
 	}
 }
 
-// ours splits the name of an image of this registry; that of another gives zero.
-func (c *Census) ours(image string) Image {
+// parseImage splits the name of an image from this registry. It returns the zero Image for another registry.
+func (c *Census) parseImage(image string) Image {
 	plain := func(host string) string { return strings.TrimSuffix(strings.ToLower(host), ":443") }
 	host, rest, _ := strings.Cut(image, "/")
 	if !slices.ContainsFunc(c.Hosts, func(h string) bool { return plain(h) == plain(host) }) {
