@@ -24,7 +24,9 @@ const textBound = 1000
 // findings are never changed once they are made: examinations that run at once share them.
 type findings []*adminv1.Diagnosis
 
-func ok(check, format string, args ...any) findings { return found(LevelOK, check, format, args...) }
+func ok(check, format string, args ...any) findings {
+	return found(LevelOK, check, format, args...)
+}
 
 func note(check, format string, args ...any) findings {
 	return found(levelNote, check, format, args...)
