@@ -8,70 +8,73 @@ import (
 )
 
 const (
-	// skewed clocks are not kept by NTP. From tooSkewed on the leeway of tokens is used up, and nodes refuse each other's.
-	skewed    = time.Second
-	tooSkewed = time.Minute
+	// Clocks that differ by skewWarning are not synchronized by NTP. At skewProblem, the leeway of tokens is used up, and
+	// nodes reject each other's tokens.
+	skewWarning = time.Second
+	skewProblem = time.Minute
 )
 
-// reading is how far another clock is ahead of this one, give or take doubt.
-type reading struct {
-	node         string
-	ahead, doubt time.Duration
+// clockOffset is how far a node's clock is ahead of the local clock, plus or minus uncertainty.
+type clockOffset struct {
+	node               string
+	ahead, uncertainty time.Duration
 }
 
-// readClock takes the quickest of some answers: each was given at some moment of its round trip.
-func readClock(ctx context.Context, now func() time.Time, ask func(context.Context) (time.Time, error)) (best reading, err error) {
-	for try := range tries {
+// measureClock queries another clock several times and uses the fastest response. The uncertainty is half its round trip.
+func measureClock(ctx context.Context, now func() time.Time, query func(context.Context) (time.Time, error)) (best clockOffset, err error) {
+	for try := range attempts {
 		began := now()
-		theirs, err := ask(ctx)
+		theirs, err := query(ctx)
 		if err != nil {
-			return reading{}, err
+			return clockOffset{}, err
 		}
-		if half := now().Sub(began) / 2; try == 0 || half < best.doubt {
-			best = reading{ahead: theirs.Sub(began.Add(half)), doubt: half}
+		if half := now().Sub(began) / 2; try == 0 || half < best.uncertainty {
+			best = clockOffset{ahead: theirs.Sub(began.Add(half)), uncertainty: half}
 		}
 	}
 	return best, nil
 }
 
-// judgeSkew tells of a clock that is off beyond doubt, so that a slow answer is never taken for one.
-func judgeSkew(ahead, doubt time.Duration, of string) findings {
-	level, way := LevelWarning, "ahead of"
-	switch certain := ahead.Abs() - doubt; {
-	case certain < skewed:
+// diagnoseSkew reports a clock that is off by more than the uncertainty, so a slow response is never mistaken for skew.
+func diagnoseSkew(ahead, uncertainty time.Duration, reference string) findings {
+	level, direction := LevelWarning, "ahead of"
+	switch certain := ahead.Abs() - uncertainty; {
+	case certain < skewWarning:
 		return nil
-	case certain >= tooSkewed:
+	case certain >= skewProblem:
 		level = LevelProblem
 	}
 	if ahead < 0 {
-		way = "behind"
+		direction = "behind"
 	}
-	return found(level, "clock", "is %v %s the clock of %s: synchronize both with NTP (timedatectl set-ntp true)", ahead.Abs().Round(time.Second), way, of)
+	return newFinding(level, "clock", "is %v %s the clock of %s: synchronize both with NTP (timedatectl set-ntp true)", ahead.Abs().Round(time.Second), direction, reference)
 }
 
-// judgeClocks holds each clock against the one in the middle, so the odd one is named, whichever node has asked.
-func judgeClocks(all []reading) findings {
+// diagnoseClocks compares each clock with the median clock, so the same outlier is reported on whichever node the command
+// runs.
+func diagnoseClocks(all []clockOffset) findings {
 	if len(all) < 2 {
 		return nil
 	}
-	slices.SortFunc(all, func(a, b reading) int { return cmp.Compare(a.ahead, b.ahead) })
-	middle := all[len(all)/2]
+	slices.SortFunc(all, func(a, b clockOffset) int { return cmp.Compare(a.ahead, b.ahead) })
+	median := all[len(all)/2]
 	out := ok("clock", "the clocks of %d nodes differ by %v", len(all), (all[len(all)-1].ahead - all[0].ahead).Round(time.Millisecond))
 	for _, r := range all {
-		out = append(out, judgeSkew(r.ahead-middle.ahead, r.doubt+middle.doubt, middle.node).of(r.node)...)
+		out = append(out, diagnoseSkew(r.ahead-median.ahead, r.uncertainty+median.uncertainty, median.node).forNode(r.node)...)
 	}
 	return out
 }
 
-// storeClock is the only other clock that a node alone has. Its Date is cut off to the second, and servers keep the text for another.
-func (p patient) storeClock(ctx context.Context) findings {
+// checkStoreClock compares the local clock with the object store's, the only other clock that a single node has. The
+// store's Date header is truncated to seconds, and servers may cache it for another second.
+func (p target) checkStoreClock(ctx context.Context) findings {
 	s, err := p.layers()
 	if err != nil {
-		return nil // the store's own check says it
+		return nil // the store check reports this
 	}
-	r, err := readClock(ctx, p.now, s.Clock)
+	r, err := measureClock(ctx, p.now, s.Clock)
 	if err != nil {
 		return note("clock", "not compared: the object store did not report its time")
 	}
-	return append(ok("clock", "matches the object store's clock"), judgeSkew(-r.ahead-time.Second, r.doubt+time.Second, "the store")...)
+	return append(ok("clock", "matches the object store's clock"), diagnoseSkew(-r.ahead-time.Second, r.uncertainty+time.Second, "the store")...)
 }

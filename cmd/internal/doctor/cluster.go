@@ -15,35 +15,35 @@ import (
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
 
-// examined is a member and what it said; nothing, if err is set.
-type examined struct {
+// memberResult is a member's response to a checkup. If err is set, there is no response.
+type memberResult struct {
 	member  *adminv1.Member
 	checkup *checkupv1.CheckupResponse
-	clock   reading
+	clock   clockOffset
 	err     error
 }
 
-// Examine implements DoctorService.
+// Examine implements the admin API's DoctorService. It collects the checkups of all members and compares them.
 func (n *Node) Examine(ctx context.Context, _ *adminv1.ExamineRequest) (*adminv1.ExamineResponse, error) {
 	if !n.busy.TryRLock() {
-		return nil, stopping()
+		return nil, errShuttingDown()
 	}
 	defer n.busy.RUnlock()
-	ctx, cancel := context.WithTimeout(ctx, clusterTime)
+	ctx, cancel := context.WithTimeout(ctx, clusterTimeout)
 	defer cancel()
-	soon, cancel := context.WithTimeout(ctx, clusterTime-checkTime-time.Second/2)
+	statusCtx, cancel := context.WithTimeout(ctx, clusterTimeout-checkTimeout-time.Second/2)
 	defer cancel()
-	s := patiently(soon, n.Status)
+	s := statusWithRetry(statusCtx, n.Status)
 	members := s.GetMembers()
 	if !slices.ContainsFunc(members, func(m *adminv1.Member) bool { return m.GetId() == n.Cluster.ID() }) {
 		members = append(members, &adminv1.Member{Id: n.Cluster.ID(), Name: n.InUse.Cluster.NodeName})
 	}
-	all := each(members, func(m *adminv1.Member) examined { return n.examine(ctx, m) })
-	return slices.Concat(judgeMembers(all, s.GetCluster()), judgeLinks(all), judgeShared(all), judgeQuorum(s, n.InUse.Cluster.Alone())).report(), nil
+	all := parallelMap(members, func(m *adminv1.Member) memberResult { return n.checkMember(ctx, m) })
+	return slices.Concat(diagnoseMembers(all, s.GetCluster()), diagnoseLinks(all), diagnoseSharedSettings(all), diagnoseQuorum(s, n.InUse.Cluster.Alone())).report(), nil
 }
 
-func (n *Node) examine(ctx context.Context, m *adminv1.Member) examined {
-	e := examined{member: m}
+func (n *Node) checkMember(ctx context.Context, m *adminv1.Member) memberResult {
+	e := memberResult{member: m}
 	if m.GetId() == n.Cluster.ID() {
 		e.checkup = n.checkup(ctx)
 		return e
@@ -52,67 +52,68 @@ func (n *Node) examine(ctx context.Context, m *adminv1.Member) examined {
 	if e.err = err; err != nil {
 		return e
 	}
-	if e.clock, e.err = readClock(ctx, n.Now, peer.now); e.err == nil {
+	if e.clock, e.err = measureClock(ctx, n.Now, peer.now); e.err == nil {
 		e.checkup, e.err = peer.Checkup(ctx, &checkupv1.CheckupRequest{})
 	}
 	return e
 }
 
-// colleague is the doctor within another node.
-type colleague struct{ checkupv1.CheckupServiceClient }
+// peerClient is a client of another node's CheckupService.
+type peerClient struct{ checkupv1.CheckupServiceClient }
 
-func (n *Node) dial(id string) (colleague, error) {
+func (n *Node) dial(id string) (peerClient, error) {
 	host := n.Cluster.Transport()
 	if host == nil {
-		return colleague{}, status.Error(codes.Unavailable, "this node has no cluster listener, so it has no peers")
+		return peerClient{}, status.Error(codes.Unavailable, "this node has no cluster listener, so it has no peers")
 	}
 	conn, err := host.Conn(id, transport.Control)
-	return colleague{checkupv1.NewCheckupServiceClient(conn)}, err
+	return peerClient{checkupv1.NewCheckupServiceClient(conn)}, err
 }
 
-func (c colleague) now(ctx context.Context) (time.Time, error) {
-	ctx, cancel := context.WithTimeout(ctx, knockTime)
+func (c peerClient) now(ctx context.Context) (time.Time, error) {
+	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	answer, err := c.Clock(ctx, &checkupv1.ClockRequest{})
-	return answer.GetNow().AsTime(), err
+	res, err := c.Clock(ctx, &checkupv1.ClockRequest{})
+	return res.GetNow().AsTime(), err
 }
 
-// earlier says that the error is the answer of a release without this service.
-func earlier(err error) bool { return status.Code(err) == codes.Unimplemented }
+// isOldRelease reports whether err comes from a release that has no CheckupService.
+func isOldRelease(err error) bool { return status.Code(err) == codes.Unimplemented }
 
-func judgeMembers(all []examined, c *adminv1.ClusterStatus) (out findings) {
-	var clocks []reading
+func diagnoseMembers(all []memberResult, c *adminv1.ClusterStatus) (out findings) {
+	var clocks []clockOffset
 	for _, e := range all {
-		switch name := nameOf(e.member); {
+		switch name := memberName(e.member); {
 		case e.err == nil:
-			out = append(out, findings(e.checkup.GetFindings()).of(name)...)
-			clocks = append(clocks, reading{name, e.clock.ahead, e.clock.doubt})
-		case earlier(e.err):
-			out = append(out, tooOld(e.member.GetRelease()).of(name)...)
-		case e.member.GetReachable() || answersAny(all, e.member.GetId()):
+			out = append(out, findings(e.checkup.GetFindings()).forNode(name)...)
+			clocks = append(clocks, clockOffset{name, e.clock.ahead, e.clock.uncertainty})
+		case isOldRelease(e.err):
+			out = append(out, releaseTooOld(e.member.GetRelease()).forNode(name)...)
+		case e.member.GetReachable() || respondsToAnyPeer(all, e.member.GetId()):
 			out = append(out, problem("node", "is running, but could not be checked from here (%s): run `pontoon doctor` on its host",
-				status.Convert(e.err).Message()).of(name)...)
+				status.Convert(e.err).Message()).forNode(name)...)
 		default:
-			out = append(out, down(e.member, c)...)
+			out = append(out, memberDown(e.member, c)...)
 		}
 	}
-	return append(out, judgeClocks(clocks)...)
+	return append(out, diagnoseClocks(clocks)...)
 }
 
-func answersAny(all []examined, id string) bool {
-	return slices.ContainsFunc(all, func(e examined) bool {
+func respondsToAnyPeer(all []memberResult, id string) bool {
+	return slices.ContainsFunc(all, func(e memberResult) bool {
 		return slices.ContainsFunc(e.checkup.GetLinks(), func(l *checkupv1.Link) bool { return l.GetId() == id && l.GetAnswers() })
 	})
 }
 
-// judgeShared tells where nodes differ. What a release does not tell is no difference.
-func judgeShared(all []examined) (out findings) {
-	nodes := map[string]map[string][]string{} // by setting, then by value
+// diagnoseSharedSettings reports settings that differ between nodes. It ignores settings that a node's release does not
+// report.
+func diagnoseSharedSettings(all []memberResult) (out findings) {
+	nodes := map[string]map[string][]string{} // node names by setting, then by value
 	add := func(setting, value string, m *adminv1.Member) {
 		if nodes[setting] == nil {
 			nodes[setting] = map[string][]string{}
 		}
-		nodes[setting][value] = append(nodes[setting][value], nameOf(m))
+		nodes[setting][value] = append(nodes[setting][value], memberName(m))
 	}
 	for _, e := range all {
 		if e.err == nil && e.member.GetRelease() != "" {

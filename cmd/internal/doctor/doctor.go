@@ -1,13 +1,20 @@
-// Package doctor is `pontoon doctor`: it looks for what is wrong with a cluster, and says what to do.
+// Package doctor implements `pontoon doctor`, which diagnoses problems in a cluster and suggests fixes.
 //
-//	the verb ──► a node ──► every member examines itself (node.go) ──► the first node compares them (cluster.go)
-//	   └── no node examines ──► the verb examines this host (host.go)
+// The command sends one request to a node. That node has every member check itself (node.go), and compares the results
+// (cluster.go). If the node cannot run the checks, the command checks the local host itself (host.go). Members check
+// themselves because only their own process has their user, credentials, limits and mounts. The package reuses the node's
+// health checks and the validation of `pontoon config check`, and does not repeat their rules.
 //
-// A node examines itself because only its process has its user, credentials, limits and mounts. Rules that a node or `config check`
-// has already are asked, not repeated here.
+// # Guarantees
 //
-// It promises to end in time whatever hangs, to need no quorum, and to remove what it writes. It mends nothing, and it does not
-// see balancers or clients. A call of the system that hangs is left behind: at most one for each check.
+//   - The command finishes in bounded time, even if a disk or a server hangs.
+//   - It needs no quorum.
+//   - It removes the test data that it writes, or reports what may remain.
+//
+// # Non-guarantees
+//
+//   - It repairs nothing, and it does not check load balancers or clients.
+//   - A system call that hangs leaves a goroutine behind, at most one for each check.
 package doctor
 
 import (
@@ -35,59 +42,59 @@ type Diagnosis struct {
 	Host config.Host
 }
 
-// visit is what came of asking the node.
-type visit struct {
-	answer *adminv1.ExamineResponse
-	// err is why there is no answer. status is set if the node tells that much all the same.
+// nodeResult is the outcome of the request to the node.
+type nodeResult struct {
+	response *adminv1.ExamineResponse
+	// err is why there is no response. status is set if the node still reports its status.
 	err    error
 	status *adminv1.GetStatusResponse
-	// absent: nobody could be dialled.
-	absent bool
+	// dialFailed is set if no connection could be made.
+	dialFailed bool
 }
 
 // Run asks the node to check the cluster. If a local node cannot do that, Run checks this host instead.
 func (d Diagnosis) Run(ctx context.Context) (*adminv1.ExamineResponse, error) {
-	v, err := within(ctx, askTime, d.ask)
+	v, err := callWithTimeout(ctx, requestTimeout, d.queryNode)
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil:
-		v.err = fmt.Errorf("no response within %v: %w", askTime, err)
+		v.err = fmt.Errorf("no response within %v: %w", requestTimeout, err)
 	case v.err == nil:
-		return v.answer, nil
+		return v.response, nil
 	}
-	if d.Remote || errors.Is(v.err, fs.ErrPermission) { // to the wrong user everything looks broken
+	if d.Remote || errors.Is(v.err, fs.ErrPermission) { // without permission, every host check would fail
 		return nil, v.err
 	}
-	return d.examineHost(ctx, v).report(), nil
+	return d.diagnoseHost(ctx, v).report(), nil
 }
 
-func (d Diagnosis) ask(ctx context.Context) (v visit) {
+func (d Diagnosis) queryNode(ctx context.Context) (v nodeResult) {
 	doctor, status, err := d.Connect(ctx)
 	if err != nil {
-		return visit{err: err, absent: true}
+		return nodeResult{err: err, dialFailed: true}
 	}
-	if v.answer, v.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); v.err != nil && !d.Remote {
-		v.status = patiently(ctx, func(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+	if v.response, v.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); v.err != nil && !d.Remote {
+		v.status = statusWithRetry(ctx, func(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 			return status.GetStatus(ctx, &adminv1.GetStatusRequest{})
 		})
 	}
 	return v
 }
 
-// findings say why the node did not examine itself, and what it tells besides.
-func (v visit) findings() findings {
-	var unread *config.Error
+// findings explains why the node did not run the checks, and adds the findings from its status, if there is one.
+func (v nodeResult) findings() findings {
+	var configErr *config.Error
 	switch {
-	case errors.As(v.err, &unread):
+	case errors.As(v.err, &configErr):
 		return warning("node", "was not contacted, because its socket path comes from the configuration: specify the path with --socket")
-	case v.absent:
+	case v.dialFailed:
 		return problem("node", "%v. If it is a service, see why it stopped with `journalctl -u pontoon`, and start it with `systemctl start pontoon`. "+
 			"To check the other nodes, run this command on their hosts or with --registry", v.err)
 	case v.status == nil:
 		return problem("node", "does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", v.err)
 	case connect.CodeOf(v.err) == connect.CodeUnimplemented:
-		return append(judgeStatus(v.status), tooOld(v.status.GetNode().GetRelease())...)
+		return append(diagnoseStatus(v.status), releaseTooOld(v.status.GetNode().GetRelease())...)
 	}
-	return append(judgeStatus(v.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", v.err)...)
+	return append(diagnoseStatus(v.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", v.err)...)
 }

@@ -20,7 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1/adminv1connect"
 )
 
-// brief is the report without its texts.
+// brief returns the report of the findings without their texts.
 func brief(all findings) string {
 	var lines []string
 	for _, f := range all.report().GetFindings() {
@@ -39,7 +39,7 @@ func TestACheckThatHangsIsNamedAndNotBegunAgain(t *testing.T) {
 		}
 		for range 2 {
 			began := time.Now()
-			if got := brief(c.run(t.Context(), checks)); got != "ok disk; problem store" || time.Since(began) != checkTime || begun.Load() != 1 {
+			if got := brief(c.run(t.Context(), checks)); got != "ok disk; problem store" || time.Since(began) != checkTimeout || begun.Load() != 1 {
 				t.Errorf("got %q after %v, begun %d times", got, time.Since(began), begun.Load())
 			}
 		}
@@ -57,7 +57,7 @@ func TestTheVerbEndsThoughItsConfigurationHangs(t *testing.T) {
 				return nil, nil, os.ErrClosed
 			},
 		}.Run(t.Context())
-		if got := brief(res.GetFindings()); err != nil || got != "problem config here; problem node here" || time.Since(began)+checkTime >= 30*time.Second {
+		if got := brief(res.GetFindings()); err != nil || got != "problem config here; problem node here" || time.Since(began)+checkTimeout >= 30*time.Second {
 			t.Errorf("got %q, %v after %v, and the checks of a host may follow", got, err, time.Since(began))
 		}
 	})
@@ -66,24 +66,24 @@ func TestTheVerbEndsThoughItsConfigurationHangs(t *testing.T) {
 func TestMeasurementsAreJudgedByTheirBounds(t *testing.T) {
 	const ms, s = time.Millisecond, time.Second
 	quorum := func(voters, tolerance int32, leader string, alone bool) findings {
-		return judgeQuorum(&adminv1.GetStatusResponse{Cluster: &adminv1.ClusterStatus{Voters: voters, FailureTolerance: tolerance, Leader: leader}}, alone)
+		return diagnoseQuorum(&adminv1.GetStatusResponse{Cluster: &adminv1.ClusterStatus{Voters: voters, FailureTolerance: tolerance, Leader: leader}}, alone)
 	}
 	for name, c := range map[string]struct {
 		got  findings
 		want string
 	}{
-		"one slow sync":           {judgeSyncs([]time.Duration{ms, s, ms}), "ok fsync"},
-		"slow syncs":              {judgeSyncs([]time.Duration{50 * ms, ms, s}), "warning fsync"},
-		"very slow syncs":         {judgeSyncs([]time.Duration{500 * ms}), "problem fsync"},
-		"a late answer":           {judgeClocks([]reading{{"a", 0, 0}, {"b", 2 * s, 2 * s}, {"c", 0, ms}}), "ok clock"},
-		"the asker's clock":       {judgeClocks([]reading{{"a", 0, 0}, {"b", 2 * s, ms}, {"c", 2 * s, ms}}), "warning clock a"},
-		"little space":            {judgeSpace(disk.Figures{Free: 399, MinFree: 100}, nil), "warning disk"},
-		"enough space":            {judgeSpace(disk.Figures{Free: 400, MinFree: 100}, nil), "ok disk"},
+		"one slow sync":           {diagnoseSyncs([]time.Duration{ms, s, ms}), "ok fsync"},
+		"slow syncs":              {diagnoseSyncs([]time.Duration{50 * ms, ms, s}), "warning fsync"},
+		"very slow syncs":         {diagnoseSyncs([]time.Duration{500 * ms}), "problem fsync"},
+		"a late answer":           {diagnoseClocks([]clockOffset{{"a", 0, 0}, {"b", 2 * s, 2 * s}, {"c", 0, ms}}), "ok clock"},
+		"the asker's clock":       {diagnoseClocks([]clockOffset{{"a", 0, 0}, {"b", 2 * s, ms}, {"c", 2 * s, ms}}), "warning clock a"},
+		"little space":            {diagnoseSpace(disk.Figures{Free: 399, MinFree: 100}, nil), "warning disk"},
+		"enough space":            {diagnoseSpace(disk.Figures{Free: 400, MinFree: 100}, nil), "ok disk"},
 		"alone by design":         {quorum(1, 0, "a", true), "note quorum"},
 		"left alone":              {quorum(1, 0, "a", false), "warning quorum"},
 		"four of five":            {quorum(5, 1, "a", false), "warning quorum"},
 		"no leader":               {quorum(3, 1, "", false), "problem quorum"},
-		"a mount that is missing": {tryDirectory("store", filepath.Join(t.TempDir(), "absent")), "problem store"},
+		"a mount that is missing": {probeDirectory("store", filepath.Join(t.TempDir(), "absent")), "problem store"},
 	} {
 		if got := brief(c.got); got != c.want {
 			t.Errorf("%s: got %q, expected %q", name, got, c.want)
@@ -101,7 +101,7 @@ func TestALineByWhichNobodyLogsInIsAWarning(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	got := judgeConfig(t.Context(), l, host).report().GetFindings()
+	got := diagnoseConfig(t.Context(), l, host).report().GetFindings()
 	if worst := got[len(got)-1]; worst.GetLevel() != LevelWarning || !strings.Contains(worst.GetText(), "this line cannot be used to log in") {
 		t.Errorf("got %v", got)
 	}
@@ -109,7 +109,7 @@ func TestALineByWhichNobodyLogsInIsAWarning(t *testing.T) {
 
 func TestWhatAServerSaysStaysOneShortLine(t *testing.T) {
 	got := problem("store", "%s", "a\nb\t\x1b[2J\xff"+strings.Repeat("x", 1<<20))[0].GetText()
-	if !strings.HasPrefix(got, "a; b  [2J\ufffdx") || len([]rune(got)) != textBound {
+	if !strings.HasPrefix(got, "a; b  [2J\ufffdx") || len([]rune(got)) != maxTextLength {
 		t.Errorf("got %.40q, %d bytes", got, len(got))
 	}
 }
@@ -126,9 +126,9 @@ func TestIssuersAreAskedBeforeAJobNeedsThem(t *testing.T) {
 			t.Fatal(err)
 		}
 		var got findings
-		for _, one := range (patient{config: c.Config}).checks() {
+		for _, one := range (target{config: c.Config}).checks() {
 			if one.name == "issuers" {
-				got = one.look(t.Context())
+				got = one.run(t.Context())
 			}
 		}
 		if brief(got) != want {

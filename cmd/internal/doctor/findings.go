@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// Levels, as doctor.proto explains them.
+// The levels of findings; doctor.proto describes them.
 const (
 	LevelOK      = "ok"
 	levelNote    = "note"
@@ -18,35 +18,35 @@ const (
 	LevelProblem = "problem"
 )
 
-// textBound is the longest text of a finding, in characters: errors quote what servers say.
-const textBound = 1000
+// maxTextLength limits the text of a finding, in characters, because errors can quote a server's response.
+const maxTextLength = 1000
 
-// findings are never changed once they are made: examinations that run at once share them.
+// findings is a list of results. Its elements must not be modified, because concurrent diagnoses share them.
 type findings []*adminv1.Diagnosis
 
 func ok(check, format string, args ...any) findings {
-	return found(LevelOK, check, format, args...)
+	return newFinding(LevelOK, check, format, args...)
 }
 
 func note(check, format string, args ...any) findings {
-	return found(levelNote, check, format, args...)
+	return newFinding(levelNote, check, format, args...)
 }
 
 func warning(check, format string, args ...any) findings {
-	return found(LevelWarning, check, format, args...)
+	return newFinding(LevelWarning, check, format, args...)
 }
 
 func problem(check, format string, args ...any) findings {
-	return found(LevelProblem, check, format, args...)
+	return newFinding(LevelProblem, check, format, args...)
 }
 
-func found(level, check, format string, args ...any) findings {
+func newFinding(level, check, format string, args ...any) findings {
 	return findings{{Level: level, Check: check, Text: oneLine(fmt.Sprintf(format, args...))}}
 }
 
-// oneLine is valid UTF-8 that a terminal shows as one line.
+// oneLine returns s as one line of valid UTF-8 without control characters, truncated to maxTextLength.
 func oneLine(s string) string {
-	return fmt.Sprintf("%.*s", textBound, strings.Map(func(r rune) rune {
+	return fmt.Sprintf("%.*s", maxTextLength, strings.Map(func(r rune) rune {
 		if unicode.IsControl(r) {
 			return ' '
 		}
@@ -54,30 +54,31 @@ func oneLine(s string) string {
 	}, strings.ReplaceAll(s, "\n", "; ")))
 }
 
-// of answers copies that are about a node.
-func (all findings) of(node string) (out findings) {
+// forNode returns copies of the findings that are attributed to node.
+func (all findings) forNode(node string) (out findings) {
 	for _, f := range all {
 		out = append(out, &adminv1.Diagnosis{Level: f.GetLevel(), Check: f.GetCheck(), Text: f.GetText(), Nodes: []string{oneLine(node)}})
 	}
 	return out
 }
 
-func rank(f *adminv1.Diagnosis) int {
+func severity(f *adminv1.Diagnosis) int {
 	return slices.Index([]string{LevelOK, levelNote, LevelWarning, LevelProblem}, f.GetLevel())
 }
 
-func bad(f *adminv1.Diagnosis) bool {
+func isWarningOrProblem(f *adminv1.Diagnosis) bool {
 	return f.GetLevel() == LevelWarning || f.GetLevel() == LevelProblem
 }
 
-// report says once what holds for several nodes, the worst last. A check that found something bad of a node is not also ok for it.
+// report merges identical findings of several nodes and sorts them with the most severe last. It drops a node's "ok"
+// finding if the same check also has a warning or a problem for that node.
 func (all findings) report() *adminv1.ExamineResponse {
 	res := &adminv1.ExamineResponse{Verdict: LevelOK}
 	lines := map[[3]string]*adminv1.Diagnosis{}
 	for _, f := range slices.SortedStableFunc(slices.Values(all), func(a, b *adminv1.Diagnosis) int {
-		return cmp.Or(rank(a)-rank(b), strings.Compare(a.GetCheck(), b.GetCheck()), slices.Compare(a.GetNodes(), b.GetNodes()))
+		return cmp.Or(severity(a)-severity(b), strings.Compare(a.GetCheck(), b.GetCheck()), slices.Compare(a.GetNodes(), b.GetNodes()))
 	}) {
-		if f.GetLevel() == LevelOK && all.contradict(f) {
+		if f.GetLevel() == LevelOK && all.contradicts(f) {
 			continue
 		}
 		key := [3]string{f.GetLevel(), f.GetCheck(), f.GetText()}
@@ -86,15 +87,15 @@ func (all findings) report() *adminv1.ExamineResponse {
 			res.Findings = append(res.Findings, lines[key])
 		}
 		lines[key].Nodes = slices.Compact(append(lines[key].Nodes, f.GetNodes()...))
-		if bad(f) {
+		if isWarningOrProblem(f) {
 			res.Verdict = f.GetLevel()
 		}
 	}
 	return res
 }
 
-func (all findings) contradict(f *adminv1.Diagnosis) bool {
+func (all findings) contradicts(f *adminv1.Diagnosis) bool {
 	return slices.ContainsFunc(all, func(other *adminv1.Diagnosis) bool {
-		return bad(other) && other.GetCheck() == f.GetCheck() && (len(f.GetNodes()) == 0 || slices.Equal(other.GetNodes(), f.GetNodes()))
+		return isWarningOrProblem(other) && other.GetCheck() == f.GetCheck() && (len(f.GetNodes()) == 0 || slices.Equal(other.GetNodes(), f.GetNodes()))
 	})
 }

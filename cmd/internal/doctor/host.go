@@ -16,70 +16,70 @@ import (
 	"github.com/pontoon-registry/pontoon/cmd/config"
 )
 
-// knocksMost bounds the addresses that are tried without a node.
-const knocksMost = 64
+// maxProbedAddrs limits how many addresses are probed when there is no node.
+const maxProbedAddrs = 64
 
-// examineHost does in the verb's process what the node does not: it is down, hangs, waits for space, or is of an earlier release.
-// It takes no lock and binds no port that a node needs, so one may start meanwhile.
-func (d Diagnosis) examineHost(ctx context.Context, v visit) findings {
+// diagnoseHost runs the checks in the command's process when the node cannot: it is down, hangs, waits for disk space, or
+// runs an older release. It takes no lock and binds no port that a node needs, so a node can start at the same time.
+func (d Diagnosis) diagnoseHost(ctx context.Context, v nodeResult) findings {
 	type loaded struct {
 		*config.Loaded
 		err error
 	}
-	l, err := within(ctx, loadTime, func(context.Context) (l loaded) {
+	l, err := callWithTimeout(ctx, loadTimeout, func(context.Context) (l loaded) {
 		l.Loaded, l.err = d.Load()
 		return l
 	})
-	here, name, alone := v.findings(), d.Host.Name, false
+	hostFindings, name, alone := v.findings(), d.Host.Name, false
 	switch {
 	case err != nil:
-		here = append(here, problem("config", "could not be read within %v: check for a hung disk or mount (dmesg)", loadTime)...)
+		hostFindings = append(hostFindings, problem("config", "could not be read within %v: check for a hung disk or mount (dmesg)", loadTimeout)...)
 	case l.err != nil:
-		here = append(here, refused(l.err)...)
+		hostFindings = append(hostFindings, configProblems(l.err)...)
 	default:
 		name, alone = l.Cluster.NodeName, l.Cluster.Alone()
-		here = slices.Concat(here, new(checker).run(ctx, d.hostChecks(ctx, l.Loaded, v)),
+		hostFindings = slices.Concat(hostFindings, new(checker).run(ctx, d.hostChecks(ctx, l.Loaded, v)),
 			note("node", "this host was checked with your environment variables and limits, which may differ from the node's"))
 	}
-	out := append(here.of(name), judgeQuorum(v.status, alone)...)
+	out := append(hostFindings.forNode(name), diagnoseQuorum(v.status, alone)...)
 	for _, m := range v.status.GetMembers() {
 		if !m.GetReachable() {
-			out = append(out, down(m, v.status.GetCluster())...)
+			out = append(out, memberDown(m, v.status.GetCluster())...)
 		}
 	}
 	return out
 }
 
-func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, v visit) []check {
+func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, v nodeResult) []check {
 	c := l.Config
-	open := func(c config.S3Config) opener { // closed by the end of the process
+	open := func(c config.S3Config) bucketOpener { // closed when the process exits
 		return sync.OnceValues(func() (*s3.Store, error) { return s3.Open(ctx, c.ForDriver()) })
 	}
-	host := patient{
-		config: c, visiting: true, now: time.Now, layers: open(c.Storage.S3), backups: open(c.Backup.S3),
+	host := target{
+		config: c, outsideNode: true, now: time.Now, layers: open(c.Storage.S3), backups: open(c.Backup.S3),
 		space: func() (disk.Figures, error) {
-			return disk.NewSpace(nearest(c.Cluster.DataDir), c.Cluster.MinFree, c.Cluster.Ballast).Look()
+			return disk.NewSpace(nearestExisting(c.Cluster.DataDir), c.Cluster.MinFree, c.Cluster.Ballast).Look()
 		},
 	}
 	return append(host.checks(),
 		check{"config", configFiles, func(ctx context.Context) findings {
-			out := judgeConfig(ctx, l, d.Host)
+			out := diagnoseConfig(ctx, l, d.Host)
 			if l.Expiring != nil {
 				out = append(out, problem("certificate", "%v", l.Expiring)...)
 			}
 			return out
 		}},
-		check{"limits", "the system", func(context.Context) findings { return judgeGiven(c) }},
+		check{"limits", "the system", func(context.Context) findings { return checkLimits(c) }},
 		check{"network", c.Cluster.DataDir, func(ctx context.Context) findings {
-			if v.absent {
-				return append(ownPorts(ctx, c), otherPorts(ctx, c)...)
+			if v.dialFailed {
+				return append(checkOwnPorts(ctx, c), checkPeerPorts(ctx, c)...)
 			}
-			return otherPorts(ctx, c)
+			return checkPeerPorts(ctx, c)
 		}},
 	)
 }
 
-func judgeGiven(c *config.Config) findings {
+func checkLimits(c *config.Config) findings {
 	g := config.ReadGiven(slog.New(slog.DiscardHandler))
 	if err := g.TooLittle(c); err != nil {
 		return warning("limits", "%v", err)
@@ -87,13 +87,13 @@ func judgeGiven(c *config.Config) findings {
 	return ok("limits", "%v", g)
 }
 
-// ownPorts looks for who listens where the node would.
-func ownPorts(ctx context.Context, c *config.Config) findings {
+// checkOwnPorts reports the node's ports on which another process may be listening.
+func checkOwnPorts(ctx context.Context, c *config.Config) findings {
 	type port struct{ key, addr string }
-	return slices.Concat(each([]port{
+	return slices.Concat(parallelMap([]port{
 		{"http.addr", c.HTTP.Addr}, {"http.debug.addr", c.HTTP.DebugAddr}, {"cluster.addr", c.Cluster.Addr}, {"cluster.gossip.addr", c.Cluster.GossipAddr},
 	}, func(p port) findings {
-		if p.addr == "" || knock(ctx, p.addr) != "" {
+		if p.addr == "" || probeTCP(ctx, p.addr) != "" {
 			return nil
 		}
 		return problem("network", "%s (%s) is in use: unless this node is using it, stop the process that listens there (ss -ltnp), "+
@@ -101,42 +101,43 @@ func ownPorts(ctx context.Context, c *config.Config) findings {
 	})...)
 }
 
-// otherPorts tries the TCP ports at which the node would look for the others. Only a node can ask them more.
-func otherPorts(ctx context.Context, c *config.Config) findings {
+// checkPeerPorts probes the TCP ports on which the node would contact the other nodes. Only a node can send them
+// requests.
+func checkPeerPorts(ctx context.Context, c *config.Config) findings {
 	all := cluster.LastPeers(c.Cluster.DataDir)
 	if len(all) == 0 {
-		all = slices.Concat(each(c.Cluster.Join[:min(len(c.Cluster.Join), knocksMost)], func(entry string) []string {
-			return others(ctx, entry, c.Cluster.GossipAddr)
+		all = slices.Concat(parallelMap(c.Cluster.Join[:min(len(c.Cluster.Join), maxProbedAddrs)], func(entry string) []string {
+			return resolvePeers(ctx, entry, c.Cluster.GossipAddr)
 		})...)
 	}
 	slices.Sort(all)
-	return slices.Concat(each(all[:min(len(all), knocksMost)], func(addr string) findings {
-		if closed := knock(ctx, addr); closed != "" {
+	return slices.Concat(parallelMap(all[:min(len(all), maxProbedAddrs)], func(addr string) findings {
+		if closed := probeTCP(ctx, addr); closed != "" {
 			return problem("network", "%s: start the node there, or open the port between the hosts", closed)
 		}
 		return ok("network", "the TCP ports of the other nodes are open")
 	})...)
 }
 
-// others are the addresses behind an entry of cluster.join, without the one at which this node would listen.
-func others(ctx context.Context, entry, listen string) (out []string) {
+// resolvePeers returns the addresses that an entry of cluster.join resolves to, except this node's own listen address.
+func resolvePeers(ctx context.Context, entry, listen string) (out []string) {
 	host, port, _ := net.SplitHostPort(entry)
 	ips, err := gossip.LookupHost(ctx, host)
 	if err != nil {
-		return []string{entry} // the knock says why
+		return []string{entry} // the probe reports the error
 	}
 	_, ownPort, _ := net.SplitHostPort(listen)
 	for _, ip := range ips {
 		addr := net.JoinHostPort(ip.String(), port)
-		if own := addr == listen || port == ownPort && gossip.IsUnspecified(listen) && local(ip); !own {
+		if own := addr == listen || port == ownPort && gossip.IsUnspecified(listen) && isLocalIP(ip); !own {
 			out = append(out, addr)
 		}
 	}
 	return out
 }
 
-func local(ip netip.Addr) bool {
-	addrs, _ := net.InterfaceAddrs() // without them this host is tried as any other
+func isLocalIP(ip netip.Addr) bool {
+	addrs, _ := net.InterfaceAddrs() // on error, this host is probed like any other
 	return ip.IsLoopback() || slices.ContainsFunc(addrs, func(a net.Addr) bool {
 		prefix, err := netip.ParsePrefix(a.String())
 		return err == nil && prefix.Addr() == ip

@@ -2,8 +2,9 @@ package doctor
 
 import "context"
 
-// issuers asks each for its keys. The node does so only when a token needs them, so a job would be the first to learn of a fault.
-func (p patient) issuers(ctx context.Context) findings {
+// checkIssuers fetches the keys of each OIDC issuer. The node does so only when a token needs them, so a CI job would
+// otherwise be the first to notice a failure.
+func (p target) checkIssuers(ctx context.Context) findings {
 	if err := p.config.TryIssuers(ctx); err != nil {
 		return problem("issuers", "%v", err)
 	}

@@ -7,10 +7,10 @@ import (
 	"github.com/pontoon-registry/pontoon/api/ldap"
 )
 
-// ldap asks each server on a connection of its own, whatever the node's breakers say.
-func (p patient) ldap(ctx context.Context) findings {
+// checkLDAP tests each server on a new connection, regardless of the node's circuit breakers.
+func (p target) checkLDAP(ctx context.Context) findings {
 	c := p.config.ForLDAP(nil)
-	c.Timeout = min(c.Timeout, probeTime-time.Second)
+	c.Timeout = min(c.Timeout, probeTimeout-time.Second)
 	d, err := ldap.Open(c)
 	if err != nil {
 		return problem("ldap", "%v", err)

@@ -17,42 +17,42 @@ import (
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
 
-// knockTime lets TCP repeat a first packet that was lost.
-const knockTime = 2500 * time.Millisecond
+// dialTimeout is long enough for TCP to retransmit a lost SYN.
+const dialTimeout = 2500 * time.Millisecond
 
-// knock makes a new connection, and says what is in its way; empty: nothing. Connections that stand outlive a new rule of a
-// firewall, until the next restart.
-func knock(ctx context.Context, addr string) string {
-	conn, err := (&net.Dialer{Timeout: knockTime}).DialContext(ctx, "tcp", addr)
-	var late net.Error
+// probeTCP opens a new connection to addr and returns why that failed, or "". Existing connections prove nothing, because
+// they survive a new firewall rule until the next restart.
+func probeTCP(ctx context.Context, addr string) string {
+	conn, err := (&net.Dialer{Timeout: dialTimeout}).DialContext(ctx, "tcp", addr)
+	var netErr net.Error
 	switch {
 	case err == nil:
 		_ = conn.Close() // nothing was sent
 		return ""
 	case errors.Is(err, syscall.ECONNREFUSED):
 		return "TCP " + addr + " refuses connections"
-	case errors.As(err, &late) && late.Timeout():
+	case errors.As(err, &netErr) && netErr.Timeout():
 		return "TCP " + addr + " does not respond"
 	}
 	return oneLine(fmt.Sprintf("TCP %s cannot be reached (%v)", addr, err))
 }
 
-// peer is another node and its ports.
+// peer is another node with its addresses.
 type peer struct {
-	id, name, calls string
-	gossip          netip.AddrPort
-	member          bool
+	id, name, rpcAddr string
+	gossip            netip.AddrPort
+	member            bool
 }
 
-// peers are the other members or, for a node that is in no cluster yet, those in sight.
+// peers returns the other members or, if this node is not in a cluster yet, the nodes that gossip has discovered.
 func (n *Node) peers(ctx context.Context) []peer {
 	all := map[string]peer{}
 	for _, m := range n.Cluster.Status(ctx).Members {
-		at, _ := netip.ParseAddrPort(m.GetGossipAddress()) // it may have none
+		at, _ := netip.ParseAddrPort(m.GetGossipAddress()) // the member may have no gossip address
 		all[m.GetId()] = peer{m.GetId(), m.GetName(), m.GetAddress(), at, true}
 	}
 	if g, newcomer := n.Cluster.Gossip(), len(all) == 0; g != nil {
-		for _, p := range g.Peers() { // gossip has newer addresses than the state
+		for _, p := range g.Peers() { // gossip has newer addresses than the replicated state
 			if known, member := all[p.ID]; member || newcomer {
 				all[p.ID] = peer{p.ID, cmp.Or(known.name, p.Name), p.NodeAddr, p.GossipAddr, member}
 			}
@@ -62,50 +62,51 @@ func (n *Node) peers(ctx context.Context) []peer {
 	return slices.Collect(maps.Values(all))
 }
 
-func (n *Node) links(ctx context.Context) []*checkupv1.Link {
-	return each(n.peers(ctx), func(p peer) *checkupv1.Link { return n.link(ctx, p) })
+func (n *Node) checkLinks(ctx context.Context) []*checkupv1.Link {
+	return parallelMap(n.peers(ctx), func(p peer) *checkupv1.Link { return n.checkLink(ctx, p) })
 }
 
-// link tries a call to a peer, and its three ports. One that is no member takes no calls, so any open port counts as its answer.
-func (n *Node) link(ctx context.Context, p peer) *checkupv1.Link {
+// checkLink sends a request to a peer and probes its three ports. A peer that is not a member accepts no requests, so any
+// open port counts as a response.
+func (n *Node) checkLink(ctx context.Context, p peer) *checkupv1.Link {
 	l, g := &checkupv1.Link{Id: p.id, Name: cmp.Or(p.name, p.id)}, n.Cluster.Gossip()
-	var calling sync.WaitGroup
-	defer calling.Wait()
+	var wg sync.WaitGroup
+	defer wg.Wait()
 	if p.member {
-		calling.Go(func() { l.Answers = n.answers(ctx, p.id) })
+		wg.Go(func() { l.Answers = n.peerResponds(ctx, p.id) })
 	}
 	var ports []func() string
-	var replaced bool // another node has its address: gossip lists a node for a while after it was emptied
-	if p.calls != "" {
-		ports = append(ports, func() string { return knock(ctx, p.calls) })
+	var replaced bool // another node has the address: gossip still lists a node after its data was wiped
+	if p.rpcAddr != "" {
+		ports = append(ports, func() string { return probeTCP(ctx, p.rpcAddr) })
 	}
 	if g != nil && p.gossip.IsValid() {
-		ports = append(ports, func() string { return knock(ctx, p.gossip.String()) }, func() string {
-			answered := each([]string{p.id, ""}, func(id string) bool { return pings(g, id, p.gossip) })
-			itself, anybody := answered[0], answered[1]
-			if l.Gossips, replaced = itself, anybody && !itself; itself || anybody {
+		ports = append(ports, func() string { return probeTCP(ctx, p.gossip.String()) }, func() string {
+			responded := parallelMap([]string{p.id, ""}, func(id string) bool { return respondsToPing(g, id, p.gossip) })
+			byPeer, byAnyNode := responded[0], responded[1]
+			if l.Gossips, replaced = byPeer, byAnyNode && !byPeer; byPeer || byAnyNode {
 				return ""
 			}
 			return "UDP " + p.gossip.String() + " does not respond, or its responses are blocked"
 		})
 	}
-	l.Closed = slices.DeleteFunc(each(ports, func(try func() string) string { return try() }), func(s string) bool { return s == "" })
+	l.Closed = slices.DeleteFunc(parallelMap(ports, func(try func() string) string { return try() }), func(s string) bool { return s == "" })
 	if !p.member {
 		l.Answers = !replaced && len(l.Closed) < len(ports)
 	}
 	return l
 }
 
-func (n *Node) answers(ctx context.Context, id string) bool {
+func (n *Node) peerResponds(ctx context.Context, id string) bool {
 	other, err := n.dial(id)
 	if err == nil {
 		_, err = other.now(ctx)
 	}
-	return err == nil || earlier(err)
+	return err == nil || isOldRelease(err)
 }
 
-func pings(g *gossip.Gossip, id string, at netip.AddrPort) bool {
-	for range tries {
+func respondsToPing(g *gossip.Gossip, id string, at netip.AddrPort) bool {
+	for range attempts {
 		if g.Ping(id, at) == nil {
 			return true
 		}
@@ -113,8 +114,9 @@ func pings(g *gossip.Gossip, id string, at netip.AddrPort) bool {
 	return false
 }
 
-// judgeLinks tells which node does not reach which. Of a node that shows no life to anybody it is said once that it is down.
-func judgeLinks(all []examined) (out findings) {
+// diagnoseLinks reports which nodes cannot reach each other. It skips nodes that respond to no one, because
+// diagnoseMembers reports each of them once as down.
+func diagnoseLinks(all []memberResult) (out findings) {
 	alive, links := map[string]bool{}, 0
 	for _, e := range all {
 		alive[e.member.GetId()] = alive[e.member.GetId()] || e.err == nil
@@ -130,12 +132,12 @@ func judgeLinks(all []examined) (out findings) {
 			links++
 			for _, closed := range l.GetClosed() {
 				out = append(out, problem("network", "to %s: %s: open the port between these hosts, or correct that node's advertised address",
-					l.GetName(), closed).of(nameOf(e.member))...)
+					l.GetName(), closed).forNode(memberName(e.member))...)
 			}
 			if len(l.GetClosed()) == 0 && !l.GetAnswers() {
 				out = append(out, problem("network", "to %s: its ports are open, but requests get no response: "+
 					"run `pontoon status` and `pontoon cluster trust` on this node",
-					l.GetName()).of(nameOf(e.member))...)
+					l.GetName()).forNode(memberName(e.member))...)
 			}
 		}
 	}

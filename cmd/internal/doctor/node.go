@@ -20,31 +20,31 @@ import (
 	checkupv1 "github.com/pontoon-registry/pontoon/proto/pontoon/checkup/v1"
 )
 
-// Config is the running node that is examined.
+// Config describes the running node that is diagnosed.
 type Config struct {
 	Cluster *cluster.Node
-	// InUse is the configuration that it runs with; Settings reads it again.
+	// InUse is the configuration that the node runs with. Settings reads the configuration again.
 	InUse    *config.Config
 	Settings *config.Reread
-	// Status is what `pontoon status` shows, Users the sorted names of the htpasswd file.
+	// Status returns what `pontoon status` shows. Users returns the sorted user names of the htpasswd file.
 	Status func(context.Context) (*adminv1.GetStatusResponse, error)
 	Users  func() []string
-	// Layers and Backups are its buckets, with the credentials in use; nil for a directory.
+	// Layers and Backups are the node's buckets, with the credentials in use. They are nil for a directory.
 	Layers, Backups *s3.Store
-	// Now is its wall clock; nil: the machine's.
+	// Now is the node's wall clock. The default is time.Now.
 	Now func() time.Time
 }
 
-// Node is the doctor within a node: it answers operators and other nodes. Safe for concurrent use.
+// Node runs the checks inside a node, on request of an operator or another node. It is safe for concurrent use.
 type Node struct {
 	checkupv1.UnimplementedCheckupServiceServer
 	Config
 	checker checker
-	// busy is shared by the examinations that run, and taken for good by Run.
+	// busy is read-locked by running diagnoses. Run locks it permanently at shutdown.
 	busy sync.RWMutex
 }
 
-// NewNode offers the service to other nodes; call it before the node runs.
+// NewNode returns a Node and registers its service for other nodes. Call it before the cluster node runs.
 func NewNode(c Config) *Node {
 	if c.Now == nil {
 		c.Now = time.Now
@@ -56,14 +56,14 @@ func NewNode(c Config) *Node {
 	return n
 }
 
-// Run waits until ctx has ended and examinations have removed what they wrote. None begins after that.
+// Run blocks until ctx is canceled and running diagnoses have removed their test data. Later requests are rejected.
 func (n *Node) Run(ctx context.Context) error {
 	<-ctx.Done()
 	n.busy.Lock()
 	return nil
 }
 
-func stopping() error { return refusal.Unavailable("the node is shutting down") }
+func errShuttingDown() error { return refusal.Unavailable("the node is shutting down") }
 
 // Clock implements CheckupService.
 func (n *Node) Clock(context.Context, *checkupv1.ClockRequest) (*checkupv1.ClockResponse, error) {
@@ -73,57 +73,57 @@ func (n *Node) Clock(context.Context, *checkupv1.ClockRequest) (*checkupv1.Clock
 // Checkup implements CheckupService.
 func (n *Node) Checkup(ctx context.Context, _ *checkupv1.CheckupRequest) (*checkupv1.CheckupResponse, error) {
 	if !n.busy.TryRLock() {
-		return nil, refusal.ToStatus(stopping())
+		return nil, refusal.ToStatus(errShuttingDown())
 	}
 	defer n.busy.RUnlock()
 	return n.checkup(ctx), nil
 }
 
 func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
-	p := patient{
+	p := target{
 		config: n.InUse, now: n.Now,
 		layers:  func() (*s3.Store, error) { return n.Layers, nil },
 		backups: func() (*s3.Store, error) { return n.Backups, nil },
 		space:   func() (disk.Figures, error) { return n.Cluster.Space(), nil },
 	}
 	out := &checkupv1.CheckupResponse{}
-	var beside sync.WaitGroup // where these hang, a check does too, and says so
-	beside.Go(func() { out.Shared, _ = await(ctx, &n.checker, "shared", n.shared) })
-	beside.Go(func() { out.Links, _ = await(ctx, &n.checker, "links", n.links) })
-	out.Findings = n.checker.run(ctx, append(p.checks(), check{"node", "the node's state", n.health}, check{"config", configFiles, n.settings}))
-	beside.Wait()
+	var wg sync.WaitGroup // if these time out, a check does too and reports it
+	wg.Go(func() { out.Shared, _ = runShared(ctx, &n.checker, "shared", n.sharedSettings) })
+	wg.Go(func() { out.Links, _ = runShared(ctx, &n.checker, "links", n.checkLinks) })
+	out.Findings = n.checker.run(ctx, append(p.checks(), check{"node", "the node's state", n.checkHealth}, check{"config", configFiles, n.checkConfig}))
+	wg.Wait()
 	return out
 }
 
-func (n *Node) health(ctx context.Context) findings {
+func (n *Node) checkHealth(ctx context.Context) findings {
 	s, err := n.Status(ctx)
 	if err != nil {
 		return problem("node", "cannot report its status (%v): check its log", err)
 	}
-	return append(judgeStatus(s), ok("limits", "%v", n.InUse.Limits.Given)...)
+	return append(diagnoseStatus(s), ok("limits", "%v", n.InUse.Limits.Given)...)
 }
 
 const configFiles = "the configuration, or a file that it refers to,"
 
-// settings looks at what the next start would read.
-func (n *Node) settings(ctx context.Context) findings {
+// checkConfig validates the configuration that the next start would read, and reports changes that need a restart.
+func (n *Node) checkConfig(ctx context.Context) findings {
 	s := n.Settings
 	if s.Read == nil || s.Once() != "" {
 		return note("config", "not checked, because it was read from a pipe")
 	}
-	now, err := s.Read()
+	current, err := s.Read()
 	if err != nil {
-		return refused(err)
+		return configProblems(err)
 	}
 	var out findings
-	if waits := s.NeedRestart(now); len(waits) > 0 {
-		out = warning("config", "changed since the node started, and not applied yet: %s: restart the node, or undo the change", strings.Join(waits, ", "))
+	if needRestart := s.NeedRestart(current); len(needRestart) > 0 {
+		out = warning("config", "changed since the node started, and not applied yet: %s: restart the node, or undo the change", strings.Join(needRestart, ", "))
 	}
-	return slices.Concat(out, judgeConfig(ctx, now, s.Host))
+	return slices.Concat(out, diagnoseConfig(ctx, current, s.Host))
 }
 
-// shared is what the node runs with, of all that should be equal everywhere.
-func (n *Node) shared(context.Context) map[string]string {
+// sharedSettings returns this node's values of the settings that should be the same on all nodes.
+func (n *Node) sharedSettings(context.Context) map[string]string {
 	out := map[string]string{}
 	if first := n.Settings.First; first != nil {
 		out = first.Shared()

@@ -9,24 +9,25 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// asOwnerOf lets root touch files as the user to whom a directory belongs. So it finds what that user may not write, is not
-// refused by NFS with root_squash, and makes no file of root's, even if it is killed meanwhile.
-func asOwnerOf(dir string, look func() findings) findings {
+// asOwnerOf runs fn with the file permissions of the owner of dir, if the process runs as root. That way, fn detects what
+// that user cannot write, works on NFS with root_squash, and leaves no files owned by root even if it is killed.
+func asOwnerOf(dir string, fn func() findings) findings {
 	var owner unix.Stat_t
 	if os.Geteuid() != 0 || unix.Stat(dir, &owner) != nil || owner.Uid == 0 {
-		return look()
+		return fn()
 	}
 	groups, done := groupsOf(owner.Uid), make(chan findings)
 	go func() {
-		runtime.LockOSThread() // these calls change one thread, which ends with the goroutine
-		// A root that a container denies them stays root.
+		runtime.LockOSThread() // the calls below affect only this thread, which exits with the goroutine
+		// If a container denies these calls, fn runs as root.
 		_, _, _ = unix.Setgroups(groups), unix.Setfsgid(int(owner.Gid)), unix.Setfsuid(int(owner.Uid))
-		done <- look()
+		done <- fn()
 	}()
 	return <-done
 }
 
-// groupsOf answers none for a user that only a container knows.
+// groupsOf returns the groups of a user, or none if the user is unknown, for example because it exists only in a
+// container.
 func groupsOf(uid uint32) (groups []int) {
 	u, err := user.LookupId(strconv.FormatUint(uint64(uid), 10))
 	if err != nil {

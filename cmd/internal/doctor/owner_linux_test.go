@@ -21,8 +21,8 @@ func TestRootWritesAsTheOwnerOfTheDataDirectory(t *testing.T) {
 	if err := errors.Join(os.Chmod(filepath.Dir(c.Cluster.DataDir), 0o755), os.Chmod(c.Cluster.DataDir, 0o500), os.Chmod(c.Storage.Filesystem.RootDirectory, 0o755)); err != nil {
 		t.Fatal(err)
 	}
-	p := patient{config: &c, visiting: true}
-	if got := brief(append(p.fsync(t.Context()), p.store(t.Context())...)); got != "problem fsync; problem store" {
+	p := target{config: &c, outsideNode: true}
+	if got := brief(append(p.checkFsync(t.Context()), p.checkStore(t.Context())...)); got != "problem fsync; problem store" {
 		t.Errorf("got %q where only root may write", got)
 	}
 	if _, err := timeSyncs(c.Cluster.DataDir); err != nil {

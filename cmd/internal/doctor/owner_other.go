@@ -2,5 +2,5 @@
 
 package doctor
 
-// asOwnerOf changes nothing here: only Linux gives a thread a user of its own for files.
-func asOwnerOf(_ string, look func() findings) findings { return look() }
+// asOwnerOf just calls fn, because only Linux can change the file system user of a single thread.
+func asOwnerOf(_ string, fn func() findings) findings { return fn() }

@@ -10,11 +10,11 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// patiently asks for the status again while a member is silent; nil: there is none.
-func patiently(ctx context.Context, ask func(context.Context) (*adminv1.GetStatusResponse, error)) (s *adminv1.GetStatusResponse) {
-	for range tries {
-		next, err := ask(ctx)
-		if err != nil || s != nil && ctx.Err() != nil { // one that was cut short takes all for silent
+// statusWithRetry gets the status, and retries while a member is unreachable. It returns nil if the first request fails.
+func statusWithRetry(ctx context.Context, getStatus func(context.Context) (*adminv1.GetStatusResponse, error)) (s *adminv1.GetStatusResponse) {
+	for range attempts {
+		next, err := getStatus(ctx)
+		if err != nil || s != nil && ctx.Err() != nil { // an interrupted request reports all members as unreachable
 			break
 		}
 		if s = next; !slices.ContainsFunc(s.GetMembers(), func(m *adminv1.Member) bool { return !m.GetReachable() }) {
@@ -24,20 +24,20 @@ func patiently(ctx context.Context, ask func(context.Context) (*adminv1.GetStatu
 	return s
 }
 
-// judgeStatus tells what a node watches by itself.
-func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
+// diagnoseStatus converts the node's own health checks into findings.
+func diagnoseStatus(s *adminv1.GetStatusResponse) (out findings) {
 	n := s.GetNode()
 	if n.GetReady() {
 		out = ok("node", "ready, release %s", n.GetRelease())
 	}
 	for _, c := range n.GetChecks() {
 		switch name := c.GetName(); {
-		case name == "store" && strings.HasPrefix(c.GetDetail(), "no response within"): // the trial has more patience than readiness
-			out = append(out, warning(name, "is slow, %s: %s", c.GetDetail(), lookAtStore)...)
-		case name == "files": // the examination of the configuration reads them itself
+		case name == "store" && strings.HasPrefix(c.GetDetail(), "no response within"): // the store check has a longer timeout than readiness
+			out = append(out, warning(name, "is slow, %s: %s", c.GetDetail(), storeAdvice)...)
+		case name == "files": // the config check reads these files itself
 		case !c.GetOk():
 			level, check := classify(name)
-			out = append(out, found(level, check, "%s", c.GetDetail())...)
+			out = append(out, newFinding(level, check, "%s", c.GetDetail())...)
 		case name == "certificate" && n.GetCertificateExpires() != nil:
 			out = append(out, ok(name, "no certificate expires soon; the certificate served to clients is valid until %s", n.GetCertificateExpires().AsTime().Format(time.DateOnly))...)
 		case name == "certificate":
@@ -50,13 +50,13 @@ func judgeStatus(s *adminv1.GetStatusResponse) (out findings) {
 	for _, text := range s.GetScanAdvice() {
 		out = append(out, warning("scan", "%s", text)...)
 	}
-	for _, who := range s.GetCluster().GetMissing() {
-		out = append(out, note("network", "%s; if that node is permanently gone, remove it from cluster.join", who)...)
+	for _, missing := range s.GetCluster().GetMissing() {
+		out = append(out, note("network", "%s; if that node is permanently gone, remove it from cluster.join", missing)...)
 	}
 	return out
 }
 
-// classify places a check of the node's health that fails.
+// classify returns the level and the check under which a failed health check is reported.
 func classify(name string) (level, check string) {
 	switch name {
 	case "store", "same-store", "stores":
@@ -75,12 +75,12 @@ func classify(name string) (level, check string) {
 	return LevelProblem, "node"
 }
 
-// judgeQuorum tells how many nodes may fail. alone: the node is meant to be the only one.
-func judgeQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
+// diagnoseQuorum reports how many nodes may fail. alone is true if the node is configured as a single node.
+func diagnoseQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 	c := s.GetCluster()
 	switch voters, tolerance := int(c.GetVoters()), int(c.GetFailureTolerance()); {
 	case voters == 0:
-		return nil // in no cluster: the node says what it waits for
+		return nil // not in a cluster yet; the node reports what it waits for
 	case tolerance < 0:
 		return problem("quorum", "%s cannot reach a majority of the %d voters, so it rejects writes: restart the other nodes, and do not empty any data directory. "+
 			"Only if their disks are lost, see `pontoon cluster recover --help`", s.GetNode().GetName(), voters)
@@ -99,18 +99,18 @@ func judgeQuorum(s *adminv1.GetStatusResponse, alone bool) findings {
 	}
 }
 
-func nameOf(m *adminv1.Member) string { return cmp.Or(m.GetName(), m.GetId()) }
+func memberName(m *adminv1.Member) string { return cmp.Or(m.GetName(), m.GetId()) }
 
-// down tells of a member that answers nobody. Removing it takes a quorum.
-func down(m *adminv1.Member, c *adminv1.ClusterStatus) findings {
+// memberDown reports a member that responds to no one. It suggests removing the member only if there is a quorum.
+func memberDown(m *adminv1.Member, c *adminv1.ClusterStatus) findings {
 	remove := ""
 	if c.GetFailureTolerance() >= 0 && c.GetLeader() != "" {
 		remove = ". If it is permanently gone, run `pontoon cluster remove " + m.GetId() + "`"
 	}
 	return problem("node", "does not respond (%s): start it or open its ports. If it is running, it may have lost its data and started as a new, empty node "+
-		"at that address. For details, run `pontoon doctor` on its host%s", cmp.Or(m.GetProblem(), m.GetAddress()), remove).of(nameOf(m))
+		"at that address. For details, run `pontoon doctor` on its host%s", cmp.Or(m.GetProblem(), m.GetAddress()), remove).forNode(memberName(m))
 }
 
-func tooOld(release string) findings {
+func releaseTooOld(release string) findings {
 	return warning("node", "release %s cannot run these checks: upgrade and restart the node, or run this release's `pontoon doctor` on its host", release)
 }

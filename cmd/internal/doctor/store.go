@@ -15,33 +15,33 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// storeLow is the free space of a directory of layers below which one image may fill it, in bytes.
-const storeLow = 1 << 30
+// lowStoreSpace is the free space of a storage directory, in bytes, below which a single image may fill it.
+const lowStoreSpace = 1 << 30
 
-// opener answers a bucket, the same one each time.
-type opener func() (*s3.Store, error)
+// bucketOpener returns a bucket, the same instance on each call.
+type bucketOpener func() (*s3.Store, error)
 
-func (p patient) store(ctx context.Context) findings {
+func (p target) checkStore(ctx context.Context) findings {
 	if p.config.Storage.Driver == "s3" {
-		return tryBucket(ctx, "store", p.layers)
+		return probeBucket(ctx, "store", p.layers)
 	}
-	return p.writing(func() findings { return tryDirectory("store", p.config.Storage.Filesystem.RootDirectory) })
+	return p.asNodeUser(func() findings { return probeDirectory("store", p.config.Storage.Filesystem.RootDirectory) })
 }
 
-// backup examines the place of backups, where that is not the store.
-func (p patient) backup(ctx context.Context) findings {
+// checkBackup checks the backup location, unless it is the layer store.
+func (p target) checkBackup(ctx context.Context) findings {
 	switch b := p.config.Backup; {
 	case !b.Enabled:
 		return note("backup", "backups are disabled, so tags and manifests exist only in the data directories: set backup.enabled")
 	case b.Directory != "":
-		return p.writing(func() findings { return tryDirectory("backup", b.Directory) })
+		return p.asNodeUser(func() findings { return probeDirectory("backup", b.Directory) })
 	case b.OwnBucket():
-		return append(tryBucket(ctx, "backup", p.backups), p.backupRules(ctx)...)
+		return append(probeBucket(ctx, "backup", p.backups), p.checkBackupRules(ctx)...)
 	}
 	return nil
 }
 
-func tryDirectory(check, dir string) findings {
+func probeDirectory(check, dir string) findings {
 	err := fs.Try(dir)
 	if errors.Is(err, iofs.ErrNotExist) {
 		return problem(check, "%s does not exist: mount it, or correct the configuration. A new cluster creates it on its first start", dir)
@@ -49,28 +49,28 @@ func tryDirectory(check, dir string) findings {
 	if err != nil {
 		return problem(check, "%s (%v)", cmp.Or(fs.Refusal(err), "use a file system with hard links and locks"), err)
 	}
-	if free, err := disk.Free(dir); err == nil && free < storeLow {
+	if free, err := disk.Free(dir); err == nil && free < lowStoreSpace {
 		return warning(check, "%s has only %s free: add space, or see `pontoon gc status`", dir, mebibytes(free))
 	}
 	return ok(check, "files in %s can be written, synced, locked, linked, read and removed", dir)
 }
 
-func tryBucket(ctx context.Context, check string, open opener) findings {
+func probeBucket(ctx context.Context, check string, open bucketOpener) findings {
 	s, err := open()
 	if err != nil {
 		return problem(check, "%v", err)
 	}
-	if err = s.Check(ctx); err != nil && !s3.Denied(err) { // else the trial names the rights
-		return problem(check, "%s", mend(err))
+	if err = s.Check(ctx); err != nil && !s3.Denied(err) { // if access is denied, Try names the missing permissions
+		return problem(check, "%s", withAdvice(err))
 	}
 	t := s.Try(ctx)
 	out, denied := ok(check, "the bucket accepted every test request"), map[string][]string{}
 	if err != nil && len(t.Failed) == 0 {
-		out = problem(check, "%s", mend(err))
+		out = problem(check, "%s", withAdvice(err))
 	}
 	for _, f := range t.Failed {
 		if f.Right == "" {
-			out = append(out, problem(check, "%s fails: %s", f.Call, mend(f.Err))...)
+			out = append(out, problem(check, "%s fails: %s", f.Call, withAdvice(f.Err))...)
 			continue
 		}
 		denied[f.Right] = append(denied[f.Right], f.Call)
@@ -78,8 +78,8 @@ func tryBucket(ctx context.Context, check string, open opener) findings {
 	for _, right := range slices.Sorted(maps.Keys(denied)) {
 		out = append(out, problem(check, "the bucket denies %s: allow %s in the policy of the node's keys or role", strings.Join(denied[right], " and "), right)...)
 	}
-	for _, what := range t.Untried {
-		out = append(out, note(check, "not tested: %s", what)...)
+	for _, call := range t.Untried {
+		out = append(out, note(check, "not tested: %s", call)...)
 	}
 	if t.Left != "" {
 		out = append(out, warning(check, "test data may remain under %s: delete the objects and uploads there", t.Left)...)
@@ -87,19 +87,19 @@ func tryBucket(ctx context.Context, check string, open opener) findings {
 	return out
 }
 
-const lookAtStore = "check the storage, and the network between this host and the storage"
+const storeAdvice = "check the storage, and the network between this host and the storage"
 
-// mend is an error of a bucket with what to do about it.
-func mend(err error) string {
-	way := cmp.Or(s3.Refusal(err), lookAtStore)
-	if strings.Contains(err.Error(), way) {
+// withAdvice returns the text of a bucket's error together with a suggested fix.
+func withAdvice(err error) string {
+	advice := cmp.Or(s3.Refusal(err), storeAdvice)
+	if strings.Contains(err.Error(), advice) {
 		return err.Error()
 	}
-	return fmt.Sprintf("%.*s: %s", textBound/2, err, way)
+	return fmt.Sprintf("%.*s: %s", maxTextLength/2, err, advice)
 }
 
-// bucket tells of versioning, object lock and lifecycle rules.
-func (p patient) bucket(ctx context.Context) findings {
+// checkBucketSettings reports harmful versioning, object lock and lifecycle rules.
+func (p target) checkBucketSettings(ctx context.Context) findings {
 	settings, err := p.inspect(ctx, p.layers)
 	if err != nil {
 		return warning("bucket", "the bucket settings could not be read: try again when the object store responds")
@@ -110,14 +110,15 @@ func (p patient) bucket(ctx context.Context) findings {
 		if f.Grave {
 			level = LevelProblem
 		}
-		out = append(out, found(level, "bucket", "%s", f.Text)...)
+		out = append(out, newFinding(level, "bucket", "%s", f.Text)...)
 	}
 	return out
 }
 
-// backupRules tells of lifecycle rules that take backups away. Versions and locks are welcome there, and backups have no parts.
-func (p patient) backupRules(ctx context.Context) (out findings) {
-	settings, _ := p.inspect(ctx, p.backups) // the trial says that it does not answer
+// checkBackupRules reports lifecycle rules that would delete backups. Versioning and object lock do no harm to backups,
+// and backups use no multipart uploads.
+func (p target) checkBackupRules(ctx context.Context) (out findings) {
+	settings, _ := p.inspect(ctx, p.backups) // probeBucket reports a bucket that does not respond
 	for _, f := range settings {
 		if f.Grave && f.Name != "uploads" {
 			out = append(out, problem("backup", "the backup bucket has a rule that affects backups as it would affect layers: %s", f.Text)...)
@@ -126,7 +127,7 @@ func (p patient) backupRules(ctx context.Context) (out findings) {
 	return out
 }
 
-func (p patient) inspect(ctx context.Context, open opener) ([]s3.Finding, error) {
+func (p target) inspect(ctx context.Context, open bucketOpener) ([]s3.Finding, error) {
 	s, err := open()
 	if err != nil {
 		return nil, err
