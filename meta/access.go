@@ -49,36 +49,37 @@ var accessFeature = feature{
 	},
 }
 
-// The history of the policy keeps so many revisions, and so many bytes, at most.
+// Limits of the access policy's history: the number of revisions and their total size in bytes.
 const (
 	policiesKept    = 1000
 	policyBytesKept = 64 << 20
 )
 
-// Access answers who may do what at one index, to a View and to Apply alike (META-8). It is valid as long as its View.
+// Access authenticates and authorizes callers against the state at one index. Views and Apply both use it (META-8). It is
+// valid until its View is closed.
 type Access struct {
 	r     *rows
 	rules *policy.Rules
-	// now is what the ends of pins are compared with.
+	// now is the time against which pin deadlines are compared.
 	now    int64
 	system *metav1.System
 }
 
-// Access is the view's rules and secrets.
+// Access returns the access rules and secrets of the view.
 func (v *View) Access() Access { return Access{&v.rows, v.rules, v.now(), v.system} }
 
 func (t *change) access() Access { return Access{&t.rows, t.rules, t.now(), t.system} }
 
-// Rules are the newest revision of the policy, compiled. They may be kept.
+// Rules returns the compiled newest revision of the access policy. The result may outlive the View.
 func (a Access) Rules() *policy.Rules { return a.rules }
 
-// HasRules says whether a policy was ever applied to this state.
-func (s *State) HasRules() bool { return s.now.Load().rules.Policy().GetRevision() > 0 }
+// HasRules reports whether an access policy has ever been applied to this state.
+func (s *State) HasRules() bool { return s.latest.Load().rules.Policy().GetRevision() > 0 }
 
-// loadRules compiles the policy that rows hold.
+// loadRules reads and compiles the newest access policy.
 func loadRules(r *rows) *policy.Rules {
 	var history metav1.PolicyHistory
-	r.read(oneRow(nil, rangePolicyHistory), &history)
+	r.read(prefixKey(nil, rangePolicyHistory), &history)
 	p, err := Access{r: r}.Policy(history.GetNewest())
 	if err != nil {
 		r.fail(&kv.Error{Op: "read the access rules", Err: err})
@@ -86,7 +87,7 @@ func loadRules(r *rows) *policy.Rules {
 	return policy.Compile(p)
 }
 
-// Policy looks up a revision; one that is no longer kept is unknown.
+// Policy returns a revision of the access policy, or KIND_UNKNOWN if it is no longer stored.
 func (a Access) Policy(revision uint64) (*metav1.Policy, error) {
 	if revision == 0 {
 		return policy.Initial(), a.r.err
@@ -98,14 +99,14 @@ func (a Access) Policy(revision uint64) (*metav1.Policy, error) {
 	return row, a.r.err
 }
 
-// Judge answers nil if the identity's login still counts and rules allow all that is asked. Else it refuses as
-// KIND_UNAUTHENTICATED or KIND_DENIED, whether or not the repository exists.
+// Judge returns nil if the identity's login is still valid and the rules allow every requested access. Otherwise it
+// returns KIND_UNAUTHENTICATED or KIND_DENIED, whether or not the repository exists.
 func (a Access) Judge(id policy.Identity, asked ...policy.Access) error {
 	_, err := a.Grant(id, asked...)
 	return err
 }
 
-// Grant is Judge, and names the rule that allows the last of what is asked.
+// Grant is like Judge, and also returns the name of the rule that allows the last requested access.
 func (a Access) Grant(id policy.Identity, asked ...policy.Access) (rule string, err error) {
 	rights, err := a.Rights(id)
 	if err != nil {
@@ -114,14 +115,15 @@ func (a Access) Grant(id policy.Identity, asked ...policy.Access) (rule string, 
 	for _, access := range asked {
 		var ok bool
 		if rule, ok = rights.Grant(access, ""); !ok {
-			return "", refused(rights, rights.Judge(access, ""))
+			return "", fromPolicyError(rights, rights.Judge(access, ""))
 		}
 	}
 	return rule, nil
 }
 
-// refused gives an error of package policy its kind. Who has not logged in is asked to.
-func refused(rights policy.Rights, err error) error {
+// fromPolicyError converts an error of package policy to an *Error. A denial of an anonymous caller becomes a request to
+// log in.
+func fromPolicyError(rights policy.Rights, err error) error {
 	var denied *policy.DeniedError
 	switch {
 	case err == nil:
@@ -131,18 +133,19 @@ func refused(rights policy.Rights, err error) error {
 	case denied.Protected:
 		return &Error{Kind: metav1.Kind_KIND_IMMUTABLE, Noun: metav1.Noun_NOUN_TAG, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
 	}
-	refusal := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_POLICY, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
+	rejection := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_POLICY, Message: err.Error(), Names: []string{denied.Rule, denied.Tag}}
 	if rights.Subject() == policy.Anonymous {
-		refusal.Kind, refusal.Message = metav1.Kind_KIND_UNAUTHENTICATED, "authentication required: "+refusal.Message
+		rejection.Kind, rejection.Message = metav1.Kind_KIND_UNAUTHENTICATED, "authentication required: "+rejection.Message
 	}
-	return refusal
+	return rejection
 }
 
-// Repositories is View.Repositories for one caller: it reads only the ranges of names that their patterns begin with.
+// Repositories is like View.Repositories, but lists only repositories that the caller may list. It scans only the key
+// ranges that the caller's patterns can match.
 func (a Access) Repositories(rights policy.Rights, after string, n int) (names []string, more bool, err error) {
-	last := afterName(oneRow(nil, rangeRepository), after)
-	for _, begin := range beginnings(rights.Listed()) {
-		prefix, low := append(oneRow(nil, rangeRepository), begin...), last
+	last := afterName(prefixKey(nil, rangeRepository), after)
+	for _, begin := range patternPrefixes(rights.Listed()) {
+		prefix, low := append(prefixKey(nil, rangeRepository), begin...), last
 		if !bytes.HasPrefix(last, prefix) {
 			if bytes.Compare(last, prefix) > 0 {
 				continue
@@ -161,8 +164,9 @@ func (a Access) Repositories(rights policy.Rights, after string, n int) (names [
 	return names, false, a.r.err
 }
 
-// beginnings are what the keys of all names that match begin with, in order; none begins with another.
-func beginnings(patterns []string) (out []string) {
+// patternPrefixes returns the sorted key prefixes that cover all names matching the patterns. No result is a prefix of
+// another. It modifies patterns.
+func patternPrefixes(patterns []string) (out []string) {
 	for i, p := range patterns {
 		patterns[i], _, _ = strings.Cut(p+"\x00", "*")
 	}
@@ -175,7 +179,8 @@ func beginnings(patterns []string) (out []string) {
 	return out
 }
 
-// Preview answers the policy as the command would leave it, or the refusal that it would get. The revision is the one before.
+// Preview returns the policy that the command would produce, or the error that would reject it. The returned policy still
+// has the current revision number.
 func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Policy, error) {
 	if now := a.rules.Policy(); c.GetRevision() != now.GetRevision() && rights.Allows(policy.Administer, "") {
 		return nil, conflict(metav1.Noun_NOUN_POLICY, "the access rules have changed to revision %d since revision %d: preview the changes again",
@@ -190,45 +195,46 @@ func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Po
 			return nil, err
 		}
 	}
-	return next, refused(rights, err)
+	return next, fromPolicyError(rights, err)
 }
 
-// applyPolicy makes the next revision, which the next command is judged by. The result counts the revisions that it made.
+// applyPolicy stores a new revision of the access policy, which takes effect with the next command. The result's count is
+// 1, or 0 if nothing changed.
 func (t accounts) applyPolicy(c *metav1.ApplyPolicy) (*metav1.Result, error) {
 	next, err := t.access().Preview(t.rights, c)
 	for _, rule := range c.GetPolicy().GetRules() {
 		if c.GetRevision() == t.rules.Policy().GetRevision() {
-			err = cmp.Or(t.knownRole(metav1.Noun_NOUN_POLICY, rule.GetRole()), err)
+			err = cmp.Or(t.checkRoleVersion(metav1.Noun_NOUN_POLICY, rule.GetRole()), err)
 		}
 	}
 	if err != nil {
 		return nil, err
 	}
 	if proto.Equal(next, t.rules.Policy()) {
-		return counted(0, false), nil
+		return countResult(0, false), nil
 	}
 	next.Revision, next.Applied = next.GetRevision()+1, t.stamp()
-	t.keepPolicy(next)
-	t.noteRobots(metav1.Action_ACTION_CREATE_ROBOT, next, t.rules.Policy())
-	t.noteRobots(metav1.Action_ACTION_REMOVE_ROBOT, t.rules.Policy(), next)
+	t.storePolicy(next)
+	t.emitRobotEvents(metav1.Action_ACTION_CREATE_ROBOT, next, t.rules.Policy())
+	t.emitRobotEvents(metav1.Action_ACTION_REMOVE_ROBOT, t.rules.Policy(), next)
 	t.rules = policy.Compile(next)
 	for _, name := range c.GetForgetRobots() {
-		t.forget(policy.KindRobot + name)
+		t.purgeSubject(policy.KindRobot + name)
 	}
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_APPLY_POLICY, Subject: fmt.Sprint(next.GetRevision())})
-	return counted(1, false), nil
+	return countResult(1, false), nil
 }
 
-// knownRole refuses a role that is newer than the cluster's version, as a node does that does not know it (META-7).
-func (t accounts) knownRole(noun metav1.Noun, role string) error {
-	if role != "pinner" || t.remembers() {
+// checkRoleVersion rejects a role that is newer than the cluster version, as a node of an older release would (META-7).
+func (t accounts) checkRoleVersion(noun metav1.Noun, role string) error {
+	if role != "pinner" || t.hasHistory() {
 		return nil
 	}
-	return invalid(noun, "role %s: %v", role, noHistory(t.system))
+	return invalid(noun, "role %s: %v", role, needsHistory(t.system))
 }
 
-// noteRobots writes an event for each robot that one policy has and the other lacks.
-func (t accounts) noteRobots(action metav1.Action, has, lacks *metav1.Policy) {
+// emitRobotEvents writes an event for each robot that is in the policy has but not in lacks.
+func (t accounts) emitRobotEvents(action metav1.Action, has, lacks *metav1.Policy) {
 	both := map[string]bool{}
 	for _, robot := range lacks.GetRobots() {
 		both[robot.GetName()] = true
@@ -240,10 +246,10 @@ func (t accounts) noteRobots(action metav1.Action, has, lacks *metav1.Policy) {
 	}
 }
 
-// keepPolicy adds a revision to the history, and forgets the oldest beyond its bounds.
-func (t accounts) keepPolicy(p *metav1.Policy) {
+// storePolicy adds a revision to the history and deletes the oldest revisions that exceed its limits.
+func (t accounts) storePolicy(p *metav1.Policy) {
 	history := &metav1.PolicyHistory{Oldest: p.GetRevision()}
-	t.read(oneRow(nil, rangePolicyHistory), history)
+	t.read(prefixKey(nil, rangePolicyHistory), history)
 	t.put(indexKey(nil, rangePolicy, p.GetRevision()), p)
 	history.Newest = p.GetRevision()
 	history.Bytes += int64(proto.Size(p))
@@ -254,5 +260,5 @@ func (t accounts) keepPolicy(p *metav1.Policy) {
 		history.Bytes -= int64(proto.Size(&oldest))
 		history.Oldest++
 	}
-	t.put(oneRow(nil, rangePolicyHistory), history)
+	t.put(prefixKey(nil, rangePolicyHistory), history)
 }

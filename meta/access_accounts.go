@@ -12,26 +12,26 @@ import (
 )
 
 const (
-	rangeAccount     byte = 0x38 // name subject -> Account
-	rangeJob         byte = 0x39 // name subject, name id -> Secret
-	rangeTrade       byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
-	rangePerson      byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: the name that an account has
-	rangeFailedBinds byte = 0x3c // SHA-256 of a directory entry's id -> FailedBinds
+	rangeAccount       byte = 0x38 // name subject -> Account
+	rangeJob           byte = 0x39 // name subject, name id -> Secret
+	rangeTokenExchange byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
+	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: finds an account's name by its external ID
+	rangeFailedBinds   byte = 0x3c // SHA-256 of a directory entry's id -> FailedBinds
 )
 
 // accountFeature declares the commands, key ranges and events of accounts of external identity providers.
 var accountFeature = feature{
 	commands: []commandSpec{
-		command(versionOfElsewhere, nodesOnly, withChange(accounts.noteAccount)),
-		command(versionOfElsewhere, adminOfAll, withChange(accounts.forgetAccount)),
-		command(versionOfElsewhere, nodesOnly, withChange(accounts.tradeToken)),
+		command(versionOfExternalAuth, nodesOnly, withChange(accounts.noteAccount)),
+		command(versionOfExternalAuth, adminOfAll, withChange(accounts.forgetAccount)),
+		command(versionOfExternalAuth, nodesOnly, withChange(accounts.tradeToken)),
 		command(versionOfSafeguards, nodesOnly, withChange(accounts.swapFailedBinds)),
 	},
 	ranges: []keyRange{
 		{rangeAccount, "range 0x38", restoreNewest},
 		{rangeJob, "range 0x39", restoreNewest},
-		{rangeTrade, "range 0x3a", restoreNewest},
-		{rangePerson, "range 0x3b", restoreNewest},
+		{rangeTokenExchange, "range 0x3a", restoreNewest},
+		{rangeExternalID, "range 0x3b", restoreNewest},
 		{rangeFailedBinds, "range 0x3c", restoreDrop}, // the counts are short-lived
 	},
 	actions: actionNames{
@@ -42,26 +42,27 @@ var accountFeature = feature{
 }
 
 const (
-	// maxGroups bounds the groups of an account, which each of its requests reads. Active Directory lets nobody log in with
-	// more than 1,015.
+	// maxGroups limits the groups of an account, because each of its requests reads them. Active Directory does not let a
+	// user with more than 1,015 groups log in.
 	maxGroups = 2000
-	// maxAccountID is in bytes.
+	// maxAccountID limits an account's external ID, in bytes.
 	maxAccountID = 1024
 )
 
-// Elsewhere refuses as KIND_UNSUPPORTED while some node may not know of people and machines who are known elsewhere.
-func (a Access) Elsewhere() error { return needsVersion(versionOfElsewhere, a.system) }
+// Elsewhere returns KIND_UNSUPPORTED until the cluster version supports external identity providers.
+func (a Access) Elsewhere() error { return needsVersion(versionOfExternalAuth, a.system) }
 
-// Account looks up a user who is known elsewhere; nil if they are not. A failure of the store fails the View's next answer.
+// Account returns the account of a user from an external identity provider, or nil if there is none. A store error is
+// reported by the View's next call that returns an error.
 func (a Access) Account(subject string) *metav1.Account { return a.r.account(subject) }
 
 func (r *rows) account(subject string) *metav1.Account {
 	return lookup[metav1.Account](r, nameKey(r.key[:0], rangeAccount, subject))
 }
 
-// Accounts are the subjects that have one, sorted.
+// Accounts returns the sorted subjects that have an account.
 func (a Access) Accounts() (subjects []string) {
-	a.r.scan(oneRow(nil, rangeAccount), nil, func(k, _ []byte) bool {
+	a.r.scan(prefixKey(nil, rangeAccount), nil, func(k, _ []byte) bool {
 		subject, _ := cutName(k[1:])
 		subjects = append(subjects, subject)
 		return true
@@ -69,26 +70,27 @@ func (a Access) Accounts() (subjects []string) {
 	return subjects
 }
 
-// vouch refuses a login whose mapping or account has ended, and gives it the groups that its account has now.
-func (a Access) vouch(id *policy.Identity) error {
+// checkExternalLogin rejects a login whose ID token mapping or account is no longer valid. It sets id.Groups to the
+// account's current groups.
+func (a Access) checkExternalLogin(id *policy.Identity) error {
 	if id.Trust != "" && a.rules.Trust(id.Subject, id.Trust) == nil {
-		return loginEnded("the mapping of this ID token to %s has changed or was removed", id.Subject)
+		return unauthenticated("the mapping of this ID token to %s has changed or was removed", id.Subject)
 	}
 	if id.Source == "" {
 		return nil
 	}
 	switch row := a.Account(id.Subject); {
 	case row.GetSource() != id.Source, id.Secret == "" && id.Issued != row.GetCreated().GetIndex():
-		return loginEnded("the account of %s that this token was issued for no longer exists", id.Subject)
+		return unauthenticated("the account of %s that this token was issued for no longer exists", id.Subject)
 	case row.GetAbsent():
-		return loginEnded("%s is no longer in the directory", id.Subject)
+		return unauthenticated("%s is no longer in the directory", id.Subject)
 	default:
 		id.Groups = row.GetGroups()
 		return nil
 	}
 }
 
-// CheckAccount refuses, as KIND_INVALID, what cannot be noted of a user.
+// CheckAccount validates the account of a user. The error is KIND_INVALID.
 func CheckAccount(subject string, a *metav1.Account) error {
 	err := cmp.Or(policy.CheckSubject(subject), policy.CheckSource(a.GetSource()))
 	switch n := len(a.GetGroups()); {
@@ -103,26 +105,27 @@ func CheckAccount(subject string, a *metav1.Account) error {
 	return nil
 }
 
-// SameAccount says whether two say the same of a user, whenever they were noted.
+// SameAccount reports whether two accounts are equal, ignoring their timestamps.
 func SameAccount(a, b *metav1.Account) bool {
 	return a.GetSource() == b.GetSource() && a.GetId() == b.GetId() && a.GetAbsent() == b.GetAbsent() && slices.Equal(a.GetGroups(), b.GetGroups())
 }
 
-func unchanged(subject string, row *metav1.Account, seen uint64) error {
+func checkAccountUnchanged(subject string, row *metav1.Account, seen uint64) error {
 	if seen == 0 || seen == row.GetChanged().GetIndex() {
 		return nil
 	}
 	return conflict(metav1.Noun_NOUN_SECRET, "%s: changed concurrently", subject)
 }
 
-// noteAccount lets a directory give a name to another entry, since its admins choose names. At an issuer, people may choose theirs.
+// noteAccount creates or updates an account. An LDAP directory may reassign a name to another entry, because its admins
+// choose the names. An OIDC issuer may not, because users may be able to choose their own.
 func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	subject, given := c.GetSubject(), c.GetAccount()
 	if err := CheckAccount(subject, given); err != nil {
 		return nil, err
 	}
 	was := t.account(subject)
-	if err := unchanged(subject, was, c.GetSeen()); err != nil || SameAccount(was, given) {
+	if err := checkAccountUnchanged(subject, was, c.GetSeen()); err != nil || SameAccount(was, given) {
 		return nil, err
 	}
 	row := &metav1.Account{
@@ -136,10 +139,10 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 		t.dropAccount(subject)
 	case issuerMoved(was, row):
 		former, _, _ := strings.Cut(was.GetId(), "#")
-		return nil, loginEnded("the name %s came from the issuer %s: if that is the same provider, an admin can add it to people.formerissuers of %s; "+
+		return nil, unauthenticated("the name %s came from the issuer %s: if that is the same provider, an admin can add it to people.formerissuers of %s; "+
 			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, was.GetSource())
 	default:
-		return nil, loginEnded("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`", subject, was.GetSource())
+		return nil, unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`", subject, was.GetSource())
 	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err
@@ -153,38 +156,40 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	return nil, nil
 }
 
-func personKey(a *metav1.Account) []byte {
+func externalIDKey(a *metav1.Account) []byte {
 	sum := sha256.Sum256([]byte(a.GetId()))
-	return append(nameKey(nil, rangePerson, a.GetSource()), sum[:]...)
+	return append(nameKey(nil, rangeExternalID, a.GetSource()), sum[:]...)
 }
 
-// Holder answers the subject whose account has this source and id; empty if there is none.
+// Holder returns the subject whose account has the same source and ID, or "" if there is none.
 func (a Access) Holder(account *metav1.Account) (subject string, _ error) {
-	key := personKey(account)
+	key := externalIDKey(account)
 	a.r.scan(key, nil, func(k, _ []byte) bool { subject, _ = cutName(k[len(key):]); return false })
 	return subject, a.r.err
 }
 
-// issuerMoved says whether two accounts differ only in the URL of their issuer, which stands in an id before the first #.
+// issuerMoved reports whether two accounts differ only in their issuer URL, which is the part of the ID before the first
+// #.
 func issuerMoved(was, is *metav1.Account) bool {
 	_, before, _ := strings.Cut(was.GetId(), "#")
 	_, now, found := strings.Cut(is.GetId(), "#")
 	return was.GetSource() == is.GetSource() && found && before == now
 }
 
-// rename gives a person this name alone. The tokens of a former one end, and nobody gets round being disabled by taking another.
+// rename makes subject the only name of an external user. It deletes an account under a former name, with its tokens. It
+// fails if the former name is disabled, so that a user cannot escape that by changing names.
 func (t accounts) rename(subject string, row *metav1.Account) error {
-	if former, _ := t.access().Holder(row); former != "" && former != subject { // its error sticks
+	if former, _ := t.access().Holder(row); former != "" && former != subject { // the error is kept in rows.err
 		if t.access().IsDisabled(former) {
-			return loginEnded("%s is disabled, and %s is the same person", former, subject)
+			return unauthenticated("%s is disabled, and %s is the same person", former, subject)
 		}
 		t.dropAccount(former)
 	}
-	t.mark(addName(personKey(row), subject))
+	t.putEmpty(addName(externalIDKey(row), subject))
 	return nil
 }
 
-// IsDisabled says whether somebody has disabled a subject.
+// IsDisabled reports whether a subject is disabled.
 func (a Access) IsDisabled(subject string) bool {
 	return lookup[metav1.Disabled](a.r, nameKey(a.r.key[:0], rangeDisabled, subject)) != nil
 }
@@ -194,21 +199,22 @@ func (t accounts) forgetAccount(c *metav1.ForgetAccount) (*metav1.Result, error)
 	if row == nil {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has not logged in by LDAP or OIDC", clip(c.GetSubject()))
 	}
-	if err := unchanged(c.GetSubject(), row, c.GetSeen()); err != nil {
+	if err := checkAccountUnchanged(c.GetSubject(), row, c.GetSeen()); err != nil {
 		return nil, err
 	}
 	t.dropAccount(c.GetSubject())
 	return nil, nil
 }
 
-// dropAccount leaves a name disabled that is, and the secrets of a namesake in the htpasswd file.
+// dropAccount deletes an account and its secrets. A disabled name stays disabled, and an htpasswd user of the same name
+// keeps their secrets.
 func (t accounts) dropAccount(subject string) {
 	for _, s := range t.secretsOf(subject) {
 		if s.GetSource() != "" {
 			t.del(secretKey(nil, subject, s.ID))
 		}
 	}
-	t.del(addName(personKey(t.account(subject)), subject))
+	t.del(addName(externalIDKey(t.account(subject)), subject))
 	t.del(nameKey(nil, rangeAccount, subject))
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_FORGET_ACCOUNT, Subject: subject})
 }

@@ -7,7 +7,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// What stories say of those who are known elsewhere. "sub=" on a robot is its mapping; "grants=" are a foreign token's on a/x.
+// trusts returns a robot's ID token mapping from "sub=". In stories about external identities, "grants=" gives the
+// permissions of a token server's token on a/x.
 
 func (a args) trusts() []*metav1.Trust {
 	if !a.flag("sub") {
@@ -46,9 +47,9 @@ func tradeOf(c *metav1.Command, a args) {
 	c.Kind = &metav1.Command_TradeToken{TradeToken: trade}
 }
 
-// elsewhereLog is a log of a cluster that rises from version 6 to 7, and lets in who is known elsewhere.
-func elsewhereLog(t testing.TB) []LogEntry {
-	return toldLog(t, `
+// externalAuthLog returns a log that upgrades from version 6 to 7 and logs in external identities.
+func externalAuthLog(t testing.TB) []LogEntry {
+	return storyLog(t, `
 init version=6
 term n=1
 robot name=ci sub=main

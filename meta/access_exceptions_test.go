@@ -22,7 +22,7 @@ func TestAProtectionDoesNotApplyToItsExceptTags(t *testing.T) {
 
 	v := l.View()
 	defer v.Close()
-	if kept, free := undeletable(v.rules, "a/b", "v1"), undeletable(v.rules, "a/b", "latest"); kept != "fixed" || free != "" {
+	if kept, free := deletionProtection(v.rules, "a/b", "v1"), deletionProtection(v.rules, "a/b", "latest"); kept != "fixed" || free != "" {
 		t.Errorf("retention sees the protections %q and %q, expected fixed and none", kept, free)
 	}
 }

@@ -11,29 +11,31 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// A random secret that was revoked or has expired keeps its row until its place is needed, so that whoever brings it is told
-// what happened. The row of an htpasswd line goes when it ends; noted again it has another index, which no older token names.
+// A generated secret that was revoked or has expired keeps its row until the subject reaches MaxSecrets, so that a client
+// that presents it gets a specific error. The row of an htpasswd line is deleted on revocation. If the line is recorded
+// again, it gets a new log index, so tokens issued earlier stay invalid.
 
 const (
-	// MaxSecrets bounds the random secrets of one subject.
+	// MaxSecrets limits the generated secrets of one subject.
 	MaxSecrets = 100
-	// maxLines bounds the htpasswd lines of one user, which differ from node to node at most, and the nodes of one line.
-	maxLines = 64
+	// maxPasswordLines limits the htpasswd lines of one user (each node may have a different one) and the nodes of one
+	// line.
+	maxPasswordLines = 64
 )
 
-// SecretID is what a secret with this SHA-256 is called. It tells nothing of the secret.
+// SecretID returns the public ID of the secret with the given SHA-256. The ID reveals nothing about the secret.
 func SecretID(sum [sha256.Size]byte) string { return hex.EncodeToString(sum[:8]) }
 
-// SecretItem is a secret with its name.
+// SecretItem is a secret with its subject and ID.
 type SecretItem struct {
 	Subject, ID string
 	*metav1.Secret
 }
 
-// Password says whether it stands for a line of an htpasswd file.
+// Password reports whether the secret represents a line of an htpasswd file.
 func (s SecretItem) Password() bool { return len(s.GetSha256()) == 0 }
 
-// Ended says whether it is revoked, or has expired at a time in Unix nanoseconds.
+// Ended reports whether the secret is revoked, or expired at the given time in Unix nanoseconds.
 func (s SecretItem) Ended(at int64) bool {
 	return s.GetRevoked() != nil || s.GetExpires() != 0 && at >= s.GetExpires()
 }
@@ -42,7 +44,7 @@ func secretKey(k []byte, subject, id string) []byte {
 	return addName(nameKey(k, rangeSecret, subject), id)
 }
 
-// Secret looks a secret up, a job's too; nil if there is none.
+// Secret returns a secret of a subject or of one of its CI jobs, or nil if there is none.
 func (a Access) Secret(subject, id string) (*metav1.Secret, error) {
 	row := lookup[metav1.Secret](a.r, secretKey(a.r.key[:0], subject, id))
 	if row == nil {
@@ -51,14 +53,14 @@ func (a Access) Secret(subject, id string) (*metav1.Secret, error) {
 	return row, a.r.err
 }
 
-// EachSecret calls fn with the secrets of a subject, or of all for an empty one, in the order of subjects, until it answers false.
-// It leaves out those of jobs: see AllSecrets.
+// EachSecret calls fn for each secret of a subject until fn returns false. If subject is empty, it visits all subjects in
+// order. It omits the secrets of CI jobs; see AllSecrets.
 func (a Access) EachSecret(subject string, fn func(SecretItem) bool) error {
 	return a.eachSecret(rangeSecret, subject, fn)
 }
 
 func (a Access) eachSecret(kind byte, subject string, fn func(SecretItem) bool) error {
-	prefix := oneRow(nil, kind)
+	prefix := prefixKey(nil, kind)
 	if subject != "" {
 		prefix = addName(prefix, subject)
 	}
@@ -71,10 +73,10 @@ func (a Access) eachSecret(kind byte, subject string, fn func(SecretItem) bool) 
 	return a.r.err
 }
 
-// Disabled answers since when each subject is disabled that is.
+// Disabled returns the disabled subjects, each with the time at which it was disabled.
 func (a Access) Disabled() (map[string]*metav1.Stamp, error) {
 	out := map[string]*metav1.Stamp{}
-	a.r.scan(oneRow(nil, rangeDisabled), nil, func(k, value []byte) bool {
+	a.r.scan(prefixKey(nil, rangeDisabled), nil, func(k, value []byte) bool {
 		var row metav1.Disabled
 		subject, _ := cutName(k[1:])
 		ok := a.r.decode(k, value, &row)
@@ -84,49 +86,49 @@ func (a Access) Disabled() (map[string]*metav1.Stamp, error) {
 	return out, a.r.err
 }
 
-// Rights answers what an identity may do. The door has proven who it is; here the login must still count: the subject is not
-// disabled, its secret, account, mapping and session live, and a robot comes from where it may. Else the refusal is
-// KIND_UNAUTHENTICATED, for the address KIND_DENIED.
+// Rights returns the permissions of an identity whose credentials the API layer has already verified. It returns
+// KIND_UNAUTHENTICATED if the subject is disabled or its secret, account, mapping or session is no longer valid, and
+// KIND_DENIED if a robot connects from an address that is not allowed.
 func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	if id.Subject == "" || id.Subject == policy.Anonymous {
 		return a.rules.For(id, nil), a.r.err
 	}
 	var secret SecretItem
 	if id.Secret != "" {
-		secret.Secret, _ = a.Secret(id.Subject, id.Secret) // its error sticks
+		secret.Secret, _ = a.Secret(id.Subject, id.Secret) // the error is kept in rows.err
 	}
 	disabled, robot := a.IsDisabled(id.Subject), a.rules.Robot(id.Subject)
 	var err error
 	id.Source, id.Trust = cmp.Or(id.Source, secret.GetSource()), cmp.Or(id.Trust, secret.GetTrust())
-	unknown := cmp.Or(a.vouch(&id), a.inSession(id))
+	unknown := cmp.Or(a.checkExternalLogin(&id), a.checkSession(id))
 	switch {
 	case a.r.err != nil:
 		err = a.r.err
 	case disabled:
-		err = loginEnded("%s is disabled", id.Subject)
+		err = unauthenticated("%s is disabled", id.Subject)
 	case strings.HasPrefix(id.Subject, policy.KindRobot) && (robot == nil || robot.GetRetired()):
-		err = loginEnded("%s is disabled: it is not in the access rules", id.Subject)
+		err = unauthenticated("%s is disabled: it is not in the access rules", id.Subject)
 	case id.Secret != "" && (secret.Secret == nil || secret.GetCreated().GetIndex() != id.Issued):
-		err = loginEnded("the login of %s that this token was issued for has ended", id.Subject)
+		err = unauthenticated("the login of %s that this token was issued for has ended", id.Subject)
 	case secret.GetRevoked() != nil:
-		err = loginEnded("secret %s of %s was revoked", id.Secret, id.Subject)
+		err = unauthenticated("secret %s of %s was revoked", id.Secret, id.Subject)
 	case secret.Ended(id.Time):
-		err = loginEnded("secret %s of %s has expired", id.Secret, id.Subject)
+		err = unauthenticated("secret %s of %s has expired", id.Secret, id.Subject)
 	case unknown != nil:
 		err = unknown
 	case !policy.Admits(robot, id.Address):
-		err = wrongAddress(id)
+		err = addressDenied(id)
 	default:
 		return a.rules.For(id, secret.GetLimit()), nil
 	}
 	return a.rules.For(policy.Identity{Subject: policy.Anonymous}, nil), err
 }
 
-func loginEnded(format string, args ...any) error {
+func unauthenticated(format string, args ...any) error {
 	return Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_SECRET, "authentication required: "+format, args...)
 }
 
-func wrongAddress(id policy.Identity) error {
+func addressDenied(id policy.Identity) error {
 	if !id.Address.IsValid() {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET,
 			"%s is limited to listed addresses, but the client's address is unknown: the load balancer must send the PROXY protocol or be in http.forwarded.trusted", id.Subject)
@@ -134,18 +136,19 @@ func wrongAddress(id policy.Identity) error {
 	return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_SECRET, "%s may not connect from %s: the address is not in its list", id.Subject, id.Address)
 }
 
-// accounts are the rules of the policy, of subjects and of their secrets.
+// accounts implements authorization and the commands for the access policy, subjects and secrets.
 type accounts struct{ *change }
 
-// secretsOf answers those of a subject, oldest first.
+// secretsOf returns the secrets of a subject, oldest first.
 func (t accounts) secretsOf(subject string) (out []SecretItem) {
-	_ = t.access().EachSecret(subject, func(s SecretItem) bool { out = append(out, s); return true }) // its error sticks
+	_ = t.access().EachSecret(subject, func(s SecretItem) bool { out = append(out, s); return true }) // the error is kept in rows.err
 	slices.SortStableFunc(out, func(a, b SecretItem) int { return cmp.Compare(a.GetCreated().GetIndex(), b.GetCreated().GetIndex()) })
 	return out
 }
 
-// known refuses what is no subject, and a robot that the policy does not have. Users are in the nodes' files.
-func (t accounts) known(subject string) error {
+// checkSubject rejects a malformed subject and a robot that is not in the policy. It cannot check that a user exists,
+// because users are defined in files on the nodes.
+func (t accounts) checkSubject(subject string) error {
 	if err := policy.CheckSubject(subject); err != nil {
 		return invalid(metav1.Noun_NOUN_SECRET, "%v", err)
 	}
@@ -155,8 +158,9 @@ func (t accounts) known(subject string) error {
 	return nil
 }
 
-// enabled refuses a user who is disabled, and a robot that is retired. A disabled robot may get a new secret before it is let in.
-func (t accounts) enabled(subject string) error {
+// checkEnabled rejects a disabled user and a retired robot. A disabled robot passes, so that it can get a new secret
+// before it is enabled.
+func (t accounts) checkEnabled(subject string) error {
 	if robot := t.rules.Robot(subject); robot.GetRetired() || robot == nil && t.has(nameKey(nil, rangeDisabled, subject)) {
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_SECRET, "%s: is disabled", subject)
 	}
@@ -180,19 +184,19 @@ func checkSecret(s *metav1.Secret) error {
 func (t accounts) issueSecret(c *metav1.IssueSecret) (*metav1.Result, error) {
 	s := c.GetSecret()
 	row := &metav1.Secret{Sha256: s.GetSha256(), Description: s.GetDescription(), Expires: s.GetExpires(), Limit: s.GetLimit(), Source: s.GetSource()}
-	if t.inPerson(c.GetSubject()) {
+	if t.isInteractiveLogin(c.GetSubject()) {
 		row.Source = t.env.GetActor().GetSource()
 	}
 	if row.GetSource() != "" && t.account(c.GetSubject()).GetSource() != row.GetSource() {
 		return nil, unknown(metav1.Noun_NOUN_SECRET, "%s: has no account of %s", clip(c.GetSubject()), clip(row.GetSource()))
 	}
-	return t.keepSecret(c, row)
+	return t.storeSecret(c, row)
 }
 
-// keepSecret stamps a row and adds it to the secrets of the command's subject.
-func (t accounts) keepSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.Result, error) {
+// storeSecret validates and timestamps a secret and adds it to the command's subject.
+func (t accounts) storeSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.Result, error) {
 	subject := c.GetSubject()
-	if err := cmp.Or(t.known(subject), t.enabled(subject), checkSecret(s), t.knownRole(metav1.Noun_NOUN_SECRET, s.GetLimit().GetRole())); err != nil {
+	if err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkSecret(s), t.checkRoleVersion(metav1.Noun_NOUN_SECRET, s.GetLimit().GetRole())); err != nil {
 		return nil, err
 	}
 	id := SecretID([sha256.Size]byte(s.GetSha256()))
@@ -200,7 +204,7 @@ func (t accounts) keepSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.R
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "secret %s: was issued before", id)
 	}
 	others := slices.DeleteFunc(t.secretsOf(subject), SecretItem.Password)
-	if err := t.noneNewer(others, c.Newest); err != nil {
+	if err := t.checkNoNewerSecret(others, c.Newest); err != nil {
 		return nil, err
 	}
 	for _, other := range others {
@@ -213,7 +217,7 @@ func (t accounts) keepSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.R
 	}
 	if len(others) >= MaxSecrets {
 		i := slices.IndexFunc(others, func(s SecretItem) bool { return s.Ended(t.wall) })
-		if i < 0 && s.GetTraded() { // else they would need a login in order to log in
+		if i < 0 && s.GetTraded() { // otherwise the user would have to log in to free a slot for logging in
 			i = slices.IndexFunc(others, SecretItem.GetTraded)
 		}
 		if i < 0 {
@@ -227,9 +231,9 @@ func (t accounts) keepSecret(c *metav1.IssueSecret, s *metav1.Secret) (*metav1.R
 	return nil, nil
 }
 
-// revokeSecret counts the secrets that it ended.
+// revokeSecret revokes one or all secrets of a subject. The result counts the revoked secrets.
 func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
-	if err := t.known(c.GetSubject()); err != nil {
+	if err := t.checkSubject(c.GetSubject()); err != nil {
 		return nil, err
 	}
 	secrets := slices.DeleteFunc(t.secretsOf(c.GetSubject()), func(s SecretItem) bool { return c.GetId() != "" && s.ID != c.GetId() })
@@ -240,7 +244,7 @@ func (t accounts) revokeSecret(c *metav1.RevokeSecret) (*metav1.Result, error) {
 	if c.GetId() == "" {
 		sessions(t).endAll(c.GetSubject())
 	}
-	return counted(jobs+t.revoke(secrets...), false), nil
+	return countResult(jobs+t.revoke(secrets...), false), nil
 }
 
 func (t accounts) revoke(secrets ...SecretItem) (n int64) {
@@ -262,7 +266,7 @@ func (t accounts) revoke(secrets ...SecretItem) (n int64) {
 
 func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, error) {
 	subject := c.GetSubject()
-	if err := t.known(subject); err != nil {
+	if err := t.checkSubject(subject); err != nil {
 		return nil, err
 	}
 	row, above := &metav1.Disabled{}, t.rights.Allows(policy.Administer, policy.Everything)
@@ -283,11 +287,11 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 	return nil, nil
 }
 
-// forget removes all rows of a subject: whoever gets its name later inherits nothing.
-func (t accounts) forget(subject string) {
+// purgeSubject deletes all rows of a subject, so that a later subject with the same name inherits nothing.
+func (t accounts) purgeSubject(subject string) {
 	t.revokeJobs(subject, "")
-	webhooks(t).orphan(subject)
-	mirrors(t).orphan(subject)
+	webhooks(t).disableCreatedBy(subject)
+	mirrors(t).disableCreatedBy(subject)
 	for _, s := range t.secretsOf(subject) {
 		t.del(secretKey(nil, subject, s.ID))
 	}
@@ -296,24 +300,24 @@ func (t accounts) forget(subject string) {
 
 func (t accounts) notePassword(c *metav1.NotePassword) (*metav1.Result, error) {
 	subject, node := c.GetSubject(), t.env.GetNodeId()
-	if err := cmp.Or(t.known(subject), t.enabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId())); err != nil {
+	if err := cmp.Or(t.checkSubject(subject), t.checkEnabled(subject), checkName(metav1.Noun_NOUN_SECRET, "secret", c.GetId())); err != nil {
 		return nil, err
 	}
 	row := &metav1.Secret{Created: t.stamp(), LastUsed: t.wall}
 	if !t.read(secretKey(nil, subject, c.GetId()), row) {
-		if lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() }); len(lines) >= maxLines {
+		if lines := slices.DeleteFunc(t.secretsOf(subject), func(s SecretItem) bool { return !s.Password() }); len(lines) >= maxPasswordLines {
 			t.revoke(lines[0])
 		}
 	}
 	if !slices.Contains(row.Nodes, node) {
-		row.Nodes = append(row.Nodes[max(len(row.Nodes)+1-maxLines, 0):], node)
+		row.Nodes = append(row.Nodes[max(len(row.Nodes)+1-maxPasswordLines, 0):], node)
 		t.put(secretKey(nil, subject, c.GetId()), row)
 	}
 	return nil, nil
 }
 
 func (t accounts) noteUses(c *metav1.NoteUses) (*metav1.Result, error) {
-	if err := bounded("secrets", len(c.GetSecrets())); err != nil {
+	if err := checkLength("secrets", len(c.GetSecrets())); err != nil {
 		return nil, err
 	}
 	for _, s := range c.GetSecrets() {

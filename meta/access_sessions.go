@@ -12,7 +12,7 @@ import (
 
 const (
 	rangeSession       byte = 0x98 // name subject, name id -> Session
-	rangeSessionExpiry byte = 0x99 // u64 expiry, name subject, name id -> nothing: sessions in the order in which they end
+	rangeSessionExpiry byte = 0x99 // u64 expiry, name subject, name id -> nothing: sessions in order of expiry
 )
 
 // sessionFeature declares the commands, key ranges and events of console sessions.
@@ -22,7 +22,7 @@ var sessionFeature = feature{
 		command(versionOfConsole, nodesOnly, withChange(sessions.end)),
 	},
 	ranges: []keyRange{
-		{rangeSession, "range 0x98", restoreDrop}, // a session that has ended since must not come back
+		{rangeSession, "range 0x98", restoreDrop}, // a restore must not revive a session that has ended
 		{rangeSessionExpiry, "range 0x99", restoreDrop},
 	},
 	actions: actionNames{
@@ -33,16 +33,16 @@ var sessionFeature = feature{
 
 func mayOpenSession(t accounts, _ *metav1.OpenSession) error { return sessions(t).mayOpen() }
 
-// A session is a row, and no signed cookie, so that a logout ends each copy of it on every node. Each login removes a few that
-// have expired, so they need no duty, and using one writes nothing.
+// A session is a row rather than a signed cookie, so that a logout invalidates every copy of it on every node. Each login
+// deletes a few expired sessions, so no leader job is needed. Using a session writes nothing.
 
 const (
-	// MaxSessions bounds the sessions of one user. One more ends an old one.
+	// MaxSessions limits the sessions of one user. A further login ends an old session.
 	MaxSessions   = 100
 	sessionsSwept = 4
 )
 
-// sessions are the rules of the console's logins.
+// sessions implements the commands for console sessions.
 type sessions struct{ *change }
 
 type sessionItem struct {
@@ -58,27 +58,27 @@ func (s sessionItem) expiryKey() []byte {
 	return addName(addName(indexKey(nil, rangeSessionExpiry, uint64(s.GetExpires())), s.subject), s.id)
 }
 
-// Sessions refuses as KIND_UNSUPPORTED while some node may not know of them.
+// Sessions returns KIND_UNSUPPORTED until the cluster version supports sessions.
 func (a Access) Sessions() error { return needsVersion(versionOfConsole, a.system) }
 
-// Session looks a session up, also one that has expired; nil if there is none.
+// Session returns a session, even if it has expired, or nil if there is none.
 func (a Access) Session(subject, id string) (*metav1.Session, error) {
 	row := lookup[metav1.Session](a.r, sessionKey(a.r.key[:0], subject, id))
 	return row, a.r.err
 }
 
-// inSession refuses an identity whose session has ended.
-func (a Access) inSession(id policy.Identity) error {
+// checkSession rejects an identity whose session has ended.
+func (a Access) checkSession(id policy.Identity) error {
 	if id.Session == "" {
 		return nil
 	}
-	if row, _ := a.Session(id.Subject, id.Session); id.Time >= row.GetExpires() { // its error sticks
-		return loginEnded("the session has ended")
+	if row, _ := a.Session(id.Subject, id.Session); id.Time >= row.GetExpires() { // the error is kept in rows.err
+		return unauthenticated("the session has ended")
 	}
 	return nil
 }
 
-// mayOpen lets no session buy another: it would never end.
+// mayOpen lets only users open a session, and not from within another session, which could then be extended forever.
 func (t sessions) mayOpen() error {
 	if !strings.HasPrefix(t.rights.Subject(), policy.KindUser) || t.env.GetActor().GetSession() != "" {
 		return &policy.DeniedError{Message: "only a user can open a session, with a password, a personal access token or single sign-on"}
@@ -102,17 +102,18 @@ func (t sessions) open(c *metav1.OpenSession) (*metav1.Result, error) {
 		return nil, conflict(metav1.Noun_NOUN_SECRET, "session %s: was opened before", s.id)
 	}
 	t.sweep()
-	if others := t.of(s.subject); len(others) >= MaxSessions {
-		// Who has one token must not push out the sessions of the user's password.
+	if others := t.list(s.subject); len(others) >= MaxSessions {
+		// Prefer a session of the same secret: the holder of one token must not evict the sessions of the user's
+		// password.
 		t.drop(others[max(0, slices.IndexFunc(others, func(o sessionItem) bool { return o.GetSecret() == s.GetSecret() }))])
 	}
 	t.put(sessionKey(nil, s.subject, s.id), s.Session)
-	t.mark(s.expiryKey())
+	t.putEmpty(s.expiryKey())
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_OPEN_SESSION, Subject: "session", Secret: s.id})
 	return nil, nil
 }
 
-// end accepts a session that has gone already.
+// end deletes a session. It succeeds if the session no longer exists.
 func (t sessions) end(c *metav1.EndSession) (*metav1.Result, error) {
 	if s := (sessionItem{c.GetSubject(), c.GetId(), &metav1.Session{}}); t.read(sessionKey(nil, s.subject, s.id), s.Session) {
 		t.drop(s)
@@ -121,15 +122,15 @@ func (t sessions) end(c *metav1.EndSession) (*metav1.Result, error) {
 	return nil, nil
 }
 
-// endAll leaves no event: the command that causes it has one.
+// endAll deletes all sessions of a subject. It writes no event, because the calling command writes one.
 func (t sessions) endAll(subject string) {
-	for _, s := range t.of(subject) {
+	for _, s := range t.list(subject) {
 		t.drop(s)
 	}
 }
 
-// of answers the sessions of a subject, oldest first.
-func (t sessions) of(subject string) (out []sessionItem) {
+// list returns the sessions of a subject, oldest first.
+func (t sessions) list(subject string) (out []sessionItem) {
 	prefix := nameKey(nil, rangeSession, subject)
 	t.scan(prefix, nil, func(k, value []byte) bool {
 		id, _ := cutName(k[len(prefix):])
@@ -148,11 +149,11 @@ func (t sessions) drop(s sessionItem) {
 func (t sessions) sweep() {
 	expired := indexKey(nil, rangeSessionExpiry, uint64(t.wall))
 	for range sessionsSwept {
-		key := t.first(oneRow(nil, rangeSessionExpiry), expired)
+		key := t.first(prefixKey(nil, rangeSessionExpiry), expired)
 		if key == nil {
 			return
 		}
-		t.del(append(oneRow(nil, rangeSession), key[len(expired):]...))
+		t.del(append(prefixKey(nil, rangeSession), key[len(expired):]...))
 		t.del(key)
 	}
 }

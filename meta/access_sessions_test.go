@@ -21,9 +21,9 @@ func endSessionOf(c *metav1.Command, a args) {
 	c.Kind = &metav1.Command_EndSession{EndSession: &metav1.EndSession{Subject: a.str("of"), Id: a.secret("session")}}
 }
 
-// sessionLog is a log of a cluster in which sessions are used, and end in each way.
+// sessionLog returns a log in which sessions are used, and end in every possible way.
 func sessionLog(t testing.TB) []LogEntry {
-	return toldLog(t, `
+	return storyLog(t, `
 init version=9
 term n=1
 open-session as=user:ann session=a1
@@ -41,16 +41,16 @@ open-session as=user:ann with=t1 session=a4
 `)
 }
 
-// lobby is a cluster in which sessions are opened.
-type lobby struct {
+// sessionFixture is a cluster in which sessions are opened.
+type sessionFixture struct {
 	*Solo
 	t      *testing.T
 	now    int64
 	opened int
 }
 
-func newLobby(t *testing.T) *lobby {
-	l := &lobby{t: t, now: hour}
+func newLobby(t *testing.T) *sessionFixture {
+	l := &sessionFixture{t: t, now: hour}
 	store, err := kv.OpenMemory()
 	if err == nil {
 		l.Solo, err = NewSolo(store, func() int64 { return l.now })
@@ -62,8 +62,8 @@ func newLobby(t *testing.T) *lobby {
 	return l
 }
 
-// as answers the kind of the refusal that a command gets.
-func (l *lobby) as(id policy.Identity, c *metav1.Command) metav1.Kind {
+// as applies a command as id and returns the kind of its rejection.
+func (l *sessionFixture) as(id policy.Identity, c *metav1.Command) metav1.Kind {
 	id.Time = l.now
 	c.Envelope = &metav1.Envelope{Actor: ActorOf(id)}
 	if _, err := l.Propose(l.t.Context(), c); err != nil {
@@ -72,13 +72,13 @@ func (l *lobby) as(id policy.Identity, c *metav1.Command) metav1.Kind {
 	return metav1.Kind_KIND_UNSPECIFIED
 }
 
-func (l *lobby) sum() [sha256.Size]byte {
+func (l *sessionFixture) sum() [sha256.Size]byte {
 	l.opened++
 	return sha256.Sum256(fmt.Append(nil, l.opened))
 }
 
-// open answers the identity in its new session of an hour.
-func (l *lobby) open(id policy.Identity, want metav1.Kind) policy.Identity {
+// open opens a one-hour session and returns the identity in that session.
+func (l *sessionFixture) open(id policy.Identity, want metav1.Kind) policy.Identity {
 	l.t.Helper()
 	sum := l.sum()
 	open := &metav1.OpenSession{Session: &metav1.Session{Sha256: sum[:], Expires: l.now + hour}}
@@ -89,8 +89,8 @@ func (l *lobby) open(id policy.Identity, want metav1.Kind) policy.Identity {
 	return id
 }
 
-// issue has an actor make a personal token of ann, and answers the login by it.
-func (l *lobby) issue(by policy.Identity, want metav1.Kind) policy.Identity {
+// issue creates a personal token for ann as the actor by, and returns the identity that logs in with it.
+func (l *sessionFixture) issue(by policy.Identity, want metav1.Kind) policy.Identity {
 	l.t.Helper()
 	sum := l.sum()
 	issue := &metav1.IssueSecret{Subject: "user:ann", Secret: &metav1.Secret{Sha256: sum[:]}}
@@ -100,18 +100,18 @@ func (l *lobby) issue(by policy.Identity, want metav1.Kind) policy.Identity {
 	return policy.Identity{Subject: "user:ann", Method: "personal", Secret: SecretID(sum), Issued: l.index}
 }
 
-func (l *lobby) counts(id policy.Identity) bool {
+func (l *sessionFixture) counts(id policy.Identity) bool {
 	id.Time = l.now
 	return l.View(l.t.Context(), Read{}, func(v *View) error { return v.Access().Judge(id) }) == nil
 }
 
-func (l *lobby) holds(want int) {
+func (l *sessionFixture) holds(want int) {
 	l.t.Helper()
 	v := l.State().View()
 	defer v.Close()
 	for _, r := range []byte{rangeSession, rangeSessionExpiry} {
 		n := 0
-		if v.scan(oneRow(nil, r), nil, func(_, _ []byte) bool { n++; return true }); n != want {
+		if v.scan(prefixKey(nil, r), nil, func(_, _ []byte) bool { n++; return true }); n != want {
 			l.t.Errorf("range %#x has %d rows, expected %d", r, n, want)
 		}
 	}
@@ -160,7 +160,7 @@ func TestASessionMakesTokensOnlyIfItCameFromNone(t *testing.T) {
 	l.issue(vouched, metav1.Kind_KIND_DENIED)
 	token := l.issue(l.open(vouched, sessionTaken), sessionTaken)
 	l.issue(l.open(token, sessionTaken), metav1.Kind_KIND_DENIED)
-	token.Method = policy.MethodOIDC // as that of `pontoon login`
+	token.Method = policy.MethodOIDC // like the token of `pontoon login`
 	l.issue(l.open(token, sessionTaken), metav1.Kind_KIND_DENIED)
 }
 

@@ -15,8 +15,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// What stories say of access. "as=user:ann" is who asks, "with=word" their secret, "ip=" their address. "rule", "protect" and
-// "robot" put one entry into the policy, or with "gone" take it out. The tag @m.sig is the fallback tag of @m.
+// accessCommands are the story commands for access control. "as=user:ann" sets the actor, "with=word" the secret and
+// "ip=" the address. "rule", "protect" and "robot" add an entry to the policy or, with "gone", remove it. The tag @m.sig
+// is the fallback tag of @m.
 var accessCommands = map[string]func(*metav1.Command, args){
 	"rule": func(c *metav1.Command, a args) {
 		p := a.apply(c, policy.SectionRules)
@@ -64,9 +65,10 @@ var accessViews = map[string]func(*View, args) (string, error){
 	},
 }
 
-// apply makes c a change of one section, and answers its policy: a copy of the present one.
+// apply makes c change one section of the policy, and returns the command's policy, which starts as a copy of the current
+// one.
 func (a args) apply(c *metav1.Command, section string) *metav1.Policy {
-	p := proto.CloneOf(a.s.state.now.Load().rules.Policy())
+	p := proto.CloneOf(a.s.state.latest.Load().rules.Policy())
 	c.Kind = &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{
 		Revision: cmp.Or(uint64(a.num("rev")), p.GetRevision()), Policy: p, Sections: []string{section}, EndInitial: a.flag("end"), ForgetRobots: a.list("forget"),
 	}}
@@ -81,7 +83,7 @@ func withEntry[T interface{ GetName() string }](a args, entries []T, e T) []T {
 	return append(entries, e)
 }
 
-// secret makes the id of a word.
+// secret derives a secret's ID from a word.
 func (a args) secret(k string) string {
 	if a.str(k) == "" {
 		return ""
@@ -107,8 +109,8 @@ func (a args) identity() policy.Identity {
 	return id
 }
 
-// tag spells fallback tags out.
-func (s *teller) tag(word string) string {
+// tag expands the short form of a fallback tag.
+func (s *storyRunner) tag(word string) string {
 	if !strings.HasPrefix(word, "@") {
 		return word
 	}
@@ -125,19 +127,19 @@ func (a args) tags(k string) (out []string) {
 	return out
 }
 
-// must tells lines that are all to be accepted.
-func (s *teller) must(story string) {
+// must runs story lines that must all be accepted.
+func (s *storyRunner) must(story string) {
 	s.t.Helper()
 	for line := range strings.SplitSeq(strings.TrimSpace(story), "\n") {
-		if out := s.tell([]string{line}); !strings.HasPrefix(out, "ok") {
+		if out := s.runEntry([]string{line}); !strings.HasPrefix(out, "ok") {
 			s.t.Fatalf("%s: %s", line, out)
 		}
 	}
 }
 
-// accessLog is a log of a cluster that rises from version 4 to 5, and gets rules.
+// accessLog returns a log that upgrades from version 4 to 5 and sets access rules.
 func accessLog(t testing.TB) []LogEntry {
-	return toldLog(t, `
+	return storyLog(t, `
 init version=4
 term n=1
 origin node=n1 boot=b1
@@ -169,10 +171,10 @@ keep-audit hours=720
 `)
 }
 
-// TestBelowVersion5NothingOfAccessIsWritten: a node of the release before knows no subjects, and must get the same rows (META-7, META-9).
+// A node of the previous release ignores subjects, and must compute the same rows (META-7, META-9).
 func TestBelowVersion5NothingOfAccessIsWritten(t *testing.T) {
-	told := func(version, subject string) string {
-		log := toldLog(t, "init version="+version+"\nterm n=1\nput repo=r digest=@m tags=t\ndelete-repo repo=r limit=100")
+	hashAfter := func(version, subject string) string {
+		log := storyLog(t, "init version="+version+"\nterm n=1\nput repo=r digest=@m tags=t\ndelete-repo repo=r limit=100")
 		for i := 2; i < len(log); i++ {
 			var e metav1.Entry
 			closed(t, proto.Unmarshal(log[i].Data, &e))
@@ -182,19 +184,19 @@ func TestBelowVersion5NothingOfAccessIsWritten(t *testing.T) {
 		return hashOf(replay(t, log, one))
 	}
 	for version, same := range map[string]bool{"3": true, "4": true, "5": false} {
-		if got := told(version, "robot:unknown") == told(version, ""); got != same {
+		if got := hashAfter(version, "robot:unknown") == hashAfter(version, ""); got != same {
 			t.Errorf("version %s: the same rows with a subject and without: %t", version, got)
 		}
 	}
 }
 
 func TestRulesBelongToTheStateThatHasThem(t *testing.T) {
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=5\nterm n=1")
 	before := s.state.View()
 	defer before.Close()
 	s.must("rule name=a who=user:ben role=viewer repos=** end")
-	reopened, err := Open(s.state.home.store)
+	reopened, err := Open(s.state.backing.store)
 	closed(t, err)
 	defer reopened.Close()
 	after := reopened.View()
@@ -207,16 +209,16 @@ func TestRulesBelongToTheStateThatHasThem(t *testing.T) {
 
 // countedSource counts the rows that scans visit.
 type countedSource struct {
-	source
+	rowSource
 	rows *int
 }
 
 func (c countedSource) scan(low, high []byte, fn func(key, value []byte) bool) error {
-	return c.source.scan(low, high, func(k, v []byte) bool { *c.rows++; return fn(k, v) })
+	return c.rowSource.scan(low, high, func(k, v []byte) bool { *c.rows++; return fn(k, v) })
 }
 
 func TestTheCatalogReadsOnlyTheRangesOfItsCaller(t *testing.T) {
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=5\nterm n=1\nrule name=r who=user:ann role=viewer repos=z/*-prod,a/**,a/b/**,a-b/c,m end")
 	want := []string{"a-b/c", "a/b", "a/b/c", "a/z", "m", "z/x-prod"}
 	names := append([]string{"a", "a-b/cd", "ab/c", "z/x-dev", "z/x/y-prod"}, want...)
@@ -244,7 +246,7 @@ func TestTheCatalogReadsOnlyTheRangesOfItsCaller(t *testing.T) {
 
 //test:norace
 func TestRevisionsAndSecretsAreBounded(t *testing.T) {
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=5\nterm n=1")
 	for i := range policiesKept + 1 {
 		s.must(fmt.Sprintf("rule name=r who=robot:ci role=viewer repos=r%d", i+1))
@@ -252,7 +254,7 @@ func TestRevisionsAndSecretsAreBounded(t *testing.T) {
 	for i := range MaxSecrets {
 		s.must(fmt.Sprintf("issue to=robot:ci secret=s%d\npassword of=user:ann secret=p%[1]d", i))
 	}
-	if out := s.tell([]string{"issue to=robot:ci secret=more"}); !strings.HasPrefix(out, "too_large") {
+	if out := s.runEntry([]string{"issue to=robot:ci secret=more"}); !strings.HasPrefix(out, "too_large") {
 		t.Errorf("one secret too many: %s", out)
 	}
 	s.must("revoke of=robot:ci secret=s7\nissue to=robot:ci secret=more\nissue to=robot:ci secret=last alone")
@@ -260,7 +262,7 @@ func TestRevisionsAndSecretsAreBounded(t *testing.T) {
 	defer v.Close()
 	rows := 0
 	closed(t, v.Access().EachSecret("", func(SecretItem) bool { rows++; return true }))
-	if rows != MaxSecrets+maxLines {
+	if rows != MaxSecrets+maxPasswordLines {
 		t.Errorf("%d rows of secrets", rows)
 	}
 	if _, err := v.Access().Policy(1); KindOf(err) != metav1.Kind_KIND_UNKNOWN {

@@ -11,25 +11,25 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Browser answers what people look through, within the rights of one caller. It is valid as long as its View, which must not be
-// one of Suppose.
+// Browser lists projects and repositories, limited to the permissions of one caller. It is valid until its View is
+// closed. The View must not come from Suppose.
 type Browser struct {
 	v      *View
 	rights policy.Rights
 }
 
-// Browse is the view's, for one caller.
+// Browse returns a Browser for a caller with the given rights.
 func (v *View) Browse(rights policy.Rights) Browser { return Browser{v, rights} }
 
-// TagPage answers a page of what item makes of the tags of a repository. The caller has judged the right to list them.
-// The orders by time are KIND_UNSUPPORTED before version 9, and see View.Unordered.
+// TagPage returns a page of a repository's tags, each converted by item. The caller must have authorized the listing.
+// Sorting by time is KIND_UNSUPPORTED before cluster version 9, and incomplete while View.Unordered is true.
 func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (Page[T], error) {
-	if err := v.visible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {
+	if err := v.checkVisible(repository, metav1.Noun_NOUN_REPOSITORY); err != nil {
 		return Page[T]{}, err
 	}
-	head, l := nameKey(nil, rangeTag, repository), ladder[[]byte]{}
-	l.climb = func(bound []byte, down bool, each func(place, value []byte) bool) {
-		v.sweep(head, "", bound, down, func(rest, value []byte) ([]byte, bool) { return nil, each(rest[:len(rest)-1], value) })
+	head, l := nameKey(nil, rangeTag, repository), sortedList[[]byte]{}
+	l.iterate = func(bound []byte, down bool, each func(sortKey, value []byte) bool) {
+		v.scanSkipping(head, "", bound, down, func(rest, value []byte) ([]byte, bool) { return nil, each(rest[:len(rest)-1], value) })
 	}
 	switch q.Order {
 	case LargestFirst:
@@ -38,20 +38,20 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 		if n, most := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(most) {
 			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, most)
 		}
-		var all []rung[[]byte]
-		l.climb(nil, false, func(name, _ []byte) bool {
-			all = append(all, rung[[]byte]{place: versionPlace(name)})
+		var all []sortedRow[[]byte]
+		l.iterate(nil, false, func(name, _ []byte) bool {
+			all = append(all, sortedRow[[]byte]{sortKey: versionSortKey(name)})
 			return true
 		})
-		l = sorted(0, all)
+		l = sortInMemory(0, all)
 		l.versions = true
 	case NewestFirst, OldestFirst:
 		if err := needsVersion(versionOfConsole, v.system); err != nil {
 			return Page[T]{}, err
 		}
-		head[0], l.rank = rangeRecent, recentRank
+		head[0], l.rank = rangeTagsByTime, timeRankBytes
 	}
-	p, err := turn(l, q, func(name string, value []byte) (none T, _ bool) {
+	p, err := readPage(l, q, func(name string, value []byte) (none T, _ bool) {
 		row := &metav1.Tag{}
 		if q.Order.byName() && v.decode(head, value, row) || !q.Order.byName() && v.read(tagKey(nil, repository, name), row) {
 			return item(TagItem{name, row}), true
@@ -67,60 +67,62 @@ type RepositoryItem struct {
 	*metav1.Repository
 }
 
-// Repositories answers a page of those that the caller may list; of one project, unless that is empty. By time is by creation.
+// Repositories returns a page of the repositories that the caller may list, limited to one project unless project is
+// empty. Sorting by time uses the creation time.
 func (b Browser) Repositories(project string, q Query) (Page[RepositoryItem], error) {
 	if q.Order.byVersion() {
-		return Page[RepositoryItem]{}, noVersions()
+		return Page[RepositoryItem]{}, versionOrderError()
 	}
 	item := func(name string, value []byte) (RepositoryItem, bool) {
 		it := RepositoryItem{name, &metav1.Repository{}}
 		return it, b.v.decode([]byte(name), value, it.Repository) && !it.GetDeleting()
 	}
 	if q.Order.byName() {
-		p, err := turn(ladder[[]byte]{climb: func(bound []byte, down bool, each func(place, value []byte) bool) {
-			b.listed(project, bound, down, func(name, value []byte) ([]byte, bool) { return nil, each(name, value) })
+		p, err := readPage(sortedList[[]byte]{iterate: func(bound []byte, down bool, each func(sortKey, value []byte) bool) {
+			b.scanListable(project, bound, down, func(name, value []byte) ([]byte, bool) { return nil, each(name, value) })
 		}}, q, item)
 		return p, cmp.Or(b.v.err, err)
 	}
-	var all []rung[[]byte]
+	var all []sortedRow[[]byte]
 	search, row, read := newSearch(q), &metav1.Repository{}, 0
-	b.listed(project, nil, false, func(name, value []byte) ([]byte, bool) {
-		if read++; search.finds(name) && b.v.decode(name, value, row) {
-			all = append(all, rung[[]byte]{ranked(q.Order, string(name), row.GetCreated(), row.GetBytes()), bytes.Clone(value)})
+	b.scanListable(project, nil, false, func(name, value []byte) ([]byte, bool) {
+		if read++; search.matches(name) && b.v.decode(name, value, row) {
+			all = append(all, sortedRow[[]byte]{rankedKey(q.Order, string(name), row.GetCreated(), row.GetBytes()), bytes.Clone(value)})
 		}
-		return nil, read <= q.mostSorted()
+		return nil, read <= q.sortLimit()
 	})
-	if read > q.mostSorted() {
+	if read > q.sortLimit() {
 		return Page[RepositoryItem]{}, tooLarge(metav1.Noun_NOUN_REPOSITORY,
-			"order: more than %d repositories are too many to sort: list them by name, or those of one project", q.mostSorted())
+			"order: more than %d repositories are too many to sort: list them by name, or those of one project", q.sortLimit())
 	}
-	p, err := turn(sorted(rankOf(q.Order), all), q, item)
+	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, item)
 	return p, cmp.Or(b.v.err, err)
 }
 
-func noVersions() error {
+func versionOrderError() error {
 	return invalid(metav1.Noun_NOUN_CURSOR, "order: only tags can be sorted by version: sort by name, time or size")
 }
 
-func rankOf(o Order) int {
+func rankBytes(o Order) int {
 	if o.byName() {
 		return 0
 	}
 	return 8
 }
 
-// ranked is the place of a project or a repository.
-func ranked(o Order, name string, created *metav1.Stamp, size int64) []byte {
+// rankedKey returns the sort key of a project or repository.
+func rankedKey(o Order, name string, created *metav1.Stamp, size int64) []byte {
 	rank := created.GetIndex()
 	if o == LargestFirst {
 		rank = uint64(size)
 	}
-	return append(binary.BigEndian.AppendUint64(nil, ^rank)[:rankOf(o)], name...)
+	return append(binary.BigEndian.AppendUint64(nil, ^rank)[:rankBytes(o)], name...)
 }
 
-// listed sweeps over the repositories that the caller may list, and reads only the ranges that their patterns begin with.
-func (b Browser) listed(project string, bound []byte, down bool, each func(name, value []byte) (over []byte, on bool)) {
-	begins, all := beginnings(b.rights.Listed()), b.rights.Allows(policy.List, policy.Everything)
+// scanListable scans the repositories that the caller may list. It reads only the key ranges that the caller's patterns
+// can match.
+func (b Browser) scanListable(project string, bound []byte, down bool, each func(name, value []byte) (over []byte, on bool)) {
+	begins, all := patternPrefixes(b.rights.Listed()), b.rights.Allows(policy.List, policy.Everything)
 	if down {
 		slices.Reverse(begins)
 	}
@@ -136,31 +138,32 @@ func (b Browser) listed(project string, bound []byte, down bool, each func(name,
 	}
 	for _, begin := range begins {
 		switch within := project + "/"; {
-		case project == "" || project == bareProject || strings.HasPrefix(begin, within):
+		case project == "" || project == defaultProject || strings.HasPrefix(begin, within):
 		case strings.HasPrefix(within, begin):
 			begin = within
 		default:
 			continue
 		}
-		if !b.v.sweep(oneRow(nil, rangeRepository), begin, bound, down, visit) {
+		if !b.v.scanSkipping(prefixKey(nil, rangeRepository), begin, bound, down, visit) {
 			return
 		}
 	}
 }
 
-// ListsAll says whether the caller may list whatever a project can have.
+// ListsAll reports whether the caller may list every possible repository of a project.
 func (b Browser) ListsAll(project string) bool {
-	return b.rights.Allows(policy.List, project+"/**") && (project != bareProject || b.rights.Allows(policy.List, policy.Everything))
+	return b.rights.Allows(policy.List, project+"/**") && (project != defaultProject || b.rights.Allows(policy.List, policy.Everything))
 }
 
-// Projects answers a page of those in which the caller may list a repository, each with the sums of these; only one, unless that
-// is empty. It reads a row for each project that they may list as a whole, and for each other repository.
+// Projects returns a page of the projects in which the caller may list a repository, each with the totals of those
+// repositories. A non-empty only selects a single project. It reads one row for each project that the caller may list
+// entirely, and one for each other repository.
 func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 	if q.Order.byVersion() {
-		return Page[Project]{}, noVersions()
+		return Page[Project]{}, versionOrderError()
 	}
 	sums, read := map[string]*metav1.Usage{}, 0
-	b.listed(only, nil, false, func(name, value []byte) (over []byte, _ bool) {
+	b.scanListable(only, nil, false, func(name, value []byte) (over []byte, _ bool) {
 		project, row := ProjectOf(string(name)), &metav1.Repository{}
 		if read++; b.ListsAll(project) {
 			if sums[project] == nil {
@@ -170,26 +173,26 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 				over = name[:len(project)+1]
 			}
 		} else if b.v.decode(name, value, row) && !row.GetDeleting() {
-			sums[project] = withRepository(sums[project], row)
+			sums[project] = addRepository(sums[project], row)
 		}
-		return over, read <= q.mostSorted()
+		return over, read <= q.sortLimit()
 	})
-	if read > q.mostSorted() {
-		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to total: select one project", q.mostSorted())
+	if read > q.sortLimit() {
+		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to total: select one project", q.sortLimit())
 	}
 	if only != "" && sums[only] == nil && b.ListsAll(only) {
-		sums[only] = &metav1.Usage{} // it may have a quota, and a trash
+		sums[only] = &metav1.Usage{} // the project may still have a quota or trash
 	}
-	all := make([]rung[*metav1.Usage], 0, len(sums))
+	all := make([]sortedRow[*metav1.Usage], 0, len(sums))
 	for name, sum := range sums {
-		all = append(all, rung[*metav1.Usage]{ranked(q.Order, name, sum.GetCreated(), sum.GetBytes()), sum})
+		all = append(all, sortedRow[*metav1.Usage]{rankedKey(q.Order, name, sum.GetCreated(), sum.GetBytes()), sum})
 	}
-	p, err := turn(sorted(rankOf(q.Order), all), q, func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true })
+	p, err := readPage(sortInMemory(rankBytes(q.Order), all), q, func(name string, sum *metav1.Usage) (Project, bool) { return Project{name, sum}, true })
 	return p, cmp.Or(b.v.err, err)
 }
 
-// withRepository adds to a sum, which may be nil.
-func withRepository(sum *metav1.Usage, row *metav1.Repository) *metav1.Usage {
+// addRepository adds a repository's counters to sum, which may be nil.
+func addRepository(sum *metav1.Usage, row *metav1.Repository) *metav1.Usage {
 	if sum == nil {
 		sum = &metav1.Usage{Created: row.GetCreated()}
 	}
@@ -203,8 +206,9 @@ func withRepository(sum *metav1.Usage, row *metav1.Repository) *metav1.Usage {
 	return sum
 }
 
-// Sharers answers at most n other manifests that need the blob of a link, in repositories that the caller may pull from. So that
-// one repository's versions do not hide all else, each gives at most perRepository. more says that some were left out.
+// Sharers returns at most n other manifests that need the blob of a link, in repositories that the caller may pull from.
+// It returns at most perRepository from each repository, so that one repository cannot fill the list. more is true if
+// some were omitted.
 func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, err error) {
 	visit := func(rest, _ []byte) ([]byte, bool) {
 		repository, manifest := cutName(rest)
@@ -221,22 +225,22 @@ func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, 
 		}
 		return nil, true
 	}
-	for _, begin := range beginnings(b.rights.Reach(policy.Pull)) { // a base layer is in all repositories
-		if !b.v.sweep(digestKey(nil, rangeReference, of.Blob), begin, nil, false, visit) {
+	for _, begin := range patternPrefixes(b.rights.Reach(policy.Pull)) { // a base layer may be in every repository
+		if !b.v.scanSkipping(digestKey(nil, rangeReference, of.Blob), begin, nil, false, visit) {
 			break
 		}
 	}
 	return out, more, b.v.err
 }
 
-// Indexes answers at most n that name a manifest.
+// Indexes returns at most n indexes that contain a manifest.
 func (v *View) Indexes(repository string, d Digest, n int) ([]Digest, error) {
 	all := v.parents(repository, d, n)
 	return all, v.err
 }
 
-// Pinned says whether a manifest or one of its platforms is.
+// Pinned reports whether a manifest or one of its platforms is pinned.
 func (v *View) Pinned(repository string, d Digest) (bool, error) {
-	pinned := pins{&v.rows, repository, v.now()}.keep(false, d) != nil
+	pinned := pins{&v.rows, repository, v.now()}.checkImage(false, d) != nil
 	return pinned, v.err
 }

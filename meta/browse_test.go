@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// wallEntry is a command in text format at a wall time.
+// wallEntry returns a log entry with a command in text format, at a wall time.
 func wallEntry(t *testing.T, index uint64, wall int64, text string) LogEntry {
 	c := &metav1.Command{}
 	closed(t, prototext.Unmarshal([]byte(text), c))
@@ -25,8 +25,9 @@ func wallEntry(t *testing.T, index uint64, wall int64, text string) LogEntry {
 	return LogEntry{Index: index, Term: 1, Data: data}
 }
 
-// leaf goes through a list to its end and back, in pages of several sizes. Each way must give all of want, each name once.
-func leaf(t *testing.T, q Query, want []string, known func(token string) bool, read func(Query) (Page[string], error)) {
+// pageThrough pages to the end of a list and back, with several page sizes. Each direction must return every name in want
+// once.
+func pageThrough(t *testing.T, q Query, want []string, known func(token string) bool, read func(Query) (Page[string], error)) {
 	t.Helper()
 	want = slices.DeleteFunc(slices.Clone(want), func(name string) bool { return !strings.Contains(strings.ToLower(name), strings.ToLower(q.Search)) })
 	for _, bounds := range [][2]int{{1, 0}, {3, 0}, {3, 2}, {100, 5}, {100, 0}} {
@@ -82,7 +83,7 @@ func TestTagsArePagedBothWaysInEachOrder(t *testing.T) {
 	written := map[string]write{}
 	for range 60 {
 		index, _ := l.Applied()
-		// Names that begin with each other, and a clock that stands or goes back.
+		// Use names that are prefixes of each other, and a clock that stops or goes backward.
 		tag, w := []string{"v1", "v1.", "v1-RC", "V2-rc"}[rng.IntN(4)]+[]string{"", "0", "00", "1", "_"}[rng.IntN(5)], write{1 + rng.Int64N(8), index + 1}
 		mustApply(t, l.State, wallEntry(t, w.index, w.wall, putTag("a/b", tag, fmt.Sprint(rng.IntN(2)))))
 		l.view(func(v *View) { written[tag] = write{v.tag("a/b", tag).GetPushed().GetWallTime(), w.index} })
@@ -100,7 +101,7 @@ func TestTagsArePagedBothWaysInEachOrder(t *testing.T) {
 	read := func(q Query) (Page[string], error) { return tagNames(v, "a/b", q) }
 	for order, want := range map[Order][]string{ByName: names, ByNameDescending: reversed(names), OldestFirst: oldest, NewestFirst: reversed(oldest)} {
 		for _, search := range []string{"", "rC", "00", "absent", "a"} {
-			leaf(t, Query{Order: order, Search: search, WithoutAttached: true}, want, func(string) bool { return true }, read)
+			pageThrough(t, Query{Order: order, Search: search, WithoutAttached: true}, want, func(string) bool { return true }, read)
 		}
 	}
 	if p, _ := read(Query{Search: " .SIG ", Size: 9}); !slices.Equal(p.Items, []string{signature}) {
@@ -125,8 +126,8 @@ func TestTagsByVersionTakeNumbersByTheirValue(t *testing.T) {
 	defer v.Close()
 	read := func(q Query) (Page[string], error) { return tagNames(v, "a", q) }
 	for _, search := range []string{"", "1.", "0"} {
-		leaf(t, Query{Order: ByVersion, Search: search}, want, func(string) bool { return true }, read)
-		leaf(t, Query{Order: ByVersionDescending, Search: search, sorted: len(want)}, reversed(want), func(string) bool { return true }, read)
+		pageThrough(t, Query{Order: ByVersion, Search: search}, want, func(string) bool { return true }, read)
+		pageThrough(t, Query{Order: ByVersionDescending, Search: search, sorted: len(want)}, reversed(want), func(string) bool { return true }, read)
 	}
 	if p, _ := read(Query{Order: ByVersion, Token: "1.9.5", Size: 1}); !slices.Equal(p.Items, []string{"1.10.0"}) {
 		t.Errorf("after a tag that is gone: got %v", p.Items)
@@ -136,8 +137,9 @@ func TestTagsByVersionTakeNumbersByTheirValue(t *testing.T) {
 	}
 }
 
-// stocked has repositories in the order of their creation. The third is the largest, and the others shrink from there on, all round.
-func stocked(t *testing.T, names []string) *View {
+// withRepositories creates repositories in the given order. The third is the largest, and sizes decrease from there,
+// wrapping around.
+func withRepositories(t *testing.T, names []string) *View {
 	l := newTimeline(t)
 	for _, name := range append(slices.Clone(names), "team/zz-leaving") {
 		l.do(putTag(name, "v1", "x"))
@@ -166,7 +168,7 @@ func viewerOf(patterns ...string) policy.Rights {
 
 func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
 	created := strings.Fields("team/b zoo team team/a/secret library/go team-x/app alpine team/a ops/secret ops/app team.y/app team/b2")
-	v := stocked(t, created)
+	v := withRepositories(t, created)
 	for _, patterns := range [][]string{{"**"}, {"team/**", "zoo"}, {"ops/a*", "team/*", "team-x/app", "team.y/**", "library/**"}, {"alpine", "team", "library/**"}, {"none/**"}} {
 		b := v.Browse(viewerOf(patterns...))
 		known := func(token string) bool {
@@ -180,7 +182,7 @@ func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
 			for _, project := range []string{"", "team", "library", "ops", "absent"} {
 				want := slices.DeleteFunc(slices.Clone(all), func(name string) bool { return !known(name) || project != "" && ProjectOf(name) != project })
 				for _, search := range []string{"", "A"} {
-					leaf(t, Query{Order: order, Search: search}, want, known, func(q Query) (out Page[string], err error) {
+					pageThrough(t, Query{Order: order, Search: search}, want, known, func(q Query) (out Page[string], err error) {
 						p, err := b.Repositories(project, q)
 						out.Next, out.Previous, out.Unfinished = p.Next, p.Previous, p.Unfinished
 						for _, it := range p.Items {
@@ -193,7 +195,7 @@ func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
 		}
 	}
 	for patterns, want := range map[string]string{
-		"team/** zoo":              "library:1 team:5", // a project's own sum counts what is being deleted
+		"team/** zoo":              "library:1 team:5", // a project's total includes repositories that are being deleted
 		"ops/a* team/* library/**": "library:1 ops:1 team:3",
 		"alpine team library/**":   "library:3",
 		"**":                       "library:4 ops:2 team:5 team-x:1 team.y:1",
@@ -211,7 +213,7 @@ func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
 }
 
 func TestTooManyRowsAreNotSortedAndOnlyTheCallersCount(t *testing.T) {
-	v := stocked(t, strings.Fields("a/1 a/2 a/3 b/1 b/2 c/1 d/1"))
+	v := withRepositories(t, strings.Fields("a/1 a/2 a/3 b/1 b/2 c/1 d/1"))
 	all, some := v.Browse(viewerOf("**")), v.Browse(viewerOf("a/*1", "b/**"))
 	repositories := func(b Browser, project string, order Order) error {
 		_, err := b.Repositories(project, Query{Order: order, Size: 1, sorted: 3})
@@ -257,7 +259,7 @@ func BenchmarkTagPage(b *testing.B) {
 	}
 }
 
-// manyTags has only the rows that a page reads. The order by time is not that by name.
+// manyTags writes only the rows that a page reads. The order by time differs from the order by name.
 func manyTags(b *testing.B, tags int) *State {
 	store, err := kv.Open(b.TempDir(), kv.Options{})
 	closed(b, err)
@@ -273,13 +275,13 @@ func manyTags(b *testing.B, tags int) *State {
 		which[n] = i
 	}
 	for n, i := range slices.Backward(which) {
-		closed(b, fill.Set(recentKey("r", name(i), row(n)), nil))
+		closed(b, fill.Set(timeIndexKey("r", name(i), row(n)), nil))
 	}
 	closed(b, fill.Close())
 	s, err := Open(store)
 	closed(b, err)
 	b.Cleanup(func() { closed(b, s.Close()) })
-	begin := begun()
+	begin := initCommands()
 	begin[0].GetInitCluster().Version = NewestVersion
 	mustApply(b, s, entryOf(b, 1, begin...))
 	return s

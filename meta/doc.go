@@ -1,77 +1,143 @@
-// Package meta is what is true: the replicated state of a Pontoon cluster, the
-// rules by which a command changes it, and the views that read it. It is the
-// first waist of Pontoon: everything that is true goes through Ledger.
+// Package meta implements the replicated state machine that holds the registry's metadata: repositories, manifests, tags,
+// access rules and the rest. Raft orders commands, [State.Apply] applies them, and a [View] reads the state at one log
+// index. Other packages use both through the [Ledger] interface. [Solo] is a Ledger without Raft, for tests and tools.
 //
-// DESIGN.md beside this file says why it is as it is; keys.go has the format, and features.go lists the features.
+// DESIGN.md explains the design decisions.
 //
-// # What it promises
+// # Terms
 //
-//	META-1  Apply is a pure function of (state, log entry): no clock, randomness,
-//	    network, log or goroutine. Durations are cluster time, in nanoseconds.
-//	META-2  A refusal is a result, equal on every node. A failure of the store, or an
-//	    entry or command of a kind that this release does not know, is an error
-//	    that must stop the node. A panic in a command is the result
-//	    KIND_INTERNAL, a defect row, and State.Panics.
-//	META-3  A command is applied whole or not at all, and sees the commands before it.
-//	META-4  A manifest is in a repository only if everything that it names was live
-//	    there at that index, unless the settings allow sparse ones or a proxy fetched it; what a sparse one
-//	    names without being live grants nothing. The same holds for layers that clients may fetch elsewhere. What may be
-//	    absent and is there is needed as anything else, also when it came later (from version 4 on).
-//	META-5  A command with an origin takes effect once, however often it arrives.
-//	META-6  A tag write or delete may carry a precondition.
-//	META-7  Keys, rows, entries and exports are versioned; testdata holds an old log
-//	    that must replay to the same hash.
-//	META-8  Rights are judged where the truth is: by the View that reads, and by Apply, after META-5 and before any other refusal.
-//	    Both ask Access. A change of rules or secrets counts from the next command on.
-//	META-9  The hash of the state is the same on all nodes at the same index.
-//	META-10 No command changes what a protected tag serves against its protection: not by moving or deleting it, by pushing it
-//	    anew, by another media type, or by deleting what it needs or where it is (Guard). Its image may gain signatures.
-//	META-11 A value of a tag that is within its window comes back whole, and its tag last. What is held for it cannot be pulled
-//	    or mounted, and belongs to one life of its repository.
-//	META-12 The meters of a project are exact at every index, and no manifest takes it beyond its quota, but for the tags of
-//	    signatures. No deletion is refused for one.
-//	META-13 No command deletes a pinned image, its tags or its signatures. A tag may move away from it.
-//	META-14 Retention removes a tag only as it was judged: at that digest and revision, by those rules, and unpulled since.
-//	META-15 No command changes the tags or manifests of a frozen repository, or adds or deletes a blob there.
-//	META-16 A repository holds what a proxy fetched or what was pushed, never both. Eviction takes only the first, and only as it was judged.
-//	META-17 Each write of a tag has a later time than the one before (from version 8 on). What a mirror causes stays in its repositories.
-//	META-18 No tag moves onto a digest against a requirement or a gate, judged by rows alone; but back to one that it had within its window
-//	    and of which nothing is revoked, and as a proxy's upstream says. Tags of signatures have no gates.
-//	META-19 A verdict counts for the signatures that it saw, while they are there, and for signers as they were then. What it does not
-//	    cover is KIND_PENDING, and never unsigned. From version 10, a gate with deny_unscanned is met only if every platform is present
-//	    and has a completed scan. Other gates let an image pass if its scan failed or no scanner is available, and say so in the ruling.
-//	    A check that reaches a limit or cannot read a manifest denies: for pulls always, for tag moves from version 10.
-//	META-20 From version 9 on each tag is once in the order of time, at its last write; after an upgrade, once View.Unordered is false.
-//	    From version 10 on the order is by push time, which only an actor with delete permission can choose (tags_pushtime.go).
-//	GC-1  An upload is known before its bytes exist.
-//	GC-2  A commit needs its upload open at the revision that the caller saw.
-//	GC-3  What a view found to be unneeded or untagged is decided again when it is to go.
-//	GC-4  is META-4.
-//	GC-5  A storage key is never given to a second upload or digest. One of an adopted store may be given to its own digest
-//	    again; it is not forgotten before that store is given up, and not adopted after.
-//	GC-6  A condemned key is due only once its delay is over and no backup reaches back to its
-//	    condemnation; the row of one that is not due is not forgotten. Who deletes keys asks
-//	    View.Condemned.
-//	GC-8  What was confirmed to a pusher stays live for the grace from then, or from the last
-//	    renewal, which is at most a quarter of it old. Deletions do not wait for it. Where indexes may be sparse, retention
-//	    does, and so does what follows the deletion of a whole image.
-//	BLOB-6  Each step of an upload adds only what its own attempt wrote, under part
-//	    numbers and keys that nobody else can have used.
-//	BLOB-7  A lost blob is answered as absent, and healed by the next push.
-//	CLUSTER-4  A fencing token is granted once.
+//   - A row is a key and a value in the ordered store (package kv). A key range is all rows with the same first byte.
+//   - A command is rejected when it returns an [*Error]. It then changes nothing, and every node gets the same result.
+//   - Cluster time is a clock in the log that never goes backward, used for durations. Wall time is the leader's Unix
+//     time.
+//   - The cluster version selects the commands and behavior that all nodes support. "From version 9" refers to it.
+//   - A blob is live in a repository if it is not lost and a manifest there needs it or its grace period there is
+//     running.
+//   - A sparse manifest references blobs or child manifests that its repository does not have.
+//   - A fallback tag, such as sha256-<hex>.sig, holds the signatures or attachments of another manifest, its subject.
+//   - Admission rules are signature policies (metav1.Requirement) and vulnerability policies (metav1.Gate).
 //
-// # What it does not promise
+// Some exported names use older words: condemned (marked for deletion), held (in the trash), adopted (imported in place),
+// verdict (the result of signature verification, or of retention for a tag), finding (vulnerability), refusal
+// (rejection), and proxy (pull-through cache).
 //
-//	NONGOAL-1  Durability. The store's log is not synced by Apply; after a power cut the
-//	    state is a prefix, and the Raft log brings it back.
-//	NONGOAL-2  That it checks grammar. Names, manifests and digests of bodies are judged at the
-//	    door (ParseRepository, ParseManifest); Apply checks bounds and what safety needs.
-//	NONGOAL-3  That bytes are where a row says. It never sees the store of layers: GC-7 and GC-9 are kept by
-//	    who does (cluster/gc), from what Objects, Condemned and System say.
-//	NONGOAL-4  Who somebody is: the door proves passwords and signatures, and Apply believes the envelope.
-//	NONGOAL-5  A bound on one command's cost by the number of manifests that name one
-//	    absent blob, of tags that name one deleted manifest, or of repositories that one
-//	    unneeded blob was pushed to: all are changed in one step. Nor by the referrers and former values of one that goes.
-//	NONGOAL-6  That a signature is sound or a finding true: Apply believes examiners and scanners. Nor that a gate without deny_unscanned stops a
-//	    hostile pusher, who can make a scan fail or add a platform to a sparse index later.
+// # Files
+//
+// Each file name starts with its feature. A feature declares its commands, key ranges and events at the top of one file,
+// and core_features.go lists all features. Start with core_ledger.go, core_apply.go, core_execute.go and core_keys.go.
+//
+//	core        the state machine: Apply, command dispatch, keys, rows, hash chain, errors, deferred cleanup
+//	view        reading the state at one index: row cache, scans of whole ranges, dry runs
+//	snapshot    export, import and checkpoints of the state, for Raft and backups
+//	cluster     cluster identity, settings, members, version, ACME certificate
+//	access      authorization, access policy, secrets, external accounts, sessions
+//	upload      blob uploads: open, save progress, commit
+//	blob        blobs, their links to repositories, storage keys
+//	manifest    parsing, pushing and deleting manifests
+//	tag         tags, tag protection, push and write times
+//	repository  repositories and their counters
+//	promote     copying images between repositories
+//	browse      searching, sorting and paging lists
+//	gc          garbage collection
+//	retention   tag retention
+//	trash       tag history, deleted content and its restore
+//	pin         pins, which keep an image
+//	freeze      freezes, which make repositories read-only
+//	quota       project quotas
+//	usage       pull counts, daily statistics, space reports
+//	admission   enforcement of admission rules on tag moves and pulls
+//	signature   signature verification results, revocations, signature policies
+//	scan        vulnerability reports, exemptions, vulnerability policies
+//	event       the event log, which feeds the audit log, and its consumers
+//	webhook     webhooks
+//	remote      other registries and their credentials
+//	mirror      replication to and from remotes
+//	proxy       pull-through caches
+//	import      in-place import of another registry's store
+//	backup      backups, and restoring a cluster from one
+//	lock        distributed locks
+//	story       tests: the runner for the scripts in testdata
+//	sim         tests: randomized simulations
+//
+// # Guarantees
+//
+//   - META-1: Apply is a pure function of the state and the log entry. It uses no clock, randomness, network, logging or
+//     goroutine. Durations are in nanoseconds of cluster time.
+//   - META-2: A rejection is a result, and is the same on every node. A store failure, or an entry or command that this
+//     release does not know, is an error that must stop the node. A panic in a command yields the result KIND_INTERNAL,
+//     writes a defect row and increments State.Panics.
+//   - META-3: A command is applied atomically and sees the effects of all earlier commands.
+//   - META-4: A manifest is added to a repository only if everything that it references is live there at that index,
+//     unless the settings allow sparse manifests or a pull-through cache fetched it. Non-distributable layers may also be
+//     absent. A reference to absent content grants no access to it. From version 4 on, content that may be absent but is
+//     present is kept like any other, even if it arrived later.
+//   - META-5: A command with an origin takes effect once, however often it is retried.
+//   - META-6: A tag write or deletion may carry a precondition.
+//   - META-7: Keys, rows, entries and exports are versioned. The old logs in testdata must replay to the same hash.
+//   - META-8: Permissions are checked against the state that is read or changed: by the View for reads, and by Apply
+//     after deduplication (META-5) and before any other check. Both use Access. A change of rules or secrets takes effect
+//     with the next command.
+//   - META-9: All nodes have the same state hash at the same index.
+//   - META-10: No command changes what a protected tag serves in violation of its protection, whether by moving, deleting
+//     or recreating the tag, by changing the media type, or by deleting its content or its repository (see Guard). The
+//     image may gain signatures.
+//   - META-11: A former value of a tag can be restored completely within its trash window, and the tag is restored last.
+//     Content in the trash cannot be pulled or mounted, and belongs to one Life of its repository.
+//   - META-12: A project's usage meters are exact at every index. No manifest takes a project over its quota, except for
+//     the tags of signatures. A quota never rejects a deletion.
+//   - META-13: No command deletes a pinned image, its tags or its signatures. A tag may move away from it.
+//   - META-14: Retention deletes a tag only in the state in which it was evaluated: with the same digest, revision and
+//     rules, and not pulled since.
+//   - META-15: No command changes the tags or manifests of a frozen repository, or adds or deletes a blob there.
+//   - META-16: A repository holds either content fetched by a pull-through cache or pushed content, never both. Eviction
+//     deletes only fetched content, and only if it is unchanged since it was evaluated.
+//   - META-17: From version 8 on, each write of a tag has a later time than the previous one. A mirror writes only to its
+//     own repositories.
+//   - META-18: No tag moves to a digest that violates an admission rule, which is evaluated from stored rows alone. There
+//     are three exceptions: a tag may return to a digest that it had within its trash window if nothing of that image is
+//     revoked, a pull-through cache follows its upstream, and fallback tags are not checked.
+//   - META-19: A verification result covers only the signatures that it saw, while they exist, and the signers as they
+//     were defined then. Anything else is KIND_PENDING, never unsigned. From version 10 on, a vulnerability policy with
+//     deny_unscanned is met only if every platform is present and has a completed scan. Other vulnerability policies let
+//     an image pass if its scan failed or no scanner is available, and say so in the Ruling. A check that reaches a limit
+//     or cannot read a manifest denies: always for pulls, and from version 10 on for tag moves.
+//   - META-20: From version 9 on, each tag appears exactly once in the time index, at its last write. After an upgrade
+//     this holds once View.Unordered is false. From version 10 on the index is ordered by push time, which only an actor
+//     with delete permission can choose.
+//   - GC-1: An upload is recorded before any of its data is stored.
+//   - GC-2: A commit requires its upload to be open, at the revision that the caller saw.
+//   - GC-3: A blob or manifest that a view found to be unneeded or untagged is checked again by the command that deletes
+//     it.
+//   - GC-4: Same as META-4.
+//   - GC-5: A storage key is never reused for another upload or digest. A key of an imported store may be reused for its
+//     own digest. Its row is not deleted before that store is decommissioned, and it is not imported afterward.
+//   - GC-6: A key that is marked for deletion may be deleted only after its delay, and only if no backup can restore an
+//     index at or before the marking. Until then its row cannot be deleted. Code that deletes objects must consult
+//     View.Condemned.
+//   - GC-8: Content whose existence was confirmed to a pusher stays live for the grace period, counted from the
+//     confirmation or from the last renewal, which is at most a quarter of the period old. Explicit deletions do not wait
+//     for the grace period. If indexes may be sparse, retention does wait, and so does the cleanup after the deletion of
+//     a whole image.
+//   - BLOB-6: Each step of an upload adds only data that its own attempt wrote, under part numbers and keys that no other
+//     attempt can have used.
+//   - BLOB-7: A lost blob is reported as absent, and the next push repairs it.
+//
+// A lock never grants the same fencing token twice, which package cluster relies on for CLUSTER-4.
+//
+// # Non-guarantees
+//
+//   - NONGOAL-1: Durability. Apply does not sync the store. After a power failure the state is that of an earlier index,
+//     and the Raft log restores the rest.
+//   - NONGOAL-2: Syntax validation. The API layer validates names, manifests and the digests of bodies (ParseRepository,
+//     ParseManifest). Apply checks only limits and what safety requires.
+//   - NONGOAL-3: That an object exists where a row says it does. This package never accesses the object store. Package
+//     cluster/gc upholds GC-7 and GC-9, using Objects, Condemned and System.
+//   - NONGOAL-4: Authentication. The API layer verifies passwords and token signatures, and Apply trusts the command's
+//     envelope.
+//   - NONGOAL-5: A limit on the cost of every command. One command updates all manifests that name an absent blob, all
+//     tags of a deleted manifest, all repositories that an unneeded blob was pushed to, and all referrers and history
+//     entries of a deleted manifest.
+//   - NONGOAL-6: That a signature is valid or a vulnerability is real: Apply trusts verifiers and scanners. A
+//     vulnerability policy without deny_unscanned does not stop a hostile pusher, who can make a scan fail or add a
+//     platform to a sparse index later.
 package meta

@@ -10,23 +10,24 @@ import (
 
 // promotionFeature declares the commands of promotions.
 var promotionFeature = feature{
-	commands: []commandSpec{command(versionOfElsewhere, mayCopy, (*txn).promoteContent, changesRepository, checksQuota)},
+	commands: []commandSpec{command(versionOfExternalAuth, mayCopy, (*txn).promoteContent, changesRepository, checksQuota)},
 }
 
-// promoteContent is a push of what another repository has: the same rows, rights, protections and quotas (META-4, META-10).
+// promoteContent copies manifests and tags from another repository. It writes the same rows as a push, and the same
+// permissions, reference checks, tag protections and quotas apply (META-4, META-10).
 func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 	to, from := c.GetRepository(), c.GetFrom()
-	if err := cmp.Or(bounded("manifests", len(c.GetManifests())), bounded("tags", len(c.GetTags())), t.pushable(to), t.pushable(from)); err != nil {
+	if err := cmp.Or(checkLength("manifests", len(c.GetManifests())), checkLength("tags", len(c.GetTags())), t.checkWritable(to), t.checkWritable(from)); err != nil {
 		return nil, err
 	}
 	t.promotedFrom = from
-	bring := func(d Digest) error {
+	copyManifest := func(d Digest) error {
 		row, old := t.manifest(from, d), t.manifest(to, d)
 		if row == nil {
 			return noManifest(from, d)
 		}
 		if old != nil && old.GetMediaType() != row.GetMediaType() {
-			if err := t.guard(to).retype(d); err != nil {
+			if err := t.guard(to).changeMediaType(d); err != nil {
 				return err
 			}
 		}
@@ -37,48 +38,48 @@ func (t *txn) promoteContent(c *metav1.PromoteContent) (*metav1.Result, error) {
 		if old == nil {
 			copied = promotedCopy(from, row)
 		}
-		return t.unpack(to, d, t.pack(from, d, row), old, copied)
+		return t.unpackManifest(to, d, t.packManifest(from, d, row), old, copied)
 	}
 	rest := c.GetManifests()
-	for _, v := range c.GetTags() { // each right after its manifest: webhooks tell such a pair of events as one push
+	for _, v := range c.GetTags() { // set each tag right after its manifest: webhooks report such a pair of events as one push
 		n := 1 + slices.IndexFunc(rest, func(d []byte) bool { return bytes.Equal(d, v.GetDigest()) })
-		if err := t.unload(to, rest[:n], []*metav1.TagValue{v}, bring); err != nil {
+		if err := t.applyCopyStep(to, rest[:n], []*metav1.TagValue{v}, copyManifest); err != nil {
 			return nil, err
 		}
 		rest = rest[n:]
 	}
-	return nil, t.unload(to, rest, nil, bring)
+	return nil, t.applyCopyStep(to, rest, nil, copyManifest)
 }
 
-// Promotion is an image on its way to a tag of another repository, or of the same.
+// Promotion is a request to copy an image to a tag in another repository, or in the same one.
 type Promotion struct {
 	From       string
 	Digest     Digest
 	Repository string
 	Tag        string
-	// Replace lets a fallback tag of the target lose entries that the source's lacks.
+	// Replace allows overwriting a fallback tag in the target that has entries which the source lacks.
 	Replace bool
 }
 
-// Promoted is what a promotion changes.
+// Promoted is the plan of a promotion.
 type Promoted struct {
-	// Steps are to be proposed in order. The tag is in the last, and moves only unless it was written after the View.
+	// Steps are the commands to propose, in order. The last one sets the tag, unless the tag was written after the View.
 	Steps []*metav1.PromoteContent
-	// Before is what the tag names now; empty if it is not there.
+	// Before is the digest that the tag has now, or empty if the tag does not exist.
 	Before Digest
-	// Manifests and AttachedTags count what the target lacks.
+	// Manifests and AttachedTags count the manifests and fallback tags that the target lacks.
 	Manifests, AttachedTags int32
 }
 
-// Plan finds the image with its platforms, and the referrers and fallback tags of all that comes along. It judges no right.
-// A fallback tag whose entries would be lost is KIND_CONFLICT.
+// Plan collects the image, its platforms, and the referrers and fallback tags of all of them. It does not check
+// permissions. It returns KIND_CONFLICT if a fallback tag in the target would lose entries.
 func (p Promotion) Plan(v *View) (Promoted, error) {
 	if v.manifest(p.From, p.Digest) == nil || v.repository(p.From).GetDeleting() {
 		return Promoted{}, cmp.Or(v.err, error(noManifest(p.From, p.Digest)))
 	}
-	w := &promoting{Promotion: p, v: v, Promoted: Promoted{Before: Digest(v.tag(p.Repository, p.Tag).GetDigest())}}
+	w := &promotionPlanner{Promotion: p, v: v, Promoted: Promoted{Before: Digest(v.tag(p.Repository, p.Tag).GetDigest())}}
 	w.row = func(d Digest) *metav1.Manifest { return v.manifest(p.From, d) }
-	for _, step := range w.plan(&metav1.TagValue{Tag: p.Tag, Digest: p.Digest.Bytes(), Revision: v.Index()}, w.attachments) {
+	for _, step := range w.plan(&metav1.TagValue{Tag: p.Tag, Digest: p.Digest.Bytes(), Revision: v.Index()}, w.addAttachments) {
 		w.Steps = append(w.Steps, &metav1.PromoteContent{Repository: p.Repository, From: p.From, Manifests: step.GetManifests(), Tags: step.GetTags()})
 	}
 	for _, d := range w.order {
@@ -89,29 +90,30 @@ func (p Promotion) Plan(v *View) (Promoted, error) {
 	return w.Promoted, cmp.Or(v.err, w.err)
 }
 
-// promoting is a plan under way.
-type promoting struct {
+// promotionPlanner holds the state of Promotion.Plan.
+type promotionPlanner struct {
 	Promotion
 	Promoted
-	convoy
+	copyPlan
 	v   *View
 	err error
 }
 
-func (w *promoting) attachments(subject Digest) {
+func (w *promotionPlanner) addAttachments(subject Digest) {
 	for _, d := range w.v.referrersOf(w.From, subject) {
-		w.image(d, 0)
+		w.addImage(d, 0)
 	}
 	for _, tag := range tagsOfSubject(subject) {
-		if d := Digest(w.v.tag(w.From, tag).GetDigest()); d != "" && w.takes(tag, d) {
-			w.image(d, 0)
+		if d := Digest(w.v.tag(w.From, tag).GetDigest()); d != "" && w.shouldSetTag(tag, d) {
+			w.addImage(d, 0)
 			w.tags = append(w.tags, &metav1.TagValue{Tag: tag, Digest: d.Bytes(), Revision: w.v.Index()})
 		}
 	}
 }
 
-// takes says whether the target's fallback tag is to name d. Such a tag is a list, to which both sides may have added.
-func (w *promoting) takes(tag string, d Digest) bool {
+// shouldSetTag reports whether the target's fallback tag should be set to d. Such a tag is a list, to which both sides
+// may have added entries.
+func (w *promotionPlanner) shouldSetTag(tag string, d Digest) bool {
 	switch there := Digest(w.v.tag(w.Repository, tag).GetDigest()); {
 	case there == d:
 		return true

@@ -24,19 +24,20 @@ import (
 
 var update = flag.Bool("update", false, "rewrite what the stories in testdata expect")
 
-// A story is commands and what they answer, in one file:
+// A story is a file in testdata with commands and their expected output:
 //
 //	# a comment
 //	> command key=value ...      one log entry
-//	+ command key=value ...      one more command of the same entry
-//	what they answer
+//	+ command key=value ...      another command of the same entry
+//	the expected output
 //
-// "@x" is the sha256 digest of the text x, an upload id is any word, a storage
-// key of upload u is written u/attempt. Durations are Go's. A step of an upload
-// or a lock names its revision or token as it is, unless the story gives another. "push" is
-// open and commit, two entries. What only looks, or moves the clock ("tick"), is no entry.
+// "@x" is the sha256 digest of the text x. An upload ID is any word, and a storage key of upload u is written u/attempt.
+// Durations use Go's syntax. A step of an upload or a lock uses the current revision or token, unless the story gives
+// another. "push" opens and commits an upload, in two entries. Queries, which end in "?", and "tick", which advances the
+// clock, write no entry.
 //
-// Any command can also be written as its field of metav1.Command in the protobuf text format, so a new one needs no test code:
+// Any command can also be written as its field of metav1.Command in the protobuf text format, so a new one needs no test
+// code:
 //
 //	> set_freeze as=user:lead {repositories: "a/**"}
 
@@ -52,7 +53,7 @@ func TestStories(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			got := tellStory(t, string(text))
+			got := runStory(t, string(text))
 			if *update {
 				if err := os.WriteFile(file, []byte(got), 0o644); err != nil {
 					t.Fatal(err)
@@ -84,10 +85,10 @@ func diffLines(want, got string) string {
 	return out.String()
 }
 
-// tellStory runs a story and answers it with what really happened.
-func tellStory(t *testing.T, text string) string {
+// runStory runs a story and returns it with the actual output.
+func runStory(t *testing.T, text string) string {
 	t.Helper()
-	teller := newTeller(t)
+	runner := newStoryRunner(t)
 	var out strings.Builder
 	lines := strings.Split(strings.TrimRight(text, "\n"), "\n")
 	for i := 0; i < len(lines); i++ {
@@ -106,30 +107,30 @@ func tellStory(t *testing.T, text string) string {
 		for i+1 < len(lines) && lines[i+1] != "" && lines[i+1][0] != '>' && lines[i+1][0] != '#' {
 			i++
 		}
-		out.WriteString(teller.tell(entry))
+		out.WriteString(runner.runEntry(entry))
 	}
 	return out.String()
 }
 
-// teller runs the lines of one story.
-type teller struct {
+// storyRunner runs the lines of one story.
+type storyRunner struct {
 	t     testing.TB
 	state *State
-	// stride is the distance of log indexes, 0 for 1.
+	// stride is the distance between log indexes. 0 means 1.
 	index, stride uint64
 	clock         int64
 	names         map[string]string
 	log           []LogEntry
-	// judged is what "plan?" saw last.
+	// judged is the result of the last "plan?".
 	judged Judgement
 }
 
-func newTeller(t *testing.T) *teller {
-	s := &teller{t: t, state: newState(t), names: map[string]string{}}
+func newStoryRunner(t *testing.T) *storyRunner {
+	s := &storyRunner{t: t, state: newState(t), names: map[string]string{}}
 	return s
 }
 
-// newState answers an empty state that is closed with the test.
+// newState returns an empty state that is closed when the test ends.
 func newState(t testing.TB) *State {
 	t.Helper()
 	store, err := kv.Open("state", kv.Options{Memory: kv.NewMemory(), Memtable: 1 << 20})
@@ -160,13 +161,13 @@ func digestOf(text string) Digest {
 	return d
 }
 
-// args are the key=value words of one command.
+// args holds the key=value arguments of one story line.
 type args struct {
-	s *teller
+	s *storyRunner
 	m map[string]string
 }
 
-func (s *teller) words(line string) (string, args) {
+func (s *storyRunner) parseLine(line string) (string, args) {
 	f := strings.Fields(line)
 	a := args{s: s, m: map[string]string{}}
 	for _, w := range f[1:] {
@@ -189,7 +190,7 @@ func (a args) num(k string) int64 {
 	return n
 }
 
-// rev is the revision that a step names: the upload's own unless the story says another.
+// rev returns the argument "rev", or else the upload's current revision.
 func (a args) rev() uint64 {
 	if a.flag("rev") {
 		return uint64(a.num("rev"))
@@ -199,7 +200,7 @@ func (a args) rev() uint64 {
 	return v.upload(a.id("id")).GetRevision()
 }
 
-// token is the token that a step names: the lock's own unless the story says another.
+// token returns the argument "token", or else the lock's current token.
 func (a args) token() uint64 {
 	if a.flag("token") {
 		return uint64(a.num("token"))
@@ -209,7 +210,7 @@ func (a args) token() uint64 {
 	return v.lock(a.str("lock")).GetToken()
 }
 
-// cycle is the cycle that a step names: the one that runs unless the story says another.
+// cycle returns the argument "cycle", or else the running cycle.
 func (a args) cycle() uint64 {
 	if a.flag("cycle") {
 		return uint64(a.num("cycle"))
@@ -230,8 +231,8 @@ func (a args) dur(k string) int64 {
 	return int64(d)
 }
 
-// many is a limit, 100 unless the story says one.
-func (a args) many(k string) int {
+// limit returns a numeric argument that defaults to 100.
+func (a args) limit(k string) int {
 	if !a.flag(k) {
 		return 100
 	}
@@ -247,7 +248,7 @@ func (a args) list(k string) []string {
 	return strings.Split(a.m[k], ",")
 }
 
-func (s *teller) digest(name string) Digest {
+func (s *storyRunner) digest(name string) Digest {
 	if name == "" {
 		return ""
 	}
@@ -265,8 +266,8 @@ func (a args) digs(k string) (out [][]byte) {
 	return out
 }
 
-// id makes an upload id of a word.
-func (s *teller) id(name string) string {
+// id derives an upload ID from a word.
+func (s *storyRunner) id(name string) string {
 	sum := sha256.Sum256([]byte("upload " + name))
 	id := hex.EncodeToString(sum[:16])
 	s.names[id] = name
@@ -275,7 +276,7 @@ func (s *teller) id(name string) string {
 
 func (a args) id(k string) string { return a.s.id(a.m[k]) }
 
-func (s *teller) key(name string) string {
+func (s *storyRunner) key(name string) string {
 	if name == "" {
 		return ""
 	}
@@ -286,8 +287,8 @@ func (s *teller) key(name string) string {
 	return "e1/" + s.id(u) + "/" + attempt
 }
 
-// shown puts the story's words in place of digests and ids.
-func (s *teller) shown(text string) string {
+// abbreviate replaces digests and IDs in text with the story's words.
+func (s *storyRunner) abbreviate(text string) string {
 	long := make([]string, 0, len(s.names))
 	for k := range s.names {
 		long = append(long, k)
@@ -300,16 +301,16 @@ func (s *teller) shown(text string) string {
 	return text
 }
 
-// tell runs one entry and answers what happened, a line for each command.
-func (s *teller) tell(lines []string) string {
+// runEntry runs one log entry or query and returns the output, one line for each command.
+func (s *storyRunner) runEntry(lines []string) string {
 	if len(lines) == 1 {
-		if out, ok := s.look(lines[0]); ok {
-			return s.shown(out)
+		if out, ok := s.query(lines[0]); ok {
+			return s.abbreviate(out)
 		}
 		if rest, ok := strings.CutPrefix(lines[0], "push "); ok {
-			_, a := s.words("push " + rest)
-			s.tell([]string{"open " + rest})
-			return s.tell([]string{"commit at=" + a.str("id") + "/a " + rest})
+			_, a := s.parseLine("push " + rest)
+			s.runEntry([]string{"open " + rest})
+			return s.runEntry([]string{"commit at=" + a.str("id") + "/a " + rest})
 		}
 	}
 	var commands []*metav1.Command
@@ -318,17 +319,17 @@ func (s *teller) tell(lines []string) string {
 	}
 	results, err := s.apply(commands...)
 	if err != nil {
-		return s.shown(fmt.Sprintf("stop: %v\n", err))
+		return s.abbreviate(fmt.Sprintf("stop: %v\n", err))
 	}
 	var out strings.Builder
 	for _, r := range results {
 		out.WriteString(showResult(r) + "\n")
 	}
-	return s.shown(out.String())
+	return s.abbreviate(out.String())
 }
 
-// apply makes one entry of commands.
-func (s *teller) apply(commands ...*metav1.Command) ([]*metav1.Result, error) {
+// apply applies commands as one log entry.
+func (s *storyRunner) apply(commands ...*metav1.Command) ([]*metav1.Result, error) {
 	data, err := proto.Marshal(&metav1.Entry{Format: 1, ClusterTime: s.clock, WallTime: 1_000_000_000 + s.clock, Commands: commands})
 	if err != nil {
 		s.t.Fatal(err)
@@ -375,12 +376,12 @@ func showResult(r *metav1.Result) string {
 	return out
 }
 
-// command makes the command of one line. "from=node/boot/seq/lowest" gives it an origin.
-func (s *teller) command(line string) *metav1.Command {
-	name, a := s.words(line)
+// command parses one line into a command. "from=node/boot/seq/lowest" gives it an origin.
+func (s *storyRunner) command(line string) *metav1.Command {
+	name, a := s.parseLine(line)
 	head, message, isProtoText := strings.Cut(line, " {")
 	if isProtoText {
-		_, a = s.words(head)
+		_, a = s.parseLine(head)
 	}
 	c := &metav1.Command{Envelope: &metav1.Envelope{
 		Actor: &metav1.Actor{Name: "alice", Method: "htpasswd"}, ClientAddress: "192.0.2.7:1234", RequestId: "r", NodeId: "n1",
@@ -412,7 +413,7 @@ func (s *teller) command(line string) *metav1.Command {
 		make, ok = trashCommands[name]
 	}
 	if !ok {
-		make, ok = careCommands[name]
+		make, ok = freezeCommands[name]
 	}
 	if !ok {
 		s.t.Fatalf("unknown command %q", line)
@@ -668,9 +669,9 @@ func (a args) condition() *metav1.TagCondition {
 	return nil
 }
 
-// look answers what a line looks at; false when it is a command.
-func (s *teller) look(line string) (string, bool) {
-	name, a := s.words(line)
+// query runs a line that is a query or "tick". It returns false if the line is a command.
+func (s *storyRunner) query(line string) (string, bool) {
+	name, a := s.parseLine(line)
 	if name == "tick" {
 		s.clock += a.dur("by")
 		return fmt.Sprintf("the clock is at %s\n", time.Duration(s.clock)), true
@@ -695,7 +696,7 @@ func (s *teller) look(line string) (string, bool) {
 	return strings.TrimRight(out, "\n") + "\n", true
 }
 
-// refusalOf answers the refusal in err; any other error is a defect of the test.
+// refusalOf returns the rejection in err. It panics for any other error, which is a bug in the test.
 func refusalOf(err error) *metav1.Refusal {
 	var e *Error
 	if !errors.As(err, &e) {
@@ -877,12 +878,14 @@ var storyViews = map[string]func(*View, args) (string, error){
 		return out, err
 	},
 	"linking?": func(v *View, _ args) (string, error) {
-		row, goes, err := v.Linking()
-		return fmt.Sprintf("goes=%t after=%s visited=%d linked=%d ended=%d", goes, Digest(row.GetAfter()), row.GetVisited(), row.GetLinked(), row.GetEnded().GetIndex()), err
+		row, pending, err := v.Linking()
+		return fmt.Sprintf("goes=%t after=%s visited=%d linked=%d ended=%d", pending, Digest(row.GetAfter()), row.GetVisited(), row.GetLinked(), row.GetEnded().GetIndex()), err
 	},
 	"unlinked?": func(v *View, a args) (string, error) {
-		rows, _, done, visited, err := v.Unlinked(a.dig("after"), a.many("limit"), a.many("visit"))
-		sort.Slice(rows, func(i, j int) bool { return a.s.shown(rows[i].Digest.String()) < a.s.shown(rows[j].Digest.String()) })
+		rows, _, done, visited, err := v.Unlinked(a.dig("after"), a.limit("limit"), a.limit("visit"))
+		sort.Slice(rows, func(i, j int) bool {
+			return a.s.abbreviate(rows[i].Digest.String()) < a.s.abbreviate(rows[j].Digest.String())
+		})
 		return items(rows, !done, func(b UnlinkedBody) string {
 			return fmt.Sprintf("%s in %v large=%t", b.Digest, b.Repositories, b.Body == nil)
 		}) +
@@ -908,29 +911,33 @@ var storyViews = map[string]func(*View, args) (string, error){
 		return fmt.Sprintf("%d %t", index, found), err
 	},
 	"unneeded?": func(v *View, a args) (string, error) {
-		rows, _, done, visited, err := v.Unneeded(a.dig("after"), a.many("limit"), a.many("visit"))
-		sort.Slice(rows, func(i, j int) bool { return a.s.shown(rows[i].Digest.String()) < a.s.shown(rows[j].Digest.String()) })
+		rows, _, done, visited, err := v.Unneeded(a.dig("after"), a.limit("limit"), a.limit("visit"))
+		sort.Slice(rows, func(i, j int) bool {
+			return a.s.abbreviate(rows[i].Digest.String()) < a.s.abbreviate(rows[j].Digest.String())
+		})
 		return items(rows, !done, func(b UnneededBlob) string {
 			return fmt.Sprintf("%s size=%d %s", b.Digest, b.GetSize(), b.Why)
 		}) + fmt.Sprintf("\nvisited %d", visited), err
 	},
 	"untagged?": func(v *View, a args) (string, error) {
 		after := UntaggedCursor{Repository: a.str("after-repo"), Digest: a.dig("after")}
-		rows, _, done, visited, err := v.Untagged(after, a.many("limit"), a.many("visit"))
-		sort.SliceStable(rows, func(i, j int) bool { return a.s.shown(rows[i].Digest.String()) < a.s.shown(rows[j].Digest.String()) })
+		rows, _, done, visited, err := v.Untagged(after, a.limit("limit"), a.limit("visit"))
+		sort.SliceStable(rows, func(i, j int) bool {
+			return a.s.abbreviate(rows[i].Digest.String()) < a.s.abbreviate(rows[j].Digest.String())
+		})
 		return items(rows, !done, func(m UntaggedManifest) string {
 			return fmt.Sprintf("%s %s size=%d %s", m.Repository, m.Digest, m.GetSize(), m.Why)
 		}) + fmt.Sprintf("\nvisited %d", visited), err
 	},
 	"condemned?": func(v *View, a args) (string, error) {
-		rows, _, done, err := v.Condemned("main", a.s.key(a.str("after")), a.many("limit"))
-		sort.Slice(rows, func(i, j int) bool { return a.s.shown(rows[i].Key) < a.s.shown(rows[j].Key) })
+		rows, _, done, err := v.Condemned("main", a.s.key(a.str("after")), a.limit("limit"))
+		sort.Slice(rows, func(i, j int) bool { return a.s.abbreviate(rows[i].Key) < a.s.abbreviate(rows[j].Key) })
 		return items(rows, !done, func(k CondemnedKey) string {
 			return fmt.Sprintf("%s index=%d size=%d due=%t backup=%s until=%s", k.Key, k.GetIndex(), k.GetSize(), k.Stay.IsDue(), k.Stay.Backup, time.Duration(k.Stay.Until))
 		}), err
 	},
 	"objects?": func(v *View, a args) (string, error) {
-		rows, more, err := v.Objects("main", a.s.key(a.str("prefix")), a.s.key(a.str("after")), a.many("limit"))
+		rows, more, err := v.Objects("main", a.s.key(a.str("prefix")), a.s.key(a.str("after")), a.limit("limit"))
 		return items(rows, more, func(o ObjectItem) string { return o.Key }), err
 	},
 	"system?": func(v *View, _ args) (string, error) {

@@ -12,8 +12,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// What stories say of history, retention, quotas and pins. "restore" and "empty" are about the newest former value of tag= or
-// digest=; "revive" is a step of a restore as it is given. A life is the last one of repo=, unless life= names another.
+// trashCommands are the story commands for history, retention, quotas and pins. "restore" and "empty" use the newest
+// former value of tag= or digest=. "revive" is a single restore step, without planning. The Life is the last one of
+// repo=, unless life= is given.
 var trashCommands = map[string]func(*metav1.Command, args){
 	"restore": func(c *metav1.Command, a args) { c.Kind = a.restore()[0].Kind },
 	"revive": func(c *metav1.Command, a args) {
@@ -66,7 +67,7 @@ var trashViews = map[string]func(*View, args) (string, error){
 	"content?": func(v *View, a args) (string, error) {
 		var tags, live, held []string
 		add := func(to *[]string, name string) error {
-			*to = append(*to, a.s.shown(name))
+			*to = append(*to, a.s.abbreviate(name))
 			slices.Sort(*to)
 			return nil
 		}
@@ -104,7 +105,7 @@ func emptying(v Value) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_EmptyTrash{EmptyTrash: &metav1.EmptyTrash{Repository: v.Repository, Values: [][]byte{v.Key}}}}
 }
 
-// trash reads "keep=2h windows=repositories:tags:1h,…".
+// trash parses "keep=2h windows=repositories:tags:1h,…".
 func (a args) trash() *metav1.Trash {
 	if !a.flag("keep") {
 		return nil
@@ -148,7 +149,7 @@ func (a args) restore() (out []*metav1.Command) {
 	return out
 }
 
-// run is the newest run of retention.
+// run returns the ID of the newest retention run.
 func (a args) run() uint64 {
 	v := a.s.state.View()
 	defer v.Close()

@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (s *teller) accepted(commands ...*metav1.Command) {
+func (s *storyRunner) accepted(commands ...*metav1.Command) {
 	s.t.Helper()
 	results, err := s.apply(commands...)
 	for _, r := range results {
@@ -20,14 +20,14 @@ func (s *teller) accepted(commands ...*metav1.Command) {
 	}
 }
 
-// TestAnIndexOfThousandsGoesAndComesBackInSteps, each bounded, and its tag is the last to come. The restore is planned while
-// the removal is still under way.
+// Each step is limited in size, and the tag is restored last. The restore is planned while the deletion is still in
+// progress.
 func TestAnIndexOfThousandsGoesAndComesBackInSteps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
 	const platforms, signed = 2000, maxStep + 10
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1 keep=1h\nretain tags=*\nbegin-run")
 	var children []string
 	var pushes []*metav1.Command
@@ -47,16 +47,16 @@ func TestAnIndexOfThousandsGoesAndComesBackInSteps(t *testing.T) {
 	step := func(c *metav1.Command, last bool) {
 		before, _, _ := count()
 		s.accepted(c)
-		if after, _, tagged := count(); max(after-before, before-after) > choreStep || tagged != last {
+		if after, _, tagged := count(); max(after-before, before-after) > cleanupStep || tagged != last {
 			t.Fatalf("%s: from %d manifests to %d, with the tag: %t", kindName(c), before, after, tagged)
 		}
 	}
-	s.look("plan? repo=r")
+	s.query("plan? repo=r")
 	step(s.command("expire-tags"), false)
 	step(s.command("tidy"), false)
-	_, a := s.words("restore repo=r tag=t")
+	_, a := s.parseLine("restore repo=r tag=t")
 	steps := a.restore()
-	for len(s.chores()) > 0 {
+	for len(s.pendingCleanup()) > 0 {
 		step(s.command("tidy"), false)
 	}
 	if manifests, tags, _ := count(); manifests+tags != 0 {
@@ -65,16 +65,16 @@ func TestAnIndexOfThousandsGoesAndComesBackInSteps(t *testing.T) {
 	for i, c := range steps {
 		step(c, i == len(steps)-1)
 	}
-	if manifests, tags, _ := count(); manifests != platforms+signed+1 || tags != signed+1 || len(s.chores()) > 0 {
-		t.Errorf("%d manifests and %d tags are back, with chores: %v", manifests, tags, s.chores())
+	if manifests, tags, _ := count(); manifests != platforms+signed+1 || tags != signed+1 || len(s.pendingCleanup()) > 0 {
+		t.Errorf("%d manifests and %d tags are back, with chores: %v", manifests, tags, s.pendingCleanup())
 	}
 }
 
 var errUnreadable = errors.New("unreadable")
 
-// flakySource fails one read, after so many.
+// flakySource fails one read, after a given number of reads.
 type flakySource struct {
-	source
+	rowSource
 	after int
 }
 
@@ -82,37 +82,37 @@ func (f *flakySource) get(key, buf []byte) ([]byte, bool, error) {
 	if f.after--; f.after == -1 {
 		return nil, false, errUnreadable
 	}
-	return f.source.get(key, buf)
+	return f.rowSource.get(key, buf)
 }
 
 func (f *flakySource) scan(low, high []byte, fn func(key, value []byte) bool) error {
 	if f.after--; f.after == -1 {
 		return errUnreadable
 	}
-	return f.source.scan(low, high, fn)
+	return f.rowSource.scan(low, high, fn)
 }
 
-// TestWhatCannotBeReadIsAnErrorAndNoRemoval fails each read of a judgement, and of the command that follows it.
+// TestWhatCannotBeReadIsAnErrorAndNoRemoval fails each read of a retention plan, and of the command that follows it.
 func TestWhatCannotBeReadIsAnErrorAndNoRemoval(t *testing.T) {
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nput repo=r digest=@a tags=pinned\nput repo=r digest=@b tags=pulled\nput repo=r digest=@c tags=goes")
 	s.clock += 2 * hour
 	s.must("retain tags=* pulled=1h\nbegin-run")
-	s.look("plan? repo=r")
+	s.query("plan? repo=r")
 	s.must("pin repo=r digest=@a ttl=1h\npulls repo=r digest=@b n=1")
 	for name, try := range map[string]func(*flakySource) (removes bool, err error){
 		"judgement": func(f *flakySource) (bool, error) {
 			v := s.state.View()
 			defer v.Close()
-			f.source, v.src = v.src, f
+			f.rowSource, v.src = v.src, f
 			j, err := judgementOf(v, "r")
 			return len(j.Commands(1)) > 0, err
 		},
 		"command": func(f *flakySource) (bool, error) {
-			node := &teller{t: t, state: replay(t, s.log, func(n int) int { return n }), index: s.index, clock: s.clock}
-			node.state.decide = func(t *txn, c *metav1.Command) (*metav1.Result, error) {
-				f.source, t.src = t.src, f
-				return t.judge(c)
+			node := &storyRunner{t: t, state: replay(t, s.log, func(n int) int { return n }), index: s.index, clock: s.clock}
+			node.state.execute = func(t *txn, c *metav1.Command) (*metav1.Result, error) {
+				f.rowSource, t.src = t.src, f
+				return t.execute(c)
 			}
 			_, err := node.apply(s.command("expire-tags"))
 			return hashOf(node.state) != hashOf(s.state), err
@@ -128,9 +128,9 @@ func TestWhatCannotBeReadIsAnErrorAndNoRemoval(t *testing.T) {
 	}
 }
 
-// trashLog is a log of a cluster that rises from version 5 to 6, deletes and restores.
+// trashLog returns a log that upgrades from version 5 to 6, deletes and restores.
 func trashLog(t testing.TB) []LogEntry {
-	return toldLog(t, `
+	return storyLog(t, `
 init version=5
 term n=1 keep=3h windows=**:tmp:0s,q/**::2h
 origin node=n1 boot=b1
@@ -186,9 +186,9 @@ tidy
 }
 
 func TestASignatureComesBackAsItWasAtTheMoment(t *testing.T) {
-	// The image comes at index 3, and its signatures at 4, 5 and 6.
+	// The image is pushed at index 3, and its signatures at 4, 5 and 6.
 	for to, want := range map[int]string{0: "@s6", 3: "@s6", 4: "@s4", 5: "@s5", 6: "@s6"} {
-		s := newTeller(t)
+		s := newStoryRunner(t)
 		s.must("init version=6\nterm n=1 keep=1h\nput repo=r digest=@m tags=v1")
 		for i := 4; i <= 6; i++ {
 			s.must(fmt.Sprintf("put repo=r digest=@s%d tags=@m.sig", i))
@@ -197,14 +197,14 @@ func TestASignatureComesBackAsItWasAtTheMoment(t *testing.T) {
 		s.must(fmt.Sprint("restore repo=r tag=v1 to=", to))
 		v := s.state.View()
 		if got := Digest(v.tag("r", s.tag("@m.sig")).GetDigest()); got != s.digest(want) {
-			t.Errorf("back to %d: got %s, expected %s", to, s.shown(got.String()), want)
+			t.Errorf("back to %d: got %s, expected %s", to, s.abbreviate(got.String()), want)
 		}
 		v.Close()
 	}
 }
 
 func TestAPlanSeesThePullsThatApplySeesWithoutALookupForEachTag(t *testing.T) {
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nretain tags=* pulled=1s")
 	for i := range 40 {
 		s.clock += hour
@@ -228,7 +228,7 @@ func TestAPlanSeesThePullsThatApplySeesWithoutALookupForEachTag(t *testing.T) {
 	}
 	var pinned []string
 	for _, got := range j.Verdicts {
-		if want, _ := lastPull(lookups{&v.rows, "r"}, Digest(got.Image), v.retentionState().GetPullsLost()); max(got.Pulled, 0) != want {
+		if want, _ := lastPull(repositoryRows{&v.rows, "r"}, Digest(got.Image), v.retentionState().GetPullsLost()); max(got.Pulled, 0) != want {
 			t.Errorf("%s: pulled at %d, expected %d", got.Name, got.Pulled, want)
 		}
 		if strings.Contains(got.Reason, "pinned") {
@@ -240,15 +240,15 @@ func TestAPlanSeesThePullsThatApplySeesWithoutALookupForEachTag(t *testing.T) {
 	}
 }
 
-// A restore of the cluster moves its clock on by a day, in which nothing has aged.
+// A restore of the cluster advances its clock by a day, which must not count toward any age.
 func TestARestoreOfTheClusterAgesNoTagAndWaitsForANewPlan(t *testing.T) {
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nretain tags=*\nput repo=r digest=@m tags=old")
 	s.clock += 3 * hour
 	for _, life := range []string{"second", "third"} {
 		s.must("put repo=r digest=@m tags=before-" + life)
 		saved := s.command("begin-run")
-		s.state = (&world{t: t, bucket: &bucket{}, cluster: life, epoch: life}).restoredFrom(exported(t, s.state))
+		s.state = (&world{t: t, simStore: &simStore{}, cluster: life, epoch: life}).restoredFrom(exported(t, s.state))
 		v := s.state.View()
 		s.index, s.clock = v.Index(), v.ClusterTime()
 		v.Close()
@@ -277,10 +277,10 @@ func TestARestoreOfTheClusterAgesNoTagAndWaitsForANewPlan(t *testing.T) {
 
 func TestSignaturesPassTheLimitOfTagsOnlySoFar(t *testing.T) {
 	t.Parallel()
-	s := newTeller(t)
+	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nquota project=p tags=1\nput repo=p/a digest=@m0 tags=v1")
 	for i := range minSpareTags + 1 {
-		out := s.tell([]string{fmt.Sprintf("put repo=p/a digest=@m%d tags=@m%d.sig", i+1, i)})
+		out := s.runEntry([]string{fmt.Sprintf("put repo=p/a digest=@m%d tags=@m%d.sig", i+1, i)})
 		if strings.HasPrefix(out, "quota") != (i == minSpareTags) {
 			t.Fatalf("signature %d: %s", i+1, out)
 		}

@@ -6,91 +6,90 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// moment is the state at one index. It lives while somebody views it.
-type moment struct {
-	snap   *kv.Snapshot
-	home   *home
-	refs   int
-	index  uint64
-	term   uint64
-	head   link
-	clock  *metav1.Clock
-	system *metav1.System
-	rules  *policy.Rules
-	// verdicts is nil until a policy was set.
+// readSnapshot is the state at one index. It is reference counted, and shared by all Views of that index.
+type readSnapshot struct {
+	snap    *kv.Snapshot
+	backing *backingStore
+	refs    int
+	index   uint64
+	term    uint64
+	head    chainHash
+	clock   *metav1.Clock
+	system  *metav1.System
+	rules   *policy.Rules
+	// verdicts is the admission policy, or nil if none was set.
 	verdicts *metav1.VerdictPolicy
 }
 
-// Index is the log index of the state (Pontoon-Revision).
-func (m *moment) Index() uint64 { return m.index }
+// Index returns the log index of the state (Pontoon-Revision).
+func (m *readSnapshot) Index() uint64 { return m.index }
 
-// Term is that of the last entry in the state.
-func (m *moment) Term() uint64 { return m.term }
+// Term returns the term of the last applied entry.
+func (m *readSnapshot) Term() uint64 { return m.term }
 
-// Hash is the head of the chain (META-9) at Index.
-func (m *moment) Hash() []byte { return append([]byte(nil), m.head[:]...) }
+// Hash returns the head of the hash chain at Index (META-9).
+func (m *readSnapshot) Hash() []byte { return append([]byte(nil), m.head[:]...) }
 
-// ClusterTime is the state's clock, in nanoseconds; for durations only (META-1).
-func (m *moment) ClusterTime() int64 { return m.clock.GetClusterTime() }
+// ClusterTime returns the cluster time in nanoseconds. Use it only for durations (META-1).
+func (m *readSnapshot) ClusterTime() int64 { return m.clock.GetClusterTime() }
 
-// WallTime is the wall time that the last entry was stamped with, in Unix
-// nanoseconds; for showing only (META-1).
-func (m *moment) WallTime() int64 { return m.clock.GetWallTime() }
+// WallTime returns the wall time of the last applied entry, in Unix nanoseconds. Use it only for display (META-1).
+func (m *readSnapshot) WallTime() int64 { return m.clock.GetWallTime() }
 
-// System is the row about the cluster, with its settings.
-func (m *moment) System() (*metav1.System, error) {
+// System returns the cluster's row, which includes its settings, or KIND_UNKNOWN before the cluster is initialized.
+func (m *readSnapshot) System() (*metav1.System, error) {
 	if m.system.GetClusterId() == "" {
 		return nil, unknown(metav1.Noun_NOUN_CLUSTER, "cluster: not initialized yet")
 	}
 	return m.system, nil
 }
 
-// settings answers the settings, zero before the first term.
-func (m *moment) settings() *metav1.Settings { return m.system.GetSettings() }
+// settings returns the cluster's settings, or nil before the first term.
+func (m *readSnapshot) settings() *metav1.Settings { return m.system.GetSettings() }
 
-// View answers nouns at one index of the state. It is made by State.View or a
-// Ledger, read by one goroutine at a time, and never seen half applied. A
-// lookup of what is not there is a refusal KIND_UNKNOWN with the noun; any
-// other error is the disk's. Rows that it answers may be kept and must not be changed.
+// View reads the state at one log index, and never sees a partly applied command. It comes from State.View or a Ledger,
+// and is not safe for concurrent use.
+//
+// A lookup of something that does not exist returns an *Error with KIND_UNKNOWN and the matching Noun. An error that is
+// not an *Error comes from the store. Returned rows may outlive the View and must not be modified.
 type View struct {
-	audit
-	*moment
+	rawView
+	*readSnapshot
 	state *State
 	stale bool
-	// ahead is what Foresee was told.
+	// ahead is the offset that Foresee set.
 	ahead int64
-	// shown and hidden remember the last repository that was asked about, so
-	// that a request pays for the check once.
+	// shown and hidden cache the last results of checkVisible, so that a request pays for the check once.
 	shown, hidden string
-	// keys is where the keys of most lookups fit.
+	// keys is a buffer that fits the keys of most lookups.
 	keys [96]byte
 }
 
-// Stale is true when the view was not proven fresh (the fallback of Read.Content).
+// Stale reports whether the view may lack acknowledged writes, because it is the fallback of Read.Content.
 func (v *View) Stale() bool { return v.stale }
 
-// MarkStale makes Stale true: for a Ledger that falls back.
+// MarkStale makes Stale return true. A Ledger calls it when it falls back to its local state.
 func (v *View) MarkStale() { v.stale = true }
 
-// ClusterTime is the state's clock, in nanoseconds; for durations only (META-1).
-func (v *View) ClusterTime() int64 { return v.moment.ClusterTime() + v.ahead }
+// ClusterTime returns the cluster time in nanoseconds, plus the offset set by Foresee. Use it only for durations
+// (META-1).
+func (v *View) ClusterTime() int64 { return v.readSnapshot.ClusterTime() + v.ahead }
 
-// Foresee lets the view judge as if so many more nanoseconds of cluster time had passed: who asks then what is unneeded, or
-// untagged, is told what will be, if nobody pushes meanwhile.
+// Foresee makes the view behave as if ahead more nanoseconds of cluster time had passed. Unneeded and Untagged then
+// predict what will be collectible if nothing is pushed in the meantime.
 func (v *View) Foresee(ahead int64) { v.ahead = ahead }
 
-// Close gives the view back. Idempotent; nothing may be read afterwards.
+// Close releases the view, which must not be read afterward. It is idempotent.
 func (v *View) Close() {
 	if v.state != nil {
-		v.state.release(v.moment)
+		v.state.release(v.readSnapshot)
 		v.state = nil
 	}
 }
 
-// visible refuses a repository that is being deleted: nothing in it is there
-// any more, from the first step of the deletion on. One without a row has
-// nothing in it either, but is not refused here: each lookup names its own noun.
-func (v *View) visible(repository string, noun metav1.Noun) error {
+// checkVisible returns KIND_UNKNOWN for a repository whose deletion has begun. It accepts a repository that does not
+// exist, so that each lookup can report what exactly is missing.
+func (v *View) checkVisible(repository string, noun metav1.Noun) error {
 	if repository != v.shown && repository != v.hidden {
 		if v.repository(repository).GetDeleting() {
 			v.hidden = repository
@@ -107,8 +106,8 @@ func (v *View) visible(repository string, noun metav1.Noun) error {
 	return nil
 }
 
-// answer ends a lookup of one row.
-func answer[T any](v *View, row T, found bool, noun metav1.Noun, format string, args ...any) (T, error) {
+// lookupResult returns the view's store error if there is one, else KIND_UNKNOWN if found is false, else row.
+func lookupResult[T any](v *View, row T, found bool, noun metav1.Noun, format string, args ...any) (T, error) {
 	var none T
 	if v.err != nil {
 		return none, v.err

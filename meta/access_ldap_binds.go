@@ -1,0 +1,71 @@
+package meta
+
+import (
+	"bytes"
+	"crypto/sha256"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// The nodes share their counts of failed LDAP binds through compare-and-swap rows. Package api/auth enforces the limit, and
+// writes rows only for entries that exist in the directory.
+
+const (
+	// maxFailedBindsSize limits an encoded row, in bytes.
+	maxFailedBindsSize = 16 << 10
+	// failedBindsSwept is the number of other rows that each write checks for expiry.
+	failedBindsSwept = 4
+)
+
+func failedBindsKey(entry []byte) []byte { return append(prefixKey(nil, rangeFailedBinds), entry...) }
+
+// FailedBinds returns the row of a directory entry, even if it has expired, or nil. The error is KIND_UNSUPPORTED until the
+// cluster's version supports these rows.
+func (a Access) FailedBinds(entry [sha256.Size]byte) (*metav1.FailedBinds, error) {
+	if err := needsVersion(versionOfSafeguards, a.system); err != nil {
+		return nil, err
+	}
+	if row := (&metav1.FailedBinds{}); a.r.read(failedBindsKey(entry[:]), row) {
+		return row, nil
+	}
+	return nil, a.r.err
+}
+
+func (t accounts) swapFailedBinds(c *metav1.SwapFailedBinds) (*metav1.Result, error) {
+	if len(c.GetEntry()) != sha256.Size || proto.Size(c.GetNext()) > maxFailedBindsSize {
+		return nil, invalid(metav1.Noun_NOUN_SECRET, "failed binds: expected a SHA-256 and a row of at most %d bytes", maxFailedBindsSize)
+	}
+	row, err := t.access().FailedBinds([sha256.Size]byte(c.GetEntry()))
+	if err != nil {
+		return nil, err
+	}
+	if !proto.Equal(row, c.GetSeen()) {
+		return nil, conflict(metav1.Noun_NOUN_SECRET, "failed binds: another login has changed the count")
+	}
+	key := failedBindsKey(c.GetEntry())
+	if c.GetNext() == nil {
+		t.del(key)
+	} else {
+		t.put(key, c.GetNext())
+	}
+	t.sweepFailedBinds(key)
+	return nil, nil
+}
+
+// sweepFailedBinds deletes the expired rows among the few that follow a key, so that no leader job is needed.
+func (t accounts) sweepFailedBinds(after []byte) {
+	var expired [][]byte
+	checked := 0
+	t.scan(prefixKey(nil, rangeFailedBinds), after, func(k, value []byte) bool {
+		if row := (&metav1.FailedBinds{}); t.decode(k, value, row) && row.GetExpires() <= t.wall {
+			expired = append(expired, bytes.Clone(k))
+		}
+		checked++
+		return checked < failedBindsSwept
+	})
+	for _, key := range expired {
+		t.del(key)
+	}
+}

@@ -1,0 +1,381 @@
+package meta
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Admission rules are evaluated for tag moves from stored rows alone (META-18). setTag records each move, and the moves
+// are evaluated at the end of the command, because a promotion or a restore copies signatures after their image.
+//
+//	no rule matches, or all are met ──────────────────────────────────► the tag moves
+//	the tag had this digest within its trash window, nothing revoked ─► the tag moves
+//	a rule is not met ────────────────────────────────────────────────► KIND_DENIED
+//	content added by this command is not verified or scanned ─────────► KIND_DENIED: the rejection discards the content
+//	other content is not verified or scanned ─────────────────────────► KIND_PENDING: the API requests the check and waits
+
+// Compliance is whether an image meets an admission rule. Higher values are worse.
+type Compliance int
+
+// Values of Compliance.
+const (
+	Met Compliance = iota
+	// Pending means that a verification or scan has yet to decide.
+	Pending
+	Unmet
+)
+
+// Ruling is the result of evaluating one admission rule for an image.
+type Ruling struct {
+	Rule string
+	// Gate is true for a vulnerability policy and false for a signature policy.
+	Gate        bool
+	RefusePulls bool
+	Standing    Compliance
+	// Why explains the result to users. If the rule is met it is empty, unless a vulnerability policy let an unscanned
+	// image pass.
+	Why string
+	// Signers are the required signers without a valid signature. Revoked is true if the rule is not met and the image,
+	// one of its signatures or a signing key is revoked.
+	Signers []string
+	Revoked bool
+	// Findings are the first ten vulnerabilities that violate the rule. Exempt and InGrace count those that were skipped
+	// before the evaluation stopped.
+	Findings        []*metav1.Finding
+	Exempt, InGrace int
+	// DenyUnscanned is true for a vulnerability policy that fails closed. Unscanned is true if a platform of the image
+	// lacks a completed scan.
+	DenyUnscanned, Unscanned bool
+	// incomplete is true if the rule is not met and the search for revocations reached a limit.
+	incomplete bool
+	// wanted are the verifications and scans that would resolve Pending. If there are none, the image is in no repository
+	// where it could be checked.
+	wanted []*metav1.Wanted
+}
+
+func (r Ruling) String() string {
+	if r.Gate {
+		return "vulnerability policy " + r.Rule + ": " + r.Why
+	}
+	return "signature policy " + r.Rule + ": " + r.Why
+}
+
+// evaluator evaluates admission rules for images in one repository, during one command or read.
+type evaluator struct {
+	*rows
+	policy     *metav1.VerdictPolicy
+	system     *metav1.System
+	repository string
+	// from is the source repository of a promotion. Its verification results also count.
+	from string
+	// index is the log index of the command, and now is a wall time.
+	index uint64
+	now   int64
+	// pulling skips the checks that only a tag move needs.
+	pulling bool
+	// pulled is the manifest of a pull, and pulledBody its body if the caller has supplied it.
+	pulled     Digest
+	pulledBody []byte
+	// budget is the number of vulnerabilities that may still be read.
+	budget int
+	// entriesRead counts the lookups of hidesManifest.
+	entriesRead int
+	// These caches avoid repeated work in a command with many tags and rules.
+	natures        map[Digest]nature
+	trees          map[Digest]tree
+	rulingCache    map[rulingKey]Ruling
+	signatureInfos map[Digest]*signatureInfo
+	// statements caches VEX statements by platform and scanner.
+	statements map[string]*metav1.AttachmentReport
+	lineages   map[Digest]relatives
+}
+
+// strict reports whether a check that reaches a limit or cannot read its input denies. Tag moves before version 10 must replay
+// with their original results. Pulls are not logged, so they are always strict.
+func (j *evaluator) strict() bool { return j.pulling || j.system.GetVersion() >= versionOfSafeguards }
+
+type rulingKey struct {
+	rule  admissionRule
+	image Digest
+}
+
+// maxFindingsRead limits the vulnerabilities that one command reads, to some tens of milliseconds of work.
+const maxFindingsRead = 20_000
+
+func (v *View) evaluator(repository string, now int64) *evaluator {
+	return &evaluator{rows: &v.rows, policy: v.verdicts, system: v.system, repository: repository, index: v.index + 1, now: now, budget: maxFindingsRead}
+}
+
+// admissionRules returns the admission rules that cover a repository. It checks the cluster version, because a restore
+// may have brought a policy into a cluster whose version does not support it.
+func admissionRules(p *metav1.VerdictPolicy, system *metav1.System, repository string) (rules []admissionRule) {
+	if system.GetVersion() < versionOfRemotes {
+		return nil
+	}
+	for _, r := range p.GetRequirements() {
+		if policy.Covers(r.GetRepositories(), repository) {
+			rules = append(rules, r)
+		}
+	}
+	for _, g := range p.GetGates() {
+		if policy.Covers(g.GetRepositories(), repository) {
+			rules = append(rules, g)
+		}
+	}
+	return rules
+}
+
+// appliesToTag reports whether a rule applies to a tag. No rule applies to fallback tags, or no image could be signed.
+func appliesToTag(r admissionRule, tag string) bool {
+	return (len(r.GetTags()) == 0 || policy.MatchesTag(r.GetTags(), tag)) && SubjectOfTag(tag) == ""
+}
+
+func hasAdmissionRule(p *metav1.VerdictPolicy, system *metav1.System, repository, tag string) bool {
+	return slices.ContainsFunc(admissionRules(p, system, repository), func(r admissionRule) bool { return appliesToTag(r, tag) })
+}
+
+// Gated reports whether an admission rule applies to a tag. It reads no row.
+func (v *View) Gated(repository, tag string) bool {
+	return hasAdmissionRule(v.verdicts, v.system, repository, tag)
+}
+
+// HasVerdictRules reports whether an admission rule covers a repository. It reads no row.
+func (v *View) HasVerdictRules(repository string) bool {
+	return len(admissionRules(v.verdicts, v.system, repository)) > 0
+}
+
+// Rulings evaluates each admission rule that applies to a tag for an image, at the wall time now. If tag is empty, it
+// evaluates all rules of the repository.
+func (v *View) Rulings(repository, tag string, d Digest, now int64) ([]Ruling, error) {
+	all := v.evaluator(repository, now).rulings(tag, d)
+	return all, v.err
+}
+
+// MayMove returns the error with which admission rules would reject a tag move at the wall time now, or nil.
+func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
+	if Digest(v.tag(repository, tag).GetDigest()) == d {
+		return v.err
+	}
+	if e := v.evaluator(repository, now).checkMove(tag, d, v.now()); e != nil && v.err == nil {
+		return e
+	}
+	return v.err
+}
+
+// FailOpenWarning returns a warning if a vulnerability policy on one of the tags lets an image pass without a scan, and
+// otherwise "". now is a wall time. It reads no row unless a policy that fails open applies.
+func (v *View) FailOpenWarning(repository string, tags []string, d Digest, now int64) (string, error) {
+	j := v.evaluator(repository, now)
+	for _, rule := range admissionRules(v.verdicts, v.system, repository) {
+		g, ok := rule.(*metav1.Gate)
+		if !ok || g.GetDenyUnscanned() || !appliesToAnyTag(rule, tags) {
+			continue
+		}
+		if r := j.ruling(rule, d); r.failedOpen() {
+			return r.failOpenWarning(), v.err
+		}
+	}
+	return "", v.err
+}
+
+func appliesToAnyTag(r admissionRule, tags []string) bool {
+	return slices.ContainsFunc(tags, func(tag string) bool { return appliesToTag(r, tag) })
+}
+
+func (r Ruling) failedOpen() bool { return r.Standing == Met && r.Unscanned }
+
+func (r Ruling) failOpenWarning() string {
+	return r.String() + ". This rule fails open; an admin can set 'unscanned: deny' on it"
+}
+
+func (j *evaluator) rulings(tag string, d Digest) (all []Ruling) {
+	for _, r := range admissionRules(j.policy, j.system, j.repository) {
+		if tag == "" || appliesToTag(r, tag) {
+			all = append(all, j.ruling(r, d))
+		}
+	}
+	return all
+}
+
+func (j *evaluator) ruling(rule admissionRule, d Digest) Ruling {
+	r, ok := j.rulingCache[rulingKey{rule, d}]
+	if ok {
+		return r
+	}
+	switch rule := rule.(type) {
+	case *metav1.Requirement:
+		r = j.checkSignatures(rule, d)
+	case *metav1.Gate:
+		r = j.checkVulnerabilities(rule, d)
+	}
+	r.Rule, r.RefusePulls = rule.GetName(), rule.GetRefusePulls()
+	if j.rulingCache == nil {
+		j.rulingCache = map[rulingKey]Ruling{}
+	}
+	j.rulingCache[rulingKey{rule, d}] = r
+	return r
+}
+
+func (j *evaluator) nature(d Digest) nature {
+	if _, ok := j.natures[d]; !ok {
+		if j.natures == nil {
+			j.natures = map[Digest]nature{}
+		}
+		switch {
+		case j.hasBody(d):
+			j.natures[d] = natureOf(j.pulledBody)
+		case j.strict():
+			j.natures[d] = j.natureIn(j.repository, d)
+		default:
+			j.natures[d] = classify(j.body(d), isJSONLayer)
+		}
+	}
+	return j.natures[d]
+}
+
+// hasBody reports whether pulledBody is the body of d.
+func (j *evaluator) hasBody(d Digest) bool { return d == j.pulled && len(j.pulledBody) > 0 }
+
+// tree is the result of rows.leaves.
+type tree struct{ leaves, all []Digest }
+
+func (j *evaluator) tree(d Digest) tree {
+	t, ok := j.trees[d]
+	if !ok {
+		if j.trees == nil {
+			j.trees = map[Digest]tree{}
+		}
+		t.leaves, t.all = j.leaves(j.repository, d)
+		j.trees[d] = t
+	}
+	return t
+}
+
+// describesOtherImage reports whether a manifest is a signature, an attestation or another referrer that no runtime would
+// run.
+func (j *evaluator) describesOtherImage(d Digest, row *metav1.Manifest) bool {
+	if len(row.GetSubject()) > 0 && len(row.GetChildren()) == 0 {
+		return !j.nature(d).runnable()
+	}
+	return j.nature(d) == natureStatement
+}
+
+// predatesCommand reports whether a manifest stays in the repository even if the command is rejected.
+func (j *evaluator) predatesCommand(d Digest) bool {
+	row := j.manifest(j.repository, d)
+	return row != nil && row.GetPushed().GetIndex() < j.index
+}
+
+// tagMove is the move of a tag to another digest.
+type tagMove struct {
+	repository, tag string
+	to              Digest
+}
+
+// recordMove records a tag move for checkAdmission. It skips the writes of a pull-through cache, whose tags must follow
+// the upstream and move during a pull, which cannot wait.
+func (t *change) recordMove(repository, tag string, d Digest) {
+	if hasAdmissionRule(t.verdicts, t.system, repository, tag) && !t.fetching() {
+		t.moves = append(t.moves, tagMove{repository, tag, d})
+	}
+}
+
+// checkAdmission evaluates the tag moves of a command, which are all in one repository. A denial takes precedence over
+// KIND_PENDING.
+func (t *change) checkAdmission() error {
+	if len(t.moves) == 0 {
+		return nil
+	}
+	j := &evaluator{
+		rows: &t.rows, policy: t.verdicts, system: t.system, repository: t.moves[0].repository, from: t.promotedFrom,
+		index: t.index, now: t.wall, budget: maxFindingsRead,
+	}
+	var pending *Error
+	for _, m := range t.moves {
+		switch e := j.checkMove(m.tag, m.to, t.now()); {
+		case e == nil:
+		case e.Kind != metav1.Kind_KIND_PENDING:
+			return e
+		case pending == nil:
+			pending = e
+		default:
+			pending.wanted = append(pending.wanted, e.wanted...)
+		}
+	}
+	if pending != nil {
+		return pending
+	}
+	return nil
+}
+
+// checkMove evaluates one tag move. clock is the time against which trash windows are compared.
+func (j *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
+	violated := slices.DeleteFunc(j.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
+	if len(violated) > 0 && j.hadDigest(tag, d, clock) {
+		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return !r.Revoked && !r.incomplete })
+	}
+	if len(violated) == 0 {
+		return nil
+	}
+	var wanted []*metav1.Wanted
+	unmet, unseen := false, false
+	for _, r := range violated {
+		wanted = append(wanted, r.wanted...)
+		unmet, unseen = unmet || r.Standing == Unmet, unseen || r.Standing == Pending && len(r.wanted) == 0
+	}
+	if unmet {
+		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return r.Standing != Unmet })
+	}
+	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
+	switch {
+	case unmet:
+		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s", j.repository, tag, formatRulings(violated), j.advice(tag, d, violated))
+	case unseen:
+		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newContentPrefix, j.repository, tag, formatRulings(violated), j.advice(tag, d, violated))
+	default:
+		e.Kind, e.wanted = metav1.Kind_KIND_PENDING, wanted
+		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)", j.repository, tag, d, formatRulings(violated))
+	}
+	return e
+}
+
+// newContentPrefix starts the error for content that might pass once it is stored. Other clusters match this text, so it
+// must not change.
+const newContentPrefix = "new content cannot be examined on its way to"
+
+// IsNewAtGate reports whether a denied push with a tag might succeed if the content were pushed first and the tag
+// afterward. It matches the error's text, which is all that survives another registry's API.
+func IsNewAtGate(err error) bool {
+	return err != nil && strings.Contains(err.Error(), newContentPrefix)
+}
+
+// hadDigest reports whether a tag had a digest within its trash window. An image that was purged from the trash and
+// pushed again counts as new, because its earlier signatures are forgotten and may have been revoked.
+func (j *evaluator) hadDigest(tag string, d Digest, clock int64) (found bool) {
+	n := 0
+	j.scan(addName(j.life(j.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
+		v := &metav1.FormerValue{}
+		found = j.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && (hasClaim(v) ||
+			v.GetRelease() != metav1.Release_RELEASE_EMPTIED && j.manifest(j.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex())
+		n++
+		return !found && n < maxStep
+	})
+	return found
+}
+
+// formatRulings joins the explanations of the first three rulings.
+func formatRulings(violated []Ruling) string {
+	const listed = 3
+	var all []string
+	for _, r := range violated[:min(len(violated), listed)] {
+		all = append(all, r.String())
+	}
+	if len(violated) > listed {
+		all = append(all, fmt.Sprintf("and %d more", len(violated)-listed))
+	}
+	return strings.Join(all, "; ")
+}

@@ -1,0 +1,164 @@
+package meta
+
+import (
+	"cmp"
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// findingsAtPull limits the vulnerabilities that are read for a rule that only warns.
+	findingsAtPull = 200
+	// tagsAtPull limits the tags that are read for a pull by digest. Beyond it, every rule of the repository applies.
+	tagsAtPull = 10_000
+)
+
+// Pull is the result of evaluating the policy for the pull of a manifest.
+type Pull struct {
+	// Evaluated is false if no rule applies to the pull.
+	Evaluated bool
+	// Warning describes a rule that the image does not meet. It is empty if there is none.
+	Warning string
+	// FailOpen describes a vulnerability policy that lets the image pass without a scan. It is empty if there is none.
+	FailOpen string
+	// Refusal is set if a rule denies the pull: KIND_DENIED, or KIND_PENDING until a verification or scan has completed.
+	// See View.Unasked for the work that it waits for.
+	Refusal error
+	// FailClosed is true if a policy that denies unscanned images is among the rules that deny the pull.
+	FailClosed bool
+}
+
+// JudgePull is JudgePullOf for a caller that does not have the manifest's body. It makes fewer checks of the body.
+func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, error) {
+	return v.JudgePullOf(repository, tag, d, nil, now)
+}
+
+// JudgePullOf evaluates the policy for a pull at a wall time. If tag is empty, it uses the tags of the manifest and of all indexes
+// that contain it, because runtimes resolve a tag first and then fetch the index and a platform by digest. It reads no row if no
+// rule covers the repository. The error is a failure to read the metadata.
+func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now int64) (Pull, error) {
+	rules := admissionRules(v.verdicts, v.system, repository)
+	if len(rules) == 0 {
+		return Pull{}, nil
+	}
+	j := v.evaluator(repository, now)
+	j.pulling, j.pulled, j.pulledBody = true, d, body
+	if SubjectOfTag(tag) != "" && j.disguised(d) {
+		tag = ""
+	}
+	tags, cut := []string{tag}, false
+	if tag == "" && slices.ContainsFunc(rules, func(r admissionRule) bool { return len(r.GetTags()) > 0 }) {
+		tags, cut = j.inheritedTags(d)
+		tags = append(tags, "")
+	}
+	var p Pull
+	var failed []Ruling
+	for _, rule := range rules {
+		matches := appliesToAnyTag(rule, tags)
+		if !matches && !cut {
+			continue
+		}
+		if j.budget = findingsAtPull; rule.GetRefusePulls() {
+			j.budget = maxFindingsRead
+		}
+		r := j.ruling(rule, d)
+		if p.Evaluated = true; !matches {
+			r.Why += " (the rule applies because the image has too many tags or indexes to check)"
+		}
+		if r.failedOpen() {
+			p.FailOpen = r.failOpenWarning()
+		} else if j.failsPull(r, d) {
+			failed = append(failed, r)
+		}
+	}
+	if (len(failed) > 0 || p.FailOpen != "") && j.isAttachment(d) {
+		return Pull{Evaluated: true}, v.err
+	}
+	if len(failed) > 0 {
+		p.report(repository+"@"+d.String(), failed)
+	}
+	return p, v.err
+}
+
+// inheritedTags returns the tags of a manifest and of the indexes that contain it. cut is true if there may be more.
+func (j *evaluator) inheritedTags(d Digest) (tags []string, cut bool) {
+	lineage := j.lineage(d)
+	for _, each := range lineage.all {
+		if tags = append(tags, j.tagsOf(j.repository, each, 1+tagsAtPull-len(tags))...); len(tags) > tagsAtPull {
+			return tags, true
+		}
+	}
+	return tags, lineage.cut
+}
+
+// failsPull reports whether a ruling causes a warning or a denial.
+func (j *evaluator) failsPull(r Ruling, d Digest) bool {
+	if r.Standing != Pending || r.Gate || r.Revoked {
+		return r.Standing != Met
+	}
+	// An image that was verified before stays available while a new signature or a changed signer is verified.
+	return r.RefusePulls && (r.incomplete || !j.everSignedBy(r.Signers, d))
+}
+
+// report sets the warning and the error for the rules that an image fails.
+func (p *Pull) report(image string, failed []Ruling) {
+	explain := fmt.Sprintf("See `pontoon policy explain %s`", image)
+	p.Warning = fmt.Sprintf("%s. %s", failed[0], explain)
+	refused := slices.DeleteFunc(failed, func(r Ruling) bool { return !r.RefusePulls })
+	slices.SortStableFunc(refused, func(a, b Ruling) int { return cmp.Compare(b.Standing, a.Standing) })
+	p.FailClosed = slices.ContainsFunc(refused, func(r Ruling) bool { return r.DenyUnscanned })
+	switch {
+	case len(refused) == 0:
+	case refused[0].Standing == Pending:
+		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s is still being verified or scanned, try again (%s)", image, formatRulings(refused))
+		for _, r := range refused {
+			e.wanted = append(e.wanted, r.wanted...)
+		}
+		p.Refusal = e
+	default:
+		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy violation: this image may not be pulled: %s. %s", formatRulings(refused), explain)
+	}
+}
+
+// isAttachment reports whether a manifest is one that clients fetch to verify an image. Such manifests are not signed or
+// scanned.
+func (j *evaluator) isAttachment(d Digest) bool {
+	if row := j.manifest(j.repository, d); len(row.GetChildren()) == 0 {
+		return j.describesOtherImage(d, row)
+	}
+	// Clients without the referrers API keep an index of referrers under a tag.
+	return slices.ContainsFunc(j.tagsOf(j.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) && !j.disguised(d)
+}
+
+// disguised reports whether a manifest under a signature's tag may be an image, or an index of anything but referrers. No rule
+// applies to moves of such a tag, but a runtime can pull it like any other.
+func (j *evaluator) disguised(d Digest) bool {
+	row := j.manifest(j.repository, d)
+	if isIndex(row) && j.unreadable(d) != "" {
+		return true
+	}
+	children := row.GetChildren()
+	if len(children) == 0 {
+		return j.nature(d).runnable() && !j.isSBOM(d)
+	}
+	return len(children) > maxRelatives || slices.ContainsFunc(children, func(child []byte) bool {
+		row := j.manifest(j.repository, Digest(child))
+		return row != nil && len(row.GetSubject()) == 0
+	})
+}
+
+// isSBOM reports whether a manifest is an SBOM as cosign attaches it: with an image's config, but no layer that a runtime unpacks.
+func (j *evaluator) isSBOM(d Digest) bool {
+	body := j.pulledBody
+	if !j.hasBody(d) {
+		body = j.body(d)
+	}
+	var m outline
+	return j.nature(d) == natureImage && json.Unmarshal(body, &m) == nil && !slices.ContainsFunc(m.Layers, func(l outlinedLayer) bool {
+		return !isStatement(l.MediaType) && !strings.HasPrefix(l.MediaType, "text/spdx") && !strings.HasPrefix(l.MediaType, "application/vnd.cyclonedx")
+	})
+}

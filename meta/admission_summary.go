@@ -1,0 +1,207 @@
+package meta
+
+import (
+	"bytes"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Values of Summary.Signatures.
+const (
+	Signed   = "signed"
+	Unsigned = "unsigned"
+	// Unexamined means that the image has signatures that have not all been verified.
+	Unexamined = "pending"
+	// Unverified means that the image has signatures, but the policy has no signer for its repository.
+	Unverified = "unverified"
+)
+
+// Summary is the signature and vulnerability status of an image, independent of admission rules.
+type Summary struct {
+	// Signatures is Signed, Unsigned, Unexamined or Unverified, or the reason why no signature counts: "revoked",
+	// "expired" or "untrusted".
+	Signatures string
+	// Signers are the names of the signers with a valid signature.
+	Signers []string
+	// Platforms counts the runnable platforms, if a scanner covers the repository. Of these, Scanned have a completed
+	// scan and Unscannable are of a kind that no scanner supports.
+	Platforms, Scanned, Unscannable int
+	// Findings counts vulnerabilities by metav1.Severity. Each count is the maximum over all reports, because platforms
+	// mostly share their vulnerabilities.
+	Findings [metav1.Severity_SEVERITY_CRITICAL + 1]int32
+}
+
+// Summary returns the status of an image at now, in Unix nanoseconds. It costs a few lookups for each platform and reads
+// no vulnerability rows.
+func (v *View) Summary(repository string, d Digest, now int64) (s Summary, err error) {
+	if s.Signatures, s.Signers, err = v.signatureStatus(repository, d, now); err != nil {
+		return s, err
+	}
+	scanners, err := v.ScannersOf(repository)
+	if err != nil || len(scanners) == 0 {
+		return s, err
+	}
+	platforms, err := v.Platforms(repository, d)
+	for _, platform := range platforms {
+		scanned, unscannable := false, true
+		for _, scanner := range scanners {
+			r, err := v.ReportIn(repository, platform, scanner.GetName())
+			if err != nil {
+				return s, err
+			}
+			scanned = scanned || r.GetScanned() != nil && !isUnscannable(r)
+			unscannable = unscannable && isUnscannable(r)
+			s.count(r)
+		}
+		switch s.Platforms++; {
+		case scanned:
+			s.Scanned++
+		case unscannable:
+			s.Unscannable++
+		}
+	}
+	return s, err
+}
+
+func (s *Summary) count(r *metav1.Report) {
+	for severity := range s.Findings {
+		var n int32
+		for _, c := range r.GetCounts() {
+			if int(c.GetSeverity()) == severity {
+				n += c.GetCount()
+			}
+		}
+		s.Findings[severity] = max(s.Findings[severity], n)
+	}
+}
+
+// signatureStatus evaluates signers as a signature policy does, so the signature of an index covers its platforms.
+func (v *View) signatureStatus(repository string, d Digest, now int64) (state string, signers []string, err error) {
+	j, best := v.evaluator(repository, now), Unmet
+	for _, s := range v.verdicts.GetSigners() {
+		standing := j.signedBy(s, d).standing
+		if best = min(best, standing); standing == Met {
+			signers = append(signers, s.GetName())
+		}
+	}
+	switch {
+	case best == Met:
+		return Signed, signers, v.err
+	case j.findRevocation(d) != nil:
+		return "revoked", nil, v.err
+	case best == Pending:
+		return Unexamined, nil, v.err
+	case v.unsigned(repository, d):
+		return Unsigned, nil, v.err
+	case !slices.ContainsFunc(v.verdicts.GetSigners(), func(s *metav1.Signer) bool { return trustedIn(s, repository) }):
+		return Unverified, nil, v.err
+	}
+	judged, err := v.Judged(repository, d, now)
+	if slices.ContainsFunc(judged, func(j Judged) bool { return j.Result == "expired" }) {
+		return "expired", nil, err
+	}
+	return "untrusted", nil, err
+}
+
+func trustedIn(s *metav1.Signer, repository string) bool {
+	return appliesTo(s.GetRepositories(), repository) && !policy.Covers(s.GetExcept(), repository)
+}
+
+// Judged is the status of a signature under the current policy and revocations.
+type Judged struct {
+	Row *metav1.Judgement
+	// Signer is the signer's name, or empty if the signature is not from a signer that is trusted in the repository.
+	Signer string
+	// Result is "valid", "expired", "revoked", "untrusted", "invalid" or Unexamined. Reason says why it is not valid.
+	Result, Reason string
+}
+
+// Judged returns the existing signatures of an image that its last verification covered, once for each matching signer.
+func (v *View) Judged(repository string, d Digest, now int64) (out []Judged, err error) {
+	for _, row := range v.verdict(repository, d).GetJudgements() {
+		if !v.isAttachedTo(repository, d, Digest(row.GetManifest())) {
+			continue
+		}
+		j := Judged{Row: row, Result: "valid", Reason: row.GetReason()}
+		for _, s := range v.verdicts.GetSigners() {
+			if bytes.Equal(s.GetId(), row.GetSigner()) && trustedIn(s, repository) {
+				j.Signer = s.GetName()
+			}
+		}
+		revocation, _ := v.Revocation(repository, d, row) // the error is kept in v.err
+		switch result := row.GetResult(); {
+		case revocation != nil:
+			j.Result, j.Reason = "revoked", revocationReason(revocation)
+		case outdated(row, now):
+			j.Result = Unexamined
+		case !isValidSignature(row):
+			j.Result = strings.ToLower(strings.TrimPrefix(result.String(), "SIGNATURE_RESULT_"))
+		case j.Signer == "":
+			j.Result, j.Reason = "untrusted", "its signer is no longer in the policy, or is not trusted in this repository"
+		}
+		out = append(out, j)
+	}
+	return out, v.err
+}
+
+// TagCursor is the last tag that WalkTags has visited. The zero value starts at the beginning.
+type TagCursor struct{ Repository, Tag string }
+
+// WalkTags calls each for up to n tags after the cursor, and advances the cursor. It visits the repositories that start
+// with prefix and for which takes returns true. It skips fallback tags, but they and the repositories count toward n.
+// done is true if there are no more tags.
+func (v *View) WalkTags(at *TagCursor, prefix string, takes func(repository string) bool, n int, each func(repository string, tag TagItem) error) (done bool, err error) {
+	if at.Repository < prefix {
+		*at = TagCursor{Repository: prefix} // the prefix may itself be a repository
+	}
+	for ; n > 0; n-- {
+		if at.Repository != "" && takes(at.Repository) {
+			tags, more, err := v.Tags(at.Repository, at.Tag, n)
+			if err != nil && KindOf(err) != metav1.Kind_KIND_UNKNOWN {
+				return false, err
+			}
+			for _, tag := range tags {
+				if at.Tag, n = tag.Name, n-1; SubjectOfTag(tag.Name) != "" {
+					continue
+				}
+				if err := each(at.Repository, tag); err != nil {
+					return false, err
+				}
+			}
+			if more {
+				return false, nil
+			}
+		}
+		names, _, err := v.Repositories(at.Repository, 1)
+		if err != nil || len(names) == 0 || !strings.HasPrefix(names[0], prefix) {
+			return true, err
+		}
+		*at = TagCursor{Repository: names[0]}
+	}
+	return false, nil
+}
+
+// Unwatched returns the names of the vulnerability policies in p that have a pattern which no scanner covers.
+func (v *View) Unwatched(p *metav1.VerdictPolicy) (gates []string, err error) {
+	scanners, err := v.Scanners()
+	var scanned []string
+	for _, s := range scanners {
+		if scanned = append(scanned, s.GetRepositories()...); len(s.GetRepositories()) == 0 {
+			return nil, err
+		}
+	}
+	for _, g := range p.GetGates() {
+		if slices.ContainsFunc(g.GetRepositories(), func(pattern string) bool { return !policy.Covers(scanned, pattern) }) {
+			gates = append(gates, g.GetName())
+		}
+	}
+	return gates, err
+}
+
+// OldDatabase reports whether a scanner's vulnerability database is older than its configuration allows.
+func OldDatabase(s *metav1.Scanner, now int64) bool {
+	return s.GetDatabaseTime() != 0 && s.GetDatabaseAge() != 0 && now-s.GetDatabaseTime() > s.GetDatabaseAge()
+}

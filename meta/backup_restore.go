@@ -1,0 +1,293 @@
+package meta
+
+import (
+	"bytes"
+	"errors"
+	"fmt"
+	"math"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// restoreIndexes is how far a restore advances the log index. It exceeds any index that the old cluster can have
+	// reported after the restored point, so that no revision or fencing token is used twice.
+	restoreIndexes = 1 << 32
+	// restoreTime is how far a restore advances cluster time, so that the deadlines that the old cluster reported pass
+	// soon.
+	restoreTime = 24 * hour
+)
+
+// ErrUnrestored is returned for a store in which a Restore did not finish. Its contents must not be used.
+var ErrUnrestored = errors.New("an earlier restore into this directory did not finish: start again with an empty directory")
+
+// Restoration describes the new cluster that a Restore creates.
+type Restoration struct {
+	// ClusterID, Epoch and Life must be new random values.
+	ClusterID, Epoch, Life string
+	// NodeID is the first node. Configuration is the encoded Raft configuration, with that node as the only voter.
+	NodeID        string
+	Configuration []byte
+	// WallTime is the time of the restore, for display.
+	WallTime int64
+	// Newest, if not nil, holds a later state of the same cluster. Its access rules and other security state replace the
+	// restored ones.
+	Newest *kv.Store
+}
+
+// Restore turns the state in store, as Import and Apply left it, into the state of a new cluster. It keeps all pushed
+// content and deletes what belonged to the old cluster's nodes, such as nodes, origins, locks, uploads, garbage
+// collection cycles and backups. The storage keys of uploads are marked for deletion. The index, term and clock advance,
+// and the state's witness records the new index and term. The new cluster is paused (View.Paused). Memory use does not
+// grow with the state.
+//
+// An interrupted Restore cannot be resumed: opening the store fails with ErrUnrestored.
+func Restore(store *kv.Store, to Restoration) (err error) {
+	snap, err := store.Snapshot()
+	if err != nil {
+		return fmt.Errorf("restore state: %w", err)
+	}
+	defer func() { err = errors.Join(err, snap.Close()) }()
+	r, err := newRestorer(store, snap, to)
+	if err != nil {
+		return fmt.Errorf("restore state: %w", err)
+	}
+	for _, step := range r.steps() {
+		step()
+		r.flush()
+	}
+	r.fail(r.batch.Discard())
+	if r.err == nil {
+		r.fail(store.Sync())
+	}
+	if r.err != nil {
+		return fmt.Errorf("restore state: %w", r.err)
+	}
+	return nil
+}
+
+// restorer holds the state of one Restore.
+type restorer struct {
+	rewriter
+	to     Restoration
+	system *metav1.System
+	// old is the restored cluster time and clock the new one. from is the restored index. The new cluster starts at index
+	// and term.
+	old, clock  int64
+	from, index uint64
+	term        uint64
+	wall        int64
+	// version is the lowest cluster version that the rows taken from the newest state need.
+	version uint32
+	// upload caches the last upload that was read, because the storage keys of an upload are adjacent.
+	uploadID string
+	upload   *metav1.Upload
+}
+
+func newRestorer(store *kv.Store, snap *kv.Snapshot, to Restoration) (*restorer, error) {
+	m, _, err := load(&backingStore{store: store})
+	if err != nil {
+		return nil, err
+	}
+	if err := m.snap.Close(); err != nil {
+		return nil, err
+	}
+	switch {
+	case m.system.GetClusterId() == "":
+		return nil, errors.New("it contains no cluster")
+	case m.index > math.MaxInt64 || m.term > math.MaxInt64 || m.clock.GetClusterTime() > math.MaxInt64-restoreTime:
+		return nil, fmt.Errorf("index %d, term %d or clock %d cannot be increased", m.index, m.term, m.clock.GetClusterTime())
+	case to.ClusterID == "" || to.ClusterID == m.system.GetClusterId() || !isEpoch(to.Epoch) || to.Epoch == m.system.GetEpoch() || to.NodeID == "" || len(to.Configuration) == 0:
+		return nil, errors.New("the new cluster needs an id and an epoch of its own, a node and a configuration")
+	}
+	return &restorer{
+		rewriter: rewriter{rows: rows{src: kvSource{snap}}, store: store, batch: store.Batch(), head: m.head, batchBytes: restoreBatchBytes},
+		to:       to, system: m.system, old: m.clock.GetClusterTime(), clock: m.clock.GetClusterTime() + restoreTime,
+		from: m.index, index: m.index + restoreIndexes, term: max(m.term, m.system.GetTerm()) + 1, wall: m.clock.GetWallTime(),
+	}, nil
+}
+
+// steps returns the steps of the restore in order. The first marks the store as unusable, and the last removes that mark
+// in the batch that writes the new cluster's identity.
+func (r *restorer) steps() []func() {
+	return []func(){
+		func() { r.set(prefixKey(nil, rangeRestoring), nil) },
+		r.renewManifests, r.renewGraces, r.rewriteObjects,
+		func() { // after rewriteObjects, which reads the uploads
+			for _, gone := range prefixesRestoredBy(restoreDrop) {
+				r.drop(gone)
+			}
+		},
+		r.renewDepartures, r.dropNodeCursors, r.copyNewestRanges, r.writeIdentity,
+	}
+}
+
+// inGrace reports whether a grace period that began at since was running at the restored point.
+//
+// Such content gets a new grace period (GC-8). A client that was told that it exists may retry an interrupted push, and
+// the jump of the clock would otherwise expire it. Expired grace periods stay expired.
+func (r *restorer) inGrace(since int64) bool {
+	return r.old-since < r.system.GetSettings().GetGrace()
+}
+
+func (r *restorer) renewManifests() {
+	row := &metav1.Manifest{}
+	r.each(rangeManifest, row, func(key []byte) {
+		if r.inGrace(row.GetConfirmed()) {
+			row.Confirmed = r.clock + max(0, row.GetConfirmed()-r.old) // imported content keeps the rest of AdoptedStay
+			r.put(key, row)
+		}
+	})
+}
+
+func (r *restorer) renewGraces() {
+	row := &metav1.Grace{}
+	r.each(rangeGrace, row, func(key []byte) {
+		if r.inGrace(row.GetSince()) {
+			row.Since = r.clock
+			r.put(key, row)
+		}
+	})
+}
+
+func (r *restorer) renewDepartures() {
+	row := &metav1.Departed{}
+	r.each(rangeDeparted, row, func(key []byte) {
+		if r.inGrace(row.GetSince()) {
+			row.Since = r.clock
+			r.put(key, row)
+		}
+	})
+}
+
+// dropNodeCursors deletes the event cursors of the old nodes. Leader jobs continue from theirs.
+func (r *restorer) dropNodeCursors() {
+	r.each(rangeCursor, &metav1.Cursor{}, func(key []byte) {
+		if node, _ := cutName(key[1:]); node != "" {
+			r.del(key)
+		}
+	})
+}
+
+// rewriteObjects marks the storage keys of open uploads for deletion. Keys that are already marked keep their remaining
+// delay, because it covers download URLs that clients hold, which a jump of the clock does not invalidate (GC-6).
+//
+// An upload's key is marked at the new index, not at the restored one. The key may be live in later states of the old
+// cluster, so its deletion must raise the ownership marker above all of those states (GC-9).
+func (r *restorer) rewriteObjects() {
+	row := &metav1.Object{}
+	r.each(rangeObject, row, func(key []byte) {
+		switch s := row.GetState().(type) {
+		case *metav1.Object_Uploading:
+			_, rest := cutName(key[1:])
+			name, _ := cutName(rest)
+			c := r.abandonedObject(s.Uploading.GetUpload(), name)
+			c.Index, c.NotBefore = r.index, r.clock+r.system.GetSettings().GetDeleteDelay()
+			r.put(key, &metav1.Object{State: &metav1.Object_Condemned{Condemned: c}})
+		case *metav1.Object_Condemned:
+			s.Condemned.NotBefore += r.clock - r.old
+			r.put(key, row)
+		}
+	})
+}
+
+// abandonedObject returns the size that an upload has stored under a key, and the multipart upload to abort there.
+func (r *restorer) abandonedObject(id, key string) *metav1.Condemned {
+	if r.upload == nil || r.uploadID != id {
+		r.upload, r.uploadID = &metav1.Upload{}, id
+		r.read(nameKey(nil, rangeUpload, id), r.upload)
+	}
+	c := &metav1.Condemned{}
+	if key == r.upload.GetMultipartKey() {
+		c.Size, c.MultipartIds = partsSize(r.upload.GetParts()), []string{r.upload.GetMultipartId()}
+	}
+	for _, p := range r.upload.GetPieces() {
+		if p.GetKey() == key {
+			c.Size = p.GetSize()
+		}
+	}
+	return c
+}
+
+// copyNewestRanges copies the key ranges with restoreNewest from the newest state. A restore must not undo a revocation,
+// shorten the retention of the audit log, or bring back an outdated certificate.
+func (r *restorer) copyNewestRanges() {
+	if r.to.Newest == nil {
+		return
+	}
+	m, _, err := load(&backingStore{store: r.to.Newest})
+	if err != nil {
+		r.fail(err)
+		return
+	}
+	newest := &rows{src: kvSource{m.snap}}
+	defer func() { r.fail(errors.Join(newest.err, m.snap.Close())) }()
+	if id := m.system.GetClusterId(); id != r.system.GetClusterId() {
+		r.fail(fmt.Errorf("the access rules belong to cluster %q, and the state to %s", id, r.system.GetClusterId()))
+		return
+	}
+	for _, taken := range prefixesRestoredBy(restoreNewest) {
+		r.drop(taken)
+		newest.scan(prefixKey(nil, taken), nil, func(k, value []byte) bool {
+			r.version = versionOfAccess // Apply authorizes from this version on. Without such rows, a downgrade stays possible.
+			r.set(bytes.Clone(k), bytes.Clone(value))
+			return r.err == nil
+		})
+	}
+	r.rewriteTombstones(newest, m.rules)
+}
+
+// rewriteTombstones prevents a restore from bypassing a tag protection (META-10). Clients have seen the tags of the
+// newest state, so a tag that the restored state lacks counts as deleted, and pushing other content under its name counts
+// as a move. A restored tag has no tombstone, and points to its old digest.
+func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
+	r.drop(rangeTombstone)
+	lacking := func(in byte, fn func(repository, tag string, value []byte)) {
+		newest.scan(prefixKey(nil, in), nil, func(k, value []byte) bool {
+			repository, rest := cutName(k[1:])
+			if tag, _ := cutName(rest); (in == rangeTombstone || isMoveProtected(rules, repository, tag)) && r.tag(repository, tag) == nil {
+				fn(repository, tag, value)
+			}
+			return r.err == nil
+		})
+	}
+	lacking(rangeTombstone, func(repository, tag string, value []byte) {
+		r.set(tombstoneKey(repository, tag), bytes.Clone(value))
+	})
+	lacking(rangeTag, func(repository, tag string, _ []byte) {
+		d := newest.tag(repository, tag).GetDigest()
+		r.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d, MediaType: newest.manifest(repository, Digest(d)).GetMediaType()})
+	})
+}
+
+// writeIdentity writes the new cluster's identity and first index. It is the last step.
+func (r *restorer) writeIdentity() {
+	row := proto.CloneOf(r.system)
+	row.Restored = &metav1.Restored{
+		ClusterId: row.GetClusterId(), Epoch: row.GetEpoch(), Incarnation: row.GetIncarnation(),
+		Index: r.from, WallTime: r.wall, RestoredWallTime: r.to.WallTime, Paused: true,
+	}
+	row.ClusterId, row.Epoch, row.Life, row.Incarnation = r.to.ClusterID, r.to.Epoch, r.to.Life, row.GetIncarnation()+1
+	row.Term, row.Leader, row.Uploads = r.term, "", 0
+	row.Version = max(row.GetVersion(), r.version)
+	if s := r.retentionState(); row.GetVersion() >= versionOfHistory {
+		row.Skipped += restoreTime
+		s.PullsLost = &metav1.Stamp{Index: r.index, ClusterTime: r.clock, WallTime: r.to.WallTime}
+		r.put(prefixKey(nil, rangeRetentionState), s)
+	}
+	r.put(prefixKey(nil, rangeSystem), row)
+	r.put(prefixKey(nil, rangeClock), &metav1.Clock{ClusterTime: r.clock, WallTime: r.to.WallTime})
+	r.put(positionKey(nil, rangeEvent, r.index, 0), &metav1.Event{
+		Action: metav1.Action_ACTION_RESTORE_CLUSTER, ClusterTime: r.clock, WallTime: r.to.WallTime,
+		Actor: "system:restore", Method: "system", NodeId: r.to.NodeID, Subject: r.system.GetClusterId(),
+	})
+	r.del(prefixKey(nil, rangeRestoring))
+	r.extendHash()
+	r.put(prefixKey(nil, rangeApplied), &metav1.Applied{Index: r.index, Term: r.term})
+	r.put(prefixKey(nil, rangeChain), &metav1.Chain{Index: r.index, Sha256: r.head[:]})
+	r.put(prefixKey(nil, rangeWitness), &metav1.Witness{Index: r.index, Term: r.term, Configuration: r.to.Configuration, ConfigurationIndex: r.index})
+}

@@ -1,0 +1,155 @@
+package meta
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	rangeSystem     byte = 0x01 // (single row) -> System
+	rangeClock      byte = 0x02 // (single row) -> Clock
+	rangeApplied    byte = 0x03 // (single row) -> Applied, outside the hash
+	rangeWitness    byte = 0x04 // (single row) -> Witness, outside the hash
+	rangeChain      byte = 0x05 // (single row) -> Chain, outside the hash
+	rangeHashRecord byte = 0x06 // u64 index -> Chain, outside the hash
+	rangeDefect     byte = 0x07 // u64 index, u32 n -> Defect, outside the hash
+	rangeRestoring  byte = 0x27 // (single row) -> nothing: a Restore is unfinished, so the store cannot be opened
+)
+
+// clusterFeature declares the commands, key ranges and events of the cluster as a whole.
+var clusterFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, nodesOnly, withChange(cluster.initCluster), beforeInit, idempotent),
+		command(versionOfStart, nodesOnly, withChange(cluster.openTerm), beforeInit, idempotent),
+		command(versionOfStart, adminOfAll, withChange(cluster.raiseVersion)),
+		command(versionOfRaises, nodesOnly, withChange(cluster.raiseIncarnation)),
+	},
+	ranges: []keyRange{
+		{rangeSystem, "system", restoreRewrite},
+		{rangeClock, "clock", restoreRewrite},
+		{rangeApplied, "applied", restoreRewrite},
+		{rangeWitness, "witness", restoreRewrite},
+		{rangeChain, "chain", restoreRewrite},
+		{rangeHashRecord, "chain note", restoreDrop},
+		{rangeDefect, "defect", restoreDrop},
+		{rangeRestoring, "range 0x27", restoreRewrite},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_INIT_CLUSTER:    "cluster.create",
+		metav1.Action_ACTION_RAISE_VERSION:   "cluster.upgrade",
+		metav1.Action_ACTION_RECOVER_CLUSTER: "cluster.recover",
+		metav1.Action_ACTION_RESTORE_CLUSTER: "cluster.restore",
+	},
+}
+
+// Durations in nanoseconds. This package must not import time (META-1).
+const (
+	second = units.Second
+	hour   = units.Hour
+)
+
+// DefaultSettings returns the settings that apply unless the configuration overrides them: a grace period of 1 hour, an
+// upload lifetime of 24 hours, a deletion delay of 25 hours, and event limits of one million events and 90 days.
+func DefaultSettings() *metav1.Settings {
+	return &metav1.Settings{
+		Grace:          hour,
+		UploadLifetime: 24 * hour,
+		DeleteDelay:    25 * hour,
+		EventCount:     1_000_000,
+		EventAge:       90 * 24 * hour,
+	}
+}
+
+// cluster implements the commands for the cluster's identity, version, settings and nodes.
+type cluster struct{ *change }
+
+// initCluster sets the cluster's identity. It succeeds only once.
+func (t cluster) initCluster(c *metav1.InitCluster) (*metav1.Result, error) {
+	if id := t.system.GetClusterId(); id != "" {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster: is already initialized, as %s", id)
+	}
+	if err := checkName(metav1.Noun_NOUN_CLUSTER, "cluster id", c.GetClusterId()); err != nil {
+		return nil, err
+	}
+	if !isEpoch(c.GetEpoch()) {
+		return nil, invalid(metav1.Noun_NOUN_CLUSTER, "epoch: got %q, expected 1 to 32 lowercase letters and digits", clip(c.GetEpoch()))
+	}
+	if c.GetVersion() == 0 {
+		return nil, invalid(metav1.Noun_NOUN_CLUSTER, "cluster version: got 0, expected at least 1")
+	}
+	if c.GetVersion() > NewestVersion {
+		// Stop the node: a rejection would make the result depend on the binary (META-7).
+		return nil, ErrFormat
+	}
+	row := proto.CloneOf(t.system)
+	row.ClusterId, row.Epoch, row.Incarnation = c.GetClusterId(), c.GetEpoch(), c.GetIncarnation()
+	row.Version, row.Name = c.GetVersion(), c.GetName()
+	row.FoundedWithTrash = c.GetVersion() >= versionOfHistory
+	t.putSystem(row)
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_INIT_CLUSTER, Subject: c.GetClusterId()})
+	return nil, nil
+}
+
+func isEpoch(s string) bool {
+	for i := range len(s) {
+		if !isLowerAlnum(s[i]) {
+			return false
+		}
+	}
+	return len(s) >= 1 && len(s) <= 32
+}
+
+// openTerm records the leader of a term and its settings. The term never decreases.
+func (t cluster) openTerm(c *metav1.OpenTerm) (*metav1.Result, error) {
+	if c.GetTerm() < t.system.GetTerm() {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "term: got %d, it is %d already", c.GetTerm(), t.system.GetTerm())
+	}
+	s := c.GetSettings()
+	if s == nil {
+		s = t.settings()
+	}
+	if err := checkSettings(s); err != nil {
+		return nil, err
+	}
+	row := proto.CloneOf(t.system)
+	row.Term, row.Leader, row.Settings = c.GetTerm(), c.GetNodeId(), proto.CloneOf(s)
+	t.putSystem(row)
+	return nil, nil
+}
+
+func checkSettings(s *metav1.Settings) error {
+	check := func(field string, got, least int64) error {
+		if got < least {
+			return invalid(metav1.Noun_NOUN_CLUSTER, "settings: %s: got %d, expected at least %d", field, got, least)
+		}
+		return nil
+	}
+	if err := check("grace", s.GetGrace(), 1); err != nil {
+		return err
+	}
+	if err := check("upload_lifetime", s.GetUploadLifetime(), 1); err != nil {
+		return err
+	}
+	if err := check("delete_delay", s.GetDeleteDelay(), 0); err != nil {
+		return err
+	}
+	if err := check("event_count", s.GetEventCount(), 0); err != nil {
+		return err
+	}
+	return check("event_age", s.GetEventAge(), 0)
+}
+
+// checkInitialized rejects a command until the cluster has an ID and settings.
+func (t *change) checkInitialized() error {
+	if t.system.GetClusterId() == "" || t.settings() == nil {
+		return Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "cluster: is not initialized yet")
+	}
+	return nil
+}
+
+func (t *change) putSystem(row *metav1.System) {
+	t.system = row
+	t.put(prefixKey(t.key[:0], rangeSystem), row)
+}

@@ -1,0 +1,95 @@
+package meta
+
+import (
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// NeededVersion returns the lowest cluster version at which a command may be logged, or 0 for a command that this release
+// does not know. RaiseVersion raises the cluster version, and its sender must have checked that all members support the
+// new one.
+func NeededVersion(c *metav1.Command) uint32 { return lookupCommand(c).version }
+
+// needsVersion returns KIND_UNSUPPORTED if the cluster version is lower than version.
+func needsVersion(version uint32, system *metav1.System) error {
+	if system.GetVersion() >= version {
+		return nil
+	}
+	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
+		"this needs command version %d, and the cluster has %d: finalize the upgrade first", version, system.GetVersion())
+}
+
+// raiseVersion raises the cluster version. It checks the nodes again, because they may have changed since the proposal.
+func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
+	next, now := c.GetVersion(), t.system.GetVersion()
+	if next <= now {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster version: got %d, it is %d already", next, now)
+	}
+	if next > NewestVersion {
+		// Stop the node: a rejection would make the result depend on the binary (META-7).
+		return nil, ErrFormat
+	}
+	nodes, err := t.nodes()
+	if err != nil {
+		return nil, err
+	}
+	for _, n := range nodes {
+		if !supportsVersion(n, next) {
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_NODE, "cluster version: got %d, but node %s (%s, release %q) supports %d to %d",
+				next, n.GetId(), clip(n.GetName()), clip(n.GetRelease()), n.GetMinVersion(), n.GetMaxVersion())
+		}
+	}
+	row := proto.CloneOf(t.system)
+	row.Version = next
+	if now < versionOfHistory && next >= versionOfHistory {
+		row.Unmetered = prefixKey(nil, rangeReference)
+	}
+	if now < versionOfConsole && next >= versionOfConsole {
+		row.Unordered = t.firstTag()
+	}
+	t.putSystem(row)
+	t.markPullsLost() // earlier versions did not count all pulls
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_RAISE_VERSION, Subject: t.system.GetClusterId()})
+	return nil, nil
+}
+
+// raiseIncarnation starts a new incarnation of the cluster after a recovery. Members of the previous incarnation no
+// longer belong to it.
+func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, error) {
+	if now := t.system.GetIncarnation(); c.GetIncarnation() <= now {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "incarnation: got %d, it is %d already", c.GetIncarnation(), now)
+	}
+	if err := checkName(metav1.Noun_NOUN_NODE, "node id", c.GetNodeId()); err != nil {
+		return nil, err
+	}
+	row := proto.CloneOf(t.system)
+	row.Incarnation = c.GetIncarnation()
+	if row.GetVersion() >= versionOfGC {
+		if n := len(c.GetLife()); n > maxName {
+			return nil, tooLarge(metav1.Noun_NOUN_CLUSTER, "life: got %d bytes, at most %d are accepted", n, maxName)
+		}
+		row.Life = c.GetLife() // even if empty, because the previous value is obsolete
+	}
+	t.putSystem(row)
+	t.markPullsLost()
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_RECOVER_CLUSTER, Subject: c.GetNodeId()})
+	return nil, nil
+}
+
+// checkNodeVersion rejects a node that does not support the cluster version, because it would stop on the existing log.
+// Version 1 did not check this.
+func (t cluster) checkNodeVersion(n *metav1.Node) error {
+	now := t.system.GetVersion()
+	if now < versionOfRaises || supportsVersion(n, now) {
+		return nil
+	}
+	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s: supports the command versions %d to %d, and the cluster has %d",
+		n.GetId(), n.GetMinVersion(), n.GetMaxVersion(), now)
+}
+
+// supportsVersion reports whether a node can apply the log of a cluster version. A node that states no versions is
+// assumed to.
+func supportsVersion(n *metav1.Node, version uint32) bool {
+	return n.GetMaxVersion() == 0 || n.GetMinVersion() <= version && version <= n.GetMaxVersion()
+}

@@ -1,0 +1,280 @@
+package meta
+
+import (
+	"errors"
+	"fmt"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/kv"
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// ErrFormat means that this release is too old for the data that it was given. The node must stop, because it would
+// otherwise diverge from the others (META-2, META-7).
+var ErrFormat = errors.New("not supported by this release of Pontoon: install a newer release")
+
+// entryFormat is the newest encoding of metav1.Entry that this release supports.
+const entryFormat = 1
+
+// LogEntry is a Raft log entry as it is passed to Apply.
+type LogEntry struct {
+	Index, Term uint64
+	// Data is an encoded metav1.Entry. It is nil for Raft's internal entries, which only advance the applied index.
+	Data []byte
+	// Witness, if not nil, is stored with the entry, even if the entry is skipped. See State.Witness.
+	Witness *metav1.Witness
+}
+
+// applyBatch is the state of one call of Apply, which writes all its entries in one store batch.
+type applyBatch struct {
+	state  *State
+	batch  *kv.Batch
+	txn    txn
+	index  uint64
+	term   uint64
+	head   chainHash
+	clock  *metav1.Clock
+	system *metav1.System
+	rules  *policy.Rules
+	// verdicts is the admission policy, or nil if none was set.
+	verdicts *metav1.VerdictPolicy
+	// events counts the events of the current log entry.
+	events uint32
+	panics uint64
+}
+
+// Apply applies log entries in order and commits their writes atomically with the applied index. It returns one result
+// for each command of each entry. Entries at or below Applied are skipped and have nil results.
+//
+// An error means that this node must stop (META-2): either the store failed (kv.IsError), or the log contains something
+// that this release does not support (ErrFormat). No write of the call is then visible. The writes may still be durable,
+// and are not applied twice.
+func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
+	s.applying.Lock()
+	defer s.applying.Unlock()
+	if s.isClosed() {
+		return nil, ErrClosed
+	}
+	at := s.latest.Load()
+	g := &applyBatch{
+		state: s, batch: s.backing.store.Batch(), index: at.index, term: at.term, head: at.head,
+		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules, verdicts: at.verdicts,
+	}
+	g.txn.buf = writeBuffer{base: g.batch, writes: make(map[string]write)}
+	g.txn.src = &g.txn.buf
+	results := make([][]*metav1.Result, len(entries))
+	for i, e := range entries {
+		if e.Index <= g.index {
+			continue
+		}
+		r, err := g.applyEntry(e)
+		if err != nil {
+			return nil, errors.Join(fmt.Errorf("apply log entry %d: %w", e.Index, err), g.batch.Discard())
+		}
+		results[i] = r
+	}
+	w, err := s.addWitness(entries, g.batch)
+	if err != nil {
+		return nil, errors.Join(fmt.Errorf("witness log entry %d: %w", g.index, err), g.batch.Discard())
+	}
+	if g.index == at.index && w == nil {
+		return results, g.batch.Discard()
+	}
+	if err := g.commit(); err != nil {
+		return nil, fmt.Errorf("apply up to log entry %d: %w", g.index, err)
+	}
+	if w != nil {
+		s.witness.Store(proto.CloneOf(w))
+	}
+	return results, nil
+}
+
+// applyEntry applies one log entry.
+func (g *applyBatch) applyEntry(e LogEntry) ([]*metav1.Result, error) {
+	at, passed := hashRecordIndex(g.index, e.Index)
+	if passed && at < e.Index {
+		if err := g.recordHash(at); err != nil {
+			return nil, err
+		}
+	}
+	results, err := g.applyCommands(e)
+	if err != nil {
+		return nil, err
+	}
+	g.index, g.term = e.Index, e.Term
+	if passed && at == e.Index {
+		return results, g.recordHash(at)
+	}
+	return results, nil
+}
+
+func (g *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
+	if e.Data == nil {
+		return nil, nil
+	}
+	var entry metav1.Entry
+	if err := proto.Unmarshal(e.Data, &entry); err != nil {
+		return nil, fmt.Errorf("decode: %w: %w", err, ErrFormat)
+	}
+	if f := entry.GetFormat(); f != entryFormat {
+		return nil, fmt.Errorf("entry format %d: %w", f, ErrFormat)
+	}
+	g.events = 0
+	if err := g.advanceClock(&entry); err != nil {
+		return nil, err
+	}
+	results := make([]*metav1.Result, len(entry.GetCommands()))
+	for i, c := range entry.GetCommands() {
+		r, err := g.applyCommand(e.Index, uint32(i), c)
+		if err != nil {
+			return nil, fmt.Errorf("command %d: %w", i, err)
+		}
+		results[i] = r
+	}
+	return results, nil
+}
+
+// advanceClock sets the cluster's clock from a log entry. Cluster time never goes backward (META-1).
+func (g *applyBatch) advanceClock(e *metav1.Entry) error {
+	clock := &metav1.Clock{ClusterTime: max(g.clock.GetClusterTime(), e.GetClusterTime()), WallTime: e.GetWallTime()}
+	g.clock = clock
+	value, err := encoding.Marshal(clock)
+	if err != nil {
+		return err
+	}
+	key := prefixKey(nil, rangeClock)
+	g.head = g.head.extend([]write{{key: string(key), value: value}})
+	return g.batch.Set(key, value)
+}
+
+// applyCommand applies one command atomically.
+func (g *applyBatch) applyCommand(index uint64, n uint32, c *metav1.Command) (*metav1.Result, error) {
+	if c.GetKind() == nil {
+		return nil, fmt.Errorf("kind of command: %w", ErrFormat)
+	}
+	t := &g.txn
+	t.index, t.clock, t.wall, t.env = index, g.clock.GetClusterTime(), g.clock.GetWallTime(), c.GetEnvelope()
+	t.reset(g)
+	var result *metav1.Result
+	var err error
+	if panicked := catchPanic(func() { result, err = g.execute(index, n, c) }); panicked != "" && t.err == nil {
+		t.reset(g)
+		result, err = g.panicResult(index, n, c, panicked)
+	}
+	if t.err != nil {
+		return nil, t.err
+	}
+	if err != nil {
+		return nil, err
+	}
+	return result, g.flushWrites()
+}
+
+// execute returns the result of c and leaves its writes in the buffer. A panic in the command becomes a rejection, so
+// execute itself panics only in the bookkeeping around the command.
+func (g *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1.Result, error) {
+	t := &g.txn
+	from := origins{&t.change}
+	if result := from.checkDuplicate(c); result != nil {
+		return result, nil
+	}
+	var result *metav1.Result
+	var err error
+	panicked := catchPanic(func() { result, err = g.state.execute(t, c) })
+	if t.err != nil {
+		return nil, t.err
+	}
+	var rejection *Error
+	switch {
+	case panicked != "":
+		t.reset(g)
+		if result, err = g.panicResult(index, n, c, panicked); err != nil {
+			return nil, err
+		}
+	case errors.As(err, &rejection):
+		t.reset(g)
+		result = &metav1.Result{Refusal: rejection.Proto()}
+	case err != nil:
+		return nil, err
+	case result == nil:
+		result = &metav1.Result{}
+	}
+	result.Index = index
+	from.storeResult(c, result)
+	return result, nil
+}
+
+// flushWrites moves the command's writes from the buffer into the batch and the hash chain.
+func (g *applyBatch) flushWrites() error {
+	t := &g.txn
+	g.events, g.system, g.rules, g.verdicts = t.events, t.system, t.rules, t.verdicts
+	if len(t.buf.writes) == 0 {
+		return nil
+	}
+	writes := t.buf.sorted()
+	g.head = g.head.extend(writes)
+	for _, w := range writes {
+		var err error
+		if w.del {
+			err = g.batch.Delete([]byte(w.key))
+		} else {
+			err = g.batch.Set([]byte(w.key), w.value)
+		}
+		if err != nil {
+			return err
+		}
+	}
+	g.state.backing.cache.invalidate(writes, g.index+1)
+	return nil
+}
+
+// recordHash stores the head of the hash chain as the hash at index, and deletes an old record.
+func (g *applyBatch) recordHash(index uint64) error {
+	value, err := encoding.Marshal(&metav1.Chain{Index: index, Sha256: g.head[:]})
+	if err != nil {
+		return err
+	}
+	if err := g.batch.Set(indexKey(nil, rangeHashRecord, index), value); err != nil {
+		return err
+	}
+	if index <= hashRecordsKept*hashRecordInterval {
+		return nil
+	}
+	return g.batch.Delete(indexKey(nil, rangeHashRecord, index-hashRecordsKept*hashRecordInterval))
+}
+
+// commit adds the applied index and the hash to the batch, commits it, and publishes the new state to views.
+func (g *applyBatch) commit() error {
+	applied, err := encoding.Marshal(&metav1.Applied{Index: g.index, Term: g.term})
+	if err != nil {
+		return errors.Join(err, g.batch.Discard())
+	}
+	chain, err := encoding.Marshal(&metav1.Chain{Index: g.index, Sha256: g.head[:]})
+	if err != nil {
+		return errors.Join(err, g.batch.Discard())
+	}
+	if err := g.batch.Set(prefixKey(nil, rangeApplied), applied); err != nil {
+		return errors.Join(err, g.batch.Discard())
+	}
+	if err := g.batch.Set(prefixKey(nil, rangeChain), chain); err != nil {
+		return errors.Join(err, g.batch.Discard())
+	}
+	if err := g.batch.Commit(); err != nil {
+		return err
+	}
+	home := g.state.backing
+	snap, err := home.store.Snapshot()
+	if err != nil {
+		return err
+	}
+	g.state.mu.Lock()
+	home.openSnapshots++
+	g.state.mu.Unlock()
+	g.state.panics.Add(g.panics)
+	return g.state.publish(&readSnapshot{
+		snap: snap, backing: home, refs: 1, index: g.index, term: g.term, head: g.head, clock: g.clock, system: g.system, rules: g.rules,
+		verdicts: g.verdicts,
+	})
+}

@@ -1,0 +1,61 @@
+package meta
+
+// feature holds the rows that one feature adds to the tables of Raft commands, key ranges and event actions. It is declared at the
+// top of the feature's main file.
+type feature struct {
+	commands []commandSpec
+	ranges   []keyRange
+	// actions names the feature's events for the audit log, except those in contentActions.
+	actions actionNames
+}
+
+// features lists every feature once. The order has no effect.
+var features = []feature{
+	// The cluster.
+	clusterFeature, nodeFeature, originFeature, lockFeature, eventFeature, acmeFeature, backupFeature,
+	// Content.
+	uploadFeature, blobFeature, manifestFeature, tagFeature, repositoryFeature, promotionFeature,
+	// Lifecycle of content.
+	gcFeature, historyFeature, retentionFeature, quotaFeature, pinFeature, freezeFeature, dayFeature,
+	// Access control.
+	accessFeature, accountFeature, sessionFeature,
+	// Other systems.
+	webhookFeature, remoteFeature, proxyFeature, mirrorFeature, adoptionFeature,
+	// Signatures and vulnerabilities.
+	verdictFeature, reportFeature,
+}
+
+// NewestVersion is the newest cluster version that this code supports (META-7).
+const NewestVersion = 10
+
+// Cluster versions (META-7). The behavior of Apply depends on the version in the state, never on the binary. A leader
+// proposes no command that is newer than the cluster version.
+//
+//	1  the initial version
+//	2  RaiseVersion, RaiseIncarnation; a node that does not support the cluster version cannot register
+//	3  garbage collection cycles, backups; RaiseIncarnation.life; deleted subjects are recorded (gc_untagged.go)
+//	4  optional content is kept if it is present: non-distributable layers (gc_link_backfill.go) and the
+//	   subjects of tagged manifests (gc_untagged.go)
+//	5  access rules, secrets and protected tags; events for the tags of a deleted repository and for a changed
+//	   media type; events record the credential and the rule; event consumers
+//	6  tag history, the trash, retention, quotas and pins
+//	7  external identity providers and token exchange; events carry details for their consumers
+//	   (event_content.go); freezes and promotions
+//	8  remotes, pull-through caches, mirrors and in-place imports; signature verification, scan reports and
+//	   admission rules
+//	9  features of the console: sessions, the time index of tags, preview preconditions (core_preconditions.go),
+//	   deletion of whole images, and Tidy finishing interrupted repository deletions
+//	10 push times of tags, retention of replaced images, restores into a reused name, except_tags,
+//	   fail-closed policies, attachments by repository, failed LDAP binds
+const (
+	versionOfStart        = 1
+	versionOfRaises       = 2
+	versionOfGC           = 3
+	versionOfLinks        = 4
+	versionOfAccess       = 5
+	versionOfHistory      = 6
+	versionOfExternalAuth = 7
+	versionOfRemotes      = 8
+	versionOfConsole      = 9
+	versionOfSafeguards   = 10
+)

@@ -1,0 +1,218 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const rangeFreeze byte = 0x50 // name first component, or ** -> Freezes
+
+// freezeFeature declares the commands, key ranges and events of freezes.
+var freezeFeature = feature{
+	commands: []commandSpec{command(versionOfExternalAuth, adminOfRepositories, (*txn).setFreeze)},
+	ranges:   []keyRange{{rangeFreeze, "freeze", restoreKeep}},
+	actions: actionNames{
+		metav1.Action_ACTION_FREEZE:     "freeze.set",
+		metav1.Action_ACTION_END_FREEZE: "freeze.end",
+	},
+}
+
+// A freeze keeps the content of repositories unchanged (META-15). Commands with the flag changesRepository are rejected.
+// Leader jobs are not: retention, the collection of untagged manifests and cleanup tasks skip frozen repositories and
+// continue with the others.
+
+const (
+	// maxFreeze is the longest duration of a freeze, so that a forgotten freeze expires.
+	maxFreeze = 400 * units.Day
+	// maxFreezes limits the freezes of one project, because each write to it reads them. An admin of ** may add as many
+	// again.
+	maxFreezes = 50
+	maxReason  = 200
+	// freezeRecheckInterval is how often a postponed cleanup task checks a freeze again, because it may be ended early.
+	freezeRecheckInterval = units.Hour
+)
+
+// Changes returns the repository whose content or trash a command would change, or "" if there is none. The steps of an
+// upload between opening and committing change neither.
+func Changes(c *metav1.Command) string { return lookupCommand(c).repositoryIf(changesRepository) }
+
+// checkNotFrozen rejects a command that changes a frozen repository. A repository deletion that has begun may finish,
+// because the repository no longer serves anything.
+func (t *change) checkNotFrozen(c *metav1.Command, repository string) error {
+	if repository == "" {
+		return nil
+	}
+	f := t.freeze(repository, t.now())
+	if f != nil && c.GetDeleteRepository() != nil {
+		if row := t.repository(repository); row.GetDeleting() && !row.GetRestoring() {
+			return nil
+		}
+	}
+	return frozenError(repository, f, t.now(), t.wall)
+}
+
+// freezeKey returns the key of the row with the freezes for a repository or pattern. Freezes of ** have a separate row.
+func freezeKey(k []byte, pattern string) []byte {
+	first, _, _ := strings.Cut(pattern, "/")
+	return nameKey(k, rangeFreeze, first)
+}
+
+func (r *rows) freezes(pattern string) []*metav1.Freeze {
+	row := &metav1.Freezes{}
+	r.read(freezeKey(r.key[:0], pattern), row)
+	return row.GetFreezes()
+}
+
+// freeze returns the freeze of a repository that ends last, or nil if the repository is not frozen.
+func (r *rows) freeze(repository string, now int64) (last *metav1.Freeze) {
+	for _, f := range append(r.freezes(policy.Everything), r.freezes(repository)...) {
+		if f.GetUntil() > max(now, last.GetUntil()) && policy.Covers([]string{f.GetRepositories()}, repository) {
+			last = f
+		}
+	}
+	return last
+}
+
+// frozenError returns the error for a change that f forbids, or nil if f is nil.
+func frozenError(repository string, f *metav1.Freeze, now, wall int64) error {
+	if f == nil {
+		return nil
+	}
+	left := f.GetUntil() - now
+	return Refuse(metav1.Kind_KIND_FROZEN, metav1.Noun_NOUN_FREEZE, "%s is frozen until %s (another %s): %s",
+		repository, units.Time(wall+left), units.Duration(left), f.GetReason())
+}
+
+// Frozen returns KIND_FROZEN if the repository is frozen, and otherwise nil.
+func (v *View) Frozen(repository string) error {
+	f := v.freeze(repository, v.now())
+	return cmp.Or(v.err, frozenError(repository, f, v.now(), v.WallTime()))
+}
+
+// Freezes lists the active freezes, sorted by pattern.
+func (v *View) Freezes() (out []*metav1.Freeze, err error) {
+	v.scan(prefixKey(nil, rangeFreeze), nil, func(k, value []byte) bool {
+		row := &metav1.Freezes{}
+		v.decode(k, value, row)
+		out = append(out, row.GetFreezes()...)
+		return true
+	})
+	slices.SortStableFunc(out, func(a, b *metav1.Freeze) int { return cmp.Compare(a.GetRepositories(), b.GetRepositories()) })
+	return slices.DeleteFunc(out, func(f *metav1.Freeze) bool { return f.GetUntil() <= v.now() }), v.err
+}
+
+// Matches reports whether any repository matches a pattern.
+func (v *View) Matches(pattern string) (found bool, err error) {
+	begin, _, _ := strings.Cut(pattern, "*")
+	v.scan(append(prefixKey(nil, rangeRepository), begin...), nil, func(k, _ []byte) bool {
+		name, _ := cutName(k[1:])
+		found = policy.Covers([]string{pattern}, name)
+		return !found
+	})
+	return found, v.err
+}
+
+// widestAdminScope returns the widest of **, a/**, a/b/** and so on that contains pattern and that the caller
+// administers. If there is none, it returns pattern.
+func widestAdminScope(rights policy.Rights, pattern string) string {
+	above := ""
+	for part := range strings.SplitAfterSeq(pattern, "/") {
+		if rights.Allows(policy.Administer, above+policy.Everything) {
+			return above + policy.Everything
+		}
+		above += part
+	}
+	return pattern
+}
+
+func checkFreeze(c *metav1.SetFreeze) error {
+	if err := policy.CheckPattern(c.GetRepositories()); err != nil {
+		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: %v", err)
+	}
+	switch reason, ttl := c.GetReason(), c.GetTtl(); {
+	case ttl < 0 || ttl > maxFreeze:
+		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got an end in %s, expected one within %s", units.Duration(ttl), units.Duration(maxFreeze))
+	case ttl > 0 && (strings.Trim(reason, " ") == "" || len(reason) > maxReason || strings.ContainsFunc(reason, unicode.IsControl)):
+		return invalid(metav1.Noun_NOUN_FREEZE, "freeze: got the reason %q, expected one line of 1 to %d bytes to show to clients", clip(reason), maxReason)
+	}
+	return nil
+}
+
+// setFreeze creates, replaces or ends the freeze of a pattern that was set with the actor's admin scope. Freezes set with
+// other scopes remain. If the actor has no such freeze to end, it ends those set with narrower scopes.
+func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
+	if err := checkFreeze(c); err != nil {
+		return nil, err
+	}
+	pattern := c.GetRepositories()
+	all, own := t.expireFreezes(pattern), widestAdminScope(t.rights, pattern)
+	selected := func(f *metav1.Freeze) bool {
+		return f.GetRepositories() == pattern && (len(c.GetSeen()) == 0 || !t.supportsPreconditions() || slices.Contains(c.GetSeen(), f.GetSet().GetIndex()))
+	}
+	others := slices.DeleteFunc(slices.Clone(all), func(f *metav1.Freeze) bool { return selected(f) && f.GetAuthority() == own })
+	if c.GetTtl() == 0 && len(others) == len(all) {
+		others = slices.DeleteFunc(others, func(f *metav1.Freeze) bool {
+			return selected(f) && t.rights.Allows(policy.Administer, f.GetAuthority())
+		})
+	}
+	unseen := slices.DeleteFunc(slices.Clone(others), func(f *metav1.Freeze) bool { return f.GetRepositories() != pattern || selected(f) })
+	f := &metav1.Freeze{Repositories: pattern, Authority: own, Reason: c.GetReason(), Set: t.stamp(), Until: t.now() + c.GetTtl()}
+	switch n := len(others); {
+	case c.GetTtl() == 0 && len(unseen) > 0 && !slices.ContainsFunc(all, selected):
+		return nil, unknown(metav1.Noun_NOUN_FREEZE, "the freeze of %s was replaced by another freeze: refresh and try again", pattern)
+	case c.GetTtl() > 0 && slices.ContainsFunc(unseen, func(f *metav1.Freeze) bool { return f.GetAuthority() == own }):
+		return nil, conflict(metav1.Noun_NOUN_FREEZE, "%s was frozen in the meantime: refresh and try again", pattern)
+	case c.GetTtl() == 0 && n == len(all):
+		return nil, t.noFreeze(pattern)
+	case c.GetTtl() == 0:
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: pattern})
+	case n == len(all) && (n >= 2*maxFreezes || n >= maxFreezes && f.GetAuthority() != policy.Everything):
+		return nil, tooLarge(metav1.Noun_NOUN_FREEZE, "freeze: the project has the maximum of %d: delete some, or use a pattern", n)
+	default:
+		others = append(others, f)
+		t.putEmpty(dueKey(f.GetUntil(), freezeKey(nil, pattern)))
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_FREEZE, Subject: fmt.Sprintf("%s for %ds: %s", pattern, c.GetTtl()/units.Second, c.GetReason())})
+	}
+	t.putFreezes(pattern, others)
+	return nil, nil
+}
+
+// noFreeze returns the error that explains why the actor has no freeze to end.
+func (t *change) noFreeze(pattern string) error {
+	switch f := t.freeze(pattern, t.now()); {
+	case f == nil:
+		return unknown(metav1.Noun_NOUN_FREEZE, "no freeze has the pattern %s: see `pontoon freeze list`", pattern)
+	case t.rights.Allows(policy.Administer, f.GetAuthority()):
+		return unknown(metav1.Noun_NOUN_FREEZE, "%s is frozen as part of %s, and that freeze can only be deleted as a whole", pattern, f.GetRepositories())
+	default:
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_FREEZE, "%s was frozen by an admin of %s, and only such an admin can delete the freeze", f.GetRepositories(), f.GetAuthority())
+	}
+}
+
+// expireFreezes deletes the expired freezes of a row, with an event for each, and returns the others.
+func (t *change) expireFreezes(pattern string) (rest []*metav1.Freeze) {
+	for _, f := range t.freezes(pattern) {
+		if f.GetUntil() > t.now() {
+			rest = append(rest, f)
+		} else {
+			t.event(&metav1.Event{Action: metav1.Action_ACTION_END_FREEZE, Subject: f.GetRepositories() + " expired"})
+		}
+	}
+	t.putFreezes(pattern, rest)
+	return rest
+}
+
+func (t *change) putFreezes(pattern string, all []*metav1.Freeze) {
+	if key := freezeKey(nil, pattern); len(all) == 0 {
+		t.del(key)
+	} else {
+		t.put(key, &metav1.Freezes{Freezes: all})
+	}
+}

@@ -1,0 +1,203 @@
+package meta
+
+import (
+	"strings"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const rangeLock byte = 0x22 // name lock -> Lock
+
+// lockFeature declares the commands, key ranges and events of locks.
+var lockFeature = feature{
+	commands: []commandSpec{
+		command(versionOfStart, adminOfAll, withChange(locks.acquireLock)),
+		command(versionOfStart, adminOfAll, withChange(locks.renewLock)),
+		command(versionOfStart, adminOfAll, withChange(locks.releaseLock)),
+		command(versionOfStart, nodesOnly, withChange(locks.expireLocks), idempotent),
+	},
+	ranges: []keyRange{{rangeLock, "lock", restoreDrop}},
+	actions: actionNames{
+		metav1.Action_ACTION_ACQUIRE_LOCK: "lock.acquire",
+		metav1.Action_ACTION_RELEASE_LOCK: "lock.release",
+	},
+}
+
+// A lock's row remains after its release until it expires. It remembers the fencing token, which is the log index, so
+// that a log entry that acquires, releases and acquires again does not grant the same token twice (CLUSTER-4).
+//
+//	(none) ── acquire ──► held ── release ──► released ── expire ──► (none)
+//	                       ▲ │                    │
+//	                       └─┘ renew              └── acquire, at a later index ──► held
+//
+// A held lock that has expired can be acquired, but not renewed or released.
+
+// Limits of a lock's time to live, in nanoseconds.
+const (
+	minTTL = second
+	maxTTL = 24 * hour
+)
+
+// FetchLocks is the name prefix of the locks with which nodes coordinate the fetches of a pull-through cache. Any pull
+// can cause such a lock, so they write no events and their rows are deleted on release.
+const FetchLocks = "proxy/"
+
+// locks implements the commands for locks.
+type locks struct{ *change }
+
+func (r *rows) lock(name string) *metav1.Lock {
+	row := &metav1.Lock{}
+	if !r.read(nameKey(r.key[:0], rangeLock, name), row) {
+		return nil
+	}
+	return row
+}
+
+// isHeld reports whether the lock is held at the cluster time clock.
+func isHeld(l *metav1.Lock, clock int64) bool {
+	return l != nil && l.GetHolder() != "" && clock < l.GetExpires()
+}
+
+func (t locks) isFetchLock(name string) bool {
+	return strings.HasPrefix(name, FetchLocks) && t.system.GetVersion() >= versionOfRemotes
+}
+
+func (t locks) emitEvent(action metav1.Action, name string) {
+	if !t.isFetchLock(name) {
+		t.event(&metav1.Event{Action: action, Subject: name})
+	}
+}
+
+func (t locks) acquireLock(c *metav1.AcquireLock) (*metav1.Result, error) {
+	if err := checkName(metav1.Noun_NOUN_LOCK, "lock", c.GetName()); err != nil {
+		return nil, err
+	}
+	if err := checkName(metav1.Noun_NOUN_LOCK, "lock holder", c.GetHolder()); err != nil {
+		return nil, err
+	}
+	if err := checkTTL(c.GetTtl()); err != nil {
+		return nil, err
+	}
+	old := t.lock(c.GetName())
+	if isHeld(old, t.clock) {
+		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: held by %s for %d s more",
+			c.GetName(), old.GetHolder(), (old.GetExpires()-t.clock+second-1)/second)
+	}
+	if old.GetToken() == t.index {
+		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: was acquired and released at the same log index; try again", c.GetName())
+	}
+	row := &metav1.Lock{Holder: c.GetHolder(), Token: t.index, Expires: t.clock + c.GetTtl(), Ttl: c.GetTtl(), Acquired: t.stamp()}
+	t.put(nameKey(nil, rangeLock, c.GetName()), row)
+	t.emitEvent(metav1.Action_ACTION_ACQUIRE_LOCK, c.GetName())
+	return lockResult(row), nil
+}
+
+func (t locks) renewLock(c *metav1.RenewLock) (*metav1.Result, error) {
+	if err := checkTTL(c.GetTtl()); err != nil {
+		return nil, err
+	}
+	row, err := t.heldLock(c.GetName(), c.GetToken())
+	if err != nil {
+		return nil, err
+	}
+	row.Ttl, row.Expires = c.GetTtl(), t.clock+c.GetTtl()
+	t.put(nameKey(nil, rangeLock, c.GetName()), row)
+	return lockResult(row), nil
+}
+
+func (t locks) releaseLock(c *metav1.ReleaseLock) (*metav1.Result, error) {
+	token := c.GetToken()
+	if c.GetForce() {
+		old := t.lock(c.GetName())
+		if !isHeld(old, t.clock) {
+			return nil, unknown(metav1.Noun_NOUN_LOCK, "lock %s: is not held", clip(c.GetName()))
+		}
+		token = old.GetToken()
+	}
+	row, err := t.heldLock(c.GetName(), token)
+	if err != nil {
+		return nil, err
+	}
+	row.Holder = ""
+	if key := nameKey(nil, rangeLock, c.GetName()); t.isFetchLock(c.GetName()) && token < t.index {
+		t.del(key)
+	} else {
+		t.put(key, row)
+	}
+	t.emitEvent(metav1.Action_ACTION_RELEASE_LOCK, c.GetName())
+	return lockResult(row), nil
+}
+
+// heldLock returns the lock if it is held with the given token, and otherwise KIND_CONFLICT.
+func (t locks) heldLock(name string, token uint64) (*metav1.Lock, error) {
+	row := t.lock(name)
+	if !isHeld(row, t.clock) || row.GetToken() != token {
+		return nil, conflict(metav1.Noun_NOUN_LOCK, "lock %s: token %d does not hold it", clip(name), token)
+	}
+	return row, nil
+}
+
+func (t locks) expireLocks(c *metav1.ExpireLocks) (*metav1.Result, error) {
+	if err := checkLength("locks", len(c.GetNames())); err != nil {
+		return nil, err
+	}
+	var n int64
+	for _, name := range c.GetNames() {
+		row := t.lock(name)
+		if row == nil || t.clock < row.GetExpires() {
+			continue
+		}
+		n++
+		t.del(nameKey(nil, rangeLock, name))
+		if row.GetHolder() != "" {
+			t.emitEvent(metav1.Action_ACTION_RELEASE_LOCK, name)
+		}
+	}
+	return countResult(n, false), nil
+}
+
+func checkTTL(ttl int64) error {
+	if ttl < minTTL || ttl > maxTTL {
+		return invalid(metav1.Noun_NOUN_LOCK, "lock ttl: got %d ns, expected 1 s to 24 h", ttl)
+	}
+	return nil
+}
+
+func lockResult(l *metav1.Lock) *metav1.Result {
+	return &metav1.Result{Value: &metav1.Result_Lock{Lock: &metav1.LockResult{Token: l.GetToken(), Expires: l.GetExpires()}}}
+}
+
+// Lock returns a held lock. It returns KIND_UNKNOWN for a released or expired lock.
+func (v *View) Lock(name string) (*metav1.Lock, error) {
+	row := v.lock(name)
+	return lookupResult(v, row, isHeld(row, v.ClusterTime()), metav1.Noun_NOUN_LOCK, "lock %s: is not held", clip(name))
+}
+
+// LockItem is a lock with its name.
+type LockItem struct {
+	Name string
+	*metav1.Lock
+}
+
+// Locks lists at most n held locks whose names sort after the given one.
+func (v *View) Locks(after string, n int) (rows []LockItem, more bool, err error) {
+	return locksOf(v, after, n, func(l *metav1.Lock) bool { return isHeld(l, v.ClusterTime()) })
+}
+
+// ExpiredLocks lists the names of at most n locks that ExpireLocks would delete.
+func (v *View) ExpiredLocks(n int) (names []string, err error) {
+	rows, _, err := locksOf(v, "", n, func(l *metav1.Lock) bool { return v.ClusterTime() >= l.GetExpires() })
+	for _, row := range rows {
+		names = append(names, row.Name)
+	}
+	return names, err
+}
+
+func locksOf(v *View, after string, n int, want func(*metav1.Lock) bool) ([]LockItem, bool, error) {
+	prefix := prefixKey(nil, rangeLock)
+	return list(&v.rows, prefix, afterName(prefix, after), n, func(rest, value []byte) (LockItem, bool) {
+		it := LockItem{Lock: &metav1.Lock{}}
+		it.Name, _ = cutName(rest)
+		return it, v.decode(rest, value, it.Lock) && want(it.Lock)
+	})
+}

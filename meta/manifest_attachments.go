@@ -1,0 +1,33 @@
+package meta
+
+// Attached returns the manifests that are attached to subject: those under its fallback tags, and at most n referrers.
+func (v *View) Attached(repository string, subject Digest, n int) (out []Digest, err error) {
+	for _, tag := range tagsOfSubject(subject) {
+		if d := v.tag(repository, tag).GetDigest(); len(d) > 0 {
+			out = append(out, Digest(d))
+		}
+	}
+	referrers, _, err := v.Referrers(repository, subject, "", ReferrerCursor{}, n)
+	for _, r := range referrers {
+		out = append(out, r.Digest)
+	}
+	if err != nil {
+		return nil, err
+	}
+	return out, v.err
+}
+
+// RepositoriesWith returns at most n repositories that contain a manifest. It does not check permissions.
+func (v *View) RepositoriesWith(d Digest, n int) (out []string, err error) {
+	prefix := digestKey(nil, rangeReference, d)
+	v.scan(prefix, nil, func(k, _ []byte) bool {
+		if repository, user := cutName(k[len(prefix):]); Digest(user) == d { // every manifest references itself
+			out = append(out, repository)
+		}
+		return len(out) < n
+	})
+	return out, v.err
+}
+
+// DeletesWhole reports whether the cluster version supports DeleteManifest.whole.
+func (v *View) DeletesWhole() bool { return v.system.GetVersion() >= versionOfConsole }

@@ -1,0 +1,263 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	rangeMirror        byte = 0x6e // name mirror -> Mirror
+	rangeMirrorFailure byte = 0x6f // name mirror, name repository, name reference -> Setback
+)
+
+// mirrorFeature declares the commands, key ranges and events of mirrors.
+var mirrorFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, mayCreateMirror, withChange(mirrors.create)),
+		command(versionOfRemotes, adminOfAny, withChange(mirrors.remove)),
+		command(versionOfRemotes, adminOfAny, withChange(mirrors.control)),
+		command(versionOfRemotes, nodesOnly, withChange(mirrors.advance)),
+	},
+	ranges: []keyRange{
+		{rangeMirror, "mirror", restoreKeep}, // continues from the snapshot once the pause has ended
+		{rangeMirrorFailure, "setback", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_CREATE_MIRROR: "mirror.create",
+		metav1.Action_ACTION_REMOVE_MIRROR: "mirror.remove",
+		metav1.Action_ACTION_RUN_MIRROR:    "mirror.run",
+		metav1.Action_ACTION_STEER_MIRROR:  "mirror.steer",
+	},
+}
+
+func mayCreateMirror(t accounts, c *metav1.CreateMirror) error {
+	return t.may(policy.Administer, c.GetRule().GetRepositories())
+}
+
+const (
+	// MaxSetbacks limits the failed tasks that are recorded individually for one mirror.
+	MaxSetbacks = 1000
+	// Limits of the mirrors in the cluster and in one project, and of the size of a rule in bytes.
+	maxMirrors, maxProjectMirrors, maxMirrorBytes = 200, 20, 8 << 10
+)
+
+// mirrors implements the commands for mirrors.
+type mirrors struct{ *change }
+
+func mirrorCursor(name string) []byte { return cursorKey("", "mirror "+name) }
+
+func mirrorFailureKey(name string, task *metav1.MirrorTask) []byte {
+	return addName(addName(nameKey(nil, rangeMirrorFailure, name), task.GetRepository()), task.GetReference())
+}
+
+func badMirror(format string, args ...any) error {
+	return invalid(metav1.Noun_NOUN_MIRROR, format, args...)
+}
+
+func checkMirrorRule(r *metav1.MirrorRule) error {
+	if proto.Size(r) > maxMirrorBytes {
+		return tooLarge(metav1.Noun_NOUN_MIRROR, "mirror: has more than %d bytes with its patterns", maxMirrorBytes)
+	}
+	_, err := policy.NewRename(r.GetRepositories(), r.GetRemoteRepositories())
+	for _, pattern := range slices.Concat(r.GetTags(), r.GetExceptTags()) {
+		err = cmp.Or(err, policy.CheckTagPattern(pattern))
+	}
+	switch requests := r.GetRequestsPerSecond(); {
+	case err != nil:
+		return badMirror("%v", err)
+	case r.GetPull() && r.GetEvents():
+		return badMirror("a pull mirror cannot follow events, because other registries have no event feed: give it a schedule")
+	case r.GetDeletes() && !r.GetEvents():
+		return badMirror("deletions are replicated only from events, so they need a push mirror that follows events")
+	case r.GetOverwrite() < 0 || r.GetOverwrite() > metav1.Overwrite_OVERWRITE_NEVER:
+		return badMirror("overwrite: got %d, expected older, always or never", r.GetOverwrite())
+	case r.GetBytesPerSecond() != 0 && r.GetBytesPerSecond() < 1<<10:
+		return badMirror("bandwidth: got %d bytes a second, expected at least 1 KiB", r.GetBytesPerSecond())
+	case requests != 0 && !(requests >= 1 && requests <= 1e6): // also NaN
+		return badMirror("requests a second: got %v, expected 1 to a million", requests)
+	}
+	return nil
+}
+
+// checkNew validates a new mirror. A project may use only its own names and the remotes that are available to it.
+func (t mirrors) checkNew(name string, r *metav1.MirrorRule) error {
+	if err := checkMirrorRule(r); err != nil {
+		return err
+	}
+	prefix, project := "", ""
+	if r.GetRepositories() != policy.Everything {
+		project, _, _ = strings.Cut(r.GetRepositories(), "/")
+		prefix = project + "/"
+	}
+	switch own, ok := strings.CutPrefix(name, prefix); {
+	case !ok || ParseTag(own) != nil:
+		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
+	case t.mirror(name) != nil:
+		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
+	case len(t.mirrorsUnder("")) >= maxMirrors, prefix != "" && len(t.mirrorsUnder(prefix)) >= maxProjectMirrors:
+		return tooLarge(metav1.Noun_NOUN_MIRROR, "a project may have %d mirrors, and the cluster %d: delete one", maxProjectMirrors, maxMirrors)
+	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
+	}
+	if p := t.proxyOf(r.GetRepositories()); p != nil {
+		return conflict(metav1.Noun_NOUN_MIRROR, "%s is the pull-through cache %s: a mirror cannot write to it or copy from it", r.GetRepositories(), p.GetRepositories())
+	}
+	if err := t.mayUseRemote(r.GetRemote(), project); err != nil {
+		return err
+	}
+	if !r.GetPull() && !strings.HasPrefix(r.GetRemote(), prefix) && !t.rights.Allows(policy.Administer, policy.Everything) {
+		// The remote's credentials can write wherever the cluster's own mirrors can.
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR,
+			"remote %s belongs to the cluster, so only an admin of ** can push with its credentials: create a remote %sNAME with your own", r.GetRemote(), prefix)
+	}
+	return nil
+}
+
+func (t mirrors) create(c *metav1.CreateMirror) (*metav1.Result, error) {
+	if err := t.checkNew(c.GetName(), c.GetRule()); err != nil {
+		return nil, err
+	}
+	m := &metav1.Mirror{Name: c.GetName(), Rule: c.GetRule(), Paused: c.GetPaused(), Created: t.stamp(), Maker: webhooks(t).creator(), Revision: t.index}
+	t.save(m)
+	if m.GetRule().GetEvents() {
+		t.put(mirrorCursor(m.GetName()), &metav1.Cursor{Index: t.index, N: t.events})
+	}
+	t.useRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
+	t.emitEvent(metav1.Action_ACTION_CREATE_MIRROR, m, " "+MirrorRoute(m.GetRule()))
+	return nil, nil
+}
+
+// MirrorRoute describes the source and destination of a mirror rule. The text is stored in events, so it must not change.
+func MirrorRoute(r *metav1.MirrorRule) string {
+	here, there := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
+	switch {
+	case r.GetPull():
+		return there + " to " + here
+	case r.GetDeletes():
+		return here + " to " + there + " with deletions"
+	}
+	return here + " to " + there
+}
+
+func (t mirrors) save(m *metav1.Mirror) { t.put(nameKey(nil, rangeMirror, m.GetName()), m) }
+
+func (t mirrors) emitEvent(action metav1.Action, m *metav1.Mirror, more string) {
+	t.event(&metav1.Event{Action: action, Repository: m.GetRule().GetRepositories(), Subject: m.GetName() + more})
+}
+
+func (t mirrors) remove(c *metav1.RemoveMirror) (*metav1.Result, error) {
+	m, err := t.ownMirror(t.rights, c.GetName())
+	if err != nil {
+		return nil, err
+	}
+	t.clearFailures(m)
+	t.del(mirrorCursor(m.GetName()))
+	t.del(nameKey(nil, rangeMirror, m.GetName()))
+	t.releaseRemote(m.GetRule().GetRemote(), "mirror "+m.GetName())
+	t.emitEvent(metav1.Action_ACTION_REMOVE_MIRROR, m, "")
+	return nil, nil
+}
+
+func (t mirrors) clearFailures(m *metav1.Mirror) {
+	for _, s := range t.mirrorFailures(m.GetName()) {
+		t.del(mirrorFailureKey(m.GetName(), s.GetTask()))
+	}
+	if m.Setbacks, m.Revision = 0, t.index; m.GetProgress() != nil {
+		m.Progress.Owed = 0
+	}
+}
+
+// disableCreatedBy permanently stops the mirrors that a deleted subject created.
+func (t mirrors) disableCreatedBy(subject string) {
+	for _, m := range t.mirrorsUnder("") {
+		if m.GetMaker().GetSubject() == subject {
+			m.Maker.Gone = true
+			t.save(m)
+		}
+	}
+}
+
+func (t mirrors) control(c *metav1.SteerMirror) (*metav1.Result, error) {
+	m, err := t.ownMirror(t.rights, c.GetName())
+	if err != nil {
+		return nil, err
+	}
+	had := m.GetSetbacks()
+	switch c.GetSteering() {
+	case metav1.Steering_STEERING_RUN:
+		if err := t.access().checkMirrorRunnable(m); err != nil {
+			return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "mirror %s: %v", m.GetName(), err)
+		}
+		m.Asked = t.stamp()
+		t.emitEvent(metav1.Action_ACTION_RUN_MIRROR, m, "")
+	case metav1.Steering_STEERING_PAUSE:
+		m.Paused = true
+		t.emitEvent(metav1.Action_ACTION_STEER_MIRROR, m, " paused")
+	case metav1.Steering_STEERING_RESUME:
+		m.Paused = false
+		t.emitEvent(metav1.Action_ACTION_STEER_MIRROR, m, " resumed")
+	case metav1.Steering_STEERING_FORGET:
+		t.clearFailures(m)
+		t.emitEvent(metav1.Action_ACTION_STEER_MIRROR, m, " failures forgotten")
+	default:
+		return nil, badMirror("mirror action: got %d, expected run, pause, resume or forget", c.GetSteering())
+	}
+	t.save(m)
+	return countResult(int64(had-m.GetSetbacks()), false), nil
+}
+
+// advance records a mirror's progress. It moves the cursor atomically with the rows of completed and failed tasks, so
+// that a leader change loses no task.
+func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
+	m := t.mirror(c.GetName())
+	if m == nil || m.GetRevision() != c.GetRevision() {
+		return nil, conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: has changed since revision %d", clip(c.GetName()), c.GetRevision())
+	}
+	if err := checkLength("tasks", len(c.GetDone())+len(c.GetSetbacks())); err != nil {
+		return nil, err
+	}
+	for _, task := range c.GetDone() {
+		if key := mirrorFailureKey(m.GetName(), task); t.has(key) {
+			t.del(key)
+			m.Setbacks--
+		}
+	}
+	m.Progress, m.Revision = cmp.Or(proto.CloneOf(c.GetProgress()), &metav1.MirrorProgress{}), t.index
+	for _, s := range c.GetSetbacks() {
+		switch key := mirrorFailureKey(m.GetName(), s.GetTask()); {
+		case t.has(key):
+			t.put(key, s)
+		case m.GetSetbacks() < MaxSetbacks:
+			t.put(key, s)
+			m.Setbacks++
+		case m.GetProgress().GetOwed() == 0:
+			m.Progress.Owed = t.wall + hour
+		}
+	}
+	was := &metav1.Cursor{}
+	if to := c.GetCursor(); t.read(mirrorCursor(m.GetName()), was) && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(was)) > 0 {
+		t.put(mirrorCursor(m.GetName()), to)
+	}
+	t.save(m)
+	return nil, nil
+}
+
+// checkScope rejects a mirror's write outside its repositories, or after the mirror was deleted, paused or stopped.
+func (t mirrors) checkScope(c *metav1.Command, repository string) error {
+	name := t.env.GetMirror()
+	if name == "" || repository == "" {
+		return nil
+	}
+	m := t.mirror(name)
+	own := []string{m.GetRule().GetRepositories()}
+	if !m.GetRule().GetPull() || !policy.Covers(own, repository) || !policy.Covers(own, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
+	}
+	return t.access().checkMirrorRunnable(m)
+}

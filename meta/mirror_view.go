@@ -1,0 +1,123 @@
+package meta
+
+import (
+	"fmt"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Mirrors reads mirrors and their progress. It is valid until its View is closed.
+type Mirrors struct{ v *View }
+
+// Mirrors returns the mirrors of the view.
+func (v *View) Mirrors() Mirrors { return Mirrors{v} }
+
+// All returns all mirrors, sorted by name.
+func (m Mirrors) All() ([]*metav1.Mirror, error) { return m.v.mirrorsUnder(""), m.v.err }
+
+// Named returns a mirror, or nil if it does not exist.
+func (m Mirrors) Named(name string) (*metav1.Mirror, error) { return m.v.mirror(name), m.v.err }
+
+// Own returns a mirror if the caller administers its repositories, and otherwise KIND_UNKNOWN.
+func (m Mirrors) Own(rights policy.Rights, name string) (*metav1.Mirror, error) {
+	return m.v.ownMirror(rights, name)
+}
+
+// Cursor returns the position of the last event that a mirror has processed.
+func (m Mirrors) Cursor(name string) (EventCursor, error) {
+	row := &metav1.Cursor{}
+	m.v.read(mirrorCursor(name), row)
+	return positionOf(row), m.v.err
+}
+
+// Setbacks returns the failed tasks of a mirror, sorted by repository and reference.
+func (m Mirrors) Setbacks(name string) ([]*metav1.Setback, error) {
+	return m.v.mirrorFailures(name), m.v.err
+}
+
+// HasSetback reports whether a mirror has a failed task for a tag.
+func (m Mirrors) HasSetback(name, repository, tag string) bool {
+	return m.v.has(mirrorFailureKey(name, &metav1.MirrorTask{Repository: repository, Reference: tag}))
+}
+
+// Takes reports whether a mirror covers a repository. It never covers a pull-through cache, which may lack platforms and
+// layers.
+func (m Mirrors) Takes(row *metav1.Mirror, repository string) bool {
+	return policy.Covers([]string{row.GetRule().GetRepositories()}, repository) && !isCached(m.v.repository(repository))
+}
+
+// Repositories lists at most n repositories that a mirror with a wildcard pattern covers, starting after the given name.
+// It includes repositories that are being deleted or restored.
+func (m Mirrors) Repositories(row *metav1.Mirror, after string, n int) (names []string, more bool, err error) {
+	begin, _, _ := strings.Cut(row.GetRule().GetRepositories(), "*")
+	return list(&m.v.rows, append(prefixKey(nil, rangeRepository), begin...), afterName(prefixKey(nil, rangeRepository), after), n, func(rest, _ []byte) (string, bool) {
+		name := strings.TrimSuffix(begin+string(rest), "\x00")
+		return name, m.Takes(row, name)
+	})
+}
+
+// OnceNamed reports whether a digest is among the last thousand former values of a tag.
+func (m Mirrors) OnceNamed(repository, tag string, d Digest) (bool, error) {
+	values, _, err := m.v.History().Values(m.v.life(repository), tag, nil, maxStep)
+	return slices.ContainsFunc(values, func(v Value) bool { return Digest(v.GetDigest()) == d }), err
+}
+
+// Halted returns nil if a mirror may run. It returns KIND_PRECONDITION while the mirror or the cluster is paused, and
+// KIND_DENIED while its creator lacks the permission to create it.
+func (m Mirrors) Halted(row *metav1.Mirror) error { return m.v.Access().checkMirrorRunnable(row) }
+
+// AskedFor reports whether an event is a tag deletion that a user requested, as opposed to one by retention, eviction,
+// garbage collection or a restore.
+func AskedFor(e *metav1.Event) bool {
+	permanent := commandState{cause: &metav1.Cause{ForEver: true}}.eventSubject()
+	return e.GetAction() == metav1.Action_ACTION_DELETE_TAG && e.GetMethod() != "system" && (e.GetSubject() == "" || e.GetSubject() == permanent)
+}
+
+func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
+	rights, ended := a.creatorRights(m.GetMaker(), m.GetRule().GetRepositories())
+	if owners := RemoteOwners(m.GetRule().GetRemote()); ended == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
+		ended = fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
+	}
+	switch {
+	case paused(a.system):
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
+	case m.GetPaused():
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "it is paused until you run `pontoon mirror resume %s`", m.GetName())
+	case ended != nil:
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "its creator no longer has the required permissions: %s", strings.TrimPrefix(ended.Error(), "authentication required: "))
+	}
+	return a.r.err
+}
+
+func (r *rows) mirror(name string) *metav1.Mirror {
+	if row := (&metav1.Mirror{}); r.read(nameKey(nil, rangeMirror, name), row) {
+		return row
+	}
+	return nil
+}
+
+func (r *rows) ownMirror(rights policy.Rights, name string) (*metav1.Mirror, error) {
+	if m := r.mirror(name); r.err != nil || m != nil && rights.Allows(policy.Administer, m.GetRule().GetRepositories()) {
+		return m, r.err
+	}
+	return nil, unknown(metav1.Noun_NOUN_MIRROR, "mirror %.80q: not found in your projects: see `pontoon mirror list`", name)
+}
+
+func (r *rows) mirrorsUnder(prefix string) (all []*metav1.Mirror) {
+	r.scan(append(prefixKey(nil, rangeMirror), prefix...), nil, func(k, value []byte) bool {
+		all = append(all, &metav1.Mirror{})
+		return r.decode(k, value, all[len(all)-1])
+	})
+	return all
+}
+
+func (r *rows) mirrorFailures(name string) (all []*metav1.Setback) {
+	r.scan(nameKey(nil, rangeMirrorFailure, name), nil, func(k, value []byte) bool {
+		all = append(all, &metav1.Setback{})
+		return r.decode(k, value, all[len(all)-1])
+	})
+	return all
+}

@@ -1,0 +1,318 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"regexp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	rangeProxy     byte = 0x68 // name prefix, with its slash -> Proxy
+	rangeNamespace byte = 0x69 // name registry -> ProxyNamespace
+)
+
+// proxyFeature declares the commands, key ranges and events of pull-through caches.
+var proxyFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, maySetProxy, withChange(proxies.set)),
+		command(versionOfRemotes, adminOfRepositories, withChange(proxies.remove)),
+		command(versionOfRemotes, nodesOnly, (*txn).followUpstream, changesRepository, checksQuota),
+		command(versionOfRemotes, nodesOnly, (*txn).evictImage, changesRepository),
+	},
+	ranges: []keyRange{
+		{rangeProxy, "proxy", restoreKeep},
+		{rangeNamespace, "namespace", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_SET_PROXY:    "proxy.set",
+		metav1.Action_ACTION_REMOVE_PROXY: "proxy.remove",
+	},
+}
+
+func maySetProxy(t accounts, c *metav1.SetProxy) error {
+	return t.may(policy.Administer, c.GetProxy().GetRepositories())
+}
+
+// A proxy (pull-through cache) fills the repositories under a prefix from another registry. Such a repository has its own
+// kind from its creation. Only Fetcher adds content to it, and Fetcher adds content to no other repository. Everything in
+// it was therefore fetched, and can be fetched again (META-16).
+
+const (
+	maxProxies, maxProjectProxies = 200, 20
+	// maxProxyEntries limits the allowed patterns and the namespaces of one proxy.
+	maxProxyEntries = 100
+	// MaxProxyTime limits the durations in a proxy's configuration, in nanoseconds.
+	MaxProxyTime = 3650 * units.Day
+)
+
+// registryHost matches a registry's host and port as they appear in image references.
+var registryHost = regexp.MustCompile(`^([a-z0-9]([a-z0-9.-]*[a-z0-9])?|\[[0-9a-f:]+\])(:[0-9]{1,5})?$`)
+
+// Fetcher returns the actor under which pull-through caches write.
+func Fetcher() *metav1.Actor { return &metav1.Actor{Name: "system:proxy", Method: "system"} }
+
+func (t *change) fetching() bool {
+	a := t.env.GetActor()
+	return a.GetMethod() == "system" && a.GetName() == "system:proxy"
+}
+
+func isCached(row *metav1.Repository) bool {
+	return row.GetKind() == metav1.RepositoryKind_REPOSITORY_KIND_PROXY
+}
+
+// proxyPrefix returns the prefix of the repository names that a proxy's pattern matches.
+func proxyPrefix(pattern string) string { return strings.TrimSuffix(pattern, policy.Everything) }
+
+func (r *rows) proxyAt(prefix string) *metav1.Proxy {
+	return lookup[metav1.Proxy](r, nameKey(r.key[:0], rangeProxy, prefix))
+}
+
+// proxyOf returns the proxy with the longest prefix that matches a repository, or nil if there is none.
+func (r *rows) proxyOf(repository string) *metav1.Proxy {
+	for end := len(repository); end >= 0; {
+		end = strings.LastIndexByte(repository[:end], '/')
+		if p := r.proxyAt(repository[:end+1]); p != nil {
+			return p
+		}
+	}
+	return nil
+}
+
+func (r *rows) proxiesUnder(prefix string) (all []*metav1.Proxy) {
+	r.scan(append(prefixKey(nil, rangeProxy), prefix...), nil, func(k, value []byte) bool {
+		all = append(all, &metav1.Proxy{})
+		return r.decode(k, value, all[len(all)-1])
+	})
+	return all
+}
+
+// repositoriesUnder calls fn for each repository whose name starts with prefix, until fn returns false.
+func (r *rows) repositoriesUnder(prefix string, fn func(name string, row *metav1.Repository) bool) {
+	r.scan(append(prefixKey(nil, rangeRepository), prefix...), nil, func(k, value []byte) bool {
+		name, _ := cutName(k[1:])
+		row := &metav1.Repository{}
+		return r.decode(k, value, row) && fn(name, row)
+	})
+}
+
+// checkProxyOrPush rejects a command that would mix fetched and pushed content in one repository (META-16).
+func (t *change) checkProxyOrPush(c *metav1.Command, repository string) error {
+	if _, ok := c.GetKind().(*metav1.Command_DeleteRepository); ok {
+		if t.fetching() && (!isCached(t.repository(repository)) || t.repository(repository).GetManifests() > 0) {
+			return conflict(metav1.Noun_NOUN_PROXY, "repository %s: was not emptied by cache eviction", clip(repository))
+		}
+		return nil
+	}
+	if repository == "" || t.system.GetVersion() < versionOfRemotes {
+		return nil
+	}
+	row := t.repository(repository)
+	var p *metav1.Proxy
+	if row == nil || isCached(row) {
+		p = t.proxyOf(repository)
+	}
+	switch {
+	case t.fetching() && p == nil:
+		return conflict(metav1.Noun_NOUN_PROXY, "repository %s: is not a pull-through cache", clip(repository))
+	case t.fetching():
+		return nil
+	case p != nil:
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"%s is in the pull-through cache %s, which does not accept pushes: push to its upstream, or to a repository outside the cache", clip(repository), p.GetRepositories())
+	case isCached(row):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY,
+			"%s holds cached images, and does not accept pushes: delete the repository first", clip(repository))
+	}
+	return nil
+}
+
+// checkProxyAllows rejects a mount or promotion from a cached repository that its proxy no longer allows, so that the
+// content cannot be read through another repository.
+func (t *change) checkProxyAllows(c *metav1.Command) error {
+	source := cmp.Or(c.GetMountBlob().GetFrom(), c.GetPromoteContent().GetFrom())
+	if source == "" || t.system.GetVersion() < versionOfRemotes {
+		return nil
+	}
+	_, err := t.proxied(source)
+	if err != nil && c.GetMountBlob() != nil { // the client then falls back to an upload
+		return unknown(metav1.Noun_NOUN_BLOB, "%v", err)
+	}
+	return err
+}
+
+// CheckProxy validates a proxy's configuration, independently of the state.
+func CheckProxy(p *metav1.Proxy) error {
+	bad := func(format string, args ...any) error { return invalid(metav1.Noun_NOUN_PROXY, format, args...) }
+	pattern := p.GetRepositories()
+	if prefix, ok := strings.CutSuffix(pattern, "/**"); pattern != policy.Everything && (!ok || ParseRepository(prefix) != nil || len(pattern) > maxName) {
+		return bad("repositories of a proxy: got %q, expected all below a prefix, such as hub/**, or **", clip(pattern))
+	}
+	if p.GetUpstream() != "" && ParseRepository(p.GetUpstream()) != nil {
+		return bad("upstream: got %q, expected a prefix of the upstream's repository names, such as library", clip(p.GetUpstream()))
+	}
+	if n := len(p.GetAllow()); n == 0 || n > maxProxyEntries {
+		return bad("allow: got %d patterns, expected 1 to %d patterns of upstream repositories that may be fetched; ** allows all", n, maxProxyEntries)
+	}
+	for _, allowed := range p.GetAllow() {
+		if err := policy.CheckPattern(allowed); err != nil {
+			return bad("allow: %v", err)
+		}
+	}
+	if n := len(p.GetNamespaces()); n > maxProxyEntries {
+		return bad("namespaces: got %d, at most %d are accepted", n, maxProxyEntries)
+	}
+	for _, ns := range p.GetNamespaces() {
+		if len(ns) > maxName || !registryHost.MatchString(ns) {
+			return bad("namespaces: got %q, expected a registry host in lower case, such as docker.io or registry.example.com:5000", clip(ns))
+		}
+	}
+	switch times := []int64{p.GetFresh(), p.GetStale(), p.GetKeep()}; {
+	case slices.Min(times) < 0 || slices.Max(times) > MaxProxyTime:
+		return bad("tag TTL, max stale and keep: expected durations from 0 to %s", units.Duration(MaxProxyTime))
+	case p.GetStale() > 0 && p.GetStale() < p.GetFresh():
+		return bad("max stale: got %s, expected 0 or at least the tag TTL, %s: both count from the upstream's last response", units.Duration(p.GetStale()), units.Duration(p.GetFresh()))
+	case p.GetSize() < 0 || p.GetSize() > maxLimit:
+		return bad("size: expected bytes from 0, which is no limit, to 2^60")
+	}
+	return nil
+}
+
+// proxies implements the commands that create, change and delete proxies.
+type proxies struct{ *change }
+
+func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
+	if err := CheckProxy(c.GetProxy()); err != nil {
+		return nil, err
+	}
+	p := proto.CloneOf(c.GetProxy())
+	old := t.proxyAt(proxyPrefix(p.GetRepositories()))
+	switch now := old.GetSet().GetIndex(); {
+	case c.GetRevision() == 0 && old != nil:
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: already exists: change it with `pontoon proxy update '%[1]s'` and the flags to change", p.GetRepositories())
+	case c.GetRevision() != now:
+		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
+	}
+	if err := t.mayChange(old, p); err != nil {
+		return nil, err
+	}
+	if old == nil {
+		if err := t.checkNew(p.GetRepositories()); err != nil {
+			return nil, err
+		}
+	}
+	t.deleteRows(old)
+	for _, ns := range p.GetNamespaces() {
+		if other := (&metav1.ProxyNamespace{}); t.read(nameKey(nil, rangeNamespace, ns), other) && other.GetRepositories() != p.GetRepositories() {
+			return nil, conflict(metav1.Noun_NOUN_PROXY, "namespace %s: is already used by the proxy %s", ns, other.GetRepositories())
+		}
+		t.put(nameKey(nil, rangeNamespace, ns), &metav1.ProxyNamespace{Repositories: p.GetRepositories()})
+	}
+	if p.GetRemote() != "" {
+		t.useRemote(p.GetRemote(), "proxy "+p.GetRepositories())
+	}
+	p.Set = t.stamp()
+	t.put(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())), p)
+	t.event(&metav1.Event{
+		Action: metav1.Action_ACTION_SET_PROXY, Repository: p.GetRepositories(),
+		Subject: fmt.Sprintf("remote=%s upstream=%s allow=%s ns=%s", p.GetRemote(), p.GetUpstream(), strings.Join(p.GetAllow(), ","), strings.Join(p.GetNamespaces(), ",")),
+	})
+	return nil, nil
+}
+
+// mayChange authorizes the changes that need more than an admin of the proxy's pattern. Either proxy may be nil.
+func (t proxies) mayChange(old, p *metav1.Proxy) error {
+	switch {
+	case old != nil && old.GetRemote() == "" && !t.fetching():
+		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_PROXY, "proxy %s: is defined in the proxy section of the configuration file: change it there", old.GetRepositories())
+	case p != nil && p.GetRemote() == "" && !t.fetching():
+		return invalid(metav1.Noun_NOUN_PROXY, "proxy %s: expected the name of a remote: see `pontoon remote list`", p.GetRepositories())
+	case !slices.Equal(old.GetNamespaces(), p.GetNamespaces()) && !t.rights.Allows(policy.Administer, policy.Everything):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_PROXY, "only an admin of ** can add or remove a namespace, because it affects the pulls of all hosts")
+	case p.GetRemote() == "":
+		return nil
+	}
+	project, _, _ := strings.Cut(proxyPrefix(p.GetRepositories()), "/")
+	return t.mayUseRemote(p.GetRemote(), project)
+}
+
+// checkNew rejects a new proxy that would exceed the limits or cover a repository with pushed content.
+func (t proxies) checkNew(pattern string) (err error) {
+	project, _, _ := strings.Cut(pattern, "/")
+	if len(t.proxiesUnder("")) >= maxProxies || len(t.proxiesUnder(project+"/")) >= maxProjectProxies {
+		return tooLarge(metav1.Noun_NOUN_PROXY, "a project may have %d proxies, and the cluster %d: delete one", maxProjectProxies, maxProxies)
+	}
+	t.repositoriesUnder(proxyPrefix(pattern), func(name string, row *metav1.Repository) bool {
+		if !isCached(row) {
+			err = conflict(metav1.Noun_NOUN_PROXY, "%s includes %s, which has pushed images: give the proxy its own prefix", pattern, name)
+		}
+		return err == nil
+	})
+	return err
+}
+
+// deleteRows deletes the rows of a proxy, which may be nil.
+func (t proxies) deleteRows(p *metav1.Proxy) {
+	if p == nil {
+		return
+	}
+	for _, ns := range p.GetNamespaces() {
+		t.del(nameKey(nil, rangeNamespace, ns))
+	}
+	if p.GetRemote() != "" {
+		t.releaseRemote(p.GetRemote(), "proxy "+p.GetRepositories())
+	}
+	t.del(nameKey(nil, rangeProxy, proxyPrefix(p.GetRepositories())))
+}
+
+func (t proxies) remove(c *metav1.RemoveProxy) (*metav1.Result, error) {
+	old := t.proxyAt(proxyPrefix(c.GetRepositories()))
+	if old == nil || old.GetRepositories() != c.GetRepositories() {
+		return nil, unknown(metav1.Noun_NOUN_PROXY, "no proxy has the pattern %q: see `pontoon proxy list`", clip(c.GetRepositories()))
+	}
+	if err := t.mayChange(old, nil); err != nil {
+		return nil, err
+	}
+	t.deleteRows(old)
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_PROXY, Repository: old.GetRepositories()})
+	return nil, nil
+}
+
+// followUpstream moves or deletes a cached tag to match the upstream. An unchanged tag gets no event and no history
+// entry.
+func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
+	repository, tag, d := c.GetRepository(), c.GetTag(), Digest(c.GetDigest())
+	if err := cmp.Or(t.checkWritable(repository), checkName(metav1.Noun_NOUN_TAG, "tag", tag)); err != nil {
+		return nil, err
+	}
+	row := t.tag(repository, tag)
+	now := Digest(row.GetDigest())
+	if now == d {
+		if row != nil {
+			row.Confirmed = t.wall
+			t.put(tagKey(nil, repository, tag), row)
+		}
+		return nil, nil
+	}
+	if err := t.checkCondition(repository, tag, &metav1.TagCondition{Absent: len(c.GetBefore()) == 0, Digest: c.GetBefore()}); err != nil {
+		return nil, err
+	}
+	if d == "" {
+		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_DELETED}
+		return nil, t.dropTag(repository, tag, now)
+	}
+	if _, err := UnpackDigest(c.GetDigest()); err != nil {
+		return nil, err
+	}
+	if t.manifest(repository, d) == nil {
+		return nil, noManifest(repository, d)
+	}
+	return nil, t.setTag(repository, tag, d)
+}

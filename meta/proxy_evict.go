@@ -1,0 +1,130 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// A pull-through cache evicts whole images: a top-level manifest with its platforms and their attachments. A pull of any
+// of them counts as a use of all. Layers are not evicted directly: garbage collection deletes them when no manifest needs
+// them.
+
+// images groups the manifests of one repository into images.
+type images struct{ repositoryRows }
+
+// members returns a manifest with its existing platforms and attachments.
+func (f images) members(d Digest) []Digest {
+	all := reachable([]Digest{d}, func(d Digest) []Digest {
+		if f.manifest(f.repository, d) == nil {
+			return nil
+		}
+		near := append(f.children(d), f.referrersOf(f.repository, d)...)
+		for _, tag := range tagsOfSubject(d) {
+			near = append(near, Digest(f.tag(f.repository, tag).GetDigest()))
+		}
+		return near
+	})
+	return slices.DeleteFunc(all, func(d Digest) bool { return f.manifest(f.repository, d) == nil })
+}
+
+// isTopLevel reports whether a manifest is an image of its own, and not a platform or attachment of an existing one.
+func (f images) isTopLevel(d Digest, row *metav1.Manifest) bool {
+	if len(f.parents(f.repository, d, 1)) > 0 || len(row.GetSubject()) > 0 && f.manifest(f.repository, Digest(row.GetSubject())) != nil {
+		return false
+	}
+	tags := f.tagsOf(f.repository, d, maxWalk)
+	return len(tags) == 0 || slices.ContainsFunc(tags, func(tag string) bool {
+		subject := SubjectOfTag(tag)
+		return subject == "" || f.manifest(f.repository, subject) == nil || slices.Contains(f.members(d), subject)
+	})
+}
+
+// lastUsed returns the cluster time and log index at which any of the manifests was last fetched or pulled.
+func (f images) lastUsed(family []Digest) (time int64, index uint64) {
+	for _, d := range family {
+		pushed, pulls := f.manifest(f.repository, d).GetPushed(), f.pullRow(d)
+		time, index = max(time, pushed.GetClusterTime(), pulls.GetLastTime()), max(index, pushed.GetIndex(), pulls.GetLastIndex())
+	}
+	return time, index
+}
+
+// evictImage deletes a cached image, after checking that it has not been used since a view selected it.
+func (t *txn) evictImage(c *metav1.EvictImage) (*metav1.Result, error) {
+	repository := c.GetRepository()
+	d, err := UnpackDigest(c.GetDigest())
+	if err := cmp.Or(err, t.checkWritable(repository)); err != nil {
+		return nil, err
+	}
+	f, row := images{repositoryRows{&t.rows, repository}}, t.manifest(repository, d)
+	if row == nil {
+		return nil, noManifest(repository, d)
+	}
+	family := f.members(d)
+	if _, index := f.lastUsed(family); index > c.GetJudged() || !isCached(t.repository(repository)) || !f.isTopLevel(d, row) {
+		return nil, conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: is in use in repository %s", d, repository)
+	}
+	if err := t.guard(repository).DropManifest(d); err != nil {
+		return nil, err
+	}
+	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, ForEver: true} // bypass the trash, which would keep the blobs
+	for _, member := range family {
+		if member != d && len(t.manifest(repository, member).GetSubject()) == 0 {
+			continue // a tagged platform stays, as an image of its own
+		}
+		for _, tag := range t.tagsOf(repository, member, -1) {
+			if err := t.dropTag(repository, tag, member); err != nil {
+				return nil, err
+			}
+		}
+	}
+	t.scheduleDeletion(repository, d)
+	return nil, nil
+}
+
+// FetchedImage describes a cached image for eviction.
+type FetchedImage struct {
+	Digest Digest
+	// Used is the cluster time of the last recorded pull. Unsure is the last time at which a node lost its pull counts,
+	// so the image may have been pulled until then.
+	Used, Unsure int64
+	// Blobs maps each blob that the image needs to its size in bytes.
+	Blobs map[Digest]int64
+	// Kept is true if a pin, a tag protection or a freeze prevents eviction.
+	Kept bool
+}
+
+// Images lists the cached images among the next n manifests of a repository after the given digest. Pass next to
+// continue; it is empty at the end.
+func (p Proxies) Images(repository string, after Digest, n int) (out []FetchedImage, next Digest, err error) {
+	v := p.v
+	manifests, more, err := v.Manifests(repository, after, n)
+	if err != nil {
+		return nil, "", err
+	}
+	f, guard := images{repositoryRows{&v.rows, repository}}, v.Access().Guard(v.rules.For(policy.Identity{}, nil), repository)
+	frozen, lost := v.freeze(repository, v.now()) != nil, v.retentionState().GetPullsLost().GetClusterTime()
+	for _, m := range manifests {
+		if more {
+			next = m.Digest
+		}
+		if !f.isTopLevel(m.Digest, m.Manifest) {
+			continue
+		}
+		family := f.members(m.Digest)
+		image := FetchedImage{Digest: m.Digest, Unsure: lost, Blobs: map[Digest]int64{}, Kept: frozen || guard.DropManifest(m.Digest) != nil}
+		image.Used, _ = f.lastUsed(family)
+		for _, member := range family {
+			row := v.manifest(repository, member)
+			for _, b := range slices.Concat(row.GetBlobs(), row.GetOptionalBlobs(), [][]byte{member.Bytes()}) {
+				if blob := v.blob(Digest(b)); blob != nil && v.has(linkKey(nil, rangeReference, Digest(b), repository, member)) {
+					image.Blobs[Digest(b)] = blob.GetSize()
+				}
+			}
+		}
+		out = append(out, image)
+	}
+	return out, next, v.err
+}

@@ -1,0 +1,190 @@
+package meta
+
+import (
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	rangeRemote     byte = 0x64 // name remote -> Remote
+	rangeRemoteUser byte = 0x65 // name remote, name user -> nothing: a proxy or a mirror that uses the remote
+)
+
+// remoteFeature declares the commands, key ranges and events of remote registries.
+var remoteFeature = feature{
+	commands: []commandSpec{
+		command(versionOfRemotes, mayPutRemote, withChange(remotes.put)),
+		command(versionOfRemotes, mayRemoveRemote, withChange(remotes.remove)),
+		command(versionOfRemotes, nodesOnly, withChange(remotes.reseal)),
+	},
+	ranges: []keyRange{
+		{rangeRemote, "remote", restoreKeep},
+		{rangeRemoteUser, "remote user", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_ADD_REMOTE:    "remote.add",
+		metav1.Action_ACTION_CHANGE_REMOTE: "remote.change",
+		metav1.Action_ACTION_REMOVE_REMOTE: "remote.remove",
+	},
+}
+
+func mayPutRemote(t accounts, c *metav1.PutRemote) error {
+	return t.may(policy.Administer, RemoteOwners(c.GetRemote().GetName()))
+}
+
+func mayRemoveRemote(t accounts, c *metav1.RemoveRemote) error {
+	return t.may(policy.Administer, RemoteOwners(c.GetName()))
+}
+
+const (
+	// Limits of the remotes in the cluster and in one project, and of the size of a remote in bytes.
+	maxRemotes, maxProjectRemotes, maxRemoteBytes = 1000, 20, 32 << 10
+	// maxUsersListed limits the users of a remote that are listed.
+	maxUsersListed = 10
+)
+
+// RemoteOwners returns the repository pattern whose admins own the named remote.
+func RemoteOwners(name string) string {
+	return name[:strings.IndexByte(name, '/')+1] + policy.Everything
+}
+
+// ParseRemoteName validates a remote's name, which is NAME or PROJECT/NAME. The error never quotes a URL, which may
+// contain a password.
+func ParseRemoteName(name string) error {
+	project, own, ok := strings.Cut(name, "/")
+	switch {
+	case strings.ContainsAny(name, ":@"):
+		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got a URL or an image, expected NAME or PROJECT/NAME")
+	case len(name) > maxName, !isComponent(project), ok && !isComponent(own):
+		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got %.80q, expected NAME or PROJECT/NAME, of lower-case letters and digits with . _ or - between them", name)
+	}
+	return nil
+}
+
+// Remote returns a remote, or KIND_UNKNOWN.
+func (v *View) Remote(name string) (*metav1.Remote, error) {
+	if row := v.remote(name); row != nil || v.err != nil {
+		return row, v.err
+	}
+	return nil, noRemote(name)
+}
+
+// Remotes returns all remotes, sorted by name.
+func (v *View) Remotes() (all []*metav1.Remote, err error) {
+	v.scan(prefixKey(nil, rangeRemote), nil, func(k, value []byte) bool {
+		all = append(all, &metav1.Remote{})
+		return v.decode(k, value, all[len(all)-1])
+	})
+	return all, v.err
+}
+
+// RemoteUsers returns the first ten mirrors and proxies that use a remote, such as "mirror team/dr".
+func (v *View) RemoteUsers(name string) ([]string, error) { return v.remoteUsers(name), v.err }
+
+func noRemote(name string) error {
+	return unknown(metav1.Noun_NOUN_REMOTE, "remote %.80q: not found: see `pontoon remote list`", name)
+}
+
+func (r *rows) remote(name string) *metav1.Remote {
+	if row := (&metav1.Remote{}); r.read(nameKey(nil, rangeRemote, name), row) {
+		return row
+	}
+	return nil
+}
+
+func (r *rows) remoteUsers(name string) (users []string) {
+	prefix := nameKey(nil, rangeRemoteUser, name)
+	r.scan(prefix, nil, func(k, _ []byte) bool {
+		user, _ := cutName(k[len(prefix):])
+		users = append(users, user)
+		return len(users) < maxUsersListed
+	})
+	return users
+}
+
+// mayUseRemote checks whether the actor may use a remote for a proxy or mirror of a project, or of the cluster if project
+// is empty. A project's remote can be used only for that project, by any actor, because the project's admins can point it
+// anywhere.
+func (t *change) mayUseRemote(name, project string) error {
+	row, owners := t.remote(name), RemoteOwners(name)
+	switch own := t.rights.Allows(policy.Administer, owners); {
+	case row == nil, !own && !row.GetShared():
+		return noRemote(name)
+	case owners != policy.Everything && owners != project+"/"+policy.Everything:
+		return invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and can be used only for %s: create another remote", name, owners)
+	case project == "" && !own:
+		return noRemote(name)
+	}
+	return nil
+}
+
+// useRemote prevents the deletion of a remote until releaseRemote is called. user is also displayed, as in "mirror
+// team/dr".
+func (t *change) useRemote(name, user string) { t.putEmpty(remoteUserKey(name, user)) }
+
+func (t *change) releaseRemote(name, user string) { t.del(remoteUserKey(name, user)) }
+
+func remoteUserKey(name, user string) []byte {
+	return addName(nameKey(nil, rangeRemoteUser, name), user)
+}
+
+// remotes implements the commands for remotes.
+type remotes struct{ *change }
+
+func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
+	row := &metav1.Remote{}
+	proto.Merge(row, c.GetRemote())
+	name, action := row.GetName(), metav1.Action_ACTION_CHANGE_REMOTE
+	if err := ParseRemoteName(name); err != nil {
+		return nil, err
+	}
+	switch was, owners := t.remote(name), RemoteOwners(name); {
+	case proto.Size(row) > maxRemoteBytes:
+		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
+	case row.GetShared() && owners != policy.Everything:
+		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and only a remote of the cluster can be shared", name)
+	case was != nil && c.GetRevision() == 0:
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
+	case was.GetChanged().GetIndex() != c.GetRevision(), was.GetChanged().GetIndex() == t.index:
+		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
+	case was != nil:
+	case t.count("") >= maxRemotes, owners != policy.Everything && t.count(strings.TrimSuffix(owners, policy.Everything)) >= maxProjectRemotes:
+		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "a project may have %d remotes, and the cluster %d: delete one", maxProjectRemotes, maxRemotes)
+	default:
+		action = metav1.Action_ACTION_ADD_REMOTE
+	}
+	row.Changed = t.stamp()
+	t.change.put(nameKey(nil, rangeRemote, name), row)
+	t.event(&metav1.Event{Action: action, Repository: RemoteOwners(name), Subject: name + " " + clip(row.GetUrl())})
+	return nil, nil
+}
+
+func (t remotes) count(prefix string) (n int) {
+	t.scan(append(prefixKey(nil, rangeRemote), prefix...), nil, func(_, _ []byte) bool { n++; return true })
+	return n
+}
+
+func (t remotes) remove(c *metav1.RemoveRemote) (*metav1.Result, error) {
+	name := c.GetName()
+	if t.remote(name) == nil {
+		return nil, noRemote(name)
+	}
+	if users := t.remoteUsers(name); len(users) > 0 {
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_REMOTE, "remote %s: is used by %s: delete those first", name, strings.Join(users, ", "))
+	}
+	t.del(nameKey(nil, rangeRemote, name))
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_REMOVE_REMOTE, Repository: RemoteOwners(name), Subject: name})
+	return nil, nil
+}
+
+func (t remotes) reseal(c *metav1.ResealRemote) (*metav1.Result, error) {
+	if row := t.remote(c.GetName()); row != nil && row.GetChanged().GetIndex() == c.GetRevision() {
+		row.Sealed = c.GetSealed()
+		t.change.put(nameKey(nil, rangeRemote, row.GetName()), row)
+	}
+	return nil, nil
+}

@@ -1,0 +1,251 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"fmt"
+	"slices"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	rangeRetention      byte = 0x4c // (single row) -> RetentionPolicy
+	rangeRetentionState byte = 0x4d // (single row) -> RetentionState
+	rangeRun            byte = 0x4e // u64 index -> Run
+)
+
+// retentionFeature declares the commands, key ranges and events of tag retention.
+var retentionFeature = feature{
+	commands: []commandSpec{
+		command(versionOfHistory, adminOfAny, withTxn(runs.setRetention)),
+		command(versionOfHistory, adminOfRepositories, withTxn(runs.beginRun)),
+		command(versionOfHistory, adminOfRepository, withTxn(runs.expireTags), ignoresFreeze),
+		command(versionOfHistory, adminOfAny, withTxn(runs.endRun)),
+	},
+	ranges: []keyRange{
+		{rangeRetention, "retention", restoreKeep},
+		{rangeRetentionState, "retention state", restoreRewrite}, // records that pull counts were lost
+		{rangeRun, "run", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_SET_RETENTION:  "retention.set",
+		metav1.Action_ACTION_RUN_RETENTION:  "retention.run",
+		metav1.Action_ACTION_UNDO_RETENTION: "retention.undo",
+	},
+}
+
+const (
+	// runsKept limits the rows of retention runs. An older run can still be undone, because tag history records its ID.
+	runsKept = 1000
+	// MaxWaiting limits the projects that EndRun lists as waiting for approval.
+	MaxWaiting = 100
+	// maxClockJump is how far wall time may drift from cluster time between two runs.
+	maxClockJump = units.Hour
+)
+
+// runs implements the commands of retention. A View evaluates the rules (retention_plan.go), and the command only checks
+// that nothing has changed since (META-14).
+type runs struct{ *txn }
+
+func (r *rows) retentionState() *metav1.RetentionState {
+	row := &metav1.RetentionState{}
+	r.read(prefixKey(nil, rangeRetentionState), row)
+	return row
+}
+
+func (r *rows) retentionPolicy() *metav1.RetentionPolicy {
+	row := &metav1.RetentionPolicy{}
+	r.read(prefixKey(nil, rangeRetention), row)
+	return row
+}
+
+func eraOf(incarnation uint64, clock, wall int64) *metav1.Era {
+	return &metav1.Era{Incarnation: incarnation, ClockOffset: wall - clock}
+}
+
+func (t runs) era() *metav1.Era { return eraOf(t.system.GetIncarnation(), t.clock, t.wall) }
+
+// describeDisruption describes the restore, recovery or clock jump between two eras, or returns "" if there was none.
+func describeDisruption(then, now *metav1.Era) string {
+	if then.GetIncarnation() != now.GetIncarnation() {
+		return "the cluster was restored or recovered"
+	}
+	if jump := now.GetClockOffset() - then.GetClockOffset(); max(jump, -jump) > maxClockJump {
+		return "the clock jumped, or the cluster was stopped, for " + units.Duration(max(jump, -jump))
+	}
+	return ""
+}
+
+// checkSchedulable rejects scheduled runs after a disruption, when ages, pull times and pins may not be what users
+// expect.
+func checkSchedulable(system *metav1.System, s *metav1.RetentionState, now *metav1.Era) error {
+	if paused(system) {
+		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the cluster was restored: scheduled retention is paused until you run `pontoon cluster resume`")
+	}
+	reason := describeDisruption(eraOf(s.GetIncarnation(), s.GetTrusted().GetClusterTime(), s.GetTrusted().GetWallTime()), now)
+	if s.GetTrusted() == nil || reason == "" {
+		return nil
+	}
+	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "%s: retention is paused until an admin of ** runs `pontoon retention run`", reason)
+}
+
+func checkRulesRevision(now, seen uint64) error {
+	if now == seen {
+		return nil
+	}
+	return conflict(metav1.Noun_NOUN_RETENTION, "the retention rules have changed to revision %d since revision %d: try again", now, seen)
+}
+
+// setRetention stores a new revision of the retention policy. The result's count is 1, or 0 if nothing changed.
+func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
+	s, now := t.retentionState(), t.retentionPolicy()
+	next, err := retention.Replace(now, c.GetPolicy(), t.rights)
+	if err := cmp.Or(checkRulesRevision(s.GetRevision(), c.GetRevision()), fromPolicyError(t.rights, err)); err != nil {
+		return nil, err
+	}
+	if proto.Equal(now, next) {
+		return countResult(0, false), nil
+	}
+	if s.Revision, s.Set = s.GetRevision()+1, t.stamp(); s.GetTrusted() == nil {
+		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
+	}
+	if next.GetSchedule() != now.GetSchedule() {
+		s.Schedule, s.Scheduled, s.Waiting = next.GetSchedule(), t.stamp(), nil
+	}
+	t.put(prefixKey(nil, rangeRetention), next)
+	t.put(prefixKey(nil, rangeRetentionState), s)
+	patterns := []string{""}
+	if t.system.GetVersion() >= versionOfSafeguards {
+		patterns = changedPatterns(now, next)
+	}
+	for _, pattern := range patterns {
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
+	}
+	return countResult(1, false), nil
+}
+
+func (t runs) beginRun(c *metav1.BeginRun) (*metav1.Result, error) {
+	s, scope := t.retentionState(), c.GetRepositories()
+	if err := policy.CheckPattern(scope); err != nil {
+		return nil, fromPolicyError(t.rights, err)
+	}
+	if from := t.system.GetRestored(); from != nil && c.GetPlanned() < from.GetIndex()+restoreIndexes {
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before the cluster was restored: create a new plan")
+	}
+	if reason := describeDisruption(c.GetEra(), t.era()); reason != "" && c.GetEra() != nil {
+		return nil, Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "the plan was made before %s: create a new plan", reason)
+	}
+	if err := checkSchedulable(t.system, s, t.era()); err != nil && c.GetScheduled() {
+		return nil, err
+	}
+	if t.has(indexKey(nil, rangeRun, t.index)) {
+		return nil, conflict(metav1.Noun_NOUN_RETENTION, "another run began at the same instant: try again")
+	}
+	if scope == policy.Everything && !c.GetOnce() {
+		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
+	}
+	if !c.GetScheduled() && !c.GetOnce() {
+		s.Waiting = slices.DeleteFunc(s.Waiting, func(project string) bool { return policy.Covers([]string{scope}, project+"/**") })
+	}
+	if s.Runs++; s.GetRuns() > runsKept {
+		t.del(t.first(prefixKey(nil, rangeRun), prefixKey(nil, rangeRun+1)))
+		s.Runs--
+	}
+	t.put(prefixKey(nil, rangeRetentionState), s)
+	t.put(indexKey(nil, rangeRun, t.index), &metav1.Run{Begun: t.stamp(), Scheduled: c.GetScheduled(), Repositories: scope})
+	t.event(&metav1.Event{Action: metav1.Action_ACTION_RUN_RETENTION, Subject: scope})
+	return nil, nil
+}
+
+// run returns a run if the actor administers its repositories, and otherwise KIND_UNKNOWN.
+func (t runs) run(id uint64) (*metav1.Run, error) {
+	row := &metav1.Run{}
+	if !t.read(indexKey(nil, rangeRun, id), row) || !t.rights.Allows(policy.Administer, row.GetRepositories()) {
+		return nil, unknown(metav1.Noun_NOUN_RETENTION, "run %d: not found in your projects", id)
+	}
+	return row, nil
+}
+
+func (t runs) endRun(c *metav1.EndRun) (*metav1.Result, error) {
+	row, err := t.run(c.GetRun())
+	if err != nil {
+		return nil, err
+	}
+	if s := t.retentionState(); row.GetScheduled() && row.GetEnded() == nil {
+		s.Scheduled, s.Waiting = t.stamp(), c.GetWaiting()[:min(len(c.GetWaiting()), MaxWaiting)]
+		t.put(prefixKey(nil, rangeRetentionState), s)
+	}
+	if row.Ended = cmp.Or(row.GetEnded(), t.stamp()); c.GetUndone() {
+		row.Undone = t.stamp()
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_UNDO_RETENTION, Subject: fmt.Sprint(c.GetRun())})
+	}
+	t.put(indexKey(nil, rangeRun, c.GetRun()), row)
+	return nil, nil
+}
+
+// expireTags deletes the tags that a run selected. The result counts them and lists those that it skipped.
+func (t runs) expireTags(c *metav1.ExpireTags) (*metav1.Result, error) {
+	repository, s := c.GetRepository(), t.retentionState()
+	row, err := t.run(c.GetRun())
+	if err := cmp.Or(err, checkLength("tags", len(c.GetTags())), checkRulesRevision(s.GetRevision(), c.GetRevision())); err != nil {
+		return nil, err
+	}
+	if row.GetEnded() != nil || !policy.Covers([]string{row.GetRepositories()}, repository) {
+		return nil, conflict(metav1.Noun_NOUN_RETENTION, "run %d: has ended, or does not apply to %s", c.GetRun(), clip(repository))
+	}
+	if err := checkSchedulable(t.system, s, t.era()); err != nil && row.GetScheduled() {
+		return nil, err
+	}
+	result := countResult(0, false)
+	count := result.GetCount()
+	for _, v := range c.GetTags() {
+		if t.expireReplaced(c, v) {
+			count.Rows++
+			continue
+		}
+		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_RETENTION, Run: c.GetRun(), Rule: v.GetRule()}
+		if d := Digest(v.GetDigest()); t.unchangedSincePlan(c, v, s) && t.dropTag(repository, v.GetTag(), d) == nil {
+			t.startGrace(repository, d)
+			t.scheduleDeletion(repository, d)
+			count.Rows++
+		} else {
+			count.Spared = append(count.Spared, v.GetTag())
+		}
+	}
+	row.Removed += count.GetRows()
+	t.put(indexKey(nil, rangeRun, c.GetRun()), row)
+	return result, nil
+}
+
+// unchangedSincePlan reports whether nothing has happened to a tag that could change the decision to delete it. Pins are
+// checked by dropTag.
+func (t runs) unchangedSincePlan(c *metav1.ExpireTags, v *metav1.TagValue, s *metav1.RetentionState) bool {
+	repository := c.GetRepository()
+	row := t.tag(repository, v.GetTag())
+	if row == nil || row.GetRevision() != v.GetRevision() || !bytes.Equal(row.GetDigest(), v.GetDigest()) ||
+		t.checkWritable(repository) != nil || t.freeze(repository, t.now()) != nil || deletionProtection(t.rules, repository, v.GetTag()) != "" {
+		return false
+	}
+	if !v.GetUnpulled() {
+		return true
+	}
+	_, pulled := lastPull(repositoryRows{&t.rows, repository}, Digest(v.GetDigest()), s.GetPullsLost())
+	return pulled <= c.GetJudged()
+}
+
+// deletionProtection returns the name of a protection that forbids deleting a tag, ignoring the subjects that it exempts,
+// or "".
+func deletionProtection(rules *policy.Rules, repository, tag string) string {
+	for _, p := range rules.Protections(repository, tag) {
+		if len(p.GetDelete()) > 0 {
+			return p.GetName()
+		}
+	}
+	return ""
+}

@@ -1,0 +1,181 @@
+package meta
+
+import (
+	"bytes"
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// All repositories share the scan report of a digest. From version 10 on, the SBOMs and VEX statements that are attached to an image
+// are not part of that report. Each repository has its own row with them, which is deleted with the manifest.
+
+const (
+	// MaxStatements limits the vulnerabilities of one report that a repository's VEX statements apply to.
+	MaxStatements = 2000
+	// maxAttachmentBytes limits the encoded row.
+	maxAttachmentBytes = 3 << 19
+)
+
+func attachmentsKey(repository string, d Digest, scanner string) []byte {
+	return addName(inRepository(nil, rangeAttachments, repository, d), scanner)
+}
+
+func (r *rows) attachments(repository string, d Digest, scanner string) *metav1.AttachmentReport {
+	return lookup[metav1.AttachmentReport](r, attachmentsKey(repository, d, scanner))
+}
+
+// IsolatesAttachments reports whether the cluster's version stores attachments for each repository.
+func (v *View) IsolatesAttachments() bool { return v.system.GetVersion() >= versionOfSafeguards }
+
+// Attachments returns a repository's SBOMs and VEX statements for a scan report, or nil if it has none.
+func (v *View) Attachments(repository string, d Digest, scanner string) (*metav1.AttachmentReport, error) {
+	return v.attachments(repository, d, scanner), v.err
+}
+
+func compareFindingNames(a, b *metav1.Finding) int {
+	return cmp.Or(strings.Compare(a.GetId(), b.GetId()), strings.Compare(a.GetPackage(), b.GetPackage()), strings.Compare(a.GetVersion(), b.GetVersion()))
+}
+
+// WithStatement returns the VEX statement of a repository for a vulnerability, or the vulnerability itself if there is none. Only
+// the result's Vex and VexHonoured are meaningful.
+func WithStatement(a *metav1.AttachmentReport, f *metav1.Finding) *metav1.Finding {
+	if i, found := slices.BinarySearchFunc(a.GetStatements(), f, compareFindingNames); found {
+		return a.GetStatements()[i]
+	}
+	return f
+}
+
+// suppressed reports whether a trusted VEX statement in the repository applies to a vulnerability.
+func (j *evaluator) suppressed(platform Digest, scanner string, f *metav1.Finding) bool {
+	if j.system.GetVersion() < versionOfSafeguards {
+		return false
+	}
+	key := string(platform) + scanner
+	if _, read := j.statements[key]; !read {
+		if j.statements == nil {
+			j.statements = map[string]*metav1.AttachmentReport{}
+		}
+		j.statements[key] = j.attachments(j.repository, platform, scanner)
+	}
+	return WithStatement(j.statements[key], f).GetVexHonoured()
+}
+
+// ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the vulnerabilities that
+// its trusted VEX statements suppress in the counts. It is nil if there is no report.
+func (v *View) ReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
+	report, own := v.report(d, scanner), v.attachments(repository, d, scanner)
+	if report == nil || own == nil {
+		return report, v.err
+	}
+	report = proto.CloneOf(report)
+	report.Documents = own.GetDocuments()
+	for _, f := range own.GetStatements() {
+		if !f.GetVexHonoured() {
+			continue
+		}
+		if counted := v.sharedFinding(d, scanner, f); counted != nil { // a later scan may have dropped or reclassified it
+			countFinding(report, counted, -1)
+			report.Suppressed++
+		}
+	}
+	return report, v.err
+}
+
+// sharedFinding returns the vulnerability of the shared report that a statement applies to, or nil.
+func (r *rows) sharedFinding(d Digest, scanner string, statement *metav1.Finding) *metav1.Finding {
+	class := &metav1.Finding{Fixed: statement.GetFixed()}
+	return lookup[metav1.Finding](r, append(classKey(d, scanner, statement.GetSeverity(), classOf(class)), findingName(statement)...))
+}
+
+// PlanAttachments returns the command that stores a repository's attachments for a scan report, or nil if they are stored already.
+// Beyond MaxStatements, the statements about the least severe vulnerabilities are dropped.
+func (v *View) PlanAttachments(repository string, d Digest, scanner string, a *metav1.AttachmentReport) (*metav1.PutReport, error) {
+	statements := cleanFindings(a.GetStatements())
+	a = &metav1.AttachmentReport{Documents: a.GetDocuments(), Trusted: a.GetTrusted(), Statements: statements[:min(len(statements), MaxStatements)]}
+	for _, f := range a.GetStatements() {
+		f.Title, f.Link = "", ""
+	}
+	slices.SortFunc(a.GetStatements(), compareFindingNames)
+	if old := v.attachments(repository, d, scanner); proto.Equal(a, old) || old == nil && len(a.GetDocuments()) == 0 {
+		return nil, v.err
+	}
+	return &metav1.PutReport{Repository: repository, Digest: d.Bytes(), Scanner: scanner, Attachments: a}, v.err
+}
+
+// putAttachments replaces a repository's attachments. Vulnerabilities that are no longer suppressed are announced as new.
+func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
+	repository, d, scanner, row := c.GetRepository(), Digest(c.GetDigest()), c.GetScanner(), c.GetAttachments()
+	if proto.Size(row) > maxAttachmentBytes || len(row.GetStatements()) > MaxStatements || !slices.IsSortedFunc(row.GetStatements(), compareFindingNames) {
+		return nil, invalid(metav1.Noun_NOUN_SCANNER, "attachments: expected at most %d sorted statements and %d bytes", MaxStatements, maxAttachmentBytes)
+	}
+	var back []*metav1.Finding
+	for _, f := range t.attachments(repository, d, scanner).GetStatements() {
+		if f.GetVexHonoured() && t.sharedFinding(d, scanner, f) != nil {
+			back = append(back, f)
+		}
+	}
+	if len(row.GetDocuments()) == 0 {
+		t.delIfExists(attachmentsKey(repository, d, scanner))
+	} else {
+		t.put(attachmentsKey(repository, d, scanner), row)
+	}
+	slices.SortStableFunc(back, func(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
+	t.announce(repository, d, scanner, back)
+	return countResult(0, false), nil
+}
+
+// announce writes the event for new vulnerabilities, without those that the repository's VEX statements suppress.
+func (t reports) announce(repository string, d Digest, scanner string, found []*metav1.Finding) {
+	var own *metav1.AttachmentReport
+	if t.system.GetVersion() >= versionOfSafeguards {
+		own = t.attachments(repository, d, scanner)
+	}
+	added := &metav1.NewFindings{Scanner: scanner}
+	for _, f := range found {
+		if statement := WithStatement(own, f); statement == f || !statement.GetVexHonoured() {
+			addNewFinding(added, f)
+		}
+	}
+	if added.GetCount() > 0 {
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_NEW_FINDINGS, Repository: repository, After: d.Bytes(), Subject: scanner, Findings: added})
+	}
+}
+
+// promoteAttachments lets the policy of a promotion's target see the VEX statements that come with the image. It keeps the target's
+// row if that has a VEX document which the source lacks, because the document may withdraw a statement.
+func (t reports) promoteAttachments(from, to string, d Digest) {
+	if t.system.GetVersion() < versionOfSafeguards || from == to {
+		return
+	}
+	for _, s := range t.scanners() {
+		row := t.attachments(from, d, s.GetName())
+		onlyInTarget := func(own *metav1.Document) bool {
+			return own.GetKind() == "vex" && !slices.ContainsFunc(row.GetDocuments(), func(other *metav1.Document) bool {
+				return bytes.Equal(own.GetManifest(), other.GetManifest())
+			})
+		}
+		if row.GetTrusted() && appliesTo(s.GetRepositories(), to) && !slices.ContainsFunc(t.attachments(to, d, s.GetName()).GetDocuments(), onlyInTarget) {
+			t.put(attachmentsKey(to, d, s.GetName()), &metav1.AttachmentReport{Documents: row.GetDocuments(), Statements: row.GetStatements()})
+		}
+	}
+}
+
+// deleteAttachments deletes the rows of a manifest that leaves a repository.
+func (t reports) deleteAttachments(repository string, d Digest) {
+	if t.system.GetVersion() < versionOfSafeguards {
+		return
+	}
+	var keys [][]byte
+	t.scan(inRepository(nil, rangeAttachments, repository, d), nil, func(k, _ []byte) bool {
+		keys = append(keys, bytes.Clone(k))
+		return true
+	})
+	for _, key := range keys {
+		t.del(key)
+	}
+}

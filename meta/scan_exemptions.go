@@ -1,0 +1,159 @@
+package meta
+
+import (
+	"cmp"
+	"fmt"
+	"slices"
+	"strings"
+	"unicode"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	"github.com/pontoon-registry/pontoon/meta/units"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// MaxExemption is the longest duration of an exemption, in nanoseconds, so that a forgotten exemption expires.
+	MaxExemption = 400 * units.Day
+	// maxExemptions limits the exemptions of one project, and those for **. Each of these sets is one row.
+	maxExemptions = 500
+)
+
+func exemptionKey(k []byte, pattern string) []byte {
+	first, _, _ := strings.Cut(pattern, "/")
+	return nameKey(k, rangeExemption, first)
+}
+
+// exemptions returns the exemptions in the row for a repository or pattern, sorted by byVulnerability. Some may have
+// expired.
+func (r *rows) exemptions(pattern string) []*metav1.Exemption {
+	return lookup[metav1.Exemptions](r, exemptionKey(r.key[:0], pattern)).GetExemptions()
+}
+
+func byVulnerability(e *metav1.Exemption, id string) int {
+	return strings.Compare(strings.ToUpper(e.GetId()), strings.ToUpper(id))
+}
+
+// stripTitle removes the title that some scanners append to an ID, as in "RHSA-2023:5455: glibc security update".
+func stripTitle(id string) string {
+	id, _, _ = strings.Cut(id, ": ")
+	return id
+}
+
+// ExemptionID returns the ID with which to exempt a vulnerability, for a command that users paste into a shell. It
+// returns the placeholder "ID" if the ID is not safe for that.
+func ExemptionID(id string) string {
+	if id = stripTitle(id); id == "" || strings.Trim(strings.ToLower(id), "abcdefghijklmnopqrstuvwxyz0123456789-_.:") != "" || id[0] == '-' {
+		return "ID"
+	}
+	return id
+}
+
+// exemption returns the exemption among all that covers a vulnerability in a platform of an image, or nil.
+func (j *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, f *metav1.Finding) *metav1.Exemption {
+	id := stripTitle(f.GetId())
+	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
+	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
+		e, only := all[i], Digest(all[i].GetDigest())
+		if j.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, j.repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
+			(only == "" || only == image || only == platform || j.contains(only, platform)) {
+			return e
+		}
+	}
+	return nil
+}
+
+// contains reports whether an index contains a platform. Tag moves before version 10 do not look into nested indexes.
+func (j *evaluator) contains(index, platform Digest) bool {
+	return j.has(childKey(nil, j.repository, platform, index)) || j.strict() && slices.Contains(j.lineage(platform).all, index)
+}
+
+// Exemption returns an exemption that covers a vulnerability in a platform of an image at the wall time now, or nil.
+func (v *View) Exemption(repository string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
+	j := v.evaluator(repository, now)
+	return cmp.Or(j.exemption(v.exemptions(repository), image, platform, f), j.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
+}
+
+// Exemptions lists the exemptions that have not expired at the wall time now, sorted by project and vulnerability.
+func (v *View) Exemptions(now int64) (all []*metav1.Exemption, err error) {
+	v.scan(prefixKey(nil, rangeExemption), nil, func(k, value []byte) bool {
+		row := &metav1.Exemptions{}
+		v.decode(k, value, row)
+		all = append(all, row.GetExemptions()...)
+		return true
+	})
+	return slices.DeleteFunc(all, func(e *metav1.Exemption) bool { return e.GetUntil() <= now }), v.err
+}
+
+func checkExemption(e *metav1.Exemption, now int64) error {
+	if len(e.GetDigest()) > 0 {
+		if _, err := UnpackDigest(e.GetDigest()); err != nil {
+			return err
+		}
+	}
+	switch id := e.GetId(); {
+	case id == "" || len(id) > maxName || strings.ContainsFunc(id, func(r rune) bool { return r <= ' ' || r > '~' || r == '*' || r == ',' }):
+		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got %.80q, expected the id of one vulnerability, such as CVE-2024-3094", id)
+	case strings.ContainsFunc(e.GetName(), unicode.IsControl):
+		return invalid(metav1.Noun_NOUN_VERDICT, "name of the exemption: got %.80q, expected one line", e.GetName())
+	case len(e.GetPackage()) > maxName:
+		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: got a package of %d bytes, at most %d are accepted", len(e.GetPackage()), maxName)
+	case e.GetUntil() <= now || e.GetUntil() > now+MaxExemption:
+		return invalid(metav1.Noun_NOUN_VERDICT, "exemption: expected an end in the future, within %s", units.Duration(MaxExemption))
+	}
+	return checkReason(e.GetReason())
+}
+
+// coversExemption reports whether e applies to everything that other, an exemption with the same pattern, applies to.
+func coversExemption(e, other *metav1.Exemption) bool {
+	return byVulnerability(e, other.GetId()) == 0 && cmp.Or(e.GetPackage(), other.GetPackage()) == other.GetPackage() &&
+		cmp.Or(Digest(e.GetDigest()), Digest(other.GetDigest())) == Digest(other.GetDigest())
+}
+
+// setExemption creates, replaces or deletes an exemption. It also deletes the expired exemptions in the same row.
+func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
+	e := &metav1.Exemption{}
+	proto.Merge(e, c.GetExemption())
+	name, pattern := e.GetName(), e.GetRepositories()
+	if err := policy.CheckPattern(pattern); err != nil {
+		return nil, invalid(metav1.Noun_NOUN_VERDICT, "exemption: %v", err)
+	}
+	if err := checkName(metav1.Noun_NOUN_VERDICT, "name of the exemption", name); err != nil {
+		return nil, err
+	}
+	all := slices.DeleteFunc(t.exemptions(pattern), func(o *metav1.Exemption) bool { return o.GetUntil() <= t.wall })
+	var was *metav1.Exemption
+	if i := slices.IndexFunc(all, func(o *metav1.Exemption) bool { return o.GetName() == name && o.GetRepositories() == pattern }); i >= 0 {
+		was = all[i]
+		all = slices.Delete(all, i, i+1)
+	}
+	switch err := checkExemption(e, t.wall); {
+	case e.GetUntil() == 0 && was == nil:
+		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: not found, or expired", name, pattern)
+	case e.GetUntil() == 0:
+		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
+	case err != nil:
+		return nil, err
+	case was != nil && !coversExemption(e, was): // the default name is the vulnerability's ID, whatever the image
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: applies to another vulnerability, image or package, and would be "+
+			"replaced: choose another --name, or delete that exemption first", name, pattern)
+	case len(all) >= maxExemptions:
+		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "exemption: the project has the maximum of %d: delete some, or use a pattern", len(all))
+	default:
+		e.Set = t.stamp()
+		i, _ := slices.BinarySearchFunc(all, e.GetId(), byVulnerability)
+		all = slices.Insert(all, i, e)
+		t.event(&metav1.Event{
+			Action: metav1.Action_ACTION_EXEMPT, Repository: pattern, After: e.GetDigest(),
+			Subject: fmt.Sprintf("%s: %s for %ds: %s", name, strings.TrimSpace(e.GetId()+" "+e.GetPackage()), (e.GetUntil()-t.wall)/units.Second, e.GetReason()),
+		})
+	}
+	if key := exemptionKey(nil, pattern); len(all) == 0 {
+		t.del(key)
+	} else {
+		t.put(key, &metav1.Exemptions{Exemptions: all})
+	}
+	return nil, nil
+}

@@ -1,0 +1,102 @@
+package meta
+
+import (
+	"fmt"
+	"slices"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// scanGaps describes the scans that an image lacks.
+type scanGaps struct {
+	// missing describes a scan that is not expected to complete, and waiting one that is.
+	missing, waiting string
+	// wanted are the scans to request. unreachable is true if a platform is in no repository from which a scanner could pull it.
+	wanted      []*metav1.Wanted
+	unreachable bool
+}
+
+// findGaps checks that every platform of the image has a completed scan.
+func (w *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
+	t := w.tree(w.image)
+	anyScanned := false
+	for _, platform := range t.leaves {
+		if isScanned(results[platform]) {
+			anyScanned = anyScanned || len(t.all) > 1 && w.pulling && w.nature(platform).runnable()
+		} else if w.nature(platform).runnable() {
+			w.addGaps(&gaps, platform, results[platform])
+		}
+	}
+	absent := slices.IndexFunc(t.all[1:], func(d Digest) bool { return w.manifest(w.repository, d) == nil })
+	switch {
+	case w.pulling && (anyScanned || absent >= 0):
+		// The client may need a platform that passes, or that a pull-through cache has yet to fetch. Its pull is evaluated separately.
+		return scanGaps{}
+	case absent >= 0:
+		gaps.missing = fmt.Sprintf("its platform %s is not in the repository", t.all[1+absent])
+	}
+	return gaps
+}
+
+// scanned reports whether a platform has a completed scan by every scanner that supports it, and by at least one. A failed rescan
+// does not discard an earlier result.
+func isScanned(results []scanResult) (done bool) {
+	for _, r := range results {
+		if isUnscannable(r.report) {
+			continue
+		}
+		if done = r.report.GetScanned() != nil; !done {
+			return false
+		}
+	}
+	return done
+}
+
+func isUnscannable(r *metav1.Report) bool {
+	return r.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE
+}
+
+// addGaps records why a platform is not scanned.
+func (w *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResult) {
+	switch {
+	case len(results) == 0:
+		gaps.missing = "no scanner is configured for this repository"
+	case !slices.ContainsFunc(results, func(r scanResult) bool { return !isUnscannable(r.report) }):
+		gaps.missing = results[0].scanner.GetName() + " does not support this kind of image"
+	}
+	for _, r := range results {
+		switch name := r.scanner.GetName(); {
+		case isUnscannable(r.report), r.report.GetScanned() != nil:
+		case r.report.GetOutcome() == metav1.ScanOutcome_SCAN_OUTCOME_FAILED:
+			gaps.missing = name + " failed to scan it"
+		case r.scanner.GetTrouble() != "":
+			gaps.missing = name + " is unavailable"
+		case !scanExpected(r.scanner, r.report) || paused(w.system):
+			gaps.missing = name + " is paused since a restore"
+		default:
+			gaps.waiting = name + " has not scanned it"
+			w.requestScan(gaps, r.scanner, platform)
+		}
+	}
+}
+
+// requestScan asks for a scan in a repository that has the platform even if the command is denied.
+func (w *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Digest) {
+	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: w.repository, Digest: platform.Bytes()}
+	if !w.predatesCommand(platform) {
+		if want.Repository = w.from; w.from == "" || !appliesTo(s.GetRepositories(), w.from) {
+			gaps.unreachable = true
+			return
+		}
+	}
+	gaps.wanted = append(gaps.wanted, want)
+}
+
+// SupportsVerdictPolicy returns KIND_UNSUPPORTED if a policy has an option that needs a newer command version than the cluster has.
+// Callers check it before they propose the policy. Apply cannot: at version 9 it must agree with nodes that store unknown fields.
+func (v *View) SupportsVerdictPolicy(p *metav1.VerdictPolicy) error {
+	if slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyUnscanned) {
+		return needsVersion(versionOfSafeguards, v.system)
+	}
+	return nil
+}

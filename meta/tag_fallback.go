@@ -1,0 +1,92 @@
+package meta
+
+import (
+	"encoding/json"
+	"fmt"
+	"slices"
+	"strings"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// SubjectOfTag returns the manifest that a fallback tag belongs to, or "" for any other tag. Fallback tags are cosign's
+// sha256-<hex>.sig, .att and .sbom, and the distribution spec's sha256-<hex> for referrers.
+func SubjectOfTag(tag string) Digest {
+	const digits = 64
+	rest, ok := strings.CutPrefix(tag, "sha256-")
+	if !ok || len(rest) < digits || !slices.Contains(fallbackSuffixes, rest[digits:]) {
+		return ""
+	}
+	d, err := ParseDigest("sha256:" + rest[:digits])
+	if err != nil {
+		return ""
+	}
+	return d
+}
+
+var fallbackSuffixes = []string{"", ".sig", ".att", ".sbom"}
+
+// tagsOfSubject returns all possible fallback tags of a manifest.
+func tagsOfSubject(d Digest) (tags []string) {
+	if digits, ok := strings.CutPrefix(d.String(), "sha256:"); ok {
+		for _, suffix := range fallbackSuffixes {
+			tags = append(tags, "sha256-"+digits+suffix)
+		}
+	}
+	return tags
+}
+
+// addsSignature reports whether moving a fallback tag from was to d, a manifest in the repository from, only adds
+// signatures, attestations or referrers. Clients rewrite the whole list for each addition. Cosign's .sbom is not a list.
+func (g Guard) addsSignature(tag string, was Digest, from string, d Digest) bool {
+	r, subject := g.access.r, SubjectOfTag(tag)
+	if subject == "" || strings.HasSuffix(tag, ".sbom") || g.access.system.GetVersion() < versionOfExternalAuth {
+		return false
+	}
+	next := r.manifest(from, d)
+	if next == nil || next.GetMediaType() != r.manifest(g.repository, was).GetMediaType() || !r.listsAll(d, was) {
+		return false
+	}
+	if strings.Contains(tag, ".") {
+		return true
+	}
+	// Some builds give an ordinary image such a tag, and that image must not gain a layer or a platform.
+	children, err := unpackAll(next.GetChildren())
+	return err == nil && len(next.GetBlobs()) == 0 && len(children) > 0 &&
+		!slices.ContainsFunc(children, func(child Digest) bool { return Digest(r.manifest(from, child).GetSubject()) != subject })
+}
+
+// listsAll reports whether whole has every layer and child of part, including their annotations, where cosign stores
+// signatures. It is false if a body is stored as a blob.
+func (r *rows) listsAll(whole, part Digest) bool {
+	has, wanted := r.descriptors(whole), r.descriptors(part)
+	for descriptor := range wanted {
+		if !has[descriptor] {
+			return false
+		}
+	}
+	return wanted != nil
+}
+
+// descriptors returns the set of a manifest's layer and child descriptors. It returns nil if the body cannot be read or
+// is ambiguous: Go clients read "Layers" as "layers".
+func (r *rows) descriptors(d Digest) map[string]bool {
+	var body metav1.ManifestBody
+	var fields map[string]any
+	if !r.read(digestKey(nil, rangeManifestBody, d), &body) || json.Unmarshal(body.GetBody(), &fields) != nil {
+		return nil
+	}
+	all := map[string]bool{}
+	for _, name := range []string{"layers", "manifests"} {
+		for other := range fields {
+			if other != name && strings.EqualFold(other, name) {
+				return nil
+			}
+		}
+		list, _ := fields[name].([]any)
+		for _, descriptor := range list {
+			all[fmt.Sprintf("%s %#v", name, descriptor)] = true // fmt prints maps with sorted keys
+		}
+	}
+	return all
+}

@@ -1,0 +1,147 @@
+package meta
+
+import (
+	"github.com/pontoon-registry/pontoon/meta/retention"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// addPulls adds the pulls that one node counted since its last report. It ignores pulls of manifests that have been
+// deleted.
+func (t *txn) addPulls(c *metav1.AddPulls) (*metav1.Result, error) {
+	if err := checkLength("pulls", len(c.GetPulls())); err != nil {
+		return nil, err
+	}
+	if c.GetLost() {
+		t.markPullsLost()
+	}
+	var n int64
+	byProject := map[string]int64{}
+	for _, p := range c.GetPulls() {
+		d, err := UnpackDigest(p.GetDigest())
+		if err != nil {
+			return nil, err
+		}
+		if p.GetCount() < 1 {
+			return nil, invalid(metav1.Noun_NOUN_SIZE, "pulls: got a count of %d, expected at least 1", p.GetCount())
+		}
+		if !t.has(inRepository(nil, rangeManifest, p.GetRepository(), d)) {
+			continue
+		}
+		row := t.pulls(p.GetRepository(), d)
+		row.Count += p.GetCount()
+		row.LastWallTime = t.wall
+		if t.hasHistory() {
+			row.LastTime, row.LastIndex = t.clock, t.index
+		}
+		t.put(inRepository(nil, rangePulls, p.GetRepository(), d), row)
+		byProject[ProjectOf(p.GetRepository())] += p.GetCount()
+		n++
+	}
+	days{&t.change}.addPulls(byProject)
+	return countResult(n, false), nil
+}
+
+// pulls returns the pull statistics of a manifest, or an empty row if there are none.
+func (r *rows) pulls(repository string, d Digest) *metav1.Pulls {
+	row := &metav1.Pulls{}
+	r.read(inRepository(r.key[:0], rangePulls, repository, d), row)
+	return row
+}
+
+// Pulls returns the pull statistics of a manifest. They are zero if it was never pulled or does not exist.
+func (v *View) Pulls(repository string, d Digest) (*metav1.Pulls, error) {
+	row := v.pulls(repository, d)
+	return lookupResult(v, row, true, metav1.Noun_NOUN_MANIFEST, "")
+}
+
+// markPullsLost records that some pulls were not counted. All existing manifests then count as pulled now.
+func (t *change) markPullsLost() {
+	if t.hasHistory() {
+		s := t.retentionState()
+		s.PullsLost = t.stamp()
+		t.put(prefixKey(nil, rangeRetentionState), s)
+	}
+}
+
+// pullFacts provides lastPull with data about the manifests of one repository. Apply looks up each row, and a retention
+// plan uses a table.
+type pullFacts interface {
+	children(Digest) []Digest
+	// pullRow may return nil if there are no pulls.
+	pullRow(Digest) *metav1.Pulls
+	// pushedBy reports whether a manifest already existed at a log index.
+	pushedBy(Digest, uint64) bool
+}
+
+// lastPull returns the cluster time and log index of the last pull of an image or of one of its platforms. A loss of pull
+// counts counts as a pull. The index is 0 if there was none.
+func lastPull(facts pullFacts, d Digest, lost *metav1.Stamp) (time int64, index uint64) {
+	if lost != nil && facts.pushedBy(d, lost.GetIndex()) {
+		time, index = lost.GetClusterTime(), lost.GetIndex()
+	}
+	for _, d := range reachable([]Digest{d}, facts.children) {
+		if row := facts.pullRow(d); row.GetLastIndex() > index {
+			time, index = row.GetLastTime(), row.GetLastIndex()
+		}
+	}
+	return time, index
+}
+
+// repositoryRows implements pullFacts with individual lookups.
+type repositoryRows struct {
+	*rows
+	repository string
+}
+
+func (l repositoryRows) children(d Digest) (out []Digest) {
+	for _, child := range l.manifest(l.repository, d).GetChildren() {
+		out = append(out, Digest(child))
+	}
+	return out
+}
+
+func (l repositoryRows) pullRow(d Digest) *metav1.Pulls { return l.pulls(l.repository, d) }
+
+func (l repositoryRows) pushedBy(d Digest, index uint64) bool {
+	return l.manifest(l.repository, d).GetPushed().GetIndex() <= index
+}
+
+// pullTable implements pullFacts with data from scans, which cost much less per row than lookups.
+type pullTable struct {
+	childrenOf map[Digest][]Digest
+	pulls      map[Digest]*metav1.Pulls
+	// pushed has the push index of the images whose tags were written after pull counts were lost. All other images
+	// existed before the loss.
+	pushed map[Digest]uint64
+}
+
+func (p *pullTable) children(d Digest) []Digest           { return p.childrenOf[d] }
+func (p *pullTable) pullRow(d Digest) *metav1.Pulls       { return p.pulls[d] }
+func (p *pullTable) pushedBy(d Digest, index uint64) bool { return p.pushed[d] <= index }
+
+// pullTable reads the pull data for the images of the given tags.
+func (s *throttledScan) pullTable(tags []*retention.Tag, lost *metav1.Stamp) *pullTable {
+	p := &pullTable{map[Digest][]Digest{}, map[Digest]*metav1.Pulls{}, map[Digest]uint64{}}
+	s.each(rangeChild, func(key, _ []byte) {
+		child, index := cutDigest(key)
+		p.childrenOf[Digest(index)] = append(p.childrenOf[Digest(index)], child)
+	})
+	s.each(rangePulls, func(key, value []byte) {
+		row := &metav1.Pulls{}
+		s.r.decode(key, value, row)
+		p.pulls[Digest(key)] = row
+	})
+	for i := 0; i < len(tags) && lost != nil && s.step(); i++ {
+		if tags[i].Revision > lost.GetIndex() {
+			p.pushed[Digest(tags[i].Image)] = 0
+		}
+	}
+	if row := (&metav1.Manifest{}); len(p.pushed) > 0 {
+		s.each(rangeManifest, func(key, value []byte) {
+			if _, asked := p.pushed[Digest(key)]; asked && s.r.decode(key, value, row) {
+				p.pushed[Digest(key)] = row.GetPushed().GetIndex()
+			}
+		})
+	}
+	return p
+}

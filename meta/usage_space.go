@@ -1,0 +1,276 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+// Grain is the unit by which a Measurement groups its rows.
+type Grain string
+
+// Values of Grain.
+const (
+	ByProject    Grain = "project"
+	ByRepository Grain = "repository"
+	ByTag        Grain = "tag"
+)
+
+// Space is the storage used by one row of a measurement, in bytes. Each blob counts once. Manifests of up to 64 KiB and
+// unreferenced uploads are not counted.
+type Space struct {
+	Name string
+	// These three divide the bytes that the row needs. Other live content also needs Shared. Only images in the trash
+	// also need Held. Nothing else needs Frees, so deleting the row would free it.
+	Shared, Held, Frees int64
+	// Trash is needed only by images in the trash, at least one of which belongs to this row. It is 0 for a tag.
+	Trash int64
+}
+
+// Size returns the total that the row needs.
+func (s Space) Size() int64 { return s.Shared + s.Held + s.Frees }
+
+// Measurement is a request to measure the storage used by the repositories that match a pattern.
+type Measurement struct {
+	// Who is the caller. The result ignores repositories that the caller may not pull from, because a shared layer would
+	// reveal their content.
+	Who          policy.Identity
+	Repositories string
+	By           Grain
+	// Image, if set, requests only the total of this manifest and its platforms. Repositories must then be a single name.
+	Image Digest
+	// Rest is called periodically. The measurement stops if it returns an error.
+	Rest func() error
+}
+
+// Measure returns the rows, largest first, and the total of the selection. It makes one pass over the blobs of the
+// pattern's project and their references from live manifests and the trash. Memory use grows with the repositories and
+// the trash and, for ByTag, with the selected manifests. The error is KIND_TOO_LARGE if tags share too many manifests.
+func (m Measurement) Measure(v *View) (rows []Space, total Space, err error) {
+	if m.By != ByProject && m.By != ByRepository && m.By != ByTag {
+		return nil, total, invalid(metav1.Noun_NOUN_UNSPECIFIED, "by: got %q, expected project, repository or tag", clip(string(m.By)))
+	}
+	s := &measurer{Measurement: m, v: v, throttledScan: throttledScan{r: &v.rows, pause: m.Rest}, scopes: map[string]*spaceScope{}, byName: map[string]*bucket{}}
+	if s.rights, err = v.Access().Rights(m.Who); err != nil {
+		return nil, total, err
+	}
+	if m.Image != "" {
+		s.measureImage()
+		return nil, s.total.Space, cmp.Or(v.err, s.err)
+	}
+	begin, _, _ := strings.Cut(m.Repositories, "*")
+	v.scan(append(prefixKey(nil, rangeRepository), begin...), nil, func(k, _ []byte) bool {
+		s.liveScope(k[1 : len(k)-1]) // a repository without blobs also gets a row
+		return s.step()
+	})
+	s.measureBlobs()
+	for _, p := range s.buckets {
+		for _, p.Name = range p.names {
+			rows = append(rows, p.Space)
+		}
+	}
+	slices.SortFunc(rows, func(a, b Space) int {
+		s.step()
+		return cmp.Or(cmp.Compare(b.Size(), a.Size()), cmp.Compare(a.Name, b.Name))
+	})
+	return rows, s.total.Space, cmp.Or(v.err, s.err)
+}
+
+// measurer holds the state of one measurement.
+type measurer struct {
+	Measurement
+	throttledScan
+	v      *View
+	rights policy.Rights
+	// scopes is keyed by repository name and, for the trash, by Life. A value is nil if the caller may not see it.
+	scopes  map[string]*spaceScope
+	buckets []*bucket
+	byName  map[string]*bucket
+	total   bucket
+	// round counts the calls of collectBuckets. touched holds the buckets that reference the current blob.
+	round   int
+	touched []*bucket
+	// links counts toward maxLinks.
+	links int
+}
+
+// bucket accumulates the space of rows that have the same blobs: a single row, or all tags of one image.
+type bucket struct {
+	Space
+	names []string
+	round int
+}
+
+func (p *bucket) add(size int64, shared, held bool) {
+	switch {
+	case shared:
+		p.Shared += size
+	case held:
+		p.Held += size
+	default:
+		p.Frees += size
+	}
+}
+
+// spaceScope maps the links of one repository to buckets. Every link counts for the buckets in whole, and for those that
+// reached lists for its manifest.
+type spaceScope struct {
+	selected bool
+	whole    []*bucket
+	reached  map[Digest][]*bucket
+	// claimed are live manifests that would stay in the trash because of a history entry or a deleted index.
+	claimed map[Digest]bool
+	// parts are the manifests of Measurement.Image, in its repository. The value is true if something else also needs the
+	// manifest.
+	parts map[Digest]bool
+}
+
+func (s *measurer) newBucket(names ...string) *bucket {
+	s.buckets = append(s.buckets, &bucket{names: names})
+	return s.buckets[len(s.buckets)-1]
+}
+
+func (s *measurer) newScope(repository string) *spaceScope {
+	p, name := &spaceScope{selected: policy.Covers([]string{s.Repositories}, repository)}, repository
+	if !p.selected || s.By == ByTag || s.Image != "" {
+		return p
+	}
+	if s.By == ByProject {
+		name = ProjectOf(repository)
+	}
+	if s.byName[name] == nil {
+		s.byName[name] = s.newBucket(name)
+	}
+	p.whole = []*bucket{s.byName[name]}
+	return p
+}
+
+// liveScope returns the scope of a repository.
+func (s *measurer) liveScope(name []byte) *spaceScope {
+	p, known := s.scopes[string(name)]
+	if known {
+		return p
+	}
+	repository := string(name)
+	if s.rights.Allows(policy.Pull, repository) && !s.v.repository(repository).GetDeleting() {
+		if p = s.newScope(repository); p.selected {
+			p.claimed = s.claimed(repository)
+		}
+		if p.selected && s.By == ByTag && s.Image == "" {
+			p.reached = s.tagBuckets(repository)
+		}
+	}
+	s.scopes[repository] = p
+	return p
+}
+
+// claimed returns the live manifests of a repository that have a claim, and their platforms.
+func (s *measurer) claimed(repository string) map[Digest]bool {
+	all, prefix := map[Digest]bool{}, s.v.life(repository).key(rangeClaim, "")
+	s.v.scan(prefix, nil, func(k, _ []byte) bool {
+		d, _ := cutDigest(k[len(prefix):])
+		for next := []Digest{d}; len(next) > 0 && s.step(); next = next[1:] {
+			if row := s.v.manifest(repository, next[0]); row != nil && !all[next[0]] {
+				all[next[0]] = true
+				for _, child := range row.GetChildren() {
+					next = append(next, Digest(child))
+				}
+			}
+		}
+		return s.step()
+	})
+	return all
+}
+
+// trashScope returns the scope of the trash of a Life.
+func (s *measurer) trashScope(name []byte) *spaceScope {
+	p, known := s.scopes[string(name)]
+	if known {
+		return p
+	}
+	l, _ := cutLife(name)
+	if s.v.life(l.Repository) == l && s.liveScope([]byte(l.Repository)) != nil || s.v.Access().checkCanSeeDeleted(s.Who, s.rights, l) == nil {
+		p = s.newScope(l.Repository)
+	}
+	s.scopes[string(name)] = p
+	return p
+}
+
+// measureBlobs measures each blob that the selection may need. It reads only the project's blobs if the usage meters list
+// them.
+func (s *measurer) measureBlobs() {
+	v, wanted := s.v, prefixKey(nil, rangeBlob)
+	if s.Repositories != policy.Everything && v.system.GetVersion() >= versionOfHistory && len(v.system.GetUnmetered()) == 0 {
+		wanted = nameKey(nil, rangeShare, ProjectOf(s.Repositories))
+	}
+	blobs, references, holds := s.open(rangeBlob), s.open(rangeReference), s.open(rangeHold)
+	defer blobs.close()
+	defer references.close()
+	defer holds.close()
+	row := &metav1.Blob{}
+	v.scan(wanted, nil, func(k, _ []byte) bool {
+		if d := Digest(k[len(wanted):]); blobs.advanceToPrefix(digestKey(nil, rangeBlob, d)) && v.decode(k, blobs.it.Value(), row) {
+			s.measureBlob(d, row.GetSize(), references, holds)
+		}
+		return s.step()
+	})
+}
+
+func (s *measurer) open(r byte) *cursor {
+	return newCursor(s.v, prefixKey(nil, r), prefixKey(nil, r+1))
+}
+
+func (s *measurer) measureBlob(d Digest, size int64, references, holds *cursor) {
+	s.touched = s.touched[:0]
+	inside, outside, claimed := s.collectBuckets(references, rangeReference, d, s.liveScope)
+	n := len(s.touched)
+	heldInside, heldOutside, _ := s.collectBuckets(holds, rangeHold, d, s.trashScope)
+	switch held := claimed || heldInside || heldOutside; {
+	case inside:
+		s.total.add(size, outside, held)
+		for _, p := range s.touched[:n] {
+			p.add(size, outside || n > 1 || len(p.names) > 1, held)
+		}
+	case heldInside && !outside:
+		s.total.Trash += size
+		for _, p := range s.touched {
+			p.Trash += size
+		}
+	}
+}
+
+// collectBuckets adds to touched the buckets that link to a blob in key range r. It reports whether there are links
+// inside and outside the selection, and whether one of the linking manifests is claimed.
+func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name []byte) *spaceScope) (inside, outside, claimed bool) {
+	s.round++
+	for prefix := digestKey(nil, r, d); c.advanceToPrefix(prefix) && s.step(); c.next() {
+		rest := c.it.Key()[len(prefix):]
+		end := max(slices.Index(rest, 0), 0)
+		scope := scopeOf(rest[:end])
+		if scope == nil || r == rangeReference && !s.v.isBlobReference(rest, d) {
+			continue
+		}
+		within, beside := scope.selected, !scope.selected
+		if s.Image != "" {
+			needed, part := scope.parts[Digest(rest[end+1:])]
+			within, beside = part, needed || !part
+		}
+		inside, outside = inside || within, outside || beside
+		claimed = claimed || scope.claimed[Digest(rest[end+1:])]
+		s.touch(scope.whole)
+		s.touch(scope.reached[Digest(rest[end+1:])])
+	}
+	return inside, outside, claimed
+}
+
+func (s *measurer) touch(buckets []*bucket) {
+	s.countLinks(len(buckets) / bucketsPerLink)
+	for _, p := range buckets {
+		if s.step(); p.round != s.round {
+			p.round, s.touched = s.round, append(s.touched, p)
+		}
+	}
+}

@@ -1,0 +1,140 @@
+package meta
+
+import (
+	"sync"
+	"sync/atomic"
+
+	"google.golang.org/protobuf/proto"
+
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	// cacheBytes limits the cached rows, as measured by estimateSize. It fits about a thousand images.
+	cacheBytes = 8 << 20
+	// cacheSlots is the number of slots in the cache. Each takes 16 bytes.
+	cacheSlots = 1 << 14
+)
+
+// rowCache caches the decoded rows of one store, and the absence of rows, for Views at any index.
+//
+// Each key hashes to one slot, which it shares with other keys. Apply records the index of each write in the slot before
+// any View can have that index. A row read at one index is valid at another if the slot was last written at or before
+// both. A push therefore invalidates only the slots that it writes, and readers never block.
+type rowCache struct {
+	slots [cacheSlots]struct {
+		row     atomic.Pointer[cachedRow]
+		written atomic.Uint64
+	}
+
+	mu    sync.Mutex // held to change a slot's row; guards the fields below
+	bytes int
+	// hand is the next slot to evict.
+	hand int
+}
+
+// cachedRow is the row that a key had at an index. It is immutable.
+type cachedRow struct {
+	key   string
+	index uint64
+	row   proto.Message
+	bytes int
+}
+
+// slotOf hashes a key with FNV-1a.
+func slotOf[Key string | []byte](key Key) uint32 {
+	sum := uint32(2166136261)
+	for i := range len(key) {
+		sum = (sum ^ uint32(key[i])) * 16777619
+	}
+	return (sum ^ sum>>16) % cacheSlots
+}
+
+// invalidate records the writes of a command. index must be above that of every View.
+func (h *rowCache) invalidate(writes []write, index uint64) {
+	for _, w := range writes {
+		h.slots[slotOf(w.key)].written.Store(index)
+	}
+}
+
+// get returns the row that key has at index, if it is cached.
+func (h *rowCache) get(key []byte, index uint64) (proto.Message, bool) {
+	slot := &h.slots[slotOf(key)]
+	kept := slot.row.Load() // load the row first, so that written includes every write that the row reflects
+	if kept == nil || kept.key != string(key) || slot.written.Load() > min(index, kept.index) {
+		return nil, false
+	}
+	return kept.row, true
+}
+
+// put caches the row that key has at index. It does nothing if the row is outdated or too large, or if another goroutine
+// holds the lock.
+func (h *rowCache) put(key []byte, index uint64, row proto.Message, encoded int) {
+	slot, bytes := &h.slots[slotOf(key)], estimateSize(key, row, encoded)
+	if bytes > cacheBytes/8 || slot.written.Load() > index || !h.mu.TryLock() {
+		return
+	}
+	defer h.mu.Unlock()
+	h.bytes += bytes
+	h.uncount(slot.row.Swap(&cachedRow{string(key), index, row, bytes}))
+	for ; h.bytes > cacheBytes; h.hand = (h.hand + 1) % cacheSlots {
+		h.uncount(h.slots[h.hand].row.Swap(nil))
+	}
+}
+
+func (h *rowCache) uncount(kept *cachedRow) {
+	if kept != nil {
+		h.bytes -= kept.bytes
+	}
+}
+
+// estimateSize returns a generous estimate of the memory that a cached row uses, given its encoded size.
+func estimateSize(key []byte, row proto.Message, encoded int) int {
+	const structs, item = 640, 112
+	items := 0
+	switch row := row.(type) {
+	case *metav1.Manifest:
+		items = len(row.GetAnnotations()) + len(row.GetBlobs()) + len(row.GetOptionalBlobs()) + len(row.GetChildren())
+	case *metav1.Secret:
+		items = len(row.GetLimit().GetRepositories())
+	case *metav1.Verdict:
+		items = 4*(len(row.GetJudgements())+len(row.GetFormer())) + len(row.GetSeen()) + len(row.GetSigners())
+	case *metav1.Report:
+		items = len(row.GetCounts()) + len(row.GetCovered()) + 2*len(row.GetDocuments())
+	case *metav1.AttachmentReport:
+		items = 2 * (len(row.GetDocuments()) + len(row.GetStatements()))
+	case *metav1.Exemptions:
+		items = 3 * len(row.GetExemptions())
+	case *metav1.Revocations:
+		items = 3 * len(row.GetRevocations())
+	case *metav1.Account:
+		items = len(row.GetGroups())
+	}
+	return structs + (len(key)+encoded)*5/4 + items*item
+}
+
+// SkipHotRows makes the view bypass the row cache. Verification and garbage collection use it, because a cached row would
+// hide damage to the store, and a pass over all rows would evict those that pulls need.
+func (v *View) SkipHotRows() { v.cache = nil }
+
+// lookup returns the row at key, or nil if there is none. In a View the row is shared with other Views; Apply gets its
+// own copy. Use it only for rows that are written by commands alone.
+func lookup[T any, Row interface {
+	*T
+	proto.Message
+}](r *rows, key []byte) Row {
+	if r.cache != nil && r.err == nil {
+		if kept, ok := r.cache.get(key, r.cacheIndex); ok {
+			row, _ := kept.(Row) // a key always holds the same type of row
+			return row
+		}
+	}
+	row := Row(new(T))
+	if !r.read(key, row) {
+		row = nil
+	}
+	if r.cache != nil && r.err == nil {
+		r.cache.put(key, r.cacheIndex, row, len(r.val))
+	}
+	return row
+}

@@ -1,0 +1,230 @@
+package meta
+
+import (
+	"cmp"
+	"slices"
+	"strings"
+
+	"google.golang.org/protobuf/proto"
+
+	"github.com/pontoon-registry/pontoon/meta/policy"
+	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
+)
+
+const (
+	rangeWebhook    byte = 0x54 // name webhook -> Webhook
+	rangeDeadLetter byte = 0x55 // name webhook, name id -> SetAside
+)
+
+// webhookFeature declares the commands, key ranges and events of webhooks.
+var webhookFeature = feature{
+	commands: []commandSpec{
+		command(versionOfExternalAuth, mayCreateWebhook, withChange(webhooks.create)),
+		command(versionOfExternalAuth, adminOfAny, withChange(webhooks.remove)),
+		command(versionOfExternalAuth, adminOfAny, withChange(webhooks.resend)),
+		command(versionOfExternalAuth, nodesOnly, withChange(webhooks.advance)),
+		command(versionOfExternalAuth, adminOfAll, (*txn).resume),
+	},
+	ranges: []keyRange{
+		{rangeWebhook, "webhook", restoreKeep},
+		{rangeDeadLetter, "set aside", restoreKeep},
+	},
+	actions: actionNames{
+		metav1.Action_ACTION_CREATE_WEBHOOK:  "webhook.create",
+		metav1.Action_ACTION_REMOVE_WEBHOOK:  "webhook.remove",
+		metav1.Action_ACTION_SET_ASIDE:       "webhook.setaside",
+		metav1.Action_ACTION_RESEND_NOTICES:  "webhook.resend",
+		metav1.Action_ACTION_DROP_NOTICES:    "webhook.drop",
+		metav1.Action_ACTION_RESUME_WEBHOOKS: "cluster.resume",
+	},
+}
+
+func mayCreateWebhook(t accounts, c *metav1.CreateWebhook) error {
+	return t.may(policy.Administer, c.GetWebhook().GetRepositories())
+}
+
+const (
+	// ConfiguredWebhook is the name prefix of webhooks that are defined in the configuration file.
+	ConfiguredWebhook = "config:"
+	// MaxSetAside limits the dead-lettered notifications of one webhook.
+	MaxSetAside = 100
+	// Limits of the webhooks that admins create in the cluster and in one project, and of the size of a webhook in bytes.
+	maxWebhooks, maxProjectWebhooks, maxWebhookBytes = 1000, 20, 16 << 10
+)
+
+// webhooks implements the commands for webhooks.
+type webhooks struct{ *change }
+
+func webhookCursor(name string) []byte { return cursorKey("", "webhook "+name) }
+
+func deadLetterKey(name, id string) []byte { return addName(nameKey(nil, rangeDeadLetter, name), id) }
+
+// checkNew validates a new webhook. A project may use only names with its own prefix, so that it cannot take or discover
+// another project's names.
+func (t webhooks) checkNew(w *metav1.Webhook) error {
+	if err := policy.CheckPattern(w.GetRepositories()); err != nil {
+		return invalid(metav1.Noun_NOUN_WEBHOOK, "%v", err)
+	}
+	prefix := ""
+	if project, _, _ := strings.Cut(w.GetRepositories(), "/"); project != policy.Everything {
+		prefix = project + "/"
+	}
+	switch own, ok := strings.CutPrefix(w.GetName(), prefix); {
+	case !ok || ParseTag(own) != nil:
+		return invalid(metav1.Noun_NOUN_WEBHOOK, "name of a webhook for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", w.GetRepositories(), w.GetName(), prefix)
+	case proto.Size(w) > maxWebhookBytes:
+		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
+	case len(t.webhooksUnder("")) >= maxWebhooks, prefix != "" && len(t.webhooksUnder(prefix)) >= maxProjectWebhooks:
+		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "a project may have %d webhooks, and the cluster %d: delete one", maxProjectWebhooks, maxWebhooks)
+	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_WEBHOOK, "the permissions of a token server's token cannot be checked later: create the webhook as a user or robot")
+	}
+	return nil
+}
+
+func (t webhooks) creator() *metav1.WebhookMaker {
+	a := t.env.GetActor()
+	secret, _ := t.access().Secret(a.GetSubject(), a.GetSecret()) // the error is kept in rows.err
+	return &metav1.WebhookMaker{
+		Subject: a.GetSubject(), Source: cmp.Or(a.GetSource(), secret.GetSource()), Trust: cmp.Or(a.GetTrust(), secret.GetTrust()),
+		Account: t.account(a.GetSubject()).GetCreated().GetIndex(), Address: a.GetAddress(), Limit: secret.GetLimit(),
+	}
+}
+
+func (t webhooks) create(c *metav1.CreateWebhook) (*metav1.Result, error) {
+	w, at := c.GetWebhook(), EventCursor{t.index, t.events}
+	err := checkName(metav1.Noun_NOUN_WEBHOOK, "name of the webhook", w.GetName())
+	if strings.HasPrefix(w.GetName(), ConfiguredWebhook) && t.env.GetActor().GetMethod() == "system" {
+		at = EndOf(min(c.GetAfter(), t.index-1))
+	} else if err == nil {
+		err = t.checkNew(w)
+	}
+	if err != nil {
+		return nil, err
+	}
+	if t.webhook(w.GetName()) != nil {
+		return nil, conflict(metav1.Noun_NOUN_WEBHOOK, "webhook %s: already exists: delete it, or choose another name", w.GetName())
+	}
+	row := &metav1.Webhook{
+		Name: w.GetName(), Repositories: w.GetRepositories(), Actions: w.GetActions(), Format: w.GetFormat(), Sealed: w.GetSealed(),
+		Created: t.stamp(), Maker: t.creator(),
+	}
+	t.save(row)
+	t.put(webhookCursor(row.GetName()), &metav1.Cursor{Index: at.Index, N: at.N})
+	t.emitEvent(metav1.Action_ACTION_CREATE_WEBHOOK, row)
+	return nil, nil
+}
+
+func (t webhooks) save(w *metav1.Webhook) { t.put(nameKey(nil, rangeWebhook, w.GetName()), w) }
+
+func (t webhooks) emitEvent(action metav1.Action, w *metav1.Webhook) {
+	t.event(&metav1.Event{Action: action, Repository: w.GetRepositories(), Subject: w.GetName()})
+}
+
+func (t webhooks) remove(c *metav1.RemoveWebhook) (*metav1.Result, error) {
+	w, err := t.ownWebhook(t.rights, c.GetName())
+	if err != nil {
+		return nil, err
+	}
+	for _, s := range t.deadLetters(w.GetName()) {
+		t.del(deadLetterKey(w.GetName(), s.GetNotice().GetId()))
+	}
+	t.del(webhookCursor(w.GetName()))
+	t.del(nameKey(nil, rangeWebhook, w.GetName()))
+	t.emitEvent(metav1.Action_ACTION_REMOVE_WEBHOOK, w)
+	return nil, nil
+}
+
+// disableCreatedBy permanently stops the webhooks that a deleted subject created.
+func (t webhooks) disableCreatedBy(subject string) {
+	for _, w := range t.webhooksUnder("") {
+		if w.GetMaker().GetSubject() == subject {
+			w.Maker.Gone = true
+			t.save(w)
+		}
+	}
+}
+
+func (t webhooks) resend(c *metav1.ResendNotices) (*metav1.Result, error) {
+	w, err := t.ownWebhook(t.rights, c.GetName())
+	if err := cmp.Or(err, checkLength("ids", len(c.GetIds()))); err != nil {
+		return nil, err
+	}
+	for _, id := range c.GetIds() {
+		if !t.has(deadLetterKey(w.GetName(), id)) {
+			return nil, unknown(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has no dead-lettered event %.80q", w.GetName(), id)
+		}
+	}
+	chosen := slices.DeleteFunc(t.deadLetters(w.GetName()), func(s *metav1.SetAside) bool {
+		return len(c.GetIds()) > 0 && !slices.Contains(c.GetIds(), s.GetNotice().GetId())
+	})
+	action := metav1.Action_ACTION_RESEND_NOTICES
+	for _, s := range chosen {
+		if key := deadLetterKey(w.GetName(), s.GetNotice().GetId()); c.GetDrop() {
+			action = metav1.Action_ACTION_DROP_NOTICES
+			t.del(key)
+		} else {
+			s.Again = true
+			t.put(key, s)
+		}
+	}
+	if len(chosen) > 0 {
+		t.recount(w)
+		t.save(w)
+		t.emitEvent(action, w)
+	}
+	return countResult(int64(len(chosen)), false), nil
+}
+
+func (t webhooks) recount(w *metav1.Webhook) {
+	w.SetAside, w.Again = 0, 0
+	for _, s := range t.deadLetters(w.GetName()) {
+		if w.SetAside++; s.GetAgain() {
+			w.Again++
+		}
+	}
+}
+
+func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
+	if err := checkLength("steps", len(c.GetSteps())); err != nil {
+		return nil, err
+	}
+	for _, s := range c.GetSteps() {
+		w, was := t.webhook(s.GetName()), &metav1.Cursor{}
+		if w == nil || w.GetCreated().GetIndex() != s.GetCreated() {
+			continue
+		}
+		if err := t.updateDeadLetters(w, s); err != nil {
+			return nil, err
+		}
+		t.read(webhookCursor(w.GetName()), was)
+		if to := s.GetCursor(); to != nil && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(was)) >= 0 {
+			t.put(webhookCursor(w.GetName()), to)
+			w.Progress = s.GetProgress()
+		}
+		if len(s.GetSealed()) > 0 {
+			w.Sealed = s.GetSealed()
+		}
+		t.save(w)
+	}
+	return nil, nil
+}
+
+// updateDeadLetters adds, updates or deletes the dead-lettered notification that a step names.
+func (t webhooks) updateDeadLetters(w *metav1.Webhook, s *metav1.WebhookStep) error {
+	switch key := deadLetterKey(w.GetName(), s.GetSetAside().GetNotice().GetId()); {
+	case s.GetResent() != "":
+		t.del(deadLetterKey(w.GetName(), s.GetResent()))
+	case s.GetSetAside() == nil:
+		return nil
+	case t.has(key):
+		t.put(key, s.GetSetAside())
+	case w.GetSetAside() >= MaxSetAside:
+		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook %s: has the maximum of %d dead-lettered events", w.GetName(), MaxSetAside)
+	default:
+		t.put(key, s.GetSetAside())
+		t.emitEvent(metav1.Action_ACTION_SET_ASIDE, w)
+	}
+	t.recount(w)
+	return nil
+}
