@@ -7,21 +7,22 @@ import (
 	"unsafe"
 )
 
-// jumped is what t would be had the wall clock been off by so many seconds when it was taken; the monotonic clock never is.
-// Nothing in package time makes such a time. It writes the 33 bits of seconds, of which t must have enough, and looks at what came out.
-func jumped(t *testing.T, at time.Time, seconds int64) time.Time {
+// shiftWallClock returns at with its wall clock reading shifted by seconds and its monotonic reading unchanged. Package
+// time cannot create such a value, so the function edits the 33-bit seconds field, which must not overflow, and verifies
+// the result.
+func shiftWallClock(t *testing.T, at time.Time, seconds int64) time.Time {
 	t.Helper()
 	now := at
-	wall := (*uint64)(unsafe.Pointer(&now)) // time.Time begins with it: one bit, 33 of seconds, 30 of nanoseconds
-	*wall += uint64(seconds << 30)          // two's complement: less, when negative
+	wall := (*uint64)(unsafe.Pointer(&now)) // the first field of time.Time: 1 flag bit, 33 bits of seconds, 30 of nanoseconds
+	*wall += uint64(seconds << 30)          // two's complement, so a negative value subtracts
 	if off := now.Round(0).Sub(at.Round(0)); now.Sub(at) != 0 || off != time.Duration(seconds)*time.Second {
 		t.Fatalf("package time keeps its clocks in another way: %v monotonic, %v by the wall", now.Sub(at), off)
 	}
 	return now
 }
 
-// TestNoWallClockSpeaksForTheStore: the age of the last response does not depend on the wall clock.
-func TestNoWallClockSpeaksForTheStore(t *testing.T) {
+// TestBreakerIgnoresWallClock verifies that the age of the last response does not depend on the wall clock.
+func TestBreakerIgnoresWallClock(t *testing.T) {
 	probes := 0
 	b := NewBreaker(nil, func(context.Context) error { probes++; return nil }, nil)
 	check := func(want int, reason string) {
@@ -34,16 +35,16 @@ func TestNoWallClockSpeaksForTheStore(t *testing.T) {
 	if b.lastResponse.Load() == nil {
 		t.Fatal("the answer was not noted")
 	}
-	isClose := *b.lastResponse.Load()
-	if isClose == isClose.Round(0) { //nolint:staticcheck // not the same instant: whether it has a monotonic clock
+	respondedAt := *b.lastResponse.Load()
+	if respondedAt == respondedAt.Round(0) { //nolint:staticcheck // not the same instant: whether it has a monotonic clock
 		t.Fatal("the time of the answer was noted by the wall clock alone")
 	}
-	// So far away that no pause of this test matters.
-	b.lastResponse.Store(new(jumped(t, isClose.Add(time.Hour), -2*3600)))
+	// The offsets are large enough that a pause of the test cannot affect the result.
+	b.lastResponse.Store(new(shiftWallClock(t, respondedAt.Add(time.Hour), -2*3600)))
 	check(1, "the store has just answered, and the wall clock was set forward")
-	b.lastResponse.Store(new(jumped(t, isClose.Add(-time.Hour), 2*3600)))
+	b.lastResponse.Store(new(shiftWallClock(t, respondedAt.Add(-time.Hour), 2*3600)))
 	check(2, "the store has not answered for an hour, and the wall clock was set back")
-	if reopenErr := *b.lastResponse.Load(); reopenErr == reopenErr.Round(0) || reopenErr.Before(isClose) { //nolint:staticcheck // as above
-		t.Errorf("the probe's answer was noted as of %v", reopenErr)
+	if probedAt := *b.lastResponse.Load(); probedAt == probedAt.Round(0) || probedAt.Before(respondedAt) { //nolint:staticcheck // as above
+		t.Errorf("the probe's answer was noted as of %v", probedAt)
 	}
 }

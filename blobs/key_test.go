@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestKeysOfOneAttemptSortAfterItsFirst(t *testing.T) {
+func TestKeyFormat(t *testing.T) {
 	n := Name{Epoch: "e1", Upload: "0af", Attempt: "77"}
 	if got := n.Key(0); got != "e1/0af/77" {
 		t.Errorf("Key(0) = %q", got)
@@ -16,7 +16,7 @@ func TestKeysOfOneAttemptSortAfterItsFirst(t *testing.T) {
 	}
 }
 
-func TestKeysThatLeaveTheirFolderAreRefused(t *testing.T) {
+func TestParseKeyRejectsInvalidKeys(t *testing.T) {
 	for _, key := range []string{
 		"", "a", "a/b", "a/b/c/d", "/b/c", "a//c", "a/b/", "../b/c", "a/../c", "a/b/..", "a/b/.", "A/b/c", "a/b/c.",
 		"a/b/c.0", "a/b/c.01", "a/b/c.-1", "a/b/c.+1", "a/b/c.1.2", "a/b/c.2147483648", "a/b/c\x00", "a/b\\/c", "é/b/c", "a-b/b/c",
@@ -28,7 +28,7 @@ func TestKeysThatLeaveTheirFolderAreRefused(t *testing.T) {
 	}
 }
 
-func TestObjectNamesThatLeaveTheirFolderAreRefused(t *testing.T) {
+func TestInvalidObjectNamesAreRejected(t *testing.T) {
 	for _, name := range []string{"", "/", "a/", "/a", "..", "a/../b", ".a", "a//b", "a b", "a\x00", "1/2/3/4/5/6/7/8/9"} {
 		if ValidateObjectName(name) == nil {
 			t.Errorf("ValidateObjectName(%q) = nil, want an error", name)

@@ -8,7 +8,7 @@ import (
 	"testing"
 )
 
-// failingFile is a store whose one stream cannot be sent. Read says whether that is the file's fault.
+// failingFile is a store whose stream fails in SendFile. The error from Read shows whether the file is at fault.
 type failingFile struct {
 	Store
 	read error
@@ -25,7 +25,7 @@ type lastCall struct{ Call }
 
 func (l *lastCall) Observe(c Call) { l.Call = c }
 
-func TestAFileThatFailsWhileItIsSentCountsAgainstTheStoreAndAClientDoesNot(t *testing.T) {
+func TestSendFileMetersOnlyStoreErrors(t *testing.T) {
 	for _, fault := range []error{syscall.EIO, nil} {
 		var last lastCall
 		in, err := Meter(failingFile{read: fault}, &last).Open(t.Context(), "key", 0, 100)

@@ -16,36 +16,36 @@ import (
 )
 
 const (
-	// size is that of a range here, and layer that of most reads.
+	// size is the range size in these tests, and layer is the length of most reads.
 	size  = 4 << 10
 	layer = 64*size + 77
 	ms    = time.Millisecond
 )
 
-// distant is a store of one object, whose answers take latency, and whose streams take pace for each range.
-type distant struct {
+// slowStore is a store with one object. Each request takes latency, and a stream takes pace to deliver one range.
+type slowStore struct {
 	blobs.Store
 	content       []byte
 	latency, pace time.Duration
-	// harm may stand between the store and its n-th stream.
-	harm func(ctx context.Context, n int64, in io.Reader) (io.Reader, error)
-	// scarce says that it lends no memory.
-	scarce bool
+	// fault, if set, wraps the store's nth stream.
+	fault func(ctx context.Context, n int64, in io.Reader) (io.Reader, error)
+	// noMemory makes Lend fail.
+	noMemory bool
 
 	requests, open, mostOpen, lent atomic.Int64
 }
 
-func (d *distant) Lend(bytes int64) bool {
-	if !d.scarce {
+func (d *slowStore) Lend(bytes int64) bool {
+	if !d.noMemory {
 		d.lent.Add(bytes)
 	}
-	return !d.scarce
+	return !d.noMemory
 }
 
-func (d *distant) TakeBack(bytes int64) { d.lent.Add(-bytes) }
+func (d *slowStore) TakeBack(bytes int64) { d.lent.Add(-bytes) }
 
-func newDistant() *distant {
-	d := &distant{content: make([]byte, layer), latency: 50 * ms, pace: 100 * ms}
+func newSlowStore() *slowStore {
+	d := &slowStore{content: make([]byte, layer), latency: 50 * ms, pace: 100 * ms}
 	_, _ = rand.NewChaCha8([32]byte{}).Read(d.content)
 	return d
 }
@@ -54,12 +54,12 @@ type readerFunc func(p []byte) (int, error)
 
 func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
-type closing struct {
+type countedStream struct {
 	io.Reader
 	open *atomic.Int64
 }
 
-func (c closing) Close() error { c.open.Add(-1); return nil }
+func (c countedStream) Close() error { c.open.Add(-1); return nil }
 
 func sleep(ctx context.Context, d time.Duration) error {
 	select {
@@ -70,7 +70,7 @@ func sleep(ctx context.Context, d time.Duration) error {
 	}
 }
 
-func (d *distant) Open(ctx context.Context, _ string, offset, length int64) (_ io.ReadCloser, err error) {
+func (d *slowStore) Open(ctx context.Context, _ string, offset, length int64) (_ io.ReadCloser, err error) {
 	n := d.requests.Add(1)
 	if err := sleep(ctx, d.latency); err != nil {
 		return nil, err
@@ -83,22 +83,22 @@ func (d *distant) Open(ctx context.Context, _ string, offset, length int64) (_ i
 		}
 		return n, err
 	})
-	if d.harm != nil {
-		if in, err = d.harm(ctx, n, in); err != nil {
+	if d.fault != nil {
+		if in, err = d.fault(ctx, n, in); err != nil {
 			return nil, err
 		}
 	}
 	for open, most := d.open.Add(1), d.mostOpen.Load(); open > most && !d.mostOpen.CompareAndSwap(most, open); {
 		most = d.mostOpen.Load()
 	}
-	return closing{in, &d.open}, nil
+	return countedStream{in, &d.open}, nil
 }
 
-// alone is how long one stream takes over the layer.
-func (d *distant) alone() time.Duration { return d.latency + d.pace*layer/size }
+// singleStreamTime returns how long one stream takes to read the layer.
+func (d *slowStore) singleStreamTime() time.Duration { return d.latency + d.pace*layer/size }
 
-// over answers a store with memory for so many ranges, of which it must hold none at the end.
-func (d *distant) over(t *testing.T, ranges int) *store {
+// wrap returns a read-ahead store with memory for the given number of ranges, and checks for leaks when the test ends.
+func (d *slowStore) wrap(t *testing.T, ranges int) *store {
 	s := newStore(d, d, int64(ranges)*size, size)
 	t.Cleanup(func() {
 		if s.free != ranges || d.lent.Load() != 0 || d.open.Load() != 0 {
@@ -108,7 +108,7 @@ func (d *distant) over(t *testing.T, ranges int) *store {
 	return s
 }
 
-// read reads as a client that takes pace for each range, by the bytes it has so far.
+// read simulates a client. pace returns the client's time per range, given the number of bytes read so far.
 func read(ctx context.Context, s *store, offset, length int, pace func(has int) time.Duration) ([]byte, error) {
 	in, err := s.Open(ctx, "key", int64(offset), int64(length))
 	if err != nil {
@@ -119,7 +119,7 @@ func read(ctx context.Context, s *store, offset, length int, pace func(has int) 
 	for p := make([]byte, 1500); ; {
 		n, err := in.Read(p)
 		got = append(got, p[:n]...)
-		if err == io.EOF { // one that is wrapped is no end
+		if err == io.EOF { // a wrapped EOF is a failure
 			return got, nil
 		} else if err != nil {
 			return got, err
@@ -130,8 +130,8 @@ func read(ctx context.Context, s *store, offset, length int, pace func(has int) 
 	}
 }
 
-// pull demands the right bytes, and answers how long they took.
-func (d *distant) pull(t *testing.T, s *store, offset, length int, pace func(int) time.Duration) time.Duration {
+// pull reads and checks a byte range, and returns how long that took.
+func (d *slowStore) pull(t *testing.T, s *store, offset, length int, pace func(int) time.Duration) time.Duration {
 	t.Helper()
 	began := time.Now()
 	if got, err := read(t.Context(), s, offset, length, pace); err != nil || !bytes.Equal(got, d.content[offset:offset+length]) {
@@ -140,19 +140,19 @@ func (d *distant) pull(t *testing.T, s *store, offset, length int, pace func(int
 	return time.Since(began)
 }
 
-// each runs a test for every case, in a bubble.
-func each[T any](t *testing.T, cases map[string]T, test func(t *testing.T, c T)) {
+// runCases runs test for every case in a synctest bubble.
+func runCases[T any](t *testing.T, cases map[string]T, test func(t *testing.T, c T)) {
 	for name, c := range cases {
 		t.Run(name, func(t *testing.T) { synctest.Test(t, func(t *testing.T) { test(t, c) }) })
 	}
 }
 
-func TestADistantStoreGivesAnyStretchByRanges(t *testing.T) {
-	each(t, map[string][2]int{"all": {0, layer}, "whole ranges": {0, 60 * size}, "a byte more": {5, 60*size + 1}, "the end": {size + 9, layer - size - 9}},
+func TestHighLatencyStoreIsReadInParallelRanges(t *testing.T) {
+	runCases(t, map[string][2]int{"all": {0, layer}, "whole ranges": {0, 60 * size}, "a byte more": {5, 60*size + 1}, "the end": {size + 9, layer - size - 9}},
 		func(t *testing.T, part [2]int) {
-			d := newDistant()
-			if took := d.pull(t, d.over(t, 16), part[0], part[1], nil); took > d.alone()/4 {
-				t.Errorf("it took %v, and one stream takes %v", took, d.alone())
+			d := newSlowStore()
+			if took := d.pull(t, d.wrap(t, 16), part[0], part[1], nil); took > d.singleStreamTime()/4 {
+				t.Errorf("it took %v, and one stream takes %v", took, d.singleStreamTime())
 			}
 			if got, want := d.requests.Load(), int64(part[1]-1)/size; got != want {
 				t.Errorf("%d requests, expected %d", got, want)
@@ -160,12 +160,12 @@ func TestADistantStoreGivesAnyStretchByRanges(t *testing.T) {
 		})
 }
 
-func TestWhatRangesWouldNotSpeedUpIsOneRequest(t *testing.T) {
+func TestSingleRequestWhenRangesWouldNotHelp(t *testing.T) {
 	type read struct {
 		latency, pace, client time.Duration
 		length, memory        int
 	}
-	each(t, map[string]read{
+	runCases(t, map[string]read{
 		"a small layer":             {50 * ms, 100 * ms, 0, minRanges*size - 1, 16},
 		"a near store":              {lowLatency - 1, 100 * ms, 0, layer, 16},
 		"a slow client":             {50 * ms, 100 * ms, 300 * ms, layer, 16},
@@ -173,29 +173,29 @@ func TestWhatRangesWouldNotSpeedUpIsOneRequest(t *testing.T) {
 		"a way too narrow for more": {50 * ms, rangeTimeout + ms, 0, layer, 16},
 		"a low bound":               {50 * ms, 100 * ms, 0, layer, 3},
 	}, func(t *testing.T, c read) {
-		d := newDistant()
+		d := newSlowStore()
 		d.latency, d.pace = c.latency, c.pace
-		d.pull(t, d.over(t, c.memory), 0, c.length, func(int) time.Duration { return c.client })
+		d.pull(t, d.wrap(t, c.memory), 0, c.length, func(int) time.Duration { return c.client })
 		if got := d.requests.Load(); got != 1 {
 			t.Errorf("%d requests", got)
 		}
 	})
 }
 
-func TestWithoutMemoryThatIsLentAReadIsOneRequest(t *testing.T) {
+func TestSingleRequestWithoutMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDistant()
-		d.scarce = true
-		if d.pull(t, d.over(t, 16), 0, layer, nil); d.requests.Load() != 1 {
+		d := newSlowStore()
+		d.noMemory = true
+		if d.pull(t, d.wrap(t, 16), 0, layer, nil); d.requests.Load() != 1 {
 			t.Errorf("%d requests", d.requests.Load())
 		}
 	})
 }
 
-func TestANearStoreIsNotTakenForADistantOneUnderLoad(t *testing.T) {
+func TestLowLatencyIsRememberedUnderLoad(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDistant()
-		s := d.over(t, 16)
+		d := newSlowStore()
+		s := d.wrap(t, 16)
 		d.latency = ms
 		d.pull(t, s, 0, 1, nil)
 		d.latency = 50 * ms
@@ -203,44 +203,46 @@ func TestANearStoreIsNotTakenForADistantOneUnderLoad(t *testing.T) {
 			t.Errorf("%d requests for two reads", d.requests.Load())
 		}
 		time.Sleep(lowLatencyTTL)
-		if took := d.pull(t, s, 0, layer, nil); took > d.alone()/4 {
+		if took := d.pull(t, s, 0, layer, nil); took > d.singleStreamTime()/4 {
 			t.Errorf("later it took %v", took)
 		}
 	})
 }
 
-func TestAClientThatSlowsDownGoesBackToOneStream(t *testing.T) {
+func TestSlowClientFallsBackToOneStream(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDistant()
-		d.pull(t, d.over(t, 16), 0, layer, func(has int) time.Duration { return time.Duration(min(has/(10*size), 1)) * time.Second })
+		d := newSlowStore()
+		d.pull(t, d.wrap(t, 16), 0, layer, func(has int) time.Duration { return time.Duration(min(has/(10*size), 1)) * time.Second })
 		if got := d.requests.Load(); got < 10 || got > 12+maxRanges {
 			t.Errorf("%d requests", got)
 		}
 	})
 }
 
-func TestNoFailureOfARangeFailsARead(t *testing.T) {
-	harms := map[string]func(context.Context, io.Reader) (io.Reader, error){
+func TestReadSurvivesRangeFailure(t *testing.T) {
+	faults := map[string]func(context.Context, io.Reader) (io.Reader, error){
 		"refused": func(context.Context, io.Reader) (io.Reader, error) { return nil, blobs.ErrUnavailable },
 		"cut":     func(_ context.Context, in io.Reader) (io.Reader, error) { return io.LimitReader(in, 50), nil },
 		"late":    func(ctx context.Context, in io.Reader) (io.Reader, error) { return in, sleep(ctx, time.Hour) },
 		"silent": func(ctx context.Context, in io.Reader) (io.Reader, error) {
 			return io.MultiReader(io.LimitReader(in, 50), readerFunc(func([]byte) (int, error) { return 0, sleep(ctx, time.Hour) })), nil
 		},
-		"all of the object": func(context.Context, io.Reader) (io.Reader, error) { return bytes.NewReader(newDistant().content), nil },
+		"all of the object": func(context.Context, io.Reader) (io.Reader, error) {
+			return bytes.NewReader(newSlowStore().content), nil
+		},
 	}
-	for name, harm := range harms {
+	for name, fault := range faults {
 		t.Run(name, func(t *testing.T) {
-			each(t, map[string]int64{"early": 2, "in the middle": 30, "last": layer / size}, func(t *testing.T, request int64) {
-				d := newDistant()
-				d.harm = func(ctx context.Context, n int64, in io.Reader) (io.Reader, error) {
+			runCases(t, map[string]int64{"early": 2, "in the middle": 30, "last": layer / size}, func(t *testing.T, request int64) {
+				d := newSlowStore()
+				d.fault = func(ctx context.Context, n int64, in io.Reader) (io.Reader, error) {
 					if n == request {
-						return harm(ctx, in)
+						return fault(ctx, in)
 					}
 					return in, nil
 				}
-				s := d.over(t, 16)
-				if took := d.pull(t, s, 0, layer, nil); took > d.alone()+rangeTimeout {
+				s := d.wrap(t, 16)
+				if took := d.pull(t, s, 0, layer, nil); took > d.singleStreamTime()+rangeTimeout {
 					t.Errorf("it took %v", took)
 				}
 				before := d.requests.Load()
@@ -248,8 +250,8 @@ func TestNoFailureOfARangeFailsARead(t *testing.T) {
 					t.Errorf("the next read made %d requests", d.requests.Load()-before)
 				}
 				time.Sleep(failureBackoff)
-				d.harm = nil
-				if took := d.pull(t, s, 0, layer, nil); took > d.alone()/4 {
+				d.fault = nil
+				if took := d.pull(t, s, 0, layer, nil); took > d.singleStreamTime()/4 {
 					t.Errorf("after the rest it took %v", took)
 				}
 			})
@@ -257,9 +259,9 @@ func TestNoFailureOfARangeFailsARead(t *testing.T) {
 	}
 }
 
-// goneAfter lets the store lose the object after so many requests.
-func (d *distant) goneAfter(requests int64) {
-	d.harm = func(_ context.Context, n int64, in io.Reader) (io.Reader, error) {
+// deleteAfter makes the object disappear after the given number of requests.
+func (d *slowStore) deleteAfter(requests int64) {
+	d.fault = func(_ context.Context, n int64, in io.Reader) (io.Reader, error) {
 		if n > requests {
 			return nil, blobs.ErrNotFound
 		}
@@ -267,29 +269,29 @@ func (d *distant) goneAfter(requests int64) {
 	}
 }
 
-func TestTheFirstStreamGoesOnWhereNoRangeComes(t *testing.T) {
+func TestFirstStreamContinuesIfAllRangesFail(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDistant()
-		d.goneAfter(1)
-		d.pull(t, d.over(t, 16), 0, layer, nil)
+		d := newSlowStore()
+		d.deleteAfter(1)
+		d.pull(t, d.wrap(t, 16), 0, layer, nil)
 	})
 }
 
-func TestAnObjectThatGoesEndsTheStreamWithAnError(t *testing.T) {
+func TestDeletedObjectFailsRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		d := newDistant()
-		d.goneAfter(20)
-		got, err := read(t.Context(), d.over(t, 16), 0, layer, nil)
+		d := newSlowStore()
+		d.deleteAfter(20)
+		got, err := read(t.Context(), d.wrap(t, 16), 0, layer, nil)
 		if !errors.Is(err, blobs.ErrNotFound) || !errors.Is(err, io.ErrUnexpectedEOF) || !bytes.HasPrefix(d.content, got) {
 			t.Errorf("got %d bytes: %v", len(got), err)
 		}
 	})
 }
 
-func TestRangesEndWhenTheClientLeaves(t *testing.T) {
-	each(t, map[string]bool{"by its context": true, "by Close": false}, func(t *testing.T, cancels bool) {
-		d := newDistant()
-		s := d.over(t, 16)
+func TestRangesStopOnCancelOrClose(t *testing.T) {
+	runCases(t, map[string]bool{"by its context": true, "by Close": false}, func(t *testing.T, cancels bool) {
+		d := newSlowStore()
+		s := d.wrap(t, 16)
 		ctx, leave := context.WithCancel(t.Context())
 		defer leave()
 		in, err := s.Open(ctx, "key", 0, layer)
@@ -310,27 +312,27 @@ func TestRangesEndWhenTheClientLeaves(t *testing.T) {
 		if in.Close(); time.Since(began) > 0 || d.open.Load() > 0 {
 			t.Errorf("after %v, %d streams are open", time.Since(began), d.open.Load())
 		}
-		if took := d.pull(t, s, 0, layer, nil); took > d.alone()/4 {
+		if took := d.pull(t, s, 0, layer, nil); took > d.singleStreamTime()/4 {
 			t.Errorf("the next read took %v", took)
 		}
 	})
 }
 
-func TestStreamsShareTheMemoryAndNoneWaitsForIt(t *testing.T) {
-	each(t, map[string]struct {
+func TestStreamsShareMemoryWithoutBlocking(t *testing.T) {
+	runCases(t, map[string]struct {
 		streams int64
 		faster  float64
 	}{"two": {2, 2.5}, "many": {30, 0.9}}, func(t *testing.T, c struct {
 		streams int64
 		faster  float64
 	}) {
-		d := newDistant()
-		s := d.over(t, 16)
+		d := newSlowStore()
+		s := d.wrap(t, 16)
 		var clients sync.WaitGroup
 		for range c.streams {
 			clients.Go(func() {
-				if took := d.pull(t, s, 0, layer, nil); took.Seconds()*c.faster > d.alone().Seconds() {
-					t.Errorf("it took %v, and one stream takes %v", took, d.alone())
+				if took := d.pull(t, s, 0, layer, nil); took.Seconds()*c.faster > d.singleStreamTime().Seconds() {
+					t.Errorf("it took %v, and one stream takes %v", took, d.singleStreamTime())
 				}
 			})
 		}

@@ -14,8 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/s3"
 )
 
-// BenchmarkPullFromAfar reads a layer through the driver for S3, from a server on loopback that plays a distance: it answers
-// after 50 ms, and gives each request 50 MB/s. It does not play handshakes, nor TCP's slow start.
+// BenchmarkPullFromAfar reads a layer through the S3 driver from a loopback server that simulates 50 ms of latency and 50
+// MB/s per request. Handshakes and TCP slow start are not simulated.
 //
 //test:bench
 func BenchmarkPullFromAfar(b *testing.B) {
@@ -25,7 +25,7 @@ func BenchmarkPullFromAfar(b *testing.B) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		requests.Add(1)
 		time.Sleep(latency)
-		http.ServeContent(&paced{ResponseWriter: w, due: time.Now(), perSecond: perSecond}, r, "", time.Time{}, bytes.NewReader(content))
+		http.ServeContent(&throttledWriter{ResponseWriter: w, due: time.Now(), perSecond: perSecond}, r, "", time.Time{}, bytes.NewReader(content))
 	}))
 	defer server.Close()
 	driver, err := s3.Open(b.Context(), s3.Config{RegionEndpoint: server.URL, Bucket: "layers", AccessKey: "a", SecretKey: "b", ForcePathStyle: true})
@@ -56,14 +56,14 @@ func BenchmarkPullFromAfar(b *testing.B) {
 	}
 }
 
-// paced sends no more than so many bytes a second.
-type paced struct {
+// throttledWriter writes at most perSecond bytes per second.
+type throttledWriter struct {
 	http.ResponseWriter
 	due       time.Time
 	perSecond float64
 }
 
-func (w *paced) Write(p []byte) (int, error) {
+func (w *throttledWriter) Write(p []byte) (int, error) {
 	w.due = w.due.Add(time.Duration(float64(len(p)) / w.perSecond * float64(time.Second)))
 	time.Sleep(time.Until(w.due))
 	return w.ResponseWriter.Write(p)

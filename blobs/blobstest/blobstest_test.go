@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 )
 
-// calls is an Observer that keeps all.
+// calls is an Observer that records every call.
 type calls struct {
 	mu  sync.Mutex // guards all
 	all []blobs.Call
@@ -25,7 +25,7 @@ func (c *calls) Observe(call blobs.Call) {
 	c.all = append(c.all, call)
 }
 
-// find answers the calls of an action.
+// find returns the recorded calls of an action.
 func (c *calls) find(action string) (found []blobs.Call) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
@@ -51,7 +51,8 @@ func TestDecoratorsPassTheSuite(t *testing.T) {
 	})
 }
 
-// replace writes other bytes of the same length under a key: mem lets an attempt's name be used again.
+// replace overwrites a key with different bytes of the same length. It relies on mem allowing an attempt name to be
+// reused.
 func replace(t *testing.T, s *mem.Store, key string, size int64) {
 	t.Helper()
 	name, object, err := blobs.ParseKey(key)
@@ -81,7 +82,7 @@ func replace(t *testing.T, s *mem.Store, key string, size int64) {
 	}
 }
 
-func TestMeterTellsOfEveryCall(t *testing.T) {
+func TestMeterReportsEveryCall(t *testing.T) {
 	ctx := t.Context()
 	seen := new(calls)
 	f := NewFaulty(mem.New(1 << 12))
@@ -118,7 +119,7 @@ func TestMeterTellsOfEveryCall(t *testing.T) {
 	}
 }
 
-func TestLimitRefusesAfterABoundedWait(t *testing.T) {
+func TestLimitRejectsAfterTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		f := NewFaulty(mem.New(0), Fault{Action: "stat", N: 1, Wait: release})

@@ -15,19 +15,19 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 )
 
-// broken is a Breaker over a Faulty, in a bubble with a clock of its own.
-type broken struct {
+// breakerFixture is a Breaker over a Faulty store. It must be used in a synctest bubble.
+type breakerFixture struct {
 	*blobs.Breaker
 	f      *Faulty
 	watch  *Watch
 	probes atomic.Int32
-	// up is whether the probe is answered; hangs delays it until its context ends.
+	// up makes the probe succeed. hangs makes it block until its context ends.
 	up, hangs atomic.Bool
 	key       string
 }
 
-func newBroken(t *testing.T) *broken {
-	b := &broken{f: NewFaulty(mem.New(0)), watch: new(Watch)}
+func newBreakerFixture(t *testing.T) *breakerFixture {
+	b := &breakerFixture{f: NewFaulty(mem.New(0)), watch: new(Watch)}
 	b.key = putSmall(t.Context(), t, b.f, NewLedger().Name())
 	b.Breaker = blobs.NewBreaker(b.f, func(ctx context.Context) error {
 		b.probes.Add(1)
@@ -43,8 +43,8 @@ func newBroken(t *testing.T) *broken {
 	return b
 }
 
-// fail makes the store answer nothing, and calls until the breaker opens.
-func (b *broken) fail(t *testing.T) {
+// fail makes the store unavailable and calls it until the breaker opens.
+func (b *breakerFixture) fail(t *testing.T) {
 	t.Helper()
 	b.f.Set(Fault{Action: "stat", Before: blobs.ErrUnavailable})
 	for n := 0; !b.watch.Open(); n++ {
@@ -58,9 +58,9 @@ func (b *broken) fail(t *testing.T) {
 	b.f.Set()
 }
 
-func TestBreakerRefusesADeadStoreAndClosesByItsProbe(t *testing.T) {
+func TestBreakerOpensAndClosesAfterProbe(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBroken(t)
+		b := newBreakerFixture(t)
 		b.fail(t)
 		begun := time.Now()
 		for _, err := range []error{
@@ -104,10 +104,11 @@ func first[T any](seq func(func(T, error) bool)) (failed error) {
 	return failed
 }
 
-// Whoever asks while the probe is out is refused, and the probe has a bound of its own.
-func TestOnlyOneProbeIsOutAndItIsBounded(t *testing.T) {
+// TestBreakerRunsOneProbeWithTimeout verifies that calls are rejected while a probe is in flight, and that the probe has its own
+// timeout.
+func TestBreakerRunsOneProbeWithTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBroken(t)
+		b := newBreakerFixture(t)
 		b.fail(t)
 		b.hangs.Store(true)
 		time.Sleep(4 * time.Second)
@@ -133,8 +134,9 @@ func TestOnlyOneProbeIsOutAndItIsBounded(t *testing.T) {
 	})
 }
 
-// What the store answers, even if it is a no, says that it lives; what the caller gave up soon says nothing.
-func TestBreakerCountsOnlyWhatWasNotAnswered(t *testing.T) {
+// TestBreakerCountsOnlyUnreachableStore verifies that any response, even an error, shows that the store is reachable, and that a
+// call canceled early is not counted.
+func TestBreakerCountsOnlyUnreachableStore(t *testing.T) {
 	denied := errors.New("AccessDenied")
 	for name, c := range map[string]struct {
 		fault Fault
@@ -151,9 +153,9 @@ func TestBreakerCountsOnlyWhatWasNotAnswered(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
-				b := newBroken(t)
+				b := newBreakerFixture(t)
 				if c.gone > 0 {
-					c.fault.Wait = make(chan struct{}) // of this bubble
+					c.fault.Wait = make(chan struct{}) // the channel must belong to this bubble
 				}
 				b.f.Set(c.fault)
 				for range 10 {
@@ -172,9 +174,9 @@ func TestBreakerCountsOnlyWhatWasNotAnswered(t *testing.T) {
 	}
 }
 
-func TestOneAnswerBetweenFailuresKeepsItClosed(t *testing.T) {
+func TestSuccessBetweenFailuresKeepsBreakerClosed(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBroken(t)
+		b := newBreakerFixture(t)
 		for range 20 {
 			b.f.Set(Fault{Action: "stat", Before: blobs.ErrUnavailable})
 			_, _ = b.Stat(t.Context(), b.key)
@@ -187,10 +189,11 @@ func TestOneAnswerBetweenFailuresKeepsItClosed(t *testing.T) {
 	})
 }
 
-// Writers that had begun tell of a store that died under them; beginning one proves nothing.
-func TestWritersTellTheBreaker(t *testing.T) {
+// TestWriterFailuresOpenBreaker verifies that failures of open writers count against the store, and that opening a writer is not
+// counted as a success.
+func TestWriterFailuresOpenBreaker(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBroken(t)
+		b := newBreakerFixture(t)
 		b.f.Set(Fault{Action: "close", Before: blobs.ErrUnavailable})
 		for range 3 {
 			w, err := b.Writer(t.Context(), NewLedger().Take(b, -1))
@@ -209,10 +212,10 @@ func TestWritersTellTheBreaker(t *testing.T) {
 	})
 }
 
-// An idle node asks the store itself, but not at every scrape.
-func TestCheckAsksOnlyWhenNothingWasHeard(t *testing.T) {
+// TestCheckProbesOnlyWhenIdle verifies that an idle node probes the store, but not on every metrics scrape.
+func TestCheckProbesOnlyWhenIdle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		b := newBroken(t)
+		b := newBreakerFixture(t)
 		b.up.Store(true)
 		for range 100 {
 			if err := b.Check(t.Context()); err != nil {
@@ -236,14 +239,14 @@ func TestCheckAsksOnlyWhenNothingWasHeard(t *testing.T) {
 	})
 }
 
-func TestLimitRefusesAtOnceBeyondItsQueue(t *testing.T) {
+func TestLimitRejectsWhenQueueIsFull(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release, watch := make(chan struct{}), new(Watch)
 		f := NewFaulty(mem.New(0), Fault{Action: "stat", Wait: release})
 		s := blobs.Limit(f, 2, time.Minute, watch)
 		key := NewLedger().Name().Key(0)
 		var held sync.WaitGroup
-		for range 2 + 32 { // two in flight, sixteen times as many that wait
+		for range 2 + 32 { // two in flight and sixteen times as many waiting
 			held.Go(func() {
 				if _, err := s.Stat(t.Context(), key); !errors.Is(err, blobs.ErrNotFound) {
 					t.Error(err)
@@ -263,7 +266,7 @@ func TestLimitRefusesAtOnceBeyondItsQueue(t *testing.T) {
 	})
 }
 
-// flaky is a store whose streams break after a few bytes, like connections do.
+// flaky is a store whose streams fail after a few bytes, like a broken connection.
 type flaky struct {
 	blobs.Store
 	each  int64
@@ -295,7 +298,7 @@ func (b *breaking) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func TestStreamsThatBreakAreReadOn(t *testing.T) {
+func TestRetryResumesBrokenStreams(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := mem.New(1 << 12)
 		l, data := NewLedger(), Bytes(10_000)
@@ -327,7 +330,7 @@ func TestStreamsThatBreakAreReadOn(t *testing.T) {
 			}
 		}
 		f := &flaky{Store: s, each: 1000, err: io.ErrUnexpectedEOF}
-		r, err := blobs.Retry(f, new(Watch)).Open(t.Context(), key, 2500, 5000) // a part of it
+		r, err := blobs.Retry(f, new(Watch)).Open(t.Context(), key, 2500, 5000) // a byte range
 		if err != nil {
 			t.Fatal(err)
 		}

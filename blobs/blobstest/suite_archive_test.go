@@ -12,10 +12,10 @@ import (
 
 const archivedName = "pontoon-backup/x"
 
-// errLost is an answer that was not heard.
+// errLost simulates a lost response.
 var errLost = fmt.Errorf("cut off: %w", blobs.ErrUnavailable)
 
-func TestRepeatedPutTakesItsOwnBytesForWritten(t *testing.T) {
+func TestRetriedPutRecognizesItsOwnWrite(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty := NewFaultyArchive(mem.New(0).Archive(), Fault{Action: "put", N: 1, After: errLost})
 		watch := new(Watch)
@@ -26,14 +26,14 @@ func TestRepeatedPutTakesItsOwnBytesForWritten(t *testing.T) {
 		if n := watch.Counts()["repeated put"]; n != 1 {
 			t.Errorf("repeated %d times, want 1", n)
 		}
-		// A Put that was answered at once found another's object, whatever its bytes.
+		// Without a retry, an existing object belongs to another writer, even if the bytes are equal.
 		if err := archive.Put(t.Context(), archivedName, []byte("ours")); !errors.Is(err, blobs.ErrExists) {
 			t.Errorf("Put of what is there: %v, want ErrExists", err)
 		}
 	})
 }
 
-func TestRepeatedPutKeepsAnothersBytes(t *testing.T) {
+func TestRetriedPutKeepsExistingObject(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store := mem.New(0).Archive()
 		if err := store.Put(t.Context(), archivedName, []byte("theirs")); err != nil {
@@ -46,7 +46,7 @@ func TestRepeatedPutKeepsAnothersBytes(t *testing.T) {
 	})
 }
 
-func TestArchiveCallsAreRepeatedSoOftenAndNoMore(t *testing.T) {
+func TestArchiveRetriesAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		faulty := NewFaultyArchive(mem.New(0).Archive(), Fault{Action: "any", Before: errLost})
 		archive := blobs.RetryArchive(faulty, new(Watch))

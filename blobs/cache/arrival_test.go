@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// arrive reads a layer through an arrival of s, and what that does not give from rest.
+// arrive reads the layer of s through an Arrival, which falls back to rest for the bytes that it cannot supply.
 func (n *node) arrive(s, rest *source) (got []byte, alive bool, err error) {
 	a := n.Arrive(s.layer())
 	defer a.Close()
@@ -23,7 +23,7 @@ func (n *node) arrive(s, rest *source) (got []byte, alive bool, err error) {
 	return got, alive, err
 }
 
-func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
+func TestArrivalNeedsTransitSpaceAndIsKeptOnlyIfCacheable(t *testing.T) {
 	type world struct {
 		size, transit, volume int64
 		alive, stays          bool
@@ -38,7 +38,7 @@ func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
 		n := newNode(t, func(cfg *Config) { cfg.Size, cfg.Transit = c.size, c.transit })
 		n.volume.Store(c.volume)
 		s := newSource(1, 1<<20)
-		s.delay = time.Minute // any other fill would be left
+		s.delay = time.Minute // slow enough that readers would abandon an ordinary fill
 		got, alive, err := n.arrive(s, s)
 		equal(t, "whole", err == nil && bytes.Equal(got, s.content), true)
 		equal(t, "alive", alive, c.alive)
@@ -48,24 +48,25 @@ func TestAnArrivalNeedsItsOwnRoomAndStaysOnlyInACache(t *testing.T) {
 	})
 }
 
-// TestAnArrivalAndTheCacheDoNotMeetByDigest (CACHE-8).
-func TestAnArrivalAndTheCacheDoNotMeetByDigest(t *testing.T) {
+// TestArrivalIsIsolatedFromCacheEntry verifies that an arrival and a cache entry with the same digest never serve each other's
+// readers (CACHE-8).
+func TestArrivalIsIsolatedFromCacheEntry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, func(cfg *Config) { cfg.Transit = 8 << 20 })
-		s, liar := newSource(1, 1<<20), newSource(1, 1<<20)
-		liar.corrupt(0)
-		liar.delay = time.Second
-		a := n.Arrive(liar.layer())
+		s, corrupted := newSource(1, 1<<20), newSource(1, 1<<20)
+		corrupted.corrupt(0)
+		corrupted.delay = time.Second
+		a := n.Arrive(corrupted.layer())
 		time.Sleep(3 * time.Second)
 		n.checkRange(s, 0, 100)
 		a.Close()
 		n.warm(s)
-		_, _, err := n.arrive(liar, liar)
+		_, _, err := n.arrive(corrupted, corrupted)
 		equal(t, "refused", err != nil, true)
 	})
 }
 
-func TestArrivalsGiveWayAndTheirReadersGoOn(t *testing.T) {
+func TestArrivalReaderSurvivesDiskFailure(t *testing.T) {
 	runCases(t, map[string]func(*node){
 		"the disk fills": func(n *node) { n.volume.Store(0); n.Tick(0, 0) },
 		"the disk fails": func(n *node) { n.injectFault("write", 0, func() error { return errors.New("broken") }) },

@@ -14,8 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// BenchmarkHotRead sends a cached layer to a socket on loopback, and for comparison a plain file that nobody checks, by
-// sendfile. The receiver's time counts too.
+// BenchmarkHotRead sends a cached layer to a loopback socket and compares that with sendfile of an unverified file. The
+// times include the receiver's work.
 //
 //test:bench
 func BenchmarkHotRead(b *testing.B) {
@@ -56,7 +56,7 @@ func BenchmarkHotRead(b *testing.B) {
 	if err := os.WriteFile(file, s.content, 0o600); err != nil {
 		b.Fatal(err)
 	}
-	conn := drained(b)
+	conn := discardConn(b)
 	for _, way := range []struct {
 		name string
 		send func() error
@@ -84,8 +84,8 @@ func BenchmarkHotRead(b *testing.B) {
 	}
 }
 
-// drained is a connection whose other end takes all.
-func drained(b *testing.B) net.Conn {
+// discardConn returns a connection whose peer discards all data.
+func discardConn(b *testing.B) net.Conn {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		b.Fatal(err)

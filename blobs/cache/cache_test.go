@@ -18,13 +18,13 @@ import (
 )
 
 const (
-	// some is the size of most layers here.
-	some = 5*blockSize + 77
-	tick = 10 * time.Millisecond
+	// layerSize is the size of most layers in these tests.
+	layerSize = 5*blockSize + 77
+	tick      = 10 * time.Millisecond
 )
 
-func TestEveryPartOfALayerComesRightFromOneReadOfTheSource(t *testing.T) {
-	runCases(t, map[string]int{"a byte": 1, "a block": blockSize, "and a byte": blockSize + 1, "some": some}, func(t *testing.T, size int) {
+func TestAllRangesAreServedFromOneFill(t *testing.T) {
+	runCases(t, map[string]int{"a byte": 1, "a block": blockSize, "and a byte": blockSize + 1, "some": layerSize}, func(t *testing.T, size int) {
 		for _, algorithm := range []godigest.Algorithm{godigest.SHA256, godigest.SHA384, godigest.SHA512} {
 			n, s := newNode(t, nil), newSource(1, size)
 			s.digest = algorithm.FromBytes(s.content).String()
@@ -38,7 +38,7 @@ func TestEveryPartOfALayerComesRightFromOneReadOfTheSource(t *testing.T) {
 				}
 			}
 			equal(t, "reads of the source", s.opens.Load(), 1)
-			if size > blockSize { // and the hash goes on where the file ends
+			if size > blockSize { // hashing resumes after the last intact block
 				flip(t, n.files()[0], stride)
 				n.pull(s)
 				equal(t, "bytes from the source", s.sent.Load(), int64(2*size-blockSize))
@@ -47,7 +47,7 @@ func TestEveryPartOfALayerComesRightFromOneReadOfTheSource(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoPartOfALayerIsRefused(t *testing.T) {
+func TestInvalidRangeOrDigestIsRejected(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, 10)
 		for _, part := range [][2]int64{{-1, 1}, {0, 11}, {10, 1}, {0, -1}} {
@@ -62,9 +62,9 @@ func TestWhatIsNoPartOfALayerIsRefused(t *testing.T) {
 	})
 }
 
-func TestReadersFollowOneFillAsItArrives(t *testing.T) {
+func TestConcurrentReadersShareOneFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := newNode(t, nil), newSource(1, some)
+		n, s := newNode(t, nil), newSource(1, layerSize)
 		s.delay = time.Second
 		began := time.Now()
 		var readers sync.WaitGroup
@@ -80,12 +80,12 @@ func TestReadersFollowOneFillAsItArrives(t *testing.T) {
 	})
 }
 
-func TestAReaderThatStandsStillOrLeavesHoldsUpNobody(t *testing.T) {
+func TestStalledOrCanceledReaderBlocksNoOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := newNode(t, nil), newSource(1, some)
+		n, s := newNode(t, nil), newSource(1, layerSize)
 		s.delay = tick
 		ctx, leave := context.WithCancel(t.Context())
-		first, err := n.Open(ctx, s.layer(), 0, some)
+		first, err := n.Open(ctx, s.layer(), 0, layerSize)
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -101,7 +101,7 @@ func TestAReaderThatStandsStillOrLeavesHoldsUpNobody(t *testing.T) {
 	})
 }
 
-func TestPartsFetchALayerOnlyWhenAskedForOftenAndDoNotWaitForAFarFill(t *testing.T) {
+func TestRepeatedRangeReadsStartFillWithoutWaiting(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, (nearBlocks+3)*blockSize)
 		s.delay = tick
@@ -115,7 +115,7 @@ func TestPartsFetchALayerOnlyWhenAskedForOftenAndDoNotWaitForAFarFill(t *testing
 	})
 }
 
-func TestAShortPartDoesNotWaitForAFillThatIsNear(t *testing.T) {
+func TestShortRangeDoesNotWaitForFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, nearBlocks/2*blockSize)
 		s.delay = tick
@@ -127,22 +127,22 @@ func TestAShortPartDoesNotWaitForAFillThatIsNear(t *testing.T) {
 	})
 }
 
-func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
+func TestPullSurvivesDiskFaults(t *testing.T) {
 	type harm struct {
 		verb  string
 		after int64
-		// hot: the layer is cached before.
+		// hot means that the layer is cached before the fault.
 		hot bool
 	}
-	harms := map[string]harm{
+	faults := map[string]harm{
 		"space": {"space", 0, false}, "create": {"create", 0, false}, "first write": {"write", 0, false}, "third write": {"write", 2, false},
 		"last write": {"write", 5, false}, "flush": {"flush", 0, false}, "read behind a fill": {"read", 2, false}, "all, cold": {"", 0, false},
 		"open": {"open", 0, true}, "first read": {"read", 0, true}, "third read": {"read", 2, true}, "all, hot": {"", 0, true},
 	}
 	for _, kind := range []string{"fails", "hangs", "is slow"} {
 		t.Run(kind, func(t *testing.T) {
-			runCases(t, harms, func(t *testing.T, h harm) {
-				n, s := newNode(t, nil), newSource(1, some)
+			runCases(t, faults, func(t *testing.T, h harm) {
+				n, s := newNode(t, nil), newSource(1, layerSize)
 				if h.hot {
 					n.warm(s)
 				}
@@ -172,14 +172,14 @@ func TestNoHarmToTheDiskFailsAPull(t *testing.T) {
 				n.warm(s)
 				equal(t, "reads of the source by a pull after the harm", s.opens.Load()-opens, 0)
 				equal(t, "files", len(n.files()), 1)
-				equal(t, "bytes", n.Figures().Bytes, layout{size: some}.diskUsage())
+				equal(t, "bytes", n.Figures().Bytes, layout{size: layerSize}.diskUsage())
 				n.locked(func() { equal(t, "unwritten", n.unwritten, 0) })
 			})
 		})
 	}
 }
 
-func TestASlowDiskIsLeft(t *testing.T) {
+func TestSlowDiskIsBypassed(t *testing.T) {
 	runCases(t, map[string]string{"by a fill": "write", "by a reader": "read"}, func(t *testing.T, verb string) {
 		n, s := newNode(t, nil), newSource(1, 20*blockSize)
 		n.injectFault(verb, 0, func() error { time.Sleep(time.Second); return nil })
@@ -187,7 +187,7 @@ func TestASlowDiskIsLeft(t *testing.T) {
 	})
 }
 
-func TestADiskThatHangsHoldsABoundedNumberOfGoroutinesAndNotTheEnd(t *testing.T) {
+func TestHungDiskLimitsGoroutinesAndAllowsShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, func(c *Config) { c.Fills = 1 }), newSource(1, 100)
 		n.warm(s)
@@ -206,7 +206,7 @@ func TestADiskThatHangsHoldsABoundedNumberOfGoroutinesAndNotTheEnd(t *testing.T)
 	})
 }
 
-func TestNoDamageToAFileFailsAPull(t *testing.T) {
+func TestPullSurvivesDamagedCacheFile(t *testing.T) {
 	swap := func(t *testing.T, name string) {
 		b, _ := os.ReadFile(name)
 		copy(b[2*stride:3*stride], b[stride:])
@@ -226,29 +226,29 @@ func TestNoDamageToAFileFailsAPull(t *testing.T) {
 		"directory":       {func(_ *testing.T, n *node, _ string) { os.RemoveAll(n.cfg.Dir) }, 0},
 		"of another layer": {func(t *testing.T, _ *node, name string) {
 			other := newNode(t, nil)
-			other.warm(newSource(2, some))
+			other.warm(newSource(2, layerSize))
 			os.Rename(other.files()[0], name)
 		}, 0},
 	}, func(t *testing.T, c struct {
 		harm func(t *testing.T, n *node, name string)
 		from int
 	}) {
-		n, s := newNode(t, nil), newSource(1, some)
+		n, s := newNode(t, nil), newSource(1, layerSize)
 		n.warm(s)
 		c.harm(t, n, n.files()[0])
 		s.sent.Store(0)
 		n.warm(s)
-		equal(t, "bytes from the source", s.sent.Load(), int64(some-c.from*blockSize))
+		equal(t, "bytes from the source", s.sent.Load(), int64(layerSize-c.from*blockSize))
 		equal(t, "damaged", n.Figures().Damaged, 1)
 		n.warm(s, s)
 		equal(t, "reads of the source", s.opens.Load(), 3)
 	})
 }
 
-func TestAWholeLayerWithAWrongByteNeverEndsAsASuccess(t *testing.T) {
+func TestFullReadOfCorruptLayerFails(t *testing.T) {
 	runCases(t, map[string]func(n *node, s *source){
 		"behind a fill":    func(_ *node, s *source) { s.corrupt(blockSize) },
-		"in the last byte": func(_ *node, s *source) { s.corrupt(some - 1) },
+		"in the last byte": func(_ *node, s *source) { s.corrupt(layerSize - 1) },
 		"past the cache":   func(n *node, s *source) { s.corrupt(0); n.stop() },
 		"after a damaged file": func(n *node, s *source) {
 			n.warm(s)
@@ -265,19 +265,19 @@ func TestAWholeLayerWithAWrongByteNeverEndsAsASuccess(t *testing.T) {
 			}
 		},
 	}, func(t *testing.T, prepare func(*node, *source)) {
-		n, s := newNode(t, nil), newSource(1, some)
+		n, s := newNode(t, nil), newSource(1, layerSize)
 		s.delay = tick
 		prepare(n, s)
-		if got, err := n.read(s, 0, some); !errors.Is(err, blobs.ErrCorrupt) || len(got) == some {
-			t.Errorf("got %d of %d bytes: %v", len(got), some, err)
+		if got, err := n.read(s, 0, layerSize); !errors.Is(err, blobs.ErrCorrupt) || len(got) == layerSize {
+			t.Errorf("got %d of %d bytes: %v", len(got), layerSize, err)
 		}
 		equal(t, "is cached", n.isCached(s), false)
 	})
 }
 
-func TestReadersLeaveAFillThatStandsStill(t *testing.T) {
+func TestReadersAbandonStalledFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := newNode(t, nil), newSource(1, some)
+		n, s := newNode(t, nil), newSource(1, layerSize)
 		s.opened = func(ctx context.Context, n int64, in io.Reader) io.Reader {
 			if n > 1 {
 				return in
@@ -286,11 +286,11 @@ func TestReadersLeaveAFillThatStandsStill(t *testing.T) {
 		}
 		equal(t, "time of the first pull", n.pull(s), stallTimeout)
 		equal(t, "time of the next", n.pull(s), 0)
-		equal(t, "bytes from the source", s.sent.Load(), 2*some-2*blockSize)
+		equal(t, "bytes from the source", s.sent.Load(), 2*layerSize-2*blockSize)
 	})
 }
 
-func TestReadersLeaveAFillThatCrawls(t *testing.T) {
+func TestReadersAbandonSlowFill(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, 40*blockSize)
 		s.opened = func(ctx context.Context, n int64, in io.Reader) io.Reader {
@@ -324,23 +324,23 @@ func TestFillsAreBounded(t *testing.T) {
 	})
 }
 
-func TestACopyDoesNotHideALostLayer(t *testing.T) {
+func TestCacheDoesNotHideLostLayer(t *testing.T) {
 	runCases(t, map[string]*[]byte{"gone": nil, "cut": {1, 2, 3}}, func(t *testing.T, stored *[]byte) {
-		n, s := newNode(t, nil), newSource(1, some)
+		n, s := newNode(t, nil), newSource(1, layerSize)
 		n.warm(s)
 		time.Sleep(confirmEvery)
 		n.warm(s, s, s)
 		equal(t, "questions to the source", s.stats.Load(), 1)
 		s.stored.Store(stored)
 		time.Sleep(confirmEvery)
-		if _, err := n.read(s, 0, some); !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, io.ErrUnexpectedEOF) {
+		if _, err := n.read(s, 0, layerSize); !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, io.ErrUnexpectedEOF) {
 			t.Errorf("got %v", err)
 		}
 		equal(t, "is cached", n.isCached(s), false)
 	})
 }
 
-func TestACopyIsServedWhileTheSourceHangs(t *testing.T) {
+func TestCachedLayerIsServedWhileSourceHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n, s := newNode(t, nil), newSource(1, 100)
 		n.warm(s)

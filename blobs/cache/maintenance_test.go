@@ -13,19 +13,19 @@ import (
 	"time"
 )
 
-// unit is what one of the layers of many takes.
+// unit is the disk usage of one layer from smallSources.
 const unit = 8192
 
-func many(n int) (all []*source) {
+func smallSources(n int) (all []*source) {
 	for i := range n {
 		all = append(all, newSource(byte(i), unit-trailerSize))
 	}
 	return all
 }
 
-func TestAScanDisplacesNothingThatIsHotAndWhatWasHotOnceGoesInTime(t *testing.T) {
+func TestEvictionResistsScansAndAgesHotLayers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, all := newNode(t, func(c *Config) { c.Size = 4 * unit }), many(40)
+		n, all := newNode(t, func(c *Config) { c.Size = 4 * unit }), smallSources(40)
 		hot, scan, next := all[:3], all[3:36], all[36:]
 		n.warm(slices.Concat(hot, hot)...)
 		for _, s := range scan {
@@ -46,9 +46,9 @@ func TestAScanDisplacesNothingThatIsHotAndWhatWasHotOnceGoesInTime(t *testing.T)
 	})
 }
 
-func TestNeitherALayerThatIsReadNorAllOthersMakeRoomForOne(t *testing.T) {
+func TestOpenLayersAreKeptAndLargeLayersSkipped(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, all, large := newNode(t, func(c *Config) { c.Size = 2 * unit }), many(3), newSource(9, unit+1)
+		n, all, large := newNode(t, func(c *Config) { c.Size = 2 * unit }), smallSources(3), newSource(9, unit+1)
 		n.open(all[0])
 		n.warm(all[1], all[2])
 		equal(t, "the one that is read is cached", n.isCached(all[0]), true)
@@ -58,9 +58,9 @@ func TestNeitherALayerThatIsReadNorAllOthersMakeRoomForOne(t *testing.T) {
 	})
 }
 
-func TestWholeLayersSurviveARestartAndNothingElse(t *testing.T) {
+func TestOnlyCompleteLayersSurviveRestart(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, whole, half := newNode(t, nil), newSource(1, some), newSource(2, some)
+		n, whole, half := newNode(t, nil), newSource(1, layerSize), newSource(2, layerSize)
 		n.warm(whole)
 		half.delay = tick
 		follower := n.open(half)
@@ -87,9 +87,9 @@ func TestWholeLayersSurviveARestartAndNothingElse(t *testing.T) {
 	})
 }
 
-func TestAFileThatCannotBeRemovedIsTriedSeldomAndStopsNoFill(t *testing.T) {
+func TestFailedRemovalBacksOffAndAllowsFills(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, stuck, next := newNode(t, nil), newSource(1, some), newSource(2, some)
+		n, stuck, next := newNode(t, nil), newSource(1, layerSize), newSource(2, layerSize)
 		n.warm(stuck)
 		tries := 0
 		n.injectFault("remove", 0, func() error { tries++; return os.ErrPermission })
@@ -105,7 +105,7 @@ func TestAFileThatCannotBeRemovedIsTriedSeldomAndStopsNoFill(t *testing.T) {
 	})
 }
 
-func TestACacheThatIsOffMakesNoDirectoryAndOneThatCannotBeMadeIsTriedAgain(t *testing.T) {
+func TestDirectoryCreationIsSkippedOrRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		off := newNode(t, func(c *Config) { c.Size = 0 })
 		if _, err := os.Stat(off.cfg.Dir); err == nil {
@@ -123,10 +123,10 @@ func TestACacheThatIsOffMakesNoDirectoryAndOneThatCannotBeMadeIsTriedAgain(t *te
 	})
 }
 
-func TestTheCacheLeavesSpaceFreeAndGivesWay(t *testing.T) {
+func TestCacheShrinksToKeepSpaceFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const keep = 100 * unit
-		n, all := newNode(t, func(c *Config) { c.Keep = keep }), many(20)
+		n, all := newNode(t, func(c *Config) { c.Keep = keep }), smallSources(20)
 		n.volume.Store(keep + 5*unit)
 		for _, s := range all[:10] {
 			n.warm(s)
@@ -136,7 +136,7 @@ func TestTheCacheLeavesSpaceFreeAndGivesWay(t *testing.T) {
 		}
 		equal(t, "files", len(n.files()), 5)
 
-		n.volume.Add(-2 * unit) // others write
+		n.volume.Add(-2 * unit) // other processes use disk space
 		n.Tick(n.volume.Load()-n.onDisk(), 0)
 		equal(t, "the oldest is cached", n.isCached(all[5]), false)
 		equal(t, "files", len(n.files()), 3)
@@ -153,9 +153,9 @@ func TestTheCacheLeavesSpaceFreeAndGivesWay(t *testing.T) {
 	})
 }
 
-func TestAReaderThatStandsStillKeepsNoSpace(t *testing.T) {
+func TestStalledReaderDoesNotPinDiskSpace(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		n, s := newNode(t, func(c *Config) { c.Keep = 1 << 30 }), newSource(1, some)
+		n, s := newNode(t, func(c *Config) { c.Keep = 1 << 30 }), newSource(1, layerSize)
 		n.warm(s)
 		still := n.open(s)
 		n.volume.Store(0)
@@ -170,19 +170,19 @@ func TestAReaderThatStandsStillKeepsNoSpace(t *testing.T) {
 	})
 }
 
-func TestTheCacheLeavesInodes(t *testing.T) {
+func TestCacheKeepsInodesFree(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, nil)
 		n.inodes.Store(spareInodes + 3)
-		n.warm(many(10)...)
+		n.warm(smallSources(10)...)
 		equal(t, "files", len(n.files()), 3)
 	})
 }
 
-func TestAProcessThatCannotStartHasItsCacheGiveWay(t *testing.T) {
+func TestGiveWayFreesSpaceBeforeStartup(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, nil)
-		n.warm(many(3)...)
+		n.warm(smallSources(3)...)
 		n.stop()
 		for _, step := range []struct{ keep, files int64 }{{0, 3}, {1 << 60, 0}} {
 			if err := GiveWay(t.Context(), Config{Dir: n.cfg.Dir, Size: n.cfg.Size, Keep: step.keep}); err != nil {
@@ -193,7 +193,7 @@ func TestAProcessThatCannotStartHasItsCacheGiveWay(t *testing.T) {
 	})
 }
 
-func TestFillsTogetherKeepFewPagesDirty(t *testing.T) {
+func TestFillsShareDirtyPageLimit(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newNode(t, nil)
 		var flushes atomic.Int64
@@ -210,9 +210,9 @@ func TestFillsTogetherKeepFewPagesDirty(t *testing.T) {
 	})
 }
 
-func TestUnneededLayersLeaveWithinAMinuteAndAnIdleCacheAsksNobody(t *testing.T) {
+func TestUnneededLayersArePurgedAndIdleCacheMakesNoCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		all := many(2)
+		all := smallSources(2)
 		var collected atomic.Bool
 		var asked, calls atomic.Int64
 		n := newNode(t, func(c *Config) {

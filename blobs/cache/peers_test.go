@@ -32,9 +32,9 @@ func TestAClusterReadsEachColdLayerOnce(t *testing.T) {
 	})
 }
 
-func TestTheNextNodeStandsInForOneThatTakesNoLayerAndIsAskedForItsCopyLater(t *testing.T) {
+func TestNextPeerReplacesUnavailablePeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSource(1, some)
+		s := newSource(1, layerSize)
 		s.delay = tick
 		order := newMesh(t, 3, s).order(s)
 		order[0].stop()
@@ -49,14 +49,14 @@ func TestTheNextNodeStandsInForOneThatTakesNoLayerAndIsAskedForItsCopyLater(t *t
 	})
 }
 
-func TestNoHarmToAPeerFailsAPull(t *testing.T) {
+func TestPullSurvivesPeerFaults(t *testing.T) {
 	const size, piece = 3 * pieceBlocks * blockSize, pieceBlocks * blockSize
 	type harm struct {
-		// do answers for the peer from the second piece on.
-		do      func(ctx context.Context, piece []byte) ([]byte, error)
-		from    int64
-		took    time.Duration
-		shunned uint64
+		// do replaces the peer's responses from the second piece on.
+		do       func(ctx context.Context, piece []byte) ([]byte, error)
+		from     int64
+		took     time.Duration
+		backoffs uint64
 	}
 	runCases(t, map[string]harm{
 		"dead":    {func(context.Context, []byte) ([]byte, error) { return nil, syscall.ECONNREFUSED }, piece, 0, 1},
@@ -89,19 +89,19 @@ func TestNoHarmToAPeerFailsAPull(t *testing.T) {
 		}
 		equal(t, "time of the pull", order[1].pull(s), h.took)
 		equal(t, "bytes from the source", s.sent.Load(), size-h.from)
-		equal(t, "peers that are left alone", order[1].Figures().PeerFailures, h.shunned)
-		equal(t, "peers that are asked", len(order[1].newPeerReader(layout{}).candidates), 1-int(h.shunned))
+		equal(t, "peers that are left alone", order[1].Figures().PeerFailures, h.backoffs)
+		equal(t, "peers that are asked", len(order[1].newPeerReader(layout{}).candidates), 1-int(h.backoffs))
 		time.Sleep(corruptPeerBackoff + tick)
 		equal(t, "peers that are asked later", len(order[1].newPeerReader(layout{}).candidates), 1)
 	})
 }
 
-func TestFillsThatShareANarrowWayKeepTheirPeer(t *testing.T) {
+func TestFillsOnSlowLinkKeepTheirPeer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var all []*source
 		for i := range 16 {
 			all = append(all, newSource(byte(i), 8*blockSize))
-			all[i].delay = time.Second / 2 // 4 MiB/s together
+			all[i].delay = time.Second / 2 // 4 MiB/s in total
 		}
 		var clients sync.WaitGroup
 		for _, n := range newMesh(t, 2, all...).nodes {
@@ -116,9 +116,9 @@ func TestFillsThatShareANarrowWayKeepTheirPeer(t *testing.T) {
 	})
 }
 
-func TestALateAnswerOfAPeerThatServesOtherFillsIsWaitedForAWhile(t *testing.T) {
+func TestBusyPeerIsRetried(t *testing.T) {
 	runCases(t, map[string]struct{ late, reads int64 }{"it comes": {maxPeerRetries, 0}, "it never does": {maxPeerRetries + 1, 1}}, func(t *testing.T, c struct{ late, reads int64 }) {
-		s := newSource(1, some)
+		s := newSource(1, layerSize)
 		m := newMesh(t, 2, s)
 		order := m.order(s)
 		order[0].warm(s)
@@ -128,7 +128,7 @@ func TestALateAnswerOfAPeerThatServesOtherFillsIsWaitedForAWhile(t *testing.T) {
 			if asked++; asked > c.late {
 				return answer()
 			}
-			order[1].locked(func() { order[1].received[lender]++ }) // as another fill does
+			order[1].locked(func() { order[1].received[lender]++ }) // simulates progress of another fill
 			return nil, sleep(ctx, time.Hour)
 		}
 		equal(t, "time of the pull", order[1].pull(s), time.Duration(c.late)*callTimeout)
@@ -136,9 +136,9 @@ func TestALateAnswerOfAPeerThatServesOtherFillsIsWaitedForAWhile(t *testing.T) {
 	})
 }
 
-func TestANodeThatHangsKeepsTheOthersNotFromSharing(t *testing.T) {
+func TestHungPeerDoesNotPreventSharing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSource(1, some)
+		s := newSource(1, layerSize)
 		m := newMesh(t, 3, s)
 		m.intercept = func(ctx context.Context, q Question, answer func() ([]byte, error)) ([]byte, error) {
 			if !q.Fill {
@@ -153,9 +153,9 @@ func TestANodeThatHangsKeepsTheOthersNotFromSharing(t *testing.T) {
 	})
 }
 
-func TestAllPeersTogetherHaveOnePatience(t *testing.T) {
+func TestPeersShareOneTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := newSource(1, some)
+		s := newSource(1, layerSize)
 		m := newMesh(t, 4, s)
 		m.intercept = func(ctx context.Context, _ Question, _ func() ([]byte, error)) ([]byte, error) {
 			return nil, sleep(ctx, time.Hour)
@@ -166,7 +166,7 @@ func TestAllPeersTogetherHaveOnePatience(t *testing.T) {
 	})
 }
 
-func TestALieThatHasReachedTheClientCutsItsAnswerAndNotTheNext(t *testing.T) {
+func TestCorruptPeerDataFailsOnlyCurrentRead(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSource(1, 2*pieceBlocks*blockSize)
 		m := newMesh(t, 2, s)
@@ -184,14 +184,14 @@ func TestALieThatHasReachedTheClientCutsItsAnswerAndNotTheNext(t *testing.T) {
 	})
 }
 
-func TestAPeerIsGivenOnlyWhatIsThereAndChecked(t *testing.T) {
+func TestPeersReceiveOnlyVerifiedData(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s, cold := newSource(1, some), newSource(2, 10)
+		s, cold := newSource(1, layerSize), newSource(2, 10)
 		n := newMesh(t, 1, s, cold).order(s)[0]
 		n.warm(s)
 		flip(t, n.files()[0], 5)
 		for _, q := range []Question{
-			{s.digest, -1, true, ""}, {s.digest, some, true, ""}, {"../x", 0, true, ""}, {cold.digest, 0, false, ""}, {cold.digest, 1, true, ""},
+			{s.digest, -1, true, ""}, {s.digest, layerSize, true, ""}, {"../x", 0, true, ""}, {cold.digest, 0, false, ""}, {cold.digest, 1, true, ""},
 			{s.digest, 0, true, "not lent"}, {s.digest, 0, true, ""},
 		} {
 			if piece, err := n.Answer(t.Context(), q); !errors.Is(err, ErrNotHere) {

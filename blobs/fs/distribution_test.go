@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func TestAnOldDirectoryIsListedInTheOrderOfKeysAndThroughLinks(t *testing.T) {
+func TestDistributionListingIsSortedAndFollowsSymlinks(t *testing.T) {
 	root, disk := t.TempDir(), t.TempDir()
 	names := []string{"r/a-b/link", "r/a.b/link", "r/a/link", "r/a0"}
 	for _, name := range names {

@@ -18,7 +18,7 @@ func TestDirectoryPassesTheSuite(t *testing.T) {
 		dir := t.TempDir()
 		a, b := open(t, dir), open(t, dir)
 		return blobstest.Fixture{
-			Nodes:    []blobs.Store{blobstest.Shield(a, func(context.Context) error { return nil }), b}, // as the product has it, and bare
+			Nodes:    []blobs.Store{blobstest.Shield(a, func(context.Context) error { return nil }), b}, // decorated as in production, and undecorated
 			Objects:  []blobs.Objects{a, b},
 			Archives: []blobs.Archive{blobs.RetryArchive(a.Archive(), new(blobstest.Watch)), b.Archive()},
 			Part:     boundary,
@@ -42,7 +42,7 @@ func TestDirectoryPassesTheSuite(t *testing.T) {
 	})
 }
 
-// open opens a node's store over a directory for the time of the test.
+// open opens a store in dir and closes it when the test ends.
 func open(t *testing.T, dir string) *Store {
 	t.Helper()
 	s, err := Open(t.Context(), Config{Root: dir})
@@ -57,8 +57,8 @@ func open(t *testing.T, dir string) *Store {
 	return s
 }
 
-// small stores data in one attempt and answers the ledger.
-func small(t *testing.T, s *Store, data string) *blobstest.Ledger {
+// putSmall stores data in one attempt and returns the ledger.
+func putSmall(t *testing.T, s *Store, data string) *blobstest.Ledger {
 	t.Helper()
 	l := blobstest.NewLedger()
 	w, err := s.Writer(t.Context(), l.Take(s, -1))
@@ -78,7 +78,7 @@ func small(t *testing.T, s *Store, data string) *blobstest.Ledger {
 
 func TestLayerOfOneAttemptIsNotCopied(t *testing.T) {
 	s := open(t, t.TempDir())
-	l := small(t, s, "abc")
+	l := putSmall(t, s, "abc")
 	done, err := s.Finish(t.Context(), l.Name(), l.Progress)
 	if err != nil {
 		t.Fatal(err)
@@ -88,11 +88,12 @@ func TestLayerOfOneAttemptIsNotCopied(t *testing.T) {
 	}
 }
 
-// A file that its writer can still append to is never a layer, even when its length is right (FS-2).
+// TestFileThatIsNotSealedIsCopied verifies that a file that its writer can still append to never becomes a layer, even if its
+// length is correct (FS-2).
 func TestFileThatIsNotSealedIsCopied(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, dir)
-	l := small(t, s, "abc")
+	l := putSmall(t, s, "abc")
 	piece := l.Progress.Pieces[0].Key
 	if err := os.Chmod(filepath.Join(dir, piece), 0o600); err != nil {
 		t.Fatal(err)
@@ -119,7 +120,7 @@ func TestFileThatIsNotSealedIsCopied(t *testing.T) {
 	}
 }
 
-func TestFullDiskIsNoRoom(t *testing.T) {
+func TestFullDiskReturnsErrNoRoom(t *testing.T) {
 	s := open(t, t.TempDir())
 	for _, end := range []func(*writer) error{
 		func(w *writer) error { _, err := w.Write(make([]byte, 2*writeBuffer)); return err },
@@ -136,7 +137,7 @@ func TestFullDiskIsNoRoom(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		_ = w.f.Close() // it is empty
+		_ = w.f.Close() // nothing was written
 		w.f, w.buf = full, bufio.NewWriterSize(full, 2*boundary)
 		if _, err := w.Write(make([]byte, boundary)); err != nil {
 			t.Fatal(err)
@@ -155,7 +156,7 @@ func TestFullDiskIsNoRoom(t *testing.T) {
 	}
 }
 
-func TestNoLinkLeadsOutOfTheDirectory(t *testing.T) {
+func TestSymlinksCannotEscapeRoot(t *testing.T) {
 	dir, outside := t.TempDir(), t.TempDir()
 	s := open(t, dir)
 	if err := os.MkdirAll(filepath.Join(outside, "u"), 0o700); err != nil {
@@ -168,7 +169,7 @@ func TestNoLinkLeadsOutOfTheDirectory(t *testing.T) {
 		t.Fatal(err)
 	}
 	if r, err := s.Open(t.Context(), "e9/u/a", 0, -1); err == nil {
-		_ = r.Close() // it should not be there
+		_ = r.Close() // the test has already failed
 		t.Error("Open follows a link out of the directory")
 	}
 	if err := s.Delete(t.Context(), "e9/u/a"); err == nil {
@@ -180,7 +181,7 @@ func TestNoLinkLeadsOutOfTheDirectory(t *testing.T) {
 	}
 	for _, key := range []string{"../x/y", "e1/../../x", "/etc/passwd", "e1/u/a/b", "_objects/owner"} {
 		if r, err := s.Open(t.Context(), key, 0, -1); err == nil {
-			_ = r.Close() // it should not be there
+			_ = r.Close() // the test has already failed
 			t.Errorf("Open(%q) is no error", key)
 		}
 	}
@@ -199,7 +200,7 @@ func TestNameOfAnAttemptIsUsedOnce(t *testing.T) {
 	}
 }
 
-func TestConfigErrorsNameFieldAndBound(t *testing.T) {
+func TestOpenRejectsInvalidConfig(t *testing.T) {
 	for _, c := range []Config{{}, {Root: "x", Perm: 0o077}, {Root: "x", Perm: 0o4700}} {
 		if _, err := Open(t.Context(), c); err == nil {
 			t.Errorf("Open(%+v) is no error", c)

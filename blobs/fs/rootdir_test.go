@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func TestAMissingDirectoryIsNotMadeAndFoundWhenItComes(t *testing.T) {
+func TestMissingRootIsNotCreatedAndIsDetectedLater(t *testing.T) {
 	dir := filepath.Join(t.TempDir(), "mount")
 	s, err := Open(t.Context(), Config{Root: dir, Existing: true})
 	if err != nil {
@@ -49,8 +49,9 @@ func TestAMissingDirectoryIsNotMadeAndFoundWhenItComes(t *testing.T) {
 	}
 }
 
-// What was being written when a mount came over the directory is not answered as kept: it lies below the mount.
-func TestAnUploadDoesNotSurviveAnotherDirectory(t *testing.T) {
+// TestUploadFailsIfRootIsReplaced verifies that an upload is not acknowledged if a mount has hidden the directory that it was
+// written to.
+func TestUploadFailsIfRootIsReplaced(t *testing.T) {
 	top := t.TempDir()
 	dir := filepath.Join(top, "mount")
 	s := open(t, dir)

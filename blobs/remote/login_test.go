@@ -14,14 +14,14 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
-// burst has each client ask ten times at once.
+// burst sends ten concurrent requests from each client.
 func burst(t *testing.T, want error, clients ...*remote.Client) {
 	t.Helper()
 	var all sync.WaitGroup
 	for i := range 10 * len(clients) {
 		all.Go(func() {
 			_, err := clients[i%len(clients)].HeadManifest(t.Context(), "a/b", "1")
-			is(t, err, want)
+			checkErrorKind(t, err, want)
 		})
 	}
 	all.Wait()
@@ -29,10 +29,10 @@ func burst(t *testing.T, want error, clients ...*remote.Client) {
 
 func TestABurstLogsInOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		up, shared := remotetest.New(guarded()), remote.Config{Shared: &remote.Account{}}
+		up, shared := remotetest.New(tokenAuthOptions()), remote.Config{Shared: &remote.Account{}}
 		up.AddImage("a/b", "1")
 		up.Fail("GET", "/token", 0, remotetest.Slow(time.Second))
-		resp, b := client(t, up, shared), client(t, up, shared)
+		a, b := client(t, up, shared), client(t, up, shared)
 		for i, step := range []struct {
 			name string
 			do   func()
@@ -45,60 +45,60 @@ func TestABurstLogsInOnce(t *testing.T) {
 			{"when that is right again", func() { up.SetPassword(password); time.Sleep(10 * time.Second) }, nil},
 		} {
 			step.do()
-			if burst(t, step.want, resp, b); up.Logins() != i+1 {
+			if burst(t, step.want, a, b); up.Logins() != i+1 {
 				t.Fatalf("%s: %d logins so far, want %d", step.name, up.Logins(), i+1)
 			}
 		}
 	})
 }
 
-func TestTheLimitOnPullsIsReadFromTheHeaders(t *testing.T) {
+func TestPullLimitIsReadFromHeaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ctx, up, shared := t.Context(), remotetest.New(remotetest.Options{PullLimit: 1}), remote.Config{Shared: &remote.Account{}}
-		image, resp, b := up.AddImage("a/b", "1"), client(t, up, shared), client(t, up, shared)
-		_, err := resp.GetManifest(ctx, "a/b", "1")
+		image, a, b := up.AddImage("a/b", "1"), client(t, up, shared), client(t, up, shared)
+		_, err := a.GetManifest(ctx, "a/b", "1")
 		must(t, err)
 		_, err = b.GetManifest(ctx, "a/b", "1")
-		is(t, err, remote.ErrLimited)
+		checkErrorKind(t, err, remote.ErrLimited)
 		if got := b.Budget(); up.Count("GET", "/manifests/") != 1 || remote.RetryAfter(err) <= 0 || got.Limit != 1 || got.Window != 6*time.Hour {
 			t.Errorf("budget %+v, wait %v, after %v", got, remote.RetryAfter(err), up.Requests())
 		}
 		time.Sleep(time.Minute)
 		_, err = b.GetManifest(ctx, "a/b", "1")
-		is(t, err, remote.ErrLimited)
+		checkErrorKind(t, err, remote.ErrLimited)
 		_, err = fetch(ctx, b, image.Config.Digest, 0)
 		must(t, err)
 		up.Refill()
 		burst(t, nil, b)
-		_, err = resp.GetManifest(ctx, "a/b", "1")
+		_, err = a.GetManifest(ctx, "a/b", "1")
 		must(t, err)
 	})
 }
 
-func TestAfterA429NobodyAsksUntilItsTime(t *testing.T) {
+func TestRetryAfterPausesAllClients(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up, shared := remotetest.New(remotetest.Options{}), remote.Config{Shared: &remote.Account{}}
 		up.AddImage("a/b", "1")
-		resp, b := client(t, up, shared), client(t, up, shared)
+		a, b := client(t, up, shared), client(t, up, shared)
 		up.Fail("HEAD", "", 1, remotetest.Limit(90*time.Second))
-		_, err := resp.HeadManifest(t.Context(), "a/b", "1")
+		_, err := a.HeadManifest(t.Context(), "a/b", "1")
 		time.Sleep(89 * time.Second)
-		if burst(t, remote.ErrLimited, resp, b); up.Count("HEAD", "") != 1 || remote.RetryAfter(err) != 90*time.Second {
+		if burst(t, remote.ErrLimited, a, b); up.Count("HEAD", "") != 1 || remote.RetryAfter(err) != 90*time.Second {
 			t.Errorf("asked %v, told to wait %v", up.Requests(), remote.RetryAfter(err))
 		}
 		time.Sleep(time.Second)
-		burst(t, nil, resp, b)
+		burst(t, nil, a, b)
 	})
 }
 
-func TestLimitsHoldForAllWhoShareThem(t *testing.T) {
+func TestRateLimitsAreShared(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := remotetest.New(remotetest.Options{})
 		shared := remote.Config{Shared: &remote.Account{}, Limits: remote.Limits{RequestsPerSecond: 2, BytesPerSecond: 4096}}
-		d, resp, b := up.AddImage("a/b", "1", layer()).Layers[0].Digest, client(t, up, shared), client(t, up, shared)
+		d, a, b := up.AddImage("a/b", "1", layer()).Layers[0].Digest, client(t, up, shared), client(t, up, shared)
 		takes := func(what string, want time.Duration, do ...func()) {
 			var all sync.WaitGroup
-			began := time.Now() // of the bubble
+			began := time.Now() // synctest's fake clock
 			for _, f := range do {
 				all.Go(f)
 			}
@@ -107,15 +107,15 @@ func TestLimitsHoldForAllWhoShareThem(t *testing.T) {
 			}
 		}
 		by := func(c *remote.Client) func() {
-			return func() { _, err := fetch(t.Context(), c, d, 0); is(t, err, nil) }
+			return func() { _, err := fetch(t.Context(), c, d, 0); checkErrorKind(t, err, nil) }
 		}
-		takes("20 requests", 10*time.Second, func() { burst(t, nil, resp, b) })
-		takes("128 KiB", 32*time.Second, by(resp), by(b))
-		takes("64 KiB under a further limit", 64*time.Second, by(resp.Limited(remote.Limits{BytesPerSecond: 1024})))
+		takes("20 requests", 10*time.Second, func() { burst(t, nil, a, b) })
+		takes("128 KiB", 32*time.Second, by(a), by(b))
+		takes("64 KiB under a further limit", 64*time.Second, by(a.Limited(remote.Limits{BytesPerSecond: 1024})))
 	})
 }
 
-func TestNoSecretFollowsARedirectOrGoesInTheClear(t *testing.T) {
+func TestRedirectsDoNotLeakCredentials(t *testing.T) {
 	for _, c := range []struct {
 		from, to string
 		want     error
@@ -131,13 +131,13 @@ func TestNoSecretFollowsARedirectOrGoesInTheClear(t *testing.T) {
 		{"/token", "http://upstream.test/token", remote.ErrUnavailable},
 	} {
 		t.Run(c.to, func(t *testing.T) {
-			up := remotetest.New(guarded())
+			up := remotetest.New(tokenAuthOptions())
 			d := up.AddBlob("a/b", layer()).Digest
 			up.Fail("GET", c.from, 0, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 				w.Header().Set("Location", c.to)
 				w.WriteHeader(http.StatusTemporaryRedirect)
 			})
-			world := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+			handler := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 				switch {
 				case req.URL.Scheme+"://"+req.URL.Host == remotetest.URL:
 					up.ServeHTTP(w, req)
@@ -152,16 +152,16 @@ func TestNoSecretFollowsARedirectOrGoesInTheClear(t *testing.T) {
 					w.Write(layer())
 				}
 			})
-			_, err := fetch(t.Context(), client(t, world, remote.Config{}), d, 0)
-			if is(t, err, c.want); strings.Contains(fmt.Sprint(err), "hunter2") {
+			_, err := fetch(t.Context(), client(t, handler, remote.Config{}), d, 0)
+			if checkErrorKind(t, err, c.want); strings.Contains(fmt.Sprint(err), "hunter2") {
 				t.Errorf("the error tells a signature: %v", err)
 			}
 		})
 	}
 }
 
-func TestAnErrorRepeatsNeitherSecretsNorEscapes(t *testing.T) {
-	up := remotetest.New(guarded())
+func TestErrorsOmitSecretsAndEscapeSequences(t *testing.T) {
+	up := remotetest.New(tokenAuthOptions())
 	up.Fail("GET", "/token", 0, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 		w.WriteHeader(http.StatusUnauthorized)
 		fmt.Fprintf(w, `{"details":"\u001b[2J%s is wrong\n%s"}`, password, strings.Repeat("x", 5000))
@@ -172,8 +172,8 @@ func TestAnErrorRepeatsNeitherSecretsNorEscapes(t *testing.T) {
 	}
 }
 
-func TestAnIdentityTokenIsTradedAtTheServerThatTheChallengeNames(t *testing.T) {
-	world := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
+func TestIdentityTokenIsExchangedAtChallengeRealm(t *testing.T) {
+	handler := http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		switch {
 		case req.URL.Host == "auth.test" && req.PostFormValue("refresh_token") == "who" && req.PostFormValue("service") == "a, b":
 			fmt.Fprint(w, `{"access_token":"good","expires_in":"3600"}`)
@@ -183,5 +183,5 @@ func TestAnIdentityTokenIsTradedAtTheServerThatTheChallengeNames(t *testing.T) {
 		}
 	})
 	login := func(context.Context) (remote.Login, error) { return remote.Login{IdentityToken: "who"}, nil }
-	must(t, client(t, world, remote.Config{Login: login}).Ping(t.Context()))
+	must(t, client(t, handler, remote.Config{Login: login}).Ping(t.Context()))
 }

@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
-// redirecting sends what has a part in its path to another host, where then answers.
+// redirecting redirects requests whose path contains part to another host, which is served by then.
 func redirecting(up http.Handler, part string, then http.HandlerFunc) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		switch {
@@ -30,15 +30,15 @@ func redirecting(up http.Handler, part string, then http.HandlerFunc) http.Handl
 	}
 }
 
-func TestThe404OfARegistryThatWasPassedTheQuestionCountsAndThatOfABucketDoesNot(t *testing.T) {
+func TestRedirected404IsNotFoundOnlyFromRegistry(t *testing.T) {
 	up := remotetest.New(remotetest.Options{})
 	for want, then := range map[error]http.HandlerFunc{remote.ErrNotFound: up.ServeHTTP, remote.ErrUnavailable: http.NotFound} {
 		_, err := client(t, redirecting(up, "/a/b/", then), remote.Config{}).HeadManifest(t.Context(), "a/b", "1")
-		is(t, err, want)
+		checkErrorKind(t, err, want)
 	}
 }
 
-func TestWhatAHeadDoesNotTellIsAskedByGet(t *testing.T) {
+func TestUnusableHeadFallsBackToGet(t *testing.T) {
 	up := remotetest.New(remotetest.Options{})
 	image := up.AddImage("a/b", "1", layer())
 	heads := func(status int, length string) http.HandlerFunc {
@@ -62,9 +62,9 @@ func TestWhatAHeadDoesNotTellIsAskedByGet(t *testing.T) {
 	}
 }
 
-func TestATokenThatIsRefusedWithoutAChallengeIsReplacedOnce(t *testing.T) {
+func TestTokenRejectedWithoutChallengeIsRenewedOnce(t *testing.T) {
 	for _, status := range []int{400, 401} {
-		up := remotetest.New(guarded())
+		up := remotetest.New(tokenAuthOptions())
 		up.AddImage("a/b", "1")
 		bare := func(w http.ResponseWriter, _ *http.Request, _ http.Handler) { w.WriteHeader(status) }
 		c := client(t, up, remote.Config{})
@@ -76,15 +76,15 @@ func TestATokenThatIsRefusedWithoutAChallengeIsReplacedOnce(t *testing.T) {
 	}
 }
 
-func TestLoginsKeepToTheBudget(t *testing.T) {
+func TestLoginsRespectRateLimit(t *testing.T) {
 	for _, limited := range []string{"/manifests/", "/token"} {
 		synctest.Test(t, func(t *testing.T) {
-			up := remotetest.New(guarded())
+			up := remotetest.New(tokenAuthOptions())
 			up.Fail("", limited, 1, remotetest.Limit(time.Minute))
 			c := client(t, up, remote.Config{})
 			for i := range 5 {
 				_, err := c.HeadManifest(t.Context(), fmt.Sprint("made/up", i), "1")
-				is(t, err, remote.ErrLimited)
+				checkErrorKind(t, err, remote.ErrLimited)
 			}
 			if up.Count("", "/token") != 1 {
 				t.Errorf("after a 429 for %s: %v", limited, up.Requests())
@@ -93,7 +93,7 @@ func TestLoginsKeepToTheBudget(t *testing.T) {
 	}
 }
 
-func TestAManifestThatIsNotGivenByDigestIsFetchedByItsTagIfThatStillNamesIt(t *testing.T) {
+func TestManifestByDigestFallsBackToTag(t *testing.T) {
 	for status, want := range map[int]error{404: remote.ErrNotFound, 500: remote.ErrUnavailable} {
 		up := remotetest.New(remotetest.Options{})
 		image, c := up.AddImage("a/b", "1"), client(t, up, remote.Config{})
@@ -104,11 +104,11 @@ func TestAManifestThatIsNotGivenByDigestIsFetchedByItsTagIfThatStillNamesIt(t *t
 		must(t, err)
 		up.AddImage("a/b", "1", layer())
 		_, err = c.GetManifest(t.Context(), "a/b", image.Digest.String())
-		is(t, err, want)
+		checkErrorKind(t, err, want)
 	}
 }
 
-func TestReferrersAreFoundBehindAWebPageAndAreNotTheSubjectsOwnPlatforms(t *testing.T) {
+func TestReferrersFallbackIgnoresHTMLAndSubjectPlatforms(t *testing.T) {
 	up := remotetest.New(remotetest.Options{NoReferrers: true})
 	signed, platform := up.AddImage("a/b", "1"), up.AddImage("a/b", "", layer())
 	up.AddIndex("a/b", remote.FallbackTag(signed.Digest), platform.Descriptor, platform.Descriptor)
@@ -122,7 +122,7 @@ func TestReferrersAreFoundBehindAWebPageAndAreNotTheSubjectsOwnPlatforms(t *test
 	}
 }
 
-func TestAFullPageWithoutALinkIsNotTakenForTheLast(t *testing.T) {
+func TestPaginationContinuesWithoutLinkHeader(t *testing.T) {
 	for name, n := range map[string]int{"pages": 2100, "ignores last": 1000, "refuses last": 1000} {
 		var all []string
 		for i := range n {
@@ -143,7 +143,7 @@ func TestAFullPageWithoutALinkIsNotTakenForTheLast(t *testing.T) {
 	}
 }
 
-func TestAListThatWouldSwellInMemoryIsRefused(t *testing.T) {
+func TestOversizedListIsRejected(t *testing.T) {
 	c := client(t, http.HandlerFunc(func(w http.ResponseWriter, req *http.Request) {
 		if strings.Contains(req.URL.Path, "/tags/") {
 			fmt.Fprintf(w, `{"tags":[%s""]}`, strings.Repeat(`"",`, 1_000_000))
@@ -152,7 +152,7 @@ func TestAListThatWouldSwellInMemoryIsRefused(t *testing.T) {
 		}
 	}), remote.Config{})
 	_, err := c.Referrers(t.Context(), "a/b", digest.FromString("subject"))
-	is(t, err, remote.ErrUnsupported)
+	checkErrorKind(t, err, remote.ErrUnsupported)
 	_, err = collect(c.Tags(t.Context(), "a/b"))
-	is(t, err, remote.ErrUnsupported)
+	checkErrorKind(t, err, remote.ErrUnsupported)
 }

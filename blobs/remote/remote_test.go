@@ -26,7 +26,7 @@ const user, password = "ada", "correct-horse"
 
 func layer() []byte { return bytes.Repeat([]byte("0123456789abcdef"), 4096) }
 
-func guarded() remotetest.Options {
+func tokenAuthOptions() remotetest.Options {
 	return remotetest.Options{User: user, Password: password, Tokens: true}
 }
 
@@ -53,8 +53,8 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// is wants an error of one kind, and of no other.
-func is(t *testing.T, err, want error) {
+// checkErrorKind checks that err matches the same sentinel errors as want, and no others.
+func checkErrorKind(t *testing.T, err, want error) {
 	t.Helper()
 	for _, kind := range []error{
 		remote.ErrNotFound, remote.ErrDenied, remote.ErrLimited, remote.ErrUnavailable, remote.ErrNoRoom, remote.ErrCorrupt,
@@ -90,12 +90,12 @@ func manifest(i remotetest.Image) remote.Manifest {
 	return remote.Manifest{MediaType: i.MediaType, Digest: i.Digest, Body: i.Body}
 }
 
-func bubble(t *testing.T, name string, f func(*testing.T)) {
+func runInBubble(t *testing.T, name string, f func(*testing.T)) {
 	t.Run(name, func(t *testing.T) { synctest.Test(t, f) })
 }
 
-func TestAnImageTravelsUnchangedOverSockets(t *testing.T) {
-	for name, o := range map[string]remotetest.Options{"open": {}, "password": {User: user, Password: password}, "tokens": guarded()} {
+func TestImageRoundTrip(t *testing.T) {
+	for name, o := range map[string]remotetest.Options{"open": {}, "password": {User: user, Password: password}, "tokens": tokenAuthOptions()} {
 		t.Run(name, func(t *testing.T) {
 			ctx, up := t.Context(), remotetest.New(o)
 			image := up.AddImage("a/b", "1", layer(), []byte{})
@@ -117,7 +117,7 @@ func TestAnImageTravelsUnchangedOverSockets(t *testing.T) {
 					t.Errorf("the copy has %d bytes, want %d: %v", size, l.Size, err)
 				}
 			}
-			is(t, c.PutManifest(ctx, "copy", "2", m), remote.ErrRejected)
+			checkErrorKind(t, c.PutManifest(ctx, "copy", "2", m), remote.ErrRejected)
 			if mounted, err := c.MountBlob(ctx, "copy", "a/b", image.Config.Digest); err != nil || !mounted {
 				t.Fatalf("mounted: %v, %v", mounted, err)
 			}
@@ -155,8 +155,8 @@ func TestOnlyTheRegistrysOwn404IsNotFound(t *testing.T) {
 		"token server, 429":    {"/token", remotetest.Limit(time.Minute), remote.ErrLimited},
 		"token server, a page": {"/token", remotetest.HTML(200), remote.ErrUnavailable},
 	} {
-		bubble(t, name, func(t *testing.T) {
-			ctx, up := t.Context(), remotetest.New(guarded())
+		runInBubble(t, name, func(t *testing.T) {
+			ctx, up := t.Context(), remotetest.New(tokenAuthOptions())
 			image, registry := up.AddImage("a/b", "1", layer()), client(t, up, remote.Config{})
 			must(t, registry.Ping(ctx))
 			up.Fail("", c.path, 0, c.fault)
@@ -166,16 +166,16 @@ func TestOnlyTheRegistrysOwn404IsNotFound(t *testing.T) {
 			_, open := fetch(ctx, registry, image.Config.Digest, 0)
 			_, tags := collect(registry.Tags(ctx, "a/b"))
 			for _, err := range []error{head, get, stat, open, tags, registry.PutManifest(ctx, "a/b", "2", manifest(image))} {
-				is(t, err, c.want)
+				checkErrorKind(t, err, c.want)
 			}
 			if _, err := registry.Referrers(ctx, "a/b", image.Digest); !errors.Is(c.want, remote.ErrNotFound) {
-				is(t, err, c.want)
+				checkErrorKind(t, err, c.want)
 			}
 		})
 	}
 }
 
-func TestBytesThatAreWrongOrMissingAreAnError(t *testing.T) {
+func TestCorruptOrTruncatedContentFails(t *testing.T) {
 	unmeasured := func(f remotetest.Fault) remotetest.Fault {
 		return func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 			answer := httptest.NewRecorder()
@@ -197,30 +197,30 @@ func TestBytesThatAreWrongOrMissingAreAnError(t *testing.T) {
 		"half": {remotetest.Half(), remote.ErrUnavailable}, "stall": {remotetest.Stall(nil), remote.ErrUnavailable},
 		"slow": {remotetest.Slow(20 * time.Second), nil}, "no length": {unmeasured(remotetest.Slow(0)), nil},
 	} {
-		bubble(t, name, func(t *testing.T) {
-			up := remotetest.New(guarded())
+		runInBubble(t, name, func(t *testing.T) {
+			up := remotetest.New(tokenAuthOptions())
 			image, registry := up.AddImage("a/b", "1", layer()), client(t, up, remote.Config{})
 			up.Fail("GET", "/a/b/", 2, c.fault)
 			_, err := registry.GetManifest(t.Context(), "a/b", image.Digest.String())
-			is(t, err, c.want)
+			checkErrorKind(t, err, c.want)
 			got, err := fetch(t.Context(), registry, image.Layers[0].Digest, 0)
-			if is(t, err, c.want); (len(got) == len(layer())) != (c.want == nil) {
+			if checkErrorKind(t, err, c.want); (len(got) == len(layer())) != (c.want == nil) {
 				t.Errorf("got %d of %d bytes with the error %v", len(got), len(layer()), err)
 			}
 			up.Fail("GET", "/a/b/", 1, remotetest.Lie())
 			_, err = registry.GetManifest(t.Context(), "a/b", "1")
-			is(t, err, remote.ErrCorrupt)
+			checkErrorKind(t, err, remote.ErrCorrupt)
 			up.Fail("GET", "/a/b/", 1, trickle)
 			_, err = registry.GetManifest(t.Context(), "a/b", "1")
-			is(t, err, remote.ErrUnavailable)
-			time.Sleep(time.Minute) // for the trickle to end
+			checkErrorKind(t, err, remote.ErrUnavailable)
+			time.Sleep(time.Minute) // let the trickle handler return
 		})
 	}
 }
 
-func TestABlobIsReadFromAnOffsetAtTheReadersOwnPace(t *testing.T) {
+func TestOpenBlobSupportsOffsetsAndSlowReaders(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		up := remotetest.New(guarded())
+		up := remotetest.New(tokenAuthOptions())
 		d, c := up.AddBlob("a/b", layer()).Digest, client(t, up, remote.Config{})
 		for _, offset := range []int{1000, len(layer())} {
 			if got, err := fetch(t.Context(), c, d, int64(offset)); err != nil || !bytes.Equal(got, layer()[offset:]) {
@@ -243,11 +243,11 @@ func TestABlobIsReadFromAnOffsetAtTheReadersOwnPace(t *testing.T) {
 		cancel()
 		synctest.Wait()
 		_, err = io.ReadAll(r)
-		is(t, err, context.Canceled)
+		checkErrorKind(t, err, context.Canceled)
 	})
 }
 
-func TestAPushThatFailsSaysWhoseFaultItIs(t *testing.T) {
+func TestPushErrorsAreClassified(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		up := remotetest.New(remotetest.Options{NoMount: true, NoTagDelete: true})
 		image, c, d := up.AddImage("other", "1"), client(t, up, remote.Config{}), digest.FromBytes(layer())
@@ -256,19 +256,19 @@ func TestAPushThatFailsSaysWhoseFaultItIs(t *testing.T) {
 		if err := push(iotest.ErrReader(broken)); !errors.Is(err, broken) || errors.Is(err, remote.ErrUnavailable) {
 			t.Errorf("got %v, want the source's error", err)
 		}
-		is(t, push(bytes.NewReader(layer()[1:])), remote.ErrCorrupt)
-		is(t, push(bytes.NewReader(bytes.ToUpper(layer()))), remote.ErrCorrupt)
+		checkErrorKind(t, push(bytes.NewReader(layer()[1:])), remote.ErrCorrupt)
+		checkErrorKind(t, push(bytes.NewReader(bytes.ToUpper(layer()))), remote.ErrCorrupt)
 		up.Fail("PUT", "", 1, remotetest.Full())
-		is(t, push(bytes.NewReader(layer())), remote.ErrNoRoom)
+		checkErrorKind(t, push(bytes.NewReader(layer())), remote.ErrNoRoom)
 		up.Fail("PUT", "", 1, remotetest.Hang())
-		is(t, push(bytes.NewReader(layer())), remote.ErrUnavailable)
+		checkErrorKind(t, push(bytes.NewReader(layer())), remote.ErrUnavailable)
 		if mounted, err := c.MountBlob(t.Context(), "a/b", "other", image.Config.Digest); mounted || err != nil {
 			t.Errorf("mounted: %v, %v", mounted, err)
 		}
 		if begun, ended := up.Count("POST", ""), up.Count("DELETE", "/uploads/"); begun != ended || up.Has("a/b", d) {
 			t.Errorf("%d uploads were begun, and %d cancelled", begun, ended)
 		}
-		is(t, c.DeleteManifest(t.Context(), "other", "1"), remote.ErrUnsupported)
+		checkErrorKind(t, c.DeleteManifest(t.Context(), "other", "1"), remote.ErrUnsupported)
 		up.Fail("PUT", "", 1, func(w http.ResponseWriter, req *http.Request, _ http.Handler) {
 			if req.Header.Get("If-Match") == `"`+d.String()+`"` {
 				w.WriteHeader(http.StatusPreconditionFailed)
@@ -280,11 +280,11 @@ func TestAPushThatFailsSaysWhoseFaultItIs(t *testing.T) {
 		up.Fail("PUT", "", 1, func(w http.ResponseWriter, _ *http.Request, _ http.Handler) {
 			w.Header().Set("Docker-Content-Digest", d.String())
 		})
-		is(t, c.PutManifest(t.Context(), "other", "1", manifest(image)), remote.ErrCorrupt)
+		checkErrorKind(t, c.PutManifest(t.Context(), "other", "1", manifest(image)), remote.ErrCorrupt)
 	})
 }
 
-func TestListsArePagedAndEnd(t *testing.T) {
+func TestPaginationTerminates(t *testing.T) {
 	up := remotetest.New(remotetest.Options{PageSize: 2})
 	want := []string{"a", "b", "c", "d", "e"}
 	for _, name := range want {
@@ -303,13 +303,13 @@ func TestListsArePagedAndEnd(t *testing.T) {
 	up.Fail("GET", "/tags/", 1, remotetest.Slow(0))
 	up.Fail("GET", "/tags/", 1, remotetest.Status(404))
 	_, err := collect(c.Tags(t.Context(), "a"))
-	is(t, err, remote.ErrUnavailable)
+	checkErrorKind(t, err, remote.ErrUnavailable)
 	up.Fail("GET", "/tags/", 0, func(w http.ResponseWriter, req *http.Request, next http.Handler) {
 		req.URL.RawQuery = ""
 		next.ServeHTTP(w, req)
 	})
 	got, err := collect(c.Tags(t.Context(), "a"))
-	if is(t, err, remote.ErrUnavailable); len(got) > 4 {
+	if checkErrorKind(t, err, remote.ErrUnavailable); len(got) > 4 {
 		t.Errorf("a list that goes round gave %d tags", len(got))
 	}
 }
@@ -341,7 +341,7 @@ func TestReferrersAreKeptWithAndWithoutTheAPI(t *testing.T) {
 	}
 }
 
-func TestURLsAreReadAsPeopleWriteThem(t *testing.T) {
+func TestCommonURLFormsAreAccepted(t *testing.T) {
 	for text, want := range map[string]string{
 		"docker.io":                        "https://registry-1.docker.io/v2/library/alpine/manifests/3",
 		" https://Index.Docker.io/v2/\r\n": "https://registry-1.docker.io/v2/library/alpine/manifests/3",
@@ -357,7 +357,7 @@ func TestURLsAreReadAsPeopleWriteThem(t *testing.T) {
 		}
 		for _, bad := range [][2]string{{"../x", "3"}, {"a", "../../x"}, {"a", "3?x"}, {"A", "3"}} {
 			_, err := c.GetManifest(t.Context(), bad[0], bad[1])
-			is(t, err, remote.ErrRejected)
+			checkErrorKind(t, err, remote.ErrRejected)
 		}
 	}
 	for _, text := range []string{"", "ftp://a.test", "https://u:hunter2@a.test", "u:hunter2@a.test:x", "a.test?hunter2", "a.test:70000", "a.test/v2/UP"} {

@@ -15,15 +15,15 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// named opens a store whose server is called minio, with a table of hosts in place of a name server: to which address each
-// leads, "" to one that never answers. What is not in it does not exist.
-func named(t *testing.T, server blobstest.S3Server, hosts map[string]string) *Store {
+// openWithHosts opens a store whose endpoint host is minio. hosts replaces DNS: it maps a name to an address, or to ""
+// for a host that never responds. Other names do not resolve.
+func openWithHosts(t *testing.T, server blobstest.S3Server, hosts map[string]string) *Store {
 	t.Helper()
 	u, err := url.Parse(server.Endpoint)
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := against(server, Config{MaxAttempts: 1})
+	c := configFor(server, Config{MaxAttempts: 1})
 	c.RegionEndpoint, c.ForcePathStyle = "http://minio:"+u.Port(), false
 	s := open(t, c)
 	s.httpClient.Transport.(*http.Transport).DialContext = func(ctx context.Context, network, address string) (net.Conn, error) {
@@ -41,8 +41,9 @@ func named(t *testing.T, server blobstest.S3Server, hosts map[string]string) *St
 	return s
 }
 
-// TestTheBucketIsNamedWhereTheServerLooksForIt: a configuration that worked with MinIO and registry:2 does not say where.
-func TestTheBucketIsNamedWhereTheServerLooksForIt(t *testing.T) {
+// TestAddressingStyleIsDetected verifies that the store detects path-style or virtual-hosted addressing. Configurations that
+// worked with MinIO and registry:2 do not specify it.
+func TestAddressingStyleIsDetected(t *testing.T) {
 	const here = "127.0.0.1"
 	for _, c := range []struct {
 		name, domain string
@@ -57,7 +58,7 @@ func TestTheBucketIsNamedWhereTheServerLooksForIt(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			t.Setenv("VGW_VIRTUAL_DOMAIN", c.domain)
-			s := named(t, blobstest.StartS3(t), c.hosts)
+			s := openWithHosts(t, blobstest.StartS3(t), c.hosts)
 			if err := s.Check(t.Context()); err != nil {
 				t.Fatal(err)
 			}
@@ -68,7 +69,7 @@ func TestTheBucketIsNamedWhereTheServerLooksForIt(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			same(t, s, done.Key, data)
+			checkContent(t, s, done.Key, data)
 			signed, err := s.Presign(t.Context(), done.Key, time.Minute)
 			if err != nil || !strings.HasPrefix(signed, "http://"+c.want+":") {
 				t.Errorf("clients are sent to %s, %v, want the host %s", signed, err, c.want)
@@ -77,10 +78,10 @@ func TestTheBucketIsNamedWhereTheServerLooksForIt(t *testing.T) {
 	}
 }
 
-// TestAServerThatWasAwayIsAskedAgainWhereItLooks: a member starts without its store.
-func TestAServerThatWasAwayIsAskedAgainWhereItLooks(t *testing.T) {
+// TestAddressingDetectionIsRetriedAfterOutage covers a member that starts while its store is unreachable.
+func TestAddressingDetectionIsRetriedAfterOutage(t *testing.T) {
 	hosts := map[string]string{}
-	s := named(t, blobstest.StartS3(t), hosts)
+	s := openWithHosts(t, blobstest.StartS3(t), hosts)
 	err := s.Check(t.Context())
 	if !errors.Is(err, blobs.ErrUnavailable) || !strings.Contains(err.Error(), "lookup minio") || !strings.Contains(err.Error(), "regionendpoint") {
 		t.Errorf("without any host: %v, want the endpoint's name and the setting", err)
@@ -95,7 +96,7 @@ func TestAServerThatWasAwayIsAskedAgainWhereItLooks(t *testing.T) {
 	}
 }
 
-func TestNobodyAsksWhereTheAnswerIsKnown(t *testing.T) {
+func TestAddressingDetectionIsSkippedIfKnown(t *testing.T) {
 	for endpoint, known := range map[string]bool{
 		"": true, "https://s3.eu-central-1.amazonaws.com": true, "http://10.0.0.7:9000": true, "http://[::1]:9000": true,
 		"http://minio:9000": false, "https://s3.example.com": false,
@@ -109,10 +110,10 @@ func TestNobodyAsksWhereTheAnswerIsKnown(t *testing.T) {
 	}
 }
 
-// TestAskingWhereIsBounded also for who has no deadline, as a client has none that is sent to a layer's address.
-func TestAskingWhereIsBounded(t *testing.T) {
+// TestAddressingDetectionHasTimeout covers callers without a deadline, such as a request that is redirected to a presigned URL.
+func TestAddressingDetectionHasTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := named(t, blobstest.S3Server{Endpoint: "http://127.0.0.1:9", AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, map[string]string{"minio": "", "pontoon.minio": ""})
+		s := openWithHosts(t, blobstest.S3Server{Endpoint: "http://127.0.0.1:9", AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, map[string]string{"minio": "", "pontoon.minio": ""})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Hour)
 		defer cancel()
 		began := time.Now()
@@ -122,10 +123,11 @@ func TestAskingWhereIsBounded(t *testing.T) {
 	})
 }
 
-// TestWhoGoesWhileAskingDecidesNothing: the next call still finds the server in the host, where alone it looks.
-func TestWhoGoesWhileAskingDecidesNothing(t *testing.T) {
+// TestCanceledDetectionLeavesAddressingUnset verifies that a canceled caller leaves the addressing style undecided, so that the
+// next call can still detect virtual-hosted style.
+func TestCanceledDetectionLeavesAddressingUnset(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		s := named(t, blobstest.S3Server{Endpoint: "http://127.0.0.1:9", AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, map[string]string{"minio": "", "pontoon.minio": ""})
+		s := openWithHosts(t, blobstest.S3Server{Endpoint: "http://127.0.0.1:9", AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, map[string]string{"minio": "", "pontoon.minio": ""})
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		defer cancel()
 		s.detectAddressing(ctx)

@@ -22,16 +22,16 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// listener answers like S3 just enough for every call to succeed, and notes how each kind of call looks.
-type listener struct {
+// headerRecorder is a minimal S3 server on which every call succeeds. It records the headers of each kind of call.
+type headerRecorder struct {
 	*httptest.Server
 	mu   sync.Mutex // guards seen
 	seen map[string]string
 }
 
-func listen(t *testing.T, secure bool) (*listener, Config) {
+func startHeaderRecorder(t *testing.T, secure bool) (*headerRecorder, Config) {
 	t.Helper()
-	l := &listener{seen: map[string]string{}}
+	l := &headerRecorder{seen: map[string]string{}}
 	l.Server = httptest.NewUnstartedServer(l)
 	l.Config.ErrorLog = log.New(io.Discard, "", 0)
 	c := Config{Bucket: "layers", ForcePathStyle: true, AccessKey: "a", SecretKey: "b"}
@@ -49,7 +49,7 @@ func listen(t *testing.T, secure bool) (*listener, Config) {
 	return l, c
 }
 
-func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
+func (l *headerRecorder) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.Copy(io.Discard, r.Body)
 	query := r.URL.Query()
 	query.Del("x-id")
@@ -64,7 +64,7 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		what += " " + name
 	}
 	l.mu.Lock()
-	l.seen[what] = looks(r)
+	l.seen[what] = compatHeaders(r)
 	l.mu.Unlock()
 	w.Header().Set("ETag", `"etag"`)
 	switch {
@@ -83,8 +83,8 @@ func (l *listener) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	}
 }
 
-// looks lists the headers in which services differ.
-func looks(r *http.Request) string {
+// compatHeaders lists the request's headers for which support differs between services.
+func compatHeaders(r *http.Request) string {
 	var all []string
 	for name := range r.Header {
 		lower := strings.ToLower(name)
@@ -103,9 +103,9 @@ func looks(r *http.Request) string {
 	return strings.Join(all, " ")
 }
 
-// TestEveryCallLooksAlikeOverHTTPAndHTTPS lists what each kind of call sends: a header that only one path sends is one that
-// some service refuses there, and nowhere else.
-func TestEveryCallLooksAlikeOverHTTPAndHTTPS(t *testing.T) {
+// TestHeadersMatchOverHTTPAndHTTPS pins the headers of each kind of call. If only one code path sent a header, a service that
+// rejects the header would fail on that path alone.
+func TestHeadersMatchOverHTTPAndHTTPS(t *testing.T) {
 	const crc, md5 = "x-amz-checksum-crc32c", "content-md5"
 	for _, sums := range []string{"supported", "required"} {
 		body, begins := crc, "x-amz-checksum-algorithm"
@@ -130,9 +130,9 @@ func TestEveryCallLooksAlikeOverHTTPAndHTTPS(t *testing.T) {
 		}
 		for _, secure := range []bool{false, true} {
 			t.Run(fmt.Sprintf("checksums=%s,tls=%v", sums, secure), func(t *testing.T) {
-				l, c := listen(t, secure)
+				l, c := startHeaderRecorder(t, secure)
 				c.Checksums = sums
-				everyCall(t, open(t, c), l)
+				makeEveryCall(t, open(t, c), l)
 				got := l.all()
 				for _, what := range slices.Sorted(maps.Keys(want)) {
 					if sent, ok := got[what]; !ok || sent != sorted(want[what]) {
@@ -154,26 +154,26 @@ func sorted(headers string) string {
 	return strings.Join(all, " ")
 }
 
-// all answers what was seen since, conditional calls and those for a range apart from the others.
-func (l *listener) all() map[string]string {
+// all returns the recorded headers by kind of call.
+func (l *headerRecorder) all() map[string]string {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	return l.seen
 }
 
-// as notes the last call of a kind under a longer name.
-func (l *listener) as(what, longer string) {
+// relabel appends a suffix to the name under which the last call of a kind is recorded.
+func (l *headerRecorder) relabel(what, longer string) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.seen[what+" "+longer] = l.seen[what]
 	delete(l.seen, what)
 }
 
-// everyCall makes each kind of call that the driver makes of a bucket's content.
-func everyCall(t *testing.T, s *Store, l *listener) {
+// makeEveryCall makes each kind of call that the driver uses on a bucket's contents.
+func makeEveryCall(t *testing.T, s *Store, l *headerRecorder) {
 	t.Helper()
 	ctx := t.Context()
-	well := func(err error) {
+	must := func(err error) {
 		t.Helper()
 		if err != nil {
 			t.Fatal(err)
@@ -182,41 +182,41 @@ func everyCall(t *testing.T, s *Store, l *listener) {
 	ledger := blobstest.NewLedger()
 	key := ledger.Name().Key(0)
 	_, err := s.PutIfAbsent(ctx, "owner", []byte("x"))
-	well(err)
-	l.as("PUT object", "if-none-match")
+	must(err)
+	l.relabel("PUT object", "if-none-match")
 	_, err = s.PutIfMatch(ctx, "owner", []byte("x"), `"etag"`)
-	well(err)
-	l.as("PUT object", "if-match")
+	must(err)
+	l.relabel("PUT object", "if-match")
 	r, err := s.Open(ctx, key, 0, 1)
-	well(err)
-	well(r.Close())
-	l.as("GET object", "range")
+	must(err)
+	must(r.Close())
+	l.relabel("GET object", "range")
 	_, _, err = s.Get(ctx, "owner")
-	well(err)
+	must(err)
 	archived := l.all()["PUT object if-none-match"]
-	well(s.Archive().Put(ctx, "pontoon-backup/x", []byte("x")))
+	must(s.Archive().Put(ctx, "pontoon-backup/x", []byte("x")))
 	if got := l.all()["PUT object"]; got != archived {
 		t.Errorf("a backup sends %q, the owner mark %q", got, archived)
 	}
 	put(t, s, ledger, blobstest.Bytes(9<<20)) // a part and a tail
 	p := ledger.Progress
-	_ = s.completeMultipart(ctx, p.MultipartKey, p.MultipartID, p.Parts) // the listener's answer says nothing
-	well(s.AbortMultipart(ctx, key, "id"))
-	well(s.Delete(ctx, key))
+	_ = s.completeMultipart(ctx, p.MultipartKey, p.MultipartID, p.Parts) // the recorder's response is empty
+	must(s.AbortMultipart(ctx, key, "id"))
+	must(s.Delete(ctx, key))
 	_, err = s.Stat(ctx, key)
-	well(err)
-	well(s.Probe(ctx))
+	must(err)
+	must(s.Probe(ctx))
 	for _, err := range s.List(ctx, "", "") {
-		well(err)
+		must(err)
 	}
 	var _ blobs.Store = s
 }
 
-// TestATailThatIsGoneIsAskedForOnce: over HTTPS a body is read while it is sent, so the SDK sees what was wrong with it as an
-// error of the request, and a client would wait for all its repetitions.
-func TestATailThatIsGoneIsAskedForOnce(t *testing.T) {
+// TestMissingTailIsNotRetried verifies that a missing tail fails at once. Over HTTPS a body is read while it is sent, so the SDK
+// treats a read error as a request error, and the client would have to wait for all retries.
+func TestMissingTailIsNotRetried(t *testing.T) {
 	var repeated atomic.Int32
-	s := open(t, against(blobstest.Speak(t, blobstest.StartS3(t), true), Config{Repeated: func() { repeated.Add(1) }}))
+	s := open(t, configFor(blobstest.Speak(t, blobstest.StartS3(t), true), Config{Repeated: func() { repeated.Add(1) }}))
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(8<<20+1000))
 	if len(l.Progress.Parts) != 1 || len(l.Progress.Pieces) != 1 {
@@ -231,9 +231,9 @@ func TestATailThatIsGoneIsAskedForOnce(t *testing.T) {
 	}
 }
 
-// TestARefusalByTheHeadersIsHeard: the server hangs up where a body comes that it does not want, as one does that refuses the
-// headers of checksums.
-func TestARefusalByTheHeadersIsHeard(t *testing.T) {
+// TestChecksumHeaderRejectionIsDetected uses a server that closes the connection if it receives an unwanted body, as servers that
+// reject checksum headers do.
+func TestChecksumHeaderRejectionIsDetected(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut || r.Header.Get("X-Amz-Checksum-Crc32c") == "" {
@@ -244,7 +244,7 @@ func TestARefusalByTheHeadersIsHeard(t *testing.T) {
 			t.Error(err)
 			return true
 		}
-		defer func() { _ = conn.Close() }() // whatever is unread resets it
+		defer func() { _ = conn.Close() }() // unread data causes a reset
 		_ = conn.SetReadDeadline(time.Now().Add(300 * time.Millisecond))
 		if _, err := in.Peek(1); err == nil {
 			return true

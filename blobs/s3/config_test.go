@@ -57,8 +57,9 @@ func TestEndpointsWithoutSchemeAreHTTPSUnlessInsecure(t *testing.T) {
 	}
 }
 
-// TestDirectoryBucketsAreForOldRegistriesOnly: they list no keys in order, so no new registry begins in one.
-func TestDirectoryBucketsAreForOldRegistriesOnly(t *testing.T) {
+// TestDirectoryBucketsAreUnfitForNewRegistries verifies that a new registry cannot be created in a directory bucket, which does
+// not list keys in order. Existing registries still work.
+func TestDirectoryBucketsAreUnfitForNewRegistries(t *testing.T) {
 	for bucket, unfit := range map[string]bool{"layers": false, "layers--use1-az4--x-s3": true, "point--use1-az4--xa-s3": true, "x-s3": false} {
 		c := Config{Region: "us-east-1", Bucket: bucket}
 		if err := c.Validate(); err != nil {

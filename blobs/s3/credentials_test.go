@@ -8,8 +8,9 @@ import (
 	"github.com/aws/aws-sdk-go-v2/aws"
 )
 
-// A request that retrieved the old credentials before a renewal signs after it; the next must not be signed by them.
-func TestASecretThatWasReplacedUnderItsIDSignsNothing(t *testing.T) {
+// TestRenewedSecretWithSameKeyIDIsUsed covers a request that retrieves credentials before a renewal and signs after it. The next
+// request must be signed with the new secret.
+func TestRenewedSecretWithSameKeyIDIsUsed(t *testing.T) {
 	config := Config{Bucket: "b", RegionEndpoint: "http://127.0.0.1:1", AccessKey: "id", SecretKey: "old"}
 	keys, err := NewKeys(t.Context(), config)
 	if err != nil {

@@ -19,43 +19,48 @@ import (
 
 var wholeSuite = flag.Bool("dialects", false, "run the suite of all stores on every dialect and service, over HTTP and HTTPS: minutes")
 
-// unconditional says that a server which speaks this cannot guard a mark or a backup.
-func unconditional(name string) bool {
-	return oneByOne(name) || slices.Contains([]string{"no-conditions", "conditions-ignored", "b2", "seaweedfs", "garage", "google"}, name)
+// lacksConditionalWrites reports whether the dialect's conditional writes cannot protect an ownership marker or a backup.
+func lacksConditionalWrites(name string) bool {
+	return hasNonAtomicConditions(name) || slices.Contains([]string{"no-conditions", "conditions-ignored", "b2", "seaweedfs", "garage", "google"}, name)
 }
 
-// oneByOne says that such a server honours conditions of writes that do not come at once.
-func oneByOne(name string) bool { return name == "conditions-early" || name == "seaweedfs-4" }
+// hasNonAtomicConditions reports whether the dialect honors write conditions only if the writes are not concurrent.
+func hasNonAtomicConditions(name string) bool {
+	return name == "conditions-early" || name == "seaweedfs-4"
+}
 
-// openIn opens a store on a server that speaks this. Cloudflare R2 is known by its endpoint, which is another here.
-func openIn(t *testing.T, name string, c Config) *Store {
+// openInDialect opens a store for a server with the named dialect. It sets EqualParts explicitly, because Cloudflare R2
+// is normally recognized by its endpoint.
+func openInDialect(t *testing.T, name string, c Config) *Store {
 	t.Helper()
-	c.Memory, c.EqualParts = cmp.Or(c.Memory, 64<<20), likesEqualParts(name)
+	c.Memory, c.EqualParts = cmp.Or(c.Memory, 64<<20), requiresEqualParts(name)
 	s := open(t, c)
 	s.gapless = false
 	return s
 }
 
-func likesEqualParts(name string) bool { return name == "equal-parts" || name == "r2" }
+func requiresEqualParts(name string) bool { return name == "equal-parts" || name == "r2" }
 
-// TestLayersMarksAndBackupsWorkInEachDialect makes the few calls in which services differ: each dialect once, over HTTPS, as the rest of the tests is over HTTP.
-func TestLayersMarksAndBackupsWorkInEachDialect(t *testing.T) {
+// TestBasicOperationsWorkInEachDialect makes the calls in which services differ, once per dialect. It uses HTTPS because the
+// other tests use HTTP.
+func TestBasicOperationsWorkInEachDialect(t *testing.T) {
 	server := blobstest.StartS3(t)
 	for _, name := range blobstest.Dialects() {
 		t.Run(name, func(t *testing.T) {
-			s := openIn(t, name, against(blobstest.Speak(t, server, true, name), Config{RootDirectory: "dialects/" + name}))
-			layers(t, s)
-			marks(t, s, !unconditional(name) || oneByOne(name))
-			backups(t, s, !unconditional(name) || oneByOne(name))
+			s := openInDialect(t, name, configFor(blobstest.Speak(t, server, true, name), Config{RootDirectory: "dialects/" + name}))
+			checkLayers(t, s)
+			checkConditionalWrites(t, s, !lacksConditionalWrites(name) || hasNonAtomicConditions(name))
+			checkBackups(t, s, !lacksConditionalWrites(name) || hasNonAtomicConditions(name))
 		})
 	}
 }
 
-// layers pushes one of one part and one of several, in several requests, and pulls them whole and in part.
-func layers(t *testing.T, s *Store) {
+// checkLayers pushes a single-part layer and a multipart layer (in several requests), then pulls them in full and by
+// range.
+func checkLayers(t *testing.T, s *Store) {
 	t.Helper()
 	several := []int{9 << 20, 1000}
-	if s.layout.equal > 0 { // the second request leaves a part and a tail, with which the third goes on
+	if s.layout.equal > 0 { // the second request leaves a part and a tail, from which the third resumes
 		several = []int{9 << 20, 8 << 20, 8 << 20}
 	}
 	for _, sizes := range [][]int{{100_000}, several} {
@@ -84,7 +89,7 @@ func layers(t *testing.T, s *Store) {
 	}
 }
 
-// pull reads as a client is served.
+// pull reads a byte range as it is read for a client.
 func pull(t *testing.T, s *Store, key string, offset, length int) []byte {
 	t.Helper()
 	r, err := s.Open(t.Context(), key, int64(offset), int64(length))
@@ -98,8 +103,8 @@ func pull(t *testing.T, s *Store, key string, offset, length int) []byte {
 	return got
 }
 
-// marks changes a small object by conditions.
-func marks(t *testing.T, s *Store, honoured bool) {
+// checkConditionalWrites creates and replaces a small object with conditional writes.
+func checkConditionalWrites(t *testing.T, s *Store, honoured bool) {
 	t.Helper()
 	ctx := t.Context()
 	first, err := s.PutIfAbsent(ctx, "owner", []byte("one"))
@@ -129,8 +134,8 @@ func marks(t *testing.T, s *Store, honoured bool) {
 	}
 }
 
-// backups writes, reads and removes an object of an archive.
-func backups(t *testing.T, s *Store, honoured bool) {
+// checkBackups writes, reads and deletes an archive object.
+func checkBackups(t *testing.T, s *Store, honoured bool) {
 	t.Helper()
 	const name = "pontoon-backup/x"
 	a, body := s.Archive(), blobstest.Bytes(300_000)
@@ -152,7 +157,7 @@ func backups(t *testing.T, s *Store, honoured bool) {
 	}
 }
 
-// TestTheSuiteOfAllStoresPassesInEachDialect is the whole of it.
+// TestTheSuiteOfAllStoresPassesInEachDialect runs the full blobstest suite against every dialect and service.
 //
 //test:dialects
 func TestTheSuiteOfAllStoresPassesInEachDialect(t *testing.T) {
@@ -175,25 +180,25 @@ func suiteIn(t *testing.T, name string, secure bool) {
 	}
 	t.Cleanup(server.Stop)
 	cut := partLayout{}
-	if likesEqualParts(name) {
-		cut.equal = minPart // what matters is that they are equal; smaller ones are cheaper
+	if requiresEqualParts(name) {
+		cut.equal = minPart // only equality matters, and smaller parts are cheaper
 	}
 	part := cut.boundary(0)
 	var fixtures atomic.Int32
 	blobstest.Run(t, func(t *testing.T) blobstest.Fixture {
-		c := against(blobstest.Speak(t, server.S3Server, secure, name), Config{Memory: (maxConcurrentParts + 1) * part}) // what one upload can make use of
+		c := configFor(blobstest.Speak(t, server.S3Server, secure, name), Config{Memory: (maxConcurrentParts + 1) * part}) // the most that one upload can use
 		c.RootDirectory = fmt.Sprintf("/registry/%d/", fixtures.Add(1))
-		forget(t, filepath.Join(dir, server.Bucket, c.RootDirectory))
-		a, b := openIn(t, name, c), openIn(t, name, c)
+		removeOnCleanup(t, filepath.Join(dir, server.Bucket, c.RootDirectory))
+		a, b := openInDialect(t, name, c), openInDialect(t, name, c)
 		a.layout, b.layout = cut, cut
 		f := blobstest.Fixture{
 			Nodes: []blobs.Store{blobstest.Shield(a, a.Probe), b}, CAFile: c.CAFile, Part: part, Multipart: true, Heap: 2*c.Memory + 16<<20,
 			Damage: func(t *testing.T, key string) { damage(t, filepath.Join(dir, server.Bucket, c.RootDirectory, key)) },
 		}
-		if name == "babel" { // what a dialect changes is in the headers of requests, and this one has nearly all
+		if name == "babel" { // dialects affect request headers, and this one combines nearly all of them
 			f.Stream = 128 << 20
 		}
-		if !unconditional(name) {
+		if !lacksConditionalWrites(name) {
 			f.Objects = []blobs.Objects{a, b}
 			f.Archives = []blobs.Archive{blobs.RetryArchive(a.Archive(), new(blobstest.Watch)), b.Archive()}
 		}
@@ -201,13 +206,13 @@ func suiteIn(t *testing.T, name string, secure bool) {
 	})
 }
 
-// inChunks pushes a layer in requests of these sizes, which say that they are chunks, or do not.
-func inChunks(t *testing.T, s *Store, said bool, sizes ...int) error {
+// pushInChunks pushes a layer in requests of the given sizes. declared sets Attempt.Chunk.
+func pushInChunks(t *testing.T, s *Store, declared bool, sizes ...int) error {
 	t.Helper()
 	l := blobstest.NewLedger()
 	for _, size := range sizes {
 		a := l.Take(s, int64(size))
-		a.Chunk = said
+		a.Chunk = declared
 		w, err := s.Writer(t.Context(), a)
 		if err != nil {
 			t.Fatal(err)
@@ -225,19 +230,19 @@ func inChunks(t *testing.T, s *Store, said bool, sizes ...int) error {
 	return err
 }
 
-// TestAServerThatWantsEvenPartsGetsThem, without a setting: from the first push on where chunks are said to be some, and else
-// from the second.
-func TestAServerThatWantsEvenPartsGetsThem(t *testing.T) {
+// TestEqualPartsRequirementIsDetected verifies that equal part sizes need no setting: the first push succeeds if its requests are
+// declared as chunks, and otherwise the second does.
+func TestEqualPartsRequirementIsDetected(t *testing.T) {
 	server := blobstest.Speak(t, blobstest.StartS3(t), false, "equal-parts")
 	sizes := []int{14_000_000, 10_000_000, 7 << 20, 3 << 20}
-	if err := inChunks(t, open(t, against(server, Config{})), true, sizes...); err != nil {
+	if err := pushInChunks(t, open(t, configFor(server, Config{})), true, sizes...); err != nil {
 		t.Errorf("chunks: %v", err)
 	}
-	s := open(t, against(server, Config{}))
-	if err := inChunks(t, s, false, sizes...); !errors.Is(err, blobs.ErrTakeover) {
+	s := open(t, configFor(server, Config{}))
+	if err := pushInChunks(t, s, false, sizes...); !errors.Is(err, blobs.ErrTakeover) {
 		t.Errorf("the first push of requests that do not say that they are chunks: %v, want the client to start over", err)
 	}
-	if err := inChunks(t, s, false, sizes...); err != nil {
+	if err := pushInChunks(t, s, false, sizes...); err != nil {
 		t.Errorf("the second: %v", err)
 	}
 	if err := s.handleUnevenParts(blobs.Progress{Size: evenSize + 1}, errors.New("x")); errors.Is(err, blobs.ErrTakeover) || !strings.Contains(err.Error(), "storage.s3.equalparts: true") {
@@ -249,9 +254,10 @@ func TestAServerThatWantsEvenPartsGetsThem(t *testing.T) {
 	}
 }
 
-// TestALayerIsWrittenAgainWhereThatComesTooSoon: the empty layer has one key for each attempt, and its end may be asked for twice.
-func TestALayerIsWrittenAgainWhereThatComesTooSoon(t *testing.T) {
-	s := open(t, against(blobstest.Speak(t, blobstest.StartS3(t), false, "slow-key"), Config{}))
+// TestFinishSurvivesPerKeyRateLimit covers a server that limits the write rate per key. An empty layer has one key per attempt,
+// and Finish may be called twice.
+func TestFinishSurvivesPerKeyRateLimit(t *testing.T) {
+	s := open(t, configFor(blobstest.Speak(t, blobstest.StartS3(t), false, "slow-key"), Config{}))
 	l := blobstest.NewLedger()
 	name := l.Name()
 	for range 2 {

@@ -13,14 +13,14 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-func TestAnOldBucketIsReadAndCopiedInsideTheServer(t *testing.T) {
+func TestDistributionBucketIsCopiedServerSide(t *testing.T) {
 	dir := t.TempDir()
 	server, err := blobstest.NewS3(t.Context(), dir, io.Discard)
 	if err != nil {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.Stop)
-	own, beside := open(t, against(server.S3Server, Config{})), open(t, against(server.S3Server, Config{RootDirectory: "/old regi+stry/"}))
+	own, beside := open(t, configFor(server.S3Server, Config{})), open(t, configFor(server.S3Server, Config{RootDirectory: "/old regi+stry/"}))
 	const key = blobs.OldFolder + "blobs/sha256/ab/abc/data"
 	content := bytes.Repeat([]byte("0123456789a"), 1<<20)
 	for _, root := range []string{"", "old regi+stry"} {
@@ -62,7 +62,7 @@ func TestAnOldBucketIsReadAndCopiedInsideTheServer(t *testing.T) {
 		t.Errorf("from another endpoint: got %v", err)
 	}
 
-	// In one bucket, neither sees or deletes what is the other's.
+	// Two stores that share a bucket neither list nor delete each other's objects.
 	var listed []string
 	for o := range own.Old().List(t.Context(), "", "") {
 		listed = append(listed, o.Key)

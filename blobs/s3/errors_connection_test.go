@@ -9,8 +9,8 @@ import (
 	"time"
 )
 
-// TestACheckThatRunsOutOfTimeNamesTheSettingToo: it has less time than the repetitions of a call take.
-func TestACheckThatRunsOutOfTimeNamesTheSettingToo(t *testing.T) {
+// TestCheckTimeoutNamesSetting verifies that the hint survives when Check times out before the retries are exhausted.
+func TestCheckTimeoutNamesSetting(t *testing.T) {
 	plain := httptest.NewServer(http.NotFoundHandler())
 	defer plain.Close()
 	s := open(t, Config{RegionEndpoint: plain.Listener.Addr().String(), Bucket: "layers", AccessKey: "a", SecretKey: "b", MaxAttempts: 20})
@@ -21,8 +21,9 @@ func TestACheckThatRunsOutOfTimeNamesTheSettingToo(t *testing.T) {
 	}
 }
 
-// TestAnEndpointWithTheBucketsNameIsExplained: the dashboard of Cloudflare R2 shows such an address to copy.
-func TestAnEndpointWithTheBucketsNameIsExplained(t *testing.T) {
+// TestBucketNameInEndpointIsExplained covers an endpoint that ends in the bucket name, which is how the Cloudflare R2 dashboard
+// shows it.
+func TestBucketNameInEndpointIsExplained(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { writeError(w, http.StatusNotFound, "NoSuchKey") }))
 	defer server.Close()
 	for endpoint, want := range map[string]bool{server.URL + "/layers": true, server.URL + "/layers/": true, server.URL: false, server.URL + "/s3": false} {

@@ -14,9 +14,9 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// TestARefusalIsNeitherAMissingKeyNorSilence: whatever a server answers to everybody is explained at each door, no layer counts
-// as lost by it, and the store counts as one that answers.
-func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
+// TestRejectionIsNeitherNotFoundNorUnavailable verifies that every operation explains an error that affects all requests, and
+// that such an error counts as neither a lost layer nor an unreachable store.
+func TestRejectionIsNeitherNotFoundNorUnavailable(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(1000))
@@ -44,10 +44,10 @@ func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
 		_, create := s.PutIfAbsent(t.Context(), "owner", []byte("one"))
 		_, replace := s.PutIfMatch(t.Context(), "owner", []byte("one"), `"0123456789abcdef0123456789abcdef"`)
 		_, list := s.Holds(t.Context(), "x")
-		for door, err := range map[string]error{"stat": stat, "open": open, "finish": finish, "get": get, "create": create, "replace": replace,
+		for operation, err := range map[string]error{"stat": stat, "open": open, "finish": finish, "get": get, "create": create, "replace": replace,
 			"list": list, "abort": s.AbortMultipart(t.Context(), key, "x"), "check": s.Check(t.Context())} {
 			if errors.Is(err, blobs.ErrNotFound) || errors.Is(err, blobs.ErrUnavailable) || !strings.Contains(strings.ToLower(Refusal(err)), strings.ToLower(c.want)) {
-				t.Errorf("%s, %s: %v, explained by %q, want %q", code, door, err, Refusal(err), c.want)
+				t.Errorf("%s, %s: %v, explained by %q, want %q", code, operation, err, Refusal(err), c.want)
 			}
 		}
 		if err := s.Probe(t.Context()); err != nil {
@@ -66,8 +66,8 @@ func TestARefusalIsNeitherAMissingKeyNorSilence(t *testing.T) {
 	}
 }
 
-// TestErrorsNameTheSettingThatMendsThem, at the check of a start.
-func TestErrorsNameTheSettingThatMendsThem(t *testing.T) {
+// TestErrorsNameSettingToChange verifies that errors of the startup check name the setting to change.
+func TestErrorsNameSettingToChange(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	for _, c := range []struct {
 		status        int
@@ -108,8 +108,8 @@ func TestErrorsNameTheSettingThatMendsThem(t *testing.T) {
 		"cafile": x509.UnknownAuthorityError{}, "regionendpoint": x509.HostnameError{Certificate: &x509.Certificate{}, Host: "layers.minio"},
 		"secure: false": http.ErrSchemeMismatch, "region": &net.DNSError{IsNotFound: true},
 	} {
-		if told := translateError(t.Context(), fmt.Errorf("ask: %w", err)); !errors.Is(told, blobs.ErrUnavailable) || !strings.Contains(told.Error(), want) {
-			t.Errorf("%v: told %v, want %q in it", err, told, want)
+		if translated := translateError(t.Context(), fmt.Errorf("ask: %w", err)); !errors.Is(translated, blobs.ErrUnavailable) || !strings.Contains(translated.Error(), want) {
+			t.Errorf("%v: told %v, want %q in it", err, translated, want)
 		}
 	}
 }

@@ -17,8 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// found names the findings, grave ones with an exclamation mark.
-func found(t *testing.T, s *Store) string {
+// inspectNames returns the names of the problems that Inspect reports. Severe ones end in an exclamation mark.
+func inspectNames(t *testing.T, s *Store) string {
 	t.Helper()
 	all, err := s.Inspect(t.Context(), 24*time.Hour)
 	if err != nil {
@@ -37,18 +37,18 @@ func found(t *testing.T, s *Store) string {
 	return strings.Join(names, " ")
 }
 
-func TestAPlainBucketHasNothingToFind(t *testing.T) {
-	if got := found(t, open(t, against(blobstest.StartS3(t), Config{}))); got != "" {
+func TestInspectReportsNothingForPlainBucket(t *testing.T) {
+	if got := inspectNames(t, open(t, configFor(blobstest.StartS3(t), Config{}))); got != "" {
 		t.Errorf("got %s", got)
 	}
 }
 
-// Against the real server, with its own versions and locks.
+// TestVersionsAndLocksAreFound uses the real server's versioning and object lock.
 func TestVersionsAndLocksAreFound(t *testing.T) {
 	t.Setenv("VGW_VERSIONING_DIR", t.TempDir())
 	server := blobstest.StartS3(t)
-	s := open(t, against(server, Config{}))
-	if got := found(t, s); got != "" {
+	s := open(t, configFor(server, Config{}))
+	if got := inspectNames(t, s); got != "" {
 		t.Errorf("before: got %s", got)
 	}
 	version := func(status types.BucketVersioningStatus) {
@@ -60,21 +60,21 @@ func TestVersionsAndLocksAreFound(t *testing.T) {
 		}
 	}
 	version(types.BucketVersioningStatusSuspended)
-	if got := found(t, s); got != "versioning" {
+	if got := inspectNames(t, s); got != "versioning" {
 		t.Errorf("suspended: got %s", got)
 	}
 	version(types.BucketVersioningStatusEnabled)
-	if got := found(t, s); got != "versioning" {
+	if got := inspectNames(t, s); got != "versioning" {
 		t.Errorf("enabled: got %s", got)
 	}
 	_, err := s.client.CreateBucket(t.Context(), &s3.CreateBucketInput{Bucket: aws.String("locked"), ObjectLockEnabledForBucket: aws.Bool(true)})
 	if err != nil {
 		t.Fatal(err)
 	}
-	c := against(server, Config{})
+	c := configFor(server, Config{})
 	c.Bucket = "locked"
 	locked := open(t, c)
-	if got := found(t, locked); got != "versioning objectlock" {
+	if got := inspectNames(t, locked); got != "versioning objectlock" {
 		t.Errorf("object lock: got %s", got)
 	}
 	_, err = s.client.PutObjectLockConfiguration(t.Context(), &s3.PutObjectLockConfigurationInput{Bucket: aws.String("locked"),
@@ -89,8 +89,8 @@ func TestVersionsAndLocksAreFound(t *testing.T) {
 	}
 }
 
-// rules answers a lifecycle configuration as S3 does, which versitygw has none of.
-func rules(xml string) func(http.ResponseWriter, *http.Request) bool {
+// serveLifecycle serves a lifecycle configuration as S3 does. versitygw does not support them.
+func serveLifecycle(xml string) func(http.ResponseWriter, *http.Request) bool {
 	return func(w http.ResponseWriter, r *http.Request) bool {
 		if !r.URL.Query().Has("lifecycle") {
 			return false
@@ -101,7 +101,7 @@ func rules(xml string) func(http.ResponseWriter, *http.Request) bool {
 	}
 }
 
-func TestLifecycleRulesThatEatLayersOrUploadsAreFound(t *testing.T) {
+func TestInspectReportsHarmfulLifecycleRules(t *testing.T) {
 	s, b := openWithProxy(t, Config{RootDirectory: "/registry/"})
 	const begin, end = "<Rule><ID>r</ID><Status>Enabled</Status>", "</Rule>"
 	const all, days = "<Filter><Prefix></Prefix></Filter>", "<Expiration><Days>30</Days></Expiration>"
@@ -129,14 +129,14 @@ func TestLifecycleRulesThatEatLayersOrUploadsAreFound(t *testing.T) {
 		"cheaper, and within reach":  {begin + all + "<Transition><Days>9</Days><StorageClass>STANDARD_IA</StorageClass></Transition>" + end, ""},
 		"two rules, three findings!": {begin + all + days + abort("1") + end + begin + all + "<Transition><Days>9</Days><StorageClass>DEEP_ARCHIVE</StorageClass></Transition>" + end, "uploads! expiration! transition!"},
 	} {
-		b.set(rules(test.rules))
-		if got := found(t, s); got != test.want {
+		b.set(serveLifecycle(test.rules))
+		if got := inspectNames(t, s); got != test.want {
 			t.Errorf("%s: got %q, expected %q", name, got, test.want)
 		}
 	}
 }
 
-func TestServersThatKnowNoSettingsAreFineAndSilentOnesAreSaid(t *testing.T) {
+func TestInspectHandlesUnsupportedAndUnreadableSettings(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	asks := func(r *http.Request) bool {
 		q := r.URL.Query()
@@ -152,7 +152,7 @@ func TestServersThatKnowNoSettingsAreFineAndSilentOnesAreSaid(t *testing.T) {
 	}
 	for code, status := range map[string]int{"NotImplemented": 501, "MethodNotAllowed": 405, "NoSuchLifecycleConfiguration": 404, "SomethingElse": 404} {
 		answer(status, code)
-		if got := found(t, s); got != "" {
+		if got := inspectNames(t, s); got != "" {
 			t.Errorf("%s: got %s", code, got)
 		}
 	}
@@ -167,7 +167,7 @@ func TestServersThatKnowNoSettingsAreFineAndSilentOnesAreSaid(t *testing.T) {
 		}
 	}
 	answer(http.StatusBadRequest, "InvalidArgument")
-	if got := found(t, s); got != "unread unread unread" {
+	if got := inspectNames(t, s); got != "unread unread unread" {
 		t.Errorf("not understood: got %s", got)
 	}
 	answer(http.StatusServiceUnavailable, "SlowDown")

@@ -27,7 +27,7 @@ import (
 )
 
 func TestEqualPartsHaveOneSizeAndNoGaps(t *testing.T) {
-	s := open(t, against(blobstest.StartS3(t), Config{EqualParts: true}))
+	s := open(t, configFor(blobstest.StartS3(t), Config{EqualParts: true}))
 	data := blobstest.Bytes(2*equalPart + 1000)
 	l := blobstest.NewLedger()
 	for _, end := range []int{100, equalPart - 1, 2 * equalPart, len(data)} { // a tail after parts would need a gap
@@ -42,14 +42,14 @@ func TestEqualPartsHaveOneSizeAndNoGaps(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, s, done.Key, data)
+	checkContent(t, s, done.Key, data)
 
 	dead := blobstest.NewLedger()
 	put(t, s, dead, data[:equalPart+5])
 	if len(dead.Progress.Parts) != 1 {
 		t.Fatalf("%d parts, want 1", len(dead.Progress.Parts))
 	}
-	for _, what := range []string{"a tail", "a dead attempt"} { // their numbers may be in use
+	for _, what := range []string{"a tail", "a dead attempt"} { // their part numbers may be in use
 		if _, err := s.Writer(t.Context(), dead.Take(s, -1)); !errors.Is(err, blobs.ErrTakeover) {
 			t.Errorf("Writer after %s: %v, want ErrTakeover", what, err)
 		}
@@ -82,7 +82,7 @@ func TestChecksumsAreSentOnlyIfSupported(t *testing.T) {
 	}
 }
 
-// openOn answers a store, and where its server keeps a key.
+// openOn returns a store and a function that maps a key to the server's file for it.
 func openOn(t *testing.T, c Config) (s *Store, path func(key string) string) {
 	t.Helper()
 	dir := t.TempDir()
@@ -91,7 +91,7 @@ func openOn(t *testing.T, c Config) (s *Store, path func(key string) string) {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.Stop)
-	return open(t, against(server.S3Server, c)), func(key string) string { return filepath.Join(dir, server.Bucket, key) }
+	return open(t, configFor(server.S3Server, c)), func(key string) string { return filepath.Join(dir, server.Bucket, key) }
 }
 
 func TestDamagedTailIsNoticedWithoutChecksumsOfTheServer(t *testing.T) {
@@ -124,7 +124,7 @@ func TestDamageIsNoticedByTheServersChecksum(t *testing.T) {
 	if _, err := io.Copy(io.Discard, r); !errors.Is(err, blobs.ErrCorrupt) {
 		t.Errorf("reading a damaged object: %v, want ErrCorrupt", err)
 	}
-	_ = r.Close() // what was wrong was said
+	_ = r.Close() // Read has already reported the error
 }
 
 func TestPrivateCAIsTrustedAndNoOther(t *testing.T) {
@@ -136,7 +136,7 @@ func TestPrivateCAIsTrustedAndNoOther(t *testing.T) {
 		t.Fatal(err)
 	}
 	t.Cleanup(server.Stop)
-	c := against(server.S3Server, Config{CAFile: certFile})
+	c := configFor(server.S3Server, Config{CAFile: certFile})
 	s := open(t, c)
 	data := blobstest.Bytes(9 << 20)
 	l := blobstest.NewLedger()
@@ -156,7 +156,7 @@ func TestPrivateCAIsTrustedAndNoOther(t *testing.T) {
 	open(t, c)
 }
 
-// certificate makes a CA certificate that is its own server certificate.
+// certificate creates a self-signed CA certificate that also serves as the server certificate.
 func certificate(t *testing.T, dir, name string) (certFile, keyFile string) {
 	t.Helper()
 	key, err := ecdsa.GenerateKey(elliptic.P256(), rand.Reader)
@@ -200,7 +200,7 @@ func TestCallsGoThroughTheProxy(t *testing.T) {
 	proxy, through := startProxy(t)
 	for _, server := range []blobstest.S3Server{plain, secure.S3Server} {
 		before := through.Load()
-		s := open(t, against(server, Config{Proxy: proxy, CAFile: certFile}))
+		s := open(t, configFor(server, Config{Proxy: proxy, CAFile: certFile}))
 		data := blobstest.Bytes(9 << 20)
 		l := blobstest.NewLedger()
 		w := begin(t, s, l, -1)
@@ -214,7 +214,7 @@ func TestCallsGoThroughTheProxy(t *testing.T) {
 	}
 }
 
-// startProxy is an HTTP proxy with CONNECT; it counts what it is asked for.
+// startProxy starts an HTTP proxy that supports CONNECT and counts requests.
 func startProxy(t *testing.T) (address string, through *atomic.Int64) {
 	t.Helper()
 	through = new(atomic.Int64)
@@ -265,7 +265,7 @@ func startProxy(t *testing.T) (address string, through *atomic.Int64) {
 	return proxy.URL, through
 }
 
-// recorder answers like S3 just enough, and keeps the headers of what creates objects.
+// recorder starts a minimal S3 server that records the requests that create objects.
 func recorder(t *testing.T) (address string, created func() []*http.Request) {
 	t.Helper()
 	var mu sync.Mutex // guards seen
@@ -338,11 +338,11 @@ func TestEncryptionAndStorageClassAreAskedForOnEveryObject(t *testing.T) {
 	}
 }
 
-func TestPathStyleDecidesWhereTheBucketStands(t *testing.T) {
+func TestPathStyleControlsBucketAddressing(t *testing.T) {
 	for _, pathStyle := range []bool{true, false} {
 		address, created := recorder(t)
 		c := Config{RegionEndpoint: strings.Replace(address, "127.0.0.1", "localhost", 1), Bucket: "layers", ForcePathStyle: pathStyle,
-			AccessKey: "a", SecretKey: "b", RootDirectory: "root", Proxy: address} // the proxy spares us a name server
+			AccessKey: "a", SecretKey: "b", RootDirectory: "root", Proxy: address} // the proxy avoids a DNS lookup
 		s := open(t, c)
 		if _, err := s.PutIfAbsent(t.Context(), "owner", bytes.Repeat([]byte("x"), 10)); err != nil {
 			t.Fatal(err)

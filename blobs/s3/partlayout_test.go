@@ -40,7 +40,7 @@ func TestTenThousandPartsHoldTheLargestLayer(t *testing.T) {
 	}
 }
 
-func TestPartsAreNeverBelowTheBoundOfS3(t *testing.T) {
+func TestPartsMeetS3MinimumSize(t *testing.T) {
 	r := rand.New(rand.NewPCG(1, 2))
 	for range 100_000 {
 		start := r.Int64N(1 << 39)
@@ -57,7 +57,7 @@ func TestPartsAreNeverBelowTheBoundOfS3(t *testing.T) {
 	}
 }
 
-// TestReserveIsWhatAnAttemptUses replays writer's rules on lengths alone.
+// TestReserveIsWhatAnAttemptUses compares reserve with a simulation of the writer that tracks only lengths.
 func TestReserveIsWhatAnAttemptUses(t *testing.T) {
 	r := rand.New(rand.NewPCG(3, 4))
 	for _, equal := range []int64{0, equalPart} {
@@ -82,7 +82,7 @@ func TestReserveIsWhatAnAttemptUses(t *testing.T) {
 	}
 }
 
-// replay answers the progress after an attempt and how many numbers it used.
+// replay returns the progress after an attempt and the number of part numbers that it used.
 func replay(c partLayout, p blobs.Progress, length int64, next int32) (blobs.Progress, int32) {
 	if length == 0 {
 		return p, 0

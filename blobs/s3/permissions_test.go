@@ -13,7 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// wantTrial tries s, which must lack exactly one right or none, and looks by root that nothing has stayed.
+// wantTrial runs s.Try and checks that it reports only the permission lacks as missing (none, if empty). It uses root to
+// check that nothing is left behind.
 func wantTrial(t *testing.T, s, root *Store, lacks string) Trial {
 	t.Helper()
 	got := s.Try(t.Context())
@@ -40,7 +41,7 @@ func wantNoTrace(t *testing.T, s *Store) {
 	}
 }
 
-func TestVersionsAreNeitherLeftByATrialNorFoundWhereTheyExpire(t *testing.T) {
+func TestTryLeavesNoVersionsAndInspectAcceptsExpiringOnes(t *testing.T) {
 	t.Setenv("VGW_VERSIONING_DIR", t.TempDir())
 	s, b := openWithProxy(t, Config{RootDirectory: "/registry/"})
 	if _, err := s.client.PutBucketVersioning(t.Context(), &s3.PutBucketVersioningInput{Bucket: &s.config.Bucket,
@@ -53,15 +54,15 @@ func TestVersionsAreNeitherLeftByATrialNorFoundWhereTheyExpire(t *testing.T) {
 	for filter, want := range map[string]string{
 		"<Prefix>registry/</Prefix>": "", "<Prefix>registry/a</Prefix>": "versioning", "<ObjectSizeLessThan>9</ObjectSizeLessThan>": "versioning",
 	} {
-		b.set(rules("<Rule><Status>Enabled</Status><Filter>" + filter + "</Filter>" +
+		b.set(serveLifecycle("<Rule><Status>Enabled</Status><Filter>" + filter + "</Filter>" +
 			"<NoncurrentVersionExpiration><NoncurrentDays>7</NoncurrentDays></NoncurrentVersionExpiration></Rule>"))
-		if got := found(t, s); got != want {
+		if got := inspectNames(t, s); got != want {
 			t.Errorf("%s: got %q, expected %q", filter, got, want)
 		}
 	}
 }
 
-func TestATrialThatIsCutShortTidiesUp(t *testing.T) {
+func TestCanceledTryCleansUp(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -79,12 +80,12 @@ func TestATrialThatIsCutShortTidiesUp(t *testing.T) {
 	wantNoTrace(t, s)
 }
 
-func TestATrialBlamesNoServiceForItsDialect(t *testing.T) {
+func TestTryAcceptsServiceDialects(t *testing.T) {
 	server := blobstest.StartS3(t)
-	root := open(t, against(server, Config{}))
+	root := open(t, configFor(server, Config{}))
 	for _, service := range []string{"r2", "google", "b2"} {
 		t.Run(service, func(t *testing.T) {
-			c := against(server, Config{})
+			c := configFor(server, Config{})
 			c.RegionEndpoint = blobstest.Speak(t, server, false, service).Endpoint
 			wantTrial(t, open(t, c), root, "")
 		})

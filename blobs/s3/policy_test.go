@@ -19,7 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// statement is one of a policy; Principal is what a bucket's own policy has besides.
+// statement is a policy statement. Only bucket policies have a Principal.
 type statement struct {
 	Effect    string
 	Principal map[string]string
@@ -27,7 +27,7 @@ type statement struct {
 	Resource  string
 }
 
-// statements are those that deploy/docs/admin/storage.md tells operators to write.
+// statements returns the policy that deploy/docs/admin/storage.md recommends.
 func statements(t *testing.T, bucket, user string) []statement {
 	t.Helper()
 	page, err := os.ReadFile("../../deploy/docs/admin/storage.md")
@@ -46,9 +46,9 @@ func statements(t *testing.T, bucket, user string) []statement {
 	return policy.Statement
 }
 
-// TestThePolicyOfThePageIsTheLeast: a server that judges by it refuses nothing, and something as soon as one action is left out.
-// A trial names that action, but for those of the settings, which Inspect does.
-func TestThePolicyOfThePageIsTheLeast(t *testing.T) {
+// TestDocumentedPolicyIsMinimal verifies that the documented policy allows every call, and that removing any action denies one.
+// Try names the missing action, except for those that read bucket settings, which Inspect reports.
+func TestDocumentedPolicyIsMinimal(t *testing.T) {
 	t.Setenv("VGW_IAM_DIR", t.TempDir())
 	server := blobstest.StartS3(t)
 	const user, secret = "nodes", "nodes-secret"
@@ -57,7 +57,7 @@ func TestThePolicyOfThePageIsTheLeast(t *testing.T) {
 	if err != nil {
 		t.Fatalf("create a user: %v\n%s", err, made)
 	}
-	root := open(t, against(server, Config{}))
+	root := open(t, configFor(server, Config{}))
 	allow := func(all []statement) {
 		t.Helper()
 		policy, err := json.Marshal(map[string]any{"Version": "2012-10-17", "Statement": all})
@@ -68,12 +68,12 @@ func TestThePolicyOfThePageIsTheLeast(t *testing.T) {
 			t.Fatalf("the server refuses the policy %s: %v", policy, err)
 		}
 	}
-	c := against(server, Config{MaxAttempts: 1})
+	c := configFor(server, Config{MaxAttempts: 1})
 	c.AccessKey, c.SecretKey = user, secret
 	s := open(t, c)
 	all := statements(t, server.Bucket, user)
 	allow(all)
-	if err := useEveryRight(t.Context(), s); err != nil {
+	if err := useEveryPermission(t.Context(), s); err != nil {
 		t.Errorf("with all of the policy: %v", err)
 	}
 	wantTrial(t, s, root, "")
@@ -85,15 +85,15 @@ func TestThePolicyOfThePageIsTheLeast(t *testing.T) {
 			if action != "s3:GetBucketVersioning" && !strings.HasSuffix(action, "Configuration") {
 				wantTrial(t, s, root, action)
 			}
-			if err := useEveryRight(t.Context(), s); err == nil && action != "s3:GetLifecycleConfiguration" { // this server has no such rules
+			if err := useEveryPermission(t.Context(), s); err == nil && action != "s3:GetLifecycleConfiguration" { // this server has no lifecycle rules
 				t.Errorf("nothing needs %s", action)
 			}
 		}
 	}
 }
 
-// useEveryRight makes a call of each kind that the registry makes, and answers what was refused.
-func useEveryRight(ctx context.Context, s *Store) error {
+// useEveryPermission makes each kind of call that the registry uses and returns the joined errors.
+func useEveryPermission(ctx context.Context, s *Store) error {
 	l := blobstest.NewLedger()
 	key, other, object := l.Name().Key(0), l.Name().Key(0), l.Name().Attempt
 	_, put := s.PutIfAbsent(ctx, object, []byte("x"))

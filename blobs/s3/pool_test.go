@@ -6,7 +6,7 @@ import (
 	"testing/synctest"
 )
 
-func TestUploadsAndLoansShareOneMemory(t *testing.T) {
+func TestUploadsAndLendShareMemory(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := &Store{pool: newPool(4)}
 		a := s.pool.openAccount(func(context.Context) error { return errBusy })

@@ -23,7 +23,7 @@ func begin(t *testing.T, s *Store, l *blobstest.Ledger, length int64) blobs.Writ
 	return w
 }
 
-// finish closes, commits and compares.
+// finish closes the writer, commits the layer and compares its content with data.
 func finish(t *testing.T, s *Store, l *blobstest.Ledger, w blobs.Writer, data []byte) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(t.Context()), 5*time.Minute)
@@ -37,10 +37,10 @@ func finish(t *testing.T, s *Store, l *blobstest.Ledger, w blobs.Writer, data []
 	if err != nil {
 		t.Fatal(err)
 	}
-	same(t, s, done.Key, data)
+	checkContent(t, s, done.Key, data)
 }
 
-func same(t *testing.T, s *Store, key string, data []byte) {
+func checkContent(t *testing.T, s *Store, key string, data []byte) {
 	t.Helper()
 	r, err := s.Open(t.Context(), key, 0, int64(len(data)))
 	if err != nil {
@@ -56,9 +56,9 @@ func same(t *testing.T, s *Store, key string, data []byte) {
 	}
 }
 
-// 64 clients fill the whole pool, four slabs each would be twice of it, and send no more.
+// TestIdleUploadsDoNotStallAFastOne starts 64 uploads that together need twice the pool's memory and then send nothing more.
 func TestIdleUploadsDoNotStallAFastOne(t *testing.T) {
-	c := against(blobstest.StartS3(t), Config{Memory: 16 << 20})
+	c := configFor(blobstest.StartS3(t), Config{Memory: 16 << 20})
 	s := open(t, c)
 	type slow struct {
 		l    *blobstest.Ledger
@@ -95,13 +95,13 @@ func TestIdleUploadsDoNotStallAFastOne(t *testing.T) {
 	finish(t, s, l, w, data)
 	t.Logf("40 MiB beside 64 idle uploads in a pool of 16 MiB: %v", time.Since(begun).Round(time.Millisecond))
 
-	for _, u := range idle { // spilled bytes come back in order
+	for _, u := range idle { // spilled bytes are read back in order
 		if _, err := u.w.Write(u.data[slabSize+slabSize/2:]); err != nil {
 			t.Fatal(err)
 		}
 		finish(t, s, u.l, u.w, u.data)
 	}
-	poolIsWhole(t, s)
+	checkPoolIdle(t, s)
 	for o, err := range s.List(t.Context(), "", "") {
 		if err != nil {
 			t.Fatal(err)
@@ -112,9 +112,9 @@ func TestIdleUploadsDoNotStallAFastOne(t *testing.T) {
 	}
 }
 
-// More active uploads than the pool has room for parts: all get on.
-func TestMoreActiveUploadsThanPartsFitAllEnd(t *testing.T) {
-	c := against(blobstest.StartS3(t), Config{Memory: 8 << 20})
+// TestUploadsFinishWhenPoolIsOversubscribed verifies that all uploads finish when the pool cannot hold a part for each of them.
+func TestUploadsFinishWhenPoolIsOversubscribed(t *testing.T) {
+	c := configFor(blobstest.StartS3(t), Config{Memory: 8 << 20})
 	s := open(t, c)
 	var all sync.WaitGroup
 	for n := range 8 {
@@ -144,15 +144,15 @@ func TestMoreActiveUploadsThanPartsFitAllEnd(t *testing.T) {
 				t.Error(err)
 				return
 			}
-			same(t, s, done.Key, data)
+			checkContent(t, s, done.Key, data)
 		})
 	}
 	all.Wait()
-	poolIsWhole(t, s)
+	checkPoolIdle(t, s)
 }
 
-// poolIsWhole: nothing was lost or doubled.
-func poolIsWhole(t *testing.T, s *Store) {
+// checkPoolIdle checks that no slab was leaked or released twice.
+func checkPoolIdle(t *testing.T, s *Store) {
 	t.Helper()
 	s.pool.mu.Lock()
 	defer s.pool.mu.Unlock()
@@ -162,7 +162,7 @@ func poolIsWhole(t *testing.T, s *Store) {
 	}
 }
 
-func TestPoolServesWhoLacksLeastWithinItsShare(t *testing.T) {
+func TestPoolPrefersSmallestNeedWithinFairShare(t *testing.T) {
 	p := newPool(4)
 	none := func(context.Context) error { return errBusy }
 	hog, near, far := p.openAccount(none), p.openAccount(none), p.openAccount(none)
@@ -174,7 +174,7 @@ func TestPoolServesWhoLacksLeastWithinItsShare(t *testing.T) {
 		}
 		held = append(held, slab)
 	}
-	p.mu.Lock() // three wait, in the order hog, far, near
+	p.mu.Lock() // three waiters, in the order hog, far, near
 	queue := []*waiter{{a: hog, slab: make(chan []byte, 1)}, {a: far, slab: make(chan []byte, 1)}, {a: near, slab: make(chan []byte, 1)}}
 	hog.missing, far.missing, near.missing = 1, 100, 10
 	p.queue = append(p.queue, queue...)

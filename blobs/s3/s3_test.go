@@ -17,7 +17,7 @@ func TestBucketPassesTheSuite(t *testing.T) {
 	suite(t, Config{Memory: 32 << 20}, 8<<20)
 }
 
-// suite runs blobstest against one server; every fixture has a root directory of its own.
+// suite runs blobstest against one server. Every fixture has its own root directory.
 func suite(t *testing.T, c Config, part int64) {
 	t.Helper()
 	dir := t.TempDir()
@@ -27,14 +27,14 @@ func suite(t *testing.T, c Config, part int64) {
 	}
 	t.Cleanup(server.Stop)
 	var fixtures atomic.Int32
-	c = against(server.S3Server, c)
+	c = configFor(server.S3Server, c)
 	blobstest.Run(t, func(t *testing.T) blobstest.Fixture {
 		c := c
 		c.RootDirectory = fmt.Sprintf("/registry/%d/", fixtures.Add(1))
-		forget(t, filepath.Join(dir, server.Bucket, c.RootDirectory))
+		removeOnCleanup(t, filepath.Join(dir, server.Bucket, c.RootDirectory))
 		a, b := open(t, c), open(t, c)
 		return blobstest.Fixture{
-			Nodes:     []blobs.Store{blobstest.Shield(a, a.Probe), b}, // as the product has it, and bare
+			Nodes:     []blobs.Store{blobstest.Shield(a, a.Probe), b}, // decorated as in production, and undecorated
 			Objects:   []blobs.Objects{a, b},
 			Archives:  []blobs.Archive{blobs.RetryArchive(a.Archive(), new(blobstest.Watch)), b.Archive()},
 			Part:      part,
@@ -48,13 +48,14 @@ func suite(t *testing.T, c Config, part int64) {
 	})
 }
 
-// forget removes a fixture's folder as soon as it is over: what is gone after seconds is never written to the disk.
-func forget(t *testing.T, folder string) {
-	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // the rest goes with the server's own
+// removeOnCleanup removes a fixture's folder as soon as its test ends, so that short-lived files are never flushed to
+// disk.
+func removeOnCleanup(t *testing.T, folder string) {
+	t.Cleanup(func() { _ = os.RemoveAll(folder) }) // anything left is removed with the server's directory
 }
 
-// against answers c for a running server.
-func against(server blobstest.S3Server, c Config) Config {
+// configFor returns c with the server's endpoint, bucket and credentials.
+func configFor(server blobstest.S3Server, c Config) Config {
 	c.RegionEndpoint, c.Bucket = server.Endpoint, server.Bucket
 	c.AccessKey, c.SecretKey = server.AccessKey, server.SecretKey
 	c.ForcePathStyle = true

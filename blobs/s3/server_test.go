@@ -102,7 +102,7 @@ func openWithProxy(t *testing.T, c Config) (*Store, *faultProxy) {
 	t.Helper()
 	server := blobstest.StartS3(t)
 	b := newFaultProxy(t, server)
-	c = against(server, c)
+	c = configFor(server, c)
 	c.RegionEndpoint = b.URL
 	return open(t, c), b
 }
@@ -122,7 +122,7 @@ func put(t *testing.T, s *Store, l *blobstest.Ledger, data []byte) {
 }
 
 // The upload is completed but the response is lost. The server then forgets the upload, as S3 and MinIO do.
-func TestCompleteWhoseAnswerWasLostIsFoundByItsLength(t *testing.T) {
+func TestLostCompleteResponseIsRecovered(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	for _, tail := range []int64{0, 100} {
 		data := blobstest.Bytes(16<<20 + tail)
@@ -148,7 +148,7 @@ func TestCompleteWhoseAnswerWasLostIsFoundByItsLength(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			same(t, s, done.Key, data)
+			checkContent(t, s, done.Key, data)
 		}
 		b.set(nil)
 	}
@@ -171,7 +171,7 @@ func TestUploadThatIsGoneWithoutItsObjectIsNotFound(t *testing.T) {
 }
 
 // Every part is sent twice with the same bytes, and the duplicate arrives late.
-func TestDoubledPartsDoNoHarm(t *testing.T) {
+func TestDuplicatePartsAreHarmless(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if !isPart(r) {
@@ -201,7 +201,7 @@ func TestDoubledPartsDoNoHarm(t *testing.T) {
 	finish(t, s, l, w, data)
 }
 
-func TestWhatMayBeRepeatedIsRepeatedAfter503(t *testing.T) {
+func TestIdempotentCallsAreRetriedAfter503(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	failed := map[string]bool{}
 	var mu sync.Mutex // guards failed
@@ -225,7 +225,7 @@ func TestWhatMayBeRepeatedIsRepeatedAfter503(t *testing.T) {
 	finish(t, s, l, w, data)
 }
 
-func TestConditionalPutsAreNeverRepeated(t *testing.T) {
+func TestConditionalPutsAreNotRetried(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method != http.MethodPut {
@@ -243,7 +243,7 @@ func TestConditionalPutsAreNeverRepeated(t *testing.T) {
 	}
 }
 
-func TestErrorsOfTheServerAreNamed(t *testing.T) {
+func TestServerErrorsAreClassified(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	key := blobstest.NewLedger().Name().Key(0)
 	for _, c := range []struct {
@@ -285,7 +285,7 @@ func TestErrorsOfTheServerAreNamed(t *testing.T) {
 
 // A blob is marked lost when its key is missing (BLOB-7), so a 404 from a misconfigured proxy must not count as a missing
 // key.
-func TestA404OfAProxyIsNoMissingKey(t *testing.T) {
+func TestProxy404IsNotMissingKey(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	for _, body := range []string{"", "404 page not found\n", "<html><body>nothing here</body></html>"} {
 		b.set(func(w http.ResponseWriter, _ *http.Request) bool {
@@ -318,7 +318,7 @@ func TestOpenOrCheckSaysWhatIsWrong(t *testing.T) {
 		"region does not match": func(c *Config) { c.Region = "eu-north-9" },
 		"cafile":                func(c *Config) { c.CAFile = "/dev/null" },
 	} {
-		c := against(server, Config{})
+		c := configFor(server, Config{})
 		change(&c)
 		if err := openAndCheck(t, c); err == nil || !strings.Contains(err.Error(), want) || errors.Is(err, blobs.ErrUnavailable) {
 			t.Errorf("Open and Check = %v, want %q in it, for good", err, want)
@@ -326,9 +326,9 @@ func TestOpenOrCheckSaysWhatIsWrong(t *testing.T) {
 	}
 }
 
-func TestCheckTellsAServerThatDoesNotAnswerFromOneThatRefuses(t *testing.T) {
+func TestCheckReportsUnreachableServer(t *testing.T) {
 	server := blobstest.StartS3(t)
-	c := against(server, Config{MaxAttempts: 1})
+	c := configFor(server, Config{MaxAttempts: 1})
 	c.RegionEndpoint = "http://127.0.0.1:1" // a closed port
 	if err := openAndCheck(t, c); !errors.Is(err, blobs.ErrUnavailable) {
 		t.Errorf("Check of a server that is not there = %v, want ErrUnavailable", err)
@@ -344,7 +344,7 @@ func withDefaultTimeouts(t *testing.T, s *Store) *Store {
 }
 
 // The server stalls in the middle of a body, or never responds.
-func TestSilentServersEndCalls(t *testing.T) {
+func TestStalledServerTimesOut(t *testing.T) {
 	s, b := openWithProxy(t, Config{CallTimeout: time.Second, ReadTimeout: time.Second, MaxAttempts: 1})
 	l := blobstest.NewLedger()
 	put(t, withDefaultTimeouts(t, s), l, blobstest.Bytes(1000))
@@ -381,7 +381,7 @@ func TestSilentServersEndCalls(t *testing.T) {
 	}
 }
 
-func TestBodiesThatAreCutAreNoticed(t *testing.T) {
+func TestTruncatedBodyIsDetected(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(1000))
@@ -403,7 +403,7 @@ func TestBodiesThatAreCutAreNoticed(t *testing.T) {
 
 // An upload resumes even if the connection breaks (BLOB-5) or corrupts the tail. If every connection breaks, the error is
 // ErrUnavailable.
-func TestATailIsReadAgain(t *testing.T) {
+func TestTailReadIsRetried(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	data := blobstest.Bytes(200_000)
@@ -477,7 +477,7 @@ func TestATailIsReadAgain(t *testing.T) {
 }
 
 // The tail is also reread when Finish uploads it as the last part of a large upload.
-func TestATailIsReadAgainWhereItBecomesAPart(t *testing.T) {
+func TestTailReadIsRetriedInFinish(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	data := blobstest.Bytes(16<<20 + 100_000)
 	for name, spoil := range map[string]func(body []byte) []byte{
@@ -519,7 +519,7 @@ func TestATailIsReadAgainWhereItBecomesAPart(t *testing.T) {
 }
 
 // A stalled read of the tail is retried, within one overall deadline.
-func TestASilentTailIsNotWaitedForLong(t *testing.T) {
+func TestStalledTailReadTimesOut(t *testing.T) {
 	s, b := openWithProxy(t, Config{CallTimeout: 2 * time.Second, ReadTimeout: time.Second})
 	l := blobstest.NewLedger()
 	put(t, withDefaultTimeouts(t, s), l, blobstest.Bytes(1000))
@@ -540,33 +540,33 @@ func TestASilentTailIsNotWaitedForLong(t *testing.T) {
 }
 
 // A truncated listing is treated like no response.
-func TestHalfAnAnswerIsNone(t *testing.T) {
+func TestTruncatedListingIsUnavailable(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	b.set(func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = io.WriteString(w, `<?xml version="1.0" encoding="UTF-8"?><ListBucketResult><Contents><Key>a`)
 		return true
 	})
-	told := 0
+	results := 0
 	for _, err := range s.List(t.Context(), "", "") {
-		if told++; !errors.Is(err, blobs.ErrUnavailable) {
+		if results++; !errors.Is(err, blobs.ErrUnavailable) {
 			t.Errorf("got %v, want ErrUnavailable", err)
 		}
 	}
-	if told != 1 {
-		t.Errorf("the list told of %d things, want of one error", told)
+	if results != 1 {
+		t.Errorf("the list told of %d things, want of one error", results)
 	}
 	b.set(func(w http.ResponseWriter, _ *http.Request) bool {
 		_, _ = io.WriteString(w, `<html><br><body>what is S3?</body></html>`)
 		return true
 	})
-	told = 0
+	results = 0
 	for _, err := range s.List(t.Context(), "", "") {
-		if told++; err == nil || errors.Is(err, blobs.ErrUnavailable) {
+		if results++; err == nil || errors.Is(err, blobs.ErrUnavailable) {
 			t.Errorf("an answer that nobody understands: %v, want it plain", err)
 		}
 	}
-	if told != 1 {
-		t.Errorf("the list told of %d things, want of one error", told)
+	if results != 1 {
+		t.Errorf("the list told of %d things, want of one error", results)
 	}
 	b.set(func(w http.ResponseWriter, _ *http.Request) bool { // the connection is reset
 		w.Header().Set("Content-Length", "1000")
@@ -588,8 +588,9 @@ func TestHalfAnAnswerIsNone(t *testing.T) {
 	}
 }
 
-// TestADenialIsSaidAtOnce, though its HEAD is repeated: with keys that are wrong a node must not start as if nobody answered.
-func TestADenialIsSaidAtOnce(t *testing.T) {
+// TestAccessDeniedIsReportedDespiteRetries verifies that a denial is reported even though HEAD requests are retried. A node with
+// wrong keys must not start as if the store were merely unreachable.
+func TestAccessDeniedIsReportedDespiteRetries(t *testing.T) {
 	s, b := openWithProxy(t, Config{CallTimeout: 2 * time.Second, MaxAttempts: 10})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
 		if r.Method == http.MethodHead {
@@ -604,7 +605,7 @@ func TestADenialIsSaidAtOnce(t *testing.T) {
 		"check": func() error { return s.Check(t.Context()) },
 	} {
 		err := ask()
-		for try := 1; errors.Is(err, blobs.ErrUnavailable) && try < 4; try++ { // on a machine that stood still nobody answers in time
+		for try := 1; errors.Is(err, blobs.ErrUnavailable) && try < 4; try++ { // a stalled machine can cause a timeout
 			err = ask()
 		}
 		if err == nil || errors.Is(err, blobs.ErrUnavailable) || !strings.Contains(err.Error(), "403") {
@@ -613,8 +614,8 @@ func TestADenialIsSaidAtOnce(t *testing.T) {
 	}
 }
 
-// TestAHeadThatIsForbiddenIsAskedAgain: it does not say why, and a clock may have been set.
-func TestAHeadThatIsForbiddenIsAskedAgain(t *testing.T) {
+// TestForbiddenHeadIsRetried verifies the retry because a HEAD response gives no reason, and the cause may be a clock change.
+func TestForbiddenHeadIsRetried(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	l := blobstest.NewLedger()
 	put(t, s, l, blobstest.Bytes(1000))
@@ -651,7 +652,7 @@ func TestCallsInFlightAreBounded(t *testing.T) {
 	if _, err := w.Write(blobstest.Bytes(4 << 20)); err != nil {
 		t.Fatal(err)
 	}
-	first.Go(func() { _, _ = w.Close(t.Context()) }) // may take 1 s and 16 s for its bytes
+	first.Go(func() { _, _ = w.Close(t.Context()) }) // its timeout is 1 s plus 16 s for the body
 	<-entered
 	if _, err := s.Stat(t.Context(), key); !errors.Is(err, blobs.ErrUnavailable) {
 		t.Errorf("a second call = %v, want ErrUnavailable", err)
@@ -663,8 +664,8 @@ func TestCallsInFlightAreBounded(t *testing.T) {
 	first.Wait()
 }
 
-// With one call at a time a part that was spilled is still read while it is sent.
-func TestSpilledPartsNeedNoSecondPlace(t *testing.T) {
+// TestSpilledPartsNeedNoSecondCallSlot verifies that a spilled part can be read while it is uploaded, even if MaxCalls is 1.
+func TestSpilledPartsNeedNoSecondCallSlot(t *testing.T) {
 	s, _ := openWithProxy(t, Config{MaxCalls: 1})
 	data := blobstest.Bytes(9 << 20)
 	l := blobstest.NewLedger()
@@ -679,10 +680,10 @@ func TestSpilledPartsNeedNoSecondPlace(t *testing.T) {
 		t.Fatal(err)
 	}
 	finish(t, s, l, w, data)
-	poolIsWhole(t, s)
+	checkPoolIdle(t, s)
 }
 
-func TestAbandonReleasesAllAndAbortsWhatNobodyKnows(t *testing.T) {
+func TestAbandonReleasesMemoryAndAbortsUnsavedUpload(t *testing.T) {
 	s, b := openWithProxy(t, Config{})
 	entered, release := make(chan struct{}), make(chan struct{})
 	var once sync.Once
@@ -701,14 +702,14 @@ func TestAbandonReleasesAllAndAbortsWhatNobodyKnows(t *testing.T) {
 	<-entered
 	w.Abandon()
 	close(release)
-	poolIsWhole(t, s)
+	checkPoolIdle(t, s)
 	b.set(nil)
 	for m, err := range s.ListMultiparts(t.Context(), "") {
 		t.Errorf("left behind: %+v, %v", m, err)
 	}
 }
 
-// A part that cannot be uploaded fails the next call, and all memory comes back.
+// TestPartsThatFailEndTheAttempt verifies that a failed part upload fails the next call and that all memory is released.
 func TestPartsThatFailEndTheAttempt(t *testing.T) {
 	s, b := openWithProxy(t, Config{MaxAttempts: 1})
 	b.set(func(w http.ResponseWriter, r *http.Request) bool {
@@ -731,7 +732,7 @@ func TestPartsThatFailEndTheAttempt(t *testing.T) {
 		t.Errorf("Close = %v, want ErrUnavailable", err)
 	}
 	w.Abandon()
-	poolIsWhole(t, s)
+	checkPoolIdle(t, s)
 }
 
 func TestSmallBodiesAreOnePut(t *testing.T) {

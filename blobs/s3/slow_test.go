@@ -14,11 +14,11 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// Hundreds of clients that stall or send a byte now and then, beside fast ones, in the smallest pool there is: the fast
-// ones end while all the slow ones hang, and nothing of the slow ones is lost.
+// TestSlowUploadsDoNotStallFastOnesInTheSmallestPool runs hundreds of stalled or trickling uploads in the smallest pool. Fast
+// uploads must finish meanwhile, and the slow ones must lose no data.
 func TestSlowUploadsDoNotStallFastOnesInTheSmallestPool(t *testing.T) {
 	const slow, fast = 300, 6
-	s := open(t, against(blobstest.StartS3(t), Config{Memory: minMemory}))
+	s := open(t, configFor(blobstest.StartS3(t), Config{Memory: minMemory}))
 	type client struct {
 		l    *blobstest.Ledger
 		w    blobs.Writer
@@ -34,7 +34,7 @@ func TestSlowUploadsDoNotStallFastOnesInTheSmallestPool(t *testing.T) {
 	for n := range clients {
 		c := &client{l: blobstest.NewLedger(), data: blobstest.Bytes(int64(slabSize + 10_000 + n))}
 		c.w = begin(t, s, c.l, -1)
-		c.sent = []int{1, stageSize + 1, slabSize + 1}[n%3] // nothing of the pool, one slab, one slab and a second one
+		c.sent = []int{1, stageSize + 1, slabSize + 1}[n%3] // uses no slab, one slab or two slabs
 		clients[n] = c
 		begun.Go(func() {
 			if _, err := c.w.Write(c.data[:c.sent]); err != nil {
@@ -64,7 +64,7 @@ func TestSlowUploadsDoNotStallFastOnesInTheSmallestPool(t *testing.T) {
 	var all sync.WaitGroup
 	for n := range fast {
 		all.Go(func() {
-			if err := whole(t, s, blobstest.Bytes(12<<20+int64(n))); err != nil {
+			if err := pushLayer(t, s, blobstest.Bytes(12<<20+int64(n))); err != nil {
 				t.Error(err)
 			}
 		})
@@ -72,7 +72,7 @@ func TestSlowUploadsDoNotStallFastOnesInTheSmallestPool(t *testing.T) {
 	all.Wait()
 	stop()
 	trickles.Wait()
-	for _, c := range clients[:30] { // they go on where they were
+	for _, c := range clients[:30] { // the slow uploads resume
 		if _, err := c.w.Write(c.data[c.sent:]); err != nil {
 			t.Fatal(err)
 		}
@@ -81,11 +81,11 @@ func TestSlowUploadsDoNotStallFastOnesInTheSmallestPool(t *testing.T) {
 	for _, c := range clients {
 		c.w.Abandon()
 	}
-	poolIsWhole(t, s)
+	checkPoolIdle(t, s)
 }
 
-// whole pushes one layer within a bound that says "it hangs" and nothing about speed.
-func whole(t *testing.T, s *Store, data []byte) error {
+// pushLayer pushes one layer. Its timeout only detects a hang and does not measure speed.
+func pushLayer(t *testing.T, s *Store, data []byte) error {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	l := blobstest.NewLedger()
@@ -111,9 +111,9 @@ func whole(t *testing.T, s *Store, data []byte) error {
 	return err
 }
 
-// A stream that nobody reads on holds neither a call nor anything else that others wait for.
+// TestSlowReadersHoldNoCalls verifies that an idle stream holds no call slot or other shared resource.
 func TestSlowReadersHoldNoCalls(t *testing.T) {
-	s := open(t, against(blobstest.StartS3(t), Config{Memory: minMemory, MaxCalls: 2}))
+	s := open(t, configFor(blobstest.StartS3(t), Config{Memory: minMemory, MaxCalls: 2}))
 	data := blobstest.Bytes(8 << 20)
 	l := blobstest.NewLedger()
 	w := begin(t, s, l, int64(len(data)))
@@ -142,13 +142,13 @@ func TestSlowReadersHoldNoCalls(t *testing.T) {
 	if n := len(s.calls); n != 0 {
 		t.Errorf("%d calls are in flight while nobody calls", n)
 	}
-	same(t, s, key, data)
-	if err := whole(t, s, data[:1<<20]); err != nil {
+	checkContent(t, s, key, data)
+	if err := pushLayer(t, s, data[:1<<20]); err != nil {
 		t.Error(err)
 	}
 }
 
-// Streams have no bound in the HTTP client: slow readers would keep all others from the store by it.
+// TestStreamsAreNotBoundedByConnections verifies that the HTTP client has no connection limit, which slow readers could exhaust.
 func TestStreamsAreNotBoundedByConnections(t *testing.T) {
 	transport, err := newTransport(Config{MaxCalls: 1}.withDefaults())
 	if err != nil {
@@ -159,12 +159,13 @@ func TestStreamsAreNotBoundedByConnections(t *testing.T) {
 	}
 }
 
-// A store that asks to slow down is asked less, not more: the repetitions of all calls share a budget.
-func TestAStoreThatAsksToSlowDownGetsNoStorm(t *testing.T) {
+// TestSlowDownCausesNoRetryStorm verifies that all calls share a retry budget, so that a throttling store receives fewer
+// requests.
+func TestSlowDownCausesNoRetryStorm(t *testing.T) {
 	b := newFaultProxy(t, blobstest.StartS3(t))
 	var mu sync.Mutex
 	repeated := 0
-	s := open(t, against(blobstest.S3Server{Endpoint: b.URL, AccessKey: "a", SecretKey: "b", Bucket: "pontoon"},
+	s := open(t, configFor(blobstest.S3Server{Endpoint: b.URL, AccessKey: "a", SecretKey: "b", Bucket: "pontoon"},
 		Config{Repeated: func() { mu.Lock(); repeated++; mu.Unlock() }}))
 	b.set(func(w http.ResponseWriter, _ *http.Request) bool {
 		w.Header().Set("Content-Type", "application/xml")
@@ -187,7 +188,7 @@ func TestAStoreThatAsksToSlowDownGetsNoStorm(t *testing.T) {
 	}
 	all.Wait()
 	asked := b.count(func(*http.Request) bool { return true })
-	// Without a breaker and a budget it would be four times the 400 calls.
+	// Without the breaker and the budget, each of the 400 calls would make four requests.
 	if asked > 4*clients+10 {
 		t.Errorf("%d requests reached a store that asks to slow down", asked)
 	}
@@ -196,10 +197,10 @@ func TestAStoreThatAsksToSlowDownGetsNoStorm(t *testing.T) {
 	}
 }
 
-// A call to a store that hangs ends by our own deadline, as ErrUnavailable and not as a context that somebody canceled.
+// TestAHungStoreIsUnavailable verifies that the call timeout is reported as ErrUnavailable and not as a context error.
 func TestAHungStoreIsUnavailable(t *testing.T) {
 	b := newFaultProxy(t, blobstest.StartS3(t))
-	s := open(t, against(blobstest.S3Server{Endpoint: b.URL, AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, Config{CallTimeout: time.Second}))
+	s := open(t, configFor(blobstest.S3Server{Endpoint: b.URL, AccessKey: "a", SecretKey: "b", Bucket: "pontoon"}, Config{CallTimeout: time.Second}))
 	release := make(chan struct{})
 	defer close(release)
 	b.set(func(http.ResponseWriter, *http.Request) bool { <-release; return true })
