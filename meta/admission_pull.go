@@ -37,9 +37,9 @@ func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, err
 	return v.JudgePullOf(repository, tag, d, nil, now)
 }
 
-// JudgePullOf evaluates the policy for a pull at a wall time. If tag is empty, it uses the tags of the manifest and of all indexes
-// that contain it, because runtimes resolve a tag first and then fetch the index and a platform by digest. It reads no row if no
-// rule covers the repository. The error is a failure to read the metadata.
+// JudgePullOf evaluates the policy for a pull at a wall time. If tag is empty, it uses the tags of the manifest and of
+// all indexes that contain it, because runtimes resolve a tag first and then fetch the index and a platform by digest. It
+// reads no row if no rule covers the repository. The error is a failure to read the metadata.
 func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now int64) (Pull, error) {
 	rules := admissionRules(v.verdicts, v.system, repository)
 	if len(rules) == 0 {
@@ -151,7 +151,8 @@ func (j *evaluator) disguised(d Digest) bool {
 	})
 }
 
-// isSBOM reports whether a manifest is an SBOM as cosign attaches it: with an image's config, but no layer that a runtime unpacks.
+// isSBOM reports whether a manifest is an SBOM as cosign attaches it: with an image's config, but no layer that a runtime
+// unpacks.
 func (j *evaluator) isSBOM(d Digest) bool {
 	body := j.pulledBody
 	if !j.hasBody(d) {

@@ -7,8 +7,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// releasedCommands lists the commands that each released cluster version introduced, independently of the command table. Entries
-// never change, and an unreleased command needs none. raise_version has version 1, because it takes a cluster out of that version.
+// releasedCommands lists the commands that each released cluster version introduced, independently of the command table.
+// Entries never change, and an unreleased command needs none. raise_version has version 1, because it takes a cluster out
+// of that version.
 var releasedCommands = []string{
 	1: `init_cluster open_term register_origin put_node remove_node open_upload take_upload save_upload commit_upload cancel_upload
 		expire_uploads mount_blob confirm_content delete_blob mark_lost put_manifest delete_manifest delete_tag delete_repository

@@ -19,7 +19,8 @@ type commandSpec struct {
 	flags     commandFlag
 }
 
-// handler applies a command whose message has type M. It returns the result, which may be nil, or an *Error to reject the command.
+// handler applies a command whose message has type M. It returns the result, which may be nil, or an *Error to reject the
+// command.
 type handler[M proto.Message] func(*txn, M) (*metav1.Result, error)
 
 // commandFlag selects a check or a step that Apply runs around a command's handler.
@@ -32,11 +33,13 @@ const (
 	// A command that sets or deletes something is not idempotent: it would undo what another client did in between. Nor are the
 	// steps of uploads and locks, which would return a different result.
 	idempotent
-	// changesRepository means that the command changes the content or the trash of the repository in its "repository" field.
-	// It is rejected if that repository is frozen (META-15), is a pull-through cache (META-16), or is outside the scope of the mirror
-	// that sends the command (META-17). A command with that field needs either this flag or ignoresFreeze.
+	// changesRepository means that the command changes the content or the trash of the repository in its "repository"
+	// field. It is rejected if that repository is frozen (META-15), is a pull-through cache (META-16), or is outside the
+	// scope of the mirror that sends the command (META-17). A command with that field needs either this flag or
+	// ignoresFreeze.
 	changesRepository
-	// ignoresFreeze records that the command changes nothing that the repository serves, or that its handler skips frozen content.
+	// ignoresFreeze records that the command changes nothing that the repository serves, or that its handler skips frozen
+	// content.
 	ignoresFreeze
 	// allowedInProxy allows a command with changesRepository in a pull-through cache. It is for deletions.
 	allowedInProxy

@@ -12,7 +12,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestEachRangeSaysWhatARestoreDoesWithIt checks that every prefix constant has exactly one complete row, and that no two collide.
+// TestEachRangeSaysWhatARestoreDoesWithIt checks that every prefix constant has exactly one complete row, and that no two
+// collide.
 func TestEachRangeSaysWhatARestoreDoesWithIt(t *testing.T) {
 	rows, names := map[byte]string{}, map[string]bool{}
 	for _, r := range keyRanges() {

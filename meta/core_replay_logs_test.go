@@ -18,8 +18,9 @@ import (
 
 var writeLog = flag.Bool("write-log", false, "record the logs that are missing from testdata; a log is never rewritten (META-7)")
 
-// recordedLogs returns oldLogs and one log for each file testdata/log-NAME.story, which holds story commands, one on a line and without
-// "> ". With -write-log, it records a missing log as log-NAME.bin, and the state hash after it as log-NAME.hash.
+// recordedLogs returns oldLogs and one log for each file testdata/log-NAME.story, which holds story commands, one on a
+// line and without "> ". With -write-log, it records a missing log as log-NAME.bin, and the state hash after it as
+// log-NAME.hash.
 func recordedLogs(t *testing.T) []oldLog {
 	t.Helper()
 	check := func(err error) {

@@ -26,8 +26,9 @@ type recordedEntry struct {
 	hash []byte
 }
 
-// TestReleasedLogsReplayToTheSameHashes checks META-7 for a cluster whose upgrade is not finalized. If it fails, a change in Apply
-// is not guarded by the cluster's command version, and this build would diverge from a released node in the same cluster.
+// TestReleasedLogsReplayToTheSameHashes checks META-7 for a cluster whose upgrade is not finalized. If it fails, a change
+// in Apply is not guarded by the cluster's command version, and this build would diverge from a released node in the same
+// cluster.
 func TestReleasedLogsReplayToTheSameHashes(t *testing.T) {
 	logs := readRecordedLogs(t, releasedLogs)
 	if len(logs) == 0 {

@@ -17,7 +17,7 @@
 //   - A fallback tag, such as sha256-<hex>.sig, holds the signatures or attachments of another manifest, its subject.
 //   - Admission rules are signature policies (metav1.Requirement) and vulnerability policies (metav1.Gate).
 //
-// Some exported names use older words: condemned (marked for deletion), held (in the trash), adopted (imported in place),
+// Some exported names use other words: condemned (marked for deletion), held (in the trash), adopted (imported in place),
 // verdict (the result of signature verification, or of retention for a tag), finding (vulnerability), refusal
 // (rejection), and proxy (pull-through cache).
 //

@@ -29,9 +29,9 @@ func (r *rows) usedWithin(repository string, d Digest, clock, period int64) bool
 // maxAncestors limits the indexes and subjects that PullIsUrgent reads, because a pull waits for it.
 const maxAncestors = 16
 
-// PullIsUrgent reports whether a pull by digest at the wall time now must be recorded before the response is sent. That is the case
-// if no tag keeps the manifest and no pull was recorded in the last quarter of the grace period: the image could be deleted
-// before a batched report arrives.
+// PullIsUrgent reports whether a pull by digest at the wall time now must be recorded before the response is sent. That
+// is the case if no tag keeps the manifest and no pull was recorded in the last quarter of the grace period: the image
+// could be deleted before a batched report arrives.
 func (v *View) PullIsUrgent(repository string, d Digest, now int64) (bool, error) {
 	if v.Stale() || v.system.GetVersion() < versionOfHistory ||
 		now-v.pulls(repository, d).GetLastWallTime() < v.settings().GetGrace()/4 || isCached(v.repository(repository)) {

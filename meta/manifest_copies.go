@@ -10,14 +10,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// From version 10 on, a manifest that was copied into a repository records how it arrived. A user who copies an image does not vouch
-// for its attachments, so a VEX statement in a copy is trusted only as far as the repositories that it came from.
+// From version 10 on, a manifest that was copied into a repository records how it arrived. A user who copies an image
+// does not vouch for its attachments, so a VEX statement in a copy is trusted only as far as the repositories that it
+// came from.
 
 // maxPromotions limits the repositories that a copy records.
 const maxPromotions = 8
 
-// CopyOf returns how a manifest was copied into its repository, or nil if a client pushed it there. For a manifest that was stored
-// before version 10, it recognizes only the copies of this cluster's own mirrors, imports in place and proxies.
+// CopyOf returns how a manifest was copied into its repository, or nil if a client pushed it there. For a manifest that
+// was stored before version 10, it recognizes only the copies of this cluster's own mirrors, imports in place and
+// proxies.
 func CopyOf(row *metav1.Manifest) *metav1.ManifestCopy {
 	actor := row.GetPushed().GetActor()
 	switch {
@@ -45,7 +47,8 @@ func promotedCopy(from string, row *metav1.Manifest) *metav1.ManifestCopy {
 
 // pushedCopy describes a manifest that the command pushes. It is nil if the pusher is the author of all layers.
 func (t *txn) pushedCopy(c *metav1.PutManifest, m manifestRefs, old *metav1.Manifest) *metav1.ManifestCopy {
-	// Mirrors and imports push through the distribution API with Pontoon's user agent. A client that imitates it only loses trust.
+	// Mirrors and imports push through the distribution API with Pontoon's user agent. A client that imitates it only
+	// loses trust.
 	if t.env.GetActor().GetMethod() == "system" || t.env.GetMirror() != "" || strings.HasPrefix(t.env.GetUserAgent(), "pontoon") {
 		if old != nil {
 			return cmp.Or(old.GetCopy(), CopyOf(old))
@@ -74,7 +77,8 @@ func (t *txn) pushedCopy(c *metav1.PutManifest, m manifestRefs, old *metav1.Mani
 	return nil
 }
 
-// recordCopy sets row.Copy. A client that pushes a copied attachment again becomes its author, and an event notifies the scanners.
+// recordCopy sets row.Copy. A client that pushes a copied attachment again becomes its author, and an event notifies the
+// scanners.
 func (t *txn) recordCopy(repository string, d Digest, row, old *metav1.Manifest, copied *metav1.ManifestCopy) {
 	if t.system.GetVersion() < versionOfSafeguards {
 		return

@@ -135,8 +135,8 @@ var imageConfigs = []string{
 	"application/octet-stream", "application/json", "text/html", mediaTypeSchema1, mediaTypeSchema1Signed, "",
 }
 
-// isStatement reports whether a layer is a JSON document that no runtime unpacks. Docker ignores case, and unpacks every layer with
-// its own prefix or that of OCI images, whatever the suffix (checkSupportedMediaType in moby).
+// isStatement reports whether a layer is a JSON document that no runtime unpacks. Docker ignores case, and unpacks every
+// layer with its own prefix or that of OCI images, whatever the suffix (checkSupportedMediaType in moby).
 func isStatement(mediaType string) bool {
 	lower := strings.ToLower(mediaType)
 	return isJSONLayer(mediaType) && !strings.Contains(lower, ".image.") && !strings.HasPrefix(lower, "application/vnd.docker.")

@@ -26,7 +26,8 @@ type Standing struct {
 	Counting bool
 	// resetIn is the time until Unnamed is reset, in nanoseconds.
 	resetIn int64
-	// prune is the pattern for which a denial suggests `manifest prune`. It is empty below version 10, because Apply stores the text.
+	// prune is the pattern for which a denial suggests `manifest prune`. It is empty below version 10, because Apply
+	// stores the text.
 	prune string
 }
 

@@ -56,7 +56,8 @@ func (s *throttledScan) addTypes(tags []*retention.Tag) {
 	}
 }
 
-// IsImageType reports whether an artifact type, or the media type of a configuration, is that of an OCI or Docker container image.
+// IsImageType reports whether an artifact type, or the media type of a configuration, is that of an OCI or Docker
+// container image.
 func IsImageType(mediaType string) bool {
 	return strings.HasPrefix(mediaType, "application/vnd.oci.image.") || mediaType == "application/vnd.docker.container.image.v1+json"
 }

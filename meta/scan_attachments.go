@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// All repositories share the scan report of a digest. From version 10 on, the SBOMs and VEX statements that are attached to an image
-// are not part of that report. Each repository has its own row with them, which is deleted with the manifest.
+// All repositories share the scan report of a digest. From version 10 on, the SBOMs and VEX statements that are attached
+// to an image are not part of that report. Each repository has its own row with them, which is deleted with the manifest.
 
 const (
 	// MaxStatements limits the vulnerabilities of one report that a repository's VEX statements apply to.
@@ -65,8 +65,8 @@ func (j *evaluator) suppressed(platform Digest, scanner string, f *metav1.Findin
 	return WithStatement(j.statements[key], f).GetVexHonoured()
 }
 
-// ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the vulnerabilities that
-// its trusted VEX statements suppress in the counts. It is nil if there is no report.
+// ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the
+// vulnerabilities that its trusted VEX statements suppress in the counts. It is nil if there is no report.
 func (v *View) ReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
 	report, own := v.report(d, scanner), v.attachments(repository, d, scanner)
 	if report == nil || own == nil {
@@ -92,8 +92,8 @@ func (r *rows) sharedFinding(d Digest, scanner string, statement *metav1.Finding
 	return lookup[metav1.Finding](r, append(classKey(d, scanner, statement.GetSeverity(), classOf(class)), findingName(statement)...))
 }
 
-// PlanAttachments returns the command that stores a repository's attachments for a scan report, or nil if they are stored already.
-// Beyond MaxStatements, the statements about the least severe vulnerabilities are dropped.
+// PlanAttachments returns the command that stores a repository's attachments for a scan report, or nil if they are stored
+// already. Beyond MaxStatements, the statements about the least severe vulnerabilities are dropped.
 func (v *View) PlanAttachments(repository string, d Digest, scanner string, a *metav1.AttachmentReport) (*metav1.PutReport, error) {
 	statements := cleanFindings(a.GetStatements())
 	a = &metav1.AttachmentReport{Documents: a.GetDocuments(), Trusted: a.GetTrusted(), Statements: statements[:min(len(statements), MaxStatements)]}
@@ -146,8 +146,8 @@ func (t reports) announce(repository string, d Digest, scanner string, found []*
 	}
 }
 
-// promoteAttachments lets the policy of a promotion's target see the VEX statements that come with the image. It keeps the target's
-// row if that has a VEX document which the source lacks, because the document may withdraw a statement.
+// promoteAttachments lets the policy of a promotion's target see the VEX statements that come with the image. It keeps
+// the target's row if that has a VEX document which the source lacks, because the document may withdraw a statement.
 func (t reports) promoteAttachments(from, to string, d Digest) {
 	if t.system.GetVersion() < versionOfSafeguards || from == to {
 		return

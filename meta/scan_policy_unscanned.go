@@ -30,7 +30,8 @@ func (w *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
 	absent := slices.IndexFunc(t.all[1:], func(d Digest) bool { return w.manifest(w.repository, d) == nil })
 	switch {
 	case w.pulling && (anyScanned || absent >= 0):
-		// The client may need a platform that passes, or that a pull-through cache has yet to fetch. Its pull is evaluated separately.
+		// The client may need a platform that passes, or that a pull-through cache has yet to fetch. Its pull is
+		// evaluated separately.
 		return scanGaps{}
 	case absent >= 0:
 		gaps.missing = fmt.Sprintf("its platform %s is not in the repository", t.all[1+absent])
@@ -92,8 +93,9 @@ func (w *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Dige
 	gaps.wanted = append(gaps.wanted, want)
 }
 
-// SupportsVerdictPolicy returns KIND_UNSUPPORTED if a policy has an option that needs a newer command version than the cluster has.
-// Callers check it before they propose the policy. Apply cannot: at version 9 it must agree with nodes that store unknown fields.
+// SupportsVerdictPolicy returns KIND_UNSUPPORTED if a policy has an option that needs a newer command version than the
+// cluster has. Callers check it before they propose the policy. Apply cannot: at version 9 it must agree with nodes that
+// store unknown fields.
 func (v *View) SupportsVerdictPolicy(p *metav1.VerdictPolicy) error {
 	if slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyUnscanned) {
 		return needsVersion(versionOfSafeguards, v.system)

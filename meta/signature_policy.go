@@ -10,8 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxCovering limits the indexes above a platform whose signatures are considered before version 10; maxRelatives does from then
-// on. A build that changes only its attestations adds an index. The first maxSearched are also searched for unverified signatures.
+// maxCovering limits the indexes above a platform whose signatures are considered before version 10; maxRelatives does
+// from then on. A build that changes only its attestations adds an index. The first maxSearched are also searched for
+// unverified signatures.
 const maxCovering, maxSearched = 256, 16
 
 // signatureInfo caches what is known about the signatures of one manifest.

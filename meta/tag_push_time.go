@@ -130,7 +130,8 @@ func (t *txn) pushTime(repository, tag string, old *metav1.Tag, d Digest) *metav
 			return &metav1.PushTime{Time: former.GetTime(), Alternative: p.GetTime(), Basis: former.GetBasis()}
 		}
 	case t.promotedFrom != "":
-		// Under the same name, a promotion can be a new release or a copy of an old tag. Retention keeps the newest in both orders.
+		// Under the same name, a promotion can be a new release or a copy of an old tag. Retention keeps the newest in
+		// both orders.
 		if source := t.tag(t.promotedFrom, tag); Digest(source.GetDigest()) == d {
 			p.Alternative = min(earliest(PushTimeOf(source)), p.GetTime())
 		}
