@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// audited is a run of two nodes. Both have the changes, unless second makes something else of one's trail.
-type audited struct {
+// auditedRun is a run of two nodes. Both trails contain the changes, but second may modify one of them.
+type auditedRun struct {
 	asks    []Ask
 	changes []Change
 	second  func(*Trail)
@@ -17,7 +17,7 @@ type audited struct {
 	trimmed bool
 }
 
-// The requests of goodAudit, one after the other; each is named by its number.
+// The requests of goodAudit, in order. Each request's ID is its number.
 const (
 	askBlob = iota
 	askPush
@@ -30,8 +30,8 @@ const (
 	askLock
 )
 
-func goodAudit() *audited {
-	r := &audited{second: func(*Trail) {}}
+func goodAudit() *auditedRun {
+	r := &auditedRun{second: func(*Trail) {}}
 	ask := func(a Ask, changes ...Change) {
 		i := len(r.asks)
 		if a.Call, a.Return = time.Duration(10*i), time.Duration(10*i+5); a.Subject == "" {
@@ -61,34 +61,34 @@ func goodAudit() *audited {
 	return r
 }
 
-func (r *audited) then(c Change) {
+func (r *auditedRun) then(c Change) {
 	c.Place = Place{Revision: r.changes[len(r.changes)-1].Revision + 1}
 	r.changes = append(r.changes, c)
 }
 
-func (r *audited) record(ask, step uint64) *Change {
+func (r *auditedRun) record(ask, step uint64) *Change {
 	return &r.changes[slices.IndexFunc(r.changes, func(c Change) bool { return c.Place == Place{ask + 1, step} })]
 }
 
-func (r *audited) drop(ask, step uint64) {
+func (r *auditedRun) drop(ask, step uint64) {
 	r.changes = slices.DeleteFunc(r.changes, func(c Change) bool { return c.Place == Place{ask + 1, step} })
 }
 
 func TestAnAuditTrailIsHeldAgainstClientsAndOtherNodes(t *testing.T) {
-	one := func(spoil func(*Trail)) func(*audited) { return func(r *audited) { r.second = spoil } }
+	one := func(mutate func(*Trail)) func(*auditedRun) { return func(r *auditedRun) { r.second = mutate } }
 	late := func(t *Trail) {
 		t.Changes = t.Changes[3:]
 		t.Changes[0] = Change{Place: t.Changes[0].Place, Action: "audit.start", User: "system:audit"}
 	}
 	for name, c := range map[string]struct {
-		want  string // empty: no violation
-		spoil func(*audited)
+		want  string // empty if no violation is expected
+		spoil func(*auditedRun)
 	}{
-		"good":                 {"", func(*audited) {}},
-		"unknown and late":     {"", func(r *audited) { r.asks[askMove].Call, r.asks[askMove].Return = 0, 1 }},
+		"good":                 {"", func(*auditedRun) {}},
+		"unknown and late":     {"", func(r *auditedRun) { r.asks[askMove].Call, r.asks[askMove].Return = 0, 1 }},
 		"read before gc ended": {"", one(func(t *Trail) { t.Changes = t.Changes[:len(t.Changes)-1] })},
 		"wiped early":          {"", one(func(t *Trail) { t.Changes, t.Gone = t.Changes[:3], true })},
-		"joined after a trim":  {"", func(r *audited) { r.second, r.trimmed = late, true }},
+		"joined after a trim":  {"", func(r *auditedRun) { r.second, r.trimmed = late, true }},
 		"restored":             {"", one(func(t *Trail) { t.Changes[len(t.Changes)-1].Action = "cluster.restore" })},
 		"restored without all": {"it lacks 8", one(func(t *Trail) {
 			t.Changes = t.Changes[:3]
@@ -101,26 +101,26 @@ func TestAnAuditTrailIsHeldAgainstClientsAndOtherNodes(t *testing.T) {
 		"line twice":             {"twice or out of order", one(func(t *Trail) { t.Changes = slices.Insert(t.Changes, 2, t.Changes[2]) })},
 		"lines swapped":          {"twice or out of order", one(func(t *Trail) { slices.Reverse(t.Changes[3:5]) })},
 		"another user":           {"another node", one(func(t *Trail) { t.Changes[2].User = "ann" })},
-		"a gap that is admitted": {"has lost changes", func(r *audited) { r.then(Change{Action: "audit.gap", User: "system:audit"}) }},
-		"only in the ledger":     {"the ledger", func(r *audited) { r.effects = []Effect{{Subject: "node"}} }},
-		"missing everywhere":     {"acknowledged and not recorded", func(r *audited) { r.drop(askUntag, 0) }},
-		"pushed anew in silence": {"acknowledged and not recorded", func(r *audited) { r.asks[askAgain].Call, r.asks[askAgain].Return = 100, 101 }},
-		"refused":                {"refused and recorded", func(r *audited) { r.asks[askUntag].Outcome = Refused }},
-		"done twice":             {"is recorded as", func(r *audited) { r.then(*r.record(askBlob, 1)) }},
-		"unknown twice":          {"is recorded as", func(r *audited) { r.asks[askBlob].Outcome = Unknown; r.then(*r.record(askBlob, 1)) }},
-		"one tag of two":         {"is recorded as", func(r *audited) { r.drop(askPush, 2) }},
-		"another action":         {"is recorded as", func(r *audited) { r.record(askBlob, 1).Action = "blob.mount" }},
-		"another digest":         {"is recorded as", func(r *audited) { r.record(askBlob, 1).Digest = "M" }},
-		"another repository":     {"is recorded as", func(r *audited) { r.asks[askBlob].Repository = "s" }},
-		"another digest before":  {"does not follow", func(r *audited) { r.record(askMove, 1).Before = "" }},
-		"tag without manifest":   {"does not follow", func(r *audited) { r.drop(askMove, 0) }},
-		"tag goes in silence":    {"does not follow", func(r *audited) { r.drop(askDelete, 0) }},
-		"never created":          {"does not follow", func(r *audited) { r.drop(askBlob, 0) }},
-		"unasked":                {"nobody asked", func(r *audited) { r.then(Change{Action: "manifest.delete", Repository: "r", Before: "Y"}) }},
-		"against real time":      {"comes after it", func(r *audited) { r.asks[askDelete].Call, r.asks[askDelete].Return = 36, 37 }},
-		"another grant":          {"grant of token", func(r *audited) { r.asks[askLock].Token++ }},
-		"unasked release":        {"recorded 1 times", func(r *audited) { r.then(Change{Action: "lock.release", Subject: "l"}) }},
-		"silent release":         {"recorded 0 times", func(r *audited) { r.asks[askLost] = Ask{Action: "lock.release", Subject: "l", Outcome: Done} }},
+		"a gap that is admitted": {"has lost changes", func(r *auditedRun) { r.then(Change{Action: "audit.gap", User: "system:audit"}) }},
+		"only in the ledger":     {"the ledger", func(r *auditedRun) { r.effects = []Effect{{Subject: "node"}} }},
+		"missing everywhere":     {"acknowledged and not recorded", func(r *auditedRun) { r.drop(askUntag, 0) }},
+		"pushed anew in silence": {"acknowledged and not recorded", func(r *auditedRun) { r.asks[askAgain].Call, r.asks[askAgain].Return = 100, 101 }},
+		"refused":                {"refused and recorded", func(r *auditedRun) { r.asks[askUntag].Outcome = Refused }},
+		"done twice":             {"is recorded as", func(r *auditedRun) { r.then(*r.record(askBlob, 1)) }},
+		"unknown twice":          {"is recorded as", func(r *auditedRun) { r.asks[askBlob].Outcome = Unknown; r.then(*r.record(askBlob, 1)) }},
+		"one tag of two":         {"is recorded as", func(r *auditedRun) { r.drop(askPush, 2) }},
+		"another action":         {"is recorded as", func(r *auditedRun) { r.record(askBlob, 1).Action = "blob.mount" }},
+		"another digest":         {"is recorded as", func(r *auditedRun) { r.record(askBlob, 1).Digest = "M" }},
+		"another repository":     {"is recorded as", func(r *auditedRun) { r.asks[askBlob].Repository = "s" }},
+		"another digest before":  {"does not follow", func(r *auditedRun) { r.record(askMove, 1).Before = "" }},
+		"tag without manifest":   {"does not follow", func(r *auditedRun) { r.drop(askMove, 0) }},
+		"tag goes in silence":    {"does not follow", func(r *auditedRun) { r.drop(askDelete, 0) }},
+		"never created":          {"does not follow", func(r *auditedRun) { r.drop(askBlob, 0) }},
+		"unasked":                {"nobody asked", func(r *auditedRun) { r.then(Change{Action: "manifest.delete", Repository: "r", Before: "Y"}) }},
+		"against real time":      {"comes after it", func(r *auditedRun) { r.asks[askDelete].Call, r.asks[askDelete].Return = 36, 37 }},
+		"another grant":          {"grant of token", func(r *auditedRun) { r.asks[askLock].Token++ }},
+		"unasked release":        {"recorded 1 times", func(r *auditedRun) { r.then(Change{Action: "lock.release", Subject: "l"}) }},
+		"silent release":         {"recorded 0 times", func(r *auditedRun) { r.asks[askLost] = Ask{Action: "lock.release", Subject: "l", Outcome: Done} }},
 	} {
 		r, audit := goodAudit(), NewAudit()
 		c.spoil(r)

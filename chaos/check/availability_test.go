@@ -10,29 +10,29 @@ import (
 
 const ms = time.Millisecond
 
-// one is a request of a second's tenth that ends at a time.
-func one(class string, end time.Duration, outcome Outcome) Sample {
+// sampleAt returns a 100 ms request that ends at the given time.
+func sampleAt(class string, end time.Duration, outcome Outcome) Sample {
 	return Sample{Class: class, Outcome: outcome, Writes: class == WriteTag, Call: end - 100*ms, Return: end}
 }
 
 func TestAvailabilityIsToldByWindowAndClass(t *testing.T) {
 	var samples []Sample
-	for i := 1; i <= 100; i++ { // one every second; those of 11 to 14 s fail
+	for i := 1; i <= 100; i++ { // one per second; those from 11 s to 14 s fail
 		outcome := Done
 		if i > 10 && i < 15 {
 			outcome = Unknown
 		}
-		s := one(PullByTag, time.Duration(i)*second, outcome)
+		s := sampleAt(PullByTag, time.Duration(i)*second, outcome)
 		if i == 90 {
-			s.Call -= second // a slow one
+			s.Call -= second // a slow request
 		}
 		samples = append(samples, s)
 	}
-	refusal := one(PullByTag, 50*second, Refused)
+	refusal := sampleAt(PullByTag, 50*second, Refused)
 	refusal.Status = 429
-	denied := one(WriteTag, 50*second, Refused)
+	denied := sampleAt(WriteTag, 50*second, Refused)
 	denied.Status = 412
-	astride := Sample{Class: List, Outcome: Done, Call: 10400 * ms, Return: 10600 * ms} // of the begin of the first fault
+	astride := Sample{Class: List, Outcome: Done, Call: 10400 * ms, Return: 10600 * ms} // spans the start of the first fault
 	samples = append(samples, refusal, denied, astride)
 	faults := []Fault{
 		{"kill", "n1", 10500 * ms, 14500 * ms},
@@ -57,7 +57,7 @@ func TestAvailabilityIsToldByWindowAndClass(t *testing.T) {
 	}
 	for name, row := range want {
 		if name == All+" "+PullByTag {
-			row.P99 = got[name].P99 // 96 answers: the slow one is the highest rank
+			row.P99 = got[name].P99 // with 96 responses, p99 is the slow request
 			if row.P99 != 1100*ms {
 				t.Errorf("p99 of 96 answers is %v", row.P99)
 			}
@@ -80,17 +80,17 @@ func TestWriteGapsAreThoseAroundTheFaults(t *testing.T) {
 		switch {
 		case at > 10*second && at < 11500*ms: // after the first kill
 		case at > 40*second && at < 43*second: // after the second
-		case at > 70*second && at < 80*second: // something else
+		case at > 70*second && at < 80*second: // unrelated to the kills
 		default:
-			samples = append(samples, one(WriteTag, at, Done), one(PullByTag, at, Done))
+			samples = append(samples, sampleAt(WriteTag, at, Done), sampleAt(PullByTag, at, Done))
 		}
 	}
 	for at := 100 * ms; at < 100*second; at += 100 * ms {
-		samples = append(samples, one(PullByTag, at, Done), one(WriteTag, at, Unknown))
+		samples = append(samples, sampleAt(PullByTag, at, Done), sampleAt(WriteTag, at, Unknown))
 	}
 	faults := []Fault{{"kill leader", "n1", 10050 * ms, 12 * second}, {"kill leader", "n2", 40050 * ms, 50 * second}, {"hang", "n1", 70 * second, 80 * second}}
 	kill := func(f Fault) bool { return f.Name == "kill leader" }
-	// The second kill's horizon ends at 70.05 s, when the longer pause has begun: it is not the kill's.
+	// Start the second kill earlier, so that its horizon ends before the longer pause begins at 70 s.
 	faults[1].From = 39500 * ms
 	got := WriteGaps(samples, faults, kill)
 	if want := (Gaps{2, 1500 * ms, 3 * second, 3 * second}); got != want {
@@ -99,7 +99,7 @@ func TestWriteGapsAreThoseAroundTheFaults(t *testing.T) {
 	if got := WriteGaps(nil, faults, kill); got.Longest != gapHorizon {
 		t.Errorf("without any write: %+v", got)
 	}
-	few := []Sample{one(WriteTag, 39*second, Done), one(WriteTag, 40*second, Done), one(PullByTag, 40500*ms, Done)}
+	few := []Sample{sampleAt(WriteTag, 39*second, Done), sampleAt(WriteTag, 40*second, Done), sampleAt(PullByTag, 40500*ms, Done)}
 	if got, want := WriteGaps(few, faults[1:], kill), (Gaps{1, second, second, second}); got != want {
 		t.Errorf("the traffic ended soon after a kill: %+v, want %+v", got, want)
 	}
@@ -154,7 +154,8 @@ func TestTheVerdictIsOneLine(t *testing.T) {
 	}
 }
 
-// TestAShortRunNeedsRequestsAndNoRate: what a change is tried with is over before its rate means anything.
+// TestAShortRunNeedsRequestsAndNoRate verifies that a short run is exempt from MinRate, because it ends before its rate
+// is meaningful.
 func TestAShortRunNeedsRequestsAndNoRate(t *testing.T) {
 	v := Verdict{Operations: 1, Took: time.Minute, Short: true}
 	if got := v.String(); got != "verdict: PASS seed=0 operations=1 (0/s) faults=0 violations=0" {

@@ -71,7 +71,8 @@ func TestAFullHistorySaysSo(t *testing.T) {
 	}
 }
 
-// TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence: a history that lacks it is not whole.
+// TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence verifies that an invalid operation is an error, because
+// dropping it would leave the history incomplete.
 func TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence(t *testing.T) {
 	for name, o := range map[string]Operation{
 		"no kind":            {Outcome: Done},
@@ -86,7 +87,8 @@ func TestAnOperationThatNoRecorderMakesIsNotLeftOutInSilence(t *testing.T) {
 	}
 }
 
-// TestWhatAsksForAChangeIsAWrite: pauses of writes and I10 go by it.
+// TestWhatAsksForAChangeIsAWrite verifies which classes count as writes. Write pauses and the check of removed nodes
+// (I10) depend on it.
 func TestWhatAsksForAChangeIsAWrite(t *testing.T) {
 	for class, want := range map[string]bool{PutManifest: true, WriteTag: true, UploadBlob: true, Delete: true, Lock: true,
 		PullByDigest: false, PullByTag: false, List: false, "": false} {
@@ -194,7 +196,7 @@ func TestOnlyWhatCertainlyHadNoEffectIsRefused(t *testing.T) {
 	}
 }
 
-// FuzzRead: whatever is read is written and read again as the same.
+// FuzzRead verifies that every history that parses can be written and parsed again.
 func FuzzRead(f *testing.F) {
 	f.Add([]byte(`{"run":{"seed":1,"began":"2026-01-01T00:00:00Z"}}` + "\n" +
 		`{"op":{"client":1,"class":"list","kind":"tag-list","call":1,"return":2,"outcome":"done"}}` + "\n" +
@@ -227,7 +229,7 @@ func FuzzRead(f *testing.F) {
 	})
 }
 
-// FuzzJudge: whatever is read can be judged.
+// FuzzJudge verifies that the checks do not panic on any history that parses.
 func FuzzJudge(f *testing.F) {
 	for seed, defect := range []string{"", "stale read", "two holders"} {
 		f.Add(fileOf(f, toyHistory(uint64(seed), 5, defect)))

@@ -12,7 +12,7 @@ const (
 	minute = time.Minute
 )
 
-// good is a run in which every rule has something to judge and nothing to object to.
+// good returns a run in which every rule has something to check and finds no violation.
 func good() *Facts {
 	pull := func(from int, node, digest, output string, stale bool) Operation {
 		o := manifest(from, from+1, ManifestGet, digest, output, Done)
@@ -34,7 +34,7 @@ func good() *Facts {
 			at(manifest(8, 9, ManifestDelete, "y", "", Done), "n1", 12),
 			at(refused(put(10, 11, "a", "z", Absent, ""), "x"), "n2", 0),
 			pull(20, "n3", "x", "x", true),
-			pull(22, "n3", "y", "y", true), // deleted, which n3 has not heard yet
+			pull(22, "n3", "y", "y", true), // deleted, but n3 has not applied the deletion yet
 			pull(24, "n3", "y", "", true),
 			pull(26, "n1", "x", "x", false),
 		},
@@ -74,7 +74,7 @@ func TestEachRuleFindsWhatBreaksItAndNothingElse(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		spoil func(*Facts)
-		rules string // that object
+		rules string // the rules that must report a violation
 	}{
 		{"good", func(*Facts) {}, ""},
 		{"a node misses a manifest", func(f *Facts) { f.Contents[0].Bytes = "" }, "I1"},
@@ -128,7 +128,7 @@ func TestEachRuleFindsWhatBreaksItAndNothingElse(t *testing.T) {
 		{"a state goes back", func(f *Facts) { f.States[4] = State{"n1", 5 * second, 8, "h8"} }, "I6 nodes"},
 		{"answers go back", func(f *Facts) { f.Operations[3].Revision = 10 }, "I6 answers"},
 		{"an answer goes back behind one before the last", func(f *Facts) {
-			f.Operations[1].Revision, f.Operations[2].Revision = 11, 10 // the write of b may have ended first
+			f.Operations[1].Revision, f.Operations[2].Revision = 11, 10 // the write of b may have completed first
 			f.Operations[1].Call, f.Operations[1].Return = f.Operations[2].Call, f.Operations[2].Call
 			f.Operations[3].Revision = 10
 		}, "I6 answers"},
@@ -316,8 +316,8 @@ func TestEveryRuleHasSomethingToJudgeInAGoodRun(t *testing.T) {
 	}
 }
 
-// TestOneNodeAloneAgreesWithNobody: I5 has judged an index when two nodes have told of it, and a node goes back from the
-// highest that it was at, however often it is looked at there.
+// TestOneNodeAloneAgreesWithNobody verifies that state hashes (I5) count as compared only when two nodes report an index,
+// and that every report below a node's highest index is a violation.
 func TestOneNodeAloneAgreesWithNobody(t *testing.T) {
 	isolated := []State{{"n1", 1 * second, 9, "h9"}, {"n1", 2 * second, 9, "h9"}, {"n1", 3 * second, 8, "h8"}, {"n1", 4 * second, 8, "h8"}}
 	if f := checkStatesEqual(isolated); f.Judged != 0 {
@@ -328,7 +328,8 @@ func TestOneNodeAloneAgreesWithNobody(t *testing.T) {
 	}
 }
 
-// TestOnlyWhatARemovedNodeAnswersIsJudged: a request that found that the node has ended says nothing about I10.
+// TestOnlyWhatARemovedNodeAnswersIsJudged verifies that a request without a response does not count as a check of a
+// removed node (I10).
 func TestOnlyWhatARemovedNodeAnswersIsJudged(t *testing.T) {
 	answered, unheard := removedWrite(Unknown), removedWrite(Unknown)
 	answered.Status = 503

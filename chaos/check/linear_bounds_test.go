@@ -5,7 +5,8 @@ import (
 	"time"
 )
 
-// TestUnknownOutcomesAreBoundedByOtherAnswers: without the bounds every decision is the same and a search takes for ever.
+// TestUnknownOutcomesAreBoundedByOtherAnswers checks the bounds directly, because losing them would change no decision
+// and only make searches extremely slow.
 func TestUnknownOutcomesAreBoundedByOtherAnswers(t *testing.T) {
 	const open = -1
 	lockOps := []Operation{

@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// Short spellings of operations: a begins at the first, and is over at the second millisecond.
+// op and the functions below are shorthands for operations. The from and to arguments are the call and return times in
+// milliseconds.
 
 func op(from, to int, kind Kind, outcome Outcome) Operation {
 	return Operation{Client: from % 4, Kind: kind, Repo: "r", Outcome: outcome,
@@ -28,13 +29,13 @@ func put(from, to int, tag, input, expect string, outcome Outcome) Operation {
 	return o
 }
 
-// refused is a write that a precondition refused.
+// refused marks a write as rejected by its precondition.
 func refused(o Operation, current string) Operation {
 	o.Outcome, o.Status, o.Output = Refused, 412, current
 	return o
 }
 
-// missing is a deletion of what was not there.
+// missing marks a deletion as rejected with 404.
 func missing(o Operation) Operation {
 	o.Outcome, o.Status = Refused, 404
 	return o
@@ -80,7 +81,7 @@ func TestModelsKnowGoodFromBad(t *testing.T) {
 	for _, c := range []struct {
 		name string
 		ops  []Operation
-		bad  string // the model that objects
+		bad  string // the models that must report a violation
 	}{
 		{"nothing", nil, ""},
 		{"read what was written", []Operation{get(0, 1, "a", ""), put(2, 3, "a", "x", "", Done), get(4, 5, "a", "x")}, ""},
@@ -205,7 +206,8 @@ func TestModelsKnowGoodFromBad(t *testing.T) {
 	}
 }
 
-// TestJudgementsOfPartsAreJoined: what one part of a run has against it stands, whatever the others say.
+// TestJudgementsOfPartsAreJoined verifies that merging results preserves the violations and undecided partitions of each
+// part.
 func TestJudgementsOfPartsAreJoined(t *testing.T) {
 	fine := []Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "x")}
 	bad := []Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "")}
@@ -213,19 +215,19 @@ func TestJudgementsOfPartsAreJoined(t *testing.T) {
 	for _, ops := range [][]Operation{fine, bad, fine} {
 		j.Join(CheckLinear(ops, 10*time.Second))
 	}
-	undecided := CheckLinear(hard(60), 20*time.Millisecond)
+	undecided := CheckLinear(hardHistory(60), 20*time.Millisecond)
 	j.Join(undecided)
 	if len(j.Violations()) != 1 || undecided.Undecided() < 1 || j.Undecided() != undecided.Undecided() {
 		t.Errorf("%d violations, %d undecided", len(j.Violations()), j.Undecided())
 	}
-	if n := j.Models["tags"]; n != (Count{4, 6 + len(hard(60))}) || j.Took < 20*time.Millisecond {
+	if n := j.Models["tags"]; n != (Count{4, 6 + len(hardHistory(60))}) || j.Took < 20*time.Millisecond {
 		t.Errorf("judged %v in %v", j.Models, j.Took)
 	}
 }
 
-// hard makes a history that no search decides quickly: many writes at once, none of which explains the reads. Its tags are the
-// first partition; on a busy machine those of its manifests, which are simple, may not be decided in a short time either.
-func hard(n int) []Operation {
+// hardHistory returns a history that cannot be decided quickly: many concurrent writes, with no order that explains the
+// reads. Its tags form the first partition. On a busy machine, its simple manifest partitions may also time out.
+func hardHistory(n int) []Operation {
 	var ops []Operation
 	for i := range n {
 		ops = append(ops, put(0, 1000, "a", fmt.Sprint("x", i), "", Done), get(0, 1000, "a", fmt.Sprint("x", i)))
@@ -234,14 +236,14 @@ func hard(n int) []Operation {
 }
 
 func TestATimeOutIsNoPass(t *testing.T) {
-	j := CheckLinear(hard(60), 20*time.Millisecond)
+	j := CheckLinear(hardHistory(60), 20*time.Millisecond)
 	if j.Undecided() < 1 || len(j.Violations()) != 0 || j.Bad[0].Model != "tags" {
 		t.Fatalf("undecided %d, violations %v", j.Undecided(), j.Violations())
 	}
 	if took := j.Bad[0].Took; took < 20*time.Millisecond {
 		t.Errorf("gave up after %v, its time was 20 ms", took)
 	}
-	// Nor is a piece of a partition that no time was left for.
+	// A segment for which no time is left is also undecided.
 	p := partitions([]Operation{put(0, 1, "a", "x", "", Done), get(2, 3, "a", "x")})[0]
 	pieces := p.segments(p.bound(p.ops), rankAll)
 	if _, decision := search(pieces, 0); decision != Undecided {
@@ -263,15 +265,16 @@ func TestAViolationNamesWhatFitsNowhere(t *testing.T) {
 	}
 }
 
-// TestALongPartitionIsCutWhereNothingIsInDoubt: a long history is searched in pieces, and the pieces know what was before.
+// TestALongPartitionIsCutWhereNothingIsInDoubt verifies that a long history is split into segments without changing the
+// decision.
 func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
 	var ops []Operation
 	for i := range 500 {
 		at := 10 + 10*i
-		// The first read began before the write that it saw: there is no cut between them.
+		// The first read starts before the write that it observes, so they must not be split.
 		ops = append(ops, get(at, at+5, "a", fmt.Sprint("x", i)), put(at+1, at+3, "a", fmt.Sprint("x", i), "", Done), get(at+6, at+7, "a", fmt.Sprint("x", i)))
 	}
-	ops = append(ops, get(0, 1, "a", ""), get(2, 3, "a", "")) // so that the first read of a round is one where a cut is due
+	ops = append(ops, get(0, 1, "a", ""), get(2, 3, "a", "")) // shifts a due split onto the first read of a round
 	parts := partitions(ops)
 	if n := len(parts[0].segments(parts[0].bound(parts[0].ops), rankAll)); n < 5 {
 		t.Errorf("%d segments of %d operations", n, len(ops))
@@ -279,7 +282,7 @@ func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
 	if j := CheckLinear(ops, 10*time.Second); len(j.Bad) != 0 {
 		t.Errorf("a good history: %v", j.Violations())
 	}
-	// Each read of a piece's begin is answered by what was before the piece.
+	// Stale reads must be detected wherever they fall relative to the splits.
 	for i := range 500 {
 		if i%100 != 1 {
 			continue
@@ -296,7 +299,8 @@ func TestALongPartitionIsCutWhereNothingIsInDoubt(t *testing.T) {
 	}
 }
 
-// TestAPieceKnowsWhatWasBefore: a piece begins with what the one before it left, which is not nothing.
+// TestAPieceKnowsWhatWasBefore verifies that a segment starts from the final state of the previous segment, not from the
+// empty state.
 func TestAPieceKnowsWhatWasBefore(t *testing.T) {
 	for model, kinds := range map[string][2]func(at int) Operation{
 		"tags": {

@@ -13,10 +13,10 @@ import (
 	"time"
 )
 
-// reportTo keeps the report of the test below, to be looked at.
+// reportTo names a file in which to save the report for inspection.
 var reportTo = flag.String("report", "", "write the example report here")
 
-// example is a run with faults, a violation of every sort, and names that a page must not take for its own.
+// example returns a run with faults, every kind of violation, and names that need HTML escaping.
 func example(requests int) *Outcomes {
 	rng := rand.New(rand.NewPCG(1, 1))
 	classes := []string{PullByDigest, PullByTag, PutManifest, WriteTag, UploadBlob, Delete, List, Lock}
@@ -39,8 +39,8 @@ func example(requests int) *Outcomes {
 	}
 	nowhere := get(0, 1, "b", "x</script>")
 	nowhere.Repo = "q\"'<i>"
-	o.Judgement = CheckLinear(hard(60), 20*time.Millisecond)
-	o.Judgement.Bad = o.Judgement.Bad[:1] // its tags
+	o.Judgement = CheckLinear(hardHistory(60), 20*time.Millisecond)
+	o.Judgement.Bad = o.Judgement.Bad[:1] // keep only the tag partition
 	o.Judgement.Join(CheckLinear([]Operation{nowhere}, 10*time.Second))
 	unseen := *good()
 	unseen.Effects = nil
@@ -91,7 +91,7 @@ func TestFailuresAreDrawnApart(t *testing.T) {
 	}
 }
 
-// TestALongRunMakesAReportThatABrowserOpens: points that fall together are drawn once.
+// TestALongRunMakesAReportThatABrowserOpens verifies that a report stays small because coinciding points are drawn once.
 func TestALongRunMakesAReportThatABrowserOpens(t *testing.T) {
 	var page bytes.Buffer
 	if err := example(200_000).WriteReport(&page); err != nil {
@@ -102,7 +102,8 @@ func TestALongRunMakesAReportThatABrowserOpens(t *testing.T) {
 	}
 }
 
-// TestTheReportSaysWhatTheLastLineSays, also where the reason is the suite's own.
+// TestTheReportSaysWhatTheLastLineSays verifies that the report shows the verdict, including the suite's own reasons for
+// a void run.
 func TestTheReportSaysWhatTheLastLineSays(t *testing.T) {
 	o := &Outcomes{Took: time.Second, Samples: make([]Sample, 10), Short: true, Void: []string{"it did not end"}}
 	var page bytes.Buffer

@@ -10,21 +10,21 @@ import (
 	"time"
 )
 
-// This file makes random histories of a simple registry, which does one operation after the other, each at an instant
-// between its call and its return, or later when nobody got the answer; and breaks the registry.
+// This file generates random histories from a simulated registry with optional defects. The registry executes operations
+// sequentially, each at an instant between its call and its return, or later if the response was lost.
 
-// toy is the registry.
+// toy is the simulated registry.
 type toy struct {
 	rng       *rand.Rand
-	defect    string              // what is done wrong, now and then
-	tags      map[string][]string // all that a tag was; the last is now
-	manifests map[string]bool     // digest → there; a key that is false was there
+	defect    string              // the defect that occurs at random
+	tags      map[string][]string // each tag's digests; the last is current
+	manifests map[string]bool     // by digest: true if present, false if deleted
 	lock      toyLock
 }
 
 type toyLock struct {
 	held       bool
-	told       []uint64 // the tokens that somebody got
+	granted    []uint64 // the tokens that clients received
 	token      uint64
 	until      time.Duration
 	guardToken uint64
@@ -37,18 +37,19 @@ const (
 	toyTTL     = 100 * time.Millisecond
 )
 
-// instant is an operation with the moment that it takes effect.
+// instant is an operation and the time at which it takes effect.
 type instant struct {
 	o  *Operation
 	at time.Duration
 }
 
-// toyHistory is what the clients of a registry with a defect saw.
+// toyHistory returns the history of a registry with the given defect, or of a correct one if defect is empty.
 func toyHistory(seed uint64, n int, defect string) []Operation {
 	return toyStorm(seed, toyClients, n, 0, defect)
 }
 
-// toyStorm is the same for more clients, of which in every other 20 ms most get no answer for a time.
+// toyStorm is like toyHistory with a given number of clients. In every other 20 ms period, most writes time out after
+// silence.
 func toyStorm(seed uint64, clients, n int, silence time.Duration, defect string) []Operation {
 	t := &toy{rng: rand.New(rand.NewPCG(seed, 1)), defect: defect, tags: map[string][]string{}, manifests: map[string]bool{}}
 	var plan []instant
@@ -84,7 +85,7 @@ func toyStorm(seed uint64, clients, n int, silence time.Duration, defect string)
 		if outcome := p.o.Outcome; p.at != never {
 			t.apply(p.o, p.at)
 			if outcome == Unknown {
-				p.o.Outcome, p.o.Status, p.o.Output, p.o.Token = Unknown, 0, "", p.o.asked()
+				p.o.Outcome, p.o.Status, p.o.Output, p.o.Token = Unknown, 0, "", p.o.sentToken()
 			}
 		}
 		ops = append(ops, *p.o)
@@ -92,15 +93,15 @@ func toyStorm(seed uint64, clients, n int, silence time.Duration, defect string)
 	return ops
 }
 
-// asked is the token that the client sent.
-func (o *Operation) asked() uint64 {
+// sentToken returns the token that the client sent.
+func (o *Operation) sentToken() uint64 {
 	if o.Kind == LockAcquire {
 		return 0
 	}
 	return o.Token
 }
 
-// plan chooses an operation; what depends on the state is chosen when it takes effect.
+// plan chooses an operation. Fields that depend on the state are filled in when it takes effect.
 func (t *toy) plan(client, i int) *Operation {
 	o := &Operation{Client: client, Repo: "r", Outcome: Done, Input: fmt.Sprintf("d%d-%d", client, i), Key: fmt.Sprintf("t%d", t.rng.IntN(toyTags))}
 	switch n := t.rng.IntN(20); {
@@ -125,8 +126,8 @@ func (t *toy) plan(client, i int) *Operation {
 	return o
 }
 
-// wrong tells whether a defect strikes.
-func (t *toy) wrong(defect string) bool { return t.defect == defect && t.rng.IntN(2) == 0 }
+// triggers reports whether the defect occurs this time.
+func (t *toy) triggers(defect string) bool { return t.defect == defect && t.rng.IntN(2) == 0 }
 
 func (t *toy) now(tag string) string {
 	if h := t.tags[tag]; len(h) > 0 {
@@ -135,8 +136,8 @@ func (t *toy) now(tag string) string {
 	return ""
 }
 
-// some answers something that the tag was, what it is, or nothing that ever was.
-func (t *toy) some(tag string) string {
+// randomDigest returns a current or recent digest of the tag, or occasionally one that never existed.
+func (t *toy) randomDigest(tag string) string {
 	h := t.tags[tag]
 	if len(h) == 0 || t.rng.IntN(8) == 0 {
 		return "nowhere"
@@ -147,7 +148,7 @@ func (t *toy) some(tag string) string {
 func (t *toy) set(o *Operation, value string) {
 	for tag := range strings.SplitSeq(o.Key, ",") {
 		t.tags[tag] = append(t.tags[tag], value)
-		if t.wrong("half of several") {
+		if t.triggers("half of several") {
 			return
 		}
 	}
@@ -158,8 +159,8 @@ func (t *toy) apply(o *Operation, at time.Duration) {
 	switch o.Kind {
 	case TagGet:
 		o.Output = t.now(o.Key)
-		if t.wrong("stale read") {
-			o.Output = t.some(o.Key)
+		if t.triggers("stale read") {
+			o.Output = t.randomDigest(o.Key)
 		}
 	case TagPut:
 		t.put(o, refuse)
@@ -170,8 +171,8 @@ func (t *toy) apply(o *Operation, at time.Duration) {
 		}
 		t.set(o, "")
 	case ManifestGet:
-		o.Input = t.some(fmt.Sprintf("t%d", t.rng.IntN(toyTags)))
-		if t.manifests[o.Input] || t.wrong("manifest comes back") {
+		o.Input = t.randomDigest(fmt.Sprintf("t%d", t.rng.IntN(toyTags)))
+		if t.manifests[o.Input] || t.triggers("manifest comes back") {
 			o.Output = o.Input
 		}
 	case ManifestDelete:
@@ -190,33 +191,33 @@ func (t *toy) put(o *Operation, refuse func(int, string)) {
 		if o.Expect == "" {
 			o.Expect = Absent
 		}
-		if !meetsPrecondition(now, o.Expect) && !t.wrong("condition ignored") {
+		if !meetsPrecondition(now, o.Expect) && !t.triggers("condition ignored") {
 			refuse(412, now)
-			if !t.wrong("refused and done") {
+			if !t.triggers("refused and done") {
 				return
 			}
 		}
 	}
 	t.manifests[o.Input] = true
-	if t.wrong("lost write") {
+	if t.triggers("lost write") {
 		return
 	}
 	t.set(o, o.Input)
-	if first, _, _ := strings.Cut(o.Key, ","); t.wrong("late duplicate") && len(t.tags[first]) > 1 {
+	if first, _, _ := strings.Cut(o.Key, ","); t.triggers("late duplicate") && len(t.tags[first]) > 1 {
 		if before := t.tags[first][len(t.tags[first])-2]; before != "" {
-			t.set(o, before) // the write before came again
+			t.set(o, before) // the previous write is applied again
 		}
 	}
 }
 
 func (t *toy) deleteManifest(o *Operation, refuse func(int, string)) {
-	o.Input = t.some(fmt.Sprintf("t%d", t.rng.IntN(toyTags)))
+	o.Input = t.randomDigest(fmt.Sprintf("t%d", t.rng.IntN(toyTags)))
 	if !t.manifests[o.Input] {
 		refuse(404, "")
 		return
 	}
 	t.manifests[o.Input] = false
-	if t.wrong("tags stay") {
+	if t.triggers("tags stay") {
 		return
 	}
 	for tag, h := range t.tags {
@@ -229,21 +230,21 @@ func (t *toy) deleteManifest(o *Operation, refuse func(int, string)) {
 func (l *toyLock) apply(t *toy, o *Operation, at time.Duration, refuse func(int, string)) {
 	held := l.held && at < l.until
 	switch {
-	case o.Kind == LockAcquire && held && !t.wrong("two holders"):
+	case o.Kind == LockAcquire && held && !t.triggers("two holders"):
 		refuse(409, "")
 		o.Token = 0
 	case o.Kind == LockAcquire:
-		if !t.wrong("token reuse") {
+		if !t.triggers("token reuse") {
 			l.token++
 		}
 		l.held, l.until, o.Token = true, at+o.TTL, l.token
 		if o.Outcome == Done {
-			l.told = append(l.told, l.token)
+			l.granted = append(l.granted, l.token)
 		}
 	default:
 		o.Token = l.recent(t, 4)
 		holds := held && o.Token == l.token
-		if !holds || t.wrong("holder refused") {
+		if !holds || t.triggers("holder refused") {
 			refuse(409, "")
 			return
 		}
@@ -252,15 +253,15 @@ func (l *toyLock) apply(t *toy, o *Operation, at time.Duration, refuse func(int,
 	}
 }
 
-// recent is a token that somebody got, the last one but for one in n.
+// recent returns the latest token that a client received or, one time in n, the token before it.
 func (l *toyLock) recent(t *toy, n int) uint64 {
-	switch last := len(l.told) - 1; {
+	switch last := len(l.granted) - 1; {
 	case last < 0:
 		return 1 << 40
 	case last > 0 && t.rng.IntN(n) == 0:
-		return l.told[last-1]
+		return l.granted[last-1]
 	default:
-		return l.told[last]
+		return l.granted[last]
 	}
 }
 
@@ -272,7 +273,7 @@ func (l *toyLock) guard(t *toy, o *Operation, refuse func(int, string)) {
 	if o.Token = l.recent(t, 2); o.Token == 1<<40 {
 		o.Token = 0 // before the first grant
 	}
-	if o.Token < l.guardToken && !t.wrong("lower token taken") {
+	if o.Token < l.guardToken && !t.triggers("lower token taken") {
 		refuse(409, "")
 		return
 	}
@@ -289,8 +290,8 @@ func TestWhatASimpleRegistryDoesPasses(t *testing.T) {
 	}
 }
 
-// TestSilenceIsDecided: while a leader is away all writes have unknown outcomes at once, which is what a search cannot
-// have too many of.
+// TestSilenceIsDecided verifies that the search finishes when many concurrent writes have unknown outcomes, as they do
+// while there is no leader. This is its worst case.
 func TestSilenceIsDecided(t *testing.T) {
 	for seed := range uint64(3) {
 		ops := toyStorm(seed, 12, 100, 20*time.Millisecond, "")
@@ -308,8 +309,8 @@ func TestSilenceIsDecided(t *testing.T) {
 	}
 }
 
-// TestWhatIsSettledChangesNoDecision searches short histories, good and bad, with and without all that makes a search
-// short.
+// TestWhatIsSettledChangesNoDecision verifies on short valid and invalid histories that the search optimizations do not
+// change any decision.
 func TestWhatIsSettledChangesNoDecision(t *testing.T) {
 	plainly := func(ops []*Operation) []boundedOp { return rankOps(ops, func(*Operation) int { return rankRequired }) }
 	decisions := map[Decision]int{}

@@ -9,11 +9,11 @@ import (
 	"time"
 )
 
-// historyOf judges a run again from its file: go test ./chaos/check -run TestARunIsJudgedFromItsFile -history FILE [-report PAGE]
+// historyOf rechecks a recorded run: go test ./chaos/check -run TestARunIsJudgedFromItsFile -history FILE [-report PAGE]
 var historyOf = flag.String("history", "", "judge the history in this file")
 
-// judgeFile is what a file alone can tell; the observations of nodes and bucket are not in it.
-func judgeFile(name string, perPartition time.Duration) (*Outcomes, error) {
+// checkFile runs the checks that need only the history file, which has no observations of the nodes or the bucket.
+func checkFile(name string, perPartition time.Duration) (*Outcomes, error) {
 	f, err := os.Open(name)
 	if err != nil {
 		return nil, err
@@ -39,7 +39,7 @@ func TestARunIsJudgedFromItsFile(t *testing.T) {
 	if name == "" {
 		name = writeHistory(t, toyHistory(1, 100, ""))
 	}
-	o, err := judgeFile(name, 30*time.Second)
+	o, err := checkFile(name, 30*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -61,7 +61,7 @@ func TestARunIsJudgedFromItsFile(t *testing.T) {
 }
 
 func TestABadRunIsJudgedFromItsFile(t *testing.T) {
-	o, err := judgeFile(writeHistory(t, toyHistory(1, 100, "stale read")), 30*time.Second)
+	o, err := checkFile(writeHistory(t, toyHistory(1, 100, "stale read")), 30*time.Second)
 	if err != nil {
 		t.Fatal(err)
 	}
