@@ -16,15 +16,16 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// patience is how long a test waits for what must come. It is far above what a busy machine needs.
-const patience = 20 * time.Second
+// waitTimeout is how long a test waits for an expected event. It is far longer than a busy machine needs.
+const waitTimeout = 20 * time.Second
 
-// silence is how long a test listens for what must not come.
-const silence = 150 * time.Millisecond
+// quietPeriod is how long a test waits to confirm that an event does not occur.
+const quietPeriod = 150 * time.Millisecond
 
 func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
-// server is a target: every connection is given to the function, which need not close it.
+// server starts a TCP server that passes each connection to serve, and returns its address. Connections are closed on
+// cleanup.
 func server(t *testing.T, serve func(*net.TCPConn)) string {
 	t.Helper()
 	l, err := net.Listen("tcp", "127.0.0.1:0")
@@ -58,10 +59,10 @@ func server(t *testing.T, serve func(*net.TCPConn)) string {
 	return l.Addr().String()
 }
 
-// echo sends back what comes and closes its half when the client does.
+// echo starts a server that echoes data and half-closes when the client does.
 func echo(t *testing.T) string {
 	return server(t, func(c *net.TCPConn) {
-		_, _ = io.Copy(c, c) // resets are what is tested
+		_, _ = io.Copy(c, c) // tests cause resets on purpose
 		_ = c.CloseWrite()
 	})
 }
@@ -82,7 +83,7 @@ func openLine(t *testing.T, target string) *Line {
 
 func dial(t *testing.T, l *Line) *net.TCPConn {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", l.Addr(), patience)
+	c, err := net.DialTimeout("tcp", l.Addr(), waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -90,10 +91,10 @@ func dial(t *testing.T, l *Line) *net.TCPConn {
 	return c.(*net.TCPConn)
 }
 
-// dialReset dials a line that resets it, which may come before the dial has seen that it is through.
+// dialReset dials a line and expects a reset, which may arrive before the dial returns.
 func dialReset(t *testing.T, l *Line) {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", l.Addr(), patience)
+	c, err := net.DialTimeout("tcp", l.Addr(), waitTimeout)
 	if errors.Is(err, syscall.ECONNRESET) {
 		return
 	}
@@ -101,20 +102,20 @@ func dialReset(t *testing.T, l *Line) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	ends(t, c, syscall.ECONNRESET)
+	expectEnd(t, c, syscall.ECONNRESET)
 }
 
-func say(t *testing.T, c net.Conn, text string) {
+func sendText(t *testing.T, c net.Conn, text string) {
 	t.Helper()
 	if _, err := io.WriteString(c, text); err != nil {
 		t.Fatalf("send %.20q: %v", text, err)
 	}
 }
 
-// hear expects a text from a connection.
-func hear(t *testing.T, c net.Conn, want string) {
+// expectText reads from a connection and checks the data.
+func expectText(t *testing.T, c net.Conn, want string) {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	got := make([]byte, len(want))
@@ -123,10 +124,10 @@ func hear(t *testing.T, c net.Conn, want string) {
 	}
 }
 
-// nothing expects that nothing comes for a while and that the connection stays open.
-func nothing(t *testing.T, c net.Conn) {
+// expectSilence checks that no data arrives for a while and that the connection stays open.
+func expectSilence(t *testing.T, c net.Conn) {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(silence)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(quietPeriod)); err != nil {
 		t.Fatal(err)
 	}
 	if n, err := c.Read(make([]byte, 1)); n != 0 || !errors.Is(err, os.ErrDeadlineExceeded) {
@@ -134,10 +135,10 @@ func nothing(t *testing.T, c net.Conn) {
 	}
 }
 
-// ends expects how a connection ends, nil being a close, after whatever it still carries.
-func ends(t *testing.T, c net.Conn, how error) {
+// expectEnd drains a connection and checks the error that ends it. A nil error means a normal close.
+func expectEnd(t *testing.T, c net.Conn, how error) {
 	t.Helper()
-	if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+	if err := c.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 		t.Fatal(err)
 	}
 	_, err := io.Copy(io.Discard, c)
@@ -146,18 +147,18 @@ func ends(t *testing.T, c net.Conn, how error) {
 	}
 }
 
-func until(t *testing.T, what string, holds func() bool) {
+func waitUntil(t *testing.T, what string, holds func() bool) {
 	t.Helper()
-	for deadline := time.Now().Add(patience); !holds(); time.Sleep(time.Millisecond) {
+	for deadline := time.Now().Add(waitTimeout); !holds(); time.Sleep(time.Millisecond) {
 		if time.Now().After(deadline) {
-			t.Fatalf("waited %v for %s", patience, what)
+			t.Fatalf("waited %v for %s", waitTimeout, what)
 		}
 	}
 }
 
-// held is an address that is nobody's for the time of the test, and on which no process but one that asks for it can listen:
-// it is bound here. What listens takes it over, since both say SO_REUSEADDR, and the kernel gives it to nobody else.
-func held(t *testing.T) string {
+// reserveAddr binds an address without listening, so that the kernel does not assign it to anything else during the test.
+// A server can still listen on it explicitly, because both sockets set SO_REUSEADDR.
+func reserveAddr(t *testing.T) string {
 	t.Helper()
 	fd, err := unix.Socket(unix.AF_INET, unix.SOCK_STREAM|unix.SOCK_CLOEXEC, 0)
 	if err != nil {
@@ -190,13 +191,13 @@ func TestALineThatPassesChangesNothing(t *testing.T) {
 			t.Error(err)
 		}
 	})
-	hear(t, c, text)
+	expectText(t, c, text)
 	group.Wait()
-	ends(t, c, nil) // the half close went to the target, and its own came back
+	expectEnd(t, c, nil) // the half-close reached the target, and the target's came back
 	if got := l.Counts(); got.Accepted != 1 || got.Up != int64(len(text)) || got.Down != int64(len(text)) {
 		t.Errorf("counted %+v", got)
 	}
-	until(t, "the connection to be forgotten", func() bool { return l.Counts().Open == 0 })
+	waitUntil(t, "the connection to be forgotten", func() bool { return l.Counts().Open == 0 })
 }
 
 func TestAResetGoesThrough(t *testing.T) {
@@ -206,8 +207,8 @@ func TestAResetGoesThrough(t *testing.T) {
 		ended <- err
 	}))
 	c := dial(t, l)
-	say(t, c, "hello")
-	until(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
+	sendText(t, c, "hello")
+	waitUntil(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
 	reset(c)
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the target saw %v, want a reset", err)
@@ -217,24 +218,24 @@ func TestAResetGoesThrough(t *testing.T) {
 func TestAHoleCarriesNothingAndClosesNothing(t *testing.T) {
 	l := openLine(t, echo(t))
 	c := dial(t, l)
-	say(t, c, "before")
-	hear(t, c, "before")
+	sendText(t, c, "before")
+	expectText(t, c, "before")
 	l.Set(Hole())
-	say(t, c, "during")
-	nothing(t, c)
-	late := dial(t, l) // a new connection is taken and hears nothing
-	say(t, late, "late")
-	until(t, "it to be held", func() bool { return l.Counts().Held == 1 })
-	nothing(t, late)
+	sendText(t, c, "during")
+	expectSilence(t, c)
+	late := dial(t, l) // a new connection is accepted but receives nothing
+	sendText(t, late, "late")
+	waitUntil(t, "it to be held", func() bool { return l.Counts().Held == 1 })
+	expectSilence(t, late)
 	l.Set(Mode{})
-	hear(t, c, "during")
-	hear(t, late, "late")
+	expectText(t, c, "during")
+	expectText(t, late, "late")
 	if got := l.Counts().Held; got != 1 {
 		t.Errorf("held %d connections, want 1", got)
 	}
 }
 
-// TestAHoleHidesTheEnd: whoever dies behind a black hole is not known to be dead.
+// TestAHoleHidesTheEnd verifies that a reset does not cross a black hole until the line heals.
 func TestAHoleHidesTheEnd(t *testing.T) {
 	ended := make(chan error, 1)
 	l := openLine(t, server(t, func(c *net.TCPConn) {
@@ -242,13 +243,13 @@ func TestAHoleHidesTheEnd(t *testing.T) {
 		ended <- err
 	}))
 	c := dial(t, l)
-	until(t, "the connection", func() bool { return l.Counts().Open == 1 })
+	waitUntil(t, "the connection", func() bool { return l.Counts().Open == 1 })
 	l.Set(Hole())
 	reset(c)
 	select {
 	case err := <-ended:
 		t.Fatalf("the target heard through a hole that the dialer had ended: %v", err)
-	case <-time.After(silence):
+	case <-time.After(quietPeriod):
 	}
 	l.Set(Mode{})
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
@@ -261,21 +262,22 @@ func TestWhoGaveUpInAHoleNeverReachesTheTarget(t *testing.T) {
 	l := openLine(t, server(t, func(c *net.TCPConn) { reached <- struct{}{}; _, _ = io.Copy(c, c) }))
 	l.Set(Hole())
 	gaveUp, stays := dial(t, l), dial(t, l)
-	until(t, "both to be held", func() bool { return l.Counts().Held == 2 })
+	waitUntil(t, "both to be held", func() bool { return l.Counts().Held == 2 })
 	if err := gaveUp.CloseWrite(); err != nil {
 		t.Fatal(err)
 	}
-	until(t, "the line's end of it to have heard", func() bool { return acknowledged(t, gaveUp) })
+	waitUntil(t, "the line's end of it to have heard", func() bool { return acknowledged(t, gaveUp) })
 	gaveUp.Close()
 	l.Set(Mode{})
-	say(t, stays, "still here")
-	hear(t, stays, "still here")
+	sendText(t, stays, "still here")
+	expectText(t, stays, "still here")
 	if len(reached) != 1 {
 		t.Errorf("%d connections reached the target, want 1", len(reached))
 	}
 }
 
-// acknowledged says whether the other end's kernel has the end of what a connection sent. A busy one takes a moment.
+// acknowledged reports whether the peer's kernel has acknowledged the connection's FIN, which can take a moment under
+// load.
 func acknowledged(t *testing.T, c *net.TCPConn) bool {
 	t.Helper()
 	raw, err := c.SyscallConn()
@@ -305,41 +307,41 @@ func TestOneWayCarriesThatWay(t *testing.T) {
 		}
 	}))
 	c := dial(t, l)
-	say(t, c, "1")
+	sendText(t, c, "1")
 	<-heard
-	hear(t, c, "1")
-	l.Set(OneWay(Up)) // the request arrives, the answer does not
-	say(t, c, "2")
+	expectText(t, c, "1")
+	l.Set(OneWay(Up)) // requests arrive, responses do not
+	sendText(t, c, "2")
 	if got := <-heard; got != "2" {
 		t.Errorf("the target heard %q", got)
 	}
-	nothing(t, c)
-	l.Set(OneWay(Down)) // the answer arrives, a request does not
-	hear(t, c, "2")
-	say(t, c, "3")
-	nothing(t, c)
+	expectSilence(t, c)
+	l.Set(OneWay(Down)) // responses arrive, requests do not
+	expectText(t, c, "2")
+	sendText(t, c, "3")
+	expectSilence(t, c)
 	if len(heard) != 0 {
 		t.Errorf("the target heard %q through a hole", <-heard)
 	}
 	l.Set(Mode{})
-	hear(t, c, "3")
+	expectText(t, c, "3")
 }
 
 func TestEveryByteIsDelayedAndNoneOvertakes(t *testing.T) {
 	const delay, jitter = 60 * time.Millisecond, 40 * time.Millisecond
 	l := openLine(t, echo(t))
 	c := dial(t, l)
-	say(t, c, "quick")
-	hear(t, c, "quick")
+	sendText(t, c, "quick")
+	expectText(t, c, "quick")
 	l.Set(Slow(delay, jitter))
 	began := time.Now()
 	var sent strings.Builder
 	for i := range 50 {
 		text := strings.Repeat(string(rune('a'+i%26)), 1+i)
-		say(t, c, text)
+		sendText(t, c, text)
 		sent.WriteString(text)
 	}
-	hear(t, c, sent.String())
+	expectText(t, c, sent.String())
 	if took := time.Since(began); took < 2*(delay-jitter) {
 		t.Errorf("a round trip took %v, want at least %v", took, 2*(delay-jitter))
 	}
@@ -348,13 +350,13 @@ func TestEveryByteIsDelayedAndNoneOvertakes(t *testing.T) {
 func TestALongDelayEndsWithItsMode(t *testing.T) {
 	l := openLine(t, echo(t))
 	c := dial(t, l)
-	say(t, c, "x")
-	hear(t, c, "x")
+	sendText(t, c, "x")
+	expectText(t, c, "x")
 	l.Set(Slow(time.Hour, 0))
-	say(t, c, "held")
-	nothing(t, c)
+	sendText(t, c, "held")
+	expectSilence(t, c)
 	l.Set(Mode{})
-	hear(t, c, "held")
+	expectText(t, c, "held")
 }
 
 func TestBandwidthIsLimited(t *testing.T) {
@@ -363,23 +365,23 @@ func TestBandwidthIsLimited(t *testing.T) {
 	l.Set(Mode{Down: Flow{Rate: per}})
 	c := dial(t, l)
 	began := time.Now()
-	say(t, c, strings.Repeat("x", size))
-	hear(t, c, strings.Repeat("x", size))
-	// The first piece is free.
+	sendText(t, c, strings.Repeat("x", size))
+	expectText(t, c, strings.Repeat("x", size))
+	// The limiter's burst lets the first chunk through immediately.
 	if took, least := time.Since(began), time.Second*(size-2*chunkSize)/per; took < least {
 		t.Errorf("%d bytes took %v at %d per second, want at least %v", size, took, per, least)
 	}
 }
 
-// TestALimitEndsWithItsMode: what waits for bandwidth need not wait for it any more.
+// TestALimitEndsWithItsMode verifies that removing a bandwidth limit releases the data that is waiting for it.
 func TestALimitEndsWithItsMode(t *testing.T) {
 	l := openLine(t, echo(t))
 	l.Set(Narrow(1))
 	c := dial(t, l)
-	say(t, c, strings.Repeat("x", 3*chunkSize))
-	until(t, "the first piece", func() bool { return l.Counts().Up > 0 })
+	sendText(t, c, strings.Repeat("x", 3*chunkSize))
+	waitUntil(t, "the first piece", func() bool { return l.Counts().Up > 0 })
 	l.Set(Mode{})
-	hear(t, c, strings.Repeat("x", 3*chunkSize))
+	expectText(t, c, strings.Repeat("x", 3*chunkSize))
 }
 
 func TestResetEndsWhatIsOpenAndWhatComes(t *testing.T) {
@@ -389,10 +391,10 @@ func TestResetEndsWhatIsOpenAndWhatComes(t *testing.T) {
 		ended <- err
 	}))
 	c := dial(t, l)
-	say(t, c, "hello")
-	until(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
+	sendText(t, c, "hello")
+	waitUntil(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
 	l.Set(Mode{Reset: true})
-	ends(t, c, syscall.ECONNRESET)
+	expectEnd(t, c, syscall.ECONNRESET)
 	if err := <-ended; !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("the target saw %v, want a reset", err)
 	}
@@ -410,24 +412,24 @@ func TestHalfCloseEndsOneWayOnly(t *testing.T) {
 		_, _ = io.WriteString(c, "I still speak")
 	}))
 	c := dial(t, l)
-	say(t, c, "hello")
-	until(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
+	sendText(t, c, "hello")
+	waitUntil(t, "the bytes to pass", func() bool { return l.Counts().Up == 5 })
 	l.Set(HalfClose(Up))
-	<-ended // though the dialer has not closed anything
-	hear(t, c, "I still speak")
-	say(t, c, "nobody hears this, and it does no harm")
+	<-ended // although the dialer has not closed anything
+	expectText(t, c, "I still speak")
+	sendText(t, c, "nobody hears this, and it does no harm")
 }
 
 func TestTheFirstLargeConnectionsAreCut(t *testing.T) {
 	const size = 100_000
 	l := openLine(t, server(t, func(c *net.TCPConn) {
-		_, _ = io.WriteString(c, strings.Repeat("x", size)) // a cut is what is tested
+		_, _ = io.WriteString(c, strings.Repeat("x", size)) // the connection is cut on purpose
 		c.Close()
 	}))
 	l.Set(Mode{Up: Flow{CutAfter: size / 2, Cuts: 2}, Down: Flow{CutAfter: size / 2, Cuts: 2}})
 	for i := range 4 {
 		c := dial(t, l)
-		if err := c.SetReadDeadline(time.Now().Add(patience)); err != nil {
+		if err := c.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 			t.Fatal(err)
 		}
 		n, _ := io.Copy(io.Discard, c)
@@ -446,18 +448,19 @@ func TestTheFirstLargeConnectionsAreCut(t *testing.T) {
 }
 
 func TestATargetThatIsNotThereIsAReset(t *testing.T) {
-	l := openLine(t, held(t)) // nobody listens there
+	l := openLine(t, reserveAddr(t)) // nothing listens there
 	dialReset(t, l)
 	l.Aim(echo(t))
 	c := dial(t, l)
-	say(t, c, "elsewhere")
-	hear(t, c, "elsewhere")
+	sendText(t, c, "elsewhere")
+	expectText(t, c, "elsewhere")
 	if got := l.Counts().Unreachable; got != 1 {
 		t.Errorf("counted %d connections without a target, want 1", got)
 	}
 }
 
-// TestCloseEndsWhatIsUnderWay in each mode in which something waits. That nothing is left running is TestMain's.
+// TestCloseEndsWhatIsUnderWay verifies that Close ends connections in every mode that can block. TestMain checks for
+// leaked goroutines.
 func TestCloseEndsWhatIsUnderWay(t *testing.T) {
 	for name, mode := range map[string]Mode{
 		"pass": {}, "hole": Hole(), "slow": Slow(time.Hour, 0), "narrow": Narrow(1), "half closed": HalfClose(Down),
@@ -465,17 +468,17 @@ func TestCloseEndsWhatIsUnderWay(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			l := openLine(t, echo(t))
 			c := dial(t, l)
-			say(t, c, "x")
-			hear(t, c, "x")
+			sendText(t, c, "x")
+			expectText(t, c, "x")
 			l.Set(mode)
 			held := dial(t, l)
-			say(t, held, "y")
-			say(t, c, strings.Repeat("z", 5*chunkSize))
+			sendText(t, held, "y")
+			sendText(t, c, strings.Repeat("z", 5*chunkSize))
 			if err := l.Close(); err != nil {
 				t.Fatal(err)
 			}
 			for _, conn := range []net.Conn{c, held} {
-				if err := conn.SetReadDeadline(time.Now().Add(patience)); err != nil {
+				if err := conn.SetReadDeadline(time.Now().Add(waitTimeout)); err != nil {
 					t.Fatal(err)
 				}
 				if _, err := io.Copy(io.Discard, conn); errors.Is(err, os.ErrDeadlineExceeded) {

@@ -9,7 +9,7 @@ import (
 	"time"
 )
 
-// threeNodes is a mesh of echo servers.
+// threeNodes returns a mesh of three echo servers and their addresses.
 func threeNodes(t *testing.T) (*Mesh, map[string]string) {
 	t.Helper()
 	m, addrs := NewMesh(), map[string]string{}
@@ -27,29 +27,30 @@ func threeNodes(t *testing.T) (*Mesh, map[string]string) {
 	return m, addrs
 }
 
-// speaks says whether one node gets an answer of another, by the route that its dial table gives.
-func speaks(t *testing.T, m *Mesh, from, to string, addrs map[string]string) bool {
+// canReach reports whether one node gets a response from another through the route in its dial table.
+func canReach(t *testing.T, m *Mesh, from, to string, addrs map[string]string) bool {
 	t.Helper()
-	c, err := net.DialTimeout("tcp", m.Routes(from)[addrs[to]], patience)
+	c, err := net.DialTimeout("tcp", m.Routes(from)[addrs[to]], waitTimeout)
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	say(t, c, "x")
+	sendText(t, c, "x")
 	if m.Line(from, to).Mode() == (Mode{}) {
-		hear(t, c, "x")
+		expectText(t, c, "x")
 		return true
 	}
-	nothing(t, c)
+	expectSilence(t, c)
 	return false
 }
 
-// TestPartitionsPartNobodyElse puts each partition on three nodes and tries every pair.
+// TestPartitionsPartNobodyElse verifies on three nodes that each kind of partition disconnects exactly the expected
+// pairs.
 func TestPartitionsPartNobodyElse(t *testing.T) {
 	m, addrs := threeNodes(t)
 	for name, c := range map[string]struct {
 		pairs []Pair
-		want  string // the pairs that are parted
+		want  string // the disconnected pairs
 	}{
 		"none":       {nil, ""},
 		"symmetric":  {Apart([]string{"a"}, []string{"b", "c"}), "a→b a→c b→a c→a"},
@@ -64,7 +65,7 @@ func TestPartitionsPartNobodyElse(t *testing.T) {
 		}
 		var parted []string
 		for _, pair := range m.Pairs() {
-			if !speaks(t, m, pair.From, pair.To, addrs) {
+			if !canReach(t, m, pair.From, pair.To, addrs) {
 				parted = append(parted, pair.String())
 			}
 		}
@@ -129,7 +130,7 @@ func TestNodesMoveComeAndGo(t *testing.T) {
 	if err := m.Move("b", addrs["b"]); err != nil {
 		t.Fatal(err)
 	}
-	if !speaks(t, m, "a", "b", addrs) {
+	if !canReach(t, m, "a", "b", addrs) {
 		t.Error("a does not reach b at its new address")
 	}
 	if err := m.Leave("a"); err != nil {
@@ -157,8 +158,8 @@ func TestAFlappingPartitionIsHealedAtItsEnd(t *testing.T) {
 	go func() { done <- m.Flap(ctx, pairs, Hole(), time.Millisecond, time.Millisecond) }()
 	line := m.Line("a", "b")
 	for range 3 {
-		until(t, "a part", func() bool { return line.Mode().Up.Hole })
-		until(t, "a heal", func() bool { return !line.Mode().Up.Hole })
+		waitUntil(t, "a part", func() bool { return line.Mode().Up.Hole })
+		waitUntil(t, "a heal", func() bool { return !line.Mode().Up.Hole })
 	}
 	cancel()
 	if err := <-done; err != nil {

@@ -27,7 +27,7 @@ import (
 
 const bucket = "layers"
 
-// gateway is a versitygw that runs, with a bucket; its address.
+// gateway starts versitygw with one bucket and returns its address.
 func gateway(t *testing.T) string {
 	t.Helper()
 	program, err := exec.LookPath("versitygw")
@@ -39,7 +39,7 @@ func gateway(t *testing.T) string {
 	if err != nil {
 		t.Fatalf("versitygw is missing: make tools installs it: %v", err)
 	}
-	root, addr := t.TempDir(), held(t)
+	root, addr := t.TempDir(), reserveAddr(t)
 	if err := os.Mkdir(filepath.Join(root, bucket), 0o755); err != nil {
 		t.Fatal(err)
 	}
@@ -51,13 +51,13 @@ func gateway(t *testing.T) string {
 		t.Fatal(err)
 	}
 	t.Cleanup(func() {
-		_ = cmd.Process.Kill() // and waited for
+		_ = cmd.Process.Kill() // reaped below
 		_ = cmd.Wait()
 		if t.Failed() {
 			t.Logf("versitygw said: %s", log.String())
 		}
 	})
-	until(t, "versitygw to listen", func() bool {
+	waitUntil(t, "versitygw to listen", func() bool {
 		c, err := net.Dial("tcp", addr)
 		if err == nil {
 			c.Close()
@@ -67,14 +67,14 @@ func gateway(t *testing.T) string {
 	return addr
 }
 
-// world is a layer before a real server, a client of node "a", and one that passes by the layer.
-type world struct {
+// s3Fixture is an S3 proxy in front of a real server, with a client that bypasses the proxy.
+type s3Fixture struct {
 	t      *testing.T
 	s      *S3
 	direct *s3.Client
 }
 
-func newWorld(t *testing.T) *world {
+func newS3Fixture(t *testing.T) *s3Fixture {
 	t.Helper()
 	addr := gateway(t)
 	s := NewS3(S3Config{Target: addr, Seed: 1})
@@ -83,10 +83,10 @@ func newWorld(t *testing.T) *world {
 			t.Error(err)
 		}
 	})
-	return &world{t: t, s: s, direct: client(t, addr)}
+	return &s3Fixture{t: t, s: s, direct: client(t, addr)}
 }
 
-// client never repeats a call.
+// client returns an S3 client that does not retry.
 func client(t *testing.T, addr string) *s3.Client {
 	transport := &http.Transport{}
 	t.Cleanup(transport.CloseIdleConnections)
@@ -99,7 +99,7 @@ func client(t *testing.T, addr string) *s3.Client {
 	})
 }
 
-func (w *world) client(node string) *s3.Client {
+func (w *s3Fixture) client(node string) *s3.Client {
 	w.t.Helper()
 	addr, err := w.s.Door(node)
 	if err != nil {
@@ -108,7 +108,7 @@ func (w *world) client(node string) *s3.Client {
 	return client(w.t, addr)
 }
 
-func (w *world) arm(rules ...Rule) func() {
+func (w *s3Fixture) arm(rules ...Rule) func() {
 	w.t.Helper()
 	lift, err := w.s.Arm(rules...)
 	if err != nil {
@@ -117,16 +117,16 @@ func (w *world) arm(rules ...Rule) func() {
 	return lift
 }
 
-func (w *world) put(c *s3.Client, key, body string) error {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+func (w *s3Fixture) put(c *s3.Client, key, body string) error {
+	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 	defer cancel()
 	_, err := c.PutObject(ctx, &s3.PutObjectInput{Bucket: aws.String(bucket), Key: &key, Body: strings.NewReader(body), ChecksumAlgorithm: types.ChecksumAlgorithmCrc32c})
 	return err
 }
 
-// get reads an object: what came of it, and how that ended.
-func (w *world) get(c *s3.Client, key string) (string, error) {
-	ctx, cancel := context.WithTimeout(w.t.Context(), patience)
+// get reads an object and returns the data received, even on error.
+func (w *s3Fixture) get(c *s3.Client, key string) (string, error) {
+	ctx, cancel := context.WithTimeout(w.t.Context(), waitTimeout)
 	defer cancel()
 	out, err := c.GetObject(ctx, &s3.GetObjectInput{Bucket: aws.String(bucket), Key: &key})
 	if err != nil {
@@ -137,7 +137,7 @@ func (w *world) get(c *s3.Client, key string) (string, error) {
 	return string(body), err
 }
 
-func (w *world) list(c *s3.Client) (keys []string) {
+func (w *s3Fixture) list(c *s3.Client) (keys []string) {
 	w.t.Helper()
 	out, err := c.ListObjectsV2(w.t.Context(), &s3.ListObjectsV2Input{Bucket: aws.String(bucket)})
 	if err != nil {
@@ -149,8 +149,8 @@ func (w *world) list(c *s3.Client) (keys []string) {
 	return keys
 }
 
-// has says what the server itself holds under a key; "" when there is nothing.
-func (w *world) has(key string) string {
+// stored returns the object as the server stores it, or "" if it does not exist.
+func (w *s3Fixture) stored(key string) string {
 	w.t.Helper()
 	body, err := w.get(w.direct, key)
 	if err != nil && code(err) != "NoSuchKey" {
@@ -167,17 +167,17 @@ func code(err error) string {
 	return ""
 }
 
-func (w *world) counted(name string, want Count) {
+func (w *s3Fixture) expectCount(name string, want Count) {
 	w.t.Helper()
 	if got := w.s.Counts()[name]; got != want {
 		w.t.Errorf("%s: counted %+v, want %+v", name, got, want)
 	}
 }
 
-// TestALayerWithoutRulesChangesNothing makes every call that a registry makes, signed, through the layer, and finds each
-// under its name.
+// TestALayerWithoutRulesChangesNothing verifies that every signed call that a registry makes works through the proxy and
+// is counted as the right operation.
 func TestALayerWithoutRulesChangesNothing(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	c := w.client("a")
 	ctx := t.Context()
 	must := func(_ any, err error) {
@@ -198,7 +198,7 @@ func TestALayerWithoutRulesChangesNothing(t *testing.T) {
 	if keys := w.list(c); len(keys) != 1 || keys[0] != odd {
 		t.Errorf("listed %q", keys)
 	}
-	big := strings.Repeat("0123456789abcdef", 6<<16) // of a size that is sent with Expect: 100-continue
+	big := strings.Repeat("0123456789abcdef", 6<<16) // large enough to be sent with Expect: 100-continue
 	made, err := c.CreateMultipartUpload(ctx, &s3.CreateMultipartUploadInput{Bucket: aws.String(bucket), Key: aws.String("multi")})
 	if err != nil {
 		t.Fatal(err)
@@ -245,11 +245,11 @@ func TestALayerWithoutRulesChangesNothing(t *testing.T) {
 }
 
 func TestARefusalIsS3sOwn(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	c := w.client("a")
 	lift := w.arm(Rule{Name: "slow down", Operations: []Operation{PutObject, HeadObject}, Effect: Effect{Do: Refuse}},
 		Rule{Name: "expired", Operations: []Operation{GetObject}, Effect: Effect{Do: Refuse, Code: "ExpiredToken"}})
-	if err := w.put(c, "k", strings.Repeat("x", 3<<20)); code(err) != "SlowDown" { // larger than the server reads after it has answered
+	if err := w.put(c, "k", strings.Repeat("x", 3<<20)); code(err) != "SlowDown" { // more than net/http drains after responding
 		t.Errorf("put: %v", err)
 	}
 	var status interface{ HTTPStatusCode() int }
@@ -263,11 +263,11 @@ func TestARefusalIsS3sOwn(t *testing.T) {
 	if err := w.put(c, "k", "x"); err != nil {
 		t.Errorf("after the rule: %v", err)
 	}
-	w.counted("slow down", Count{Met: 2, Fired: 2})
+	w.expectCount("slow down", Count{Met: 2, Fired: 2})
 }
 
 func TestRulesChoose(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	a, b := w.client("a"), w.client("b")
 	lift := w.arm(Rule{Name: "chosen", Node: "a", Method: http.MethodPut, Keys: regexp.MustCompile(`^epoch/`), After: 1, Times: 2, Effect: Effect{Do: Refuse}})
 	var got []bool
@@ -275,17 +275,17 @@ func TestRulesChoose(t *testing.T) {
 		func() error { return w.put(b, "epoch/1", "x") },
 		func() error { return w.put(a, "other/1", "x") },
 		func() error { _, err := w.get(a, "epoch/1"); return err },
-		func() error { return w.put(a, "epoch/2", "x") }, // let pass first
+		func() error { return w.put(a, "epoch/2", "x") }, // skipped because of After
 		func() error { return w.put(a, "epoch/3", "x") },
 		func() error { return w.put(a, "epoch/4", "x") },
-		func() error { return w.put(a, "epoch/5", "x") }, // two were met
+		func() error { return w.put(a, "epoch/5", "x") }, // Times is used up
 	} {
 		got = append(got, do() != nil)
 	}
 	if want := []bool{false, false, false, false, true, true, false}; !slices.Equal(got, want) {
 		t.Errorf("refused %v, want %v", got, want)
 	}
-	w.counted("chosen", Count{Met: 4, Fired: 2})
+	w.expectCount("chosen", Count{Met: 4, Fired: 2})
 	lift()
 
 	chosen := func(seed uint64) (got []bool) {
@@ -312,21 +312,21 @@ func TestRulesChoose(t *testing.T) {
 }
 
 func TestAnAnswerIsLostAndTheEffectStays(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	w.arm(Rule{Name: "lost", Method: http.MethodPut, Effect: Effect{Do: Lose}})
 	if err := w.put(w.client("a"), "k", "content"); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("put: %v", err)
 	}
-	if got := w.has("k"); got != "content" {
+	if got := w.stored("k"); got != "content" {
 		t.Errorf("the server holds %q", got)
 	}
 }
 
 func TestAHangEndsWithTheClientWithItsTimeAndWithItsRule(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	c := w.client("a")
 	lift := w.arm(Rule{Name: "for ever", Keys: regexp.MustCompile("^ever"), Effect: Effect{Do: Hang}},
-		Rule{Name: "for a while", Keys: regexp.MustCompile("^while"), Effect: Effect{Do: Hang, For: silence}})
+		Rule{Name: "for a while", Keys: regexp.MustCompile("^while"), Effect: Effect{Do: Hang, For: quietPeriod}})
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	gone := make(chan error, 1)
@@ -334,54 +334,54 @@ func TestAHangEndsWithTheClientWithItsTimeAndWithItsRule(t *testing.T) {
 		_, err := c.PutObject(ctx, &s3.PutObjectInput{Bucket: aws.String(bucket), Key: aws.String("ever"), Body: strings.NewReader(strings.Repeat("x", 1<<20))})
 		gone <- err
 	}()
-	until(t, "the request", func() bool { return w.s.Counts()["for ever"].Fired == 1 })
+	waitUntil(t, "the request", func() bool { return w.s.Counts()["for ever"].Fired == 1 })
 	select {
 	case err := <-gone:
 		t.Errorf("a hang ended by itself: %v", err)
-	case <-time.After(silence):
+	case <-time.After(quietPeriod):
 		cancel()
 		if err := <-gone; !errors.Is(err, context.Canceled) {
 			t.Errorf("a hang: %v", err)
 		}
 	}
 	began := time.Now()
-	if err := w.put(c, "while", "x"); !errors.Is(err, syscall.ECONNRESET) || time.Since(began) < silence {
-		t.Errorf("a hang of %v ended after %v: %v", silence, time.Since(began), err)
+	if err := w.put(c, "while", "x"); !errors.Is(err, syscall.ECONNRESET) || time.Since(began) < quietPeriod {
+		t.Errorf("a hang of %v ended after %v: %v", quietPeriod, time.Since(began), err)
 	}
 	done := make(chan error, 1)
 	go func() { done <- w.put(c, "ever", "x") }()
-	until(t, "the request", func() bool { return w.s.Counts()["for ever"].Fired == 2 })
+	waitUntil(t, "the request", func() bool { return w.s.Counts()["for ever"].Fired == 2 })
 	lift()
 	if err := <-done; !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("a hang whose rule was taken back: %v", err)
 	}
-	if w.has("ever") != "" || w.has("while") != "" {
+	if w.stored("ever") != "" || w.stored("while") != "" {
 		t.Error("what hung was done")
 	}
 }
 
 func TestAWriteArrivesLate(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	c := w.client("a")
-	lift := w.arm(Rule{Name: "late", Keys: regexp.MustCompile("^late"), Effect: Effect{Do: Late, For: silence}},
-		Rule{Name: "lost", Keys: regexp.MustCompile("^lost"), Effect: Effect{Do: LateLost, For: 3 * silence}})
+	lift := w.arm(Rule{Name: "late", Keys: regexp.MustCompile("^late"), Effect: Effect{Do: Late, For: quietPeriod}},
+		Rule{Name: "lost", Keys: regexp.MustCompile("^lost"), Effect: Effect{Do: LateLost, For: 3 * quietPeriod}})
 	began := time.Now()
-	if err := w.put(c, "late", "patient"); err != nil || time.Since(began) < silence {
+	if err := w.put(c, "late", "patient"); err != nil || time.Since(began) < quietPeriod {
 		t.Errorf("a client that waits: %v after %v", err, time.Since(began))
 	}
 	late := "late"
-	for err := error(nil); err == nil; { // who is answered before he could go away asks again
+	for err := error(nil); err == nil; { // retry if the response arrived before the client could disconnect
 		if late += "2"; len(late) > 20 {
 			t.Fatal("always answered before he could go away")
 		}
-		until(t, "what was asked before", func() bool { return w.s.Pending() == 0 })
+		waitUntil(t, "what was asked before", func() bool { return w.s.Pending() == 0 })
 		ctx, cancel := context.WithCancel(t.Context())
 		gone := make(chan error, 1)
 		go func() {
 			_, err := c.PutObject(ctx, &s3.PutObjectInput{Bucket: aws.String(bucket), Key: aws.String(late), Body: strings.NewReader("impatient")})
 			gone <- err
 		}()
-		until(t, "the request to be kept", func() bool { return w.s.Pending() > 0 || len(gone) > 0 })
+		waitUntil(t, "the request to be kept", func() bool { return w.s.Pending() > 0 || len(gone) > 0 })
 		cancel()
 		if err = <-gone; err != nil && !errors.Is(err, context.Canceled) {
 			t.Fatalf("a client that does not wait: %v", err)
@@ -391,29 +391,29 @@ func TestAWriteArrivesLate(t *testing.T) {
 	if err := w.put(c, "lost", "content"); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("put: %v", err)
 	}
-	lift() // what is on its way arrives all the same
-	if got := w.has("lost"); got != "" && time.Since(began) < 3*silence {
+	lift() // delayed requests are still delivered
+	if got := w.stored("lost"); got != "" && time.Since(began) < 3*quietPeriod {
 		t.Errorf("it was done at once: %q", got)
 	}
-	until(t, "all to arrive", func() bool { return w.s.Pending() == 0 })
+	waitUntil(t, "all to arrive", func() bool { return w.s.Pending() == 0 })
 	for key, want := range map[string]string{"late": "patient", late: "impatient", "lost": "content"} {
-		if got := w.has(key); got != want {
+		if got := w.stored(key); got != want {
 			t.Errorf("%s holds %q, want %q", key, got, want)
 		}
 	}
 }
 
-// TestAWriteArrivesTwice: between the two another client has written, and it is undone.
+// TestAWriteArrivesTwice verifies that a duplicated write overwrites another client's write made in between.
 func TestAWriteArrivesTwice(t *testing.T) {
-	w := newWorld(t)
-	w.arm(Rule{Name: "twice", Node: "a", Effect: Effect{Do: Twice, For: 3 * silence}})
+	w := newS3Fixture(t)
+	w.arm(Rule{Name: "twice", Node: "a", Effect: Effect{Do: Twice, For: 3 * quietPeriod}})
 	c := w.client("a")
 	times := int64(0)
-	for began := time.Now(); times == 0 || time.Since(began) >= 3*silence; times++ { // else the second may have come before the new
+	for began := time.Now(); times == 0 || time.Since(began) >= 3*quietPeriod; times++ { // retry if the duplicate may have arrived first
 		if times == 20 {
 			t.Fatal("always later than the second")
 		}
-		until(t, "the second", func() bool { return w.s.Pending() == 0 })
+		waitUntil(t, "the second", func() bool { return w.s.Pending() == 0 })
 		began = time.Now()
 		if err := w.put(c, "k", "old"); err != nil {
 			t.Fatal(err)
@@ -421,33 +421,33 @@ func TestAWriteArrivesTwice(t *testing.T) {
 		if err := w.put(w.direct, "k", "new"); err != nil {
 			t.Fatal(err)
 		}
-		if got := w.has("k"); got != "new" && time.Since(began) < 3*silence {
+		if got := w.stored("k"); got != "new" && time.Since(began) < 3*quietPeriod {
 			t.Fatalf("the server holds %q", got)
 		}
 	}
-	until(t, "the second", func() bool { return w.s.Pending() == 0 })
-	if got := w.has("k"); got != "old" {
+	waitUntil(t, "the second", func() bool { return w.s.Pending() == 0 })
+	if got := w.stored("k"); got != "old" {
 		t.Errorf("the server holds %q", got)
 	}
-	w.counted("twice", Count{Met: times, Fired: times})
+	w.expectCount("twice", Count{Met: times, Fired: times})
 }
 
-// TestWhatCannotBeKeptIsLetPass: memory is bounded, and the count says that nothing was done.
+// TestWhatCannotBeKeptIsLetPass verifies that a request too large to buffer is forwarded unchanged and counted as TooBig.
 func TestWhatCannotBeKeptIsLetPass(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	w.arm(Rule{Name: "late", Operations: Writes(), Effect: Effect{Do: LateLost, For: time.Hour}})
 	big := strings.Repeat("x", maxBody+1)
 	if err := w.put(w.client("a"), "k", big); err != nil {
 		t.Fatal(err)
 	}
-	if got := w.has("k"); got != big {
+	if got := w.stored("k"); got != big {
 		t.Errorf("the server holds %d bytes", len(got))
 	}
-	w.counted("late", Count{Met: 1, TooBig: 1})
+	w.expectCount("late", Count{Met: 1, TooBig: 1})
 }
 
 func TestCloseDropsWhatIsLate(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	w.arm(Rule{Name: "late", Effect: Effect{Do: LateLost, For: time.Hour}})
 	if err := w.put(w.client("a"), "k", "x"); !errors.Is(err, syscall.ECONNRESET) {
 		t.Fatal(err)
@@ -455,14 +455,14 @@ func TestCloseDropsWhatIsLate(t *testing.T) {
 	if err := w.s.Close(); err != nil {
 		t.Fatal(err)
 	}
-	w.counted("late", Count{Met: 1, Fired: 1, Dropped: 1})
+	w.expectCount("late", Count{Met: 1, Fired: 1, Dropped: 1})
 	if _, err := w.s.Door("b"); err == nil {
 		t.Error("a closed layer opened a door")
 	}
 }
 
 func TestABodyIsTruncatedOrCorrupted(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	c := w.client("a")
 	content := strings.Repeat("0123456789abcdef", 10_000)
 	for _, key := range []string{"cut", "bit", "bare"} {
@@ -489,13 +489,13 @@ func TestABodyIsTruncatedOrCorrupted(t *testing.T) {
 	if err != nil || len(got) != len(content) || wrong != 1 {
 		t.Errorf("%d bytes of %d, %d wrong, %v", len(got), len(content), wrong, err)
 	}
-	if w.has("cut") != content || w.has("bit") != content || w.has("bare") != content {
+	if w.stored("cut") != content || w.stored("bit") != content || w.stored("bare") != content {
 		t.Error("the server's own was spoilt")
 	}
 }
 
 func TestAListIsStale(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	c := w.client("a")
 	for _, key := range []string{"1", "2"} {
 		if err := w.put(c, key, "x"); err != nil {
@@ -513,7 +513,7 @@ func TestAListIsStale(t *testing.T) {
 	if got := w.list(w.client("b")); !slices.Equal(got, before) {
 		t.Errorf("listed %q, want what was: %q", got, before)
 	}
-	// What nobody has asked before cannot be stale.
+	// A list that was never requested before cannot be stale.
 	out, err := c.ListObjectsV2(t.Context(), &s3.ListObjectsV2Input{Bucket: aws.String(bucket), Prefix: aws.String("3")})
 	if err != nil || len(out.Contents) != 1 {
 		t.Errorf("another list: %v, %v", out, err)
@@ -525,17 +525,17 @@ func TestAListIsStale(t *testing.T) {
 }
 
 func TestALagIsWaitedFor(t *testing.T) {
-	w := newWorld(t)
-	w.arm(Rule{Name: "lag", Effect: Effect{Do: Lag, For: silence}})
+	w := newS3Fixture(t)
+	w.arm(Rule{Name: "lag", Effect: Effect{Do: Lag, For: quietPeriod}})
 	began := time.Now()
-	if err := w.put(w.client("a"), "k", "x"); err != nil || time.Since(began) < silence {
+	if err := w.put(w.client("a"), "k", "x"); err != nil || time.Since(began) < quietPeriod {
 		t.Errorf("%v after %v", err, time.Since(began))
 	}
 }
 
-// TestTheLayerStandsBehindALine: a node's way to the store is a line and a door, and the signature holds.
+// TestTheLayerStandsBehindALine verifies that signatures and faults work when a node reaches the S3 proxy through a line.
 func TestTheLayerStandsBehindALine(t *testing.T) {
-	w := newWorld(t)
+	w := newS3Fixture(t)
 	door, err := w.s.Door("a")
 	if err != nil {
 		t.Fatal(err)
@@ -549,7 +549,7 @@ func TestTheLayerStandsBehindALine(t *testing.T) {
 	if err := w.put(c, "k", "y"); !errors.Is(err, syscall.ECONNRESET) {
 		t.Errorf("put: %v", err)
 	}
-	if got := w.has("k"); got != "y" {
+	if got := w.stored("k"); got != "y" {
 		t.Errorf("the server holds %q", got)
 	}
 }
