@@ -18,7 +18,8 @@ import (
 	"time"
 )
 
-// scripted is a side that does so many operations in a second, round after round, each in so many milliseconds.
+// scripted returns a side that reports counts[i] operations per second in round i, with a latency of counts[i]
+// milliseconds.
 func scripted(name string, counts ...int) Side {
 	return Side{Name: name, Turn: func(context.Context) Work {
 		count := counts[0]
@@ -27,8 +28,8 @@ func scripted(name string, counts ...int) Side {
 	}}
 }
 
-// table runs three rounds and demands these rows.
-func table(t *testing.T, l Load, rows ...string) *Report {
+// expectTable runs three rounds and checks the rows of the resulting table.
+func expectTable(t *testing.T, l Load, rows ...string) *Report {
 	t.Helper()
 	l.Title = "load"
 	r := &Report{Rounds: 3, Results: []Result{l.Run(t.Context(), 3)}}
@@ -39,8 +40,8 @@ func table(t *testing.T, l Load, rows ...string) *Report {
 }
 
 func TestARatioIsTheMedianOfTheRoundsRatios(t *testing.T) {
-	// The medians of both sides are equal.
-	r := table(t, Load{Figures: []Figure{Rate(), Tail()}, Sides: []Side{scripted(Pontoon, 1000, 2000, 3000), scripted(Zot, 4000, 500, 2000)}},
+	// Both sides have the same median.
+	r := expectTable(t, Load{Figures: []Figure{Rate(), Tail()}, Sides: []Side{scripted(Pontoon, 1000, 2000, 3000), scripted(Zot, 4000, 500, 2000)}},
 		"| load (a second) | 2,000 |  |  | 2,000 | 1.50 (0.25 to 4) |  |  |",
 		"| the same (p99, ms) | 2,000 |  |  | 2,000 | 0.67 (0.25 to 4) |  |  |")
 	file := filepath.Join(t.TempDir(), "bench.json")
@@ -79,7 +80,7 @@ func TestASideWithoutAWholeResultHasNoRatio(t *testing.T) {
 			return Done{}, ctx.Err()
 		}),
 		"could not be prepared": {Name: Distribution, Prepare: func(context.Context) error { return io.EOF }},
-		// Every second operation fails at once, and so is not among the 5 a second.
+		// Every second operation fails immediately and does not count toward the rate of 5 per second.
 		"5 (15 failed in all)": doing(func(context.Context) (Done, error) {
 			if calls++; calls%2 == 0 {
 				return Done{}, io.EOF
@@ -89,7 +90,7 @@ func TestASideWithoutAWholeResultHasNoRatio(t *testing.T) {
 		}),
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			table(t, Load{Figures: []Figure{Rate()}, Sides: []Side{scripted(Pontoon, 6, 6, 6), side, scripted("nginx", 3, 3, 3)}},
+			expectTable(t, Load{Figures: []Figure{Rate()}, Sides: []Side{scripted(Pontoon, 6, 6, 6), side, scripted("nginx", 3, 3, 3)}},
 				"| load (a second) | 6 | "+want+" | none |  |  | nginx: 3 | 2 (2 to 2) |")
 		})
 	}
@@ -97,7 +98,7 @@ func TestASideWithoutAWholeResultHasNoRatio(t *testing.T) {
 
 func TestOurOwnFailuresLeaveNoRatio(t *testing.T) {
 	ours := Side{Name: Pontoon, Turn: func(context.Context) Work { return Work{Operations: 9, Failed: 1, Took: time.Second} }}
-	table(t, Load{Figures: []Figure{Rate()}, Sides: []Side{ours, scripted(Zot, 3, 3, 3)}}, "| load (a second) | 9 (3 failed in all) |  |  | 3 | none |  |  |")
+	expectTable(t, Load{Figures: []Figure{Rate()}, Sides: []Side{ours, scripted(Zot, 3, 3, 3)}}, "| load (a second) | 9 (3 failed in all) |  |  | 3 | none |  |  |")
 }
 
 func TestAWrongAnswerIsAFailure(t *testing.T) {
@@ -119,7 +120,7 @@ func TestAWrongAnswerIsAFailure(t *testing.T) {
 		})
 	}
 	hammer := func(c *Client) (w Work) {
-		for w.Operations+w.Failed == 0 { // its time may be over before it has a core
+		for w.Operations+w.Failed == 0 { // the duration may elapse before the client is scheduled
 			w = c.Hammer(t.Context(), Hammer{Path: "/", Want: []byte("right"), Connections: 1, During: time.Millisecond})
 		}
 		return w
