@@ -13,11 +13,11 @@ import (
 	"time"
 )
 
-// touched finds the files that a patch changes.
+// touched matches the files that a patch changes.
 var touched = regexp.MustCompile(`(?m)^--- a/(\S+)`)
 
-// TestEveryExhibitStillApplies to the tree as it is, all of it. What a patch names is read by the test itself, so that a
-// cached result is never believed of another tree.
+// TestEveryExhibitStillApplies verifies that every patch applies to the current tree. The test reads the patched files
+// itself, so that changing them invalidates Go's test cache.
 func TestEveryExhibitStillApplies(t *testing.T) {
 	const root = "../.."
 	all, err := load(root)
@@ -61,7 +61,7 @@ func TestEveryExhibitStillApplies(t *testing.T) {
 	}
 }
 
-// TestAHeaderIsReadOrRefusedByName.
+// TestAHeaderIsReadOrRefusedByName verifies that a valid header is parsed and that errors name the invalid field.
 func TestAHeaderIsReadOrRefusedByName(t *testing.T) {
 	good := "Breaks: all\n  of it\nRule: C1\nRun: go test ./x\nFails: lost .* entries\nWithin: 2m\n\nWhy.\n\ndiff --git a/x b/x\n"
 	e, err := parse("x", []byte(good))
@@ -84,8 +84,8 @@ func TestAHeaderIsReadOrRefusedByName(t *testing.T) {
 	}
 }
 
-// scenery is a tree with a suite that sees one of the defects that it can have.
-func scenery(t *testing.T, patches map[string]string) string {
+// newRepository creates a Git repository with two functions, only one of which is tested.
+func newRepository(t *testing.T, patches map[string]string) string {
 	t.Helper()
 	root := t.TempDir()
 	files := map[string]string{
@@ -112,7 +112,7 @@ func scenery(t *testing.T, patches map[string]string) string {
 	return root
 }
 
-// change is an exhibit that puts one line of the scenery in the place of another.
+// change returns an exhibit that replaces one line in the repository created by newRepository.
 func change(from, to, run string) string {
 	at, before, after := "@@ -1,4 +1,4 @@\n", " package x\n \n", " \n"
 	if strings.Contains(from, "two") {
@@ -122,7 +122,8 @@ func change(from, to, run string) string {
 		"diff --git a/one.go b/one.go\n--- a/one.go\n+++ b/one.go\n" + at + before + "-" + from + "\n+" + to + "\n" + after
 }
 
-// TestOnlyADefectThatIsSeenByItsWordsIsCaught.
+// TestOnlyADefectThatIsSeenByItsWordsIsCaught verifies that a defect counts as caught only if a test fails with the
+// expected output.
 func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 	if testing.Short() {
 		t.Skip("builds packages: make test has it")
@@ -138,7 +139,7 @@ func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			t.Parallel()
-			root := scenery(t, map[string]string{"x": c.patch})
+			root := newRepository(t, map[string]string{"x": c.patch})
 			var out bytes.Buffer
 			err := runAll(t.Context(), root, &out)
 			if !strings.Contains(out.String(), c.want) || (err == nil) != (name == "seen") {
@@ -150,14 +151,15 @@ func TestOnlyADefectThatIsSeenByItsWordsIsCaught(t *testing.T) {
 		})
 	}
 	t.Run("does not apply", func(t *testing.T) {
-		root := scenery(t, map[string]string{"x": change("func three() int { return 3 }", "", run)})
+		root := newRepository(t, map[string]string{"x": change("func three() int { return 3 }", "", run)})
 		if err := runAll(t.Context(), root, &bytes.Buffer{}); err == nil || !strings.Contains(err.Error(), "does not apply any more") {
 			t.Errorf("got %v", err)
 		}
 	})
 }
 
-// TestACommandEndsWithAllThatItStarted when its time is over, and that is no catch.
+// TestACommandEndsWithAllThatItStarted verifies that a timeout kills a command and its children, and does not count as
+// catching the defect.
 func TestACommandEndsWithAllThatItStarted(t *testing.T) {
 	if testing.Short() {
 		t.Skip("runs commands for seconds: make test has it")
