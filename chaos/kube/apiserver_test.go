@@ -17,10 +17,11 @@ import (
 	meta "k8s.io/apimachinery/pkg/apis/meta/v1"
 )
 
-// apiName is a name in the certificate of httptest. Only the tests' name server is asked for it.
+// apiName is a name in httptest's certificate. Only the tests' own DNS server resolves it.
 const apiName = "example.com"
 
-// apiServer has the installed objects. Helm looks Secrets up there, and pods the scale. A token is the name of its account.
+// apiServer simulates the Kubernetes API for the installed objects. Helm looks up Secrets in it, and pods read the
+// StatefulSet's scale. A bearer token is the name of its service account.
 type apiServer struct {
 	t                    *testing.T
 	objects              atomic.Pointer[release]
@@ -54,7 +55,7 @@ func answer(w http.ResponseWriter, object any) {
 
 func (a *apiServer) release() release { return *a.objects.Load() }
 
-// apply is `helm upgrade --install`.
+// apply simulates `helm upgrade --install`.
 func (a *apiServer) apply(args ...string) release {
 	a.t.Helper()
 	r := render(a.t, append([]string{"--dry-run=server", "--kubeconfig", a.kubeconfig, fmt.Sprint("--is-upgrade=", len(a.release()) > 0)}, args...)...)

@@ -18,7 +18,8 @@ import (
 
 const everything = "--values=testdata/everything.yaml"
 
-// pageValues are the blocks of values on the page. Blocks of yaml are Pontoon's own settings, on all pages.
+// pageValues matches the blocks of chart values in the documentation. They are fenced as yml, because yaml marks
+// Pontoon's own settings on every page.
 var pageValues = regexp.MustCompile("(?ms)^```yml\n(.*?)^```$")
 
 func TestTheChartIsLintedDecodedAndItsSettingsAreAccepted(t *testing.T) {
@@ -64,7 +65,8 @@ func TestDecodingIsStrict(t *testing.T) {
 	}
 }
 
-// What only a scheduler, an admission or another controller would act on.
+// TestTheDefaultsKeepPodsApartAndRestricted checks the fields that only a scheduler, admission control or another
+// controller would act on, because the simulated cluster has none of these.
 func TestTheDefaultsKeepPodsApartAndRestricted(t *testing.T) {
 	t.Parallel()
 	r := render(t, bucket)

@@ -17,13 +17,14 @@ import (
 	"time"
 )
 
-// client pushes and pulls as a stranger, each request on a new connection to any endpoint. It repeats nothing, as a library would.
+// client pushes and pulls from outside the release, sending each request on a new connection to a random endpoint. Unlike
+// a client library, it never retries.
 type client struct {
 	t             *testing.T
 	net           *network
 	url, password string
 	roots         *x509.CertPool
-	// tags were acknowledged.
+	// tags lists the acknowledged pushes.
 	tags []string
 }
 
@@ -43,7 +44,7 @@ func (c *client) dial(ctx context.Context, _, addr string) (net.Conn, error) {
 
 const manifestType = "application/vnd.oci.image.manifest.v1+json"
 
-// ask expects a status and a body.
+// ask sends a request and checks the response's status and body.
 func (c *client) ask(method, path, body string, status int, want string) error {
 	req, err := http.NewRequest(method, c.url+"/v2/team/app/"+path, strings.NewReader(body))
 	if err != nil {
@@ -81,7 +82,7 @@ func (c *client) push() error {
 	return err
 }
 
-// pull reads all that was ever acknowledged.
+// pull pulls and verifies every acknowledged push.
 func (c *client) pull() error {
 	for _, tag := range c.tags {
 		blob, digest, manifest := imageOf(tag)
@@ -92,7 +93,7 @@ func (c *client) pull() error {
 	return unless(len(c.tags) > 0, "nothing was pushed")
 }
 
-// during pushes while something is done. No push may fail.
+// during pushes continuously while do runs. Any failed push fails the test.
 func (c *client) during(what string, do func()) {
 	c.t.Helper()
 	begun, before := time.Now(), len(c.tags)

@@ -13,7 +13,7 @@ import (
 	"github.com/compose-spec/compose-go/v2/types"
 )
 
-// compose acts a project out.
+// compose simulates Docker Compose for one project.
 type compose struct {
 	t          *testing.T
 	project    *types.Project
@@ -23,7 +23,7 @@ type compose struct {
 	running    map[string]*process
 }
 
-// up starts a service that does not run, after those that it depends on.
+// up starts a service and its dependencies, unless they are already running.
 func (c *compose) up(name string) {
 	if c.running[name] != nil {
 		return
@@ -62,7 +62,7 @@ func (c *compose) up(name string) {
 	c.containers[name], c.running[name] = box, box.start(slices.Concat(s.Entrypoint, s.Command)...)
 }
 
-// volume answers a path. A new volume gets the owner that its place has in the image.
+// volume returns the host path of a volume. A new volume gets the owner of its mount point in the image.
 func (c *compose) volume(v types.ServiceVolumeConfig) string {
 	if v.Type == types.VolumeTypeBind {
 		return v.Source
@@ -122,7 +122,7 @@ func TestTheComposeFileIsARegistryThatOutlivesItsContainers(t *testing.T) {
 
 	c.remove("node1", "node2", "node3")
 	c.remove("s3")
-	c.up("node2") // two of three, at new addresses, behind the same HAProxy
+	c.up("node2") // two of three nodes, at new addresses, behind the same HAProxy
 	c.up("node3")
 	eventually(t, "a push", user.push)
 	eventually(t, "a pull", user.pull)

@@ -14,7 +14,7 @@ import (
 	"golang.org/x/sys/unix"
 )
 
-// What the image of Pontoon is.
+// Properties of the Pontoon image.
 const (
 	imageName  = "ghcr.io/pontoon-registry/pontoon"
 	entrypoint = "/usr/bin/pontoon"
@@ -22,7 +22,7 @@ const (
 	imageData  = "/var/lib/pontoon"
 )
 
-// container is a root, a network, a user and an environment, in which processes start.
+// container is the root directory, network namespace, user and environment in which processes run.
 type container struct {
 	t                           *testing.T
 	name, root, namespace, addr string
@@ -30,8 +30,8 @@ type container struct {
 	user                        syscall.Credential
 }
 
-// container makes one with an empty root. That is below /run, which goes with the tests' namespace: nothing ever removes a
-// folder that has mounts in it.
+// container creates a container with an empty root. The root is under /run, which disappears with the tests' mount
+// namespace, so that no cleanup ever deletes a directory that contains mounts.
 func (n *network) container(name string) *container {
 	c := &container{t: n.t, name: name, env: []string{"PATH=/usr/bin:/usr/sbin:/bin:/opt"}}
 	c.namespace, c.addr = n.plug()
@@ -44,7 +44,7 @@ func (n *network) container(name string) *container {
 	return c
 }
 
-// fromImage gives it the program and nothing else, no shell either.
+// fromImage simulates the Pontoon image, which contains only the binary and no shell.
 func (c *container) fromImage(image string) {
 	if !strings.HasPrefix(image, imageName+":") {
 		c.t.Fatalf("%s: there is no image %s", c.name, image)
@@ -53,7 +53,7 @@ func (c *container) fromImage(image string) {
 	c.user = syscall.Credential{Uid: imageUser, Gid: imageUser}
 }
 
-// fromMachine lets the programs of this machine stand for those of an image.
+// fromMachine mounts the host's programs in place of an image.
 func (c *container) fromMachine() {
 	for _, path := range []string{"/usr", "/bin", "/lib", "/lib64"} {
 		if _, err := os.Stat(path); err == nil {
@@ -82,10 +82,10 @@ func (c *container) seal(at string) {
 	must(c.t, unix.Mount("", c.root+at, "", unix.MS_BIND|unix.MS_REMOUNT|unix.MS_RDONLY, ""))
 }
 
-// unplug takes it off the network: who still calls its address hears nothing.
+// unplug disconnects the container from the network. Connections to its address then get no response.
 func (c *container) unplug() { run(c.t, "ip link del %s", c.namespace) }
 
-// folder is a new volume.
+// folder creates the directory for a new volume.
 func folder(t *testing.T, uid, gid int, mode os.FileMode) string {
 	dir := t.TempDir()
 	must(t, errors.Join(os.Chown(dir, uid, gid), os.Chmod(dir, mode)))
@@ -98,7 +98,7 @@ type process struct {
 	done chan struct{}
 }
 
-// start starts a process whose last lines are shown if the test fails.
+// start starts a process. The end of its output is logged if the test fails.
 func (c *container) start(args ...string) *process {
 	p := c.spawn(args)
 	c.t.Cleanup(func() {
@@ -110,7 +110,7 @@ func (c *container) start(args ...string) *process {
 	return p
 }
 
-// exec runs a process to its end.
+// exec runs a process to completion and returns its output.
 func (c *container) exec(args ...string) (string, error) {
 	p := c.spawn(args)
 	defer time.AfterFunc(patience, p.kill).Stop()
@@ -132,7 +132,7 @@ func (c *container) spawn(args []string) *process {
 	started := make(chan error)
 	go func() {
 		defer close(p.done)
-		runtime.LockOSThread() // for good: the thread ends with the goroutine
+		runtime.LockOSThread() // never unlocked, so the thread exits with the goroutine
 		err := errors.Join(unix.Setns(int(network.Fd()), unix.CLONE_NEWNET), unix.Unshare(unix.CLONE_NEWUTS))
 		if err == nil {
 			err = errors.Join(unix.Sethostname([]byte(c.name)), p.cmd.Start())
@@ -144,7 +144,7 @@ func (c *container) spawn(args []string) *process {
 	return p
 }
 
-// find looks a program up in the container's PATH.
+// find looks up a program in the container's PATH.
 func (c *container) find(name string) string {
 	for _, dir := range filepath.SplitList(strings.TrimPrefix(c.env[0], "PATH=")) {
 		if _, err := os.Stat(filepath.Join(c.root, dir, name)); err == nil {

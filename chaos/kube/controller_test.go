@@ -14,16 +14,16 @@ import (
 
 const domain = "." + namespace + ".svc.cluster.local"
 
-// kubernetes acts a release out. It moves only while the test waits for something.
+// kubernetes simulates a cluster that runs one release. The simulation advances only while the test waits in until.
 type kubernetes struct {
 	t      *testing.T
 	net    *network
 	api    *apiServer
 	values []string
-	// pods are by ordinal. Those that are pending find no machine.
+	// pods and pending are keyed by ordinal. A pending pod cannot be scheduled.
 	pods    map[int]*pod
 	pending map[int]bool
-	// claims are the folders of volumes that last.
+	// claims maps persistent volume claims to their directories.
 	claims map[string]string
 }
 
@@ -33,7 +33,7 @@ func newKubernetes(t *testing.T) *kubernetes {
 	return &kubernetes{t: t, net: n, api: newAPIServer(t, n.machine()), pods: map[int]*pod{}, pending: map[int]bool{}, claims: map[string]string{}}
 }
 
-// upgrade installs or upgrades, with values on top of all before.
+// upgrade installs or upgrades the release, adding values to all earlier ones.
 func (k *kubernetes) upgrade(values string) {
 	k.t.Helper()
 	k.values = append(k.values, "--set", values)
@@ -53,7 +53,7 @@ func (k *kubernetes) until(what string, check func() error) {
 	})
 }
 
-// throughout fails if something does not hold all the time.
+// throughout fails the test unless check succeeds for the whole span.
 func (k *kubernetes) throughout(span time.Duration, check func() error) {
 	k.t.Helper()
 	end := time.Now().Add(span)
@@ -63,8 +63,8 @@ func (k *kubernetes) throughout(span time.Duration, check func() error) {
 	})
 }
 
-// reconcile is the StatefulSet controller. With the policy Parallel it deletes all surplus pods at once, and a rollout waits
-// only for the pods above the next one: it goes on while a lower one is down.
+// reconcile simulates the StatefulSet controller. With the Parallel policy, it deletes all surplus pods at once. A
+// rollout waits only for pods with higher ordinals, so it continues while a lower one is down.
 func (k *kubernetes) reconcile(set *apps.StatefulSet) {
 	replicas := int(*set.Spec.Replicas)
 	for i := range replicas {
@@ -99,7 +99,8 @@ func (k *kubernetes) current(i int) bool {
 	return reflect.DeepEqual(k.pods[i].from, k.api.release().set().Spec.Template)
 }
 
-// publish keeps the endpoints: a headless Service's under its name, and another's, with their ports, under its name and port.
+// publish updates the endpoints. A headless Service's addresses are stored under its name, and any other Service's
+// addresses and ports under its name and port.
 func (k *kubernetes) publish() {
 	for _, s := range all[*core.Service](k.api.release()) {
 		var addrs, targets []string
@@ -116,7 +117,7 @@ func (k *kubernetes) publish() {
 	}
 }
 
-// rolledOut is `kubectl rollout status`, for the pods that have a machine.
+// rolledOut waits like `kubectl rollout status`, ignoring pending pods.
 func (k *kubernetes) rolledOut() {
 	k.t.Helper()
 	k.until("the rollout", func() error {
@@ -129,7 +130,7 @@ func (k *kubernetes) rolledOut() {
 	})
 }
 
-// lose cuts the power of a pod's machine. The pod is pending until the test says otherwise.
+// lose simulates a power failure of a pod's machine. The pod stays pending until the test clears that state.
 func (k *kubernetes) lose(i int) {
 	k.pods[i].unplug()
 	k.pods[i].main.kill()

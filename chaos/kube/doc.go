@@ -1,10 +1,15 @@
-// Package kube tests the Helm chart, the plain manifests and the Compose file. It is a module of its own, so that the libraries
-// of Kubernetes stay out of Pontoon's. `make kube` runs it.
+// Package kube tests the Helm chart, the plain manifests and the Compose file. It is a separate module, which keeps the
+// Kubernetes libraries out of Pontoon's dependencies. Run it with `make kube`.
 //
-// It promises that what runs is read from what helm renders and compose-go loads: arguments, environment, files, users, probes,
-// hooks, names, rights and the order of pods. Each container is a real process with a root and a network of its own. The tests
-// run in namespaces that have no way out.
+// # Guarantees
 //
-// It is not Kubernetes: the StatefulSet controller, the kubelet, DNS and the API server are acted by their documented rules.
-// Nothing is scheduled, pulled or limited.
+//   - Everything that runs is derived from what Helm renders and compose-go loads: arguments, environment, files, users,
+//     probes, hooks, names, permissions and the order of pods.
+//   - Each container is a real process with its own root directory and network namespace.
+//   - The containers run in namespaces without external network access.
+//
+// # Non-guarantees
+//
+// The tests do not use a real Kubernetes cluster. The StatefulSet controller, kubelet, DNS and API server are simulated
+// according to their documentation. Scheduling, image pulls and resource limits are not simulated.
 package kube

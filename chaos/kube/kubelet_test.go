@@ -12,25 +12,25 @@ import (
 	"k8s.io/apimachinery/pkg/util/intstr"
 )
 
-// pod is what a kubelet keeps of one (kubernetes.io, "Pod Lifecycle").
+// pod is the simulated kubelet's state for one pod (see "Pod Lifecycle" on kubernetes.io).
 //
 //	boot ─► startup probe ─► readiness and liveness probes ─► delete: preStop ─► SIGTERM ─► gone
 type pod struct {
 	*container
 	from core.PodTemplateSpec
 	spec core.Container
-	// projected are its volumes of ConfigMaps and Secrets, by their folders.
+	// projected holds the ConfigMap and Secret volumes, by directory.
 	projected  map[string]*core.ProjectedVolumeSource
 	main, hook *process
 	restarts   int
 
 	startup, liveness, readiness prober
-	// ready and deleted are since when, or zero.
+	// ready and deleted are the times at which the pod entered these states, or zero.
 	ready, deleted time.Time
 	signalled      bool
 }
 
-// prober is how a probe stands. Before its first verdict it has neither passed nor failed.
+// prober is the state of a probe. Before its first result, it has neither passed nor failed.
 type prober struct {
 	due            time.Time
 	misses         int32
@@ -48,7 +48,7 @@ func (p *pod) boot() {
 	p.startup, p.liveness, p.readiness, p.ready = prober{}, prober{}, prober{}, time.Time{}
 }
 
-// sync does what is due, and says whether the pod is gone.
+// sync advances the pod's lifecycle and reports whether the pod has terminated.
 func (p *pod) sync() (gone bool) {
 	switch {
 	case !p.deleted.IsZero():
@@ -114,7 +114,7 @@ func (p *pod) terminate() (gone bool) {
 	switch {
 	case p.main.ended():
 		if p.hook != nil {
-			p.hook.kill() // it ends with its container
+			p.hook.kill() // a hook ends with its container
 			p.t.Logf("%s is gone after %v; its hook said %q", p.name, time.Since(p.deleted).Round(time.Second), p.hook.output())
 		}
 		must(p.t, unless(p.main.succeeded(), "%s ended with %v", p.name, p.main.cmd.ProcessState))

@@ -15,13 +15,13 @@ import (
 
 var update = flag.Bool("update", false, "write the plain manifests anew")
 
-// inside is set for the process that has namespaces of its own.
+// inside is the environment variable that marks the process running in the new namespaces.
 const inside = "PONTOON_TEST_INSIDE"
 
-// patience ends what hangs. It is several times what a busy machine takes.
+// patience is the timeout for every wait. It is several times what a busy machine needs.
 const patience = 4 * time.Minute
 
-// TestMain runs the tests again in new namespaces: no mount, cable or process outlives them, however they end.
+// TestMain re-executes the tests in new namespaces, so that no mount, network link or process outlives them.
 func TestMain(m *testing.M) {
 	if os.Getenv(inside) != "" {
 		syscall.Umask(0o022)
@@ -38,7 +38,7 @@ func TestMain(m *testing.M) {
 	}
 	cmd := exec.Command("unshare", append(strings.Fields(unshare), os.Args...)...)
 	cmd.Env, cmd.Stdout, cmd.Stderr = append(os.Environ(), inside+"=1"), os.Stdout, os.Stderr
-	runtime.LockOSThread() // Pdeathsig comes when the thread ends
+	runtime.LockOSThread() // Pdeathsig is sent when this thread exits
 	cmd.SysProcAttr = &syscall.SysProcAttr{Pdeathsig: syscall.SIGKILL}
 	if err := cmd.Run(); err != nil {
 		fmt.Println(err)
@@ -46,7 +46,7 @@ func TestMain(m *testing.M) {
 	}
 }
 
-// isolated says whether containers can be started here.
+// isolated reports whether the tests run in their own namespaces and can start containers.
 func isolated(t *testing.T) bool {
 	t.Helper()
 	if os.Getenv(inside) == "" {
@@ -62,7 +62,7 @@ func must(t *testing.T, err error) {
 	}
 }
 
-// need finds a program that `make kube` builds or installs.
+// need returns the path of a program that `make kube` builds or installs.
 func need(t *testing.T, name string) string {
 	t.Helper()
 	path, err := exec.LookPath(name)
@@ -72,7 +72,7 @@ func need(t *testing.T, name string) string {
 	return path
 }
 
-// run runs a line of words.
+// run formats a command line, splits it at spaces and runs it.
 func run(t *testing.T, format string, args ...any) {
 	t.Helper()
 	words := strings.Fields(fmt.Sprintf(format, args...))
@@ -81,7 +81,7 @@ func run(t *testing.T, format string, args ...any) {
 	}
 }
 
-// write replaces a file at once, as the kubelet does.
+// write replaces a file atomically, as the kubelet does.
 func write(t *testing.T, path, text string, mode os.FileMode) {
 	t.Helper()
 	must(t, os.MkdirAll(filepath.Dir(path), 0o755))
@@ -103,7 +103,7 @@ func eventually(t *testing.T, what string, check func() error) {
 	}
 }
 
-// unless is an error if something does not hold.
+// unless returns a formatted error if holds is false.
 func unless(holds bool, format string, args ...any) error {
 	if holds {
 		return nil

@@ -12,15 +12,16 @@ import (
 	"golang.org/x/net/dns/dnsmessage"
 )
 
-// networks counts those that were made.
+// networks counts the networks created so far.
 var networks atomic.Int32
 
-// network is a bridge with a name server. The test is at .1, as a kubelet is, and at .2, as any client.
+// network is a bridge with a DNS server. The test uses the address .1 to act as the kubelet, and .2 to act as an outside
+// client.
 type network struct {
 	t              *testing.T
 	bridge, subnet string
 	hosts          int
-	// names has the addresses of each name, as []string.
+	// names maps each name to its addresses, as []string.
 	names sync.Map
 }
 
@@ -41,7 +42,7 @@ func newNetwork(t *testing.T) *network {
 func (n *network) machine() string  { return n.subnet + "1" }
 func (n *network) stranger() string { return n.subnet + "2" }
 
-// plug makes a namespace with an address that nobody had before. Its cable has its name.
+// plug creates a network namespace with a new address. Its veth link has the namespace's name.
 func (n *network) plug() (namespace, addr string) {
 	n.hosts++
 	namespace, addr = fmt.Sprint(n.bridge, "h", n.hosts), fmt.Sprint(n.subnet, n.hosts)

@@ -11,10 +11,10 @@ import (
 	core "k8s.io/api/core/v1"
 )
 
-// onVolume are the values for layers on a shared volume.
+// onVolume holds the chart values for storing layers on a shared volume.
 const onVolume = "storage=filesystem"
 
-// onS3 starts an S3 server, and answers the values for it.
+// onS3 starts an S3 server and returns the chart values for it.
 func (k *kubernetes) onS3() string {
 	c := k.net.container("s3")
 	c.fromMachine()
@@ -33,7 +33,7 @@ func (k *kubernetes) onS3() string {
 		"secrets.s3.accessKey=ann,secrets.s3.secretKey=a-secret-key"
 }
 
-// install goes as far as the first push, with the password and the authority that the chart's notes point to.
+// install installs the chart and pushes a first image, using the password and CA that the chart's notes refer to.
 func (k *kubernetes) install(values string) *client {
 	k.upgrade(values + ",configData.log.accesslog.disabled=true")
 	k.settled()
@@ -48,7 +48,7 @@ func secretOf(t *testing.T, r release, name, key string) string {
 	return string(named[*core.Secret](t, r, "pontoon-"+name).Data[key])
 }
 
-// pontoon is `kubectl exec` in the lowest pod.
+// pontoon runs a command in the pod with the lowest ordinal, like `kubectl exec`.
 func (k *kubernetes) pontoon(args ...string) string {
 	k.t.Helper()
 	out, err := k.pods[slices.Min(slices.Collect(maps.Keys(k.pods)))].exec(append([]string{entrypoint}, args...)...)
@@ -66,7 +66,8 @@ func (k *kubernetes) members() (m membership) {
 	return m
 }
 
-// settled waits until the pods, and only they, are members that tolerate all that so many can. It answers their ids by ordinal.
+// settled waits until the members are exactly the pods and have the maximum failure tolerance for their number. It
+// returns the member IDs by ordinal.
 func (k *kubernetes) settled() (ids []string) {
 	k.t.Helper()
 	k.rolledOut()
@@ -85,7 +86,7 @@ func (k *kubernetes) settled() (ids []string) {
 	return ids
 }
 
-// undisturbed answers a check that the nodes of now still run, and are ready.
+// undisturbed returns a check that the current node processes are still running and ready.
 func (k *kubernetes) undisturbed() func() error {
 	before := map[*pod]*process{}
 	for _, p := range k.pods {
@@ -101,8 +102,8 @@ func (k *kubernetes) undisturbed() func() error {
 	}
 }
 
-// trusting waits until each node has so many secrets, all sign with the same one, which is not former, and no connection stands
-// by another. It answers the id of that one.
+// trusting waits until every node has the given number of secrets, signs with a secret other than former, and has no
+// connections that use another secret. It returns the ID of the signing secret.
 func (k *kubernetes) trusting(secrets int, former string) (signs string) {
 	k.t.Helper()
 	k.until("the next safe step of the rotation", func() error {

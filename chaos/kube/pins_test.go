@@ -32,7 +32,8 @@ func TestTheJobThatPinsMayOnlyListPodsAndHasItsLogin(t *testing.T) {
 		t.Errorf("%v does not find %v", c.Env, volume)
 	}
 
-	// The program takes the job's arguments, with a list in Kubernetes' own types. A dry run asks no registry.
+	// Run the program with the job's arguments and a pod list built from the Kubernetes types. A dry run contacts no
+	// registry.
 	list := core.PodList{Items: []core.Pod{{
 		Spec:   core.PodSpec{InitContainers: []core.Container{{Name: "a", Image: "127.0.0.1/app:v1"}}},
 		Status: core.PodStatus{InitContainerStatuses: []core.ContainerStatus{{Name: "a", ImageID: "127.0.0.1/app@sha256:1"}}},

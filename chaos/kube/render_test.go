@@ -29,7 +29,7 @@ const (
 
 var separator = regexp.MustCompile(`(?m)^---\n`)
 
-// helm runs it without the user's environment, so that it knows no cluster.
+// helm runs Helm without the user's environment, so that it cannot reach a real cluster.
 func helm(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var said strings.Builder
@@ -47,7 +47,7 @@ func template(t *testing.T, args ...string) (string, error) {
 	return helm(t, append([]string{"template", "pontoon", chart, "--namespace", namespace}, args...)...)
 }
 
-// release is the objects that helm rendered.
+// release holds the objects that Helm rendered.
 type release []meta.Object
 
 func render(t *testing.T, args ...string) release {
@@ -59,7 +59,8 @@ func render(t *testing.T, args ...string) release {
 	return r
 }
 
-// decode refuses kinds and fields that are unknown, in another case, of another type, or there twice.
+// decode decodes strictly. It rejects unknown kinds, and fields that are unknown, miscapitalized, of the wrong type or
+// duplicated.
 func decode(text string) (r release, err error) {
 	scheme := runtime.NewScheme()
 	groups := runtime.NewSchemeBuilder(core.AddToScheme, apps.AddToScheme, batch.AddToScheme, networking.AddToScheme, policy.AddToScheme, rbac.AddToScheme, monitoring.AddToScheme)

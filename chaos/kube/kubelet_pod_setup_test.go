@@ -10,7 +10,7 @@ import (
 	networking "k8s.io/api/networking/v1"
 )
 
-// newPod prepares what a template says, and starts its container.
+// newPod sets up a pod from a template and starts its container.
 func (k *kubernetes) newPod(name string, from core.PodTemplateSpec) *pod {
 	if len(from.Spec.Containers) != 1 || len(from.Spec.InitContainers) > 0 {
 		k.t.Fatal("only pods of one container are acted out")
@@ -36,7 +36,7 @@ func (k *kubernetes) newPod(name string, from core.PodTemplateSpec) *pod {
 	return p
 }
 
-// volume answers a folder. Like a new disk it belongs to root, and to the pod's fsGroup.
+// volume returns the directory of a pod's volume. Like a new disk, it is owned by root and the pod's fsGroup.
 func (k *kubernetes) volume(p *pod, name string) string {
 	dir, claim := folder(k.t, 0, int(p.user.Groups[0]), 0o775|os.ModeSetgid), ""
 	for _, c := range k.api.release().set().Spec.VolumeClaimTemplates {
@@ -67,7 +67,7 @@ func (k *kubernetes) volume(p *pod, name string) string {
 	return k.claims[claim]
 }
 
-// project writes ConfigMaps and Secrets into a pod, as they are now.
+// project writes the current ConfigMaps and Secrets into a pod's volumes.
 func (k *kubernetes) project(p *pod) {
 	for dir, v := range p.projected {
 		for _, source := range v.Sources {
@@ -101,7 +101,7 @@ func (k *kubernetes) account(p *pod) {
 	}
 }
 
-// environment expands $(NAME) by the variables that stand before.
+// environment sets the pod's variables, expanding $(NAME) references to earlier ones.
 func (p *pod) environment() {
 	var known []string
 	for _, e := range p.spec.Env {
@@ -114,7 +114,8 @@ func (p *pod) environment() {
 	}
 }
 
-// firewall is the network policy. The kubelet always comes in, and every caller but the stranger has this pod's labels.
+// firewall enforces the network policy with iptables. The kubelet is always allowed, and every caller except the outside
+// client is assumed to have this pod's labels.
 func (k *kubernetes) firewall(p *pod) {
 	rule := func(format string, args ...any) {
 		run(k.t, "ip netns exec "+p.namespace+" iptables -w -A INPUT "+format, args...)

@@ -56,7 +56,7 @@ func TestAReleaseIsRolledScaledRepairedAndGetsANewSecret(t *testing.T) {
 	})
 
 	untouched := k.undisturbed()
-	for _, replicas := range []int{5, 3, 5} { // the second time on the volumes that were kept
+	for _, replicas := range []int{5, 3, 5} { // the second scale-up reuses the retained volumes
 		c.during(fmt.Sprint("scale to ", replicas), func() {
 			k.upgrade(fmt.Sprint("replicaCount=", replicas))
 			must(t, unless(len(k.settled()) == replicas, "there are %d pods", len(k.pods)))
@@ -108,7 +108,7 @@ func TestAReleaseWaitsForFailureToleranceButNotForEver(t *testing.T) {
 	k.throughout(10*time.Second, k.undisturbed())
 	c.during("roll while a peer is down", func() {
 		held := k.pods[2]
-		k.upgrade("rollout.waitSeconds=5") // for the new pods
+		k.upgrade("rollout.waitSeconds=5") // applies to the new pods only
 		k.throughout(20*time.Second, func() error {
 			return unless(!held.deleted.IsZero() && !held.signalled, "the rollout has not begun, or has stopped a node of the last majority")
 		})

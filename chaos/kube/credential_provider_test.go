@@ -16,7 +16,7 @@ import (
 	provider "k8s.io/kubelet/pkg/apis/credentialprovider/v1"
 )
 
-// ofKubelet is decode for the kubelet's own kinds.
+// ofKubelet is like decode for the kubelet's own kinds.
 func ofKubelet[T runtime.Object](t *testing.T, text []byte) T {
 	t.Helper()
 	scheme := runtime.NewScheme()
