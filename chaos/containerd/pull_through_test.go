@@ -13,8 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// TestContainerdPullsThroughByNamespace with a token, as a viewer of the prefix only. The registry that the image names is
-// asked nothing.
+// TestContainerdPullsThroughByNamespace verifies that containerd pulls through the cache using the ns parameter, as a
+// user who may view only the cache's prefix. Pulls keep working when the registry that the image names is down.
 func TestContainerdPullsThroughByNamespace(t *testing.T) {
 	up, image := peerregistry.Start(t, peerregistry.Distribution2, peerregistry.Options{}), clienttools.RandomImage(t, "image", 2, 1<<20)
 	harness.Must(t, clienttools.NewCrane(t, up.DirectAddr).Push(t.Context(), image, "library/app:v1"))
