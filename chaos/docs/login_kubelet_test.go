@@ -18,7 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// askProvider does what a kubelet with the page's flags does before a pull. In kube, the same files meet Kubernetes' own types.
+// askProvider invokes the credential provider as a kubelet with the documented flags does before a pull. Package kube
+// checks the same files against the Kubernetes types.
 func askProvider(m *docpage.Guide, image string, token func(audience string) string, annotations map[string]string) harness.Account {
 	flag := func(name string) string { return m.Code(name, name, "", "/etc/kubernetes", m.Shell.Home) }
 	var config struct {

@@ -15,7 +15,7 @@ func isLoginPage(page string) bool {
 	return filepath.Dir(page) == "deploy/docs/admin/auth" && filepath.Base(page) != "README.md"
 }
 
-// TestThePagesAboutLoginsAreExecuted: some test reads each.
+// TestThePagesAboutLoginsAreExecuted verifies that every login guide is read by some test.
 func TestThePagesAboutLoginsAreExecuted(t *testing.T) {
 	t.Parallel()
 	var tests strings.Builder

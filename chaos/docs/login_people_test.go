@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// enableDeviceFlow lets the issuer corp log ben in by RFC 8628. He has entered the code at the second poll.
+// enableDeviceFlow adds the device flow (RFC 8628) to the issuer corp. The user ben is logged in at the second poll.
 func enableDeviceFlow(s *fakes.Issuers) {
 	var polls atomic.Int32
 	s.HandleFunc("POST /device", func(w http.ResponseWriter, _ *http.Request) {
@@ -31,7 +31,7 @@ func enableDeviceFlow(s *fakes.Issuers) {
 	})
 }
 
-// TestThePageAboutPeopleIsExecuted with curl as the browser.
+// TestThePageAboutPeopleIsExecuted runs the commands of the OIDC login guide, with curl as the browser.
 func TestThePageAboutPeopleIsExecuted(t *testing.T) {
 	t.Parallel()
 	provider, err := mockoidc.Run()

@@ -24,11 +24,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// dockerAuth signs as docker_auth does: RS256, with libtrust's kid. It shares no code with the registry.
+// dockerAuth signs tokens as docker_auth does: RS256, with a libtrust key ID. It shares no code with the registry.
 type dockerAuth struct {
 	key            *rsa.PrivateKey
 	alg, kid, cert string
-	changes        map[string]any // to the claims
+	changes        map[string]any // overrides of the claims
 }
 
 func newDockerAuth(t *testing.T) *dockerAuth {
@@ -74,10 +74,10 @@ func TestAForeignTokenServerDecidesAsThePageSays(t *testing.T) {
 	}))
 	defer server.Close()
 
-	// crane follows no realm at a private IP address other than the registry's own.
+	// crane rejects a realm at a private IP address other than the registry's own.
 	page := docpage.ReadGuide(t, "admin/auth/token-servers", "https://auth.example.com", strings.Replace(server.URL, "127.0.0.1", "localhost", 1))
 	page.Values = append(page.Values, "/etc/pontoon/token.crt", page.Save("token.crt", old.cert))
-	broken := "REGISTRY_AUTH_OIDC=[{name: ci, audience: container_registry, issuer: '" + server.URL + "'}]" // it has no discovery
+	broken := "REGISTRY_AUTH_OIDC=[{name: ci, audience: container_registry, issuer: '" + server.URL + "'}]" // this issuer has no discovery document
 	g := harness.NewAuthCluster(t, harness.NewBucket(t), harness.Options{ExtraYAML: page.Block("realm:"), Env: []string{broken}}, "olga")
 	page.OnNode(g.Nodes[0], g.BalancerAddr)
 	page.Export("PASSWORD=anns", "R="+g.BalancerAddr)
@@ -116,7 +116,7 @@ func TestAForeignTokenServerDecidesAsThePageSays(t *testing.T) {
 		t.Errorf("the catalog is %q", got)
 	}
 	everywhere(old.token("repository:apps/web:pull,push repository:private/x:pull"), http.MethodPost,
-		"/v2/apps/web/blobs/uploads/?from=private/x&mount="+harness.DigestOf(private), http.StatusAccepted) // not mounted
+		"/v2/apps/web/blobs/uploads/?from=private/x&mount="+harness.DigestOf(private), http.StatusAccepted) // 202 means that the blob was not mounted
 	reader := old.token("repository:base/os:pull")
 	everywhere(reader, http.MethodPost, "/v2/base/os/blobs/uploads/", http.StatusUnauthorized)
 

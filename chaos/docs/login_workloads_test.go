@@ -17,12 +17,12 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// checkPassword is nil if a password logs in under any name, and else has the reason.
+// checkPassword logs in with the password and an arbitrary user name, and returns the error if that fails.
 func checkPassword(t testing.TB, r *harness.Client, password string) error {
 	return r.WithAuth(harness.Account{Name: "any", Password: password}.BasicAuth()).Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/")
 }
 
-// issuerConfig is the configuration of a page with further entries, and this server as the issuer of each.
+// issuerConfig returns a guide's configuration with further OIDC entries, and with s as the issuer of every entry.
 func issuerConfig(s *fakes.Issuers, m *docpage.Guide, further ...string) string {
 	keys, err := json.Marshal(s.KeySet())
 	harness.Must(s.T, err)
@@ -39,12 +39,12 @@ func issuerConfig(s *fakes.Issuers, m *docpage.Guide, further ...string) string 
 	return string(text)
 }
 
-// pushLine is a command that pushes with the login that is stored.
+// pushLine returns a command that pushes an image with the stored login.
 func pushLine(t *testing.T, host string) string {
 	return fmt.Sprintf("%s push %s %s/shop/app:v1", harness.RequireProgram(t, "crane"), clienttools.RandomImage(t, "app", 1, 100).Dir, host)
 }
 
-// pipeline is the page about workloads, on three nodes that have no htpasswd file.
+// pipeline runs the workload identity guide on three nodes without an htpasswd file.
 type pipeline struct {
 	*docpage.Guide
 	*harness.Cluster
@@ -68,7 +68,7 @@ func TestThePageAboutWorkloadsIsExecuted(t *testing.T) {
 	p.WaitConverged()
 }
 
-// step is the command in a block of YAML.
+// step extracts the command from a YAML block of the guide.
 func (p pipeline) step(t *testing.T, having string, values ...string) string {
 	block := p.Block(having, values...)
 	harness.Must(t, yaml.Unmarshal([]byte(block), new(any)))
@@ -153,7 +153,7 @@ func (p pipeline) revocations(t *testing.T) {
 	harness.Must(t, job.Check(t.Context(), http.StatusUnauthorized, http.MethodGet, "/v2/"))
 }
 
-// outages of issuers keep nobody else out, and known keys carry on.
+// outages verifies that an unavailable issuer does not affect other issuers, and that cached keys keep working.
 func (p pipeline) outages(t *testing.T) {
 	s, node, waited := p.issuers, harness.NewClient(p.Nodes[0].URL()), make(chan error, 1)
 	go func() { waited <- checkPassword(t, node, s.Token("hangs")) }()

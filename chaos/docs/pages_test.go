@@ -26,7 +26,7 @@ var (
 	pageTarget  = regexp.MustCompile(`^make ([a-z][a-z0-9-]*)`)
 )
 
-// pages are all of the tree, by their path from its root.
+// pages returns the text of every Markdown file, by its path from the repository root.
 func pages(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -49,7 +49,7 @@ func pages(t *testing.T) map[string]string {
 	return all
 }
 
-// TestThePagesLinkToWhatIsThere: files, and headings within them. Files and folders that are only named are there too.
+// TestThePagesLinkToWhatIsThere verifies that linked files and headings exist, as do paths mentioned in inline code.
 func TestThePagesLinkToWhatIsThere(t *testing.T) {
 	t.Parallel()
 	all := pages(t)
@@ -80,7 +80,7 @@ func TestThePagesLinkToWhatIsThere(t *testing.T) {
 	}
 }
 
-// anchors are those that GitHub gives to the headings of a page.
+// anchors returns the anchors that GitHub generates for a page's headings.
 func anchors(text string) (all []string) {
 	for _, heading := range pageHeading.FindAllStringSubmatch(text, -1) {
 		all = append(all, strings.Map(func(r rune) rune {
@@ -99,7 +99,8 @@ func anchors(text string) (all []string) {
 // auditWords are actions and fields of the audit trail that look like settings.
 var auditWords = []string{"admin.read", "audit.drop", "audit.gap", "http.request.id", "http.response.status_code", "trash.empty"}
 
-// TestThePagesNameWhatIsThere: commands with their flags, settings with their defaults, and targets of make.
+// TestThePagesNameWhatIsThere verifies that the commands, flags, settings, defaults and make targets in the documentation
+// match the code.
 func TestThePagesNameWhatIsThere(t *testing.T) {
 	t.Parallel()
 	makefile, err := os.ReadFile(harness.RepoPath("Makefile"))
@@ -142,7 +143,7 @@ func TestThePagesNameWhatIsThere(t *testing.T) {
 	}
 }
 
-// wrongCommand asks the binary for help with what a page tells readers to run, and says what it does not know.
+// wrongCommand checks a documented command against the binary's help. It returns the problem, or "" if there is none.
 func wrongCommand(t *testing.T, helps map[string]string, command []string) string {
 	t.Helper()
 	help := func(words ...string) string {
@@ -157,7 +158,7 @@ func wrongCommand(t *testing.T, helps map[string]string, command []string) strin
 		return helps[path]
 	}
 	path, text := command[1], help(command[1])
-	if strings.Contains(text, "Available Commands:") && command[2] != "" && !strings.HasPrefix(command[3], "/") { // else it is a repository
+	if strings.Contains(text, "Available Commands:") && command[2] != "" && !strings.HasPrefix(command[3], "/") { // a word followed by / is a repository
 		path, text = path+" "+command[2], help(command[1], command[2])
 		if rest := strings.Fields(command[3]); strings.Contains(text, "Available Commands:") && len(rest) > 0 && pageWord.MatchString(rest[0]) {
 			path, text = path+" "+rest[0], help(command[1], command[2], rest[0])
@@ -174,7 +175,7 @@ func wrongCommand(t *testing.T, helps map[string]string, command []string) strin
 	return ""
 }
 
-// settings are the keys that the binary knows, with their defaults.
+// settings returns the binary's configuration keys and their defaults.
 func settings(t *testing.T) map[string]string {
 	t.Helper()
 	out, err := exec.CommandContext(t.Context(), harness.Binary(t), "config", "keys", "-o", "json").Output()
@@ -192,7 +193,7 @@ func settings(t *testing.T) map[string]string {
 	return all
 }
 
-// hasBelow says whether there are settings in a section.
+// hasBelow reports whether a section contains any settings.
 func hasBelow(defaults map[string]string, section string) bool {
 	for name := range defaults {
 		if strings.HasPrefix(name, section+".") {
@@ -202,7 +203,8 @@ func hasBelow(defaults map[string]string, section string) bool {
 	return false
 }
 
-// toldDefaults reads a row of a table whose first cell names settings, and whose second has as many values and nothing else.
+// toldDefaults returns the defaults in a table row whose first cell lists settings and whose second cell has only their
+// values.
 func toldDefaults(line string) map[string]string {
 	cells := strings.Split(line, "|")
 	if len(cells) < 4 || strings.Trim(docpage.InlineCode.ReplaceAllString(cells[2], ""), " ,") != "" {

@@ -16,16 +16,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// makeStandIn is the make of these blocks. They run inside make check already, so it looks whether the target exists
-// and builds nothing; bin/pontoon is there. The demo it runs, but does not go on when the story has been told.
+// makeStandIn replaces make for the documented commands. The test itself runs under make and bin/pontoon exists, so the
+// script only checks that the target exists. The exception is the demo, which it runs once.
 const makeStandIn = `#!/bin/sh
 [ "$1" != demo ] || exec bin/pontoon demo --once --addr 127.0.0.1:0
 exec grep -q "^$1:" "%s/Makefile"
 `
 
-// TestTheBlocksOfTheReadmeRun pastes every shell block of the README and of the first tutorial, in order, into one
-// shell that stops at the first failure. The folder holds what a clone holds of what they name, and port 5000 is replaced by
-// one that is free.
+// TestTheBlocksOfTheReadmeRun runs every shell block of the README and the first tutorial, in order, in one shell that
+// stops at the first failure. The working directory has the repository files that they mention, and port 5000 is replaced
+// with a free port.
 func TestTheBlocksOfTheReadmeRun(t *testing.T) {
 	t.Parallel()
 	addr := harness.FreeAddr(t)
@@ -67,12 +67,12 @@ func TestTheBlocksOfTheReadmeRun(t *testing.T) {
 	cmd := exec.CommandContext(ctx, "bash", "-euxo", "pipefail", "-c", script)
 	cmd.Dir = dir
 	cmd.Env = append(os.Environ(), "PATH="+tools+":"+filepath.Dir(harness.RequireProgram(t, "crane"))+":"+os.Getenv("PATH"))
-	// A group of its own: what the blocks leave running ends with the test.
+	// Use a process group, so that background processes end with the test.
 	cmd.SysProcAttr = &syscall.SysProcAttr{Setpgid: true, Pdeathsig: syscall.SIGKILL}
 	cmd.Cancel = func() error { return syscall.Kill(-cmd.Process.Pid, syscall.SIGTERM) }
 	cmd.WaitDelay = 10 * time.Second
 	out, err := cmd.CombinedOutput()
-	t.Cleanup(func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }) // nothing is left when all went well
+	t.Cleanup(func() { _ = syscall.Kill(-cmd.Process.Pid, syscall.SIGKILL) }) // normally no process is left
 	t.Logf("%s", out)
 	if err != nil {
 		t.Fatal(err)
@@ -82,7 +82,7 @@ func TestTheBlocksOfTheReadmeRun(t *testing.T) {
 	}
 }
 
-// shellScript joins the shell blocks of a page, with another address for that of the registry.
+// shellScript joins the shell blocks of a page and replaces the registry's address with addr.
 func shellScript(text, addr string) string {
 	var script strings.Builder
 	for _, block := range docpage.ShellBlock.FindAllStringSubmatch(text, -1) {
@@ -91,12 +91,13 @@ func shellScript(text, addr string) string {
 	return strings.ReplaceAll(script.String(), "127.0.0.1:5000", addr)
 }
 
-// TestTheShippedConfigIsAccepted checks deploy/config.yml as it is shipped.
+// TestTheShippedConfigIsAccepted verifies that deploy/config.yml is valid as shipped.
 func TestTheShippedConfigIsAccepted(t *testing.T) {
 	acceptConfig(t, harness.RepoPath("deploy/config.yml"))
 }
 
-// TestTheConfigsOnThePagesAreAccepted checks every yaml block, as a whole file: of rules if it has one of their sections.
+// TestTheConfigsOnThePagesAreAccepted validates every yaml block as a complete file: a rules file if it has a rules
+// section, and otherwise a configuration.
 func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 	t.Parallel()
 	found := 0
@@ -114,13 +115,13 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 			case strings.HasPrefix(block[1], "schedule:"), strings.Contains(block[1], "delete_replaced:"):
 				acceptRules(t, path, "retention", "set")
 			case strings.HasPrefix(block[1], "signers:"):
-				// It names a key: TestAPlantedDefectGoesFromPushToExemption applies it.
+				// It refers to a key file. TestAPlantedDefectGoesFromPushToExemption applies it.
 			case strings.HasPrefix(block[1], "gates:"):
 				acceptRules(t, path, "policy", "apply")
 			case accessSection.MatchString(block[1]):
 				acceptRules(t, path, "access", "apply")
 			case strings.HasPrefix(block[1], "rule_files:"), strings.HasPrefix(block[1], " "):
-				// Prometheus's file, or a part of a section: the test of that page puts it in its place.
+				// This is a Prometheus file or a fragment of a section. The page's own test checks it in context.
 			default:
 				if !strings.Contains(block[1], "version:") {
 					harness.ReplaceFile(t, path, "version: 0.1\n"+block[1])
@@ -136,7 +137,8 @@ func TestTheConfigsOnThePagesAreAccepted(t *testing.T) {
 
 var accessSection = regexp.MustCompile(`(?m)^(groups|rules|protect|robots):`)
 
-// acceptRules checks a file of rules: the command looks for its node only once the file is good.
+// acceptRules validates a rules file. The command tries the socket only after the file is accepted, so a socket error
+// means success.
 func acceptRules(t *testing.T, path, noun, verb string) {
 	t.Helper()
 	out, _ := exec.CommandContext(t.Context(), harness.Binary(t), noun, verb, path, "--dry-run", "--socket", path+".sock").CombinedOutput()
@@ -145,10 +147,10 @@ func acceptRules(t *testing.T, path, noun, verb string) {
 	}
 }
 
-// acceptConfig checks a file without what it names, and wants no notice.
+// acceptConfig checks the syntax of a configuration, but not the resources that it refers to, and fails on any notice.
 func acceptConfig(t *testing.T, path string) {
 	t.Helper()
-	binary := harness.Binary(t) // building it takes its own time
+	binary := harness.Binary(t) // the build must not count toward the timeout
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
 	out, err := exec.CommandContext(ctx, binary, "config", "check", "--syntax-only", path).CombinedOutput()

@@ -16,8 +16,8 @@ const runbookIndex = "README.md"
 
 func TestTheRunbookHelpsInAnEmergency(t *testing.T) { runbook.Emergencies().Run(t) }
 
-// TestThePagesOfTheRunbookHaveScenarios, one or two commands that exist, and a link in the index. Each symptom has a
-// scenario too.
+// TestThePagesOfTheRunbookHaveScenarios verifies that each runbook page has a test scenario, one or two valid commands,
+// and a link in the index, and that each troubleshooting symptom has a scenario.
 func TestThePagesOfTheRunbookHaveScenarios(t *testing.T) {
 	t.Parallel()
 	index, all := docpage.Read(t, filepath.Join(runbook.Dir, runbookIndex)), runbook.PlannedTasks()

@@ -44,8 +44,8 @@ func TestTheShippedBalancerConfigIsValid(t *testing.T) {
 	}
 }
 
-// TestThreeHostsStartWithTheShippedFiles starts configuration, unit and balancer of deploy/ on three hosts with the
-// addresses that they name: no key is changed, and a store that is not Amazon's is said by variables alone.
+// TestThreeHostsStartWithTheShippedFiles verifies that the configuration, systemd unit and balancer file in deploy/ work
+// unchanged on three hosts with the addresses that they name. Only environment variables select the non-AWS store.
 func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	t.Parallel()
 	if !testnet.Supported(t) {
@@ -53,7 +53,7 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 		return
 	}
 	logs, s := harness.LogDir(t), testnet.NewIsolated(t, testnet.Subnet)
-	// Beside each is a container bridge, with a network that is larger and the same everywhere.
+	// Each host also has a container bridge, whose network is larger and the same on all hosts.
 	hosts := []*testnet.Host{testnet.NewHost(t, s, logs, "host1"), testnet.NewHost(t, s, logs, "host2"), testnet.NewHost(t, s, logs, "host3", "ip")}
 	var metadata []func() int
 	for i, m := range hosts {
@@ -61,7 +61,7 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 		s.RunIn(m.Name, "ip", "addr", "add", "172.17.0.1/16", "dev", "docker0")
 		s.RunIn(m.Name, "ip", "link", "set", "docker0", "up")
 		s.SetAddr(m.Name, 11+i)
-		if m.Name != "host2" { // which has no way out
+		if m.Name != "host2" { // host2 has no default route
 			s.RunIn(m.Name, "ip", "route", "add", "default", "via", testnet.FrontAddr)
 			metadata = append(metadata, s.DropInChain("OUTPUT", m.Name, "-d", "169.254.169.254"))
 		}
@@ -73,7 +73,7 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	}
 	u := testnet.ReadUnit(t)
 	install(t, hosts, u, client.certificate, variables)
-	s.RunIn("host3", "ip", "addr", "flush", "dev", "eth0") // its interface is late at boot
+	s.RunIn("host3", "ip", "addr", "flush", "dev", "eth0") // simulate an interface that comes up late at boot
 	for _, m := range hosts {
 		m.StartUnit(u, variables)
 	}
@@ -95,7 +95,7 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	}
 
 	_, digest, _ := strings.Cut(client.crane("append", "-f", client.layer, "-t", testnet.Subnet+".11:5000/hello/world:v1"), "@")
-	for _, place := range []string{".12", ".13", ".10"} { // the last is the balancer's, as shipped
+	for _, place := range []string{".12", ".13", ".10"} { // .10 is the balancer's shipped address
 		image := filepath.Join(client.home, "image"+place)
 		client.crane("pull", "--format=oci", testnet.Subnet+place+":5000/hello/world:v1", image)
 		if index, err := os.ReadFile(filepath.Join(image, "index.json")); err != nil || digest == "" || !strings.Contains(string(index), strings.TrimSpace(digest)) {
@@ -109,7 +109,8 @@ func TestThreeHostsStartWithTheShippedFiles(t *testing.T) {
 	}
 }
 
-// install gives each host the shipped configuration, and beside it the files that pontoon setup writes on the first.
+// install copies the shipped configuration to each host, along with the files that pontoon setup generates on the first
+// host.
 func install(t *testing.T, hosts []*testnet.Host, u testnet.Unit, certificate map[string]string, variables []string) {
 	t.Helper()
 	config, err := os.ReadFile(harness.RepoPath("deploy/config.yml"))
@@ -127,7 +128,7 @@ func install(t *testing.T, hosts []*testnet.Host, u testnet.Unit, certificate ma
 		m.MustShell("cp -a " + hosts[0].Dir + "/etc/pontoon /etc/")
 	}
 	for _, m := range hosts {
-		m.MustShell(testnet.AddUserCommand) // after setup, which so has left the files to root
+		m.MustShell(testnet.AddUserCommand) // after setup, so the files still belong to root
 		if out, err := m.Shell(testnet.ServiceScript(u, variables)); err == nil || !strings.Contains(out, "/etc/pontoon/secret") || !strings.Contains(out, "is not readable by") {
 			t.Errorf("%s, with a secret that %s may not read, ended with %v and said %s", m.Name, u.User, err, out)
 		}
@@ -136,7 +137,7 @@ func install(t *testing.T, hosts []*testnet.Host, u testnet.Unit, certificate ma
 	}
 }
 
-// checkPeersKnown is nil once the host has all three where the join list names them.
+// checkPeersKnown returns nil once the host knows all three nodes at the addresses in the join list.
 func checkPeersKnown(m *testnet.Host) error {
 	content, err := os.ReadFile(filepath.Join(m.Dir, "lib/pontoon/peers.json"))
 	if err != nil {
@@ -164,7 +165,7 @@ type frontHost struct {
 	t           *testing.T
 	s           *testnet.Network
 	home, layer string
-	certificate map[string]string // tls.crt and tls.key, of an authority that the client trusts
+	certificate map[string]string // tls.crt and tls.key, trusted by the client
 }
 
 func newFrontHost(t *testing.T, s *testnet.Network, logs string) *frontHost {
