@@ -15,12 +15,12 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestARevokedSecretOpensNoOtherNode: many times a robot's secret or a personal token works on two nodes, is revoked on the
-// third, and fails on the two. Followers hear of a revocation before the command has ended, so in every second round one is
-// paused meanwhile, and wakes with the old state and the requests in its sockets.
+// TestARevokedSecretOpensNoOtherNode verifies that a robot secret or personal token that is revoked on one node is
+// immediately rejected by the other two. Followers normally apply a revocation before the command returns. Every second
+// round therefore pauses a follower, which resumes with its old state and with requests waiting in its sockets.
 //
-// On a busy machine a node may miss the leader for 3 s, and act as without a quorum: it answers 503, and by digest from its old
-// state, with a warning. Such a round does not count, and more than two fail the test.
+// On a busy machine a node may lose contact with the leader for 3 s and behave as if it had no quorum: it responds with
+// 503, or serves digests from its old state with a warning. Such a round is repeated, but more than two fail the test.
 func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoAccessLog: true}, "ann", "ben")
@@ -69,7 +69,7 @@ func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 		}
 		by.MustCLI(append(revoke, who.ID)...)
 		ask(true)
-		harness.Sleep(t.Context(), 5*time.Millisecond) // for the requests to be sent; one that is later is judged all the same
+		harness.Sleep(t.Context(), 5*time.Millisecond) // let the requests be sent; late ones are still checked
 		late.Proc.Resume()
 		requests.Wait()
 		if cutOff.Load() {
@@ -81,7 +81,7 @@ func TestARevokedSecretOpensNoOtherNode(t *testing.T) {
 	g.WaitConverged()
 }
 
-// usesOf are reads by tag and by digest, and writes.
+// usesOf returns reads by tag, reads by digest and writes for an image, with their expected statuses.
 func usesOf(s harness.TinyImage, revoked bool) []route {
 	routes := []route{
 		{method: "GET", path: s.TagPath(), status: 200},
@@ -98,7 +98,7 @@ func usesOf(s harness.TinyImage, revoked bool) []route {
 	return routes
 }
 
-// TestLoginsHoldAcrossNodes asks one cluster several things. The last takes its quorum.
+// TestLoginsHoldAcrossNodes runs several authentication checks on one cluster. The last one destroys its quorum.
 func TestLoginsHoldAcrossNodes(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{}, "ann", "ben", "stranger")
@@ -110,14 +110,16 @@ func TestLoginsHoldAcrossNodes(t *testing.T) {
 	checkLoginsWithoutQuorum(g, s)
 }
 
-// checkDifferentSalts: no two files have the same line, and each node's token works on all.
+// checkDifferentSalts verifies that each node's tokens work on all nodes, although their htpasswd files have different
+// salts.
 func checkDifferentSalts(g *harness.AuthCluster, s harness.TinyImage) {
 	for _, n := range g.Nodes {
 		harness.Must(g.T, g.CheckAllNodes(harness.NewClient(n.URL()).Bearer(g.T, harness.User("ann"), s.Repo), http.StatusOK, s.TagPath()))
 	}
 }
 
-// checkPasswordChange on one node, which nobody asks meanwhile: the tokens that were given for it end on all, and no others.
+// checkPasswordChange changes a password on one node that receives no requests meanwhile. The tokens issued for the old
+// password must stop working on all nodes, and other tokens must keep working.
 func checkPasswordChange(g *harness.AuthCluster, s harness.TinyImage) {
 	t, n, other := g.T, g.Nodes[0], harness.NewClient(g.Nodes[1].URL())
 	anns, bens := harness.NewClient(n.URL()).Bearer(t, harness.User("ann"), s.Repo), harness.NewClient(n.URL()).Bearer(t, harness.User("ben"), s.Repo)
@@ -135,8 +137,8 @@ func checkPasswordChange(g *harness.AuthCluster, s harness.TinyImage) {
 	harness.Must(t, g.CheckAllNodes(harness.NewClient(n.URL()).Bearer(t, changed, s.Repo), http.StatusOK, s.TagPath()))
 }
 
-// checkClientAddresses: a robot's list is asked about the address in the PROXY header. Without the header nobody comes in,
-// although the list names the balancer too.
+// checkClientAddresses verifies that a robot's allowlist is matched against the address in the PROXY header. Without the
+// header the robot is denied, even though the list includes the balancer's address.
 func checkClientAddresses(g *harness.AuthCluster, s harness.TinyImage) {
 	t := g.T
 	mute := harness.StartBalancer(t, harness.LogDir(t), g.Addrs(), false, " send-proxy-v2", " check-send-proxy")
@@ -167,8 +169,8 @@ func checkClientAddresses(g *harness.AuthCluster, s harness.TinyImage) {
 	}
 }
 
-// checkLoginsWithoutQuorum: the node that is left gives out tokens, also to users who never had one of it, and judges pulls
-// by digest by what it knew.
+// checkLoginsWithoutQuorum verifies that the last remaining node issues tokens, even to users who never logged in there,
+// and authorizes pulls by digest from its local state.
 func checkLoginsWithoutQuorum(g *harness.AuthCluster, s harness.TinyImage) {
 	t, n := g.T, g.Nodes[2]
 	r, ctx := harness.NewClient(n.URL()), t.Context()
@@ -214,8 +216,9 @@ func checkLoginsWithoutQuorum(g *harness.AuthCluster, s harness.TinyImage) {
 	harness.Must(t, r.WithAuth(revoked.BasicAuth()).Check(ctx, http.StatusUnauthorized, http.MethodGet, harness.TokenPath, "revoked"))
 }
 
-// TestPushOutlastsItsToken waits out the shortest token and its leeway. Uploads that were open then finish with it, on other
-// nodes. It does nothing else any more, and not that if its secret was revoked.
+// TestPushOutlastsItsToken verifies that an expired token can still finish the uploads that it opened, on any node. It
+// allows nothing else, and not even that once its secret is revoked. The test waits for the shortest token lifetime plus
+// the leeway.
 func TestPushOutlastsItsToken(t *testing.T) {
 	if !harness.Long {
 		t.Log("NOT RUN: it waits two minutes; make e2e asks for it")

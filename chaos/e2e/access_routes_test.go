@@ -35,26 +35,26 @@ rules:
 type identity struct {
 	what string
 	harness.Account
-	verbs   string // in harness.TeamRepo
-	outside bool   // comes from the unlisted address
-	barred  int    // the status of every request but OPTIONS; 0: the login counts
-	token   string // that it got while it could
+	verbs   string // allowed actions in harness.TeamRepo
+	outside bool   // connects from the unlisted address
+	barred  int    // the status of every request except OPTIONS; 0 if the login is valid
+	token   string // obtained before the identity was disabled
 }
 
 func (id identity) may(verb, repo string) bool {
 	return strings.Contains(map[string]string{harness.PublicRepo: "list pull", harness.TeamRepo: id.verbs}[repo], verb)
 }
 
-// route is one request, the verb that it needs, and its status where that is allowed.
+// route is a request, the action that it requires, and its status if it is allowed.
 type route struct {
 	method, path string
-	verb         string // or "login", or "token"
+	verb         string // an action, "login" or "token"
 	status       int
 	mediaType    string
 	body         []byte
 }
 
-// commonRoutes name no repository.
+// commonRoutes returns the routes that are not specific to a repository.
 func commonRoutes(who harness.Account) []route {
 	form := url.Values{"grant_type": {"password"}, "username": {who.Name}, "password": {who.Password}, "service": {"pontoon"}}
 	return []route{
@@ -67,7 +67,7 @@ func commonRoutes(who harness.Account) []route {
 	}
 }
 
-// routesOf an image and two open uploads, in an order in which all can succeed.
+// routesOf returns the routes for an image and two open uploads, in an order in which all can succeed.
 func routesOf(s harness.TinyImage, upload, spare string) []route {
 	const octets = "application/octet-stream"
 	tags, referrers := "/v2/"+s.Repo+"/tags/list", "/v2/"+s.Repo+"/referrers/"+harness.DigestOf(s.Manifest)
@@ -103,8 +103,9 @@ func routesOf(s harness.TinyImage, upload, spare string) []route {
 	}
 }
 
-// TestEveryRouteJudgesEveryIdentity, by Basic and by a token of the third node, on the leader and on a follower: status,
-// error code and challenge. A method that a route's Allow names and the table lacks fails it.
+// TestEveryRouteJudgesEveryIdentity checks the status, error code and challenge of every route for every identity. It
+// uses Basic authentication and a token from a third node, against the leader and a follower. It also fails if a route's
+// Allow header lists a method that the table lacks.
 func TestEveryRouteJudgesEveryIdentity(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoAccessLog: true}, "owner", "viewer", "developer", "maintainer", "admin", "auditor", "pinner", "stranger", "disabled")
@@ -134,7 +135,7 @@ func TestEveryRouteJudgesEveryIdentity(t *testing.T) {
 	g.WaitConverged()
 }
 
-// identities gives each its token on a node, and then disables some.
+// identities returns the identities to test. It obtains a token for each from n, and then disables some of them.
 func identities(t *testing.T, n *harness.Node) []identity {
 	t.Helper()
 	ci := n.RotateRobot("ci")
@@ -163,7 +164,7 @@ func identities(t *testing.T, n *harness.Node) []identity {
 	return append(all, identity{what: "a wrong login", Account: harness.Account{Name: "admin", Password: "guess"}, token: "Bearer guess", barred: http.StatusUnauthorized})
 }
 
-// visit is one identity with one scheme on one node.
+// visit tests one identity with one authentication scheme on one node.
 type visit struct {
 	t        *testing.T
 	name     string
@@ -172,7 +173,8 @@ type visit struct {
 	r, owner *harness.Client
 }
 
-// common asks what names no repository. The catalog has exactly what the caller may list.
+// common checks the routes without a repository. The catalog must contain exactly the repositories that the caller may
+// list.
 func (v visit) common(all []harness.TinyImage) {
 	form := v.id.Account
 	if v.bearer {
@@ -194,7 +196,8 @@ func (v visit) common(all []harness.TinyImage) {
 	}
 }
 
-// repository asks all routes of an image, mounts from the sources, and has the owner look that refusals changed nothing.
+// repository checks all routes of an image and mounts from the sources. It then verifies, as the owner, that denied
+// requests changed nothing.
 func (v visit) repository(s harness.TinyImage, sources []harness.TinyImage) {
 	ctx, pushes, deletes := v.t.Context(), v.id.may("push", s.Repo), v.id.may("delete", s.Repo)
 	opener := map[bool]*harness.Client{true: v.r, false: v.owner}[pushes]
@@ -204,7 +207,7 @@ func (v visit) repository(s harness.TinyImage, sources []harness.TinyImage) {
 	harness.Must(v.t, err)
 	routes := routesOf(s, upload, spare)
 	if pushes {
-		for _, from := range sources { // without the right to pull it an upload is opened, as if it were not there
+		for _, from := range sources { // without pull access, an upload is opened as if the blob did not exist
 			status := map[bool]int{true: http.StatusCreated, false: http.StatusAccepted}[v.id.may("pull", from.Repo)]
 			routes = append(routes, route{"POST", s.UploadsPath() + "?mount=" + harness.DigestOf(from.Blob) + "&from=" + from.Repo, "push", status, "", nil})
 		}
@@ -217,7 +220,7 @@ func (v visit) repository(s harness.TinyImage, sources []harness.TinyImage) {
 	}
 }
 
-// ask sends each request, and OPTIONS for each path.
+// ask sends each request, and an OPTIONS request for each path, and checks the responses.
 func (v visit) ask(repo string, routes []route) {
 	asked := map[string][]string{}
 	for _, r := range routes {
@@ -252,11 +255,11 @@ func (v visit) ask(repo string, routes []route) {
 func (v visit) status(repo string, r route) int {
 	anonymous := v.id.Name == ""
 	switch {
-	case r.verb == "token" && v.bearer: // a token buys none
+	case r.verb == "token" && v.bearer: // a token cannot be exchanged for another
 		return http.StatusUnauthorized
 	case v.id.barred != 0:
 		return v.id.barred
-	case anonymous && !v.bearer && (r.verb == "login" || r.verb == "list"): // after a 200 no client would send its login
+	case anonymous && !v.bearer && (r.verb == "login" || r.verb == "list"): // after a 200, clients would not send credentials
 		return http.StatusUnauthorized
 	case r.verb == "token", r.verb == "login", v.id.may(r.verb, repo):
 		return r.status
@@ -287,7 +290,7 @@ func (v visit) challenge(repo string, r route) string {
 	return challenge
 }
 
-// createPersonalToken makes a personal token.
+// createPersonalToken creates a personal token for a user.
 func createPersonalToken(n *harness.Node, user, role, repositories string) harness.Account {
 	n.T.Helper()
 	return n.IssueCredential(user, "token", "create", "--user", user, "--role", role, "--repositories", repositories)

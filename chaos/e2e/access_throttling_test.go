@@ -9,7 +9,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem repeats each request until it is braked, since turns come back with time.
+// TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem verifies that throttling applies to the registry, token and admin
+// endpoints and shows in the metrics. Each request is repeated until it is throttled, because the limits refill over
+// time.
 func TestBrakesAnswerAtEveryDoorAndMetricsTellOfThem(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{

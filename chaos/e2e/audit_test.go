@@ -19,15 +19,16 @@ import (
 
 const auditedRepo = "chaos/audited"
 
-// auditedCluster is three nodes with backups, of which the first sends to syslog.
+// auditedCluster is three nodes with backups. The first node sends its audit log to syslog.
 type auditedCluster struct {
 	*harness.Cluster
 	bucket *harness.Bucket
 	asks   *audittrail.Recorder
-	pulled map[string]string // tag → the id of the node that it was pulled from
+	pulled map[string]string // by tag: the ID of the node that served the pull
 }
 
-// TestTheAuditTrailOutlivesNodes asks who pushed and pulled, while nodes stop, are wiped and leave, and the last is recovered.
+// TestTheAuditTrailOutlivesNodes verifies that pushes and pulls stay searchable while nodes stop, are wiped and leave,
+// and after the cluster is recovered from the last node.
 func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 	t.Parallel()
 	c, syslog := &auditedCluster{bucket: harness.NewBucket(t), asks: audittrail.NewRecorder(), pulled: map[string]string{}}, newRsyslog(t)
@@ -57,7 +58,7 @@ func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 
 	c.Wipe(wiped)
 	c.Restart(wiped)
-	c.Join() // so that one may leave
+	c.Join() // so that another node can leave
 	c.WaitHealthy(harness.SettleTimeout)
 	c.Leave(leaves)
 	c.finds(wiped, nil)
@@ -85,7 +86,7 @@ func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 	}
 }
 
-// use pushes a tag to a node and pulls it from there.
+// use pushes a tag to a node and pulls it from the same node.
 func (c *auditedCluster) use(n *harness.Node, tag string) {
 	c.T.Helper()
 	r := c.asks.Client(n.URL())
@@ -117,7 +118,7 @@ func hasPull(lines []audittrail.Line, tag, node string) error {
 	return nil
 }
 
-// hasPushes holds the changes of the repository among some lines against a node's files, which must have all pushes.
+// hasPushes compares the repository's changes in lines with a node's audit files, which must contain every push.
 func (c *auditedCluster) hasPushes(lines []audittrail.Line, n *harness.Node) error {
 	filed, err := audittrail.ReadChanges(c.Cluster, n, c.bucket)
 	if err != nil {
@@ -137,7 +138,8 @@ func (c *auditedCluster) hasPushes(lines []audittrail.Line, n *harness.Node) err
 	return nil
 }
 
-// finds demands of a search on a node each push and each pull once, and that it names the node that is stopped, if one is.
+// finds verifies that a search on a node returns each push and pull once. If a node is stopped, the search must report it
+// by name.
 func (c *auditedCluster) finds(on, stopped *harness.Node) {
 	c.T.Helper()
 	harness.Eventually(c.T, harness.SettleTimeout, "a search on "+on.Name+" to find all", func() error {
@@ -156,7 +158,7 @@ func (c *auditedCluster) finds(on, stopped *harness.Node) {
 	})
 }
 
-// syslogMissesNothing uses a node while its syslog server is down.
+// syslogMissesNothing verifies that records created while the syslog server is down are delivered later.
 func (c *auditedCluster) syslogMissesNothing(n *harness.Node, s *rsyslog) {
 	c.T.Helper()
 	arrives := func(tag string) {
@@ -170,7 +172,7 @@ func (c *auditedCluster) syslogMissesNothing(n *harness.Node, s *rsyslog) {
 	from, r := n.LogSize(), c.asks.Client(n.URL())
 	defer r.HTTP.CloseIdleConnections()
 	s.proc.Kill()
-	// What is under way when a connection breaks may be lost, so other records go first.
+	// Records in flight when a connection breaks may be lost, so send unrelated records first.
 	harness.Eventually(c.T, harness.SettleTimeout, n.Name+" to miss rsyslogd", func() error {
 		return errors.Join(r.PushBlob(c.T.Context(), "chaos/other", harness.EmptyConfig), n.WaitForLog(c.T.Context(), from, "send to syslog", time.Second))
 	})
@@ -179,7 +181,7 @@ func (c *auditedCluster) syslogMissesNothing(n *harness.Node, s *rsyslog) {
 	arrives("meanwhile")
 }
 
-// rsyslog is an rsyslogd that writes what comes by TCP with our facility and name to audit.jsonl.
+// rsyslog is an rsyslogd that writes the TCP messages with Pontoon's facility and name to audit.jsonl.
 type rsyslog struct {
 	t         testing.TB
 	dir, addr string
@@ -189,7 +191,7 @@ type rsyslog struct {
 func newRsyslog(t testing.TB) *rsyslog {
 	t.Helper()
 	s := &rsyslog{t: t, dir: harness.LogDir(t), addr: harness.FreeAddr(t)}
-	host, port, _ := net.SplitHostPort(s.addr) // it has both
+	host, port, _ := net.SplitHostPort(s.addr) // the address is always valid
 	config := fmt.Appendf(nil, `global(net.enableDNS="off")
 module(load="imtcp")
 input(type="imtcp" address=%q port=%q)

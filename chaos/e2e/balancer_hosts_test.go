@@ -15,7 +15,7 @@ import (
 
 const (
 	frontName = testnet.FrontAddr + ":8443"
-	// The client has two addresses. Lists name the first one, and the balancer's.
+	// The client has two addresses. Allowlists contain the first one and the balancer's address.
 	listedAddr   = testnet.Subnet + ".20"
 	unlistedAddr = testnet.Subnet + ".21"
 )
@@ -73,7 +73,7 @@ func newBalancedHosts(t *testing.T, kind string) *balancedHosts {
 	return f
 }
 
-// overSSH runs a pipe whose first half is on the first host, and whose second is on others.
+// overSSH simulates a pipeline through ssh: its first half runs on the first host, and its second half on each target.
 func (f *balancedHosts) overSSH(command string, to ...*testnet.Host) {
 	here, there, _ := strings.Cut(command, " | ssh root@HOST ")
 	pipe := filepath.Join(f.t.TempDir(), "pipe")
@@ -83,7 +83,8 @@ func (f *balancedHosts) overSSH(command string, to ...*testnet.Host) {
 	}
 }
 
-// startBalancer leaves nginx no room for a copy of a layer. Its workers end with their namespace.
+// startBalancer starts HAProxy or nginx. nginx gets too little space to buffer a layer, and its workers end with their
+// PID namespace.
 func (f *balancedHosts) startBalancer(kind string) {
 	script := "exec " + harness.RequireProgram(f.t, "haproxy") + " -db -f /etc/haproxy/haproxy.cfg"
 	if kind != "haproxy" {
@@ -100,7 +101,7 @@ func (f *balancedHosts) startBalancer(kind string) {
 	})
 }
 
-// logOf is all that a host's node has logged.
+// logOf returns the whole log of a host's node.
 func (f *balancedHosts) logOf(m *testnet.Host) string {
 	log, err := os.ReadFile(m.Proc.Log.Name())
 	if err != nil {

@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/testnet"
 )
 
-// TestPushesPassEachBalancer starts HAProxy and nginx with the files that pontoon setup writes, unchanged.
+// TestPushesPassEachBalancer verifies that HAProxy and nginx work with the unmodified files that pontoon setup writes.
 func TestPushesPassEachBalancer(t *testing.T) {
 	t.Parallel()
 	if !testnet.Supported(t) {
@@ -43,7 +43,7 @@ func TestPushesPassEachBalancer(t *testing.T) {
 	}
 }
 
-// copy is skopeo's, which checks the digest of each layer.
+// copy copies an image with skopeo, which verifies each layer's digest.
 func (f *balancedHosts) copy(from, to string) {
 	ctx, cancel := context.WithTimeout(f.t.Context(), 10*time.Minute)
 	defer cancel()
@@ -53,13 +53,13 @@ func (f *balancedHosts) copy(from, to string) {
 	}
 }
 
-// status asks the balancer with curl.
+// status sends a request to the balancer with curl and returns the status code.
 func (f *balancedHosts) status(from *testnet.Host, path, options string) string {
 	return from.MustShell(fmt.Sprintf("curl -sS -o /dev/null -w '%%{http_code}' --cacert %s/etc/docker/certs.d/%s/ca.crt %s https://%[2]s%[4]s",
 		f.client.Dir, frontName, options, path))
 }
 
-// logsNameTheClient also demands that each node gets requests, and that skopeo has fetched a token.
+// logsNameTheClient verifies that every node logs requests with the client's address, and that skopeo fetched a token.
 func (f *balancedHosts) logsNameTheClient() {
 	all := ""
 	for _, m := range f.hosts {
@@ -76,7 +76,7 @@ func (f *balancedHosts) logsNameTheClient() {
 	}
 }
 
-// listsJudgeTheClient tries a robot's addresses and admin.allow.
+// listsJudgeTheClient verifies that a robot's allowlist and admin.allow are matched against the real client address.
 func (f *balancedHosts) listsJudgeTheClient(proxy bool) {
 	secret := strings.TrimSpace(f.hosts[0].MustShell("pontoon robot create ci --role viewer --repositories '**' --from " +
 		listedAddr + " --from " + testnet.FrontAddr + " 2>/dev/null"))
@@ -98,11 +98,12 @@ func (f *balancedHosts) listsJudgeTheClient(proxy bool) {
 	}
 }
 
-// commandsNameTheClient reads Raft's log, whose envelopes give events their address: after a push, and an operator's change.
+// commandsNameTheClient verifies that the Raft commands of a push and an admin change carry the client's address, which
+// events report.
 func (f *balancedHosts) commandsNameTheClient() {
 	f.client.MustShell("DOCKER_CONFIG=/var/lib pontoon --registry " + frontName + " robot disable ci")
 	for _, m := range f.hosts {
-		// Field 2 of an envelope, its length, and the address.
+		// Match field 2 of a command's envelope, its length and the address.
 		named := m.MustShell(`LC_ALL=C grep -hzaoP '(?s)\x12.\K192\.0\.2\.[12]0' /var/lib/pontoon/raft/log.* | tr '\0' '\n' | sort -u`)
 		if strings.TrimSpace(named) != listedAddr {
 			f.t.Errorf("the commands on %s came from %q, want %s", m.Name, named, listedAddr)
@@ -110,7 +111,7 @@ func (f *balancedHosts) commandsNameTheClient() {
 	}
 }
 
-// aNodeStopsUnnoticed writes while one drains, and when it is gone.
+// aNodeStopsUnnoticed verifies that writes succeed while a node drains and after it has exited.
 func (f *balancedHosts) aNodeStopsUnnoticed() {
 	node := f.hosts[2].Proc
 	node.AllowExit()

@@ -8,7 +8,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheConsoleFollowsAClusterDownAndUp loses the leader and then the quorum, while somebody is logged in.
+// TestTheConsoleFollowsAClusterDownAndUp verifies that the console shows a logged-in user the loss of the leader, the
+// loss of the quorum, and the recovery.
 func TestTheConsoleFollowsAClusterDownAndUp(t *testing.T) {
 	t.Parallel()
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, ExtraYAML: "console: {enabled: true}\n"}, "ann")

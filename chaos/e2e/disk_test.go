@@ -18,13 +18,13 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// waitNotReady waits until the node's readiness, in detail, contains the text.
+// waitNotReady waits until the node is not ready and its readiness details contain text.
 func waitNotReady(n *harness.Node, within time.Duration, text string) {
 	n.T.Helper()
 	harness.Eventually(n.T, within, n.Name+" to say "+text, func() error { return n.CheckNotReady(text) })
 }
 
-// statusOutput is what the operator sees on that host, whatever the exit code.
+// statusOutput returns the output and exit status of pontoon status on the node.
 func statusOutput(n *harness.Node) string {
 	ctx, cancel := context.WithTimeout(context.Background(), 20*time.Second)
 	defer cancel()
@@ -32,8 +32,8 @@ func statusOutput(n *harness.Node) string {
 	return fmt.Sprintf("%s (%v)", out, err)
 }
 
-// startPushers pushes and resolves through the balancer, a connection for each request, never retrying, until stop, which
-// answers how many pushes there were.
+// startPushers pushes and resolves tags through the balancer, with a new connection for each request and no retries.
+// Calling stop ends the load and returns the number of pushes.
 func startPushers(d *harness.Cluster, repo string, clients int) (stop func() int64) {
 	d.T.Helper()
 	config := []byte("{}")
@@ -53,7 +53,7 @@ func startPushers(d *harness.Cluster, repo string, clients int) (stop func() int
 				began := time.Now()
 				if err := r.PutManifest(context.Background(), repo, tag, harness.MediaManifest, body); err != nil {
 					if harness.Stalls.ExcusesError(d.T, began, err) {
-						harness.Sleep(context.Background(), 30*time.Millisecond) // or it burns the time of those who elect
+						harness.Sleep(context.Background(), 30*time.Millisecond) // leave CPU time for the election
 						continue
 					}
 					d.T.Errorf("push of %s: %v", tag, err)
@@ -73,8 +73,9 @@ func startPushers(d *harness.Cluster, repo string, clients int) (stop func() int
 	})
 }
 
-// TestAFullDiskTakesItsNodeOutAndNothingElse fills the disk under one node slowly, then all at once, with the node killed and
-// started on it, and frees it. The disk is a real file system of 192 MiB. It runs wherever root may mount one.
+// TestAFullDiskTakesItsNodeOutAndNothingElse verifies that a full disk affects only its own node, and that the node
+// recovers when space is freed. It fills a real 192 MiB file system gradually, across a restart, and all at once. It
+// requires permission to mount.
 func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	t.Parallel()
 	if !harness.CanMount(t) {
@@ -95,7 +96,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 		t.Fatalf("the ballast is no file of 16 MiB of blocks: %v", err)
 	}
 
-	// Low: whoever leads, it is not the victim for long; the balancer turns away; no request fails.
+	// Low on space: the node gives up leadership, the balancer stops using it, and no request fails.
 	stop := startPushers(d, "chaos/disk", 4)
 	leader := d.Leader(10 * time.Second)
 	t.Logf("the node with the small disk leads: %v", leader == victim)
@@ -107,8 +108,8 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 		}
 		return nil
 	})
-	d.DynamicBalancer.WaitDown(victim.Slot) // so that no request goes to it that it must refuse
-	// Full: it leaves Raft before a write can fail.
+	d.DynamicBalancer.WaitDown(victim.Slot) // so that it gets no request that it would have to reject
+	// Full: the node withdraws from Raft before a write can fail.
 	harness.MustFillDisk(t, small, 6*harness.MiB)
 	harness.Eventually(t, 10*time.Second, "the victim to keep out of Raft", func() error {
 		if level, err := victim.Metric("pontoon_disk_level"); err != nil || level != 2 {
@@ -123,7 +124,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 		t.Logf("%d pushes while the disk filled, none failed", n)
 	}
 
-	// Started on a full disk: the ballast is given back, and every door says what is wrong.
+	// Started on a full disk: the node frees its ballast file, and every endpoint reports the problem.
 	victim.Proc.Kill()
 	harness.MustFillDisk(t, small, 0)
 	victim.Start()
@@ -146,7 +147,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	harness.Sleep(t.Context(), time.Second)
 	stop()
 
-	// Space again: it goes on by itself, in the same process, and takes its ballast back.
+	// Space is freed: the same process resumes and recreates its ballast file.
 	pid := victim.Proc.Cmd.Process.Pid
 	harness.MustUnfillDisk(t, small)
 	victim.WaitReady()
@@ -159,7 +160,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 	})
 	d.WaitConverged()
 
-	// All at once, with writes under way: the node may end by itself, and is started by its supervisor, here us.
+	// Filled at once during writes: the node may exit, and the test then restarts it as a supervisor would.
 	victim.Proc.AllowExit()
 	harness.MustFillDisk(t, small, 0)
 	stop = startPushers((&harness.Cluster{T: t, Nodes: d.Nodes[1:], BalancerAddr: d.Nodes[1].Addr}), "chaos/disk", 2)
@@ -175,7 +176,7 @@ func TestAFullDiskTakesItsNodeOutAndNothingElse(t *testing.T) {
 		}
 		_, err := harness.HTTPGet("http://"+victim.DebugAddr+"/readyz", 2*time.Second)
 		if err == nil || !strings.Contains(err.Error(), "disk full: "+small+" has ") {
-			harness.MustFillDisk(t, small, 0) // tmpfs takes a whole filling back if the node wrote meanwhile
+			harness.MustFillDisk(t, small, 0) // tmpfs undoes the whole allocation if the node wrote meanwhile
 			return fmt.Errorf("it says %w", err)
 		}
 		return nil

@@ -72,7 +72,7 @@ func newDoctorCluster(t *testing.T) *doctorCluster {
 
 func (w *doctorCluster) dataOf(n *harness.Node) string { return filepath.Join(w.DataDir, n.Name) }
 
-// allowAllBut gives the nodes the policy of the page about storage, less one action.
+// allowAllBut applies the bucket policy from the storage documentation, without one action.
 func (w *doctorCluster) allowAllBut(action string) {
 	w.T.Helper()
 	page, err := os.ReadFile(harness.RepoPath("deploy/docs/admin/storage.md"))
@@ -87,7 +87,7 @@ func (w *doctorCluster) allowAllBut(action string) {
 	}
 }
 
-// certify gives a node a certificate of 90 days, of which so much is left.
+// certify gives a node a 90-day certificate with the given remaining lifetime.
 func (w *doctorCluster) certify(n *harness.Node, left time.Duration) {
 	w.T.Helper()
 	ends := time.Now().Add(left)
@@ -102,7 +102,7 @@ func (w *doctorCluster) certify(n *harness.Node, left time.Duration) {
 	}
 }
 
-// leftovers are what doctor has written and not removed.
+// leftovers returns the files, objects and uploads that doctor created and did not remove.
 func (w *doctorCluster) leftovers() []string {
 	w.T.Helper()
 	left, _ := filepath.Glob(filepath.Join(w.DataDir, "*", ".doctor*"))

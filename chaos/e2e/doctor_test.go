@@ -14,7 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/testnet"
 )
 
-// TestDoctorFindsEachAilmentAndNothingElse. Each step also shows that the one before it is not reported any more.
+// TestDoctorFindsEachAilmentAndNothingElse verifies that doctor reports each injected problem and no other. Each step
+// also shows that the previous problem is no longer reported.
 func TestDoctorFindsEachAilmentAndNothingElse(t *testing.T) {
 	t.Parallel()
 	w := newDoctorCluster(t)
@@ -36,7 +37,7 @@ func (w *doctorCluster) skew() {
 	}
 	set(-20 * time.Second)
 	w.Nodes[0].ExpectDiagnosis("warning clock node2 is 20s behind the clock of node", "warning clock node2 is .* behind the clock of the store")
-	set(5 * time.Minute) // asked itself, it is still the one that is named
+	set(5 * time.Minute) // the skewed node is named even when doctor runs on it
 	w.Nodes[1].ExpectDiagnosis("problem clock node2 is 5m0s ahead of the clock of node", "problem clock node2 is .* ahead of the clock of the store")
 	set(0)
 }
@@ -106,7 +107,7 @@ func (w *doctorCluster) stoppedNodes() {
 	w.certify(n, 80*24*time.Hour)
 	squatter.Close()
 
-	if os.Chown(w.dataOf(n), 65532, 65532) == nil { // the test's folders and files are closed to that user
+	if os.Chown(w.dataOf(n), 65532, 65532) == nil { // that user cannot access the test's files
 		n.ExpectDiagnosis(stopped, "warning config node3 .*is not readable by", "problem fsync node3 .*permission denied")
 		if err := os.Chown(w.dataOf(n), 0, 0); err != nil {
 			w.T.Fatal(err)
@@ -129,7 +130,8 @@ func (w *doctorCluster) stoppedNodes() {
 	n.ExpectDiagnosis(lost, "problem node node3 not ready")
 }
 
-// TestDoctorBlamesNoPortForEmptiedNodes, whose old ids gossip still lists at their addresses.
+// TestDoctorBlamesNoPortForEmptiedNodes verifies that doctor reports no closed port for wiped nodes, whose old IDs gossip
+// still lists at the same addresses.
 func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{})
@@ -157,7 +159,8 @@ func TestDoctorBlamesNoPortForEmptiedNodes(t *testing.T) {
 	}
 }
 
-// TestDoctorFindsAClosedPort, also one that is closed only to new connections, with which a cluster runs until its next restart.
+// TestDoctorFindsAClosedPort verifies that doctor detects blocked ports. This includes ports that block only new
+// connections, which a cluster does not notice until its next restart.
 func TestDoctorFindsAClosedPort(t *testing.T) {
 	t.Parallel()
 	if !testnet.Supported(t) {

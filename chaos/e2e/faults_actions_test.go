@@ -18,7 +18,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestANodeBreaksAsItIsTold tries every action and every switch of a node that breaks on command.
+// TestANodeBreaksAsItIsTold verifies every action and setting of the fault injection API.
 func TestANodeBreaksAsItIsTold(t *testing.T) {
 	t.Parallel()
 	a := newFaultNode(t, "backup:\n  enabled: false\n")
@@ -48,7 +48,7 @@ func TestANodeBreaksAsItIsTold(t *testing.T) {
 	}
 }
 
-// status pushes a blob and answers the status of the request that ends it.
+// status pushes a blob and returns the status of the final request.
 func (a *faultNode) status(ctx context.Context, content []byte) (int, error) {
 	r := a.registry()
 	location, err := r.OpenUpload(ctx, faultRepo)
@@ -59,7 +59,7 @@ func (a *faultNode) status(ctx context.Context, content []byte) (int, error) {
 	return answer.Status, err
 }
 
-// arm gives the node a rule, or ends the test.
+// arm installs a fault rule on the node, or fails the test.
 func (a *faultNode) arm(t *testing.T, r harness.FaultRule) *harness.ArmedRule {
 	t.Helper()
 	made, err := a.p.Arm(t.Context(), r)
@@ -144,7 +144,7 @@ func (a *faultNode) refuses(t *testing.T) {
 	}
 }
 
-// signedAt is the date in a URL that the node signed for the store.
+// signedAt returns the timestamp of a URL that the node presigned.
 func (a *faultNode) signedAt(ctx context.Context, digest string) (time.Time, error) {
 	r := a.registry()
 	r.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
@@ -161,8 +161,8 @@ func (a *faultNode) signedAt(ctx context.Context, digest string) (time.Time, err
 
 var cycleEnded = regexp.MustCompile(`"ended":\s*"([^"]+)"`)
 
-// clock sets the clock days ahead, which is longer than anything is kept that nobody needs: entries, and what is signed for
-// the store, are of that time, requests to the store pass, and nothing is over because of it.
+// clock moves the node's clock five days ahead, beyond every retention period for unreferenced data. Log entries and
+// presigned URLs must use the new time, store requests must still succeed, and nothing may expire because of the jump.
 func (a *faultNode) clock(t *testing.T) {
 	const ahead = 5 * 24 * time.Hour
 	content := a.content(100)
@@ -196,7 +196,7 @@ func (a *faultNode) clock(t *testing.T) {
 		at, err := time.Parse(time.RFC3339Nano, found[1])
 		isAhead("an entry", at, err)
 	}
-	if _, err := a.n.CLI("gc", "run", "--wait"); err != nil { // what the first had condemned, the second would delete
+	if _, err := a.n.CLI("gc", "run", "--wait"); err != nil { // a second cycle would delete what the first marked
 		t.Error(err)
 	}
 	body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/points", Config: new(harness.Describe(harness.MediaConfig, content))}.Encode()
@@ -211,7 +211,7 @@ func (a *faultNode) clock(t *testing.T) {
 	}
 }
 
-// unready waits until the node says that it is not ready, for a reason.
+// unready waits until the node reports that it is not ready for the given reason.
 func (a *faultNode) unready(t *testing.T, why string) {
 	t.Helper()
 	harness.Eventually(t, 30*time.Second, a.n.Name+" to be unready", func() error {
@@ -244,13 +244,13 @@ func (a *faultNode) slowDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		began := time.Now()
-		if err := a.push(t.Context()); err != nil || time.Since(began) < 2*d { // two commands, one after the other
+		if err := a.push(t.Context()); err != nil || time.Since(began) < 2*d { // a push is two sequential commands
 			t.Errorf("%s: it took %v: %v", name, time.Since(began), err)
 		}
 	}
 }
 
-// ends waits for the end of the node with a code, and starts it again.
+// ends waits for the node to exit with the given code, and restarts it.
 func (a *faultNode) ends(t *testing.T, code int) {
 	t.Helper()
 	var exit *exec.ExitError
@@ -267,17 +267,18 @@ func (a *faultNode) hangingDisk(t *testing.T) {
 		t.Fatal(err)
 	}
 	var push sync.WaitGroup
-	push.Go(func() { _, _ = a.status(context.Background(), []byte("hangs")) }) // it is cut when the process ends
+	push.Go(func() { _, _ = a.status(context.Background(), []byte("hangs")) }) // fails when the process exits
 	a.ends(t, 70)
 	push.Wait()
 }
 
-// hangsAtItsEnd lets the log fail, which ends a node, while the state waits for its disk: the doors close all the same.
+// hangsAtItsEnd makes the Raft log fail, which shuts the node down, while the state machine is blocked. The listeners
+// must still close.
 func (a *faultNode) hangsAtItsEnd(t *testing.T) {
 	a.n.Proc.AllowExit()
 	held := a.arm(t, harness.FaultRule{Point: "state.apply.before", Action: "pause", Times: 1})
 	var pushes sync.WaitGroup
-	push := func() { _, _ = a.status(context.Background(), []byte("hangs")) } // it is cut when the node stops
+	push := func() { _, _ = a.status(context.Background(), []byte("hangs")) } // fails when the node stops
 	pushes.Go(push)
 	if err := held.WaitTriggered(t.Context(), 10*time.Second); err != nil {
 		t.Fatal(err)
@@ -317,7 +318,7 @@ func (a *faultNode) exits(t *testing.T) {
 	}
 }
 
-// opensATerm starts the node with a rule that is there from the first moment on.
+// opensATerm verifies, with a rule that is active from startup, that a node is not ready until its term is opened.
 func (a *faultNode) opensATerm(t *testing.T) {
 	if err := a.n.Proc.Terminate(30 * time.Second); err != nil {
 		t.Fatal(err)

@@ -15,7 +15,7 @@ import (
 
 // faultCluster is three nodes with fault injection.
 type faultCluster struct {
-	*faultNode // addresses whichever node is n
+	*faultNode // targets the node selected by at
 	ps         map[*harness.Node]*harness.FaultAPI
 	needed     map[string]int64 // blobs that manifests need
 }
@@ -28,10 +28,10 @@ func newFaultyCluster(t testing.TB, extra string) *faultCluster {
 	return b
 }
 
-// at makes a node the one that is talked to.
+// at selects the node that requests are sent to.
 func (b *faultCluster) at(n *harness.Node) { b.n, b.p = n, b.ps[n] }
 
-// doomed arms an exit at a node.
+// doomed makes a node exit when it reaches a fault point.
 func (b *faultCluster) doomed(t *testing.T, n *harness.Node, point, match string) {
 	t.Helper()
 	n.Proc.AllowExit()
@@ -40,7 +40,8 @@ func (b *faultCluster) doomed(t *testing.T, n *harness.Node, point, match string
 	}
 }
 
-// TestProcessesEndAtTheSeams ends processes, and holds requests, where the protocols have their seams.
+// TestProcessesEndAtTheSeams crashes nodes and pauses requests between the critical steps of the protocols, and verifies
+// that the cluster recovers.
 func TestProcessesEndAtTheSeams(t *testing.T) {
 	t.Parallel()
 	b := newFaultyCluster(t, "gc:\n  unsafeshort: true\n  grace: 4s\n  delay: 1s\n  uploads: 4s\n  orphans: 2s\n  schedule: never\nbackup:\n  enabled: false\n")
@@ -67,9 +68,9 @@ func TestProcessesEndAtTheSeams(t *testing.T) {
 	b.d.WaitConverged()
 }
 
-// heldPush holds pushes at each place between the store's last word and the ledger's, for longer than all that garbage
-// collection waits for, while cycles run. Each ends in success, and the layer is there, or it fails and a push anew succeeds
-// (META-4, GC-8).
+// heldPush pauses pushes at each step between the end of the upload to the store and the metadata commit. They stay
+// paused for longer than all garbage collection delays, while cycles run. Each push must either succeed with its layer
+// intact, or fail so that a retry succeeds (META-4, GC-8).
 func (b *faultCluster) heldPush(t *testing.T) {
 	_, others := b.d.Roles()
 	b.at(others[0])
@@ -78,7 +79,7 @@ func (b *faultCluster) heldPush(t *testing.T) {
 		pushes = append(pushes, b.hold(t, point))
 	}
 	for began, cycles := time.Now(), 0; time.Since(began) < 6*time.Second || cycles < 3; cycles++ {
-		if err := harness.NewClient(others[1].URL()).PushBlob(t.Context(), faultRepo, b.content(1000)); err != nil { // something to do
+		if err := harness.NewClient(others[1].URL()).PushBlob(t.Context(), faultRepo, b.content(1000)); err != nil { // create garbage
 			t.Fatal(err)
 		}
 		if _, err := others[1].CLI("gc", "run", "--wait"); err != nil {
@@ -95,12 +96,12 @@ func (b *faultCluster) heldPush(t *testing.T) {
 	}
 }
 
-// heldPush is a push that waits at a point.
+// heldPush is a push that is paused at a fault point.
 type heldPush struct {
 	point   string
 	content []byte
 	rule    *harness.ArmedRule
-	status  chan int // -1: no answer
+	status  chan int // -1 if there was no response
 }
 
 func (b *faultCluster) hold(t *testing.T, point string) *heldPush {
@@ -124,7 +125,8 @@ func (b *faultCluster) hold(t *testing.T, point string) *heldPush {
 	return p
 }
 
-// keeps judges a push by its answer: what was acknowledged is kept by a manifest from then on, and what was not can be pushed.
+// keeps checks the result of a paused push. An acknowledged blob must survive once a manifest references it, and a failed
+// push must succeed when retried.
 func (b *faultCluster) keeps(t *testing.T, p *heldPush, status int) {
 	r := b.registry()
 	if status != http.StatusCreated {
@@ -137,7 +139,7 @@ func (b *faultCluster) keeps(t *testing.T, p *heldPush, status int) {
 	}
 	body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/points", Config: new(harness.Describe(harness.MediaConfig, p.content))}.Encode()
 	err := r.PutManifest(t.Context(), faultRepo, "kept", harness.MediaManifest, body)
-	if err != nil && p.point == "ledger.propose.after" { // its grace was over before it was told: that may be said, and a push mends it
+	if err != nil && p.point == "ledger.propose.after" { // the grace period ended before the response; pushing again fixes that
 		if err = r.PushBlob(t.Context(), faultRepo, p.content); err == nil {
 			err = r.PutManifest(t.Context(), faultRepo, "kept", harness.MediaManifest, body)
 		}
@@ -157,8 +159,8 @@ func (b *faultCluster) keeps(t *testing.T, p *heldPush, status int) {
 	}
 }
 
-// lostLeader ends the leader with an entry of a conditional write by another node in its hands. That node finds out, and
-// the write has one effect: a second one would be refused, since the tag is there by then.
+// lostLeader crashes the leader while it processes a conditional write forwarded by another node. The write must succeed
+// exactly once: a duplicate would be rejected, because the tag would already exist.
 func (b *faultCluster) lostLeader(t *testing.T, point string) {
 	leader, others := b.d.Roles()
 	b.at(others[0])
@@ -184,8 +186,8 @@ func (b *faultCluster) lostLeader(t *testing.T, point string) {
 	b.d.Revive(leader)
 }
 
-// lostCollector ends the leader with keys that are deleted and not forgotten. The next one goes on, and the bucket ends with
-// just what is needed.
+// lostCollector crashes the leader after it has deleted objects but before it has recorded that. The next leader must
+// continue, and leave exactly the referenced blobs in the bucket.
 func (b *faultCluster) lostCollector(t *testing.T) {
 	points := []harness.FaultRule{{Point: "gc.delete.after"}, {Point: "gc.delete.before"}, {Point: "ledger.propose.before", Match: "ForgetKeys"}, {Point: "ledger.propose.after", Match: "ForgetKeys"}}
 	if !harness.Long {
@@ -201,7 +203,7 @@ func (b *faultCluster) lostCollector(t *testing.T) {
 			if cycles == 20 {
 				t.Fatalf("%s: nobody came by in %d cycles", point.Point, cycles)
 			}
-			_ = b.garbage(t.Context()) // the leader may end meanwhile
+			_ = b.garbage(t.Context()) // the leader may exit meanwhile
 		}
 		if err := <-ended; err != nil {
 			t.Error(err)
@@ -219,7 +221,7 @@ func (b *faultCluster) lostCollector(t *testing.T) {
 	}
 }
 
-// reroutes sends what one node says to another through a line of the test's, and back.
+// reroutes redirects one node's connections to a peer through a test proxy, and then restores the direct route.
 func (b *faultCluster) reroutes(t *testing.T) {
 	leader, others := b.d.Roles()
 	line, err := proxy.OpenLine("127.0.0.1:0", others[0].PeerAddr)
@@ -252,7 +254,7 @@ func (b *faultCluster) reroutes(t *testing.T) {
 	b.d.WaitVoters()
 }
 
-// behind stops a node and lets the others go on until their log has nothing any more that it could go on with.
+// behind kills a node and writes until the leader has compacted away the log entries that the node would need.
 func (b *faultCluster) behind(t *testing.T, n *harness.Node) {
 	t.Helper()
 	leader := b.d.Leader(30 * time.Second)
@@ -271,7 +273,7 @@ func (b *faultCluster) behind(t *testing.T, n *harness.Node) {
 	})
 }
 
-// heldState holds a state on its way, at the one that gives it and at the one that installs it.
+// heldState pauses a snapshot transfer, first on the sender and then on the receiver.
 func (b *faultCluster) heldState(t *testing.T) {
 	leader, others := b.d.Roles()
 	b.behind(t, others[0])
@@ -289,7 +291,7 @@ func (b *faultCluster) heldState(t *testing.T) {
 		if _, err := harness.HTTPGet("http://"+n.DebugAddr+"/readyz", time.Second); err == nil {
 			t.Error("it is ready without the state")
 		}
-		if err := b.push(t.Context()); err != nil { // nobody waits for it
+		if err := b.push(t.Context()); err != nil { // writes do not wait for the transfer
 			t.Error(err)
 		}
 		if seen, err := held.Release(t.Context()); err != nil || !strings.Contains(seen.At, "bytes=") {
@@ -301,7 +303,7 @@ func (b *faultCluster) heldState(t *testing.T) {
 	b.d.WaitVoters()
 }
 
-// swaps ends a node right before and right after CURRENT names the state that it was sent: the next start mends what it finds.
+// swaps crashes a node just before and just after CURRENT points to a received snapshot. The next start must recover.
 func (b *faultCluster) swaps(t *testing.T) {
 	_, others := b.d.Roles()
 	n := others[0]
@@ -318,8 +320,8 @@ func (b *faultCluster) swaps(t *testing.T) {
 	}
 }
 
-// TestALeaderEndsInTheMiddleOfABackup ends it before and after it has uploaded a part of one: the next leader completes it,
-// and what it completes is whole.
+// TestALeaderEndsInTheMiddleOfABackup crashes the leader before and after it uploads part of a backup, and verifies that
+// the next leader completes a valid backup.
 func TestALeaderEndsInTheMiddleOfABackup(t *testing.T) {
 	t.Parallel()
 	b := newFaultyCluster(t, "backup:\n  enabled: true\n  schedule: \"@daily\"\n  keep: 3\n")

@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// deleteLayerOfSize removes the one layer of a size from the bucket, behind the registry's back.
+// deleteLayerOfSize deletes the layer of the given size directly from the bucket.
 func deleteLayerOfSize(ctx context.Context, b *harness.Bucket, size int64) error {
 	keys, err := b.LayerKeys(ctx)
 	if err != nil {
@@ -32,14 +32,14 @@ func deleteLayerOfSize(ctx context.Context, b *harness.Bucket, size int64) error
 	return fmt.Errorf("no layer in the bucket has %d bytes", size)
 }
 
-// reached is a point, and what brings somebody by.
+// reached describes a fault point and how to make the node reach it.
 type reached struct {
 	point, match string
-	// stimulus is repeated until somebody has come by, and must end well once he was let go.
+	// stimulus is repeated until the point is reached, and must succeed after it is released.
 	stimulus func(ctx context.Context) error
-	// behind says that stimulus does not wait for whom it brings by.
+	// behind means that the point is reached in the background, so stimulus does not block on it.
 	behind bool
-	// first are rules without which nobody comes.
+	// first lists the rules that must be active for the point to be reached.
 	first []harness.FaultRule
 }
 
@@ -66,14 +66,14 @@ func newFaultNode(t testing.TB, extra string) *faultNode {
 	return a
 }
 
-// registry is a client of the node that keeps no connection.
+// registry returns a client for the node that does not reuse connections.
 func (a *faultNode) registry() *harness.Client {
 	r := harness.NewClient(a.n.URL())
 	r.HTTP.Transport.(*http.Transport).DisableKeepAlives = true
 	return r
 }
 
-// content is like no other, and of another size.
+// content returns unique data with a unique size slightly above size.
 func (a *faultNode) content(size int64) []byte {
 	n := a.count.Add(1)
 	return harness.RandomBytes(fmt.Sprint("points", n), size+n)
@@ -83,7 +83,7 @@ func (a *faultNode) push(ctx context.Context) error {
 	return a.registry().PushBlob(ctx, faultRepo, a.content(1000))
 }
 
-// large pushes a chunk of such a size that the upload is saved on its way.
+// large pushes a chunk that is large enough for the upload to be saved midway.
 func (a *faultNode) large(ctx context.Context) error {
 	r, content := a.registry(), a.content(65<<20)
 	location, err := r.OpenUpload(ctx, faultRepo)
@@ -96,7 +96,7 @@ func (a *faultNode) large(ctx context.Context) error {
 	return r.CommitUpload(ctx, location, harness.DigestOf(content))
 }
 
-// begun begins an upload of parts.
+// begun starts a multipart upload.
 func (a *faultNode) begun(ctx context.Context) (r *harness.Client, location string, err error) {
 	r = a.registry()
 	if location, err = r.OpenUpload(ctx, faultRepo); err == nil {
@@ -113,7 +113,7 @@ func (a *faultNode) pull(ctx context.Context) error {
 	return r.PullBlob(ctx, faultRepo, harness.DigestOf(content))
 }
 
-// tag puts a manifest as large as they may be that lie in the state: twenty of them fill the log.
+// tag pushes a manifest near the maximum size that is stored inline. Twenty of them fill the Raft log.
 func (a *faultNode) tag(ctx context.Context) error {
 	config := a.content(100)
 	body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/points", Config: new(harness.Describe(harness.MediaConfig, config)),
@@ -130,7 +130,7 @@ func (a *faultNode) collect(context.Context) error {
 	return err
 }
 
-// garbage makes some and collects what is garbage already.
+// garbage pushes an unreferenced blob and runs garbage collection.
 func (a *faultNode) garbage(ctx context.Context) error {
 	if err := a.push(ctx); err != nil {
 		return err
@@ -138,7 +138,7 @@ func (a *faultNode) garbage(ctx context.Context) error {
 	return a.collect(ctx)
 }
 
-// canceled leaves a multipart upload to be ended.
+// canceled cancels a multipart upload and runs garbage collection, which aborts it.
 func (a *faultNode) canceled(ctx context.Context) error {
 	r, location, err := a.begun(ctx)
 	if err == nil {
@@ -150,7 +150,7 @@ func (a *faultNode) canceled(ctx context.Context) error {
 	return a.collect(ctx)
 }
 
-// verify loses a layer behind the registry's back, and lets it look.
+// verify deletes a layer directly from the bucket and runs gc verify.
 func (a *faultNode) verify(ctx context.Context) error {
 	content := a.content(4321)
 	if err := a.registry().PushBlob(ctx, faultRepo, content); err != nil {
@@ -159,7 +159,7 @@ func (a *faultNode) verify(ctx context.Context) error {
 	if err := deleteLayerOfSize(ctx, a.bucket, int64(len(content))); err != nil {
 		return err
 	}
-	_, _ = a.n.CLI("gc", "verify") // it complains, of course
+	_, _ = a.n.CLI("gc", "verify") // expected to report the missing layer
 	return nil
 }
 
@@ -168,13 +168,13 @@ func (a *faultNode) snapshot(context.Context) error {
 	return err
 }
 
-// TestEveryPointHoldsWhoComesBy drives a node to each of its points, before and after the call, and sees that whoever comes
-// by waits there until he is let go, and ends well then.
+// TestEveryPointHoldsWhoComesBy verifies for each fault point, before and after its call, that a pause rule blocks the
+// caller and that the operation succeeds once it is released.
 func TestEveryPointHoldsWhoComesBy(t *testing.T) {
 	t.Parallel()
-	a := newFaultNode(t, "gc:\n  unsafeshort: true\n  grace: 1s\n  delay: 1s\n  uploads: 1m\n  orphans: 2s\n  schedule: never\nbackup:\n  enabled: false\n") // a busy machine takes seconds for a large upload
+	a := newFaultNode(t, "gc:\n  unsafeshort: true\n  grace: 1s\n  delay: 1s\n  uploads: 1m\n  orphans: 2s\n  schedule: never\nbackup:\n  enabled: false\n") // a large upload takes seconds on a busy machine
 	despite := func(stimulus func(context.Context) error) func(context.Context) error {
-		return func(ctx context.Context) error { _ = stimulus(ctx); return nil } // it breaks: that is how one gets there
+		return func(ctx context.Context) error { _ = stimulus(ctx); return nil } // the failure is what reaches the point
 	}
 	noPresign := harness.FaultRule{Point: "store.presign.before", Action: "fail"}
 	for _, r := range []reached{
@@ -205,7 +205,8 @@ func TestEveryPointHoldsWhoComesBy(t *testing.T) {
 	}
 }
 
-// TestEveryPointOfBackupsHoldsWhoComesBy does the same where backups protect what is garbage.
+// TestEveryPointOfBackupsHoldsWhoComesBy verifies the backup fault points in the same way. It needs its own node, because
+// backups prevent garbage from being deleted.
 func TestEveryPointOfBackupsHoldsWhoComesBy(t *testing.T) {
 	t.Parallel()
 	a := newFaultNode(t, "backup:\n  enabled: true\n  schedule: \"@daily\"\n  keep: 1\n  keepfor: 1s\n")
@@ -219,12 +220,12 @@ func TestEveryPointOfBackupsHoldsWhoComesBy(t *testing.T) {
 	}
 }
 
-// pointPatience is how long somebody may take to come by.
-const pointPatience = time.Minute
+// pointTimeout is how long the node may take to reach a point.
+const pointTimeout = time.Minute
 
-// holds drives the node to one point.
+// holds drives the node to one point and checks that it pauses before and after the call.
 func (a *faultNode) holds(t *testing.T, r reached) {
-	ctx, cancel := context.WithTimeout(t.Context(), 3*pointPatience)
+	ctx, cancel := context.WithTimeout(t.Context(), 3*pointTimeout)
 	defer cancel()
 	defer a.p.Reset(context.WithoutCancel(ctx))
 	for _, first := range r.first {
@@ -249,7 +250,7 @@ func (a *faultNode) holds(t *testing.T, r reached) {
 	}()
 	isHeld := func(held *harness.ArmedRule) {
 		t.Helper()
-		err := held.WaitTriggered(ctx, pointPatience)
+		err := held.WaitTriggered(ctx, pointTimeout)
 		switch seen, lerr := held.Status(ctx); {
 		case err != nil && len(ended) > 0:
 			t.Fatalf("%v: what should bring somebody by failed: %v", err, <-ended)
@@ -261,7 +262,7 @@ func (a *faultNode) holds(t *testing.T, r reached) {
 	}
 	isHeld(before)
 	halt()
-	// Armed only now: who was between the two already would be held there, and never come by before.
+	// Install this rule only now. Otherwise a call already in progress would pause here and never reach the first point.
 	after, err := a.p.Pause(ctx, r.point+".after", r.match)
 	if _, rerr := before.Release(ctx); errors.Join(err, rerr) != nil {
 		t.Fatal(err, rerr)

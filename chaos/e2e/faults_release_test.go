@@ -15,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAReleaseHasNoFaults: the binary under test knows nothing of what breaks a node on command. Go keeps the name of every
-// function in a binary, stripped or not; the same look at one with the tag finds them, so it would see them.
+// TestAReleaseHasNoFaults verifies that the binary under test contains no fault injection code. Go keeps function names
+// even in stripped binaries. As a control, the same search must find them in a binary built with the faults tag.
 func TestAReleaseHasNoFaults(t *testing.T) {
 	t.Parallel()
 	names := faultNames(t)
@@ -24,7 +24,7 @@ func TestAReleaseHasNoFaults(t *testing.T) {
 	if len(released) > 0 {
 		t.Errorf("the release has %d of %d names of fault code: %v", len(released), len(names), released)
 	}
-	if len(broken) < len(names)*3/4 { // some are small enough to have been inlined everywhere
+	if len(broken) < len(names)*3/4 { // some functions are always inlined
 		t.Errorf("the binary with the tag shows only %d of %d names: the look sees nothing", len(broken), len(names))
 	}
 	if tags := tagsOf(t, harness.Binary(t)); tags != "" {
@@ -35,7 +35,7 @@ func TestAReleaseHasNoFaults(t *testing.T) {
 	}
 }
 
-// faultNames are what names fault code in a binary: its functions, and the variables of its environment.
+// faultNames returns the function and environment variable names that identify fault injection code in a binary.
 func faultNames(t *testing.T) []string {
 	t.Helper()
 	files, err := filepath.Glob(harness.RepoPath("cmd/faults/*.go"))
@@ -64,7 +64,7 @@ func faultNames(t *testing.T) []string {
 			f, ok := d.(*ast.FuncDecl)
 			switch {
 			case !ok:
-			case tagged.Eval(func(string) bool { return false }): // in a release
+			case tagged.Eval(func(string) bool { return false }): // compiled into a release
 				plain[symbol(f)] = true
 			default:
 				names = append(names, symbol(f))
@@ -80,10 +80,10 @@ func faultNames(t *testing.T) []string {
 	return kept
 }
 
-// faultsPath is the package of all fault code.
+// faultsPath is the symbol prefix of the package that holds all fault injection code.
 const faultsPath = "github.com/pontoon-registry/pontoon/cmd/faults."
 
-// symbol is what the linker calls a function of that package.
+// symbol returns the linker's name for a function of that package.
 func symbol(f *ast.FuncDecl) string {
 	if f.Recv == nil {
 		return faultsPath + f.Name.Name
@@ -99,7 +99,7 @@ func symbol(f *ast.FuncDecl) string {
 	return faultsPath + f.Name.Name
 }
 
-// inBinary are the names that a binary holds.
+// inBinary returns the names that occur in a binary.
 func inBinary(t *testing.T, binary string, names []string) (found []string) {
 	t.Helper()
 	content, err := os.ReadFile(binary)
@@ -107,7 +107,7 @@ func inBinary(t *testing.T, binary string, names []string) (found []string) {
 		t.Fatal(err)
 	}
 	for _, name := range names {
-		for rest := content; ; { // a name may be the beginning of another
+		for rest := content; ; { // a name may be a prefix of another
 			at := bytes.Index(rest, []byte(name))
 			if at < 0 {
 				break

@@ -17,10 +17,10 @@ import (
 // caller is an HTTP client that never retries, not even as net/http does when a reused connection turns out to be closed.
 type caller struct {
 	addr string
-	keep bool // the connection, for as long as the server does
+	keep bool // reuse the connection for as long as the server allows
 	conn net.Conn
 	in   *bufio.Reader
-	uses int // of the connection
+	uses int // requests sent on the connection
 }
 
 // do makes one request.
@@ -81,7 +81,7 @@ func (c *caller) close() {
 	}
 }
 
-// want makes one request and an error of any other status.
+// want sends one request and returns an error for any other status.
 func (c *caller) want(ctx context.Context, status int, method, path string, header http.Header, body []byte) (harness.Response, error) {
 	a, err := c.do(ctx, method, path, header, body)
 	if err == nil && a.Status != status {

@@ -18,9 +18,9 @@ var kills = flag.Int("kills", 0, "how often the leader is killed under writers; 
 
 const writers = 32
 
-// TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite kills the leader again and again while writers push tags through
-// the balancer and readers fetch a manifest by its digest from every node that lives. It prints the longest time without
-// any acknowledged write after each kill.
+// TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite repeatedly kills the leader while writers push tags through the
+// balancer and readers fetch a manifest by digest from every live node. No acknowledged write may be lost, and no read
+// may fail. It logs the longest pause in writes after each kill.
 func TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite(t *testing.T) {
 	t.Parallel()
 	rounds := *kills
@@ -101,7 +101,8 @@ func TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite(t *testing.T) {
 		for _, failure := range r.failures {
 			t.Errorf("read by digest on %s, which lived: %s", r.node.Name, failure)
 		}
-		// Without a leader they are answered after 250 ms from local state. One that waits for a leader takes as long as writes.
+		// Without a leader, reads by digest fall back to local state after 250 ms. A read that waited for a leader would
+		// take as long as a write.
 		if r.longest > time.Second && r.longest > slices.Min(gaps)*9/10 {
 			t.Errorf("a read by digest on %s, which lived, took %v", r.node.Name, r.longest)
 		}
@@ -110,12 +111,12 @@ func TestLeaderKilledUnderWritersLosesNoAcknowledgedWrite(t *testing.T) {
 	loadgen.VerifyTags(t, d, repo, crew)
 }
 
-// reader fetches one manifest by digest from one node while that node lives.
+// reader repeatedly fetches one manifest by digest from one node while the node is up.
 type reader struct {
 	node     *harness.Node
 	path     string
 	registry *harness.Client
-	down     atomic.Bool // the node is being killed, or starts
+	down     atomic.Bool // the node is being killed or restarted
 	reads    int
 	longest  time.Duration
 	failures []string

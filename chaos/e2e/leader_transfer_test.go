@@ -14,8 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver hands leadership on under clients that repeat nothing: none of
-// their writes fails. How long no write was acknowledged is printed, at the clients, with what it is without a transfer.
+// TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver verifies that leadership transfers fail no write of clients
+// that never retry. It logs the pause that the clients see, with and without a transfer.
 func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 	transfers := 5
 	if harness.Long {
@@ -43,7 +43,7 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 				if _, err := c.want(t.Context(), http.StatusCreated, http.MethodPut, "/v2/"+repo+"/manifests/"+tag,
 					http.Header{"Content-Type": {harness.MediaManifest}}, body); err != nil {
 					if harness.Stalls.ExcusesError(t, began, err) {
-						harness.Sleep(context.Background(), 30*time.Millisecond) // or it burns the time of those who elect
+						harness.Sleep(context.Background(), 30*time.Millisecond) // leave CPU time for the election
 						continue
 					}
 					t.Errorf("writer %d: %v", n, err)
@@ -75,7 +75,7 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 			}
 			return nil
 		})
-		harness.Sleep(working, window) // the writes after it are what is looked at
+		harness.Sleep(working, window) // collect writes after the transfer
 		gaps = append(gaps, acks.gap(at.Add(-window/2), at.Add(window/2)))
 		without = append(without, acks.gap(at.Add(-3*window/2), at.Add(-window/2)))
 	}
@@ -84,14 +84,14 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 	t.Logf("longest time without an acknowledged write around %d transfers: p50 %v, p90 %v, max %v; in as long a time before them: p50 %v, p90 %v, max %v",
 		transfers, harness.Percentile(gaps, 50), harness.Percentile(gaps, 90), harness.Percentile(gaps, 100),
 		harness.Percentile(without, 50), harness.Percentile(without, 90), harness.Percentile(without, 100))
-	// An election takes about a second; so may anything on a machine that is busy with something else.
+	// An election takes about a second, but so can any request on a busy machine, so also compare with the baseline.
 	if half, usual := harness.Percentile(gaps, 50), harness.Percentile(without, 50); half > max(500*time.Millisecond, 4*usual) {
 		t.Errorf("half of the transfers paused writes for %v or longer, usual are %v: they were elections", half, usual)
 	}
 	d.WaitConverged()
 }
 
-// ackTimes is when writes were acknowledged, at the clients.
+// ackTimes records when clients received acknowledgments of writes.
 type ackTimes struct {
 	mu  sync.Mutex // guards all
 	all []time.Time
@@ -103,7 +103,7 @@ func (a *ackTimes) add() {
 	a.all = append(a.all, time.Now())
 }
 
-// gap is the longest time between two acknowledged writes, one of which lies between from and to.
+// gap returns the longest interval between consecutive acknowledgments that overlaps the period between from and to.
 func (a *ackTimes) gap(from, to time.Time) (longest time.Duration) {
 	a.mu.Lock()
 	defer a.mu.Unlock()
@@ -115,7 +115,7 @@ func (a *ackTimes) gap(from, to time.Time) (longest time.Duration) {
 	return longest
 }
 
-// lastLedAt is when the node's log says that it led for the last time; zero while it does not say so.
+// lastLedAt returns when the node last logged the loss of leadership, or the zero time if it never did.
 func lastLedAt(n *harness.Node) (last time.Time) {
 	n.T.Helper()
 	log, err := os.ReadFile(n.Proc.Log.Name())

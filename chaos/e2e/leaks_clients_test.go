@@ -16,8 +16,9 @@ const secretsRules = `rules:
   - {name: ci, who: [robot:ci], role: developer, repositories: [watched/**]}
 `
 
-// ask repeats a request until its answer has the status, or any for 0. It keeps every answer but the two that are meant to hold a
-// secret: a token, and a redirect to the store. headers are names and values.
+// ask repeats a request until the response has the given status, or any status if it is 0. It passes every response to
+// the leak detector, except the two kinds that are meant to contain a secret: tokens and redirects to the store. Headers
+// alternates names and values.
 func (s *secretsCluster) ask(status int, method, path, authorization, body string, headers ...string) (a harness.Response) {
 	s.T.Helper()
 	h := http.Header{"Content-Type": {"application/x-www-form-urlencoded"}}
@@ -46,7 +47,7 @@ func loginFormBody(a harness.Account) string {
 	return url.Values{"grant_type": {"password"}, "username": {a.Name}, "password": {a.Password}}.Encode()
 }
 
-// logIn uses each kind of login as it is meant to be used.
+// logIn uses each kind of credential correctly.
 func (s *secretsCluster) logIn() {
 	n := s.Nodes[0]
 	harness.Must(s.T, n.ApplyFirstRules(secretsRules))
@@ -56,7 +57,7 @@ func (s *secretsCluster) logIn() {
 	for i, who := range []harness.Account{s.robot, s.token, s.ann} {
 		s.ask(http.StatusOK, http.MethodPost, harness.TokenPath, "", loginFormBody(who))
 		s.bearer = s.door.Bearer(s.T, who, leakyRepository)
-		s.net.watch(fmt.Sprint("registry token ", i), s.bearer[strings.LastIndexByte(s.bearer, '.')+1:]) // its claims are no secret
+		s.net.watch(fmt.Sprint("registry token ", i), s.bearer[strings.LastIndexByte(s.bearer, '.')+1:]) // only the signature is secret
 		another := &harness.Client{BaseURL: "https://" + s.Nodes[i].Addr, HTTP: s.door.HTTP}
 		s.image = another.WithAuth(s.bearer).PushTiny(s.T, leakyRepository, fmt.Sprint("v", i))
 		s.ask(http.StatusOK, http.MethodGet, s.image.TagPath(), who.BasicAuth(), "")
@@ -66,7 +67,7 @@ func (s *secretsCluster) logIn() {
 	harness.Must(s.T, err)
 	query := presigned.Query()
 	s.net.watch("presigned signature", query.Get("X-Amz-Signature"))
-	s.ask(http.StatusNotFound, http.MethodGet, presigned.RequestURI(), "", "") // as by a proxy that rewrites the host
+	s.ask(http.StatusNotFound, http.MethodGet, presigned.RequestURI(), "", "") // as if a proxy had rewritten the host
 	for _, needed := range []string{"X-Amz-Signature", "X-Amz-Credential", "X-Amz-Security-Token"} {
 		query.Del(needed)
 	}
@@ -83,7 +84,7 @@ func (s *secretsCluster) failToLogIn() {
 		{Name: "ci", Password: s.robot.Password[:60]},
 	} {
 		s.ask(http.StatusUnauthorized, http.MethodGet, harness.TokenPath+"?account="+url.QueryEscape(who.Name), who.BasicAuth(), "")
-		s.ask(0, http.MethodPost, harness.TokenPath, "", loginFormBody(who)) // 401, or 429 after some
+		s.ask(0, http.MethodPost, harness.TokenPath, "", loginFormBody(who)) // 401, or 429 after several attempts
 		s.ask(0, http.MethodGet, s.image.TagPath(), who.BasicAuth(), "")
 		s.ask(0, http.MethodGet, harness.TokenPath+"?"+loginFormBody(who), "", "")
 	}
@@ -96,7 +97,7 @@ func (s *secretsCluster) failToLogIn() {
 	s.net.keep("answer without TLS", fmt.Append(nil, a.Header, string(a.Body), err == nil))
 }
 
-// pasteIntoRequests sends secrets in the wrong fields, as a pipeline does whose variables are mixed up.
+// pasteIntoRequests sends secrets in the wrong fields, like a pipeline with mixed-up variables.
 func (s *secretsCluster) pasteIntoRequests() {
 	for _, secret := range []string{s.robot.Password, strings.TrimPrefix(s.bearer, "Bearer ")} {
 		for _, path := range []string{"/", "/v2/" + leakyRepository + "/manifests/", "/v2/" + leakyRepository + "/blobs/", "/v2/_catalog?n=", harness.TokenPath + "?scope="} {
@@ -125,7 +126,8 @@ func (s *secretsCluster) pasteIntoCommands() {
 	s.ask(http.StatusUnauthorized, http.MethodGet, s.image.TagPath(), s.token.BasicAuth(), "")
 }
 
-// operateFromAfar logs in by docker's file: rightly, with a revoked token, and with a login that nobody encoded.
+// operateFromAfar runs the CLI remotely with Docker's credentials file: with a valid login, a revoked token and an
+// unencoded login.
 func (s *secretsCluster) operateFromAfar() {
 	addr := s.Nodes[1].Addr
 	for says, auth := range map[string]string{leakyRepository: s.ann.BasicAuth(), "revoked": s.token.BasicAuth(), "docker's credentials": "ann:" + s.ann.Password} {
@@ -134,7 +136,7 @@ func (s *secretsCluster) operateFromAfar() {
 	}
 }
 
-// panicInRequests has handlers panic with the login of their request, which is the worst that they could say.
+// panicInRequests makes handlers panic with the request's credentials as the value, which is the worst case.
 func (s *secretsCluster) panicInRequests() {
 	for authorization, password := range map[string]string{s.ann.BasicAuth(): s.ann.Password, s.robot.BasicAuth(): s.robot.Password, s.bearer: ""} {
 		r, err := s.Nodes[0].Faults.Arm(s.T.Context(), harness.FaultRule{Point: "store.presign.before", Action: "panic", Value: authorization + " " + password})

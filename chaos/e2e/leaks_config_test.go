@@ -67,14 +67,14 @@ func TestNoSecretLeaksByASlipInTheConfiguration(t *testing.T) {
 		env := append([]string{fill(s.env)}, own...)
 		printed, _ := d.command(env, "config", "print")
 		var err error
-		harness.Eventually(t, time.Minute, s.name+" to be told by "+s.says, func() error { // on a busy machine it may give up on the store
+		harness.Eventually(t, time.Minute, s.name+" to be told by "+s.says, func() error { // the store check may time out on a busy machine
 			var said string
 			if said, err = d.command(env, "config", "check", "-o", "json"); !strings.Contains(said+printed, s.says) {
 				return errors.New(said)
 			}
 			return nil
 		})
-		if err != nil { // or it would run
+		if err != nil { // with a valid configuration, serve would not exit
 			_, _ = d.command(env, "serve")
 			_, _ = d.command(env, "doctor", "--socket", filepath.Join(dir, "no.sock"))
 		}

@@ -32,15 +32,15 @@ const telltale = 12
 // leakDetector holds secrets and all output in which they must not appear. It is not safe for concurrent use.
 type leakDetector struct {
 	t       testing.TB
-	secrets map[string]string // by what they are
-	output  map[string][]byte // by where it is from
+	secrets map[string]string // by description
+	output  map[string][]byte // by source
 }
 
 func newLeakDetector(t testing.TB) *leakDetector {
 	return &leakDetector{t, map[string]string{}, map[string][]byte{}}
 }
 
-// canary answers the secret of a name, which it makes at first. It has the characters of an S3 key.
+// canary returns the secret with the given name, creating it on first use. It uses the alphabet of an S3 secret key.
 func (d *leakDetector) canary(name string) string {
 	if d.secrets[name] == "" {
 		d.secrets[name] = "K" + rand.Text()[:15] + "/" + strings.ToLower(rand.Text()[:15]) + "k+" + rand.Text()[:6]
@@ -48,7 +48,7 @@ func (d *leakDetector) canary(name string) string {
 	return d.secrets[name]
 }
 
-// watch adds a secret that somebody else has made.
+// watch adds a secret that was generated elsewhere.
 func (d *leakDetector) watch(name, secret string) {
 	d.t.Helper()
 	if len(secret) < telltale {
@@ -57,7 +57,7 @@ func (d *leakDetector) watch(name, secret string) {
 	d.secrets[name] = secret
 }
 
-// keep adds output, and what it holds if that is gzip, zstd or tar. A file that was being written may end early.
+// keep adds output to search, and its unpacked content if it is gzip, zstd or tar. Truncated archives are tolerated.
 func (d *leakDetector) keep(place string, content []byte) {
 	d.output[place] = append(append(d.output[place], content...), '\n')
 	unpack := func(r io.Reader) {
@@ -82,7 +82,7 @@ func (d *leakDetector) keep(place string, content []byte) {
 	}
 }
 
-// keepFiles adds a file, or all below a folder, with their names.
+// keepFiles adds the names and contents of all files under root.
 func (d *leakDetector) keepFiles(place, root string) {
 	d.t.Helper()
 	harness.Must(d.t, filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
@@ -96,7 +96,7 @@ func (d *leakDetector) keepFiles(place, root string) {
 	}))
 }
 
-// command runs pontoon, and keeps and answers all that it prints.
+// command runs pontoon, adds its output to the search, and returns it.
 func (d *leakDetector) command(env []string, args ...string) (string, error) {
 	program := harness.Binary(d.t)
 	ctx, cancel := context.WithTimeout(d.t.Context(), 2*time.Minute)
@@ -108,7 +108,8 @@ func (d *leakDetector) command(env []string, args ...string) (string, error) {
 	return string(out), err
 }
 
-// saw fails unless a place that begins so holds a harmless text: a search of what is empty or unreadable proves nothing.
+// saw fails the test unless some output whose source starts with prefix contains text. It guards against searching empty
+// or unreadable output, which would prove nothing.
 func (d *leakDetector) saw(prefix, text string) {
 	d.t.Helper()
 	if err := d.has(prefix, text); err != nil {
@@ -125,7 +126,7 @@ func (d *leakDetector) has(prefix, text string) error {
 	return fmt.Errorf("%q is not in %s", text, prefix)
 }
 
-// spellings are the ways in which programs write bytes.
+// spellings returns b in each encoding that a program might print.
 func spellings(b []byte) []string {
 	return []string{
 		string(b), url.QueryEscape(string(b)), hex.EncodeToString(b),
@@ -134,7 +135,7 @@ func spellings(b []byte) []string {
 	}
 }
 
-// lowerASCII leaves all other bytes alone, which bytes.ToLower does not.
+// lowerASCII lowercases ASCII letters. Unlike bytes.ToLower, it leaves all other bytes unchanged.
 func lowerASCII(b []byte) []byte {
 	b = bytes.Clone(b)
 	for i, c := range b {
@@ -145,7 +146,7 @@ func lowerASCII(b []byte) []byte {
 	return b
 }
 
-// leaks looks for every piece of every secret, in each spelling and either case.
+// leaks searches all output for every fragment of every secret, in each encoding and ignoring case.
 func (d *leakDetector) leaks() (found []string) {
 	type needle struct {
 		name string

@@ -36,7 +36,7 @@ func newCredentialProxy(t testing.TB) *credentialProxy {
 		r.URL.Scheme, r.URL.Host = "http", strings.TrimPrefix(s.Endpoint, "http://")
 		r.Header.Del("X-Amz-Security-Token")
 		_ = signer.SignHTTP(r.Context(), aws.Credentials{AccessKeyID: harness.AccessKey, SecretAccessKey: harness.SecretKey}, r,
-			r.Header.Get("X-Amz-Content-Sha256"), "s3", "us-east-1", time.Now()) // the server refuses what is not signed
+			r.Header.Get("X-Amz-Content-Sha256"), "s3", "us-east-1", time.Now()) // on failure, the server rejects the request
 	}}
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		token := r.Header.Get("X-Amz-Security-Token")
@@ -52,7 +52,7 @@ func newCredentialProxy(t testing.TB) *credentialProxy {
 	return s
 }
 
-// section is the block s3 of a configuration, with secrets of its own.
+// section returns an s3 configuration section with its own secrets.
 func (s *credentialProxy) section(d *leakDetector, of string) string {
 	login := func(name, host string) *url.URL {
 		return &url.URL{Scheme: "http", Host: host, User: url.UserPassword("me", d.canary(name+" of "+of))}

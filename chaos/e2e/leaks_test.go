@@ -20,7 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// leakyRepository is no secret. Where it is found, a secret would be.
+// leakyRepository is a harmless marker. Finding it in some output shows that the search could find a secret there.
 const leakyRepository = "watched/repository"
 
 // secretsCluster is a cluster with every kind of secret and the most verbose output.
@@ -36,11 +36,11 @@ type secretsCluster struct {
 	image             harness.TinyImage
 }
 
-// TestNoSecretLeaksFromACluster holds what deploy/docs/concepts/security.md promises of secrets.
+// TestNoSecretLeaksFromACluster verifies the guarantees about secrets in deploy/docs/concepts/security.md.
 func TestNoSecretLeaksFromACluster(t *testing.T) {
 	t.Parallel()
 	s := newSecretsCluster(t)
-	defer s.net.search() // also of a run that ends early
+	defer s.net.search() // also if the test ends early
 	s.logIn()
 	s.failToLogIn()
 	s.pasteIntoRequests()
@@ -48,7 +48,7 @@ func TestNoSecretLeaksFromACluster(t *testing.T) {
 	s.operateFromAfar()
 	s.panicInRequests()
 	steps := s.RotationSteps(s.net.canary("new cluster secret"))
-	steps[2].Advice = "when the last registry token" // nobody waits for that here
+	steps[2].Advice = "when the last registry token" // this test does not wait for tokens to expire
 	for _, step := range steps[1:] {
 		s.ApplyRotationStep(step, s.Nodes[0])
 	}
@@ -100,7 +100,7 @@ func newSecretsCluster(t *testing.T) *secretsCluster {
 		ExtraYAML: "backup:\n" + s.s3.section(d, "backups") + "auth: {htpasswd: {path: " + s.users + "}}\nadmin: {allow: [127.0.0.1]}\n" +
 			"audit: {stdout: true, pulls: all, rotate: 1s}\nredis: {password: " + d.canary("redis.password") + "}\n",
 		Env: []string{"REGISTRY_LOG_LEVEL=debug", "REGISTRY_LOG_SLOWREQUEST=1ms", "GRPC_GO_LOG_SEVERITY_LEVEL=info",
-			"REGISTRY_HTTP_PROXYPROTOCOL_TRUSTED=127.0.0.9", // a balancer is no operator
+			"REGISTRY_HTTP_PROXYPROTOCOL_TRUSTED=127.0.0.9", // so that the test's address does not count as a balancer
 			"REGISTRY_HTTP_SECRET=" + d.canary("http.secret"), "REGISTRY_LOG_FIELDS_TOKEN=" + d.canary("token in log.fields"),
 			"REGISTRY_PASSWORD=" + d.canary("unknown variable"), "AWS_SECRET_ACCESS_KEY=" + d.canary("variable of the SDK")},
 		BeforeStart: func(c *harness.Cluster) {
@@ -119,7 +119,8 @@ func newSecretsCluster(t *testing.T) *secretsCluster {
 	return s
 }
 
-// typed runs a command on the first node until it prints the words: on a busy machine a leader may be elected meanwhile.
+// typed runs a command on the first node until its output contains words. It retries because a busy machine may cause an
+// election.
 func (s *secretsCluster) typed(words string, args ...string) {
 	s.T.Helper()
 	n := s.Nodes[0]
@@ -132,7 +133,7 @@ func (s *secretsCluster) typed(words string, args ...string) {
 	})
 }
 
-// spoilFiles has a running node read each file with secrets when it is broken.
+// spoilFiles corrupts each file that contains secrets and makes a running node reload it.
 func (s *secretsCluster) spoilFiles() {
 	n := s.Nodes[0]
 	for _, c := range []struct{ file, old, new, says string }{
@@ -154,7 +155,7 @@ func (s *secretsCluster) spoilFiles() {
 	}
 }
 
-// askEverything runs the verbs that show something, and takes every profile.
+// askEverything runs the read-only commands and fetches every profile.
 func (s *secretsCluster) askEverything() {
 	saved := filepath.Join(s.LogDir, "saved.tar")
 	s.typed("", "snapshot", "save")
@@ -181,7 +182,7 @@ func (s *secretsCluster) askEverything() {
 	s.lookAtNodes()
 }
 
-// readTheAudit also waits until failed logins have reached standard output and the backups.
+// readTheAudit runs the audit commands, and waits until the failed logins have reached standard output and the backups.
 func (s *secretsCluster) readTheAudit() {
 	s.typed("", "audit", "--who", s.robot.Password) // a search is recorded too
 	s.typed("tag.push", "audit")
@@ -227,13 +228,13 @@ func (s *secretsCluster) beRefusedByTheStore() {
 	s.lookAtNodes()
 }
 
-// crash ends one node by a panic that nobody catches, one by SIGQUIT, and one in good order.
+// crash stops one node with an unrecovered panic, one with SIGQUIT, and one gracefully.
 func (s *secretsCluster) crash() {
 	s.Nodes[0].Proc.AllowPanic()
 	s.Nodes[2].Proc.AllowPanic()
-	_, _ = s.Nodes[2].Faults.Arm(s.T.Context(), harness.FaultRule{Point: "state.apply.before", Action: "panic"}) // it may end before it answers
-	_, _ = s.Nodes[0].CLI("user", "disable", "ann")                                                              // and may have been the leader
-	_ = s.Nodes[2].Proc.WaitExit(time.Minute)                                                                    // its log tells how
+	_, _ = s.Nodes[2].Faults.Arm(s.T.Context(), harness.FaultRule{Point: "state.apply.before", Action: "panic"}) // it may exit before responding
+	_, _ = s.Nodes[0].CLI("user", "disable", "ann")                                                              // the crashed node may have been the leader
+	_ = s.Nodes[2].Proc.WaitExit(time.Minute)                                                                    // its log is checked later
 	harness.Must(s.T, s.Nodes[1].Proc.Terminate(2*time.Minute))
 	s.Nodes[0].Proc.SignalAndWait(syscall.SIGQUIT, time.Minute)
 }

@@ -19,7 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// limitedNode starts a node alone that a shell command has put under a limit.
+// limitedNode starts a single node after running a shell command that sets a resource limit.
 func limitedNode(t *testing.T, limit string, env ...string) *harness.Node {
 	t.Helper()
 	n := &harness.Node{T: t, Name: "limited", LogDir: harness.LogDir(t), Addr: harness.FreeAddr(t), DebugAddr: harness.FreeAddr(t)}
@@ -30,13 +30,14 @@ func limitedNode(t *testing.T, limit string, env ...string) *harness.Node {
 	return n
 }
 
-// idleClients keep connections to an address that have had an answer, or wait for one. It returns how many there are.
+// idleClients opens connections to an address, sends one request on each and leaves them open. It returns how many it
+// opened.
 func idleClients(t *testing.T, network, addr, path string, count int) (kept int) {
 	t.Helper()
 	for range count {
 		c, err := net.DialTimeout(network, addr, 5*time.Second)
 		if err != nil {
-			t.Logf("%d of %d idle clients of %s: %v", kept, count, addr, err) // the queue of the kernel is full
+			t.Logf("%d of %d idle clients of %s: %v", kept, count, addr, err) // the kernel's backlog is full
 			return kept
 		}
 		t.Cleanup(func() { c.Close() })
@@ -48,7 +49,7 @@ func idleClients(t *testing.T, network, addr, path string, count int) (kept int)
 	return kept
 }
 
-// pushes has clients push images until count were taken. Each push is taken, or refused with 503.
+// pushes pushes images concurrently until count have succeeded. Each push must succeed or be rejected with 503.
 func pushes(t *testing.T, n *harness.Node, clients int, count int64, layer int64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 2*time.Minute)
@@ -63,7 +64,7 @@ func pushes(t *testing.T, n *harness.Node, clients int, count int64, layer int64
 				name := fmt.Sprintf("%d-%d", c, i)
 				config, content := []byte(`{"name":"`+name+`"}`), harness.RandomBytes(name, layer)
 				m := harness.Manifest{MediaType: harness.MediaManifest, Config: new(harness.Describe(harness.MediaConfig, config)), Layers: []harness.Descriptor{harness.Describe(harness.MediaLayer, content)},
-					Annotations: map[string]string{"filling": strings.Repeat("x", 40<<10)}} // into the state
+					Annotations: map[string]string{"filling": strings.Repeat("x", 40<<10)}} // stored in the metadata store
 				err := errors.Join(r.PushBlob(ctx, "limited/app", config), r.PushBlob(ctx, "limited/app", content))
 				if err == nil {
 					err = r.PutManifest(ctx, "limited/app", name, harness.MediaManifest, m.Encode())
@@ -88,7 +89,8 @@ func pushes(t *testing.T, n *harness.Node, clients int, count int64, layer int64
 	}
 }
 
-// TestANodeLivesWithItsFileDescriptors: 300 of them, and more clients than that keep connections to each of its doors.
+// TestANodeLivesWithItsFileDescriptors verifies that a node limited to 300 file descriptors keeps working while more
+// clients than that hold connections to its listeners.
 func TestANodeLivesWithItsFileDescriptors(t *testing.T) {
 	t.Parallel()
 	n := limitedNode(t, "ulimit -n 300")
@@ -105,7 +107,8 @@ func TestANodeLivesWithItsFileDescriptors(t *testing.T) {
 	}
 }
 
-// TestANewNodeIsRefusedTooFewFileDescriptors by name, and one that has a state goes on with them.
+// TestANewNodeIsRefusedTooFewFileDescriptors verifies that a new node fails to start with too low an open file limit and
+// names the limit, while a node with existing state starts and reports the problem.
 func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
 	t.Parallel()
 	dir := harness.LogDir(t)
@@ -137,7 +140,8 @@ func TestANewNodeIsRefusedTooFewFileDescriptors(t *testing.T) {
 	}
 }
 
-// TestANodeLivesWithItsMemory, as a container has it: with layers in a directory, and in S3.
+// TestANodeLivesWithItsMemory verifies that a node stays within a container's memory limit, with directory and S3
+// storage.
 func TestANodeLivesWithItsMemory(t *testing.T) {
 	t.Parallel()
 	for name, c := range map[string]struct {
@@ -163,15 +167,15 @@ func TestANodeLivesWithItsMemory(t *testing.T) {
 	}
 }
 
-// bucketEnv names the bucket to a node without a config.
+// bucketEnv returns the environment variables that select the bucket for a node without a configuration file.
 func bucketEnv(b *harness.Bucket) []string {
 	const s3 = "REGISTRY_STORAGE_S3_"
 	return []string{"REGISTRY_STORAGE=s3", s3 + "REGION=us-east-1", s3 + "REGIONENDPOINT=" + b.Endpoint, s3 + "BUCKET=" + b.Name,
 		s3 + "ACCESSKEY=" + harness.AccessKey, s3 + "SECRETKEY=" + harness.SecretKey, s3 + "FORCEPATHSTYLE=true"}
 }
 
-// boundMemory answers the shell command that has a process read a bound of memory where the kernel shows that of its control
-// group. Only the process sees the file so: the group itself is left alone.
+// boundMemory returns a shell command that makes a process see the given cgroup memory limit. It only bind-mounts a file
+// in the process's namespace and does not change the cgroup.
 func boundMemory(t *testing.T, bound int64) string {
 	t.Helper()
 	own, err := os.ReadFile("/proc/self/cgroup")

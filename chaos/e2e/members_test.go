@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMembersBeyondTheVotersServe joins a fourth and a fifth node to a cluster in which three may vote. Both stay without a
-// vote, take pushes and answer pulls, and one of them takes over when a voter leaves for good.
+// TestMembersBeyondTheVotersServe joins a fourth and a fifth node to a cluster with three voters. Both must serve pushes
+// and pulls as non-voters, and one must be promoted when a voter leaves.
 func TestMembersBeyondTheVotersServe(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{ClusterYAML: []string{"voters: 3"}, DrainDelay: "0s"})

@@ -17,8 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// TestTheNetworkItself takes from three nodes what no proxy can: datagrams of gossip, packets of every kind, and their addresses.
-// It runs wherever root may make network namespaces.
+// TestTheNetworkItself injects faults that a proxy cannot: lost gossip datagrams, dropped packets and changed IP
+// addresses. It requires permission to create network namespaces.
 func TestTheNetworkItself(t *testing.T) {
 	t.Parallel()
 	if !testnet.Supported(t) {
@@ -56,7 +56,7 @@ func newNetwork(t *testing.T) *network {
 		}
 	})
 	w.d = harness.NewCluster(t, b, harness.Options{
-		NoAccessLog: true, ExtraYAML: "auth: none", // the network is ours alone
+		NoAccessLog: true, ExtraYAML: "auth: none", // the network is private to the test
 		Storage: func(*harness.Node) string { return strings.ReplaceAll(b.YAML(), b.Endpoint, "http://"+line.Addr()) },
 		BeforeStart: func(d *harness.Cluster) {
 			w.d = d
@@ -71,7 +71,7 @@ func newNetwork(t *testing.T) *network {
 	return w
 }
 
-// configure writes all configs for the addresses that the namespaces have.
+// configure writes every node's configuration for the current addresses of the namespaces.
 func (w *network) configure() {
 	w.t.Helper()
 	for i, n := range w.d.Nodes {
@@ -85,7 +85,7 @@ func (w *network) configure() {
 		if err != nil {
 			w.t.Fatal(err)
 		}
-		// Beyond loopback a node wants TLS, and to be told whom it may believe where a connection comes from.
+		// Outside loopback, a node needs an explicit TLS setting and the subnet in its list of trusted proxies.
 		own := strings.NewReplacer("[127.0.0.0/8]", "[127.0.0.0/8, "+w.s.Subnet+".0/24]", "http:\n", "http:\n  tls: none\n").Replace(string(config))
 		if err := os.WriteFile(n.ConfigFile, []byte(own), 0o600); err != nil {
 			w.t.Fatal(err)
@@ -93,7 +93,7 @@ func (w *network) configure() {
 	}
 }
 
-// writes demands that writes go on: twenty more are acknowledged, soon.
+// writes verifies that 20 more writes are acknowledged within 45 seconds.
 func (w *network) writes(when string) {
 	w.t.Helper()
 	began, before := time.Now(), w.pledges.count.Load()
@@ -106,7 +106,7 @@ func (w *network) writes(when string) {
 	w.t.Logf("%s: 20 writes were acknowledged within %v", when, time.Since(began).Round(time.Millisecond))
 }
 
-// whole demands that every node is ready and one of them may fail.
+// whole waits until every node is ready and the cluster can tolerate a failure.
 func (w *network) whole() {
 	w.t.Helper()
 	for _, n := range w.d.Nodes {
@@ -115,8 +115,8 @@ func (w *network) whole() {
 	w.d.WaitVoters()
 }
 
-// loseGossip loses half of the datagrams everywhere, then all datagrams of one node. Raft, over TCP, knows nothing of it: nobody
-// loses his vote or the lead, and members that do not hear each other's datagrams ask by TCP before they give each other up.
+// loseGossip drops half of all UDP datagrams, and then all datagrams to one node. No node may lose its vote or
+// leadership, because Raft uses TCP and gossip falls back to TCP before it declares a member dead.
 func (w *network) loseGossip() {
 	w.t.Helper()
 	began, leader := time.Now(), w.d.Leader(10*time.Second)
@@ -126,7 +126,7 @@ func (w *network) loseGossip() {
 	}
 	harness.Sleep(w.t.Context(), 4*time.Second)
 	w.writes("with half of the datagrams lost")
-	lost := 0 // of all nodes: one gets so few that chance may spare them
+	lost := 0 // summed, because a single node may lose none by chance
 	for _, heal := range heals {
 		lost += heal()
 	}
@@ -146,7 +146,8 @@ func (w *network) loseGossip() {
 	}
 }
 
-// loseANode drops every packet between the leader and the others, in the kernel: no reset, no close, no acknowledgement.
+// loseANode drops all packets between the leader and the other nodes in the kernel, so there are no resets, closes or
+// ACKs.
 func (w *network) loseANode() {
 	w.t.Helper()
 	leader := w.d.Leader(10 * time.Second)
@@ -172,7 +173,7 @@ func (w *network) loseANode() {
 	w.writes("with the leader back")
 }
 
-// moveANode starts a node under an address that nobody has heard of, while the others run.
+// moveANode restarts a node at a new address while the others keep running.
 func (w *network) moveANode() {
 	w.t.Helper()
 	n := w.d.Nodes[1]
@@ -189,7 +190,7 @@ func (w *network) moveANode() {
 	w.writes("with a node at another address")
 }
 
-// swapTwoNodes starts each of two nodes where the other was. Who dials the one finds the other, and must not take him for it.
+// swapTwoNodes restarts two nodes at each other's addresses. Peers must not mistake one for the other.
 func (w *network) swapTwoNodes() {
 	w.t.Helper()
 	a := w.d.Leader(10 * time.Second)
@@ -205,7 +206,7 @@ func (w *network) swapTwoNodes() {
 		return i
 	}
 	lastA, lastB := last(a), last(b)
-	w.s.SetAddr(a.Name, 99) // two of one address would hear of each other
+	w.s.SetAddr(a.Name, 99) // a temporary address avoids a conflict
 	w.s.SetAddr(b.Name, lastA)
 	w.s.SetAddr(a.Name, lastB)
 	w.swapPorts(a, b)
@@ -219,7 +220,7 @@ func (w *network) swapTwoNodes() {
 	w.writes("with two nodes at each other's addresses")
 }
 
-// swapPorts gives two nodes each other's whole addresses: configure has given ports by the place in the list.
+// swapPorts swaps two nodes in the list and reconfigures them, because configure assigns ports by position.
 func (w *network) swapPorts(a, b *harness.Node) {
 	nodes := w.d.Nodes
 	i, j := -1, -1
@@ -235,7 +236,7 @@ func (w *network) swapPorts(a, b *harness.Node) {
 	w.configure()
 }
 
-// end demands that all nodes hold the same, and every tag that was acknowledged.
+// end verifies that all nodes converge and have every acknowledged tag.
 func (w *network) end() {
 	w.t.Helper()
 	tags := w.pledges.end()
@@ -285,7 +286,7 @@ func newAckedTags(t *testing.T) *ackedTags {
 	return p
 }
 
-// reach says where the nodes are now.
+// reach sets the nodes that the writers use.
 func (p *ackedTags) reach(nodes ...*harness.Node) {
 	var urls []string
 	for _, n := range nodes {
@@ -325,7 +326,7 @@ func (p *ackedTags) write(ctx context.Context, id int) {
 	}
 }
 
-// end waits for the writers and answers what was acknowledged.
+// end stops the writers and returns the acknowledged tags.
 func (p *ackedTags) end() map[string]string {
 	p.stop()
 	p.group.Wait()

@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// issueNodeCertificate makes NAME.crt and NAME.key of a node.
+// issueNodeCertificate writes NAME.crt and NAME.key for a node.
 func issueNodeCertificate(ca *harness.CA, serial int64, name, dns string) {
 	ca.T.Helper()
 	ca.Sign(name, &x509.Certificate{
@@ -23,8 +23,8 @@ func issueNodeCertificate(ca *harness.CA, serial int64, name, dns string) {
 	})
 }
 
-// TestNodesTrustEachOtherByAnOperatorsOwnAuthority configured as deploy/docs/admin/tls-and-secrets.md says, from the first
-// start on.
+// TestNodesTrustEachOtherByAnOperatorsOwnAuthority verifies that a cluster forms and restarts with certificates from the
+// operator's CA, configured as in deploy/docs/admin/tls-and-secrets.md.
 func TestNodesTrustEachOtherByAnOperatorsOwnAuthority(t *testing.T) {
 	t.Parallel()
 	ca := harness.NewCA(t)

@@ -8,7 +8,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAPowerCutTakesWhatWasNotSynced shows that the cut is one: it would prove nothing if it kept what it must not.
+// TestAPowerCutTakesWhatWasNotSynced verifies that a simulated power cut discards unsynced data. Otherwise the tests that
+// use it would prove nothing.
 func TestAPowerCutTakesWhatWasNotSynced(t *testing.T) {
 	if err := harness.CheckVolumeSupport(t); err != nil {
 		t.Log("NOT RUN, and no power cut of a node is: ", err)

@@ -11,7 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAnEdgeServesWhileCutOff follows the table of its page. The edge has distribution's settings.
+// TestAnEdgeServesWhileCutOff verifies the documented behavior of a pull-through cache whose upstream is unreachable. The
+// cache is configured with distribution's proxy settings.
 func TestAnEdgeServesWhileCutOff(t *testing.T) {
 	t.Parallel()
 	ctx, alone := t.Context(), harness.Options{InitialNodes: 1, NoBalancer: true, NoAccessLog: true, DrainDelay: "0s"}
@@ -34,7 +35,7 @@ func TestAnEdgeServesWhileCutOff(t *testing.T) {
 		edge.WaitReady()
 	}
 
-	centre.Proc.Pause() // a line that is cut refuses nothing
+	centre.Proc.Pause() // like a broken link, a paused process does not refuse connections
 	restart()
 	_, err := door.PullImage(ctx, "prod/app", digest)
 	harness.Must(t, err)

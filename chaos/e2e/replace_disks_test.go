@@ -6,6 +6,6 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestDisksAreReplacedInTurn empties the disks of all three nodes, the leader's first, each as soon as the last node is ready,
-// while clients push. Every push that was acknowledged is on every node at the end.
+// TestDisksAreReplacedInTurn wipes the disks of all three nodes while clients push, starting with the leader and
+// continuing as soon as each node is ready. Every node must end up with every acknowledged push.
 func TestDisksAreReplacedInTurn(t *testing.T) { loadgen.ReplaceDisksUnderLoad(t, "") }

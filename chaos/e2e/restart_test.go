@@ -6,7 +6,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestClusterComesBackUnderOtherAddresses kills all nodes at once and starts them with none of the addresses they had.
+// TestClusterComesBackUnderOtherAddresses verifies that a cluster recovers when all nodes are killed and restarted at new
+// addresses.
 func TestClusterComesBackUnderOtherAddresses(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{})

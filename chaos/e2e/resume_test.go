@@ -11,9 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// TestClientsGoOnWhereTheyWereCut lets clients push and pull layers through a proxy that cuts the first connections that carry
-// much. Those that know how to go on with a layer must do so, by asking for the rest of its bytes; all must end with every
-// byte.
+// TestClientsGoOnWhereTheyWereCut pushes and pulls with real clients through a proxy that cuts the first large transfers.
+// Clients that support resuming must use range requests, and all must end up with the complete image.
 func TestClientsGoOnWhereTheyWereCut(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
@@ -26,7 +25,7 @@ func TestClientsGoOnWhereTheyWereCut(t *testing.T) {
 			line := harness.NewLine(t, d.BalancerAddr, proxy.Mode{Up: cuts, Down: cuts})
 			partial := countResponses(t, d, "206")
 			y := &clienttools.Tally{T: t}
-			roundTrip(y, line.Addr(), clienttools.RandomImage(t, name, 3, 12<<20)) // of its own: what another pushed would be mounted
+			roundTrip(y, line.Addr(), clienttools.RandomImage(t, name, 3, 12<<20)) // a unique image, so that no layer is mounted
 			partial = countResponses(t, d, "206") - partial
 			up, down := line.Counts().CutUp, line.Counts().CutDown
 			t.Logf("cut %d connections up and %d down; the client failed %d pushes and %d pulls, which were repeated; %.0f layers asked for in part",
@@ -57,7 +56,7 @@ func TestClientsGoOnWhereTheyWereCut(t *testing.T) {
 	d.WaitConverged()
 }
 
-// countResponses sums the answers of one status that the nodes have given.
+// countResponses returns the number of responses with the given status, summed over all nodes.
 func countResponses(t testing.TB, d *harness.Cluster, code string) (sum float64) {
 	t.Helper()
 	for _, n := range d.Nodes {

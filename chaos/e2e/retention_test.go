@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// expectImageGone demands that a node serves nothing of it as one of these kinds, manifests or blobs.
+// expectImageGone verifies that a node serves no part of the image under the given kinds ("manifests" or "blobs").
 func expectImageGone(s *clienttools.SignedImage, n *harness.Node, kinds ...string) {
 	s.T.Helper()
 	for _, p := range s.Parts {
@@ -27,9 +27,10 @@ func expectImageGone(s *clienttools.SignedImage, n *harness.Node, kinds ...strin
 	}
 }
 
-// TestClientsPullWhatWasRemovedAndRestored removes a signed image of two platforms by retention and undoes that, each step under
-// another leader. Then its repository is removed, all nodes are lost, and it comes back in a cluster restored from the backup.
-// Each time garbage is collected in between, until an image with a window of seconds has left the bucket.
+// TestClientsPullWhatWasRemovedAndRestored deletes a signed two-platform image by retention and undoes that, restarting
+// the leader between steps. It then deletes the repository, kills all nodes, and restores the repository in a cluster
+// restored from backup. Before each undo, garbage collection runs until an image with a trash window of seconds has left
+// the bucket.
 func TestClientsPullWhatWasRemovedAndRestored(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
@@ -75,7 +76,7 @@ func TestClientsPullWhatWasRemovedAndRestored(t *testing.T) {
 	_, err := n.TakeOwnership()
 	harness.Must(t, err)
 	due := n.PushSmall("team/other", "dev-3")
-	n.ExpectTrashExpiry(b) // the leader looks at the schedule as often as at the windows
+	n.ExpectTrashExpiry(b) // the leader checks the schedule as often as trash expiry
 	expectImageGone(image, n, "manifests", "blobs")
 	n.MustCLI("repo", "restore", harness.TeamRepo, "--yes")
 	checkRetentionApproval(n, due, plan)
@@ -84,8 +85,8 @@ func TestClientsPullWhatWasRemovedAndRestored(t *testing.T) {
 	n.VerifyStoreAndAudit("repository.restore")
 }
 
-// checkRetentionApproval: a tag that is due stays until somebody applies a plan of this cluster. Once that is resumed, the
-// schedule runs again.
+// checkRetentionApproval verifies that retention deletes nothing after a restore until a plan from the new cluster is
+// applied, and that scheduled runs continue after the cluster is resumed.
 func checkRetentionApproval(n *harness.Node, due, oldPlan string) {
 	t := n.T
 	t.Helper()

@@ -13,12 +13,12 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// rollers is how many writers, and how many readers, work through a rolling restart.
+// rollers is the number of writers, and of readers, during a rolling restart.
 const rollers = 16
 
-// TestRollingRestartFailsNoRequest stops and starts one node after the other, the leader among them, as an upgrade does,
-// while clients that repeat nothing push and pull through the balancer: half of them over kept connections, half over a
-// new one for each request. No request may fail. One upload is longer than http.draintimeout and must go on elsewhere.
+// TestRollingRestartFailsNoRequest restarts each node in turn, as an upgrade does, while clients push and pull through
+// the balancer without retries. Half of them reuse connections. No request may fail. One upload outlasts
+// http.draintimeout and must resume on another node.
 func TestRollingRestartFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	rounds := 1
@@ -49,7 +49,7 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 		group.Go(func() {
 			defer r.caller.close()
 			for i := 0; working.Err() == nil; i++ {
-				// t.Context, not working: a request that has begun is finished.
+				// Use t.Context rather than working, so that a request in progress completes.
 				began := time.Now()
 				if err := work(t.Context(), i); err != nil && !harness.Stalls.ExcusesError(t, began, err) {
 					if failed.Add(1) <= 20 {
@@ -83,7 +83,7 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 	d.WaitConverged()
 }
 
-// roller is one client.
+// roller is one client of the rolling restart test.
 type roller struct {
 	id     int
 	repo   string
@@ -92,7 +92,7 @@ type roller struct {
 	caller *caller
 }
 
-// write pushes a manifest under a tag of its own, every fourth time with a layer of its own, and reads it back.
+// write pushes a manifest with a unique tag and reads it back. Every fourth push includes a new layer.
 func (r *roller) write(ctx context.Context, i int) error {
 	tag := fmt.Sprintf("r%02d-%05d", r.id, i)
 	config := harness.Describe(harness.MediaConfig, r.layer)
@@ -131,13 +131,13 @@ func (r *roller) read(ctx context.Context, _ int) error {
 	return err
 }
 
-// upload is one blob that comes slowly, in one PATCH if it may. Whenever that is cut, it asks how much was saved and
-// goes on from there.
+// upload sends one blob slowly in a single PATCH. After each interruption, it queries the saved offset and resumes from
+// there.
 type upload struct {
 	registry *harness.Client
 	repo     string
 	content  []byte
-	hurry    context.Context // once it has ended, the rest comes at once
+	hurry    context.Context // when it is done, the rest is sent at full speed
 	cuts     int
 }
 
@@ -167,7 +167,7 @@ func (u *upload) run(ctx context.Context) error {
 	return u.registry.CommitUpload(ctx, location, harness.DigestOf(u.content))
 }
 
-// slowReader returns 32 KiB every 40 ms until it is told to hurry.
+// slowReader returns 32 KiB every 40 ms until hurry is done.
 type slowReader struct {
 	rest  []byte
 	hurry context.Context

@@ -11,8 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheClusterSecretRotatesUnderLoad as deploy/docs/runbooks/secret.md says, by what `pontoon cluster trust` says, while
-// clients push and resolve through the balancer without retrying anything.
+// TestTheClusterSecretRotatesUnderLoad follows deploy/docs/runbooks/secret.md and the advice of `pontoon cluster trust`,
+// while clients push and resolve tags through the balancer without retries. No request may fail.
 func TestTheClusterSecretRotatesUnderLoad(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
@@ -36,7 +36,7 @@ func TestTheClusterSecretRotatesUnderLoad(t *testing.T) {
 				began := time.Now()
 				if err := r.PutManifest(t.Context(), repo, tag, harness.MediaManifest, body); err != nil {
 					if harness.Stalls.ExcusesError(t, began, err) {
-						harness.Sleep(context.Background(), 30*time.Millisecond) // or it burns the time of those who elect
+						harness.Sleep(context.Background(), 30*time.Millisecond) // leave CPU time for the election
 						continue
 					}
 					t.Errorf("push of %s: %v", tag, err)
@@ -51,7 +51,7 @@ func TestTheClusterSecretRotatesUnderLoad(t *testing.T) {
 	}
 	for i, step := range d.RotationSteps("rotated-" + strings.Repeat("fedcba9876543210", 4)) {
 		d.ApplyRotationStep(step, d.Nodes[i%len(d.Nodes)])
-		harness.Sleep(working, time.Second) // requests go through every step
+		harness.Sleep(working, time.Second) // let requests run during every step
 	}
 	stop()
 	group.Wait()

@@ -18,7 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestSessionsHoldAndEndOnEveryNode has nodes whose htpasswd files differ in their salts, and loses the leader half way.
+// TestSessionsHoldAndEndOnEveryNode verifies that console sessions are valid, and are revoked, on all nodes. The nodes'
+// htpasswd files have different salts, and the leader is killed midway.
 func TestSessionsHoldAndEndOnEveryNode(t *testing.T) {
 	t.Parallel()
 	provider, err := mockoidc.Run()
@@ -42,7 +43,7 @@ auth:
 	}
 	g.MustApplyRules(`rules: [{name: team, who: ["user:ann", "user:ben", "group:staff"], role: viewer, repositories: [team/**]}]` + "\n")
 
-	// The issuer sends the browser back to another node than the one that it left.
+	// Send the issuer's redirect to a different node than the one that started the login.
 	provider.QueueUser(&mockoidc.MockUser{Subject: "1", Email: "gil@example.com", EmailVerified: true, Groups: []string{"staff"}})
 	var code, callback string
 	gil.CheckRedirect = func(r *http.Request, _ []*http.Request) error {
@@ -125,7 +126,7 @@ auth:
 	}
 }
 
-// htpasswdLine is a user's line of an htpasswd file.
+// htpasswdLine returns a user's line from an htpasswd file.
 func htpasswdLine(t *testing.T, file, user string) string {
 	content, err := os.ReadFile(file)
 	harness.Must(t, err)

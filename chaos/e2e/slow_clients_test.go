@@ -15,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestSlowClientsDoNotStarveOthers fills one node with clients that take or send a byte now and then, far more than the
-// store's calls and memory are configured for: others push and pull meanwhile.
+// TestSlowClientsDoNotStarveOthers verifies that pushes and pulls succeed while a node has far more slow clients than its
+// limits on store calls and memory would allow.
 func TestSlowClientsDoNotStarveOthers(t *testing.T) {
 	t.Parallel()
 	const readers, writers = 64, 150
@@ -71,7 +71,8 @@ func TestSlowClientsDoNotStarveOthers(t *testing.T) {
 	t.Logf("peak memory of the node beside %d slow readers and %d slow writers: %d MiB", readers, writers, n.Proc.PeakMemory()>>20)
 }
 
-// TestASilentClientIsEndedAndASlowOneIsNot although the slow one began earlier.
+// TestASilentClientIsEndedAndASlowOneIsNot verifies that the idle timeout ends an upload that sends nothing, but not a
+// slow upload that started earlier.
 func TestASilentClientIsEndedAndASlowOneIsNot(t *testing.T) {
 	t.Parallel()
 	const repo = "chaos/silent"
@@ -86,7 +87,7 @@ func TestASilentClientIsEndedAndASlowOneIsNot(t *testing.T) {
 	defer group.Wait()
 	defer stop()
 	group.Go(func() { slowPush(hanging, t, n, slow, 1, func() {}) })
-	harness.Sleep(hanging, 3*time.Second) // or it would not notice in time that it was cut
+	harness.Sleep(hanging, 3*time.Second) // a head start, so that the slow client would notice a disconnect in time
 
 	location, err := silent.OpenUpload(t.Context(), repo)
 	if err != nil {
@@ -119,7 +120,7 @@ func dialNode(t testing.TB, n *harness.Node) net.Conn {
 	return conn
 }
 
-// slowPull begins to read a layer and takes a few bytes now and then.
+// slowPull starts a layer download and reads 32 KiB every 500 ms.
 func slowPull(ctx context.Context, t *testing.T, n *harness.Node, path string, started func()) {
 	conn := dialNode(t, n)
 	defer conn.Close()
@@ -132,13 +133,13 @@ func slowPull(ctx context.Context, t *testing.T, n *harness.Node, path string, s
 		return
 	}
 	defer answer.Body.Close()
-	defer conn.Close() // first: closing the body would read all that is left of it
+	defer conn.Close() // runs first, because closing the body would drain it
 	if answer.StatusCode != http.StatusOK {
 		t.Errorf("slow reader: %v", answer)
 		return
 	}
 	for ctx.Err() == nil {
-		// The node sees this only when much of the socket's megabytes are taken, so http.idlebody must be long.
+		// The node sees progress only after much of the socket buffer is read, so http.idlebody must be long.
 		if _, err := io.CopyN(io.Discard, answer.Body, 32<<10); err != nil {
 			t.Errorf("slow reader was cut: %v", err)
 			return
@@ -147,7 +148,7 @@ func slowPull(ctx context.Context, t *testing.T, n *harness.Node, path string, s
 	}
 }
 
-// slowPush begins to send a layer of unknown length and sends a byte now and then.
+// slowPush starts a chunked upload and sends one byte every 500 ms.
 func slowPush(ctx context.Context, t *testing.T, n *harness.Node, location string, first int, started func()) {
 	conn := dialNode(t, n)
 	defer conn.Close()

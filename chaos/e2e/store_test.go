@@ -52,7 +52,7 @@ type tuned struct {
 
 func (s *tuned) YAML() string { return strings.TrimRight(s.Store.YAML(), "\n") + "\n" + s.extra }
 
-// get asks one node for the layer.
+// get requests the layer from one node.
 func (o *outage) get(n *harness.Node) (harness.Response, time.Duration, error) {
 	began := time.Now()
 	r := harness.NewClient(n.URL())
@@ -61,7 +61,7 @@ func (o *outage) get(n *harness.Node) (harness.Response, time.Duration, error) {
 	return a, harness.Stalls.Elapsed(began), err
 }
 
-// metadata asks one node for all that needs no store, and pushes a tag.
+// metadata verifies that reads and a tag push that do not need the store succeed on a node.
 func (o *outage) metadata(n *harness.Node) {
 	o.t.Helper()
 	r := harness.NewClient(n.URL())
@@ -75,7 +75,7 @@ func (o *outage) metadata(n *harness.Node) {
 		if _, err := r.Expect(o.t.Context(), http.StatusOK, method, "/v2/"+o.repo+path, http.Header{"Accept": {harness.MediaManifest}}, nil); err != nil {
 			o.t.Error(err)
 		}
-		if took := harness.Stalls.Elapsed(began); took > 5*time.Second { // far above what a busy machine needs, far below a store's timeout
+		if took := harness.Stalls.Elapsed(began); took > 5*time.Second { // far above a busy machine's latency, far below the store's timeout
 			o.t.Errorf("%s took %v without a store", path, took)
 		}
 	}
@@ -86,8 +86,8 @@ func (o *outage) metadata(n *harness.Node) {
 	}
 }
 
-// opens waits until a node's breaker is open, with many clients asking for the layer, none of which may get anything but
-// a 503 that says when to come back.
+// opens requests the layer concurrently until the node's circuit breaker opens. Every response must be a 503 with
+// Retry-After.
 func (o *outage) opens(n *harness.Node, within time.Duration) {
 	o.t.Helper()
 	ctx, cancel := context.WithTimeout(o.t.Context(), within)
@@ -114,8 +114,8 @@ func (o *outage) opens(n *harness.Node, within time.Duration) {
 	}
 }
 
-// refuses checks that an open breaker answers without asking: of many requests most are quick, since only one in three
-// seconds is the probe.
+// refuses verifies that an open circuit breaker fails fast. Most requests must be quick, because only one every three
+// seconds probes the store.
 func (o *outage) refuses(n *harness.Node) {
 	o.t.Helper()
 	quick := 0
@@ -134,7 +134,7 @@ func (o *outage) refuses(n *harness.Node) {
 	if v, err := n.Metric("pontoon_storage_refused_total"); err != nil || v < 1 {
 		o.t.Errorf("pontoon_storage_refused_total is %v, %v", v, err)
 	}
-	harness.Eventually(o.t, 10*time.Second, "health to be 200 and to name the store", func() error { // its results are kept for a second
+	harness.Eventually(o.t, 10*time.Second, "health to be 200 and to name the store", func() error { // health results are cached for a second
 		health, err := harness.HTTPGet("http://"+n.DebugAddr+"/debug/health", 10*time.Second)
 		if err == nil && (!strings.Contains(string(health), `"name": "store"`) || !strings.Contains(string(health), `"ok": false`)) {
 			err = fmt.Errorf("it says %s", health)
@@ -157,12 +157,13 @@ func (o *outage) recovers(n *harness.Node) {
 	o.t.Logf("%s served layers %v after the store was back", n.Name, time.Since(began).Round(time.Millisecond))
 }
 
-// TestADeadStoreIsAQuick503ForLayersOnly takes the store away in the two ways in which they go, and gives it back.
+// TestADeadStoreIsAQuick503ForLayersOnly verifies that when the store hangs or dies, layer requests fail quickly with
+// 503, metadata requests keep working, and the nodes recover afterwards.
 func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
 	t.Parallel()
 	o := newOutage(t, "    calltimeout: 3s")
 	r := harness.NewClient(o.d.Nodes[1].URL())
-	half := harness.RandomBytes("outage upload", 9<<20) // a part and a tail
+	half := harness.RandomBytes("outage upload", 9<<20) // one full part and a remainder
 	location, err := r.OpenUpload(t.Context(), o.repo)
 	if err == nil {
 		location, err = r.Patch(t.Context(), location, 0, half[:len(half)-1000])
@@ -185,7 +186,7 @@ func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
 			for _, n := range o.d.Nodes {
 				o.metadata(n)
 			}
-			// Again where a leader is elected just now: the store is away as long as this is asked.
+			// Retry in case an election is in progress. The store stays down meanwhile.
 			harness.Eventually(t, 20*time.Second, "all nodes to be ready without a store", o.ready)
 			if peak := o.node.Proc.PeakMemory(); peak > 500<<20 {
 				t.Errorf("%d MiB were used without a store", peak>>20)
@@ -210,7 +211,7 @@ func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
 	o.d.WaitConverged()
 }
 
-// pushesAreRefused pushes many large layers at once while the store is away: none is answered as stored, none hangs.
+// pushesAreRefused pushes many large layers at once while the store is down. None may succeed or hang.
 func (o *outage) pushesAreRefused(n *harness.Node) {
 	o.t.Helper()
 	content := harness.RandomBytes("refused", 12<<20)
@@ -227,7 +228,7 @@ func (o *outage) pushesAreRefused(n *harness.Node) {
 	group.Wait()
 }
 
-// ready says whether every node and the balancer's view of it stayed ready.
+// ready returns nil if every node reports ready on the endpoint that the balancer checks.
 func (o *outage) ready() error {
 	var errs []error
 	for _, n := range o.d.Nodes {
@@ -237,7 +238,8 @@ func (o *outage) ready() error {
 	return errors.Join(errs...)
 }
 
-// TestASlowStoreIsUsedAllTheSame: every answer takes longer, none fails.
+// TestASlowStoreIsUsedAllTheSame verifies that a slow store delays requests but neither fails them nor opens the circuit
+// breaker.
 func TestASlowStoreIsUsedAllTheSame(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
@@ -265,12 +267,12 @@ func TestASlowStoreIsUsedAllTheSame(t *testing.T) {
 	}
 }
 
-// flip changes a byte in place: of a layer of one part the store has a checksum.
+// flip changes one bit of a file. The store has a checksum for single-part layers, so the change is detectable.
 func flip(file string) error {
 	content, err := os.ReadFile(file)
 	if err == nil {
 		content[len(content)/2] ^= 1
-		f, oerr := os.OpenFile(file, os.O_WRONLY, 0) // in place: attributes of the file are the server's
+		f, oerr := os.OpenFile(file, os.O_WRONLY, 0) // in place, to keep the S3 server's file attributes
 		if oerr != nil {
 			return oerr
 		}
@@ -280,7 +282,8 @@ func flip(file string) error {
 	return err
 }
 
-// TestALostLayerIsHealedByTheNextPush deletes or truncates what the store has, behind the registry's back.
+// TestALostLayerIsHealedByTheNextPush deletes, truncates or corrupts a layer in the store, and verifies that the next
+// push repairs it.
 func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
@@ -311,9 +314,10 @@ func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 			if err := a.PullBlob(t.Context(), repo, digest); err == nil {
 				t.Fatal("a damaged layer was served")
 			}
-			// From now on every node knows: a client's HEAD makes it push again, and there is nothing to mount.
+			// Every node must now report the layer as missing, so that clients upload it again and cannot mount it.
 			for _, n := range d.Nodes {
-				// A wrong byte is found after the last one was sent: the client may have its answer before the ledger.
+				// Corruption is detected after the last byte is sent, so the response may end before the loss is
+				// recorded.
 				harness.Eventually(t, 10*time.Second, n.Name+" to say that the layer is not there", func() error {
 					_, err := harness.NewClient(n.URL()).Expect(t.Context(), http.StatusNotFound, http.MethodHead, "/v2/"+repo+"/blobs/"+digest, nil, nil)
 					return err
@@ -340,8 +344,8 @@ func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 	d.WaitConverged()
 }
 
-// TestAStoreThatCannotTellLosesNothing: with other credentials the store says no to all, and another bucket under the same
-// name says that nothing is there. Neither may be taken for the loss of a layer.
+// TestAStoreThatCannotTellLosesNothing verifies that layers are not marked as lost when the store rejects the
+// credentials, or when the bucket is replaced with an empty one.
 func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 	t.Parallel()
 	o := newOutage(t, "")
@@ -366,7 +370,7 @@ func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 			if err != nil || a.Status < 500 {
 				t.Errorf("%s: answered %d, %v", c.name, a.Status, err)
 			}
-			// While the server starts it is a 503 of another cause.
+			// While the S3 server is starting, the 503 has a different cause.
 			if a.Status == http.StatusServiceUnavailable && strings.Contains(string(a.Body), c.says) && !strings.Contains(string(a.Body), `"message":"service unavailable"`) {
 				asked++
 			}

@@ -15,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTLSAndLoginWorkBehindTheShippedBalancer runs the nodes as they run beyond loopback: certificates that the cluster
-// issues, an htpasswd file, and HAProxy as shipped, its health check over TLS and the PROXY header before it.
+// TestTLSAndLoginWorkBehindTheShippedBalancer tests a production setup: cluster-issued certificates, an htpasswd file,
+// and the shipped HAProxy configuration with TLS health checks and the PROXY protocol.
 func TestTLSAndLoginWorkBehindTheShippedBalancer(t *testing.T) {
 	t.Parallel()
 	dir := t.TempDir()
@@ -32,7 +32,7 @@ func TestTLSAndLoginWorkBehindTheShippedBalancer(t *testing.T) {
 	if !roots.AppendCertsFromPEM(ca) {
 		t.Fatalf("not a PEM certificate: %s", ca)
 	}
-	// A connection per request: each goes to the next node.
+	// Use a new connection for each request, so that the balancer rotates through the nodes.
 	transport := &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}, DisableKeepAlives: true}
 	stranger := &harness.Client{BaseURL: "https://" + d.BalancerAddr, HTTP: &http.Client{Transport: transport}}
 	harness.Eventually(t, 20*time.Second, "the balancer to find the nodes ready", func() error {
