@@ -15,15 +15,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/testnet"
 )
 
-// debianHost is a server as it is rented: a minimal Debian with sshd, whose process 1 is systemd.
+// debianHost simulates a freshly provisioned server: a minimal Debian with sshd and with systemd as PID 1.
 type debianHost struct {
 	t          *testing.T
 	name, root string
-	pid        string // of its systemd
+	pid        string // PID of its systemd
 }
 
-// bootSystemd is a script that becomes systemd in the root $0, named $1, as https://systemd.io/CONTAINER_INTERFACE/ has it.
-// It sees no device of this machine and no control group but its own, and the settings of the kernel are read only.
+// bootSystemd is a script that executes systemd with the root directory $0 and the host name $1, following
+// https://systemd.io/CONTAINER_INTERFACE/. It hides the machine's devices and other cgroups, and makes kernel settings
+// read-only.
 const bootSystemd = `mount --bind "$0" "$0"; cd "$0"; echo "$1" > etc/hostname
 mount -t proc proc proc; mount --bind -o ro proc/sys proc/sys
 mount -t sysfs -o ro sysfs sys; mount -t cgroup2 cgroup2 sys/fs/cgroup
@@ -32,7 +33,8 @@ mkdir dev/pts; mount -t devpts -o newinstance,ptmxmode=666 devpts dev/pts; ln -s
 PATH=/usr/sbin:/usr/bin:/sbin:/bin; pivot_root . mnt; umount -l /mnt; mount --make-rshared /
 exec env -i container=test /usr/bin/setpriv --bounding-set=-sys_time,-sys_module,-sys_rawio,-sys_boot,-syslog,-audit_control,-audit_read /sbin/init`
 
-// bootDebian starts one with an address. Its network reaches no mirror, so apt has in its cache what the pages install.
+// bootDebian boots a host with the given address. It cannot reach a mirror, so the packages that the documentation
+// installs are preloaded into apt's cache.
 func bootDebian(t *testing.T, s *testnet.Network, logs, name string, last int) *debianHost {
 	t.Helper()
 	h := &debianHost{t: t, name: name, root: t.TempDir()}
@@ -50,7 +52,7 @@ func bootDebian(t *testing.T, s *testnet.Network, logs, name string, last int) *
 			t.Fatalf("%s: %v: %s", name, err, harness.Tail(filepath.Join(logs, name+".log"), 20))
 		}
 		h.pid = strings.TrimSpace(string(child))
-		if is := harness.Tail("/proc/"+h.pid+"/comm", 1); is != "systemd" { // until then its root is this machine's
+		if is := harness.Tail("/proc/"+h.pid+"/comm", 1); is != "systemd" { // until then, its root is the real machine's
 			return fmt.Errorf("its first process is %s", is)
 		}
 		_, err = h.try("systemctl is-system-running --wait || systemctl is-active multi-user.target")
@@ -66,7 +68,7 @@ func bootDebian(t *testing.T, s *testnet.Network, logs, name string, last int) *
 	return h
 }
 
-// controlGroup makes one below that of the test, and removes it when its processes have ended.
+// controlGroup creates a cgroup below the test's own, and removes it after its processes have exited.
 func controlGroup(t *testing.T, name string) string {
 	t.Helper()
 	dir := filepath.Join(releasecheck.Bash(t, ".", nil, `top=$(findmnt -fn -t cgroup2 -o TARGET); echo "$top$(sed -n 's/^0:://p' /proc/self/cgroup)"`), name)
@@ -86,7 +88,7 @@ func (h *debianHost) command(script string) []string {
 	}
 }
 
-// try runs a script as root, in root's home.
+// try runs a script as root in root's home directory.
 func (h *debianHost) try(script string) (string, error) {
 	return releasecheck.Output(h.t, "/", nil, h.command(script)...)
 }
@@ -100,7 +102,7 @@ func (h *debianHost) run(script string) string {
 	return out
 }
 
-// prints demands what a script prints.
+// prints runs a script and checks its output.
 func (h *debianHost) prints(script, want string) {
 	h.t.Helper()
 	if got := h.run(script); got != want {
@@ -108,7 +110,7 @@ func (h *debianHost) prints(script, want string) {
 	}
 }
 
-// receive copies the files of a folder that match into root's home.
+// receive copies the files in dir that match pattern into root's home directory.
 func (h *debianHost) receive(dir, pattern string) {
 	h.t.Helper()
 	releasecheck.Bash(h.t, dir, nil, `cp -a $1 "$2/root/"`, pattern, h.root)

@@ -20,8 +20,9 @@ const (
 	nodePID   = "systemctl show --property MainPID --value pontoon"
 )
 
-// TestInstallsOnThreeBareHosts types what the pages say, with real apt, ssh, systemd and HAProxy: from the package to a push,
-// then an upgrade, credentials, a purge, and the archive in the package's place.
+// TestInstallsOnThreeBareHosts follows the installation documentation with real apt, ssh, systemd and HAProxy. It covers
+// installing the package, a first push, an upgrade, systemd credentials, a purge, and installing from the archive
+// instead.
 func TestInstallsOnThreeBareHosts(t *testing.T) {
 	first, next := t.TempDir(), t.TempDir()
 	for dist, version := range map[string]string{first: "v1.0.0", next: "v1.1.0"} {
@@ -53,12 +54,13 @@ func TestInstallsOnThreeBareHosts(t *testing.T) {
 	hosts[1].run(nodeIsBack + "; ! runuser -u pontoon -- test -r /etc/credstore/pontoon.secret")
 
 	purgeAndReturn(t, hosts[2], next)
-	hosts[0].run("systemctl stop pontoon") // the two that were changed are the cluster now
+	hosts[0].run("systemctl stop pontoon") // the two modified hosts now form the quorum
 	hosts[2].run("pontoon status --wait 5m")
 	pull()
 }
 
-// bareHosts are three with the addresses of the page, and a store. The first may log in to the others, and has an image to push.
+// bareHosts starts three hosts with the documented addresses, and an S3 server. The first host has SSH access to the
+// others and an image to push.
 func bareHosts(t *testing.T) (hosts []*debianHost) {
 	logs, s := harness.LogDir(t), testnet.NewIsolated(t, "192.0.2")
 	s.Plug("store")
@@ -80,8 +82,8 @@ func bareHosts(t *testing.T) (hosts []*debianHost) {
 	return hosts
 }
 
-// typeTheStart enters the commands of the page, and returns where the last one pushed to. It adds the store's address and keys,
-// and answers the question for the password.
+// typeTheStart runs the tutorial's commands and returns the destination of the final push. It adds the store's address
+// and keys, and supplies the password.
 func typeTheStart(t *testing.T, h *debianHost) string {
 	commands := docpage.Read(t, harness.RepoPath("deploy/docs/tutorials/production-cluster.md")).Commands
 	if len(commands) > 10 {
@@ -102,8 +104,8 @@ func typeTheStart(t *testing.T, h *debianHost) string {
 	return regexp.MustCompile(`docker://\S+`).FindString(commands[len(commands)-1])
 }
 
-// purgeAndReturn demands that the package takes all of its own with it and nothing else, and starts the node again from the
-// archive.
+// purgeAndReturn verifies that purging the package removes its own files and nothing else, and then reinstalls the node
+// from the archive.
 func purgeAndReturn(t *testing.T, h *debianHost, dist string) {
 	const kept = "find /etc/pontoon /var/lib/pontoon -type f -printf '%u:%g %m ' -exec cksum {} ';' | sort"
 	purge := docpage.BlockUnder(t, releasecheck.InstallPage, "Remove the package")

@@ -15,7 +15,7 @@ import (
 
 var releaseCold = flag.Bool("release.cold", true, "build the second release with an empty build cache")
 
-// cloned is a repository whose branch main is the commit that is checked out here.
+// cloned returns a clone of this repository whose main branch is the current commit.
 func cloned(t *testing.T) string {
 	t.Helper()
 	dir := t.TempDir()
@@ -23,7 +23,8 @@ func cloned(t *testing.T) string {
 	return dir
 }
 
-// TestInstallsOfAWholeRelease runs make release in two clones, which differ in path, modes, time zone and settings of Go.
+// TestInstallsOfAWholeRelease verifies that make release is reproducible in two clones that differ in path, file modes,
+// time zone and Go settings, and checks the artifacts.
 func TestInstallsOfAWholeRelease(t *testing.T) {
 	one, other := cloned(t), cloned(t)
 	releasecheck.Bash(t, one, nil, "make release")
@@ -44,24 +45,25 @@ func TestInstallsOfAWholeRelease(t *testing.T) {
 		if err != nil || !strings.Contains(info.String(), "GOOS="+goos) || !strings.Contains(info.String(), "GOARCH="+arch) {
 			t.Errorf("the archive for %s has %v, %v", system, info, err)
 		}
-		if goos == "linux" { // package and image have the same program
+		if goos == "linux" { // the package and the image must contain the same binary
 			releasecheck.Bash(t, dir, nil, `dpkg-deb --extract "$1"/*_$2.deb deb; cmp pontoon deb/usr/bin/pontoon
 				skopeo --insecure-policy --override-arch $2 copy "oci-archive:$(ls "$1"/*_image.tar)" dir:image
 				tar -xzOf image/$(skopeo inspect --format '{{index .Layers 0}}' dir:image | cut -d: -f2) usr/bin/pontoon | cmp - pontoon`, dist, arch)
 		}
-		if goos == runtime.GOOS && arch == runtime.GOARCH { // and it knows the version that the files are named by
+		if goos == runtime.GOOS && arch == runtime.GOARCH { // the binary's version must match the file names
 			releasecheck.Bash(t, dir, nil, `v=$(./pontoon version | cut -d' ' -f2); ls "$1/pontoon_${v#v}_image.tar"`, dist)
 		}
 	}
 	releasecheck.CheckDist(t, dist)
 }
 
-// TestInstallsWithGoFromAGitURL takes Pontoon from a clone, and all other modules from the cache of this machine.
+// TestInstallsWithGoFromAGitURL verifies the documented go install command, with Pontoon from a local clone and all other
+// modules from the local cache.
 func TestInstallsWithGoFromAGitURL(t *testing.T) {
 	repository, home := cloned(t), t.TempDir()
 	modules := releasecheck.Bash(t, repository, nil, "go mod download; go env GOMODCACHE")
 	releasecheck.Bash(t, home, []string{
-		"GOBIN=" + home, "GOMODCACHE=" + home + "/modules", "GOFLAGS=-modcacherw -trimpath", // which shares the build cache with releases
+		"GOBIN=" + home, "GOMODCACHE=" + home + "/modules", "GOFLAGS=-modcacherw -trimpath", // -trimpath shares the build cache with releases
 		"GOPROXY=file://" + modules + "/cache/download", "GOSUMDB=off", "GOPRIVATE=github.com/pontoon-registry",
 		"GIT_CONFIG_GLOBAL=" + home + "/gitconfig", "GIT_ALLOW_PROTOCOL=file",
 	}, `git config --global "url.file://$1.insteadOf" https://github.com/pontoon-registry/pontoon; `+docpage.BlockUnder(t, releasecheck.InstallPage, "With Go"), repository)
