@@ -10,9 +10,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMeasureAuthorizedReads compares a robot's read of a manifest by tag, with a token and under 2,000 rules, with a read
-// without any credentials: on the same cluster, and on one without a login. The three take turns in short rounds, and a ratio
-// is the median of the rounds' ratios, so that what else the machine does meets all alike.
+// TestMeasureAuthorizedReads compares manifest reads by a robot with a token, under 2,000 access rules, with anonymous
+// reads on the same cluster and on a cluster without authentication. The three alternate in short rounds so that
+// background load affects them equally. Each ratio is the median over the rounds.
 func TestMeasureAuthorizedReads(t *testing.T) {
 	if !selected(t) {
 		return
@@ -44,7 +44,7 @@ func TestMeasureAuthorizedReads(t *testing.T) {
 			{what: "anonymous on the same cluster", addr: addr(g.Cluster), repo: harness.PublicRepo},
 			{what: "auth: none", addr: addr(open), repo: harness.TeamRepo},
 		}
-		for round := range 1 + rounds { // the first warms
+		for round := range 1 + rounds { // the first round is a warm-up
 			for i := range sides {
 				s := &sides[(round+i)%len(sides)]
 				l := hammer(t, s.addr, "/v2/"+s.repo+"/manifests/latest", harness.MediaManifest, connections, during, s.headers...)
@@ -68,8 +68,8 @@ func TestMeasureAuthorizedReads(t *testing.T) {
 	}
 }
 
-// manyRules returns harness.TeamRules plus rules for one robot each. Every hundredth is for the project that is read, and as
-// many others name the robot that reads.
+// manyRules returns harness.TeamRules plus rules for one robot each. One in 100 applies to the project being read, and
+// another one in 100 names the robot that reads.
 func manyRules(n int) string {
 	var robots, rules strings.Builder
 	for i := range n - 2 {

@@ -17,11 +17,11 @@ import (
 const (
 	smallLayer = 4 << 10
 	layersRepo = "bench/layers"
-	// distance is half of a round trip. A line holds 1 MiB of a connection at most, as a window of TCP would.
+	// distance is the one-way latency. A line buffers at most 1 MiB per connection, which acts like a TCP window.
 	distance = 25 * time.Millisecond
 )
 
-// layer is one of this size that no server has seen.
+// layer returns a new, unique layer of the given size.
 func (h *comparison) layer(size int64) *bench.Layer {
 	if h.layers[size] == nil {
 		l, err := bench.NewLayer(size)
@@ -37,7 +37,7 @@ func layerSize(full int64) int64 { return scaled(full, harness.MiB) }
 
 func inMiB(size int64) string { return fmt.Sprintf("%d MiB", size/harness.MiB) }
 
-// withS3 adds a plain client of the S3 server, where that is reached as the registries are.
+// withS3 adds direct S3 access as a side, if the comparison uses S3 without TLS.
 func (h *comparison) withS3(sides []bench.Side, side func(*contender) bench.Side) []bench.Side {
 	if h.s3 && !h.tls {
 		return append(sides, side(h.s3Alone))
@@ -58,7 +58,7 @@ func (h *comparison) push(ctx context.Context, e *contender, l *bench.Layer) ben
 	return w
 }
 
-// pushing is a side that pushes one new layer in each turn.
+// pushing returns a side that pushes one new layer in each turn.
 func (h *comparison) pushing(size int64) func(*contender) bench.Side {
 	return func(e *contender) bench.Side {
 		var l *bench.Layer
@@ -66,7 +66,8 @@ func (h *comparison) pushing(size int64) func(*contender) bench.Side {
 	}
 }
 
-// pulling is a side that reads a layer in each turn: a new one, or the one of that size which it has.
+// pulling returns a side that reads a layer in each turn: a new one if anew is set, and otherwise an existing one of that
+// size.
 func (h *comparison) pulling(size int64, anew bool, turn func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work) func(*contender) bench.Side {
 	return func(e *contender) bench.Side {
 		var path string
@@ -85,10 +86,10 @@ func (h *comparison) pulling(size int64, anew bool, turn func(ctx context.Contex
 			if err != nil || anew {
 				return err
 			}
-			return bench.Once(ctx, 1, e.client.Pull(path, e.layers[size])).Err // brings it into the page cache
+			return bench.Once(ctx, 1, e.client.Pull(path, e.layers[size])).Err // warm the page cache
 		}
 		return h.side(e, prepare, func(ctx context.Context) bench.Work {
-			if h.distant { // only now, or the peers' pushes would take long
+			if h.distant { // delay only the turn, or the peers' pushes would be slow
 				h.line.Set(proxy.Slow(distance, 0))
 				defer h.line.Set(proxy.Mode{})
 			}
@@ -104,7 +105,7 @@ func (h *comparison) layerPushes(size int64) func() bench.Load {
 	}
 }
 
-// largePushes leaves the peers out, which would take two minutes to tell what layerPushes has.
+// largePushes omits the peers, which would take two minutes and show nothing that layerPushes does not.
 func (h *comparison) largePushes(size, small int64) func() bench.Load {
 	return func() bench.Load {
 		size, small, ours, last := layerSize(size), layerSize(small), h.registries[0], bench.Median("final PUT, ms")
@@ -115,7 +116,7 @@ func (h *comparison) largePushes(size, small int64) func() bench.Load {
 	}
 }
 
-// pullForASecond is one client's.
+// pullForASecond pulls a layer repeatedly with one client.
 func pullForASecond(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
 	return bench.For(ctx, 1, turnOf(time.Second), e.client.Pull(path, l))
 }
@@ -127,7 +128,7 @@ func (h *comparison) layerPulls(size int64) func() bench.Load {
 	}
 }
 
-// pullOnce has so many clients pull at the same moment.
+// pullOnce returns a turn in which the clients each pull the layer once, concurrently.
 func pullOnce(clients int) func(context.Context, *contender, string, *bench.Layer) bench.Work {
 	return func(ctx context.Context, e *contender, path string, l *bench.Layer) bench.Work {
 		defer e.client.Close()
@@ -143,7 +144,7 @@ func (h *comparison) crowd(clients int, size int64) func() bench.Load {
 	}
 }
 
-// firstPulls are those that fill the cache.
+// firstPulls measures pulls that fill the cache.
 func (h *comparison) firstPulls(size int64) func() bench.Load {
 	return func() bench.Load {
 		return bench.Load{Title: "pull a cold layer of " + inMiB(layerSize(size)), Figures: []bench.Figure{bench.Throughput()}, Sides: []bench.Side{
@@ -151,7 +152,7 @@ func (h *comparison) firstPulls(size int64) func() bench.Load {
 	}
 }
 
-// hotPulls compares one node that has the layer in its cache with nginx, which has it as a file.
+// hotPulls compares one node serving a cached layer with nginx serving it from a file.
 func (h *comparison) hotPulls(size int64) func() bench.Load {
 	return func() bench.Load {
 		l, ours := h.layer(layerSize(size)), h.registries[0]
@@ -182,12 +183,12 @@ func writeLayer(path string, l *bench.Layer) error {
 	if err != nil {
 		return err
 	}
-	// Large writes leave large pages in the kernel's cache, which are sent faster.
+	// Large writes create large pages in the page cache, which are sent faster.
 	_, err = io.CopyBuffer(struct{ io.Writer }{file}, l.Reader(), make([]byte, harness.MiB))
 	return errors.Join(err, file.Close())
 }
 
-// ranged has 16 clients read ranges of a layer from each registry, by the way that is given.
+// ranged returns a load in which 16 clients read ranges of a layer from each registry, using the client that way returns.
 func (h *comparison) ranged(title string, way func(*contender) *bench.Client) bench.Load {
 	const clients, length = 16, 256 << 10
 	ways := map[*contender]*bench.Client{}

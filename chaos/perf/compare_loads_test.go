@@ -9,10 +9,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// turnOf is how long a side is kept busy, where a load is not one thing done once.
+// turnOf scales the duration of a timed turn.
 func turnOf(full time.Duration) time.Duration { return scaled(full, 100*time.Millisecond) }
 
-// each makes a side of every registry.
+// each returns a side for every registry.
 func (h *comparison) each(side func(*contender) bench.Side) (sides []bench.Side) {
 	for _, e := range h.registries {
 		sides = append(sides, side(e))
@@ -20,7 +20,7 @@ func (h *comparison) each(side func(*contender) bench.Side) (sides []bench.Side)
 	return sides
 }
 
-// once prepares the first turn of a side, and no other.
+// once wraps prepare so that it runs only before a side's first turn.
 func once(prepare func(context.Context) error) func(context.Context) error {
 	done := false
 	return func(ctx context.Context) error {
@@ -32,7 +32,7 @@ func once(prepare func(context.Context) error) func(context.Context) error {
 	}
 }
 
-// holding prepares a contender to serve an image.
+// holding returns a preparation step that pushes an image to a contender once.
 func holding(e *contender, image bench.Image) func(context.Context) error {
 	return once(func(ctx context.Context) error { return e.client.PushImage(ctx, image) })
 }
@@ -109,11 +109,11 @@ const (
 	mixTitle   = "95 % pulls and 5 % pushes, 16 at once"
 )
 
-// mixing puts the mix on each registry, through HAProxy, for as long as something takes.
+// mixing returns sides that run the mixed load through HAProxy until meanwhile returns.
 func (h *comparison) mixing(meanwhile func(*contender)) []bench.Side {
 	image := bench.NewImage("bench/mix", "latest", h.layer(256<<10))
 	return h.each(func(e *contender) bench.Side {
-		if e.balancer == "" && e.absent == "" { // the peers know neither the PROXY protocol nor /readyz
+		if e.balancer == "" && e.absent == "" { // the peers support neither the PROXY protocol nor /readyz
 			e.balancer = harness.StartBalancer(h.t, harness.LogDir(h.t), e.addrs, false,
 				" send-proxy-v2", " check-send-proxy", "option httpchk GET /readyz", "http-check expect status 200")
 		}
@@ -137,8 +137,8 @@ func (h *comparison) mix() bench.Load {
 		Sides: h.mixing(func(*contender) { harness.Sleep(h.t.Context(), turnOf(1500*time.Millisecond)) })}
 }
 
-// mixWithRestarts has no ratios, and so one round: a turn is as long as its restarts, and only a node has others that serve
-// meanwhile.
+// mixWithRestarts runs one round and reports no ratios. The turns are not comparable: each lasts as long as its restarts,
+// and only Pontoon has other nodes that serve meanwhile.
 func (h *comparison) mixWithRestarts() bench.Load {
 	figures := []bench.Figure{bench.Rate(), bench.Tail(), bench.Failures()}
 	for i := range figures {

@@ -24,11 +24,11 @@ import (
 
 // comparisonSetup is the configuration that all servers of a comparison share.
 type comparisonSetup struct {
-	what       string // for the titles of loads
-	s3         bool   // else each has a directory
+	what       string // appended to the titles of loads
+	s3         bool   // otherwise each server uses a directory
 	cache, tls bool
-	inMemory   bool // the peers' directories, where there is room: a disk may take minutes to remove so many files
-	distant    bool // a line lies before the S3 server
+	inMemory   bool // keep the peers' files in memory if possible, since deleting them from disk can take minutes
+	distant    bool // put a delaying proxy in front of the S3 server
 }
 
 // comparison is a set of servers that are compared. They start when the first selected load runs.
@@ -39,31 +39,31 @@ type comparison struct {
 	only *regexp.Regexp
 
 	logs        string
-	certificate string          // the path of both files without .crt and .key; empty: no TLS
-	trust       *tls.Config     // nil: no TLS
-	store       *harness.Bucket // the S3 server; nil: none
-	accessLog   string          // of that
-	line        *proxy.Line     // before that; nil: none
+	certificate string          // path of the certificate and key without .crt and .key; empty without TLS
+	trust       *tls.Config     // nil without TLS
+	store       *harness.Bucket // nil without S3
+	accessLog   string          // the S3 server's access log
+	line        *proxy.Line     // proxy in front of the S3 server, or nil
 	d           *harness.Cluster
 	registries  []*contender // Pontoon, distribution, zot
-	s3Alone     *contender   // nil: no S3
+	s3Alone     *contender   // nil without S3
 	layers      map[int64]*bench.Layer
 }
 
-// contender is one server of a comparison, or the three nodes.
+// contender is one server in a comparison, or the three Pontoon nodes.
 type contender struct {
 	name, absent string
 	addrs        []string
 	client       *bench.Client
-	root         string // the folder of its files, or of its bucket
+	root         string // the directory of its files or its bucket
 	bucket       string
-	processes    func() []*harness.Process // that it is, and was
+	processes    func() []*harness.Process // current and exited processes
 	restart      func()
-	balancer     string                 // its HAProxy, once a load has needed one
-	layers       map[int64]*bench.Layer // the last of each size that it was given
+	balancer     string                 // address of its HAProxy, started on demand
+	layers       map[int64]*bench.Layer // the last layer pushed, by size
 }
 
-// compare runs a load if it is chosen, and reports it at once.
+// compare runs a load if it is selected, and reports the result immediately.
 func (h *comparison) compare(name string, load func() bench.Load) {
 	if name = "compare/" + h.name + "/" + name; !h.only.MatchString(name) {
 		return
@@ -101,7 +101,7 @@ func (h *comparison) start() {
 		h.startPeer(bench.Distribution, harness.PeerDistribution, "/v2/", bench.Peer.Distribution),
 		h.startPeer(bench.Zot, harness.PeerZot, "/v2/", bench.Peer.Zot)}
 	for _, e := range h.registries {
-		// The first requests of a process make its connections and its directories.
+		// Warm up: a process's first requests create its connections and directories.
 		for i := 0; i < 6 && e.absent == ""; i++ {
 			if w := bench.Once(t.Context(), 1, e.client.SmallPushes(h.layer(smallLayer))); w.Err != nil {
 				t.Fatalf("a first push to %s: %v", e.name, w.Err)
@@ -173,7 +173,7 @@ func (h *comparison) startNodes() *contender {
 	return e
 }
 
-// startPeer starts a program, where that is given, and waits until it answers a path.
+// startPeer starts a peer and waits until it responds at path. If program is empty, the peer is marked as missing.
 func (h *comparison) startPeer(name, program, path string, configure func(bench.Peer) ([]string, error)) *contender {
 	if program == "" {
 		return &contender{name: name, absent: "missing"}
@@ -195,7 +195,7 @@ func (h *comparison) startPeer(name, program, path string, configure func(bench.
 // fileServerEnv is the environment variable that turns the test binary into a plain file server on the given address.
 const fileServerEnv = "PONTOON_CHAOS_FILESERVER"
 
-// startFileServer serves a file by net/http's FileServer, in a process of its own like a node.
+// startFileServer serves a file with http.FileServer in a separate process, like a node.
 func (h *comparison) startFileServer(name string, content []byte) *contender {
 	e, dir := h.enter("Go file server", nil, harness.FreeAddr(h.t)), h.t.TempDir()
 	harness.Must(h.t, os.WriteFile(filepath.Join(dir, name), content, 0o644))
@@ -222,7 +222,7 @@ func (h *comparison) run(e *contender, path string, launch func() *harness.Proce
 	e.processes = func() []*harness.Process { return all }
 	e.restart = func() {
 		e.client.Close()
-		_ = all[len(all)-1].Terminate(time.Minute) // with whichever status it likes
+		_ = all[len(all)-1].Terminate(time.Minute) // any exit status is acceptable
 		up()
 	}
 }
@@ -234,7 +234,7 @@ func (h *comparison) side(e *contender, prepare func(context.Context) error, tur
 
 // meter starts measuring the resource use of a contender and the S3 server.
 func (h *comparison) meter(e *contender) func() bench.Cost {
-	syscall.Sync() // or this turn would write what the one before has left in memory
+	syscall.Sync() // flush the previous turn's writes
 	for _, p := range e.processes() {
 		if !isOver(p) {
 			p.ResetPeakMemory()
@@ -249,7 +249,7 @@ func (h *comparison) meter(e *contender) func() bench.Cost {
 	return func() bench.Cost {
 		now := h.spentSoFar(e)
 		c := bench.Cost{CPU: now.CPU - before.CPU, Memory: now.Memory, S3CPU: now.S3CPU - before.S3CPU}
-		if len(e.processes()) == starts { // else some counts have begun anew
+		if len(e.processes()) == starts { // a restart resets the counters
 			c.Proposals = now.Proposals - before.Proposals
 		}
 		if h.s3 {

@@ -30,9 +30,9 @@ var (
 // compared is printed when all tests have ended.
 var compared bench.Report
 
-// TestCompareWithOtherRegistries puts the same loads on three nodes and on other servers, in turn. Each subtest has servers
-// of its own. It judges no figure, but fails when a request to a node does. Times and sizes are such that three rounds take
-// ten minutes.
+// TestCompareWithOtherRegistries runs the same loads on three nodes and on other servers, in turn. Each subtest starts
+// its own servers. It enforces no thresholds, but fails if a request to a node fails. Three rounds take about ten
+// minutes.
 func TestCompareWithOtherRegistries(t *testing.T) {
 	only, err := regexp.Compile(*benchOnly)
 	harness.Must(t, err)
@@ -90,7 +90,8 @@ func TestCompareWithOtherRegistries(t *testing.T) {
 	})
 }
 
-// conditions is a report without results. A program that is given and not there ends the test.
+// conditions returns a report that describes the setup and has no results yet. It fails the test if a configured program
+// is missing.
 func conditions(t *testing.T) bench.Report {
 	r := bench.Report{Rounds: *benchRounds}
 	versions := []string{versionOf(t, "Pontoon", harness.Binary(t), "--version"), versionOf(t, "versitygw", s3Program(t), "--version")}
@@ -131,7 +132,7 @@ func s3Program(t *testing.T) string {
 
 var versionNumber = regexp.MustCompile(`(?i)(?:\bv|version[ :]+|nginx/)(\d+\.\d+\.\d+[\w.+-]*)|^pontoon (\S+)`)
 
-// versionOf is the name, and the version where the program tells one.
+// versionOf returns the name, followed by the program's version if it prints one.
 func versionOf(t *testing.T, name, program, flag string) string {
 	out, err := exec.CommandContext(t.Context(), program, flag).CombinedOutput()
 	if err != nil {
@@ -143,7 +144,7 @@ func versionOf(t *testing.T, name, program, flag string) string {
 	return name
 }
 
-// scaled is a size, a count or a time at the scale of this run.
+// scaled applies -perf.scale to a size, count or duration, with a minimum of least.
 func scaled[T int | int64 | time.Duration](full, least T) T {
 	return max(T(float64(full)**benchScale), least)
 }

@@ -13,10 +13,10 @@ import (
 
 const gib = 1 << 30
 
-// rate is in MB (10^6 bytes) per second.
+// rate returns the throughput in MB (10^6 bytes) per second.
 func rate(size int64, took time.Duration) float64 { return float64(size) / 1e6 / took.Seconds() }
 
-// pushToRead pushes a manifest of a usual size as latest.
+// pushToRead pushes a manifest of typical size with the tag latest.
 func pushToRead(t *testing.T, r *harness.Client, repo string) []byte {
 	t.Helper()
 	config := []byte("{}")
@@ -35,7 +35,7 @@ func selected(t *testing.T) bool {
 	return only.MatchString(t.Name())
 }
 
-// load is what a run of equal requests gave. All but errors is of those that succeeded.
+// load is the result of repeating one request. All fields except errors cover only successful requests.
 type load struct {
 	requests  int
 	errors    int
@@ -47,7 +47,7 @@ func (l load) String() string {
 	return fmt.Sprintf("%.0f/s, p50 %v, p99 %v, %d errors", l.perSecond, harness.Percentile(l.latencies, 50), harness.Percentile(l.latencies, 99), l.errors)
 }
 
-// hammer sends one GET over and over on each of the connections, for a time. Any answer but 200 fails the test.
+// hammer repeats one GET on each connection for the given duration. Any status other than 200 fails the test.
 func hammer(t testing.TB, addr, path, accept string, connections int, during time.Duration, headers ...string) load {
 	t.Helper()
 	w := bench.NewClient(nil, addr).Hammer(t.Context(),

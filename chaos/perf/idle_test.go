@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMeasureIdleNodes measures what each node costs its machine while nobody asks it for anything, and while a balancer asks
-// for its readiness every second.
+// TestMeasureIdleNodes measures the CPU and disk use of idle nodes, without and with a balancer that checks readiness
+// every second.
 func TestMeasureIdleNodes(t *testing.T) {
 	if !selected(t) {
 		return
@@ -23,7 +23,7 @@ func idleNodes(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	const during = time.Minute
 	leader := d.Leader(20 * time.Second)
-	time.Sleep(15 * time.Second) // what a start leaves to do
+	time.Sleep(15 * time.Second) // let startup work finish
 	type cost struct {
 		ran     time.Duration
 		written int64

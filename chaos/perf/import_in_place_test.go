@@ -14,8 +14,8 @@ import (
 
 var adoptedTags = flag.Int("perf.adopted", 20_000, "how many tags TestMeasureImportInPlace adopts; a multiple of 100")
 
-// TestMeasureImportInPlace measures both passes over 100 repositories, in which each tag has an image of three blobs. A
-// hundredth of the tags move between the passes. Clients push manifests during the first.
+// TestMeasureImportInPlace measures two import passes over 100 repositories, in which each tag has an image of three
+// blobs. One percent of the tags move between the passes. Clients push manifests during the first pass.
 func TestMeasureImportInPlace(t *testing.T) {
 	if !selected(t) {
 		return

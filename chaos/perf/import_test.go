@@ -10,7 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// TestMeasureRegistryImport times it beside other tools. Each has a new node, and all read one distribution.
+// TestMeasureRegistryImport compares the speed of pontoon import with other tools. Each copies from the same distribution
+// registry to a new node.
 func TestMeasureRegistryImport(t *testing.T) {
 	if !selected(t) {
 		return

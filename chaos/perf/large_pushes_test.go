@@ -30,7 +30,7 @@ func TestMeasureHundredLargePushes(t *testing.T) {
 	r := &harness.Client{BaseURL: door.URL(), HTTP: &http.Client{Transport: &http.Transport{}}}
 	defer r.HTTP.CloseIdleConnections()
 
-	// The layers differ in their last bytes only, so that the clients hash one layer and not a hundred. The nodes hash each.
+	// The layers differ only in their last bytes, so the clients hash the content once. The nodes still hash every layer.
 	const last = 8
 	size, block, common := *pushSize*harness.MiB, harness.RandomBytes("hundred", harness.MiB+1), sha256.New()
 	_, err := io.CopyN(common, &endless{block: block}, size-last)
@@ -85,7 +85,7 @@ func TestMeasureHundredLargePushes(t *testing.T) {
 	}
 }
 
-// endless repeats a block.
+// endless is a reader that repeats a block forever.
 type endless struct {
 	block []byte
 	at    int

@@ -16,9 +16,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestMeasurePullsDuringLogins compares the p99 of a robot's reads of a manifest alone and beside logins at the same node. Hashes
-// have the cost that `pontoon setup` gives them, and each login has a new connection. The sides take turns, and a ratio is the
-// median of the rounds' ratios. Turns come back while a guesser pauses, so a round has more hashes than a steady flood would.
+// TestMeasurePullsDuringLogins compares the p99 latency of a robot's manifest reads with and without logins on the same
+// node. Password hashes have the cost that `pontoon setup` uses, and each login opens a new connection. The sides
+// alternate, and each ratio is the median over the rounds. The throttle refills between rounds, so a round computes more
+// hashes than a steady flood would.
 func TestMeasurePullsDuringLogins(t *testing.T) {
 	if !selected(t) {
 		return
@@ -94,19 +95,19 @@ func TestMeasurePullsDuringLogins(t *testing.T) {
 	}
 }
 
-// loginLoad asks for tokens at a fixed rate; without who, for none.
+// loginLoad requests tokens at a fixed rate. If who is nil, it requests none.
 type loginLoad struct {
 	what, from string
 	every      time.Duration
 	who        func(i int) harness.Account
 	honest     bool
-	p99        []float64 // of the pulls of each round, in ms
+	p99        []float64 // pull latency per round, in ms
 
 	mu       sync.Mutex // guards statuses
 	statuses map[int]int
 }
 
-// round measures pull beside the logins. It waits for their last answer, so that the next round has nothing of them.
+// round measures pull while logins run. It waits for the last login, so that none spills into the next round.
 func (l *loginLoad) round(t *testing.T, base string, during time.Duration, pull func() []time.Duration) {
 	var logins sync.WaitGroup
 	if l.who != nil {

@@ -8,9 +8,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestCompareWithPreviousRelease pushes to a cluster of the previous release and to one of this, in turn, and asks another
-// node for each tag as soon as its push is answered: what one client waits for is mostly how soon nodes hear of a commit.
-// Only one cluster runs at a time: an idle one of the previous release takes enough of a small machine to slow the other down.
+// TestCompareWithPreviousRelease pushes to clusters of the previous and the current release in turn, and resolves each
+// tag on another node right after its push. This mostly measures how quickly commits reach the nodes. Only one cluster
+// runs at a time, because an idle cluster of the previous release noticeably loads a small machine.
 func TestCompareWithPreviousRelease(t *testing.T) {
 	if !selected(t) {
 		return

@@ -22,13 +22,13 @@ import (
 
 var peerZotSync = harness.PeerProgram("PEER_ZOTSYNC")
 
-// The way to the upstream: each answer begins so late, and all bodies together come at so many bytes a second.
+// The simulated link to the upstream: the delay of each response, and the total bandwidth in bytes per second.
 const farDelay, farRate = 20 * time.Millisecond, 125_000_000
 
-// farLine is that way.
+// farLine enforces the link's bandwidth.
 type farLine struct {
 	mu sync.Mutex
-	// free is when all that was sent so far has passed.
+	// free is when all data sent so far will have been transmitted.
 	free time.Time
 }
 
@@ -40,7 +40,7 @@ type farBody struct {
 func (b farBody) Read(p []byte) (int, error) {
 	n, err := b.ReadCloser.Read(p)
 	b.line.mu.Lock()
-	if since := time.Now().Add(-5 * time.Millisecond); b.line.free.Before(since) { // a sleep that was too long is made up for
+	if since := time.Now().Add(-5 * time.Millisecond); b.line.free.Before(since) { // compensate for oversleeping
 		b.line.free = since
 	}
 	b.line.free = b.line.free.Add(time.Duration(n) * time.Second / farRate)
@@ -60,7 +60,7 @@ func farAway(t *testing.T, addr string) (url string) {
 	return server.URL
 }
 
-// peerAsProxy runs a peer on a directory, with its configuration edited.
+// peerAsProxy runs a peer with directory storage and an edited configuration, and returns its URL.
 func peerAsProxy(t *testing.T, program string, configure func(bench.Peer) ([]string, error), edit *strings.Replacer) []string {
 	peer := bench.Peer{Addr: harness.FreeAddr(t), Dir: harness.LogDir(t), Root: t.TempDir()}
 	args, err := configure(peer)
@@ -75,7 +75,8 @@ func peerAsProxy(t *testing.T, program string, configure func(bench.Peer) ([]str
 	return []string{"http://" + peer.Addr}
 }
 
-// coldPull pulls one platform of v1 as containerd does, all layers at once. It answers when the first byte of a layer had come.
+// coldPull pulls one platform of v1 with all layers in parallel, as containerd does. It returns the time at which the
+// first layer byte arrived.
 func coldPull(t *testing.T, base, repository string, platform harness.Descriptor) (first time.Time) {
 	accept := http.Header{"Accept": {harness.MediaIndex, harness.MediaManifest}}
 	var last harness.Response
@@ -113,8 +114,8 @@ func coldPull(t *testing.T, base, repository string, platform harness.Descriptor
 	return first
 }
 
-// TestMeasurePullThroughCache lets three nodes, distribution's proxy and zot's sync on demand take turns at the same cold
-// images, each on a directory. A client needs one of an image's two platforms.
+// TestMeasurePullThroughCache compares cold pulls through three nodes, distribution's proxy and zot's on-demand sync, all
+// with directory storage. Clients pull one of an image's two platforms.
 func TestMeasurePullThroughCache(t *testing.T) {
 	if !selected(t) {
 		return
@@ -159,7 +160,7 @@ func TestMeasurePullThroughCache(t *testing.T) {
 				}
 				pulls.Wait()
 				whole := time.Since(began).Seconds()
-				for sent := int64(-1); sent != up.BytesSent(""); time.Sleep(time.Second) { // what it fetches after its answer counts too
+				for sent := int64(-1); sent != up.BytesSent(""); time.Sleep(time.Second) { // include background fetches
 					sent = up.BytesSent("")
 				}
 				for i, value := range []float64{slices.Max(firsts), whole, float64(up.BytesSent("")) / (1 << 20)} {

@@ -17,19 +17,19 @@ import (
 
 var plannedTags = flag.Int("perf.tags", 100_000, "how many tags TestMeasureRetention plans over; a multiple of 1,000")
 
-// plannedRounds are many, since pushes are slow for two seconds in every twenty or so, with or without a plan. Of few rounds the
-// p99 says only which of them that fell into.
+// plannedRounds is high because pushes are slow for about two seconds in every twenty, with or without a plan. With few
+// rounds, the p99 would only show which round was hit.
 const plannedRounds = 30
 
-// plannedRules ask for order, pulls and age. Of each repository they remove all but the newest dev-* and pr-*.
+// plannedRules use push order, pulls and age. In each repository they delete all but the newest dev-* and pr-* tags.
 const plannedRules = `rules:
   - {name: prod, repositories: plan/**, tags: prod-*, keep: {newest: 3, pulled: 30d}, delete: {after: 90d}}
   - {name: main, repositories: plan/**, tags: main-*, keep: {last_pulled: 10}, delete: {after: 7d}}
   - {name: builds, repositories: plan/**, tags: [dev-*, pr-*], keep: {newest: 10, pulled: 1s}, delete: {after: 1s}}
 `
 
-// TestMeasureRetention measures pontoon retention plan on the leader, with its whole table, and pushes of manifests to the
-// leader meanwhile. Rounds with plans take turns with quiet ones of the same length.
+// TestMeasureRetention measures pontoon retention plan on the leader, including its full output, and the latency of
+// concurrent manifest pushes. Rounds with plans alternate with idle rounds of the same length.
 func TestMeasureRetention(t *testing.T) {
 	if !selected(t) {
 		return
@@ -41,7 +41,7 @@ func TestMeasureRetention(t *testing.T) {
 	t.Logf("%d tags of %d images, half of them in one repository, pushed in %v", *plannedTags, images, time.Since(began).Round(time.Second))
 	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
 	d.WaitConverged()
-	loadgen.WithProbe(t, n, "warm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 5*time.Second) }) // compactions and the audit trail catch up
+	loadgen.WithProbe(t, n, "warm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 5*time.Second) }) // let compactions and the audit log catch up
 
 	all := func(p *loadgen.Probe) []time.Duration { return p.LatenciesDuring(time.Time{}, time.Now()) }
 	ratio := func(busy, quiet *loadgen.Probe) float64 {
@@ -60,7 +60,7 @@ func TestMeasureRetention(t *testing.T) {
 		busy := loadgen.WithProbe(t, n, fmt.Sprint("busy", len(ratios)), func(*loadgen.Probe) {
 			for time.Since(round) < 3*time.Second {
 				began := time.Now()
-				// Ten megabytes in this process would hold up the clients that it times.
+				// Reading 10 MB of output in this process would delay the clients being timed.
 				out, err := exec.CommandContext(t.Context(), "sh", "-c", `"$0" retention plan --config "$1" | tail -n 1`, harness.Binary(t), n.ConfigFile).Output()
 				harness.Must(t, err)
 				plans, summary = append(plans, time.Since(began)), strings.TrimSpace(string(out))
@@ -83,8 +83,8 @@ func TestMeasureRetention(t *testing.T) {
 	t.Logf("the noise: the p99 of every second quiet round is %.2f times that of the others", ratio(&halves[0], &halves[1]))
 }
 
-// fillTags gives each tag an image of its own for as long as it has time, and then 50 tags to each. A tenth of the images is
-// pulled.
+// fillTags pushes count tags. Each tag gets its own image until the time limit, and after that 50 tags share an image.
+// One image in ten is pulled.
 func fillTags(t *testing.T, n *harness.Node, count int, within time.Duration) (images int) {
 	const repositories, connections, shared = 100, 64, 50
 	r, end := harness.NewClient(n.URL()), time.Now().Add(within)

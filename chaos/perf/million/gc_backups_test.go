@@ -15,9 +15,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestMeasureGCAndBackups measures what garbage collection and backups cost with so many manifests in the state as -million
-// says: cycles, the pushes meanwhile, a snapshot, a restore until the first pull, and the memory of each. It judges nothing
-// but that nothing is lost.
+// TestMeasureGCAndBackups measures garbage collection and backups with -million manifests: cycles, concurrent pushes, a
+// snapshot, the time from a restore to the first pull, and the memory of each. It enforces no thresholds and checks only
+// that no data is lost.
 func TestMeasureGCAndBackups(t *testing.T) {
 	d := filled(t, harness.Options{})
 	n := d.Nodes[0]
@@ -42,16 +42,16 @@ func TestMeasureGCAndBackups(t *testing.T) {
 	})
 }
 
-// gcMeasurement measures what a node does, and the pushes and the memory meanwhile.
+// gcMeasurement measures a node's background work, and the push latency and memory use during it.
 type gcMeasurement struct {
 	*testing.T
 	d    *harness.Cluster
 	node *harness.Node
-	// probes counts them: each has tags of its own.
+	// probes counts the probes, so that each uses its own tags.
 	probes int
 }
 
-// interval is a stretch of time.
+// interval is a time range.
 type interval struct{ from, until time.Time }
 
 // during repeats an operation while a probe pushes continuously. Each repetition is followed by an idle interval of the same
@@ -81,7 +81,7 @@ func (f *gcMeasurement) during(what string, count int, do func() interval) {
 		rounds, timesAsLong(early, late, 99), memory.TakePeaks())
 }
 
-// timesAsLong divides a percentile of some latencies by that of others.
+// timesAsLong returns the ratio between the p-th percentiles of two sets of latencies.
 func timesAsLong(these, those []time.Duration, p int) float64 {
 	return float64(harness.Percentile(these, p)) / float64(harness.Percentile(those, p))
 }
@@ -106,7 +106,7 @@ func (f *gcMeasurement) cycle() interval {
 	return interval{c.Time.Add(-c.Mark - c.Sweep), c.Time}
 }
 
-// firstSnapshot waits for the one that a cluster without any takes by itself.
+// firstSnapshot waits for the snapshot that a cluster takes automatically when it has none.
 func (f *gcMeasurement) firstSnapshot() interval {
 	f.Helper()
 	var due, complete struct{ Time time.Time }
@@ -117,7 +117,8 @@ func (f *gcMeasurement) firstSnapshot() interval {
 	return s
 }
 
-// await decodes the line with a message that follows so many others. It looks seldom, to leave the machine to the pushes.
+// await waits for the next log line with the message, after the first seen lines, and decodes it. It polls slowly to
+// leave the CPU to the pushes.
 func (f *gcMeasurement) await(message string, seen int, into any) {
 	f.Helper()
 	harness.Eventually(f, time.Hour, "the log to say: "+message, func() error {
@@ -130,12 +131,12 @@ func (f *gcMeasurement) await(message string, seen int, into any) {
 	})
 }
 
-// rowsOf tells what the snapshots in a folder hold.
+// rowsOf logs the size and row counts of the snapshots in a directory.
 func rowsOf(t *testing.T, backups string) {
 	t.Helper()
 	harness.Must(t, filepath.WalkDir(backups, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || e.Name() != "manifest.json" {
-			return nil // segments of the log come and go
+			return nil // log segments may be deleted meanwhile
 		}
 		content, err := os.ReadFile(path)
 		if err != nil {
@@ -158,7 +159,7 @@ func rowsOf(t *testing.T, backups string) {
 	}))
 }
 
-// archived wants the archive of the log to be as far as the log.
+// archived returns nil once the whole Raft log has been archived.
 func (f *gcMeasurement) archived() error {
 	lag, err := f.node.Metric("pontoon_backup_log_lag_entries")
 	if err == nil && lag > 0 {

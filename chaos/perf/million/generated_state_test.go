@@ -14,13 +14,12 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// filled starts one node whose state has so many manifests as -million says, each with a tag and a blob of its own, and a
-// hundredth as many blobs that nothing needs. The state is filled without requests, by a test of cmd/internal/cli, and no
-// file of those layers exists.
+// filled starts one node with -million manifests, each with its own tag and blob, plus 1% unreferenced blobs. A test in
+// cmd/internal/cli generates the state directly, and the layers' files do not exist.
 func filled(t *testing.T, o harness.Options) *harness.Cluster {
 	t.Helper()
 	over := harness.NewDirectory(t)
-	// With short times, so that there is something to sweep; the schedule stays out of the way.
+	// Short delays give garbage collection something to sweep. Scheduled runs are disabled.
 	o.ExtraYAML = "gc:\n  schedule: never\n  unsafeshort: true\n  grace: 10s\n  uploads: 10s\n  delay: 1s\n"
 	o.DrainDelay, o.InitialNodes, o.NoAccessLog, o.BeforeStart = "0s", 1, true, func(d *harness.Cluster) { prefilled(d, over) }
 	d := harness.NewCluster(t, over, o)
@@ -33,17 +32,17 @@ func filled(t *testing.T, o harness.Options) *harness.Cluster {
 		}
 		return nil
 	})
-	// A manifest keeps the config that probes and fill name, however short the grace is.
+	// Reference the config blob that probes and fill use, so that the short grace period does not delete it.
 	harness.Must(t, harness.NewClient(n.URL()).PushBlob(t.Context(), loadgen.ProbeRepo, []byte("{}")))
 	harness.Must(t, harness.NewClient(n.URL()).PutManifest(t.Context(), loadgen.ProbeRepo, "first", harness.MediaManifest, loadgen.NumberedManifest(-1)))
 	return d
 }
 
-// filledPath is that of a manifest of the filled state, by its tag.
+// filledPath returns the URL path of a generated manifest, by tag.
 func filledPath(i int) string { return fmt.Sprintf("/v2/bench/app-%03d/manifests/n%09d", i%1000, i) }
 
-// prefilled gives the first node the data directory that the test of cmd/internal/cli fills, or a copy of the one that an earlier
-// run left in -prepared, and the store its owner mark.
+// prefilled creates the first node's data directory and the store's ownership marker. It runs the generator test in
+// cmd/internal/cli, or copies the result of an earlier run from -prepared.
 func prefilled(d *harness.Cluster, over *harness.Directory) {
 	d.T.Helper()
 	n := d.Nodes[0]
@@ -69,7 +68,8 @@ func prefilled(d *harness.Cluster, over *harness.Directory) {
 	}
 }
 
-// copyAll copies folders into ones that need not exist. It syncs them, or the first pushes would wait for that.
+// copyAll copies directories, creating the destinations. It syncs them, so that the first pushes do not wait for the
+// writeback.
 func copyAll(t testing.TB, from, to []string) {
 	t.Helper()
 	for i := range from {
@@ -84,7 +84,7 @@ func copyAll(t testing.TB, from, to []string) {
 	}
 }
 
-// serving measures reads and pushes of a filled node. The kernel has the state's files in memory.
+// serving measures reads and pushes on a filled node whose state files are in the page cache.
 func serving(t *testing.T, n *harness.Node) {
 	t.Helper()
 	const during = 3 * time.Second
@@ -100,8 +100,8 @@ func serving(t *testing.T, n *harness.Node) {
 	}
 }
 
-// idleMemory tells what a node keeps once its load has ended. Go collects the garbage of an idle process every two minutes,
-// and then gives memory back. That is asked for here, instead of waiting.
+// idleMemory logs a node's memory use after the load. Go collects an idle process's garbage only every two minutes, so
+// this forces collections instead of waiting.
 func idleMemory(t *testing.T, n *harness.Node) {
 	t.Helper()
 	tell := func(when string) {

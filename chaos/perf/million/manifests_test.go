@@ -25,11 +25,11 @@ var (
 	prepared = flag.String("prepared", "", "directory in which TestMeasureGCAndBackups keeps and reuses its generated data directory; empty: none")
 )
 
-// TestMeasureManyManifests measures what grows with the state, with as many manifests in it as -million says: disk, memory,
-// reads and pushes of one node, then the time and pause of a new node that has to be sent everything, of a restart and of a
-// compaction. It judges nothing but that all nodes hold the same in the end.
+// TestMeasureManyManifests measures costs that grow with -million manifests: one node's disk, memory, reads and pushes,
+// and the duration and impact of a join, a restart and a compaction. It enforces no thresholds and checks that the nodes
+// converge.
 func TestMeasureManyManifests(t *testing.T) {
-	d := filled(t, harness.Options{ClusterYAML: []string{"log:", "  size: 16MiB"}}) // a small log is soon compacted
+	d := filled(t, harness.Options{ClusterYAML: []string{"log:", "  size: 16MiB"}}) // a small log is compacted sooner
 	leader := d.Nodes[0]
 	logSizes(d, "started")
 	serving(t, leader)
@@ -85,7 +85,7 @@ func fillOne(ctx context.Context, addr string, from, until, step int) error {
 	return nil
 }
 
-// restarts measures how long a node is away: from its start to readiness, after it was stopped and after it was killed.
+// restarts measures the time from start to readiness, after a graceful stop and after a kill.
 func restarts(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	n := d.Others(d.Leader(20 * time.Second))[0]
@@ -104,7 +104,7 @@ func restarts(t *testing.T, d *harness.Cluster) {
 	}
 }
 
-// compaction pushes on until the leader compacts its log, and measures the writes meanwhile.
+// compaction pushes until the leader compacts its log, and measures write latency during the compaction.
 func compaction(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	leader := d.Leader(20 * time.Second)
@@ -135,13 +135,13 @@ func compaction(t *testing.T, d *harness.Cluster) {
 		*million+next, last.Took.Round(time.Millisecond), len(busy), harness.Percentile(busy, 99), harness.Percentile(busy, 100), harness.Percentile(calm, 99), harness.Percentile(calm, 100))
 }
 
-// compactions are the lines in which a node says that it compacted its log.
+// compactions returns the node's log lines that report a compaction.
 func compactions(t testing.TB, n *harness.Node) []string {
 	t.Helper()
 	return logLines(t, n, "the log was compacted")
 }
 
-// logLines are those of the node's log with a message.
+// logLines returns the node's log lines with the given message.
 func logLines(t testing.TB, n *harness.Node, message string) (lines []string) {
 	t.Helper()
 	content, err := os.ReadFile(filepath.Join(n.LogDir, n.Name+".log"))
@@ -156,7 +156,7 @@ func logLines(t testing.TB, n *harness.Node, message string) (lines []string) {
 	return lines
 }
 
-// newcomer lets a node join, which lacks everything, and measures the leader's writes before and meanwhile.
+// newcomer joins an empty node, and measures the leader's write latency before and during the join.
 func newcomer(t *testing.T, d *harness.Cluster) {
 	t.Helper()
 	leader := d.Leader(20 * time.Second)
@@ -174,7 +174,7 @@ func newcomer(t *testing.T, d *harness.Cluster) {
 		float64(harness.Percentile(meanwhile, 99))/float64(harness.Percentile(before, 99)))
 }
 
-// caughtUp waits until a node lacks next to nothing of what the leader has.
+// caughtUp waits until a node is within 100 entries of the leader.
 func caughtUp(d *harness.Cluster, n, leader *harness.Node) {
 	d.T.Helper()
 	harness.Eventually(d.T, 10*time.Minute, n.Name+" to have caught up", func() error {
@@ -190,7 +190,7 @@ func caughtUp(d *harness.Cluster, n, leader *harness.Node) {
 	})
 }
 
-// logSizes logs the memory and the disk that every node takes.
+// logSizes logs each node's memory and disk use.
 func logSizes(d *harness.Cluster, when string) {
 	d.T.Helper()
 	var rows []string
@@ -198,7 +198,7 @@ func logSizes(d *harness.Cluster, when string) {
 		var disk, state int64
 		err := filepath.WalkDir(filepath.Join(d.DataDir, n.Name), func(path string, e os.DirEntry, err error) error {
 			if err != nil || e.IsDir() {
-				return nil // files come and go
+				return nil // files may be deleted meanwhile
 			}
 			if info, err := e.Info(); err == nil {
 				disk += info.Size()

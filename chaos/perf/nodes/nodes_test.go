@@ -9,11 +9,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// TestMeasureManyNodes grows a cluster from 3 to 50 nodes, of which five vote. It measures how long a node takes to join,
-// what idle nodes cost, and pushes and reads of one client. All nodes share this machine: each push is applied and synced by
-// all of them here.
+// TestMeasureManyNodes grows a cluster from 3 to 50 nodes with up to five voters. It measures join time, idle cost, and
+// one client's pushes and reads. All nodes share this machine, which therefore applies and syncs each push once per node.
 func TestMeasureManyNodes(t *testing.T) {
-	// Each node lists all others, which would else be how many found the cluster.
+	// Set expect, because it would otherwise default to the length of the join list, which names all nodes.
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{DrainDelay: "0s", NoAccessLog: true, ClusterYAML: []string{"expect: 3"}})
 	harness.Must(t, harness.PushSmall(t.Context(), harness.NewClient(d.Nodes[0].URL()), loadgen.ProbeRepo, "pulled"))
 	for _, size := range []int{3, 5, 10, 25, 50} {
@@ -48,7 +47,7 @@ func TestMeasureManyNodes(t *testing.T) {
 	d.WaitConverged()
 }
 
-// idleCost tells what the leader takes while nobody asks for anything, and what the others take on average.
+// idleCost logs the idle resource use of the leader and the average of the other nodes.
 func idleCost(t *testing.T, d *harness.Cluster, leader *harness.Node) {
 	t.Helper()
 	others := func() (sum time.Duration) {
@@ -57,7 +56,7 @@ func idleCost(t *testing.T, d *harness.Cluster, leader *harness.Node) {
 		}
 		return sum / time.Duration(len(d.Nodes)-1)
 	}
-	harness.Sleep(t.Context(), 3*time.Second) // what a start leaves to do
+	harness.Sleep(t.Context(), 3*time.Second) // let startup work finish
 	led, followed, began := leader.CPUTime(), others(), time.Now()
 	harness.Sleep(t.Context(), 10*time.Second)
 	percent := func(ran time.Duration) float64 { return 100 * ran.Seconds() / time.Since(began).Seconds() }
