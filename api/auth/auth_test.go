@@ -82,7 +82,7 @@ func logIn(a *Authenticator, user, password string) error {
 	return err
 }
 
-func TestNoneLetsEverybodyDoEverything(t *testing.T) {
+func TestModeNoneAllowsEverything(t *testing.T) {
 	a, err := New(Config{Mode: ModeNone})
 	if err != nil {
 		t.Fatal(err)
@@ -95,7 +95,7 @@ func TestNoneLetsEverybodyDoEverything(t *testing.T) {
 	}
 }
 
-func TestUsersOfTheFileComeInAndNobodyElse(t *testing.T) {
+func TestOnlyHtpasswdUsersAuthenticate(t *testing.T) {
 	var noted []string
 	a := open(t, file(t, "# users\n\n"+entry(t, "alice", "secret:with:colons")+entry(t, "bob", "")), func(c *Config) {
 		c.Realm = `The "Registry"`
@@ -142,7 +142,7 @@ func TestUsersOfTheFileComeInAndNobodyElse(t *testing.T) {
 	}
 }
 
-func TestSchemeIsReadInAnyCase(t *testing.T) {
+func TestSchemeIsCaseInsensitive(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "pw")), nil)
 	for _, h := range []string{"basic", "BASIC", "Basic "} {
 		if _, err := a.Authorize(request(h + strings.TrimPrefix(basic("alice", "pw"), "Basic"))); err != nil {
@@ -151,7 +151,7 @@ func TestSchemeIsReadInAnyCase(t *testing.T) {
 	}
 }
 
-func TestFileThatCannotBeUsedIsNamedAtStart(t *testing.T) {
+func TestInvalidHtpasswdFailsStartup(t *testing.T) {
 	hash := strings.TrimPrefix(strings.TrimSpace(entry(t, "", "x")), ":")
 	for name, c := range map[string]struct{ body, want string }{
 		"empty":       {"", "no user in the file"},
@@ -189,8 +189,9 @@ func TestFileThatCannotBeUsedIsNamedAtStart(t *testing.T) {
 	}
 }
 
-// The file is written by people, over years, with many tools.
-func TestOneLineLocksNobodyElseOut(t *testing.T) {
+// TestInvalidLineDoesNotAffectOtherUsers covers the formats and mistakes of files that were edited by hand or with
+// various tools.
+func TestInvalidLineDoesNotAffectOtherUsers(t *testing.T) {
 	alice, again := entry(t, "alice", "pw"), entry(t, "alice", "old")
 	wide := func(s string) string {
 		out := []byte{0xff, 0xfe}
@@ -225,15 +226,16 @@ func TestOneLineLocksNobodyElseOut(t *testing.T) {
 	}
 }
 
-// Whoever changed a password with a tool that writes MD5 does not want the old one to go on.
-func TestALastLineThatCannotBeUsedEndsTheOneBefore(t *testing.T) {
+// TestInvalidLastLineOverridesEarlierPassword verifies that the old password stops working after it was changed with a
+// tool that writes an unsupported hash.
+func TestInvalidLastLineOverridesEarlierPassword(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "old")+entry(t, "bob", "pw")+"alice:$apr1$x$y\n"), nil)
 	if logIn(a, "bob", "pw") != nil || logIn(a, "alice", "old") == nil {
 		t.Error("bob is locked out, or alice comes in with what she had before")
 	}
 }
 
-func TestAUserThatWasRemovedIsOutWhateverElseIsInTheFile(t *testing.T) {
+func TestUserIsRemovedDespiteInvalidLines(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw")+entry(t, "bob", "pw"))
 	a := open(t, path, nil)
 	rewrite(t, path, entry(t, "bob", "pw")+"old:$apr1$x$y\n")
@@ -262,7 +264,7 @@ func TestConfigNamesFieldAndBound(t *testing.T) {
 	}
 }
 
-func TestChangedFileIsReadAgainAndABrokenOneIsNot(t *testing.T) {
+func TestHtpasswdReloadIgnoresBrokenFile(t *testing.T) {
 	path := file(t, entry(t, "alice", "old"))
 	synctest.Test(t, func(t *testing.T) {
 		log := &warnings{}
@@ -312,8 +314,8 @@ func TestChangedFileIsReadAgainAndABrokenOneIsNot(t *testing.T) {
 	})
 }
 
-// A second write within the resolution of a file system's clock leaves time and size as they were.
-func TestChangeWithoutATraceInTimeAndSizeIsSeen(t *testing.T) {
+// TestReloadDetectsChangeWithSameTimeAndSize covers a second write within the file system's timestamp resolution.
+func TestReloadDetectsChangeWithSameTimeAndSize(t *testing.T) {
 	path := file(t, entry(t, "alice", "old"))
 	before, err := os.Stat(path)
 	if err != nil {
@@ -330,7 +332,7 @@ func TestChangeWithoutATraceInTimeAndSizeIsSeen(t *testing.T) {
 	}
 }
 
-func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
+func TestLoginsAreCachedUntilExpiry(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw"))
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, path, nil)
@@ -341,7 +343,7 @@ func TestLoginsAreComputedOnceAndForgottenInTime(t *testing.T) {
 		if err := logIn(a, "alice", "pw"); err != nil || !set.valid.has(c) {
 			t.Errorf("not remembered: %v", err)
 		}
-		// While the cores are taken, only what is remembered is answered.
+		// While all hashing slots are taken, only cached logins succeed.
 		for range cap(a.users.queue.gates[laneNormal]) {
 			a.users.queue.gates[laneNormal] <- struct{}{}
 		}
@@ -384,7 +386,7 @@ func TestWaitingLoginsAreBounded(t *testing.T) {
 	}
 }
 
-func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
+func TestConcurrentLoginsShareOneHashComputation(t *testing.T) {
 	path := file(t, entry(t, "alice", "pw"))
 	synctest.Test(t, func(t *testing.T) {
 		a := open(t, path, nil)
@@ -410,15 +412,16 @@ func TestConnectionsOfOneClientShareOneComputation(t *testing.T) {
 	})
 }
 
-// Whether a user exists must not show: the unknown one costs the comparison of the dearest hash.
+// TestUnknownUserCostsAComparison verifies that timing does not reveal whether a user exists. An unknown user is compared
+// with the most expensive hash.
 func TestUnknownUserCostsAComparison(t *testing.T) {
 	cheap := entry(t, "alice", "pw")
-	dear, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost+2)
+	expensive, err := bcrypt.GenerateFromPassword([]byte("pw"), bcrypt.MinCost+2)
 	if err != nil {
 		t.Fatal(err)
 	}
-	u := newUserSet(map[string][]byte{"alice": []byte(strings.TrimSpace(cheap)[len("alice:"):]), "bob": dear}, time.Minute, nil)
-	if string(u.decoy) != string(dear) {
+	u := newUserSet(map[string][]byte{"alice": []byte(strings.TrimSpace(cheap)[len("alice:"):]), "bob": expensive}, time.Minute, nil)
+	if string(u.decoy) != string(expensive) {
 		t.Error("the decoy is not the dearest hash")
 	}
 	a := open(t, file(t, cheap), nil)
@@ -431,17 +434,17 @@ func TestUnknownUserCostsAComparison(t *testing.T) {
 	}
 }
 
-// The decoy's own password must not authenticate names that do not exist.
-func TestDecoyOpensNothing(t *testing.T) {
+// TestDecoyPasswordDoesNotAuthenticate verifies that the password of the decoy hash does not authenticate unknown users.
+func TestDecoyPasswordDoesNotAuthenticate(t *testing.T) {
 	a := open(t, file(t, entry(t, "alice", "pw")), nil)
-	for range 2 { // computed, then remembered
+	for range 2 { // computed, then cached
 		if logIn(a, "nobody", "pw") == nil {
 			t.Error("an unknown user came in with another's password")
 		}
 	}
 }
 
-func TestMemoryIsBounded(t *testing.T) {
+func TestLoginCacheIsBounded(t *testing.T) {
 	m := newTTLCache[struct{}](time.Minute, maxCached)
 	for i := range maxCached * 2 {
 		m.add(credential{byte(i), byte(i >> 8), byte(i >> 16)}, struct{}{})
@@ -502,8 +505,8 @@ func FuzzBasicCredentials(f *testing.F) {
 	})
 }
 
-// TestAPipeInPlaceOfTheFileKeepsNobodyWaiting: whoever opens one waits for its writer.
-func TestAPipeInPlaceOfTheFileKeepsNobodyWaiting(t *testing.T) {
+// TestNamedPipeIsRejectedAsHtpasswd verifies that a named pipe is rejected. Opening it would block until it has a writer.
+func TestNamedPipeIsRejectedAsHtpasswd(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "pipe")
 	if err := syscall.Mkfifo(path, 0o600); err != nil {
 		t.Fatal(err)

@@ -11,37 +11,37 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-func TestBasicIsOfferedUntilThereAreRulesAndBearerAloneAfterwards(t *testing.T) {
+func TestChallengeIsBasicWithoutRulesAndBearerWithRules(t *testing.T) {
 	l := newLedger(t)
 	d := l.newNode(t, "n1")
 	d.wantPull("", `no credentials were sent [Basic realm="Registry"]`)
 	d.wantPull(basic("ann", "ann"), "yes ann")
-	if _, w := d.requestToken(at("GET", TokenPath, "")); w.Code != 401 {
+	if _, w := d.requestToken(newRequest("GET", TokenPath, "")); w.Code != 401 {
 		t.Errorf("a token for anonymous, who may do nothing: %d", w.Code)
 	}
 	l.do(someRules)
-	d.wantResult(at("GET", "/v2/_catalog", ""), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*"]`)
+	d.wantResult(newRequest("GET", "/v2/_catalog", ""), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*"]`)
 	const bearer = ` [Bearer realm="https://registry.test/auth/token",service="pontoon"`
 	anonymous, public := d.bearer(""), []policy.Access{{Repository: "public/app", Verb: policy.Pull}}
-	d.wantResult(at("GET", "/v2/", ""), nil, bearer+"]")
-	d.wantResult(at("GET", "/v2/", anonymous), nil, "yes")
+	d.wantResult(newRequest("GET", "/v2/", ""), nil, bearer+"]")
+	d.wantResult(newRequest("GET", "/v2/", anonymous), nil, "yes")
 	for _, name := range []string{"", basic("", ""), anonymous} {
-		d.wantResult(at("GET", "/v2/public/app/tags/list", name), public, "yes")
+		d.wantResult(newRequest("GET", "/v2/public/app/tags/list", name), public, "yes")
 	}
-	d.wantResult(at("GET", "/v2/public/app/tags/list", basic("ann", "wrong")), public, "password is wrong")
+	d.wantResult(newRequest("GET", "/v2/public/app/tags/list", basic("ann", "wrong")), public, "password is wrong")
 	d.wantPull("", bearer+`,scope="repository:team/app:pull"]`)
 	d.wantPull(anonymous, "anonymous may not pull", `error="insufficient_scope"]`)
 	d.wantPull(basic("ann", "ann"), "yes user:ann")
-	d.wantResult(at("POST", "/v2/team/app/blobs/uploads/?mount=d&from=base/os", ""), []policy.Access{pushApp}, `scope="repository:team/app:pull,push repository:base/os:pull"]`)
-	d.wantResult(at("POST", "/v2/team/app/blobs/uploads/?mount=d", ""), []policy.Access{pushApp}, `pull,push registry:mount:*"]`)
-	mounts, _ := d.requestToken(at("GET", TokenPath+"?scope="+mountScope, basic("ann", "ann")))
+	d.wantResult(newRequest("POST", "/v2/team/app/blobs/uploads/?mount=d&from=base/os", ""), []policy.Access{pushApp}, `scope="repository:team/app:pull,push repository:base/os:pull"]`)
+	d.wantResult(newRequest("POST", "/v2/team/app/blobs/uploads/?mount=d", ""), []policy.Access{pushApp}, `pull,push registry:mount:*"]`)
+	mounts, _ := d.requestToken(newRequest("GET", TokenPath+"?scope="+mountScope, basic("ann", "ann")))
 	d.wantPull("Bearer "+mounts.Token, "insufficient_scope")
 	ann := d.bearer(basic("ann", "ann"))
-	d.wantResult(at("GET", "/v2/_catalog", ann), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*",error="insufficient_scope"]`)
-	d.wantResult(at("DELETE", "/v2/team/app/manifests/v1", ann), []policy.Access{{Repository: "team/app", Verb: policy.Delete}}, "KIND_DENIED", "rule team")
+	d.wantResult(newRequest("GET", "/v2/_catalog", ann), []policy.Access{{Verb: policy.List}}, `scope="registry:catalog:*",error="insufficient_scope"]`)
+	d.wantResult(newRequest("DELETE", "/v2/team/app/manifests/v1", ann), []policy.Access{{Repository: "team/app", Verb: policy.Delete}}, "KIND_DENIED", "rule team")
 }
 
-func TestNoRealmTakesPasswordsOverPlainHTTP(t *testing.T) { // AUTH-7
+func TestBearerRealmIsNotOfferedOverPlainHTTP(t *testing.T) { // AUTH-7
 	d := newLedger(t, someRules).newNode(t, "n1")
 	for _, c := range []struct{ host, url, header, offer string }{
 		{"", "http://127.0.0.1:5000", "", `"http://127.0.0.1:5000/auth/token"`},
@@ -58,7 +58,7 @@ func TestNoRealmTakesPasswordsOverPlainHTTP(t *testing.T) { // AUTH-7
 	}
 }
 
-func TestAYesOfTheOwnStateSufficesAndANoNeedsAFreshOne(t *testing.T) {
+func TestAllowUsesLocalStateAndDenyUsesLatestState(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.newNode(t, "n1")
 	l.behind = l.State().View()
@@ -68,38 +68,38 @@ func TestAYesOfTheOwnStateSufficesAndANoNeedsAFreshOne(t *testing.T) {
 	}
 	d.wantPull(basic("ci", l.issue("robot:ci", "")), "yes robot:ci")
 	l.do("disable_subject {subject: 'user:ann' disabled: true}")
-	d.wantResult(at("GET", "/v2/", basic("ann", "ann")), nil, "user:ann is disabled") // nothing checks these again
-	if _, w := d.requestToken(at("GET", TokenPath, basic("ann", "ann"))); w.Code != 401 {
+	d.wantResult(newRequest("GET", "/v2/", basic("ann", "ann")), nil, "user:ann is disabled") // No later check covers these two requests.
+	if _, w := d.requestToken(newRequest("GET", TokenPath, basic("ann", "ann"))); w.Code != 401 {
 		t.Errorf("a token for who is disabled: %d", w.Code)
 	}
 }
 
-func TestWithoutAQuorumPullsAreJudgedByWhatTheNodeKnew(t *testing.T) {
+func TestPullsAreAuthorizedLocallyWithoutQuorum(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.newNode(t, "n1")
 	l.noQuorum = true
-	g, _ := d.requestToken(at("GET", TokenPath+"?scope=repository:team/app:pull", basic("ann", "ann")))
+	g, _ := d.requestToken(newRequest("GET", TokenPath+"?scope=repository:team/app:pull", basic("ann", "ann")))
 	ann := "Bearer " + g.Token
 	d.wantPull(ann, "yes")
 	d.wantPull("", "KIND_UNAUTHENTICATED")
-	d.wantResult(at("PUT", "/v2/other/manifests/v1", basic("ann", "ann")), []policy.Access{{Repository: "other", Verb: policy.Push}}, "KIND_UNAVAILABLE")
+	d.wantResult(newRequest("PUT", "/v2/other/manifests/v1", basic("ann", "ann")), []policy.Access{{Repository: "other", Verb: policy.Push}}, "KIND_UNAVAILABLE")
 	l.newNodeWithFile(t, "n2", file(t, entry(t, "ann", "changed"))).wantPull(ann, "has changed")
 	newer, _ := policy.NewSecret("robot:ci", [32]byte{})
 	d.wantPull(basic("ci", newer), "KIND_UNAVAILABLE")
-	if _, w := d.requestToken(at("GET", TokenPath+"?scope=repository:team/app:push", basic("ann", "ann"))); w.Code != 503 {
+	if _, w := d.requestToken(newRequest("GET", TokenPath+"?scope=repository:team/app:push", basic("ann", "ann"))); w.Code != 503 {
 		t.Errorf("a token that would end within its push: %d", w.Code)
 	}
 	l.noQuorum = false
 	d.wantPull(ann, "without a quorum", "invalid_token")
 }
 
-func TestARobotsSecretAndItsTokensEndTogether(t *testing.T) {
+func TestRobotTokensEndWithTheirSecret(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
 		d, first := l.newNode(t, "n1"), l.issue("robot:ci", "")
 		token := d.bearer(basic("robot:ci", first+"\r\n"))
 		d.wantPull(basic("other", first), "user or password is wrong")
-		outside := at("GET", "/v2/", token)
+		outside := newRequest("GET", "/v2/", token)
 		outside.RemoteAddr = "198.51.100.1:1"
 		d.wantResult(outside, nil, "KIND_DENIED", "198.51.100.1")
 
@@ -119,7 +119,7 @@ func TestARobotsSecretAndItsTokensEndTogether(t *testing.T) {
 	})
 }
 
-func TestALineThatChangesOnOneNodeEndsItsTokensOnAll(t *testing.T) {
+func TestPasswordChangeRevokesTokensOnAllNodes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
 		ann, ben := entry(t, "ann", "ann"), entry(t, "ben", "ben")
@@ -130,7 +130,7 @@ func TestALineThatChangesOnOneNodeEndsItsTokensOnAll(t *testing.T) {
 
 		rewrite(t, twin.cfg.Path, entry(t, "ann", "new")+ben)
 		time.Sleep(2 * flushInterval)
-		issuer.bearer(basic("ann", "ann")) // its file is the old one still, which brings no token back
+		issuer.bearer(basic("ann", "ann")) // This node still has the old file. A login there must not revive revoked tokens.
 		for _, d := range []*testNode{issuer, twin, salted} {
 			d.wantPull(hers, "invalid_token")
 			d.wantPull(his, "yes")
@@ -146,7 +146,7 @@ func TestALineThatChangesOnOneNodeEndsItsTokensOnAll(t *testing.T) {
 	})
 }
 
-func TestTheUseOfASecretIsNotedNowAndThen(t *testing.T) {
+func TestLastUseIsRecordedPeriodically(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
 		d, secret := l.newNode(t, "n1").run(), basic("ci", l.issue("robot:ci", ""))

@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-// The names of the cookie in the cluster of meta.Solo.
+// The names of the session cookie for the cluster ID of meta.Solo.
 const (
 	localCookie  = "pontoon-session-5364f2f2"
 	secureCookie = "__Host-" + localCookie
@@ -27,15 +27,15 @@ const (
 type browser map[string]string
 
 func (b browser) at(path string) *http.Request {
-	r := at(http.MethodGet, path, "")
+	r := newRequest(http.MethodGet, path, "")
 	for name, value := range b {
 		r.AddCookie(&http.Cookie{Name: name, Value: value})
 	}
 	return r
 }
 
-// does keeps the cookies that an act sets, and answers "<yes>" or its refusal.
-func (b browser) does(path string, act func(http.ResponseWriter, *http.Request) error) string {
+// do calls act and stores the cookies that it sets. It returns "<yes>" or the error.
+func (b browser) do(path string, act func(http.ResponseWriter, *http.Request) error) string {
 	w := httptest.NewRecorder()
 	err := act(w, b.at(path))
 	for _, line := range w.Header()["Set-Cookie"] {
@@ -51,7 +51,7 @@ func (b browser) does(path string, act func(http.ResponseWriter, *http.Request) 
 }
 
 func (b browser) logIn(d *testNode, user, password string) string {
-	return b.does("/ui/login", func(w http.ResponseWriter, r *http.Request) error { return d.LogIn(w, r, user, password) })
+	return b.do("/ui/login", func(w http.ResponseWriter, r *http.Request) error { return d.LogIn(w, r, user, password) })
 }
 
 func (d *testNode) browser(user, password string) browser {
@@ -61,16 +61,16 @@ func (d *testNode) browser(user, password string) browser {
 	return b
 }
 
-// visitor answers "is SUBJECT", and why a session has ended.
+// visitor returns "is SUBJECT", followed by the reason if the session has ended.
 func (d *testNode) visitor(b browser) string {
 	v, err := d.Visitor(b.at("/ui/"))
 	return fmt.Sprint("is ", v.Subject, " ", errors.Join(v.Ended, err))
 }
 
-func TestASessionHoldsOnEveryNodeUntilItsLogout(t *testing.T) {
+func TestSessionIsValidOnAllNodesUntilLogout(t *testing.T) {
 	for _, rules := range [][]string{nil, {someRules}} {
 		l := newLedger(t, rules...)
-		one, two := l.newNode(t, "n1"), l.newNode(t, "n2") // with other salts
+		one, two := l.newNode(t, "n1"), l.newNode(t, "n2") // Their password hashes have different salts.
 		before := l.State().View()
 		t.Cleanup(before.Close)
 		ann, other := one.browser("ann", "ann"), one.browser("ann", "ann")
@@ -79,12 +79,12 @@ func TestASessionHoldsOnEveryNodeUntilItsLogout(t *testing.T) {
 		l.behind = nil
 		stolen := browser{secureCookie: ann[secureCookie]}
 		two.expect(two.visitor(stolen), "is user:ann")
-		two.expect(ann.does("/ui/logout", two.LogOut), "<yes>")
+		two.expect(ann.do("/ui/logout", two.LogOut), "<yes>")
 		if len(ann) != 0 {
 			t.Errorf("the browser keeps %v", ann)
 		}
 		one.expect(one.visitor(stolen), "is anonymous authentication required: the session has ended")
-		one.expect(stolen.does("/ui/logout", one.LogOut), "<yes>")
+		one.expect(stolen.do("/ui/logout", one.LogOut), "<yes>")
 		one.expect(one.visitor(other), "is user:ann")
 	}
 }
@@ -100,7 +100,7 @@ func TestALoginEndsTheSessionThatItReplaces(t *testing.T) {
 	d.expect(d.visitor(former), "is anonymous")
 }
 
-func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
+func TestSessionEndsWithItsCredential(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		other := l.newNode(t, "n2")
 		secret := l.issue("user:ben", "")
@@ -110,7 +110,7 @@ func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
 		rewrite(t, d.cfg.Path, entry(t, "ann", "new")+strings.TrimSpace("ben:"+string(d.users.snapshot().hashes["ben"]))+"\n")
 		time.Sleep(2 * flushInterval)
 		synctest.Wait()
-		other.expect(other.visitor(ann), "is anonymous") // whose own file has not changed
+		other.expect(other.visitor(ann), "is anonymous") // This node's own file has not changed.
 
 		_, sum, _ := policy.ParseSecret(secret)
 		d.expect(d.visitor(token), "is user:ben")
@@ -119,7 +119,7 @@ func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
 
 		l.do(`note_account {subject: 'user:carla' account {source: 'ldap' id: 'c' absent: true}}`)
 		d.expect(d.visitor(carla), "no longer in the directory")
-		d.expect(carla.does("/ui/logout", d.LogOut), "<yes>")
+		d.expect(carla.do("/ui/logout", d.LogOut), "<yes>")
 		l.do(`disable_subject {subject: 'user:dan' disabled: true}`)
 		l.do(`disable_subject {subject: 'user:dan'}`)
 		d.expect(d.visitor(dan), "is anonymous")
@@ -135,9 +135,9 @@ func TestASessionEndsWithWhatItCameFrom(t *testing.T) {
 	})
 }
 
-func TestASessionEndsWithItsPasswordWhileTheNodeOfItsLoginIsDown(t *testing.T) {
+func TestPasswordChangeEndsSessionWhileLoginNodeIsDown(t *testing.T) {
 	withProviders(t, func(down *testNode, l *ledger, _ *fakeProviders) {
-		d := l.newNode(t, "n2") // with other salts
+		d := l.newNode(t, "n2") // Its password hashes have different salts.
 		ann, ben := down.browser("ann", "ann"), down.browser("ben", "ben")
 		kept := entry(t, "ann", "new") + "ben:" + string(d.users.snapshot().hashes["ben"]) + "\n"
 		for _, content := range []string{kept, kept + entry(t, "carla", "c")} {
@@ -153,7 +153,7 @@ func TestASessionEndsWithItsPasswordWhileTheNodeOfItsLoginIsDown(t *testing.T) {
 	})
 }
 
-func TestACookieOpensTheConsoleAloneAndNothingElseOpensThat(t *testing.T) {
+func TestCookieAuthenticatesOnlyTheConsole(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.newNode(t, "n1")
 	b := d.browser("ann", "ann")
@@ -165,20 +165,20 @@ func TestACookieOpensTheConsoleAloneAndNothingElseOpensThat(t *testing.T) {
 	g, _ := d.requestToken(b.at(TokenPath + "?scope=repository:team/app:pull"))
 	d.wantPull("Bearer "+g.Token, "UNAUTHENTICATED", "anonymous")
 
-	if v, err := d.Visitor(at(http.MethodGet, "/ui/", as("ann", "ann"))); err != nil || v.Subject != policy.Anonymous {
+	if v, err := d.Visitor(newRequest(http.MethodGet, "/ui/", as("ann", "ann"))); err != nil || v.Subject != policy.Anonymous {
 		t.Errorf("Basic, which a browser repeats by itself, is %q: %v", v.Subject, err)
 	}
 	name, random, _ := strings.Cut(value, ".")
 	for _, wrong := range []string{"", ".", name, name + ".", value + "A", base64.RawURLEncoding.EncodeToString([]byte("user:ben")) + "." + random, "AA." + random} {
 		d.expect(d.visitor(browser{secureCookie: wrong}), "is anonymous")
 	}
-	d.expect(d.visitor(browser{localCookie: value}), "is anonymous") // as a neighbour in the domain could set it
+	d.expect(d.visitor(browser{localCookie: value}), "is anonymous") // A sibling subdomain could set this cookie.
 }
 
-func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
+func TestLoginFormIsThrottledAndAudited(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
-		var heard []string
-		d.cfg.OnFailure = func(_ context.Context, id policy.Identity) { heard = append(heard, id.Method+" "+id.Subject) }
+		var failures []string
+		d.cfg.OnFailure = func(_ context.Context, id policy.Identity) { failures = append(failures, id.Method+" "+id.Subject) }
 		b := browser{}
 		d.expect(b.logIn(d, "ci", l.issue("robot:ci", "")), "for people")
 		d.expect(b.logIn(d, "ci", idToken("app:main", nil)), "for people")
@@ -187,15 +187,15 @@ func TestTheFormIsBrakedAndHeardAsAnyLogin(t *testing.T) {
 			d.expect(b.logIn(d, "ann", fmt.Sprint("guess ", i)), "is wrong")
 		}
 		d.expect(b.logIn(d, "ann", "ann"), "QUOTA")
-		d.wantPull(as("ann", "another guess"), "QUOTA") // the turns are the same
-		d.expect(heard, "[unknown  unknown  unknown  htpasswd user:ann")
+		d.wantPull(as("ann", "another guess"), "QUOTA") // The form and Basic authentication share one limit.
+		d.expect(failures, "[unknown  unknown  unknown  htpasswd user:ann")
 		if len(b) != 0 || w.binds != 0 {
 			t.Errorf("the browser has %v, and the directory was asked %d times", b, w.binds)
 		}
 	})
 }
 
-func TestNoPasswordOrCookieCrossesANetworkInTheClear(t *testing.T) {
+func TestConsoleLoginRequiresHTTPSOrLoopback(t *testing.T) {
 	const secure, local, refused = secureCookie + "; Path=/; HttpOnly; Secure; SameSite=Lax", localCookie + "; Path=/ui/; HttpOnly; SameSite=Lax", "KIND_PRECONDITION"
 	d := newLedger(t).newNode(t, "n1")
 	for _, c := range []struct{ at, host, header, value, want string }{
@@ -236,18 +236,18 @@ func TestNoPasswordOrCookieCrossesANetworkInTheClear(t *testing.T) {
 	}
 }
 
-func TestWithoutAQuorumSessionsGoOnAndNoneBeginsOrEnds(t *testing.T) {
+func TestWithoutQuorumSessionsWorkButLoginAndLogoutFail(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.newNode(t, "n1")
 	ann := d.browser("ann", "ann")
 	l.noQuorum = true
 	d.expect(d.visitor(ann), "is user:ann <nil>")
 	d.expect(browser{}.logIn(d, "ann", "ann"), "UNAVAILABLE")
-	d.expect(ann.does("/ui/logout", d.LogOut), "UNAVAILABLE")
+	d.expect(ann.do("/ui/logout", d.LogOut), "UNAVAILABLE")
 	d.expect(len(ann), "0")
 }
 
-// Begin and Redeem make fakeProviders an issuer whose codes are its ID tokens.
+// Begin and Redeem make fakeProviders an issuer that uses ID tokens as authorization codes.
 func (*fakeProviders) Begin(_ context.Context, t Trip) (string, error) {
 	return "https://id.test/?" + url.Values{"state": {t.State}, "nonce": {t.Nonce}, "back": {t.Redirect}}.Encode(), nil
 }
@@ -256,10 +256,11 @@ func (w *fakeProviders) Redeem(_ context.Context, _ Trip, code string) (string, 
 	return code, w.fault
 }
 
-// depart answers the address that the issuer sends the browser back to, with a token of gil that change may spoil.
-func (b browser) depart(d *testNode, change func(*IDToken)) (back string) {
+// startOIDCLogin returns the callback URL that the issuer redirects the browser to. It contains a token for gil, modified
+// by change.
+func (b browser) startOIDCLogin(d *testNode, change func(*IDToken)) (back string) {
 	d.t.Helper()
-	d.expect(b.does("/ui/login/oidc", func(w http.ResponseWriter, r *http.Request) error {
+	d.expect(b.do("/ui/login/oidc", func(w http.ResponseWriter, r *http.Request) error {
 		to, err := d.Depart(w, r, "corp", "/ui/image?a=b;c")
 		required, _ := url.ParseQuery(strings.TrimPrefix(to, "https://id.test/?"))
 		token := IDToken{
@@ -273,32 +274,32 @@ func (b browser) depart(d *testNode, change func(*IDToken)) (back string) {
 	return back
 }
 
-func (b browser) comeBack(d *testNode, back string) (said string) {
+func (b browser) finishOIDCLogin(d *testNode, back string) (result string) {
 	var next string
-	said = b.does(back, func(w http.ResponseWriter, r *http.Request) (err error) {
+	result = b.do(back, func(w http.ResponseWriter, r *http.Request) (err error) {
 		next, err = d.Return(w, r, strings.TrimPrefix(r.URL.Path, CallbackPath))
 		return err
 	})
-	return said + " " + next
+	return result + " " + next
 }
 
-func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
+func TestOIDCCallbackIsBoundToBrowser(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		other := l.newNode(t, "n2")
 		d.cfg.Elsewhere.CodeFlow = w
 		other.cfg.Elsewhere = d.cfg.Elsewhere
 		gil, stranger, good := browser{}, browser{}, func(*IDToken) {}
-		back := gil.depart(d, good)
-		d.expect(stranger.comeBack(d, back), "started in another browser")
-		d.expect(stranger.comeBack(d, CallbackPath+"corp?code=x&state="+site{}.newTrip("corp", "").State), "started in another browser")
-		stranger.depart(d, good)
-		d.expect(stranger.comeBack(d, back), "started in another browser")
-		d.expect(gil.comeBack(d, CallbackPath+"corp?state=other&error=access_denied"), "started in another browser")
-		d.expect(gil.comeBack(d, strings.Replace(back, "corp", "ci", 1)), "INVALID")
-		d.expect(gil.comeBack(other, back), "<yes> /ui/image?a=b;c")
-		d.expect(gil.comeBack(d, back), "started in another browser")
+		back := gil.startOIDCLogin(d, good)
+		d.expect(stranger.finishOIDCLogin(d, back), "started in another browser")
+		d.expect(stranger.finishOIDCLogin(d, CallbackPath+"corp?code=x&state="+site{}.newTrip("corp", "").State), "started in another browser")
+		stranger.startOIDCLogin(d, good)
+		d.expect(stranger.finishOIDCLogin(d, back), "started in another browser")
+		d.expect(gil.finishOIDCLogin(d, CallbackPath+"corp?state=other&error=access_denied"), "started in another browser")
+		d.expect(gil.finishOIDCLogin(d, strings.Replace(back, "corp", "ci", 1)), "INVALID")
+		d.expect(gil.finishOIDCLogin(other, back), "<yes> /ui/image?a=b;c")
+		d.expect(gil.finishOIDCLogin(d, back), "started in another browser")
 
-		for want, spoil := range map[string]func(*IDToken){
+		for want, corrupt := range map[string]func(*IDToken){
 			"nonce differs":  func(t *IDToken) { t.Claims["nonce"] = []string{"another"} },
 			"another login":  func(t *IDToken) { t.Claims = nil },
 			"its issuer":     func(t *IDToken) { t.Issuer = "other" },
@@ -307,19 +308,19 @@ func TestAnIssuersAnswerCountsOnlyInTheBrowserThatAsked(t *testing.T) {
 			"htpasswd file":  func(t *IDToken) { t.Person.Name = "ann" },
 			"another user, ": func(t *IDToken) { t.Person.ID = "2" },
 		} {
-			d.expect(stranger.comeBack(d, stranger.depart(d, spoil)), want)
+			d.expect(stranger.finishOIDCLogin(d, stranger.startOIDCLogin(d, corrupt)), want)
 		}
-		d.expect(stranger.comeBack(d, strings.Replace(stranger.depart(d, good), "code=", "error=access_denied&x=", 1)), `corp refused the login: "access_denied"`)
+		d.expect(stranger.finishOIDCLogin(d, strings.Replace(stranger.startOIDCLogin(d, good), "code=", "error=access_denied&x=", 1)), `corp refused the login: "access_denied"`)
 		w.fault = ErrUnavailable
-		d.expect(stranger.comeBack(d, stranger.depart(d, good)), "UNAVAILABLE")
+		d.expect(stranger.finishOIDCLogin(d, stranger.startOIDCLogin(d, good)), "UNAVAILABLE")
 		d.expect(len(stranger), "0")
 
-		d.wantPull(d.traded(idToken("", &Person{"gil", "1", []string{"dev"}})), "yes user:gil") // `pontoon login` is the same account
+		d.wantPull(d.exchange(idToken("", &Person{"gil", "1", []string{"dev"}})), "yes user:gil") // `pontoon login` uses the same account.
 		v, err := d.Visitor(gil.at("/ui/"))
 		if err != nil || !v.MakesTokens() || !d.Allows(v.Identity, pushApp) || v.TokensUntil != time.Now().Add(time.Hour).UnixNano() {
 			t.Errorf("got %+v, %v", v, err)
 		}
-		time.Sleep(time.Hour) // the issuer's lifetime
+		time.Sleep(time.Hour) // the session lifetime configured for the issuer
 		d.expect(d.visitor(gil), "the session has ended")
 	})
 }

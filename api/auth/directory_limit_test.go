@@ -18,13 +18,13 @@ type countingDirectory struct {
 	*fakeProviders
 	failed, most int
 	last         time.Time
-	// refused is a password that has been changed.
-	refused string
+	// oldPassword is a password that the directory no longer accepts.
+	oldPassword string
 }
 
 func (c *countingDirectory) Login(ctx context.Context, username, password string) (Person, error) {
 	time.Sleep(10 * time.Millisecond) // simulated time: lets concurrent logins overlap
-	if password == c.refused {
+	if password == c.oldPassword {
 		password = ""
 	}
 	p, err := c.fakeProviders.Login(ctx, username, password)
@@ -40,8 +40,8 @@ func (c *countingDirectory) Login(ctx context.Context, username, password string
 	return p, err
 }
 
-// limited runs a test with three nodes that allow four failed binds. carla has a second name.
-func limited(t *testing.T, test func([]*testNode, *ledger, *countingDirectory)) {
+// withBindLimit runs a test with three nodes that allow four failed binds. carla has a second name.
+func withBindLimit(t *testing.T, test func([]*testNode, *ledger, *countingDirectory)) {
 	withProviders(t, func(first *testNode, l *ledger, w *fakeProviders) {
 		w.people["c.smith"] = w.people["carla"]
 		nodes, server := []*testNode{first, l.newNode(first.t, "n2"), l.newNode(first.t, "n3")}, &countingDirectory{fakeProviders: w}
@@ -52,22 +52,22 @@ func limited(t *testing.T, test func([]*testNode, *ledger, *countingDirectory)) 
 	})
 }
 
-// logsInFrom checks the result of a login from the address 192.0.2.HOST.
-func (d *testNode) logsInFrom(host int, user, password string, words ...string) {
+// wantLoginFrom checks the result of a login from the address 192.0.2.HOST.
+func (d *testNode) wantLoginFrom(host int, user, password string, words ...string) {
 	d.t.Helper()
-	r := at("GET", "/v2/", as(user, password))
+	r := newRequest("GET", "/v2/", as(user, password))
 	r.RemoteAddr = fmt.Sprintf("192.0.2.%d:1", host)
 	d.wantResult(r, nil, words...)
 }
 
 func TestFailedBindsAreLimitedAcrossNodesNamesAndRoutes(t *testing.T) {
-	limited(t, func(nodes []*testNode, _ *ledger, server *countingDirectory) {
+	withBindLimit(t, func(nodes []*testNode, _ *ledger, server *countingDirectory) {
 		names := []string{"carla", "CARLA", " carla", "c.smith"}
-		for round := range 4 { // a steady trickle must not add up either
+		for round := range 4 { // Slow, steady guessing must not exceed the limit either.
 			var guesses sync.WaitGroup
 			for i := range 24 {
 				d, name, guess := nodes[i%3], names[i%4], fmt.Sprint("guess", round, i)
-				guesses.Go(func() { d.logsInFrom(i, name, guess) })
+				guesses.Go(func() { d.wantLoginFrom(i, name, guess) })
 				guesses.Go(func() {
 					d.requestToken(post(url.Values{"grant_type": {"password"}, "username": {name}, "password": {guess + "!"}}.Encode()))
 				})
@@ -78,74 +78,74 @@ func TestFailedBindsAreLimitedAcrossNodesNamesAndRoutes(t *testing.T) {
 		if server.most != 4 {
 			t.Errorf("the directory counted up to %d failures, expected 4", server.most)
 		}
-		nodes[0].logsInFrom(99, "dan", "d", "yes")
+		nodes[0].wantLoginFrom(99, "dan", "d", "yes")
 		time.Sleep(failureWindow)
-		nodes[0].logsInFrom(1, "carla", "c", "yes")
+		nodes[0].wantLoginFrom(1, "carla", "c", "yes")
 	})
 }
 
 func TestGuessesLeaveAnAttemptForTheAccountsOwner(t *testing.T) {
-	limited(t, func(nodes []*testNode, _ *ledger, _ *countingDirectory) {
+	withBindLimit(t, func(nodes []*testNode, _ *ledger, _ *countingDirectory) {
 		guess := func(host int, name string, results ...string) {
 			t.Helper()
 			for i, result := range results {
-				nodes[0].logsInFrom(host, name, fmt.Sprint("guess", host, i), result)
+				nodes[0].wantLoginFrom(host, name, fmt.Sprint("guess", host, i), result)
 			}
 		}
 		const wrong, limit = "is wrong", "could lock its directory account"
 		guess(1, "carla", wrong, wrong, wrong, limit)
 		guess(1, "nobody", wrong, wrong, wrong, limit) // AUTH-2
-		nodes[1].logsInFrom(2, "carla", "c", "yes")
+		nodes[1].wantLoginFrom(2, "carla", "c", "yes")
 
-		// That login has reset the count. Now only the node that knows the password tries it.
+		// That login has reset the count. The last attempt is now reserved for the node that knows the password.
 		guess(3, "carla", wrong, wrong, wrong, limit)
 		guess(4, "carla", wrong, limit)
 		time.Sleep(2 * time.Minute)
-		nodes[2].logsInFrom(2, "carla", "c", limit)
-		nodes[1].logsInFrom(2, "carla", "c", "yes")
-		nodes[2].logsInFrom(2, "carla", "c", "yes")
+		nodes[2].wantLoginFrom(2, "carla", "c", limit)
+		nodes[1].wantLoginFrom(2, "carla", "c", "yes")
+		nodes[2].wantLoginFrom(2, "carla", "c", "yes")
 	})
 }
 
 func TestAnOutdatedPasswordLeavesAttemptsForTheNewOne(t *testing.T) {
-	limited(t, func(nodes []*testNode, _ *ledger, server *countingDirectory) {
+	withBindLimit(t, func(nodes []*testNode, _ *ledger, server *countingDirectory) {
 		for _, d := range nodes {
-			d.logsInFrom(1, "carla", "c", "yes")
+			d.wantLoginFrom(1, "carla", "c", "yes")
 		}
-		server.refused = "c"
+		server.oldPassword = "c"
 		for i := range 12 {
 			time.Sleep(2 * time.Minute)
-			nodes[i%3].logsInFrom(1, "carla", "c")
-			nodes[i%3].logsInFrom(1, "dan", "outdated")
+			nodes[i%3].wantLoginFrom(1, "carla", "c")
+			nodes[i%3].wantLoginFrom(1, "dan", "outdated")
 		}
-		if server.most > 5 { // three of carla's, and two of dan's
+		if server.most > 5 { // three for carla and two for dan
 			t.Errorf("the directory counted %d failures", server.most)
 		}
-		nodes[0].logsInFrom(1, "dan", "d", "yes")
+		nodes[0].wantLoginFrom(1, "dan", "d", "yes")
 	})
 }
 
 func TestConcurrentLoginsWithTheRightPasswordAllSucceed(t *testing.T) {
-	limited(t, func(nodes []*testNode, _ *ledger, _ *countingDirectory) {
+	withBindLimit(t, func(nodes []*testNode, _ *ledger, _ *countingDirectory) {
 		var logins sync.WaitGroup
 		for i := range 9 {
-			logins.Go(func() { nodes[i%3].logsInFrom(1, []string{"carla", "Carla", "c.smith"}[i/3], "c", "yes") })
+			logins.Go(func() { nodes[i%3].wantLoginFrom(1, []string{"carla", "Carla", "c.smith"}[i/3], "c", "yes") })
 		}
 		logins.Wait()
 	})
 }
 
-func TestWithoutAQuorumANodeContinuesTheCountAlone(t *testing.T) {
-	limited(t, func(nodes []*testNode, l *ledger, server *countingDirectory) {
-		nodes[0].logsInFrom(1, "carla", "c", "yes")
-		nodes[0].logsInFrom(2, "carla", "guess", "is wrong")
+func TestFailedBindsAreCountedLocallyWithoutQuorum(t *testing.T) {
+	withBindLimit(t, func(nodes []*testNode, l *ledger, server *countingDirectory) {
+		nodes[0].wantLoginFrom(1, "carla", "c", "yes")
+		nodes[0].wantLoginFrom(2, "carla", "guess", "is wrong")
 		l.noQuorum = true
 		for i := range 6 {
-			nodes[1].logsInFrom(3, "carla", fmt.Sprint("guess", i))
+			nodes[1].wantLoginFrom(3, "carla", fmt.Sprint("guess", i))
 		}
 		if server.most != 3 {
 			t.Errorf("the directory counted %d failures, expected 3", server.most)
 		}
-		nodes[1].logsInFrom(1, "carla", "c", "yes")
+		nodes[1].wantLoginFrom(1, "carla", "c", "yes")
 	})
 }

@@ -8,13 +8,13 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-func TestFailedLoginsAreToldWithOnlyTheNamesThatExist(t *testing.T) {
+func TestFailedLoginsReportOnlyExistingNames(t *testing.T) {
 	l := newLedger(t, someRules)
 	d := l.newNode(t, "n1")
-	var heard string
+	var failures string
 	var metaErr error
 	d.cfg.OnFailure = func(_ context.Context, id policy.Identity) {
-		heard += fmt.Sprintf("%s,%s,%s,%t", id.Method, id.Name, id.Subject, id.Secret != "")
+		failures += fmt.Sprintf("%s,%s,%s,%t", id.Method, id.Name, id.Subject, id.Secret != "")
 	}
 	d.cfg.OnRefusal = func(_ context.Context, err error) { metaErr = err }
 	secret, token := l.issue("robot:ci", ""), d.bearer(basic("ann", "ann"))
@@ -31,14 +31,14 @@ func TestFailedLoginsAreToldWithOnlyTheNamesThatExist(t *testing.T) {
 		"forged token":   {token + "A", "token,,,false"},
 		"unreadable":     {"Basic !", "unknown,,,false"},
 	} {
-		r := at("GET", "/v2/other/tags/list", c.authorization)
-		heard, r.RemoteAddr = "", "198.51.100.1:1"
-		if _, err := d.Authorize(r, policy.Access{Repository: "other", Verb: policy.Pull}); err == nil || heard != c.want {
-			t.Errorf("%s: %v: heard %q, expected %q", name, err, heard, c.want)
+		r := newRequest("GET", "/v2/other/tags/list", c.authorization)
+		failures, r.RemoteAddr = "", "198.51.100.1:1"
+		if _, err := d.Authorize(r, policy.Access{Repository: "other", Verb: policy.Pull}); err == nil || failures != c.want {
+			t.Errorf("%s: %v: heard %q, expected %q", name, err, failures, c.want)
 		}
 	}
-	heard = ""
-	if d.requestToken(post("grant_type=password&username=ben&password=x")); heard != "htpasswd,user:ben,user:ben,false" || metaErr == nil {
-		t.Errorf("the token endpoint told %q and %v", heard, metaErr)
+	failures = ""
+	if d.requestToken(post("grant_type=password&username=ben&password=x")); failures != "htpasswd,user:ben,user:ben,false" || metaErr == nil {
+		t.Errorf("the token endpoint told %q and %v", failures, metaErr)
 	}
 }

@@ -139,7 +139,7 @@ func (d *testNode) run() *testNode {
 	return d
 }
 
-func at(method, path, authorization string) *http.Request {
+func newRequest(method, path, authorization string) *http.Request {
 	r := httptest.NewRequest(method, "https://registry.test"+path, nil)
 	if authorization != "" {
 		r.Header.Set("Authorization", authorization)
@@ -165,7 +165,7 @@ func (d *testNode) requestToken(r *http.Request) (g tokenResponse, w *httptest.R
 // bearer exchanges an Authorization header for one with a token for team/app and public/app.
 func (d *testNode) bearer(authorization string) string {
 	d.t.Helper()
-	g, w := d.requestToken(at("GET", TokenPath+"?scope="+url.QueryEscape("repository:team/app:* repository:public/app:pull"), authorization))
+	g, w := d.requestToken(newRequest("GET", TokenPath+"?scope="+url.QueryEscape("repository:team/app:* repository:public/app:pull"), authorization))
 	if w.Code != http.StatusOK {
 		d.t.Fatalf("%d %s", w.Code, w.Body)
 	}
@@ -193,5 +193,5 @@ func (d *testNode) wantResult(r *http.Request, required []policy.Access, words .
 
 func (d *testNode) wantPull(authorization string, words ...string) {
 	d.t.Helper()
-	d.wantResult(at("GET", "/v2/team/app/manifests/v1", authorization), []policy.Access{pullApp}, words...)
+	d.wantResult(newRequest("GET", "/v2/team/app/manifests/v1", authorization), []policy.Access{pullApp}, words...)
 }

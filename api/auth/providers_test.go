@@ -35,7 +35,7 @@ type fakeProviders struct {
 	fault  error
 	hangs  bool
 	binds  int
-	// unpinned makes every mapping one that strangers could meet.
+	// unpinned makes CheckTrust reject every trust mapping as too broad.
 	unpinned bool
 }
 
@@ -55,7 +55,7 @@ func (w *fakeProviders) Lookup(_ context.Context, name string) (Person, error) {
 	return p, w.fault
 }
 
-// Login takes the entry's id as its password.
+// Login accepts the person's ID as the password.
 func (w *fakeProviders) Login(ctx context.Context, username, password string) (Person, error) {
 	var hangs bool
 	if w.change(func() { w.binds, hangs = w.binds+1, w.hangs }); hangs {
@@ -134,8 +134,8 @@ func withProviders(t *testing.T, test func(*testNode, *ledger, *fakeProviders)) 
 	})
 }
 
-// traded answers the Authorization that a token is traded for, or the refusal.
-func (d *testNode) traded(token string) string {
+// exchange exchanges an ID token for a session. It returns the Authorization header, or the status and body of the error.
+func (d *testNode) exchange(token string) string {
 	r, w := post("id_token="+url.QueryEscape(token)), httptest.NewRecorder()
 	r.URL.Path = LoginPath
 	var s Session
@@ -152,21 +152,21 @@ func (d *testNode) expect(got any, want string) {
 	}
 }
 
-func (d *testNode) loggedOut(authorization string) int {
-	_, w := d.requestToken(at("DELETE", LoginPath, authorization))
+func (d *testNode) logOut(authorization string) int {
+	_, w := d.requestToken(newRequest("DELETE", LoginPath, authorization))
 	return w.Code
 }
 
-func TestAnIDTokenIsTheRobotThatTrustsIt(t *testing.T) {
+func TestIDTokenAuthenticatesAsTrustingRobot(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		main := as("ann", idToken("app:main", nil)+"\n")
 		d.wantPull(main, "yes robot:ci")
 		d.wantPull(as("release", idToken("app:main", nil)), "yes robot:ci")
 		d.wantPull(as("any", idToken("app:tag", nil)), "UNAUTHENTICATED", "several robots")
 		d.wantPull(as("release", idToken("app:tag", nil)), "DENIED robot:release")
-		d.wantResult(at("GET", "/v2/", as("ci", idToken("fork:main", nil))), nil, "UNAUTHENTICATED", "no robot trusts")
+		d.wantResult(newRequest("GET", "/v2/", as("ci", idToken("fork:main", nil))), nil, "UNAUTHENTICATED", "no robot trusts")
 		d.wantPull(as("any", idToken("app:main", &Person{Name: "p", ID: "1"})), "pontoon login")
-		bearer, job := d.bearer(main), d.traded(idToken("app:main", nil))
+		bearer, job := d.bearer(main), d.exchange(idToken("app:main", nil))
 		w.unpinned = true
 		for _, login := range []string{main, bearer, job} {
 			d.wantPull(login, "UNAUTHENTICATED")
@@ -189,16 +189,16 @@ func TestAnIDTokenIsTheRobotThatTrustsIt(t *testing.T) {
 	})
 }
 
-func TestAnIDTokenIsTradedOnceForTheTimeOfAJob(t *testing.T) {
+func TestIDTokenIsExchangedOnceForJobSession(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		token := idToken("app:main", nil)
-		job, other, shared := d.traded(token), d.traded(idToken("app:main", nil)), as("ci", l.issue("robot:ci", ""))
-		d.expect(d.traded(token), "already exchanged")
-		d.expect(d.traded(strings.Replace(token, ".", ".\n", 1)+"other"), "already exchanged")
-		d.expect(d.traded(idToken("fork", nil)), "401")
+		job, other, shared := d.exchange(token), d.exchange(idToken("app:main", nil)), as("ci", l.issue("robot:ci", ""))
+		d.expect(d.exchange(token), "already exchanged")
+		d.expect(d.exchange(strings.Replace(token, ".", ".\n", 1)+"other"), "already exchanged")
+		d.expect(d.exchange(idToken("fork", nil)), "401")
 		time.Sleep(59 * time.Minute)
 		bearer := d.bearer(other)
-		d.expect([]int{d.loggedOut(other), d.loggedOut(other), d.loggedOut(shared), d.loggedOut("")}, "200 401 400 400")
+		d.expect([]int{d.logOut(other), d.logOut(other), d.logOut(shared), d.logOut("")}, "200 401 400 400")
 		d.wantPull(bearer, "has ended")
 		d.wantPull(job, "yes robot:ci")
 		time.Sleep(time.Minute)
@@ -206,29 +206,29 @@ func TestAnIDTokenIsTradedOnceForTheTimeOfAJob(t *testing.T) {
 	})
 }
 
-func TestTokensAndSecretsCountAsWindowsSavesThem(t *testing.T) {
+func TestTokensAndSecretsMayHaveBOMAndCRLF(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		saved := func(s string) string { return "\ufeff" + s + "\r\n" }
 		d.wantPull(as("any", saved(idToken("app:main", nil))), "yes robot:ci")
-		d.wantPull(d.traded(saved(idToken("app:main", nil))), "yes robot:ci")
+		d.wantPull(d.exchange(saved(idToken("app:main", nil))), "yes robot:ci")
 		d.wantPull(as("ci", saved(l.issue("robot:ci", ""))), "yes robot:ci")
 	})
 }
 
-func TestANameHasOneSource(t *testing.T) {
+func TestUsernameBelongsToOneProvider(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		d.wantPull(as(" CARLA", "c"), "yes user:carla")
-		d.wantPull(as("eve", "e"), "DENIED") // initial is for the file alone
+		d.wantPull(as("eve", "e"), "DENIED") // The initial rule covers only htpasswd users.
 		d.wantPull(d.bearer(as("eve", "e")), "DENIED")
 		d.wantPull(as("ann", "a"), "is wrong")
 		d.wantPull(as("ANN", "a"), "belongs to a user of the htpasswd file")
-		d.expect(d.traded(idToken("", &Person{Name: "ben", ID: "1"})), "htpasswd file")
-		d.expect(d.traded(idToken("", &Person{Name: "carla", ID: "c"})), "another user, from ldap")
-		first := d.traded(idToken("", &Person{"gil", "1", []string{"dev", "\xff"}}))
+		d.expect(d.exchange(idToken("", &Person{Name: "ben", ID: "1"})), "htpasswd file")
+		d.expect(d.exchange(idToken("", &Person{Name: "carla", ID: "c"})), "another user, from ldap")
+		first := d.exchange(idToken("", &Person{"gil", "1", []string{"dev", "\xff"}}))
 		d.wantPull(first, "yes user:gil")
-		d.expect(d.traded(idToken("", &Person{Name: "gil", ID: "2"})), "another user, from corp")
-		d.wantPull(d.traded(idToken("", &Person{Name: "gil", ID: "1"})), "DENIED")
-		d.wantPull(first, "DENIED") // groups are the account's
+		d.expect(d.exchange(idToken("", &Person{Name: "gil", ID: "2"})), "another user, from corp")
+		d.wantPull(d.exchange(idToken("", &Person{Name: "gil", ID: "1"})), "DENIED")
+		d.wantPull(first, "DENIED") // Groups belong to the account, not to the session.
 		l.newNode(d.t, "n2").wantPull(first, "not in this node's configuration")
 
 		bearer := d.bearer(as("carla", "c"))
@@ -239,9 +239,9 @@ func TestANameHasOneSource(t *testing.T) {
 	})
 }
 
-func TestAPersonHasOneName(t *testing.T) {
+func TestExternalIdentityHasOneUsername(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
-		under := func(name string) string { return d.traded(idToken("", &Person{name, "1", []string{"dev"}})) }
+		under := func(name string) string { return d.exchange(idToken("", &Person{name, "1", []string{"dev"}})) }
 		old := under("old")
 		for range meta.MaxSecrets + 1 {
 			d.wantPull(under("new"), "yes user:new")
@@ -253,25 +253,25 @@ func TestAPersonHasOneName(t *testing.T) {
 	})
 }
 
-func TestWhoIsDisabledBeforeTheirFirstLoginIsSoInAnyCapitals(t *testing.T) {
+func TestDisablingBeforeFirstLoginIgnoresCase(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		d.wantPull(as("dan", "d"), "yes")
 		for _, name := range []string{"Carla", "gil", "DAN"} {
 			l.do("disable_subject {subject: 'user:" + name + "' disabled: true}")
 		}
 		d.wantPull(as("carla", "c"), "user:Carla is disabled")
-		d.expect(d.traded(idToken("", &Person{Name: "Gil", ID: "1"})), "user:gil is disabled")
+		d.expect(d.exchange(idToken("", &Person{Name: "Gil", ID: "1"})), "user:gil is disabled")
 		time.Sleep(time.Hour)
 		d.wantPull(as("dan", "d"), "yes")
 	})
 }
 
-func TestAccountsFollowAnIssuerThatHasMoved(t *testing.T) {
+func TestAccountsSurviveIssuerChange(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, _ *fakeProviders) {
 		trade := func(name, id string, former ...string) string {
 			token, _ := unpack[IDToken](idToken("", &Person{name, id, []string{"dev"}}))
 			token.FormerIDs = former
-			return d.traded(pack(token))
+			return d.exchange(pack(token))
 		}
 		before := trade("gil", "old#1")
 		d.expect(trade("gil", "new#1"), "people.formerissuers")
@@ -285,7 +285,7 @@ func TestAccountsFollowAnIssuerThatHasMoved(t *testing.T) {
 	})
 }
 
-func TestTheDirectoryIsAskedLastAndSeldom(t *testing.T) {
+func TestDirectoryBindsAreFilteredAndCached(t *testing.T) {
 	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
 		d.wantPull(as("carla", ""), "is wrong")
 		for _, token := range []string{"pontoontokenCUT", "ghp_" + rand.Text(), idToken("", nil)[:40]} {
@@ -309,7 +309,7 @@ func TestTheDirectoryIsAskedLastAndSeldom(t *testing.T) {
 	})
 }
 
-func TestADirectoryThatHangsKeepsNobodyElseOut(t *testing.T) {
+func TestHangingDirectoryDoesNotBlockOtherLogins(t *testing.T) {
 	withProviders(t, func(d *testNode, _ *ledger, w *fakeProviders) {
 		bearer := d.bearer(as("carla", "c"))
 		w.hangs = true
@@ -330,7 +330,7 @@ func TestADirectoryThatHangsKeepsNobodyElseOut(t *testing.T) {
 	})
 }
 
-func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
+func TestRecheckRevokesRemovedUsersButToleratesOutages(t *testing.T) {
 	withProviders(t, func(d *testNode, l *ledger, w *fakeProviders) {
 		for _, name := range []string{"carla", "dan", "fay"} {
 			d.wantPull(as(name, name[:1]), "yes")
@@ -339,12 +339,12 @@ func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
 		l.do("issue_secret {subject: 'user:dan' secret {source: 'ldap'}}", func(c *metav1.Command) { c.GetIssueSecret().Secret.Sha256 = sum[:] })
 		go d.Recheck(d.t.Context())
 		all := w.people
-		after := func(wait time.Duration, token, doubt string, change func()) {
+		after := func(wait time.Duration, token, problem string, change func()) {
 			d.t.Helper()
 			w.change(func() { w.people, w.fault = maps.Clone(all), nil; change() })
 			time.Sleep(wait)
 			d.wantPull(as("dan", secret), token)
-			d.expect(d.Rechecked(d.t.Context()), doubt)
+			d.expect(d.Rechecked(d.t.Context()), problem)
 		}
 		after(time.Hour, "yes", "is unavailable", func() { w.fault = ErrUnavailable })
 		after(time.Hour, "yes", "entryUUID", func() { w.people["dan"] = Person{"dan", ByDN, nil} })
@@ -360,13 +360,13 @@ func TestTokensEndForWhoLeftAndForNoOutage(t *testing.T) {
 	})
 }
 
-func TestAForeignTokensAccessIsItsRight(t *testing.T) {
+func TestExternalTokenGrantsOnlyItsAccessClaim(t *testing.T) {
 	withProviders(t, func(d *testNode, _ *ledger, _ *fakeProviders) {
 		d.cfg.Elsewhere.TokenServer = foreignServer{}
 		token := "Bearer " + pack(ForeignToken{"ann", time.Now(), []Resource{
 			{"repository", "team/app", []string{"pull"}}, {"repository", "base/os", []string{"*"}}, {"repository", "team/**", []string{"*"}}, {"registry", "catalog", nil},
 		}})
-		r := at("GET", "/v2/", token)
+		r := newRequest("GET", "/v2/", token)
 		d.wantPull("", `[Bearer realm="https://tokens.test/auth",service="theirs",scope="repository:team/app:pull"]`)
 		d.wantPull(token, "yes foreign:ann")
 		d.wantResult(r, []policy.Access{pushApp}, "insufficient_scope")
@@ -378,8 +378,9 @@ func TestAForeignTokensAccessIsItsRight(t *testing.T) {
 	})
 }
 
-// A node of an older release would authorize an external token's commands by the rules for everybody.
-func TestNobodyComesFromElsewhereBeforeTheUpgradeIsFinal(t *testing.T) {
+// TestExternalLoginRequiresFinalizedUpgrade verifies that external logins need the new cluster version. A node of an
+// older release would authorize an external token's commands by the rules for everybody.
+func TestExternalLoginRequiresFinalizedUpgrade(t *testing.T) {
 	store, _ := kv.OpenMemory()
 	defer store.Close()
 	state, _ := meta.Open(store)
@@ -395,7 +396,7 @@ func TestNobodyComesFromElsewhereBeforeTheUpgradeIsFinal(t *testing.T) {
 	l, _ := byForeignToken(foreignServer{}, pack(ForeignToken{Expires: time.Now()}))
 	old := newLedger(t)
 	d := old.newNode(t, "n1")
-	d.expect(d.evaluate(v, at("GET", "/v2/", ""), l, nil), "the cluster has 6: finalize")
+	d.expect(d.evaluate(v, newRequest("GET", "/v2/", ""), l, nil), "the cluster has 6: finalize")
 	old.behind = v
-	d.expect(d.Entrance(at("GET", "/ui/login", "")), "the cluster has 6: finalize") // and no form asks for a password in vain
+	d.expect(d.Entrance(newRequest("GET", "/ui/login", "")), "the cluster has 6: finalize") // The login form is not offered either.
 }

@@ -29,7 +29,7 @@ func asScanner(token string) string {
 	return "Basic " + base64.StdEncoding.EncodeToString([]byte(ScannerUser+":"+token))
 }
 
-func TestAScannerReadsInOneRepositoryUnderEveryLogin(t *testing.T) {
+func TestScannerTokenReadsOneRepositoryInAllModes(t *testing.T) {
 	without := func(mode string) *testNode {
 		a, err := New(Config{
 			Mode: mode, Realm: "r", Ledger: newLedger(t), NodeID: "n", Keys: func() []Key { return []Key{oldKey} },
@@ -44,24 +44,24 @@ func TestAScannerReadsInOneRepositoryUnderEveryLogin(t *testing.T) {
 		token := d.scanner(time.Hour)
 		for _, login := range []string{"Bearer " + token, asScanner(token)} {
 			d.wantPull(login, "yes scanner:trivy")
-			d.wantResult(at("GET", "/v2/", login), nil, "yes scanner:trivy")
-			d.wantResult(at("POST", "/pontoon.admin.v1.StatusService/GetStatus", login), nil, "KIND_DENIED")
+			d.wantResult(newRequest("GET", "/v2/", login), nil, "yes scanner:trivy")
+			d.wantResult(newRequest("POST", "/pontoon.admin.v1.StatusService/GetStatus", login), nil, "KIND_DENIED")
 			for _, other := range []policy.Access{pushApp, {Repository: "public/app", Verb: policy.Pull}, {Verb: policy.List}} {
-				d.wantResult(at("GET", "/v2/x", login), []policy.Access{other}, "KIND_DENIED", "may pull the image sha256:aaaa")
+				d.wantResult(newRequest("GET", "/v2/x", login), []policy.Access{other}, "KIND_DENIED", "may pull the image sha256:aaaa")
 			}
-			if id, _ := d.Authorize(at("GET", "/v2/", login)); d.Allows(id, pushApp) || id.Image == "" {
+			if id, _ := d.Authorize(newRequest("GET", "/v2/", login)); d.Allows(id, pushApp) || id.Image == "" {
 				t.Errorf("%+v may push, or has no image", id)
 			}
 		}
 	}
 }
 
-func TestAScannersTokenOutlastsOthersAndBuysNoLongerLife(t *testing.T) {
+func TestScannerTokenLifetimeCannotBeExtended(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d := newLedger(t, someRules).newNode(t, "n")
 		token := d.scanner(2 * time.Hour)
 		d.bearer(asScanner(token))
-		if _, w := d.requestToken(at("GET", TokenPath, "")); w.Code != http.StatusOK || time.Until(d.SignedUntil()["old"]) != 2*time.Hour {
+		if _, w := d.requestToken(newRequest("GET", TokenPath, "")); w.Code != http.StatusOK || time.Until(d.SignedUntil()["old"]) != 2*time.Hour {
 			t.Errorf("%d: after a shorter token the key is needed until %v", w.Code, d.SignedUntil())
 		}
 		time.Sleep(2 * time.Hour)
@@ -72,13 +72,13 @@ func TestAScannersTokenOutlastsOthersAndBuysNoLongerLife(t *testing.T) {
 		d.wantPull(traded, "yes scanner:trivy")
 		time.Sleep(Leeway + time.Second)
 		d.wantPull(traded, "KIND_UNAUTHENTICATED", "expired")
-		if _, w := d.requestToken(at("GET", TokenPath, asScanner(token))); w.Code != http.StatusUnauthorized {
+		if _, w := d.requestToken(newRequest("GET", TokenPath, asScanner(token))); w.Code != http.StatusUnauthorized {
 			t.Errorf("the endpoint answers %d", w.Code)
 		}
 	})
 }
 
-func TestOnlyAWholeScannersTokenOfThisClusterIsOne(t *testing.T) {
+func TestInvalidScannerTokensAreRejected(t *testing.T) {
 	d := newLedger(t, someRules).newNode(t, "n")
 	token := d.scanner(time.Hour)
 	d.wantPull("Bearer "+strings.TrimPrefix(token, scannerPrefix), "KIND_UNAUTHENTICATED", "send all of it")

@@ -17,9 +17,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
+func TestTokenEndpointRequestForms(t *testing.T) {
 	d := newLedger(t, someRules).newNode(t, "n1")
-	get := func(query string) *http.Request { return at("GET", TokenPath+"?"+query, basic("ann", "ann")) }
+	get := func(query string) *http.Request { return newRequest("GET", TokenPath+"?"+query, basic("ann", "ann")) }
 	const ann, both = "grant_type=password&username=ann&password=ann&", "repository:team/app:pull,push repository:b:pull"
 	for r, scope := range map[*http.Request]string{
 		get("account=ann&client_id=docker&offline_token=true&service=pontoon"):                             "",
@@ -35,22 +35,22 @@ func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
 			strings.Contains(w.Body.String(), "refresh_token") || w.Header().Get("Cache-Control") != "no-store" {
 			t.Errorf("%v: %d %s", r.Form, w.Code, w.Body)
 		}
-		d.wantResult(at("GET", "/v2/", "Bearer "+g.Token), nil, "yes user:ann")
+		d.wantResult(newRequest("GET", "/v2/", "Bearer "+g.Token), nil, "yes user:ann")
 	}
 	var long strings.Builder
 	for i := range 200 {
 		fmt.Fprintf(&long, "scope=repository:%0200d:pull&", i)
 	}
 	refused := map[*http.Request]string{
-		at("GET", TokenPath, basic("ann", "wrong")):         "401 password is wrong",
-		at("GET", TokenPath, d.bearer(basic("ann", "ann"))): "401 scheme Basic",
-		at("PUT", TokenPath, ""):                            "405 GET or POST",
-		post("grant_type=password&username=ann"):            "401 password is wrong",
-		post("grant_type=refresh_token&refresh_token=x"):    "401 does not issue refresh tokens",
-		post("username=ann&password=ann"):                   "400 grant_type",
-		post(ann + strings.Repeat("x", maxForm)):            "400 at most",
-		get(strings.Repeat("scope=a:b:c&", maxScopes+1)):    "400 at most",
-		get(long.String()):                                  "400 fewer repositories",
+		newRequest("GET", TokenPath, basic("ann", "wrong")):         "401 password is wrong",
+		newRequest("GET", TokenPath, d.bearer(basic("ann", "ann"))): "401 scheme Basic",
+		newRequest("PUT", TokenPath, ""):                            "405 GET or POST",
+		post("grant_type=password&username=ann"):                    "401 password is wrong",
+		post("grant_type=refresh_token&refresh_token=x"):            "401 does not issue refresh tokens",
+		post("username=ann&password=ann"):                           "400 grant_type",
+		post(ann + strings.Repeat("x", maxForm)):                    "400 at most",
+		get(strings.Repeat("scope=a:b:c&", maxScopes+1)):            "400 at most",
+		get(long.String()):                                          "400 fewer repositories",
 	}
 	for _, scope := range []string{"pull", "repository:a", ":a:pull", "repository::pull", "repository:a/../b:pull", "repository:a%252fb:pull", "repository:a//b:pull"} {
 		refused[get("scope="+scope)] = "400 expected one like"
@@ -62,7 +62,7 @@ func TestTokensAreGivenOutAsClientsAskForThem(t *testing.T) {
 	}
 }
 
-// signed makes a token without the library.
+// signed builds a token without the JWT library.
 func signed(header, claims string, key Key) string {
 	text := base64.RawURLEncoding.EncodeToString([]byte(header)) + "." + base64.RawURLEncoding.EncodeToString([]byte(claims))
 	mac := hmac.New(sha256.New, key.Key)
@@ -75,7 +75,7 @@ const (
 	goodClaims = `{"iss":"solo","aud":"pontoon","sub":"user:ann","nbf":1000,"exp":9000000000,"scope":"repository:team/app:pull"}`
 )
 
-func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
+func TestInvalidTokensAreRejectedWithReason(t *testing.T) {
 	d := newLedger(t, someRules).newNode(t, "n1")
 	with := func(old, now string) string {
 		return signed(strings.Replace(goodHeader, old, now, 1), strings.Replace(goodClaims, old, now, 1), oldKey)
@@ -98,7 +98,7 @@ func TestBadTokensAreRefusedWithTheirCause(t *testing.T) {
 		with("pontoon", "other"):                    "malformed",
 		with("repository:", ""):                     "malformed",
 	} {
-		for range 2 { // the second time it may be remembered
+		for range 2 { // The second attempt may hit the cache.
 			d.wantPull("Bearer "+token, "KIND_UNAUTHENTICATED", words, `error="invalid_token"]`)
 		}
 	}
@@ -118,7 +118,7 @@ func TestEveryKeyVerifiesAndTheFirstSigns(t *testing.T) {
 	}
 }
 
-func TestAnUploadOutlastsItsTokenAndNothingElseDoes(t *testing.T) {
+func TestExpiredTokenContinuesOnlyItsUploads(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := newLedger(t, someRules)
 		d := l.newNode(t, "n1")
@@ -130,21 +130,21 @@ func TestAnUploadOutlastsItsTokenAndNothingElseDoes(t *testing.T) {
 		ann, ben, push := d.bearer(basic("ann", "ann")), d.bearer(basic("ben", "ben")), []policy.Access{pushApp}
 		hers, his := begin("a", "user:ann"), begin("b", "user:ben")
 		time.Sleep(UploadGrace)
-		d.wantResult(at("PATCH", hers, ann), push, "yes")
-		d.wantResult(at("PUT", his, ben), push, "yes")
+		d.wantResult(newRequest("PATCH", hers, ann), push, "yes")
+		d.wantResult(newRequest("PUT", his, ben), push, "yes")
 		for _, path := range []string{his, begin("c", "user:ann"), "/v2/team/app/blobs/uploads/", strings.Replace(hers, "blobs/uploads", "manifests", 1)} {
-			d.wantResult(at("PUT", path, ann), push, "the token expired")
+			d.wantResult(newRequest("PUT", path, ann), push, "the token expired")
 		}
 		l.do("revoke_secret {subject: 'user:ben'}")
-		d.wantResult(at("PUT", his, ben), push, "has ended")
+		d.wantResult(newRequest("PUT", his, ben), push, "has ended")
 		l.do("apply_policy {revision: 1 sections: 'rules'}")
-		d.wantResult(at("PATCH", hers, ann), push, "KIND_DENIED")
+		d.wantResult(newRequest("PATCH", hers, ann), push, "KIND_DENIED")
 		time.Sleep(d.cfg.TokenLifetime)
-		d.wantResult(at("PATCH", hers, ann), push, "the token expired")
+		d.wantResult(newRequest("PATCH", hers, ann), push, "the token expired")
 	})
 }
 
-// FuzzScopes: what is read names repositories, and is read alike once it stands in a token.
+// FuzzScopes checks that parsed scopes contain no unsafe characters and survive formatting and parsing again.
 func FuzzScopes(f *testing.F) {
 	for _, s := range []string{"", catalogScope, mountScope, "repository:a/b:pull,push repository(x):c:* repository:a/b:delete", "repository:h:1/a:pull", "::"} {
 		f.Add(s)
@@ -154,14 +154,15 @@ func FuzzScopes(f *testing.F) {
 		if err != nil {
 			return
 		}
-		spelled := formatScopes(scopes)
-		if again, err := parseScopes([]string{spelled}); err != nil || scopes == nil || !slices.Equal(scopes, again) || strings.ContainsAny(spelled, "\"\\\n%") {
-			t.Errorf("%v is spelled %q and read as %v, %v", scopes, spelled, again, err)
+		formatted := formatScopes(scopes)
+		if again, err := parseScopes([]string{formatted}); err != nil || scopes == nil || !slices.Equal(scopes, again) || strings.ContainsAny(formatted, "\"\\\n%") {
+			t.Errorf("%v is spelled %q and read as %v, %v", scopes, formatted, again, err)
 		}
 	})
 }
 
-// FuzzTokens: nothing passes without the key, and nothing that passes with it lacks a subject, an end or its scopes.
+// FuzzTokens checks that no token verifies without the key, and that every verified token has a subject, an expiry and
+// scopes.
 func FuzzTokens(f *testing.F) {
 	f.Add(goodHeader, goodClaims)
 	f.Add(`{"alg":"none","kid":"old"}`, `null`)
