@@ -23,12 +23,12 @@ import (
 type fixture struct {
 	*testing.T
 	*meta.Solo
-	door       meta.Ledger
+	waiting    meta.Ledger
 	digest     []byte
 	proposals  atomic.Int64
 	leaderless atomic.Bool
-	// dies lets the leader die after its first answer.
-	dies bool
+	// loseLeader simulates the loss of the leader after the first proposal.
+	loseLeader bool
 }
 
 const body = `{"config":{"mediaType":"application/vnd.oci.image.config.v1+json"}}`
@@ -42,7 +42,7 @@ func withFixture(t *testing.T, test func(*fixture)) {
 		r.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
 		r.must(err)
 		defer func() { r.must(errors.Join(r.Close(), store.Close())) }()
-		r.door = Ledger(r)
+		r.waiting = Ledger(r)
 		r.do(`set_scanners {scanners {name: "s"}}`)
 		r.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a" tags: "prod" severity: SEVERITY_HIGH}}}`)
 		r.must(r.move(t.Context(), "dev"))
@@ -67,7 +67,7 @@ func (r *fixture) Propose(ctx context.Context, c *metav1.Command) (*metav1.Resul
 	}
 	result, err := r.Solo.Propose(ctx, c)
 	c.Envelope.Origin = &metav1.Origin{Sequence: 1}
-	if r.dies && r.proposals.Load() == 1 {
+	if r.loseLeader && r.proposals.Load() == 1 {
 		r.leaderless.Store(true)
 	}
 	return result, err
@@ -88,7 +88,7 @@ func (r *fixture) scan(findings string) {
 }
 
 func (r *fixture) move(ctx context.Context, tag string) error {
-	_, err := r.door.Propose(ctx, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
+	_, err := r.waiting.Propose(ctx, &metav1.Command{Kind: &metav1.Command_PutManifest{PutManifest: &metav1.PutManifest{
 		Repository: "a", Digest: r.digest, MediaType: meta.MediaTypeImage, Body: []byte(body), Size: int64(len(body)), Tags: []string{tag},
 	}}})
 	return err
@@ -109,14 +109,14 @@ func (r *fixture) wanted() int {
 	return len(all)
 }
 
-func (r *fixture) ends(err error, kind metav1.Kind, since time.Time, least, most time.Duration, proposals int64) {
+func (r *fixture) wantResult(err error, kind metav1.Kind, since time.Time, least, most time.Duration, proposals int64) {
 	r.Helper()
 	if took := time.Since(since); meta.KindOf(err) != kind || (err == nil) != (kind == 0) || took < least || took > most || r.proposals.Load() != proposals {
 		r.Errorf("got %v after %v and %d proposals, expected %v after %v to %v and %d", err, took, r.proposals.Load(), kind, least, most, proposals)
 	}
 }
 
-func TestAMoveAsksAtOnceAndGoesOnWithTheAnswer(t *testing.T) {
+func TestTagMoveRequestsScanAndResumesWithResult(t *testing.T) {
 	for _, c := range []struct {
 		findings  string
 		kind      metav1.Kind
@@ -130,25 +130,25 @@ func TestAMoveAsksAtOnceAndGoesOnWithTheAnswer(t *testing.T) {
 			time.Sleep(20 * time.Second)
 			r.scan(c.findings)
 			since := time.Now()
-			r.ends(<-done, c.kind, since, 0, maxPoll, c.proposals)
+			r.wantResult(<-done, c.kind, since, 0, maxPoll, c.proposals)
 		})
 	}
 }
 
-func TestAWaitEndsInTimeAndWritesNothing(t *testing.T) {
+func TestWaitTimesOutWithoutFurtherProposals(t *testing.T) {
 	for deadline, took := range map[time.Duration]time.Duration{time.Minute: Longest, 30 * time.Second: 25 * time.Second, 2 * time.Second: time.Second} {
 		withFixture(t, func(r *fixture) {
 			ctx, cancel := context.WithTimeout(r.Context(), deadline)
 			defer cancel()
 			since := time.Now()
-			r.ends(r.move(ctx, "prod"), metav1.Kind_KIND_PENDING, since, took, took, 2)
+			r.wantResult(r.move(ctx, "prod"), metav1.Kind_KIND_PENDING, since, took, took, 2)
 		})
 	}
 }
 
-func TestAWaitOutlivesItsLeader(t *testing.T) {
+func TestWaitSurvivesLeaderChange(t *testing.T) {
 	withFixture(t, func(r *fixture) {
-		r.dies = true
+		r.loseLeader = true
 		done := r.begin()
 		time.Sleep(5 * time.Second)
 		r.leaderless.Store(false)
@@ -157,11 +157,11 @@ func TestAWaitOutlivesItsLeader(t *testing.T) {
 		}
 		r.scan("")
 		since := time.Now()
-		r.ends(<-done, 0, since, 0, maxPoll, 3)
+		r.wantResult(<-done, 0, since, 0, maxPoll, 3)
 	})
 }
 
-func TestWhoFindsNoPlaceIsToldAtOnce(t *testing.T) {
+func TestRequestOverWaiterLimitFailsImmediately(t *testing.T) {
 	withFixture(t, func(r *fixture) {
 		var waiters sync.WaitGroup
 		for range Places {
@@ -169,11 +169,11 @@ func TestWhoFindsNoPlaceIsToldAtOnce(t *testing.T) {
 			waiters.Go(func() { <-done })
 		}
 		since := time.Now()
-		r.ends(r.move(r.Context(), "prod"), metav1.Kind_KIND_PENDING, since, 0, 0, Places+2)
+		r.wantResult(r.move(r.Context(), "prod"), metav1.Kind_KIND_PENDING, since, 0, 0, Places+2)
 		r.must(r.move(r.Context(), "dev"))
 		r.scan("")
 		waiters.Wait()
-		if n := r.door.(*waitingLedger).room.waiters.Load(); n != 0 {
+		if n := r.waiting.(*waitingLedger).room.waiters.Load(); n != 0 {
 			t.Errorf("%d places are still taken", n)
 		}
 	})
