@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
 
-// fault sees each request of the nth connection, and says whether it has dealt with it.
+// fault is called for each request on the nth connection. It reports whether it has handled the request.
 type fault func(nth int64, request []byte, client net.Conn) bool
 
 type proxy struct {
@@ -53,7 +53,7 @@ func newProxy(t *testing.T, to string, f fault) *proxy {
 	return p
 }
 
-// on deals with the requests that have some words.
+// on returns a fault that calls act for the requests that contain words.
 func on(words string, act func(id byte, client net.Conn)) fault {
 	return func(_ int64, request []byte, client net.Conn) bool {
 		if !bytes.Contains(request, []byte(words)) {
@@ -64,20 +64,20 @@ func on(words string, act func(id byte, client net.Conn)) fault {
 	}
 }
 
-func hang(byte, net.Conn)    {}
-func die(_ byte, c net.Conn) { c.Close() }
+func hang(byte, net.Conn)           {}
+func disconnect(_ byte, c net.Conn) { c.Close() }
 
-// The kinds of answer, by RFC 4511.
+// The response tags of RFC 4511.
 const bindDone, searchDone, extendedDone = 0x61, 0x65, 0x78
 
-func answer(kind, code byte) func(byte, net.Conn) {
+func respond(kind, code byte) func(byte, net.Conn) {
 	return func(id byte, c net.Conn) { c.Write([]byte{0x30, 12, 2, 1, id, kind, 7, 10, 1, code, 4, 0, 4, 0}) }
 }
 
-func within(d time.Duration) func(*Config) { return func(c *Config) { c.Timeout = d } }
+func withTimeout(d time.Duration) func(*Config) { return func(c *Config) { c.Timeout = d } }
 
-// soon is for what must succeed with a short timeout, on a machine that may be busy.
-func soon(t *testing.T, try func() error) {
+// eventually retries try until it succeeds. Operations with a short timeout can fail on a busy machine.
+func eventually(t *testing.T, try func() error) {
 	t.Helper()
 	err := try()
 	for end := time.Now().Add(30 * time.Second); err != nil && time.Now().Before(end); err = try() {
@@ -91,7 +91,7 @@ func login(t *testing.T, d *Directory) error {
 	return err
 }
 
-func TestAServerThatDiesOrLiesGivesNoVerdictAndTheNextIsAsked(t *testing.T) {
+func TestFailoverOnBrokenServer(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company())
 	flood := func(_ byte, c net.Conn) {
@@ -99,19 +99,19 @@ func TestAServerThatDiesOrLiesGivesNoVerdictAndTheNextIsAsked(t *testing.T) {
 	}
 	var emptied bool
 	for cause, f := range map[string]fault{
-		"bind as auth.ldap.binddn": on(slapd.Service, die),
-		"bind as uid=ann":          on("ann-password", die),
-		"Busy":                     on("ann-password", answer(bindDone, 51)),
-		"Time Limit":               on("entryUUID", answer(searchDone, 3)),
-		"search ou=groups":         on("cn=staff", die),
+		"bind as auth.ldap.binddn": on(slapd.Service, disconnect),
+		"bind as uid=ann":          on("ann-password", disconnect),
+		"Busy":                     on("ann-password", respond(bindDone, 51)),
+		"Time Limit":               on("entryUUID", respond(searchDone, 3)),
+		"search ou=groups":         on("cn=staff", disconnect),
 		"longer than 4MiB":         on("entryUUID", flood),
-		"nothing in ou=groups":     on(slapd.Groups, answer(searchDone, 0)),
-		"nothing in ou=people": func(nth int64, request []byte, c net.Conn) bool { // emptied just after its proof
+		"nothing in ou=groups":     on(slapd.Groups, respond(searchDone, 0)),
+		"nothing in ou=people": func(nth int64, request []byte, c net.Conn) bool { // The directory becomes empty right after the check that it has entries.
 			emptied = emptied || bytes.Contains(request, []byte("entryUUID"))
-			return emptied && on(slapd.People, answer(searchDone, 0))(nth, request, c)
+			return emptied && on(slapd.People, respond(searchDone, 0))(nth, request, c)
 		},
 	} {
-		d := open(t, s, plain, walking, at("ldap://"+newProxy(t, s.Addr, f).addr, "ldap://"+s.Addr))
+		d := open(t, s, plain, walking, withURLs("ldap://"+newProxy(t, s.Addr, f).addr, "ldap://"+s.Addr))
 		p, err := d.Login(t.Context(), "ann", "ann-password")
 		if reason := d.Check(t.Context()); err != nil || len(p.Groups) != 5 || d.Failing() != 1 || !strings.Contains(reason.Error(), cause) {
 			t.Errorf("%s: got %v, %v, because of %v", cause, p, err, reason)
@@ -131,13 +131,13 @@ func TestOneDeadlineCoversEachStep(t *testing.T) {
 	}{
 		"LDAPS":          {"ldaps", false, on("", hang)},
 		"StartTLS":       {"ldap", false, on(startTLS, hang)},
-		"no StartTLS":    {"ldap", false, on(startTLS, answer(extendedDone, 2))},
-		"another answer": {"ldap", false, on(startTLS, func(id byte, c net.Conn) { answer(extendedDone, 0)(id+1, c) })},
+		"no StartTLS":    {"ldap", false, on(startTLS, respond(extendedDone, 2))},
+		"another answer": {"ldap", false, on(startTLS, func(id byte, c net.Conn) { respond(extendedDone, 0)(id+1, c) })},
 		"handshake":      {"ldap", false, on(hello, hang)},
 		"bind":           {"ldap", true, on("ann-password", hang)},
 		"groups":         {"ldap", true, on("cn=staff", hang)},
 	} {
-		d := open(t, s, walking, within(500*time.Millisecond), at(way.scheme+"://"+newProxy(t, s.Addr, way.f).addr), func(c *Config) { c.Plain = way.plain })
+		d := open(t, s, walking, withTimeout(500*time.Millisecond), withURLs(way.scheme+"://"+newProxy(t, s.Addr, way.f).addr), func(c *Config) { c.Plain = way.plain })
 		all.Go(func() {
 			if err := login(t, d); !errors.Is(err, auth.ErrUnavailable) {
 				t.Errorf("%s: got %v", step, err)
@@ -146,16 +146,16 @@ func TestOneDeadlineCoversEachStep(t *testing.T) {
 	}
 	all.Wait()
 	stuck := newProxy(t, s.Addr, on("", hang))
-	soon(t, func() error {
-		return login(t, open(t, s, within(time.Second), at("ldap://"+stuck.addr, "ldap://"+s.Addr)))
+	eventually(t, func() error {
+		return login(t, open(t, s, withTimeout(time.Second), withURLs("ldap://"+stuck.addr, "ldap://"+s.Addr)))
 	})
 }
 
-func TestOnlyAServersOwnFailuresLetItRest(t *testing.T) { // LDAP-2
+func TestOnlyServerFailuresTripCircuitBreaker(t *testing.T) { // LDAP-2
 	t.Parallel()
 	s := slapd.Start(t, company())
-	p := newProxy(t, s.Addr, on("poison", die))
-	d := open(t, s, plain, at("ldap://"+p.addr))
+	p := newProxy(t, s.Addr, on("poison", disconnect))
+	d := open(t, s, plain, withURLs("ldap://"+p.addr))
 	gone, cancel := context.WithCancel(t.Context())
 	cancel()
 	for range 2 * tripAfter {
@@ -165,44 +165,44 @@ func TestOnlyAServersOwnFailuresLetItRest(t *testing.T) { // LDAP-2
 	for range 2 * tripAfter {
 		d.Lookup(gone, "ann")
 	}
-	finds(t, d, "ann", nil)
+	wantPerson(t, d, "ann", nil)
 
 	s.Kill()
 	before := p.accepted.Load()
 	for range 10 {
-		finds(t, d, "ann", auth.ErrUnavailable)
+		wantPerson(t, d, "ann", auth.ErrUnavailable)
 	}
 	if got := p.accepted.Load() - before; got != tripAfter {
 		t.Errorf("a dead server was dialled %d times", got)
 	}
 }
 
-func TestAServerIsSeenToReturnWithoutALogin(t *testing.T) {
+func TestRecoveryIsDetectedWithoutLogin(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, "")
-	d := open(t, s, within(500*time.Millisecond))
-	fails(t, d, "ann", s.Addr)
+	d := open(t, s, withTimeout(500*time.Millisecond))
+	wantUnavailable(t, d, "ann", s.Addr)
 	var run sync.WaitGroup
 	t.Cleanup(run.Wait)
 	run.Go(func() { d.Run(t.Context()) })
 	s.Serve(company())
-	soon(t, func() error { return d.Check(t.Context()) })
+	eventually(t, func() error { return d.Check(t.Context()) })
 }
 
-func TestConnectionsAreKeptAndMayEndWhileIdle(t *testing.T) {
+func TestConnectionsAreReusedAndReplacedWhenDropped(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company())
 	var dropped atomic.Int64
 	p := newProxy(t, s.Addr, func(nth int64, _ []byte, _ net.Conn) bool { return nth <= dropped.Load() })
-	d := open(t, s, at("ldap://"+p.addr))
-	finds(t, d, "nobody", auth.ErrAbsent)
-	if finds(t, d, "ann", nil); p.accepted.Load() != 1 {
+	d := open(t, s, withURLs("ldap://"+p.addr))
+	wantPerson(t, d, "nobody", auth.ErrAbsent)
+	if wantPerson(t, d, "ann", nil); p.accepted.Load() != 1 {
 		t.Errorf("got %d connections", p.accepted.Load())
 	}
 	s.Serve(company())
-	finds(t, d, "ann", nil)
-	soon(t, func() error { // a firewall forgets them
-		d := open(t, s, within(time.Second), at("ldap://"+p.addr))
+	wantPerson(t, d, "ann", nil)
+	eventually(t, func() error { // Simulates a firewall that drops idle connections.
+		d := open(t, s, withTimeout(time.Second), withURLs("ldap://"+p.addr))
 		first := login(t, d)
 		dropped.Store(p.accepted.Load())
 		return errors.Join(first, login(t, d))
@@ -213,7 +213,7 @@ func TestCallsAreBounded(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company())
 	waiting := make(chan struct{}, maxCalls)
-	d := open(t, s, plain, at("ldap://"+newProxy(t, s.Addr, on("slow", func(byte, net.Conn) { waiting <- struct{}{} })).addr))
+	d := open(t, s, plain, withURLs("ldap://"+newProxy(t, s.Addr, on("slow", func(byte, net.Conn) { waiting <- struct{}{} })).addr))
 	var all sync.WaitGroup
 	t.Cleanup(all.Wait)
 	for range maxCalls {
@@ -221,7 +221,7 @@ func TestCallsAreBounded(t *testing.T) {
 		all.Go(func() { d.Lookup(t.Context(), "slow") })
 		<-waiting
 	}
-	finds(t, d, "ann", auth.ErrUnavailable)
+	wantPerson(t, d, "ann", auth.ErrUnavailable)
 }
 
 func TestNoReferralIsFollowed(t *testing.T) { // LDAP-4
@@ -229,9 +229,9 @@ func TestNoReferralIsFollowed(t *testing.T) { // LDAP-4
 	other := newProxy(t, slapd.Start(t, slapd.Person("far")).Addr, nil)
 	far := "ou=far," + slapd.People
 	s := slapd.Start(t, company()+"dn: "+far+"\nobjectClass: referral\nobjectClass: extensibleObject\nref: ldap://"+other.addr+"/"+slapd.People+"\n\n")
-	finds(t, open(t, s), "ann", nil)
-	finds(t, open(t, s), "far", auth.ErrAbsent)
-	fails(t, open(t, s, func(c *Config) { c.Users.Base = far }), "far", "Referral")
+	wantPerson(t, open(t, s), "ann", nil)
+	wantPerson(t, open(t, s), "far", auth.ErrAbsent)
+	wantUnavailable(t, open(t, s, func(c *Config) { c.Users.Base = far }), "far", "Referral")
 	if other.accepted.Load() != 0 {
 		t.Error("the other server was asked")
 	}

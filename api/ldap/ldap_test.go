@@ -22,7 +22,8 @@ func TestMain(m *testing.M) { goleak.VerifyTestMain(m) }
 
 const annsID = "00000000-0000-4000-8000-000000000001"
 
-// company has ann in groups of all three kinds, and team → staff → all → team.
+// company returns an LDIF in which ann is in all three kinds of group, with the membership cycle team → staff → all
+// → team.
 func company() string {
 	return slapd.Person("ann", "entryUUID: "+annsID) + slapd.Person("ben") +
 		slapd.Group("team", "uid=ann", "cn=all") + slapd.Group("staff", "cn=team") + slapd.Group("all", "cn=staff") +
@@ -56,12 +57,12 @@ func open(t *testing.T, s *slapd.Server, changes ...func(*Config)) *Directory {
 	return d
 }
 
-func at(urls ...string) func(*Config) { return func(c *Config) { c.URLs = urls } }
-func plain(c *Config)                 { c.Plain = true }
-func walking(c *Config)               { c.Groups.Nested = NestedWalk }
+func withURLs(urls ...string) func(*Config) { return func(c *Config) { c.URLs = urls } }
+func plain(c *Config)                       { c.Plain = true }
+func walking(c *Config)                     { c.Groups.Nested = NestedWalk }
 
-// finds demands the same of a login with the right password and of a lookup.
-func finds(t *testing.T, d *Directory, name string, want error) auth.Person {
+// wantPerson checks that Lookup and a Login with the right password both return the same person and the error want.
+func wantPerson(t *testing.T, d *Directory, name string, want error) auth.Person {
 	t.Helper()
 	p, err := d.Login(t.Context(), name, strings.ToLower(strings.Trim(name, " \x00"))+"-password")
 	again, later := d.Lookup(t.Context(), name)
@@ -71,31 +72,31 @@ func finds(t *testing.T, d *Directory, name string, want error) auth.Person {
 	return p
 }
 
-// fails demands no verdict, and a cause that only operators learn (LDAP-5).
-func fails(t *testing.T, d *Directory, name, cause string) {
+// wantUnavailable checks that the directory is reported as unavailable, and that only Check reveals the cause (LDAP-5).
+func wantUnavailable(t *testing.T, d *Directory, name, cause string) {
 	t.Helper()
 	if _, err := d.Lookup(t.Context(), name); fmt.Sprint(err) != "the directory is unavailable" {
 		t.Fatalf("%s: got %v", cause, err)
 	}
-	finds(t, d, name, auth.ErrUnavailable)
+	wantPerson(t, d, name, auth.ErrUnavailable)
 	if err := d.Check(t.Context()); !strings.Contains(fmt.Sprint(err), cause) {
 		t.Errorf("got %v, want %q", err, cause)
 	}
 }
 
-func TestTheNameIsTheEntrys(t *testing.T) {
+func TestUsernameComesFromEntry(t *testing.T) {
 	t.Parallel()
 	d := open(t, slapd.Start(t, company()+slapd.Person("zed", "uid: carl")+slapd.Person("mallory", "uid: ben")+
 		slapd.Person("ö(*)")+slapd.Group("odd (*)", "uid=ö(*)")), walking)
 	for username, want := range map[string]string{"ANN": "ann", " ann ": "ann", "zed": "carl", "ö(*)": "ö(*)"} {
-		if p := finds(t, d, username, nil); p.Name != want || (p.ID == annsID) != (want == "ann") {
+		if p := wantPerson(t, d, username, nil); p.Name != want || (p.ID == annsID) != (want == "ann") {
 			t.Errorf("%q is %v", username, p)
 		}
 	}
-	finds(t, d, "ben", errAmbiguous)
-	finds(t, d, "mallory", errAmbiguous)
+	wantPerson(t, d, "ben", errAmbiguous)
+	wantPerson(t, d, "mallory", errAmbiguous)
 	for _, username := range []string{"*", "a*", "ann)(uid=*", `\61nn`, "ann\x00", "\xff", " ", "", "pontoon"} {
-		finds(t, d, username, auth.ErrAbsent)
+		wantPerson(t, d, username, auth.ErrAbsent)
 	}
 }
 
@@ -105,7 +106,7 @@ func TestOnlyTheRightPasswordLogsIn(t *testing.T) {
 	c, err := goldap.DialURL("ldap://" + s.Addr)
 	must(t, err)
 	defer c.Close()
-	must(t, c.UnauthenticatedBind("uid=ann,"+slapd.People)) // the server would take it
+	must(t, c.UnauthenticatedBind("uid=ann,"+slapd.People)) // The server accepts an empty password.
 	d := open(t, s)
 	for _, password := range []string{"", " ", "\x00", "ann-password\x00", "ben-password", slapd.ServicePassword, "*"} {
 		if _, err := d.Login(t.Context(), "ann", password); !errors.Is(err, errWrongPassword) {
@@ -113,7 +114,7 @@ func TestOnlyTheRightPasswordLogsIn(t *testing.T) {
 		}
 	}
 	must(t, d.Check(t.Context()))
-	finds(t, d, "ann", nil)
+	wantPerson(t, d, "ann", nil)
 }
 
 func TestGroupsAreAsConfigured(t *testing.T) {
@@ -126,17 +127,17 @@ func TestGroupsAreAsConfigured(t *testing.T) {
 		"ldap/posix":                  func(c *Config) { c.Groups.Prefix, c.Groups.Filter = "ldap/", "(cn=p*)" },
 	} {
 		d := open(t, s, change)
-		if got := strings.Join(finds(t, d, "ANN", nil).Groups, " "); got != want || finds(t, d, "ben", nil).Groups != nil {
+		if got := strings.Join(wantPerson(t, d, "ANN", nil).Groups, " "); got != want || wantPerson(t, d, "ben", nil).Groups != nil {
 			t.Errorf("got %q, want %q and none for ben", got, want)
 		}
 	}
 	staff := func(c *Config) { c.Groups.Require = "CN=Staff, " + slapd.Groups }
-	finds(t, open(t, s, staff, walking), "ann", nil)
-	finds(t, open(t, s, staff, walking), "ben", auth.ErrAbsent)
-	finds(t, open(t, s, staff), "ann", auth.ErrAbsent)
+	wantPerson(t, open(t, s, staff, walking), "ann", nil)
+	wantPerson(t, open(t, s, staff, walking), "ben", auth.ErrAbsent)
+	wantPerson(t, open(t, s, staff), "ann", auth.ErrAbsent)
 }
 
-func TestGroupsAreWholeOrAFailure(t *testing.T) { // LDAP-3
+func TestTruncatedGroupSearchFails(t *testing.T) { // LDAP-3
 	t.Parallel()
 	ldif := slapd.Person("ann") + slapd.Person("ben") + slapd.Person("carl") + slapd.Group("l0", "uid=ben") + slapd.Group("l1", "cn=l0", "uid=carl")
 	for i := range pageSize + 1 {
@@ -146,17 +147,17 @@ func TestGroupsAreWholeOrAFailure(t *testing.T) { // LDAP-3
 		ldif += slapd.Group(fmt.Sprint("l", i+1), fmt.Sprint("cn=l", i))
 	}
 	d := open(t, slapd.Start(t, ldif+slapd.Group("top", fmt.Sprint("cn=g", pageSize))), walking)
-	if wide, deep := len(finds(t, d, "ann", nil).Groups), len(finds(t, d, "carl", nil).Groups); wide != pageSize+2 || deep != maxDepth {
+	if wide, deep := len(wantPerson(t, d, "ann", nil).Groups), len(wantPerson(t, d, "carl", nil).Groups); wide != pageSize+2 || deep != maxDepth {
 		t.Errorf("got %d and %d groups", wide, deep)
 	}
-	if got := finds(t, d, "ben", nil).Groups; len(got) != maxDepth || got[0] != "l0" {
+	if got := wantPerson(t, d, "ben", nil).Groups; len(got) != maxDepth || got[0] != "l0" {
 		t.Errorf("beyond the bound: %v", got)
 	}
-	fails(t, open(t, slapd.Start(t, ldif, "limits users size.prtotal=7")), "ann", "Size Limit Exceeded")
-	fails(t, open(t, slapd.Start(t, company()+slapd.Person("zed", "uid: ann"), "limits users size=1")), "ann", "Size Limit Exceeded")
+	wantUnavailable(t, open(t, slapd.Start(t, ldif, "limits users size.prtotal=7")), "ann", "Size Limit Exceeded")
+	wantUnavailable(t, open(t, slapd.Start(t, company()+slapd.Person("zed", "uid: ann"), "limits users size=1")), "ann", "Size Limit Exceeded")
 }
 
-func TestNobodyIsAbsentFromADirectoryThatDoesNotWork(t *testing.T) { // LDAP-1
+func TestBrokenDirectoryNeverReportsUserAbsent(t *testing.T) { // LDAP-1
 	t.Parallel()
 	s := slapd.Start(t, company())
 	for cause, change := range map[string]func(*Config){
@@ -167,24 +168,24 @@ func TestNobodyIsAbsentFromADirectoryThatDoesNotWork(t *testing.T) { // LDAP-1
 		"check auth.ldap.users.base":     func(c *Config) { c.Users.Base = "ou=typo," + slapd.Suffix },
 		"check auth.ldap.groups.base":    func(c *Config) { c.Groups.Base = "ou=typo," + slapd.Suffix },
 		"check auth.ldap.groups.require": func(c *Config) { c.Groups.Require = "cn=typo," + slapd.Groups },
-		"write ldap://":                  at("ldaps://" + s.Addr),
-		"write ldaps://":                 at("ldap://" + s.TLSAddr),
+		"write ldap://":                  withURLs("ldaps://" + s.Addr),
+		"write ldaps://":                 withURLs("ldap://" + s.TLSAddr),
 		"nested to walk":                 func(c *Config) { c.Groups.Nested = ActiveDirectory },
 	} {
-		fails(t, open(t, s, change), "ann", cause)
+		wantUnavailable(t, open(t, s, change), "ann", cause)
 	}
-	fails(t, open(t, slapd.Start(t, company(), "access to attrs=member,uniqueMember,memberUid by * none")), "ann", "nothing in ou=groups")
-	fails(t, open(t, slapd.Start(t, company(), "access to attrs=uid by * search")), "ann", "came without uid")
+	wantUnavailable(t, open(t, slapd.Start(t, company(), "access to attrs=member,uniqueMember,memberUid by * none")), "ann", "nothing in ou=groups")
+	wantUnavailable(t, open(t, slapd.Start(t, company(), "access to attrs=uid by * search")), "ann", "came without uid")
 
 	empty := slapd.Start(t, "")
-	fails(t, open(t, empty), "ann", "nothing in ou=people")
-	finds(t, open(t, s, plain, at("ldap://"+empty.Addr, "ldap://"+s.Addr)), "ann", nil)
+	wantUnavailable(t, open(t, empty), "ann", "nothing in ou=people")
+	wantPerson(t, open(t, s, plain, withURLs("ldap://"+empty.Addr, "ldap://"+s.Addr)), "ann", nil)
 }
 
-func TestAnAnonymousSearchWithoutIDsGivesTheDN(t *testing.T) {
+func TestDNIsUsedWhenIDIsUnreadable(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company(), "access to attrs=entryUUID by * none", "access to * by anonymous read")
-	if p := finds(t, open(t, s, func(c *Config) { c.BindDN, c.Password = "", "" }), "ann", nil); p.ID != auth.ByDN+"uid=ann,"+slapd.People || len(p.Groups) != 3 {
+	if p := wantPerson(t, open(t, s, func(c *Config) { c.BindDN, c.Password = "", "" }), "ann", nil); p.ID != auth.ByDN+"uid=ann,"+slapd.People || len(p.Groups) != 3 {
 		t.Errorf("got %v", p)
 	}
 }
@@ -201,47 +202,47 @@ func TestDisabledAccountsOfActiveDirectoryAreAbsent(t *testing.T) {
 	d := open(t, s, func(c *Config) {
 		c.Profile, c.Users.Filter, c.Groups = ActiveDirectory, "(objectClass=person)", Groups{}
 	})
-	if p := finds(t, d, "ann", nil); p.Name != "Ann" || p.ID != "00ff" {
+	if p := wantPerson(t, d, "ann", nil); p.Name != "Ann" || p.ID != "00ff" {
 		t.Errorf("got %v", p)
 	}
-	finds(t, d, "ben", auth.ErrAbsent)
+	wantPerson(t, d, "ben", auth.ErrAbsent)
 }
 
 func TestCertificatesAreVerifiedBothWays(t *testing.T) {
 	t.Parallel()
 	s := slapd.Start(t, company(), "security tls=1")
 	for _, url := range []string{"ldap://" + s.Addr, "ldaps://" + s.TLSAddr} {
-		finds(t, open(t, s, at(url)), "ann", nil)
-		fails(t, open(t, s, at(url), func(c *Config) { c.CAFile = "" }), "ann", "set auth.ldap.ca to the file")
-		fails(t, open(t, s, at(strings.Replace(url, "127.0.0.1", "localhost", 1))), "ann", "match localhost")
+		wantPerson(t, open(t, s, withURLs(url)), "ann", nil)
+		wantUnavailable(t, open(t, s, withURLs(url), func(c *Config) { c.CAFile = "" }), "ann", "set auth.ldap.ca to the file")
+		wantUnavailable(t, open(t, s, withURLs(strings.Replace(url, "127.0.0.1", "localhost", 1))), "ann", "match localhost")
 	}
-	fails(t, open(t, s, plain), "ann", "Confidentiality Required")
+	wantUnavailable(t, open(t, s, plain), "ann", "Confidentiality Required")
 }
 
-func TestThePasswordFileIsReadAgainHoweverItWasSaved(t *testing.T) {
+func TestPasswordFileIsReloadedInAnyEncoding(t *testing.T) {
 	t.Parallel()
 	file := filepath.Join(t.TempDir(), "password")
 	save := func(text string) { must(t, os.WriteFile(file, []byte(text), 0o600)) }
 	save("former")
 	d := open(t, slapd.Start(t, company()), func(c *Config) { c.Password, c.PasswordFile = "", file })
-	finds(t, d, "ann", auth.ErrUnavailable)
+	wantPerson(t, d, "ann", auth.ErrUnavailable)
 	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(slapd.ServicePassword + "\r\n")
 	must(t, err)
 	for _, text := range []string{slapd.ServicePassword, "\ufeff" + slapd.ServicePassword + "\n", wide} {
 		save(text)
-		finds(t, d, "ann", nil)
+		wantPerson(t, d, "ann", nil)
 	}
 	save("\n")
-	if finds(t, d, "ann", nil); d.Unread() == nil {
+	if wantPerson(t, d, "ann", nil); d.Unread() == nil {
 		t.Error("nobody is told that the file is empty")
 	}
 }
 
-func TestWrongSettingsAreNamed(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	t.Parallel()
 	for want, change := range map[string]func(*Config){
-		"url: got 0":     at(),
-		"url: expected":  at("ldap://ann:hunter2@127.0.0.1"),
+		"url: got 0":     withURLs(),
+		"url: expected":  withURLs("ldap://ann:hunter2@127.0.0.1"),
 		"plain":          func(c *Config) { c.Plain, c.URLs = true, []string{"ldap://ldap.invalid"} },
 		"binddn: needs":  func(c *Config) { c.Password = "" },
 		"binddn: is":     func(c *Config) { c.BindDN = "" },

@@ -9,8 +9,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
 
-// The schema and the values of groupType are those of MS-ADA1 2.285, MS-ADSC 2.55 and MS-ADTS 2.2.12.
-func TestOnlyChainsOfSecurityGroupsCountInActiveDirectory(t *testing.T) {
+// TestActiveDirectoryNestsOnlySecurityGroups uses the schema and the groupType values of MS-ADA1 2.285, MS-ADSC 2.55 and
+// MS-ADTS 2.2.12.
+func TestActiveDirectoryNestsOnlySecurityGroups(t *testing.T) {
 	t.Parallel()
 	const security, distribution = -2147483640, 8
 	group := func(dn string, kind int, members ...string) string {
@@ -33,12 +34,12 @@ func TestOnlyChainsOfSecurityGroupsCountInActiveDirectory(t *testing.T) {
 	} {
 		d := nested(filter, "")
 		for name, want := range people {
-			if got := strings.Join(finds(t, d, name, nil).Groups, " "); got != want {
+			if got := strings.Join(wantPerson(t, d, name, nil).Groups, " "); got != want {
 				t.Errorf("%s with the filter %s: got %q, want %q", name, filter, got, want)
 			}
 		}
 	}
 	required := nested(securityGroup, cn("release"))
-	finds(t, required, "bob", nil)
-	finds(t, required, "eve", auth.ErrAbsent)
+	wantPerson(t, required, "bob", nil)
+	wantPerson(t, required, "eve", auth.ErrAbsent)
 }
