@@ -30,7 +30,7 @@ func (l *logBuffer) String() string {
 	return l.buf.String()
 }
 
-func TestLoggerTakesFieldsLevelsAndFormats(t *testing.T) {
+func TestLoggerConfig(t *testing.T) {
 	var out strings.Builder
 	log, err := New(&out, Config{Level: "warn", Formatter: "logstash", Fields: map[string]string{"service": "registry"}})
 	if err != nil {

@@ -48,7 +48,7 @@ func (c *countedWrites) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestLinesThatFollowEachOtherShareAWriteAndALoneOneWaitsForNone(t *testing.T) {
+func TestFirstLineIsImmediateAndLaterLinesAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var to countedWrites
 		q := OpenQueue(&to)

@@ -36,11 +36,12 @@ func newQueuedLogger(t *testing.T, w io.Writer, c Config) (*Queue, *slog.Logger)
 	return q, log
 }
 
-// A blocked output only drops lines, starting with the lowest level. Once it is unblocked, the log reports the loss.
-func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
+// TestBlockedOutputDropsLinesWithoutBlocking verifies that a blocked output only drops lines, starting with the lowest
+// level. Once the output is unblocked, the log reports the loss.
+func TestBlockedOutputDropsLinesWithoutBlocking(t *testing.T) {
 	r := &blockedWriter{unblock: make(chan struct{})}
 	q, log := newQueuedLogger(t, r, Config{Level: "debug", Fields: map[string]string{"site": "lab"}})
-	const each = 3000 // of every level: together several times what fits, each alone not
+	const each = 3000 // Lines per level. One level fits in the queue, but all levels together do not.
 	fill := strings.Repeat("x", 1000)
 	for i := range each {
 		log.Debug("d", "i", i, "fill", fill)
@@ -75,14 +76,15 @@ func TestNobodyWaitsForAReaderOfTheLog(t *testing.T) {
 			last = i
 		}
 	}
-	said := fmt.Sprintf(`level=WARN msg="log lines were dropped: the output was not read in time" site=lab lines=%d errors=0`, lost)
-	if strings.Count(out, said) != 1 {
-		t.Errorf("the log does not say once %q; its end: %s", said, out[max(0, len(out)-500):])
+	notice := fmt.Sprintf(`level=WARN msg="log lines were dropped: the output was not read in time" site=lab lines=%d errors=0`, lost)
+	if strings.Count(out, notice) != 1 {
+		t.Errorf("the log does not say once %q; its end: %s", notice, out[max(0, len(out)-500):])
 	}
 }
 
-// Each line is written once, whole and in order, despite partial writes and errors.
-func TestAHealthyLogLosesNothing(t *testing.T) {
+// TestPartialWritesLoseNoLines verifies that each line is written once, whole and in order, despite partial writes and
+// errors.
+func TestPartialWritesLoseNoLines(t *testing.T) {
 	const workers, each = 8, 2000
 	w := &flakyWriter{}
 	q, log := newQueuedLogger(t, w, Config{Formatter: "json"})
@@ -97,7 +99,7 @@ func TestAHealthyLogLosesNothing(t *testing.T) {
 	all.Wait()
 	long := strings.Repeat("long", backlogBytes)
 	log.Info(long)
-	for waits := true; waits; time.Sleep(time.Millisecond) { // what cannot be written at the end is given up
+	for waits := true; waits; time.Sleep(time.Millisecond) { // Wait for the queue to empty, because Close drops lines that cannot be written.
 		q.mu.Lock()
 		waits = q.size > 0
 		q.mu.Unlock()
@@ -136,12 +138,12 @@ type flakyWriter struct {
 
 func (m *flakyWriter) Write(p []byte) (int, error) {
 	m.calls++
-	why := map[int]error{20: syscall.EAGAIN, 40: syscall.ENOSPC, 60: syscall.EIO}[m.calls]
-	if why != nil {
+	err := map[int]error{20: syscall.EAGAIN, 40: syscall.ENOSPC, 60: syscall.EIO}[m.calls]
+	if err != nil {
 		p = p[:len(p)/3]
 	}
 	n, _ := m.logBuffer.Write(p)
-	return n, why
+	return n, err
 }
 
 // slowWriter delays each write and then returns err, which may be nil.
@@ -158,20 +160,20 @@ func (b slowWriter) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// Close waits while the output makes progress, but only for a limited time.
-func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
+// TestCloseWaitsForLimitedTime verifies that Close waits while the output makes progress, but only for a limited time.
+func TestCloseWaitsForLimitedTime(t *testing.T) {
 	for name, c := range map[string]struct {
-		w        slowWriter
-		at       time.Duration // of Close, after the first line
-		least    time.Duration
-		most     time.Duration
-		complain string // of Check, at that time
+		w          slowWriter
+		at         time.Duration // delay before Close
+		least      time.Duration
+		most       time.Duration
+		checkError string // expected error of Check just before Close
 	}{
 		"read":                      {most: 0},
 		"read slowly":               {w: slowWriter{after: 100 * time.Millisecond}, least: closeTimeout, most: closeTimeout},
-		"stands still":              {w: slowWriter{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, complain: "the log has not been read for 1m0s"},
+		"stands still":              {w: slowWriter{after: time.Hour}, at: time.Minute, least: stuckAfter, most: stuckAfter, checkError: "the log has not been read for 1m0s"},
 		"stands still from then on": {w: slowWriter{after: time.Hour}, least: stuckAfter, most: 2 * stuckAfter},
-		"gone":                      {w: slowWriter{err: syscall.EPIPE}, at: time.Minute, most: retryInterval, complain: "cannot be written"},
+		"gone":                      {w: slowWriter{err: syscall.EPIPE}, at: time.Minute, most: retryInterval, checkError: "cannot be written"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -181,8 +183,8 @@ func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
 				}
 				time.Sleep(c.at)
 				err := QueueOf(log).Check()
-				if (err == nil) != (c.complain == "") || err != nil && !strings.Contains(err.Error(), c.complain) {
-					t.Errorf("the check says %v, want %q", err, c.complain)
+				if (err == nil) != (c.checkError == "") || err != nil && !strings.Contains(err.Error(), c.checkError) {
+					t.Errorf("the check says %v, want %q", err, c.checkError)
 				}
 				if c.w.err != nil && !errors.Is(err, c.w.err) {
 					t.Errorf("the check does not say why: %v", err)
@@ -197,13 +199,13 @@ func TestTheEndWaitsForTheLogWithinBounds(t *testing.T) {
 				if took := time.Since(begin); took > 0 {
 					t.Errorf("a line after the end took %v", took)
 				}
-				<-q.done // or the bubble would not end; a real process leaves it behind
+				<-q.done // synctest requires the goroutine to end. A real process does not wait for it.
 			})
 		})
 	}
 }
 
-func TestATextLongerThanTheQueueIsDroppedAlone(t *testing.T) {
+func TestOversizedLineDropsNoOtherLines(t *testing.T) {
 	var out logBuffer
 	q, log := newQueuedLogger(t, &out, Config{})
 	log.Info("before")
