@@ -29,8 +29,9 @@ func backupValues(t *testing.T, m *Registry) map[string]float64 {
 	return out
 }
 
-// A former leader must not report backup metrics, because its stale values would look current.
-func TestOnlyTheLeaderShowsHowBackupsFare(t *testing.T) {
+// TestOnlyLeaderReportsBackupGauges verifies that a former leader reports no backup gauges, because its stale values
+// would look current.
+func TestOnlyLeaderReportsBackupGauges(t *testing.T) {
 	const age, lag, wait = "pontoon_backup_verified_age_seconds", "pontoon_backup_log_lag_entries", "pontoon_backup_log_lag_seconds"
 	m := New()
 	absent := func(when string) {

@@ -20,7 +20,7 @@ func value(t *testing.T, m *Registry, name, label string) float64 {
 	return -1
 }
 
-func TestACycleIsCountedWithAllThatItDid(t *testing.T) {
+func TestGCCycleCounters(t *testing.T) {
 	m := New()
 	m.Collecting(metav1.CyclePhase_CYCLE_PHASE_SWEEP)
 	for _, outcome := range []metav1.CycleOutcome{metav1.CycleOutcome_CYCLE_OUTCOME_DONE, metav1.CycleOutcome_CYCLE_OUTCOME_DONE,
@@ -46,8 +46,9 @@ func TestACycleIsCountedWithAllThatItDid(t *testing.T) {
 	}
 }
 
-// Unknown values are omitted. A zero would claim that nothing is kept, or that the last cycle has just ended.
-func TestAScrapeShowsOfTheStoreWhatIsKnown(t *testing.T) {
+// TestGCGaugesOmitUnknownValues verifies that unknown values are omitted. A zero would claim that nothing is kept, or
+// that the last cycle has just ended.
+func TestGCGaugesOmitUnknownValues(t *testing.T) {
 	m := New()
 	var f GCStats
 	if err := m.WatchCollection(func() GCStats { return f }); err != nil {

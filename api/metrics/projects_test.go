@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestProjectsBeyondTheBoundAreSummedUp(t *testing.T) {
+func TestProjectsOverLimitAreAggregated(t *testing.T) {
 	m := New()
 	if err := m.WatchProjects(func() iter.Seq2[string, int64] {
 		return func(yield func(string, int64) bool) {
