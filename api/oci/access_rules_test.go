@@ -30,8 +30,8 @@ func (staleAccess) Challenge(_ *http.Request, err error, _ ...policy.Access) err
 	return challenged{err}
 }
 
-// ruledRig has a user for each role, with that role on team/**, where the tags v* are immutable.
-func ruledRig(t *testing.T) *rig {
+// newRigWithRules returns a rig that has a user for each role, with that role on team/**. The tags v* are immutable.
+func newRigWithRules(t *testing.T) *rig {
 	r := newRig(t, func(c *Config) { c.Access = staleAccess{} })
 	p := &metav1.Policy{Protections: []*metav1.Protection{{Name: "releases", Repositories: []string{"**"}, Tags: []string{"v*"}, Move: []string{"nobody"}}}}
 	for _, role := range policy.Roles() {
@@ -44,8 +44,9 @@ func ruledRig(t *testing.T) *rig {
 	return r
 }
 
-// TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid (META-8). An endpoint without a line fails it.
-func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
+// TestStateMachineAuthorizesEveryEndpoint verifies that the state machine authorizes every endpoint even if Access has
+// allowed the request (META-8). The test fails if an endpoint is missing from its table.
+func TestStateMachineAuthorizesEveryEndpoint(t *testing.T) {
 	const deleters, pushers, pullers = "maintainer admin", "developer maintainer admin", "viewer developer maintainer admin"
 	table := []struct{ methods, path, may string }{
 		{"GET HEAD", "/v2/_catalog", pullers + " auditor"},
@@ -65,8 +66,8 @@ func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
 		{"DELETE", "/v2/team/a/blobs/BLOB", deleters},
 		{"GET DELETE", "/v2/absent/manifests/latest", ""},
 	}
-	r := ruledRig(t)
-	image, asked := r.image("team/a", nil), map[target][]string{targetBase: {"GET", "HEAD"}} // Access alone answers for a login
+	r := newRigWithRules(t)
+	image, asked := r.image("team/a", nil), map[target][]string{targetBase: {"GET", "HEAD"}} // Only Access checks the base endpoint.
 	for _, line := range table {
 		for method := range strings.FieldsSeq(line.methods) {
 			for who := range strings.FieldsSeq(pullers + " auditor stranger anonymous") {
@@ -94,8 +95,8 @@ func TestTheLedgerJudgesEveryRouteWhateverTheDoorSaid(t *testing.T) {
 	}
 }
 
-func TestWhatTheCallerMayNotReadIsNeitherListedNorMounted(t *testing.T) {
-	r := ruledRig(t)
+func TestUnreadableRepositoryIsNotListedOrMounted(t *testing.T) {
+	r := newRigWithRules(t)
 	ours := r.pushBlob("team/a", []byte("ours"))
 	d := r.pushBlob("secret", []byte("theirs"))
 	if p := r.do("GET", "/v2/_catalog", nil, "As", "user:viewer"); string(p.body) != `{"repositories":["team/a"]}`+"\n" {
@@ -109,8 +110,8 @@ func TestWhatTheCallerMayNotReadIsNeitherListedNorMounted(t *testing.T) {
 	r.want(r.do("POST", "/v2/team/c/blobs/uploads/?from=team/absent&mount="+ours, nil, "As", "user:admin", "Scope", "team/absent"), 202)
 }
 
-func TestARefusedMoveNamesTheRuleAndTheTag(t *testing.T) {
-	r := ruledRig(t)
+func TestDeniedTagMoveNamesRuleAndTag(t *testing.T) {
+	r := newRigWithRules(t)
 	r.putManifest("team/a", "v1", r.image("team/a", nil))
 	other := r.image("team/a", nil, []byte("other"))
 	for _, ref := range []string{"v1", sha(other) + "?tag=dev&tag=v1"} {
@@ -121,8 +122,8 @@ func TestARefusedMoveNamesTheRuleAndTheTag(t *testing.T) {
 	}
 }
 
-func TestAViewersPullMarksALayerLostAsTheSystemsAct(t *testing.T) {
-	r := ruledRig(t)
+func TestViewerPullCanMarkBlobLost(t *testing.T) {
+	r := newRigWithRules(t)
 	d := r.pushBlob("team/a", []byte("layer"))
 	digest, _ := meta.ParseDigest(d)
 	err := r.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
@@ -136,8 +137,8 @@ func TestAViewersPullMarksALayerLostAsTheSystemsAct(t *testing.T) {
 	r.want(r.do("HEAD", "/v2/team/a/blobs/"+d, nil), 404)
 }
 
-func TestWhoMayNotDeleteATagDoesNotRuinItWithAPlaceholder(t *testing.T) {
-	r := ruledRig(t)
+func TestPlaceholderPushRequiresDeletePermission(t *testing.T) {
+	r := newRigWithRules(t)
 	r.putManifest("team/a", "prod", r.image("team/a", nil))
 	placeholder := r.image("team/a", map[string]any{
 		"config": map[string]any{"mediaType": "application/vnd.oci.image.config.v1+json", "digest": r.pushBlob("team/a", []byte("{ }")), "size": 3},

@@ -10,8 +10,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// only refuses with err all but what is allowed.
-func only(err error, allowed ...policy.Access) func(policy.Access) error {
+// allowOnly returns a function that fails with err for every access that is not listed.
+func allowOnly(err error, allowed ...policy.Access) func(policy.Access) error {
 	return func(a policy.Access) error {
 		for _, entry := range allowed {
 			if a == entry {
@@ -22,7 +22,7 @@ func only(err error, allowed ...policy.Access) func(policy.Access) error {
 	}
 }
 
-func TestEveryRouteAsksFirst(t *testing.T) {
+func TestEveryRouteIsAuthorizedFirst(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.putManifest("a", "v", r.image("a", nil))
 	loc := r.begin("a")
@@ -58,18 +58,18 @@ func TestEveryRouteAsksFirst(t *testing.T) {
 			t.Errorf("%s %s: asked %v", c.method, c.path, asked)
 		}
 	}
-	r.access.reject = only(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
+	r.access.reject = allowOnly(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
 	r.wantError(r.do("GET", "/v2/_catalog", nil), 403, "DENIED")
 	r.wantError(r.do("GET", "/v2/a/manifests/v", nil), 403, "DENIED")
 }
 
-func TestAMountTakesOnlyWhatTheCallerMayRead(t *testing.T) {
+func TestMountRequiresPullPermission(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("secret", content("s", 10))
 	denied := meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not")
 	push := policy.Access{Repository: "mine", Verb: policy.Push}
 	for _, query := range []string{"?mount=" + d + "&from=secret", "?mount=" + d} {
-		r.access.reject = only(denied, push, policy.Access{Repository: "mine", Verb: policy.Pull})
+		r.access.reject = allowOnly(denied, push, policy.Access{Repository: "mine", Verb: policy.Pull})
 		p := r.want(r.do("POST", "/v2/mine/blobs/uploads/"+query, nil), 202)
 		r.want(r.do("DELETE", p.Header.Get("Location"), nil), 204)
 		r.want(r.do("HEAD", "/v2/mine/blobs/"+d, nil), 404)
@@ -104,7 +104,7 @@ func TestAnUploadOfAnotherRepositoryIsUnknown(t *testing.T) {
 	r.want(r.do("GET", loc, nil), 204)
 }
 
-func TestAReaderMayAskForAStateThatIsNotOlder(t *testing.T) {
+func TestMinRevisionHeader(t *testing.T) {
 	r := newRig(t, nil)
 	m := r.image("a", nil)
 	p := r.want(r.do("PUT", "/v2/a/manifests/v", bytes.NewReader(m), "Content-Type", typeImage), 201)

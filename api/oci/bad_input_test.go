@@ -8,9 +8,8 @@ import (
 	"testing"
 )
 
-// TestBadInputIsAnsweredWithItsCode is the table of malformed requests: status,
-// code, and that the message says what was expected or came.
-func TestBadInputIsAnsweredWithItsCode(t *testing.T) {
+// TestBadInputErrorCodes checks the status, error code and message for each kind of malformed request.
+func TestBadInputErrorCodes(t *testing.T) {
 	r := newRig(t, nil)
 	image := r.image("a", nil)
 	digest := r.putManifest("a", "v", image)
@@ -25,7 +24,7 @@ func TestBadInputIsAnsweredWithItsCode(t *testing.T) {
 		method, path, body string
 		header             header
 		status             int
-		code, says         string
+		code, contains     string
 	}{
 		// Names.
 		{"GET", "/v2/UPPER/tags/list", "", nil, 400, "NAME_INVALID", "UPPER"},
@@ -88,8 +87,8 @@ func TestBadInputIsAnsweredWithItsCode(t *testing.T) {
 		{"GET", "/v2/a/_oci/ext", "", nil, 404, "UNSUPPORTED", ""},
 	} {
 		p := r.do(c.method, c.path, strings.NewReader(c.body), c.header...)
-		if p.StatusCode != c.status || p.code() != c.code || !strings.Contains(string(p.body), c.says) {
-			t.Errorf("%s %.80s %q %v: got %d %s, want %d %s saying %q", c.method, c.path, c.body, c.header, p.StatusCode, p.body, c.status, c.code, c.says)
+		if p.StatusCode != c.status || p.code() != c.code || !strings.Contains(string(p.body), c.contains) {
+			t.Errorf("%s %.80s %q %v: got %d %s, want %d %s saying %q", c.method, c.path, c.body, c.header, p.StatusCode, p.body, c.status, c.code, c.contains)
 		}
 		if p.StatusCode == 405 && p.Header.Get("Allow") == "" {
 			t.Errorf("%s %s: 405 without Allow", c.method, c.path)
@@ -98,7 +97,7 @@ func TestBadInputIsAnsweredWithItsCode(t *testing.T) {
 			t.Errorf("%s %s: 416 with %v", c.method, c.path, p.Header)
 		}
 	}
-	// All that changed nothing.
+	// The rejected requests changed nothing.
 	if p := r.want(r.do("GET", open, nil), 204); p.Header.Get("Range") != "0-9" {
 		t.Errorf("range %q", p.Header.Get("Range"))
 	}
@@ -107,7 +106,7 @@ func TestBadInputIsAnsweredWithItsCode(t *testing.T) {
 	}
 }
 
-func TestABodyOfUnknownLengthIsHeldAgainstItsContentRange(t *testing.T) {
+func TestChunkedBodyMustMatchContentRange(t *testing.T) {
 	for body, status := range map[string]int{"0123456789": 202, "01234": 400, "0123456789ab": 400} {
 		r := newRig(t, nil)
 		loc := r.begin("a")
@@ -128,7 +127,7 @@ func TestAWrongDigestCancelsTheUpload(t *testing.T) {
 	r.want(r.do("HEAD", "/v2/a/blobs/"+sha([]byte("abc")), nil), 404)
 }
 
-func TestAnInternalErrorTellsNothing(t *testing.T) {
+func TestInternalErrorHidesDetails(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 10))
 	secret := error(io.ErrShortBuffer)

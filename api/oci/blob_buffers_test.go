@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-func TestALargePullThatIsFoundWrongAtItsEndIsNotWholeWhateverBufferItHas(t *testing.T) {
+func TestCorruptLargePullIsAbortedWithAnyBuffer(t *testing.T) {
 	r := newRig(t, nil)
 	data := make([]byte, 3*largeBufferSize)
 	for _, others := range []int32{0, maxLargeBuffers} {

@@ -16,14 +16,14 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// truncated is a store that has only so many bytes of every object, once it is told to.
-type truncated struct {
+// truncatingStore truncates every object to size bytes while on is set.
+type truncatingStore struct {
 	blobs.Store
 	size int64
 	on   atomic.Bool
 }
 
-func (s *truncated) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+func (s *truncatingStore) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	if !s.on.Load() {
 		return s.Store.Open(ctx, key, offset, length)
 	}
@@ -34,26 +34,27 @@ func (s *truncated) Open(ctx context.Context, key string, offset, length int64) 
 	if err != nil {
 		return nil, err
 	}
-	short := io.MultiReader(io.LimitReader(in, min(length, s.size-offset)), &breaking{bytes.NewReader(nil), func() error { return io.ErrUnexpectedEOF }})
+	short := io.MultiReader(io.LimitReader(in, min(length, s.size-offset)), &breakingReader{bytes.NewReader(nil), func() error { return io.ErrUnexpectedEOF }})
 	return struct {
 		io.Reader
 		io.Closer
 	}{short, in}, nil
 }
 
-func (s *truncated) Stat(ctx context.Context, key string) (int64, error) {
+func (s *truncatingStore) Stat(ctx context.Context, key string) (int64, error) {
 	if !s.on.Load() {
 		return s.Store.Stat(ctx, key)
 	}
 	return s.size, nil
 }
 
-// A blob that is shorter in the store than the ledger says is lost, whichever part of it was asked for.
+// TestATruncatedBlobIsLost verifies that a blob that is shorter than its recorded size is marked as lost, whichever range
+// was requested.
 func TestATruncatedBlobIsLost(t *testing.T) {
 	for name, get := range map[string]struct {
 		size   int64
 		ranged string
-		status int // 0: the answer is cut
+		status int // 0 means that the response is aborted.
 	}{
 		"some of it is there":         {1 << 19, "", 0},
 		"nothing of it is there":      {0, "", 404},
@@ -62,7 +63,7 @@ func TestATruncatedBlobIsLost(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			r := newRig(t, nil)
-			short := &truncated{Store: r.store.Store, size: get.size}
+			short := &truncatingStore{Store: r.store.Store, size: get.size}
 			r.store.Store = short
 			data := content("x", 1<<20)
 			d := r.pushBlob("a", data)
@@ -74,13 +75,13 @@ func TestATruncatedBlobIsLost(t *testing.T) {
 			if get.status != 0 {
 				r.wantError(r.do("GET", "/v2/a/blobs/"+d, nil, header...), get.status, "BLOB_UNKNOWN")
 			} else {
-				r.wantCut("/v2/a/blobs/"+d, get.ranged)
+				r.wantAborted("/v2/a/blobs/"+d, get.ranged)
 			}
-			r.absent("/v2/a/blobs/" + d)
+			r.waitNotFound("/v2/a/blobs/" + d)
 			short.on.Store(false)
-			r.want(r.do("POST", "/v2/b/blobs/uploads/?mount="+d+"&from=a", nil), 202) // there is nothing to mount
+			r.want(r.do("POST", "/v2/b/blobs/uploads/?mount="+d+"&from=a", nil), 202) // A lost blob cannot be mounted.
 			r.pushBlob("b", data)
-			r.want(r.do("HEAD", "/v2/a/blobs/"+d, nil), 200) // healed for all
+			r.want(r.do("HEAD", "/v2/a/blobs/"+d, nil), 200) // The push has repaired the blob in all repositories.
 			if p := r.want(r.do("GET", "/v2/a/blobs/"+d, nil), 200); !bytes.Equal(p.body, data) {
 				t.Error("other bytes came back")
 			}
@@ -88,8 +89,8 @@ func TestATruncatedBlobIsLost(t *testing.T) {
 	}
 }
 
-// absent waits until a blob is told to be absent: whoever got it may have the end of the answer before the ledger knows.
-func (r *rig) absent(path string) {
+// waitNotFound waits until HEAD responds with 404. A pull can end before the blob has been marked as lost.
+func (r *rig) waitNotFound(path string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(20 * time.Second); r.do("HEAD", path, nil).StatusCode != http.StatusNotFound; {
 		if time.Now().After(deadline) {
@@ -98,8 +99,8 @@ func (r *rig) absent(path string) {
 	}
 }
 
-// wantCut gets a blob whose answer must not be whole.
-func (r *rig) wantCut(path, ranged string) {
+// wantAborted requests a blob and checks that the response is incomplete.
+func (r *rig) wantAborted(path, ranged string) {
 	r.t.Helper()
 	req, err := http.NewRequestWithContext(r.t.Context(), http.MethodGet, r.url+path, nil)
 	if err != nil {
@@ -110,7 +111,7 @@ func (r *rig) wantCut(path, ranged string) {
 	}
 	res, err := r.client.Do(req)
 	if err != nil {
-		return // cut before its header
+		return // aborted before the header
 	}
 	defer func() { _ = res.Body.Close() }()
 	if n, err := io.Copy(io.Discard, res.Body); err == nil {
@@ -118,8 +119,8 @@ func (r *rig) wantCut(path, ranged string) {
 	}
 }
 
-// What may mend itself marks nothing: the blob is served again as soon as the store lets us.
-func TestNothingIsMarkedLostByAStoreThatCannotTell(t *testing.T) {
+// TestTransientStoreErrorDoesNotMarkBlobLost verifies that the blob is served again as soon as the store recovers.
+func TestTransientStoreErrorDoesNotMarkBlobLost(t *testing.T) {
 	for name, c := range map[string]struct {
 		err    error
 		status int
@@ -150,19 +151,20 @@ func TestNothingIsMarkedLostByAStoreThatCannotTell(t *testing.T) {
 	}
 }
 
-// A large manifest is a blob: its bytes are compared before any of them is sent.
-func TestALargeManifestThatIsDamagedIsNoWholeAnswer(t *testing.T) {
+// TestCorruptLargeManifestIsNotServed verifies that a manifest stored as a blob is checked against its digest before any
+// byte is sent.
+func TestCorruptLargeManifestIsNotServed(t *testing.T) {
 	for _, same := range []bool{true, false} {
 		r := newRig(t, nil)
-		s := &garbled{Store: r.store.Store, same: same}
+		s := &bitFlipStore{Store: r.store.Store, same: same}
 		r.store.Store = s
 		m := r.image("a", map[string]any{"annotations": map[string]string{"x": strings.Repeat("y", meta.MaxInlineBody)}})
 		d := r.putManifest("a", "big", m)
 		s.on.Store(true)
 		for _, ref := range []string{"big", d} {
-			want := http.StatusServiceUnavailable // what spoils bytes on their way may end
+			want := http.StatusServiceUnavailable // Corruption in transit may be temporary.
 			if same {
-				want = http.StatusNotFound // lost
+				want = http.StatusNotFound // marked as lost
 			}
 			r.want(r.do("GET", "/v2/a/manifests/"+ref, nil), want)
 		}
@@ -174,15 +176,16 @@ func TestALargeManifestThatIsDamagedIsNoWholeAnswer(t *testing.T) {
 	}
 }
 
-// garbled is a store with checksums whose bytes come wrong: the same each time, or others.
-type garbled struct {
+// bitFlipStore simulates a store with checksums that returns corrupt data. If same is set, every read has the same wrong
+// byte.
+type bitFlipStore struct {
 	blobs.Store
 	same  bool
 	on    atomic.Bool
 	opens atomic.Int64
 }
 
-func (s *garbled) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+func (s *bitFlipStore) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
 	in, err := s.Store.Open(ctx, key, offset, length)
 	if err != nil || !s.on.Load() {
 		return in, err
@@ -197,19 +200,20 @@ func (s *garbled) Open(ctx context.Context, key string, offset, length int64) (i
 		at = n % len(data)
 	}
 	data[at] ^= 1
-	return io.NopCloser(&breaking{bytes.NewReader(data), func() error { return blobs.ErrCorrupt }}), nil
+	return io.NopCloser(&breakingReader{bytes.NewReader(data), func() error { return blobs.ErrCorrupt }}), nil
 }
 
-// Bytes that the store's checksum finds wrong never make a whole answer. They are lost only if they are wrong where they lie.
-func TestBytesThatAreFoundWrongAreNeverAWholeAnswer(t *testing.T) {
+// TestCorruptBlobResponseIsNeverComplete verifies that a checksum failure never yields a complete response, and that the
+// blob is marked as lost only if it is corrupt at rest.
+func TestCorruptBlobResponseIsNeverComplete(t *testing.T) {
 	for _, size := range []int{1, 20, 128 << 10, 128<<10 + 1, 1 << 20} {
 		for _, same := range []bool{true, false} {
 			t.Run(fmt.Sprintf("%d bytes, the same each time: %v", size, same), func(t *testing.T) {
 				if size == 1 && !same {
-					return // there is one byte to be wrong
+					return // A single byte cannot be corrupted in different places.
 				}
 				r := newRig(t, nil)
-				wrong := &garbled{Store: r.store.Store, same: same}
+				wrong := &bitFlipStore{Store: r.store.Store, same: same}
 				r.store.Store = wrong
 				data := content("x", size)
 				d := r.pushBlob("a", data)
@@ -228,13 +232,13 @@ func TestBytesThatAreFoundWrongAreNeverAWholeAnswer(t *testing.T) {
 					t.Errorf("%d wrong bytes of %d came, %v", len(got), len(data), err)
 				}
 				if same {
-					r.absent("/v2/a/blobs/" + d)
+					r.waitNotFound("/v2/a/blobs/" + d)
 					return
 				}
 				if small := size <= 128<<10; small && (res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "") {
 					t.Errorf("answered %d, Retry-After %q", res.StatusCode, res.Header.Get("Retry-After"))
 				}
-				for deadline := time.Now().Add(20 * time.Second); wrong.opens.Load() < 3; { // the answer, and two looks that differ
+				for deadline := time.Now().Add(20 * time.Second); wrong.opens.Load() < 3; { // one read for the response, and two verification reads that differ
 					if r.want(r.do("HEAD", "/v2/a/blobs/"+d, nil), 200); time.Now().After(deadline) {
 						t.Fatalf("it was read %d times", wrong.opens.Load())
 					}

@@ -14,7 +14,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// partsOf reads the parts of an answer, and what each says of its place.
+// partsOf returns the body and the Content-Range of each part of a multipart response.
 func partsOf(t *testing.T, p reply) (bodies [][]byte, places []string) {
 	t.Helper()
 	kind, params, err := mime.ParseMediaType(p.Header.Get("Content-Type"))
@@ -37,14 +37,15 @@ func partsOf(t *testing.T, p reply) (bodies [][]byte, places []string) {
 	}
 }
 
-// TestSeveralRangesComeAsParts asks as clients do that pull a part of a layer: podman for the table of contents of
-// zstd:chunked and then for up to 1,024 chunks, the stargz snapshotter for the files that a container opens.
-func TestSeveralRangesComeAsParts(t *testing.T) {
+// TestMultipleRangesAreServedAsMultipart sends the requests of clients that pull parts of a layer. podman requests the
+// zstd:chunked table of contents and then up to 1,024 chunks. The stargz snapshotter requests the files that a container
+// opens.
+func TestMultipleRangesAreServedAsMultipart(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, func(c *Config) { c.Redirect = true })
 		data := content("layer", 5<<20)
 		d := r.pushBlob("a", data)
-		r.store.url = "https://store.example.org/" // it would send the whole
+		r.store.url = "https://store.example.org/" // No redirect is expected, because the store would send the whole blob.
 		var chunks []string
 		for i := range maxRanges {
 			chunks = append(chunks, fmt.Sprintf("%d-%d", i*4000, i*4000+99))
@@ -52,7 +53,7 @@ func TestSeveralRangesComeAsParts(t *testing.T) {
 		for ranges, opened := range map[string]int64{
 			"5242000-5242099,5242200-5242879": 1,
 			"0-50,3000000-3999999,4000000-":   2,
-			"4000000-4000001,100-199":         2, // in the order in which they are asked for
+			"4000000-4000001,100-199":         2, // Parts come in request order.
 			strings.Join(chunks, ","):         1,
 		} {
 			before := r.store.calls.Load()
@@ -81,7 +82,7 @@ func TestSeveralRangesComeAsParts(t *testing.T) {
 	})
 }
 
-func TestPartsThatTheStoreCutsAreNotWhole(t *testing.T) {
+func TestMultipartResponseIsAbortedOnShortRead(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 5<<20))
 	r.store.Store = shortStore{r.store.Store}
@@ -100,7 +101,7 @@ func TestPartsThatTheStoreCutsAreNotWhole(t *testing.T) {
 	}
 }
 
-func TestAStoreThatIsAwayIsNoPart(t *testing.T) {
+func TestMultipleRangesFailWhenStoreIsUnavailable(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 100))
 	away := error(blobs.ErrUnavailable)

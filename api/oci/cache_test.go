@@ -19,12 +19,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// withCache starts a registry with a cache that takes layers, and answers its directory.
+// withCache starts a registry with a layer cache that is ready for use. It also returns the cache directory.
 func withCache(t *testing.T) (*rig, string) {
 	t.Helper()
 	dir, read, once := t.TempDir(), make(chan struct{}), new(sync.Once)
 	c, err := cache.New(cache.Config{Dir: dir, Size: 64 << 20, Disk: func(verb string) error {
-		if verb == "space" { // which it asks for when it has read the directory
+		if verb == "space" { // The cache checks for space after it has scanned its directory.
 			once.Do(func() { close(read) })
 		}
 		return nil
@@ -39,7 +39,7 @@ func withCache(t *testing.T) (*rig, string) {
 	return newRigOn(t, mem.New(1<<18), func(config *Config) { config.Cache = c }), dir
 }
 
-func TestACachedLayerNeedsNoStoreAndIsStillJudgedByTheLedger(t *testing.T) {
+func TestCachedLayerSkipsStoreButIsAuthorized(t *testing.T) {
 	r, dir := withCache(t)
 	data := content("x", 700_000)
 	path := "/v2/a/blobs/" + r.pushBlob("a", data)
@@ -101,7 +101,7 @@ func (s *corruptingStore) Open(ctx context.Context, key string, offset, length i
 	}{io.MultiReader(bytes.NewReader([]byte{0}), in), in}, err
 }
 
-func TestLostLayersAreFoundAndHealedThroughACache(t *testing.T) {
+func TestLostLayerIsDetectedAndRepairedThroughCache(t *testing.T) {
 	for name, missing := range map[string]bool{"missing": true, "a wrong byte": false} {
 		t.Run(name, func(t *testing.T) {
 			r, _ := withCache(t)
@@ -116,7 +116,7 @@ func TestLostLayersAreFoundAndHealedThroughACache(t *testing.T) {
 				}
 				res.Body.Close()
 			}
-			r.absent(path)
+			r.waitNotFound(path)
 			store.on.Store(false)
 			r.pushBlob("b", data)
 			if p := r.want(r.do("GET", path, nil), 200); !bytes.Equal(p.body, data) {

@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// TestGoContainerRegistryPushesAndPulls drives the library under crane, ko and kaniko.
+// TestGoContainerRegistryPushesAndPulls tests the library that crane, ko and kaniko use.
 //
 //test:race
 func TestGoContainerRegistryPushesAndPulls(t *testing.T) {
@@ -58,7 +58,7 @@ func TestGoContainerRegistryPushesAndPulls(t *testing.T) {
 		if err := validate.Index(pulledIndex); err != nil {
 			t.Errorf("index: %v", err)
 		}
-		// A copy to another repository mounts.
+		// A copy to another repository uses mounts.
 		if err := remote.Write(ref("team/copy:v1"), pulled, opts...); err != nil {
 			t.Fatalf("copy: %v", err)
 		}

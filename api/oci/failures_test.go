@@ -21,7 +21,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// revisionOf answers the revision of the upload at loc.
+// revisionOf returns the revision of the upload at loc.
 func (r *rig) revisionOf(loc string) (revision uint64) {
 	r.t.Helper()
 	err := r.ledger.View(r.t.Context(), meta.Read{}, func(v *meta.View) error {
@@ -35,8 +35,8 @@ func (r *rig) revisionOf(loc string) (revision uint64) {
 	return revision
 }
 
-// revisedFrom waits until the upload has another revision than before.
-func (r *rig) revisedFrom(loc string, before uint64) uint64 {
+// waitNewRevision waits until the upload's revision differs from before, and returns it.
+func (r *rig) waitNewRevision(loc string, before uint64) uint64 {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		if now := r.revisionOf(loc); now != before {
@@ -47,11 +47,12 @@ func (r *rig) revisedFrom(loc string, before uint64) uint64 {
 	return 0
 }
 
-// Two nodes end one upload with other bytes of the same length. Whoever lost the upload must
-// not complete the multipart upload that the other goes on with: the length would not tell.
+// TestSupersededWriterDoesNotFinishUpload lets two nodes finish one upload with different bytes of the same length. The
+// superseded writer must not complete the multipart upload that the other writer continues, because a length check would
+// not detect the wrong bytes.
 //
 //test:race
-func TestAWriterThatLostItsUploadDoesNotFinishIt(t *testing.T) {
+func TestSupersededWriterDoesNotFinishUpload(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)
 		_, other := r.node()
@@ -65,8 +66,8 @@ func TestAWriterThatLostItsUploadDoesNotFinishIt(t *testing.T) {
 			body, release := stalling(data)
 			answer = make(chan reply, 1)
 			before := r.revisionOf(loc)
-			go func() { answer <- r.do("PUT", url+loc+"?digest="+digest, body) }() // ends when the server answers
-			r.revisedFrom(loc, before)
+			go func() { answer <- r.do("PUT", url+loc+"?digest="+digest, body) }() // Ends when the server responds.
+			r.waitNewRevision(loc, before)
 			return answer, release
 		}
 		a, releaseA := end(r.url, entry, sha(first))
@@ -81,7 +82,8 @@ func TestAWriterThatLostItsUploadDoesNotFinishIt(t *testing.T) {
 	})
 }
 
-// A PUT whose commit did not arrive leaves a multipart upload that is complete, and a row that is open.
+// TestAnUploadWhoseMultipartIsGoneStartsOver covers a PUT whose commit was lost: the multipart upload is complete, but
+// the metadata still records an open upload.
 func TestAnUploadWhoseMultipartIsGoneStartsOver(t *testing.T) {
 	r := newRig(t, nil)
 	_, other := r.node()
@@ -101,14 +103,14 @@ func TestAnUploadWhoseMultipartIsGoneStartsOver(t *testing.T) {
 }
 
 //test:race
-func TestABrokenLastPutIsRepeatedAsItWas(t *testing.T) {
+func TestInterruptedFinalPutCanBeRetried(t *testing.T) {
 	r := newRig(t, nil)
 	_, other := r.node()
 	data := content("last", 9000)
 	loc := r.begin("a")
 	r.want(r.do("PATCH", loc, bytes.NewReader(data[:3000])), 202)
 	before := r.revisionOf(loc)
-	body := &breaking{bytes.NewReader(data[3000:6000]), func() error { return errors.New("cut") }}
+	body := &breakingReader{bytes.NewReader(data[3000:6000]), func() error { return errors.New("cut") }}
 	req, err := http.NewRequestWithContext(t.Context(), "PUT", r.url+loc+"?digest="+sha(data), body)
 	if err != nil {
 		t.Fatal(err)
@@ -118,13 +120,13 @@ func TestABrokenLastPutIsRepeatedAsItWas(t *testing.T) {
 		_ = res.Body.Close()
 		t.Fatalf("answered %d", res.StatusCode)
 	}
-	r.revisedFrom(loc, before)
-	r.idle(loc)
+	r.waitNewRevision(loc, before)
+	r.waitNoWriter(loc)
 	r.want(r.do("PUT", other+loc+"?digest="+sha(data), bytes.NewReader(data[3000:])), 201)
 }
 
-// A proxy, or a client, that heard nothing sends the same PUT again.
-func TestAPutWhoseCommitDidNotArriveIsRepeatedAsItWas(t *testing.T) {
+// TestPutCanBeRetriedAfterLostCommit covers a proxy or client that repeats a PUT after it received no response.
+func TestPutCanBeRetriedAfterLostCommit(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)
 		_, other := r.node()
@@ -150,8 +152,8 @@ func TestAPutWhoseCommitDidNotArriveIsRepeatedAsItWas(t *testing.T) {
 	})
 }
 
-// idle waits until nobody writes the upload on the first node.
-func (r *rig) idle(loc string) {
+// waitNoWriter waits until the first node has no active upload writer.
+func (r *rig) waitNoWriter(loc string) {
 	r.t.Helper()
 	for deadline := time.Now().Add(time.Minute); time.Now().Before(deadline); {
 		r.handler.writers.mu.Lock()
@@ -164,8 +166,8 @@ func (r *rig) idle(loc string) {
 	r.t.Fatal(loc + " is written for ever")
 }
 
-// large makes a manifest above meta.MaxInlineBody.
-func (r *rig) large(repo string, more map[string]any) []byte {
+// largeManifest returns a manifest that is larger than meta.MaxInlineBody.
+func (r *rig) largeManifest(repo string, more map[string]any) []byte {
 	r.t.Helper()
 	fields := map[string]any{"annotations": map[string]string{"a": strings.Repeat("x", meta.MaxInlineBody)}}
 	for k, v := range more {
@@ -174,9 +176,9 @@ func (r *rig) large(repo string, more map[string]any) []byte {
 	return r.image(repo, fields)
 }
 
-func TestALostLargeManifestIsHealedByTheNextPush(t *testing.T) {
+func TestPushRepairsLostLargeManifest(t *testing.T) {
 	r := newRig(t, nil)
-	m := r.large("a", nil)
+	m := r.largeManifest("a", nil)
 	d := r.putManifest("a", "v", m)
 	gone := fmt.Errorf("open: %w", blobs.ErrNotFound)
 	r.store.fail.Store(&gone)
@@ -194,12 +196,12 @@ func TestALostLargeManifestIsHealedByTheNextPush(t *testing.T) {
 func TestALostReferrerDoesNotHideTheOthers(t *testing.T) {
 	r := newRig(t, nil)
 	subject := map[string]any{"subject": map[string]any{"mediaType": typeImage, "digest": sha([]byte("s")), "size": 1}}
-	d := r.putManifest("a", "large", r.large("a", subject))
-	plain := r.putManifest("a", "listed", r.large("a", nil))
+	d := r.putManifest("a", "large", r.largeManifest("a", subject))
+	plain := r.putManifest("a", "listed", r.largeManifest("a", nil))
 	r.putManifest("a", strings.Replace(sha([]byte("s")), ":", "-", 1), r.index(plain))
 	gone := fmt.Errorf("open: %w", blobs.ErrNotFound)
 	r.store.fail.Store(&gone)
-	for range 2 { // found missing, then known to be lost
+	for range 2 { // The first request detects the loss, and the second finds it recorded.
 		p := r.want(r.do("GET", "/v2/a/referrers/"+sha([]byte("s")), nil), 200)
 		if !bytes.Contains(p.body, []byte(d)) || !bytes.Contains(p.body, []byte(plain)) {
 			t.Errorf("%s", p.body)
@@ -210,7 +212,7 @@ func TestALostReferrerDoesNotHideTheOthers(t *testing.T) {
 	}
 }
 
-func TestACursorOfAnotherArtifactTypeDoesNoHarm(t *testing.T) {
+func TestReferrersCursorWithOtherArtifactType(t *testing.T) {
 	r := newRig(t, nil)
 	s := sha([]byte("s"))
 	subject := map[string]any{"mediaType": typeImage, "digest": s, "size": 1}
@@ -234,8 +236,9 @@ func TestACursorOfAnotherArtifactTypeDoesNoHarm(t *testing.T) {
 	}
 }
 
-// A client that speaks wrong HTTP is there to hear of it: 499 would say that it has gone.
-func TestABodyThatIsNoHTTPIsABadRequest(t *testing.T) {
+// TestMalformedChunkedBodyIs400 verifies that invalid chunked encoding gets 400. Status 499 would mean that the client
+// has disconnected.
+func TestMalformedChunkedBodyIs400(t *testing.T) {
 	r := newRig(t, nil)
 	for _, start := range []string{
 		"PATCH " + r.begin("a"), "PUT " + r.begin("a") + "?digest=" + sha(nil),
@@ -259,13 +262,13 @@ func TestABodyThatIsNoHTTPIsABadRequest(t *testing.T) {
 	}
 }
 
-// behind is a node without a quorum whose operator allows stale reads.
-type behind struct {
+// staleLedger simulates a node that has no quorum and is configured to allow stale reads.
+type staleLedger struct {
 	meta.Ledger
 	stale atomic.Bool
 }
 
-func (l *behind) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (l *staleLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	return l.Ledger.View(ctx, read, func(v *meta.View) error {
 		if l.stale.Load() {
 			v.MarkStale()
@@ -274,8 +277,8 @@ func (l *behind) View(ctx context.Context, read meta.Read, fn func(*meta.View) e
 	})
 }
 
-func TestAPushIsNeverJudgedByAStaleState(t *testing.T) {
-	l := &behind{}
+func TestPushNeverUsesStaleState(t *testing.T) {
+	l := &staleLedger{}
 	r := newRig(t, func(c *Config) { l.Ledger, c.Ledger = c.Ledger, l })
 	d := r.putManifest("a", "v", r.image("a", nil))
 	loc := r.begin("a")
@@ -294,9 +297,10 @@ func TestAPushIsNeverJudgedByAStaleState(t *testing.T) {
 	r.want(r.do("PUT", loc+"?digest="+sha(nil), nil), 201)
 }
 
-// What was pushed since is not known to it, so it must not say that it is not there.
-func TestAStaleStateNeverSaysThatContentIsNotThere(t *testing.T) {
-	l := &behind{}
+// TestStaleStateNeverReportsNotFound verifies that a stale node responds with 503 instead of 404, because the content may
+// have been pushed since.
+func TestStaleStateNeverReportsNotFound(t *testing.T) {
+	l := &staleLedger{}
 	r := newRig(t, func(c *Config) { l.Ledger, c.Ledger = c.Ledger, l })
 	r.putManifest("a", "v", r.image("a", nil))
 	absent := sha([]byte("pushed to another node since"))
@@ -311,7 +315,7 @@ func TestAStaleStateNeverSaysThatContentIsNotThere(t *testing.T) {
 			t.Errorf("GET %s: Retry-After is %q, Warning %q", path, p.Header.Get("Retry-After"), p.Header.Get("Warning"))
 		}
 	}
-	// A list is what this node knows, and says so; that there is no index under the fallback tag ends nothing.
+	// Lists come from the local state and carry a warning. A missing fallback tag does not fail the referrers list.
 	for _, path := range []string{"/v2/a/tags/list", "/v2/a/referrers/" + absent} {
 		if p := r.want(r.do("GET", path, nil), http.StatusOK); p.Header.Get("Warning") == "" {
 			t.Errorf("GET %s: no Warning", path)

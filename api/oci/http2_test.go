@@ -11,7 +11,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
-// TestPushesOverHTTP2 repeats what depends on deadlines and interruption where they work differently.
+// TestPushesOverHTTP2 repeats the tests of deadlines and interruption, which work differently in HTTP/2.
 //
 //test:race
 func TestPushesOverHTTP2(t *testing.T) {
@@ -29,14 +29,14 @@ func TestPushesOverHTTP2(t *testing.T) {
 
 	hasty := newRig(t, func(c *Config) { c.IdleTimeout = 500 * time.Millisecond })
 	hasty.overHTTP2()
-	hasty.stalled(data[:1500])
+	hasty.wantStalledUploadSaved(data[:1500])
 
 	loc := r.begin("a")
 	first := make(chan reply, 1)
 	body, release := stalling(data[:10])
 	defer release()
-	go func() { first <- r.do("PATCH", loc, body) }() // ends when the server answers
-	r.busy("a", loc)
+	go func() { first <- r.do("PATCH", loc, body) }() // Ends when the server responds.
+	r.waitWriter("a", loc)
 	r.want(r.do("PATCH", loc, bytes.NewReader(data)), 202)
 	if p := <-first; p.StatusCode != http.StatusRequestedRangeNotSatisfiable && p.StatusCode != http.StatusRequestTimeout {
 		t.Errorf("the earlier request was answered %d", p.StatusCode)
@@ -44,7 +44,7 @@ func TestPushesOverHTTP2(t *testing.T) {
 	r.want(r.do("PUT", loc+"?digest="+sha(data), nil), 201)
 }
 
-// overHTTP2 lets the client speak it from now on.
+// overHTTP2 makes the rig use HTTP/2 for all further requests.
 func (r *rig) overHTTP2() {
 	s := httptest.NewUnstartedServer(r.handler)
 	s.EnableHTTP2 = true
@@ -53,13 +53,13 @@ func (r *rig) overHTTP2() {
 	r.url, r.client = s.URL, s.Client()
 }
 
-// blocking is a store whose first Write takes longer than a client may be silent.
-type blocking struct {
+// blockingStore delays the first Write of each writer for longer than the client idle timeout.
+type blockingStore struct {
 	blobs.Store
 	took time.Duration
 }
 
-func (s *blocking) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
+func (s *blockingStore) Writer(ctx context.Context, a blobs.Attempt) (blobs.Writer, error) {
 	w, err := s.Store.Writer(ctx, a)
 	return &blockingWriter{w, s.took}, err
 }
@@ -79,21 +79,21 @@ func (w *blockingWriter) Write(p []byte) (int, error) {
 	return w.Writer.Write(p)
 }
 
-// A store that keeps the node waiting is not a client that stalls: of HTTP/2 a read deadline that passes while nobody
-// reads ends the body for good.
-func TestABodyIsNotStalledWhileTheStoreBlocks(t *testing.T) {
+// TestSlowStoreDoesNotTriggerIdleTimeout verifies that a slow store does not trigger the client idle timeout. In HTTP/2,
+// a read deadline that expires between reads fails the body permanently.
+func TestSlowStoreDoesNotTriggerIdleTimeout(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for seconds: make test has it")
 	}
 	for _, http2 := range []bool{false, true} {
 		r := newRig(t, func(c *Config) { c.IdleTimeout = 500 * time.Millisecond })
-		r.store.Store = &blocking{r.store.Store, 2 * time.Second}
+		r.store.Store = &blockingStore{r.store.Store, 2 * time.Second}
 		if http2 {
 			r.overHTTP2()
 		}
-		data := content("blocked", 1<<20+200<<10) // more than the window of one HTTP/2 stream, so some is still to come
+		data := content("blocked", 1<<20+200<<10) // Exceeds the window of one HTTP/2 stream, so part of the body is still unsent.
 		p := r.do("PATCH", r.begin("a"), streamed(data))
-		for try := 1; p.StatusCode == http.StatusRequestTimeout && try < 4; try++ { // the machine stood still, and the client with it
+		for try := 1; p.StatusCode == http.StatusRequestTimeout && try < 4; try++ { // Retry if an overloaded machine paused the client.
 			p = r.do("PATCH", r.begin("a"), streamed(data))
 		}
 		r.want(p, 202)

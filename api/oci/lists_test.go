@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// next answers the address in the Link header, or "".
+// next returns the URL in the Link header, or "" if there is none.
 func next(t *testing.T, p reply) string {
 	t.Helper()
 	link := p.Header.Get("Link")
@@ -43,7 +43,7 @@ func TestListsArePagedInOrder(t *testing.T) {
 	for _, list := range []struct {
 		path string
 		want []string
-		size int // of a page without n
+		size int // page size without n
 	}{{"/v2/repo/0/tags/list", tags, len(tags)}, {"/v2/_catalog", repos, 4}} {
 		for query, size := range map[string]int{"": list.size, "?n=": list.size, "?n=3": 3, "?n=100": 4, "?n=99999999999999999999": 4} {
 			var got []string
@@ -71,7 +71,7 @@ func TestListsArePagedInOrder(t *testing.T) {
 	if got := listed(t, r.want(r.do("GET", "/v2/repo/0/tags/list?last=v7", nil), 200)); !slices.Equal(got, []string{"v8", "v9"}) {
 		t.Errorf("after v7: %v", got)
 	}
-	for path, want := range map[string][]string{ // what is no name has a place in the order as well
+	for path, want := range map[string][]string{ // last need not be a valid name.
 		"/v2/repo/0/tags/list?last=.x":       tags,
 		"/v2/repo/0/tags/list?last=v8~":      {"v9"},
 		"/v2/repo/0/tags/list?last=v8%00%ff": {"v9"},
@@ -95,7 +95,7 @@ func listed(t *testing.T, p reply) []string {
 	return append(l.Tags, l.Repositories...)
 }
 
-// referrersOf gathers all pages.
+// referrersOf returns the referrers from all pages, and the number of pages.
 func (r *rig) referrersOf(path string) (all []ocispec.Descriptor, pages int) {
 	r.t.Helper()
 	for path != "" {
@@ -117,7 +117,7 @@ func (r *rig) referrersOf(path string) (all []ocispec.Descriptor, pages int) {
 	return all, pages
 }
 
-// refer pushes a manifest that refers to subject and answers its digest.
+// refer pushes a manifest that refers to subject, and returns its digest.
 func (r *rig) refer(repo, subject, artifactType string, annotations map[string]string) string {
 	r.t.Helper()
 	more := map[string]any{"annotations": annotations}
@@ -151,7 +151,7 @@ func TestReferrersAreListedFilteredAndDescribed(t *testing.T) {
 	subject := sha([]byte("not here yet"))
 	x := r.refer("a", subject, "application/vnd.x", map[string]string{"k": "v"})
 	y := r.refer("a", subject, "application/vnd.y", nil)
-	z := r.refer("a", subject, "", map[string]string{"z": ""}) // the config's type counts
+	z := r.refer("a", subject, "", map[string]string{"z": ""}) // The artifact type defaults to the config's media type.
 	large := r.refer("a", subject, "application/vnd.x", map[string]string{"large": strings.Repeat("l", meta.MaxInlineBody)})
 	r.refer("a", sha([]byte("another")), "application/vnd.x", nil)
 	all, _ := r.referrersOf("/v2/a/referrers/" + subject)
@@ -185,7 +185,7 @@ func TestReferrersAreListedFilteredAndDescribed(t *testing.T) {
 	}
 }
 
-func TestReferrersBeyondFourMiBAreLinked(t *testing.T) {
+func TestReferrersOverFourMiBArePaginated(t *testing.T) {
 	r := newRig(t, nil)
 	subject := sha([]byte("popular"))
 	want := map[string]bool{}
@@ -204,7 +204,7 @@ func TestReferrersBeyondFourMiBAreLinked(t *testing.T) {
 	}
 }
 
-func TestTheFallbackTagIsFoldedIn(t *testing.T) {
+func TestReferrersIncludeFallbackTag(t *testing.T) {
 	r := newRig(t, nil)
 	subject := sha([]byte("old"))
 	both := r.refer("a", subject, "application/vnd.x", nil)
@@ -225,7 +225,7 @@ func TestTheFallbackTagIsFoldedIn(t *testing.T) {
 	}
 }
 
-func TestAFallbackTagOfNoIndexIsIgnored(t *testing.T) {
+func TestNonIndexFallbackTagIsIgnored(t *testing.T) {
 	r := newRig(t, nil)
 	subject := sha([]byte("odd"))
 	r.putManifest("a", "sha256-"+strings.TrimPrefix(subject, "sha256:"), r.image("a", nil))

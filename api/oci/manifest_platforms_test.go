@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-func TestAnIndexMayLackOnlyPlatformsThatAreNotDemanded(t *testing.T) {
+func TestSparseIndexNeedsRequiredPlatforms(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Platforms = []Platform{{"amd64", "linux"}, {"arm64", "linux"}} })
 	settings := meta.DefaultSettings()
 	settings.SparseIndexes = true

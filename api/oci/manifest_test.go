@@ -36,7 +36,7 @@ func TestTagParametersAreSetTogether(t *testing.T) {
 	r.wantError(r.do("PUT", path, bytes.NewReader(m), "Content-Type", typeImage), 414, "TAG_INVALID")
 }
 
-func TestATagWriteHoldsItsPrecondition(t *testing.T) {
+func TestConditionalTagWrites(t *testing.T) {
 	r := newRig(t, nil)
 	entry, two := r.image("a", nil), r.image("a", map[string]any{"annotations": map[string]string{"n": "2"}})
 	put := func(m []byte, header ...string) reply {
@@ -84,7 +84,7 @@ func TestASha512ManifestIsKnownByItsDigest(t *testing.T) {
 	}
 }
 
-func TestAManifestThatNamesWhatIsNotThereIsRefusedByName(t *testing.T) {
+func TestManifestErrorListsMissingReferences(t *testing.T) {
 	r := newRig(t, nil)
 	layer := r.pushBlob("b", content("elsewhere", 10))
 	config := r.pushBlob("a", []byte("{}"))
@@ -104,7 +104,7 @@ func TestAManifestThatNamesWhatIsNotThereIsRefusedByName(t *testing.T) {
 	r.wantError(r.do("PUT", "/v2/a/manifests/v", bytes.NewReader(x), "Content-Type", typeIndex), 404, "MANIFEST_BLOB_UNKNOWN")
 }
 
-func TestAManifestBeyondTheBoundIs413(t *testing.T) {
+func TestOversizedManifestIs413(t *testing.T) {
 	r := newRig(t, nil)
 	big := bytes.Repeat([]byte(" "), meta.MaxManifest+1)
 	r.wantError(r.do("PUT", "/v2/a/manifests/v", bytes.NewReader(big), "Content-Type", typeImage), 413, "SIZE_INVALID")
@@ -134,7 +134,7 @@ func (endlessSpaces) Read(p []byte) (int, error) {
 	return len(p), nil
 }
 
-func TestAManifestOfFourMiBIsTaken(t *testing.T) {
+func TestFourMiBManifestIsAccepted(t *testing.T) {
 	r := newRig(t, nil)
 	m := r.image("a", map[string]any{"annotations": map[string]string{"x": ""}})
 	m = bytes.Replace(m, []byte(`"x":""`), []byte(`"x":"`+strings.Repeat("y", meta.MaxManifest-len(m))+`"`), 1)
@@ -147,7 +147,7 @@ func TestAManifestOfFourMiBIsTaken(t *testing.T) {
 	}
 }
 
-func TestWhatIsInUseIsNotDeleted(t *testing.T) {
+func TestReferencedContentCannotBeDeleted(t *testing.T) {
 	r := newRig(t, nil)
 	layer := content("l", 10)
 	m := r.image("a", nil, layer)

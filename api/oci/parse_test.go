@@ -38,7 +38,7 @@ func TestRoutesAreReadFromTheEnd(t *testing.T) {
 	}
 }
 
-func TestMalformedRoutesAreRefused(t *testing.T) {
+func TestMalformedRoutesAreRejected(t *testing.T) {
 	for path, want := range map[string]metav1.Kind{
 		"/":                       metav1.Kind_KIND_UNKNOWN,
 		"/v2x/":                   metav1.Kind_KIND_UNKNOWN,
@@ -105,11 +105,11 @@ func TestSeveralRangesCostNoMoreThanTheBlob(t *testing.T) {
 	}{
 		{"bytes=0-1,3-4", []span{{0, 2}, {3, 2}}, partial},
 		{"bytes= 7-8 , ,-1, 0-0", []span{{7, 2}, {9999, 1}, {0, 1}}, partial},
-		{"bytes=0-1,10000-,5-", []span{{0, 2}, {5, 9995}}, partial}, // what begins after the end is left out
+		{"bytes=0-1,10000-,5-", []span{{0, 2}, {5, 9995}}, partial}, // A range that starts after the end is dropped.
 		{"bytes=10000-,20000-", nil, unsatisfiable},
 		{"bytes=0-1,x", nil, unsatisfiable},
 		{"bytes=,", nil, unsatisfiable},
-		{"bytes=0-,0-0", nil, whole}, // a byte more than there are
+		{"bytes=0-,0-0", nil, whole}, // The ranges total one byte more than the blob.
 		{many(maxRanges), slices.Repeat([]span{{0, 1}}, maxRanges), partial},
 		{many(maxRanges + 1), nil, whole},
 	} {
@@ -119,7 +119,7 @@ func TestSeveralRangesCostNoMoreThanTheBlob(t *testing.T) {
 	}
 }
 
-func TestContentRangesAreReadInBothSpellings(t *testing.T) {
+func TestParseContentRange(t *testing.T) {
 	for header, want := range map[string]span{
 		"0-0": {0, 1}, "5-9": {5, 5}, "bytes 5-9": {5, 5}, "bytes 5-9/20": {5, 5}, "bytes 5-9/*": {5, 5},
 	} {
@@ -134,7 +134,7 @@ func TestContentRangesAreReadInBothSpellings(t *testing.T) {
 	}
 }
 
-func TestCursorsRoundTripAndNothingElseIsOne(t *testing.T) {
+func TestCursorRoundTripAndValidation(t *testing.T) {
 	d, err := meta.ParseDigest("sha256:" + strings.Repeat("0a", 32))
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func TestCursorsRoundTripAndNothingElseIsOne(t *testing.T) {
 	}
 }
 
-func TestTheFallbackTagIsThatOfTheSpecification(t *testing.T) {
+func TestFallbackTagMatchesSpecification(t *testing.T) {
 	for in, want := range map[string]string{
 		"sha256:" + strings.Repeat("a", 64):  "sha256-" + strings.Repeat("a", 64),
 		"sha512:" + strings.Repeat("b", 128): "sha512-" + strings.Repeat("b", 64),

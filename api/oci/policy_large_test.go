@@ -13,16 +13,16 @@ import (
 
 var padding = strings.Repeat("x", meta.MaxInlineBody)
 
-// setGate replaces the policy with one gate that refuses pulls from the repository a.
+// setGate replaces the vulnerability policy with one that denies pulls from the repository a.
 func (r *rig) setGate(revision uint64, g *metav1.Gate) {
 	g.Name, g.Repositories, g.Severity, g.RefusePulls = "g", []string{"a"}, metav1.Severity_SEVERITY_HIGH, true
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}})
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{
 		Revision: revision, Policy: &metav1.VerdictPolicy{Gates: []*metav1.Gate{g}},
 	}}})
 }
 
-// pullOnly takes the permission to push from the following requests.
+// pullOnly removes the push permission from all further requests.
 func (r *rig) pullOnly() {
 	r.access.reject = func(a policy.Access) error {
 		if a.Verb == policy.Push {
@@ -32,7 +32,7 @@ func (r *rig) pullOnly() {
 	}
 }
 
-func (r *rig) offerIndex(tag string, body []byte) reply {
+func (r *rig) tryPutIndex(tag string, body []byte) reply {
 	return r.do("PUT", "/v2/a/manifests/"+tag, bytes.NewReader(body), "Content-Type", meta.MediaTypeIndex)
 }
 
@@ -50,18 +50,18 @@ func (r *rig) largeIndexes() (honest, ambiguous []byte) {
 	return honest, r.json(index)
 }
 
-func TestALargeIndexCannotHideAPlatformFromAGate(t *testing.T) {
+func TestLargeIndexCannotHidePlatformFromPolicy(t *testing.T) {
 	r := newRig(t, nil)
 	honest, ambiguous := r.largeIndexes()
 	r.putManifest("a", "dev", ambiguous)
 	r.gate(0, true)
 	r.putManifest("a", "prod", honest)
-	r.denied(r.offerIndex("prod", ambiguous), http.StatusForbidden, "capitals")
+	r.wantDenied(r.tryPutIndex("prod", ambiguous), http.StatusForbidden, "capitals")
 
 	outer := r.json(map[string]any{"schemaVersion": 2, "mediaType": meta.MediaTypeIndex, "manifests": []map[string]any{
 		{"mediaType": meta.MediaTypeIndex, "digest": sha(ambiguous), "size": len(ambiguous)},
 	}})
-	r.denied(r.offerIndex("prod", outer), http.StatusForbidden, "capitals")
+	r.wantDenied(r.tryPutIndex("prod", outer), http.StatusForbidden, "capitals")
 }
 
 func TestALargeImageCannotHideUnderTheTagOfASignature(t *testing.T) {
@@ -80,6 +80,6 @@ func TestALargeImageCannotHideUnderTheTagOfASignature(t *testing.T) {
 	r.scanned(image, &metav1.Finding{Id: "CVE-1", Severity: metav1.Severity_SEVERITY_HIGH})
 	r.setGate(0, &metav1.Gate{})
 	r.pullOnly()
-	r.denied(r.do("GET", "/v2/a/manifests/"+tag+".att", nil), http.StatusForbidden, "CVE-1")
+	r.wantDenied(r.do("GET", "/v2/a/manifests/"+tag+".att", nil), http.StatusForbidden, "CVE-1")
 	r.want(r.do("GET", "/v2/a/manifests/"+tag+".sig", nil), http.StatusOK)
 }

@@ -14,10 +14,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// gate gives a:prod one, and a scanner for which the test writes the reports.
+// gate sets a vulnerability policy for a:prod, and a scanner whose reports the test writes.
 func (r *rig) gate(revision uint64, refusePulls bool) {
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}})
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: revision, Policy: &metav1.VerdictPolicy{
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s"}}}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Revision: revision, Policy: &metav1.VerdictPolicy{
 		Gates: []*metav1.Gate{{Name: "g", Repositories: []string{"a"}, Tags: []string{"prod"}, Severity: metav1.Severity_SEVERITY_HIGH, RefusePulls: refusePulls}},
 	}}}})
 }
@@ -28,17 +28,17 @@ func (r *rig) runnable(note string) []byte {
 }
 
 func (r *rig) scanned(image []byte, found ...*metav1.Finding) {
-	r.operate(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
+	r.commit(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: &metav1.PutReport{
 		Repository: "a", Digest: r.parse(sha(image)).Bytes(), Scanner: "s", Add: found, Report: &metav1.Report{Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE},
 	}}})
 }
 
-func TestAPushOfATagWaitsForTheScanOfWhatIsHere(t *testing.T) {
+func TestTagPushWaitsForScan(t *testing.T) {
 	for _, note := range []string{"small", strings.Repeat("large", meta.MaxInlineBody)} {
 		r := newRig(t, nil)
 		r.gate(0, false)
 		image := r.runnable(note)
-		r.denied(r.offer("a", "prod", image), http.StatusForbidden, "pontoon promote a@"+sha(image)+" a:prod")
+		r.wantDenied(r.tryPutImage("a", "prod", image), http.StatusForbidden, "pontoon promote a@"+sha(image)+" a:prod")
 		r.putManifest("a", "dev", image)
 
 		ctx, cancel := context.WithTimeout(t.Context(), 2*time.Second)
@@ -62,7 +62,7 @@ func TestAPushOfATagWaitsForTheScanOfWhatIsHere(t *testing.T) {
 	}
 }
 
-// scannerAccess lets in the scanner of one image.
+// scannerAccess authenticates every request as the scanner of one image.
 type scannerAccess struct {
 	Access
 	image string
@@ -72,7 +72,7 @@ func (a scannerAccess) Authorize(*http.Request, ...policy.Access) (policy.Identi
 	return policy.Identity{Name: "s", Method: policy.MethodScan, Image: a.image}, nil
 }
 
-func TestAGateWarnsAPullAndRefusesOnlyWhomItMustWhenAsked(t *testing.T) {
+func TestVulnerabilityPolicyWarnsOrDeniesPulls(t *testing.T) {
 	r := newRig(t, nil)
 	image := r.runnable("")
 	d := r.putManifest("a", "prod", image)
@@ -84,7 +84,7 @@ func TestAGateWarnsAPullAndRefusesOnlyWhomItMustWhenAsked(t *testing.T) {
 		}
 	}
 	r.gate(0, true)
-	warned("GET", d, true) // a signer, or a builder that looks for its cache
+	warned("GET", d, true) // A caller who may push, such as a signer or a builder that checks its cache, only gets a warning.
 	r.access.reject = func(a policy.Access) error {
 		if a.Verb == policy.Push {
 			return meta.Refuse(metav1.Kind_KIND_DENIED, 0, "no")
@@ -94,7 +94,7 @@ func TestAGateWarnsAPullAndRefusesOnlyWhomItMustWhenAsked(t *testing.T) {
 	warned("HEAD", "prod", true)
 	warned("HEAD", d, false)
 	for _, reference := range []string{"prod", d} {
-		r.denied(r.do("GET", "/v2/a/manifests/"+reference, nil), http.StatusForbidden, "CVE-1 (high) in xz")
+		r.wantDenied(r.do("GET", "/v2/a/manifests/"+reference, nil), http.StatusForbidden, "CVE-1 (high) in xz")
 	}
 	r.config.Access = scannerAccess{r.access, d}
 	_, scanners := r.node()

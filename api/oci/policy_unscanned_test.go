@@ -9,14 +9,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestResponsesWarnWhenAGateFailsOpen(t *testing.T) {
+func TestResponsesWarnWhenPolicyFailsOpen(t *testing.T) {
 	r := newRig(t, nil)
 	r.gate(0, true)
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s", Trouble: "down"}}}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetScanners{SetScanners: &metav1.SetScanners{Scanners: []*metav1.Scanner{{Name: "s", Trouble: "down"}}}}})
 	image := r.runnable("")
 	check := func(tag string, want bool) {
 		t.Helper()
-		for _, p := range []reply{r.want(r.offer("a", tag, image), http.StatusCreated), r.want(r.do("GET", "/v2/a/manifests/"+tag, nil), http.StatusOK)} {
+		for _, p := range []reply{r.want(r.tryPutImage("a", tag, image), http.StatusCreated), r.want(r.do("GET", "/v2/a/manifests/"+tag, nil), http.StatusOK)} {
 			if got := p.Header.Get("Warning"); strings.HasPrefix(got, `299 - "vulnerability policy g: it passes unscanned`) != want {
 				t.Errorf("%s: status %d has the warning %q", tag, p.StatusCode, got)
 			}
@@ -68,10 +68,10 @@ func TestALargeManifestFromBeforeVersion10IsCheckedByItsBody(t *testing.T) {
 	outer := r.json(map[string]any{"schemaVersion": 2, "mediaType": meta.MediaTypeIndex, "manifests": []map[string]any{
 		{"mediaType": meta.MediaTypeIndex, "digest": sha(honest), "size": len(honest)},
 	}})
-	r.denied(r.offerIndex("outer", outer), http.StatusForbidden, "push it again")
+	r.wantDenied(r.tryPutIndex("outer", outer), http.StatusForbidden, "push it again")
 	r.pullOnly()
 	r.want(r.do("GET", "/v2/a/manifests/honest", nil), http.StatusOK)
-	r.denied(r.do("GET", "/v2/a/manifests/ambiguous", nil), http.StatusForbidden, "capitals")
+	r.wantDenied(r.do("GET", "/v2/a/manifests/ambiguous", nil), http.StatusForbidden, "capitals")
 	r.access.reject = nil
 	r.putManifest("a", "honest", honest)
 	r.putManifest("a", "outer", outer)

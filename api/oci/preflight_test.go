@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// everyPath has one path for each route.
+// everyPath returns a path for each route.
 func everyPath() []string {
 	digest := sha([]byte("nothing"))
 	return []string{
@@ -34,8 +34,9 @@ func TestABrowsersPreflightNeedsNoLogin(t *testing.T) {
 	r.want(r.do("OPTIONS", "/v2/nothing/here", nil), http.StatusNotFound)
 }
 
-// TestAllowSaysWhatARouteTakes: exactly the methods that are not answered with 405 are listed, in preflights and in refusals.
-func TestAllowSaysWhatARouteTakes(t *testing.T) {
+// TestAllowHeaderListsSupportedMethods verifies that Allow lists exactly the methods that do not get 405, in both
+// preflight and error responses.
+func TestAllowHeaderListsSupportedMethods(t *testing.T) {
 	for _, deletes := range []bool{true, false} {
 		r := newRig(t, func(c *Config) { c.Delete = deletes })
 		for _, path := range everyPath() {
@@ -53,9 +54,10 @@ func TestAllowSaysWhatARouteTakes(t *testing.T) {
 	}
 }
 
-// TestWarningsHaveTheOneCode of the specification, whoever sends them.
-func TestWarningsHaveTheOneCode(t *testing.T) {
-	l := &behind{}
+// TestWarningsUseCode299 verifies that warnings from every source use the code that the distribution specification
+// requires.
+func TestWarningsUseCode299(t *testing.T) {
+	l := &staleLedger{}
 	r := newRig(t, func(c *Config) { l.Ledger, c.Ledger, c.Warnings = c.Ledger, l, []string{"moves on Friday"} })
 	r.putManifest("a", "v", r.image("a", nil))
 	l.stale.Store(true)

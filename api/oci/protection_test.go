@@ -21,13 +21,13 @@ func (r *rig) must(err error) {
 	}
 }
 
-func (r *rig) look(fn func(*meta.View) error) {
+func (r *rig) view(fn func(*meta.View) error) {
 	r.t.Helper()
 	r.must(r.ledger.View(r.t.Context(), meta.Read{}, fn))
 }
 
-// operate is an operator's command.
-func (r *rig) operate(c *metav1.Command) {
+// commit applies a command directly, without counting or rejecting it.
+func (r *rig) commit(c *metav1.Command) {
 	r.t.Helper()
 	_, err := r.ledger.Ledger.Propose(r.t.Context(), c)
 	r.must(err)
@@ -39,13 +39,13 @@ func (r *rig) parse(digest string) meta.Digest {
 	return d
 }
 
-// allow lets these pull and push everywhere, and anonymous pull below public/.
+// allow lets the subjects pull and push everywhere, and lets anonymous callers pull from public/.
 func (r *rig) allow(who ...string) {
 	p := &metav1.Policy{Rules: []*metav1.Rule{
 		{Name: "all", Who: who, Role: "developer", Repositories: []string{"**"}},
 		{Name: "public", Who: []string{"anonymous"}, Role: "viewer", Repositories: []string{"public/**"}},
 	}}
-	r.operate(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules"}, EndInitial: true}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{Policy: p, Sections: []string{"rules"}, EndInitial: true}}})
 }
 
 func (r *rig) withTrash() *rig {
@@ -56,22 +56,23 @@ func (r *rig) withTrash() *rig {
 }
 
 func (r *rig) dropRepository(name string) {
-	r.operate(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: name, Limit: 1000}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: name, Limit: 1000}}})
 }
 
-func (r *rig) offer(repo, tag string, image []byte) reply {
+func (r *rig) tryPutImage(repo, tag string, image []byte) reply {
 	return r.do("PUT", "/v2/"+repo+"/manifests/"+tag, bytes.NewReader(image), "Content-Type", typeImage)
 }
 
-func (r *rig) denied(p reply, status int, prefix string) {
+func (r *rig) wantDenied(p reply, status int, prefix string) {
 	r.t.Helper()
 	if r.wantError(p, status, "DENIED"); !strings.Contains(string(p.body), prefix) || p.Header.Get("Retry-After") != "" {
 		r.t.Fatalf("got %s %v, want %q and no Retry-After", p.body, p.Header, prefix)
 	}
 }
 
-// race pushes n images with a layer of 1000 bytes each to team/a, their manifests at once, and answers those that were accepted.
-func (r *rig) race(n int, tag func(int) string) (won [][]byte) {
+// pushConcurrently pushes n images to team/a, each with a 1000-byte layer. It sends the manifests concurrently and
+// returns the accepted ones.
+func (r *rig) pushConcurrently(n int, tag func(int) string) (won [][]byte) {
 	for i := range n {
 		won = append(won, r.image("team/a", nil, content(strconv.Itoa(i), 1000)))
 	}
@@ -92,25 +93,26 @@ func (r *rig) race(n int, tag func(int) string) (won [][]byte) {
 }
 
 func TestOneFirstPushOfAnImmutableTagWinsAndMayBeRepeated(t *testing.T) {
-	r := ruledRig(t)
-	won := r.race(8, func(int) string { return "v1" })
+	r := newRigWithRules(t)
+	won := r.pushConcurrently(8, func(int) string { return "v1" })
 	if len(won) != 1 {
 		t.Fatalf("%d pushes were accepted", len(won))
 	}
 	r.putManifest("team/a", "v1", won[0])
-	r.denied(r.offer("team/a", "v1", r.image("team/a", nil)), 403, sha(won[0]))
+	r.wantDenied(r.tryPutImage("team/a", "v1", r.image("team/a", nil)), 403, sha(won[0]))
 	if got := r.want(r.do("HEAD", "/v2/team/a/manifests/v1", nil, "As", "user:developer"), 200).Header.Get(headerDigest); got != sha(won[0]) {
 		t.Errorf("the tag is %s", got)
 	}
 	r.want(r.do("HEAD", "/v2/team/a/manifests/v2", nil, "As", "user:developer"), 404)
 }
 
-// cosign 2 rewrites one tag for each further signature, which could as well take the first one away.
+// TestAnImmutableImageTakesMoreSignaturesAndLosesNone covers cosign 2, which rewrites one tag for each new signature.
+// Such a rewrite must not drop an earlier signature.
 func TestAnImmutableImageTakesMoreSignaturesAndLosesNone(t *testing.T) {
-	r := ruledRig(t)
+	r := newRigWithRules(t)
 	tag := strings.Replace(r.putManifest("team/a", "v1", r.image("team/a", nil)), ":", "-", 1)
 	payload := r.pushBlob("team/a", []byte("payload"))
-	layers := func(signatures ...string) (all []any) { // of one payload, as cosign has them
+	layers := func(signatures ...string) (all []any) { // As with cosign, all signatures share one payload.
 		for _, s := range signatures {
 			all = append(all, map[string]any{"mediaType": "application/x", "digest": payload, "size": 7, "annotations": map[string]any{"signature": s}})
 		}
@@ -126,27 +128,27 @@ func TestAnImmutableImageTakesMoreSignaturesAndLosesNone(t *testing.T) {
 			signed("first"), signed("first", "forged", "third"),
 			r.image("team/a", map[string]any{"layers": layers("first", "second", "third"), "layerſ": layers("third")}),
 		} {
-			r.denied(r.offer("team/a", tag+suffix, loses), 403, "holds signatures")
+			r.wantDenied(r.tryPutImage("team/a", tag+suffix, loses), 403, "holds signatures")
 		}
 	}
 	for _, suffix := range []string{".sbom", ""} {
 		r.putManifest("team/a", tag+suffix, signed("first"))
-		r.denied(r.offer("team/a", tag+suffix, signed("first", "second")), 403, "holds signatures")
+		r.wantDenied(r.tryPutImage("team/a", tag+suffix, signed("first", "second")), 403, "holds signatures")
 	}
 }
 
-func TestOnlyWhoMayMoveAProtectedTagOfSignaturesAddsToIt(t *testing.T) {
-	r := ruledRig(t)
+func TestAddingToProtectedSignatureTagRequiresMovePermission(t *testing.T) {
+	r := newRigWithRules(t)
 	signers := &metav1.Protection{Name: "signers", Repositories: []string{"**"}, Tags: []string{"sha256-*"}, Move: []string{"user:signer"}}
-	r.operate(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{
+	r.commit(&metav1.Command{Kind: &metav1.Command_ApplyPolicy{ApplyPolicy: &metav1.ApplyPolicy{
 		Policy: &metav1.Policy{Protections: []*metav1.Protection{signers}}, Sections: []string{"protect"}, Revision: 1}}})
 	tag := strings.Replace(r.putManifest("team/a", "dev", r.image("team/a", nil)), ":", "-", 1) + ".sig"
 	r.putManifest("team/a", tag, r.image("team/a", nil, []byte("first")))
-	r.denied(r.offer("team/a", tag, r.image("team/a", nil, []byte("first"), []byte("second"))), 403, "signers")
+	r.wantDenied(r.tryPutImage("team/a", tag, r.image("team/a", nil, []byte("first"), []byte("second"))), 403, "signers")
 }
 
 func TestTheFallbackTagOfAnImmutableImageGainsOnlyReferrers(t *testing.T) {
-	r := ruledRig(t)
+	r := newRigWithRules(t)
 	image := r.image("team/a", nil)
 	tag := strings.Replace(r.putManifest("team/a", "v1", image), ":", "-", 1)
 	subject := map[string]any{"subject": map[string]any{"mediaType": typeImage, "digest": sha(image), "size": len(image)}}
@@ -158,17 +160,17 @@ func TestTheFallbackTagOfAnImmutableImageGainsOnlyReferrers(t *testing.T) {
 	r.putManifest("team/a", tag, r.index(first))
 	r.putManifest("team/a", tag, r.index(first, second))
 	for _, index := range [][]byte{r.index(second), r.index(first, second, platform)} {
-		r.denied(r.do("PUT", "/v2/team/a/manifests/"+tag, bytes.NewReader(index), "Content-Type", typeIndex), 403, "holds signatures")
+		r.wantDenied(r.do("PUT", "/v2/team/a/manifests/"+tag, bytes.NewReader(index), "Content-Type", typeIndex), 403, "holds signatures")
 	}
 }
 
-func TestHeldContentIsNeitherPulledNorMounted(t *testing.T) {
+func TestTrashedContentIsNotPulledOrMounted(t *testing.T) {
 	r, layer := newRig(t, nil).withTrash(), content("held", 1000)
 	image := r.image("team/a", nil, layer)
 	r.want(r.do("DELETE", "/v2/team/a/manifests/"+r.putManifest("team/a", "v", image), nil), 202)
-	r.advance(3 * time.Hour) // past the grace
-	r.begin("other")         // which a command tells the ledger
-	if s := r.team(); s.Held != 1002 {
+	r.advance(3 * time.Hour) // past the grace period
+	r.begin("other")         // The ledger's clock advances only with a command.
+	if s := r.teamUsage(); s.Held != 1002 {
 		t.Fatalf("got %+v", s)
 	}
 	for _, path := range []string{"manifests/v", "manifests/" + sha(image), "blobs/" + sha(layer)} {
@@ -178,31 +180,31 @@ func TestHeldContentIsNeitherPulledNorMounted(t *testing.T) {
 	for _, from := range []string{"", "&from=team/a"} {
 		r.want(r.do("POST", "/v2/team/b/blobs/uploads/?mount="+sha(layer)+from, nil), 202)
 	}
-	r.wantError(r.offer("team/a", "v", image), 404, "MANIFEST_BLOB_UNKNOWN")
+	r.wantError(r.tryPutImage("team/a", "v", image), 404, "MANIFEST_BLOB_UNKNOWN")
 }
 
-func TestARefusalByAPinNamesThePinAndBlamesNoLogin(t *testing.T) {
+func TestDeleteOfPinnedImageNamesThePin(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.putManifest("a", "v", r.image("a", nil))
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{Repository: "a", Digest: r.parse(d).Bytes(), Name: "prod", Ttl: int64(time.Hour)}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{Repository: "a", Digest: r.parse(d).Bytes(), Name: "prod", Ttl: int64(time.Hour)}}})
 	for _, ref := range []string{"v", d} {
-		r.denied(r.do("DELETE", "/v2/a/manifests/"+ref, nil), 403, `"message":"a@`+d+" is pinned by")
+		r.wantDenied(r.do("DELETE", "/v2/a/manifests/"+ref, nil), 403, `"message":"a@`+d+" is pinned by")
 	}
 }
 
-func TestARepositoryThatIsBeingRestoredTellsPushersSo(t *testing.T) {
+func TestPushDuringRepositoryRestoreIs409(t *testing.T) {
 	r, restore := newRig(t, nil).withTrash(), &metav1.RestoreRepository{Repository: "a"}
 	image := r.image("a", nil)
 	r.putManifest("a", "v", image)
-	r.look(func(v *meta.View) error {
+	r.view(func(v *meta.View) error {
 		row, err := v.Repository("a")
 		restore.Life = row.GetCreated().GetIndex()
 		return err
 	})
 	r.dropRepository("a")
-	r.operate(&metav1.Command{Kind: &metav1.Command_RestoreRepository{RestoreRepository: restore}})
-	r.denied(r.do("POST", "/v2/a/blobs/uploads/", nil), 409, "is being restored")
-	r.denied(r.offer("a", "v", image), 409, "is being restored")
+	r.commit(&metav1.Command{Kind: &metav1.Command_RestoreRepository{RestoreRepository: restore}})
+	r.wantDenied(r.do("POST", "/v2/a/blobs/uploads/", nil), 409, "is being restored")
+	r.wantDenied(r.tryPutImage("a", "v", image), 409, "is being restored")
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 404)
 	r.wantEvents("/v2/a/_oci/tag-history/v")
 }

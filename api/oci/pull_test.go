@@ -69,7 +69,7 @@ func TestALargeManifestIsServedFromTheStore(t *testing.T) {
 	})
 }
 
-func TestWhatIsNotThereIsNamed(t *testing.T) {
+func TestNotFoundErrorCodes(t *testing.T) {
 	r := newRig(t, nil)
 	r.putManifest("a", "v1", r.image("a", nil))
 	for path, code := range map[string]string{
@@ -86,7 +86,7 @@ func TestWhatIsNotThereIsNamed(t *testing.T) {
 	}
 }
 
-func TestABlobOfAnotherRepositoryIsNotHere(t *testing.T) {
+func TestBlobOfAnotherRepositoryIsNotFound(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 10))
 	r.pushBlob("b", content("y", 10))
@@ -159,10 +159,10 @@ func TestALostBlobIs404UntilItIsPushedAgain(t *testing.T) {
 	}
 }
 
-func TestARedirectNamesTheStore(t *testing.T) {
+func TestBlobRedirectsToStore(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Redirect = true })
 	d := r.pushBlob("a", content("x", 10))
-	r.want(r.do("GET", "/v2/a/blobs/"+d, nil), 200) // mem cannot presign: streamed
+	r.want(r.do("GET", "/v2/a/blobs/"+d, nil), 200) // The mem store cannot presign, so the blob is streamed.
 	r.store.url = "https://store.example.org/"
 	p := r.want(r.do("GET", "/v2/a/blobs/"+d, nil), http.StatusTemporaryRedirect)
 	if len(p.Header.Get("Location")) <= len(r.store.url) || p.Header.Get("Docker-Content-Digest") != d {
@@ -171,7 +171,7 @@ func TestARedirectNamesTheStore(t *testing.T) {
 	r.want(r.do("HEAD", "/v2/a/blobs/"+d, nil), 200)
 }
 
-// shortStore cuts every stream in the middle.
+// shortStore fails every read halfway.
 type shortStore struct{ blobs.Store }
 
 func (s shortStore) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
@@ -179,14 +179,14 @@ func (s shortStore) Open(ctx context.Context, key string, offset, length int64) 
 	if err != nil {
 		return nil, err
 	}
-	cut := io.MultiReader(io.LimitReader(in, length/2), &breaking{bytes.NewReader(nil), func() error { return io.ErrUnexpectedEOF }})
+	cut := io.MultiReader(io.LimitReader(in, length/2), &breakingReader{bytes.NewReader(nil), func() error { return io.ErrUnexpectedEOF }})
 	return struct {
 		io.Reader
 		io.Closer
 	}{cut, in}, nil
 }
 
-func TestAStreamThatTheStoreCutsIsNotWhole(t *testing.T) {
+func TestBlobResponseIsAbortedOnShortRead(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 1<<20))
 	r.store.Store = shortStore{r.store.Store}
@@ -200,14 +200,14 @@ func TestAStreamThatTheStoreCutsIsNotWhole(t *testing.T) {
 	}
 }
 
-func TestOnlyAPusherConfirms(t *testing.T) {
+func TestOnlyPusherHeadRenewsGracePeriod(t *testing.T) {
 	for _, push := range []bool{true, false} {
 		r := newRig(t, nil)
 		d := r.pushBlob("a", content("x", 10))
 		m := r.image("a", nil)
 		md := r.putManifest("a", sha(m), m)
 		r.advance(30 * time.Minute)
-		r.begin("b") // the state's clock moves with its entries
+		r.begin("b") // The ledger's clock advances only with a command.
 		if !push {
 			r.access.reject = func(a policy.Access) error {
 				if a.Verb == policy.Push {

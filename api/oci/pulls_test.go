@@ -18,17 +18,17 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// counting is a rig in simulated time, without sockets, that has the image a:v.
-type counting struct {
+// pullRig is a rig that runs in simulated time without sockets. It has the image a:v.
+type pullRig struct {
 	*rig
 	digest   string
 	noQuorum atomic.Bool
 	stop     func()
 }
 
-func countPulls(t *testing.T, test func(*testing.T, *counting)) {
+func countPulls(t *testing.T, test func(*testing.T, *pullRig)) {
 	synctest.Test(t, func(t *testing.T) {
-		r := &counting{rig: &rig{t: t, url: "http://127.0.0.1", ledger: &countedLedger{}}, stop: func() {}}
+		r := &pullRig{rig: &rig{t: t, url: "http://127.0.0.1", ledger: &countedLedger{}}, stop: func() {}}
 		r.ledger.Ledger, r.client = r.newLedger(), &http.Client{Transport: r}
 		r.ledger.reject = func(*metav1.Command) error {
 			if r.noQuorum.Load() {
@@ -46,7 +46,7 @@ func countPulls(t *testing.T, test func(*testing.T, *counting)) {
 	})
 }
 
-func (r *counting) RoundTrip(req *http.Request) (*http.Response, error) {
+func (r *pullRig) RoundTrip(req *http.Request) (*http.Response, error) {
 	w := httptest.NewRecorder()
 	r.handler.ServeHTTP(w, req)
 	res := w.Result()
@@ -54,7 +54,7 @@ func (r *counting) RoundTrip(req *http.Request) (*http.Response, error) {
 	return res, nil
 }
 
-func (r *counting) restart() {
+func (r *pullRig) restart() {
 	r.stop()
 	h, err := New(r.config)
 	r.must(err)
@@ -65,21 +65,21 @@ func (r *counting) restart() {
 	synctest.Wait()
 }
 
-func (r *counting) pull() { r.want(r.do("GET", "/v2/a/manifests/v", nil), 200) }
+func (r *pullRig) pull() { r.want(r.do("GET", "/v2/a/manifests/v", nil), 200) }
 
-// known is what ledger and disk have of pulls.
-type known struct {
+// pullState is the pull statistics in the ledger, and whether the marker file exists.
+type pullState struct {
 	pulls        int64
 	lost, marked bool
 }
 
-func (r *counting) after(d time.Duration, want known) {
+func (r *pullRig) wantAfter(d time.Duration, want pullState) {
 	r.t.Helper()
 	time.Sleep(d)
 	synctest.Wait()
 	_, err := os.Stat(r.config.PullsMarker)
-	got := known{marked: err == nil}
-	r.look(func(v *meta.View) error {
+	got := pullState{marked: err == nil}
+	r.view(func(v *meta.View) error {
 		row, err := v.Pulls("a", r.parse(r.digest))
 		r.must(err)
 		retention, err := v.Retention()
@@ -92,8 +92,8 @@ func (r *counting) after(d time.Duration, want known) {
 }
 
 func TestUsersCountAsPullsAndMirrorsDoNot(t *testing.T) {
-	countPulls(t, func(t *testing.T, r *counting) {
-		var want known
+	countPulls(t, func(t *testing.T, r *pullRig) {
+		var want pullState
 		for _, c := range []struct {
 			method, ref, header, value string
 			status                     int
@@ -116,78 +116,78 @@ func TestUsersCountAsPullsAndMirrorsDoNot(t *testing.T) {
 			t.Log(c)
 			r.want(r.do(c.method, "/v2/a/manifests/"+c.ref, nil, c.header, c.value), c.status)
 			want.pulls += c.counts
-			r.after(2*time.Minute, want)
+			r.wantAfter(2*time.Minute, want)
 		}
 	})
 }
 
-func TestAFirstPullIsReportedSoonAndRepeatsTogether(t *testing.T) {
-	countPulls(t, func(t *testing.T, r *counting) {
+func TestFirstPullIsReportedQuicklyAndRepeatsAreBatched(t *testing.T) {
+	countPulls(t, func(t *testing.T, r *pullRig) {
 		before := r.ledger.proposals.Load()
 		r.pull()
-		r.after(0, known{marked: true})
-		r.after(2*time.Second, known{pulls: 1})
+		r.wantAfter(0, pullState{marked: true})
+		r.wantAfter(2*time.Second, pullState{pulls: 1})
 		for range 20 {
 			r.pull()
-			r.after(2*time.Second, known{pulls: 1, marked: true})
+			r.wantAfter(2*time.Second, pullState{pulls: 1, marked: true})
 		}
-		r.after(21*time.Second, known{pulls: 21})
-		r.after(time.Hour, known{pulls: 21})
+		r.wantAfter(21*time.Second, pullState{pulls: 21})
+		r.wantAfter(time.Hour, pullState{pulls: 21})
 		if n := r.ledger.proposals.Load() - before; n != 2 {
 			t.Errorf("%d proposals, want 2", n)
 		}
 		r.pull()
-		r.after(2*time.Second, known{pulls: 22})
+		r.wantAfter(2*time.Second, pullState{pulls: 22})
 		r.digest = r.putManifest("a", "v", r.index())
 		r.pull()
-		r.after(2*time.Second, known{pulls: 1})
+		r.wantAfter(2*time.Second, pullState{pulls: 1})
 	})
 }
 
-func TestPullsOutlastALostQuorumAndACleanRestart(t *testing.T) {
-	countPulls(t, func(_ *testing.T, r *counting) {
+func TestPullCountsSurviveQuorumLossAndRestart(t *testing.T) {
+	countPulls(t, func(_ *testing.T, r *pullRig) {
 		r.noQuorum.Store(true)
 		r.pull()
-		r.after(90*time.Second, known{marked: true})
+		r.wantAfter(90*time.Second, pullState{marked: true})
 		r.noQuorum.Store(false)
-		r.after(2*time.Second, known{pulls: 1})
+		r.wantAfter(2*time.Second, pullState{pulls: 1})
 		r.pull()
 		r.restart()
-		r.after(time.Minute, known{pulls: 2})
+		r.wantAfter(time.Minute, pullState{pulls: 2})
 	})
 }
 
-func TestANodeThatEndedWithPendingPullsSaysSoAtItsNextStart(t *testing.T) {
-	countPulls(t, func(_ *testing.T, r *counting) {
+func TestUnreportedPullsAreMarkedLostAfterRestart(t *testing.T) {
+	countPulls(t, func(_ *testing.T, r *pullRig) {
 		r.noQuorum.Store(true)
 		r.pull()
 		for range 2 {
 			r.restart()
-			r.after(time.Minute, known{marked: true})
+			r.wantAfter(time.Minute, pullState{marked: true})
 		}
 		r.noQuorum.Store(false)
-		r.after(2*time.Second, known{lost: true})
+		r.wantAfter(2*time.Second, pullState{lost: true})
 	})
 }
 
-func TestPullsBeyondTheBoundAreReportedAsLost(t *testing.T) {
-	countPulls(t, func(_ *testing.T, r *counting) {
+func TestPullsOverLimitAreReportedAsLost(t *testing.T) {
+	countPulls(t, func(_ *testing.T, r *pullRig) {
 		r.pull()
 		d := r.parse(r.digest)
 		for i := range maxPulls {
 			r.handler.pulls.add(strconv.Itoa(i), d)
 		}
 		r.pull()
-		r.after(2*time.Second, known{pulls: 2, lost: true})
+		r.wantAfter(2*time.Second, pullState{pulls: 2, lost: true})
 	})
 }
 
-func TestWithoutAPlaceForTheMarkerNoPullWaits(t *testing.T) {
-	countPulls(t, func(_ *testing.T, r *counting) {
+func TestPullsAreNotBatchedWithoutMarkerFile(t *testing.T) {
+	countPulls(t, func(_ *testing.T, r *pullRig) {
 		r.must(os.Remove(filepath.Dir(r.config.PullsMarker)))
 		for n := range int64(3) {
 			r.pull()
-			r.after(2*time.Second, known{pulls: n + 1})
+			r.wantAfter(2*time.Second, pullState{pulls: n + 1})
 		}
 	})
 }

@@ -31,7 +31,7 @@ func newDirectory(t *testing.T) blobs.Store {
 	return s
 }
 
-func TestABlobPushedInAnyWayIsPulledAsItWas(t *testing.T) {
+func TestEveryUploadMethodRoundTrips(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)
 		for name, push := range map[string]func(data []byte, digest string) reply{
@@ -81,10 +81,10 @@ func TestABlobPushedInAnyWayIsPulledAsItWas(t *testing.T) {
 	})
 }
 
-// streamed hides the length, so that the body is sent in chunks of HTTP.
+// streamed hides the length of data, so that it is sent with chunked transfer encoding.
 func streamed(data []byte) io.Reader { return struct{ io.Reader }{bytes.NewReader(data)} }
 
-// chunks sends data in chunks of n bytes and answers the last location.
+// chunks sends data in chunks of n bytes and returns the last location.
 func (r *rig) chunks(loc string, data []byte, n int) string {
 	r.t.Helper()
 	for at := 0; at < len(data); at += n {
@@ -98,7 +98,7 @@ func (r *rig) chunks(loc string, data []byte, n int) string {
 	return loc
 }
 
-func TestAnEmptyBlobIsABlob(t *testing.T) {
+func TestEmptyBlob(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		r := newRigOn(t, s, nil)
 		r.want(r.do("POST", "/v2/a/blobs/uploads/?digest="+sha(nil), nil), http.StatusCreated)
@@ -113,7 +113,7 @@ func TestAnEmptyBlobIsABlob(t *testing.T) {
 	})
 }
 
-func TestAPushOfOneByteChunksThroughChangingNodesIsWhole(t *testing.T) {
+func TestOneByteChunksAcrossNodes(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -147,7 +147,7 @@ func TestAPushNeedsThreeProposalsAndAMonolithicOneTwo(t *testing.T) {
 		t.Errorf("POST, PATCH, PUT: %d proposals, want 3", n)
 	}
 	before = r.ledger.proposals.Load()
-	r.pushBlob("b", content("count", 1<<20)) // many parts, no saves
+	r.pushBlob("b", content("count", 1<<20)) // many parts, but no intermediate saves
 	if n := r.ledger.proposals.Load() - before; n != 2 {
 		t.Errorf("POST, PUT: %d proposals, want 2", n)
 	}
@@ -158,7 +158,7 @@ func TestAPushNeedsThreeProposalsAndAMonolithicOneTwo(t *testing.T) {
 	}
 }
 
-func TestARepeatedPutAnswersTheSame(t *testing.T) {
+func TestRepeatedPutIsIdempotent(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("again", 100)
 	loc := r.begin("a")
@@ -173,15 +173,16 @@ func TestARepeatedPutAnswersTheSame(t *testing.T) {
 	r.wantError(r.do("DELETE", loc, nil), 404, "BLOB_UPLOAD_UNKNOWN")
 }
 
-// TestARepeatedPutPromisesTheBlobForAnotherGrace is GC-8 for those who are told a second time.
-func TestARepeatedPutPromisesTheBlobForAnotherGrace(t *testing.T) {
+// TestRepeatedPutRenewsGracePeriod verifies that a repeated 201 response, like the first, protects the blob from garbage
+// collection for a full grace period (GC-8).
+func TestRepeatedPutRenewsGracePeriod(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("again", 100)
 	loc := r.begin("a")
 	r.want(r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)), 201)
-	for range 3 { // each time the grace of the one before is nearly over
+	for range 3 { // Each PUT comes shortly before the previous grace period ends.
 		r.advance(50 * time.Minute)
-		r.begin("b") // the state's clock moves with its entries
+		r.begin("b") // The ledger's clock advances only with a command.
 		r.want(r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)), 201)
 	}
 	r.want(r.do("HEAD", "/v2/a/blobs/"+sha(data), nil), 200)
@@ -201,7 +202,7 @@ func TestACancelledUploadIsGoneAndStaysCancelled(t *testing.T) {
 	r.wantError(r.do("PUT", loc+"?digest="+sha(nil), nil), 404, "BLOB_UPLOAD_UNKNOWN")
 }
 
-func TestStatusNamesTheLastByte(t *testing.T) {
+func TestUploadStatusReportsRange(t *testing.T) {
 	r := newRig(t, nil)
 	loc := r.begin("a")
 	if p := r.want(r.do("GET", loc, nil), 204); p.Header.Get("Range") != "0-0" {
@@ -237,7 +238,7 @@ func TestLocationsBeginWithTheConfiguredBase(t *testing.T) {
 	}
 }
 
-func TestTheAlgorithmIsKnownBeforehandOrTheBytesAreReadAgain(t *testing.T) {
+func TestUnannouncedDigestAlgorithmRereadsBlob(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("alg", 3000)
 	for query, reads := range map[string]int64{"?digest-algorithm=sha512": 0, "": 1} {
@@ -245,7 +246,7 @@ func TestTheAlgorithmIsKnownBeforehandOrTheBytesAreReadAgain(t *testing.T) {
 		r.want(r.do("PATCH", loc, bytes.NewReader(data)), 202)
 		before := r.store.calls.Load()
 		r.want(r.do("PUT", loc+"?digest="+sha5(data), nil), 201)
-		if n := r.store.calls.Load() - before - 1; n != reads { // one is Finish
+		if n := r.store.calls.Load() - before - 1; n != reads { // One call is Finish.
 			t.Errorf("%q: read again %d times, want %d", query, n, reads)
 		}
 	}

@@ -21,22 +21,22 @@ import (
 const byQuota = `"message":"quota of project team: `
 
 func (r *rig) withQuota(q *metav1.Quota) *rig {
-	r.operate(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "team", Quota: q}}})
+	r.commit(&metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "team", Quota: q}}})
 	return r
 }
 
-func (r *rig) team() (s meta.Standing) {
-	r.look(func(v *meta.View) (err error) {
+func (r *rig) teamUsage() (s meta.Standing) {
+	r.view(func(v *meta.View) (err error) {
 		s, err = v.Quotas().Of("team")
 		return err
 	})
 	return s
 }
 
-// wantNoStrays fails if an upload is open, or the store has what the ledger does not know.
-func (r *rig) wantNoStrays() {
+// wantNoOrphans fails the test if an upload is open or the store has an object that the ledger does not record.
+func (r *rig) wantNoOrphans() {
 	r.t.Helper()
-	r.look(func(v *meta.View) error {
+	r.view(func(v *meta.View) error {
 		for o, err := range r.store.List(r.t.Context(), "solo/", "") {
 			r.must(err)
 			_, err = v.Object("test", o.Key)
@@ -57,7 +57,8 @@ func (r *rig) wantNoStrays() {
 	})
 }
 
-// sendLayer uploads to team/b in one of the ways of clients, and answers the last reply.
+// sendLayer uploads a layer to team/b with the given method, and returns the last response. sized selects whether the
+// length is sent.
 func (r *rig) sendLayer(method string, layer []byte, sized bool) reply {
 	body := io.Reader(bytes.NewReader(layer))
 	if !sized {
@@ -73,23 +74,23 @@ func (r *rig) sendLayer(method string, layer []byte, sized bool) reply {
 	return r.do("PUT", at, nil)
 }
 
-func TestALayerOfKnownLengthIsRefusedBeforeTheStoreSeesIt(t *testing.T) {
+func TestQuotaDeniesSizedLayerBeforeStoreWrite(t *testing.T) {
 	r := newRig(t, nil).withQuota(&metav1.Quota{Bytes: 1000})
 	for range 2 {
 		for _, method := range []string{"POST", "PUT", "PATCH"} {
-			r.denied(r.sendLayer(method, make([]byte, 1001), true), 403, byQuota)
+			r.wantDenied(r.sendLayer(method, make([]byte, 1001), true), 403, byQuota)
 		}
 		r.overHTTP2()
 	}
 	if n := r.store.calls.Load(); n != 0 {
 		t.Errorf("%d calls of the store", n)
 	}
-	r.wantNoStrays()
+	r.wantNoOrphans()
 	r.want(r.sendLayer("PUT", make([]byte, 1000), true), 201)
 }
 
-func TestASenderHearsOfTheQuotaWhetherItListensFirstOrLast(t *testing.T) {
-	const size = 32 << 20 // more than sockets hold
+func TestQuotaErrorReachesClientBeforeOrAfterBody(t *testing.T) {
+	const size = 32 << 20 // more than the socket buffers hold
 	r := newRig(t, nil).withQuota(&metav1.Quota{Bytes: 1000})
 	for _, sent := range []int{0, size} {
 		conn, err := net.Dial("tcp", strings.TrimPrefix(r.url, "http://"))
@@ -104,72 +105,72 @@ func TestASenderHearsOfTheQuotaWhetherItListensFirstOrLast(t *testing.T) {
 		body, err := io.ReadAll(res.Body)
 		res.Body.Close()
 		r.must(err)
-		r.denied(reply{res, body}, 403, byQuota)
+		r.wantDenied(reply{res, body}, 403, byQuota)
 	}
 }
 
-// lateLedger answers local reads from another state.
-type lateLedger struct {
+// laggingLedger serves local reads from a different state.
+type laggingLedger struct {
 	meta.Ledger
 	local meta.Ledger
 }
 
-func (l lateLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (l laggingLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	if read.Local {
 		return l.local.View(ctx, read, fn)
 	}
 	return l.Ledger.View(ctx, read, fn)
 }
 
-func TestOnlyTheLatestStateRefusesAnUpload(t *testing.T) {
+func TestQuotaDenialUsesLatestState(t *testing.T) {
 	full := newRig(t, nil).withQuota(&metav1.Quota{Bytes: 1})
-	r := newRig(t, func(c *Config) { c.Ledger = lateLedger{c.Ledger, full.ledger} }).withQuota(&metav1.Quota{Bytes: 1000})
+	r := newRig(t, func(c *Config) { c.Ledger = laggingLedger{c.Ledger, full.ledger} }).withQuota(&metav1.Quota{Bytes: 1000})
 	r.want(r.sendLayer("PUT", make([]byte, 1000), true), 201)
 }
 
-func TestAnUploadThatApplyRefusesIsCancelledAndLeavesNoStrays(t *testing.T) {
+func TestQuotaDenialCancelsUploadWithoutOrphans(t *testing.T) {
 	stores(t, func(t *testing.T, s blobs.Store) {
 		free := newRig(t, nil)
-		r := newRigOn(t, s, func(c *Config) { c.Ledger = lateLedger{c.Ledger, free.ledger} })
-		large := r.large("team/a", nil)
-		for _, q := range []*metav1.Quota{{Bytes: 100, Unnamed: 1 << 30}, {Unnamed: 100}} { // at the commit, at a save
+		r := newRigOn(t, s, func(c *Config) { c.Ledger = laggingLedger{c.Ledger, free.ledger} })
+		large := r.largeManifest("team/a", nil)
+		for _, q := range []*metav1.Quota{{Bytes: 100, Unnamed: 1 << 30}, {Unnamed: 100}} { // exceeded at the commit, and at an intermediate save
 			r.withQuota(q)
 			for _, method := range []string{"POST", "PUT", "PATCH"} {
 				for _, size := range []int{200, 3 << 10, 20 << 10} {
-					r.denied(r.sendLayer(method, make([]byte, size), false), 403, byQuota)
-					r.wantNoStrays()
+					r.wantDenied(r.sendLayer(method, make([]byte, size), false), 403, byQuota)
+					r.wantNoOrphans()
 				}
 			}
-			r.denied(r.offer("team/a", "v", large), 403, byQuota)
-			r.wantNoStrays()
+			r.wantDenied(r.tryPutImage("team/a", "v", large), 403, byQuota)
+			r.wantNoOrphans()
 		}
 	})
 }
 
-func TestRefusedPushesDoNotFillTheQuota(t *testing.T) {
+func TestDeniedPushesDoNotFillQuota(t *testing.T) {
 	r := newRig(t, nil).withQuota(&metav1.Quota{Bytes: 1002})
 	r.putManifest("team/a", "v", r.image("team/a", nil, content("first", 700)))
-	for i := range 6 { // at the manifest, and at the second layer
+	for i := range 6 { // denied at the manifest, and at the second layer
 		layer := func(name string, size int) []byte { return content(fmt.Sprint(name, i), size) }
-		r.denied(r.offer("team/a", "w", r.image("team/a", nil, layer("a", 200), layer("b", 200))), 403, " manifest prune")
+		r.wantDenied(r.tryPutImage("team/a", "w", r.image("team/a", nil, layer("a", 200), layer("b", 200))), 403, " manifest prune")
 		r.want(r.sendLayer("PUT", layer("c", 300), true), 201)
-		r.denied(r.sendLayer("PATCH", layer("d", 400), false), 403, byQuota)
-		if s := r.team(); s.Unnamed != 0 {
+		r.wantDenied(r.sendLayer("PATCH", layer("d", 400), false), 403, byQuota)
+		if s := r.teamUsage(); s.Unnamed != 0 {
 			t.Fatalf("got %+v", s)
 		}
 	}
 	r.putManifest("team/a", "w", r.image("team/a", nil, content("fits", 300)))
 }
 
-func TestAskingAgainDoesNotLiftTheLimitOfUnnamedBytes(t *testing.T) {
+func TestRetryDoesNotBypassUnreferencedBytesLimit(t *testing.T) {
 	r := newRig(t, nil).withQuota(&metav1.Quota{Unnamed: 100})
 	r.want(r.sendLayer("PUT", content("a", 100), true), 201)
 	for range 2 {
-		r.denied(r.sendLayer("PUT", content("b", 100), true), 403, " quota update team --unreferenced")
+		r.wantDenied(r.sendLayer("PUT", content("b", 100), true), 403, " quota update team --unreferenced")
 	}
 }
 
-func TestAFullProjectTakesItsOwnLayersAgainAndCountsThemOnce(t *testing.T) {
+func TestFullProjectAcceptsItsExistingLayers(t *testing.T) {
 	r, layer := newRig(t, nil).withQuota(&metav1.Quota{Bytes: 1002}), content("shared", 1000)
 	r.putManifest("team/a", "v", r.image("team/a", nil, layer))
 	r.putManifest("team/b", "v", r.image("team/b", nil, layer))
@@ -177,27 +178,27 @@ func TestAFullProjectTakesItsOwnLayersAgainAndCountsThemOnce(t *testing.T) {
 		r.want(r.sendLayer(method, layer, true), 201)
 		r.want(r.sendLayer(method, layer, false), 201)
 	}
-	if s := r.team(); s.Used != 1002 {
+	if s := r.teamUsage(); s.Used != 1002 {
 		t.Errorf("got %+v", s)
 	}
 }
 
-func TestAProjectOverItsQuotaServesAndDeletesAndHasRoomAtOnce(t *testing.T) {
+func TestOverQuotaProjectAllowsPullAndDelete(t *testing.T) {
 	r := newRig(t, nil).withTrash()
-	images := r.race(3, strconv.Itoa)
+	images := r.pushConcurrently(3, strconv.Itoa)
 	r.withQuota(&metav1.Quota{Bytes: 1000, Tags: 1})
 	for i, image := range images {
-		r.denied(r.sendLayer("PUT", []byte("new"), true), 403, byQuota)
+		r.wantDenied(r.sendLayer("PUT", []byte("new"), true), 403, byQuota)
 		r.want(r.do("HEAD", "/v2/team/a/manifests/"+strconv.Itoa(i), nil), 200)
 		r.want(r.do("DELETE", "/v2/team/a/manifests/"+sha(image), nil), 202)
 	}
 	r.putManifest("team/a", "v", r.image("team/a", nil, []byte("new")))
 }
 
-func TestABurstOfPushesFillsAQuotaAndNoMore(t *testing.T) {
+func TestConcurrentPushesDoNotExceedQuota(t *testing.T) {
 	for _, q := range []*metav1.Quota{{Bytes: 5500, Unnamed: 1 << 20}, {Tags: 5}} {
 		r := newRig(t, nil).withQuota(q)
-		if won, s := r.race(20, strconv.Itoa), r.team(); len(won) != 5 || s.Used != 5002 || s.Tags != 5 {
+		if won, s := r.pushConcurrently(20, strconv.Itoa), r.teamUsage(); len(won) != 5 || s.Used != 5002 || s.Tags != 5 {
 			t.Errorf("%d were accepted: %+v", len(won), s)
 		}
 	}
@@ -207,7 +208,7 @@ func TestPushersAreWarnedAsTheProjectFills(t *testing.T) {
 	r := newRig(t, nil).withQuota(&metav1.Quota{Tags: 8})
 	image := r.image("team/a", nil)
 	for i, want := range []string{5: "is at 75 %", 6: "is nearly full, at 85 %", 7: "has reached its quota"} {
-		got := r.want(r.offer("team/a", strconv.Itoa(i), image), 201).Header.Get("Warning")
+		got := r.want(r.tryPutImage("team/a", strconv.Itoa(i), image), 201).Header.Get("Warning")
 		if want == "" && got != "" || want != "" && !strings.HasPrefix(got, `299 - "project team `+want) {
 			t.Errorf("tag %d: got %q, want %q", i+1, got, want)
 		}

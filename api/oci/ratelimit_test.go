@@ -15,7 +15,7 @@ type overLimit struct{ error }
 
 func (overLimit) RetryAfter() string { return "7" }
 
-func TestALimitRefusesAllButReferrersAndUploadsThatHaveBegun(t *testing.T) {
+func TestRateLimitExemptsReferrersAndOpenUploads(t *testing.T) {
 	var over atomic.Bool
 	var counted atomic.Int64
 	r := newRig(t, func(c *Config) {

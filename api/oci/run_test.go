@@ -44,24 +44,24 @@ func TestPullsAreProposedTogether(t *testing.T) {
 	}
 }
 
-// results counts what the metrics hear.
-type results struct {
+// pullMetrics counts pulls by kind and result.
+type pullMetrics struct {
 	nopMetrics
 	pulled map[string]int
 }
 
-func (r results) Pulled(kind, result string) { r.pulled[kind+" "+result]++ }
+func (r pullMetrics) Pulled(kind, result string) { r.pulled[kind+" "+result]++ }
 
 func TestPullsAreCountedByResult(t *testing.T) {
-	m := results{pulled: map[string]int{}}
+	m := pullMetrics{pulled: map[string]int{}}
 	r := newRig(t, func(c *Config) { c.Metrics = m })
 	r.putManifest("a", "v", r.image("a", nil))
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 200)
 	r.want(r.do("GET", "/v2/a/manifests/w", nil), 404)
 	r.want(r.do("GET", "/v2/a/blobs/"+sha([]byte("{}")), nil), 200)
-	r.access.reject = only(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
+	r.access.reject = allowOnly(meta.Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_REPOSITORY, "may not"))
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 403)
-	r.access.reject = only(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_REPOSITORY, "log in"))
+	r.access.reject = allowOnly(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_REPOSITORY, "log in"))
 	r.want(r.do("GET", "/v2/a/manifests/v", nil), 401)
 	for kind, want := range map[string]int{
 		"manifests ok": 1, "manifests not_found": 1, "manifests denied": 1, "manifests unauthenticated": 1, "blobs ok": 1,
@@ -72,7 +72,7 @@ func TestPullsAreCountedByResult(t *testing.T) {
 	}
 }
 
-func TestAConfigNamesTheFieldThatIsWrong(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	good := func() Config {
 		return Config{Ledger: &countedLedger{}, Store: mem.New(0), StoreName: "s", Access: &fakeAccess{}}
 	}

@@ -21,7 +21,7 @@ func (d scanHeaderAccess) Authorize(r *http.Request, asked ...policy.Access) (po
 	return d.staleAccess.Authorize(r, asked...)
 }
 
-func TestAScannerReadsItsImageAndWhatIsAttachedAndNothingElse(t *testing.T) {
+func TestScannerReadsOnlyItsImageAndAttachments(t *testing.T) {
 	r := newRig(t, func(c *Config) {
 		c.Access = scanHeaderAccess{}
 		c.Limit = func(_ *http.Request, id policy.Identity) error {
@@ -56,12 +56,12 @@ func TestAScannerReadsItsImageAndWhatIsAttachedAndNothingElse(t *testing.T) {
 	r.want(r.do("GET", "/v2/a/"+blob("sibling's"), nil, "Scans", platform), 403)
 }
 
-func TestAScanIsNoPull(t *testing.T) {
-	countPulls(t, func(_ *testing.T, r *counting) {
+func TestScanDoesNotCountAsPull(t *testing.T) {
+	countPulls(t, func(_ *testing.T, r *pullRig) {
 		r.config.Access = scanHeaderAccess{}
 		r.restart()
 		r.want(r.do("GET", "/v2/a/manifests/"+r.digest, nil, "Scans", r.digest), 200)
 		r.pull()
-		r.after(time.Hour, known{pulls: 1})
+		r.wantAfter(time.Hour, pullState{pulls: 1})
 	})
 }

@@ -28,7 +28,7 @@ func (w *sendfileConn) ReadFrom(in io.Reader) (int64, error) {
 	return n, err
 }
 
-func TestALayerOfADirectoryLeavesAsAFileUnlessTLSIsOn(t *testing.T) {
+func TestFilesystemLayerUsesSendfileWithoutTLS(t *testing.T) {
 	r := newRigOn(t, blobstest.Shield(newDirectory(t), nil), nil)
 	data := content("x", 1<<20+5)
 	path := "/v2/a/blobs/" + r.pushBlob("a", data)

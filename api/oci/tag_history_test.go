@@ -11,7 +11,7 @@ import (
 	ocispec "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-// events reads one page of history, each entry as its event and digest.
+// events returns one page of tag history as "EVENT DIGEST" strings, and the link to the next page.
 func (r *rig) events(path string) (events []string, next string) {
 	r.t.Helper()
 	var index ocispec.Index
@@ -29,7 +29,7 @@ func (r *rig) events(path string) (events []string, next string) {
 	return events, strings.TrimSuffix(strings.TrimPrefix(p.Header.Get("Link"), "<"), `>; rel="next"`)
 }
 
-// wantEvents follows the links.
+// wantEvents checks the events on all pages of a tag history.
 func (r *rig) wantEvents(path string, want ...string) {
 	r.t.Helper()
 	got, next := r.events(path)
@@ -75,7 +75,7 @@ func TestHistoryHasEachEventOfATagNewestFirst(t *testing.T) {
 	r.wantEvents(path + "-never")
 }
 
-func TestPagesOfHistoryHoldWhileTheTagMovesAndTheClockStands(t *testing.T) {
+func TestHistoryPagesAreStableWithEqualTimestamps(t *testing.T) {
 	r := newRig(t, nil)
 	images, all := [][]byte{r.index(), r.image("a", nil)}, []string{}
 	for i := range historyBatch + 20 {
@@ -86,7 +86,7 @@ func TestPagesOfHistoryHoldWhileTheTagMovesAndTheClockStands(t *testing.T) {
 	r.wantEvents(next, all[7:]...)
 }
 
-func TestHistoryIsOfThePresentLifeOnly(t *testing.T) {
+func TestHistoryExcludesDeletedRepository(t *testing.T) {
 	r := newRig(t, nil).withTrash()
 	r.putManifest("a", "v", r.image("a", nil))
 	r.dropRepository("a")
@@ -94,7 +94,7 @@ func TestHistoryIsOfThePresentLifeOnly(t *testing.T) {
 	r.wantEvents("/v2/a/_oci/tag-history/v", "created "+r.putManifest("a", "v", r.index()))
 }
 
-func TestHistoryNamesNobodyToAnonymous(t *testing.T) {
+func TestHistoryHidesUsersFromAnonymous(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.Access = staleAccess{} })
 	r.allow("user:ann", "user:ben")
 	r.want(r.do("PUT", "/v2/public/a/manifests/v", bytes.NewReader(r.index()), "Content-Type", typeIndex, "As", "user:ann"), 201)

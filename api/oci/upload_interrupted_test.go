@@ -15,13 +15,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// breaking sends data and then fails like a connection that is cut.
-type breaking struct {
+// breakingReader reads data and then returns the error of then, like a broken connection.
+type breakingReader struct {
 	data io.Reader
 	then func() error
 }
 
-func (b *breaking) Read(p []byte) (int, error) {
+func (b *breakingReader) Read(p []byte) (int, error) {
 	n, err := b.data.Read(p)
 	if err == io.EOF {
 		return n, b.then()
@@ -29,10 +29,10 @@ func (b *breaking) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// cutAfter sends data in a request of unknown length whose connection then breaks.
+// cutAfter sends data in a request of unknown length and then breaks the connection.
 func (r *rig) cutAfter(method, url string, data []byte) {
 	r.t.Helper()
-	body := &breaking{bytes.NewReader(data), func() error { return io.ErrClosedPipe }}
+	body := &breakingReader{bytes.NewReader(data), func() error { return io.ErrClosedPipe }}
 	req, err := http.NewRequestWithContext(r.t.Context(), method, r.url+url, body)
 	if err != nil {
 		r.t.Fatal(err)
@@ -43,8 +43,8 @@ func (r *rig) cutAfter(method, url string, data []byte) {
 	}
 }
 
-// offset waits until the upload has arrived at want bytes: the client hears of a cut before the server.
-func (r *rig) offset(loc string, want int) {
+// waitOffset waits until the upload has want bytes. The client notices a broken connection before the server does.
+func (r *rig) waitOffset(loc string, want int) {
 	r.t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for {
@@ -65,7 +65,7 @@ func TestABrokenPatchIsSavedAndResumedThroughAnotherNode(t *testing.T) {
 		data := content("cut", 9000)
 		loc := r.begin("a")
 		r.cutAfter("PATCH", loc, data[:5000])
-		r.offset(loc, 5000)
+		r.waitOffset(loc, 5000)
 		_, other := r.node()
 		r.want(r.do("PATCH", other+loc, bytes.NewReader(data[5000:]), "Content-Range", "5000-8999"), 202)
 		r.want(r.do("PUT", loc+"?digest="+sha(data), nil), 201)
@@ -76,14 +76,14 @@ func TestABrokenPatchIsSavedAndResumedThroughAnotherNode(t *testing.T) {
 }
 
 //test:race
-func TestABrokenWholePutIsRepeatedFromTheBeginning(t *testing.T) {
+func TestInterruptedMonolithicPutRestarts(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("whole", 9000)
 	loc := r.begin("a")
 	r.cutAfter("PUT", loc+"?digest="+sha(data), data[:5000])
 	again := r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data))
 	for deadline := time.Now().Add(time.Minute); again.StatusCode == http.StatusRequestedRangeNotSatisfiable && time.Now().Before(deadline); {
-		again = r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)) // the broken one came to its turn later
+		again = r.do("PUT", loc+"?digest="+sha(data), bytes.NewReader(data)) // The broken request was handled late and interrupted this one.
 	}
 	r.want(again, 201)
 }
@@ -106,7 +106,7 @@ func TestABrokenPostLeavesNothingOpen(t *testing.T) {
 	}
 }
 
-// stalling is a body that sends data and then waits for release, or for the client to close it.
+// stalling returns a body that sends data and then blocks until it is released or closed.
 func stalling(data []byte) (body io.Reader, release func()) {
 	in, out := io.Pipe()
 	return struct {
@@ -115,9 +115,9 @@ func stalling(data []byte) (body io.Reader, release func()) {
 	}{io.MultiReader(bytes.NewReader(data), in), in}, func() { _ = out.Close() }
 }
 
-// stalled pushes data and then nothing, which is ended, and demands that data is saved. On a machine that stands still for
-// IdleTimeout it may not have come by then, so it is asked a few times.
-func (r *rig) stalled(data []byte) {
+// wantStalledUploadSaved sends data, stalls, and checks that the request times out and data is saved. It retries because
+// an overloaded machine may not deliver data within IdleTimeout.
+func (r *rig) wantStalledUploadSaved(data []byte) {
 	r.t.Helper()
 	for try := 1; ; try++ {
 		loc := r.begin("a")
@@ -138,10 +138,10 @@ func (r *rig) stalled(data []byte) {
 //test:race
 func TestAStalledBodyIsSavedAndEnded(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.IdleTimeout = 500 * time.Millisecond })
-	r.stalled(content("slow", 1500))
+	r.wantStalledUploadSaved(content("slow", 1500))
 }
 
-func TestASlowBodyThatLivesIsNotCut(t *testing.T) {
+func TestSlowBodyDoesNotTimeOut(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for seconds: make test has it")
 	}
@@ -150,9 +150,9 @@ func TestASlowBodyThatLivesIsNotCut(t *testing.T) {
 	data := content("drip", 10)
 	for try := 1; ; try++ {
 		in, out := io.Pipe()
-		silent := make(chan time.Duration, 1) // the client at most
-		go func() {                           // ends with the pipe
-			tick := time.NewTicker(150 * time.Millisecond) // longer than IdleTimeout in all
+		silent := make(chan time.Duration, 1) // the client's longest pause
+		go func() {                           // Ends when the pipe is closed.
+			tick := time.NewTicker(150 * time.Millisecond) // The pauses add up to more than IdleTimeout.
 			defer tick.Stop()
 			var err error
 			longest, last := time.Duration(0), time.Now()
@@ -166,7 +166,7 @@ func TestASlowBodyThatLivesIsNotCut(t *testing.T) {
 		}()
 		p := r.do("PATCH", r.begin("a"), in)
 		if longest := <-silent; p.StatusCode == http.StatusRequestTimeout && longest > idle/2 && try < 20 {
-			continue // the machine stood still, and the client with it
+			continue // An overloaded machine paused the client.
 		}
 		r.want(p, 202)
 		r.want(r.do("PUT", p.Header.Get("Location")+"?digest="+sha(data), nil), 201)
@@ -187,7 +187,7 @@ func TestALaterRequestEndsTheEarlierWriter(t *testing.T) {
 		ctx := httptrace.WithClientTrace(t.Context(), &httptrace.ClientTrace{
 			WroteHeaders: func() { close(sent) },
 		})
-		go func() { // ends when the server answers
+		go func() { // Ends when the server responds.
 			req, _ := http.NewRequestWithContext(ctx, "PATCH", r.url+loc, body)
 			res, err := r.client.Do(req)
 			if err != nil {
@@ -198,7 +198,7 @@ func TestALaterRequestEndsTheEarlierWriter(t *testing.T) {
 			first <- res.StatusCode
 		}()
 		<-sent
-		r.busy("a", loc)
+		r.waitWriter("a", loc)
 		r.want(r.do("PATCH", loc, bytes.NewReader(data), "Content-Range", "0-2999"), 202)
 		if status := <-first; status != http.StatusRequestedRangeNotSatisfiable {
 			t.Errorf("the earlier request was answered %d", status)
@@ -207,13 +207,13 @@ func TestALaterRequestEndsTheEarlierWriter(t *testing.T) {
 	})
 }
 
-// busy waits until a request writes the upload.
-func (r *rig) busy(repo, loc string) {
+// waitWriter waits until a request is writing to the upload.
+func (r *rig) waitWriter(repo, loc string) {
 	r.t.Helper()
 	deadline := time.Now().Add(time.Minute)
 	for time.Now().Before(deadline) {
 		r.handler.writers.mu.Lock()
-		w := r.handler.writers.active[repo+"/"+uploadAt(loc)+"/"] // without a login
+		w := r.handler.writers.active[repo+"/"+uploadAt(loc)+"/"] // the key for an unauthenticated caller
 		r.handler.writers.mu.Unlock()
 		if w != nil {
 			return
@@ -222,14 +222,14 @@ func (r *rig) busy(repo, loc string) {
 	r.t.Fatal("nobody writes the upload")
 }
 
-func TestAnAttemptWhoseSaveIsRefusedEnds(t *testing.T) {
+func TestWriterStopsWhenSaveIsRejected(t *testing.T) {
 	r := newRig(t, nil)
 	_, other := r.node()
 	loc := r.begin("a")
 	first := make(chan reply, 1)
 	body, release := stalling(content("one", 2000))
-	go func() { first <- r.do("PATCH", loc, body) }() // ends when the server answers
-	r.busy("a", loc)
+	go func() { first <- r.do("PATCH", loc, body) }() // Ends when the server responds.
+	r.waitWriter("a", loc)
 	data := content("two", 3000)
 	r.want(r.do("PATCH", other+loc, bytes.NewReader(data)), 202)
 	release()
@@ -238,7 +238,7 @@ func TestAnAttemptWhoseSaveIsRefusedEnds(t *testing.T) {
 	r.want(r.do("PUT", loc+"?digest="+sha(data), nil), 201)
 }
 
-func TestALongUploadIsSavedOnTheWay(t *testing.T) {
+func TestLongUploadSavesProgress(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -268,7 +268,7 @@ func TestAResumeFromAMidwaySaveContinuesTheHash(t *testing.T) {
 	r := newRig(t, func(c *Config) { c.SaveBytes = 64 << 10 })
 	data := content("mid", 256<<10)
 	loc := r.begin("a")
-	// The node dies: nothing after the midway save reaches the ledger.
+	// Simulate a node crash: no save after the first one reaches the ledger.
 	saves := 0
 	r.ledger.reject = func(c *metav1.Command) error {
 		if c.GetSaveUpload() == nil {
@@ -306,7 +306,7 @@ func TestAnUploadWhoseBytesAreLostStartsOver(t *testing.T) {
 	}
 }
 
-func TestAStoreThatDoesNotAnswerIs503(t *testing.T) {
+func TestUnavailableStoreIs503(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 100))
 	loc := r.begin("a")

@@ -12,7 +12,7 @@ import (
 )
 
 func TestOnlyTheIdentityThatBeganAnUploadCanUseIt(t *testing.T) {
-	r := ruledRig(t)
+	r := newRigWithRules(t)
 	const owner, other = "user:developer", "user:admin"
 	upload := r.want(r.do("POST", "/v2/team/a/blobs/uploads/", nil, "As", owner), http.StatusAccepted).Header.Get("Location")
 	finish := upload + "&digest=" + sha([]byte("ours"))
@@ -41,9 +41,10 @@ func TestOnlyTheIdentityThatBeganAnUploadCanUseIt(t *testing.T) {
 	r.want(r.do("PUT", finish, nil, "As", owner, "Scope", "team/a"), http.StatusCreated)
 }
 
-// Under the initial rule, and in earlier releases, an upload records the bare name of a user.
+// TestAnUploadRecordedUnderABareNameBelongsToThatUser covers uploads that record a user name without the "user:" prefix,
+// as they do under the initial rule and in earlier releases.
 func TestAnUploadRecordedUnderABareNameBelongsToThatUser(t *testing.T) {
-	r := ruledRig(t)
+	r := newRigWithRules(t)
 	into := r.handler.Pusher().Into("team/a", push.Caller{Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "developer"}}})
 	id, _, err := into.Open(t.Context(), 1)
 	if err != nil {

@@ -19,15 +19,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// stepper is a handler without a network, which notes what it would ask of other nodes.
-type stepper struct {
+// stepRecorder is a handler without a network. It records the reads and proposals that would involve other nodes.
+type stepRecorder struct {
 	meta.Ledger
 	t       testing.TB
 	handler *Handler
 	steps   []string
 }
 
-func newStepper(t testing.TB) *stepper {
+func newStepRecorder(t testing.TB) *stepRecorder {
 	store, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)
@@ -41,28 +41,28 @@ func newStepper(t testing.TB) *stepper {
 			t.Error(err)
 		}
 	})
-	s := &stepper{Ledger: solo, t: t}
+	s := &stepRecorder{Ledger: solo, t: t}
 	if s.handler, err = New(Config{Ledger: s, Store: mem.New(1 << 20), StoreName: "test", Access: &fakeAccess{}}); err != nil {
 		t.Fatal(err)
 	}
 	return s
 }
 
-func (s *stepper) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (s *stepRecorder) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	if !read.Local {
 		s.steps = append(s.steps, "read")
 	}
 	return s.Ledger.View(ctx, read, fn)
 }
 
-func (s *stepper) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (s *stepRecorder) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	m := c.ProtoReflect()
 	s.steps = append(s.steps, string(m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")).Name()))
 	return s.Ledger.Propose(ctx, c)
 }
 
-// send answers the Location.
-func (s *stepper) send(method, path string, body []byte, status int) string {
+// send sends a request, checks the status and returns the Location header.
+func (s *stepRecorder) send(method, path string, body []byte, status int) string {
 	w := httptest.NewRecorder()
 	s.handler.ServeHTTP(w, httptest.NewRequest(method, path, bytes.NewReader(body)))
 	if w.Code != status {
@@ -71,8 +71,8 @@ func (s *stepper) send(method, path string, body []byte, status int) string {
 	return w.Header().Get("Location")
 }
 
-// upload pushes a blob by the methods that way names.
-func (s *stepper) upload(way string, blob []byte) {
+// upload pushes a blob with the sequence of HTTP methods in way.
+func (s *stepRecorder) upload(way string, blob []byte) {
 	const uploads = "/v2/a/blobs/uploads/"
 	digest := fmt.Sprintf("digest=sha256:%x", sha256.Sum256(blob))
 	if way == "POST" {
@@ -86,13 +86,13 @@ func (s *stepper) upload(way string, blob []byte) {
 	s.send(http.MethodPut, at+"&"+digest, blob, http.StatusCreated)
 }
 
-func TestASmallUploadTakesTheseStepsAndNoMore(t *testing.T) {
+func TestSmallUploadRoundTrips(t *testing.T) {
 	for way, want := range map[string]string{
 		"POST":           "open_upload commit_upload",
 		"POST-PUT":       "open_upload read commit_upload",
 		"POST-PATCH-PUT": "open_upload read save_upload read commit_upload",
 	} {
-		s := newStepper(t)
+		s := newStepRecorder(t)
 		s.upload(way, []byte("a small layer"))
 		if got := strings.Join(s.steps, " "); got != want {
 			t.Errorf("%s: got %s, want %s", way, got, want)
@@ -100,13 +100,14 @@ func TestASmallUploadTakesTheseStepsAndNoMore(t *testing.T) {
 	}
 }
 
-// BenchmarkUpload is a new layer of 4 KiB through the handler and Apply, with state and store in memory.
+// BenchmarkUpload measures the upload of a new 4 KiB layer through the handler and the state machine, with state and
+// store in memory.
 //
 //test:bench
 func BenchmarkUpload(b *testing.B) {
 	for _, way := range []string{"POST", "POST-PUT", "POST-PATCH-PUT"} {
 		b.Run(way, func(b *testing.B) {
-			s, blob := newStepper(b), make([]byte, 4<<10)
+			s, blob := newStepRecorder(b), make([]byte, 4<<10)
 			b.ReportAllocs()
 			for i := uint64(0); b.Loop(); i++ {
 				binary.BigEndian.PutUint64(blob, i)

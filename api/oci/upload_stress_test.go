@@ -24,7 +24,7 @@ type sharedRand struct {
 	rng *rand.Rand
 }
 
-func newDice(seed uint64) *sharedRand { return &sharedRand{rng: rand.New(rand.NewPCG(seed, 11))} }
+func newSharedRand(seed uint64) *sharedRand { return &sharedRand{rng: rand.New(rand.NewPCG(seed, 11))} }
 
 func (d *sharedRand) n(n int) int {
 	d.mu.Lock()
@@ -35,12 +35,12 @@ func (d *sharedRand) n(n int) int {
 // lossyLedger randomly loses commands or their responses.
 type lossyLedger struct {
 	meta.Ledger
-	dice *sharedRand
+	random *sharedRand
 }
 
 func (l *lossyLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	lost := func(kind metav1.Kind) error { return meta.Refuse(kind, metav1.Noun_NOUN_CLUSTER, "lost") }
-	switch l.dice.n(12) {
+	switch l.random.n(12) {
 	case 0:
 		return nil, lost(metav1.Kind_KIND_UNAVAILABLE)
 	case 1:
@@ -53,11 +53,11 @@ func (l *lossyLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.R
 // flakyStore fails calls at random, before or after they take effect.
 type flakyStore struct {
 	blobs.Store
-	dice *sharedRand
+	random *sharedRand
 }
 
 func (s *flakyStore) fails() error {
-	if s.dice.n(15) == 0 {
+	if s.random.n(15) == 0 {
 		return fmt.Errorf("shaken: %w", blobs.ErrUnavailable)
 	}
 	return nil
@@ -95,35 +95,35 @@ func (w *flakyWriter) Close(ctx context.Context) (blobs.Progress, error) {
 	return w.Writer.Close(ctx)
 }
 
-// storm is many clients that write few uploads through several nodes, with two
-// contents of one length, and repeat, break off and cancel as they like.
+// storm simulates many clients that write to a few uploads through several nodes. Each upload receives two different
+// contents of the same length. Requests are repeated, interrupted and canceled at random.
 type storm struct {
 	*rig
-	dice  *sharedRand
-	nodes []string
-	// pair answers two contents of one length.
-	pair func(n int) [2][]byte
-	meet chan struct{}
+	random *sharedRand
+	nodes  []string
+	// pair returns two contents of the same length.
+	pair       func(n int) [2][]byte
+	rendezvous chan struct{}
 
-	// mu guards what follows.
+	// mu guards the fields below.
 	mu   sync.Mutex
 	locs []string
-	// contents are those of each upload: half of the uploads share the first pair.
+	// contents maps each upload to its pair. About half of the uploads share the first pair.
 	contents map[string][2][]byte
 	bad      []string
 }
 
-func (s *storm) complain(format string, args ...any) {
+func (s *storm) errorf(format string, args ...any) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.bad = append(s.bad, fmt.Sprintf(format, args...))
 }
 
-// ask sends one request to some node; a broken one is answered 0.
-func (s *storm) ask(method, path string, body io.Reader, header ...string) (status int, answer http.Header) {
-	req, err := http.NewRequestWithContext(s.t.Context(), method, s.nodes[s.dice.n(len(s.nodes))]+path, body)
+// send sends a request to a random node. It returns status 0 if the request fails.
+func (s *storm) send(method, path string, body io.Reader, header ...string) (status int, answer http.Header) {
+	req, err := http.NewRequestWithContext(s.t.Context(), method, s.nodes[s.random.n(len(s.nodes))]+path, body)
 	if err != nil {
-		s.complain("%v", err)
+		s.errorf("%v", err)
 		return 0, nil
 	}
 	for i := 0; i < len(header); i += 2 {
@@ -136,20 +136,20 @@ func (s *storm) ask(method, path string, body io.Reader, header ...string) (stat
 	text, _ := io.ReadAll(res.Body)
 	_ = res.Body.Close()
 	if res.StatusCode >= 500 && res.StatusCode != http.StatusServiceUnavailable || strings.Contains(string(text), `"errors":[]`) {
-		s.complain("%s %s: %d %s", method, path, res.StatusCode, text)
+		s.errorf("%s %s: %d %s", method, path, res.StatusCode, text)
 	}
 	return res.StatusCode, res.Header
 }
 
-// offsetOf asks where an upload is, -1 when it does not say.
+// offsetOf returns the offset of an upload, or -1 if the status request fails.
 func (s *storm) offsetOf(loc string) int {
-	status, header := s.ask("GET", loc, nil)
+	status, header := s.send("GET", loc, nil)
 	end := 0
 	if status != http.StatusNoContent {
 		return -1
 	}
 	if _, err := fmt.Sscanf(header.Get("Range"), "0-%d", &end); err != nil {
-		s.complain("range %q", header.Get("Range"))
+		s.errorf("range %q", header.Get("Range"))
 	}
 	if end > 0 {
 		end++
@@ -157,15 +157,15 @@ func (s *storm) offsetOf(loc string) int {
 	return end
 }
 
-// location answers an upload that others may write too.
+// location returns a new or recent upload, which other clients may also be writing.
 func (s *storm) location() string {
 	s.mu.Lock()
-	if n := len(s.locs); n > 0 && s.dice.n(8) > 0 {
+	if n := len(s.locs); n > 0 && s.random.n(8) > 0 {
 		defer s.mu.Unlock()
-		return s.locs[n-1-s.dice.n(min(n, 2))]
+		return s.locs[n-1-s.random.n(min(n, 2))]
 	}
 	s.mu.Unlock()
-	status, header := s.ask("POST", "/v2/a/blobs/uploads/", nil)
+	status, header := s.send("POST", "/v2/a/blobs/uploads/", nil)
 	if status != http.StatusAccepted {
 		return ""
 	}
@@ -173,38 +173,38 @@ func (s *storm) location() string {
 	defer s.mu.Unlock()
 	loc := header.Get("Location")
 	s.locs = append(s.locs, loc)
-	s.contents[loc] = s.pair(s.dice.n(2) * len(s.locs))
+	s.contents[loc] = s.pair(s.random.n(2) * len(s.locs))
 	return loc
 }
 
-// content is one of the two that an upload may get.
+// content returns one of the upload's two contents at random.
 func (s *storm) content(loc string) []byte {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return s.contents[loc][s.dice.n(2)]
+	return s.contents[loc][s.random.n(2)]
 }
 
-// body is some bytes, which may break off, with or without a length, or in whose midst others write.
+// body returns a reader for data that randomly breaks, hides its length, or pauses while other requests run.
 func (s *storm) body(data []byte, depth int) io.Reader {
-	switch s.dice.n(6) {
+	switch s.random.n(6) {
 	case 0:
-		return &breaking{bytes.NewReader(data), func() error { return io.ErrClosedPipe }}
+		return &breakingReader{bytes.NewReader(data), func() error { return io.ErrClosedPipe }}
 	case 1:
 		return struct{ io.Reader }{bytes.NewReader(data)}
 	case 2, 3, 4:
 		if depth >= 3 {
 			break
 		}
-		half := s.dice.n(len(data) + 1)
-		meanwhile := &breaking{bytes.NewReader(data[:half]), func() error {
-			if s.dice.n(4) == 0 {
+		half := s.random.n(len(data) + 1)
+		meanwhile := &breakingReader{bytes.NewReader(data[:half]), func() error {
+			if s.random.n(4) == 0 {
 				s.step(depth + 1)
 				return io.EOF
 			}
-			select { // two requests in the midst of their bodies go on together
-			case s.meet <- struct{}{}:
-			case <-s.meet:
-			case <-time.After(5 * time.Millisecond): // nobody came
+			select { // Two paused requests resume together.
+			case s.rendezvous <- struct{}{}:
+			case <-s.rendezvous:
+			case <-time.After(5 * time.Millisecond): // No other request has paused.
 			}
 			return io.EOF
 		}}
@@ -213,7 +213,7 @@ func (s *storm) body(data []byte, depth int) io.Reader {
 	return bytes.NewReader(data)
 }
 
-// step is one request with what precedes it; deeper ones run in the midst of another's body.
+// step sends one random upload request. At a depth above 0, it runs while another request's body is paused.
 func (s *storm) step(depth int) {
 	loc := s.location()
 	if loc == "" {
@@ -224,28 +224,28 @@ func (s *storm) step(depth int) {
 	if at < 0 || at > len(data) {
 		return
 	}
-	end := len(data) // as often as not, so that what is whole waits for its commit while others write on
-	if s.dice.n(2) == 0 {
-		end = at + s.dice.n(len(data)-at+1)
+	end := len(data) // Send everything half of the time, so that complete uploads await their commit while others keep writing.
+	if s.random.n(2) == 0 {
+		end = at + s.random.n(len(data)-at+1)
 	}
 	var header []string
-	if s.dice.n(2) == 0 && end > at {
+	if s.random.n(2) == 0 && end > at {
 		header = []string{"Content-Range", fmt.Sprintf("%d-%d", at, end-1)}
 	}
-	switch s.dice.n(12) {
+	switch s.random.n(12) {
 	case 0:
-		s.ask("DELETE", loc, nil)
+		s.send("DELETE", loc, nil)
 	case 1, 2:
-		s.ask("PUT", loc+"?digest="+sha(data), nil)
+		s.send("PUT", loc+"?digest="+sha(data), nil)
 	case 3, 4, 5:
 		if header != nil {
 			header[1] = fmt.Sprintf("%d-%d", at, len(data)-1)
 		}
-		s.ask("PUT", loc+"?digest="+sha(data), s.body(data[at:], depth), header...)
+		s.send("PUT", loc+"?digest="+sha(data), s.body(data[at:], depth), header...)
 	case 6:
-		s.ask("POST", "/v2/a/blobs/uploads/?digest="+sha(data), s.body(data, depth))
+		s.send("POST", "/v2/a/blobs/uploads/?digest="+sha(data), s.body(data, depth))
 	default:
-		s.ask("PATCH", loc, s.body(data[at:end], depth), header...)
+		s.send("PATCH", loc, s.body(data[at:end], depth), header...)
 	}
 }
 
@@ -253,8 +253,8 @@ func TestNoStormMakesABlobOfOtherBytes(t *testing.T) {
 	stores(t, func(t *testing.T, store blobs.Store) {
 		committed := 0
 		for seed := range uint64(40) {
-			d := newDice(seed)
-			s := &storm{dice: d, meet: make(chan struct{}), contents: map[string][2][]byte{}}
+			d := newSharedRand(seed)
+			s := &storm{random: d, rendezvous: make(chan struct{}), contents: map[string][2][]byte{}}
 			s.rig = newRigOn(t, &flakyStore{store, d}, func(c *Config) {
 				c.Ledger = &lossyLedger{c.Ledger, d}
 				c.SaveBytes = 2 << 10
@@ -266,7 +266,7 @@ func TestNoStormMakesABlobOfOtherBytes(t *testing.T) {
 			}
 			unit := 1 << 10
 			if seed%2 == 1 {
-				unit = 100 // less than a part: one object, whose length alone says whether it is whole
+				unit = 100 // Smaller than a part, so the upload is a single object whose completeness is checked only by length.
 			}
 			shared := content("shared", 4*unit)
 			s.pair = func(n int) (p [2][]byte) {

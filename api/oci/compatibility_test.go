@@ -16,9 +16,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Here is what clients and scripts rely on because distribution answers so.
+// These tests cover behavior of distribution that clients and scripts rely on.
 
-// manyTags gives a repository n tags and answers their names in order.
+// manyTags creates n tags in a repository and returns their names in order.
 func (r *rig) manyTags(repo string, n int) (names []string) {
 	r.t.Helper()
 	m := r.image(repo, nil)
@@ -44,7 +44,7 @@ func TestATagListWithoutNHasAllTags(t *testing.T) {
 	r.want(r.do("HEAD", "/v2/a/tags/list", nil), 200)
 }
 
-// failingLedger fails after some views.
+// failingLedger fails once the number of remaining views is used up.
 type failingLedger struct {
 	meta.Ledger
 	views atomic.Int64
@@ -57,7 +57,7 @@ func (l *failingLedger) View(ctx context.Context, read meta.Read, fn func(*meta.
 	return l.Ledger.View(ctx, read, fn)
 }
 
-func TestATagListThatBreaksOffIsNotWhole(t *testing.T) {
+func TestTagListIsAbortedOnReadError(t *testing.T) {
 	r := newRig(t, nil)
 	r.manyTags("a", tagBatchSize+1)
 	ledger := &failingLedger{Ledger: r.ledger.Ledger}
@@ -65,7 +65,7 @@ func TestATagListThatBreaksOffIsNotWhole(t *testing.T) {
 	r.ledger.Ledger = ledger
 	res, err := r.client.Get(r.url + "/v2/a/tags/list")
 	if err != nil {
-		return // cut before the header was read
+		return // aborted before the header was read
 	}
 	defer func() { _ = res.Body.Close() }()
 	if body, err := io.ReadAll(res.Body); err == nil {
@@ -73,9 +73,9 @@ func TestATagListThatBreaksOffIsNotWhole(t *testing.T) {
 	}
 }
 
-// TestTheBodyOfAManifestIsNoBlob, however long: containerd asks for a digest at both places, and keeps the type that it
-// was told first.
-func TestTheBodyOfAManifestIsNoBlob(t *testing.T) {
+// TestManifestIsNotServedAsBlob covers manifests of any size. containerd requests a digest from both the manifest and the
+// blob endpoint, and keeps the first media type that it receives.
+func TestManifestIsNotServedAsBlob(t *testing.T) {
 	r := newRig(t, nil)
 	for name, size := range map[string]int{"small": 1, "large": meta.MaxInlineBody} {
 		m := r.image("a", map[string]any{"annotations": map[string]string{name: strings.Repeat("x", size)}})
@@ -86,7 +86,7 @@ func TestTheBodyOfAManifestIsNoBlob(t *testing.T) {
 		for _, from := range []string{"", "&from=a"} {
 			r.want(r.do("POST", "/v2/b/blobs/uploads/?mount="+d+from, nil), 202)
 		}
-		// Pushed as a layer as well, it is one.
+		// After the same bytes are pushed as a layer, they are a blob.
 		r.putManifest("a", "holder", r.image("a", nil, m))
 		if p := r.want(r.do("GET", "/v2/a/blobs/"+d, nil), 200); !bytes.Equal(p.body, m) {
 			t.Errorf("%s: other bytes came back", name)
@@ -95,7 +95,7 @@ func TestTheBodyOfAManifestIsNoBlob(t *testing.T) {
 	}
 }
 
-func TestAMountThatCannotBeIsAnUpload(t *testing.T) {
+func TestInvalidMountFallsBackToUpload(t *testing.T) {
 	r := newRig(t, nil)
 	d := r.pushBlob("a", content("x", 10))
 	for _, query := range []string{
@@ -107,9 +107,9 @@ func TestAMountThatCannotBeIsAnUpload(t *testing.T) {
 	}
 }
 
-// TestAnUploadGoesOnWhateverStandsBehindItsAddress: scripts append "&digest=" to what distribution answers, "?digest=" to an
-// address without a query, and an upload may have begun before there was one.
-func TestAnUploadGoesOnWhateverStandsBehindItsAddress(t *testing.T) {
+// TestUploadLocationAcceptsAnyQueryForm covers scripts that append "&digest=" or "?digest=" to the upload location, and
+// locations that have no query.
+func TestUploadLocationAcceptsAnyQueryForm(t *testing.T) {
 	r := newRig(t, nil)
 	data := content("x", 10)
 	for _, ns := range []string{"", "?ns=docker.io"} {
@@ -144,7 +144,7 @@ func TestAnUploadGoesOnWhateverStandsBehindItsAddress(t *testing.T) {
 	}
 }
 
-func TestRefusalsHaveTheWordsOfDistribution(t *testing.T) {
+func TestErrorMessagesMatchDistribution(t *testing.T) {
 	r := newRig(t, nil)
 	r.pushBlob("a", content("x", 10))
 	missing := strings.Replace(string(r.image("a", nil)), sha([]byte("{}")), sha([]byte("nowhere")), 1)
