@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// provider is an issuer on loopback whose token endpoint does what the code says.
+// provider is an issuer on loopback. The authorization code selects the response of its token endpoint.
 type provider struct {
 	*Issuers
 	discoveries, strays atomic.Int32
@@ -46,7 +46,7 @@ func newProvider(t *testing.T, authorize string) *provider {
 			fmt.Fprintf(w, `{"error": "invalid_grant", "error_description": "%s was used"}`, code)
 		}
 	})
-	p.Issuers = running(t, Entry{Name: "corp", Issuer: s.URL, BearerFile: saved(t, "for-keys"), People: &People{Allow: map[string][]string{"sub": {"*"}}}})
+	p.Issuers = startIssuers(t, Entry{Name: "corp", Issuer: s.URL, BearerFile: writeTemp(t, "for-keys"), People: &People{Allow: map[string][]string{"sub": {"*"}}}})
 	return p
 }
 
@@ -54,22 +54,22 @@ func someTrip() auth.Trip {
 	return auth.Trip{Provider: "corp", Redirect: "https://registry.test/back", State: "s", Nonce: "n", Verifier: "v"}
 }
 
-func TestABrowserGoesWithAChallengeAndItsCodeWithTheVerifier(t *testing.T) {
+func TestCodeFlowUsesPKCE(t *testing.T) {
 	p := newProvider(t, "https://id.test/in?tenant=7")
 	want := "https://id.test/in?tenant=7&" + url.Values{
 		"client_id": {"registry"}, "response_type": {"code"}, "scope": {"openid email profile"}, "redirect_uri": {"https://registry.test/back"},
 		"state": {"s"}, "nonce": {"n"}, "code_challenge_method": {"S256"}, "code_challenge": {oauth2.S256ChallengeFromVerifier("v")},
 	}.Encode()
-	if got := sure(p.Begin(t.Context(), someTrip())); got != want {
+	if got := must(p.Begin(t.Context(), someTrip())); got != want {
 		t.Errorf("got %s, expected %s", got, want)
 	}
 	want = "client_id=registry&code=good&code_verifier=v&grant_type=authorization_code&redirect_uri=https%3A%2F%2Fregistry.test%2Fback"
-	if got := sure(p.Redeem(t.Context(), someTrip(), "good")); got != want {
+	if got := must(p.Redeem(t.Context(), someTrip(), "good")); got != want {
 		t.Errorf("the issuer got %s, expected %s", got, want)
 	}
 	for code, parts := range map[string]string{"spent": `"invalid_grant" "… was used"`, "bare": "no ID token", "moved": "is unavailable", "down": "is unavailable"} {
 		_, err := p.Redeem(t.Context(), someTrip(), code)
-		if says(t, err, parts); errors.Is(err, auth.ErrUnavailable) != (parts == "is unavailable") {
+		if wantError(t, err, parts); errors.Is(err, auth.ErrUnavailable) != (parts == "is unavailable") {
 			t.Errorf("%s: got %v", code, err)
 		}
 	}
@@ -78,7 +78,7 @@ func TestABrowserGoesWithAChallengeAndItsCodeWithTheVerifier(t *testing.T) {
 	}
 }
 
-func TestNoBrowserIsSentToAnEndpointWithoutHTTPS(t *testing.T) {
+func TestAuthorizationEndpointRequiresHTTPS(t *testing.T) {
 	for _, endpoint := range []string{"", "http://id.test/in", "javascript:alert(1)", "/in"} {
 		if to, err := newProvider(t, endpoint).Begin(t.Context(), someTrip()); !errors.Is(err, auth.ErrUnavailable) {
 			t.Errorf("%q: got %q, %v", endpoint, to, err)

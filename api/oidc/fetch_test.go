@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/keyset"
 )
 
-// serve is an issuer with TLS, which wants the login "pod" for its discovery document.
+// serve starts an issuer with TLS. Its discovery document requires the bearer token "pod".
 func serve(t *testing.T, keys http.HandlerFunc) (*httptest.Server, source) {
 	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		switch {
@@ -29,10 +29,10 @@ func serve(t *testing.T, keys http.HandlerFunc) (*httptest.Server, source) {
 	}))
 	t.Cleanup(server.Close)
 	ca := pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})
-	return server, source{issuer: server.URL, ca: saved(t, string(ca)), bearerFile: saved(t, "\ufeffpod\r\n")}
+	return server, source{issuer: server.URL, ca: writeTemp(t, string(ca)), bearerFile: writeTemp(t, "\ufeffpod\r\n")}
 }
 
-func answering(body string) http.HandlerFunc {
+func responding(body string) http.HandlerFunc {
 	return func(w http.ResponseWriter, _ *http.Request) { fmt.Fprint(w, body) }
 }
 
@@ -40,52 +40,52 @@ func redirecting(to string) http.HandlerFunc {
 	return http.RedirectHandler(to, http.StatusFound).ServeHTTP
 }
 
-func fetches(t *testing.T, s source, parts string) {
+func wantFetch(t *testing.T, s source, parts string) {
 	t.Helper()
 	_, err := s.fetch(t.Context())
-	says(t, err, parts)
+	wantError(t, err, parts)
 }
 
-func TestAnIssuerThatLiesGivesNoKeys(t *testing.T) {
-	plain := httptest.NewServer(answering(a.jwks()))
+func TestInvalidIssuerResponsesAreRejected(t *testing.T) {
+	plain := httptest.NewServer(responding(a.jwks()))
 	defer plain.Close()
 	for parts, keys := range map[string]http.HandlerFunc{
-		"":                  answering(strings.Replace(a.jwks(), "[", `[{"kty":"AKP"},null,7,{"kty":"RSA"},`, 1)),
-		"is no key set":     answering("<html>"),
-		"for signatures":    answering(strings.Replace(a.jwks(), "[{", `[{"use":"enc",`, 1)),
-		"HS256":             answering(`{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}`),
-		"more than":         answering(a.jwks() + strings.Repeat(" ", keyset.MaxBytes)),
+		"":                  responding(strings.Replace(a.jwks(), "[", `[{"kty":"AKP"},null,7,{"kty":"RSA"},`, 1)),
+		"is no key set":     responding("<html>"),
+		"for signatures":    responding(strings.Replace(a.jwks(), "[{", `[{"use":"enc",`, 1)),
+		"HS256":             responding(`{"keys":[{"kty":"oct","k":"c2VjcmV0"}]}`),
+		"more than":         responding(a.jwks() + strings.Repeat(" ", keyset.MaxBytes)),
 		"responds with 404": http.NotFound,
 		"expected https":    redirecting(plain.URL),
 		"10 redirects":      redirecting("/keys"),
 	} {
 		_, s := serve(t, keys)
-		fetches(t, s, parts)
+		wantFetch(t, s, parts)
 	}
-	_, s := serve(t, answering("\ufeff"+a.jwks())) // as a file in a bucket may be
-	fetches(t, s, "")
-	fetches(t, source{s.issuer + "/", "", s.ca, s.bearerFile}, "expected exactly")
-	fetches(t, source{s.issuer, "", "", s.bearerFile}, "set ca in this entry")
-	says(t, os.WriteFile(s.bearerFile, []byte("replaced"), 0o600), "")
-	fetches(t, s, "set bearerfile")
+	_, s := serve(t, responding("\ufeff"+a.jwks())) // A file in a bucket may have a byte order mark.
+	wantFetch(t, s, "")
+	wantFetch(t, source{s.issuer + "/", "", s.ca, s.bearerFile}, "expected exactly")
+	wantFetch(t, source{s.issuer, "", "", s.bearerFile}, "set ca in this entry")
+	wantError(t, os.WriteFile(s.bearerFile, []byte("replaced"), 0o600), "")
+	wantFetch(t, s, "set bearerfile")
 }
 
-func TestTheBearerGoesOnlyWhereTheOperatorSaid(t *testing.T) {
+func TestBearerTokenIsSentOnlyToConfiguredURLs(t *testing.T) {
 	logins := make(chan string, 2)
 	other, _ := serve(t, func(w http.ResponseWriter, r *http.Request) {
 		logins <- r.Header.Get("Authorization")
 		fmt.Fprint(w, a.jwks())
 	})
 	_, s := serve(t, redirecting(other.URL))
-	sure(s.fetch(t.Context()))
+	must(s.fetch(t.Context()))
 	s.jwks = other.URL
-	sure(s.fetch(t.Context()))
+	must(s.fetch(t.Context()))
 	if led, named := <-logins, <-logins; led != "" || named != "Bearer pod" {
 		t.Errorf("got %q and %q", led, named)
 	}
 }
 
-func TestAFetchEndsWhileItsAnswerHangs(t *testing.T) {
+func TestHangingFetchIsCanceled(t *testing.T) {
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
 	_, s := serve(t, func(w http.ResponseWriter, r *http.Request) {
@@ -94,18 +94,18 @@ func TestAFetchEndsWhileItsAnswerHangs(t *testing.T) {
 		<-t.Context().Done()
 	})
 	_, err := s.fetch(ctx)
-	says(t, err, "canceled")
+	wantError(t, err, "canceled")
 }
 
-func TestADeadIssuerIsNoVerdictAndItsAddressIsForOperators(t *testing.T) {
-	server, from := serve(t, answering(a.jwks()))
+func TestUnavailableIssuerErrorHidesAddress(t *testing.T) {
+	server, from := serve(t, responding(a.jwks()))
 	e, token := Entry{Issuer: from.issuer, CA: from.ca, BearerFile: from.bearerFile}, a.token(object{"iss": from.issuer})
-	warm, cold := running(t, e), running(t, e)
-	judges(t, warm, token, "")
+	warm, cold := startIssuers(t, e), startIssuers(t, e)
+	wantVerify(t, warm, token, "")
 	server.Close()
-	judges(t, warm, token, "")
+	wantVerify(t, warm, token, "")
 	if _, err := cold.Verify(t.Context(), token); !errors.Is(err, auth.ErrUnavailable) || strings.Contains(err.Error(), "127.0.0.1") {
 		t.Errorf("got %v", err)
 	}
-	says(t, cold.Problems()["ci"], from.issuer)
+	wantError(t, cold.Problems()["ci"], from.issuer)
 }

@@ -21,15 +21,15 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-const home = "https://id.test"
+const issuerURL = "https://id.test"
 
 type (
 	object = map[string]any
-	// key is its own kid and seed.
+	// key is a signing key. Its value is both the key ID and the seed.
 	key string
 )
 
-func sure[T any](v T, err error) T {
+func must[T any](v T, err error) T {
 	if err != nil {
 		panic(err)
 	}
@@ -39,69 +39,69 @@ func sure[T any](v T, err error) T {
 func (k key) private() ed25519.PrivateKey { return ed25519.NewKeyFromSeed(fmt.Appendf(nil, "%32s", k)) }
 
 func (k key) jwks() string {
-	return `{"keys":[` + string(sure(json.Marshal(jose.JSONWebKey{Key: k.private().Public(), KeyID: string(k)}))) + `]}`
+	return `{"keys":[` + string(must(json.Marshal(jose.JSONWebKey{Key: k.private().Public(), KeyID: string(k)}))) + `]}`
 }
 
-// token is a good one, but for the changes.
+// token returns a valid token with changes applied to its claims.
 func (k key) token(changes object) string {
 	return sign(jose.EdDSA, k.private(), payload(changes), "kid", k)
 }
 
 func payload(changes object) string {
-	c := object{"iss": home, "aud": "registry", "sub": "7", "exp": in(time.Hour)}
+	c := object{"iss": issuerURL, "aud": "registry", "sub": "7", "exp": in(time.Hour)}
 	maps.Copy(c, changes)
-	return string(sure(json.Marshal(c)))
+	return string(must(json.Marshal(c)))
 }
 
 func in(d time.Duration) int64 { return time.Now().Add(d).Unix() }
 
 func sign(alg jose.SignatureAlgorithm, with any, payload string, header jose.HeaderKey, value any) string {
-	signer := sure(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: with}, new(jose.SignerOptions).WithHeader(header, value)))
-	return sure(sure(signer.Sign([]byte(payload))).CompactSerialize())
+	signer := must(jose.NewSigner(jose.SigningKey{Algorithm: alg, Key: with}, new(jose.SignerOptions).WithHeader(header, value)))
+	return must(must(signer.Sign([]byte(payload))).CompactSerialize())
 }
 
-func saved(t *testing.T, text string) string {
+func writeTemp(t *testing.T, text string) string {
 	path := filepath.Join(t.TempDir(), "file")
-	return sure(path, os.WriteFile(path, []byte(text), 0o600))
+	return must(path, os.WriteFile(path, []byte(text), 0o600))
 }
 
-func running(t *testing.T, c ...Entry) *Issuers {
+func startIssuers(t *testing.T, c ...Entry) *Issuers {
 	for i, e := range c {
-		c[i].Name, c[i].Issuer, c[i].Audience = cmp.Or(e.Name, "ci"), cmp.Or(e.Issuer, home), cmp.Or(e.Audience, "registry")
+		c[i].Name, c[i].Issuer, c[i].Audience = cmp.Or(e.Name, "ci"), cmp.Or(e.Issuer, issuerURL), cmp.Or(e.Audience, "registry")
 	}
-	s := sure(Load(c, slog.New(slog.DiscardHandler)))
+	s := must(Load(c, slog.New(slog.DiscardHandler)))
 	var run sync.WaitGroup
 	run.Go(func() { s.Run(t.Context()) })
 	t.Cleanup(run.Wait)
 	return s
 }
 
-// says demands an error with these words; without any, none.
-func says(t *testing.T, err error, parts string) {
+// wantError checks that err contains parts, or that err is nil if parts is empty.
+func wantError(t *testing.T, err error, parts string) {
 	t.Helper()
 	if (err == nil) != (parts == "") || err != nil && !strings.Contains(err.Error(), parts) {
 		t.Errorf("got %v, want %q", err, parts)
 	}
 }
 
-func judges(t *testing.T, s *Issuers, token, parts string) *auth.IDToken {
+func wantVerify(t *testing.T, s *Issuers, token, parts string) *auth.IDToken {
 	t.Helper()
 	idToken, err := s.Verify(t.Context(), token)
-	says(t, err, parts)
+	wantError(t, err, parts)
 	return idToken
 }
 
 const a, b key = "a", "b"
 
-func TestOnlyTokensOfTheIssuerForThisRegistryCount(t *testing.T) {
-	file := saved(t, a.jwks())
-	s := running(t, Entry{JWKS: file}, Entry{Name: "second", Audience: "second", JWKS: file}, Entry{Name: "b", Issuer: "b", JWKS: saved(t, b.jwks())})
+func TestTokenValidation(t *testing.T) {
+	file := writeTemp(t, a.jwks())
+	s := startIssuers(t, Entry{JWKS: file}, Entry{Name: "second", Audience: "second", JWKS: file}, Entry{Name: "b", Issuer: "b", JWKS: writeTemp(t, b.jwks())})
 	raw := func(s string) string { return base64.RawURLEncoding.EncodeToString([]byte(s)) }
 	parts := strings.Split(a.token(nil), ".")
 	for _, c := range [][2]string{
 		{a.token(object{"aud": []string{"x", "registry"}, "exp": in(-time.Second), "nbf": in(50 * time.Second)}), ""},
-		{a.token(object{"iss": home + "/"}), "not in auth.oidc"},
-		{a.token(object{"iss": nil, "ISS": home}), "not in auth.oidc"},
+		{a.token(object{"iss": issuerURL + "/"}), "not in auth.oidc"},
+		{a.token(object{"iss": nil, "ISS": issuerURL}), "not in auth.oidc"},
 		{a.token(object{"aud": "vault"}), `expected one of ["registry" "second"]`},
 		{a.token(object{"aud": []string{}}), "has the audience []"},
 		{a.token(object{"aud": []string{"second", "registry"}}), "both ci and second"},
@@ -120,24 +120,24 @@ func TestOnlyTokensOfTheIssuerForThisRegistryCount(t *testing.T) {
 		{parts[0] + "." + raw(payload(object{"sub": "8"})) + "." + parts[2], "no key"},
 		{"ey..", "not a signed JWT"},
 	} {
-		judges(t, s, c[0], c[1])
+		wantVerify(t, s, c[0], c[1])
 	}
-	if got := judges(t, s, a.token(object{"aud": "second"}), ""); got.Issuer != "second" || got.Person != nil || got.Lifetime != 6*time.Hour {
+	if got := wantVerify(t, s, a.token(object{"aud": "second"}), ""); got.Issuer != "second" || got.Person != nil || got.Lifetime != 6*time.Hour {
 		t.Errorf("got %+v", got)
 	}
 }
 
-func TestClaimsStayExactAndApart(t *testing.T) {
-	got := sure(flatten([]byte(`{"id":9007199254740993,"on":true,"no":null,"c.com/id":"p","l":["x",2,{"y":1}],"k":{"s":{"n":"1"},"s/n":"2","s~1n":"3"}}`)))
+func TestFlattenKeepsClaimsExactAndDistinct(t *testing.T) {
+	got := must(flatten([]byte(`{"id":9007199254740993,"on":true,"no":null,"c.com/id":"p","l":["x",2,{"y":1}],"k":{"s":{"n":"1"},"s/n":"2","s~1n":"3"}}`)))
 	want := claims{"id": {"9007199254740993"}, "on": {"true"}, "c.com/id": {"p"}, "l": {"x", "2"}, "k/s/n": {"1"}, "k/s~1n": {"2"}, "k/s~01n": {"3"}}
 	if !reflect.DeepEqual(got, want) {
 		t.Errorf("got %v", got)
 	}
 }
 
-func TestNobodyChoosesAnothersName(t *testing.T) {
-	file := saved(t, a.jwks())
-	s := running(t, Entry{Name: "corp", JWKS: file, People: &People{Allow: claims{"groups": {"staff"}}, GroupPrefix: "c-"}},
+func TestUsernameCannotBeSpoofed(t *testing.T) {
+	file := writeTemp(t, a.jwks())
+	s := startIssuers(t, Entry{Name: "corp", JWKS: file, People: &People{Allow: claims{"groups": {"staff"}}, GroupPrefix: "c-"}},
 		Entry{Name: "nick", Audience: "nick", JWKS: file, People: &People{Allow: claims{"email": {"*@example.com"}}, UsernameClaim: "nickname"}})
 	for _, c := range []struct {
 		changes object
@@ -168,45 +168,45 @@ func TestNobodyChoosesAnothersName(t *testing.T) {
 			t.Errorf("%v: got %s, want %s", c.changes, got, c.want)
 		}
 	}
-	says(t, s.CheckTrust("corp", claims{"sub": {"7"}}), "without `people`")
+	wantError(t, s.CheckTrust("corp", claims{"sub": {"7"}}), "without `people`")
 	if got := fmt.Sprint(s.Providers()[0]); got != "{corp https://id.test registry  [openid email profile]}" {
 		t.Error(got)
 	}
 }
 
 func TestAGoogleAddressOfAnotherDomainNeedsHD(t *testing.T) {
-	file := saved(t, a.jwks())
+	file := writeTemp(t, a.jwks())
 	for _, people := range []People{
 		{Allow: claims{"email": {"*@example.com", "*@gmail.com"}}, UsernameClaim: "sub"},
 		{Allow: claims{"sub": {"7"}}},
 		{Allow: claims{"sub": {"7"}}, UsernameClaim: "sub", GroupsClaim: "email"},
 	} {
-		s := running(t, Entry{Profile: "google", JWKS: file, People: &people})
-		judges(t, s, a.token(object{"email": "ann@example.com", "email_verified": true}), "personal Google account")
-		judges(t, s, a.token(object{"email": "ann@notgmail.com", "email_verified": true, "hd": ""}), "personal Google account")
-		judges(t, s, a.token(object{"email": "ann@example.com", "email_verified": true, "hd": "example.com"}), "")
-		judges(t, s, a.token(object{"email": "ann@gmail.com", "email_verified": true}), "")
+		s := startIssuers(t, Entry{Profile: "google", JWKS: file, People: &people})
+		wantVerify(t, s, a.token(object{"email": "ann@example.com", "email_verified": true}), "personal Google account")
+		wantVerify(t, s, a.token(object{"email": "ann@notgmail.com", "email_verified": true, "hd": ""}), "personal Google account")
+		wantVerify(t, s, a.token(object{"email": "ann@example.com", "email_verified": true, "hd": "example.com"}), "")
+		wantVerify(t, s, a.token(object{"email": "ann@gmail.com", "email_verified": true}), "")
 	}
-	bySub := running(t, Entry{Profile: "google", JWKS: file, People: &People{Allow: claims{"sub": {"7"}}, UsernameClaim: "sub"}})
-	judges(t, bySub, a.token(object{"email": "ann@example.com", "email_verified": true}), "")
+	bySub := startIssuers(t, Entry{Profile: "google", JWKS: file, People: &People{Allow: claims{"sub": {"7"}}, UsernameClaim: "sub"}})
+	wantVerify(t, bySub, a.token(object{"email": "ann@example.com", "email_verified": true}), "")
 }
 
-func TestAFormerIssuerNamesAccountsAndSignsNothing(t *testing.T) {
+func TestFormerIssuerMapsAccountsButCannotSign(t *testing.T) {
 	const former = "https://old.test"
-	s := running(t, Entry{JWKS: saved(t, a.jwks()), People: &People{Allow: claims{"sub": {"*"}}, UsernameClaim: "sub", FormerIssuers: []string{former}}})
-	if got := judges(t, s, a.token(nil), ""); fmt.Sprint(got.Person.ID, got.FormerIDs) != "https://id.test#7[https://old.test#7]" {
+	s := startIssuers(t, Entry{JWKS: writeTemp(t, a.jwks()), People: &People{Allow: claims{"sub": {"*"}}, UsernameClaim: "sub", FormerIssuers: []string{former}}})
+	if got := wantVerify(t, s, a.token(nil), ""); fmt.Sprint(got.Person.ID, got.FormerIDs) != "https://id.test#7[https://old.test#7]" {
 		t.Errorf("got %v, %v", got.Person, got.FormerIDs)
 	}
-	judges(t, s, a.token(object{"iss": former}), "not in auth.oidc")
+	wantVerify(t, s, a.token(object{"iss": former}), "not in auth.oidc")
 }
 
-func TestAMappingThatStrangersCouldMeetIsRefused(t *testing.T) {
+func TestBroadTrustMappingIsRejected(t *testing.T) {
 	const (
 		github, gitlab = "https://token.actions.githubusercontent.com", "https://gitlab.com"
 		circle, kite   = "https://oidc.circleci.com/org/1", "https://agent.buildkite.com"
 		kubernetes     = "https://kubernetes.default.svc"
 	)
-	file := saved(t, a.jwks())
+	file := writeTemp(t, a.jwks())
 	for _, c := range [][3]string{
 		{github, "repository_id=1,2 ref=*", ""},
 		{github, "repository_id=1,2*", "gh api"},
@@ -223,14 +223,14 @@ func TestAMappingThatStrangersCouldMeetIsRefused(t *testing.T) {
 		{kubernetes, "sub=system:serviceaccount:prod:*", ""},
 		{kubernetes, "kubernetes.io/namespace=prod", ""},
 		{kubernetes, "sub=system:serviceaccount:prod*:app", "namespace"},
-		{home, "sub=job-*", ""},
-		{home, "iss=x aud=registry sub=job,*:*", "tells workloads apart"},
+		{issuerURL, "sub=job-*", ""},
+		{issuerURL, "iss=x aud=registry sub=job,*:*", "tells workloads apart"},
 	} {
 		wanted := claims{}
 		for claim := range strings.FieldsSeq(c[1]) {
 			name, values, _ := strings.Cut(claim, "=")
 			wanted[name] = strings.Split(values, ",")
 		}
-		says(t, running(t, Entry{Issuer: c[0], JWKS: file}).CheckTrust("ci", wanted), c[2])
+		wantError(t, startIssuers(t, Entry{Issuer: c[0], JWKS: file}).CheckTrust("ci", wanted), c[2])
 	}
 }
