@@ -9,8 +9,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestTheAdminOfAProjectGetsNoMoreThanTheirOwn: not the login of the cluster's remote, a namespace, or another project.
-func TestTheAdminOfAProjectGetsNoMoreThanTheirOwn(t *testing.T) {
+// TestProjectAdminManagesOnlyOwnProxies verifies that a project admin cannot use the cluster's remote and its
+// credentials, claim a namespace, or configure another project.
+func TestProjectAdminManagesOnlyOwnProxies(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.applyPolicy(&metav1.Policy{Rules: []*metav1.Rule{{Name: "a", Who: []string{"user:ann"}, Role: "admin", Repositories: []string{"team/**"}}}})
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: &metav1.PutRemote{Remote: &metav1.Remote{Name: "team/own", Url: remotetest.URL}}}}))

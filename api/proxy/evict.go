@@ -144,13 +144,13 @@ func (s *evictionScan) count(img meta.FetchedImage, n int) {
 func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 	started, keep := time.Now(), time.Duration(s.proxy.GetKeep())
 	next := cmp.Or(keep, time.Duration(meta.MaxProxyTime))
-	var pinged, reachable bool
+	var ranges, reachable bool
 	for _, img := range s.images {
 		idle := time.Duration(s.now - img.Used)
 		left := keep - time.Duration(s.now-max(img.Used, img.Unsure))
 		old, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
-		if old && !img.Kept && !pinged {
-			pinged, reachable = true, s.pingUpstream(ctx)
+		if old && !img.Kept && !ranges {
+			ranges, reachable = true, s.pingUpstream(ctx)
 		}
 		switch {
 		case !img.Kept && (old && reachable || oversize && idle >= minIdleTime):

@@ -18,7 +18,7 @@ func digestOf(w *testCluster, image remotetest.Image) meta.Digest {
 	return d
 }
 
-func TestEvictionGoesByLastUseAndLeavesASharedLayer(t *testing.T) {
+func TestEvictionUsesLastPullAndKeepsSharedLayers(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n := w.nodes[0]
 		n.lead()
@@ -35,9 +35,9 @@ func TestEvictionGoesByLastUseAndLeavesASharedLayer(t *testing.T) {
 		}
 
 		time.Sleep(40 * time.Minute)
-		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) })) // it counts for what is there
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) })) // It also applies to images that are already cached.
 		n.get("hub/app/manifests/used")
-		n.want(200, http.MethodHead, v1) // all that a host asks which has the image
+		n.want(200, http.MethodHead, v1) // A host that has the image sends only this request.
 		time.Sleep(40 * time.Minute)
 		w.equal("after 80 minutes", held(), "true true true true true")
 		n.get("hub/app/manifests/used")
@@ -57,7 +57,7 @@ func TestEvictionGoesByLastUseAndLeavesASharedLayer(t *testing.T) {
 	})
 }
 
-func TestGarbageCollectionLeavesWhatIsPulledByDigest(t *testing.T) {
+func TestGarbageCollectionKeepsImagesPulledByDigest(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "")
 		w.nodes[0].pull(image.Digest.String(), image)
@@ -69,7 +69,7 @@ func TestGarbageCollectionLeavesWhatIsPulledByDigest(t *testing.T) {
 	})
 }
 
-func TestNothingGoesForItsAgeWhileTheUpstreamIsAwayOrItIsPinned(t *testing.T) {
+func TestNoAgeEvictionDuringOutageOrWhenPinned(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) }))
 		image, pinned, n := w.up.AddImage("app", "v1"), w.up.AddImage("app", "v2", []byte("pinned")), w.nodes[0]
@@ -79,10 +79,10 @@ func TestNothingGoesForItsAgeWhileTheUpstreamIsAwayOrItIsPinned(t *testing.T) {
 		w.must(w.propose(&metav1.Command{Kind: &metav1.Command_SetPin{SetPin: &metav1.SetPin{
 			Repository: "hub/app", Digest: digestOf(w, pinned).Bytes(), Name: "runs", Ttl: int64(24 * time.Hour),
 		}}}))
-		mend, writes := w.up.Fail("", "", 0, remotetest.Down()), w.writes.Load()
+		restore, writes := w.up.Fail("", "", 0, remotetest.Down()), w.writes.Load()
 		time.Sleep(3 * time.Hour)
 		w.equal("in the outage", fmt.Sprint(w.has(image.Descriptor), w.writes.Load()-writes), "true 0")
-		mend()
+		restore()
 		time.Sleep(time.Hour)
 		w.equal("after it", fmt.Sprint(w.has(image.Descriptor), w.has(pinned.Descriptor), w.writes.Load()-writes), "false true 1")
 	})
@@ -106,7 +106,7 @@ func TestARestoredClusterEvictsNothingUntilItIsResumed(t *testing.T) {
 	})
 }
 
-func TestARepositoryGoesWithItsLastImage(t *testing.T) {
+func TestRepositoryIsDeletedWithLastImage(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Keep = int64(time.Hour) }))
 		first, second, n := w.up.AddImage("app", "v1", []byte("first")), w.up.AddImage("app", "v2", []byte("second")), w.nodes[0]
@@ -128,9 +128,9 @@ func TestARepositoryGoesWithItsLastImage(t *testing.T) {
 	})
 }
 
-func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
+func TestSizeLimitEvictsLeastRecentlyPulled(t *testing.T) {
 	run(t, func(w *testCluster) {
-		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size = 7 << 19 })) // three layers and a half
+		w.must(w.setProxy(func(p *metav1.Proxy) { p.Size = 7 << 19 })) // three and a half layers
 		n := w.nodes[0]
 		n.lead()
 		var images []remotetest.Image
@@ -150,30 +150,30 @@ func TestBeyondItsSizeAProxyEvictsWhatWasPulledLongestAgo(t *testing.T) {
 	})
 }
 
-func TestAnImageThatWasPulledSinceItWasJudgedStays(t *testing.T) {
+func TestRecentPullCancelsEviction(t *testing.T) {
 	run(t, func(w *testCluster) {
 		amd, n := w.up.AddImage("app", ""), w.nodes[0]
 		index := w.up.AddIndex("app", "v1", amd.Descriptor)
 		n.get(v1)
 		n.get(manifestPath(amd.Descriptor))
 		time.Sleep(time.Hour)
-		evict := func(image remotetest.Image, judged uint64) metav1.Kind {
+		evict := func(image remotetest.Image, revision uint64) metav1.Kind {
 			return meta.KindOf(w.propose(&metav1.Command{Envelope: &metav1.Envelope{Actor: meta.Fetcher()}, Kind: &metav1.Command_EvictImage{
-				EvictImage: &metav1.EvictImage{Repository: "hub/app", Digest: digestOf(w, image).Bytes(), Judged: judged},
+				EvictImage: &metav1.EvictImage{Repository: "hub/app", Digest: digestOf(w, image).Bytes(), Judged: revision},
 			}}))
 		}
-		var judged uint64
-		w.view(func(v *meta.View) { judged = v.Index() })
-		w.equal("a platform alone", evict(amd, judged), metav1.Kind_KIND_CONFLICT)
+		var revision uint64
+		w.view(func(v *meta.View) { revision = v.Index() })
+		w.equal("a platform alone", evict(amd, revision), metav1.Kind_KIND_CONFLICT)
 		n.get(manifestPath(amd.Descriptor))
 		time.Sleep(time.Hour)
-		w.equal("after a pull of its platform", evict(index, judged), metav1.Kind_KIND_CONFLICT)
-		w.view(func(v *meta.View) { judged = v.Index() })
-		w.equal("judged anew", evict(index, judged), metav1.Kind_KIND_UNSPECIFIED)
+		w.equal("after a pull of its platform", evict(index, revision), metav1.Kind_KIND_CONFLICT)
+		w.view(func(v *meta.View) { revision = v.Index() })
+		w.equal("judged anew", evict(index, revision), metav1.Kind_KIND_UNSPECIFIED)
 	})
 }
 
-func TestTheLeadersSettingsDecideWhatTheirProxyIs(t *testing.T) {
+func TestLeaderAppliesConfiguredProxy(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "v1", []byte("layer"))
 		w.nodes[0].pull("v1", image)

@@ -19,23 +19,23 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// stalling adds a layer of which the first GET stops in the middle until it is released.
-func (w *testCluster) stalling() (d ocispec.Descriptor, content []byte, release func()) {
+// addStallingLayer adds an upstream layer whose first GET stalls halfway until release is called.
+func (w *testCluster) addStallingLayer() (d ocispec.Descriptor, content []byte, release func()) {
 	content, released := randomLayer(1), make(chan struct{})
 	w.up.Fail(http.MethodGet, "/blobs/", 1, remotetest.Stall(released))
 	return w.up.AddBlob("app", content), content, func() { close(released) }
 }
 
-// follow begins a pull and reads a quarter. end reads the rest.
-func (n *node) follow(repository string, d ocispec.Descriptor) (end func() response) {
+// startPull starts a pull and reads a quarter of the layer. end reads the rest.
+func (n *node) startPull(repository string, d ocispec.Descriptor) (end func() response) {
 	res, first := n.begin(http.MethodGet, blobPath(repository, d), nil), make([]byte, d.Size/4) //nolint:bodyclose // finish does
 	_, err := io.ReadFull(res.Body, first)
 	n.w.must(err)
 	return func() response { return finish(res, first) }
 }
 
-// isKept demands that a layer is served with no upstream.
-func (w *testCluster) isKept(repository string, d ocispec.Descriptor) {
+// wantStored checks that a layer is served while the upstream is down.
+func (w *testCluster) wantStored(repository string, d ocispec.Descriptor) {
 	w.Helper()
 	time.Sleep(time.Minute)
 	defer w.up.Fail("", "", 0, remotetest.Down())()
@@ -43,31 +43,31 @@ func (w *testCluster) isKept(repository string, d ocispec.Descriptor) {
 }
 
 //test:race
-func TestEachNodeServesALayerWhileItArrivesOnce(t *testing.T) {
+func TestAllNodesStreamFromOneDownload(t *testing.T) {
 	run(t, func(w *testCluster) {
-		d, content, release := w.stalling()
+		d, content, release := w.addStallingLayer()
 		w.up.AddBlob("other", content)
-		ends := []func() response{w.nodes[0].follow("hub/app", d), w.nodes[0].follow("hub/other", d), w.nodes[1].follow("hub/app", d), w.nodes[2].follow("hub/other", d)}
-		time.Sleep(20 * time.Second) // longer than a lock lasts, and than readers wait for any other fill
+		ends := []func() response{w.nodes[0].startPull("hub/app", d), w.nodes[0].startPull("hub/other", d), w.nodes[1].startPull("hub/app", d), w.nodes[2].startPull("hub/other", d)}
+		time.Sleep(20 * time.Second) // longer than the lock's TTL and the readers' timeout for other cache fills
 		release()
 		for i, end := range ends {
 			w.equal(fmt.Sprint("whole for client ", i), bytes.Equal(end().body, content), true)
 		}
-		w.isKept("hub/app", d)
-		w.isKept("hub/other", d)
+		w.wantStored("hub/app", d)
+		w.wantStored("hub/other", d)
 		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 1)
 	})
 }
 
 //test:race
-func TestThirtyClientsAtOnceCauseOneDownloadWithAndWithoutRoomOnTheDisk(t *testing.T) {
+func TestConcurrentPullsShareOneDownload(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 1 << 10, 0} {
 		run(t, func(w *testCluster) {
 			w.up.Fail(http.MethodGet, "/blobs/", 0, remotetest.Slow(10*time.Second))
 			for _, content := range [][]byte{randomLayer(1), {}} {
 				d := w.up.AddBlob("app", content)
 				w.concurrently(10, func(n *node) { n.layer("hub/app", d) })
-				w.isKept("hub/app", d)
+				w.wantStored("hub/app", d)
 				w.equal("downloads", w.up.Count(http.MethodGet, d.Digest.String()), min(len(content), 1))
 			}
 		}, func(w *testCluster) { w.transit = transit })
@@ -75,13 +75,13 @@ func TestThirtyClientsAtOnceCauseOneDownloadWithAndWithoutRoomOnTheDisk(t *testi
 }
 
 //test:race
-func TestAClientThatHangsUpDoesNotEndTheDownload(t *testing.T) {
+func TestDownloadSurvivesClientDisconnect(t *testing.T) {
 	run(t, func(w *testCluster) {
-		d, _, release := w.stalling()
+		d, _, release := w.addStallingLayer()
 		w.nodes[0].begin(http.MethodGet, blobPath("hub/app", d), nil).Body.Close()
 		synctest.Wait()
 		release()
-		w.isKept("hub/app", d)
+		w.wantStored("hub/app", d)
 	})
 }
 
@@ -94,8 +94,8 @@ func TestAHeadFetchesNothing(t *testing.T) {
 	})
 }
 
-// ranges collects the Range of each GET of a layer that no earlier fault answers.
-func (w *testCluster) ranges() *[]string {
+// recordRanges records the Range header of each layer GET that no earlier fault handles.
+func (w *testCluster) recordRanges() *[]string {
 	all := new([]string)
 	w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
 		*all = append(*all, r.Header.Get("Range"))
@@ -105,11 +105,11 @@ func (w *testCluster) ranges() *[]string {
 }
 
 //test:race
-func TestWhenTheFetchingNodeDiesAnotherGoesOnFromItsByte(t *testing.T) {
+func TestAnotherNodeResumesDownloadAfterCrash(t *testing.T) {
 	run(t, func(w *testCluster) {
-		d, content, _ := w.stalling()
-		pinged := w.ranges()
-		first, second := w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)
+		d, content, _ := w.addStallingLayer()
+		ranges := w.recordRanges()
+		first, second := w.nodes[0].startPull("hub/app", d), w.nodes[1].startPull("hub/app", d)
 		time.Sleep(time.Second)
 		started := time.Now()
 		w.nodes[0].kill()
@@ -118,45 +118,46 @@ func TestWhenTheFetchingNodeDiesAnotherGoesOnFromItsByte(t *testing.T) {
 		if took := time.Since(started); took > 7*time.Second {
 			w.Errorf("the dead node has held it up for %v", took)
 		}
-		w.isKept("hub/app", d)
-		w.equal("further requests", *pinged, "[bytes=524288-]")
+		w.wantStored("hub/app", d)
+		w.equal("further requests", *ranges, "[bytes=524288-]")
 	})
 }
 
-func TestHalfALayerIsContinued(t *testing.T) {
+func TestInterruptedDownloadIsResumed(t *testing.T) {
 	run(t, func(w *testCluster) {
 		d := w.up.AddBlob("app", randomLayer(1))
 		w.up.Fail(http.MethodGet, "/blobs/", 1, remotetest.Half())
 		w.up.Fail(http.MethodGet, "/blobs/", 3, remotetest.Down())
-		pinged := w.ranges()
+		ranges := w.recordRanges()
 		w.nodes[0].layer("hub/app", d)
-		w.isKept("hub/app", d)
-		w.equal("the last request", *pinged, fmt.Sprintf("[bytes=%d-]", d.Size/2))
+		w.wantStored("hub/app", d)
+		w.equal("the last request", *ranges, fmt.Sprintf("[bytes=%d-]", d.Size/2))
 	})
 }
 
 //test:race
-func TestAnUpstreamThatStaysAwayCutsItsClientsAndLeavesNothingBehind(t *testing.T) {
+func TestLongOutageAbortsPullsCleanly(t *testing.T) {
 	run(t, func(w *testCluster) {
-		d, _, _ := w.stalling()
-		ends := []func() response{w.nodes[0].follow("hub/app", d), w.nodes[1].follow("hub/app", d)}
-		mend := w.up.Fail("", "", 0, remotetest.Down())
+		d, _, _ := w.addStallingLayer()
+		ends := []func() response{w.nodes[0].startPull("hub/app", d), w.nodes[1].startPull("hub/app", d)}
+		restore := w.up.Fail("", "", 0, remotetest.Down())
 		for _, end := range ends {
 			w.equal("cut", end().truncated, true)
 		}
-		mend()
+		restore()
 		time.Sleep(2 * time.Second)
 		w.concurrently(1, func(n *node) { n.layer("hub/app", d) })
 	})
 }
 
-// TestWrongBytesNeverEndAsASuccess (PROXY-3): neither whole nor in part, on no node, however the download has gone.
-func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
+// TestCorruptDownloadIsNeverServedCompletely verifies that no node completes a full or range response with bytes that do
+// not match the digest, even after a resumed download (PROXY-3).
+func TestCorruptDownloadIsNeverServedCompletely(t *testing.T) {
 	for _, transit := range []int64{1 << 30, 0} {
 		for _, resumed := range []bool{false, true} {
 			run(t, func(w *testCluster) {
 				d := w.up.AddBlob("app", randomLayer(1))
-				mend := w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
+				restore := w.up.Fail(http.MethodGet, "/blobs/", 0, func(out http.ResponseWriter, r *http.Request, next http.Handler) {
 					lie := http.HandlerFunc(func(out http.ResponseWriter, r *http.Request) { remotetest.Lie()(out, r, next) })
 					if resumed && r.Header.Get("Range") == "" {
 						remotetest.Half()(out, r, next)
@@ -173,14 +174,14 @@ func TestWrongBytesNeverEndAsASuccess(t *testing.T) {
 					})
 					time.Sleep(time.Minute)
 				}
-				mend()
+				restore()
 				w.nodes[0].layer("hub/app", d)
 			}, func(w *testCluster) { w.transit = transit })
 		}
 	}
 }
 
-func TestRangesOfAColdLayerAreRight(t *testing.T) {
+func TestRangesOfUncachedLayer(t *testing.T) {
 	run(t, func(w *testCluster) {
 		for i, span := range [][2]int{{0, 0}, {5, 300_000}, {900_000, 1<<20 + 76}} {
 			content := randomLayer(byte(i))
@@ -194,8 +195,9 @@ func TestRangesOfAColdLayerAreRight(t *testing.T) {
 	})
 }
 
-// TestADigestIsNotServedForBeingNamed (PROXY-5), also by an upstream that claims to have it.
-func TestADigestIsNotServedForBeingNamed(t *testing.T) {
+// TestKnowingDigestDoesNotGrantAccess verifies that knowing a digest does not give access to another repository's cached
+// content, even if the upstream claims to have it (PROXY-5).
+func TestKnowingDigestDoesNotGrantAccess(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "team/**" }))
 		image, n := w.up.AddImage("app", "v1", randomLayer(1)), w.nodes[0]
@@ -215,8 +217,8 @@ func TestADigestIsNotServedForBeingNamed(t *testing.T) {
 	})
 }
 
-func TestALayerThatCannotBeKeptIsServedFromOneDownload(t *testing.T) {
-	for name, hinder := range map[string]func(*testCluster){
+func TestUnstorableLayerIsServedFromOneDownload(t *testing.T) {
+	for name, breakStorage := range map[string]func(*testCluster){
 		"a full store": func(w *testCluster) { w.store.Set(blobstest.Fault{Action: "write", Before: blobs.ErrNoRoom}) },
 		"a dead store": func(w *testCluster) { w.store.Set(blobstest.Fault{Action: "writer", Before: blobs.ErrUnavailable}) },
 		"a quota": func(w *testCluster) {
@@ -227,7 +229,7 @@ func TestALayerThatCannotBeKeptIsServedFromOneDownload(t *testing.T) {
 	} {
 		t.Run(name, func(t *testing.T) {
 			run(t, func(w *testCluster) {
-				hinder(w)
+				breakStorage(w)
 				image := w.up.AddImage("app", "v1", randomLayer(1))
 				w.concurrently(3, func(n *node) { n.get(v1); n.layer("hub/app", image.Layers[0]) })
 				w.equal("downloads", w.up.Count(http.MethodGet, image.Layers[0].Digest.String()), 1)
@@ -254,7 +256,7 @@ func TestALeaderThatDiesAtTheCommitCostsNoSecondDownload(t *testing.T) {
 		w.reject.Store(&refuse)
 		d := w.up.AddBlob("app", randomLayer(1))
 		w.nodes[0].layer("hub/app", d)
-		w.isKept("hub/app", d)
+		w.wantStored("hub/app", d)
 		w.equal("downloads", w.up.Count(http.MethodGet, "/blobs/"), 1)
 	})
 }
@@ -269,6 +271,6 @@ func TestALayerThatTheStoreHasLostIsFetchedAgain(t *testing.T) {
 		}
 		w.nodes[0].want(503, http.MethodGet, blobPath("hub/app", d))
 		w.nodes[0].layer("hub/app", d)
-		w.isKept("hub/app", d)
+		w.wantStored("hub/app", d)
 	})
 }

@@ -19,7 +19,7 @@ import (
 
 const v1 = "hub/app/manifests/v1"
 
-func TestAFreshTagAndAKnownDigestCostNothing(t *testing.T) {
+func TestFreshTagAndCachedDigestSkipUpstream(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "v1", []byte("layer"))
 		w.nodes[0].pull("v1", image)
@@ -33,7 +33,7 @@ func TestAFreshTagAndAKnownDigestCostNothing(t *testing.T) {
 	})
 }
 
-func TestAnOldTagCostsOneHeadAndFollowsTheUpstream(t *testing.T) {
+func TestExpiredTagIsRevalidatedWithOneHead(t *testing.T) {
 	run(t, func(w *testCluster) {
 		first := w.up.AddImage("app", "v1", []byte("first"))
 		w.up.Fail(http.MethodHead, "/manifests/", 0, remotetest.Slow(time.Second))
@@ -55,7 +55,7 @@ func TestAnOldTagCostsOneHeadAndFollowsTheUpstream(t *testing.T) {
 	})
 }
 
-func TestAProxyThatAsksAtEveryPullSeldomWrites(t *testing.T) {
+func TestRevalidatingEveryPullRarelyWrites(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Fresh = 0 }))
 		w.up.AddImage("app", "v1")
@@ -71,8 +71,9 @@ func TestAProxyThatAsksAtEveryPullSeldomWrites(t *testing.T) {
 	})
 }
 
-// TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404, but where it refuses the login for a name that is new (PROXY-4).
-func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.T) {
+// TestUpstreamFailureServesCacheAndNever404 verifies that cached content is served during an upstream failure and that
+// other requests never get 404. The exception is a 401 from the upstream for a repository that is not cached (PROXY-4).
+func TestUpstreamFailureServesCacheAndNever404(t *testing.T) {
 	for name, c := range map[string]struct {
 		fault  remotetest.Fault
 		status int
@@ -114,26 +115,26 @@ func TestWhileTheUpstreamFailsWhatIsHereIsServedAndTheRestIsNever404(t *testing.
 	}
 }
 
-func TestATagIsServedUnconfirmedOnlyForAsLongAsTheProxySays(t *testing.T) {
+func TestStaleTagIsServedForLimitedTime(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Stale = int64(time.Hour) }))
 		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
 		n.pull("v1", image)
 		time.Sleep(50 * time.Minute)
 		n.get(v1)
-		mend := w.up.Fail("", "", 0, remotetest.Status(401))
+		restore := w.up.Fail("", "", 0, remotetest.Status(401))
 		time.Sleep(59 * time.Minute)
 		n.get(v1)
 		time.Sleep(time.Minute)
 		n.want(503, http.MethodGet, v1)
 		n.pull(image.Digest.String(), image)
-		mend()
+		restore()
 		time.Sleep(10 * time.Second)
 		w.equal("marked", n.get(v1).isStale(), false)
 	})
 }
 
-func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *testing.T) {
+func TestUpstream404IsCachedBrieflyAndRemovesTag(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n := w.nodes[0]
 		w.up.AddImage("app", "other")
@@ -158,7 +159,7 @@ func TestWhatTheUpstreamLacksIs404ForSecondsAndDoesNotComeBackInAnOutage(t *test
 	})
 }
 
-func TestATagThatMovesWhileItIsFetchedGivesAWholeImage(t *testing.T) {
+func TestTagMovingDuringFetch(t *testing.T) {
 	run(t, func(w *testCluster) {
 		first := w.up.AddImage("app", "v1", []byte("first"))
 		var second remotetest.Image
@@ -170,7 +171,7 @@ func TestATagThatMovesWhileItIsFetchedGivesAWholeImage(t *testing.T) {
 	})
 }
 
-func TestAManifestThatLiesOrIsNoneIsNotKept(t *testing.T) {
+func TestCorruptOrInvalidManifestIsNotStored(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image := w.up.AddImage("app", "v1")
 		w.up.AddManifest("app", "junk", ocispec.MediaTypeImageManifest, []byte(`{"schemaVersion":2,"layers":7}`))
@@ -183,7 +184,7 @@ func TestAManifestThatLiesOrIsNoneIsNotKept(t *testing.T) {
 	})
 }
 
-func TestAnIndexIsKeptWholeAndOnlyThePlatformsThatArePulledAreFetched(t *testing.T) {
+func TestIndexPlatformsAreFetchedOnDemand(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n := w.nodes[0]
 		amd, arm, gone := w.up.AddImage("app", "", []byte("amd")), w.up.AddImage("app", "", []byte("arm")), w.up.AddImage("app", "", []byte("gone"))
@@ -194,13 +195,13 @@ func TestAnIndexIsKeptWholeAndOnlyThePlatformsThatArePulledAreFetched(t *testing
 		n.want(404, http.MethodGet, manifestPath(gone.Descriptor))
 		w.equal("calls for another platform", w.up.Count("", arm.Digest.String())+w.up.Count("", arm.Layers[0].Digest.String()), 0)
 
-		// What a proxy may lack, a push still may not.
+		// Only a proxy may store an index without its platforms. A push may not.
 		a := finish(n.begin(http.MethodPut, "team/app/manifests/v1", index.Body, "Content-Type", index.MediaType), nil) //nolint:bodyclose // finish does
 		w.equal("push of the index", fmt.Sprint(a.StatusCode, strings.Contains(string(a.body), "MANIFEST_BLOB_UNKNOWN")), "404 true")
 	})
 }
 
-func TestAManifestTooLargeForTheLogIsFetchedToo(t *testing.T) {
+func TestLargeManifestIsFetched(t *testing.T) {
 	run(t, func(w *testCluster) {
 		body := fmt.Appendf(nil, `{"schemaVersion":2,"mediaType":%q,"manifests":[],"annotations":{"a":%q}}`, ocispec.MediaTypeImageIndex, strings.Repeat("x", 100_000))
 		w.up.AddManifest("app", "v1", ocispec.MediaTypeImageIndex, body)
@@ -208,7 +209,7 @@ func TestAManifestTooLargeForTheLogIsFetchedToo(t *testing.T) {
 	})
 }
 
-func TestRulesOfThisClusterHoldAgainstTheUpstream(t *testing.T) {
+func TestProtectionAndFreezeOverrideUpstream(t *testing.T) {
 	for name, c := range map[string]struct {
 		rule   func(*testCluster)
 		status int
@@ -241,7 +242,7 @@ func TestRulesOfThisClusterHoldAgainstTheUpstream(t *testing.T) {
 	}
 }
 
-func TestWithoutAQuorumNothingIsFetchedAndNothingIs404(t *testing.T) {
+func TestWithoutQuorumUncachedContentIs503(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, other, n := w.up.AddImage("app", "v1", []byte("here")), w.up.AddImage("app", "v2", []byte("there")), w.nodes[0]
 		n.pull("v1", image)
@@ -255,7 +256,7 @@ func TestWithoutAQuorumNothingIsFetchedAndNothingIs404(t *testing.T) {
 	})
 }
 
-func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
+func TestListsComeFromUpstreamOrCacheDuringOutage(t *testing.T) {
 	run(t, func(w *testCluster) {
 		n, image := w.nodes[0], w.up.AddImage("app", "v1")
 		for _, tag := range []string{"c", "a", "b"} {
@@ -279,10 +280,10 @@ func TestListsAreTheUpstreamsAndInAnOutageWhatWasFetched(t *testing.T) {
 		w.equal("referrers", referrers(""), "2 false true")
 		w.equal("of a type", referrers("?artifactType=application/sbom"), "1 false false")
 
-		mend := w.up.Fail("", "", 0, remotetest.Down())
+		restore := w.up.Fail("", "", 0, remotetest.Down())
 		time.Sleep(fresh)
-		n.want(503, http.MethodGet, path) // an empty list would say that it is not signed
-		mend()
+		n.want(503, http.MethodGet, path) // An empty list would imply that the image is unsigned.
+		restore()
 		n.get(manifestPath(signature.Descriptor))
 		w.up.Fail("", "", 0, remotetest.Down())
 		time.Sleep(fresh)
@@ -314,24 +315,24 @@ func TestALongListOfReferrersHasPages(t *testing.T) {
 	})
 }
 
-func TestAnUpstreamThatHangsTakesBoundedRoomAndLeavesOtherProxiesTheirs(t *testing.T) {
+func TestHangingUpstreamDoesNotBlockOtherProxies(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories = "other/**" }))
 		w.up.AddImage("app", "v1")
 		w.up.Fail("", "/silent/", 0, remotetest.Hang())
-		var asking sync.WaitGroup
+		var clients sync.WaitGroup
 		var answered atomic.Int64
 		for i := range 300 {
-			asking.Go(func() { w.nodes[0].want(503, http.MethodGet, fmt.Sprint("hub/silent/manifests/", i)); answered.Add(1) })
+			clients.Go(func() { w.nodes[0].want(503, http.MethodGet, fmt.Sprint("hub/silent/manifests/", i)); answered.Add(1) })
 		}
 		time.Sleep(time.Second)
 		w.equal("refused at once", answered.Load(), 300-256)
 		w.nodes[0].get("other/app/manifests/v1")
-		asking.Wait()
+		clients.Wait()
 	})
 }
 
-func TestRightsAreJudgedUnderTheMappedNameBeforeTheUpstreamIsAsked(t *testing.T) {
+func TestMappedNameIsAuthorizedBeforeFetch(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Namespaces, p.Allow = []string{"docker.io"}, []string{"library/*"} }))
 		w.applyPolicy(&metav1.Policy{Rules: []*metav1.Rule{
@@ -359,7 +360,7 @@ func TestRightsAreJudgedUnderTheMappedNameBeforeTheUpstreamIsAsked(t *testing.T)
 	})
 }
 
-func TestTheLongestPrefixCountsAndAnotherRegistrysImageIsNotFetched(t *testing.T) {
+func TestProxyMatchesLongestPrefixAndNamespace(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories, p.Upstream = "hub/base/**", "library" }))
 		w.must(w.setProxy(func(p *metav1.Proxy) { p.Repositories, p.Namespaces = "**", []string{"docker.io"} }))
@@ -372,7 +373,7 @@ func TestTheLongestPrefixCountsAndAnotherRegistrysImageIsNotFetched(t *testing.T
 	})
 }
 
-func TestWhatIsFetchedAndWhatIsPushedStayApart(t *testing.T) {
+func TestProxiedAndPushedContentCannotMix(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		n.pull("v1", image)

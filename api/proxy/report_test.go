@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
-// asPontoon adds the header that call.revision in package oci sets on every read.
+// asPontoon adds the header by which an upstream is recognized as Pontoon.
 func asPontoon(w http.ResponseWriter, r *http.Request, next http.Handler) {
 	w.Header().Set("Pontoon-Revision", "1")
 	next.ServeHTTP(w, r)

@@ -7,7 +7,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-func TestAScannerMakesNoProxyFetch(t *testing.T) {
+func TestScannerDoesNotTriggerFetch(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1"), w.nodes[0]
 		n.want(http.StatusNotFound, http.MethodGet, manifestPath(image.Descriptor), "By", policy.MethodScan, "Image", image.Digest.String())

@@ -18,7 +18,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestAClientOverItsLimitReachesTheUpstreamOnlyForSignaturesOfWhatIsHere(t *testing.T) {
+func TestRateLimitedClientFetchesOnlySignaturesOfCachedImages(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, other, n := w.up.AddImage("app", "v1"), w.up.AddImage("app", "v2", []byte("other")), w.nodes[0]
 		n.pull("v1", image)
@@ -36,7 +36,7 @@ func TestAClientOverItsLimitReachesTheUpstreamOnlyForSignaturesOfWhatIsHere(t *t
 	})
 }
 
-func TestAFetchInVainLeavesNeitherEventsNorRows(t *testing.T) {
+func TestFailedFetchLeavesNoEventsOrLocks(t *testing.T) {
 	run(t, func(w *testCluster) {
 		events := func() (n int) {
 			w.view(func(v *meta.View) {
@@ -57,7 +57,7 @@ func TestAFetchInVainLeavesNeitherEventsNorRows(t *testing.T) {
 	})
 }
 
-func TestWhatIsNoLongerAllowedIsNotReadByWayOfAnotherRepository(t *testing.T) {
+func TestDisallowedContentCannotBeMountedOrPromoted(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		n.pull("v1", image)
@@ -70,7 +70,7 @@ func TestWhatIsNoLongerAllowedIsNotReadByWayOfAnotherRepository(t *testing.T) {
 	})
 }
 
-func TestALoginThatFailsIsAnOutageAndATypoIsNone(t *testing.T) {
+func TestUpstreamLoginFailureIs503AndUnknownNameIs404(t *testing.T) {
 	for name, c := range map[string]struct {
 		login func(context.Context) (remote.Login, error)
 		want  int
@@ -91,22 +91,22 @@ func TestALoginThatFailsIsAnOutageAndATypoIsNone(t *testing.T) {
 }
 
 //test:race
-func TestFewListsAreReadAtOnce(t *testing.T) {
+func TestConcurrentListFetchesAreLimited(t *testing.T) {
 	run(t, func(w *testCluster) {
 		w.up.Fail("", "/tags/list", 0, remotetest.Slow(time.Second))
-		var asking sync.WaitGroup
+		var clients sync.WaitGroup
 		for i := range 40 {
 			w.up.AddImage(fmt.Sprint("app", i), "v1")
-			asking.Go(func() { w.nodes[0].get(fmt.Sprint("hub/app", i, "/tags/list")) })
+			clients.Go(func() { w.nodes[0].get(fmt.Sprint("hub/app", i, "/tags/list")) })
 		}
 		synctest.Wait()
 		w.equal("lists", w.up.Count("", "/tags/list"), 16)
-		asking.Wait()
+		clients.Wait()
 	})
 }
 
 //test:race
-func TestAnEdgeThatIsCutOffTakesPushesBesideItsProxy(t *testing.T) {
+func TestPushesWorkWhileUpstreamIsDown(t *testing.T) {
 	run(t, func(w *testCluster) {
 		image, n := w.up.AddImage("app", "v1", []byte("layer")), w.nodes[0]
 		n.pull("v1", image)
