@@ -19,18 +19,18 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// rig is a Pusher over the real ledger and a store in memory, with parts of 8 bytes.
+// rig is a Pusher with the real state machine and an in-memory store that has 8-byte parts.
 type rig struct {
 	*meta.Solo
 	t     *testing.T
 	store *blobstest.Faulty
 	into  *Repository
-	// proposed lists the kinds of the commands so far. around, if not nil, replaces the Propose of the ledger.
-	proposed []string
-	around   func(*metav1.Command) (*metav1.Result, error)
-	// later is added to the clock.
-	later  time.Duration
-	closed error
+	// proposed lists the kinds of the commands so far. intercept, if not nil, replaces the ledger's Propose.
+	proposed  []string
+	intercept func(*metav1.Command) (*metav1.Result, error)
+	// elapsed is the time on the ledger's clock.
+	elapsed  time.Duration
+	admitErr error
 }
 
 func newRig(t *testing.T) *rig {
@@ -38,10 +38,10 @@ func newRig(t *testing.T) *rig {
 	state, err := kv.OpenMemory()
 	must(t, err)
 	r := &rig{t: t, store: blobstest.NewFaulty(mem.New(8))}
-	r.Solo, err = meta.NewSolo(state, func() int64 { return int64(r.later) })
+	r.Solo, err = meta.NewSolo(state, func() int64 { return int64(r.elapsed) })
 	must(t, err)
 	t.Cleanup(func() { must(t, errors.Join(r.Close(), state.Close())) })
-	p, err := New(Config{Ledger: r, Store: r.store, StoreName: "main", Admit: func(context.Context) error { return r.closed }})
+	p, err := New(Config{Ledger: r, Store: r.store, StoreName: "main", Admit: func(context.Context) error { return r.admitErr }})
 	must(t, err)
 	r.into = p.Into("team/app", Caller{Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "system:test"}}})
 	return r
@@ -57,14 +57,14 @@ func must(t *testing.T, err error) {
 func (r *rig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	m := c.ProtoReflect()
 	r.proposed = append(r.proposed, string(m.WhichOneof(m.Descriptor().Oneofs().ByName("kind")).Name()))
-	if r.around != nil {
-		return r.around(c)
+	if r.intercept != nil {
+		return r.intercept(c)
 	}
 	return r.Solo.Propose(ctx, c)
 }
 
-// cost checks which commands were proposed since its last call.
-func (r *rig) cost(want string) {
+// wantProposed checks which commands were proposed since its last call.
+func (r *rig) wantProposed(want string) {
 	r.t.Helper()
 	if got := strings.Join(r.proposed, " "); got != want {
 		r.t.Errorf("proposed %q, expected %q", got, want)
@@ -130,10 +130,10 @@ func (f readerFunc) Read(p []byte) (int, error) { return f(p) }
 
 const layer = "twenty-seven bytes of layer"
 
-func TestABlobIsKnownBeforeItsBytesAndCommittedAfterThem(t *testing.T) {
+func TestUploadIsOpenedBeforeWriteAndCommittedAfter(t *testing.T) {
 	for _, content := range []string{"", "short", layer} {
 		r := newRig(t)
-		r.around = func(c *metav1.Command) (*metav1.Result, error) {
+		r.intercept = func(c *metav1.Command) (*metav1.Result, error) {
 			if c.GetOpenUpload() != nil && r.store.Calls("writer") > 0 {
 				t.Error("bytes were written before the upload was known")
 			}
@@ -145,13 +145,13 @@ func TestABlobIsKnownBeforeItsBytesAndCommittedAfterThem(t *testing.T) {
 			return r.Solo.Propose(t.Context(), c)
 		}
 		must(t, r.push(content))
-		if r.cost("open_upload commit_upload"); !r.serves(content) {
+		if r.wantProposed("open_upload commit_upload"); !r.serves(content) {
 			t.Errorf("%q is not served", content)
 		}
 	}
 }
 
-func TestABlobOfUnknownLengthIsSavedOnItsWay(t *testing.T) {
+func TestBlobOfUnknownLengthSavesProgress(t *testing.T) {
 	r, content := newRig(t), strings.Repeat(layer, 4*blobs.MaxUnsaved)
 	must(t, r.into.Blob(t.Context(), sumOf(content), -1, iotest.HalfReader(strings.NewReader(content))))
 	if !r.serves(content) || !slices.Contains(r.proposed, "save_upload") {
@@ -159,8 +159,8 @@ func TestABlobOfUnknownLengthIsSavedOnItsWay(t *testing.T) {
 	}
 }
 
-func TestASourceThatLiesOrBreaksLeavesNothingToPull(t *testing.T) {
-	// The source may be another ledger, whose refusal says nothing of this one.
+func TestCorruptOrFailingSourceLeavesNoBlob(t *testing.T) {
+	// The source may be another ledger. Its error must not be mistaken for an error of this ledger.
 	broke := meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "the source broke")
 	for name, c := range map[string]struct {
 		size int64
@@ -181,7 +181,7 @@ func TestASourceThatLiesOrBreaksLeavesNothingToPull(t *testing.T) {
 		if r.serves(layer) || r.openUploads() > 0 || c.noun == metav1.Noun_NOUN_DIGEST && r.stored() > 0 {
 			t.Errorf("%s: %d uploads are open, %d objects are left", name, r.openUploads(), r.stored())
 		}
-		r.cost("open_upload cancel_upload")
+		r.wantProposed("open_upload cancel_upload")
 	}
 }
 
@@ -198,7 +198,7 @@ func TestACancelledPushStopsReadingAndEndsItsUpload(t *testing.T) {
 	}
 }
 
-func TestAPushThatTheStoreFailsCanBeRepeated(t *testing.T) {
+func TestPushCanBeRetriedAfterStoreFailure(t *testing.T) {
 	for _, action := range []string{"writer", "write", "close", "finish"} {
 		r := newRig(t)
 		r.store.Set(blobstest.Fault{Action: action, N: 1, Before: blobs.ErrNoRoom})
@@ -211,10 +211,10 @@ func TestAPushThatTheStoreFailsCanBeRepeated(t *testing.T) {
 	}
 }
 
-func TestACommitWhoseLeaderDiedIsNotUndone(t *testing.T) {
+func TestCommitWithUnknownOutcomeIsNotUndone(t *testing.T) {
 	r := newRig(t)
 	var late *metav1.Command
-	r.around = func(c *metav1.Command) (*metav1.Result, error) {
+	r.intercept = func(c *metav1.Command) (*metav1.Result, error) {
 		if c.GetCommitUpload() == nil {
 			return r.Solo.Propose(t.Context(), c)
 		}
@@ -224,21 +224,21 @@ func TestACommitWhoseLeaderDiedIsNotUndone(t *testing.T) {
 	if err := r.push(layer); meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN {
 		t.Errorf("got %v", err)
 	}
-	_, err := r.Solo.Propose(t.Context(), late) // the next leader has it
+	_, err := r.Solo.Propose(t.Context(), late) // The next leader commits the command.
 	if must(t, err); !r.serves(layer) {
 		t.Error("the blob is not served")
 	}
 }
 
-func TestAQuotaOrAnotherStoreRefusesBeforeAByteIsRead(t *testing.T) {
+func TestQuotaAndAdmitRejectBeforeReading(t *testing.T) {
 	r := newRig(t)
 	unread := readerFunc(func([]byte) (int, error) { t.Error("it was read"); return 0, io.EOF })
-	r.closed = errors.New("this is not the cluster's store")
-	if err := r.into.Blob(t.Context(), sumOf(layer), 27, unread); !errors.Is(err, r.closed) {
+	r.admitErr = errors.New("this is not the cluster's store")
+	if err := r.into.Blob(t.Context(), sumOf(layer), 27, unread); !errors.Is(err, r.admitErr) {
 		t.Errorf("got %v", err)
 	}
-	r.cost("")
-	r.closed = nil
+	r.wantProposed("")
+	r.admitErr = nil
 	_, err := r.Solo.Propose(t.Context(), &metav1.Command{Kind: &metav1.Command_SetQuota{SetQuota: &metav1.SetQuota{Project: "team", Quota: &metav1.Quota{Bytes: 10}}}})
 	must(t, err)
 	if err := r.into.Blob(t.Context(), sumOf(layer), 27, unread); !OverQuota(err) {
@@ -256,7 +256,7 @@ func imageOf(config string, padding int) []byte {
 		mediaImage, sumOf(config), len(config), strings.Repeat(" ", padding))
 }
 
-func TestAManifestSetsItsTagsOnItsCondition(t *testing.T) {
+func TestManifestSetsTagsConditionally(t *testing.T) {
 	for padding, cost := range map[int]string{0: "put_manifest", meta.MaxInlineBody: "open_upload put_manifest"} {
 		r, body := newRig(t), imageOf(layer, padding)
 		put := func(d meta.Digest, tag string) error {
@@ -278,7 +278,7 @@ func TestAManifestSetsItsTagsOnItsCondition(t *testing.T) {
 		refused(metav1.Kind_KIND_INVALID, put(sumOf("another"), "v1"))
 		refused(metav1.Kind_KIND_INVALID, put("", "no tag"))
 		must(t, put("", "v1"))
-		r.cost(cost)
+		r.wantProposed(cost)
 		refused(metav1.Kind_KIND_PRECONDITION, put("", "v2"))
 		if has, err := r.into.HasManifest(t.Context(), sumOf(string(body))); !has || err != nil || r.serves(string(body)) != (padding > 0) {
 			t.Errorf("padding %d: has %v, %v", padding, has, err)
@@ -286,15 +286,15 @@ func TestAManifestSetsItsTagsOnItsCondition(t *testing.T) {
 	}
 }
 
-func TestWhatIsSaidToBeThereStaysForTheGrace(t *testing.T) {
+func TestHasBlobRenewsGracePeriod(t *testing.T) {
 	r := newRig(t)
 	must(t, r.push(layer))
-	r.later += 50 * time.Minute
+	r.elapsed += 50 * time.Minute
 	must(t, r.push("the clock moves with a command"))
 	if has, err := r.into.HasBlob(t.Context(), sumOf(layer)); !has || err != nil {
 		t.Fatalf("has %v, %v", has, err)
 	}
-	r.later += 50 * time.Minute
+	r.elapsed += 50 * time.Minute
 	must(t, r.push("and with another"))
 	if !r.serves(layer) {
 		t.Error("it has gone within the grace")
@@ -307,7 +307,7 @@ func TestWhatIsSaidToBeThereStaysForTheGrace(t *testing.T) {
 	}
 }
 
-func TestACallerSeesEachCommandWithAnEnvelopeOfItsOwn(t *testing.T) {
+func TestCallerHooksGetFreshEnvelopePerCommand(t *testing.T) {
 	r := newRig(t)
 	caller, applied := Caller{Envelope: &metav1.Envelope{RequestId: "r"}}, 0
 	caller.Applied = func(*metav1.Result) { applied++ }
@@ -316,7 +316,7 @@ func TestACallerSeesEachCommandWithAnEnvelopeOfItsOwn(t *testing.T) {
 		return &metav1.Command{Envelope: &metav1.Envelope{RequestId: c.GetEnvelope().GetRequestId() + "w"}, Kind: c.GetKind()}
 	}
 	r.into = r.into.Into("team/app", caller)
-	r.around = func(c *metav1.Command) (*metav1.Result, error) {
+	r.intercept = func(c *metav1.Command) (*metav1.Result, error) {
 		if got := c.GetEnvelope().GetRequestId(); got != "r+w" {
 			t.Errorf("the ledger got request %q", got)
 		}

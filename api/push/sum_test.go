@@ -6,7 +6,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-func TestAHashStateTravels(t *testing.T) {
+func TestHashStateCanBeResumed(t *testing.T) {
 	for _, algorithm := range []byte{meta.SHA256, meta.SHA384, meta.SHA512} {
 		whole, first := NewSum(algorithm), NewSum(algorithm)
 		_, _ = whole.Write([]byte("onetwo"))
