@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/policy"
 )
 
-func TestSecretsGoAndTheWordsAroundThemStay(t *testing.T) {
+func TestTextRedactsOnlySecrets(t *testing.T) {
 	robot, _ := policy.NewSecret("robot:ci", [32]byte{1})
 	personal, _ := policy.NewSecret("user:ann", [32]byte{2})
 	for _, c := range [][2]string{
@@ -30,7 +30,7 @@ func TestSecretsGoAndTheWordsAroundThemStay(t *testing.T) {
 	}
 }
 
-func TestWhatOnlyResemblesASecretStays(t *testing.T) {
+func TestLookalikesAreNotRedacted(t *testing.T) {
 	for _, s := range []string{
 		"docker://host:5000/team/app:v1@sha256:ab", "https://[::1]:5000/app@sha256:ab", "https://host/app:v1@sha256:ab",
 		"ann@example.com", "begins with pontoonrobot or pontoontoken", "a bcrypt hash ($2y$…)",
@@ -42,7 +42,7 @@ func TestWhatOnlyResemblesASecretStays(t *testing.T) {
 	}
 }
 
-func TestAQueryKeepsOnlyTheValuesOfTheProtocol(t *testing.T) {
+func TestQueryKeepsOnlyProtocolParameters(t *testing.T) {
 	got := redact.Query("n=5&pw=a;b?c&digest=sha256:ab?username=x&&flag&last=a;%74oken=y")
 	if want := strings.ReplaceAll("n=5&pw=#&digest=sha256:ab?username=#&&flag&last=a;%74oken=#", "#", redact.Mark); got != want {
 		t.Errorf("got %s, want %s", got, want)
