@@ -10,7 +10,7 @@ import (
 	"time"
 )
 
-func TestOnlyWhatAFileHoldsCounts(t *testing.T) {
+func TestChangesAreDetectedByContent(t *testing.T) {
 	path := filepath.Join(t.TempDir(), "secret")
 	save := func(text string) {
 		if err := errors.Join(os.WriteFile(path, []byte(text), 0o600), os.Chtimes(path, time.Unix(1, 0), time.Unix(1, 0))); err != nil {
