@@ -90,7 +90,7 @@ func expectResult(t *testing.T, s *Server, token, words string) {
 	}
 }
 
-func TestKeysAreFoundAsDistributionFindsThemAndNoOthers(t *testing.T) {
+func TestKeyLookupMatchesDistribution(t *testing.T) {
 	root, listed, stranger := certify(newKey(), nil), certify(newKey(), nil), certify(newKey(), nil)
 	middle := certify(newKey(), root)
 	leaf := certify(newKey(), middle)
@@ -123,8 +123,9 @@ func TestKeysAreFoundAsDistributionFindsThemAndNoOthers(t *testing.T) {
 	}
 }
 
-// One signature by an RSA key of 100,000 bits takes a core for a good part of a second.
-func TestNothingIsComputedWithAStrangersKey(t *testing.T) {
+// TestUntrustedKeyIsNeverUsedForVerification guards against denial of service: verifying one signature with a 100,000-bit
+// RSA key takes a large fraction of a second.
+func TestUntrustedKeyIsNeverUsedForVerification(t *testing.T) {
 	s, stranger := load(t, Config{}, certify(newKey(), nil).pem()), certify(newKey(), nil)
 	huge := bytes.Repeat([]byte{0xff}, 12<<10)
 	key := &rsa.PublicKey{N: new(big.Int).SetBytes(huge), E: 1<<31 - 1}
@@ -148,9 +149,9 @@ func TestNothingIsComputedWithAStrangersKey(t *testing.T) {
 	}
 }
 
-func TestEachCertificateOfABundleCountsOrTheFileIsRefused(t *testing.T) {
+func TestBundleWithInvalidCertificateIsRejected(t *testing.T) {
 	first, second := certify(newKey(), nil), certify(newKey(), nil)
-	for _, between := range []string{"", "\n\ufeff", "\r\nsubject=CN = second\r\n"} { // as cat joins files
+	for _, between := range []string{"", "\n\ufeff", "\r\nsubject=CN = second\r\n"} { // as in files joined with cat
 		s := load(t, Config{}, strings.TrimSpace(first.pem())+between+second.pem())
 		expectResult(t, s, first.token(nil, nil), "")
 		expectResult(t, s, second.token(nil, nil), "")
@@ -171,7 +172,7 @@ func TestBothFormatsOfKidAreKnown(t *testing.T) {
 	expectResult(t, load(t, Config{}, old.pem()), old.token(header{"kid": "PYYO:TEWU:V7JH:26JV:AQTZ:LJC3:SXVJ:XGHA:34F2:2LAQ:ZRMK:Z7Q6"}, nil), "")
 
 	key := newKey()
-	for must(key.PublicKey.Bytes())[1] != 0 { // distribution 3.1 drops such a zero
+	for must(key.PublicKey.Bytes())[1] != 0 { // distribution 3.1 drops a leading zero byte.
 		key = newKey()
 	}
 	point, zero := must(key.PublicKey.Bytes()), certify(key, nil)
@@ -197,7 +198,7 @@ func TestTheClaimsOfKnownServersAreRead(t *testing.T) {
 	}
 }
 
-func TestARememberedTokenEndsWithItsKeyOrCertificate(t *testing.T) {
+func TestCachedTokenExpiresWithKeyOrCertificate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		old, next := certify(newKey(), nil), certify(newKey(), nil)
 		s, token := load(t, Config{}, old.pem()), old.token(nil, nil)
@@ -221,7 +222,7 @@ func TestARememberedTokenEndsWithItsKeyOrCertificate(t *testing.T) {
 	})
 }
 
-func TestTheMemoryOfTokensIsBounded(t *testing.T) {
+func TestTokenCacheIsBounded(t *testing.T) {
 	const size = 32 << 10
 	root := certify(newKey(), nil)
 	s := load(t, Config{}, root.pem())
