@@ -10,7 +10,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func TestStatusSaysHowOftenTheLeaderChangedAndWhy(t *testing.T) {
+func TestElectionsSummarizesCountAndCauses(t *testing.T) {
 	now := time.Date(2026, 1, 2, 12, 0, 0, 0, time.UTC)
 	won := func(ago time.Duration, cause string, silent time.Duration) *adminv1.Election {
 		e := &adminv1.Election{At: timestamppb.New(now.Add(-ago)), Cause: cause}
