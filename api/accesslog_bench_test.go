@@ -32,7 +32,7 @@ func BenchmarkRequestLine(b *testing.B) {
 				b.Fatal(err)
 			}
 			r.Close()
-			w.Fd() // blocking, as standard error is
+			w.Fd() // Switches the pipe to blocking mode, like standard error.
 			to, end := over(w)
 			log, err := logging.New(to, logging.Config{})
 			if err != nil {
@@ -64,6 +64,6 @@ func BenchmarkRequestLine(b *testing.B) {
 // processorTime returns the CPU time of this process, which depends less on the machine's load than wall time does.
 func processorTime() time.Duration {
 	var u syscall.Rusage
-	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // of ourselves it cannot fail
+	_ = syscall.Getrusage(syscall.RUSAGE_SELF, &u) // Cannot fail for RUSAGE_SELF.
 	return time.Duration(u.Utime.Nano() + u.Stime.Nano())
 }

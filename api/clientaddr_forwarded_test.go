@@ -8,23 +8,23 @@ import (
 	"testing"
 )
 
-func TestXForwardedForCountsFromTrustedProxiesOnly(t *testing.T) {
+func TestXForwardedForIsUsedOnlyFromTrustedProxies(t *testing.T) {
 	node := func(proxies, balancers string) *testServer {
-		tell := func(w http.ResponseWriter, r *http.Request) {
+		echoAddress := func(w http.ResponseWriter, r *http.Request) {
 			fmt.Fprint(w, ClientAddress(r), " ", parseAddr(r.RemoteAddr))
 		}
-		return start(t, tell, func(c *Config) {
+		return start(t, echoAddress, func(c *Config) {
 			c.ForwardedTrusted = []netip.Prefix{netip.MustParsePrefix("198.51.100.0/24"), netip.MustParsePrefix(proxies)}
 			c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix(balancers)}
 		})
 	}
-	const here, elsewhere, unknown = "127.0.0.1/32", "198.51.100.99/32", "invalid IP 127.0.0.1"
-	proxied, direct, balanced, both := node(here, elsewhere), node(elsewhere, elsewhere), node(elsewhere, here), node(here, here)
+	const here, remote, unknown = "127.0.0.1/32", "198.51.100.99/32", "invalid IP 127.0.0.1"
+	proxied, direct, balanced, both := node(here, remote), node(remote, remote), node(remote, here), node(here, here)
 	for _, c := range []struct {
 		name        string
 		node        *testServer
-		peer, lines string // of the PROXY header, and of X-Forwarded-For
-		want        string // for lists, then for logs and events
+		peer, lines string // the address in the PROXY header, and the X-Forwarded-For lines
+		want        string // the address for allow lists, then the address for logs and events
 	}{
 		{"one proxy", proxied, "", "192.0.2.7", "192.0.2.7 192.0.2.7"},
 		{"the client's own word", proxied, "", "192.0.2.1, 192.0.2.7", "192.0.2.7 192.0.2.7"},
@@ -53,7 +53,7 @@ func TestXForwardedForCountsFromTrustedProxiesOnly(t *testing.T) {
 		for line := range strings.Lines(c.lines) {
 			lines += "X-Forwarded-For: " + strings.TrimSpace(line) + "\r\n"
 		}
-		if _, got, err := rawRequest(t, c.node.registry.String(), nil, header, strings.Replace(who, "\r\n", lines, 1)); err != nil || got != c.want {
+		if _, got, err := rawRequest(t, c.node.registry.String(), nil, header, strings.Replace(pingRequest, "\r\n", lines, 1)); err != nil || got != c.want {
 			t.Errorf("%s: got %q, %v, expected %q", c.name, got, err, c.want)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
-func valid(t *testing.T) Config {
+func validConfig(t *testing.T) Config {
 	t.Helper()
 	health, err := NewHealth(HealthConfig{Node: &fakeNode{}})
 	if err != nil {
@@ -45,13 +45,13 @@ func TestConfigNamesFieldAndBound(t *testing.T) {
 		`mount "/v2/_x": expected a handler and a path outside /v2`:      func(c *Config) { c.Mounts = map[string]http.Handler{"/v2/_x": http.HandlerFunc(ok)} },
 		"http.tls: no certificate: set http.tls.certificate":             func(c *Config) { c.TLS = &TLSConfig{} },
 	} {
-		c := valid(t)
+		c := validConfig(t)
 		change(&c)
 		if _, err := New(c); err == nil || !strings.Contains(err.Error(), want) {
 			t.Errorf("got %v, want %q", err, want)
 		}
 	}
-	if _, err := New(valid(t)); err != nil {
+	if _, err := New(validConfig(t)); err != nil {
 		t.Error(err)
 	}
 }
@@ -71,7 +71,7 @@ func TestLocationsAreRelativeUnlessAHostIsConfigured(t *testing.T) {
 	}
 }
 
-func TestBeyondLoopbackTLSAndLoginAreDemandedOrRefusedAloud(t *testing.T) {
+func TestNonLoopbackAddressRequiresTLSAndAuthOrOptOut(t *testing.T) {
 	for name, c := range map[string]struct {
 		e    Exposure
 		want []string
@@ -103,7 +103,7 @@ func TestBeyondLoopbackTLSAndLoginAreDemandedOrRefusedAloud(t *testing.T) {
 	}
 }
 
-func TestRoutesAreReadFromTheirEnd(t *testing.T) {
+func TestClassifyParsesPathsFromTheEnd(t *testing.T) {
 	for path, want := range map[string]route{
 		"/":                                {handler: "health"},
 		"/readyz":                          {handler: "health"},

@@ -30,7 +30,7 @@ func getOn(t *testing.T, c net.Conn, path string) (reply, string) {
 	return reply{res.StatusCode, res.Header, res.Close}, string(body)
 }
 
-// One drain from its begin to its end, by the clock of the bubble.
+// TestDrainLosesNoRequest follows a drain from start to finish in simulated time.
 func TestDrainLosesNoRequest(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
@@ -55,14 +55,14 @@ func TestDrainLosesNoRequest(t *testing.T) {
 		if res, _ := getOn(t, dial(t, p), "/readyz"); res.StatusCode != http.StatusServiceUnavailable {
 			t.Errorf("ready while draining: %d", res.StatusCode)
 		}
-		time.Sleep(4 * time.Second) // within the delay: new and kept connections are served and told to close
+		time.Sleep(4 * time.Second) // During the delay, new and existing connections are served and asked to close.
 		for name, c := range map[string]net.Conn{"new": dial(t, p), "kept": kept} {
 			if res, body := getOn(t, c, "/v2/"); body != "done" || !res.Close {
 				t.Errorf("%s connection: %q, close %v", name, body, res.Close)
 			}
 		}
 		last := dial(t, p)
-		time.Sleep(2 * time.Second) // beyond it
+		time.Sleep(2 * time.Second) // The delay has passed.
 		synctest.Wait()
 		if _, err := p.dial(); err == nil {
 			t.Error("still accepting after the delay")
@@ -81,7 +81,7 @@ func TestDrainLosesNoRequest(t *testing.T) {
 	})
 }
 
-func TestRequestsBeyondTheDrainTimeoutAreCutAndAwaited(t *testing.T) {
+func TestDrainTimeoutCancelsRequestsAndWaitsForHandlers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		saved := make(chan error, 1)
 		r, p := startPipes(t, func(_ http.ResponseWriter, r *http.Request) {
@@ -89,7 +89,7 @@ func TestRequestsBeyondTheDrainTimeoutAreCutAndAwaited(t *testing.T) {
 			if err == nil {
 				t.Error("a body that never ended was read whole")
 			}
-			time.Sleep(3 * time.Second) // saves what it got
+			time.Sleep(3 * time.Second) // Simulates saving the received bytes.
 			saved <- context.Cause(r.Context())
 		}, func(c *Config) { c.DrainTimeout = 30 * time.Second })
 		c := dial(t, p)
@@ -114,7 +114,7 @@ func TestRequestsBeyondTheDrainTimeoutAreCutAndAwaited(t *testing.T) {
 	})
 }
 
-func TestHTTP2ClientsAreSentAway(t *testing.T) {
+func TestDrainSendsGOAWAY(t *testing.T) {
 	ca := newTestCA(t)
 	certPEM, keyPEM := ca.issue(t, "r")
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
@@ -160,7 +160,7 @@ func TestHTTP2ClientsAreSentAway(t *testing.T) {
 	})
 }
 
-func TestADrainWaitsForTheFirstRequestAfterThePrefaceOfHTTP2(t *testing.T) {
+func TestDrainWaitsForFirstHTTP2Request(t *testing.T) {
 	ca := newTestCA(t)
 	pair, err := tls.X509KeyPair(ca.issue(t, "r"))
 	if err != nil {
@@ -196,18 +196,18 @@ func TestADrainWaitsForTheFirstRequestAfterThePrefaceOfHTTP2(t *testing.T) {
 	}
 }
 
-func TestListenerThatFailsEndsTheServer(t *testing.T) {
+func TestListenerFailureStopsServer(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, p := startPipes(t, ok, nil)
 		p.Close()
 		if err := r.wait(); err == nil || !strings.Contains(err.Error(), "registry listener") {
 			t.Errorf("Run: %v", err)
 		}
-		r.wait = func() error { return nil } // told already
+		r.wait = func() error { return nil } // The cleanup must not report the expected error.
 	})
 }
 
-func TestAddressInUseIsNamed(t *testing.T) {
+func TestAddressInUseErrorNamesSetting(t *testing.T) {
 	r := start(t, ok, nil)
 	health, _ := NewHealth(HealthConfig{Node: &fakeNode{}})
 	for field, cfg := range map[string]Config{

@@ -13,7 +13,7 @@ import (
 	"time"
 )
 
-func TestHealthTellsAWordInPublicAndTheReasonToOperators(t *testing.T) {
+func TestHealthDetailsAppearOnlyOnDebugListener(t *testing.T) {
 	health, err := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "disk", Run: func(context.Context) error { return errors.New("disk is full") }}}})
 	if err != nil {
 		t.Fatal(err)
@@ -27,7 +27,7 @@ func TestHealthTellsAWordInPublicAndTheReasonToOperators(t *testing.T) {
 		registry + "/":         {200, "ok\n"},
 		registry + "/livez":    {200, "ok\n"},
 		registry + "/readyz":   {503, "unavailable\n"},
-		registry + "/startupz": {200, "ok\n"}, // the node was ready once; its disk is not a matter of starting
+		registry + "/startupz": {200, "ok\n"}, // The node has been ready once. Further checks do not affect startup.
 		debug + "/":            {200, "ok\n"},
 		debug + "/livez":       {200, "ok\n"},
 	} {
@@ -50,7 +50,7 @@ func TestHealthTellsAWordInPublicAndTheReasonToOperators(t *testing.T) {
 	}
 }
 
-func TestStartupIsNotUndone(t *testing.T) {
+func TestStartedStaysTrue(t *testing.T) {
 	n := &fakeNode{}
 	h, _ := NewHealth(HealthConfig{Node: n})
 	if h.Started() {
@@ -71,11 +71,12 @@ type neverStartedNode struct{ fakeNode }
 
 func (*neverStartedNode) Started() bool { return false }
 
-// Kubernetes sends no readiness probe before the startup probe has succeeded.
-func TestStartupAsksTheNodeItself(t *testing.T) {
+// TestStartupProbeChecksReadiness verifies that the startup probe does not depend on readiness probes, which Kubernetes
+// sends only after the startup probe has succeeded.
+func TestStartupProbeChecksReadiness(t *testing.T) {
 	n := &neverStartedNode{}
-	why := "no leader"
-	n.unready.Store(&why)
+	reason := "no leader"
+	n.unready.Store(&reason)
 	h, err := NewHealth(HealthConfig{Node: n, Fresh: time.Nanosecond})
 	if err != nil {
 		t.Fatal(err)
@@ -99,7 +100,7 @@ func TestStartupAsksTheNodeItself(t *testing.T) {
 	}
 }
 
-func TestHealthStormRunsChecksOnceASecond(t *testing.T) {
+func TestHealthChecksRunAtMostOncePerSecond(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := &fakeNode{}
 		var runs atomic.Int64
@@ -132,13 +133,13 @@ func TestHealthStormRunsChecksOnceASecond(t *testing.T) {
 	})
 }
 
-func TestCheckThatHangsIsReportedAndNotBegunAgain(t *testing.T) {
+func TestHangingCheckIsReportedAndNotRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		release := make(chan struct{})
 		var runs atomic.Int64
 		h, _ := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "mount", Timeout: time.Second, Run: func(context.Context) error {
 			runs.Add(1)
-			<-release // as a dead network mount: no context ends it
+			<-release // Ignores the context, like a dead network mount.
 			return nil
 		}}}})
 		for i, want := range []string{"no response within 1s", "the previous run has not returned"} {
@@ -170,7 +171,7 @@ func TestCheckThatPanicsFails(t *testing.T) {
 	}
 }
 
-func TestAskerThatLeavesDoesNotFailTheOthers(t *testing.T) {
+func TestCanceledHealthRequestDoesNotFailOthers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h, _ := NewHealth(HealthConfig{Node: &fakeNode{}, Checks: []Check{{Name: "slow", Run: func(ctx context.Context) error {
 			select {
@@ -192,7 +193,7 @@ func TestAskerThatLeavesDoesNotFailTheOthers(t *testing.T) {
 	})
 }
 
-func TestHealthConfigNamesTheCheck(t *testing.T) {
+func TestHealthConfigValidation(t *testing.T) {
 	run := func(context.Context) error { return nil }
 	for want, c := range map[string]HealthConfig{
 		"Node is required":             {},
@@ -218,8 +219,9 @@ func TestDebugListenerCanBeOff(t *testing.T) {
 	}
 }
 
-// A node whose store is down serves all that needs none: the check is shown, and the node stays ready.
-func TestAnAdvisoryCheckIsShownAndDecidesNothing(t *testing.T) {
+// TestAdvisoryCheckDoesNotAffectReadiness verifies that a failed advisory check is reported and the node stays ready. A
+// node whose store is down can still serve requests that do not need the store.
+func TestAdvisoryCheckDoesNotAffectReadiness(t *testing.T) {
 	n := &fakeNode{}
 	h, err := NewHealth(HealthConfig{Node: n, Checks: []Check{{Name: "store", Advisory: true, Run: func(context.Context) error { return errors.New("store is down") }}}})
 	if err != nil {

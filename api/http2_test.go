@@ -22,19 +22,20 @@ func reportUpload(w http.ResponseWriter, r *http.Request) {
 	_, _ = io.WriteString(w, r.Proto)
 }
 
-// TestHTTP2HasABoundOnMemory: so many connections speak it as have room for their windows, idle ones too. Further ones speak HTTP/1.1.
-func TestHTTP2HasABoundOnMemory(t *testing.T) {
+// TestHTTP2MemoryLimit verifies that HTTP/2 is limited to the connections whose flow control windows fit in the memory
+// limit, including idle connections. Further connections use HTTP/1.1.
+func TestHTTP2MemoryLimit(t *testing.T) {
 	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
 	r := start(t, reportUpload, func(c *Config) { withCert(c); c.HTTP2Memory = 2 * http2Window })
-	speaks := func(protocols ...string) (string, *http.Client) {
+	negotiate := func(protocols ...string) (string, *http.Client) {
 		c := client(t, &tls.Config{RootCAs: ca.pool(), NextProtos: protocols})
 		_, body := get(t, c, "https://"+r.registry.String()+"/v2/")
 		return body, c
 	}
 	var last *http.Client
 	for i, want := range []string{"HTTP/2.0", "HTTP/2.0", "HTTP/1.1", "HTTP/1.1"} {
-		got, c := speaks("h2", "http/1.1")
+		got, c := negotiate("h2", "http/1.1")
 		if got != want {
 			t.Errorf("connection %d speaks %s, want %s", i, got, want)
 		}
@@ -49,8 +50,8 @@ func TestHTTP2HasABoundOnMemory(t *testing.T) {
 		t.Errorf("%v connections are shown", n)
 	}
 	last.CloseIdleConnections()
-	for deadline := time.Now().Add(10 * time.Second); ; { // the server closes its end soon after
-		if got, _ := speaks("h2", "http/1.1"); got == "HTTP/2.0" {
+	for deadline := time.Now().Add(10 * time.Second); ; { // The server closes its end asynchronously.
+		if got, _ := negotiate("h2", "http/1.1"); got == "HTTP/2.0" {
 			return
 		}
 		if time.Now().After(deadline) {
@@ -59,8 +60,9 @@ func TestHTTP2HasABoundOnMemory(t *testing.T) {
 	}
 }
 
-// TestTheWindowIsAnnounced: net/http documents less than 4 MiB as valid, and takes more.
-func TestTheWindowIsAnnounced(t *testing.T) {
+// TestHTTP2WindowIsAnnounced guards against a change in net/http, which accepts our window size although it documents
+// only sizes below 4 MiB as valid.
+func TestHTTP2WindowIsAnnounced(t *testing.T) {
 	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
 	r := start(t, reportUpload, withCert)
@@ -70,7 +72,7 @@ func TestTheWindowIsAnnounced(t *testing.T) {
 		t.Fatal(err)
 	}
 	defer c.Close()
-	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil { // what is not announced never comes
+	if err := c.SetDeadline(time.Now().Add(time.Minute)); err != nil { // Ends the test if the window is never announced.
 		t.Fatal(err)
 	}
 	_, _ = io.WriteString(c, http2.ClientPreface)
@@ -78,7 +80,7 @@ func TestTheWindowIsAnnounced(t *testing.T) {
 	if err := framer.WriteSettings(); err != nil {
 		t.Fatal(err)
 	}
-	const initial = 65535 // of a connection (RFC 9113, section 6.9.2)
+	const initial = 65535 // initial connection window (RFC 9113, section 6.9.2)
 	for stream, connection := 0, initial; stream != http2Window || connection != http2Window; {
 		frame, err := framer.ReadFrame()
 		if err != nil {
@@ -95,7 +97,7 @@ func TestTheWindowIsAnnounced(t *testing.T) {
 	}
 }
 
-// TestIdleHTTP2ConnectionsHoldNoMemory of what was sent over them.
+// TestIdleHTTP2ConnectionsHoldNoMemory verifies that an idle connection does not retain the buffers of an earlier upload.
 func TestIdleHTTP2ConnectionsHoldNoMemory(t *testing.T) {
 	const connections = 16
 	ca := newTestCA(t)
@@ -103,7 +105,7 @@ func TestIdleHTTP2ConnectionsHoldNoMemory(t *testing.T) {
 	r := start(t, reportUpload, withCert)
 	heap := func() int64 {
 		runtime.GC()
-		runtime.GC() // what pools kept
+		runtime.GC() // The second collection empties sync.Pools.
 		var m runtime.MemStats
 		runtime.ReadMemStats(&m)
 		return int64(m.HeapAlloc)
@@ -139,13 +141,14 @@ func upload(t testing.TB, c *http.Client, url string, layer []byte) string {
 }
 
 const (
-	// farAway is how long bytes are on their way in each direction.
-	farAway = 40 * time.Millisecond
-	// onTheWay bounds the bytes of a connection that are, in each direction: what TCP has there at a window of 6 MiB, Linux' largest by default.
-	onTheWay = 3 * mib
+	// oneWayDelay is the simulated latency in each direction.
+	oneWayDelay = 40 * time.Millisecond
+	// maxInFlight limits a connection's bytes in flight in each direction. It matches TCP with a 6 MiB window, the
+	// default maximum on Linux.
+	maxInFlight = 3 * mib
 )
 
-// BenchmarkUploadFromAfar pushes a layer over each protocol by a way that takes 40 ms in each direction.
+// BenchmarkUploadFromAfar pushes a layer over each protocol with 40 ms of latency in each direction.
 func BenchmarkUploadFromAfar(b *testing.B) {
 	ca := newTestCA(b)
 	_, withCert := withTLS(b, ca, nil)
@@ -173,9 +176,9 @@ func relay(t testing.TB, to string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var ways errgroup.Group
-	t.Cleanup(func() { _ = l.Close(); _ = ways.Wait() })
-	ways.Go(func() error {
+	var copies errgroup.Group
+	t.Cleanup(func() { _ = l.Close(); _ = copies.Wait() })
+	copies.Go(func() error {
 		for {
 			near, err := l.Accept()
 			if err != nil {
@@ -185,39 +188,39 @@ func relay(t testing.TB, to string) string {
 			if err != nil {
 				return err
 			}
-			ways.Go(func() error { return copyDelayed(far, near) })
-			ways.Go(func() error { return copyDelayed(near, far) })
+			copies.Go(func() error { return copyDelayed(far, near) })
+			copies.Go(func() error { return copyDelayed(near, far) })
 		}
 	})
 	return l.Addr().String()
 }
 
-// copyDelayed copies from src to dst with a delay of farAway, and then closes both.
+// copyDelayed copies from src to dst with a delay of oneWayDelay, and then closes both.
 func copyDelayed(dst, src net.Conn) error {
 	type sent struct {
 		at    time.Time
 		bytes []byte
 	}
-	way, room := make(chan sent, onTheWay/kib), semaphore.NewWeighted(onTheWay)
+	queue, room := make(chan sent, maxInFlight/kib), semaphore.NewWeighted(maxInFlight)
 	var both errgroup.Group
 	both.Go(func() error {
-		defer close(way)
+		defer close(queue)
 		for {
 			b := make([]byte, 64*kib)
 			n, err := src.Read(b)
 			if err != nil {
 				return err
 			}
-			_ = room.Acquire(context.Background(), int64(n)) // never ends early
-			way <- sent{time.Now(), b[:n]}
+			_ = room.Acquire(context.Background(), int64(n)) // Cannot fail with this context.
+			queue <- sent{time.Now(), b[:n]}
 		}
 	})
 	both.Go(func() error {
 		defer src.Close()
 		defer dst.Close()
 		var err error
-		for s := range way {
-			time.Sleep(time.Until(s.at.Add(farAway)))
+		for s := range queue {
+			time.Sleep(time.Until(s.at.Add(oneWayDelay)))
 			if err == nil {
 				_, err = dst.Write(s.bytes)
 			}

@@ -14,9 +14,9 @@ import (
 	dto "github.com/prometheus/client_model/go"
 )
 
-// TestIdleClientsMakeRoom: all connections are taken by clients that keep them and want nothing, over every protocol, and one
-// that is at work. Others are served all the same, within the bound, and the one at work is not disturbed.
-func TestIdleClientsMakeRoom(t *testing.T) {
+// TestIdleConnectionsAreEvictedAtLimit fills all connection slots with idle clients and one active client, for each
+// protocol. New clients must be served within the connection limit, without interrupting the active client.
+func TestIdleConnectionsAreEvictedAtLimit(t *testing.T) {
 	const slots = 16
 	for name, protocol := range map[string]string{"HTTP/1.1": "", "HTTP/1.1 over TLS": "http/1.1", "HTTP/2": "h2"} {
 		t.Run(name, func(t *testing.T) {
@@ -53,7 +53,7 @@ func TestIdleClientsMakeRoom(t *testing.T) {
 				worked <- string(body)
 			}()
 			<-working
-			for i := range slots + 4 { // each keeps its connection
+			for i := range slots + 4 { // Each client keeps its connection open.
 				if _, body := get(t, client(t, conf), url); body != "ok" {
 					t.Fatalf("client %d: got %q", i, body)
 				}
@@ -85,8 +85,9 @@ func (l failingListener) Accept() (net.Conn, error) {
 	}
 }
 
-// TestAServerOutlivesConnectionsThatCannotBeAccepted, and only those errors.
-func TestAServerOutlivesConnectionsThatCannotBeAccepted(t *testing.T) {
+// TestServerSurvivesTemporaryAcceptErrors verifies that temporary Accept errors are retried and other errors stop the
+// server.
+func TestServerSurvivesTemporaryAcceptErrors(t *testing.T) {
 	errs := make(chan error, 10)
 	r := start(t, ok, func(c *Config) {
 		inner, err := new(net.ListenConfig).Listen(t.Context(), "tcp", "127.0.0.1:0")

@@ -57,11 +57,12 @@ func rawRequest(t *testing.T, addr string, conf *tls.Config, prefix []byte, requ
 	return reply{res.StatusCode, res.Header, res.Close}, string(body), nil
 }
 
-const who = "GET /v2/ HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n"
+const pingRequest = "GET /v2/ HTTP/1.1\r\nHost: r\r\nConnection: close\r\n\r\n"
 
 func echoRemoteAddr(w http.ResponseWriter, r *http.Request) { _, _ = io.WriteString(w, r.RemoteAddr) }
 
-// HAProxy: option httpchk GET /readyz, server … check check-ssl verify none check-send-proxy.
+// TestHAProxyHealthCheckWorks sends the request of this HAProxy configuration: option httpchk GET /readyz, server …
+// check check-ssl verify none check-send-proxy.
 func TestHAProxyHealthCheckWorks(t *testing.T) {
 	ca := newTestCA(t)
 	_, withCert := withTLS(t, ca, nil)
@@ -134,7 +135,7 @@ func TestFilesReachSendfile(t *testing.T) {
 		defer f.Close()
 		w.Header().Set("Content-Length", "3145745")
 		if req.URL.Query().Has("part") {
-			_, err = io.Copy(w, io.LimitReader(f, size)) // as a ranged read does
+			_, err = io.Copy(w, io.LimitReader(f, size)) // like a range request
 		} else {
 			_, err = io.Copy(w, f)
 		}
@@ -154,7 +155,7 @@ func TestFilesReachSendfile(t *testing.T) {
 	}
 }
 
-func TestConnectionsBeyondTheBoundWait(t *testing.T) {
+func TestConnectionsOverLimitWait(t *testing.T) {
 	inside := make(chan struct{})
 	release := make(chan struct{})
 	r := start(t, func(w http.ResponseWriter, _ *http.Request) {
@@ -162,7 +163,7 @@ func TestConnectionsBeyondTheBoundWait(t *testing.T) {
 		<-release
 		_, _ = io.WriteString(w, "ok")
 	}, func(c *Config) { c.MaxConnections = 16 })
-	answers := make(chan error, 17)
+	results := make(chan error, 17)
 	for range 17 {
 		go func() {
 			req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+r.registry.String()+"/v2/", nil)
@@ -171,7 +172,7 @@ func TestConnectionsBeyondTheBoundWait(t *testing.T) {
 			if err == nil {
 				res.Body.Close()
 			}
-			answers <- err
+			results <- err
 		}()
 	}
 	for range 16 {
@@ -181,15 +182,15 @@ func TestConnectionsBeyondTheBoundWait(t *testing.T) {
 		t.Errorf("%d requests inside", got)
 	}
 	close(release)
-	<-inside // the seventeenth, once a place is free
+	<-inside // The 17th request starts once a slot is free.
 	for range 17 {
-		if err := <-answers; err != nil {
+		if err := <-results; err != nil {
 			t.Error(err)
 		}
 	}
 }
 
-func TestHeadersBeyondTheBoundAreRefused(t *testing.T) {
+func TestOversizedHeadersAreRejected(t *testing.T) {
 	r := start(t, ok, func(c *Config) { c.MaxHeaderBytes = 4 * kib })
 	res, _, err := rawRequest(t, r.registry.String(), nil, nil, "GET /v2/ HTTP/1.1\r\nHost: r\r\nX: "+strings.Repeat("x", 16*kib)+"\r\n\r\n")
 	if err != nil || res.StatusCode != http.StatusRequestHeaderFieldsTooLarge {

@@ -95,7 +95,7 @@ func (m *meteredRegistry) expectLines(n int, texts ...string) {
 	}
 }
 
-func TestAScrapeShowsTheFullestProjectsAndAllThatIsHeld(t *testing.T) {
+func TestQuotaAndTrashMetrics(t *testing.T) {
 	const maxProjects = 500
 	m := startMetered(t)
 	m.setQuota("team", 100)
@@ -114,7 +114,7 @@ func TestAScrapeShowsTheFullestProjectsAndAllThatIsHeld(t *testing.T) {
 		"pontoon_quota_usage"+team+`"used_bytes"} 5`, "pontoon_quota_usage"+team+`"held_bytes"} 3`, "pontoon_quota_usage"+team+`"tags"} 1`)
 }
 
-func TestAScrapeShowsThatRetentionWaits(t *testing.T) {
+func TestRetentionMetrics(t *testing.T) {
 	m := startMetered(t)
 	m.expectLines(0, "pontoon_retention_waiting 1", "pontoon_retention_last_run")
 	m.propose(&metav1.Command{Kind: &metav1.Command_SetRetention{SetRetention: &metav1.SetRetention{Policy: &metav1.RetentionPolicy{Schedule: "@daily"}}}})
@@ -123,7 +123,7 @@ func TestAScrapeShowsThatRetentionWaits(t *testing.T) {
 	m.expectLines(1, "pontoon_retention_waiting 1", "pontoon_retention_last_run_timestamp_seconds 1000\n")
 }
 
-func TestARefusalByAQuotaIsAuditedAndCounted(t *testing.T) {
+func TestQuotaDenialIsAuditedAndCounted(t *testing.T) {
 	m := startMetered(t)
 	m.setQuota("team", 1)
 	m.send("GET", "team/a/manifests/v", "", 404)

@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestScrapeHasTheNamesThatDashboardsKnow(t *testing.T) {
+func TestMetricNamesAreStable(t *testing.T) {
 	m := metrics.New()
 	r := start(t, func(w http.ResponseWriter, r *http.Request) {
 		_, _ = io.Copy(io.Discard, r.Body)
@@ -64,7 +64,7 @@ func TestScrapeHasTheNamesThatDashboardsKnow(t *testing.T) {
 		`registry_http_response_size_bytes_bucket{handler="manifest",le="1024"} 1`,
 		`registry_storage_action_seconds_count{action="Reader",driver="s3aws"} 1`,
 		`registry_storage_action_seconds_count{action="List",driver="filesystem"} 1`,
-		`pontoon_storage_bytes_total{action="list",driver="fs"} 1`, // released names stay
+		`pontoon_storage_bytes_total{action="list",driver="fs"} 1`, // Released metric names must not change.
 		`pontoon_storage_bytes_total{action="open",driver="s3"} 10`,
 		`registry_storage_action_total{action="open"} 1`,
 		`registry_storage_action_total{action="other"} 1`,
@@ -90,7 +90,7 @@ func TestScrapeHasTheNamesThatDashboardsKnow(t *testing.T) {
 		`pontoon_failure_tolerance 1`,
 		`pontoon_queue_bytes 99`,
 		`pontoon_state_panics_total 2`,
-		`pontoon_cluster_certificate_expiry_seconds 35`, // and two figures more,
+		`pontoon_cluster_certificate_expiry_seconds 35`, // prefix of a four-digit value
 		"go_goroutines ", "process_open_fds ",
 	} {
 		if !strings.Contains(body, want) {
@@ -116,7 +116,7 @@ func series(t *testing.T, m *metrics.Registry, name string) []*dto.Metric {
 	return nil
 }
 
-func TestPullLatencyEndsWhenASuccessfulAnswerBegins(t *testing.T) {
+func TestPullLatencyEndsAtSuccessfulResponseHeader(t *testing.T) {
 	const each = 20 * time.Millisecond
 	r := start(t, func(w http.ResponseWriter, r *http.Request) {
 		if strings.Contains(r.URL.Path, "manifests") {
@@ -141,17 +141,17 @@ func TestPullLatencyEndsWhenASuccessfulAnswerBegins(t *testing.T) {
 	}
 }
 
-func TestLivingConnectionsAreCounted(t *testing.T) {
+func TestOpenConnectionsAreCounted(t *testing.T) {
 	r := start(t, ok, nil)
 	get(t, client(t, nil), "http://"+r.registry.String()+"/v2/")
-	for _, one := range series(t, r.cfg.Metrics, "pontoon_http_connections") {
-		if one.GetLabel()[0].GetValue() == "registry" && one.GetGauge().GetValue() != 1 {
-			t.Errorf("%v connections", one.GetGauge().GetValue())
+	for _, metric := range series(t, r.cfg.Metrics, "pontoon_http_connections") {
+		if metric.GetLabel()[0].GetValue() == "registry" && metric.GetGauge().GetValue() != 1 {
+			t.Errorf("%v connections", metric.GetGauge().GetValue())
 		}
 	}
 }
 
-func TestMetricsAreWhereTheyAreLookedFor(t *testing.T) {
+func TestMetricsPath(t *testing.T) {
 	for path, want := range map[string]map[string]int{
 		"":         {"/metrics": http.StatusOK, "/custom": http.StatusNotFound},
 		"/metrics": {"/metrics": http.StatusOK},

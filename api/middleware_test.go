@@ -19,7 +19,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
-func TestPanicBecomesAnOCIErrorAndTheNodeLivesOn(t *testing.T) {
+func TestPanicIsRecoveredAsOCIError(t *testing.T) {
 	r := start(t, func(w http.ResponseWriter, r *http.Request) {
 		switch r.URL.Path {
 		case "/v2/boom":
@@ -36,16 +36,16 @@ func TestPanicBecomesAnOCIErrorAndTheNodeLivesOn(t *testing.T) {
 	}, nil)
 	c, base := client(t, nil), "http://"+r.registry.String()
 	res, body := get(t, c, base+"/v2/boom")
-	var answer struct {
+	var resp struct {
 		Errors []struct {
 			Code, Message string
 			Detail        map[string]string
 		}
 	}
-	if err := json.Unmarshal([]byte(body), &answer); err != nil || len(answer.Errors) != 1 {
+	if err := json.Unmarshal([]byte(body), &resp); err != nil || len(resp.Errors) != 1 {
 		t.Fatalf("body %q: %v", body, err)
 	}
-	if res.StatusCode != 500 || answer.Errors[0].Code != "UNKNOWN" || answer.Errors[0].Detail["request"] != res.Header.Get("X-Request-Id") {
+	if res.StatusCode != 500 || resp.Errors[0].Code != "UNKNOWN" || resp.Errors[0].Detail["request"] != res.Header.Get("X-Request-Id") {
 		t.Errorf("%d %s", res.StatusCode, body)
 	}
 	if res.Header.Get("ETag") != "" || strings.Contains(body, "boom") {
@@ -69,7 +69,7 @@ func TestPanicBecomesAnOCIErrorAndTheNodeLivesOn(t *testing.T) {
 	}
 }
 
-func TestAbortedHandlerIsNoPanicOfOurs(t *testing.T) {
+func TestErrAbortHandlerIsNotLoggedAsPanic(t *testing.T) {
 	r := start(t, func(http.ResponseWriter, *http.Request) { panic(http.ErrAbortHandler) }, nil)
 	req, _ := http.NewRequestWithContext(t.Context(), http.MethodGet, "http://"+r.registry.String()+"/v2/", nil)
 	if res, err := client(t, nil).Do(req); err == nil {
@@ -81,7 +81,7 @@ func TestAbortedHandlerIsNoPanicOfOurs(t *testing.T) {
 	}
 }
 
-func TestRequestIDIsTakenOrMadeAndAnswered(t *testing.T) {
+func TestRequestIDIsReusedOrGenerated(t *testing.T) {
 	seen := make(chan string, 1)
 	r := start(t, func(_ http.ResponseWriter, r *http.Request) { seen <- RequestID(r.Context()) }, nil)
 	for sent, taken := range map[string]bool{
@@ -128,7 +128,7 @@ func TestServerTimingShowsPhasesAndSlowRequestsAreLogged(t *testing.T) {
 	})
 }
 
-// A push over a bad link is not the node's slowness.
+// TestWaitingForTheClientIsNotSlow verifies that a push over a slow link is not logged as a slow request.
 func TestWaitingForTheClientIsNotSlow(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
@@ -213,7 +213,7 @@ func TestPathsAreNotRedirected(t *testing.T) {
 	}
 }
 
-func TestMountsAreFoundByTheLongestPrefixAndGuarded(t *testing.T) {
+func TestMountsMatchLongestPrefixAndCheckAddress(t *testing.T) {
 	name := func(s string) http.Handler {
 		return http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { _, _ = io.WriteString(w, s) })
 	}
@@ -229,7 +229,7 @@ func TestMountsAreFoundByTheLongestPrefixAndGuarded(t *testing.T) {
 	}
 }
 
-func TestControllerReachesTheConnection(t *testing.T) {
+func TestResponseControllerReachesConnection(t *testing.T) {
 	r := start(t, func(w http.ResponseWriter, _ *http.Request) {
 		c := http.NewResponseController(w)
 		err := errors.Join(c.SetReadDeadline(time.Now().Add(time.Hour)), c.SetWriteDeadline(time.Now().Add(time.Hour)), c.EnableFullDuplex(), c.Flush())
@@ -243,11 +243,11 @@ func TestControllerReachesTheConnection(t *testing.T) {
 }
 
 func TestConfiguredHeadersAreNotSharedBetweenRequests(t *testing.T) {
-	arrived, go2 := make(chan struct{}), make(chan struct{})
+	arrived, release := make(chan struct{}), make(chan struct{})
 	r := start(t, func(w http.ResponseWriter, r *http.Request) {
 		w.Header().Add("X-Frame-Options", r.URL.RawQuery)
 		arrived <- struct{}{}
-		<-go2
+		<-release
 	}, func(c *Config) { c.Headers = http.Header{"x-frame-options": append(make([]string, 0, 8), "deny")} })
 	var wg sync.WaitGroup
 	for _, query := range []string{"one", "two"} {
@@ -266,7 +266,7 @@ func TestConfiguredHeadersAreNotSharedBetweenRequests(t *testing.T) {
 	}
 	<-arrived
 	<-arrived
-	close(go2)
+	close(release)
 	wg.Wait()
 }
 

@@ -10,7 +10,7 @@ import (
 	auditv1 "github.com/pontoon-registry/pontoon/proto/pontoon/audit/v1"
 )
 
-func TestNoConfiguredHeaderLetsPushedContentRun(t *testing.T) {
+func TestConfiguredHeadersCannotWeakenContentSandbox(t *testing.T) {
 	r := start(t, ok, func(c *Config) {
 		c.Headers = http.Header{"content-security-policy": {"default-src *"}, "X-Content-Type-Options": {"sniff"}}
 	})
@@ -20,7 +20,7 @@ func TestNoConfiguredHeaderLetsPushedContentRun(t *testing.T) {
 	}
 }
 
-func TestALoginAtTheConsoleIsRecordedAndItsPagesAreNot(t *testing.T) {
+func TestConsoleLoginIsAuditedButPageViewIsNot(t *testing.T) {
 	records := make(chan string, 3)
 	r := start(t, ok, func(c *Config) {
 		c.Audit = func(r *auditv1.Record) { records <- r.GetAction() + " " + r.GetOutcome() + " " + r.GetUser() }

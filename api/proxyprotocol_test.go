@@ -12,9 +12,10 @@ import (
 	"time"
 )
 
-// headersOfBalancers are what nginx, HAProxy and Envoy send, and what is refused; client begins the address that a trusted one speaks for.
-var headersOfBalancers = map[string]struct {
-	header, client, told string
+// proxyHeaderCases holds PROXY headers as nginx, HAProxy and Envoy send them, and invalid headers. If the sender is
+// trusted, client is the prefix of the expected remote address and logged is part of the expected log line.
+var proxyHeaderCases = map[string]struct {
+	header, client, logged string
 }{
 	"version 1":                  {"PROXY TCP4 192.0.2.7 192.0.2.10 40000 5000\r\n", "192.0.2.7:40000", ""},
 	"version 1, IPv6":            {"PROXY TCP6 2001:db8::7 2001:db8::10 40000 5000\r\n", "[2001:db8::7]:40000", ""},
@@ -27,15 +28,15 @@ var headersOfBalancers = map[string]struct {
 	"version 2, unix socket":     {"\r\n\r\n\x00\r\nQUIT\n\x21\x31\x00\xd8" + strings.Repeat("\x00", 216), "", "cannot be used"},
 }
 
-func TestTrustedBalancersSayWhomTheySpeakFor(t *testing.T) {
+func TestTrustedProxyHeaderSetsClientAddress(t *testing.T) {
 	ca := newTestCA(t)
-	for name, c := range headersOfBalancers {
+	for name, c := range proxyHeaderCases {
 		t.Run(name, func(t *testing.T) {
 			_, withCert := withTLS(t, ca, nil)
 			trust := func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} }
 			plain, secure := start(t, echoRemoteAddr, trust), start(t, echoRemoteAddr, func(c *Config) { trust(c); withCert(c) })
 			for range 3 {
-				res, body, err := rawRequest(t, plain.registry.String(), nil, []byte(c.header), who)
+				res, body, err := rawRequest(t, plain.registry.String(), nil, []byte(c.header), pingRequest)
 				if c.client == "" && err == nil {
 					t.Errorf("answered %d %q", res.StatusCode, body)
 				}
@@ -43,40 +44,41 @@ func TestTrustedBalancersSayWhomTheySpeakFor(t *testing.T) {
 					t.Errorf("%d %q, %v", res.StatusCode, body, err)
 				}
 			}
-			_, body, err := rawRequest(t, secure.registry.String(), &tls.Config{RootCAs: ca.pool(), ServerName: "registry.test"}, []byte(c.header), who)
+			_, body, err := rawRequest(t, secure.registry.String(), &tls.Config{RootCAs: ca.pool(), ServerName: "registry.test"}, []byte(c.header), pingRequest)
 			if (err == nil) != (c.client != "") || !strings.HasPrefix(body, c.client) {
 				t.Errorf("over TLS: %q, %v", body, err)
 			}
 			for _, r := range []*testServer{plain, secure} {
-				r.toldOnce(t, c.told)
+				r.wantOneProxyLogLine(t, c.logged)
 			}
 		})
 	}
 }
 
-func TestStrangersCannotClaimAnAddress(t *testing.T) {
+func TestUntrustedProxyHeaderIsRejected(t *testing.T) {
 	for name, trusted := range map[string][]netip.Prefix{"nobody is trusted": nil, "another is": {netip.MustParsePrefix("10.0.0.0/8")}} {
 		t.Run(name, func(t *testing.T) {
-			for what, c := range headersOfBalancers {
+			for what, c := range proxyHeaderCases {
 				r := start(t, echoRemoteAddr, func(c *Config) { c.ProxyTrusted = trusted })
 				for range 3 {
-					res, body, err := rawRequest(t, r.registry.String(), nil, []byte(c.header), who)
+					res, body, err := rawRequest(t, r.registry.String(), nil, []byte(c.header), pingRequest)
 					if answered := err == nil && res.StatusCode == http.StatusOK; answered != (c.header == "") || answered && !strings.HasPrefix(body, "127.0.0.1:") {
 						t.Errorf("%s: %d %q, %v", what, res.StatusCode, body, err)
 					}
 				}
 				if c.header == "" {
-					r.toldOnce(t, "")
+					r.wantOneProxyLogLine(t, "")
 				} else {
-					r.toldOnce(t, "does not have")
+					r.wantOneProxyLogLine(t, "does not have")
 				}
 			}
 		})
 	}
 }
 
-// toldOnce looks for one line about the PROXY protocol that has text and the peer; of an empty text there is none.
-func (r *testServer) toldOnce(t *testing.T, text string) {
+// wantOneProxyLogLine stops the server and checks that it logged exactly one line about the PROXY protocol, containing
+// text and the peer's address. If text is empty, there must be no such line.
+func (r *testServer) wantOneProxyLogLine(t *testing.T, text string) {
 	t.Helper()
 	r.stop()
 	if err := r.wait(); err != nil {
@@ -96,8 +98,8 @@ func (r *testServer) toldOnce(t *testing.T, text string) {
 	}
 }
 
-// TestACheckOfThePortIsNoMistake: it connects, says nothing, and goes.
-func TestACheckOfThePortIsNoMistake(t *testing.T) {
+// TestTCPHealthCheckIsNotLogged verifies that a health check that connects and closes without sending data is not logged.
+func TestTCPHealthCheckIsNotLogged(t *testing.T) {
 	r := start(t, echoRemoteAddr, func(c *Config) { c.ProxyTrusted = []netip.Prefix{netip.MustParsePrefix("127.0.0.0/8")} })
 	for range 3 {
 		c, err := new(net.Dialer).DialContext(t.Context(), "tcp", r.registry.String())
@@ -108,19 +110,19 @@ func TestACheckOfThePortIsNoMistake(t *testing.T) {
 		_, _ = io.Copy(io.Discard, c)
 		_ = c.Close()
 	}
-	r.toldOnce(t, "")
+	r.wantOneProxyLogLine(t, "")
 }
 
-func TestNoticesAreFewWhoeverConnects(t *testing.T) {
+func TestPeerLogIsRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		n := newPeerLog(nil, 0, "")
-		count := func() (told int) {
+		count := func() (logged int) {
 			for i := range 100_000 {
 				if n.allow(netip.AddrFrom4([4]byte{10, byte(i >> 16), byte(i >> 8), byte(i)}).String()) {
-					told++
+					logged++
 				}
 			}
-			return told
+			return logged
 		}
 		if first, again := count(), count(); first != maxLoggedPeers || again != 0 {
 			t.Errorf("%d, then %d", first, again)

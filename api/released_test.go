@@ -9,7 +9,8 @@ import (
 	"time"
 )
 
-// The released names must work together: lines that a blocked output loses appear in the metrics and fail the health check.
+// TestReleasedLoggingAndMetricsNamesWork verifies that the released names work together: lines that a blocked output
+// loses appear in the metrics and fail the health check.
 func TestReleasedLoggingAndMetricsNamesWork(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		unread, w := io.Pipe()

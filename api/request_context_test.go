@@ -8,8 +8,9 @@ import (
 	"time"
 )
 
-// TestARequestsContextEndsWheneverItIsFirstAsked: at its deadline, with its client or with its answer.
-func TestARequestsContextEndsWheneverItIsFirstAsked(t *testing.T) {
+// TestRequestContextCancellation verifies that the context ends at its deadline, when the client disconnects or when the
+// response is complete, whether it is first used before or after that event.
+func TestRequestContextCancellation(t *testing.T) {
 	gone := errors.New("the client has gone")
 	for want, end := range map[error]func(*requestContext, context.CancelCauseFunc){
 		ErrDeadline:      func(*requestContext, context.CancelCauseFunc) { time.Sleep(time.Minute) },

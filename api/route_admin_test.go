@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestAnOperatorsStreamOutlastsTheDeadlineOfRequests(t *testing.T) {
+func TestAdminStreamHasNoRequestDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, p := startPipes(t, ok, func(c *Config) {
 			c.Mounts = map[string]http.Handler{"/pontoon.admin.v1.": http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {

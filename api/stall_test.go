@@ -13,7 +13,8 @@ import (
 	"time"
 )
 
-// Builders begin several PUTs at once and feed them one after the other.
+// TestAPushMayPauseForMinutes covers image builders, which start several PUTs at once and send their bodies one after
+// another.
 func TestAPushMayPauseForMinutes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
@@ -24,8 +25,9 @@ func TestAPushMayPauseForMinutes(t *testing.T) {
 	})
 }
 
-// TestOnlySoManyClientsAreSilentForLong, whether they push or pull: the longest silent makes room, and nobody else is disturbed.
-func TestOnlySoManyClientsAreSilentForLong(t *testing.T) {
+// TestStalledClientsAreLimited verifies, for pushes and pulls, that exceeding the limit disconnects only the client that
+// has been stalled longest.
+func TestStalledClientsAreLimited(t *testing.T) {
 	for method, first := range map[string]string{
 		"PUT": "PUT /v2/a/blobs/uploads/u HTTP/1.1\r\nHost: r\r\nContent-Length: 3\r\n\r\nx",
 		"GET": "GET /v2/a/blobs/b HTTP/1.1\r\nHost: r\r\n\r\n",
@@ -69,8 +71,9 @@ func TestOnlySoManyClientsAreSilentForLong(t *testing.T) {
 	}
 }
 
-// TestTheSilentDoNotKeepAllConnections although nobody can begin any more once they have them.
-func TestTheSilentDoNotKeepAllConnections(t *testing.T) {
+// TestStalledClientsCannotHoldAllConnections verifies that the limit is enforced even when stalled clients hold all
+// connections, so that no new request can arrive.
+func TestStalledClientsCannotHoldAllConnections(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, p := startPipes(t, func(w http.ResponseWriter, r *http.Request) {
 			if _, err := io.Copy(io.Discard, r.Body); err != nil {
@@ -98,8 +101,9 @@ func receivedWhole(c net.Conn, size int) bool {
 	return err == nil && res.StatusCode == http.StatusOK && n == int64(size)
 }
 
-// TestOnlyTheLongSilentAreCounted: a push that pauses is not cut because many others are at work.
-func TestOnlyTheLongSilentAreCounted(t *testing.T) {
+// TestActiveClientsDoNotCountAsStalled verifies that a paused push is not disconnected because many other pushes are
+// active.
+func TestActiveClientsDoNotCountAsStalled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 32)
 		r, p := startPipes(t, discardBody(errs), func(c *Config) { c.MaxConnections = 32 })
@@ -122,8 +126,8 @@ func TestOnlyTheLongSilentAreCounted(t *testing.T) {
 	})
 }
 
-// TestAPanicLeavesNoSilentClient behind: its place is free for others.
-func TestAPanicLeavesNoSilentClient(t *testing.T) {
+// TestPanicReleasesStallTracking verifies that a request whose handler panicked does not count as stalled afterwards.
+func TestPanicReleasesStallTracking(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r, p := startPipes(t, func(w http.ResponseWriter, _ *http.Request) { _, _ = io.Copy(w, panickingReader{}) }, func(c *Config) { c.MaxConnections = 32 })
 		for range maxStalled(32) + 1 {

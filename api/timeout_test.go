@@ -16,7 +16,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/oci"
 )
 
-// The tests below run in a bubble with a clock of its own: an hour passes at once.
+// dial connects to p and closes the connection when the test ends.
 
 func dial(t *testing.T, p *pipeListener) net.Conn {
 	t.Helper()
@@ -28,7 +28,7 @@ func dial(t *testing.T, p *pipeListener) net.Conn {
 	return c
 }
 
-func TestHeaderThatNeverEndsIsCut(t *testing.T) {
+func TestHeaderTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, p := startPipes(t, ok, nil)
 		c := dial(t, p)
@@ -72,13 +72,13 @@ func push(t *testing.T, p *pipeListener, method, path string, size int, gap time
 	c := dial(t, p)
 	res := make(chan int, 1)
 	go func() {
-		answer, err := http.ReadResponse(bufio.NewReader(c), nil)
+		resp, err := http.ReadResponse(bufio.NewReader(c), nil)
 		if err != nil {
 			res <- 0
 			return
 		}
-		answer.Body.Close()
-		res <- answer.StatusCode
+		resp.Body.Close()
+		res <- resp.StatusCode
 	}()
 	if _, err := fmt.Fprintf(c, "%s %s HTTP/1.1\r\nHost: r\r\nContent-Length: %d\r\n\r\n", method, path, size); err != nil {
 		return 0, err
@@ -104,7 +104,7 @@ func discardBody(errs chan error) http.HandlerFunc {
 	}
 }
 
-func TestSlowButLivingPushIsNeverCut(t *testing.T) {
+func TestSlowPushDoesNotTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
 		_, p := startPipes(t, discardBody(errs), nil)
@@ -119,7 +119,7 @@ func TestSlowButLivingPushIsNeverCut(t *testing.T) {
 	})
 }
 
-func TestPushThatStandsStillIsCut(t *testing.T) {
+func TestStalledPushTimesOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
 		_, p := startPipes(t, discardBody(errs), nil)
@@ -138,7 +138,7 @@ func TestManifestPushHasADeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
 		_, p := startPipes(t, discardBody(errs), nil)
-		// A byte every 5 s is alive, but no manifest needs an hour.
+		// One byte every 5 s avoids the idle timeout, but not the request deadline.
 		status, _ := push(t, p, "PUT", "/v2/a/manifests/latest", 1000, 5*time.Second)
 		if err := <-errs; err == nil || status == http.StatusCreated {
 			t.Errorf("status %d, %v", status, err)
@@ -146,8 +146,9 @@ func TestManifestPushHasADeadline(t *testing.T) {
 	})
 }
 
-// A handler that watches over its body itself is left alone: a deadline in the past is how it interrupts a read.
-func TestHandlersOwnDeadlineIsKeptButNotBeyondTheBound(t *testing.T) {
+// TestHandlerCanShortenButNotExtendDeadline verifies that a handler can interrupt a read with a deadline in the past, but
+// cannot extend the request deadline.
+func TestHandlerCanShortenButNotExtendDeadline(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		errs := make(chan error, 1)
 		_, p := startPipes(t, func(w http.ResponseWriter, r *http.Request) {
@@ -194,14 +195,15 @@ func TestRequestWithoutLayersEndsAtItsDeadline(t *testing.T) {
 	})
 }
 
-// After its body has come, a request may work for long: joining a layer of many pieces takes minutes.
-func TestWorkAfterTheBodyIsNotCut(t *testing.T) {
+// TestWorkAfterBodyDoesNotTimeOut verifies that a request may run for a long time after its body has arrived. Joining the
+// parts of a layer can take minutes.
+func TestWorkAfterBodyDoesNotTimeOut(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
 		_, p := startPipes(t, func(w http.ResponseWriter, r *http.Request) {
 			_, _ = io.Copy(io.Discard, r.Body)
 			time.Sleep(10 * time.Minute)
-			_, _ = io.Copy(io.Discard, r.Body) // as a careful handler does before it answers
+			_, _ = io.Copy(io.Discard, r.Body) // Some handlers drain the body again before they respond.
 			time.Sleep(10 * time.Minute)
 			ended <- r.Context().Err()
 			w.WriteHeader(http.StatusCreated)
@@ -230,7 +232,7 @@ func pull(t *testing.T, p *pipeListener, gap time.Duration, limit int) int {
 	return n
 }
 
-func TestSlowPullIsNotCutButOneThatTakesNothingIs(t *testing.T) {
+func TestPullTimesOutOnlyWhenStalled(t *testing.T) {
 	const size = mib
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
@@ -252,7 +254,7 @@ func TestSlowPullIsNotCutButOneThatTakesNothingIs(t *testing.T) {
 	})
 }
 
-func TestBodyThatIsNeverSentHoldsNobody(t *testing.T) {
+func TestUnsentBodyDoesNotHoldConnection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		_, p := startPipes(t, func(w http.ResponseWriter, _ *http.Request) {
 			w.WriteHeader(http.StatusUnauthorized) // reads nothing
@@ -267,14 +269,15 @@ func TestBodyThatIsNeverSentHoldsNobody(t *testing.T) {
 	})
 }
 
-// TestAListOfAllTagsIsCutOnlyWhenItsClientIsSilent, as a layer is: it has no bound on its length.
-func TestAListOfAllTagsIsCutOnlyWhenItsClientIsSilent(t *testing.T) {
+// TestTagListTimesOutOnlyWhenStalled verifies that a tag list, like a layer, has only an idle timeout, because its length
+// is unlimited.
+func TestTagListTimesOutOnlyWhenStalled(t *testing.T) {
 	const steps = 20
 	synctest.Test(t, func(t *testing.T) {
 		ended := make(chan error, 1)
 		_, p := startPipes(t, func(w http.ResponseWriter, r *http.Request) {
 			var err error
-			for range steps { // each is a read that ends with the request's context
+			for range steps { // Each step simulates a read that depends on the request's context.
 				if err = context.Cause(r.Context()); err != nil {
 					break
 				}

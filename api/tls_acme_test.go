@@ -18,7 +18,7 @@ func (o *fakeACME) Certificate() *tls.Certificate { return o.served.Load() }
 
 func (o *fakeACME) Challenge(context.Context, string) (*tls.Certificate, error) { return o.proof, nil }
 
-func TestAChallengeNeedsNoClientCertificateAndServesNothing(t *testing.T) {
+func TestACMEChallengeNeedsNoClientCertificateAndServesNoHTTP(t *testing.T) {
 	ca, clients := newTestCA(t), filepath.Join(t.TempDir(), "clients.pem")
 	write(t, clients, ca.pem)
 	pair := func(name string) *tls.Certificate {
@@ -33,7 +33,7 @@ func TestAChallengeNeedsNoClientCertificateAndServesNothing(t *testing.T) {
 	r := start(t, ok, func(c *Config) {
 		c.TLS = &TLSConfig{Ordered: o, ClientCAs: []string{clients}, GetCertificate: func(*tls.ClientHelloInfo) (*tls.Certificate, error) { return issued, nil }}
 	})
-	shows := func(want, host string, version uint16, protocols ...string) {
+	wantCertificate := func(want, host string, version uint16, protocols ...string) {
 		t.Helper()
 		conn, err := tls.Dial("tcp", r.registry.String(), &tls.Config{InsecureSkipVerify: true, ServerName: host, NextProtos: protocols, MaxVersion: version})
 		if err != nil {
@@ -41,14 +41,14 @@ func TestAChallengeNeedsNoClientCertificateAndServesNothing(t *testing.T) {
 		}
 		defer conn.Close()
 		io.WriteString(conn, "GET /v2/ HTTP/1.0\r\n\r\n")
-		answer, _ := io.ReadAll(conn)
-		if got := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; got != want || len(answer) > 0 {
-			t.Errorf("%s %v: got %s and %q, want %s and no answer", host, protocols, got, answer, want)
+		resp, _ := io.ReadAll(conn)
+		if got := conn.ConnectionState().PeerCertificates[0].Subject.CommonName; got != want || len(resp) > 0 {
+			t.Errorf("%s %v: got %s and %q, want %s and no answer", host, protocols, got, resp, want)
 		}
 	}
-	shows("issued", "a.test", tls.VersionTLS13)
-	shows("proof", "a.test", tls.VersionTLS12, challengeProtocol) // this version would refuse the client within the handshake
+	wantCertificate("issued", "a.test", tls.VersionTLS13)
+	wantCertificate("proof", "a.test", tls.VersionTLS12, challengeProtocol) // TLS 1.2 would reject a client without a certificate during the handshake.
 	o.served.Store(pair("ordered"))
-	shows("ordered", "A.test", tls.VersionTLS13, challengeProtocol, "http/1.1")
-	shows("issued", "", tls.VersionTLS13)
+	wantCertificate("ordered", "A.test", tls.VersionTLS13, challengeProtocol, "http/1.1")
+	wantCertificate("issued", "", tls.VersionTLS13)
 }

@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestACertificateThatEndsSoonIsToldInTime(t *testing.T) {
+func TestCertificateExpiryWarning(t *testing.T) {
 	const day = 24 * time.Hour
 	now := time.Date(2026, 6, 1, 0, 0, 0, 0, time.UTC)
 	for _, c := range []struct {
@@ -30,7 +30,7 @@ func TestACertificateThatEndsSoonIsToldInTime(t *testing.T) {
 	}
 }
 
-func TestTheCertificateInUseIsLookedAt(t *testing.T) {
+func TestExpiringChecksCurrentCertificate(t *testing.T) {
 	_, change := withTLS(t, newTestCA(t), nil)
 	r := start(t, ok, change)
 	if err := r.Expiring(); err != nil {

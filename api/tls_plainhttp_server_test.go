@@ -6,10 +6,10 @@ import (
 	"testing"
 )
 
-func TestTheRegistrysPortTellsWhoSpeaksPlainHTTP(t *testing.T) {
+func TestServerExplainsPlainHTTPOnTLSPort(t *testing.T) {
 	_, secure := withTLS(t, newTestCA(t), nil)
 	r := start(t, ok, secure)
-	res, body, err := rawRequest(t, r.registry.String(), nil, nil, who)
+	res, body, err := rawRequest(t, r.registry.String(), nil, nil, pingRequest)
 	if err != nil || res.StatusCode != http.StatusBadRequest || !strings.Contains(body, `"message":"Client sent an HTTP request to an HTTPS server: use https://"`) {
 		t.Errorf("got %d %q, %v", res.StatusCode, body, err)
 	}

@@ -47,7 +47,7 @@ func commonName(t *testing.T, r *testServer, ca *testCA) string {
 	return state.PeerCertificates[0].Subject.CommonName
 }
 
-func TestOldTLSIsRefused(t *testing.T) {
+func TestOldTLSVersionsAreRejected(t *testing.T) {
 	ca := newTestCA(t)
 	_, change := withTLS(t, ca, nil)
 	r := start(t, ok, change)
@@ -63,7 +63,7 @@ func TestOldTLSIsRefused(t *testing.T) {
 	}
 }
 
-func TestMinimumTLS13RefusesTLS12(t *testing.T) {
+func TestMinimumTLS13RejectsTLS12(t *testing.T) {
 	ca := newTestCA(t)
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.MinVersion = "tls1.3" })
 	r := start(t, ok, change)
@@ -72,7 +72,7 @@ func TestMinimumTLS13RefusesTLS12(t *testing.T) {
 	}
 }
 
-func TestOnlyTheChosenCipherSuitesAreSpoken(t *testing.T) {
+func TestOnlyConfiguredCipherSuitesAreAccepted(t *testing.T) {
 	ca := newTestCA(t)
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.CipherSuites = []string{"TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384"} })
 	r := start(t, ok, change)
@@ -118,7 +118,7 @@ func TestHTTP2IsNotOfferedWhenItIsOff(t *testing.T) {
 	}
 }
 
-func TestPlainHTTPHasHTTP2OnlyIfToldTo(t *testing.T) {
+func TestH2CIsOptIn(t *testing.T) {
 	for name, on := range map[string]bool{"off": false, "on": true} {
 		t.Run(name, func(t *testing.T) {
 			r := start(t, func(w http.ResponseWriter, req *http.Request) { _, _ = w.Write([]byte(req.Proto)) }, func(c *Config) { c.H2C = on })
@@ -142,13 +142,13 @@ func TestPlainHTTPHasHTTP2OnlyIfToldTo(t *testing.T) {
 	}
 }
 
-func TestClientCertificatesAreDemandedByClientCAs(t *testing.T) {
+func TestClientCAsRequireClientCertificates(t *testing.T) {
 	ca, clients, stranger := newTestCA(t), newTestCA(t), newTestCA(t)
 	file := filepath.Join(t.TempDir(), "clients.pem")
 	write(t, file, slices.Concat([]byte("\ufeff"), clients.pem, newTestCA(t).pem)) // a byte order mark must not hide the first CA
 	_, change := withTLS(t, ca, func(c *TLSConfig) { c.ClientCAs = []string{file} })
 	r := start(t, ok, change)
-	sessions := tls.NewLRUClientSessionCache(8) // a client that would rather resume than be judged again
+	sessions := tls.NewLRUClientSessionCache(8) // Session resumption must not bypass verification after a reload.
 	try := func(a *testCA) error {
 		conf := &tls.Config{RootCAs: ca.pool()}
 		if a == clients {
@@ -179,7 +179,7 @@ func TestClientCertificatesAreDemandedByClientCAs(t *testing.T) {
 		t.Error("a client of another CA came in")
 	}
 
-	// The same file with another CA changes who may come in.
+	// Replacing the CA in the file changes which clients are accepted.
 	write(t, file, stranger.pem)
 	if err := r.Reload(); err != nil {
 		t.Fatal(err)
@@ -200,7 +200,7 @@ func TestBrokenCertificateKeepsTheOldOne(t *testing.T) {
 		t.Fatal(got)
 	}
 	certPEM, keyPEM := ca.issue(t, "second")
-	write(t, f.cert, certPEM) // without its key: half of a change
+	write(t, f.cert, certPEM) // The key has not been replaced yet.
 	if err := r.Reload(); err == nil || !strings.Contains(err.Error(), f.cert) {
 		t.Errorf("reload of half a change: %v", err)
 	}
@@ -219,7 +219,7 @@ func TestBrokenCertificateKeepsTheOldOne(t *testing.T) {
 	}
 }
 
-func TestChangedFilesAreNoticedWithoutASignal(t *testing.T) {
+func TestChangedCertificateIsReloadedWithoutSignal(t *testing.T) {
 	ca := newTestCA(t)
 	dir := t.TempDir()
 	certPEM, keyPEM := ca.issue(t, "first")
@@ -253,7 +253,7 @@ func TestChangedFilesAreNoticedWithoutASignal(t *testing.T) {
 		if strings.Count(log.String(), "cannot be used") != 1 {
 			t.Error("the same broken file was complained of again")
 		}
-		// The way of Kubernetes and of careful tools: a new file under the old name.
+		// Replace the files by renaming, as Kubernetes and other tools do.
 		certPEM, keyPEM := ca.issue(t, "second")
 		for name, body := range map[string][]byte{f.cert: certPEM, f.key: keyPEM} {
 			write(t, name+".new", body)
@@ -271,7 +271,7 @@ func TestChangedFilesAreNoticedWithoutASignal(t *testing.T) {
 	})
 }
 
-func TestCertificatesOfTheClusterAreServed(t *testing.T) {
+func TestClusterIssuedCertificateIsServed(t *testing.T) {
 	ca := newTestCA(t)
 	certPEM, keyPEM := ca.issue(t, "issued")
 	pair, err := tls.X509KeyPair(certPEM, keyPEM)
@@ -286,7 +286,7 @@ func TestCertificatesOfTheClusterAreServed(t *testing.T) {
 	}
 }
 
-func TestTLSConfigNamesFieldAndBound(t *testing.T) {
+func TestTLSConfigValidation(t *testing.T) {
 	files := TLSConfig{CertFile: "a", KeyFile: "b"}
 	for name, c := range map[string]struct {
 		change func(*TLSConfig)
@@ -313,7 +313,7 @@ func TestTLSConfigNamesFieldAndBound(t *testing.T) {
 	}
 }
 
-func TestMissingCertificateStopsTheStart(t *testing.T) {
+func TestMissingCertificateFailsStartup(t *testing.T) {
 	health, _ := NewHealth(HealthConfig{Node: &fakeNode{}})
 	s, err := New(Config{Addr: "127.0.0.1:0", DebugAddr: "none", Handler: http.HandlerFunc(ok), Health: health, Metrics: metrics.New(),
 		TLS: &TLSConfig{CertFile: "/nonexistent/tls.crt", KeyFile: "/nonexistent/tls.key"}})
