@@ -28,8 +28,8 @@ func (p testPage) secret() string {
 	return secret
 }
 
-// opens reports whether the registry lets the credentials access shop/app.
-func (d *actionFixture) opens(user, secret string, verb policy.Verb, want bool) {
+// wantAccess checks whether the credentials have the permission verb on shop/app.
+func (d *actionFixture) wantAccess(user, secret string, verb policy.Verb, want bool) {
 	d.t.Helper()
 	r := httptest.NewRequest(http.MethodGet, "/v2/", nil)
 	r.SetBasicAuth(user, secret)
@@ -49,13 +49,13 @@ func (d *actionFixture) newRobot(typed ...string) form {
 	return d.click(d.get("/ui/robots?repositories=shop/**"), "New robot account").form("create-robot", typed...)
 }
 
-func TestARobotPushesAtOnceAndItsSecretIsShownOnce(t *testing.T) {
+func TestNewRobotCanPushAndSecretIsShownOnce(t *testing.T) {
 	d := newActionFixture(t)
 	f := d.newRobot("name", "ci", "description", "nightly builds")
 	made := d.submit(f)
 	made.has("docker login " + d.server.Listener.Addr().String() + " -u ci")
-	d.opens("ci", made.secret(), policy.Push, true)
-	d.opens("ci", made.secret(), policy.Delete, false)
+	d.wantAccess("ci", made.secret(), policy.Push, true)
+	d.wantAccess("ci", made.secret(), policy.Delete, false)
 
 	again, list := d.submit(f), d.get("/ui/robots")
 	again.has("already exists")
@@ -63,18 +63,18 @@ func TestARobotPushesAtOnceAndItsSecretIsShownOnce(t *testing.T) {
 	if anySecret.MatchString(again.body + list.body) {
 		t.Error("the secret was shown again")
 	}
-	d.opens("ci", made.secret(), policy.Push, true)
+	d.wantAccess("ci", made.secret(), policy.Push, true)
 }
 
-func TestARobotWhoseAnswerWasLostGetsASecretAfterAll(t *testing.T) {
+func TestRobotCanGetSecretAfterLostResponse(t *testing.T) {
 	d := newActionFixture(t)
 	d.submit(d.newRobot("name", "a"))
 	p := d.loseAndRetry(d.newRobot("name", "ci"))
 	p.has("already exists", "No secret")
-	d.opens("ci", d.submit(p.form("rotate")).secret(), policy.Push, true)
+	d.wantAccess("ci", d.submit(p.form("rotate")).secret(), policy.Push, true)
 }
 
-func TestARefusedFormKeepsWhatWasTyped(t *testing.T) {
+func TestRejectedFormKeepsInput(t *testing.T) {
 	d := newActionFixture(t)
 	for message, typed := range map[string][]string{
 		"lowercase letters":      {"name", "CI"},
@@ -91,19 +91,19 @@ func TestARefusedFormKeepsWhatWasTyped(t *testing.T) {
 	d.get("/ui/robots/new").offersNo("create-robot")
 }
 
-func TestARotationThatIsSentAgainLeavesItsSecretAlone(t *testing.T) {
+func TestResubmittedRotationKeepsSecret(t *testing.T) {
 	d := newActionFixture(t)
 	first := d.submit(d.newRobot("name", "ci")).secret()
 	second := d.submit(d.get("/ui/robots/secrets?name=ci").form("rotate")).secret()
-	d.opens("ci", first, policy.Push, true)
+	d.wantAccess("ci", first, policy.Push, true)
 	f := d.get("/ui/robots/secrets?name=ci").form("rotate", "overlap", "now")
 	third := d.submit(f).secret()
 	d.submit(f).has("so it was not rotated again")
-	d.opens("ci", second, policy.Push, false)
-	d.opens("ci", third, policy.Push, true)
+	d.wantAccess("ci", second, policy.Push, false)
+	d.wantAccess("ci", third, policy.Push, true)
 }
 
-func TestAFormThatOvertakesItselfMakesOneSecret(t *testing.T) {
+func TestConcurrentSubmissionsCreateOneSecret(t *testing.T) {
 	d := newActionFixture(t)
 	d.submit(d.newRobot("name", "ci"))
 	for user, f := range map[string]form{
@@ -113,30 +113,30 @@ func TestAFormThatOvertakesItselfMakesOneSecret(t *testing.T) {
 		var first testPage
 		d.between(func() { first = d.submit(f) })
 		d.submit(f).has("after this form was loaded, so")
-		d.opens(user, first.secret(), policy.Pull, true)
+		d.wantAccess(user, first.secret(), policy.Pull, true)
 	}
 }
 
-func TestRemovingARobotSparesTheNextOfItsName(t *testing.T) {
+func TestStaleDeleteFormKeepsRecreatedRobot(t *testing.T) {
 	d := newActionFixture(t)
 	first := d.submit(d.newRobot("name", "ci")).secret()
 	preview := d.click(d.get("/ui/robots/secrets?name=ci"), "Delete robot account")
 	preview.has("rules: robot-ci removed")
-	d.grant("user:ben", "viewer", "bank/**") // is none of its business
+	d.grant("user:ben", "viewer", "bank/**") // An unrelated policy change must not block the deletion.
 	d.submit(preview.form("remove")).has("Deleted the robot account ci")
-	d.opens("ci", first, policy.Push, false)
+	d.wantAccess("ci", first, policy.Push, false)
 	d.submit(preview.form("remove")).has("may already have been deleted")
 	second := d.submit(d.newRobot("name", "ci")).secret()
 	d.submit(preview.form("remove")).has("your change was not applied")
-	d.opens("ci", second, policy.Push, true)
+	d.wantAccess("ci", second, policy.Push, true)
 }
 
 func TestAPersonalTokenIsMadeOnceAndRevoked(t *testing.T) {
 	d := newActionFixture(t)
 	f := d.get("/ui/tokens").form("create-token", "description", "laptop", "repositories", "shop/**")
 	secret := d.submit(f).secret()
-	d.opens("ann", secret, policy.Pull, true)
-	d.opens("ann", secret, policy.Push, false)
+	d.wantAccess("ann", secret, policy.Pull, true)
+	d.wantAccess("ann", secret, policy.Push, false)
 	list := d.submit(f)
 	list.has("so no new token was created", "viewer shop/**", "in 90 days")
 	list.lists("laptop")
@@ -149,10 +149,10 @@ func TestAPersonalTokenIsMadeOnceAndRevoked(t *testing.T) {
 	d.get("/ui/tokens").offersNo("create-token")
 	d.logIn("ann")
 	d.loseAndRetry(revoke).has("already revoked")
-	d.opens("ann", secret, policy.Pull, false)
+	d.wantAccess("ann", secret, policy.Pull, false)
 }
 
-func TestWhoHasNoLoginHasNoTokens(t *testing.T) {
+func TestTokensPageRequiresLogin(t *testing.T) {
 	newHarness(t).get("/ui/tokens").has("this registry has no authentication")
 	if p := newLoginHarness(t).get("/ui/tokens"); !strings.HasPrefix(p.url, loginPath) {
 		t.Errorf("got to %s", p.url)
@@ -176,7 +176,7 @@ func (d *actionFixture) protectAs(name, repositories string, tags ...string) {
 	}}})
 }
 
-func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
+func TestProtectionEditsKeepConcurrentChanges(t *testing.T) {
 	d := newActionFixture(t)
 	d.logIn("root")
 	d.plain("shop/app", "a", "v1")
@@ -196,7 +196,7 @@ func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
 
 	preview := d.click(p, "Remove shop/app:v1")
 	preview.has("lose protection")
-	preview.lacks("bank/**") // which matches nothing, as before
+	preview.lacks("bank/**") // This rule matches nothing, with or without the removal.
 	d.get(deleteApp + "&tag=v1").offersNo("delete")
 	d.submit(preview.form("lift")).has("Removed the protection rule")
 	d.submit(preview.form("lift")).has("may already have been removed")
@@ -206,7 +206,7 @@ func TestAProtectionHoldsAndLosesNobodysChange(t *testing.T) {
 	d.get(p.url).lists("between", "shop/app:v1")
 }
 
-func TestAProtectionFromAboveIsNotSaidToBeLifted(t *testing.T) {
+func TestProjectAdminCannotRemoveClusterProtection(t *testing.T) {
 	d := newActionFixture(t)
 	d.protectAs("releases", "shop/**", "v*")
 	preview := d.get("/ui/protect/lift?name=releases")
@@ -217,7 +217,7 @@ func TestAProtectionFromAboveIsNotSaidToBeLifted(t *testing.T) {
 	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("releases", "shop/**:prod")
 }
 
-func TestAThawEndsOnlyTheFreezeThatWasShown(t *testing.T) {
+func TestUnfreezeEndsOnlyDisplayedFreeze(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "v1")
 	page := d.get("/ui/freeze?repositories=shop/**")
@@ -240,7 +240,7 @@ func TestAThawEndsOnlyTheFreezeThatWasShown(t *testing.T) {
 	d.get(page.url).offersNo("freeze")
 }
 
-func TestOfTwoFreezesOfAPatternAThawEndsThatOfItsRow(t *testing.T) {
+func TestUnfreezeSelectsAmongFreezesOfSamePattern(t *testing.T) {
 	d := newActionFixture(t)
 	const page = "/ui/freeze?repositories=shop/**"
 	d.plain("shop/app", "a", "v1")
@@ -259,7 +259,7 @@ func TestOfTwoFreezesOfAPatternAThawEndsThatOfItsRow(t *testing.T) {
 	d.get(page).has("legal hold", "a move")
 }
 
-func TestAProtectionOfAnyNameIsMadeAndLifted(t *testing.T) {
+func TestProtectionWithUnusualName(t *testing.T) {
 	d := newActionFixture(t)
 	d.logIn("root")
 	d.protectAs("pasted\u200b\u3000", "shop/**", "v*")
@@ -268,7 +268,7 @@ func TestAProtectionOfAnyNameIsMadeAndLifted(t *testing.T) {
 	d.submit(list.form("protect", "repositories", "shop/**", "tags", strings.Repeat("a", 127)+" "+strings.Repeat("b", 127))).has("is now in effect")
 }
 
-func TestAProjectsNameIsNotTakenForARepository(t *testing.T) {
+func TestFormsSuggestPatternForProjectName(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "v1")
 	for _, user := range []string{"ann", "root"} {

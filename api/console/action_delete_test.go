@@ -17,7 +17,7 @@ import (
 
 const deleteApp = "/ui/delete?repository=shop/app"
 
-func TestATagIsDeletedAndComesBackHoweverOftenTheFormsAreSent(t *testing.T) {
+func TestTagDeleteAndUndoAreIdempotent(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.plain("shop/app", "a", "v1", "latest").Digest.String()
 	preview := d.get(deleteApp + "&tag=v1")
@@ -38,7 +38,7 @@ func TestATagIsDeletedAndComesBackHoweverOftenTheFormsAreSent(t *testing.T) {
 	d.submit(d.loseAndRetry(d.get(deleteApp + "&tag=v1").form("delete")).form("undo")).has("Restored shop/app:v1.")
 }
 
-func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
+func TestDeletionFailsAfterChangeSincePreview(t *testing.T) {
 	d := newActionFixture(t)
 	first := d.plain("shop/app", "a", "v1").Digest.String()
 	tag, image := d.get(deleteApp+"&tag=v1").form("delete"), d.get(deleteApp+"&digest="+first).form("delete")
@@ -54,8 +54,8 @@ func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
 	d.wantTag("release", first)
 	d.wantTag("v1", second)
 
-	for i, what := range []string{"&tag=v1", "&digest=" + second, ""} {
-		f := d.get(deleteApp + what).form("delete")
+	for i, query := range []string{"&tag=v1", "&digest=" + second, ""} {
+		f := d.get(deleteApp + query).form("delete")
 		f.values.Set("name", "shop/app")
 		d.between(func() { d.plain("shop/app", "b", "v1", fmt.Sprint("late", i)) })
 		d.submit(f).has("changed after the preview", "What will be deleted")
@@ -63,7 +63,7 @@ func TestADeletionTakesOnlyWhatWasPreviewed(t *testing.T) {
 	}
 }
 
-// tagged gives one image the tags t0, t1 and so on.
+// tagged pushes an image with n tags, named t0, t1 and so on, and returns its digest.
 func (d *actionFixture) tagged(n int) (image string) {
 	var tags []string
 	for i := range n {
@@ -75,32 +75,32 @@ func (d *actionFixture) tagged(n int) (image string) {
 	return image
 }
 
-func TestAChangeThatNoPreviewCouldShowStopsADeletionToo(t *testing.T) {
+func TestDeletionDetectsChangesNotShownInPreview(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.tagged(listedTags)
 	f := d.get(deleteApp + "&digest=" + image).form("delete")
-	d.plain("shop/app", "a", "z-release") // after those that are listed
+	d.plain("shop/app", "a", "z-release") // sorts after the tags that the preview lists
 	d.submit(f).has("changed after the preview")
 
 	other := d.plain("shop/app", "b").Digest.String()
 	f = d.get(deleteApp).form("delete", "name", "shop/app")
-	d.plain("shop/app", "b", "t0") // the counts stay
+	d.plain("shop/app", "b", "t0") // The counts in the preview do not change.
 	d.submit(f).has("changed after the preview")
 	d.wantTag("t0", other)
 }
 
-func TestADeletionThatComesAgainAfterItsUndoDeletesNothing(t *testing.T) {
+func TestResubmittedDeletionAfterUndoDeletesNothing(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "v1")
-	for _, what := range []string{"&digest=" + d.plain("shop/app", "b").Digest.String(), ""} {
-		f := d.get(deleteApp + what).form("delete")
+	for _, query := range []string{"&digest=" + d.plain("shop/app", "b").Digest.String(), ""} {
+		f := d.get(deleteApp + query).form("delete")
 		f.values.Set("name", "shop/app")
 		d.submit(d.submit(f).form("undo")).has("Restored")
 		d.submit(f).has("changed after the preview")
 	}
 }
 
-func TestAPreviewStandsWithoutFiguresThatTakeTooLong(t *testing.T) {
+func TestPreviewOmitsSlowStatistics(t *testing.T) {
 	t.Parallel()
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "v1")
@@ -109,11 +109,11 @@ func TestAPreviewStandsWithoutFiguresThatTakeTooLong(t *testing.T) {
 	p.has("pontoon du shop/app, which has no time limit")
 	p.lacks("Can be freed")
 	d.heavy.Store(false)
-	d.get(deleteApp).has("Can be freed") // one who is being measured for would be refused
+	d.get(deleteApp).has("Can be freed") // This would be rejected if the earlier measurement were still running.
 	d.submit(p.form("delete", "name", "shop/app")).has("Deleted")
 }
 
-func TestTheLeaderEndsADeletionThatWasCut(t *testing.T) {
+func TestLeaderFinishesInterruptedDeletion(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.tagged(1300)
 	d.submitLosingResponse(d.get(deleteApp).form("delete", "name", "shop/app"))
@@ -131,12 +131,12 @@ func TestTheLeaderEndsADeletionThatWasCut(t *testing.T) {
 	d.get(deleteApp).has("Tags 1,300")
 }
 
-func TestARestoreThatWasCutAtItsEndIsFoundAndFinished(t *testing.T) {
+func TestInterruptedRestoreCanBeFinished(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.plain("shop/app", "a", "v1").Digest.String()
 	deletion := d.get(deleteApp).form("delete", "name", "shop/app")
 	undo := d.submit(deletion).form("undo")
-	d.after.Store(new(func() error { // after it has begun, and then after its one tag
+	d.after.Store(new(func() error { // Fail the third command, after the restore has begun and restored the only tag.
 		d.after.Store(new(func() error {
 			d.before.Store(new(func() error { return context.DeadlineExceeded }))
 			return nil
@@ -151,7 +151,7 @@ func TestARestoreThatWasCutAtItsEndIsFoundAndFinished(t *testing.T) {
 	d.wantTag("v1", image)
 }
 
-func TestTheTrashOfWhatWasFrozenInThePreviewStays(t *testing.T) {
+func TestEmptyTrashSkipsFrozenRepositories(t *testing.T) {
 	d := newActionFixture(t)
 	for _, repository := range []string{"shop/app", "shop/held"} {
 		d.plain(repository, "a", "v1")
@@ -170,7 +170,7 @@ func TestTheTrashOfWhatWasFrozenInThePreviewStays(t *testing.T) {
 	p.lists("shop/held:v1")
 }
 
-func TestAnImageSaysWhatItFreesAndComesBackWithTheTagsThatItHad(t *testing.T) {
+func TestImageDeletionShowsFreedSpaceAndUndoRestoresTags(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.plain("shop/app", "a", "old", "v1", "v1.0").Digest.String()
 	d.plain("shop/other", "b", "v1")
@@ -187,7 +187,7 @@ func TestAnImageSaysWhatItFreesAndComesBackWithTheTagsThatItHad(t *testing.T) {
 	d.wantTag("old", "")
 }
 
-func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testing.T) {
+func TestIndexIsDeletableButItsPlatformIsNot(t *testing.T) {
 	d := newActionFixture(t)
 	index, amd, _ := d.index("shop/app", "a")
 	p := d.get(deleteApp + "&digest=" + amd.Digest.String())
@@ -200,9 +200,9 @@ func TestAPlatformIsNotOfferedForDeletionAndAnImageWithoutATagComesBack(t *testi
 	d.get(deleteApp + "&digest=" + index.Digest.String()).has("What will be deleted")
 }
 
-func TestARepositoryGoesByItsNameAndComesBackFromTheTrash(t *testing.T) {
+func TestRepositoryDeletionNeedsNameAndCanBeRestored(t *testing.T) {
 	d := newActionFixture(t)
-	image := d.tagged(1010) // more than one command removes
+	image := d.tagged(1010) // more tags than one command can remove
 	preview := d.get(deleteApp)
 	preview.has("Tags 1,010", "Can be freed 2.")
 	d.submit(preview.form("delete", "name", "shop/ap")).has("does not match")
@@ -216,7 +216,7 @@ func TestARepositoryGoesByItsNameAndComesBackFromTheTrash(t *testing.T) {
 	d.wantTag("t999", image)
 }
 
-func TestOnlyWhatTheTrashTakesIsPromisedBack(t *testing.T) {
+func TestUndoIsOfferedOnlyWithTrash(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "v1")
 	image := d.plain("shop/app", "b", "v2").Digest.String()
@@ -234,7 +234,7 @@ func TestOnlyWhatTheTrashTakesIsPromisedBack(t *testing.T) {
 	deleted.offersNo("undo")
 }
 
-func TestADeletionForEverThatWasCutIsNotTakenForDone(t *testing.T) {
+func TestInterruptedPermanentDeletionIsReported(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "v1")
 	p := d.loseAndRetry(d.get(deleteApp+"&forever=1").form("delete", "name", "shop/app"))
@@ -244,7 +244,7 @@ func TestADeletionForEverThatWasCutIsNotTakenForDone(t *testing.T) {
 	d.get("/ui/trash").lists()
 }
 
-func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
+func TestDeletionChecksPermissionsAndShowsRestrictions(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.plain("shop/app", "a", "v1").Digest.String()
 	f := d.get(deleteApp + "&tag=v1").form("delete")
@@ -263,7 +263,7 @@ func TestDeletionsAreByRightAndSayWhatStandsAgainstThem(t *testing.T) {
 	d.wantTag("v1", image)
 }
 
-func TestATagGoesBackUnlessItWasPushedAfterThePreview(t *testing.T) {
+func TestTagRestoreFailsIfPushedAfterPreview(t *testing.T) {
 	d := newActionFixture(t)
 	first := d.plain("shop/app", "a", "v1").Digest.String()
 	second := d.plain("shop/app", "b", "v1").Digest.String()
@@ -277,14 +277,14 @@ func TestATagGoesBackUnlessItWasPushedAfterThePreview(t *testing.T) {
 	d.wantTag("v1", first)
 }
 
-func TestTheTrashIsPagedAndEmptiedAsFarAsItWasPreviewed(t *testing.T) {
+func TestTrashIsPagedAndOnlyPreviewedEntriesAreEmptied(t *testing.T) {
 	d := newActionFixture(t)
 	for i := range listRows + 2 {
 		d.plain("shop/app", fmt.Sprint(i), "a")
 	}
 	trash := d.get("/ui/trash?repositories=shop/app")
 	d.click(trash, "Next").lists("shop/app:a")
-	d.get("/ui/trash?repositories=bank").form("/ui/trash") // a refusal leaves the search standing
+	d.get("/ui/trash?repositories=bank").form("/ui/trash") // The search form remains on the error page.
 
 	preview := d.click(trash, "Empty the trash")
 	preview.has("51 deleted images and earlier tag versions")
@@ -299,16 +299,16 @@ func TestTheTrashIsPagedAndEmptiedAsFarAsItWasPreviewed(t *testing.T) {
 	d.get(trash.url).lacks("Empty the trash")
 }
 
-func TestAnImageGoesAndComesBackWithItsPlatformsAndSignatures(t *testing.T) {
+func TestDeleteAndUndoIncludePlatformsAndSignatures(t *testing.T) {
 	d := newActionFixture(t)
 	index, amd, arm := d.index("shop/app", "a", "v1", "latest")
 	d.artifact("shop/app", "application/spdx+json", &index)
 	d.artifact("shop/app", "application/vnd.in-toto+json", &amd)
 	signed := "sha256-" + index.Digest.Encoded() + ".sig"
 	signature := d.artifact("shop/app", "application/vnd.dev.cosign.simplesigning.v1+json", nil, signed).Digest.String()
-	d.image("shop/app", "arm64", "a", v1.ImageConfig{}, "arm") // keeps this platform
+	d.image("shop/app", "arm64", "a", v1.ImageConfig{}, "arm") // The tag keeps this platform.
 	d.get(deleteApp).has("Tags 4 Manifests 6")
-	d.get(deleteApp + "&tag=arm").has("Deleting the image instead can free " + size(0)) // the index needs it
+	d.get(deleteApp + "&tag=arm").has("Deleting the image instead can free " + size(0)) // The index still references it.
 
 	preview := d.get(deleteApp + "&digest=" + index.Digest.String())
 	preview.has("Platforms Also deleted", "Signatures and SBOMs Also deleted")
@@ -321,7 +321,7 @@ func TestAnImageGoesAndComesBackWithItsPlatformsAndSignatures(t *testing.T) {
 	d.get("/ui/trash").lists()
 }
 
-func TestADeletionLeadsBackToTheSearchThatItCameFrom(t *testing.T) {
+func TestDeletionReturnsToSearch(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "a", "dev-1", "dev-2", "v1")
 	const list = "/ui/repositories/shop/app?order=name&q=dev"

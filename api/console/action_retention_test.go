@@ -43,7 +43,7 @@ func TestARuleIsPreviewedSavedEditedAndRemoved(t *testing.T) {
 	d.submit(remove).has("already have these settings")
 }
 
-func TestARuleIsShownAgainIfOthersChangedAfterItsPreview(t *testing.T) {
+func TestRuleSaveDetectsConcurrentChange(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "1", "dev-1")
 	mine := d.previewRule().form("save")
@@ -102,7 +102,7 @@ func TestARunRemovesOnlyWhatItsPlanListedAndIsUndone(t *testing.T) {
 	d.submit(plan.form("run-plan")).has("may not")
 }
 
-func TestALongPlanSaysThatItRemovesAPart(t *testing.T) {
+func TestLongPlanReportsTruncation(t *testing.T) {
 	d := newActionFixture(t)
 	for i := range planRows/2 + 1 {
 		d.plain("shop/app", "a", fmt.Sprint("dev-a", i), fmt.Sprint("dev-b", i))
@@ -113,7 +113,7 @@ func TestALongPlanSaysThatItRemovesAPart(t *testing.T) {
 	d.get(plan.url).has("Tags to delete: 2 of 2")
 }
 
-func TestARuleFromAboveIsNeitherDeniedNorCopied(t *testing.T) {
+func TestProjectAdminSeesEffectOfClusterRuleButCannotEditIt(t *testing.T) {
 	d := newActionFixture(t)
 	d.plain("shop/app", "1", "dev-1")
 	d.logIn("root")
@@ -130,7 +130,7 @@ func TestARuleFromAboveIsNeitherDeniedNorCopied(t *testing.T) {
 	p.lists("all")
 }
 
-func TestTheUndoOfARunThatWasRefusedIsOfferedAgain(t *testing.T) {
+func TestRejectedRunUndoCanBeRetried(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.plain("shop/app", "1", "dev-1").Digest.String()
 	plan := d.click(d.submit(d.previewRule().form("save")), "Dry run")

@@ -16,8 +16,8 @@ func visitOf(ctx context.Context) *visit {
 	return &visit{w: httptest.NewRecorder(), r: httptest.NewRequestWithContext(ctx, http.MethodGet, home, nil)}
 }
 
-// trashThat returns API clients for a server with the given ListTrash implementation.
-func trashThat(do func(context.Context, *connect.ServerStream[adminv1.ListTrashResponse]) error) apiClients {
+// clientsWithListTrash returns API clients for a server with the given ListTrash implementation.
+func clientsWithListTrash(do func(context.Context, *connect.ServerStream[adminv1.ListTrashResponse]) error) apiClients {
 	return newAPIClients(connect.NewServerStreamHandlerSimple(adminv1connect.HistoryServiceListTrashProcedure,
 		func(ctx context.Context, _ *adminv1.ListTrashRequest, out *connect.ServerStream[adminv1.ListTrashResponse]) error {
 			return do(ctx, out)
@@ -25,9 +25,9 @@ func trashThat(do func(context.Context, *connect.ServerStream[adminv1.ListTrashR
 }
 
 //test:race
-func TestAStreamThatIsLeftEndsItsHandlerBeforeThePageGoesOn(t *testing.T) {
+func TestAbandonedStreamWaitsForItsHandler(t *testing.T) {
 	ended := false
-	c := trashThat(func(_ context.Context, out *connect.ServerStream[adminv1.ListTrashResponse]) error {
+	c := clientsWithListTrash(func(_ context.Context, out *connect.ServerStream[adminv1.ListTrashResponse]) error {
 		defer func() { ended = true }()
 		for {
 			if err := out.Send(&adminv1.ListTrashResponse{}); err != nil {
@@ -46,10 +46,10 @@ func TestAStreamThatIsLeftEndsItsHandlerBeforeThePageGoesOn(t *testing.T) {
 }
 
 //test:race
-func TestACallEndsWithItsPage(t *testing.T) {
+func TestCallIsCanceledWithPageRequest(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	defer leave()
-	c := trashThat(func(ctx context.Context, _ *connect.ServerStream[adminv1.ListTrashResponse]) error {
+	c := clientsWithListTrash(func(ctx context.Context, _ *connect.ServerStream[adminv1.ListTrashResponse]) error {
 		leave()
 		<-ctx.Done()
 		return ctx.Err()

@@ -21,7 +21,7 @@ func BenchmarkTagsPage(b *testing.B) {
 			for i := range images {
 				names := make([]string, 100)
 				for j := range names {
-					names[j] = fmt.Sprintf("build-%07d", j*images+i) // neighbours by name differ in their image
+					names[j] = fmt.Sprintf("build-%07d", j*images+i) // Adjacent tags point to different images.
 				}
 				s.plain("shop/app", fmt.Sprint(i), names...)
 			}

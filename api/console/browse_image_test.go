@@ -15,7 +15,7 @@ import (
 
 const shopApp = repositoryName("shop/app")
 
-func TestPullCommandsFollowTheKind(t *testing.T) {
+func TestPullCommandsDependOnArtifactKind(t *testing.T) {
 	s := newImageFixture(t)
 	image := s.plain("shop/app", "a", "v1").Digest.String()
 	chart := s.chart("shop/app", "1.2.0_7").Digest.String()
@@ -38,7 +38,7 @@ func TestPullCommandsFollowTheKind(t *testing.T) {
 	s.click(s.get(shopApp.ImageURL("v1")), "Pull by digest").has("docker pull", "shop/app@"+image)
 }
 
-func TestPullCommandsDoWithoutTLSWhereTheRegistryDoes(t *testing.T) {
+func TestPullCommandsForPlainHTTP(t *testing.T) {
 	var got []string
 	for _, kind := range []adminv1.ImageKind{adminv1.ImageKind_IMAGE_KIND_INDEX, adminv1.ImageKind_IMAGE_KIND_CHART, adminv1.ImageKind_IMAGE_KIND_OTHER} {
 		for _, c := range (pullable{host: "[::1]:5000", plain: true, repository: "a/b", tag: "1.0.0", kind: kind}).commands() {
@@ -56,7 +56,7 @@ oras copy --from-plain-http '[::1]:5000/a/b:1.0.0' --to-oci-layout b:1.0.0`
 	}
 }
 
-func TestAHostIsNeverTakenForAUserOfDockerHub(t *testing.T) {
+func TestBareHostnameGetsPortInPullCommands(t *testing.T) {
 	for site, want := range map[url.URL]string{
 		{Scheme: "https", Host: "registry"}: "registry:443", {Scheme: "http", Host: "registry"}: "registry:80",
 		{Scheme: "https", Host: "registry:5000"}: "registry:5000", {Scheme: "https", Host: "r.example"}: "r.example", {Scheme: "http", Host: "localhost"}: "localhost",
@@ -67,7 +67,7 @@ func TestAHostIsNeverTakenForAUserOfDockerHub(t *testing.T) {
 	}
 }
 
-func TestAnImageShowsItsLayersWhatSharesThemAndItsConfiguration(t *testing.T) {
+func TestImagePageShowsLayersSharingAndConfig(t *testing.T) {
 	s := newImageFixture(t)
 	long := strings.Repeat("长", stepInRow) + " end"
 	image := s.image("shop/app", "amd64", long, v1.ImageConfig{
@@ -89,7 +89,7 @@ func TestAnImageShowsItsLayersWhatSharesThemAndItsConfiguration(t *testing.T) {
 	}
 }
 
-func TestAnIndexShowsOnePlatformAtATimeAndWhatIsAttached(t *testing.T) {
+func TestIndexPageShowsPlatformsAndReferrers(t *testing.T) {
 	s := newImageFixture(t)
 	index, _, arm := s.index("shop/app", "a", "v1")
 	sbom := s.artifact("shop/app", "application/spdx+json", &arm)
@@ -108,7 +108,7 @@ func TestAnIndexShowsOnePlatformAtATimeAndWhatIsAttached(t *testing.T) {
 	s.click(p, "Signature "+signature.Digest.Encoded()[:12]).has("Attached to " + sbom.Digest.Encoded()[:12])
 }
 
-func TestAStoreThatIsAwayLeavesTheRestOfAnImageStanding(t *testing.T) {
+func TestImagePageWorksWhenStoreIsDown(t *testing.T) {
 	s := newImageFixture(t)
 	s.index("shop/app", "a", "v1")
 	s.plain("shop/app", "b", "v2")
@@ -122,7 +122,7 @@ func TestAStoreThatIsAwayLeavesTheRestOfAnImageStanding(t *testing.T) {
 	}
 }
 
-func TestHistoryOffersToRestoreOnlyWhatTheTagDoesNotName(t *testing.T) {
+func TestHistoryOffersRestoreOnlyForOtherDigests(t *testing.T) {
 	s := newImageFixture(t)
 	a, b := s.plain("shop/app", "a", "prod").Digest, s.plain("shop/app", "b", "prod").Digest
 	s.plain("shop/app", "a", "prod")
@@ -142,7 +142,7 @@ func TestHistoryOffersToRestoreOnlyWhatTheTagDoesNotName(t *testing.T) {
 	p.lacks("Current", "Overview")
 }
 
-func TestNoFindingsIsSaidOnlyOfWhatWasScannedWhole(t *testing.T) {
+func TestNoVulnerabilitiesIsShownOnlyAfterCompleteScan(t *testing.T) {
 	s := newImageFixture(t)
 	_, amd, arm := s.index("shop/app", "a", "v1")
 	s.get(shopApp.VerdictURL("v1")).has("Not scanned", "has not been scanned", "is not signed")
@@ -157,7 +157,7 @@ func TestNoFindingsIsSaidOnlyOfWhatWasScannedWhole(t *testing.T) {
 	}
 }
 
-func TestFindingsAreMergedSearchedAndPaged(t *testing.T) {
+func TestVulnerabilitiesAreMergedSearchedAndPaged(t *testing.T) {
 	s := newImageFixture(t)
 	_, amd, arm := s.index("shop/app", "a", "v1")
 	found := func(more ...*metav1.Finding) []*metav1.Finding {
@@ -191,7 +191,7 @@ func TestFindingsAreMergedSearchedAndPaged(t *testing.T) {
 	s.get(p.url + "&q=curl").has("No matching vulnerabilities")
 }
 
-func TestASignatureCountsOnlyOnceItIsExamined(t *testing.T) {
+func TestSignedIsShownOnlyAfterVerification(t *testing.T) {
 	s := newImageFixture(t)
 	image := s.plain("shop/app", "a", "v1")
 	signature := packedDigest(s.artifact("shop/app", "application/vnd.cncf.notary.signature", &image)).Bytes()

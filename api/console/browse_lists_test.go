@@ -20,7 +20,7 @@ import (
 func TestLinksLeadFromTheStartToAnImage(t *testing.T) {
 	s := newImageFixture(t)
 	s.get("/ui/").has("No projects to show", "docker push")
-	s.plain("shop/history", "a", "v1") // named like a page
+	s.plain("shop/history", "a", "v1") // has the same name as a console page
 	s.plain("shop/web/front", "a", "v1")
 	s.plain("alpine", "a", "3")
 
@@ -92,7 +92,7 @@ func TestTagsAreNewestFirstAndSortedAndPagedByLinks(t *testing.T) {
 	first.lacks("hidden.")
 	second.lacks("hidden.")
 	s.click(second, "Previous").lists(newest[:listRows]...)
-	s.click(second, "Pushed").lists(pushed[:listRows]...) // another order begins at its first page
+	s.click(second, "Pushed").lists(pushed[:listRows]...) // Changing the order returns to the first page.
 	byName := s.click(second, "Tag")
 	byName.lists(named[:listRows]...)
 	s.click(byName, "Next").lists(named[listRows:]...)
@@ -101,13 +101,13 @@ func TestTagsAreNewestFirstAndSortedAndPagedByLinks(t *testing.T) {
 	if !strings.Contains(first.body, `aria-sort="descending"`) || !strings.Contains(byName.body, `aria-sort="ascending"`) {
 		t.Error("a table does not say how it is sorted")
 	}
-	s.get("/ui/repositories/shop/app?order=largest").lists(newest[:listRows]...) // tags have no such order
+	s.get("/ui/repositories/shop/app?order=largest").lists(newest[:listRows]...) // An unsupported order is ignored.
 	if p := s.get("/ui/repositories/shop/app?page=%21"); p.status != http.StatusBadRequest {
 		t.Errorf("a broken token: got %d", p.status)
 	}
 }
 
-func TestAListCostsTheSameReadsWhateverItsRows(t *testing.T) {
+func TestListReadCountIsIndependentOfRows(t *testing.T) {
 	s := newImageFixture(t)
 	cost := func() (views []int64) {
 		for _, page := range []string{"/ui/", "/ui/?q=app", "/ui/projects/shop", "/ui/repositories/shop/app", "/ui/manifests?repository=shop/app", "/ui/history?repository=shop/app&tag=v"} {
@@ -163,7 +163,7 @@ func TestAnImageWithoutATagIsFoundAmongTheManifests(t *testing.T) {
 	p.lacks("No tag")
 }
 
-func TestNumbersInTagsGoByTheirValueUnlessThereAreTooMany(t *testing.T) {
+func TestTagsSortByVersionUnlessTooMany(t *testing.T) {
 	s := newImageFixture(t)
 	s.plain("shop/app", "a", "v1.10", "v1.2", "v1.9")
 	s.get(shopApp.URL()+"?order=name").lists("v1.2", "v1.9", "v1.10")
@@ -179,7 +179,7 @@ func TestNumbersInTagsGoByTheirValueUnlessThereAreTooMany(t *testing.T) {
 	p.has("sorted alphabetically")
 }
 
-func TestAFreezeIsToldWhereItHolds(t *testing.T) {
+func TestFreezeIsShownOnAffectedPages(t *testing.T) {
 	s := newImageFixture(t)
 	s.plain("shop/app", "a", "v1")
 	s.plain("shop/db", "a", "v1")
@@ -206,10 +206,10 @@ func TestAProjectShowsItsQuota(t *testing.T) {
 	s.get("/ui/projects/shop").has("of "+size(2560), "1 of 40")
 }
 
-func TestWhatIsMissingIsNamedWithAWayOn(t *testing.T) {
+func TestNotFoundPageNamesResourceAndLinksToTrash(t *testing.T) {
 	s := newImageFixture(t)
 	s.plain("shop/app", "a", "v1")
-	for page, says := range map[string]string{
+	for page, message := range map[string]string{
 		"/ui/projects/Shop":                            "project Shop does not exist",
 		"/ui/repositories/shop/ap":                     "repository shop/ap was not found",
 		"/ui/manifests?repository=shop/ap":             "repository shop/ap was not found",
@@ -218,7 +218,7 @@ func TestWhatIsMissingIsNamedWithAWayOn(t *testing.T) {
 		"/ui/history?repository=shop/app&tag=v2":       "No history was found for shop/app:v2",
 	} {
 		p := s.get(page)
-		if p.has(says, "Trash"); p.status != http.StatusNotFound {
+		if p.has(message, "Trash"); p.status != http.StatusNotFound {
 			t.Errorf("%s: got %d", page, p.status)
 		}
 	}
@@ -229,13 +229,13 @@ func TestWhatIsMissingIsNamedWithAWayOn(t *testing.T) {
 	}
 }
 
-// tagsAs intercepts ListTags, to simulate states that would need an upgrade or 250,000 tags.
-type tagsAs struct {
+// tagsInterceptor intercepts ListTags, to simulate states that would need an upgrade or 250,000 tags.
+type tagsInterceptor struct {
 	adminv1connect.RepositoryServiceClient
 	change func(*adminv1.ListTagsRequest, *adminv1.ListTagsResponse) error
 }
 
-func (c tagsAs) ListTags(ctx context.Context, req *adminv1.ListTagsRequest) (*adminv1.ListTagsResponse, error) {
+func (c tagsInterceptor) ListTags(ctx context.Context, req *adminv1.ListTagsRequest) (*adminv1.ListTagsResponse, error) {
 	res, err := c.RepositoryServiceClient.ListTags(ctx, req)
 	if err != nil {
 		return nil, err
@@ -244,10 +244,10 @@ func (c tagsAs) ListTags(ctx context.Context, req *adminv1.ListTagsRequest) (*ad
 }
 
 func (s *imageFixture) changeTags(change func(*adminv1.ListTagsRequest, *adminv1.ListTagsResponse) error) {
-	s.console.api.Repository = tagsAs{s.console.api.Repository, change}
+	s.console.api.Repository = tagsInterceptor{s.console.api.Repository, change}
 }
 
-func TestAListThatIsNotWholeSaysSo(t *testing.T) {
+func TestPartialSearchOffersToContinue(t *testing.T) {
 	s := newImageFixture(t)
 	s.plain("shop/app", "a", "v1")
 	s.changeTags(func(_ *adminv1.ListTagsRequest, res *adminv1.ListTagsResponse) error {
@@ -262,7 +262,7 @@ func TestAListThatIsNotWholeSaysSo(t *testing.T) {
 	}
 }
 
-func TestAnOrderThatIsBeingFilledDoesNotSayThatThereAreNoTags(t *testing.T) {
+func TestIncompleteSortIndexIsReported(t *testing.T) {
 	s := newImageFixture(t)
 	s.plain("shop/app", "a", "v1")
 	s.changeTags(func(req *adminv1.ListTagsRequest, res *adminv1.ListTagsResponse) error {
@@ -279,7 +279,7 @@ func TestAnOrderThatIsBeingFilledDoesNotSayThatThereAreNoTags(t *testing.T) {
 	}
 }
 
-func TestTagsGoByNameUntilAnUpgradeIsFinalized(t *testing.T) {
+func TestTagsSortByNameUntilUpgradeIsFinalized(t *testing.T) {
 	s := newImageFixture(t)
 	s.plain("shop/app", "a", "v1")
 	s.plain("shop/app", "b", "v2")

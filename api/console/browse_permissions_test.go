@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestLinksAndColumnsFollowTheVisitorsRights(t *testing.T) {
+func TestLinksAndColumnsFollowPermissions(t *testing.T) {
 	pages := []string{"/ui/projects/shop", shopApp.URL(), shopApp.HistoryURL("v1"), shopApp.ImageURL("v1")}
 	for role, want := range map[string]string{
 		"auditor":    "retention",
@@ -46,10 +46,10 @@ func TestLinksAndColumnsFollowTheVisitorsRights(t *testing.T) {
 	}
 }
 
-func TestNothingIsShownOfWhatTheVisitorMayNotSee(t *testing.T) {
+func TestUnreadableRepositoriesAreHidden(t *testing.T) {
 	s := imageFixtureOn(t, newLoginHarness)
 	s.plain("shop/app", "a", "v1")
-	s.plain("bank/core", "b", "v7") // it shares a layer
+	s.plain("bank/core", "b", "v7") // shares a layer with shop/app
 	if p := s.get("/ui/"); p.url != loginPath {
 		t.Errorf("who may see nothing ends at %s", p.url)
 	}
@@ -97,7 +97,7 @@ func TestDeleteIsOfferedOnlyForTagsThatTheVisitorCanDelete(t *testing.T) {
 	}
 }
 
-func TestTheChartsOfLibraryAreForWhoMayListItsBareNames(t *testing.T) {
+func TestLibraryChartsRequireAccessToTopLevelRepositories(t *testing.T) {
 	s := imageFixtureOn(t, newLoginHarness)
 	s.plain("library/go", "a", "v1")
 	s.plain("secret", "b", "v1")

@@ -125,7 +125,7 @@ func TestEveryPageLinksToTheManual(t *testing.T) {
 	}
 }
 
-func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
+func TestClusterPageShowsWorstProblemFirst(t *testing.T) {
 	s := threeNodes()
 	g := newHarness(t, s.serve)
 	for _, step := range []struct {
@@ -151,12 +151,12 @@ func TestTheClustersPageSaysTheWorstFirst(t *testing.T) {
 	p.lacks("Backups", "Storage by day")
 }
 
-// lagging provides mirrors and webhooks that are all behind.
-type lagging struct{ admin.Notifier }
+// laggingWebhooks reports every webhook as failing and delayed.
+type laggingWebhooks struct{ admin.Notifier }
 
-func (lagging) Advice(*meta.View) ([]string, error) { return nil, nil }
+func (laggingWebhooks) Advice(*meta.View) ([]string, error) { return nil, nil }
 
-func (lagging) Describe(_ *meta.View, row *metav1.Webhook) *adminv1.Webhook {
+func (laggingWebhooks) Describe(_ *meta.View, row *metav1.Webhook) *adminv1.Webhook {
 	return &adminv1.Webhook{Name: row.GetName(), State: "failing", Reason: "it answers 500", Lag: durationpb.New(7 * time.Minute), SetAside: 3}
 }
 
@@ -168,7 +168,7 @@ func (laggingMirrors) Describe(_ *meta.View, row *metav1.Mirror) (*adminv1.Mirro
 	return &adminv1.Mirror{Name: row.GetName(), Rule: row.GetRule(), State: "active", Lag: durationpb.New(3 * time.Hour), EventsBehind: 1000, MoreBehind: true}, nil
 }
 
-func TestEachPartOfTheClustersPageGoesByItsRightAndFailsAlone(t *testing.T) {
+func TestClusterPageSectionsAuthorizeAndFailIndependently(t *testing.T) {
 	g := newLoginHarness(t, threeNodes().serve)
 	g.grant("user:ann", "auditor", policy.Everything)
 	g.grant("user:ben", "admin", "shop/**")
@@ -181,11 +181,11 @@ func TestEachPartOfTheClustersPageGoesByItsRightAndFailsAlone(t *testing.T) {
 	p := g.logIn("ann").get(clusterPath)
 	p.has("Voters 3 Failure tolerance 1 more node can fail", "are shown only to their admins")
 	p.lacks("Permission denied")
-	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "Schedule @daily", "Storage by day") // this node has no mirrors
+	g.logIn("root").get(clusterPath).has("something needs attention", "ListMirrors is not implemented", "Schedule @daily", "Storage by day") // This node has no mirror service.
 }
 
-func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
-	g := newLoginHarness(t, threeNodes().serve, func(c *admin.Config) { c.Notifier, c.Mirrors = lagging{}, laggingMirrors{} })
+func TestClusterPageShowsBackupsWebhooksAndMirrors(t *testing.T) {
+	g := newLoginHarness(t, threeNodes().serve, func(c *admin.Config) { c.Notifier, c.Mirrors = laggingWebhooks{}, laggingMirrors{} })
 	g.command(`create_webhook {webhook {name: "ci" repositories: "**" format: "cloudevents" sealed: "s"}}`)
 	g.command(`put_remote {remote {name: "far" url: "https://far.example"}}`)
 	g.command(`create_mirror {name: "shop/dr" rule {repositories: "shop/**" remote: "far" remote_repositories: "copy/**" events: true overwrite: 1}}`)
@@ -196,7 +196,7 @@ func TestTheClustersPageHasBackupsAndTheLagOfFeeds(t *testing.T) {
 	}
 	p := g.logIn("root").get(clusterPath)
 	p.has("ci Failing it answers 500 7 minutes 3", "dr shop/** → far:copy/** Active 3 hours 1,000+", "Last backup 3 hours ago", "the newest 5 of 6", "Complete 2.0 KiB")
-	p.has("something needs attention") // the webhook does
+	p.has("something needs attention") // because of the failing webhook
 	if strings.Contains(p.body, fmt.Sprintf(`<td class="wide"><code>%032x`, 0)) {
 		t.Error("the oldest backup is listed")
 	}

@@ -17,7 +17,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (p testPage) is(status int) testPage {
+func (p testPage) wantStatus(status int) testPage {
 	p.t.Helper()
 	if p.status != status {
 		p.t.Errorf("%s: got %d, expected %d:\n%s", p.url, p.status, status, p.text())
@@ -25,15 +25,15 @@ func (p testPage) is(status int) testPage {
 	return p
 }
 
-func TestAnUnknownAddressSaysWhereToGo(t *testing.T) {
-	newHarness(t).get("/ui/nothing").is(http.StatusNotFound).has("Not found", "go to the project list")
+func TestNotFoundPage(t *testing.T) {
+	newHarness(t).get("/ui/nothing").wantStatus(http.StatusNotFound).has("Not found", "go to the project list")
 }
 
-func TestEveryAnswerCarriesThePolicyAndIsClosedToOtherOrigins(t *testing.T) {
+func TestEveryResponseHasSecurityHeaders(t *testing.T) {
 	g := newHarness(t)
 	for _, path := range []string{"/ui", "/ui/", "/ui/nothing", "/ui/static/console.js", "/ui/static/nothing"} {
 		res := httptest.NewRecorder()
-		res.Header().Set("Access-Control-Allow-Origin", "https://other.example") // as http.headers does
+		res.Header().Set("Access-Control-Allow-Origin", "https://other.example") // as if set by http.headers
 		g.console.ServeHTTP(res, httptest.NewRequest(http.MethodGet, path, nil))
 		h := res.Header()
 		if policy := h.Get("Content-Security-Policy"); !strings.HasPrefix(policy, "default-src 'none'; script-src 'self';") ||
@@ -44,7 +44,7 @@ func TestEveryAnswerCarriesThePolicyAndIsClosedToOtherOrigins(t *testing.T) {
 	}
 }
 
-func TestEveryFormRefusesOtherOrigins(t *testing.T) {
+func TestEveryFormRejectsOtherOrigins(t *testing.T) {
 	g := newHarness(t)
 	for _, from := range []http.Header{
 		{"Sec-Fetch-Site": {"cross-site"}}, {"Sec-Fetch-Site": {"same-site"}}, {"Origin": {"https://other.example"}}, {"Origin": {"null"}},
@@ -52,7 +52,7 @@ func TestEveryFormRefusesOtherOrigins(t *testing.T) {
 		g.header = from
 		for _, pattern := range g.console.patterns {
 			if path, ok := strings.CutPrefix(pattern, "POST "); ok {
-				g.post(path, nil).is(http.StatusForbidden).has("sent from another site")
+				g.post(path, nil).wantStatus(http.StatusForbidden).has("sent from another site")
 			}
 		}
 	}
@@ -62,28 +62,28 @@ func TestEveryFormRefusesOtherOrigins(t *testing.T) {
 
 func TestAFormThatIsTooLargeOrBrokenDoesNothing(t *testing.T) {
 	g := newHarness(t)
-	g.post("/ui/language", url.Values{"language": {"zh"}, "more": {strings.Repeat("x", maxFormSize)}}).is(http.StatusRequestEntityTooLarge).has("1.0 MiB")
-	g.send(http.MethodPost, "/ui/language", "language=zh&next=%zz").is(http.StatusBadRequest).has("form data was incomplete")
+	g.post("/ui/language", url.Values{"language": {"zh"}, "more": {strings.Repeat("x", maxFormSize)}}).wantStatus(http.StatusRequestEntityTooLarge).has("1.0 MiB")
+	g.send(http.MethodPost, "/ui/language", "language=zh&next=%zz").wantStatus(http.StatusBadRequest).has("form data was incomplete")
 	g.get("/ui/nothing").has("Not found")
 }
 
-func TestOnlyTheVersionThatAPageNamesIsKeptByBrowsers(t *testing.T) {
+func TestOnlyCurrentAssetVersionIsCacheable(t *testing.T) {
 	g := newHarness(t)
 	files := regexp.MustCompile(`/ui/static/[^"]+`).FindAllString(g.get("/ui/nothing").body, -1)
 	if len(files) < 3 {
 		t.Fatalf("the page names %q", files)
 	}
 	for _, file := range files {
-		named, other := g.get(file).is(http.StatusOK).header, g.get(file+"0").is(http.StatusOK).header
+		named, other := g.get(file).wantStatus(http.StatusOK).header, g.get(file+"0").wantStatus(http.StatusOK).header
 		if !strings.Contains(named.Get("Cache-Control"), "immutable") || other.Get("Cache-Control") != "no-store" || named.Get("Content-Type") == "" {
 			t.Errorf("%s: got %v, and for another version %v", file, named, other)
 		}
 	}
 }
 
-func TestTheLanguageIsTheChosenOneOrElseTheBrowsers(t *testing.T) {
+func TestLanguageSelection(t *testing.T) {
 	g := newHarness(t)
-	speaks := func(want string) {
+	wantLanguage := func(want string) {
 		t.Helper()
 		if body := g.get("/ui/nothing").body; !strings.Contains(body, `<html lang="`+want+`">`) {
 			t.Errorf("with %q: expected %s, got %.50s", g.header.Get("Accept-Language"), want, body)
@@ -94,13 +94,13 @@ func TestTheLanguageIsTheChosenOneOrElseTheBrowsers(t *testing.T) {
 		"zh;q=0": "en", "zh;q=x": "en", ",;,": "en",
 	} {
 		g.header.Set("Accept-Language", preference)
-		speaks(want)
+		wantLanguage(want)
 	}
 	g.header.Set("Accept-Language", "zh")
 	if p := g.post("/ui/language", url.Values{"language": {"en"}, "next": {"/ui/nothing?q=a"}}); p.url != "/ui/nothing?q=a" {
 		t.Errorf("ended at %s", p.url)
 	}
-	speaks("en")
+	wantLanguage("en")
 }
 
 func TestNoLinkLeadsOutOfTheConsole(t *testing.T) {
@@ -131,7 +131,7 @@ func TestANoticeIsShownOnceAndAsText(t *testing.T) {
 	g.get("/ui/nothing").lacks("Copy:")
 }
 
-func TestAnErrorSaysWhatHappenedAndWhatToDo(t *testing.T) {
+func TestErrorPageStatusAndAdvice(t *testing.T) {
 	g := newHarness(t)
 	var failure error
 	g.console.open("/ui/test", func(*visit) error { return failure })
@@ -150,13 +150,13 @@ func TestAnErrorSaysWhatHappenedAndWhatToDo(t *testing.T) {
 		{message, http.StatusInternalServerError, "This is a bug"},
 	} {
 		failure = c.err
-		g.get("/ui/test").is(c.status).has(message.Error(), c.advice)
+		g.get("/ui/test").wantStatus(c.status).has(message.Error(), c.advice)
 	}
 	failure = connect.NewWireError(connect.CodeUnknown, message)
 	g.post("/ui/test", nil).has("The result is unknown", "before you retry")
 }
 
-func TestCommandsInTheServersSentencesAreSetAsCode(t *testing.T) {
+func TestCommandsInServerMessagesAreFormattedAsCode(t *testing.T) {
 	g := newHarness(t)
 	g.console.open("/ui/test", func(*visit) error { return errors.New("run `pontoon <verb>`, not `this") })
 	if p := g.get("/ui/test"); !strings.Contains(p.body, "run <code>pontoon &lt;verb&gt;</code>, not `this") {
@@ -172,7 +172,7 @@ func TestEveryPageParses(t *testing.T) {
 	}
 }
 
-func TestTheNavigationOffersWhatTheVisitorMaySee(t *testing.T) {
+func TestNavigationFollowsPermissions(t *testing.T) {
 	g := newLoginHarness(t)
 	g.grant("user:ann", "admin", "shop/**")
 	g.get("/ui/nothing").has("Pontoon Projects Help Log in")

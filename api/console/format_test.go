@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/types/known/timestamppb"
 )
 
-func TestNumbersAndTimesReadAsPeopleSayThem(t *testing.T) {
+func TestNumberAndTimeFormatting(t *testing.T) {
 	const day = 24 * time.Hour
 	all := newHarness(t).console.languages
 	en, zh := all.named("en"), all.named("zh")

@@ -29,12 +29,12 @@ type actionFixture struct {
 	heavy atomic.Bool
 }
 
-type interrupted struct {
+type hookedLedger struct {
 	meta.Ledger
 	d *actionFixture
 }
 
-func (l interrupted) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (l hookedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	once := func(hook *atomic.Pointer[func() error]) error {
 		if do := hook.Swap(nil); do != nil {
 			return (*do)()
@@ -51,7 +51,7 @@ func (l interrupted) Propose(ctx context.Context, c *metav1.Command) (*metav1.Re
 	return result, cmp.Or(once(&l.d.after), err)
 }
 
-func (l interrupted) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+func (l hookedLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
 	if end, ok := ctx.Deadline(); ok && time.Until(end) <= measureTimeout && l.d.heavy.Load() {
 		<-ctx.Done()
 		return ctx.Err()
@@ -62,7 +62,7 @@ func (l interrupted) View(ctx context.Context, read meta.Read, fn func(*meta.Vie
 func newActionFixture(t *testing.T) *actionFixture {
 	t.Helper()
 	d := &actionFixture{imageFixture: &imageFixture{}}
-	d.harness = newLoginHarness(t, func(c *admin.Config) { c.Ledger = interrupted{c.Ledger, d} })
+	d.harness = newLoginHarness(t, func(c *admin.Config) { c.Ledger = hookedLedger{c.Ledger, d} })
 	var err error
 	d.pusher, err = push.New(push.Config{Ledger: d.ledger, Store: mem.New(0), StoreName: "test"})
 	d.must(err)

@@ -33,11 +33,11 @@ func (g *harness) direct(ctx context.Context, path string, cookies ...*http.Cook
 	return w.Code
 }
 
-func TestStrangersAndUsersHaveTurnsOfTheirOwnAndTheLoginNeedsNone(t *testing.T) {
+func TestAnonymousAndUserSlotsAreSeparateAndLoginNeedsNone(t *testing.T) {
 	g := newLoginHarness(t).logIn("ann")
 	c, ann := g.console, g.cookies()
 	synctest.Test(t, func(t *testing.T) {
-		c.slots, c.anonymousSlots = make(chan struct{}, maxPages), make(chan struct{}, maxAnonymousPages) // of this bubble
+		c.slots, c.anonymousSlots = make(chan struct{}, maxPages), make(chan struct{}, maxAnonymousPages) // synctest needs channels that were created in its bubble.
 		release := make(chan struct{})
 		c.get("/ui/slow", func(v *visit) error { <-release; return v.redirect(home) })
 		c.get("/ui/quick", func(v *visit) error { return v.redirect(home) })
@@ -63,45 +63,45 @@ func TestStrangersAndUsersHaveTurnsOfTheirOwnAndTheLoginNeedsNone(t *testing.T) 
 	})
 }
 
-// reading calls a function at the point where a slow client would block the server.
-type reading struct {
+// writeHook calls a function at the point where a slow client would block the server.
+type writeHook struct {
 	http.ResponseWriter
 	meanwhile func()
 }
 
-func (r reading) Write(p []byte) (int, error) {
+func (r writeHook) Write(p []byte) (int, error) {
 	r.meanwhile()
 	return r.ResponseWriter.Write(p)
 }
 
-func TestASlowReaderHoldsNoTurn(t *testing.T) {
+func TestSlowClientHoldsNoSlot(t *testing.T) {
 	c, held := newHarness(t).console, -1
-	c.ServeHTTP(reading{httptest.NewRecorder(), func() { held = len(c.slots) }}, httptest.NewRequest(http.MethodGet, home, nil))
+	c.ServeHTTP(writeHook{httptest.NewRecorder(), func() { held = len(c.slots) }}, httptest.NewRequest(http.MethodGet, home, nil))
 	if held != 0 {
 		t.Errorf("%d turns are held while the page is sent", held)
 	}
 }
 
-func TestPagesCountAgainstTheLimitOfRequestsAndTheLoginDoesNot(t *testing.T) {
+func TestRateLimitAppliesToPagesButNotLogin(t *testing.T) {
 	for _, logins := range []auth.Config{withUsers(t), {Mode: auth.ModeNone}} {
 		logins.RequestsPerMinute, logins.RequestBurst = 1, 1
 		g := newHarnessWith(t, logins)
-		g.get(home).is(http.StatusOK)
-		p := g.get(home).is(http.StatusTooManyRequests)
+		g.get(home).wantStatus(http.StatusOK)
+		p := g.get(home).wantStatus(http.StatusTooManyRequests)
 		if p.has("an address without a login may send 1"); p.header.Get("Retry-After") == "" {
 			t.Error("no Retry-After")
 		}
 		if logins.Mode != auth.ModeNone {
-			g.logInWith("ann", "ann").is(http.StatusOK).has("ann Log out")
-			g.get(home).is(http.StatusTooManyRequests).has("user:ann may send 1")
+			g.logInWith("ann", "ann").wantStatus(http.StatusOK).has("ann Log out")
+			g.get(home).wantStatus(http.StatusTooManyRequests).has("user:ann may send 1")
 		}
 	}
 }
 
-func TestAStrangersFormIsSmall(t *testing.T) {
+func TestAnonymousFormSizeLimit(t *testing.T) {
 	g, form := newLoginHarness(t), url.Values{"more": {strings.Repeat("x", maxAnonymousFormSize)}}
-	g.post("/ui/language", form).is(http.StatusRequestEntityTooLarge).has("64.0 KiB")
-	g.logIn("ann").post("/ui/language", form).is(http.StatusOK)
+	g.post("/ui/language", form).wantStatus(http.StatusRequestEntityTooLarge).has("64.0 KiB")
+	g.logIn("ann").post("/ui/language", form).wantStatus(http.StatusOK)
 
 	copied := g.cookies()
 	g.post("/ui/logout", nil)
@@ -111,8 +111,9 @@ func TestAStrangersFormIsSmall(t *testing.T) {
 	p.lacks("the session has ended")
 }
 
-// A command that Apply rejects is still written to the log on every node.
-func TestNoFormOfAStrangerReachesTheLog(t *testing.T) {
+// TestAnonymousFormsProposeNoCommands verifies that anonymous forms propose no commands. Even a rejected command is
+// written to the Raft log on every node.
+func TestAnonymousFormsProposeNoCommands(t *testing.T) {
 	g := newLoginHarness(t)
 	g.grant(policy.Anonymous, "viewer", policy.Everything)
 	index := func() (at uint64) {
@@ -126,7 +127,7 @@ func TestNoFormOfAStrangerReachesTheLog(t *testing.T) {
 		}
 		for _, more := range []string{"", "&tag=v1", "&digest=sha256:" + strings.Repeat("0", 64), "&tag=v1&digest=sha256:" + strings.Repeat("0", 64)} {
 			before := index()
-			g.send(http.MethodPost, path, strangersForm+more)
+			g.send(http.MethodPost, path, anonymousForm+more)
 			if index() != before {
 				t.Errorf("%s with %q has written", path, more)
 			}
@@ -134,9 +135,9 @@ func TestNoFormOfAStrangerReachesTheLog(t *testing.T) {
 	}
 }
 
-const strangersForm = "repository=a/b&repositories=a/b&confirm=a/b&name=ci&role=viewer&reason=x&description=x&tags=v1&for=1h&move=on&delete=on&scope=a/b&lifetime=1h&id=1"
+const anonymousForm = "repository=a/b&repositories=a/b&confirm=a/b&name=ci&role=viewer&reason=x&description=x&tags=v1&for=1h&move=on&delete=on&scope=a/b&lifetime=1h&id=1"
 
-func TestAPageThatNobodyWaitsForIsNoErrorOfTheNode(t *testing.T) {
+func TestCanceledPageRequestIs499(t *testing.T) {
 	ctx, leave := context.WithCancel(t.Context())
 	leave()
 	if status := newHarness(t).direct(ctx, home); status != statusClientClosed {
@@ -182,7 +183,7 @@ func TestAPanicFailsItsPageAndIsReported(t *testing.T) {
 		},
 	} {
 		g.console.get("/ui/"+name, h)
-		g.get("/ui/"+name).is(http.StatusInternalServerError).has("see the node's log for the cause", "This is a bug")
+		g.get("/ui/"+name).wantStatus(http.StatusInternalServerError).has("see the node's log for the cause", "This is a bug")
 		if len(causes) != 1 || <-causes != "a defect" || len(g.console.slots) != 0 {
 			t.Errorf("%s: was not reported, or keeps its turn", name)
 		}
@@ -193,8 +194,8 @@ type brokenTitle struct{ errorPage }
 
 func (brokenTitle) Title() string { panic("a defect") }
 
-func TestATemplateThatPanicsSendsNoHalfOfAPage(t *testing.T) {
+func TestTemplatePanicSendsNoPartialPage(t *testing.T) {
 	g := newHarness(t)
 	g.console.get("/ui/test", func(v *visit) error { return v.render("error", brokenTitle{}) })
-	g.get("/ui/test").is(http.StatusInternalServerError).has("Internal error", "a defect")
+	g.get("/ui/test").wantStatus(http.StatusInternalServerError).has("Internal error", "a defect")
 }

@@ -27,7 +27,7 @@ func (g *harness) calling(path string, call func(*visit) error) func() error {
 	}
 }
 
-func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
+func TestLoginReturnsToRequestedPage(t *testing.T) {
 	g := newLoginHarness(t)
 	const wanted = "/ui/repositories/team/app?q=v1"
 	p := g.get(wanted)
@@ -55,7 +55,7 @@ func TestALoginLeadsBackToThePageThatNeededIt(t *testing.T) {
 	g.get(wanted).has("Your session has ended")
 }
 
-func TestALoginLeadsToNoOtherSite(t *testing.T) {
+func TestLoginHasNoOpenRedirect(t *testing.T) {
 	g := newLoginHarness(t)
 	g.client.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	for _, next := range []string{"", "https://other.test/ui/", "//other.test/ui/", `/\other.test`, "/ui/../v2/", "/ui/%2e%2e/v2/", "/ui/..//other.test", "javascript:1", "/ui/\n"} {
@@ -65,7 +65,7 @@ func TestALoginLeadsToNoOtherSite(t *testing.T) {
 	}
 }
 
-func TestNoOtherSiteLogsAnybodyInOrOut(t *testing.T) {
+func TestCrossSiteLoginAndLogoutAreRejected(t *testing.T) {
 	g := newLoginHarness(t).logIn("root")
 	g.header.Set("Sec-Fetch-Site", "same-site")
 	g.logInWith("ann", "ann").has("sent from another site")
@@ -86,7 +86,7 @@ func TestPlainHTTPGetsNoFormForAPassword(t *testing.T) {
 	}
 }
 
-func TestALogoutThatDidNothingDoesNotSayItDid(t *testing.T) {
+func TestFailedLogoutIsReported(t *testing.T) {
 	w := httptest.NewRecorder()
 	newLoginHarness(t).console.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "http://registry.test/ui/logout", nil))
 	if w.Code != http.StatusConflict || w.Header()["Set-Cookie"] != nil {
@@ -94,7 +94,7 @@ func TestALogoutThatDidNothingDoesNotSayItDid(t *testing.T) {
 	}
 }
 
-func TestASessionIsNoWiderThanItsToken(t *testing.T) {
+func TestSessionHasOnlyPermissionsOfItsToken(t *testing.T) {
 	g := newLoginHarness(t).logIn("root")
 	secrets := make(chan string, 2)
 	create := g.calling("/ui/create", func(v *visit) error {
@@ -114,7 +114,7 @@ func TestASessionIsNoWiderThanItsToken(t *testing.T) {
 	}
 }
 
-func TestWithoutLoginsAVisitorLooksAndAdministersNothing(t *testing.T) {
+func TestWithoutAuthVisitorCannotAdminister(t *testing.T) {
 	g := newHarness(t)
 	if p := g.get(loginPath); p.url != home {
 		t.Errorf("the login leads to %s", p.url)
@@ -151,7 +151,7 @@ func (s slowIssuer) Begin(context.Context, auth.Trip) (string, error) {
 }
 
 //test:race
-func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
+func TestHangingIssuerHoldsNoSlot(t *testing.T) {
 	issuer := slowIssuer{asked: make(chan struct{}), fail: make(chan struct{})}
 	g := newHarnessWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
 	p := g.get(loginPath)
@@ -169,7 +169,7 @@ func TestAnIssuerThatHangsHoldsUpNoPageAndThenSaysSo(t *testing.T) {
 	}
 }
 
-func TestAnotherSiteBeginsNoLoginAtAnIssuer(t *testing.T) {
+func TestCrossSiteRequestCannotStartOIDCLogin(t *testing.T) {
 	issuer := slowIssuer{asked: make(chan struct{}, 1), fail: make(chan struct{})}
 	close(issuer.fail)
 	g := newHarnessWith(t, auth.Config{Mode: auth.ModeElsewhere, Realm: "Pontoon", Elsewhere: auth.Elsewhere{Issuers: issuer, CodeFlow: issuer}})
@@ -182,7 +182,7 @@ func TestAnotherSiteBeginsNoLoginAtAnIssuer(t *testing.T) {
 	}
 }
 
-func TestCommandsNameAGuessedHostThatTheScriptCanCheck(t *testing.T) {
+func TestPageMarksInferredHostForScript(t *testing.T) {
 	for host, want := range map[string]bool{"": true, "https://registry.test": false} {
 		g := newHarnessWith(t, auth.Config{Mode: auth.ModeNone, Host: host})
 		if got := strings.Contains(g.get(home).body, `data-site="`+g.server.URL+`"`); got != want {

@@ -14,12 +14,12 @@ import (
 var (
 	placeholder = regexp.MustCompile("\\{[0-9]\\}|`[^`]*`")
 	literal     = regexp.MustCompile(`"([a-z][a-zA-Z0-9_-]*(?:\.[a-zA-Z0-9_-]*)+)"`)
-	// asked matches a complete key that is passed to a translation function.
-	asked  = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
-	plural = regexp.MustCompile(`\.(one|other)$`)
+	// usedKey matches a complete key that is passed to a translation function.
+	usedKey = regexp.MustCompile(`(?:[{(]-? ?[tn] |v\.text\(|v\.search\(|badRequest\(|Key: +|refuse\([\w.]+, )"(\w+\.[\w.-]*\w)"`)
+	plural  = regexp.MustCompile(`\.(one|other)$`)
 )
 
-// sources are the Go files and templates of the console, without tests.
+// sources returns the console's templates and non-test Go files by name.
 func sources(t *testing.T) map[string]string {
 	t.Helper()
 	all := map[string]string{}
@@ -77,7 +77,7 @@ func TestEachTextIsUsedAndEachKeyHasAText(t *testing.T) {
 		for _, m := range literal.FindAllStringSubmatch(source, -1) {
 			named[m[1]] = true
 		}
-		for _, m := range asked.FindAllStringSubmatch(source, -1) {
+		for _, m := range usedKey.FindAllStringSubmatch(source, -1) {
 			if english[m[1]] == "" && english[m[1]+".other"] == "" {
 				t.Errorf("%s asks for %s, which has no text", name, m[1])
 			}
@@ -85,7 +85,7 @@ func TestEachTextIsUsedAndEachKeyHasAText(t *testing.T) {
 	}
 	for _, key := range slices.Sorted(maps.Keys(english)) {
 		used := named[key] || named[plural.ReplaceAllString(key, "")]
-		for i := range key { // "look.kind." stands for all below it
+		for i := range key { // A prefix such as "look.kind." uses all keys that start with it.
 			used = used || key[i] == '.' && named[key[:i+1]]
 		}
 		if !used {
@@ -94,8 +94,9 @@ func TestEachTextIsUsedAndEachKeyHasAText(t *testing.T) {
 	}
 }
 
-// Literal words in a template would not be translated. Commands and names belong in <code>.
-func TestTemplatesHaveNoWordsOfTheirOwn(t *testing.T) {
+// TestTemplatesHaveNoLiteralWords verifies that templates contain no literal words, which would not be translated.
+// Commands and names belong in <code>.
+func TestTemplatesHaveNoLiteralWords(t *testing.T) {
 	action := regexp.MustCompile(`(?s)\{\{.*?\}\}`)
 	markup := regexp.MustCompile(`(?s)<code[^>]*>.*?</code>|<[^>]*>|&\w+;|Pontoon|UTC`)
 	spoken := regexp.MustCompile(`(?:aria-label|title|alt)="([^"]*)"`)
@@ -122,7 +123,7 @@ func TestTemplatesUseOnlyClassesAndIconsThatExist(t *testing.T) {
 		t.Fatal(err)
 	}
 	styled := regexp.MustCompile(`\.[a-z][\w-]*`).FindAllString(string(sheet), -1)
-	styled = append(styled, ".restore") // by which tests in a browser find a link
+	styled = append(styled, ".restore") // Browser tests use this class to find a link.
 	action := regexp.MustCompile(`(?s)\w*\{\{.*?\}\}`)
 	for name, source := range all {
 		for _, m := range regexp.MustCompile(`\bicon "(\w+)"`).FindAllStringSubmatch(source, -1) {
@@ -140,7 +141,7 @@ func TestTemplatesUseOnlyClassesAndIconsThatExist(t *testing.T) {
 	}
 }
 
-func TestAWordWithoutATextIsShownAsTheServerSaidIt(t *testing.T) {
+func TestTextWithoutTranslationFallsBackToKey(t *testing.T) {
 	all, err := readLanguages(nil)
 	if err != nil {
 		t.Fatal(err)

@@ -104,7 +104,7 @@ func (d *actionFixture) crawl() map[string][]string {
 	pages, seen := map[string][]string{}, map[string]bool{home: true}
 	for queue := []string{home}; len(queue) > 0; queue = queue[1:] {
 		p := d.get(queue[0])
-		if p.status != http.StatusOK && p.status != http.StatusConflict { // a preview of what is protected
+		if p.status != http.StatusOK && p.status != http.StatusConflict { // The preview for a protected tag responds with 409.
 			d.t.Errorf("a link leads to %s, which is answered %d:\n%s", queue[0], p.status, p.text())
 		}
 		_, route := d.console.mux.Handler(httptest.NewRequest(http.MethodGet, queue[0], nil))
@@ -125,7 +125,7 @@ func kindOfLink(link string) string {
 	return linkWith(path, query, []string{"order", "", "tool", "", "days", "", "severity", ""})
 }
 
-func TestForeignTextStaysTextOnEveryPage(t *testing.T) {
+func TestUntrustedTextIsEscapedOnEveryPage(t *testing.T) {
 	d := foreignFixture(t)
 	pages := d.crawl()
 	for _, route := range d.console.patterns {
@@ -179,21 +179,21 @@ type foreignResponses struct {
 }
 
 func (f foreignResponses) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	answer := httptest.NewRecorder()
-	f.next.ServeHTTP(answer, r)
-	maps.Copy(w.Header(), answer.Header())
-	w.WriteHeader(answer.Code)
+	recorder := httptest.NewRecorder()
+	f.next.ServeHTTP(recorder, r)
+	maps.Copy(w.Header(), recorder.Header())
+	w.WriteHeader(recorder.Code)
 	found, err := protoregistry.GlobalFiles.FindDescriptorByName(protoreflect.FullName(strings.ReplaceAll(r.URL.Path[1:], "/", ".")))
-	if err != nil || answer.Code != http.StatusOK {
-		w.Write(answer.Body.Bytes())
+	if err != nil || recorder.Code != http.StatusOK {
+		w.Write(recorder.Body.Bytes())
 		return
 	}
-	method, body := found.(protoreflect.MethodDescriptor), answer.Body.Bytes()
+	method, body := found.(protoreflect.MethodDescriptor), recorder.Body.Bytes()
 	if !method.IsStreamingServer() {
 		w.Write(f.change(method, body))
 		return
 	}
-	for body[0] == 0 { // a message, after its flags and length; the end of the stream has a flag
+	for body[0] == 0 { // Each message starts with a flags byte and a length. Only the end of the stream has nonzero flags.
 		end := 5 + binary.BigEndian.Uint32(body[1:])
 		message := f.change(method, body[5:end])
 		w.Write(append(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(message))), message...))
