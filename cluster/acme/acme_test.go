@@ -15,8 +15,9 @@ import (
 
 const day = 24 * time.Hour
 
-// Covers ACME-1 and ACME-3: a new leader resumes the committed order and its challenges.
-func TestLeadersFinishOneOrderAndRenewIt(t *testing.T) {
+// TestNewLeaderResumesOrderAndRenews covers ACME-1 and ACME-3: a new leader resumes the committed order and its
+// challenges.
+func TestNewLeaderResumesOrderAndRenews(t *testing.T) {
 	s := newHarness(t)
 	s.pebble()
 	for range 2 { // the first leader is deposed before it stores the challenges, the second before it stores the certificate
@@ -55,7 +56,7 @@ func TestLeadersFinishOneOrderAndRenewIt(t *testing.T) {
 	}
 }
 
-func TestTheCertificateOutlivesTheClusterSecret(t *testing.T) {
+func TestCertificateSurvivesSecretRotation(t *testing.T) {
 	s := newHarness(t)
 	s.pebble()
 	s.lead("")
@@ -80,20 +81,20 @@ func TestTheCertificateOutlivesTheClusterSecret(t *testing.T) {
 	s.wantOrders(2)
 }
 
-// Covers ACME-2: the retry delay survives a change of leader.
-func TestNoNewLeaderShortensTheWait(t *testing.T) {
+// TestRetryDelaySurvivesLeaderChange covers ACME-2: an election does not shorten the delay after a failed order.
+func TestRetryDelaySurvivesLeaderChange(t *testing.T) {
 	s := newHarness(t)
-	var asked, retry atomic.Int64
+	var requests, retry atomic.Int64
 	s.trustServer(httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) {
-		asked.Add(1)
+		requests.Add(1)
 		w.Header().Set("Retry-After", fmt.Sprint(retry.Load()))
 		http.Error(w, `{"type": "urn:ietf:params:acme:error:rateLimited", "detail": "too\u001bmany\u009borders"}`, http.StatusTooManyRequests)
 	})))
 	after := func(wait time.Duration, want int) {
 		t.Helper()
 		s.ahead += wait
-		if s.lead("too many orders"); asked.Load() != int64(want) {
-			t.Fatalf("after %v: got %d requests, want %d", s.ahead, asked.Load(), want)
+		if s.lead("too many orders"); requests.Load() != int64(want) {
+			t.Fatalf("after %v: got %d requests, want %d", s.ahead, requests.Load(), want)
 		}
 	}
 	after(0, 1)
@@ -108,8 +109,9 @@ func TestNoNewLeaderShortensTheWait(t *testing.T) {
 	after(day, 13)
 }
 
-// Covers ACME-5: a restored cluster waits, even if the original had a pending order or a renewal request.
-func TestARestoredClusterWaits(t *testing.T) {
+// TestRestoredClusterDelaysOrdering covers ACME-5: a restored cluster waits for an hour, even if the original had a
+// pending order or a renewal request.
+func TestRestoredClusterDelaysOrdering(t *testing.T) {
 	now, c := time.Now(), Config{Directory: "https://ca.test"}
 	s := state{
 		system:  &metav1.System{ClusterId: "recovery test", Version: meta.NewestVersion, Restored: &metav1.Restored{RestoredWallTime: now.UnixNano()}},

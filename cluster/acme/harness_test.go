@@ -87,24 +87,24 @@ func (s *harness) trustServer(server *httptest.Server) {
 
 // pebble starts the test CA, and a non-leader node that responds to the challenges for all hosts except wrong.test.
 func (s *harness) pebble() {
-	follower, door := s.node(), httptest.NewUnstartedServer(nil)
-	door.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
-	door.TLS = &tls.Config{NextProtos: []string{"acme-tls/1"}, GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
+	follower, server := s.node(), httptest.NewUnstartedServer(nil)
+	server.Config.ErrorLog = slog.NewLogLogger(slog.DiscardHandler, 0)
+	server.TLS = &tls.Config{NextProtos: []string{"acme-tls/1"}, GetCertificate: func(h *tls.ClientHelloInfo) (*tls.Certificate, error) {
 		return follower.Challenge(h.Context(), strings.TrimPrefix(h.ServerName, "wrong."))
 	}}
-	door.StartTLS()
-	s.trustServer(door)
-	key, err := x509.MarshalPKCS8PrivateKey(door.TLS.Certificates[0].PrivateKey)
+	server.StartTLS()
+	s.trustServer(server)
+	key, err := x509.MarshalPKCS8PrivateKey(server.TLS.Certificates[0].PrivateKey)
 	s.must(err)
 	s.must(os.WriteFile(filepath.Join(s.dir, "tls.pem"), append(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key}),
-		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: door.Certificate().Raw})...), 0o600))
+		pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: server.Certificate().Raw})...), 0o600))
 	dns := s.freeAddress()
 	s.start(dns, "pebble-challtestsrv", "-dns01="+dns, "-defaultIPv6=", "-http01=", "-https01=", "-tlsalpn01=", "-management=127.0.0.1:0")
 	addr := s.freeAddress()
 	s.must(os.WriteFile(filepath.Join(s.dir, "pebble.json"), fmt.Appendf(nil, `{"pebble": {"listenAddress": %q, "tlsPort": %d,
 		"certificate": "tls.pem", "privateKey": "tls.pem", "certificateValidityPeriod": 7776000,
 		"externalAccountBindingRequired": true, "externalAccountMACKeys": {"ops": %q}}}`,
-		addr, door.Listener.Addr().(*net.TCPAddr).Port, base64.RawURLEncoding.EncodeToString([]byte(bindingKey))), 0o600))
+		addr, server.Listener.Addr().(*net.TCPAddr).Port, base64.RawURLEncoding.EncodeToString([]byte(bindingKey))), 0o600))
 	s.start(addr, "pebble", "-config=pebble.json", "-dnsserver="+dns)
 	s.Directory = "https://" + addr + "/dir"
 }
