@@ -13,13 +13,13 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
+func TestImportsAllManifestTypesWithoutReadingLayers(t *testing.T) {
 	s := newFixture(t)
 	amd, arm := s.image(app, "", "amd"), s.image(app, "", "arm", doc{"mediaType": ""})
 	list := s.index(app, "v1", amd, arm)
 	docker := s.image(app, "_layers", "amd", doc{"mediaType": meta.MediaTypeDockerManifest})
 	large := s.image(app, "large", "large", doc{"annotations": doc{"pad": strings.Repeat("x", meta.MaxInlineBody)}})
-	alone := s.image(app, "", "alone")
+	untagged := s.image(app, "", "alone")
 	sbom := s.image(app, "", "sbom", doc{"subject": describe(meta.MediaTypeIndex, list), "artifactType": "x/sbom"})
 	fallbackTag := strings.Replace(digestOfText(list).String(), ":", "-", 1)
 	fallback := s.index(app, fallbackTag, sbom)
@@ -42,7 +42,7 @@ func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
 	}
 	s.expectTags(app, map[string]string{"v1": list, "_layers": docker, "large": large, fallbackTag: fallback})
 	s.expectTags(app+"/0/tags", map[string]string{"v1": deep})
-	for body, want := range map[string]string{arm: meta.MediaTypeImage, list: meta.MediaTypeIndex, docker: meta.MediaTypeDockerManifest, alone: meta.MediaTypeImage} {
+	for body, want := range map[string]string{arm: meta.MediaTypeImage, list: meta.MediaTypeIndex, docker: meta.MediaTypeDockerManifest, untagged: meta.MediaTypeImage} {
 		if got := s.manifest(body).GetMediaType(); got != want {
 			t.Errorf("%s is %q, expected %s", body, got, want)
 		}
@@ -70,7 +70,7 @@ func TestAPassAdoptsAllKindsOfManifestsAndReadsNoLayer(t *testing.T) {
 	}
 }
 
-func TestDatesAndHistoriesComeAlong(t *testing.T) {
+func TestImportsTimestampsAndTagHistory(t *testing.T) {
 	s := newFixture(t)
 	var bodies []string
 	var dates []int64
@@ -85,7 +85,7 @@ func TestDatesAndHistoriesComeAlong(t *testing.T) {
 	move(2)
 	s.pass("", "manifests: 2 blobs: 2 moved_tags: 1 former_values: 1")
 	s.view(func(v *meta.View) {
-		life, _, err := v.History().Life(nobody(), app, meta.Point{})
+		life, _, err := v.History().Life(emptyIdentity(), app, meta.Point{})
 		must(t, err)
 		values, _, err := v.History().Of(life, "latest", "", 10)
 		if must(t, err); len(values) != 5 {
@@ -105,11 +105,11 @@ func TestDatesAndHistoriesComeAlong(t *testing.T) {
 	}
 }
 
-func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
+func TestBrokenItemsAreReportedAndSkipped(t *testing.T) {
 	s := newFixture(t)
 	good := s.image(app, "good", "good")
 	s.write(tagKey(app, "mended"), "\ufeff"+digestOfText(good).String()+"\r\n")
-	liar := s.image(app, "liar", "x", doc{"layers": []doc{{"digest": s.blob(app, "whole")["digest"], "size": 1}}})
+	wrongSize := s.image(app, "liar", "x", doc{"layers": []doc{{"digest": s.blob(app, "whole")["digest"], "size": 1}}})
 	removed, zero, short := s.image(app, "gone", "gone"), s.image(app, "zero", "zero"), s.image(app, "short", "short")
 	s.remove(dataKey(digestOfText("gone")))
 	s.write(dataKey(digestOfText("zero")), "")
@@ -120,7 +120,7 @@ func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
 	bodiless, altered := s.image(app, "", "bodiless"), s.image(app, "", "altered")
 	s.remove(dataKey(digestOfText(bodiless)))
 	s.write(dataKey(digestOfText(altered)), good)
-	ancient, garbage := s.put(app, "ancient", `{"schemaVersion":1,"fsLayers":[]}`), s.put(app, "", "<html>")
+	schema1, garbage := s.put(app, "ancient", `{"schemaVersion":1,"fsLayers":[]}`), s.put(app, "", "<html>")
 	s.write(tagKey(app, "empty"), "")
 	s.write(tagKey(app, "dangling"), digestOfText("nothing").String())
 	s.write(tagKey(app, "a\x1b[2J\xff"), digestOfText(good).String())
@@ -131,9 +131,9 @@ func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
 		manifestNote(noteDamaged, zero, "has 0 bytes"), "damaged team/app zero", manifestNote(noteDamaged, short, "does not match its digest: it has 3 bytes, expected 5"), "damaged team/app short",
 		manifestNote(noteMissing, orphaned, digestOfText(child).String()), "missing team/app orphaned|validation.manifests.sparse",
 		manifestNote(noteMissing, bodiless, "its object is missing"), manifestNote(noteDamaged, altered, "does not match its digest"), manifestNote(noteDamaged, garbage, "JSON"),
-		manifestNote(noteSchema1, ancient, ""), "schema1 team/app ancient", "damaged team/app empty|expected a digest", "missing team/app dangling",
+		manifestNote(noteSchema1, schema1, ""), "schema1 team/app ancient", "damaged team/app empty|expected a digest", "missing team/app dangling",
 		`name team/app "a\x1b[2J\xff"`, "name Team/App|lowercase")
-	s.expectTags(app, map[string]string{"good": good, "mended": good, "liar": liar})
+	s.expectTags(app, map[string]string{"good": good, "mended": good, "liar": wrongSize})
 	if s.layer(app, "whole").GetSize() != 5 || !strings.Contains(fmt.Sprint(res.GetWarnings()), "--harbor") {
 		t.Errorf("got %v, and warnings %q", s.layer(app, "whole"), res.GetWarnings())
 	}
@@ -143,26 +143,26 @@ func TestWhatIsBrokenIsToldAndTheRestAdopted(t *testing.T) {
 	must(t, s.solo.Configure(t.Context(), settings))
 	_, err := s.try("")
 	must(t, err)
-	s.expectTags(app, map[string]string{"good": good, "mended": good, "liar": liar, "orphaned": orphaned, "gone": removed, "zero": zero, "short": short})
+	s.expectTags(app, map[string]string{"good": good, "mended": good, "liar": wrongSize, "orphaned": orphaned, "gone": removed, "zero": zero, "short": short})
 	if b := s.layer(app, "short"); b != nil {
 		t.Errorf("a damaged layer is served: %v", b)
 	}
 }
 
-func TestNamingALayerOfAnotherRepositoryGrantsNothing(t *testing.T) {
+func TestReferenceToUnlinkedLayerGrantsNoAccess(t *testing.T) {
 	s := newFixture(t)
 	s.image("secret/app", "v1", "secret")
-	thief := s.image(app, "", "x", doc{"layers": []doc{describe("x/y", "secret")}})
+	unlinked := s.image(app, "", "x", doc{"layers": []doc{describe("x/y", "secret")}})
 	const foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
 	s.blob(app, "own")
 	s.image(app, "foreign", "x", doc{"layers": []doc{describe(foreign, "secret"), describe(foreign, "own")}})
-	s.pass("", "manifests: 2 blobs: 3 new_tags: 2 failed_manifests: 1", manifestNote(noteMissing, thief, "does not have it"))
+	s.pass("", "manifests: 2 blobs: 3 new_tags: 2 failed_manifests: 1", manifestNote(noteMissing, unlinked, "does not have it"))
 	if s.layer(app, "secret") != nil || s.layer(app, "own") == nil {
 		t.Errorf("got %v and %v", s.layer(app, "secret"), s.layer(app, "own"))
 	}
 }
 
-func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
+func TestLaterPassSyncsAndPreservesLocalChanges(t *testing.T) {
 	s := newFixture(t)
 	v1 := s.image(app, "", "1")
 	for _, tag := range []string{"same", "moved", "deleted", "renewed", "ours", "both", "ours-deleted", "removed", "removed-moved", "confirmed"} {
@@ -210,7 +210,7 @@ func TestALaterPassFollowsTheOldRegistryAndUndoesNothing(t *testing.T) {
 	s.expectTags(app, want)
 }
 
-func TestAPushBetweenViewAndCommandStays(t *testing.T) {
+func TestConcurrentPushIsPreserved(t *testing.T) {
 	s := newFixture(t)
 	s.image(app, "raced", "1")
 	other := s.image(app, "other", "2")
@@ -222,7 +222,7 @@ func TestAPushBetweenViewAndCommandStays(t *testing.T) {
 	s.expectTags(app, map[string]string{"raced": "ours", "other": other})
 }
 
-func TestASlowPassDoesNotUndoALaterOne(t *testing.T) {
+func TestSlowPassDoesNotOverwriteLaterPass(t *testing.T) {
 	s := newFixture(t)
 	s.image(app, "latest", "1")
 	var newer string
@@ -235,7 +235,7 @@ func TestASlowPassDoesNotUndoALaterOne(t *testing.T) {
 	s.expectTags(app, map[string]string{"latest": newer})
 }
 
-func TestTwoWritesWithOneDateAreToldApart(t *testing.T) {
+func TestDetectsTagChangeWithSameTimestamp(t *testing.T) {
 	s := newFixture(t)
 	s.date = time.Now().Add(-time.Hour)
 	s.image(app, "latest", "1")
@@ -251,7 +251,7 @@ func TestTwoWritesWithOneDateAreToldApart(t *testing.T) {
 	})
 }
 
-func TestWhatTheListingMissesIsNotAbsent(t *testing.T) {
+func TestIncompleteListingDeletesNothing(t *testing.T) {
 	s := newFixture(t)
 	v1 := s.image(app, "v1", "1")
 	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
@@ -263,7 +263,7 @@ func TestWhatTheListingMissesIsNotAbsent(t *testing.T) {
 	s.expectTags(app, map[string]string{"v1": v1, "v2": v2})
 }
 
-func TestAStoreThatFailsOrVanishesDeletesNoTag(t *testing.T) {
+func TestFailingOrEmptyStoreDeletesNoTag(t *testing.T) {
 	s := newFixture(t)
 	want := map[string]string{"v1": s.image(app, "v1", "1"), "v2": s.image(app, "v2", "2")}
 	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
@@ -289,7 +289,7 @@ func TestAStoreThatFailsOrVanishesDeletesNoTag(t *testing.T) {
 	s.expectTags(app, want)
 }
 
-func TestAPassThatIsCutAnywhereGoesOn(t *testing.T) {
+func TestInterruptedPassResumes(t *testing.T) {
 	s, want := newFixture(t), map[string]string{}
 	for i := range 60 {
 		tag := fmt.Sprint("v", i)
@@ -317,7 +317,7 @@ func TestAPassThatIsCutAnywhereGoesOn(t *testing.T) {
 	}
 }
 
-func TestAPassWaitsForLedgerAndStore(t *testing.T) {
+func TestPassRetriesTransientErrors(t *testing.T) {
 	s := newFixture(t)
 	s.Patience = time.Hour
 	s.image(app, "latest", "1")
@@ -342,14 +342,14 @@ func TestAPassWaitsForLedgerAndStore(t *testing.T) {
 	s.pass("", "manifests: 3 blobs: 3 new_tags: 2 former_values: 1")
 	s.expectTags(app, map[string]string{"latest": latest})
 	s.view(func(v *meta.View) {
-		life, _, _ := v.History().Life(nobody(), app, meta.Point{})
+		life, _, _ := v.History().Life(emptyIdentity(), app, meta.Point{})
 		if values, _, _ := v.History().Of(life, "latest", "", 10); len(values) != 2 || len(failed) != 3 {
 			t.Errorf("the history is %v, after failures of %v", values, failed)
 		}
 	})
 }
 
-func TestAPatternLeavesOtherRepositoriesAlone(t *testing.T) {
+func TestPatternLimitsImportedRepositories(t *testing.T) {
 	s := newFixture(t)
 	v1 := s.image(app, "v1", "1")
 	s.image("teams/app", "v1", "1")
@@ -362,7 +362,7 @@ func TestAPatternLeavesOtherRepositoriesAlone(t *testing.T) {
 	}
 }
 
-func TestOtherStoresAreRecognised(t *testing.T) {
+func TestRecognizesUnsupportedLayouts(t *testing.T) {
 	hex := strings.Repeat("ab", 32)
 	for key, want := range map[string]string{
 		"zot/team/app/blobs/sha256/" + hex:                 "written by zot",

@@ -21,10 +21,10 @@ import (
 // fakeHarbor implements listProjects, listArtifacts and getArtifact as described in api/v2.0/swagger.yaml of Harbor 2.16.
 // Like Harbor's src/pkg/artifact/dao, it omits accessories and untagged children from lists.
 type fakeHarbor struct {
-	// mu guards the rest: a request that a pass has given up may still be served.
+	// mu guards the fields below. A request that a pass has canceled may still be in progress.
 	mu           sync.Mutex
-	repositories map[string][]*stoodIn
-	// status is answered for every repository, unless it is 0.
+	repositories map[string][]*harborArtifact
+	// status, if not 0, is the HTTP status of every artifact request.
 	status int
 }
 
@@ -34,19 +34,19 @@ func (h *fakeHarbor) change(f func()) {
 	f()
 }
 
-type stoodIn struct {
+type harborArtifact struct {
 	body     string
 	tags     []string
 	children []string
 	unlisted bool
 }
 
-const pushedThere = "2024-03-01T10:00:00.123Z"
+const harborPushTime = "2024-03-01T10:00:00.123Z"
 
-func (a *stoodIn) json() doc {
+func (a *harborArtifact) json() doc {
 	var tags, references []doc // null when there are none
 	for _, name := range a.tags {
-		tags = append(tags, doc{"name": name, "push_time": pushedThere, "pull_time": "0001-01-01T00:00:00.000Z", "immutable": false})
+		tags = append(tags, doc{"name": name, "push_time": harborPushTime, "pull_time": "0001-01-01T00:00:00.000Z", "immutable": false})
 	}
 	for _, child := range a.children {
 		references = append(references, doc{"child_digest": digestOfText(child).String()})
@@ -60,12 +60,12 @@ func (h *fakeHarbor) handler() http.Handler {
 		fmt.Fprintf(w, `{"errors":[{"code":%q,"message":"no"}]}`, strings.ToUpper(strings.ReplaceAll(http.StatusText(status), " ", "_")))
 	}
 	artifacts := func(w http.ResponseWriter, r *http.Request) {
-		name, _ := url.PathUnescape(r.PathValue("repository")) // encoded twice
-		all, there := h.repositories[r.PathValue("project")+"/"+name]
+		name, _ := url.PathUnescape(r.PathValue("repository")) // the name is URL-encoded twice
+		all, exists := h.repositories[r.PathValue("project")+"/"+name]
 		n, _ := strconv.Atoi(r.FormValue("page"))
 		size, _ := strconv.Atoi(r.FormValue("page_size"))
 		reference := r.PathValue("reference")
-		i := slices.IndexFunc(all, func(a *stoodIn) bool {
+		i := slices.IndexFunc(all, func(a *harborArtifact) bool {
 			return slices.Contains(a.tags, reference) || digestOfText(a.body).String() == reference
 		})
 		switch {
@@ -73,7 +73,7 @@ func (h *fakeHarbor) handler() http.Handler {
 			refuse(w, h.status)
 		case size > 100:
 			refuse(w, http.StatusUnprocessableEntity)
-		case !there || reference != "" && i < 0:
+		case !exists || reference != "" && i < 0:
 			refuse(w, http.StatusNotFound)
 		case reference != "":
 			json.NewEncoder(w).Encode(all[i].json())
@@ -109,22 +109,22 @@ func (s *fixture) remote(h http.Handler) {
 	}
 }
 
-func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
+func TestImportsTagsAndArtifactsFromHarborAPI(t *testing.T) {
 	s := newFixture(t)
 	child, removed := s.image(app, "", "child"), s.image(app, "stale", "removed")
 	list, signature := s.index(app, "", child), s.image(app, "", "signature")
 	signed := strings.Replace(digestOfText(list).String(), ":", "-", 1) + ".sig"
 	s.put(app, "latest", removed)
 	s.image("team/dropped", "v1", "removed")
-	latest := &stoodIn{body: list, tags: []string{"latest", "soon-gone"}, children: []string{child}}
-	h := &fakeHarbor{repositories: map[string][]*stoodIn{app: {
+	latest := &harborArtifact{body: list, tags: []string{"latest", "soon-gone"}, children: []string{child}}
+	h := &fakeHarbor{repositories: map[string][]*harborArtifact{app: {
 		latest, {body: child, unlisted: true}, {body: signature, tags: []string{signed}, unlisted: true},
 	}}}
 	many := map[string]string{}
 	for i := range harborPage + 1 {
 		tag := fmt.Sprint("v", i)
 		many[tag] = s.image("team/a/b", "", "child", doc{"annotations": doc{"tag": tag}})
-		h.repositories["team/a/b"] = append(h.repositories["team/a/b"], &stoodIn{body: many[tag], tags: []string{tag}})
+		h.repositories["team/a/b"] = append(h.repositories["team/a/b"], &harborArtifact{body: many[tag], tags: []string{tag}})
 	}
 	s.remote(h.handler())
 	const harbor = `harbor: "harbor"`
@@ -136,7 +136,7 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	s.expectTags(app, want)
 	s.expectTags("team/a/b", many)
 	s.view(func(v *meta.View) {
-		date, _ := time.Parse(time.RFC3339, pushedThere)
+		date, _ := time.Parse(time.RFC3339, harborPushTime)
 		if row, _ := v.Tag(app, "latest"); row.GetPushed().GetWallTime() != date.UnixNano() || s.manifest(removed) != nil {
 			t.Errorf("latest is %v, and what Harbor has deleted %v", row, s.manifest(removed))
 		}
@@ -150,7 +150,7 @@ func TestHarborSaysWhichTagsAndArtifactsThereAre(t *testing.T) {
 	if _, err := s.try(harbor); !isTransient(err) {
 		t.Errorf("got %v", err)
 	}
-	h.change(func() { h.status, latest.unlisted = 0, true }) // as if it had slipped between two pages
+	h.change(func() { h.status, latest.unlisted = 0, true }) // simulates an artifact that pagination skipped
 	s.pass(harbor+only, "unchanged_tags: 3", left[0])
 	s.expectTags(app, want)
 

@@ -16,9 +16,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func nobody() policy.Identity { return policy.Identity{} }
+func emptyIdentity() policy.Identity { return policy.Identity{} }
 
-func (s *fixture) rules() {
+func (s *fixture) applyPolicy() {
 	s.do(`apply_policy {end_initial: true sections: ["rules", "protect"] policy {
 		rules {name: "ann" who: "user:ann" role: "admin" repositories: "**"}
 		rules {name: "ben" who: "user:ben" role: "admin" repositories: "team/**"}
@@ -31,9 +31,9 @@ func (s *fixture) wait(d int64) {
 	s.do(`tidy {}`)
 }
 
-func TestOnlyAnAdminOfAllAdopts(t *testing.T) {
+func TestImportRequiresGlobalAdmin(t *testing.T) {
 	s := newFixture(t)
-	s.rules()
+	s.applyPolicy()
 	s.image(app, "v1", "1")
 	s.by.Actor = &metav1.Actor{Subject: "user:ann"}
 	s.pass("", "manifests: 1 blobs: 2 new_tags: 1")
@@ -46,9 +46,9 @@ func TestOnlyAnAdminOfAllAdopts(t *testing.T) {
 	}
 }
 
-func TestProtectionsFreezesAndProxiesHold(t *testing.T) {
+func TestImportRespectsProtectionsFreezesAndProxies(t *testing.T) {
 	s := newFixture(t)
-	s.rules()
+	s.applyPolicy()
 	v1, v2 := s.image(app, "v1", "1"), s.image(app, "v2", "2")
 	s.pass("", "manifests: 2 blobs: 3 new_tags: 2")
 	v3 := s.image(app, "v3", "3")
@@ -67,7 +67,7 @@ func TestProtectionsFreezesAndProxiesHold(t *testing.T) {
 	s.expectTags("cold/app", nil)
 }
 
-func TestQuotasHoldAndADryRunSaysSo(t *testing.T) {
+func TestImportEnforcesQuotasAndDryRunWarns(t *testing.T) {
 	s := newFixture(t)
 	want := map[string]string{"a": s.image(app, "a", "1")}
 	b, c := s.image(app, "b", "2"), s.image(app, "c", "3")
@@ -101,14 +101,14 @@ func (s *fixture) expiredTags(rule string) (tags []string) {
 	return tags
 }
 
-func TestNothingGoesTheNightAfter(t *testing.T) {
+func TestImportedContentIsNotExpiredImmediately(t *testing.T) {
 	s := newFixture(t)
 	s.Untagged = true
 	s.push(app, "here", "pushed before the adoption")
 	for _, tag := range []string{"z-oldest", "m-older", "a-old"} {
 		s.image(app, tag, tag)
 	}
-	alone := s.image(app, "", "pulled by its digest")
+	untagged := s.image(app, "", "pulled by its digest")
 	s.wait(units.Hour)
 	if got := s.pass("", "manifests: 4 blobs: 5 new_tags: 3").GetWarnings(); !strings.Contains(fmt.Sprint(got), "gc.untagged is on") {
 		t.Errorf("got %q", got)
@@ -132,7 +132,7 @@ func TestNothingGoesTheNightAfter(t *testing.T) {
 		}
 		s.view(func(v *meta.View) {
 			rows, _, _, _, err := v.Untagged(meta.UntaggedCursor{}, 10, 100)
-			if err != nil || len(rows) != step.untagged || len(rows) > 0 && rows[0].Digest != digestOfText(alone) {
+			if err != nil || len(rows) != step.untagged || len(rows) > 0 && rows[0].Digest != digestOfText(untagged) {
 				t.Errorf("untagged after %s: got %v, %v", units.Duration(s.ahead.Load()), rows, err)
 			}
 		})
@@ -147,7 +147,7 @@ func (s *fixture) upload(repository, content string) {
 		repository, id, opened.GetUpload().GetRevision(), digestOfText(content).Bytes(), len(content))
 }
 
-func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
+func TestUnverifiedLayerDoesNotReplacePushedLayer(t *testing.T) {
 	s := newFixture(t)
 	for _, content := range []string{"before", "after", "short", "found"} {
 		s.image(app, content, content)
@@ -172,7 +172,7 @@ func TestAnUnverifiedLayerPoisonsNoPush(t *testing.T) {
 	}
 }
 
-func TestALostLayerThatIsPutBackIsServedAgain(t *testing.T) {
+func TestRestoredLostLayerIsServedAgain(t *testing.T) {
 	s := newFixture(t)
 	s.image(app, "a", "back")
 	s.image(app, "b", "half")
@@ -191,7 +191,7 @@ func TestALostLayerThatIsPutBackIsServedAgain(t *testing.T) {
 	}
 }
 
-func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
+func TestDecommissioningClearsImportStateAndRejectsPasses(t *testing.T) {
 	s := newFixture(t)
 	v1 := s.image(app, "", "1")
 	for i := range 450 {
@@ -214,7 +214,7 @@ func TestGivingUpForgetsThePassesAndEndsThem(t *testing.T) {
 	}
 }
 
-func TestAPassMakesSmallCommandsWhileOthersWrite(t *testing.T) {
+func TestPassThrottlesDuringConcurrentWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		for _, others := range []bool{false, true} {
 			s, commands, began := newFixture(t), 0, time.Now()
