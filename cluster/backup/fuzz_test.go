@@ -24,7 +24,7 @@ func unpacked(t testing.TB, body []byte) []byte {
 	return plain
 }
 
-// FuzzManifest: what is accepted encodes to the same bytes, and all else is a FileError.
+// FuzzManifest checks that an accepted manifest encodes to the same bytes, and that every error is a FileError.
 func FuzzManifest(f *testing.F) {
 	r := newRecorder(f)
 	_, to, _ := folderOf(r)
@@ -54,7 +54,8 @@ func FuzzManifest(f *testing.F) {
 	})
 }
 
-// FuzzSegment reads what is within the frame, since no fuzzer guesses a sum: both the parser and the whole.
+// FuzzSegment passes each input both to the decoder and directly to the parser, because a fuzzer cannot guess a valid
+// checksum.
 func FuzzSegment(f *testing.F) {
 	p, err := newSegmentEncoder()
 	if err != nil {
@@ -87,7 +88,7 @@ func FuzzSegment(f *testing.F) {
 	})
 }
 
-// FuzzTar: whatever the bytes, opening and verifying ends with a FileError or is right.
+// FuzzTar checks that opening and reading any input either succeeds or returns a FileError.
 func FuzzTar(f *testing.F) {
 	r := newRecorder(f)
 	r.fill(2, 100)

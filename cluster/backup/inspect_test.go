@@ -16,8 +16,7 @@ func (r *recorder) tag(repository, tag string, n int) {
 	r.apply(c)
 }
 
-// TestWhatASnapshotHoldsIsToldInOrder.
-func TestWhatASnapshotHoldsIsToldInOrder(t *testing.T) {
+func TestInspectListsRepositoriesAndTagsInOrder(t *testing.T) {
 	r := newRecorder(t)
 	const tags = 2*inspectPage + 7
 	for n := range tags {
@@ -47,8 +46,9 @@ func TestWhatASnapshotHoldsIsToldInOrder(t *testing.T) {
 	}
 }
 
-// TestWhatChangedBetweenTwoIsTold: repositories and tags that are new, gone or moved, and nothing else.
-func TestWhatChangedBetweenTwoIsTold(t *testing.T) {
+// TestChangesBetweenSnapshots checks that Changes reports exactly the repositories and tags that were added, deleted or
+// updated.
+func TestChangesBetweenSnapshots(t *testing.T) {
 	r := newRecorder(t)
 	for n := range inspectPage + 5 { // a page that does not change
 		r.tag("p/a", fmt.Sprintf("same%05d", n), 1)

@@ -17,8 +17,8 @@ import (
 
 var errDown = fmt.Errorf("connection refused: %w", blobs.ErrUnavailable)
 
-// TestTwoLeadersAtOnceDoNoHarm lets a deposed leader that does not know it go on beside the next one for the whole scenario.
-func TestTwoLeadersAtOnceDoNoHarm(t *testing.T) {
+// TestConcurrentLeadersAreSafe runs the whole scenario with a deposed leader that keeps running alongside its successor.
+func TestConcurrentLeadersAreSafe(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *fixture) {
 		first, second := w.lead(), w.lead()
 		scenario(w)
@@ -32,8 +32,9 @@ func TestTwoLeadersAtOnceDoNoHarm(t *testing.T) {
 	})
 }
 
-// TestWhatIsDamagedOnItsWayIsNoBackup is BACKUP-1: an object that the store changed is found before the backup counts, and the next try is whole.
-func TestWhatIsDamagedOnItsWayIsNoBackup(t *testing.T) {
+// TestCorruptUploadIsNotMarkedComplete covers BACKUP-1: a corrupt object is detected before the backup is marked
+// complete, and the next attempt succeeds.
+func TestCorruptUploadIsNotMarkedComplete(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		damaged := ""
 		w.changed = func(name string, body []byte) []byte {
@@ -60,7 +61,7 @@ func TestWhatIsDamagedOnItsWayIsNoBackup(t *testing.T) {
 	})
 }
 
-// TestADamagedSegmentIsArchivedAgain: the log that was read back wrong is not lost.
+// TestADamagedSegmentIsArchivedAgain checks that no entries are lost when a segment fails verification after its upload.
 func TestADamagedSegmentIsArchivedAgain(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		once := false
@@ -84,8 +85,9 @@ func TestADamagedSegmentIsArchivedAgain(t *testing.T) {
 	})
 }
 
-// TestAStoreThatIsDownIsToldOfAndCaughtUpWith: loud lines, figures, and no entry lost.
-func TestAStoreThatIsDownIsToldOfAndCaughtUpWith(t *testing.T) {
+// TestArchiveOutageIsReportedAndLosesNoEntries checks the log messages and metrics during an outage, and that archiving
+// catches up afterwards.
+func TestArchiveOutageIsReportedAndLosesNoEntries(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -118,8 +120,9 @@ func TestAStoreThatIsDownIsToldOfAndCaughtUpWith(t *testing.T) {
 	})
 }
 
-// TestALogThatWasCompactedTooSoonIsMadeGoodByAFullBackup at once, not at the next hour of the schedule.
-func TestALogThatWasCompactedTooSoonIsMadeGoodByAFullBackup(t *testing.T) {
+// TestLogGapTriggersFullBackup checks that a full backup starts immediately, regardless of the schedule, if entries were
+// compacted before they were archived.
+func TestLogGapTriggersFullBackup(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		w.write(0)
@@ -144,8 +147,9 @@ func TestALogThatWasCompactedTooSoonIsMadeGoodByAFullBackup(t *testing.T) {
 	})
 }
 
-// TestAnIdleClusterArchivesItsClockSeldom: an hour of ticks makes a few segments, a write comes at once and takes them along.
-func TestAnIdleClusterArchivesItsClockSeldom(t *testing.T) {
+// TestIdleClusterWritesFewSegments checks that an hour of clock ticks produces only a few segments, while a write is
+// archived promptly together with the pending ticks.
+func TestIdleClusterWritesFewSegments(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		time.Sleep(time.Minute)
@@ -179,10 +183,11 @@ func TestAnIdleClusterArchivesItsClockSeldom(t *testing.T) {
 	})
 }
 
-// TestALargeLogIsCutAndComesBack: many segments, of which only the last has the head of the chain.
+// TestLargeLogIsSplitAndRestored archives a log that needs several segments, of which only the last records the head of
+// the hash chain.
 //
 //test:norace
-func TestALargeLogIsCutAndComesBack(t *testing.T) {
+func TestLargeLogIsSplitAndRestored(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -203,8 +208,8 @@ func TestALargeLogIsCutAndComesBack(t *testing.T) {
 	})
 }
 
-// TestACopyOfTheClusterIsNoticed: what is in the archive is not of this log.
-func TestACopyOfTheClusterIsNoticed(t *testing.T) {
+// TestDetectsOtherClusterWithSameID checks that the Keeper reports archived segments that do not match its own log.
+func TestDetectsOtherClusterWithSameID(t *testing.T) {
 	for name, c := range map[string]struct {
 		wait time.Duration
 		make func(w *fixture) *Segment
@@ -246,8 +251,9 @@ func TestACopyOfTheClusterIsNoticed(t *testing.T) {
 	}
 }
 
-// TestNothingIsDeletedFromAStoreThatIsNotOurs (GC-9); judged refuses every deletion then.
-func TestNothingIsDeletedFromAStoreThatIsNotOurs(t *testing.T) {
+// TestDeletionRequiresStoreOwnership covers GC-9. While ownership is not proved, checkedArchive fails the test on any
+// deletion.
+func TestDeletionRequiresStoreOwnership(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 10m", Keep: 1}, func(w *fixture) {
 		w.owns = errors.New("it belongs to cluster c9")
 		stop := w.lead()
@@ -275,8 +281,9 @@ func TestNothingIsDeletedFromAStoreThatIsNotOurs(t *testing.T) {
 	})
 }
 
-// TestAPlaceThatIsEmptyGetsABackupAtOnce: the place was changed in the configuration, or somebody emptied it.
-func TestAPlaceThatIsEmptyGetsABackupAtOnce(t *testing.T) {
+// TestEmptyArchiveTriggersBackup simulates an archive that was emptied, or whose location was changed in the
+// configuration.
+func TestEmptyArchiveTriggersBackup(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		time.Sleep(time.Minute)
@@ -300,8 +307,9 @@ func TestAPlaceThatIsEmptyGetsABackupAtOnce(t *testing.T) {
 	})
 }
 
-// TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot: nothing leads to it any more (BACKUP-5).
-func TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot(t *testing.T) {
+// TestEarlierIncarnationLogExpiresWithLastSnapshot checks that the log from before a recovery is deleted once no snapshot
+// can use it (BACKUP-5).
+func TestEarlierIncarnationLogExpiresWithLastSnapshot(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		stop := w.lead()
 		for n := range 2 {
@@ -327,8 +335,9 @@ func TestTheLogOfALifeBeforeARecoveryGoesWithItsLastSnapshot(t *testing.T) {
 	})
 }
 
-// TestARequestIsARow: whoever asks on any node, the leader finishes it, also one that leads later; on hold it stays.
-func TestARequestIsARow(t *testing.T) {
+// TestRequestedBackupIsCompletedAndHeld checks that a request is replicated, so that a later leader completes it, and
+// that retention keeps a backup on hold.
+func TestRequestedBackupIsCompletedAndHeld(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1h", Keep: 1}, func(w *fixture) {
 		k, err := New(w.cfg)
 		if err != nil {
@@ -358,10 +367,11 @@ func TestARequestIsARow(t *testing.T) {
 	})
 }
 
-// TestWhatNobodyFinishesIsGivenUpAfterADay: a file whose writer died, and a snapshot that cannot be written; not one on hold.
+// TestUnfinishedBackupIsRetiredAfterADay covers a file backup whose writer crashed and a snapshot that cannot be written.
+// A backup on hold is not retired.
 //
 //test:norace
-func TestWhatNobodyFinishesIsGivenUpAfterADay(t *testing.T) {
+func TestUnfinishedBackupIsRetiredAfterADay(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -392,7 +402,7 @@ func TestWhatNobodyFinishesIsGivenUpAfterADay(t *testing.T) {
 		}
 		synctest.Wait()
 		s := states()
-		if _, there := s[lost]; there || s[held] != metav1.BackupState_BACKUP_STATE_OPEN || len(s) != 2 {
+		if _, exists := s[lost]; exists || s[held] != metav1.BackupState_BACKUP_STATE_OPEN || len(s) != 2 {
 			t.Errorf("after 26 hours: %v", s)
 		}
 		w.archive.Set()
@@ -404,8 +414,9 @@ func TestWhatNobodyFinishesIsGivenUpAfterADay(t *testing.T) {
 	})
 }
 
-// TestAFileIsKeptAccountOf: its row is open before its view and given up when writing fails; complete, it is protected for KeepFor.
-func TestAFileIsKeptAccountOf(t *testing.T) {
+// TestFileBackupIsRecordedAndExpires checks that the record is opened before the view is taken, is retired if writing
+// fails, and is kept for KeepFor once complete.
+func TestFileBackupIsRecordedAndExpires(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h", Keep: 1, KeepFor: 3 * time.Hour}, func(w *fixture) {
 		k, err := New(w.cfg)
 		if err != nil {
@@ -478,8 +489,8 @@ func (f *fullDisk) Write(p []byte) (int, error) {
 	return len(p), nil
 }
 
-// TestAnOldClusterHasNoBackups: a command that its other nodes do not know must not be proposed (META-7).
-func TestAnOldClusterHasNoBackups(t *testing.T) {
+// TestOldClusterVersionDisablesBackups checks that no command is proposed that other nodes may not know (META-7).
+func TestOldClusterVersionDisablesBackups(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixtureAtVersion(t, Config{}, minClusterVersion-1)
 		stop := w.lead()
@@ -493,7 +504,7 @@ func TestAnOldClusterHasNoBackups(t *testing.T) {
 	})
 }
 
-func TestABackupIsDueWhen(t *testing.T) {
+func TestDueReason(t *testing.T) {
 	const hour = int64(time.Hour)
 	now := time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
 	k, err := New(Config{Ledger: &fixture{}, Logger: newTestLogger(), Metrics: &fakeMetrics{}, Schedule: "0 3 * * *"})
@@ -532,8 +543,8 @@ func TestABackupIsDueWhen(t *testing.T) {
 	}
 }
 
-// TestAScheduleThatNeverComesIsRefused: it would be due always.
-func TestAScheduleThatNeverComesIsRefused(t *testing.T) {
+// TestScheduleThatNeverFiresIsRejected guards against a schedule for which a backup would always be due.
+func TestScheduleThatNeverFiresIsRejected(t *testing.T) {
 	for s, good := range map[string]bool{"0 3 31 2 *": false, "0 3 31 4,6,9,11 *": false, "0 3 29 2 *": true, "0 3 31 * *": true} {
 		if _, err := ParseSchedule(s); (err == nil) != good {
 			t.Errorf("%q: %v", s, err)
@@ -541,8 +552,9 @@ func TestAScheduleThatNeverComesIsRefused(t *testing.T) {
 	}
 }
 
-// TestAnUnevenScheduleIsKept: what is not due on a Saturday is not made due by the distance of two other days.
-func TestAnUnevenScheduleIsKept(t *testing.T) {
+// TestWeekdayScheduleSkipsWeekend checks that the shorter interval between weekdays does not make a backup due on a
+// weekend.
+func TestWeekdayScheduleSkipsWeekend(t *testing.T) {
 	k, err := New(Config{Ledger: &fixture{}, Logger: newTestLogger(), Metrics: &fakeMetrics{}, Schedule: "0 3 * * 1-5"})
 	if err != nil {
 		t.Fatal(err)
@@ -558,7 +570,7 @@ func TestAnUnevenScheduleIsKept(t *testing.T) {
 	}
 }
 
-func TestConfigNamesFieldAndBound(t *testing.T) {
+func TestConfigErrorsNameFieldAndLimit(t *testing.T) {
 	err := Config{Schedule: "sometimes", Keep: 1001, KeepFor: -1, Archive: &checkedArchive{}}.Validate()
 	for _, want := range []string{"ledger", `schedule "sometimes"`, "keep 1001: must be 1 to 1000", "keepfor -1ns", "owns must be set"} {
 		if err == nil || !strings.Contains(err.Error(), want) {
@@ -567,8 +579,9 @@ func TestConfigNamesFieldAndBound(t *testing.T) {
 	}
 }
 
-// TestWhatIsThereWithTheSameBytesIsWritten is BACKUP-2: another leader's, or an earlier try's; never what differs.
-func TestWhatIsThereWithTheSameBytesIsWritten(t *testing.T) {
+// TestRewritingIdenticalObjectSucceeds covers BACKUP-2: an identical object from another leader or an earlier attempt is
+// accepted, and a different one is an error.
+func TestRewritingIdenticalObjectSucceeds(t *testing.T) {
 	r := newRecorder(t)
 	_, to, _ := folderOf(r)
 	for range 2 {
@@ -581,11 +594,11 @@ func TestWhatIsThereWithTheSameBytesIsWritten(t *testing.T) {
 	}
 }
 
-func TestTheLogBeginsWithAFirstSnapshotThatIsStillWritten(t *testing.T) {
+func TestLogArchivingStartsDuringFirstSnapshot(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1000h", Keep: 2}, func(w *fixture) {
 		slow := make(chan struct{})
 		w.archive.Set(blobstest.Fault{Action: "put", Wait: slow})
-		time.Sleep(shipInterval * 6 / 10) // so the snapshot is taken before the shipper first looks
+		time.Sleep(shipInterval * 6 / 10) // makes the snapshot start before the first poll for log entries
 		stop := w.lead()
 		for n := range 30 {
 			time.Sleep(shipInterval / 10)

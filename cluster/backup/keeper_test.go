@@ -10,7 +10,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestBackupsAreTakenShippedAndRetired is the whole life, twice around.
+// TestBackupsAreTakenShippedAndRetired runs through the whole backup lifecycle twice.
 func TestBackupsAreTakenShippedAndRetired(t *testing.T) {
 	withFixture(t, Config{Schedule: "@every 1h", Keep: 2}, func(w *fixture) {
 		stop := w.lead()
@@ -42,11 +42,11 @@ func scenario(w *fixture) {
 	}
 }
 
-// TestWhoeverIsKilledWhereverTheNextOneFinishes kills the leader at every call to the archive and at every proposal, with and without
-// effect; the next leader must leave nothing behind and nothing unprotected on the way.
+// TestNextLeaderResumesInterruptedBackup kills the leader at every archive call and every proposal, before and after it
+// takes effect. Complete backups must stay intact throughout, and the next leader must clean up all leftovers.
 //
 //test:norace
-func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
+func TestNextLeaderResumesInterruptedBackup(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -62,17 +62,17 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 	if calls < 20 || proposals < 5 {
 		t.Fatalf("the scenario makes %d calls and %d proposals: it does not do everything", calls, proposals)
 	}
-	worlds, deaths := 0, 0
+	runs, crashes := 0, 0
 	dead := func(dead bool) {
-		if worlds++; dead {
-			deaths++
+		if runs++; dead {
+			crashes++
 		}
 	}
 	for n := 1; n <= calls; n++ {
 		for _, effect := range []bool{false, true} {
 			t.Run(fmt.Sprintf("call%d,effect=%v", n, effect), func(t *testing.T) {
 				withFixture(t, cfg, func(w *fixture) {
-					dead(w.killed(func(dies func(at int) (before, after error)) { w.broken = dies }, n, effect))
+					dead(w.runWithCrash(func(dies func(at int) (before, after error)) { w.broken = dies }, n, effect))
 				})
 			})
 		}
@@ -81,21 +81,21 @@ func TestWhoeverIsKilledWhereverTheNextOneFinishes(t *testing.T) {
 		for _, effect := range []bool{false, true} {
 			t.Run(fmt.Sprintf("proposal%d,effect=%v", n, effect), func(t *testing.T) {
 				withFixture(t, cfg, func(w *fixture) {
-					dead(w.killed(func(dies func(at int) (before, after error)) {
+					dead(w.runWithCrash(func(dies func(at int) (before, after error)) {
 						w.fault = func(at int, _ *metav1.Command) (before, after error) { return dies(at) }
 					}, n, effect))
 				})
 			})
 		}
 	}
-	if deaths < worlds*9/10 {
-		t.Errorf("the leader died in %d of %d worlds only", deaths, worlds)
+	if crashes < runs*9/10 {
+		t.Errorf("the leader died in %d of %d worlds only", crashes, runs)
 	}
 }
 
-// killed runs the scenario with a leader that dies at its nth step, with or without the step's effect. Another leader then
-// takes over.
-func (w *fixture) killed(arm func(dies func(at int) (before, after error)), n int, effect bool) (dead bool) {
+// runWithCrash runs the scenario with a leader that crashes at its nth step, with or without the step's effect. Another
+// leader then takes over.
+func (w *fixture) runWithCrash(arm func(dies func(at int) (before, after error)), n int, effect bool) (dead bool) {
 	ctx, die := context.WithCancel(w.t.Context())
 	defer die()
 	arm(func(at int) (before, after error) {
@@ -121,9 +121,9 @@ func (w *fixture) killed(arm func(dies func(at int) (before, after error)), n in
 	}()
 	scenario(w)
 	dead = ctx.Err() != nil
-	die() // the last steps of all come sooner or later than they did when they were counted
+	die() // the number of steps varies between runs, so the nth may not have been reached
 	stop := <-next
-	time.Sleep(12 * time.Minute) // a schedule, a sweep, and rests after failures
+	time.Sleep(12 * time.Minute) // allows for a scheduled backup, a sweep and retry delays
 	synctest.Wait()
 	stop()
 	w.checkConsistent()

@@ -72,8 +72,8 @@ func (l *layered) write(id string, body []byte) (key string) {
 	return f.Key
 }
 
-// needing pushes a manifest that needs layers.
-func (l *layered) needing(repository string, layers ...meta.Digest) {
+// pushReferencing pushes a manifest that references the layers.
+func (l *layered) pushReferencing(repository string, layers ...meta.Digest) {
 	c := push(int(len(l.log)), 10)
 	c.GetPutManifest().Repository = repository
 	for _, d := range layers {
@@ -84,8 +84,8 @@ func (l *layered) needing(repository string, layers ...meta.Digest) {
 
 func id(n int) string { return fmt.Sprintf("%032x", n) }
 
-// found returns the results of Layers or DeepLayers by digest.
-func (l *layered) found(deep bool) (all map[meta.Digest]Layer, read int64) {
+// checkLayers returns the results of Layers or DeepLayers by digest.
+func (l *layered) checkLayers(deep bool) (all map[meta.Digest]Layer, read int64) {
 	l.t.Helper()
 	all = map[meta.Digest]Layer{}
 	var bytes atomic.Int64
@@ -108,36 +108,38 @@ func (l *layered) found(deep bool) (all map[meta.Digest]Layer, read int64) {
 	return all, bytes.Load()
 }
 
-// TestEveryLayerThatIsNeededIsLookedFor: which are right, gone, of another size or other bytes, and who needs them.
+// TestLayersChecksEveryReferencedLayer checks the results for layers that are intact, missing, of the wrong size or
+// corrupt, and the repositories that need them.
 //
 //test:norace
-func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
+func TestLayersChecksEveryReferencedLayer(t *testing.T) {
 	l := newLayered(t)
 	body := func(n int) []byte { return []byte(fmt.Sprintf("layer %04d", n)) }
 	var right []meta.Digest
-	for n := range 2500 { // pages of the ledger and of the store
+	for n := range 2500 { // spans several pages of the metadata and of the store listing
 		if n%50 == 0 {
-			l.write(id(5000+n), body(n)) // nobody's
+			l.write(id(5000+n), body(n)) // an orphan
 		}
 		right = append(right, l.layer("p/r", id(n), body(n), body(n)))
 	}
 	gone := l.layer("p/a", id(3001), []byte("gone"), nil)
-	l.needing("p/a", gone)
+	l.pushReferencing("p/a", gone)
 	l.apply(&metav1.Command{Kind: &metav1.Command_MountBlob{MountBlob: &metav1.MountBlob{Repository: "p/b", From: "p/a", Digest: gone.Bytes()}}})
 	short := l.layer("p/a", id(3002), []byte("short one"), []byte("short"))
 	altered := l.layer("p/a", id(3003), []byte("altered"), []byte("aLtered"))
 	lost := l.layer("p/a", id(3004), []byte("lost"), nil)
 	l.apply(&metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: lost.Bytes(), Store: "main", Key: "e0/" + id(3004) + "/a"}}})
-	l.needing("p/a", short, altered)
-	// What nothing needs any more may be gone: its grace ran out.
+	l.pushReferencing("p/a", short, altered)
+	// Unreferenced layers may be missing once their grace period has expired.
 	unneeded := l.layer("p/a", id(3005), []byte("unneeded"), nil)
 	unneededAltered := l.layer("p/a", id(3006), []byte("unneeded too"), []byte("unneeded t00"))
-	// A small manifest's bytes, pushed as a layer too: the manifest's own reference does not need them.
+	// The bytes of a small manifest are also pushed as a layer. The manifest is stored inline, so it does not need that
+	// blob.
 	small := push(77, 10)
 	l.apply(small)
 	unneededBody := l.layer("p/a", id(3007), small.GetPutManifest().GetBody(), nil)
 	for part := range slices.Chunk(right, 500) {
-		l.needing("p/r", part...)
+		l.pushReferencing("p/r", part...)
 	}
 	applied, _ := l.state.Applied()
 	late := entryOf(t, applied+7200, acquire("late"))
@@ -146,7 +148,7 @@ func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
 	}
 
 	for _, deep := range []bool{false, true} {
-		all, read := l.found(deep)
+		all, read := l.checkLayers(deep)
 		wrong := map[meta.Digest]string{gone: "missing from the store", short: "has 5 bytes"}
 		if deep {
 			wrong[altered] = "does not match its digest"
@@ -162,7 +164,7 @@ func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
 				t.Errorf("deep %v: %s is needed by %v", deep, d, got)
 			}
 		}
-		for _, d := range []meta.Digest{unneeded, lost, unneededBody} { // nobody needs them, the grace is over
+		for _, d := range []meta.Digest{unneeded, lost, unneededBody} { // unreferenced and past the grace period
 			if _, reported := all[d]; reported {
 				t.Errorf("deep %v: %s is missed", deep, d)
 			}
@@ -181,13 +183,13 @@ func TestEveryLayerThatIsNeededIsLookedFor(t *testing.T) {
 	}
 }
 
-// TestALayerOfAnotherEpochIsLookedForThere: a restored cluster has layers of both.
-func TestALayerOfAnotherEpochIsLookedForThere(t *testing.T) {
+// TestLayersChecksAllEpochs simulates a restored cluster, which has layers of both the old and the new epoch.
+func TestLayersChecksAllEpochs(t *testing.T) {
 	l := newLayered(t)
 	old := l.layer("p/a", id(1), []byte("old"), []byte("old"))
-	l.needing("p/a", old)
+	l.pushReferencing("p/a", old)
 	goneOld := l.layer("p/a", id(9), []byte("gone old"), nil)
-	l.needing("p/a", goneOld)
+	l.pushReferencing("p/a", goneOld)
 	store, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)
@@ -209,8 +211,8 @@ func TestALayerOfAnotherEpochIsLookedForThere(t *testing.T) {
 	l.state, l.epoch = state, "a9"
 	fresh := l.layer("p/a", id(2), []byte("new"), []byte("new"))
 	goneNew := l.layer("p/a", id(3), []byte("gone new"), nil)
-	l.needing("p/a", fresh, goneNew)
-	all, _ := l.found(false)
+	l.pushReferencing("p/a", fresh, goneNew)
+	all, _ := l.checkLayers(false)
 	if len(all) != 4 || all[old].Wrong != nil || all[fresh].Wrong != nil || all[goneOld].Wrong == nil || all[goneNew].Wrong == nil {
 		t.Errorf("found %v", slices.Collect(maps.Values(all)))
 	}
@@ -223,11 +225,10 @@ func (unlistableStore) List(context.Context, string, string) iter.Seq2[blobs.Obj
 	return func(yield func(blobs.Object, error) bool) { yield(blobs.Object{}, blobs.ErrUnavailable) }
 }
 
-// TestAStoreThatFailsIsNoMissingLayer.
-func TestAStoreThatFailsIsNoMissingLayer(t *testing.T) {
+func TestStoreErrorIsNotReportedAsMissingLayer(t *testing.T) {
 	l := newLayered(t)
 	d := l.layer("p/a", id(1), []byte("there"), []byte("there"))
-	l.needing("p/a", d)
+	l.pushReferencing("p/a", d)
 	if err := Layers(t.Context(), l.view(), unlistableStore{l.store}, "main", func(x Layer) error {
 		t.Errorf("told of %v", x)
 		return nil
@@ -257,8 +258,9 @@ func (s unorderedStore) List(ctx context.Context, prefix, after string) iter.Seq
 	}
 }
 
-// TestALayerThatIsListedOutOfOrderIsNotMissing: a restore would mark it lost.
-func TestALayerThatIsListedOutOfOrderIsNotMissing(t *testing.T) {
+// TestLayersToleratesUnorderedListing guards against reporting an existing layer as missing, which a restore would then
+// mark as lost.
+func TestLayersToleratesUnorderedListing(t *testing.T) {
 	l := newLayered(t)
 	gone := l.layer("p/a", id(7000), []byte("gone"), nil)
 	all := []meta.Digest{gone}
@@ -267,7 +269,7 @@ func TestALayerThatIsListedOutOfOrderIsNotMissing(t *testing.T) {
 		all = append(all, l.layer("p/a", id(n), body, body))
 	}
 	for part := range slices.Chunk(all, 100) {
-		l.needing("p/a", part...)
+		l.pushReferencing("p/a", part...)
 	}
 	reported := 0
 	if err := Layers(t.Context(), l.view(), unorderedStore{l.store}, "main", func(x Layer) error {
@@ -281,16 +283,16 @@ func TestALayerThatIsListedOutOfOrderIsNotMissing(t *testing.T) {
 	}
 }
 
-func TestALayerThatOnlyTheTrashNeedsIsLookedFor(t *testing.T) {
+func TestLayersChecksTrashReferences(t *testing.T) {
 	for keep, want := range map[int64]error{0: nil, 1 << 50: errLayerMissing} {
 		l, settings := newLayered(t), meta.DefaultSettings()
 		settings.Trash = &metav1.Trash{Keep: keep}
 		l.apply(&metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: meta.NewestVersion}}})
 		l.apply(&metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 9, Settings: settings}}})
 		gone := l.layer("a/x", id(1), []byte("layer"), nil)
-		l.needing("a/x", gone)
+		l.pushReferencing("a/x", gone)
 		l.apply(&metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: &metav1.DeleteRepository{Repository: "a/x", Limit: 100}}})
-		all, _ := l.found(false)
+		all, _ := l.checkLayers(false)
 		if got := all[gone]; !errors.Is(got.Wrong, want) || want != nil && !slices.Equal(got.Repositories, []string{"a/x"}) {
 			t.Errorf("with a window of %d: %v in %v, expected %v", keep, got.Wrong, got.Repositories, want)
 		}

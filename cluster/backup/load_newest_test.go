@@ -48,7 +48,7 @@ func (a *archived) newestFrom(ctx context.Context, to Target, room func() error)
 	return found, stores, err
 }
 
-func TestTheNewestStateIsFoundOrDoubted(t *testing.T) {
+func TestLoadNewestFindsStateAndReportsDamage(t *testing.T) {
 	second := fmt.Sprintf("%s%020d-%032d/", fullFolder("c0", 1), 8, 8)
 	through := func(last uint64) string { return logFolder("c0", 1) + segmentName(last-1, last) }
 	for _, c := range []struct {
@@ -117,14 +117,14 @@ func TestTheNewestStateIsFoundOrDoubted(t *testing.T) {
 	}
 }
 
-func TestTheNewestStateIsNotLoadedTwice(t *testing.T) {
+func TestLoadNewestReusesLoadedState(t *testing.T) {
 	found, stores, err := twoSnapshots(t).newestFrom(t.Context(), Target{}, nil)
 	if err != nil || stores != 0 || found.Index != 12 || found.Doubt != nil {
 		t.Errorf("got %+v by %d stores, %v", found, stores, err)
 	}
 }
 
-func TestAFullDiskOrAnInterruptIsNoReasonToTakeOlderRights(t *testing.T) {
+func TestLoadNewestFailsOnFullDiskOrCancellation(t *testing.T) {
 	a := twoSnapshots(t)
 	if _, _, err := a.newestFrom(t.Context(), Target{Index: 4}, func() error { return syscall.ENOSPC }); !errors.Is(err, syscall.ENOSPC) {
 		t.Errorf("with a full disk: %v", err)

@@ -105,8 +105,9 @@ func loadInto(t testing.TB, s *Snapshot, to Target) (*Loaded, *meta.State, error
 	return l, state, nil
 }
 
-// TestEveryArchivedMomentComesBack by its index and by its time, with rows and hash, from the snapshot that is nearest below it.
-func TestEveryArchivedMomentComesBack(t *testing.T) {
+// TestLoadRestoresEveryArchivedIndex loads each point by index and by time. It checks the rows, the hash, and that the
+// nearest earlier snapshot is used.
+func TestLoadRestoresEveryArchivedIndex(t *testing.T) {
 	a := newArchived(t)
 	a.grow(3)
 	a.save()
@@ -122,7 +123,7 @@ func TestEveryArchivedMomentComesBack(t *testing.T) {
 	for at := first; at <= last; at++ {
 		is := at
 		if at%13 == 0 {
-			is-- // Raft's own: the state is that before it
+			is-- // an entry internal to Raft does not change the state
 		}
 		for _, to := range []Target{{Index: at}, {WallTime: int64(at) * 1e9}} {
 			l, state, err := a.loadTo(to)
@@ -145,8 +146,8 @@ func TestEveryArchivedMomentComesBack(t *testing.T) {
 	}
 }
 
-// TestAMomentThatIsNotArchivedIsRefused, and what is there is said.
-func TestAMomentThatIsNotArchivedIsRefused(t *testing.T) {
+// TestLoadRejectsUnarchivedTarget also checks that the error states where the archived log ends.
+func TestLoadRejectsUnarchivedTarget(t *testing.T) {
 	a := newArchived(t)
 	a.grow(5)
 	a.save()
@@ -164,7 +165,7 @@ func TestAMomentThatIsNotArchivedIsRefused(t *testing.T) {
 			t.Errorf("to %s: %v", to, err)
 		}
 	}
-	// A file has one moment.
+	// A snapshot file can be restored only to its own index.
 	var file bytes.Buffer
 	if _, err := WriteFile(t.Context(), a.view(), "v1", &file, nil); err != nil {
 		t.Fatal(err)
@@ -180,7 +181,7 @@ func TestAMomentThatIsNotArchivedIsRefused(t *testing.T) {
 	}
 }
 
-// TestADamagedLogIsNotReplayed: the file is named, and how far one can get without it.
+// TestADamagedLogIsNotReplayed checks that the error names the file and the last index that can be restored without it.
 func TestADamagedLogIsNotReplayed(t *testing.T) {
 	a := newArchived(t)
 	a.grow(3)
@@ -197,7 +198,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 		t.Fatal(err)
 	}
 	hint := fmt.Sprintf("restore to index %d instead", good)
-	headless := segmentOf(a.log, 0, good) // of a node that did not know the head: what it holds counts all the same
+	headless := segmentOf(a.log, 0, good) // a segment without a hash chain head is still valid
 	headless.Chain = ""
 	p, err := newSegmentEncoder()
 	if err != nil {
@@ -229,7 +230,7 @@ func TestADamagedLogIsNotReplayed(t *testing.T) {
 	if _, _, err := a.loadTo(Target{}); !errors.Is(err, ErrGap) || !strings.Contains(err.Error(), hint) {
 		t.Errorf("a gap: %v", err)
 	}
-	// A segment of another history has sums of its own: only the chain tells.
+	// A segment from a different history has valid checksums. Only the hash chain detects it.
 	a.shipped = good
 	through := good + 4
 	s := segmentOf(a.log, good, through)
@@ -261,8 +262,8 @@ func snapshotFile(t *testing.T) *Snapshot {
 	return s
 }
 
-// TestASnapshotOfANewerReleaseIsRefusedAtOnce before any of its rows are read.
-func TestASnapshotOfANewerReleaseIsRefusedAtOnce(t *testing.T) {
+// TestLoadRejectsSnapshotOfNewerRelease checks that the snapshot is rejected before any rows are read.
+func TestLoadRejectsSnapshotOfNewerRelease(t *testing.T) {
 	s := snapshotFile(t)
 	s.manifest.CommandVersion = meta.NewestVersion + 1
 	store, err := kv.OpenMemory()
@@ -276,16 +277,17 @@ func TestASnapshotOfANewerReleaseIsRefusedAtOnce(t *testing.T) {
 	}
 }
 
-// TestARowsManifestThatLiesIsRefused: sums agree, but the rows are of another cluster or moment than it says.
-func TestARowsManifestThatLiesIsRefused(t *testing.T) {
-	for detail, lie := range map[string]func(*Manifest){
+// TestLoadRejectsManifestThatContradictsRows uses rows that have valid checksums but belong to another cluster or index
+// than the manifest states.
+func TestLoadRejectsManifestThatContradictsRows(t *testing.T) {
+	for detail, corrupt := range map[string]func(*Manifest){
 		"index":   func(m *Manifest) { m.Index++ },
 		"chain":   func(m *Manifest) { m.Chain = strings.Repeat("00", 32) },
 		"epoch":   func(m *Manifest) { m.Epoch = "e9" },
 		"cluster": func(m *Manifest) { m.ClusterID = "c1" },
 	} {
 		s := snapshotFile(t)
-		lie(s.manifest)
+		corrupt(s.manifest)
 		if _, _, err := loadInto(t, s, Target{}); !errors.Is(err, ErrAltered) && !errors.Is(err, ErrOtherCluster) || !strings.Contains(err.Error(), "f.tar: manifest.json") {
 			t.Errorf("%s: %v", detail, err)
 		}

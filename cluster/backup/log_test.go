@@ -60,7 +60,7 @@ func sampleLog(t testing.TB) []meta.LogEntry {
 	var log []meta.LogEntry
 	for i := uint64(1); i <= 100; i++ {
 		switch {
-		case i%13 == 0: // Raft's own
+		case i%13 == 0: // internal to Raft
 		case i%17 == 0:
 			log = append(log, meta.LogEntry{Index: i, Term: 2})
 		default:
@@ -70,8 +70,9 @@ func sampleLog(t testing.TB) []meta.LogEntry {
 	return log
 }
 
-// TestTheLogComesBackInOrder: whatever the cuts, overlaps and bounds, each entry comes once, with the heads that were recorded.
-func TestTheLogComesBackInOrder(t *testing.T) {
+// TestLogEntriesAreReturnedOnceInOrder reads various ranges from overlapping segments, and also checks the recorded hash
+// chain heads.
+func TestLogEntriesAreReturnedOnceInOrder(t *testing.T) {
 	log := sampleLog(t)
 	archive := mem.New(0).Archive()
 	for _, r := range [][2]uint64{{0, 10}, {10, 30}, {20, 30}, {20, 50}, {25, 40}, {50, 99}, {50, 100}, {60, 80}} {
@@ -105,7 +106,7 @@ func TestTheLogComesBackInOrder(t *testing.T) {
 	}
 }
 
-func TestAGapInTheLogIsNamed(t *testing.T) {
+func TestLogGapIsReported(t *testing.T) {
 	log := sampleLog(t)
 	archive := mem.New(0).Archive()
 	putSegment(t, archive, segmentOf(log, 0, 10))
@@ -125,8 +126,8 @@ func TestAGapInTheLogIsNamed(t *testing.T) {
 	}
 }
 
-// TestADamagedSegmentIsFoundAndNamed is BACKUP-3 for a segment, at every byte of it.
-func TestADamagedSegmentIsFoundAndNamed(t *testing.T) {
+// TestSegmentCorruptionIsDetected covers BACKUP-3: damage at any byte of a segment causes an error that names the file.
+func TestSegmentCorruptionIsDetected(t *testing.T) {
 	archive := mem.New(0).Archive()
 	name := putSegment(t, archive, segmentOf(sampleLog(t), 0, 20))
 	body, err := archive.Get(t.Context(), name)
@@ -164,7 +165,7 @@ func TestADamagedSegmentIsFoundAndNamed(t *testing.T) {
 	}
 }
 
-func TestANewerFormatIsNamed(t *testing.T) {
+func TestNewerFormatIsReported(t *testing.T) {
 	r := newRecorder(t)
 	_, to, archive := folderOf(r)
 	w, err := write(t.Context(), r.view(), "v1", to, nil)
@@ -198,7 +199,7 @@ func TestANewerFormatIsNamed(t *testing.T) {
 	}
 }
 
-func TestTheChosenSnapshotIsTheOneAskedFor(t *testing.T) {
+func TestSnapshotSelector(t *testing.T) {
 	archive := mem.New(0).Archive()
 	r := newRecorder(t)
 	var places []Place
@@ -247,11 +248,11 @@ func TestTheChosenSnapshotIsTheOneAskedFor(t *testing.T) {
 	if _, err := OpenBucket(t.Context(), archive, Selector{}); err == nil || !strings.Contains(err.Error(), "c0, c1") {
 		t.Errorf("two clusters and no choice: %v", err)
 	}
-	stolen, err := archive.Get(t.Context(), places[0].Folder+manifestName)
+	copied, err := archive.Get(t.Context(), places[0].Folder+manifestName)
 	if err != nil {
 		t.Fatal(err)
 	}
-	archive.Change(Prefix+"c1/00000000000000000001/full/00000000000000000001-a/manifest.json", func([]byte) []byte { return stolen })
+	archive.Change(Prefix+"c1/00000000000000000001/full/00000000000000000001-a/manifest.json", func([]byte) []byte { return copied })
 	if _, err := OpenBucket(t.Context(), archive, Selector{ClusterID: "c1"}); !errors.Is(err, ErrOtherCluster) {
 		t.Errorf("another cluster's manifest: %v", err)
 	}
@@ -265,8 +266,9 @@ func (a slowArchive) Get(ctx context.Context, name string) ([]byte, error) {
 	return a.Archive.Get(ctx, name)
 }
 
-// TestADayOfSegmentsIsNotReadOneByOne: they come in order all the same, and nothing reads on when nobody listens any more.
-func TestADayOfSegmentsIsNotReadOneByOne(t *testing.T) {
+// TestSegmentsAreReadConcurrently also checks that entries arrive in order, and that reading stops when the caller stops
+// iterating.
+func TestSegmentsAreReadConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		a := slowArchive{mem.New(0).Archive()}
 		log := sampleLog(t)
@@ -282,8 +284,8 @@ func TestADayOfSegmentsIsNotReadOneByOne(t *testing.T) {
 			}
 			n++
 		}
-		if took, alone := time.Since(began), time.Duration(len(log))*100*time.Millisecond; n != len(log) || took > alone/8 {
-			t.Errorf("%d of %d entries in %v, one by one they take %v", n, len(log), took, alone)
+		if took, sequential := time.Since(began), time.Duration(len(log))*100*time.Millisecond; n != len(log) || took > sequential/8 {
+			t.Errorf("%d of %d entries in %v, one by one they take %v", n, len(log), took, sequential)
 		}
 		for range OpenLog(a, "c0", 1).Entries(t.Context(), 0, 0) {
 			break

@@ -26,13 +26,13 @@ func folderOf(r *recorder) (Place, *bucketSink, *mem.Archive) {
 	return p, &bucketSink{archive: archive, folder: folder}, archive
 }
 
-func TestASnapshotInABucketGivesBackTheExport(t *testing.T) {
+func TestBucketSnapshotRoundTrip(t *testing.T) {
 	r := newRecorder(t)
 	r.fill(150, 64<<10)
 	v := r.view()
 	p, to, archive := folderOf(r)
-	var heard []int64
-	w, err := write(t.Context(), v, "v1", to, func(n int64) { heard = append(heard, n) })
+	var progress []int64
+	w, err := write(t.Context(), v, "v1", to, func(n int64) { progress = append(progress, n) })
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -41,8 +41,8 @@ func TestASnapshotInABucketGivesBackTheExport(t *testing.T) {
 		t.Fatal(err)
 	}
 	m := s.Manifest()
-	if len(m.Chunks) != 2 || m.Index != p.Index || m.Rows["manifest"] != 150 || m.ClusterID != "c0" || len(heard) != 2 {
-		t.Errorf("manifest %+v, progress %v", m, heard)
+	if len(m.Chunks) != 2 || m.Index != p.Index || m.Rows["manifest"] != 150 || m.ClusterID != "c0" || len(progress) != 2 {
+		t.Errorf("manifest %+v, progress %v", m, progress)
 	}
 	if !bytes.Equal(s.SHA256(), w.SHA256) || s.Size() != w.Size || s.Size() != sizeIn(t, archive) {
 		t.Errorf("size %d, %d were written, %d are there", s.Size(), w.Size, sizeIn(t, archive))
@@ -67,9 +67,9 @@ func sizeIn(t *testing.T, archive *mem.Archive) (n int64) {
 	return n
 }
 
-// TestTheBytesAreTheSameFromAnyNode is BACKUP-2: two states that came to one index in batches of their own, one of them with a
-// witness, each written as folder and as file.
-func TestTheBytesAreTheSameFromAnyNode(t *testing.T) {
+// TestSnapshotBytesAreDeterministic covers BACKUP-2: two states that applied the same log in different batches produce
+// identical snapshots, and two files of one state are identical.
+func TestSnapshotBytesAreDeterministic(t *testing.T) {
 	r := newRecorder(t)
 	r.fill(40, 20_000)
 	other := openState(t)
@@ -122,7 +122,7 @@ func fileOf(t testing.TB, r *recorder) []byte {
 	return b.Bytes()
 }
 
-func TestASnapshotInAFileGivesBackTheExport(t *testing.T) {
+func TestFileSnapshotRoundTrip(t *testing.T) {
 	r := newRecorder(t)
 	r.fill(150, 64<<10)
 	path := filepath.Join(t.TempDir(), "snapshot")
@@ -145,10 +145,11 @@ func TestASnapshotInAFileGivesBackTheExport(t *testing.T) {
 	}
 }
 
-// TestWhateverIsWrongIsFoundAndNamed is BACKUP-3, for every file of a snapshot: bits flipped, cut, gone, exchanged.
+// TestSnapshotCorruptionIsDetected covers BACKUP-3: if any file of a snapshot is altered, truncated, extended or missing,
+// the error names that file.
 //
 //test:norace
-func TestWhateverIsWrongIsFoundAndNamed(t *testing.T) {
+func TestSnapshotCorruptionIsDetected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -234,10 +235,11 @@ func sampleOffsets(n int) []int {
 	return all
 }
 
-// TestADamagedFileIsFoundAndNamed is BACKUP-3 for the tar: at every place of its first blocks and its end, and all over it.
+// TestSnapshotFileCorruptionIsDetected covers BACKUP-3 for the tar format, by flipping bits and truncating at offsets
+// throughout the file.
 //
 //test:norace
-func TestADamagedFileIsFoundAndNamed(t *testing.T) {
+func TestSnapshotFileCorruptionIsDetected(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
