@@ -9,7 +9,7 @@ import (
 
 const mib = 1 << 20
 
-func TestTheLevelOfADiskFollowsItsFreeSpace(t *testing.T) {
+func TestLevelFollowsFreeSpace(t *testing.T) {
 	s := NewSpace(t.TempDir(), 100*mib, 0)
 	var free int64
 	s.free = func(string) (int64, error) { return free * mib, nil }
@@ -33,8 +33,8 @@ func TestTheLevelOfADiskFollowsItsFreeSpace(t *testing.T) {
 	}
 }
 
-// The ballast is allocated, released and allocated again.
-func TestTheBallastIsMadeOfRealBlocks(t *testing.T) {
+// TestBallastAllocatesDiskBlocks allocates, resizes and releases the ballast, and checks its real disk usage.
+func TestBallastAllocatesDiskBlocks(t *testing.T) {
 	dir := t.TempDir()
 	path := filepath.Join(dir, ballastName)
 	blocks := func() int64 {
@@ -59,7 +59,7 @@ func TestTheBallastIsMadeOfRealBlocks(t *testing.T) {
 		}
 	}
 	s.ballast = 4 * mib
-	s.free = func(string) (int64, error) { return 4 * mib, nil } // room for it, but not for more
+	s.free = func(string) (int64, error) { return 4 * mib, nil } // leaves room for the ballast but not for the minimum free space
 	if err := s.Secure(); err != nil || blocks() != 0 {
 		t.Errorf("a ballast was made on a full disk: %v", err)
 	}

@@ -6,8 +6,9 @@ import (
 	"time"
 )
 
-// A process that was suspended for 30 s during a write must not exit because of it.
-func TestAPauseOfTheProcessIsNoHangOfTheDisk(t *testing.T) {
+// TestProcessPauseIsNotADiskStall checks that a process that was suspended for 30 s during a write does not consider the
+// disk stalled.
+func TestProcessPauseIsNotADiskStall(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		const hung = 10 * time.Second
 		w := &Watch{}
@@ -20,7 +21,7 @@ func TestAPauseOfTheProcessIsNoHangOfTheDisk(t *testing.T) {
 		}
 		run(3)
 		done := w.Begin("store entries in the log")
-		time.Sleep(30 * time.Second) // stopped: no tick
+		time.Sleep(30 * time.Second) // the process is suspended, so there are no ticks
 		w.Tick(time.Now())
 		if op, took := w.Stuck(); took > hung {
 			t.Errorf("to %s has taken %v, of which it ran for a tick or two", op, took)
