@@ -21,13 +21,13 @@ import (
 type fakeNetwork struct {
 	names  map[string]string
 	dialed []string
-	// answer is what a connection says to a request.
-	answer string
+	// response is the raw HTTP response to every request. If it is empty, connections are refused.
+	response string
 }
 
 func (n *fakeNetwork) dialer(allow, deny string) *Dialer {
 	return New(Config{
-		Allow: each(allow, netip.MustParsePrefix), Deny: each(deny, netip.MustParsePrefix),
+		Allow: parseFields(allow, netip.MustParsePrefix), Deny: parseFields(deny, netip.MustParsePrefix),
 		Own: func(context.Context) ([]string, error) { return []string{"10.0.0.1", "node.test"}, nil },
 		Interfaces: func() ([]net.Addr, error) {
 			return []net.Addr{&net.IPNet{IP: net.IPv4(10, 0, 0, 3), Mask: net.CIDRMask(8, 32)}}, nil
@@ -36,31 +36,31 @@ func (n *fakeNetwork) dialer(allow, deny string) *Dialer {
 			if n.names[host] == "" {
 				return nil, &net.DNSError{IsNotFound: true}
 			}
-			return each(n.names[host], netip.MustParseAddr), nil
+			return parseFields(n.names[host], netip.MustParseAddr), nil
 		},
 		Dial: func(_ context.Context, _, address string) (net.Conn, error) {
-			if n.dialed = append(n.dialed, address); n.answer == "" {
+			if n.dialed = append(n.dialed, address); n.response == "" {
 				return nil, syscall.ECONNREFUSED
 			}
 			near, far := net.Pipe()
 			go func() {
 				defer far.Close()
 				http.ReadRequest(bufio.NewReader(far))
-				io.WriteString(far, n.answer)
+				io.WriteString(far, n.response)
 			}()
 			return near, nil
 		},
 	})
 }
 
-func each[T any](words string, parse func(string) T) (out []T) {
+func parseFields[T any](words string, parse func(string) T) (out []T) {
 	for word := range strings.FieldsSeq(words) {
 		out = append(out, parse(word))
 	}
 	return out
 }
 
-func TestTheNarrowestRangeDecides(t *testing.T) {
+func TestMostSpecificRangeWins(t *testing.T) {
 	for _, c := range []struct{ allow, deny, open, closed string }{
 		{"", "", "192.0.2.1 10.0.0.4 2001:db8::1 64:ff9b::c000:201", "127.0.0.1 127.9.9.9 0.0.0.0 :: ::1 ::ffff:127.0.0.1 169.254.1.1 fe80::1%eth0 " +
 			"64:ff9b::7f00:1 2002:7f00:1:: fd00:ec2::1 224.0.0.1 10.0.0.1 10.0.0.2 ::ffff:10.0.0.2 10.0.0.3"},
@@ -80,7 +80,7 @@ func TestTheNarrowestRangeDecides(t *testing.T) {
 	}
 }
 
-func TestEachConnectionIsJudgedByWhatNamesMeanThen(t *testing.T) {
+func TestNamesAreResolvedAndCheckedPerConnection(t *testing.T) {
 	n := &fakeNetwork{names: map[string]string{"node.test": "10.0.0.2"}}
 	d := n.dialer("", "")
 	for _, now := range []string{"192.0.2.1 127.0.0.1 192.0.2.2", "127.0.0.1", "10.0.0.2"} {
@@ -93,8 +93,8 @@ func TestEachConnectionIsJudgedByWhatNamesMeanThen(t *testing.T) {
 	}
 }
 
-func TestARedirectIsJudgedToo(t *testing.T) {
-	n := &fakeNetwork{names: map[string]string{"inner.test": "127.0.0.1"}, answer: "HTTP/1.1 307 Go\r\nLocation: http://inner.test/\r\n\r\n"}
+func TestRedirectTargetIsChecked(t *testing.T) {
+	n := &fakeNetwork{names: map[string]string{"inner.test": "127.0.0.1"}, response: "HTTP/1.1 307 Go\r\nLocation: http://inner.test/\r\n\r\n"}
 	res, err := (&http.Client{Transport: n.dialer("", "").Transport()}).Get("http://192.0.2.1/")
 	if err == nil {
 		res.Body.Close()
@@ -104,7 +104,7 @@ func TestARedirectIsJudgedToo(t *testing.T) {
 	}
 }
 
-func TestMembersThatDoNotResolveAreWaitedForTogether(t *testing.T) {
+func TestMemberNamesAreResolvedConcurrently(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		d, began := (&fakeNetwork{}).dialer("", ""), time.Now()
 		d.cfg.Own = func(context.Context) ([]string, error) {
