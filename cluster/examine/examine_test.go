@@ -60,13 +60,13 @@ func (w *harness) open(ctx context.Context, b *metav1.Blob) (io.ReadCloser, erro
 func (w *harness) lead() {
 	e := New(Config{Ledger: w.Solo, Open: w.open, FetchLayers: w.fetchLayers, Log: slog.New(slog.DiscardHandler)})
 	ctx, cancel := context.WithCancel(w.t.Context())
-	var duty sync.WaitGroup
-	duty.Go(func() {
+	var job sync.WaitGroup
+	job.Go(func() {
 		if err := e.Lead(ctx); err != nil {
 			w.t.Error(err)
 		}
 	})
-	w.Examiner, w.depose = e, func() { cancel(); duty.Wait() }
+	w.Examiner, w.depose = e, func() { cancel(); job.Wait() }
 }
 
 func (w *harness) view(fn func(*meta.View) error) {
@@ -108,10 +108,10 @@ func (w *harness) signed(repository, name string) ocispec.Descriptor {
 // wantResult checks an image's stored results (or "no row"), and the error kind that a tag update to the image would get.
 func (w *harness) wantResult(repository string, image ocispec.Descriptor, results string, move metav1.Kind) {
 	w.t.Helper()
-	got, refusal := "no row", error(nil)
+	got, denial := "no row", error(nil)
 	w.view(func(v *meta.View) error {
 		verdict, err := v.Verdict(repository, st.Packed(image.Digest))
-		if refusal = v.MayMove(repository, "prod", st.Packed(image.Digest), time.Now().UnixNano()); verdict != nil {
+		if denial = v.MayMove(repository, "prod", st.Packed(image.Digest), time.Now().UnixNano()); verdict != nil {
 			got = ""
 		}
 		for _, j := range verdict.GetJudgements() {
@@ -119,12 +119,12 @@ func (w *harness) wantResult(repository string, image ocispec.Descriptor, result
 		}
 		return err
 	})
-	if got != results || (refusal == nil) != (move == moves) || refusal != nil && meta.KindOf(refusal) != move {
-		w.t.Fatalf("%s: got %q and %v, want %q and %v", repository, got, refusal, results, move)
+	if got != results || (denial == nil) != (move == allowed) || denial != nil && meta.KindOf(denial) != move {
+		w.t.Fatalf("%s: got %q and %v, want %q and %v", repository, got, denial, results, move)
 	}
 }
 
-const moves, refused, waits = metav1.Kind_KIND_UNSPECIFIED, metav1.Kind_KIND_DENIED, metav1.Kind_KIND_PENDING
+const allowed, denied, pending = metav1.Kind_KIND_UNSPECIFIED, metav1.Kind_KIND_DENIED, metav1.Kind_KIND_PENDING
 
 // wantNoWrites fails the test if anything is written within an hour.
 func (w *harness) wantNoWrites() {
@@ -148,12 +148,12 @@ func (w *harness) countWanted() (n int) {
 	return n
 }
 
-func TestWithoutSignersNothingIsWrittenOrFollowed(t *testing.T) {
+func TestNoWritesOrEventCursorWithoutSigners(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		image := w.signed(app, "a")
 		w.wantNoWrites()
 		w.trust(w.key.Signer("k"))
-		w.wantResult(app, image, "VALID", moves)
+		w.wantResult(app, image, "VALID", allowed)
 		w.wantNoWrites()
 
 		w.trust()
@@ -169,36 +169,36 @@ func TestWithoutSignersNothingIsWrittenOrFollowed(t *testing.T) {
 	})
 }
 
-func TestAnImageIsExaminedWhenASignatureComesOrGoes(t *testing.T) {
+func TestImageIsVerifiedWhenSignaturesChange(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trust(w.key.Signer("k"))
 		image := w.Image(app, "a")
 		w.settle()
-		w.wantResult(app, image, "no row", refused)
+		w.wantResult(app, image, "no row", denied)
 
 		w.Attach(app, image, "", st.NewKey(t).Signs(image))
 		w.settle()
-		w.wantResult(app, image, "UNTRUSTED", refused)
+		w.wantResult(app, image, "UNTRUSTED", denied)
 		referrer := w.Attach(app, image, st.CosignArtifact, w.key.Signs(image))
 		w.settle()
-		w.wantResult(app, image, "VALID UNTRUSTED", moves)
+		w.wantResult(app, image, "VALID UNTRUSTED", allowed)
 
 		w.Do(`delete_tag {repository: %q tag: %q}`, app, st.TagOf(image))
 		w.settle()
-		w.wantResult(app, image, "VALID", moves)
+		w.wantResult(app, image, "VALID", allowed)
 		w.Do(`delete_manifest {repository: %q digest: %+q}`, app, st.Packed(referrer.Digest).Bytes())
 		w.settle()
-		w.wantResult(app, image, "", refused)
+		w.wantResult(app, image, "", denied)
 
 		w.Attach("late", image, st.CosignArtifact, w.key.Signs(image))
 		w.settle()
 		w.Image("late", "a")
 		w.settle()
-		w.wantResult("late", image, "VALID", moves)
+		w.wantResult("late", image, "VALID", allowed)
 	})
 }
 
-func TestANewSignerHasEveryImageExamined(t *testing.T) {
+func TestNewSignerReverifiesAllImages(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trust(st.NewKey(t).Signer("k"))
 		all := map[image]ocispec.Descriptor{}
@@ -210,7 +210,7 @@ func TestANewSignerHasEveryImageExamined(t *testing.T) {
 		w.settle()
 		w.trust(w.key.Signer("k"))
 		for i, d := range all {
-			w.wantResult(i.repository, d, "VALID", moves)
+			w.wantResult(i.repository, d, "VALID", allowed)
 		}
 		if got, want := w.Figures(), (Figures{Examined: uint64(2 * len(all))}); got != want {
 			t.Errorf("got %+v, want %+v", got, want)
@@ -218,23 +218,23 @@ func TestANewSignerHasEveryImageExamined(t *testing.T) {
 	})
 }
 
-func TestAVerdictFollowsItsCertificateInTimeAndOverAChangeOfLeader(t *testing.T) {
+func TestResultFollowsCertificateValidityAcrossLeaders(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		ca, image := st.NewAuthority(t), w.Image(app, "a")
 		w.Attach(app, image, "", w.key.Signs(image, ca.Certify(w.key, time.Now().Add(time.Hour), time.Now().Add(2*time.Hour))))
 		w.trust(ca.Signer("ca"))
-		w.wantResult(app, image, "UNTRUSTED", refused)
+		w.wantResult(app, image, "UNTRUSTED", denied)
 		time.Sleep(time.Hour)
-		w.wantResult(app, image, "VALID", moves)
+		w.wantResult(app, image, "VALID", allowed)
 		w.depose()
 		w.lead()
 		time.Sleep(time.Hour)
-		w.wantResult(app, image, "EXPIRED", refused)
+		w.wantResult(app, image, "EXPIRED", denied)
 		w.wantNoWrites()
 	})
 }
 
-func TestAStoreThatFailsLeavesAnImageNotExaminedUntilItIsBack(t *testing.T) {
+func TestVerificationIsRetriedAfterStoreOutage(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trust(w.key.Signer("k"))
 		w.down.Store(true)
@@ -242,40 +242,40 @@ func TestAStoreThatFailsLeavesAnImageNotExaminedUntilItIsBack(t *testing.T) {
 		w.requestVerification(app, urgent)
 		w.settle()
 		w.wantNoWrites()
-		w.wantResult(app, idle, "no row", waits)
+		w.wantResult(app, idle, "no row", pending)
 		if f := w.Figures(); f.Failing != 2 || f.Failed == 0 || f.Failed > uint64(time.Hour/maxUrgentRetryDelay)+100 {
 			t.Errorf("got %+v, want two images that fail, with pauses", f)
 		}
 		w.down.Store(false)
 		time.Sleep(maxUrgentRetryDelay + 2*pollInterval)
-		w.wantResult(app, urgent, "VALID", moves)
+		w.wantResult(app, urgent, "VALID", allowed)
 		time.Sleep(maxRetryDelay)
-		w.wantResult(app, idle, "VALID", moves)
+		w.wantResult(app, idle, "VALID", allowed)
 		if f := w.Figures(); f.Failing != 0 {
 			t.Errorf("got %+v", f)
 		}
 	})
 }
 
-func TestALostSignatureBlocksOnlyWhoNeedsIt(t *testing.T) {
+func TestLostSignatureBlocksOnlyPoliciesThatNeedIt(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		image, other := w.signed(app, "a"), st.NewKey(t)
 		w.Attach(app, image, st.Bundle, st.Layer{MediaType: st.Bundle, Body: []byte("lost")})
 		w.Blobs.Delete(digest.FromString("lost").String())
 		w.trust(w.key.Signer("k"))
-		w.wantResult(app, image, "VALID INVALID", moves)
+		w.wantResult(app, image, "VALID INVALID", allowed)
 		w.trust(w.key.Signer("k"), other.Signer("other"))
-		w.wantResult(app, image, "VALID INVALID", waits)
+		w.wantResult(app, image, "VALID INVALID", pending)
 		if w.wantNoWrites(); w.Figures().Failing != 1 {
 			t.Errorf("got %+v, want an image that fails", w.Figures())
 		}
 		w.Blobs.Store(digest.FromString("lost").String(), []byte("lost"))
 		time.Sleep(maxRetryDelay + 2*pollInterval)
-		w.wantResult(app, image, "VALID INVALID", refused)
+		w.wantResult(app, image, "VALID INVALID", denied)
 	})
 }
 
-func TestWhatAMoveWaitsForOvertakesAllElse(t *testing.T) {
+func TestPendingTagUpdateHasPriority(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trust(w.key.Signer("k"))
 		w.hangs.Store(digest.FromBytes(st.Payload(w.Image(app, "stuck"))))
@@ -285,27 +285,27 @@ func TestWhatAMoveWaitsForOvertakesAllElse(t *testing.T) {
 		w.requestVerification(app, urgent)
 		w.requestVerification(app, w.Image(app, "unsigned"))
 		w.settle()
-		w.wantResult(app, urgent, "VALID", moves)
+		w.wantResult(app, urgent, "VALID", allowed)
 		w.requestVerification(app, urgent) // requested by a node with stale state
 		w.settle()
-		w.wantResult(app, urgent, "VALID", moves)
-		w.wantResult(app, idle, "no row", waits)
+		w.wantResult(app, urgent, "VALID", allowed)
+		w.wantResult(app, idle, "no row", pending)
 		if n := w.countWanted(); n != 1 {
 			t.Errorf("%d examinations are still wanted, and one is stuck", n)
 		}
 		time.Sleep(verifyTimeout)
-		w.wantResult(app, idle, "VALID", moves)
+		w.wantResult(app, idle, "VALID", allowed)
 	})
 }
 
-func TestNothingIsLostWithEventsOrWithALeader(t *testing.T) {
+func TestNoWorkIsLostOnTrimmedEventsOrElection(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trust(w.key.Signer("k"))
 		time.Sleep(pollInterval / 4) // between two polls
 		missed := w.signed(app, "a")
 		w.Do(`trim_events {before: %d limit: 1000}`, w.index()+1)
 		w.settle()
-		w.wantResult(app, missed, "VALID", moves)
+		w.wantResult(app, missed, "VALID", allowed)
 
 		w.down.Store(true)
 		dropped := w.signed(app, "b")
@@ -314,7 +314,7 @@ func TestNothingIsLostWithEventsOrWithALeader(t *testing.T) {
 		w.down.Store(false)
 		w.lead()
 		w.settle()
-		w.wantResult(app, dropped, "VALID", moves)
+		w.wantResult(app, dropped, "VALID", allowed)
 	})
 }
 
@@ -334,7 +334,7 @@ func TestSignaturesInAPullThroughCacheAreCompletedAndVerified(t *testing.T) {
 		}
 		w.lead()
 		w.trust(w.key.Signer("k"))
-		w.wantResult("hub/app", image, "VALID", moves)
+		w.wantResult("hub/app", image, "VALID", allowed)
 	})
 }
 
@@ -345,14 +345,14 @@ func TestAPreviewWritesNothing(t *testing.T) {
 		if all := verdict.GetJudgements(); err != nil || len(all) != 1 || string(all[0].GetSigner()) != string(meta.SignerID(signers[0])) {
 			t.Errorf("got %v, %v", verdict, err)
 		}
-		w.wantResult(app, image, "no row", moves)
+		w.wantResult(app, image, "no row", allowed)
 		if _, err := w.Examine(w.t.Context(), "other", st.Packed(image.Digest), signers); meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			t.Errorf("got %v for an image that is not there", err)
 		}
 	})
 }
 
-func TestWhatTheAgendaHasNoRoomForIsFoundByASweep(t *testing.T) {
+func TestBacklogOverflowTriggersSweep(t *testing.T) {
 	for name, note := range map[string]func(*backlog, image){
 		"due":   (*backlog).add,
 		"later": func(a *backlog, i image) { a.done(i, time.Now().Add(time.Minute)) },
@@ -372,7 +372,7 @@ func TestWhatTheAgendaHasNoRoomForIsFoundByASweep(t *testing.T) {
 	}
 }
 
-func TestImagesThatHangAgainAndAgainDelayNoOtherMove(t *testing.T) {
+func TestHangingImagesDoNotDelayOtherTagUpdates(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trust(w.key.Signer("k"))
 		w.hangs.Store(digest.FromString("hangs"))
@@ -386,7 +386,7 @@ func TestImagesThatHangAgainAndAgainDelayNoOtherMove(t *testing.T) {
 			good := w.signed(app, fmt.Sprint("good", i))
 			w.requestVerification(app, good)
 			w.settle()
-			w.wantResult(app, good, "VALID", moves)
+			w.wantResult(app, good, "VALID", allowed)
 		}
 	})
 }
