@@ -30,8 +30,9 @@ func blobCount(b *testing.B) int {
 	return n
 }
 
-// filled returns a metadata store on disk with count blobs, ten per manifest. Every garbageOf-th manifest is omitted.
-func filled(b *testing.B, count, garbageOf int) *meta.Solo {
+// newFilledLedger returns a metadata store on disk with count blobs, ten per manifest. Every garbageOf-th manifest is
+// omitted.
+func newFilledLedger(b *testing.B, count, garbageOf int) *meta.Solo {
 	b.Helper()
 	store, err := kv.Open(b.TempDir(), kv.Options{})
 	if err != nil {
@@ -51,7 +52,7 @@ func filled(b *testing.B, count, garbageOf int) *meta.Solo {
 	if err := solo.Close(); err != nil {
 		b.Fatal(err)
 	}
-	// The graces are over by the clock of the ledger that goes on.
+	// Reopen the ledger with a running clock and a minimal grace period, so that all grace periods have expired.
 	began := time.Now()
 	solo, err = meta.NewSolo(store, func() int64 { return int64(time.Since(began)) })
 	if err != nil {
@@ -119,7 +120,7 @@ func (f *filler) image(group, count int, garbage bool) {
 		commits = append(commits, &metav1.CommitUpload{Id: id, Repository: repository, Digest: digest, Size: 1000, Key: "solo/" + id + "/a"})
 		put.Blobs = append(put.Blobs, digest)
 	}
-	f.flush() // the commits name the revision
+	f.flush() // the commits need the uploads' revision
 	for _, c := range commits {
 		c.Revision = f.index
 		f.add(&metav1.Command{Kind: &metav1.Command_CommitUpload{CommitUpload: c}})
@@ -137,7 +138,7 @@ type pushLoad struct {
 	took []time.Duration
 }
 
-func pushers(b *testing.B, solo *meta.Solo, count int) *pushLoad {
+func startPushLoad(b *testing.B, solo *meta.Solo, count int) *pushLoad {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
 	p := &pushLoad{stop: cancel}
@@ -155,7 +156,7 @@ func pushers(b *testing.B, solo *meta.Solo, count int) *pushLoad {
 				p.mu.Lock()
 				p.took = append(p.took, time.Since(began))
 				p.mu.Unlock()
-				time.Sleep(2 * time.Millisecond) // a round trip
+				time.Sleep(2 * time.Millisecond) // simulates a network round trip
 			}
 		})
 	}
@@ -175,18 +176,18 @@ func (p *pushLoad) take() (count int, p99 time.Duration) {
 	return len(t), t[len(t)*99/100]
 }
 
-// BenchmarkMark measures what is promised: a mark over a million blobs, a hundredth of them garbage, in less than 10 s
-// with all its proposals, and the 99th percentile of writes meanwhile against before.
+// BenchmarkMark measures the mark phase, including its proposals. The target is less than 10 s for a million blobs of
+// which 1% are garbage. It also compares the p99 write latency before and during the phase.
 func BenchmarkMark(b *testing.B) {
 	for _, garbageOf := range []int{100, 10} {
 		b.Run(fmt.Sprintf("garbage=1in%d", garbageOf), func(b *testing.B) {
 			count := blobCount(b)
-			solo := filled(b, count, garbageOf)
+			solo := newFilledLedger(b, count, garbageOf)
 			c, err := New(Config{Ledger: solo, Store: mem.New(0), StoreName: "main", Mark: &markRecorder{}, Schedule: "never"})
 			if err != nil {
 				b.Fatal(err)
 			}
-			load := pushers(b, solo, 8)
+			load := startPushLoad(b, solo, 8)
 			time.Sleep(3 * time.Second)
 			writes, before := load.take()
 			b.ResetTimer()

@@ -14,7 +14,7 @@ func inBubble(t *testing.T, fn func(t *testing.T, w *fixture)) {
 	synctest.Test(t, func(t *testing.T) { fn(t, newFixture(t)) })
 }
 
-func TestUntaggedManifestsStayUnlessTheyAreToGo(t *testing.T) {
+func TestUntaggedManifestsAreDeletedOnlyIfEnabled(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		cfg := s.config()
@@ -28,11 +28,11 @@ func TestUntaggedManifestsStayUnlessTheyAreToGo(t *testing.T) {
 		if n := s.finish(s.collector(s.config())).GetCount().GetUntaggedManifests(); n != 3 {
 			t.Errorf("%d manifests went, want 3", n)
 		}
-		s.safe("untagged")
+		s.requireSafe("untagged")
 	})
 }
 
-func TestADeletedImageLeavesTheStoreInTime(t *testing.T) {
+func TestDeletedImageIsCollectedAfterGraceAndDelay(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		shared, own := []byte("shared by two"), []byte("of one alone, in parts")
 		w.pushImage("a/x", "keep", shared, []byte("kept"))
@@ -49,7 +49,7 @@ func TestADeletedImageLeavesTheStoreInTime(t *testing.T) {
 			t.Errorf("after the grace: %v, want one condemned and none deleted", n)
 		}
 		if k := c.GetKept(); k.GetKeys() != 5 || k.GetForDelay() != 5 {
-			// The blob's own, the second push of what is shared, and the tails of three uploads.
+			// The keys are the deleted blob, the duplicate of the shared blob, and the tails of three uploads.
 			t.Errorf("after the grace: kept %v, want 5 for the delay", k)
 		}
 		time.Sleep(26 * time.Hour)

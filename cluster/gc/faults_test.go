@@ -18,9 +18,9 @@ import (
 // scene is a fixture in which every phase has something to delete and something to keep.
 type scene struct {
 	*fixture
-	// spared are keys that must stay whatever happens, besides those of the images.
+	// spared lists the keys that must never be deleted, in addition to those of the images.
 	spared []string
-	// openMultipart must stay too.
+	// openMultipart is the ID of a multipart upload that must not be aborted.
 	openMultipart string
 }
 
@@ -31,8 +31,8 @@ const (
 	sceneOrphan = 5 * time.Minute
 )
 
-// short sets the grace period and the deletion delay to those of the scene.
-func (w *fixture) short() {
+// useShortDelays sets the grace period and the deletion delay to those of the scene.
+func (w *fixture) useShortDelays() {
 	w.t.Helper()
 	settings := meta.DefaultSettings()
 	settings.Grace, settings.DeleteDelay, settings.UploadLifetime = int64(sceneGrace), int64(sceneDelay), int64(time.Hour)
@@ -50,8 +50,8 @@ func (s *scene) config() Config {
 
 func newScene(t testing.TB) *scene {
 	s := &scene{fixture: newFixture(t)}
-	s.short()
-	// Condemned long ago: deleted now, some with a multipart upload open under the key.
+	s.useShortDelays()
+	// Keys that will be due for deletion, some with an open multipart upload.
 	for n := range 3 {
 		body := s.pushImage("old/x", "t", []byte(fmt.Sprintf("old-%d", n)))
 		s.deleteImage("old/x", body)
@@ -60,14 +60,14 @@ func newScene(t testing.TB) *scene {
 		s.save(u)
 		s.propose(&metav1.Command{Kind: &metav1.Command_CancelUpload{CancelUpload: &metav1.CancelUpload{Id: u.id, Repository: "old/x"}}})
 	}
-	// Written by an attempt that lost: nobody knows it.
+	// Orphans, as left by failed upload attempts.
 	for range 3 {
 		s.plant("solo")
 		s.plantMultipart("solo")
 	}
-	// Of another cluster.
+	// An object of another cluster.
 	s.spared = append(s.spared, s.plant("other"))
-	// Being written for as long, and known to the ledger by the upload only, or by key.
+	// Two equally old open uploads. The metadata records only the ID of the first, and also the keys of the second.
 	u, v := s.open("new/x"), s.open("new/x")
 	s.write(u, []byte("small"))
 	s.spared = append(s.spared, u.progress.Pieces[0].Key)
@@ -78,11 +78,11 @@ func newScene(t testing.TB) *scene {
 
 	time.Sleep(sceneGrace + time.Second)
 	s.request()
-	first := s.finish(s.collector(s.config())) // condemns what is old
+	first := s.finish(s.collector(s.config())) // marks the old blobs for deletion
 	if n := first.GetCount(); n.GetCondemnedBlobs() != 3 || n.GetDeletedKeys() != 0 || n.GetOrphanKeys() != 0 {
 		t.Fatalf("the first cycle: %v", n)
 	}
-	// Live, by tag, as a child and as a referrer.
+	// Live manifests: tagged, the child of an index, and a referrer.
 	s.pushImage("live/a", "t", []byte("one"), []byte("two"))
 	s.pushImage("live/b", "t", []byte("one"), []byte("three"), []byte("a longer layer, in parts"))
 	child := s.pushImage("live/c", "gone", []byte("four"))
@@ -92,7 +92,7 @@ func newScene(t testing.TB) *scene {
 	sig := image(child, []byte("sig"))
 	s.putManifest("live/c", sig)
 	s.images["live/c "+digestOf(sig).String()] = [][]byte{[]byte("sig")}
-	// To be condemned now, and untagged manifests that go.
+	// Blobs that the next cycle marks for deletion, and untagged manifests that it deletes.
 	for n := range 3 {
 		body := s.pushImage("dead/x", "t", []byte(fmt.Sprintf("dead-%d", n)), []byte("one"))
 		s.deleteImage("dead/x", body)
@@ -101,13 +101,13 @@ func newScene(t testing.TB) *scene {
 		s.putManifest("loose/x", image(nil, layer))
 	}
 	time.Sleep(sceneOrphan + time.Second)
-	s.spared = append(s.spared, s.plant("solo")) // young
-	s.publish()                                  // the clock of a view is that of the last entry
+	s.spared = append(s.spared, s.plant("solo")) // an orphan that is too recent to delete
+	s.publish()                                  // a view has the cluster time of the last entry
 	return s
 }
 
-// safe fails the test if needed data was deleted.
-func (s *scene) safe(when string) {
+// requireSafe fails the test if needed data was deleted.
+func (s *scene) requireSafe(when string) {
 	s.t.Helper()
 	s.requirePullable()
 	have := s.keys()
@@ -121,8 +121,8 @@ func (s *scene) safe(when string) {
 	}
 }
 
-// clean runs more cycles and fails the test if garbage remains.
-func (s *scene) clean(when string) {
+// requireClean runs more cycles and fails the test if garbage remains.
+func (s *scene) requireClean(when string) {
 	s.t.Helper()
 	for range 3 {
 		time.Sleep(sceneDelay + time.Second)
@@ -132,8 +132,8 @@ func (s *scene) clean(when string) {
 		}
 	}
 	young := s.spared[len(s.spared)-1]
-	s.spared = s.spared[:len(s.spared)-1] // it is old by now
-	s.safe(when)
+	s.spared = s.spared[:len(s.spared)-1] // the recent orphan is now old enough
+	s.requireSafe(when)
 	want := append(s.liveKeys(), s.spared...)
 	slices.Sort(want)
 	if got := s.keys(); !slices.Equal(got, want) {
@@ -161,16 +161,16 @@ func sceneCalls(t *testing.T) (calls []string, row *metav1.Cycle) {
 		s.request()
 		row = s.finish(s.collector(p.config(s.config())))
 		calls = p.calls
-		for len(calls) > 2 && calls[len(calls)-2] == "view" { // looking for the next cycle
+		for len(calls) > 2 && calls[len(calls)-2] == "view" { // drops the polls for the next cycle
 			calls = calls[:len(calls)-1]
 		}
-		s.safe("undisturbed")
-		s.clean("undisturbed")
+		s.requireSafe("undisturbed")
+		s.requireClean("undisturbed")
 	})
 	return calls, row
 }
 
-func TestACycleDoesAllOfItsWork(t *testing.T) {
+func TestCycleCompletesAllPhases(t *testing.T) {
 	calls, row := sceneCalls(t)
 	want := &metav1.CycleCount{
 		Marked: 12, UntaggedManifests: 3, CondemnedBlobs: 3, CondemnedBytes: 18, DeletedKeys: 13, DeletedBytes: 81,
@@ -182,11 +182,11 @@ func TestACycleDoesAllOfItsWork(t *testing.T) {
 	t.Logf("%d calls: %q", len(calls), calls)
 }
 
-// TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing kills it at each of its calls, before and after the
-// effect; another node goes on.
+// TestCrashAtAnyCallLosesAndLeaksNothing kills the collector at each of its calls, before and after the call takes
+// effect. Another collector then finishes the cycle.
 //
 //test:norace
-func TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
+func TestCrashAtAnyCallLosesAndLeaksNothing(t *testing.T) {
 	t.Parallel()
 	calls, undisturbed := sceneCalls(t)
 	for n := 1; n <= len(calls); n++ {
@@ -197,7 +197,7 @@ func TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing(t *testing.T)
 				ctx, kill := context.WithCancel(t.Context())
 				p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 					if effect {
-						_ = call() // nobody hears the answer
+						_ = call() // the response is lost
 					}
 					kill()
 					return context.Canceled
@@ -206,14 +206,14 @@ func TestACollectorThatIsKilledAnywhereLosesNothingAndLeaksNothing(t *testing.T)
 				if err := s.collector(p.config(s.config())).Run(ctx); err != nil {
 					t.Fatal(err)
 				}
-				s.safe(when)
+				s.requireSafe(when)
 				c := s.finish(s.collector(s.config()))
-				s.safe(when)
+				s.requireSafe(when)
 				checkCounts(t, when, c.GetCount(), undisturbed.GetCount())
 				if !proto.Equal(c.GetKept(), undisturbed.GetKept()) {
 					t.Fatalf("%s: kept %v, want %v", when, c.GetKept(), undisturbed.GetKept())
 				}
-				s.clean(when)
+				s.requireClean(when)
 			})
 			if t.Failed() {
 				return
@@ -239,11 +239,11 @@ func checkCounts(t *testing.T, when string, got, want *metav1.CycleCount) {
 	}
 }
 
-// TestACallThatFailsAnywhereLosesNothingAndLeaksNothing lets each call fail once, before and after its effect; the same
-// collector goes on.
+// TestErrorAtAnyCallLosesAndLeaksNothing makes each call fail once, before and after it takes effect. The same collector
+// continues.
 //
 //test:norace
-func TestACallThatFailsAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
+func TestErrorAtAnyCallLosesAndLeaksNothing(t *testing.T) {
 	t.Parallel()
 	calls, _ := sceneCalls(t)
 	for n := 1; n <= len(calls); n++ {
@@ -253,14 +253,14 @@ func TestACallThatFailsAnywhereLosesNothingAndLeaksNothing(t *testing.T) {
 				s := newScene(t)
 				p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 					if effect {
-						_ = call() // nobody hears the answer
+						_ = call() // the response is lost
 					}
 					return failure(calls[n-1])
 				}}
 				s.request()
 				s.finish(s.collector(p.config(s.config())))
-				s.safe(when)
-				s.clean(when)
+				s.requireSafe(when)
+				s.requireClean(when)
 			})
 			if t.Failed() {
 				return
@@ -280,10 +280,10 @@ func failure(action string) error {
 	return meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "no answer")
 }
 
-// TestACallThatHangsAnywhereIsGivenUp: no answer ever comes, and the effect comes late.
+// TestHangingCallTimesOut blocks each call until it times out, and makes the real call after the cycle.
 //
 //test:norace
-func TestACallThatHangsAnywhereIsGivenUp(t *testing.T) {
+func TestHangingCallTimesOut(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -298,17 +298,17 @@ func TestACallThatHangsAnywhereIsGivenUp(t *testing.T) {
 				late = call
 				<-ctx.Done()
 				if calls[n-1] == "view" {
-					late = nil // a view that nobody waits for reads nothing
+					late = nil // an abandoned view has no late effect
 				}
 				return context.Cause(ctx)
 			}}
 			s.request()
 			s.finish(s.collector(p.config(s.config())))
 			if late != nil {
-				_ = late() // its context has ended; the store or the ledger did it all the same, or not
+				_ = late() // its context has ended, so it may or may not take effect
 			}
-			s.safe(when)
-			s.clean(when)
+			s.requireSafe(when)
+			s.requireClean(when)
 		})
 		if t.Failed() {
 			return

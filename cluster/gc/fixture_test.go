@@ -85,7 +85,7 @@ func (w *fixture) collector(cfg Config) *Collector {
 	if err != nil {
 		w.t.Fatal(err)
 	}
-	c.limits = stepLimits{page: 2, rowsPerView: 3, rowsPerCommand: 2, keysPerForget: 2, rowsPerBurst: 2} // Small limits give every phase several steps.
+	c.limits = stepLimits{page: 2, rowsPerView: 3, rowsPerCommand: 2, keysPerForget: 2, rowsPerBurst: 2} // small limits give every phase several steps
 	return c
 }
 

@@ -21,7 +21,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestWithoutTheMarkNothingIsDeleted(t *testing.T) {
+func TestDeletionRequiresOwnershipMarker(t *testing.T) {
 	for name, mark := range map[string]error{"of another": ErrNotOwner, "unreadable": blobs.ErrUnavailable} {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
@@ -40,9 +40,9 @@ func TestWithoutTheMarkNothingIsDeleted(t *testing.T) {
 				if k.GetKeys() != 16 || (k.GetForMark() == 13) != errors.Is(mark, ErrNotOwner) || k.GetForDelay() != 3 {
 					t.Errorf("kept: %v", k)
 				}
-				s.safe("without the mark")
+				s.requireSafe("without the mark")
 				s.mark.err = nil
-				s.clean("with the mark again")
+				s.requireClean("with the mark again")
 			})
 		})
 	}
@@ -82,18 +82,18 @@ func (l checkedStore) Delete(ctx context.Context, keys ...string) error {
 	if len(l.s.mark.raised) == 0 {
 		l.s.t.Error("delete before the mark was asked")
 	}
-	l.s.mark.raised = append(l.s.mark.raised, 0) // asked before each call
+	l.s.mark.raised = append(l.s.mark.raised, 0) // the marker must be checked before each call
 	return l.Store.Delete(ctx, keys...)
 }
 
-func TestABackupKeepsWhatItNeeds(t *testing.T) {
+func TestBackupProtectsItsBlobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		cfg := s.config()
 		cfg.Store = checkedStore{cfg.Store, s}
 		id := randomID()
 		s.propose(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "backup"}}})
-		for range 3 { // what was condemned before goes, what is condemned after it stays
+		for range 3 { // keys marked before the backup are deleted, and later ones are kept
 			s.request()
 			s.finish(s.collector(cfg))
 			time.Sleep(sceneDelay + time.Second)
@@ -105,14 +105,15 @@ func TestABackupKeepsWhatItNeeds(t *testing.T) {
 		if items := s.plan(cfg, PlanOptions{}); len(items) == 0 || items[0].What != KeepKey || !strings.Contains(items[0].Reason, "backup "+id) {
 			t.Errorf("the plan: %+v", items)
 		}
-		s.safe("with a backup")
+		s.requireSafe("with a backup")
 		s.propose(&metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: id}}})
-		s.clean("without it")
+		s.requireClean("without it")
 	})
 }
 
-// TestADeposedCollectorDoesNoHarm lets one pause before each of its calls while another one does all the rest, clients
-// push again what was just deleted, and time passes; then it goes on with what it decided before.
+// TestADeposedCollectorDoesNoHarm pauses a collector before each of its calls. Meanwhile another collector finishes the
+// cycle, clients push the deleted blobs again, and time passes. The first collector then resumes with its stale
+// decisions.
 //
 //test:norace
 func TestADeposedCollectorDoesNoHarm(t *testing.T) {
@@ -137,13 +138,13 @@ func TestADeposedCollectorDoesNoHarm(t *testing.T) {
 			cfg.Store = checkedStore{cfg.Store, s}
 			s.request()
 			s.finish(s.collector(cfg))
-			s.safe(when)
+			s.requireSafe(when)
 			for _, c := range s.history() {
 				if c.GetBegun().GetIndex() == undisturbedID(s) {
 					checkCounts(t, when, c.GetCount(), undisturbed.GetCount())
 				}
 			}
-			s.clean(when)
+			s.requireClean(when)
 		})
 		if t.Failed() {
 			return
@@ -151,9 +152,9 @@ func TestADeposedCollectorDoesNoHarm(t *testing.T) {
 	}
 }
 
-// TestTwoCollectorsCountWhatWentOnce lets one pause where it is about to delete; another one does the rest of the cycle but
-// does not come to end it. Both deleted the same keys, and both would count them.
-func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
+// TestConcurrentCollectorsCountDeletesOnce pauses a collector just before a delete, while another one does the rest of
+// the cycle without ending it. Both delete the same keys, which must be counted only once.
+func TestConcurrentCollectorsCountDeletesOnce(t *testing.T) {
 	t.Parallel()
 	calls, undisturbed := sceneCalls(t)
 	met := 0
@@ -167,7 +168,7 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 			s := newScene(t)
 			p := &interceptor{at: n, inject: func(_ context.Context, call func() error) error {
 				if s.collection().GetRunning() == nil {
-					return call() // names are random, so is the order of the calls: the cycle is over, and nothing would end the other
+					return call() // random key names vary the call order; the cycle has ended, so a second collector would never stop
 				}
 				ctx, kill := context.WithCancel(t.Context())
 				defer kill()
@@ -180,7 +181,7 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 			}}
 			s.request()
 			c := s.finish(s.collector(p.config(s.config())))
-			s.safe(when)
+			s.requireSafe(when)
 			checkCounts(t, when, c.GetCount(), undisturbed.GetCount())
 		})
 	}
@@ -189,10 +190,11 @@ func TestTwoCollectorsCountWhatWentOnce(t *testing.T) {
 	}
 }
 
-// TestWhatIsPushedAgainBeforeTheCommandStays pushes what was found unneeded between the view and the command (GC-3).
+// TestRepushedBlobSurvives pushes unneeded blobs again between the collector's view and its command. Apply must check
+// them again and keep them (GC-3).
 //
 //test:norace
-func TestWhatIsPushedAgainBeforeTheCommandStays(t *testing.T) {
+func TestRepushedBlobSurvives(t *testing.T) {
 	calls, _ := sceneCalls(t)
 	for n := 1; n <= len(calls); n++ {
 		if !strings.HasPrefix(calls[n-1], "propose") && calls[n-1] != "delete" {
@@ -205,13 +207,13 @@ func TestWhatIsPushedAgainBeforeTheCommandStays(t *testing.T) {
 				for i := range 3 {
 					layers := [][]byte{[]byte(fmt.Sprintf("old-%d", i)), []byte(fmt.Sprintf("dead-%d", i)), []byte(fmt.Sprintf("loose-%d", i))}
 					s.pushImage("again/x", fmt.Sprint("t", i), layers...)
-					s.putManifest("loose/x", image(nil, layers[2]), fmt.Sprint("t", i)) // it may be there still
+					s.putManifest("loose/x", image(nil, layers[2]), fmt.Sprint("t", i)) // the manifest may still exist
 				}
 				return call()
 			}}
 			s.request()
 			s.finish(s.collector(p.config(s.config())))
-			s.safe(when)
+			s.requireSafe(when)
 			if _, all := s.verify(s.config(), VerifyOptions{}); len(all) > 0 {
 				t.Errorf("%s: %+v", when, all)
 			}
@@ -253,8 +255,8 @@ func undisturbedID(s *scene) uint64 {
 	return rows[len(rows)-2].GetBegun().GetIndex()
 }
 
-// TestPushesAtEveryCallSurvive pushes, mounts and deletes around every call of a collector for which nothing is too
-// young: what was listed before the view began is all that it may judge (GC-7).
+// TestPushesAtEveryCallSurvive pushes and deletes images before every call of a collector that has no minimum orphan age.
+// The collector may delete only objects that were listed before its view began (GC-7).
 func TestPushesAtEveryCallSurvive(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
@@ -264,7 +266,7 @@ func TestPushesAtEveryCallSurvive(t *testing.T) {
 		n := 0
 		push := func(string) {
 			n++
-			if open != nil { // it was open across one call
+			if open != nil { // finishes the upload that was opened before the previous call
 				data := []byte(fmt.Sprint("slow-", n))
 				s.write(open, data)
 				if len(data) > 8 {
@@ -278,14 +280,14 @@ func TestPushesAtEveryCallSurvive(t *testing.T) {
 			open = s.open("busy/slow")
 			s.pushImage("busy/x", "t", []byte(fmt.Sprint("busy-", n)), []byte("one"))
 			s.deleteImage("busy/y", s.pushImage("busy/y", "t", []byte(fmt.Sprint("gone-", n))))
-			time.Sleep(time.Millisecond) // now it is old enough
+			time.Sleep(time.Millisecond) // makes the new objects older than OrphanAge
 		}
 		p := &interceptor{before: push}
 		cfg := p.config(s.config())
 		cfg.OrphanAge = 1
 		s.request()
 		c := s.collector(cfg)
-		c.limits.page, c.limits.rowsPerView = 20, 20 // each call pushes, and each push may make a page longer
+		c.limits.page, c.limits.rowsPerView = 20, 20 // each call adds rows, so small pages would never catch up
 		s.finish(c)
 		s.requirePullable()
 		if slices.Contains(s.keys(), young) {
@@ -299,7 +301,7 @@ func TestPushesAtEveryCallSurvive(t *testing.T) {
 
 func TestALateWriteIsAnOrphan(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		w.short()
+		w.useShortDelays()
 		u := w.open("a/x")
 		w.write(u, []byte("late"))
 		w.save(u)
@@ -311,7 +313,7 @@ func TestALateWriteIsAnOrphan(t *testing.T) {
 		p := &interceptor{}
 		p.before = func(action string) {
 			if action == "propose *metav1.Command_ForgetKeys" {
-				w.write(u, []byte("late")) // delivered between the deletion and its record
+				w.write(u, []byte("late")) // the write arrives after the delete but before the delete is recorded
 			}
 		}
 		if n := w.cycle(p.config(cfg)).GetCount(); n.GetDeletedKeys() != 1 || n.GetOrphanKeys() != 0 {
@@ -323,15 +325,16 @@ func TestALateWriteIsAnOrphan(t *testing.T) {
 			t.Errorf("the second cycle: %v", n)
 		}
 		expectKeys(t, w)
-		w.write(u, []byte("late")) // and again, long after
+		w.write(u, []byte("late")) // the write arrives again, much later
 		time.Sleep(sceneOrphan + time.Second)
 		w.cycle(cfg)
 		expectKeys(t, w)
 	})
 }
 
-// TestAStoreThatAsksToSlowDownIsLeftAlone: few calls, an end with trouble, and the rest in the next cycle.
-func TestAStoreThatAsksToSlowDownIsLeftAlone(t *testing.T) {
+// TestCollectorBacksOffWhenThrottled checks that the collector makes few calls to a throttling store, reports the
+// problem, and leaves the remaining work to the next cycle.
+func TestCollectorBacksOffWhenThrottled(t *testing.T) {
 	slow := fmt.Errorf("503 SlowDown: %w", blobs.ErrUnavailable)
 	for _, action := range []string{"delete", "abort", "list", "listmultiparts"} {
 		t.Run(action, func(t *testing.T) {
@@ -352,8 +355,8 @@ func TestAStoreThatAsksToSlowDownIsLeftAlone(t *testing.T) {
 				if action == "delete" && !slices.Equal(s.keys(), before) {
 					t.Error("something was deleted")
 				}
-				s.safe(action)
-				s.clean(action)
+				s.requireSafe(action)
+				s.requireClean(action)
 			})
 		})
 	}
@@ -379,7 +382,7 @@ func (r lockingStore) Delete(ctx context.Context, keys ...string) error {
 	return errors.Join(failed...)
 }
 
-func TestKeysThatDoNotGoAreCountedAndComeAgain(t *testing.T) {
+func TestFailedDeletesAreCountedAndRetried(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		var locked []string
@@ -392,7 +395,7 @@ func TestKeysThatDoNotGoAreCountedAndComeAgain(t *testing.T) {
 		cfg := s.config()
 		cfg.Store = lockingStore{cfg.Store, func(key string) bool { return slices.Contains(locked, key) }, &calls}
 		c := s.collector(cfg)
-		c.limits.page = 6 // three refused in a row are no reason to stop
+		c.limits.page = 6 // three consecutive failures must not end the phase
 		s.request()
 		row := s.finish(c)
 		n, k := row.GetCount(), row.GetKept()
@@ -405,14 +408,14 @@ func TestKeysThatDoNotGoAreCountedAndComeAgain(t *testing.T) {
 		if warned := bytes.Count(s.log.Bytes(), []byte("level=WARN")); warned != 1 {
 			t.Errorf("%d warnings, want one for the phase:\n%s", warned, s.log)
 		}
-		s.safe("locked")
-		s.clean("unlocked")
+		s.requireSafe("locked")
+		s.requireClean("unlocked")
 	})
 }
 
-func TestAStoreThatLetsNothingGoIsLeftAlone(t *testing.T) {
+func TestCollectorStopsWhenAllDeletesFail(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		w.short()
+		w.useShortDelays()
 		for n := range 20 {
 			w.deleteImage("a/x", w.pushImage("a/x", "t", []byte(fmt.Sprint("gone-", n))))
 			w.plant("solo")
@@ -441,7 +444,7 @@ func (noMultipartListing) ListMultiparts(context.Context, string) iter.Seq2[blob
 	return func(func(blobs.Multipart, error) bool) {}
 }
 
-func TestMultipartUploadsThatTheLedgerKnowsNeedNoListing(t *testing.T) {
+func TestRecordedMultipartUploadsNeedNoListing(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		cfg := s.config()
@@ -451,13 +454,13 @@ func TestMultipartUploadsThatTheLedgerKnowsNeedNoListing(t *testing.T) {
 		if n.GetAbortedMultiparts() != 3 || len(s.multiparts()) != 4 {
 			t.Errorf("%v, left %q", n, s.multiparts())
 		}
-		s.clean("with a listing")
+		s.requireClean("with a listing")
 	})
 }
 
 func TestAnExpiredUploadLeavesNothing(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		w.short()
+		w.useShortDelays()
 		saved, unsaved := w.open("a/x"), w.open("a/x")
 		w.write(saved, []byte("more than one part"))
 		w.save(saved)
@@ -479,8 +482,8 @@ func TestAnExpiredUploadLeavesNothing(t *testing.T) {
 	})
 }
 
-// TestAMultipartUploadUnderALiveKeyGoes: a driver that asked twice left one that nobody knows.
-func TestAMultipartUploadUnderALiveKeyGoes(t *testing.T) {
+// TestOrphanMultipartUnderLiveKeyIsAborted simulates an unrecorded multipart upload that a driver's retry left behind.
+func TestOrphanMultipartUnderLiveKeyIsAborted(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		data := []byte("more than one part")
 		w.pushImage("a/x", "t", data)
@@ -507,7 +510,7 @@ func TestAMultipartUploadUnderALiveKeyGoes(t *testing.T) {
 	})
 }
 
-func TestAnotherEpochGoesOnlyWhenItIsGivenUp(t *testing.T) {
+func TestOtherEpochIsDeletedOnlyOnRequest(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		w.pushImage("a/x", "t", []byte("one"))
 		old, far := w.plant("before"), w.plant("elsewhere")
@@ -534,17 +537,17 @@ func TestAnotherEpochGoesOnlyWhenItIsGivenUp(t *testing.T) {
 	})
 }
 
-// TestAClockThatIsWrongDeletesNothingThatIsNeeded: then the ledger's word alone guards.
-func TestAClockThatIsWrongDeletesNothingThatIsNeeded(t *testing.T) {
+// TestClockSkewDeletesNoNeededData checks that the metadata alone protects needed objects when the node's clock is wrong.
+func TestClockSkewDeletesNoNeededData(t *testing.T) {
 	for _, off := range []time.Duration{100 * 24 * time.Hour, -100 * 24 * time.Hour} {
 		synctest.Test(t, func(t *testing.T) {
 			s := newScene(t)
-			s.spared = slices.Clip(s.spared)[:len(s.spared)-1] // the young one is no upload's
+			s.spared = slices.Clip(s.spared)[:len(s.spared)-1] // only its age protects the recent orphan
 			cfg := s.config()
 			cfg.Now = func() time.Time { return time.Now().Add(off) }
 			s.request()
 			c := s.finish(s.collector(cfg))
-			s.safe(fmt.Sprint("the clock is off by ", off))
+			s.requireSafe(fmt.Sprint("the clock is off by ", off))
 			if n := c.GetCount().GetOrphanKeys(); (n == 4) != (off > 0) {
 				t.Errorf("%d orphans went with a clock that is off by %v", n, off)
 			}
@@ -552,7 +555,7 @@ func TestAClockThatIsWrongDeletesNothingThatIsNeeded(t *testing.T) {
 	}
 }
 
-func TestDeletesKeepTheirPace(t *testing.T) {
+func TestDeletesAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		cfg := s.config()
@@ -564,7 +567,7 @@ func TestDeletesKeepTheirPace(t *testing.T) {
 		if took := time.Since(began); took < time.Duration(total-1)*time.Second || took > time.Duration(total+5)*time.Second {
 			t.Errorf("%d deletes at one a second took %v", total, took)
 		}
-		s.safe("slowly")
+		s.requireSafe("slowly")
 	})
 }
 
@@ -593,11 +596,11 @@ func TestAViewThatMayBeOldDecidesNothing(t *testing.T) {
 			t.Error("Verify believes an old view")
 		}
 		s.finish(s.collector(s.config()))
-		s.clean("by fresh ones")
+		s.requireClean("by fresh ones")
 	})
 }
 
-func TestAnOlderClusterHasNoCycles(t *testing.T) {
+func TestOldClusterVersionRunsNoCycles(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		store, err := kv.OpenMemory()
 		if err != nil {
@@ -648,17 +651,17 @@ type recordingWatcher struct {
 func (w *recordingWatcher) Running(p metav1.CyclePhase) { w.phases = append(w.phases, p) }
 func (w *recordingWatcher) Ended(c *metav1.Cycle)       { w.ended = append(w.ended, c) }
 
-func TestAWatcherHearsOfPhasesAndEnds(t *testing.T) {
+func TestWatcherReceivesPhasesAndResults(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
-		var told recordingWatcher
+		var watcher recordingWatcher
 		cfg := s.config()
-		cfg.Watcher = &told
+		cfg.Watcher = &watcher
 		s.request()
 		c := s.finish(s.collector(cfg))
 		want := []metav1.CyclePhase{1, 2, 3, 4, 0, 0}
-		if !slices.Equal(told.phases, want) || len(told.ended) != 1 || !proto.Equal(told.ended[0], c) {
-			t.Errorf("told %v and %v, want %v and %v", told.phases, told.ended, want, c)
+		if !slices.Equal(watcher.phases, want) || len(watcher.ended) != 1 || !proto.Equal(watcher.ended[0], c) {
+			t.Errorf("told %v and %v, want %v and %v", watcher.phases, watcher.ended, want, c)
 		}
 	})
 }

@@ -17,8 +17,8 @@ func (w *fixture) untag(repository, tag string) {
 	w.propose(&metav1.Command{Kind: &metav1.Command_DeleteTag{DeleteTag: &metav1.DeleteTag{Repository: repository, Tag: tag}}})
 }
 
-// held formats the result of Holds, for example as "untagged 3 12".
-func (w *fixture) held() string {
+// formatHolds formats the result of Holds, for example as "untagged 3 12".
+func (w *fixture) formatHolds() string {
 	w.t.Helper()
 	holds, partial, err := w.collector(w.config()).Holds(w.t.Context())
 	if err != nil || partial {
@@ -35,24 +35,25 @@ func (w *fixture) held() string {
 	return strings.Join(out, "; ")
 }
 
-// holds checks the result of Holds, ignoring the keys that each push leaves waiting for the deletion delay.
-func (w *fixture) holds(when, want string) {
+// wantHolds checks the result of Holds, ignoring the keys that each push leaves waiting for the deletion delay.
+func (w *fixture) wantHolds(when, want string) {
 	w.t.Helper()
-	got, _, _ := strings.Cut(w.held(), "delay ")
+	got, _, _ := strings.Cut(w.formatHolds(), "delay ")
 	if got = strings.TrimSuffix(got, "; "); got != want {
 		w.t.Errorf("%s: got %q, expected %q", when, got, want)
 	}
 }
 
-// TestWhatKeepsSpaceIsSaid at once, not only when a grace is over: that is when people ask.
-func TestWhatKeepsSpaceIsSaid(t *testing.T) {
+// TestHoldsExplainsRetainedBytes checks that Holds reports bytes immediately after a deletion, when users ask about them,
+// and not only after the grace period.
+func TestHoldsExplainsRetainedBytes(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		w.request()
-		w.finish(w.collector(w.config())) // also the walk over old manifests, before which nothing is unneeded
+		w.finish(w.collector(w.config())) // also links legacy manifests; until then no blob is unneeded
 		w.pushImage("a/x", "kept", []byte("shared"), []byte("own layer"))
-		w.holds("with a tag", "")
+		w.wantHolds("with a tag", "")
 
-		// An image of two platforms with a signature: one tag keeps four manifests.
+		// A signed image for two platforms, in which one tag keeps four manifests.
 		arm, amd := w.pushImage("a/x", "arm", []byte("shared"), []byte("arm64")), w.pushImage("a/x", "amd", []byte("amd64"))
 		w.push("a/x", []byte("sig"))
 		both := index(arm, amd)
@@ -60,30 +61,29 @@ func TestWhatKeepsSpaceIsSaid(t *testing.T) {
 		w.putManifest("a/x", image(both, []byte("sig")))
 		w.untag("a/x", "arm")
 		w.untag("a/x", "amd")
-		w.holds("an index with a tag", "")
+		w.wantHolds("an index with a tag", "")
 		w.untag("a/x", "multi")
-		w.holds("an index without one", "untagged 4 13") // not the layer that is shared
+		w.wantHolds("an index without one", "untagged 4 13") // excludes the shared layer
 
-		// The same layer in another repository keeps it as well.
+		// A reference from another repository also keeps a layer.
 		w.pushImage("b/y", "t", []byte("amd64"))
-		w.holds("a layer that another needs", "untagged 4 8")
+		w.wantHolds("a layer that another needs", "untagged 4 8")
 
 		body := w.pushImage("c/z", "t", []byte("deleted"))
 		w.deleteImage("c/z", body)
 		u := w.open("c/z")
 		w.write(u, []byte("more than one part"))
 		w.save(u)
-		got := w.held()
+		got := w.formatHolds()
 		if !strings.HasPrefix(got, "untagged 4 8; grace 1 7 ") || !strings.Contains(got, "; upload 1 18 ") {
 			t.Errorf("layers in their grace, and uploads: got %q", got)
 		}
 	})
 }
 
-// TestCondemnedKeysAreHeldByTheirDelayAndByBackups.
-func TestCondemnedKeysAreHeldByTheirDelayAndByBackups(t *testing.T) {
+func TestHoldsReportsDeletionDelayAndBackups(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		defer w.ticking(time.Minute)()
+		defer w.startTicking(time.Minute)()
 		condemn := func(layer string) {
 			t.Helper()
 			body := w.pushImage("a/x", "t", []byte(layer))
@@ -93,7 +93,7 @@ func TestCondemnedKeysAreHeldByTheirDelayAndByBackups(t *testing.T) {
 			w.finish(w.collector(w.config()))
 		}
 		condemn("early")
-		if got := w.held(); !strings.HasPrefix(got, "delay 1 5 ") {
+		if got := w.formatHolds(); !strings.HasPrefix(got, "delay 1 5 ") {
 			t.Errorf("condemned: got %q", got)
 		}
 		id := strings.Repeat("a", 32)
@@ -101,18 +101,19 @@ func TestCondemnedKeysAreHeldByTheirDelayAndByBackups(t *testing.T) {
 		w.propose(&metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
 			Id: id, Index: index, Term: 1, WallTime: 1, Name: "n", Size: 900, Sha256: make([]byte, 32)}}})
 		condemn("later one")
-		if got := w.held(); !strings.HasPrefix(got, "backup 2 10;") || !strings.HasSuffix(got, "snapshot 1 900") {
+		if got := w.formatHolds(); !strings.HasPrefix(got, "backup 2 10;") || !strings.HasSuffix(got, "snapshot 1 900") {
 			t.Errorf("with a backup: got %q", got)
 		}
 	})
 }
 
-// TestForeseeingChangesNothing: the next view judges by its own clock.
-func TestForeseeingChangesNothing(t *testing.T) {
+// TestHoldsDoesNotAffectLaterViews checks that later views use their own clock, although Holds looks ahead to the end of
+// grace periods.
+func TestHoldsDoesNotAffectLaterViews(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		body := w.pushImage("a/x", "t", []byte("layer"))
 		w.deleteImage("a/x", body)
-		w.held()
+		w.formatHolds()
 		w.view(func(v *meta.View) {
 			if rows, _, _, _, err := v.Unneeded("", 10, 10); err != nil || len(rows) > 0 {
 				t.Errorf("unneeded within its grace: %v, %v", rows, err)
@@ -121,8 +122,9 @@ func TestForeseeingChangesNothing(t *testing.T) {
 	})
 }
 
-// TestHoldsRemembersNoTexts: each manifest without a tag may have 64 KiB of annotations.
-func TestHoldsRemembersNoTexts(t *testing.T) {
+// TestHoldsDoesNotRetainAnnotations guards the memory use of Holds. Each untagged manifest may have 64 KiB of
+// annotations.
+func TestHoldsDoesNotRetainAnnotations(t *testing.T) {
 	w, at := &holdCounter{untagged: map[manifestRef]*metav1.Manifest{}}, manifestRef{"a", "d"}
 	w.remember(at, &metav1.Manifest{Blobs: [][]byte{[]byte("layer")}, Annotations: []*metav1.Annotation{{Key: "k", Value: strings.Repeat("x", 1<<20)}}})
 	if got := w.untagged[at]; len(got.GetBlobs()) != 1 || proto.Size(got) > 100 {

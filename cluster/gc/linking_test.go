@@ -23,8 +23,8 @@ const (
 	dockerForeign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
 )
 
-// foreign returns an image with a config and non-distributable layers. pad lengthens its body.
-func foreign(mediaType string, pad int, config []byte, layers ...[]byte) []byte {
+// foreignImage returns an image with a config and non-distributable layers. pad lengthens its body.
+func foreignImage(mediaType string, pad int, config []byte, layers ...[]byte) []byte {
 	c := describe("application/vnd.oci.image.config.v1+json", config)
 	m := manifestJSON{SchemaVersion: 2, MediaType: meta.MediaTypeImage, Config: &c}
 	for _, l := range layers {
@@ -37,13 +37,13 @@ func foreign(mediaType string, pad int, config []byte, layers ...[]byte) []byte 
 }
 
 // has reports whether the repository serves the layer, byte for byte.
-func (w *fixture) has(repository string, layer []byte) (there bool) {
+func (w *fixture) has(repository string, layer []byte) (exists bool) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		b, err := v.Blob(repository, digestOf(layer))
-		there = err == nil && string(w.read(b.GetKey())) == string(layer)
+		exists = err == nil && string(w.read(b.GetKey())) == string(layer)
 	})
-	return there
+	return exists
 }
 
 // putUnlinked puts a manifest as a release before command version 4 did, without links to optional layers.
@@ -54,8 +54,8 @@ func (w *fixture) putUnlinked(repository string, body []byte, tags ...string) {
 	w.putManifest(repository, body, tags...)
 }
 
-// ages lets grace periods and deletion delays expire, with cycles in between.
-func (w *fixture) ages(cfg Config) {
+// collectAll lets grace periods and deletion delays expire, with cycles in between.
+func (w *fixture) collectAll(cfg Config) {
 	w.t.Helper()
 	for range 3 {
 		time.Sleep(sceneDelay + sceneGrace)
@@ -63,21 +63,21 @@ func (w *fixture) ages(cfg Config) {
 	}
 }
 
-func TestALayerThatMayBeAbsentStaysWithItsManifest(t *testing.T) {
+func TestOptionalLayerIsKeptWithItsManifest(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		w.short()
+		w.useShortDelays()
 		before, after, mounted, never := []byte("pushed before"), []byte("pushed after"), []byte("mounted"), []byte("never pushed")
 		config := []byte("{}")
 		for _, l := range [][]byte{config, before} {
 			w.push("a/x", l)
 		}
-		body := foreign(ociForeign, 0, config, before, after, mounted, never)
+		body := foreignImage(ociForeign, 0, config, before, after, mounted, never)
 		w.putManifest("a/x", body, "v1")
 		w.push("a/x", after)
 		w.push("b/y", mounted)
 		w.propose(&metav1.Command{Kind: &metav1.Command_MountBlob{MountBlob: &metav1.MountBlob{Repository: "a/x", From: "b/y", Digest: digestOf(mounted).Bytes()}}})
-		w.push("b/y", never) // naming it in a/x must not show it there
-		w.ages(w.config())
+		w.push("b/y", never) // a reference from a/x must not make the layer readable there
+		w.collectAll(w.config())
 		for _, l := range [][]byte{config, before, after, mounted} {
 			if !w.has("a/x", l) {
 				t.Errorf("%q went although a manifest names it", l)
@@ -86,15 +86,15 @@ func TestALayerThatMayBeAbsentStaysWithItsManifest(t *testing.T) {
 		if w.has("a/x", never) || w.has("b/y", mounted) || w.has("b/y", never) {
 			t.Error("a layer is readable where nobody pushed it, or where nothing names it")
 		}
-		w.verifies(t)
+		w.wantNoDifferences(t)
 		w.deleteImage("a/x", body)
-		w.ages(w.config())
+		w.collectAll(w.config())
 		expectKeys(t, w)
 	})
 }
 
-// verifies fails the test if Verify finds a difference.
-func (w *fixture) verifies(t *testing.T) {
+// wantNoDifferences fails the test if Verify finds a difference.
+func (w *fixture) wantNoDifferences(t *testing.T) {
 	t.Helper()
 	_, err := w.collector(w.config()).Verify(t.Context(), VerifyOptions{Folder: t.TempDir()}, func(d Difference) error {
 		t.Errorf("verify: %+v", d)
@@ -109,38 +109,38 @@ func (w *fixture) verifies(t *testing.T) {
 // grace periods of their layers expire.
 func legacyRegistry(t *testing.T, w *fixture) (layers map[string][]byte) {
 	t.Helper()
-	w.short()
-	w.store = mem.New(1 << 20) // large bodies have few parts
+	w.useShortDelays()
+	w.store = mem.New(1 << 20) // a large part size keeps the number of parts low
 	layers = map[string][]byte{}
 	config := []byte("{}")
 	for i := range 9 {
 		repository, layer := fmt.Sprintf("a/r%d", i), fmt.Appendf(nil, "layer %d of another place", i)
 		w.push(repository, config)
 		w.push(repository, layer)
-		w.putUnlinked(repository, foreign([]string{ociForeign, dockerForeign}[i%2], i%3*40_000, config, layer), "v1")
-		w.putUnlinked(repository, foreign(ociForeign, 0, config, []byte("never pushed")))
+		w.putUnlinked(repository, foreignImage([]string{ociForeign, dockerForeign}[i%2], i%3*40_000, config, layer), "v1")
+		w.putUnlinked(repository, foreignImage(ociForeign, 0, config, []byte("never pushed")))
 		layers[repository] = layer
 	}
 	time.Sleep(2 * sceneGrace)
-	w.verifies(t)
+	w.wantNoDifferences(t)
 	return layers
 }
 
-func (w *fixture) allThere(t *testing.T, layers map[string][]byte) {
+func (w *fixture) wantLayers(t *testing.T, layers map[string][]byte) {
 	t.Helper()
 	for repository, layer := range layers {
 		if !w.has(repository, layer) {
 			t.Errorf("%s lost %q", repository, layer)
 		}
 	}
-	w.verifies(t)
+	w.wantNoDifferences(t)
 }
 
-func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
+func TestLegacyManifestsAreLinkedBeforeCollection(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		layers := legacyRegistry(t, w)
-		w.ages(w.config())
-		w.allThere(t, layers)
+		w.collectAll(w.config())
+		w.wantLayers(t, layers)
 		walk := w.collection().GetLinking()
 		if walk.GetEnded() == nil || walk.GetVisited() != 10 || walk.GetLinked() != 18 {
 			t.Errorf("the walk says %v, want 10 bodies and 18 manifests", walk)
@@ -151,8 +151,9 @@ func TestManifestsOfBeforeGetTheirLinksFirst(t *testing.T) {
 	})
 }
 
-// TestTheWalkGoesOnUnderAnyLeader lets collectors fail at every call of the ledger or the store, each where another one went on.
-func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
+// TestLinkingResumesAfterLeaderChange repeatedly crashes the collector after a few proposals. Each new collector must
+// continue where the previous one stopped.
+func TestLinkingResumesAfterLeaderChange(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		layers := legacyRegistry(t, w)
 		for calls := 1; w.collection().GetLinking().GetEnded() == nil; calls++ {
@@ -161,7 +162,7 @@ func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
 			cfg := w.config()
 			cfg.Ledger = crashingLedger{Ledger: cfg.Ledger, left: &left, cancel: cancel}
 			w.request()
-			_ = w.collector(cfg).runOnce(ctx) // it dies
+			_ = w.collector(cfg).runOnce(ctx) // the collector crashes
 			cancel()
 			if n := len(w.keys()); n < 2*len(layers) {
 				t.Fatalf("only %d keys are left", n)
@@ -170,8 +171,8 @@ func TestTheWalkGoesOnUnderAnyLeader(t *testing.T) {
 				t.Fatalf("the walk does not end: %v", w.collection())
 			}
 		}
-		w.ages(w.config())
-		w.allThere(t, layers)
+		w.collectAll(w.config())
+		w.wantLayers(t, layers)
 	})
 }
 
@@ -213,7 +214,7 @@ func (o *outage) Raise(ctx context.Context, sweptThrough uint64) error {
 	return o.Mark.Raise(ctx, sweptThrough)
 }
 
-func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
+func TestUnreadableLargeManifestBlocksCollection(t *testing.T) {
 	for name, c := range map[string]struct{ store, mark error }{
 		"the store is down":           {store: blobs.ErrUnavailable},
 		"another store, or none":      {store: blobs.ErrNotFound, mark: ErrNotOwner},
@@ -241,15 +242,16 @@ func TestNothingIsCondemnedWhileALargeManifestCannotBeRead(t *testing.T) {
 				if err := <-done; err != nil {
 					t.Error(err)
 				}
-				w.ages(w.config())
-				w.allThere(t, layers)
+				w.collectAll(w.config())
+				w.wantLayers(t, layers)
 			})
 		})
 	}
 }
 
-// TestAManifestThatTheStoreLostStopsNobody where the store is proved to be the right one.
-func TestAManifestThatTheStoreLostStopsNobody(t *testing.T) {
+// TestLostManifestDoesNotBlockLinking checks that linking skips a missing manifest if the ownership marker proves that
+// the store is the right one.
+func TestLostManifestDoesNotBlockLinking(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		layers := legacyRegistry(t, w)
 		var lost []string
@@ -280,7 +282,7 @@ func TestAManifestThatTheStoreLostStopsNobody(t *testing.T) {
 		if err := w.store.Delete(t.Context(), lost...); err != nil || len(lost) != 1 {
 			t.Fatal(lost, err)
 		}
-		w.ages(w.config())
+		w.collectAll(w.config())
 		for repository, layer := range layers {
 			if !w.has(repository, layer) {
 				t.Errorf("%s lost %q", repository, layer)

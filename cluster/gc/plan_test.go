@@ -25,7 +25,7 @@ func (w *fixture) index() (index uint64) {
 	return index
 }
 
-func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
+func TestPlanMatchesCycle(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		before, at := s.keys(), s.index()
@@ -58,7 +58,7 @@ func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
 			{"bytes of keys", bytes[DeleteKey], n.GetDeletedBytes()},
 			{DeleteOrphan, count[DeleteOrphan], n.GetOrphanKeys()},
 			{"bytes of orphans", bytes[DeleteOrphan], n.GetOrphanBytes()},
-			{"multiparts", count[AbortMultipart] + 3, n.GetAbortedMultiparts()}, // three lie under keys that are deleted
+			{"multiparts", count[AbortMultipart] + 3, n.GetAbortedMultiparts()}, // three more are under keys that are deleted
 		} {
 			if c.got != c.want || c.want == 0 {
 				t.Errorf("%s: planned %d, done %d", c.what, c.got, c.want)
@@ -77,7 +77,7 @@ func TestAPlanSaysWhatTheCycleThenDoes(t *testing.T) {
 	})
 }
 
-func TestAPlanOfAnotherEpochAndAnErrorThatEndsIt(t *testing.T) {
+func TestPlanCoversOtherEpochAndStopsOnError(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		items := s.plan(s.config(), PlanOptions{ForgetEpochs: []string{"other"}})
@@ -85,10 +85,10 @@ func TestAPlanOfAnotherEpochAndAnErrorThatEndsIt(t *testing.T) {
 		if last.What != DeleteOrphan || last.Key != s.spared[0] {
 			t.Errorf("the last item is %+v, want the object of the other epoch", last)
 		}
-		enough := errors.New("enough")
+		errStop := errors.New("enough")
 		n := 0
-		err := s.collector(s.config()).Plan(t.Context(), PlanOptions{}, func(Item) error { n++; return enough })
-		if !errors.Is(err, enough) || n != 1 {
+		err := s.collector(s.config()).Plan(t.Context(), PlanOptions{}, func(Item) error { n++; return errStop })
+		if !errors.Is(err, errStop) || n != 1 {
 			t.Errorf("after %d items: %v", n, err)
 		}
 	})

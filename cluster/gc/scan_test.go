@@ -20,10 +20,11 @@ func (l *viewCounter) View(ctx context.Context, read meta.Read, fn func(*meta.Vi
 	return l.Ledger.View(ctx, read, fn)
 }
 
-// TestGlancesShareAViewAndRestInBetween: in a bubble a glance takes no time, so its rest is the shortest.
-func TestGlancesShareAViewAndRestInBetween(t *testing.T) {
+// TestScanBurstsShareAViewAndPause relies on the simulated clock: a burst takes no time, so each pause has the minimum
+// length.
+func TestScanBurstsShareAViewAndPause(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		const blobs = 600 // each leaves a live key and a condemned one: more than one glance at keys
+		const blobs = 600 // each leaves a live key and a key marked for deletion, so the key scan needs several bursts
 		for i := range blobs {
 			w.push("a/x", fmt.Append(nil, "a layer that is pushed in parts, number ", i))
 		}
@@ -31,7 +32,7 @@ func TestGlancesShareAViewAndRestInBetween(t *testing.T) {
 		cfg.Ledger = ledger
 		c := w.collector(cfg)
 		c.limits.page, c.limits.rowsPerView, c.limits.rowsPerBurst, c.limits.pauseFactor = 10*blobs, 250, 100, 1
-		if err := c.link(t.Context()); err != nil { // no blob is looked at before
+		if err := c.link(t.Context()); err != nil { // blobs are scanned only after linking
 			t.Fatal(err)
 		}
 		took := func(action string, rests int, look func() error) {

@@ -21,8 +21,8 @@ func (w *fixture) runFor(cfg Config, d time.Duration) {
 	}
 }
 
-// begun returns the start times of the cycles in hours since start, oldest first.
-func (w *fixture) begun(start time.Time) (hours []float64) {
+// startHours returns the start times of the cycles in hours since start, oldest first.
+func (w *fixture) startHours(start time.Time) (hours []float64) {
 	w.t.Helper()
 	w.view(func(v *meta.View) {
 		rows, err := v.Cycles(100)
@@ -37,7 +37,7 @@ func (w *fixture) begun(start time.Time) (hours []float64) {
 	return hours
 }
 
-func sameHours(t *testing.T, got []float64, want ...float64) {
+func wantHours(t *testing.T, got []float64, want ...float64) {
 	t.Helper()
 	if len(got) != len(want) {
 		t.Fatalf("cycles began at hours %v, want %v", got, want)
@@ -49,8 +49,8 @@ func sameHours(t *testing.T, got []float64, want ...float64) {
 	}
 }
 
-// ticking keeps the cluster's clock advancing, as the leader does.
-func (w *fixture) ticking(d time.Duration) func() {
+// startTicking keeps the cluster's clock advancing, as the leader does, until the returned function is called.
+func (w *fixture) startTicking(d time.Duration) func() {
 	ctx, cancel := context.WithCancel(w.t.Context())
 	done := make(chan struct{})
 	go func() {
@@ -64,40 +64,40 @@ func (w *fixture) ticking(d time.Duration) func() {
 
 func TestLeaderChangesNeitherSkipNorDoubleACycle(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		defer w.ticking(time.Minute)()
+		defer w.startTicking(time.Minute)()
 		cfg := w.config()
 		cfg.Schedule, cfg.Poll = "@every 6h", 10*time.Second
 		start := time.Now()
-		for range 7 * 2 { // the first cycle at once, and then each six hours, whoever leads
+		for range 7 * 2 { // the first cycle starts immediately, and then one every six hours, on any leader
 			w.runFor(cfg, 25*time.Minute)
 			time.Sleep(5 * time.Minute)
 		}
-		sameHours(t, w.begun(start), 0, 6)
+		wantHours(t, w.startHours(start), 0, 6)
 		if c := w.lastCycle(); c.GetTrigger() != metav1.CycleTrigger_CYCLE_TRIGGER_SCHEDULE {
 			t.Errorf("trigger %v", c.GetTrigger())
 		}
 	})
 }
 
-func TestACronScheduleIsKeptAndARequestNeedsNone(t *testing.T) {
+func TestCronScheduleAndManualRequest(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
-		defer w.ticking(time.Minute)()
+		defer w.startTicking(time.Minute)()
 		cfg := w.config()
 		cfg.Schedule, cfg.Poll = "0 3 * * *", 10*time.Second
 		start := time.Now() // midnight
 		w.runFor(cfg, 2*time.Hour)
 		w.request()
 		w.runFor(cfg, 2*time.Hour)
-		sameHours(t, w.begun(start), 0, 2, 3)
+		wantHours(t, w.startHours(start), 0, 2, 3)
 		cfg.Schedule = "never"
 		w.runFor(cfg, 24*time.Hour)
-		sameHours(t, w.begun(start), 0, 2, 3)
+		wantHours(t, w.startHours(start), 0, 2, 3)
 	})
 }
 
-// TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce: the stamps of a cycle are of the same clock as what is due; the
-// cluster's own does not jump.
-func TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce(t *testing.T) {
+// TestClockJumpCausesAtMostOneEarlyCycle makes the wall clock jump. The schedule and the timestamps of cycles use that
+// clock, while the cluster time does not jump.
+func TestClockJumpCausesAtMostOneEarlyCycle(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		var off time.Duration
 		cfg := w.config()
@@ -106,7 +106,7 @@ func TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce(t *testing.T) {
 		c := w.collector(cfg)
 		start := time.Now()
 		var last *metav1.Cycle
-		// step answers whether a cycle is due, and lets it begin and end.
+		// step reports whether a cycle is due, and if so records it as finished.
 		step := func() bool {
 			s := gcState{clock: int64(time.Since(start)), last: last}
 			if c.dueTrigger(s) == metav1.CycleTrigger_CYCLE_TRIGGER_UNSPECIFIED {
@@ -142,13 +142,12 @@ func TestAClockThatJumpsBringsACycleTooEarlyAtMostOnce(t *testing.T) {
 	})
 }
 
-// TestTheEndOfACycleIsTheEarlierOfTwoClocks: see situation.lastEnd.
-func TestTheEndOfACycleIsTheEarlierOfTwoClocks(t *testing.T) {
+func TestLastEndUsesEarlierOfTwoClocks(t *testing.T) {
 	now := time.Unix(1_000_000, 0)
 	hour := int64(time.Hour)
 	for name, c := range map[string]struct {
 		wall time.Time
-		// clock is the cluster's now, ended its time at the end.
+		// clock is the current cluster time, and ended is the cluster time at the end of the cycle.
 		clock, ended int64
 		want         time.Time
 	}{
@@ -163,7 +162,7 @@ func TestTheEndOfACycleIsTheEarlierOfTwoClocks(t *testing.T) {
 	}
 }
 
-func TestAConfigSaysWhatIsWrongWithIt(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		for field, change := range map[string]func(*Config){
 			"Ledger":           func(c *Config) { c.Ledger = nil },
@@ -193,8 +192,8 @@ func TestAConfigSaysWhatIsWrongWithIt(t *testing.T) {
 	})
 }
 
-// TestAScheduleThatNeverComesIsRefused: it would be due always.
-func TestAScheduleThatNeverComesIsRefused(t *testing.T) {
+// TestScheduleThatNeverFiresIsRejected guards against a schedule for which a cycle would always be due.
+func TestScheduleThatNeverFiresIsRejected(t *testing.T) {
 	for s, good := range map[string]bool{"0 3 31 2 *": false, "0 3 29 2 *": true, "never": true} {
 		if _, err := parseSchedule(s); (err == nil) != good {
 			t.Errorf("%q: %v", s, err)

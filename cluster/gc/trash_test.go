@@ -28,26 +28,26 @@ func (w *fixture) withTrash(keep time.Duration) {
 	w.cycle(w.config())
 }
 
-// later advances the clock and expires items in the trash.
-func (w *fixture) later(d time.Duration) {
+// advance advances the clock and expires items in the trash.
+func (w *fixture) advance(d time.Duration) {
 	time.Sleep(d)
 	w.propose(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
 }
 
-func TestStatusPlanAndCycleAgreeOnWhatTheTrashKeeps(t *testing.T) {
+func TestHoldsPlanAndCycleAgreeOnTrash(t *testing.T) {
 	inBubble(t, func(t *testing.T, w *fixture) {
 		w.withTrash(100 * time.Hour)
 		w.pushImage("a/x", "kept", []byte("shared"))
 		body := w.pushImage("a/x", "t", []byte("shared"), []byte("deleted"), []byte("both"))
 		key := w.keyOf("a/x", []byte("deleted"))
 		w.deleteImage("a/x", body)
-		w.holds("deleted", "trash 2 11 100h0m0s")
+		w.wantHolds("deleted", "trash 2 11 100h0m0s")
 
-		w.later(10 * time.Hour)
+		w.advance(10 * time.Hour)
 		w.pushImage("a/x", "u", []byte("both"), []byte("own"))
 		w.untag("a/x", "u")
-		w.later(10 * time.Hour)
-		w.holds("beside an untagged image", "untagged 1 3; trash 2 11 80h0m0s")
+		w.advance(10 * time.Hour)
+		w.wantHolds("beside an untagged image", "untagged 1 3; trash 2 11 80h0m0s")
 		if holds, _, _ := w.collector(w.config()).Holds(t.Context()); !holds[0].ToTrash {
 			t.Error("deleting the untagged image is said to free its bytes")
 		}
@@ -59,10 +59,10 @@ func TestStatusPlanAndCycleAgreeOnWhatTheTrashKeeps(t *testing.T) {
 			t.Errorf("%d blobs were condemned within the window", n)
 		}
 
-		w.later(80 * time.Hour)
-		w.holds("after the window", "untagged 1 7; grace 1 7")
+		w.advance(80 * time.Hour)
+		w.wantHolds("after the window", "untagged 1 7; grace 1 7")
 		w.cycle(w.config())
-		w.later(26 * time.Hour)
+		w.advance(26 * time.Hour)
 		if w.cycle(w.config()); slices.Contains(w.keys(), key) {
 			t.Error("the layer outlives its window")
 		}

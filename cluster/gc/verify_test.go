@@ -114,7 +114,7 @@ func (w *fixture) keyOf(repository string, data []byte) (key string) {
 
 func objectKey(key string) []byte { return addName(nameKey(rowObject, "main"), key) }
 
-func TestVerifyIsCleanBesideWhateverIsGoingOn(t *testing.T) {
+func TestVerifyFindsNoDifferencesInHealthyRegistry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		big := encode(manifestJSON{SchemaVersion: 2, MediaType: meta.MediaTypeIndex, Manifests: []descriptor{},
@@ -128,7 +128,7 @@ func TestVerifyIsCleanBesideWhateverIsGoingOn(t *testing.T) {
 		if sum.Manifests != 9 || sum.Blobs != 13 || sum.UnneededKeys == 0 || sum.OrphanKeys != 4 || sum.Index == 0 {
 			t.Errorf("verified %+v", sum)
 		}
-		s.clean("after that")
+		s.requireClean("after that")
 		sum, all = s.verify(s.config(), VerifyOptions{})
 		if len(all) > 0 || sum.UnneededKeys != 0 || sum.OrphanKeys != 0 {
 			t.Errorf("when all is done: %+v, %+v", sum, all)
@@ -194,7 +194,7 @@ func TestVerifyFindsEachKindOfDifference(t *testing.T) {
 		"a body is altered": {func(s *scene) {
 			row := &metav1.ManifestBody{}
 			s.readRow(digestKey(rowBody, a), row)
-			row.Body = append(row.Body, ' ') // it says the same
+			row.Body = append(row.Body, ' ') // the JSON stays equivalent
 			s.setRow(digestKey(rowBody, a), row)
 		}, []Kind{Body}},
 		"a body is gone":    {func(s *scene) { s.deleteRow(digestKey(rowBody, a)) }, []Kind{Body}},
@@ -299,9 +299,9 @@ func (w *fixture) skipCycle() {
 		Cycle: r.GetIndex(), Outcome: metav1.CycleOutcome_CYCLE_OUTCOME_DONE}}})
 }
 
-// An upload attempt left unsaved bytes, and the upload stayed open for longer than OrphanAge. Cycles had to keep the bytes
-// meanwhile, so they become a difference only when a later cycle misses them.
-func TestVerifyCallsNoOrphanWhatACycleHadToLeave(t *testing.T) {
+// TestVerifyIgnoresOrphansThatCycleHadToKeep uses unsaved bytes of an upload that stayed open for longer than OrphanAge.
+// Cycles had to keep the bytes meanwhile, so they become a difference only when a later cycle misses them.
+func TestVerifyIgnoresOrphansThatCycleHadToKeep(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		w := newFixture(t)
 		u := w.open("library/a")
@@ -312,7 +312,7 @@ func TestVerifyCallsNoOrphanWhatACycleHadToLeave(t *testing.T) {
 		w.write(u, []byte("0123456789"))
 		w.save(u)
 		time.Sleep(FloorOrphanAge - 30*time.Minute)
-		w.cycle(w.config()) // the orphan is old enough, its upload is open for half an hour more
+		w.cycle(w.config()) // the orphan is old enough, but its upload stays open for another half hour
 		time.Sleep(time.Hour)
 		w.expire()
 		if sum, all := w.verify(w.config(), VerifyOptions{}); len(all) > 0 || sum.OrphanKeys != 1 {
@@ -338,7 +338,7 @@ func TestVerifyMarksLostOnRequestOnly(t *testing.T) {
 		if _, all := s.verify(s.config(), VerifyOptions{}); !slices.Equal(kinds(all), []Kind{Lost}) {
 			t.Fatalf("afterwards: %+v", all)
 		}
-		s.push("live/c", []byte("four")) // heals it (BLOB-7)
+		s.push("live/c", []byte("four")) // a new push repairs the lost blob (BLOB-7)
 		if _, all := s.verify(s.config(), VerifyOptions{}); len(all) > 0 {
 			t.Fatalf("healed: %+v", all)
 		}
@@ -346,8 +346,9 @@ func TestVerifyMarksLostOnRequestOnly(t *testing.T) {
 	})
 }
 
-// TestVerifyTakesNoPushForALoss pushes and deletes at each of its calls: what comes after the listing is not missing.
-func TestVerifyTakesNoPushForALoss(t *testing.T) {
+// TestVerifyToleratesConcurrentPushes pushes and deletes images before each call of Verify. A blob that is pushed after
+// the listing must not be reported as missing.
+func TestVerifyToleratesConcurrentPushes(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		n := 0
@@ -364,8 +365,8 @@ func TestVerifyTakesNoPushForALoss(t *testing.T) {
 	})
 }
 
-// TestVerifyAsksTwiceBeforeItComplains: what is condemned and deleted between its list and its view is not missing.
-func TestVerifyAsksTwiceBeforeItComplains(t *testing.T) {
+// TestVerifyRechecksMissingBlobs checks that a blob that is collected while Verify runs is not reported as missing.
+func TestVerifyRechecksMissingBlobs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		body := s.pushImage("busy/x", "t", []byte("short"))
@@ -410,7 +411,7 @@ func (b hidingStore) List(ctx context.Context, prefix, after string) iter.Seq2[b
 	}
 }
 
-func TestVerifyAnswersWhatItCannotAsk(t *testing.T) {
+func TestVerifyReturnsErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newScene(t)
 		count := &interceptor{}
@@ -432,8 +433,8 @@ func TestVerifyAnswersWhatItCannotAsk(t *testing.T) {
 			}
 		}
 		s.lose([]byte("four"))
-		enough := errors.New("enough")
-		if _, err := s.collector(s.config()).Verify(t.Context(), VerifyOptions{}, func(Difference) error { return enough }); !errors.Is(err, enough) {
+		errStop := errors.New("enough")
+		if _, err := s.collector(s.config()).Verify(t.Context(), VerifyOptions{}, func(Difference) error { return errStop }); !errors.Is(err, errStop) {
 			t.Errorf("an error of report: %v", err)
 		}
 		ctx, cancel := context.WithCancel(t.Context())
