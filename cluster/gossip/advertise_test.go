@@ -13,8 +13,9 @@ func addrsOf(text string) (addrs []netip.Addr) {
 	return addrs
 }
 
-// Each entry is written as "port addresses < local source addresses of the routes to them".
-func TestTheJoinListTellsWhereANodeIs(t *testing.T) {
+// TestAdvertiseAddressIsChosenFromJoinList writes each join entry as "port addresses < local source addresses of the
+// routes to them".
+func TestAdvertiseAddressIsChosenFromJoinList(t *testing.T) {
 	t.Parallel()
 	const (
 		eth, bridge, loop = "192.0.2.11", "172.17.0.1", "127.0.0.1"
@@ -45,8 +46,8 @@ func TestTheJoinListTellsWhereANodeIs(t *testing.T) {
 	} {
 		var resolved []resolvedEntry
 		for entry := range strings.SplitSeq(c.join, "|") {
-			stands, from, _ := strings.Cut(entry, "<")
-			port, addrs, _ := strings.Cut(stands, " ")
+			entryAddress, from, _ := strings.Cut(entry, "<")
+			port, addrs, _ := strings.Cut(entryAddress, " ")
 			_, n, err := splitJoin("x:" + port)
 			if err != nil {
 				t.Fatal(err)

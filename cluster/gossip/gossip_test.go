@@ -24,8 +24,8 @@ func keys(of ...byte) (all [][]byte) {
 // isID is a simplified check for node IDs.
 func isID(s string) bool { return s != "" && !strings.ContainsAny(s, "./") }
 
-// soon retries check for as long as a busy machine may need.
-func soon(t testing.TB, what string, check func() error) {
+// eventually retries check until it succeeds. The timeout is long enough for a busy machine.
+func eventually(t testing.TB, description string, check func() error) {
 	t.Helper()
 	for deadline := time.Now().Add(time.Minute); ; time.Sleep(5 * time.Millisecond) {
 		err := check()
@@ -33,7 +33,7 @@ func soon(t testing.TB, what string, check func() error) {
 			return
 		}
 		if time.Now().After(deadline) {
-			t.Fatalf("%s: %v", what, err)
+			t.Fatalf("%s: %v", description, err)
 		}
 	}
 }
@@ -83,20 +83,20 @@ func startGossip(t *testing.T, cfg Config, join func() []string) *gossiper {
 	return s
 }
 
-// until waits for a change after which ok accepts the peers.
-func (g *gossiper) until(what string, ok func([]Peer) bool) {
+// waitFor waits until ok accepts the list of peers.
+func (g *gossiper) waitFor(description string, ok func([]Peer) bool) {
 	g.t.Helper()
 	limit := time.After(time.Minute)
 	for !ok(g.Peers()) {
 		select {
 		case <-g.Changed():
 		case <-limit:
-			g.t.Fatalf("%s: never %s; peers are %+v", g.cfg.NodeID, what, g.Peers())
+			g.t.Fatalf("%s: never %s; peers are %+v", g.cfg.NodeID, description, g.Peers())
 		}
 	}
 }
 
-func joining(to ...*gossiper) func() []string {
+func joinEntriesOf(to ...*gossiper) func() []string {
 	return func() []string {
 		var entries []string
 		for _, g := range to {
@@ -106,9 +106,9 @@ func joining(to ...*gossiper) func() []string {
 	}
 }
 
-func nobody() []string { return nil }
+func noJoinEntries() []string { return nil }
 
-func ids(n ...string) func([]Peer) bool {
+func hasPeers(n ...string) func([]Peer) bool {
 	return func(peers []Peer) bool {
 		var got []string
 		for _, p := range peers {
@@ -120,12 +120,12 @@ func ids(n ...string) func([]Peer) bool {
 
 func TestNodesFindEachOtherThroughOneAddress(t *testing.T) {
 	t.Parallel()
-	a := startGossip(t, Config{NodeID: "a", Label: "x"}, nobody)
-	b := startGossip(t, Config{NodeID: "b", Label: "x", Meta: PeerMeta{NodeAddr: ":9001", Name: "bee", ClusterID: "c1", Incarnation: 3, MinVersion: 1, MaxVersion: 2, Release: "v1"}}, joining(a))
-	c := startGossip(t, Config{NodeID: "c", Label: "x"}, joining(a))
-	a.until("saw both", ids("b", "c"))
-	b.until("saw both", ids("a", "c"))
-	c.until("saw both", ids("a", "b"))
+	a := startGossip(t, Config{NodeID: "a", Label: "x"}, noJoinEntries)
+	b := startGossip(t, Config{NodeID: "b", Label: "x", Meta: PeerMeta{NodeAddr: ":9001", Name: "bee", ClusterID: "c1", Incarnation: 3, MinVersion: 1, MaxVersion: 2, Release: "v1"}}, joinEntriesOf(a))
+	c := startGossip(t, Config{NodeID: "c", Label: "x"}, joinEntriesOf(a))
+	a.waitFor("saw both", hasPeers("b", "c"))
+	b.waitFor("saw both", hasPeers("a", "c"))
+	c.waitFor("saw both", hasPeers("a", "b"))
 	want := Peer{ID: "b", GossipAddr: b.Addr(), PeerMeta: PeerMeta{NodeAddr: "127.0.0.1:9001", Name: "bee", ClusterID: "c1", Incarnation: 3, MinVersion: 1, MaxVersion: 2, Release: "v1"}}
 	if got := c.Peers()[1]; got != want {
 		t.Errorf("got %+v, want %+v", got, want)
@@ -137,37 +137,37 @@ func TestNodesFindEachOtherThroughOneAddress(t *testing.T) {
 		t.Error("a node resolves itself")
 	}
 
-	soon(t, "another one was told", func() error { return b.UpdateMeta(PeerMeta{NodeAddr: ":9002", ClusterID: "c2"}) })
-	c.until("heard the news", func([]Peer) bool { addr, _ := c.Resolve("b"); return addr == "127.0.0.1:9002" })
+	eventually(t, "another one was told", func() error { return b.UpdateMeta(PeerMeta{NodeAddr: ":9002", ClusterID: "c2"}) })
+	c.waitFor("heard the news", func([]Peer) bool { addr, _ := c.Resolve("b"); return addr == "127.0.0.1:9002" })
 
 	if err := b.Leave(time.Minute); err != nil {
 		t.Fatal(err)
 	}
 	b.stop()
-	c.until("saw b leave", ids("a"))
-	a.until("saw b leave", ids("c"))
+	c.waitFor("saw b leave", hasPeers("a"))
+	a.waitFor("saw b leave", hasPeers("c"))
 
 	// Restart the same node on another port.
-	back := startGossip(t, Config{NodeID: "b", Label: "x"}, joining(a))
-	c.until("saw b come back", func(peers []Peer) bool { return ids("a", "b")(peers) && peers[1].GossipAddr == back.Addr() })
+	restarted := startGossip(t, Config{NodeID: "b", Label: "x"}, joinEntriesOf(a))
+	c.waitFor("saw b come back", func(peers []Peer) bool { return hasPeers("a", "b")(peers) && peers[1].GossipAddr == restarted.Addr() })
 }
 
 func TestANodeThatCrashedIsFoundAtItsNewAddress(t *testing.T) {
 	t.Parallel()
-	a := startGossip(t, Config{NodeID: "a"}, nobody)
-	b := startGossip(t, Config{NodeID: "b"}, joining(a))
-	a.until("saw b", ids("b"))
+	a := startGossip(t, Config{NodeID: "a"}, noJoinEntries)
+	b := startGossip(t, Config{NodeID: "b"}, joinEntriesOf(a))
+	a.waitFor("saw b", hasPeers("b"))
 	b.stop() // without announcing it
-	back := startGossip(t, Config{NodeID: "b", Meta: PeerMeta{NodeAddr: "127.0.0.1:9009"}}, joining(a))
-	a.until("followed b", func(peers []Peer) bool { return ids("b")(peers) && peers[0].GossipAddr == back.Addr() })
+	restarted := startGossip(t, Config{NodeID: "b", Meta: PeerMeta{NodeAddr: "127.0.0.1:9009"}}, joinEntriesOf(a))
+	a.waitFor("followed b", func(peers []Peer) bool { return hasPeers("b")(peers) && peers[0].GossipAddr == restarted.Addr() })
 	if addr, _ := a.Resolve("b"); addr != "127.0.0.1:9009" {
 		t.Errorf("resolved to %s", addr)
 	}
 }
 
-func TestANodeWhoseJoinAddressesComeToLifeLaterFindsThem(t *testing.T) {
+func TestJoinIsRetriedUntilAddressesRespond(t *testing.T) {
 	t.Parallel()
-	a := startGossip(t, Config{NodeID: "a"}, nobody)
+	a := startGossip(t, Config{NodeID: "a"}, noJoinEntries)
 	asked := make(chan struct{}, 1)
 	var turn int
 	b := startGossip(t, Config{NodeID: "b"}, func() []string {
@@ -178,17 +178,17 @@ func TestANodeWhoseJoinAddressesComeToLifeLaterFindsThem(t *testing.T) {
 		return []string{a.Addr().String()}
 	})
 	<-asked
-	b.until("found a", ids("a"))
+	b.waitFor("found a", hasPeers("a"))
 }
 
-func TestGossipOfAnotherSecretOrLabelIsNotHeard(t *testing.T) {
+func TestDifferentSecretOrLabelIsRejected(t *testing.T) {
 	t.Parallel()
-	a := startGossip(t, Config{NodeID: "a", Label: "x"}, nobody)
+	a := startGossip(t, Config{NodeID: "a", Label: "x"}, noJoinEntries)
 	for _, cfg := range []Config{
 		{NodeID: "b", Label: "x", Keys: keys(2)},
 		{NodeID: "c", Label: "y"},
 	} {
-		g := startGossip(t, cfg, nobody)
+		g := startGossip(t, cfg, noJoinEntries)
 		if err := g.joinEntries(t.Context(), []string{a.Addr().String()}); err == nil {
 			t.Errorf("%s made contact", cfg.NodeID)
 		}
@@ -201,19 +201,19 @@ func TestGossipOfAnotherSecretOrLabelIsNotHeard(t *testing.T) {
 	}
 }
 
-func TestGossipKeysAreChangedWithoutLosingContact(t *testing.T) {
+func TestKeyRotationKeepsContact(t *testing.T) {
 	t.Parallel()
 	both := keys(1, 2)
-	a := startGossip(t, Config{NodeID: "a"}, nobody)
-	b := startGossip(t, Config{NodeID: "b"}, joining(a))
-	a.until("saw b", ids("b"))
+	a := startGossip(t, Config{NodeID: "a"}, noJoinEntries)
+	b := startGossip(t, Config{NodeID: "b"}, joinEntriesOf(a))
+	a.waitFor("saw b", hasPeers("b"))
 	for _, accepted := range [][][]byte{both, {both[1], both[0]}, both[1:]} {
 		for _, g := range []*gossiper{a, b} {
 			if err := g.SetKeys(accepted); err != nil {
 				t.Fatal(err)
 			}
 		}
-		soon(t, "they talk", func() error {
+		eventually(t, "they talk", func() error {
 			_, err := b.list.Join([]string{a.Addr().String()})
 			return err
 		})
@@ -221,13 +221,13 @@ func TestGossipKeysAreChangedWithoutLosingContact(t *testing.T) {
 	if n := len(a.keyring.GetKeys()); n != 1 {
 		t.Errorf("%d keys are left", n)
 	}
-	old := startGossip(t, Config{NodeID: "c"}, nobody)
+	old := startGossip(t, Config{NodeID: "c"}, noJoinEntries)
 	if err := old.joinEntries(t.Context(), []string{a.Addr().String()}); err == nil {
 		t.Error("the old key is still heard")
 	}
 }
 
-func TestMetaThatDoesNotFitIsRefusedByLength(t *testing.T) {
+func TestOversizedMetadataIsRejected(t *testing.T) {
 	cfg := Config{NodeID: "a", Listen: "127.0.0.1:0", Keys: keys(1), IsNodeID: isID, Log: slog.New(slog.DiscardHandler)}
 	cfg.Meta = PeerMeta{Name: strings.Repeat("n", 600)}
 	if _, err := Open(cfg); err == nil || !strings.Contains(err.Error(), "must be at most 512: shorten the name (600 bytes)") {
@@ -235,13 +235,13 @@ func TestMetaThatDoesNotFitIsRefusedByLength(t *testing.T) {
 	}
 }
 
-func TestMembersThatMakeNoSenseAreRefused(t *testing.T) {
+func TestInvalidMembersAreRejected(t *testing.T) {
 	good := memberlist.Node{Name: "b", Addr: []byte{127, 0, 0, 1}, Port: 1, Meta: []byte(`{"a":"h:1"}`)}
 	g := &Gossip{cfg: Config{IsNodeID: isID}}
 	if _, err := g.parsePeer(&good); err != nil {
 		t.Fatal(err)
 	}
-	for what, spoil := range map[string]func(*memberlist.Node){
+	for description, corrupt := range map[string]func(*memberlist.Node){
 		"id":         func(n *memberlist.Node) { n.Name = "../b" },
 		"address":    func(n *memberlist.Node) { n.Addr = nil },
 		"no meta":    func(n *memberlist.Node) { n.Meta = nil },
@@ -250,9 +250,9 @@ func TestMembersThatMakeNoSenseAreRefused(t *testing.T) {
 		"no address": func(n *memberlist.Node) { n.Meta = []byte(`{}`) },
 	} {
 		bad := good
-		spoil(&bad)
+		corrupt(&bad)
 		if p, err := g.parsePeer(&bad); err == nil {
-			t.Errorf("%s: got %+v", what, p)
+			t.Errorf("%s: got %+v", description, p)
 		}
 	}
 }
@@ -286,11 +286,11 @@ func TestJoinEntriesMayLeaveOutThePort(t *testing.T) {
 
 func TestGossipLeavesNoGoroutineBehind(t *testing.T) {
 	before := goleak.IgnoreCurrent()
-	a := startGossip(t, Config{NodeID: "a"}, nobody)
-	b := startGossip(t, Config{NodeID: "b"}, joining(a))
-	a.until("saw b", ids("b"))
+	a := startGossip(t, Config{NodeID: "a"}, noJoinEntries)
+	b := startGossip(t, Config{NodeID: "b"}, joinEntriesOf(a))
+	a.waitFor("saw b", hasPeers("b"))
 	b.stop()
 	a.stop()
 	// memberlist's streams end when the peer is gone or after TCPTimeout. Probes have their own timeout.
-	soon(t, "all have ended", func() error { return goleak.Find(before) })
+	eventually(t, "all have ended", func() error { return goleak.Find(before) })
 }
