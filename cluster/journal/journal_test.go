@@ -32,8 +32,8 @@ func add(j *Journal, n int, text string) {
 	must(j.Append(slices.Repeat([]Entry{{noon, fmt.Appendf(nil, `{"text":%q}`, text)}}, n)...))
 }
 
-// whole returns all lines, and fails the test if Chain finds a problem.
-func whole(t *testing.T, j *Journal, want int) (all []byte) {
+// verifyAll returns all lines. It fails the test if Chain finds a problem or the number of lines is not want.
+func verifyAll(t *testing.T, j *Journal, want int) (all []byte) {
 	t.Helper()
 	var chain Chain
 	for _, s := range j.Segments() {
@@ -49,10 +49,10 @@ func whole(t *testing.T, j *Journal, want int) (all []byte) {
 	return all
 }
 
-func TestEachChangeIsNamedAsWhatItIs(t *testing.T) {
+func TestVerifyClassifiesEachModification(t *testing.T) {
 	j := open(t.TempDir())
 	add(j, 5, "x")
-	lines := slices.Collect(bytes.Lines(whole(t, j, 5)))
+	lines := slices.Collect(bytes.Lines(verifyAll(t, j, 5)))
 	expect := func(want string, change func(l [][]byte) [][]byte) {
 		t.Helper()
 		changed := bytes.Join(change(slices.Clone(lines)), nil)
@@ -85,7 +85,7 @@ func TestEachChangeIsNamedAsWhatItIs(t *testing.T) {
 	}
 }
 
-func TestItGoesOnWhereverACrashCutIt(t *testing.T) {
+func TestRecoversFromCrashAtAnyOffset(t *testing.T) {
 	dir := t.TempDir()
 	j := open(dir)
 	add(j, 2, "sealed")
@@ -93,22 +93,22 @@ func TestItGoesOnWhereverACrashCutIt(t *testing.T) {
 	check(j.Seal(0))
 	add(j, 2, "open")
 	lines := must(os.ReadFile(j.path()))
-	goesOn := func(left []byte, want int) {
+	checkRecovery := func(left []byte, want int) {
 		check(os.WriteFile(j.path(), left, 0o600))
 		j := open(dir)
-		whole(t, j, want)
+		verifyAll(t, j, want)
 		add(j, 1, "next")
-		whole(t, j, want+1)
+		verifyAll(t, j, want+1)
 	}
 	for cut := range len(lines) + 1 {
-		goesOn(lines[:cut], 2+bytes.Count(lines[:cut], []byte("\n")))
+		checkRecovery(lines[:cut], 2+bytes.Count(lines[:cut], []byte("\n")))
 	}
 	for cut := range len(sealed) + 1 {
-		goesOn(sealed[:cut], 2)
+		checkRecovery(sealed[:cut], 2)
 	}
 }
 
-func TestAFailedWriteTakesNoNumber(t *testing.T) {
+func TestFailedWriteConsumesNoSequenceNumber(t *testing.T) {
 	j := open(t.TempDir())
 	check(os.Symlink("/dev/full", j.path()))
 	if n, err := j.Append(Entry{noon, []byte(`{"a":1}`)}); n != 0 || err == nil {
@@ -117,7 +117,7 @@ func TestAFailedWriteTakesNoNumber(t *testing.T) {
 	check(os.Remove(j.path()))
 	check(os.WriteFile(j.path(), []byte(`{"a":`), 0o600))
 	add(j, 2, "x")
-	whole(t, j, 2)
+	verifyAll(t, j, 2)
 }
 
 func TestSegmentsAreSealedTailedAndRemoved(t *testing.T) {
@@ -137,7 +137,7 @@ func TestSegmentsAreSealedTailedAndRemoved(t *testing.T) {
 	}
 	check(j.Seal(time.Hour))
 	all := j.Segments()
-	if !bytes.Equal(tailed, whole(t, j, 150)) || len(all) != 3 || !all[2].Open {
+	if !bytes.Equal(tailed, verifyAll(t, j, 150)) || len(all) != 3 || !all[2].Open {
 		t.Fatalf("tailed %d bytes of %v", len(tailed), all)
 	}
 	check(j.Seal(0))
@@ -148,10 +148,10 @@ func TestSegmentsAreSealedTailedAndRemoved(t *testing.T) {
 	}
 	j = open(dir)
 	add(j, 1, "x")
-	whole(t, j, 11)
+	verifyAll(t, j, 11)
 }
 
-func TestDamageCostsNoOtherLine(t *testing.T) {
+func TestDamageDoesNotAffectOtherLines(t *testing.T) {
 	dir := t.TempDir()
 	j := open(dir)
 	add(j, 1, "first")
