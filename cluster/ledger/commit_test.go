@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// fakeFuture is Raft's answer, when it comes.
+// fakeFuture is a raft.ApplyFuture that completes when done is closed.
 type fakeFuture struct {
 	done     chan struct{}
 	err      error
@@ -35,7 +35,7 @@ func encodedCommand(t testing.TB, id string) []byte {
 	return b
 }
 
-func TestCommandsThatWaitShareAnEntry(t *testing.T) {
+func TestQueuedCommandsAreBatched(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var entries []*metav1.Entry
 		var futures []*fakeFuture
@@ -69,7 +69,7 @@ func TestCommandsThatWaitShareAnEntry(t *testing.T) {
 		for range entriesInFlight {
 			put(1)
 		}
-		put(300) // gathers while all are busy
+		put(300) // these queue up while the maximum number of entries is in flight
 		for i := 0; i < len(futures); i++ {
 			close(futures[i].done)
 			synctest.Wait()
@@ -90,7 +90,7 @@ func TestCommandsThatWaitShareAnEntry(t *testing.T) {
 	})
 }
 
-func TestOnlyWhatWasNeverAppendedIsUnavailable(t *testing.T) {
+func TestOnlyUnappendedEntriesAreUnavailable(t *testing.T) {
 	for err, want := range map[error]metav1.Kind{
 		raft.ErrNotLeader:                    metav1.Kind_KIND_UNAVAILABLE,
 		raft.ErrLeadershipTransferInProgress: metav1.Kind_KIND_UNAVAILABLE,
@@ -132,7 +132,7 @@ func TestTheQueueIsBoundedInBytesAndAge(t *testing.T) {
 	})
 }
 
-func TestTheLowestOutstandingRisesOnlyPastWhatIsOver(t *testing.T) {
+func TestLowestOutstandingSkipsOnlyFinishedCommands(t *testing.T) {
 	o := newOrigin("n", "b")
 	begin := func() *metav1.Origin {
 		id, err := o.begin(t.Context())

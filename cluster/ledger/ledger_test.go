@@ -26,29 +26,29 @@ func (noMetrics) Proposed(metav1.Kind, time.Duration) {}
 func (noMetrics) Committed(int)                       {}
 func (noMetrics) ReadRound(int, time.Duration, error) {}
 
-// of is a command as a node sends it.
-func of(node string, c *metav1.Command) *metav1.Command {
+// fromNode sets the envelope that the given node would add to a command.
+func fromNode(node string, c *metav1.Command) *metav1.Command {
 	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:test", Method: "system"}, NodeId: node}
 	return c
 }
 
 // putNode returns a command that writes an address book row.
 func putNode(id, address string) *metav1.Command {
-	return of("me", &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Address: address, MinVersion: 1, MaxVersion: meta.NewestVersion}}}})
+	return fromNode("me", &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Address: address, MinVersion: 1, MaxVersion: meta.NewestVersion}}}})
 }
 
-// applied is the answer of a Raft that has one voter and no disk.
-type applied struct {
+// appliedFuture is a raft.ApplyFuture that has already completed.
+type appliedFuture struct {
 	results []*metav1.Result
 	err     error
 }
 
-func (a applied) Error() error  { return a.err }
-func (a applied) Response() any { return a.results }
-func (a applied) Index() uint64 { return 0 }
+func (a appliedFuture) Error() error  { return a.err }
+func (a appliedFuture) Response() any { return a.results }
+func (a appliedFuture) Index() uint64 { return 0 }
 
-// soleLedger is that of a node alone, whose entries are applied to the state as they come.
-func soleLedger(t testing.TB) (*Ledger, *meta.State) {
+// singleNodeLedger returns the Ledger of a single node that applies entries directly to its state, without Raft.
+func singleNodeLedger(t testing.TB) (*Ledger, *meta.State) {
 	t.Helper()
 	store, err := kv.OpenMemory()
 	if err != nil {
@@ -63,13 +63,13 @@ func soleLedger(t testing.TB) (*Ledger, *meta.State) {
 		index++
 		results, err := state.Apply([]meta.LogEntry{{Index: index, Term: 1, Data: entry}})
 		if err != nil {
-			return applied{err: err}
+			return appliedFuture{err: err}
 		}
-		return applied{results: results[0]}
+		return appliedFuture{results: results[0]}
 	}
-	first, err := EncodeEntry(1, 1, of("me", &metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
+	first, err := EncodeEntry(1, 1, fromNode("me", &metav1.Command{Kind: &metav1.Command_InitCluster{InitCluster: &metav1.InitCluster{
 		ClusterId: "c", Epoch: "e", Version: meta.NewestVersion}}}),
-		of("me", &metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 1, NodeId: "me", Settings: meta.DefaultSettings()}}}))
+		fromNode("me", &metav1.Command{Kind: &metav1.Command_OpenTerm{OpenTerm: &metav1.OpenTerm{Term: 1, NodeId: "me", Settings: meta.DefaultSettings()}}}))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -93,12 +93,12 @@ func soleLedger(t testing.TB) (*Ledger, *meta.State) {
 	return l, state
 }
 
-func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
-	l, state := soleLedger(t)
+func TestResentCommandIsRejectedAfterOriginRemoval(t *testing.T) {
+	l, state := singleNodeLedger(t)
 	if _, err := l.Propose(t.Context(), putNode("me", "m:1")); err != nil {
 		t.Fatal(err)
 	}
-	// A command takes effect, its answer is lost, so its sequence stays outstanding.
+	// Simulate a command that takes effect but whose response is lost, so that its sequence number stays outstanding.
 	id, err := l.proposer.origin.begin(t.Context())
 	if err != nil {
 		t.Fatal(err)
@@ -109,10 +109,10 @@ func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 	if result, _, err := l.proposer.commitAndWait(t.Context(), resent); err != nil || result.GetRefusal() != nil {
 		t.Fatal(result, err)
 	}
-	if _, err := l.Propose(t.Context(), of("me", &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: "me"}}})); err != nil {
+	if _, err := l.Propose(t.Context(), fromNode("me", &metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: "me"}}})); err != nil {
 		t.Fatal(err)
 	}
-	if _, err := l.Propose(t.Context(), putNode("y", "second:1")); err != nil { // registers again
+	if _, err := l.Propose(t.Context(), putNode("y", "second:1")); err != nil { // registers the origin again
 		t.Fatal(err)
 	}
 	if result, _, err := l.proposer.commitAndWait(t.Context(), resent); err != nil || !isOriginUnregistered(result) {
@@ -125,21 +125,21 @@ func TestACopyOfACommandHasNoEffectOnceItsOriginWasForgotten(t *testing.T) {
 	}
 }
 
-func TestRegisteringKeepsNobodyWaitingBeyondHisOwnTime(t *testing.T) {
+func TestRegistrationRespectsEachCallersDeadline(t *testing.T) {
 	synctest.Test(t, registerWithAStuckLeader)
 }
 
-// registerWithAStuckLeader, which takes commands and never answers.
+// registerWithAStuckLeader uses a leader that accepts commands and never responds.
 func registerWithAStuckLeader(t *testing.T) {
-	asked := make(chan struct{}, 100)
+	requests := make(chan struct{}, 100)
 	stuck := fakeProposer(t, func(ctx context.Context) (*clusterv1.ProposeResponse, error) {
-		asked <- struct{}{}
+		requests <- struct{}{}
 		<-ctx.Done()
 		return nil, status.FromContextError(ctx.Err()).Err()
 	})
 	first := make(chan error, 1)
 	go func() { _, err := stuck.propose(t.Context(), putNode("x", "a:1")); first <- err }()
-	<-asked
+	<-requests
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Millisecond)
 	defer cancel()
 	began := time.Now()
@@ -152,13 +152,13 @@ func registerWithAStuckLeader(t *testing.T) {
 	}
 }
 
-// fakeProposer forwards everything to a leader that answers by the function.
-func fakeProposer(t testing.TB, answer func(context.Context) (*clusterv1.ProposeResponse, error)) *proposer {
+// fakeProposer returns a proposer that forwards all commands to a leader implemented by respond.
+func fakeProposer(t testing.TB, respond func(context.Context) (*clusterv1.ProposeResponse, error)) *proposer {
 	t.Helper()
 	l := NewLeaders()
 	l.Set("leader")
 	cfg := &Config{NodeID: "me", BootID: "b", Leaders: l, Hold: 2 * time.Second, Metrics: noMetrics{},
-		Peer:   func(string) (clusterv1.NodeServiceClient, error) { return answering{propose: answer}, nil },
+		Peer:   func(string) (clusterv1.NodeServiceClient, error) { return fakeLeaderClient{propose: respond}, nil },
 		Permit: func(*metav1.Command) error { return nil }, Wait: func(context.Context, uint64) error { return nil }}
 	f := &forwarder{Config: cfg, queue: newQueue()}
 	ctx, stop := context.WithCancel(context.Background())
@@ -168,18 +168,18 @@ func fakeProposer(t testing.TB, answer func(context.Context) (*clusterv1.Propose
 	return &proposer{Config: cfg, origin: newOrigin("me", "b"), forward: f.queue, registering: make(chan struct{}, 1)}
 }
 
-type answering struct {
+type fakeLeaderClient struct {
 	clusterv1.NodeServiceClient
 	propose func(context.Context) (*clusterv1.ProposeResponse, error)
 }
 
-func (a answering) Propose(ctx context.Context, _ *clusterv1.ProposeRequest, _ ...grpc.CallOption) (*clusterv1.ProposeResponse, error) {
+func (a fakeLeaderClient) Propose(ctx context.Context, _ *clusterv1.ProposeRequest, _ ...grpc.CallOption) (*clusterv1.ProposeResponse, error) {
 	return a.propose(ctx)
 }
 
-// TestAWriteInDoubtEndsWithItsNode: once the node's queues are closed no copy can
-// be sent any more, so waiting for the deadline (or worse, spinning until it) tells nothing.
-func TestAWriteInDoubtEndsWithItsNode(t *testing.T) {
+// TestUnknownOutcomeIsReturnedOnShutdown checks that a write with an unknown outcome returns as soon as the node's queues
+// are closed. It can no longer be resent, so waiting for its deadline would be pointless.
+func TestUnknownOutcomeIsReturnedOnShutdown(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		q, l := newQueue(), NewLeaders()
 		l.Set("other")
@@ -193,7 +193,7 @@ func TestAWriteInDoubtEndsWithItsNode(t *testing.T) {
 			}
 			finishAll(calls, outcome{err: refusal.UnknownOutcome("the call was lost")})
 			q.drain()
-			l.Set("me too") // tried again at once
+			l.Set("me too") // triggers an immediate retry
 			l.Set("other")
 		}()
 		began := time.Now()
@@ -207,8 +207,9 @@ func TestAWriteInDoubtEndsWithItsNode(t *testing.T) {
 	})
 }
 
-// TestNobodySpinsAfterTheEnd: what still tries again when the node is closed pauses as without a leader.
-func TestNobodySpinsAfterTheEnd(t *testing.T) {
+// TestRetriesPauseAfterClose checks that a retry loop on a closed node pauses as it does without a leader, instead of
+// spinning.
+func TestRetriesPauseAfterClose(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		l := NewLeaders()
 		l.Set("other")

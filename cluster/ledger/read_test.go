@@ -16,19 +16,19 @@ import (
 	clusterv1 "github.com/pontoon-registry/pontoon/proto/pontoon/cluster/v1"
 )
 
-// fakePeer is a node that answers from fields.
+// fakePeer is a node whose responses are set by its fields.
 type fakePeer struct {
 	clusterv1.NodeServiceClient
 	index *clusterv1.ReadIndexResponse
 	term  uint64
 	err   error
-	asked atomic.Int64
+	calls atomic.Int64
 	// hold delays ReadIndex until closed.
 	hold chan struct{}
 }
 
 func (p *fakePeer) ReadIndex(ctx context.Context, _ *clusterv1.ReadIndexRequest, _ ...grpc.CallOption) (*clusterv1.ReadIndexResponse, error) {
-	p.asked.Add(1)
+	p.calls.Add(1)
 	if p.hold != nil {
 		select {
 		case <-p.hold:
@@ -40,7 +40,7 @@ func (p *fakePeer) ReadIndex(ctx context.Context, _ *clusterv1.ReadIndexRequest,
 }
 
 func (p *fakePeer) Term(context.Context, *clusterv1.TermRequest, ...grpc.CallOption) (*clusterv1.TermResponse, error) {
-	p.asked.Add(1)
+	p.calls.Add(1)
 	return &clusterv1.TermResponse{Term: p.term}, p.err
 }
 
@@ -57,15 +57,16 @@ func fakeReader(self string, term uint64, leader string, peers map[string]*fakeP
 	return &reader{Config: cfg, wake: make(chan struct{}, 1), pending: newReadBatch()}
 }
 
-// TestTheTermQuorumIsOfTheLeadersVoters, not of those that the asker knows, and no voter of it is in a later term.
-func TestTheTermQuorumIsOfTheLeadersVoters(t *testing.T) {
+// TestTermQuorumUsesLeadersVoters checks that a read needs a majority of the leader's voters, not of those known to the
+// requesting node, and that voters in a later term do not count.
+func TestTermQuorumUsesLeadersVoters(t *testing.T) {
 	down := errors.New("down")
 	abc, abcde := []string{"a", "b", "c"}, []string{"a", "b", "c", "d", "e"}
 	for _, c := range []struct {
 		name, self string
-		own        uint64 // the asker's term
+		own        uint64 // the requesting node's term
 		voters     []string
-		terms      map[string]uint64 // 0: down
+		terms      map[string]uint64 // 0 means that the node is down
 		ok         bool
 	}{
 		{"asker and leader are a majority of three", "b", 5, abc, nil, true},
@@ -100,7 +101,7 @@ func TestTheTermQuorumIsOfTheLeadersVoters(t *testing.T) {
 	}
 }
 
-func TestReadsShareARoundAndLaterOnesTheNext(t *testing.T) {
+func TestConcurrentReadsShareRounds(t *testing.T) {
 	synctest.Test(t, shareRounds)
 }
 
@@ -119,35 +120,36 @@ func shareRounds(t *testing.T) {
 		})
 	}
 	read()
-	synctest.Wait() // the first round is on its way
+	synctest.Wait() // the first round is in progress
 	for range 500 {
 		read()
 	}
-	synctest.Wait() // the others wait
+	synctest.Wait() // the other reads are waiting
 	r.mu.Lock()
-	if forming := r.pending.reads; forming != 500 || leader.asked.Load() != 1 {
-		t.Errorf("%d wait for the second round, %d were begun", forming, leader.asked.Load())
+	if forming := r.pending.reads; forming != 500 || leader.calls.Load() != 1 {
+		t.Errorf("%d wait for the second round, %d were begun", forming, leader.calls.Load())
 	}
 	r.mu.Unlock()
 	close(leader.hold)
 	reads.Wait()
-	if n := leader.asked.Load(); n != 2 {
+	if n := leader.calls.Load(); n != 2 {
 		t.Errorf("501 reads made %d rounds, want 2", n)
 	}
 	stop()
 	<-ended
 }
 
-// TestARoundEndsWithTheLeadersTenure, and not only when its own time is over.
-func TestARoundEndsWithTheLeadersTenure(t *testing.T) {
+// TestReadRoundEndsOnLeaderChange checks that a round fails as soon as the leader changes, without waiting for its
+// timeout.
+func TestReadRoundEndsOnLeaderChange(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		leader := &fakePeer{hold: make(chan struct{})}
 		r := fakeReader("b", 1, "a", map[string]*fakePeer{"a": leader})
 		ended := make(chan error)
 		go func() { _, err := r.round(t.Context()); ended <- err }()
 		synctest.Wait()
-		if asked := leader.asked.Load(); asked != 1 {
-			t.Fatalf("the leader was asked %d times", asked)
+		if calls := leader.calls.Load(); calls != 1 {
+			t.Fatalf("the leader was asked %d times", calls)
 		}
 		began := time.Now()
 		r.Leaders.Set("")
@@ -157,9 +159,9 @@ func TestARoundEndsWithTheLeadersTenure(t *testing.T) {
 	})
 }
 
-// TestAReadInACrowdEndsAsOneThatIsAlone: with its patience or its context while the leader is silent, and never with a round
-// that failed.
-func TestAReadInACrowdEndsAsOneThatIsAlone(t *testing.T) {
+// TestBatchedReadsKeepTheirOwnDeadlines checks that each read in a large batch fails at its own deadline or when its
+// context ends, whether the leader hangs or fails. A failed round does not end a read.
+func TestBatchedReadsKeepTheirOwnDeadlines(t *testing.T) {
 	for name, leader := range map[string]func() *fakePeer{
 		"silent":  func() *fakePeer { return &fakePeer{hold: make(chan struct{})} },
 		"failing": func() *fakePeer { return &fakePeer{err: errors.New("down")} },
@@ -181,7 +183,7 @@ func TestAReadInACrowdEndsAsOneThatIsAlone(t *testing.T) {
 						}
 					})
 				}
-				synctest.Wait() // all are in one batch
+				synctest.Wait() // all reads are in one batch
 				rounds.Go(func() { _ = r.run(running) })
 				reads.Wait()
 				stop()
