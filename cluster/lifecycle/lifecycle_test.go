@@ -122,7 +122,7 @@ func (w *harness) want(removed, waits string) {
 	}
 }
 
-func TestAProjectThatWouldLoseMoreThanATenthWaits(t *testing.T) {
+func TestLargeDeletionWaitsForApproval(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		w.push("a/x", "old", 6)
 		w.push("a/y", "new", 54)
@@ -149,7 +149,7 @@ func (w *harness) approval() *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_BeginRun{BeginRun: &metav1.BeginRun{Repositories: "**", Era: s.Era()}}}
 }
 
-func TestLookingWhetherARunIsDueReadsNoRule(t *testing.T) {
+func TestDueCheckDoesNotDecodeRules(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		var rules strings.Builder
 		for i := range 500 {
@@ -162,8 +162,8 @@ func TestLookingWhetherARunIsDueReadsNoRule(t *testing.T) {
 	})
 }
 
-func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
-	for why, happen := range map[string]func(*harness){
+func TestClockJumpOrRecoveryRequiresApproval(t *testing.T) {
+	for reason, trigger := range map[string]func(*harness){
 		"for 400d":  func(w *harness) { w.jump = 400 * day },
 		"for 300d":  func(w *harness) { w.jump = -300 * day },
 		"recovered": func(w *harness) { w.do(`raise_incarnation {incarnation: 2 node_id: "n"}`) },
@@ -172,15 +172,15 @@ func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
 			w.push("a/x", "old", 1)
 			w.push("a/x", "new", 9)
 			saved := w.approval()
-			happen(w)
+			trigger(w)
 			_ = k.retain(w.t.Context()) // no entry has the new time yet, so only the state machine can reject the run
 			w.passDay()
-			if _, err := w.Propose(w.t.Context(), saved); err == nil || !strings.Contains(err.Error(), why+": create a new plan") {
+			if _, err := w.Propose(w.t.Context(), saved); err == nil || !strings.Contains(err.Error(), reason+": create a new plan") {
 				w.t.Errorf("a plan from before: %v", err)
 			}
 			w.do(`begin_run {repositories: "a/**"}`)
 			w.must(k.retain(w.t.Context()))
-			w.want("[0]", why)
+			w.want("[0]", reason)
 			w.do("%s", prototext.Format(w.approval()))
 			w.passDay()
 			w.must(k.retain(w.t.Context()))
@@ -189,7 +189,7 @@ func TestAfterAJumpOrARecoveryTheScheduleWaitsForApproval(t *testing.T) {
 	}
 }
 
-func TestTheNextLeaderGoesOnWithTheSameRun(t *testing.T) {
+func TestNextLeaderResumesRetentionRun(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		w.push("a/x", "old", 12)
 		w.push("a/x", "new", 108)
@@ -203,7 +203,7 @@ func TestTheNextLeaderGoesOnWithTheSameRun(t *testing.T) {
 	})
 }
 
-func TestTheNextRunLeavesWhatWasRestored(t *testing.T) {
+func TestNextRunSkipsRestoredTags(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		life := w.index + 1
 		w.push("a/x", "new", 9)
@@ -217,7 +217,7 @@ func TestTheNextRunLeavesWhatWasRestored(t *testing.T) {
 	})
 }
 
-func TestTheDutiesWriteOnlyWhatIsDue(t *testing.T) {
+func TestTidyWritesOnlyWhenWorkIsDue(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		written := func() uint64 {
 			before := w.index
@@ -237,7 +237,7 @@ func TestTheDutiesWriteOnlyWhatIsDue(t *testing.T) {
 	})
 }
 
-func TestRetentionPassesOverAFreezeWhichEndsByItself(t *testing.T) {
+func TestRetentionSkipsFreezeUntilItExpires(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		for _, repository := range []string{"a/x", "b/x"} {
 			w.push(repository, "v", 10)

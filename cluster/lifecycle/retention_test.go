@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestAScheduleCleansUpASmallProjectButDoesNotEmptyIt(t *testing.T) {
+func TestSafetyLimitForSmallProjects(t *testing.T) {
 	for _, c := range []struct {
 		old, kept int
 		waits     bool

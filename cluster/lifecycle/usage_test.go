@@ -11,14 +11,14 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-func TestAnIdleClusterWritesOnceADayAndManyProjectsTakeSteps(t *testing.T) {
+func TestUsageIsRecordedDailyInBatches(t *testing.T) {
 	withHarness(t, func(w *harness, k Keeper) {
 		t := w.t
 		ctx, stop := context.WithCancel(t.Context())
-		var jobName sync.WaitGroup
-		defer jobName.Wait()
+		var measuring sync.WaitGroup
+		defer measuring.Wait()
 		defer stop()
-		jobName.Go(func() { w.must(k.Measure(ctx)) })
+		measuring.Go(func() { w.must(k.Measure(ctx)) })
 		writes := func(within time.Duration) uint64 {
 			before, _ := w.state.Applied()
 			time.Sleep(within)
