@@ -25,7 +25,7 @@ func (w *harness) move(tag, image string) {
 	w.do(`put_manifest {repository: "a/x" digest: "\x01%32s" media_type: "m" body: "b" size: 1 tags: %q}`, image, tag)
 }
 
-func (w *harness) believes(tag, image string) {
+func (w *harness) wantDigest(tag, image string) {
 	w.t.Helper()
 	w.mu.Lock()
 	defer w.mu.Unlock()
@@ -34,7 +34,7 @@ func (w *harness) believes(tag, image string) {
 	}
 }
 
-func TestAnOutageBehindAFilterOfRepetitionsCostsNoEvent(t *testing.T) {
+func TestOutageOfDeduplicatingReceiverLosesNoEvent(t *testing.T) {
 	for _, c := range []struct {
 		tags  string
 		lasts time.Duration
@@ -56,7 +56,7 @@ func TestAnOutageBehindAFilterOfRepetitionsCostsNoEvent(t *testing.T) {
 	}
 }
 
-func TestAnEventThatTheReceiverIgnoresEndsNoOutage(t *testing.T) {
+func TestIgnoredEventDoesNotEndOutage(t *testing.T) {
 	inOutage(t, func(w *harness) {
 		w.push("a/x", "v1")
 		w.blob("a/new")
@@ -66,25 +66,25 @@ func TestAnEventThatTheReceiverIgnoresEndsNoOutage(t *testing.T) {
 	})
 }
 
-func TestAnEventThatWasOvertakenIsFollowedByThePresentDigest(t *testing.T) {
+func TestSupersededEventIsFollowedByCurrentDigest(t *testing.T) {
 	inOutage(t, func(w *harness) {
 		w.move("v", "A")
 		w.move("v", "B")
 		time.Sleep(time.Hour)
 		status := 500
-		w.respondWith(func(_ context.Context, _, what string) int {
-			if what == "v" {
+		w.respondWith(func(_ context.Context, _, event string) int {
+			if event == "v" {
 				status = 200
 			}
 			return status
 		})
 		w.wantDelivered("r", "v v(again) v(now)")
-		w.believes("v", "B")
+		w.wantDigest("v", "B")
 		w.wantAdvice("")
 	})
 }
 
-func TestWhatWasResentIsTheLastDeliveryAndTheNextWitness(t *testing.T) {
+func TestResentEventBecomesLastDeliveryAndProbe(t *testing.T) {
 	inOutage(t, func(w *harness) {
 		w.rejectPrefix("v", 400)
 		w.move("v0", "B")
@@ -106,6 +106,6 @@ func TestWhatWasResentIsTheLastDeliveryAndTheNextWitness(t *testing.T) {
 		w.push("a/x", "bad")
 		time.Sleep(5 * time.Minute)
 		w.wantDelivered("r", "v0")
-		w.believes("v0", "B")
+		w.wantDigest("v0", "B")
 	})
 }

@@ -51,9 +51,9 @@ type harness struct {
 	mu sync.Mutex // guards the fields below
 	// respond returns the status for an event, identified by its tag or else its action. 0 is a malformed response. If
 	// nil, the status is 200.
-	respond func(ctx context.Context, host, what string) int
-	took    map[string][]string
-	last    string
+	respond  func(ctx context.Context, host, event string) int
+	accepted map[string][]string
+	last     string
 	// seen holds the accepted IDs if receivers drop duplicates. digests holds each tag's digest as the receivers know it.
 	seen    map[string]bool
 	digests map[string]string
@@ -63,7 +63,7 @@ type harness struct {
 
 func withHarness(t *testing.T, test func(*harness)) {
 	synctest.Test(t, func(t *testing.T) {
-		w := &harness{t: t, secret: trust.GenerateSecret(), stop: func() {}, took: map[string][]string{}, digests: map[string]string{}, location: "https://moved/"}
+		w := &harness{t: t, secret: trust.GenerateSecret(), stop: func() {}, accepted: map[string][]string{}, digests: map[string]string{}, location: "https://moved/"}
 		var err error
 		w.keys, err = trust.New([]string{w.secret}, "a", nil)
 		w.must(err)
@@ -132,12 +132,12 @@ func (w *harness) RoundTrip(r *http.Request) (*http.Response, error) {
 	if json.Unmarshal(body, &got); len(got.Events) > 0 {
 		got.Data = got.Events[0].Target
 	}
-	what := cmp.Or(got.Data.Tag, got.Data.Action) + map[payload.Marks]string{{CatchUp: true}: "(now)", {Resent: true}: "(again)"}[got.Data.Marks]
+	event := cmp.Or(got.Data.Tag, got.Data.Action) + map[payload.Marks]string{{CatchUp: true}: "(now)", {Resent: true}: "(again)"}[got.Data.Marks]
 	w.mu.Lock()
-	answer, status, repeated := w.respond, http.StatusOK, w.seen[got.ID]
+	respond, status, repeated := w.respond, http.StatusOK, w.seen[got.ID]
 	w.mu.Unlock()
-	if answer != nil && !repeated {
-		status = answer(r.Context(), r.URL.Host, what)
+	if respond != nil && !repeated {
+		status = respond(r.Context(), r.URL.Host, event)
 	}
 	if status == 0 {
 		return nil, errors.New("malformed HTTP response CANARY")
@@ -148,12 +148,12 @@ func (w *harness) RoundTrip(r *http.Request) (*http.Response, error) {
 		if w.digests[got.Data.Tag] = got.Data.Digest; w.seen != nil {
 			w.seen[got.ID] = true
 		}
-		w.took[r.URL.Host], w.last = append(w.took[r.URL.Host], what), fmt.Sprintf("%s %v %s", r.Host, r.Header, body)
+		w.accepted[r.URL.Host], w.last = append(w.accepted[r.URL.Host], event), fmt.Sprintf("%s %v %s", r.Host, r.Header, body)
 	}
 	return &http.Response{StatusCode: status, Status: "CANARY", Header: http.Header{"Location": {w.location}}, Body: io.NopCloser(strings.NewReader("CANARY"))}, nil
 }
 
-func (w *harness) respondWith(fn func(ctx context.Context, host, what string) int) {
+func (w *harness) respondWith(fn func(ctx context.Context, host, event string) int) {
 	w.mu.Lock()
 	defer w.mu.Unlock()
 	w.respond = fn
@@ -161,8 +161,8 @@ func (w *harness) respondWith(fn func(ctx context.Context, host, what string) in
 
 // rejectPrefix makes all receivers respond with status to events whose tag or action starts with prefix.
 func (w *harness) rejectPrefix(prefix string, status int) {
-	w.respondWith(func(_ context.Context, _, what string) int {
-		if strings.HasPrefix(what, prefix) {
+	w.respondWith(func(_ context.Context, _, event string) int {
+		if strings.HasPrefix(event, prefix) {
 			return status
 		}
 		return http.StatusOK
@@ -222,10 +222,10 @@ func (w *harness) wantDelivered(host, want string) {
 	time.Sleep(time.Minute)
 	w.mu.Lock()
 	defer w.mu.Unlock()
-	if got := strings.Join(slices.Compact(w.took[host]), " "); got != want {
+	if got := strings.Join(slices.Compact(w.accepted[host]), " "); got != want {
 		w.t.Errorf("%s took %q, want %q", host, got, want)
 	}
-	delete(w.took, host)
+	delete(w.accepted, host)
 }
 
 // wantAdvice checks that the advice contains the given text, or that there is no advice if the text is empty.

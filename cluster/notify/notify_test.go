@@ -20,7 +20,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestAReceiverGetsEachPushOfItsRepositoriesAsOneEvent(t *testing.T) {
+func TestEachMatchingPushIsDeliveredAsOneEvent(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.push("a/x", "before")
 		w.create("a/r", "", "tag", "manifest")
@@ -42,7 +42,7 @@ func TestAReceiverGetsEachPushOfItsRepositoriesAsOneEvent(t *testing.T) {
 	})
 }
 
-func TestAnOutageCostsNoEventAndShowsNoSecret(t *testing.T) {
+func TestOutageLosesNoEventAndLeaksNoSecret(t *testing.T) {
 	for _, status := range []int{0, 301, 400, 401, 404, 500, 503} {
 		withHarness(t, func(w *harness) {
 			w.create("a/r", "")
@@ -71,12 +71,12 @@ func TestAnOutageCostsNoEventAndShowsNoSecret(t *testing.T) {
 	}
 }
 
-func TestAnOutageThatEndsWithTheWitnessSetsNothingAside(t *testing.T) {
+func TestOutageEndingAtProbeDeadLettersNothing(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		status := 500
-		w.respondWith(func(_ context.Context, _, what string) int {
-			if what == payload.Test {
+		w.respondWith(func(_ context.Context, _, event string) int {
+			if event == payload.Test {
 				status = 200
 			}
 			return status
@@ -87,7 +87,7 @@ func TestAnOutageThatEndsWithTheWitnessSetsNothingAside(t *testing.T) {
 	})
 }
 
-func TestAReceiverThatTakesOnlyWhatItIgnoresIsDown(t *testing.T) {
+func TestReceiverAcceptingOnlyIgnoredEventsIsDown(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "", "tag", "blob")
 		w.rejectPrefix("v", 500)
@@ -104,7 +104,7 @@ func TestAReceiverThatTakesOnlyWhatItIgnoresIsDown(t *testing.T) {
 	})
 }
 
-func TestAPoisonedEventIsSetAsideAndSentAgain(t *testing.T) {
+func TestPoisonEventIsDeadLetteredAndResent(t *testing.T) {
 	for _, status := range []int{0, 500} {
 		withHarness(t, func(w *harness) {
 			w.create("a/r", "")
@@ -130,7 +130,7 @@ func TestAPoisonedEventIsSetAsideAndSentAgain(t *testing.T) {
 	}
 }
 
-func TestAWebhookWaitsWhenNoMoreCanBeSetAside(t *testing.T) {
+func TestDeliveryBlocksWhenDeadLetterQueueIsFull(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		w.rejectPrefix("bad", 400)
@@ -145,7 +145,7 @@ func TestAWebhookWaitsWhenNoMoreCanBeSetAside(t *testing.T) {
 }
 
 //test:race
-func TestASlowReceiverDelaysNoOtherAndGetsOnWhileLeadersDie(t *testing.T) {
+func TestSlowReceiverIsIsolatedAndSurvivesElections(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/slow", "")
 		w.create("a/quick", "")
@@ -166,7 +166,7 @@ func TestASlowReceiverDelaysNoOtherAndGetsOnWhileLeadersDie(t *testing.T) {
 }
 
 //test:race
-func TestALeaderThatIsCutOffSendsNothing(t *testing.T) {
+func TestPartitionedLeaderSendsNothing(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		w.partitioned.Store(true)
@@ -177,7 +177,7 @@ func TestALeaderThatIsCutOffSendsNothing(t *testing.T) {
 	})
 }
 
-func TestWebhooksThatAreNotConcernedProposeSeldomAndHoldNoEvents(t *testing.T) {
+func TestIdleWebhooksAdvanceCursorsWithFewProposals(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		for i := range 20 {
 			w.create(fmt.Sprintf("p%d/r", i), "", "tag.delete")
@@ -196,7 +196,7 @@ func TestWebhooksThatAreNotConcernedProposeSeldomAndHoldNoEvents(t *testing.T) {
 	})
 }
 
-func TestTagsStandInForEventsThatWereTrimmed(t *testing.T) {
+func TestTrimmedEventsAreReplacedByCurrentTags(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("b/r", "")
 		w.push("b/x", "told moved")
@@ -216,7 +216,7 @@ func TestTagsStandInForEventsThatWereTrimmed(t *testing.T) {
 	})
 }
 
-func TestDeletionsThatWereTrimmedAreALineInTheLog(t *testing.T) {
+func TestTrimmedDeletionsAreLogged(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "", "tag.delete")
 		w.stop()
@@ -230,27 +230,27 @@ func TestDeletionsThatWereTrimmedAreALineInTheLog(t *testing.T) {
 	})
 }
 
-const annsRules = `apply_policy {revision: %d end_initial: true sections: "rules" policy {
+const annPolicy = `apply_policy {revision: %d end_initial: true sections: "rules" policy {
 	rules {name: "root" who: "user:root" role: "admin" repositories: "**"}
 	rules {name: "b" who: "user:ann" role: "viewer" repositories: "b/**"}
 	rules {name: "a" who: ["user:ann", "group:leads"] role: %q repositories: "a/**"}}}`
 
-func TestAWebhookEndsWithItsMakersRights(t *testing.T) {
+func TestWebhookStopsWhenCreatorLosesPermissions(t *testing.T) {
 	const account = `note_account {subject: "user:bob" account {source: "ldap" id: %q groups: %q}}`
 	for names, end := range map[string]func(*harness){
 		"user:ann is disabled":    func(w *harness) { w.do(`disable_subject {subject: "user:ann" disabled: true}`) },
-		"only the role viewer":    func(w *harness) { w.do(annsRules, 1, "viewer") },
+		"only the role viewer":    func(w *harness) { w.do(annPolicy, 1, "viewer") },
 		"file lacks ann":          func(w *harness) { w.noUsers.Store(true) },
 		"user:bob may not":        func(w *harness) { w.do(account, "1", "others") },
 		"the account of user:bob": func(w *harness) { w.do(account, "namesake", "leads") },
 	} {
 		withHarness(t, func(w *harness) {
-			w.do(annsRules, 0, "admin")
-			maker := `subject: "user:ann"`
+			w.do(annPolicy, 0, "admin")
+			creator := `subject: "user:ann"`
 			if strings.Contains(names, "bob") {
-				maker = fmt.Sprintf(`subject: "user:bob" source: "ldap" issued: %d`, w.do(account, "1", "leads"))
+				creator = fmt.Sprintf(`subject: "user:bob" source: "ldap" issued: %d`, w.do(account, "1", "leads"))
 			}
-			w.create("a/r", maker, "tag.push", "manifest.pull")
+			w.create("a/r", creator, "tag.push", "manifest.pull")
 			w.rejectPrefix("v2", 503)
 			w.push("a/x", "v1 v2")
 			w.wantDelivered("r", "v1")
@@ -264,9 +264,9 @@ func TestAWebhookEndsWithItsMakersRights(t *testing.T) {
 	}
 }
 
-func TestTheSourceOfAMountIsToldWithinTheLimitOfTheMakersToken(t *testing.T) {
+func TestMountSourceRespectsCreatorsTokenScope(t *testing.T) {
 	withHarness(t, func(w *harness) {
-		w.do(annsRules, 0, "admin")
+		w.do(annPolicy, 0, "admin")
 		issued := w.do(`issue_secret {subject: "user:ann" secret {sha256: "%032d" limit {role: "admin" repositories: "a/**"}}}`, 0)
 		w.create("a/limited", fmt.Sprintf(`subject: "user:ann" secret: "3030303030303030" issued: %d`, issued))
 		w.create("a/whole", `subject: "user:ann"`)
@@ -287,7 +287,7 @@ func endpoint(name string) Endpoint {
 	return Endpoint{Name: name, URL: "http://" + name, Timeout: time.Second, Backoff: time.Second}
 }
 
-func TestAnEndpointBeginsWhenItIsFirstSeenAndOutlastsALeaderThatLacksIt(t *testing.T) {
+func TestEndpointStartsAtRegistrationAndSurvivesLeaderWithoutIt(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.push("a/x", numbered("old", 9))
 		time.Sleep(time.Second)
@@ -305,7 +305,7 @@ func TestAnEndpointBeginsWhenItIsFirstSeenAndOutlastsALeaderThatLacksIt(t *testi
 	})
 }
 
-func TestAnEndpointMayHaveTheMediaTypeOfDistribution2(t *testing.T) {
+func TestEndpointCanOverrideContentType(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		e := endpoint("e")
 		e.Headers = map[string][]string{"content-type": {"application/vnd.docker.distribution.events.v1+json"}}
@@ -340,7 +340,7 @@ func TestARestoredClusterSendsNothingUntilItIsResumed(t *testing.T) {
 	})
 }
 
-func TestAWebhookOutlastsARotationOfTheSecret(t *testing.T) {
+func TestWebhookSurvivesSecretRotation(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.create("a/r", "")
 		next := trust.GenerateSecret()
@@ -377,7 +377,7 @@ func TestPullsWaitInABoundedQueue(t *testing.T) {
 	})
 }
 
-func TestARedirectKeepsTheBodyAndTellsAnotherOriginNoSecret(t *testing.T) {
+func TestRedirectKeepsBodyAndDropsSecretsAcrossOrigins(t *testing.T) {
 	for _, host := range []string{"r", "moved", "r:8443", "below.r"} {
 		withHarness(t, func(w *harness) {
 			w.location = "https://" + host + "/moved"
@@ -395,7 +395,7 @@ func TestARedirectKeepsTheBodyAndTellsAnotherOriginNoSecret(t *testing.T) {
 	}
 }
 
-func TestAnEndpointMayNameAnotherHost(t *testing.T) {
+func TestEndpointCanOverrideHostHeader(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		e := endpoint("e")
 		e.Headers = http.Header{"host": {"virtual.test"}}
@@ -407,7 +407,7 @@ func TestAnEndpointMayNameAnotherHost(t *testing.T) {
 	})
 }
 
-func TestARestoredTagIsToldWhenItCanBePulledOrAfterAMinute(t *testing.T) {
+func TestRestoredTagIsDeliveredWhenVisibleOrAfterAMinute(t *testing.T) {
 	for _, ends := range []bool{true, false} {
 		withHarness(t, func(w *harness) {
 			w.do(`open_term {term: 2 node_id: "solo" settings {grace: 1 upload_lifetime: 1 trash {keep: %d}}}`, time.Hour)
@@ -426,7 +426,7 @@ func TestARestoredTagIsToldWhenItCanBePulledOrAfterAMinute(t *testing.T) {
 	}
 }
 
-func TestAReceiverWithoutTLSIsCalledSo(t *testing.T) {
+func TestReceiverWithoutTLSIsDiagnosed(t *testing.T) {
 	for _, err := range []error{http.ErrSchemeMismatch, tls.RecordHeaderError{}} {
 		if got := describeError(fmt.Errorf("post: %w", err), 0); !strings.Contains(got, "TLS") {
 			t.Errorf("%T: %s", err, got)
@@ -434,7 +434,7 @@ func TestAReceiverWithoutTLSIsCalledSo(t *testing.T) {
 	}
 }
 
-func TestOnlyEndpointsGoRoundTheDialer(t *testing.T) {
+func TestOnlyEndpointsBypassEgressFilter(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.prepare(endpoint("e"))
 		w.n.filtered = New(w.n.cfg).filtered
@@ -446,7 +446,7 @@ func TestOnlyEndpointsGoRoundTheDialer(t *testing.T) {
 	})
 }
 
-func TestWhatCannotBeSentIsRefusedWithoutItsSecrets(t *testing.T) {
+func TestInvalidWebhookIsRejectedWithoutLeakingSecrets(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		for request, names := range map[string]string{
 			`format: "slack"`:                                    "expected cloudevents",
