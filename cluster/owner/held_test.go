@@ -19,8 +19,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// everyObjects runs a test against each kind of store, including a real S3 server.
-func everyObjects(t *testing.T, test func(t *testing.T, objects blobs.Objects)) {
+// forEachStore runs a test against each kind of store, including a real S3 server.
+func forEachStore(t *testing.T, test func(t *testing.T, objects blobs.Objects)) {
 	t.Run("mem", func(t *testing.T) { test(t, mem.New(0)) })
 	t.Run("fs", func(t *testing.T) {
 		s, err := fs.Open(t.Context(), fs.Config{Root: t.TempDir()})
@@ -42,12 +42,12 @@ func everyObjects(t *testing.T, test func(t *testing.T, objects blobs.Objects)) 
 	})
 }
 
-// held returns a store's marker as used by the given cluster.
-func held(objects blobs.Objects, we Ownership) *HeldMark {
-	return NewHeldMark(objects, func(context.Context) (Ownership, error) { return we, nil }, slog.New(slog.DiscardHandler))
+// markerFor returns a store's marker as used by the given cluster.
+func markerFor(objects blobs.Objects, self Ownership) *HeldMark {
+	return NewHeldMark(objects, func(context.Context) (Ownership, error) { return self, nil }, slog.New(slog.DiscardHandler))
 }
 
-func life(incarnation uint64, name string) Ownership {
+func ownerAt(incarnation uint64, name string) Ownership {
 	return Ownership{Cluster: "one", Epoch: "e1", Incarnation: incarnation, Life: name}
 }
 
@@ -67,10 +67,10 @@ func claim(t *testing.T, objects blobs.Objects) {
 	}
 }
 
-func TestTheOwnerRaisesItsMarkAndNeverLowersIt(t *testing.T) {
-	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
+func TestSweptIndexNeverDecreases(t *testing.T) {
+	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
-		m := held(objects, life(1, ""))
+		m := markerFor(objects, ownerAt(1, ""))
 		for _, step := range [][2]uint64{{0, 0}, {7, 7}, {5, 7}, {0, 7}, {9, 9}} {
 			if err := m.Raise(t.Context(), step[0]); err != nil {
 				t.Fatal(err)
@@ -81,20 +81,20 @@ func TestTheOwnerRaisesItsMarkAndNeverLowersIt(t *testing.T) {
 }
 
 func TestOnlyTheOwnerMayDelete(t *testing.T) {
-	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
-		if err := held(objects, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "no ownership marker") {
+	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
+		if err := markerFor(objects, ownerAt(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "no ownership marker") {
 			t.Errorf("without a mark: %v", err)
 		}
 		claim(t, objects)
-		for name, we := range map[string]Ownership{
+		for name, self := range map[string]Ownership{
 			"another cluster": {Cluster: "two", Epoch: "e1", Incarnation: 1},
 			"another epoch":   {Cluster: "one", Epoch: "e2", Incarnation: 1},
-			"an older life":   life(0, ""),
+			"an older life":   ownerAt(0, ""),
 			"a restored one":  {Cluster: "two", Epoch: "e2", Incarnation: 2, Life: "x"},
-			"an apart life":   life(1, "x"),
+			"an apart life":   ownerAt(1, "x"),
 		} {
 			for _, index := range []uint64{0, 99} {
-				if err := held(objects, we).Raise(t.Context(), index); !errors.Is(err, ErrNotOwner) {
+				if err := markerFor(objects, self).Raise(t.Context(), index); !errors.Is(err, ErrNotOwner) {
 					t.Errorf("%s, index %d: got %v", name, index, err)
 				}
 			}
@@ -103,10 +103,10 @@ func TestOnlyTheOwnerMayDelete(t *testing.T) {
 	})
 }
 
-func TestOfTwoDirectoriesThatWereRecoveredApartOneOwnsTheStore(t *testing.T) {
-	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
+func TestOnlyOneOfTwoRecoveriesOwnsTheStore(t *testing.T) {
+	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
-		before, a, b := held(objects, life(1, "")), held(objects, life(2, "a")), held(objects, life(2, "b"))
+		before, a, b := markerFor(objects, ownerAt(1, "")), markerFor(objects, ownerAt(2, "a")), markerFor(objects, ownerAt(2, "b"))
 		if err := before.Raise(t.Context(), 3); err != nil {
 			t.Fatal(err)
 		}
@@ -114,23 +114,24 @@ func TestOfTwoDirectoriesThatWereRecoveredApartOneOwnsTheStore(t *testing.T) {
 			t.Fatal(err)
 		}
 		expectMarker(t, objects, "one", 2, 5)
-		again := held(objects, life(3, "b.c")) // recovered once more: still not what the mark is of
+		again := markerFor(objects, ownerAt(3, "b.c")) // a second recovery of b still does not descend from the marker's owner
 		for name, m := range map[string]*HeldMark{"left behind": before, "the other": b, "the other, recovered again": again} {
 			if err := m.Raise(t.Context(), 9); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "recovered in two places") {
 				t.Errorf("%s: got %v", name, err)
 			}
 		}
 		expectMarker(t, objects, "one", 2, 5)
-		if err := held(objects, life(3, "a.d")).Raise(t.Context(), 1); err != nil {
+		if err := markerFor(objects, ownerAt(3, "a.d")).Raise(t.Context(), 1); err != nil {
 			t.Errorf("recovered from the owner: %v", err)
 		}
 		expectMarker(t, objects, "one", 3, 5)
 	})
 }
 
-// A recovery may restore a state that needs keys which lost log entries had deleted. No row records that, so it must be
-// logged. A marker of the first release has no incarnation and does not indicate a recovery.
-func TestTakingUpAMarkSaysWhatItMayMean(t *testing.T) {
+// TestMarkerTakeoverIsLogged covers a recovery, which may restore a state that needs keys that lost log entries had
+// deleted. No row records that, so it must be logged. A marker of the first release has no incarnation and does not
+// indicate a recovery.
+func TestMarkerTakeoverIsLogged(t *testing.T) {
 	for name, test := range map[string]struct {
 		mark Ownership
 		says string
@@ -147,7 +148,7 @@ func TestTakingUpAMarkSaysWhatItMayMean(t *testing.T) {
 		if _, err := store.PutIfAbsent(t.Context(), MarkName, body); err != nil {
 			t.Fatal(err)
 		}
-		m := held(store, life(2, "a"))
+		m := markerFor(store, ownerAt(2, "a"))
 		m.log = slog.New(slog.NewTextHandler(text, nil))
 		if err := m.Raise(t.Context(), 0); err != nil {
 			t.Fatal(err)
@@ -158,18 +159,18 @@ func TestTakingUpAMarkSaysWhatItMayMean(t *testing.T) {
 	}
 }
 
-// Two leaders and two incarnations of one cluster raise the marker concurrently. The final index is the highest that was
-// acknowledged, and only one incarnation takes over.
-func TestRacesForTheMarkHaveOneWinnerAndLoseNoIndex(t *testing.T) {
-	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
+// TestConcurrentRaisesHaveOneWinnerAndLoseNoIndex lets several leaders of two incarnations raise the marker concurrently.
+// Only one incarnation takes over, and no acknowledged index is lost.
+func TestConcurrentRaisesHaveOneWinnerAndLoseNoIndex(t *testing.T) {
+	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
-		lives := []Ownership{life(2, "a"), life(2, "b")}
+		lives := []Ownership{ownerAt(2, "a"), ownerAt(2, "b")}
 		errs := make([][]error, len(lives))
 		var all sync.WaitGroup
-		for i, we := range lives {
+		for i, self := range lives {
 			errs[i] = make([]error, 4)
 			for j := range errs[i] {
-				all.Go(func() { errs[i][j] = held(objects, we).Raise(t.Context(), uint64(10*j+1)) })
+				all.Go(func() { errs[i][j] = markerFor(objects, self).Raise(t.Context(), uint64(10*j+1)) })
 			}
 		}
 		all.Wait()
@@ -177,15 +178,15 @@ func TestRacesForTheMarkHaveOneWinnerAndLoseNoIndex(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		for i, we := range lives {
+		for i, self := range lives {
 			for j, err := range errs[i] {
 				switch {
-				case o.relationTo(we) != ours && !errors.Is(err, ErrNotOwner):
-					t.Errorf("life %s, raise %d: got %v, but the mark is of %s", we.Life, j, err, o.Life)
-				case o.relationTo(we) == ours && err == nil && o.SweptThrough < uint64(10*j+1):
-					t.Errorf("life %s was told that %d is swept, the mark says %d", we.Life, 10*j+1, o.SweptThrough)
-				case o.relationTo(we) == ours && errors.Is(err, ErrNotOwner):
-					t.Errorf("life %s owns the mark and was told %v", we.Life, err)
+				case o.relationTo(self) != ours && !errors.Is(err, ErrNotOwner):
+					t.Errorf("life %s, raise %d: got %v, but the mark is of %s", self.Life, j, err, o.Life)
+				case o.relationTo(self) == ours && err == nil && o.SweptThrough < uint64(10*j+1):
+					t.Errorf("life %s was told that %d is swept, the mark says %d", self.Life, 10*j+1, o.SweptThrough)
+				case o.relationTo(self) == ours && errors.Is(err, ErrNotOwner):
+					t.Errorf("life %s owns the mark and was told %v", self.Life, err)
 				}
 			}
 		}
@@ -213,7 +214,7 @@ func (s interceptedStore) PutIfMatch(ctx context.Context, name string, body []by
 	return s.Objects.PutIfMatch(ctx, name, body, version)
 }
 
-func TestAnAnswerThatWasLostIsReadFromTheMark(t *testing.T) {
+func TestRaiseRecoversFromLostResponse(t *testing.T) {
 	for _, effect := range []bool{true, false} {
 		store := mem.New(0)
 		claim(t, store)
@@ -229,20 +230,20 @@ func TestAnAnswerThatWasLostIsReadFromTheMark(t *testing.T) {
 			}
 			return "", fmt.Errorf("the answer is lost: %w", blobs.ErrUnavailable)
 		}}
-		if err := held(lossy, life(1, "")).Raise(t.Context(), 4); err != nil {
+		if err := markerFor(lossy, ownerAt(1, "")).Raise(t.Context(), 4); err != nil {
 			t.Errorf("effect %v: %v", effect, err)
 		}
 		expectMarker(t, store, "one", 1, 4)
 	}
 }
 
-// A delayed write must fail even if the marker has changed and changed back, although S3 versions are checksums of the
-// content.
-func TestALateWriteOfTheMarkHasNoEffect(t *testing.T) {
-	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
+// TestDelayedMarkerWriteHasNoEffect checks that a delayed write fails even if the marker has changed and changed back,
+// although S3 versions are checksums of the content.
+func TestDelayedMarkerWriteHasNoEffect(t *testing.T) {
+	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		claim(t, objects)
-		we := life(1, "")
-		m := held(objects, we)
+		self := ownerAt(1, "")
+		m := markerFor(objects, self)
 		if err := m.Raise(t.Context(), 4); err != nil {
 			t.Fatal(err)
 		}
@@ -251,8 +252,8 @@ func TestALateWriteOfTheMarkHasNoEffect(t *testing.T) {
 			t.Fatal(err)
 		}
 		other := Ownership{Cluster: "two", Epoch: "e2", Incarnation: 1, SweptThrough: 4}
-		we.SweptThrough = 4
-		for _, o := range []Ownership{other, we} { // away and back, to the same words
+		self.SweptThrough = 4
+		for _, o := range []Ownership{other, self} { // changes the marker and restores its original values
 			_, now, err := m.read(t.Context())
 			if err != nil {
 				t.Fatal(err)
@@ -268,7 +269,7 @@ func TestALateWriteOfTheMarkHasNoEffect(t *testing.T) {
 	})
 }
 
-func TestAStoreThatIgnoresConditionsIsNeverDeletedFrom(t *testing.T) {
+func TestDeletionRequiresWorkingConditionalWrites(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
 	accept := func(context.Context, string, []byte) (string, error) { return "1", nil }
@@ -279,30 +280,30 @@ func TestAStoreThatIgnoresConditionsIsNeverDeletedFrom(t *testing.T) {
 		"if absent": {Objects: store, absent: accept}, "if it matches": {Objects: store, absent: exists, match: take},
 		"does not support conditional writes": {Objects: store, absent: lacks},
 	} {
-		if err := held(s, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), name) {
+		if err := markerFor(s, ownerAt(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), name) {
 			t.Errorf("%s: got %v", name, err)
 		}
 	}
-	if err := held(nil, life(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) {
+	if err := markerFor(nil, ownerAt(1, "")).Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) {
 		t.Errorf("without objects: got %v", err)
 	}
-	if err := held(unavailableStore{store}, life(1, "")).Raise(t.Context(), 0); err == nil || errors.Is(err, ErrNotOwner) {
+	if err := markerFor(unavailableStore{store}, ownerAt(1, "")).Raise(t.Context(), 0); err == nil || errors.Is(err, ErrNotOwner) {
 		t.Errorf("a store that does not answer: got %v", err)
 	}
 }
 
-func TestAMarkIsAdoptedOnlyByNamingItsOwner(t *testing.T) {
-	everyObjects(t, func(t *testing.T, objects blobs.Objects) {
+func TestTakingOwnershipRequiresNamingTheOwner(t *testing.T) {
+	forEachStore(t, func(t *testing.T, objects blobs.Objects) {
 		restored := &metav1.Restored{ClusterId: "one", Epoch: "e1", Incarnation: 1, Index: 10}
-		newer := held(objects, Ownership{Cluster: "two", Epoch: "e2", Incarnation: 2})
-		old := held(objects, life(1, ""))
+		newer := markerFor(objects, Ownership{Cluster: "two", Epoch: "e2", Incarnation: 2})
+		old := markerFor(objects, ownerAt(1, ""))
 		claim(t, objects)
 		if err := old.Raise(t.Context(), 8); err != nil {
 			t.Fatal(err)
 		}
 		for from, want := range map[string]string{"": "belongs to cluster one: .* --from one", "three": "got --from three, but the store belongs to cluster one"} {
 			_, err := newer.JudgeAdoption(t.Context(), from, restored)
-			matches(t, from, err, metav1.Kind_KIND_CONFLICT, want)
+			wantError(t, from, err, metav1.Kind_KIND_CONFLICT, want)
 		}
 		a, err := newer.JudgeAdoption(t.Context(), "one", restored)
 		if err != nil || a.Search || a.Needless {
@@ -321,16 +322,16 @@ func TestAMarkIsAdoptedOnlyByNamingItsOwner(t *testing.T) {
 		if a, err := newer.JudgeAdoption(t.Context(), "", restored); err != nil || !a.Needless {
 			t.Errorf("once more: got %+v, %v", a, err)
 		}
-		// And back: the old one looks for every layer first, since the new one has swept.
+		// To take the store back, the old owner must first check every layer, because the new owner has swept.
 		if a, err := old.JudgeAdoption(t.Context(), "two", nil); err != nil || !a.Search {
 			t.Errorf("back: got %+v, %v", a, err)
 		}
 	})
 }
 
-// No layer can be missing only if the cluster was restored from the owner, at or above the index up to which the owner has
-// swept.
-func TestLayersAreLookedForUnlessNothingCanBeGone(t *testing.T) {
+// TestMayBeSwept checks when layers must be searched for. None can be missing only if the cluster was restored from the
+// owner, at or above the index up to which the owner has swept.
+func TestMayBeSwept(t *testing.T) {
 	restored := &metav1.Restored{ClusterId: "one", Epoch: "e1", Incarnation: 2, Index: 10}
 	seen := func(cluster, epoch string, swept uint64) MarkSeen {
 		return MarkSeen{Ownership: Ownership{Cluster: cluster, Epoch: epoch, Incarnation: 2, SweptThrough: swept}}
@@ -360,32 +361,33 @@ func TestLayersAreLookedForUnlessNothingCanBeGone(t *testing.T) {
 	}
 }
 
-// The old owner keeps sweeping during the search for layers, which invalidates the plan.
-func TestAnAdoptionIsRefusedWhenTheOwnerSweepsMeanwhile(t *testing.T) {
+// TestTakingOwnershipFailsAfterConcurrentSweep lets the old owner sweep during the search for layers, which invalidates
+// the plan.
+func TestTakingOwnershipFailsAfterConcurrentSweep(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
 	restored := &metav1.Restored{ClusterId: "one", Epoch: "e1", Incarnation: 1, Index: 10}
-	newer := held(store, Ownership{Cluster: "two", Epoch: "e2", Incarnation: 2})
+	newer := markerFor(store, Ownership{Cluster: "two", Epoch: "e2", Incarnation: 2})
 	a, err := newer.JudgeAdoption(t.Context(), "one", restored)
 	if err != nil {
 		t.Fatal(err)
 	}
-	if err := held(store, life(1, "")).Raise(t.Context(), 11); err != nil {
+	if err := markerFor(store, ownerAt(1, "")).Raise(t.Context(), 11); err != nil {
 		t.Fatal(err)
 	}
 	_, err = newer.Adopt(t.Context(), a, 0)
-	matches(t, "adopt", err, metav1.Kind_KIND_CONFLICT, "changed in the meantime")
+	wantError(t, "adopt", err, metav1.Kind_KIND_CONFLICT, "changed in the meantime")
 	expectMarker(t, store, "one", 1, 11)
 	if a, err := newer.JudgeAdoption(t.Context(), "one", restored); err != nil || !a.Search {
 		t.Errorf("swept above the point of the restore: got %+v, %v", a, err)
 	}
 }
 
-func TestALostMarkIsMadeAnewAtWhatMayBeSwept(t *testing.T) {
+func TestLostMarkerIsRecreatedWithGivenIndex(t *testing.T) {
 	store := mem.New(0)
-	m := held(store, life(2, "a"))
+	m := markerFor(store, ownerAt(2, "a"))
 	_, err := m.JudgeAdoption(t.Context(), "one", nil)
-	matches(t, "from", err, metav1.Kind_KIND_CONFLICT, "has no ownership marker: omit --from")
+	wantError(t, "from", err, metav1.Kind_KIND_CONFLICT, "has no ownership marker: omit --from")
 	a, err := m.JudgeAdoption(t.Context(), "", nil)
 	if err != nil || !a.Search {
 		t.Fatalf("got %+v, %v", a, err)
@@ -399,8 +401,8 @@ func TestALostMarkIsMadeAnewAtWhatMayBeSwept(t *testing.T) {
 	}
 }
 
-// The response to taking ownership is lost. A retry finds that it has succeeded.
-func TestAnAdoptionWhoseAnswerWasLostMayBeRepeated(t *testing.T) {
+// TestTakingOwnershipCanBeRetried loses the response to the marker write. A retry must find that the write has succeeded.
+func TestTakingOwnershipCanBeRetried(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
 	lossy := interceptedStore{Objects: store, match: func(ctx context.Context, name string, body []byte, version string) (string, error) {
@@ -409,25 +411,25 @@ func TestAnAdoptionWhoseAnswerWasLostMayBeRepeated(t *testing.T) {
 		}
 		return "", blobs.ErrUnavailable
 	}}
-	m := held(lossy, Ownership{Cluster: "two", Epoch: "e2", Incarnation: 1})
+	m := markerFor(lossy, Ownership{Cluster: "two", Epoch: "e2", Incarnation: 1})
 	restored := &metav1.Restored{ClusterId: "one", Epoch: "e1", Index: 10}
 	a, err := m.JudgeAdoption(t.Context(), "one", restored)
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = m.Adopt(t.Context(), a, 0)
-	matches(t, "adopt", err, metav1.Kind_KIND_UNAVAILABLE, "safe to try again")
+	wantError(t, "adopt", err, metav1.Kind_KIND_UNAVAILABLE, "safe to try again")
 	if a, err := m.JudgeAdoption(t.Context(), "one", restored); err != nil || !a.Needless {
 		t.Errorf("again: got %+v, %v", a, err)
 	}
 }
 
-func TestAMarkThatCannotBeReadIsHeldByNobody(t *testing.T) {
+func TestCorruptMarkerHasNoOwner(t *testing.T) {
 	store := mem.New(0)
 	if _, err := store.PutIfAbsent(t.Context(), MarkName, []byte("{")); err != nil {
 		t.Fatal(err)
 	}
-	m := held(store, life(1, ""))
+	m := markerFor(store, ownerAt(1, ""))
 	if err := m.Raise(t.Context(), 0); !errors.Is(err, ErrNotOwner) {
 		t.Errorf("raise: got %v", err)
 	}
@@ -436,26 +438,27 @@ func TestAMarkThatCannotBeReadIsHeldByNobody(t *testing.T) {
 	}
 }
 
-func TestAMarkOfTheFirstReleaseIsUnderstood(t *testing.T) {
+func TestFirstReleaseMarkerIsAccepted(t *testing.T) {
 	store := mem.New(0)
 	if _, err := store.PutIfAbsent(t.Context(), MarkName, []byte(`{"cluster":"one","epoch":"e1","swept_through":0}`)); err != nil {
 		t.Fatal(err)
 	}
-	if err := held(store, life(2, "a")).Raise(t.Context(), 3); err != nil {
+	if err := markerFor(store, ownerAt(2, "a")).Raise(t.Context(), 3); err != nil {
 		t.Fatal(err)
 	}
 	expectMarker(t, store, "one", 2, 3)
 }
 
-// matches fails the test unless err has the given kind and matches want.
-func matches(t *testing.T, what string, err error, kind metav1.Kind, want string) {
+// wantError fails the test unless err has the given kind and matches the regular expression want.
+func wantError(t *testing.T, operation string, err error, kind metav1.Kind, want string) {
 	t.Helper()
 	if meta.KindOf(err) != kind || !regexp.MustCompile(want).MatchString(err.Error()) {
-		t.Errorf("%s: got %v, expected %s: %s", what, err, kind, want)
+		t.Errorf("%s: got %v, expected %s: %s", operation, err, kind, want)
 	}
 }
 
-// FuzzOwnership: whatever is in the bucket under the mark's name is read or refused, never believed in part.
+// FuzzOwnership checks that any marker content is either parsed completely or rejected as corrupt, and that a parsed
+// marker round-trips.
 func FuzzOwnership(f *testing.F) {
 	for _, s := range []string{"", "{}", "null", `{"cluster":"one","epoch":"e1"}`, `{"cluster":"one","epoch":"e1","swept_through":-1}`,
 		`{"cluster":"one","epoch":"e1","swept_through":18446744073709551615,"incarnation":2,"life":"a.b","turn":"x"}`, `{"Cluster":"one","EPOCH":"e1"}`} {
@@ -482,10 +485,10 @@ func FuzzOwnership(f *testing.F) {
 	})
 }
 
-func TestNobodyIsToldToAdoptAStoreThatCanHoldNoMark(t *testing.T) {
+func TestNoTakeOwnershipAdviceWithoutConditionalWrites(t *testing.T) {
 	accept := func(context.Context, string, []byte) (string, error) { return "1", nil }
 	for name, objects := range map[string]blobs.Objects{"refuses conditions": unconditionalStore{}, "ignores conditions": interceptedStore{Objects: mem.New(0), absent: accept}} {
-		s, err := held(objects, life(1, "")).Look(t.Context())
+		s, err := markerFor(objects, ownerAt(1, "")).Look(t.Context())
 		if err != nil || s.Held == nil || strings.Contains(s.Problem(), "gc take-ownership") {
 			t.Errorf("%s: %v, %q", name, err, s.Problem())
 		}

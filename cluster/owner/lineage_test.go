@@ -6,8 +6,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestALineageIsProvenByTheMarkAlone lists every way in which a mark can stand to a snapshot.
-func TestALineageIsProvenByTheMarkAlone(t *testing.T) {
+// TestLineageOf covers every relation between an ownership marker and a snapshot.
+func TestLineageOf(t *testing.T) {
 	o := func(cluster string, incarnation, swept uint64) Ownership {
 		return Ownership{Cluster: cluster, Epoch: "e-" + cluster, Incarnation: incarnation, SweptThrough: swept}
 	}

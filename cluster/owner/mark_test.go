@@ -21,7 +21,7 @@ func newMark(t *testing.T) (Mark, blobs.Objects) {
 	return Mark{s, slog.New(slog.DiscardHandler)}, s
 }
 
-func TestOfTwoClustersOneGetsTheStore(t *testing.T) {
+func TestOnlyFirstClusterClaimsTheStore(t *testing.T) {
 	m, _ := newMark(t)
 	if id, epoch, err := m.Owner(t.Context()); id != "" || epoch != "" || err != nil {
 		t.Errorf("a new store belongs to %q %q, %v", id, epoch, err)
@@ -42,7 +42,7 @@ func TestOfTwoClustersOneGetsTheStore(t *testing.T) {
 	}
 }
 
-func TestAMarkThatCannotBeReadIsNobodysToTake(t *testing.T) {
+func TestCorruptMarkerCannotBeClaimed(t *testing.T) {
 	for _, body := range []string{"", "{}", "null", `{"cluster":"x"}`, "garbage"} {
 		m, objects := newMark(t)
 		if _, err := objects.PutIfAbsent(t.Context(), MarkName, []byte(body)); err != nil {
@@ -68,7 +68,7 @@ func (unconditionalStore) Get(context.Context, string) ([]byte, string, error) {
 	return nil, "", blobs.ErrNotFound
 }
 
-func TestAStoreWithoutConditionalWritesIsNamedAndTaken(t *testing.T) {
+func TestClaimWarnsWithoutConditionalWrites(t *testing.T) {
 	var log strings.Builder
 	m := Mark{unconditionalStore{}, slog.New(slog.NewTextHandler(&log, nil))}
 	if err := m.Claim(t.Context(), "one", "e1"); err != nil || !strings.Contains(log.String(), "does not support conditional writes") {
@@ -83,7 +83,7 @@ func (unavailableStore) PutIfAbsent(context.Context, string, []byte) (string, er
 	return "", blobs.ErrUnavailable
 }
 
-func TestAStoreThatDoesNotAnswerIsNotClaimed(t *testing.T) {
+func TestClaimFailsOnUnavailableStore(t *testing.T) {
 	if err := (Mark{unavailableStore{}, nil}).Claim(t.Context(), "one", "e1"); !errors.Is(err, blobs.ErrUnavailable) {
 		t.Errorf("got %v", err)
 	}

@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/mem"
 )
 
-func TestAStoreThatRefusesItsOwnVersionsCanHoldNoMark(t *testing.T) {
+func TestProbeDetectsRejectedMatchingVersion(t *testing.T) {
 	store := mem.New(0)
 	claim(t, store)
 	s := interceptedStore{Objects: store,
@@ -20,13 +20,13 @@ func TestAStoreThatRefusesItsOwnVersionsCanHoldNoMark(t *testing.T) {
 	if _, err := store.PutIfAbsent(t.Context(), probeName, nil); err != nil {
 		t.Fatal(err)
 	}
-	if err := held(s, life(1, "")).Raise(t.Context(), 1); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "although the version matches") {
+	if err := markerFor(s, ownerAt(1, "")).Raise(t.Context(), 1); !errors.Is(err, ErrNotOwner) || !strings.Contains(err.Error(), "although the version matches") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestWhoNeverHadAMarkIsNotToldThatItWasRemoved(t *testing.T) {
-	m := held(interceptedStore{Objects: mem.New(0), absent: func(context.Context, string, []byte) (string, error) { return "", blobs.ErrUnsupported }}, life(1, ""))
+func TestUnsupportedMarkerIsNotReportedAsRemoved(t *testing.T) {
+	m := markerFor(interceptedStore{Objects: mem.New(0), absent: func(context.Context, string, []byte) (string, error) { return "", blobs.ErrUnsupported }}, ownerAt(1, ""))
 	if err := m.Raise(t.Context(), 1); !errors.Is(err, ErrNotOwner) {
 		t.Fatal(err)
 	}

@@ -5,15 +5,16 @@ import (
 	"testing"
 )
 
-// TestANodeKnowsWhetherItHasTheClustersStore is the table of judgeStore: three layers must be there, of 10 bytes each.
-func TestANodeKnowsWhetherItHasTheClustersStore(t *testing.T) {
+// TestEvaluateStore checks how a node decides whether it is using the cluster's store. The store should have three layers
+// of 10 bytes each.
+func TestEvaluateStore(t *testing.T) {
 	layers := []Layer{{"new", 10}, {"old", 10}, {"older", 10}}
 	here, none, old := []int64{10, 10, 10}, []int64{-1, -1, -1}, []int64{-1, 10, 10}
 	sees := func(owner string, sizes []int64) Sight {
 		return Sight{Node: "b", store: "s3 there", owner: owner, sizes: sizes}
 	}
 	leader := func(s Sight) Sight { s.Leads = true; return s }
-	silent, mute := Sight{Node: "b", Silent: true}, Sight{Node: "b"} // mute: an earlier release, or a store that does not answer
+	silent, mute := Sight{Node: "b", Silent: true}, Sight{Node: "b"} // mute is a node of an earlier release, or one whose store does not respond
 	for name, c := range map[string]struct {
 		own    Sight
 		others []Sight
