@@ -7,7 +7,7 @@ import (
 	"time"
 )
 
-func TestLooksOfOneNodeAreDueTogether(t *testing.T) {
+func TestWaitAlignsTicks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		time.Sleep(1234 * time.Millisecond)
 		for _, every := range []time.Duration{time.Second, 2 * time.Second, 5 * time.Second} {
@@ -29,7 +29,7 @@ func TestLooksOfOneNodeAreDueTogether(t *testing.T) {
 	})
 }
 
-func TestNobodyWaitsBeyondTheEnd(t *testing.T) {
+func TestWaitAndSleepReturnOnCancellation(t *testing.T) {
 	ctx, end := context.WithCancel(t.Context())
 	end()
 	if Wait(ctx, time.Hour) || Sleep(ctx, time.Hour) {
@@ -37,7 +37,7 @@ func TestNobodyWaitsBeyondTheEnd(t *testing.T) {
 	}
 }
 
-func TestAJobRestsByWhatItWorked(t *testing.T) {
+func TestPauseIsProportionalToWork(t *testing.T) {
 	const ms = time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		r := Rhythm{Stint: ms / 5, Times: 2, Most: 9 * ms, Begun: time.Now()}
