@@ -10,9 +10,9 @@ import (
 	"time"
 )
 
-// These are the fields that Keel and Argo CD Image Updater read. An end-to-end test compares the whole envelope with
-// distribution's.
-func TestEachFormatHasWhatItsReceiversRead(t *testing.T) {
+// TestFormatsContainFieldsThatReceiversNeed checks the fields that Keel and Argo CD Image Updater read. An end-to-end
+// test compares the whole envelope with distribution's.
+func TestFormatsContainFieldsThatReceiversNeed(t *testing.T) {
 	m := Message{Event: "7.1", Action: "tag.push", Time: time.Unix(9, 0), Scheme: "https", Registry: "r.test:5000", Repository: "a/b/c", Tag: "v1", Digest: "sha256:ab"}
 	for format, want := range map[string]string{
 		Distribution: `application/vnd.docker.distribution.events.v2+json {"events":[{"action":"push" "host":"r.test:5000" "target":{"digest":"sha256:ab","repository":"a/b/c","tag":"v1"`,
@@ -43,7 +43,7 @@ func TestEachFormatHasWhatItsReceiversRead(t *testing.T) {
 	}
 }
 
-func TestNewFindingsAreToldWhereAFormatHasWordsForThem(t *testing.T) {
+func TestNewVulnerabilitiesAreSentOnlyInSupportingFormats(t *testing.T) {
 	m := Message{Event: "7.1", Action: NewFindings, Registry: "r.test", Repository: "a/b", Digest: "sha256:ab", Findings: &Findings{
 		Scanner: "trivy", Count: 1, Worst: []Finding{{ID: "CVE-1", Severity: "low", Package: "xz"}}, Totals: map[string]int32{"high": 2, "low": 1}, Fixable: 2,
 	}}
