@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestOfTwoCandidatesOneLetsTheOtherWin(t *testing.T) {
+func TestCompetingCandidateDefers(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond})
 		p.self = "m"

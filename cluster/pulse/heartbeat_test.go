@@ -12,27 +12,27 @@ import (
 
 // peer responds to each heartbeat after a delay.
 type peer struct {
-	after atomic.Int64 // nanoseconds
-	dead  atomic.Bool
-	asked atomic.Int64
+	delay    atomic.Int64 // nanoseconds
+	dead     atomic.Bool
+	requests atomic.Int64
 }
 
-func (p *peer) ask() (raft.AppendEntriesResponse, error) {
-	p.asked.Add(1)
-	time.Sleep(time.Duration(p.after.Load()))
+func (p *peer) respond() (raft.AppendEntriesResponse, error) {
+	p.requests.Add(1)
+	time.Sleep(time.Duration(p.delay.Load()))
 	if p.dead.Load() {
 		return raft.AppendEntriesResponse{}, errors.New("deadline")
 	}
 	return raft.AppendEntriesResponse{Success: true}, nil
 }
 
-func TestHeartbeatsGoOnWhileAnswersAreLate(t *testing.T) {
+func TestHeartbeatsContinueWhileResponsesAreLate(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
 		b, to := newHeartbeater(p, 1), &peer{}
 		for range 10 {
-			if response, err := b.heartbeat(to.ask); err != nil {
+			if response, err := b.heartbeat(to.respond); err != nil {
 				t.Fatalf("%v %v", response, err)
 			}
 			time.Sleep(80 * time.Millisecond)
@@ -40,10 +40,10 @@ func TestHeartbeatsGoOnWhileAnswersAreLate(t *testing.T) {
 		if p.fastHeartbeats() {
 			t.Error("a leader whose followers answer does not rest")
 		}
-		for after := 10 * time.Millisecond; after < 600*time.Millisecond; after += 20 * time.Millisecond { // load grows
-			to.after.Store(int64(after))
+		for after := 10 * time.Millisecond; after < 600*time.Millisecond; after += 20 * time.Millisecond { // simulates growing load
+			to.delay.Store(int64(after))
 			began := time.Now()
-			if _, err := b.heartbeat(to.ask); err != nil {
+			if _, err := b.heartbeat(to.respond); err != nil {
 				t.Fatalf("answers after %v: %v", after, err)
 			}
 			if took := time.Since(began); took > 200*time.Millisecond {
@@ -57,7 +57,7 @@ func TestHeartbeatsGoOnWhileAnswersAreLate(t *testing.T) {
 	})
 }
 
-func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
+func TestHeartbeatsAreAlignedAcrossPeers(t *testing.T) {
 	const ms = time.Millisecond
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * ms, Raft: func() *raft.Raft { return nil }})
@@ -65,17 +65,17 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 		b, to := newHeartbeater(p, 1), &peer{}
 		// next returns when a heartbeat is sent that Raft requests after its own delay.
 		began := time.Now()
-		next := func(raftRests time.Duration) time.Duration {
-			time.Sleep(raftRests)
+		next := func(raftDelay time.Duration) time.Duration {
+			time.Sleep(raftDelay)
 			b.waitUntilDue(nil)
-			if _, err := b.heartbeat(to.ask); err != nil {
+			if _, err := b.heartbeat(to.respond); err != nil {
 				t.Fatal(err)
 			}
 			return time.Since(began)
 		}
 		for _, step := range []struct {
-			raftRests, sent time.Duration
-			why             string
+			raftDelay, sent time.Duration
+			reason          string
 		}{
 			{250 * ms, 250 * ms, "the first of a term goes at once"},
 			{200 * ms, 450 * ms, "its instant has passed"},
@@ -83,8 +83,8 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 			{390 * ms, 1200 * ms, "it waits for its instant"},
 			{500 * ms, 1700 * ms, "the machine was busy"},
 		} {
-			if sent := next(step.raftRests); sent != step.sent {
-				t.Fatalf("a heartbeat went out at %v, expected %v: %s", sent, step.sent, step.why)
+			if sent := next(step.raftDelay); sent != step.sent {
+				t.Fatalf("a heartbeat went out at %v, expected %v: %s", sent, step.sent, step.reason)
 			}
 		}
 		p.enableFastHeartbeats(time.Now())
@@ -94,27 +94,29 @@ func TestHeartbeatsToAllPeersGoOutTogether(t *testing.T) {
 	})
 }
 
-// A timeout must not look like a rejection, which Raft would take as a sign of a later term.
-func TestSilenceIsNoRefusal(t *testing.T) {
+// TestLateResponseIsNotARejection checks that a timeout does not look like a rejection, which Raft would take as a sign
+// of a later term.
+func TestLateResponseIsNotARejection(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
 		b, to := newHeartbeater(p, 1), &peer{}
-		b.lastContact = time.Now() // it has just voted
-		to.after.Store(int64(300 * time.Millisecond))
-		if response, err := b.heartbeat(to.ask); err != nil || !response.Success {
+		b.lastContact = time.Now() // the peer has just voted
+		to.delay.Store(int64(300 * time.Millisecond))
+		if response, err := b.heartbeat(to.respond); err != nil || !response.Success {
 			t.Errorf("a peer that is late with its first answer refuses: %+v, %v", response, err)
 		}
 	})
 }
 
-// The rejection would count against the later term in which the node is the leader again.
-func TestARefusalOfATermThatIsOverDoesNotReachRaft(t *testing.T) {
+// TestRejectionFromEndedTermIsDropped guards against a rejection that would count against a later term in which the node
+// is the leader again.
+func TestRejectionFromEndedTermIsDropped(t *testing.T) {
 	var now atomic.Pointer[raft.Raft]
 	p := New(Config{Timeout: 800 * time.Millisecond, Raft: now.Load})
 	defer p.Wait()
 	response, err := newHeartbeater(p, 1).heartbeat(func() (raft.AppendEntriesResponse, error) {
-		now.Store(&raft.Raft{}) // it does not lead term 1
+		now.Store(&raft.Raft{}) // this Raft is not the leader of term 1
 		return raft.AppendEntriesResponse{Term: 2}, nil
 	})
 	if !errors.Is(err, errDeposed) {
@@ -122,25 +124,25 @@ func TestARefusalOfATermThatIsOverDoesNotReachRaft(t *testing.T) {
 	}
 }
 
-func TestALeaderThatHearsNobodyFallsSilent(t *testing.T) {
+func TestHeartbeatsToDeadPeerAreLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := New(Config{Timeout: 800 * time.Millisecond, Raft: func() *raft.Raft { return nil }})
 		defer p.Wait()
 		b, to := newHeartbeater(p, 1), &peer{}
-		if _, err := b.heartbeat(to.ask); err != nil {
+		if _, err := b.heartbeat(to.respond); err != nil {
 			t.Fatal(err)
 		}
-		to.after.Store(int64(1600 * time.Millisecond))
+		to.delay.Store(int64(1600 * time.Millisecond))
 		to.dead.Store(true)
-		to.asked.Store(0)
+		to.requests.Store(0)
 		began := time.Now()
 		for {
-			if _, err := b.heartbeat(to.ask); err != nil {
+			if _, err := b.heartbeat(to.respond); err != nil {
 				break
 			}
 			time.Sleep(10 * time.Millisecond)
 		}
-		if n := to.asked.Load(); n > maxInflightHeartbeats {
+		if n := to.requests.Load(); n > maxInflightHeartbeats {
 			t.Errorf("%d heartbeats went to a peer that answers none, want at most %d", n, maxInflightHeartbeats)
 		}
 		if took := time.Since(began); took > 2*time.Second {
