@@ -33,8 +33,9 @@ func (d *checkedDisk) DeleteRange(low, high uint64) error {
 	return err
 }
 
-// The test simulates a crash after the witness is stored and after each step of the deletion.
-func TestACrashBetweenAnyTwoStepsOfACompactionIsNone(t *testing.T) {
+// TestCrashDuringCompactionNeedsNoRepair simulates a crash after the witness is stored and after each step of the
+// deletion.
+func TestCrashDuringCompactionNeedsNoRepair(t *testing.T) {
 	logs := memoryLog(t, 1, 2000, 3)
 	if err := logs.SetUint64([]byte(TermKey), 3); err != nil {
 		t.Fatal(err)
@@ -65,7 +66,8 @@ func TestACrashBetweenAnyTwoStepsOfACompactionIsNone(t *testing.T) {
 	}
 }
 
-// Deletions from either end leave no gap, and are interrupted only where that is safe.
+// TestDeletionsLeaveNoHole checks that deletions from either end leave no gap, and are interrupted only where that is
+// safe.
 func TestDeletionsLeaveNoHole(t *testing.T) {
 	for _, c := range []struct {
 		name      string
@@ -110,8 +112,8 @@ func TestDeletionsLeaveNoHole(t *testing.T) {
 	}
 }
 
-// A write waits for one step of the compaction, not for all of it.
-func TestWritesGoOnWhileTheLogIsCompacted(t *testing.T) {
+// TestWritesContinueDuringCompaction checks that a write waits for one step of the compaction, not for all of it.
+func TestWritesContinueDuringCompaction(t *testing.T) {
 	var err error
 	for range 10 { // a busy machine may delay the writer
 		if err = writeWhileCompacting(t); err == nil {

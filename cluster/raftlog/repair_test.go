@@ -9,8 +9,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The cases cover the ways in which a crash or an operator can leave the log and the state.
-func TestTheStartComparesLogAndState(t *testing.T) {
+// TestStartupReconcilesLogAndState covers the states in which a crash or an operator can leave the log and the state
+// machine.
+func TestStartupReconcilesLogAndState(t *testing.T) {
 	witness := func(i, term uint64) *metav1.Witness { return &metav1.Witness{Index: i, Term: term} }
 	for _, c := range []struct {
 		name              string
@@ -18,7 +19,7 @@ func TestTheStartComparesLogAndState(t *testing.T) {
 		stable            uint64 // current term
 		witness           *metav1.Witness
 		applied           uint64
-		refused           string
+		wantErr           string
 		stub              uint64 // the log's only entry afterwards
 	}{
 		{name: "nothing at all"},
@@ -27,12 +28,12 @@ func TestTheStartComparesLogAndState(t *testing.T) {
 		{name: "state behind after a power cut", first: 1, last: 9, term: 2, stable: 2, witness: witness(3, 2), applied: 4},
 		{name: "state at the end", first: 1, last: 9, term: 2, stable: 5, witness: witness(9, 2), applied: 9},
 		{name: "compacted up to the witness", first: 6, last: 9, term: 2, stable: 2, witness: witness(5, 2), applied: 5},
-		{name: "state lost", first: 6, last: 9, term: 2, stable: 2, refused: "replace this node"},
-		{name: "state rolled back", first: 6, last: 9, term: 2, stable: 2, witness: witness(3, 2), applied: 3, refused: "replace this node"},
-		{name: "log lost", witness: witness(5, 2), applied: 5, refused: "could vote twice"},
-		{name: "log lost, never witnessed", applied: 5, refused: "could vote twice"},
-		{name: "log of an older time", first: 1, last: 2, term: 1, stable: 1, witness: witness(5, 2), applied: 5, refused: "could vote twice"},
-		{name: "end of the log lost", first: 1, last: 7, term: 2, stable: 2, witness: witness(5, 2), applied: 9, refused: "acknowledged entries were lost"},
+		{name: "state lost", first: 6, last: 9, term: 2, stable: 2, wantErr: "replace this node"},
+		{name: "state rolled back", first: 6, last: 9, term: 2, stable: 2, witness: witness(3, 2), applied: 3, wantErr: "replace this node"},
+		{name: "log lost", witness: witness(5, 2), applied: 5, wantErr: "could vote twice"},
+		{name: "log lost, never witnessed", applied: 5, wantErr: "could vote twice"},
+		{name: "log of an older time", first: 1, last: 2, term: 1, stable: 1, witness: witness(5, 2), applied: 5, wantErr: "could vote twice"},
+		{name: "end of the log lost", first: 1, last: 7, term: 2, stable: 2, witness: witness(5, 2), applied: 9, wantErr: "acknowledged entries were lost"},
 		{name: "crash after an install, log empty", stable: 3, witness: witness(5, 2), applied: 5, stub: 5},
 		{name: "crash after an install, log behind", first: 1, last: 3, term: 1, stable: 3, witness: witness(5, 2), applied: 5, stub: 5},
 		{name: "crash after an install, log diverged", first: 1, last: 9, term: 1, stable: 3, witness: witness(5, 2), applied: 5, stub: 5},
@@ -45,9 +46,9 @@ func TestTheStartComparesLogAndState(t *testing.T) {
 				}
 			}
 			err := Mend(logs, c.witness, c.applied)
-			if c.refused != "" {
-				if err == nil || !strings.Contains(err.Error(), c.refused) {
-					t.Fatalf("got %v, want %q", err, c.refused)
+			if c.wantErr != "" {
+				if err == nil || !strings.Contains(err.Error(), c.wantErr) {
+					t.Fatalf("got %v, want %q", err, c.wantErr)
 				}
 				return
 			}

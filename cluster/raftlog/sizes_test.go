@@ -12,8 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// The test compares the tracked size with a naive sum.
-func TestTheSizeOfTheLogIsKnown(t *testing.T) {
+// TestSizeIndexTracksLogSize compares the tracked size with a naive sum.
+func TestSizeIndexTracksLogSize(t *testing.T) {
 	for seed := range uint64(20) {
 		r := rand.New(rand.NewPCG(seed, 1))
 		z := sizeIndex{grain: 1000}
@@ -51,8 +51,8 @@ func TestTheSizeOfTheLogIsKnown(t *testing.T) {
 	}
 }
 
-// A truncated log is reported with recovery advice, unless only unused space was lost.
-func TestATornLogIsNamedWithTheWayOn(t *testing.T) {
+// TestTruncatedLogIsReportedWithAdvice checks that Open fails with recovery advice, unless only unused space was lost.
+func TestTruncatedLogIsReportedWithAdvice(t *testing.T) {
 	open := func(dir string) (*Store, error) {
 		return Open(Config{Dir: dir, Fail: func(err error) { t.Error(err) }})
 	}

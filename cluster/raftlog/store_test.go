@@ -24,7 +24,7 @@ type memoryStore struct{ *raft.InmemStore }
 
 func (memoryStore) Close() error { return nil }
 
-func TestTheLogCacheIsBoundedInBytesAndForgetsWhatIsDeleted(t *testing.T) {
+func TestCacheIsBoundedAndDropsDeletedEntries(t *testing.T) {
 	logs := memoryLog(t, 0, 0, 0)
 	logs.limit = 10 * 1128
 	for i := uint64(1); i <= 100; i++ {
@@ -64,7 +64,7 @@ func (s stuckStore) StoreLogs([]*raft.Log) error {
 	return errors.New("input/output error")
 }
 
-func TestAStuckWriteIsSeenAndAFailedOneEndsTheNode(t *testing.T) {
+func TestStuckWriteIsTrackedAndFailedWriteIsFatal(t *testing.T) {
 	release, failed := make(chan struct{}), make(chan error, 1)
 	logs := newStore(stuckStore{memoryStore{raft.NewInmemStore()}, release}, func(err error) { failed <- err })
 	begun, ended := make(chan string, 1), make(chan struct{}, 1)

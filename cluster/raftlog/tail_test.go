@@ -71,11 +71,11 @@ func entriesOf(t *testing.T, log raft.LogStore) (all []*raft.Log) {
 	return all
 }
 
-func same(a, b []*raft.Log) bool {
+func equalEntries(a, b []*raft.Log) bool {
 	return slices.EqualFunc(a, b, func(a, b *raft.Log) bool { return reflect.DeepEqual(a, b) })
 }
 
-func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
+func TestTailWritesAreAtomicAcrossCrashes(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	db, path := &crashingDB{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}, filepath.Join(t.TempDir(), tailName)
 	var log *tailStore
@@ -111,7 +111,7 @@ func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
 			start()
 		}
 		got := entriesOf(t, log)
-		if !same(got, after) && (err == nil || !same(got, before)) {
+		if !equalEntries(got, after) && (err == nil || !equalEntries(got, before)) {
 			t.Fatalf("call %d answered %v: the log has %d entries, which are neither the %d before nor the %d after it", term, err, len(got), len(before), len(after))
 		}
 		if before = got; len(got) > 0 {
@@ -123,7 +123,7 @@ func TestACrashAtAnyWriteLeavesTheLogAsItWasBeforeOrAfterTheCall(t *testing.T) {
 	}
 }
 
-func TestSmallAppendsWriteTheDatabaseOnceALap(t *testing.T) {
+func TestSmallAppendsWriteDatabaseOncePerGeneration(t *testing.T) {
 	db := &crashingDB{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
 	log, _, err := openTail(db, filepath.Join(t.TempDir(), tailName), always)
 	if err != nil {
@@ -140,8 +140,9 @@ func TestSmallAppendsWriteTheDatabaseOnceALap(t *testing.T) {
 	}
 }
 
-// A failed write may have reached the disk, and Raft keeps running briefly while the node stops.
-func TestNothingIsChangedAfterAWriteThatFailed(t *testing.T) {
+// TestFailedWriteBlocksFurtherChanges matters because a failed write may have reached the disk, and Raft keeps running
+// briefly while the node stops.
+func TestFailedWriteBlocksFurtherChanges(t *testing.T) {
 	db := &crashingDB{memoryStore: memoryStore{raft.NewInmemStore()}, left: -1}
 	log, _, err := openTail(db, filepath.Join(t.TempDir(), tailName), always)
 	if err != nil {
@@ -180,7 +181,7 @@ func crashed(t *testing.T, tail func() bool) (image, closed string) {
 	return image, closed
 }
 
-func TestATornLastRecordIsDroppedAndAllOtherLossIsRefused(t *testing.T) {
+func TestTornLastRecordIsDroppedAndOtherDamageIsRejected(t *testing.T) {
 	image, closed := crashed(t, always)
 	untailed, _ := crashed(t, func() bool { return false })
 	other, _ := crashed(t, always)
