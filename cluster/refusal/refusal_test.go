@@ -10,7 +10,7 @@ import (
 	"testing"
 )
 
-func TestEveryKindCrossesTheWire(t *testing.T) {
+func TestEveryKindSurvivesStatusConversion(t *testing.T) {
 	for number := range metav1.Kind_name {
 		kind := metav1.Kind(number)
 		err := meta.Refuse(kind, metav1.Noun_NOUN_TAG, "m")
@@ -22,7 +22,7 @@ func TestEveryKindCrossesTheWire(t *testing.T) {
 	}
 }
 
-func TestACallThatMayHaveReachedTheLeaderIsUnknown(t *testing.T) {
+func TestLostCallHasUnknownOutcomeIfSent(t *testing.T) {
 	if got := meta.KindOf(LostCall("l", status.Error(codes.Unavailable, "broken pipe"), true)); got != metav1.Kind_KIND_OUTCOME_UNKNOWN {
 		t.Errorf("got %v", got)
 	}
