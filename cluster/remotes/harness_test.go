@@ -36,14 +36,14 @@ const (
 // harness is a ledger, three nodes and a registry. Every connection is a pipe to that registry; no socket is opened.
 type harness struct {
 	*meta.Solo
-	t      *testing.T
-	secret string
-	keys   *trust.Trust
-	up     *remotetest.Registry
-	nodes  []*Remotes
-	wires  []*memoryConn
-	leader atomic.Int32
-	conns  chan net.Conn
+	t         *testing.T
+	secret    string
+	keys      *trust.Trust
+	upstream  *remotetest.Registry
+	nodes     []*Remotes
+	peerConns []*memoryConn
+	leader    atomic.Int32
+	conns     chan net.Conn
 
 	mu sync.Mutex // guards the fields below
 	// names simulates DNS. dialed records every address that was dialed.
@@ -54,16 +54,16 @@ type harness struct {
 func withHarness(t *testing.T, o remotetest.Options, test func(*harness)) {
 	synctest.Test(t, func(t *testing.T) {
 		o.User, o.Password = "ada", password
-		w := &harness{t: t, secret: trust.GenerateSecret(), up: remotetest.New(o), conns: make(chan net.Conn)}
+		w := &harness{t: t, secret: trust.GenerateSecret(), upstream: remotetest.New(o), conns: make(chan net.Conn)}
 		w.names = map[string]string{"up.test": "192.0.2.1", "other.test": "192.0.2.2", "proxy.test": "192.0.2.3", "inner.test": "127.0.0.1"}
-		w.up.AddImage("a/b", "1", []byte("layer"))
+		w.upstream.AddImage("a/b", "1", []byte("layer"))
 		store, err := kv.OpenMemory()
 		w.must(err)
 		w.Solo, err = meta.NewSolo(store, func() int64 { return time.Now().UnixNano() })
 		w.must(err)
 		w.keys, err = trust.New([]string{w.secret}, "a", nil)
 		w.must(err)
-		server := &http.Server{Handler: w.up}
+		server := &http.Server{Handler: w.upstream}
 		go server.Serve(listener{w.conns})
 		for i := range int32(3) {
 			w.join(i)
@@ -85,13 +85,13 @@ func (w *harness) join(i int32) {
 		Dialer: egress.New(egress.Config{Resolve: w.resolve, Dial: w.dial, Interfaces: func() ([]net.Addr, error) { return nil, nil }}),
 		Leader: func() grpc.ClientConnInterface {
 			if leader := w.leader.Load(); leader != i {
-				return w.wires[leader]
+				return w.peerConns[leader]
 			}
 			return nil
 		},
 	}), &memoryConn{}
 	n.Serve(in)
-	w.nodes, w.wires = append(w.nodes, n), append(w.wires, in)
+	w.nodes, w.peerConns = append(w.nodes, n), append(w.peerConns, in)
 }
 
 func (w *harness) must(err error) {
@@ -203,7 +203,7 @@ func (w *harness) burst(want error) time.Duration {
 
 func (w *harness) wantLogins(want int, when string) {
 	w.t.Helper()
-	if got := w.up.Logins(); got != want {
+	if got := w.upstream.Logins(); got != want {
 		w.t.Fatalf("%s: %d logins so far, want %d", when, got, want)
 	}
 }

@@ -22,20 +22,20 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestTheClusterLogsInOnceAndWritesNothing(t *testing.T) {
+func TestNodesShareOneLoginWithoutWrites(t *testing.T) {
 	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		before, _ := w.State().Applied()
-		w.up.Fail("GET", "/token", 0, remotetest.Slow(3*time.Second))
+		w.upstream.Fail("GET", "/token", 0, remotetest.Slow(3*time.Second))
 		w.burst(nil)
 		w.wantLogins(1, "at first")
-		w.up.ExpireTokens()
+		w.upstream.ExpireTokens()
 		w.burst(nil)
 		w.wantLogins(2, "after a revocation")
 		w.leader.Store(2)
 		w.burst(nil)
 		w.wantLogins(2, "under a new leader")
-		w.up.SetPassword("another")
+		w.upstream.SetPassword("another")
 		w.burst(remote.ErrDenied)
 		w.wantLogins(3, "with a wrong password")
 		if after, _ := w.State().Applied(); after != before {
@@ -47,22 +47,22 @@ func TestTheClusterLogsInOnceAndWritesNothing(t *testing.T) {
 	})
 }
 
-func TestNodesGoOnWithoutTheLeader(t *testing.T) {
+func TestNodesLogInWithoutLeader(t *testing.T) {
 	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		w.must(w.set("hub", hub))
-		w.wires[0].silent.Store(true)
+		w.peerConns[0].silent.Store(true)
 		if took := w.burst(nil); took > leaderTimeout {
 			t.Errorf("took %v", took)
 		}
 		w.wantLogins(3, "each by itself")
-		w.wires[0].silent.Store(false)
+		w.peerConns[0].silent.Store(false)
 		time.Sleep(5 * time.Minute)
 		w.burst(nil)
 		w.wantLogins(4, "together again")
 	})
 }
 
-func TestTheClusterHasOneBudget(t *testing.T) {
+func TestRateLimitIsSharedAcrossNodes(t *testing.T) {
 	withHarness(t, remotetest.Options{PullLimit: 1}, func(w *harness) {
 		w.must(w.set("hub", hub+" requests_per_second: 1"))
 		if took := w.burst(nil); took != 17*time.Second {
@@ -71,11 +71,11 @@ func TestTheClusterHasOneBudget(t *testing.T) {
 		for node, want := range []error{nil, remote.ErrLimited} { // the two non-leaders
 			c, err := w.nodes[node+1].Client(w.t.Context(), "hub")
 			w.must(err)
-			if _, err := c.GetManifest(w.t.Context(), "a/b", "1"); !errors.Is(err, want) || w.up.Count("GET", "/manifests/") != 1 {
-				t.Errorf("got %v, want %v, after %v", err, want, w.up.Requests())
+			if _, err := c.GetManifest(w.t.Context(), "a/b", "1"); !errors.Is(err, want) || w.upstream.Count("GET", "/manifests/") != 1 {
+				t.Errorf("got %v, want %v, after %v", err, want, w.upstream.Requests())
 			}
 		}
-		w.up.Fail("HEAD", "", 1, remotetest.Limit(time.Minute))
+		w.upstream.Fail("HEAD", "", 1, remotetest.Limit(time.Minute))
 		w.lookup(1, "hub")
 		w.burst(remote.ErrLimited)
 		w.leader.Store(2)
@@ -85,7 +85,7 @@ func TestTheClusterHasOneBudget(t *testing.T) {
 	})
 }
 
-func TestNoWayLeadsToAClosedAddress(t *testing.T) {
+func TestForbiddenAddressesAreNeverDialed(t *testing.T) {
 	withHarness(t, remotetest.Options{}, func(w *harness) {
 		for _, to := range []string{"http://inner.test", "127.0.0.1:5000", "http://[fe80::1]"} {
 			if err := w.set("a/r", fmt.Sprintf("url: %q", to)); !strings.Contains(fmt.Sprint(err), "egress.allow") {
@@ -93,28 +93,28 @@ func TestNoWayLeadsToAClosedAddress(t *testing.T) {
 			}
 		}
 		w.must(w.set("a/r", hub))
-		closed := func(how string) {
+		wantForbidden := func(how string) {
 			if err := w.lookup(0, "a/r"); !errors.Is(err, egress.ErrForbidden) || !slices.Equal(w.dialed, []string{"192.0.2.1:80"}) {
 				t.Errorf("%s: %v, after connections to %v", how, err, w.dialed)
 			}
 		}
-		answer := func(status int, header, value string) {
-			w.up.Fail("HEAD", "/manifests/", 1, func(res http.ResponseWriter, _ *http.Request, _ http.Handler) {
+		respond := func(status int, header, value string) {
+			w.upstream.Fail("HEAD", "/manifests/", 1, func(res http.ResponseWriter, _ *http.Request, _ http.Handler) {
 				res.Header().Set(header, value)
 				res.WriteHeader(status)
 			})
 		}
-		answer(http.StatusTemporaryRedirect, "Location", "http://inner.test/")
-		closed("a redirect")
-		answer(http.StatusUnauthorized, "Www-Authenticate", `Bearer realm="http://inner.test/token"`)
-		closed("a token server")
+		respond(http.StatusTemporaryRedirect, "Location", "http://inner.test/")
+		wantForbidden("a redirect")
+		respond(http.StatusUnauthorized, "Www-Authenticate", `Bearer realm="http://inner.test/token"`)
+		wantForbidden("a token server")
 		w.must(w.set("a/r", "bytes_per_second: 0"))
 		w.names["up.test"] = "127.0.0.1"
-		closed("a change of DNS")
+		wantForbidden("a change of DNS")
 	})
 }
 
-func TestOnlyTheClustersRemotesGoThroughAProxy(t *testing.T) {
+func TestOnlyClusterRemotesUseProxy(t *testing.T) {
 	withHarness(t, remotetest.Options{}, func(w *harness) {
 		w.nodes[0].cfg.Proxy = http.ProxyURL(&url.URL{Scheme: "http", Host: "proxy.test:3128"})
 		for name, want := range map[string]string{"hub": "192.0.2.3:3128", "a/r": "192.0.2.1:80"} {
@@ -131,7 +131,7 @@ func TestOnlyTheClustersRemotesGoThroughAProxy(t *testing.T) {
 	})
 }
 
-func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
+func TestPasswordIsBoundToURLAndUser(t *testing.T) {
 	withHarness(t, remotetest.Options{}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		for settings, want := range map[string]string{
@@ -158,7 +158,7 @@ func TestAPasswordStaysWithItsURLAndUser(t *testing.T) {
 	})
 }
 
-func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
+func TestPasswordSurvivesRotationButNotSkippedRotation(t *testing.T) {
 	withHarness(t, remotetest.Options{}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		before, _ := w.State().Applied()
@@ -175,10 +175,10 @@ func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
 
 		w.keys.Reload([]string{trust.GenerateSecret()})
 		const command = "pontoon remote update hub --password-file FILE"
-		requested, v := len(w.up.Requests()), w.State().View()
+		requested, v := len(w.upstream.Requests()), w.State().View()
 		defer v.Close()
 		err, advice := w.lookup(2, "hub"), w.nodes[2].Advice(v)
-		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), command) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.up.Requests()) != requested {
+		if !errors.Is(err, remote.ErrDenied) || strings.Count(fmt.Sprint(err, advice), command) != 2 || w.nodes[2].Figures().Locked != 1 || len(w.upstream.Requests()) != requested {
 			t.Errorf("got %v, and the advice %q", err, advice)
 		}
 		w.must(w.set("hub", `password: "`+password+`"`))
@@ -186,24 +186,24 @@ func TestAPasswordOutlastsARotationAndIsAskedForAfterASkippedOne(t *testing.T) {
 	})
 }
 
-func TestACheckTriesThePasswordAndCostsNoPull(t *testing.T) {
+func TestCheckVerifiesPasswordWithoutUsingPullQuota(t *testing.T) {
 	withHarness(t, remotetest.Options{Tokens: true, PullLimit: 100}, func(w *harness) {
 		w.must(w.set("hub", hub))
 		for i := range 2 {
 			got := w.nodes[1].Check(w.t.Context(), w.row("hub"), "a/b:1")
-			if got.GetProblem() != "" || got.GetDigest() != w.up.Tag("a/b", "1").String() || got.GetPullsRemaining() != 100 {
+			if got.GetProblem() != "" || got.GetDigest() != w.upstream.Tag("a/b", "1").String() || got.GetPullsRemaining() != 100 {
 				t.Errorf("got %v", got)
 			}
 			w.wantLogins(i+1, "for each check")
 		}
-		w.up.SetPassword("another")
+		w.upstream.SetPassword("another")
 		if got := w.nodes[1].Check(w.t.Context(), w.row("hub"), ""); !strings.Contains(got.GetProblem(), "--password-file") {
 			t.Errorf("got %v", got)
 		}
 	})
 }
 
-func TestTheOperatorsRemoteIsSharedAndNotGuarded(t *testing.T) {
+func TestConfiguredRemoteSharesLoginAndBypassesEgressFilter(t *testing.T) {
 	withHarness(t, remotetest.Options{Tokens: true}, func(w *harness) {
 		for _, n := range w.nodes {
 			c, err := n.FromSettings(Settings{URL: "http://inner.test", User: "ada", Password: password})
@@ -214,7 +214,7 @@ func TestTheOperatorsRemoteIsSharedAndNotGuarded(t *testing.T) {
 	})
 }
 
-func TestACommandGivesThePasswordForItsLifetime(t *testing.T) {
+func TestCredentialHelperResultIsCached(t *testing.T) {
 	dir := t.TempDir()
 	command := func(name, body string) string {
 		path := filepath.Join(dir, name)
@@ -223,14 +223,14 @@ func TestACommandGivesThePasswordForItsLifetime(t *testing.T) {
 		}
 		return path
 	}
-	const answer = `test "$1 $(cat)" = "get up.test" && echo '{"Username":"ada","Secret":"` + password + `"}'`
+	const respond = `test "$1 $(cat)" = "get up.test" && echo '{"Username":"ada","Secret":"` + password + `"}'`
 	for name, c := range map[string]struct {
 		body     string
 		lifetime time.Duration
 		runs     int
 		problem  string
 	}{
-		"once": {answer, -1, 1, ""}, "always": {answer, 0, 3, ""}, "hourly": {answer, time.Hour, 2, ""},
+		"once": {respond, -1, 1, ""}, "always": {respond, 0, 3, ""}, "hourly": {respond, time.Hour, 2, ""},
 		"fails": {"echo " + password + "; exit 3", -1, 2, "exit status 3"}, "babbles": {"echo " + password, -1, 2, "expected JSON"},
 	} {
 		h := &credentialHelper{Settings: Settings{Command: command(name, c.body), Lifetime: c.lifetime}, host: "up.test", lock: make(chan struct{}, 1)}

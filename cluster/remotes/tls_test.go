@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestOverRealTLSARemoteTrustsItsOwnAuthorityAndSaysWhatIsAmiss(t *testing.T) {
+func TestCheckUsesCustomCAAndDiagnosesTLSErrors(t *testing.T) {
 	up := remotetest.New(remotetest.Options{})
 	image, secure, plain := up.AddImage("a/b", "1"), httptest.NewUnstartedServer(up), httptest.NewServer(up)
 	secure.Config.ErrorLog = log.New(io.Discard, "", 0)
