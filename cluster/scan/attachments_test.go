@@ -72,7 +72,7 @@ func (w *harness) countEvents(repository string) (n int) {
 	return n
 }
 
-func TestAVEXStatementOpensNoGateUnlessTheOperatorSaysSo(t *testing.T) {
+func TestVEXAffectsPolicyOnlyIfTrusted(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trustVEX()
 		d := w.image("a/x", "v")
@@ -170,15 +170,15 @@ func (w *harness) attest(repository string, d meta.Digest, documents ...string) 
 	return w.put(repository, attestationTag(d), object{"layers": layers})
 }
 
-func TestAddingAnAttestationDoesNotVouchForThePromotedOnes(t *testing.T) {
+func TestAddingAttestationDoesNotTrustPromotedOnes(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.trustVEX("released/**")
-		d, aliases := w.image("dev/x", "v"), vexOf("not_affected", "2022")
-		w.attest("dev/x", d, aliases)
+		d, statement := w.image("dev/x", "v"), vexOf("not_affected", "2022")
+		w.attest("dev/x", d, statement)
 		w.must(w.promote("dev/x", d, "released/x", "rc"))
-		w.attest("released/x", d, aliases, `{"statements": []}`)
+		w.attest("released/x", d, statement, `{"statements": []}`)
 		w.wantPolicyResult("released/x", d, false, promoted+" vex/openvex/tag")
-		w.attest("released/x", d, aliases, `{"statements": []}`, vexOf("not_affected", "2020"))
+		w.attest("released/x", d, statement, `{"statements": []}`, vexOf("not_affected", "2020"))
 		w.wantPolicyResult("released/x", d, true, trusted+" vex/openvex/tag")
 	})
 }
@@ -195,7 +195,7 @@ func TestATrustedAttestationCannotBeMovedToAnotherImage(t *testing.T) {
 	})
 }
 
-func TestCopiedStatementsCountOnlyIfTheOperatorSaysSo(t *testing.T) {
+func TestCopiedStatementsAreTrustedOnlyIfConfigured(t *testing.T) {
 	robot := &metav1.Actor{Name: "robot", Method: "robot"}
 	for name, envelope := range map[string]*metav1.Envelope{
 		"this cluster's mirror":    {Actor: &metav1.Actor{Name: "system:mirror:m", Method: "system"}},
@@ -277,7 +277,7 @@ func inUTF16(order binary.AppendByteOrder, text string) string {
 	return string(out)
 }
 
-func TestVEXDocumentsAreReadAsToolsSaveThem(t *testing.T) {
+func TestVEXEncodingsAndTimestampFormats(t *testing.T) {
 	plain := vexOf("not_affected", "2020")
 	for name, document := range map[string]string{
 		"a byte order mark":            byteOrderMark + plain,
@@ -302,7 +302,7 @@ func TestVEXDocumentsAreReadAsToolsSaveThem(t *testing.T) {
 // wantFailures checks the scanner's row, which `pontoon status` and `pontoon doctor` show, and the metrics.
 func (w *harness) wantFailures(scans, vex int, message string) {
 	w.t.Helper()
-	if got := w.duty.Failures()[0]; got.Scans != scans || got.VEX != vex {
+	if got := w.scans.Failures()[0]; got.Scans != scans || got.VEX != vex {
 		w.t.Errorf("got %+v, want %d failed scans and %d images with unreadable VEX", got, scans, vex)
 	}
 	if got := strings.Join(w.scanners()[0].GetFailures(), "; "); got != message {
@@ -310,7 +310,7 @@ func (w *harness) wantFailures(scans, vex int, message string) {
 	}
 }
 
-func TestAVEXDocumentThatCannotBeReadIsReportedAndEndsEarlierStatements(t *testing.T) {
+func TestUnreadableVEXIsReportedAndOverridesEarlierStatements(t *testing.T) {
 	for document, reason := range map[string]string{
 		`{"statements": [`:              "read its JSON: unexpected end of JSON input",
 		`{"statement": []}`:             `it has no "statements"`,

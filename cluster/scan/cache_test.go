@@ -17,11 +17,11 @@ type upstream struct {
 	down  atomic.Bool
 }
 
-func (priority *upstream) FetchLayers(_ context.Context, repository string, _ meta.Digest) error {
-	if priority.down.Load() {
+func (u *upstream) FetchLayers(_ context.Context, repository string, _ meta.Digest) error {
+	if u.down.Load() {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the upstream of hub/** does not answer")
 	}
-	priority.w.as(&metav1.Envelope{Actor: meta.Fetcher()}, func() { priority.w.layer(repository, typeLayer, priority.layer) })
+	u.w.as(&metav1.Envelope{Actor: meta.Fetcher()}, func() { u.w.layer(repository, typeLayer, u.layer) })
 	return nil
 }
 

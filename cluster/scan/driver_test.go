@@ -21,16 +21,16 @@ import (
 	st "github.com/pontoon-registry/pontoon/cluster/signtest"
 )
 
-func someTarget() target {
+func sampleTarget() target {
 	return target{registry: &url.URL{Scheme: "https", Host: "registry.test"}, repository: "a/x", digest: digestOf("image"), user: "u", token: "CANARY"}
 }
 
 const (
-	someMetadata = `{"scanner": {"name": "Test", "version": "1"}, "capabilities": [
+	sampleMetadata = `{"scanner": {"name": "Test", "version": "1"}, "capabilities": [
 		{"type": "sbom", "consumes_mime_types": ["sboms"], "produces_mime_types": ["application/vnd.security.sbom.report+json; version=1.0"]},
 		{"consumes_mime_types": ["images"], "produces_mime_types": ["application/vnd.security.vulnerability.report;version=1.1"]}]}`
-	someReport = `{"vulnerabilities": [{"id": "CVE-1", "package": "drip", "fix_version": "1.1", "severity": "High", "links": ["javascript:x"]}]}`
-	someResult = "[CVE-1 drip 1.1 SEVERITY_HIGH ]"
+	sampleReport = `{"vulnerabilities": [{"id": "CVE-1", "package": "drip", "fix_version": "1.1", "severity": "High", "links": ["javascript:x"]}]}`
+	sampleResult = "[CVE-1 drip 1.1 SEVERITY_HIGH ]"
 )
 
 func outcomeOf(r result, err error) (out string) {
@@ -62,8 +62,8 @@ func adapterAt(t *testing.T, handler http.HandlerFunc) *adapter {
 	go server.Serve(listener) // synctest waits for this goroutine
 	a := &adapter{Scanner: Scanner{URL: "http://scanner.test/api/v1/", Headers: map[string][]string{"x-key": {"k"}}}}
 	a.transport = &http.Transport{DialContext: func(context.Context, string, string) (net.Conn, error) {
-		ours, aliases := net.Pipe()
-		listener <- aliases
+		ours, theirs := net.Pipe()
+		listener <- theirs
 		return ours, nil
 	}}
 	t.Cleanup(func() { a.transport.CloseIdleConnections(); server.Close() })
@@ -77,7 +77,7 @@ func scanWith(t *testing.T, report http.HandlerFunc) (outcome string) {
 			body, _ := io.ReadAll(r.Body)
 			switch r.Method + " " + r.URL.EscapedPath() + " " + r.Header.Get("X-Key") {
 			case "GET /api/v1/metadata k":
-				io.WriteString(w, someMetadata)
+				io.WriteString(w, sampleMetadata)
 			case "POST /api/v1/scan k":
 				if !strings.Contains(string(body), `"authorization":"Basic dTpDQU5BUlk=","url":"https://registry.test"`) {
 					t.Errorf("asked was %s", body)
@@ -92,20 +92,20 @@ func scanWith(t *testing.T, report http.HandlerFunc) (outcome string) {
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute)
 		defer cancel()
-		is, err := a.info(ctx)
-		if err != nil || is.produces != typeReport || fmt.Sprint(is.consumes) != "[images]" {
-			t.Fatal(is, err)
+		info, err := a.info(ctx)
+		if err != nil || info.produces != typeReport || fmt.Sprint(info.consumes) != "[images]" {
+			t.Fatal(info, err)
 		}
-		outcome = outcomeOf(a.scan(ctx, is, someTarget()))
+		outcome = outcomeOf(a.scan(ctx, info, sampleTarget()))
 	})
 	return outcome
 }
 
-func TestWhatIsNoReportAboutTheImageIsNotTakenForACleanOne(t *testing.T) {
+func TestInvalidReportIsNotTreatedAsClean(t *testing.T) {
 	for body, want := range map[string]string{
-		someReport: someResult, byteOrderMark + someReport + "\r\n": someResult,
+		sampleReport: sampleResult, byteOrderMark + sampleReport + "\r\n": sampleResult,
 		`{"vulnerabilities": []}`: "(end)", `{"scanner": {"name": "s"}, "severity": "Unknown", "vulnerabilities": null}`: "(end)",
-		"": "got nothing", "{}": "not a report", "null": "not a report", "<html>": "got HTML", "\xff\xfe{\x00}\x00": "UTF-16", someReport[:40]: "unexpected end",
+		"": "got nothing", "{}": "not a report", "null": "not a report", "<html>": "got HTML", "\xff\xfe{\x00}\x00": "UTF-16", sampleReport[:40]: "unexpected end",
 		`{"vulnerabilities": [{"package": "a", "severity": "Important"}]}`: "SEVERITY_HIGH",
 		`{"artifact": {"digest": "sha256:0"}}`:                             `about "sha256:0"`,
 		`{"severity": "Critical", "vulnerabilities": []}`:                  "lists no vulnerability",
@@ -117,17 +117,17 @@ func TestWhatIsNoReportAboutTheImageIsNotTakenForACleanOne(t *testing.T) {
 	}
 }
 
-func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
-	var asked atomic.Int64
+func TestAdapterPollingAndLimits(t *testing.T) {
+	var requests atomic.Int64
 	for want, report := range map[string]http.HandlerFunc{
-		someResult: func(w http.ResponseWriter, _ *http.Request) {
+		sampleResult: func(w http.ResponseWriter, _ *http.Request) {
 			w.Header().Set("Location", "/elsewhere")
 			w.Header().Set("Refresh-After", "99999999999")
-			if n := asked.Add(1); n < 6 {
+			if n := requests.Add(1); n < 6 {
 				w.WriteHeader([]int{http.StatusBadGateway, http.StatusFound}[n%2])
 				return
 			}
-			io.WriteString(w, someReport)
+			io.WriteString(w, sampleReport)
 		},
 		"deadline exceeded":       func(w http.ResponseWriter, _ *http.Request) { w.WriteHeader(http.StatusFound) },
 		"report: context":         func(_ http.ResponseWriter, r *http.Request) { <-r.Context().Done() },
@@ -150,7 +150,7 @@ func TestAnAdapterIsWaitedForWithinBounds(t *testing.T) {
 	}
 }
 
-func TestAServerThatIsNoAdapterIsDown(t *testing.T) {
+func TestNonAdapterServerIsReportedAsDown(t *testing.T) {
 	for body, want := range map[string]string{"<html>": "got HTML", "{}": "offers no vulnerability report", strings.Repeat(" ", maxMetadata+1): "limit of 256 KiB"} {
 		synctest.Test(t, func(t *testing.T) {
 			_, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, body) }).info(t.Context())
@@ -170,15 +170,15 @@ func script(t *testing.T, lines string) *commandDriver {
 	}
 }
 
-func TestAProgramGetsItsImageAsAnArgumentAndItsRightAsNone(t *testing.T) {
+func TestCommandGetsImageAsArgumentButNotToken(t *testing.T) {
 	t.Setenv("REGISTRY_SECRET", "of the node")
 	p := script(t, `printf '[%s]' "$@" "$OWN" "$REGISTRY_SECRET" "$PONTOON_SCAN_AUTHORIZATION" >"$HOME/got"
-		cat "$DOCKER_CONFIG/config.json" "$SSL_CERT_DIR"/* >>"$HOME/got"; touch "$TMPDIR/litter"; echo '`+someReport+`'`)
-	if got := outcomeOf(p.scan(t.Context(), scannerInfo{}, someTarget())); got != someResult+"(end)" {
+		cat "$DOCKER_CONFIG/config.json" "$SSL_CERT_DIR"/* >>"$HOME/got"; touch "$TMPDIR/litter"; echo '`+sampleReport+`'`)
+	if got := outcomeOf(p.scan(t.Context(), scannerInfo{}, sampleTarget())); got != sampleResult+"(end)" {
 		t.Error(got)
 	}
 	got, err := os.ReadFile(filepath.Join(p.home, "got"))
-	if want := "[$(false); a b][" + someTarget().reference() + `][own][][Bearer CANARY]{"auths":{"registry.test":{"registrytoken":"CANARY"}}}PEM`; string(got) != want {
+	if want := "[$(false); a b][" + sampleTarget().reference() + `][own][][Bearer CANARY]{"auths":{"registry.test":{"registrytoken":"CANARY"}}}PEM`; string(got) != want {
 		t.Errorf("got %s, want %s: %v", got, want, err)
 	}
 	if left, err := os.ReadDir(p.scratch); len(left) > 0 || err != nil {
@@ -186,20 +186,20 @@ func TestAProgramGetsItsImageAsAnArgumentAndItsRightAsNone(t *testing.T) {
 	}
 }
 
-func TestAProgramThatFailsSaysWhy(t *testing.T) {
+func TestCommandFailureIncludesRedactedStderr(t *testing.T) {
 	for lines, want := range map[string]string{
-		`echo '` + someReport + `'; printf 'noise\nfatal:\n\tno disk\n' >&2; exit 3`: "run sh: exit status 3: fatal: no disk",
-		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                             "exit status 1: Bearer (hidden)",
+		`echo '` + sampleReport + `'; printf 'noise\nfatal:\n\tno disk\n' >&2; exit 3`: "run sh: exit status 3: fatal: no disk",
+		`echo "$PONTOON_SCAN_AUTHORIZATION" >&2; exit 1`:                               "exit status 1: Bearer (hidden)",
 		"cat /dev/zero": "limit of 65536 KiB",
 	} {
-		if _, err := script(t, lines).scan(t.Context(), scannerInfo{}, someTarget()); err == nil || !strings.Contains(redact(err, []string{"CANARY"}), want) {
+		if _, err := script(t, lines).scan(t.Context(), scannerInfo{}, sampleTarget()); err == nil || !strings.Contains(redact(err, []string{"CANARY"}), want) {
 			t.Errorf("%s: got %v, want %s", lines, err, want)
 		}
 	}
 }
 
-// The test uses a named pipe, which reaches EOF when the last child process has exited.
-func TestNoChildOfAProgramOutlivesIt(t *testing.T) {
+// TestCommandLeavesNoChildProcesses uses a named pipe, which reaches EOF when the last child process has exited.
+func TestCommandLeavesNoChildProcesses(t *testing.T) {
 	for _, ends := range []bool{true, false} {
 		pipe := filepath.Join(t.TempDir(), "pipe")
 		if err := syscall.Mkfifo(pipe, 0o600); err != nil {
@@ -228,16 +228,16 @@ func TestNoChildOfAProgramOutlivesIt(t *testing.T) {
 	}
 }
 
-func TestTrivysReportSaysWhatWasRecognised(t *testing.T) {
+func TestTrivyReportListsCoverage(t *testing.T) {
 	read := func(name string) (result, error) {
 		var r trivyReport
 		if err := decode(fmt.Appendf(nil, `{"SchemaVersion": 2, "ArtifactName": %q, "Results": [{"Target": "app", "Class": "lang-pkgs", "Type": "gobinary"},
 			{"Target": "%[1]s (debian 12.5)", "Class": "os-pkgs", "Vulnerabilities": [{"VulnerabilityID": "CVE-1", "PkgName": "drip", "FixedVersion": "1.1", "Severity": "HIGH"}]}]}`, name), &r); err != nil {
 			t.Fatal(err)
 		}
-		return r.result(someTarget())
+		return r.result(sampleTarget())
 	}
-	if r, err := read(someTarget().reference()); outcomeOf(r, err) != someResult+"(end)" || fmt.Sprint(r.coverage) != "[gobinary app debian 12.5]" {
+	if r, err := read(sampleTarget().reference()); outcomeOf(r, err) != sampleResult+"(end)" || fmt.Sprint(r.coverage) != "[gobinary app debian 12.5]" {
 		t.Error(r, err)
 	}
 	if _, err := read("another"); err == nil {
@@ -245,8 +245,8 @@ func TestTrivysReportSaysWhatWasRecognised(t *testing.T) {
 	}
 }
 
-// A script stands in for Trivy.
-func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
+// TestTrivyDatabaseAndImageCredentialsAreSeparate uses a script in place of Trivy.
+func TestTrivyDatabaseAndImageCredentialsAreSeparate(t *testing.T) {
 	y := &trivy{runner: script(t, "").runner, path: filepath.Join(t.TempDir(), "trivy")}
 	y.env["TRIVY_PASSWORD"] = "login"
 	err := os.WriteFile(y.path, []byte(`#!/bin/sh
@@ -257,17 +257,17 @@ func TestTrivysLoginForItsDatabaseAndTheRightToAnImageNeverMeet(t *testing.T) {
 		esac
 		echo " $TRIVY_PASSWORD$PONTOON_SCAN_AUTHORIZATION" >>"$HOME/got"; exit 1`), 0o700)
 	for range 2 { // a failed update leaves the scanner up, and is not retried at once
-		if is, down := y.info(t.Context()); err != nil || down != nil || is.database.Year() != 2020 {
-			t.Fatal(is, err, down)
+		if info, down := y.info(t.Context()); err != nil || down != nil || info.database.Year() != 2020 {
+			t.Fatal(info, err, down)
 		}
 	}
-	_, err = y.scan(t.Context(), scannerInfo{}, someTarget())
+	_, err = y.scan(t.Context(), scannerInfo{}, sampleTarget())
 	if got, _ := os.ReadFile(filepath.Join(y.home, "got")); string(got) != "update login\nscan Bearer CANARY\n" {
 		t.Errorf("got %q: %v", got, err)
 	}
 }
 
-func TestAHostWithoutADotIsNoAccountAtDockerHub(t *testing.T) {
+func TestReferenceAddsPortToDotlessHost(t *testing.T) {
 	for registry, want := range map[url.URL]string{
 		{Scheme: "http", Host: "pontoon"}: "pontoon:80/", {Scheme: "https", Host: "pontoon"}: "pontoon:443/", {Scheme: "https", Host: "pontoon:5000"}: "pontoon:5000/",
 	} {
@@ -283,8 +283,8 @@ func TestASecretWithASpaceIsHidden(t *testing.T) {
 	}
 }
 
-func TestAnAdapterIsBelievedByItsAuthorityAlone(t *testing.T) {
-	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, someMetadata) }))
+func TestAdapterTrustsOnlyConfiguredCA(t *testing.T) {
+	server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, sampleMetadata) }))
 	defer server.Close()
 	own := st.PEM(server.Certificate())
 	for content, want := range map[string]string{
@@ -302,19 +302,19 @@ func TestAnAdapterIsBelievedByItsAuthorityAlone(t *testing.T) {
 	}
 }
 
-func TestAMoveOutlastsAnAdapterThatRestartsAndAsksForAMinute(t *testing.T) {
+func TestScanToleratesAdapterRestartAndLongRefreshAfter(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
-		var asked atomic.Int64
+		var requests atomic.Int64
 		a := adapterAt(t, func(w http.ResponseWriter, r *http.Request) {
 			io.Copy(io.Discard, r.Body)
-			n := min(asked.Add(1)-1, 3)
+			n := min(requests.Add(1)-1, 3)
 			w.Header().Set("Refresh-After", "60")
 			w.WriteHeader([]int{http.StatusServiceUnavailable, http.StatusAccepted, http.StatusFound, http.StatusOK}[n])
-			io.WriteString(w, []string{"", `{"id": "1"}`, "", someReport}[n])
+			io.WriteString(w, []string{"", `{"id": "1"}`, "", sampleReport}[n])
 		})
 		ctx, cancel := context.WithTimeout(t.Context(), 30*time.Second)
 		defer cancel()
-		if got := outcomeOf(a.scan(ctx, scannerInfo{}, someTarget())); got != someResult+"(end)" {
+		if got := outcomeOf(a.scan(ctx, scannerInfo{}, sampleTarget())); got != sampleResult+"(end)" {
 			t.Error(got)
 		}
 	})

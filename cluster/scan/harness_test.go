@@ -32,7 +32,7 @@ type harness struct {
 	t     *testing.T
 	store *kv.Store
 	cfg   Config
-	duty  *Scans
+	scans *Scans
 	stop  func()
 
 	mu    sync.Mutex // guards the fields below
@@ -111,7 +111,7 @@ func (w *harness) start() {
 	w.stop()
 	s, err := Open(w.cfg)
 	w.must(err)
-	w.duty = s
+	w.scans = s
 	for i := range s.drivers {
 		s.drivers[i] = w
 	}
@@ -144,10 +144,10 @@ func (w *harness) set(change func()) {
 }
 
 func (w *harness) info(ctx context.Context) (scannerInfo, error) {
-	var ponders time.Duration
-	w.set(func() { ponders = w.checkTime })
+	var delay time.Duration
+	w.set(func() { delay = w.checkTime })
 	select {
-	case <-time.After(ponders):
+	case <-time.After(delay):
 	case <-ctx.Done():
 	}
 	w.mu.Lock()

@@ -25,18 +25,19 @@ func TestOneImageIsScannedAgainWhenAnAdaptersDatabaseIsDue(t *testing.T) {
 	})
 }
 
-// The properties are those of goharbor/harbor-scanner-trivy, pkg/http/api/v1/handler.go.
+// TestAnAdaptersDatabaseIsDueAtItsNextUpdateOrAfterADay uses the properties of goharbor/harbor-scanner-trivy,
+// pkg/http/api/v1/handler.go.
 func TestAnAdaptersDatabaseIsDueAtItsNextUpdateOrAfterADay(t *testing.T) {
 	const updated = "2000-01-01T00:00:00Z"
 	for next, want := range map[string]string{
 		"2000-01-01T06:00:00Z": "2000-01-01T06:00:00Z", "2999-01-01T00:00:00Z": "2000-01-02T00:00:00Z", "": "2000-01-02T00:00:00Z",
 	} {
 		synctest.Test(t, func(t *testing.T) {
-			is, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) {
+			info, err := adapterAt(t, func(w http.ResponseWriter, _ *http.Request) {
 				fmt.Fprintf(w, `{"capabilities": [{"consumes_mime_types": ["images"], "produces_mime_types": [%q]}], "properties": {%q: %q, %q: %q}}`,
 					typeReport, propertyDatabase, updated, propertyNextUpdate, next)
 			}).info(t.Context())
-			if got := is.updateDue.Format(time.RFC3339); err != nil || got != want {
+			if got := info.updateDue.Format(time.RFC3339); err != nil || got != want {
 				t.Errorf("next update %q: got %s and %v, want %s", next, got, err, want)
 			}
 		})
@@ -48,8 +49,8 @@ func TestAScannersWarningIsPublishedWhileItLasts(t *testing.T) {
 		for _, warning := range []string{"too old", ""} {
 			w.set(func() { w.warning = warning })
 			w.wait(2 * time.Minute)
-			if row := w.scanners()[0]; row.GetWarning() != warning || row.GetTrouble() != "" || w.duty.Failures()[0].Degraded != (warning != "") {
-				t.Errorf("got %v and %v, want the warning %q", row, w.duty.Failures(), warning)
+			if row := w.scanners()[0]; row.GetWarning() != warning || row.GetTrouble() != "" || w.scans.Failures()[0].Degraded != (warning != "") {
+				t.Errorf("got %v and %v, want the warning %q", row, w.scans.Failures(), warning)
 			}
 		}
 	})

@@ -37,7 +37,7 @@ func TestPlatformsAreScannedOnceAndNothingElse(t *testing.T) {
 	})
 }
 
-func TestWhatAMoveWaitsForComesFirstAndANewLeaderGoesOn(t *testing.T) {
+func TestPendingTagUpdateIsScannedFirstAndNewLeaderResumes(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.set(func() { w.scanTime = time.Minute })
 		first := w.image("a/x", "1")
@@ -52,7 +52,7 @@ func TestWhatAMoveWaitsForComesFirstAndANewLeaderGoesOn(t *testing.T) {
 	})
 }
 
-func TestOldImagesLeaveAWorkerToNewOnes(t *testing.T) {
+func TestBacklogLeavesWorkerForNewImages(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.stop()
 		w.image("a/x", "old")
@@ -67,7 +67,7 @@ func TestOldImagesLeaveAWorkerToNewOnes(t *testing.T) {
 	})
 }
 
-func TestANewDatabaseHasWhatIsInUseScannedAgain(t *testing.T) {
+func TestNewDatabaseRescansImagesInUse(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.image("a/forgotten", "forgotten")
 		w.image("a/gated", "gated")
@@ -86,7 +86,7 @@ func TestANewDatabaseHasWhatIsInUseScannedAgain(t *testing.T) {
 	})
 }
 
-func TestADatabaseOfTheFutureIsNotBelievedAndAReportWithoutOneLastsADay(t *testing.T) {
+func TestFutureDatabaseTimeIsIgnoredAndReportExpires(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.set(func() { w.database = time.Now().AddDate(1, 0, 0) })
 		w.cfg.InUse = 30 * day
@@ -103,7 +103,7 @@ func TestADatabaseOfTheFutureIsNotBelievedAndAReportWithoutOneLastsADay(t *testi
 	})
 }
 
-func TestAScannerThatIsDownShowsAndLosesNothing(t *testing.T) {
+func TestScannerOutageIsReportedAndLosesNoScan(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.set(func() { w.down = errors.New("refused") })
 		w.wait(2 * time.Minute)
@@ -125,7 +125,7 @@ func TestAScannerThatIsDownShowsAndLosesNothing(t *testing.T) {
 	})
 }
 
-func TestAScanThatFailsKeepsTheFindingsAndIsTriedEverLater(t *testing.T) {
+func TestFailedScanKeepsVulnerabilitiesAndBacksOff(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		d := w.image("a/x", "v")
 		w.wantScans(soon, "v")
@@ -138,7 +138,7 @@ func TestAScanThatFailsKeepsTheFindingsAndIsTriedEverLater(t *testing.T) {
 	})
 }
 
-func TestAnImageIsScannedWhenItsLayersAreHere(t *testing.T) {
+func TestSparseImageIsScannedWhenLayersArrive(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		settings := meta.DefaultSettings()
 		settings.SparseImages = true
@@ -165,7 +165,7 @@ func TestARestoredClusterScansNothingUntilItIsResumed(t *testing.T) {
 	})
 }
 
-func TestSBOMsAndVEXAreFoundWhereverToolsPutThem(t *testing.T) {
+func TestSBOMsAndVEXAreFoundInAllLocations(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		d, other := w.image("a/x", "v"), w.image("a/x", "other")
 		w.wantScans(soon, "v other")
@@ -202,7 +202,7 @@ func statementsIn(body []byte) []statement {
 	return doc.statements
 }
 
-func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
+func TestStatementAppliesOnlyToItsProducts(t *testing.T) {
 	image := digestOf("image")
 	here := strings.Replace(image.String(), ":", "%3A", 1)
 	f := newFinding("CVE-1", "drip", "1:1.0", "", "High", "")
@@ -228,7 +228,7 @@ func TestAStatementIsAboutItsProductsOnly(t *testing.T) {
 	}
 }
 
-func TestAScannerThatSaysNothingIsDownUntilItDoes(t *testing.T) {
+func TestUnresponsiveScannerIsReportedAsDown(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		w.do(`set_verdict_policy {policy {gates {name: "g" repositories: "a/x" tags: "prod" severity: SEVERITY_CRITICAL}}}`)
 		w.set(func() { w.checkTime = 5 * time.Minute })
@@ -243,19 +243,19 @@ func TestAScannerThatSaysNothingIsDownUntilItDoes(t *testing.T) {
 	})
 }
 
-func TestNoScannerIsSentToAnAddressInAManifest(t *testing.T) {
+func TestImagesWithExternalLayerURLsAreNotScanned(t *testing.T) {
 	withHarness(t, func(w *harness) {
 		const foreign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
-		away := func(layer object) []object {
+		withURLs := func(layer object) []object {
 			layer["urls"] = []string{"http://elsewhere.test/"}
 			return []object{layer}
 		}
-		absent, padding := away(describe(foreign, digestOf("absent"))), object{"a": strings.Repeat("a", meta.MaxInlineBody)}
+		absent, padding := withURLs(describe(foreign, digestOf("absent"))), object{"a": strings.Repeat("a", meta.MaxInlineBody)}
 		var refused []meta.Digest
 		for _, m := range []object{{"layers": absent}, {"layers": absent, "annotations": padding}, {"layers": []object{}, "layerſ": absent}} {
 			refused = append(refused, w.named("refused", w.put("a/x", "", m)))
 		}
-		w.named("here", w.put("a/x", "", object{"layers": away(w.layer("a/x", foreign, "here")), "annotations": padding}))
+		w.named("here", w.put("a/x", "", object{"layers": withURLs(w.layer("a/x", foreign, "here")), "annotations": padding}))
 		w.wantScans(soon, "here")
 		for _, d := range refused {
 			w.wantReport(d, "FAILED layer "+digestOf("absent").String()+" is stored outside the registry, and scanners are not sent to external URLs: push the layer too")
@@ -263,7 +263,7 @@ func TestNoScannerIsSentToAnAddressInAManifest(t *testing.T) {
 	})
 }
 
-func TestADocumentThatWouldTakeTooLongCountsForNothing(t *testing.T) {
+func TestTooExpensiveVEXDocumentIsIgnored(t *testing.T) {
 	all := statementsIn([]byte(`{"statements": [{"vulnerability": "CVE-1", "products": [` + strings.Repeat(`"other",`, 1000) + `"pkg:oci/app"]}]}`))
 	for findings, want := range map[int]int{10: 10, 1000: 0} {
 		byID, latest := map[string][]*metav1.Finding{}, map[*metav1.Finding]statement{}

@@ -28,7 +28,7 @@ func fakeTrivy(t *testing.T, version, lines string) *trivy {
 	return y
 }
 
-func TestTrivyWithAServerFetchesTheJavaDatabaseAndKnowsTheServersDate(t *testing.T) {
+func TestTrivyClientModeFetchesJavaDatabaseAndServerDate(t *testing.T) {
 	// The response is that of `trivy server`.
 	server := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.URL.Path == "/version" {
@@ -38,13 +38,13 @@ func TestTrivyWithAServerFetchesTheJavaDatabaseAndKnowsTheServersDate(t *testing
 	defer server.Close()
 	y := fakeTrivy(t, "0.70.0", "")
 	y.env["TRIVY_SERVER"], y.env["TRIVY_JAVA_DB_REPOSITORY"] = server.URL+"/", "registry.test/java-db:1"
-	is, err := y.info(t.Context())
-	if downloads, _ := os.ReadFile(filepath.Join(y.home, "downloads")); err != nil || is.warning != "" || is.database.Year() != 2021 || string(downloads) != "--download-java-db-only\n" {
-		t.Errorf("got %+v and %v after the downloads %q", is, err, downloads)
+	info, err := y.info(t.Context())
+	if downloads, _ := os.ReadFile(filepath.Join(y.home, "downloads")); err != nil || info.warning != "" || info.database.Year() != 2021 || string(downloads) != "--download-java-db-only\n" {
+		t.Errorf("got %+v and %v after the downloads %q", info, err, downloads)
 	}
 	server.Close()
-	if is, err := y.info(t.Context()); err != nil || !strings.Contains(is.warning, "the age of the server's database is unknown") {
-		t.Errorf("without the date: got %+v and %v", is, err)
+	if info, err := y.info(t.Context()); err != nil || !strings.Contains(info.warning, "the age of the server's database is unknown") {
+		t.Errorf("without the date: got %+v and %v", info, err)
 	}
 }
 
@@ -53,16 +53,16 @@ func TestAFailedUpdateOfTrivysDatabasesIsAWarning(t *testing.T) {
 	y.env["TRIVY_JAVA_DB_REPOSITORY"] = "registry.test/java-db:1"
 	const want = "update the vulnerability database: run trivy: exit status 1: denied; update the Java database: run trivy: exit status 1: denied"
 	for range 2 {
-		if is, err := y.info(t.Context()); err != nil || is.warning != want {
-			t.Errorf("got %q and %v", is.warning, err)
+		if info, err := y.info(t.Context()); err != nil || info.warning != want {
+			t.Errorf("got %q and %v", info.warning, err)
 		}
 	}
 }
 
 func TestAnOldTrivyIsReported(t *testing.T) {
 	for version, want := range map[string]string{"0.62.1": "down", "0.63.0": "warning", "v0.67.2": "warning", "0.68.0": "", "0.100.0": "", "1.2.0": "", "dev": ""} {
-		is, err := fakeTrivy(t, version, "").info(t.Context())
-		got, text := "", is.warning
+		info, err := fakeTrivy(t, version, "").info(t.Context())
+		got, text := "", info.warning
 		if err != nil {
 			got, text = "down", err.Error()
 		} else if text != "" {
@@ -74,20 +74,21 @@ func TestAnOldTrivyIsReported(t *testing.T) {
 	}
 }
 
-// Before 0.68, a scan fails while another has locked the database (aquasecurity/trivy#9750).
+// TestAnOldTrivyRunsOneScanAtATime covers Trivy before 0.68, where a scan fails while another has locked the database
+// (aquasecurity/trivy#9750).
 func TestAnOldTrivyRunsOneScanAtATime(t *testing.T) {
 	y := fakeTrivy(t, "0.67.0", `case "$*" in *download*) exit;; esac
 		mkdir "$HOME/lock" || exit 1
 		i=0; while [ $i -lt 20000 ]; do i=$((i+1)); done; rmdir "$HOME/lock"
 		for last; do :; done; echo "{\"SchemaVersion\": 2, \"ArtifactName\": \"$last\"}"`)
-	is, err := y.info(t.Context())
+	info, err := y.info(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
 	var scans sync.WaitGroup
 	for range 6 {
 		scans.Go(func() {
-			if _, err := y.scan(t.Context(), is, someTarget()); err != nil {
+			if _, err := y.scan(t.Context(), info, sampleTarget()); err != nil {
 				t.Error(err)
 			}
 		})
