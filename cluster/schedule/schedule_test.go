@@ -28,8 +28,8 @@ func parse(t testing.TB, text string) *Schedule {
 	return s
 }
 
-func TestATextThatIsWrongIsRefusedWithItsReason(t *testing.T) {
-	for text, why := range map[string]string{
+func TestParseRejectsInvalidSchedules(t *testing.T) {
+	for text, reason := range map[string]string{
 		"": "got 0 fields", "* * * *": "got 4 fields", "0 0 0 * * *": "got 6 fields", "now and then": "got 3 fields",
 		"60 * * * *": "expected 0 to 59", "* 24 * * *": `hour "24"`, "* * 0 * *": "expected 1 to 31", "* * * 13 *": "month", "* * * * 8": "expected 0 to 7",
 		"-1 * * * *": "minute", "9-5 * * * *": "begins after its end", "*/0 * * * *": "a step must be 1 or more", "*/-1 * * * *": "step", "1/2/3 * * * *": "2/3",
@@ -38,8 +38,8 @@ func TestATextThatIsWrongIsRefusedWithItsReason(t *testing.T) {
 		"TZ=UTC": "needs a schedule after it", "CRON_TZ=": "needs a schedule", "TZ=UTC ": "needs a schedule", "TZ=UTC\t@daily": "needs a schedule",
 		"TZ=Nowhere/Else @daily": "Nowhere/Else", "CRON_TZ=UTC @every -1h": "above zero",
 	} {
-		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), why) {
-			t.Errorf("%q: got %v, expected %q", text, err, why)
+		if _, err := Parse(text); err == nil || !strings.Contains(err.Error(), reason) {
+			t.Errorf("%q: got %v, expected %q", text, err, reason)
 		}
 	}
 	if _, err := Parse("@every -6h"); !errors.Is(err, ErrNoInterval) {
@@ -67,17 +67,17 @@ func changes(at *time.Location, from, to time.Time) (all []time.Time) {
 	return all
 }
 
-// TestSchedulesAreDueAsTheyWere holds this package beside robfig/cron, which read the same texts before. Both agree on every
-// time, but on the days around a change of clocks: there TestEachTimeOfDayComesOnceADay and others say what is right.
+// TestSchedulesMatchRobfigCron compares this package with robfig/cron, which earlier releases used. Both must agree,
+// except on the days around a change of a zone's offset, which TestDailyScheduleFiresOnceADay and others cover.
 //
 //test:norace
-func TestSchedulesAreDueAsTheyWere(t *testing.T) {
+func TestSchedulesMatchRobfigCron(t *testing.T) {
 	from, to := time.Date(2015, 12, 30, 22, 7, 3, 5, time.UTC), time.Date(2029, 1, 2, 0, 0, 0, 0, time.UTC)
 	for _, name := range []string{"UTC", "Europe/Berlin", "America/New_York", "America/Sao_Paulo", "Asia/Kolkata", "Australia/Lord_Howe"} {
 		at := zone(t, name)
 		changed := changes(at, from, to)
 		for _, text := range texts {
-			s, before := parse(t, text), must(t, text)
+			s, before := parse(t, text), parseCron(t, text)
 			if rest, is := strings.CutPrefix(text, "CRON_TZ=America/New_York"); is && rest != "" {
 				changed = append(slices.Clone(changed), changes(zone(t, "America/New_York"), from, to)...)
 			}
@@ -86,7 +86,7 @@ func TestSchedulesAreDueAsTheyWere(t *testing.T) {
 	}
 }
 
-func must(t testing.TB, text string) cron.Schedule {
+func parseCron(t testing.TB, text string) cron.Schedule {
 	t.Helper()
 	s, err := cron.ParseStandard(text)
 	if err != nil {
@@ -103,7 +103,7 @@ func near(changed []time.Time, times ...time.Time) bool {
 }
 
 // compare compares the next times of both implementations from many starting points.
-func compare(t *testing.T, what string, s *Schedule, before cron.Schedule, changed []time.Time, from, to time.Time) {
+func compare(t *testing.T, name string, s *Schedule, before cron.Schedule, changed []time.Time, from, to time.Time) {
 	t.Helper()
 	for start := from; start.Before(to); start = start.Add(19*24*time.Hour + 7*time.Hour + 11*time.Minute) {
 		at := start
@@ -111,12 +111,12 @@ func compare(t *testing.T, what string, s *Schedule, before cron.Schedule, chang
 			now, was := s.Next(at), before.Next(at)
 			if !now.Equal(was) {
 				if !near(changed, at, now, was) {
-					t.Errorf("%s: after %v got %v, it was %v", what, at, now, was)
+					t.Errorf("%s: after %v got %v, it was %v", name, at, now, was)
 					return
 				}
 			}
 			if now.Location() != at.Location() {
-				t.Fatalf("%s: the answer is in %v", what, now.Location())
+				t.Fatalf("%s: the answer is in %v", name, now.Location())
 			}
 			at = now
 		}
@@ -135,7 +135,7 @@ func due(t *testing.T, text, at string, year int, month time.Month, day int) str
 	return strings.Join(times, ", ")
 }
 
-func TestClocksThatChangeNeitherSkipNorDoubleATime(t *testing.T) {
+func TestDSTNeitherSkipsNorRepeatsATime(t *testing.T) {
 	for _, c := range []struct {
 		text, zone string
 		day        time.Time
@@ -148,7 +148,7 @@ func TestClocksThatChangeNeitherSkipNorDoubleATime(t *testing.T) {
 		{"30 1 * * *", "America/New_York", time.Date(2026, 11, 1, 0, 0, 0, 0, time.UTC), "01:30 EDT"},
 		{"@daily", "Africa/Cairo", time.Date(2026, 4, 24, 0, 0, 0, 0, time.UTC), "01:00 EEST"},
 		{"0 */6 * * *", "Europe/Berlin", time.Date(2026, 10, 25, 0, 0, 0, 0, time.UTC), "00:00 CEST, 06:00 CET, 12:00 CET, 18:00 CET"},
-		// What is due every hour keeps its rhythm.
+		// Hourly schedules keep their interval.
 		{"30 * * * 0", "Europe/Berlin", time.Date(2026, 3, 29, 0, 0, 0, 0, time.UTC), "00:30 CET, 01:30 CET, 03:30 CEST, 04:30 CEST…"},
 		{"30 * * * 0", "Europe/Berlin", time.Date(2026, 10, 25, 0, 0, 0, 0, time.UTC), "00:30 CEST, 01:30 CEST, 02:30 CEST, 02:30 CET, 03:30 CET…"},
 	} {
@@ -160,8 +160,9 @@ func TestClocksThatChangeNeitherSkipNorDoubleATime(t *testing.T) {
 	}
 }
 
-// TestEachTimeOfDayComesOnceADay asks for a night's backup in every hour (SCHEDULE-1), over years and in zones whose clocks change at odd times.
-func TestEachTimeOfDayComesOnceADay(t *testing.T) {
+// TestDailyScheduleFiresOnceADay covers SCHEDULE-1 for various times of the night, over several years, in zones whose
+// clocks change at unusual times.
+func TestDailyScheduleFiresOnceADay(t *testing.T) {
 	for _, name := range []string{"Europe/Berlin", "America/New_York", "America/Sao_Paulo", "Africa/Cairo", "Africa/Casablanca", "Australia/Lord_Howe", "Pacific/Chatham", "Atlantic/Azores"} {
 		at := zone(t, name)
 		for _, text := range []string{"@daily", "30 0 * * *", "30 1 * * *", "30 2 * * *", "30 3 * * *", "45 23 * * *"} {
@@ -179,8 +180,8 @@ func TestEachTimeOfDayComesOnceADay(t *testing.T) {
 	}
 }
 
-// TestSundayIsTheSeventhDayToo: crontab(5) has both.
-func TestSundayIsTheSeventhDayToo(t *testing.T) {
+// TestSundayIsZeroOrSeven checks both numbers that crontab(5) allows for Sunday.
+func TestSundayIsZeroOrSeven(t *testing.T) {
 	for a, b := range map[string]string{"0 3 * * 7": "0 3 * * 0", "0 3 * * 5-7": "0 3 * * 0,5,6", "0 3 * * 1-7/3": "0 3 * * 1,4,0"} {
 		if *parse(t, a) != *parse(t, b) {
 			t.Errorf("%s is not %s", a, b)
