@@ -59,8 +59,8 @@ func byIdentity(trustedRoot, issuer, subject, pattern string) *metav1.Signer {
 	}}
 }
 
-// promise returns a Rekor 1 entry with an inclusion promise, and the same entry as cosign 2's annotation.
-func (s sigstore) promise(e *ca.TestEntity) (*rekorv1.TransparencyLogEntry, string) {
+// inclusionPromise returns a Rekor 1 entry with an inclusion promise, and the same entry as cosign 2's annotation.
+func (s sigstore) inclusionPromise(e *ca.TestEntity) (*rekorv1.TransparencyLogEntry, string) {
 	entries, _ := e.TlogEntries()
 	entry := entries[0].TransparencyLogEntry()
 	payload := tlog.RekorPayload{Body: entries[0].Body(), IntegratedTime: entry.GetIntegratedTime(), LogIndex: entry.GetLogIndex(), LogID: hex.EncodeToString(entry.GetLogId().GetKeyId())}
@@ -84,7 +84,7 @@ func (s sigstore) layer(image ocispec.Descriptor, logged time.Time) st.Layer {
 	if stamps, _ := e.Timestamps(); logged.IsZero() {
 		a["dev.sigstore.cosign/rfc3161timestamp"] = fmt.Sprintf(`{"SignedRFC3161Timestamp":%q}`, base64.StdEncoding.EncodeToString(stamps[0]))
 	} else {
-		_, a["dev.sigstore.cosign/bundle"] = s.promise(e)
+		_, a["dev.sigstore.cosign/bundle"] = s.inclusionPromise(e)
 	}
 	return st.Layer{MediaType: st.CosignLayer, Body: st.Payload(image), Annotations: a}
 }
@@ -99,7 +99,7 @@ func (s sigstore) bundle(image ocispec.Descriptor, rekor int, change ...func(*bu
 	material := &bundlev1.VerificationMaterial{}
 	e, err := s.AttestAtTime(builds, issuer, statementOf(image), time.Now(), true)
 	st.Must(s.t, err)
-	entry, _ := s.promise(e)
+	entry, _ := s.inclusionPromise(e)
 	entry.KindVersion = &rekorv1.KindVersion{Kind: "dsse", Version: "0.0.1"}
 	if rekor == 2 {
 		e, err = s.AttestHashedRekordV2(builds, issuer, statementOf(image))
@@ -124,7 +124,7 @@ func (s sigstore) bundle(image ocispec.Descriptor, rekor int, change ...func(*bu
 	return st.Layer{MediaType: st.Bundle, Body: body}
 }
 
-func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
+func TestKeylessRequiresRootIssuerSubjectAndTime(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s, other, image := newSigstore(t), newSigstore(t), newFixture(t).image
 		logged, unlogged := s.root(s.RekorLogs(), nil), s.root(nil, nil)
@@ -133,48 +133,48 @@ func TestAKeylessSignatureNeedsItsRootIssuerSubjectAndTime(t *testing.T) {
 		st.Must(t, err)
 		timeless := st.NewKey(t)
 		timeless.PrivateKey = key.(*ecdsa.PrivateKey)
-		// The timestamp is of the signature alone, so only the signature's own verification finds that it is of something else.
-		elsewhere := ocispec.Descriptor{Digest: "sha256:" + image.Digest[7+32:] + image.Digest[7:7+32]}
-		swapped := s.layer(elsewhere, time.Time{})
+		// The timestamp covers only the signature, so only verifying the signature itself detects the swapped payload.
+		otherImage := ocispec.Descriptor{Digest: "sha256:" + image.Digest[7+32:] + image.Digest[7:7+32]}
+		swapped := s.layer(otherImage, time.Time{})
 		swapped.Body = st.Payload(image)
-		const holds, fails = "VALID…ci builds@example.com:", "UNTRUSTED…does not hold against the trusted root"
+		const valid, untrusted = "VALID…ci builds@example.com:", "UNTRUSTED…does not hold against the trusted root"
 		cases := []struct {
 			layer  st.Layer
 			signer *metav1.Signer
 			want   string
 		}{
-			{s.layer(image, time.Now()), ci, holds},
-			{s.bundle(image, 1), ci, holds},
-			{s.bundle(image, 2), byIdentity(logged, issuer, "", `.*@example\.com`), holds},
-			{s.layer(image, time.Time{}), private, holds},
-			{s.layer(image, time.Time{}), ci, fails},
-			{s.layer(image, time.Now().Add(time.Hour/2)), ci, fails},
-			{timeless.Signs(image, leaf), private, fails},
-			{swapped, private, fails},
-			{s.bundle(elsewhere, 2, func(b *bundlev1.Bundle) { b.GetDsseEnvelope().Payload = statementOf(image) }), private, fails},
-			{other.bundle(image, 1), ci, fails},
+			{s.layer(image, time.Now()), ci, valid},
+			{s.bundle(image, 1), ci, valid},
+			{s.bundle(image, 2), byIdentity(logged, issuer, "", `.*@example\.com`), valid},
+			{s.layer(image, time.Time{}), private, valid},
+			{s.layer(image, time.Time{}), ci, untrusted},
+			{s.layer(image, time.Now().Add(time.Hour/2)), ci, untrusted},
+			{timeless.Signs(image, leaf), private, untrusted},
+			{swapped, private, untrusted},
+			{s.bundle(otherImage, 2, func(b *bundlev1.Bundle) { b.GetDsseEnvelope().Payload = statementOf(image) }), private, untrusted},
+			{other.bundle(image, 1), ci, untrusted},
 			{s.bundle(image, 2, func(b *bundlev1.Bundle) {
 				b.VerificationMaterial.TlogEntries[0].CanonicalizedBody = make([]byte, maxTimeProofBytes+1)
 			}), ci, "UNTRUSTED…log entry or timestamp of 16385 bytes"},
 			{s.bundle(image, 1), byIdentity(s.root(s.RekorLogs(), s.CTLogs()), issuer, builds, ""), "UNTRUSTED…signed certificate timestamp"},
 			{s.bundle(image, 1), byIdentity(logged, "https://else.example.com", builds, ""), `UNTRUSTED…names the issuer "https://ci.example.com"`},
 			{s.bundle(image, 1), byIdentity(logged, issuer, "ann@example.com", ""), `UNTRUSTED…names "builds@example.com", expected "ann@example.com"`},
-			{s.bundle(elsewhere, 1), ci, "INVALID…is of another image"},
+			{s.bundle(otherImage, 1), ci, "INVALID…is of another image"},
 		}
-		time.Sleep(1000 * time.Hour) // every certificate has ended
+		time.Sleep(1000 * time.Hour) // all certificates have expired
 		for i, c := range cases {
 			w := newFixture(t)
 			t.Log("case", i)
 			w.Attach(app, image, st.Bundle, c.layer)
-			if j := w.expectResults(only(c.signer), c.want); j.GetUntil() != 0 || isValid(j) && len(j.GetKeys()) != 3 {
+			if j := w.expectResults(signerList(c.signer), c.want); j.GetUntil() != 0 || isValid(j) && len(j.GetKeys()) != 3 {
 				t.Errorf("got %v, want no end and three keys", j)
 			}
 		}
 	})
 }
 
-// The library includes a bundle from the public Sigstore. It is an attestation, so the test bypasses the check of the
-// payload.
+// TestThePublicSigstoreIsVerifiedWithItsRootAlone uses a bundle from the public Sigstore that the library includes. It is
+// an attestation, so the test bypasses the check of the payload.
 func TestThePublicSigstoreIsVerifiedWithItsRootAlone(t *testing.T) {
 	trusted, err := data.TrustedRoot(t, "public-good.json").MarshalJSON()
 	st.Must(t, err)

@@ -9,7 +9,7 @@ import (
 	st "github.com/pontoon-registry/pontoon/cluster/signtest"
 )
 
-func TestAnRSAKeyCountsWithEachHashOfKeyServices(t *testing.T) {
+func TestRSAKeyVerifiesWithEachSHA2Hash(t *testing.T) {
 	key, err := rsa.GenerateKey(rand.Reader, 2048)
 	st.Must(t, err)
 	for _, hash := range []crypto.Hash{crypto.SHA256, crypto.SHA384, crypto.SHA512} {

@@ -14,7 +14,7 @@ import (
 	st "github.com/pontoon-registry/pontoon/cluster/signtest"
 )
 
-func TestNothingIsComputedWithAHugeKeyOrAnEndlessChain(t *testing.T) {
+func TestHugeKeysAndLongChainsAreRejected(t *testing.T) {
 	key, ca := st.NewKey(t), st.NewAuthority(t)
 	modulus := new(big.Int).SetBit(big.NewInt(1), maxBits, 1)
 	der, err := x509.CreateCertificate(rand.Reader, &x509.Certificate{}, &x509.Certificate{}, &rsa.PublicKey{N: modulus, E: 65537}, key.PrivateKey)
@@ -34,6 +34,6 @@ func TestNothingIsComputedWithAHugeKeyOrAnEndlessChain(t *testing.T) {
 		asCOSE, err := message.MarshalCBOR()
 		st.Must(t, err)
 		w.Attach(app, w.image, "", key.Signs(w.image, chain...), st.Layer{MediaType: jws, Body: asJWS}, st.Layer{MediaType: coseLayer, Body: asCOSE})
-		w.expectResults(only(ca.Signer("ca")), "UNTRUSTED cosign…"+want, "INVALID notation…"+want, "INVALID notation…"+want)
+		w.expectResults(signerList(ca.Signer("ca")), "UNTRUSTED cosign…"+want, "INVALID notation…"+want, "INVALID notation…"+want)
 	}
 }

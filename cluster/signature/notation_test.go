@@ -51,7 +51,7 @@ func byStatement(t *testing.T, ca st.Authority, level, identity string) []*metav
 	return signers
 }
 
-func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
+func TestNotationChecksStoreIdentityLevelAndExpiry(t *testing.T) {
 	for _, mediaType := range []string{jws, coseLayer} {
 		synctest.Test(t, func(t *testing.T) {
 			ca, begun := st.NewAuthority(t), time.Now()
@@ -76,7 +76,7 @@ func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
 			retyped.expectResults(strict, "UNTRUSTED…descriptor mismatch")
 			brief.expectResults(byStatement(t, ca, "strict", "x509.subject: C=US, ST=WA, O=Else"), "UNTRUSTED…does not match")
 			brief.expectResults(byStatement(t, st.NewAuthority(t), "strict", "*"), "UNTRUSTED…for acme it does not hold")
-			brief.expectResults(only(ca.Signer("ca"), st.NewKey(t).Signer("k")), "UNTRUSTED notation: is of no signer")
+			brief.expectResults(signerList(ca.Signer("ca"), st.NewKey(t).Signer("k")), "UNTRUSTED notation: is of no signer")
 
 			time.Sleep(time.Hour)
 			ends(brief.expectResults(strict, "EXPIRED notation acme…ended at 2000-01-01T01:00:00Z"), 0)
@@ -90,7 +90,7 @@ func TestNotationCountsByStoreIdentityLevelAndTime(t *testing.T) {
 	}
 }
 
-func TestNoAddressInACertificateIsAsked(t *testing.T) {
+func TestCertificateURLsAreNeverFetched(t *testing.T) {
 	server := httptest.NewServer(http.HandlerFunc(func(_ http.ResponseWriter, r *http.Request) { t.Errorf("%s was asked", r.URL) }))
 	defer server.Close()
 	w, ca := newFixture(t), st.NewAuthority(t)
@@ -100,7 +100,7 @@ func TestNoAddressInACertificateIsAsked(t *testing.T) {
 	w.expectResults(byStatement(t, ca, "strict", "*"), "VALID")
 }
 
-func TestEachStatementHoldsWhereNotationWouldUseIt(t *testing.T) {
+func TestNotationScopesMapToRepositories(t *testing.T) {
 	store := storeOf(st.NewAuthority(t))
 	const skip = `{"name":"unsigned","registryScopes":["r.example.com/tools"],"signatureVerification":{"level":"skip"}}`
 	own := statement("own", `"r.example.com/team/app","localhost:5000/team/app"`, "strict", "*")

@@ -42,11 +42,11 @@ func (s stamper) Timestamp(_ context.Context, r *tspclient.Request) (*tspclient.
 	if err != nil {
 		return nil, err
 	}
-	answer := &tspclient.Response{}
-	return answer, answer.UnmarshalBinary(der)
+	response := &tspclient.Response{}
+	return response, response.UnmarshalBinary(der)
 }
 
-func TestNotationOutlivesItsCertificateOnlyByATimeThatIsTrusted(t *testing.T) {
+func TestNotationNeedsTrustedTimestampAfterCertificateExpiry(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		ca, tsa, key := st.NewAuthority(t), stamper{st.NewAuthority(t), st.NewKey(t)}, st.NewKey(t)
 		leaf := ca.Certify(key, time.Now().Add(-time.Hour), time.Now().Add(time.Hour))

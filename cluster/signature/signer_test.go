@@ -21,7 +21,7 @@ func utf16(ascii string) []byte {
 	return out
 }
 
-func TestAKeyIsTheSameHoweverItWasSaved(t *testing.T) {
+func TestKeyIsReadFromAnyEncoding(t *testing.T) {
 	clean := string(file(t, "first.pub"))
 	block, _ := pem.Decode([]byte(clean))
 	for name, saved := range map[string]string{
@@ -43,7 +43,7 @@ func TestAKeyIsTheSameHoweverItWasSaved(t *testing.T) {
 	}
 }
 
-func TestAPrivateKeyIsRefusedAndNotRepeated(t *testing.T) {
+func TestPrivateKeyIsRejectedAndNotEchoed(t *testing.T) {
 	key := st.NewKey(t)
 	der, err := x509.MarshalPKCS8PrivateKey(key.PrivateKey)
 	st.Must(t, err)
@@ -54,7 +54,7 @@ func TestAPrivateKeyIsRefusedAndNotRepeated(t *testing.T) {
 		_, err := Text([]byte(saved))
 		all = append(all, err)
 	}
-	for _, s := range only(byKey("k", key.PEM()+private), byKey("k", bare), byKey("k", wrapped), byCertificate(roots, private, ""), byIdentity(private, "i", "s", "")) {
+	for _, s := range signerList(byKey("k", key.PEM()+private), byKey("k", bare), byKey("k", wrapped), byCertificate(roots, private, ""), byIdentity(private, "i", "s", "")) {
 		all = append(all, Check(s))
 	}
 	for i, err := range all {
@@ -64,7 +64,7 @@ func TestAPrivateKeyIsRefusedAndNotRepeated(t *testing.T) {
 	}
 }
 
-func TestARefusedSignerIsToldTheCause(t *testing.T) {
+func TestInvalidSignerErrors(t *testing.T) {
 	key, roots := string(file(t, "first.pub")), string(file(t, "root.pem"))
 	notary := func(statement string, stores ...*metav1.TrustStore) *metav1.Signer {
 		return &metav1.Signer{Kind: &metav1.Signer_Notation{Notation: &metav1.NotationSigner{Statement: statement, Stores: stores}}}

@@ -42,7 +42,7 @@ func file(t testing.TB, name string) []byte {
 	return body
 }
 
-func (w *fixture) judge(signers ...*Signer) (*metav1.Verdict, error) {
+func (w *fixture) verify(signers ...*Signer) (*metav1.Verdict, error) {
 	var found *Found
 	st.Must(w.t, w.View(w.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
 		found, err = Find(v, app, st.Packed(w.image.Digest))
@@ -61,7 +61,7 @@ func (w *fixture) expectResults(signers []*metav1.Signer, want ...string) *metav
 		st.Must(w.t, Check(s))
 		prepared, names[string(meta.SignerID(s))] = append(prepared, NewSigner(s)), s.GetName()
 	}
-	verdict, err := w.judge(prepared...)
+	verdict, err := w.verify(prepared...)
 	st.Must(w.t, err)
 	var got []string
 	for _, j := range verdict.GetJudgements() {
@@ -80,7 +80,7 @@ func (w *fixture) expectResults(signers []*metav1.Signer, want ...string) *metav
 	return verdict.GetJudgements()[0]
 }
 
-func only(s ...*metav1.Signer) []*metav1.Signer { return s }
+func signerList(s ...*metav1.Signer) []*metav1.Signer { return s }
 
 func byKey(name, pem string) *metav1.Signer {
 	return &metav1.Signer{Name: name, Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: pem}}}
@@ -101,7 +101,7 @@ func (w *fixture) replay(name string) {
 	w.Put(app, tag, bytes.ReplaceAll(file(w.t, name+".manifest"), []byte(signed), []byte(w.image.Digest)))
 }
 
-func TestWhatCosignSignedCountsForItsSignerAndItsImage(t *testing.T) {
+func TestCosignSignatureIsValidOnlyForItsSignerAndImage(t *testing.T) {
 	key := func(name string) *metav1.Signer { return byKey(name, string(file(t, name+".pub"))) }
 	root := string(file(t, "root.pem"))
 	for _, c := range []struct {
@@ -109,27 +109,27 @@ func TestWhatCosignSignedCountsForItsSignerAndItsImage(t *testing.T) {
 		signers []*metav1.Signer
 		want    []string
 	}{
-		{"tag-two", only(key("first"), key("second")), []string{"VALID cosign first:", "VALID cosign second:"}},
-		{"tag-two", only(key("second")), []string{"VALID cosign second:", "UNTRUSTED cosign: is of no signer"}},
-		{"tag-two", only(byKey("either", string(file(t, "rsa.pub"))+string(file(t, "first.pub")))), []string{"VALID cosign either:", "UNTRUSTED"}},
-		{"experimental", only(key("first")), []string{"VALID cosign first:"}},
-		{"tag-by-3", only(key("first")), []string{"VALID cosign first:"}},
-		{"bundle", only(key("first"), key("second")), []string{"VALID bundle first:"}},
-		{"tag-rsa", only(key("rsa")), []string{"VALID cosign rsa:"}},
-		{"bundle-rsa", only(key("rsa")), []string{"VALID bundle rsa:"}},
-		{"tag-ed25519", only(key("ed25519")), []string{"VALID cosign ed25519:"}},
-		{"bundle-ed25519", only(key("ed25519")), []string{"VALID bundle ed25519:"}},
-		{"tag-p384", only(key("p384")), []string{"VALID cosign p384:"}},
-		{"bundle-p384", only(key("p384")), []string{"VALID bundle p384:"}},
-		{"tag-certificate", only(byCertificate(root, "builds@example.com", "")), []string{"VALID cosign ca builds@example.com:"}},
-		{"bundle-certificate", only(byCertificate(root+string(file(t, "middle.pem")), "", `.*@example\.com`)), []string{"VALID bundle ca builds@example.com:"}},
+		{"tag-two", signerList(key("first"), key("second")), []string{"VALID cosign first:", "VALID cosign second:"}},
+		{"tag-two", signerList(key("second")), []string{"VALID cosign second:", "UNTRUSTED cosign: is of no signer"}},
+		{"tag-two", signerList(byKey("either", string(file(t, "rsa.pub"))+string(file(t, "first.pub")))), []string{"VALID cosign either:", "UNTRUSTED"}},
+		{"experimental", signerList(key("first")), []string{"VALID cosign first:"}},
+		{"tag-by-3", signerList(key("first")), []string{"VALID cosign first:"}},
+		{"bundle", signerList(key("first"), key("second")), []string{"VALID bundle first:"}},
+		{"tag-rsa", signerList(key("rsa")), []string{"VALID cosign rsa:"}},
+		{"bundle-rsa", signerList(key("rsa")), []string{"VALID bundle rsa:"}},
+		{"tag-ed25519", signerList(key("ed25519")), []string{"VALID cosign ed25519:"}},
+		{"bundle-ed25519", signerList(key("ed25519")), []string{"VALID bundle ed25519:"}},
+		{"tag-p384", signerList(key("p384")), []string{"VALID cosign p384:"}},
+		{"bundle-p384", signerList(key("p384")), []string{"VALID bundle p384:"}},
+		{"tag-certificate", signerList(byCertificate(root, "builds@example.com", "")), []string{"VALID cosign ca builds@example.com:"}},
+		{"bundle-certificate", signerList(byCertificate(root+string(file(t, "middle.pem")), "", `.*@example\.com`)), []string{"VALID bundle ca builds@example.com:"}},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			w := newFixture(t)
 			w.expectResults(c.signers)
 			w.replay(c.name)
 			w.expectResults(c.signers, c.want...)
-			w.expectResults(only(st.NewKey(t).Signer("stranger"), st.NewAuthority(t).Signer("other")), slices.Repeat([]string{"UNTRUSTED"}, len(c.want))...)
+			w.expectResults(signerList(st.NewKey(t).Signer("stranger"), st.NewAuthority(t).Signer("other")), slices.Repeat([]string{"UNTRUSTED"}, len(c.want))...)
 
 			w.image = w.Image(app, "other")
 			w.replay(c.name)
@@ -138,13 +138,13 @@ func TestWhatCosignSignedCountsForItsSignerAndItsImage(t *testing.T) {
 	}
 }
 
-func TestAnAttestationIsNoSignatureWhateverItsManifestSays(t *testing.T) {
+func TestAttestationIsNotASignature(t *testing.T) {
 	w := newFixture(t)
 	w.Attach(app, w.image, st.Bundle, st.Layer{MediaType: st.Bundle, Body: file(t, "attestation.layer")})
-	w.expectResults(only(byKey("first", string(file(t, "first.pub")))), "INVALID bundle: is an attestation of https://example.com/tested")
+	w.expectResults(signerList(byKey("first", string(file(t, "first.pub")))), "INVALID bundle: is an attestation of https://example.com/tested")
 }
 
-func TestACertificateCountsForItsSubjectWithinItsTime(t *testing.T) {
+func TestCertificateSubjectAndValidityAreChecked(t *testing.T) {
 	ca, key, now := st.NewAuthority(t), st.NewKey(t), time.Now().Truncate(time.Second)
 	hour := func(n time.Duration) time.Time { return now.Add(n * time.Hour) }
 	current, roots := ca.Certify(key, hour(-1), hour(1)), st.PEM(ca.Certificate)
@@ -169,82 +169,82 @@ func TestACertificateCountsForItsSubjectWithinItsTime(t *testing.T) {
 	} {
 		w := newFixture(t)
 		w.Attach(app, w.image, "", c.key.Signs(w.image, c.leaf, ca.Certificate))
-		if j := w.expectResults(only(c.signer), c.want); j.GetUntil() != c.until {
+		if j := w.expectResults(signerList(c.signer), c.want); j.GetUntil() != c.until {
 			t.Errorf("%s: until %d, want %d", c.want, j.GetUntil(), c.until)
 		}
 	}
 }
 
-func TestRevocationsFindASignatureInAnyWrappingAndEachKeyAboveIt(t *testing.T) {
+func TestResultHasStableSignatureIDAndAllChainKeys(t *testing.T) {
 	w, key := newFixture(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image))
-	first := w.expectResults(only(key.Signer("k")), "VALID")
+	first := w.expectResults(signerList(key.Signer("k")), "VALID")
 	w.Attach(app, w.image, "", key.Signs(w.image), key.Signs(w.image))
 	ids, err := KeyIDs([]byte(key.PEM()))
 	st.Must(t, err)
-	if again := w.expectResults(only(key.Signer("k")), "VALID"); !bytes.Equal(again.GetSignature(), first.GetSignature()) || !slices.EqualFunc(again.GetKeys(), ids, bytes.Equal) {
+	if again := w.expectResults(signerList(key.Signer("k")), "VALID"); !bytes.Equal(again.GetSignature(), first.GetSignature()) || !slices.EqualFunc(again.GetKeys(), ids, bytes.Equal) {
 		t.Errorf("signed again it is %v, and was %v; the key is %x", again, first, ids)
 	}
 	w.Attach(app, w.image, st.CosignArtifact, key.Signs(w.image))
-	w.expectResults(only(key.Signer("k")), "VALID", "VALID") // either manifest may go
+	w.expectResults(signerList(key.Signer("k")), "VALID", "VALID") // both are listed, because either manifest may be deleted
 
 	w = newFixture(t)
 	w.replay("bundle-certificate")
 	above := slices.Concat(file(t, "middle.pem"), file(t, "root.pem"))
 	ids, err = KeyIDs(above)
 	st.Must(t, err)
-	if j := w.expectResults(only(byCertificate(string(above), "builds@example.com", "")), "VALID"); len(ids) != 2 || !slices.EqualFunc(j.GetKeys()[1:], ids, bytes.Equal) {
+	if j := w.expectResults(signerList(byCertificate(string(above), "builds@example.com", "")), "VALID"); len(ids) != 2 || !slices.EqualFunc(j.GetKeys()[1:], ids, bytes.Equal) {
 		t.Errorf("got the keys %x, want %x after the first", j.GetKeys(), ids)
 	}
 }
 
-func TestWhatCannotBeReadIsNeverABadSignature(t *testing.T) {
+func TestUnreadableBlobIsAnErrorNotAnInvalidSignature(t *testing.T) {
 	w, key := newFixture(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image))
 	payload, signer := digest.FromBytes(st.Payload(w.image)).String(), NewSigner(key.Signer("k"))
-	for _, spoil := range []func(){
+	for _, corrupt := range []func(){
 		func() { w.Blobs.Delete(payload) },
 		func() { w.Blobs.Store(payload, st.Payload(w.image)[1:]) },
 		func() { w.Blobs.Store(payload, bytes.ToUpper(st.Payload(w.image))) },
 	} {
-		spoil()
-		if verdict, err := w.judge(signer); err == nil {
+		corrupt()
+		if verdict, err := w.verify(signer); err == nil {
 			t.Errorf("got %v, want an error", verdict)
 		}
 	}
 	w.replay("bundle")
 	first := byKey("first", string(file(t, "first.pub")))
-	w.expectResults(only(first), "VALID bundle first:", "INVALID cosign: is not examined yet")
-	if verdict, err := w.judge(NewSigner(first)); err != nil || !Partial(verdict) {
+	w.expectResults(signerList(first), "VALID bundle first:", "INVALID cosign: is not examined yet")
+	if verdict, err := w.verify(NewSigner(first)); err != nil || !Partial(verdict) {
 		t.Errorf("got %v, %v; want a verdict that is partial", verdict, err)
 	}
 }
 
-func TestAFloodUnderTheTagHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T) {
+func TestTagFloodKeepsFirstAndLastAndIsReported(t *testing.T) {
 	w, first, middle, last := newFixture(t), st.NewKey(t), st.NewKey(t), st.NewKey(t)
 	junk := slices.Repeat([]st.Layer{st.NewKey(t).Signs(w.image)}, 200)
 	held := w.Attach(app, w.image, "", slices.Concat([]st.Layer{first.Signs(w.image)}, junk, []st.Layer{middle.Signs(w.image)}, junk, []st.Layer{last.Signs(w.image)})...)
 	if held.Size <= 64<<10 {
 		t.Fatal("the manifest is not one of those in the store")
 	}
-	w.expectResults(only(first.Signer("first"), middle.Signer("middle"), last.Signer("last")), append([]string{
+	w.expectResults(signerList(first.Signer("first"), middle.Signer("middle"), last.Signer("last")), append([]string{
 		"VALID cosign first:", "VALID cosign last:", "INVALID: 110 more were examined", "INVALID: 275 signatures of this manifest were not examined",
 	}, slices.Repeat([]string{"UNTRUSTED"}, maxUnmatched)...)...)
 }
 
-func TestAFloodOfReferrersHidesNeitherTheFirstNorTheLastAndIsToldOf(t *testing.T) {
+func TestReferrerFloodKeepsFirstAndLastAndIsReported(t *testing.T) {
 	w, first, last, junk := newFixture(t), st.NewKey(t), st.NewKey(t), st.NewKey(t)
 	w.Attach(app, w.image, st.CosignArtifact, first.Signs(w.image))
 	for range 5 * meta.MaxSignatures {
 		w.Attach(app, w.image, st.CosignArtifact, junk.Signs(w.image))
 	}
 	w.Attach(app, w.image, st.CosignArtifact, last.Signs(w.image))
-	w.expectResults(only(first.Signer("first"), last.Signer("last")), append([]string{
+	w.expectResults(signerList(first.Signer("first"), last.Signer("last")), append([]string{
 		"VALID", "VALID", "INVALID: 81 more were examined", "INVALID: at most 99 referrers",
 	}, slices.Repeat([]string{"UNTRUSTED"}, maxUnmatched)...)...)
 }
 
-func TestJunkIsInvalidAndItsTextHarmless(t *testing.T) {
+func TestMalformedSignatureIsInvalidAndReasonIsSanitized(t *testing.T) {
 	key := st.NewKey(t)
 	for want, l := range map[string]st.Layer{
 		"has 262145 bytes":       {MediaType: st.Bundle, Body: make([]byte, maxSize+1)},
@@ -257,27 +257,29 @@ func TestJunkIsInvalidAndItsTextHarmless(t *testing.T) {
 	} {
 		w := newFixture(t)
 		w.Attach(app, w.image, st.Bundle, l)
-		if reason := w.expectResults(only(key.Signer("k")), "INVALID…"+want).GetReason(); len(reason) > maxText || strings.ContainsFunc(reason, unicode.IsControl) {
+		if reason := w.expectResults(signerList(key.Signer("k")), "INVALID…"+want).GetReason(); len(reason) > maxText || strings.ContainsFunc(reason, unicode.IsControl) {
 			t.Errorf("got the reason %q", reason)
 		}
 	}
 }
 
-func TestALayerThatTheLedgerDoesNotKeepIsNoSignature(t *testing.T) {
+func TestUnreferencedLayerIsNotASignature(t *testing.T) {
 	w := newFixture(t)
 	w.Blob(app, file(t, "tag-two.layer"))
 	w.Put(app, st.TagOf(w.image), bytes.Replace(file(t, "tag-two.manifest"), []byte(`"layers":`), []byte(`"layers":[],"Layers":`), 1))
-	w.expectResults(only(byKey("first", string(file(t, "first.pub")))), "INVALID…no layer that is a signature")
+	w.expectResults(signerList(byKey("first", string(file(t, "first.pub")))), "INVALID…no layer that is a signature")
 }
 
-type panics struct{}
+type panickingVerifier struct{}
 
-func (panics) verify(context.Context, *parsedSignature) (match, error) { panic("out of range") }
+func (panickingVerifier) verify(context.Context, *parsedSignature) (match, error) {
+	panic("out of range")
+}
 
-func TestASignerThatPanicsOrIsRefusedHarmsNoOther(t *testing.T) {
+func TestPanickingOrInvalidSignerDoesNotAffectOthers(t *testing.T) {
 	w, key := newFixture(t), st.NewKey(t)
 	w.Attach(app, w.image, "", key.Signs(w.image), st.NewKey(t).Signs(w.image))
-	verdict, err := w.judge(&Signer{name: "p", signerVerifier: panics{}}, NewSigner(byKey("b", "none")), NewSigner(key.Signer("k")))
+	verdict, err := w.verify(&Signer{name: "p", signerVerifier: panickingVerifier{}}, NewSigner(byKey("b", "none")), NewSigner(key.Signer("k")))
 	st.Must(t, err)
 	all := verdict.GetJudgements()
 	if len(all) != 2 || !isValid(all[0]) || !strings.Contains(all[1].GetReason(), "panic: out of range; for b it cannot be verified") {
@@ -285,7 +287,7 @@ func TestASignerThatPanicsOrIsRefusedHarmsNoOther(t *testing.T) {
 	}
 }
 
-// FuzzParse goes around survive, which would hide what it finds.
+// FuzzParse calls the parsers directly, because the recovery from panics would hide the bugs that it finds.
 func FuzzParse(f *testing.F) {
 	for _, name := range []string{"bundle", "bundle-certificate", "tag-two"} {
 		f.Add(file(f, name+".layer"))
