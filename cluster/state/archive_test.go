@@ -21,7 +21,7 @@ func folderOf(t testing.TB, files map[string][]byte) string {
 	return dir
 }
 
-func TestAFolderSurvivesItsArchive(t *testing.T) {
+func TestArchiveRoundTrip(t *testing.T) {
 	files := map[string][]byte{"empty": {}, "MANIFEST-000001": []byte("x"), "000002.sst": bytes.Repeat([]byte("y"), 512), "marker.a.b": bytes.Repeat([]byte("z"), 70_000)}
 	dir := folderOf(t, files)
 	list, err := listArchiveFiles(dir)
@@ -73,7 +73,7 @@ func tarOf(t testing.TB, headers ...*tar.Header) []byte {
 	return b.Bytes()
 }
 
-func TestAnArchiveNeverLeavesItsFolder(t *testing.T) {
+func TestUnpackRejectsUnsafeEntries(t *testing.T) {
 	for name, h := range map[string]*tar.Header{
 		"parent":      {Typeflag: tar.TypeReg, Name: "../evil", Format: tar.FormatUSTAR},
 		"absolute":    {Typeflag: tar.TypeReg, Name: "/evil", Format: tar.FormatUSTAR},

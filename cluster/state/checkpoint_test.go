@@ -65,15 +65,16 @@ func onDisk(t testing.TB, c *Checkpoints) int {
 	return len(entries)
 }
 
-// A checkpoint is reused while the log continues from it. There are never more than two, and unused ones are removed.
-func TestACheckpointServesAllWhileTheLogGoesOnFromIt(t *testing.T) {
+// TestCheckpointIsReusedWhileLogContinuesFromIt also checks that there are never more than two checkpoints, and that
+// unused ones are removed.
+func TestCheckpointIsReusedWhileLogContinuesFromIt(t *testing.T) {
 	c, state, lowest := outgoingState(t)
 	applyAt(t, state, 10)
 	first, one := openCheckpoint(t, c)
 	applyAt(t, state, 20)
-	same, two := openCheckpoint(t, c)
-	if first != 10 || same != 10 || onDisk(t, c) != 1 {
-		t.Errorf("checkpoints of %d and %d, %d on disk: want one of 10", first, same, onDisk(t, c))
+	reused, two := openCheckpoint(t, c)
+	if first != 10 || reused != 10 || onDisk(t, c) != 1 {
+		t.Errorf("checkpoints of %d and %d, %d on disk: want one of 10", first, reused, onDisk(t, c))
 	}
 	*lowest = 15
 	later, three := openCheckpoint(t, c)
@@ -108,9 +109,9 @@ func TestACheckpointServesAllWhileTheLogGoesOnFromIt(t *testing.T) {
 	}
 }
 
-// A node that repairs a diverged state cannot use a checkpoint from before the divergence was found. An idle log would
-// continue from that checkpoint forever, so it must expire by age.
-func TestACheckpointIsNotServedForEver(t *testing.T) {
+// TestCheckpointExpiresByAge covers a node that repairs a diverged state, which cannot use a checkpoint from before the
+// divergence was found. An idle log would continue from that checkpoint forever.
+func TestCheckpointExpiresByAge(t *testing.T) {
 	c, state, _ := outgoingState(t)
 	applyAt(t, state, 10)
 	_, asked := openCheckpoint(t, c)
@@ -144,8 +145,8 @@ func TestACheckpointIsNotServedForEver(t *testing.T) {
 	}
 }
 
-// While entries are applied continuously, a checkpoint's contents must match its metadata and the state's hash at that
-// index.
+// TestACheckpointIsOfOneMoment checks that, while entries are applied continuously, a checkpoint's contents match its
+// metadata and the state's hash at that index.
 func TestACheckpointIsOfOneMoment(t *testing.T) {
 	t.Parallel()
 	c, state, lowest := outgoingState(t)

@@ -15,8 +15,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Once Create returns, a power failure must leave a state that contains, and has a witness for, all entries that Raft may
-// delete.
+// TestACompactionIsDurableBeforeRaftDeletes checks that after Create returns, a power failure leaves a state that
+// contains, and has a witness for, all entries that Raft may delete.
 func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 	for _, percent := range []int{0, 50} {
 		memory := kv.NewMemory()
@@ -35,7 +35,7 @@ func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 			f.ApplyBatch([]*raft.Log{{Index: i, Term: 2, Type: raft.LogCommand, Data: entryAt(t, 1)}})
 		}
 		s := &snapshotStore{state: state, fail: f.fail}
-		if _, err := s.Create(1, 41, 3, config, 1, nil); err != nil { // 41 is Raft's own
+		if _, err := s.Create(1, 41, 3, config, 1, nil); err != nil { // entry 41 is internal to Raft
 			t.Fatal(err)
 		}
 		after, err := kv.Open("state", kv.Options{Memory: memory.Crash(percent, 1)})
@@ -55,7 +55,7 @@ func TestACompactionIsDurableBeforeRaftDeletes(t *testing.T) {
 	}
 }
 
-func TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted(t *testing.T) {
+func TestFailedWitnessWriteIsFatal(t *testing.T) {
 	var failed error
 	s := &snapshotStore{state: &brokenState{err: errors.New("disk on fire")}, fail: func(err error) { failed = err }}
 	if _, err := s.Create(1, 5, 1, raft.Configuration{}, 1, nil); err == nil || failed == nil {
@@ -63,7 +63,8 @@ func TestAFailedWitnessEndsTheNodeBeforeAnythingIsDeleted(t *testing.T) {
 	}
 }
 
-// A compaction may pass an index that is older than the state's current witness.
+// TestAnOlderWitnessNeverReplacesALaterOne covers a compaction that passes an index older than the state's current
+// witness.
 func TestAnOlderWitnessNeverReplacesALaterOne(t *testing.T) {
 	store, err := kv.OpenMemory()
 	if err != nil {
@@ -133,21 +134,21 @@ func (s *brokenState) SetWitness(w *metav1.Witness) error {
 	return nil
 }
 
-func TestAStorageErrorEndsTheNodeAndIsNeverAResult(t *testing.T) {
+func TestStorageErrorIsFatal(t *testing.T) {
 	s := &brokenState{err: errors.New("disk on fire")}
 	var failed error
 	f := &FSM{state: s, fail: func(err error) { failed = err }}
-	answer := f.ApplyBatch([]*raft.Log{{Index: 1, Type: raft.LogCommand}})[0]
-	if _, isErr := answer.(error); !isErr || failed == nil {
-		t.Errorf("the answer is %v, the node's end %v", answer, failed)
+	response := f.ApplyBatch([]*raft.Log{{Index: 1, Type: raft.LogCommand}})[0]
+	if _, isErr := response.(error); !isErr || failed == nil {
+		t.Errorf("the answer is %v, the node's end %v", response, failed)
 	}
 	s.err = nil
-	if answer := f.ApplyBatch([]*raft.Log{{Index: 2, Type: raft.LogCommand}})[0]; answer == nil || len(s.applied) > 0 {
+	if response := f.ApplyBatch([]*raft.Log{{Index: 2, Type: raft.LogCommand}})[0]; response == nil || len(s.applied) > 0 {
 		t.Error("an entry was applied after one was left out")
 	}
 }
 
-func TestTheStateWitnessesConfigurationsAndEveryThousandEntries(t *testing.T) {
+func TestWitnessIsStoredForConfigurationsAndPeriodically(t *testing.T) {
 	s := &brokenState{}
 	f := &FSM{state: s, fail: func(err error) { t.Error(err) }}
 	f.ApplyBatch([]*raft.Log{{Index: 1, Term: 1, Type: raft.LogConfiguration, Data: []byte("c")}, {Index: 2, Term: 1, Type: raft.LogCommand}})
@@ -172,8 +173,7 @@ func TestTheStateWitnessesConfigurationsAndEveryThousandEntries(t *testing.T) {
 	}
 }
 
-// An archive reproduces its directory, and names that escape the directory are rejected.
-func TestAnArchiveIsItsFolder(t *testing.T) {
+func TestInvalidArchivePathsAreRejected(t *testing.T) {
 	for _, bad := range []string{"", ".", "..", "../x", "/etc/x", "a/b", `a\b`, ".hidden", "a\x00b", "ü", strings.Repeat("x", 101)} {
 		if checkFileName(bad) == nil {
 			t.Errorf("%q was accepted", bad)

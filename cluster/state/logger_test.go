@@ -10,8 +10,9 @@ import (
 	"time"
 )
 
-// The first error is logged immediately. Thousands per minute produce a few lines that count the suppressed errors.
-func TestTheStateComplainsNowAndThen(t *testing.T) {
+// TestStoreErrorsAreRateLimited checks that the first error is logged immediately, and that thousands per minute produce
+// a few lines that count the suppressed errors.
+func TestStoreErrorsAreRateLimited(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var out bytes.Buffer
 		l := &storeLog{log: slog.New(slog.NewTextHandler(&out, nil))}

@@ -10,8 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// Pebble leaks a goroutine when it rejects a store, so this test does not open one.
-func TestADamagedStateComesWithAdvice(t *testing.T) {
+// TestDamagedStateErrorHasRecoveryAdvice does not open a store, because Pebble leaks a goroutine when it rejects one.
+func TestDamagedStateErrorHasRecoveryAdvice(t *testing.T) {
 	damaged, busy := error(&kv.Error{Op: "open", Err: os.ErrNotExist}), error(&kv.Error{Op: "open", Err: os.ErrPermission})
 	if got := withRecoveryAdvice(damaged); !errors.Is(got, damaged) || !strings.Contains(got.Error(), disk.StartAnew) {
 		t.Errorf("of a damaged state it says %v", got)
