@@ -31,19 +31,19 @@ type pair struct {
 	config   transfer.Config
 }
 
-func between(t *testing.T, from, to remotetest.Options, test func(p *pair)) {
+func withRegistries(t *testing.T, from, to remotetest.Options, test func(p *pair)) {
 	synctest.Test(t, func(t *testing.T) {
 		p := &pair{T: t, from: remotetest.New(from), to: remotetest.New(to)}
-		p.config = transfer.Config{Source: side(t, p.from), Target: side(t, p.to)}
+		p.config = transfer.Config{Source: clientFor(t, p.from), Target: clientFor(t, p.to)}
 		test(p)
 	})
 }
 
-func plainly(t *testing.T, test func(p *pair)) {
-	between(t, remotetest.Options{}, remotetest.Options{}, test)
+func withDefaultRegistries(t *testing.T, test func(p *pair)) {
+	withRegistries(t, remotetest.Options{}, remotetest.Options{}, test)
 }
 
-func side(t *testing.T, r *remotetest.Registry) transfer.Registry {
+func clientFor(t *testing.T, r *remotetest.Registry) transfer.Registry {
 	c, err := remote.New(remote.Config{URL: remotetest.URL, Transport: r.Transport()})
 	if err != nil {
 		t.Fatal(err)
@@ -57,8 +57,8 @@ func (p *pair) try(im transfer.Image) (transfer.Result, error) {
 	return transfer.New(p.config).Copy(p.Context(), im)
 }
 
-// copies copies app:v1 and expects success.
-func (p *pair) copies() transfer.Result {
+// mustCopy copies app:v1 and expects success.
+func (p *pair) mustCopy() transfer.Result {
 	p.Helper()
 	result, err := p.try(appV1)
 	if err != nil || p.to.Tag("app", "v1").String() != result.Digest.String() {
@@ -84,23 +84,23 @@ func (p *pair) image(tag string, layers ...v1.Descriptor) v1.Descriptor {
 
 func layer(name string) []byte { return bytes.Repeat([]byte(name), 100_000) }
 
-func cosign(d v1.Descriptor, suffix string) string { return remote.FallbackTag(d.Digest) + suffix }
+func cosignTag(d v1.Descriptor, suffix string) string { return remote.FallbackTag(d.Digest) + suffix }
 
-func TestAllThatIsAttachedArrivesBeforeTheTag(t *testing.T) {
+func TestAttachmentsAreCopiedBeforeTheTag(t *testing.T) {
 	for _, c := range [][2]bool{{false, false}, {false, true}, {true, false}, {true, true}} {
 		t.Run(fmt.Sprint("without the API ", c), func(t *testing.T) {
-			between(t, remotetest.Options{NoReferrers: c[0]}, remotetest.Options{NoReferrers: c[1]}, func(p *pair) {
+			withRegistries(t, remotetest.Options{NoReferrers: c[0]}, remotetest.Options{NoReferrers: c[1]}, func(p *pair) {
 				child := p.from.AddImage("app", "", layer("a"))
 				index := p.from.AddIndex("app", "v1", child.Descriptor)
 				sbom := p.from.AddReferrer("app", child.Descriptor, "application/sbom", []byte("sbom"))
 				seal := p.from.AddReferrer("app", sbom.Descriptor, "application/seal", []byte("seal"))
-				tags := []string{cosign(index.Descriptor, ".sig"), cosign(child.Descriptor, ".att"), cosign(sbom.Descriptor, ".sbom")}
+				tags := []string{cosignTag(index.Descriptor, ".sig"), cosignTag(child.Descriptor, ".att"), cosignTag(sbom.Descriptor, ".sbom")}
 				for _, tag := range tags {
 					p.from.AddImage("app", tag, []byte(tag))
 				}
-				result := p.copies()
+				result := p.mustCopy()
 				for subject, want := range map[digest.Digest]digest.Digest{child.Digest: sbom.Digest, sbom.Digest: seal.Digest} {
-					if got, err := side(p.T, p.to).Referrers(p.Context(), "app", packed(subject)); err != nil || !slices.Equal(got, []meta.Digest{packed(want)}) {
+					if got, err := clientFor(p.T, p.to).Referrers(p.Context(), "app", packed(subject)); err != nil || !slices.Equal(got, []meta.Digest{packed(want)}) {
 						p.Errorf("referrers of %s: %v, %v", subject, got, err)
 					}
 				}
@@ -115,11 +115,11 @@ func TestAllThatIsAttachedArrivesBeforeTheTag(t *testing.T) {
 					p.Errorf("%+v, by\n%s", result, strings.Join(writes, "\n"))
 				}
 
-				if again := p.copies(); again.Changed() || p.from.Count("GET", "/manifests/sha256:") != 7 {
+				if again := p.mustCopy(); again.Changed() || p.from.Count("GET", "/manifests/sha256:") != 7 {
 					p.Errorf("a second copy: %+v, and %d manifests fetched in all", again, p.from.Count("GET", "/manifests/sha256:"))
 				}
 				late := p.from.AddReferrer("app", index.Descriptor, "application/seal", []byte("late"))
-				if p.copies(); !p.to.Has("app", late.Digest) {
+				if p.mustCopy(); !p.to.Has("app", late.Digest) {
 					p.Error("a signature that came later did not travel")
 				}
 			})
@@ -132,23 +132,23 @@ func packed(d digest.Digest) meta.Digest {
 	return got
 }
 
-func TestATagThatMovesMeanwhileMixesNothing(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestSourceTagIsResolvedOnce(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		first := p.from.AddImage("app", "v1", layer("a"))
 		p.from.Fail("GET", "/manifests/", 1, remotetest.Before(func() { p.from.AddImage("app", "v1", layer("b")) }))
-		if got := p.copies(); got.Digest != packed(first.Digest) || p.from.Count("", "/manifests/v1") != 1 || p.to.Count("PUT", "/manifests/") != 1 {
+		if got := p.mustCopy(); got.Digest != packed(first.Digest) || p.from.Count("", "/manifests/v1") != 1 || p.to.Count("PUT", "/manifests/") != 1 {
 			p.Errorf("%+v, by %q", got, p.from.Requests())
 		}
 	})
 }
 
-func TestATagThatDiffersIsMovedOnlyIfAsked(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestDifferentTagIsReplacedOnlyWithOverwrite(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		theirs, ours := p.from.AddImage("app", "v1", layer("a")), p.to.AddImage("app", "v1", layer("b"))
 		if _, err := p.try(appV1); !errors.Is(err, transfer.ErrDiffers) || p.to.Tag("app", "v1") != ours.Digest || p.from.Count("GET", "/app/") > 0 {
 			p.Errorf("got %v, after %q", err, p.from.Requests())
 		}
-		signature := cosign(theirs.Descriptor, ".sig")
+		signature := cosignTag(theirs.Descriptor, ".sig")
 		p.from.AddImage("app", signature, []byte("theirs"))
 		kept := p.to.AddImage("app", signature, []byte("ours"))
 		if got, err := p.try(transfer.Image{From: "app", To: "app", Tag: "v1", ToTag: "v2"}); err != nil || len(got.Notes) != 1 ||
@@ -162,9 +162,9 @@ func TestATagThatDiffersIsMovedOnlyIfAsked(t *testing.T) {
 	})
 }
 
-func TestARefusedConditionIsToldFromALostAnswer(t *testing.T) {
+func TestFailedPreconditionIsDistinguishedFromLostResponse(t *testing.T) {
 	for _, lost := range []bool{false, true} {
-		plainly(t, func(p *pair) {
+		withDefaultRegistries(t, func(p *pair) {
 			p.from.AddImage("app", "v1", layer("a"))
 			other := map[bool]string{false: "b", true: "a"}[lost]
 			p.to.Fail("PUT", "/manifests/v1", 1, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -181,8 +181,8 @@ func TestARefusedConditionIsToldFromALostAnswer(t *testing.T) {
 	}
 }
 
-func TestWhatManyNeedAtOnceIsFetchedOnce(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestSharedContentIsFetchedOnce(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		var shared remotetest.Image
 		for i := range 3 {
 			for _, tag := range []string{"v1", "v2"} {
@@ -208,8 +208,8 @@ func TestWhatManyNeedAtOnceIsFetchedOnce(t *testing.T) {
 	})
 }
 
-func TestNoMoreLayersTravelThanAllowed(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestParallelLayerCopiesAreLimited(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		release := make(chan struct{})
 		p.from.Fail("GET", "/blobs/", 0, remotetest.Stall(release))
 		p.config.Parallel = 2
@@ -228,9 +228,9 @@ func TestNoMoreLayersTravelThanAllowed(t *testing.T) {
 	})
 }
 
-func TestHalfALayerGoesOnWhereItBrokeOff(t *testing.T) {
+func TestInterruptedLayerDownloadResumes(t *testing.T) {
 	for name, fault := range map[string]remotetest.Fault{"broken": remotetest.Half(), "stalled": remotetest.Stall(nil)} {
-		plainly(t, func(p *pair) {
+		withDefaultRegistries(t, func(p *pair) {
 			d := p.from.AddImage("app", "v1", layer("abcd")).Layers[0].Digest.String()
 			var ranges []string
 			p.from.Fail("GET", d, 0, func(w http.ResponseWriter, r *http.Request, next http.Handler) {
@@ -240,7 +240,7 @@ func TestHalfALayerGoesOnWhereItBrokeOff(t *testing.T) {
 				}
 				next.ServeHTTP(w, r)
 			})
-			if p.copies(); !slices.Equal(ranges, []string{"", "bytes=200000-", "bytes=300000-"}) {
+			if p.mustCopy(); !slices.Equal(ranges, []string{"", "bytes=200000-", "bytes=300000-"}) {
 				p.Errorf("%s: asked for %q", name, ranges)
 			}
 		})
@@ -287,13 +287,13 @@ func (f uncheckedSource) Manifest(ctx context.Context, repo string, d meta.Diges
 	return m, err
 }
 
-func TestALieNeverArrivesWhole(t *testing.T) {
+func TestCorruptContentIsNeverFullyUploaded(t *testing.T) {
 	for words, change := range map[string]func([]byte) []byte{
 		"the received content has digest": bytes.ToUpper,
 		"more than the 100000":            func(b []byte) []byte { return append(b, ' ') },
 		"got 50000 bytes":                 func(b []byte) []byte { return b[:len(b)/2] },
 	} {
-		plainly(t, func(p *pair) {
+		withDefaultRegistries(t, func(p *pair) {
 			im, source, whole := p.from.AddImage("app", "v1", layer("a")), p.config.Source, new(sync.Map)
 			p.config.Source, p.config.Target = uncheckedSource{source, packed(im.Layers[0].Digest), change}, uncheckedTarget{p.config.Target, whole}
 			p.expectFailure(remote.ErrCorrupt, words)
@@ -306,12 +306,12 @@ func TestALieNeverArrivesWhole(t *testing.T) {
 	}
 }
 
-func TestPatienceOutlastsOutagesOfBothSides(t *testing.T) {
+func TestCopyRetriesOutagesOnBothSides(t *testing.T) {
 	for name, fault := range map[string]remotetest.Fault{
 		"500": remotetest.Status(500), "HTML": remotetest.HTML(200), "down": remotetest.Down(), "429": remotetest.Limit(20 * time.Second),
 	} {
 		for _, step := range []string{"from HEAD /manifests/v1", "from GET /manifests/", "from GET /referrers/", "from GET /blobs/", "to HEAD /blobs/", "to PUT /uploads/", "to PUT /manifests/"} {
-			plainly(t, func(p *pair) {
+			withDefaultRegistries(t, func(p *pair) {
 				p.Log(name, step)
 				p.from.AddImage("app", "v1", layer("a"))
 				words := strings.Fields(step)
@@ -323,14 +323,14 @@ func TestPatienceOutlastsOutagesOfBothSides(t *testing.T) {
 				}
 				p.config.Patience = 2 * time.Minute
 				time.AfterFunc(30*time.Second, undo)
-				p.copies()
+				p.mustCopy()
 			})
 		}
 	}
 }
 
-func TestAFullTargetIsNotAskedAgain(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestFullTargetIsNotRetried(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		p.image("v1")
 		p.to.Fail("PUT", "/uploads/", 0, remotetest.Full())
 		p.config.Patience = time.Minute
@@ -340,8 +340,8 @@ func TestAFullTargetIsNotAskedAgain(t *testing.T) {
 	})
 }
 
-func TestWhatTheSourceLacksIsNamed(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestMissingSourceContentIsReported(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		p.expectFailure(transfer.ErrGone, "tag v1")
 		kept, gone := p.from.AddImage("app", "", layer("a")), p.from.AddImage("app", "v1", layer("b"))
 		p.from.Remove("app", gone.Layers[0].Digest.String())
@@ -350,7 +350,7 @@ func TestWhatTheSourceLacksIsNamed(t *testing.T) {
 		p.from.Remove("app", gone.Digest.String())
 		p.from.AddIndex("app", "v1", gone.Descriptor, kept.Descriptor)
 		p.expectFailure(transfer.ErrIncomplete, "lacks 1 of the 2 manifests")
-		p.to.Fail("PUT", "/manifests/", 0, func(w http.ResponseWriter, r *http.Request, _ http.Handler) { // a target that takes it
+		p.to.Fail("PUT", "/manifests/", 0, func(w http.ResponseWriter, r *http.Request, _ http.Handler) { // simulates a target that accepts sparse indexes
 			if strings.HasSuffix(r.URL.Path, "/v1") {
 				p.to.AddIndex("app", "v1", gone.Descriptor, kept.Descriptor)
 			}
@@ -358,14 +358,14 @@ func TestWhatTheSourceLacksIsNamed(t *testing.T) {
 		})
 		broken := p.from.AddReferrer("app", kept.Descriptor, "application/seal", []byte("seal"))
 		p.from.Remove("app", broken.Layers[0].Digest.String())
-		if got := p.copies(); len(got.Notes) != 2 || !strings.Contains(got.Notes[0], gone.Digest.String()) || !strings.Contains(got.Notes[1], broken.Digest.String()) {
+		if got := p.mustCopy(); len(got.Notes) != 2 || !strings.Contains(got.Notes[0], gone.Digest.String()) || !strings.Contains(got.Notes[1], broken.Digest.String()) {
 			p.Errorf("notes: %q", got.Notes)
 		}
 	})
 }
 
-func TestASignatureThatTheTargetRefusesKeepsTheTagBack(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestRejectedSignaturePreventsTagging(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		seal := p.from.AddReferrer("app", p.image("v1"), "application/seal", []byte("seal"))
 		p.to.Fail("PUT", seal.Digest.String(), 0, remotetest.Status(http.StatusForbidden))
 		p.expectFailure(remote.ErrDenied, "attachment "+seal.Digest.String())
@@ -373,35 +373,35 @@ func TestASignatureThatTheTargetRefusesKeepsTheTagBack(t *testing.T) {
 }
 
 func TestALayerThatTheTargetHasLostIsSentAgain(t *testing.T) {
-	plainly(t, func(p *pair) {
+	withDefaultRegistries(t, func(p *pair) {
 		d := p.from.AddImage("app", "v1", layer("a")).Layers[0].Digest
-		p.copies()
+		p.mustCopy()
 		p.to.Remove("app", d.String())
-		if got := p.copies(); got.Blobs != 1 || got.Manifests != 0 || !p.to.Has("app", d) {
+		if got := p.mustCopy(); got.Blobs != 1 || got.Manifests != 0 || !p.to.Has("app", d) {
 			p.Errorf("%+v", got)
 		}
 	})
 }
 
-func TestNonDistributableLayersTravelOnlyIfTheSourceHasThem(t *testing.T) {
-	plainly(t, func(p *pair) {
-		held, elsewhere := p.from.AddBlob("app", layer("a")), v1.Descriptor{Digest: digest.FromString("b"), Size: 1, URLs: []string{remotetest.URL + "/foreign"}}
-		held.MediaType, elsewhere.MediaType = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip", "application/vnd.oci.image.layer.nondistributable.v1.tar"
-		p.image("v1", held, elsewhere)
+func TestNonDistributableLayersAreCopiedOnlyIfPresent(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
+		stored, external := p.from.AddBlob("app", layer("a")), v1.Descriptor{Digest: digest.FromString("b"), Size: 1, URLs: []string{remotetest.URL + "/foreign"}}
+		stored.MediaType, external.MediaType = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip", "application/vnd.oci.image.layer.nondistributable.v1.tar"
+		p.image("v1", stored, external)
 		p.config.Dry = true
 		if _, err := p.try(appV1); err != nil {
 			p.Error(err)
 		}
 		p.config.Dry = false
-		if p.copies(); !p.to.Has("app", held.Digest) || p.from.Count("", "/foreign") > 0 {
+		if p.mustCopy(); !p.to.Has("app", stored.Digest) || p.from.Count("", "/foreign") > 0 {
 			p.Errorf("asked %q", p.from.Requests())
 		}
 	})
 }
 
-func TestSchema1IsRefusedByName(t *testing.T) {
+func TestSchema1IsRejected(t *testing.T) {
 	for _, mediaType := range []string{"application/vnd.docker.distribution.manifest.v1+prettyjws", "application/json"} {
-		plainly(t, func(p *pair) {
+		withDefaultRegistries(t, func(p *pair) {
 			p.from.AddManifest("app", "v1", mediaType, []byte(`{"schemaVersion":1,"fsLayers":[]}`))
 			p.expectFailure(nil, "schema 1")
 		})
@@ -409,7 +409,7 @@ func TestSchema1IsRefusedByName(t *testing.T) {
 }
 
 func TestDepthAndCountAreBounded(t *testing.T) {
-	plainly(t, func(p *pair) {
+	withDefaultRegistries(t, func(p *pair) {
 		d := p.image("")
 		for range 16 {
 			d = p.from.AddIndex("app", "deep", d, d).Descriptor
@@ -429,20 +429,20 @@ func TestDepthAndCountAreBounded(t *testing.T) {
 	})
 }
 
-func TestSignaturesThatNameEachOtherEnd(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestCyclicAttachmentsTerminate(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		a := p.from.AddImage("app", "v1", layer("a"))
-		b := p.from.AddImage("app", cosign(a.Descriptor, ".sig"), layer("b"))
-		p.from.AddIndex("app", cosign(b.Descriptor, ".sig"), a.Descriptor, b.Descriptor)
-		p.from.AddImage("app", cosign(b.Descriptor, ".att"), layer("a"))
-		if p.copies(); !slices.Equal(p.to.Tags("app"), p.from.Tags("app")) {
+		b := p.from.AddImage("app", cosignTag(a.Descriptor, ".sig"), layer("b"))
+		p.from.AddIndex("app", cosignTag(b.Descriptor, ".sig"), a.Descriptor, b.Descriptor)
+		p.from.AddImage("app", cosignTag(b.Descriptor, ".att"), layer("a"))
+		if p.mustCopy(); !slices.Equal(p.to.Tags("app"), p.from.Tags("app")) {
 			p.Errorf("got %q", p.to.Tags("app"))
 		}
 	})
 }
 
-func TestADryCopyCountsWhatARealOneWrites(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestDryRunCountsMatchRealCopy(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		index := p.from.AddIndex("app", "v1", p.from.AddImage("app", "", layer("a")).Descriptor, p.from.AddImage("app", "", layer("a"), layer("b")).Descriptor)
 		p.from.AddReferrer("app", index.Descriptor, "application/seal", []byte("seal"))
 		p.config.Dry = true
@@ -451,14 +451,14 @@ func TestADryCopyCountsWhatARealOneWrites(t *testing.T) {
 			p.Errorf("%v, and %d requests that write or read a layer", err, touched)
 		}
 		p.config.Dry = false
-		if written := p.copies(); fmt.Sprint(written) != fmt.Sprint(dry) {
+		if written := p.mustCopy(); fmt.Sprint(written) != fmt.Sprint(dry) {
 			p.Errorf("dry %+v, written %+v", dry, written)
 		}
 	})
 }
 
 func TestACopyEndsWithItsContext(t *testing.T) {
-	plainly(t, func(p *pair) {
+	withDefaultRegistries(t, func(p *pair) {
 		p.from.AddImage("app", "v1", layer("a"))
 		p.from.Fail("GET", "/blobs/", 0, remotetest.Stall(nil))
 		p.config.Patience = time.Hour
@@ -471,26 +471,26 @@ func TestACopyEndsWithItsContext(t *testing.T) {
 	})
 }
 
-func TestFieldsInAnotherCaseMisleadNoCopy(t *testing.T) {
-	plainly(t, func(p *pair) {
+func TestDifferentlyCasedJSONFieldsAreIgnored(t *testing.T) {
+	withDefaultRegistries(t, func(p *pair) {
 		config := p.from.AddBlob("app", []byte("{}"))
 		p.from.AddManifest("app", "v1", v1.MediaTypeImageManifest, fmt.Appendf(nil,
 			`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":2,"Size":-5},"layers":[]}`, config.Digest))
-		p.copies()
+		p.mustCopy()
 	})
-	plainly(t, func(p *pair) {
+	withDefaultRegistries(t, func(p *pair) {
 		p.from.AddImage("app", "v1", layer("a"))
-		p.config.Source = swapped{p.config.Source, `{"schemaVersion":2,"SchemaVersion":1,"manifests":[]}`}
+		p.config.Source = fixedManifestSource{p.config.Source, `{"schemaVersion":2,"SchemaVersion":1,"manifests":[]}`}
 		p.expectFailure(remote.ErrCorrupt, "the received content has digest")
 	})
 }
 
-// swapped returns the same body for every digest, as a file in an OCI layout may.
-type swapped struct {
+// fixedManifestSource returns the same body for every digest, as a file in an OCI layout may.
+type fixedManifestSource struct {
 	transfer.Source
 	body string
 }
 
-func (s swapped) Manifest(context.Context, string, meta.Digest) (transfer.Manifest, error) {
+func (s fixedManifestSource) Manifest(context.Context, string, meta.Digest) (transfer.Manifest, error) {
 	return transfer.Manifest{Body: []byte(s.body)}, nil
 }
