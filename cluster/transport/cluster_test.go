@@ -195,17 +195,17 @@ func TestThreeRaftsElectAndReplicate(t *testing.T) {
 		leader, n = commit(t, fmt.Appendf(nil, "entry %d", i), voters...)
 	}
 	sameState(t, voters, n)
-	until(t, time.Minute, func() error { // on a busy machine the transfer may time out or the leader may change
+	retryFor(t, time.Minute, func() error { // on a busy machine the transfer may time out or the leader may change
 		leader = leaderOf(t, voters...)
-		return leader.LeadershipTransfer().Error() // TimeoutNow
+		return leader.LeadershipTransfer().Error() // sends TimeoutNow
 	})
 	_, n = commit(t, []byte("one more"), others(voters, leader)...)
 	sameState(t, voters, n)
 }
 
-// TestAHundredMegabytesReplicateInLargeBatches lets one follower miss 100 MB
-// and catch up: its appends carry 64 entries of 1.5 MiB each.
-func TestAHundredMegabytesReplicateInLargeBatches(t *testing.T) {
+// TestLargeBacklogReplicatesInLargeBatches lets one follower miss 100 MB and catch up, with appends of 64 entries of 1.5
+// MiB each.
+func TestLargeBacklogReplicatesInLargeBatches(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -225,7 +225,7 @@ func TestAHundredMegabytesReplicateInLargeBatches(t *testing.T) {
 	t.Logf("%d MiB caught up in %s", n*size/mib, time.Since(began))
 }
 
-func TestALostLeaderIsReplacedAndCatchesUpWhenItIsBack(t *testing.T) {
+func TestPartitionedLeaderIsReplacedAndCatchesUp(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -249,9 +249,9 @@ func TestALostLeaderIsReplacedAndCatchesUpWhenItIsBack(t *testing.T) {
 	sameState(t, voters, n)
 }
 
-// TestAFollowerThatWasDownForSecondsCatchesUpAtOnce: Raft itself would pause
-// for up to 10 s after a dozen appends that failed at once.
-func TestAFollowerThatWasDownForSecondsCatchesUpAtOnce(t *testing.T) {
+// TestRestartedFollowerCatchesUpPromptly guards against Raft's own backoff, which pauses for up to 10 s after a dozen
+// failed appends.
+func TestRestartedFollowerCatchesUpPromptly(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -262,7 +262,7 @@ func TestAFollowerThatWasDownForSecondsCatchesUpAtOnce(t *testing.T) {
 	down.Host.Raft().Detach()
 	must(t, down.Shutdown().Error())
 	down.stop()
-	down.proxy.close() // connection refused, from here on
+	down.proxy.close() // connections are refused from now on
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
 	for range 300 { // six seconds of continued traffic
@@ -284,7 +284,8 @@ func TestAFollowerThatWasDownForSecondsCatchesUpAtOnce(t *testing.T) {
 	}
 }
 
-// TestALeaderWhoseGateIsClosedIsReplaced checks TRANSPORT-6.
+// TestALeaderWhoseGateIsClosedIsReplaced covers TRANSPORT-6: a leader whose gate is closed stops sending Raft RPCs, so
+// the other voters elect a new one.
 func TestALeaderWhoseGateIsClosedIsReplaced(t *testing.T) {
 	voters := startVoters(t, 3)
 	leader := leaderOf(t, voters...)
@@ -300,5 +301,5 @@ func TestThreeRaftsLeaveNoGoroutineBehind(t *testing.T) {
 		voters := startVoters(t, 3)
 		commit(t, []byte("x"), voters...)
 	})
-	until(t, time.Minute, func() error { return goleak.Find(before) })
+	retryFor(t, time.Minute, func() error { return goleak.Find(before) })
 }

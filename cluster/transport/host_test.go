@@ -23,7 +23,7 @@ import (
 
 const checkMethod = "/grpc.health.v1.Health/Check"
 
-func soon(t testing.TB) context.Context {
+func timeoutContext(t testing.TB) context.Context {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute) // generous, for a busy machine
 	t.Cleanup(cancel)
 	return ctx
@@ -42,25 +42,25 @@ func wantRejected(t *testing.T, err error, code codes.Code, parts ...string) {
 	}
 }
 
-func TestNodesCallEachOtherAndKnowWhoCalls(t *testing.T) {
+func TestCallsCarryPeerIdentity(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b")
 	for _, l := range []Lane{Control, Log, Bulk} {
 		cc, err := a.Conn("node-b", l)
 		must(t, err)
-		_, err = grpc_health_v1.NewHealthClient(cc).Check(soon(t), &grpc_health_v1.HealthCheckRequest{Service: "node-a"})
+		_, err = grpc_health_v1.NewHealthClient(cc).Check(timeoutContext(t), &grpc_health_v1.HealthCheckRequest{Service: "node-a"})
 		must(t, err)
 	}
-	must(t, a.callCheck(soon(t), "node-a", "node-a")) // itself, too
-	target, _ := a.Conn("node-b", Control)
-	two, _ := a.Conn("node-b", Control)
+	must(t, a.callCheck(timeoutContext(t), "node-a", "node-a")) // a node can also call itself
+	first, _ := a.Conn("node-b", Control)
+	second, _ := a.Conn("node-b", Control)
 	other, _ := a.Conn("node-b", Log)
-	if target != two || target == other {
+	if first != second || first == other {
 		t.Error("connections are not one per peer and lane")
 	}
 	a.Forget("node-b")
-	if three, _ := a.Conn("node-b", Control); three == target {
+	if third, _ := a.Conn("node-b", Control); third == first {
 		t.Error("a forgotten node's connection is still used")
 	}
 	if _, ok := PeerID(t.Context()); ok {
@@ -76,7 +76,7 @@ func TestDialByAddressLearnsTheNode(t *testing.T) {
 	must(t, err)
 	defer cc.Close()
 	var p peer.Peer
-	_, err = grpc_health_v1.NewHealthClient(cc).Check(soon(t), &grpc_health_v1.HealthCheckRequest{}, grpc.Peer(&p))
+	_, err = grpc_health_v1.NewHealthClient(cc).Check(timeoutContext(t), &grpc_health_v1.HealthCheckRequest{}, grpc.Peer(&p))
 	must(t, err)
 	if id, ok := IDOf(&p); id != "node-b" || !ok {
 		t.Errorf("got %q, %v", id, ok)
@@ -88,9 +88,9 @@ func TestAnotherSecretIsRefused(t *testing.T) {
 	var log lockedBuffer
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = newCreds(t, "other", "node-a") })
 	startNode(t, b, "node-b", func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	wantRejected(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
+	wantRejected(t, a.callCheck(timeoutContext(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
 	// A rejected connection is retried, with backoff.
-	wantRejected(t, a.callCheck(soon(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
+	wantRejected(t, a.callCheck(timeoutContext(t), "node-b", ""), codes.Unavailable, "certificate signed by unknown authority")
 	for !strings.Contains(log.String(), "rejected a node's connection") {
 		runtime.Gosched()
 		if timedOut(t) {
@@ -127,11 +127,11 @@ func TestAnotherNodeBehindAnAddressIsRefused(t *testing.T) {
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b")
 	b.set("node-c", n.Addr().String())
-	wantRejected(t, a.callCheck(soon(t), "node-c", ""), codes.Unavailable, "node node-c was dialled, node node-b answers")
-	wantRejected(t, a.callCheck(soon(t), "node-d", ""), codes.Unavailable, "no address is known for node node-d")
+	wantRejected(t, a.callCheck(timeoutContext(t), "node-c", ""), codes.Unavailable, "node node-c was dialled, node node-b answers")
+	wantRejected(t, a.callCheck(timeoutContext(t), "node-d", ""), codes.Unavailable, "no address is known for node node-d")
 }
 
-func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
+func TestOtherClusterOrIncarnationIsRejected(t *testing.T) {
 	for _, c := range []struct {
 		id   string
 		inc  uint64
@@ -144,18 +144,18 @@ func TestAnotherClusterOrIncarnationIsRefusedByName(t *testing.T) {
 		b := newAddressBook()
 		a := startNode(t, b, "node-a", func(cfg *Config) { cfg.Identity = func() (string, uint64) { return c.id, c.inc } })
 		startNode(t, b, "node-b")
-		wantRejected(t, a.callCheck(soon(t), "node-b", ""), codes.FailedPrecondition, c.want)
+		wantRejected(t, a.callCheck(timeoutContext(t), "node-b", ""), codes.FailedPrecondition, c.want)
 		cc, err := a.Conn("node-b", Control)
 		must(t, err)
-		stream, err := grpc_health_v1.NewHealthClient(cc).Watch(soon(t), &grpc_health_v1.HealthCheckRequest{})
+		stream, err := grpc_health_v1.NewHealthClient(cc).Watch(timeoutContext(t), &grpc_health_v1.HealthCheckRequest{})
 		must(t, err)
 		_, err = stream.Recv()
 		wantRejected(t, err, codes.FailedPrecondition, c.want)
-		if c.id == "" { // and the other way round
+		if c.id == "" { // also check the opposite direction
 			n := &node{Host: a.Host}
 			b.set("node-a", n.Addr().String())
 			back := startNode(t, b, "node-x")
-			wantRejected(t, back.callCheck(soon(t), "node-a", ""), codes.FailedPrecondition, "node node-a belongs to no cluster yet")
+			wantRejected(t, back.callCheck(timeoutContext(t), "node-a", ""), codes.FailedPrecondition, "node node-a belongs to no cluster yet")
 		}
 	}
 }
@@ -164,10 +164,10 @@ func TestOpenMethodsMayBeCalledByNodesOfNoCluster(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a", func(cfg *Config) { cfg.Identity = func() (string, uint64) { return "", 0 } })
 	startNode(t, b, "node-b", func(cfg *Config) { cfg.Open = []string{checkMethod} })
-	must(t, a.callCheck(soon(t), "node-b", "node-a"))
+	must(t, a.callCheck(timeoutContext(t), "node-b", "node-a"))
 	// A node with another secret cannot call even the open methods.
 	stranger := startNode(t, b, "node-s", func(cfg *Config) { cfg.Credentials = newCreds(t, "other", "node-s") })
-	wantRejected(t, stranger.callCheck(soon(t), "node-b", ""), codes.Unavailable)
+	wantRejected(t, stranger.callCheck(timeoutContext(t), "node-b", ""), codes.Unavailable)
 }
 
 func TestAPanicEndsTheCallNotTheProcess(t *testing.T) {
@@ -175,14 +175,14 @@ func TestAPanicEndsTheCallNotTheProcess(t *testing.T) {
 	var log lockedBuffer
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", func(c *Config) { c.Log = slog.New(slog.NewTextHandler(&log, nil)) })
-	wantRejected(t, a.callCheck(soon(t), "node-b", "panic"), codes.Internal, "panic in the handler of "+checkMethod)
+	wantRejected(t, a.callCheck(timeoutContext(t), "node-b", "panic"), codes.Internal, "panic in the handler of "+checkMethod)
 	cc, err := a.Conn("node-b", Control)
 	must(t, err)
-	stream, err := grpc_health_v1.NewHealthClient(cc).Watch(soon(t), &grpc_health_v1.HealthCheckRequest{})
+	stream, err := grpc_health_v1.NewHealthClient(cc).Watch(timeoutContext(t), &grpc_health_v1.HealthCheckRequest{})
 	must(t, err)
 	_, err = stream.Recv()
 	wantRejected(t, err, codes.Internal, "panic in the handler of")
-	must(t, a.callCheck(soon(t), "node-b", ""))
+	must(t, a.callCheck(timeoutContext(t), "node-b", ""))
 	if !strings.Contains(log.String(), "as asked") || !strings.Contains(log.String(), "support_test.go") {
 		t.Errorf("the log says only %q", log.String())
 	}
@@ -192,17 +192,19 @@ func TestAPeerIsFollowedToItsNewAddress(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	old := startNode(t, b, "node-b")
-	must(t, a.callCheck(soon(t), "node-b", ""))
+	must(t, a.callCheck(timeoutContext(t), "node-b", ""))
 	old.stop()
 	startNode(t, b, "node-b")
-	took, late := timed(func() { until(t, time.Minute, func() error { return a.callCheck(soon(t), "node-b", "node-a") }) })
+	took, late := timed(func() {
+		retryFor(t, time.Minute, func() error { return a.callCheck(timeoutContext(t), "node-b", "node-a") })
+	})
 	if took-late > 2*time.Second {
 		t.Errorf("it was found after %s, the machine was %s late", took, late)
 	}
 }
 
-// until retries do until it succeeds, for at most d, and returns the time that it took.
-func until(t testing.TB, d time.Duration, do func() error) time.Duration {
+// retryFor retries do until it succeeds, for at most d, and returns the time that it took.
+func retryFor(t testing.TB, d time.Duration, do func() error) time.Duration {
 	t.Helper()
 	start := time.Now()
 	for {
@@ -217,17 +219,17 @@ func until(t testing.TB, d time.Duration, do func() error) time.Duration {
 	}
 }
 
-func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
+func TestEndedRequiresNoListenerAndNoConnection(t *testing.T) {
 	b := newAddressBook()
 	x, y := startNode(t, b, "node-x"), startNode(t, b, "node-y")
 	must(t, y.callCheck(t.Context(), "node-x", "")) // x has only the connection that y opened
 	if x.Ended(t.Context(), "node-y") {
 		t.Error("a process has ended that listens")
 	}
-	nobody, err := net.Listen("tcp", "127.0.0.1:0")
+	closedListener, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
-	must(t, nobody.Close())
-	b.set("node-y", nobody.Addr().String())
+	must(t, closedListener.Close())
+	b.set("node-y", closedListener.Addr().String())
 	if x.Ended(t.Context(), "node-y") {
 		t.Error("a process has ended whose connection stands")
 	}
@@ -239,16 +241,17 @@ func TestAProcessHasEndedWhenNothingOfItIsLeft(t *testing.T) {
 	}
 }
 
-// The lost connection never recovers, as when a machine is replaced. Only a new connection works.
+// TestUnresponsiveConnectionIsReplaced simulates a connection that never recovers, as when a machine is replaced. Only a
+// new connection works.
 //
 //test:race
-func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
+func TestUnresponsiveConnectionIsReplaced(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b")
 	p := startProxy(t, n.Addr().String())
 	b.set("node-b", p.ln.Addr().String())
-	must(t, a.callCheck(soon(t), "node-b", ""))
+	must(t, a.callCheck(timeoutContext(t), "node-b", ""))
 	p.blackhole()
 	lost := time.Now()
 	var last error
@@ -266,7 +269,7 @@ func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
 	}
 	p.heal()
 	took, late := timed(func() {
-		until(t, time.Minute, func() error {
+		retryFor(t, time.Minute, func() error {
 			ctx, cancel := context.WithTimeout(t.Context(), 250*time.Millisecond)
 			defer cancel()
 			return a.callCheck(ctx, "node-b", "")
@@ -278,9 +281,9 @@ func TestASilentPeerIsCutAndFoundAgain(t *testing.T) {
 	}
 }
 
-func TestASlowHandlerIsNotTakenForASilentPeer(t *testing.T) {
+func TestSlowHandlerKeepsConnectionOpen(t *testing.T) {
 	for n := 1; ; n++ { // retry, because nothing is received while the machine itself is stalled
-		err := hang(t)
+		err := callBlockingHandler(t)
 		if err == nil {
 			return
 		}
@@ -290,8 +293,8 @@ func TestASlowHandlerIsNotTakenForASilentPeer(t *testing.T) {
 	}
 }
 
-// hang calls a handler that blocks, and returns an error if that caused the connection to be closed.
-func hang(t *testing.T) error {
+// callBlockingHandler calls a handler that blocks, and returns an error if that caused the connection to be closed.
+func callBlockingHandler(t *testing.T) error {
 	t.Helper()
 	b := newAddressBook()
 	var dials atomic.Int32
@@ -303,7 +306,7 @@ func hang(t *testing.T) error {
 		}
 	})
 	startNode(t, b, "node-b")
-	for range 2 { // each for long enough that the peer's own ping comes in, on a busy machine too
+	for range 2 { // each call lasts long enough for the peer's ping to arrive, even on a busy machine
 		ctx, cancel := context.WithTimeout(t.Context(), time.Second)
 		err := a.callCheck(ctx, "node-b", "hang")
 		cancel()
@@ -311,7 +314,7 @@ func hang(t *testing.T) error {
 			return fmt.Errorf("a call that hangs ended with %w", err)
 		}
 	}
-	if err := a.callCheck(soon(t), "node-b", ""); err != nil {
+	if err := a.callCheck(timeoutContext(t), "node-b", ""); err != nil {
 		return err
 	}
 	if n := dials.Load(); n != 1 {
@@ -321,20 +324,20 @@ func hang(t *testing.T) error {
 }
 
 //test:race
-func TestShutdownCutsWhatHangsAndLeavesNothingBehind(t *testing.T) {
+func TestShutdownCancelsCallsAndLeaksNoGoroutines(t *testing.T) {
 	before := goleak.IgnoreCurrent()
 	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b", func(c *Config) { c.DrainTimeout = 50 * time.Millisecond })
-	must(t, a.callCheck(soon(t), "node-b", ""))
-	must(t, n.callCheck(soon(t), "node-a", ""))
+	must(t, a.callCheck(timeoutContext(t), "node-b", ""))
+	must(t, n.callCheck(timeoutContext(t), "node-a", ""))
 	hung := make(chan error, 1)
 	go func() { hung <- a.callCheck(context.Background(), "node-b", "hang") }()
 	unused, err := a.Conn("node-c", Bulk) // never connected
 	must(t, err)
 	_ = unused
 	// The call is probably in progress once a later call has returned. The test passes in either order.
-	must(t, a.callCheck(soon(t), "node-b", ""))
+	must(t, a.callCheck(timeoutContext(t), "node-b", ""))
 	n.stop()
 	if err := <-hung; err == nil {
 		t.Error("the call that hung has succeeded")
@@ -343,10 +346,10 @@ func TestShutdownCutsWhatHangsAndLeavesNothingBehind(t *testing.T) {
 	if _, err := a.Conn("node-b", Control); status.Code(err) != codes.Unavailable {
 		t.Errorf("a closed host connects: %v", err)
 	}
-	until(t, time.Minute, func() error { return goleak.Find(before) })
+	retryFor(t, time.Minute, func() error { return goleak.Find(before) })
 }
 
-func TestConfigurationsOutOfBoundsAreRefusedByField(t *testing.T) {
+func TestConfigValidation(t *testing.T) {
 	ln, err := net.Listen("tcp", "127.0.0.1:0")
 	must(t, err)
 	defer ln.Close()

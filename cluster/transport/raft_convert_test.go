@@ -64,7 +64,7 @@ func roundTrip[M proto.Message](t *testing.T, m M) M {
 }
 
 func TestEveryFieldOfEveryRaftStructCrossesTheWire(t *testing.T) {
-	same := func(r *rand.Rand, in any, cross func() (any, error)) {
+	checkRoundTrip := func(r *rand.Rand, in any, cross func() (any, error)) {
 		t.Helper()
 		fill(t, r, reflect.ValueOf(in).Elem())
 		out, err := cross()
@@ -76,9 +76,9 @@ func TestEveryFieldOfEveryRaftStructCrossesTheWire(t *testing.T) {
 	for seed := range uint64(200) {
 		r := rand.New(rand.NewPCG(seed, 0))
 		appendReq := new(raft.AppendEntriesRequest)
-		same(r, appendReq, func() (any, error) { return appendFromWire(roundTrip(t, appendToWire(appendReq))) })
-		same(r, appendReq, func() (any, error) {
-			// The stream has a converter of its own for the rest.
+		checkRoundTrip(r, appendReq, func() (any, error) { return appendFromWire(roundTrip(t, appendToWire(appendReq))) })
+		checkRoundTrip(r, appendReq, func() (any, error) {
+			// A stream converts the request's header and its entries separately.
 			w := roundTrip(t, appendHeadToWire(appendReq))
 			for _, l := range appendReq.Entries {
 				w.Entries = append(w.Entries, roundTrip(t, entryToWire(l)))
@@ -86,40 +86,40 @@ func TestEveryFieldOfEveryRaftStructCrossesTheWire(t *testing.T) {
 			return appendFromWire(w)
 		})
 		appendResp := new(raft.AppendEntriesResponse)
-		same(r, appendResp, func() (any, error) {
+		checkRoundTrip(r, appendResp, func() (any, error) {
 			v := appendResponseFromWire(roundTrip(t, appendResponseToWire(appendResp)))
 			return &v, nil
 		})
 		voteReq := new(raft.RequestVoteRequest)
-		same(r, voteReq, func() (any, error) { return voteFromWire(roundTrip(t, voteToWire(voteReq))), nil })
+		checkRoundTrip(r, voteReq, func() (any, error) { return voteFromWire(roundTrip(t, voteToWire(voteReq))), nil })
 		voteResp := new(raft.RequestVoteResponse)
-		same(r, voteResp, func() (any, error) {
+		checkRoundTrip(r, voteResp, func() (any, error) {
 			v := voteResponseFromWire(roundTrip(t, voteResponseToWire(voteResp)))
 			return &v, nil
 		})
 		preReq := new(raft.RequestPreVoteRequest)
-		same(r, preReq, func() (any, error) { return preVoteFromWire(roundTrip(t, preVoteToWire(preReq))), nil })
+		checkRoundTrip(r, preReq, func() (any, error) { return preVoteFromWire(roundTrip(t, preVoteToWire(preReq))), nil })
 		preResp := new(raft.RequestPreVoteResponse)
-		same(r, preResp, func() (any, error) {
+		checkRoundTrip(r, preResp, func() (any, error) {
 			v := preVoteResponseFromWire(roundTrip(t, preVoteResponseToWire(preResp)))
 			return &v, nil
 		})
 		nowReq := new(raft.TimeoutNowRequest)
-		same(r, nowReq, func() (any, error) { return timeoutNowFromWire(roundTrip(t, timeoutNowToWire(nowReq))), nil })
+		checkRoundTrip(r, nowReq, func() (any, error) { return timeoutNowFromWire(roundTrip(t, timeoutNowToWire(nowReq))), nil })
 		nowResp := new(raft.TimeoutNowResponse)
-		same(r, nowResp, func() (any, error) {
+		checkRoundTrip(r, nowResp, func() (any, error) {
 			v := timeoutNowResponseFromWire(roundTrip(t, timeoutNowResponseToWire(nowResp)))
 			return &v, nil
 		})
 		installReq := new(raft.InstallSnapshotRequest)
-		same(r, installReq, func() (any, error) { return installFromWire(roundTrip(t, installToWire(installReq))), nil })
+		checkRoundTrip(r, installReq, func() (any, error) { return installFromWire(roundTrip(t, installToWire(installReq))), nil })
 		installResp := new(raft.InstallSnapshotResponse)
-		same(r, installResp, func() (any, error) {
+		checkRoundTrip(r, installResp, func() (any, error) {
 			v := installResponseFromWire(roundTrip(t, installResponseToWire(installResp)))
 			return &v, nil
 		})
 		entry := new(raft.Log)
-		same(r, entry, func() (any, error) { return entryFromWire(roundTrip(t, entryToWire(entry))) })
+		checkRoundTrip(r, entry, func() (any, error) { return entryFromWire(roundTrip(t, entryToWire(entry))) })
 	}
 }
 
@@ -136,7 +136,7 @@ func TestZeroValuesStayZeroOnTheWire(t *testing.T) {
 	}
 }
 
-func TestEntriesThatRaftCannotHoldAreRefused(t *testing.T) {
+func TestInvalidEntriesAreRejected(t *testing.T) {
 	if _, err := entryFromWire(&raftv1.Entry{Index: 7, Type: 256}); fmt.Sprint(err) != "entry 7: type is 256, must be at most 255" {
 		t.Errorf("got %v", err)
 	}

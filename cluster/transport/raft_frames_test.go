@@ -39,7 +39,7 @@ func request(sizes ...int) *raft.AppendEntriesRequest {
 	return r
 }
 
-func TestFramesArePutTogetherAsTheyWereCut(t *testing.T) {
+func TestAppendFramesRoundTrip(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -57,7 +57,7 @@ func TestFramesArePutTogetherAsTheyWereCut(t *testing.T) {
 	}
 	for _, s := range sizes {
 		req := request(s...)
-		if len(req.Entries) > 1 { // extensions of more than a frame, too
+		if len(req.Entries) > 1 { // also covers extensions that are larger than a frame
 			req.Entries[0].Extensions = bytes.Repeat([]byte("ext"), r.IntN(frameSize))
 		}
 		if len(req.Entries) > 0 && len(req.Entries[0].Extensions) == 0 {
@@ -88,7 +88,7 @@ func TestFramesArePutTogetherAsTheyWereCut(t *testing.T) {
 	}
 }
 
-func TestFramesThatMakeNoSenseAreRefused(t *testing.T) {
+func TestInvalidAppendFramesAreRejected(t *testing.T) {
 	head := func(count uint32, size uint64) *frame {
 		return &frame{Request: &raftv1.AppendEntriesRequest{Term: 1}, Count: count, Size: size}
 	}
@@ -128,8 +128,8 @@ func TestFramesThatMakeNoSenseAreRefused(t *testing.T) {
 	}
 }
 
-// FuzzReceiveFrames feeds what a hostile peer might send: frames cut out of the
-// input, two bytes of length each.
+// FuzzReceiveFrames checks that arbitrary frames cannot exceed the size limit. The input is a sequence of frames, each
+// with a two-byte length prefix.
 func FuzzReceiveFrames(f *testing.F) {
 	add := func(frames ...*frame) {
 		var in []byte

@@ -59,7 +59,7 @@ func heartbeat(id string) *raft.AppendEntriesRequest {
 	return &raft.AppendEntriesRequest{RPCHeader: header(id), Term: 1}
 }
 
-func TestEveryRaftCallIsAnswered(t *testing.T) {
+func TestAllRaftRPCsRoundTrip(t *testing.T) {
 	a, _, _ := pair(t, echo)
 	i := a.Raft().Instance()
 	if i.LocalAddr() != "node-a" || string(i.EncodePeer("x", "y")) != "y" || i.DecodePeer([]byte("z")) != "z" {
@@ -86,7 +86,7 @@ func TestEveryRaftCallIsAnswered(t *testing.T) {
 	}
 }
 
-func TestWhatIsNotCarriedSaysSo(t *testing.T) {
+func TestUnsupportedOperationsReturnErrors(t *testing.T) {
 	a, _, _ := pair(t, echo, func(c *Config) { c.MaxAppend = 2 * mib })
 	i := a.Raft().Instance()
 	if _, err := i.AppendEntriesPipeline("node-b", "node-b"); !errors.Is(err, raft.ErrPipelineReplicationNotSupported) {
@@ -101,7 +101,7 @@ func TestWhatIsNotCarriedSaysSo(t *testing.T) {
 	}
 }
 
-func TestTheReceiverHasItsOwnBoundOnAppends(t *testing.T) {
+func TestReceiverEnforcesItsAppendLimit(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a")
 	n := startNode(t, b, "node-b", func(c *Config) { c.MaxAppend = 2 * mib })
@@ -117,13 +117,13 @@ func TestARequestThatNamesAnotherSenderIsRefused(t *testing.T) {
 	wantRejected(t, err, codes.PermissionDenied, `node node-a sent a raft request that names node "node-c" as its sender`)
 }
 
-func TestHeartbeatsPassAMainLoopThatIsStuck(t *testing.T) {
-	a, to, i := pair(t, nil, func(c *Config) { c.HeartbeatTimeout, c.VoteTimeout = 250*time.Millisecond, 500*time.Millisecond }) // nobody reads the consumer
+func TestHeartbeatsBypassBlockedMainLoop(t *testing.T) {
+	a, to, i := pair(t, nil, func(c *Config) { c.HeartbeatTimeout, c.VoteTimeout = 250*time.Millisecond, 500*time.Millisecond }) // the consumer channel is never read
 	i.SetHeartbeatHandler(echo)
 	from := a.Raft().Instance()
 	var resp raft.AppendEntriesResponse
 	beat := func() error { return from.AppendEntries("node-b", "node-b", heartbeat("node-a"), &resp) }
-	until(t, time.Minute, beat) // a busy machine may take longer than the deadline
+	retryFor(t, time.Minute, beat) // a busy machine may take longer than the deadline
 	if !resp.Success {
 		t.Errorf("got %+v", resp)
 	}
@@ -136,8 +136,8 @@ func TestHeartbeatsPassAMainLoopThatIsStuck(t *testing.T) {
 	}
 	i.SetHeartbeatHandler(nil)
 	wantRejected(t, beat(), codes.DeadlineExceeded)
-	i.SetHeartbeatHandler(func(raft.RPC) {}) // as Raft's does after its shutdown
-	until(t, time.Minute, func() error {
+	i.SetHeartbeatHandler(func(raft.RPC) {}) // does not respond, like Raft's handler after shutdown
+	retryFor(t, time.Minute, func() error {
 		err = beat()
 		if status.Code(err) == codes.DeadlineExceeded {
 			return err
@@ -196,37 +196,38 @@ func TestAnInstanceThatIsReplacedEndsItsCalls(t *testing.T) {
 	beat := func() error {
 		return from.AppendEntries("node-b", "node-b", heartbeat("node-a"), new(raft.AppendEntriesResponse))
 	}
-	sockoptErr := make(chan error, 1)
-	go func() { sockoptErr <- beat() }()
-	<-i.Consumer() // taken, never answered
+	result := make(chan error, 1)
+	go func() { result <- beat() }()
+	<-i.Consumer() // receives the request and never responds
 	to.Raft().Detach()
-	wantRejected(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
+	wantRejected(t, <-result, codes.Unavailable, "this raft instance was replaced")
 	wantRejected(t, beat(), codes.Unavailable, "raft does not run on node node-b")
 	taken := make(chan struct{})
 	fakeRaft(t, to.Raft().Instance(), func(raft.RPC) { close(taken) })
-	go func() { sockoptErr <- beat() }()
+	go func() { result <- beat() }()
 	<-taken
 	a.Raft().Instance()
-	wantRejected(t, <-sockoptErr, codes.Unavailable, "this raft instance was replaced")
+	wantRejected(t, <-result, codes.Unavailable, "this raft instance was replaced")
 	wantRejected(t, beat(), codes.Unavailable, "this raft instance was replaced")
 }
 
-// A heartbeat that is still in Raft's handler at shutdown would write its term afterwards.
+// TestQuiesceWaitsForHeartbeats guards against a heartbeat that is still in Raft's handler at shutdown, and would write
+// its term afterwards.
 //
 //test:race
-func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
+func TestQuiesceWaitsForHeartbeats(t *testing.T) {
 	a, to, i := pair(t, nil)
 	from := a.Raft().Instance()
-	entered, goOn, handled := make(chan struct{}), make(chan struct{}), new(atomic.Int32)
+	entered, release, handled := make(chan struct{}), make(chan struct{}), new(atomic.Int32)
 	i.SetHeartbeatHandler(func(rpc raft.RPC) {
 		close(entered)
-		<-goOn
+		<-release
 		handled.Add(1)
 		echo(rpc)
 	})
-	answered := make(chan struct{})
+	returned := make(chan struct{})
 	go func() {
-		defer close(answered)
+		defer close(returned)
 		_ = from.AppendEntries("node-b", "node-b", heartbeat("node-a"), new(raft.AppendEntriesResponse)) // the result does not matter
 	}()
 	<-entered
@@ -238,51 +239,51 @@ func TestNoHeartbeatOutlivesItsRaft(t *testing.T) {
 		t.Error("it is quiet while a heartbeat is being handled")
 	case <-time.After(50 * time.Millisecond):
 	}
-	close(goOn)
+	close(release)
 	if n := <-quiet; n != 1 {
 		t.Errorf("quiet with %d heartbeats handled", n)
 	}
-	<-answered
+	<-returned
 	if i.heartbeatSlots.TryAcquire(1) {
 		t.Error("a heartbeat that was late is let in")
 	}
-	to.Raft().Quiesce() // again: nothing to wait for
+	to.Raft().Quiesce() // a second call must not block
 }
 
 func TestAnAppendWaitsForAPeerThatIsNotReadyYet(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a", longTimeouts)
 	var cluster atomic.Pointer[string]
-	asked := make(chan struct{}, 100)
+	identityCalls := make(chan struct{}, 100)
 	n := startNode(t, b, "node-b", func(c *Config) {
 		c.Identity = func() (string, uint64) {
-			asked <- struct{}{}
+			identityCalls <- struct{}{}
 			if id := cluster.Load(); id != nil {
 				return *id, 1
 			}
 			return "", 0
 		}
 	})
-	sockoptErr := make(chan error, 1)
+	result := make(chan error, 1)
 	req := &raft.AppendEntriesRequest{RPCHeader: header("node-a"), Term: 1, PrevLogEntry: 1}
 	go func() {
-		sockoptErr <- a.Raft().Instance().AppendEntries("node-b", "node-b", req, new(raft.AppendEntriesResponse))
+		result <- a.Raft().Instance().AppendEntries("node-b", "node-b", req, new(raft.AppendEntriesResponse))
 	}()
 	thrice := func() {
 		for range 3 {
 			select {
-			case <-asked:
-			case err := <-sockoptErr:
+			case <-identityCalls:
+			case err := <-result:
 				t.Fatalf("it did not wait: %v", err)
 			}
 		}
 	}
 	thrice()
-	id := "c1" // now it knows of its cluster, but has no Raft
+	id := "c1" // the node now has a cluster ID, but still no Raft
 	cluster.Store(&id)
 	thrice()
 	fakeRaft(t, n.Raft().Instance(), echo)
-	must(t, <-sockoptErr)
+	must(t, <-result)
 }
 
 func TestTheGateStopsElectionsInBothDirections(t *testing.T) {
@@ -317,9 +318,9 @@ func TestTheGateStopsElectionsInBothDirections(t *testing.T) {
 		}
 		for _, shut := range []bool{false, true, false} {
 			closed.Store(shut)
-			for what, call := range elections {
+			for name, call := range elections {
 				if err := call(); (err != nil) != shut {
-					t.Errorf("gate of %s closed: %v; %s: %v", side, shut, what, err)
+					t.Errorf("gate of %s closed: %v; %s: %v", side, shut, name, err)
 				}
 			}
 			// A stuck leader must not send AppendEntries, even without entries. A stuck follower may accept them.
@@ -340,8 +341,9 @@ func TestErrorsOfRaftArriveWithTheirText(t *testing.T) {
 	wantRejected(t, err, codes.Internal, "raft returned *raft.TimeoutNowResponse")
 }
 
-// The test makes many calls of every kind to a peer that drops all traffic, and counts goroutines.
-func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
+// TestCallsToUnresponsivePeerTimeOut makes many calls of every kind to a peer that drops all traffic, and checks that no
+// goroutines remain.
+func TestCallsToUnresponsivePeerTimeOut(t *testing.T) {
 	b := newAddressBook()
 	a := startNode(t, b, "node-a", func(c *Config) { c.AppendTimeout = 300 * time.Millisecond })
 	n := startNode(t, b, "node-b")
@@ -367,43 +369,43 @@ func TestABlackHoleHoldsNoGoroutineBeyondTheDeadlines(t *testing.T) {
 			return from.TimeoutNow("node-b", "node-b", &raft.TimeoutNowRequest{RPCHeader: header("node-a")}, new(raft.TimeoutNowResponse))
 		},
 	}
-	for what, call := range calls {
-		took := until(t, time.Minute, call)
-		t.Logf("%s answered after %s", what, took)
+	for name, call := range calls {
+		took := retryFor(t, time.Minute, call)
+		t.Logf("%s answered after %s", name, took)
 	}
 	before := runtime.NumGoroutine()
 	p.blackhole()
 	const each = 20
 	type result struct {
-		what string
+		name string
 		took time.Duration
 		err  error
 	}
 	results := make(chan result)
-	for what, call := range calls {
+	for name, call := range calls {
 		for range each {
 			go func() {
 				began := time.Now()
 				err := call()
-				results <- result{what, time.Since(began), err}
+				results <- result{name, time.Since(began), err}
 			}()
 		}
 	}
 	for range each * len(calls) { // the longest deadline is a second; without one a call would hang
 		if r := <-results; r.err == nil || r.took > 20*time.Second {
-			t.Errorf("%s: %v after %s", r.what, r.err, r.took)
+			t.Errorf("%s: %v after %s", r.name, r.err, r.took)
 		}
 	}
-	until(t, time.Minute, func() error {
+	retryFor(t, time.Minute, func() error {
 		if now := runtime.NumGoroutine(); now > before+10 { // allow for reconnects in progress
 			return errors.New("goroutines are left")
 		}
 		return nil
 	})
 	p.heal()
-	for what, call := range calls {
-		took := until(t, time.Minute, call)
-		t.Logf("%s answered %s after healing", what, took)
+	for name, call := range calls {
+		took := retryFor(t, time.Minute, call)
+		t.Logf("%s answered %s after healing", name, took)
 	}
 }
 
@@ -413,7 +415,7 @@ func TestRaftEndpointLeavesNothingBehind(t *testing.T) {
 	t.Run("", func(t *testing.T) {
 		a, n, _ := pair(t, nil)
 		from := a.Raft().Instance()
-		for range 8 { // no response comes
+		for range 8 { // these calls get no response
 			go func() {
 				_ = from.AppendEntries("node-b", "node-b", &raft.AppendEntriesRequest{RPCHeader: header("node-a"), Term: 1, PrevLogEntry: 1, Entries: request(2 * mib).Entries}, new(raft.AppendEntriesResponse))
 			}()
@@ -424,9 +426,9 @@ func TestRaftEndpointLeavesNothingBehind(t *testing.T) {
 		stream, err := raftv1.NewRaftServiceClient(cc).AppendEntriesStream(ctx)
 		must(t, err)
 		must(t, stream.Send(&raftv1.AppendEntriesStreamRequest{Request: &raftv1.AppendEntriesRequest{}, Count: 5, Size: 5}))
-		cancel() // half a request
+		cancel() // abandons an incomplete request
 		n.stop()
 		a.stop()
 	})
-	until(t, time.Minute, func() error { return goleak.Find(before) })
+	retryFor(t, time.Minute, func() error { return goleak.Find(before) })
 }

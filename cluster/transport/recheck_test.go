@@ -55,7 +55,8 @@ func waitForConns(t *testing.T, h *Host, count int) []*authConn {
 	}
 }
 
-// The call continues until its caller ends it, although later calls use the new connection.
+// TestACallOutlivesTheReplacementOfItsConnection checks that a call continues until its caller ends it, although later
+// calls use the new connection.
 //
 //test:race
 func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
@@ -83,10 +84,10 @@ func TestACallOutlivesTheReplacementOfItsConnection(t *testing.T) {
 	}
 }
 
-// The connection is closed whether or not a call is in progress.
+// TestUntrustedPeerIsDisconnectedByEitherSide checks that the connection is closed even while a call is in progress.
 //
 //test:race
-func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
+func TestUntrustedPeerIsDisconnectedByEitherSide(t *testing.T) {
 	b := newAddressBook()
 	dialler, listener := &mutableCreds{testCreds: newCreds(t, "s", "node-a")}, &mutableCreds{testCreds: newCreds(t, "s", "node-b")}
 	a := startNode(t, b, "node-a", func(c *Config) { c.Credentials = dialler })
@@ -120,9 +121,9 @@ func TestWhoIsNoLongerTrustedIsCutOnBothSides(t *testing.T) {
 	}
 }
 
-// A peer's new certificate is picked up even if its signer is still not the preferred one. If the certificate is
-// unchanged, the connection is kept.
-func TestWhatAPeerShowsAnewIsTaken(t *testing.T) {
+// TestRenewedPeerCertificateIsPickedUp checks that a new certificate is picked up even if its signer is still not the
+// preferred one. If the certificate is unchanged, the connection is kept.
+func TestRenewedPeerCertificateIsPickedUp(t *testing.T) {
 	b := newAddressBook()
 	dialler, listener := &mutableCreds{testCreds: newCreds(t, "s", "node-a")}, &mutableCreds{testCreds: newCreds(t, "s", "node-b")}
 	dialler.outgoing.Store(true)

@@ -48,7 +48,7 @@ func installer(got *[]byte) func(*Config) {
 }
 
 //test:race
-func TestASnapshotArrivesWholeWithoutRaft(t *testing.T) {
+func TestSnapshotIsInstalledWithoutRaft(t *testing.T) {
 	b := newAddressBook()
 	var got []byte
 	a := startNode(t, b, "node-a")
@@ -63,7 +63,7 @@ func TestASnapshotArrivesWholeWithoutRaft(t *testing.T) {
 	}
 }
 
-func TestASnapshotThatIsNotAsAnnouncedFails(t *testing.T) {
+func TestInvalidSnapshotTransferFails(t *testing.T) {
 	b := newAddressBook()
 	var got []byte
 	a := startNode(t, b, "node-a")
@@ -74,7 +74,7 @@ func TestASnapshotThatIsNotAsAnnouncedFails(t *testing.T) {
 	for name, err := range map[string]error{
 		"shorter": send(snapshotRequest(11), bytes.NewReader(noise(10))),
 		"longer":  send(snapshotRequest(9), bytes.NewReader(noise(10))),
-		"broken":  send(snapshotRequest(10), io.MultiReader(bytes.NewReader(noise(5)), failing{})),
+		"broken":  send(snapshotRequest(10), io.MultiReader(bytes.NewReader(noise(5)), failingReader{})),
 	} {
 		if err == nil {
 			t.Errorf("%s: it was taken", name)
@@ -92,9 +92,9 @@ func TestASnapshotThatIsNotAsAnnouncedFails(t *testing.T) {
 	wantRejected(t, err, codes.Unimplemented, "does not accept snapshots")
 }
 
-type failing struct{}
+type failingReader struct{}
 
-func (failing) Read([]byte) (int, error) { return 0, errors.New("input/output error") }
+func (failingReader) Read([]byte) (int, error) { return 0, errors.New("input/output error") }
 
 // trickle is a reader that returns data slowly, n times, and then blocks until it is released.
 type trickle struct {
@@ -114,7 +114,7 @@ func (s *trickle) Read(p []byte) (int, error) {
 	return copy(p, s.data), nil
 }
 
-func TestASnapshotIsEndedByLackOfProgressOnly(t *testing.T) {
+func TestSnapshotTimesOutOnlyWithoutProgress(t *testing.T) {
 	b := newAddressBook()
 	var got []byte
 	short := func(c *Config) { c.SnapshotTimeout = time.Second }
@@ -148,7 +148,7 @@ func TestASnapshotIsEndedByLackOfProgressOnly(t *testing.T) {
 	}
 }
 
-func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
+func TestSnapshotToStalledReceiverTimesOut(t *testing.T) {
 	b := newAddressBook()
 	release := make(chan struct{})
 	var begun, ended atomic.Bool
@@ -163,7 +163,7 @@ func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
 		}
 	})
 	defer close(release)
-	until(t, time.Minute, func() error { // a busy machine may take so long to begin with it
+	retryFor(t, time.Minute, func() error { // on a busy machine the timeout may expire before Install is called
 		data := bytes.NewReader(make([]byte, 64*frameSize))
 		err := a.Raft().Instance().InstallSnapshot("node-b", "node-b", snapshotRequest(64*frameSize), new(raft.InstallSnapshotResponse), data)
 		if !errors.Is(err, errStalled) {
@@ -174,7 +174,7 @@ func TestAPeerThatTakesNothingIsGivenUp(t *testing.T) {
 		}
 		return nil
 	})
-	until(t, time.Minute, func() error {
+	retryFor(t, time.Minute, func() error {
 		if !ended.Load() {
 			return errors.New("the peer was not told")
 		}
@@ -212,7 +212,7 @@ func TestAStateCanBePulled(t *testing.T) {
 	a := startNode(t, b, "node-a")
 	startNode(t, b, "node-b", func(c *Config) {
 		c.Snapshot = func() (*raft.InstallSnapshotRequest, io.ReadCloser, error) {
-			return snapshotRequest(len(data)), closing{bytes.NewReader(data), closed}, nil
+			return snapshotRequest(len(data)), closeCounter{bytes.NewReader(data), closed}, nil
 		}
 	})
 	err := a.Raft().Pull(t.Context(), "node-b", func(_ context.Context, req *raft.InstallSnapshotRequest, r io.Reader) error {
@@ -223,7 +223,7 @@ func TestAStateCanBePulled(t *testing.T) {
 		return err
 	})
 	must(t, err)
-	until(t, time.Minute, func() error { // the checksum comes first
+	retryFor(t, time.Minute, func() error { // the reader is closed only after the checksum is sent
 		if n := closed.Load(); n != 1 {
 			return fmt.Errorf("closed %d times", n)
 		}
@@ -236,12 +236,12 @@ func TestAStateCanBePulled(t *testing.T) {
 	}
 }
 
-type closing struct {
+type closeCounter struct {
 	io.Reader
 	n *atomic.Int32
 }
 
-func (c closing) Close() error { c.n.Add(1); return nil }
+func (c closeCounter) Close() error { c.n.Add(1); return nil }
 
 // framesOf returns a function that yields the frames and then io.EOF.
 func framesOf(frames ...*raftv1.SnapshotFrame) func() (*raftv1.SnapshotFrame, error) {
@@ -255,7 +255,7 @@ func framesOf(frames ...*raftv1.SnapshotFrame) func() (*raftv1.SnapshotFrame, er
 	}
 }
 
-func TestFramesThatMakeNoSnapshotAreRefused(t *testing.T) {
+func TestInvalidSnapshotFramesAreRejected(t *testing.T) {
 	head := func(size int64) *raftv1.SnapshotFrame {
 		return &raftv1.SnapshotFrame{Head: &raftv1.SnapshotHead{Size: size}}
 	}
@@ -299,18 +299,18 @@ func TestFramesThatMakeNoSnapshotAreRefused(t *testing.T) {
 func FuzzReceiveSnapshot(f *testing.F) {
 	f.Add([]byte("ab"), []byte("cd"), int64(4), true)
 	f.Add([]byte(""), []byte("x"), int64(-1), false)
-	f.Fuzz(func(t *testing.T, target, two []byte, size int64, right bool) {
-		sum := sha256.Sum256(append(bytes.Clone(target), two...))
+	f.Fuzz(func(t *testing.T, first, second []byte, size int64, right bool) {
+		sum := sha256.Sum256(append(bytes.Clone(first), second...))
 		if !right {
 			sum[0]++
 		}
 		_, r, err := receiveSnapshot(framesOf(&raftv1.SnapshotFrame{Head: &raftv1.SnapshotHead{Size: size}},
-			&raftv1.SnapshotFrame{Data: target}, &raftv1.SnapshotFrame{Data: two}, &raftv1.SnapshotFrame{Sha256: sum[:]}))
+			&raftv1.SnapshotFrame{Data: first}, &raftv1.SnapshotFrame{Data: second}, &raftv1.SnapshotFrame{Sha256: sum[:]}))
 		if err != nil {
 			return
 		}
 		got, err := io.ReadAll(r)
-		if whole := append(bytes.Clone(target), two...); err == nil && (!right || !bytes.Equal(got, whole) || int64(len(whole)) != size) {
+		if whole := append(bytes.Clone(first), second...); err == nil && (!right || !bytes.Equal(got, whole) || int64(len(whole)) != size) {
 			t.Fatalf("%d bytes were taken for %d", len(got), size)
 		}
 	})

@@ -173,12 +173,12 @@ func (*healthService) Watch(*grpc_health_v1.HealthCheckRequest, grpc_health_v1.H
 }
 
 // callCheck calls Check on the peer with the given ID.
-func (n *node) callCheck(ctx context.Context, id, what string) error {
+func (n *node) callCheck(ctx context.Context, id, name string) error {
 	cc, err := n.Conn(id, Control)
 	if err != nil {
 		return err
 	}
-	_, err = grpc_health_v1.NewHealthClient(cc).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: what})
+	_, err = grpc_health_v1.NewHealthClient(cc).Check(ctx, &grpc_health_v1.HealthCheckRequest{Service: name})
 	return err
 }
 
