@@ -47,7 +47,7 @@ func (b testBook) node(id string) (*metav1.Node, error) {
 	return nil, nil
 }
 
-func TestAnEndOfAConnectionMustBeWhoItJoinedAs(t *testing.T) {
+func TestPeerCertificateMustMatchRecordedName(t *testing.T) {
 	ca := trusttest.New(t, "root", nil)
 	a, err := operatorTrust(ca, "node-a", "pontoon-a.example.com")
 	if err != nil {
@@ -67,10 +67,10 @@ func TestAnEndOfAConnectionMustBeWhoItJoinedAs(t *testing.T) {
 		{Id: "node-d", CertificateName: "node-d"}, // joined with the derived CA
 	}
 	for _, c := range []struct {
-		name          string
-		book          []*metav1.Node
-		dialled, says string
-		refusal       []string // parts of the error; empty: accepted
+		name             string
+		book             []*metav1.Node
+		dialled, claimed string
+		wantErr          []string // parts of the error; empty: accepted
 	}{
 		{"nobody has joined yet", nil, "node-b", "node-b", nil},
 		{"as recorded", recorded, "node-b", "node-b", nil},
@@ -84,11 +84,11 @@ func TestAnEndOfAConnectionMustBeWhoItJoinedAs(t *testing.T) {
 		{"says rubbish", recorded, "", "A\x00b", []string{"not a valid node id"}},
 	} {
 		a.SetBook(Book{Node: testBook(c.book).node, Nodes: testBook(c.book).nodes})
-		j, err := a.Judge(cs, transport.End{Dialled: c.dialled, Claimed: c.says})
-		if len(c.refusal) == 0 && (err != nil || j.NodeID != c.says || j.Name != "pontoon-b.example.com" || j.By != ca.ID()) {
+		j, err := a.Judge(cs, transport.End{Dialled: c.dialled, Claimed: c.claimed})
+		if len(c.wantErr) == 0 && (err != nil || j.NodeID != c.claimed || j.Name != "pontoon-b.example.com" || j.By != ca.ID()) {
 			t.Errorf("%s: %+v, %v", c.name, j, err)
 		}
-		for _, part := range c.refusal {
+		for _, part := range c.wantErr {
 			if err == nil || !strings.Contains(err.Error(), part) {
 				t.Errorf("%s: %v lacks %q", c.name, err, part)
 			}
@@ -99,12 +99,12 @@ func TestAnEndOfAConnectionMustBeWhoItJoinedAs(t *testing.T) {
 	}
 }
 
-func TestOperatorsFilesAreReadOrRefusedByName(t *testing.T) {
+func TestInvalidOperatorCAFilesAreRejected(t *testing.T) {
 	ca, other := trusttest.New(t, "root", nil), trusttest.New(t, "other", nil)
 	for _, c := range []struct {
-		name   string
-		spoil  func(dir string, o *OperatorCA)
-		expect string
+		name    string
+		corrupt func(dir string, o *OperatorCA)
+		expect  string
 	}{
 		{"no certificate", func(dir string, o *OperatorCA) { o.Certificate = filepath.Join(dir, "none") }, "no such file"},
 		{"key of another", func(dir string, _ *OperatorCA) {
@@ -139,7 +139,7 @@ func TestOperatorsFilesAreReadOrRefusedByName(t *testing.T) {
 			t.Fatalf("%s: before: %v", c.name, err)
 		}
 		shown := tr.Shown()
-		c.spoil(dir, files)
+		c.corrupt(dir, files)
 		if err := tr.LoadOperatorCA(*files); err == nil || !strings.Contains(err.Error(), c.expect) {
 			t.Errorf("%s: %v", c.name, err)
 		}
@@ -149,24 +149,25 @@ func TestOperatorsFilesAreReadOrRefusedByName(t *testing.T) {
 	}
 }
 
-// Peers must see a reissued intermediate certificate.
-func TestANewIntermediateIsShownAnew(t *testing.T) {
+// TestReissuedIntermediateIsPresented checks that peers see a reissued intermediate certificate although the leaf is
+// unchanged.
+func TestReissuedIntermediateIsPresented(t *testing.T) {
 	root, next := trusttest.New(t, "root", nil), trusttest.New(t, "next root", nil)
-	between := trusttest.New(t, "between", root)
+	intermediate := trusttest.New(t, "between", root)
 	dir := t.TempDir()
-	between.Issue(dir, "pontoon-a.example.com")
+	intermediate.Issue(dir, "pontoon-a.example.com")
 	root.Trust(dir, next)
 	tr := newTrust(t, "node-a", firstSecret)
 	if err := tr.LoadOperatorCA(*filesIn(dir)); err != nil {
 		t.Fatal(err)
 	}
 	leaf, shown := tr.operator.Load().leaf.Leaf, tr.Shown()
-	between.Parent = next
-	between.Cert = next.Sign(&x509.Certificate{
-		SerialNumber: big.NewInt(2), Subject: between.Cert.Subject, NotBefore: between.Cert.NotBefore, NotAfter: between.Cert.NotAfter,
+	intermediate.Parent = next
+	intermediate.Cert = next.Sign(&x509.Certificate{
+		SerialNumber: big.NewInt(2), Subject: intermediate.Cert.Subject, NotBefore: intermediate.Cert.NotBefore, NotAfter: intermediate.Cert.NotAfter,
 		IsCA: true, BasicConstraintsValid: true, KeyUsage: x509.KeyUsageCertSign,
-	}, between.Key)
-	trusttest.WritePEM(t, filepath.Join(dir, "tls.crt"), "CERTIFICATE", leaf.Raw, between.Cert.Raw)
+	}, intermediate.Key)
+	trusttest.WritePEM(t, filepath.Join(dir, "tls.crt"), "CERTIFICATE", leaf.Raw, intermediate.Cert.Raw)
 	if err := tr.LoadOperatorCA(*filesIn(dir)); err != nil {
 		t.Fatal(err)
 	}
@@ -178,7 +179,7 @@ func TestANewIntermediateIsShownAnew(t *testing.T) {
 	}
 }
 
-// The file contains two certificates for the same CA.
+// TestAnAuthorityIsCountedOnce uses a file that contains two certificates for the same CA.
 func TestAnAuthorityIsCountedOnce(t *testing.T) {
 	root := trusttest.New(t, "root", nil)
 	dir := t.TempDir()
@@ -193,9 +194,9 @@ func TestAnAuthorityIsCountedOnce(t *testing.T) {
 	}
 }
 
-func TestAnOperatorIsWarnedBeforeHisCertificateExpires(t *testing.T) {
+func TestCertificateExpiryWarnings(t *testing.T) {
 	ca := trusttest.New(t, "root", nil)
-	tr, err := operatorTrust(ca, "node-a", "pontoon-a.example.com") // 91 days of life
+	tr, err := operatorTrust(ca, "node-a", "pontoon-a.example.com") // valid for 91 days
 	if err != nil {
 		t.Fatal(err)
 	}

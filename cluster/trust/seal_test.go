@@ -6,7 +6,7 @@ import (
 	"testing"
 )
 
-func TestASealedValueOpensForItsPurposeWhileItsSecretIsTrusted(t *testing.T) {
+func TestUnsealRequiresPurposeAndSecret(t *testing.T) {
 	old, next, text := GenerateSecret(), GenerateSecret(), []byte("the password of a receiver")
 	keys, err := New([]string{old}, "a", nil)
 	if err != nil {

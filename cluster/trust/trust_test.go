@@ -71,7 +71,7 @@ func handshake(t testing.TB, client, server *tls.Config) (cs, ss tls.ConnectionS
 	return cs, ss, clientErr, serverErr
 }
 
-func TestNodesOfOneSecretTrustAndKnowEachOther(t *testing.T) {
+func TestNodesWithSameSecretAuthenticateEachOther(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	for _, dialled := range []string{"node-b", ""} {
 		cs, ss, cerr, serr := handshake(t, a.ClientTLS(dialled), b.ServerTLS())
@@ -90,7 +90,7 @@ func TestNodesOfOneSecretTrustAndKnowEachOther(t *testing.T) {
 	}
 }
 
-func TestAnotherNodeBehindTheAddressIsRefusedByName(t *testing.T) {
+func TestUnexpectedNodeIsRejected(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	_, _, cerr, _ := handshake(t, a.ClientTLS("node-c"), b.ServerTLS())
 	if cerr == nil || !strings.Contains(cerr.Error(), "dialled node node-c, but node node-b responded") {
@@ -108,14 +108,14 @@ func TestAnotherSecretIsRefusedWithAClearMessage(t *testing.T) {
 		t.Error("the server accepted")
 	}
 	// The server rejects the client even if the client skips verification.
-	careless := a.ClientTLS("node-b")
-	careless.VerifyConnection = nil
-	_, _, cerr, serr = handshake(t, careless, b.ServerTLS())
+	insecure := a.ClientTLS("node-b")
+	insecure.VerifyConnection = nil
+	_, _, cerr, serr = handshake(t, insecure, b.ServerTLS())
 	if cerr == nil || serr == nil || !strings.Contains(serr.Error(), "does not have this cluster's secret") {
 		t.Errorf("client %v, server %v", cerr, serr)
 	}
-	careless.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
-	if _, _, cerr, serr = handshake(t, careless, b.ServerTLS()); cerr == nil || serr == nil {
+	insecure.GetClientCertificate = func(*tls.CertificateRequestInfo) (*tls.Certificate, error) { return &tls.Certificate{}, nil }
+	if _, _, cerr, serr = handshake(t, insecure, b.ServerTLS()); cerr == nil || serr == nil {
 		t.Errorf("without a certificate: client %v, server %v", cerr, serr)
 	}
 }
@@ -129,7 +129,7 @@ func TestOlderTLSIsRefused(t *testing.T) {
 	}
 }
 
-func TestCertificatesOfThePublicListenerAreNoNodeCertificates(t *testing.T) {
+func TestPublicCertificateIsNotANodeCertificate(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	leaf, err := a.PublicCertificate([]string{"node-a" + nodeSuffix})
 	if err != nil {
@@ -142,10 +142,10 @@ func TestCertificatesOfThePublicListenerAreNoNodeCertificates(t *testing.T) {
 	}
 }
 
-func TestEverythingDerivedIsTheSameOnEveryNodeAndDifferentPerSecret(t *testing.T) {
+func TestDerivedKeysDependOnlyOnSecret(t *testing.T) {
 	a, b, other := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret), newTrust(t, "node-a", secondSecret)
 	for _, c := range []struct {
-		what string
+		name string
 		of   func(*Trust) []byte
 	}{
 		{"cluster CA", (*Trust).CA},
@@ -155,10 +155,10 @@ func TestEverythingDerivedIsTheSameOnEveryNodeAndDifferentPerSecret(t *testing.T
 		{"sealing key id", func(t *Trust) []byte { return []byte(t.SealingKeys()[0].ID) }},
 	} {
 		if !bytes.Equal(c.of(a), c.of(b)) {
-			t.Errorf("%s differs between nodes", c.what)
+			t.Errorf("%s differs between nodes", c.name)
 		}
 		if bytes.Equal(c.of(a), c.of(other)) {
-			t.Errorf("%s is the same for two secrets", c.what)
+			t.Errorf("%s is the same for two secrets", c.name)
 		}
 	}
 	if bytes.Equal(a.GossipKeys()[0], a.SealingKeys()[0].Key) {
@@ -190,7 +190,7 @@ func TestDerivationNeverChanges(t *testing.T) {
 	}
 }
 
-func TestSecretsAreChangedWithoutLosingAnyone(t *testing.T) {
+func TestSecretRotationKeepsNodesConnected(t *testing.T) {
 	a, b := newTrust(t, "node-a", firstSecret), newTrust(t, "node-b", firstSecret)
 	server, client := b.ServerTLS(), a.ClientTLS("node-b") // created before the change, and still valid after it
 	step := func(tr *Trust, secrets ...string) {
@@ -241,11 +241,11 @@ func TestTheLeafIsRenewedAtTwoThirdsOfItsLife(t *testing.T) {
 	if again, _ := a.Expires(); !again.After(first) {
 		t.Error("not renewed")
 	}
-	now = now.Add(300 * 24 * time.Hour) // both were idle for long
+	now = now.Add(300 * 24 * time.Hour) // both nodes were idle for a long time
 	if _, _, cerr, serr := handshake(t, client, server); cerr != nil || serr != nil {
 		t.Fatalf("client %v, server %v", cerr, serr)
 	}
-	now = now.Add(-200 * 24 * time.Hour) // the clock was wrong
+	now = now.Add(-200 * 24 * time.Hour) // the clock is set back
 	if _, _, cerr, serr := handshake(t, client, server); cerr != nil || serr != nil {
 		t.Fatalf("after a clock set back: client %v, server %v", cerr, serr)
 	}
@@ -269,7 +269,7 @@ func TestPublicCertificatesAreAcceptedByClientsOfThePublicCA(t *testing.T) {
 		t.Fatal(err)
 	}
 	roots := x509.NewCertPool()
-	if !roots.AppendCertsFromPEM(b.PublicCA()) { // any node's copy will do
+	if !roots.AppendCertsFromPEM(b.PublicCA()) { // all nodes derive the same CA
 		t.Fatal("no PEM")
 	}
 	for _, name := range []string{"registry.example", "127.0.0.1", "::1"} {
@@ -297,7 +297,7 @@ func TestPublicCertificatesAreAcceptedByClientsOfThePublicCA(t *testing.T) {
 	}
 }
 
-func TestSecretFilesAreReadOrRefusedByName(t *testing.T) {
+func TestReadSecretFile(t *testing.T) {
 	write := func(text string, mode os.FileMode) string {
 		path := filepath.Join(t.TempDir(), "secret")
 		if err := os.WriteFile(path, []byte(text), mode); err != nil {
@@ -309,9 +309,9 @@ func TestSecretFilesAreReadOrRefusedByName(t *testing.T) {
 	for _, c := range []struct {
 		name, text string
 		mode       os.FileMode
-		n          int    // secrets
-		warning    string // part of it
-		err        string // part of it
+		n          int    // number of secrets
+		warning    string // expected substring
+		err        string // expected substring
 	}{
 		{"generated", generated + "\n", 0o600, 1, "", ""},
 		{"two lines, windows", "\r\n" + firstSecret + "\r\n\r\n  " + secondSecret + "  ", 0o640, 2, "", ""},
@@ -342,7 +342,7 @@ func TestSecretFilesAreReadOrRefusedByName(t *testing.T) {
 	}
 }
 
-func TestNodeIDsThatAreNoDNSLabelAreRefused(t *testing.T) {
+func TestNodeIDMustBeDNSLabel(t *testing.T) {
 	for _, id := range []string{"", "A", "a.b", "-a", "a-", "a_b", strings.Repeat("a", 64), "ü"} {
 		if _, err := New([]string{firstSecret}, id, nil); err == nil {
 			t.Errorf("%q was accepted", id)
