@@ -20,8 +20,8 @@ func tcpAcked(c net.Conn, within time.Duration) bool {
 		return false
 	}
 	var info *unix.TCPInfo
-	var result error
-	if err := raw.Control(func(fd uintptr) { info, result = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); err != nil || result != nil {
+	var sockoptErr error
+	if err := raw.Control(func(fd uintptr) { info, sockoptErr = unix.GetsockoptTCPInfo(int(fd), unix.IPPROTO_TCP, unix.TCP_INFO) }); err != nil || sockoptErr != nil {
 		return false
 	}
 	return info.Unacked == 0 || time.Duration(info.Last_ack_recv)*time.Millisecond < within
