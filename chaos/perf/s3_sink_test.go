@@ -24,11 +24,12 @@ import (
 type s3Sink struct {
 	endpoint string
 
-	mu      sync.Mutex // guards what follows
+	mu      sync.Mutex // guards the fields below
 	objects map[string]sinkObject
-	// uploads has the sizes of the parts of each open upload, by their ETags.
+	// uploads holds the part sizes of each open upload, by ETag.
 	uploads map[string]map[string]int64
-	// tags counts what was named. discarded are the bytes of all parts, kept those of all plain objects.
+	// tags generates ETags and upload IDs. discarded counts the bytes of all parts, and kept the bytes of all plain
+	// objects.
 	tags            int
 	discarded, kept int64
 }
@@ -84,7 +85,7 @@ func (s *s3Sink) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		ETags []string `xml:"Part>ETag"`
 	}
 	if r.Method == http.MethodPost {
-		_ = xml.Unmarshal(body.Bytes(), &named) // what begins an upload has no body
+		_ = xml.Unmarshal(body.Bytes(), &named) // the request that starts an upload has no body
 	}
 	switch old, there := s.objects[key]; {
 	case query.Has("delete"):

@@ -18,13 +18,13 @@ import (
 
 var examinedImages = flag.Int("perf.images", 1500, "how many signed images TestMeasureSignatureVerification has examined anew in each round")
 
-// examinedRounds are many and short, for the reason of plannedRounds.
+// The rounds are many and short for the same reason as plannedRounds.
 const examinedRounds, examinedRound = 16, 2 * time.Second
 
-// TestMeasureSignatureVerification measures pushes and pulls of manifests at the leader. Before each busy round a signer
-// gets another key, so that all signatures are read and verified again. In the quiet rounds between them there is no policy.
-// So the figure has the price of the rules at each push and pull too. A scanner's own work is not in it: that belongs on
-// another machine.
+// TestMeasureSignatureVerification measures manifest pushes and pulls on the leader while signatures are verified. Before
+// each busy round a signer gets a new key, so that all signatures are read and verified again. The quiet rounds have no
+// policy, so the result also includes the cost of evaluating the policy on each push and pull. It excludes a scanner's
+// own work, which belongs on another machine.
 func TestMeasureSignatureVerification(t *testing.T) {
 	if !selected(t) {
 		return
@@ -39,7 +39,7 @@ func TestMeasureSignatureVerification(t *testing.T) {
 		harness.Must(t, err)
 		return count
 	}
-	// Both are by busy, quiet and the other quiet rounds.
+	// Both are indexed by the kind of round: busy, even quiet and odd quiet.
 	var pushes, pulls [3]loadgen.Probe
 	round := func(name string, kind int) {
 		ctx, stop := context.WithCancel(t.Context())
@@ -55,7 +55,7 @@ func TestMeasureSignatureVerification(t *testing.T) {
 	loadgen.WithProbe(t, n, "warm", func(*loadgen.Probe) { harness.Sleep(t.Context(), 5*time.Second) })
 	var counts []float64
 	for i := range examinedRounds {
-		// The rule is about one tag, since the preview examines those that it is about.
+		// The rule covers only one tag, because the preview verifies every tag that it covers.
 		signers := fmt.Sprintf("signers: [{name: release, key: [%q, %q]}]\n", q.PublicKeyFile, harness.NewSigner(t).PublicKeyFile)
 		n.ApplyPolicy(signers + fmt.Sprintf("require: [{name: signed, repositories: [%s, %s], tags: prod-0, signed_by: release}]\n", loadgen.SignedRepo, loadgen.ProbeRepo))
 		before := examined()

@@ -12,8 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/proxy"
 )
 
-// TestMeasureUnresponsiveLeaders measures for how long writes pause when the leader's process is stopped, and when its network
-// is cut. Unlike a kill, neither closes a connection.
+// TestMeasureUnresponsiveLeaders measures how long writes pause when the leader's process is suspended and when its
+// network is cut. Unlike a kill, neither closes a connection.
 func TestMeasureUnresponsiveLeaders(t *testing.T) {
 	if !selected(t) {
 		return
@@ -33,7 +33,7 @@ func TestMeasureUnresponsiveLeaders(t *testing.T) {
 	})
 }
 
-// silenceLeaders does that to twenty leaders, one after the other, while each node has writers of its own.
+// silenceLeaders applies silence to 20 successive leaders, while each node has its own writers.
 func silenceLeaders(t *testing.T, silence func(*proxy.Mesh, *harness.Node) (mend func())) {
 	const repo, rounds, perNode = "chaos/silent", 20, 4
 	mesh := proxy.NewMesh()
