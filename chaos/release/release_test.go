@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/releasecheck"
 )
 
-// TestTheFilesOfARelease packages the binary under test, which takes seconds. TestInstallsOfAWholeRelease builds for every
-// system.
+// TestTheFilesOfARelease packages the binary under test, which takes seconds, and verifies the files and their
+// reproducibility. TestInstallsOfAWholeRelease builds for every platform.
 func TestTheFilesOfARelease(t *testing.T) {
 	t.Parallel()
 	dist := packaged(t, harness.Binary(t), "v1.2.3-rc.1")
@@ -19,7 +19,7 @@ func TestTheFilesOfARelease(t *testing.T) {
 	releasecheck.Bash(t, dist, nil, `diff SHA256SUMS "$1/SHA256SUMS"`, packaged(t, harness.Binary(t), "v1.2.3-rc.1"))
 }
 
-// packaged is the folder of a release of one binary.
+// packaged builds the release files for one binary and returns their directory.
 func packaged(t *testing.T, binary, version string) string {
 	t.Helper()
 	dist := t.TempDir()
