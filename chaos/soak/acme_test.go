@@ -54,10 +54,10 @@ func TestOneNodeOrdersTheCertificateAndAllServeIt(t *testing.T) {
 	})
 }
 
-// loseTheLeader kills it while the authority's connections wait in the balancer.
+// loseTheLeader kills the leader while the CA's validation requests are stalled in the balancer.
 func loseTheLeader(s *runbook.ACMESite, former *x509.Certificate) *x509.Certificate {
 	leader, others := s.Leader()
-	s.Front.MustRun("systemctl stop pebble") // or it might remember that the name is proven
+	s.Front.MustRun("systemctl stop pebble") // so that it forgets the earlier validation
 	s.StartPebble()
 	s.Front.MustRun("systemctl kill --signal=STOP haproxy")
 	leader.MustRun("pontoon certificate renew")
@@ -75,7 +75,8 @@ func loseTheLeader(s *runbook.ACMESite, former *x509.Certificate) *x509.Certific
 	return s.WaitForCertificate(former, s.Hosts...)
 }
 
-// loseAllNodes kills the nodes as soon as they show a certificate, and starts each alone, without the authority.
+// loseAllNodes kills the nodes as soon as they serve a certificate, and verifies that each serves it again when started
+// alone, without the CA.
 func loseAllNodes(s *runbook.ACMESite, stored *x509.Certificate) *x509.Certificate {
 	s.Front.MustRun("systemctl stop pebble")
 	for _, h := range s.Hosts {
@@ -91,7 +92,8 @@ func loseAllNodes(s *runbook.ACMESite, stored *x509.Certificate) *x509.Certifica
 	return stored
 }
 
-// restoreWithAnotherName restores the cluster with one more name.
+// restoreWithAnotherName restores the cluster with an additional domain name, and verifies that it orders a certificate
+// only on request.
 func restoreWithAnotherName(s *runbook.ACMESite, stored *x509.Certificate) {
 	first := s.Hosts[0]
 	first.WaitForOutput("pontoon snapshot inspect latest --tags", s.Push(runbook.Repo, "last"))
@@ -102,7 +104,7 @@ func restoreWithAnotherName(s *runbook.ACMESite, stored *x509.Certificate) {
 	first.EditFile(runbook.ConfigPath, runbook.ACMEName, runbook.ACMEName+", drill.test")
 	first.MustRun("find /var/lib/pontoon -mindepth 1 -delete && runuser -u pontoon -- pontoon snapshot restore latest && systemctl start pontoon")
 	first.WaitForOutput("pontoon status --wait 2m", "may be a recovery test")
-	harness.Sleep(s.T.Context(), 15*time.Second) // three looks of the leader
+	harness.Sleep(s.T.Context(), 15*time.Second) // three of the leader's renewal checks
 	expectOrders(s, 2)
 	if !s.WaitForCertificate(nil, first).Equal(stored) {
 		s.T.Error("it does not show the stored certificate")

@@ -38,7 +38,7 @@ auth:
   ldap: {url: ["ldaps://%s"], ca: "%s", binddn: "cn=pontoon,dc=example,dc=org", passwordfile: "%s", users: {base: "%s"}, recheck: 2s}
 `
 
-// monitored is a cluster that has everything about which there is an alert, and its Prometheus.
+// monitored is a cluster with the features that the alerts cover, and the Prometheus that scrapes it.
 type monitored struct {
 	*promtest.Prometheus
 	nodes     []*harness.Node
@@ -49,7 +49,7 @@ type monitored struct {
 	directory *slapd.Server
 	issuer    *fakes.Issuers
 	files     string
-	syslog    string // address
+	syslog    string // the syslog server's address
 	endSyslog func()
 	transport *http.Transport
 }
@@ -73,7 +73,7 @@ func newMonitored(t *testing.T) *monitored {
 	w.cluster = harness.NewAuthCluster(t, w.bucket, harness.Options{
 		TLS: true, Certificate: w.file("public"), DrainDelay: "0s",
 		ExtraYAML: fmt.Sprintf(monitoredConfig, w.syslog, w.issuer.URL+"/ci", w.file("keys"), w.directory.TLSAddr, w.directory.CA, w.file("password"), slapd.People),
-		Env:       []string{"REGISTRY_AUDIT_DIRECTORY=" + w.file("audit-NODE"), "PONTOON_FAULTS="}, // the second makes the log go through a harness.LogPipe
+		Env:       []string{"REGISTRY_AUDIT_DIRECTORY=" + w.file("audit-NODE"), "PONTOON_FAULTS="}, // PONTOON_FAULTS routes the log through a harness.LogPipe
 		ClusterYAML: []string{"disk: {minfree: 48MiB, ballast: 0}",
 			fmt.Sprintf("tls: {certificate: %s.crt, key: %[1]s.key, ca: %s, names: ['*.pontoon.test']}", w.file("NODE"), w.file("ca.crt"))},
 		BeforeStart: func(d *harness.Cluster) {
@@ -98,7 +98,7 @@ func (w *monitored) makeAuthority() {
 	w.transport.TLSClientConfig.RootCAs.AddCert(w.ca.Cert)
 }
 
-// certify writes certificates that have so many days left, and has the nodes read them.
+// certify writes certificates that expire in the given number of days, and makes the nodes reload them.
 func (w *monitored) certify(days int, names ...string) {
 	for _, name := range names {
 		w.ca.Sign(name, &x509.Certificate{SerialNumber: big.NewInt(time.Now().UnixNano()), NotAfter: time.Now().AddDate(0, 0, days),
@@ -116,7 +116,7 @@ func (w *monitored) publishKeys() {
 	harness.ReplaceFile(w.T, w.file("keys"), string(keys))
 }
 
-// serveSyslog takes and forgets lines until endSyslog.
+// serveSyslog accepts and discards syslog messages until endSyslog is called.
 func (w *monitored) serveSyslog() {
 	listener, err := net.Listen("tcp", w.syslog)
 	harness.Must(w.T, err)
@@ -137,17 +137,17 @@ func (w *monitored) client(n *harness.Node, who harness.Account) *harness.Client
 	return r.WithAuth(who.BasicAuth())
 }
 
-// olga may do everything, at the first node.
+// olga returns a client for the first node that has all permissions.
 func (w *monitored) olga() *harness.Client { return w.client(w.nodes[0], harness.User("olga")) }
 
-// logIn tries it at each node, whatever comes of it.
+// logIn attempts a login on each node and ignores the results.
 func (w *monitored) logIn(who harness.Account) {
 	for _, n := range w.nodes {
 		w.client(n, who).Do(w.T.Context(), http.MethodGet, "/v2/", nil, nil)
 	}
 }
 
-// push makes an artifact of one blob, and answers the blob's digest.
+// push pushes an artifact with one blob and returns the blob's digest.
 func (w *monitored) push(repo, tag string, size int64) string {
 	w.T.Helper()
 	content := harness.RandomBytes(repo+tag, size)
@@ -157,7 +157,7 @@ func (w *monitored) push(repo, tag string, size int64) string {
 	return harness.DigestOf(content)
 }
 
-func (w *monitored) spoil(r proxy.Rule) (lift func()) {
+func (w *monitored) injectS3Fault(r proxy.Rule) (lift func()) {
 	r.Name = string(r.Effect.Do)
 	lift, err := w.s3.Arm(r)
 	harness.Must(w.T, err)

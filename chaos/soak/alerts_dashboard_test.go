@@ -19,7 +19,7 @@ import (
 
 var screenshot = flag.String("screenshot", "", "absolute path of a PNG file that gets the picture of the dashboard")
 
-// dashboardShowsIt reads the rendered panels. A line of a legend is its name, its highest value and its last one.
+// dashboardShowsIt checks the text of the rendered panels. A legend line has a series' name, maximum and last value.
 func (w *monitored) dashboardShowsIt() {
 	panels := renderDashboard(w.Prometheus)
 	want := map[string][]string{
@@ -52,7 +52,7 @@ func (w *monitored) dashboardShowsIt() {
 	}
 }
 
-// dashboardData runs every query of the panels, and answers the results by expression.
+// dashboardData runs every panel's queries and returns the results by expression.
 func dashboardData(m *promtest.Prometheus, dashboard string) map[string][]promtest.TimeSeries {
 	var parsed struct {
 		Panels []struct {
@@ -85,7 +85,7 @@ func hasNumber(s promtest.TimeSeries) bool {
 	return slices.ContainsFunc(append(s.Values, s.Value), func(point []any) bool { return point != nil && point[1] != "NaN" })
 }
 
-// renderDashboard answers the text of each panel by its title, as Chromium has it. Chromium runs without any network.
+// renderDashboard renders the dashboard in Chromium, without network access, and returns each panel's text by title.
 func renderDashboard(m *promtest.Prometheus) map[string]string {
 	dashboard := docpage.Read(m.T, promtest.RulesDir+"/dashboard.json").Text
 	input, err := json.Marshal([]any{json.RawMessage(dashboard), dashboardData(m, dashboard), m.Began.Unix(), time.Now().Unix()})

@@ -21,7 +21,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
 
-// TestEveryAlertFiresByItsCauseAndClears, and the dashboard shows what happened. Causes that do not disturb each other overlap.
+// TestEveryAlertFiresByItsCauseAndClears triggers the cause of each alert, and verifies that the alert fires, clears and
+// shows on the dashboard. Independent causes overlap.
 func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	t.Parallel()
 	w := newMonitored(t)
@@ -33,7 +34,7 @@ func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	w.storeGoesWrong()
 	mendFeeds()
 	mendWebhooks()
-	w.WaitCleared() // before a restart can clear anything
+	w.WaitCleared() // before a restart could clear an alert
 	w.nodesFail()
 	w.WaitCleared()
 	for _, r := range promtest.ShippedAlerts(t) {
@@ -46,14 +47,15 @@ func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	w.dashboardShowsIt()
 }
 
-// largeLayersAlarmNobody: each pull takes over a second, and for longer than any alert waits none fires.
+// largeLayersAlarmNobody verifies that no alert fires when pulls of a large layer take over a second each, for longer
+// than any alert's pending period.
 func (w *monitored) largeLayersAlarmNobody() {
 	r, digest := w.olga(), w.push("models/large", "v1", 24*harness.MiB)
 	w.WaitForResult(fmt.Sprintf(`histogram_quantile(0.05, rate(registry_http_request_duration_seconds_bucket{handler="blob"}[10s])) > 0.5
 		and on () vector(time()) > %d unless on () last_over_time(ALERTS{alertstate="firing"}[10s])`, time.Now().Add(promtest.MaxPending).Unix()+2), func() {
 		res, err := r.HTTP.Get(r.BaseURL + "/v2/models/large/blobs/" + digest)
 		harness.Must(w.T, err)
-		defer w.transport.CloseIdleConnections() // the buffers of a used one could hold the whole layer
+		defer w.transport.CloseIdleConnections() // a reused connection's buffers could hold the whole layer
 		defer res.Body.Close()
 		harness.Sleep(w.T.Context(), 1500*time.Millisecond)
 		if n, err := io.Copy(io.Discard, res.Body); n != 24*harness.MiB {
@@ -62,8 +64,9 @@ func (w *monitored) largeLayersAlarmNobody() {
 	})
 }
 
-// webhooksFail for what is pushed from now on: one receiver is away, one refuses a tag, and the maker of a third is disabled.
-func (w *monitored) webhooksFail() (mend func()) {
+// webhooksFail makes webhooks fail for later pushes: one receiver is down, one rejects a tag, and the creator of a third
+// is disabled.
+func (w *monitored) webhooksFail() (repair func()) {
 	var mended atomic.Bool
 	receiver := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		switch body, _ := io.ReadAll(r.Body); {
@@ -101,12 +104,13 @@ func (w *monitored) webhooksFail() (mend func()) {
 	}
 }
 
-// feedsStall begins what must last for over a minute; mend waits for its alerts first.
-func (w *monitored) feedsStall() (mend func()) {
+// feedsStall stalls backups and syslog, which must last over a minute to alert. The returned function waits for the
+// alerts and then repairs both.
+func (w *monitored) feedsStall() (repair func()) {
 	w.Expect("BackupLogLags", "BackupOverdue!", "AuditLags")
 	resume := w.ExpectLater()
 	w.Expect("BackupFails")
-	lift := w.spoil(proxy.Rule{Keys: regexp.MustCompile("backup"), Operations: proxy.Writes(), Effect: proxy.Effect{Do: proxy.Refuse, Code: "AccessDenied"}})
+	lift := w.injectS3Fault(proxy.Rule{Keys: regexp.MustCompile("backup"), Operations: proxy.Writes(), Effect: proxy.Effect{Do: proxy.Refuse, Code: "AccessDenied"}})
 	w.endSyslog()
 	return func() {
 		resume()
@@ -125,7 +129,7 @@ func (w *monitored) spaceAndLoginsGoWrong() {
 	harness.MustFillDisk(w.T, disk, monitoredDisk*harness.MiB*22/100)
 	first.MustCLI("quota", "set", "team", "--bytes", "10MiB")
 	w.push("team/app", "v1", 6*harness.MiB)
-	w.push("team/app", "dev-0", harness.MiB) // a run may delete half of the tags of a small project without approval
+	w.push("team/app", "dev-0", harness.MiB) // a run may delete half of a small project's tags without approval
 	w.push("team/app", "dev-1", harness.MiB)
 	harness.ReplaceFile(w.T, w.file("retention.yml"), "schedule: '@every 10s'\n"+harness.DeleteDevTagsRules)
 	first.MustCLI("retention", "set", w.file("retention.yml"), "--yes")
@@ -152,7 +156,7 @@ func (w *monitored) spaceAndLoginsGoWrong() {
 	w.WaitFired()
 
 	harness.MustUnfillDisk(w.T, disk)
-	first.MustCLI("retention", "apply", "--yes") // which makes room in the quota too
+	first.MustCLI("retention", "apply", "--yes") // this also frees quota
 	first.MustCLI("robot", "rotate", "ci", "--expires", "90d")
 	w.directory.Serve(slapd.Person("ann"))
 	w.publishKeys()
@@ -160,12 +164,12 @@ func (w *monitored) spaceAndLoginsGoWrong() {
 	w.WaitForResult("max(pontoon_logins_failed_in_a_row) == 0", w.transport.CloseIdleConnections, func() { w.logIn(harness.User("ben")) })
 }
 
-// follower is not the first node, with which the clients talk.
+// follower returns a follower other than the first node, which the clients use.
 func (w *monitored) follower() *harness.Node {
 	return w.cluster.Others(w.cluster.Leader(time.Minute))[1]
 }
 
-// recordsAreLost: a busy node can write neither its audit trail nor its log.
+// recordsAreLost prevents a busy node from writing its audit trail and its log.
 func (w *monitored) recordsAreLost() {
 	n := w.nodes[0]
 	w.Expect("AuditFails", "AuditLost!", "LogDropped")
@@ -197,12 +201,12 @@ func (w *monitored) storeGoesWrong() {
 	w.push("web/site", "v2", 212<<10)
 
 	w.Expect("SlowPulls")
-	lift := w.spoil(proxy.Rule{Method: http.MethodGet, Effect: proxy.Effect{Do: proxy.Lag, For: 700 * time.Millisecond}})
+	lift := w.injectS3Fault(proxy.Rule{Method: http.MethodGet, Effect: proxy.Effect{Do: proxy.Lag, For: 700 * time.Millisecond}})
 	w.WaitFired(pull)
 	lift()
 
 	w.Expect("StoreRefuses!", "ServerErrors!")
-	lift = w.spoil(proxy.Rule{Effect: proxy.Effect{Do: proxy.Refuse, Code: "AccessDenied"}})
+	lift = w.injectS3Fault(proxy.Rule{Effect: proxy.Effect{Do: proxy.Refuse, Code: "AccessDenied"}})
 	w.WaitFired(pull, func() { w.olga().PushBlob(w.T.Context(), "web/site", []byte("refused")) })
 	lift()
 
@@ -243,20 +247,21 @@ func (w *monitored) nodesFail() {
 	w.nodes[0].Proc.Kill()
 	w.WaitFired()
 	w.cluster.Start()
-	// No alert may be quiet for lack of metrics, or because it waits anew.
+	// Make sure that alerts are not silent merely because metrics are missing or their pending period restarted.
 	w.WaitForResult("sum(pontoon_failure_tolerance) == 3 and count(min_over_time(pontoon_task_due[10s]) == 0) == 9 unless on () ALERTS")
 }
 
-// uncaused are the alerts that need an adopted store, another cluster secret or a restore, which this cluster does not have.
+// uncaused lists the alerts that this test does not trigger, because they need an imported store, another cluster secret,
+// a restore or a scanner.
 var uncaused = map[string]bool{
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
 }
 
-// mirrorsFail for what is pushed from now on: one target is away, one refuses all images, and the maker of a third will be
-// disabled.
-func (w *monitored) mirrorsFail(asMaker func(args ...string)) (mend func()) {
+// mirrorsFail makes mirrors fail for later pushes: one target is unavailable, one rejects all images, and the creator of
+// a third will be disabled.
+func (w *monitored) mirrorsFail(asMaker func(args ...string)) (repair func()) {
 	picky := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, r *http.Request) {
 		if r.URL.Path != "/v2/" {
 			rw.WriteHeader(http.StatusBadRequest)
@@ -277,7 +282,8 @@ func (w *monitored) mirrorsFail(asMaker func(args ...string)) (mend func()) {
 	}
 }
 
-// anUpstreamLimits is the cause of an alert. Its clients get 429, which is no error of the server.
+// anUpstreamLimits triggers the alert for a rate-limited upstream. Clients get 429, which does not count as a server
+// error.
 func (w *monitored) anUpstreamLimits() {
 	upstream := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(http.StatusTooManyRequests) }))
 	defer upstream.Close()

@@ -25,7 +25,8 @@ func TestTwoHundredClientsHaveS3SendEachColdLayerOnce(t *testing.T) {
 		c.SumMetric("pontoon_cache_fallbacks_total", c.Nodes...), c.SumMetric("process_resident_memory_bytes", c.Nodes...)/harness.MiB)
 }
 
-// TestCachesFailNoPullAndForgetWhatIsCollected has layers of many blocks, which TestChaos has not.
+// TestCachesFailNoPullAndForgetWhatIsCollected verifies that pulls survive restarts, corrupt cache files, a paused peer
+// and a full disk, and that collected layers leave the caches. Unlike TestChaos, it uses layers that span many blocks.
 func TestCachesFailNoPullAndForgetWhatIsCollected(t *testing.T) {
 	c := harness.NewCachedCluster(t, harness.Options{VolumeMiB: 256, ClusterYAML: []string{"log: {size: 1MiB}", "disk: {minfree: 32MiB, ballast: 16MiB}"},
 		ExtraYAML: "gc: {unsafeshort: true, grace: 10m, delay: 1s, schedule: never}\ntrash: {keep: 0}\n"})
@@ -82,8 +83,8 @@ func TestCachesFailNoPullAndForgetWhatIsCollected(t *testing.T) {
 	})
 }
 
-// checkCacheYieldsSpace fills the disk of a node whose cache has more than cluster.disk.minfree: nearly while it runs, and
-// to the brim while it does not.
+// checkCacheYieldsSpace verifies that a cache larger than cluster.disk.minfree gives up space. It nearly fills the disk
+// while the node runs, and fills it completely while the node is stopped.
 func checkCacheYieldsSpace(c *harness.CachedCluster, n *harness.Node, layers map[string][]byte) {
 	t := c.T
 	t.Helper()

@@ -9,7 +9,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestDoctorEndsInTimeWhateverHangs: first the store and another node, then the node here as well.
+// TestDoctorEndsInTimeWhateverHangs verifies that doctor finishes within 30 seconds when the store and a node hang, even
+// if it runs on that node.
 func TestDoctorEndsInTimeWhateverHangs(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)

@@ -14,7 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/slapd"
 )
 
-// TestPeopleOfADirectoryLogInAsThePagesSay, and no outage of it disables them.
+// TestPeopleOfADirectoryLogInAsThePagesSay runs the LDAP and group guides, and verifies that a directory outage does not
+// disable users.
 func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 	t.Parallel()
 	ann := slapd.Person("ann", "entryUUID: 00000000-0000-4000-8000-000000000001")
@@ -64,7 +65,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 
 	shows("pontoon doctor -o json", "every server accepts the bind")
 	page.MustRun(page.Block("auth login"))
-	groups.ExpectSymptom(push(), "403 Forbidden") // the rule initial is not for her
+	groups.ExpectSymptom(push(), "403 Forbidden") // the initial rule does not apply to LDAP users
 	harness.Must(t, harness.NewClient(first.URL()).WithAuth(harness.User("olga").BasicAuth()).PushBlob(t.Context(), "payments/api", []byte("it is for olga")))
 	groups.Save("access.yml", groups.Block("rules:"))
 	groups.MustRun(groups.Block("access apply"))
@@ -77,7 +78,7 @@ func TestPeopleOfADirectoryLogInAsThePagesSay(t *testing.T) {
 	page.Export("PASSWORD=" + token.Password)
 	page.MustRun(page.Block("auth login"))
 
-	// Ann has the only account, so the doubt about many who leave at once does not protect her.
+	// Ann is the only LDAP account, so the safeguard against many users disappearing at once does not protect her.
 	ben := harness.Account{Name: "ben", Password: "ben-password"}
 	for _, outage := range []struct {
 		cause string

@@ -16,7 +16,8 @@ import (
 
 const credentialsDir = "/run/credentials/pontoon.service"
 
-// secretLayouts put the files of the folder next/ into $D, as those programs do. All get the same time.
+// secretLayouts holds scripts that deliver the files in next/ to $D the way each program does. The modification times
+// stay the same.
 var secretLayouts = map[string]string{
 	"vault-agent": `for f in *; do install -p -m 0640 -g pontoon $f $D/.tmp && mv $D/.tmp $D/$f; done`,
 	"csi": `old=$(readlink $D/..data || echo ..none) new=..$(date +%s.%N)
@@ -27,8 +28,8 @@ var secretLayouts = map[string]string{
 		for f in *; do install -p -m 0400 $f $D/.tmp && setfacl -m u:pontoon:r $D/.tmp && mv $D/.tmp $D/$f; done`,
 }
 
-// TestSecretsAreFollowedWhereTheyLive: a node, which is not root and gets no signal, takes new ones of the same size and time,
-// and keeps them while the files are empty.
+// TestSecretsAreFollowedWhereTheyLive verifies that a node that is not root and gets no signal reloads secret files with
+// an unchanged size and modification time, and keeps its secrets while the files are empty.
 func TestSecretsAreFollowedWhereTheyLive(t *testing.T) {
 	t.Parallel()
 	for name, delivery := range secretLayouts {

@@ -25,8 +25,8 @@ const sameNotifications = `notifications:
     - {name: none, url: "URL/all", disabled: true}
 `
 
-// TestNotificationsAreThoseOfDistribution: both get the same section and the same requests. Only ids, times, ports and the order
-// may differ.
+// TestNotificationsAreThoseOfDistribution gives Pontoon and distribution the same notifications section and requests, and
+// compares their notifications. Only IDs, times, ports and order may differ.
 func TestNotificationsAreThoseOfDistribution(t *testing.T) {
 	for _, relative := range []string{"false", "true"} {
 		t.Run("relativeurls="+relative, func(t *testing.T) { compareNotifications(t, "REGISTRY_HTTP_RELATIVEURLS="+relative) })
@@ -68,7 +68,8 @@ storage: {delete: {enabled: true}, filesystem: {rootdirectory: %q}}
 	}
 }
 
-// doWhatIsNotified calls settle where all must have been delivered.
+// doWhatIsNotified sends the requests that cause notifications. It calls settle wherever all notifications must have been
+// delivered.
 func doWhatIsNotified(t *testing.T, r *harness.Client, settle func(tag string)) {
 	ctx, layer, config := t.Context(), harness.RandomBytes("layer", 1000), []byte("{}")
 	image := harness.Manifest{MediaType: harness.MediaManifest, Config: new(harness.Describe(harness.MediaConfig, config)), Layers: []harness.Descriptor{harness.Describe(harness.MediaLayer, layer)}}.Encode()
@@ -95,14 +96,14 @@ func doWhatIsNotified(t *testing.T, r *harness.Client, settle func(tag string)) 
 
 var ownToEachEvent = regexp.MustCompile(`"(id|timestamp|instanceID|addr)":"[^"]+"`)
 
-// envelopes counts them, each with its keys sorted.
+// envelopes normalizes the notification envelopes and counts each distinct one.
 func envelopes(t *testing.T, letters []fakes.Delivery, addr string) map[string]int {
 	counts := map[string]int{}
 	for _, l := range letters {
 		var e any
 		harness.Must(t, json.Unmarshal([]byte(strings.ReplaceAll(l.Body, addr, "HOST")), &e))
 		text, _ := json.Marshal(e)
-		mediaType := strings.Replace(l.Header.Get("Content-Type"), ".v1+", ".v2+", 1) // distribution 3 has renamed it
+		mediaType := strings.Replace(l.Header.Get("Content-Type"), ".v1+", ".v2+", 1) // distribution 3 renamed the media type
 		counts[fmt.Sprint(mediaType, l.Header["Authorization"], ownToEachEvent.ReplaceAllString(string(text), "$1"))]++
 	}
 	return counts

@@ -19,7 +19,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// expectAllDelivered checks that each event was taken, first in this order, and that all tries of one had the same body.
+// expectAllDelivered verifies that each event was accepted, that the first acceptances were in the wanted order, and that
+// all attempts for an event had the same body.
 func expectAllDelivered(t *testing.T, in *fakes.Receiver, path string, want []string) {
 	var first []string
 	bodies, taken, failed, repeated := map[string]string{}, map[string]bool{}, 0, 0
@@ -46,8 +47,9 @@ func expectAllDelivered(t *testing.T, in *fakes.Receiver, path string, want []st
 	t.Logf("%s: %d of %d events, %d repetitions, %d failed requests", path, len(first), len(want), repeated, failed)
 }
 
-// TestWebhooksLoseNothingWhileLeadersDie and the receiver flaps, with so little patience that each outage is suspected of being a
-// poisoned event. It types the page, and follows the feed through the balancer.
+// TestWebhooksLoseNothingWhileLeadersDie verifies that no event is lost while leaders are killed and the receiver flaps.
+// notifications.patience is so short that each outage looks like an undeliverable event. The test runs the guide's
+// commands and follows the event feed through the balancer.
 func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 	const kills = 6
 	var flapping atomic.Bool
@@ -119,7 +121,7 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 	g.WaitConverged()
 }
 
-// pushWhile pushes new tags to four repositories until fn returns, and answers those that were acknowledged.
+// pushWhile pushes new tags to four repositories until fn returns, and returns the acknowledged tags.
 func pushWhile(t *testing.T, door *harness.Client, fn func()) (acknowledged []string) {
 	var mu sync.Mutex
 	var pushers sync.WaitGroup

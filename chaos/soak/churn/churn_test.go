@@ -27,10 +27,10 @@ const (
 	fewSeed   = 7
 )
 
-// TestClusterChurnsUnderLoad changes the cluster over and over while clients push and pull through HAProxy: nodes join and
-// are promoted, leave, are killed, lose their disks, move to other addresses, and hand leadership over. No pull fails but
-// by the cut of its own connection, every push that fails succeeds when the client repeats it, the failure tolerance never
-// drops without a cause, and in the end every image is on every node and nobody remembers a node that is gone.
+// TestClusterChurnsUnderLoad repeatedly changes the cluster while clients push and pull through HAProxy. Nodes join,
+// leave, are killed, lose their disks, change addresses and transfer leadership. A pull may fail only if its own
+// connection is cut, a failed push must succeed when retried, and failure tolerance must not drop without cause. In the
+// end, every node must have every image and no record of a departed node.
 func TestClusterChurnsUnderLoad(t *testing.T) {
 	t.Parallel()
 	rounds, clients, given := *cycles, 16, *seed
@@ -64,30 +64,31 @@ func TestClusterChurnsUnderLoad(t *testing.T) {
 	finish := sync.OnceFunc(func() {
 		stop()
 		group.Wait()
-		c.tell()
+		c.report()
 	})
-	defer finish() // also where a change ends the test
+	defer finish() // also if a change fails the test
 	for i := range rounds {
 		c.cycle(i)
 	}
 	finish()
-	c.judge()
+	c.verifyNodes()
 }
 
-// churn is one run of changes.
+// churn is the state of one test run.
 type churn struct {
 	t       testing.TB
 	d       *harness.Cluster
 	chance  *rand.Rand
 	deck    []string
-	dealt   bool // the first deck
+	dealt   bool // whether the first deck has been dealt
 	watch   *loadgen.ToleranceWatch
 	traffic *loadgen.Traffic
 	gaps    []time.Duration
 }
 
-// draw chooses what comes next. A deck holds every kind, joins and leaves twice, in any order as far as the number of nodes
-// allows; the first begins with two joins, so that of three voters there are five.
+// draw chooses the next change from a shuffled deck, within the limits on the number of nodes. A deck has every kind of
+// change, with join and leave twice. The first deck starts with two joins, which take the cluster from three voters to
+// five.
 func (c *churn) draw() string {
 	if len(c.deck) == 0 {
 		c.deck = []string{"join", "join", "leave", "leave", "kill", "wipe", "move", "transfer"}
@@ -104,13 +105,13 @@ func (c *churn) draw() string {
 	i := max(0, slices.IndexFunc(c.deck, possible))
 	kind := c.deck[i]
 	c.deck = slices.Delete(c.deck, i, i+1)
-	if !possible(kind) { // only leave was left, with as few nodes as may be
+	if !possible(kind) { // only leave remained, and the cluster is at its minimum size
 		return "join"
 	}
 	return kind
 }
 
-// cycle makes one change and waits until the cluster is whole and the pushers go on.
+// cycle makes one change, and waits until the cluster is healthy and pushes succeed.
 func (c *churn) cycle(i int) {
 	c.t.Helper()
 	kind, victim := c.draw(), c.d.Nodes[c.chance.IntN(len(c.d.Nodes))]
@@ -132,13 +133,13 @@ func (c *churn) cycle(i int) {
 	case "kill":
 		c.watch.Expect(what, whole-1, others)
 		victim.Proc.Kill()
-		time.Sleep(time.Duration(c.chance.IntN(3000)) * time.Millisecond) // for how long it stays away is part of the change
+		time.Sleep(time.Duration(c.chance.IntN(3000)) * time.Millisecond) // the downtime is random
 		c.d.Restart(victim)
 	case "wipe":
 		c.watch.Expect(what, whole-1, others)
 		victim.Proc.Kill()
 		c.d.Wipe(victim)
-		c.d.DynamicBalancer.WaitDown(victim.Slot) // a disk takes longer to replace than the balancer to notice
+		c.d.DynamicBalancer.WaitDown(victim.Slot) // replacing a disk takes longer than the balancer's health check
 		c.d.Restart(victim)
 	case "move":
 		c.watch.Expect(what, whole-1, others)
@@ -164,8 +165,8 @@ func (c *churn) cycle(i int) {
 		what, end.Sub(began).Round(100*time.Millisecond), len(c.d.Nodes), gap.Round(time.Millisecond), least)
 }
 
-// tell prints the numbers, and fails the test for what clients and watch saw.
-func (c *churn) tell() {
+// report logs the statistics, and fails the test for violations that the clients or the tolerance watcher saw.
+func (c *churn) report() {
 	t, f := c.t, c.traffic
 	t.Helper()
 	t.Logf("%d pushes acknowledged, the longest took %v; %d attempts failed, of %d pushes, each repeated at most %d times; %d pulls, %d cut and repeated",
@@ -183,8 +184,8 @@ func (c *churn) tell() {
 	}
 }
 
-// judge compares the nodes, once nothing changes any more.
-func (c *churn) judge() {
+// verifyNodes verifies the nodes' final state after all changes have ended.
+func (c *churn) verifyNodes() {
 	t, f := c.t, c.traffic
 	t.Helper()
 	for _, n := range c.d.Nodes {

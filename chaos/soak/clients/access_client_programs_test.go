@@ -22,7 +22,7 @@ type loginClient struct {
 	pull  func(remote string) (string, error)
 }
 
-// newLoginClient sets up the client of a name, with more of an environment. Only docker and ctr need the daemons.
+// newLoginClient sets up the named client with additional environment variables. Only docker and ctr need the daemons.
 func newLoginClient(t testing.TB, name string, s *clienttools.Daemons, env []string) loginClient {
 	t.Helper()
 	p := clienttools.NewProgram(t, name)
@@ -59,7 +59,7 @@ type commandRunner struct {
 	t    testing.TB
 	home string
 	run  func(args ...string) (string, error)
-	made int // contents
+	made int // number of contents generated
 }
 
 func (k *commandRunner) do(args ...string) error {
@@ -67,7 +67,7 @@ func (k *commandRunner) do(args ...string) error {
 	return err
 }
 
-// fresh names content that nobody has pushed.
+// fresh returns a seed for content that has never been pushed.
 func (k *commandRunner) fresh() string {
 	k.made++
 	return fmt.Sprint(k.home, k.made)
@@ -79,7 +79,7 @@ func (k *commandRunner) login(command string) func(string, harness.Account) erro
 	}
 }
 
-// layouts is a client that has one command from the layout DIR to REMOTE, and one back.
+// layouts returns a client that has one command to copy the OCI layout DIR to REMOTE, and one to copy it back.
 func (k *commandRunner) layouts(login, push, pull string) loginClient {
 	command := func(line string) func(*clienttools.Layout, string) error {
 		return func(l *clienttools.Layout, remote string) error {
@@ -106,7 +106,8 @@ func (k *commandRunner) mover(login func(string, harness.Account) error, push, p
 	}
 }
 
-// containerd has no login: ctr takes the account with each command. Without a hosts.toml it would speak plain HTTP to loopback.
+// containerd returns a client for ctr, which has no login command and takes credentials on each call. It needs a
+// hosts.toml, or it would use plain HTTP on loopback.
 func (k *commandRunner) containerd(c clienttools.Ctr) loginClient {
 	flags := map[string][]string{}
 	to := func(remote string) (reference string) {
@@ -131,7 +132,8 @@ func (k *commandRunner) containerd(c clienttools.Ctr) loginClient {
 	})
 }
 
-// engine is docker or podman. An image's ID is the digest of its config, which names every layer unpacked.
+// engine returns a client for docker or podman. It compares image IDs: an ID is the digest of the config, which lists the
+// digest of every uncompressed layer.
 func (k *commandRunner) engine(load func(from *clienttools.Layout, remote string) error) loginClient {
 	forget := func(remote string) (string, error) {
 		id, err := k.run("image", "inspect", "--format", "{{.Id}}", remote)
@@ -154,7 +156,8 @@ func (k *commandRunner) engine(load func(from *clienttools.Layout, remote string
 	}}
 }
 
-// charts is helm, which makes the end of the repository of a chart's name, and the tag of its version.
+// charts returns a client for helm, which uses the chart's name as the last part of the repository and its version as the
+// tag.
 func (k *commandRunner) charts() loginClient {
 	forget := func(name, version string) (string, error) {
 		file := filepath.Join(k.home, name+"-"+version+".tgz")

@@ -18,7 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// clientRules name a robot and a user for each client. Tags are versions, since helm has no others.
+// clientRules returns access rules with a robot and a user for each client. The tags are versions, because helm supports
+// no others.
 func clientRules(names []string) string {
 	return `
 groups:
@@ -32,10 +33,10 @@ protect:
 `
 }
 
-// TestClientsLogInAndAreRefusedAsRulesSay runs skopeo, crane and podman, and with LONG=1 docker, regctl, oras, helm and
-// containerd as well. Each logs in as a robot through the shipped balancer and as a user through the splitter, pushes and
-// pulls, and pulls without a login beside that. They go on while the cluster secret is rotated and the leader changes, and
-// are never refused. Then each is refused in every way, and the log has the words that it shows.
+// TestClientsLogInAndAreRefusedAsRulesSay tests access control with skopeo, crane and podman, and with LONG=1 also
+// docker, regctl, oras, helm and containerd. Each client pushes and pulls as a robot through the shipped balancer and as
+// a user through the splitter, and also pulls anonymously. None may be denied while the cluster secret is rotated and the
+// leader changes. Finally, the test provokes every kind of denial and checks and logs each client's error message.
 func TestClientsLogInAndAreRefusedAsRulesSay(t *testing.T) {
 	t.Parallel()
 	names := []string{"skopeo", "crane", "podman"}
@@ -85,7 +86,7 @@ func disruptCluster(t *testing.T, s *harness.TLSCluster, all []*clientUnderTest)
 			}
 		})
 	}
-	goOn := func() { // each ends the round that it is in
+	goOn := func() { // waits for each client to finish its current round
 		in := map[*clientUnderTest]int64{}
 		for _, c := range all {
 			in[c] = c.rounds.Load()
@@ -111,10 +112,10 @@ func disruptCluster(t *testing.T, s *harness.TLSCluster, all []*clientUnderTest)
 	s.MustTransferLeadership(s.Nodes[0], s.Others(s.Leader(30 * time.Second))[0])
 	goOn()
 	if harness.Long {
-		harness.Sleep(working, 2*time.Minute) // a token and its leeway
+		harness.Sleep(working, 2*time.Minute) // a token's lifetime plus leeway
 		harness.Eventually(t, time.Minute, "no token to need the old secret", func() error {
 			next, err := s.Nodes[2].NextRotationStep(working)
-			abandoned := slices.ContainsFunc(all, func(c *clientUnderTest) bool { return c.repeated.Load() }) // a cut push leaves its upload open
+			abandoned := slices.ContainsFunc(all, func(c *clientUnderTest) bool { return c.repeated.Load() }) // an interrupted push leaves its upload open
 			if strings.Contains(next, steps[2].Advice) || abandoned && strings.Contains(next, "wait for the open uploads") {
 				return nil
 			}
@@ -145,11 +146,11 @@ type clientUnderTest struct {
 	repeated         atomic.Bool
 }
 
-// unanswered is how clients say that a node or a leader was missing, which is no refusal.
+// unanswered matches client errors that mean that a node or leader was unavailable, as opposed to a denial.
 var unanswered = regexp.MustCompile(clienttools.BrokenConnectionPattern.String() + `|\b50[23]\b|(?i:unavailable|bad gateway)`)
 
-// round pushes and pulls through both balancers. One image is public and is pulled without a login; the balancers take turns
-// with it.
+// round pushes and pulls one image through each balancer. One of the two, alternately, is public and is pulled
+// anonymously.
 func (c *clientUnderTest) round() {
 	round := int(c.rounds.Load())
 	for i, host := range []string{c.venue.SplitterAddr, c.venue.BalancerAddr} {
@@ -169,14 +170,14 @@ func (c *clientUnderTest) succeeds(move func(string) (string, error), remote str
 	c.tally.Retry(remote, func() (err error) {
 		if content, err = move(remote); err != nil {
 			c.repeated.Store(true)
-			harness.Sleep(c.t.Context(), time.Second) // an election
+			harness.Sleep(c.t.Context(), time.Second) // wait for an election
 		}
 		return err
 	}, func(err error) bool { return unanswered.MatchString(err.Error()) })
 	return content
 }
 
-// crossedNodes has the access logs confirm what the splitter is for.
+// crossedNodes verifies in the access logs that the splitter made the client use one node's token on another node.
 func (c *clientUnderTest) crossedNodes() {
 	harness.Eventually(c.t, 10*time.Second, c.name+" to have used a token of one node on another", func() error {
 		given, _ := countServed(c.venue.Nodes[0], "user:"+c.name)
@@ -188,7 +189,8 @@ func (c *clientUnderTest) crossedNodes() {
 	})
 }
 
-// isRefused in each way, with the registry's reason among the client's words wherever the client shows reasons.
+// isRefused provokes each kind of denial, and checks that the client prints the registry's reason or its known
+// substitute.
 func (c *clientUnderTest) isRefused(hidden harness.TinyImage) {
 	host := c.venue.BalancerAddr
 	own, foreign := host+"/team/"+c.name, host+"/"+hidden.Repo+":"+hidden.Tag
@@ -197,7 +199,7 @@ func (c *clientUnderTest) isRefused(hidden harness.TinyImage) {
 		if err := c.anonymous.login(host, harness.Account{Name: c.name, Password: "guess"}); err != nil {
 			return "", err
 		}
-		return c.anonymous.pull(remote) // crane and ctr ask nobody when they log in
+		return c.anonymous.pull(remote) // crane and ctr do not contact the registry at login
 	}
 	for _, r := range []struct {
 		what           string
@@ -225,7 +227,8 @@ func (c *clientUnderTest) isRefused(hidden harness.TinyImage) {
 	c.t.Logf("%s: %d rounds", c.name, c.rounds.Load())
 }
 
-// ownWords are what clients show in place of the registry's reason: they drop it, or were refused a HEAD, which has no body.
+// ownWords holds the messages that clients print instead of the registry's reason, because they discard it or because the
+// denied request was a HEAD, which has no body.
 var ownWords = map[string]map[string]string{
 	"docker": {"no login": "pull access denied", "no login to push": "requested access to the resource is denied"},
 	"podman": {"wrong password": "invalid username/password", "no right to push": "Forbidden"},
@@ -238,8 +241,8 @@ var ownWords = map[string]map[string]string{
 		"no right to pull": "Forbidden", "no right to push": "Forbidden", "tag outside the rule": "Forbidden", "protected tag": "Forbidden"},
 }
 
-// countServed counts in a node's access log the tokens that it gave to a subject, and the subject's other requests that
-// succeeded.
+// countServed returns, from a node's access log, the number of tokens issued to a subject and of its other successful
+// requests.
 func countServed(n *harness.Node, subject string) (tokens, others int) {
 	n.T.Helper()
 	log, err := n.LogSince(0)

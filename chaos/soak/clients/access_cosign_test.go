@@ -19,8 +19,9 @@ protect:
   - {name: releases, repositories: ["**"], tags: [v*], move: nobody, delete: nobody}
 `
 
-// TestClientsSignWhatTheyMayTag: cosign's tag sha256-….sig goes by the tags of the image. A robot that is limited to dev-* signs
-// its builds and no release. An immutable tag gets signatures, and loses none.
+// TestClientsSignWhatTheyMayTag verifies that access to cosign's sha256-….sig tag follows the image's tags. A robot
+// limited to dev-* can sign its builds but not a release. Signatures can be added to an image with an immutable tag, but
+// not deleted.
 func TestClientsSignWhatTheyMayTag(t *testing.T) {
 	t.Parallel()
 	s, ctx := harness.NewTLSCluster(t, signingRules, "ann"), t.Context()
@@ -52,7 +53,7 @@ func TestClientsSignWhatTheyMayTag(t *testing.T) {
 	build, release := s.Client.WithAuth(ci.BasicAuth()).PushTiny(t, harness.TeamRepo, "dev-1"), door.PushTiny(t, harness.TeamRepo, "v1")
 
 	signs(ann, build, false)
-	signs(robot, build, false, true) // moves the tag of the signatures
+	signs(robot, build, false, true) // moves the signature tag
 	isRefused(robot, release, "rule builds allows only the tags dev-*")
 	signs(ann, release, false)
 	signs(annsOtherKey, release, false)

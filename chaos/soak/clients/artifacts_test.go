@@ -25,8 +25,8 @@ func newHelm(t testing.TB, registry string) helm {
 	return helm{clienttools.NewProgram(t, "helm"), registry}
 }
 
-// roundTrip packs a chart, pushes it, and pulls it twice: by its version, and as the newest of the versions that the tags
-// list. Both must be the bytes that were packed. The plus in the version becomes an underscore in the tag.
+// roundTrip packages and pushes a chart, and pulls it twice: by version, and as the latest version in the tag list. Both
+// pulls must return the packaged bytes. The + in the version becomes _ in the tag.
 func (h helm) roundTrip(ctx context.Context, y *clienttools.Tally, i int) {
 	version := fmt.Sprintf("0.%d.0+chaos", i)
 	chart, packed, to := filepath.Join(h.Home, "chart"), filepath.Join(h.Home, "chart-"+version+".tgz"), filepath.Join(h.Home, "pulled")
@@ -73,7 +73,8 @@ func (h helm) roundTrip(ctx context.Context, y *clienttools.Tally, i int) {
 	os.Remove(packed)
 }
 
-// signAndVerify pushes an image, signs it in both ways and verifies both; then it asks for the signatures as other clients do.
+// signAndVerify pushes an image, signs and verifies it in both of cosign's formats, and then fetches the signatures
+// directly through the registry API.
 func signAndVerify(ctx context.Context, c clienttools.Cosign, y *clienttools.Tally, i int) {
 	repo, r := fmt.Sprintf("cosign/image%d", i), harness.NewClient("http://"+c.Registry)
 	defer r.HTTP.CloseIdleConnections()
@@ -100,7 +101,7 @@ func signAndVerify(ctx context.Context, c clienttools.Cosign, y *clienttools.Tal
 		if err := json.Unmarshal(a.Body, &index); err != nil {
 			return fmt.Errorf("decode referrers: %w", err)
 		}
-		if len(index.Manifests) == 0 { // more than one where an attempt was cut after its manifest was in
+		if len(index.Manifests) == 0 { // a retried push may leave more than one
 			return fmt.Errorf("%s has a signature with a subject, and no referrers", image)
 		}
 		for _, d := range index.Manifests {
@@ -112,7 +113,7 @@ func signAndVerify(ctx context.Context, c clienttools.Cosign, y *clienttools.Tal
 	})
 }
 
-// checkForeignKeyFails shows that the verification of this test can fail.
+// checkForeignKeyFails shows that verification fails with the wrong key.
 func checkForeignKeyFails(ctx context.Context, c clienttools.Cosign, y *clienttools.Tally, i int) {
 	_, public := c.GenerateKeyPair(y.T, "stranger")
 	repo := fmt.Sprintf("cosign/image%d", i)

@@ -11,7 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// podman keeps images unpacked and packs them anew to push, so it is compared by the digest that it says it pushed.
+// podman stores images unpacked and recompresses them to push, so the test compares the digest that it reports for the
+// push.
 type podman struct {
 	clienttools.Program
 	registry string
@@ -68,7 +69,7 @@ func (m podman) roundTrip(ctx context.Context, y *clienttools.Tally, from *clien
 	}
 }
 
-// buildah builds: it pulls a base through the registry, puts a layer on it, and pushes the result packed anew.
+// buildah pulls a base image from the registry, adds a layer, and pushes the recompressed result.
 type buildah struct {
 	clienttools.Program
 	registry string
@@ -83,8 +84,8 @@ func (b buildah) buildah(ctx context.Context, args ...string) (string, error) {
 	return b.Run(ctx, append(all, args...)...)
 }
 
-// roundTrip builds one image on a base that is in the registry, pushes it, pulls it, and compares what was pushed with
-// what came and with what the registry holds.
+// roundTrip builds an image on a base from the registry, pushes it and pulls it. It compares the pushed digest with the
+// pulled image and with the registry's content.
 func (b buildah) roundTrip(ctx context.Context, y *clienttools.Tally, base, reference string) {
 	recipe, extra, digestFile := filepath.Join(b.Home, "Containerfile"), filepath.Join(b.Home, "extra"), filepath.Join(b.Home, "digest")
 	remote := b.registry + "/" + reference

@@ -11,10 +11,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestClientsPushAndPullWhileTheLeaderDies lets real clients push and pull real images through the balancer while the
-// leader is killed and restarted over and over: skopeo, crane and podman, and with LONG=1 regctl, ctr, docker, buildah, helm
-// and cosign as well. Every digest is compared. A push may fail and must succeed when repeated; a pull may fail only
-// because its own connection was cut, and must succeed when repeated.
+// TestClientsPushAndPullWhileTheLeaderDies pushes and pulls real images through the balancer while the leader is
+// repeatedly killed and restarted. It uses skopeo, crane and podman, and with LONG=1 also regctl, ctr, docker, buildah,
+// helm and cosign. Every digest is verified. A push may fail, and a pull may fail only if its own connection is cut. Both
+// must succeed when retried.
 func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
 	t.Parallel()
 	p := newTestImages(t)
@@ -22,7 +22,7 @@ func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
 
 	during, whole := 45*time.Second, 4*time.Second
 	if harness.Long {
-		// A layer over 1 GiB takes longer than a few seconds: between two kills there is time to push it again.
+		// Leave enough time between kills to push a layer of over 1 GiB again.
 		during, whole = 10*time.Minute, 45*time.Second
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), during+20*time.Minute)
@@ -68,7 +68,7 @@ type clientGroup struct {
 	group    sync.WaitGroup
 }
 
-// again runs rounds until the time is over, at least one.
+// again runs rounds in the background until the time is up, and at least once.
 func (c *clientGroup) again(name string, round func(y *clienttools.Tally, i int)) {
 	y := &clienttools.Tally{T: c.t}
 	c.tallies[name] = y
@@ -80,7 +80,7 @@ func (c *clientGroup) again(name string, round func(y *clienttools.Tally, i int)
 	})
 }
 
-// layouts runs a client that moves layouts. A client that can mount what another has pushed uploads only what is fresh.
+// layouts runs a client that copies OCI layouts. Each round includes a new image, because clients may mount the others.
 func (c *clientGroup) layouts(name string, moves clienttools.Copier) {
 	c.again(name, func(y *clienttools.Tally, i int) {
 		fresh := clienttools.RandomImage(c.t, fmt.Sprint(name, i), 4, 4<<20+123)
@@ -108,7 +108,7 @@ func (c *clientGroup) everyDay() {
 	})
 }
 
-// heavy starts the clients that take long to install.
+// heavy starts the clients that need LONG=1, because they are slow to install.
 func (c *clientGroup) heavy() {
 	c.layouts("regctl", clienttools.NewRegctl(c.t, c.d.BalancerAddr))
 	s := clienttools.StartDaemons(c.t)
@@ -118,7 +118,7 @@ func (c *clientGroup) heavy() {
 		image := clienttools.RandomImage(c.t, fmt.Sprint("docker", i), 6, 4<<20)
 		k.RoundTrip(c.ctx, y, image, fmt.Sprintf("docker/fresh%d:v1", i))
 		image.Remove()
-		k.RoundTrip(c.ctx, y, c.pictures.debian, fmt.Sprintf("docker/debian%d:v1", i)) // from the second on it mounts
+		k.RoundTrip(c.ctx, y, c.pictures.debian, fmt.Sprintf("docker/debian%d:v1", i)) // later rounds mount the layers
 	})
 	b := newBuildah(c.t, c.d.BalancerAddr)
 	base := clienttools.NewSkopeo(c.t, c.d.BalancerAddr)
@@ -143,8 +143,8 @@ func (c *clientGroup) heavy() {
 	})
 }
 
-// killLeaders kills the leader, brings it back, lets the cluster be whole for a time, and begins again until the context
-// ends. It leaves all nodes running and returns how many it killed.
+// killLeaders repeatedly kills and restarts the leader until ctx ends, leaving the cluster healthy for the duration whole
+// in between. It leaves all nodes running and returns the number of kills.
 func killLeaders(ctx context.Context, d *harness.Cluster, whole time.Duration) (killed int) {
 	for {
 		harness.Sleep(ctx, whole)

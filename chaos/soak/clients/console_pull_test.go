@@ -16,8 +16,9 @@ import (
 
 var offeredPull = regexp.MustCompile(`data-copy="(\w+ (?:images )?pull [^"]*)"`)
 
-// TestPullCommandsOfTheConsoleRun gives each command that the page of an image offers to its program, against a registry without
-// TLS: crane, podman and oras, and with LONG=1 docker, containerd and helm. Only where a program keeps its state is added.
+// TestPullCommandsOfTheConsoleRun runs each pull command that the console shows for an image, against a registry without
+// TLS. It uses crane, podman and oras, and with LONG=1 also docker, containerd and helm. It adds only the flags for each
+// program's state directory.
 func TestPullCommandsOfTheConsoleRun(t *testing.T) {
 	t.Parallel()
 	ctx := t.Context()
@@ -30,7 +31,7 @@ func TestPullCommandsOfTheConsoleRun(t *testing.T) {
 		harness.Must(t, err)
 		return out
 	}
-	// pulls runs the commands of a page, and expects those of the tools. The file, if one is named, must come of it.
+	// pulls runs a page's commands, checks that they are for the expected tools, and checks that they create file.
 	pulls := func(repository, reference, tools, file string) {
 		t.Helper()
 		page, err := harness.HTTPGet(n.URL()+"/ui/image?repository="+repository+"&reference="+reference, time.Minute)

@@ -12,7 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/runbook"
 )
 
-// TestClientsTellOfAFreeze: crane and podman, and with LONG=1 docker. They log in and pull meanwhile.
+// TestClientsTellOfAFreeze verifies that crane and podman, and with LONG=1 docker, show the reason and the end of a
+// freeze when a push is denied. Logins and pulls must keep working.
 func TestClientsTellOfAFreeze(t *testing.T) {
 	t.Parallel()
 	names := []string{"crane", "podman"}
@@ -45,7 +46,8 @@ func TestClientsTellOfAFreeze(t *testing.T) {
 	s.Nodes[1].VerifyStoreAndAudit("freeze.set")
 }
 
-// TestAPromotionNeedsNoStore promotes a signed index, with an SBOM whose manifest lies in the store, while that is dead.
+// TestAPromotionNeedsNoStore promotes a signed index while the store is down. The index has an SBOM whose manifest is
+// kept in the store.
 func TestAPromotionNeedsNoStore(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)

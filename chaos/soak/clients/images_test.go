@@ -15,7 +15,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// putStream stores what write produces, of any size.
+// putStream stores the output of write as a blob, without buffering it in memory.
 func putStream(l *clienttools.Layout, mediaType string, write func(io.Writer) error) harness.Descriptor {
 	l.T.Helper()
 	file, err := os.CreateTemp(l.Dir, "blob-")
@@ -38,7 +38,7 @@ func putStream(l *clienttools.Layout, mediaType string, write func(io.Writer) er
 	return d
 }
 
-// linkBlobs links all that another layout holds.
+// linkBlobs hard-links all blobs of another layout into l.
 func linkBlobs(l *clienttools.Layout, other *clienttools.Layout) {
 	l.T.Helper()
 	blobs, err := filepath.Glob(filepath.Join(other.Dir, "blobs", "sha256", "*"))
@@ -54,7 +54,7 @@ func linkBlobs(l *clienttools.Layout, other *clienttools.Layout) {
 
 // testImages are the images that real clients push and pull.
 type testImages struct {
-	debian *clienttools.Layout // a Debian root filesystem cut into layers
+	debian *clienttools.Layout // a Debian root filesystem split into layers
 	multi  *clienttools.Layout // an index: Debian for amd64, a small image for arm64
 	giant  *clienttools.Layout // one layer over 1 GiB; only with LONG=1
 }
@@ -83,14 +83,14 @@ func newTestImages(t testing.TB) testImages {
 	return p
 }
 
-// debianRoot returns the path of a Debian root filesystem as a tar, made once per user and kept in the cache folder.
+// debianRoot returns the path of a tarball of a Debian root filesystem, which is built once and cached per user.
 func debianRoot(t testing.TB) string {
 	t.Helper()
 	return clienttools.DebianRootFS(t, "minbase")
 }
 
-// debianImage cuts the tarball into layers of about equal size. Device nodes are left out: unpacking them needs rights
-// that a test does not have everywhere.
+// debianImage splits the tarball into layers of about equal size. It omits device nodes, because unpacking them needs
+// privileges that tests may lack.
 func debianImage(l *clienttools.Layout, tarball string, layers int) harness.Descriptor {
 	l.T.Helper()
 	file, err := os.Open(tarball)

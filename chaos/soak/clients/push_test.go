@@ -13,15 +13,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// chunking is one way to cut a blob into PATCH requests.
+// chunking describes how a blob is split into PATCH requests.
 type chunking struct {
 	name  string
 	size  int // of the blob
 	chunk int
 }
 
-// TestPushSpreadOverTheNodes pushes blobs whose requests all go to different nodes: undisturbed, with the node that was
-// writing paused in the middle of a chunk and woken after the end, and with the node that answered last killed.
+// TestPushSpreadOverTheNodes verifies uploads whose requests go to different nodes. It covers three cases: no faults, a
+// node that is paused in the middle of a chunk and resumed after the commit, and a kill of the node that handled the last
+// chunk.
 func TestPushSpreadOverTheNodes(t *testing.T) {
 	t.Parallel()
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{})
@@ -31,7 +32,7 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 		{"7 MiB", 22<<20 + 5, 7 << 20},
 	}
 	if !harness.Long {
-		cuts[0].size = 512 // a byte costs about two proposals
+		cuts[0].size = 512 // each one-byte chunk costs about two Raft proposals
 	}
 	for i, cut := range cuts {
 		t.Run("every request to the next node/"+cut.name, func(t *testing.T) {
@@ -50,7 +51,7 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 			p := newSpread(t, d, fmt.Sprintf("spread/paused%d", i), cut, "paused")
 			p.next()
 			p.next()
-			// In turn the leader and a follower.
+			// Alternate between the leader and a follower.
 			victim := d.Leader(20 * time.Second)
 			if i%2 == 1 {
 				victim = d.Others(victim)[0]
@@ -81,7 +82,7 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 	d.WaitConverged()
 }
 
-// spread is one upload that goes from node to node.
+// spread is an upload whose requests rotate over the nodes.
 type spread struct {
 	t        *testing.T
 	ctx      context.Context
@@ -89,10 +90,10 @@ type spread struct {
 	repo     string
 	content  []byte
 	chunk    int
-	nodes    []*harness.Node // that take part
+	nodes    []*harness.Node // the nodes in the rotation
 	turn     int
 	location string
-	offset   int // acknowledged
+	offset   int // bytes acknowledged
 }
 
 func newSpread(t *testing.T, d *harness.Cluster, repo string, cut chunking, seed string) *spread {
@@ -108,7 +109,7 @@ func newSpread(t *testing.T, d *harness.Cluster, repo string, cut chunking, seed
 	return p
 }
 
-// node gives the next node its turn.
+// node returns the next node in the rotation.
 func (p *spread) node() *harness.Node {
 	p.turn++
 	return p.nodes[p.turn%len(p.nodes)]
@@ -133,11 +134,11 @@ func (p *spread) next() *harness.Node {
 	return n
 }
 
-// without leaves a node out of the turns.
+// without removes a node from the rotation.
 func (p *spread) without(n *harness.Node) { p.nodes = p.d.Others(n) }
 
-// resume asks the nodes that are left how much is saved and goes on from there. While a leader is being elected they may
-// say that they cannot tell, for a bounded time.
+// resume sets the offset to the one that the remaining nodes report. It retries for a while, because the request may fail
+// during an election.
 func (p *spread) resume() {
 	p.t.Helper()
 	harness.Eventually(p.t, 20*time.Second, "the upload's status from another node", func() error {
@@ -151,8 +152,8 @@ func (p *spread) resume() {
 	})
 }
 
-// throughSleeping begins a chunk on the victim, pauses the victim in the middle of it, finishes the upload through the
-// others, commits it, wakes the victim and lets it have the rest of its chunk.
+// throughSleeping pauses the victim in the middle of a chunk, and completes and commits the upload through the other
+// nodes. It then resumes the victim and sends the rest of the chunk, which must not be accepted.
 func (p *spread) throughSleeping(victim *harness.Node) {
 	p.t.Helper()
 	piece, answered, location := p.piece(), p.offset, p.location
@@ -177,7 +178,7 @@ func (p *spread) throughSleeping(victim *harness.Node) {
 	if _, err := io.Copy(feed, bytes.NewReader(piece[:half])); err != nil {
 		p.t.Fatalf("send half a chunk to %s: %v", victim.Name, err)
 	}
-	time.Sleep(100 * time.Millisecond) // let the victim read what it can, so that it sleeps in the middle
+	time.Sleep(100 * time.Millisecond) // let the victim read the first half before it is paused
 	victim.Proc.Pause()
 	awake := false
 	defer func() {
@@ -216,7 +217,7 @@ func (p *spread) throughSleeping(victim *harness.Node) {
 	p.nodes = p.d.Nodes
 }
 
-// finish commits, unless that is done, and reads the blob from every node that takes part.
+// finish commits the upload if necessary, and reads the blob from every node in the rotation.
 func (p *spread) finish() {
 	p.t.Helper()
 	if p.location != "" {

@@ -14,8 +14,8 @@ import (
 
 const subjectRepo = "artifacts/subject"
 
-// pushArtifact pushes the number-th artifact that refers to one image, and first that image, through the balancer, every
-// request to the next node.
+// pushArtifact pushes a numbered referrer of one image through the balancer, with each request going to the next node.
+// For number 0, it first pushes the image.
 func pushArtifact(ctx context.Context, y *clienttools.Tally, d *harness.Cluster, number int) {
 	r := harness.NewClient(d.URL())
 	r.HTTP.Transport.(*http.Transport).DisableKeepAlives = true
@@ -49,7 +49,7 @@ func artifact(i int) []byte {
 	}.Encode()
 }
 
-// expectArtifactsListed asks every node for the referrers of the subject.
+// expectArtifactsListed verifies that every node lists exactly the pushed referrers.
 func expectArtifactsListed(ctx context.Context, y *clienttools.Tally, d *harness.Cluster, count int) {
 	subject, _ := artifactSubject()
 	var want []string

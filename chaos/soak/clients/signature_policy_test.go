@@ -20,7 +20,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// waitForVerification waits until no tag waits for an examination.
+// waitForVerification waits until no tag has a pending verification.
 func waitForVerification(n *harness.Node) {
 	n.T.Helper()
 	harness.Eventually(n.T, 2*time.Minute, "all to be examined", func() error {
@@ -43,7 +43,7 @@ type policyImages struct {
 	t        *testing.T
 	suspects []policyImage
 	policy   string
-	// leaked is the file of the key that is to be revoked.
+	// leaked is the path of the key that will be revoked.
 	leaked string
 }
 
@@ -84,7 +84,7 @@ func newPolicyImages(t *testing.T, o *peerregistry.Registry) *policyImages {
 	add("expired", "has expired", certified(-time.Second))
 	add("revoked", "was revoked (a bad commit)", signRelease)
 	add("leaked", "was revoked (it has leaked)", signLeaked)
-	add("borrowed", "are invalid", func(image string) { // the signature of another image, under this one's tag
+	add("borrowed", "are invalid", func(image string) { // another image's signature, under this image's signature tag
 		theirs, err := there.Expect(t.Context(), http.StatusOK, http.MethodGet, "/v2/"+repo+"/manifests/"+strings.Replace(l.suspects[1].digest, ":", "-", 1)+".sig",
 			http.Header{"Accept": {harness.MediaManifest}}, nil)
 		harness.Must(t, cmp.Or(err, there.PutManifest(t.Context(), repo, strings.Replace(image, ":", "-", 1)+".sig", harness.MediaManifest, theirs.Body)))
@@ -100,7 +100,8 @@ require:
 	return l
 }
 
-// moved checks which tags a way has moved: all that pass, and with back all that are not revoked.
+// moved checks which tags an operation has moved. These must be the tags of all images that pass the policy or, for a
+// restore (back), of all images that are not revoked.
 func (l *policyImages) moved(r *harness.Client, way, repo string, back bool) {
 	l.t.Helper()
 	for _, s := range l.suspects {
@@ -119,7 +120,8 @@ func (l *policyImages) moved(r *harness.Client, way, repo string, back bool) {
 	}
 }
 
-// TestImagesMeetThePolicyOnEachWayToMoveATag, and the leader is killed before each way is taken.
+// TestImagesMeetThePolicyOnEachWayToMoveATag verifies that every operation that can move a tag enforces the signature
+// policy. The leader is killed before each operation.
 func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 	t.Parallel()
 	if !harness.Long {
@@ -145,7 +147,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 	n.MustCLI("verdict", "revoke", "**", "--key", l.leaked, "--reason", "it has leaked")
 	n.MustCLI("remote", "add", "old", o.URL())
 
-	// one takes a way that moves one tag, and says why not.
+	// one tests an operation that moves a single tag and reports why it is denied.
 	one := func(repo string, move func(s policyImage) error) func() {
 		return func() {
 			for _, s := range l.suspects {
@@ -175,7 +177,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 			return err
 		})
 	}
-	// all takes a way that moves many tags. Some are refused, and it must say so.
+	// all tests an operation that moves many tags, which must report the denied ones.
 	all := func(args ...string) {
 		out, _, err := n.MeasureCLI(args...)
 		if t.Logf("%v: %v\n%.300s", args, err, out); !strings.Contains(fmt.Sprint(out, err), "revoked") {
@@ -194,7 +196,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 	var run struct{ Run string }
 	for _, way := range []struct {
 		name, repo string
-		// remove comes before the kill, for the ways back.
+		// remove prepares a restore operation, before the leader is killed.
 		remove, move func()
 	}{
 		{"a push by tag", "team/put", nil, put("team/put", policyImage.tag)},
@@ -204,10 +206,10 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 		{"an import", "team/import", nil, func() { all("import", "registry", o.URL(), "stage/app", "--rename", "stage/app=team/import") }},
 		{"a mirror", "team/in/app", nil, func() {
 			n.MustCLI("mirror", "create", "team/in", "old:stage/**", "team/in/**")
-			_, _ = n.CLI("mirror", "run", "team/in") // it ends with an error if tags failed
+			_, _ = n.CLI("mirror", "run", "team/in") // it fails if any tag failed
 			all("mirror", "status", "team/in")
 		}},
-		{"an adoption", "stage/app", nil, func() { // it does not wait, so a later pass takes what passes
+		{"an adoption", "stage/app", nil, func() { // it does not wait for verification, so a second pass imports the allowed tags
 			if out, _, _ := n.MeasureCLI("import", "adopt", "old"); strings.Count(out, "it has no signature") != 1 {
 				t.Errorf("only the unsigned image may be called so: %s", out)
 			}

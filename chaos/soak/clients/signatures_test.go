@@ -21,14 +21,15 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// signingTool is one way to sign an image of harness.TeamRepo. entry is its signer in a policy, without the name.
+// signingTool is one way to sign an image in harness.TeamRepo. entry is the matching signer in a policy, without its
+// name.
 type signingTool struct {
 	name, entry string
 	sign        func(image harness.Descriptor)
 }
 
-// notationTool stands in for notation's program: it signs with its library, and pushes as its releases before 1.0 did too,
-// with the type in the config.
+// notationTool simulates the notation CLI. It signs with notation's library, and pushes the artifact type as the config's
+// media type, as releases before 1.0 also did.
 func notationTool(t *testing.T, n *harness.Node, name, mediaType string) signingTool {
 	const artifact = "application/vnd.cncf.notary.signature"
 	ca := harness.NewCA(t)
@@ -53,7 +54,7 @@ func notationTool(t *testing.T, n *harness.Node, name, mediaType string) signing
 	}}
 }
 
-// cosignTool signs with a key of its own, and without a log.
+// cosignTool signs with a new key and without a transparency log.
 func cosignTool(t *testing.T, n *harness.Node, name, release string, flags ...string) signingTool {
 	c := clienttools.Cosign{Program: clienttools.NewProgram(t, release)}
 	c.Env = append(c.Env, "COSIGN_PASSWORD=chaos", "COSIGN_EXPERIMENTAL=1")
@@ -65,8 +66,9 @@ func cosignTool(t *testing.T, n *harness.Node, name, release string, flags ...st
 	}}
 }
 
-// TestClientsSignaturesOfEachKindStayWithTheirImage signs an index with each tool. Then it goes through retention, garbage
-// collection, a promotion, a mirror each way and an import. Wherever it arrives, a tag that needs all signatures moves onto it.
+// TestClientsSignaturesOfEachKindStayWithTheirImage signs an index with each tool, and takes it through retention,
+// garbage collection, a promotion, push and pull mirrors, and an import. At each destination, a tag that requires all the
+// signatures must be allowed to point to it.
 func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
@@ -75,7 +77,7 @@ func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 	n := d.Nodes[0]
 	tools := []signingTool{notationTool(t, n, "jws", "application/jose+json"), notationTool(t, n, "cose", "application/cose")}
 	if harness.Long {
-		tools = append(tools, cosignTool(t, n, "referrer", "cosign2", "--registry-referrers-mode=oci-1-1"), // first: it copies those of the tag
+		tools = append(tools, cosignTool(t, n, "referrer", "cosign2", "--registry-referrers-mode=oci-1-1"), // first, because it also copies the signatures from the signature tag
 			cosignTool(t, n, "tagged", "cosign2"), cosignTool(t, n, "bundle", "cosign", "--use-signing-config=false"))
 	} else {
 		t.Log("NOT RUN with cosign: make e2e installs it")
@@ -93,7 +95,7 @@ func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 
 	m, door := harness.NewImageSet(t), harness.NewClient(n.URL())
 	image := m.Put(door, harness.TeamRepo, "dev-1", harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{m.PushImage(door, harness.TeamRepo, "amd64", "amd64")}})
-	for i, tool := range tools { // at once after a signature, so the move must wait for its examination
+	for i, tool := range tools { // each promotion directly follows a signature, so it must wait for verification
 		lacking := "a signature by " + strings.Join(names[i:], " and ") + ","
 		if _, err := n.CLI("promote", harness.TeamRepo+":dev-1", harness.TeamRepo+":prod-1"); !strings.Contains(fmt.Sprint(err), lacking) {
 			t.Fatalf("got %v, want a refusal with %q", err, lacking)
@@ -108,9 +110,9 @@ func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 	n.ExpectTrashExpiry(b, "--give-up-restore-before", "now", "--yes")
 	n.MustCLI("promote", harness.TeamRepo+":prod-1", "release/app:prod-2")
 	n.MustCLI("promote", "release/app:prod-2", "release/app:v1")
-	n.MustCLI("tag", "remove", "release/app:prod-2", "--yes") // such a tag would be judged on each way below
+	n.MustCLI("tag", "remove", "release/app:prod-2", "--yes") // the policy would be evaluated for this tag in every step below
 
-	// A promotion takes its verdict along. From here on the bytes of each signature are read anew.
+	// A promotion carries over the verification result. The steps below verify each signature from its bytes again.
 	n.MustCLI("remote", "add", "far", far.URL())
 	n.MustCLI("mirror", "create", "release/out", "release/**", "far:copy/**")
 	far.WaitForOutput("v1", "tag", "list", "copy/app")

@@ -26,8 +26,9 @@ rules:
   - {name: ci, who: ["robot:ci"], role: developer, repositories: [shop/**]}
 `
 
-// TestClientsPushForLongerThanTheirIDTokenLives runs skopeo, crane and podman, and with LONG=1 docker and regctl as well.
-// Each pushes with the token as its password, and after a trade. The layers are held until all nodes refuse the token.
+// TestClientsPushForLongerThanTheirIDTokenLives tests pushes that outlast their ID token, with skopeo, crane and podman,
+// and with LONG=1 also docker and regctl. Each client pushes once with the token as its password and once after
+// exchanging it. The layers are held back until all nodes reject the token.
 func TestClientsPushForLongerThanTheirIDTokenLives(t *testing.T) {
 	t.Parallel()
 	t.Run("within a registry token", func(t *testing.T) { outlast(t, false) })
@@ -79,7 +80,7 @@ func awaitExpiry(t *testing.T, s *harness.TLSCluster, authorization string) {
 	}
 }
 
-// heldJob is a push whose layers wait on their way.
+// heldJob is a push whose layer uploads are held back by a proxy.
 type heldJob struct {
 	repo, token, bearer string
 	push                func(tag string) error
@@ -87,7 +88,7 @@ type heldJob struct {
 	done                chan error
 }
 
-// startJob returns when the first layer is held. The client finds its login in the default place.
+// startJob starts a push and returns when its first layer is held. The client reads its login from the default location.
 func startJob(t *testing.T, s *harness.TLSCluster, issuers *fakes.Issuers, client, way string) *heldJob {
 	var own *clienttools.Daemons // its own, because a loginClient prunes all images
 	if client == "docker" {
@@ -99,7 +100,7 @@ func startJob(t *testing.T, s *harness.TLSCluster, issuers *fakes.Issuers, clien
 	desk, held, open := newLoginClient(t, client, own, env), make(chan string, 1), make(chan struct{})
 	host := holdLayers(t, s, held, open)
 	j := &heldJob{repo: "shop/" + client + "-" + way, release: sync.OnceFunc(func() { close(open) }), done: make(chan error, 1),
-		token: issuers.Token("github", "exp", time.Now().Unix()-20)} // 40 s of the leeway are left
+		token: issuers.Token("github", "exp", time.Now().Unix()-20)} // 40 s of the leeway remain
 	if way == "trade" {
 		harness.ReplaceFile(t, filepath.Join(cli.Home, "token"), j.token)
 		_, err := cli.Run(t.Context(), "login", host, "--id-token", "token")
@@ -124,7 +125,8 @@ func startJob(t *testing.T, s *harness.TLSCluster, issuers *fakes.Issuers, clien
 	return j
 }
 
-// holdLayers is a proxy that gives each request to the next node. Those with content tell their Authorization, and wait.
+// holdLayers starts a proxy that sends each request to the next node. For requests with content, it sends the
+// Authorization header to held and waits until open is closed.
 func holdLayers(t *testing.T, s *harness.TLSCluster, held chan<- string, open <-chan struct{}) (host string) {
 	var turn atomic.Int64
 	proxy := httptest.NewUnstartedServer(&httputil.ReverseProxy{Transport: s.Client.HTTP.Transport, Rewrite: func(r *httputil.ProxyRequest) {

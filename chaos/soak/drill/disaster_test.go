@@ -13,20 +13,20 @@ import (
 )
 
 const (
-	// rpo is how much of what was acknowledged may be gone: the log is shipped every two seconds, and that takes a moment.
+	// rpo is the recovery point objective. The log is archived every two seconds, and the upload takes some time.
 	rpo = 4 * time.Second
-	// rto is how long a restored cluster may take to its first pull.
+	// rto is the recovery time objective: the time until a restored cluster serves its first pull.
 	rto = time.Minute
 )
 
-// archived is a cluster that takes backups all the time, and collects garbage as fast as it may.
+// archived configures frequent backups and the shortest garbage collection delays.
 const archived = "gc:\n  unsafeshort: true\n  grace: 5s\n  delay: 3s\n  orphans: 5s\ntrash:\n  keep: 0\nbackup:\n  enabled: true\n  schedule: \"@every 10s\"\n"
 
-// TestALostClusterIsRestoredFromItsBucket pushes for a while, destroys the disks of all three nodes, and restores the cluster:
-// as it was at a moment before, for a look, and then as it was last.
+// TestALostClusterIsRestoredFromItsBucket pushes for a while and destroys the disks of all three nodes. It then verifies
+// a point-in-time restore, and a restore of the latest state.
 func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 	t.Parallel()
-	during := 8 * time.Second // before the moment to go back to, and as long after it
+	during := 8 * time.Second // both before and after the restore point
 	if harness.Long {
 		during = 5 * time.Minute
 	}
@@ -34,11 +34,11 @@ func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 	l := &loss{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: 50 * time.Millisecond}}
 	deleted, point := l.load(during)
 
-	// Before anything is restored for good: how it was at the moment before.
+	// First restore the earlier point in time on a separate node.
 	alone := d.Sibling("past", harness.NoBackupsConfig)
 	alone.Restore("latest", "--to", point.Format(time.RFC3339Nano))
 	alone.StartFirst()
-	l.as(alone.Nodes[0], point)
+	l.expectStateAt(alone.Nodes[0], point)
 	if _, err := harness.NewClient(alone.Nodes[0].URL()).PullImage(t.Context(), deleted.Repo, deleted.Tag); err != nil {
 		t.Errorf("what was deleted after the moment to go back to: %v", err)
 	}
@@ -67,27 +67,27 @@ func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 	d.WaitVoters()
 	t.Logf("three nodes again %v after the begin", time.Since(began).Round(time.Millisecond))
 	for _, n := range d.Nodes {
-		l.as(n, l.end)
+		l.expectStateAt(n, l.end)
 	}
 	if _, err := harness.NewClient(n.URL()).Expect(t.Context(), http.StatusNotFound, http.MethodHead, "/v2/"+deleted.Repo+"/manifests/"+deleted.Tag, nil, nil); err != nil {
 		t.Errorf("what was deleted before the loss: %v", err)
 	}
-	l.goesOn()
+	l.continueAfterRestore()
 	d.WaitConverged()
 }
 
-// loss is what was pushed to a cluster until it was lost.
+// loss records what was pushed to a cluster before it was destroyed.
 type loss struct {
 	t       *testing.T
 	d       *harness.Cluster
 	traffic *loadgen.Traffic
-	images  []loadgen.PushedImage // by the order of their acknowledgements
+	images  []loadgen.PushedImage // in order of acknowledgment
 	acks    []time.Time
-	end     time.Time     // when the last disk was destroyed, or just before
-	stood   time.Duration // for how long the machine stood still before that
+	end     time.Time     // just before the disks were destroyed
+	stalled time.Duration // how long the machine stalled shortly before that
 }
 
-// load pushes images, deletes one of them after half of the time, and destroys all disks.
+// load pushes images, deletes one of them halfway through, and destroys all disks.
 func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point time.Time) {
 	const pushers = 6
 	l.t.Helper()
@@ -102,7 +102,7 @@ func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point ti
 	deleted = l.traffic.Images[0]
 	l.traffic.Mu.Unlock()
 	point = time.Now()
-	harness.Sleep(l.t.Context(), time.Second) // the clocks of a command and of its answer are not the same
+	harness.Sleep(l.t.Context(), time.Second) // allow for the difference between a command's timestamp and the client's clock
 	if _, err := harness.NewClient(l.d.URL()).Expect(l.t.Context(), http.StatusAccepted, http.MethodDelete, "/v2/"+deleted.Repo+"/manifests/"+deleted.Digest, nil, nil); err != nil {
 		l.t.Fatal(err)
 	}
@@ -110,7 +110,7 @@ func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point ti
 
 	stop()
 	l.end = time.Now()
-	l.stood = harness.Stalls.Since(l.end.Add(-10 * time.Second))
+	l.stalled = harness.Stalls.Since(l.end.Add(-10 * time.Second))
 	var kills sync.WaitGroup
 	for _, n := range l.d.Nodes {
 		kills.Go(n.Proc.Kill)
@@ -132,16 +132,16 @@ func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point ti
 	return deleted, point
 }
 
-// as checks that a node holds what was acknowledged until a moment, and nothing that was pushed well after it. Of the
-// moment of the loss, it may lack what the RPO allows to lose.
-func (l *loss) as(n *harness.Node, moment time.Time) {
+// expectStateAt verifies that a node has every image acknowledged before moment, and none pushed well after it. If moment
+// is the time of the loss, images within the RPO may be missing.
+func (l *loss) expectStateAt(n *harness.Node, moment time.Time) {
 	l.t.Helper()
 	r := harness.NewClient(n.URL())
 	defer r.HTTP.CloseIdleConnections()
 	pulled, lost, worst := 0, 0, time.Duration(0)
-	allowed := time.Duration(0) // what was shipped long before the loss is there to the last entry
+	allowed := time.Duration(0) // a point long before the loss is fully archived
 	if moment.Equal(l.end) {
-		allowed = rpo + l.stood // nothing is shipped meanwhile
+		allowed = rpo + l.stalled // nothing is archived during a stall
 	}
 	for i, image := range l.images {
 		header := http.Header{"Accept": {harness.MediaManifest}}
@@ -172,8 +172,9 @@ func (l *loss) as(n *harness.Node, moment time.Time) {
 	l.t.Logf("%s: %d images pulled byte for byte; %d lost, the oldest acknowledged %v before", n.Name, pulled, lost, worst.Round(time.Millisecond))
 }
 
-// goesOn pushes to the restored cluster, lets it collect before and after it owns the bucket, and pulls everything again.
-func (l *loss) goesOn() {
+// continueAfterRestore pushes to the restored cluster, runs garbage collection before and after it takes ownership of the
+// bucket, and pulls everything again.
+func (l *loss) continueAfterRestore() {
 	l.t.Helper()
 	n, r := l.d.Nodes[0], harness.NewClient(l.d.URL())
 	if _, err := loadgen.PushImage(l.t.Context(), r, "restored/app", "v1"); err != nil {
@@ -188,7 +189,7 @@ func (l *loss) goesOn() {
 		l.t.Errorf("a cycle after adoption: %v", err)
 	}
 	for _, n := range l.d.Nodes {
-		l.as(n, l.end)
+		l.expectStateAt(n, l.end)
 		if _, err := harness.NewClient(n.URL()).PullImage(l.t.Context(), "restored/app", "v1"); err != nil {
 			l.t.Error(err)
 		}
@@ -198,10 +199,10 @@ func (l *loss) goesOn() {
 	}
 }
 
-// TestADrillBesideTheClusterCostsItNothing restores a backup beside the cluster that took it, over the same bucket, while
-// that goes on under load and collects. The drill is pushed to, emptied and collected. Last it takes the bucket over, as
-// only who thinks the cluster gone would, and deletes all that it holds: from then on the cluster deletes nothing, and keeps
-// everything.
+// TestADrillBesideTheClusterCostsItNothing verifies that a recovery drill on the same bucket cannot harm the live
+// cluster, which stays under load and collects garbage. The drill gets pushes, deletes its images and runs garbage
+// collection. Finally it takes ownership of the bucket, as if the live cluster were gone, and collects again. From then
+// on the live cluster must delete nothing and lose nothing.
 func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	t.Parallel()
 	b := harness.NewBucket(t)
@@ -241,7 +242,7 @@ func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	}
 	expectNeededBlobs(t, b, m)
 
-	// Now all is pushed that the drill knows nothing of.
+	// Push images that the drill does not know about.
 	late := newGCLoad(d.URL(), "late", drillGrace, drillImages)
 	_, halt = startGCLoad(d, late)
 	harness.Sleep(t.Context(), 4*time.Second)
@@ -257,7 +258,7 @@ func TestADrillBesideTheClusterCostsItNothing(t *testing.T) {
 	if _, err := harness.NewClient(d.URL()).Expect(t.Context(), http.StatusAccepted, http.MethodDelete, "/v2/late/deleted/manifests/"+victim, nil, nil); err != nil {
 		t.Fatal(err)
 	}
-	for range 4 { // longer than grace and delay
+	for range 4 { // for longer than gc.grace plus gc.delay
 		runGCCycle(drill, "which owns the bucket now")
 		out, err := d.Nodes[0].CLI("gc", "run", "--wait")
 		t.Logf("the cluster that owned it collects: %v\n%s", err, out)
@@ -283,10 +284,10 @@ const (
 	drillImages = 120
 )
 
-// startGCLoad lets workers and pullers run on a cluster, which collects meanwhile, until halt, which tells what they did.
-func startGCLoad(d *harness.Cluster, m *gcLoad) (c *collecting, halt func()) {
+// startGCLoad runs the load and garbage collection on a cluster. Calling halt stops both and reports the results.
+func startGCLoad(d *harness.Cluster, m *gcLoad) (c *gcDriver, halt func()) {
 	const workers, pullers = 4, 2
-	c = &collecting{t: d.T, d: d, down: map[*harness.Node]int{}}
+	c = &gcDriver{t: d.T, d: d, down: map[*harness.Node]int{}}
 	working, stop := context.WithCancel(d.T.Context())
 	var group sync.WaitGroup
 	for i := range workers {
@@ -327,7 +328,7 @@ func deleteAllImages(d *harness.Cluster, m *gcLoad) (held int) {
 	return held
 }
 
-// runGCCycle runs a cycle and shows what came of it.
+// runGCCycle runs a garbage collection cycle and logs its output.
 func runGCCycle(d *harness.Cluster, who string) {
 	d.T.Helper()
 	out, err := d.Nodes[0].CLI("gc", "run", "--wait")

@@ -19,19 +19,19 @@ import (
 // so the last response to that worker determines whether the image must exist.
 type gcLoad struct {
 	registry string
-	name     string        // of its repositories
+	name     string        // prefix of its repositories
 	grace    time.Duration // gc.grace of the cluster
 	images   []*gcImage
 	paces    paces
 
-	mu         sync.Mutex // guards what follows, and the state of the images
+	mu         sync.Mutex // guards the fields below and the state of the images
 	count      gcLoadCounts
 	late       []string
 	repeated   []string
 	violations []string
 }
 
-// paces of one client: the pause between two images.
+// paces holds a client's pauses between images.
 type paces struct{ push, pull time.Duration }
 
 // gcImage is an image with fixed content that is alternately present and deleted.
@@ -44,15 +44,15 @@ type gcImage struct {
 	big       bool // one of its layers is a multipart upload
 
 	// The gcLoad's mutex guards the fields below.
-	there bool // its push was acknowledged, and no deletion has begun since
-	once  bool // it was pushed before
-	turn  int  // rises when a deletion begins, and when a push is acknowledged
+	exists bool // its push was acknowledged, and no deletion has begun since
+	once   bool // it has been pushed before
+	turn   int  // incremented when a deletion begins and when a push is acknowledged
 }
 
 // gcLoadCounts counts the operations of a gcLoad.
 type gcLoadCounts struct {
 	pushes, again, deletes, pulls     int
-	uploaded, mounted, known, dropped int // blobs that were pushed, mounted, found by HEAD; uploads that were given up
+	uploaded, mounted, known, dropped int // blobs uploaded, mounted and found by HEAD; abandoned uploads
 	retries, cutPulls, gone           int
 }
 
@@ -62,8 +62,8 @@ func (c gcLoadCounts) String() string {
 		c.pushes, c.again, c.deletes, c.pulls, c.cutPulls, c.gone, c.uploaded, c.mounted, c.known, c.dropped, c.retries)
 }
 
-// newGCLoad makes images of two layers each: one of its own, and one that a few images of other repositories have too. There
-// are so many that one is gone for about as long as the grace before it comes again.
+// newGCLoad creates images with two layers: a unique one, and one shared with a few images in other repositories. The
+// number of images is chosen so that a deleted image stays absent for about the grace period.
 func newGCLoad(registry, name string, grace time.Duration, images int) *gcLoad {
 	const repositories, shared, every = 4, 61, 40
 	m := &gcLoad{registry: registry, name: name, grace: grace, paces: paces{80 * time.Millisecond, 60 * time.Millisecond}}
@@ -91,9 +91,9 @@ func newGCLoad(registry, name string, grace time.Duration, images int) *gcLoad {
 // twoParts is the size of a layer that becomes a multipart upload.
 const twoParts = 9 << 20
 
-// worker is the id-th of count: it pushes and deletes its own images.
+// worker pushes and deletes the images that belong to worker id out of count.
 func (m *gcLoad) worker(ctx context.Context, id, count int) {
-	w := &gcLoadWorker{mill: m, r: harness.NewClient(m.registry), chance: rand.New(rand.NewPCG(uint64(id), 1))}
+	w := &gcLoadWorker{load: m, r: harness.NewClient(m.registry), chance: rand.New(rand.NewPCG(uint64(id), 1))}
 	w.r.HTTP.Transport.(*http.Transport).DisableKeepAlives = id%2 == 1
 	defer w.r.HTTP.CloseIdleConnections()
 	var own []*gcImage
@@ -103,13 +103,13 @@ func (m *gcLoad) worker(ctx context.Context, id, count int) {
 	for ctx.Err() == nil {
 		image := own[w.chance.IntN(len(own))]
 		m.mu.Lock()
-		there := image.there
+		there := image.exists
 		m.mu.Unlock()
 		if !there {
 			w.push(image)
 		} else {
 			w.remove(image)
-			if w.chance.IntN(2) == 0 { // at once, while GC may be after it
+			if w.chance.IntN(2) == 0 { // push again immediately, racing with garbage collection
 				w.push(image)
 			}
 		}
@@ -122,14 +122,14 @@ func (m *gcLoad) worker(ctx context.Context, id, count int) {
 
 // gcLoadWorker is one client that pushes.
 type gcLoadWorker struct {
-	mill   *gcLoad
+	load   *gcLoad
 	r      *harness.Client
 	chance *rand.Rand
-	// first is when the registry was first asked about a blob of the push that is under way.
+	// first is when the current push attempt sent its first request.
 	first time.Time
 }
 
-// ask does one request whose answer must be one of the wanted.
+// ask sends one request, whose status must be one of wanted.
 func (w *gcLoadWorker) ask(method, path string, header http.Header, body []byte, wanted ...int) (harness.Response, error) {
 	a, err := w.r.Expect(context.Background(), wanted[0], method, path, header, body)
 	if slices.Contains(wanted, a.Status) {
@@ -138,10 +138,10 @@ func (w *gcLoadWorker) ask(method, path string, header http.Header, body []byte,
 	return a, err
 }
 
-// push pushes one image, and repeats what was cut or could not be answered while the leader died. What is said to be
-// wrong with the push (4xx) is a violation at once: within the grace, nothing that the registry confirmed may go away.
+// push pushes one image, retrying failures caused by a killed leader. A 4xx response within the grace period is a
+// violation, because a blob that the registry has confirmed must not disappear during that time.
 func (w *gcLoadWorker) push(image *gcImage) {
-	m := w.mill
+	m := w.load
 	for retries := 0; ; retries++ {
 		w.first = time.Now()
 		err := w.attempt(image)
@@ -151,7 +151,7 @@ func (w *gcLoadWorker) push(image *gcImage) {
 			if image.once {
 				m.count.again++
 			}
-			image.there, image.once = true, true
+			image.exists, image.once = true, true
 			image.turn++
 			m.mu.Unlock()
 			return
@@ -160,7 +160,7 @@ func (w *gcLoadWorker) push(image *gcImage) {
 			image.repo, image.tag, retries+1, time.Since(w.first).Round(time.Millisecond), err)
 		var no *harness.StatusError
 		switch {
-		case errors.As(err, &no) && no.Status < 500 && time.Since(w.first) < m.grace*3/4: // a confirmation is renewed past a quarter
+		case errors.As(err, &no) && no.Status < 500 && time.Since(w.first) < m.grace*3/4: // the grace period is renewed only after a quarter has passed
 			m.violations = append(m.violations, what)
 		case errors.As(err, &no) && no.Status < 500:
 			m.late = append(m.late, what)
@@ -188,7 +188,7 @@ func (w *gcLoadWorker) attempt(image *gcImage) error {
 	return err
 }
 
-// blob does what clients do: ask whether it is there, mount it from where it may be, else push it.
+// blob pushes a blob as real clients do: it checks for it, tries to mount it, and otherwise uploads it.
 func (w *gcLoadWorker) blob(repo string, content []byte) error {
 	digest := harness.DigestOf(content)
 	a, err := w.ask(http.MethodHead, "/v2/"+repo+"/blobs/"+digest, nil, nil, http.StatusOK, http.StatusNotFound)
@@ -200,7 +200,7 @@ func (w *gcLoadWorker) blob(repo string, content []byte) error {
 		return nil
 	}
 	path := "/v2/" + repo + "/blobs/uploads/"
-	if from := w.mill.neighbour(repo, digest); from != "" {
+	if from := w.load.neighbour(repo, digest); from != "" {
 		path += "?mount=" + digest + "&from=" + from
 	}
 	a, err = w.ask(http.MethodPost, path, nil, nil, http.StatusAccepted, http.StatusCreated)
@@ -218,7 +218,7 @@ func (w *gcLoadWorker) blob(repo string, content []byte) error {
 	return nil
 }
 
-// upload fills an upload that was opened, in one request or, a large one, in three, and cancels it where that fails.
+// upload completes an open upload in one request, or three for a large blob, and cancels it on failure.
 func (w *gcLoadWorker) upload(location string, content []byte, digest string) (err error) {
 	opened := location
 	defer func() {
@@ -227,7 +227,7 @@ func (w *gcLoadWorker) upload(location string, content []byte, digest string) (e
 		}
 	}()
 	header := http.Header{"Content-Type": {"application/octet-stream"}}
-	if len(content) >= twoParts { // in two requests, so that nodes take it over from one another
+	if len(content) >= twoParts { // two chunks, so that the upload moves between nodes
 		const half = twoParts / 2
 		for _, part := range [][2]int{{0, half}, {half, len(content)}} {
 			if location, err = w.patch(location, part[0], content[part[0]:part[1]]); err != nil {
@@ -246,9 +246,9 @@ func (w *gcLoadWorker) patch(location string, offset int, chunk []byte) (string,
 	return a.Header.Get("Location"), err
 }
 
-// giveUp begins an upload and cancels it, or leaves it to its expiry.
+// giveUp starts an upload, and either cancels it or leaves it to expire.
 func (w *gcLoadWorker) giveUp() {
-	a, err := w.ask(http.MethodPost, "/v2/"+w.mill.name+"/r0/blobs/uploads/", nil, nil, http.StatusAccepted)
+	a, err := w.ask(http.MethodPost, "/v2/"+w.load.name+"/r0/blobs/uploads/", nil, nil, http.StatusAccepted)
 	if err != nil {
 		return // the leader died
 	}
@@ -267,36 +267,36 @@ func (w *gcLoadWorker) giveUp() {
 	w.did(func(c *gcLoadCounts) { c.dropped++ })
 }
 
-// cancel cancels an upload. Where nobody answers it expires.
+// cancel cancels an upload. If the request fails, the upload expires later.
 func (w *gcLoadWorker) cancel(location string) {
 	_, _ = w.ask(http.MethodDelete, location, nil, nil, http.StatusNoContent, http.StatusNotFound)
 }
 
 func (w *gcLoadWorker) did(what func(*gcLoadCounts)) {
-	w.mill.mu.Lock()
-	defer w.mill.mu.Unlock()
-	what(&w.mill.count)
+	w.load.mu.Lock()
+	defer w.load.mu.Unlock()
+	what(&w.load.count)
 }
 
-// neighbour is another repository in which an image needs a blob now; empty: none.
+// neighbour returns another repository in which an image currently references the blob, or "" if there is none.
 func (m *gcLoad) neighbour(repo, digest string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	from := rand.IntN(len(m.images))
 	for i := range m.images {
 		image := m.images[(from+i)%len(m.images)]
-		if image.there && image.repo != repo && slices.ContainsFunc(image.layers, func(l []byte) bool { return harness.DigestOf(l) == digest }) {
+		if image.exists && image.repo != repo && slices.ContainsFunc(image.layers, func(l []byte) bool { return harness.DigestOf(l) == digest }) {
 			return image.repo
 		}
 	}
 	return ""
 }
 
-// remove deletes one image by its digest. It was acknowledged, so it must be there.
+// remove deletes an image by digest. Its push was acknowledged, so it must exist.
 func (w *gcLoadWorker) remove(image *gcImage) {
-	m := w.mill
+	m := w.load
 	m.mu.Lock()
-	image.there = false
+	image.exists = false
 	image.turn++
 	m.mu.Unlock()
 	for retries := 0; ; retries++ {
@@ -320,8 +320,8 @@ func (w *gcLoadWorker) remove(image *gcImage) {
 	}
 }
 
-// puller pulls what is there. A pull may fail because its connection was cut, and is repeated, or because the image was
-// deleted meanwhile.
+// puller pulls existing images. A pull may fail only because its connection was cut, in which case it is retried, or
+// because the image was deleted meanwhile.
 func (m *gcLoad) puller(ctx context.Context, id int) {
 	r := harness.NewClient(m.registry)
 	r.HTTP.Transport.(*http.Transport).DisableKeepAlives = id%2 == 1
@@ -347,15 +347,15 @@ func (m *gcLoad) pick() (*gcImage, int) {
 	defer m.mu.Unlock()
 	from := rand.IntN(len(m.images))
 	for i := range m.images {
-		// A large layer is pulled now and then only: the bytes are not the point.
-		if image := m.images[(from+i)%len(m.images)]; image.there && (!image.big || rand.IntN(10) == 0) {
+		// Pull large layers rarely, because throughput is not under test.
+		if image := m.images[(from+i)%len(m.images)]; image.exists && (!image.big || rand.IntN(10) == 0) {
 			return image, image.turn
 		}
 	}
 	return nil, 0
 }
 
-// pulled judges one attempt and says whether it was the last.
+// pulled records the result of a pull attempt and reports whether it is final.
 func (m *gcLoad) pulled(image *gcImage, turn, attempt int, err error) bool {
 	m.mu.Lock()
 	defer m.mu.Unlock()
@@ -375,19 +375,19 @@ func (m *gcLoad) pulled(image *gcImage, turn, attempt int, err error) bool {
 	return true
 }
 
-// live are the images that were acknowledged and not deleted.
+// live returns the images that were acknowledged and not deleted.
 func (m *gcLoad) live() (images []*gcImage) {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	for _, image := range m.images {
-		if image.there {
+		if image.exists {
 			images = append(images, image)
 		}
 	}
 	return images
 }
 
-// pullAll pulls every image that is there from one node, byte for byte.
+// pullAll pulls and verifies every live image from one node.
 func (m *gcLoad) pullAll(n *harness.Node) error {
 	const parallel = 6
 	images := m.live()
@@ -412,7 +412,7 @@ func (m *gcLoad) pullAll(n *harness.Node) error {
 	return errors.Join(errs...)
 }
 
-// needed are the digests of all blobs of the images that are there: digest → how long.
+// needed returns the sizes of all blobs of the live images, by digest.
 func (m *gcLoad) needed() map[string]int64 {
 	blobs := map[string]int64{}
 	for _, image := range m.live() {

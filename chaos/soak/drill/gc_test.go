@@ -14,24 +14,24 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestGarbageIsCollectedUnderLoad keeps a load of pushes, pushes of just-deleted content, mounts, deletions and pulls on three
-// nodes, requests one cycle of garbage collection after the other, and kills the leader again and again. No push fails
-// because of it, what was acknowledged and not deleted is whole on every node, and in the end the bucket holds exactly that.
+// TestGarbageIsCollectedUnderLoad runs garbage collection continuously and kills the leader repeatedly, under a load of
+// pushes, re-pushes of just-deleted content, mounts, deletions and pulls. Collection must fail no push, every live image
+// must be intact on every node, and the bucket must end up with exactly their blobs.
 func TestGarbageIsCollectedUnderLoad(t *testing.T) {
-	t.Parallel() // like the other tests of what is forgotten and remembered: they wait much of the time
+	t.Parallel() // the test spends most of its time waiting
 	collectUnderLoad(t, harness.GCConfig{Duration: 45 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second, TrashKeep: 2 * time.Second,
 		BackupYAML: []string{"  enabled: false"}})
 }
 
-// TestGarbageIsCollectedUnderLoadBesideBackups does the same while backups are taken and retired: what a backup may need
-// stays until it is retired, and no longer. It has no trash, like an upgraded cluster.
+// TestGarbageIsCollectedUnderLoadBesideBackups runs the same test while backups are taken and retired. A blob that a
+// backup may need must stay until the backup is retired, and no longer. The trash is disabled, as in an upgraded cluster.
 func TestGarbageIsCollectedUnderLoadBesideBackups(t *testing.T) {
 	t.Parallel()
 	collectUnderLoad(t, harness.GCConfig{Duration: 30 * time.Second, Grace: 5 * time.Second, Delay: 3 * time.Second,
 		BackupYAML: []string{"  enabled: true", `  schedule: "@every 10s"`, "  keep: 1", "  keepfor: 20s"}})
 }
 
-// killEvery is how long a leader lives.
+// killEvery is the interval between kills of the leader.
 const killEvery = 20 * time.Second
 
 func collectUnderLoad(t *testing.T, g harness.GCConfig) {
@@ -42,7 +42,7 @@ func collectUnderLoad(t *testing.T, g harness.GCConfig) {
 	b := harness.NewBucket(t)
 	d := harness.NewCluster(t, b, harness.Options{ExtraYAML: g.YAML(), DrainDelay: "1s"})
 	m := newGCLoad(d.URL(), "mill", g.Grace, images)
-	c := &collecting{t: t, d: d}
+	c := &gcDriver{t: t, d: d}
 
 	working, stop := context.WithTimeout(t.Context(), g.Duration)
 	defer stop()
@@ -83,30 +83,30 @@ func collectUnderLoad(t *testing.T, g harness.GCConfig) {
 	d.WaitConverged()
 }
 
-// deleted is how many keys the cycles deleted so far.
-func (c *collecting) deleted() int64 {
+// deleted returns the number of keys that the cycles have deleted so far.
+func (c *gcDriver) deleted() int64 {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	return c.keys
 }
 
-// collecting requests cycles and kills leaders.
-type collecting struct {
+// gcDriver runs garbage collection cycles and kills leaders.
+type gcDriver struct {
 	t      testing.TB
 	d      *harness.Cluster
 	killed []time.Time
 
-	mu     sync.Mutex            // guards what follows
-	down   map[*harness.Node]int // how often it was killed
+	mu     sync.Mutex            // guards the fields below
+	down   map[*harness.Node]int // kills plus restarts; odd while the node is down
 	cycles int
 	keys   int64 // deleted by those cycles
 	bytes  int64
-	cut    []string // requests whose own node was killed
+	cut    []string // errors of requests whose own node was killed
 	failed []string
 }
 
-// requests asks one node after the other for a cycle, and waits for its end.
-func (c *collecting) requests(ctx context.Context) {
+// requests runs cycles through each node in turn, waiting for each cycle to finish.
+func (c *gcDriver) requests(ctx context.Context) {
 	for i := 0; ctx.Err() == nil; i++ {
 		n := c.d.Nodes[i%len(c.d.Nodes)]
 		c.mu.Lock()
@@ -135,7 +135,7 @@ func (c *collecting) requests(ctx context.Context) {
 var deletedBytes = regexp.MustCompile(`"(?:deletedBytes|orphanBytes)":\s*"?(\d+)`)
 
 // kills kills the leader every killEvery and starts it again a moment later.
-func (c *collecting) kills(ctx context.Context) {
+func (c *gcDriver) kills(ctx context.Context) {
 	c.down = map[*harness.Node]int{}
 	for harness.Sleep(ctx, killEvery/2); ctx.Err() == nil; harness.Sleep(ctx, killEvery) {
 		victim := c.d.Leader(30 * time.Second)
@@ -149,14 +149,14 @@ func (c *collecting) kills(ctx context.Context) {
 	}
 }
 
-func (c *collecting) note(n *harness.Node) {
+func (c *gcDriver) note(n *harness.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.down[n]++
 }
 
-// cleanUp collects until the bucket holds nothing but what the images need, and lets the registry check itself.
-func (c *collecting) cleanUp(b *harness.Bucket, m *gcLoad) {
+// cleanUp collects garbage until the bucket holds only the live images' blobs, and then runs gc verify.
+func (c *gcDriver) cleanUp(b *harness.Bucket, m *gcLoad) {
 	c.t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 3*time.Minute)
 	defer cancel()

@@ -12,11 +12,11 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/loadgen"
 )
 
-// busyLoad is the load, in processes that want to run for each processor, beside which leaders are to stay.
+// busyLoad is the number of busy-looping processes per CPU.
 const busyLoad = 10
 
-// TestLeadersStayOnABusyMachine where processes at the same priority want every processor ten times over, and clients push
-// all the while: one minute, or ten at full length.
+// TestLeadersStayOnABusyMachine verifies that leadership stays stable while clients push and ten processes per CPU
+// compete at the same priority. It runs for one minute, or ten with LONG=1.
 func TestLeadersStayOnABusyMachine(t *testing.T) {
 	during := time.Minute
 	if harness.Long {

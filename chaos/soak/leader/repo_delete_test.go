@@ -12,11 +12,12 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestTheNextLeaderEndsARemovalThatWasCut ends the leader after the first step of pontoon repo remove. Nobody writes
-// afterwards, so the removal is found overdue by the clock of an idle cluster.
+// TestTheNextLeaderEndsARemovalThatWasCut crashes the leader after the first step of a repository deletion, and verifies
+// that the next leader completes it. There are no later writes, so the idle cluster's clock must detect that the deletion
+// is overdue.
 func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
 	t.Parallel()
-	const pushes, tagsEach = 150, 10 // a step takes 1,000 rows
+	const pushes, tagsEach = 150, 10 // one step deletes 1,000 rows
 	b := newInterrupter(t, "")
 	r := harness.NewClient(b.n.URL())
 	defer r.HTTP.CloseIdleConnections()
@@ -38,7 +39,7 @@ func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
 	r.HTTP.CloseIdleConnections()
 	harness.Eventually(t, 5*time.Minute, "the removal to end", func() error {
 		harness.Sleep(t.Context(), 5*time.Second)
-		_, err := b.n.CLI("repo", "restore", harness.TeamRepo, "--dry-run") // which writes nothing
+		_, err := b.n.CLI("repo", "restore", harness.TeamRepo, "--dry-run") // a dry run writes nothing
 		return err
 	})
 	b.n.MustCLI("repo", "restore", harness.TeamRepo, "--yes")

@@ -12,8 +12,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestLeadersEndInTheMiddleOfRetention ends the leader within an apply, within its undo, and within a scheduled run. What is
-// listed is whole each time, a run counts just what it removed, and one undo brings all of it back.
+// TestLeadersEndInTheMiddleOfRetention crashes the leader during a retention run, its undo, and a scheduled run. Each
+// time, all listed images must be intact, the run must count exactly what it deleted, and one undo must restore
+// everything.
 func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
 	t.Parallel()
 	const tags = 200
@@ -48,7 +49,7 @@ func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
 	}
 	isUndone(run.Begun.Index)
 
-	// The schedule spares what was restored, and takes the rest.
+	// The scheduled run skips restored tags and deletes the rest.
 	harness.Must(t, b.cutAt("ExpireTags", 2, "retention", "set", harness.RetentionFile(t, "schedule: '@every 1s'\napprove_above: 100%\n"+harness.DeleteDevTagsRules), "--yes"))
 	harness.Eventually(t, time.Minute, "the next leader to finish the same run", func() error {
 		runs := removingRuns(b.n)
@@ -76,7 +77,7 @@ func newInterrupter(t testing.TB, extra string) *interrupter {
 	return &interrupter{t: t, d: d, n: d.Nodes[0], ps: faults}
 }
 
-// cutAt runs a command line on the leader, which ends once it has applied a kind of command more than so many times.
+// cutAt runs a CLI command on the leader, which exits once it has applied the named Raft command more than times times.
 func (b *interrupter) cutAt(command string, times int, args ...string) error {
 	b.t.Helper()
 	leader, _ := b.d.Roles()
@@ -89,7 +90,7 @@ func (b *interrupter) cutAt(command string, times int, args ...string) error {
 	return err
 }
 
-// pullAllImages pulls all that a repository lists, and answers TAG@DIGEST of each.
+// pullAllImages pulls every tag of a repository and returns TAG@DIGEST for each.
 func pullAllImages(n *harness.Node, repo string) (images []string) {
 	n.T.Helper()
 	r := harness.NewClient(n.URL())
@@ -111,7 +112,7 @@ type retentionRun struct {
 	Removed int `json:",string"`
 }
 
-// removingRuns are those that have removed something, the last first. There must be one.
+// removingRuns returns the retention runs that deleted something, newest first. It fails the test if there are none.
 func removingRuns(n *harness.Node) []retentionRun {
 	n.T.Helper()
 	var list struct{ Runs []retentionRun }

@@ -24,7 +24,7 @@ import (
 
 var condemnedSome = regexp.MustCompile(`(?i)condemned_?blobs": *"?[1-9]`)
 
-// fingerprint has the size, date and checksum of each file of distribution.
+// fingerprint returns the size, modification time and checksum of each of distribution's files.
 func fingerprint(t *testing.T, p peerregistry.OldStore) map[string]string {
 	all := map[string]string{}
 	harness.Must(t, filepath.WalkDir(filepath.Join(p.Root, "docker"), func(path string, e fs.DirEntry, err error) error {
@@ -40,7 +40,7 @@ func fingerprint(t *testing.T, p peerregistry.OldStore) map[string]string {
 	return all
 }
 
-// putImage takes a reference that ends with @ for a push by digest.
+// putImage pushes a manifest and records it in all. A reference that ends with @ means a push by digest.
 func putImage(t *testing.T, all peerregistry.Images, r *harness.Client, reference string, m harness.Manifest) harness.Descriptor {
 	t.Helper()
 	body := m.Encode()
@@ -53,7 +53,8 @@ func putImage(t *testing.T, all peerregistry.Images, r *harness.Client, referenc
 	return harness.Describe(m.MediaType, body)
 }
 
-// formerImage pushes the blobs of an image: a config and a layer that all share, and a layer of this name.
+// formerImage pushes an image's blobs and returns its manifest. The config and one layer are shared, and the other layer
+// is derived from name.
 func formerImage(t *testing.T, r *harness.Client, repo, name string) harness.Manifest {
 	t.Helper()
 	config, base, own := []byte("{}"), harness.RandomBytes("base", 200_000), harness.RandomBytes(name, 10_000)
@@ -63,7 +64,7 @@ func formerImage(t *testing.T, r *harness.Client, repo, name string) harness.Man
 	return harness.Manifest{MediaType: harness.MediaManifest, Config: new(harness.Describe(harness.MediaConfig, config)), Layers: []harness.Descriptor{harness.Describe(harness.MediaLayer, base), harness.Describe(harness.MediaLayer, own)}}
 }
 
-// importInPlace makes a pass that must say all these words.
+// importInPlace runs an import pass, whose output must contain all the words.
 func importInPlace(n *harness.Node, flags string, words ...string) {
 	n.T.Helper()
 	out := n.MustCLI(strings.Fields("import adopt old " + flags)...)
@@ -74,8 +75,8 @@ func importInPlace(n *harness.Node, flags string, words ...string) {
 	}
 }
 
-// TestWhatDistributionWroteIsAdopted follows deploy/docs/admin/import-in-place.md. Beside distribution 3 the cluster keeps
-// its own layers in the same place.
+// TestWhatDistributionWroteIsAdopted follows deploy/docs/admin/import-in-place.md with a real distribution. With
+// distribution 3, the cluster stores its own layers in the same location.
 func TestWhatDistributionWroteIsAdopted(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
@@ -85,7 +86,7 @@ func TestWhatDistributionWroteIsAdopted(t *testing.T) {
 }
 
 func moveIn(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
-	// Distribution 2.8 panics where a bundle is named, and its bucket has no TLS here.
+	// Distribution 2.8 panics if AWS_CA_BUNDLE is set, and the test's bucket does not use TLS.
 	ctx, old := t.Context(), peerregistry.Start(t, kind, peerregistry.Options{Root: place.Root, Bucket: place.Bucket, Env: []string{"AWS_CA_BUNDLE="}})
 	there, images := old.DirectClient(), peerregistry.Images{}
 	image := func(reference, name string) harness.Descriptor {
@@ -168,8 +169,8 @@ func moveIn(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
 	images.ExpectAll(t, "the old registry", old.DirectClient())
 }
 
-// TestWhatOthersLeftBehindIsExplained: an index whose platforms the garbage collection of distribution 2.8 has taken, and the
-// directory of zot.
+// TestWhatOthersLeftBehindIsExplained verifies that an in-place import explains two failures: an index whose platforms
+// were deleted by the garbage collection of distribution 2.8, and a directory written by zot.
 func TestWhatOthersLeftBehindIsExplained(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
@@ -197,8 +198,8 @@ func TestWhatOthersLeftBehindIsExplained(t *testing.T) {
 	}, peerregistry.Distribution2, peerregistry.Zot2)
 }
 
-// TestAnAdoptionGoesOnAfterKills of the node that makes it, and of the leader. The store holds each pass up at one tag, and
-// so its repository.
+// TestAnAdoptionGoesOnAfterKills verifies that an in-place import completes after kills of the importing node and of the
+// leader. A proxy stalls each pass at one tag, which holds up that tag's repository.
 func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 	t.Parallel()
 	place, images := peerregistry.NewOldStore(t, true), peerregistry.Images{}
@@ -225,7 +226,7 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoBalancer: true, DrainDelay: "0s", ExtraYAML: strings.Replace(place.Config(), place.Bucket.Endpoint, front.URL, 1)})
 
 	const stopAt = "/team/r1/_manifests/tags/v1/"
-	// cut kills a node while a follower's pass has written some, and waits for that pass.
+	// cut kills a node while an import on a follower is partly done, and returns the import's error.
 	cut := func(victim func(runner, leader *harness.Node) *harness.Node) (err error) {
 		h := &peerregistry.Stall{Part: stopAt, Released: make(chan struct{})}
 		reached.Store(false)
@@ -259,8 +260,8 @@ func TestAnAdoptionGoesOnAfterKills(t *testing.T) {
 	d.WaitConverged()
 }
 
-// TestTagsComeFromHarborsAPI through a remote. Distribution writes the store, by digest alone as it does behind Harbor 2.15.
-// The API is a stand-in.
+// TestTagsComeFromHarborsAPI verifies that an in-place import reads tags from a simulated Harbor API through a remote.
+// Distribution writes the store by digest only, as it does behind Harbor 2.15.
 func TestTagsComeFromHarborsAPI(t *testing.T) {
 	t.Parallel()
 	place := peerregistry.NewOldStore(t, false)

@@ -17,7 +17,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// pushReferrer attaches an artifact, and keeps the fallback tag as a client does where there is no referrers API.
+// pushReferrer attaches an artifact. With fallback, it also writes the fallback tag, as clients do without the referrers
+// API.
 func pushReferrer(s *peerregistry.Source, repo string, subject harness.Descriptor, fallback bool) harness.Descriptor {
 	s.T.Helper()
 	d := s.PutManifest(repo, "", harness.Manifest{
@@ -30,7 +31,7 @@ func pushReferrer(s *peerregistry.Source, repo string, subject harness.Descripto
 	return d
 }
 
-// expectFetchedOnce holds the source's count against each blob but some.
+// expectFetchedOnce verifies that the source served each blob once, except for the listed digests.
 func expectFetchedOnce(s *peerregistry.Source, o *peerregistry.Registry, but ...string) {
 	s.T.Helper()
 	for d, what := range s.Blobs {
@@ -40,7 +41,8 @@ func expectFetchedOnce(s *peerregistry.Source, o *peerregistry.Registry, but ...
 	}
 }
 
-// pushAssortedImages has a layer that repositories share, an index, a signature by cosign's tag, and a referrer of a platform.
+// pushAssortedImages pushes a layer shared between repositories, an index, a cosign signature tag, and a referrer of one
+// platform.
 func pushAssortedImages(s *peerregistry.Source, fallback bool) (platform, referrer harness.Descriptor) {
 	base := harness.RandomBytes("base", 1<<20)
 	s.PushImage("team/app", "v1", base, harness.RandomBytes("v1", 50_000))
@@ -89,12 +91,12 @@ func TestImportFetchesAllOfARegistryOnce(t *testing.T) {
 	})
 }
 
-// TestImportGoesOnUnderKills kills each party in the middle of a layer. Only where Pontoon's side of it broke does that one layer
-// begin anew.
+// TestImportGoesOnUnderKills kills the source, the leader, the importing node and the importer, each in the middle of a
+// layer. Only a failure on Pontoon's side may cause that layer to be fetched again from the start.
 func TestImportGoesOnUnderKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		d, o := harness.NewCluster(t, harness.NewBucket(t), harness.Options{}), peerregistry.Start(t, kind, peerregistry.Options{})
-		const size = 24 << 20 // more than the sockets between the source and its front hold
+		const size = 24 << 20 // more than the socket buffers between the source and its proxy hold
 		s, layers := peerregistry.NewSource(t, o.DirectClient()), map[string]string{}
 		victims := []string{"source", "leader", "node", "importer"}
 		reached, release := map[string]<-chan struct{}{}, map[string]func(){}
@@ -149,7 +151,8 @@ protect:
   - {name: releases, repositories: ["**"], tags: [v*], move: nobody, delete: nobody}
 `
 
-// TestImportHasTheRightsOfItsCaller, with a login at the source too.
+// TestImportHasTheRightsOfItsCaller verifies that an import is subject to the caller's permissions and to tag protection.
+// The source also requires a login.
 func TestImportHasTheRightsOfItsCaller(t *testing.T) {
 	t.Parallel()
 	g, users, old := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1}, "ann"), filepath.Join(t.TempDir(), "users"), harness.User("old")
@@ -169,7 +172,7 @@ func TestImportHasTheRightsOfItsCaller(t *testing.T) {
 	if got.ExitCode != 1 || got.Equal != 2 || got.Mounted != 2 || len(got.Problems) != 1 || got.Problems[0].Image != "secret/app:v1" {
 		t.Errorf("as one who may push to team/** only: %+v", got)
 	}
-	pending := func() error { // for a second after each pull that counts
+	pending := func() error { // the file exists for a second after each counted pull
 		_, err := os.Stat(filepath.Join(g.DataDir, n.Name, "pulls-pending"))
 		return err
 	}
@@ -201,7 +204,8 @@ func TestImportHasTheRightsOfItsCaller(t *testing.T) {
 	}
 }
 
-// TestImportReadsWhatToolsWrite: each writes the same images in its own way.
+// TestImportReadsWhatToolsWrite verifies that import reads, or explains why it rejects, the layouts and archives of each
+// tool.
 func TestImportReadsWhatToolsWrite(t *testing.T) {
 	t.Parallel()
 	n, o := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, NoBalancer: true}).Nodes[0], peerregistry.Start(t, peerregistry.Distribution2, peerregistry.Options{})
@@ -258,7 +262,7 @@ func TestImportReadsWhatToolsWrite(t *testing.T) {
 		s := peerregistry.NewSource(t, zot.DirectClient())
 		platform, referrer := pushAssortedImages(s, false)
 		zot.Kill()
-		packed := filepath.Join(t.TempDir(), "zot.tgz") // with the hard links by which zot shares layers
+		packed := filepath.Join(t.TempDir(), "zot.tgz") // includes the hard links with which zot shares layers
 		_, err := clienttools.NewProgram(t, "tar").Run(t.Context(), "-czf", packed, "-C", zot.Root, ".")
 		harness.Must(t, err)
 		for prefix, path := range map[string]string{"zot": zot.Root, "packed": packed} {

@@ -17,7 +17,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// adoptedStatus is what `pontoon import status -o json` says of a store.
+// adoptedStatus is one store in the output of `pontoon import status -o json`.
 type adoptedStatus struct {
 	Served, Unverified, Settled, Lost, Unused struct {
 		Layers int `json:"layers,string"`
@@ -38,7 +38,7 @@ func importStatus(n *harness.Node) (s adoptedStatus, err error) {
 	return all.Stores[0], nil
 }
 
-// oldFiles answers the digest of each file that distribution keeps below a root.
+// oldFiles returns the digest of each of distribution's files under root.
 func oldFiles(t *testing.T, root string) map[string]string {
 	files := map[string]string{}
 	harness.Must(t, filepath.WalkDir(filepath.Join(root, "docker"), func(path string, e os.DirEntry, err error) error {
@@ -52,8 +52,9 @@ func oldFiles(t *testing.T, root string) map[string]string {
 	return files
 }
 
-// TestSettlingSurvivesKills adopts what a real distribution has written: in the cluster's own bucket, which
-// copies by itself, and in a directory, from which the bytes pass the leader. Leaders die while a client pulls.
+// TestSettlingSurvivesKills imports and migrates a real distribution's store while leaders are killed and a client pulls.
+// It covers the cluster's own bucket, where the copy is server-side, and a directory, where the data passes through the
+// leader.
 func TestSettlingSurvivesKills(t *testing.T) {
 	for _, where := range []string{"bucket", "directory"} {
 		t.Run(where, func(t *testing.T) { settleUnderKills(t, where == "directory") })
@@ -70,7 +71,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 		opt = peerregistry.Options{Root: t.TempDir()}
 		entry = fmt.Sprintf("{name: old, bandwidth: 64KiB, filesystem: {rootdirectory: %q}}", opt.Root)
 	}
-	opt.Env = []string{"AWS_CA_BUNDLE="} // distribution 2.8 does not start on a bucket with one
+	opt.Env = []string{"AWS_CA_BUNDLE="} // distribution 2.8 does not start on S3 if this is set
 	old := peerregistry.Start(t, peerregistry.Distribution2, opt)
 	for i := range images {
 		m := harness.Manifest{MediaType: harness.MediaManifest}
@@ -88,7 +89,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	old.Kill()
 	before := oldFiles(t, opt.Root)
 
-	storage := func(n *harness.Node) string { // one node sends its clients to the stores
+	storage := func(n *harness.Node) string { // only node1 redirects clients to the stores
 		return fmt.Sprintf("%s\n  redirect: {disable: %v}\n", strings.TrimRight(b.YAML(), "\n"), n.Name != "node1")
 	}
 	d := harness.NewCluster(t, b, harness.Options{NoAccessLog: true, NoBalancer: true, DrainDelay: "0s", Storage: storage, ExtraYAML: "stores: [" + entry + "]\n" +
@@ -149,7 +150,7 @@ func settleUnderKills(t *testing.T, inDirectory bool) {
 	harness.Must(t, err)
 	says("", "snapshot", "retire", status.NeededByBackup)
 	says("no longer needed", "import", "status")
-	time.Sleep(2 * time.Second) // gc.delay, after which a collector that may would delete
+	time.Sleep(2 * time.Second) // wait out gc.delay, so that an incorrect deletion would happen now
 	says("", "gc", "run", "--wait")
 	if !maps.Equal(before, oldFiles(t, opt.Root)) {
 		t.Fatal("the old store has changed before it was given up")

@@ -18,7 +18,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// pushSignature adds one of cosign's tags and a referrer. Only zot and Pontoon list that by themselves.
+// pushSignature adds a cosign signature tag and a referrer. Unless listsItself is set, it also writes the fallback tag;
+// only zot and Pontoon list referrers natively.
 func pushSignature(m *harness.ImageSet, r *harness.Client, repo string, subject harness.Descriptor, listsItself bool) {
 	m.T.Helper()
 	stem, empty := strings.Replace(subject.Digest, ":", "-", 1), []byte("{}")
@@ -31,7 +32,7 @@ func pushSignature(m *harness.ImageSet, r *harness.Client, repo string, subject 
 	}
 }
 
-// pushProject pushes images, and a signed index of two.
+// pushProject pushes several images and a signed index of two images.
 func pushProject(m *harness.ImageSet, r *harness.Client, project string, listsItself bool) {
 	for i := range 6 {
 		m.PushImage(r, project+"/app", fmt.Sprint("v", i), fmt.Sprint("app ", i))
@@ -40,7 +41,7 @@ func pushProject(m *harness.ImageSet, r *harness.Client, project string, listsIt
 	pushSignature(m, r, project+"/multi", m.Put(r, project+"/multi", "v1", harness.Manifest{MediaType: harness.MediaIndex, Manifests: children}), listsItself)
 }
 
-// expectMirrored waits until each tag pulls whole with its digest, and each referrer is listed.
+// expectMirrored waits until every tag can be pulled with the expected digest, and every referrer is listed.
 func expectMirrored(m *harness.ImageSet, r *harness.Client, rename *strings.Replacer) {
 	m.T.Helper()
 	ctx := m.T.Context()
@@ -70,7 +71,7 @@ func expectMirrored(m *harness.ImageSet, r *harness.Client, rename *strings.Repl
 	}
 }
 
-// expectCopiedOnce checks each layer but those whose way was cut, which may have begun a second time.
+// expectCopiedOnce verifies that each layer was transferred once, or at most twice if its transfer was interrupted.
 func expectCopiedOnce(m *harness.ImageSet, bytesOf func(digest string) int64, cut ...string) {
 	m.T.Helper()
 	var all int64
@@ -86,7 +87,7 @@ func expectCopiedOnce(m *harness.ImageSet, bytesOf func(digest string) int64, cu
 	m.T.Logf("%d tags, %d layers of %d bytes, %d of them cut: %d bytes have travelled", len(m.Digests), len(m.Layers)+1, harness.ImageSetLayerSize, len(cut), all)
 }
 
-// mirrorRests waits until a mirror has nothing to do.
+// mirrorRests waits until a mirror is idle.
 func mirrorRests(n *harness.Node, name string) {
 	n.T.Helper()
 	harness.Eventually(n.T, 2*time.Minute, "mirror "+name+" to rest", func() error {
@@ -126,7 +127,8 @@ func awaitSignal(t *testing.T, what string, c <-chan struct{}) {
 	}
 }
 
-// holdUpload swallows the next upload of a layer, and leaves it unanswered until its sender goes away or it is released.
+// holdUpload intercepts the next upload of a layer. It reads the body and does not respond until the sender disconnects
+// or release is called.
 func holdUpload(o *peerregistry.Registry, layer string) (reached <-chan struct{}, release func()) {
 	var taken atomic.Bool
 	there, released := make(chan struct{}), make(chan struct{})
@@ -145,10 +147,11 @@ func holdUpload(o *peerregistry.Registry, layer string) (reached <-chan struct{}
 	return there, sync.OnceFunc(func() { close(released) })
 }
 
-// TestAMirrorPushesUnderKills of leaders and of the target, each in the middle of a layer. It types the page.
+// TestAMirrorPushesUnderKills runs the documented push mirror commands, and kills leaders and the target in the middle of
+// layers. Everything must arrive without needless transfers.
 func TestAMirrorPushesUnderKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
-		mounts := strings.NewReplacer(`"dedupe": false`, `"dedupe": true`) // without that zot asks for a layer again in each repository
+		mounts := strings.NewReplacer(`"dedupe": false`, `"dedupe": true`) // without dedupe, zot needs a layer uploaded again for each repository
 		o, m := peerregistry.Start(t, kind, peerregistry.Options{Edit: mounts.Replace}), harness.NewImageSet(t)
 		d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: harness.LoopbackEgressConfig})
 		door, same := harness.NewClient(d.URL()), strings.NewReplacer()
@@ -216,7 +219,8 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 	})
 }
 
-// TestAMirrorPullsUnderKills of leaders and of the source, each in the middle of a layer.
+// TestAMirrorPullsUnderKills verifies that a pull mirror completes when the leader or the source is killed in the middle
+// of a layer.
 func TestAMirrorPullsUnderKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		o, m := peerregistry.Start(t, kind, peerregistry.Options{}), harness.NewImageSet(t)
@@ -261,7 +265,8 @@ func TestAMirrorPullsUnderKills(t *testing.T) {
 	})
 }
 
-// TestTwoWayMirrorsComeToRest after both clusters have moved the same tags at once, and lost their leaders meanwhile.
+// TestTwoWayMirrorsComeToRest verifies that two clusters that mirror each other converge and stop writing, after both
+// moved the same tags concurrently and lost their leaders.
 func TestTwoWayMirrorsComeToRest(t *testing.T) {
 	var both []*harness.Cluster
 	for range 2 {

@@ -8,7 +8,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// TestOutsidersAreCountedAndComeBack holds the instrument to what other tests conclude from it.
+// TestOutsidersAreCountedAndComeBack verifies the counters, stalls and restarts of package peerregistry, on which other
+// tests rely.
 func TestOutsidersAreCountedAndComeBack(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {

@@ -20,7 +20,7 @@ type proxyCluster struct {
 	up *peerregistry.Registry
 }
 
-// halfway is a pull of a new layer on its way, whose download stands still.
+// halfway is a new layer whose download from the upstream stalls partway.
 type halfway struct {
 	*proxyCluster
 	content []byte
@@ -39,7 +39,7 @@ func (c *proxyCluster) halfway(name string) *halfway {
 	return h
 }
 
-// follow reads on a node all that has left the upstream. end reads the rest.
+// follow starts a pull on a node and reads up to the stall. The returned function reads and verifies the rest.
 func (h *halfway) follow(n *harness.Node) (end func() error) {
 	res, err := http.Get(n.URL() + "/v2/hub/team/app/blobs/" + h.digest)
 	harness.Must(h.T, err)
@@ -65,7 +65,8 @@ func (h *halfway) fetchedOnce(what string, on *harness.Node) {
 	}
 }
 
-// TestAProxyFetchesOnce while nodes, the leader and the upstream die, and loses nothing.
+// TestAProxyFetchesOnce verifies that the pull-through cache fetches each layer once and loses nothing while nodes, the
+// leader and the upstream are killed.
 func TestAProxyFetchesOnce(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		c, ctx := &proxyCluster{harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, DrainDelay: "0s", ExtraYAML: harness.LoopbackProxyConfig}), peerregistry.Start(t, kind, peerregistry.Options{})}, t.Context()

@@ -13,7 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-// TestRemotesShareABudgetAndOutlastLeadersAndSecrets types the page, beside each of the other registries.
+// TestRemotesShareABudgetAndOutlastLeadersAndSecrets runs the remotes guide against each other registry. It verifies that
+// a rate limit applies to all nodes and survives the leader, and that credentials survive a secret rotation.
 func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, NoBalancer: true, ExtraYAML: "egress:\n  allow: [127.0.0.1/32]\n"})
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
@@ -40,7 +41,7 @@ func TestRemotesShareABudgetAndOutlastLeadersAndSecrets(t *testing.T) {
 		says(d.Nodes[1], "alpine:3", "unavailable")
 		o.Start()
 
-		// One follower is told to wait, and no node asks. Nor do they forget it with their leader.
+		// After one follower gets Retry-After, no node may send requests, even after the leader is lost.
 		var once sync.Once
 		o.Intercept(func(w http.ResponseWriter, _ *http.Request) (answered bool) {
 			once.Do(func() {

@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/runbook"
 )
 
-// TestTheRunbookExplainsEachSymptom brings about the cause of each row of its table. The row's command must then say what
-// the row says.
+// TestTheRunbookExplainsEachSymptom triggers the cause of each row in the troubleshooting table, and verifies that the
+// row's command prints the documented text.
 func TestTheRunbookExplainsEachSymptom(t *testing.T) {
 	t.Parallel()
 	for _, row := range docpage.Read(t, runbook.TroubleshootingPage).Table("symptom") {

@@ -23,7 +23,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// waitForScans waits until the leader has had so many scans end in a way.
+// waitForScans waits until the leader has counted at least want scans with the given outcome.
 func waitForScans(d *harness.Cluster, outcome string, want float64) {
 	d.T.Helper()
 	harness.Eventually(d.T, 90*time.Second, fmt.Sprintf("%v scans to be %s", want, outcome), func() error {
@@ -35,7 +35,7 @@ func waitForScans(d *harness.Cluster, outcome string, want float64) {
 	})
 }
 
-// waitForVulnerabilities waits until the feed has told of all these findings in an image.
+// waitForVulnerabilities waits until the event feed has reported all the given vulnerabilities for an image.
 func waitForVulnerabilities(t testing.TB, n *harness.Node, digest string, ids ...string) {
 	t.Helper()
 	harness.Eventually(t, 90*time.Second, fmt.Sprintf("%v to be found in %s", ids, digest), func() error {
@@ -54,7 +54,8 @@ func waitForVulnerabilities(t testing.TB, n *harness.Node, digest string, ids ..
 	})
 }
 
-// TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage, by the real govulncheck behind a stand-in for an adapter.
+// TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage verifies that a scan survives the loss of the leader, and that the
+// scanner's token can read only the scanned image. It uses the real govulncheck behind a fake adapter.
 func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
 	s := fakes.NewScanner(t, plantedDefect())
 	g := harness.NewAuthCluster(t, harness.NewBucket(t), harness.Options{ExtraYAML: s.Config(), Env: []string{"REGISTRY_ADMIN_ALLOW=127.0.0.0/8"}}, "ann")
@@ -113,7 +114,8 @@ func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
 	g.WaitConverged()
 }
 
-// trivyDatabase is the layer of one that knows plantedDefect, and CVE-2026-0002 in Debian 12's package drip.
+// trivyDatabase returns the layer of a Trivy database that contains plantedDefect, and CVE-2026-0002 in the Debian 12
+// package drip.
 func trivyDatabase(t *testing.T) []byte {
 	path := filepath.Join(t.TempDir(), "trivy.db")
 	db, err := bbolt.Open(path, 0o600, nil)
@@ -155,7 +157,7 @@ func trivyDatabase(t *testing.T) []byte {
 	return layer.Bytes()
 }
 
-// TestTrivyScansWithADatabaseThatLiesInPontoon is the page's way for a site without the internet, with the real program.
+// TestTrivyScansWithADatabaseThatLiesInPontoon runs the documented setup for air-gapped sites with the real Trivy.
 func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
 	harness.RequireProgram(t, "trivy")
 	t.Run("plain", func(t *testing.T) { trivyScans(t, false) })
@@ -163,13 +165,13 @@ func TestTrivyScansWithADatabaseThatLiesInPontoon(t *testing.T) {
 }
 
 func trivyScans(t *testing.T, secure bool) {
-	ann := harness.Account{Name: "ann", Password: "CANARY"} // Trivy cuts a password at each space
+	ann := harness.Account{Name: "ann", Password: "CANARY"} // Trivy splits a password at spaces
 	users := filepath.Join(t.TempDir(), "users")
 	g := harness.NewCluster(t, harness.NewBucket(t), harness.Options{InitialNodes: 1, NoBalancer: true, TLS: secure, Env: []string{"REGISTRY_AUTH_HTPASSWD_PATH=" + users}, BeforeStart: func(d *harness.Cluster) {
 		m := docpage.ReadGuide(t, "admin/vulnerability-scanning", "registry.example.com", d.Nodes[0].Addr, "TRIVY_USERNAME: trivy", "TRIVY_USERNAME: "+ann.Name, "SECRET", ann.Password)
 		harness.ReplaceFile(t, users, harness.Htpasswd(t, ann))
 		d.Options.ExtraYAML = m.Block("TRIVY_DB_REPOSITORY:")
-		m.UnusedBlocks = nil // the next test has them, but for the one that needs the internet
+		m.UnusedBlocks = nil // the next test uses the others, except the one that needs the internet
 		d.WriteConfig(d.Nodes[0])
 	}})
 	n, ctx := g.Nodes[0], t.Context()
@@ -213,7 +215,8 @@ func trivyScans(t *testing.T, secure bool) {
 	}
 }
 
-// TestAttestationsAreListedAndHonouredVEXCounts has the page's adapter and a program that pulls with crane.
+// TestAttestationsAreListedAndHonouredVEXCounts verifies that attestations are listed and that only trusted VEX
+// statements suppress vulnerabilities. It uses the documented adapter and a scanner program that pulls with crane.
 func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 	s, in, ctx := fakes.NewScanner(t, plantedDefect()), fakes.NewReceiver(t, func(string) int { return http.StatusOK }), t.Context()
 	m := docpage.ReadGuide(t, "admin/vulnerability-scanning", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
@@ -222,7 +225,7 @@ func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 	harness.Must(t, os.Chmod(own, 0o700))
 	extra := m.Block("egress:") + m.Block("scan-image", "scan:\n  scanners:\n", "", "scan-image", own) + m.Block("trustvex", "scan:\n", "") +
 		"notifications: {endpoints: [{name: pulls, url: " + in.URL + "/pulls}]}\n"
-	m.UnusedBlocks = nil // those of Trivy
+	m.UnusedBlocks = nil // the remaining blocks are for Trivy
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: extra})
 	n, layer := d.Nodes[0], leakyLayer(t, "v1.0.0")
 	vex := m.Save("vex.json", harness.AsJSON(map[string]any{

@@ -18,12 +18,12 @@ import (
 // leaky is the module that leakyLayer's program uses.
 const leaky = "example.com/leaky"
 
-// plantedDefect is in leakyLayer of v1.0.0, and not in that of v1.0.1.
+// plantedDefect returns the vulnerability that leakyLayer has at v1.0.0 but not at v1.0.1.
 func plantedDefect() fakes.Vulnerability {
 	return fakes.Vulnerability{ID: "GO-2026-0001", Module: leaky, Fixed: "1.0.1", Severity: "Critical"}
 }
 
-// leakyLayer is a tar with a real Go program that uses a version of leaky.
+// leakyLayer returns a tar with a real Go program that uses the given version of leaky.
 func leakyLayer(t testing.TB, version string) []byte {
 	t.Helper()
 	dir := t.TempDir()
@@ -45,7 +45,8 @@ func leakyLayer(t testing.TB, version string) []byte {
 	return tarOfFiles(t, map[string]string{"app": string(program)})
 }
 
-// tarOfFiles makes them executable, since scanners look only into such for programs.
+// tarOfFiles returns a tar of the files. They are executable, because scanners look for programs only in executable
+// files.
 func tarOfFiles(t testing.TB, files map[string]string) []byte {
 	t.Helper()
 	var out bytes.Buffer

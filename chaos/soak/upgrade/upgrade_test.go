@@ -27,9 +27,9 @@ func eachRelease(t *testing.T, test func(t *testing.T, release string)) {
 	}
 }
 
-// TestNodesAreUpgradedAndRollBack takes a cluster that a release founded through every mixture of both releases,
-// one node at a time, with kills, while clients write and read. Until the command version is finalized every node may go
-// back; after that the previous release refuses to start, and says why.
+// TestNodesAreUpgradedAndRollBack upgrades and rolls back the nodes of a released cluster one at a time, with kills,
+// while clients write and read. Any node may roll back until the command version is finalized. After that, the earlier
+// release must fail to start and explain why.
 func TestNodesAreUpgradedAndRollBack(t *testing.T) {
 	t.Parallel()
 	eachRelease(t, upgradeUnderLoad)
@@ -55,11 +55,11 @@ func upgradeUnderLoad(t *testing.T, release string) {
 	if harness.Long {
 		steps = 24
 	}
-	for range steps { // any mixture, in any order
+	for range steps { // random mixtures of versions
 		u.SwitchRelease(d.Nodes[chance.IntN(len(d.Nodes))], chance.IntN(2) == 0)
 		expectProgress(u, l)
 	}
-	for _, toOld := range []bool{false, true, false} { // all the way there, all the way back, and there for good
+	for _, toOld := range []bool{false, true, false} { // upgrade all, roll back all, and upgrade all again
 		for _, n := range slices.Clone(d.Nodes) {
 			if u.IsOld[n] != toOld {
 				u.SwitchRelease(n, chance.IntN(3) == 0)
