@@ -11,17 +11,16 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAnUpgradeLosesNoLayer takes a cluster of the first release to this one, node by node and once back, while all of
-// them take pushes of images with non-distributable layers. As long as both releases run they hold the same rows. Once
-// the command version is finalized, collection keeps the layers that were pushed before it and after it, and frees what is
-// deleted as it did before: there is no trash until somebody sets one. The bytes of the project are counted exactly,
-// and tags of either release are listed newest first.
+// TestAnUpgradeLosesNoLayer upgrades a cluster of the first release node by node, with one rollback, while all nodes
+// receive images with non-distributable layers. Both releases must hold the same state. After finalization, garbage
+// collection must keep the layers pushed before and after it, and still free deleted content, because the trash is off
+// until it is configured. The project's usage must be exact, and tags from both releases must be listed newest first.
 func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	if harness.FirstRelease == "" {
 		t.Log("NOT RUN: an upgrade needs pontoon-first in PONTOON_TEST_BIN, which make previous builds")
 		return
 	}
-	t.Parallel() // it waits for nodes much of the time
+	t.Parallel() // the test spends most of its time waiting for nodes
 	u := &harness.Upgrade{T: t, Release: harness.FirstRelease, IsOld: map[*harness.Node]bool{}}
 	layers := harness.NewDirectory(t)
 	d := harness.NewCluster(t, layers, harness.Options{DrainDelay: "100ms", ExtraYAML: "gc:\n  unsafeshort: true\n  grace: 10s\n  delay: 1s\n  schedule: never\n",
@@ -45,7 +44,7 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	d.Nodes[0].PushSmall("chaos/old", "v1")
 	mixed(d.Nodes[0])
 	mixed(d.Nodes[1])
-	mixed(d.Nodes[0]) // back
+	mixed(d.Nodes[0]) // roll back
 	mixed(d.Nodes[0])
 	mixed(d.Nodes[2])
 	if out, err := d.Nodes[1].CLI("tag", "list", foreignRepo, "--sort", "newest"); err == nil || !strings.Contains(out+err.Error(), "finalize") {
@@ -59,7 +58,7 @@ func TestAnUpgradeLosesNoLayer(t *testing.T) {
 	if !layers.Contains(t, removed) {
 		t.Fatal("the store lacks the layer before any collection")
 	}
-	time.Sleep(11 * time.Second) // the graces run out
+	time.Sleep(11 * time.Second) // let the grace periods expire
 	harness.Eventually(t, time.Minute, "the removed layer to leave the store", func() error {
 		if d.Nodes[0].MustCLI("gc", "run", "--wait"); layers.Contains(t, removed) {
 			harness.Sleep(t.Context(), time.Second)
@@ -91,7 +90,7 @@ const (
 	mediaForeign = "application/vnd.docker.image.rootfs.foreign.diff.tar.gzip"
 )
 
-// push pushes one through a node: a small manifest, or one whose body the store keeps.
+// push pushes one image through a node. Every third manifest is large enough to be kept in the store.
 func (f *foreignLayerImages) push(n *harness.Node) {
 	f.t.Helper()
 	layer := f.layer()
@@ -99,7 +98,7 @@ func (f *foreignLayerImages) push(n *harness.Node) {
 	f.manifest(n, layer)
 }
 
-// late pushes the layer after the manifest that names it.
+// late pushes the layer after the manifest that references it.
 func (f *foreignLayerImages) late(n *harness.Node) {
 	f.t.Helper()
 	layer := f.layer()
@@ -139,7 +138,7 @@ func (f *foreignLayerImages) pull(n *harness.Node) {
 	}
 }
 
-// areCounted waits for the first count of their project to end.
+// areCounted waits until the project's usage has been counted, and checks it.
 func (f *foreignLayerImages) areCounted(n *harness.Node) {
 	f.t.Helper()
 	harness.Eventually(f.t, time.Minute, "the bytes to be counted", func() error {
@@ -157,7 +156,7 @@ func (f *foreignLayerImages) areCounted(n *harness.Node) {
 	})
 }
 
-// areOrdered waits for the order by time to be filled. It is not that by name, in which t10 stands before t2.
+// areOrdered waits until the tags are listed newest first. This differs from the order by name, in which t10 precedes t2.
 func (f *foreignLayerImages) areOrdered(n *harness.Node) {
 	f.t.Helper()
 	harness.Eventually(f.t, time.Minute, n.Name+" to list the newest tag first", func() error {
@@ -184,7 +183,7 @@ func (f *foreignLayerImages) must(err error) {
 	}
 }
 
-// makeLeader makes a node the leader, whose settings then go into the log and count on nodes of either release.
+// makeLeader makes a node the leader. Its settings are then written to the log and apply to nodes of both releases.
 func makeLeader(u *harness.Upgrade, n *harness.Node) {
 	u.T.Helper()
 	harness.Eventually(u.T, time.Minute, n.Name+" to lead", func() error {

@@ -9,9 +9,10 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// TestAnUpgradeChangesNobodysRights takes a cluster of the first release with htpasswd to this one, all the way back, and
-// there again. In every mixture users may do what they could and are asked for Basic. Rules, secrets, restores, retention, quotas
-// and pins are refused until the command version is finalized. A trash that was configured early holds from then on.
+// TestAnUpgradeChangesNobodysRights upgrades a first-release cluster with htpasswd, rolls it back, and upgrades it again.
+// In every mixture of versions, users must keep their permissions and get Basic challenges. Rules, secrets, restores,
+// retention, quotas and pins are rejected until the command version is finalized. A trash that was configured earlier
+// takes effect from then on.
 func TestAnUpgradeChangesNobodysRights(t *testing.T) {
 	if harness.FirstRelease == "" {
 		t.Log("NOT RUN: an upgrade needs pontoon-first in PONTOON_TEST_BIN, which make previous builds")
@@ -56,7 +57,8 @@ func TestAnUpgradeChangesNobodysRights(t *testing.T) {
 	g.WaitConverged()
 }
 
-// expectOldPermissions: on each node any user lists, pulls, pushes and deletes, nobody else does, and all hold the same rows.
+// expectOldPermissions verifies on each node that every user can list, pull, push and delete, that unauthenticated
+// clients cannot, and that the nodes converge.
 func expectOldPermissions(g *harness.AuthCluster, old harness.TinyImage) {
 	t, user := g.T, harness.User("stranger").BasicAuth()
 	for _, path := range []string{"/v2/", "/v2/_catalog", old.TagPath(), old.BlobPath()} {
@@ -76,7 +78,8 @@ func expectOldPermissions(g *harness.AuthCluster, old harness.TinyImage) {
 	g.WaitConverged()
 }
 
-// expectRollbackPossible asks a node of this release for all that would write what the previous one does not know.
+// expectRollbackPossible verifies that an upgraded node does not write any state that the earlier release would not
+// understand.
 func expectRollbackPossible(g *harness.AuthCluster, n *harness.Node) {
 	refusals := map[string]error{"access apply": n.ApplyFirstRules(harness.TeamRules)}
 	for _, command := range []string{"robot create ci --role viewer --repositories team/**", "token create --user ann", "user disable ann",
@@ -92,11 +95,11 @@ func expectRollbackPossible(g *harness.AuthCluster, n *harness.Node) {
 	}
 	r, repo := harness.NewClient(n.URL()), "gone/"+n.Name
 	defer r.HTTP.CloseIdleConnections()
-	ann := r.WithAuth(r.Bearer(g.T, harness.User("ann"), repo)) // with rules, a token leaves a row
+	ann := r.WithAuth(r.Bearer(g.T, harness.User("ann"), repo)) // with access rules, issuing a token would write a row
 	ann.PushTiny(g.T, repo, "v1")
 	image := repo + "@" + harness.DigestOf(ann.PushTiny(g.T, repo, "v2").Manifest)
 	if out := n.MustCLI("manifest", "remove", image, "--whole", "--yes"); !strings.Contains(out, "signatures are kept") {
 		g.T.Errorf("--whole on %s does not say that it does not count yet: %s", n.Name, out)
 	}
-	n.MustCLI("repo", "remove", repo, "--yes") // and each tag of this an event
+	n.MustCLI("repo", "remove", repo, "--yes") // after finalization, this would write an event for each tag
 }

@@ -302,7 +302,7 @@ func (c *filledCluster) locks(n *harness.Node) func(*harness.Node) {
 	}
 }
 
-// uploads keeps one upload open at all times. Each round completes the upload that the round before began.
+// uploads keeps one upload open at all times. Each round completes the upload that the previous round started.
 func (c *filledCluster) uploads(n *harness.Node) func(*harness.Node) {
 	t, repo := c.t, "uploads/app"
 	var location string
