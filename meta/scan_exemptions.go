@@ -26,8 +26,8 @@ func exemptionKey(k []byte, pattern string) []byte {
 	return nameKey(k, rangeExemption, first)
 }
 
-// exemptions returns the exemptions in the row for a repository or pattern, sorted by byVulnerability. Some may have
-// expired.
+// exemptions returns the exemptions of the project that a repository or pattern belongs to, sorted by vulnerability ID.
+// The pattern ** has its own list. Some exemptions may have expired.
 func (r *rows) exemptions(pattern string) []*metav1.Exemption {
 	return lookup[metav1.Exemptions](r, exemptionKey(r.key[:0], pattern)).GetExemptions()
 }
@@ -42,8 +42,8 @@ func stripTitle(id string) string {
 	return id
 }
 
-// ExemptionID returns the ID with which to exempt a vulnerability, for a command that users paste into a shell. It
-// returns the placeholder "ID" if the ID is not safe for that.
+// ExemptionID returns a vulnerability's ID without its title, for use in a suggested command that creates an exemption.
+// It returns the placeholder "ID" if the ID is not safe to paste into a shell.
 func ExemptionID(id string) string {
 	if id = stripTitle(id); id == "" || strings.Trim(strings.ToLower(id), "abcdefghijklmnopqrstuvwxyz0123456789-_.:") != "" || id[0] == '-' {
 		return "ID"
@@ -51,32 +51,38 @@ func ExemptionID(id string) string {
 	return id
 }
 
-// exemption returns the exemption among all that covers a vulnerability in a platform of an image, or nil.
+// exemption returns the first unexpired exemption in all that covers the vulnerability f, or nil. platform is the
+// manifest in which f was found, and image is that manifest or an index that contains it. An exemption without a package
+// or digest matches every package or image.
 func (j *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, f *metav1.Finding) *metav1.Exemption {
 	id := stripTitle(f.GetId())
 	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
 	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
-		e, only := all[i], Digest(all[i].GetDigest())
+		e, exempted := all[i], Digest(all[i].GetDigest())
 		if j.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, j.repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
-			(only == "" || only == image || only == platform || j.contains(only, platform)) {
+			(exempted == "" || exempted == image || exempted == platform || j.contains(exempted, platform)) {
 			return e
 		}
 	}
 	return nil
 }
 
-// contains reports whether an index contains a platform. Tag moves before version 10 do not look into nested indexes.
+// contains reports whether an index lists the platform manifest, directly or through nested indexes. Below cluster
+// version 10, the check of a tag update ignores nested indexes, so that old log entries replay with their original
+// results.
 func (j *evaluator) contains(index, platform Digest) bool {
 	return j.has(childKey(nil, j.repository, platform, index)) || j.strict() && slices.Contains(j.lineage(platform).all, index)
 }
 
-// Exemption returns an exemption that covers a vulnerability in a platform of an image at the wall time now, or nil.
+// Exemption returns an exemption that covers the vulnerability f in a platform manifest of an image, or nil. It prefers
+// the project's exemptions to those for **. now is the wall time in Unix nanoseconds.
 func (v *View) Exemption(repository string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
 	j := v.evaluator(repository, now)
 	return cmp.Or(j.exemption(v.exemptions(repository), image, platform, f), j.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
 }
 
-// Exemptions lists the exemptions that have not expired at the wall time now, sorted by project and vulnerability.
+// Exemptions lists the unexpired exemptions, sorted by project and vulnerability. now is the wall time in Unix
+// nanoseconds.
 func (v *View) Exemptions(now int64) (all []*metav1.Exemption, err error) {
 	v.scan(prefixKey(nil, rangeExemption), nil, func(k, value []byte) bool {
 		row := &metav1.Exemptions{}
@@ -112,7 +118,9 @@ func coversExemption(e, other *metav1.Exemption) bool {
 		cmp.Or(Digest(e.GetDigest()), Digest(other.GetDigest())) == Digest(other.GetDigest())
 }
 
-// setExemption creates, replaces or deletes an exemption. It also deletes the expired exemptions in the same row.
+// setExemption creates or replaces the exemption with the given name and pattern, or deletes it if Until is 0. A
+// replacement must cover everything that the old exemption covered. The expired exemptions in the same row are deleted
+// too.
 func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 	e := &metav1.Exemption{}
 	proto.Merge(e, c.GetExemption())
@@ -124,19 +132,19 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 		return nil, err
 	}
 	all := slices.DeleteFunc(t.exemptions(pattern), func(o *metav1.Exemption) bool { return o.GetUntil() <= t.wall })
-	var was *metav1.Exemption
+	var existing *metav1.Exemption
 	if i := slices.IndexFunc(all, func(o *metav1.Exemption) bool { return o.GetName() == name && o.GetRepositories() == pattern }); i >= 0 {
-		was = all[i]
+		existing = all[i]
 		all = slices.Delete(all, i, i+1)
 	}
 	switch err := checkExemption(e, t.wall); {
-	case e.GetUntil() == 0 && was == nil:
+	case e.GetUntil() == 0 && existing == nil:
 		return nil, unknown(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: not found, or expired", name, pattern)
 	case e.GetUntil() == 0:
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
 	case err != nil:
 		return nil, err
-	case was != nil && !coversExemption(e, was): // the default name is the vulnerability's ID, whatever the image
+	case existing != nil && !coversExemption(e, existing): // by default, exemptions of one vulnerability in different images have the same name
 		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: applies to another vulnerability, image or package, and would be "+
 			"replaced: choose another --name, or delete that exemption first", name, pattern)
 	case len(all) >= maxExemptions:

@@ -11,19 +11,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// failureCount reads and writes the failed binds of one directory entry during one login. It uses the replicated
-// metadata, and falls back to this node's memory if there is no quorum or the upgrade is not finalized.
+// failureCount reads and writes the failed binds (password checks) of one LDAP entry during one login. It uses the
+// replicated metadata, so that all nodes share the count. For the rest of the login, it falls back to this node's memory
+// if there is no quorum, or if the cluster's version does not support the count yet because an upgrade is not finalized.
 type failureCount struct {
 	a     *Authenticator
 	entry credential
 	local *localFailures
-	// shared is true until the login falls back to local.
+	// shared is true while the login uses the replicated count, and false once it has fallen back to the local count.
 	shared bool
 	// replicated is the row that was last read from the metadata. The local count starts from it.
 	replicated *metav1.FailedBinds
 }
 
-// mayHaveFailures is false if this node knows of no recent failed bind. It does not wait for other nodes.
+// mayHaveFailures reports whether this node has an unexpired failed bind on record. It does not wait for other nodes, so
+// it may miss their latest failures.
 func (c *failureCount) mayHaveFailures() bool {
 	var row *metav1.FailedBinds
 	_ = c.a.viewLocal(func(v *meta.View) (err error) { // without a replicated row, the local count decides
@@ -51,7 +53,8 @@ func (c *failureCount) load(ctx context.Context) *metav1.FailedBinds {
 	return c.local.load(c.entry, c.replicated)
 }
 
-// swap replaces the row that load returned, and reports whether it succeeded. A nil next resets the count.
+// swap replaces seen, the row that load returned, with next, and reports whether it succeeded. A nil next resets the
+// count. It fails if the row has changed since load. Any other error also makes the login fall back to the local count.
 func (c *failureCount) swap(ctx context.Context, seen, next *metav1.FailedBinds) bool {
 	if !c.shared {
 		return c.local.swap(c.entry, c.replicated, seen, next)

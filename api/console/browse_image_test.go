@@ -69,7 +69,7 @@ func TestBareHostnameGetsPortInPullCommands(t *testing.T) {
 
 func TestImagePageShowsLayersSharingAndConfig(t *testing.T) {
 	s := newImageFixture(t)
-	long := strings.Repeat("长", stepInRow) + " end"
+	long := strings.Repeat("长", maxStepPreview) + " end"
 	image := s.image("shop/app", "amd64", long, v1.ImageConfig{
 		User: "1000", Entrypoint: []string{"sh", "-c", "echo it's up"}, Env: []string{"PORT=80"},
 		Labels: map[string]string{"source": "https://git.example/app", "script": "javascript:alert(1)", "plain": "http://git.example", "lure": "https://bank.example@git.example"},

@@ -9,10 +9,11 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// stepInRow is the number of characters of a build step that a collapsed row shows.
-const stepInRow = 120
+// maxStepPreview is the number of characters of a build step that a collapsed row shows.
+const maxStepPreview = 120
 
-// imageContent holds the layers and configuration of one manifest.
+// imageContent holds the layers and configuration of one manifest, for the image page. Unlisted is the number of layers
+// that the admin API left out of Layers. Gaps has one warning for each part of the image that could not be read.
 type imageContent struct {
 	// Platform is the manifest's platform name within an index.
 	Platform string
@@ -59,13 +60,13 @@ func (l layerRow) Step() string {
 	return step
 }
 
-// LongStep returns the truncated step if it is too long for a row, and otherwise "".
+// LongStep returns the beginning of a step that is too long for a row. It returns "" if the whole step fits.
 func (l layerRow) LongStep() string {
 	step := []rune(strings.Join(strings.Fields(l.Step()), " "))
-	if len(step) <= stepInRow {
+	if len(step) <= maxStepPreview {
 		return ""
 	}
-	return string(step[:stepInRow]) + "…"
+	return string(step[:maxStepPreview]) + "…"
 }
 
 // Sharers returns links to the other images that use the layer.
@@ -80,7 +81,7 @@ func (l layerRow) Sharers() (links []choice) {
 	return links
 }
 
-// Line formats arguments as a shell command line.
+// Line formats arguments as a shell command line, quoted so that the reader can see where each argument ends.
 func (*imageContent) Line(arguments []string) string {
 	var words []string
 	for _, argument := range arguments {

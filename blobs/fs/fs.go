@@ -48,7 +48,7 @@ type Config struct {
 	// Root is the store's directory. Required. It is created if its parent exists. No other program may write below it.
 	Root string
 	// Existing prevents Open from creating Root. While the directory is missing, calls return blobs.ErrUnavailable, until
-	// Follow finds it or Make creates it.
+	// Store.Follow finds the directory or Store.Make creates it.
 	Existing bool
 	// Perm is the mode of new directories; files get the same mode without execute bits. Default: 0750. Warning: nodes
 	// that share a mount need read and write permission to resume each other's uploads.
@@ -102,7 +102,7 @@ func Open(_ context.Context, c Config) (*Store, error) {
 	return s, nil
 }
 
-// Close releases the directory. Open streams and writers keep their files.
+// Close releases the directory. It does not close the files of streams and writers that are still open.
 func (s *Store) Close() error {
 	return s.dir().Close()
 }
@@ -159,7 +159,7 @@ func (r *stream) SendFile(w io.Writer, n int64) (int64, error) {
 
 func (r *stream) Close() error { return r.f.Close() }
 
-// openKey validates key, opens its file and returns the file's size.
+// openKey opens the file of a key and returns its size. It rejects an invalid key, so that no other file can be opened.
 func (s *Store) openKey(key string) (*os.File, int64, error) {
 	if _, _, err := blobs.ParseKey(key); err != nil {
 		return nil, 0, err

@@ -17,7 +17,7 @@ import (
 // checkStore compares the keys in the metadata with the store's listing under prefix. Both are in key order. It proceeds
 // page by page, and reads the metadata after listing each page.
 func (w *verifier) checkStore(prefix string) error {
-	swept, err := w.lastCleanCycle()
+	cycleStart, err := w.lastCleanCycle()
 	if err != nil {
 		return err
 	}
@@ -29,7 +29,7 @@ func (w *verifier) checkStore(prefix string) error {
 			return err
 		}
 		after = last
-		return w.checkOrphans(listed, swept)
+		return w.checkOrphans(listed, cycleStart)
 	})
 	if err != nil {
 		return err
@@ -37,7 +37,8 @@ func (w *verifier) checkStore(prefix string) error {
 	return w.checkKeyRange(after, "", nil)
 }
 
-// lastCleanCycle returns the start of the last cycle that deleted all the orphans it found, or nil if there is none.
+// lastCleanCycle returns the start of the last cycle that deleted all the orphans it found, or nil if none of the last
+// 100 cycles did.
 func (w *verifier) lastCleanCycle() (begun *metav1.Stamp, err error) {
 	err = w.view(w.ctx, func(v *meta.View) error {
 		history, err := v.Cycles(100)
@@ -52,7 +53,7 @@ func (w *verifier) lastCleanCycle() (begun *metav1.Stamp, err error) {
 	return begun, err
 }
 
-// liveKey is a blob's storage key, as seen by one view.
+// liveKey is the storage key that held a blob's content when the metadata was read.
 type liveKey struct {
 	digest meta.Digest
 	key    string
@@ -89,8 +90,8 @@ func (w *verifier) checkKeyRange(after, last string, listed []blobs.Object) erro
 		if err != nil {
 			return err
 		}
-		for _, s := range mismatches {
-			if err := w.confirmMismatch(s); err != nil {
+		for _, live := range mismatches {
+			if err := w.confirmMismatch(live); err != nil {
 				return err
 			}
 		}
@@ -118,65 +119,66 @@ func (w *verifier) findMismatch(v *meta.View, row meta.ObjectItem, listed []blob
 
 // confirmMismatch stats the key, checks that it still belongs to the blob, and only then reports a difference. The object
 // may have been written after the listing or deleted since the view.
-func (w *verifier) confirmMismatch(s liveKey) error {
+func (w *verifier) confirmMismatch(live liveKey) error {
 	var size int64
 	err := w.callStore(w.ctx, "stat", func(ctx context.Context) (err error) {
-		size, err = w.cfg.Store.Stat(ctx, s.key)
+		size, err = w.cfg.Store.Stat(ctx, live.key)
 		return err
 	})
 	missing := errors.Is(err, blobs.ErrNotFound)
 	if err != nil && !missing {
-		return fmt.Errorf("stat %s: %w", s.key, err)
+		return fmt.Errorf("stat %s: %w", live.key, err)
 	}
-	if !missing && size == s.size {
+	if !missing && size == live.size {
 		return nil
 	}
 	stillLive := false
 	err = w.view(w.ctx, func(v *meta.View) error {
-		blob, err := v.StoredBlob(s.digest)
-		stillLive = blob.GetKey() == s.key && blob.GetStore() == w.cfg.StoreName && !blob.GetLost()
+		blob, err := v.StoredBlob(live.digest)
+		stillLive = blob.GetKey() == live.key && blob.GetStore() == w.cfg.StoreName && !blob.GetLost()
 		return err
 	})
 	if err != nil || !stillLive {
 		return err
 	}
 	if !missing {
-		return w.reportDifference(Difference{Kind: Size, Blob: s.digest, Key: s.key, Detail: fmt.Sprintf("the store has %d bytes, the metadata records %d", size, s.size)})
+		return w.reportDifference(Difference{Kind: Size, Blob: live.digest, Key: live.key, Detail: fmt.Sprintf("the store has %d bytes, the metadata records %d", size, live.size)})
 	}
-	if err := w.reportDifference(Difference{Kind: Missing, Blob: s.digest, Key: s.key, Detail: fmt.Sprintf("its content (%d bytes) is missing from the store", s.size)}); err != nil {
+	if err := w.reportDifference(Difference{Kind: Missing, Blob: live.digest, Key: live.key, Detail: fmt.Sprintf("its content (%d bytes) is missing from the store", live.size)}); err != nil {
 		return err
 	}
-	return w.markLost(s)
+	return w.markLost(live)
 }
 
 // markLost marks the blob as lost if VerifyOptions.MarkLost is set (BLOB-7). Apply rejects the command if the blob has a
 // different key by then.
-func (w *verifier) markLost(s liveKey) error {
+func (w *verifier) markLost(live liveKey) error {
 	if !w.options.MarkLost {
 		return nil
 	}
 	if w.imported {
-		if err := w.cfg.Adopted.MayBeLost(w.ctx, w.cfg.StoreName, s.key, s.size); err != nil {
-			return fmt.Errorf("%s is not marked lost: %w", s.digest, err)
+		if err := w.cfg.Adopted.MayBeLost(w.ctx, w.cfg.StoreName, live.key, live.size); err != nil {
+			return fmt.Errorf("%s is not marked lost: %w", live.digest, err)
 		}
 	}
 	_, err := w.propose(w.ctx, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{
-		Digest: s.digest.Bytes(), Store: w.cfg.StoreName, Key: s.key}}})
+		Digest: live.digest.Bytes(), Store: w.cfg.StoreName, Key: live.key}}})
 	switch meta.KindOf(err) {
 	case metav1.Kind_KIND_CONFLICT, metav1.Kind_KIND_UNKNOWN:
 		return nil // The blob has been pushed again or deleted.
 	}
 	if err != nil {
-		return fmt.Errorf("mark %s lost: %w", s.digest, err)
+		return fmt.Errorf("mark %s lost: %w", live.digest, err)
 	}
 	w.sum.MarkedLost++
 	return nil
 }
 
-// checkOrphans counts the objects of this cluster's epoch that the metadata does not record. An orphan is a difference
-// only if the last clean cycle should have deleted it. A later cycle deletes the others.
-func (w *verifier) checkOrphans(listed []blobs.Object, swept *metav1.Stamp) error {
-	var orphans, left []blobs.Object
+// checkOrphans counts the listed objects of this cluster's epoch that the metadata does not record. It reports an orphan
+// as a difference only if the last clean cycle, which began at cycleStart, should have deleted it. A later cycle deletes
+// the others.
+func (w *verifier) checkOrphans(listed []blobs.Object, cycleStart *metav1.Stamp) error {
+	var orphans, overdue []blobs.Object
 	err := w.view(w.ctx, func(v *meta.View) error {
 		system, err := v.System()
 		if err != nil {
@@ -192,12 +194,12 @@ func (w *verifier) checkOrphans(listed []blobs.Object, swept *metav1.Stamp) erro
 				continue
 			}
 			orphans = append(orphans, o)
-			due, err := w.wasDue(v, o, system.GetSettings().GetUploadLifetime(), swept)
+			due, err := w.wasDue(v, o, system.GetSettings().GetUploadLifetime(), cycleStart)
 			if err != nil {
 				return err
 			}
 			if due {
-				left = append(left, o)
+				overdue = append(overdue, o)
 			}
 		}
 		return nil
@@ -209,7 +211,7 @@ func (w *verifier) checkOrphans(listed []blobs.Object, swept *metav1.Stamp) erro
 		w.sum.OrphanKeys++
 		w.sum.OrphanBytes += o.Size
 	}
-	for _, o := range left {
+	for _, o := range overdue {
 		if err := w.reportDifference(Difference{Kind: Orphan, Key: o.Key, Detail: "it is not in the metadata, and the last cycle did not delete it"}); err != nil {
 			return err
 		}
@@ -217,10 +219,11 @@ func (w *verifier) checkOrphans(listed []blobs.Object, swept *metav1.Stamp) erro
 	return nil
 }
 
-// wasDue reports whether a cycle that began at swept should have deleted an orphan: the orphan was old enough and its
-// upload had ended. The end of an upload is known until its row is removed, one upload lifetime later.
-func (w *verifier) wasDue(v *meta.View, o blobs.Object, lifetime int64, swept *metav1.Stamp) (bool, error) {
-	if swept == nil || !o.Modified.Add(w.cfg.OrphanAge).Before(time.Unix(0, swept.GetWallTime())) {
+// wasDue reports whether a cycle that began at cycleStart should have deleted an orphan: by then, the orphan was old
+// enough and its upload had ended. The row of an ended upload expires one upload lifetime after the end. An upload
+// without a row therefore counts as ended.
+func (w *verifier) wasDue(v *meta.View, o blobs.Object, lifetime int64, cycleStart *metav1.Stamp) (bool, error) {
+	if cycleStart == nil || !o.Modified.Add(w.cfg.OrphanAge).Before(time.Unix(0, cycleStart.GetWallTime())) {
 		return false, nil
 	}
 	name, _, err := blobs.ParseKey(o.Key)
@@ -235,5 +238,5 @@ func (w *verifier) wasDue(v *meta.View, o blobs.Object, lifetime int64, swept *m
 	if u.GetOutcome() != metav1.UploadOutcome_UPLOAD_OUTCOME_UNSPECIFIED {
 		ended -= lifetime
 	}
-	return ended <= swept.GetClusterTime(), nil
+	return ended <= cycleStart.GetClusterTime(), nil
 }

@@ -84,7 +84,7 @@ func (s *Store) stepEntries() uint64 {
 	defer s.mu.Unlock()
 	entries, avgBytes := int64(deleteEntries), int64(1)
 	if len(s.sizes.segments) > 0 {
-		avgBytes = max(1, s.sizes.total/max(1, int64(s.sizes.next-s.sizes.segments[0].lo)))
+		avgBytes = max(1, s.sizes.total/max(1, int64(s.sizes.next-s.sizes.segments[0].first)))
 	}
 	return uint64(max(1, min(entries, deleteBytes/avgBytes)))
 }
@@ -102,7 +102,7 @@ func (s *Store) deleteStep(low, high uint64) error {
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	if len(s.sizes.segments) > 0 && low <= s.sizes.segments[0].lo {
+	if len(s.sizes.segments) > 0 && low <= s.sizes.segments[0].first {
 		s.sizes.cutBelow(high + 1)
 	} else {
 		s.sizes.cutAbove(low - 1)

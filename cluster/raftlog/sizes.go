@@ -18,11 +18,12 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-// segmentBytes is the default and maximum granularity of size tracking.
+// segmentBytes is the default and maximum target size of a segment. It determines how precisely sizes are tracked.
 const segmentBytes = 256 << 10
 
-// sizeIndex tracks the approximate size of the log, by segment. A segment covers the entries from its lo up to the next
-// segment's lo. Store.mu guards it.
+// sizeIndex tracks the approximate size of the log, so that the log can be compacted to a size limit. It groups
+// consecutive entries into segments: a segment covers the entries from its first index up to the next segment's. Store.mu
+// guards it.
 type sizeIndex struct {
 	segments []segment
 	// next is the index after the last entry.
@@ -33,18 +34,18 @@ type sizeIndex struct {
 }
 
 type segment struct {
-	lo    uint64
+	first uint64
 	bytes int64
 }
 
-// add counts an entry. If it does not follow the previous one, it replaces the entries from its index on; Raft never
-// leaves a gap.
+// add records the size of an entry. If index does not follow the last entry, the entries from index on are dropped first.
+// Raft never leaves a gap.
 func (z *sizeIndex) add(index uint64, bytes int64) {
 	if len(z.segments) == 0 || index != z.next {
 		z.cutAbove(index - 1)
 	}
 	if n := len(z.segments); n == 0 || z.segments[n-1].bytes >= cmp.Or(z.grain, segmentBytes) {
-		z.segments = append(z.segments, segment{lo: index})
+		z.segments = append(z.segments, segment{first: index})
 	}
 	z.segments[len(z.segments)-1].bytes += bytes
 	z.next, z.total = index+1, z.total+bytes
@@ -54,12 +55,12 @@ func (z *sizeIndex) add(index uint64, bytes int64) {
 func (z *sizeIndex) cutAbove(index uint64) {
 	for n := len(z.segments); n > 0; n-- {
 		s := &z.segments[n-1]
-		if s.lo <= index {
-			z.shrink(s, z.next-s.lo, index+1-min(index+1, s.lo))
+		if s.first <= index {
+			z.shrink(s, z.next-s.first, index+1-min(index+1, s.first))
 			break
 		}
 		z.total -= s.bytes
-		z.next = s.lo
+		z.next = s.first
 		z.segments = z.segments[:n-1]
 	}
 	if len(z.segments) > 0 {
@@ -72,12 +73,12 @@ func (z *sizeIndex) cutBelow(index uint64) {
 	for len(z.segments) > 0 {
 		s, end := &z.segments[0], z.next
 		if len(z.segments) > 1 {
-			end = z.segments[1].lo
+			end = z.segments[1].first
 		}
 		if end > index {
-			if s.lo < index {
-				z.shrink(s, end-s.lo, end-index)
-				s.lo = index
+			if s.first < index {
+				z.shrink(s, end-s.first, end-index)
+				s.first = index
 			}
 			return
 		}
@@ -86,31 +87,32 @@ func (z *sizeIndex) cutBelow(index uint64) {
 	}
 }
 
-// shrink scales a segment's size when its number of entries drops from from to to.
-func (z *sizeIndex) shrink(s *segment, from, to uint64) {
-	if to >= from {
+// shrink reduces a segment's size in proportion, when its number of entries drops from oldCount to newCount.
+func (z *sizeIndex) shrink(s *segment, oldCount, newCount uint64) {
+	if newCount >= oldCount {
 		return
 	}
-	kept := int64(float64(s.bytes) * float64(to) / float64(from))
+	kept := int64(float64(s.bytes) * float64(newCount) / float64(oldCount))
 	z.total -= s.bytes - kept
 	s.bytes = kept
 }
 
-// tail returns the first index of the longest run of final segments that takes at most bytes.
+// tail returns the first index of the longest suffix of the log that consists of whole segments and takes at most bytes.
+// It returns next if the last segment alone is larger.
 func (z *sizeIndex) tail(bytes int64) uint64 {
 	at, sum := z.next, int64(0)
 	for i := len(z.segments) - 1; i >= 0; i-- {
 		if sum += z.segments[i].bytes; sum > bytes {
 			break
 		}
-		at = z.segments[i].lo
+		at = z.segments[i].first
 	}
 	return at
 }
 
-// measureLog reads the sizes of all entries in a log file. It visits every leaf page, as opening a file without a saved
-// freelist does anyway. It also detects corruption before anything else reads the file, because bbolt panics on invalid
-// pages.
+// measureLog reads the sizes of all entries in a log file. It visits every leaf page, which adds little cost: bbolt does
+// the same when it opens a file without a saved freelist. bbolt panics on an invalid page, so measureLog runs before
+// anything else reads the file and turns that panic into an error.
 func measureLog(path string) (z sizeIndex, err error) {
 	if exists, err := disk.HasContent(path); err != nil || !exists {
 		return z, err
@@ -187,8 +189,8 @@ func (s *Store) Matches(index, term uint64) bool {
 	return index > 0 && s.GetLog(index, &l) == nil && l.Term == term
 }
 
-// Continues reports whether the log continues from a state's snapshot point w: it contains that entry or starts right
-// after it.
+// Continues reports whether the log can follow a state that was applied up to w: the log either contains the entry with
+// w's index and term, or starts right after that index.
 func (s *Store) Continues(w *metav1.Witness) bool {
 	first, err := s.FirstIndex()
 	return s.Matches(w.GetIndex(), w.GetTerm()) || err == nil && first == w.GetIndex()+1

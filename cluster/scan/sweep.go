@@ -12,11 +12,11 @@ import (
 )
 
 const (
-	// sweepInterval is the longest time between sweeps. Old images come into use again, and some scanners report no
-	// database date.
+	// sweepInterval is the longest time between sweeps. Sweeps must also run periodically, because old images come into
+	// use again, and some scanners do not report when their vulnerability database changes.
 	sweepInterval = 6 * time.Hour
-	// After each page, a sweep pauses sweepPauseFactor times as long as the page took, and for as long as sweepBacklog
-	// items are queued.
+	// After each page, a sweep pauses for sweepPauseFactor times the duration of the page. It then waits until fewer than
+	// sweepBacklog items are queued.
 	sweepPauseFactor, sweepBacklog = 9, 1000
 )
 
@@ -37,7 +37,8 @@ func (p *pipeline) runSweeps(ctx context.Context) {
 	}
 }
 
-// sweep queues the images that are in use and have no report from the current database.
+// sweep queues a rescan of the images that are in use and whose reports may be outdated. An image is in use if it is
+// recent, pinned, or tagged under a policy. sweep does nothing until the scanner has reported its health.
 func (p *pipeline) sweep(ctx context.Context) error {
 	for after, more := "", p.health.Load() != nil; more; {
 		var names []string
@@ -82,8 +83,8 @@ func (p *pipeline) sweepImages(ctx context.Context, repository string, next list
 		if err != nil {
 			return err
 		}
-		for rest := sweepPauseFactor * time.Since(began); pace.Sleep(ctx, rest) && p.queue.Len() >= sweepBacklog; {
-			rest = pollInterval
+		for pause := sweepPauseFactor * time.Since(began); pace.Sleep(ctx, pause) && p.queue.Len() >= sweepBacklog; {
+			pause = pollInterval
 		}
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
@@ -92,8 +93,8 @@ func (p *pipeline) sweepImages(ctx context.Context, repository string, next list
 	return nil
 }
 
-// queueIfOutdated queues the platforms of an image whose report or attachments may be outdated. VEX documents are always
-// read again.
+// queueIfOutdated queues each platform of an image, unless its report is current and its attached documents are
+// unchanged. A platform with VEX documents is always queued, so that they are read again.
 func (p *pipeline) queueIfOutdated(v *meta.View, repository string, image meta.Digest) error {
 	platforms, err := v.Platforms(repository, image)
 	for _, d := range platforms {
@@ -106,12 +107,12 @@ func (p *pipeline) queueIfOutdated(v *meta.View, repository string, image meta.D
 			p.refresher.setSample(item, false)
 		}
 		if p.dueAt(report, p.health.Load()).After(time.Now()) && report.GetOutcome() != outcomeFailed && len(report.GetDocuments()) == 0 {
-			own, readErr := v.Attachments(repository, d, p.Name)
-			found, err := p.documents(v, []string{repository}, d)
+			recorded, readErr := v.Attachments(repository, d, p.Name)
+			current, err := p.documents(v, []string{repository}, d)
 			if err := cmp.Or(readErr, err); err != nil {
 				return err
 			}
-			if !slices.ContainsFunc(own.GetDocuments(), isVEX) && sameDocuments(rowsOf(found), own.GetDocuments()) && !policy.Covers(p.HonourCopiedVEX, repository) {
+			if !slices.ContainsFunc(recorded.GetDocuments(), isVEX) && sameDocuments(rowsOf(current), recorded.GetDocuments()) && !policy.Covers(p.HonourCopiedVEX, repository) {
 				continue
 			}
 		}
@@ -122,8 +123,8 @@ func (p *pipeline) queueIfOutdated(v *meta.View, repository string, image meta.D
 
 func (p *pipeline) isRecent(wallTime int64) bool { return time.Since(time.Unix(0, wallTime)) < p.InUse }
 
-// recentImages lists the images that were pushed or pulled recently. It also lists those with suppressed vulnerabilities,
-// because a suppression must end when the trust settings change.
+// recentImages lists the images that were pushed or pulled within Config.InUse. It also lists images in which a VEX
+// statement suppresses a vulnerability, because the suppression must end when the statement is no longer trusted.
 func (p *pipeline) recentImages(repository string) lister {
 	var after meta.Digest
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {
@@ -146,8 +147,8 @@ func (p *pipeline) recentImages(repository string) lister {
 	}
 }
 
-// taggedImages lists the images that were tagged recently or that a vulnerability policy covers. A running image may not
-// have been pulled for months.
+// taggedImages lists the images that were tagged within Config.InUse, or that have a tag to which a signature or
+// vulnerability policy applies. Those are listed at any age, because a running image may not have been pulled for months.
 func (p *pipeline) taggedImages(repository string) lister {
 	after := ""
 	return func(v *meta.View) (images []meta.Digest, more bool, err error) {

@@ -10,16 +10,16 @@ import (
 	"syscall"
 )
 
-// checkOwnerAccess runs only as root, which can open any file. It reports files that the owner of the data directory, who
-// runs the node, cannot open. It considers only modes and POSIX ACLs. Other mechanisms may grant access, so it adds
-// notices and not errors.
+// checkOwnerAccess reports the configured files that the node's user cannot open. That user is the owner of the data
+// directory. The check runs only as root, because root can open any file and so passes the other checks. It considers
+// only modes and POSIX ACLs. Other mechanisms may grant access, so it adds notices instead of errors.
 func (e *validator) checkOwnerAccess() {
 	if e.host.EUID != 0 {
 		return
 	}
 	uid, gid, found := ownerOf(e.Cluster.DataDir)
 	if !found || uid == 0 {
-		return // missing or owned by root, so there is no other user to check
+		return // root needs no check, and a missing directory will belong to the user who starts the node
 	}
 	owner := lookupAccount(uid, gid)
 	for _, k := range e.keys.keys {
@@ -27,15 +27,15 @@ func (e *validator) checkOwnerAccess() {
 			continue
 		}
 		for _, path := range textsOf(k.into) {
-			if at := owner.firstDenied(path, 4); at != "" {
-				e.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, owner.name, owner.remedy(at))
+			if denied := owner.firstDenied(path, 4); denied != "" {
+				e.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, owner.name, owner.remedy(denied))
 			}
 		}
 	}
 	if root := e.Storage.Filesystem.RootDirectory; e.Storage.Driver == "filesystem" && exists(root) {
-		if at := owner.firstDenied(root, 2); at != "" {
+		if denied := owner.firstDenied(root, 2); denied != "" {
 			e.notice("storage.filesystem.rootdirectory", "%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
-				root, owner.name, owner.name, at)
+				root, owner.name, owner.name, denied)
 		}
 	}
 }
@@ -83,17 +83,18 @@ func lookupAccount(uid, gid uint32) account {
 	return p
 }
 
-// remedy returns the command with which root lets p read a file or enter a directory.
-func (p account) remedy(at string) string {
+// remedy returns a shell command, to be run as root, that lets the account read a file or enter a directory.
+func (p account) remedy(path string) string {
 	mode := "640"
-	if info, err := os.Stat(at); err == nil && info.IsDir() {
+	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		mode = "g+rx"
 	}
-	return fmt.Sprintf("`chgrp %s %s && chmod %s %s`", p.group, at, mode, at)
+	return fmt.Sprintf("`chgrp %s %s && chmod %s %s`", p.group, path, mode, path)
 }
 
-// firstDenied returns the first directory or file along path to which p lacks access, or "". bit is 4 for reading and 2
-// for writing. A path that cannot be inspected counts as accessible, because other checks report it.
+// firstDenied returns the first directory or file along path that the account cannot access, or "". bit is the permission
+// needed on the last element: 4 to read or 2 to write. The directories above it need 1, to search. A path that cannot be
+// inspected counts as accessible, because other checks report it.
 func (p account) firstDenied(path string, bit uint32) string {
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
@@ -120,7 +121,8 @@ func (p account) firstDenied(path string, bit uint32) string {
 	return ""
 }
 
-// hasAccess tests bit against the owner, group or other permissions of path, whichever applies to p first.
+// hasAccess reports whether the account has the permission bit on path. It uses the first class that applies: owner, ACL
+// entry, group or other.
 func (p account) hasAccess(path string, bit uint32) bool {
 	info, err := os.Stat(path)
 	uid, gid, found := ownerOf(path)
