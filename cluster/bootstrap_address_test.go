@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// TestNodesOfOneAddressAreTold what to set, as when containers on several hosts have the same one behind translated addresses.
-func TestNodesOfOneAddressAreTold(t *testing.T) {
+// TestDuplicateAdvertiseAddressIsReported verifies that the error names the setting to change. Containers on different hosts can
+// have the same address behind NAT.
+func TestDuplicateAdvertiseAddressIsReported(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, &testMark{})

@@ -7,8 +7,8 @@ import (
 	"testing"
 )
 
-// village is nodes that see some of each other and decide in any order.
-type village struct {
+// pledgeModel simulates nodes that each see a subset of the others and choose their pledges in any order.
+type pledgeModel struct {
 	expect  int
 	ids     []string
 	pledges map[string]*pledge
@@ -16,7 +16,7 @@ type village struct {
 	founded []string
 }
 
-func (v *village) step(me string) {
+func (v *pledgeModel) step(me string) {
 	if slices.Contains(v.founded, me) {
 		return
 	}
@@ -39,14 +39,13 @@ func (v *village) step(me string) {
 	v.founded = append(v.founded, me)
 }
 
-// TestAnyOrderOfPledgesYieldsOneFounder: nodes that see different parts
-// of each other never found two clusters of overlapping sets, and found one
-// once all see all.
+// TestAnyOrderOfPledgesYieldsOneFounder verifies that nodes with partial views never found two clusters with overlapping members,
+// and that they found exactly one once every node sees all others.
 func TestAnyOrderOfPledgesYieldsOneFounder(t *testing.T) {
 	for seed := range uint64(3000) {
 		r := rand.New(rand.NewPCG(seed, 1))
-		v := &village{expect: 2 + r.IntN(3), pledges: map[string]*pledge{}, sees: map[string]map[string]bool{}}
-		n := v.expect + r.IntN(min(3, v.expect)) // fewer than twice expect: any two sets overlap
+		v := &pledgeModel{expect: 2 + r.IntN(3), pledges: map[string]*pledge{}, sees: map[string]map[string]bool{}}
+		n := v.expect + r.IntN(min(3, v.expect)) // fewer than twice expect, so any two member sets overlap
 		for i := range n {
 			v.ids = append(v.ids, fmt.Sprintf("n%d", i))
 			v.sees[v.ids[i]] = map[string]bool{}
@@ -72,7 +71,7 @@ func TestAnyOrderOfPledgesYieldsOneFounder(t *testing.T) {
 	}
 }
 
-func TestALateFourthNodePledgesToNobody(t *testing.T) {
+func TestExtraNodeDoesNotPledge(t *testing.T) {
 	seen := map[string]*pledge{"a": nil, "b": nil, "c": nil}
 	if p := choosePledge("d", 3, nil, seen); p != nil {
 		t.Errorf("got %+v", p)

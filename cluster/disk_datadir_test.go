@@ -22,8 +22,9 @@ func startStandalone(t testing.TB) *running {
 	return n
 }
 
-// taken waits for the end of a node whose directory was taken away, and closes it, whatever that says of files that are gone.
-func taken(t testing.TB, n *running) string {
+// awaitErrTaken waits until the node stops with ErrTaken and returns the error text. It closes the node and ignores
+// errors about missing files.
+func awaitErrTaken(t testing.TB, n *running) string {
 	t.Helper()
 	select {
 	case <-n.ended:
@@ -38,13 +39,14 @@ func taken(t testing.TB, n *running) string {
 	return n.err.Error()
 }
 
-// TestANodeEndsWhenItsDataDirectoryIsTakenAway in any way, says so, and does not come back as one that forgot.
+// TestANodeEndsWhenItsDataDirectoryIsTakenAway verifies that a node stops with an explanation when its data directory is removed
+// or replaced, and that it cannot restart under its old ID without its log.
 func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 	t.Parallel()
-	const again, fresh = "again", "fresh" // what the next start makes: the same node, or a new one; else it is refused with these words
+	const again, fresh = "again", "fresh" // the next start yields the same node or a new one; any other value is the expected error text
 	for name, c := range map[string]struct {
 		harm func(dir string) error
-		says string
+		want string
 		next string
 	}{
 		"removed": {os.RemoveAll, "creates a new node", fresh},
@@ -70,8 +72,8 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 				if err := c.harm(cfg.DataDir); err != nil {
 					t.Fatal(err)
 				}
-				if says := taken(t, n); !strings.Contains(says, c.says) {
-					t.Errorf("it says %q, want %q", says, c.says)
+				if says := awaitErrTaken(t, n); !strings.Contains(says, c.want) {
+					t.Errorf("it says %q, want %q", says, c.want)
 				}
 				if errors.Is(n.err, ErrOnly) != (c.next == fresh) {
 					t.Errorf("whether nothing should start it: %v", n.err)
@@ -95,8 +97,9 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 	}
 }
 
-// TestADirectoryThatIsBackAtTheNextLookEndsNobody, nor does one that cannot be seen: neither is gone.
-func TestADirectoryThatIsBackAtTheNextLookEndsNobody(t *testing.T) {
+// TestTransientDataDirProblemIsTolerated verifies that a node keeps running if its directory is back by the next check, or if the
+// directory cannot be inspected.
+func TestTransientDataDirProblemIsTolerated(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		n := startStandalone(t)
@@ -117,7 +120,7 @@ func TestADirectoryThatIsBackAtTheNextLookEndsNobody(t *testing.T) {
 			}
 		})
 		loop := filepath.Join(t.TempDir(), "loop")
-		if err := os.Symlink(loop, loop); err != nil { // a name that cannot be looked at, also by root
+		if err := os.Symlink(loop, loop); err != nil { // a symlink loop makes stat fail even for root
 			t.Fatal(err)
 		}
 		unseen := &dataDirWatch{cfg: &n.Node.cfg, stores: n.stores, dir: &directory{path: loop, lock: n.dir.lock}}
@@ -127,7 +130,8 @@ func TestADirectoryThatIsBackAtTheNextLookEndsNobody(t *testing.T) {
 	})
 }
 
-// TestALeaderWithoutItsDirectoryHandsOver before it ends, and comes back as a new node in its place.
+// TestALeaderWithoutItsDirectoryHandsOver verifies that the leader transfers leadership before it stops, and then rejoins as a
+// new node that replaces the old voter.
 func TestALeaderWithoutItsDirectoryHandsOver(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -137,7 +141,7 @@ func TestALeaderWithoutItsDirectoryHandsOver(t *testing.T) {
 		if err := os.RemoveAll(cfg.DataDir); err != nil {
 			t.Fatal(err)
 		}
-		taken(t, leader)
+		awaitErrTaken(t, leader)
 		if errors.Is(leader.err, ErrOnly) {
 			t.Errorf("two others know the state: %v", leader.err)
 		}
@@ -155,8 +159,9 @@ func TestALeaderWithoutItsDirectoryHandsOver(t *testing.T) {
 	})
 }
 
-// TestEmptyFilesOfAFirstStartAreNone: a power cut leaves them. Of a member they are a loss, and it is said what to do.
-func TestEmptyFilesOfAFirstStartAreNone(t *testing.T) {
+// TestEmptyFilesAreIgnoredOnlyOnFirstStart verifies that empty files, which a power cut can leave, are ignored on a first start.
+// For a member they mean data loss, and the error says what to do.
+func TestEmptyFilesAreIgnoredOnlyOnFirstStart(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		empty := func(t testing.TB, dir string, names ...string) {
@@ -174,7 +179,7 @@ func TestEmptyFilesOfAFirstStartAreNone(t *testing.T) {
 		n := start(t, cfg)
 		awaitVoters(t, []*running{n})
 		n.halt(t)
-		for _, c := range []struct{ name, content, says string }{
+		for _, c := range []struct{ name, content, want string }{
 			{"raft/log.db", "", "its log was lost"},
 			{"raft/log.db", strings.Repeat("\x00", 32<<10), "is damaged"},
 			{"node.json", "", "node.json is missing or empty"},
@@ -188,14 +193,14 @@ func TestEmptyFilesOfAFirstStartAreNone(t *testing.T) {
 			if err := os.WriteFile(path, []byte(c.content), 0o600); err != nil {
 				t.Fatal(err)
 			}
-			if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), c.says) || !strings.Contains(err.Error(), disk.StartAnew) {
+			if _, err := tryStart(t, cfg); err == nil || !strings.Contains(err.Error(), c.want) || !strings.Contains(err.Error(), disk.StartAnew) {
 				t.Errorf("%s with %d bytes: %v", c.name, len(c.content), err)
 			}
 			if err := os.WriteFile(path, whole, 0o600); err != nil {
 				t.Fatal(err)
 			}
 		}
-		// What is only remembered to find others sooner is no loss.
+		// peers.json only speeds up discovery, so damage to it is harmless.
 		if err := os.WriteFile(filepath.Join(cfg.DataDir, "peers.json"), []byte(`{"`), 0o600); err != nil {
 			t.Fatal(err)
 		}

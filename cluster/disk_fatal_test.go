@@ -11,9 +11,9 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// TestAStateThatCannotChangeLogsEndsTheProcessWithOneLine and the exit code of the cause. Each case is a process of its own.
-// Its node does not run, so Pebble meets the harm before any watch does.
-func TestAStateThatCannotChangeLogsEndsTheProcessWithOneLine(t *testing.T) {
+// TestFatalStateErrorExitsWithOneLine verifies that the process logs one line and exits with the code for the cause. Each case
+// runs in a subprocess. The node is opened but not run, so Pebble encounters the fault before any watcher does.
+func TestFatalStateErrorExitsWithOneLine(t *testing.T) {
 	t.Parallel()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -25,17 +25,17 @@ func TestAStateThatCannotChangeLogsEndsTheProcessWithOneLine(t *testing.T) {
 		memory *kv.Memory
 		harm   func(Config) error
 		code   int
-		says   string
+		want   string
 	}{
-		"taken":                    {harm: remove, code: 71, says: ErrTaken.Error()},
-		"taken from the only node": {alone: true, harm: remove, code: 4, says: ErrOnly.Error()},
-		"a file in its place": {code: 71, says: ErrTaken.Error(), harm: func(cfg Config) error {
+		"taken":                    {harm: remove, code: 71, want: ErrTaken.Error()},
+		"taken from the only node": {alone: true, harm: remove, code: 4, want: ErrOnly.Error()},
+		"a file in its place": {code: 71, want: ErrTaken.Error(), harm: func(cfg Config) error {
 			if err := os.Rename(cfg.DataDir, filepath.Join(t.TempDir(), "moved")); err != nil {
 				return err
 			}
 			return os.WriteFile(cfg.DataDir, nil, 0o600)
 		}},
-		"full": {memory: kv.NewMemory(), harm: func(cfg Config) error { cfg.stateMemory.Fill(); return nil }, code: 1, says: "no space left"},
+		"full": {memory: kv.NewMemory(), harm: func(cfg Config) error { cfg.stateMemory.Fill(); return nil }, code: 1, want: "no space left"},
 	} {
 		t.Run(name, func(t *testing.T) {
 			if os.Getenv(child) == "" {
@@ -43,8 +43,8 @@ func TestAStateThatCannotChangeLogsEndsTheProcessWithOneLine(t *testing.T) {
 				cmd.Env = append(os.Environ(), child+"=1", "TMPDIR="+t.TempDir(), "GOTMPDIR=")
 				out, err := cmd.CombinedOutput()
 				if output := string(out); cmd.ProcessState.ExitCode() != c.code || strings.Count(output, "\n") != 1 ||
-					!strings.Contains(output, c.says) || strings.Contains(output, ".go:") {
-					t.Fatalf("%v, want code %d and one line with %q:\n%.600s", err, c.code, c.says, output)
+					!strings.Contains(output, c.want) || strings.Contains(output, ".go:") {
+					t.Fatalf("%v, want code %d and one line with %q:\n%.600s", err, c.code, c.want, output)
 				}
 				return
 			}

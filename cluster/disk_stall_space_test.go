@@ -24,16 +24,16 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// hangingLog is a disk under Raft's log that hangs when it is told to, until it is released.
+// hangingLog is a Raft log disk whose writes block while hung is set, until released is closed.
 type hangingLog struct {
 	raftlog.Disk
-	hung atomic.Bool
-	goOn chan struct{}
+	hung     atomic.Bool
+	released chan struct{}
 }
 
 func (l *hangingLog) wait() {
 	if l.hung.Load() {
-		<-l.goOn
+		<-l.released
 	}
 }
 
@@ -42,15 +42,16 @@ func (l *hangingLog) StoreLogs(e []*raft.Log) error      { l.wait(); return l.Di
 func (l *hangingLog) SetUint64(k []byte, v uint64) error { l.wait(); return l.Disk.SetUint64(k, v) }
 func (l *hangingLog) Set(k, v []byte) error              { l.wait(); return l.Disk.Set(k, v) }
 
-// hanging forms three nodes each of whose log can be hung, with what each said when it would have ended the process.
-func hanging(t testing.TB) (nodes []*running, logs map[string]*hangingLog, aborted map[string]chan error) {
+// formWithHangingLogs forms a cluster of three nodes whose logs can be made to hang. aborted receives the errors passed
+// to Config.Abort.
+func formWithHangingLogs(t testing.TB) (nodes []*running, logs map[string]*hangingLog, aborted map[string]chan error) {
 	t.Helper()
 	logs, aborted = map[string]*hangingLog{}, map[string]chan error{}
 	byIndex := make([]*hangingLog, 3)
 	ends := make([]chan error, 3)
 	nodes, _ = formWith(t, 3, &testMark{}, func(i int, c *Config) {
 		c.LogDisk = func(l raftlog.Disk) raftlog.Disk {
-			byIndex[i] = &hangingLog{Disk: l, goOn: make(chan struct{})}
+			byIndex[i] = &hangingLog{Disk: l, released: make(chan struct{})}
 			return byIndex[i]
 		}
 		ends[i] = make(chan error, 1)
@@ -62,7 +63,8 @@ func hanging(t testing.TB) (nodes []*running, logs map[string]*hangingLog, abort
 	return nodes, logs, aborted
 }
 
-// TestAHungDiskOfTheLeaderDoesNotHangTheCluster: the others elect and write on, and at last the process ends.
+// TestAHungDiskOfTheLeaderDoesNotHangTheCluster verifies that the other nodes elect a leader and keep writing, and that the hung
+// process eventually aborts.
 //
 //test:race
 func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
@@ -73,16 +75,17 @@ func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
 		var aborted map[string]chan error
 		var release func()
 		var writes sync.WaitGroup
-		retryAttempts(t, "the others elect before the process ends", func() error { // a busy machine may be slower than that
+		retryAttempts(t, "the others elect before the process ends", func() error { // a busy machine may be too slow
 			var nodes []*running
 			var logs map[string]*hangingLog
-			nodes, logs, aborted = hanging(t)
+			nodes, logs, aborted = formWithHangingLogs(t)
 			leader, followers = leaderOf(t, nodes)
 			log := logs[leader.id]
 			log.hung.Store(true)
-			release = sync.OnceFunc(func() { log.hung.Store(false); close(log.goOn) })
+			release = sync.OnceFunc(func() { log.hung.Store(false); close(log.released) })
 			t.Cleanup(release)
-			// Somebody must write for a hung disk to be noticed. This copy may be retried elsewhere, or stay unknown.
+			// A hung disk is detected only by a write. This write may be retried on another node, or its outcome may
+			// remain unknown.
 			at := leader
 			writes.Go(func() {
 				stuck, cancel := context.WithTimeout(t.Context(), 40*time.Second)
@@ -134,15 +137,15 @@ func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
 	})
 }
 
-// TestAHungDiskOfAFollowerFailsNoRequest of the others, and ends that node.
+// TestAHungDiskOfAFollowerFailsNoRequest verifies that requests on the other nodes succeed and that the hung node aborts.
 func TestAHungDiskOfAFollowerFailsNoRequest(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, logs, aborted := hanging(t)
+		nodes, logs, aborted := formWithHangingLogs(t)
 		leader, followers := leaderOf(t, nodes)
 		hung, other := followers[0], followers[1]
 		logs[hung.id].hung.Store(true)
-		release := sync.OnceFunc(func() { logs[hung.id].hung.Store(false); close(logs[hung.id].goOn) })
+		release := sync.OnceFunc(func() { logs[hung.id].hung.Store(false); close(logs[hung.id].released) })
 		t.Cleanup(release)
 		stop := load(t, []*running{leader, other})
 		select {
@@ -158,13 +161,14 @@ func TestAHungDiskOfAFollowerFailsNoRequest(t *testing.T) {
 	})
 }
 
-// TestADiskThatHangsWithTheLogOnItEndsTheProcess: its last words may take a second, and are not waited for any longer.
-func TestADiskThatHangsWithTheLogOnItEndsTheProcess(t *testing.T) {
+// TestHungDiskAbortsEvenIfLoggingBlocks verifies that the process aborts even if its log output blocks. The final message gets
+// only a short timeout.
+func TestHungDiskAbortsEvenIfLoggingBlocks(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		read := make(chan struct{})
 		defer close(read)
 		began, after := time.Now(), time.Duration(0)
-		g := &diskGate{log: slog.New(slog.NewTextHandler(unread(read), nil)), disk: &disk.Watch{},
+		g := &diskGate{log: slog.New(slog.NewTextHandler(blockedWriter(read), nil)), disk: &disk.Watch{},
 			cfg: &Config{Abort: func(error) { after = time.Since(began) }}}
 		defer g.disk.Begin("store")()
 		if err := g.watch(t.Context()); err == nil || after < abortAfter || after > abortAfter+2*disk.TickEvery+abortStepTimeout {
@@ -173,13 +177,13 @@ func TestADiskThatHangsWithTheLogOnItEndsTheProcess(t *testing.T) {
 	})
 }
 
-// unread is a log that takes no line until somebody reads it.
-type unread chan struct{}
+// blockedWriter blocks every write until the channel is closed.
+type blockedWriter chan struct{}
 
-func (u unread) Write(p []byte) (int, error) { <-u; return len(p), nil }
+func (u blockedWriter) Write(p []byte) (int, error) { <-u; return len(p), nil }
 
-// TestAHungCommitOfTheStateIsSeen as a write of the log is.
-func TestAHungCommitOfTheStateIsSeen(t *testing.T) {
+// TestHungStateCommitIsDetected verifies that a hung state commit is detected like a hung log write.
+func TestHungStateCommitIsDetected(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		memory := kv.NewMemory()
@@ -192,7 +196,7 @@ func TestAHungCommitOfTheStateIsSeen(t *testing.T) {
 		t.Cleanup(release)
 		ctx, cancel := context.WithCancel(t.Context())
 		var writes sync.WaitGroup
-		for w := range 4 { // Pebble buffers: some MiB must come before a commit waits
+		for w := range 4 { // Pebble buffers several MiB before a commit blocks
 			writes.Go(func() {
 				for i := 0; ctx.Err() == nil; i++ {
 					c := putNode(fmt.Sprintf("n%d-%d", w, i), "a:1")
@@ -221,7 +225,7 @@ func TestSavesOfTheIdentityAreWatched(t *testing.T) {
 	}
 	defer d.Close()
 	d.watch = &disk.Watch{}
-	fifo := filepath.Join(dir, "node.json.tmp") // opening it for writing waits until somebody reads
+	fifo := filepath.Join(dir, "node.json.tmp") // opening a FIFO for writing blocks until it has a reader
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 		t.Fatal(err)
 	}
@@ -246,8 +250,9 @@ func TestSavesOfTheIdentityAreWatched(t *testing.T) {
 
 const mib = 1 << 20
 
-// TestANodeWithoutSpaceLeadsNotAndComesBack, without a failed request at the others.
-func TestANodeWithoutSpaceLeadsNotAndComesBack(t *testing.T) {
+// TestLowSpaceLeaderStepsDownAndRecovers verifies that a node that is low on space gives up leadership and recovers later,
+// without failing requests on the other nodes.
+func TestLowSpaceLeaderStepsDownAndRecovers(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		free := make([]atomic.Int64, 3)
@@ -269,7 +274,7 @@ func TestANodeWithoutSpaceLeadsNotAndComesBack(t *testing.T) {
 		for _, mibs := range []int64{80, 10} { // low, full
 			free[indexOf(leader)].Store(mibs * mib)
 			if mibs == 10 {
-				stop() // its own clients must move now; the others' requests go on below
+				stop() // its own clients must fail over; requests to the other nodes continue
 				stop = load(t, followers)
 			}
 			eventually(t, "another leads", func() error {
@@ -307,9 +312,9 @@ func TestANodeWithoutSpaceLeadsNotAndComesBack(t *testing.T) {
 	})
 }
 
-// TestWhereAllAreLowReadsGoOn and writes are refused: the leader has nobody to hand over to, and when it dies a low one
-// is elected in the end.
-func TestWhereAllAreLowReadsGoOn(t *testing.T) {
+// TestReadsWorkWhenAllDisksAreLow verifies that reads work and writes are rejected when all disks are low. The leader has no node
+// to transfer to, and if it fails, a node with low space is eventually elected.
+func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var free atomic.Int64
@@ -330,7 +335,7 @@ func TestWhereAllAreLowReadsGoOn(t *testing.T) {
 		}
 		refusesAndReads := func(nodes []*running) {
 			t.Helper()
-			eventually(t, "write", func() error { // its outcome is unknown when the leader was lost to a busy machine meanwhile
+			eventually(t, "write", func() error { // the outcome is unknown if a busy machine causes a leader change
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
 				defer cancel()
 				_, err := nodes[0].Propose(ctx, putNode("x", "a:1"))
@@ -343,7 +348,7 @@ func TestWhereAllAreLowReadsGoOn(t *testing.T) {
 				return nil
 			})
 			for _, n := range nodes {
-				eventually(t, "read", func() error { // the leader may be lost to a busy machine, and found again
+				eventually(t, "read", func() error { // a busy machine may cause a leader change
 					at, err := addressOf(t.Context(), n, "y")
 					if err == nil && at != "a:1" {
 						t.Fatalf("a cluster whose disks are all low reads %q", at)
@@ -354,7 +359,7 @@ func TestWhereAllAreLowReadsGoOn(t *testing.T) {
 		}
 		refusesAndReads(nodes)
 		timeout := lowSpaceCampaignDelay * nodes[0].Node.cfg.scaleTimeout(raftTimeout)
-		retryAttempts(t, "one that is handed over to is elected at once", func() error { // as before a node ends
+		retryAttempts(t, "one that is handed over to is elected at once", func() error { // as during a shutdown
 			leader, _ := leaderOf(t, nodes)
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
@@ -385,8 +390,9 @@ func TestWhereAllAreLowReadsGoOn(t *testing.T) {
 	})
 }
 
-// TestALowNodeIsNotElected although it has all entries and the leader is gone.
-func TestALowNodeIsNotElected(t *testing.T) {
+// TestLowSpaceNodeIsNotElected verifies that a node with low space is passed over, even if it has all entries and the leader is
+// gone.
+func TestLowSpaceNodeIsNotElected(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var free [3]atomic.Int64
@@ -408,7 +414,7 @@ func TestALowNodeIsNotElected(t *testing.T) {
 			}
 			return nil
 		})
-		retryAttempts(t, "the other one is elected before the low one stands at last", func() error { // a busy machine may take that long
+		retryAttempts(t, "the other one is elected before the low one stands at last", func() error { // a busy machine may exceed the campaign delay
 			var leader *running
 			eventually(t, "one with space leads", func() error {
 				if leader, _ = leaderOf(t, nodes); leader == low {
@@ -430,8 +436,7 @@ func TestALowNodeIsNotElected(t *testing.T) {
 	})
 }
 
-// TestANodeAloneOnALowDiskRefusesWritesAndReads on.
-func TestANodeAloneOnALowDiskRefusesWritesAndReadsOn(t *testing.T) {
+func TestSingleLowSpaceNodeIsReadOnly(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var free atomic.Int64
@@ -453,7 +458,7 @@ func TestANodeAloneOnALowDiskRefusesWritesAndReadsOn(t *testing.T) {
 			if _, err := n.Propose(t.Context(), putNode("x", "b:1")); !refusal.IsUnavailable(err) || !strings.Contains(err.Error(), "disk full") {
 				t.Errorf("%d MiB free: a write gives %v", low, err)
 			}
-			eventually(t, "read", func() error { // a busy machine may be slower than Hold
+			eventually(t, "read", func() error { // a busy machine may exceed Hold
 				at, err := addressOf(t.Context(), n, "x")
 				if err == nil && at != "a:1" {
 					t.Fatalf("%d MiB free: a read gives %q", low, at)
@@ -467,8 +472,8 @@ func TestANodeAloneOnALowDiskRefusesWritesAndReadsOn(t *testing.T) {
 	})
 }
 
-// TestWhatHangsIsNamed: it is the disk only when the state's store knows no other reason.
-func TestWhatHangsIsNamed(t *testing.T) {
+// TestStallErrorNamesCause verifies that the error blames the disk only if the state's store reports no other cause.
+func TestStallErrorNamesCause(t *testing.T) {
 	for _, c := range []struct {
 		trouble error
 		want    string

@@ -20,8 +20,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestOnlyAMajorityAgainstItStopsANode is the table of META-9.
-func TestOnlyAMajorityAgainstItStopsANode(t *testing.T) {
+// TestDivergenceRequiresMajority verifies that a node considers itself diverged only if a majority of the voters agrees on a
+// different hash (META-9).
+func TestDivergenceRequiresMajority(t *testing.T) {
 	abc := []string{"a", "b", "c"}
 	notes := func(pairs ...any) map[uint64]string {
 		m := map[uint64]string{}
@@ -36,7 +37,7 @@ func TestOnlyAMajorityAgainstItStopsANode(t *testing.T) {
 		voters []string
 		own    map[uint64]string
 		others responses
-		says   comparisonResult
+		want   comparisonResult
 		index  uint64
 	}{
 		{"all agree", abc, notes(1000, "x", 2000, "y"), responses{"b": notes(1000, "x", 2000, "y"), "c": notes(1000, "x", 2000, "y")}, hashesAgree, 2000},
@@ -59,19 +60,19 @@ func TestOnlyAMajorityAgainstItStopsANode(t *testing.T) {
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			v := compareHashes("a", c.own, c.voters, c.others)
-			if v.result != c.says || v.index != c.index {
-				t.Errorf("got %d at %d, want %d at %d", v.result, v.index, c.says, c.index)
+			if v.result != c.want || v.index != c.index {
+				t.Errorf("got %d at %d, want %d at %d", v.result, v.index, c.want, c.index)
 			}
 		})
 	}
 }
 
-// clockRow is the key of the cluster's clock (meta/keys.go).
+// clockRow is the key of the cluster clock in the state.
 var clockRow = []byte{0x02}
 
-// damage writes another value into a row of a halted node, as a bad disk would: its
-// clock is some hours ahead, and every entry says so to the next.
-func damage(t testing.TB, dir string) {
+// corruptClock simulates disk corruption on a halted node by moving its stored clock five hours ahead. Every later entry
+// carries the error forward.
+func corruptClock(t testing.TB, dir string) {
 	t.Helper()
 	path, err := state.Path(dir)
 	if err != nil {
@@ -95,10 +96,10 @@ func damage(t testing.TB, dir string) {
 	}
 }
 
-// pass writes until the state of the node is beyond index.
-func pass(t testing.TB, n *running, index uint64) {
+// writePast writes until the node's applied index exceeds index.
+func writePast(t testing.TB, n *running, index uint64) {
 	t.Helper()
-	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // a thousand syncs of a disk that many use
+	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // allows for a thousand syncs on a busy disk
 	defer cancel()
 	var writers sync.WaitGroup
 	for w := range 6 {
@@ -107,7 +108,7 @@ func pass(t testing.TB, n *running, index uint64) {
 				if at, _ := n.State(); at > index || ctx.Err() != nil {
 					return
 				}
-				// One that stopped serving refuses: that is what is waited for elsewhere.
+				// A diverged node rejects writes. The caller checks for that.
 				_, _ = n.Propose(ctx, putNode(fmt.Sprintf("w%d", w), fmt.Sprintf("host-%d:1", i)))
 			}
 		})
@@ -118,32 +119,32 @@ func pass(t testing.TB, n *running, index uint64) {
 	}
 }
 
-// oddMetrics counts comparisons that found this node odd.
-type oddMetrics struct {
+// divergenceMetrics counts the comparisons in which this node was found to have diverged.
+type divergenceMetrics struct {
 	noMetrics
-	odd atomic.Int64
+	diverged atomic.Int64
 }
 
-func (m *oddMetrics) Diverged(own bool) {
+func (m *divergenceMetrics) Diverged(own bool) {
 	if own {
-		m.odd.Add(1)
+		m.diverged.Add(1)
 	}
 }
 
-// TestANodeWithADamagedStateHealsItself: it is noticed, stops serving, gets the leader's
-// state, keeps its log, and is equal again (META-9). So is one that leads when it is noticed.
+// TestANodeWithADamagedStateHealsItself verifies that a diverged node is detected, stops serving, installs the leader's state,
+// keeps its log and converges (META-9), even if it is the leader when it is detected.
 func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 	t.Parallel()
 	for _, isLeader := range []bool{false, true} {
 		t.Run(fmt.Sprintf("leads=%v", isLeader), func(t *testing.T) {
 			t.Parallel()
 			simulated(t, func(t testing.TB) {
-				metrics := &oddMetrics{}
+				metrics := &divergenceMetrics{}
 				nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.compareInterval = 200 * time.Millisecond }, func(*Node) {})
 				leader, followers := leaderOf(t, nodes)
-				rest, odd := followers[0], followers[1]
-				cfg := odd.cfg
-				cfg.Listen, cfg.GossipListen = odd.advertise, odd.gossip.Addr().String()
+				rest, diverged := followers[0], followers[1]
+				cfg := diverged.cfg
+				cfg.Listen, cfg.GossipListen = diverged.advertise, diverged.gossip.Addr().String()
 				_, gossip := leader.Addresses()
 				cfg.Join, cfg.Metrics = []string{gossip}, metrics
 				var refused atomic.Bool
@@ -163,47 +164,47 @@ func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 					}
 					return nil
 				}
-				odd.halt(t)
-				damage(t, cfg.DataDir)
-				// It must apply something before it can lead, which a busy machine may have it do at any time: else its clock, which
-				// is what is wrong, becomes everybody's, and all agree.
+				diverged.halt(t)
+				corruptClock(t, cfg.DataDir)
+				// The node must apply an entry before it can lead, which could happen at any time on a busy machine.
+				// Otherwise all nodes would adopt its corrupt clock and agree.
 				mustWrite(t, leader, putNode("before", "leading:1"))
-				odd, err := startWith(t, cfg, func(n *Node) { logs.Store(n) })
+				diverged, err := startWith(t, cfg, func(n *Node) { logs.Store(n) })
 				if err != nil {
 					t.Fatal(err)
 				}
-				eventually(t, "it is ready", func() error { return odd.Ready(t.Context()) })
+				eventually(t, "it is ready", func() error { return diverged.Ready(t.Context()) })
 				if isLeader {
 					eventually(t, "the odd one leads", func() error {
-						if odd.term.opened.Load() != nil {
+						if diverged.term.opened.Load() != nil {
 							return nil
 						}
-						l, _ := leaderOf(t, []*running{leader, rest, odd})
-						if l != odd {
-							_ = l.raft.current().LeadershipTransferToServer(raftID(odd), raftAddress(odd)).Error() // tried again
+						l, _ := leaderOf(t, []*running{leader, rest, diverged})
+						if l != diverged {
+							_ = l.raft.current().LeadershipTransferToServer(raftID(diverged), raftAddress(diverged)).Error() // retried
 						}
 						return errors.New("not yet")
 					})
 				}
-				pass(t, leader, 1000)
+				writePast(t, leader, 1000)
 				eventually(t, "it is noticed", func() error {
-					if metrics.odd.Load() == 0 {
+					if metrics.diverged.Load() == 0 {
 						return errors.New("not yet")
 					}
 					return nil
 				})
-				eventually(t, "it serves again", func() error { return odd.integrity.checkNotDiverged() })
-				eventually(t, "it is ready", func() error { return odd.Ready(t.Context()) })
+				eventually(t, "it serves again", func() error { return diverged.integrity.checkNotDiverged() })
+				eventually(t, "it is ready", func() error { return diverged.Ready(t.Context()) })
 				if !refused.Load() {
 					t.Error("it served while its state was known to be wrong")
 				}
 				if firstBefore != 1 || firstAfter != 1 {
 					t.Errorf("its log began at %d before, at %d after: it forgot what it had acknowledged", firstBefore, firstAfter)
 				}
-				mustWrite(t, odd, putNode("after", "healing:1"))
-				awaitSameState(t, leader, rest, odd)
-				for _, index := range odd.state.NotedIndexes(1) {
-					a, _ := odd.state.HashAt(index)
+				mustWrite(t, diverged, putNode("after", "healing:1"))
+				awaitSameState(t, leader, rest, diverged)
+				for _, index := range diverged.state.NotedIndexes(1) {
+					a, _ := diverged.state.HashAt(index)
 					b, _ := leader.state.HashAt(index)
 					if !bytes.Equal(a, b) {
 						t.Errorf("the notes at %d differ", index)

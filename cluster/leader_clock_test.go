@@ -8,7 +8,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func TestTheClockOfAnIdleClusterGoesOn(t *testing.T) {
+func TestIdleClusterClockAdvances(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, nil)

@@ -14,15 +14,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// listener is a duty that follows the locks which are taken.
-type listener struct {
+// lockConsumer is a leader job that consumes lock acquisition events.
+type lockConsumer struct {
 	mu       sync.Mutex
 	broken   bool
-	heard    []string
-	dirWatch int
+	received []string
+	acquired int
 }
 
-func (l *listener) attach(n *Node) {
+func (l *lockConsumer) attach(n *Node) {
 	f := follow.New(follow.Config{Name: "listener", Ledger: n, Log: n.log, Handle: func(_ context.Context, b follow.Batch) error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
@@ -30,11 +30,11 @@ func (l *listener) attach(n *Node) {
 			panic(errors.New("broken"))
 		}
 		if b.Missed != nil {
-			l.heard = append(l.heard, "missed")
+			l.received = append(l.received, "missed")
 		}
 		for _, e := range b.Events {
 			if e.GetAction() == metav1.Action_ACTION_ACQUIRE_LOCK {
-				l.heard = append(l.heard, e.GetSubject())
+				l.received = append(l.received, e.GetSubject())
 			}
 		}
 		return nil
@@ -42,51 +42,51 @@ func (l *listener) attach(n *Node) {
 	n.Lead(Duty{Name: "listener", Run: func(ctx context.Context, _ Leadership) error { return f.Run(ctx) }})
 }
 
-// take takes further locks while the listener is broken, and answers their names.
-func (l *listener) take(t testing.TB, n *running, count int) (names []string) {
+// acquireLocks makes the consumer fail, then acquires count new locks and returns their names.
+func (l *lockConsumer) acquireLocks(t testing.TB, n *running, count int) (names []string) {
 	l.mu.Lock()
-	l.broken, l.heard = true, nil
+	l.broken, l.received = true, nil
 	l.mu.Unlock()
 	for range count {
-		l.dirWatch++
-		names = append(names, fmt.Sprint("lock", l.dirWatch))
+		l.acquired++
+		names = append(names, fmt.Sprint("lock", l.acquired))
 		mustWrite(t, n, systemCommand("", &metav1.Command{Kind: &metav1.Command_AcquireLock{
 			AcquireLock: &metav1.AcquireLock{Name: names[len(names)-1], Holder: "test", Ttl: int64(time.Hour)}}}))
 	}
 	return names
 }
 
-func (l *listener) hears(t testing.TB, want []string) {
+func (l *lockConsumer) awaitReceived(t testing.TB, want []string) {
 	t.Helper()
 	eventually(t, "the follower has caught up", func() error {
 		l.mu.Lock()
 		defer l.mu.Unlock()
-		if l.broken = false; !slices.Equal(l.heard, want) {
-			return fmt.Errorf("heard %v, expected %v", l.heard, want)
+		if l.broken = false; !slices.Equal(l.received, want) {
+			return fmt.Errorf("heard %v, expected %v", l.received, want)
 		}
 		return nil
 	})
-	time.Sleep(time.Second) // its cursor moves
+	time.Sleep(time.Second) // let the cursor advance
 }
 
 //test:race
-func TestAFollowerGoesOnUnderTheNextLeader(t *testing.T) {
+func TestEventConsumerResumesUnderNextLeader(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		l := &listener{}
+		l := &lockConsumer{}
 		nodes, _ := formWith(t, 3, &testMark{}, func(int, *Config) {}, l.attach)
 		leader, _ := leaderOf(t, nodes)
-		l.hears(t, l.take(t, leader, 3))
-		rest := l.take(t, leader, 3)
+		l.awaitReceived(t, l.acquireLocks(t, leader, 3))
+		rest := l.acquireLocks(t, leader, 3)
 		leader.halt(t)
-		l.hears(t, rest)
+		l.awaitReceived(t, rest)
 	})
 }
 
-func TestTrimmingWaitsForAFollowerUpToABound(t *testing.T) {
+func TestEventTrimmingWaitsForConsumerUpToLimit(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		l := &listener{}
+		l := &lockConsumer{}
 		nodes, _ := formWith(t, 1, &testMark{}, func(_ int, c *Config) { c.Settings.EventCount = 5 }, l.attach)
 		keeps := func(want int) {
 			t.Helper()
@@ -97,13 +97,13 @@ func TestTrimmingWaitsForAFollowerUpToABound(t *testing.T) {
 				t.Fatalf("%d events are kept, expected %d: %v", len(events), want, err)
 			}
 		}
-		l.hears(t, l.take(t, nodes[0], 1))
-		some := l.take(t, nodes[0], 9)
+		l.awaitReceived(t, l.acquireLocks(t, nodes[0], 1))
+		some := l.acquireLocks(t, nodes[0], 9)
 		keeps(9)
-		l.hears(t, some)
+		l.awaitReceived(t, some)
 		keeps(5)
-		many := l.take(t, nodes[0], 14)
+		many := l.acquireLocks(t, nodes[0], 14)
 		keeps(10)
-		l.hears(t, append([]string{"missed"}, many[4:]...))
+		l.awaitReceived(t, append([]string{"missed"}, many[4:]...))
 	})
 }

@@ -10,8 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestOnePassTidiesManySteps: else what a busy registry leaves behind would pile up for ever.
-func TestOnePassTidiesManySteps(t *testing.T) {
+// TestExpiryPassProcessesSeveralBatches verifies that one pass processes several batches. Otherwise expired rows would accumulate
+// in a busy registry.
+func TestExpiryPassProcessesSeveralBatches(t *testing.T) {
 	const blobs, kept = 2*expiryBatch + 100, 50
 	must := func(err error) {
 		t.Helper()

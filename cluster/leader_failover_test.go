@@ -13,13 +13,13 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/pulse"
 )
 
-// TestALeaderThatIsLateStays where a machine stands still for a moment, every now and then, and where answers take long.
-func TestALeaderThatIsLateStays(t *testing.T) {
+// TestSlowLeaderKeepsLeadership verifies that short, repeated pauses and slow responses cause no election.
+func TestSlowLeaderKeepsLeadership(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
 	withIdleCluster(t, func(s *simCluster) {
-		s.enthrone(s.slots[0].live())
+		s.makeLeader(s.slots[0].live())
 		term := s.slots[0].live().raft.current().CurrentTerm()
 		stays := func(after string) {
 			if now := s.slots[1].live().raft.current().CurrentTerm(); now != term {
@@ -28,16 +28,17 @@ func TestALeaderThatIsLateStays(t *testing.T) {
 			}
 		}
 		for i := range 20 {
-			// The silence is the pause and the rest before it. So the first pause, of which nobody has learnt, must be shorter.
+			// Followers see the pause plus the preceding heartbeat interval. The first pauses must be shorter, because
+			// the timeouts have not adapted yet.
 			pause := 700 * time.Millisecond
 			if i < len(s.slots) {
 				pause = 500 * time.Millisecond
 			}
-			time.Sleep(pace.Next(400*time.Millisecond) - time.Millisecond) // the worst instant: a heartbeat is due
-			beLate(s.slots[i%3].live(), pause)
+			time.Sleep(pace.Next(400*time.Millisecond) - time.Millisecond) // the worst moment: a heartbeat is due
+			pauseRepeatedly(s.slots[i%3].live(), pause)
 			stays(fmt.Sprintf("pause %d, of node %d", i, i%3))
 		}
-		for wait := 100 * time.Millisecond; wait < 500*time.Millisecond; wait += 200 * time.Millisecond { // as load grows
+		for wait := 100 * time.Millisecond; wait < 500*time.Millisecond; wait += 200 * time.Millisecond { // simulates growing load
 			for _, sl := range s.slots {
 				s.net.set(pairsOf(sl, s.slots, true, false), func(l *link) { l.slow = wait })
 			}
@@ -50,14 +51,15 @@ func TestALeaderThatIsLateStays(t *testing.T) {
 	})
 }
 
-// TestPatienceEndsWithTheLeadersProcess: one that was late for as long as is borne, and then ends, is replaced as soon as any other.
-func TestPatienceEndsWithTheLeadersProcess(t *testing.T) {
+// TestLeaderCrashOverridesExtendedTimeout verifies that a crashed leader is replaced quickly, even if earlier pauses have
+// extended the followers' timeouts.
+func TestLeaderCrashOverridesExtendedTimeout(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
 	withIdleCluster(t, func(s *simCluster) {
-		s.enthrone(s.slots[0].live())
-		beLate(s.slots[0].live(), 700*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond)
+		s.makeLeader(s.slots[0].live())
+		pauseRepeatedly(s.slots[0].live(), 700*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond)
 		if err := s.slots[0].crash(false, "", false); err != nil {
 			t.Error(err)
 			return
@@ -72,9 +74,9 @@ func TestPatienceEndsWithTheLeadersProcess(t *testing.T) {
 	})
 }
 
-// beLate pauses a node now and then, each time for a while: the others get used to it.
-func beLate(p *process, whiles ...time.Duration) {
-	for _, d := range whiles {
+// pauseRepeatedly pauses a node once for each duration, so that the other nodes extend their timeouts.
+func pauseRepeatedly(p *process, durations ...time.Duration) {
+	for _, d := range durations {
 		p.freeze()
 		time.Sleep(d)
 		p.unfreeze()
@@ -82,16 +84,17 @@ func beLate(p *process, whiles ...time.Duration) {
 	}
 }
 
-// TestPatienceEndsWithALeaderThatWasSilentBefore: the kernel may end a process that has waited for memory for seconds.
-func TestPatienceEndsWithALeaderThatWasSilentBefore(t *testing.T) {
+// TestCrashOfStalledLeaderOverridesExtendedTimeout covers a leader that stalls before it dies, like a process that waits for
+// memory for seconds and is then killed by the kernel.
+func TestCrashOfStalledLeaderOverridesExtendedTimeout(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
 	withIdleCluster(t, func(s *simCluster) {
 		leader := s.slots[0].live()
-		s.enthrone(leader)
+		s.makeLeader(leader)
 		for d := 600 * time.Millisecond; d < 2*time.Second; d += 200 * time.Millisecond {
-			beLate(leader, d)
+			pauseRepeatedly(leader, d)
 		}
 		leader.freeze()
 		time.Sleep(2 * time.Second)
@@ -101,7 +104,7 @@ func TestPatienceEndsWithALeaderThatWasSilentBefore(t *testing.T) {
 		}
 		leader.host.resume()
 		for _, sl := range s.slots[1:] {
-			s.net.reset(sl.ip, s.slots[0].ip) // as its machine does now
+			s.net.reset(sl.ip, s.slots[0].ip) // as the dead process's kernel would
 		}
 		began := time.Now()
 		if _, err := s.slots[1].live().Propose(s.t.Context(), putNode("x", "host:1")); err != nil {
@@ -113,15 +116,16 @@ func TestPatienceEndsWithALeaderThatWasSilentBefore(t *testing.T) {
 	})
 }
 
-// TestALateLeaderStaysWhereNewConnectionsAreRefused, as by a firewall: those that stand say that it lives.
-func TestALateLeaderStaysWhereNewConnectionsAreRefused(t *testing.T) {
+// TestSlowLeaderSurvivesRefusedConnections verifies that existing connections prove the leader alive when new ones are refused,
+// for example by a firewall.
+func TestSlowLeaderSurvivesRefusedConnections(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
 	withIdleCluster(t, func(s *simCluster) {
 		leader := s.slots[0].live()
-		s.enthrone(leader)
-		beLate(leader, 700*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond)
+		s.makeLeader(leader)
+		pauseRepeatedly(leader, 700*time.Millisecond, 700*time.Millisecond, 700*time.Millisecond)
 		term := leader.raft.current().CurrentTerm()
 		s.net.mu.Lock()
 		clear(leader.host.listeners)
@@ -139,15 +143,16 @@ func TestALateLeaderStaysWhereNewConnectionsAreRefused(t *testing.T) {
 	})
 }
 
-// TestWhoLacksEntriesIsNotLetWin though its id comes first: it would ask in vain, again and again, while the other one waits.
-func TestWhoLacksEntriesIsNotLetWin(t *testing.T) {
+// TestLaggingCandidateDoesNotDelayElection verifies that a candidate that lacks entries gets no priority, even if its ID sorts
+// first. It would keep losing elections while the other node waited.
+func TestLaggingCandidateDoesNotDelayElection(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
 	withIdleCluster(t, func(s *simCluster) {
 		byID := slices.SortedFunc(slices.Values(s.slots), func(a, b *slot) int { return strings.Compare(a.live().id, b.live().id) })
 		behind, ahead, leader := byID[0], byID[1], byID[2]
-		s.enthrone(leader.live())
+		s.makeLeader(leader.live())
 		s.net.set(pairsOf(leader, []*slot{behind}, true, false), func(l *link) { l.held = true })
 		if _, err := leader.live().Propose(s.t.Context(), putNode("x", "host:1")); err != nil {
 			t.Errorf("write: %v", err)
@@ -167,8 +172,8 @@ func TestWhoLacksEntriesIsNotLetWin(t *testing.T) {
 	})
 }
 
-// TestAHandOverIsOneElection: whoever hands leadership over does not want it back.
-func TestAHandOverIsOneElection(t *testing.T) {
+// TestTransferTakesOneElection verifies that the previous leader does not campaign again after a transfer.
+func TestTransferTakesOneElection(t *testing.T) {
 	withIdleCluster(t, func(s *simCluster) {
 		for i := range 10 {
 			leader := newDriver(s).leader().live()
@@ -187,7 +192,7 @@ func TestAHandOverIsOneElection(t *testing.T) {
 	})
 }
 
-// TestStatusRemembersLeadersThatCrashed, as those do whose machine is too small for them.
+// TestStatusRemembersLeadersThatCrashed covers repeated leader crashes, which occur on undersized machines.
 func TestStatusRemembersLeadersThatCrashed(t *testing.T) {
 	const crashes = 3
 	withIdleCluster(t, func(s *simCluster) {
@@ -202,7 +207,7 @@ func TestStatusRemembersLeadersThatCrashed(t *testing.T) {
 				t.Errorf("after crash %d: %v", i, err)
 				return
 			}
-			time.Sleep(5 * time.Second) // until it has heard the leader, and all have dialled it again
+			time.Sleep(5 * time.Second) // until it has heard from the leader and all nodes have reconnected
 		}
 		all := s.slots[0].live().Status(s.t.Context()).Elections
 		if len(all) <= crashes || slices.ContainsFunc(all[:crashes], func(e Election) bool { return e.Cause != pulse.Silence || e.Silence == 0 }) {
@@ -211,10 +216,10 @@ func TestStatusRemembersLeadersThatCrashed(t *testing.T) {
 	})
 }
 
-// TestANewLeaderStaysWhereAnswersAreSlow although it has not heard yet how slow they are.
-func TestANewLeaderStaysWhereAnswersAreSlow(t *testing.T) {
+// TestNewLeaderSurvivesHighLatency verifies that a new leader keeps its leadership before it has measured the latency.
+func TestNewLeaderSurvivesHighLatency(t *testing.T) {
 	withIdleCluster(t, func(s *simCluster) {
-		s.enthrone(s.slots[0].live())
+		s.makeLeader(s.slots[0].live())
 		for wait := 50 * time.Millisecond; wait <= 450*time.Millisecond; wait += 100 * time.Millisecond {
 			for _, sl := range s.slots {
 				s.net.set(pairsOf(sl, s.slots, true, false), func(l *link) { l.slow = wait })
@@ -233,29 +238,30 @@ func TestANewLeaderStaysWhereAnswersAreSlow(t *testing.T) {
 	})
 }
 
-// writesPause is the longest that a write may take while a leader is replaced. One that others hear, and that hears nobody, has to
-// fall silent first, and is borne with longer each time that its followers were heard again within a minute.
+// These are the longest that a write may take during a failover. A deaf leader, which can send but not receive, takes
+// longer: it must first stop sending, and its timeout grows each time that its followers become reachable again within a
+// minute.
 const (
 	writesPause     = 1500 * time.Millisecond
 	writesPauseDeaf = 4 * time.Second
 )
 
-// followersArePatient says whether all have learnt to bear more than a second of silence.
-func followersArePatient(s *simCluster) bool {
+// followerTimeoutsExtended reports whether every follower's heartbeat timeout exceeds one second.
+func followerTimeoutsExtended(s *simCluster) bool {
 	leader := newDriver(s).leader()
 	return !slices.ContainsFunc(s.slots, func(sl *slot) bool {
 		return sl != leader && sl.live().raft.current().ReloadableConfig().HeartbeatTimeout <= time.Second
 	})
 }
 
-// TestWritesPauseShortlyWhenALeaderIsGone however it goes.
+// TestWritesPauseShortlyWhenALeaderIsGone measures how long writes pause for each kind of leader failure.
 //
 //test:norace
 func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
-	for name, fault := range map[string]func(*simCluster, *slot) (mend func() error){
+	for name, fault := range map[string]func(*simCluster, *slot) (repair func() error){
 		"killed": func(_ *simCluster, sl *slot) func() error {
 			if err := sl.crash(false, "", false); err != nil {
 				return func() error { return err }
@@ -281,9 +287,9 @@ func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 				var pauses []time.Duration
 				waits := 0
 				for i := range 20 {
-					// Now and then a node that is back misses heartbeats once more, and is patient for up to two minutes.
-					// Where that is the rule, the pauses show it.
-					if name != "deaf" && waits < 2 && followersArePatient(s) {
+					// A node that has returned occasionally misses heartbeats again and extends its timeout for up to two
+					// minutes. The test waits at most twice, so a systematic problem still shows in the pauses.
+					if name != "deaf" && waits < 2 && followerTimeoutsExtended(s) {
 						waits++
 						time.Sleep(2 * time.Minute)
 					}
@@ -293,7 +299,7 @@ func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 						return
 					}
 					other := s.slots[(leader.i+1+i%2)%3]
-					mend := fault(s, leader)
+					repair := fault(s, leader)
 					began := time.Now()
 					for try := 0; ; try++ { // as clients do
 						_, err := other.live().Propose(s.t.Context(), putNode("x", fmt.Sprintf("host-%d:1", i)))
@@ -306,7 +312,7 @@ func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 						}
 					}
 					pauses = append(pauses, time.Since(began))
-					if err := mend(); err != nil {
+					if err := repair(); err != nil {
 						t.Errorf("mend: %v", err)
 						return
 					}
@@ -322,7 +328,7 @@ func TestWritesPauseShortlyWhenALeaderIsGone(t *testing.T) {
 				if name == "deaf" {
 					most = writesPauseDeaf
 				}
-				// A vote may be split, and then another election follows.
+				// A split vote causes a second election.
 				if usual := pauses[len(pauses)*17/20]; usual > most {
 					t.Errorf("more than two of %d writes took %v or longer, want at most %v", len(pauses), usual, most)
 				}

@@ -14,11 +14,11 @@ import (
 )
 
 //test:race
-func TestADutyRunsWhereTheLeaderIsAndEndsWithIt(t *testing.T) {
+func TestLeaderJobRunsOnlyOnLeader(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var mu sync.Mutex
-		runs := map[string]int{} // by node: one that lost its place may run its duty for a moment beside the next
+		runs := map[string]int{} // by node, because a deposed leader's job may briefly overlap with the next leader's
 		ran := func(id string, n int) int {
 			mu.Lock()
 			defer mu.Unlock()
@@ -31,7 +31,7 @@ func TestADutyRunsWhereTheLeaderIsAndEndsWithIt(t *testing.T) {
 					t.Errorf("two at once on node %s", n.id)
 				}
 				defer ran(n.id, -1)
-				if system, err := n.System(); err != nil || system.GetTerm() < l.Term { // a later one may have been opened by now
+				if system, err := n.System(); err != nil || system.GetTerm() < l.Term { // a later term may have been opened
 					t.Errorf("the duty of term %d began in a state of term %d, %v", l.Term, system.GetTerm(), err)
 				}
 				<-ctx.Done()
@@ -54,7 +54,7 @@ func TestADutyRunsWhereTheLeaderIsAndEndsWithIt(t *testing.T) {
 }
 
 //test:race
-func TestADutyThatPanicsIsTriedAgainAndKillsNothing(t *testing.T) {
+func TestPanickingLeaderJobIsRetried(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var tries atomic.Int64
 		cfg := testConfig(t, nil)
@@ -120,7 +120,7 @@ func TestALockIsRenewedAndDiesWithoutAQuorum(t *testing.T) {
 		var token uint64
 		var release func() error
 		name := ""
-		retryAttempts(t, "a lock is renewed, and ends with its time", func() error { // a busy machine may be later than the lock lasts
+		retryAttempts(t, "a lock is renewed, and ends with its time", func() error { // a busy machine may stall for longer than the TTL
 			name += "l"
 			began := time.Now()
 			var held context.Context
@@ -128,13 +128,13 @@ func TestALockIsRenewedAndDiesWithoutAQuorum(t *testing.T) {
 			if held, token, release, err = followers[0].Lock(t.Context(), name, ttl); err != nil {
 				return err
 			}
-			<-time.After(ttl + ttl/2) // the claim is about this very time
+			<-time.After(ttl + ttl/2) // the lock must outlive its TTL
 			if held.Err() != nil {
-				_ = release() // it has gone by itself, perhaps
+				_ = release() // the lock may have expired
 				return fmt.Errorf("the context ended after %v: %w", time.Since(began), context.Cause(held))
 			}
 			wires.isolate(followers[0].advertise)
-			late := time.After(ttl + 100*time.Millisecond) // by the same clock: whatever holds up the one holds up the other
+			late := time.After(ttl + 100*time.Millisecond) // same clock as the lock's, so a stall delays both
 			select {
 			case <-held.Done():
 			case <-late:
@@ -147,7 +147,7 @@ func TestALockIsRenewedAndDiesWithoutAQuorum(t *testing.T) {
 			}
 			return nil
 		})
-		_ = release() // cannot reach anybody; the lock goes by itself
+		_ = release() // the node is isolated, so the lock expires
 		eventually(t, "somebody else gets it with a higher token", func() error {
 			_, next, release, err := followers[1].Lock(t.Context(), name, ttl)
 			if err != nil {

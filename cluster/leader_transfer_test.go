@@ -21,8 +21,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Writers on all three nodes write through 20 handings over of leadership: none fails, and the pause is as short as
-// the transfer itself. What it took is printed, since how long a machine of two cores takes is not the point.
+// TestWritesGoOnThroughLeadershipTransfers verifies that no write on any node fails during 20 leadership transfers. The pauses
+// depend on the machine, so they are only logged.
 func TestWritesGoOnThroughLeadershipTransfers(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -99,8 +99,9 @@ func TestWritesGoOnThroughLeadershipTransfers(t *testing.T) {
 	})
 }
 
-// A node that ends while nobody leads must not win the election that is under way and take the leadership with it.
-func TestStepDownWaitsForWhoeverWillLead(t *testing.T) {
+// TestStepDownWaitsForNewLeader verifies that a node that shuts down during an election does not win it and then exit as the
+// leader.
+func TestStepDownWaitsForNewLeader(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -126,9 +127,9 @@ func TestStepDownWaitsForWhoeverWillLead(t *testing.T) {
 	})
 }
 
-// TestNobodyIsHandedTheLeadBeforeHeLeads: a node that loses it by itself has not handed it over, and an operator who is told
-// so looks for a leader that is not there.
-func TestNobodyIsHandedTheLeadBeforeHeLeads(t *testing.T) {
+// TestTransferSucceedsOnlyOnceTargetLeads verifies that a transfer succeeds only once the target leads. Merely losing leadership
+// is not a transfer, and reporting it as one would mislead the operator.
+func TestTransferSucceedsOnlyOnceTargetLeads(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(int, *Config) {}, func(*Node) {})
@@ -147,7 +148,7 @@ func TestNobodyIsHandedTheLeadBeforeHeLeads(t *testing.T) {
 			t.Errorf("handed over, and nobody leads: %q, %v", id, err)
 		}
 		wires.heal()
-		eventually(t, "it is handed over, to who was asked for or not at all", func() error { // it may have been elected again since
+		eventually(t, "it is handed over, to who was asked for or not at all", func() error { // it may have been reelected meanwhile
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
 			id, err := leader.transfer.runUntilNewLeader(ctx, startTransfer)
@@ -166,7 +167,7 @@ func TestNobodyIsHandedTheLeadBeforeHeLeads(t *testing.T) {
 			if !strings.Contains(err.Error(), "leadership was lost to node ") {
 				return err
 			}
-			if !refusal.IsUnavailable(err) { // so that it is asked for again
+			if !refusal.IsUnavailable(err) { // so that the caller retries
 				t.Errorf("got %v", err)
 			}
 			return nil
@@ -174,13 +175,13 @@ func TestNobodyIsHandedTheLeadBeforeHeLeads(t *testing.T) {
 	})
 }
 
-// TestLeadershipGoesToWhoeverLacksLeast: a voter whose disk is slow answers like the others, but lacks entries. Raft takes no writes
-// while it waits for them.
-func TestLeadershipGoesToWhoeverLacksLeast(t *testing.T) {
+// TestTransferPrefersUpToDateVoter verifies that a voter with a slow disk is not chosen. It responds normally but lacks entries,
+// and Raft accepts no writes while it catches up.
+func TestTransferPrefersUpToDateVoter(t *testing.T) {
 	withIdleCluster(t, func(s *simCluster) {
 		leader, slow := s.slots[0].live(), s.slots[1].live()
 		for i := range 8 {
-			s.enthrone(leader)
+			s.makeLeader(leader)
 			time.Sleep(3 * time.Second)
 			slow.disk.hang()
 			if _, err := leader.Propose(s.t.Context(), putNode("x", fmt.Sprintf("host-%d:1", i))); err != nil {
@@ -199,8 +200,9 @@ func TestLeadershipGoesToWhoeverLacksLeast(t *testing.T) {
 	})
 }
 
-// TestLeadershipGoesToNobodyWhoCouldNotTakeIt while there is another, nor to one without space.
-func TestLeadershipGoesToNobodyWhoCouldNotTakeIt(t *testing.T) {
+// TestTransferAvoidsUnfitVoters verifies that a transfer avoids nodes that are low on space or on which an earlier transfer
+// stalled, if another node is available.
+func TestTransferAvoidsUnfitVoters(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var low [3]atomic.Bool
@@ -239,10 +241,11 @@ func TestLeadershipGoesToNobodyWhoCouldNotTakeIt(t *testing.T) {
 	})
 }
 
-// TestWritesGoOnWhenLeadershipIsSentToTheDead: Raft takes none while it waits for who is to lead.
+// TestTransferToUnreachableNodeFailsFast verifies that a transfer to an unreachable node fails at once, because Raft accepts no
+// writes while it waits for the target.
 //
 //test:race
-func TestWritesGoOnWhenLeadershipIsSentToTheDead(t *testing.T) {
+func TestTransferToUnreachableNodeFailsFast(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(int, *Config) {}, func(*Node) {})
@@ -260,8 +263,9 @@ func TestWritesGoOnWhenLeadershipIsSentToTheDead(t *testing.T) {
 	})
 }
 
-// TestAVerbWhoseCallIsLostIsUnknown, and one that a leader refuses is refused.
-func TestAVerbWhoseCallIsLostIsUnknown(t *testing.T) {
+// TestLostLeaderCallHasUnknownOutcome verifies that a lost call to the leader has an unknown outcome, and that a rejected call
+// does not.
+func TestLostLeaderCallHasUnknownOutcome(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -269,7 +273,7 @@ func TestAVerbWhoseCallIsLostIsUnknown(t *testing.T) {
 			codes.Unavailable: metav1.Kind_KIND_OUTCOME_UNKNOWN, codes.DeadlineExceeded: metav1.Kind_KIND_OUTCOME_UNKNOWN,
 			codes.PermissionDenied: metav1.Kind_KIND_UNSPECIFIED,
 		} {
-			retryAttempts(t, "a follower asks", func() error { // it may come to lead
+			retryAttempts(t, "a follower asks", func() error { // it may become the leader
 				_, followers := leaderOf(t, nodes)
 				_, err := callLeader(t.Context(), followers[0].leaderCalls, func(context.Context) (string, error) { return "here", nil },
 					func(context.Context, clusterv1.NodeServiceClient) (string, error) {
@@ -287,15 +291,15 @@ func TestAVerbWhoseCallIsLostIsUnknown(t *testing.T) {
 	})
 }
 
-// TestARemovalIsAskedForUntilItIsKnown: a leader that dies takes its answer with it.
-func TestARemovalIsAskedForUntilItIsKnown(t *testing.T) {
+// TestRemovalIsRetriedUntilOutcomeIsKnown covers a leader that dies before it responds to a removal.
+func TestRemovalIsRetriedUntilOutcomeIsKnown(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := startSingle(t)
 		lost := refusal.UnknownOutcome("lost")
 		gone := meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_NODE, "no member has this id")
 		for name, c := range map[string]struct {
-			judged, removed []error // what is answered in turn, the last of them for ever
-			want            metav1.Kind
+			dryRuns, removed []error // the responses in order; the last one repeats
+			want             metav1.Kind
 		}{
 			"at once":                        {[]error{nil}, []error{nil}, 0},
 			"the judgement lost twice":       {[]error{lost, lost, nil}, []error{nil}, 0},
@@ -309,7 +313,7 @@ func TestARemovalIsAskedForUntilItIsKnown(t *testing.T) {
 		} {
 			ctx, cancel := context.WithTimeout(t.Context(), 500*time.Millisecond)
 			id, err := n.removal.removeWith(ctx, "name", false, func(node string, dryRun bool) (string, error) {
-				responses := &c.judged
+				responses := &c.dryRuns
 				if !dryRun {
 					if responses = &c.removed; node != "id" {
 						t.Errorf("%s: node %q is removed", name, node)

@@ -6,16 +6,16 @@ import (
 	"testing"
 )
 
-// TestANodeWhosePlaceIsTakenLosesItsVote wipes one voter's disk in clusters of every size: once all nodes are ready, the
-// voters are as many of the living as are worth having, and the one that is gone has no vote, so that it can be forgotten.
-func TestANodeWhosePlaceIsTakenLosesItsVote(t *testing.T) {
+// TestSupersededNodeLosesVote wipes one voter's disk in clusters of three to seven nodes. Once all nodes are ready, the cluster
+// must have the ideal number of voters, and the superseded node must have lost its vote so that it can be removed.
+func TestSupersededNodeLosesVote(t *testing.T) {
 	const most = 5
 	for nodes := 3; nodes <= 7; nodes++ {
 		members := []candidate{{id: "gone", voter: true, dead: true, superseded: true}}
-		for i := range nodes { // the last one is the gone one's heir
+		for i := range nodes { // the last node replaces the wiped one
 			members = append(members, candidate{id: fmt.Sprint("node", i), voter: i < nodes-1 && i < most-1, leader: i == 0, healthy: true, ready: true})
 		}
-		for range 5 { // passes of the duty
+		for range 5 { // passes of the leader job
 			promote, demote := chooseVoters(members, most)
 			for i, m := range members {
 				members[i].voter = m.voter && !slices.Contains(demote, m.id) || slices.Contains(promote, m.id)

@@ -9,9 +9,9 @@ import (
 	"time"
 )
 
-// crewOf reads members, one word each: l the leader, v a healthy voter, u an unhealthy
-// one, d a dead one; s one without a vote that is ready, n one that is not, x a dead one without.
-func crewOf(text string) []candidate {
+// parseCandidates parses one member per letter: l is the leader, v a healthy voter, u an unhealthy voter, d a dead voter,
+// s a ready non-voter, n a non-voter that is not ready, and x a dead non-voter.
+func parseCandidates(text string) []candidate {
 	var all []candidate
 	for i, kind := range text {
 		c := candidate{id: fmt.Sprintf("%c%d", kind, i), since: time.Unix(int64(i), 0)}
@@ -55,7 +55,7 @@ func TestVotersAreChosen(t *testing.T) {
 		{"lvvvvvvvv", 3, "", "v5 v6 v7 v8", "at most a minority in one pass"},
 		{"vvl", 1, "", "v1", "one at a time, and never the leader"},
 	} {
-		promote, demote := chooseVoters(crewOf(c.members), c.most)
+		promote, demote := chooseVoters(parseCandidates(c.members), c.most)
 		slices.Sort(demote)
 		if p, d := strings.Join(promote, " "), strings.Join(demote, " "); p != c.promote || d != c.demote {
 			t.Errorf("%s of %d (%s): promote %q, demote %q; expected %q and %q", c.members, c.most, c.why, p, d, c.promote, c.demote)
@@ -63,7 +63,7 @@ func TestVotersAreChosen(t *testing.T) {
 	}
 }
 
-// TestChoosingVotersNeverCostsTheQuorum tries crews at random.
+// TestChoosingVotersNeverCostsTheQuorum checks chooseVoters with random memberships.
 func TestChoosingVotersNeverCostsTheQuorum(t *testing.T) {
 	rng := rand.New(rand.NewPCG(1, 2))
 	for range 20_000 {
@@ -72,10 +72,10 @@ func TestChoosingVotersNeverCostsTheQuorum(t *testing.T) {
 			text += string("vvvudssnx"[rng.IntN(9)])
 		}
 		most := 1 + 2*rng.IntN(3)
-		members := crewOf(text)
+		members := parseCandidates(text)
 		healthy, voting := tally(members)
 		if failureTolerance(healthy, voting) < 0 {
-			continue // such a leader leads no longer
+			continue // the leader would have lost its quorum
 		}
 		promote, demote := chooseVoters(members, most)
 		wasted, spared := false, false
@@ -100,7 +100,7 @@ func TestChoosingVotersNeverCostsTheQuorum(t *testing.T) {
 	}
 }
 
-// tally answers how many voters are healthy, of how many.
+// tally returns the number of healthy voters and of all voters.
 func tally(members []candidate) (healthy, voting int) {
 	for _, m := range members {
 		if m.voter {
@@ -113,7 +113,7 @@ func tally(members []candidate) (healthy, voting int) {
 	return healthy, voting
 }
 
-func TestRemovalsAreJudged(t *testing.T) {
+func TestCheckRemoval(t *testing.T) {
 	for _, c := range []struct {
 		before, left, healthy int
 		force                 bool
@@ -122,12 +122,12 @@ func TestRemovalsAreJudged(t *testing.T) {
 		{0, 0, 0, true, "is the last voter"},
 		{1, 2, 2, false, "no further voter failure (2 voters are left)"},
 		{1, 2, 2, true, ""},
-		{0, 1, 1, false, ""}, // of two
-		{0, 2, 2, false, ""}, // the dead one of three
+		{0, 1, 1, false, ""}, // one of two voters
+		{0, 2, 2, false, ""}, // the dead voter of three
 		{0, 2, 1, false, "only 1 of 2 voters are reachable"},
 		{0, 2, 1, true, ""},
 		{2, 4, 4, false, ""},
-		{1, 3, 3, false, ""}, // somebody stood by
+		{1, 3, 3, false, ""}, // a non-voter takes its place
 	} {
 		got := checkRemoval("n", c.before, c.left, c.healthy, c.force)
 		if (got == nil) != (c.want == "") || got != nil && !strings.Contains(got.Error(), c.want) {

@@ -9,13 +9,14 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 )
 
-// TestAGrantThatComesTooLateIsNoLock: by then the ledger may have let somebody else in (CLUSTER-4).
-func TestAGrantThatComesTooLateIsNoLock(t *testing.T) {
+// TestLateLockGrantFails verifies that a grant that arrives after its TTL is an error, because the lock may have another holder
+// by then (CLUSTER-4).
+func TestLateLockGrantFails(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, nil)
 		cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
-		var late atomic.Bool // of commands, the next one is slow
+		var late atomic.Bool // delays the next command
 		n, err := startWith(t, cfg, func(n *Node) {
 			n.ledger.Hold = 10 * time.Second
 			real := n.ledger.Stamp
@@ -34,7 +35,7 @@ func TestAGrantThatComesTooLateIsNoLock(t *testing.T) {
 		if _, token, _, err := n.Lock(t.Context(), "late", time.Second); !refusal.IsUnavailable(err) {
 			t.Errorf("token %d, %v; want unavailable", token, err)
 		}
-		eventually(t, "the next one", func() error { // a busy machine may be as late
+		eventually(t, "the next one", func() error { // a busy machine may cause the same delay
 			_, _, release, err := n.Lock(t.Context(), "late", time.Second)
 			if err != nil {
 				return err
@@ -44,7 +45,8 @@ func TestAGrantThatComesTooLateIsNoLock(t *testing.T) {
 	})
 }
 
-// TestNoLockIsRenewedByANodeThatStopped: nobody would wait for its goroutine.
+// TestNoLockIsRenewedByANodeThatStopped verifies that no renewal starts after shutdown, when nothing would wait for its
+// goroutine.
 func TestNoLockIsRenewedByANodeThatStopped(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var h lockRenewals
@@ -53,7 +55,7 @@ func TestNoLockIsRenewedByANodeThatStopped(t *testing.T) {
 			t.Fatal("a lock was refused before the end")
 		}
 		go func() { defer close(done); h.wait() }()
-		for h.start(func() {}) { // until wait has closed it; the first lock keeps it from ending
+		for h.start(func() {}) { // until wait rejects new renewals; the first one keeps wait blocked
 			runtime.Gosched()
 		}
 		select {

@@ -15,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/gossip"
 )
 
-// TestWhereANodeIsFollowsFromItsConfiguration, as far as this machine's loopback can tell.
-func TestWhereANodeIsFollowsFromItsConfiguration(t *testing.T) {
+// TestAdvertiseAddressesFollowFromConfig checks the derived advertise addresses, as far as loopback addresses allow.
+func TestAdvertiseAddressesFollowFromConfig(t *testing.T) {
 	t.Parallel()
 	here := []string{"127.0.0.1:7946", "127.0.0.1:7956"}
 	for name, c := range map[string]struct {
@@ -57,8 +57,9 @@ func TestWhereANodeIsFollowsFromItsConfiguration(t *testing.T) {
 	}
 }
 
-// TestAClusterThatAdvertisedEveryAddressGoesOn, warned: releases took that, and found each other by other ways.
-func TestAClusterThatAdvertisedEveryAddressGoesOn(t *testing.T) {
+// TestMemberWithWildcardAdvertiseOnlyWarns verifies that an existing member that advertises a wildcard address only gets a
+// warning. Earlier releases accepted that configuration.
+func TestMemberWithWildcardAdvertiseOnlyWarns(t *testing.T) {
 	t.Parallel()
 	cfg := Config{DataDir: t.TempDir(), Listen: ":7947", Advertise: ":7947", GossipListen: ":7946", GossipAdvertise: "0.0.0.0:7946", Join: []string{"127.0.0.1"}}
 	if err := disk.WriteJSON(cfg.DataDir+"/node.json", identity{Format: 1, NodeID: "n", ClusterID: "c"}); err != nil {
@@ -74,8 +75,9 @@ func TestAClusterThatAdvertisedEveryAddressGoesOn(t *testing.T) {
 	}
 }
 
-// TestAMemberIsWhereItWasWhileDNSIsAway, also one that is told by its name.
-func TestAMemberIsWhereItWasWhileDNSIsAway(t *testing.T) {
+// TestMemberKeepsAddressDuringDNSOutage verifies that a member keeps its previous gossip address while DNS fails, even if it
+// advertises a host name.
+func TestMemberKeepsAddressDuringDNSOutage(t *testing.T) {
 	t.Parallel()
 	own := gossip.OwnAddresses()
 	i := slices.IndexFunc(own, netip.Addr.IsGlobalUnicast)
@@ -83,7 +85,7 @@ func TestAMemberIsWhereItWasWhileDNSIsAway(t *testing.T) {
 		t.Log("NOT RUN: this machine has no address but loopback")
 		return
 	}
-	const unknown = "no..name" // which no server is asked for
+	const unknown = "no..name" // invalid, so no DNS server is queried
 	here := own[i].String()
 	cfg := Config{DataDir: t.TempDir(), Listen: ":7947", GossipListen: ":7946", Join: []string{unknown}}
 	peers := map[string]address{"n": {Node: unknown + ":7947", Gossip: net.JoinHostPort(here, "7946")}}
@@ -99,7 +101,7 @@ func TestAMemberIsWhereItWasWhileDNSIsAway(t *testing.T) {
 	}
 }
 
-// TestAStartWaitsForAnAddress that comes late, says so once, and not for ever.
+// TestAStartWaitsForAnAddress verifies that startup waits a limited time for an address and warns only once.
 func TestAStartWaitsForAnAddress(t *testing.T) {
 	t.Parallel()
 	synctest.Test(t, func(t *testing.T) {

@@ -33,13 +33,14 @@ func (m *fakeMember) Term(context.Context, *clusterv1.TermRequest, ...grpc.CallO
 	return &clusterv1.TermResponse{Term: 4, LastLog: 22, Applied: 21}, nil
 }
 
-// TestAMemberOfThePreviousReleaseIsJudgedByWhatItCanAnswer: were it taken for silent while a cluster is upgraded, the upgraded
-// nodes would count it as failed, and their leader would give its vote away.
-func TestAMemberOfThePreviousReleaseIsJudgedByWhatItCanAnswer(t *testing.T) {
+// TestHealthFallsBackForPreviousRelease verifies the fallback from Health to Term. Without it, upgraded nodes would count an
+// older member as failed during a rolling upgrade, and the leader would reassign its vote.
+func TestHealthFallsBackForPreviousRelease(t *testing.T) {
 	unknown, down := status.Error(codes.Unimplemented, "unknown method Health"), status.Error(codes.Unavailable, "connection refused")
 	for name, c := range map[string]struct {
 		member fakeMember
-		// index, applied, term and contact are what autopilot judges by; terms is how often it was asked for less.
+		// index, applied, term and contact are autopilot's inputs. terms is the expected number of fallback calls to
+		// Term.
 		index, applied, term uint64
 		contact              int64
 		terms                int

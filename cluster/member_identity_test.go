@@ -34,7 +34,7 @@ func (l *logBuffer) Write(b []byte) (int, error) {
 
 func (l *logBuffer) logger() *slog.Logger { return slog.New(slog.NewTextHandler(l, nil)) }
 
-// has wants a line with all the words.
+// has returns an error unless some line contains all the words.
 func (l *logBuffer) has(words ...string) error {
 	l.mu.Lock()
 	defer l.mu.Unlock()
@@ -56,10 +56,10 @@ func (l *logBuffer) count() int {
 	return len(l.all)
 }
 
-func TestTwoClustersInSightAreRefusedUntilOneIsNamed(t *testing.T) {
+func TestJoinNeedsClusterIDIfTwoAreDiscovered(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryIfBusy(t, "both come in sight in time", func() error { // one that is not seen cannot be refused
+		retryIfBusy(t, "both come in sight in time", func() error { // the node must discover both clusters to report the conflict
 			one, two := start(t, testConfig(t, nil)), start(t, testConfig(t, nil))
 			awaitVoters(t, []*running{one})
 			awaitVoters(t, []*running{two})
@@ -92,8 +92,8 @@ func TestTwoClustersInSightAreRefusedUntilOneIsNamed(t *testing.T) {
 	})
 }
 
-// TestStrangersInGossipChangeNothing sends what is no gossip, and gossip of another secret and of another name.
-func TestStrangersInGossipChangeNothing(t *testing.T) {
+// TestForeignGossipIsIgnored sends garbage, and gossip with another secret or cluster name.
+func TestForeignGossipIsIgnored(t *testing.T) {
 	logged := &logBuffer{}
 	cfg := testConfig(t, nil)
 	cfg.Log = logged.logger()
@@ -107,7 +107,7 @@ func TestStrangersInGossipChangeNothing(t *testing.T) {
 			if err != nil {
 				t.Fatal(err)
 			}
-			_, _ = c.Write(bytes.Repeat([]byte{byte(i)}, 1+i*5)) // whether it is read is not ours to know
+			_, _ = c.Write(bytes.Repeat([]byte{byte(i)}, 1+i*5)) // the node may not read it
 			_ = c.Close()
 		}
 	}
@@ -135,8 +135,9 @@ func TestStrangersInGossipChangeNothing(t *testing.T) {
 	}
 }
 
-// TestANodePutsItsOwnEntryRight, which a copy of its directory wrote that ran while it was paused.
-func TestANodePutsItsOwnEntryRight(t *testing.T) {
+// TestNodeRepairsItsAddressBookEntry verifies that a node restores its address book entry after a copy of the node has
+// overwritten it, for example during a pause.
+func TestNodeRepairsItsAddressBookEntry(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -151,7 +152,7 @@ func TestANodePutsItsOwnEntryRight(t *testing.T) {
 				return errors.New("not yet")
 			}
 		}
-		eventually(t, "the address book has it as it is", is(own)) // or it would be written again and again
+		eventually(t, "the address book has it as it is", is(own)) // otherwise the node would keep rewriting it
 		copied := proto.CloneOf(own)
 		copied.Name, copied.Address, copied.BootId = "a-copy", "127.0.0.1:1", "another"
 		if _, err := nodes[0].Propose(t.Context(), systemCommand(nodes[0].id, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: copied}}})); err != nil {
@@ -161,8 +162,8 @@ func TestANodePutsItsOwnEntryRight(t *testing.T) {
 	})
 }
 
-// TestTheYoungerOfTwoCopiesEnds: the copy was cut off when it started, and then was not.
-func TestTheYoungerOfTwoCopiesEnds(t *testing.T) {
+// TestNewerCopyOfNodeStops starts a copy of a node in isolation and then connects it to the cluster.
+func TestNewerCopyOfNodeStops(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -201,7 +202,7 @@ func TestTheYoungerOfTwoCopiesEnds(t *testing.T) {
 	})
 }
 
-func TestADirectoryPutTogetherFromTwoIsRefused(t *testing.T) {
+func TestMixedDataDirIsRejected(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})

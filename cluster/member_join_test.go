@@ -3,11 +3,11 @@ package cluster
 import "testing"
 
 //test:norace
-func TestAMemberThatDoesNotAnswerKeepsNobodyFromJoining(t *testing.T) {
+func TestUnreachableMemberDoesNotBlockJoin(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(int, *Config) {}, func(*Node) {})
-		// Gossip still sees it, calls do not reach it.
+		// Gossip still reaches the node, but RPCs do not.
 		wires.isolate(nodes[2].advertise)
 		leader, _ := leaderOf(t, nodes[:2])
 		cfg := testConfig(t, nil)

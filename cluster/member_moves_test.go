@@ -8,7 +8,8 @@ import (
 	"time"
 )
 
-// TestNodesThatSwappedAddressesAreReachedAtOnce: gossip alone takes until it has found each dead where the other answers now.
+// TestNodesThatSwappedAddressesAreReachedAtOnce verifies that nodes reconnect without waiting for gossip, which must first
+// declare each node dead at its old address.
 func TestNodesThatSwappedAddressesAreReachedAtOnce(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimCluster(t, 1, 3, nil)
@@ -17,7 +18,7 @@ func TestNodesThatSwappedAddressesAreReachedAtOnce(t *testing.T) {
 			t.Fatal(err)
 		}
 		one, other := s.slots[0], s.slots[1]
-		// There, and back before gossip has found out.
+		// Swap the addresses, then swap them back before gossip has noticed.
 		for _, most := range []time.Duration{3 * time.Second, 8 * time.Second} {
 			one.live().halt()
 			other.live().halt()
@@ -26,7 +27,7 @@ func TestNodesThatSwappedAddressesAreReachedAtOnce(t *testing.T) {
 			if err := errors.Join(one.start(), other.start(), s.awaitStable(time.Minute)); err != nil {
 				t.Fatal(err)
 			}
-			for err := s.reached(t); err != nil; err = s.reached(t) {
+			for err := s.checkAllReachable(t); err != nil; err = s.checkAllReachable(t) {
 				if time.Since(began) > time.Minute {
 					t.Fatal(err)
 				}
@@ -44,8 +45,8 @@ func TestNodesThatSwappedAddressesAreReachedAtOnce(t *testing.T) {
 	})
 }
 
-// reached wants every node to find every other.
-func (s *simCluster) reached(t testing.TB) error {
+// checkAllReachable returns an error unless every node reaches every other at its current address.
+func (s *simCluster) checkAllReachable(t testing.TB) error {
 	for _, from := range s.slots {
 		for _, to := range s.slots {
 			id := to.live().id

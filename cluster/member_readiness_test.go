@@ -11,9 +11,10 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// sightsOf reads members in the order in which they joined, one word each: l the leader, v a voter, s one without a vote,
-// c one that has pledged to come, V and S those that do not answer. A number behind it is its name, without one it has its own.
-func sightsOf(text string) []memberView {
+// parseMemberViews parses one member per word, in join order: l is the leader, v a voter, s a non-voter, c a node that
+// has pledged to join, and V and S an unreachable voter and non-voter. An optional number sets the name; otherwise the
+// name is unique.
+func parseMemberViews(text string) []memberView {
 	var all []memberView
 	for i, word := range strings.Fields(text) {
 		kind, name := word[:1], word[1:]
@@ -26,11 +27,11 @@ func sightsOf(text string) []memberView {
 	return all
 }
 
-func TestANewcomerSettlesOnceTheVotesAreWhereTheyBelong(t *testing.T) {
+func TestNewNodeWaitsForPendingVoterChanges(t *testing.T) {
 	for _, c := range []struct {
-		members, why string // of the last one
+		members, why string // why describes the last member
 		most         int
-		waits        string // empty: it has settled
+		waits        string // empty if the node does not wait
 	}{
 		{"l", "it founded a cluster alone, or was restored", 5, ""},
 		{"l v v", "it votes", 5, ""},
@@ -58,7 +59,7 @@ func TestANewcomerSettlesOnceTheVotesAreWhereTheyBelong(t *testing.T) {
 		{"l c c", "it founded, the others are on their way", 5, "other nodes"},
 		{"c l c", "it is on its way itself", 5, "waiting for the member list"},
 	} {
-		members := sightsOf(c.members)
+		members := parseMemberViews(c.members)
 		reason := pendingVoterChange(members, members[len(members)-1].id, c.most)
 		if c.members == "l c c" {
 			reason = pendingVoterChange(members, members[0].id, c.most)
@@ -77,11 +78,11 @@ func wipe(t testing.TB, nodes []*running, lost int, change func(*Config)) *runni
 	return startJoining(t, nodes[(lost+1)%len(nodes)], func(c *Config) { c.Name = name; change(c) })
 }
 
-// TestDisksAreReplacedInTurnAsReadinessSays wipes one node after the other, the leader among them, each at the moment at which
-// the last one is ready. What was written before the first is there after the last.
+// TestRollingDiskReplacementKeepsData wipes every node in turn, including the leader, as soon as the previous one is ready. Data
+// written before the first wipe must survive.
 //
 //test:norace
-func TestDisksAreReplacedInTurnAsReadinessSays(t *testing.T) {
+func TestRollingDiskReplacementKeepsData(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -105,9 +106,9 @@ func TestDisksAreReplacedInTurnAsReadinessSays(t *testing.T) {
 	})
 }
 
-// TestWhoJoinsWhileAVoterIsDownWaitsForItsVote joins a host under a name of its own: the dead one's vote is what it is for.
-// It has started meanwhile, and says what it waits for. What it has not reached it waits for after a restart too.
-func TestWhoJoinsWhileAVoterIsDownWaitsForItsVote(t *testing.T) {
+// TestNewNodeWaitsForDeadVotersVote joins a node under a new name while a voter is dead. The node must count as started but not
+// ready until it gets that vote, must report why, and must keep waiting after a restart.
+func TestNewNodeWaitsForDeadVotersVote(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		slowly := func(c *Config) { c.DeadReplace = 10 * time.Second }
@@ -139,8 +140,8 @@ func TestWhoJoinsWhileAVoterIsDownWaitsForItsVote(t *testing.T) {
 	})
 }
 
-// TestWhoHasSettledStartsWhoeverIsDown restarts one that stands by while a voter is down for longer than the test lasts.
-func TestWhoHasSettledStartsWhoeverIsDown(t *testing.T) {
+// TestNonvoterRestartsWhileVoterIsDown restarts an established non-voter while a voter is down for the rest of the test.
+func TestNonvoterRestartsWhileVoterIsDown(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -158,13 +159,14 @@ func TestWhoHasSettledStartsWhoeverIsDown(t *testing.T) {
 	})
 }
 
-// TestALeaderThatGivesNoVoteForLongHasDecided: the newcomer's own settings may be others than the leader's.
-func TestALeaderThatGivesNoVoteForLongHasDecided(t *testing.T) {
+// TestWaitForVoteTimesOut verifies that a new node eventually stops waiting for a vote, because its settings may differ from the
+// leader's.
+func TestWaitForVoteTimesOut(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Voters = 3 }, func(*Node) {})
 		four, five := startJoining(t, nodes[0], asIs), startJoining(t, nodes[0], asIs)
-		crewedBut := func(n *running) error {
+		knowsAllMembers := func(n *running) error {
 			config, _ := n.roster.committedConfiguration()
 			if len(config.Servers) != 5 {
 				return errors.New("it does not know all members")
@@ -172,7 +174,7 @@ func TestALeaderThatGivesNoVoteForLongHasDecided(t *testing.T) {
 			return nil
 		}
 		for _, n := range []*running{four, five} {
-			eventually(t, "it knows the members", func() error { return crewedBut(n) })
+			eventually(t, "it knows the members", func() error { return knowsAllMembers(n) })
 			a := &joinReadiness{id: n.id, cfg: &n.Node.cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster, leaders: n.leaders,
 				health: n.health, fresh: n.fresh, phase: n.phase}
 			eventually(t, "it waits, and then no longer", func() error {

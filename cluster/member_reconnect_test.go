@@ -8,12 +8,13 @@ import (
 	"time"
 )
 
-// atOnce is how long a node that is back may take to be ready. Raft itself pauses for up to 10 s after failures that went on for minutes.
-const atOnce = 15 * time.Second
+// reconnectLimit is how long a returning node may take to become ready. Raft itself backs off for up to 10 s after
+// minutes of failures.
+const reconnectLimit = 15 * time.Second
 
-// TestANodeThatWasAwayForMinutesIsFoundAtOnce: whoever tried in vain all the while tries again within a second (TRANSPORT-4).
-// gRPC's own default would wait for up to two minutes more; and where appends are pipelined, Raft may never send another
-// one after some were lost, unless the leader changes (hashicorp/raft #612).
+// TestANodeThatWasAwayForMinutesIsFoundAtOnce verifies that peers redial within a second, however long they have been failing
+// (TRANSPORT-4). gRPC's default backoff would add up to two minutes. With pipelined appends, Raft may also stop sending after a
+// loss until the leader changes (hashicorp/raft #612).
 //
 //test:norace
 func TestANodeThatWasAwayForMinutesIsFoundAtOnce(t *testing.T) {
@@ -23,15 +24,15 @@ func TestANodeThatWasAwayForMinutesIsFoundAtOnce(t *testing.T) {
 	for name, c := range map[string]struct {
 		rounds int
 		away   func(*simCluster, *slot) error
-	}{"killed": {1, (*simCluster).beDead}, "out of reach while others write": {sized(4, 1), (*simCluster).beApart}} {
+	}{"killed": {1, (*simCluster).crashForMinutes}, "out of reach while others write": {sized(4, 1), (*simCluster).partitionDuringWrites}} {
 		t.Run(name, func(t *testing.T) {
 			defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
-			synctest.Test(t, func(t *testing.T) { beAway(t, c.rounds, c.away) })
+			synctest.Test(t, func(t *testing.T) { checkReconnect(t, c.rounds, c.away) })
 		})
 	}
 }
 
-func (s *simCluster) beDead(sl *slot) error {
+func (s *simCluster) crashForMinutes(sl *slot) error {
 	if err := sl.crash(false, "", false); err != nil {
 		return err
 	}
@@ -39,7 +40,7 @@ func (s *simCluster) beDead(sl *slot) error {
 	return sl.start()
 }
 
-func (s *simCluster) beApart(sl *slot) error {
+func (s *simCluster) partitionDuringWrites(sl *slot) error {
 	s.net.set(pairsOf(sl, s.slots, true, true), func(l *link) { l.held = true })
 	defer s.net.heal()
 	for i := range 400 {
@@ -51,14 +52,14 @@ func (s *simCluster) beApart(sl *slot) error {
 	return nil
 }
 
-func beAway(t testing.TB, rounds int, away func(*simCluster, *slot) error) {
+func checkReconnect(t testing.TB, rounds int, away func(*simCluster, *slot) error) {
 	s := newSimCluster(t, 1, 3, nil)
 	defer s.end()
 	if err := s.form(); err != nil {
 		t.Errorf("first start: %v", err)
 		return
 	}
-	s.enthrone(s.slots[0].live())
+	s.makeLeader(s.slots[0].live())
 	for i := range 2 * rounds {
 		sl := s.slots[1+i%2]
 		if err := away(s, sl); err != nil {
@@ -72,8 +73,8 @@ func beAway(t testing.TB, rounds int, away func(*simCluster, *slot) error) {
 		}
 		took := time.Since(began)
 		t.Logf("all are ready %v after node %d came back", took, sl.i)
-		if took > atOnce {
-			t.Errorf("a node that came back was found after %v, want at most %v", took, atOnce)
+		if took > reconnectLimit {
+			t.Errorf("a node that came back was found after %v, want at most %v", took, reconnectLimit)
 		}
 	}
 }

@@ -6,8 +6,9 @@ import (
 	"testing"
 )
 
-// TestHostsOfOneNameAreToldApart by their addresses, and a wiped one is who it was.
-func TestHostsOfOneNameAreToldApart(t *testing.T) {
+// TestDuplicateHostNamesAreDisambiguated verifies that nodes with the same host name are distinguished by address, and that a
+// wiped node regains its previous name.
+func TestDuplicateHostNamesAreDisambiguated(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		clone := func(_ int, cfg *Config) { cfg.Name, cfg.HostName = "debian", true }
@@ -30,6 +31,6 @@ func TestHostsOfOneNameAreToldApart(t *testing.T) {
 			clone(0, c)
 			c.Listen = lost.advertise
 		})
-		awaitMembers(t, append(rest, fresh), nil) // DeadReplace is a minute: the name alone decides
+		awaitMembers(t, append(rest, fresh), nil) // DeadReplace is a minute, so only the name can trigger the replacement
 	})
 }

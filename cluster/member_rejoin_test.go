@@ -9,7 +9,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/disk"
 )
 
-func TestOnlyANodeThatItsClusterLetGoIsDiscarded(t *testing.T) {
+func TestDiscardDepartedRequiresLeaveOrRemoval(t *testing.T) {
 	for how, goes := range map[string]bool{departedLeft: true, departedRemoved: true, departedRecovery: false, departedCopy: false, "": false} {
 		dir, ident := t.TempDir(), identity{Format: 1, NodeID: "old", ClusterID: "c"}
 		if how != "" {

@@ -67,7 +67,7 @@ func awaitMembers(t testing.TB, voting, others []*running) {
 	}
 }
 
-func TestAFourthStandsByAndAFifthMakesFiveVoters(t *testing.T) {
+func TestFourthNodeIsNonvoterAndFifthMakesFiveVoters(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -77,7 +77,7 @@ func TestAFourthStandsByAndAFifthMakesFiveVoters(t *testing.T) {
 		awaitMembers(t, append(nodes, fourth, fifth), nil)
 		sixth := startJoining(t, fifth, asIs)
 		awaitMembers(t, append(nodes, fourth, fifth), []*running{sixth})
-		// Without a vote it serves like any other, forwarding what it does not decide.
+		// A non-voter serves reads and forwards writes like any follower.
 		roundTrip(t, sixth, fourth, "by the sixth:1")
 		roundTrip(t, nodes[0], sixth, "for the sixth:1")
 	})
@@ -117,15 +117,15 @@ func TestFreshNodesFormExactlyOneCluster(t *testing.T) {
 	}
 }
 
-// replacing makes the dead lose their votes soon; who is only slow on a busy machine is not dead.
-func replacing(_ int, c *Config) { c.DeadReplace = 4 * time.Second }
+// shortDeadReplace makes dead voters lose their votes soon, but not so soon that a slow node on a busy machine does.
+func shortDeadReplace(_ int, c *Config) { c.DeadReplace = 4 * time.Second }
 
 //test:race
-func TestADeadVoterIsReplacedByWhoStandsByAndMayComeBack(t *testing.T) {
+func TestDeadVoterIsReplacedAndMayReturn(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, _ := formWith(t, 3, &testMark{}, replacing, func(*Node) {})
-		spare := startJoining(t, nodes[0], func(c *Config) { replacing(0, c) })
+		nodes, _ := formWith(t, 3, &testMark{}, shortDeadReplace, func(*Node) {})
+		spare := startJoining(t, nodes[0], func(c *Config) { shortDeadReplace(0, c) })
 		awaitMembers(t, nodes, []*running{spare})
 		_, followers := leaderOf(t, nodes)
 		dead := followers[0]
@@ -145,7 +145,7 @@ func TestADeadVoterIsReplacedByWhoStandsByAndMayComeBack(t *testing.T) {
 	})
 }
 
-func TestANodeThatIsSilentForLongIsForgottenAndSaysSoWhenItComesBack(t *testing.T) {
+func TestLongDeadNodeIsRemovedAndStopsOnReturn(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		forgetting := func(_ int, c *Config) { c.DeadReplace, c.DeadForget = 4*time.Second, 5*time.Second }
@@ -170,10 +170,10 @@ func TestANodeThatIsSilentForLongIsForgottenAndSaysSoWhenItComesBack(t *testing.
 	})
 }
 
-func TestAWipedNodeTakesThePlaceOfItsName(t *testing.T) {
+func TestWipedNodeReplacesMemberWithSameName(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes := trio(t) // DeadReplace is a minute: the name alone decides
+		nodes := trio(t) // DeadReplace is a minute, so only the name can trigger the replacement
 		_, followers := leaderOf(t, nodes)
 		lost := followers[1]
 		name := lost.cfg.Name
@@ -185,12 +185,12 @@ func TestAWipedNodeTakesThePlaceOfItsName(t *testing.T) {
 	})
 }
 
-func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
+func TestNameOfLiveMemberIsRejected(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryIfBusy(t, "the holder answers in time", func() error { // a busy machine may be too slow for askHealth
+		retryIfBusy(t, "the holder answers in time", func() error { // the health check may time out on a busy machine
 			nodes := trio(t)
-			awaitMembers(t, nodes, nil) // a founder votes before the address book has its name
+			awaitMembers(t, nodes, nil) // a founding member votes before its name is in the address book
 			second := startJoining(t, nodes[0], func(c *Config) { c.Name = nodes[1].cfg.Name })
 			joined := false
 			eventually(t, "it ends, or joins", func() error {
@@ -218,11 +218,12 @@ func TestTheNameOfAMemberThatAnswersIsRefused(t *testing.T) {
 	})
 }
 
-// TestARenamedNodeTakesNobodysPlace: the holder of the name would be removed as superseded when it restarts.
-func TestARenamedNodeTakesNobodysPlace(t *testing.T) {
+// TestRenameToUsedNameIsIgnored verifies that a node cannot take a name that is in use. The name's holder would be removed as
+// superseded when it restarts.
+func TestRenameToUsedNameIsIgnored(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryIfBusy(t, "it keeps its name", func() error { // a holder that a busy machine keeps from answering in time loses it
+		retryIfBusy(t, "it keeps its name", func() error { // on a busy machine, the holder may respond too late and lose the name
 			nodes := trio(t)
 			awaitMembers(t, nodes, nil)
 			leader, followers := leaderOf(t, nodes)
@@ -252,12 +253,12 @@ func TestARenamedNodeTakesNobodysPlace(t *testing.T) {
 }
 
 //test:race
-func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
+func TestLeaveIsRecordedInDataDir(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		leader, _ := leaderOf(t, nodes)
-		// Members that a busy machine keeps from answering in time count as failed, so it is asked again.
+		// On a busy machine, slow members count as failed, so retry.
 		eventually(t, "one of three may not leave", func() error {
 			err := leader.MayLeave(t.Context(), false, operator())
 			if err == nil {
@@ -299,7 +300,7 @@ func TestANodeLeavesAndItsDirectoryKnows(t *testing.T) {
 	})
 }
 
-func TestTheLastVoterStays(t *testing.T) {
+func TestLastVoterCannotLeave(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
@@ -320,7 +321,7 @@ func TestARemovedNodeStopsAndSaysSo(t *testing.T) {
 		nodes := trio(t)
 		leader, followers := leaderOf(t, nodes)
 		removed, other := followers[0], followers[1]
-		eventually(t, "refused without force", func() error { // asked again where the leader is lost for as long as a verb waits
+		eventually(t, "refused without force", func() error { // retried if there is no leader until the call times out
 			_, err := other.Remove(t.Context(), removed.cfg.Name, false, false, operator())
 			if err == nil {
 				t.Fatal("removed without force")
@@ -354,7 +355,7 @@ func TestARemovedNodeStopsAndSaysSo(t *testing.T) {
 	})
 }
 
-// TestANodeThatIsOnlyCutOffWasNotRemoved: no leader for long is no removal.
+// TestANodeThatIsOnlyCutOffWasNotRemoved verifies that a node does not mistake a long time without a leader for its removal.
 func TestANodeThatIsOnlyCutOffWasNotRemoved(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -368,11 +369,11 @@ func TestANodeThatIsOnlyCutOffWasNotRemoved(t *testing.T) {
 			return nil
 		})
 		own := followers[0].membership
-		m := &membership{id: own.id, cfg: own.cfg, dir: own.dir, raft: own.raft, leaders: own.leaders, gossip: own.gossip, peers: own.peers} // heard of a leader never
+		m := &membership{id: own.id, cfg: own.cfg, dir: own.dir, raft: own.raft, leaders: own.leaders, gossip: own.gossip, peers: own.peers} // has never heard from a leader
 		if how := m.departureReason(t.Context()); how != "" {
 			t.Errorf("it believes that it %s", how)
 		}
-		eventually(t, "a node that does not lead says of nobody that he was removed", func() error { // it may have come to lead meanwhile
+		eventually(t, "a node that does not lead says of nobody that he was removed", func() error { // it may have become the leader
 			_, rest := leaderOf(t, []*running{leader, followers[1]})
 			if rest[0].membership.checkRemoved(t.Context(), followers[0].id).GetRemoved() {
 				t.Fatal("a member was removed")
@@ -387,20 +388,21 @@ func TestANodeThatIsOnlyCutOffWasNotRemoved(t *testing.T) {
 	})
 }
 
-// TestALeaderThatIsCutOffTellsNobodyThatItWasRemoved: others may lead by now, and have let him in. It believes to lead for a lease yet.
+// TestIsolatedLeaderReportsNoRemoval covers an isolated leader whose lease has not expired yet. A new leader may already have
+// admitted the node.
 //
 //test:race
-func TestALeaderThatIsCutOffTellsNobodyThatItWasRemoved(t *testing.T) {
+func TestIsolatedLeaderReportsNoRemoval(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.TimeScale = 4 }, func(*Node) {}) // a lease of a second
+		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.TimeScale = 4 }, func(*Node) {}) // a lease of one second
 		eventually(t, "a leader that leads says that a stranger is no member", func() error {
 			if leader, _ := leaderOf(t, nodes); !leader.membership.checkRemoved(t.Context(), "stranger").GetRemoved() {
 				return errors.New("it does not")
 			}
 			return nil
 		})
-		retryAttempts(t, "one that was cut off is asked within its lease", func() error { // a busy machine may be slower than that
+		retryAttempts(t, "one that was cut off is asked within its lease", func() error { // a busy machine may exceed the lease
 			leader, _ := leaderOf(t, nodes)
 			wires.isolate(leader.advertise)
 			defer wires.heal()
@@ -416,12 +418,13 @@ func TestALeaderThatIsCutOffTellsNobodyThatItWasRemoved(t *testing.T) {
 	})
 }
 
-// TestARemovalThatIsNotCommittedEndsNobody: it may be lost with its leader.
-func TestARemovalThatIsNotCommittedEndsNobody(t *testing.T) {
+// TestUncommittedRemovalIsNotReported verifies that an uncommitted removal is not reported, because it may be lost with its
+// leader.
+func TestUncommittedRemovalIsNotReported(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.TimeScale = 4 }, func(*Node) {}) // a lease of a second
-		// A busy machine may be slower than the lease.
+		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.TimeScale = 4 }, func(*Node) {}) // a lease of one second
+		// A busy machine may exceed the lease.
 		eventually(t, "a leader has it in its log while it leads", func() error {
 			leader, followers := leaderOf(t, nodes)
 			wires.isolate(leader.advertise)
@@ -447,30 +450,31 @@ func TestARemovalThatIsNotCommittedEndsNobody(t *testing.T) {
 	})
 }
 
-// TestARemovedNodeHearsOfItBesideOneThatSwallowsTheQuestion: a dead machine among those it asks must not keep it serving old state.
-func TestARemovedNodeHearsOfItBesideOneThatSwallowsTheQuestion(t *testing.T) {
+// TestRemovalIsDetectedDespiteBlackHoledPeer verifies that a dead machine among the queried peers does not keep a removed node
+// serving stale state.
+func TestRemovalIsDetectedDespiteBlackHoledPeer(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		s := newSwamp(t)
+		s := newBlackHoleNetwork(t)
 		voting := trio(t)
 		removed := startJoining(t, voting[0], func(c *Config) { c.Dial = s.dialer(new(string)) })
 		awaitMembers(t, voting, []*running{removed})
 		slices.SortFunc(voting, func(a, b *running) int { return strings.Compare(a.id, b.id) })
-		removed.membership.leaving.Store(true) // it is asked here
+		removed.membership.leaving.Store(true) // disables the background check; the test calls it directly
 		if _, err := voting[2].Remove(t.Context(), removed.id, false, false, operator()); err != nil {
 			t.Fatal(err)
 		}
-		retryAttempts(t, "the leader is heard", func() error { // a busy machine may be late with the answer, or lose the leader
+		retryAttempts(t, "the leader is heard", func() error { // a busy machine may delay the response or change the leader
 			eventually(t, "the last one leads", func() error {
 				_, err := voting[0].Transfer(t.Context(), voting[2].id, operator())
 				return err
 			})
-			eventually(t, "a connection that stands", func() error { // it takes the question, and is silent
+			eventually(t, "a connection that stands", func() error { // the connection will accept the request and never respond
 				_, err := removed.peers.describe(t.Context(), voting[0].id)
 				return err
 			})
-			s.sink(voting[0].advertise) // the first that would be asked
-			defer s.drain()
+			s.isolate(voting[0].advertise) // the first peer in query order
+			defer s.heal()
 			if !removed.membership.wasRemoved(t.Context()) {
 				return errors.New("the leader's answer was not heard")
 			}
@@ -479,8 +483,9 @@ func TestARemovedNodeHearsOfItBesideOneThatSwallowsTheQuestion(t *testing.T) {
 	})
 }
 
-// TestAutopilotGivesNoVoteToWhoWasRemoved, by a state that it looked at before: a vote makes a member of whoever gets it.
-func TestAutopilotGivesNoVoteToWhoWasRemoved(t *testing.T) {
+// TestAutopilotDoesNotReaddRemovedNode covers autopilot acting on outdated state. Granting a vote would make the node a member
+// again.
+func TestAutopilotDoesNotReaddRemovedNode(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -502,11 +507,12 @@ func TestAutopilotGivesNoVoteToWhoWasRemoved(t *testing.T) {
 	})
 }
 
-// TestARemovedNodeRegistersNoOrigin: it would stay for ever. What the node sends comes until it hears that it was removed.
+// TestARemovedNodeRegistersNoOrigin verifies that a removed node cannot register an origin, which would never be deleted. The
+// node keeps sending commands until it learns of its removal.
 func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = time.Second }, func(*Node) {}) // it is refused after that
+		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = time.Second }, func(*Node) {}) // the command is rejected after Hold
 		leader, followers := leaderOf(t, nodes)
 		removed := followers[0]
 		if _, err := leader.Remove(t.Context(), removed.id, true, false, operator()); err != nil {
@@ -517,8 +523,8 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 			"to the leader":      func(ctx context.Context) error { _, err := leader.Propose(ctx, late); return err },
 			"through a follower": func(ctx context.Context) error { _, err := followers[1].Propose(ctx, late); return err },
 		} {
-			eventually(t, name+": refused because it is no member", func() error { // a leader that changes is asked again
-				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // well over Hold
+			eventually(t, name+": refused because it is no member", func() error { // retried if the leader changes
+				ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second) // much longer than Hold
 				defer cancel()
 				err := send(ctx)
 				if err == nil {
@@ -538,7 +544,7 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 	})
 }
 
-func TestLeadershipGoesWhereItIsSent(t *testing.T) {
+func TestTransferToNamedNode(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -546,7 +552,7 @@ func TestLeadershipGoesWhereItIsSent(t *testing.T) {
 		awaitMembers(t, nodes, []*running{spare})
 		_, followers := leaderOf(t, nodes)
 		to := followers[1]
-		// A transfer fails where the other one is slower than an election, and leadership may move by itself on a busy machine.
+		// A transfer fails if the target is slower than an election, and a busy machine may cause a leader change.
 		sent := func(node string) {
 			t.Helper()
 			eventually(t, "it goes to "+node, func() error {
@@ -557,7 +563,7 @@ func TestLeadershipGoesWhereItIsSent(t *testing.T) {
 			})
 		}
 		sent(to.cfg.Name)
-		sent(to.id) // who leads already
+		sent(to.id) // already the leader
 		eventually(t, "it does not go to a node without a vote", func() error {
 			_, err := spare.Transfer(t.Context(), spare.id, operator())
 			if err == nil {
@@ -578,7 +584,7 @@ func TestLeadershipGoesWhereItIsSent(t *testing.T) {
 	})
 }
 
-func TestARowWithoutAMemberIsSweptUp(t *testing.T) {
+func TestOrphanedAddressBookEntryIsRemoved(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -627,11 +633,11 @@ func TestAJoinWaitsForTheQuorum(t *testing.T) {
 	})
 }
 
-// TestTheLeaderSaysWhyLessMayFail: it never drops without a cause.
-func TestTheLeaderSaysWhyLessMayFail(t *testing.T) {
+// TestDropInFailureToleranceIsLoggedWithCause verifies that the leader logs the cause whenever failure tolerance drops.
+func TestDropInFailureToleranceIsLoggedWithCause(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		retryAttempts(t, "one leads all the time", func() error { // the next one looks for the first time, and has nothing to compare with
+		retryAttempts(t, "one leads all the time", func() error { // a new leader has no earlier value to compare with
 			logged := &logBuffer{}
 			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Log = logged.logger() }, func(*Node) {})
 			eventually(t, "it rose", func() error { return logged.has("failure tolerance rose", "to=1") })
@@ -656,12 +662,12 @@ func TestTheLeaderSaysWhyLessMayFail(t *testing.T) {
 	})
 }
 
-func TestAChangeOfMembersIsNotInterruptedByALostAnswer(t *testing.T) {
+func TestRepeatedRemovalChangesNothing(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		_, followers := leaderOf(t, nodes)
-		// Asked twice for the same, as after a lost answer: the second finds nobody, and changes nothing.
+		// Repeat the request, as after a lost response. The second call finds no such node and changes nothing.
 		if _, err := followers[0].Remove(t.Context(), followers[1].id, true, false, operator()); err != nil {
 			t.Fatal(err)
 		}
@@ -677,8 +683,8 @@ func TestAChangeOfMembersIsNotInterruptedByALostAnswer(t *testing.T) {
 	})
 }
 
-// TestAStaleJudgementBringsNobodyBack: autopilot may act on what it saw before a removal.
-func TestAStaleJudgementBringsNobodyBack(t *testing.T) {
+// TestStaleAutopilotDecisionDoesNotRestoreMember covers autopilot acting on state from before a removal.
+func TestStaleAutopilotDecisionDoesNotRestoreMember(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)

@@ -9,8 +9,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestGossipExplainsAMemberOrNamesAStranger: whoever is a member and silent is named once.
-func TestGossipExplainsAMemberOrNamesAStranger(t *testing.T) {
+// TestUnreachableMemberIsReportedOnce verifies that an unreachable member is reported only once.
+func TestUnreachableMemberIsReportedOnce(t *testing.T) {
 	at := func(s string) gossip.Absence { return gossip.Absence{At: netip.MustParseAddrPort(s)} }
 	members := []Member{
 		{Node: &metav1.Node{Id: "a", GossipAddress: "10.0.0.1:7946"}, Reachable: true},

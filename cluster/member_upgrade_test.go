@@ -19,8 +19,8 @@ import (
 // asVersion1 configures a node as a release that supports only command version 1.
 func asVersion1(_ int, c *Config) { c.minVersion, c.maxVersion = 1, 1 }
 
-// upgraded restarts a node as the release that this is.
-func upgraded(t testing.TB, n *running, join *running, change func(*Config)) *running {
+// restartUpgraded restarts a node with the command versions of the current release.
+func restartUpgraded(t testing.TB, n *running, join *running, change func(*Config)) *running {
 	t.Helper()
 	cfg := n.cfg
 	n.halt(t)
@@ -29,7 +29,7 @@ func upgraded(t testing.TB, n *running, join *running, change func(*Config)) *ru
 	cfg.upgradeAfter = 10 * time.Millisecond
 	change(&cfg)
 	again := start(t, cfg)
-	// It has moved. Were the next one to move before the cluster knows, neither would find the other.
+	// The node has a new address. If the next node moved before the cluster learned it, neither would find the other.
 	eventually(t, "the address book has it where it is", func() error {
 		for _, m := range join.roster.nodes() {
 			if m.GetId() == again.id && m.GetAddress() == again.advertise {
@@ -41,7 +41,7 @@ func upgraded(t testing.TB, n *running, join *running, change func(*Config)) *ru
 	return again
 }
 
-func versionIs(t testing.TB, nodes []*running, want uint32) {
+func awaitVersion(t testing.TB, nodes []*running, want uint32) {
 	t.Helper()
 	for _, n := range nodes {
 		eventually(t, fmt.Sprintf("node %s has command version %d", n.id, want), func() error {
@@ -57,10 +57,10 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, asVersion1, func(*Node) {})
-		versionIs(t, nodes, 1)
+		awaitVersion(t, nodes, 1)
 		tooNew := &metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "x"}}}
 		for i := range nodes {
-			// The door of the leader, asked by each: the old ones would stop at it (META-2).
+			// The leader rejects the command from any node, because old nodes would stop when applying it (META-2).
 			if _, err := nodes[i].Propose(t.Context(), proto.CloneOf(tooNew)); meta.KindOf(err) != metav1.Kind_KIND_UNSUPPORTED ||
 				!strings.Contains(err.Error(), "requires command version 2, the cluster has 1") {
 				t.Errorf("node %d: %v", i, err)
@@ -71,15 +71,15 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 			}
 		}
 		for i := range nodes {
-			nodes[i] = upgraded(t, nodes[i], nodes[(i+1)%3], func(*Config) {})
+			nodes[i] = restartUpgraded(t, nodes[i], nodes[(i+1)%3], func(*Config) {})
 			awaitVoters(t, nodes)
 			if i < 2 && slices.ContainsFunc(nodes, func(n *running) bool { return n.roster.version() != 1 }) {
 				t.Error("it rose too early")
 			}
 		}
-		versionIs(t, nodes, CommandVersion)
+		awaitVersion(t, nodes, CommandVersion)
 
-		// There is no way back.
+		// A downgrade is rejected.
 		cfg := nodes[0].cfg
 		cfg.minVersion, cfg.maxVersion = 1, 1
 		nodes[0].halt(t)
@@ -99,7 +99,7 @@ func TestTheLogHasNoTailWhileAnOlderReleaseMayComeBack(t *testing.T) {
 	for version, want := range map[uint32]bool{logTailVersion - 1: false, logTailVersion: true} {
 		simulated(t, func(t testing.TB) {
 			nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.minVersion, c.maxVersion = 1, version }, func(*Node) {})
-			versionIs(t, nodes, version)
+			awaitVersion(t, nodes, version)
 			tail, err := os.ReadFile(filepath.Join(dataOf(nodes[0]), "raft", "log.tail"))
 			if used := slices.ContainsFunc(tail, func(b byte) bool { return b != 0 }); err != nil || used != want {
 				t.Errorf("version %d: the tail is used: %v, %v", version, used, err)
@@ -114,12 +114,12 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 		manual := func(c *Config) { c.ManualUpgrade = true }
 		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) { asVersion1(i, c); manual(c) }, func(*Node) {})
 		for i := range 2 {
-			nodes[i] = upgraded(t, nodes[i], nodes[(i+1)%3], manual)
+			nodes[i] = restartUpgraded(t, nodes[i], nodes[(i+1)%3], manual)
 			awaitVoters(t, nodes)
 		}
 		eventually(t, "the old node alone is in the way", func() error {
 			if leader, _ := leaderOf(t, nodes); leader == nodes[2] {
-				_ = leader.StepDown(t.Context()) // one that was upgraded must lead
+				_ = leader.StepDown(t.Context()) // an upgraded node must lead
 				return errors.New("it leads")
 			}
 			_, _, err := nodes[0].Finalize(t.Context(), operator())
@@ -133,9 +133,9 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 		if newer.err == nil || !strings.Contains(newer.err.Error(), "this release needs at least 2: install an intermediate release") {
 			t.Errorf("a release that has forgotten version 1: %v", newer.err)
 		}
-		nodes[2] = upgraded(t, nodes[2], nodes[0], manual)
+		nodes[2] = restartUpgraded(t, nodes[2], nodes[0], manual)
 		awaitVoters(t, nodes)
-		versionIs(t, nodes, 1)
+		awaitVersion(t, nodes, 1)
 		var before, now uint32
 		eventually(t, "all have said what they understand", func() (err error) {
 			before, now, err = nodes[1].Finalize(t.Context(), operator())
@@ -147,7 +147,7 @@ func TestAManualUpgradeWaitsForFinalize(t *testing.T) {
 		if before != 1 || now != CommandVersion {
 			t.Errorf("finalized from %d to %d", before, now)
 		}
-		versionIs(t, nodes, CommandVersion)
+		awaitVersion(t, nodes, CommandVersion)
 		if before, now, err := nodes[2].Finalize(t.Context(), operator()); err != nil || before != CommandVersion || now != CommandVersion {
 			t.Errorf("again: %d, %d, %v", before, now, err)
 		}

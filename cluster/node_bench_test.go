@@ -10,8 +10,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// hammer runs fn b.N times on 64 goroutines and reports the rate.
-func hammer(b *testing.B, fn func(ctx context.Context, worker, i int) error) {
+// runConcurrently runs fn b.N times on 64 goroutines and reports the rate.
+func runConcurrently(b *testing.B, fn func(ctx context.Context, worker, i int) error) {
 	b.Helper()
 	var next atomic.Int64
 	var workers sync.WaitGroup
@@ -38,13 +38,13 @@ func BenchmarkThreeNodes(b *testing.B) {
 		node *running
 	}{{"leader", leader}, {"follower", followers[0]}} {
 		b.Run("propose/"+at.name, func(b *testing.B) {
-			hammer(b, func(ctx context.Context, worker, i int) error {
+			runConcurrently(b, func(ctx context.Context, worker, i int) error {
 				_, err := at.node.Propose(ctx, putNode(fmt.Sprintf("w%d", worker), fmt.Sprintf("host-%d:1", i)))
 				return err
 			})
 		})
 		b.Run("view/"+at.name, func(b *testing.B) {
-			hammer(b, func(ctx context.Context, _, _ int) error {
+			runConcurrently(b, func(ctx context.Context, _, _ int) error {
 				return at.node.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
 			})
 		})

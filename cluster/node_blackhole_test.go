@@ -10,51 +10,51 @@ import (
 	"time"
 )
 
-// swamp is a network in which a node may sink: what is sent to it or by it is swallowed, without an error, an end or
-// a refusal, as where a machine or a cable is gone. Connections that stand sink too.
-type swamp struct {
-	dial func(context.Context, string) (net.Conn, error)
-	mu   sync.Mutex
-	sunk map[string]bool
-	// up is closed when everything is drained again.
+// blackHoleNetwork can silently drop all traffic to and from a node, including on existing connections, as if its machine
+// or cable had failed.
+type blackHoleNetwork struct {
+	dial     func(context.Context, string) (net.Conn, error)
+	mu       sync.Mutex
+	isolated map[string]bool
+	// up is closed by heal.
 	up chan struct{}
 }
 
-func newSwamp(t testing.TB) *swamp {
-	return &swamp{dial: dialOf(t), sunk: map[string]bool{}, up: make(chan struct{})}
+func newBlackHoleNetwork(t testing.TB) *blackHoleNetwork {
+	return &blackHoleNetwork{dial: dialOf(t), isolated: map[string]bool{}, up: make(chan struct{})}
 }
 
-func (s *swamp) sink(address string) {
+func (s *blackHoleNetwork) isolate(address string) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	s.sunk[address] = true
+	s.isolated[address] = true
 }
 
-func (s *swamp) drain() {
+func (s *blackHoleNetwork) heal() {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	clear(s.sunk)
+	clear(s.isolated)
 	close(s.up)
 	s.up = make(chan struct{})
 }
 
-// swallows answers a channel to wait on while one of the ends is sunk, else nil.
-func (s *swamp) swallows(ends ...string) chan struct{} {
+// blocked returns a channel that heal closes if any of the addresses is black-holed, and nil otherwise.
+func (s *blackHoleNetwork) blocked(ends ...string) chan struct{} {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	for _, e := range ends {
-		if s.sunk[e] {
+		if s.isolated[e] {
 			return s.up
 		}
 	}
 	return nil
 }
 
-// dialer is the dial of the node at from.
-func (s *swamp) dialer(from *string) func(context.Context, string) (net.Conn, error) {
+// dialer returns the dial function for the node whose address is *from.
+func (s *blackHoleNetwork) dialer(from *string) func(context.Context, string) (net.Conn, error) {
 	return func(ctx context.Context, to string) (net.Conn, error) {
-		if up := s.swallows(*from, to); up != nil {
-			select { // a SYN that nobody answers
+		if up := s.blocked(*from, to); up != nil {
+			select { // an unanswered SYN
 			case <-up:
 			case <-ctx.Done():
 				return nil, context.Cause(ctx)
@@ -64,30 +64,30 @@ func (s *swamp) dialer(from *string) func(context.Context, string) (net.Conn, er
 		if err != nil {
 			return nil, err
 		}
-		return &sinking{Conn: c, s: s, ends: []string{*from, to}, closed: make(chan struct{})}, nil
+		return &blackHoleConn{Conn: c, s: s, ends: []string{*from, to}, closed: make(chan struct{})}, nil
 	}
 }
 
-// sinking is a connection that swallows while one of its ends is sunk.
-type sinking struct {
+// blackHoleConn is a connection that drops data while either end is black-holed.
+type blackHoleConn struct {
 	net.Conn
-	s      *swamp
+	s      *blackHoleNetwork
 	ends   []string
 	once   sync.Once
 	closed chan struct{}
 }
 
-func (c *sinking) Write(p []byte) (int, error) {
-	if c.s.swallows(c.ends...) != nil {
+func (c *blackHoleConn) Write(p []byte) (int, error) {
+	if c.s.blocked(c.ends...) != nil {
 		return len(p), nil
 	}
 	return c.Conn.Write(p)
 }
 
-func (c *sinking) Read(p []byte) (int, error) {
+func (c *blackHoleConn) Read(p []byte) (int, error) {
 	n, err := c.Conn.Read(p)
-	if up := c.s.swallows(c.ends...); up != nil && err == nil {
-		select { // what came is lost, and so is all that follows
+	if up := c.s.blocked(c.ends...); up != nil && err == nil {
+		select { // this data and everything after it is lost
 		case <-c.closed:
 		case <-up:
 		}
@@ -96,15 +96,16 @@ func (c *sinking) Read(p []byte) (int, error) {
 	return n, err
 }
 
-func (c *sinking) Close() error {
+func (c *blackHoleConn) Close() error {
 	c.once.Do(func() { close(c.closed) })
 	return c.Conn.Close()
 }
 
-// TestABlackHoledPeerCostsTheOthersNothing: the leader keeps its quorum, writes and reads go on, and nothing piles up.
+// TestABlackHoledPeerCostsTheOthersNothing verifies that the leader keeps its quorum, that reads and writes continue, and that
+// goroutines do not accumulate.
 func TestABlackHoledPeerCostsTheOthersNothing(t *testing.T) {
 	simulated(t, func(t testing.TB) {
-		s := newSwamp(t)
+		s := newBlackHoleNetwork(t)
 		addresses := make([]*string, 3)
 		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) {
 			addresses[i] = new(string)
@@ -117,10 +118,10 @@ func TestABlackHoledPeerCostsTheOthersNothing(t *testing.T) {
 			}
 		})
 		leader, followers := leaderOf(t, nodes)
-		sunk, other := followers[0], followers[1]
+		isolated, other := followers[0], followers[1]
 		stop := load(t, []*running{leader, other})
 		before := runtime.NumGoroutine()
-		s.sink(sunk.advertise)
+		s.isolate(isolated.advertise)
 		most := 0
 		for end := time.Now().Add(12 * time.Second); time.Now().Before(end); {
 			most = max(most, runtime.NumGoroutine())
@@ -129,15 +130,15 @@ func TestABlackHoledPeerCostsTheOthersNothing(t *testing.T) {
 		if n := stop(); n < 20 {
 			t.Errorf("only %d requests in 12 s beside a peer that swallows all", n)
 		}
-		// Twelve seconds of retries would show: a call or a dial left behind for each append or heartbeat is thousands.
+		// Leaking a call or dial per append or heartbeat would add thousands of goroutines in twelve seconds.
 		if most > before+300 {
 			t.Errorf("%d goroutines before, %d while the peer was out of reach", before, most)
 		}
-		s.drain()
-		eventually(t, "the peer is back", func() error { return sunk.Ready(t.Context()) })
+		s.heal()
+		eventually(t, "the peer is back", func() error { return isolated.Ready(t.Context()) })
 		eventually(t, "the states are the same", func() error {
 			a, hash := leader.State()
-			b, theirs := sunk.State()
+			b, theirs := isolated.State()
 			if a != b || string(hash) != string(theirs) {
 				return fmt.Errorf("%d %x, %d %x", a, hash, b, theirs)
 			}

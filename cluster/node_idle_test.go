@@ -24,8 +24,8 @@ func withIdleCluster(t *testing.T, with func(s *simCluster)) {
 	})
 }
 
-// spent is what the cluster has sent, and written to the disks of its logs.
-func (s *simCluster) spent() (sent, writes int) {
+// ioCounts returns the cluster's total number of network sends and Raft log writes.
+func (s *simCluster) ioCounts() (sent, writes int) {
 	s.net.mu.Lock()
 	sent = s.net.sent
 	s.net.mu.Unlock()
@@ -38,14 +38,14 @@ func (s *simCluster) spent() (sent, writes int) {
 	return sent, writes
 }
 
-// TestAnIdleClusterIsIdle: a registry shares its machine. What three nodes send each other while nobody asks them for anything
-// are heartbeats, of Raft and of gossip, and a proof every two seconds that their states are fresh; what they write is the clock.
+// TestAnIdleClusterIsIdle limits the background activity, because a registry shares its machine. Idle nodes send only Raft and
+// gossip heartbeats and a freshness check every two seconds, and write only the clock.
 func TestAnIdleClusterIsIdle(t *testing.T) {
 	const minutes, packets, entries = 4, 25, 2
 	withIdleCluster(t, func(s *simCluster) {
-		sent, writes := s.spent()
+		sent, writes := s.ioCounts()
 		time.Sleep(minutes * time.Minute)
-		sentNow, writesNow := s.spent()
+		sentNow, writesNow := s.ioCounts()
 		perSecond, perMinute := float64(sentNow-sent)/minutes/60, float64(writesNow-writes)/minutes/float64(len(s.slots))
 		t.Logf("three nodes send %.1f packets a second, and each writes %.2f times a minute", perSecond, perMinute)
 		if perSecond > packets {
@@ -57,12 +57,13 @@ func TestAnIdleClusterIsIdle(t *testing.T) {
 	})
 }
 
-// TestAFollowerHearsOfEveryCommitSoon although nobody there waits for it, and no later write brings the news.
+// TestAFollowerHearsOfEveryCommitSoon verifies that followers learn of a commit even if no request waits for it and no later
+// write carries the commit index.
 func TestAFollowerHearsOfEveryCommitSoon(t *testing.T) {
 	const soon = 100 * time.Millisecond
 	withIdleCluster(t, func(s *simCluster) {
 		leader := s.slots[0].live()
-		s.enthrone(leader)
+		s.makeLeader(leader)
 		for i := range 20 {
 			if _, err := leader.Propose(context.Background(), putNode("x", fmt.Sprintf("host-%d:1", i))); err != nil {
 				t.Errorf("write: %v", err)

@@ -7,8 +7,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestADefectIsToldOnce, with the log index that whoever sent the command was told.
-func TestADefectIsToldOnce(t *testing.T) {
+// TestDefectIsLoggedOnce verifies that each defect is logged once, with the log index that the command's sender received.
+func TestDefectIsLoggedOnce(t *testing.T) {
 	t.Parallel()
 	output := &logBuffer{}
 	all := []*metav1.Defect{{Index: 3, Command: "put_tag", Message: "old"}, {Index: 7, Command: "acquire_lock", Message: "panic: nil"},

@@ -9,7 +9,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestTheLeaderNamesNoTermForWhatAnEarlierTermCommitted(t *testing.T) {
+func TestDuplicateFromEarlierTermReportsNoTerm(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		n := startSingle(t)
@@ -38,7 +38,7 @@ func TestTheLeaderNamesNoTermForWhatAnEarlierTermCommitted(t *testing.T) {
 		}
 		n = n.restart(t)
 		awaitVoters(t, []*running{n})
-		// A copy is answered with the result, hence the index, of the first.
+		// A duplicate receives the original's result, including its index.
 		if r := propose(); r.GetTerm() != 0 {
 			t.Errorf("entry %d is said to be of term %d, it is of an earlier one", r.GetOutcomes()[0].GetResult().GetIndex(), r.GetTerm())
 		}

@@ -32,7 +32,7 @@ func TestThreeFreshNodesFormOneCluster(t *testing.T) {
 			t.Fatal(err)
 		}
 		for _, n := range nodes {
-			eventually(t, "node "+n.id+" sees all", func() error { // a busy machine may be too slow for statusTimeout
+			eventually(t, "node "+n.id+" sees all", func() error { // a busy machine may exceed statusTimeout
 				s := n.Status(t.Context())
 				if s.ClusterID == "" || s.ClusterID != owner || s.Epoch != epoch || s.FailureTolerance != 1 || len(s.Members) != 3 || s.Phase != "" {
 					return fmt.Errorf("%+v", s)
@@ -52,7 +52,7 @@ func TestTwoNodesFormOneClusterAndTolerateNoFailure(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := form(t, 2, &testMark{})
-		eventually(t, "no failure is tolerated", func() error { // -1 where the other one is too slow for statusTimeout
+		eventually(t, "no failure is tolerated", func() error { // the value is -1 if the other node exceeds statusTimeout
 			if s := nodes[0].Status(t.Context()); s.FailureTolerance != 0 {
 				return fmt.Errorf("failure tolerance is %d, want 0", s.FailureTolerance)
 			}
@@ -85,7 +85,7 @@ func TestOneNodeNeedsNoNetwork(t *testing.T) {
 func roundTrip(t testing.TB, writer, reader *running, want string) {
 	t.Helper()
 	mustWrite(t, writer, putNode("x", want))
-	eventually(t, "read on "+reader.id, func() error { // as mustWrite
+	eventually(t, "read on "+reader.id, func() error { // retried for the same reason as mustWrite
 		got, err := addressOf(t.Context(), reader, "x")
 		if err == nil && got != want {
 			t.Fatalf("read on %s: %q; want %q", reader.id, got, want)
@@ -94,7 +94,7 @@ func roundTrip(t testing.TB, writer, reader *running, want string) {
 	})
 }
 
-func TestWhatOneNodeAcknowledgesEveryNodeReads(t *testing.T) {
+func TestAcknowledgedWriteIsVisibleOnAllNodes(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -106,15 +106,15 @@ func TestWhatOneNodeAcknowledgesEveryNodeReads(t *testing.T) {
 	})
 }
 
-// TestReadsWaitForNothingThatNoStateSees: Raft's commit index counts barriers and empty entries, which no state hears of. A
-// read that waited for one would wait until somebody writes.
+// TestReadsWaitForNothingThatNoStateSees verifies that reads do not wait for barriers or no-op entries. Raft's commit index
+// includes them, but the state never sees them, so such a read would block until the next write.
 func TestReadsWaitForNothingThatNoStateSees(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		// Less than until anybody writes, as duties do now and then.
+		// Hold is shorter than the interval at which leader jobs write.
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 3 * time.Second }, func(*Node) {})
 		roundTrip(t, nodes[0], nodes[0], "before:1")
-		retryAttempts(t, "all read after a barrier", func() error { // a busy machine may lose the leader, or be slower than that
+		retryAttempts(t, "all read after a barrier", func() error { // a busy machine may change the leader or exceed Hold
 			leader, _ := leaderOf(t, nodes)
 			if err := leader.raft.current().Barrier(5 * time.Second).Error(); err != nil {
 				return err
@@ -209,7 +209,7 @@ func TestSteppingDownHandsOverBeforeTheEnd(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		leader, _ := leaderOf(t, nodes)
-		eventually(t, "another node leads", func() error { // leadership may come back by itself on a busy machine
+		eventually(t, "another node leads", func() error { // on a busy machine, it may be reelected
 			began := time.Now()
 			ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 			defer cancel()
@@ -229,13 +229,13 @@ func TestSteppingDownHandsOverBeforeTheEnd(t *testing.T) {
 	})
 }
 
-// forgetful loses the answer of the first Propose that succeeded.
-type forgetful struct {
+// lossyClient drops the responses of successful Propose calls until lost is used up.
+type lossyClient struct {
 	clusterv1.NodeServiceClient
 	lost *atomic.Int64
 }
 
-func (f forgetful) Propose(ctx context.Context, in *clusterv1.ProposeRequest, o ...grpc.CallOption) (*clusterv1.ProposeResponse, error) {
+func (f lossyClient) Propose(ctx context.Context, in *clusterv1.ProposeRequest, o ...grpc.CallOption) (*clusterv1.ProposeResponse, error) {
 	out, err := f.NodeServiceClient.Propose(ctx, in, o...)
 	if err == nil && f.lost.Add(-1) >= 0 {
 		return nil, status.Error(codes.Unavailable, "answer lost by the test")
@@ -243,7 +243,7 @@ func (f forgetful) Propose(ctx context.Context, in *clusterv1.ProposeRequest, o 
 	return out, err
 }
 
-func TestAForwardedWriteWhoseAnswerWasLostTakesEffectOnce(t *testing.T) {
+func TestForwardedWriteIsDeduplicatedAfterLostResponse(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var lost atomic.Int64
@@ -251,17 +251,17 @@ func TestAForwardedWriteWhoseAnswerWasLostTakesEffectOnce(t *testing.T) {
 			plain := n.ledger.Peer
 			n.ledger.Peer = func(id string) (clusterv1.NodeServiceClient, error) {
 				c, err := plain(id)
-				return forgetful{c, &lost}, err
+				return lossyClient{c, &lost}, err
 			}
 		})
 		try := 0
-		retryAttempts(t, "answers are lost", func() error { // none are while the node itself leads, which a busy machine may bring about
+		retryAttempts(t, "answers are lost", func() error { // none are lost if a busy machine makes this node the leader
 			_, followers := leaderOf(t, nodes)
-			roundTrip(t, followers[0], followers[0], "registered:1") // the origin is known from here on
+			roundTrip(t, followers[0], followers[0], "registered:1") // registers the origin
 			try++
 			name := fmt.Sprintf("once-%d", try)
 			lost.Store(3)
-			// Were the repeat judged anew, the lock would be held already.
+			// If a retry were executed again, it would find the lock already held.
 			result, err := followers[0].Propose(t.Context(), systemCommand(followers[0].id, &metav1.Command{Kind: &metav1.Command_AcquireLock{
 				AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}}))
 			if err != nil {
@@ -283,20 +283,20 @@ func TestAForwardedWriteWhoseAnswerWasLostTakesEffectOnce(t *testing.T) {
 
 func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 	simulated(t, func(t testing.TB) {
-		// One node's lease outlasts the others' elections: cut off, it leads on for seconds.
+		// One node's lease outlasts the others' elections, so it keeps leading for seconds after it is isolated.
 		nodes, wires := formWith(t, 3, &testMark{}, func(i int, c *Config) {
 			c.Hold = time.Second
 			if i == 0 {
 				c.TimeScale = 20
 			}
 		}, func(*Node) {})
-		// Its heartbeats are as slow; writes keep the others from electing too soon.
+		// Its heartbeats are equally slow, so writes must keep the others from starting an election early.
 		beats := func() (stop func()) {
 			ctx, cancel := context.WithCancel(t.Context())
 			var beating sync.WaitGroup
 			beating.Go(func() {
 				for ctx.Err() == nil {
-					_, _ = nodes[0].Propose(ctx, putNode("beat", "a:1")) // fails while nobody leads
+					_, _ = nodes[0].Propose(ctx, putNode("beat", "a:1")) // fails while there is no leader
 					select {
 					case <-ctx.Done():
 					case <-time.After(20 * time.Millisecond):
@@ -305,7 +305,7 @@ func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 			})
 			return func() { cancel(); beating.Wait() }
 		}
-		retryAttempts(t, "a deposed leader is asked before it steps down", func() error { // a busy machine may take longer than its lease
+		retryAttempts(t, "a deposed leader is asked before it steps down", func() error { // a busy machine may exceed the lease
 			stop := beats()
 			defer stop()
 			eventually(t, "the patient node leads", func() error {
@@ -313,7 +313,7 @@ func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 					return nil
 				}
 				leader, _ := leaderOf(t, nodes)
-				_ = leader.raft.current().LeadershipTransferToServer(raftID(nodes[0]), raftAddress(nodes[0])).Error() // tried again
+				_ = leader.raft.current().LeadershipTransferToServer(raftID(nodes[0]), raftAddress(nodes[0])).Error() // retried
 				return errors.New("not yet")
 			})
 			roundTrip(t, nodes[0], nodes[1], "old:1")
@@ -344,7 +344,7 @@ func TestADeposedLeaderNeverAnswersStaleReads(t *testing.T) {
 	})
 }
 
-func TestAMinorityAnswersContentForAWhileAndNothingElse(t *testing.T) {
+func TestMinorityServesOnlyContentForLimitedTime(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold, c.ReadsOffline = 300*time.Millisecond, time.Minute }, func(*Node) {})
@@ -384,14 +384,14 @@ func TestARevisionBeyondTheLeadersIsRefusedAtOnce(t *testing.T) {
 		_, followers := leaderOf(t, nodes)
 		began := time.Now()
 		err := followers[0].View(t.Context(), meta.Read{MinIndex: 1 << 40}, func(*meta.View) error { return nil })
-		// Who waited for it would wait for a minute.
+		// Waiting for the index would take a minute.
 		if meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION || time.Since(began) > 30*time.Second {
 			t.Errorf("%v after %v", err, time.Since(began))
 		}
 	})
 }
 
-func TestAFullRestartUnderNewAddressesFindsItselfAgain(t *testing.T) {
+func TestClusterRecoversWhenAllAddressesChange(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -403,7 +403,7 @@ func TestAFullRestartUnderNewAddressesFindsItselfAgain(t *testing.T) {
 		for _, n := range nodes {
 			n.halt(t)
 		}
-		// Ports are free ones, so they differ but by chance; one contact in the join list is enough.
+		// The nodes get new ephemeral ports. One contact in the join list is enough.
 		fresh := make([]*running, 3)
 		var contact []string
 		for i, n := range nodes {
@@ -427,7 +427,7 @@ func TestAFullRestartUnderNewAddressesFindsItselfAgain(t *testing.T) {
 				t.Errorf("node %s reads %q, %v", n.id, got, err)
 			}
 		}
-		if moved == 0 { // a free port may be the old one, but not three times
+		if moved == 0 { // one port may be reused by chance, but not all three
 			t.Error("no node has another address: the test shows nothing")
 		}
 		eventually(t, "the address book has the new addresses", func() error {
@@ -448,7 +448,7 @@ func TestKilledNodesComeBackFromWhatIsOnDisk(t *testing.T) {
 		for i := range 30 {
 			roundTrip(t, nodes[i%3], nodes[i%3], fmt.Sprintf("host-%d:1", i))
 		}
-		// What a kill leaves: the files as they are, nothing flushed or closed.
+		// Simulate a kill by copying the files without flushing or closing them.
 		copies := make([]string, 3)
 		for i, n := range nodes {
 			copies[i] = t.TempDir()
@@ -478,7 +478,7 @@ func TestKilledNodesComeBackFromWhatIsOnDisk(t *testing.T) {
 	})
 }
 
-func TestWhatMustNotJoinIsRefusedWithAReason(t *testing.T) {
+func TestInvalidJoinIsRejectedWithReason(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -523,7 +523,7 @@ func TestWhatMustNotJoinIsRefusedWithAReason(t *testing.T) {
 	})
 }
 
-func TestABucketOfAnotherClusterEndsTheStart(t *testing.T) {
+func TestBucketOfAnotherClusterFailsStartup(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, &testMark{owner: "somebody-else", epoch: "e"})
 		n := start(t, cfg)
@@ -534,7 +534,7 @@ func TestABucketOfAnotherClusterEndsTheStart(t *testing.T) {
 	})
 }
 
-func TestACrashInTheMiddleOfABootstrapIsMended(t *testing.T) {
+func TestInterruptedBootstrapIsResumed(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, &testMark{owner: "c1", epoch: "e1"})
 		d, err := openDirectory(cfg.DataDir)
@@ -565,7 +565,7 @@ func TestACopiedDataDirectoryIsAClone(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		_, followers := leaderOf(t, nodes)
-		retryIfBusy(t, "the original answers in time", func() error { // a busy machine may be too slow for rpcTimeout
+		retryIfBusy(t, "the original answers in time", func() error { // a busy machine may exceed rpcTimeout
 			dir := filepath.Join(t.TempDir(), "data")
 			if err := copyLive(dataOf(followers[0]), dir); err != nil {
 				t.Fatal(err)
@@ -596,7 +596,7 @@ func TestTwoProcessesCannotShareADataDirectory(t *testing.T) {
 	})
 }
 
-func TestForwardedRubbishNeverReachesTheLog(t *testing.T) {
+func TestInvalidForwardedCommandsAreRejected(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)

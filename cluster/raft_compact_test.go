@@ -11,19 +11,19 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/raftlog"
 )
 
-// seamLog checks the seam at every change of the log.
-type seamLog struct {
+// gapCheckingLog checks after every deletion that there is no gap between the state's witness and the log's first entry.
+type gapCheckingLog struct {
 	raftlog.Disk
 	node *Node
 	t    testing.TB
-	// deletions are the steps seen, and failAt the one to fail, counted from 1.
+	// mu guards deletions, the ranges deleted so far, and failAt, the 1-based number of the deletion that fails.
 	mu        sync.Mutex
 	deletions [][2]uint64
 	failAt    int
 	onDelete  func()
 }
 
-func (s *seamLog) DeleteRange(low, high uint64) error {
+func (s *gapCheckingLog) DeleteRange(low, high uint64) error {
 	s.mu.Lock()
 	s.deletions = append(s.deletions, [2]uint64{low, high})
 	fail := len(s.deletions) == s.failAt
@@ -42,8 +42,8 @@ func (s *seamLog) DeleteRange(low, high uint64) error {
 	return err
 }
 
-// under puts the seamLog under the first log that is opened with a configuration.
-func (s *seamLog) under(disk raftlog.Disk) raftlog.Disk {
+// wrap implements Config.LogDisk. It wraps only the first log that is opened.
+func (s *gapCheckingLog) wrap(disk raftlog.Disk) raftlog.Disk {
 	if s.Disk != nil {
 		return disk
 	}
@@ -51,8 +51,8 @@ func (s *seamLog) under(disk raftlog.Disk) raftlog.Disk {
 	return s
 }
 
-// deletedAtOnce is how many entries raftlog deletes at once.
-const deletedAtOnce = 512
+// deleteBatch is the number of entries that raftlog deletes in one step.
+const deleteBatch = 512
 
 // fill writes about the given number of bytes, and returns the number of commands.
 func fill(t testing.TB, n *running, bytes int) (count int) {
@@ -66,15 +66,15 @@ func fill(t testing.TB, n *running, bytes int) (count int) {
 	return count
 }
 
-// TestTheLogIsBoundedInBytesAndNeverBeginsBeyondTheState, while entries are written, and after a restart.
-func TestTheLogIsBoundedInBytesAndNeverBeginsBeyondTheState(t *testing.T) {
+// TestCompactionLimitsLogSizeWithoutGap checks the log's size limit and first index during writes and after a restart.
+func TestCompactionLimitsLogSizeWithoutGap(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, &testMark{})
 		cfg.LogBytes = 256 << 10
-		seam := &seamLog{t: t}
-		cfg.LogDisk = seam.under
-		node, err := startWith(t, cfg, func(n *Node) { seam.node = n })
+		checked := &gapCheckingLog{t: t}
+		cfg.LogDisk = checked.wrap
+		node, err := startWith(t, cfg, func(n *Node) { checked.node = n })
 		if err != nil {
 			t.Fatal(err)
 		}
@@ -86,11 +86,11 @@ func TestTheLogIsBoundedInBytesAndNeverBeginsBeyondTheState(t *testing.T) {
 			}
 			return nil
 		})
-		seam.mu.Lock()
-		if len(seam.deletions) == 0 {
+		checked.mu.Lock()
+		if len(checked.deletions) == 0 {
 			t.Error("nothing was deleted")
 		}
-		seam.mu.Unlock()
+		checked.mu.Unlock()
 		got := positionOf(t, node.Node)
 		if got.first < 2 || got.first > got.witness+1 || node.logs.Bytes() < cfg.LogBytes/8 {
 			t.Errorf("got %+v with %d bytes: some of the log is kept for nodes that were away", got, node.logs.Bytes())
@@ -107,22 +107,23 @@ func TestTheLogIsBoundedInBytesAndNeverBeginsBeyondTheState(t *testing.T) {
 	})
 }
 
-// TestAFailedDeletionEndsTheNodeAndTheNextStartGoesOn: what was deleted before is within the witness.
-func TestAFailedDeletionEndsTheNodeAndTheNextStartGoesOn(t *testing.T) {
+// TestFailedCompactionStopsNodeAndRestartRecovers verifies that the node can restart, because the witness covers all entries that
+// were deleted before the failure.
+func TestFailedCompactionStopsNodeAndRestartRecovers(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, &testMark{})
-		seam := &seamLog{t: t}
-		cfg.LogDisk = seam.under
-		node, err := startWith(t, cfg, func(n *Node) { seam.node = n })
+		checked := &gapCheckingLog{t: t}
+		cfg.LogDisk = checked.wrap
+		node, err := startWith(t, cfg, func(n *Node) { checked.node = n })
 		if err != nil {
 			t.Fatal(err)
 		}
 		eventually(t, "it is ready", func() error { return node.Ready(t.Context()) })
-		count := fill(t, node, (deletedAtOnce*2+200)*4200)
-		seam.mu.Lock()
-		seam.failAt = 2
-		seam.mu.Unlock()
+		count := fill(t, node, (deleteBatch*2+200)*4200)
+		checked.mu.Lock()
+		checked.failAt = 2
+		checked.mu.Unlock()
 		r := node.raft.current()
 		c := r.ReloadableConfig()
 		c.TrailingLogs = 10
@@ -139,8 +140,8 @@ func TestAFailedDeletionEndsTheNodeAndTheNextStartGoesOn(t *testing.T) {
 		again := node.restart(t)
 		eventually(t, "it is ready again", func() error { return again.Ready(t.Context()) })
 		got := positionOf(t, again.Node)
-		if got.first != seam.deletions[0][1]+1 || got.applied < uint64(count) {
-			t.Errorf("got %+v, the first step deleted up to %d", got, seam.deletions[0][1])
+		if got.first != checked.deletions[0][1]+1 || got.applied < uint64(count) {
+			t.Errorf("got %+v, the first step deleted up to %d", got, checked.deletions[0][1])
 		}
 		compactAll(t, again.Node, 10)
 	})

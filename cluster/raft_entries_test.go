@@ -12,9 +12,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestEntriesLeadAnotherStateToTheSameHash reads the whole log in small steps and applies it elsewhere: indexes, rows and every
-// head that comes with them agree.
-func TestEntriesLeadAnotherStateToTheSameHash(t *testing.T) {
+// TestReplayedEntriesProduceSameHash reads the whole log in small batches and applies it to a second state. The indexes and all
+// returned hashes must match.
+func TestReplayedEntriesProduceSameHash(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		node := start(t, testConfig(t, &testMark{}))
 		eventually(t, "it is ready", func() error { return node.Ready(t.Context()) })
@@ -77,7 +77,7 @@ func sizeOf(entries []meta.LogEntry) (n int) {
 	return n
 }
 
-// TestEntriesThatWereCompactedAreRefused, and the one before which the log begins too: it may be a stub.
+// TestEntriesThatWereCompactedAreRefused verifies that Entries rejects a position in the compacted part of the log.
 func TestEntriesThatWereCompactedAreRefused(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, &testMark{})
@@ -104,7 +104,8 @@ func TestEntriesThatWereCompactedAreRefused(t *testing.T) {
 	})
 }
 
-// TestAStubIsNeverReadAsAnEntry: what an installed state stands on is not what was in the log there.
+// TestAStubIsNeverReadAsAnEntry verifies that the placeholder entry that a snapshot install writes is never returned, because it
+// differs from the original entry.
 func TestAStubIsNeverReadAsAnEntry(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)

@@ -8,15 +8,16 @@ import (
 	"github.com/hashicorp/raft"
 )
 
-// TestNothingIsGivenToARaftThatIsDown: it might take it, and never answers; the end of the node waits for answers.
-func TestNothingIsGivenToARaftThatIsDown(t *testing.T) {
+// TestApplyOnStoppedRaftFails verifies that nothing is submitted to a stopped Raft. Raft might accept the entry and never
+// respond, which would block the node's shutdown.
+func TestApplyOnStoppedRaftFails(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		cfg := testConfig(t, nil)
 		cfg.Listen, cfg.GossipListen = "", ""
 		n := start(t, cfg)
 		eventually(t, "ready", func() error { return n.Ready(t.Context()) })
 		n.halt(t)
-		for range 20 { // Raft chooses at random between the two
+		for range 20 { // Raft chooses randomly between accepting and rejecting
 			answered := make(chan error, 1)
 			go func() { answered <- n.raft.apply(emptyEntry(), time.Second).Error() }()
 			select {

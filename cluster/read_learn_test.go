@@ -7,9 +7,8 @@ import (
 	"time"
 )
 
-// TestFollowersLearnOfACommitFromTheLeadersAnswer makes Raft itself tell its
-// followers of a commit only after a second: what is written and read through
-// them must not wait for that.
+// TestFollowersLearnOfACommitFromTheLeadersAnswer delays Raft's own commit notifications by seconds. Writes and reads through
+// followers must not wait for them.
 func TestFollowersLearnOfACommitFromTheLeadersAnswer(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -23,7 +22,8 @@ func TestFollowersLearnOfACommitFromTheLeadersAnswer(t *testing.T) {
 			roundTrip(t, followers[i%2], followers[(i+1)%2], fmt.Sprintf("host-%d:1", i))
 			trips[i] = time.Since(began)
 		}
-		// On a busy machine a follower may be behind with the entry itself, and still waits: most of them may.
+		// On a busy machine, a follower may lack the entry itself and must then wait, so only the fastest quarter is
+		// checked.
 		slices.Sort(trips)
 		if quick := trips[len(trips)/4]; quick > late/4 {
 			t.Fatalf("a write and read through followers takes %v although no commit need be waited for: %v", quick, trips)

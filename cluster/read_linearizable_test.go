@@ -13,7 +13,7 @@ import (
 // registerOp is a write of value, or a read when value is empty.
 type registerOp struct{ key, value string }
 
-// register is the model: one string per key.
+// register returns the model, which holds one string per key.
 func register() porcupine.Model {
 	return porcupine.Model{
 		Partition: func(history []porcupine.Operation) [][]porcupine.Operation {
@@ -38,9 +38,8 @@ func register() porcupine.Model {
 	}
 }
 
-// TestReadsAndWritesOnAnyNodeAreLinearizableWhileLeadersChange records clients
-// on all nodes while leadership is handed about and a leader is killed. A write
-// without an answer may take effect at any later time.
+// TestReadsAndWritesOnAnyNodeAreLinearizableWhileLeadersChange records client operations on all nodes while leadership is
+// transferred and a leader is killed. A write without a response may take effect at any later time.
 //
 //test:race
 func TestReadsAndWritesOnAnyNodeAreLinearizableWhileLeadersChange(t *testing.T) {
@@ -82,7 +81,7 @@ func TestReadsAndWritesOnAnyNodeAreLinearizableWhileLeadersChange(t *testing.T) 
 		}
 		for range 3 {
 			leader, _ := leaderOf(t, nodes)
-			_ = leader.StepDown(t.Context()) // the next round finds whoever leads
+			_ = leader.StepDown(t.Context()) // the next round finds the new leader
 		}
 		leader, rest := leaderOf(t, nodes)
 		leader.halt(t)

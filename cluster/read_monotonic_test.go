@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// heldApplier applies when it may: who holds the channel's place keeps it from it.
+// heldApplier blocks Apply while the channel's one slot is occupied.
 type heldApplier struct {
 	state.Applier
 	held chan struct{}
@@ -27,8 +27,8 @@ func (h heldApplier) Apply(entries []meta.LogEntry) ([][]*metav1.Result, error) 
 	return h.Applier.Apply(entries)
 }
 
-// TestNoReadGoesBackBehindAnother: a follower may have applied, and shown to a reader, what the leader's state has yet to
-// reach. Whoever reads afterwards must not be told an index without it: a read index covers all that is committed.
+// TestNoReadGoesBackBehindAnother verifies that a read index covers every committed entry. A follower may have applied and served
+// an entry that the leader's state has not reached, and later reads must see it too.
 func TestNoReadGoesBackBehindAnother(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -40,16 +40,16 @@ func TestNoReadGoesBackBehindAnother(t *testing.T) {
 		eventually(t, "ready", func() error { return n.Ready(t.Context()) })
 		ctx, cancel := context.WithTimeout(t.Context(), 20*time.Second)
 		defer cancel()
-		roundTrip(t, n, n, "early:1") // the origin is known from here on
+		roundTrip(t, n, n, "early:1") // registers the origin
 		held <- struct{}{}
 		release := sync.OnceFunc(func() { <-held })
 		before := n.raft.current().LastIndex()
 		var write sync.WaitGroup
-		write.Go(func() { _, _ = n.Propose(ctx, putNode("late", "a:1")) }) // is acknowledged once it is applied
+		write.Go(func() { _, _ = n.Propose(ctx, putNode("late", "a:1")) }) // acknowledged once it is applied
 		defer write.Wait()
 		defer release()
 		eventually(t, "the write to be committed", func() error {
-			for i := before + 1; i <= n.raft.current().CommitIndex(); i++ { // the node's own commands are among them
+			for i := before + 1; i <= n.raft.current().CommitIndex(); i++ { // the range also holds the node's own commands
 				var entry raft.Log
 				if err := n.logs.GetLog(i, &entry); err == nil && bytes.Contains(entry.Data, []byte("late")) {
 					return nil

@@ -9,17 +9,17 @@ import (
 	"time"
 )
 
-// The case that fools who takes the majority of the asker's own configuration. It is wrong as long as the asker
-// has not got the entries that gave others a vote:
+// These tests cover a reader that counts a majority by its own configuration. That is unsafe while the reader lacks the
+// entries that added voters:
 //
-//	a leads a, b, c ── b's disk hangs ── d and e get a vote: b's log does not have that
-//	           a, b | c, d, e            three of five elect, and acknowledge a write
-//	b asks a: "two of us three are in your term"; then its disk works, and it gets from a all that a knows
+//	1. a leads a, b and c. The disk of b hangs. d and e become voters, which the log of b lacks.
+//	2. a and b are partitioned from c, d and e, which elect a leader and acknowledge a write.
+//	3. b sees two of three voters in the term of a. Its disk recovers, and it catches up with a.
 //
-// Waiting for the leader's index does not help: b reaches it, but what it counted for a majority was none by then.
+// Waiting for the leader's index does not help: b reaches it, but the nodes that it counted are no longer a majority.
 
-// readOfALaggard answers what b reads after the others have acknowledged "new".
-func readOfALaggard(t *testing.T) (value string, err error) {
+// readOnLaggingNode returns the value that b reads after the other nodes have acknowledged "new".
+func readOnLaggingNode(t *testing.T) (value string, err error) {
 	if testing.Short() {
 		t.Skip("simulates for long: make test has it")
 	}
@@ -41,11 +41,11 @@ func (s *simCluster) readBehind(t testing.TB) (value string, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	a, b, c := s.slots[0].live(), s.slots[1].live(), s.slots[2].live()
-	d, e := s.standBy(t), s.standBy(t)
+	d, e := s.addNonvoter(t), s.addNonvoter(t)
 	if t.Failed() {
 		return "", nil
 	}
-	s.enthrone(a)
+	s.makeLeader(a)
 	if _, err := a.Propose(ctx, putNode("x", "old:1")); err != nil {
 		t.Errorf("write on the old leader: %v", err)
 		return "", nil
@@ -80,14 +80,14 @@ func (s *simCluster) readBehind(t testing.TB) (value string, err error) {
 		defer close(done)
 		value, err = addressOf(ctx, &running{Node: b.Node}, "x")
 	}()
-	time.Sleep(10 * time.Millisecond) // a has answered
+	time.Sleep(10 * time.Millisecond) // a has responded
 	b.disk.resume()
 	<-done
 	return value, err
 }
 
-// standBy adds a node, and waits until it follows without a vote.
-func (s *simCluster) standBy(t testing.TB) *process {
+// addNonvoter starts another node and waits until it is a ready non-voter.
+func (s *simCluster) addNonvoter(t testing.TB) *process {
 	sl := &slot{sim: s, i: len(s.slots), ip: s.newAddress(), data: s.newDir(), scale: 0.4}
 	s.slots = append(s.slots, sl)
 	if err := sl.start(); err != nil {
@@ -103,12 +103,12 @@ func (s *simCluster) standBy(t testing.TB) *process {
 	return sl.live()
 }
 
-// TestAnAskerThatLagsBehindDoesNotReadStaleState.
+// TestAnAskerThatLagsBehindDoesNotReadStaleState runs the scenario three times.
 //
 //test:norace
 func TestAnAskerThatLagsBehindDoesNotReadStaleState(t *testing.T) {
 	for range 3 {
-		value, err := readOfALaggard(t)
+		value, err := readOnLaggingNode(t)
 		if err == nil && value != "new:1" {
 			t.Errorf("an asker that knows three voters of five read %q after the others had acknowledged new:1", value)
 		}

@@ -13,19 +13,17 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/refusal"
 )
 
-// The case that fools Raft.VerifyLeader. A leader asks whether
-// it still leads, and takes the late reply to an earlier heartbeat for an answer:
-// replies do not say to which question. In production a paused process does it,
-// whose reply waits in the socket's buffer. Here the pause is a long lease and
-// heartbeat of the old leader, and a reply that the network holds back:
+// These tests cover a scenario in which Raft.VerifyLeader is unsafe. Heartbeat replies do not identify their request, so
+// a deposed leader can mistake a delayed reply for a confirmation. In production, this happens when a reply waits in a
+// paused process's socket buffer. Here the old leader has a long lease and heartbeat interval, and the network holds the
+// reply:
 //
-//	old leader ──heartbeat──► voter            the reply is held
-//	           cut off         others elect, and acknowledge a write
-//	read begins (VerifyLeader registers) ◄── the reply is let through: "still leader"
+//	1. The old leader sends a heartbeat to a voter, whose reply is held.
+//	2. The old leader is isolated. The others elect a leader and acknowledge a write.
+//	3. A read calls VerifyLeader. The held reply is delivered and confirms the old leader.
 
-// readOfADeposedLeader answers what the old leader reads after the others have
-// acknowledged "new", and whether it still believed to lead when the read began.
-func readOfADeposedLeader(t *testing.T, change func(*Node)) (value string, err error) {
+// readOnDeposedLeader returns the value that the old leader reads after the other nodes have acknowledged "new".
+func readOnDeposedLeader(t *testing.T, change func(*Node)) (value string, err error) {
 	defer runtime.GOMAXPROCS(runtime.GOMAXPROCS(1))
 	synctest.Test(t, func(t *testing.T) {
 		s := newSimCluster(t, 1, 3, change)
@@ -44,16 +42,16 @@ func (s *simCluster) readDeposed(t testing.TB) (value string, err error) {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	old, others := s.slots[0].live(), s.slots[1:]
-	s.enthrone(old)
+	s.makeLeader(old)
 	if _, err := old.Propose(ctx, putNode("x", "old:1")); err != nil {
 		t.Errorf("write on the old leader: %v", err)
 		return "", nil
 	}
-	// First the replies are held, so that one is under way; then the rest.
+	// Hold the replies first, so that one is in flight, and then the other direction.
 	for _, sl := range others {
 		s.net.set([][2]string{{sl.ip, old.slot.ip}}, func(l *link) { l.held = true })
 	}
-	time.Sleep(100 * time.Millisecond) // longer than between two appends, shorter than until an election
+	time.Sleep(100 * time.Millisecond) // longer than the append interval, shorter than the election timeout
 	for _, sl := range others {
 		s.net.set([][2]string{{old.slot.ip, sl.ip}}, func(l *link) { l.held = true })
 	}
@@ -70,7 +68,7 @@ func (s *simCluster) readDeposed(t testing.TB) (value string, err error) {
 		defer close(done)
 		value, err = addressOf(ctx, &running{Node: old.Node}, "x")
 	}()
-	synctest.Wait() // the question is asked
+	synctest.Wait() // the read has started
 	for _, sl := range others {
 		s.net.releaseReplies(sl.ip, old.slot.ip)
 	}
@@ -79,25 +77,25 @@ func (s *simCluster) readDeposed(t testing.TB) (value string, err error) {
 	return value, err
 }
 
-// enthrone makes a node lead.
-func (s *simCluster) enthrone(p *process) {
+// makeLeader transfers leadership until p is the leader.
+func (s *simCluster) makeLeader(p *process) {
 	for p.term.opened.Load() == nil {
 		for _, sl := range s.slots {
-			_ = sl.live().raft.current().LeadershipTransferToServer(raftID(&running{Node: p.Node}), raftAddress(&running{Node: p.Node})).Error() // only the leader's succeeds
+			_ = sl.live().raft.current().LeadershipTransferToServer(raftID(&running{Node: p.Node}), raftAddress(&running{Node: p.Node})).Error() // only the leader's call succeeds
 		}
 		time.Sleep(100 * time.Millisecond)
 	}
 }
 
-// deposed is how often the case is played: chance decides whether a heartbeat's reply is under way when the way closes.
-const deposed = 10
+// deposedRuns is how often the scenario runs. Whether a heartbeat reply is in flight when the link closes is random.
+const deposedRuns = 10
 
 func TestAHeldBackReplyDoesNotMakeADeposedLeaderReadStaleState(t *testing.T) {
 	if testing.Short() {
 		t.Skip("simulates for long: make test has it")
 	}
-	for range deposed / 2 {
-		value, err := readOfADeposedLeader(t, nil)
+	for range deposedRuns / 2 {
+		value, err := readOnDeposedLeader(t, nil)
 		if err == nil && value != "new:1" {
 			t.Errorf("the deposed leader read %q after the others had acknowledged new:1", value)
 		}
@@ -105,20 +103,20 @@ func TestAHeldBackReplyDoesNotMakeADeposedLeaderReadStaleState(t *testing.T) {
 	}
 }
 
-// TestVerifyLeaderWouldReadStaleState shows that the test above sees what it is
-// for: the same node with VerifyLeader as its read index answers old state.
+// TestVerifyLeaderWouldReadStaleState verifies that the scenario can detect the bug: a node that relies on VerifyLeader reads
+// stale state.
 func TestVerifyLeaderWouldReadStaleState(t *testing.T) {
-	for range deposed {
-		value, err := readOfADeposedLeader(t, useVerifyLeader)
+	for range deposedRuns {
+		value, err := readOnDeposedLeader(t, useVerifyLeader)
 		if err == nil && value == "old:1" {
 			return
 		}
 		t.Logf("read %q, %v; want the stale old:1", value, err)
 	}
-	t.Errorf("played %d times, the case never fooled VerifyLeader: it proves nothing", deposed)
+	t.Errorf("played %d times, the case never fooled VerifyLeader: it proves nothing", deposedRuns)
 }
 
-// useVerifyLeader makes the leader's own read index what most systems on this library have.
+// useVerifyLeader makes the leader confirm its read index with VerifyLeader, as most users of hashicorp/raft do.
 func useVerifyLeader(n *Node) {
 	n.ledger.OwnIndex = func() (ledger.ReadIndex, error) {
 		at, err := n.term.readIndex()
@@ -128,7 +126,7 @@ func useVerifyLeader(n *Node) {
 		if err := n.raft.current().VerifyLeader().Error(); err != nil {
 			return ledger.ReadIndex{}, fmt.Errorf("verify leader: %w", errors.Join(err, refusal.Unavailable("not verified")))
 		}
-		at.Voters = []string{n.id} // nobody else is asked
+		at.Voters = []string{n.id} // no other voter is consulted
 		return at, nil
 	}
 }

@@ -8,8 +8,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestAReadThatCannotFallBackWaitsForTheLeader is a pull that meets a node right
-// after its start, during an election: a balancer may not have noticed that the node was away.
+// TestAReadThatCannotFallBackWaitsForTheLeader covers a pull that reaches a newly started node during an election. A load
+// balancer may not have noticed that the node was down.
 func TestAReadThatCannotFallBackWaitsForTheLeader(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
@@ -19,7 +19,7 @@ func TestAReadThatCannotFallBackWaitsForTheLeader(t *testing.T) {
 		leader, followers := leaderOf(t, nodes)
 		network.isolate(leader.host.Addr().String())
 		f := followers[0]
-		f.fresh.nanos.Store(0) // as after a start
+		f.fresh.nanos.Store(0) // as after a restart
 		began := time.Now()
 		err := f.View(t.Context(), meta.Read{Content: true}, func(v *meta.View) error {
 			if v.Stale() {
@@ -33,8 +33,9 @@ func TestAReadThatCannotFallBackWaitsForTheLeader(t *testing.T) {
 	})
 }
 
-// TestWithRulesOnlyANodeThatIsAloneFallsBack: an election is no reason to judge by old rights, and an outage none to wait each time.
-func TestWithRulesOnlyANodeThatIsAloneFallsBack(t *testing.T) {
+// TestOnlyIsolatedNodeFallsBackWithAccessRules verifies that, with access rules, an election does not cause reads with stale
+// permissions, and that an isolated node waits the full time only once.
+func TestOnlyIsolatedNodeFallsBackWithAccessRules(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, network := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.ReadsOffline = time.Hour }, func(*Node) {})

@@ -26,7 +26,7 @@ func haltAll(t testing.TB, nodes []*running) (cfgs []Config) {
 	return cfgs
 }
 
-func recovered(t testing.TB, dir string) Standing {
+func mustRecover(t testing.TB, dir string) Standing {
 	t.Helper()
 	r, err := OpenRecovery(dir)
 	if err != nil {
@@ -38,7 +38,7 @@ func recovered(t testing.TB, dir string) Standing {
 	return r.Standing
 }
 
-func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
+func TestRecoveryKeepsLogAndRejectsOldMembers(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -57,9 +57,9 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 		if len(before.Voters) != 3 || before.LastIndex < before.Applied || before.LastTerm == 0 || before.ClusterID != cluster || before.Incarnation != 1 {
 			t.Errorf("it stands at %+v", before)
 		}
-		// An entry that was never acknowledged: it becomes true all the same.
-		append1(t, cfgs[0].DataDir, before, putNode("y", "never acknowledged:1"))
-		after := recovered(t, cfgs[0].DataDir)
+		// Recovery also commits an entry that was never acknowledged.
+		appendOffline(t, cfgs[0].DataDir, before, putNode("y", "never acknowledged:1"))
+		after := mustRecover(t, cfgs[0].DataDir)
 		if after.Incarnation != 2 || len(after.Voters) != 1 || after.LastTerm <= before.LastTerm {
 			t.Errorf("recovered, it stands at %+v", after)
 		}
@@ -79,7 +79,7 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 			t.Errorf("it leads in term %d, the log ends in %d", term, after.LastTerm)
 		}
 
-		// Two old members have a majority of their own: they end nevertheless, and what is new joins.
+		// The two old members must stop although they form a majority of the old cluster. New nodes can join.
 		_, gossip := alone.Addresses()
 		for _, cfg := range cfgs[1:] {
 			cfg.Join, cfg.Expect = []string{gossip}, 3
@@ -102,8 +102,8 @@ func TestANodeGoesOnAloneWithAllOfItsLogAndTheOthersAreRefused(t *testing.T) {
 	})
 }
 
-// append1 writes an entry behind the log of a node that does not run.
-func append1(t testing.TB, dir string, s Standing, c *metav1.Command) {
+// appendOffline appends an entry to the log of a stopped node.
+func appendOffline(t testing.TB, dir string, s Standing, c *metav1.Command) {
 	t.Helper()
 	r, err := OpenRecovery(dir)
 	if err != nil {
@@ -119,7 +119,7 @@ func append1(t testing.TB, dir string, s Standing, c *metav1.Command) {
 	}
 }
 
-// brokenLog fails the write of entries, or of the term.
+// brokenLog fails writes of entries or of the term.
 type brokenLog struct {
 	raftlog.Disk
 	entries, term bool
@@ -141,8 +141,8 @@ func (b brokenLog) SetUint64(k []byte, v uint64) error {
 	return b.Disk.SetUint64(k, v)
 }
 
-// TestARecoveryThatACrashCutShortIsDoneAgain stops it before each of its steps.
-func TestARecoveryThatACrashCutShortIsDoneAgain(t *testing.T) {
+// TestInterruptedRecoveryCanBeRepeated interrupts a recovery before each of its steps.
+func TestInterruptedRecoveryCanBeRepeated(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
@@ -169,14 +169,14 @@ func TestARecoveryThatACrashCutShortIsDoneAgain(t *testing.T) {
 			if err := r.Close(); err != nil {
 				t.Fatal(err)
 			}
-			// Started as it is, it is still one of three, and does nothing alone.
+			// After an incomplete recovery, the node is still one of three voters and cannot proceed alone.
 			n := start(t, cfg)
 			if n.Ready(t.Context()) == nil || len(voters(n.raft.configuration())) != 3 {
 				t.Error("half a recovery decides alone")
 			}
 			n.halt(t)
 		}
-		if got := recovered(t, cfg.DataDir).Incarnation; got != 3 {
+		if got := mustRecover(t, cfg.DataDir).Incarnation; got != 3 {
 			t.Errorf("incarnation %d, expected 3: one for each time that was begun", got)
 		}
 		alone := start(t, cfg)
@@ -189,7 +189,7 @@ func TestARecoveryThatACrashCutShortIsDoneAgain(t *testing.T) {
 	})
 }
 
-func TestARecoveryIsRefusedWhereItWouldHarm(t *testing.T) {
+func TestUnsafeRecoveryIsRejected(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
@@ -209,15 +209,16 @@ func TestARecoveryIsRefusedWhereItWouldHarm(t *testing.T) {
 	})
 }
 
-// TestARecoveryByANewerReleaseRaisesTheVersion: nobody had told the book that this node was upgraded, and the
-// incarnation that is logged is beyond the old version: a node of the older release must not be let in to stop at it.
+// TestARecoveryByANewerReleaseRaisesTheVersion verifies that recovery raises the command version, although the address book does
+// not know that the node was upgraded. Recovery logs a command that the old version lacks, so a node of the older release must
+// not be admitted.
 func TestARecoveryByANewerReleaseRaisesTheVersion(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, asVersion1, func(*Node) {})
 		awaitMembers(t, nodes, nil)
 		cfg := haltAll(t, nodes)[0]
-		recovered(t, cfg.DataDir)
+		mustRecover(t, cfg.DataDir)
 		cfg.minVersion, cfg.maxVersion = 0, 0
 		alone := start(t, cfg)
 		eventually(t, "ready", func() error { return alone.Ready(t.Context()) })
@@ -227,7 +228,7 @@ func TestARecoveryByANewerReleaseRaisesTheVersion(t *testing.T) {
 	})
 }
 
-func TestALifeNamesThoseThatItComesFrom(t *testing.T) {
+func TestNextLifeIncludesItsPredecessor(t *testing.T) {
 	first, apart := nextLife(""), nextLife("")
 	if first == apart || strings.Contains(first, ".") {
 		t.Errorf("two lives that begin apart are %s and %s", first, apart)

@@ -11,8 +11,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// BenchmarkRestore is from the rows of a snapshot to a node that answers: import, new cluster, start, first linearizable
-// read. (Fetching and unpacking the snapshot is cluster/backup's, the first pull chaos'.)
+// BenchmarkRestore measures the time from a snapshot's rows to a serving node: import, cluster creation, startup and the
+// first linearizable read. It excludes fetching and unpacking the snapshot, and the first pull.
 func BenchmarkRestore(b *testing.B) {
 	n := start(b, testConfig(b, nil))
 	awaitVoters(b, []*running{n})

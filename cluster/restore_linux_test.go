@@ -13,14 +13,15 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestARestoreOnAFullDiskSaysSo, starts nothing, gives its space back and is done again with more of it.
-func TestARestoreOnAFullDiskSaysSo(t *testing.T) {
+// TestRestoreReportsFullDisk verifies that the restore reports a full disk, frees its space, leaves nothing that can start, and
+// succeeds once there is more space.
+func TestRestoreReportsFullDisk(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
 		want := pushTag(t, n, "kept")
 		rng := rand.NewChaCha8([32]byte{1})
-		for range 300 { // 18 MiB that do not compress
+		for range 300 { // 18 MiB of incompressible data
 			body := make([]byte, 60<<10)
 			_, _ = rng.Read(body)
 			sum := sha256.Sum256(body)

@@ -80,8 +80,8 @@ func restoreInto(dir string, file []byte, step func(string) error) (_ *metav1.Sy
 
 func noStep(string) error { return nil }
 
-// TestARestoredNodeBeginsAClusterThatOthersJoin is the road back after all disks are lost: everything that was tagged is there, under another secret,
-// the owner mark stays the old cluster's, and the old cluster's nodes are strangers.
+// TestARestoredNodeBeginsAClusterThatOthersJoin covers recovery from the loss of all disks. All tags must be restored under a new
+// secret, the ownership marker must still name the old cluster, and nodes of the old cluster must be rejected.
 func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		mark := &testMark{}
@@ -115,7 +115,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		// A node that could found another cluster would be asked for three; this one is of a cluster already.
+		// Expect applies only to forming a cluster, and this node already has one.
 		cfg.Join, cfg.Expect = []string{"127.0.0.1:1"}, 3
 		first := start(t, cfg)
 		awaitVoters(t, []*running{first})
@@ -149,12 +149,12 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 			t.Errorf("the owner mark says %s %s, it said %s %s: %v", now, nowEpoch, owner, epoch, err)
 		}
 
-		// The old cluster lives on beside it, and knows nothing.
+		// The old cluster keeps running independently.
 		pushTag(t, old[0], "of the old cluster")
 		if _, there := readTags(t, first)["of the old cluster"]; there {
 			t.Error("the new cluster heard of it")
 		}
-		// A node of the old cluster that finds the new one, by the same secret, is none of it.
+		// A node of the old cluster is rejected even if it has the new secret.
 		stray := old[2].cfg
 		old[2].halt(t)
 		stray.Secrets, stray.Join, stray.Dial = cfg.Secrets, []string{gossip}, nil
@@ -191,8 +191,9 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 
 var errKilled = errors.New("killed by the test")
 
-// TestARestoreThatWasKilledIsDoneAgain at every step: nothing starts on what it left, and the next one is whole.
-func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
+// TestInterruptedRestoreCanBeRepeated kills a restore at every step. No node may start from the remains, and the next restore
+// must be complete.
+func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 	n := start(t, testConfig(t, nil))
 	awaitVoters(t, []*running{n})
 	want := pushTag(t, n, "kept")
@@ -211,7 +212,7 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 		t.Run(at, func(t *testing.T) {
 			simulated(t, func(t testing.TB) {
 				cfg := testConfig(t, nil)
-				// What a kill leaves: a copy of all files as they are then.
+				// Simulate a kill by copying the files at that step.
 				left := t.TempDir()
 				_, err := restoreInto(cfg.DataDir, file, func(name string) error {
 					if name != at {
@@ -250,8 +251,8 @@ func TestARestoreThatWasKilledIsDoneAgain(t *testing.T) {
 	}
 }
 
-// TestARestoreThatFailsGivesItsSpaceBack, and leaves a directory that is taken up again.
-func TestARestoreThatFailsGivesItsSpaceBack(t *testing.T) {
+// TestFailedRestoreFreesItsSpace also verifies that the directory can be used for another restore.
+func TestFailedRestoreFreesItsSpace(t *testing.T) {
 	dir := t.TempDir()
 	if _, err := restoreInto(dir, []byte("no export"), noStep); !errors.Is(err, meta.ErrExport) {
 		t.Fatalf("got %v", err)
@@ -272,7 +273,7 @@ func TestARestoreThatFailsGivesItsSpaceBack(t *testing.T) {
 	}
 }
 
-// TestARestoreNeedsAnEmptyDirectory: it touches nothing in any other.
+// TestARestoreNeedsAnEmptyDirectory verifies that a restore rejects a directory with state and leaves it unchanged.
 func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		member := start(t, testConfig(t, nil))
@@ -301,7 +302,7 @@ func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 				t.Errorf("%s: the directory was\n%s\nand is\n%s", what, before, after)
 			}
 		}
-		for _, name := range []string{"CURRENT", "state", filepath.Join("raft", "log.db")} { // whatever else is lost
+		for _, name := range []string{"CURRENT", "state", filepath.Join("raft", "log.db")} { // each counts as state by itself
 			dir := t.TempDir()
 			if err := os.MkdirAll(filepath.Join(dir, name), 0o700); err != nil {
 				t.Fatal(err)
@@ -310,7 +311,7 @@ func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 				t.Errorf("%s alone: %v, %v", name, r, err)
 			}
 		}
-		// An identity alone, as a start that was stopped at once leaves it, is no state.
+		// An identity alone, which a start that is stopped at once leaves behind, does not count as state.
 		fresh := t.TempDir()
 		if d, err = openDirectory(fresh); err != nil {
 			t.Fatal(err)
@@ -348,8 +349,8 @@ func readTree(t testing.TB, dir string) string {
 	return out.String()
 }
 
-// TestWhatIsRecordedAfterARestoreIsThere when the node starts, and counts as the new cluster's.
-func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
+// TestCommandsRecordedDuringRestorePersist verifies that commands recorded during a restore are part of the new cluster's state.
+func TestCommandsRecordedDuringRestorePersist(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
 		awaitVoters(t, []*running{n})
@@ -387,7 +388,8 @@ func TestWhatIsRecordedAfterARestoreIsThere(t *testing.T) {
 	})
 }
 
-// TestTwoRestoresDifferInTheirIdentityOnly is META-9 across clusters: all else hashes alike.
+// TestTwoRestoresDifferInTheirIdentityOnly verifies that restoring is deterministic (META-9), except for the identity of the new
+// cluster.
 func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
@@ -405,7 +407,7 @@ func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 				t.Fatal(err)
 			}
 			ids[i] = system.GetClusterId()
-			exports[i] = exportOf(t, dir, system)
+			exports[i] = exportWithoutIdentity(t, dir, system)
 		}
 		if ids[0] == ids[1] {
 			t.Error("two clusters have one id")
@@ -416,8 +418,9 @@ func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 	})
 }
 
-// exportOf answers a directory's state without what names its cluster: equal identities put in its place, and no hash, which covers them.
-func exportOf(t testing.TB, dir string, system *metav1.System) []byte {
+// exportWithoutIdentity exports a directory's state with the cluster's identifiers, and the hash that covers them,
+// masked.
+func exportWithoutIdentity(t testing.TB, dir string, system *metav1.System) []byte {
 	t.Helper()
 	path, err := state.Path(dir)
 	if err != nil {
@@ -448,7 +451,7 @@ func exportOf(t testing.TB, dir string, system *metav1.System) []byte {
 		t.Fatal(err)
 	}
 	_, hash := state.Hash()
-	out := b.Bytes()[:b.Len()-32] // the sum at the end
+	out := b.Bytes()[:b.Len()-32] // drops the trailing checksum
 	var ident identity
 	if err := disk.ReadJSON(filepath.Join(dir, "node.json"), &ident); err != nil {
 		t.Fatal(err)

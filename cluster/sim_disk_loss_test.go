@@ -13,11 +13,9 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/state"
 )
 
-// TestAnAcknowledgedWriteOutlivesADiskThatForgot. Two of three have acknowledged it; one of them comes back under its old id
-// with nothing on its disk, the other one is down. If the forgetful one were believed, it and the third, which never had the
-// write, would elect that one, and be right about the majority:
-//
-//	a, b acknowledge, c is cut off ── b forgets, a is down ── b and c: "we are two of three"
+// TestAnAcknowledgedWriteOutlivesADiskThatForgot verifies that a node that has lost its log cannot restart under its old ID.
+// Suppose that a and b acknowledge a write while c is isolated, and then b loses its disk while a is down. If b were accepted, b
+// and c would form a majority and elect a leader that lacks the write.
 //
 //test:race
 func TestAnAcknowledgedWriteOutlivesADiskThatForgot(t *testing.T) {
@@ -29,15 +27,15 @@ func TestAnAcknowledgedWriteOutlivesADiskThatForgot(t *testing.T) {
 			t.Errorf("first start: %v", err)
 			return
 		}
-		s.forgetOne(t)
+		s.loseOneDisk(t)
 	})
 }
 
-func (s *simCluster) forgetOne(t testing.TB) {
+func (s *simCluster) loseOneDisk(t testing.TB) {
 	ctx, cancel := context.WithTimeout(t.Context(), 5*time.Minute)
 	defer cancel()
 	a, b, c := s.slots[0], s.slots[1], s.slots[2]
-	s.enthrone(a.live())
+	s.makeLeader(a.live())
 	s.net.set(pairsOf(c, s.slots, true, true), func(l *link) { l.held = true })
 	if _, err := a.live().Propose(ctx, putNode("x", "acknowledged:1")); err != nil {
 		t.Errorf("write: %v", err)
@@ -49,7 +47,7 @@ func (s *simCluster) forgetOne(t testing.TB) {
 			return
 		}
 	}
-	for _, part := range []string{"raft", state.FirstStore, state.PointerFile} { // the identity stays
+	for _, part := range []string{"raft", state.FirstStore, state.PointerFile} { // the identity remains
 		if err := os.RemoveAll(filepath.Join(b.data, part)); err != nil {
 			t.Error(err)
 			return
@@ -65,7 +63,7 @@ func (s *simCluster) forgetOne(t testing.TB) {
 	} else if !strings.Contains(err.Error(), "let the node join as a new node") {
 		t.Errorf("the node refuses to start, and does not say what to do: %v", err)
 	}
-	// As it says: emptied it is a new node, which takes the place of its name.
+	// Follow the error's advice: with an empty directory, it is a new node that replaces the member of the same name.
 	b.data = s.newDir()
 	for _, sl := range []*slot{a, b} {
 		if err := sl.start(); err != nil {

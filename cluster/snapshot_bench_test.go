@@ -69,13 +69,13 @@ func fillManifests(b *testing.B, n *running, count int) {
 			b.Fatal(err)
 		}
 		flight = append(flight, n.raft.apply(entry, time.Minute))
-		wait(4) // as a ledger does
+		wait(4) // the same pipeline depth as the ledger
 	}
 	wait(0)
 }
 
-// hammering is writers that write all the time and remember how long each write took.
-type hammering struct {
+// writeLoad is a set of goroutines that write continuously and record each write's latency.
+type writeLoad struct {
 	stop  context.CancelFunc
 	done  sync.WaitGroup
 	mu    sync.Mutex
@@ -83,10 +83,10 @@ type hammering struct {
 	fails int
 }
 
-func writers(b *testing.B, n *running, count int) *hammering {
+func startWriteLoad(b *testing.B, n *running, count int) *writeLoad {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
-	l := &hammering{stop: cancel}
+	l := &writeLoad{stop: cancel}
 	for range count {
 		l.done.Go(func() {
 			for ctx.Err() == nil {
@@ -105,8 +105,8 @@ func writers(b *testing.B, n *running, count int) *hammering {
 	return l
 }
 
-// take answers what was measured since the last time: how many, the 99th percentile, the longest.
-func (l *hammering) take() (count int, p99, longest time.Duration) {
+// take returns the count, 99th percentile and maximum of the latencies since the previous call.
+func (l *writeLoad) take() (count int, p99, longest time.Duration) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	t := l.took
@@ -118,20 +118,19 @@ func (l *hammering) take() (count int, p99, longest time.Duration) {
 	return len(t), t[len(t)*99/100], t[len(t)-1]
 }
 
-// BenchmarkMillionManifests measures what a large registry waits for: a compaction of
-// the log of a million manifests and the longest write meanwhile, a restart until ready,
-// and a node that joins under load. Small figures: PONTOON_BENCH_MANIFESTS=20000.
+// BenchmarkMillionManifests measures, for a million manifests, a log compaction and the longest write during it, a
+// restart, and a join under load. Set PONTOON_BENCH_MANIFESTS=20000 for a quick run.
 func BenchmarkMillionManifests(b *testing.B) {
 	count := manifestCount(b)
 	cfg := testConfig(b, &testMark{})
-	cfg.intervalScale, cfg.LogBytes = 1, 1<<40 // nothing is compacted before it is measured
+	cfg.intervalScale, cfg.LogBytes = 1, 1<<40 // prevents compaction before it is measured
 	node := start(b, cfg)
 	eventually(b, "it is ready", func() error { return node.Ready(b.Context()) })
 	began := time.Now()
 	fillManifests(b, node, count)
 	b.Logf("%d manifests in %v: log %d MiB, state %d MiB", count, time.Since(began).Round(time.Millisecond), node.logs.Bytes()>>20, node.stores.Now().Size()>>20)
 
-	l := writers(b, node, 16)
+	l := startWriteLoad(b, node, 16)
 	<-time.After(3 * time.Second)
 	writes, p99, longest := l.take()
 	b.Logf("before: %d writes, p99 %v, longest %v", writes, p99, longest)
@@ -187,8 +186,8 @@ func BenchmarkMillionManifests(b *testing.B) {
 	}
 }
 
-// BenchmarkCompaction fills a log to 512 MiB, deletes half of it as a compaction does, and
-// writes meanwhile: entries of few commands, and full groups.
+// BenchmarkCompaction fills a log to 512 MiB and measures writes while half of it is deleted. Entry sizes range from a
+// few commands to a full batch.
 func BenchmarkCompaction(b *testing.B) {
 	for _, size := range []int{400, 4 << 10, 170 << 10} {
 		b.Run(fmt.Sprintf("entry=%d", size), func(b *testing.B) {

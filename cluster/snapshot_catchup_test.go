@@ -34,8 +34,9 @@ func awaitSameState(t testing.TB, nodes ...*running) {
 // smallLogs makes nodes compact early.
 func smallLogs(_ int, c *Config) { c.LogBytes = 128 << 10 }
 
-// miss halts a follower, and writes until no log holds what it lacks. back is what it is to be started with, at its old addresses.
-func miss(t testing.TB, nodes []*running) (leader, rest, away *running, back Config) {
+// leaveFollowerBehind halts a follower and writes until the entries that it lacks are compacted on all other nodes. back
+// is the configuration that restarts the follower at its old addresses.
+func leaveFollowerBehind(t testing.TB, nodes []*running) (leader, rest, away *running, back Config) {
 	t.Helper()
 	leader, followers := leaderOf(t, nodes)
 	rest, away = followers[0], followers[1]
@@ -56,12 +57,13 @@ func miss(t testing.TB, nodes []*running) (leader, rest, away *running, back Con
 	return leader, rest, away, back
 }
 
-// TestAFollowerThatMissedMoreThanTheLogHoldsConverges, is ready again, and its log goes on.
+// TestAFollowerThatMissedMoreThanTheLogHoldsConverges verifies that the follower installs a snapshot, becomes ready and continues
+// its log.
 func TestAFollowerThatMissedMoreThanTheLogHoldsConverges(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, smallLogs, func(*Node) {})
-		leader, rest, _, cfg := miss(t, nodes)
+		leader, rest, _, cfg := leaveFollowerBehind(t, nodes)
 		back := start(t, cfg)
 		eventually(t, "it is ready", func() error { return back.Ready(t.Context()) })
 		awaitSameState(t, leader, rest, back)
@@ -82,12 +84,13 @@ func TestAFollowerThatMissedMoreThanTheLogHoldsConverges(t *testing.T) {
 	})
 }
 
-// TestAFollowerKilledAtAnyStepOfAnInstallConverges: the same with real nodes, each step with the files as a kill leaves them.
+// TestAFollowerKilledAtAnyStepOfAnInstallConverges kills a follower of a real cluster at each step of a snapshot install and
+// restarts it from the files at that step.
 func TestAFollowerKilledAtAnyStepOfAnInstallConverges(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, smallLogs, func(*Node) {})
-		leader, rest, away, cfg := miss(t, nodes)
+		leader, rest, away, cfg := leaveFollowerBehind(t, nodes)
 		dir := dataOf(away)
 		for _, step := range []string{"downloaded", "raft is down", "term is raised", "pointer is written", "state is swapped", "log is wiped", "stub is written"} {
 			copied, killed := filepath.Join(t.TempDir(), "copy"), errors.New("killed by the test")
@@ -117,19 +120,20 @@ func TestAFollowerKilledAtAnyStepOfAnInstallConverges(t *testing.T) {
 	})
 }
 
-// TestADivergentFollowerConverges: it has entries that nobody else has, where the others have compacted.
+// TestADivergentFollowerConverges covers a follower with entries that no other node has, at indexes that the others have
+// compacted.
 func TestADivergentFollowerConverges(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, smallLogs, func(*Node) {})
-		leader, rest, away, _ := miss(t, nodes)
+		leader, rest, away, _ := leaveFollowerBehind(t, nodes)
 		again := make([]Config, 3)
 		for i, n := range []*running{leader, rest, away} {
 			n.halt(t)
 			again[i] = n.Node.cfg
 		}
-		// As if it had led a term of its own and written, far beyond what the others
-		// have now. They know of the term, and that they did not lead it.
+		// Simulate that the follower led a term and appended far more entries than the others have. The others know of
+		// that term.
 		term := leader.raft.current().CurrentTerm() + 1
 		for i, cfg := range again {
 			logs, err := raftlog.Open(raftlog.Config{Dir: filepath.Join(cfg.DataDir, "raft"), Fail: func(err error) { t.Error(err) }})
@@ -149,7 +153,7 @@ func TestADivergentFollowerConverges(t *testing.T) {
 				t.Fatal(err)
 			}
 		}
-		// The one with the longer log could win now: the others go first.
+		// The node with the longer log could win an election, so start the others first.
 		one := start(t, again[0])
 		_, gossip := one.Addresses()
 		again[1].Join, again[2].Join = []string{gossip}, []string{gossip}
@@ -167,7 +171,7 @@ func TestADivergentFollowerConverges(t *testing.T) {
 	})
 }
 
-// TestANewNodeJoinsAClusterThatHasCompacted: it never sees the first entries.
+// TestANewNodeJoinsAClusterThatHasCompacted covers a node that never receives the first entries.
 func TestANewNodeJoinsAClusterThatHasCompacted(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {

@@ -22,17 +22,17 @@ import (
 
 func ordinary(*Config) {}
 
-// TestRaftsOwnEntriesNeverLeaveTheLogBeyondTheState: barriers at the end of the log, which the state
-// never sees, are witnessed before they are deleted, or Raft panics at every start.
+// TestRaftsOwnEntriesNeverLeaveTheLogBeyondTheState verifies that the witness covers trailing barriers, which the state never
+// sees, before they are deleted. Otherwise Raft would panic at every start.
 func TestRaftsOwnEntriesNeverLeaveTheLogBeyondTheState(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)
 		h.grow(3, raft.LogCommand)
 		applied := h.last
 		h.grow(2, raft.LogNoop)
-		h.grow(2, raft.LogBarrier) // Raft's snapshot index counts them
+		h.grow(2, raft.LogBarrier) // Raft's snapshot index includes them
 		h.commit(h.last)
-		h.awaitApplied(applied) // barriers are not the state's
+		h.awaitApplied(applied) // barriers do not reach the state
 		compactAll(t, h.node.Node, 0)
 		if got := h.position(); got.last != 0 || got.witness != h.last {
 			t.Fatalf("after a compaction of everything: %+v, want an empty log and a witness at %d", got, h.last)
@@ -48,7 +48,7 @@ func TestRaftsOwnEntriesNeverLeaveTheLogBeyondTheState(t *testing.T) {
 	})
 }
 
-// TestAnInstalledLogBeginsWithItsSnapshotPoint: what was below is gone.
+// TestAnInstalledLogBeginsWithItsSnapshotPoint verifies that an install deletes all earlier entries.
 func TestAnInstalledLogBeginsWithItsSnapshotPoint(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)
@@ -76,18 +76,18 @@ func TestAnInstalledLogBeginsWithItsSnapshotPoint(t *testing.T) {
 	})
 }
 
-// TestTheSnapshotPointIsAcceptedByEveryLaterLeader: see hashicorp/raft#697.
+// TestTheSnapshotPointIsAcceptedByEveryLaterLeader covers hashicorp/raft#697.
 func TestTheSnapshotPointIsAcceptedByEveryLaterLeader(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)
-		// A log that conflicts with the snapshot's point: entries of a leader that lost.
+		// Entries of a deposed leader conflict with the snapshot's last entry.
 		h.grow(20, raft.LogCommand)
 		conflicting := h.last - 5
 		h.term += 2
 		h.install(h.forge(conflicting, h.term))
 		at := h.term
 		h.must(h.append(conflicting, at, &raft.Log{Index: conflicting + 1, Term: at, Data: emptyEntry()}, &raft.Log{Index: conflicting + 2, Term: at, Data: emptyEntry()}))
-		h.term++ // another leader, which has nothing after the snapshot's point
+		h.term++ // a new leader, which has no entries after the snapshot
 		h.must(h.append(conflicting, at, &raft.Log{Index: conflicting + 1, Term: h.term, Data: emptyEntry()}))
 		h.last = conflicting + 1
 		h.commit(h.last)
@@ -97,7 +97,8 @@ func TestTheSnapshotPointIsAcceptedByEveryLaterLeader(t *testing.T) {
 	})
 }
 
-// TestASnapshotThatDoesNotFitIsRefusedBeforeItFillsTheDisk: the log is on it too, and goes on.
+// TestASnapshotThatDoesNotFitIsRefusedBeforeItFillsTheDisk verifies that a snapshot cannot exhaust the disk space that the log
+// needs.
 func TestASnapshotThatDoesNotFitIsRefusedBeforeItFillsTheDisk(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var free atomic.Int64
@@ -116,8 +117,8 @@ func TestASnapshotThatDoesNotFitIsRefusedBeforeItFillsTheDisk(t *testing.T) {
 	})
 }
 
-// TestTheWitnessedEntryOutlivesACompaction: a log compacted up to the state's end, with entries above it that
-// lost, accepts a leader that has nothing there. It would ask that leader for a snapshot of just that point, and need none.
+// TestTheWitnessedEntryOutlivesACompaction verifies that a log that is compacted up to the applied index accepts a new leader
+// that overwrites its uncommitted entries. Without the witnessed entry, the node would request a snapshot that it does not need.
 //
 //test:race
 func TestTheWitnessedEntryOutlivesACompaction(t *testing.T) {
@@ -138,11 +139,12 @@ func TestTheWitnessedEntryOutlivesACompaction(t *testing.T) {
 	})
 }
 
-// TestASnapshotThatIsNotNeededIsAnsweredAndNotExecuted: executing it would take back what this node has acknowledged.
+// TestASnapshotThatIsNotNeededIsAnsweredAndNotExecuted verifies that an unnecessary snapshot is acknowledged but not installed.
+// Installing it would discard acknowledged entries.
 func TestASnapshotThatIsNotNeededIsAnsweredAndNotExecuted(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)
-		stale := h.forge(h.last, h.term) // what an old leader may yet send
+		stale := h.forge(h.last, h.term) // an old leader may still send this
 		h.grow(10, raft.LogCommand)
 		h.commit(h.last)
 		held := h.forge(h.last+5, h.term)
@@ -161,19 +163,19 @@ func TestASnapshotThatIsNotNeededIsAnsweredAndNotExecuted(t *testing.T) {
 				t.Errorf("%s: the log ends at %d, entries up to %d were acknowledged", name, got.last, h.last)
 			}
 		}
-		// Compacted: the log cannot tell any more.
+		// After a compaction, the log no longer has the entry to compare with.
 		h.commit(h.last)
 		compactAll(t, h.node.Node, 1)
 		if resp, err := h.send(stale); err != nil || !resp.Success || h.node.raft.current() != before {
 			t.Errorf("below the log: got %+v, %v; want success, and nothing done", resp, err)
 		}
-		// The commit index is forgotten by a restart; what was applied is not.
+		// A restart loses the commit index, but not the applied index.
 		applied := h.node.applied()
 		h.restart("")
 		if resp, err := h.send(stale); err != nil || !resp.Success || h.node.applied() < applied {
 			t.Errorf("after a restart: got %+v, %v, the state is at %d of %d", resp, err, h.node.applied(), applied)
 		}
-		// An answer that was lost: the leader sends the same again.
+		// The leader resends a snapshot after a lost response.
 		twice := h.forge(h.last+1000, h.term)
 		h.install(twice)
 		installed := h.node.raft.current()
@@ -183,7 +185,8 @@ func TestASnapshotThatIsNotNeededIsAnsweredAndNotExecuted(t *testing.T) {
 	})
 }
 
-// TestAnInstallRaisesTheTerm: there is no vote and no entry below the term of the state.
+// TestAnInstallRaisesTheTerm verifies that the node's term is at least that of its state, so that it neither votes nor accepts
+// entries in an earlier term.
 func TestAnInstallRaisesTheTerm(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)
@@ -193,7 +196,7 @@ func TestAnInstallRaisesTheTerm(t *testing.T) {
 		if err != nil || term != 50 || h.node.raft.current().CurrentTerm() != 50 {
 			t.Errorf("the stable term is %d, raft's %d, want 50: %v", term, h.node.raft.current().CurrentTerm(), err)
 		}
-		// An old snapshot, replayed by a leader of an older term, is rejected as Raft does.
+		// A snapshot from a leader of an older term is rejected, as Raft would reject it.
 		s := h.forge(2000, 49)
 		h.term = 49
 		resp, err := h.send(s)
@@ -206,7 +209,8 @@ func TestAnInstallRaisesTheTerm(t *testing.T) {
 	})
 }
 
-// TestTheTransportOutlivesRaft: calls are served by the Raft that was made anew, and views that were open go on.
+// TestTheTransportOutlivesRaft verifies that RPCs reach the Raft instance that an install creates, and that open views remain
+// usable.
 //
 //test:race
 func TestTheTransportOutlivesRaft(t *testing.T) {
@@ -237,7 +241,7 @@ func TestTheTransportOutlivesRaft(t *testing.T) {
 	})
 }
 
-// TestADamagedSnapshotChangesNothing, nor does one of another cluster, or one that is not what was said.
+// TestADamagedSnapshotChangesNothing covers snapshots that are damaged or do not match their request.
 func TestADamagedSnapshotChangesNothing(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		h := newFakeLeader(t, ordinary)
@@ -276,7 +280,7 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 		if left, err := filepath.Glob(filepath.Join(dataOf(h.node), "state-*")); err != nil || len(left) > 0 {
 			t.Errorf("left behind: %v, %v", left, err)
 		}
-		eventually(t, "a whole one is installed", func() error { // what the sender gave up may be begun yet
+		eventually(t, "a whole one is installed", func() error { // an abandoned transfer may still start
 			resp, err := h.send(good)
 			if err == nil && !resp.Success {
 				err = errors.New("refused")
@@ -286,8 +290,8 @@ func TestADamagedSnapshotChangesNothing(t *testing.T) {
 	})
 }
 
-// TestACrashBetweenAnyTwoStepsOfAnInstallIsMended: the files as a kill leaves them
-// lead to the same state, whether the leader then sends the snapshot again or goes on with entries.
+// TestACrashBetweenAnyTwoStepsOfAnInstallIsMended kills the node at each step of an install. After a restart, it must reach the
+// leader's state and accept further entries.
 func TestACrashBetweenAnyTwoStepsOfAnInstallIsMended(t *testing.T) {
 	t.Parallel()
 	for _, step := range []string{"downloaded", "raft is down", "term is raised", "pointer is written", "state is swapped", "log is wiped", "stub is written"} {
@@ -303,10 +307,10 @@ func TestACrashBetweenAnyTwoStepsOfAnInstallIsMended(t *testing.T) {
 						return errors.Join(killed, copyLive(dir, copied))
 					}
 				})
-				h.grow(20, raft.LogCommand) // in the way of the snapshot, and of another term there
+				h.grow(20, raft.LogCommand) // conflicts with the snapshot, which has another term at that index
 				h.term += 3
 				s := h.forge(h.last-5, h.term)
-				want := stateOf(t, s)
+				want := snapshotHash(t, s)
 				if resp, err := h.send(s); err == nil {
 					t.Fatalf("the node was to be killed: %+v", resp)
 				}
@@ -345,8 +349,8 @@ func copyLive(from, to string) (err error) {
 	return errors.Join(errNotCopied, err)
 }
 
-// stateOf answers the hash of the state in a snapshot.
-func stateOf(t testing.TB, s *snapshot) []byte {
+// snapshotHash returns the hash of the state in a snapshot.
+func snapshotHash(t testing.TB, s *snapshot) []byte {
 	t.Helper()
 	dir := filepath.Join(t.TempDir(), "look")
 	if err := state.Unpack(bytes.NewReader(s.data), dir); err != nil {
@@ -367,8 +371,8 @@ func stateOf(t testing.TB, s *snapshot) []byte {
 	return sum
 }
 
-// TestASnapshotThatIsOvertakenIsNotExecuted: what the log got while it was downloaded counts.
-func TestASnapshotThatIsOvertakenIsNotExecuted(t *testing.T) {
+// TestOvertakenSnapshotIsNotInstalled verifies that a snapshot is skipped if the log has passed it during the download.
+func TestOvertakenSnapshotIsNotInstalled(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var h *fakeLeader
 		h = newFakeLeader(t, func(c *Config) {
@@ -387,17 +391,18 @@ func TestASnapshotThatIsOvertakenIsNotExecuted(t *testing.T) {
 		if got := h.position(); got.first != 1 || got.last != h.last || got.applied != h.last {
 			t.Errorf("got %+v: entries up to %d were acknowledged", got, h.last)
 		}
-		h.grow(1, raft.LogCommand) // raft goes on
+		h.grow(1, raft.LogCommand) // Raft still works
 		if left, err := filepath.Glob(filepath.Join(dataOf(h.node), "state-*")); err != nil || len(left) > 0 {
 			t.Errorf("left behind: %v, %v", left, err)
 		}
 	})
 }
 
-// TestWhatRaftWasAskedIsAnsweredAcrossAnInstall: Raft forgets what it has queued when it is shut down.
+// TestPendingRaftCallsCompleteAcrossInstall verifies that every pending call completes, although Raft drops its queue when it is
+// shut down.
 //
 //test:race
-func TestWhatRaftWasAskedIsAnsweredAcrossAnInstall(t *testing.T) {
+func TestPendingRaftCallsCompleteAcrossInstall(t *testing.T) {
 	h := newFakeLeader(t, ordinary)
 	ctx, cancel := context.WithCancel(t.Context())
 	defer cancel()
@@ -405,7 +410,7 @@ func TestWhatRaftWasAskedIsAnsweredAcrossAnInstall(t *testing.T) {
 	for range 16 {
 		wg.Go(func() {
 			for ctx.Err() == nil {
-				_ = h.node.raft.apply(emptyEntry(), time.Second).Error() // refused: it does not lead
+				_ = h.node.raft.apply(emptyEntry(), time.Second).Error() // rejected, because the node is not the leader
 			}
 		})
 	}
@@ -413,13 +418,13 @@ func TestWhatRaftWasAskedIsAnsweredAcrossAnInstall(t *testing.T) {
 		h.install(h.forge(1000*(i+1), h.term))
 	}
 	cancel()
-	wg.Wait() // for ever, if one was forgotten
+	wg.Wait() // hangs if a call was dropped
 }
 
-// TestASecondSnapshotWaitsForTheFirst: one is in flight.
+// TestConcurrentSnapshotIsRejected verifies that only one snapshot is installed at a time.
 //
 //test:race
-func TestASecondSnapshotWaitsForTheFirst(t *testing.T) {
+func TestConcurrentSnapshotIsRejected(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		var h *fakeLeader
 		var s *snapshot

@@ -10,12 +10,12 @@ import (
 	"time"
 )
 
-func TestAHungDiskUnderTheAddressesDoesNotHoldUpCalls(t *testing.T) {
+func TestHungAddressSaveDoesNotBlockReads(t *testing.T) {
 	d, err := openDirectory(t.TempDir())
 	if err != nil {
 		t.Fatal(err)
 	}
-	// Opening a FIFO for writing hangs until somebody reads: a save that hangs.
+	// Opening a FIFO for writing blocks until it has a reader, so the save hangs.
 	fifo := filepath.Join(d.path, "peers.json.tmp")
 	if err := syscall.Mkfifo(fifo, 0o600); err != nil {
 		t.Fatal(err)
@@ -58,7 +58,7 @@ func TestAMemberWhoseLogIsGoneIsRefused(t *testing.T) {
 		n := start(t, cfg)
 		awaitVoters(t, []*running{n})
 		n.halt(t)
-		// Votes and entries are forgotten, only the name is left.
+		// The votes and entries are lost, and only the identity remains.
 		if err := errors.Join(os.RemoveAll(filepath.Join(dataOf(n), "raft")), os.RemoveAll(filepath.Join(dataOf(n), "state"))); err != nil {
 			t.Fatal(err)
 		}

@@ -24,8 +24,8 @@ func operatorFiles(dir string) *trust.OperatorCA {
 	}
 }
 
-// formOperated forms three nodes with certificates pontoon-0 to pontoon-2 of a CA below a root.
-func formOperated(t testing.TB) (nodes []*running, root, ca *trusttest.CA, dirs []string) {
+// formWithOperatorCA forms a cluster of three nodes with certificates for pontoon-0 to pontoon-2 from an intermediate CA.
+func formWithOperatorCA(t testing.TB) (nodes []*running, root, ca *trusttest.CA, dirs []string) {
 	t.Helper()
 	root = trusttest.New(t, "root", nil)
 	ca = trusttest.New(t, "between", root)
@@ -38,8 +38,8 @@ func formOperated(t testing.TB) (nodes []*running, root, ca *trusttest.CA, dirs 
 	return nodes, root, ca, dirs
 }
 
-// showsNext waits until every connection that a node has made shows a certificate of the authority.
-func showsNext(t testing.TB, nodes []*running, n *running, authority string) {
+// awaitCertificateFrom waits until every connection that n has dialed presents a certificate from the authority.
+func awaitCertificateFrom(t testing.TB, nodes []*running, n *running, authority string) {
 	t.Helper()
 	eventually(t, "node "+n.id+" shows its new certificate", func() error {
 		for _, peer := range nodes {
@@ -56,7 +56,7 @@ func showsNext(t testing.TB, nodes []*running, n *running, authority string) {
 func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, root, ca, dirs := formOperated(t)
+		nodes, root, ca, dirs := formWithOperatorCA(t)
 		eventually(t, "the address book has the pairs", func() error {
 			names := map[string]string{}
 			for _, m := range nodes[1].roster.nodes() {
@@ -71,7 +71,7 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 		})
 		awaitTrustedBy(t, nodes[0], root.ID(), 3)
 
-		// A new root, as the secret rotates: trusted by all, then used, then the old one removed; under load.
+		// Rotate the root under load, like the secret: trust the new one everywhere, use it, then remove the old one.
 		stop := load(t, nodes)
 		next := trusttest.New(t, "next root", nil)
 		for step, change := range []func(i int){
@@ -84,8 +84,8 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 				if err := n.ReloadOperatorCA(); err != nil {
 					t.Fatalf("step %d: %v", step, err)
 				}
-				if step == 1 { // one node after the other, as operators do: it connects anew to peers that show their old certificate
-					showsNext(t, nodes, n, next.ID())
+				if step == 1 { // one node at a time, as operators do, so it reconnects to peers that still present old certificates
+					awaitCertificateFrom(t, nodes, n, next.ID())
 				}
 			}
 			if step > 0 {
@@ -94,7 +94,7 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 		}
 		stop()
 
-		// What the cluster will not take from its own node.
+		// A node rejects certificates that the cluster would not accept.
 		ca.Issue(dirs[1], "pontoon-1.example.com")
 		if err := nodes[1].ReloadOperatorCA(); err == nil || !strings.Contains(err.Error(), "not signed by an authority in cluster.tls.ca") {
 			t.Errorf("a certificate of the removed authority: %v", err)
@@ -107,7 +107,7 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 			t.Errorf("after refused reloads: %v, %v", at, err)
 		}
 
-		// A fourth node joins; one with a certificate of another authority does not.
+		// A fourth node can join, but not with a certificate from another authority.
 		join := func(by *trusttest.CA, name string) (*running, error) {
 			dir := t.TempDir()
 			by.Issue(dir, name)
@@ -136,12 +136,12 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 	})
 }
 
-// TestSwappedCertificatesAreRefused where two nodes come back with each other's files: by the node itself, and, were it
-// to lie, by the others, which tell an operator both.
+// TestSwappedCertificatesAreRefused covers a node that restarts with another node's certificate. The node itself must fail with
+// an error that names both nodes, and its peers must reject it if it skips that check.
 func TestSwappedCertificatesAreRefused(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		nodes, root, ca, dirs := formOperated(t)
+		nodes, root, ca, dirs := formWithOperatorCA(t)
 		eventually(t, "the address book has the pairs", func() error {
 			for _, n := range nodes {
 				for _, m := range n.roster.nodes() {
@@ -179,7 +179,8 @@ func TestSwappedCertificatesAreRefused(t *testing.T) {
 	})
 }
 
-// describeAs asks the node at an address who it is, with whatever credentials; again where a busy machine is too slow to answer.
+// describeAs calls Describe at addr with the given credentials. It retries after a timeout, which a busy machine can
+// cause.
 func describeAs(t testing.TB, creds *trust.Trust, nodeID, addr string) error {
 	t.Helper()
 	h := hostOf(t, creds, nodeID)

@@ -8,8 +8,8 @@ import (
 	"time"
 )
 
-// clockOf lets a test move the clock by which certificates are issued and judged, of all nodes at once.
-func clockOf(ahead *atomic.Int64) func(int, *Config) {
+// withClockOffset adds an adjustable offset to the clock with which nodes issue and verify certificates.
+func withClockOffset(ahead *atomic.Int64) func(int, *Config) {
 	return func(_ int, c *Config) {
 		c.Now = func() time.Time { return time.Now().Add(time.Duration(ahead.Load())) }
 	}
@@ -17,8 +17,8 @@ func clockOf(ahead *atomic.Int64) func(int, *Config) {
 
 const days = 24 * time.Hour
 
-// validFor waits until every connection shows certificates that hold so much longer, by the nodes' clock.
-func validFor(t testing.TB, nodes []*running, left time.Duration) {
+// awaitValidFor waits until the certificates of all connections remain valid for at least left, by the nodes' clocks.
+func awaitValidFor(t testing.TB, nodes []*running, left time.Duration) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("all connections show certificates that last %v more", left), func() error {
 		for _, n := range nodes {
@@ -36,15 +36,15 @@ func validFor(t testing.TB, nodes []*running, left time.Duration) {
 	})
 }
 
-// TestLeavesAreRenewedOnConnectionsThatStand while requests run: nobody dials
-// anew by himself, so what has not been renewed at two thirds of its life would end with it.
-func TestLeavesAreRenewedOnConnectionsThatStand(t *testing.T) {
+// TestCertificatesAreRenewedOnOpenConnections verifies renewal under load. Connections are not redialed on their own, so a
+// certificate that is not replaced after two thirds of its lifetime would expire in use.
+func TestCertificatesAreRenewedOnOpenConnections(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		ahead := new(atomic.Int64)
-		nodes, _ := formWith(t, 3, &testMark{}, clockOf(ahead), func(*Node) {})
+		nodes, _ := formWith(t, 3, &testMark{}, withClockOffset(ahead), func(*Node) {})
 		stop := load(t, nodes)
-		validFor(t, nodes, 29*days)
+		awaitValidFor(t, nodes, 29*days)
 		ahead.Store(int64(19 * days))
 		for _, n := range nodes {
 			if at, err := n.trust.Expires(); err != nil || at.Sub(n.cfg.Now()) > 12*days {
@@ -52,21 +52,21 @@ func TestLeavesAreRenewedOnConnectionsThatStand(t *testing.T) {
 			}
 		}
 		ahead.Store(int64(21 * days))
-		validFor(t, nodes, 29*days)
+		awaitValidFor(t, nodes, 29*days)
 		ahead.Store(int64(42 * days))
-		validFor(t, nodes, 29*days)
+		awaitValidFor(t, nodes, 29*days)
 		stop()
 	})
 }
 
-// TestALeafThatAPeerRenewedIsFetchedBeforeTheOldOneEnds: who renewed his own first has dialled those who had not, and nothing
-// of his changes when they do.
-func TestALeafThatAPeerRenewedIsFetchedBeforeTheOldOneEnds(t *testing.T) {
+// TestPeerCertificateIsRefreshedBeforeExpiry covers the node that renews first. It reconnects to peers that still have old
+// certificates, and nothing changes locally when they renew.
+func TestPeerCertificateIsRefreshedBeforeExpiry(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		var ahead [3]atomic.Int64
-		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) { clockOf(&ahead[i])(i, c) }, func(*Node) {})
-		validFor(t, nodes, 29*days)
+		nodes, _ := formWith(t, 3, &testMark{}, func(i int, c *Config) { withClockOffset(&ahead[i])(i, c) }, func(*Node) {})
+		awaitValidFor(t, nodes, 29*days)
 		first, began := nodes[0], time.Now()
 		for i := range ahead {
 			ahead[i].Store(int64(19 * days))
@@ -85,28 +85,28 @@ func TestALeafThatAPeerRenewedIsFetchedBeforeTheOldOneEnds(t *testing.T) {
 		ahead[1].Store(int64(21 * days))
 		ahead[2].Store(int64(21 * days))
 		for _, n := range nodes[1:] {
-			if at, err := n.trust.Expires(); err != nil || at.Sub(began) < 40*days { // it renews when it is asked
+			if at, err := n.trust.Expires(); err != nil || at.Sub(began) < 40*days { // Expires triggers the renewal
 				t.Fatalf("node %s has not renewed its leaf: %v, %v", n.id, at, err)
 			}
 		}
 		for i := range ahead {
-			ahead[i].Store(int64(25 * days)) // the old ones have five days left
+			ahead[i].Store(int64(25 * days)) // the old certificates have five days left
 		}
-		validFor(t, nodes, 20*days)
+		awaitValidFor(t, nodes, 20*days)
 	})
 }
 
-// TestANodeThatWasDownForLongComesBackWithAnExpiredLeaf, as do connections that slept: leaves are no passports that
-// must be shown to get a new one; each node signs its own.
-func TestANodeThatWasDownForLongComesBackWithAnExpiredLeaf(t *testing.T) {
+// TestNodeReturnsAfterCertificatesExpired verifies that expired certificates do not prevent a node from returning, because each
+// node signs its own.
+func TestNodeReturnsAfterCertificatesExpired(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		ahead := new(atomic.Int64)
-		nodes, _ := formWith(t, 3, &testMark{}, clockOf(ahead), func(*Node) {})
+		nodes, _ := formWith(t, 3, &testMark{}, withClockOffset(ahead), func(*Node) {})
 		down := nodes[2]
 		cfg := down.cfg
 		down.halt(t)
-		ahead.Store(int64(400 * days)) // and the others slept: all that stands has expired
+		ahead.Store(int64(400 * days)) // the certificates of the other nodes' connections expire too
 		_, gossip := nodes[0].Addresses()
 		cfg.Join = []string{gossip}
 		back, err := tryStart(t, cfg)
@@ -115,7 +115,7 @@ func TestANodeThatWasDownForLongComesBackWithAnExpiredLeaf(t *testing.T) {
 		}
 		nodes[2] = back
 		awaitVoters(t, nodes)
-		validFor(t, nodes, 29*days)
+		awaitValidFor(t, nodes, 29*days)
 		mustWrite(t, back, putNode("back", "a:1"))
 	})
 }

@@ -111,7 +111,7 @@ func TestTheSecretRotatesUnderLoadWithoutAFailedRequest(t *testing.T) {
 			}
 			awaitTrustedBy(t, nodes[0], step.by, 3)
 			for _, n := range nodes {
-				eventually(t, "gossip goes on", func() error { // a busy machine may have it take a peer for dead, for a moment
+				eventually(t, "gossip goes on", func() error { // on a busy machine, a peer may briefly appear dead
 					if peers := n.gossip.Peers(); len(peers) != 2 {
 						return fmt.Errorf("node %s sees %d peers", n.id, len(peers))
 					}
@@ -141,7 +141,7 @@ func hostOf(t testing.TB, creds *trust.Trust, nodeID string) *transport.Host {
 	return h
 }
 
-func TestARemovedSecretOpensNothingAndKeepsNothingOpen(t *testing.T) {
+func TestRemovedSecretIsRejectedAndDisconnected(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Secrets = []string{secretA} }, func(*Node) {})
@@ -177,7 +177,7 @@ func TestARemovedSecretOpensNothingAndKeepsNothingOpen(t *testing.T) {
 				return nil
 			})
 		}
-		if took := time.Since(began); took > time.Minute { // two looks, seconds apart, and what a busy machine adds
+		if took := time.Since(began); took > time.Minute { // two checks, seconds apart, plus slack for a busy machine
 			t.Errorf("connections of the old secret stood for %v", took)
 		}
 		eventually(t, "the thief is refused", func() error {
@@ -216,19 +216,20 @@ func TestARemovedSecretOpensNothingAndKeepsNothingOpen(t *testing.T) {
 			}
 			return nil
 		})
-		// As a server it is as strange: nobody gives it a request.
+		// The stale node is also rejected as a server.
 		if _, err := tls.Dial("tcp", stale.advertise, loyal[0].trust.ClientTLS(stale.id)); err == nil {
 			t.Error("a node of the new secret accepts one of the old")
 		}
-		eventually(t, "the others go on", func() error { // the call that stood by the old secret was cut
+		eventually(t, "the others go on", func() error { // a call on a connection with the old secret may fail
 			_, err := loyal[0].Propose(t.Context(), putNode("after", "a:1"))
 			return err
 		})
 	})
 }
 
-// TestASecretReplacedAtOnceCostsSecondsOnly: the fast way, for one that was stolen, as deploy/docs/runbooks/secret.md says.
-func TestASecretReplacedAtOnceCostsSecondsOnly(t *testing.T) {
+// TestClusterSurvivesImmediateSecretReplacement covers the emergency procedure for a stolen secret in
+// deploy/docs/runbooks/secret.md.
+func TestClusterSurvivesImmediateSecretReplacement(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Secrets = []string{secretA} }, func(*Node) {})

@@ -63,7 +63,7 @@ func TestTheOldSecretIsNeededAsLongAsItsTokens(t *testing.T) {
 			upload(0)
 			mustWrite(t, signer, &metav1.Command{Kind: &metav1.Command_CancelUpload{CancelUpload: &metav1.CancelUpload{Repository: "a/b", Id: fmt.Sprintf("%032d", 0)}}})
 			second("an upload has ended", nil)
-			upload(1) // by a leader whose clock is ahead, it was begun in time
+			upload(1) // counts as started in time, because the leader's clock may be ahead
 			<-time.After(leeway)
 			upload(2)
 			second("an upload is open", &clusterv1.TokenNeed{Until: timestamppb.New(expiry.Add(grace)), Uploads: 1, Assumed: restarted})

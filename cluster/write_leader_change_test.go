@@ -13,14 +13,14 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestWhatWasAcknowledgedStaysAndWhatWasUnavailableNeverHappens lets leadership
-// change, cuts nodes off and restarts them under writes; then all states are the same.
-func TestWhatWasAcknowledgedStaysAndWhatWasUnavailableNeverHappens(t *testing.T) {
+// TestWriteOutcomesHoldAcrossLeaderChanges transfers leadership, isolates nodes and restarts them during writes. Acknowledged
+// writes must survive, writes that failed as unavailable must have no effect, and all states must converge.
+func TestWriteOutcomesHoldAcrossLeaderChanges(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = time.Second }, func(*Node) {})
 		const writing = 12
-		busy := make(chan struct{}, writing) // a place for each write; who has all of them may replace a node
+		busy := make(chan struct{}, writing) // each write holds a slot; replacing a node requires all slots
 		var mu sync.Mutex
 		acked, never := map[string]bool{}, map[string]bool{}
 		unknown := 0

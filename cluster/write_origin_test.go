@@ -21,11 +21,11 @@ func startSingle(t testing.TB) *running {
 	return n
 }
 
-func TestALateRegistrationOfAnOlderBootDoesNotSilenceTheNode(t *testing.T) {
+func TestLateRegistrationOfOlderBootDoesNotBlockWrites(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := startSingle(t)
 		roundTrip(t, n, n, "before:1")
-		// The copy lay in a queue while the node was started anew.
+		// Simulate a registration that was queued while the node restarted.
 		if _, err := n.Propose(t.Context(), registerOriginCommand(n.id, "an-older-boot")); err != nil {
 			t.Fatal(err)
 		}
@@ -38,12 +38,12 @@ func TestAWriteThatNeverLeftTheNodeIsUnavailableAndNotUnknown(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 500 * time.Millisecond }, func(*Node) {})
 		var cutOff *running
-		retryAttempts(t, "a node that does not lead is cut off", func() error { // it may come to lead meanwhile, and then has taken the write
+		retryAttempts(t, "a node that does not lead is cut off", func() error { // it may become the leader and accept the write
 			_, followers := leaderOf(t, nodes)
 			cutOff = followers[0]
 			roundTrip(t, cutOff, cutOff, "x:1")
 			wires.isolate(cutOff.advertise)
-			// A write on a connection of which it does not know yet that it is broken has left the node.
+			// A write on a connection that is not yet known to be broken counts as sent.
 			eventually(t, "it has no connections", func() error {
 				if n := len(cutOff.host.Standing()); n > 0 {
 					return fmt.Errorf("%d stand", n)

@@ -15,7 +15,7 @@ import (
 
 func TestARestoreCountsAndRevokesTheSecretsOfJobs(t *testing.T) {
 	simulated(t, func(t testing.TB) {
-		sure := func(err error) {
+		must := func(err error) {
 			t.Helper()
 			if err != nil {
 				t.Fatal(err)
@@ -23,16 +23,16 @@ func TestARestoreCountsAndRevokesTheSecretsOfJobs(t *testing.T) {
 		}
 		file := exportState(t, form(t, 1, &testMark{})[0])
 		r, err := OpenRestoration(t.TempDir())
-		sure(err)
+		must(err)
 		defer r.Close()
-		sure(meta.Import(r.Store(), bytes.NewReader(file)))
+		must(meta.Import(r.Store(), bytes.NewReader(file)))
 		now := time.Now()
-		sure(r.Found(now))
+		must(r.Found(now))
 		record := func(format string, args ...any) {
 			t.Helper()
 			c := &metav1.Command{}
-			sure(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-			sure(r.Record(now, c))
+			must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+			must(r.Record(now, c))
 		}
 		record("apply_policy {sections: 'robots' policy {robots {name: 'ci' trust {issuer: 'ci' claims {name: 'sub' values: 'app'}}}}}")
 		v := r.View()
@@ -45,7 +45,7 @@ func TestARestoreCountsAndRevokesTheSecretsOfJobs(t *testing.T) {
 			if n, err := r.LiveSecrets(now); n != want || err != nil {
 				t.Errorf("got %d secrets, %v; want %d", n, err, want)
 			}
-			sure(r.RevokeSecrets(now))
+			must(r.RevokeSecrets(now))
 		}
 	})
 }
