@@ -144,7 +144,7 @@ func (t *change) setExemption(c *metav1.SetExemption) (*metav1.Result, error) {
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_END_EXEMPTION, Repository: pattern, Subject: name})
 	case err != nil:
 		return nil, err
-	case existing != nil && !coversExemption(e, existing): // by default, exemptions of one vulnerability in different images have the same name
+	case existing != nil && !coversExemption(e, existing): // the default name does not include the image, so names can collide
 		return nil, conflict(metav1.Noun_NOUN_VERDICT, "exemption %.80q of %s: applies to another vulnerability, image or package, and would be "+
 			"replaced: choose another --name, or delete that exemption first", name, pattern)
 	case len(all) >= maxExemptions:
