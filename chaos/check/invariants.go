@@ -125,6 +125,7 @@ type Loss struct {
 }
 
 // CheckInvariants checks invariants I1 to I13 and returns their findings. Audit checks I14.
+// chaos/RECORD.md defines these labels.
 func CheckInvariants(f *Facts) []Finding {
 	bounds := f.Bounds
 	if bounds.Stale == 0 {
