@@ -24,7 +24,8 @@
 //   - Layers are not verified against their digest when they are read; the caller or the client does that. (The s3 driver
 //     does verify a checksum when an object that was written in one request is read in full.)
 //   - An object that was deleted externally cannot be distinguished from one that never existed. Both yield ErrNotFound.
-//   - A Store does not remove objects that the metadata store no longer references.
+//   - A Store does not remove objects that the metadata store does not reference. The orphan sweep, a part of garbage
+//     collection, removes them.
 //
 // # Keys
 //

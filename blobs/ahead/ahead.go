@@ -106,9 +106,9 @@ func (s *store) isLowLatency(latency time.Duration) bool {
 	return time.Now().Before(s.lowLatencyUntil)
 }
 
-// grant reserves additional ranges for a stream that holds held ranges and has left more to fetch, and returns their
-// number. A stream's share is half of the sum of its own and the free ranges, so shares converge and new streams find
-// some free. A stream whose share is below minShare gets none.
+// grant reserves additional ranges for a stream and returns their number. held is how many ranges the stream already has,
+// and left how many it has yet to request. A stream's share is half of the sum of its own and the free ranges, so shares
+// converge and new streams find some free. A stream whose share is below minShare gets none.
 func (s *store) grant(held, minShare, left int) int {
 	s.mu.Lock()
 	defer s.mu.Unlock()

@@ -76,11 +76,11 @@ var dialects = []dialect{
 		name:        "slow-key",
 		description: "Cloudflare R2 takes one write a second to a key.",
 		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
-			return isPut(r) && x.server.wasJustWritten(r.URL.Path) && writeError(w, http.StatusTooManyRequests, "TooManyRequests", "Reduce your request rate for the same object.")
+			return isPut(r) && x.proxy.wasJustWritten(r.URL.Path) && writeError(w, http.StatusTooManyRequests, "TooManyRequests", "Reduce your request rate for the same object.")
 		},
 		onResponse: func(x *exchange, resp *http.Response) error {
 			if isPut(resp.Request) && resp.StatusCode == http.StatusOK {
-				x.server.recordWrite(resp.Request.URL.Path)
+				x.proxy.recordWrite(resp.Request.URL.Path)
 			}
 			return nil
 		},
@@ -133,7 +133,7 @@ var dialects = []dialect{
 		name:        "error-in-200",
 		description: "Amazon S3 may answer 200 to the completion of an upload, then white space for as long as it takes, then an error.",
 		onRequest: func(x *exchange, w http.ResponseWriter, r *http.Request) bool {
-			if !isComplete(r) || !x.server.firstTime(r.URL.RawQuery) {
+			if !isComplete(r) || !x.proxy.firstTime(r.URL.RawQuery) {
 				return false
 			}
 			_, _ = io.Copy(io.Discard, r.Body)
@@ -237,7 +237,7 @@ func addWholeObjectChecksum(x *exchange, resp *http.Response) error {
 	if resp.StatusCode != http.StatusPartialContent || resp.Header.Get(checksumHeader) != "" {
 		return nil
 	}
-	sum, err := x.server.checksumOf(resp.Request)
+	sum, err := x.proxy.checksumOf(resp.Request)
 	if err == nil && sum != "" {
 		resp.Header.Set(checksumHeader, sum)
 	}
@@ -248,7 +248,7 @@ func addWholeObjectChecksum(x *exchange, resp *http.Response) error {
 func requireEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool {
 	query := r.URL.Query()
 	if r.Method == http.MethodPut && query.Has("partNumber") {
-		x.server.recordSize(query.Get("uploadId")+"/"+query.Get("partNumber"), r.ContentLength)
+		x.proxy.recordSize(query.Get("uploadId")+"/"+query.Get("partNumber"), r.ContentLength)
 	}
 	if !isComplete(r) {
 		return false
@@ -263,7 +263,7 @@ func requireEqualParts(x *exchange, w http.ResponseWriter, r *http.Request) bool
 	}
 	var first int64
 	for n, part := range list.Part {
-		size := x.server.sizeOf(query.Get("uploadId") + "/" + part.PartNumber)
+		size := x.proxy.sizeOf(query.Get("uploadId") + "/" + part.PartNumber)
 		if n == 0 {
 			first = size
 		}
@@ -286,7 +286,7 @@ func checkConditionEarly(x *exchange, w http.ResponseWriter, r *http.Request) bo
 	if !isConditional(r) {
 		return false
 	}
-	etag, err := x.server.etagOf(r)
+	etag, err := x.proxy.etagOf(r)
 	if err != nil {
 		return writeError(w, http.StatusServiceUnavailable, "ServiceUnavailable", err.Error())
 	}

@@ -45,13 +45,13 @@ func Speak(t testing.TB, server S3Server, secure bool, names ...string) S3Server
 	}
 	s := &dialectProxy{target: target, backend: server, sizes: map[string]int64{}, seen: map[string]bool{}, writes: map[string]time.Time{}}
 	for _, name := range names {
-		for _, each := range append([]string{name}, services[name]...) {
-			at := slices.IndexFunc(dialects, func(d dialect) bool { return d.name == each })
+		for _, dialectName := range append([]string{name}, services[name]...) {
+			at := slices.IndexFunc(dialects, func(d dialect) bool { return d.name == dialectName })
 			switch {
 			case at >= 0:
 				s.dialects = append(s.dialects, dialects[at])
-			case services[each] == nil:
-				t.Fatalf("dialect %q: must be one of %q or %q", each, Dialects(), Services())
+			case services[dialectName] == nil:
+				t.Fatalf("dialect %q: must be one of %q or %q", dialectName, Dialects(), Services())
 			}
 		}
 	}
@@ -98,7 +98,7 @@ type dialectProxy struct {
 
 // exchange holds the state of one proxied request.
 type exchange struct {
-	server *dialectProxy
+	proxy *dialectProxy
 	// changed is true if the request was modified and must be signed again.
 	changed bool
 }
@@ -116,7 +116,7 @@ func (x *exchange) setHeader(r *http.Request, name, value string) {
 }
 
 func (s *dialectProxy) ServeHTTP(w http.ResponseWriter, r *http.Request) {
-	x := &exchange{server: s}
+	x := &exchange{proxy: s}
 	r = r.WithContext(context.WithValue(r.Context(), exchangeKey{}, x))
 	presigned := r.URL.Query().Has("X-Amz-Signature") // from an ordinary HTTP client, to which dialects do not apply
 	for _, d := range s.dialects {

@@ -47,20 +47,20 @@ func testArchive(t *testing.T, f Fixture) {
 	if err := a.Put(ctx, name, Bytes(blobs.MaxArchived+1)); err == nil {
 		t.Error("an object over 16 MiB is no error")
 	}
-	for _, wrong := range []string{"", "e1/upload/attempt", "../pontoon-backup/x", "pontoon-backup/.x", "pontoon-backup//x", "_objects/x-y"} {
-		if err := a.Put(ctx, wrong, nil); err == nil {
-			t.Errorf("Put of %q is no error", wrong)
+	for _, invalid := range []string{"", "e1/upload/attempt", "../pontoon-backup/x", "pontoon-backup/.x", "pontoon-backup//x", "_objects/x-y"} {
+		if err := a.Put(ctx, invalid, nil); err == nil {
+			t.Errorf("Put of %q is no error", invalid)
 		}
-		if _, err := a.Get(ctx, wrong); err == nil || errors.Is(err, blobs.ErrNotFound) {
-			t.Errorf("Get of %q: %v, want an invalid name error", wrong, err)
+		if _, err := a.Get(ctx, invalid); err == nil || errors.Is(err, blobs.ErrNotFound) {
+			t.Errorf("Get of %q: %v, want an invalid name error", invalid, err)
 		}
-		if err := a.Delete(ctx, wrong); err == nil {
-			t.Errorf("Delete of %q is no error", wrong)
+		if err := a.Delete(ctx, invalid); err == nil {
+			t.Errorf("Delete of %q is no error", invalid)
 		}
 	}
-	ended, cancel := context.WithCancel(ctx)
+	canceled, cancel := context.WithCancel(ctx)
 	cancel()
-	if err := a.Put(ended, name, nil); !errors.Is(err, context.Canceled) {
+	if err := a.Put(canceled, name, nil); !errors.Is(err, context.Canceled) {
 		t.Errorf("Put with an ended context: %v", err)
 	}
 }
@@ -116,9 +116,9 @@ func testArchiveRace(t *testing.T, f Fixture) {
 		name := fmt.Sprintf("pontoon-backup/race/%d", round)
 		var winner atomic.Int64
 		winner.Store(-1)
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		for n := range 16 {
-			all.Go(func() {
+			wg.Go(func() {
 				err := f.Archives[n%len(f.Archives)].Put(ctx, name, fmt.Appendf(nil, "%d", n))
 				switch {
 				case err == nil && !winner.CompareAndSwap(-1, int64(n)):
@@ -128,7 +128,7 @@ func testArchiveRace(t *testing.T, f Fixture) {
 				}
 			})
 		}
-		all.Wait()
+		wg.Wait()
 		if got, err := f.Archives[0].Get(ctx, name); err != nil || string(got) != fmt.Sprint(winner.Load()) {
 			t.Errorf("Get = %q, %v, want %d", got, err, winner.Load())
 		}

@@ -99,11 +99,11 @@ func testListOrder(t *testing.T, f Fixture) {
 func testListMultiparts(t *testing.T, f Fixture) {
 	ctx := testContext(t)
 	s := f.Nodes[0]
-	l, done := NewLedger(), NewLedger()
-	for _, u := range []*Ledger{l, done} {
+	l, finished := NewLedger(), NewLedger()
+	for _, u := range []*Ledger{l, finished} {
 		put(ctx, t, s, u, Bytes(f.Part+10), -1)
 	}
-	finish(ctx, t, s, done, Bytes(f.Part+10))
+	finish(ctx, t, s, finished, Bytes(f.Part+10))
 	var open []blobs.Multipart
 	for m, err := range f.Nodes[1].ListMultiparts(ctx, "e1/") {
 		if err != nil {

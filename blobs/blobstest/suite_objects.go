@@ -68,11 +68,11 @@ func testObjectsRace(t *testing.T, f Fixture) {
 	race := func(op string, loserErr error, put func(o blobs.Objects, body []byte) error) (winner int64) {
 		t.Helper()
 		var won atomic.Int64
-		var all sync.WaitGroup
+		var wg sync.WaitGroup
 		winner = -1
 		var mu sync.Mutex // guards winner
 		for n := range 16 {
-			all.Go(func() {
+			wg.Go(func() {
 				err := put(f.Objects[n%len(f.Objects)], fmt.Appendf(nil, "%d", n))
 				switch {
 				case err == nil:
@@ -85,7 +85,7 @@ func testObjectsRace(t *testing.T, f Fixture) {
 				}
 			})
 		}
-		all.Wait()
+		wg.Wait()
 		if won.Load() != 1 {
 			t.Errorf("%s: %d of 16 succeeded, want 1", op, won.Load())
 		}

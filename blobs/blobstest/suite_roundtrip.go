@@ -113,15 +113,15 @@ func testAbsentKeys(t *testing.T, f Fixture) {
 
 func testConcurrentUploads(t *testing.T, f Fixture) {
 	ctx := testContext(t)
-	var all sync.WaitGroup
+	var wg sync.WaitGroup
 	for n := range 6 {
-		all.Go(func() {
+		wg.Go(func() {
 			if err := upload(ctx, f.Nodes[n%len(f.Nodes)], Bytes(f.Part+int64(n)*101)); err != nil {
 				t.Error(err)
 			}
 		})
 	}
-	all.Wait()
+	wg.Wait()
 }
 
 // upload stores data in one attempt and verifies the result.

@@ -30,21 +30,21 @@ func testSavesEndAtBoundaries(t *testing.T, f Fixture) {
 	s := f.Nodes[0]
 	data := Bytes(2*f.Part + 300)
 	l := NewLedger()
-	begun := f.Part / 3
-	put(ctx, t, s, l, data[:begun], -1)
+	start := f.Part / 3
+	put(ctx, t, s, l, data[:start], -1)
 	w, err := s.Writer(ctx, l.Take(s, -1))
 	if err != nil {
 		t.Fatal(err)
 	}
 	defer w.Abandon()
-	boundaries := []int64{begun}
-	for b := s.Boundary(begun); b <= int64(len(data)); b = s.Boundary(b) {
+	boundaries := []int64{start}
+	for b := s.Boundary(start); b <= int64(len(data)); b = s.Boundary(b) {
 		if b <= boundaries[len(boundaries)-1] {
 			t.Fatalf("Boundary(%d) = %d, must be above", boundaries[len(boundaries)-1], b)
 		}
 		boundaries = append(boundaries, b)
 	}
-	for at := begun; at < int64(len(data)); {
+	for at := start; at < int64(len(data)); {
 		end := min(at+f.Part/5, int64(len(data)))
 		write(t, w, data[at:end])
 		at = end
@@ -60,13 +60,13 @@ func testSavesEndAtBoundaries(t *testing.T, f Fixture) {
 		}
 		l.Save(p, blobs.MaxUnsaved)
 	}
-	saveUntil(ctx, t, w, s.Boundary(begun))
+	saveUntil(ctx, t, w, s.Boundary(start))
 }
 
 // testPausedWriter lets writer A save and pause. B takes over and finishes the upload, and then A continues writing.
 func testPausedWriter(t *testing.T, f Fixture) {
 	ctx := testContext(t)
-	for _, half := range []int64{100, f.Part / 2, f.Part + f.Part/2} {
+	for _, pauseAt := range []int64{100, f.Part / 2, f.Part + f.Part/2} {
 		data := Bytes(2*f.Part + 77)
 		l := NewLedger()
 		a, err := f.Nodes[0].Writer(ctx, l.Take(f.Nodes[0], -1))
@@ -74,7 +74,7 @@ func testPausedWriter(t *testing.T, f Fixture) {
 			t.Fatal(err)
 		}
 		defer a.Abandon()
-		write(t, a, data[:half])
+		write(t, a, data[:pauseAt])
 		p, err := a.Save(ctx)
 		if err != nil {
 			t.Fatal(err)
@@ -137,10 +137,10 @@ func testRejectedSave(t *testing.T, f Fixture) {
 // accepted.
 func testTwoWriters(t *testing.T, f Fixture) {
 	ctx := testContext(t)
-	for _, begun := range []int64{0, 100, f.Part + 100} {
-		data, other := Bytes(begun+2*f.Part+9), Bytes(begun+2*f.Part+10)
+	for _, start := range []int64{0, 100, f.Part + 100} {
+		data, other := Bytes(start+2*f.Part+9), Bytes(start+2*f.Part+10)
 		l := NewLedger()
-		put(ctx, t, f.Nodes[0], l, data[:begun], begun)
+		put(ctx, t, f.Nodes[0], l, data[:start], start)
 		a, err := f.Nodes[0].Writer(ctx, l.Take(f.Nodes[0], -1))
 		if err != nil {
 			t.Fatal(err)
@@ -151,9 +151,9 @@ func testTwoWriters(t *testing.T, f Fixture) {
 			t.Fatal(err)
 		}
 		defer b.Abandon()
-		write(t, a, other[begun:begun+f.Part+3])
-		write(t, b, data[begun:])
-		write(t, a, other[begun+f.Part+3:])
+		write(t, a, other[start:start+f.Part+3])
+		write(t, b, data[start:])
+		write(t, a, other[start+f.Part+3:])
 		p, err := b.Close(ctx)
 		if err != nil {
 			t.Fatal(err)

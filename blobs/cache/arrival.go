@@ -41,8 +41,8 @@ func (c *Cache) Arrive(layer blobs.Layer) *Arrival {
 	e.reserved = e.length()
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	taken, unwritten := c.inTransit()
-	if !c.running || !c.loaded || c.stats.Fills >= int64(c.cfg.Fills) || taken+e.diskUsage() > c.cfg.Transit || unwritten+e.diskUsage() > c.spare {
+	needed, unwritten := c.inTransit()
+	if !c.running || !c.loaded || c.stats.Fills >= int64(c.cfg.Fills) || needed+e.diskUsage() > c.cfg.Transit || unwritten+e.diskUsage() > c.spare {
 		return a
 	}
 	a.e, c.arrivals[e] = e, ""
@@ -122,11 +122,11 @@ func (c *Cache) Borrow(ctx context.Context, node, name string, offset int64) ([]
 // The functions below require Cache.mu to be held.
 
 // inTransit returns the disk space that arrivals need, and how much of it they have yet to write.
-func (x *index) inTransit() (taken, unwritten int64) {
+func (x *index) inTransit() (needed, unwritten int64) {
 	for e := range x.arrivals {
-		taken, unwritten = taken+e.diskUsage(), unwritten+e.reserved
+		needed, unwritten = needed+e.diskUsage(), unwritten+e.reserved
 	}
-	return taken, unwritten
+	return needed, unwritten
 }
 
 func (x *index) isArrival(e *entry) bool {

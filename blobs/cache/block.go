@@ -115,20 +115,20 @@ type digester struct {
 
 // newDigester returns a digester that resumes from state, or starts afresh if state is empty. digest must be valid.
 func newDigester(digest string, state []byte) (*digester, error) {
-	s := &digester{godigest.Digest(digest).Algorithm().Hash(), godigest.Digest(digest)}
+	d := &digester{godigest.Digest(digest).Algorithm().Hash(), godigest.Digest(digest)}
 	if len(state) == 0 {
-		return s, nil
+		return d, nil
 	}
-	u, ok := s.Hash.(encoding.BinaryUnmarshaler)
+	u, ok := d.Hash.(encoding.BinaryUnmarshaler)
 	if !ok {
 		return nil, fmt.Errorf("the hash of %s cannot import a state", digest)
 	}
 	if err := u.UnmarshalBinary(state); err != nil {
 		return nil, fmt.Errorf("resume the hash of %s: %w", digest, err)
 	}
-	return s, nil
+	return d, nil
 }
 
-func (s *digester) matches() bool {
-	return godigest.NewDigest(s.digest.Algorithm(), s.Hash) == s.digest
+func (d *digester) matches() bool {
+	return godigest.NewDigest(d.digest.Algorithm(), d.Hash) == d.digest
 }

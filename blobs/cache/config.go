@@ -27,8 +27,8 @@ const (
 	// corrupt data.
 	failureBackoff     = 10 * time.Second
 	corruptPeerBackoff = time.Minute
-	// holdBack is how long a fill withholds bytes from a peer from its readers. Most layers are complete and verified by
-	// then, so corrupt bytes do not fail a client's request.
+	// holdBack is how long a fill hides the bytes that it received from a peer, so that its readers cannot see them yet.
+	// Most layers are complete and verified by then, so corrupt bytes do not fail a client's request.
 	holdBack = 500 * time.Millisecond
 	// confirmEvery is how often a cache hit checks that the source still has the layer. confirmTimeout limits that check.
 	confirmEvery   = time.Minute

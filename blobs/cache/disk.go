@@ -48,25 +48,25 @@ func callDisk[T any](d *disk, op string, call func() (T, error), undo func(T)) (
 	results, abandoned := make(chan result), make(chan struct{})
 	go func() {
 		defer d.release()
-		var a result
+		var res result
 		if d.hook != nil {
-			a.err = d.hook(op)
+			res.err = d.hook(op)
 		}
-		if a.err == nil {
-			a.value, a.err = call()
+		if res.err == nil {
+			res.value, res.err = call()
 		}
 		select {
-		case results <- a:
+		case results <- res:
 		case <-abandoned:
-			if a.err == nil && undo != nil {
-				undo(a.value)
+			if res.err == nil && undo != nil {
+				undo(res.value)
 			}
 			d.countStuck(-1)
 		}
 	}()
 	select {
-	case a := <-results:
-		return a.value, a.err
+	case res := <-results:
+		return res.value, res.err
 	case <-timer.C:
 		d.countStuck(1)
 		close(abandoned)

@@ -29,9 +29,9 @@ type file struct {
 }
 
 // isReady reports whether block i can be read without waiting for the fill.
-func (f *file) isReady(i int64) (has bool) {
-	f.c.locked(func() { has = i < f.ready })
-	return has
+func (f *file) isReady(i int64) (ready bool) {
+	f.c.locked(func() { ready = i < f.ready })
+	return ready
 }
 
 // await blocks until block i is readable.

@@ -47,7 +47,7 @@ func (f *fill) run(ctx context.Context) {
 		}
 	})
 	err := f.write(ctx)
-	wanted := ctx.Err() == nil
+	notCanceled := ctx.Err() == nil
 	if f.out != nil {
 		c.disk.close(f.out)
 	}
@@ -61,7 +61,7 @@ func (f *fill) run(ctx context.Context) {
 	if f.in != nil {
 		_ = f.in.Close() // read-only
 	}
-	if err != nil && wanted { // debug level, because readers report the errors that affect them
+	if err != nil && notCanceled { // debug level, because readers report the errors that affect them
 		c.cfg.Log.DebugContext(ctx, "layer is not cached", "digest", f.digest, "error", err)
 	}
 }
@@ -70,7 +70,7 @@ func (f *fill) write(ctx context.Context) error {
 	if err := f.prepare(ctx); err != nil {
 		return err
 	}
-	sum, err := newDigester(f.digest, nil)
+	hasher, err := newDigester(f.digest, nil)
 	if err != nil {
 		return err
 	}
@@ -84,13 +84,13 @@ func (f *fill) write(ctx context.Context) error {
 		if err := f.fetch(ctx, bytes); err != nil {
 			return err
 		}
-		_, _ = sum.Write(bytes) // hashes never fail
+		_, _ = hasher.Write(bytes) // hashes never fail
 		last := i == f.blocks()-1
-		if last && !sum.matches() { // CACHE-2: write the last block only if the digest matches
+		if last && !hasher.matches() { // CACHE-2: write the last block only if the digest matches
 			f.peers.reportCorrupt(ctx)
 			return fmt.Errorf("fill %s: %w", f.digest, blobs.ErrCorrupt)
 		}
-		sealed, err := f.seal(i, b, sum.Hash)
+		sealed, err := f.seal(i, b, hasher.Hash)
 		if err != nil {
 			return err
 		}
@@ -121,7 +121,7 @@ func (f *fill) prepare(ctx context.Context) (err error) {
 	if err != nil {
 		return f.suspendOnError(err)
 	}
-	discard := func(out *os.File) { // sweep may already have tried to remove the file
+	discard := func(out *os.File) { // for a dropped entry, which sweep may have processed before the file existed
 		_ = os.Remove(out.Name()) // on failure, the next startup removes it
 		c.disk.close(out)
 	}
@@ -201,10 +201,10 @@ func (f *fill) writeBlock(ctx context.Context, i int64, sealed []byte, publish b
 
 // flush starts writeback up to end and waits for the previous batch. If all is set, it also waits for this batch.
 func (f *fill) flush(end int64, all bool) error {
-	out, begun := f.out, f.flushed
+	out, start := f.out, f.flushed
 	f.flushed = end
 	return f.suspendOnError(f.c.disk.do("flush", func() error {
-		if err := flush(out, begun, end); err != nil || !all {
+		if err := flush(out, start, end); err != nil || !all {
 			return err
 		}
 		return flush(out, end, end)

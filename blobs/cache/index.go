@@ -89,11 +89,11 @@ const maxSkipped = 128
 func (x *index) findVictims(l layout) (victims []*entry, ok bool) {
 	popularity, skipped := x.requests.estimate(l.digest), 0
 	bytes, files := x.used+l.diskUsage()-x.limit, len(x.entries)+1-x.maxFiles
-	for at := x.recent.Back(); bytes > 0 || files > len(victims); at = at.Prev() {
-		if at == nil || skipped > maxSkipped {
+	for element := x.recent.Back(); bytes > 0 || files > len(victims); element = element.Prev() {
+		if element == nil || skipped > maxSkipped {
 			return nil, false
 		}
-		e := at.Value.(*entry)
+		e := element.Value.(*entry)
 		if e.readers > 0 || !e.isComplete() || x.requests.estimate(e.digest) > popularity {
 			skipped++
 			continue

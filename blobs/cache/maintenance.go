@@ -85,13 +85,13 @@ func (c *Cache) maintain(ctx context.Context) {
 }
 
 // recordSweep updates the exponential backoff for failed removals, and reports whether the failure should be logged.
-func (c *Cache) recordSweep(failed error) bool {
+func (c *Cache) recordSweep(err error) bool {
 	c.mu.Lock()
 	defer c.mu.Unlock()
-	if failed == nil {
+	if err == nil {
 		c.nextSweep, c.sweepBackoff = time.Time{}, 0
 	}
-	if failed == nil || time.Now().Before(c.nextSweep) {
+	if err == nil || time.Now().Before(c.nextSweep) {
 		return false
 	}
 	c.sweepBackoff = min(max(2*c.sweepBackoff, failureBackoff), time.Hour)
@@ -100,7 +100,7 @@ func (c *Cache) recordSweep(failed error) bool {
 }
 
 // sweep removes the files of dropped entries. They count as used until they are removed.
-func (c *Cache) sweep(ctx context.Context) (failed error) {
+func (c *Cache) sweep(ctx context.Context) (lastErr error) {
 	var pending []*entry
 	c.locked(func() { pending = slices.Clone(c.toRemove) })
 	for _, e := range pending {
@@ -114,12 +114,12 @@ func (c *Cache) sweep(ctx context.Context) (failed error) {
 		c.locked(func() {
 			c.toRemove, c.used = c.toRemove[1:], c.used-e.written() // other goroutines only append
 			if err != nil {
-				failed = err
+				lastErr = err
 				c.queueRemoval(e)
 			}
 		})
 	}
-	return failed
+	return lastErr
 }
 
 // remove deletes the file of a dropped entry. An open file is truncated first, so that a stalled client cannot keep its

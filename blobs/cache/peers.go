@@ -102,11 +102,11 @@ func (c *Cache) acquireForPeer(ctx context.Context, q Question) *entry {
 		e.readers++
 		return e
 	}
-	wanted := q.Fill && q.Offset == 0 && c.cfg.Size > 0
-	if wanted {
+	fillRequested := q.Fill && q.Offset == 0 && c.cfg.Size > 0
+	if fillRequested {
 		c.requests.count(q.Digest, len(c.entries))
 	}
-	if wanted && fills && c.entries[q.Digest] == nil && c.cfg.Find != nil {
+	if fillRequested && fills && c.entries[q.Digest] == nil && c.cfg.Find != nil {
 		c.mu.Unlock()
 		layer, err := c.cfg.Find(ctx, q.Digest)
 		c.mu.Lock()
@@ -147,9 +147,9 @@ type candidate struct {
 }
 
 func (c *Cache) newPeerReader(target layout) peerReader {
-	l := peerReader{c: c, layout: target}
+	reader := peerReader{c: c, layout: target}
 	if c.cfg.Peers == nil {
-		return l
+		return reader
 	}
 	rank := func(node string) uint64 {
 		sum := sha256.Sum256([]byte(node + " " + target.digest))
@@ -159,54 +159,54 @@ func (c *Cache) newPeerReader(target layout) peerReader {
 	selfRank := rank(self)
 	for _, node := range others {
 		r := rank(node)
-		l.candidates = append(l.candidates, candidate{node: node, rank: r, fill: r < selfRank})
+		reader.candidates = append(reader.candidates, candidate{node: node, rank: r, fill: r < selfRank})
 	}
 	c.locked(func() {
 		maps.DeleteFunc(c.peerBackoff, func(_ string, until time.Time) bool { return time.Now().After(until) })
 		maps.DeleteFunc(c.received, func(node string, _ int64) bool { return !slices.Contains(others, node) })
-		l.candidates = slices.DeleteFunc(l.candidates, func(p candidate) bool { return !c.peerBackoff[p.node].IsZero() })
+		reader.candidates = slices.DeleteFunc(reader.candidates, func(p candidate) bool { return !c.peerBackoff[p.node].IsZero() })
 	})
-	slices.SortFunc(l.candidates, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
-	l.candidates = l.candidates[:min(len(l.candidates), maxPeers)]
-	return l
+	slices.SortFunc(reader.candidates, func(a, b candidate) int { return cmp.Compare(a.rank, b.rank) })
+	reader.candidates = reader.candidates[:min(len(reader.candidates), maxPeers)]
+	return reader
 }
 
 // read copies bytes starting at offset, which must be where the previous read ended. It returns 0 if no peer supplies
 // more.
-func (l *peerReader) read(ctx context.Context, p []byte, offset int64) int {
-	for len(l.piece) == 0 && len(l.candidates) > 0 && ctx.Err() == nil {
-		peer := l.candidates[0]
-		timeout, timeoutIsFailure := l.timeoutFor(peer)
+func (r *peerReader) read(ctx context.Context, p []byte, offset int64) int {
+	for len(r.piece) == 0 && len(r.candidates) > 0 && ctx.Err() == nil {
+		peer := r.candidates[0]
+		timeout, timeoutIsFailure := r.timeoutFor(peer)
 		if timeout <= 0 {
 			break
 		}
-		received := l.c.receivedFrom(peer.node)
-		err := l.fetchPiece(ctx, peer, offset, timeout)
+		received := r.c.receivedFrom(peer.node)
+		err := r.fetchPiece(ctx, peer, offset, timeout)
 		if err == nil {
 			break
 		}
-		if errors.Is(err, errPeerTimeout) && timeoutIsFailure && l.retries < maxPeerRetries && l.c.receivedFrom(peer.node) > received {
-			l.extendDeadlines()
+		if errors.Is(err, errPeerTimeout) && timeoutIsFailure && r.retries < maxPeerRetries && r.c.receivedFrom(peer.node) > received {
+			r.extendDeadlines()
 			continue
 		}
 		if !errors.Is(err, ErrNotHere) && ctx.Err() == nil && (timeoutIsFailure || !errors.Is(err, errPeerTimeout)) {
-			l.c.backOff(ctx, peer.node, failureBackoff, err)
+			r.c.backOff(ctx, peer.node, failureBackoff, err)
 		}
-		if l.candidates = l.candidates[1:]; l.supplier != "" {
-			l.candidates = nil
+		if r.candidates = r.candidates[1:]; r.supplier != "" {
+			r.candidates = nil
 		}
 	}
-	n := copy(p, l.piece)
-	l.piece = l.piece[n:]
+	n := copy(p, r.piece)
+	r.piece = r.piece[n:]
 	return n
 }
 
 // extendDeadlines resets the timeouts for a busy peer and for the fill's readers. Falling back to the source would only
 // add load.
-func (l *peerReader) extendDeadlines() {
-	l.retries, l.pace = l.retries+1, pace{}
-	l.c.locked(func() {
-		if e := l.c.entries[l.digest]; e != nil {
+func (r *peerReader) extendDeadlines() {
+	r.retries, r.pace = r.retries+1, pace{}
+	r.c.locked(func() {
+		if e := r.c.entries[r.digest]; e != nil {
 			e.lastProgress = time.Now()
 		}
 	})
@@ -220,54 +220,54 @@ func (c *Cache) receivedFrom(node string) (bytes int64) {
 // timeoutFor returns the timeout for a request to peer, and whether exceeding it counts as a failure of the peer. Until
 // the first byte arrives, all peers share one callTimeout, so that the fill's readers do not time out. The search for a
 // complete copy gets less time, because other nodes may be waiting for this fill.
-func (l *peerReader) timeoutFor(peer candidate) (timeout time.Duration, timeoutIsFailure bool) {
+func (r *peerReader) timeoutFor(peer candidate) (timeout time.Duration, timeoutIsFailure bool) {
 	switch {
-	case l.supplier != "":
+	case r.supplier != "":
 		return callTimeout, true
 	case peer.fill:
-		return l.pace.remaining(), true
+		return r.pace.remaining(), true
 	}
-	return copySearchTimeout - l.pace.spent, false
+	return copySearchTimeout - r.pace.spent, false
 }
 
 // fetchPiece requests the next piece. A peer's throughput is measured over all that it sends to this node, because fills
 // that share a link are each slow but would be no faster at the source.
-func (l *peerReader) fetchPiece(ctx context.Context, peer candidate, offset int64, timeout time.Duration) error {
+func (r *peerReader) fetchPiece(ctx context.Context, peer candidate, offset int64, timeout time.Duration) error {
 	began := time.Now()
 	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	piece, err := l.c.cfg.Peers.Ask(ctx, peer.node, Question{Digest: l.digest, Offset: offset, Fill: peer.fill})
+	piece, err := r.c.cfg.Peers.Ask(ctx, peer.node, Question{Digest: r.digest, Offset: offset, Fill: peer.fill})
 	switch {
 	case err != nil && time.Since(began) >= timeout:
 		err = errPeerTimeout
-	case err == nil && (len(piece) == 0 || int64(len(piece)) > l.size-offset):
-		err = fmt.Errorf("got %d bytes, expected 1 to %d", len(piece), l.size-offset)
+	case err == nil && (len(piece) == 0 || int64(len(piece)) > r.size-offset):
+		err = fmt.Errorf("got %d bytes, expected 1 to %d", len(piece), r.size-offset)
 	}
 	if err != nil {
-		l.pace.spent += time.Since(began)
+		r.pace.spent += time.Since(began)
 		return err
 	}
 	seen := peer.received
-	l.c.locked(func() {
-		l.c.stats.FromPeers += uint64(len(piece))
-		l.c.received[peer.node] += int64(len(piece))
-		l.candidates[0].received = l.c.received[peer.node]
+	r.c.locked(func() {
+		r.c.stats.FromPeers += uint64(len(piece))
+		r.c.received[peer.node] += int64(len(piece))
+		r.candidates[0].received = r.c.received[peer.node]
 	})
-	l.piece, l.retries = piece, 0
-	if l.supplier == "" { // time to first byte does not indicate throughput
-		l.supplier, l.pace = peer.node, pace{}
+	r.piece, r.retries = piece, 0
+	if r.supplier == "" { // time to first byte does not indicate throughput
+		r.supplier, r.pace = peer.node, pace{}
 		return nil
 	}
-	if err := l.pace.record(began, int(max(l.candidates[0].received-seen, 0)), slowPeerTimeout); err != nil && offset+int64(len(piece)) < l.size {
+	if err := r.pace.record(began, int(max(r.candidates[0].received-seen, 0)), slowPeerTimeout); err != nil && offset+int64(len(piece)) < r.size {
 		return err // the piece is still used
 	}
 	return nil
 }
 
 // reportCorrupt backs off from the peer that supplied a layer with the wrong digest.
-func (l *peerReader) reportCorrupt(ctx context.Context) {
-	if l.supplier != "" {
-		l.c.backOff(ctx, l.supplier, corruptPeerBackoff, fmt.Errorf("the data it sent does not match the digest %s", l.digest))
+func (r *peerReader) reportCorrupt(ctx context.Context) {
+	if r.supplier != "" {
+		r.c.backOff(ctx, r.supplier, corruptPeerBackoff, fmt.Errorf("the data it sent does not match the digest %s", r.digest))
 	}
 }
 

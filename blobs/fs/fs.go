@@ -146,8 +146,8 @@ func (r *stream) Read(p []byte) (int, error) {
 	return n, err
 }
 
-// SendFile implements blobs.FileSender. A connection uses sendfile(2) only if the file is wrapped in at most one
-// io.LimitedReader.
+// SendFile implements blobs.FileSender. It copies from the file itself, because a connection uses sendfile(2) only if the
+// file is wrapped in at most one io.LimitedReader.
 func (r *stream) SendFile(w io.Writer, n int64) (int64, error) {
 	n, err := io.CopyN(w, r.f, min(n, r.N))
 	r.N -= n

@@ -17,8 +17,9 @@ const (
 // Shared holds the tokens and rate limit state that all clients of one account at one registry share (REMOTE-7). Account
 // implements it within a process. Implementations must be safe for concurrent use and must not block indefinitely.
 type Shared interface {
-	// Token returns the cached token for scope, unless its value is refused. If the result has no Life, the caller must
-	// log in and pass the outcome to Offer, while other callers wait. The only possible error is that of ctx.
+	// Token returns the cached token for scope, unless its Value equals refused, a token that the registry has just
+	// rejected. If the result has no Life, the caller must log in and pass the outcome to Offer, while other callers
+	// wait. The only possible error is that of ctx.
 	Token(ctx context.Context, scope, refused string) (Token, error)
 	// Offer completes a login. A token with no Life means that the login produced no result.
 	Offer(ctx context.Context, scope string, t Token)
@@ -92,14 +93,14 @@ type cachedToken struct {
 	done    chan struct{}
 }
 
-func (h *cachedToken) size(scope string) int {
-	return tokenOverhead + len(scope) + len(h.Value) + len(h.Problem)
+func (t *cachedToken) size(scope string) int {
+	return tokenOverhead + len(scope) + len(t.Value) + len(t.Problem)
 }
 
 // Token implements Shared.
-func (resp *Account) Token(ctx context.Context, scope, refused string) (Token, error) {
+func (a *Account) Token(ctx context.Context, scope, refused string) (Token, error) {
 	for range 3 { // after three fruitless waits, the caller logs in itself
-		t, done := resp.claim(scope, refused)
+		t, done := a.claim(scope, refused)
 		if done == nil {
 			return t, nil
 		}
@@ -110,7 +111,7 @@ func (resp *Account) Token(ctx context.Context, scope, refused string) (Token, e
 			return Token{}, ctx.Err()
 		}
 	}
-	t, done := resp.claim(scope, refused)
+	t, done := a.claim(scope, refused)
 	if done != nil {
 		return Token{}, nil
 	}
@@ -119,70 +120,70 @@ func (resp *Account) Token(ctx context.Context, scope, refused string) (Token, e
 
 // claim returns a cached token, or a channel and a timeout (in Life) for a login in progress. If it returns neither, the
 // caller must log in.
-func (resp *Account) claim(scope, refused string) (Token, <-chan struct{}) {
-	resp.mu.Lock()
-	defer resp.mu.Unlock()
+func (a *Account) claim(scope, refused string) (Token, <-chan struct{}) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
 	now := time.Now()
-	if h := resp.tokens[scope]; h != nil && h.expires.After(now) && (refused == "" || h.Value != refused) {
-		t := h.Token
-		t.Life = h.expires.Sub(now)
-		return t, h.done
+	if cached := a.tokens[scope]; cached != nil && cached.expires.After(now) && (refused == "" || cached.Value != refused) {
+		t := cached.Token
+		t.Life = cached.expires.Sub(now)
+		return t, cached.done
 	}
-	resp.storeToken(scope, &cachedToken{expires: now.Add(loginTimeout), done: make(chan struct{})})
+	a.storeToken(scope, &cachedToken{expires: now.Add(loginTimeout), done: make(chan struct{})})
 	return Token{}, nil
 }
 
 // Offer implements Shared.
-func (resp *Account) Offer(_ context.Context, scope string, t Token) {
-	resp.mu.Lock()
-	defer resp.mu.Unlock()
-	if h := resp.tokens[scope]; t.Life > 0 || h != nil && h.done != nil {
-		resp.storeToken(scope, &cachedToken{Token: t, expires: time.Now().Add(t.Life)})
+func (a *Account) Offer(_ context.Context, scope string, t Token) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	if cached := a.tokens[scope]; t.Life > 0 || cached != nil && cached.done != nil {
+		a.storeToken(scope, &cachedToken{Token: t, expires: time.Now().Add(t.Life)})
 	}
 }
 
-func (resp *Account) storeToken(scope string, h *cachedToken) {
-	if old := resp.tokens[scope]; old != nil {
-		if resp.size -= old.size(scope); old.done != nil {
+func (a *Account) storeToken(scope string, cached *cachedToken) {
+	if old := a.tokens[scope]; old != nil {
+		if a.size -= old.size(scope); old.done != nil {
 			close(old.done)
 		}
 	}
-	if resp.tokens == nil {
-		resp.tokens = map[string]*cachedToken{}
+	if a.tokens == nil {
+		a.tokens = map[string]*cachedToken{}
 	}
-	resp.tokens[scope] = h
-	if resp.size += h.size(scope); resp.size <= maxTokenBytes {
+	a.tokens[scope] = cached
+	if a.size += cached.size(scope); a.size <= maxTokenBytes {
 		return
 	}
 	// Evict expired tokens, and arbitrary others down to half the limit. An evicted token costs only a login.
 	now := time.Now()
-	maps.DeleteFunc(resp.tokens, func(s string, other *cachedToken) bool {
-		gone := other != h && (!other.expires.After(now) || other.done == nil && resp.size > maxTokenBytes/2)
-		if gone {
-			resp.size -= other.size(s)
+	maps.DeleteFunc(a.tokens, func(s string, other *cachedToken) bool {
+		evict := other != cached && (!other.expires.After(now) || other.done == nil && a.size > maxTokenBytes/2)
+		if evict {
+			a.size -= other.size(s)
 		}
-		return gone
+		return evict
 	})
 }
 
 // Reserve implements Shared.
-func (resp *Account) Reserve(_ context.Context, c Cost) Turn {
-	resp.mu.Lock()
-	defer resp.mu.Unlock()
-	now, turn := time.Now(), Turn{Budget: resp.budget}
+func (a *Account) Reserve(_ context.Context, c Cost) Turn {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	now, turn := time.Now(), Turn{Budget: a.budget}
 	switch {
-	case c.Request && resp.budget.Until.After(now):
-		turn.Wait, turn.Refused = resp.budget.Until.Sub(now), true
-	case c.Pull && resp.budget.Refill.After(now):
-		turn.Wait, turn.Refused = resp.budget.Refill.Sub(now), true
+	case c.Request && a.budget.Until.After(now):
+		turn.Wait, turn.Refused = a.budget.Until.Sub(now), true
+	case c.Pull && a.budget.Refill.After(now):
+		turn.Wait, turn.Refused = a.budget.Refill.Sub(now), true
 	case c.Request && c.Limits.RequestsPerSecond > 0:
-		turn.Wait = max(resp.nextRequest.Sub(now), 0)
+		turn.Wait = max(a.nextRequest.Sub(now), 0)
 		if turn.Refused = turn.Wait > c.Patience; !turn.Refused {
-			resp.nextRequest = now.Add(turn.Wait + seconds(1/c.Limits.RequestsPerSecond))
+			a.nextRequest = now.Add(turn.Wait + seconds(1/c.Limits.RequestsPerSecond))
 		}
 	case c.Bytes > 0 && c.Limits.BytesPerSecond > 0:
-		turn.Wait = max(resp.nextBytes.Sub(now), 0)
-		resp.nextBytes = now.Add(turn.Wait + seconds(float64(c.Bytes)/float64(c.Limits.BytesPerSecond)))
+		turn.Wait = max(a.nextBytes.Sub(now), 0)
+		a.nextBytes = now.Add(turn.Wait + seconds(float64(c.Bytes)/float64(c.Limits.BytesPerSecond)))
 	}
 	return turn
 }
@@ -190,8 +191,8 @@ func (resp *Account) Reserve(_ context.Context, c Cost) Turn {
 func seconds(s float64) time.Duration { return time.Duration(s * float64(time.Second)) }
 
 // Report implements Shared.
-func (resp *Account) Report(_ context.Context, b Budget) {
-	resp.mu.Lock()
-	defer resp.mu.Unlock()
-	resp.budget = resp.budget.merge(b)
+func (a *Account) Report(_ context.Context, b Budget) {
+	a.mu.Lock()
+	defer a.mu.Unlock()
+	a.budget = a.budget.merge(b)
 }

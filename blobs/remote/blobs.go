@@ -83,11 +83,11 @@ func (c *Client) StatBlob(ctx context.Context, repository string, d digest.Diges
 func (c *Client) OpenBlob(ctx context.Context, repository string, d digest.Digest, offset int64) (_ io.ReadCloser, size int64, err error) {
 	wrapError := func(err *error) { c.wrapError(err, "get blob %s of %s", d, repository) }
 	defer wrapError(&err)
-	var rest string
+	var byteRange string
 	if offset > 0 {
-		rest = fmt.Sprint(offset, "-")
+		byteRange = fmt.Sprint(offset, "-")
 	}
-	resp, err := c.requestBlob(ctx, http.MethodGet, repository, d, rest)
+	resp, err := c.requestBlob(ctx, http.MethodGet, repository, d, byteRange)
 	if e, ok := errors.AsType[*Error](err); ok && e.Status == http.StatusRequestedRangeNotSatisfiable {
 		if size, err := c.StatBlob(ctx, repository, d); err == nil && size == offset {
 			return http.NoBody, size, nil
@@ -101,11 +101,11 @@ func (c *Client) OpenBlob(ctx context.Context, repository string, d digest.Diges
 		resp.Body.Close()
 		return nil, 0, err
 	}
-	b := &download{Closer: resp.Body, r: bufio.NewReader(body), left: max(size-offset, -1), wrapError: wrapError}
+	stream := &download{Closer: resp.Body, r: bufio.NewReader(body), left: max(size-offset, -1), wrapError: wrapError}
 	if offset <= 0 {
-		b.want, b.hash = d, d.Algorithm().Digester()
+		stream.want, stream.hash = d, d.Algorithm().Digester()
 	}
-	return b, size, nil
+	return stream, size, nil
 }
 
 // seek advances body to offset if the registry ignored Range, and returns the blob's total size.
@@ -137,21 +137,21 @@ type download struct {
 	err       error
 }
 
-func (b *download) Read(p []byte) (n int, err error) {
-	if b.err != nil || len(p) == 0 {
-		return 0, b.err
+func (d *download) Read(p []byte) (n int, err error) {
+	if d.err != nil || len(p) == 0 {
+		return 0, d.err
 	}
-	n, b.err = b.next(p)
-	if b.hash != nil {
-		b.hash.Hash().Write(p[:n])
-		if isEOF(b.err) && b.hash.Digest() != b.want {
-			n, b.err = 0, newError(ErrCorrupt, "its content has the digest %s", b.hash.Digest())
+	n, d.err = d.next(p)
+	if d.hash != nil {
+		d.hash.Hash().Write(p[:n])
+		if isEOF(d.err) && d.hash.Digest() != d.want {
+			n, d.err = 0, newError(ErrCorrupt, "its content has the digest %s", d.hash.Digest())
 		}
 	}
-	if !isEOF(b.err) {
-		b.wrapError(&b.err)
+	if !isEOF(d.err) {
+		d.wrapError(&d.err)
 	}
-	return n, b.err
+	return n, d.err
 }
 
 // isEOF reports whether err is the normal end of a stream.
@@ -160,20 +160,20 @@ func isEOF(err error) bool {
 }
 
 // next returns io.EOF together with the last bytes, so that Read can withhold them if the digest is wrong.
-func (b *download) next(p []byte) (int, error) {
-	if b.left < 0 {
-		ahead, err := b.r.Peek(2)
+func (d *download) next(p []byte) (int, error) {
+	if d.left < 0 {
+		ahead, err := d.r.Peek(2)
 		if err != nil {
 			return copy(p, ahead), err
 		}
-		return b.r.Read(p[:min(len(p), b.r.Buffered()-1)])
+		return d.r.Read(p[:min(len(p), d.r.Buffered()-1)])
 	}
-	n, err := b.r.Read(p[:min(int64(len(p)), b.left)])
-	if b.left -= int64(n); b.left == 0 {
+	n, err := d.r.Read(p[:min(int64(len(p)), d.left)])
+	if d.left -= int64(n); d.left == 0 {
 		return n, io.EOF
 	}
 	if isEOF(err) {
-		err = newError(ErrUnavailable, "the response ends %d bytes early", b.left)
+		err = newError(ErrUnavailable, "the response ends %d bytes early", d.left)
 	}
 	return n, err
 }
@@ -182,11 +182,11 @@ func (b *download) next(p []byte) (int, error) {
 // returned wrapped. r is not read after PushBlob returns. A failed upload is canceled if the registry is reachable.
 func (c *Client) PushBlob(ctx context.Context, repository string, d digest.Digest, size int64, r io.Reader) (err error) {
 	defer c.wrapError(&err, "push blob %s to %s", d, repository)
-	begin, err := c.newUploadRequest(repository, d)
+	start, err := c.newUploadRequest(repository, d)
 	if err != nil {
 		return err
 	}
-	resp, err := c.doWrite(ctx, begin)
+	resp, err := c.doWrite(ctx, start)
 	if err != nil {
 		return err
 	}
@@ -200,12 +200,12 @@ func (c *Client) PushBlob(ctx context.Context, repository string, d digest.Diges
 	to.RawQuery += "digest=" + url.QueryEscape(d.String())
 	body := &upload{r: c.throttle(ctx, r), size: size}
 	_, err = c.doWrite(ctx, &request{
-		method: http.MethodPut, url: to, scope: begin.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body,
+		method: http.MethodPut, url: to, scope: start.scope, header: http.Header{"Content-Type": {"application/octet-stream"}}, stream: body,
 	})
 	if err == nil {
 		return nil
 	}
-	c.cancelUpload(ctx, resp, begin.scope)
+	c.cancelUpload(ctx, resp, start.scope)
 	return cmp.Or(body.err, err)
 }
 
@@ -237,7 +237,7 @@ func (c *Client) MountBlob(ctx context.Context, repository, from string, d diges
 	if err != nil {
 		return false, err
 	}
-	push, query := r.scope, url.Values{"mount": {d.String()}}
+	pushScope, query := r.scope, url.Values{"mount": {d.String()}}
 	if from != "" {
 		if from, err = c.remoteName(from); err != nil {
 			return false, err
@@ -253,7 +253,7 @@ func (c *Client) MountBlob(ctx context.Context, repository, from string, d diges
 	case err != nil:
 		return false, err
 	case resp.StatusCode != http.StatusCreated:
-		c.cancelUpload(ctx, resp, push)
+		c.cancelUpload(ctx, resp, pushScope)
 	}
 	return resp.StatusCode == http.StatusCreated, nil
 }

@@ -40,7 +40,8 @@ var (
 // maxText limits how many characters of a registry's message an error quotes. maxWait caps Retry-After.
 const maxText, maxWait = 300, time.Hour
 
-// Error is the type of all errors that a Client returns, other than context errors.
+// Error describes a failed operation of a Client, which returns it wrapped; use errors.As. Errors of the context and of
+// the reader passed to PushBlob are not converted to an Error.
 type Error struct {
 	// Kind is one of this package's sentinel errors.
 	Kind error
@@ -51,7 +52,7 @@ type Error struct {
 	Wait time.Duration
 
 	cause error
-	// foreign is true if the error came from a redirect target that is not a registry.
+	// foreign is true if a redirect target that is not a registry rejected the request. It is false for a 5xx status.
 	foreign bool
 }
 
@@ -173,7 +174,7 @@ func retryAfter(h http.Header) time.Duration {
 	if seconds, err := strconv.ParseUint(text, 10, 63); err == nil {
 		return time.Duration(min(seconds, uint64(maxWait/time.Second))) * time.Second
 	}
-	then, err := http.ParseTime(text)
+	retryAt, err := http.ParseTime(text)
 	if err != nil {
 		return 0
 	}
@@ -181,5 +182,5 @@ func retryAfter(h http.Header) time.Duration {
 	if err != nil {
 		now = time.Now()
 	}
-	return min(max(then.Sub(now), 0), maxWait)
+	return min(max(retryAt.Sub(now), 0), maxWait)
 }

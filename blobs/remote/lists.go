@@ -44,21 +44,21 @@ func (c *Client) Tags(ctx context.Context, repository string) iter.Seq2[string, 
 	}
 }
 
-// References yields the same as Tags, followed by the digests of untagged pinned images. Only Pontoon lists those, and
-// only for its own jobs.
+// References yields the same as Tags, followed by the digests of untagged pinned images. Only a Pontoon registry lists
+// those, and only for requests whose headers (see With) identify them as coming from a Pontoon job, such as a mirror.
 func (c *Client) References(ctx context.Context, repository string) iter.Seq2[string, error] {
 	return func(yield func(string, error) bool) {
-		pinned, wanted := false, true
-		each := func(reference string) bool {
-			wanted = yield(reference, nil)
-			return wanted
+		pinned, more := false, true
+		emit := func(reference string) bool {
+			more = yield(reference, nil)
+			return more
 		}
 		r, err := c.newRequest(http.MethodGet, repository, "tags", "list")
 		if err == nil {
 			maps.Copy(r.header, c.header)
-			err = c.listNames(ctx, r, "tags", tagPattern, func(h http.Header) { pinned = pinned || h.Get("Pontoon-Pinned") != "" }, each)
+			err = c.listNames(ctx, r, "tags", tagPattern, func(h http.Header) { pinned = pinned || h.Get("Pontoon-Pinned") != "" }, emit)
 		}
-		if err == nil && pinned && wanted {
+		if err == nil && pinned && more {
 			r.url.RawQuery = "pinned=true"
 			err = c.forEachPage(ctx, *r, func(_ *response, body []byte) error {
 				var page struct{ Pinned []digest.Digest }
@@ -66,14 +66,14 @@ func (c *Client) References(ctx context.Context, repository string) iter.Seq2[st
 					return newError(ErrUnavailable, "the response is not a list of pinned images")
 				}
 				for _, d := range page.Pinned {
-					if d.Validate() == nil && !each(d.String()) {
+					if d.Validate() == nil && !emit(d.String()) {
 						return errStopped
 					}
 				}
 				return nil
 			})
 		}
-		if c.wrapError(&err, "list the tags of %s", repository); err != nil && wanted {
+		if c.wrapError(&err, "list the tags of %s", repository); err != nil && more {
 			yield("", err)
 		}
 	}
@@ -130,11 +130,11 @@ func (c *Client) listNames(ctx context.Context, r *request, field string, gramma
 	query := url.Values{"n": {strconv.Itoa(pageSize)}}
 	r.url.RawQuery = query.Encode()
 	err := c.forEachPage(ctx, *r, read)
-	for before := 0; err == nil && count-before == pageSize; { // the specification allows a full page without a Link header
-		before = count
+	for previousCount := 0; err == nil && count-previousCount == pageSize; { // the specification allows a full page without a Link header
+		previousCount = count
 		query.Set("last", last)
 		r.url.RawQuery = query.Encode()
-		if err = c.forEachPage(ctx, *r, read); count == before && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) {
+		if err = c.forEachPage(ctx, *r, read); count == previousCount && (errors.Is(err, ErrRejected) || errors.Is(err, ErrUnsupported)) {
 			return nil // ECR accepts only its own cursor, which it would have sent if there were more
 		}
 	}
@@ -176,8 +176,8 @@ func (c *Client) forEachPage(ctx context.Context, r request, read func(*response
 		}
 		seen[link[1]] = true
 		if strings.HasSuffix(r.url.Path, next.Path) { // a registry behind a proxy may not know its public host or path
-			same := *r.url
-			same.RawQuery, next = next.RawQuery, &same
+			rebased := *r.url
+			rebased.RawQuery, next = next.RawQuery, &rebased
 		}
 		r.url = next
 	}

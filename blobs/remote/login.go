@@ -115,15 +115,15 @@ func (c *Client) probe(ctx context.Context) (*challenge, error) {
 	if err != nil {
 		return nil, err
 	}
-	e, chal, own := resp.readError(), parseChallenge(resp.Header), sameOrigin(resp.from, c.root)
+	e, chal, fromRegistry := resp.readError(), parseChallenge(resp.Header), sameOrigin(resp.from, c.root)
 	switch ok := resp.StatusCode == http.StatusOK; {
-	case own && chal.scheme != "" && (ok || resp.StatusCode == http.StatusUnauthorized):
+	case fromRegistry && chal.scheme != "" && (ok || resp.StatusCode == http.StatusUnauthorized):
 		return chal, nil
 	case ok && isHTML(resp.Response) && resp.Header.Get("Docker-Distribution-Api-Version") == "":
 		return nil, htmlError(resp.Response)
 	case ok:
 		return &challenge{}, nil
-	case !own && !errors.Is(e.Kind, ErrNotFound):
+	case !fromRegistry && !errors.Is(e.Kind, ErrNotFound):
 		return nil, resp.redirectedError(e, c.root)
 	case errors.Is(e.Kind, ErrLimited), errors.Is(e.Kind, ErrDenied), errors.Is(e.Kind, ErrUnavailable):
 		return nil, e
@@ -239,7 +239,7 @@ func (c *Client) fetchToken(ctx context.Context, chal *challenge, scope string) 
 	if seconds, err := parsed.ExpiresIn.Float64(); err == nil && seconds >= 1 {
 		t.Life = time.Duration(min(seconds, maxTokenTTL.Seconds()) * float64(time.Second))
 	}
-	t.Life -= t.Life / 5 // renew early, so that the token does not expire before a stream that cannot be resent
+	t.Life -= t.Life / 5 // renew early, because a streamed body cannot be resent if its token expires in transit
 	return t, nil
 }
 

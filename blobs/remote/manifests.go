@@ -43,9 +43,9 @@ type manifestFields struct {
 	Annotations             map[string]string
 }
 
-func (m Manifest) fields() (o manifestFields) {
-	_ = json.Unmarshal(m.Body, &o) // the recipient validates the manifest
-	return o
+func (m Manifest) fields() (fields manifestFields) {
+	_ = json.Unmarshal(m.Body, &fields) // the recipient validates the manifest
+	return fields
 }
 
 func (c *Client) requestManifest(ctx context.Context, method, repository, ref string) (*response, error) {
@@ -179,11 +179,11 @@ func (c *Client) getManifest(ctx context.Context, repository, ref string) (Manif
 		return Manifest{}, newError(ErrUnavailable, "the response is not a manifest: it is not JSON")
 	}
 	if m.MediaType == "" {
-		o, guessed := m.fields(), v1.MediaTypeImageManifest
-		if o.Manifests != nil {
+		fields, guessed := m.fields(), v1.MediaTypeImageManifest
+		if fields.Manifests != nil {
 			guessed = v1.MediaTypeImageIndex
 		}
-		m.MediaType = cmp.Or(o.MediaType, guessed)
+		m.MediaType = cmp.Or(fields.MediaType, guessed)
 	}
 	return m, nil
 }
@@ -200,12 +200,13 @@ func (c *Client) PutManifest(ctx context.Context, repository, ref string, m Mani
 	return c.updateFallbackTag(ctx, repository, m, true)
 }
 
-// PutTag is like PutManifest, with the precondition that the tag points to was or, if was is empty, does not exist. If
-// the precondition fails on a Pontoon registry, it returns ErrChanged. Most other registries ignore the precondition.
-func (c *Client) PutTag(ctx context.Context, repository, tag string, m Manifest, was digest.Digest) error {
+// PutTag is like PutManifest, with the precondition that the tag points to previous or, if previous is empty, does not
+// exist. If the precondition fails on a Pontoon registry, it returns ErrChanged. Most other registries ignore the
+// precondition.
+func (c *Client) PutTag(ctx context.Context, repository, tag string, m Manifest, previous digest.Digest) error {
 	condition := http.Header{"If-None-Match": {"*"}}
-	if was != "" {
-		condition = http.Header{"If-Match": {`"` + was.String() + `"`}}
+	if previous != "" {
+		condition = http.Header{"If-Match": {`"` + previous.String() + `"`}}
 	}
 	return c.With(condition).PutManifest(ctx, repository, tag, m)
 }

@@ -89,8 +89,8 @@ func parseRateLimit(header string) (n int64, window time.Duration, ok bool) {
 // throttle returns a reader that obeys the bandwidth limits.
 func (c *Client) throttle(ctx context.Context, r io.Reader) io.Reader {
 	portion, limited := int64(maxPortion), false
-	for _, p := range c.limiters {
-		if rate := p.limits.BytesPerSecond; rate > 0 {
+	for _, l := range c.limiters {
+		if rate := l.limits.BytesPerSecond; rate > 0 {
 			portion, limited = min(portion, max(rate/10, 1)), true
 		}
 	}

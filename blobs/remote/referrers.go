@@ -20,7 +20,9 @@ var errNoReferrersAPI = errors.New("no referrers API")
 // bound memory, because the three bytes "{}," decode to a descriptor of over a hundred.
 const maxValues = 200_000
 
-func tooMany() error { return newError(ErrUnsupported, "the list has more than %d values", maxValues) }
+func tooManyValuesError() error {
+	return newError(ErrUnsupported, "the list has more than %d values", maxValues)
+}
 
 // FallbackTag returns the tag that lists the referrers of d in a registry without the referrers API (see "Referrers Tag
 // Schema" in the distribution specification). d must be valid.
@@ -50,7 +52,7 @@ func (c *Client) requestReferrers(ctx context.Context, repository string, d dige
 	size, values := 0, 0
 	err = c.forEachPage(ctx, *r, func(_ *response, body []byte) error {
 		if values += countValues(body); values > maxValues {
-			return tooMany()
+			return tooManyValuesError()
 		}
 		var page v1.Index
 		if json.Unmarshal(body, &page) != nil || page.SchemaVersion == 0 && page.Manifests == nil {
@@ -81,7 +83,7 @@ func (c *Client) readFallbackTag(ctx context.Context, repository string, subject
 	case err != nil:
 		return nil, err
 	case countValues(m.Body) > maxValues:
-		return nil, tooMany()
+		return nil, tooManyValuesError()
 	}
 	var index v1.Index
 	if m.MediaType != v1.MediaTypeImageIndex || json.Unmarshal(m.Body, &index) != nil {
@@ -93,31 +95,31 @@ func (c *Client) readFallbackTag(ctx context.Context, repository string, subject
 // updateFallbackTag adds m to, or removes it from, its subject's fallback tag. It does nothing if the registry has the
 // referrers API.
 func (c *Client) updateFallbackTag(ctx context.Context, repository string, m Manifest, add bool) error {
-	o := m.fields()
-	if o.Subject == nil || checkDigest(o.Subject.Digest) != nil || c.hasReferrers.Load() {
+	fields := m.fields()
+	if fields.Subject == nil || checkDigest(fields.Subject.Digest) != nil || c.hasReferrers.Load() {
 		return nil
 	}
-	if _, err := c.requestReferrers(ctx, repository, o.Subject.Digest); !errors.Is(err, errNoReferrersAPI) {
+	if _, err := c.requestReferrers(ctx, repository, fields.Subject.Digest); !errors.Is(err, errNoReferrersAPI) {
 		return err
 	}
 	c = &Client{registry: c.registry, limiters: c.limiters} // drop the precondition headers, which apply to the manifest and not to this tag
 	c.fallbackTagMu.Lock()
 	defer c.fallbackTagMu.Unlock()
-	listed, err := c.readFallbackTag(ctx, repository, o.Subject.Digest)
+	listed, err := c.readFallbackTag(ctx, repository, fields.Subject.Digest)
 	d := cmp.Or(m.Digest, digest.FromBytes(m.Body))
-	same := func(r v1.Descriptor) bool { return r.Digest == d }
-	if err != nil || slices.ContainsFunc(listed, same) == add {
+	matchesDigest := func(r v1.Descriptor) bool { return r.Digest == d }
+	if err != nil || slices.ContainsFunc(listed, matchesDigest) == add {
 		return err
 	}
-	if listed = slices.DeleteFunc(listed, same); add {
+	if listed = slices.DeleteFunc(listed, matchesDigest); add {
 		listed = append(listed, v1.Descriptor{
 			MediaType: m.MediaType, Digest: d, Size: int64(len(m.Body)),
-			ArtifactType: cmp.Or(o.ArtifactType, o.Config.MediaType), Annotations: o.Annotations,
+			ArtifactType: cmp.Or(fields.ArtifactType, fields.Config.MediaType), Annotations: fields.Annotations,
 		})
 	}
 	body, err := json.Marshal(v1.Index{Versioned: specs.Versioned{SchemaVersion: 2}, MediaType: v1.MediaTypeImageIndex, Manifests: listed})
 	if err == nil {
-		_, err = c.putManifest(ctx, repository, FallbackTag(o.Subject.Digest), Manifest{MediaType: v1.MediaTypeImageIndex, Body: body})
+		_, err = c.putManifest(ctx, repository, FallbackTag(fields.Subject.Digest), Manifest{MediaType: v1.MediaTypeImageIndex, Body: body})
 	}
 	return err
 }

@@ -109,8 +109,8 @@ func (l Limits) Validate() error {
 	return nil
 }
 
-// Client is a client for one registry. It is safe for concurrent use. Its errors are context errors or match one of this
-// package's sentinel errors.
+// Client is a client for one registry. It is safe for concurrent use. Its errors match one of this package's sentinel
+// errors, unless they come from the context or from the reader passed to PushBlob.
 type Client struct {
 	*registry
 	// limiters holds the registry's limiter, followed by those added by Limited.

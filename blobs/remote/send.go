@@ -94,9 +94,9 @@ func (resp *response) mayRejectToken(e *Error) bool {
 // redirectedError adjusts an error from a redirect target. Such an error says nothing about the registry's content or
 // permissions, unless it is a 404 from another registry for the same request: registry.k8s.io redirects all requests.
 func (resp *response) redirectedError(e *Error, requested *url.URL) *Error {
-	registry := strings.Contains(resp.from.Path, "/v2/") && path.Base(resp.from.Path) == path.Base(requested.Path) && resp.isFromRegistry(e)
-	e.foreign = !registry && e.Status < http.StatusInternalServerError
-	if !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !registry) {
+	fromRegistry := strings.Contains(resp.from.Path, "/v2/") && path.Base(resp.from.Path) == path.Base(requested.Path) && resp.isFromRegistry(e)
+	e.foreign = !fromRegistry && e.Status < http.StatusInternalServerError
+	if !errors.Is(e.Kind, ErrLimited) && !errors.Is(e.Kind, ErrNoRoom) && (!errors.Is(e.Kind, ErrNotFound) || !fromRegistry) {
 		e.Kind = ErrUnavailable
 	}
 	e.Message = sanitize("redirected to " + resp.from.Host + ", which returned: " + e.Message)
@@ -172,12 +172,12 @@ func (r *request) canRedirect(status int) bool {
 	return false
 }
 
-func sameOrigin(resp, b *url.URL) bool {
+func sameOrigin(a, b *url.URL) bool {
 	port := "443"
-	if resp.Scheme == "http" {
+	if a.Scheme == "http" {
 		port = "80"
 	}
-	return resp.Scheme == b.Scheme && strings.EqualFold(resp.Hostname(), b.Hostname()) && cmp.Or(resp.Port(), port) == cmp.Or(b.Port(), port)
+	return a.Scheme == b.Scheme && strings.EqualFold(a.Hostname(), b.Hostname()) && cmp.Or(a.Port(), port) == cmp.Or(b.Port(), port)
 }
 
 // roundTrip sends one HTTP request. It is the only user of the transport (REMOTE-1).
@@ -224,8 +224,8 @@ func (resp *response) location() (*url.URL, error) {
 // read returns the body, which may have at most limit bytes, and closes it.
 func (resp *response) read(limit int64) ([]byte, error) {
 	defer resp.Body.Close()
-	slow := time.AfterFunc(bodyTimeoutFactor*resp.watchdog.timeout, resp.watchdog.expire)
-	defer slow.Stop()
+	deadline := time.AfterFunc(bodyTimeoutFactor*resp.watchdog.timeout, resp.watchdog.expire)
+	defer deadline.Stop()
 	body, err := io.ReadAll(io.LimitReader(resp.Body, limit+1))
 	if int64(len(body)) > limit {
 		return nil, newError(ErrUnsupported, "the response has more than %d bytes", limit)

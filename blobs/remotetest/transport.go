@@ -19,7 +19,7 @@ type handlerTransport struct{ handler http.Handler }
 
 var errBroken = errors.New("connection reset by peer")
 
-func (d handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
+func (t handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if err := req.Context().Err(); err != nil {
 		return nil, err
 	}
@@ -28,14 +28,14 @@ func (d handlerTransport) RoundTrip(req *http.Request) (*http.Response, error) {
 	if in.Host = req.URL.Host; in.Body == nil {
 		in.Body = http.NoBody
 	}
-	from, to := io.Pipe()
-	context.AfterFunc(ctx, func() { to.CloseWithError(ctx.Err()) })
-	w := &pipeResponseWriter{header: http.Header{}, body: to, head: req.Method == http.MethodHead, response: make(chan *http.Response, 1)}
-	go w.serve(d.handler, in)
+	pipeReader, pipeWriter := io.Pipe()
+	context.AfterFunc(ctx, func() { pipeWriter.CloseWithError(ctx.Err()) })
+	w := &pipeResponseWriter{header: http.Header{}, body: pipeWriter, head: req.Method == http.MethodHead, response: make(chan *http.Response, 1)}
+	go w.serve(t.handler, in)
 	select {
 	case res := <-w.response:
 		if res != nil {
-			res.Request, res.Body = req, cancelingBody{from, cancel}
+			res.Request, res.Body = req, cancelingBody{pipeReader, cancel}
 			return res, nil
 		}
 	case <-ctx.Done():

@@ -98,8 +98,8 @@ func (b *bucket) detectAddressing(ctx context.Context) {
 func (b *bucket) probeBothStyles(ctx context.Context) (inHost, inPath bool, err error) {
 	ctx, cancel := context.WithCancel(ctx)
 	defer cancel()
-	var path sync.WaitGroup
-	path.Go(func() {
+	var pathProbe sync.WaitGroup
+	pathProbe.Go(func() {
 		if inPath, _ = b.probeStyle(ctx, true); inPath {
 			time.AfterFunc(hostGrace, cancel)
 		}
@@ -107,7 +107,7 @@ func (b *bucket) probeBothStyles(ctx context.Context) (inHost, inPath bool, err 
 	if inHost, err = b.probeStyle(ctx, false); inHost {
 		cancel()
 	}
-	path.Wait()
+	pathProbe.Wait()
 	return inHost, inPath, err
 }
 

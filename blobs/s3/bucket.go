@@ -30,11 +30,11 @@ type bucket struct {
 
 // fullKey validates key and returns it with the root directory prepended.
 func (b *bucket) fullKey(key string) (*string, error) {
-	valid := validateBlobKey
+	validate := validateBlobKey
 	if b.old {
-		valid = blobs.ValidateOldKey
+		validate = blobs.ValidateOldKey
 	}
-	if err := valid(key); err != nil {
+	if err := validate(key); err != nil {
 		return nil, err
 	}
 	return aws.String(b.prefix + key), nil

@@ -145,15 +145,15 @@ func wantsEqualParts(endpoint string) bool {
 type throttleRetryer struct{ aws.RetryerV2 }
 
 // IsErrorRetryable implements aws.Retryer.
-func (p throttleRetryer) IsErrorRetryable(err error) bool {
-	return hasStatus(err, http.StatusTooManyRequests) || p.RetryerV2.IsErrorRetryable(err)
+func (r throttleRetryer) IsErrorRetryable(err error) bool {
+	return hasStatus(err, http.StatusTooManyRequests) || r.RetryerV2.IsErrorRetryable(err)
 }
 
 // RetryDelay implements aws.Retryer.
-func (p throttleRetryer) RetryDelay(attempt int, err error) (time.Duration, error) {
-	delay, exhausted := p.RetryerV2.RetryDelay(attempt, err)
+func (r throttleRetryer) RetryDelay(attempt int, err error) (time.Duration, error) {
+	delay, delayErr := r.RetryerV2.RetryDelay(attempt, err)
 	if hasStatus(err, http.StatusTooManyRequests) {
 		delay = max(delay, sameKeyPause+rand.N(sameKeyPause/2))
 	}
-	return delay, exhausted
+	return delay, delayErr
 }

@@ -55,8 +55,9 @@ type Config struct {
 	// Default: false. Even then, parts are equal on Cloudflare R2, and on other servers for the first 8,000 MiB of a
 	// chunked upload.
 	EqualParts bool
-	// Checksums [checksums] is "supported" to send and verify checksums wherever S3 allows, or "required" to send them
-	// only where S3 demands, for servers that reject checksum headers. Default: "supported".
+	// Checksums [checksums] is "supported" to send a CRC-32C header with each object and part, or "required" to send
+	// Content-MD5 instead, for servers that reject checksum headers. Default: "supported", which switches to Content-MD5
+	// if the server rejects the header.
 	Checksums string
 	// Memory [memory] is the size of the buffer pool that all uploads and Store.Lend share, in bytes. Each upload uses
 	// another 32 KiB. Default: 256 MiB; minimum: 8 MiB. Warning: a small pool slows concurrent uploads, which then spill

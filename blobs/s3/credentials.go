@@ -93,7 +93,7 @@ var errNoCredentials = errors.New("no credentials are available")
 func loadAWSConfig(ctx context.Context, c Config) (aws.Config, error) {
 	options := []func(*config.LoadOptions) error{
 		config.WithRegion(c.Region),
-		config.WithLogger(logging.StandardLogger{Logger: log.Default()}), // the default logger would block on a stalled standard error
+		config.WithLogger(logging.StandardLogger{Logger: log.Default()}), // the SDK's own logger would block on a stalled standard error
 	}
 	if c.AccessKey != "" {
 		options = append(options, config.WithCredentialsProvider(

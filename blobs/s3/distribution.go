@@ -68,7 +68,7 @@ func (s *Store) Copy(ctx context.Context, from *Old, key string, size int64, to 
 	return to.Key(0), nil
 }
 
-func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name, maxSize, part int64) error {
+func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to blobs.Name, maxSize, partSize int64) error {
 	if strings.TrimRight(from.s.config.endpoint(), "/") != strings.TrimRight(s.config.endpoint(), "/") {
 		return fmt.Errorf("it is at another endpoint: %w", blobs.ErrUnsupported)
 	}
@@ -81,7 +81,7 @@ func (s *Store) copy(ctx context.Context, from *Old, key string, size int64, to 
 	if size <= maxSize {
 		err = s.copyWhole(ctx, source, size, to.Key(0))
 	} else {
-		err = s.copyParts(ctx, source, size, to.Key(0), part)
+		err = s.copyParts(ctx, source, size, to.Key(0), partSize)
 	}
 	if err != nil {
 		return err
@@ -108,7 +108,7 @@ func (s *Store) copyWhole(ctx context.Context, source *string, size int64, key s
 
 // copyParts copies an object with a multipart upload, which it aborts on failure. If the node is killed, the upload
 // becomes an orphan.
-func (s *Store) copyParts(ctx context.Context, source *string, size int64, key string, part int64) (err error) {
+func (s *Store) copyParts(ctx context.Context, source *string, size int64, key string, partSize int64) (err error) {
 	full, err := s.fullKey(key)
 	if err != nil {
 		return err
@@ -123,8 +123,8 @@ func (s *Store) copyParts(ctx context.Context, source *string, size int64, key s
 		}
 	}()
 	var parts []blobs.Part
-	for offset := int64(0); offset < size; offset += part {
-		p := blobs.Part{Number: int32(len(parts) + 1), Size: min(part, size-offset)}
+	for offset := int64(0); offset < size; offset += partSize {
+		p := blobs.Part{Number: int32(len(parts) + 1), Size: min(partSize, size-offset)}
 		in := &s3.UploadPartCopyInput{
 			Bucket: &s.config.Bucket, Key: full, UploadId: &id, PartNumber: &p.Number, CopySource: source, CopySourceRange: rangeOf(offset, p.Size),
 		}

@@ -9,7 +9,7 @@ const (
 	maxParts = 10_000
 	// minMemory is enough for one upload to fill its first part.
 	minMemory = 8 * mib
-	// evenSize is the offset up to which the grid has uniform spacing.
+	// evenSize is the offset up to which the grid of partLayout has uniform spacing.
 	evenSize = 8000 * mib
 	// equalPart is the part size in equal-part mode. 10,000 such parts hold 156 GiB.
 	equalPart = 16 * mib
@@ -31,9 +31,9 @@ type partLayout struct {
 }
 
 // spacing returns the grid spacing at offset, and the offset at which that spacing begins.
-func (c partLayout) spacing(offset int64) (distance, begin int64) {
-	if c.equal > 0 {
-		return c.equal, 0
+func (l partLayout) spacing(offset int64) (distance, begin int64) {
+	if l.equal > 0 {
+		return l.equal, 0
 	}
 	distance = 8 * mib
 	for distance < 64*mib && offset >= begin+1000*distance {
@@ -44,44 +44,44 @@ func (c partLayout) spacing(offset int64) (distance, begin int64) {
 }
 
 // boundary returns the first grid point greater than offset.
-func (c partLayout) boundary(offset int64) int64 {
-	distance, begin := c.spacing(offset)
+func (l partLayout) boundary(offset int64) int64 {
+	distance, begin := l.spacing(offset)
 	return begin + ((offset-begin)/distance+1)*distance
 }
 
 // minSize returns the minimum size of a part that begins at start and is not the last.
-func (c partLayout) minSize(start int64) int64 {
-	distance, _ := c.spacing(start)
-	if c.equal > 0 {
+func (l partLayout) minSize(start int64) int64 {
+	distance, _ := l.spacing(start)
+	if l.equal > 0 {
 		return distance
 	}
 	return max(minPart, distance/2)
 }
 
 // end returns the offset at which a full part that begins at start ends.
-func (c partLayout) end(start int64) int64 {
-	least := start + c.minSize(start)
-	return c.boundary(least - 1)
+func (l partLayout) end(start int64) int64 {
+	least := start + l.minSize(start)
+	return l.boundary(least - 1)
 }
 
 // isPart reports whether the n bytes from start that remain at Close become a part of an open multipart upload. If even
 // is set, they must also end at a grid point, which keeps all parts the same size up to 8,000 MiB.
-func (c partLayout) isPart(start, n int64, even bool) bool {
-	return n >= c.minSize(start) && (!even || start+n == c.end(start))
+func (l partLayout) isPart(start, n int64, even bool) bool {
+	return n >= l.minSize(start) && (!even || start+n == l.end(start))
 }
 
 // reserve returns how many part numbers an attempt needs to write length bytes after p.
-func (c partLayout) reserve(p blobs.Progress, length int64) int32 {
+func (l partLayout) reserve(p blobs.Progress, length int64) int32 {
 	if length < 0 {
 		return blobs.MaxUnsaved
 	}
 	start, end := partsSize(p.Parts), p.Size+length
 	multipart := p.MultipartID != ""
 	n := int32(0)
-	for ; c.end(start) < end && n <= maxParts; n++ {
-		start, multipart = c.end(start), true
+	for ; l.end(start) < end && n <= maxParts; n++ {
+		start, multipart = l.end(start), true
 	}
-	if multipart && length > 0 && c.isPart(start, end-start, false) {
+	if multipart && length > 0 && l.isPart(start, end-start, false) {
 		n++
 	}
 	return n

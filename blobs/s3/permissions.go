@@ -58,12 +58,12 @@ func (s *Store) Try(ctx context.Context) Trial {
 	t := &trial{s: *s, uploads: map[string]string{}}
 	t.s.prefix += auxiliaryPrefix + "probe/" + strings.ToLower(rand.Text()) + "/"
 	t.read(ctx)
-	deletes := t.canDelete(ctx)
-	if deletes {
+	canDelete := t.canDelete(ctx)
+	if canDelete {
 		t.write(ctx)
 	}
 	if t.canAbort(ctx) {
-		t.upload(ctx, deletes)
+		t.upload(ctx, canDelete)
 	}
 	t.cleanUp(ctx)
 	return t.Trial

@@ -170,7 +170,7 @@ func (b *bucket) completeMultipart(ctx context.Context, key, id string, parts []
 			list[n].ChecksumCRC32C = &sum
 		}
 	}
-	return b.call(ctx, partsSize(parts)/16, func(ctx context.Context) error { // some servers copy the data
+	return b.call(ctx, partsSize(parts)/16, func(ctx context.Context) error { // allow extra time, because some servers copy the data
 		_, err := b.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
 			Bucket: &b.config.Bucket, Key: full, UploadId: &id,
 			MultipartUpload: &types.CompletedMultipartUpload{Parts: list},

@@ -61,8 +61,8 @@ func (c redactingClient) Do(r *http.Request) (*http.Response, error) {
 type redactingProvider struct{ aws.CredentialsProvider }
 
 // Retrieve implements aws.CredentialsProvider.
-func (c redactingProvider) Retrieve(ctx context.Context) (aws.Credentials, error) {
-	keys, err := c.CredentialsProvider.Retrieve(ctx)
+func (p redactingProvider) Retrieve(ctx context.Context) (aws.Credentials, error) {
+	keys, err := p.CredentialsProvider.Retrieve(ctx)
 	if errors.As(err, new(*processcreds.ProviderError)) && strings.Contains(err.Error(), "process output:") {
 		err = errors.New("credential_process printed something other than the JSON of credentials")
 	}

@@ -228,13 +228,13 @@ func (s *Store) open(ctx context.Context, key string, offset, length int64) (io.
 	if length == 0 {
 		return s.openEmpty(ctx, key, offset, 0) // a Range header cannot express zero bytes
 	}
-	streaming, cancel := context.WithCancelCause(ctx)
+	streamCtx, cancel := context.WithCancelCause(ctx)
 	var out *s3.GetObjectOutput
 	var sdkErr error
 	err = s.call(ctx, 0, func(ctx context.Context) error {
 		stop := context.AfterFunc(ctx, func() { cancel(context.Cause(ctx)) }) // the deadline applies only to the response headers
 		defer stop()
-		out, sdkErr = s.client.GetObject(streaming, &s3.GetObjectInput{
+		out, sdkErr = s.client.GetObject(streamCtx, &s3.GetObjectInput{
 			Bucket: &s.config.Bucket, Key: full, Range: rangeOf(offset, length),
 		})
 		return sdkErr

@@ -101,8 +101,8 @@ func (w *writer) resume(ctx context.Context) error {
 	if size != tail.Size {
 		return fmt.Errorf("tail %s has %d bytes, the metadata records %d: %w", tail.Key, size, tail.Size, blobs.ErrCorrupt)
 	}
-	if goal := w.s.layout.end(w.start) - w.start; size > goal {
-		return fmt.Errorf("tail %s has %d bytes, a part at most %d: %w", tail.Key, size, goal, blobs.ErrTakeover)
+	if partSize := w.s.layout.end(w.start) - w.start; size > partSize {
+		return fmt.Errorf("tail %s has %d bytes, a part at most %d: %w", tail.Key, size, partSize, blobs.ErrTakeover)
 	}
 	// This deadline also covers waiting for slabs, although that has its own limit (slabTimeout).
 	limit := w.s.config.CallTimeout + w.s.config.ReadTimeout + time.Duration(maxCorruptReads*size/minBytesPerSecond)*time.Second
