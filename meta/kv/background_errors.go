@@ -23,36 +23,36 @@ type backgroundErrors struct {
 	repeats int
 }
 
-func (t *backgroundErrors) record(err error) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if t.isCurrent() {
-		t.repeats++
+func (b *backgroundErrors) record(err error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if b.isCurrent() {
+		b.repeats++
 	} else {
-		t.repeats = 0
+		b.repeats = 0
 	}
-	t.last, t.at = err, time.Now()
+	b.last, b.at = err, time.Now()
 }
 
 // isCurrent reports whether the latest error is younger than errorLifetime. The caller must hold mu.
-func (t *backgroundErrors) isCurrent() bool { return t.last != nil && time.Since(t.at) < errorLifetime }
+func (b *backgroundErrors) isCurrent() bool { return b.last != nil && time.Since(b.at) < errorLifetime }
 
 // current returns the latest error, or nil if there is no recent one.
-func (t *backgroundErrors) current() error {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.isCurrent() {
+func (b *backgroundErrors) current() error {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.isCurrent() {
 		return nil
 	}
-	return t.last
+	return b.last
 }
 
 // backoff returns how long the next attempt must wait.
-func (t *backgroundErrors) backoff() time.Duration {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if !t.isCurrent() {
+func (b *backgroundErrors) backoff() time.Duration {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if !b.isCurrent() {
 		return 0
 	}
-	return time.Until(t.at.Add(min(firstPause<<min(t.repeats, 10), maxPause)))
+	return time.Until(b.at.Add(min(firstPause<<min(b.repeats, 10), maxPause)))
 }

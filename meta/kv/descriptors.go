@@ -43,97 +43,97 @@ func isOutOfDescriptors(err error) bool {
 }
 
 // openWithReserve calls open, and retries for up to descriptorWait while it fails for lack of file descriptors.
-func openWithReserve[T any](d *reserveFS, open func() (T, error)) (T, error) {
+func openWithReserve[T any](r *reserveFS, open func() (T, error)) (T, error) {
 	f, err := open()
 	for start := time.Now(); isOutOfDescriptors(err) && time.Since(start) < descriptorWait; f, err = open() {
-		if !d.closeSpare() {
-			d.background.record(err)
+		if !r.closeSpare() {
+			r.background.record(err)
 			time.Sleep(descriptorPoll)
 		}
 	}
 	if err == nil {
-		d.refill()
+		r.refill()
 	}
 	return f, err
 }
 
 // refill reserves as many of the missing spare descriptors as are available.
-func (d *reserveFS) refill() {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	for len(d.spare) < spareDescriptors && d.dir != "" && !d.released {
-		f, err := os.Open(d.dir)
+func (r *reserveFS) refill() {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	for len(r.spare) < spareDescriptors && r.dir != "" && !r.released {
+		f, err := os.Open(r.dir)
 		if err != nil {
 			return // the next successful open tries again
 		}
-		d.spare = append(d.spare, f)
+		r.spare = append(r.spare, f)
 	}
 }
 
 // closeSpare closes a spare descriptor and reports whether there was one.
-func (d *reserveFS) closeSpare() bool {
-	d.mu.Lock()
-	defer d.mu.Unlock()
-	last := len(d.spare) - 1
+func (r *reserveFS) closeSpare() bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	last := len(r.spare) - 1
 	if last < 0 {
 		return false
 	}
-	_ = d.spare[last].Close() // nothing was written
-	d.spare = d.spare[:last]
+	_ = r.spare[last].Close() // nothing was written
+	r.spare = r.spare[:last]
 	return true
 }
 
 // release closes all spare descriptors and prevents refills.
-func (d *reserveFS) release() {
-	d.mu.Lock()
-	d.released = true
-	d.mu.Unlock()
-	for d.closeSpare() {
+func (r *reserveFS) release() {
+	r.mu.Lock()
+	r.released = true
+	r.mu.Unlock()
+	for r.closeSpare() {
 	}
 }
 
 // Unwrap implements vfs.FS.
-func (d *reserveFS) Unwrap() vfs.FS { return d.FS }
+func (r *reserveFS) Unwrap() vfs.FS { return r.FS }
 
 // Create implements vfs.FS.
-func (d *reserveFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+func (r *reserveFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
 	if filepath.Ext(name) == ".sst" { // logs are never delayed, because commits wait for them
-		time.Sleep(d.background.backoff())
+		time.Sleep(r.background.backoff())
 	}
-	return openWithReserve(d, func() (vfs.File, error) { return d.FS.Create(name, c) })
+	return openWithReserve(r, func() (vfs.File, error) { return r.FS.Create(name, c) })
 }
 
 // ReuseForWrite implements vfs.FS.
-func (d *reserveFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	return openWithReserve(d, func() (vfs.File, error) {
-		if _, err := d.Stat(oldname); errors.Is(err, os.ErrNotExist) { // an earlier attempt renamed the file but could not open it
-			return d.FS.Create(newname, c)
+func (r *reserveFS) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	return openWithReserve(r, func() (vfs.File, error) {
+		if _, err := r.Stat(oldname); errors.Is(err, os.ErrNotExist) { // an earlier attempt renamed the file but could not open it
+			return r.FS.Create(newname, c)
 		}
-		return d.FS.ReuseForWrite(oldname, newname, c)
+		return r.FS.ReuseForWrite(oldname, newname, c)
 	})
 }
 
 // Open implements vfs.FS.
-func (d *reserveFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
-	return openWithReserve(d, func() (vfs.File, error) { return d.FS.Open(name, opts...) })
+func (r *reserveFS) Open(name string, opts ...vfs.OpenOption) (vfs.File, error) {
+	return openWithReserve(r, func() (vfs.File, error) { return r.FS.Open(name, opts...) })
 }
 
 // OpenReadWrite implements vfs.FS.
-func (d *reserveFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
-	return openWithReserve(d, func() (vfs.File, error) { return d.FS.OpenReadWrite(name, c, opts...) })
+func (r *reserveFS) OpenReadWrite(name string, c vfs.DiskWriteCategory, opts ...vfs.OpenOption) (vfs.File, error) {
+	return openWithReserve(r, func() (vfs.File, error) { return r.FS.OpenReadWrite(name, c, opts...) })
 }
 
 // OpenDir implements vfs.FS.
-func (d *reserveFS) OpenDir(name string) (vfs.File, error) {
-	return openWithReserve(d, func() (vfs.File, error) { return d.FS.OpenDir(name) })
+func (r *reserveFS) OpenDir(name string) (vfs.File, error) {
+	return openWithReserve(r, func() (vfs.File, error) { return r.FS.OpenDir(name) })
 }
 
 // Lock implements vfs.FS.
-func (d *reserveFS) Lock(name string) (io.Closer, error) {
-	return openWithReserve(d, func() (io.Closer, error) { return d.FS.Lock(name) })
+func (r *reserveFS) Lock(name string) (io.Closer, error) {
+	return openWithReserve(r, func() (io.Closer, error) { return r.FS.Lock(name) })
 }
 
 // List implements vfs.FS.
-func (d *reserveFS) List(dir string) ([]string, error) {
-	return openWithReserve(d, func() ([]string, error) { return d.FS.List(dir) })
+func (r *reserveFS) List(dir string) ([]string, error) {
+	return openWithReserve(r, func() ([]string, error) { return r.FS.List(dir) })
 }

@@ -5,7 +5,8 @@ import (
 	"fmt"
 )
 
-// Error is a failure of the store itself: a local disk error or a bug in Pebble. It never describes the stored data.
+// Error is a failure of the store itself: a local disk error or a bug in Pebble. It is never a logical result, such as a
+// missing key.
 type Error struct {
 	// Op is the operation that failed, such as "get" or "commit".
 	Op  string

@@ -22,74 +22,74 @@ type fatalMonitor struct {
 	running atomic.Bool
 }
 
-// install adds v to p, whose defaults must already be set.
-func (v *fatalMonitor) install(p *pebble.Options) {
-	v.FS, v.Logger = p.FS, p.Logger
-	p.FS, p.Logger = v, v
+// install adds m to p, whose defaults must already be set.
+func (m *fatalMonitor) install(p *pebble.Options) {
+	m.FS, m.Logger = p.FS, p.Logger
+	p.FS, p.Logger = m, m
 	// A foreground read of a corrupt or missing table returns an error. Background work would retry forever, so there it
 	// is fatal.
 	p.EventListener.DataCorruption = func(pebble.DataCorruptionInfo) {}
 	logError := p.EventListener.BackgroundError
 	p.EventListener.BackgroundError = func(err error) {
 		if damage := pebble.ExtractDataCorruptionInfo(err); damage != nil {
-			v.fatal(&Error{Op: "read " + damage.Path, Err: damage.Details})
+			m.fatal(&Error{Op: "read " + damage.Path, Err: damage.Details})
 		}
 		logError(err)
 	}
 }
 
 // Fatalf implements Logger. If args contains an error, that error is reported as the cause, without Pebble's stack trace.
-func (v *fatalMonitor) Fatalf(format string, args ...any) {
+func (m *fatalMonitor) Fatalf(format string, args ...any) {
 	cause := fmt.Errorf(format, args...)
 	for _, arg := range args {
 		if err, ok := arg.(error); ok {
 			cause = err
 		}
 	}
-	v.fatal(&Error{Op: "work in " + v.dir, Err: cause})
-	v.Logger.Fatalf(format, args...)
+	m.fatal(&Error{Op: "work in " + m.dir, Err: cause})
+	m.Logger.Fatalf(format, args...)
 }
 
 // Unwrap implements vfs.FS.
-func (v *fatalMonitor) Unwrap() vfs.FS { return v.FS }
+func (m *fatalMonitor) Unwrap() vfs.FS { return m.FS }
 
 // Create implements vfs.FS.
-func (v *fatalMonitor) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := v.FS.Create(name, c)
-	return v.monitorIfLog(name, f, err)
+func (m *fatalMonitor) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := m.FS.Create(name, c)
+	return m.monitorIfLog(name, f, err)
 }
 
 // ReuseForWrite implements vfs.FS.
-func (v *fatalMonitor) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	f, err := v.FS.ReuseForWrite(oldname, newname, c)
-	return v.monitorIfLog(newname, f, err)
+func (m *fatalMonitor) ReuseForWrite(oldname, newname string, c vfs.DiskWriteCategory) (vfs.File, error) {
+	f, err := m.FS.ReuseForWrite(oldname, newname, c)
+	return m.monitorIfLog(newname, f, err)
 }
 
 // monitorIfLog wraps a new file if it is a write-ahead log of this store. Copies of logs in checkpoints are not wrapped.
-func (v *fatalMonitor) monitorIfLog(name string, f vfs.File, err error) (vfs.File, error) {
+func (m *fatalMonitor) monitorIfLog(name string, f vfs.File, err error) (vfs.File, error) {
 	switch {
-	case filepath.Ext(name) != ".log" || filepath.Dir(name) != v.dir:
+	case filepath.Ext(name) != ".log" || filepath.Dir(name) != m.dir:
 		return f, err
 	case err != nil:
-		return nil, v.checkLog(err)
+		return nil, m.checkLog(err)
 	}
-	return &monitoredLog{File: f, monitor: v}, nil
+	return &monitoredLog{File: f, monitor: m}, nil
 }
 
-func (v *fatalMonitor) checkLog(err error) error {
-	if err != nil && v.running.Load() {
-		v.fatal(&Error{Op: "write its log", Err: err})
+func (m *fatalMonitor) checkLog(err error) error {
+	if err != nil && m.running.Load() {
+		m.fatal(&Error{Op: "write its log", Err: err})
 	}
 	return err
 }
 
 // OpenDir implements vfs.FS.
-func (v *fatalMonitor) OpenDir(name string) (vfs.File, error) {
-	f, err := v.FS.OpenDir(name)
-	if err != nil || filepath.Clean(name) != v.dir {
+func (m *fatalMonitor) OpenDir(name string) (vfs.File, error) {
+	f, err := m.FS.OpenDir(name)
+	if err != nil || filepath.Clean(name) != m.dir {
 		return f, err
 	}
-	return &monitoredDir{File: f, monitor: v}, nil
+	return &monitoredDir{File: f, monitor: m}, nil
 }
 
 // monitoredDir is the store's directory, which Pebble syncs for each new log and MANIFEST.

@@ -60,9 +60,9 @@ const (
 	bloomBits = 10
 )
 
-// pebble returns the options for Pebble, which record background errors in t. The format version is pinned because the
-// previous release must be able to read the store after a rollback (META-7).
-func (o Options) pebble(t *backgroundErrors) *pebble.Options {
+// pebble returns the options for Pebble, which record background errors in background. The format version is pinned
+// because the previous release must be able to read the store after a rollback (META-7).
+func (o Options) pebble(background *backgroundErrors) *pebble.Options {
 	p := &pebble.Options{
 		FormatMajorVersion: pebble.FormatTableFormatV6,
 		CacheSize:          defaultCache,
@@ -85,7 +85,7 @@ func (o Options) pebble(t *backgroundErrors) *pebble.Options {
 		p.MaxOpenFiles = o.Files
 	}
 	p.EventListener = &pebble.EventListener{BackgroundError: func(err error) {
-		t.record(err)
+		background.record(err)
 		p.Logger.Errorf("background error: %s", err)
 	}}
 	p.DisableAutomaticCompactions = o.Still

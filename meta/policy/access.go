@@ -70,7 +70,8 @@ type Identity struct {
 func (id Identity) InScope(a Access) bool { return id.Scopes == nil || slices.Contains(id.Scopes, a) }
 
 // SourceLDAP is the Identity.Source of LDAP users and the Identity.Method of a login with an LDAP password. MethodOIDC is
-// the Identity.Method of a personal token that was issued in exchange for an ID token.
+// the Identity.Method of a user who logged in through OIDC, either in the console or with a personal token that was
+// issued in exchange for an ID token.
 const (
 	SourceLDAP = "ldap"
 	MethodOIDC = "oidc"

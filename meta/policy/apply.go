@@ -165,11 +165,11 @@ func replaceEntries[T entry](e editor, section string, old, given []T, reach fun
 	next := byName(old)
 	maps.DeleteFunc(next, func(_ string, previous T) bool { return e.administersAll(reach(previous)) })
 	for _, updated := range given {
-		previous, foreign := next[updated.GetName()]
-		if foreign && proto.Equal(previous, updated) {
+		previous, notAdministered := next[updated.GetName()]
+		if notAdministered && proto.Equal(previous, updated) {
 			continue
 		}
-		if foreign {
+		if notAdministered {
 			return nil, e.requireAdmin(section, previous.GetName(), reach(previous))
 		}
 		if err := e.requireAdmin(section, updated.GetName(), reach(updated)); err != nil {
@@ -230,8 +230,8 @@ func (e editor) widen(patterns []string) (out []string) {
 func (e editor) checkEmptyGroups() error {
 	groups, old := byName(e.next.GetGroups()), byName(e.rules.policy.GetRules())
 	for _, rule := range e.next.GetRules() {
-		hasMembers := slices.ContainsFunc(rule.GetWho(), func(who string) bool {
-			name, isGroup := strings.CutPrefix(who, KindGroup)
+		hasMembers := slices.ContainsFunc(rule.GetWho(), func(principal string) bool {
+			name, isGroup := strings.CutPrefix(principal, KindGroup)
 			return !isGroup || groups[name] == nil || len(groups[name].GetMembers()) > 0
 		})
 		if !hasMembers && old[rule.GetName()] == nil {

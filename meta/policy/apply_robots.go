@@ -128,11 +128,11 @@ func (e editor) assignOwner(robot *metav1.Robot, after *Rules) error {
 	if len(robot.GetOwner()) > 0 {
 		return nil
 	}
-	isNew, all, owner := e.rules.robots[name] == nil, e.administersAll([]string{Everything}), sortedSet(after.granted(KindRobot+name))
+	isNew, isGlobalAdmin, owner := e.rules.robots[name] == nil, e.administersAll([]string{Everything}), sortedSet(after.granted(KindRobot+name))
 	switch {
-	case isNew && !all:
+	case isNew && !isGlobalAdmin:
 		owner = e.widen(owner)
-	case len(owner) > 0 && !all:
+	case len(owner) > 0 && !isGlobalAdmin:
 		owner = []string{Everything}
 	}
 	after.robots[name] = proto.CloneOf(robot)
@@ -146,8 +146,8 @@ func (e editor) assignOwner(robot *metav1.Robot, after *Rules) error {
 // generalize replaces a long list of patterns with their projects, or with Everything, because each robot stores a copy.
 // It may modify its argument.
 func generalize(patterns []string) []string {
-	const few = 10
-	if len(patterns) <= few {
+	const maxOwnerPatterns = 10
+	if len(patterns) <= maxOwnerPatterns {
 		return patterns
 	}
 	for i, p := range patterns {
@@ -155,7 +155,7 @@ func generalize(patterns []string) []string {
 			patterns[i] = project(p) + "/**"
 		}
 	}
-	if patterns = sortedSet(patterns); len(patterns) > few {
+	if patterns = sortedSet(patterns); len(patterns) > maxOwnerPatterns {
 		return []string{Everything}
 	}
 	return patterns
@@ -164,18 +164,18 @@ func generalize(patterns []string) []string {
 // checkGrantsToOwnRobots rejects the caller's first rule or exemption for a robot that belongs to another project. The
 // caller may have meant a different robot of the same name, and the robot's owners could no longer issue secrets for it.
 func (e editor) checkGrantsToOwnRobots(after *Rules) error {
-	had, has := e.administeredPrincipals(e.rules), e.administeredPrincipals(after)
+	oldPrincipals, newPrincipals := e.administeredPrincipals(e.rules), e.administeredPrincipals(after)
 	for _, robot := range sortedByName(after.robots) {
 		subject := KindRobot + robot.GetName()
-		principal, owner := after.matchPrincipal(subject, has), after.Owner(subject)
-		if principal == "" || e.rules.matchPrincipal(subject, had) != "" || slices.Contains(owner, Everything) || e.administersAll(owner) {
+		principal, owner := after.matchPrincipal(subject, newPrincipals), after.Owner(subject)
+		if principal == "" || e.rules.matchPrincipal(subject, oldPrincipals) != "" || slices.Contains(owner, Everything) || e.administersAll(owner) {
 			continue
 		}
-		who, instead := subject, "choose another name"
+		description, advice := subject, "choose another name"
 		if principal != subject {
-			who, instead = principal+" holds "+subject+", which", "name the other members"
+			description, advice = principal+" holds "+subject+", which", "name the other members"
 		}
-		return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s", who, joinFirst(owner), instead, has[principal])}
+		return &DeniedError{Message: fmt.Sprintf("%s belongs to the admins of %s: %s, or have an admin of both %s", description, joinFirst(owner), advice, newPrincipals[principal])}
 	}
 	return nil
 }
@@ -184,7 +184,7 @@ func (e editor) checkGrantsToOwnRobots(after *Rules) error {
 // phrase for error messages that describes the grant.
 func (e editor) administeredPrincipals(r *Rules) map[string]string {
 	principals := map[string]string{}
-	note := func(patterns, names []string, phrase string) {
+	add := func(patterns, names []string, phrase string) {
 		if e.administersAll(patterns) {
 			for _, principal := range names {
 				principals[principal] = phrase
@@ -192,10 +192,10 @@ func (e editor) administeredPrincipals(r *Rules) map[string]string {
 		}
 	}
 	for _, p := range r.policy.GetProtections() {
-		note(p.GetOwner(), slices.Concat(p.GetMove(), p.GetDelete()), "exempt it from protection "+p.GetName())
+		add(p.GetOwner(), slices.Concat(p.GetMove(), p.GetDelete()), "exempt it from protection "+p.GetName())
 	}
 	for _, rule := range r.policy.GetRules() {
-		note(rule.GetRepositories(), rule.GetWho(), "grant it more")
+		add(rule.GetRepositories(), rule.GetWho(), "grant it more")
 	}
 	return principals
 }

@@ -27,7 +27,8 @@ func (r Rights) CheckAdminLimit(visible func(pattern string) bool) error {
 	return nil
 }
 
-// OwnerWidened reports whether a robot has so many patterns that Apply gave it to the admins of wider ones.
+// OwnerWidened reports whether a robot's Owner covers more than its permissions because these have too many patterns to
+// store. Apply then makes the admins of whole projects, or of Everything, its owners.
 func (r *Rules) OwnerWidened(subject string) bool {
 	granted := sortedSet(r.granted(subject))
 	return !slices.Equal(generalize(slices.Clone(granted)), granted) &&

@@ -24,7 +24,8 @@ type Rights struct {
 
 // DeniedError reports that the caller is not authorized, and why.
 type DeniedError struct {
-	// Rule is the name of the deciding rule or protection. It is empty if no rule grants the caller anything.
+	// Rule is the name of the deciding rule or protection. It is empty if no rule grants the caller anything, or if the
+	// limit of the caller's secret caused the denial.
 	Rule string
 	// Tag is the tag that caused the denial, if any. Protected is true if Rule names a protection.
 	Tag       string
@@ -39,21 +40,21 @@ func (r *Rules) For(id Identity, limit *metav1.Limit) Rights {
 	if strings.HasPrefix(id.Subject, KindForeign) {
 		return Rights{rules: r, subject: id.Subject, foreign: true, grants: id.Grants}
 	}
-	who := append(make([]string, 0, 4+len(r.groups[id.Subject])), Anonymous)
+	principals := append(make([]string, 0, 4+len(r.groups[id.Subject])), Anonymous)
 	if id.Subject != Anonymous {
-		who = append(append(who, Everybody, id.Subject), r.groups[id.Subject]...)
+		principals = append(append(principals, Everybody, id.Subject), r.groups[id.Subject]...)
 	}
 	if id.Source != "" {
-		who = append(who, KindLogin+id.Source)
+		principals = append(principals, KindLogin+id.Source)
 	} else if strings.HasPrefix(id.Subject, KindUser) {
-		who = append(who, Htpasswd)
+		principals = append(principals, Htpasswd)
 	}
 	for _, group := range id.Groups {
 		if r.Names(KindGroup + group) { // skip unused groups: a user in a large company has hundreds
-			who = append(who, KindGroup+group)
+			principals = append(principals, KindGroup+group)
 		}
 	}
-	return Rights{rules: r, subject: id.Subject, principals: who, limit: limit}
+	return Rights{rules: r, subject: id.Subject, principals: principals, limit: limit}
 }
 
 // Subject returns the caller's Identity.Subject.
@@ -63,11 +64,11 @@ func (r Rights) Subject() string { return r.subject }
 // twice.
 func (r Rights) Rules(repository string) iter.Seq[*metav1.Rule] {
 	return func(yield func(*metav1.Rule) bool) {
-		own, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
+		callerRules, byProject := 0, [...][]scopedRule{r.rules.byProject[project(repository)], r.rules.byProject[Everything]}
 		for _, principal := range r.principals {
-			own += len(r.rules.byPrincipal[principal])
+			callerRules += len(r.rules.byPrincipal[principal])
 		}
-		if repository == "" || own <= len(byProject[0])+len(byProject[1]) { // both indexes contain the rules; scan the smaller
+		if repository == "" || callerRules <= len(byProject[0])+len(byProject[1]) { // both indexes contain the rules; scan the smaller
 			for _, principal := range r.principals {
 				for _, rule := range r.rules.byPrincipal[principal] {
 					if (repository == "" || Covers(rule.GetRepositories(), repository)) && !yield(rule) {
@@ -232,15 +233,15 @@ func (r Rights) Unprotected(repository, tag string, act Act) error {
 		if act == Drop {
 			allowed, verb = p.GetDelete(), "delete"
 		}
-		if len(allowed) == 0 || act == Sign && allowed[0] == Nobody || slices.ContainsFunc(allowed, func(who string) bool { return slices.Contains(r.principals, who) }) {
+		if len(allowed) == 0 || act == Sign && allowed[0] == Nobody || slices.ContainsFunc(allowed, func(principal string) bool { return slices.Contains(r.principals, principal) }) {
 			continue
 		}
-		who := "only " + joinFirst(allowed)
+		exempted := "only " + joinFirst(allowed)
 		if allowed[0] == Nobody {
-			who = Nobody
+			exempted = Nobody
 		}
 		return &DeniedError{Rule: p.GetName(), Tag: tag, Protected: true,
-			Message: fmt.Sprintf("tag %s:%s is protected by rule %s: %s may %s it", repository, tag, p.GetName(), who, verb)}
+			Message: fmt.Sprintf("tag %s:%s is protected by rule %s: %s may %s it", repository, tag, p.GetName(), exempted, verb)}
 	}
 	return nil
 }

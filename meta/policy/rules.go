@@ -143,11 +143,12 @@ func (r *Rules) granted(subject string) (patterns []string) {
 }
 
 // Names reports whether any rule, group or protection refers to the principal.
-func (r *Rules) Names(subject string) bool {
-	return len(r.byPrincipal[subject])+len(r.groups[subject])+len(r.exempting[subject]) > 0
+func (r *Rules) Names(principal string) bool {
+	return len(r.byPrincipal[principal])+len(r.groups[principal])+len(r.exempting[principal]) > 0
 }
 
-// Admits reports whether a robot may connect from address. The zero address matches no address range.
+// Admits reports whether a robot may connect from address. A robot without address ranges may connect from anywhere. The
+// zero address matches no range.
 func Admits(robot *metav1.Robot, address netip.Addr) bool {
 	return len(robot.GetFrom()) == 0 || slices.ContainsFunc(robot.GetFrom(), func(s string) bool {
 		p, err := parseRange(s)

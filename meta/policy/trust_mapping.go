@@ -23,9 +23,9 @@ const (
 
 // MatchesClaims reports whether, for every wanted claim, the token has a value that matches one of the claim's patterns.
 // In a pattern, * matches any characters. It returns false if wanted is empty.
-func MatchesClaims(wanted, has map[string][]string) bool {
+func MatchesClaims(wanted, claims map[string][]string) bool {
 	for name, patterns := range wanted {
-		if !slices.ContainsFunc(has[name], func(value string) bool { return MatchesTag(patterns, value) }) {
+		if !slices.ContainsFunc(claims[name], func(value string) bool { return MatchesTag(patterns, value) }) {
 			return false
 		}
 	}
@@ -34,8 +34,8 @@ func MatchesClaims(wanted, has map[string][]string) bool {
 
 // Trusted is a trust mapping, which maps ID tokens with certain claims to a robot. It must not be modified.
 type Trusted struct {
-	// ID is derived from the mapping's content and from Since, the policy revision that added it. Changing a mapping
-	// therefore permanently invalidates the logins that used it.
+	// Subject is the robot. ID is derived from the mapping's content and from Since, the policy revision that added it.
+	// Changing a mapping therefore permanently invalidates the logins that used it.
 	Subject, ID string
 	Since       uint64
 	Claims      map[string][]string
@@ -52,11 +52,11 @@ func ClaimsOf(t *metav1.Trust) map[string][]string {
 
 // canonicalTrust returns a string that is equal for mappings that differ only in order.
 func canonicalTrust(t *metav1.Trust) string {
-	claims, words := ClaimsOf(t), []string{t.GetIssuer()}
+	claims, fields := ClaimsOf(t), []string{t.GetIssuer()}
 	for _, name := range slices.Sorted(maps.Keys(claims)) {
-		words = append(words, name, strings.Join(slices.Sorted(slices.Values(claims[name])), "\x01"))
+		fields = append(fields, name, strings.Join(slices.Sorted(slices.Values(claims[name])), "\x01"))
 	}
-	return strings.Join(words, "\x00")
+	return strings.Join(fields, "\x00")
 }
 
 func newTrusted(robot string, t *metav1.Trust) Trusted {
@@ -143,10 +143,10 @@ func checkValues(values []string) error {
 // NamesElsewhere reports whether a policy uses an external identity provider: it has a trust mapping, or refers to a
 // login source other than the htpasswd file.
 func NamesElsewhere(p *metav1.Policy) bool {
-	names := func(words []string) bool {
-		return slices.ContainsFunc(words, func(who string) bool { return who != Htpasswd && strings.HasPrefix(who, KindLogin) })
+	hasExternal := func(principals []string) bool {
+		return slices.ContainsFunc(principals, func(principal string) bool { return principal != Htpasswd && strings.HasPrefix(principal, KindLogin) })
 	}
 	return slices.ContainsFunc(p.GetRobots(), func(r *metav1.Robot) bool { return len(r.GetTrust()) > 0 }) ||
-		slices.ContainsFunc(p.GetRules(), func(r *metav1.Rule) bool { return names(r.GetWho()) }) ||
-		slices.ContainsFunc(p.GetProtections(), func(p *metav1.Protection) bool { return names(p.GetMove()) || names(p.GetDelete()) })
+		slices.ContainsFunc(p.GetRules(), func(r *metav1.Rule) bool { return hasExternal(r.GetWho()) }) ||
+		slices.ContainsFunc(p.GetProtections(), func(p *metav1.Protection) bool { return hasExternal(p.GetMove()) || hasExternal(p.GetDelete()) })
 }

@@ -123,18 +123,18 @@ func checkProtection(p *metav1.Protection) error {
 	if len(p.GetMove())+len(p.GetDelete()) == 0 {
 		return errors.New("it protects nothing: expected move, delete or both")
 	}
-	exempt := func(field string, who []string) error {
-		if slices.Equal(who, []string{Nobody}) {
+	checkExempt := func(field string, principals []string) error {
+		if slices.Equal(principals, []string{Nobody}) {
 			return nil
 		}
-		return checkEach(field, who, checkPrincipal)
+		return checkEach(field, principals, checkPrincipal)
 	}
-	var exceptions error
+	var exceptionsErr error
 	if len(p.GetExceptTags()) > 0 {
-		exceptions = checkPatternList("except_tags", p.GetExceptTags(), CheckTagPattern)
+		exceptionsErr = checkPatternList("except_tags", p.GetExceptTags(), CheckTagPattern)
 	}
-	return cmp.Or(checkPatternList("repositories", p.GetRepositories(), CheckPattern), checkPatternList("tags", p.GetTags(), CheckTagPattern), exceptions,
-		exempt("move", p.GetMove()), exempt("delete", p.GetDelete()))
+	return cmp.Or(checkPatternList("repositories", p.GetRepositories(), CheckPattern), checkPatternList("tags", p.GetTags(), CheckTagPattern), exceptionsErr,
+		checkExempt("move", p.GetMove()), checkExempt("delete", p.GetDelete()))
 }
 
 func checkRobot(r *metav1.Robot) error {

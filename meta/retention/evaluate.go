@@ -23,7 +23,8 @@ import (
 // Never is the pull time of an image that has not been pulled.
 const Never = -1
 
-// Tag holds the attributes that rules evaluate, and the result. Times are in cluster time unless stated otherwise.
+// Tag holds the attributes that rules evaluate, and the result. Times are in nanoseconds. Unless they are described as
+// wall time, they use cluster time, the clock of package meta that never goes backward.
 type Tag struct {
 	Name string
 	// Image identifies the image that the tag points to.
@@ -41,10 +42,12 @@ type Tag struct {
 	// Origin is the wall time of the original push, and PulledWall is the wall time of Pulled. They decide the order for the rules
 	// that keep N tags. If Origin is 0, Revision, Pushed and Pulled decide it.
 	Origin, PulledWall int64
-	// Alternative is a second candidate for Origin; 0 for none, and Never if it is unknown. It can only keep more tags.
+	// Alternative is a second possible value of Origin, such as the push time of a promoted tag's source. It is 0 if
+	// there is none, and Never if it is unknown. Rules keep the newest tags of both orders, so Alternative can only keep
+	// more tags.
 	Alternative int64
-	// Undated is true if the push time is unknown, so Origin is the time of arrival. Unverified is true if Alternative
-	// was claimed by a pusher without delete permission.
+	// Undated is true if the push time is unknown, in which case Origin is when the tag arrived in this registry.
+	// Unverified is true if Alternative was claimed by a pusher without delete permission.
 	Undated, Unverified bool
 	// Type is the artifact type, or empty for container images and their indexes. Rules that keep N tags count each type
 	// separately.

@@ -5,14 +5,15 @@ import (
 	"slices"
 )
 
-// A ranking returns a tag's rank, and whether the tag takes one of the N places. A tag without a place is still kept if its rank is
-// high enough.
+// A ranking orders tags for the rules that keep N tags. It returns a tag's rank (higher is newer), and whether the tag
+// counts toward N. A tag that does not count is still kept if its rank is high enough.
 type ranking func(*Tag) (rank int64, counts bool)
 
 // origin returns Origin, or a substitute if the caller has not set it.
 func (t *Tag) origin(substitute int64) int64 { return cmp.Or(t.Origin, substitute) }
 
-// byPush orders by push time. It leaves out adopted tags, whose dates come from files and must not displace tags pushed here.
+// byPush orders by push time. It leaves out tags that were imported in place, whose dates come from files and must not
+// displace tags pushed to this registry.
 func byPush(t *Tag) (int64, bool) {
 	if t.Adopted {
 		return Never, false
@@ -20,13 +21,13 @@ func byPush(t *Tag) (int64, bool) {
 	return t.origin(int64(t.Revision)), !t.Undated
 }
 
-// byDate orders by push time, including adopted tags.
+// byDate orders by push time, including tags that were imported in place.
 func byDate(t *Tag) (int64, bool) { return t.Date, !t.Undated }
 
 // byPull orders by the last pull.
 func byPull(t *Tag) (int64, bool) { return t.Pulled, t.Pulled != Never }
 
-// byUse orders by the last pull or the push, whichever is later. An adoption or a copy is not a use.
+// byUse orders by the last pull or the push, whichever is later. Importing or copying a tag does not count as a push.
 func byUse(t *Tag) (int64, bool) {
 	pulled := t.Pulled
 	if t.Origin != 0 && pulled != Never {
@@ -39,24 +40,25 @@ func byUse(t *Tag) (int64, bool) {
 }
 
 // alternative returns the same order with Alternative in place of Origin.
-func (o ranking) alternative(t *Tag) (int64, bool) {
+func (r ranking) alternative(t *Tag) (int64, bool) {
 	other := *t
 	if t.Alternative == Never {
 		other.Undated = true
 	} else {
 		other.Origin = cmp.Or(t.Alternative, t.Origin)
 	}
-	return o(&other)
+	return r(&other)
 }
 
-// topN returns a test for the n tags or images of the highest rank in each artifact type. Ties are all kept. A restored
-// tag takes no place, or undoing a run would displace the tags that the run had kept.
-func topN(tags []*Tag, n int, images bool, by ranking) func(*Tag) bool {
+// topN returns a predicate that matches the n highest-ranked tags of each artifact type, or the tags of the n
+// highest-ranked images if countImages is set. Ties are all kept. A restored tag does not count toward n, because undoing
+// a run would otherwise displace the tags that the run had kept.
+func topN(tags []*Tag, n int, countImages bool, by ranking) func(*Tag) bool {
 	ranks, best := map[string][]int64{}, map[[2]string]int64{}
 	for _, t := range tags {
 		switch rank, counts := by(t); {
 		case t.Restored || !counts:
-		case images:
+		case countImages:
 			image := [2]string{t.Type, t.Image}
 			best[image] = max(best[image], rank)
 		default:
@@ -66,16 +68,16 @@ func topN(tags []*Tag, n int, images bool, by ranking) func(*Tag) bool {
 	for image, rank := range best {
 		ranks[image[0]] = append(ranks[image[0]], rank)
 	}
-	least := map[string]int64{}
+	threshold := map[string]int64{}
 	for artifactType, all := range ranks {
 		if len(all) >= n {
 			slices.Sort(all)
-			least[artifactType] = all[len(all)-n]
+			threshold[artifactType] = all[len(all)-n]
 		}
 	}
 	return func(t *Tag) bool {
 		rank, _ := by(t)
-		ofImage, ok := best[[2]string{t.Type, t.Image}]
-		return rank >= least[t.Type] || ok && ofImage >= least[t.Type]
+		imageRank, ok := best[[2]string{t.Type, t.Image}]
+		return rank >= threshold[t.Type] || ok && imageRank >= threshold[t.Type]
 	}
 }
