@@ -101,18 +101,18 @@ func (a Access) Policy(revision uint64) (*metav1.Policy, error) {
 
 // Judge returns nil if the identity's login is still valid and the rules allow every requested access. Otherwise it
 // returns KIND_UNAUTHENTICATED or KIND_DENIED, whether or not the repository exists.
-func (a Access) Judge(id policy.Identity, asked ...policy.Access) error {
-	_, err := a.Grant(id, asked...)
+func (a Access) Judge(id policy.Identity, requested ...policy.Access) error {
+	_, err := a.Grant(id, requested...)
 	return err
 }
 
 // Grant is like Judge, and also returns the name of the rule that allows the last requested access.
-func (a Access) Grant(id policy.Identity, asked ...policy.Access) (rule string, err error) {
+func (a Access) Grant(id policy.Identity, requested ...policy.Access) (rule string, err error) {
 	rights, err := a.Rights(id)
 	if err != nil {
 		return "", err
 	}
-	for _, access := range asked {
+	for _, access := range requested {
 		var ok bool
 		if rule, ok = rights.Grant(access, ""); !ok {
 			return "", fromPolicyError(rights, rights.Judge(access, ""))
@@ -182,9 +182,9 @@ func patternPrefixes(patterns []string) (out []string) {
 // Preview returns the policy that the command would produce, or the error that would reject it. The returned policy still
 // has the current revision number.
 func (a Access) Preview(rights policy.Rights, c *metav1.ApplyPolicy) (*metav1.Policy, error) {
-	if now := a.rules.Policy(); c.GetRevision() != now.GetRevision() && rights.Allows(policy.Administer, "") {
+	if current := a.rules.Policy(); c.GetRevision() != current.GetRevision() && rights.Allows(policy.Administer, "") {
 		return nil, conflict(metav1.Noun_NOUN_POLICY, "the access rules have changed to revision %d since revision %d: preview the changes again",
-			now.GetRevision(), c.GetRevision())
+			current.GetRevision(), c.GetRevision())
 	}
 	next, err := rights.Apply(c)
 	if err == nil && policy.NamesElsewhere(next) {
@@ -233,14 +233,14 @@ func (t accounts) checkRoleVersion(noun metav1.Noun, role string) error {
 	return invalid(noun, "role %s: %v", role, needsHistory(t.system))
 }
 
-// emitRobotEvents writes an event for each robot that is in the policy has but not in lacks.
-func (t accounts) emitRobotEvents(action metav1.Action, has, lacks *metav1.Policy) {
-	both := map[string]bool{}
-	for _, robot := range lacks.GetRobots() {
-		both[robot.GetName()] = true
+// emitRobotEvents writes an event for each robot that is in the policy from but not in the policy other.
+func (t accounts) emitRobotEvents(action metav1.Action, from, other *metav1.Policy) {
+	inOther := map[string]bool{}
+	for _, robot := range other.GetRobots() {
+		inOther[robot.GetName()] = true
 	}
-	for _, robot := range has.GetRobots() {
-		if !both[robot.GetName()] {
+	for _, robot := range from.GetRobots() {
+		if !inOther[robot.GetName()] {
 			t.event(&metav1.Event{Action: action, Subject: policy.KindRobot + robot.GetName()})
 		}
 	}

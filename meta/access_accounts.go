@@ -16,7 +16,7 @@ const (
 	rangeJob           byte = 0x39 // name subject, name id -> Secret
 	rangeTokenExchange byte = 0x3a // u64 expiry, SHA-256 of ID token -> Trade
 	rangeExternalID    byte = 0x3b // name source, SHA-256 of id, name subject -> nothing: finds an account's name by its external ID
-	rangeFailedBinds   byte = 0x3c // SHA-256 of a directory entry's id -> FailedBinds
+	rangeFailedBinds   byte = 0x3c // SHA-256 of an LDAP entry's id -> FailedBinds
 )
 
 // accountFeature declares the commands, key ranges and events of accounts of external identity providers.
@@ -124,25 +124,25 @@ func (t accounts) noteAccount(c *metav1.NoteAccount) (*metav1.Result, error) {
 	if err := CheckAccount(subject, given); err != nil {
 		return nil, err
 	}
-	was := t.account(subject)
-	if err := checkAccountUnchanged(subject, was, c.GetSeen()); err != nil || SameAccount(was, given) {
+	old := t.account(subject)
+	if err := checkAccountUnchanged(subject, old, c.GetSeen()); err != nil || SameAccount(old, given) {
 		return nil, err
 	}
 	row := &metav1.Account{
 		Source: given.GetSource(), Id: given.GetId(), Groups: given.GetGroups(), Absent: given.GetAbsent(), Created: t.stamp(), Changed: t.stamp(),
 	}
 	switch {
-	case was == nil:
-	case was.GetSource() == row.GetSource() && was.GetId() == row.GetId():
-		row.Created, row.LastUsed = was.GetCreated(), was.GetLastUsed()
-	case was.GetSource() == policy.SourceLDAP && row.GetSource() == policy.SourceLDAP:
+	case old == nil:
+	case old.GetSource() == row.GetSource() && old.GetId() == row.GetId():
+		row.Created, row.LastUsed = old.GetCreated(), old.GetLastUsed()
+	case old.GetSource() == policy.SourceLDAP && row.GetSource() == policy.SourceLDAP:
 		t.dropAccount(subject)
-	case issuerMoved(was, row):
-		former, _, _ := strings.Cut(was.GetId(), "#")
+	case issuerMoved(old, row):
+		former, _, _ := strings.Cut(old.GetId(), "#")
 		return nil, unauthenticated("the name %s came from the issuer %s: if that is the same provider, an admin can add it to people.formerissuers of %s; "+
-			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, was.GetSource())
+			"otherwise `pontoon user delete %[1]s` frees the name", subject, former, old.GetSource())
 	default:
-		return nil, unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`", subject, was.GetSource())
+		return nil, unauthenticated("the name %s belongs to another user, from %s: an admin can free it with `pontoon user delete %[1]s`", subject, old.GetSource())
 	}
 	if err := t.rename(subject, row); err != nil {
 		return nil, err
@@ -170,10 +170,10 @@ func (a Access) Holder(account *metav1.Account) (subject string, _ error) {
 
 // issuerMoved reports whether two accounts differ only in their issuer URL, which is the part of the ID before the first
 // #.
-func issuerMoved(was, is *metav1.Account) bool {
-	_, before, _ := strings.Cut(was.GetId(), "#")
-	_, now, found := strings.Cut(is.GetId(), "#")
-	return was.GetSource() == is.GetSource() && found && before == now
+func issuerMoved(old, next *metav1.Account) bool {
+	_, oldID, _ := strings.Cut(old.GetId(), "#")
+	_, nextID, found := strings.Cut(next.GetId(), "#")
+	return old.GetSource() == next.GetSource() && found && oldID == nextID
 }
 
 // rename makes subject the only name of an external user. It deletes an account under a former name, with its tokens. It

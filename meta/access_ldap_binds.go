@@ -9,8 +9,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The nodes share their counts of failed LDAP binds through compare-and-swap rows. Package api/auth enforces the limit, and
-// writes rows only for entries that exist in the directory.
+// The nodes share their counts of failed LDAP binds through compare-and-swap rows. Package api/auth enforces the limit,
+// and writes rows only for entries that exist in the LDAP directory.
 
 const (
 	// maxFailedBindsSize limits an encoded row, in bytes.
@@ -21,8 +21,8 @@ const (
 
 func failedBindsKey(entry []byte) []byte { return append(prefixKey(nil, rangeFailedBinds), entry...) }
 
-// FailedBinds returns the row of a directory entry, even if it has expired, or nil. The error is KIND_UNSUPPORTED until the
-// cluster's version supports these rows.
+// FailedBinds returns the row of an LDAP directory entry, even if it has expired, or nil. entry is the SHA-256 of the
+// entry's ID. The error is KIND_UNSUPPORTED until the cluster version supports these rows.
 func (a Access) FailedBinds(entry [sha256.Size]byte) (*metav1.FailedBinds, error) {
 	if err := needsVersion(versionOfSafeguards, a.system); err != nil {
 		return nil, err

@@ -125,8 +125,8 @@ func (t accounts) mayManage(subject string, patterns []string) error {
 // directly from an OIDC issuer. Only such logins may create tokens: a token that could create tokens would never expire.
 func (t accounts) isInteractiveLogin(subject string) bool {
 	actor := t.env.GetActor()
-	method, vouched := actor.GetMethod(), actor.GetSession() != "" && actor.GetSecret() == ""
-	return t.rights.Subject() == subject && (method == "htpasswd" || method == policy.SourceLDAP || method == policy.MethodOIDC && vouched)
+	method, fromIssuer := actor.GetMethod(), actor.GetSession() != "" && actor.GetSecret() == ""
+	return t.rights.Subject() == subject && (method == "htpasswd" || method == policy.SourceLDAP || method == policy.MethodOIDC && fromIssuer)
 }
 
 // mayIssue authorizes a new secret. An admin may not create a user's token, which would let the admin act under the
@@ -146,8 +146,8 @@ func (t accounts) mayIssue(c *metav1.IssueSecret) error {
 // other tokens with the token of their login.
 func (t accounts) mayRevoke(c *metav1.RevokeSecret) error {
 	actor := t.env.GetActor()
-	own := c.GetId() != "" && c.GetId() == actor.GetSecret() || actor.GetMethod() == policy.MethodOIDC
-	if own && t.rights.Subject() == c.GetSubject() || t.isInteractiveLogin(c.GetSubject()) {
+	selfService := c.GetId() != "" && c.GetId() == actor.GetSecret() || actor.GetMethod() == policy.MethodOIDC
+	if selfService && t.rights.Subject() == c.GetSubject() || t.isInteractiveLogin(c.GetSubject()) {
 		return nil
 	}
 	return t.mayManage(c.GetSubject(), t.rules.Owner(c.GetSubject()))

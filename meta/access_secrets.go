@@ -100,7 +100,7 @@ func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 	disabled, robot := a.IsDisabled(id.Subject), a.rules.Robot(id.Subject)
 	var err error
 	id.Source, id.Trust = cmp.Or(id.Source, secret.GetSource()), cmp.Or(id.Trust, secret.GetTrust())
-	unknown := cmp.Or(a.checkExternalLogin(&id), a.checkSession(id))
+	loginErr := cmp.Or(a.checkExternalLogin(&id), a.checkSession(id))
 	switch {
 	case a.r.err != nil:
 		err = a.r.err
@@ -114,8 +114,8 @@ func (a Access) Rights(id policy.Identity) (policy.Rights, error) {
 		err = unauthenticated("secret %s of %s was revoked", id.Secret, id.Subject)
 	case secret.Ended(id.Time):
 		err = unauthenticated("secret %s of %s has expired", id.Secret, id.Subject)
-	case unknown != nil:
-		err = unknown
+	case loginErr != nil:
+		err = loginErr
 	case !policy.Admits(robot, id.Address):
 		err = addressDenied(id)
 	default:
@@ -269,8 +269,8 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 	if err := t.checkSubject(subject); err != nil {
 		return nil, err
 	}
-	row, above := &metav1.Disabled{}, t.rights.Allows(policy.Administer, policy.Everything)
-	if is := t.read(nameKey(nil, rangeDisabled, subject), row); is == c.GetDisabled() && (!is || !above || row.GetFromAbove()) {
+	row, byGlobalAdmin := &metav1.Disabled{}, t.rights.Allows(policy.Administer, policy.Everything)
+	if disabled := t.read(nameKey(nil, rangeDisabled, subject), row); disabled == c.GetDisabled() && (!disabled || !byGlobalAdmin || row.GetFromAbove()) {
 		return nil, nil
 	}
 	if !c.GetDisabled() {
@@ -278,7 +278,7 @@ func (t accounts) disableSubject(c *metav1.DisableSubject) (*metav1.Result, erro
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_ENABLE_SUBJECT, Subject: subject})
 		return nil, nil
 	}
-	t.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.stamp(), FromAbove: above})
+	t.put(nameKey(nil, rangeDisabled, subject), &metav1.Disabled{Since: t.stamp(), FromAbove: byGlobalAdmin})
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_DISABLE_SUBJECT, Subject: subject})
 	if t.rules.Robot(subject) == nil {
 		t.revoke(t.secretsOf(subject)...)

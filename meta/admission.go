@@ -72,7 +72,7 @@ type evaluator struct {
 	repository string
 	// from is the source repository of a promotion. Its verification results also count.
 	from string
-	// index is the log index of the command, and now is a wall time.
+	// index is the log index of the command, and now is the wall time in Unix nanoseconds.
 	index uint64
 	now   int64
 	// pulling skips the checks that only a tag move needs.
@@ -94,9 +94,12 @@ type evaluator struct {
 	lineages   map[Digest]relatives
 }
 
-// strict reports whether a check that reaches a limit or cannot read its input denies. Tag moves before version 10 must replay
-// with their original results. Pulls are not logged, so they are always strict.
-func (j *evaluator) strict() bool { return j.pulling || j.system.GetVersion() >= versionOfSafeguards }
+// strict reports whether checks fail closed, that is, deny when they reach a limit or cannot read their input. Tag moves
+// are strict only from cluster version 10 on, so that older log entries replay with their original results. Pulls are not
+// logged, so they are always strict.
+func (ev *evaluator) strict() bool {
+	return ev.pulling || ev.system.GetVersion() >= versionOfSafeguards
+}
 
 type rulingKey struct {
 	rule  admissionRule
@@ -169,13 +172,13 @@ func (v *View) MayMove(repository, tag string, d Digest, now int64) error {
 // FailOpenWarning returns a warning if a vulnerability policy on one of the tags lets an image pass without a scan, and
 // otherwise "". now is a wall time. It reads no row unless a policy that fails open applies.
 func (v *View) FailOpenWarning(repository string, tags []string, d Digest, now int64) (string, error) {
-	j := v.evaluator(repository, now)
+	ev := v.evaluator(repository, now)
 	for _, rule := range admissionRules(v.verdicts, v.system, repository) {
 		g, ok := rule.(*metav1.Gate)
 		if !ok || g.GetDenyUnscanned() || !appliesToAnyTag(rule, tags) {
 			continue
 		}
-		if r := j.ruling(rule, d); r.failedOpen() {
+		if r := ev.ruling(rule, d); r.failedOpen() {
 			return r.failOpenWarning(), v.err
 		}
 	}
@@ -192,82 +195,82 @@ func (r Ruling) failOpenWarning() string {
 	return r.String() + ". This rule fails open; an admin can set 'unscanned: deny' on it"
 }
 
-func (j *evaluator) rulings(tag string, d Digest) (all []Ruling) {
-	for _, r := range admissionRules(j.policy, j.system, j.repository) {
+func (ev *evaluator) rulings(tag string, d Digest) (all []Ruling) {
+	for _, r := range admissionRules(ev.policy, ev.system, ev.repository) {
 		if tag == "" || appliesToTag(r, tag) {
-			all = append(all, j.ruling(r, d))
+			all = append(all, ev.ruling(r, d))
 		}
 	}
 	return all
 }
 
-func (j *evaluator) ruling(rule admissionRule, d Digest) Ruling {
-	r, ok := j.rulingCache[rulingKey{rule, d}]
+func (ev *evaluator) ruling(rule admissionRule, d Digest) Ruling {
+	r, ok := ev.rulingCache[rulingKey{rule, d}]
 	if ok {
 		return r
 	}
 	switch rule := rule.(type) {
 	case *metav1.Requirement:
-		r = j.checkSignatures(rule, d)
+		r = ev.checkSignatures(rule, d)
 	case *metav1.Gate:
-		r = j.checkVulnerabilities(rule, d)
+		r = ev.checkVulnerabilities(rule, d)
 	}
 	r.Rule, r.RefusePulls = rule.GetName(), rule.GetRefusePulls()
-	if j.rulingCache == nil {
-		j.rulingCache = map[rulingKey]Ruling{}
+	if ev.rulingCache == nil {
+		ev.rulingCache = map[rulingKey]Ruling{}
 	}
-	j.rulingCache[rulingKey{rule, d}] = r
+	ev.rulingCache[rulingKey{rule, d}] = r
 	return r
 }
 
-func (j *evaluator) nature(d Digest) nature {
-	if _, ok := j.natures[d]; !ok {
-		if j.natures == nil {
-			j.natures = map[Digest]nature{}
+func (ev *evaluator) nature(d Digest) nature {
+	if _, ok := ev.natures[d]; !ok {
+		if ev.natures == nil {
+			ev.natures = map[Digest]nature{}
 		}
 		switch {
-		case j.hasBody(d):
-			j.natures[d] = natureOf(j.pulledBody)
-		case j.strict():
-			j.natures[d] = j.natureIn(j.repository, d)
+		case ev.hasBody(d):
+			ev.natures[d] = natureOf(ev.pulledBody)
+		case ev.strict():
+			ev.natures[d] = ev.natureIn(ev.repository, d)
 		default:
-			j.natures[d] = classify(j.body(d), isJSONLayer)
+			ev.natures[d] = classify(ev.body(d), isJSONLayer)
 		}
 	}
-	return j.natures[d]
+	return ev.natures[d]
 }
 
 // hasBody reports whether pulledBody is the body of d.
-func (j *evaluator) hasBody(d Digest) bool { return d == j.pulled && len(j.pulledBody) > 0 }
+func (ev *evaluator) hasBody(d Digest) bool { return d == ev.pulled && len(ev.pulledBody) > 0 }
 
 // tree is the result of rows.leaves.
 type tree struct{ leaves, all []Digest }
 
-func (j *evaluator) tree(d Digest) tree {
-	t, ok := j.trees[d]
+func (ev *evaluator) tree(d Digest) tree {
+	t, ok := ev.trees[d]
 	if !ok {
-		if j.trees == nil {
-			j.trees = map[Digest]tree{}
+		if ev.trees == nil {
+			ev.trees = map[Digest]tree{}
 		}
-		t.leaves, t.all = j.leaves(j.repository, d)
-		j.trees[d] = t
+		t.leaves, t.all = ev.leaves(ev.repository, d)
+		ev.trees[d] = t
 	}
 	return t
 }
 
 // describesOtherImage reports whether a manifest is a signature, an attestation or another referrer that no runtime would
 // run.
-func (j *evaluator) describesOtherImage(d Digest, row *metav1.Manifest) bool {
+func (ev *evaluator) describesOtherImage(d Digest, row *metav1.Manifest) bool {
 	if len(row.GetSubject()) > 0 && len(row.GetChildren()) == 0 {
-		return !j.nature(d).runnable()
+		return !ev.nature(d).runnable()
 	}
-	return j.nature(d) == natureStatement
+	return ev.nature(d) == natureStatement
 }
 
 // predatesCommand reports whether a manifest stays in the repository even if the command is rejected.
-func (j *evaluator) predatesCommand(d Digest) bool {
-	row := j.manifest(j.repository, d)
-	return row != nil && row.GetPushed().GetIndex() < j.index
+func (ev *evaluator) predatesCommand(d Digest) bool {
+	row := ev.manifest(ev.repository, d)
+	return row != nil && row.GetPushed().GetIndex() < ev.index
 }
 
 // tagMove is the move of a tag to another digest.
@@ -290,13 +293,13 @@ func (t *change) checkAdmission() error {
 	if len(t.moves) == 0 {
 		return nil
 	}
-	j := &evaluator{
+	ev := &evaluator{
 		rows: &t.rows, policy: t.verdicts, system: t.system, repository: t.moves[0].repository, from: t.promotedFrom,
 		index: t.index, now: t.wall, budget: maxFindingsRead,
 	}
 	var pending *Error
 	for _, m := range t.moves {
-		switch e := j.checkMove(m.tag, m.to, t.now()); {
+		switch e := ev.checkMove(m.tag, m.to, t.now()); {
 		case e == nil:
 		case e.Kind != metav1.Kind_KIND_PENDING:
 			return e
@@ -313,19 +316,19 @@ func (t *change) checkAdmission() error {
 }
 
 // checkMove evaluates one tag move. clock is the time against which trash windows are compared.
-func (j *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
-	violated := slices.DeleteFunc(j.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
-	if len(violated) > 0 && j.hadDigest(tag, d, clock) {
+func (ev *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
+	violated := slices.DeleteFunc(ev.rulings(tag, d), func(r Ruling) bool { return r.Standing == Met })
+	if len(violated) > 0 && ev.hadDigest(tag, d, clock) {
 		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return !r.Revoked && !r.incomplete })
 	}
 	if len(violated) == 0 {
 		return nil
 	}
 	var wanted []*metav1.Wanted
-	unmet, unseen := false, false
+	unmet, uncheckable := false, false
 	for _, r := range violated {
 		wanted = append(wanted, r.wanted...)
-		unmet, unseen = unmet || r.Standing == Unmet, unseen || r.Standing == Pending && len(r.wanted) == 0
+		unmet, uncheckable = unmet || r.Standing == Unmet, uncheckable || r.Standing == Pending && len(r.wanted) == 0
 	}
 	if unmet {
 		violated = slices.DeleteFunc(violated, func(r Ruling) bool { return r.Standing != Unmet })
@@ -333,12 +336,12 @@ func (j *evaluator) checkMove(tag string, d Digest, clock int64) *Error {
 	e := &Error{Kind: metav1.Kind_KIND_DENIED, Noun: metav1.Noun_NOUN_VERDICT}
 	switch {
 	case unmet:
-		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s", j.repository, tag, formatRulings(violated), j.advice(tag, d, violated))
-	case unseen:
-		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newContentPrefix, j.repository, tag, formatRulings(violated), j.advice(tag, d, violated))
+		e.Message = fmt.Sprintf("policy violation: %s:%s may not move onto this image: %s. %s", ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
+	case uncheckable:
+		e.Message = fmt.Sprintf("%s %s:%s (%s). %s", newContentPrefix, ev.repository, tag, formatRulings(violated), ev.advice(tag, d, violated))
 	default:
 		e.Kind, e.wanted = metav1.Kind_KIND_PENDING, wanted
-		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)", j.repository, tag, d, formatRulings(violated))
+		e.Message = fmt.Sprintf("%s:%s: %s is still being verified or scanned, try again (%s)", ev.repository, tag, d, formatRulings(violated))
 	}
 	return e
 }
@@ -355,12 +358,12 @@ func IsNewAtGate(err error) bool {
 
 // hadDigest reports whether a tag had a digest within its trash window. An image that was purged from the trash and
 // pushed again counts as new, because its earlier signatures are forgotten and may have been revoked.
-func (j *evaluator) hadDigest(tag string, d Digest, clock int64) (found bool) {
+func (ev *evaluator) hadDigest(tag string, d Digest, clock int64) (found bool) {
 	n := 0
-	j.scan(addName(j.life(j.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
+	ev.scan(addName(ev.life(ev.repository).key(rangeHistory, ""), tag), nil, func(k, value []byte) bool {
 		v := &metav1.FormerValue{}
-		found = j.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && (hasClaim(v) ||
-			v.GetRelease() != metav1.Release_RELEASE_EMPTIED && j.manifest(j.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex())
+		found = ev.decode(k, value, v) && Digest(v.GetDigest()) == d && clock < v.GetUntil() && (hasClaim(v) ||
+			v.GetRelease() != metav1.Release_RELEASE_EMPTIED && ev.manifest(ev.repository, d).GetPushed().GetIndex() <= v.GetEnded().GetIndex())
 		n++
 		return !found && n < maxStep
 	})

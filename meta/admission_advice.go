@@ -14,24 +14,25 @@ const maxSuggested = 100
 
 // advice returns the steps that get an image past the rules that denied a tag move. Each command works once the steps before it
 // are done.
-func (j *evaluator) advice(tag string, d Digest, violated []Ruling) string {
-	source := cmp.Or(j.from, j.repository)
-	// A denied command stores nothing. A promoted image stays in its source, unless it can be examined only in the target.
-	needsPush := !j.predatesCommand(d) && (j.from == "" || violated[0].Standing == Pending)
+func (ev *evaluator) advice(tag string, d Digest, violated []Ruling) string {
+	source := cmp.Or(ev.from, ev.repository)
+	// A denied command stores nothing, so a new image must be pushed again. A promoted image still exists in its source,
+	// and needs a push only if it can be verified or scanned only in the target.
+	needsPush := !ev.predatesCommand(d) && (ev.from == "" || violated[0].Standing == Pending)
 	var steps []string
 	if needsPush {
-		source = j.repository
+		source = ev.repository
 		steps = append(steps, "the image was not stored, so push it by its digest or under a tag that no rule applies to")
 	}
-	steps = append(steps, j.remedies(tag, d, violated)...)
+	steps = append(steps, ev.remedies(tag, d, violated)...)
 	image := source + "@" + d.String()
 	var sentences []string
 	if len(steps) > 0 {
-		sentences = append(sentences, fmt.Sprintf("To fix this: %s; then run `pontoon promote %s %s:%s`", strings.Join(steps, "; "), image, j.repository, tag))
+		sentences = append(sentences, fmt.Sprintf("To fix this: %s; then run `pontoon promote %s %s:%s`", strings.Join(steps, "; "), image, ev.repository, tag))
 	}
 	switch {
 	case needsPush:
-	case source == j.repository:
+	case source == ev.repository:
 		sentences = append(sentences, fmt.Sprintf("For details, run `pontoon policy explain %s --tag %s`", image, tag))
 	default: // --tag would evaluate the rules of the source
 		sentences = append(sentences, fmt.Sprintf("To see its signatures and vulnerabilities, run `pontoon policy explain %s`", image))
@@ -40,17 +41,17 @@ func (j *evaluator) advice(tag string, d Digest, violated []Ruling) string {
 }
 
 // remedies returns one step for each kind of failure among the rulings.
-func (j *evaluator) remedies(tag string, d Digest, violated []Ruling) (steps []string) {
+func (ev *evaluator) remedies(tag string, d Digest, violated []Ruling) (steps []string) {
 	if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Signers) > 0 && r.Standing == Unmet && !r.Revoked }) {
 		steps = append(steps, "sign it with cosign sign or notation sign")
-		if j.from != "" && j.from != j.repository && len(j.parents(j.from, d, 1)) > 0 {
+		if ev.from != "" && ev.from != ev.repository && len(ev.parents(ev.from, d, 1)) > 0 {
 			steps = append(steps, "or promote its index first, because the signature of an index is not promoted with a platform")
 		}
 	}
 	if slices.ContainsFunc(violated, func(r Ruling) bool { return len(r.Findings) > 0 }) {
 		step := "rebuild it with the fixed packages"
-		if ids := j.blocking(tag, d); len(ids) > 0 {
-			step += fmt.Sprintf(", or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`", strings.Join(ids, " "), j.repository)
+		if ids := ev.blocking(tag, d); len(ids) > 0 {
+			step += fmt.Sprintf(", or have an admin run `pontoon vulnerability exemption create %s %s --for 30d --reason TEXT`", strings.Join(ids, " "), ev.repository)
 		}
 		steps = append(steps, step)
 	}
@@ -62,17 +63,17 @@ func (j *evaluator) remedies(tag string, d Digest, violated []Ruling) (steps []s
 
 // blocking returns the IDs of all vulnerabilities for which an image violates the rules of a tag, most severe first. It
 // returns nil if it cannot list them all, because an exemption of only some would not help.
-func (j *evaluator) blocking(tag string, d Digest) (ids []string) {
-	defer func(budget int) { j.budget = budget }(j.budget) // advice must not change how the command's other tags are evaluated
-	j.budget = maxFindingsRead
+func (ev *evaluator) blocking(tag string, d Digest) (ids []string) {
+	defer func(budget int) { ev.budget = budget }(ev.budget) // advice must not change how the command's other tags are evaluated
+	ev.budget = maxFindingsRead
 	var found []*metav1.Finding
-	for _, rule := range admissionRules(j.policy, j.system, j.repository) {
+	for _, rule := range admissionRules(ev.policy, ev.system, ev.repository) {
 		if g, ok := rule.(*metav1.Gate); ok && (tag == "" || appliesToTag(rule, tag)) {
-			w := &scanCheck{evaluator: j, rule: g, image: d, enough: maxFindingsRead}
-			if w.checkReports(); j.budget < 0 || w.truncated {
+			sc := &scanCheck{evaluator: ev, rule: g, image: d, enough: maxFindingsRead}
+			if sc.checkReports(); ev.budget < 0 || sc.truncated {
 				return nil
 			}
-			found = append(found, w.Findings...)
+			found = append(found, sc.Findings...)
 		}
 	}
 	slices.SortStableFunc(found, bySeverity)

@@ -36,23 +36,23 @@ func walkRelatives(d Digest, next func(from Digest, n int) []Digest) relatives {
 }
 
 // lineage returns a manifest and the indexes that contain it, directly or through other indexes.
-func (j *evaluator) lineage(d Digest) relatives {
-	r, ok := j.lineages[d]
+func (ev *evaluator) lineage(d Digest) relatives {
+	r, ok := ev.lineages[d]
 	if !ok {
-		r = walkRelatives(d, func(from Digest, n int) []Digest { return j.parents(j.repository, from, n) })
-		if j.lineages == nil {
-			j.lineages = map[Digest]relatives{}
+		r = walkRelatives(d, func(from Digest, n int) []Digest { return ev.parents(ev.repository, from, n) })
+		if ev.lineages == nil {
+			ev.lineages = map[Digest]relatives{}
 		}
-		j.lineages[d] = r
+		ev.lineages[d] = r
 	}
 	return r
 }
 
-// descendants returns a manifest and all that it contains. why is set if that list may be incomplete.
-func (j *evaluator) descendants(d Digest) (all []Digest, reason string) {
+// descendants returns a manifest and all manifests that it contains. If that list may be incomplete, reason says why.
+func (ev *evaluator) descendants(d Digest) (all []Digest, reason string) {
 	var indexes []Digest
 	r := walkRelatives(d, func(from Digest, _ int) (children []Digest) {
-		row := j.manifest(j.repository, from)
+		row := ev.manifest(ev.repository, from)
 		if isIndex(row) {
 			indexes = append(indexes, from)
 		}
@@ -64,27 +64,28 @@ func (j *evaluator) descendants(d Digest) (all []Digest, reason string) {
 	if r.cut || len(indexes) > maxPlatforms {
 		return r.all, fmt.Sprintf("it has more than %d manifests or %d indexes, too many to check", maxRelatives, maxPlatforms)
 	}
-	return r.all, j.unreadable(indexes...)
+	return r.all, ev.unreadable(indexes...)
 }
 
 func isIndex(row *metav1.Manifest) bool {
 	return row.GetMediaType() == MediaTypeIndex || row.GetMediaType() == MediaTypeDockerList
 }
 
-// unreadable returns why a client may find other content in one of the manifests than a policy does, or "".
-func (j *evaluator) unreadable(manifests ...Digest) string {
+// unreadable returns a message if a client may find other content in one of the manifests than a policy check does.
+// Otherwise it returns "".
+func (ev *evaluator) unreadable(manifests ...Digest) string {
 	for _, d := range manifests {
-		if j.nature(d) == natureAmbiguous {
+		if ev.nature(d) == natureAmbiguous {
 			return "its manifest has keys with nonstandard capitals, so a runtime may run other content than was checked"
 		}
-		if !j.strict() {
+		if !ev.strict() {
 			continue
 		}
-		switch row := j.manifest(j.repository, d); {
+		switch row := ev.manifest(ev.repository, d); {
 		case row == nil:
-		case j.nature(d) == natureUnknown:
+		case ev.nature(d) == natureUnknown:
 			return fmt.Sprintf("manifest %s is larger than %d KiB and was stored without being checked: push it again", d, MaxInlineBody>>10)
-		case isIndex(row) && j.hidesManifest(row):
+		case isIndex(row) && ev.hidesManifest(row):
 			return "its index lists a manifest under the media type of a blob, so a runtime may run other content than was checked"
 		}
 	}
@@ -93,17 +94,17 @@ func (j *evaluator) unreadable(manifests ...Digest) string {
 
 // hidesManifest reports whether an index lists a manifest as a blob, or has too many blobs to tell. Some clients choose an entry
 // by its platform alone.
-func (j *evaluator) hidesManifest(index *metav1.Manifest) bool {
+func (ev *evaluator) hidesManifest(index *metav1.Manifest) bool {
 	return slices.ContainsFunc(slices.Concat(index.GetBlobs(), index.GetOptionalBlobs()), func(blob []byte) bool {
-		j.entriesRead++
-		return j.entriesRead > MaxReferences || j.manifest(j.repository, Digest(blob)) != nil
+		ev.entriesRead++
+		return ev.entriesRead > MaxReferences || ev.manifest(ev.repository, Digest(blob)) != nil
 	})
 }
 
 // mayMissRevocation reports whether findRevocation cannot see everything that has signed an image.
-func (j *evaluator) mayMissRevocation(d Digest) bool {
-	lineage := j.lineage(d)
+func (ev *evaluator) mayMissRevocation(d Digest) bool {
+	lineage := ev.lineage(d)
 	return lineage.cut || slices.ContainsFunc(lineage.all, func(each Digest) bool {
-		return len(j.signatureInfo(each).verdicts[0].GetFormer()) >= maxFormer
+		return len(ev.signatureInfo(each).verdicts[0].GetFormer()) >= maxFormer
 	})
 }

@@ -147,9 +147,9 @@ func (t *change) setVerdictPolicy(c *metav1.SetVerdictPolicy) (*metav1.Result, e
 	if err := CheckVerdictPolicy(c.GetPolicy()); err != nil {
 		return nil, err
 	}
-	was, next := t.verdicts, &metav1.VerdictPolicy{}
-	if c.GetRevision() != was.GetRevision() {
-		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: has changed from revision %d to %d: preview the changes again", c.GetRevision(), was.GetRevision())
+	old, next := t.verdicts, &metav1.VerdictPolicy{}
+	if c.GetRevision() != old.GetRevision() {
+		return nil, conflict(metav1.Noun_NOUN_VERDICT, "policy: has changed from revision %d to %d: preview the changes again", c.GetRevision(), old.GetRevision())
 	}
 	proto.Merge(next, c.GetPolicy())
 	slices.SortFunc(next.GetSigners(), compareNames)
@@ -158,11 +158,11 @@ func (t *change) setVerdictPolicy(c *metav1.SetVerdictPolicy) (*metav1.Result, e
 	for _, s := range next.GetSigners() {
 		s.Id = SignerID(s)
 	}
-	next.Revision, next.Applied = was.GetRevision(), was.GetApplied()
-	if proto.Equal(next, cmp.Or(was, &metav1.VerdictPolicy{})) {
+	next.Revision, next.Applied = old.GetRevision(), old.GetApplied()
+	if proto.Equal(next, cmp.Or(old, &metav1.VerdictPolicy{})) {
 		return countResult(0, false), nil
 	}
-	next.Revision, next.Applied = was.GetRevision()+1, t.stamp()
+	next.Revision, next.Applied = old.GetRevision()+1, t.stamp()
 	t.put(prefixKey(nil, rangeVerdictPolicy), next)
 	t.verdicts = next
 	t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_VERDICT_POLICY, Subject: fmt.Sprint(next.GetRevision())})

@@ -32,7 +32,7 @@ type Pull struct {
 	FailClosed bool
 }
 
-// JudgePull is JudgePullOf for a caller that does not have the manifest's body. It makes fewer checks of the body.
+// JudgePull is like JudgePullOf, for a caller that does not have the manifest's body. It makes fewer checks of the body.
 func (v *View) JudgePull(repository, tag string, d Digest, now int64) (Pull, error) {
 	return v.JudgePullOf(repository, tag, d, nil, now)
 }
@@ -45,14 +45,14 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 	if len(rules) == 0 {
 		return Pull{}, nil
 	}
-	j := v.evaluator(repository, now)
-	j.pulling, j.pulled, j.pulledBody = true, d, body
-	if SubjectOfTag(tag) != "" && j.disguised(d) {
+	ev := v.evaluator(repository, now)
+	ev.pulling, ev.pulled, ev.pulledBody = true, d, body
+	if SubjectOfTag(tag) != "" && ev.disguised(d) {
 		tag = ""
 	}
 	tags, cut := []string{tag}, false
 	if tag == "" && slices.ContainsFunc(rules, func(r admissionRule) bool { return len(r.GetTags()) > 0 }) {
-		tags, cut = j.inheritedTags(d)
+		tags, cut = ev.inheritedTags(d)
 		tags = append(tags, "")
 	}
 	var p Pull
@@ -62,20 +62,20 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 		if !matches && !cut {
 			continue
 		}
-		if j.budget = findingsAtPull; rule.GetRefusePulls() {
-			j.budget = maxFindingsRead
+		if ev.budget = findingsAtPull; rule.GetRefusePulls() {
+			ev.budget = maxFindingsRead
 		}
-		r := j.ruling(rule, d)
+		r := ev.ruling(rule, d)
 		if p.Evaluated = true; !matches {
 			r.Why += " (the rule applies because the image has too many tags or indexes to check)"
 		}
 		if r.failedOpen() {
 			p.FailOpen = r.failOpenWarning()
-		} else if j.failsPull(r, d) {
+		} else if ev.failsPull(r, d) {
 			failed = append(failed, r)
 		}
 	}
-	if (len(failed) > 0 || p.FailOpen != "") && j.isAttachment(d) {
+	if (len(failed) > 0 || p.FailOpen != "") && ev.isAttachment(d) {
 		return Pull{Evaluated: true}, v.err
 	}
 	if len(failed) > 0 {
@@ -85,10 +85,10 @@ func (v *View) JudgePullOf(repository, tag string, d Digest, body []byte, now in
 }
 
 // inheritedTags returns the tags of a manifest and of the indexes that contain it. cut is true if there may be more.
-func (j *evaluator) inheritedTags(d Digest) (tags []string, cut bool) {
-	lineage := j.lineage(d)
+func (ev *evaluator) inheritedTags(d Digest) (tags []string, cut bool) {
+	lineage := ev.lineage(d)
 	for _, each := range lineage.all {
-		if tags = append(tags, j.tagsOf(j.repository, each, 1+tagsAtPull-len(tags))...); len(tags) > tagsAtPull {
+		if tags = append(tags, ev.tagsOf(ev.repository, each, 1+tagsAtPull-len(tags))...); len(tags) > tagsAtPull {
 			return tags, true
 		}
 	}
@@ -96,70 +96,70 @@ func (j *evaluator) inheritedTags(d Digest) (tags []string, cut bool) {
 }
 
 // failsPull reports whether a ruling causes a warning or a denial.
-func (j *evaluator) failsPull(r Ruling, d Digest) bool {
+func (ev *evaluator) failsPull(r Ruling, d Digest) bool {
 	if r.Standing != Pending || r.Gate || r.Revoked {
 		return r.Standing != Met
 	}
 	// An image that was verified before stays available while a new signature or a changed signer is verified.
-	return r.RefusePulls && (r.incomplete || !j.everSignedBy(r.Signers, d))
+	return r.RefusePulls && (r.incomplete || !ev.everSignedBy(r.Signers, d))
 }
 
 // report sets the warning and the error for the rules that an image fails.
 func (p *Pull) report(image string, failed []Ruling) {
 	explain := fmt.Sprintf("See `pontoon policy explain %s`", image)
 	p.Warning = fmt.Sprintf("%s. %s", failed[0], explain)
-	refused := slices.DeleteFunc(failed, func(r Ruling) bool { return !r.RefusePulls })
-	slices.SortStableFunc(refused, func(a, b Ruling) int { return cmp.Compare(b.Standing, a.Standing) })
-	p.FailClosed = slices.ContainsFunc(refused, func(r Ruling) bool { return r.DenyUnscanned })
+	denying := slices.DeleteFunc(failed, func(r Ruling) bool { return !r.RefusePulls })
+	slices.SortStableFunc(denying, func(a, b Ruling) int { return cmp.Compare(b.Standing, a.Standing) })
+	p.FailClosed = slices.ContainsFunc(denying, func(r Ruling) bool { return r.DenyUnscanned })
 	switch {
-	case len(refused) == 0:
-	case refused[0].Standing == Pending:
-		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s is still being verified or scanned, try again (%s)", image, formatRulings(refused))
-		for _, r := range refused {
+	case len(denying) == 0:
+	case denying[0].Standing == Pending:
+		e := Refuse(metav1.Kind_KIND_PENDING, metav1.Noun_NOUN_VERDICT, "%s is still being verified or scanned, try again (%s)", image, formatRulings(denying))
+		for _, r := range denying {
 			e.wanted = append(e.wanted, r.wanted...)
 		}
 		p.Refusal = e
 	default:
-		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy violation: this image may not be pulled: %s. %s", formatRulings(refused), explain)
+		p.Refusal = Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "policy violation: this image may not be pulled: %s. %s", formatRulings(denying), explain)
 	}
 }
 
 // isAttachment reports whether a manifest is one that clients fetch to verify an image. Such manifests are not signed or
 // scanned.
-func (j *evaluator) isAttachment(d Digest) bool {
-	if row := j.manifest(j.repository, d); len(row.GetChildren()) == 0 {
-		return j.describesOtherImage(d, row)
+func (ev *evaluator) isAttachment(d Digest) bool {
+	if row := ev.manifest(ev.repository, d); len(row.GetChildren()) == 0 {
+		return ev.describesOtherImage(d, row)
 	}
 	// Clients without the referrers API keep an index of referrers under a tag.
-	return slices.ContainsFunc(j.tagsOf(j.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) && !j.disguised(d)
+	return slices.ContainsFunc(ev.tagsOf(ev.repository, d, 1), func(tag string) bool { return SubjectOfTag(tag) != "" }) && !ev.disguised(d)
 }
 
 // disguised reports whether a manifest under a signature's tag may be an image, or an index of anything but referrers. No rule
 // applies to moves of such a tag, but a runtime can pull it like any other.
-func (j *evaluator) disguised(d Digest) bool {
-	row := j.manifest(j.repository, d)
-	if isIndex(row) && j.unreadable(d) != "" {
+func (ev *evaluator) disguised(d Digest) bool {
+	row := ev.manifest(ev.repository, d)
+	if isIndex(row) && ev.unreadable(d) != "" {
 		return true
 	}
 	children := row.GetChildren()
 	if len(children) == 0 {
-		return j.nature(d).runnable() && !j.isSBOM(d)
+		return ev.nature(d).runnable() && !ev.isSBOM(d)
 	}
 	return len(children) > maxRelatives || slices.ContainsFunc(children, func(child []byte) bool {
-		row := j.manifest(j.repository, Digest(child))
+		row := ev.manifest(ev.repository, Digest(child))
 		return row != nil && len(row.GetSubject()) == 0
 	})
 }
 
 // isSBOM reports whether a manifest is an SBOM as cosign attaches it: with an image's config, but no layer that a runtime
 // unpacks.
-func (j *evaluator) isSBOM(d Digest) bool {
-	body := j.pulledBody
-	if !j.hasBody(d) {
-		body = j.body(d)
+func (ev *evaluator) isSBOM(d Digest) bool {
+	body := ev.pulledBody
+	if !ev.hasBody(d) {
+		body = ev.body(d)
 	}
 	var m outline
-	return j.nature(d) == natureImage && json.Unmarshal(body, &m) == nil && !slices.ContainsFunc(m.Layers, func(l outlinedLayer) bool {
+	return ev.nature(d) == natureImage && json.Unmarshal(body, &m) == nil && !slices.ContainsFunc(m.Layers, func(l outlinedLayer) bool {
 		return !isStatement(l.MediaType) && !strings.HasPrefix(l.MediaType, "text/spdx") && !strings.HasPrefix(l.MediaType, "application/vnd.cyclonedx")
 	})
 }

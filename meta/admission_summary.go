@@ -80,9 +80,9 @@ func (s *Summary) count(r *metav1.Report) {
 
 // signatureStatus evaluates signers as a signature policy does, so the signature of an index covers its platforms.
 func (v *View) signatureStatus(repository string, d Digest, now int64) (state string, signers []string, err error) {
-	j, best := v.evaluator(repository, now), Unmet
+	ev, best := v.evaluator(repository, now), Unmet
 	for _, s := range v.verdicts.GetSigners() {
-		standing := j.signedBy(s, d).standing
+		standing := ev.signedBy(s, d).standing
 		if best = min(best, standing); standing == Met {
 			signers = append(signers, s.GetName())
 		}
@@ -90,7 +90,7 @@ func (v *View) signatureStatus(repository string, d Digest, now int64) (state st
 	switch {
 	case best == Met:
 		return Signed, signers, v.err
-	case j.findRevocation(d) != nil:
+	case ev.findRevocation(d) != nil:
 		return "revoked", nil, v.err
 	case best == Pending:
 		return Unexamined, nil, v.err
@@ -151,14 +151,14 @@ func (v *View) Judged(repository string, d Digest, now int64) (out []Judged, err
 type TagCursor struct{ Repository, Tag string }
 
 // WalkTags calls each for up to n tags after the cursor, and advances the cursor. It visits the repositories that start
-// with prefix and for which takes returns true. It skips fallback tags, but they and the repositories count toward n.
+// with prefix and for which include returns true. It skips fallback tags, but they and the repositories count toward n.
 // done is true if there are no more tags.
-func (v *View) WalkTags(at *TagCursor, prefix string, takes func(repository string) bool, n int, each func(repository string, tag TagItem) error) (done bool, err error) {
+func (v *View) WalkTags(at *TagCursor, prefix string, include func(repository string) bool, n int, each func(repository string, tag TagItem) error) (done bool, err error) {
 	if at.Repository < prefix {
 		*at = TagCursor{Repository: prefix} // the prefix may itself be a repository
 	}
 	for ; n > 0; n-- {
-		if at.Repository != "" && takes(at.Repository) {
+		if at.Repository != "" && include(at.Repository) {
 			tags, more, err := v.Tags(at.Repository, at.Tag, n)
 			if err != nil && KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 				return false, err

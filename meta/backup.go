@@ -203,8 +203,8 @@ func (v *View) Backups() ([]BackupItem, error) {
 }
 
 // OldestRestorable returns the oldest index that a backup protects. Only keys that were marked for deletion before that
-// index may be deleted (GC-6). any is false if no backup protects anything.
-func (v *View) OldestRestorable() (index uint64, any bool, err error) {
+// index may be deleted (GC-6). found is false if no backup protects anything.
+func (v *View) OldestRestorable() (index uint64, found bool, err error) {
 	oldest, index := v.oldestRestorable()
 	return index, oldest != nil, v.err
 }

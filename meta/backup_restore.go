@@ -118,8 +118,8 @@ func (r *restorer) steps() []func() {
 		func() { r.set(prefixKey(nil, rangeRestoring), nil) },
 		r.renewManifests, r.renewGraces, r.rewriteObjects,
 		func() { // after rewriteObjects, which reads the uploads
-			for _, gone := range prefixesRestoredBy(restoreDrop) {
-				r.drop(gone)
+			for _, prefix := range prefixesRestoredBy(restoreDrop) {
+				r.drop(prefix)
 			}
 		},
 		r.renewDepartures, r.dropNodeCursors, r.copyNewestRanges, r.writeIdentity,
@@ -230,9 +230,9 @@ func (r *restorer) copyNewestRanges() {
 		r.fail(fmt.Errorf("the access rules belong to cluster %q, and the state to %s", id, r.system.GetClusterId()))
 		return
 	}
-	for _, taken := range prefixesRestoredBy(restoreNewest) {
-		r.drop(taken)
-		newest.scan(prefixKey(nil, taken), nil, func(k, value []byte) bool {
+	for _, prefix := range prefixesRestoredBy(restoreNewest) {
+		r.drop(prefix)
+		newest.scan(prefixKey(nil, prefix), nil, func(k, value []byte) bool {
 			r.version = versionOfAccess // Apply authorizes from this version on. Without such rows, a downgrade stays possible.
 			r.set(bytes.Clone(k), bytes.Clone(value))
 			return r.err == nil
@@ -246,7 +246,7 @@ func (r *restorer) copyNewestRanges() {
 // as a move. A restored tag has no tombstone, and points to its old digest.
 func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 	r.drop(rangeTombstone)
-	lacking := func(in byte, fn func(repository, tag string, value []byte)) {
+	eachMissing := func(in byte, fn func(repository, tag string, value []byte)) {
 		newest.scan(prefixKey(nil, in), nil, func(k, value []byte) bool {
 			repository, rest := cutName(k[1:])
 			if tag, _ := cutName(rest); (in == rangeTombstone || isMoveProtected(rules, repository, tag)) && r.tag(repository, tag) == nil {
@@ -255,10 +255,10 @@ func (r *restorer) rewriteTombstones(newest *rows, rules *policy.Rules) {
 			return r.err == nil
 		})
 	}
-	lacking(rangeTombstone, func(repository, tag string, value []byte) {
+	eachMissing(rangeTombstone, func(repository, tag string, value []byte) {
 		r.set(tombstoneKey(repository, tag), bytes.Clone(value))
 	})
-	lacking(rangeTag, func(repository, tag string, _ []byte) {
+	eachMissing(rangeTag, func(repository, tag string, _ []byte) {
 		d := newest.tag(repository, tag).GetDigest()
 		r.put(tombstoneKey(repository, tag), &metav1.Tombstone{Digest: d, MediaType: newest.manifest(repository, Digest(d)).GetMediaType()})
 	})

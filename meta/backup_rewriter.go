@@ -61,8 +61,8 @@ func (w *rewriter) del(key []byte) {
 	}
 }
 
-func (w *rewriter) recordWrite(change write) {
-	w.writes = append(w.writes, change)
+func (w *rewriter) recordWrite(entry write) {
+	w.writes = append(w.writes, entry)
 	if w.batch.Len() >= w.batchBytes {
 		w.flush()
 	}

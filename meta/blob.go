@@ -20,7 +20,7 @@ const (
 // blobFeature declares the commands, key ranges and events of blobs.
 var blobFeature = feature{
 	commands: []commandSpec{
-		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota), // a sparse manifest may be waiting for the blob
+		command(versionOfStart, mayCopy, (*txn).mountBlob, changesRepository, checksQuota), // checks the quota because a sparse manifest may be waiting for the blob
 		command(versionOfStart, mayPush, (*txn).confirmContent, ignoresFreeze, idempotent),
 		command(versionOfStart, mayDelete, (*txn).deleteBlob, changesRepository, allowedInProxy),
 		command(versionOfStart, adminOfAll, (*txn).markLost, idempotent),
@@ -196,9 +196,9 @@ func (v *View) BlobLocation(d Digest) (*metav1.Blob, error) {
 	return lookupResult(v, row, row != nil && !row.GetLost(), metav1.Noun_NOUN_BLOB, "blob %s: not found", d)
 }
 
-// MountSource returns a repository in which the blob is a live layer and for which may returns true. It returns
+// MountSource returns a repository in which the blob is a live layer and for which allowed returns true. It returns
 // KIND_UNKNOWN if there is none among the first 1,000 candidates.
-func (v *View) MountSource(d Digest, may func(repository string) bool) (string, error) {
+func (v *View) MountSource(d Digest, allowed func(repository string) bool) (string, error) {
 	const bound = 1000
 	if blob := v.blob(d); v.err == nil && (blob == nil || blob.GetLost()) {
 		return "", unknown(metav1.Noun_NOUN_BLOB, "blob %s: not found", d)
@@ -214,7 +214,7 @@ func (v *View) MountSource(d Digest, may func(repository string) bool) (string, 
 			}
 			repository, _ := cutName(key[len(prefix):])
 			low = prefixEnd(blobRepositoryKey(nil, r, d, repository))
-			if !may(repository) {
+			if !allowed(repository) {
 				continue
 			}
 			if _, err := v.Layer(repository, d); err == nil {

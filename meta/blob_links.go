@@ -61,7 +61,7 @@ func (r *rows) requiredBy(repository string, d Digest, n int) []Digest {
 	return r.usersOf(repository, d, n, func(m Digest) bool { return !r.isOptional(repository, m, d) })
 }
 
-func (r *rows) usersOf(repository string, d Digest, n int, counts func(m Digest) bool) (out []Digest) {
+func (r *rows) usersOf(repository string, d Digest, n int, include func(m Digest) bool) (out []Digest) {
 	prefix := blobRepositoryKey(nil, rangeReference, d, repository)
 	self := false
 	r.scan(prefix, nil, func(k, _ []byte) bool {
@@ -69,7 +69,7 @@ func (r *rows) usersOf(repository string, d Digest, n int, counts func(m Digest)
 		switch {
 		case m == d:
 			self = true
-		case counts(m):
+		case include(m):
 			out = append(out, m)
 		}
 		return len(out) < n

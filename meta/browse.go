@@ -35,8 +35,8 @@ func TagPage[T any](v *View, repository string, q Query, item func(TagItem) T) (
 	case LargestFirst:
 		return Page[T]{}, invalid(metav1.Noun_NOUN_CURSOR, "order: tags cannot be sorted by size, only by name, version or time")
 	case ByVersion, ByVersionDescending:
-		if n, most := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(most) {
-			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, most)
+		if n, limit := v.repository(repository).GetTags(), cmp.Or(q.sorted, MaxVersions); n > int64(limit) {
+			return Page[T]{}, tooLarge(metav1.Noun_NOUN_TAG, "order: %d tags are too many to sort by version, at most %d are: list them by name or by time", n, limit)
 		}
 		var all []sortedRow[[]byte]
 		l.iterate(nil, false, func(name, _ []byte) bool {
@@ -121,10 +121,10 @@ func rankedKey(o Order, name string, created *metav1.Stamp, size int64) []byte {
 
 // scanListable scans the repositories that the caller may list. It reads only the key ranges that the caller's patterns
 // can match.
-func (b Browser) scanListable(project string, bound []byte, down bool, each func(name, value []byte) (over []byte, on bool)) {
-	begins, all := patternPrefixes(b.rights.Listed()), b.rights.Allows(policy.List, policy.Everything)
+func (b Browser) scanListable(project string, bound []byte, down bool, each func(name, value []byte) (skipPrefix []byte, more bool)) {
+	prefixes, all := patternPrefixes(b.rights.Listed()), b.rights.Allows(policy.List, policy.Everything)
 	if down {
-		slices.Reverse(begins)
+		slices.Reverse(prefixes)
 	}
 	visit := func(rest, value []byte) ([]byte, bool) {
 		name := rest[:len(rest)-1]
@@ -136,7 +136,7 @@ func (b Browser) scanListable(project string, bound []byte, down bool, each func
 		}
 		return each(name, value)
 	}
-	for _, begin := range begins {
+	for _, begin := range prefixes {
 		switch within := project + "/"; {
 		case project == "" || project == defaultProject || strings.HasPrefix(begin, within):
 		case strings.HasPrefix(within, begin):
@@ -163,19 +163,19 @@ func (b Browser) Projects(only string, q Query) (Page[Project], error) {
 		return Page[Project]{}, versionOrderError()
 	}
 	sums, read := map[string]*metav1.Usage{}, 0
-	b.scanListable(only, nil, false, func(name, value []byte) (over []byte, _ bool) {
+	b.scanListable(only, nil, false, func(name, value []byte) (skipPrefix []byte, _ bool) {
 		project, row := ProjectOf(string(name)), &metav1.Repository{}
 		if read++; b.ListsAll(project) {
 			if sums[project] == nil {
 				sums[project] = b.v.usage(project)
 			}
 			if bytes.IndexByte(name, '/') >= 0 {
-				over = name[:len(project)+1]
+				skipPrefix = name[:len(project)+1]
 			}
 		} else if b.v.decode(name, value, row) && !row.GetDeleting() {
 			sums[project] = addRepository(sums[project], row)
 		}
-		return over, read <= q.sortLimit()
+		return skipPrefix, read <= q.sortLimit()
 	})
 	if read > q.sortLimit() {
 		return Page[Project]{}, tooLarge(metav1.Noun_NOUN_PROJECT, "more than %d projects and repositories are too many to total: select one project", q.sortLimit())
@@ -225,7 +225,7 @@ func (b Browser) Sharers(of Link, n, perRepository int) (out []Link, more bool, 
 		}
 		return nil, true
 	}
-	for _, begin := range patternPrefixes(b.rights.Reach(policy.Pull)) { // a base layer may be in every repository
+	for _, begin := range patternPrefixes(b.rights.Reach(policy.Pull)) { // a base layer may be in every repository, so scan only the caller's
 		if !b.v.scanSkipping(digestKey(nil, rangeReference, of.Blob), begin, nil, false, visit) {
 			break
 		}

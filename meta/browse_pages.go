@@ -89,7 +89,7 @@ type sortedList[V any] struct {
 
 // readPage reads one page of a list. item returns false for a row to skip.
 func readPage[V, T any](l sortedList[V], q Query, item func(name string, value V) (T, bool)) (p Page[T], err error) {
-	from, back := strings.CutPrefix(q.Token, "<")
+	from, backward := strings.CutPrefix(q.Token, "<")
 	bound, err := l.parseToken(from)
 	if err != nil {
 		return p, err
@@ -101,11 +101,11 @@ func readPage[V, T any](l sortedList[V], q Query, item func(name string, value V
 	var last []byte
 	var onward string
 	search, left := newSearch(q), cmp.Or(q.searched, MaxSearched)
-	l.iterate(bound, descending != back, func(sortKey []byte, value V) bool {
+	l.iterate(bound, descending != backward, func(sortKey []byte, value V) bool {
 		found := search.matches(l.name(sortKey))
 		full := len(p.Items) >= q.Size || found && len(p.Items) > 0 && q.Full != nil && q.Full()
 		if left--; left < 0 || found && full {
-			if p.Unfinished, onward = !full, l.token(last); back {
+			if p.Unfinished, onward = !full, l.token(last); backward {
 				onward = "<" + l.token(sortKey)
 			}
 			return false
@@ -118,7 +118,7 @@ func readPage[V, T any](l sortedList[V], q Query, item func(name string, value V
 		return true
 	})
 	switch {
-	case back:
+	case backward:
 		slices.Reverse(p.Items)
 		p.Previous, p.Next = onward, from
 	case from != "":
@@ -233,7 +233,7 @@ func sortInMemory[V any](rank int, all []sortedRow[V]) sortedList[V] {
 // scanSkipping implements sortedList.iterate for the keys that start with head followed by begin. bound and the keys
 // passed to each omit head. each may return a key prefix to skip, which may include the current key. The result is false
 // if each stopped the scan.
-func (v *View) scanSkipping(head []byte, begin string, bound []byte, down bool, each func(rest, value []byte) (over []byte, on bool)) (on bool) {
+func (v *View) scanSkipping(head []byte, begin string, bound []byte, down bool, each func(rest, value []byte) (skipPrefix []byte, more bool)) (more bool) {
 	low := append(bytes.Clone(head), begin...)
 	high := prefixEnd(low)
 	switch at := slices.Concat(head, bound); {
@@ -252,16 +252,16 @@ func (v *View) scanSkipping(head []byte, begin string, bound []byte, down bool, 
 		return false
 	}
 	defer func() { v.fail(it.Close()) }()
-	first, step, skip := it.First, it.Next, func(over []byte) bool { return it.Seek(prefixEnd(over)) }
+	first, step, skip := it.First, it.Next, func(skipPrefix []byte) bool { return it.Seek(prefixEnd(skipPrefix)) }
 	if down {
 		first, step, skip = it.Last, it.Previous, it.SeekBelow
 	}
 	for ok := first(); ok; {
-		switch over, on := each(it.Key()[len(head):], it.Value()); {
-		case !on || v.err != nil:
+		switch skipPrefix, more := each(it.Key()[len(head):], it.Value()); {
+		case !more || v.err != nil:
 			return false
-		case over != nil:
-			ok = skip(slices.Concat(head, over))
+		case skipPrefix != nil:
+			ok = skip(slices.Concat(head, skipPrefix))
 		default:
 			ok = step()
 		}

@@ -43,8 +43,8 @@ func (t *change) putAcme(c *metav1.PutAcme) (*metav1.Result, error) {
 	}
 	row := &metav1.Acme{}
 	proto.Merge(row, c.GetAcme())
-	if now := t.acme().GetRevision(); row.GetRevision() != now {
-		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "certificate: got revision %d, it is %d", row.GetRevision(), now)
+	if current := t.acme().GetRevision(); row.GetRevision() != current {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "certificate: got revision %d, it is %d", row.GetRevision(), current)
 	}
 	row.Revision++
 	t.put(prefixKey(nil, rangeAcme), row)

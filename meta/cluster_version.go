@@ -22,9 +22,9 @@ func needsVersion(version uint32, system *metav1.System) error {
 
 // raiseVersion raises the cluster version. It checks the nodes again, because they may have changed since the proposal.
 func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
-	next, now := c.GetVersion(), t.system.GetVersion()
-	if next <= now {
-		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster version: got %d, it is %d already", next, now)
+	next, current := c.GetVersion(), t.system.GetVersion()
+	if next <= current {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "cluster version: got %d, it is %d already", next, current)
 	}
 	if next > NewestVersion {
 		// Stop the node: a rejection would make the result depend on the binary (META-7).
@@ -42,10 +42,10 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 	}
 	row := proto.CloneOf(t.system)
 	row.Version = next
-	if now < versionOfHistory && next >= versionOfHistory {
+	if current < versionOfHistory && next >= versionOfHistory {
 		row.Unmetered = prefixKey(nil, rangeReference)
 	}
-	if now < versionOfConsole && next >= versionOfConsole {
+	if current < versionOfConsole && next >= versionOfConsole {
 		row.Unordered = t.firstTag()
 	}
 	t.putSystem(row)
@@ -57,8 +57,8 @@ func (t cluster) raiseVersion(c *metav1.RaiseVersion) (*metav1.Result, error) {
 // raiseIncarnation starts a new incarnation of the cluster after a recovery. Members of the previous incarnation no
 // longer belong to it.
 func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, error) {
-	if now := t.system.GetIncarnation(); c.GetIncarnation() <= now {
-		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "incarnation: got %d, it is %d already", c.GetIncarnation(), now)
+	if current := t.system.GetIncarnation(); c.GetIncarnation() <= current {
+		return nil, conflict(metav1.Noun_NOUN_CLUSTER, "incarnation: got %d, it is %d already", c.GetIncarnation(), current)
 	}
 	if err := checkName(metav1.Noun_NOUN_NODE, "node id", c.GetNodeId()); err != nil {
 		return nil, err
@@ -80,12 +80,12 @@ func (t cluster) raiseIncarnation(c *metav1.RaiseIncarnation) (*metav1.Result, e
 // checkNodeVersion rejects a node that does not support the cluster version, because it would stop on the existing log.
 // Version 1 did not check this.
 func (t cluster) checkNodeVersion(n *metav1.Node) error {
-	now := t.system.GetVersion()
-	if now < versionOfRaises || supportsVersion(n, now) {
+	current := t.system.GetVersion()
+	if current < versionOfRaises || supportsVersion(n, current) {
 		return nil
 	}
 	return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "node %s: supports the command versions %d to %d, and the cluster has %d",
-		n.GetId(), n.GetMinVersion(), n.GetMaxVersion(), now)
+		n.GetId(), n.GetMinVersion(), n.GetMaxVersion(), current)
 }
 
 // supportsVersion reports whether a node can apply the log of a cluster version. A node that states no versions is

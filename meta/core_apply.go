@@ -58,32 +58,32 @@ func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
 		return nil, ErrClosed
 	}
 	at := s.latest.Load()
-	g := &applyBatch{
+	b := &applyBatch{
 		state: s, batch: s.backing.store.Batch(), index: at.index, term: at.term, head: at.head,
 		clock: proto.CloneOf(at.clock), system: at.system, rules: at.rules, verdicts: at.verdicts,
 	}
-	g.txn.buf = writeBuffer{base: g.batch, writes: make(map[string]write)}
-	g.txn.src = &g.txn.buf
+	b.txn.buf = writeBuffer{base: b.batch, writes: make(map[string]write)}
+	b.txn.src = &b.txn.buf
 	results := make([][]*metav1.Result, len(entries))
 	for i, e := range entries {
-		if e.Index <= g.index {
+		if e.Index <= b.index {
 			continue
 		}
-		r, err := g.applyEntry(e)
+		r, err := b.applyEntry(e)
 		if err != nil {
-			return nil, errors.Join(fmt.Errorf("apply log entry %d: %w", e.Index, err), g.batch.Discard())
+			return nil, errors.Join(fmt.Errorf("apply log entry %d: %w", e.Index, err), b.batch.Discard())
 		}
 		results[i] = r
 	}
-	w, err := s.addWitness(entries, g.batch)
+	w, err := s.addWitness(entries, b.batch)
 	if err != nil {
-		return nil, errors.Join(fmt.Errorf("witness log entry %d: %w", g.index, err), g.batch.Discard())
+		return nil, errors.Join(fmt.Errorf("witness log entry %d: %w", b.index, err), b.batch.Discard())
 	}
-	if g.index == at.index && w == nil {
-		return results, g.batch.Discard()
+	if b.index == at.index && w == nil {
+		return results, b.batch.Discard()
 	}
-	if err := g.commit(); err != nil {
-		return nil, fmt.Errorf("apply up to log entry %d: %w", g.index, err)
+	if err := b.commit(); err != nil {
+		return nil, fmt.Errorf("apply up to log entry %d: %w", b.index, err)
 	}
 	if w != nil {
 		s.witness.Store(proto.CloneOf(w))
@@ -92,25 +92,25 @@ func (s *State) Apply(entries []LogEntry) ([][]*metav1.Result, error) {
 }
 
 // applyEntry applies one log entry.
-func (g *applyBatch) applyEntry(e LogEntry) ([]*metav1.Result, error) {
-	at, passed := hashRecordIndex(g.index, e.Index)
+func (b *applyBatch) applyEntry(e LogEntry) ([]*metav1.Result, error) {
+	at, passed := hashRecordIndex(b.index, e.Index)
 	if passed && at < e.Index {
-		if err := g.recordHash(at); err != nil {
+		if err := b.recordHash(at); err != nil {
 			return nil, err
 		}
 	}
-	results, err := g.applyCommands(e)
+	results, err := b.applyCommands(e)
 	if err != nil {
 		return nil, err
 	}
-	g.index, g.term = e.Index, e.Term
+	b.index, b.term = e.Index, e.Term
 	if passed && at == e.Index {
-		return results, g.recordHash(at)
+		return results, b.recordHash(at)
 	}
 	return results, nil
 }
 
-func (g *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
+func (b *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 	if e.Data == nil {
 		return nil, nil
 	}
@@ -121,13 +121,13 @@ func (g *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 	if f := entry.GetFormat(); f != entryFormat {
 		return nil, fmt.Errorf("entry format %d: %w", f, ErrFormat)
 	}
-	g.events = 0
-	if err := g.advanceClock(&entry); err != nil {
+	b.events = 0
+	if err := b.advanceClock(&entry); err != nil {
 		return nil, err
 	}
 	results := make([]*metav1.Result, len(entry.GetCommands()))
 	for i, c := range entry.GetCommands() {
-		r, err := g.applyCommand(e.Index, uint32(i), c)
+		r, err := b.applyCommand(e.Index, uint32(i), c)
 		if err != nil {
 			return nil, fmt.Errorf("command %d: %w", i, err)
 		}
@@ -137,31 +137,31 @@ func (g *applyBatch) applyCommands(e LogEntry) ([]*metav1.Result, error) {
 }
 
 // advanceClock sets the cluster's clock from a log entry. Cluster time never goes backward (META-1).
-func (g *applyBatch) advanceClock(e *metav1.Entry) error {
-	clock := &metav1.Clock{ClusterTime: max(g.clock.GetClusterTime(), e.GetClusterTime()), WallTime: e.GetWallTime()}
-	g.clock = clock
+func (b *applyBatch) advanceClock(e *metav1.Entry) error {
+	clock := &metav1.Clock{ClusterTime: max(b.clock.GetClusterTime(), e.GetClusterTime()), WallTime: e.GetWallTime()}
+	b.clock = clock
 	value, err := encoding.Marshal(clock)
 	if err != nil {
 		return err
 	}
 	key := prefixKey(nil, rangeClock)
-	g.head = g.head.extend([]write{{key: string(key), value: value}})
-	return g.batch.Set(key, value)
+	b.head = b.head.extend([]write{{key: string(key), value: value}})
+	return b.batch.Set(key, value)
 }
 
 // applyCommand applies one command atomically.
-func (g *applyBatch) applyCommand(index uint64, n uint32, c *metav1.Command) (*metav1.Result, error) {
+func (b *applyBatch) applyCommand(index uint64, n uint32, c *metav1.Command) (*metav1.Result, error) {
 	if c.GetKind() == nil {
 		return nil, fmt.Errorf("kind of command: %w", ErrFormat)
 	}
-	t := &g.txn
-	t.index, t.clock, t.wall, t.env = index, g.clock.GetClusterTime(), g.clock.GetWallTime(), c.GetEnvelope()
-	t.reset(g)
+	t := &b.txn
+	t.index, t.clock, t.wall, t.env = index, b.clock.GetClusterTime(), b.clock.GetWallTime(), c.GetEnvelope()
+	t.reset(b)
 	var result *metav1.Result
 	var err error
-	if panicked := catchPanic(func() { result, err = g.execute(index, n, c) }); panicked != "" && t.err == nil {
-		t.reset(g)
-		result, err = g.panicResult(index, n, c, panicked)
+	if panicked := catchPanic(func() { result, err = b.execute(index, n, c) }); panicked != "" && t.err == nil {
+		t.reset(b)
+		result, err = b.panicResult(index, n, c, panicked)
 	}
 	if t.err != nil {
 		return nil, t.err
@@ -169,32 +169,32 @@ func (g *applyBatch) applyCommand(index uint64, n uint32, c *metav1.Command) (*m
 	if err != nil {
 		return nil, err
 	}
-	return result, g.flushWrites()
+	return result, b.flushWrites()
 }
 
 // execute returns the result of c and leaves its writes in the buffer. A panic in the command becomes a rejection, so
 // execute itself panics only in the bookkeeping around the command.
-func (g *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1.Result, error) {
-	t := &g.txn
+func (b *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1.Result, error) {
+	t := &b.txn
 	from := origins{&t.change}
 	if result := from.checkDuplicate(c); result != nil {
 		return result, nil
 	}
 	var result *metav1.Result
 	var err error
-	panicked := catchPanic(func() { result, err = g.state.execute(t, c) })
+	panicked := catchPanic(func() { result, err = b.state.execute(t, c) })
 	if t.err != nil {
 		return nil, t.err
 	}
 	var rejection *Error
 	switch {
 	case panicked != "":
-		t.reset(g)
-		if result, err = g.panicResult(index, n, c, panicked); err != nil {
+		t.reset(b)
+		if result, err = b.panicResult(index, n, c, panicked); err != nil {
 			return nil, err
 		}
 	case errors.As(err, &rejection):
-		t.reset(g)
+		t.reset(b)
 		result = &metav1.Result{Refusal: rejection.Proto()}
 	case err != nil:
 		return nil, err
@@ -207,74 +207,74 @@ func (g *applyBatch) execute(index uint64, n uint32, c *metav1.Command) (*metav1
 }
 
 // flushWrites moves the command's writes from the buffer into the batch and the hash chain.
-func (g *applyBatch) flushWrites() error {
-	t := &g.txn
-	g.events, g.system, g.rules, g.verdicts = t.events, t.system, t.rules, t.verdicts
+func (b *applyBatch) flushWrites() error {
+	t := &b.txn
+	b.events, b.system, b.rules, b.verdicts = t.events, t.system, t.rules, t.verdicts
 	if len(t.buf.writes) == 0 {
 		return nil
 	}
 	writes := t.buf.sorted()
-	g.head = g.head.extend(writes)
+	b.head = b.head.extend(writes)
 	for _, w := range writes {
 		var err error
 		if w.del {
-			err = g.batch.Delete([]byte(w.key))
+			err = b.batch.Delete([]byte(w.key))
 		} else {
-			err = g.batch.Set([]byte(w.key), w.value)
+			err = b.batch.Set([]byte(w.key), w.value)
 		}
 		if err != nil {
 			return err
 		}
 	}
-	g.state.backing.cache.invalidate(writes, g.index+1)
+	b.state.backing.cache.invalidate(writes, b.index+1)
 	return nil
 }
 
 // recordHash stores the head of the hash chain as the hash at index, and deletes an old record.
-func (g *applyBatch) recordHash(index uint64) error {
-	value, err := encoding.Marshal(&metav1.Chain{Index: index, Sha256: g.head[:]})
+func (b *applyBatch) recordHash(index uint64) error {
+	value, err := encoding.Marshal(&metav1.Chain{Index: index, Sha256: b.head[:]})
 	if err != nil {
 		return err
 	}
-	if err := g.batch.Set(indexKey(nil, rangeHashRecord, index), value); err != nil {
+	if err := b.batch.Set(indexKey(nil, rangeHashRecord, index), value); err != nil {
 		return err
 	}
 	if index <= hashRecordsKept*hashRecordInterval {
 		return nil
 	}
-	return g.batch.Delete(indexKey(nil, rangeHashRecord, index-hashRecordsKept*hashRecordInterval))
+	return b.batch.Delete(indexKey(nil, rangeHashRecord, index-hashRecordsKept*hashRecordInterval))
 }
 
 // commit adds the applied index and the hash to the batch, commits it, and publishes the new state to views.
-func (g *applyBatch) commit() error {
-	applied, err := encoding.Marshal(&metav1.Applied{Index: g.index, Term: g.term})
+func (b *applyBatch) commit() error {
+	applied, err := encoding.Marshal(&metav1.Applied{Index: b.index, Term: b.term})
 	if err != nil {
-		return errors.Join(err, g.batch.Discard())
+		return errors.Join(err, b.batch.Discard())
 	}
-	chain, err := encoding.Marshal(&metav1.Chain{Index: g.index, Sha256: g.head[:]})
+	chain, err := encoding.Marshal(&metav1.Chain{Index: b.index, Sha256: b.head[:]})
 	if err != nil {
-		return errors.Join(err, g.batch.Discard())
+		return errors.Join(err, b.batch.Discard())
 	}
-	if err := g.batch.Set(prefixKey(nil, rangeApplied), applied); err != nil {
-		return errors.Join(err, g.batch.Discard())
+	if err := b.batch.Set(prefixKey(nil, rangeApplied), applied); err != nil {
+		return errors.Join(err, b.batch.Discard())
 	}
-	if err := g.batch.Set(prefixKey(nil, rangeChain), chain); err != nil {
-		return errors.Join(err, g.batch.Discard())
+	if err := b.batch.Set(prefixKey(nil, rangeChain), chain); err != nil {
+		return errors.Join(err, b.batch.Discard())
 	}
-	if err := g.batch.Commit(); err != nil {
+	if err := b.batch.Commit(); err != nil {
 		return err
 	}
-	home := g.state.backing
-	snap, err := home.store.Snapshot()
+	backing := b.state.backing
+	snap, err := backing.store.Snapshot()
 	if err != nil {
 		return err
 	}
-	g.state.mu.Lock()
-	home.openSnapshots++
-	g.state.mu.Unlock()
-	g.state.panics.Add(g.panics)
-	return g.state.publish(&readSnapshot{
-		snap: snap, backing: home, refs: 1, index: g.index, term: g.term, head: g.head, clock: g.clock, system: g.system, rules: g.rules,
-		verdicts: g.verdicts,
+	b.state.mu.Lock()
+	backing.openSnapshots++
+	b.state.mu.Unlock()
+	b.state.panics.Add(b.panics)
+	return b.state.publish(&readSnapshot{
+		snap: snap, backing: backing, refs: 1, index: b.index, term: b.term, head: b.head, clock: b.clock, system: b.system, rules: b.rules,
+		verdicts: b.verdicts,
 	})
 }

@@ -107,8 +107,8 @@ func (r *rows) keepReason(repository string, d Digest, row *metav1.Manifest, now
 	if tags := r.tagsOf(repository, d, 1); len(tags) > 0 {
 		return "tag " + tags[0] + " names it"
 	}
-	if above := r.parents(repository, d, 1); len(above) > 0 {
-		return "index " + above[0].String() + " names it"
+	if parents := r.parents(repository, d, 1); len(parents) > 0 {
+		return "index " + parents[0].String() + " names it"
 	}
 	switch subject := Digest(row.GetSubject()); {
 	case subject != "" && r.manifest(repository, subject) != nil:

@@ -9,7 +9,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// commandSpec is the row of one kind of Raft command: everything that Apply needs to know about it. Use command to create one.
+// commandSpec describes one kind of Raft command: everything that Apply needs to know about it. Use command to create
+// one.
 type commandSpec struct {
 	// message is the type of the command's case in the oneof of metav1.Command, such as *metav1.SetFreeze.
 	message   reflect.Type
@@ -51,8 +52,8 @@ const (
 	endsAsCollected
 )
 
-// command returns the row for the command that apply handles. version is the first cluster version that may log the
-// command. authorize checks the actor's permission; access_permissions.go has the common checks.
+// command returns the commandSpec for the command that apply handles. version is the first cluster version that may log
+// the command. authorize checks the actor's permission; access_permissions.go has the common checks.
 func command[M proto.Message](version uint32, authorize func(accounts, M) error, apply handler[M], flags ...commandFlag) commandSpec {
 	spec := commandSpec{
 		message:   reflect.TypeFor[M](),
@@ -92,7 +93,7 @@ var commandSpecs = func() map[reflect.Type]*commandSpec {
 	return specs
 }()
 
-// unknownCommand is the row for a command without a kind that this release knows.
+// unknownCommand is the commandSpec for a command whose kind this release does not know.
 var unknownCommand = commandSpec{
 	authorize: nodesOnly[proto.Message],
 	apply: func(_ *txn, m proto.Message) (*metav1.Result, error) {
@@ -100,13 +101,13 @@ var unknownCommand = commandSpec{
 	},
 }
 
-// boundCommand is the message of one command together with its row.
+// boundCommand is the message of one command together with its commandSpec.
 type boundCommand struct {
 	*commandSpec
 	body proto.Message
 }
 
-// lookupCommand finds the row of c. It does not allocate.
+// lookupCommand finds the commandSpec of c. It does not allocate.
 func lookupCommand(c *metav1.Command) boundCommand {
 	// Each case of the oneof is a pointer to a struct whose only field is the message.
 	if kind := reflect.Indirect(reflect.ValueOf(c.GetKind())); kind.IsValid() {
@@ -122,7 +123,7 @@ func (s *commandSpec) has(flag commandFlag) bool { return s.flags&flag != 0 }
 // repositoryMessage is a command's message with a "repository" field.
 type repositoryMessage interface{ GetRepository() string }
 
-// repositoryIf returns the command's repository if its row has flag, and "" otherwise.
+// repositoryIf returns the command's repository if its commandSpec has flag, and "" otherwise.
 func (c boundCommand) repositoryIf(flag commandFlag) string {
 	if !c.has(flag) {
 		return ""

@@ -1,7 +1,7 @@
 package meta
 
-// feature holds the rows that one feature adds to the tables of Raft commands, key ranges and event actions. It is
-// declared at the top of the feature's main file.
+// feature lists the Raft commands, key ranges and event actions that one feature adds. It is declared at the top of the
+// feature's main file.
 type feature struct {
 	commands []commandSpec
 	ranges   []keyRange

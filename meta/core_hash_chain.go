@@ -32,9 +32,9 @@ type write struct {
 }
 
 // extend returns the head of the chain after writes, which must be sorted by key.
-func (l chainHash) extend(writes []write) chainHash {
+func (head chainHash) extend(writes []write) chainHash {
 	h := sha256.New()
-	h.Write(l[:])
+	h.Write(head[:])
 	var size [4]byte
 	field := func(s []byte) {
 		binary.BigEndian.PutUint32(size[:], uint32(len(s)))
@@ -57,7 +57,7 @@ func (l chainHash) extend(writes []write) chainHash {
 		field(w.value)
 	}
 	if !chained {
-		return l
+		return head
 	}
 	var out chainHash
 	h.Sum(out[:0])

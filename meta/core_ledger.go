@@ -34,7 +34,7 @@ type Read struct {
 	// Recent allows a state that lacks only the most recent writes. It is for frequent polls that usually find no work. A
 	// caller that acts on what it sees must read again without it.
 	Recent bool
-	// Local uses this node's state, however old, without contacting other nodes. It is for a positive check that a later
-	// View or Apply repeats.
+	// Local uses this node's state, however old, without contacting other nodes. Use it only to allow something that a
+	// later View or Apply checks again.
 	Local bool
 }

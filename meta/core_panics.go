@@ -10,11 +10,11 @@ import (
 const defectsKept = 100
 
 // panicResult records a command's panic and returns its deterministic result (META-2).
-func (g *applyBatch) panicResult(index uint64, n uint32, c *metav1.Command, message string) (*metav1.Result, error) {
-	g.panics++
+func (b *applyBatch) panicResult(index uint64, n uint32, c *metav1.Command, message string) (*metav1.Result, error) {
+	b.panics++
 	rejection := Refuse(metav1.Kind_KIND_INTERNAL, metav1.Noun_NOUN_UNSPECIFIED,
 		"the command failed because of a bug in Pontoon, and changed nothing; the details are recorded under log index %d", index)
-	return &metav1.Result{Refusal: rejection.Proto(), Index: index}, g.recordDefect(index, n, c, message)
+	return &metav1.Result{Refusal: rejection.Proto(), Index: index}, b.recordDefect(index, n, c, message)
 }
 
 // catchPanic calls fn and returns the text of its panic, or "".
@@ -29,8 +29,8 @@ func catchPanic(fn func()) (panicked string) {
 }
 
 // recordDefect records a panic. The row is outside the state hash, because its text may differ between releases.
-func (g *applyBatch) recordDefect(index uint64, n uint32, c *metav1.Command, message string) error {
-	r := rows{src: kvSource{g.batch}}
+func (b *applyBatch) recordDefect(index uint64, n uint32, c *metav1.Command, message string) error {
+	r := rows{src: kvSource{b.batch}}
 	prefix := prefixKey(nil, rangeDefect)
 	kept := 0
 	var oldest []byte
@@ -45,7 +45,7 @@ func (g *applyBatch) recordDefect(index uint64, n uint32, c *metav1.Command, mes
 		return r.err
 	}
 	if kept >= defectsKept {
-		if err := g.batch.Delete(oldest); err != nil {
+		if err := b.batch.Delete(oldest); err != nil {
 			return err
 		}
 	}
@@ -54,5 +54,5 @@ func (g *applyBatch) recordDefect(index uint64, n uint32, c *metav1.Command, mes
 	if err != nil {
 		return err
 	}
-	return g.batch.Set(positionKey(nil, rangeDefect, index, n), value)
+	return b.batch.Set(positionKey(nil, rangeDefect, index, n), value)
 }

@@ -69,13 +69,13 @@ func Open(store *kv.Store) (*State, error) {
 }
 
 // load returns a snapshot of a store's current state, and its witness.
-func load(h *backingStore) (*readSnapshot, *metav1.Witness, error) {
-	snap, err := h.store.Snapshot()
+func load(backing *backingStore) (*readSnapshot, *metav1.Witness, error) {
+	snap, err := backing.store.Snapshot()
 	if err != nil {
 		return nil, nil, err
 	}
-	h.openSnapshots++
-	m, w := &readSnapshot{snap: snap, backing: h, refs: 1, clock: &metav1.Clock{}, system: &metav1.System{}}, &metav1.Witness{}
+	backing.openSnapshots++
+	m, w := &readSnapshot{snap: snap, backing: backing, refs: 1, clock: &metav1.Clock{}, system: &metav1.System{}}, &metav1.Witness{}
 	r := rows{src: kvSource{snap}}
 	var applied metav1.Applied
 	var chain metav1.Chain

@@ -61,18 +61,18 @@ type commandState struct {
 }
 
 // eventSubject returns the default subject of the command's events. The text is stored, so it must not change.
-func (e commandState) eventSubject() string {
+func (s commandState) eventSubject() string {
 	switch {
-	case e.restoring:
+	case s.restoring:
 		return "restore"
-	case e.promotedFrom != "":
-		return "promoted from " + e.promotedFrom
-	case e.adoptedFrom != "":
-		return "adopted from " + e.adoptedFrom
-	case e.cause.GetForEver():
+	case s.promotedFrom != "":
+		return "promoted from " + s.promotedFrom
+	case s.adoptedFrom != "":
+		return "adopted from " + s.adoptedFrom
+	case s.cause.GetForEver():
 		return "for ever"
-	case e.cause.GetRun() > 0:
-		return fmt.Sprintf("retention run %d rule %s", e.cause.GetRun(), e.cause.GetRule())
+	case s.cause.GetRun() > 0:
+		return fmt.Sprintf("retention run %d rule %s", s.cause.GetRun(), s.cause.GetRule())
 	}
 	return ""
 }
@@ -109,10 +109,10 @@ func (t *change) del(key []byte) {
 }
 
 // reset discards the command's changes.
-func (t *change) reset(g *applyBatch) {
+func (t *change) reset(b *applyBatch) {
 	clear(t.buf.writes)
-	t.events = g.events
-	t.system, t.rules, t.verdicts = g.system, g.rules, g.verdicts
+	t.events = b.events
+	t.system, t.rules, t.verdicts = b.system, b.rules, b.verdicts
 }
 
 func (t *change) settings() *metav1.Settings { return t.system.GetSettings() }

@@ -14,21 +14,21 @@ type writeBuffer struct {
 	writes map[string]write
 }
 
-func (o *writeBuffer) get(key, buf []byte) ([]byte, bool, error) {
-	if w, ok := o.writes[string(key)]; ok {
+func (b *writeBuffer) get(key, buf []byte) ([]byte, bool, error) {
+	if w, ok := b.writes[string(key)]; ok {
 		if w.del {
 			return buf, false, nil
 		}
 		return append(buf, w.value...), true, nil
 	}
-	return o.base.Get(key, buf)
+	return b.base.Get(key, buf)
 }
 
 // scan merges the buffered writes with the underlying rows. fn may write, and sees the rows as they were when the scan
 // began.
-func (o *writeBuffer) scan(low, high []byte, fn func(key, value []byte) bool) (err error) {
-	buffered := o.within(low, high)
-	it, err := o.base.Iterate(low, high)
+func (b *writeBuffer) scan(low, high []byte, fn func(key, value []byte) bool) (err error) {
+	buffered := b.within(low, high)
+	it, err := b.base.Iterate(low, high)
 	if err != nil {
 		return err
 	}
@@ -59,8 +59,8 @@ func (o *writeBuffer) scan(low, high []byte, fn func(key, value []byte) bool) (e
 }
 
 // within returns the buffered writes in [low, high), sorted by key.
-func (o *writeBuffer) within(low, high []byte) (out []write) {
-	for k, w := range o.writes {
+func (b *writeBuffer) within(low, high []byte) (out []write) {
+	for k, w := range b.writes {
 		if k >= string(low) && (high == nil || k < string(high)) {
 			out = append(out, w)
 		}
@@ -70,8 +70,8 @@ func (o *writeBuffer) within(low, high []byte) (out []write) {
 }
 
 // sorted returns all buffered writes, sorted by key.
-func (o *writeBuffer) sorted() []write {
-	return slices.SortedFunc(maps.Values(o.writes), byKey)
+func (b *writeBuffer) sorted() []write {
+	return slices.SortedFunc(maps.Values(b.writes), byKey)
 }
 
 func byKey(a, b write) int {
@@ -84,12 +84,12 @@ func byKey(a, b write) int {
 	return 0
 }
 
-func (o *writeBuffer) set(key, value []byte) {
+func (b *writeBuffer) set(key, value []byte) {
 	k := string(key)
-	o.writes[k] = write{key: k, value: value}
+	b.writes[k] = write{key: k, value: value}
 }
 
-func (o *writeBuffer) del(key []byte) {
+func (b *writeBuffer) del(key []byte) {
 	k := string(key)
-	o.writes[k] = write{key: k, del: true}
+	b.writes[k] = write{key: k, del: true}
 }

@@ -11,6 +11,12 @@
 //   - Cluster time is a clock in the log that never goes backward, used for durations. Wall time is the leader's Unix
 //     time.
 //   - The cluster version selects the commands and behavior that all nodes support. "From version 9" refers to it.
+//   - The epoch is the prefix of the cluster's storage keys. A restored cluster gets a new one.
+//   - A leader job is background work that runs only on the Raft leader and proposes commands.
+//   - The grace period is how long content is kept while nothing references it, so that a push can finish. Content is
+//     confirmed when the registry tells a pusher that it exists, as in the response to a HEAD request.
+//   - The trash window is how long a former value of a tag stays restorable.
+//   - A repository pattern such as team/** selects repositories. An "admin of **" administers all of them.
 //   - A blob is live in a repository if it is not lost and a manifest there needs it or its grace period there is
 //     running.
 //   - A sparse manifest references blobs or child manifests that its repository does not have.
@@ -19,7 +25,7 @@
 //
 // Some exported names use other words: condemned (marked for deletion), held (in the trash), adopted (imported in place),
 // verdict (the result of signature verification, or of retention for a tag), finding (vulnerability), refusal
-// (rejection), and proxy (pull-through cache).
+// (rejection), examination (verification or scan), gate (vulnerability policy), and proxy (pull-through cache).
 //
 // # Files
 //

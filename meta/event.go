@@ -31,6 +31,7 @@ var eventFeature = feature{
 }
 
 // maxStep limits the rows that one command of a leader job may change, so that it does not delay other commands for long.
+// It also limits the lists in a command, and several scans.
 const maxStep = 1000
 
 // event appends e to the event log, which feeds the audit log and event consumers. It fills in the time and, from the

@@ -101,10 +101,10 @@ func EndOf(index uint64) EventCursor { return EventCursor{index, math.MaxUint32}
 
 // ParseEventID parses the result of EventCursor.ID. The error is KIND_INVALID.
 func ParseEventID(id string) (EventCursor, error) {
-	first, second, both := strings.Cut(id, ".")
+	first, second, hasNumber := strings.Cut(id, ".")
 	index, err := strconv.ParseUint(first, 10, 64)
 	n := uint64(math.MaxUint32)
-	if both && err == nil {
+	if hasNumber && err == nil {
 		n, err = strconv.ParseUint(second, 10, 32)
 	}
 	if err != nil {

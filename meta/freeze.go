@@ -122,12 +122,12 @@ func (v *View) Matches(pattern string) (found bool, err error) {
 // widestAdminScope returns the widest of **, a/**, a/b/** and so on that contains pattern and that the caller
 // administers. If there is none, it returns pattern.
 func widestAdminScope(rights policy.Rights, pattern string) string {
-	above := ""
+	prefix := ""
 	for part := range strings.SplitAfterSeq(pattern, "/") {
-		if rights.Allows(policy.Administer, above+policy.Everything) {
-			return above + policy.Everything
+		if rights.Allows(policy.Administer, prefix+policy.Everything) {
+			return prefix + policy.Everything
 		}
-		above += part
+		prefix += part
 	}
 	return pattern
 }
@@ -152,22 +152,22 @@ func (t *change) setFreeze(c *metav1.SetFreeze) (*metav1.Result, error) {
 		return nil, err
 	}
 	pattern := c.GetRepositories()
-	all, own := t.expireFreezes(pattern), widestAdminScope(t.rights, pattern)
+	all, scope := t.expireFreezes(pattern), widestAdminScope(t.rights, pattern)
 	selected := func(f *metav1.Freeze) bool {
 		return f.GetRepositories() == pattern && (len(c.GetSeen()) == 0 || !t.supportsPreconditions() || slices.Contains(c.GetSeen(), f.GetSet().GetIndex()))
 	}
-	others := slices.DeleteFunc(slices.Clone(all), func(f *metav1.Freeze) bool { return selected(f) && f.GetAuthority() == own })
+	others := slices.DeleteFunc(slices.Clone(all), func(f *metav1.Freeze) bool { return selected(f) && f.GetAuthority() == scope })
 	if c.GetTtl() == 0 && len(others) == len(all) {
 		others = slices.DeleteFunc(others, func(f *metav1.Freeze) bool {
 			return selected(f) && t.rights.Allows(policy.Administer, f.GetAuthority())
 		})
 	}
 	unseen := slices.DeleteFunc(slices.Clone(others), func(f *metav1.Freeze) bool { return f.GetRepositories() != pattern || selected(f) })
-	f := &metav1.Freeze{Repositories: pattern, Authority: own, Reason: c.GetReason(), Set: t.stamp(), Until: t.now() + c.GetTtl()}
+	f := &metav1.Freeze{Repositories: pattern, Authority: scope, Reason: c.GetReason(), Set: t.stamp(), Until: t.now() + c.GetTtl()}
 	switch n := len(others); {
 	case c.GetTtl() == 0 && len(unseen) > 0 && !slices.ContainsFunc(all, selected):
 		return nil, unknown(metav1.Noun_NOUN_FREEZE, "the freeze of %s was replaced by another freeze: refresh and try again", pattern)
-	case c.GetTtl() > 0 && slices.ContainsFunc(unseen, func(f *metav1.Freeze) bool { return f.GetAuthority() == own }):
+	case c.GetTtl() > 0 && slices.ContainsFunc(unseen, func(f *metav1.Freeze) bool { return f.GetAuthority() == scope }):
 		return nil, conflict(metav1.Noun_NOUN_FREEZE, "%s was frozen in the meantime: refresh and try again", pattern)
 	case c.GetTtl() == 0 && n == len(all):
 		return nil, t.noFreeze(pattern)

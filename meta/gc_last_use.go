@@ -37,14 +37,14 @@ func (v *View) PullIsUrgent(repository string, d Digest, now int64) (bool, error
 		now-v.pulls(repository, d).GetLastWallTime() < v.settings().GetGrace()/4 || isCached(v.repository(repository)) {
 		return false, v.err
 	}
-	above := []Digest{d}
-	for i := 0; i < min(len(above), maxAncestors); i++ {
-		if v.hasPrefix(inRepository(nil, rangeTagged, repository, above[i])) {
+	ancestors := []Digest{d}
+	for i := 0; i < min(len(ancestors), maxAncestors); i++ {
+		if v.hasPrefix(inRepository(nil, rangeTagged, repository, ancestors[i])) {
 			return false, v.err
 		}
-		above = slices.Concat(above, v.parents(repository, above[i], maxAncestors))
-		if subject := v.manifest(repository, above[i]).GetSubject(); len(subject) > 0 {
-			above = append(above, Digest(subject))
+		ancestors = slices.Concat(ancestors, v.parents(repository, ancestors[i], maxAncestors))
+		if subject := v.manifest(repository, ancestors[i]).GetSubject(); len(subject) > 0 {
+			ancestors = append(ancestors, Digest(subject))
 		}
 	}
 	return true, v.err

@@ -45,13 +45,13 @@ func (t cycles) linkManifests(c *metav1.LinkManifests) (*metav1.Result, error) {
 	if err := checkLength("manifests", len(c.GetManifests())); err != nil {
 		return nil, err
 	}
-	all := t.collection()
-	if !t.backfillPending(t.system, all) {
+	collection := t.collection()
+	if !t.backfillPending(t.system, collection) {
 		return countResult(0, false), nil // another collector finished first
 	}
-	walk := all.GetLinking()
-	if walk == nil {
-		walk = &metav1.Linking{}
+	progress := collection.GetLinking()
+	if progress == nil {
+		progress = &metav1.Linking{}
 	}
 	var linked, work int64
 	for _, m := range c.GetManifests() {
@@ -66,16 +66,16 @@ func (t cycles) linkManifests(c *metav1.LinkManifests) (*metav1.Result, error) {
 			linked++
 		}
 	}
-	if bytes.Compare(c.GetAfter(), walk.GetAfter()) > 0 {
-		walk.After = c.GetAfter()
+	if bytes.Compare(c.GetAfter(), progress.GetAfter()) > 0 {
+		progress.After = c.GetAfter()
 	}
-	walk.Visited += c.GetVisited()
-	walk.Linked += linked
+	progress.Visited += c.GetVisited()
+	progress.Linked += linked
 	if c.GetDone() {
-		walk.After, walk.Ended = nil, t.stamp()
+		progress.After, progress.Ended = nil, t.stamp()
 	}
-	all.Linking = walk
-	t.putCollection(all)
+	collection.Linking = progress
+	t.putCollection(collection)
 	return countResult(linked, false), nil
 }
 

@@ -220,7 +220,7 @@ func (s *manifestMarker) check(key string) (out UntaggedManifest, deletable bool
 		return out, false
 	}
 	out.Why, deletable = v.collectible(out.Repository, out.Digest, out.Manifest, v.ClusterTime(), v.system)
-	if deletable && v.system.GetVersion() < versionOfSafeguards { // Apply does not check pulls yet
+	if deletable && v.system.GetVersion() < versionOfSafeguards { // Apply checks pulls only from version 10 on
 		deletable = !v.usedWithin(out.Repository, out.Digest, v.ClusterTime(), v.settings().GetGrace())
 	}
 	if deletable {

@@ -103,8 +103,8 @@ func (t *contents) regainBlobs(c *metav1.RegainBlobs) (*metav1.Result, error) {
 		return nil, err
 	}
 	for _, d := range digests {
-		if was := t.blob(d); was.GetLost() && was.GetStore() == c.GetStore() {
-			if _, err := t.adoptBlob(was.GetStore(), d, was.GetKey(), was.GetSize()); err != nil {
+		if old := t.blob(d); old.GetLost() && old.GetStore() == c.GetStore() {
+			if _, err := t.adoptBlob(old.GetStore(), d, old.GetKey(), old.GetSize()); err != nil {
 				return nil, err
 			}
 		}

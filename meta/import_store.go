@@ -125,21 +125,21 @@ func decommissionedError(name string) *Error {
 
 // putWithLocations adds locations to a store's row and writes it. It rejects a location of another store, because
 // decommissioning one store would then delete the layers of the other.
-func (t imports) putWithLocations(name string, row *metav1.AdoptedStore, places []string) error {
-	if err := checkLength("places", len(places)); err != nil {
+func (t imports) putWithLocations(name string, row *metav1.AdoptedStore, locations []string) error {
+	if err := checkLength("places", len(locations)); err != nil {
 		return err
 	}
 	others := t.adoptedStores(t.system, t.clock)
-	for _, place := range places {
-		if len(place) > maxLocation {
-			return tooLarge(metav1.Noun_NOUN_STORE, "store %q: its location has %d bytes, at most %d are accepted", clip(name), len(place), maxLocation)
+	for _, location := range locations {
+		if len(location) > maxLocation {
+			return tooLarge(metav1.Noun_NOUN_STORE, "store %q: its location has %d bytes, at most %d are accepted", clip(name), len(location), maxLocation)
 		}
 		for _, other := range others {
-			if other.Name != name && slices.Contains(other.GetPlaces(), place) {
-				return conflict(metav1.Noun_NOUN_STORE, "store %q: %s is already imported as %q; use that name", clip(name), place, other.Name)
+			if other.Name != name && slices.Contains(other.GetPlaces(), location) {
+				return conflict(metav1.Noun_NOUN_STORE, "store %q: %s is already imported as %q; use that name", clip(name), location, other.Name)
 			}
 		}
-		row.Places = append(slices.DeleteFunc(row.Places, func(p string) bool { return p == place }), place)
+		row.Places = append(slices.DeleteFunc(row.Places, func(p string) bool { return p == location }), location)
 	}
 	row.Places = row.Places[max(0, len(row.Places)-maxLocations):]
 	t.putAdoptedStore(name, row)
@@ -151,18 +151,18 @@ func (t imports) decideStore(c *metav1.DecideStore) (*metav1.Result, error) {
 	if row == nil {
 		return nil, notAdopted(c.GetName())
 	}
-	now := &metav1.StoreDecision{Made: t.stamp(), Epoch: t.system.GetEpoch()}
+	decision := &metav1.StoreDecision{Made: t.stamp(), Epoch: t.system.GetEpoch()}
 	e := &metav1.Event{Action: metav1.Action_ACTION_GIVE_UP_STORE, Subject: c.GetName()}
 	switch c.GetVerdict() {
 	case metav1.StoreVerdict_STORE_VERDICT_SETTLE:
-		row.Settling, e.Action = now, metav1.Action_ACTION_SETTLE_STORE
+		row.Settling, e.Action = decision, metav1.Action_ACTION_SETTLE_STORE
 	case metav1.StoreVerdict_STORE_VERDICT_STOP_SETTLING:
 		row.Settling, e.Action = nil, metav1.Action_ACTION_STOP_SETTLING
 	case metav1.StoreVerdict_STORE_VERDICT_GIVE_UP:
-		row.GivenUp = now
+		row.GivenUp = decision
 		t.scheduleCleanup(nameKey(nil, rangeSeen, c.GetName()))
 	case metav1.StoreVerdict_STORE_VERDICT_GONE:
-		row.Gone, e.Action = now, metav1.Action_ACTION_LOSE_STORE
+		row.Gone, e.Action = decision, metav1.Action_ACTION_LOSE_STORE
 	default:
 		return nil, invalid(metav1.Noun_NOUN_STORE, "store %q: got verdict %d, expected a known one", clip(c.GetName()), c.GetVerdict())
 	}
@@ -191,11 +191,11 @@ func (t *contents) adoptBlob(store string, d Digest, key string, size int64) (*m
 	if _, hex, _ := strings.Cut(d.String(), ":"); size < 0 || len(key) > maxKey || hasNUL(key) || !strings.Contains(key, hex) {
 		return nil, invalid(metav1.Noun_NOUN_STORE, "blob %s: got key %q of %d bytes, expected one that is named after the digest", d, clip(key), size)
 	}
-	if was := t.blob(d); was != nil {
-		if !was.GetLost() || was.GetSize() != size || t.faultyBlob(store, d).GetFault() == metav1.BlobFault_BLOB_FAULT_WRONG {
-			return was, nil
+	if old := t.blob(d); old != nil {
+		if !old.GetLost() || old.GetSize() != size || t.faultyBlob(store, d).GetFault() == metav1.BlobFault_BLOB_FAULT_WRONG {
+			return old, nil
 		}
-		t.releaseKey(d, was, false)
+		t.releaseKey(d, old, false)
 	}
 	row := t.adoptedStore(store)
 	if c := t.object(store, key).GetCondemned(); c != nil {
@@ -213,9 +213,9 @@ func (t *contents) adoptBlob(store string, d Digest, key string, size int64) (*m
 
 // releaseKey marks the storage key of a blob for deletion and updates the counters of an imported store. migrated means
 // that the blob now lives in the cluster's own store.
-func (t *contents) releaseKey(d Digest, was *metav1.Blob, migrated bool) {
-	store, size := was.GetStore(), was.GetSize()
-	t.condemn(store, was.GetKey(), size, "")
+func (t *contents) releaseKey(d Digest, old *metav1.Blob, migrated bool) {
+	store, size := old.GetStore(), old.GetSize()
+	t.condemn(store, old.GetKey(), size, "")
 	row := t.adoptedStore(store)
 	if row == nil {
 		return
@@ -223,7 +223,7 @@ func (t *contents) releaseKey(d Digest, was *metav1.Blob, migrated bool) {
 	t.unlist(rangeServed, store, d, size, &row.Served)
 	t.unlist(rangeUnverified, store, d, size, &row.Unverified)
 	t.unlist(rangeFaulty, store, d, size, &row.Faulty)
-	row.Unused, row.LastUnused = addBlobs(row.GetUnused(), 1, size), t.object(store, was.GetKey()).GetCondemned()
+	row.Unused, row.LastUnused = addBlobs(row.GetUnused(), 1, size), t.object(store, old.GetKey()).GetCondemned()
 	if migrated {
 		row.Settled = addBlobs(row.GetSettled(), 1, size)
 	}
@@ -331,12 +331,12 @@ func (t imports) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 		if err := t.checkKey(u.GetStore(), c.GetId(), "", copied.GetKey()); err != nil {
 			return nil, err
 		}
-		was := t.blob(d)
-		if was == nil || was.GetStore() != c.GetFrom() || was.GetSize() != copied.GetSize() {
+		old := t.blob(d)
+		if old == nil || old.GetStore() != c.GetFrom() || old.GetSize() != copied.GetSize() {
 			t.condemn(u.GetStore(), copied.GetKey(), copied.GetSize(), "") // pushed, collected or copied in the meantime
 			continue
 		}
-		t.relocate(d, was, &metav1.Blob{Size: was.GetSize(), Store: u.GetStore(), Key: copied.GetKey()})
+		t.relocate(d, old, &metav1.Blob{Size: old.GetSize(), Store: u.GetStore(), Key: copied.GetKey()})
 		moved++
 	}
 	uploads(t).endUpload(c.GetId(), u, metav1.UploadOutcome_UPLOAD_OUTCOME_COMMITTED, uploadEnd{})
@@ -344,15 +344,15 @@ func (t imports) commitCopies(c *metav1.CommitCopies) (*metav1.Result, error) {
 }
 
 // relocate points a blob at an object in the cluster's own store and releases its previous object, if any.
-func (t *contents) relocate(d Digest, was, now *metav1.Blob) {
-	if was != nil {
-		t.releaseKey(d, was, true)
+func (t *contents) relocate(d Digest, old, next *metav1.Blob) {
+	if old != nil {
+		t.releaseKey(d, old, true)
 	}
-	if was != nil && was.GetSize() != now.GetSize() {
-		t.resize(d, was.GetSize(), now.GetSize())
+	if old != nil && old.GetSize() != next.GetSize() {
+		t.resize(d, old.GetSize(), next.GetSize())
 	}
-	t.put(digestKey(nil, rangeBlob, d), now)
-	t.putLive(now.GetStore(), now.GetKey(), d)
+	t.put(digestKey(nil, rangeBlob, d), next)
+	t.putLive(next.GetStore(), next.GetKey(), d)
 }
 
 // resize corrects all counters that included a blob with the size of a damaged object. It writes a few rows for each

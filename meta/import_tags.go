@@ -38,20 +38,20 @@ func (r *rows) seenTag(store, repository, tag string) *metav1.SeenTag {
 	return row
 }
 
-func importActionFor(c *metav1.AdoptTag, seen *metav1.SeenTag, here *metav1.Tag) TagCourse {
-	now := c.GetNow().GetDigest()
-	same := bytes.Equal(now, seen.GetDigest())
-	follows := here.GetAdopted() && bytes.Equal(here.GetDigest(), seen.GetDigest())
+func importActionFor(c *metav1.AdoptTag, seen *metav1.SeenTag, local *metav1.Tag) TagCourse {
+	sourceDigest := c.GetNow().GetDigest()
+	unchanged := bytes.Equal(sourceDigest, seen.GetDigest())
+	follows := local.GetAdopted() && bytes.Equal(local.GetDigest(), seen.GetDigest())
 	switch {
-	case len(now) == 0 && follows:
+	case len(sourceDigest) == 0 && follows:
 		return TagDeleted
-	case len(now) == 0:
+	case len(sourceDigest) == 0:
 		return TagStays
-	case here == nil && (!same || c.GetAgain()):
+	case local == nil && (!unchanged || c.GetAgain()):
 		return TagNew
-	case follows && (!same || c.GetNow().GetDate() > seen.GetDate()):
+	case follows && (!unchanged || c.GetNow().GetDate() > seen.GetDate()):
 		return TagMoved
-	case same, bytes.Equal(now, here.GetDigest()):
+	case unchanged, bytes.Equal(sourceDigest, local.GetDigest()):
 		return TagStays
 	}
 	return TagKept
@@ -60,12 +60,12 @@ func importActionFor(c *metav1.AdoptTag, seen *metav1.SeenTag, here *metav1.Tag)
 // Course returns the action that AdoptContent would take for a tag now. It returns an error for TagKept, and if a tag
 // protection or a pin forbids the action.
 func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
-	here := s.v.tag(g.repository, c.GetName())
-	course := importActionFor(c, s.v.seenTag(s.store, g.repository, c.GetName()), here)
+	local := s.v.tag(g.repository, c.GetName())
+	course := importActionFor(c, s.v.seenTag(s.store, g.repository, c.GetName()), local)
 	var err error
 	switch course {
 	case TagKept:
-		err = tagConflict(c, here)
+		err = tagConflict(c, local)
 	case TagDeleted:
 		err = g.DropTag(c.GetName())
 	case TagMoved:
@@ -76,28 +76,28 @@ func (s Seen) Course(g Guard, c *metav1.AdoptTag) (TagCourse, error) {
 	return course, cmp.Or(s.v.err, err)
 }
 
-func tagConflict(c *metav1.AdoptTag, here *metav1.Tag) error {
+func tagConflict(c *metav1.AdoptTag, local *metav1.Tag) error {
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "the tag was written here and keeps %s; in the old registry it is %s. To import it, delete the tag here first",
-		Digest(here.GetDigest()), Digest(c.GetNow().GetDigest()))
+		Digest(local.GetDigest()), Digest(c.GetNow().GetDigest()))
 }
 
 func (t *txn) adoptTag(store, repository string, c *metav1.AdoptTag) error {
-	name, now := c.GetName(), c.GetNow()
+	name, source := c.GetName(), c.GetNow()
 	if err := cmp.Or(checkName(metav1.Noun_NOUN_TAG, "tag", name), checkLength("former values", len(c.GetFormer()))); err != nil {
 		return err
 	}
-	seen, here := t.seenTag(store, repository, name), t.tag(repository, name)
-	if !bytes.Equal(seen.GetDigest(), c.GetWas()) && !bytes.Equal(seen.GetDigest(), now.GetDigest()) {
+	seen, local := t.seenTag(store, repository, name), t.tag(repository, name)
+	if !bytes.Equal(seen.GetDigest(), c.GetWas()) && !bytes.Equal(seen.GetDigest(), source.GetDigest()) {
 		return conflict(metav1.Noun_NOUN_TAG, "tag %s: another import wrote it concurrently", name)
 	}
-	if now == nil {
+	if source == nil {
 		t.del(seenKey(store, repository, name))
 	} else {
-		t.put(seenKey(store, repository, name), now)
+		t.put(seenKey(store, repository, name), source)
 	}
-	switch importActionFor(c, seen, here) {
+	switch importActionFor(c, seen, local) {
 	case TagKept:
-		return tagConflict(c, here)
+		return tagConflict(c, local)
 	case TagDeleted:
 		_, err := t.deleteTag(&metav1.DeleteTag{Repository: repository, Tag: name})
 		return err

@@ -10,9 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// From version 10 on, a manifest that was copied into a repository records how it arrived. A user who copies an image
-// does not vouch for its attachments, so a VEX statement in a copy is trusted only as far as the repositories that it
-// came from.
+// From version 10 on, a manifest that was copied into a repository records how it arrived. A user who copies an image is
+// not the author of its attachments, so a VEX statement in a copy is trusted only as far as the repositories that it came
+// from.
 
 // maxPromotions limits the repositories that a copy records.
 const maxPromotions = 8
@@ -34,7 +34,7 @@ func CopyOf(row *metav1.Manifest) *metav1.ManifestCopy {
 // promotedCopy describes a manifest after its promotion out of a repository.
 func promotedCopy(from string, row *metav1.Manifest) *metav1.ManifestCopy {
 	c := cmp.Or(proto.CloneOf(CopyOf(row)), &metav1.ManifestCopy{})
-	c.Layers = nil // if the layers have different histories, all get the longer one
+	c.Layers = nil // the record now applies to all layers, even if only some of them were copied before
 	switch {
 	case slices.Contains(c.GetPromotedFrom(), from):
 	case len(c.GetPromotedFrom()) < maxPromotions:
@@ -86,7 +86,7 @@ func (t *txn) recordCopy(repository string, d Digest, row, old *metav1.Manifest,
 	if row.Copy = copied; copied != nil || old.GetCopy() == nil && CopyOf(old) == nil {
 		return
 	}
-	row.Copy = &metav1.ManifestCopy{} // CopyOf must no longer go by the actor of the first push
+	row.Copy = &metav1.ManifestCopy{} // an empty record keeps CopyOf from falling back to the actor of the first push
 	if CopyOf(old) != nil && (len(row.GetSubject()) > 0 || t.nature(d) == natureStatement) {
 		t.event(t.withManifest(row, &metav1.Event{Action: metav1.Action_ACTION_PUSH_MANIFEST, Repository: repository, After: d.Bytes()}))
 	}

@@ -97,7 +97,7 @@ type manifestParser struct {
 
 // parseMediaType determines the media type and rejects unsupported kinds of manifest.
 func (p *manifestParser) parseMediaType(mediaType string) error {
-	own, err := p.doc.text("mediaType")
+	bodyType, err := p.doc.text("mediaType")
 	if err != nil {
 		return err
 	}
@@ -106,9 +106,9 @@ func (p *manifestParser) parseMediaType(mediaType string) error {
 		return err
 	}
 	if mediaType == "" {
-		mediaType = own
+		mediaType = bodyType
 	}
-	if isSchema1(mediaType) || isSchema1(own) || version == 1 {
+	if isSchema1(mediaType) || isSchema1(bodyType) || version == 1 {
 		return Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_MANIFEST,
 			"manifest: Docker schema 1 is not supported; push the image with a current client")
 	}
@@ -123,8 +123,8 @@ func (p *manifestParser) parseMediaType(mediaType string) error {
 	default:
 		return badManifest("mediaType", "got %q, expected an OCI or Docker manifest, index, list or artifact manifest", clip(mediaType))
 	}
-	if own != "" && own != mediaType {
-		return badManifest("mediaType", "the body says %q, the Content-Type %q", clip(own), clip(mediaType))
+	if bodyType != "" && bodyType != mediaType {
+		return badManifest("mediaType", "the body says %q, the Content-Type %q", clip(bodyType), clip(mediaType))
 	}
 	p.facts.MediaType = mediaType
 	return nil

@@ -95,8 +95,8 @@ func (t mirrors) checkNew(name string, r *metav1.MirrorRule) error {
 		project, _, _ = strings.Cut(r.GetRepositories(), "/")
 		prefix = project + "/"
 	}
-	switch own, ok := strings.CutPrefix(name, prefix); {
-	case !ok || ParseTag(own) != nil:
+	switch base, ok := strings.CutPrefix(name, prefix); {
+	case !ok || ParseTag(base) != nil:
 		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
 	case t.mirror(name) != nil:
 		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
@@ -135,14 +135,14 @@ func (t mirrors) create(c *metav1.CreateMirror) (*metav1.Result, error) {
 
 // MirrorRoute describes the source and destination of a mirror rule. The text is stored in events, so it must not change.
 func MirrorRoute(r *metav1.MirrorRule) string {
-	here, there := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
+	local, remote := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
 	switch {
 	case r.GetPull():
-		return there + " to " + here
+		return remote + " to " + local
 	case r.GetDeletes():
-		return here + " to " + there + " with deletions"
+		return local + " to " + remote + " with deletions"
 	}
-	return here + " to " + there
+	return local + " to " + remote
 }
 
 func (t mirrors) save(m *metav1.Mirror) { t.put(nameKey(nil, rangeMirror, m.GetName()), m) }
@@ -240,8 +240,8 @@ func (t mirrors) advance(c *metav1.AdvanceMirror) (*metav1.Result, error) {
 			m.Progress.Owed = t.wall + hour
 		}
 	}
-	was := &metav1.Cursor{}
-	if to := c.GetCursor(); t.read(mirrorCursor(m.GetName()), was) && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(was)) > 0 {
+	old := &metav1.Cursor{}
+	if to := c.GetCursor(); t.read(mirrorCursor(m.GetName()), old) && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) > 0 {
 		t.put(mirrorCursor(m.GetName()), to)
 	}
 	t.save(m)
@@ -255,8 +255,8 @@ func (t mirrors) checkScope(c *metav1.Command, repository string) error {
 		return nil
 	}
 	m := t.mirror(name)
-	own := []string{m.GetRule().GetRepositories()}
-	if !m.GetRule().GetPull() || !policy.Covers(own, repository) || !policy.Covers(own, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
+	patterns := []string{m.GetRule().GetRepositories()}
+	if !m.GetRule().GetPull() || !policy.Covers(patterns, repository) || !policy.Covers(patterns, cmp.Or(c.GetMountBlob().GetFrom(), repository)) {
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "mirror %s: was deleted, or does not apply to %s", clip(name), clip(repository))
 	}
 	return t.access().checkMirrorRunnable(m)

@@ -77,17 +77,17 @@ func AskedFor(e *metav1.Event) bool {
 }
 
 func (a Access) checkMirrorRunnable(m *metav1.Mirror) error {
-	rights, ended := a.creatorRights(m.GetMaker(), m.GetRule().GetRepositories())
-	if owners := RemoteOwners(m.GetRule().GetRemote()); ended == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
-		ended = fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
+	rights, creatorErr := a.creatorRights(m.GetMaker(), m.GetRule().GetRepositories())
+	if owners := RemoteOwners(m.GetRule().GetRemote()); creatorErr == nil && !m.GetRule().GetPull() && !rights.Allows(policy.Administer, owners) {
+		creatorErr = fmt.Errorf("only an admin of %s can push with the credentials of remote %s", owners, m.GetRule().GetRemote())
 	}
 	switch {
 	case paused(a.system):
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "the cluster was restored: unless this is a drill, run `pontoon cluster resume`")
 	case m.GetPaused():
 		return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_MIRROR, "it is paused until you run `pontoon mirror resume %s`", m.GetName())
-	case ended != nil:
-		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "its creator no longer has the required permissions: %s", strings.TrimPrefix(ended.Error(), "authentication required: "))
+	case creatorErr != nil:
+		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "its creator no longer has the required permissions: %s", strings.TrimPrefix(creatorErr.Error(), "authentication required: "))
 	}
 	return a.r.err
 }

@@ -62,8 +62,8 @@ func (v *View) Pins(prefix string, after []byte, n int) (rows []PinItem, more bo
 	return v.pinsUnder(append(prefixKey(nil, rangePin), prefix...), after, n, v.now())
 }
 
-// Pinned returns the most recent former value of a tag that is pinned, among its last 1,000 values, or "" if there is
-// none.
+// Pinned returns the most recently replaced image of a tag that is pinned, among the tag's last 1,000 former values, or
+// "" if there is none. It ignores the tag's current image.
 func (h History) Pinned(repository, tag string) (Digest, error) {
 	values, _, _ := h.Values(h.v.life(repository), tag, nil, maxStep)
 	for _, v := range values {
@@ -92,21 +92,21 @@ func (p pins) checkUnpinned(d Digest) error {
 		p.repository, pin.Digest, cmp.Or(pin.GetSet().GetActor(), policy.Anonymous), pin.Name, units.Duration(pin.GetUntil()-p.now))
 }
 
-// checkImage returns an error if one of the manifests or their platforms is pinned (META-13). If above is true, it also
-// checks the indexes that contain them and the subjects that they are attached to.
-func (p pins) checkImage(above bool, near ...Digest) error {
-	if slices.Contains(near, "") || !p.hasPrefix(nameKey(nil, rangePin, p.repository)) {
+// checkImage returns an error if one of the manifests or their platforms is pinned (META-13). If withAncestors is true,
+// it also checks the indexes that contain them and the subjects that they are attached to.
+func (p pins) checkImage(withAncestors bool, manifests ...Digest) error {
+	if slices.Contains(manifests, "") || !p.hasPrefix(nameKey(nil, rangePin, p.repository)) {
 		return nil
 	}
-	if above {
-		near = reachable(near, func(d Digest) []Digest {
+	if withAncestors {
+		manifests = reachable(manifests, func(d Digest) []Digest {
 			return append(p.parents(p.repository, d, maxWalk), Digest(p.manifest(p.repository, d).GetSubject()))
 		})
 	}
-	if near = reachable(near, repositoryRows{p.rows, p.repository}.children); len(near) > maxWalk {
+	if manifests = reachable(manifests, repositoryRows{p.rows, p.repository}.children); len(manifests) > maxWalk {
 		return p.checkUnpinned("")
 	}
-	for _, d := range near {
+	for _, d := range manifests {
 		if err := p.checkUnpinned(d); err != nil {
 			return err
 		}

@@ -63,7 +63,8 @@ type Promotion struct {
 
 // Promoted is the plan of a promotion.
 type Promoted struct {
-	// Steps are the commands to propose, in order. The last one sets the tag, unless the tag was written after the View.
+	// Steps are the commands to propose, in order. The last one sets the tag. It fails with KIND_PRECONDITION if the tag
+	// was set to another digest after the View.
 	Steps []*metav1.PromoteContent
 	// Before is the digest that the tag has now, or empty if the tag does not exist.
 	Before Digest
@@ -77,17 +78,17 @@ func (p Promotion) Plan(v *View) (Promoted, error) {
 	if v.manifest(p.From, p.Digest) == nil || v.repository(p.From).GetDeleting() {
 		return Promoted{}, cmp.Or(v.err, error(noManifest(p.From, p.Digest)))
 	}
-	w := &promotionPlanner{Promotion: p, v: v, Promoted: Promoted{Before: Digest(v.tag(p.Repository, p.Tag).GetDigest())}}
-	w.row = func(d Digest) *metav1.Manifest { return v.manifest(p.From, d) }
-	for _, step := range w.plan(&metav1.TagValue{Tag: p.Tag, Digest: p.Digest.Bytes(), Revision: v.Index()}, w.addAttachments) {
-		w.Steps = append(w.Steps, &metav1.PromoteContent{Repository: p.Repository, From: p.From, Manifests: step.GetManifests(), Tags: step.GetTags()})
+	planner := &promotionPlanner{Promotion: p, v: v, Promoted: Promoted{Before: Digest(v.tag(p.Repository, p.Tag).GetDigest())}}
+	planner.row = func(d Digest) *metav1.Manifest { return v.manifest(p.From, d) }
+	for _, step := range planner.plan(&metav1.TagValue{Tag: p.Tag, Digest: p.Digest.Bytes(), Revision: v.Index()}, planner.addAttachments) {
+		planner.Steps = append(planner.Steps, &metav1.PromoteContent{Repository: p.Repository, From: p.From, Manifests: step.GetManifests(), Tags: step.GetTags()})
 	}
-	for _, d := range w.order {
+	for _, d := range planner.order {
 		if v.manifest(p.Repository, d) == nil {
-			w.Manifests++
+			planner.Manifests++
 		}
 	}
-	return w.Promoted, cmp.Or(v.err, w.err)
+	return planner.Promoted, cmp.Or(v.err, planner.err)
 }
 
 // promotionPlanner holds the state of Promotion.Plan.
@@ -99,30 +100,30 @@ type promotionPlanner struct {
 	err error
 }
 
-func (w *promotionPlanner) addAttachments(subject Digest) {
-	for _, d := range w.v.referrersOf(w.From, subject) {
-		w.addImage(d, 0)
+func (p *promotionPlanner) addAttachments(subject Digest) {
+	for _, d := range p.v.referrersOf(p.From, subject) {
+		p.addImage(d, 0)
 	}
 	for _, tag := range tagsOfSubject(subject) {
-		if d := Digest(w.v.tag(w.From, tag).GetDigest()); d != "" && w.shouldSetTag(tag, d) {
-			w.addImage(d, 0)
-			w.tags = append(w.tags, &metav1.TagValue{Tag: tag, Digest: d.Bytes(), Revision: w.v.Index()})
+		if d := Digest(p.v.tag(p.From, tag).GetDigest()); d != "" && p.shouldSetTag(tag, d) {
+			p.addImage(d, 0)
+			p.tags = append(p.tags, &metav1.TagValue{Tag: tag, Digest: d.Bytes(), Revision: p.v.Index()})
 		}
 	}
 }
 
 // shouldSetTag reports whether the target's fallback tag should be set to d. Such a tag is a list, to which both sides
 // may have added entries.
-func (w *promotionPlanner) shouldSetTag(tag string, d Digest) bool {
-	switch there := Digest(w.v.tag(w.Repository, tag).GetDigest()); {
-	case there == d:
+func (p *promotionPlanner) shouldSetTag(tag string, d Digest) bool {
+	switch target := Digest(p.v.tag(p.Repository, tag).GetDigest()); {
+	case target == d:
 		return true
-	case there == "", w.Replace, w.v.listsAll(d, there):
-		w.AttachedTags++
+	case target == "", p.Replace, p.v.listsAll(d, target):
+		p.AttachedTags++
 		return true
-	case !w.v.listsAll(there, d):
-		w.err = conflict(metav1.Noun_NOUN_TAG, "%s:%s has different signatures or attachments than %s has under that tag: "+
-			"use --replace-attached to replace them with those of the source", w.Repository, tag, w.From)
+	case !p.v.listsAll(target, d):
+		p.err = conflict(metav1.Noun_NOUN_TAG, "%s:%s has different signatures or attachments than %s has under that tag: "+
+			"use --replace-attached to replace them with those of the source", p.Repository, tag, p.From)
 	}
 	return false
 }

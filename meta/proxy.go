@@ -194,10 +194,10 @@ func (t proxies) set(c *metav1.SetProxy) (*metav1.Result, error) {
 	}
 	p := proto.CloneOf(c.GetProxy())
 	old := t.proxyAt(proxyPrefix(p.GetRepositories()))
-	switch now := old.GetSet().GetIndex(); {
+	switch current := old.GetSet().GetIndex(); {
 	case c.GetRevision() == 0 && old != nil:
 		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: already exists: change it with `pontoon proxy update '%[1]s'` and the flags to change", p.GetRepositories())
-	case c.GetRevision() != now:
+	case c.GetRevision() != current:
 		return nil, conflict(metav1.Noun_NOUN_PROXY, "proxy %s: was changed or deleted concurrently: try again", p.GetRepositories())
 	}
 	if err := t.mayChange(old, p); err != nil {
@@ -293,8 +293,8 @@ func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
 		return nil, err
 	}
 	row := t.tag(repository, tag)
-	now := Digest(row.GetDigest())
-	if now == d {
+	current := Digest(row.GetDigest())
+	if current == d {
 		if row != nil {
 			row.Confirmed = t.wall
 			t.put(tagKey(nil, repository, tag), row)
@@ -306,7 +306,7 @@ func (t *txn) followUpstream(c *metav1.FollowTag) (*metav1.Result, error) {
 	}
 	if d == "" {
 		t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_DELETED}
-		return nil, t.dropTag(repository, tag, now)
+		return nil, t.dropTag(repository, tag, current)
 	}
 	if _, err := UnpackDigest(c.GetDigest()); err != nil {
 		return nil, err

@@ -8,11 +8,11 @@ import (
 
 // LacksSignature reports whether an image does not meet a signature policy of its repository at a wall time.
 func (p Proxies) LacksSignature(repository string, d Digest, now int64) (bool, error) {
-	j := p.v.evaluator(repository, now)
-	j.pulling = true
+	ev := p.v.evaluator(repository, now)
+	ev.pulling = true
 	lacks := slices.ContainsFunc(admissionRules(p.v.verdicts, p.v.system, repository), func(rule admissionRule) bool {
 		_, signatures := rule.(*metav1.Requirement)
-		return signatures && j.ruling(rule, d).Standing != Met
+		return signatures && ev.ruling(rule, d).Standing != Met
 	})
 	return lacks, p.v.err
 }

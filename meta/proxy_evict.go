@@ -16,36 +16,36 @@ import (
 type images struct{ repositoryRows }
 
 // members returns a manifest with its existing platforms and attachments.
-func (f images) members(d Digest) []Digest {
+func (im images) members(d Digest) []Digest {
 	all := reachable([]Digest{d}, func(d Digest) []Digest {
-		if f.manifest(f.repository, d) == nil {
+		if im.manifest(im.repository, d) == nil {
 			return nil
 		}
-		near := append(f.children(d), f.referrersOf(f.repository, d)...)
+		related := append(im.children(d), im.referrersOf(im.repository, d)...)
 		for _, tag := range tagsOfSubject(d) {
-			near = append(near, Digest(f.tag(f.repository, tag).GetDigest()))
+			related = append(related, Digest(im.tag(im.repository, tag).GetDigest()))
 		}
-		return near
+		return related
 	})
-	return slices.DeleteFunc(all, func(d Digest) bool { return f.manifest(f.repository, d) == nil })
+	return slices.DeleteFunc(all, func(d Digest) bool { return im.manifest(im.repository, d) == nil })
 }
 
 // isTopLevel reports whether a manifest is an image of its own, and not a platform or attachment of an existing one.
-func (f images) isTopLevel(d Digest, row *metav1.Manifest) bool {
-	if len(f.parents(f.repository, d, 1)) > 0 || len(row.GetSubject()) > 0 && f.manifest(f.repository, Digest(row.GetSubject())) != nil {
+func (im images) isTopLevel(d Digest, row *metav1.Manifest) bool {
+	if len(im.parents(im.repository, d, 1)) > 0 || len(row.GetSubject()) > 0 && im.manifest(im.repository, Digest(row.GetSubject())) != nil {
 		return false
 	}
-	tags := f.tagsOf(f.repository, d, maxWalk)
+	tags := im.tagsOf(im.repository, d, maxWalk)
 	return len(tags) == 0 || slices.ContainsFunc(tags, func(tag string) bool {
 		subject := SubjectOfTag(tag)
-		return subject == "" || f.manifest(f.repository, subject) == nil || slices.Contains(f.members(d), subject)
+		return subject == "" || im.manifest(im.repository, subject) == nil || slices.Contains(im.members(d), subject)
 	})
 }
 
 // lastUsed returns the cluster time and log index at which any of the manifests was last fetched or pulled.
-func (f images) lastUsed(family []Digest) (time int64, index uint64) {
-	for _, d := range family {
-		pushed, pulls := f.manifest(f.repository, d).GetPushed(), f.pullRow(d)
+func (im images) lastUsed(members []Digest) (time int64, index uint64) {
+	for _, d := range members {
+		pushed, pulls := im.manifest(im.repository, d).GetPushed(), im.pullRow(d)
 		time, index = max(time, pushed.GetClusterTime(), pulls.GetLastTime()), max(index, pushed.GetIndex(), pulls.GetLastIndex())
 	}
 	return time, index
@@ -58,19 +58,19 @@ func (t *txn) evictImage(c *metav1.EvictImage) (*metav1.Result, error) {
 	if err := cmp.Or(err, t.checkWritable(repository)); err != nil {
 		return nil, err
 	}
-	f, row := images{repositoryRows{&t.rows, repository}}, t.manifest(repository, d)
+	im, row := images{repositoryRows{&t.rows, repository}}, t.manifest(repository, d)
 	if row == nil {
 		return nil, noManifest(repository, d)
 	}
-	family := f.members(d)
-	if _, index := f.lastUsed(family); index > c.GetJudged() || !isCached(t.repository(repository)) || !f.isTopLevel(d, row) {
+	members := im.members(d)
+	if _, index := im.lastUsed(members); index > c.GetJudged() || !isCached(t.repository(repository)) || !im.isTopLevel(d, row) {
 		return nil, conflict(metav1.Noun_NOUN_MANIFEST, "manifest %s: is in use in repository %s", d, repository)
 	}
 	if err := t.guard(repository).DropManifest(d); err != nil {
 		return nil, err
 	}
 	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, ForEver: true} // bypass the trash, which would keep the blobs
-	for _, member := range family {
+	for _, member := range members {
 		if member != d && len(t.manifest(repository, member).GetSubject()) == 0 {
 			continue // a tagged platform stays, as an image of its own
 		}
@@ -87,8 +87,8 @@ func (t *txn) evictImage(c *metav1.EvictImage) (*metav1.Result, error) {
 // FetchedImage describes a cached image for eviction.
 type FetchedImage struct {
 	Digest Digest
-	// Used is the cluster time of the last recorded pull. Unsure is the last time at which a node lost its pull counts,
-	// so the image may have been pulled until then.
+	// Used is the cluster time of the last fetch or recorded pull. Unsure is the last cluster time at which a node lost
+	// its pull counts, so the image may have been pulled until then.
 	Used, Unsure int64
 	// Blobs maps each blob that the image needs to its size in bytes.
 	Blobs map[Digest]int64
@@ -104,19 +104,19 @@ func (p Proxies) Images(repository string, after Digest, n int) (out []FetchedIm
 	if err != nil {
 		return nil, "", err
 	}
-	f, guard := images{repositoryRows{&v.rows, repository}}, v.Access().Guard(v.rules.For(policy.Identity{}, nil), repository)
+	im, guard := images{repositoryRows{&v.rows, repository}}, v.Access().Guard(v.rules.For(policy.Identity{}, nil), repository)
 	frozen, lost := v.freeze(repository, v.now()) != nil, v.retentionState().GetPullsLost().GetClusterTime()
 	for _, m := range manifests {
 		if more {
 			next = m.Digest
 		}
-		if !f.isTopLevel(m.Digest, m.Manifest) {
+		if !im.isTopLevel(m.Digest, m.Manifest) {
 			continue
 		}
-		family := f.members(m.Digest)
+		members := im.members(m.Digest)
 		image := FetchedImage{Digest: m.Digest, Unsure: lost, Blobs: map[Digest]int64{}, Kept: frozen || guard.DropManifest(m.Digest) != nil}
-		image.Used, _ = f.lastUsed(family)
-		for _, member := range family {
+		image.Used, _ = im.lastUsed(members)
+		for _, member := range members {
 			row := v.manifest(repository, member)
 			for _, b := range slices.Concat(row.GetBlobs(), row.GetOptionalBlobs(), [][]byte{member.Bytes()}) {
 				if blob := v.blob(Digest(b)); blob != nil && v.has(linkKey(nil, rangeReference, Digest(b), repository, member)) {

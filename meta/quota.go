@@ -189,19 +189,19 @@ func (t quotas) standing(repository string) Standing {
 // enforce rejects a command that has taken a project over its quota. A command that adds nothing passes, however full the
 // project is.
 func (t quotas) enforce(before *rows, repository string) error {
-	is := t.standing(repository)
-	if is.Quota == nil {
+	current := t.standing(repository)
+	if current.Quota == nil {
 		return nil
 	}
-	was := before.standing(is.Project, t.system, t.clock).forRepository(repository)
-	tags, limit := is.Tags-was.Tags, is.Quota.GetTags()
-	if tags > 0 && limit > 0 && is.Tags > limit && is.Tags <= limit+max(limit, minSpareTags) {
+	old := before.standing(current.Project, t.system, t.clock).forRepository(repository)
+	tags, limit := current.Tags-old.Tags, current.Quota.GetTags()
+	if tags > 0 && limit > 0 && current.Tags > limit && current.Tags <= limit+max(limit, minSpareTags) {
 		tags -= t.newSignatures(before, repository)
 	}
-	if err := was.admit(is.Used-was.Used, tags); err != nil || is.Used <= was.Used || is.Held < was.Held {
+	if err := old.admit(current.Used-old.Used, tags); err != nil || current.Used <= old.Used || current.Held < old.Held {
 		return err
 	}
-	return was.checkTrashLimit(before, is.Used-was.Used)
+	return old.checkTrashLimit(before, current.Used-old.Used)
 }
 
 // Signatures may exceed a project's tag limit by as much as the limit itself, and by at least minSpareTags. Rejecting a

@@ -19,15 +19,15 @@ type Standing struct {
 	Inherited bool
 	// Used, Held (in the trash) and Unnamed (uploaded but unreferenced) are in bytes, as in metav1.Meter.
 	Used, Held, Unnamed, Tags int64
-	// Stored is the sum of the project's repositories, in which a shared layer counts once for each. It is at least Used
-	// plus Held, because the trash of a deleted repository is stored but belongs to no repository's sum.
+	// Stored is the total bytes of the project's repositories, in which a shared layer counts once for each. It is raised
+	// to at least Used plus Held, because that total omits the trash of deleted repositories.
 	Stored int64
 	// Counting is true while Used is still being computed after an upgrade. No quota is enforced until then.
 	Counting bool
 	// resetIn is the time until Unnamed is reset, in nanoseconds.
 	resetIn int64
-	// prune is the pattern for which a denial suggests `manifest prune`. It is empty below version 10, because Apply
-	// stores the text.
+	// prune is the pattern for which a denial suggests `manifest prune`. It is empty below cluster version 10, because
+	// Apply stores the text.
 	prune string
 }
 
@@ -58,8 +58,8 @@ func (s Standing) unreferencedLimit() int64 {
 	return cmp.Or(s.Quota.GetUnnamed(), 2*s.Quota.GetBytes())
 }
 
-func (s Standing) exceeds(has, asked, limit int64) bool {
-	return !s.Counting && limit > 0 && asked > 0 && asked > limit-has
+func (s Standing) exceeds(used, requested, limit int64) bool {
+	return !s.Counting && limit > 0 && requested > 0 && requested > limit-used
 }
 
 func (s Standing) quotaError(format string, args ...any) *Error {
@@ -87,7 +87,7 @@ func (s Standing) spaceAdvice() string {
 		"`. If that is not enough, delete images that have tags or were pulled recently"
 }
 
-// checkTrashLimit rejects new bytes if the trash exceeds its limit and nothing in it can be evicted.
+// checkTrashLimit rejects new bytes if the trash exceeds its limit and holds only deleted images, which are not evicted.
 func (s Standing) checkTrashLimit(r *rows, size int64) error {
 	if !s.exceeds(0, s.Held, s.Quota.GetHeld()) || r.hasPrefix(nameKey(nil, rangeMoved, s.Project)) || r.hasPendingCleanup() {
 		return nil
@@ -130,9 +130,9 @@ func (s Standing) Forgivable(rejection error) bool {
 func (s Standing) Warning() string {
 	var highest float64
 	var usage string
-	consider := func(has, limit int64, text string) {
-		if limit > 0 && float64(has)/float64(limit) > highest {
-			highest, usage = float64(has)/float64(limit), text
+	consider := func(used, limit int64, text string) {
+		if limit > 0 && float64(used)/float64(limit) > highest {
+			highest, usage = float64(used)/float64(limit), text
 		}
 	}
 	consider(s.Used, s.Quota.GetBytes(), units.Bytes(s.Used)+" of "+units.Bytes(s.Quota.GetBytes()))
@@ -165,11 +165,11 @@ func (q Quotas) Of(project string) (Standing, error) {
 func (q Quotas) List(after string, n int) (out []Standing, more bool, err error) {
 	var names []string
 	for _, r := range []byte{rangeUsage, rangeMeter, rangeQuota} {
-		some, _, _ := list(&q.v.rows, prefixKey(nil, r), afterName(prefixKey(nil, r), after), n+1, func(rest, _ []byte) (string, bool) {
+		page, _, _ := list(&q.v.rows, prefixKey(nil, r), afterName(prefixKey(nil, r), after), n+1, func(rest, _ []byte) (string, bool) {
 			name, _ := cutName(rest)
 			return name, true
 		})
-		names = append(names, some...)
+		names = append(names, page...)
 	}
 	slices.Sort(names)
 	names = slices.Compact(names)

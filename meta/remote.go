@@ -55,11 +55,11 @@ func RemoteOwners(name string) string {
 // ParseRemoteName validates a remote's name, which is NAME or PROJECT/NAME. The error never quotes a URL, which may
 // contain a password.
 func ParseRemoteName(name string) error {
-	project, own, ok := strings.Cut(name, "/")
+	project, base, ok := strings.Cut(name, "/")
 	switch {
 	case strings.ContainsAny(name, ":@"):
 		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got a URL or an image, expected NAME or PROJECT/NAME")
-	case len(name) > maxName, !isComponent(project), ok && !isComponent(own):
+	case len(name) > maxName, !isComponent(project), ok && !isComponent(base):
 		return invalid(metav1.Noun_NOUN_REMOTE, "name of the remote: got %.80q, expected NAME or PROJECT/NAME, of lower-case letters and digits with . _ or - between them", name)
 	}
 	return nil
@@ -111,12 +111,12 @@ func (r *rows) remoteUsers(name string) (users []string) {
 // anywhere.
 func (t *change) mayUseRemote(name, project string) error {
 	row, owners := t.remote(name), RemoteOwners(name)
-	switch own := t.rights.Allows(policy.Administer, owners); {
-	case row == nil, !own && !row.GetShared():
+	switch isOwner := t.rights.Allows(policy.Administer, owners); {
+	case row == nil, !isOwner && !row.GetShared():
 		return noRemote(name)
 	case owners != policy.Everything && owners != project+"/"+policy.Everything:
 		return invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and can be used only for %s: create another remote", name, owners)
-	case project == "" && !own:
+	case project == "" && !isOwner:
 		return noRemote(name)
 	}
 	return nil
@@ -142,16 +142,16 @@ func (t remotes) put(c *metav1.PutRemote) (*metav1.Result, error) {
 	if err := ParseRemoteName(name); err != nil {
 		return nil, err
 	}
-	switch was, owners := t.remote(name), RemoteOwners(name); {
+	switch old, owners := t.remote(name), RemoteOwners(name); {
 	case proto.Size(row) > maxRemoteBytes:
 		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "remote %s: has more than %d bytes with its password and its certificates", name, maxRemoteBytes)
 	case row.GetShared() && owners != policy.Everything:
 		return nil, invalid(metav1.Noun_NOUN_REMOTE, "remote %s: belongs to a project, and only a remote of the cluster can be shared", name)
-	case was != nil && c.GetRevision() == 0:
+	case old != nil && c.GetRevision() == 0:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: already exists: change it with `pontoon remote update %[1]s` and the flags to change, or choose another name", name)
-	case was.GetChanged().GetIndex() != c.GetRevision(), was.GetChanged().GetIndex() == t.index:
+	case old.GetChanged().GetIndex() != c.GetRevision(), old.GetChanged().GetIndex() == t.index:
 		return nil, conflict(metav1.Noun_NOUN_REMOTE, "remote %s: was changed or deleted concurrently: try again", name)
-	case was != nil:
+	case old != nil:
 	case t.count("") >= maxRemotes, owners != policy.Everything && t.count(strings.TrimSuffix(owners, policy.Everything)) >= maxProjectRemotes:
 		return nil, tooLarge(metav1.Noun_NOUN_REMOTE, "a project may have %d remotes, and the cluster %d: delete one", maxProjectRemotes, maxRemotes)
 	default:

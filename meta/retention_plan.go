@@ -75,12 +75,12 @@ func (s Schedule) Era() *metav1.Era {
 }
 
 // Waiting returns a message about scheduled retention that waits for approval, or "" if there is none. It names only
-// projects for which may returns true.
-func (r Retention) Waiting(may func(project string) bool) string {
+// projects for which visible returns true.
+func (r Retention) Waiting(visible func(project string) bool) string {
 	if err := r.Doubt(); err != nil && r.Policy.GetSchedule() != "" {
 		return err.Error()
 	}
-	projects := slices.DeleteFunc(slices.Clone(r.State.GetWaiting()), func(project string) bool { return !may(project) })
+	projects := slices.DeleteFunc(slices.Clone(r.State.GetWaiting()), func(project string) bool { return !visible(project) })
 	if len(projects) == 0 {
 		return ""
 	}
@@ -129,15 +129,15 @@ type Judgement struct {
 }
 
 // JudgeSome evaluates the next repositories that match a pattern and sort after the given name: a few thousand tags, or
-// one large repository. Pass next to continue; it is empty at the end.
-func (r Retention) JudgeSome(pattern, after string, rest func() error) (out []Judgement, next string, err error) {
+// one large repository. It passes pause to Judge. Pass next to continue; it is empty at the end.
+func (r Retention) JudgeSome(pattern, after string, pause func() error) (out []Judgement, next string, err error) {
 	begin, _, _ := strings.Cut(pattern, "*")
 	all, work := prefixKey(nil, rangeRepository), 0
 	r.v.scan(append(all, begin...), afterName(all, after), func(k, _ []byte) bool {
 		var j Judgement
 		name, _ := cutName(k[1:])
 		if policy.Covers([]string{pattern}, name) {
-			j, err = r.Judge(name, rest)
+			j, err = r.Judge(name, pause)
 			out = append(out, j)
 		}
 		if work += 1 + j.Tags; work >= maxWalk/2 {
@@ -148,14 +148,14 @@ func (r Retention) JudgeSome(pattern, after string, rest func() error) (out []Ju
 	return out, next, cmp.Or(r.v.err, err)
 }
 
-// Judge evaluates all tags of a repository. It calls rest periodically and stops if rest returns an error. A row that
+// Judge evaluates all tags of a repository. It calls pause periodically and stops if pause returns an error. A row that
 // cannot be read is an error, never a reason to delete.
-func (r Retention) Judge(repository string, rest func() error) (Judgement, error) {
+func (r Retention) Judge(repository string, pause func() error) (Judgement, error) {
 	j := Judgement{Repository: repository, Rules: retention.For(r.Policy, repository), index: r.v.Index(), revision: r.State.GetRevision()}
 	if len(j.Rules) == 0 || r.v.repository(repository).GetDeleting() {
 		return j, r.v.err
 	}
-	s := &throttledScan{r: &r.v.rows, repository: repository, pause: rest}
+	s := &throttledScan{r: &r.v.rows, repository: repository, pause: pause}
 	j.Verdicts = s.readTags(r.v.skippedSince)
 	if j.Tags = len(j.Verdicts); r.once {
 		j.Verdicts = slices.DeleteFunc(j.Verdicts, func(v *Verdict) bool { return s.step() && !retention.Names(j.Rules[0], v.Name) })
@@ -179,7 +179,7 @@ func (r Retention) Judge(repository string, rest func() error) (Judgement, error
 		r.applyOverrides(repository, tags[i], pinned[Digest(tags[i].Image)] || len(pinned) > maxWalk, frozen)
 	}
 	j.Verdicts = append(j.Verdicts, r.evaluateReplaced(s, j.Rules)...)
-	if err := cmp.Or(r.v.err, s.err, rest()); err != nil {
+	if err := cmp.Or(r.v.err, s.err, pause()); err != nil {
 		return Judgement{}, err
 	}
 	return j, nil
@@ -303,8 +303,8 @@ func (j Judgement) Commands(run uint64) (out []*metav1.ExpireTags) {
 			tags = append(tags, &metav1.TagValue{Tag: v.Name, Digest: []byte(v.Image), Revision: v.Revision, Rule: v.Rule, Unpulled: v.Unpulled})
 		}
 	}
-	for some := range slices.Chunk(tags, expireStep) {
-		out = append(out, &metav1.ExpireTags{Run: run, Repository: j.Repository, Judged: j.index, Revision: j.revision, Tags: some})
+	for batch := range slices.Chunk(tags, expireStep) {
+		out = append(out, &metav1.ExpireTags{Run: run, Repository: j.Repository, Judged: j.index, Revision: j.revision, Tags: batch})
 	}
 	return out
 }

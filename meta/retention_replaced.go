@@ -24,8 +24,8 @@ func deletesReplaced(rule *metav1.RetentionRule) bool {
 	return rule != nil && rule.DeleteReplaced != nil
 }
 
-// CheckRuleVersion returns an error if a rule needs a newer command version than the cluster has. Apply does not check this:
-// nodes of version 9 store the rule as it is, and all nodes must have the same result.
+// CheckRuleVersion returns an error if a rule needs a newer cluster version. Apply does not check this, because releases
+// that support only version 9 store the rule as it is, and all nodes must have the same result.
 func (v *View) CheckRuleVersion(rules ...*metav1.RetentionRule) error {
 	if slices.ContainsFunc(rules, deletesReplaced) {
 		return needsVersion(versionOfSafeguards, v.system)
@@ -123,7 +123,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 	switch confirmed := image.row.GetConfirmed() > image.lost.GetClusterTime(); {
 	case image.row.GetPushed().GetIndex() > image.lost.GetIndex() && !r.once && age < units.Day:
 		return retention.Verdict{Reason: "restored or pushed again within a day"}
-	case age < grace && (confirmed || r.v.settings().GetSparseIndexes()): // GC-8
+	case age < grace && (confirmed || r.v.settings().GetSparseIndexes()): // the grace period protects a push in progress (GC-8)
 		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace)}
 	}
 	return retention.Verdict{Remove: true, Unpulled: true, Rule: rules[slices.IndexFunc(rules, deletesReplaced)].GetName(), Reason: "replaced image without a tag"}
@@ -145,8 +145,8 @@ func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue) bool {
 	if _, pulled := t.lastUse(repository, d); pulled > c.GetJudged() {
 		return false
 	}
-	// The history row lets the run be undone. With these two endings, a full trash releases the image and its attachments
-	// instead of blocking pushes (trash_evict.go).
+	// The history entry lets the run be undone. It is recorded as moved, and the attachments as collected, so that a full
+	// trash evicts them instead of blocking pushes (trash_evict.go).
 	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, Run: c.GetRun(), Rule: v.GetRule()}
 	value := t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
 	t.trash().addEntryFor(t.life(repository), "", value, metav1.Ending_ENDING_MOVED, Window(t.system, repository, tag))

@@ -95,34 +95,34 @@ func checkSchedulable(system *metav1.System, s *metav1.RetentionState, now *meta
 	return Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_RETENTION, "%s: retention is paused until an admin of ** runs `pontoon retention run`", reason)
 }
 
-func checkRulesRevision(now, seen uint64) error {
-	if now == seen {
+func checkRulesRevision(current, seen uint64) error {
+	if current == seen {
 		return nil
 	}
-	return conflict(metav1.Noun_NOUN_RETENTION, "the retention rules have changed to revision %d since revision %d: try again", now, seen)
+	return conflict(metav1.Noun_NOUN_RETENTION, "the retention rules have changed to revision %d since revision %d: try again", current, seen)
 }
 
 // setRetention stores a new revision of the retention policy. The result's count is 1, or 0 if nothing changed.
 func (t runs) setRetention(c *metav1.SetRetention) (*metav1.Result, error) {
-	s, now := t.retentionState(), t.retentionPolicy()
-	next, err := retention.Replace(now, c.GetPolicy(), t.rights)
+	s, current := t.retentionState(), t.retentionPolicy()
+	next, err := retention.Replace(current, c.GetPolicy(), t.rights)
 	if err := cmp.Or(checkRulesRevision(s.GetRevision(), c.GetRevision()), fromPolicyError(t.rights, err)); err != nil {
 		return nil, err
 	}
-	if proto.Equal(now, next) {
+	if proto.Equal(current, next) {
 		return countResult(0, false), nil
 	}
 	if s.Revision, s.Set = s.GetRevision()+1, t.stamp(); s.GetTrusted() == nil {
 		s.Trusted, s.Incarnation = t.stamp(), t.system.GetIncarnation()
 	}
-	if next.GetSchedule() != now.GetSchedule() {
+	if next.GetSchedule() != current.GetSchedule() {
 		s.Schedule, s.Scheduled, s.Waiting = next.GetSchedule(), t.stamp(), nil
 	}
 	t.put(prefixKey(nil, rangeRetention), next)
 	t.put(prefixKey(nil, rangeRetentionState), s)
 	patterns := []string{""}
 	if t.system.GetVersion() >= versionOfSafeguards {
-		patterns = changedPatterns(now, next)
+		patterns = changedPatterns(current, next)
 	}
 	for _, pattern := range patterns {
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_SET_RETENTION, Repository: pattern, Subject: fmt.Sprint(s.GetRevision())})
@@ -239,8 +239,8 @@ func (t runs) unchangedSincePlan(c *metav1.ExpireTags, v *metav1.TagValue, s *me
 	return pulled <= c.GetJudged()
 }
 
-// deletionProtection returns the name of a protection that forbids deleting a tag, ignoring the subjects that it exempts,
-// or "".
+// deletionProtection returns the name of a protection that forbids deleting a tag, even if it exempts some subjects, or
+// "" if there is none.
 func deletionProtection(rules *policy.Rules, repository, tag string) string {
 	for _, p := range rules.Protections(repository, tag) {
 		if len(p.GetDelete()) > 0 {

@@ -51,30 +51,30 @@ func WithStatement(a *metav1.AttachmentReport, f *metav1.Finding) *metav1.Findin
 }
 
 // suppressed reports whether a trusted VEX statement in the repository applies to a vulnerability.
-func (j *evaluator) suppressed(platform Digest, scanner string, f *metav1.Finding) bool {
-	if j.system.GetVersion() < versionOfSafeguards {
+func (ev *evaluator) suppressed(platform Digest, scanner string, f *metav1.Finding) bool {
+	if ev.system.GetVersion() < versionOfSafeguards {
 		return false
 	}
 	key := string(platform) + scanner
-	if _, read := j.statements[key]; !read {
-		if j.statements == nil {
-			j.statements = map[string]*metav1.AttachmentReport{}
+	if _, read := ev.statements[key]; !read {
+		if ev.statements == nil {
+			ev.statements = map[string]*metav1.AttachmentReport{}
 		}
-		j.statements[key] = j.attachments(j.repository, platform, scanner)
+		ev.statements[key] = ev.attachments(ev.repository, platform, scanner)
 	}
-	return WithStatement(j.statements[key], f).GetVexHonoured()
+	return WithStatement(ev.statements[key], f).GetVexHonoured()
 }
 
 // ReportIn returns a scan report as one repository sees it: with that repository's documents, and without the
 // vulnerabilities that its trusted VEX statements suppress in the counts. It is nil if there is no report.
 func (v *View) ReportIn(repository string, d Digest, scanner string) (*metav1.Report, error) {
-	report, own := v.report(d, scanner), v.attachments(repository, d, scanner)
-	if report == nil || own == nil {
+	report, attachments := v.report(d, scanner), v.attachments(repository, d, scanner)
+	if report == nil || attachments == nil {
 		return report, v.err
 	}
 	report = proto.CloneOf(report)
-	report.Documents = own.GetDocuments()
-	for _, f := range own.GetStatements() {
+	report.Documents = attachments.GetDocuments()
+	for _, f := range attachments.GetStatements() {
 		if !f.GetVexHonoured() {
 			continue
 		}
@@ -113,10 +113,10 @@ func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 	if proto.Size(row) > maxAttachmentBytes || len(row.GetStatements()) > MaxStatements || !slices.IsSortedFunc(row.GetStatements(), compareFindingNames) {
 		return nil, invalid(metav1.Noun_NOUN_SCANNER, "attachments: expected at most %d sorted statements and %d bytes", MaxStatements, maxAttachmentBytes)
 	}
-	var back []*metav1.Finding
+	var unsuppressed []*metav1.Finding
 	for _, f := range t.attachments(repository, d, scanner).GetStatements() {
 		if f.GetVexHonoured() && t.sharedFinding(d, scanner, f) != nil {
-			back = append(back, f)
+			unsuppressed = append(unsuppressed, f)
 		}
 	}
 	if len(row.GetDocuments()) == 0 {
@@ -124,20 +124,20 @@ func (t reports) putAttachments(c *metav1.PutReport) (*metav1.Result, error) {
 	} else {
 		t.put(attachmentsKey(repository, d, scanner), row)
 	}
-	slices.SortStableFunc(back, func(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
-	t.announce(repository, d, scanner, back)
+	slices.SortStableFunc(unsuppressed, func(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) })
+	t.announce(repository, d, scanner, unsuppressed)
 	return countResult(0, false), nil
 }
 
 // announce writes the event for new vulnerabilities, without those that the repository's VEX statements suppress.
 func (t reports) announce(repository string, d Digest, scanner string, found []*metav1.Finding) {
-	var own *metav1.AttachmentReport
+	var attachments *metav1.AttachmentReport
 	if t.system.GetVersion() >= versionOfSafeguards {
-		own = t.attachments(repository, d, scanner)
+		attachments = t.attachments(repository, d, scanner)
 	}
 	added := &metav1.NewFindings{Scanner: scanner}
 	for _, f := range found {
-		if statement := WithStatement(own, f); statement == f || !statement.GetVexHonoured() {
+		if statement := WithStatement(attachments, f); statement == f || !statement.GetVexHonoured() {
 			addNewFinding(added, f)
 		}
 	}
@@ -154,9 +154,9 @@ func (t reports) promoteAttachments(from, to string, d Digest) {
 	}
 	for _, s := range t.scanners() {
 		row := t.attachments(from, d, s.GetName())
-		onlyInTarget := func(own *metav1.Document) bool {
-			return own.GetKind() == "vex" && !slices.ContainsFunc(row.GetDocuments(), func(other *metav1.Document) bool {
-				return bytes.Equal(own.GetManifest(), other.GetManifest())
+		onlyInTarget := func(document *metav1.Document) bool {
+			return document.GetKind() == "vex" && !slices.ContainsFunc(row.GetDocuments(), func(other *metav1.Document) bool {
+				return bytes.Equal(document.GetManifest(), other.GetManifest())
 			})
 		}
 		if row.GetTrusted() && appliesTo(s.GetRepositories(), to) && !slices.ContainsFunc(t.attachments(to, d, s.GetName()).GetDocuments(), onlyInTarget) {

@@ -54,13 +54,13 @@ func ExemptionID(id string) string {
 // exemption returns the first unexpired exemption in all that covers the vulnerability f, or nil. platform is the
 // manifest in which f was found, and image is that manifest or an index that contains it. An exemption without a package
 // or digest matches every package or image.
-func (j *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, f *metav1.Finding) *metav1.Exemption {
+func (ev *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, f *metav1.Finding) *metav1.Exemption {
 	id := stripTitle(f.GetId())
 	i, _ := slices.BinarySearchFunc(all, id, byVulnerability)
 	for ; i < len(all) && byVulnerability(all[i], id) == 0; i++ {
 		e, exempted := all[i], Digest(all[i].GetDigest())
-		if j.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, j.repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
-			(exempted == "" || exempted == image || exempted == platform || j.contains(exempted, platform)) {
+		if ev.now < e.GetUntil() && policy.Covers([]string{e.GetRepositories()}, ev.repository) && cmp.Or(e.GetPackage(), f.GetPackage()) == f.GetPackage() &&
+			(exempted == "" || exempted == image || exempted == platform || ev.contains(exempted, platform)) {
 			return e
 		}
 	}
@@ -70,15 +70,15 @@ func (j *evaluator) exemption(all []*metav1.Exemption, image, platform Digest, f
 // contains reports whether an index lists the platform manifest, directly or through nested indexes. Below cluster
 // version 10, the check of a tag update ignores nested indexes, so that old log entries replay with their original
 // results.
-func (j *evaluator) contains(index, platform Digest) bool {
-	return j.has(childKey(nil, j.repository, platform, index)) || j.strict() && slices.Contains(j.lineage(platform).all, index)
+func (ev *evaluator) contains(index, platform Digest) bool {
+	return ev.has(childKey(nil, ev.repository, platform, index)) || ev.strict() && slices.Contains(ev.lineage(platform).all, index)
 }
 
 // Exemption returns an exemption that covers the vulnerability f in a platform manifest of an image, or nil. It prefers
 // the project's exemptions to those for **. now is the wall time in Unix nanoseconds.
 func (v *View) Exemption(repository string, image, platform Digest, f *metav1.Finding, now int64) (*metav1.Exemption, error) {
-	j := v.evaluator(repository, now)
-	return cmp.Or(j.exemption(v.exemptions(repository), image, platform, f), j.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
+	ev := v.evaluator(repository, now)
+	return cmp.Or(ev.exemption(v.exemptions(repository), image, platform, f), ev.exemption(v.exemptions(policy.Everything), image, platform, f)), v.err
 }
 
 // Exemptions lists the unexpired exemptions, sorted by project and vulnerability. now is the wall time in Unix

@@ -33,96 +33,96 @@ type scanResult struct {
 }
 
 // checkVulnerabilities evaluates a vulnerability policy. Reports count even if their scanner is unavailable now.
-func (j *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
-	w := &scanCheck{evaluator: j, rule: rule, image: d, enough: maxFindingsListed}
-	w.Gate, w.DenyUnscanned = true, rule.GetDenyUnscanned() && j.strict()
-	if j.pulling {
-		w.enough = 1
+func (ev *evaluator) checkVulnerabilities(rule *metav1.Gate, d Digest) Ruling {
+	sc := &scanCheck{evaluator: ev, rule: rule, image: d, enough: maxFindingsListed}
+	sc.Gate, sc.DenyUnscanned = true, rule.GetDenyUnscanned() && ev.strict()
+	if ev.pulling {
+		sc.enough = 1
 	}
-	gaps := w.findGaps(w.checkReports())
-	w.Unscanned = gaps.missing != "" || gaps.waiting != ""
-	switch reason := w.denial(); {
+	gaps := sc.findGaps(sc.checkReports())
+	sc.Unscanned = gaps.missing != "" || gaps.waiting != ""
+	switch reason := sc.denial(); {
 	case reason != "":
-		w.Standing, w.Why = Unmet, reason
-	case gaps.missing != "" && w.DenyUnscanned:
-		w.Standing, w.Why = Unmet, "it is not scanned, and the rule denies unscanned images: "+gaps.missing
-	case gaps.waiting != "" && (w.DenyUnscanned || !j.pulling):
-		w.Standing, w.Why = Pending, gaps.waiting
+		sc.Standing, sc.Why = Unmet, reason
+	case gaps.missing != "" && sc.DenyUnscanned:
+		sc.Standing, sc.Why = Unmet, "it is not scanned, and the rule denies unscanned images: "+gaps.missing
+	case gaps.waiting != "" && (sc.DenyUnscanned || !ev.pulling):
+		sc.Standing, sc.Why = Pending, gaps.waiting
 		if !gaps.unreachable {
-			w.wanted = gaps.wanted
+			sc.wanted = gaps.wanted
 		}
-	case w.Unscanned:
-		w.Why = "it passes unscanned: " + cmp.Or(gaps.missing, gaps.waiting)
+	case sc.Unscanned:
+		sc.Why = "it passes unscanned: " + cmp.Or(gaps.missing, gaps.waiting)
 	}
-	return w.Ruling
+	return sc.Ruling
 }
 
 // checkReports collects the vulnerabilities that violate the rule, and returns the reports by platform.
-func (w *scanCheck) checkReports() map[Digest][]scanResult {
+func (sc *scanCheck) checkReports() map[Digest][]scanResult {
 	results := map[Digest][]scanResult{}
-	for _, s := range w.scanners() {
-		if !appliesTo(s.GetRepositories(), w.repository) {
+	for _, s := range sc.scanners() {
+		if !appliesTo(s.GetRepositories(), sc.repository) {
 			continue
 		}
-		for _, platform := range w.tree(w.image).leaves {
-			report := w.report(platform, s.GetName())
-			w.checkReport(platform, report)
-			w.truncated = w.truncated || w.mayOmit(report)
+		for _, platform := range sc.tree(sc.image).leaves {
+			report := sc.report(platform, s.GetName())
+			sc.checkReport(platform, report)
+			sc.truncated = sc.truncated || sc.mayOmit(report)
 			results[platform] = append(results[platform], scanResult{s, report})
 		}
 	}
 	return results
 }
 
-// mayOmit reports whether vulnerabilities that did not fit into a report might violate the rule. They sort after all that
-// it has.
-func (w *scanCheck) mayOmit(report *metav1.Report) bool {
+// mayOmit reports whether vulnerabilities that did not fit into a report might violate the rule. The omitted ones sort
+// after all those in the report.
+func (sc *scanCheck) mayOmit(report *metav1.Report) bool {
 	counts := report.GetCounts()
 	if report.GetOmitted() == 0 || len(counts) == 0 {
 		return report.GetOmitted() > 0
 	}
 	last := counts[len(counts)-1]
-	if last.GetSeverity() == w.rule.GetSeverity() {
-		return last.GetFixable() || !w.rule.GetIgnoreUnfixed()
+	if last.GetSeverity() == sc.rule.GetSeverity() {
+		return last.GetFixable() || !sc.rule.GetIgnoreUnfixed()
 	}
-	return last.GetSeverity() > w.rule.GetSeverity()
+	return last.GetSeverity() > sc.rule.GetSeverity()
 }
 
 // denial returns why the image fails the rule whether or not its scans are complete, or "".
-func (w *scanCheck) denial() string {
-	all := w.tree(w.image).all
+func (sc *scanCheck) denial() string {
+	all := sc.tree(sc.image).all
 	switch {
-	case len(w.Findings) > 0:
-		return w.formatFindings()
+	case len(sc.Findings) > 0:
+		return sc.formatFindings()
 	case len(all) > maxPlatforms:
 		return fmt.Sprintf("it has more than %d manifests, too many to check", maxPlatforms)
-	case w.budget < 0:
+	case sc.budget < 0:
 		return "it has too many exempt or recent vulnerabilities to check"
-	case w.truncated && w.strict():
+	case sc.truncated && sc.strict():
 		return fmt.Sprintf("it has more than %d vulnerabilities, and the report omits some that may violate the rule", MaxFindings)
-	case !w.pulling:
-		return w.unreadable(all...)
-	case w.hasBody(w.image), len(all) > 1 && w.nature(w.image) != natureUnknown: // its platforms are checked when they are pulled
-		return w.unreadable(w.image)
+	case !sc.pulling:
+		return sc.unreadable(all...)
+	case sc.hasBody(sc.image), len(all) > 1 && sc.nature(sc.image) != natureUnknown: // its platforms are checked when they are pulled
+		return sc.unreadable(sc.image)
 	}
 	return ""
 }
 
 // checkReport collects the violations in one report. It reads only the classes of vulnerabilities that can violate the
 // rule.
-func (w *scanCheck) checkReport(platform Digest, report *metav1.Report) {
+func (sc *scanCheck) checkReport(platform Digest, report *metav1.Report) {
 	for _, c := range report.GetCounts() {
 		switch {
-		case c.GetSeverity() < w.rule.GetSeverity(), w.rule.GetIgnoreUnfixed() && !c.GetFixable(), len(w.Findings) >= w.enough, w.budget < 0:
-		case w.inGrace(c.GetOldest()):
-			w.InGrace += int(c.GetCount())
+		case c.GetSeverity() < sc.rule.GetSeverity(), sc.rule.GetIgnoreUnfixed() && !c.GetFixable(), len(sc.Findings) >= sc.enough, sc.budget < 0:
+		case sc.inGrace(c.GetOldest()):
+			sc.InGrace += int(c.GetCount())
 		default:
-			w.scan(classKey(platform, report.GetScanner(), c.GetSeverity(), classOfCount(c)), nil, func(k, value []byte) bool {
-				if f := (&metav1.Finding{}); w.decode(k, value, f) && !w.suppressed(platform, report.GetScanner(), f) {
-					w.count(platform, f)
+			sc.scan(classKey(platform, report.GetScanner(), c.GetSeverity(), classOfCount(c)), nil, func(k, value []byte) bool {
+				if f := (&metav1.Finding{}); sc.decode(k, value, f) && !sc.suppressed(platform, report.GetScanner(), f) {
+					sc.count(platform, f)
 				}
-				w.budget--
-				return len(w.Findings) < w.enough && w.budget >= 0
+				sc.budget--
+				return len(sc.Findings) < sc.enough && sc.budget >= 0
 			})
 		}
 	}
@@ -130,43 +130,43 @@ func (w *scanCheck) checkReport(platform Digest, report *metav1.Report) {
 
 // inGrace reports whether a vulnerability is within the rule's grace period. Without a grace period it is false, even if
 // clocks disagree.
-func (w *scanCheck) inGrace(firstSeen int64) bool {
-	return w.rule.GetGraceDays() > 0 && w.now < firstSeen+int64(w.rule.GetGraceDays())*units.Day
+func (sc *scanCheck) inGrace(firstSeen int64) bool {
+	return sc.rule.GetGraceDays() > 0 && sc.now < firstSeen+int64(sc.rule.GetGraceDays())*units.Day
 }
 
-func (w *scanCheck) count(platform Digest, f *metav1.Finding) {
-	if w.exemptionRows == nil {
-		w.exemptionRows = [][]*metav1.Exemption{w.exemptions(w.repository), w.exemptions(policy.Everything)}
+func (sc *scanCheck) count(platform Digest, f *metav1.Finding) {
+	if sc.exemptionRows == nil {
+		sc.exemptionRows = [][]*metav1.Exemption{sc.exemptions(sc.repository), sc.exemptions(policy.Everything)}
 	}
 	switch {
-	case w.inGrace(f.GetFirstSeen()):
-		w.InGrace++
-	case slices.ContainsFunc(w.exemptionRows, func(all []*metav1.Exemption) bool {
-		return w.exemption(all, w.image, platform, f) != nil
+	case sc.inGrace(f.GetFirstSeen()):
+		sc.InGrace++
+	case slices.ContainsFunc(sc.exemptionRows, func(all []*metav1.Exemption) bool {
+		return sc.exemption(all, sc.image, platform, f) != nil
 	}):
-		w.Exempt++
-	case !w.counted[findingName(f)]:
-		if w.counted == nil {
-			w.counted = map[string]bool{}
+		sc.Exempt++
+	case !sc.counted[findingName(f)]:
+		if sc.counted == nil {
+			sc.counted = map[string]bool{}
 		}
-		w.counted[findingName(f)], w.Findings = true, append(w.Findings, f)
+		sc.counted[findingName(f)], sc.Findings = true, append(sc.Findings, f)
 	}
 }
 
 func bySeverity(a, b *metav1.Finding) int { return cmp.Compare(b.GetSeverity(), a.GetSeverity()) }
 
 // formatFindings lists the violations, most severe first.
-func (w *scanCheck) formatFindings() string {
-	slices.SortStableFunc(w.Findings, bySeverity)
+func (sc *scanCheck) formatFindings() string {
+	slices.SortStableFunc(sc.Findings, bySeverity)
 	var all []string
-	for _, f := range w.Findings {
+	for _, f := range sc.Findings {
 		fix := "no fix yet"
 		if f.GetFixed() != "" {
 			fix = "fixed in " + f.GetFixed()
 		}
 		all = append(all, fmt.Sprintf("%s (%s) in %s %s, %s", f.GetId(), SeverityName(f.GetSeverity()), f.GetPackage(), f.GetVersion(), fix))
 	}
-	if len(all) == w.enough {
+	if len(all) == sc.enough {
 		all = append(all, "and possibly more")
 	}
 	return "it has " + strings.Join(all, "; ")

@@ -17,19 +17,19 @@ type scanGaps struct {
 }
 
 // findGaps checks that every platform of the image has a completed scan.
-func (w *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
-	t := w.tree(w.image)
+func (sc *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
+	t := sc.tree(sc.image)
 	anyScanned := false
 	for _, platform := range t.leaves {
 		if isScanned(results[platform]) {
-			anyScanned = anyScanned || len(t.all) > 1 && w.pulling && w.nature(platform).runnable()
-		} else if w.nature(platform).runnable() {
-			w.addGaps(&gaps, platform, results[platform])
+			anyScanned = anyScanned || len(t.all) > 1 && sc.pulling && sc.nature(platform).runnable()
+		} else if sc.nature(platform).runnable() {
+			sc.addGaps(&gaps, platform, results[platform])
 		}
 	}
-	absent := slices.IndexFunc(t.all[1:], func(d Digest) bool { return w.manifest(w.repository, d) == nil })
+	absent := slices.IndexFunc(t.all[1:], func(d Digest) bool { return sc.manifest(sc.repository, d) == nil })
 	switch {
-	case w.pulling && (anyScanned || absent >= 0):
+	case sc.pulling && (anyScanned || absent >= 0):
 		// The client may need a platform that passes, or that a pull-through cache has yet to fetch. Its pull is
 		// evaluated separately.
 		return scanGaps{}
@@ -39,8 +39,8 @@ func (w *scanCheck) findGaps(results map[Digest][]scanResult) (gaps scanGaps) {
 	return gaps
 }
 
-// scanned reports whether a platform has a completed scan by every scanner that supports it, and by at least one. A failed rescan
-// does not discard an earlier result.
+// isScanned reports whether a platform has a completed scan by every scanner that supports it, and by at least one. A
+// failed rescan does not discard an earlier result.
 func isScanned(results []scanResult) (done bool) {
 	for _, r := range results {
 		if isUnscannable(r.report) {
@@ -58,7 +58,7 @@ func isUnscannable(r *metav1.Report) bool {
 }
 
 // addGaps records why a platform is not scanned.
-func (w *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResult) {
+func (sc *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResult) {
 	switch {
 	case len(results) == 0:
 		gaps.missing = "no scanner is configured for this repository"
@@ -72,20 +72,21 @@ func (w *scanCheck) addGaps(gaps *scanGaps, platform Digest, results []scanResul
 			gaps.missing = name + " failed to scan it"
 		case r.scanner.GetTrouble() != "":
 			gaps.missing = name + " is unavailable"
-		case !scanExpected(r.scanner, r.report) || paused(w.system):
+		case !scanExpected(r.scanner, r.report) || paused(sc.system):
 			gaps.missing = name + " is paused since a restore"
 		default:
 			gaps.waiting = name + " has not scanned it"
-			w.requestScan(gaps, r.scanner, platform)
+			sc.requestScan(gaps, r.scanner, platform)
 		}
 	}
 }
 
-// requestScan asks for a scan in a repository that has the platform even if the command is denied.
-func (w *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Digest) {
-	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: w.repository, Digest: platform.Bytes()}
-	if !w.predatesCommand(platform) {
-		if want.Repository = w.from; w.from == "" || !appliesTo(s.GetRepositories(), w.from) {
+// requestScan adds a request to scan the platform. The request names a repository that will still have the platform after
+// the command is rejected.
+func (sc *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Digest) {
+	want := &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SCAN, Repository: sc.repository, Digest: platform.Bytes()}
+	if !sc.predatesCommand(platform) {
+		if want.Repository = sc.from; sc.from == "" || !appliesTo(s.GetRepositories(), sc.from) {
 			gaps.unreachable = true
 			return
 		}
@@ -93,8 +94,8 @@ func (w *scanCheck) requestScan(gaps *scanGaps, s *metav1.Scanner, platform Dige
 	gaps.wanted = append(gaps.wanted, want)
 }
 
-// SupportsVerdictPolicy returns KIND_UNSUPPORTED if a policy has an option that needs a newer command version than the
-// cluster has. Callers check it before they propose the policy. Apply cannot: at version 9 it must agree with nodes that
+// SupportsVerdictPolicy returns KIND_UNSUPPORTED if a policy has an option that needs a newer cluster version. Callers
+// check it before they propose the policy. Apply cannot, because at version 9 it must agree with older releases, which
 // store unknown fields.
 func (v *View) SupportsVerdictPolicy(p *metav1.VerdictPolicy) error {
 	if slices.ContainsFunc(p.GetGates(), (*metav1.Gate).GetDenyUnscanned) {

@@ -139,7 +139,7 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 		return nil, tooLarge(metav1.Noun_NOUN_SCANNER, "scanners: got %d with %d bytes, at most %d with %d each are accepted", n, proto.Size(row), maxScanners, maxScannerBytes)
 	}
 	slices.SortStableFunc(row.GetScanners(), compareNames)
-	was := t.scanners()
+	old := t.scanners()
 	for i, s := range row.GetScanners() {
 		if err := checkName(metav1.Noun_NOUN_SCANNER, "name of the scanner", s.GetName()); err != nil {
 			return nil, err
@@ -148,8 +148,8 @@ func (t reports) setScanners(c *metav1.SetScanners) (*metav1.Result, error) {
 			return nil, invalid(metav1.Noun_NOUN_SCANNER, "scanner %.80q: is listed twice", s.GetName())
 		}
 		s.Since = t.stamp()
-		if at, ok := slices.BinarySearchFunc(was, s, compareNames); ok && (was[at].GetTrouble() == "") == (s.GetTrouble() == "") {
-			s.Since = was[at].GetSince()
+		if at, ok := slices.BinarySearchFunc(old, s, compareNames); ok && (old[at].GetTrouble() == "") == (s.GetTrouble() == "") {
+			s.Since = old[at].GetSince()
 		}
 	}
 	t.put(prefixKey(nil, rangeScanners), row)
@@ -196,12 +196,12 @@ func (t reports) putReport(c *metav1.PutReport) (*metav1.Result, error) {
 	if isolated && c.GetDropDocuments() {
 		row.Documents = nil
 	}
-	was, added := map[string]*metav1.Finding{}, []*metav1.Finding(nil)
+	removed, added := map[string]*metav1.Finding{}, []*metav1.Finding(nil)
 	for _, f := range c.GetRemove() {
-		was[findingName(f)] = t.remove(d, row, f)
+		removed[findingName(f)] = t.remove(d, row, f)
 	}
 	for _, f := range c.GetAdd() {
-		old := cmp.Or(t.remove(d, row, f), was[findingName(f)])
+		old := cmp.Or(t.remove(d, row, f), removed[findingName(f)])
 		t.add(d, row, f)
 		if !f.GetVexHonoured() && (old == nil || old.GetVexHonoured() || old.GetSeverity() < f.GetSeverity()) {
 			added = append(added, f)
@@ -323,8 +323,8 @@ func (t reports) purge(d Digest) (work int) {
 	if key == nil || t.has(digestKey(nil, rangeManifestBody, d)) || !t.read(bytes.Clone(key), row) {
 		return 0
 	}
-	some, more, _ := t.findings(d, row.GetScanner(), nil, cleanupStep) // the error is kept in rows.err
-	for _, f := range some {
+	batch, more, _ := t.findings(d, row.GetScanner(), nil, cleanupStep) // the error is kept in rows.err
+	for _, f := range batch {
 		t.remove(d, row, f)
 	}
 	if more {
@@ -333,5 +333,5 @@ func (t reports) purge(d Digest) (work int) {
 		t.del(key)
 	}
 	t.scheduleCleanupOf(d)
-	return len(some)
+	return len(batch)
 }

@@ -10,9 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxCovering limits the indexes above a platform whose signatures are considered before version 10; maxRelatives does
-// from then on. A build that changes only its attestations adds an index. The first maxSearched are also searched for
-// unverified signatures.
+// Before cluster version 10, maxCovering limits the indexes above a platform whose signatures are considered; from then
+// on maxRelatives does. There may be many, because each build that changes only its attestations adds an index. Only the
+// first maxSearched of them are also searched for signatures that have not been verified.
 const maxCovering, maxSearched = 256, 16
 
 // signatureInfo caches what is known about the signatures of one manifest.
@@ -40,56 +40,56 @@ type signerResult struct {
 	wanted   []*metav1.Wanted
 }
 
-func (j *evaluator) signatureInfo(d Digest) *signatureInfo {
-	if j.signatureInfos[d] == nil {
+func (ev *evaluator) signatureInfo(d Digest) *signatureInfo {
+	if ev.signatureInfos[d] == nil {
 		s := &signatureInfo{
-			digest: d, verdicts: []*metav1.Verdict{j.verdict(j.repository, d)}, bySigner: map[string]signerResult{}, revoked: j.imageRevoked(d),
+			digest: d, verdicts: []*metav1.Verdict{ev.verdict(ev.repository, d)}, bySigner: map[string]signerResult{}, revoked: ev.imageRevoked(d),
 		}
-		if j.from != "" && j.from != j.repository {
-			s.verdicts = append(s.verdicts, j.verdict(j.from, d))
+		if ev.from != "" && ev.from != ev.repository {
+			s.verdicts = append(s.verdicts, ev.verdict(ev.from, d))
 		}
-		if j.signatureInfos == nil {
-			j.signatureInfos = map[Digest]*signatureInfo{}
+		if ev.signatureInfos == nil {
+			ev.signatureInfos = map[Digest]*signatureInfo{}
 		}
-		j.signatureInfos[d] = s
+		ev.signatureInfos[d] = s
 	}
-	return j.signatureInfos[d]
+	return ev.signatureInfos[d]
 }
 
 // imageRevoked returns the revocation of an image, or nil. Like signatureRevoked it also checks the source of a
 // promotion: if the verification results of a repository count, so do its revocations.
-func (j *evaluator) imageRevoked(d Digest) *metav1.Revocation {
-	row := j.revoked(j.repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
-	if row == nil && j.from != "" {
-		return j.revoked(j.from, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
+func (ev *evaluator) imageRevoked(d Digest) *metav1.Revocation {
+	row := ev.revoked(ev.repository, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
+	if row == nil && ev.from != "" {
+		return ev.revoked(ev.from, metav1.Revoked_REVOKED_IMAGE, d.Bytes())
 	}
 	return row
 }
 
-func (j *evaluator) signatureRevoked(judgement *metav1.Judgement) *metav1.Revocation {
-	row := j.revokedSignature(j.repository, judgement)
-	if row == nil && j.from != "" {
-		return j.revokedSignature(j.from, judgement)
+func (ev *evaluator) signatureRevoked(judgement *metav1.Judgement) *metav1.Revocation {
+	row := ev.revokedSignature(ev.repository, judgement)
+	if row == nil && ev.from != "" {
+		return ev.revokedSignature(ev.from, judgement)
 	}
 	return row
 }
 
 // checkContents returns an unmet ruling if an index contains a revoked manifest, or may hide one.
-func (j *evaluator) checkContents(d Digest) Ruling {
+func (ev *evaluator) checkContents(d Digest) Ruling {
 	var all []Digest
 	reason := ""
 	switch {
-	case j.pulling: // each platform is pulled and evaluated separately, provided that it is known to belong to the index
-		if j.hasBody(d) && isIndex(j.manifest(j.repository, d)) {
-			reason = j.unreadable(d)
+	case ev.pulling: // each platform is pulled and evaluated separately, provided that it is known to belong to the index
+		if ev.hasBody(d) && isIndex(ev.manifest(ev.repository, d)) {
+			reason = ev.unreadable(d)
 		}
-	case j.strict():
-		all, reason = j.descendants(d)
+	case ev.strict():
+		all, reason = ev.descendants(d)
 	default:
-		all = j.tree(d).all
+		all = ev.tree(d).all
 	}
 	for i := 1; i < len(all); i++ {
-		if revocation := j.imageRevoked(all[i]); revocation != nil {
+		if revocation := ev.imageRevoked(all[i]); revocation != nil {
 			return Ruling{Standing: Unmet, Revoked: true, Why: "in a manifest of this index, " + revocationReason(revocation)}
 		}
 	}
@@ -100,10 +100,10 @@ func (j *evaluator) checkContents(d Digest) Ruling {
 }
 
 // checkSignatures evaluates a signature policy for an image.
-func (j *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling {
-	info := j.signatureInfo(d)
+func (ev *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling {
+	info := ev.signatureInfo(d)
 	if !info.descended {
-		info.contents, info.descended = j.checkContents(d), true
+		info.contents, info.descended = ev.checkContents(d), true
 	}
 	if info.contents.Standing != Met {
 		return info.contents
@@ -114,24 +114,24 @@ func (j *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling {
 	}
 	var reasons []string
 	for _, name := range rule.GetSigners() {
-		w := j.signedBy(signerNamed(j.policy, name), d)
+		result := ev.signedBy(signerNamed(ev.policy, name), d)
 		if rule.GetAll() {
-			r.Standing = max(r.Standing, w.standing)
-		} else if r.Standing = min(r.Standing, w.standing); r.Standing == Met {
+			r.Standing = max(r.Standing, result.standing)
+		} else if r.Standing = min(r.Standing, result.standing); r.Standing == Met {
 			break
 		}
-		if w.standing != Met {
-			r.Signers, r.wanted = append(r.Signers, name), append(r.wanted, w.wanted...)
+		if result.standing != Met {
+			r.Signers, r.wanted = append(r.Signers, name), append(r.wanted, result.wanted...)
 		}
-		if w.standing == Unmet && !slices.Contains(reasons, w.reason) && len(reasons) < 3 {
-			reasons = append(reasons, w.reason)
+		if result.standing == Unmet && !slices.Contains(reasons, result.reason) && len(reasons) < 3 {
+			reasons = append(reasons, result.reason)
 		}
 	}
 	if r.Standing == Met {
 		return Ruling{}
 	}
-	signers, revocation := strings.Join(r.Signers, " or "), j.findRevocation(d)
-	r.incomplete = j.strict() && j.mayMissRevocation(d)
+	signers, revocation := strings.Join(r.Signers, " or "), ev.findRevocation(d)
+	r.incomplete = ev.strict() && ev.mayMissRevocation(d)
 	if rule.GetAll() {
 		signers = strings.Join(r.Signers, " and ")
 	}
@@ -139,7 +139,7 @@ func (j *evaluator) checkSignatures(rule *metav1.Requirement, d Digest) Ruling {
 		reasons = append(reasons, revocationReason(revocation))
 	}
 	switch r.Why = "its signature by " + signers + " is not verified yet"; {
-	case r.Standing == Unmet, r.Revoked && len(r.wanted) == 0 && !j.pulling: // no verification could override the revocation
+	case r.Standing == Unmet, r.Revoked && len(r.wanted) == 0 && !ev.pulling: // no verification could override the revocation
 		r.Standing, r.Why, r.wanted = Unmet, fmt.Sprintf("it needs a signature by %s, and %s", signers, strings.Join(reasons, ", and ")), nil
 	case r.Revoked:
 		r.Why = revocationReason(revocation) + ", and " + r.Why
@@ -152,25 +152,25 @@ func revocationReason(r *metav1.Revocation) string {
 }
 
 // signedBy returns whether a signer has signed an image or an index that contains it.
-func (j *evaluator) signedBy(s *metav1.Signer, d Digest) signerResult {
-	own := j.signatureInfo(d)
-	w := j.signerResult(s, own)
-	if w.standing == Met || own.revoked != nil {
-		return w
+func (ev *evaluator) signedBy(s *metav1.Signer, d Digest) signerResult {
+	info := ev.signatureInfo(d)
+	result := ev.signerResult(s, info)
+	if result.standing == Met || info.revoked != nil {
+		return result
 	}
-	for i, index := range j.enclosingIndexes(own) {
-		if i >= maxSearched && !j.signatureInfo(index).hasSeenSigner(s) {
+	for i, index := range ev.enclosingIndexes(info) {
+		if i >= maxSearched && !ev.signatureInfo(index).hasSeenSigner(s) {
 			continue
 		}
-		switch above := j.signerResult(s, j.signatureInfo(index)); above.standing {
+		switch indexResult := ev.signerResult(s, ev.signatureInfo(index)); indexResult.standing {
 		case Met:
-			return above
+			return indexResult
 		case Pending:
-			w = signerResult{standing: Pending, wanted: slices.Concat(w.wanted, above.wanted)}
+			result = signerResult{standing: Pending, wanted: slices.Concat(result.wanted, indexResult.wanted)}
 		case Unmet:
 		}
 	}
-	return w
+	return result
 }
 
 // hasSeenSigner reports whether a verification result includes a signature by a signer, even one made with an earlier
@@ -192,67 +192,67 @@ func allJudgements(verdict *metav1.Verdict) []*metav1.Judgement {
 }
 
 // enclosingIndexes returns the indexes that contain a platform, nearest first.
-func (j *evaluator) enclosingIndexes(s *signatureInfo) []Digest {
+func (ev *evaluator) enclosingIndexes(s *signatureInfo) []Digest {
 	if s.found {
 		return s.above
 	}
 	all := []Digest{s.digest}
-	if j.strict() {
-		all = j.lineage(s.digest).all
+	if ev.strict() {
+		all = ev.lineage(s.digest).all
 	} else {
 		for i := 0; i < len(all) && len(all) <= maxCovering; i++ {
-			all = append(all, j.parents(j.repository, all[i], 1+maxCovering-len(all))...)
+			all = append(all, ev.parents(ev.repository, all[i], 1+maxCovering-len(all))...)
 		}
 	}
-	if s.found = true; len(all) > 1 && !j.describesOtherImage(s.digest, j.manifest(j.repository, s.digest)) {
+	if s.found = true; len(all) > 1 && !ev.describesOtherImage(s.digest, ev.manifest(ev.repository, s.digest)) {
 		s.above = all[1:]
 	}
 	return s.above
 }
 
-func (j *evaluator) signerResult(s *metav1.Signer, info *signatureInfo) signerResult {
-	w, ok := info.bySigner[s.GetName()]
+func (ev *evaluator) signerResult(s *metav1.Signer, info *signatureInfo) signerResult {
+	result, ok := info.bySigner[s.GetName()]
 	if !ok {
-		w = j.evaluateSigner(s, info)
-		info.bySigner[s.GetName()] = w
+		result = ev.evaluateSigner(s, info)
+		info.bySigner[s.GetName()] = result
 	}
-	return w
+	return result
 }
 
 // evaluateSigner returns whether a signer has signed one manifest. A stored result counts only while its signature
 // exists, and the outcome is Unmet only if all signatures were verified (META-19). A signature therefore counts again
 // when it is restored from the trash with its image.
-func (j *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signerResult {
+func (ev *evaluator) evaluateSigner(s *metav1.Signer, info *signatureInfo) signerResult {
 	switch {
 	case info.revoked != nil:
 		return signerResult{standing: Unmet, reason: revocationReason(info.revoked)}
-	case !trustedIn(s, j.repository):
+	case !trustedIn(s, ev.repository):
 		return signerResult{standing: Unmet, reason: s.GetName() + " is not a trusted signer in this repository"}
 	}
 	reason, stale := "", make([]bool, len(info.verdicts))
 	for i, verdict := range info.verdicts {
-		stale[i] = slices.ContainsFunc(verdict.GetJudgements(), func(judgement *metav1.Judgement) bool { return outdated(judgement, j.now) })
+		stale[i] = slices.ContainsFunc(verdict.GetJudgements(), func(judgement *metav1.Judgement) bool { return outdated(judgement, ev.now) })
 		for _, judgement := range allJudgements(verdict) {
-			if !bytes.Equal(judgement.GetSigner(), s.GetId()) || !j.isAttachedTo(j.repository, info.digest, Digest(judgement.GetManifest())) {
+			if !bytes.Equal(judgement.GetSigner(), s.GetId()) || !ev.isAttachedTo(ev.repository, info.digest, Digest(judgement.GetManifest())) {
 				continue
 			}
-			switch revocation := j.signatureRevoked(judgement); {
+			switch revocation := ev.signatureRevoked(judgement); {
 			case revocation != nil:
 				reason = revocationReason(revocation)
 			case !isValidSignature(judgement):
 				reason = cmp.Or(reason, invalidSignatureReason(s, judgement))
-			case !outdated(judgement, j.now):
+			case !outdated(judgement, ev.now):
 				return signerResult{}
 			}
 		}
 	}
 	if !info.listed {
-		info.signatures, info.cut = j.signatures(j.repository, info.digest)
+		info.signatures, info.cut = ev.signatures(ev.repository, info.digest)
 		info.listed = true
 	}
-	switch w := j.findUnverified(s, info, stale); {
-	case w.standing == Pending:
-		return w
+	switch result := ev.findUnverified(s, info, stale); {
+	case result.standing == Pending:
+		return result
 	case info.cut:
 		reason = cmp.Or(reason, "it has too many referrers to verify: delete the ones that are not needed")
 	case len(info.signatures) == 0:
@@ -269,7 +269,7 @@ func invalidSignatureReason(s *metav1.Signer, judgement *metav1.Judgement) strin
 }
 
 // findUnverified returns Pending if a signature has no current verification result for the signer.
-func (j *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale []bool) (w signerResult) {
+func (ev *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale []bool) (w signerResult) {
 	for _, signature := range info.signatures {
 		verified := false
 		for i, verdict := range info.verdicts {
@@ -279,10 +279,10 @@ func (j *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale 
 		switch {
 		case verified:
 			continue
-		case j.from != "" && j.manifest(j.from, info.digest) != nil && j.isAttachedTo(j.from, info.digest, signature):
-			want.Repository = j.from
-		case j.predatesCommand(info.digest):
-			want.Repository = j.repository
+		case ev.from != "" && ev.manifest(ev.from, info.digest) != nil && ev.isAttachedTo(ev.from, info.digest, signature):
+			want.Repository = ev.from
+		case ev.predatesCommand(info.digest):
+			want.Repository = ev.repository
 		}
 		w.standing = Pending
 		if want.GetRepository() != "" && !slices.ContainsFunc(w.wanted, func(o *metav1.Wanted) bool { return o.GetRepository() == want.GetRepository() }) {
@@ -294,9 +294,9 @@ func (j *evaluator) findUnverified(s *metav1.Signer, info *signatureInfo, stale 
 
 // findRevocation returns a revocation of an image, of an enclosing index, or of any current or former signature of them.
 // It returns nil if there is none.
-func (j *evaluator) findRevocation(d Digest) *metav1.Revocation {
-	for _, each := range append([]Digest{d}, j.enclosingIndexes(j.signatureInfo(d))...) {
-		info := j.signatureInfo(each)
+func (ev *evaluator) findRevocation(d Digest) *metav1.Revocation {
+	for _, each := range append([]Digest{d}, ev.enclosingIndexes(ev.signatureInfo(d))...) {
+		info := ev.signatureInfo(each)
 		if info.revoked != nil {
 			return info.revoked
 		}
@@ -304,7 +304,7 @@ func (j *evaluator) findRevocation(d Digest) *metav1.Revocation {
 			if len(judgement.GetSigner()) == 0 {
 				continue
 			}
-			if revocation := j.signatureRevoked(judgement); revocation != nil {
+			if revocation := ev.signatureRevoked(judgement); revocation != nil {
 				return revocation
 			}
 		}
@@ -313,9 +313,9 @@ func (j *evaluator) findRevocation(d Digest) *metav1.Revocation {
 }
 
 // everSignedBy reports whether an image has ever had a valid signature by one of the named signers.
-func (j *evaluator) everSignedBy(names []string, d Digest) bool {
-	for _, each := range append([]Digest{d}, j.enclosingIndexes(j.signatureInfo(d))...) {
-		for _, judgement := range allJudgements(j.signatureInfo(each).verdicts[0]) {
+func (ev *evaluator) everSignedBy(names []string, d Digest) bool {
+	for _, each := range append([]Digest{d}, ev.enclosingIndexes(ev.signatureInfo(d))...) {
+		for _, judgement := range allJudgements(ev.signatureInfo(each).verdicts[0]) {
 			if isValidSignature(judgement) && slices.Contains(names, judgement.GetSignerName()) {
 				return true
 			}

@@ -16,7 +16,7 @@ const (
 	rangeVerdictPolicy byte = 0x80 // (single row) -> VerdictPolicy
 	rangeVerdict       byte = 0x81 // name repository, digest -> Verdict
 	rangeWanted        byte = 0x82 // byte examination, name repository, digest -> Wanted
-	rangeRevocation    byte = 0x83 // byte what, id -> Revocations
+	rangeRevocation    byte = 0x83 // byte kind, id -> Revocations
 )
 
 // verdictFeature declares the commands, key ranges and events of signature verification.
@@ -93,13 +93,13 @@ func (r *rows) signatures(repository string, d Digest) (all []Digest, cut bool) 
 		})
 	}
 	cut = read >= maxStep || len(all) >= MaxSignatures
-	if most := MaxSignatures - 1; len(all) > most {
+	if limit := MaxSignatures - 1; len(all) > limit {
 		pushed := map[Digest]uint64{}
 		for _, signature := range all {
 			pushed[signature] = r.manifest(repository, signature).GetPushed().GetIndex()
 		}
 		slices.SortStableFunc(all, func(a, b Digest) int { return cmp.Compare(pushed[a], pushed[b]) })
-		all = slices.Delete(all, most/2, most/2+len(all)-most)
+		all = slices.Delete(all, limit/2, limit/2+len(all)-limit)
 	}
 	if tagged != "" {
 		all = slices.Insert(all, 0, tagged)
@@ -149,14 +149,14 @@ func (v *View) Examined(repository string, d Digest) (bool, error) {
 		return true, v.err
 	}
 	row := v.verdict(repository, d)
-	there, _ := v.signatures(repository, d)
-	done := len(there) == len(row.GetSeen()) &&
+	signatures, _ := v.signatures(repository, d)
+	done := len(signatures) == len(row.GetSeen()) &&
 		!slices.ContainsFunc(row.GetJudgements(), func(j *metav1.Judgement) bool { return outdated(j, v.WallTime()) })
-	for _, signature := range there {
+	for _, signature := range signatures {
 		done = done && containsBytes(row.GetSeen(), signature.Bytes())
 	}
 	for _, s := range signers {
-		done = done && (len(there) == 0 || containsBytes(row.GetSigners(), s.GetId()))
+		done = done && (len(signatures) == 0 || containsBytes(row.GetSigners(), s.GetId()))
 	}
 	return done, v.err
 }
@@ -174,9 +174,9 @@ func outdated(j *metav1.Judgement, now int64) bool {
 	return j.GetUntil() != 0 && now >= j.GetUntil() && j.GetResult() != metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED
 }
 
-// formerSignatures returns the results for signatures by known signers that are in was but not in next, newest first.
-func formerSignatures(was, next *metav1.Verdict) (out []*metav1.Judgement) {
-	for _, j := range allJudgements(was) {
+// formerSignatures returns the results for signatures by known signers that are in old but not in next, newest first.
+func formerSignatures(old, next *metav1.Verdict) (out []*metav1.Judgement) {
+	for _, j := range allJudgements(old) {
 		same := func(o *metav1.Judgement) bool {
 			return len(o.GetSigner()) > 0 && o.GetSignerName() == j.GetSignerName() && bytes.Equal(o.GetSignature(), j.GetSignature())
 		}
@@ -226,7 +226,7 @@ func (t *change) deleteVerdict(repository string, d Digest) {
 	}
 }
 
-// restoreVerdict restores the record of former signatures for a manifest that leaves the trash.
+// restoreVerdict restores the record of former signatures for a manifest that returns from the trash.
 func (t *change) restoreVerdict(repository string, d Digest) {
 	if t.verdicts == nil {
 		return

@@ -97,11 +97,11 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		return nil, err
 	}
 	pattern, all := r.GetRepositories(), t.revocations(r.GetWhat(), r.GetId())
-	name, own := RevokedName(r)+" in "+pattern, widestAdminScope(t.rights, pattern)
+	name, scope := RevokedName(r)+" in "+pattern, widestAdminScope(t.rights, pattern)
 	i := slices.IndexFunc(all, func(o *metav1.Revocation) bool { return o.GetRepositories() == pattern })
 	if i >= 0 {
-		if above := all[i].GetAuthority(); !t.rights.Allows(policy.Administer, above) {
-			return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s was revoked by an admin of %s, and only such an admin can change that", name, above)
+		if authority := all[i].GetAuthority(); !t.rights.Allows(policy.Administer, authority) {
+			return nil, Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_VERDICT, "%s was revoked by an admin of %s, and only such an admin can change that", name, authority)
 		}
 		all = slices.Delete(all, i, i+1)
 	}
@@ -119,13 +119,13 @@ func (t *change) setRevocation(c *metav1.SetRevocation) (*metav1.Result, error) 
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_LIFT_REVOCATION, Repository: pattern, Subject: RevokedName(r)})
 	case err != nil:
 		return nil, err
-	case ofProject >= maxProjectRevocations && own != policy.Everything && pattern != project+"/**":
+	case ofProject >= maxProjectRevocations && scope != policy.Everything && pattern != project+"/**":
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "%s: is revoked in %d patterns of the project, and no more are accepted: revoke it in %s/**",
 			RevokedName(r), ofProject, project)
-	case len(all) >= 2*maxRevocations, len(all) >= maxRevocations && own != policy.Everything:
+	case len(all) >= 2*maxRevocations, len(all) >= maxRevocations && scope != policy.Everything:
 		return nil, tooLarge(metav1.Noun_NOUN_VERDICT, "%s: is revoked in %d patterns, and no more are accepted: revoke it in **", RevokedName(r), len(all))
 	default:
-		all = append(all, &metav1.Revocation{What: r.GetWhat(), Id: r.GetId(), Repositories: pattern, Reason: r.GetReason(), Set: t.stamp(), Authority: own})
+		all = append(all, &metav1.Revocation{What: r.GetWhat(), Id: r.GetId(), Repositories: pattern, Reason: r.GetReason(), Set: t.stamp(), Authority: scope})
 		t.event(&metav1.Event{Action: metav1.Action_ACTION_REVOKE_SIGNATURES, Repository: pattern, Subject: RevokedName(r) + ": " + r.GetReason()})
 	}
 	if key := revocationKey(nil, r.GetWhat(), r.GetId()); len(all) == 0 {

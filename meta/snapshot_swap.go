@@ -10,10 +10,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Swap switches the state to another store. It rejects a store with a lower index unless back is true. New Views read the
-// new store, and callers of Wait whose index it has return. Open Views stay valid. The goroutine that closes the last of
-// them calls retired, and only then may the old store be closed. The caller closes both stores.
-func (s *State) Swap(store *kv.Store, back bool, retired func()) error {
+// Swap switches the state to another store. It rejects a store with a lower index unless allowOlder is true. New Views
+// read the new store, and callers of Wait return if it has reached their index. Open Views stay valid. The goroutine that
+// closes the last of them calls retired, and only then may the old store be closed. The caller closes both stores.
+func (s *State) Swap(store *kv.Store, allowOlder bool, retired func()) error {
 	s.applying.Lock()
 	defer s.applying.Unlock()
 	if s.isClosed() {
@@ -24,7 +24,7 @@ func (s *State) Swap(store *kv.Store, back bool, retired func()) error {
 	if err != nil {
 		return fmt.Errorf("swap state: %w", err)
 	}
-	if at := s.latest.Load().index; m.index < at && !back {
+	if at := s.latest.Load().index; m.index < at && !allowOlder {
 		return errors.Join(fmt.Errorf("swap state: the new state is at index %d, and the current state at %d: reads would go back in time", m.index, at), m.snap.Close())
 	}
 	old := s.backing

@@ -36,15 +36,15 @@ func tagsOfSubject(d Digest) (tags []string) {
 	return tags
 }
 
-// addsSignature reports whether moving a fallback tag from was to d, a manifest in the repository from, only adds
+// addsSignature reports whether moving a fallback tag from old to d, a manifest in the repository from, only adds
 // signatures, attestations or referrers. Clients rewrite the whole list for each addition. Cosign's .sbom is not a list.
-func (g Guard) addsSignature(tag string, was Digest, from string, d Digest) bool {
+func (g Guard) addsSignature(tag string, old Digest, from string, d Digest) bool {
 	r, subject := g.access.r, SubjectOfTag(tag)
 	if subject == "" || strings.HasSuffix(tag, ".sbom") || g.access.system.GetVersion() < versionOfExternalAuth {
 		return false
 	}
 	next := r.manifest(from, d)
-	if next == nil || next.GetMediaType() != r.manifest(g.repository, was).GetMediaType() || !r.listsAll(d, was) {
+	if next == nil || next.GetMediaType() != r.manifest(g.repository, old).GetMediaType() || !r.listsAll(d, old) {
 		return false
 	}
 	if strings.Contains(tag, ".") {

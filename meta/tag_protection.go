@@ -46,7 +46,7 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 	if g.unrestricted(policy.Move) {
 		return nil
 	}
-	r, was := g.access.r, &metav1.Tombstone{}
+	r, tombstone := g.access.r, &metav1.Tombstone{}
 	switch row := r.tag(g.repository, tag); {
 	case row != nil && Digest(row.GetDigest()) == d:
 		return g.check(policy.Create, tag, nil, "")
@@ -54,9 +54,9 @@ func (g Guard) SetTagFrom(from, tag string, d Digest) error {
 		return cmp.Or(g.check(policy.Sign, tag, nil, ""), fromPolicyError(g.rights, g.rights.Unprotected(g.repository, tag, policy.Sign)))
 	case row != nil:
 		return g.check(policy.Move, tag, nil, "it is "+Digest(row.GetDigest()).String())
-	case r.read(tombstoneKey(g.repository, tag), was) &&
-		(Digest(was.GetDigest()) != d || was.GetMediaType() != r.manifest(from, d).GetMediaType()):
-		return g.check(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(was.GetDigest())))
+	case r.read(tombstoneKey(g.repository, tag), tombstone) &&
+		(Digest(tombstone.GetDigest()) != d || tombstone.GetMediaType() != r.manifest(from, d).GetMediaType()):
+		return g.check(policy.Move, tag, nil, fmt.Sprintf("it was %s until it was deleted", Digest(tombstone.GetDigest())))
 	case SubjectOfTag(tag) != "":
 		return g.check(policy.Sign, tag, nil, "")
 	}

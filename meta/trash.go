@@ -62,16 +62,16 @@ func (t trash) deletedWithoutTag(l Life, d Digest) bool {
 	if t.cause.GetEnding() != metav1.Ending_ENDING_WITH_REPOSITORY {
 		return t.deletedUntagged == d
 	}
-	since, alone := t.formerLife(l).GetDeleted().GetIndex(), true
+	since, untagged := t.formerLife(l).GetDeleted().GetIndex(), true
 	t.claimants(l, d, func(v Value) bool {
-		alone = v.GetEnded().GetIndex() < since || v.GetEnding() != t.cause.GetEnding()
-		return alone
+		untagged = v.GetEnded().GetIndex() < since || v.GetEnding() != t.cause.GetEnding()
+		return untagged
 	})
-	return alone
+	return untagged
 }
 
 // updateHeldRows calls write, which sets or deletes a row, for each row that exists while a manifest is in the trash. It
-// adds holds to the meter of each blob.
+// adds holds, which is 1 or -1, to the project's count of trashed references to each blob.
 func (t trash) updateHeldRows(l Life, d Digest, held *metav1.HeldManifest, write func([]byte), holds int64) {
 	for _, b := range held.GetBlobs() {
 		write(linkKey(nil, rangeHold, Digest(b), l.String(), d))
@@ -130,11 +130,11 @@ func (t trash) onManifestWritten(repository string, d Digest) {
 // that each child is claimed before it is deleted.
 func (t trash) topmost(repository string, d Digest) Digest {
 	for i := 0; i < maxReferrerDepth && t.hasHistory(); i++ {
-		above := t.parents(repository, d, 1)
-		if len(above) == 0 {
+		parents := t.parents(repository, d, 1)
+		if len(parents) == 0 {
 			break
 		}
-		d = above[0]
+		d = parents[0]
 	}
 	return d
 }

@@ -35,13 +35,13 @@ func (t trash) evictable(l Life, d Digest) bool {
 	if held == nil || t.hasPrefix(append(l.key(rangeClaim, d), rangeHeld)) {
 		return false
 	}
-	only, asked := true, 0
+	ok, checked := true, 0
 	t.claimants(l, d, func(v Value) bool {
 		subject := cmp.Or(SubjectOfTag(v.Tag), Digest(held.GetManifest().GetSubject()))
-		only, asked = endedByMove(v.FormerValue) || isQueueable(v.FormerValue) && t.unrestorable(l, subject), asked+1
-		return only && asked < maxClaimsChecked
+		ok, checked = endedByMove(v.FormerValue) || isQueueable(v.FormerValue) && t.unrestorable(l, subject), checked+1
+		return ok && checked < maxClaimsChecked
 	})
-	return only
+	return ok
 }
 
 // unrestorable reports whether a manifest is neither live nor in the trash.

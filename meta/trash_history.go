@@ -102,8 +102,8 @@ func (t *change) hasHistory() bool { return t.system.GetVersion() >= versionOfHi
 func (t *change) now() int64 { return t.clock - t.system.GetSkipped() }
 
 // Window returns the trash window of a tag in nanoseconds: how long a value that ends now stays restorable. For an empty
-// tag it returns the longest window of the repository. So it does for fallback tags, because signatures must outlast the
-// images that they sign.
+// tag it returns the longest window of the repository. Fallback tags also get the longest window, because signatures must
+// outlast the images that they sign.
 func Window(system *metav1.System, repository, tag string) (keep int64) {
 	if system.GetVersion() < versionOfHistory {
 		return 0

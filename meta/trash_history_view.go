@@ -156,26 +156,27 @@ func LifeOf(key []byte) (l Life, ok bool) {
 // Of returns a page of at most n values of a tag, newest first, starting with the current value. token is the next of the
 // previous page, and next is empty on the last page. The error is KIND_UNKNOWN if the Life never had the tag.
 func (h History) Of(l Life, tag, token string, n int) (values []Value, next string, err error) {
-	const placeSize = 12
-	place, err := hex.DecodeString(token)
-	if err != nil || token != "" && len(place) != placeSize || n < 1 {
+	const positionSize = 12
+	position, err := hex.DecodeString(token)
+	if err != nil || token != "" && len(position) != positionSize || n < 1 {
 		return nil, "", invalid(metav1.Noun_NOUN_CURSOR, "page: got %q and a size of %d, expected what the page before gave, and at least 1", clip(token), n)
 	}
 	if row := h.v.tag(l.Repository, tag); row != nil && token == "" && h.v.life(l.Repository) == l {
-		values = append(values, Value{Life: l, Tag: tag, Key: make([]byte, placeSize), FormerValue: h.v.valueOf(l.Repository, row)})
+		values = append(values, Value{Life: l, Tag: tag, Key: make([]byte, positionSize), FormerValue: h.v.valueOf(l.Repository, row)})
 	}
-	former, more, err := h.Values(l, tag, append(addName(l.key(rangeHistory, ""), tag), place...), n-len(values))
+	former, more, err := h.Values(l, tag, append(addName(l.key(rangeHistory, ""), tag), position...), n-len(values))
 	if values = append(values, former...); err == nil && len(values) == 0 && token == "" {
 		return nil, "", unknown(metav1.Noun_NOUN_TAG, "tag %s: has no history in repository %s", clip(tag), clip(l.Repository))
 	}
 	if more {
 		key := values[len(values)-1].Key
-		next = hex.EncodeToString(key[len(key)-placeSize:])
+		next = hex.EncodeToString(key[len(key)-positionSize:])
 	}
 	return values, next, err
 }
 
-// live returns a manifest of the repository into which values of l are restored: l itself, or the one that has its name now.
+// live returns a manifest of the repository into which values of l are restored, or nil. That repository is l itself or,
+// if the name was reused, the repository that has it now.
 func (h History) live(l Life, d Digest) *metav1.Manifest {
 	if h.v.life(l.Repository) != l && !h.active(l.Repository) {
 		return nil

@@ -11,12 +11,12 @@ import (
 // still is one. A user who is granted the name later does not get access to its past.
 func (a Access) checkCanSeeDeleted(id policy.Identity, rights policy.Rights, l Life) error {
 	row := a.r.formerLife(l)
-	may := row != nil && rights.Allows(policy.Administer, l.Repository)
-	if may && row.GetPolicy() != a.rules.Policy().GetRevision() && !rights.Allows(policy.Administer, policy.Everything) {
-		then, err := a.Policy(row.GetPolicy())
-		may = err == nil && policy.Compile(then).For(id, nil).Allows(policy.Administer, l.Repository)
+	allowed := row != nil && rights.Allows(policy.Administer, l.Repository)
+	if allowed && row.GetPolicy() != a.rules.Policy().GetRevision() && !rights.Allows(policy.Administer, policy.Everything) {
+		oldPolicy, err := a.Policy(row.GetPolicy())
+		allowed = err == nil && policy.Compile(oldPolicy).For(id, nil).Allows(policy.Administer, l.Repository)
 	}
-	if !may {
+	if !allowed {
 		return cmp.Or(a.r.err, noDeletedRepository(l.Repository))
 	}
 	return nil
@@ -78,14 +78,14 @@ func (t *txn) restoreTag(repository string, v *metav1.TagValue) error {
 		return err
 	}
 	d, row := Digest(v.GetDigest()), t.tag(repository, v.GetTag())
-	switch now := Digest(row.GetDigest()); {
+	switch current := Digest(row.GetDigest()); {
 	case t.manifest(repository, d) == nil:
 		return notInTrash(d)
-	case now == d && (t.promotedFrom == "" || SubjectOfTag(v.GetTag()) != ""): // a promotion renews a tag's age, which fallback tags do not have
+	case current == d && (t.promotedFrom == "" || SubjectOfTag(v.GetTag()) != ""): // a promotion renews a tag's age, which fallback tags do not have
 		return nil
-	case now != d && row.GetRevision() > v.GetRevision():
-		e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: was pushed again, and is now %s", v.GetTag(), now)
-		e.Current = now.String()
+	case current != d && row.GetRevision() > v.GetRevision():
+		e := Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_TAG, "tag %s: was pushed again, and is now %s", v.GetTag(), current)
+		e.Current = current.String()
 		return e
 	}
 	return t.setTag(repository, v.GetTag(), d)
@@ -175,8 +175,8 @@ func (r *restorePlanner) addAttachments(subject Digest) {
 func (r *restorePlanner) addFormerSignatures(tag string) {
 	for _, v := range r.v.lastValues(r.Life, tag) {
 		d := Digest(v.GetDigest())
-		if alone := r.v.lastValues(r.Life, "@"+d.String()); len(alone) > 0 && r.at.Before(alone[0].GetEnded()) &&
-			(alone[0].GetRun() != 0 || alone[0].GetEnding() == metav1.Ending_ENDING_DELETED) {
+		if entries := r.v.lastValues(r.Life, "@"+d.String()); len(entries) > 0 && r.at.Before(entries[0].GetEnded()) &&
+			(entries[0].GetRun() != 0 || entries[0].GetEnding() == metav1.Ending_ENDING_DELETED) {
 			r.addImage(d, 0)
 		}
 	}

@@ -70,8 +70,8 @@ func (t uploads) openUpload(c *metav1.OpenUpload) (*metav1.Result, error) {
 
 // begin writes the first row of an upload. It rejects an ID that an upload or a storage key still uses.
 func (t uploads) begin(id string, u *metav1.Upload) (*metav1.Result, error) {
-	seen := append(nameKey(nil, rangeObject, u.GetStore()), t.system.GetEpoch()+"/"+id+"/"...)
-	if t.upload(id) != nil || t.hasPrefix(seen) {
+	keyPrefix := append(nameKey(nil, rangeObject, u.GetStore()), t.system.GetEpoch()+"/"+id+"/"...)
+	if t.upload(id) != nil || t.hasPrefix(keyPrefix) {
 		return nil, conflict(metav1.Noun_NOUN_UPLOAD, "upload %s: the id was used before", id)
 	}
 	u.Opened, u.NextPart, u.PartBase = t.stamp(), 1, 1

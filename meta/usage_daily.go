@@ -94,11 +94,11 @@ func (t days) measure(c *metav1.MeasureDay) (*metav1.Result, error) {
 // nextProjects returns the next projects that have a usage meter or a row in the day's slot.
 func (t days) nextProjects(number int64, after string) (projects []string, more bool) {
 	for _, prefix := range [][]byte{prefixKey(nil, rangeMeter), dayPrefix(number)} {
-		some, _, _ := list(&t.rows, prefix, afterName(prefix, after), cleanupStep+1, func(rest, _ []byte) (string, bool) {
+		page, _, _ := list(&t.rows, prefix, afterName(prefix, after), cleanupStep+1, func(rest, _ []byte) (string, bool) {
 			name, _ := cutName(rest)
 			return name, name != AllProjects
 		})
-		projects = append(projects, some...)
+		projects = append(projects, page...)
 	}
 	slices.Sort(projects)
 	projects = slices.Compact(projects)

@@ -93,17 +93,17 @@ type repositoryRows struct {
 	repository string
 }
 
-func (l repositoryRows) children(d Digest) (out []Digest) {
-	for _, child := range l.manifest(l.repository, d).GetChildren() {
+func (r repositoryRows) children(d Digest) (out []Digest) {
+	for _, child := range r.manifest(r.repository, d).GetChildren() {
 		out = append(out, Digest(child))
 	}
 	return out
 }
 
-func (l repositoryRows) pullRow(d Digest) *metav1.Pulls { return l.pulls(l.repository, d) }
+func (r repositoryRows) pullRow(d Digest) *metav1.Pulls { return r.pulls(r.repository, d) }
 
-func (l repositoryRows) pushedBy(d Digest, index uint64) bool {
-	return l.manifest(l.repository, d).GetPushed().GetIndex() <= index
+func (r repositoryRows) pushedBy(d Digest, index uint64) bool {
+	return r.manifest(r.repository, d).GetPushed().GetIndex() <= index
 }
 
 // pullTable implements pullFacts with data from scans, which cost much less per row than lookups.
@@ -138,7 +138,7 @@ func (s *throttledScan) pullTable(tags []*retention.Tag, lost *metav1.Stamp) *pu
 	}
 	if row := (&metav1.Manifest{}); len(p.pushed) > 0 {
 		s.each(rangeManifest, func(key, value []byte) {
-			if _, asked := p.pushed[Digest(key)]; asked && s.r.decode(key, value, row) {
+			if _, wanted := p.pushed[Digest(key)]; wanted && s.r.decode(key, value, row) {
 				p.pushed[Digest(key)] = row.GetPushed().GetIndex()
 			}
 		})

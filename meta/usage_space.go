@@ -23,8 +23,9 @@ const (
 // unreferenced uploads are not counted.
 type Space struct {
 	Name string
-	// These three divide the bytes that the row needs. Other live content also needs Shared. Only images in the trash
-	// also need Held. Nothing else needs Frees, so deleting the row would free it.
+	// Shared, Held and Frees add up to the bytes that the row needs. Shared is also needed by other live content. Held is
+	// also needed by images in the trash, but by nothing else. Frees is needed by nothing else, so deleting the row would
+	// free it.
 	Shared, Held, Frees int64
 	// Trash is needed only by images in the trash, at least one of which belongs to this row. It is 0 for a tag.
 	Trash int64
@@ -67,9 +68,9 @@ func (m Measurement) Measure(v *View) (rows []Space, total Space, err error) {
 		return s.step()
 	})
 	s.measureBlobs()
-	for _, p := range s.buckets {
-		for _, p.Name = range p.names {
-			rows = append(rows, p.Space)
+	for _, b := range s.buckets {
+		for _, b.Name = range b.names {
+			rows = append(rows, b.Space)
 		}
 	}
 	slices.SortFunc(rows, func(a, b Space) int {
@@ -104,14 +105,14 @@ type bucket struct {
 	round int
 }
 
-func (p *bucket) add(size int64, shared, held bool) {
+func (b *bucket) add(size int64, shared, held bool) {
 	switch {
 	case shared:
-		p.Shared += size
+		b.Shared += size
 	case held:
-		p.Held += size
+		b.Held += size
 	default:
-		p.Frees += size
+		b.Frees += size
 	}
 }
 
@@ -134,9 +135,9 @@ func (s *measurer) newBucket(names ...string) *bucket {
 }
 
 func (s *measurer) newScope(repository string) *spaceScope {
-	p, name := &spaceScope{selected: policy.Covers([]string{s.Repositories}, repository)}, repository
-	if !p.selected || s.By == ByTag || s.Image != "" {
-		return p
+	scope, name := &spaceScope{selected: policy.Covers([]string{s.Repositories}, repository)}, repository
+	if !scope.selected || s.By == ByTag || s.Image != "" {
+		return scope
 	}
 	if s.By == ByProject {
 		name = ProjectOf(repository)
@@ -144,27 +145,27 @@ func (s *measurer) newScope(repository string) *spaceScope {
 	if s.byName[name] == nil {
 		s.byName[name] = s.newBucket(name)
 	}
-	p.whole = []*bucket{s.byName[name]}
-	return p
+	scope.whole = []*bucket{s.byName[name]}
+	return scope
 }
 
 // liveScope returns the scope of a repository.
 func (s *measurer) liveScope(name []byte) *spaceScope {
-	p, known := s.scopes[string(name)]
+	scope, known := s.scopes[string(name)]
 	if known {
-		return p
+		return scope
 	}
 	repository := string(name)
 	if s.rights.Allows(policy.Pull, repository) && !s.v.repository(repository).GetDeleting() {
-		if p = s.newScope(repository); p.selected {
-			p.claimed = s.claimed(repository)
+		if scope = s.newScope(repository); scope.selected {
+			scope.claimed = s.claimed(repository)
 		}
-		if p.selected && s.By == ByTag && s.Image == "" {
-			p.reached = s.tagBuckets(repository)
+		if scope.selected && s.By == ByTag && s.Image == "" {
+			scope.reached = s.tagBuckets(repository)
 		}
 	}
-	s.scopes[repository] = p
-	return p
+	s.scopes[repository] = scope
+	return scope
 }
 
 // claimed returns the live manifests of a repository that have a claim, and their platforms.
@@ -187,16 +188,16 @@ func (s *measurer) claimed(repository string) map[Digest]bool {
 
 // trashScope returns the scope of the trash of a Life.
 func (s *measurer) trashScope(name []byte) *spaceScope {
-	p, known := s.scopes[string(name)]
+	scope, known := s.scopes[string(name)]
 	if known {
-		return p
+		return scope
 	}
 	l, _ := cutLife(name)
 	if s.v.life(l.Repository) == l && s.liveScope([]byte(l.Repository)) != nil || s.v.Access().checkCanSeeDeleted(s.Who, s.rights, l) == nil {
-		p = s.newScope(l.Repository)
+		scope = s.newScope(l.Repository)
 	}
-	s.scopes[string(name)] = p
-	return p
+	s.scopes[string(name)] = scope
+	return scope
 }
 
 // measureBlobs measures each blob that the selection may need. It reads only the project's blobs if the usage meters list
@@ -231,13 +232,13 @@ func (s *measurer) measureBlob(d Digest, size int64, references, holds *cursor) 
 	switch held := claimed || heldInside || heldOutside; {
 	case inside:
 		s.total.add(size, outside, held)
-		for _, p := range s.touched[:n] {
-			p.add(size, outside || n > 1 || len(p.names) > 1, held)
+		for _, b := range s.touched[:n] {
+			b.add(size, outside || n > 1 || len(b.names) > 1, held)
 		}
 	case heldInside && !outside:
 		s.total.Trash += size
-		for _, p := range s.touched {
-			p.Trash += size
+		for _, b := range s.touched {
+			b.Trash += size
 		}
 	}
 }
@@ -268,9 +269,9 @@ func (s *measurer) collectBuckets(c *cursor, r byte, d Digest, scopeOf func(name
 
 func (s *measurer) touch(buckets []*bucket) {
 	s.countLinks(len(buckets) / bucketsPerLink)
-	for _, p := range buckets {
-		if s.step(); p.round != s.round {
-			p.round, s.touched = s.round, append(s.touched, p)
+	for _, b := range buckets {
+		if s.step(); b.round != s.round {
+			b.round, s.touched = s.round, append(s.touched, b)
 		}
 	}
 }

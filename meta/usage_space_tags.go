@@ -4,8 +4,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// The cost of measuring tags that share manifests is the product of the two numbers. A measurement may follow maxLinks
-// links between manifests, plus linksPerManifest for each manifest, so images that share nothing are never rejected.
+// The cost of measuring tags that share manifests is the number of tags times the number of manifests. A measurement may
+// follow maxLinks links between manifests, plus linksPerManifest for each manifest, so images that share nothing are
+// never rejected.
 const (
 	maxLinks         = 1_000_000
 	linksPerManifest = 4
@@ -34,70 +35,70 @@ type manifestGraph struct {
 // returns the buckets of each manifest.
 func (s *measurer) tagBuckets(repository string) map[Digest][]*bucket {
 	s.repository = repository
-	f := manifestGraph{s, map[Digest][]Digest{}, map[Digest]Digest{}, map[Digest][]*bucket{}}
-	all := f.readManifests()
-	images, kept := f.readTags()
-	for d, p := range images {
-		f.assign(p, d)
+	g := manifestGraph{s, map[Digest][]Digest{}, map[Digest]Digest{}, map[Digest][]*bucket{}}
+	all := g.readManifests()
+	images, kept := g.readTags()
+	for d, b := range images {
+		g.assign(b, d)
 	}
 	var loose []Digest
 	for _, d := range all {
-		if s.step() && len(f.reached[d]) == 0 {
+		if s.step() && len(g.reached[d]) == 0 {
 			loose = append(loose, d)
 		}
 	}
 	if len(loose) > 0 {
-		f.assign(s.newBucket(repository+" (untagged)"), loose...)
+		g.assign(s.newBucket(repository+" (untagged)"), loose...)
 	}
-	f.assign(&bucket{}, kept...) // this bucket has no row, but makes the manifests that it reaches shared
-	return f.reached
+	g.assign(&bucket{}, kept...) // this bucket has no row, but makes the manifests that it reaches shared
+	return g.reached
 }
 
-func (f manifestGraph) readManifests() (all []Digest) {
+func (g manifestGraph) readManifests() (all []Digest) {
 	row := &metav1.Manifest{}
-	f.each(rangeManifest, func(key, value []byte) {
+	g.each(rangeManifest, func(key, value []byte) {
 		d := Digest(key)
-		f.v.decode(key, value, row)
-		all, f.reached[d] = append(all, d), nil
-		f.countLinks(len(row.GetChildren()) - linksPerManifest)
+		g.v.decode(key, value, row)
+		all, g.reached[d] = append(all, d), nil
+		g.countLinks(len(row.GetChildren()) - linksPerManifest)
 		for _, child := range row.GetChildren() {
-			f.below[d] = append(f.below[d], Digest(child))
+			g.below[d] = append(g.below[d], Digest(child))
 		}
 		if subject := Digest(row.GetSubject()); subject != "" {
-			f.below[subject], f.subjects[d] = append(f.below[subject], d), subject
+			g.below[subject], g.subjects[d] = append(g.below[subject], d), subject
 		}
 	})
 	return all
 }
 
 // readTags returns the buckets of the tagged images, and the subjects that tagged referrers keep.
-func (f manifestGraph) readTags() (images map[Digest]*bucket, kept []Digest) {
+func (g manifestGraph) readTags() (images map[Digest]*bucket, kept []Digest) {
 	images = map[Digest]*bucket{}
-	f.each(rangeTagged, func(key, _ []byte) {
+	g.each(rangeTagged, func(key, _ []byte) {
 		d, rest := cutDigest(key)
 		tag, _ := cutName(rest)
-		for above, depth := f.subjects[d], 0; above != "" && depth < maxReferrerDepth; above, depth = f.subjects[above], depth+1 {
-			kept = append(kept, above)
+		for ancestor, depth := g.subjects[d], 0; ancestor != "" && depth < maxReferrerDepth; ancestor, depth = g.subjects[ancestor], depth+1 {
+			kept = append(kept, ancestor)
 		}
 		if subject := SubjectOfTag(tag); subject != "" {
-			f.below[subject] = append(f.below[subject], d)
+			g.below[subject] = append(g.below[subject], d)
 			return
 		}
 		if images[d] == nil {
-			images[d] = f.newBucket()
+			images[d] = g.newBucket()
 		}
-		images[d].names = append(images[d].names, f.repository+":"+tag)
+		images[d].names = append(images[d].names, g.repository+":"+tag)
 	})
 	return images, kept
 }
 
 // assign adds the given manifests and all their descendants to a bucket.
-func (f manifestGraph) assign(p *bucket, next ...Digest) {
-	for ; len(next) > 0 && f.step(); next = next[1:] {
+func (g manifestGraph) assign(b *bucket, next ...Digest) {
+	for ; len(next) > 0 && g.step(); next = next[1:] {
 		d := next[0]
-		if buckets, there := f.reached[d]; there && (len(buckets) == 0 || buckets[len(buckets)-1] != p) {
-			f.countLinks(len(f.below[d]))
-			f.reached[d], next = append(buckets, p), append(next, f.below[d]...)
+		if buckets, exists := g.reached[d]; exists && (len(buckets) == 0 || buckets[len(buckets)-1] != b) {
+			g.countLinks(len(g.below[d]))
+			g.reached[d], next = append(buckets, b), append(next, g.below[d]...)
 		}
 	}
 }

@@ -22,30 +22,31 @@ type readSnapshot struct {
 }
 
 // Index returns the log index of the state (Pontoon-Revision).
-func (m *readSnapshot) Index() uint64 { return m.index }
+func (s *readSnapshot) Index() uint64 { return s.index }
 
 // Term returns the term of the last applied entry.
-func (m *readSnapshot) Term() uint64 { return m.term }
+func (s *readSnapshot) Term() uint64 { return s.term }
 
 // Hash returns the head of the hash chain at Index (META-9).
-func (m *readSnapshot) Hash() []byte { return append([]byte(nil), m.head[:]...) }
+func (s *readSnapshot) Hash() []byte { return append([]byte(nil), s.head[:]...) }
 
 // ClusterTime returns the cluster time in nanoseconds. Use it only for durations (META-1).
-func (m *readSnapshot) ClusterTime() int64 { return m.clock.GetClusterTime() }
+func (s *readSnapshot) ClusterTime() int64 { return s.clock.GetClusterTime() }
 
-// WallTime returns the wall time of the last applied entry, in Unix nanoseconds. Use it only for display (META-1).
-func (m *readSnapshot) WallTime() int64 { return m.clock.GetWallTime() }
+// WallTime returns the wall time of the last applied entry, in Unix nanoseconds. It may go backward, so use it for dates
+// and display, and ClusterTime for durations (META-1).
+func (s *readSnapshot) WallTime() int64 { return s.clock.GetWallTime() }
 
 // System returns the cluster's row, which includes its settings, or KIND_UNKNOWN before the cluster is initialized.
-func (m *readSnapshot) System() (*metav1.System, error) {
-	if m.system.GetClusterId() == "" {
+func (s *readSnapshot) System() (*metav1.System, error) {
+	if s.system.GetClusterId() == "" {
 		return nil, unknown(metav1.Noun_NOUN_CLUSTER, "cluster: not initialized yet")
 	}
-	return m.system, nil
+	return s.system, nil
 }
 
 // settings returns the cluster's settings, or nil before the first term.
-func (m *readSnapshot) settings() *metav1.Settings { return m.system.GetSettings() }
+func (s *readSnapshot) settings() *metav1.Settings { return s.system.GetSettings() }
 
 // View reads the state at one log index, and never sees a partly applied command. It comes from State.View or a Ledger,
 // and is not safe for concurrent use.

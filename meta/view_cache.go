@@ -51,40 +51,40 @@ func slotOf[Key string | []byte](key Key) uint32 {
 }
 
 // invalidate records the writes of a command. index must be above that of every View.
-func (h *rowCache) invalidate(writes []write, index uint64) {
+func (c *rowCache) invalidate(writes []write, index uint64) {
 	for _, w := range writes {
-		h.slots[slotOf(w.key)].written.Store(index)
+		c.slots[slotOf(w.key)].written.Store(index)
 	}
 }
 
 // get returns the row that key has at index, if it is cached.
-func (h *rowCache) get(key []byte, index uint64) (proto.Message, bool) {
-	slot := &h.slots[slotOf(key)]
-	kept := slot.row.Load() // load the row first, so that written includes every write that the row reflects
-	if kept == nil || kept.key != string(key) || slot.written.Load() > min(index, kept.index) {
+func (c *rowCache) get(key []byte, index uint64) (proto.Message, bool) {
+	slot := &c.slots[slotOf(key)]
+	cached := slot.row.Load() // load the row first, so that written includes every write that the row reflects
+	if cached == nil || cached.key != string(key) || slot.written.Load() > min(index, cached.index) {
 		return nil, false
 	}
-	return kept.row, true
+	return cached.row, true
 }
 
 // put caches the row that key has at index. It does nothing if the row is outdated or too large, or if another goroutine
 // holds the lock.
-func (h *rowCache) put(key []byte, index uint64, row proto.Message, encoded int) {
-	slot, bytes := &h.slots[slotOf(key)], estimateSize(key, row, encoded)
-	if bytes > cacheBytes/8 || slot.written.Load() > index || !h.mu.TryLock() {
+func (c *rowCache) put(key []byte, index uint64, row proto.Message, encoded int) {
+	slot, bytes := &c.slots[slotOf(key)], estimateSize(key, row, encoded)
+	if bytes > cacheBytes/8 || slot.written.Load() > index || !c.mu.TryLock() {
 		return
 	}
-	defer h.mu.Unlock()
-	h.bytes += bytes
-	h.uncount(slot.row.Swap(&cachedRow{string(key), index, row, bytes}))
-	for ; h.bytes > cacheBytes; h.hand = (h.hand + 1) % cacheSlots {
-		h.uncount(h.slots[h.hand].row.Swap(nil))
+	defer c.mu.Unlock()
+	c.bytes += bytes
+	c.uncount(slot.row.Swap(&cachedRow{string(key), index, row, bytes}))
+	for ; c.bytes > cacheBytes; c.hand = (c.hand + 1) % cacheSlots {
+		c.uncount(c.slots[c.hand].row.Swap(nil))
 	}
 }
 
-func (h *rowCache) uncount(kept *cachedRow) {
-	if kept != nil {
-		h.bytes -= kept.bytes
+func (c *rowCache) uncount(cached *cachedRow) {
+	if cached != nil {
+		c.bytes -= cached.bytes
 	}
 }
 
@@ -124,8 +124,8 @@ func lookup[T any, Row interface {
 	proto.Message
 }](r *rows, key []byte) Row {
 	if r.cache != nil && r.err == nil {
-		if kept, ok := r.cache.get(key, r.cacheIndex); ok {
-			row, _ := kept.(Row) // a key always holds the same type of row
+		if cached, ok := r.cache.get(key, r.cacheIndex); ok {
+			row, _ := cached.(Row) // a key always holds the same type of row
 			return row
 		}
 	}

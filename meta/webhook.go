@@ -69,8 +69,8 @@ func (t webhooks) checkNew(w *metav1.Webhook) error {
 	if project, _, _ := strings.Cut(w.GetRepositories(), "/"); project != policy.Everything {
 		prefix = project + "/"
 	}
-	switch own, ok := strings.CutPrefix(w.GetName(), prefix); {
-	case !ok || ParseTag(own) != nil:
+	switch base, ok := strings.CutPrefix(w.GetName(), prefix); {
+	case !ok || ParseTag(base) != nil:
 		return invalid(metav1.Noun_NOUN_WEBHOOK, "name of a webhook for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", w.GetRepositories(), w.GetName(), prefix)
 	case proto.Size(w) > maxWebhookBytes:
 		return tooLarge(metav1.Noun_NOUN_WEBHOOK, "webhook: has more than %d bytes with its URL, secret and headers", maxWebhookBytes)
@@ -190,15 +190,15 @@ func (t webhooks) advance(c *metav1.AdvanceWebhooks) (*metav1.Result, error) {
 		return nil, err
 	}
 	for _, s := range c.GetSteps() {
-		w, was := t.webhook(s.GetName()), &metav1.Cursor{}
+		w, old := t.webhook(s.GetName()), &metav1.Cursor{}
 		if w == nil || w.GetCreated().GetIndex() != s.GetCreated() {
 			continue
 		}
 		if err := t.updateDeadLetters(w, s); err != nil {
 			return nil, err
 		}
-		t.read(webhookCursor(w.GetName()), was)
-		if to := s.GetCursor(); to != nil && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(was)) >= 0 {
+		t.read(webhookCursor(w.GetName()), old)
+		if to := s.GetCursor(); to != nil && to.GetIndex() < t.index && positionOf(to).Compare(positionOf(old)) >= 0 {
 			t.put(webhookCursor(w.GetName()), to)
 			w.Progress = s.GetProgress()
 		}

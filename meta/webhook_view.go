@@ -38,13 +38,13 @@ func (h Webhooks) Cursor(name string) (EventCursor, error) {
 
 // SetAside returns the dead-lettered notifications of a webhook, in log order.
 func (h Webhooks) SetAside(name string) ([]*metav1.SetAside, error) {
-	place := func(s *metav1.SetAside) EventCursor {
+	position := func(s *metav1.SetAside) EventCursor {
 		id, _, _ := strings.Cut(s.GetNotice().GetId(), "-") // the ID of a catch-up notification starts with its tag's revision
 		at, _ := ParseEventID(id)
 		return at
 	}
 	all := h.v.deadLetters(name)
-	slices.SortStableFunc(all, func(a, b *metav1.SetAside) int { return place(a).Compare(place(b)) })
+	slices.SortStableFunc(all, func(a, b *metav1.SetAside) int { return position(a).Compare(position(b)) })
 	return all, h.v.err
 }
 
