@@ -48,39 +48,39 @@ type cycleRun struct {
 }
 
 // run executes the remaining phases of the cycle.
-func (t *cycleRun) run(ctx context.Context) error {
-	id := t.row.GetBegun().GetIndex()
-	t.resetCheckpoint()
-	t.took = map[metav1.CyclePhase]time.Duration{}
-	for t.row.GetOutcome() == metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
-		phase, began := t.row.GetPhase(), time.Now()
-		t.cfg.Watcher.Running(phase)
-		t.failedInARow = 0
-		if err := t.runPhase(ctx); err != nil {
-			return fmt.Errorf("cycle %d, %s: %w", id, t.row.GetPhase(), err)
+func (r *cycleRun) run(ctx context.Context) error {
+	id := r.row.GetBegun().GetIndex()
+	r.resetCheckpoint()
+	r.took = map[metav1.CyclePhase]time.Duration{}
+	for r.row.GetOutcome() == metav1.CycleOutcome_CYCLE_OUTCOME_UNSPECIFIED {
+		phase, began := r.row.GetPhase(), time.Now()
+		r.cfg.Watcher.Running(phase)
+		r.failedInARow = 0
+		if err := r.runPhase(ctx); err != nil {
+			return fmt.Errorf("cycle %d, %s: %w", id, r.row.GetPhase(), err)
 		}
-		t.took[phase] = time.Since(began)
+		r.took[phase] = time.Since(began)
 	}
-	return t.report(ctx, id)
+	return r.report(ctx, id)
 }
 
-func (t *cycleRun) runPhase(ctx context.Context) error {
-	switch t.row.GetPhase() {
+func (r *cycleRun) runPhase(ctx context.Context) error {
+	switch r.row.GetPhase() {
 	case metav1.CyclePhase_CYCLE_PHASE_UNSPECIFIED, metav1.CyclePhase_CYCLE_PHASE_UNTAGGED:
-		return t.runUntagged(ctx)
+		return r.runUntagged(ctx)
 	case metav1.CyclePhase_CYCLE_PHASE_MARK:
-		return t.runMark(ctx)
+		return r.runMark(ctx)
 	case metav1.CyclePhase_CYCLE_PHASE_SWEEP:
-		return t.runSweep(ctx)
+		return r.runSweep(ctx)
 	case metav1.CyclePhase_CYCLE_PHASE_ORPHANS:
-		return t.runOrphans(ctx)
+		return r.runOrphans(ctx)
 	}
 	return errors.New("this release of Pontoon does not support the phase: a newer release must continue the cycle")
 }
 
 // report reads the finished cycle from the metadata, logs it and passes it to the Watcher.
-func (t *cycleRun) report(ctx context.Context, id uint64) error {
-	s, err := t.readState(ctx)
+func (r *cycleRun) report(ctx context.Context, id uint64) error {
+	s, err := r.readState(ctx)
 	if err != nil {
 		return fmt.Errorf("cycle %d ended: %w", id, err)
 	}
@@ -88,13 +88,13 @@ func (t *cycleRun) report(ctx context.Context, id uint64) error {
 		return nil // A later cycle has already finished.
 	}
 	n, kept := s.last.GetCount(), s.last.GetKept()
-	t.cfg.Log.Info("garbage collection: cycle finished", "cycle", id, "outcome", s.last.GetOutcome().String(),
+	r.cfg.Log.Info("garbage collection: cycle finished", "cycle", id, "outcome", s.last.GetOutcome().String(),
 		"untagged", n.GetUntaggedManifests(), "condemned", n.GetCondemnedBlobs(), "deleted", n.GetDeletedKeys(),
 		"orphans", n.GetOrphanKeys(), "bytes", n.GetDeletedBytes()+n.GetOrphanBytes(), "failed", n.GetFailed(),
 		"kept", kept.GetKeys(), "kept_bytes", kept.GetBytes(), "trouble", s.last.GetTrouble(),
-		"untagged_took", t.took[metav1.CyclePhase_CYCLE_PHASE_UNTAGGED], "mark_took", t.took[metav1.CyclePhase_CYCLE_PHASE_MARK],
-		"sweep_took", t.took[metav1.CyclePhase_CYCLE_PHASE_SWEEP], "orphans_took", t.took[metav1.CyclePhase_CYCLE_PHASE_ORPHANS])
-	t.cfg.Watcher.Ended(s.last)
+		"untagged_took", r.took[metav1.CyclePhase_CYCLE_PHASE_UNTAGGED], "mark_took", r.took[metav1.CyclePhase_CYCLE_PHASE_MARK],
+		"sweep_took", r.took[metav1.CyclePhase_CYCLE_PHASE_SWEEP], "orphans_took", r.took[metav1.CyclePhase_CYCLE_PHASE_ORPHANS])
+	r.cfg.Watcher.Ended(s.last)
 	return nil
 }
 
@@ -110,10 +110,10 @@ type cursor struct {
 
 // loadCursor decodes the cycle's cursor. If this release cannot decode it, the phase restarts, which is safe because
 // every step can be repeated.
-func (t *cycleRun) loadCursor() (p cursor) {
-	if raw := t.row.GetCursor(); len(raw) > 0 {
+func (r *cycleRun) loadCursor() (p cursor) {
+	if raw := r.row.GetCursor(); len(raw) > 0 {
 		if err := json.Unmarshal(raw, &p); err != nil {
-			t.cfg.Log.Info("garbage collection: the cursor was written by another release; restarting the phase", "error", err)
+			r.cfg.Log.Info("garbage collection: the cursor was written by another release; restarting the phase", "error", err)
 			return cursor{}
 		}
 	}
@@ -121,8 +121,8 @@ func (t *cycleRun) loadCursor() (p cursor) {
 }
 
 // digest returns the position of a phase that iterates in digest order.
-func (p cursor) digest() meta.Digest {
-	d, err := meta.ParseDigest(p.Digest)
+func (c cursor) digest() meta.Digest {
+	d, err := meta.ParseDigest(c.Digest)
 	if err != nil {
 		return "" // Start from the beginning.
 	}
@@ -130,79 +130,79 @@ func (p cursor) digest() meta.Digest {
 }
 
 // checkpoint saves the position of the current phase.
-func (t *cycleRun) checkpoint(ctx context.Context, p cursor) error {
+func (r *cycleRun) checkpoint(ctx context.Context, p cursor) error {
 	encoded, err := json.Marshal(p)
 	if err != nil {
 		return fmt.Errorf("encode the cursor: %w", err)
 	}
-	return t.advance(ctx, &metav1.AdvanceCycle{Phase: t.row.GetPhase(), Cursor: encoded})
+	return r.advance(ctx, &metav1.AdvanceCycle{Phase: r.row.GetPhase(), Cursor: encoded})
 }
 
 // checkpointIfDue saves the position if the last checkpoint is older than the checkpoint interval.
-func (t *cycleRun) checkpointIfDue(ctx context.Context, p cursor) error {
-	if time.Since(t.lastCheckpoint) < t.limits.checkpointInterval {
+func (r *cycleRun) checkpointIfDue(ctx context.Context, p cursor) error {
+	if time.Since(r.lastCheckpoint) < r.limits.checkpointInterval {
 		return nil
 	}
-	return t.checkpoint(ctx, p)
+	return r.checkpoint(ctx, p)
 }
 
 // enterPhase ends the current phase and starts the given one.
-func (t *cycleRun) enterPhase(ctx context.Context, phase metav1.CyclePhase) error {
-	return t.advance(ctx, &metav1.AdvanceCycle{Phase: phase})
+func (r *cycleRun) enterPhase(ctx context.Context, phase metav1.CyclePhase) error {
+	return r.advance(ctx, &metav1.AdvanceCycle{Phase: phase})
 }
 
 // finish ends the cycle and records its outcome.
-func (t *cycleRun) finish(ctx context.Context) error {
+func (r *cycleRun) finish(ctx context.Context) error {
 	outcome := metav1.CycleOutcome_CYCLE_OUTCOME_DONE
-	if t.troubled {
+	if r.troubled {
 		outcome = metav1.CycleOutcome_CYCLE_OUTCOME_TROUBLED
 	}
-	return t.advance(ctx, &metav1.AdvanceCycle{Phase: t.row.GetPhase(), Outcome: outcome})
+	return r.advance(ctx, &metav1.AdvanceCycle{Phase: r.row.GetPhase(), Outcome: outcome})
 }
 
 // advance proposes a checkpoint. If the outcome of the proposal is unknown, the next attempt reloads the cycle and sees
 // whether it was applied.
-func (t *cycleRun) advance(ctx context.Context, c *metav1.AdvanceCycle) error {
-	c.Cycle, c.Revision = t.row.GetBegun().GetIndex(), t.row.GetRevision()
-	c.Count, c.Kept, c.Trouble = t.count, t.kept, t.trouble
-	result, err := t.propose(ctx, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: c}})
+func (r *cycleRun) advance(ctx context.Context, c *metav1.AdvanceCycle) error {
+	c.Cycle, c.Revision = r.row.GetBegun().GetIndex(), r.row.GetRevision()
+	c.Count, c.Kept, c.Trouble = r.count, r.kept, r.trouble
+	result, err := r.propose(ctx, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: c}})
 	if err != nil {
 		return fmt.Errorf("record progress: %w", err)
 	}
-	t.row.Revision, t.row.Phase, t.row.Cursor, t.row.Outcome = result.GetIndex(), c.GetPhase(), c.GetCursor(), c.GetOutcome()
+	r.row.Revision, r.row.Phase, r.row.Cursor, r.row.Outcome = result.GetIndex(), c.GetPhase(), c.GetCursor(), c.GetOutcome()
 	if c.GetKept() != nil {
-		t.row.Kept = proto.CloneOf(c.GetKept())
+		r.row.Kept = proto.CloneOf(c.GetKept())
 	}
-	t.resetCheckpoint()
+	r.resetCheckpoint()
 	return nil
 }
 
-func (t *cycleRun) resetCheckpoint() {
-	t.count, t.kept, t.trouble = &metav1.CycleCount{}, nil, ""
-	t.lastCheckpoint, t.rhythm = time.Now(), newRhythm()
+func (r *cycleRun) resetCheckpoint() {
+	r.count, r.kept, r.trouble = &metav1.CycleCount{}, nil, ""
+	r.lastCheckpoint, r.rhythm = time.Now(), newRhythm()
 }
 
 // recordTrouble notes work that is left for the next cycle. Only the first failure in each phase is logged.
-func (t *cycleRun) recordTrouble(action string, err error) {
-	if t.warnedPhase != t.row.GetPhase() {
-		t.warnedPhase = t.row.GetPhase()
-		t.cfg.Log.Warn("garbage collection: some work is left for the next cycle",
-			"cycle", t.row.GetBegun().GetIndex(), "phase", t.row.GetPhase().String(), "what", action, "error", err)
+func (r *cycleRun) recordTrouble(action string, err error) {
+	if r.warnedPhase != r.row.GetPhase() {
+		r.warnedPhase = r.row.GetPhase()
+		r.cfg.Log.Warn("garbage collection: some work is left for the next cycle",
+			"cycle", r.row.GetBegun().GetIndex(), "phase", r.row.GetPhase().String(), "what", action, "error", err)
 	}
-	t.troubled = true
-	t.trouble = truncateTrouble(fmt.Sprintf("%s: %v", action, err))
+	r.troubled = true
+	r.trouble = truncateTrouble(fmt.Sprintf("%s: %v", action, err))
 }
 
 // countFailedDeletes counts the keys that the store did not delete, and reports whether to stop using the store for the
 // rest of the phase. That is the case if the store is unavailable or throttling, or has rejected a page of consecutive
 // keys.
-func (t *cycleRun) countFailedDeletes(requested, deleted int, err error) bool {
-	t.count.Failed += int64(requested - deleted)
+func (r *cycleRun) countFailedDeletes(requested, deleted int, err error) bool {
+	r.count.Failed += int64(requested - deleted)
 	if deleted > 0 {
-		t.failedInARow = 0
+		r.failedInARow = 0
 	}
-	t.failedInARow += requested - deleted
-	return isStoreUnavailable(err) || t.failedInARow >= t.limits.page
+	r.failedInARow += requested - deleted
+	return isStoreUnavailable(err) || r.failedInARow >= r.limits.page
 }
 
 // truncateTrouble turns s into a single line of at most maxTroubleBytes.
@@ -210,7 +210,7 @@ func truncateTrouble(s string) string {
 	return units.Truncate(strings.ReplaceAll(s, "\n", "; "), maxTroubleBytes)
 }
 
-func (t *cycleRun) pause(ctx context.Context) error { return t.rhythm.Rest(ctx) }
+func (r *cycleRun) pause(ctx context.Context) error { return r.rhythm.Rest(ctx) }
 
 // newRhythm returns the pacing for steps other than scans. Each pause is as long as the step, up to maxPause, which
 // leaves half of the node's time to pushes.
@@ -221,9 +221,9 @@ func newRhythm() pace.Rhythm {
 // proposeAction proposes a command whose conditions Apply checks again. If the command is permanently rejected, it
 // records trouble and returns nil, nil, so that the cycle continues. Pushes wait while a command is applied, so after a
 // success it pauses for as long as the proposal took.
-func (t *cycleRun) proposeAction(ctx context.Context, action string, c *metav1.Command) (*metav1.Result, error) {
+func (r *cycleRun) proposeAction(ctx context.Context, action string, c *metav1.Command) (*metav1.Result, error) {
 	began := time.Now()
-	result, err := t.propose(ctx, c)
+	result, err := r.propose(ctx, c)
 	if err == nil {
 		pace.Sleep(ctx, min(time.Since(began), maxPause))
 		return result, nil
@@ -231,6 +231,6 @@ func (t *cycleRun) proposeAction(ctx context.Context, action string, c *metav1.C
 	if isTransient(err) {
 		return nil, fmt.Errorf("%s: %w", action, err)
 	}
-	t.recordTrouble(action, err)
+	r.recordTrouble(action, err)
 	return nil, nil
 }

@@ -62,10 +62,10 @@ const (
 func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err error) {
 	unpaced := *c
 	unpaced.limits.pauseFactor = 0 // Pauses would use up holdsTimeout.
-	w := &holdCounter{Collector: &unpaced, sums: map[Holder]*Hold{}, untagged: map[manifestRef]*metav1.Manifest{}}
+	hc := &holdCounter{Collector: &unpaced, sums: map[Holder]*Hold{}, untagged: map[manifestRef]*metav1.Manifest{}}
 	counting, cancel := context.WithTimeout(ctx, holdsTimeout)
 	defer cancel()
-	for _, count := range []func(context.Context) error{w.countBackups, w.countUploads, w.countCondemned, w.countTrash, w.countUnneeded, w.findUntaggedManifests, w.countUntagged, w.findTrashExpiry} {
+	for _, count := range []func(context.Context) error{hc.countBackups, hc.countUploads, hc.countCondemned, hc.countTrash, hc.countUnneeded, hc.findUntaggedManifests, hc.countUntagged, hc.findTrashExpiry} {
 		if err = count(counting); err != nil {
 			break
 		}
@@ -74,11 +74,11 @@ func (c *Collector) Holds(ctx context.Context) (holds []Hold, partial bool, err 
 		return nil, false, err
 	}
 	for _, by := range holders {
-		if h := w.sums[by]; h != nil {
+		if h := hc.sums[by]; h != nil {
 			holds = append(holds, *h)
 		}
 	}
-	return holds, err != nil || w.truncated, nil
+	return holds, err != nil || hc.truncated, nil
 }
 
 // manifestRef identifies a manifest in a repository.
@@ -96,30 +96,31 @@ type holdCounter struct {
 	untagged  map[manifestRef]*metav1.Manifest
 	found     []manifestRef
 	truncated bool
-	// claimed is true if deleting one of them would move it to the trash, because tag history refers to it.
-	claimed bool
+	// inHistory is true if tag history refers to one of the untagged manifests, so that deleting it would move it to the
+	// trash.
+	inHistory bool
 }
 
 // add counts one item that expires after the duration left, or never if left is 0.
-func (w *holdCounter) add(by Holder, bytes int64, left time.Duration) {
-	h := w.sums[by]
+func (hc *holdCounter) add(by Holder, bytes int64, left time.Duration) {
+	h := hc.sums[by]
 	if h == nil {
 		h = &Hold{By: by}
-		w.sums[by] = h
+		hc.sums[by] = h
 	}
 	h.Count, h.Bytes = h.Count+1, h.Bytes+bytes
-	if end := w.cfg.Now().Add(left); left > 0 && end.After(h.Until) {
+	if end := hc.cfg.Now().Add(left); left > 0 && end.After(h.Until) {
 		h.Until = end
 	}
 }
 
 // forEachView calls page with a new view each time, until page reports that it is done.
-func (w *holdCounter) forEachView(ctx context.Context, page func(*meta.View) (done bool, err error)) error {
+func (hc *holdCounter) forEachView(ctx context.Context, page func(*meta.View) (done bool, err error)) error {
 	for done := false; !done; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		err := w.view(ctx, func(v *meta.View) (err error) {
+		err := hc.view(ctx, func(v *meta.View) (err error) {
 			done, err = page(v)
 			return err
 		})
@@ -132,21 +133,21 @@ func (w *holdCounter) forEachView(ctx context.Context, page func(*meta.View) (do
 
 // countBackups counts the complete backups in the backup location. Keys that only a backup needs are counted by
 // countCondemned.
-func (w *holdCounter) countBackups(ctx context.Context) error {
-	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
+func (hc *holdCounter) countBackups(ctx context.Context) error {
+	return hc.forEachView(ctx, func(v *meta.View) (bool, error) {
 		rows, err := v.Backups()
 		for _, b := range rows {
 			if b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE && b.GetPlace() != "file" {
-				w.add(HeldSnapshot, b.GetSize(), 0)
+				hc.add(HeldSnapshot, b.GetSize(), 0)
 			}
 		}
 		return true, err
 	})
 }
 
-func (w *holdCounter) countUploads(ctx context.Context) error {
+func (hc *holdCounter) countUploads(ctx context.Context) error {
 	after := ""
-	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
+	return hc.forEachView(ctx, func(v *meta.View) (bool, error) {
 		rows, more, err := v.Uploads(after, holdsPage)
 		for _, u := range rows {
 			after = u.ID
@@ -161,29 +162,29 @@ func (w *holdCounter) countUploads(ctx context.Context) error {
 			for _, p := range u.GetPieces() {
 				bytes += p.GetSize()
 			}
-			w.add(HeldUpload, bytes, left)
+			hc.add(HeldUpload, bytes, left)
 		}
 		return !more, err
 	})
 }
 
-func (w *holdCounter) countCondemned(ctx context.Context) error {
+func (hc *holdCounter) countCondemned(ctx context.Context) error {
 	for at, done := "", false; !done; {
 		if ctx.Err() != nil {
 			return context.Cause(ctx)
 		}
-		page, err := w.findCondemned(ctx, at)
+		page, err := hc.findCondemned(ctx, at)
 		if err != nil {
 			return err
 		}
 		for _, row := range page.rows {
 			switch {
 			case page.foreign.has(row.Key):
-				w.add(HeldEpoch, row.GetSize(), 0)
+				hc.add(HeldEpoch, row.GetSize(), 0)
 			case row.Stay.Backup != "":
-				w.add(HeldBackup, row.GetSize(), 0)
+				hc.add(HeldBackup, row.GetSize(), 0)
 			case !row.Stay.IsDue():
-				w.add(HeldDelay, row.GetSize(), time.Duration(row.Stay.Until-page.clock))
+				hc.add(HeldDelay, row.GetSize(), time.Duration(row.Stay.Until-page.clock))
 			}
 		}
 		at, done = page.next, page.done
@@ -193,12 +194,12 @@ func (w *holdCounter) countCondemned(ctx context.Context) error {
 
 // countTrash counts the layers that only manifests in the trash need. countUntagged adds the layers that they share with
 // untagged manifests.
-func (w *holdCounter) countTrash(ctx context.Context) error {
+func (hc *holdCounter) countTrash(ctx context.Context) error {
 	var at meta.Digest
-	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
+	return hc.forEachView(ctx, func(v *meta.View) (bool, error) {
 		sizes, next, err := v.History().HeldBlobs(at, holdsPage)
 		for _, size := range sizes {
-			w.add(HeldTrash, size, 0)
+			hc.add(HeldTrash, size, 0)
 		}
 		at = next
 		return at == "", err
@@ -207,17 +208,17 @@ func (w *holdCounter) countTrash(ctx context.Context) error {
 
 // findTrashExpiry finds the time at which the last item in the trash expires. An interrupted scan sets no time, because
 // that time could be too early.
-func (w *holdCounter) findTrashExpiry(ctx context.Context) error {
-	h := w.sums[HeldTrash]
+func (hc *holdCounter) findTrashExpiry(ctx context.Context) error {
+	h := hc.sums[HeldTrash]
 	if h == nil {
 		return nil
 	}
 	var at []byte
 	var longest int64
-	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
+	return hc.forEachView(ctx, func(v *meta.View) (bool, error) {
 		left, next, err := v.History().HeldFor(at, holdsPage)
 		if at, longest = next, max(longest, left); err == nil && at == nil && longest > 0 {
-			h.Until = w.cfg.Now().Add(time.Duration(longest))
+			h.Until = hc.cfg.Now().Add(time.Duration(longest))
 		}
 		return at == nil, err
 	})
@@ -235,9 +236,9 @@ func skipGrace(v *meta.View) (grace int64, err error) {
 }
 
 // countUnneeded counts the layers that no manifest needs, either because none was pushed or because it was deleted.
-func (w *holdCounter) countUnneeded(ctx context.Context) error {
+func (hc *holdCounter) countUnneeded(ctx context.Context) error {
 	var at meta.Digest
-	return w.forEachView(ctx, func(v *meta.View) (bool, error) {
+	return hc.forEachView(ctx, func(v *meta.View) (bool, error) {
 		now := v.ClusterTime()
 		grace, err := skipGrace(v)
 		if err != nil {
@@ -245,7 +246,7 @@ func (w *holdCounter) countUnneeded(ctx context.Context) error {
 		}
 		rows, next, done, visited, err := v.Unneeded(at, holdsPage, 10*holdsPage)
 		for _, b := range rows {
-			w.add(HeldGrace, b.GetSize(), max(0, time.Duration(b.Why.Since+grace-now)))
+			hc.add(HeldGrace, b.GetSize(), max(0, time.Duration(b.Why.Since+grace-now)))
 		}
 		at = next
 		return done || visited == 0, err // No rows are visited while old manifests are still being linked.

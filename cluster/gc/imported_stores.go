@@ -73,8 +73,8 @@ func (c *Collector) decommissionedStores(ctx context.Context) ([]meta.Adopted, e
 	return slices.DeleteFunc(rows, func(s meta.Adopted) bool { return !s.IsGivenUp || s.IsGone || s.GetUnused().GetBlobs() == 0 }), err
 }
 
-// withoutSharedKeys removes the keys that another imported store also records, if that store is not decommissioned or the
-// key is live in it. The two stores may be the same bucket under two names.
+// withoutSharedKeys removes the keys that another imported store also records, unless that store was declared lost, or is
+// decommissioned and no blob uses the key in it. The two stores may be the same bucket under two names.
 func (c *Collector) withoutSharedKeys(v *meta.View, rows []meta.CondemnedKey) ([]meta.CondemnedKey, error) {
 	if !c.imported {
 		return rows, nil
@@ -100,15 +100,15 @@ func (s *sweeper) sweepDecommissioned(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	own := s.Collector
-	defer func() { s.Collector, s.failedInARow = own, 0 }()
+	original := s.Collector
+	defer func() { s.Collector, s.failedInARow = original, 0 }()
 	for _, row := range rows {
-		store, err := own.cfg.Adopted.Deletable(ctx, row.Name)
+		store, err := original.cfg.Adopted.Deletable(ctx, row.Name)
 		if err != nil {
 			s.recordTrouble("delete from an imported store", err)
 			continue
 		}
-		s.Collector, s.halted, s.failedInARow = own.forImportedStore(row.Name, store), s.notOwner, 0
+		s.Collector, s.halted, s.failedInARow = original.forImportedStore(row.Name, store), s.notOwner, 0
 		for page := (condemnedPage{}); !page.done; {
 			if page, err = s.findCondemned(ctx, page.next); err != nil {
 				return err

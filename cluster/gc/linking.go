@@ -34,10 +34,10 @@ func (c *Collector) link(ctx context.Context) error {
 	if err != nil || !pending {
 		return err
 	}
-	w := &linker{Collector: c, at: meta.Digest(progress.GetAfter()), lastCheckpoint: time.Now()}
+	l := &linker{Collector: c, at: meta.Digest(progress.GetAfter()), lastCheckpoint: time.Now()}
 	for done, rhythm := false, newRhythm(); !done; {
-		if done, err = w.step(ctx); err != nil {
-			return fmt.Errorf("link manifests stored before command version 4, starting at %q: %w", w.at, err)
+		if done, err = l.step(ctx); err != nil {
+			return fmt.Errorf("link manifests stored before command version 4, starting at %q: %w", l.at, err)
 		}
 		if err := rhythm.Rest(ctx); err != nil {
 			return err
@@ -63,12 +63,12 @@ func (c *Collector) linkProgress(ctx context.Context) (row *metav1.Linking, pend
 }
 
 // step reads a page of manifest bodies and proposes their links.
-func (w *linker) step(ctx context.Context) (done bool, err error) {
+func (l *linker) step(ctx context.Context) (done bool, err error) {
 	var found []meta.UnlinkedBody
 	var next meta.Digest
 	var visited int64
-	err = w.view(ctx, func(v *meta.View) error {
-		found, next, done, visited, err = v.Unlinked(w.at, linkBodies, min(w.limits.rowsPerView, linkRowsPerView))
+	err = l.view(ctx, func(v *meta.View) error {
+		found, next, done, visited, err = v.Unlinked(l.at, linkBodies, min(l.limits.rowsPerView, linkRowsPerView))
 		return err
 	})
 	if err != nil {
@@ -76,22 +76,22 @@ func (w *linker) step(ctx context.Context) (done bool, err error) {
 	}
 	var all []*metav1.OptionalBlobs
 	for _, b := range found {
-		batch, err := w.optionalBlobs(ctx, b)
+		batch, err := l.optionalBlobs(ctx, b)
 		if err != nil {
 			return false, err
 		}
 		all = append(all, batch...)
 	}
-	w.visited += visited
+	l.visited += visited
 	for len(all) > 0 {
 		n := linkBatchSize(all)
-		if err := w.proposeLinks(ctx, &metav1.LinkManifests{Manifests: all[:n]}); err != nil {
+		if err := l.proposeLinks(ctx, &metav1.LinkManifests{Manifests: all[:n]}); err != nil {
 			return false, err
 		}
 		all = all[n:]
 	}
-	if w.at = next; done || len(found) > 0 || time.Since(w.lastCheckpoint) >= w.limits.checkpointInterval {
-		return done, w.proposeLinks(ctx, &metav1.LinkManifests{After: next.Bytes(), Done: done})
+	if l.at = next; done || len(found) > 0 || time.Since(l.lastCheckpoint) >= l.limits.checkpointInterval {
+		return done, l.proposeLinks(ctx, &metav1.LinkManifests{After: next.Bytes(), Done: done})
 	}
 	return false, nil
 }
@@ -107,19 +107,19 @@ func linkBatchSize(all []*metav1.OptionalBlobs) int {
 	return len(all)
 }
 
-func (w *linker) proposeLinks(ctx context.Context, c *metav1.LinkManifests) error {
-	c.Visited = w.visited
-	if _, err := w.propose(ctx, &metav1.Command{Kind: &metav1.Command_LinkManifests{LinkManifests: c}}); err != nil {
+func (l *linker) proposeLinks(ctx context.Context, c *metav1.LinkManifests) error {
+	c.Visited = l.visited
+	if _, err := l.propose(ctx, &metav1.Command{Kind: &metav1.Command_LinkManifests{LinkManifests: c}}); err != nil {
 		return err
 	}
-	w.visited, w.lastCheckpoint = 0, time.Now()
+	l.visited, l.lastCheckpoint = 0, time.Now()
 	return nil
 }
 
 // optionalBlobs returns the optional layers of a manifest body, once for each repository that has the manifest.
-func (w *linker) optionalBlobs(ctx context.Context, b meta.UnlinkedBody) (out []*metav1.OptionalBlobs, err error) {
+func (l *linker) optionalBlobs(ctx context.Context, b meta.UnlinkedBody) (out []*metav1.OptionalBlobs, err error) {
 	if b.Body == nil {
-		if b.Body, err = w.readLargeBody(ctx, b.Digest); err != nil {
+		if b.Body, err = l.readLargeBody(ctx, b.Digest); err != nil {
 			return nil, err
 		}
 		if b.Body == nil {
@@ -128,7 +128,7 @@ func (w *linker) optionalBlobs(ctx context.Context, b meta.UnlinkedBody) (out []
 	}
 	facts, err := meta.ParseManifest(b.MediaType, b.Body)
 	if err != nil {
-		w.cfg.Log.Warn("garbage collection: a stored manifest cannot be read; non-distributable layers that only it references may be deleted", "manifest", b.Digest.String(), "error", err)
+		l.cfg.Log.Warn("garbage collection: a stored manifest cannot be read; non-distributable layers that only it references may be deleted", "manifest", b.Digest.String(), "error", err)
 		return nil, nil
 	}
 	if len(facts.Optional) == 0 {
@@ -148,9 +148,9 @@ func (w *linker) optionalBlobs(ctx context.Context, b meta.UnlinkedBody) (out []
 // manifest can no longer be pulled, and pushing it again creates its links. A body counts as lost only if the ownership
 // marker proves that the store belongs to this cluster. If the store is unavailable, it returns an error and the step is
 // retried.
-func (w *linker) readLargeBody(ctx context.Context, d meta.Digest) (body []byte, err error) {
+func (l *linker) readLargeBody(ctx context.Context, d meta.Digest) (body []byte, err error) {
 	var blob *metav1.Blob
-	err = w.view(ctx, func(v *meta.View) error {
+	err = l.view(ctx, func(v *meta.View) error {
 		blob, err = v.BlobLocation(d)
 		return err
 	})
@@ -160,15 +160,15 @@ func (w *linker) readLargeBody(ctx context.Context, d meta.Digest) (body []byte,
 	if err != nil {
 		return nil, err
 	}
-	if body, err = w.readBody(ctx, d, blob); err == nil {
+	if body, err = l.readBody(ctx, d, blob); err == nil {
 		return body, nil
 	}
 	if !isDataError(err) {
 		return nil, fmt.Errorf("read manifest %s: %w", d, err)
 	}
-	if ownershipErr := w.raise(ctx, 0); ownershipErr != nil {
+	if ownershipErr := l.raise(ctx, 0); ownershipErr != nil {
 		return nil, fmt.Errorf("read manifest %s (if it is lost, push it again or delete it): %w", d, errors.Join(err, ownershipErr))
 	}
-	w.cfg.Log.Warn("garbage collection: a manifest is missing from the store; non-distributable layers that only it references may be deleted", "manifest", d.String(), "error", err)
+	l.cfg.Log.Warn("garbage collection: a manifest is missing from the store; non-distributable layers that only it references may be deleted", "manifest", d.String(), "error", err)
 	return nil, nil
 }

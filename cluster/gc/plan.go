@@ -92,7 +92,7 @@ func (p *planner) pause(ctx context.Context) error { return p.rhythm.Rest(ctx) }
 
 func (p *planner) planUntagged(ctx context.Context) error {
 	for at, done := (meta.UntaggedCursor{}), false; !done; {
-		found, next, last, err := p.findUntagged(ctx, at)
+		found, next, isLast, err := p.findUntagged(ctx, at)
 		if err != nil {
 			return err
 		}
@@ -105,14 +105,14 @@ func (p *planner) planUntagged(ctx context.Context) error {
 				return err
 			}
 		}
-		at, done = next, last
+		at, done = next, isLast
 	}
 	return nil
 }
 
 func (p *planner) planBlobs(ctx context.Context) error {
 	for at, done := meta.Digest(""), false; !done; {
-		found, next, last, _, err := p.findUnneeded(ctx, at)
+		found, next, isLast, _, err := p.findUnneeded(ctx, at)
 		if err != nil {
 			return err
 		}
@@ -122,7 +122,7 @@ func (p *planner) planBlobs(ctx context.Context) error {
 				return err
 			}
 		}
-		at, done = next, last
+		at, done = next, isLast
 	}
 	return nil
 }

@@ -16,7 +16,7 @@ type gcState struct {
 	collection *metav1.Collection
 	// last is the most recently finished cycle, or nil if there is none.
 	last *metav1.Cycle
-	// clock is the cluster time.
+	// clock is the cluster time, in nanoseconds.
 	clock int64
 	// linking is true while manifests stored before command version 4 still lack links.
 	linking bool

@@ -27,14 +27,14 @@ type sweeper struct {
 	halted, notOwner bool
 }
 
-func (t *cycleRun) runSweep(ctx context.Context) error {
-	at := string(t.loadCursor().Key)
-	s := &sweeper{cycleRun: t, kept: &metav1.CycleKept{}}
-	if at != "" && t.row.GetKept() != nil {
-		s.kept = proto.CloneOf(t.row.GetKept())
+func (r *cycleRun) runSweep(ctx context.Context) error {
+	at := string(r.loadCursor().Key)
+	s := &sweeper{cycleRun: r, kept: &metav1.CycleKept{}}
+	if at != "" && r.row.GetKept() != nil {
+		s.kept = proto.CloneOf(r.row.GetKept())
 	}
 	for {
-		page, err := t.findCondemned(ctx, at)
+		page, err := r.findCondemned(ctx, at)
 		if err != nil {
 			return err
 		}
@@ -46,12 +46,12 @@ func (t *cycleRun) runSweep(ctx context.Context) error {
 				return err
 			}
 		}
-		t.kept = proto.CloneOf(s.kept)
+		r.kept = proto.CloneOf(s.kept)
 		if page.done {
-			return t.enterPhase(ctx, metav1.CyclePhase_CYCLE_PHASE_ORPHANS)
+			return r.enterPhase(ctx, metav1.CyclePhase_CYCLE_PHASE_ORPHANS)
 		}
 		at = page.next
-		if err := t.checkpointIfDue(ctx, cursor{Key: []byte(at)}); err != nil {
+		if err := r.checkpointIfDue(ctx, cursor{Key: []byte(at)}); err != nil {
 			return err
 		}
 	}
@@ -63,7 +63,7 @@ type condemnedPage struct {
 	// next is the position at which to continue, unless done.
 	next string
 	done bool
-	// clock is the cluster time of the view.
+	// clock is the cluster time of the view, in nanoseconds.
 	clock   int64
 	foreign foreignKeys
 }

@@ -56,8 +56,8 @@ type Verified struct {
 	Manifests, References, Blobs, Keys int64
 	// The numbers of differences reported and of blobs marked lost.
 	Differences, MarkedLost int64
-	// Unneeded keys are marked for deletion, and orphans are unrecorded objects that a later cycle deletes. Neither is a
-	// difference in itself.
+	// UnneededKeys and UnneededBytes count the keys that are marked for deletion. OrphanKeys and OrphanBytes count the
+	// unrecorded objects that a later cycle deletes. Neither is a difference in itself.
 	UnneededKeys, UnneededBytes, OrphanKeys, OrphanBytes int64
 }
 

@@ -24,14 +24,14 @@ func (w *verifier) collectTags(v *meta.View) error {
 }
 
 func (w *verifier) checkTagged(v *meta.View) error {
-	text := func(rest []byte) (d Difference) {
+	describe := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		d.Manifest, rest = cutDigest(rest)
 		tag, _ := cutName(rest)
 		d.Detail = "tag " + tag + " points to manifest " + d.Manifest.String()
 		return d
 	}
-	return w.checkDerivedRows(scratchTagged, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchTagged, describe, func(found func([]byte) error) error {
 		return v.EachTagged(func(repository string, d meta.Digest, tag string) error {
 			return found(addName(nameDigestKey(scratchTagged, repository, d), tag))
 		})
@@ -51,13 +51,13 @@ func (w *verifier) collectGraces(v *meta.View) error {
 }
 
 func (w *verifier) checkGraced(v *meta.View) error {
-	text := func(rest []byte) (d Difference) {
+	describe := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		d.Blob, _ = cutDigest(rest)
 		d.Detail = "the repository keeps blob " + d.Blob.String() + " for its grace period"
 		return d
 	}
-	return w.checkDerivedRows(scratchGraced, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchGraced, describe, func(found func([]byte) error) error {
 		return v.EachGraced(func(repository string, blob meta.Digest) error {
 			return found(nameDigestKey(scratchGraced, repository, blob))
 		})
@@ -192,7 +192,7 @@ func (w *verifier) checkBlobs(v *meta.View) error {
 // uploads.
 func (w *verifier) checkKeysAndUploads(v *meta.View) error {
 	for after, more := "", true; more; {
-		rows, next, err := v.Objects(w.cfg.StoreName, "", after, w.limits.page)
+		rows, hasMore, err := v.Objects(w.cfg.StoreName, "", after, w.limits.page)
 		if err != nil {
 			return err
 		}
@@ -202,18 +202,18 @@ func (w *verifier) checkKeysAndUploads(v *meta.View) error {
 			}
 			after = row.Key
 		}
-		more = next
+		more = hasMore
 	}
 	var count int64
 	for after, more := "", true; more; {
-		rows, next, err := v.Uploads(after, w.limits.page)
+		rows, hasMore, err := v.Uploads(after, w.limits.page)
 		if err != nil {
 			return err
 		}
 		for _, row := range rows {
 			count, after = count+1, row.ID
 		}
-		if more = next; w.ctx.Err() != nil {
+		if more = hasMore; w.ctx.Err() != nil {
 			return w.ctx.Err()
 		}
 	}

@@ -15,7 +15,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// collectManifests parses the body of every manifest and records its references.
+// collectManifests parses the body of every manifest and records its references in the scratch store.
 func (w *verifier) collectManifests(v *meta.View) error {
 	progress, _, err := v.Linking()
 	if err != nil {
@@ -163,11 +163,11 @@ func (w *verifier) checkReferences(v *meta.View) error {
 				return err
 			}
 			w.sum.References++
-			value, both, err := found(linkKey(scratchNeed, l)[1:])
+			value, expected, err := found(linkKey(scratchNeed, l)[1:])
 			if err != nil {
 				return err
 			}
-			if !both {
+			if !expected {
 				return w.reportDifference(unfoundedReference(l))
 			}
 			if len(value) > 0 && value[0] == 1 {
@@ -184,21 +184,21 @@ func unfoundedReference(l meta.Link) Difference {
 		Detail: "a metadata row records that the manifest needs the blob, but no such manifest does"}
 }
 
-// checkAbsentBlobs checks that each blob recorded as absent from a sparse manifest is listed by that manifest and is not
-// also recorded as referenced.
+// checkAbsentBlobs checks the rows that record a blob as absent from a sparse manifest: the manifest must list the blob,
+// and no row may also record the blob as referenced.
 func (w *verifier) checkAbsentBlobs(v *meta.View) error {
 	return v.EachAbsent(func(l meta.Link) error {
 		if err := w.checkAborted(); err != nil {
 			return err
 		}
-		_, named := w.scratch.get(linkKey(scratchNeed, l))
-		both, err := v.IsReferenced(l)
+		_, listed := w.scratch.get(linkKey(scratchNeed, l))
+		referenced, err := v.IsReferenced(l)
 		switch {
 		case err != nil:
 			return err
-		case !named || l.Blob == l.Manifest:
+		case !listed || l.Blob == l.Manifest:
 			return w.reportDifference(unfoundedReference(l))
-		case both:
+		case referenced:
 			return w.reportDifference(Difference{Kind: Key, Repository: l.Repository, Manifest: l.Manifest, Blob: l.Blob,
 				Detail: "the blob is recorded as both needed and absent"})
 		}
@@ -231,14 +231,14 @@ func (w *verifier) checkDerivedRows(kind byte, describe func(rest []byte) Differ
 }
 
 func (w *verifier) checkChildren(v *meta.View) error {
-	text := func(rest []byte) (d Difference) {
+	describe := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		child, rest := cutDigest(rest)
 		d.Manifest, _ = cutDigest(rest)
 		d.Detail = "index " + d.Manifest.String() + " references manifest " + child.String()
 		return d
 	}
-	return w.checkDerivedRows(scratchChild, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchChild, describe, func(found func([]byte) error) error {
 		return v.EachChild(func(repository string, child, index meta.Digest) error {
 			return found(addDigest(nameDigestKey(scratchChild, repository, child), index))
 		})
@@ -246,7 +246,7 @@ func (w *verifier) checkChildren(v *meta.View) error {
 }
 
 func (w *verifier) checkReferrers(v *meta.View) error {
-	text := func(rest []byte) (d Difference) {
+	describe := func(rest []byte) (d Difference) {
 		d.Repository, rest = cutName(rest)
 		subject, rest := cutDigest(rest)
 		_, rest = cutName(rest)
@@ -254,7 +254,7 @@ func (w *verifier) checkReferrers(v *meta.View) error {
 		d.Detail = "manifest " + d.Manifest.String() + " refers to " + subject.String()
 		return d
 	}
-	return w.checkDerivedRows(scratchReferrer, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchReferrer, describe, func(found func([]byte) error) error {
 		return v.EachReferrer(func(repository string, subject meta.Digest, artifactType string, d meta.Digest) error {
 			return found(addDigest(addName(nameDigestKey(scratchReferrer, repository, subject), artifactType), d))
 		})

@@ -202,8 +202,8 @@ func linkKey(kind byte, l meta.Link) []byte {
 }
 
 func cutName(k []byte) (name string, rest []byte) {
-	name1, rest, _ := bytes.Cut(k, []byte{0})
-	return string(name1), rest
+	before, rest, _ := bytes.Cut(k, []byte{0})
+	return string(before), rest
 }
 
 // cutDigest splits a digest off the front of k. The digest's algorithm byte determines its length.

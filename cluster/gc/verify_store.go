@@ -66,11 +66,11 @@ func (w *verifier) checkKeyRange(after, last string, listed []blobs.Object) erro
 	for more := true; more; {
 		var mismatches []liveKey
 		err := w.view(w.ctx, func(v *meta.View) error {
-			rows, next, err := v.Objects(w.cfg.StoreName, "", after, w.limits.page)
+			rows, hasMore, err := v.Objects(w.cfg.StoreName, "", after, w.limits.page)
 			if err != nil {
 				return err
 			}
-			more = next
+			more = hasMore
 			for _, row := range rows {
 				if last != "" && row.Key > last {
 					more = false
@@ -220,8 +220,8 @@ func (w *verifier) checkOrphans(listed []blobs.Object, cycleStart *metav1.Stamp)
 }
 
 // wasDue reports whether a cycle that began at cycleStart should have deleted an orphan: by then, the orphan was old
-// enough and its upload had ended. The row of an ended upload expires one upload lifetime after the end. An upload
-// without a row therefore counts as ended.
+// enough and its upload had ended. The row of an ended upload expires one upload lifetime (in nanoseconds) after the end,
+// which gives the time of the end. An upload without a row counts as ended.
 func (w *verifier) wasDue(v *meta.View, o blobs.Object, lifetime int64, cycleStart *metav1.Stamp) (bool, error) {
 	if cycleStart == nil || !o.Modified.Add(w.cfg.OrphanAge).Before(time.Unix(0, cycleStart.GetWallTime())) {
 		return false, nil

@@ -33,14 +33,14 @@ func (w *verifier) collectTrash(v *meta.View) error {
 	})
 }
 
-// trashedBlobs returns the distinct blobs that a manifest in the trash needs. For blobs that may be absent, only the row
-// records which ones were present.
+// trashedBlobs returns the distinct blobs that a manifest in the trash needs. If the manifest was allowed to lack some of
+// its blobs, only its row records which ones were present.
 func trashedBlobs(d meta.Digest, row *metav1.HeldManifest, facts *meta.Facts, sparse bool) []meta.Digest {
-	had := map[meta.Digest]bool{}
+	present := map[meta.Digest]bool{}
 	for _, b := range row.GetBlobs() {
-		had[meta.Digest(b)] = true
+		present[meta.Digest(b)] = true
 	}
-	needs := slices.DeleteFunc(slices.Concat(facts.Blobs, facts.Optional), func(b meta.Digest) bool { return !had[b] })
+	needs := slices.DeleteFunc(slices.Concat(facts.Blobs, facts.Optional), func(b meta.Digest) bool { return !present[b] })
 	if !sparse && !row.GetFetched() {
 		needs = append(needs, facts.Blobs...)
 	}
@@ -75,22 +75,22 @@ func repositoryOf(life string) string {
 }
 
 func (w *verifier) checkTrashReferences(v *meta.View) error {
-	text := func(rest []byte) Difference {
+	describe := func(rest []byte) Difference {
 		l := cutLink(rest)
 		return Difference{Repository: repositoryOf(l.Repository), Manifest: l.Manifest, Blob: l.Blob, Detail: "a manifest in the trash needs the blob"}
 	}
-	return w.checkDerivedRows(scratchHold, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchHold, describe, func(found func([]byte) error) error {
 		return v.History().EachHold(func(l meta.Link) error { return found(linkKey(scratchHold, l)) })
 	})
 }
 
 func (w *verifier) checkTrashChildren(v *meta.View) error {
-	text := func(rest []byte) Difference {
+	describe := func(rest []byte) Difference {
 		life, rest := cutName(rest)
 		child, index := cutDigest(rest)
 		return Difference{Repository: repositoryOf(life), Manifest: meta.Digest(index), Detail: "an index in the trash references manifest " + child.String()}
 	}
-	return w.checkDerivedRows(scratchClaim, text, func(found func([]byte) error) error {
+	return w.checkDerivedRows(scratchClaim, describe, func(found func([]byte) error) error {
 		return v.History().EachHeldChild(func(l meta.Life, child, index meta.Digest) error {
 			return found(addDigest(nameDigestKey(scratchClaim, l.String(), child), index))
 		})
