@@ -61,15 +61,15 @@ type Change struct {
 	Old, New *metav1.Repository
 }
 
-// Changes calls each for every repository that was added, removed or modified, followed by each of its tags that was
+// Changes calls each for every repository that was added, removed or modified, and then for each of its tags that was
 // added, removed or moved. It keeps one page of each state in memory.
 func Changes(before, after *meta.View, each func(Change) error) error {
 	return merge(
 		func(at string) ([]string, bool, error) { return before.Repositories(at, inspectPage) },
 		func(at string) ([]string, bool, error) { return after.Repositories(at, inspectPage) },
 		func(name string) string { return name },
-		func(name string, was, is *string) error {
-			return repositoryChange(before, after, name, was != nil, is != nil, each)
+		func(name string, oldName, newName *string) error {
+			return repositoryChange(before, after, name, oldName != nil, newName != nil, each)
 		})
 }
 

@@ -48,8 +48,8 @@ type Keeper struct {
 
 	// mu guards logFrom, which the shipper sets and maintain reads.
 	mu sync.Mutex
-	// logFrom is the index from which the archived log is gapless up to its head. A full snapshot at or above it is
-	// needed.
+	// logFrom is the index from which the archived log is gapless up to its head. The log can be replayed only on a full
+	// snapshot at or above that index.
 	logFrom uint64
 }
 
@@ -95,9 +95,9 @@ func (k *Keeper) minSnapshotIndex() uint64 {
 // maintain alternates between taking snapshots and retention. Each of the two backs off separately after a failure.
 func (k *Keeper) maintain(ctx context.Context) {
 	full, retain := &retryState{}, &retryState{}
-	swept, sweptFor := time.Time{}, ""
+	lastSweep, latestAtSweep := time.Time{}, ""
 	sweepDue := func(s *backupState) bool {
-		return k.cfg.Archive != nil && (time.Since(swept) > sweepInterval || sweptFor != s.latestID())
+		return k.cfg.Archive != nil && (time.Since(lastSweep) > sweepInterval || latestAtSweep != s.latestID())
 	}
 	for pace.Wait(ctx, pollInterval) {
 		if s, err := k.readState(ctx, meta.Read{Recent: true}); err == nil && k.isIdle(s) && !sweepDue(s) {
@@ -112,14 +112,14 @@ func (k *Keeper) maintain(ctx context.Context) {
 				k.fullStep(ctx, s))
 		}
 		if retain.ready() {
-			done, err := k.retainStep(ctx, s)
-			if err == nil && !done && sweepDue(s) {
+			changed, err := k.retainStep(ctx, s)
+			if err == nil && !changed && sweepDue(s) {
 				if err = k.sweep(ctx); err == nil {
-					swept, sweptFor = time.Now(), s.latestID()
+					lastSweep, latestAtSweep = time.Now(), s.latestID()
 				}
 			}
-			if err == nil && done {
-				swept = time.Time{} // Sweep soon, to remove the segments that only the retired snapshot needed.
+			if err == nil && changed {
+				lastSweep = time.Time{} // Sweep soon, to remove the segments that only the retired snapshot needed.
 			}
 			retain.record(ctx, k, StepRetain, "failed to delete old backups; they still use space, and the layers that they protect stay in the store", err)
 		}
@@ -142,21 +142,21 @@ type retryState struct {
 	next  time.Duration
 }
 
-func (p *retryState) ready() bool { return !time.Now().Before(p.until) }
+func (r *retryState) ready() bool { return !time.Now().Before(r.until) }
 
 // record updates the backoff with the result of a step. It counts a failure and logs it with message.
-func (p *retryState) record(ctx context.Context, k *Keeper, step, message string, err error) {
+func (r *retryState) record(ctx context.Context, k *Keeper, step, message string, err error) {
 	if err == nil {
-		*p = retryState{}
+		*r = retryState{}
 		return
 	}
 	if ctx.Err() != nil || isQuorumError(err) {
 		return // Leadership or quorum was lost, which is not a failure of backups.
 	}
-	p.next = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.next)
-	p.until = time.Now().Add(p.next)
+	r.next = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(r.next)
+	r.until = time.Now().Add(r.next)
 	k.cfg.Metrics.BackupFailed(step)
-	k.cfg.Logger.Error(message, "step", step, "again", p.next, "error", err)
+	k.cfg.Logger.Error(message, "step", step, "again", r.next, "error", err)
 }
 
 // isQuorumError reports whether err is caused by the cluster being unavailable. Backups resume when the cluster does.

@@ -22,8 +22,8 @@ const (
 	layerPage = 1000
 	// layerReaders is the number of layers that are read concurrently.
 	layerReaders = 4
-	// maxStatChecks is the number of keys missing from the listing that are checked with Stat before the listing is
-	// trusted. With the wrong bucket, all keys would be missing.
+	// maxStatChecks limits how many keys that are missing from the listing are checked with Stat before the listing is
+	// trusted. Without a limit, the wrong bucket would cost one request for every layer.
 	maxStatChecks = 100
 	// maxLayerRepositories limits the repositories that are reported for a layer.
 	maxLayerRepositories = 10
@@ -49,11 +49,11 @@ var (
 // Layers compares every layer that the state needs with the store's listing, without reading the layers. It merges two
 // ordered streams, so its memory use is constant. It calls each for all layers in key order, including intact ones, and
 // stops when each returns an error.
-func Layers(ctx context.Context, v *meta.View, store blobs.Store, name string, each func(Layer) error) error {
+func Layers(ctx context.Context, v *meta.View, store blobs.Store, storeName string, each func(Layer) error) error {
 	c := layerChecker{ctx: ctx, v: v, store: store, each: each}
 	defer c.stopListing()
 	for after := ""; ; {
-		rows, more, err := v.Objects(name, "", after, layerPage)
+		rows, more, err := v.Objects(storeName, "", after, layerPage)
 		if err != nil {
 			return fmt.Errorf("compare layers: %w", err)
 		}
@@ -84,9 +84,10 @@ type layerChecker struct {
 	stop       func()
 	current    blobs.Object
 	hasCurrent bool
-	// stats counts the keys missing from the listing that were checked with Stat. unsorted is set once such a key exists.
-	stats    int
-	unsorted bool
+	// statCalls counts the keys missing from the listing that were checked with Stat. unsorted is set once Stat has found
+	// such a key.
+	statCalls int
+	unsorted  bool
 }
 
 func (c *layerChecker) stopListing() {
@@ -105,7 +106,7 @@ func (c *layerChecker) compare(row meta.ObjectItem) error {
 		return fmt.Errorf("the metadata lists key %s as live for %s, but has no such blob", row.Key, d)
 	}
 	listed, found, err := c.seek(row.Key)
-	if err == nil && !found && !blob.GetLost() && (c.unsorted || c.stats < maxStatChecks) {
+	if err == nil && !found && !blob.GetLost() && (c.unsorted || c.statCalls < maxStatChecks) {
 		listed.Size, found, err = c.stat(row.Key)
 	}
 	if err != nil {
@@ -131,7 +132,7 @@ func (c *layerChecker) compare(row meta.ObjectItem) error {
 // stat looks up a key that is not at its position in the listing. Some stores, such as Storj and S3 directory buckets, do
 // not list in order.
 func (c *layerChecker) stat(key string) (size int64, found bool, err error) {
-	c.stats++
+	c.statCalls++
 	size, err = c.store.Stat(c.ctx, key)
 	if errors.Is(err, blobs.ErrNotFound) {
 		return 0, false, nil
@@ -171,7 +172,7 @@ func (c *layerChecker) seek(key string) (blobs.Object, bool, error) {
 // DeepLayers is like Layers, but also reads the layers that are listed correctly, several at a time, and verifies their
 // digests. each is called by one goroutine at a time, in no particular order. read is called concurrently with the number
 // of bytes read.
-func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, name string, each func(Layer) error, read func(n int64)) error {
+func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, storeName string, each func(Layer) error, read func(n int64)) error {
 	scan, lookup := s.View(), s.View()
 	defer scan.Close()
 	defer lookup.Close()
@@ -188,7 +189,7 @@ func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, name stri
 	}
 	readers, ctx := errgroup.WithContext(ctx)
 	readers.SetLimit(layerReaders)
-	err := Layers(ctx, scan, store, name, func(l Layer) error {
+	err := Layers(ctx, scan, store, storeName, func(l Layer) error {
 		if l.Wrong != nil {
 			return report(l)
 		}
@@ -206,9 +207,9 @@ func DeepLayers(ctx context.Context, s *meta.State, store blobs.Store, name stri
 	return err
 }
 
-// readLayer reads a whole layer. It returns the problem with its content as wrong, or an error if the layer could not be
+// readLayer reads a whole layer. It returns the problem with its content as defect, or an error if the layer could not be
 // checked.
-func readLayer(ctx context.Context, store blobs.Store, l Layer, read func(n int64)) (wrong, err error) {
+func readLayer(ctx context.Context, store blobs.Store, l Layer, read func(n int64)) (defect, err error) {
 	r, err := store.Open(ctx, l.GetKey(), 0, l.GetSize())
 	if errors.Is(err, blobs.ErrNotFound) {
 		return errLayerMissing, nil

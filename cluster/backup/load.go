@@ -104,8 +104,8 @@ type loader struct {
 	// pending holds the entries that were read but not yet applied, and pendingBytes is their size.
 	pending      []meta.LogEntry
 	pendingBytes int
-	// passed is set when an entry beyond the target is read.
-	passed bool
+	// passedTarget is set when an entry beyond the target is read.
+	passedTarget bool
 	// lastGood and unreadable are copied into a replayError.
 	lastGood   uint64
 	unreadable bool
@@ -185,7 +185,7 @@ func (l *loader) replay() error {
 			return l.handleReadError(err)
 		}
 		if l.isBeyondTarget(e.LogEntry) {
-			l.passed = true
+			l.passedTarget = true
 			break
 		}
 		l.pending = append(l.pending, e.LogEntry)
@@ -260,7 +260,7 @@ func (l *loader) result() *Loaded {
 func (l *loader) checkReached() error {
 	at := l.result()
 	short := l.to.Index != 0 && at.Index != l.to.Index || l.to.WallTime != 0 && at.WallTime != l.to.WallTime
-	if !short || l.passed {
+	if !short || l.passedTarget {
 		return nil
 	}
 	detail := "the archive ends at"

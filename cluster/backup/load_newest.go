@@ -20,14 +20,14 @@ type Newest struct {
 	Doubt error
 }
 
-// LoadNewest loads the newest state of the cluster to which s belongs, from the archive that contains s (BACKUP-7). have
-// is the result of loading s. empty returns an empty store for each attempt, and may discard the previous one. Unreadable
-// data is reported in Doubt, whereas a full disk and the cancellation of ctx are errors. progress may be nil.
-func LoadNewest(ctx context.Context, s *Snapshot, have *Loaded, empty func() (*kv.Store, error), progress func(Progress)) (*Newest, error) {
+// LoadNewest loads the newest state of the cluster to which s belongs, from the archive that contains s (BACKUP-7).
+// current is the result of loading s. newStore returns an empty store for each attempt, and may discard the previous one.
+// Unreadable data is reported in Doubt, whereas a full disk and the cancellation of ctx are errors. progress may be nil.
+func LoadNewest(ctx context.Context, s *Snapshot, current *Loaded, newStore func() (*kv.Store, error), progress func(Progress)) (*Newest, error) {
 	if s.Log() == nil {
-		return &Newest{Loaded: have, Doubt: errors.New("a snapshot file has no record of changes made after it was saved")}, nil
+		return &Newest{Loaded: current, Doubt: errors.New("a snapshot file has no record of changes made after it was saved")}, nil
 	}
-	q := &search{log: s.Log(), have: have, empty: empty, progress: progress}
+	q := &search{log: s.Log(), current: current, newStore: newStore, progress: progress}
 	found, err := q.newest(ctx)
 	if err = cmp.Or(context.Cause(ctx), err); err != nil {
 		return nil, fmt.Errorf("load the newest state: %w", err)
@@ -38,8 +38,8 @@ func LoadNewest(ctx context.Context, s *Snapshot, have *Loaded, empty func() (*k
 // search is the state of one call of LoadNewest.
 type search struct {
 	log      *Log
-	have     *Loaded
-	empty    func() (*kv.Store, error)
+	current  *Loaded
+	newStore func() (*kv.Store, error)
 	progress func(Progress)
 }
 
@@ -65,31 +65,31 @@ func (q *search) newest(ctx context.Context) (*Newest, error) {
 			return found, nil
 		}
 		readErr = cmp.Or(readErr, found.Doubt)
-		if s.Incarnation == q.log.incarnation && s.Index < q.have.Snapshot.Index {
+		if s.Incarnation == q.log.incarnation && s.Index < q.current.Snapshot.Index {
 			break
 		}
 	}
-	return &Newest{Loaded: q.have, Doubt: cmp.Or(readErr, ErrNoSnapshot)}, nil
+	return &Newest{Loaded: q.current, Doubt: cmp.Or(readErr, ErrNoSnapshot)}, nil
 }
 
 // loadFrom loads a snapshot and replays its log as far as the log is valid. Loaded is nil if the snapshot itself is
 // unreadable.
 func (q *search) loadFrom(ctx context.Context, p Place) (*Newest, error) {
-	if q.have.reachedEnd && !q.have.before(p.Incarnation, p.Index) {
-		return &Newest{Loaded: q.have}, nil
+	if q.current.reachedEnd && !q.current.before(p.Incarnation, p.Index) {
+		return &Newest{Loaded: q.current}, nil
 	}
 	found, err := q.load(ctx, p, Target{})
 	var broken *replayError
 	if err == nil && errors.As(found.Doubt, &broken) {
-		if !q.have.before(p.Incarnation, broken.lastGood) {
-			return &Newest{Loaded: q.have, Doubt: broken.cause}, nil
+		if !q.current.before(p.Incarnation, broken.lastGood) {
+			return &Newest{Loaded: q.current, Doubt: broken.cause}, nil
 		}
 		if found, err = q.load(ctx, p, Target{Index: broken.lastGood}); err == nil {
 			found.Doubt = broken.cause
 		}
 	}
-	if err == nil && found.Loaded != nil && !q.have.before(p.Incarnation, found.Index) {
-		found.Loaded, found.Store = q.have, nil
+	if err == nil && found.Loaded != nil && !q.current.before(p.Incarnation, found.Index) {
+		found.Loaded, found.Store = q.current, nil
 	}
 	return found, err
 }
@@ -101,7 +101,7 @@ func (q *search) load(ctx context.Context, p Place, to Target) (_ *Newest, err e
 		return found, nil
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	if found.Store, err = q.empty(); err != nil {
+	if found.Store, err = q.newStore(); err != nil {
 		return nil, err
 	}
 	if found.Loaded, found.Doubt = Load(ctx, s, found.Store, to, q.progress); errors.Is(found.Doubt, syscall.ENOSPC) {

@@ -99,14 +99,14 @@ func decodeManifest(file string, b []byte) (*Manifest, error) {
 	if err := json.Unmarshal(b, &m); err != nil {
 		return nil, fileError(file, ErrAltered, "%v", err)
 	}
-	again := m
-	whole, err := again.encode()
+	clone := m
+	encoded, err := clone.encode()
 	switch {
 	case err != nil:
 		return nil, fileError(file, ErrAltered, "%v", err)
-	case len(b) == len(whole)-1 && bytes.HasPrefix(whole, b):
-		return nil, fileError(file, ErrTruncated, "it has %d bytes of %d", len(b), len(whole))
-	case !bytes.Equal(b, whole):
+	case len(b) == len(encoded)-1 && bytes.HasPrefix(encoded, b):
+		return nil, fileError(file, ErrTruncated, "it has %d bytes of %d", len(b), len(encoded))
+	case !bytes.Equal(b, encoded):
 		return nil, fileError(file, ErrAltered, "its checksum does not match")
 	}
 	if err := m.check(); err != nil {

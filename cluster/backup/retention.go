@@ -10,26 +10,27 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// retainStep retires expired backups and removes retired ones. done reports whether it did anything. A record is retired
-// before its first object is deleted, and removed after its last, so a restorable backup is always complete (GC-6).
-func (k *Keeper) retainStep(ctx context.Context, s *backupState) (done bool, err error) {
+// retainStep retires expired backups and removes retired ones. changed reports whether it did anything. A record is
+// retired before its first object is deleted, and removed after its last, so a restorable backup is always complete
+// (GC-6).
+func (k *Keeper) retainStep(ctx context.Context, s *backupState) (changed bool, err error) {
 	for _, b := range k.expiredBackups(s) {
 		if err := k.propose(ctx, retireBackup(b.ID, false)); err != nil {
-			return done, fmt.Errorf("expire backup %s: %w", b.ID, err)
+			return changed, fmt.Errorf("expire backup %s: %w", b.ID, err)
 		}
 		k.cfg.Logger.Info("backup expired", "backup", b.ID, "state", b.GetState().String(), "index", b.GetIndex())
-		done = true
+		changed = true
 	}
 	for _, b := range s.rows {
 		if b.GetState() != metav1.BackupState_BACKUP_STATE_RETIRED || b.GetPlace() == PlaceArchive && k.cfg.Archive == nil {
 			continue // Without an archive, this node cannot delete the backup's objects.
 		}
 		if err := k.forget(ctx, s, b); err != nil {
-			return done, fmt.Errorf("remove backup %s: %w", b.ID, err)
+			return changed, fmt.Errorf("remove backup %s: %w", b.ID, err)
 		}
-		done = true
+		changed = true
 	}
-	return done, nil
+	return changed, nil
 }
 
 // expiredBackups returns the backups that retention retires, which never include a backup on hold. A complete backup in

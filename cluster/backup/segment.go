@@ -70,12 +70,12 @@ func (s *Segment) check() error {
 	case s.Entries[len(s.Entries)-1].Index != s.Through:
 		return fmt.Errorf("the last entry is not %d", s.Through)
 	}
-	before := s.After
+	previous := s.After
 	for _, e := range s.Entries {
-		if e.Index <= before {
-			return fmt.Errorf("entry %d follows %d", e.Index, before)
+		if e.Index <= previous {
+			return fmt.Errorf("entry %d follows %d", e.Index, previous)
 		}
-		before = e.Index
+		previous = e.Index
 	}
 	return nil
 }
@@ -92,7 +92,7 @@ func newSegmentEncoder() (*segmentEncoder, error) {
 }
 
 // encode returns the stored form of a segment.
-func (p *segmentEncoder) encode(s *Segment) ([]byte, error) {
+func (enc *segmentEncoder) encode(s *Segment) ([]byte, error) {
 	if err := s.check(); err != nil {
 		return nil, fmt.Errorf("encode segment %s: %w", segmentName(s.After+1, s.Through), err)
 	}
@@ -113,7 +113,7 @@ func (p *segmentEncoder) encode(s *Segment) ([]byte, error) {
 	if len(out) > maxSegment {
 		return nil, fmt.Errorf("encode segment: %d bytes, at most %d", len(out), maxSegment)
 	}
-	return appendChecksum(p.z.EncodeAll(out, nil)), nil
+	return appendChecksum(enc.z.EncodeAll(out, nil)), nil
 }
 
 // appendChecksum appends a skippable frame with the SHA-256 of frame.

@@ -177,11 +177,11 @@ func summarizeEntries(entries []meta.LogEntry) (wall int64, idle bool) {
 // (BACKUP-2).
 func (s *shipper) put(ctx context.Context, segment *Segment) error {
 	if s.encoder == nil {
-		p, err := newSegmentEncoder()
+		encoder, err := newSegmentEncoder()
 		if err != nil {
 			return err
 		}
-		s.encoder = p
+		s.encoder = encoder
 	}
 	body, err := s.encoder.encode(segment)
 	if err != nil {
@@ -195,11 +195,11 @@ func (s *shipper) put(ctx context.Context, segment *Segment) error {
 	if err != nil {
 		return fmt.Errorf("archive the log: %w", err)
 	}
-	back, err := s.k.cfg.Archive.Get(ctx, name)
+	stored, err := s.k.cfg.Archive.Get(ctx, name)
 	if err != nil {
 		return fmt.Errorf("read the archived log back: %w", err)
 	}
-	if !bytes.Equal(back, body) {
+	if !bytes.Equal(stored, body) {
 		// The next attempt has more entries and thus a different name. Readers prefer the segment that reaches farther.
 		return errors.Join(fmt.Errorf("read the archived log back: %w", fileError(name, ErrAltered, "it differs from what was written")),
 			s.k.cfg.Archive.Delete(ctx, name))
@@ -209,18 +209,18 @@ func (s *shipper) put(ctx context.Context, segment *Segment) error {
 
 // checkExisting checks that an existing segment has the same entries as ours.
 func (s *shipper) checkExisting(ctx context.Context, name string, ours *Segment) error {
-	theirs, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, Listed{Name: name, First: ours.After + 1, Last: ours.Through})
+	archived, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, Listed{Name: name, First: ours.After + 1, Last: ours.Through})
 	if err != nil {
 		return err
 	}
-	return s.checkSameEntries(name, theirs, ours.Entries)
+	return s.checkSameEntries(name, archived, ours.Entries)
 }
 
 // checkSameEntries returns an error if an archived segment differs from this cluster's log.
-func (s *shipper) checkSameEntries(name string, theirs *Segment, ours []meta.LogEntry) error {
-	same := theirs.Life == s.life && len(theirs.Entries) == len(ours)
+func (s *shipper) checkSameEntries(name string, archived *Segment, ours []meta.LogEntry) error {
+	same := archived.Life == s.life && len(archived.Entries) == len(ours)
 	for i := 0; same && i < len(ours); i++ {
-		a, b := theirs.Entries[i], ours[i]
+		a, b := archived.Entries[i], ours[i]
 		same = a.Index == b.Index && a.Term == b.Term && bytes.Equal(a.Data, b.Data)
 	}
 	if !same {

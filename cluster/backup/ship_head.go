@@ -52,20 +52,20 @@ func (s *shipper) findHead(ctx context.Context) (ready bool, err error) {
 	return true, nil
 }
 
-// firstPosition returns the index after which archiving starts if the log has no segment yet. It prefers the latest
-// snapshot, and then the start of a snapshot that is being written, if the Raft log still reaches back that far.
-// Otherwise it uses index, at which rows were read, which precedes any backup that is opened later.
+// firstPosition returns the index after which archiving starts if the archive has no segment yet. It prefers the latest
+// snapshot, and then the start of a snapshot that is being written, if the Raft log still reaches back that far. The
+// fallback is index, the log index at which rows were read, because it precedes any backup that is opened later.
 func (s *shipper) firstPosition(rows []meta.BackupItem, index uint64) (from, head uint64) {
-	var places []uint64
+	var candidates []uint64
 	if last := (&backupState{rows: rows}).latest(); last != nil {
-		places = append(places, last.GetIndex())
+		candidates = append(candidates, last.GetIndex())
 	}
 	for _, b := range rows {
 		if b.GetState() == metav1.BackupState_BACKUP_STATE_OPEN && b.GetPlace() == PlaceArchive {
-			places = append(places, b.GetOpened().GetIndex())
+			candidates = append(candidates, b.GetOpened().GetIndex())
 		}
 	}
-	for _, at := range places {
+	for _, at := range candidates {
 		if _, _, err := s.k.cfg.Log.Entries(at, 1); err == nil {
 			return at, at
 		}
@@ -95,7 +95,7 @@ func (s *shipper) verifyLastSegment(ctx context.Context, all []Listed, head uint
 			break // This is the longest segment that ends at head.
 		}
 	}
-	theirs, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, last)
+	archived, err := OpenLog(s.k.cfg.Archive, s.clusterID, s.incarnation).Read(ctx, last)
 	var damaged *FileError
 	if errors.As(err, &damaged) && !errors.Is(err, ErrOtherCluster) {
 		s.k.cfg.Logger.Error("the last segment of the archived log is damaged; archiving its entries again", "error", err)
@@ -104,7 +104,7 @@ func (s *shipper) verifyLastSegment(ctx context.Context, all []Listed, head uint
 	if err != nil {
 		return 0, err
 	}
-	entries, _, err := s.k.cfg.Log.Entries(theirs.After, 2*segmentBytes)
+	entries, _, err := s.k.cfg.Log.Entries(archived.After, 2*segmentBytes)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return head, nil // The entries are compacted, so they cannot be compared.
 	}
@@ -112,10 +112,10 @@ func (s *shipper) verifyLastSegment(ctx context.Context, all []Listed, head uint
 		return 0, err
 	}
 	for n, e := range entries {
-		if e.Index > theirs.Through {
+		if e.Index > archived.Through {
 			entries = entries[:n]
 			break
 		}
 	}
-	return head, s.checkSameEntries(last.Name, theirs, entries)
+	return head, s.checkSameEntries(last.Name, archived, entries)
 }

@@ -62,8 +62,8 @@ func (k *Keeper) sweep(ctx context.Context) error {
 }
 
 // recordMissing records the complete backups that are not in the archive, because its location was changed or it was
-// emptied. They are ignored when deciding whether a backup is due. before must have been read before the archive was
-// listed.
+// emptied. They are ignored when deciding whether a backup is due, so that a replacement is taken. before must have been
+// read before the archive was listed.
 func (k *Keeper) recordMissing(before *backupState, stored []Stored) {
 	k.missing = map[string]bool{}
 	for _, b := range before.rows {

@@ -20,17 +20,17 @@ func (k *Keeper) fullStep(ctx context.Context, s *backupState) error {
 	if k.cfg.Archive == nil {
 		return nil
 	}
-	open := 0
+	openCount := 0
 	for _, b := range s.rows {
 		if b.GetPlace() != PlaceArchive || b.GetState() != metav1.BackupState_BACKUP_STATE_OPEN || s.isAbandoned(b) {
 			continue
 		}
-		open++
+		openCount++
 		if err := k.takeSnapshot(ctx, b.ID); err != nil {
 			return fmt.Errorf("backup %s: %w", b.ID, err)
 		}
 	}
-	if open > 0 {
+	if openCount > 0 {
 		return nil
 	}
 	reason := k.dueReason(s, k.cfg.Now())
