@@ -16,8 +16,8 @@ type HeldMark struct {
 	Mark
 	// identity returns the contents that the marker must have to belong to this cluster, from a linearizable read.
 	identity func(context.Context) (Ownership, error)
-	// proven is set once the store has been seen to enforce write conditions. unsupported holds the reason why it cannot
-	// protect a marker, once that is known.
+	// proven is set once the store has been seen to enforce write conditions. unsupported holds the reason why the store
+	// cannot protect a marker, once that is known.
 	proven      atomic.Bool
 	unsupported atomic.Pointer[error]
 	// seen is the result of the last read, for status and metrics. It must never be used to authorize a delete.
@@ -50,10 +50,10 @@ func NewHeldMark(objects blobs.Objects, identity func(context.Context) (Ownershi
 	return &HeldMark{Mark: Mark{objects, log}, identity: identity}
 }
 
-// Raise implements gc.Mark. It returns nil if the store belongs to this cluster and the marker's index is at least
-// sweptThrough. Keys marked for deletion up to that index may then be deleted at any later time, because a later owner
-// has either been restored to a later point or has searched for each of its layers (GC-9). Raise reads the marker on
-// every call, and writes it if necessary.
+// Raise authorizes the garbage collector's deletes. It returns nil if the store belongs to this cluster and the marker's
+// index is at least sweptThrough. Keys marked for deletion up to that index may then be deleted at any later time,
+// because a later owner has either been restored to a later point or has searched for each of its layers (GC-9). Raise
+// reads the marker on every call, and writes it if necessary.
 func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 	if err := m.Prove(ctx); err != nil {
 		return err
@@ -85,8 +85,8 @@ func (m *HeldMark) Raise(ctx context.Context, sweptThrough uint64) error {
 }
 
 // logTakeover logs that the marker of an earlier incarnation was taken over. The recovery may have lost log entries that
-// marked keys for deletion. Those keys may be deleted although they are needed again, and no row identifies them
-// (BLOB-7).
+// marked keys for deletion. Those keys may already have been deleted although the recovered state needs them, and no row
+// says which keys they are (BLOB-7).
 func (m *HeldMark) logTakeover(previous, current Ownership) {
 	switch {
 	case previous.Incarnation == 0:
@@ -132,8 +132,8 @@ func (m *HeldMark) Look(ctx context.Context) (MarkSeen, error) {
 			s.Held = fmt.Errorf("%w: %s", ErrNotOwner, o.describeOwner(self))
 		}
 	}
-	if unfit := m.unsupported.Load(); unfit != nil && (s.Held == nil || s.Missing) {
-		s.Held = *unfit // The store never supported a marker, so do not report it as removed.
+	if reason := m.unsupported.Load(); reason != nil && (s.Held == nil || s.Missing) {
+		s.Held = *reason // The store never supported a marker, so do not report it as removed.
 	}
 	return m.record(s), nil
 }

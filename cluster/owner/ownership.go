@@ -96,12 +96,12 @@ func (o Ownership) relationTo(self Ownership) relation {
 	return foreign
 }
 
-// descends reports whether life descends from the life from, that is, whether it contains the last element of from.
-func descends(life, from string) bool {
-	if from == "" {
+// descends reports whether life descends from predecessor, that is, whether it contains the last element of predecessor.
+func descends(life, predecessor string) bool {
+	if predecessor == "" {
 		return true
 	}
-	last := from[strings.LastIndexByte(from, '.')+1:]
+	last := predecessor[strings.LastIndexByte(predecessor, '.')+1:]
 	return slices.Contains(strings.Split(life, "."), last)
 }
 

@@ -22,7 +22,7 @@ const (
 
 // Prove tests that the store enforces conditional writes. After one success it does nothing. Some stores ignore the
 // condition, so that a marker protects nothing. Others reject the version that they returned themselves, so that a marker
-// could never be updated.
+// could never be updated. For both, Prove returns ErrNotOwner.
 func (m *HeldMark) Prove(ctx context.Context) error {
 	if m.objects == nil || m.proven.Load() {
 		return nil // Without objects, Look reports why deleting is not allowed.
@@ -110,8 +110,8 @@ func expectRejection(condition string, err, want error) error {
 // behind, and no version in a versioned bucket.
 func TryToWrite(ctx context.Context, objects blobs.Objects) error {
 	_, err := objects.PutIfMatch(ctx, probeName, []byte("pontoon tries whether it may write\n"), probeVersion)
-	for _, passed := range []error{blobs.ErrChanged, blobs.ErrNotFound, blobs.ErrUnsupported} {
-		if errors.Is(err, passed) {
+	for _, expected := range []error{blobs.ErrChanged, blobs.ErrNotFound, blobs.ErrUnsupported} {
+		if errors.Is(err, expected) {
 			return nil
 		}
 	}

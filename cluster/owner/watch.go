@@ -29,16 +29,16 @@ type Watch struct {
 	cluster Cluster
 	mark    Mark
 	log     *slog.Logger
-	// known is the last result, or nil until the store has responded once.
-	known atomic.Pointer[checkResult]
+	// lastResult is the result of the last check, or nil until the store has responded once.
+	lastResult atomic.Pointer[checkResult]
 	// firstDone is closed when the first check has ended, with any outcome.
 	firstDone chan struct{}
 
 	// mu is held during a check and guards the fields below.
 	mu sync.Mutex
-	// began is the start of the first check, and checked is the key of the newest layer that was found in the store.
-	began   time.Time
-	checked string
+	// began is the start of the first check, and lastFoundKey is the key of the newest layer that was found in the store.
+	began        time.Time
+	lastFoundKey string
 }
 
 // Store describes this node's store to a Watch.
@@ -63,8 +63,8 @@ type Store struct {
 
 // Cluster gives a Watch access to this node's cluster.
 type Cluster struct {
-	// Ours returns the clusters whose marker is valid for this store: this cluster and the one from which it was
-	// restored. It returns none if the node is not in a cluster yet.
+	// Ours returns the IDs of the clusters whose marker is valid for this store: this cluster and the one from which it
+	// was restored. It returns none if the node is not in a cluster yet.
 	Ours func() ([]string, error)
 	// Layers returns a sample of the layers that must be in the store, newest first.
 	Layers func(context.Context) ([]Layer, error)
@@ -96,8 +96,8 @@ const (
 	checkTimeout = 10 * time.Second
 )
 
-// errStoreUnseen is returned while it is not yet known whether this is the right store.
-var errStoreUnseen = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
+// errStoreUnchecked is returned while it is not yet known whether this is the right store.
+var errStoreUnchecked = meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
 	"the layer store has not responded since this node started")
 
 // NewWatch returns a Watch. Checks begin when Run is called.
@@ -106,77 +106,77 @@ func NewWatch(store Store, cluster Cluster, log *slog.Logger) *Watch {
 }
 
 // Run checks the store periodically until ctx is canceled.
-func (s *Watch) Run(ctx context.Context) error {
+func (w *Watch) Run(ctx context.Context) error {
 	for first := true; ; {
-		if ours, err := s.cluster.Ours(); err == nil && len(ours) > 0 {
+		if ours, err := w.cluster.Ours(); err == nil && len(ours) > 0 {
 			limit := checkTimeout
 			if first {
 				limit = firstCheckTimeout
 			}
 			checkCtx, cancel := context.WithTimeout(ctx, limit)
-			err := s.Look(checkCtx)
+			err := w.Look(checkCtx)
 			cancel()
 			if err != nil && ctx.Err() == nil {
-				s.log.Debug("failed to determine which cluster owns the store", "error", err)
+				w.log.Debug("failed to determine which cluster owns the store", "error", err)
 			}
 			if first {
 				first = false
-				close(s.firstDone)
+				close(w.firstDone)
 			}
 		}
-		if !pace.Wait(ctx, s.interval()) {
+		if !pace.Wait(ctx, w.interval()) {
 			return nil
 		}
 	}
 }
 
 // interval returns the time to wait before the next check.
-func (s *Watch) interval() time.Duration {
-	switch known := s.known.Load(); {
+func (w *Watch) interval() time.Duration {
+	switch known := w.lastResult.Load(); {
 	case known == nil || known.problem != "":
 		return retryInterval
-	case s.store.Follow != nil:
+	case w.store.Follow != nil:
 		return directoryInterval
 	}
 	return bucketInterval
 }
 
 // Problem explains why this node has the wrong store. It is empty if no problem is known.
-func (s *Watch) Problem() string {
-	if known := s.known.Load(); known != nil {
+func (w *Watch) Problem() string {
+	if known := w.lastResult.Load(); known != nil {
 		return known.problem
 	}
 	return ""
 }
 
 // Alone reports whether this node has the wrong store and no other node has seen the expected store either.
-func (s *Watch) Alone() bool {
-	known := s.known.Load()
+func (w *Watch) Alone() bool {
+	known := w.lastResult.Load()
 	return known != nil && known.alone
 }
 
 // Looked returns a channel that is closed when the first check has ended, with any outcome.
-func (s *Watch) Looked() <-chan struct{} { return s.firstDone }
+func (w *Watch) Looked() <-chan struct{} { return w.firstDone }
 
 // Right returns an error while this node is known to have the wrong store.
-func (s *Watch) Right() error {
-	if text := s.Problem(); text != "" {
-		return errors.New(text)
+func (w *Watch) Right() error {
+	if problem := w.Problem(); problem != "" {
+		return errors.New(problem)
 	}
 	return nil
 }
 
 // Ready is a readiness check. It does not block or contact the store; a different check covers an unresponsive store.
-func (s *Watch) Ready(context.Context) error {
-	if err := s.Right(); err != nil {
+func (w *Watch) Ready(context.Context) error {
+	if err := w.Right(); err != nil {
 		return err
 	}
 	select {
-	case <-s.firstDone:
+	case <-w.firstDone:
 		return nil
 	default:
 	}
-	if ours, err := s.cluster.Ours(); err == nil && len(ours) == 0 {
+	if ours, err := w.cluster.Ours(); err == nil && len(ours) == 0 {
 		return nil
 	}
 	return errors.New("checking that the store holds the cluster's layers")
@@ -184,54 +184,54 @@ func (s *Watch) Ready(context.Context) error {
 
 // Admit returns nil if layers may be written to and read from the store. Its error is meant for clients and does not
 // reveal the store's location.
-func (s *Watch) Admit(ctx context.Context) error {
-	known := s.known.Load()
+func (w *Watch) Admit(ctx context.Context) error {
+	known := w.lastResult.Load()
 	if known == nil {
 		select {
-		case <-s.firstDone:
+		case <-w.firstDone:
 		case <-ctx.Done():
 			return context.Cause(ctx)
 		}
-		if known = s.known.Load(); known == nil {
-			if err := s.store.Refused(); err != nil {
+		if known = w.lastResult.Load(); known == nil {
+			if err := w.store.Refused(); err != nil {
 				return err
 			}
-			return errStoreUnseen
+			return errStoreUnchecked
 		}
 	}
 	if known.problem == "" {
 		return nil
 	}
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_STORE,
-		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", s.store.Hint)
+		"this node's store does not hold the cluster's layers: %s Try another node, or run `pontoon status` on this node for details", w.store.Hint)
 }
 
 // Look checks the store once. An error means that the check was inconclusive, and the previous result remains in effect.
-func (s *Watch) Look(ctx context.Context) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.began.IsZero() {
-		s.began = time.Now()
+func (w *Watch) Look(ctx context.Context) error {
+	w.mu.Lock()
+	defer w.mu.Unlock()
+	if w.began.IsZero() {
+		w.began = time.Now()
 	}
-	ours, err := s.cluster.Ours()
+	ours, err := w.cluster.Ours()
 	if err != nil {
 		return err
 	}
-	if s.store.Objects == nil {
-		s.setResult(checkResult{}) // The store cannot hold a marker.
+	if w.store.Objects == nil {
+		w.setResult(checkResult{}) // The store cannot hold a marker.
 		return nil
 	}
-	own, err := s.observe(ctx, nil)
+	local, err := w.observe(ctx, nil)
 	if err != nil {
 		return err
 	}
-	layers, err := s.cluster.Layers(ctx)
+	layers, err := w.cluster.Layers(ctx)
 	if err != nil {
 		return fmt.Errorf("read the list of expected layers: %w", err)
 	}
-	marked := slices.Contains(ours, own.owner)
-	if marked && (len(layers) == 0 || layers[0].key == s.checked) {
-		s.setResult(checkResult{})
+	marked := slices.Contains(ours, local.owner)
+	if marked && (len(layers) == 0 || layers[0].key == w.lastFoundKey) {
+		w.setResult(checkResult{})
 		return nil
 	}
 	if marked {
@@ -241,85 +241,86 @@ func (s *Watch) Look(ctx context.Context) error {
 	for i, l := range layers {
 		keys[i] = l.key
 	}
-	if own.missing {
-		own.sizes = allMissing(keys)
-	} else if own.sizes, err = s.sizes(ctx, keys); err != nil {
+	if local.missing {
+		local.sizes = allMissing(keys)
+	} else if local.sizes, err = w.sizes(ctx, keys); err != nil {
 		return err
 	}
-	if marked && own.sizes[0] == layers[0].size {
-		s.checked = layers[0].key
-		s.setResult(checkResult{})
+	if marked && local.sizes[0] == layers[0].size {
+		w.lastFoundKey = layers[0].key
+		w.setResult(checkResult{})
 		return nil
 	}
-	return s.compareWithPeers(ctx, ours, own, layers, keys)
+	return w.compareWithPeers(ctx, ours, local, layers, keys)
 }
 
 // compareWithPeers asks the other members about the marker and layers that this node lacks, and records the result.
-func (s *Watch) compareWithPeers(ctx context.Context, ours []string, own Sight, layers []Layer, keys []string) error {
+func (w *Watch) compareWithPeers(ctx context.Context, ours []string, local Sight, layers []Layer, keys []string) error {
 	var others []Sight
-	if s.cluster.Others != nil {
-		others = s.cluster.Others(ctx, keys)
+	if w.cluster.Others != nil {
+		others = w.cluster.Others(ctx, keys)
 	}
-	j := evaluateStore(ours, own, others, layers)
+	result := evaluateStore(ours, local, others, layers)
 	switch {
-	case j.silent && time.Since(s.began) < peerGracePeriod:
+	case result.silent && time.Since(w.began) < peerGracePeriod:
 		return errors.New("waiting for the other members to report whether they see the ownership marker")
-	case j.alone:
-		if err := s.cluster.Markable(ctx); errors.Is(err, ErrNotOwner) {
-			j = checkResult{} // The store never had a marker.
+	case result.alone:
+		if err := w.cluster.Markable(ctx); errors.Is(err, ErrNotOwner) {
+			result = checkResult{} // The store never had a marker.
 		} else if err != nil && ctx.Err() != nil {
 			return err
 		}
 	}
-	if j.problem == "" && own.missing && s.store.Make == nil {
-		j.problem = "there is no bucket at " + s.store.Place
+	if result.problem == "" && local.missing && w.store.Make == nil {
+		result.problem = "there is no bucket at " + w.store.Place
 	}
-	if j.problem != "" {
-		j.problem += ": " + s.store.Ask
+	if result.problem != "" {
+		result.problem += ": " + w.store.Ask
 	}
-	if j.alone && own.owner == "" { // Never suggest taking over another cluster's store.
-		j.problem += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
+	if result.alone && local.owner == "" { // Never suggest taking over another cluster's store.
+		result.problem += " If the old store is permanently lost and this store replaces it, run: pontoon gc take-ownership --new-store"
 	}
-	if j.problem == "" && own.missing {
-		s.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", s.store.Place)
-		if err := s.store.Make(); err != nil {
+	if result.problem == "" && local.missing {
+		w.log.Warn("the layer directory was missing and had held no layers: creating it again", "store", w.store.Place)
+		if err := w.store.Make(); err != nil {
 			return err
 		}
 	}
-	s.setResult(j)
+	w.setResult(result)
 	return nil
 }
 
 // setResult records the result of a check and logs any change.
-func (s *Watch) setResult(j checkResult) {
-	switch before := s.known.Swap(&j); {
-	case j.problem != "" && (before == nil || before.problem != j.problem):
-		s.log.Error("this node is not ready, and does not accept or serve layers: " + j.problem)
-	case j.problem == "" && before != nil && before.problem != "":
-		s.log.Info("the store holds the cluster's layers: this node serves layers again")
+func (w *Watch) setResult(result checkResult) {
+	switch before := w.lastResult.Swap(&result); {
+	case result.problem != "" && (before == nil || before.problem != result.problem):
+		w.log.Error("this node is not ready, and does not accept or serve layers: " + result.problem)
+	case result.problem == "" && before != nil && before.problem != "":
+		w.log.Info("the store holds the cluster's layers: this node serves layers again")
 	}
 }
 
 // observe reads the marker and the sizes of keys from this node's store. An error means that the store does not respond.
-func (s *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
-	sight := Sight{store: s.store.Place}
-	if s.store.Follow != nil {
-		switch changed, missing, err := s.store.Follow(); {
+func (w *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
+	sight := Sight{store: w.store.Place}
+	if w.store.Follow != nil {
+		switch changed, missing, err := w.store.Follow(); {
 		case missing:
 			sight.missing = true
 			sight.sizes = allMissing(keys)
 			return sight, nil
 		case err != nil:
-			s.store.Heard(err)
+			w.store.Heard(err)
 			return sight, err
 		case changed:
-			s.log.Warn("the store's path now refers to a different directory", "store", s.store.Place)
+			w.log.Warn("the store's path now refers to a different directory", "store", w.store.Place)
 		}
 	}
-	owner, _, err := s.mark.Owner(ctx)
-	s.store.Heard(err) // This detects rejected requests even when no client is pulling.
-	if known := s.known.Load(); s.store.NoBucket(err) && (known == nil || known.problem != "") {
-		sight.missing = true // Only if the bucket was never right. Otherwise it was deleted, which affects all nodes.
+	owner, _, err := w.mark.Owner(ctx)
+	w.store.Heard(err) // This detects rejected requests even when no client is pulling.
+	if known := w.lastResult.Load(); w.store.NoBucket(err) && (known == nil || known.problem != "") {
+		// A bucket that is known to be right does not count as missing here: it was deleted, which affects all nodes.
+		sight.missing = true
 		sight.sizes = allMissing(keys)
 		return sight, nil
 	}
@@ -327,7 +328,7 @@ func (s *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
 		return sight, err
 	}
 	sight.owner = owner
-	sight.sizes, err = s.sizes(ctx, keys)
+	sight.sizes, err = w.sizes(ctx, keys)
 	return sight, err
 }
 
@@ -335,10 +336,10 @@ func (s *Watch) observe(ctx context.Context, keys []string) (Sight, error) {
 func allMissing(keys []string) []int64 { return slices.Repeat([]int64{-1}, len(keys)) }
 
 // sizes returns the size of each object, or -1 if it does not exist.
-func (s *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
+func (w *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 	sizes := make([]int64, 0, len(keys))
 	for _, key := range keys {
-		size, err := s.store.Blobs.Stat(ctx, key)
+		size, err := w.store.Blobs.Stat(ctx, key)
 		if errors.Is(err, blobs.ErrNotFound) {
 			size, err = -1, nil
 		}
@@ -352,17 +353,17 @@ func (s *Watch) sizes(ctx context.Context, keys []string) ([]int64, error) {
 
 // Elsewhere returns an error if this node lacks an object that another node has with the right size. Such an object must
 // not be marked lost (BLOB-7).
-func (s *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
-	own, err := s.sizes(ctx, []string{key})
+func (w *Watch) Elsewhere(ctx context.Context, key string, size int64) error {
+	local, err := w.sizes(ctx, []string{key})
 	if err != nil {
 		return err
 	}
-	if own[0] == size || s.cluster.Others == nil {
+	if local[0] == size || w.cluster.Others == nil {
 		return nil
 	}
-	for _, o := range s.cluster.Others(ctx, []string{key}) {
+	for _, o := range w.cluster.Others(ctx, []string{key}) {
 		if len(o.sizes) == 1 && o.sizes[0] == size {
-			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s", o.Node, o.store, s.store.Place, s.store.Ask)
+			return fmt.Errorf("node %s finds it in %s, but this node uses %s: %s", o.Node, o.store, w.store.Place, w.store.Ask)
 		}
 	}
 	return nil

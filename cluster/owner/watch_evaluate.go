@@ -41,25 +41,25 @@ type checkResult struct {
 //	this node sees the marker                                                right
 //	no marker, and none of the expected layers                               wrong, unless the store cannot hold a marker
 //	no marker on any node, but some expected layers, or none are expected    right: the marker was removed
-func evaluateStore(ours []string, own Sight, others []Sight, layers []Layer) checkResult {
-	marked := slices.Contains(ours, own.owner)
+func evaluateStore(ours []string, local Sight, others []Sight, layers []Layer) checkResult {
+	marked := slices.Contains(ours, local.owner)
 	silent := false
 	for _, o := range others {
 		silent = silent || o.Silent
 		if !marked && slices.Contains(ours, o.owner) {
 			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: node %s sees the ownership marker %s in %s, but this node does "+
-				"not see it in %s", o.Node, MarkName, o.store, own.store)}
+				"not see it in %s", o.Node, MarkName, o.store, local.store)}
 		}
 	}
 	missing := 0
 	for i, l := range layers {
-		if own.sizes[i] == l.size {
+		if local.sizes[i] == l.size {
 			continue
 		}
 		missing++
-		if holder := majorityHolder(i, l.size, own, others); holder != nil {
+		if holder := majorityHolder(i, l.size, local, others); holder != nil {
 			return checkResult{problem: fmt.Sprintf("this store does not hold the cluster's layers: node %s has layers in %s that this node does not find in %s",
-				holder.Node, holder.store, own.store)}
+				holder.Node, holder.store, local.store)}
 		}
 	}
 	switch {
@@ -68,23 +68,23 @@ func evaluateStore(ours []string, own Sight, others []Sight, layers []Layer) che
 	case len(layers) == 0:
 		return checkResult{silent: silent}
 	}
-	problem := fmt.Sprintf("neither the ownership marker %s nor any of the cluster's layers is in %s", MarkName, own.store)
-	if own.owner != "" { // For example, two disks swapped names at boot.
-		problem = fmt.Sprintf("none of the cluster's layers is in %s, which belongs to cluster %s", own.store, own.owner)
+	problem := fmt.Sprintf("neither the ownership marker %s nor any of the cluster's layers is in %s", MarkName, local.store)
+	if local.owner != "" { // For example, two disks swapped names at boot.
+		problem = fmt.Sprintf("none of the cluster's layers is in %s, which belongs to cluster %s", local.store, local.owner)
 	}
 	return checkResult{problem: problem, silent: silent, alone: true}
 }
 
 // majorityHolder returns a node that has layer i, which this node lacks, if more nodes have it than lack it. The leader
 // breaks a tie, because either a store or its copy must be chosen. Otherwise it returns nil.
-func majorityHolder(i int, size int64, own Sight, others []Sight) (holder *Sight) {
-	have, lack, leader := 0, 1, false
+func majorityHolder(i int, size int64, local Sight, others []Sight) (holder *Sight) {
+	have, lack, leaderHas := 0, 1, false
 	for n, o := range others {
 		switch {
 		case len(o.sizes) <= i:
 		case o.sizes[i] == size:
 			have++
-			leader = leader || o.Leads
+			leaderHas = leaderHas || o.Leads
 			if holder == nil || o.Leads {
 				holder = &others[n]
 			}
@@ -92,7 +92,7 @@ func majorityHolder(i int, size int64, own Sight, others []Sight) (holder *Sight
 			lack++
 		}
 	}
-	if have > lack || have == lack && leader {
+	if have > lack || have == lack && leaderHas {
 		return holder
 	}
 	return nil

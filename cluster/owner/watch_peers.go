@@ -75,8 +75,8 @@ func Layers(ctx context.Context, ledger meta.Ledger, store string) (out []Layer,
 			add(b)
 		}
 		// Add layers of any age, to distinguish an emptied store from one that lost only its newest layers.
-		row, _, err := v.Objects(store, "", "", sampleRows)
-		for _, o := range row {
+		rows, _, err := v.Objects(store, "", "", sampleRows)
+		for _, o := range rows {
 			if d, derr := meta.UnpackDigest(o.GetLive().GetDigest()); o.GetLive() != nil && derr == nil {
 				b, berr := v.StoredBlob(d)
 				if berr != nil {
@@ -109,7 +109,7 @@ type storeService struct {
 }
 
 // Service returns the gRPC service through which other members query this node's store.
-func (s *Watch) Service() clusterv1.StoreServiceServer { return &storeService{watch: s} }
+func (w *Watch) Service() clusterv1.StoreServiceServer { return &storeService{watch: w} }
 
 // Look implements StoreService.
 func (s *storeService) Look(ctx context.Context, req *clusterv1.LookRequest) (*clusterv1.LookResponse, error) {
