@@ -66,7 +66,7 @@ type pass struct {
 	objects            objectCache
 	report             report
 	// index is the log index of the last command, and lastContention is when another writer was last detected. proposing
-	// guards both. contended is true if that was within the last second.
+	// guards both. contended is true if, at the last command, another writer had been detected within the past second.
 	index          uint64
 	lastContention time.Time
 	contended      atomic.Bool

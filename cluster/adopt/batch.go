@@ -51,8 +51,8 @@ func (r *repository) add(ctx context.Context, it item) error {
 	return r.flush(ctx)
 }
 
-// flush proposes the batch. If it is rejected, flush determines whether the cause is the whole repository, which it
-// returns as a skipError, or single items, which it skips.
+// flush proposes the batch. If the batch is rejected, flush determines the cause. It returns a skipError if the whole
+// repository is rejected, and otherwise skips the rejected items.
 func (r *repository) flush(ctx context.Context) error {
 	items := r.batch.items
 	if r.batch = (batch{}); len(items) == 0 {
@@ -87,13 +87,13 @@ func isRejection(err error) bool {
 	return kind != metav1.Kind_KIND_UNSPECIFIED && kind != metav1.Kind_KIND_UNAUTHENTICATED && !isTransient(err)
 }
 
-func (r *repository) skipItem(it item, f *skipError) error {
+func (r *repository) skipItem(it item, skip *skipError) error {
 	if it.tag != nil {
-		return r.reportSkippedTag(it.tag.GetName(), f)
+		return r.reportSkippedTag(it.tag.GetName(), skip)
 	}
 	d := meta.Digest(it.manifest.GetDigest()) + it.forget
-	r.done[d] = f
-	return r.reportSkip(d.String(), f, &adminv1.AdoptCounts{FailedManifests: 1})
+	r.done[d] = skip
+	return r.reportSkip(d.String(), skip, &adminv1.AdoptCounts{FailedManifests: 1})
 }
 
 func (r *repository) command(items []item) *metav1.Command {

@@ -158,17 +158,17 @@ func (r *repository) addUnlisted(ctx context.Context, all map[string]*artifact) 
 		digest string
 		result *artifact
 	}
-	var open []*lookup
+	var lookups []*lookup
 	for d := range r.manifests {
 		if all[d.String()] == nil {
-			open = append(open, &lookup{digest: d.String()})
+			lookups = append(lookups, &lookup{digest: d.String()})
 		}
 	}
-	err := forEachParallel(ctx, open, func(ctx context.Context, q *lookup) (err error) {
+	err := forEachParallel(ctx, lookups, func(ctx context.Context, q *lookup) (err error) {
 		q.result, err = r.harbor.artifact(ctx, r.name, q.digest)
 		return err
 	})
-	for _, q := range open {
+	for _, q := range lookups {
 		if q.result != nil {
 			all[q.digest] = q.result
 		}

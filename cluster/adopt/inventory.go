@@ -20,7 +20,7 @@ type inventory struct {
 	name      string
 	layers    map[meta.Digest]bool
 	manifests map[meta.Digest]int64
-	// A tag has no digest until its link is read.
+	// tags holds the current tags. A tag has no digest until its link is read.
 	tags    map[string]*metav1.SeenTag
 	history map[string][]*metav1.SeenTag
 	// upload is the ID of the last upload that was counted.
@@ -80,10 +80,10 @@ func splitListing(known []string) []keyRange {
 
 // list calls found for each repository in a key range. An interrupted listing resumes at the last key.
 func (p *pass) list(ctx context.Context, s keyRange, found func(*inventory)) error {
-	begin, _, _ := strings.Cut(p.pattern, "*")
-	prefix := repositories + strings.TrimSuffix(begin, "/")
+	literal, _, _ := strings.Cut(p.pattern, "*")
+	prefix := repositories + strings.TrimSuffix(literal, "/")
 	var in *inventory
-	take := func(o blobs.Object) {
+	addKey := func(o blobs.Object) {
 		p.report.listed.Add(1)
 		name, below := splitKey(o.Key)
 		if below == nil || (in == nil || name != in.name) && !p.covers(name) {
@@ -112,7 +112,7 @@ func (p *pass) list(ctx context.Context, s keyRange, found func(*inventory)) err
 					break
 				}
 				s.after = o.Key
-				take(o)
+				addKey(o)
 			}
 			more = false
 			return context.Cause(ctx)

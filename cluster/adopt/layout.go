@@ -41,8 +41,8 @@ func dataKey(d meta.Digest) string {
 	return root + "blobs/" + algorithm + "/" + hex[:2] + "/" + hex + "/data"
 }
 
-func linkKey(repository, in string, d meta.Digest) string {
-	return repositories + repository + "/" + in + "/" + strings.Replace(d.String(), ":", "/", 1) + "/link"
+func linkKey(repository, folder string, d meta.Digest) string {
+	return repositories + repository + "/" + folder + "/" + strings.Replace(d.String(), ":", "/", 1) + "/link"
 }
 
 func tagKey(repository, tag string) string {

@@ -45,14 +45,14 @@ func (p *pass) checkLayout(ctx context.Context) error {
 }
 
 // diagnoseLayout returns an error that identifies a store whose listing had no repositories or failed immediately.
-func (p *pass) diagnoseLayout(ctx context.Context, failed error) error {
+func (p *pass) diagnoseLayout(ctx context.Context, listErr error) error {
 	keys, err := p.Stores.Glance(ctx, p.req.GetStore(), sampleKeys)
 	for _, key := range keys {
 		if detail := identifyKey(key); detail != "" {
 			return p.unsupportedStore(detail)
 		}
 	}
-	if err = cmp.Or(failed, err); err != nil {
+	if err = cmp.Or(listErr, err); err != nil {
 		return p.unsupportedStore(fmt.Sprintf("cannot be listed: %v", err))
 	}
 	return p.unsupportedStore("has nothing under " + repositories + ": use the bucket and rootdirectory from distribution's own configuration")

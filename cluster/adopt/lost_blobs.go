@@ -46,14 +46,14 @@ func (p *pass) findRestored(ctx context.Context, lost []meta.AdoptedBlob) (resto
 			continue
 		}
 		var size int64
-		f, err := classifyError(ctx, p.read(ctx, func() (err error) {
+		skip, err := classifyError(ctx, p.read(ctx, func() (err error) {
 			size, err = p.store.source.Stat(ctx, b.GetKey())
 			return err
 		}))
 		if err != nil {
 			return nil, err
 		}
-		if f == nil && size == b.GetSize() {
+		if skip == nil && size == b.GetSize() {
 			restored = append(restored, b.Digest)
 		}
 	}

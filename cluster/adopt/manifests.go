@@ -74,8 +74,8 @@ func (r *repository) absent(ctx context.Context, digests []meta.Digest) (out []*
 	})
 	for i := 0; i < len(digests) && err == nil; i++ {
 		d := digests[i]
-		exists, open := present[d]
-		if delete(present, d); open && !exists {
+		exists, unprocessed := present[d]
+		if delete(present, d); unprocessed && !exists {
 			out = append(out, &manifest{digest: d})
 		}
 		if exists {
@@ -157,7 +157,7 @@ func (r *repository) adoptManifest(ctx context.Context, m *manifest, depth int) 
 	if r.done[m.digest] = m.skip; m.skip == nil {
 		return r.add(ctx, item{manifest: m.command(r.manifests[m.digest]), objects: m.objects})
 	}
-	if _, listed := r.manifests[m.digest]; !listed { // The tag or index that refers to it reports the problem.
+	if _, listed := r.manifests[m.digest]; !listed { // The tag or index that refers to the manifest reports the problem.
 		return nil
 	}
 	return r.reportSkip(m.digest.String(), m.skip, &adminv1.AdoptCounts{FailedManifests: 1})
@@ -173,8 +173,8 @@ func (r *repository) adoptChildren(ctx context.Context, m *manifest, depth int) 
 		return err
 	}
 	for _, child := range m.facts.Children {
-		if f := r.done[child]; f != nil {
-			m.skip = skipf(f.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests", child, f.reason)
+		if skip := r.done[child]; skip != nil {
+			m.skip = skipf(skip.kind, "its manifest %s: %s; set validation.manifests.sparse to allow indexes with missing manifests", child, skip.reason)
 			break
 		}
 	}

@@ -49,13 +49,13 @@ func (s *objectCache) get(d meta.Digest) *object {
 func (r *repository) findBlobs(ctx context.Context, m *manifest) error {
 	for i, d := range slices.Concat(m.facts.Blobs, m.facts.Optional) {
 		o, err := r.findBlob(ctx, d, m.sizes[d.String()])
-		switch f, err := classifyError(ctx, err); {
+		switch skip, err := classifyError(ctx, err); {
 		case err != nil:
 			return err
-		case f == nil:
+		case skip == nil:
 			m.objects = append(m.objects, o)
 		case i < len(m.facts.Blobs) && !r.settings.GetSparseImages():
-			return skipf(f.kind, "its blob %s: %s", d, f.reason)
+			return skipf(skip.kind, "its blob %s: %s", d, skip.reason)
 		}
 	}
 	return nil

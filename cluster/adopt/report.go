@@ -71,10 +71,10 @@ func addCounts(into, n *adminv1.AdoptCounts) {
 	})
 }
 
-func (r *report) note(repository, reference string, f *skipError) error {
+func (r *report) note(repository, reference string, skip *skipError) error {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	r.notes = append(r.notes, &adminv1.AdoptNote{Repository: sanitize(repository), Reference: sanitize(reference), Kind: f.kind, Reason: sanitize(f.reason)})
+	r.notes = append(r.notes, &adminv1.AdoptNote{Repository: sanitize(repository), Reference: sanitize(reference), Kind: skip.kind, Reason: sanitize(skip.reason)})
 	if len(r.notes) < maxNotes {
 		return nil
 	}
@@ -113,12 +113,12 @@ func (p *pass) warn(ctx context.Context) error {
 	err := p.view(ctx, func(v *meta.View) error {
 		warnings = p.harborWarnings()
 		retention, err := v.Retention()
-		if stay := units.Duration(meta.AdoptedStay); wrote {
+		if period := units.Duration(meta.AdoptedStay); wrote {
 			if len(retention.Policy.GetRules()) > 0 {
-				warnings = append(warnings, "retention keeps imported tags for "+stay+", and then applies its rules to them: check `pontoon retention plan` before that")
+				warnings = append(warnings, "retention keeps imported tags for "+period+", and then applies its rules to them: check `pontoon retention plan` before that")
 			}
 			if p.Untagged {
-				warnings = append(warnings, "gc.untagged is on: imported manifests without a tag are deleted after "+stay+", unless they are tagged or pinned by then")
+				warnings = append(warnings, "gc.untagged is on: imported manifests without a tag are deleted after "+period+", unless they are tagged or pinned by then")
 			}
 		}
 		if err != nil || !p.req.GetDryRun() {

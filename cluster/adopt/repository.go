@@ -32,8 +32,8 @@ func (p *pass) adoptRepository(ctx context.Context, in *inventory) error {
 	r := &repository{pass: p, inventory: in, done: map[meta.Digest]*skipError{}}
 	err := r.adopt(ctx)
 	p.report.add(in.name, &adminv1.AdoptCounts{Repositories: 1})
-	if f, ok := errors.AsType[*skipError](err); ok {
-		return r.reportSkip("", f, &adminv1.AdoptCounts{FailedRepositories: 1})
+	if skip, ok := errors.AsType[*skipError](err); ok {
+		return r.reportSkip("", skip, &adminv1.AdoptCounts{FailedRepositories: 1})
 	}
 	return err
 }
@@ -123,17 +123,17 @@ func (r *repository) forgetDeleted(ctx context.Context) error {
 	return nil
 }
 
-func (r *repository) reportSkip(reference string, f *skipError, counts *adminv1.AdoptCounts) error {
+func (r *repository) reportSkip(reference string, skip *skipError, counts *adminv1.AdoptCounts) error {
 	r.report.add(r.name, counts)
-	return r.report.note(r.name, reference, f)
+	return r.report.note(r.name, reference, skip)
 }
 
 // locate returns the key of a blob, if the repository has a link to it (ADOPT-2). If listed is true, the link is known to
 // exist.
-func (r *repository) locate(ctx context.Context, in string, d meta.Digest, listed bool) (key string, err error) {
+func (r *repository) locate(ctx context.Context, folder string, d meta.Digest, listed bool) (key string, err error) {
 	if !listed {
 		err = r.read(ctx, func() error {
-			_, err := r.store.source.Stat(ctx, linkKey(r.name, in, d))
+			_, err := r.store.source.Stat(ctx, linkKey(r.name, folder, d))
 			return err
 		})
 	}

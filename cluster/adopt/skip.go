@@ -25,7 +25,7 @@ const (
 // skipError is the reason why one item is skipped while the pass continues (ADOPT-6).
 type skipError struct{ kind, reason string }
 
-func (f *skipError) Error() string { return f.reason }
+func (e *skipError) Error() string { return e.reason }
 
 func skipf(kind, format string, args ...any) *skipError {
 	return &skipError{kind, fmt.Sprintf(format, args...)}
@@ -34,8 +34,8 @@ func skipf(kind, format string, args ...any) *skipError {
 // classifyError separates a read error that affects only one item, returned as a skipError, from an error that ends the
 // pass.
 func classifyError(ctx context.Context, err error) (*skipError, error) {
-	if f, ok := errors.AsType[*skipError](err); ok {
-		return f, nil
+	if skip, ok := errors.AsType[*skipError](err); ok {
+		return skip, nil
 	}
 	switch {
 	case err == nil, ctx.Err() != nil, isTransient(err):

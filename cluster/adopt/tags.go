@@ -134,8 +134,8 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 				case err != nil:
 					return err
 				case c.course == meta.TagDeleted && r.keys == 0 && r.harbor == nil:
-					// Distribution never removes a repository's folder. An operator did, typically after moving its
-					// clients.
+					// Distribution never removes a repository's folder, so an operator removed it, typically after moving
+					// its clients to Pontoon.
 					c.skip = skipf(noteKept, "the whole repository was deleted at the source, and its tags are kept here; to delete them, use pontoon repo delete")
 				}
 			}
@@ -157,8 +157,8 @@ func (r *repository) planTags(ctx context.Context, changes []*change) error {
 }
 
 func (r *repository) adoptTag(ctx context.Context, c *change) error {
-	if f := r.done[c.digest()]; c.writes() && f != nil {
-		c.skip = skipf(f.kind, "its manifest %s: %s", c.digest(), f.reason)
+	if skip := r.done[c.digest()]; c.writes() && skip != nil {
+		c.skip = skipf(skip.kind, "its manifest %s: %s", c.digest(), skip.reason)
 		if _, listed := r.manifests[c.digest()]; !listed {
 			r.report.dangling.Add(1)
 		}
@@ -172,11 +172,11 @@ func (r *repository) adoptTag(ctx context.Context, c *change) error {
 	return r.add(ctx, item{tag: c})
 }
 
-func (r *repository) reportSkippedTag(name string, f *skipError) error {
-	if f.kind == noteKept {
-		return r.reportSkip(name, f, &adminv1.AdoptCounts{KeptTags: 1})
+func (r *repository) reportSkippedTag(name string, skip *skipError) error {
+	if skip.kind == noteKept {
+		return r.reportSkip(name, skip, &adminv1.AdoptCounts{KeptTags: 1})
 	}
-	return r.reportSkip(name, f, &adminv1.AdoptCounts{FailedTags: 1})
+	return r.reportSkip(name, skip, &adminv1.AdoptCounts{FailedTags: 1})
 }
 
 // formerValues returns the values that a tag has had since the previous pass and whose manifests still exist, oldest
@@ -185,8 +185,8 @@ func (r *repository) formerValues(c *change) []*metav1.SeenTag {
 	seen := r.seenTags[c.GetName()]
 	values := slices.DeleteFunc(r.history[c.GetName()], func(v *metav1.SeenTag) bool {
 		d := meta.Digest(v.GetDigest())
-		f, done := r.done[d]
-		return d == c.digest() || d == meta.Digest(seen.GetDigest()) || v.GetDate() < seen.GetDate() || f != nil || !done && !r.seenManifests[d] ||
+		skip, done := r.done[d]
+		return d == c.digest() || d == meta.Digest(seen.GetDigest()) || v.GetDate() < seen.GetDate() || skip != nil || !done && !r.seenManifests[d] ||
 			v.GetDate() == seen.GetDate() && r.seenManifests[d] // Timestamps may be whole seconds.
 	})
 	slices.SortStableFunc(values, func(a, b *metav1.SeenTag) int { return cmp.Compare(a.GetDate(), b.GetDate()) })
