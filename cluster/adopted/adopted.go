@@ -50,8 +50,8 @@ type Store struct {
 	Blobs       blobs.Old
 	// Glance returns up to n keys from the whole location, including keys outside blobs.OldFolder.
 	Glance func(ctx context.Context, n int) ([]string, error)
-	// Copy makes a server-side copy of an object of size bytes to the first key of the attempt to in the cluster's own
-	// store, and returns that key. If Copy is nil or fails, the data is streamed through this node.
+	// Copy makes a server-side copy of an object of size bytes into the cluster's own store, under the first key of the
+	// upload attempt named by to, and returns that key. If Copy is nil or fails, the data is streamed through this node.
 	Copy func(ctx context.Context, key string, size int64, to blobs.Name) (string, error)
 	// Redirect is true if clients may be redirected to the store.
 	Redirect bool
@@ -137,11 +137,11 @@ type storeReader struct {
 }
 
 // Open implements blobs.Source. It reports denied access as blobs.ErrUnavailable, because an operator can fix it.
-func (f storeReader) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
-	r, err := f.Source.Open(ctx, key, offset, length)
+func (sr storeReader) Open(ctx context.Context, key string, offset, length int64) (io.ReadCloser, error) {
+	r, err := sr.Source.Open(ctx, key, offset, length)
 	if err != nil && ctx.Err() == nil && !errors.Is(err, blobs.ErrNotFound) && !errors.Is(err, blobs.ErrUnavailable) {
-		if size, checkErr := f.Stat(ctx, key); checkErr != nil || offset <= size { // Otherwise the object is too short, which the caller detects.
-			err = fmt.Errorf("store %s: %w: %w", f.store.Name, blobs.ErrUnavailable, err)
+		if size, checkErr := sr.Stat(ctx, key); checkErr != nil || offset <= size { // Otherwise the object is too short, which the caller detects.
+			err = fmt.Errorf("store %s: %w: %w", sr.store.Name, blobs.ErrUnavailable, err)
 		}
 	}
 	return r, err
@@ -149,11 +149,11 @@ func (f storeReader) Open(ctx context.Context, key string, offset, length int64)
 
 // Presign implements blobs.Source. It declines while the store is unreadable, because a client redirected to the wrong
 // store would conclude that the layer does not exist.
-func (f storeReader) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
-	if !f.store.Redirect || f.stores.lastError(f.stores.unreadable, f.store.Name) != nil {
+func (sr storeReader) Presign(ctx context.Context, key string, lifetime time.Duration) (string, error) {
+	if !sr.store.Redirect || sr.stores.lastError(sr.stores.unreadable, sr.store.Name) != nil {
 		return "", blobs.ErrUnsupported
 	}
-	return f.Source.Presign(ctx, key, lifetime)
+	return sr.Source.Presign(ctx, key, lifetime)
 }
 
 // Adopt registers a store for in-place import, after checking that every responding node can read it. It is idempotent.
@@ -247,18 +247,18 @@ func (s *Stores) propose(ctx context.Context, by *metav1.Envelope, c *metav1.Com
 
 // setError stores or clears a store's error in one of the maps, and reports whether the store changed between failing and
 // not failing.
-func (s *Stores) setError(in map[string]error, name string, err error) (changed bool) {
+func (s *Stores) setError(errs map[string]error, name string, err error) (changed bool) {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	changed = (in[name] == nil) != (err == nil)
-	if in[name] = err; err == nil {
-		delete(in, name)
+	changed = (errs[name] == nil) != (err == nil)
+	if errs[name] = err; err == nil {
+		delete(errs, name)
 	}
 	return changed
 }
 
-func (s *Stores) lastError(in map[string]error, name string) error {
+func (s *Stores) lastError(errs map[string]error, name string) error {
 	s.mu.Lock()
 	defer s.mu.Unlock()
-	return in[name]
+	return errs[name]
 }

@@ -90,8 +90,8 @@ func (s *Stores) checkStore(ctx context.Context, name string) (*Store, error) {
 type fingerprint struct {
 	places []string
 	served []meta.AdoptedBlob
-	// left is a sample of the objects that remain after a migration. It is set only if no layers are served.
-	left []meta.AdoptedBlob
+	// leftover is a sample of the objects that remain after a migration. It is set only if no layers are served.
+	leftover []meta.AdoptedBlob
 }
 
 func fingerprintOf(v *meta.View, name string) (fingerprint, error) {
@@ -106,7 +106,7 @@ func fingerprintOf(v *meta.View, name string) (fingerprint, error) {
 	}
 	unused, _, _, err := v.Condemned(name, "", sampleLayers)
 	for _, o := range unused {
-		known.left = append(known.left, meta.AdoptedBlob{Blob: &metav1.Blob{Key: o.Key, Size: o.GetSize()}})
+		known.leftover = append(known.leftover, meta.AdoptedBlob{Blob: &metav1.Blob{Key: o.Key, Size: o.GetSize()}})
 	}
 	return known, err
 }
@@ -120,10 +120,10 @@ func (s *Store) Right(ctx context.Context, v *meta.View) error {
 	return s.checkFingerprint(ctx, known)
 }
 
-func (s *Store) checkFingerprint(ctx context.Context, by fingerprint) error {
-	served, known := by.served, slices.Contains(by.places, s.Place)
-	if len(served) == 0 && !known { // Importing from another registry's store would delete the tags that it lacks.
-		served = by.left
+func (s *Store) checkFingerprint(ctx context.Context, want fingerprint) error {
+	served, knownPlace := want.served, slices.Contains(want.places, s.Place)
+	if len(served) == 0 && !knownPlace { // Importing from another registry's store would delete the tags that it lacks.
+		served = want.leftover
 	}
 	ctx, cancel := context.WithTimeout(ctx, checkTimeout)
 	defer cancel()
@@ -135,13 +135,13 @@ func (s *Store) checkFingerprint(ctx context.Context, by fingerprint) error {
 			return fmt.Errorf("store %s (%s) cannot be read: %w", s.Name, s.Place, err)
 		}
 	}
-	if len(served) > 0 && !known {
+	if len(served) > 0 && !knownPlace {
 		return fmt.Errorf("store %s (%s) has none of the layers that were imported from %s: check its location. The store of a different registry needs a different name",
-			s.Name, s.Place, strings.Join(by.places, ", "))
+			s.Name, s.Place, strings.Join(want.places, ", "))
 	}
 	// Links remain even if the old registry or garbage collection has deleted every layer.
 	folder := layerFolder
-	if known {
+	if knownPlace {
 		folder = blobs.OldFolder
 	}
 	switch objects, err := s.listFirst(ctx, folder, 1); {

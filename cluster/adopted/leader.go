@@ -45,7 +45,7 @@ func (s *Stores) Lead(ctx context.Context) error {
 		rows, _ := s.rows(ctx) // Other jobs report an unreadable state.
 		for _, row := range rows {
 			if passes[row.Name] == nil {
-				passes[row.Name] = &pass{Stores: s, name: row.Name, blobs: rate.NewLimiter(blobsPerSecond, batchBlobs)}
+				passes[row.Name] = &pass{Stores: s, name: row.Name, blobLimiter: rate.NewLimiter(blobsPerSecond, batchBlobs)}
 			}
 			busy = passes[row.Name].runBatch(ctx, row) || busy
 		}
@@ -58,17 +58,17 @@ func (s *Stores) Lead(ctx context.Context) error {
 type pass struct {
 	*Stores
 	name string
-	// after is the last blob that was attempted, so that a failing blob does not block the others. failed is the last
+	// after is the last blob that was attempted, so that a failing blob does not block the others. lastErr is the last
 	// error of this pass.
-	after  meta.Digest
-	failed error
+	after   meta.Digest
+	lastErr error
 	// backoff is the last retry delay, and until is the end of the current delay. lastDecision is the log index of the
 	// operator's last decision; a new decision ends the delay.
 	backoff      time.Duration
 	until        time.Time
 	lastDecision uint64
-	// blobs and bytes are the rate limiters.
-	blobs, bytes *rate.Limiter
+	// blobLimiter and byteLimiter limit the blobs started and the bytes read per second.
+	blobLimiter, byteLimiter *rate.Limiter
 }
 
 // runBatch processes a batch if one is due, and reports whether more work can start immediately.
@@ -77,7 +77,7 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 		p.lastDecision, p.after, p.until, p.backoff = decision, "", time.Time{}, 0
 	}
 	if row.GetServed().GetBlobs() == 0 || row.GetUnverified().GetBlobs() == 0 && !row.IsSettling && !row.IsGone {
-		p.after, p.failed, p.backoff = "", nil, 0
+		p.after, p.lastErr, p.backoff = "", nil, 0
 		p.setError(p.jobErrors, p.name, nil)
 		return false
 	}
@@ -89,20 +89,20 @@ func (p *pass) runBatch(ctx context.Context, row meta.Adopted) bool {
 		return false
 	}
 	if err != nil {
-		p.failed = err
+		p.lastErr = err
 		p.setError(p.jobErrors, p.name, err)
 	}
 	if more {
 		return true
 	}
-	if p.setError(p.jobErrors, p.name, p.failed); p.failed == nil {
+	if p.setError(p.jobErrors, p.name, p.lastErr); p.lastErr == nil {
 		p.backoff = 0
 	} else {
 		p.backoff = job.Backoff{Initial: retryInitial, Max: retryMax}.Next(p.backoff)
 		p.until = time.Now().Add(p.backoff)
-		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.backoff, "error", p.failed)
+		p.cfg.Log.WarnContext(ctx, "failed to verify or copy layers that were imported in place; retrying", "store", p.name, "in", p.backoff, "error", p.lastErr)
 	}
-	p.after, p.failed = "", nil
+	p.after, p.lastErr = "", nil
 	return false
 }
 
@@ -116,8 +116,8 @@ type batch struct {
 	mu       sync.Mutex // guards the fields below
 	verified []*metav1.VerifiedBlob
 	copied   []*metav1.CopiedBlob
-	// failed is the last error that affected a single blob.
-	failed error
+	// lastErr is the last error that affected a single blob.
+	lastErr error
 }
 
 // step processes the next batch. more reports whether the pass continues, which it also does after errors that affect
@@ -138,7 +138,7 @@ func (p *pass) step(ctx context.Context) (more bool, err error) {
 	if err = cmp.Or(p.record(ctx, b), err); err != nil {
 		return false, err
 	}
-	return b.more, b.failed
+	return b.more, b.lastErr
 }
 
 func (p *pass) next(ctx context.Context) (*batch, error) {
@@ -174,12 +174,12 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err != nil {
 		return err
 	}
-	if p.bytes == nil {
-		p.bytes = rate.NewLimiter(rate.Limit(store.BytesPerSecond), readSize)
+	if p.byteLimiter == nil {
+		p.byteLimiter = rate.NewLimiter(rate.Limit(store.BytesPerSecond), readSize)
 	}
-	j := storeWorker{p, store, b}
+	worker := storeWorker{p, store, b}
 	if !b.row.IsSettling {
-		return j.each(ctx, j.verify)
+		return worker.each(ctx, worker.verify)
 	}
 	if err := p.cfg.Admit(ctx); err != nil {
 		return err
@@ -188,7 +188,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err := p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: &metav1.OpenCopies{Id: id, Store: p.cfg.OwnName}}}); err != nil {
 		return fmt.Errorf("open an upload for copies: %w", err)
 	}
-	failed := j.each(ctx, func(ctx context.Context, blob meta.AdoptedBlob) error { return j.migrate(ctx, blob, id) })
+	copyErr := worker.each(ctx, func(ctx context.Context, blob meta.AdoptedBlob) error { return worker.migrate(ctx, blob, id) })
 	if err := p.cfg.Admit(ctx); err != nil { // The copies may have been written to the wrong store.
 		return err
 	}
@@ -196,7 +196,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err := p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_CommitCopies{CommitCopies: commit}}); err != nil {
 		return fmt.Errorf("commit %d copies: %w", len(b.copied), err)
 	}
-	return failed
+	return copyErr
 }
 
 // record commits the verification results.
