@@ -24,16 +24,16 @@ const (
 // copyBlobs ensures that the Target has the blobs of a manifest. It checks them even if the Target has the manifest,
 // because layers can be lost. After a failure it starts no more blobs, but lets those in progress finish, so that a retry
 // need not fetch them again.
-func (j *imageCopy) copyBlobs(ctx context.Context, m *manifest) error {
-	g, failed := errgroup.WithContext(ctx)
-	g.SetLimit(j.config.Parallel)
+func (ic *imageCopy) copyBlobs(ctx context.Context, m *manifest) error {
+	g, groupCtx := errgroup.WithContext(ctx)
+	g.SetLimit(ic.config.Parallel)
 	for i, d := range slices.Concat(m.facts.Blobs, m.facts.Optional) {
 		g.Go(func() error {
-			if failed.Err() != nil {
-				return context.Cause(failed)
+			if groupCtx.Err() != nil {
+				return context.Cause(groupCtx)
 			}
 			optional := i >= len(m.facts.Blobs)
-			err := j.copyBlob(ctx, d, m.sizes[d], optional)
+			err := ic.copyBlob(ctx, d, m.sizes[d], optional)
 			// A non-distributable layer is copied only if the Source has it, as it may in an air-gapped network.
 			if err == nil || optional && errors.Is(err, ErrIncomplete) {
 				return nil
@@ -45,58 +45,58 @@ func (j *imageCopy) copyBlobs(ctx context.Context, m *manifest) error {
 }
 
 // copyBlob locks the digest before it takes a concurrency slot, so that a waiting caller holds no slot.
-func (j *imageCopy) copyBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
-	unlock, err := j.locks.lock(ctx, d)
+func (ic *imageCopy) copyBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
+	unlock, err := ic.locks.lock(ctx, d)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	if err := j.retry(ctx, func() error { return j.ensureBlob(ctx, d, size, optional) }); err != nil {
+	if err := ic.retry(ctx, func() error { return ic.ensureBlob(ctx, d, size, optional) }); err != nil {
 		return err
 	}
-	j.locations.set(d, j.To)
+	ic.locations.set(d, ic.To)
 	return nil
 }
 
-func (j *imageCopy) ensureBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
-	location := j.locations.get(d)
-	if has, err := j.config.Target.HasBlob(ctx, j.To, d); has || err != nil || j.config.Dry && location == j.To {
+func (ic *imageCopy) ensureBlob(ctx context.Context, d meta.Digest, size int64, optional bool) error {
+	location := ic.locations.get(d)
+	if has, err := ic.config.Target.HasBlob(ctx, ic.To, d); has || err != nil || ic.config.Dry && location == ic.To {
 		return err
 	}
-	mounted, err := j.mount(ctx, d, location)
+	mounted, err := ic.mount(ctx, d, location)
 	switch {
 	case err != nil, mounted:
-	case !j.config.Dry:
-		err = j.send(ctx, d, size)
+	case !ic.config.Dry:
+		err = ic.send(ctx, d, size)
 	case optional: // It would be copied only if the Source has it.
 		var in io.ReadCloser
-		if in, err = j.open(ctx, d, 0); err == nil {
+		if in, err = ic.open(ctx, d, 0); err == nil {
 			_ = in.Close() // Nothing was read.
 		}
 	}
 	if err != nil {
 		return err
 	}
-	j.mu.Lock()
-	defer j.mu.Unlock()
+	ic.mu.Lock()
+	defer ic.mu.Unlock()
 	if mounted {
-		j.result.Mounted++
+		ic.result.Mounted++
 		return nil
 	}
-	j.result.Blobs++
-	j.result.Bytes += size
+	ic.result.Blobs++
+	ic.result.Bytes += size
 	return nil
 }
 
 // mount tries to mount a blob. A permanent error counts as not mounted, because the blob can still be uploaded.
-func (j *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
-	if j.config.Dry {
+func (ic *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (bool, error) {
+	if ic.config.Dry {
 		return from != "", nil
 	}
-	if from == j.To {
+	if from == ic.To {
 		from = ""
 	}
-	mounted, err := j.config.Target.MountBlob(ctx, j.To, d, from)
+	mounted, err := ic.config.Target.MountBlob(ctx, ic.To, d, from)
 	if Passing(err) {
 		return false, err
 	}
@@ -104,30 +104,30 @@ func (j *imageCopy) mount(ctx context.Context, d meta.Digest, from string) (bool
 }
 
 // send streams a blob to the Target. It opens the Source first, so that a missing layer leaves no upload at the Target.
-func (j *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
+func (ic *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
 	select {
-	case j.slots <- struct{}{}:
-		defer func() { <-j.slots }()
+	case ic.slots <- struct{}{}:
+		defer func() { <-ic.slots }()
 	case <-ctx.Done():
 		return context.Cause(ctx)
 	}
 	reading, stop := context.WithCancel(ctx)
 	defer stop()
-	in, err := j.open(reading, d, 0)
+	in, err := ic.open(reading, d, 0)
 	if err != nil {
 		return err
 	}
 	r, w := io.Pipe()
 	var source errgroup.Group
 	source.Go(func() error {
-		err := j.stream(reading, in, &blobVerifier{to: w, digest: d, size: size, sum: algorithm(d).Digester(), sent: j.config.Sent})
+		err := ic.stream(reading, in, &blobVerifier{to: w, digest: d, size: size, sum: algorithm(d).Digester(), sent: ic.config.Sent})
 		targetStopped := reading.Err() != nil || errors.Is(err, io.ErrClosedPipe) // The Target stopped first.
 		if _ = w.CloseWithError(err); targetStopped {                             // always returns nil
 			return nil
 		}
 		return err
 	})
-	err = j.config.Target.PutBlob(ctx, j.To, d, size, r)
+	err = ic.config.Target.PutBlob(ctx, ic.To, d, size, r)
 	stop()
 	_ = r.Close() // always returns nil
 	if cause := source.Wait(); cause != nil {
@@ -136,8 +136,8 @@ func (j *imageCopy) send(ctx context.Context, d meta.Digest, size int64) error {
 	return err
 }
 
-func (j *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.ReadCloser, error) {
-	in, err := j.config.Source.OpenBlob(ctx, j.From, d, offset)
+func (ic *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.ReadCloser, error) {
+	in, err := ic.config.Source.OpenBlob(ctx, ic.From, d, offset)
 	if Absent(err) {
 		return nil, ErrIncomplete
 	}
@@ -145,13 +145,13 @@ func (j *imageCopy) open(ctx context.Context, d meta.Digest, offset int64) (io.R
 }
 
 // stream copies a blob from in to out, and reopens it at the current offset after an interruption. It closes in.
-func (j *imageCopy) stream(ctx context.Context, in io.ReadCloser, out *blobVerifier) error {
+func (ic *imageCopy) stream(ctx context.Context, in io.ReadCloser, out *blobVerifier) error {
 	buffer := make([]byte, min(out.size, bufferSize-1)+1)
 	for resumes := 0; ; resumes++ {
 		began := out.offset
-		err := j.retry(ctx, func() (err error) {
+		err := ic.retry(ctx, func() (err error) {
 			if in == nil {
-				if in, err = j.open(ctx, out.digest, out.offset); err != nil {
+				if in, err = ic.open(ctx, out.digest, out.offset); err != nil {
 					return err
 				}
 			}

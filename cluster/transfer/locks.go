@@ -15,11 +15,11 @@ type digestLocks struct {
 }
 
 // lock waits for the lock of d. unlock may be called more than once.
-func (t *digestLocks) lock(ctx context.Context, d meta.Digest) (unlock func(), err error) {
+func (l *digestLocks) lock(ctx context.Context, d meta.Digest) (unlock func(), err error) {
 	for {
-		released, acquired := t.tryLock(d)
+		released, acquired := l.tryLock(d)
 		if acquired {
-			return sync.OnceFunc(func() { t.unlock(d) }), nil
+			return sync.OnceFunc(func() { l.unlock(d) }), nil
 		}
 		select {
 		case <-released:
@@ -29,27 +29,28 @@ func (t *digestLocks) lock(ctx context.Context, d meta.Digest) (unlock func(), e
 	}
 }
 
-func (t *digestLocks) tryLock(d meta.Digest) (released <-chan struct{}, acquired bool) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	if released, ok := t.held[d]; ok {
+func (l *digestLocks) tryLock(d meta.Digest) (released <-chan struct{}, acquired bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if released, ok := l.held[d]; ok {
 		return released, false
 	}
-	if t.held == nil {
-		t.held = map[meta.Digest]chan struct{}{}
+	if l.held == nil {
+		l.held = map[meta.Digest]chan struct{}{}
 	}
-	t.held[d] = make(chan struct{})
+	l.held[d] = make(chan struct{})
 	return nil, true
 }
 
-func (t *digestLocks) unlock(d meta.Digest) {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	close(t.held[d])
-	delete(t.held, d)
+func (l *digestLocks) unlock(d meta.Digest) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	close(l.held[d])
+	delete(l.held, d)
 }
 
-// maxLocations is the size of one generation of a locationCache. Both generations together take about 8 MB.
+// maxLocations is the number of recent entries that a locationCache keeps at least. It keeps up to twice as many, which
+// take about 8 MB.
 const maxLocations = 32 << 10
 
 // locationCache remembers the Target repository in which a digest was last seen. It is only a hint, and the Target is
@@ -59,21 +60,21 @@ type locationCache struct {
 	newer, older map[meta.Digest]string
 }
 
-func (p *locationCache) set(d meta.Digest, repository string) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if p.newer == nil || len(p.newer) >= maxLocations {
-		p.newer, p.older = map[meta.Digest]string{}, p.newer
+func (c *locationCache) set(d meta.Digest, repository string) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if c.newer == nil || len(c.newer) >= maxLocations {
+		c.newer, c.older = map[meta.Digest]string{}, c.newer
 	}
-	p.newer[d] = repository
+	c.newer[d] = repository
 }
 
 // get returns the repository of d, or "" if it is unknown.
-func (p *locationCache) get(d meta.Digest) string {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	if repository, ok := p.newer[d]; ok {
+func (c *locationCache) get(d meta.Digest) string {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if repository, ok := c.newer[d]; ok {
 		return repository
 	}
-	return p.older[d]
+	return c.older[d]
 }

@@ -26,22 +26,22 @@ type manifest struct {
 }
 
 // prepare reads a manifest and copies everything that it references. The caller must hold the lock for d.
-func (j *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
+func (ic *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*manifest, error) {
 	if depth > maxDepth {
 		return nil, fmt.Errorf("%w: indexes and referrers are nested more than %d deep", ErrBounds, maxDepth)
 	}
-	m, err := j.read(ctx, d)
+	m, err := ic.read(ctx, d)
 	if err != nil {
 		return nil, fmt.Errorf("read manifest %s: %w", d, err)
 	}
-	if err := j.count(len(m.facts.Children)); err != nil {
+	if err := ic.count(len(m.facts.Children)); err != nil {
 		return nil, err
 	}
-	if err := j.copyBlobs(ctx, m); err != nil {
+	if err := ic.copyBlobs(ctx, m); err != nil {
 		return nil, err
 	}
 	for _, child := range m.facts.Children {
-		switch err := j.copyChild(ctx, child, depth+1); {
+		switch err := ic.copyChild(ctx, child, depth+1); {
 		case errors.Is(err, ErrGone):
 			m.missing = append(m.missing, child)
 		case err != nil:
@@ -49,10 +49,10 @@ func (j *imageCopy) prepare(ctx context.Context, d meta.Digest, depth int) (*man
 		}
 	}
 	if len(m.missing) > 0 {
-		j.note("%s", m.describeMissing())
+		ic.note("%s", m.describeMissing())
 	}
-	if !j.seen[d] {
-		j.seen[d], j.pendingSubjects = true, append(j.pendingSubjects, d)
+	if !ic.seen[d] {
+		ic.seen[d], ic.pendingSubjects = true, append(ic.pendingSubjects, d)
 	}
 	return m, nil
 }
@@ -61,51 +61,51 @@ func (m *manifest) describeMissing() string {
 	return fmt.Sprintf("the source lacks %d of the %d manifests of index %s, the first is %s", len(m.missing), len(m.facts.Children), m.Digest, m.missing[0])
 }
 
-func (j *imageCopy) copyChild(ctx context.Context, d meta.Digest, depth int) error {
-	if j.seen[d] {
+func (ic *imageCopy) copyChild(ctx context.Context, d meta.Digest, depth int) error {
+	if ic.seen[d] {
 		return nil
 	}
-	unlock, err := j.locks.lock(ctx, d)
+	unlock, err := ic.locks.lock(ctx, d)
 	if err != nil {
 		return err
 	}
 	defer unlock()
-	m, err := j.prepare(ctx, d, depth)
+	m, err := ic.prepare(ctx, d, depth)
 	if err != nil {
 		return err
 	}
-	return j.put(ctx, m, Tag{})
+	return ic.put(ctx, m, Tag{})
 }
 
 // read reads a manifest. It tries the Target first, because Docker Hub counts every manifest download against its rate
 // limit.
-func (j *imageCopy) read(ctx context.Context, d meta.Digest) (*manifest, error) {
-	m, err := j.readAt(ctx, j.config.Target, j.To, d)
+func (ic *imageCopy) read(ctx context.Context, d meta.Digest) (*manifest, error) {
+	m, err := ic.readAt(ctx, ic.config.Target, ic.To, d)
 	if err == nil {
 		m.atTarget = true
-		j.locations.set(d, j.To)
+		ic.locations.set(d, ic.To)
 	}
 	if !Absent(err) {
 		return m, err
 	}
-	location := j.locations.get(d)
-	if location != "" && location != j.To {
-		if m, err := j.readAt(ctx, j.config.Target, location, d); err == nil {
+	location := ic.locations.get(d)
+	if location != "" && location != ic.To {
+		if m, err := ic.readAt(ctx, ic.config.Target, location, d); err == nil {
 			return m, nil
 		}
 	}
-	switch m, err = j.readAt(ctx, j.config.Source, j.From, d); {
+	switch m, err = ic.readAt(ctx, ic.config.Source, ic.From, d); {
 	case Absent(err):
 		return nil, ErrGone
 	case err == nil:
-		m.atTarget = j.config.Dry && location == j.To // Another call has already counted it.
+		m.atTarget = ic.config.Dry && location == ic.To // In a dry run, another call has already counted it.
 	}
 	return m, err
 }
 
-func (j *imageCopy) readAt(ctx context.Context, reader Reader, repository string, d meta.Digest) (*manifest, error) {
+func (ic *imageCopy) readAt(ctx context.Context, reader Reader, repository string, d meta.Digest) (*manifest, error) {
 	var got Manifest
-	err := j.retry(ctx, func() (err error) {
+	err := ic.retry(ctx, func() (err error) {
 		got, err = reader.Manifest(ctx, repository, d)
 		return err
 	})
@@ -122,8 +122,8 @@ type fields map[string]json.RawMessage
 
 // field returns the value of a key, or the zero value if it is absent or has another type. meta.ParseManifest reports
 // such errors.
-func field[T any](of fields, key string) (value T) {
-	_ = json.Unmarshal(of[key], &value)
+func field[T any](object fields, key string) (value T) {
+	_ = json.Unmarshal(object[key], &value)
 	return value
 }
 
@@ -152,9 +152,9 @@ func parse(got Manifest) (*manifest, error) {
 // mediaType returns the manifest's media type, and prefers the body's own field to the type that the Source reported.
 // Early OCI manifests have no such field, and files and plain web servers report no useful type.
 func (o fields) mediaType(reported string) string {
-	switch own := field[string](o, "mediaType"); {
-	case own != "":
-		return own
+	switch declared := field[string](o, "mediaType"); {
+	case declared != "":
+		return declared
 	case reported == meta.MediaTypeDockerManifest, reported == meta.MediaTypeDockerList, reported == meta.MediaTypeArtifact:
 		return reported
 	case field[fields](o, "config") == nil:
@@ -166,39 +166,39 @@ func (o fields) mediaType(reported string) string {
 func algorithm(d meta.Digest) godigest.Algorithm { return godigest.Digest(d.String()).Algorithm() }
 
 // put writes the manifest unless the Target has it, and sets the tag if it has a name.
-func (j *imageCopy) put(ctx context.Context, m *manifest, tag Tag) error {
+func (ic *imageCopy) put(ctx context.Context, m *manifest, tag Tag) error {
 	if m.atTarget && tag.Name == "" {
 		return nil
 	}
-	if !j.config.Dry {
-		err := j.retry(ctx, func() error { return j.config.Target.PutManifest(ctx, j.To, m.Manifest, tag) })
-		if err = j.explainRejection(ctx, m, tag, err); err != nil {
+	if !ic.config.Dry {
+		err := ic.retry(ctx, func() error { return ic.config.Target.PutManifest(ctx, ic.To, m.Manifest, tag) })
+		if err = ic.explainRejection(ctx, m, tag, err); err != nil {
 			return fmt.Errorf("put manifest %s (%s): %w", m.Digest, m.MediaType, err)
 		}
 	}
 	if !m.atTarget {
-		j.result.Manifests++
+		ic.result.Manifests++
 	}
 	if tag.Name != "" {
-		j.result.Tags++
+		ic.result.Tags++
 	}
 	m.atTarget = true
-	j.locations.set(m.Digest, j.To)
+	ic.locations.set(m.Digest, ic.To)
 	return nil
 }
 
 // explainRejection determines why the Target rejected a write. It returns nil if the tag already points to m, because a
 // conditional write also fails when it is retried after a lost response.
-func (j *imageCopy) explainRejection(ctx context.Context, m *manifest, tag Tag, rejection error) error {
+func (ic *imageCopy) explainRejection(ctx context.Context, m *manifest, tag Tag, rejection error) error {
 	if rejection == nil || Passing(rejection) || ctx.Err() != nil {
 		return rejection
 	}
 	if tag.Name != "" {
-		switch now, err := j.resolve(ctx, j.config.Target, j.To, tag.Name); {
+		switch current, err := ic.resolve(ctx, ic.config.Target, ic.To, tag.Name); {
 		case err != nil:
-		case now == m.Digest:
+		case current == m.Digest:
 			return nil
-		case now != tag.Was:
+		case current != tag.Was:
 			return fmt.Errorf("%w: %s was changed at the target during the copy", ErrDiffers, tag.Name)
 		}
 	}

@@ -28,7 +28,7 @@ func ForJob(c *remote.Client, job string) *remote.Client {
 	return c.With(http.Header{meta.HeaderJob: {job}})
 }
 
-// TagState is a tag in a registry. Only Pontoon reports more than the digest.
+// TagState describes a tag in a registry. Only a Pontoon server reports more than the digest.
 type TagState struct {
 	Digest  meta.Digest
 	Written *metav1.Provenance
@@ -62,7 +62,8 @@ func EstimatePushTime(ctx context.Context, from Source, repository string, m Man
 	return &metav1.PushTime{Time: created, Basis: metav1.PushBasis_PUSH_BASIS_ESTIMATED}, nil
 }
 
-// creationTime returns the date in an image's configuration, in one of its platforms, or in its annotations; 0 if there is none.
+// creationTime returns the creation date, in Unix nanoseconds, from an image's configuration, one of its platforms, or
+// its annotations. It returns 0 if there is none.
 func creationTime(ctx context.Context, from Source, repository string, m Manifest, withPlatforms bool) (created int64, err error) {
 	var doc struct {
 		Config      v1.Descriptor
@@ -70,12 +71,12 @@ func creationTime(ctx context.Context, from Source, repository string, m Manifes
 		Annotations map[string]string
 	}
 	_ = json.Unmarshal(m.Body, &doc) // An unreadable field has no date.
-	if d, invalid := meta.ParseDigest(doc.Config.Digest.String()); invalid == nil && meta.IsImageType(doc.Config.MediaType) {
+	if d, parseErr := meta.ParseDigest(doc.Config.Digest.String()); parseErr == nil && meta.IsImageType(doc.Config.MediaType) {
 		created, err = configTime(ctx, from, repository, d)
 	}
 	for i := 0; withPlatforms && i < min(len(doc.Manifests), maxPlatformsRead) && created == 0 && !Passing(err); i++ {
-		d, invalid := meta.ParseDigest(doc.Manifests[i].Digest.String())
-		if invalid != nil {
+		d, parseErr := meta.ParseDigest(doc.Manifests[i].Digest.String())
+		if parseErr != nil {
 			continue
 		}
 		var platform Manifest
@@ -104,7 +105,7 @@ func configTime(ctx context.Context, from Source, repository string, d meta.Dige
 	return plausibleTime(config.Created), err
 }
 
-// plausibleTime parses an RFC 3339 time. It returns 0 if that cannot be the time of a build.
+// plausibleTime converts an RFC 3339 time to Unix nanoseconds. It returns 0 if that cannot be the time of a build.
 func plausibleTime(text string) int64 {
 	at, err := time.Parse(time.RFC3339Nano, text)
 	if err != nil || at.Year() < firstImageYear || time.Until(at) > time.Hour {

@@ -133,7 +133,7 @@ func New(c Config) *Copier {
 // addition to the errors of the Source and the Target, it returns the errors of this package, remote.ErrCorrupt for
 // content that does not match its digest, and the errors of meta.ParseManifest.
 func (c *Copier) Copy(ctx context.Context, im Image) (Result, error) {
-	j := &imageCopy{Copier: c, Image: im, seen: map[meta.Digest]bool{}}
-	err := j.run(ctx)
-	return j.result, err
+	ic := &imageCopy{Copier: c, Image: im, seen: map[meta.Digest]bool{}}
+	err := ic.run(ctx)
+	return ic.result, err
 }
