@@ -49,8 +49,8 @@ func (c certificateVerifier) verify(_ context.Context, s *parsedSignature) (matc
 	}
 	leaf, now := given[0], time.Now()
 	chain, err := c.chainAt(now, given)
-	current := err == nil
-	if !current { // The certificate may be the signer's, but expired or not yet valid.
+	validNow := err == nil
+	if !validNow { // The certificate may be the signer's, but expired or not yet valid.
 		if chain, _ = c.chainAt(leaf.NotBefore, given); chain == nil {
 			return match{}, fmt.Errorf("has a certificate of %q that does not lead to the roots, which need the intermediates too: %w", leaf.Issuer, err)
 		}
@@ -63,14 +63,14 @@ func (c certificateVerifier) verify(_ context.Context, s *parsedSignature) (matc
 	if !isSignedBy(leaf.PublicKey, s.cosignSignature) {
 		return match{}, errors.New("was not made with the key of its certificate")
 	}
-	p := match{identity: names[i], keys: idsOf(chain), payload: s.message, until: chainExpiry(chain)}
+	m := match{identity: names[i], keys: idsOf(chain), payload: s.message, until: chainExpiry(chain)}
 	switch {
-	case current:
-		return p, nil
+	case validNow:
+		return m, nil
 	case now.Before(leaf.NotBefore):
 		return match{}, notYetValidError{leaf.NotBefore}
 	}
-	return p.expiredAt(p.until), nil
+	return m.expiredAt(m.until), nil
 }
 
 func (c certificateVerifier) chainAt(t time.Time, given []*x509.Certificate) ([]*x509.Certificate, error) {

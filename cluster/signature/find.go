@@ -105,24 +105,24 @@ func Find(v *meta.View, repository string, d meta.Digest) (*Found, error) {
 
 // layers lists the signatures in a manifest. If there are too many, it keeps the first and the last ones (SIGNATURE-4),
 // because cosign appends new signatures.
-func (r Reader) layers(ctx context.Context, repository string, h signatureManifest) (kept []ocispec.Descriptor, leftOut int, err error) {
+func (r Reader) layers(ctx context.Context, repository string, manifest signatureManifest) (kept []ocispec.Descriptor, leftOut int, err error) {
 	limit, size := maxInReferrer, int64(maxSize)
-	if h.tagged {
+	if manifest.tagged {
 		limit, size = maxUnderTag, meta.MaxManifest
 	}
-	if h.body == nil {
-		if h.body, err = r.read(ctx, repository, h.digest.String(), size); err != nil {
+	if manifest.body == nil {
+		if manifest.body, err = r.read(ctx, repository, manifest.digest.String(), size); err != nil {
 			return nil, 0, err
 		}
 	}
 	var m struct{ Layers []ocispec.Descriptor }
-	if err := json.Unmarshal(h.body, &m); err != nil {
+	if err := json.Unmarshal(manifest.body, &m); err != nil {
 		return nil, 0, invalidError{fmt.Errorf("its manifest cannot be read: %w", err)}
 	}
 	// Package json also accepts "Layers" and "Digest". Use only the layers that package meta parsed, because only those
 	// are protected from garbage collection.
 	named := map[digest.Digest]bool{}
-	for _, b := range h.blobs {
+	for _, b := range manifest.blobs {
 		named[digest.Digest(meta.Digest(b).String())] = true
 	}
 	all := slices.DeleteFunc(m.Layers, func(l ocispec.Descriptor) bool { return formatOf(l.MediaType) == "" || !named[l.Digest] })
@@ -140,8 +140,8 @@ type invalidError struct{ error }
 
 // read returns a blob of the repository after verifying its digest. Any error other than an invalidError is a failure of
 // the registry.
-func (r Reader) read(ctx context.Context, repository, name string, limit int64) ([]byte, error) {
-	d, err := meta.ParseDigest(name)
+func (r Reader) read(ctx context.Context, repository, digestText string, limit int64) ([]byte, error) {
+	d, err := meta.ParseDigest(digestText)
 	if err != nil {
 		return nil, invalidError{err}
 	}
@@ -165,7 +165,7 @@ func (r Reader) read(ctx context.Context, repository, name string, limit int64) 
 	if _, err := io.ReadFull(stream, body); err != nil {
 		return nil, fmt.Errorf("read signature %s: %w", d, err)
 	}
-	if digest.Digest(name).Algorithm().FromBytes(body).String() != name {
+	if digest.Digest(digestText).Algorithm().FromBytes(body).String() != digestText {
 		return nil, fmt.Errorf("read signature %s: the content in the store does not match the digest", d)
 	}
 	return body, nil

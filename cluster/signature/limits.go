@@ -10,9 +10,9 @@ import (
 	"github.com/veraison/go-cose"
 )
 
-// The libraries compute with the keys in a signature before they know whether the keys are trusted, and one RSA key of
-// about ten kilobytes takes seconds that cannot be canceled. Everything that may contain a key is therefore limited first
-// (SIGNATURE-4).
+// The libraries compute with the keys in a signature before they know whether the keys are trusted. With one RSA key of
+// about ten kilobytes, that takes seconds and cannot be canceled. Everything that may contain a key is therefore limited
+// first (SIGNATURE-4).
 const (
 	// maxChain limits the certificates in a signature, and maxBits the size of their RSA keys.
 	maxChain, maxBits = 10, 8192

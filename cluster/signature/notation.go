@@ -112,7 +112,7 @@ func (n *notationVerifier) verify(ctx context.Context, s *parsedSignature) (matc
 	}
 	info, now := outcome.EnvelopeContent.SignerInfo, time.Now()
 	leaf := info.CertificateChain[0]
-	p := match{
+	m := match{
 		identity: leaf.Subject.String(), keys: idsOf(info.CertificateChain),
 		payload: fmt.Appendf(nil, "%d %d %s", info.SignedAttributes.SigningTime.Unix(), info.SignedAttributes.Expiry.Unix(), outcome.EnvelopeContent.Payload.Content),
 	}
@@ -120,14 +120,14 @@ func (n *notationVerifier) verify(ctx context.Context, s *parsedSignature) (matc
 		switch end := checkExpiresAt(r.Type, info, n.statement); {
 		case r.Action != trustpolicy.ActionEnforce:
 			if r.Error != nil {
-				p.remark = fmt.Sprintf("passes, since the statement only logs that %s fails: %v", r.Type, r.Error)
+				m.remark = fmt.Sprintf("passes, since the statement only logs that %s fails: %v", r.Type, r.Error)
 			}
 		case r.Error == nil:
 			if !end.Before(began) { // Otherwise a timestamp keeps the signature valid beyond that time.
-				p.until = earlier(p.until, end)
+				m.until = earlier(m.until, end)
 			}
 		case !end.IsZero() && !now.Before(end):
-			return p.expiredAt(end), nil
+			return m.expiredAt(end), nil
 		case r.Type == trustpolicy.TypeAuthenticTimestamp && now.Before(leaf.NotBefore):
 			return match{}, notYetValidError{leaf.NotBefore}
 		}
@@ -135,7 +135,7 @@ func (n *notationVerifier) verify(ctx context.Context, s *parsedSignature) (matc
 	if err != nil {
 		return match{}, fmt.Errorf("does not hold: %w", err)
 	}
-	return p, nil
+	return m, nil
 }
 
 // checkExpiresAt returns the time at which a check may start to fail, or zero for never. A trusted timestamp keeps a

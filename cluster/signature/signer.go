@@ -40,9 +40,9 @@ type match struct {
 	remark  string
 }
 
-func (p match) expiredAt(at time.Time) match {
-	p.expired, p.until, p.remark = true, time.Time{}, "it or its certificate ended at "+at.UTC().Format(time.RFC3339)
-	return p
+func (m match) expiredAt(at time.Time) match {
+	m.expired, m.until, m.remark = true, time.Time{}, "it or its certificate ended at "+at.UTC().Format(time.RFC3339)
+	return m
 }
 
 // errUnknownSigner means that a signature is unrelated to a signer, so there is no more specific reason to report.
@@ -73,8 +73,8 @@ func NewSigner(s *metav1.Signer) *Signer {
 
 type invalidSigner struct{ err error }
 
-func (b invalidSigner) verify(context.Context, *parsedSignature) (match, error) {
-	return match{}, fmt.Errorf("cannot be verified, since this release refuses the signer: %w", b.err)
+func (s invalidSigner) verify(context.Context, *parsedSignature) (match, error) {
+	return match{}, fmt.Errorf("cannot be verified, since this release refuses the signer: %w", s.err)
 }
 
 func newSignerVerifier(s *metav1.Signer) (_ signerVerifier, err error) {
@@ -125,11 +125,11 @@ func readSubject(exact, pattern string) (subject, error) {
 	if _, err := regexp.Compile(pattern); err != nil { // Compile it alone first, or "a)|(b" would escape the group below.
 		return subject{}, fmt.Errorf("subject pattern: is not a valid regular expression (use .* to match any text): %w", err)
 	}
-	whole, err := regexp.Compile(`^(?:` + pattern + `)$`)
+	anchored, err := regexp.Compile(`^(?:` + pattern + `)$`)
 	if err != nil {
 		return subject{}, fmt.Errorf("subject pattern: %w", err)
 	}
-	return subject{pattern: whole}, nil
+	return subject{pattern: anchored}, nil
 }
 
 func (s subject) matches(name string) bool {

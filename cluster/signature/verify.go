@@ -60,37 +60,37 @@ func (s *Signer) safeVerify(ctx context.Context, sig *parsedSignature) (_ match,
 // another signature is valid. In that case the verdict contains an already expired result for the unreadable signature
 // (SIGNATURE-3).
 func (r Reader) Judge(ctx context.Context, f *Found, signers []*Signer) (*metav1.Verdict, error) {
-	b := &resultCollector{Reader: r, Found: f, signers: signers}
+	c := &resultCollector{Reader: r, Found: f, signers: signers}
 	verdict := &metav1.Verdict{}
 	for _, s := range signers {
 		verdict.Signers = append(verdict.Signers, s.id)
 	}
-	for _, h := range f.manifests {
-		verdict.Seen = append(verdict.Seen, h.digest.Bytes())
-		b.verifyManifest(ctx, h)
+	for _, manifest := range f.manifests {
+		verdict.Seen = append(verdict.Seen, manifest.digest.Bytes())
+		c.verifyManifest(ctx, manifest)
 	}
 	if limit := meta.MaxSignatures - 1; len(f.manifests) >= limit { // One slot is reserved for cosign's tag.
-		b.note(f.manifests[0], "at most %d referrers with signatures are examined, the oldest and the newest: sign again, or delete junk", limit)
+		c.note(f.manifests[0], "at most %d referrers with signatures are examined, the oldest and the newest: sign again, or delete junk", limit)
 	}
 	if err := ctx.Err(); err != nil {
-		return nil, cmp.Or(b.readErr, err)
+		return nil, cmp.Or(c.readErr, err)
 	}
-	if b.readErr != nil && !slices.ContainsFunc(b.matched, isValid) {
-		return nil, b.readErr
+	if c.readErr != nil && !slices.ContainsFunc(c.matched, isValid) {
+		return nil, c.readErr
 	}
 	// Put the most important results first, because the lists may be truncated.
-	slices.SortStableFunc(b.matched, func(x, y *metav1.Judgement) int { return cmp.Compare(x.GetResult(), y.GetResult()) })
-	slices.SortStableFunc(b.unmatched, func(x, y *metav1.Judgement) int {
+	slices.SortStableFunc(c.matched, func(x, y *metav1.Judgement) int { return cmp.Compare(x.GetResult(), y.GetResult()) })
+	slices.SortStableFunc(c.unmatched, func(x, y *metav1.Judgement) int {
 		return cmp.Compare(cmp.Or(x.GetUntil(), math.MaxInt64), cmp.Or(y.GetUntil(), math.MaxInt64))
 	})
-	b.matched = append(b.matched, b.copies...)
-	matched := b.matched[:min(len(b.matched), meta.MaxJudgements-maxUnmatched-maxNotes-1)]
-	unmatched := b.unmatched[:min(len(b.unmatched), maxUnmatched)]
-	b.notes = b.notes[:min(len(b.notes), maxNotes)]
-	if n := len(b.matched) - len(matched) + len(b.unmatched) - len(unmatched); n > 0 {
-		b.note(f.manifests[0], "%d more were examined, and are not listed", n)
+	c.matched = append(c.matched, c.copies...)
+	matched := c.matched[:min(len(c.matched), meta.MaxJudgements-maxUnmatched-maxNotes-1)]
+	unmatched := c.unmatched[:min(len(c.unmatched), maxUnmatched)]
+	c.notes = c.notes[:min(len(c.notes), maxNotes)]
+	if n := len(c.matched) - len(matched) + len(c.unmatched) - len(unmatched); n > 0 {
+		c.note(f.manifests[0], "%d more were examined, and are not listed", n)
 	}
-	verdict.Judgements = slices.Concat(matched, b.notes, unmatched)
+	verdict.Judgements = slices.Concat(matched, c.notes, unmatched)
 	return verdict, nil
 }
 
@@ -103,79 +103,79 @@ type resultCollector struct {
 	Reader
 	*Found
 	signers []*Signer
-	// matched and copies are the results that have a signer, and unmatched are those without one. notes report what was
-	// skipped.
+	// matched holds the results that have a signer, copies holds their duplicates from other manifests, and unmatched
+	// holds the results without a signer. notes report what was skipped.
 	matched, copies, unmatched, notes []*metav1.Judgement
 	// readErr is the first error from the metadata or the store.
 	readErr error
 }
 
 // note adds a note in front of the others.
-func (b *resultCollector) note(h signatureManifest, text string, args ...any) {
-	b.notes = slices.Insert(b.notes, 0, &metav1.Judgement{
-		Manifest: h.digest.Bytes(), Result: metav1.SignatureResult_SIGNATURE_RESULT_INVALID, Reason: fmt.Sprintf(text, args...),
+func (c *resultCollector) note(manifest signatureManifest, text string, args ...any) {
+	c.notes = slices.Insert(c.notes, 0, &metav1.Judgement{
+		Manifest: manifest.digest.Bytes(), Result: metav1.SignatureResult_SIGNATURE_RESULT_INVALID, Reason: fmt.Sprintf(text, args...),
 	})
 }
 
-func (b *resultCollector) verifyManifest(ctx context.Context, h signatureManifest) {
-	layers, leftOut, err := b.layers(ctx, b.repository, h)
+func (c *resultCollector) verifyManifest(ctx context.Context, manifest signatureManifest) {
+	layers, leftOut, err := c.layers(ctx, c.repository, manifest)
 	if err != nil {
-		b.addFailure(h, "", err)
+		c.addFailure(manifest, "", err)
 	}
 	if leftOut > 0 {
-		b.note(h, "%d signatures of this manifest were not examined, only its first and last %d: sign again", leftOut, len(layers)/2)
+		c.note(manifest, "%d signatures of this manifest were not examined, only its first and last %d: sign again", leftOut, len(layers)/2)
 	}
 	for _, l := range layers {
 		if ctx.Err() != nil {
 			return
 		}
-		if body, err := b.read(ctx, b.repository, l.Digest.String(), maxSize); err != nil {
-			b.addFailure(h, formatOf(l.MediaType), err)
-		} else if s, err := parse(l, body, b.image); err != nil {
-			b.addFailure(h, formatOf(l.MediaType), invalidError{err})
+		if body, err := c.read(ctx, c.repository, l.Digest.String(), maxSize); err != nil {
+			c.addFailure(manifest, formatOf(l.MediaType), err)
+		} else if s, err := parse(l, body, c.image); err != nil {
+			c.addFailure(manifest, formatOf(l.MediaType), invalidError{err})
 		} else {
-			b.verifySignature(ctx, h, s)
+			c.verifySignature(ctx, manifest, s)
 		}
 	}
 }
 
-func (b *resultCollector) addFailure(h signatureManifest, f format, err error) {
+func (c *resultCollector) addFailure(manifest signatureManifest, f format, err error) {
 	j := &metav1.Judgement{
-		Manifest: h.digest.Bytes(), Format: string(f), Result: metav1.SignatureResult_SIGNATURE_RESULT_INVALID, Reason: meta.Line(err.Error(), maxText),
+		Manifest: manifest.digest.Bytes(), Format: string(f), Result: metav1.SignatureResult_SIGNATURE_RESULT_INVALID, Reason: meta.Line(err.Error(), maxText),
 	}
 	if !errors.As(err, &invalidError{}) { // The error may reveal the store's location, which not every reader of a verdict may see.
-		b.readErr, j.Until, j.Reason = cmp.Or(b.readErr, err), alreadyExpired, "is not examined yet: the registry could not read it"
+		c.readErr, j.Until, j.Reason = cmp.Or(c.readErr, err), alreadyExpired, "is not examined yet: the registry could not read it"
 	}
-	b.unmatched = append(b.unmatched, j)
+	c.unmatched = append(c.unmatched, j)
 }
 
-func (b *resultCollector) verifySignature(ctx context.Context, h signatureManifest, s *parsedSignature) {
+func (c *resultCollector) verifySignature(ctx context.Context, manifest signatureManifest, s *parsedSignature) {
 	var reasons []string
-	var begins time.Time
+	var validFrom time.Time
 	matched := false
-	for _, signer := range b.signers {
-		p, err := signer.safeVerify(ctx, s)
+	for _, signer := range c.signers {
+		m, err := signer.safeVerify(ctx, s)
 		if err == nil {
 			matched = true
-			b.addMatch(p.result(h, s.format, signer.id))
+			c.addMatch(m.result(manifest, s.format, signer.id))
 		} else if !errors.Is(err, errUnknownSigner) {
 			reasons = append(reasons, fmt.Sprintf("for %s it %v", signer.name, err))
 		}
-		if later := (notYetValidError{}); errors.As(err, &later) {
-			begins = earlier(begins, later.from)
+		if notYetValid := (notYetValidError{}); errors.As(err, &notYetValid) {
+			validFrom = earlier(validFrom, notYetValid.from)
 		}
 	}
-	if !matched || !begins.IsZero() {
-		b.unmatched = append(b.unmatched, &metav1.Judgement{
-			Manifest: h.digest.Bytes(), Format: string(s.format), Result: metav1.SignatureResult_SIGNATURE_RESULT_UNTRUSTED,
-			Until: nanoseconds(begins), Reason: meta.Line(cmp.Or(strings.Join(reasons, "; "), errUnknownSigner.Error()), maxText),
+	if !matched || !validFrom.IsZero() {
+		c.unmatched = append(c.unmatched, &metav1.Judgement{
+			Manifest: manifest.digest.Bytes(), Format: string(s.format), Result: metav1.SignatureResult_SIGNATURE_RESULT_UNTRUSTED,
+			Until: nanoseconds(validFrom), Reason: meta.Line(cmp.Or(strings.Join(reasons, "; "), errUnknownSigner.Error()), maxText),
 		})
 	}
 }
 
 // addMatch adds a result that has a signer. Anyone can copy a signature, so duplicates are kept separately with lower
 // priority. A copy in another manifest is still listed, because the original may be deleted.
-func (b *resultCollector) addMatch(j *metav1.Judgement) {
+func (c *resultCollector) addMatch(j *metav1.Judgement) {
 	same := func(other *metav1.Judgement) bool {
 		return slices.Equal(other.GetSignature(), j.GetSignature()) && slices.Equal(other.GetSigner(), j.GetSigner()) &&
 			other.GetResult() == j.GetResult() && other.GetUntil() == j.GetUntil()
@@ -183,21 +183,21 @@ func (b *resultCollector) addMatch(j *metav1.Judgement) {
 	sameManifest := func(other *metav1.Judgement) bool {
 		return same(other) && slices.Equal(other.GetManifest(), j.GetManifest())
 	}
-	if !slices.ContainsFunc(b.matched, same) {
-		b.matched = append(b.matched, j)
-	} else if !slices.ContainsFunc(b.matched, sameManifest) && !slices.ContainsFunc(b.copies, sameManifest) {
-		b.copies = append(b.copies, j)
+	if !slices.ContainsFunc(c.matched, same) {
+		c.matched = append(c.matched, j)
+	} else if !slices.ContainsFunc(c.matched, sameManifest) && !slices.ContainsFunc(c.copies, sameManifest) {
+		c.copies = append(c.copies, j)
 	}
 }
 
-func (p match) result(h signatureManifest, f format, signer []byte) *metav1.Judgement {
-	id := sha256.Sum256(slices.Concat(p.keys[0], p.payload))
+func (m match) result(manifest signatureManifest, f format, signer []byte) *metav1.Judgement {
+	id := sha256.Sum256(slices.Concat(m.keys[0], m.payload))
 	j := &metav1.Judgement{
-		Manifest: h.digest.Bytes(), Signature: id[:], Format: string(f), Signer: signer, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID,
-		Until: nanoseconds(p.until), Keys: p.keys[:min(len(p.keys), maxChain)],
-		Identity: meta.Line(p.identity, maxText), Reason: meta.Line(p.remark, maxText),
+		Manifest: manifest.digest.Bytes(), Signature: id[:], Format: string(f), Signer: signer, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID,
+		Until: nanoseconds(m.until), Keys: m.keys[:min(len(m.keys), maxChain)],
+		Identity: meta.Line(m.identity, maxText), Reason: meta.Line(m.remark, maxText),
 	}
-	if p.expired {
+	if m.expired {
 		j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED
 	}
 	return j
