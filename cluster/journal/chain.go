@@ -58,19 +58,21 @@ func (c *Chain) Verify(s Segment, lines []byte) (found []Finding) {
 		}
 	}
 	slices.SortStableFunc(intact, func(a, b intactLine) int { return cmp.Compare(a.seq, b.seq) })
-	before := intactLine{link: link{seq: s.First - 1}}
-	hasGapBefore := func(next intactLine) bool { return next.seq > before.seq+1+uint64(max(next.damaged-before.damaged, 0)) }
+	previous := intactLine{link: link{seq: s.First - 1}}
+	hasGapBefore := func(next intactLine) bool {
+		return next.seq > previous.seq+1+uint64(max(next.damaged-previous.damaged, 0))
+	}
 	for _, l := range intact {
 		if hasGapBefore(l) {
-			report(Gap, "%s missing before line %d", Span(before.seq+1, l.seq-1), l.lineNumber)
+			report(Gap, "%s missing before line %d", Span(previous.seq+1, l.seq-1), l.lineNumber)
 		}
 		if c.last.seq != 0 && l.seq == c.last.seq+1 && l.prev != c.last.hash {
 			report(Edit, "line %d does not continue the hash chain of record %d: one of the two was rewritten", l.lineNumber, c.last.seq)
 		}
-		before, c.last = l, l.link
+		previous, c.last = l, l.link
 	}
 	if hasGapBefore(intactLine{link: link{seq: s.Last + 1}, damaged: damaged}) {
-		report(Gap, "%s missing at its end", Span(before.seq+1, s.Last))
+		report(Gap, "%s missing at its end", Span(previous.seq+1, s.Last))
 	}
 	c.end = s.Last
 	return found

@@ -59,15 +59,15 @@ func Open(c Config) (_ *Journal, err error) {
 	if j.sealed, err = listSealed(c.Dir, c.Stream); err != nil {
 		return nil, err
 	}
-	var before []byte
+	var sealedLines []byte
 	for i := len(j.sealed) - 1; i >= 0 && j.last == nil; i-- { // This reads more than one segment only if the newest is damaged, which Chain reports.
 		content, err := readFile(c.Dir, j.sealed[i])
 		if err != nil {
 			return nil, err
 		}
-		before, _ = Unpack(content)
+		sealedLines, _ = Unpack(content)
 		j.head.seq = 0
-		j.advance(before, func([]byte) {})
+		j.advance(sealedLines, func([]byte) {})
 		j.head.seq = j.sealed[len(j.sealed)-1].Last
 	}
 	j.open.First = j.head.seq + 1
@@ -77,7 +77,8 @@ func Open(c Config) (_ *Journal, err error) {
 	}
 	lines := content[:bytes.LastIndexByte(content, '\n')+1]
 	// A crash may leave the open file behind after it was sealed, and a power failure may bring back its synced part.
-	if first := lines[:bytes.IndexByte(lines, '\n')+1]; bytes.HasPrefix(before, first) {
+	// Those lines are already in the last segment, so they are ignored.
+	if first := lines[:bytes.IndexByte(lines, '\n')+1]; bytes.HasPrefix(sealedLines, first) {
 		lines = nil
 	}
 	j.advance(lines, func(line []byte) {
@@ -90,8 +91,8 @@ func Open(c Config) (_ *Journal, err error) {
 	return j, nil
 }
 
-// advance moves the head past lines. Damaged lines at the end keep their sequence numbers, so that they are still
-// reported as edits.
+// advance moves the head past lines, and calls moved for each intact line that raises it. Damaged lines at the end keep
+// their sequence numbers, so that they are still reported as edits.
 func (j *Journal) advance(lines []byte, moved func(line []byte)) {
 	damaged := uint64(0)
 	for line := range bytes.Lines(lines) {
