@@ -29,8 +29,8 @@ import (
 var ErrForbidden = errors.New("the address is blocked because it is loopback, link-local, the cluster's own or in egress.deny: an operator can allow it with egress.allow")
 
 const (
-	// At most maxTries addresses of a host are tried, each but the last for tryTimeout. tryTimeout also limits resolving
-	// Config.Own.
+	// At most maxTries addresses of a host are tried. Each attempt but the last is limited to tryTimeout, which also
+	// limits resolving the names from Config.Own.
 	maxTries, tryTimeout = 8, 2 * time.Second
 )
 
