@@ -53,12 +53,12 @@ func Parse(text string) (*Schedule, error) {
 }
 
 func (s *Schedule) setZone(zone string) error {
-	at, err := time.LoadLocation(zone)
+	location, err := time.LoadLocation(zone)
 	if err != nil {
 		return fmt.Errorf("time zone %q: %w", zone, err)
 	}
-	if at != time.Local {
-		s.zone = at
+	if location != time.Local {
+		s.zone = location
 	}
 	return nil
 }

@@ -73,22 +73,22 @@ func (s *Schedule) Next(t time.Time) time.Time {
 //	offsets           old  │ old and new │ new                       old  │    none     │ new
 func (s *Schedule) offsetsAt(t time.Time) (offsets []int, until time.Time) {
 	start, until := t.ZoneBounds()
-	if !until.After(t) { // The zone has no known end, or the reported end is a day early in a leap year.
+	if !until.After(t) { // The zone has no known end, or package time reports the end of a leap year a day early.
 		until = t.Add(24 * time.Hour)
 	}
-	_, now := t.Zone()
-	_, before := start.Add(-time.Second).Zone()
-	settled := start.Add(time.Duration(max(now-before, before-now)) * time.Second)
+	_, offset := t.Zone()
+	_, previousOffset := start.Add(-time.Second).Zone()
+	transitionEnd := start.Add(time.Duration(max(offset-previousOffset, previousOffset-offset)) * time.Second)
 	switch {
-	case start.IsZero() || !t.Before(settled) || s.hours == hours.allValues():
-		return []int{now}, until
-	case settled.After(until):
-		settled = until
+	case start.IsZero() || !t.Before(transitionEnd) || s.hours == hours.allValues():
+		return []int{offset}, until
+	case transitionEnd.After(until):
+		transitionEnd = until
 	}
-	if now < before {
-		return nil, settled
+	if offset < previousOffset {
+		return nil, transitionEnd
 	}
-	return []int{before, now}, settled
+	return []int{previousOffset, offset}, transitionEnd
 }
 
 // firstMatch returns the first time from t on that matches in one of the offsets, or until if there is no earlier match.
