@@ -37,8 +37,8 @@ func (c Config) client(accountKey []byte) (*protocol.Client, error) {
 	}, nil
 }
 
-// retryBadNonce retries only responses with status 400, which a rejected nonce has. All other delays are stored in the
-// row (ACME-2).
+// retryBadNonce retries only responses with status 400, which is the status of a rejected nonce. All other retries wait
+// for the next attempt, whose time is stored in the row (ACME-2).
 func retryBadNonce(attempts int, _ *http.Request, resp *http.Response) time.Duration {
 	if resp.StatusCode == http.StatusBadRequest && attempts < 10 {
 		return 50 * time.Millisecond
@@ -49,8 +49,8 @@ func retryBadNonce(attempts int, _ *http.Request, resp *http.Response) time.Dura
 type limitedTransport struct{ next http.RoundTripper }
 
 // RoundTrip implements http.RoundTripper.
-func (b limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
-	resp, err := b.next.RoundTrip(r)
+func (t limitedTransport) RoundTrip(r *http.Request) (*http.Response, error) {
+	resp, err := t.next.RoundTrip(r)
 	if err == nil {
 		resp.Body = http.MaxBytesReader(nil, resp.Body, maxResponseBytes)
 	}

@@ -50,7 +50,7 @@ func (a *attempt) obtain(ctx context.Context, mayOrder bool) ([][]byte, error) {
 func (a *attempt) order(ctx context.Context, client *protocol.Client, mayOrder bool) (*protocol.Order, error) {
 	if pending := a.keys.GetPending(); pending != nil {
 		order, err := client.GetOrder(ctx, pending.GetUrl())
-		if lost := isPermanent(err) || err == nil && order.Status == protocol.StatusInvalid; !lost || !mayOrder {
+		if failed := isPermanent(err) || err == nil && order.Status == protocol.StatusInvalid; !failed || !mayOrder {
 			return order, err
 		}
 	}
@@ -72,8 +72,8 @@ func (a *attempt) authorize(ctx context.Context, client *protocol.Client, order 
 		return err
 	}
 	for _, c := range challenges {
-		// The previous leader may have just accepted the challenge. If it is still pending, waiting for it would be
-		// pointless.
+		// Accept may fail because the previous leader has just accepted the challenge. If the challenge is still pending,
+		// nobody has, and the wait below would be pointless.
 		if _, err := client.Accept(ctx, c); err != nil {
 			if current, getErr := client.GetChallenge(ctx, c.URI); getErr != nil || current.Status == protocol.StatusPending {
 				return err

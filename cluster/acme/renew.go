@@ -121,7 +121,7 @@ func (a *attempt) finish(ctx context.Context, chain [][]byte) error {
 		return a.fail(ctx, fmt.Errorf("read the certificate: %w", err))
 	}
 	a.keys.Served, a.row.RequestedIn = order, ""
-	if !nearsExpiry(c.Leaf, a.now()) { // otherwise a clock is wrong, and the delays keep growing
+	if !nearsExpiry(c.Leaf, a.now()) { // A new certificate that nears its expiry means a wrong clock, so let the delays keep growing.
 		a.row.Attempts = 0
 		a.row.NextAttempt = min(a.row.GetNextAttempt(), a.now().Add(lifetime(c.Leaf)/3).UnixNano())
 	}

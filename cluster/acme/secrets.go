@@ -28,18 +28,18 @@ func unseal(sealer Sealer, sealed []byte) secrets {
 	if len(sealed) == 0 {
 		return secrets{}
 	}
-	o := secrets{keys: &metav1.AcmeKeys{}}
+	s := secrets{keys: &metav1.AcmeKeys{}}
 	plain, _, err := sealer.Unseal(sealPurpose, sealed)
 	if err == nil {
-		err = proto.Unmarshal(plain, o.keys)
+		err = proto.Unmarshal(plain, s.keys)
 	}
-	if err == nil && o.keys.GetServed() != nil {
-		o.certificate, err = certificateOf(o.keys.GetServed())
+	if err == nil && s.keys.GetServed() != nil {
+		s.certificate, err = certificateOf(s.keys.GetServed())
 	}
 	if err != nil {
 		return secrets{unsealErr: err}
 	}
-	return o
+	return s
 }
 
 // certificateOf returns the order's certificate. It fails if the chain does not match the order's key and hosts.
