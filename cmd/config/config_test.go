@@ -12,14 +12,14 @@ import (
 )
 
 // laptop returns a test Host with the given environment.
-func laptop(env ...string) Host {
+func testHost(env ...string) Host {
 	return Host{Env: append([]string{"HOME=/home/ada"}, env...), EUID: 1000, Name: "laptop"}
 }
 
 // problems returns the problems that Parse reports, one per line.
 func problems(t *testing.T, body string, env ...string) string {
 	t.Helper()
-	_, err := Parse("p.yml", []byte(body), laptop(env...))
+	_, err := Parse("p.yml", []byte(body), testHost(env...))
 	if err == nil {
 		return ""
 	}
@@ -40,14 +40,14 @@ func mustParse(t *testing.T, body string, env ...string) *Loaded {
 	if body == "" {
 		path = ""
 	}
-	c, err := Parse(path, []byte(body), laptop(env...))
+	c, err := Parse(path, []byte(body), testHost(env...))
 	if err != nil {
 		t.Fatal(err)
 	}
 	return c
 }
 
-func TestWithoutAnyConfigurationANodeIsAloneOnLoopback(t *testing.T) {
+func TestDefaultIsSingleNodeOnLoopback(t *testing.T) {
 	c := mustParse(t, "")
 	if c.HTTP.Addr != "127.0.0.1:5000" || c.HTTP.TLS.Mode != "none" || c.Auth.Kind != "" || !c.Cluster.Alone() || c.Cluster.Addr != "" {
 		t.Errorf("got %+v", c.Config)
@@ -85,7 +85,7 @@ func TestThreeNodesNeedJoinListBucketAndSecret(t *testing.T) {
 }
 
 // An unquoted secret must not appear in a message, however YAML interprets its first character.
-func TestNoMessageHasASecret(t *testing.T) {
+func TestErrorsDoNotContainSecrets(t *testing.T) {
 	for _, first := range "@`%*&!|>\"'{}[]?:-#~=<$" {
 		for _, body := range []string{
 			"version: 0.1\nstorage:\n  s3:\n    bucket: b\n    accesskey: a\n    secretkey: %cHunter2%s\n",
@@ -100,7 +100,7 @@ func TestNoMessageHasASecret(t *testing.T) {
 	}
 }
 
-func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
+func TestErrorsIncludeLocationKeyAndRemedy(t *testing.T) {
 	for name, test := range map[string]struct {
 		body string
 		env  []string
@@ -161,8 +161,8 @@ func TestWhatIsWrongIsNamedWithPlaceKeyAndRemedy(t *testing.T) {
 }
 
 // A row that rejects a section covers all its keys, so it must be removed when one of them becomes supported.
-func TestNoKeyIsTakenBelowOneThatIsNot(t *testing.T) {
-	table := keysOf(new(Config), laptop())
+func TestNoSupportedKeyInUnsupportedSection(t *testing.T) {
+	table := keysOf(new(Config), testHost())
 	for _, other := range table {
 		for _, k := range table {
 			if other.class != supported && k.class == supported && strings.HasPrefix(k.path, other.path+".") {
@@ -172,7 +172,7 @@ func TestNoKeyIsTakenBelowOneThatIsNot(t *testing.T) {
 	}
 }
 
-func TestAnOperatorsOwnAuthorityIsNamedWholeOrNotAtAll(t *testing.T) {
+func TestClusterTLSRequiresAllKeys(t *testing.T) {
 	c := mustParse(t, "version: 0.1\ncluster:\n  tls: {certificate: /c, key: /k, ca: /a, names: ['*.p.example.com']}\n")
 	if want := (NodeTLSConfig{"/c", "/k", "/a", []string{"*.p.example.com"}}); !reflect.DeepEqual(c.Cluster.TLS, want) {
 		t.Errorf("got %+v", c.Cluster.TLS)
@@ -187,14 +187,14 @@ func TestAnOperatorsOwnAuthorityIsNamedWholeOrNotAtAll(t *testing.T) {
 	}
 }
 
-func TestEveryProblemIsNamedNotOnlyTheFirst(t *testing.T) {
+func TestAllProblemsAreReported(t *testing.T) {
 	got := problems(t, "version: 0.1\nhttp: {adr: x, addr: y}\nredis: {addr: z}\nstorage: {gcs: {bucket: x}}\n")
 	if n := strings.Count(got, "\n") + 1; n != 3 {
 		t.Errorf("got %d problems, expected 3:\n%s", n, got)
 	}
 }
 
-func TestNeedlessKeysAreANoticeThatSaysWhy(t *testing.T) {
+func TestIgnoredKeysCauseANotice(t *testing.T) {
 	c := mustParse(t, "version: 0.1\nhttp: {secret: abc}\nstorage:\n  cache: {blobdescriptor: redis}\n  filesystem: {}\n",
 		"REGISTRY_REDIS_ADDR=localhost:6379", "REGISTRY_TYPO=1", "REGISTRY_PORT=tcp://10.0.0.1:5000", "REGISTRY_SERVICE_HOST=10.0.0.1",
 		"REGISTRY_PORT_5000_TCP_ADDR=10.0.0.1", "REGISTRY_STORAGE_S3_CHUNKSIZE=10")
@@ -244,7 +244,7 @@ func TestTheEnvironmentOverridesTheFile(t *testing.T) {
 	}
 }
 
-func TestDistributionsOwnConfigurationIsTaken(t *testing.T) {
+func TestDistributionConfigurationIsAccepted(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 log:
   fields:
@@ -277,7 +277,7 @@ health:
 	}
 }
 
-func TestPrintedConfigurationMeansTheSame(t *testing.T) {
+func TestPrintedConfigurationRoundTrips(t *testing.T) {
 	for _, body := range []string{"version: 0.1\n", threeNodes, "version: 0.1\nauth: {htpasswd: {path: /h}}\nlog: {fields: {a: b}}\n" +
 		"http: {addr: ':443', headers: {X-A: [b, c]}, proxyprotocol: {trusted: [10.0.0.0/8]}, tls: {names: [r.example.com]}}\n"} {
 		c := mustParse(t, body)
@@ -291,7 +291,7 @@ func TestPrintedConfigurationMeansTheSame(t *testing.T) {
 	}
 }
 
-func TestSecretsArePrintedAndReportedNowhere(t *testing.T) {
+func TestSecretsAreRedacted(t *testing.T) {
 	body := "version: 0.1\nstorage: {s3: {bucket: b, region: r, accesskey: HUSH1, secretkey: HUSH2, proxy: 'http://u:HUSH3@p:1'}}\n"
 	c := mustParse(t, body)
 	printed, err := c.YAML()
@@ -308,7 +308,7 @@ func FuzzConfig(f *testing.F) {
 	f.Add([]byte("version: 0.1\nhttp: &a {tls: none, addr: 127.0.0.1:1}\nstorage: {filesystem: }\nlog: {fields: {a: b}}\n"))
 	f.Add([]byte("a: &a [*a]\n"))
 	f.Add([]byte("version: 0.1\nauth: {htpasswd: {path: x}}\nhttp: {headers: {A: [b]}}\nredis: {a: 1}\nproxy: 1\n"))
-	f.Fuzz(func(t *testing.T, body []byte) { checkRoundTrip(t, body, laptop()) })
+	f.Fuzz(func(t *testing.T, body []byte) { checkRoundTrip(t, body, testHost()) })
 }
 
 func FuzzEnv(f *testing.F) {
@@ -322,7 +322,7 @@ func FuzzEnv(f *testing.F) {
 		if strings.HasSuffix(name, "_FILE") {
 			return // it would read files of this machine
 		}
-		checkRoundTrip(t, []byte("version: 0.1\n"), laptop(EnvPrefix+name+"="+value))
+		checkRoundTrip(t, []byte("version: 0.1\n"), testHost(EnvPrefix+name+"="+value))
 	})
 }
 
@@ -343,7 +343,7 @@ func checkRoundTrip(t *testing.T, body []byte, h Host) {
 	if strings.Contains(string(printed), redacted) {
 		return
 	}
-	again, err := Parse("printed.yml", printed, laptop())
+	again, err := Parse("printed.yml", printed, testHost())
 	if err != nil {
 		t.Fatalf("printed configuration is refused: %s\n%s", err, printed)
 	}

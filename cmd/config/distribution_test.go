@@ -50,7 +50,7 @@ catalog: {maxentries: 0}
 tags: {maxtags: 0}
 `
 
-func TestWhatIsOffEmptyOrUsualIsNoReasonToRefuse(t *testing.T) {
+func TestDisabledUnsupportedKeysAreAccepted(t *testing.T) {
 	c := mustParse(t, disabledKeys)
 	if c.HTTP.TLS.Mode != "none" || c.HTTP.DrainTimeout != time.Minute || c.Catalog != 1000 || c.Tags != 1000 {
 		t.Errorf("got %+v", c.Config)
@@ -72,7 +72,7 @@ func TestWhatIsOffEmptyOrUsualIsNoReasonToRefuse(t *testing.T) {
 	}
 }
 
-func TestWhatIsAskedForAndNotThereIsRefused(t *testing.T) {
+func TestEnabledUnsupportedKeysAreRejected(t *testing.T) {
 	for body, key := range map[string]string{
 		"log: {hooks: [{type: mail}]}": "log.hooks",
 		"storage: {inmemory: }":        "storage.inmemory",
@@ -97,7 +97,7 @@ func TestWhatIsAskedForAndNotThereIsRefused(t *testing.T) {
 	}
 }
 
-func TestAVariableWithoutAValueSaysNothing(t *testing.T) {
+func TestEmptyVariableKeepsDefault(t *testing.T) {
 	c := mustParse(t, "", "REGISTRY_HTTP_TLS_CERTIFICATE=", "REGISTRY_HTTP_TLS_KEY=", "REGISTRY_PROXY_REMOTEURL=", "REGISTRY_HTTP_DEBUG=",
 		"REGISTRY_HTTP_ADDR=", "REGISTRY_LOG_LEVEL=", "REGISTRY_STORAGE=", "REGISTRY_STORAGE_S3_BUCKET=", "REGISTRY_STORAGE_GCS_BUCKET=",
 		"REGISTRY_AUTH=", "REGISTRY_AUTH_TOKEN_REALM=", "REGISTRY_CLUSTER_JOIN_0=", "REGISTRY_STORAGE_DELETE_ENABLED=",
@@ -108,7 +108,7 @@ func TestAVariableWithoutAValueSaysNothing(t *testing.T) {
 }
 
 // As in distribution, ${NAME:-} in a Compose file clears the value from the configuration file.
-func TestAVariableWithoutAValueTakesATextOfTheFileBack(t *testing.T) {
+func TestEmptyVariableClearsStringFromFile(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 http: {addr: "127.0.0.1:5050", host: "https://r.example.com", tls: {certificate: /c, key: /k}}
 proxy: {remoteurl: "https://registry-1.docker.io"}
@@ -119,7 +119,7 @@ log: {level: debug}
 	}
 }
 
-func TestVariablesThatKubernetesSetsForNeighboursAreNoSettings(t *testing.T) {
+func TestKubernetesServiceVariablesAreIgnored(t *testing.T) {
 	var env []string
 	for _, service := range []string{"", "_PROXY", "_NOTIFICATIONS", "_MIDDLEWARE", "_POLICY", "_REDIS", "_HTTP", "_AUTH_TOKEN", "_HTTP_ADDR", "_CLUSTER_JOIN", "_UI"} {
 		name := "REGISTRY" + service
@@ -136,7 +136,7 @@ func TestVariablesThatKubernetesSetsForNeighboursAreNoSettings(t *testing.T) {
 }
 
 // Podman, skopeo and buildah use REGISTRY_AUTH_FILE for their credentials, which collides with distribution's prefix.
-func TestTheLoginsOfClientsAreNoSetting(t *testing.T) {
+func TestPodmanAuthFileIsIgnored(t *testing.T) {
 	dir := t.TempDir()
 	write := func(name, body string) string {
 		path := filepath.Join(dir, name)
@@ -163,7 +163,7 @@ func TestTheLoginsOfClientsAreNoSetting(t *testing.T) {
 	}
 }
 
-func TestWordsAreReadAsDistributionReadsThem(t *testing.T) {
+func TestEnumsAndBooleansParseAsInDistribution(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 log: {level: INFO, formatter: Text, accesslog: {disabled: On}}
 storage: {filesystem: {rootdirectory: /r}, delete: {enabled: no}, redirect: {disable: Yes}}
@@ -178,7 +178,7 @@ catalog: {maxentries: 100000}
 }
 
 // In Compose's list syntax for variables, quotes are part of the value.
-func TestQuotesAroundAVariableAreNoPartOfIt(t *testing.T) {
+func TestQuotesAroundVariableAreStripped(t *testing.T) {
 	c := mustParse(t, "", `REGISTRY_AUTH="htpasswd"`, `REGISTRY_AUTH_HTPASSWD_REALM="Registry Realm"`, `REGISTRY_AUTH_HTPASSWD_PATH='/auth/it''s'`,
 		`REGISTRY_STORAGE_DELETE_ENABLED="false"`, `REGISTRY_HTTP_HOST="`)
 	if c.Auth.Kind != "htpasswd" || c.Auth.Realm != "Registry Realm" || c.Auth.Path != "/auth/it's" || c.Storage.Delete || c.HTTP.Host != `"` {
@@ -194,15 +194,15 @@ func TestStorageClassesAreReadAsDistributionReadsThem(t *testing.T) {
 	}
 }
 
-func TestAFileThatAVariableNamesInQuotesIsWatchedToo(t *testing.T) {
+func TestQuotedFileVariableIsWatched(t *testing.T) {
 	read := func() (*Loaded, error) { return nil, nil }
-	s := Reread{Read: read, First: &Loaded{}, Host: laptop(`REGISTRY_STORAGE_S3_SECRETKEY_FILE="/run/secrets/key"`)}
+	s := Reread{Read: read, First: &Loaded{}, Host: testHost(`REGISTRY_STORAGE_S3_SECRETKEY_FILE="/run/secrets/key"`)}
 	if files := s.Files(); !slices.Contains(files, "/run/secrets/key") {
 		t.Errorf("got %q", files)
 	}
 }
 
-func TestTheOldNameOfTheLogLevelCountsWhereTheNewOneIsNotSaid(t *testing.T) {
+func TestLegacyLogLevelIsAFallback(t *testing.T) {
 	for body, want := range map[string]string{
 		"loglevel: Debug":                         "debug",
 		"loglevel: debug\nlog: {level: warn}":     "warn",
@@ -219,7 +219,7 @@ func TestTheOldNameOfTheLogLevelCountsWhereTheNewOneIsNotSaid(t *testing.T) {
 	}
 }
 
-func TestMergeKeysBringWhatIsNotSaid(t *testing.T) {
+func TestYAMLMergeKeys(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 x-listen: &listen {addr: "127.0.0.1:1", host: "https://a"}
 x-more:
@@ -236,7 +236,7 @@ log: {fields: &fields {a: b}}
 	for body, want := range map[string]string{
 		"http: {<<: text}":                 "http.<<: unknown key",
 		"http: &h {<<: *h, adr: x}":        "http.adr: unknown key",
-		"http: {<<: {addr: a:1, addr: b}}": "", // the parser's or ours: it ends
+		"http: {<<: {addr: a:1, addr: b}}": "", // any result is fine, as long as parsing terminates
 	} {
 		if got := problems(t, "version: 0.1\n"+body+"\n"); !strings.Contains(got, want) {
 			t.Errorf("%s: got %q, expected %q", body, got, want)
@@ -244,7 +244,7 @@ log: {fields: &fields {a: b}}
 	}
 }
 
-func TestKeysThatChangeWhatClientsGetAreHonoured(t *testing.T) {
+func TestClientVisibleKeysTakeEffect(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 http: {http2: {disabled: true}, h2c: {enabled: true}, debug: {prometheus: {enabled: true, path: /custom}}}
 validation: {disabled: true}
@@ -252,17 +252,17 @@ validation: {disabled: true}
 	if h := c.HTTP; !h.HTTP1Only || !h.H2C || h.metricsPath() != "/custom" || !c.Validation.SparseIndexes || len(c.Notices) > 0 {
 		t.Errorf("got %+v %+v with notices %q", h, c.Validation, c.Notices)
 	}
-	told, err := mustParse(t, "version: 0.1\nhttp: {tls: {certificate: c, key: k}, http2: {disabled: true}, h2c: {enabled: true}, debug: {prometheus: {path: /custom}}}\n").
-		ForAPI(laptop(), nil, metrics.New(), slog.New(slog.DiscardHandler))
-	if err != nil || !told.TLS.HTTP1Only || !told.H2C || told.MetricsPath != "/custom" {
-		t.Errorf("the server is told %+v, %v", told, err)
+	apiConfig, err := mustParse(t, "version: 0.1\nhttp: {tls: {certificate: c, key: k}, http2: {disabled: true}, h2c: {enabled: true}, debug: {prometheus: {path: /custom}}}\n").
+		ForAPI(testHost(), nil, metrics.New(), slog.New(slog.DiscardHandler))
+	if err != nil || !apiConfig.TLS.HTTP1Only || !apiConfig.H2C || apiConfig.MetricsPath != "/custom" {
+		t.Errorf("the server is told %+v, %v", apiConfig, err)
 	}
 	if c := mustParse(t, "version: 0.1\nvalidation: {enabled: true, disabled: true}\nhttp: {debug: {prometheus: {enabled: false}}}\n"); c.Validation.SparseIndexes || c.HTTP.metricsPath() != "none" {
 		t.Errorf("got %+v %+v", c.HTTP, c.Validation)
 	}
 }
 
-func TestOnlyTheListedPlatformsMustBeThere(t *testing.T) {
+func TestOnlyListedPlatformsAreRequired(t *testing.T) {
 	want := []oci.Platform{{Architecture: "amd64", OS: "linux"}, {Architecture: "arm64", OS: "linux"}}
 	c := mustParse(t, `version: 0.1
 validation:
@@ -286,7 +286,7 @@ validation:
 	}
 }
 
-func TestSecretsAreReadWithoutWhatSurroundsThem(t *testing.T) {
+func TestSecretsAreDecodedAndTrimmed(t *testing.T) {
 	utf16 := []byte("\xff\xfes\x003\x00c\x00r\x00e\x00t\x00\r\x00\n\x00")
 	for name, body := range map[string][]byte{"spaces": []byte(" s3cret \r\n\n"), "UTF-16": utf16, "mark": []byte("\ufeffs3cret")} {
 		path := filepath.Join(t.TempDir(), "key")
@@ -305,7 +305,7 @@ func TestSecretsAreReadWithoutWhatSurroundsThem(t *testing.T) {
 
 // Every key in distribution's documentation is recognized, so a migrated file never causes "unknown key".
 func TestEveryKeyOfDistributionIsKnown(t *testing.T) {
-	k := newParser(keysOf(new(Config), laptop()))
+	k := newParser(keysOf(new(Config), testHost()))
 	body, err := os.ReadFile("testdata/distribution.yml")
 	if err != nil {
 		t.Fatal(err)
@@ -314,8 +314,8 @@ func TestEveryKeyOfDistributionIsKnown(t *testing.T) {
 	if err := yaml.Unmarshal(body, &all); err != nil {
 		t.Fatal(err)
 	}
-	var look func(section string, m map[string]any)
-	look = func(section string, m map[string]any) {
+	var checkSection func(section string, m map[string]any)
+	checkSection = func(section string, m map[string]any) {
 		for name := range maps.Keys(m) {
 			path := join(section, name)
 			key := k.byPath[path]
@@ -323,9 +323,9 @@ func TestEveryKeyOfDistributionIsKnown(t *testing.T) {
 				t.Errorf("%s is not known", path)
 			}
 			if below, ok := m[name].(map[string]any); ok && k.sections[path] {
-				look(path, below)
+				checkSection(path, below)
 			}
 		}
 	}
-	look("", all)
+	checkSection("", all)
 }

@@ -22,7 +22,7 @@ func TestAVariableHoldsAnyNestedSection(t *testing.T) {
 	for _, section := range []string{"auth.ldap", "auth.ldap.users", "auth.token", "auth.htpasswd", "storage.s3", "http.tls.letsencrypt.eab"} {
 		for value, want := range map[string]string{`{"realm": a, nonsense: 1}`: ".nonsense: unknown key", "{realm: a": ": got "} {
 			for _, v := range bothForms(t, EnvPrefix+strings.ToUpper(strings.ReplaceAll(section, ".", "_")), value) {
-				if _, err := Parse("", nil, laptop(v)); !strings.Contains(fmt.Sprint(err), section+want) {
+				if _, err := Parse("", nil, testHost(v)); !strings.Contains(fmt.Sprint(err), section+want) {
 					t.Errorf("%s: got %v", v, err)
 				}
 			}
@@ -30,7 +30,7 @@ func TestAVariableHoldsAnyNestedSection(t *testing.T) {
 	}
 }
 
-func TestTheTokenOfAnotherToolStopsNoNode(t *testing.T) {
+func TestUnrelatedAuthTokenVariableIsIgnored(t *testing.T) {
 	for _, value := range []string{"hush", "Bearer: hush", "hush:", `{"token":"hush"}`, "{{ hush }}", "{hush"} {
 		if got := fmt.Sprint(mustParse(t, "", bothForms(t, "REGISTRY_AUTH_TOKEN", value)...).Notices); !strings.Contains(got, "ignored") || strings.Contains(got, "hush") {
 			t.Errorf("%s: got %s", value, got)
@@ -38,7 +38,7 @@ func TestTheTokenOfAnotherToolStopsNoNode(t *testing.T) {
 	}
 }
 
-func TestAVariableWithinAListLeadsToThatList(t *testing.T) {
+func TestListVariableWithoutIndexCausesAHint(t *testing.T) {
 	for name, want := range map[string]string{
 		"NOTIFICATIONS_ENDPOINTS_URL": "set $REGISTRY_NOTIFICATIONS_ENDPOINTS to a YAML list, or add an index as in $REGISTRY_NOTIFICATIONS_ENDPOINTS_0_URL",
 		"AUTH_OIDC_ISSUER":            "$REGISTRY_AUTH_OIDC_0_ISSUER",

@@ -16,7 +16,7 @@ const (
 	withToken = "  token: {realm: 'https://t.test', service: s, issuer: i, rootcertbundle: /c.crt}\n"
 )
 
-func TestWaysToLogInStandTogether(t *testing.T) {
+func TestAuthMethodsCanBeCombined(t *testing.T) {
 	for _, c := range [][3]string{
 		{withOIDC + "admin: {allow: 10.0.0.0/8}", "", "elsewhere: oidc"},
 		{withFile + withOIDC + withToken, "", "htpasswd: htpasswd, oidc, token"},
@@ -31,7 +31,7 @@ func TestWaysToLogInStandTogether(t *testing.T) {
 	}
 }
 
-func TestMistakesAboutIssuersAreNamed(t *testing.T) {
+func TestInvalidIssuersAreRejected(t *testing.T) {
 	const entry, google = withOIDC + "  - ", "{name: g, audience: c, issuer: 'https://accounts.google.com', "
 	for _, c := range [][3]string{
 		{"  none:\n" + withOIDC, "both none"},
@@ -93,7 +93,7 @@ func TestIssuersComeFromVariablesAndArePrintedWithoutSecrets(t *testing.T) {
 }
 
 // Such lines result from a template with an unset variable, or from a list whose entries are all commented out.
-func TestAKeyThatKeepsPeopleOutIsNotLeftEmpty(t *testing.T) {
+func TestEmptyLoginRestrictionIsRejected(t *testing.T) {
 	const ldap, people = "  ldap:\n    url: ldaps://a.invalid\n", "  oidc: [{name: c, issuer: 'https://id.test', audience: r, people: {allow: {sub: '*'}, "
 	const groups = ldap + "    users: {base: dc=org}\n    groups: {base: dc=org, "
 	for key, text := range map[string]string{

@@ -8,7 +8,7 @@ import (
 
 const bucketConfig = "version: 0.1\nstorage: {s3: {region: r1, bucket: layers, accesskey: ak, secretkey: tops3cret, forcepathstyle: true, rootdirectory: /reg}}\n"
 
-func TestBackupsAreOnWhereThereIsAPlaceForThem(t *testing.T) {
+func TestBackupsAreEnabledIfTheyHaveADestination(t *testing.T) {
 	for name, c := range map[string]struct {
 		file            string
 		enabled         bool
@@ -40,7 +40,7 @@ func TestBackupsAreOnWhereThereIsAPlaceForThem(t *testing.T) {
 	}
 }
 
-func TestWhatCannotBeABackupIsRefused(t *testing.T) {
+func TestInvalidBackupSettingsAreRejected(t *testing.T) {
 	for file, want := range map[string]string{
 		"version: 0.1\nbackup: {directory: /b, s3: {bucket: b}}\n":    "backup: both directory and s3 are set",
 		"version: 0.1\nbackup: {s3: {region: r}}\n":                   "backup.s3.bucket: is missing",
@@ -62,7 +62,7 @@ func TestWhatCannotBeABackupIsRefused(t *testing.T) {
 }
 
 // Inherited values must not be printed as if they had been set explicitly.
-func TestAPrintedPlaceOfBackupsMeansTheSame(t *testing.T) {
+func TestPrintedBackupSettingsRoundTrip(t *testing.T) {
 	for _, file := range []string{"", bucketConfig, bucketConfig + "backup: {s3: {bucket: other}}\n", "version: 0.1\nbackup: {enabled: true}\n"} {
 		first := mustParse(t, file)
 		printed, err := first.YAML()

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestTheCacheIsOffUnlessItHasASizeAndLeavesTheLedgerItsSpace(t *testing.T) {
+func TestCacheIsOffByDefaultAndReservesMetadataSpace(t *testing.T) {
 	const mib = 1 << 20
 	for text, want := range map[string][2]int64{
 		"":                                {0, 1024 * mib},

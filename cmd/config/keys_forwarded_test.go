@@ -9,7 +9,7 @@ import (
 )
 
 // A shorter idle timeout would disconnect clients that the load balancer keeps, and a longer one has no effect.
-func TestSilenceIsWhatTheShippedBalancerAllows(t *testing.T) {
+func TestIdleTimeoutMatchesShippedBalancers(t *testing.T) {
 	c := mustParse(t, "").Config
 	timeout := regexp.MustCompile(`(?m)^\s*(?:timeout (?:client|server)|(?:idle|proxy|client_body|send|proxy_read|proxy_send)_timeout:?) (\w+)`)
 	for file, want := range map[string]int{"haproxy.cfg": 2, "nginx-stream.conf": 1, "nginx-http.conf": 4, "envoy.yaml": 1} {
@@ -26,7 +26,7 @@ func TestSilenceIsWhatTheShippedBalancerAllows(t *testing.T) {
 	}
 }
 
-func TestAProxyAmongTheBalancersGetsANotice(t *testing.T) {
+func TestOverlappingTrustedProxiesCauseANotice(t *testing.T) {
 	for proxy, want := range map[string]bool{"192.0.2.10": true, "192.0.2.0/24": true, "192.0.2.20": false} {
 		notices := mustParse(t, "version: 0.1\nhttp: {proxyprotocol: {trusted: [192.0.2.8/30]}, forwarded: {trusted: ["+proxy+"]}}\n").Notices
 		if strings.Contains(strings.Join(notices, "\n"), "overlaps 192.0.2.8/30") != want {

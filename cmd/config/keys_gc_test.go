@@ -6,7 +6,7 @@ import (
 	"time"
 )
 
-func TestFloorsOfCollectionAreLoweredOnlyByNameAndLoudly(t *testing.T) {
+func TestGCMinimumsCanBeLoweredOnlyWithUnsafeShort(t *testing.T) {
 	c := mustParse(t, "")
 	if g := c.GC; !g.Enabled || g.Untagged || g.UnsafeShort || g.Schedule != "@every 6h" || g.Grace != time.Hour || g.Delay != 24*time.Hour ||
 		g.Orphans != 24*time.Hour || g.Uploads != 24*time.Hour || g.DeletesPerSecond != 500 {
@@ -37,7 +37,7 @@ func TestFloorsOfCollectionAreLoweredOnlyByNameAndLoudly(t *testing.T) {
 	}
 }
 
-func TestTheScheduleOfCollectionIsChecked(t *testing.T) {
+func TestGCScheduleIsValidated(t *testing.T) {
 	for _, good := range []string{"never", "@every 90m", "@daily", "30 3 * * *", "0 */6 * * 1-5"} {
 		if got := problems(t, "version: 0.1\ngc: {schedule: '"+good+"'}\n"); got != "" {
 			t.Errorf("%s: %s", good, got)

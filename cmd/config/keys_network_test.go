@@ -14,7 +14,7 @@ func TestHTTPNetSelectsTheIPVersionUnlessTheAddressHasTheOther(t *testing.T) {
 		{"tcp6", "127.0.0.1:5000", "tcp"}, {"tcp4", "[::1]:5000", "tcp"},
 	} {
 		l := mustParse(t, "version: 0.1\nauth: none\nhttp: {tls: none, net: "+c.net+", addr: '"+c.addr+"'}\n")
-		cfg, err := l.ForAPI(laptop(), nil, metrics.New(), slog.New(slog.DiscardHandler))
+		cfg, err := l.ForAPI(testHost(), nil, metrics.New(), slog.New(slog.DiscardHandler))
 		if err != nil || cfg.Network != c.want || (len(l.Notices) > 0) != (c.net != c.want) {
 			t.Errorf("%+v: got %s, %q, %v", c, cfg.Network, l.Notices, err)
 		}

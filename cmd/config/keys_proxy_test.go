@@ -8,7 +8,7 @@ import (
 	"time"
 )
 
-func TestDistributionsProxyIsOneOfAllRepositories(t *testing.T) {
+func TestDistributionProxyCoversAllRepositories(t *testing.T) {
 	c := mustParse(t, "version: 0.1\nproxy: {remoteurl: 'https://hub.example', username: ada, ttl: 0, cachewritetimeout: 5m}\n", "REGISTRY_PROXY_PASSWORD=HUSH")
 	p := c.ForProxy()
 	if p.GetRepositories() != "**" || !slices.Equal(p.GetAllow(), []string{"**"}) || p.GetKeep() != 0 || p.GetFresh() != 0 || c.Proxy.Password != "HUSH" {
@@ -25,7 +25,7 @@ func TestDistributionsProxyIsOneOfAllRepositories(t *testing.T) {
 	}
 }
 
-func TestAProxyThatCannotWorkIsRefusedWithoutItsSecrets(t *testing.T) {
+func TestInvalidProxyIsRejectedWithoutLeakingSecrets(t *testing.T) {
 	for section, want := range map[string]string{
 		"remoteurl: 'https://ada:HUSH@hub.example'":                "proxy.remoteurl",
 		"remoteurl: 'https://hub.example', password: HUSH":         "both username and password",

@@ -25,8 +25,8 @@ scan:
 	}
 }
 
-func TestAScannerThatCannotBeMeantIsRefused(t *testing.T) {
-	for section, words := range map[string]string{
+func TestInvalidScannerIsRejected(t *testing.T) {
+	for section, wantText := range map[string]string{
 		"scanners: [{trivy: t}]":                                        "needs a name",
 		"scanners: [{name: ../a, trivy: t}]":                            "needs a name",
 		"scanners: [{name: a}]":                                         "exactly one of",
@@ -44,8 +44,8 @@ func TestAScannerThatCannotBeMeantIsRefused(t *testing.T) {
 		"scanners: [" + strings.Repeat("{name: a, trivy: t},", 9) + "]": "exceeds the limit of 8 scanners",
 		"registry: https://r.test/v2":                                   "without a path",
 	} {
-		_, err := Parse("p.yml", []byte("version: 0.1\nscan: {"+section+"}"), laptop())
-		if !strings.Contains(fmt.Sprint(err), words) || strings.Contains(err.Error(), "CANARY") {
+		_, err := Parse("p.yml", []byte("version: 0.1\nscan: {"+section+"}"), testHost())
+		if !strings.Contains(fmt.Sprint(err), wantText) || strings.Contains(err.Error(), "CANARY") {
 			t.Errorf("%s: %v", section, err)
 		}
 	}

@@ -32,8 +32,8 @@ func TestTheStorageOfDistributionCanBePastedAsAStore(t *testing.T) {
 	}
 }
 
-func TestAStoreThatCannotBeMeantIsRefused(t *testing.T) {
-	for stores, says := range map[string]string{
+func TestInvalidStoreIsRejected(t *testing.T) {
+	for stores, wantText := range map[string]string{
 		"[{filesystem: {rootdirectory: /a}}]":                                     "needs a name",
 		"[{name: main}]":                                                          "needs a name",
 		"[{name: a}, {name: b}]":                                                  "the same name or location as store a",
@@ -46,8 +46,8 @@ func TestAStoreThatCannotBeMeantIsRefused(t *testing.T) {
 		"{a: {s3: {bucket: b}}}":                                                  "expected a list",
 	} {
 		_, err := Parse("config.yml", []byte("version: 0.1\nstores: "+stores), Host{Name: "h"})
-		if err == nil || !strings.Contains(err.Error(), says) {
-			t.Errorf("%s: got %v, expected %q", stores, err, says)
+		if err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%s: got %v, expected %q", stores, err, wantText)
 		}
 	}
 }

@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestTheWindowsOfTheTrashReachTheCluster(t *testing.T) {
+func TestTrashWindowsArePassedToTheCluster(t *testing.T) {
 	for text, want := range map[string]*metav1.Trash{
 		"":            {Keep: int64(14 * day), IsDefault: true},
 		"keep: 14d":   {Keep: int64(14 * day)},
@@ -27,7 +27,7 @@ func TestTheWindowsOfTheTrashReachTheCluster(t *testing.T) {
 	}
 }
 
-func TestWrongWindowsAndIgnoredPullersAreRefused(t *testing.T) {
+func TestInvalidTrashAndPullSettingsAreRejected(t *testing.T) {
 	for key, values := range map[string][]string{
 		"trash.keep":     {"14", "-1h", "6mo", "3651d", "522w", "1d-1h", "d"},
 		"trash.patterns": {"ci/**", "=1d", "ci/**=", "ci/**:=1d", "CI=1d", "ci=-1h"},

@@ -29,18 +29,18 @@ notifications:
 	if printed, err := c.YAML(); err != nil || strings.Contains(fmt.Sprint(string(printed), c.Shared()), "CANARY") {
 		t.Errorf("%s\n%v, %v", printed, c.Shared(), err)
 	}
-	for entry, words := range map[string]string{
+	for entry, wantText := range map[string]string{
 		"{url: a.test/CANARY}": "begins with https", "{url: 'http://a', headers: CANARY}": "header names and values",
 		"{ulr: 'http://a/CANARY'}": "unknown key", "'http://a/CANARY'": "expected a section",
 	} {
-		_, err := Parse("p.yml", []byte("version: 0.1\nnotifications: {endpoints: ["+entry+"]}"), laptop())
-		if !strings.Contains(fmt.Sprint(err), words) || strings.Contains(err.Error(), "CANARY") {
+		_, err := Parse("p.yml", []byte("version: 0.1\nnotifications: {endpoints: ["+entry+"]}"), testHost())
+		if !strings.Contains(fmt.Sprint(err), wantText) || strings.Contains(err.Error(), "CANARY") {
 			t.Errorf("%s: %v", entry, err)
 		}
 	}
 }
 
-func TestAnEndpointThatChoosesNoMediaTypeIsNamed(t *testing.T) {
+func TestEndpointWithoutContentTypeCausesANotice(t *testing.T) {
 	c := mustParse(t, `version: 0.1
 notifications:
   endpoints:

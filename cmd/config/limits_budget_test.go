@@ -14,7 +14,7 @@ const s3Config = "version: 0.1\nstorage: {s3: {bucket: layers, region: eu-1}}\n"
 const stalledPull = 160 << 10
 
 // The budget must stay within any resource limits at or above the minimum.
-func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
+func TestBudgetFitsResourceLimits(t *testing.T) {
 	for name, text := range map[string]string{"directory": "", "s3": s3Config} {
 		for _, nodes := range []string{"", "127.0.0.1:7947"} {
 			c := mustParse(t, text, "REGISTRY_CLUSTER_ADDR="+nodes, "REGISTRY_CLUSTER_SECRETFILE=x", "REGISTRY_HTTP_MAXCONNECTIONS=100000").Config
@@ -43,7 +43,7 @@ func TestPortionsFitIntoWhatIsGiven(t *testing.T) {
 }
 
 // The test uses the limits of the packaged service and a machine with 2.5 GiB.
-func TestWhereThereIsPlentyNothingIsLowered(t *testing.T) {
+func TestAmpleLimitsLowerNoSetting(t *testing.T) {
 	for text, heap := range map[string]int64{"": 256 + 144 + 64, s3Config: 256 + 96 + 64} {
 		c := mustParse(t, text).Config
 		for _, g := range []Given{{}, {files: 65536, memory: 2560 << 20}} {
@@ -59,7 +59,7 @@ func TestWhereThereIsPlentyNothingIsLowered(t *testing.T) {
 }
 
 // Explicit memory settings take precedence over values derived from the limits.
-func TestTheOperatorsWordOnMemoryWins(t *testing.T) {
+func TestExplicitMemorySettingsTakePrecedence(t *testing.T) {
 	before := debug.SetMemoryLimit(-1)
 	defer debug.SetMemoryLimit(before)
 	p := newBudget(Given{memory: 192 << 20}, mustParse(t, "").Config)
@@ -81,7 +81,7 @@ func TestTheOperatorsWordOnMemoryWins(t *testing.T) {
 }
 
 // A lowered setting is logged with its old and new value, and takes effect.
-func TestWhatIsLoweredIsSaidWithBothNumbers(t *testing.T) {
+func TestLoweredSettingsAreLogged(t *testing.T) {
 	var log bytes.Buffer
 	read := mustParse(t, s3Config, "REGISTRY_CLUSTER_DATADIR="+t.TempDir())
 	c, release, err := read.Fit(Given{files: 1024, memory: 256 << 20}, func(string) string { return "off" }, slog.New(slog.NewTextHandler(&log, nil)))

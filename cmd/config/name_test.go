@@ -8,7 +8,7 @@ import (
 )
 
 // A restarted pod has the same name at a new address, while gossip still lists the old address.
-func TestANameThatWasSaidGetsNoAddressAddedEvenIfItIsTheHosts(t *testing.T) {
+func TestExplicitNodeNameIsNotTreatedAsHostName(t *testing.T) {
 	name := labelOf(ThisHost().Name)
 	for given, want := range map[string]bool{"": true, name: false} {
 		c, err := Load("", Host{Name: name, Env: []string{"REGISTRY_CLUSTER_NODE=" + given}})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestPathsAreToldFromSecretsInTheirPlace(t *testing.T) {
+func TestMisplacedDistinguishesSecretsFromPaths(t *testing.T) {
 	for path, want := range map[string]bool{
 		"/not/there/secret": false, "secrets/cluster-secret": false, "RegistryProductionKey2026.pem": false, ".": false,
 		t.TempDir() + "/NotThere0123456789NotThere": false,
@@ -24,7 +24,7 @@ func TestAMisspeltKeyIsNamedHoweverLongItIs(t *testing.T) {
 	}
 }
 
-func TestAnEndpointLosesItsLoginAndNothingElse(t *testing.T) {
+func TestCredentialsAreStrippedFromEndpoint(t *testing.T) {
 	for given, want := range map[string]string{
 		"https://a:b/c@127.0.0.1:9000/x": "https://127.0.0.1:9000/x", "a:b@127.0.0.1:9000": "127.0.0.1:9000",
 		"https://127.0.0.1:9000/a@b": "https://127.0.0.1:9000/a@b",

@@ -6,7 +6,7 @@ import (
 )
 
 // The cases include a time zone without a schedule, which must not cause a panic.
-func TestAScheduleThatIsNoneIsRefusedWithItsReason(t *testing.T) {
+func TestInvalidScheduleIsRejectedWithReason(t *testing.T) {
 	for schedule, reason := range map[string]string{
 		"TZ=UTC": "a time zone needs a schedule after it", "30 24 * * *": `hour "24"`, "CRON_TZ=Nowhere/Else @daily": "Nowhere/Else",
 		"daily": ", @daily, ",

@@ -8,16 +8,16 @@ import (
 	"testing"
 )
 
-func TestAnEmptiedSecretNamesTheNextStep(t *testing.T) {
+func TestEmptySecretFileErrorSuggestsRemedy(t *testing.T) {
 	c := Config{}
 	c.Cluster.DataDir = t.TempDir()
 	path := filepath.Join(c.Cluster.DataDir, generatedSecretFile)
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		t.Fatal(err)
 	}
-	for file, way := range map[string]string{"": "delete the file, and the next start creates a new secret", path: "copy the file from another node"} {
+	for file, remedy := range map[string]string{"": "delete the file, and the next start creates a new secret", path: "copy the file from another node"} {
 		c.Cluster.SecretFile = file
-		if _, err := c.Secrets(slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), way) {
+		if _, err := c.Secrets(slog.New(slog.DiscardHandler)); err == nil || !strings.Contains(err.Error(), remedy) {
 			t.Errorf("secretfile %q: got %v", file, err)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"testing"
 )
 
-func TestCredentialsAreFoundAndFollowed(t *testing.T) {
+func TestSystemdCredentialsAreResolvedAndWatched(t *testing.T) {
 	const file = "version: 0.1\ncluster: {secretfile: $CREDENTIALS_DIRECTORY/secret}\nstorage: {s3: {bucket: layers, region: r}}\n"
 	if got := mustParse(t, file).Cluster.SecretFile; got != unitCredentials+"/secret" {
 		t.Errorf("beside the service: got %s", got)
@@ -21,7 +21,7 @@ func TestCredentialsAreFoundAndFollowed(t *testing.T) {
 		os.WriteFile(key, []byte(text), 0o600)
 		return mustParse(t, file, env...)
 	}
-	s := Reread{First: with("one\n"), Host: laptop(env...), Read: func() (*Loaded, error) { return nil, nil }}
+	s := Reread{First: with("one\n"), Host: testHost(env...), Read: func() (*Loaded, error) { return nil, nil }}
 	if s.First.Cluster.SecretFile != dir+"/secret" || s.First.Storage.S3.SecretKey != "one" || !slices.Contains(s.Files(), key) {
 		t.Errorf("got %s, and it follows %v", s.First.Cluster.SecretFile, s.Files())
 	}

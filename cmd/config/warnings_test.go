@@ -8,7 +8,7 @@ import (
 )
 
 func TestEveryDurationSettingAcceptsDaysAndWeeks(t *testing.T) {
-	for _, key := range keysOf(&Config{}, laptop()) {
+	for _, key := range keysOf(&Config{}, testHost()) {
 		v, ok := key.into.(duration)
 		if !ok {
 			continue
@@ -22,7 +22,7 @@ func TestEveryDurationSettingAcceptsDaysAndWeeks(t *testing.T) {
 	mustParse(t, "version: 0.1\ntrash: {keep: 2w, patterns: ['ci/**=1w']}\ngc: {schedule: '@every 1d'}\nbackup: {schedule: '@every 1w'}\n")
 }
 
-func TestMinutesWhereDataIsKeptCauseAWarning(t *testing.T) {
+func TestMinutesInRetentionSettingsCauseAWarning(t *testing.T) {
 	settings := []string{"REGISTRY_TRASH_PATTERNS=a/**=1d,team/**=6m", "REGISTRY_TRASH_PATTERNS_0=team/**=6m", "REGISTRY_TRASH_KEEP=6M"}
 	for _, path := range retentionKeys {
 		settings = append(settings, envName(path)[1:]+"=1440m")

@@ -171,8 +171,8 @@ func describe(t *testing.T, c Config) string {
 
 func TestEachFormOfALayoutGivesTheSameImages(t *testing.T) {
 	t.Setenv("TMPDIR", t.TempDir())
-	seal := fmt.Sprintf(`{"subject":{"digest":%q}}`, sum("A"))
-	fallback, fallbackTag := fmt.Sprintf(`{"manifests":[{"digest":%q}]}`, sum(seal)), "sha256-"+digest.FromString("A").Encoded()
+	signature := fmt.Sprintf(`{"subject":{"digest":%q}}`, sum("A"))
+	fallback, fallbackTag := fmt.Sprintf(`{"manifests":[{"digest":%q}]}`, sum(signature)), "sha256-"+digest.FromString("A").Encoded()
 	index := oneImage()["index.json"]
 	wide, err := unicode.UTF16(unicode.LittleEndian, unicode.UseBOM).NewEncoder().String(index)
 	must(t, err)
@@ -188,20 +188,20 @@ func TestEachFormOfALayoutGivesTheSameImages(t *testing.T) {
 				with(tree{"manifest.json": "[]", "repositories": "{}"}),
 			"alpine:3=A alpine:latest=A team/app:v1=B",
 		},
-		"containerd's referrers": {listing(docker("A", "docker.io/x/a", "1"), docker("B", "docker.io/x/b", "1"), []string{seal}), "x/a:1=A+1 x/b:1=B"},
+		"containerd's referrers": {listing(docker("A", "docker.io/x/a", "1"), docker("B", "docker.io/x/b", "1"), []string{signature}), "x/a:1=A+1 x/b:1=B"},
 		"an image among others":  {listing(docker("A", "docker.io/x/a", "1"), docker("B", "docker.io/x/b", "1"), []string{"C"}), "refused: " + ErrNameless.Error()},
 		"podman":                 {listing([]string{"A", refName, "localhost/app:v1"}, []string{"B"}, []string{"A"}), "app:v1=A app@=B"},
 		"by digest":              {listing([]string{"A", refName, "example.com/app@" + sum("A").String()}), "app@=A"},
 		"a tag alone":            {listing([]string{"A", refName, "v1"}), "refused: " + ErrNameless.Error()},
 		"regctl's fallback tag": {
-			listing([]string{"A", refName, "v1"}, []string{fallback, refName, fallbackTag}).with(tree{blobName(seal): seal}).below("app/"),
+			listing([]string{"A", refName, "v1"}, []string{fallback, refName, fallbackTag}).with(tree{blobName(signature): signature}).below("app/"),
 			"app:" + fallbackTag + "=" + fallback + " app:v1=A+1",
 		},
 		"zot": {
-			listing([]string{"A", refName, "v1"}, []string{seal}).below("team/app/").
+			listing([]string{"A", refName, "v1"}, []string{signature}).below("team/app/").
 				with(listing([]string{"A", refName, "v2"}).with(tree{blobName("A"): ""}).below("team/app/blobs/")).
 				with(oneImage().below("team/.sync/x/")).with(tree{"cache.db": ""}),
-			"team/app:v1=A+1 team/app@=" + seal + " team/app/blobs:v2=A",
+			"team/app:v1=A+1 team/app@=" + signature + " team/app/blobs:v2=A",
 		},
 		"one name twice": {
 			listing([]string{"A", refName, "a.example/app:v1"}, []string{"B", refName, "b.example/app:v1"}),
@@ -224,7 +224,7 @@ func TestEachFormOfALayoutGivesTheSameImages(t *testing.T) {
 	}
 }
 
-func TestANameThatIsGivenHolds(t *testing.T) {
+func TestExplicitNameOverridesLayout(t *testing.T) {
 	c := oneImage().folder(t)
 	c.Repository, c.Tag = "other", "v9"
 	if got := describe(t, c); got != "other:v9=A" {
@@ -236,11 +236,11 @@ func TestANameThatIsGivenHolds(t *testing.T) {
 	}
 }
 
-func TestWhatIsNoLayoutIsRefusedByName(t *testing.T) {
+func TestInvalidLayoutIsRejectedWithReason(t *testing.T) {
 	whole := oneImage().with(tree{"z": strings.Repeat("z", 5000)}).tar(t)
-	spoiled := gzipped(whole)
-	spoiled[len(spoiled)-6] ^= 1
-	for words, c := range map[string]Config{
+	corrupted := gzipped(whole)
+	corrupted[len(corrupted)-6] ^= 1
+	for wantText, c := range map[string]Config{
 		"docker-archive:FILE":   file(t, tree{"manifest.json": "[]", "abc/layer.tar": ""}.tar(t)),
 		"dir:FOLDER":            tree{"manifest.json": "{}", "version": "1.1"}.folder(t),
 		"distribution storage":  tree{"docker/registry/v2/blobs/x": ""}.folder(t),
@@ -257,16 +257,16 @@ func TestWhatIsNoLayoutIsRefusedByName(t *testing.T) {
 		"is damaged":            file(t, bytes.Repeat([]byte("text"), 1000)),
 		"truncated":             file(t, whole[:len(whole)-3000]),
 		"is truncated":          piped(whole[:len(whole)-3000]),
-		"invalid checksum":      file(t, spoiled),
+		"invalid checksum":      file(t, corrupted),
 		"set TMPDIR":            piped(gzipped(tree{}.tar(t, &tar.Header{Name: "vast", Size: 1 << 62}))),
 	} {
-		if got := describe(t, c); !strings.HasPrefix(got, "refused") || !strings.Contains(got, words) {
-			t.Errorf("got %s, want a refusal with %q", got, words)
+		if got := describe(t, c); !strings.HasPrefix(got, "refused") || !strings.Contains(got, wantText) {
+			t.Errorf("got %s, want a refusal with %q", got, wantText)
 		}
 	}
 }
 
-func TestNothingOutsideIsReadOrWritten(t *testing.T) {
+func TestNoAccessOutsideTheLayout(t *testing.T) {
 	outside := t.TempDir()
 	t.Setenv("TMPDIR", filepath.Join(outside, "tmp"))
 	must(t, os.Mkdir(os.TempDir(), 0o755))
@@ -283,12 +283,12 @@ func TestNothingOutsideIsReadOrWritten(t *testing.T) {
 			}
 		}
 	}
-	for words, h := range map[string]*tar.Header{
+	for wantText, h := range map[string]*tar.Header{
 		"outside the archive": {Typeflag: tar.TypeLink, Linkname: climb}, "regular file": {Typeflag: tar.TypeFifo}, "got a folder": {Typeflag: tar.TypeDir},
 	} {
 		h.Name = blobName("A")
-		if got := describe(t, file(t, oneImage().tar(t, h))); !strings.Contains(got, words) {
-			t.Errorf("got %s, want %q", got, words)
+		if got := describe(t, file(t, oneImage().tar(t, h))); !strings.Contains(got, wantText) {
+			t.Errorf("got %s, want %q", got, wantText)
 		}
 	}
 	hostile := oneImage().with(tree{"../planted": "x", outside + "/planted": "x", "a": "->" + outside, "a/planted": "x", "../index.json": "{}"})

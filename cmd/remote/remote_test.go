@@ -59,7 +59,7 @@ func sentLogin(t *testing.T, cfg Config) string {
 	return res.Header.Get("Login")
 }
 
-func TestTheLoginIsThatOfDockerItsHelperOrPodman(t *testing.T) {
+func TestCredentialsComeFromDockerHelperOrPodman(t *testing.T) {
 	s := httptest.NewServer(http.HandlerFunc(echo))
 	defer s.Close()
 	host := s.Listener.Addr().String()
@@ -82,7 +82,7 @@ echo '{"Username": "ben", "Secret": "kept"}'`
 	}
 }
 
-func TestOnlyLoopbackIsSpokenToInTheClear(t *testing.T) {
+func TestPlainHTTPIsAllowedOnlyOnLoopback(t *testing.T) {
 	for text, good := range map[string]bool{
 		"r.example.com": true, "https://r.example.com:5000/": true, "http://localhost:1": true, "http://[::1]:1": true,
 		"http://r.example.com": false, "http://192.0.2.1": false, "http://localhost.example.com": false,
@@ -94,7 +94,7 @@ func TestOnlyLoopbackIsSpokenToInTheClear(t *testing.T) {
 	}
 }
 
-func TestAnAuthorityIsNeededAndRulesPlainHTTPOut(t *testing.T) {
+func TestCustomCAIsRequiredAndDisablesPlainHTTP(t *testing.T) {
 	secure, plain := httptest.NewTLSServer(http.HandlerFunc(echo)), httptest.NewServer(http.HandlerFunc(echo))
 	defer secure.Close()
 	defer plain.Close()
@@ -110,7 +110,7 @@ func TestAnAuthorityIsNeededAndRulesPlainHTTPOut(t *testing.T) {
 	}
 }
 
-func TestAnAuthorityIsReadAsWindowsSavesIt(t *testing.T) {
+func TestCAFileInWindowsEncodingsIsAccepted(t *testing.T) {
 	s := httptest.NewTLSServer(http.HandlerFunc(echo))
 	defer s.Close()
 	host := s.Listener.Addr().String()
@@ -124,7 +124,7 @@ func TestAnAuthorityIsReadAsWindowsSavesIt(t *testing.T) {
 	}
 }
 
-func TestCredentialsFollowNoRedirect(t *testing.T) {
+func TestRedirectsAreNotFollowed(t *testing.T) {
 	other := httptest.NewServer(http.HandlerFunc(echo))
 	defer other.Close()
 	s := httptest.NewServer(http.RedirectHandler(other.URL, http.StatusTemporaryRedirect))

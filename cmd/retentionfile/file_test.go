@@ -49,7 +49,7 @@ rules:
 # end of retention rules
 `
 
-func TestEachKeyIsReadAndWrittenHoweverTheFileWasSaved(t *testing.T) {
+func TestAllKeysRoundTripInEachEncoding(t *testing.T) {
 	want := &metav1.RetentionRule{
 		Name: "a", Repositories: []string{"**"}, ExceptRepositories: []string{"base/**"}, Tags: []string{"*"}, ExceptTags: []string{"1.10"},
 		KeepNewest: 10, KeepLastPulled: 2, CountImages: true, KeepPushed: 36 * units.Hour, KeepPulled: 25*units.Hour + units.Second, DeleteAfter: new(90 * units.Day),
@@ -63,7 +63,7 @@ func TestEachKeyIsReadAndWrittenHoweverTheFileWasSaved(t *testing.T) {
 	}
 }
 
-func TestAPrintedFileThatIsCutIsRefused(t *testing.T) {
+func TestTruncatedFileIsRejected(t *testing.T) {
 	for i := range len(everyKey) - 1 {
 		wantRejected(t, everyKey[:i], "", "")
 	}
@@ -71,7 +71,7 @@ func TestAPrintedFileThatIsCutIsRefused(t *testing.T) {
 
 const rulePrefix = "rules:\n- name: a\n  repositories: team/**\n  tags: '*'\n"
 
-func TestWhatIsEmptyOrUnclearIsRefusedWithItsLine(t *testing.T) {
+func TestInvalidValuesAreRejectedWithLine(t *testing.T) {
 	for _, value := range []string{"", "''", "{}", "[]", "{<<: {}}", "true", "0", "90d", "{after: }", "{after: ''}", "{after: 0d}", "{after: 90}", "{after: -1h}", "{afer: 1d}"} {
 		wantRejected(t, rulePrefix+"  delete: "+value+"\n", "", "f:5")
 	}
@@ -91,13 +91,13 @@ func TestWhatIsEmptyOrUnclearIsRefusedWithItsLine(t *testing.T) {
 	wantRejected(t, everyKey, "team", "not a Harbor policy")
 }
 
-func TestMinutesAreNotTakenForMonthsInSilence(t *testing.T) {
+func TestMinutesCauseAWarning(t *testing.T) {
 	if got := parsed(t, rulePrefix+"  delete: {after: 6m}\n", "").Warnings; len(got) != 1 {
 		t.Errorf("got %q", got)
 	}
 }
 
-func TestADifferenceHasOnlyWhatChanges(t *testing.T) {
+func TestDifferenceListsOnlyChanges(t *testing.T) {
 	got, lacks := Difference(parsed(t, everyKey, "").Policy, parsed(t, strings.Replace(everyKey, "90d", "9d", 1), "").Policy)
 	if got != "~ rule a\n    - delete: {after: 90d}\n    + delete: {after: 9d}\n" || !lacks {
 		t.Errorf("got %t and\n%s", lacks, got)

@@ -11,7 +11,7 @@ import (
 )
 
 // retain builds a Harbor rule. A pattern that starts with ! excludes.
-func retain(template string, n int, repositories, tags string) string {
+func harborRule(template string, n int, repositories, tags string) string {
 	selector := func(pattern, decoration, excludes string) string {
 		if rest, ok := strings.CutPrefix(pattern, "!"); ok {
 			pattern, decoration = rest, excludes
@@ -22,13 +22,13 @@ func retain(template string, n int, repositories, tags string) string {
 		template, n, selector(tags, "matches", "excludes"), selector(repositories, "repoMatches", "repoExcludes"))
 }
 
-func harbor(rules ...string) string {
+func harborPolicy(rules ...string) string {
 	return `{"id":3,"algorithm":"or","rules":[` + strings.Join(rules, ",\n\t") +
 		`],"trigger":{"kind":"Schedule","references":null,"settings":{"cron":"0 30 2 ? * 1"}},"scope":{"level":"project","ref":1}}`
 }
 
 // kept evaluates p for four tags of team/web/app on day 100. The two newest share an image, and only the oldest was pulled.
-func kept(p *metav1.RetentionPolicy) string {
+func keptTags(p *metav1.RetentionPolicy) string {
 	tags := []*retention.Tag{
 		{Name: "v1", Image: "1", Revision: 1, Pushed: 10 * units.Day, Pulled: 99 * units.Day},
 		{Name: "dev", Image: "2", Revision: 2, Pushed: 50 * units.Day, Pulled: retention.Never},
@@ -45,45 +45,45 @@ func kept(p *metav1.RetentionPolicy) string {
 	return strings.Join(names, " ")
 }
 
-func TestWhatNoRuleOfHarborRetainsGoesInTheRepositoriesThatOneNames(t *testing.T) {
+func TestHarborPolicyDeletesUnretainedTagsInMatchingRepositories(t *testing.T) {
 	const all = "v1 dev v3 latest"
-	nothing := retain("nothing", 0, "**", "**")
+	nothing := harborRule("nothing", 0, "**", "**")
 	system := func(decoration string) string {
-		return strings.NewReplacer(`"project"`, `"system"`, `"repository"`, `"project"`, "repoMatches", decoration).Replace(harbor(retain("nothing", 0, "te*", "**")))
+		return strings.NewReplacer(`"project"`, `"system"`, `"repository"`, `"project"`, "repoMatches", decoration).Replace(harborPolicy(harborRule("nothing", 0, "te*", "**")))
 	}
 	for text, want := range map[string]string{
-		harbor():                            all,
-		harbor(nothing):                     "",
-		harbor(retain("always", 0, "", "")): all,
-		harbor(retain("latestPushedK", 2, "**", "**")):                            "dev v3 latest",
-		harbor(retain("latestPushedK", 0, "**", "**")):                            "",
-		harbor(retain("latestPulledN", 1, "**", "**")):                            "v1",
-		harbor(retain("latestActiveK", 2, "**", "**")):                            "v1 v3 latest",
-		harbor(retain("nDaysSinceLastPush", 20, "**", "**")):                      "v3 latest",
-		harbor(retain("nDaysSinceLastPull", 5, "**", "**")):                       "v1",
-		harbor(retain("lastXDays", 60, "**", "**")):                               "dev v3 latest",
-		harbor(retain("lastXDays", 213504, "**", "**")):                           all,
-		harbor(retain("always", 0, "{a,web}/**", "{v[0-2],{d,e}**}")):             "v1 dev",
-		harbor(retain("always", 0, "!db", "!{v*,dev}")):                           "latest",
-		harbor(retain("nothing", 0, "!web/*", "**")):                              all,
-		harbor(retain("nothing", 0, "web**", "**")):                               all,
-		harbor(retain("always", 0, "**", "v1"), retain("always", 0, "**", "dev")): "v1 dev",
-		harbor(retain("always", 0, "db", "**"), nothing):                          "",
-		harbor(strings.Replace(nothing, "false", "true", 1)):                      all,
+		harborPolicy():        all,
+		harborPolicy(nothing): "",
+		harborPolicy(harborRule("always", 0, "", "")):                                           all,
+		harborPolicy(harborRule("latestPushedK", 2, "**", "**")):                                "dev v3 latest",
+		harborPolicy(harborRule("latestPushedK", 0, "**", "**")):                                "",
+		harborPolicy(harborRule("latestPulledN", 1, "**", "**")):                                "v1",
+		harborPolicy(harborRule("latestActiveK", 2, "**", "**")):                                "v1 v3 latest",
+		harborPolicy(harborRule("nDaysSinceLastPush", 20, "**", "**")):                          "v3 latest",
+		harborPolicy(harborRule("nDaysSinceLastPull", 5, "**", "**")):                           "v1",
+		harborPolicy(harborRule("lastXDays", 60, "**", "**")):                                   "dev v3 latest",
+		harborPolicy(harborRule("lastXDays", 213504, "**", "**")):                               all,
+		harborPolicy(harborRule("always", 0, "{a,web}/**", "{v[0-2],{d,e}**}")):                 "v1 dev",
+		harborPolicy(harborRule("always", 0, "!db", "!{v*,dev}")):                               "latest",
+		harborPolicy(harborRule("nothing", 0, "!web/*", "**")):                                  all,
+		harborPolicy(harborRule("nothing", 0, "web**", "**")):                                   all,
+		harborPolicy(harborRule("always", 0, "**", "v1"), harborRule("always", 0, "**", "dev")): "v1 dev",
+		harborPolicy(harborRule("always", 0, "db", "**"), nothing):                              "",
+		harborPolicy(strings.Replace(nothing, "false", "true", 1)):                              all,
 		system("nsMatches"):  "",
 		system("nsExcludes"): all,
 	} {
-		if got := kept(parsed(t, text, "team").Policy); got != want {
+		if got := keptTags(parsed(t, text, "team").Policy); got != want {
 			t.Errorf("kept %q, want %q, by %s", got, want, text)
 		}
-		if got := kept(parsed(t, text, "other").Policy); got != all {
+		if got := keptTags(parsed(t, text, "other").Policy); got != all {
 			t.Errorf("the policy of another project kept %q: %s", got, text)
 		}
 	}
 }
 
-func TestWhatCannotBeSaidIsRefusedByName(t *testing.T) {
-	good := harbor(retain("latestPushedK", 7, "app", "v1"))
+func TestUnsupportedHarborRulesAreRejected(t *testing.T) {
+	good := harborPolicy(harborRule("latestPushedK", 7, "app", "v1"))
 	for _, c := range [][3]string{
 		{"v1", "v?", "v?"}, {"v1", "[^v]*", "[^v]*"}, {"v1", "{a,b", "{a,b"}, {"v1", "a,b", "a,b"}, {"app", "**/app", "**/app"},
 		{"v1", strings.Repeat("{a,b}", 40), "alternatives"}, {"doublestar", "label", "label"}, {`"or"`, `"and"`, "and"},
@@ -97,12 +97,12 @@ func TestWhatCannotBeSaidIsRefusedByName(t *testing.T) {
 	wantRejected(t, good, "**", "--project")
 }
 
-func TestAnImportReplacesOnlyItsOwnRulesAndSaysWhatDiffers(t *testing.T) {
-	rule := retain("always", 0, "**", "v*")
-	p, _ := parsed(t, harbor(rule, rule), "team").Onto(nil, true)
-	p, _ = parsed(t, harbor(rule), "team.1").Onto(p, true)
+func TestImportReplacesOnlyItsOwnRulesAndWarnsOfDifferences(t *testing.T) {
+	rule := harborRule("always", 0, "**", "v*")
+	p, _ := parsed(t, harborPolicy(rule, rule), "team").Onto(nil, true)
+	p, _ = parsed(t, harborPolicy(rule), "team.1").Onto(p, true)
 	p.Rules = append(p.Rules, parsed(t, rulePrefix+"  delete: now\n", "").Policy.GetRules()...)
-	p, warnings := parsed(t, strings.Replace(harbor(rule), "0 30 2 ? * 1", "", 1), "team").Onto(p, true)
+	p, warnings := parsed(t, strings.Replace(harborPolicy(rule), "0 30 2 ? * 1", "", 1), "team").Onto(p, true)
 	got := p.GetSchedule()
 	for _, r := range p.GetRules() {
 		got += " " + r.GetName()

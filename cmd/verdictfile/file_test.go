@@ -17,7 +17,7 @@ import (
 	"golang.org/x/text/encoding/unicode"
 )
 
-const whole = `signers:
+const fullPolicy = `signers:
   - {name: release, key: keys/release.pub}
   - name: corp
     certificate: {roots: ca.pem, subject: ci@example.com}
@@ -82,8 +82,8 @@ func parsed(t *testing.T, dir, body string) *File {
 	return f
 }
 
-func TestEachKeyReachesThePolicy(t *testing.T) {
-	f := parsed(t, folder(t, asIs), whole)
+func TestAllKeysAreParsed(t *testing.T) {
+	f := parsed(t, folder(t, asIs), fullPolicy)
 	got, lacks := Difference(nil, f.Policy)
 	got = regexp.MustCompile(`content \w+|\n *\+`).ReplaceAllString(got, "")
 	want := "+ gate sound repositories: team/** severity: high ignore_unfixed: true grace: 7d" +
@@ -96,8 +96,8 @@ func TestEachKeyReachesThePolicy(t *testing.T) {
 	}
 }
 
-func TestFilesAsPeopleSaveThemMakeTheSamePolicy(t *testing.T) {
-	clean := parsed(t, folder(t, asIs), whole)
+func TestFileEncodingDoesNotChangePolicy(t *testing.T) {
+	clean := parsed(t, folder(t, asIs), fullPolicy)
 	crlf := func(s string) string { return strings.ReplaceAll(s, "\n", "\r\n") }
 	for name, save := range map[string]func(string) string{
 		"CRLF": crlf, "BOM": func(s string) string { return "\ufeff" + s }, "empty lines": func(s string) string { return "\n" + s + "\n\n" },
@@ -106,7 +106,7 @@ func TestFilesAsPeopleSaveThemMakeTheSamePolicy(t *testing.T) {
 			return out
 		},
 	} {
-		if difference, _ := Difference(clean.Policy, parsed(t, folder(t, save), save(whole)).Policy); difference != "" {
+		if difference, _ := Difference(clean.Policy, parsed(t, folder(t, save), save(fullPolicy)).Policy); difference != "" {
 			t.Errorf("%s:\n%s", name, difference)
 		}
 	}
@@ -116,13 +116,13 @@ func TestFilesAsPeopleSaveThemMakeTheSamePolicy(t *testing.T) {
 		t.Fatal(err)
 	}
 	for _, value := range []string{fmt.Sprintf("%q", key), "secret.b64", filepath.Join(dir, "cosign.pub")} {
-		if difference, _ := Difference(clean.Policy, parsed(t, dir, strings.Replace(whole, "keys/release.pub", value, 1)).Policy); difference != "" {
+		if difference, _ := Difference(clean.Policy, parsed(t, dir, strings.Replace(fullPolicy, "keys/release.pub", value, 1)).Policy); difference != "" {
 			t.Errorf("key: %s:\n%s", value, difference)
 		}
 	}
 }
 
-func TestEachFaultHasItsLine(t *testing.T) {
+func TestErrorsIncludeTheLine(t *testing.T) {
 	dir := folder(t, asIs)
 	for _, c := range [][3]string{
 		{"keys/release.pub", "absent.pub", "p.yml:2: key: open "},
@@ -150,10 +150,10 @@ func TestEachFaultHasItsLine(t *testing.T) {
 		{"7d", "7", "p.yml:11: grace: got"},
 		{"7d", "36h", "p.yml:11: grace: got"},
 		{"7d", "999d", "p.yml:11: gates: "},
-		{whole[strings.Index(whole, "require:"):], "", "may be truncated"},
-		{whole, "", "p.yml"},
+		{fullPolicy[strings.Index(fullPolicy, "require:"):], "", "may be truncated"},
+		{fullPolicy, "", "p.yml"},
 	} {
-		_, err := Parse(filepath.Join(dir, "p.yml"), []byte(strings.Replace(whole, c[0], c[1], 1)))
+		_, err := Parse(filepath.Join(dir, "p.yml"), []byte(strings.Replace(fullPolicy, c[0], c[1], 1)))
 		if err == nil || !strings.Contains(err.Error(), c[2]) {
 			t.Errorf("with %q for %.30q: got %v, expected %q", c[1], c[0], err, c[2])
 		}

@@ -29,7 +29,7 @@ func brief(all findings) string {
 	return strings.Join(lines, "; ")
 }
 
-func TestACheckThatHangsIsNamedAndNotBegunAgain(t *testing.T) {
+func TestHangingCheckIsReportedAndNotRestarted(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		var c checker
 		var begun atomic.Int32
@@ -46,7 +46,7 @@ func TestACheckThatHangsIsNamedAndNotBegunAgain(t *testing.T) {
 	})
 }
 
-func TestTheVerbEndsThoughItsConfigurationHangs(t *testing.T) {
+func TestDiagnosisFinishesIfLoadingConfigurationHangs(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		began := time.Now()
 		res, err := Diagnosis{
@@ -63,7 +63,7 @@ func TestTheVerbEndsThoughItsConfigurationHangs(t *testing.T) {
 	})
 }
 
-func TestMeasurementsAreJudgedByTheirBounds(t *testing.T) {
+func TestMeasurementThresholds(t *testing.T) {
 	const ms, s = time.Millisecond, time.Second
 	quorum := func(voters, tolerance int32, leader string, alone bool) findings {
 		return diagnoseQuorum(&adminv1.GetStatusResponse{Cluster: &adminv1.ClusterStatus{Voters: voters, FailureTolerance: tolerance, Leader: leader}}, alone)
@@ -91,7 +91,7 @@ func TestMeasurementsAreJudgedByTheirBounds(t *testing.T) {
 	}
 }
 
-func TestALineByWhichNobodyLogsInIsAWarning(t *testing.T) {
+func TestUnusableHtpasswdLineIsAWarning(t *testing.T) {
 	dir, host := t.TempDir(), config.Host{Name: "here"}
 	if err := os.WriteFile(dir+"/users", []byte("ann:$2a$10$"+strings.Repeat("a", 53)+"\nbob:plain\n"), 0o600); err != nil {
 		t.Fatal(err)
@@ -107,14 +107,14 @@ func TestALineByWhichNobodyLogsInIsAWarning(t *testing.T) {
 	}
 }
 
-func TestWhatAServerSaysStaysOneShortLine(t *testing.T) {
+func TestFindingTextIsSanitizedAndTruncated(t *testing.T) {
 	got := problem("store", "%s", "a\nb\t\x1b[2J\xff"+strings.Repeat("x", 1<<20))[0].GetText()
 	if !strings.HasPrefix(got, "a; b  [2J\ufffdx") || len([]rune(got)) != maxTextLength {
 		t.Errorf("got %.40q, %d bytes", got, len(got))
 	}
 }
 
-func TestIssuersAreAskedBeforeAJobNeedsThem(t *testing.T) {
+func TestIssuersAreChecked(t *testing.T) {
 	const key = `{"keys": [{"kty": "OKP", "crv": "Ed25519", "x": "11qYAYKxCrfVS_7TyWQHOg7hcvPapiMlrwIaaPcHURo"}]}`
 	keys := http.HandlerFunc(func(w http.ResponseWriter, _ *http.Request) { io.WriteString(w, key) })
 	good, untrusted := httptest.NewServer(keys), httptest.NewTLSServer(keys)

@@ -27,9 +27,9 @@ func BenchmarkRead(b *testing.B) {
 		`"config":{"mediaType":"application/vnd.oci.empty.v1+json","size":2,"digest":"` + empty + `"},` +
 		`"annotations":{"padding":"` + strings.Repeat("x", 1500) + `"}}`
 	for _, push := range [][3]string{{"POST", "blobs/uploads/?digest=" + empty, "{}"}, {"PUT", "manifests/latest", manifest}} {
-		answer := httptest.NewRecorder()
-		if node.ServeHTTP(answer, httptest.NewRequest(push[0], "/v2/bench/reads/"+push[1], strings.NewReader(push[2]))); answer.Code != http.StatusCreated {
-			b.Fatalf("%s: %d %s", push[1], answer.Code, answer.Body)
+		response := httptest.NewRecorder()
+		if node.ServeHTTP(response, httptest.NewRequest(push[0], "/v2/bench/reads/"+push[1], strings.NewReader(push[2]))); response.Code != http.StatusCreated {
+			b.Fatalf("%s: %d %s", push[1], response.Code, response.Body)
 		}
 	}
 	for _, read := range [][3]string{

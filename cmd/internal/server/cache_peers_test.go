@@ -46,7 +46,7 @@ func withCache(t *testing.T, options ...grpc.ServerOption) *grpc.Server {
 	return server
 }
 
-func TestANodeWithoutTheLayerOrTheServiceHasNotFailed(t *testing.T) {
+func TestPeerWithoutLayerOrServiceIsACacheMiss(t *testing.T) {
 	for name, server := range map[string]*grpc.Server{"no layer": withCache(t), "an older release": grpc.NewServer()} {
 		if err := readFromPeer(t, server); !errors.Is(err, cache.ErrNotHere) {
 			t.Errorf("%s: got %v", name, err)
@@ -54,7 +54,7 @@ func TestANodeWithoutTheLayerOrTheServiceHasNotFailed(t *testing.T) {
 	}
 }
 
-func TestTheTransportJudgesWhoAsksForALayer(t *testing.T) {
+func TestCacheRequestsPassThroughUnaryInterceptor(t *testing.T) {
 	refuse := func(context.Context, any, *grpc.UnaryServerInfo, grpc.UnaryHandler) (any, error) {
 		return nil, status.Error(codes.FailedPrecondition, "of another cluster")
 	}

@@ -29,7 +29,7 @@ type gcFixture struct {
 	solo *meta.Solo
 	mem  *mem.Store
 	log  *strings.Builder
-	// down makes the store unavailable. found holds the findings about its bucket.
+	// down makes the store unavailable. found holds the problems that an inspection of the bucket reports.
 	down  atomic.Bool
 	found []s3.Finding
 }
@@ -96,13 +96,13 @@ func (f *gcFixture) settings(t *testing.T) *adminv1.GetCollectionResponse {
 	return out
 }
 
-func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
+func TestLostOwnershipIsLoggedOnceAndShownInStatus(t *testing.T) {
 	f := newGCFixture(t)
 	if s := f.status(); s.GetKnown() || s.GetProblem() != "" {
 		t.Errorf("before a look: %v", s)
 	}
-	if fig := f.stats(); fig.Looked {
-		t.Errorf("before a look: %+v", fig)
+	if stats := f.stats(); stats.Looked {
+		t.Errorf("before a look: %+v", stats)
 	}
 	for step, want := range []struct {
 		cluster string
@@ -120,10 +120,10 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 		if got := strings.Count(f.log.String(), "level=ERROR msg=\"NOTHING IS DELETED"); got != want.loud {
 			t.Errorf("step %d: said %d times, expected %d:\n%s", step, got, want.loud, f.log)
 		}
-		s, fig, full := f.status(), f.stats(), f.settings(t).GetMark()
-		if !s.GetKnown() || s.GetOwned() != want.held || fig.MarkHeld != want.held || !fig.Looked || full.GetHeld() != want.held ||
+		s, stats, full := f.status(), f.stats(), f.settings(t).GetMark()
+		if !s.GetKnown() || s.GetOwned() != want.held || stats.MarkHeld != want.held || !stats.Looked || full.GetHeld() != want.held ||
 			!strings.Contains(s.GetProblem(), want.problem) || full.GetProblem() != s.GetProblem() || (want.problem == "") != (s.GetProblem() == "") {
-			t.Errorf("step %d: status %v, figures %+v, settings %v", step, s, fig, full)
+			t.Errorf("step %d: status %v, figures %+v, settings %v", step, s, stats, full)
 		}
 		if err := f.Raise(t.Context(), 0); (err == nil) != want.held || err != nil && !errors.Is(err, gc.ErrNotOwner) {
 			t.Errorf("step %d: the collector is told %v", step, err)
@@ -138,7 +138,7 @@ func TestALostMarkIsSaidOnceLoudlyAndEverywhere(t *testing.T) {
 	}
 }
 
-func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
+func TestBucketFindingsAreLoggedOnce(t *testing.T) {
 	f := newGCFixture(t)
 	f.found = []s3.Finding{{Name: "versioning", Text: "has versioning enabled"}, {Name: "expiration", Grave: true, Text: "eats layers"}}
 	seen := gcObservation{}
@@ -151,8 +151,8 @@ func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
 	if log := f.log.String(); strings.Count(log, "has versioning enabled") != 1 || strings.Count(log, "level=ERROR msg=\"the bucket is DANGEROUS for a registry: eats layers") != 1 {
 		t.Errorf("said\n%s", log)
 	}
-	if fig := f.stats(); fig.Findings != 2 || fig.Grave != 1 || f.status().GetFindings() != 2 {
-		t.Errorf("figures %+v", fig)
+	if stats := f.stats(); stats.Findings != 2 || stats.Grave != 1 || f.status().GetFindings() != 2 {
+		t.Errorf("figures %+v", stats)
 	}
 	if got := f.settings(t).GetFindings(); len(got) != 2 || !got[1].GetGrave() || got[1].GetText() != "eats layers" {
 		t.Errorf("settings %v", got)
@@ -166,7 +166,7 @@ func TestFindingsAreSaidOnceAndGraveOnesLoudly(t *testing.T) {
 	}
 }
 
-func TestWatchingSeesCyclesAndEnds(t *testing.T) {
+func TestGCWatchReportsCyclesAndStops(t *testing.T) {
 	f := newGCFixture(t)
 	f.setOwner(t, "solo", "solo")
 	run := func(c *metav1.Command) uint64 {
@@ -199,12 +199,12 @@ func TestWatchingSeesCyclesAndEnds(t *testing.T) {
 	if s := f.status(); s.GetReclaimable() != 77 || s.GetOutcome() != "troubled" || !s.GetOwned() {
 		t.Errorf("status %v", s)
 	}
-	if fig := f.stats(); !fig.Cycles || fig.Kept.GetKeys() != 2 || time.Since(fig.LastEnded) > time.Minute {
-		t.Errorf("figures %+v", fig)
+	if stats := f.stats(); !stats.Cycles || stats.Kept.GetKeys() != 2 || time.Since(stats.LastEnded) > time.Minute {
+		t.Errorf("figures %+v", stats)
 	}
 }
 
-func TestLayersCountAsLostOnlyInAStoreThatIsOursOrWasOurParents(t *testing.T) {
+func TestMarkingLayersLostRequiresOwnership(t *testing.T) {
 	f := newGCFixture(t)
 	if err := f.checkCanMarkLost(t.Context()); err == nil {
 		t.Error("without a mark: owned")
@@ -231,7 +231,7 @@ func TestLayersCountAsLostOnlyInAStoreThatIsOursOrWasOurParents(t *testing.T) {
 	}
 }
 
-func TestAMarkMadeAnewSaysAllThatMayBeSwept(t *testing.T) {
+func TestMaxSweptIndexStopsBeforeOldestBackup(t *testing.T) {
 	f := newGCFixture(t)
 	swept := func() uint64 {
 		t.Helper()
@@ -257,7 +257,7 @@ func TestAMarkMadeAnewSaysAllThatMayBeSwept(t *testing.T) {
 	}
 }
 
-func TestWhatAVerificationLeftBehindIsRemovedAtTheNextStart(t *testing.T) {
+func TestResetDirRemovesLeftovers(t *testing.T) {
 	path := t.TempDir() + "/scratch"
 	if err := os.MkdirAll(path+"/pontoon-verify-1/x", 0o700); err != nil {
 		t.Fatal(err)

@@ -20,9 +20,9 @@ import (
 )
 
 const (
-	settle = metav1.StoreVerdict_STORE_VERDICT_SETTLE
-	giveUp = metav1.StoreVerdict_STORE_VERDICT_GIVE_UP
-	gone   = metav1.StoreVerdict_STORE_VERDICT_GONE
+	migrate      = metav1.StoreVerdict_STORE_VERDICT_SETTLE
+	decommission = metav1.StoreVerdict_STORE_VERDICT_GIVE_UP
+	gone         = metav1.StoreVerdict_STORE_VERDICT_GONE
 )
 
 func layers(n int) (all []string) {
@@ -32,7 +32,7 @@ func layers(n int) (all []string) {
 	return all
 }
 
-func TestWhatIsWrongOrMissingIsAbsentUntilAPushHealsIt(t *testing.T) {
+func TestCorruptOrMissingLayerIsAbsentUntilPushed(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("good", "", "wrong", "short", "missing")
 		w.checkResponses(a, "GET", 200, "good", "")
@@ -56,7 +56,7 @@ func TestWhatIsWrongOrMissingIsAbsentUntilAPushHealsIt(t *testing.T) {
 	})
 }
 
-func TestPushedBytesReplaceAdoptedOnesThatNobodyHasVerified(t *testing.T) {
+func TestPushReplacesUnverifiedImportedLayer(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("layer")
 		w.write(w.root, keyOf("layer"), "LAYER")
@@ -68,7 +68,7 @@ func TestPushedBytesReplaceAdoptedOnesThatNobodyHasVerified(t *testing.T) {
 	})
 }
 
-func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
+func TestVerificationIsRateLimitedAndResumedByNewLeader(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
 		a, all := w.replaceNodes("[{name: old, bandwidth: 1MiB}]", true), layers(130)
 		w.adopt(all...)
@@ -99,21 +99,21 @@ func TestVerificationIsPacedAndANewLeaderGoesOn(t *testing.T) {
 	})
 }
 
-func TestANodeThatCannotReadTheStoreSaysSoAndLosesNothing(t *testing.T) {
+func TestUnreadableStoreIsReportedAndNoLayerIsMarkedLost(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two")
 		another := t.TempDir()
 		w.write(another, keyOf("else"), "else")
-		for says, stores := range map[string]string{"not in the `stores` setting": "[]", "does not exist": storesSetting(t.TempDir()), "none of the layers": storesSetting(another)} {
+		for wantText, stores := range map[string]string{"not in the `stores` setting": "[]", "does not exist": storesSetting(t.TempDir()), "none of the layers": storesSetting(another)} {
 			w.nodes = w.nodes[:1]
 			b := w.addNode("b", stores, true)
 			if err := a.Adopt(t.Context(), nil, "old"); err == nil || !strings.Contains(err.Error(), "node b") {
-				t.Errorf("%s: an adoption got %v", says, err)
+				t.Errorf("%s: an adoption got %v", wantText, err)
 			}
 			w.nodes = []*legacyNode{b} // it must detect the problem without the other node
 			w.run(b.Run, 5*time.Second)
-			if err := b.Check(t.Context()); err == nil || !strings.Contains(err.Error(), says) || b.Figures().Unreadable != 1 {
-				t.Errorf("its check says %v, expected %q", err, says)
+			if err := b.Check(t.Context()); err == nil || !strings.Contains(err.Error(), wantText) || b.Figures().Unreadable != 1 {
+				t.Errorf("its check says %v, expected %q", err, wantText)
 			}
 			w.checkResponses(b, "GET", 503, "one")
 			w.run(b.Lead, time.Minute)
@@ -148,7 +148,7 @@ func TestALayerIsLostOnlyIfNoNodeHasIt(t *testing.T) {
 	})
 }
 
-func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
+func TestNoDeletionInLegacyStoreUntilDecommissioned(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("kept", "dropped", "back")
 		w.write(w.root, keyOf("never adopted"), "never adopted")
@@ -158,7 +158,7 @@ func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
 		w.checkCounts("served 1 unverified 1 lost 0 settled 0 unused 2")
 		w.importLayers("back") // its key was marked for deletion long ago
 		w.checkResponses(a, "GET", 200, "back")
-		w.decide(a, giveUp)
+		w.decide(a, decommission)
 
 		var planned []string
 		must(t, w.collector(a).Plan(t.Context(), gc.PlanOptions{}, func(i gc.Item) error { planned = append(planned, i.Key); return nil }))
@@ -188,7 +188,7 @@ func TestNothingIsDeletedInAnOldStoreUntilItIsGivenUp(t *testing.T) {
 	})
 }
 
-func TestOneDirectoryUnderTwoNamesLosesNothingToTheOneThatIsGivenUp(t *testing.T) {
+func TestDecommissioningAnAliasedStoreLosesNoLayers(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
 		alias := filepath.Join(t.TempDir(), "alias")
 		must(t, os.Symlink(w.root, alias))
@@ -199,13 +199,13 @@ func TestOneDirectoryUnderTwoNamesLosesNothingToTheOneThatIsGivenUp(t *testing.T
 		must(t, a.Adopt(t.Context(), nil, "alias"))
 		w.mustPropose(&metav1.Command{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{Store: "alias", Repository: "app",
 			Manifests: []*metav1.AdoptManifest{image("", "layer", &metav1.AdoptBlob{Digest: digestOf("layer").Bytes(), Key: keyOf("layer"), Size: 5})}}}})
-		w.decide(a, giveUp)
+		w.decide(a, decommission)
 		w.collect(a)
 		w.checkResponses(a, "GET", 200, "layer")
 	})
 }
 
-func TestSettledLayersOutliveTheOldStore(t *testing.T) {
+func TestMigratedLayersSurviveLegacyStoreRemoval(t *testing.T) {
 	for _, links := range []bool{true, false} {
 		withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
 			a, all := w.replaceNodes("[{name: old}]", links), append(layers(70), "")
@@ -214,7 +214,7 @@ func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 			w.adopt("unverified", "wrong", "missing")
 			w.write(w.root, keyOf("wrong"), "WRONG")
 			w.remove("missing")
-			w.decide(a, settle)
+			w.decide(a, migrate)
 			w.run(a.Lead, time.Minute)
 			w.checkCounts("served 0 unverified 0 lost 2 settled 72 unused 72")
 			if n := w.ownObjects(); n != 72 || links && w.faulty.Calls("writer") > 2 {
@@ -232,10 +232,10 @@ func TestSettledLayersOutliveTheOldStore(t *testing.T) {
 	}
 }
 
-func TestCopiesAreSafeBesideTheCollectorAndUnderADeadLeader(t *testing.T) {
+func TestMigrationSurvivesGCAndLeaderFailure(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two", "pushed")
-		w.decide(a, settle)
+		w.decide(a, migrate)
 		w.beforePropose = func(c *metav1.Command) error {
 			if c.GetCommitCopies() != nil {
 				return errors.New("the leader has gone")
@@ -263,11 +263,11 @@ func TestCopiesAreSafeBesideTheCollectorAndUnderADeadLeader(t *testing.T) {
 	})
 }
 
-func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
+func TestFullDiskPausesMigrationAndIsReported(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, _ *legacyNode) {
 		a := w.replaceNodes("[{name: old}]", false)
 		w.adopt("one", "two")
-		w.decide(a, settle)
+		w.decide(a, migrate)
 		w.faulty.Set(blobstest.Fault{Action: "close", Before: blobs.ErrNoRoom})
 		defer w.start(a.Lead)()
 		time.Sleep(10 * time.Minute)
@@ -277,7 +277,7 @@ func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
 		}
 		w.checkResponses(a, "GET", 200, "one", "two")
 		w.faulty.Set()
-		w.decide(a, settle) // ends the backoff
+		w.decide(a, migrate) // ends the backoff
 		time.Sleep(5 * time.Second)
 		w.checkCounts("served 0 unverified 0 lost 0 settled 2 unused 2")
 		if f := a.Figures(); f.Stuck+int(f.Exposed) != 0 {
@@ -286,16 +286,16 @@ func TestAFullDiskStopsSettlingWithoutLossAndIsTold(t *testing.T) {
 	})
 }
 
-func TestABackupKeepsTheOldObjectsThatItNames(t *testing.T) {
+func TestBackupKeepsReferencedLegacyObjects(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one", "two")
 		id := strings.Repeat("b", 32)
 		w.mustPropose(&metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "file", Hold: true}}})
 		then := w.State().View()
 		defer then.Close()
-		w.decide(a, settle)
+		w.decide(a, migrate)
 		w.run(a.Lead, time.Minute)
-		w.decide(a, giveUp)
+		w.decide(a, decommission)
 		w.collect(a)
 		found := func() (whole int) {
 			must(t, backup.Layers(t.Context(), then, blobs.ReadOnly(fs.OpenOld(w.root)), "old", func(l backup.Layer) error {
@@ -329,7 +329,7 @@ func TestTheLayersOfAStoreThatIsGoneCanBePushedAgain(t *testing.T) {
 		}
 		must(t, os.RemoveAll(filepath.Join(w.root, "docker")))
 		w.checkResponses(a, "GET", 503, "one")
-		if err := a.Decide(t.Context(), nil, "old", giveUp); meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION {
+		if err := a.Decide(t.Context(), nil, "old", decommission); meta.KindOf(err) != metav1.Kind_KIND_PRECONDITION {
 			t.Errorf("to give up what nobody reads: got %v", err)
 		}
 		w.decide(a, gone)
@@ -342,7 +342,7 @@ func TestTheLayersOfAStoreThatIsGoneCanBePushedAgain(t *testing.T) {
 	})
 }
 
-func TestAPushHealsAnObjectWhoseWrongLengthItsManifestsShare(t *testing.T) {
+func TestPushRepairsLayerImportedWithWrongSize(t *testing.T) {
 	for _, noticed := range []bool{false, true} {
 		withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 			w.adopt("good")
@@ -368,10 +368,10 @@ func TestAPushHealsAnObjectWhoseWrongLengthItsManifestsShare(t *testing.T) {
 	}
 }
 
-func TestTheNameOfASettledStoreIsNotTakenForAnother(t *testing.T) {
+func TestMigratedStoreNameCannotBeReused(t *testing.T) {
 	withLegacyCluster(t, func(t *testing.T, w *legacyCluster, a *legacyNode) {
 		w.adopt("one")
-		w.decide(a, settle)
+		w.decide(a, migrate)
 		w.run(a.Lead, time.Minute)
 		w.checkCounts("served 0 unverified 0 lost 0 settled 1 unused 1")
 		another := t.TempDir()

@@ -23,11 +23,11 @@ func TestANodeIsAnnouncedOnlyOnceItListens(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		said, url := "", "http://localhost:5000"
-		r := &registry{health: health, log: slog.New(slog.DiscardHandler), onReady: func(url string) { said = url }}
+		announced, url := "", "http://localhost:5000"
+		r := &registry{health: health, log: slog.New(slog.DiscardHandler), onReady: func(url string) { announced = url }}
 		time.AfterFunc(time.Second, func() { r.url.Store(&url) })
-		if err := r.announceReady(t.Context()); err != nil || said != url {
-			t.Errorf("announced %q, %v", said, err)
+		if err := r.announceReady(t.Context()); err != nil || announced != url {
+			t.Errorf("announced %q, %v", announced, err)
 		}
 	})
 }

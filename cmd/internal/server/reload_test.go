@@ -67,9 +67,9 @@ func TestAConfigurationThatCameThroughAPipeIsNotReadAgain(t *testing.T) {
 }
 
 // An environment variable overrides the keys in the file, so the log and the status must not suggest that SIGHUP helps.
-func TestAVariableThatHidesNewKeysIsSaid(t *testing.T) {
+func TestVariableOverridingReloadedKeysIsReported(t *testing.T) {
 	const file = "version: 0.1\nstorage: {s3: {bucket: b, region: r, accesskey: a, secretkey: new}}\n"
-	for variable, told := range map[string]bool{
+	for variable, reported := range map[string]bool{
 		"REGISTRY_STORAGE_S3_SECRETKEY=old": true,
 		"REGISTRY_STORAGE_S3_SECRETKEY=new": false, "REGISTRY_LOG_LEVEL=info": false,
 	} {
@@ -81,7 +81,7 @@ func TestAVariableThatHidesNewKeysIsSaid(t *testing.T) {
 		r.settings = config.Reread{Host: testProcess().Host, First: read, Read: func() (*config.Loaded, error) { return read, nil }}
 		name, _, _ := strings.Cut(variable, "=")
 		want := "$" + name + " overrides the file; a variable changes only with a restart"
-		if err := r.reloadStore(t.Context()); err != nil || strings.Contains(log.String(), want) != told {
+		if err := r.reloadStore(t.Context()); err != nil || strings.Contains(log.String(), want) != reported {
 			t.Errorf("%s: %v and the log\n%s", variable, err, log.String())
 		}
 		r.noteFixedCredentials()

@@ -32,7 +32,7 @@ func (s blockingLog) Write(p []byte) (int, error) {
 }
 
 // A node that hangs during shutdown is forced to exit. It logs the goroutine stacks first, unless the log hangs too.
-func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
+func TestWatchdogForcesExitWhenShutdownHangs(t *testing.T) {
 	const drain = 30 * time.Second
 	for name, test := range map[string]struct {
 		drains, ends, logHangs bool
@@ -75,9 +75,9 @@ func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
 				if (test.after > 0) != (code == exitFailure) || after != test.after {
 					t.Errorf("ended with code %d after %v, want %v", code, after, test.after)
 				}
-				told := strings.Contains(out.String(), forcedExitMessage) && strings.Contains(out.String(), "goroutine ")
-				if told == (test.ends || test.logHangs) {
-					t.Errorf("stacks in the log: %v; the log says %q", told, out.String())
+				reported := strings.Contains(out.String(), forcedExitMessage) && strings.Contains(out.String(), "goroutine ")
+				if reported == (test.ends || test.logHangs) {
+					t.Errorf("stacks in the log: %v; the log says %q", reported, out.String())
 				}
 			})
 		})
@@ -85,7 +85,7 @@ func TestANodeThatHangsWhileItStopsIsCutOff(t *testing.T) {
 }
 
 // The watchdog covers the whole shutdown, from the first log line of the drain to the last line.
-func TestEachNodeHasALastResort(t *testing.T) {
+func TestWatchdogCoversWholeShutdown(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
 	}

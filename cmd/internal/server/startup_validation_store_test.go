@@ -16,7 +16,7 @@ import (
 )
 
 // An unreachable endpoint is an error for a new node and a notice for a member. Both give the reason.
-func TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode(t *testing.T) {
+func TestUnreachableEndpointIsAnErrorOnlyForNewNode(t *testing.T) {
 	if testing.Short() {
 		t.Skip("waits for what does not answer: make test has it")
 	}
@@ -50,25 +50,25 @@ func TestAnEndpointWhereNobodySpeaksIsAProblemOfANewNode(t *testing.T) {
 }
 
 // A cluster that an earlier release created in a directory bucket keeps working.
-func TestADirectoryBucketIsRefusedToANewClusterOnly(t *testing.T) {
+func TestDirectoryBucketIsRejectedOnlyForNewCluster(t *testing.T) {
 	g := newConfigDir(t)
-	const unfit = "bucket layers--use1-az4--x-s3: is a directory bucket"
+	const unsuitable = "bucket layers--use1-az4--x-s3: is a directory bucket"
 	body := func(data, join string) string {
 		return fmt.Sprintf("storage: {delete: {enabled: true}, s3: {bucket: layers--use1-az4--x-s3, regionendpoint: 'http://127.0.0.1:1', accesskey: a, secretkey: b}}\n"+
 			"backup: {enabled: false}\ncluster: {datadir: D/%s%s}", data, join)
 	}
-	if got := validationError(t.Context(), g.load(body("new", "")), config.Starting); !strings.Contains(got, unfit) {
+	if got := validationError(t.Context(), g.load(body("new", "")), config.Starting); !strings.Contains(got, unsuitable) {
 		t.Errorf("a new node alone: got\n%s", got)
 	}
-	if got := validationNotices(t, g.load(body("member", "")), testProcess().Host, config.Starting); !strings.Contains(got, unfit) {
+	if got := validationNotices(t, g.load(body("member", "")), testProcess().Host, config.Starting); !strings.Contains(got, unsuitable) {
 		t.Errorf("a member: got the notices\n%s", got)
 	}
 	joining := ", join: ['127.0.0.1:1'], expect: 3, secretfile: D/secret"
-	if got := validationNotices(t, g.load(body("new", joining)), testProcess().Host, config.Starting); !strings.Contains(got, unfit) {
+	if got := validationNotices(t, g.load(body("new", joining)), testProcess().Host, config.Starting); !strings.Contains(got, unsuitable) {
 		t.Errorf("a node that may join the cluster there: got the notices\n%s", got)
 	}
-	f := bootstrapMark{store: &store{unsuitable: unfit}}
-	if err := f.Claim(t.Context(), "c", "e"); err == nil || !strings.Contains(err.Error(), unfit) {
+	f := bootstrapMark{store: &store{unsuitable: unsuitable}}
+	if err := f.Claim(t.Context(), "c", "e"); err == nil || !strings.Contains(err.Error(), unsuitable) {
 		t.Errorf("several nodes found a cluster there: %v", err)
 	}
 }

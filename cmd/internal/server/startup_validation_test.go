@@ -123,7 +123,7 @@ func (g configDir) start(ctx context.Context, l *config.Loaded) error {
 }
 
 // Validation and startup must agree: both reject each row, and validation also names the setting.
-func TestWhatAStartRefusesIsRefusedBefore(t *testing.T) {
+func TestValidationRejectsWhatStartupRejects(t *testing.T) {
 	for name, row := range map[string]struct{ body, want string }{
 		"no certificate":       {"http: {tls: {certificate: D/none, key: D/tls.key}}", "p.yml:2: http.tls.certificate: D/none does not exist: put"},
 		"no key":               {"http: {tls: {certificate: D/tls.crt, key: D/none}}", "http.tls.key: D/none does not exist"},
@@ -209,7 +209,7 @@ func listing(t *testing.T, dir string) string {
 }
 
 // Validation accepts each configuration that a node can start with.
-func TestWhatIsTakenStarts(t *testing.T) {
+func TestValidConfigurationsStart(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
 	}
@@ -242,7 +242,7 @@ func TestWhatIsTakenStarts(t *testing.T) {
 }
 
 // Reading a pipe without a writer, or an endless device, would hang the start.
-func TestALookAtAFileNeverWaits(t *testing.T) {
+func TestValidationDoesNotBlockOnSpecialFiles(t *testing.T) {
 	g := newConfigDir(t)
 	huge := filepath.Join(g.dir, "huge")
 	if err := errors.Join(os.WriteFile(huge, nil, 0o600), os.Truncate(huge, 1<<40)); err != nil {
@@ -276,7 +276,7 @@ func validationNotices(t *testing.T, l *config.Loaded, h config.Host, on config.
 // registry2 is a typical configuration of distribution, with the test's directories.
 const registry2 = "storage: {filesystem: {rootdirectory: D/layers}}\nhttp: {addr: ':0'}\nauth: {htpasswd: {realm: r, path: D/users}}"
 
-func TestWhoComesFromDistributionIsTold(t *testing.T) {
+func TestDistributionConfigurationCausesNotices(t *testing.T) {
 	g := newConfigDir(t)
 	if err := os.MkdirAll(filepath.Join(g.dir, "layers", "docker/registry/v2", "repositories"), 0o700); err != nil {
 		t.Fatal(err)
@@ -299,7 +299,7 @@ func TestWhoComesFromDistributionIsTold(t *testing.T) {
 	}
 }
 
-func TestWhoSaysWhatIsWantedHearsNothing(t *testing.T) {
+func TestExplicitSettingsCauseNoNotices(t *testing.T) {
 	g := newConfigDir(t)
 	container := testProcess().Host
 	container.Passing = func(dir string) bool { return dir != "/var/lib/registry" }
@@ -320,7 +320,7 @@ func TestWhoSaysWhatIsWantedHearsNothing(t *testing.T) {
 }
 
 // The node warns that its state would be deleted with the container.
-func TestAContainerThatMountsTheLayersOnlyIsTold(t *testing.T) {
+func TestUnmountedDataDirectoryCausesANotice(t *testing.T) {
 	g := newConfigDir(t)
 	container := testProcess().Host
 	container.Passing = func(dir string) bool { return dir != "/var/lib/registry" }
@@ -330,7 +330,7 @@ func TestAContainerThatMountsTheLayersOnlyIsTold(t *testing.T) {
 	}
 }
 
-func TestRootIsToldWhatTheUserOfTheNodeCannotRead(t *testing.T) {
+func TestRootIsWarnedOfFilesUnreadableByNodeUser(t *testing.T) {
 	if os.Getuid() != 0 {
 		t.Log("NOT RUN: only root gives files to others")
 		return
@@ -350,7 +350,7 @@ func TestRootIsToldWhatTheUserOfTheNodeCannotRead(t *testing.T) {
 	}
 }
 
-func TestWhereOtherNodesReachThisOneIsToldWhenAsked(t *testing.T) {
+func TestValidationChecksAdvertisedAddresses(t *testing.T) {
 	g := newConfigDir(t)
 	l := g.load("storage: {filesystem: {rootdirectory: D/layers, shared: true}}\ncluster: {join: [127.0.0.1, 127.0.0.2, 127.0.0.3], secretfile: D/secret, addr: '127.0.0.2:7947'}")
 	if got := validationNotices(t, l, testProcess().Host, config.Asked); got != "" || l.Reach.Node != "127.0.0.2:7947" {
@@ -374,7 +374,7 @@ func TestWhereOtherNodesReachThisOneIsToldWhenAsked(t *testing.T) {
 }
 
 // This happens when a container that mounts only the layers is created again.
-func TestAStoreWhoseStateWasLostIsRefusedBefore(t *testing.T) {
+func TestValidationRejectsStoreOfAnotherCluster(t *testing.T) {
 	g := newConfigDir(t)
 	const body = "storage: {filesystem: {rootdirectory: D/layers}}\ncluster: {datadir: D/%s}"
 	if err := g.start(t.Context(), g.load(fmt.Sprintf(body, "first"))); err != nil {
@@ -406,7 +406,7 @@ func TestADamagedCertificateInABundleCausesAWarning(t *testing.T) {
 	}
 }
 
-func TestACertificateThatHasRunOutIsTold(t *testing.T) {
+func TestExpiredCertificateCausesANotice(t *testing.T) {
 	g := newConfigDir(t)
 	if got := validationNotices(t, g.load("http: {tls: {certificate: D/old.crt, key: D/old.key}}"), testProcess().Host, config.Asked); !strings.Contains(got, "old.crt expired at") {
 		t.Errorf("got\n%s", got)
@@ -414,7 +414,7 @@ func TestACertificateThatHasRunOutIsTold(t *testing.T) {
 }
 
 // A permanent error from the bucket is an error. Images of distribution in it, and an unresponsive bucket, cause notices.
-func TestABucketIsAskedWhenItAnswers(t *testing.T) {
+func TestValidationChecksTheBucket(t *testing.T) {
 	if testing.Short() {
 		t.Skip("starts an S3 server: make test has it")
 	}
@@ -461,7 +461,7 @@ func TestABucketIsAskedWhenItAnswers(t *testing.T) {
 }
 
 // A member starts with the default schedule instead.
-func TestAnIntervalThatIsNoneIsRefusedToANewNode(t *testing.T) {
+func TestNonPositiveIntervalIsRejectedOnlyForNewNode(t *testing.T) {
 	g := newConfigDir(t)
 	const body = "gc: {schedule: '@every 0s'}\nbackup: {enabled: true, schedule: 'CRON_TZ=UTC @every -1h'}"
 	got := validationError(t.Context(), g.load(body), config.Asked)

@@ -13,7 +13,7 @@ import (
 )
 
 // errForbidden affects all requests to the test's store, and errOdd only one.
-var errForbidden, errOdd = errors.New("forbidden"), errors.New("odd")
+var errForbidden, errIsolated = errors.New("forbidden"), errors.New("odd")
 
 // healthFixture is a running storeHealth whose probe returns probeErr. It must be used inside synctest.
 type healthFixture struct {
@@ -46,7 +46,7 @@ func (p *healthFixture) checkProblem(t *testing.T, when, want string) {
 	}
 }
 
-func TestARefusalIsNoticedWithoutAPush(t *testing.T) {
+func TestProbeDetectsRejectedWrites(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newHealthFixture(t)
 		time.Sleep(observationTTL + probeInterval)
@@ -60,12 +60,12 @@ func TestARefusalIsNoticedWithoutAPush(t *testing.T) {
 	})
 }
 
-func TestRealRequestsAreBelievedAndOddOnesNot(t *testing.T) {
+func TestHealthFollowsRequestsAndIgnoresIsolatedErrors(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newHealthFixture(t)
 		call := func(action string, err error) { p.Observe(blobs.Call{Action: action, Err: err}) }
 		for range 2 * maxRejections {
-			call("close", errOdd)
+			call("close", errIsolated)
 			call("open", blobs.ErrNotFound)
 		}
 		p.checkProblem(t, "odd requests", "")
@@ -98,7 +98,7 @@ func TestRealRequestsAreBelievedAndOddOnesNot(t *testing.T) {
 	})
 }
 
-func TestAStoreThatIsIdleIsSeldomAsked(t *testing.T) {
+func TestProbesAreInfrequent(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		p := newHealthFixture(t)
 		time.Sleep(time.Hour)

@@ -293,7 +293,7 @@ func (h overwritingArchive) Put(ctx context.Context, name string, body []byte) e
 }
 
 // A cluster that already has backups there continues, with a warning.
-func TestAPlaceThatIgnoresConditionsIsRefusedToNewClustersOnly(t *testing.T) {
+func TestArchiveWithoutConditionalWritesIsRejectedOnlyForNewCluster(t *testing.T) {
 	place := mem.New(0).Archive()
 	log := &syncedText{}
 	p := withWriteProbe(overwritingArchive{place}, slog.New(slog.NewTextHandler(log, nil)))
