@@ -1,7 +1,7 @@
-# Pins what the pods of this cluster run; see docs/admin/trash.md. Put your registry in place of registry.example.com, then:
+# Pins the images that this cluster's pods run; see docs/admin/trash.md. Replace registry.example.com with your registry, then:
 #
 #   pontoon robot create pins --role pinner --repositories '**' > secret
-#   kubectl create namespace pontoon     # unless it is there
+#   kubectl create namespace pontoon     # unless it exists
 #   kubectl -n pontoon create secret docker-registry pontoon-pins --docker-server registry.example.com \
 #     --docker-username pins --docker-password "$(cat secret)"
 #   kubectl apply -f kubernetes-pins.yaml
@@ -45,7 +45,7 @@ spec:
           containers:
             - name: pin
               image: ghcr.io/pontoon-registry/pontoon:latest
-              # --host adds other names by which pods know the registry, --registry-ca a mounted file with its authority.
+              # Add --host for other host names of the registry, and --registry-ca for a mounted CA certificate.
               args: [pin, kubernetes, --registry=registry.example.com, --name=kubernetes, --for=7d]
               env:
                 - {name: DOCKER_CONFIG, value: /login}

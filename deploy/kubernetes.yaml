@@ -15,7 +15,7 @@ spec:
     matchLabels:
       app.kubernetes.io/name: "pontoon"
       app.kubernetes.io/instance: "pontoon"
-  # What goes out is free: the addresses of the store, DNS and the API server are not known here.
+  # Egress is unrestricted, because the addresses of the object store, DNS and the API server are not known here.
   policyTypes: [Ingress]
   ingress:
     - ports:
@@ -199,7 +199,7 @@ spec:
       annotations:
         checksum/config: 2d5d546c1bc39358810c4f7c43ab1f1a5c3bdcaa339e2ebbb3c68d83a58e2820
     spec:
-      # The hook asks how many replicas there should be.
+      # The preStop hook reads the desired replica count.
       automountServiceAccountToken: true
       terminationGracePeriodSeconds: 760
       containers:
@@ -224,7 +224,7 @@ spec:
               valueFrom:
                 fieldRef:
                   fieldPath: status.podIP
-            # The brackets are for IPv6, and do IPv4 no harm.
+            # The brackets are required for IPv6 and are accepted for IPv4.
             - name: REGISTRY_CLUSTER_ADVERTISE
               value: "[$(POD_IP)]:7947"
             - name: REGISTRY_CLUSTER_NODE
@@ -237,7 +237,7 @@ spec:
               value: /etc/pontoon/s3-secret-key
           volumeMounts:
             - {name: state, mountPath: /var/lib/pontoon}
-            # As a whole, without subPath: so running nodes see changed secrets.
+            # Mounted without subPath, so that running nodes see changed secrets.
             - {name: config, mountPath: /etc/pontoon, readOnly: true}
             # For `pontoon snapshot verify` and `inspect`.
             - {name: tmp, mountPath: /tmp}
@@ -256,7 +256,7 @@ spec:
                   - prestop
                   - "pontoon"
                   - --wait=600s
-                  # So it need not read config.yml, which may be that of the next release by now.
+                  # Avoids reading config.yml, which may already belong to the next release.
                   - --socket=/var/lib/pontoon/pontoon.sock
           # Not /startupz: a restart does not help a node that waits for its peers.
           startupProbe:

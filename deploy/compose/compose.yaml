@@ -44,7 +44,7 @@ services:
     hostname: node3
     volumes: ["node3:/var/lib/pontoon", "secrets:/secrets:ro"]
 
-  # Its image has a shell, so its first start also makes the bucket and the two secrets.
+  # This image has a shell, so it also creates the bucket and the two secrets on its first start.
   s3:
     image: ghcr.io/versity/versitygw:v1.8.0
     restart: unless-stopped

@@ -19,7 +19,7 @@ groups:
           summary: "Prometheus cannot scrape any Pontoon node."
           description: "Prometheus cannot scrape any node, or has no job whose name starts with pontoon."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/monitoring.md#scrape-the-nodes
-      # The leader judges, because a node that is cut off sees only itself. A node that runs alone never had any tolerance.
+      # Uses the leader's value, because a partitioned node sees only itself. A single-node registry is excluded.
       - alert: PontoonNoFailureTolerance
         expr: |
           max by (job) (pontoon_failure_tolerance{job=~"pontoon.*"} and pontoon_raft_leader{job=~"pontoon.*"} == 1) < 1
@@ -103,7 +103,7 @@ groups:
           summary: "{{ $labels.instance }} is not ready because its data disk is full."
           description: "The data disk of a node has less free space than cluster.disk.minfree."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/failures.md#the-disk-is-full
-      # The trash (held_bytes) is left out: it stays at its limit by releasing the oldest values.
+      # The trash (held_bytes) is excluded, because it stays within its limit by evicting the oldest entries.
       - alert: PontoonQuotaFilling
         expr: |
           max by (job, project, resource) (
@@ -191,7 +191,7 @@ groups:
 
   - name: pontoon-tasks
     rules:
-      # A step that fails is tried again within 10 minutes. A single failure leaves the window before the alert fires.
+      # A failed step is retried within 10 minutes. A single failure leaves the window before the alert fires.
       - alert: PontoonBackupFails
         expr: sum by (job) (increase(pontoon_backup_errors_total{job=~"pontoon.*", step!="log"}[15m])) > 0
         for: 20m
@@ -308,7 +308,7 @@ groups:
           summary: "Forwarding of the audit log is {{ $value | humanizeDuration }} behind."
           description: "Syslog or standard output is more than a minute behind the audit log."
           runbook_url: https://github.com/pontoon-registry/pontoon/blob/main/deploy/docs/admin/audit-log.md#forward-to-syslog-or-a-siem
-      # A syslog server that is down has the alert above.
+      # The alert above covers an unavailable syslog server.
       - alert: PontoonAuditFails
         expr: count by (job) (pontoon_audit_failing{job=~"pontoon.*"} == 1 unless pontoon_audit_lag_seconds{job=~"pontoon.*"} > 60)
         for: 10m

@@ -1,5 +1,5 @@
-# For `promtool test rules`: thresholds from both sides, waits, and what must stay quiet. Each job is a case of its own, and
-# each test lists all that fires. That the metrics behave so is shown on real nodes, by chaos/soak/alerts_test.go.
+# Tests for `promtool test rules`: both sides of each threshold, durations, and cases that must not fire. Each job is one case,
+# and each test lists all firing alerts. chaos/soak/alerts_test.go verifies on real nodes that the metrics behave this way.
 rule_files: [alerts.yml]
 evaluation_interval: 1m
 tests:

@@ -1,4 +1,4 @@
-{{/* Not empty if the nodes have a login. */}}
+{{/* Non-empty if the nodes require authentication. */}}
 {{- define "pontoon.login" -}}
 {{- $auth := .Values.configData.auth }}
 {{- if and (kindIs "map" $auth) (eq (toString $auth.none) "false") }}
@@ -11,13 +11,13 @@
 {{ eq (toString (.Values.configData.http).tls) "none" | ternary "http" "https" }}
 {{- end }}
 
-{{/* Not empty if port metrics is open. Probes then ask there: the kubelet has no client certificate. */}}
+{{/* Non-empty if the metrics port is open. Probes then use that port, because the kubelet has no client certificate. */}}
 {{- define "pontoon.debug" -}}
 {{- $tls := (.Values.configData.http).tls }}
 {{- if or .Values.metrics.enabled (and (kindIs "map" $tls) $tls.clientcas) }}true{{ end }}
 {{- end }}
 
-{{/* config.yml. Nothing in it may follow from replicaCount: the pods roll when it changes. */}}
+{{/* Renders config.yml. It must not depend on replicaCount, because a change to it restarts the pods. */}}
 {{- define "pontoon.config" -}}
 {{- $v := .Values }}
 {{- $name := include "pontoon.fullname" . }}
@@ -59,7 +59,7 @@
 {{- toYaml $config }}
 {{- end }}
 
-{{/* Refuses values that cannot work together. values.schema.json has names and types. */}}
+{{/* Rejects incompatible values. values.schema.json validates names and types. */}}
 {{- define "pontoon.check" -}}
 {{- $v := .Values }}
 {{- if has (int $v.replicaCount) (list 1 2) }}

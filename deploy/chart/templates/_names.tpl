@@ -2,7 +2,7 @@
 {{ .Values.nameOverride | default .Chart.Name }}
 {{- end }}
 
-{{/* 52 characters: a pod's label controller-revision-hash has 11 more than the name of its StatefulSet, and 63 at most. */}}
+{{/* At most 52 characters: the label controller-revision-hash adds 11 to the StatefulSet's name and is limited to 63. */}}
 {{- define "pontoon.fullname" -}}
 {{- $name := include "pontoon.name" . }}
 {{- $full := contains $name .Release.Name | ternary .Release.Name (printf "%s-%s" .Release.Name $name) }}
@@ -18,7 +18,7 @@ app.kubernetes.io/name: {{ include "pontoon.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{/* Of an object. Takes a list: the root, and what follows the full name. It ends within the labels. */}}
+{{/* Renders an object's metadata. Takes a list: the root context and a name suffix. The caller can append labels. */}}
 {{- define "pontoon.metadata" -}}
 {{- $root := first . -}}
 metadata:
@@ -28,7 +28,7 @@ metadata:
     {{- include "pontoon.selector" $root | nindent 4 }}
 {{- end }}
 
-{{/* Those entries of a dict that are not empty. Takes a list: the indentation, and the dict. */}}
+{{/* Renders the non-empty entries of a dict. Takes a list: the indentation and the dict. */}}
 {{- define "pontoon.given" -}}
 {{- range $key, $value := last . }}
 {{- if $value }}

@@ -1,4 +1,4 @@
-{{/* What the pods of the nodes and the offline pod share. */}}
+{{/* Templates shared by the node pods and the offline pod. */}}
 
 {{- define "pontoon.s3keys" -}}
 {{- if and (eq .Values.storage "s3") (or .Values.secrets.s3.accessKey .Values.secrets.s3.secretRef) }}true{{ end }}
@@ -24,7 +24,7 @@ env:
     valueFrom:
       fieldRef:
         fieldPath: status.podIP
-  # The brackets are for IPv6, and do IPv4 no harm.
+  # The brackets are required for IPv6 and are accepted for IPv4.
   - name: REGISTRY_CLUSTER_ADVERTISE
     value: "[$(POD_IP)]:7947"
   - name: REGISTRY_CLUSTER_NODE
@@ -40,7 +40,7 @@ env:
   {{- with $v.extraEnvVars }}{{ toYaml . | nindent 2 }}{{ end }}
 volumeMounts:
   - {name: state, mountPath: /var/lib/pontoon}
-  # As a whole, without subPath: so running nodes see changed secrets.
+  # Mounted without subPath, so that running nodes see changed secrets.
   - {name: config, mountPath: /etc/pontoon, readOnly: true}
   # For `pontoon snapshot verify` and `inspect`.
   - {name: tmp, mountPath: /tmp}
@@ -50,7 +50,7 @@ volumeMounts:
   {{- with $v.extraVolumeMounts }}{{ toYaml . | nindent 2 }}{{ end }}
 {{- end }}
 
-{{/* It ends within the volumes. */}}
+{{/* The output ends inside the list of volumes, so the caller can append volumes. */}}
 {{- define "pontoon.pod" -}}
 {{- $v := .Values }}
 {{- $name := include "pontoon.fullname" . -}}
@@ -64,7 +64,7 @@ securityContext:
 volumes:
   - name: config
     projected:
-      {{- /* Without an fsGroup the files belong to root alone. */}}
+      {{- /* Without an fsGroup the files belong to root, so they must be world-readable. */}}
       defaultMode: {{ if and $v.securityContext.enabled $v.securityContext.fsGroup }}288 # 0440{{ else }}292 # 0444{{ end }}
       sources:
         - configMap:

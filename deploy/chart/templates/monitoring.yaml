@@ -1,5 +1,5 @@
 {{- with .Values.metrics.rules }}
-{{- /* The operator names the job after the Service. Another namespace may have a release of the same name. */}}
+{{- /* The Prometheus operator names the job after the Service. Another namespace may have a release of the same name. */}}
 {{- $own := printf "job=\"%s-nodes\", namespace=%q" (include "pontoon.fullname" $) $.Release.Namespace }}
 ---
 apiVersion: monitoring.coreos.com/v1

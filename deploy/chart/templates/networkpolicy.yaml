@@ -6,7 +6,7 @@ spec:
   podSelector:
     matchLabels:
       {{- include "pontoon.selector" . | nindent 6 }}
-  # What goes out is free: the addresses of the store, DNS and the API server are not known here.
+  # Egress is unrestricted, because the addresses of the object store, DNS and the API server are not known here.
   policyTypes: [Ingress]
   ingress:
     - ports:

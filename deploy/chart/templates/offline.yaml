@@ -3,7 +3,7 @@
 apiVersion: v1
 kind: Pod
 metadata:
-  {{- /* A pod cannot change, so another command is another pod. It lacks the labels that Services select. */}}
+  {{- /* Pods are immutable, so each command gets a new pod. It lacks the labels that Services select. */}}
   name: {{ printf "%s-run-%s" $name (toJson $.Values.offline | sha256sum | trunc 6) | quote }}
   namespace: {{ $.Release.Namespace | quote }}
   labels:

@@ -11,7 +11,7 @@ apiVersion: v1
 kind: Secret
 {{ include "pontoon.metadata" (list . "-cluster") }}
   annotations:
-    # The volumes outlive the release too.
+    # Kept on uninstall, like the volumes.
     helm.sh/resource-policy: keep
 data:
   haSharedSecret: {{ $secret | default (randAlphaNum 43 | printf "%s\n" | b64enc) | quote }}

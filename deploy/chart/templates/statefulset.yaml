@@ -22,7 +22,7 @@ spec:
       annotations:
         {{- merge (dict "checksum/config" (include "pontoon.config" . | sha256sum)) $v.podAnnotations | toYaml | nindent 8 }}
     spec:
-      # The hook asks how many replicas there should be.
+      # The preStop hook reads the desired replica count.
       automountServiceAccountToken: true
       terminationGracePeriodSeconds: {{ add $v.rollout.waitSeconds $v.rollout.stopSeconds }}
       containers:
@@ -45,7 +45,7 @@ spec:
                   - prestop
                   - {{ quote $name }}
                   - --wait={{ int $v.rollout.waitSeconds }}s
-                  # So it need not read config.yml, which may be that of the next release by now.
+                  # Avoids reading config.yml, which may already belong to the next release.
                   - --socket=/var/lib/pontoon/pontoon.sock
           # Not /startupz: a restart does not help a node that waits for its peers.
           startupProbe:
