@@ -3,57 +3,57 @@ module github.com/pontoon-registry/pontoon
 go 1.26.0
 
 require (
-	connectrpc.com/connect v1.21.1 // the operators' API: one definition gives gRPC and plain JSON over HTTP
+	connectrpc.com/connect v1.21.1 // the admin API: gRPC and JSON over HTTP from one definition
 	github.com/CycloneDX/cyclonedx-go v0.12.0 // make release: the bill of materials
-	github.com/KimMachineGun/automemlimit v1.0.2 // the memory limit of the control groups around the process, v1 and v2, however they are mounted
+	github.com/KimMachineGun/automemlimit v1.0.2 // reads the memory limit from cgroups v1 and v2, however they are mounted
 	github.com/anishathalye/porcupine v1.3.1 // tests: checks histories for linearizability
-	github.com/aws/aws-sdk-go-v2 v1.47.7 // S3, and the whole credential chain that operators expect
+	github.com/aws/aws-sdk-go-v2 v1.47.7 // S3, with the standard AWS credential chain
 	github.com/aws/aws-sdk-go-v2/config v1.33.15 // S3: profiles, roles, web identity
 	github.com/aws/aws-sdk-go-v2/credentials v1.20.15 // S3: keys from the configuration file
-	github.com/aws/aws-sdk-go-v2/service/s3 v1.114.8 // S3 itself
-	github.com/aws/smithy-go v1.28.8 // S3: the error codes of its answers
-	github.com/cockroachdb/pebble/v2 v2.1.7 // the store under the state: ordered, cheap checkpoints, a log that is a prefix without fsync
-	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // tests: a timestamp authority for signatures of notation
+	github.com/aws/aws-sdk-go-v2/service/s3 v1.114.8 // the S3 client
+	github.com/aws/smithy-go v1.28.8 // S3: error codes
+	github.com/cockroachdb/pebble/v2 v2.1.7 // the metadata store: ordered keys, cheap checkpoints, and recovery to a prefix of the writes without fsync
+	github.com/digitorus/timestamp v0.0.0-20231217203849-220c5c2851b7 // tests: a timestamp authority for Notation signatures
 	github.com/docker/cli v29.7.2+incompatible // login: stores a secret as docker does, also through credential helpers
-	github.com/envoyproxy/go-control-plane/envoy v1.39.1-0.20260819172001-e6e3fd93e4be // tests: the types and rules of Envoy's file, at the version that grpc names
-	github.com/go-jose/go-jose/v4 v4.1.9 // registry tokens: it takes only the algorithms that it is told, and no claim twice
-	github.com/go-ldap/ldap/v3 v3.4.15 // logins by LDAP: paged searches, StartTLS, escaping
-	github.com/google/go-containerregistry v0.22.1 // --registry: the logins of docker, its credential helpers and podman; tests: a registry client that many tools are built on
+	github.com/envoyproxy/go-control-plane/envoy v1.39.1-0.20260819172001-e6e3fd93e4be // tests: validates the Envoy configuration; the version is the one that grpc requires
+	github.com/go-jose/go-jose/v4 v4.1.9 // registry tokens: accepts only the listed algorithms and rejects duplicate claims
+	github.com/go-ldap/ldap/v3 v3.4.15 // LDAP authentication: paged searches, StartTLS, escaping
+	github.com/google/go-containerregistry v0.22.1 // --registry: credentials from docker, its credential helpers and podman; tests: a widely used registry client
 	github.com/hashicorp/go-hclog v1.6.3 // Raft logs through it; bridged to slog
 	github.com/hashicorp/memberlist v0.6.0 // gossip. Hold at v0.6.0: v0.7.0 needs go-metrics v0.7.0, with which raft-boltdb does not build
 	github.com/hashicorp/raft v1.7.3 // consensus. Hold at v1.7.3: v1.8.0 needs go-metrics v0.7.0, with which raft-boltdb does not build
-	github.com/hashicorp/raft-autopilot v0.3.0 // who votes, and who is removed: its loop and its rules of safety, with our choice of voters
-	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // the log on disk; holds raft and memberlist back, see there
-	github.com/notaryproject/notation-core-go v1.3.0 // signatures of notation: JWS and COSE
-	github.com/notaryproject/notation-go v1.3.2 // signatures of notation: its trust policies, judged as notation does
-	github.com/notaryproject/tspclient-go v1.0.0 // tests: how notation asks that authority
-	github.com/oauth2-proxy/mockoidc v0.0.0-20261103160011-e06ed0b7cb7f // tests: an issuer for the browser flow that others wrote
-	github.com/opencontainers/go-digest v1.0.0 // the grammar of digests
+	github.com/hashicorp/raft-autopilot v0.3.0 // promotes and removes Raft members safely; Pontoon supplies the choice of voters
+	github.com/hashicorp/raft-boltdb/v2 v2.3.1 // stores the Raft log; limits the versions of raft and memberlist (see above)
+	github.com/notaryproject/notation-core-go v1.3.0 // Notation signatures: JWS and COSE
+	github.com/notaryproject/notation-go v1.3.2 // Notation signatures: evaluates trust policies as notation does
+	github.com/notaryproject/tspclient-go v1.0.0 // tests: Notation's client for the timestamp authority
+	github.com/oauth2-proxy/mockoidc v0.0.0-20261103160011-e06ed0b7cb7f // tests: an independent OIDC issuer for the browser flow
+	github.com/opencontainers/go-digest v1.0.0 // digest syntax
 	github.com/opencontainers/image-spec v1.1.1 // the types of manifests and indexes
-	github.com/pires/go-proxyproto v0.15.0 // PROXY protocol, versions 1 and 2. Hold at v0.15.0: v0.16.0 wants Go 1.26.9
+	github.com/pires/go-proxyproto v0.15.0 // PROXY protocol, versions 1 and 2. Hold at v0.15.0: v0.16.0 requires Go 1.26.9
 	github.com/prometheus/client_golang v1.25.0 // metrics
-	github.com/prometheus/client_model v0.6.3 // tests: reads metrics back
-	github.com/robfig/cron/v3 v3.0.1 // the type of a schedule that the first release answered; tests: schedules are due as they were when it read them
-	github.com/rogpeppe/go-internal v1.16.0 // tests: scripts of the command line (testscript)
-	github.com/sigstore/protobuf-specs v0.5.1 // signatures of cosign: the types of a bundle
-	github.com/sigstore/sigstore-go v1.3.0 // keyless signatures: logs, timestamps, trusted roots. Hold at v1.3.0: v1.4 wants Go 1.27
-	github.com/sony/gobreaker/v2 v2.4.0 // the breaker before the store: small, no dependencies, calls of two steps
-	github.com/spf13/cobra v1.10.2 // the command line: help, completion, flags as people know them
-	github.com/spf13/pflag v1.0.10 // the flags of cobra, for their aliases
-	github.com/veraison/go-cose v1.3.0 // signatures of notation: the keys in a COSE envelope, bounded before its library computes with them
-	go.etcd.io/bbolt v1.5.0 // options of the log's file
-	go.uber.org/goleak v1.3.0 // tests: no goroutine is left behind
-	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with the line of every key
-	golang.org/x/crypto v0.58.0 // bcrypt, for htpasswd; the client of ACME
-	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's authorities for the image, the same on every machine. Raise it before a release
-	golang.org/x/net v0.62.0 // HTTP/2: settings of the server
-	golang.org/x/oauth2 v0.38.0 // logins at an issuer: the code flow of browsers, and the device flow
-	golang.org/x/sync v0.24.0 // errgroup: whoever starts a goroutine waits for it
-	golang.org/x/sys v0.49.0 // peer credentials of the socket, locks of files
-	golang.org/x/term v0.47.0 // setup: questions at a terminal, passwords without echo
-	golang.org/x/text v0.43.0 // UTF-16, in which Windows writes files of users and secrets
-	golang.org/x/time v0.16.0 // the limit on deletes per second
-	google.golang.org/grpc v1.85.0 // node to node
+	github.com/prometheus/client_model v0.6.3 // tests: decodes metrics
+	github.com/robfig/cron/v3 v3.0.1 // the schedule type in the first release's Go API; tests: schedules are due at the same times as in that release
+	github.com/rogpeppe/go-internal v1.16.0 // tests: command-line scripts (testscript)
+	github.com/sigstore/protobuf-specs v0.5.1 // Cosign signatures: the bundle types
+	github.com/sigstore/sigstore-go v1.3.0 // keyless signatures: logs, timestamps, trusted roots. Hold at v1.3.0: v1.4 requires Go 1.27
+	github.com/sony/gobreaker/v2 v2.4.0 // the circuit breaker for the object store: small, no dependencies, supports two-step calls
+	github.com/spf13/cobra v1.10.2 // the command line: help, completion and POSIX flags
+	github.com/spf13/pflag v1.0.10 // cobra's flags, for flag aliases
+	github.com/veraison/go-cose v1.3.0 // Notation signatures: limits the keys in a COSE envelope before Notation's library uses them
+	go.etcd.io/bbolt v1.5.0 // options for the Raft log file
+	go.uber.org/goleak v1.3.0 // tests: detects goroutine leaks
+	go.yaml.in/yaml/v3 v3.0.6 // the configuration file, with line numbers for keys
+	golang.org/x/crypto v0.58.0 // bcrypt for htpasswd; the ACME client
+	golang.org/x/crypto/x509roots/fallback v0.0.0-20261202032733-168022f7de66 // make release: Mozilla's CA certificates for the image, identical on every machine. Update it before a release
+	golang.org/x/net v0.62.0 // HTTP/2 server settings
+	golang.org/x/oauth2 v0.38.0 // OIDC login: the authorization code flow and the device flow
+	golang.org/x/sync v0.24.0 // errgroup, to wait for goroutines
+	golang.org/x/sys v0.49.0 // peer credentials of the Unix socket, file locks
+	golang.org/x/term v0.47.0 // setup: terminal prompts, passwords without echo
+	golang.org/x/text v0.43.0 // decodes user and secret files that Windows saved as UTF-16
+	golang.org/x/time v0.16.0 // the rate limit for deletions
+	google.golang.org/grpc v1.85.0 // node-to-node RPC
 	google.golang.org/protobuf v1.36.12 // commands and rows
 )
 

@@ -1,5 +1,5 @@
-# make generate runs this over all of proto/. Each kind of service has one plugin: what nodes say to each other is
-# plain gRPC, what operators say is connect (gRPC and JSON over HTTP), and the log's messages have no service.
+# `make generate` applies this to all of proto/. Node-to-node services use plain gRPC, and the admin API uses Connect
+# (gRPC and JSON over HTTP). The messages of the Raft log have no service.
 version: v2
 plugins:
   - local: protoc-gen-go
