@@ -123,7 +123,7 @@ func byPassword(user string) policy.Identity {
 	return policy.Identity{Subject: policy.KindUser + user, Method: "htpasswd"}
 }
 
-func TestApplyJudgesTheSessionOfItsActor(t *testing.T) {
+func TestApplyChecksTheActorsSession(t *testing.T) {
 	l := newLobby(t)
 	ann, other := l.open(byPassword("ann"), sessionTaken), l.open(byPassword("ann"), sessionTaken)
 	l.issue(ann, sessionTaken)
@@ -154,7 +154,7 @@ func TestOnlyAUsersOwnLoginOpensASession(t *testing.T) {
 	l.holds(1)
 }
 
-func TestASessionMakesTokensOnlyIfItCameFromNone(t *testing.T) {
+func TestSessionFromATokenCannotCreateTokens(t *testing.T) {
 	l := newLobby(t)
 	vouched := policy.Identity{Subject: "user:ann", Method: policy.MethodOIDC}
 	l.issue(vouched, metav1.Kind_KIND_DENIED)
@@ -164,7 +164,7 @@ func TestASessionMakesTokensOnlyIfItCameFromNone(t *testing.T) {
 	l.issue(l.open(token, sessionTaken), metav1.Kind_KIND_DENIED)
 }
 
-func TestSessionsAreBoundedAndATokenPushesOutOnlyItsOwn(t *testing.T) {
+func TestSessionLimitEvictsOnlyTheSameTokensSessions(t *testing.T) {
 	l := newLobby(t)
 	first, ben := l.open(byPassword("ann"), sessionTaken), l.open(byPassword("ben"), sessionTaken)
 	token := l.issue(first, sessionTaken)

@@ -172,7 +172,7 @@ keep-audit hours=720
 }
 
 // A node of the previous release ignores subjects, and must compute the same rows (META-7, META-9).
-func TestBelowVersion5NothingOfAccessIsWritten(t *testing.T) {
+func TestNoAccessRowsAreWrittenBeforeVersion5(t *testing.T) {
 	hashAfter := func(version, subject string) string {
 		log := storyLog(t, "init version="+version+"\nterm n=1\nput repo=r digest=@m tags=t\ndelete-repo repo=r limit=100")
 		for i := 2; i < len(log); i++ {
@@ -190,7 +190,7 @@ func TestBelowVersion5NothingOfAccessIsWritten(t *testing.T) {
 	}
 }
 
-func TestRulesBelongToTheStateThatHasThem(t *testing.T) {
+func TestCompiledRulesAreNotSharedBetweenStates(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=5\nterm n=1")
 	before := s.state.View()

@@ -10,7 +10,7 @@ import (
 
 const signedOrNoPull = twoSigners + `requirements {name: "r" repositories: "a/**" signers: "ci" refuse_pulls: true}`
 
-func TestASignedIndexDoesNotCarryARevokedPlatform(t *testing.T) {
+func TestSignedIndexDoesNotCoverRevokedPlatform(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	amd := c.image("amd")
 	index := c.indexOf(c.image("arm"), c.indexOf(amd))
@@ -23,7 +23,7 @@ func TestASignedIndexDoesNotCarryARevokedPlatform(t *testing.T) {
 	c.expect(c.move(index), "denied", "revoked")
 }
 
-func TestAPromotionHeedsTheRevocationsOfItsSource(t *testing.T) {
+func TestPromotionChecksSourceRevocations(t *testing.T) {
 	for _, kind := range []string{"IMAGE", "KEY"} {
 		c := newAdmissionFixture(t, signedProd)
 		d := c.release("one")
@@ -33,7 +33,7 @@ func TestAPromotionHeedsTheRevocationsOfItsSource(t *testing.T) {
 	}
 }
 
-func TestWhatWasSignedAgainAfterALeakComesOutOfTheTrash(t *testing.T) {
+func TestImageResignedAfterRevocationCanBeRestored(t *testing.T) {
 	c := newAdmissionFixture(t, twoSigners+`requirements {name: "r" repositories: "a/**" tags: "prod" signers: ["ci", "qa"]}`)
 	d := c.release("old")
 	c.must(c.move(d))
@@ -48,7 +48,7 @@ func TestWhatWasSignedAgainAfterALeakComesOutOfTheTrash(t *testing.T) {
 	c.must(c.restore())
 }
 
-func TestAnImageThatTheTrashGaveUpIsNewToItsTag(t *testing.T) {
+func TestRollbackExceptionEndsWhenTrashReleasesImage(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	d := c.release("old")
 	c.must(c.move(d))
@@ -66,7 +66,7 @@ func TestAnImageThatTheTrashGaveUpIsNewToItsTag(t *testing.T) {
 	c.expect(err, "denied")
 }
 
-func TestAPlatformOfManyBuildsIsCoveredByTheOneThatIsSigned(t *testing.T) {
+func TestSharedPlatformIsCoveredByAnySignedIndex(t *testing.T) {
 	c := newAdmissionFixture(t, signedOrNoPull)
 	amd := c.image("amd")
 	var last Digest
@@ -80,7 +80,7 @@ func TestAPlatformOfManyBuildsIsCoveredByTheOneThatIsSigned(t *testing.T) {
 	c.expect(c.promote(amd, "a/other"), "denied", "promote its index first")
 }
 
-func TestAnAttestationWithASubjectIsNoPlatformEither(t *testing.T) {
+func TestAttestationWithSubjectIsNotAPlatform(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	amd := c.image("amd")
 	attestation := c.stored(c.imageOf("application/vnd.oci.empty.v1+json", "application/vnd.in-toto+json", "sbom", `,"subject":`+descriptorJSON(MediaTypeImage, amd)))
@@ -90,7 +90,7 @@ func TestAnAttestationWithASubjectIsNoPlatformEither(t *testing.T) {
 	c.expect(c.move(attestation), "denied")
 }
 
-func TestTheTagOfASignatureHidesNoImageFromARefusal(t *testing.T) {
+func TestSignatureTagDoesNotBypassDenial(t *testing.T) {
 	c := newAdmissionFixture(t, signedOrNoPull)
 	subject := c.release("subject")
 	tags, referrer := tagsOfSubject(subject), c.sign(subject, "qa")
@@ -122,7 +122,7 @@ func TestAnImageIsScannedUnderEachTypeOfConfigThatDockerRuns(t *testing.T) {
 	c.must(c.move(c.indexOf()))
 }
 
-func TestAGateSaysWhenItLetsPassWhatWasNotScanned(t *testing.T) {
+func TestVulnerabilityPolicyReportsAdmittingUnscannedImage(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	failed, clean := c.image("failed"), c.scan(c.image("clean"))
 	c.report(c.planned(failed, metav1.ScanOutcome_SCAN_OUTCOME_FAILED)...)
@@ -147,7 +147,7 @@ func TestAnExemptionDoesNotEndThatOfAnotherImage(t *testing.T) {
 	c.expect(c.text(`set_exemption {exemption {name: "\033[2J" %s reason: "r" until: %d}}`, here, c.wall+1), "invalid", "one line")
 }
 
-func TestTheRefusalNamesAnExemptionThatWorks(t *testing.T) {
+func TestDenialSuggestsAWorkingExemption(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerability("RHSA-2023:5455: glibc security update (Important)", "high", "2"))
 	c.expect(c.move(d), "denied", "exemption create RHSA-2023:5455 a/app")
@@ -175,7 +175,7 @@ func TestOneProjectCannotUseUpTheRevocationsOfAKey(t *testing.T) {
 	c.must(revoke("b/app"))
 }
 
-func TestAReportDoesNotSayWhereTheScanWasMade(t *testing.T) {
+func TestReportDoesNotRevealScannedRepository(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	said := &metav1.Report{
 		Scanner: "s", Outcome: metav1.ScanOutcome_SCAN_OUTCOME_FAILED, Covered: []string{"host/a/app@sha256:1 (alpine)"},

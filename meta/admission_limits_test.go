@@ -124,7 +124,7 @@ func TestAPlatformOfManyIndexesKeepsItsSignatureAndItsRevocation(t *testing.T) {
 	c.expect(c.move(platform), "denied", "revoked")
 }
 
-func TestATagDoesNotGoBackToAnImageWhoseSignaturesWereForgotten(t *testing.T) {
+func TestTagCannotRollBackAfterSignaturesAreDeleted(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	d := c.image("old")
 	for i := range maxFormer + 1 {
@@ -141,7 +141,7 @@ func TestATagDoesNotGoBackToAnImageWhoseSignaturesWereForgotten(t *testing.T) {
 	c.expect(c.move(d), "denied")
 }
 
-func TestAPullIsDeniedWhenItsGateReachesALimit(t *testing.T) {
+func TestPullIsDeniedWhenPolicyCheckReachesALimit(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	many := c.indexOf(c.images(maxPlatforms + 1)...)
 	twoFaced := c.stored(c.manifest(MediaTypeIndex, `"manifests":[%s],"Manifests":[]`, descriptorJSON(MediaTypeImage, c.image("one"))))
@@ -163,7 +163,7 @@ func TestAPullIsDeniedWhenItsGateReachesALimit(t *testing.T) {
 	c.pulls("prod", c.indexOf(platforms...), "denied")
 }
 
-func TestFindingsOmittedFromAReportDenyIfTheyMayCount(t *testing.T) {
+func TestOmittedVulnerabilitiesDenyIfTheyMayViolatePolicy(t *testing.T) {
 	for severity, want := range map[string]string{"critical": "denied", "high": "ok", "low": "ok"} {
 		c := newAdmissionFixture(t, cleanWith("ignore_unfixed: true"))
 		d := c.image("one")
@@ -174,7 +174,7 @@ func TestFindingsOmittedFromAReportDenyIfTheyMayCount(t *testing.T) {
 	}
 }
 
-func TestTheTagOfASignatureHidesNoImageBeyondALimitOrBehindAnEscape(t *testing.T) {
+func TestSignatureTagCannotHideImageBehindLimitOrEscape(t *testing.T) {
 	c := newAdmissionFixture(t, signedOrNoPull)
 	subject := c.release("subject")
 	tags := tagsOfSubject(subject)

@@ -64,7 +64,7 @@ func (timeline) rules() []string {
 		protections {name: "releases" repositories: "**" tags: "v*" move: "nobody"}}}`}
 }
 
-func TestARestoreTakesTheRightsOfTheNewestState(t *testing.T) {
+func TestRestoreUsesNewestAccessRules(t *testing.T) {
 	issue := func(secret string) string {
 		return fmt.Sprintf(`issue_secret {subject: "user:ann" secret {sha256: %+q}}`, sha256.Sum256([]byte(secret)))
 	}
@@ -86,14 +86,14 @@ func TestARestoreTakesTheRightsOfTheNewestState(t *testing.T) {
 	}
 }
 
-func TestAMomentBeforeRulesIsRestoredWithTheRulesEnforced(t *testing.T) {
+func TestRestoreToBeforeRulesStillEnforcesThem(t *testing.T) {
 	l := newTimeline(t)
 	r := l.back(l.rules()...)
 	r.expect(metav1.Kind_KIND_DENIED, r.push("ben", "dev", "x"))
 	r.do(r.push("ann", "dev", "x"))
 }
 
-func TestARestoreWithoutRightsKeepsItsVersion(t *testing.T) {
+func TestRestoreWithoutAccessRulesKeepsItsVersion(t *testing.T) {
 	v := newTimeline(t).back(`raise_version {version: 5}`).View()
 	defer v.Close()
 	if got := v.system.GetVersion(); got != 4 {
@@ -101,7 +101,7 @@ func TestARestoreWithoutRightsKeepsItsVersion(t *testing.T) {
 	}
 }
 
-func TestARestoreFreesNoProtectedName(t *testing.T) {
+func TestRestoreKeepsProtectedTagsReserved(t *testing.T) {
 	drop := func(tag string) string { return fmt.Sprintf(`delete_tag {repository: "a/b" tag: %q}`, tag) }
 	l := newTimeline(t)
 	l.do(l.rules()...)
@@ -119,7 +119,7 @@ func TestARestoreFreesNoProtectedName(t *testing.T) {
 	r.do(r.push("ann", "dev", "other"))
 }
 
-func TestARestoreTakesNoRightsOfAnotherCluster(t *testing.T) {
+func TestRestoreRejectsAccessRulesOfAnotherCluster(t *testing.T) {
 	l, to := newTimeline(t), aRestoration
 	to.Newest = imported(t, l.back().State)
 	if err := Restore(imported(t, l.State), to); err == nil || !strings.Contains(err.Error(), `access rules belong to cluster "new"`) {

@@ -85,7 +85,7 @@ func aWorld(t testing.TB, seed uint64) *world {
 }
 
 // This test checks the guarantees of Restore over many simulations.
-func TestARestoredStateKeepsWhatWasPushedAndNothingOfTheOldClusters(t *testing.T) {
+func TestRestoreKeepsContentAndDropsOldClusterState(t *testing.T) {
 	seen := map[string]int{}
 	for seed := range uint64(12) {
 		w := aWorld(t, seed)
@@ -267,7 +267,7 @@ func checkIdentity(t *testing.T, old, v *View, state *State) {
 }
 
 // Two restores of one state have the same hash and rows (META-9). Another identity changes only the rows that contain it.
-func TestOneStateIsAlwaysRestoredToTheSame(t *testing.T) {
+func TestRestoreIsDeterministic(t *testing.T) {
 	w := aWorld(t, 3)
 	a, b := restored(t, imported(t, w.state), aRestoration), restored(t, imported(t, w.state), aRestoration)
 	if hashOf(a) != hashOf(b) || !bytes.Equal(exported(t, a), exported(t, b)) {
@@ -296,7 +296,7 @@ func TestOneStateIsAlwaysRestoredToTheSame(t *testing.T) {
 }
 
 // A restore that is interrupted after any step is rejected, even by another Restore.
-func TestARestoreThatWasCutShortIsRefused(t *testing.T) {
+func TestInterruptedRestoreIsRejected(t *testing.T) {
 	w := aWorld(t, 4)
 	for done := 1; ; done++ {
 		store := imported(t, w.state)
@@ -335,7 +335,7 @@ func TestARestoreThatWasCutShortIsRefused(t *testing.T) {
 // After any prefix of a restore's batches, the store has the imported state or the new state, or cannot be opened.
 //
 //test:norace
-func TestAPowerCutNeverShowsHalfARestore(t *testing.T) {
+func TestRestoreIsAtomicAcrossPowerFailure(t *testing.T) {
 	w := aWorld(t, 5)
 	refused := 0
 	for percent := 0; percent <= 100; percent += 5 {
@@ -386,7 +386,7 @@ func TestAPowerCutNeverShowsHalfARestore(t *testing.T) {
 }
 
 // A restored cluster opens a term, accepts pushes only under its own epoch, and rejects requests from before the restore.
-func TestARestoredClusterLives(t *testing.T) {
+func TestRestoredClusterAcceptsCommands(t *testing.T) {
 	w := aWorld(t, 6)
 	p := &simUpload{id: fmt.Sprintf("%032x", 77), repository: "r0"}
 	w.propose(w.openCommand(p))
@@ -421,7 +421,7 @@ func TestARestoredClusterLives(t *testing.T) {
 }
 
 // Only the state of an initialized cluster can be restored, and only under a new identity.
-func TestOnlyAStateOfACluster(t *testing.T) {
+func TestRestoreRequiresInitializedStateAndNewIdentity(t *testing.T) {
 	empty, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)

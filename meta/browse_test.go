@@ -117,7 +117,7 @@ func TestTagsArePagedBothWaysInEachOrder(t *testing.T) {
 	}
 }
 
-func TestTagsByVersionTakeNumbersByTheirValue(t *testing.T) {
+func TestVersionOrderComparesNumbersNumerically(t *testing.T) {
 	l, want := newTimeline(t), strings.Fields("0 00 1 1.2 1.9.0 1.10.0 1.10.0-rc2 1.10.0-rc10 02 2 10 99999999999999999999998 99999999999999999999999 latest v0.0.91 v0.0.106")
 	for _, tag := range want {
 		l.do(putTag("a", tag, "x"))
@@ -166,7 +166,7 @@ func viewerOf(patterns ...string) policy.Rights {
 	return rules.For(policy.Identity{Subject: "user:u"}, nil)
 }
 
-func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
+func TestListsAreFilteredByPermission(t *testing.T) {
 	created := strings.Fields("team/b zoo team team/a/secret library/go team-x/app alpine team/a ops/secret ops/app team.y/app team/b2")
 	v := withRepositories(t, created)
 	for _, patterns := range [][]string{{"**"}, {"team/**", "zoo"}, {"ops/a*", "team/*", "team-x/app", "team.y/**", "library/**"}, {"alpine", "team", "library/**"}, {"none/**"}} {
@@ -212,7 +212,7 @@ func TestRepositoriesAndProjectsAreThoseThatTheCallerMayList(t *testing.T) {
 	}
 }
 
-func TestTooManyRowsAreNotSortedAndOnlyTheCallersCount(t *testing.T) {
+func TestSortLimitCountsOnlyVisibleRows(t *testing.T) {
 	v := withRepositories(t, strings.Fields("a/1 a/2 a/3 b/1 b/2 c/1 d/1"))
 	all, some := v.Browse(viewerOf("**")), v.Browse(viewerOf("a/*1", "b/**"))
 	repositories := func(b Browser, project string, order Order) error {

@@ -28,9 +28,9 @@ var releasedCommands = []string{
 	9: `open_session end_session measure_day`,
 }
 
-// TestEveryKindHasTheVersionItCameWith checks META-7: a node of an older release stops at a command that it does not know.
+// TestCommandsKeepTheirVersions checks META-7: a node of an older release stops at a command that it does not know.
 // A released command keeps its version. Any other needs an unreleased version: the lowest at which a recorded log contains it.
-func TestEveryKindHasTheVersionItCameWith(t *testing.T) {
+func TestCommandsKeepTheirVersions(t *testing.T) {
 	released, recorded := map[string]uint32{}, map[string]uint32{}
 	for version, names := range releasedCommands {
 		for name := range strings.FieldsSeq(names) {

@@ -76,7 +76,7 @@ func panicking(t *txn, c *metav1.Command) (*metav1.Result, error) {
 }
 
 // A bug in a handler rejects its command atomically and does not stop the node (META-2, META-3).
-func TestAPanicRefusesOneCommandAndStopsNothing(t *testing.T) {
+func TestPanicRejectsOnlyItsCommand(t *testing.T) {
 	a, b := newState(t), newState(t)
 	a.execute, b.execute = panicking, panicking
 	for _, s := range []*State{a, b} {
@@ -126,7 +126,7 @@ func TestDefectsAreBounded(t *testing.T) {
 }
 
 // Closing the store underneath the state makes Pebble panic, which must stop only this node.
-func TestAPanicInTheStoreIsTheNodesOwn(t *testing.T) {
+func TestStorePanicStopsOnlyThisNode(t *testing.T) {
 	store, err := kv.OpenMemory()
 	if err != nil {
 		t.Fatal(err)
@@ -156,7 +156,7 @@ func TestAPanicInTheStoreIsTheNodesOwn(t *testing.T) {
 }
 
 // A node that continued after an unknown entry would diverge (META-2, META-7).
-func TestWhatIsNotKnownStopsTheNode(t *testing.T) {
+func TestUnknownEntryStopsTheNode(t *testing.T) {
 	s := newState(t)
 	mustApply(t, s, entryOf(t, 1, initCommands()...))
 	before := hashOf(s)
@@ -252,7 +252,7 @@ func waiting(s *State) int {
 }
 
 // A view does not change while the state advances, and stays valid after the state is closed.
-func TestAViewDoesNotMove(t *testing.T) {
+func TestViewIsASnapshot(t *testing.T) {
 	s := newState(t)
 	mustApply(t, s, entryOf(t, 1, initCommands()...))
 	old := s.View()

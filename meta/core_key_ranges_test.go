@@ -12,9 +12,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestEachRangeSaysWhatARestoreDoesWithIt checks that every prefix constant has exactly one complete row, and that no two
+// TestEachKeyRangeDeclaresItsRestoreBehavior checks that every prefix constant has exactly one complete row, and that no two
 // collide.
-func TestEachRangeSaysWhatARestoreDoesWithIt(t *testing.T) {
+func TestEachKeyRangeDeclaresItsRestoreBehavior(t *testing.T) {
 	rows, names := map[byte]string{}, map[string]bool{}
 	for _, r := range keyRanges() {
 		if other, ok := rows[r.prefix]; ok {
@@ -43,7 +43,7 @@ func TestEachRangeSaysWhatARestoreDoesWithIt(t *testing.T) {
 	}
 }
 
-func TestARestoreDoesWhatTheRangesSay(t *testing.T) {
+func TestRestoreFollowsKeyRangeDeclarations(t *testing.T) {
 	l := newTimeline(t)
 	moment, to := imported(t, l.State), aRestoration
 	to.Newest = imported(t, l.State)
@@ -101,7 +101,7 @@ func TestOneCommandEndsThePauseOfARestoredCluster(t *testing.T) {
 	l.expect(metav1.Kind_KIND_PRECONDITION, scheduled)
 }
 
-func TestWhatTheFirstReleaseRestoredIsNotPausedByAnUpgrade(t *testing.T) {
+func TestUpgradeDoesNotPauseClusterRestoredByFirstRelease(t *testing.T) {
 	if paused(&metav1.System{Version: NewestVersion, Restored: &metav1.Restored{ClusterId: "c", Index: 7}}) {
 		t.Error("is paused")
 	}

@@ -8,7 +8,7 @@ import (
 )
 
 // Nodes of older releases ignore these fields, and all nodes must reach the same state (META-7).
-func TestTheConsolesFieldsCountOnlyOnceEveryNodeKnowsThem(t *testing.T) {
+func TestPreconditionsAreIgnoredBeforeUpgrade(t *testing.T) {
 	for version, want := range map[int]metav1.Kind{versionOfConsole - 1: metav1.Kind_KIND_UNSPECIFIED, versionOfConsole: metav1.Kind_KIND_CONFLICT} {
 		s := newStoryRunner(t)
 		s.must(fmt.Sprintf("init version=%d\nterm n=1 keep=1h\nput repo=r digest=@m tags=a,b\nfreeze repos=x/** ttl=1h why=move", version))
@@ -48,7 +48,7 @@ func TestTheConsolesFieldsCountOnlyOnceEveryNodeKnowsThem(t *testing.T) {
 	}
 }
 
-func TestTidyEndsACutDeletionInBoundedStepsAndSparesTheNextOfItsName(t *testing.T) {
+func TestTidyFinishesInterruptedDeletionAndKeepsNewRepository(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=9\nterm n=1")
 	var pushes []*metav1.Command

@@ -144,8 +144,8 @@ func TestTheSameLogInAnyBatchesGivesTheSameRowsAndHash(t *testing.T) {
 	}
 }
 
-// TestTheHashSeesWhatIsWritten changes one byte of a log and expects a different hash.
-func TestTheHashSeesWhatIsWritten(t *testing.T) {
+// TestHashDependsOnWrittenData changes one byte of a log and expects a different hash.
+func TestHashDependsOnWrittenData(t *testing.T) {
 	log := fullLog(t, 1, 100)
 	other := append([]LogEntry(nil), log...)
 	last := len(other) - 1
@@ -222,8 +222,8 @@ func closed(t testing.TB, err error) {
 	}
 }
 
-// TestADamagedExportIsRefused truncates and corrupts a small export at every position.
-func TestADamagedExportIsRefused(t *testing.T) {
+// TestDamagedExportIsRejected truncates and corrupts a small export at every position.
+func TestDamagedExportIsRejected(t *testing.T) {
 	file := exported(t, replay(t, fullLog(t, 4, 5)[:12], one))
 	try := func(kind string, b []byte) {
 		store, err := kv.OpenMemory()
@@ -400,7 +400,7 @@ delete-repo repo=s limit=100
 }
 
 // A node of the previous release ignores the field, and must compute the same rows (META-7, META-9).
-func TestBelowVersion4NothingOfItIsWritten(t *testing.T) {
+func TestOptionalBlobsAreIgnoredBeforeVersion4(t *testing.T) {
 	hashAfter := func(version, with string) string {
 		story := strings.NewReplacer("VERSION", version, "WITH", with).Replace(`
 init version=VERSION

@@ -64,7 +64,7 @@ promote source=a/x digest=@m repo=b/x tag=v1
 }
 
 // This test ensures that a new command cannot overlook freezes (META-15).
-func TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot(t *testing.T) {
+func TestEachRepositoryCommandChecksFreezesOrIsExempt(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must(fmt.Sprintf("init version=%d\nterm n=1\nput repo=a/x digest=@m\nfreeze repos=a/* ttl=1h why=audit", NewestVersion))
 	kinds := commandKinds()
@@ -82,7 +82,7 @@ func TestEachCommandAboutARepositoryIsFrozenOrSaysWhyNot(t *testing.T) {
 	}
 }
 
-func TestAFullProjectTakesFreezesOnlyFromAbove(t *testing.T) {
+func TestProjectFreezeLimitDoesNotBindWiderAdmins(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=7\nterm n=1\nrule name=lead who=user:lead role=admin repos=a/** end")
 	for i := range maxFreezes + 1 {
@@ -94,7 +94,7 @@ func TestAFullProjectTakesFreezesOnlyFromAbove(t *testing.T) {
 }
 
 // The tag gets the digest that was planned, unless it was pushed in the meantime.
-func TestALargePromotionEndsWithItsTag(t *testing.T) {
+func TestLargePromotionWritesItsTagLast(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=7\nterm n=1")
 	var children []string
@@ -149,7 +149,7 @@ func TestAPromotionLosesNoSignatureOfTheTarget(t *testing.T) {
 	}
 }
 
-func TestAFreezeFromAboveLeavesTheProjectsOwn(t *testing.T) {
+func TestWiderAdminsFreezeKeepsProjectFreeze(t *testing.T) {
 	for then, want := range map[string]string{"tick by=2h": "frozen", "freeze repos=a/**": "frozen", "freeze repos=a/**\nfreeze repos=a/**": "ok"} {
 		s := newStoryRunner(t)
 		s.must("init version=7\nterm n=1\nrule name=lead who=user:lead role=admin repos=a/** end")

@@ -64,7 +64,7 @@ func crowded(t *testing.T, rng *rand.Rand) *State {
 // The merge of ranges must agree with individual lookups, for any page size.
 //
 //test:norace
-func TestAMarkFindsWhatEachRowAloneSays(t *testing.T) {
+func TestMarkAgreesWithIndividualLookups(t *testing.T) {
 	unneeded, untagged := 0, 0
 	for seed := range uint64(40) {
 		rng := rand.New(rand.NewPCG(seed, 5))
@@ -167,7 +167,7 @@ func TestTheHistoryOfCyclesIsBounded(t *testing.T) {
 }
 
 // The command stops early if the manifests have many references, and continues when it is sent again.
-func TestADeletionOfUntaggedManifestsEndsEarly(t *testing.T) {
+func TestUntaggedDeletionIsBoundedAndResumable(t *testing.T) {
 	s := newState(t)
 	begin := initCommands()
 	begin[0].GetInitCluster().Version = NewestVersion
@@ -199,7 +199,7 @@ func TestADeletionOfUntaggedManifestsEndsEarly(t *testing.T) {
 }
 
 // The owner of the store waits for the last View before closing it.
-func TestAClosedStateTellsWhenNobodyViewsItAnyMore(t *testing.T) {
+func TestClosedStateSignalsWhenLastViewCloses(t *testing.T) {
 	unviewed := func(s *State) bool {
 		select {
 		case <-s.Unviewed():

@@ -43,7 +43,7 @@ func adoptedContentLog(t testing.TB) []LogEntry {
 	return log
 }
 
-func TestARestoreKeepsThePassesAndTheStayOfWhatWasAdopted(t *testing.T) {
+func TestRestoreKeepsImportProgressAndGracePeriod(t *testing.T) {
 	l := newTimeline(t)
 	l.do(twoPasses()...)
 	if bad := checkCounters(l.State); bad != "" {

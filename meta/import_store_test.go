@@ -54,7 +54,7 @@ func adoptedTimeline(t *testing.T) (l timeline, expect func(metav1.Kind, ...stri
 	}
 }
 
-func TestACopyNeedsItsUploadOpenAndAKeyOfIt(t *testing.T) {
+func TestMigrationCopyRequiresOpenUploadAndItsKey(t *testing.T) {
 	l, expect := adoptedTimeline(t)
 	expect(metav1.Kind_KIND_UNKNOWN, commitCopies)
 	expect(0, openCopies)
@@ -70,14 +70,14 @@ func TestACopyNeedsItsUploadOpenAndAKeyOfIt(t *testing.T) {
 	}
 }
 
-func TestKeysOfAnOldStoreAreForgottenOnlyAfterItsLastAdoption(t *testing.T) {
+func TestLegacyKeysAreDeletedOnlyAfterLastImport(t *testing.T) {
 	_, expect := adoptedTimeline(t)
 	expect(metav1.Kind_KIND_PRECONDITION, `forget_keys {store: "old"}`)
 	expect(0, giveUp, `forget_keys {store: "old"}`)
 	expect(metav1.Kind_KIND_CONFLICT, `adopt_store {name: "old"}`, twoPasses()[2], `adopt_store {name: "twin" places: "b"}`)
 }
 
-func TestARestoredClusterHasDecidedNothingAboutAnOldStore(t *testing.T) {
+func TestRestoreResetsLegacyStoreDecisions(t *testing.T) {
 	l, expect := adoptedTimeline(t)
 	expect(0, giveUp, `decide_store {name: "old" verdict: STORE_VERDICT_SETTLE}`, `decide_store {name: "old" verdict: STORE_VERDICT_GONE}`)
 	for want, v := range map[bool]*View{true: l.View(), false: l.back().View()} {

@@ -21,7 +21,7 @@ const (
 )
 
 // The test covers every supported kind of manifest.
-func TestParseManifestReadsTheFacts(t *testing.T) {
+func TestParseManifestExtractsMetadata(t *testing.T) {
 	for name, c := range map[string]struct {
 		mediaType, body, want string
 	}{
@@ -114,7 +114,7 @@ func showFacts(f *Facts) string {
 }
 
 // Each error names the offending field.
-func TestParseManifestNamesWhatIsWrong(t *testing.T) {
+func TestParseManifestErrorsNameTheField(t *testing.T) {
 	config := `"config":` + desc(configType, "c")
 	for name, c := range map[string]struct {
 		mediaType, body, says string

@@ -52,7 +52,7 @@ remove-proxy repos=hub/**
 `)
 }
 
-func TestWhatAProxyMayWriteAndWhere(t *testing.T) {
+func TestProxyWriteRestrictions(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must(strings.TrimSpace(aProxy) + "\nput repo=team/a digest=@m")
 	for _, c := range [][2]string{

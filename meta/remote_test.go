@@ -35,7 +35,7 @@ remove-remote name=a/r
 `)
 }
 
-func TestRemotesAreTheirOwnersAndBounded(t *testing.T) {
+func TestRemoteOwnershipAndLimits(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=8\nterm n=1\nrule name=lead who=user:lead role=admin repos=a/** end\nremote name=a/r bytes=1 as=user:lead")
 	for _, c := range [][2]string{
@@ -70,7 +70,7 @@ func TestRemotesAreTheirOwnersAndBounded(t *testing.T) {
 	s.must("remote name=a/r revision=4\nremote name=ab/r")
 }
 
-func TestWhoMayUseWhichRemote(t *testing.T) {
+func TestRemotePermissions(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=8\nterm n=1\nrule name=lead who=user:lead role=admin repos=a/** end\n" +
 		"remote name=a/r\nremote name=b/r\nremote name=hub shared\nremote name=own")

@@ -15,7 +15,7 @@ const scans = metav1.Examination_EXAMINATION_SCAN
 
 func cleanWith(more string) string { return strings.Replace(cleanProd, "}", " "+more+"}", 1) }
 
-func TestARefusalListsWhatToFix(t *testing.T) {
+func TestDenialListsVulnerabilitiesToFix(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerability("CVE-1", "high", ""), vulnerability("CVE-2", "critical", "5.6.2"), vulnerability("CVE-3", "medium", "1"))
 	c.expect(c.move(d), "denied", "vulnerability policy g: it has CVE-2 (critical) in xz 5.6.0, fixed in 5.6.2; CVE-1 (high) in xz 5.6.0, no fix yet", "!CVE-3", "exemption create CVE-2 CVE-1 a/app")
@@ -26,14 +26,14 @@ func TestARefusalListsWhatToFix(t *testing.T) {
 	c.must(c.move(c.scan(d, believed, vulnerability("CVE-3", "medium", "1"))))
 }
 
-func TestWhatCannotBeFixedNeedNotBlock(t *testing.T) {
+func TestUnfixedVulnerabilitiesCanBeIgnored(t *testing.T) {
 	c := newAdmissionFixture(t, cleanWith("ignore_unfixed: true"))
 	d := c.scan(c.image("one"), vulnerability("CVE-1", "critical", ""))
 	c.must(c.move(d))
 	c.expect(c.put(app, c.scan(d, vulnerability("CVE-1", "critical", "2")), "prod-2"), "denied")
 }
 
-func TestGraceCountsFromWhenAFindingWasFirstSeenHere(t *testing.T) {
+func TestGracePeriodStartsWhenVulnerabilityIsFirstSeen(t *testing.T) {
 	c := newAdmissionFixture(t, cleanWith("grace_days: 7"))
 	c.must(c.move(c.scan(c.image("one"), vulnerability("CVE-1", "high", "2"))))
 	c.wall += 7*units.Day - 1
@@ -43,7 +43,7 @@ func TestGraceCountsFromWhenAFindingWasFirstSeenHere(t *testing.T) {
 	c.expect(c.move(rebuilt), "denied", "CVE-1", "!CVE-0")
 }
 
-func TestAnExemptionHasItsReachAndItsEnd(t *testing.T) {
+func TestExemptionScopeAndExpiry(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	amd := c.scan(c.image("amd"), vulnerability("CVE-1", "high", "2"))
 	index, other := c.indexOf(amd), c.image("other")
@@ -70,7 +70,7 @@ func TestAnExemptionHasItsReachAndItsEnd(t *testing.T) {
 	c.expect(c.text(`set_exemption {exemption {name: "e" repositories: "**" id: "x" reason: "r" until: %d}}`, c.wall+MaxExemption+1), "invalid", "400d")
 }
 
-func TestNoScannerIsNoBlock(t *testing.T) {
+func TestMissingScannerDoesNotBlock(t *testing.T) {
 	for name, happens := range map[string]func(*admissionFixture, Digest){
 		"none": func(c *admissionFixture, _ Digest) { c.must(c.text(`set_scanners {}`)) },
 		"none for this": func(c *admissionFixture, _ Digest) {
@@ -103,7 +103,7 @@ func TestNoScannerIsNoBlock(t *testing.T) {
 	}
 }
 
-func TestARestoredClusterKeepsTheNewestGatesAndWaitsForNoScan(t *testing.T) {
+func TestRestoreKeepsNewestPoliciesAndWaitsForNoScan(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	d, revoked := c.image("one"), c.image("revoked")
 	moment, to := imported(t, c.State()), aRestoration
@@ -116,7 +116,7 @@ func TestARestoredClusterKeepsTheNewestGatesAndWaitsForNoScan(t *testing.T) {
 	c.expect(v.MayMove(app, "v1", revoked, c.wall), "denied", "leaked")
 }
 
-func TestWhatWasFoundCountsThoughTheScannerFails(t *testing.T) {
+func TestKnownVulnerabilitiesApplyAfterScanFailure(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerability("CVE-1", "high", "2"))
 	c.report(c.planned(d, metav1.ScanOutcome_SCAN_OUTCOME_FAILED)...)
@@ -127,7 +127,7 @@ func TestWhatWasFoundCountsThoughTheScannerFails(t *testing.T) {
 	}
 }
 
-func TestTheFindingsOfAnIndexAreThoseOfItsPlatforms(t *testing.T) {
+func TestIndexHasTheVulnerabilitiesOfItsPlatforms(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	amd, arm := c.scan(c.image("amd")), c.image("arm")
 	index := c.indexOf(amd, c.indexOf(arm), c.attestation("sbom"))
@@ -150,7 +150,7 @@ func TestTheFindingsOfAnIndexAreThoseOfItsPlatforms(t *testing.T) {
 	c.expect(c.move(c.indexOf(append(many, c.image("hidden"))...)), "denied", "too many")
 }
 
-func TestNobodyWaitsForAScanThatCannotCome(t *testing.T) {
+func TestImpossibleScanIsNotAwaited(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	c.expect(c.move(c.build("new")), "denied", newContentPrefix, "push it by its digest", "pontoon promote")
 	d := c.image("one")
@@ -159,7 +159,7 @@ func TestNobodyWaitsForAScanThatCannotCome(t *testing.T) {
 	c.expect(c.promote(d, "a/other"), "denied", newContentPrefix, "promote a/other@")
 }
 
-func TestWhatRanYesterdayIsPulledToday(t *testing.T) {
+func TestNewVulnerabilityDeniesPullsOnlyIfConfigured(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"))
 	c.must(c.move(d))
@@ -205,7 +205,7 @@ func TestAPullReadsFewRows(t *testing.T) {
 	}
 }
 
-func TestAMoveReadsABoundedNumberOfFindings(t *testing.T) {
+func TestTagMoveReadsABoundedNumberOfVulnerabilities(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerability("CVE-1", "high", "2"), vulnerability("CVE-2", "high", "2"))
 	c.must(c.exempt(`id: "CVE-1" repositories: "**"`))
@@ -216,7 +216,7 @@ func TestAMoveReadsABoundedNumberOfFindings(t *testing.T) {
 	}
 }
 
-func TestARescanWritesOnlyWhatHasChangedAndTellsWhatIsNew(t *testing.T) {
+func TestRescanWritesOnlyChangesAndReportsNewVulnerabilities(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d, found := c.image("one"), vulnerabilities(1000)
 	c.must(c.put("a/other", d))
@@ -251,7 +251,7 @@ func TestARescanWritesOnlyWhatHasChangedAndTellsWhatIsNew(t *testing.T) {
 	}
 }
 
-func TestAHugeReportIsCutAtItsMildestAndFitsIntoCommands(t *testing.T) {
+func TestHugeReportDropsLeastSevereAndFitsIntoCommands(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	found, long := vulnerabilities(MaxFindings), strings.Repeat("é", 2000)
 	found = append(found, &metav1.Finding{Id: long, Package: long, Version: long, Fixed: long, Title: long, Link: long, Vex: long, Severity: metav1.Severity_SEVERITY_CRITICAL})
@@ -263,7 +263,7 @@ func TestAHugeReportIsCutAtItsMildestAndFitsIntoCommands(t *testing.T) {
 	}
 }
 
-func TestReportsGoWithTheLastCopyOfTheirImage(t *testing.T) {
+func TestReportIsDeletedWithLastCopyOfImage(t *testing.T) {
 	c := newAdmissionFixture(t, cleanProd)
 	d := c.scan(c.image("one"), vulnerabilities(3*cleanupStep)...)
 	c.must(c.put("a/other", d))

@@ -15,7 +15,7 @@ func (c *admissionFixture) outcome(d Digest, outcome metav1.ScanOutcome) Digest 
 	return d
 }
 
-func TestAGateFailsClosedOnlyIfAskedAndOtherwiseWarns(t *testing.T) {
+func TestUnscannedImageIsDeniedOnlyIfConfigured(t *testing.T) {
 	const failed, unscannable = metav1.ScanOutcome_SCAN_OUTCOME_FAILED, metav1.ScanOutcome_SCAN_OUTCOME_UNSCANNABLE
 	for name, happens := range map[string]func(*admissionFixture, Digest){
 		"no scanner": func(c *admissionFixture, _ Digest) { c.must(c.text(`set_scanners {}`)) },
@@ -58,7 +58,7 @@ func TestAGateFailsClosedOnlyIfAskedAndOtherwiseWarns(t *testing.T) {
 	}
 }
 
-func TestAGateThatFailsClosedAcceptsWhatWasScannedOrNeedsNoScan(t *testing.T) {
+func TestDenyUnscannedAdmitsScannedAndExemptImages(t *testing.T) {
 	c := newAdmissionFixture(t, failClosed)
 	d := c.outcome(c.scan(c.image("one")), metav1.ScanOutcome_SCAN_OUTCOME_FAILED)
 	c.must(c.text(`set_scanners {scanners {name: "s" trouble: "refused"}}`))

@@ -11,7 +11,7 @@ import (
 
 const signatures = metav1.Examination_EXAMINATION_SIGNATURES
 
-func TestEachImageMeetsARequirementOnEachWayToMoveATag(t *testing.T) {
+func TestSignaturePolicyAppliesToEveryTagMove(t *testing.T) {
 	ways := map[string]func(*admissionFixture, Digest) error{
 		"push":              (*admissionFixture).move,
 		"one of many tags":  func(c *admissionFixture, d Digest) error { return c.put(app, d, "dev", "prod-1") },
@@ -68,7 +68,7 @@ func TestEachImageMeetsARequirementOnEachWayToMoveATag(t *testing.T) {
 	}
 }
 
-func TestOnlyTheMoveOfATagThatMatchesIsJudged(t *testing.T) {
+func TestSignaturePolicyChecksOnlyMatchingTagMoves(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	old, d := c.image("old"), c.build("new")
 	c.must(c.move(old))
@@ -83,7 +83,7 @@ func TestOnlyTheMoveOfATagThatMatchesIsJudged(t *testing.T) {
 	c.expect(c.put(app, d, "any"), "pending")
 }
 
-func TestContentThatComesAfterItsSignatureIsRefusedWithoutAWait(t *testing.T) {
+func TestContentAddedAfterSigningIsDeniedImmediately(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	d := c.build("one")
 	c.sign(d, "ci")
@@ -92,7 +92,7 @@ func TestContentThatComesAfterItsSignatureIsRefusedWithoutAWait(t *testing.T) {
 	}
 }
 
-func TestAVerdictIsMissingAndNeverWrong(t *testing.T) {
+func TestStaleVerificationResultIsPending(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	d := c.image("one")
 	state := func(kind string, examined bool) {
@@ -128,7 +128,7 @@ func TestAVerdictIsMissingAndNeverWrong(t *testing.T) {
 	state("denied", false)
 }
 
-func TestJunkHidesNeitherTheFirstNorTheLastSignature(t *testing.T) {
+func TestInvalidSignaturesDoNotHideFirstOrLastSignature(t *testing.T) {
 	c := newAdmissionFixture(t, twoSigners+`requirements {name: "r" repositories: "**" tags: "prod" signers: ["ci", "qa"] all: true}`)
 	d := c.release("one")
 	for i := range 2 * MaxSignatures {
@@ -141,7 +141,7 @@ func TestJunkHidesNeitherTheFirstNorTheLastSignature(t *testing.T) {
 	c.must(c.move(d))
 }
 
-func TestOneOfTheSignersWillDoWhereItVouches(t *testing.T) {
+func TestAnySignerSufficesWithinItsScope(t *testing.T) {
 	for where, want := range map[string]string{"": "ok", `repositories: "a/*"`: "ok", `repositories: "b/*"`: "denied", `except: "a/app"`: "denied"} {
 		c := newAdmissionFixture(t, `signers {name: "qa" key {pem: "qa"}} signers {name: "ci" key {pem: "ci"} `+where+`}
 			requirements {name: "r" repositories: "**" tags: "prod" signers: ["qa", "ci"]}`)
@@ -164,7 +164,7 @@ func TestTheSignatureOfAnIndexCoversItsPlatforms(t *testing.T) {
 	c.expect(c.move(amd), "denied", "revoked")
 }
 
-func TestWhatAMoveWaitsForIsARowUntilItIsAnswered(t *testing.T) {
+func TestVerificationRequestIsStoredUntilCompleted(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	d := c.image("one")
 	c.must(c.put("a/other", d)) // with a verification result that has no signature
@@ -184,7 +184,7 @@ func TestWhatAMoveWaitsForIsARowUntilItIsAnswered(t *testing.T) {
 	c.must(c.put("a/third", d, "prod-2")) // the verification result was copied
 }
 
-func TestATagMayGoBackUnlessItsSignatureWasRevoked(t *testing.T) {
+func TestTagCanRollBackUnlessSignatureIsRevoked(t *testing.T) {
 	withoutCI := `signers {name: "qa" key {pem: "qa"}} requirements {name: "r" repositories: "a/**" tags: "prod*" signers: "qa"}`
 	for name, after := range map[string]struct {
 		happens func(*admissionFixture, Digest)
@@ -238,7 +238,7 @@ func TestATagMayGoBackUnlessItsSignatureWasRevoked(t *testing.T) {
 	}
 }
 
-func TestOnlyThatTagGoesBackAndOnlyWithinItsWindow(t *testing.T) {
+func TestRollbackIsLimitedToSameTagAndTrashWindow(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	old := c.image("old")
 	c.must(c.move(old))
@@ -261,7 +261,7 @@ func TestTheTagsOfAProxyFollowItsUpstream(t *testing.T) {
 	c.pulls("prod", d, "warned")
 }
 
-func TestPullsOfWhatIsNotSigned(t *testing.T) {
+func TestPullsOfUnsignedImages(t *testing.T) {
 	c := newAdmissionFixture(t, "")
 	bare := c.image("bare")
 	c.must(c.move(bare))
@@ -289,7 +289,7 @@ func TestPullsOfWhatIsNotSigned(t *testing.T) {
 	c.pulls("", amd, "pending")
 }
 
-func TestWhoMayChangeGates(t *testing.T) {
+func TestAdmissionPolicyPermissions(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	c.must(c.text(`apply_policy {end_initial: true sections: "rules" policy {rules {name: "root" who: "user:root" role: "admin" repositories: "**"}
 		rules {name: "lead" who: "user:lead" role: "admin" repositories: "a/**"}}}`))
@@ -315,7 +315,7 @@ func TestWhoMayChangeGates(t *testing.T) {
 	}
 }
 
-func TestAPolicyOfGatesIsCheckedAndRevisioned(t *testing.T) {
+func TestAdmissionPolicyValidationAndRevisions(t *testing.T) {
 	c := newAdmissionFixture(t, signedProd)
 	for policy, words := range map[string]string{
 		`signers {name: "x"}`:   "expected a key",

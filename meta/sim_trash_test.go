@@ -15,9 +15,9 @@ import (
 
 var trashSeeds = flag.Uint64("depots", 4, "how many seeds the random test of the trash tries")
 
-// TestWhatIsInItsWindowComesBackAndTheRestGoes checks META-11 to META-15 (trash, quotas, pins, retention and freezes)
+// TestTrashInvariantsHoldUnderAnyInterleaving checks META-11 to META-15 (trash, quotas, pins, retention and freezes)
 // under random interleavings.
-func TestWhatIsInItsWindowComesBackAndTheRestGoes(t *testing.T) {
+func TestTrashInvariantsHoldUnderAnyInterleaving(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}

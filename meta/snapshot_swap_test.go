@@ -32,7 +32,7 @@ func storeAt(t *testing.T, index uint64) *kv.Store {
 }
 
 // A swap also wakes the callers of Wait, and reports when the old store may be closed.
-func TestASwapIsSeenByNewViewsAndLeavesOldOnesGood(t *testing.T) {
+func TestSwapAffectsOnlyNewViews(t *testing.T) {
 	first, second := storeAt(t, 10), storeAt(t, 20)
 	s, err := Open(first)
 	if err != nil {
@@ -80,7 +80,7 @@ func TestASwapIsSeenByNewViewsAndLeavesOldOnesGood(t *testing.T) {
 }
 
 // Reads must not go back in time by accident.
-func TestASwapGoesBackOnlyWhenTold(t *testing.T) {
+func TestSwapToOlderIndexMustBeExplicit(t *testing.T) {
 	newer, older := storeAt(t, 20), storeAt(t, 10)
 	s, err := Open(newer)
 	if err != nil {
@@ -111,7 +111,7 @@ func TestASwapGoesBackOnlyWhenTold(t *testing.T) {
 }
 
 // The witness must match the checkpoint, however far the state has advanced since its last witness.
-func TestACheckpointWitnessesExactlyWhatItHolds(t *testing.T) {
+func TestCheckpointWitnessMatchesItsState(t *testing.T) {
 	dir := t.TempDir()
 	store, err := kv.Open(filepath.Join(dir, "state"), kv.Options{})
 	if err != nil {

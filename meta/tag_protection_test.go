@@ -153,7 +153,7 @@ func TestNoInterleavingGetsRoundAProtectedTag(t *testing.T) {
 }
 
 //test:norace
-func TestAJudgementOfTagsIsBounded(t *testing.T) {
+func TestTagProtectionCheckIsBounded(t *testing.T) {
 	t.Parallel()
 	s := newStoryRunner(t)
 	s.must("init version=5\nterm n=1")

@@ -118,7 +118,7 @@ func TestARestoredTagGetsItsPushTimeBack(t *testing.T) {
 	})
 }
 
-func TestAdoptedTagsWithoutADateAndCachedTagsAreKept(t *testing.T) {
+func TestUndatedImportedTagsAndCachedTagsAreKept(t *testing.T) {
 	l := timelineAt(t, versionOfSafeguards)
 	l.at(100, twoPasses()[1:3]...) // t has a date, and u has none
 	l.keepsNewest("a/b", 1, "t u")

@@ -111,7 +111,7 @@ func TestAnUpgradeOrdersOldTagsInStepsWhileTheyChangeAndThroughARestore(t *testi
 	}
 }
 
-func TestAdoptedTagsAreInTheOrderOfTheirOldDates(t *testing.T) {
+func TestImportedTagsAreOrderedByOriginalDate(t *testing.T) {
 	l := newTimeline(t)
 	passes := twoPasses()
 	l.do(`raise_version {version: 9}`, passes[1])

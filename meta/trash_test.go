@@ -22,7 +22,7 @@ func (s *storyRunner) accepted(commands ...*metav1.Command) {
 
 // Each step is limited in size, and the tag is restored last. The restore is planned while the deletion is still in
 // progress.
-func TestAnIndexOfThousandsGoesAndComesBackInSteps(t *testing.T) {
+func TestLargeIndexIsDeletedAndRestoredInSteps(t *testing.T) {
 	if testing.Short() {
 		t.Skip("takes seconds: make test has it")
 	}
@@ -92,8 +92,8 @@ func (f *flakySource) scan(low, high []byte, fn func(key, value []byte) bool) er
 	return f.rowSource.scan(low, high, fn)
 }
 
-// TestWhatCannotBeReadIsAnErrorAndNoRemoval fails each read of a retention plan, and of the command that follows it.
-func TestWhatCannotBeReadIsAnErrorAndNoRemoval(t *testing.T) {
+// TestRetentionDeletesNothingOnReadError fails each read of a retention plan, and of the command that follows it.
+func TestRetentionDeletesNothingOnReadError(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nput repo=r digest=@a tags=pinned\nput repo=r digest=@b tags=pulled\nput repo=r digest=@c tags=goes")
 	s.clock += 2 * hour
@@ -185,7 +185,7 @@ tidy
 `)
 }
 
-func TestASignatureComesBackAsItWasAtTheMoment(t *testing.T) {
+func TestSignatureIsRestoredAsOfTheTargetIndex(t *testing.T) {
 	// The image is pushed at index 3, and its signatures at 4, 5 and 6.
 	for to, want := range map[int]string{0: "@s6", 3: "@s6", 4: "@s4", 5: "@s5", 6: "@s6"} {
 		s := newStoryRunner(t)
@@ -241,7 +241,7 @@ func TestAPlanSeesThePullsThatApplySeesWithoutALookupForEachTag(t *testing.T) {
 }
 
 // A restore of the cluster advances its clock by a day, which must not count toward any age.
-func TestARestoreOfTheClusterAgesNoTagAndWaitsForANewPlan(t *testing.T) {
+func TestClusterRestoreDoesNotAgeTagsAndNeedsNewPlan(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nretain tags=*\nput repo=r digest=@m tags=old")
 	s.clock += 3 * hour
@@ -275,7 +275,7 @@ func TestARestoreOfTheClusterAgesNoTagAndWaitsForANewPlan(t *testing.T) {
 	}
 }
 
-func TestSignaturesPassTheLimitOfTagsOnlySoFar(t *testing.T) {
+func TestSignatureExemptionFromTagQuotaIsBounded(t *testing.T) {
 	t.Parallel()
 	s := newStoryRunner(t)
 	s.must("init version=6\nterm n=1\nquota project=p tags=1\nput repo=p/a digest=@m0 tags=v1")

@@ -58,7 +58,7 @@ func (s *storyRunner) dayDue(number int64) bool {
 	return due
 }
 
-func TestADayHasThePullsOfItsHoursAndTheBytesOfItsEnd(t *testing.T) {
+func TestDailyUsageSumsPullsAndRecordsFinalSize(t *testing.T) {
 	s := newDays(t, versionOfConsole)
 	s.store("p/a", "a", 70)
 	s.store("p/b", "a", 70)
@@ -100,7 +100,7 @@ func TestManyProjectsAreMeasuredInStepsAndEachOnce(t *testing.T) {
 	s.wantDay("p202", 0, "true 10 0 []")
 }
 
-func TestADayTakesThePlaceOfOneOldDayWhateverTheClockSays(t *testing.T) {
+func TestRecordingADayDeletesAtMostOneOldDay(t *testing.T) {
 	s := newDays(t, versionOfConsole)
 	s.store("p/a", "a", 70)
 	s.must("put repo=empty/a digest=@m-e")
@@ -133,7 +133,7 @@ func TestNoDayIsDueBeforeTheFirstProjectOrTwice(t *testing.T) {
 	}
 }
 
-func TestDaysAreNotRecordedBesideAnEarlierRelease(t *testing.T) {
+func TestDailyUsageIsNotRecordedBeforeUpgrade(t *testing.T) {
 	s := newDays(t, versionOfConsole-1)
 	s.store("p/a", "a", 70)
 	s.pull("p/a", "a", 1)

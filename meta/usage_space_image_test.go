@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestAnImageFreesWhatOnlyItAndItsOwnPlatformsNeed(t *testing.T) {
+func TestImageReclaimableSpaceCountsOnlyExclusiveBlobs(t *testing.T) {
 	s := newStoryRunner(t)
 	s.must("init version=7\nterm n=1 keep=1h")
 	for i := range 6 { // a sum of powers of two shows which were counted

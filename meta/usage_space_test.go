@@ -101,7 +101,7 @@ func modelSpace(all []modelImage, m Measurement, name string) Space {
 	return Space{name, buffered & others, buffered &^ others & held, buffered &^ others &^ held, heldHere &^ buffered &^ others}
 }
 
-func TestSpaceIsWhatAModelCountsByBruteForce(t *testing.T) {
+func TestSpaceMatchesBruteForceModel(t *testing.T) {
 	for seed := range uint64(8) {
 		s := newStoryRunner(t)
 		all := pushModelImages(s, rand.New(rand.NewPCG(seed, 0)))

@@ -67,7 +67,7 @@ func TestEachViewSeesTheRowsOfItsOwnIndex(t *testing.T) {
 	}
 }
 
-func TestAnInstalledStateShowsNoRowOfTheOneBefore(t *testing.T) {
+func TestSwapInvalidatesRowCache(t *testing.T) {
 	store, err := kv.OpenMemory()
 	closed(t, err)
 	t.Cleanup(func() { closed(t, store.Close()) })
@@ -99,7 +99,7 @@ func (c countedGets) get(key, buf []byte) ([]byte, bool, error) {
 	return c.rowSource.get(key, buf)
 }
 
-func TestPushesLeaveTheRowsOfOtherImagesHot(t *testing.T) {
+func TestPushKeepsCachedRowsOfOtherImages(t *testing.T) {
 	s, gets := newState(t), 0
 	mustApply(t, s, entryOf(t, 1, initCommands()...), entryOf(t, 2, tagging("hot", "t", "hot", 1)))
 	for i := range uint64(200) {
@@ -115,7 +115,7 @@ func TestPushesLeaveTheRowsOfOtherImagesHot(t *testing.T) {
 	}
 }
 
-func TestHotRowsStayWithinTheirBound(t *testing.T) {
+func TestRowCacheStaysWithinItsLimit(t *testing.T) {
 	heap := func() int64 {
 		var m runtime.MemStats
 		runtime.GC()

@@ -41,7 +41,7 @@ remove-webhook name=all
 `)
 }
 
-func TestWebhooksAndWhatTheySetAsideAreBounded(t *testing.T) {
+func TestWebhooksAndDeadLettersAreBounded(t *testing.T) {
 	s := &storyRunner{t: t, state: newState(t), names: map[string]string{}}
 	s.must("init version=7\nterm n=1\nwebhook name=w repos=**")
 	for line, most := range map[string]int{"webhook name=a/w%d repos=a/**": maxProjectWebhooks, "advance-webhook name=w created=3 aside=%d": MaxSetAside} {

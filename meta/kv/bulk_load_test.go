@@ -24,7 +24,7 @@ func fill(t *testing.T, f *Filling, count uint64) {
 }
 
 // After Close, all rows are durable and no temporary files remain.
-func TestAFillingIsThereAndDurable(t *testing.T) {
+func TestBulkLoadIsDurable(t *testing.T) {
 	m := NewMemory()
 	s := open(t, "db", Options{Memory: m})
 	f := s.Fill()
@@ -46,7 +46,7 @@ func TestAFillingIsThereAndDurable(t *testing.T) {
 }
 
 // No file remains after Discard, after rows out of order, or after a lack of space.
-func TestAFillingThatIsDiscardedLeavesNoFile(t *testing.T) {
+func TestDiscardedBulkLoadLeavesNoFile(t *testing.T) {
 	full := errors.New("full")
 	var room error
 	dir := filepath.Join(t.TempDir(), "db")

@@ -22,7 +22,7 @@ const noDescriptorsEnv = "PONTOON_KV_HUNGRY"
 // The store must still write logs and tables when the rest of the process has used up all descriptors.
 func TestAStoreGoesOnWithoutFileDescriptors(t *testing.T) {
 	if dir := os.Getenv(noDescriptorsEnv); dir != "" {
-		starve(t, dir)
+		writeWithoutDescriptors(t, dir)
 		return
 	}
 	dir := filepath.Join(t.TempDir(), "state")
@@ -33,14 +33,14 @@ func TestAStoreGoesOnWithoutFileDescriptors(t *testing.T) {
 	}
 	s := open(t, dir, Options{})
 	defer func() { ok(t, s.Close()) }()
-	if got := len(all(t, s, "", "")); got != rowsOfStarve {
-		t.Errorf("%d rows are left of %d", got, rowsOfStarve)
+	if got := len(all(t, s, "", "")); got != rowsWithoutDescriptors {
+		t.Errorf("%d rows are left of %d", got, rowsWithoutDescriptors)
 	}
 }
 
-const rowsOfStarve = 300
+const rowsWithoutDescriptors = 300
 
-func starve(t *testing.T, dir string) {
+func writeWithoutDescriptors(t *testing.T, dir string) {
 	var limit syscall.Rlimit
 	ok(t, syscall.Getrlimit(syscall.RLIMIT_NOFILE, &limit))
 	limit.Cur = 100
@@ -55,7 +55,7 @@ func starve(t *testing.T, dir string) {
 		ok(t, err)
 		taken = append(taken, f)
 	}
-	for i := range uint64(rowsOfStarve) { // several write buffers
+	for i := range uint64(rowsWithoutDescriptors) { // several write buffers
 		if err := s.Set(numbered(i), make([]byte, 4<<10)); err != nil {
 			t.Fatalf("row %d: %v", i, err)
 		}
@@ -70,15 +70,15 @@ func starve(t *testing.T, dir string) {
 }
 
 // Failed background work is retried with backoff, and Trouble reports it until it succeeds.
-func TestWhatFailsInTheBackgroundIsTriedWithPauses(t *testing.T) {
-	said := make(messages, 100)
-	s := open(t, "state", Options{Memory: NewMemory(), Logger: said})
+func TestBackgroundErrorsAreRetriedWithBackoff(t *testing.T) {
+	logged := make(messages, 100)
+	s := open(t, "state", Options{Memory: NewMemory(), Logger: logged})
 	defer func() { ok(t, s.Close()) }()
 	if err := s.Trouble(); err != nil {
 		t.Errorf("a new store has trouble: %v", err)
 	}
 	tables := &noTablesFS{FS: s.disk.FS, tries: make(chan time.Time, 100)}
-	tables.refuse.Store(true)
+	tables.failing.Store(true)
 	s.disk.FS = tables
 	ok(t, s.Set([]byte("a"), []byte("1")))
 	flushed, err := s.db.AsyncFlush()
@@ -95,9 +95,9 @@ func TestWhatFailsInTheBackgroundIsTriedWithPauses(t *testing.T) {
 	if err := s.Trouble(); !errors.Is(err, syscall.EROFS) {
 		t.Errorf("the trouble is %v", err)
 	}
-	tables.refuse.Store(false)
+	tables.failing.Store(false)
 	<-flushed
-	if first := <-said; !strings.Contains(first, "read-only file system") {
+	if first := <-logged; !strings.Contains(first, "read-only file system") {
 		t.Errorf("the logger was told %q", first)
 	}
 }
@@ -119,17 +119,17 @@ func (messages) Fatalf(format string, args ...any) { panic(fmt.Sprintf(format, a
 // noTablesFS is a file system that fails to create tables.
 type noTablesFS struct {
 	vfs.FS
-	refuse atomic.Bool
-	tries  chan time.Time
+	failing atomic.Bool
+	tries   chan time.Time
 }
 
 func (r *noTablesFS) Create(name string, c vfs.DiskWriteCategory) (vfs.File, error) {
-	if filepath.Ext(name) != ".sst" || !r.refuse.Load() {
+	if filepath.Ext(name) != ".sst" || !r.failing.Load() {
 		return r.FS.Create(name, c)
 	}
 	select {
 	case r.tries <- time.Now():
-	default: // enough
+	default: // the channel is full
 	}
 	return nil, syscall.EROFS
 }

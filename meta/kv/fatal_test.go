@@ -15,7 +15,7 @@ import (
 )
 
 // blockingFatal returns an Options.Fatal that never returns, and a function that checks its first error.
-func blockingFatal(t *testing.T) (fatal func(error), told func(want error)) {
+func blockingFatal(t *testing.T) (fatal func(error), expectFatal func(want error)) {
 	ends := make(chan error)
 	return func(err error) { ends <- err; select {} }, func(want error) {
 		t.Helper()
@@ -31,7 +31,7 @@ func blockingFatal(t *testing.T) (fatal func(error), told func(want error)) {
 }
 
 // The failures occur during log rotation or in a background goroutine.
-func TestFatalIsToldBeforePebblePanics(t *testing.T) {
+func TestFatalIsCalledBeforePebblePanics(t *testing.T) {
 	for name, c := range map[string]struct {
 		op   errorfs.OpKind
 		path string
@@ -46,12 +46,12 @@ func TestFatalIsToldBeforePebblePanics(t *testing.T) {
 		t.Run(name, func(t *testing.T) {
 			var failing atomic.Bool
 			disk := errorfs.Wrap(vfs.NewMem(), errorfs.InjectorFunc(func(op errorfs.Op) error {
-				if meant, _ := filepath.Match(c.path, op.Path); meant && op.Kind == c.op && failing.Load() {
+				if matches, _ := filepath.Match(c.path, op.Path); matches && op.Kind == c.op && failing.Load() {
 					return syscall.EIO
 				}
 				return nil
 			}))
-			fatal, told := blockingFatal(t)
+			fatal, expectFatal := blockingFatal(t)
 			s, err := openOn(&reserveFS{FS: disk}, "state", Options{Memtable: 64 << 10, Fatal: fatal})
 			ok(t, err)
 			failing.Store(true)
@@ -59,13 +59,13 @@ func TestFatalIsToldBeforePebblePanics(t *testing.T) {
 				for t.Context().Err() == nil && s.Set([]byte("fills the log"), make([]byte, 64<<10)) == nil {
 				}
 			}()
-			told(syscall.EIO)
+			expectFatal(syscall.EIO)
 		})
 	}
 }
 
 // A failed commit or Close returns an error instead of calling Fatal.
-func TestWhatCanBeAnsweredIsNotFatal(t *testing.T) {
+func TestCommitAndCloseErrorsAreNotFatal(t *testing.T) {
 	for name, call := range map[string]func(*Store) error{
 		"close": (*Store).Close,
 		"commit": func(s *Store) (err error) {
@@ -93,7 +93,7 @@ func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 		}
 		return nil
 	}))
-	fatal, told := blockingFatal(t)
+	fatal, expectFatal := blockingFatal(t)
 	s, err := openOn(&reserveFS{FS: disk}, "state", Options{Still: true, Fatal: fatal})
 	ok(t, err)
 	for range 2 {
@@ -108,5 +108,5 @@ func TestAMissingTableIsAnErrorOfAReadAndFatalToACompaction(t *testing.T) {
 		t.Error("a walk forgets that it could not read")
 	}
 	go func() { _ = s.db.Compact(t.Context(), []byte("a"), []byte("z"), false) }()
-	told(fs.ErrNotExist)
+	expectFatal(fs.ErrNotExist)
 }

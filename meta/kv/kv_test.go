@@ -68,7 +68,7 @@ func value(t *testing.T, r Reader, key string) string {
 	return string(v)
 }
 
-func TestABatchIsReadThroughAndInvisibleBeforeItsCommit(t *testing.T) {
+func TestBatchReadsItsOwnWritesAndIsIsolatedUntilCommit(t *testing.T) {
 	s := memory(t)
 	ok(t, s.Set([]byte("a"), []byte("1")))
 	ok(t, s.Set([]byte("b"), []byte("1")))
@@ -171,7 +171,7 @@ func TestAPowerCutLeavesAPrefixOfTheBatches(t *testing.T) {
 }
 
 // Later writes must not change the checkpoint.
-func TestACheckpointIsWholeAndDurable(t *testing.T) {
+func TestCheckpointIsCompleteAndDurable(t *testing.T) {
 	dir := t.TempDir()
 	s := open(t, filepath.Join(dir, "db"), Options{})
 	ok(t, s.Set([]byte("a"), []byte("1")))
@@ -227,7 +227,7 @@ func TestTablesAreIngested(t *testing.T) {
 }
 
 // This includes panics in Pebble.
-func TestFailuresOfTheStoreAreErrorsOfItsOwn(t *testing.T) {
+func TestStoreFailuresAreWrappedInError(t *testing.T) {
 	s, err := OpenMemory()
 	if err != nil {
 		t.Fatal(err)
@@ -262,7 +262,7 @@ func (l *countingLogger) Fatalf(string, ...any) { panic("fatal") }
 
 // Pebble panics and keeps its commit lock when it cannot write its log. If Close waited for that lock, a node with a full
 // disk would hang instead of being restarted by its supervisor.
-func TestAfterAWriteThatFailedNothingWaits(t *testing.T) {
+func TestNoCallBlocksAfterFailedWrite(t *testing.T) {
 	memory := NewMemory()
 	s, err := Open("state", Options{Memory: memory, Memtable: 1 << 20, Cache: 1 << 20})
 	if err != nil {
@@ -317,7 +317,7 @@ func TestPebblesMessagesGoToTheLogger(t *testing.T) {
 }
 
 // The store remains usable afterwards.
-func TestACommitWithoutRoomWritesNothing(t *testing.T) {
+func TestCommitWithoutDiskSpaceWritesNothing(t *testing.T) {
 	full := errors.New("full")
 	var room error
 	s := open(t, "db", Options{Memory: NewMemory(), Room: func() error { return room }})

@@ -5,7 +5,7 @@ import (
 	"testing"
 )
 
-func TestWriteBuffersLeaveTheCacheToBlocks(t *testing.T) {
+func TestWriteBuffersDoNotDisplaceBlockCache(t *testing.T) {
 	s := open(t, "db", Options{Memory: NewMemory(), Cache: 2 << 20, Memtable: 1 << 20, Still: true})
 	defer s.Close()
 	for i := range 4000 {

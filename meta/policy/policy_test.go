@@ -38,9 +38,9 @@ func change(t testing.TB, r *Rules, subject, text string, sections ...string) (*
 			c.Sections = append(c.Sections, section)
 		}
 	}
-	old, asked := proto.CloneOf(r.Policy()), proto.CloneOf(c)
+	old, request := proto.CloneOf(r.Policy()), proto.CloneOf(c)
 	next, err := r.For(Identity{Subject: subject}, nil).Apply(c)
-	if !proto.Equal(old, r.Policy()) || !proto.Equal(asked, c) {
+	if !proto.Equal(old, r.Policy()) || !proto.Equal(request, c) {
 		t.Fatal("Apply changed what it was given")
 	}
 	return Compile(next), err
@@ -55,7 +55,7 @@ func changed(t testing.TB, r *Rules, subject, text string, sections ...string) *
 	return next
 }
 
-func TestRulesGrantWhatTheySay(t *testing.T) {
+func TestRulesGrantPermissions(t *testing.T) {
 	r := changed(t, Compile(Initial()), "", company)
 	viewer := &metav1.Limit{Role: "viewer", Repositories: []string{"pay/api", "hr/**"}}
 	for _, c := range []struct {
@@ -84,7 +84,7 @@ func TestRulesGrantWhatTheySay(t *testing.T) {
 	}
 }
 
-func TestAnAdminOfAPatternStaysInsideIt(t *testing.T) {
+func TestScopedAdminCannotChangeRulesOutsideScope(t *testing.T) {
 	r := changed(t, Compile(Initial()), "", company)
 	const lead = `rules {name: 'lead' who: 'user:carla' role: 'admin' repositories: 'pay/**'}`
 	for what, text := range map[string]string{
@@ -126,18 +126,18 @@ func TestAnAdminOfAPatternStaysInsideIt(t *testing.T) {
 	}
 }
 
-func TestAnAdminOfAPatternCannotWidenTheReachOfAForeignRobot(t *testing.T) {
+func TestScopedAdminCannotExtendAnotherAdminsRobot(t *testing.T) {
 	r := changed(t, Compile(Initial()), "", company+`groups {name: 'hr' members: 'robot:hr'}`)
 	const (
 		protection = `protections {name: 'x' repositories: 'pay/a' tags: 'x' `
 		forGroup   = `rules {name: 'x' who: 'group:hr' role: 'viewer' repositories: 'pay/a'}`
 	)
-	for text, words := range map[string]string{
+	for text, wantText := range map[string]string{
 		protection + `delete: 'robot:hr'}`: "exempt it from protection x",
 		protection + `move: 'group:hr'}`:   "group:hr holds robot:hr",
 		forGroup:                           "group:hr holds robot:hr, which belongs to the admins of hr/**",
 	} {
-		if _, err := change(t, r, "user:carla", text); !errors.As(err, new(*DeniedError)) || !strings.Contains(err.Error(), words) {
+		if _, err := change(t, r, "user:carla", text); !errors.As(err, new(*DeniedError)) || !strings.Contains(err.Error(), wantText) {
 			t.Errorf("%s: %v", text, err)
 		}
 	}
@@ -146,7 +146,7 @@ func TestAnAdminOfAPatternCannotWidenTheReachOfAForeignRobot(t *testing.T) {
 	changed(t, granted, "user:carla", company+forGroup) // she may resubmit what an admin of both has granted
 }
 
-func TestAPolicyThatCannotBeMeantIsRefused(t *testing.T) {
+func TestInvalidPolicyIsRejected(t *testing.T) {
 	rule := func(who, role, pattern, more string) string {
 		return fmt.Sprintf(`rules {name: 'r' who: [%s] role: %q repositories: %q %s}`, who, role, pattern, more)
 	}
@@ -177,9 +177,9 @@ func TestAPolicyThatCannotBeMeantIsRefused(t *testing.T) {
 	for _, pattern := range []string{"", "A/**", "a//b", "a/", "/a", "a/../b", "a%2fb", "a/b:v1", "a/?", "/**"} {
 		cases[rule("'everybody'", "viewer", pattern, "")] = "matches nothing"
 	}
-	for text, words := range cases {
-		if _, err := change(t, Compile(Initial()), "", text); err == nil || !strings.Contains(err.Error(), words) {
-			t.Errorf("%.200s: got %v, expected %q", text, err, words)
+	for text, wantText := range cases {
+		if _, err := change(t, Compile(Initial()), "", text); err == nil || !strings.Contains(err.Error(), wantText) {
+			t.Errorf("%.200s: got %v, expected %q", text, err, wantText)
 		}
 	}
 }

@@ -7,7 +7,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestReachLeavesOutWhatOnlyAnotherVerbHas(t *testing.T) {
+func TestReachOmitsRepositoriesOfOtherActions(t *testing.T) {
 	rules := Compile(&metav1.Policy{Revision: 1, Rules: []*metav1.Rule{
 		{Name: "audit", Who: []string{"user:u"}, Role: "auditor", Repositories: []string{Everything}},
 		{Name: "own", Who: []string{"user:u"}, Role: "viewer", Repositories: []string{"team/**"}},

@@ -39,7 +39,7 @@ func FuzzParseDurationAcceptsTheSyntaxOfGo(f *testing.F) {
 	})
 }
 
-func TestOnlyMinutesAloneCauseAWarning(t *testing.T) {
+func TestMinutesWarningOnlyForBareMinutes(t *testing.T) {
 	for text, warns := range map[string]bool{
 		"6m": true, " 120m ": true, "1.5m": true, "0m": false, "360s": false, "1h30m": false, "1w6m": false, "6ms": false, "": false,
 	} {
