@@ -37,7 +37,7 @@ func TestEveryCommandHasExactlyOneRow(t *testing.T) {
 	for _, c := range emptyCommands() {
 		cmd := lookupCommand(c)
 		if n := rows[cmd.message]; n != 1 {
-			t.Errorf("%s has %d rows: it needs its own message type, and one row in a feature that is listed in features.go", kindName(c), n)
+			t.Errorf("%s has %d rows: it needs its own message type, and one row in a feature that is listed in core_features.go", kindName(c), n)
 			continue
 		}
 		delete(rows, cmd.message)

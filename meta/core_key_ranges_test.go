@@ -34,7 +34,7 @@ func TestEachKeyRangeDeclaresItsRestoreBehavior(t *testing.T) {
 		for _, m := range regexp.MustCompile(`\b(range[A-Z]\w*) +(?:byte +)?= (\w+)`).FindAllStringSubmatch(string(source), -1) {
 			r, err := strconv.ParseUint(m[2], 0, 8)
 			if declared++; err != nil || rows[byte(r)] == "" {
-				t.Errorf("%s of %s needs a row in a feature that is listed in features.go", m[1], file)
+				t.Errorf("%s of %s needs a row in a feature that is listed in core_features.go", m[1], file)
 			}
 		}
 	}
