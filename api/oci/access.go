@@ -40,8 +40,8 @@ func (c *call) authorize(verb policy.Verb) (err error) {
 	return err
 }
 
-// reauthorize checks the caller's permissions against the state being read (META-8), unless Access already used that same
-// state.
+// reauthorize checks the caller's permissions against the state being read (META-8). It skips the check if Config.Access
+// authorized the request at the same log index.
 func (c *call) reauthorize(v *meta.View) error {
 	if c.isScanner() {
 		return c.authorizeScanner(v)
@@ -69,11 +69,11 @@ func (c *call) mayPush() bool {
 // regctl pushes a placeholder over the tag and deletes that. The second DELETE would fail too and leave the tag broken.
 // The check only prevents this accident: anyone who may push can overwrite a tag.
 func (m pushedManifest) checkPlaceholder() error {
-	if len(m.tagged) != 1 || !isPlaceholder(m.Body) {
+	if len(m.tags) != 1 || !isPlaceholder(m.Body) {
 		return nil
 	}
 	return m.view(false, func(v *meta.View) error {
-		tag := m.tagged[0]
+		tag := m.tags[0]
 		if _, err := v.Tag(m.name, tag); meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 			return nil
 		}

@@ -19,21 +19,21 @@ type largeBufferPool struct {
 }
 
 // get returns a buffer for a pull of length bytes, or nil if the pull is small or all buffers are in use.
-func (w *largeBufferPool) get(length int64) *[largeBufferSize]byte {
+func (p *largeBufferPool) get(length int64) *[largeBufferSize]byte {
 	if length < 2*largeBufferSize {
 		return nil
 	}
-	if w.inUse.Add(1) > maxLargeBuffers {
-		w.inUse.Add(-1)
+	if p.inUse.Add(1) > maxLargeBuffers {
+		p.inUse.Add(-1)
 		return nil
 	}
-	if buffer, ok := w.pool.Get().(*[largeBufferSize]byte); ok {
+	if buffer, ok := p.pool.Get().(*[largeBufferSize]byte); ok {
 		return buffer
 	}
 	return new([largeBufferSize]byte)
 }
 
-func (w *largeBufferPool) put(buffer *[largeBufferSize]byte) {
-	w.pool.Put(buffer)
-	w.inUse.Add(-1)
+func (p *largeBufferPool) put(buffer *[largeBufferSize]byte) {
+	p.pool.Put(buffer)
+	p.inUse.Add(-1)
 }

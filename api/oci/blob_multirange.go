@@ -16,35 +16,35 @@ const maxRangeGap = 1 << 20
 // serveParts sends a multipart/byteranges response. Ranges are sent unmerged and in request order (RFC 9110, 15.3.7.2),
 // because clients that pull parts of a layer count them.
 func (b storedBlob) serveParts(parts []span) error {
-	var text bytes.Buffer // boundaries and part headers
-	between := multipart.NewWriter(&text)
+	var frame bytes.Buffer // boundaries and part headers
+	framing := multipart.NewWriter(&frame)
 	var readers []io.Reader
-	from := &rangeSource{storedBlob: b, parts: parts}
+	source := &rangeSource{storedBlob: b, parts: parts}
 	length := int64(0)
 	for i, part := range parts {
-		_, err := between.CreatePart(textproto.MIMEHeader{
+		_, err := framing.CreatePart(textproto.MIMEHeader{
 			"Content-Type": {"application/octet-stream"}, "Content-Range": {b.contentRange(part)},
 		})
 		if err != nil {
 			return fmt.Errorf("write header of part: %w", err)
 		}
-		length += int64(text.Len()) + part.length
-		readers = append(readers, bytes.NewReader(bytes.Clone(text.Bytes())), &partReader{rangeSource: from, i: i, left: part.length})
-		text.Reset()
+		length += int64(frame.Len()) + part.length
+		readers = append(readers, bytes.NewReader(bytes.Clone(frame.Bytes())), &partReader{rangeSource: source, i: i, left: part.length})
+		frame.Reset()
 	}
-	if err := between.Close(); err != nil {
+	if err := framing.Close(); err != nil {
 		return fmt.Errorf("write end of parts: %w", err)
 	}
-	length += int64(text.Len())
-	if err := from.seek(0); err != nil { // open first, while an error status can still be sent
+	length += int64(frame.Len())
+	if err := source.seek(0); err != nil { // open first, while an error status can still be sent
 		return err
 	}
-	b.w.Header().Set("Content-Type", "multipart/byteranges; boundary="+between.Boundary())
-	err := b.stream(http.StatusPartialContent, io.MultiReader(append(readers, &text)...), length)
+	b.w.Header().Set("Content-Type", "multipart/byteranges; boundary="+framing.Boundary())
+	err := b.stream(http.StatusPartialContent, io.MultiReader(append(readers, &frame)...), length)
 	if err != nil {
 		err = b.diagnose(err)
 	}
-	return errors.Join(err, from.close())
+	return errors.Join(err, source.close())
 }
 
 func (b storedBlob) contentRange(part span) string {
@@ -81,14 +81,14 @@ func (s *rangeSource) seek(i int) error {
 
 // coalesce returns the range for one stream: part i and the following parts that are within maxRangeGap of each other.
 func (s *rangeSource) coalesce(i int) span {
-	all := s.parts[i]
+	merged := s.parts[i]
 	for _, next := range s.parts[i+1:] {
-		if next.offset < all.end() || next.offset-all.end() > maxRangeGap {
+		if next.offset < merged.end() || next.offset-merged.end() > maxRangeGap {
 			break
 		}
-		all.length = next.end() - all.offset
+		merged.length = next.end() - merged.offset
 	}
-	return all
+	return merged
 }
 
 // Read reads from the open stream.

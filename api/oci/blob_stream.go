@@ -18,7 +18,7 @@ import (
 type storedBlob struct {
 	*call
 	digest meta.Digest
-	// row has the blob's location and size.
+	// row is the blob's metadata record, with its location and size.
 	row *metav1.Blob
 }
 

@@ -64,8 +64,8 @@ type Config struct {
 	ReadOnly error
 	// Redirect redirects blob GETs to presigned URLs, if the store supports them.
 	Redirect bool
-	// RedirectLifetime is how long a presigned URL is valid. The default is 20 minutes. The maximum is 24 hours, which
-	// garbage collection waits out (GC-6).
+	// RedirectLifetime is how long a presigned URL is valid. The default is 20 minutes. The maximum is 24 hours, because
+	// garbage collection must not delete an object while a URL for it is valid (GC-6).
 	RedirectLifetime time.Duration
 	// CatalogMax and TagsMax are the maximum page sizes; a larger n is reduced. The defaults are 1,000 and 10,000. A tag
 	// list request without n returns all tags.
@@ -102,8 +102,8 @@ type Config struct {
 	// Elsewhere returns an error if another node can see the object with this key and size. In that case this node's
 	// store is misconfigured and the blob is not lost. If nil, the check is skipped.
 	Elsewhere func(ctx context.Context, key string, size int64) error
-	// Admit returns an error if no blob push may start on this node now. Running transfers are rejected by Store itself.
-	// It may be nil.
+	// Admit returns an error if no blob push may start on this node now. It is not called for requests that transfer
+	// bytes, because Store rejects those itself. It may be nil.
 	Admit func(context.Context) error
 	// Limit applies the rate limit to an authorized request. An error from Limit or Access that has the method
 	// RetryAfter() string results in 429. If nil, there is no limit.
@@ -114,8 +114,8 @@ type Config struct {
 	Log *slog.Logger
 	// Metrics may be nil.
 	Metrics Metrics
-	// Timing is called with the time that a request waited for "ledger", "store" or "upstream", before the response
-	// header is written. It may be nil.
+	// Timing is called with the time that a request waited for "ledger" (the metadata store), "store" or "upstream",
+	// before the response header is written. It may be nil.
 	Timing func(ctx context.Context, phase string, took time.Duration)
 	// OnError is called with the error of a failed request. It may be nil and must not block.
 	OnError func(context.Context, error)

@@ -32,8 +32,8 @@ type statusError struct {
 	err error
 }
 
-func (f *statusError) Error() string { return f.err.Error() }
-func (f *statusError) Unwrap() error { return f.err }
+func (e *statusError) Error() string { return e.err.Error() }
+func (e *statusError) Unwrap() error { return e.err }
 
 // errTakenOver ends an attempt because a later request is writing the same upload.
 var errTakenOver = errors.New("a newer request is writing this upload")
@@ -136,9 +136,9 @@ func retryAfter(err error) string {
 
 // statusOf maps an error to its HTTP status and OCI error code.
 func statusOf(err error) errorStatus {
-	var f *statusError
-	if errors.As(err, &f) {
-		return f.errorStatus
+	var override *statusError
+	if errors.As(err, &override) {
+		return override.errorStatus
 	}
 	if retryAfter(err) != "" {
 		return errorStatus{http.StatusTooManyRequests, "TOOMANYREQUESTS"}

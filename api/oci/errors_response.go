@@ -25,8 +25,8 @@ type errorItem struct {
 // Content-Length, net/http aborts because bytes are missing. Without one, the abort must be explicit or the response
 // would look complete.
 func (c *call) writeError(err error) {
-	a := statusOf(err)
-	c.logError(a, err)
+	st := statusOf(err)
+	c.logError(st, err)
 	if c.OnError != nil {
 		c.OnError(c.r.Context(), err)
 	}
@@ -38,12 +38,12 @@ func (c *call) writeError(err error) {
 		return
 	}
 	for _, name := range []string{"Content-Length", "Content-Type", "Content-Range", "ETag", "Accept-Ranges"} {
-		if a.status != http.StatusRequestedRangeNotSatisfiable || name != "Content-Range" {
+		if st.status != http.StatusRequestedRangeNotSatisfiable || name != "Content-Range" {
 			header.Del(name)
 		}
 	}
-	c.setErrorHeaders(a, err)
-	items := errorItems(a, err)
+	c.setErrorHeaders(st, err)
+	items := errorItems(st, err)
 	for i := range items {
 		if c.anonymous() {
 			items[i].Message = redact.Users(items[i].Message)
@@ -57,13 +57,13 @@ func (c *call) writeError(err error) {
 	header.Set("Content-Type", "application/json; charset=utf-8")
 	header.Set("Content-Length", strconv.Itoa(len(body)))
 	c.sent = true
-	c.w.WriteHeader(a.status)
+	c.w.WriteHeader(st.status)
 	_, _ = c.w.Write(body) // a failed write means that the client has disconnected
 }
 
-func (c *call) setErrorHeaders(a errorStatus, err error) {
+func (c *call) setErrorHeaders(st errorStatus, err error) {
 	header := c.w.Header()
-	switch a.status {
+	switch st.status {
 	case http.StatusUnauthorized:
 		var challenges interface{ Challenge() []string }
 		if errors.As(err, &challenges) {
@@ -90,40 +90,40 @@ func (c *call) setErrorHeaders(a errorStatus, err error) {
 
 // errorItems builds the error body. It includes the details of a *meta.Error, but only the status text of an internal
 // error.
-func errorItems(a errorStatus, err error) []errorItem {
+func errorItems(st errorStatus, err error) []errorItem {
 	var e *meta.Error
 	if !errors.As(err, &e) {
-		message := http.StatusText(a.status)
+		message := http.StatusText(st.status)
 		if errors.Is(err, errStalled) || errors.Is(err, errTakenOver) {
 			message = err.Error()
 		}
-		return []errorItem{{Code: a.code, Message: strings.ToLower(message)}}
+		return []errorItem{{Code: st.code, Message: strings.ToLower(message)}}
 	}
-	message := redact.Text(errorMessage(a.code, e))
+	message := redact.Text(errorMessage(st.code, e))
 	switch {
-	case a.code == "MANIFEST_BLOB_UNKNOWN" && len(e.Names) > 0:
+	case st.code == "MANIFEST_BLOB_UNKNOWN" && len(e.Names) > 0:
 		items := make([]errorItem, 0, len(e.Names))
 		for _, name := range e.Names {
-			items = append(items, errorItem{a.code, message, map[string]string{"digest": name}})
+			items = append(items, errorItem{st.code, message, map[string]string{"digest": name}})
 		}
 		return items
 	case e.Kind == metav1.Kind_KIND_PRECONDITION:
-		return []errorItem{{a.code, message, map[string]string{"current": e.Current}}}
+		return []errorItem{{st.code, message, map[string]string{"current": e.Current}}}
 	case e.Kind == metav1.Kind_KIND_IMMUTABLE && len(e.Names) == 2:
-		return []errorItem{{a.code, message, map[string]string{"rule": e.Names[0], "tag": e.Names[1]}}}
+		return []errorItem{{st.code, message, map[string]string{"rule": e.Names[0], "tag": e.Names[1]}}}
 	case e.Kind == metav1.Kind_KIND_UNSUPPORTED && len(e.Names) > 0:
-		return []errorItem{{a.code, message, map[string][]string{"users": e.Names}}}
+		return []errorItem{{st.code, message, map[string][]string{"users": e.Names}}}
 	}
-	return []errorItem{{Code: a.code, Message: message}}
+	return []errorItem{{Code: st.code, Message: message}}
 }
 
 // logError logs server errors and client disconnects, whose details the client does not receive.
-func (c *call) logError(a errorStatus, err error) {
-	if a.status < http.StatusInternalServerError && a.status != statusClientClosed {
+func (c *call) logError(st errorStatus, err error) {
+	if st.status < http.StatusInternalServerError && st.status != statusClientClosed {
 		return
 	}
-	attrs := []any{"error", err, "status", a.status, "method", c.r.Method, "path", clip(c.r.URL.Path), "request", c.RequestID(c.r.Context())}
-	if a.status == http.StatusInternalServerError {
+	attrs := []any{"error", err, "status", st.status, "method", c.r.Method, "path", clip(c.r.URL.Path), "request", c.RequestID(c.r.Context())}
+	if st.status == http.StatusInternalServerError {
 		c.Log.ErrorContext(c.r.Context(), "request failed", attrs...)
 		return
 	}

@@ -63,7 +63,7 @@ type call struct {
 	required []policy.Access
 	// minRevision is the value of the Pontoon-Min-Revision header.
 	minRevision uint64
-	// sent is true once the response header is written. stale is true once a View was stale.
+	// sent is true once the response header is written. stale is true once the request has read a View without a quorum.
 	sent, stale bool
 	// urgentPull is true if the pull must be recorded before the response is sent.
 	urgentPull bool
@@ -224,9 +224,9 @@ func (c *call) ping() error {
 	return c.writeJSON(http.StatusOK, "application/json", []byte("{}"))
 }
 
-// view authorizes the caller against a View and then calls fn with it. content allows the fallback described at
-// meta.Read, and is only for reads by digest. A HEAD by a caller who may push never falls back, because the caller would
-// skip uploading content that may since have been deleted (GC-8).
+// view authorizes the caller against a View and then calls fn with it. If content is true, the View may be stale when
+// there is no quorum (see meta.Read); this is only for reads by digest. A HEAD by a caller with push permission never
+// gets a stale View, because the caller would skip uploading content that may since have been deleted (GC-8).
 func (c *call) view(content bool, fn func(*meta.View) error) error {
 	started := time.Now()
 	if c.r.Method != http.MethodGet && c.mayPush() {
@@ -271,7 +271,7 @@ func (c *call) maskStaleNotFound(err error) error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "no quorum: this node has no earlier copy of it: %v", err)
 }
 
-// propose commits a command on behalf of the caller. Apply authorizes it.
+// propose commits a command on behalf of the caller. The state machine authorizes it when it is applied.
 func (c *call) propose(ctx context.Context, cmd *metav1.Command) (*metav1.Result, error) {
 	return c.pusher(meta.ActorOf(c.identity)).Propose(ctx, cmd)
 }

@@ -64,8 +64,8 @@ func (c *call) putManifest() error {
 type pushedManifest struct {
 	*call
 	*push.Manifest
-	// tagged lists the tags to set.
-	tagged []string
+	// tags lists the tags to set.
+	tags []string
 }
 
 // writeCreated responds with 201.

@@ -48,70 +48,71 @@ func (c *call) getManifest() error {
 		return err
 	}
 	head := c.r.Method == http.MethodHead
-	f, err := c.lookupManifest(tag, d, head)
+	info, err := c.lookupManifest(tag, d, head)
 	if c.proxied != nil {
-		f, err = c.proxyManifest(tag, f, err)
+		info, err = c.proxyManifest(tag, info, err)
 	}
 	if err != nil {
 		return err
 	}
-	if err := c.enforcePolicy(f); err != nil {
+	if err := c.enforcePolicy(info); err != nil {
 		return err
 	}
-	if f.renew {
-		if err := c.confirm(&metav1.ConfirmContent{Repository: c.name, Manifests: [][]byte{f.digest.Bytes()}}); err != nil {
+	if info.renew {
+		if err := c.confirm(&metav1.ConfirmContent{Repository: c.name, Manifests: [][]byte{info.digest.Bytes()}}); err != nil {
 			return err
 		}
 	}
-	c.setDigestHeaders(f.digest)
-	if notModified(c.r.Header, f.digest) {
-		c.notePull(f.digest)
+	c.setDigestHeaders(info.digest)
+	if notModified(c.r.Header, info.digest) {
+		c.notePull(info.digest)
 		return c.writeNotModified()
 	}
 	if head {
-		// A client that has the image sends only a HEAD. Pushers send one by digest to find what they can skip, which is no pull.
-		if tag != "" && !c.setTagTimeHeaders(f) || tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0 {
-			c.notePull(f.digest)
+		// A HEAD counts as a pull, because a client that has the image sends nothing else. The exceptions are a mirror's
+		// HEAD, and a HEAD by digest from a pusher, which only checks what it can skip.
+		if tag != "" && !c.setTagTimeHeaders(info) || tag == "" && !c.mayPush() && len(c.r.Header[meta.HeaderWritten]) == 0 {
+			c.notePull(info.digest)
 		}
-		c.setHeader("Content-Type", f.row.GetMediaType())
-		c.setHeader("Content-Length", strconv.FormatInt(f.row.GetSize(), 10))
+		c.setHeader("Content-Type", info.row.GetMediaType())
+		c.setHeader("Content-Length", strconv.FormatInt(info.row.GetSize(), 10))
 		c.sent = true
 		c.w.WriteHeader(http.StatusOK)
 		return nil
 	}
-	if f.blob != nil && f.body == nil {
-		if f.body, err = (storedBlob{c, f.digest, f.blob}).readManifest(); err != nil {
+	if info.blob != nil && info.body == nil {
+		if info.body, err = (storedBlob{c, info.digest, info.blob}).readManifest(); err != nil {
 			return c.retryableIfProxied(err)
 		}
 	}
-	c.notePull(f.digest)
-	return c.writeJSON(http.StatusOK, f.row.GetMediaType(), f.body)
+	c.notePull(info.digest)
+	return c.writeJSON(http.StatusOK, info.row.GetMediaType(), info.body)
 }
 
 // lookupManifest reads everything that the response needs from one View. A read by tag never uses the stale-content
 // fallback.
 func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestInfo, error) {
-	f := &manifestInfo{digest: d}
+	info := &manifestInfo{digest: d}
 	err := c.view(tag == "", func(v *meta.View) (err error) {
 		if tag != "" {
-			if f.tag, err = v.Tag(c.name, tag); err != nil {
+			if info.tag, err = v.Tag(c.name, tag); err != nil {
 				return err
 			}
-			f.writable = head && c.mayCorrectPushTime(v)
-			if f.digest, err = meta.UnpackDigest(f.tag.GetDigest()); err != nil {
+			info.writable = head && c.mayCorrectPushTime(v)
+			if info.digest, err = meta.UnpackDigest(info.tag.GetDigest()); err != nil {
 				return err
 			}
 		}
-		if f.row, err = v.Manifest(c.name, f.digest); err != nil {
+		if info.row, err = v.Manifest(c.name, info.digest); err != nil {
 			return err
 		}
-		if f.row.GetLarge() {
+		if info.row.GetLarge() {
 			// HEAD checks this too, because a lost manifest must be pushed again (BLOB-7).
-			if f.blob, err = v.BlobLocation(f.digest); err != nil {
-				return lostManifest(f.digest, err)
+			if info.blob, err = v.BlobLocation(info.digest); err != nil {
+				return lostManifest(info.digest, err)
 			}
 		}
-		if f.policy, err = c.evaluatePolicy(v, f.digest, nil); err != nil {
+		if info.policy, err = c.evaluatePolicy(v, info.digest, nil); err != nil {
 			return err
 		}
 		if tag == "" && (!head || !c.mayPush()) && c.reporting.Load() {
@@ -121,13 +122,13 @@ func (c *call) lookupManifest(tag string, d meta.Digest, head bool) (*manifestIn
 		}
 		switch {
 		case head && c.mayPush():
-			f.renew, err = v.NeedsConfirm(c.name, f.digest)
-		case !head && f.blob == nil:
-			f.body, err = v.ManifestBody(f.digest)
+			info.renew, err = v.NeedsConfirm(c.name, info.digest)
+		case !head && info.blob == nil:
+			info.body, err = v.ManifestBody(info.digest)
 		}
 		return err
 	})
-	return f, err
+	return info, err
 }
 
 // readManifest reads the body of a large manifest from the store.

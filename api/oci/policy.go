@@ -8,8 +8,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Apply enforces signature and vulnerability policies when a tag moves (META-18). This file enforces them on pulls, and adds their
-// warnings to responses.
+// The state machine enforces signature and vulnerability policies when a tag moves (META-18). This file enforces them on
+// pulls, and adds their warnings to responses.
 
 // evaluatePolicy evaluates the policy for the pull of a manifest. body is nil unless the caller has read it. Scanners are
 // exempt, and so is a HEAD by digest, with which a pusher checks what it can skip.
@@ -17,7 +17,7 @@ func (c *call) evaluatePolicy(v *meta.View, d meta.Digest, body []byte) (meta.Pu
 	if !v.HasVerdictRules(c.name) || c.isScanner() {
 		return meta.Pull{}, nil
 	}
-	tag, _, err := parseReference(c.ref) // a proxy looks up by digest what was requested by tag
+	tag, _, err := parseReference(c.ref) // use the request's tag: a pull-through cache looks up its manifest by digest
 	if err != nil || tag == "" && c.r.Method == http.MethodHead {
 		return meta.Pull{}, err
 	}
@@ -30,34 +30,34 @@ func (c *call) evaluatePolicy(v *meta.View, d meta.Digest, body []byte) (meta.Pu
 }
 
 // enforcePolicy denies a pull, holds it until a scan has completed, or adds warnings to its response.
-func (c *call) enforcePolicy(f *manifestInfo) (err error) {
-	if !f.policy.Evaluated {
+func (c *call) enforcePolicy(info *manifestInfo) (err error) {
+	if !info.policy.Evaluated {
 		return nil
 	}
 	evaluate := func(v *meta.View) (err error) {
-		f.policy, err = c.evaluatePolicy(v, f.digest, f.body)
+		info.policy, err = c.evaluatePolicy(v, info.digest, info.body)
 		return err
 	}
-	if f.blob != nil { // the first evaluation did not have the body
-		if f.body, err = (storedBlob{c, f.digest, f.blob}).readManifest(); err != nil {
+	if info.blob != nil { // the first evaluation did not have the body
+		if info.body, err = (storedBlob{c, info.digest, info.blob}).readManifest(); err != nil {
 			return c.retryableIfProxied(err)
 		}
 		if err := c.Ledger.View(c.r.Context(), meta.Read{Local: true}, evaluate); err != nil {
 			return err
 		}
 	}
-	err = c.policyDenial(f.policy)
-	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && f.policy.FailClosed {
+	err = c.policyDenial(info.policy)
+	if meta.KindOf(err) == metav1.Kind_KIND_PENDING && info.policy.FailClosed {
 		err = c.heldPulls.Until(c.r.Context(), c.Ledger, err, func(v *meta.View) error {
 			if err := evaluate(v); err != nil {
 				return err
 			}
-			return c.policyDenial(f.policy)
+			return c.policyDenial(info.policy)
 		})
 	}
 	if err == nil {
-		c.warnOfPolicy(f.policy.Warning)
-		c.warnOfPolicy(f.policy.FailOpen)
+		c.warnOfPolicy(info.policy.Warning)
+		c.warnOfPolicy(info.policy.FailOpen)
 	}
 	return err
 }
@@ -75,11 +75,11 @@ func (c *call) policyDenial(p meta.Pull) error {
 // warnIfUnscanned warns a pusher that a vulnerability rule let the image pass without a scan. The local state already
 // includes the push (CLUSTER-2).
 func (m pushedManifest) warnIfUnscanned() {
-	if len(m.tagged) == 0 {
+	if len(m.tags) == 0 {
 		return
 	}
 	_ = m.Ledger.View(m.r.Context(), meta.Read{Local: true}, func(v *meta.View) error { // the push has succeeded in any case
-		text, err := v.FailOpenWarning(m.name, m.tagged, m.Digest, time.Now().UnixNano())
+		text, err := v.FailOpenWarning(m.name, m.tags, m.Digest, time.Now().UnixNano())
 		m.warnOfPolicy(text)
 		return err
 	})

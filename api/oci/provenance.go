@@ -20,8 +20,9 @@ func (c *call) provenance() *metav1.Provenance {
 	return p
 }
 
-// placeImportAfterDeletion moves the write time of an import past the deletion of its tags. An import sends the original
-// time, so mirrors would otherwise consider a deleted and reimported tag older than the value that they copied before.
+// placeImportAfterDeletion sets the write time of an imported tag to just after that tag's last deletion, if it is
+// earlier. An import sends the original time, so mirrors would otherwise consider a deleted and reimported tag older than
+// the value that they copied before.
 func (c *call) placeImportAfterDeletion(written *metav1.Provenance, tags []string) error {
 	if written == nil || c.r.Header.Get(meta.HeaderJob) != meta.JobImport {
 		return nil
@@ -38,8 +39,9 @@ func (c *call) placeImportAfterDeletion(written *metav1.Provenance, tags []strin
 	})
 }
 
-// claimedPushTime returns the push time that a mirror or an import sends with a tag. It is nil for other clients, and until the
-// cluster's version allows it. Apply decides whether the caller may set it.
+// claimedPushTime returns the push time that a mirror or an import sends with a tag. It is nil for other clients, and
+// while the cluster's command version does not support push times. The state machine decides whether the caller may set
+// it.
 func (c *call) claimedPushTime() (claim *metav1.PushTime, err error) {
 	if claim = meta.ParsePushed(c.r.Header.Get(meta.HeaderPushed)); claim == nil {
 		return nil, nil
@@ -53,7 +55,8 @@ func (c *call) claimedPushTime() (claim *metav1.PushTime, err error) {
 	return claim, err
 }
 
-// mayCorrectPushTime reports whether a mirror asks for the times of a tag, and may correct its push time.
+// mayCorrectPushTime reports whether the caller is a mirror that requests a tag's times and may correct its push time,
+// which requires delete permission.
 func (c *call) mayCorrectPushTime(v *meta.View) bool {
 	return len(c.r.Header[meta.HeaderWritten]) > 0 && v.RecordsPushTimes() &&
 		c.Access.Allows(c.identity, policy.Access{Repository: c.name, Verb: policy.Delete})
@@ -61,13 +64,13 @@ func (c *call) mayCorrectPushTime(v *meta.View) bool {
 
 // setTagTimeHeaders sends a tag's write and push times if a mirror requested them, and reports whether one did. Such a
 // request is not a pull.
-func (c *call) setTagTimeHeaders(f *manifestInfo) bool {
+func (c *call) setTagTimeHeaders(info *manifestInfo) bool {
 	requested := len(c.r.Header[meta.HeaderWritten]) > 0
 	if requested {
-		c.setHeader(meta.HeaderWritten, meta.FormatWritten(meta.ProvenanceOf(f.tag)))
-		c.setHeader(meta.HeaderPushed, meta.FormatPushed(meta.PushTimeOf(f.tag)))
+		c.setHeader(meta.HeaderWritten, meta.FormatWritten(meta.ProvenanceOf(info.tag)))
+		c.setHeader(meta.HeaderPushed, meta.FormatPushed(meta.PushTimeOf(info.tag)))
 	}
-	if f.writable {
+	if info.writable {
 		c.setHeader(meta.HeaderPushedWritable, "true")
 	}
 	return requested

@@ -70,15 +70,15 @@ func (c *call) countProxied(hit bool, size int64) {
 }
 
 // proxyManifest takes the result of lookupManifest, revalidates the tag if there is one, and fetches a missing manifest.
-func (c *call) proxyManifest(tag string, f *manifestInfo, lookupErr error) (*manifestInfo, error) {
+func (c *call) proxyManifest(tag string, info *manifestInfo, lookupErr error) (*manifestInfo, error) {
 	if lookupErr != nil && !c.shouldFetch(lookupErr) {
 		return nil, lookupErr
 	}
-	d, head := f.digest, c.r.Method == http.MethodHead
-	if tag != "" && !proxy.Fresh(c.proxied, f.tag) {
+	d, head := info.digest, c.r.Method == http.MethodHead
+	if tag != "" && !proxy.Fresh(c.proxied, info.tag) {
 		var doubt proxy.Doubt
 		err := c.timeUpstream(func(ctx context.Context) (err error) {
-			d, doubt, err = c.Proxy.Tag(ctx, c.proxied, tag, f.tag)
+			d, doubt, err = c.Proxy.Tag(ctx, c.proxied, tag, info.tag)
 			return err
 		})
 		if err != nil {
@@ -87,23 +87,23 @@ func (c *call) proxyManifest(tag string, f *manifestInfo, lookupErr error) (*man
 		}
 		c.setStaleHeaders(doubt)
 	}
-	hit := lookupErr == nil && d == f.digest
+	hit := lookupErr == nil && d == info.digest
 	c.cachedDigest = hit && tag == ""
-	if d != f.digest {
-		f, lookupErr = c.lookupManifest("", d, head)
+	if d != info.digest {
+		info, lookupErr = c.lookupManifest("", d, head)
 	}
 	if c.shouldFetch(lookupErr) {
 		if err := c.timeUpstream(func(ctx context.Context) error { return c.Proxy.Manifest(ctx, c.proxied, d) }); err != nil {
 			c.countProxied(false, 0)
 			return nil, err
 		}
-		f, lookupErr = c.lookupManifest("", d, head)
+		info, lookupErr = c.lookupManifest("", d, head)
 	}
-	if lookupErr == nil && (f.policy.Warning != "" || f.policy.Refusal != nil) && !c.stale {
-		f, lookupErr = c.proxySignatures(f)
+	if lookupErr == nil && (info.policy.Warning != "" || info.policy.Refusal != nil) && !c.stale {
+		info, lookupErr = c.proxySignatures(info)
 	}
-	c.countProxied(hit, f.row.GetSize())
-	return f, notFoundAsUnavailable(lookupErr)
+	c.countProxied(hit, info.row.GetSize())
+	return info, notFoundAsUnavailable(lookupErr)
 }
 
 // proxySignatures fetches the upstream's signatures and evaluates the policies again. If the fetch fails, a denied pull
@@ -113,11 +113,11 @@ func (c *call) proxySignatures(before *manifestInfo) (*manifestInfo, error) {
 	fetchErr := c.timeUpstream(func(ctx context.Context) error {
 		return c.Proxy.FetchSignatures(ctx, c.proxied, before.digest, before.policy.Refusal != nil && !head)
 	})
-	f, err := c.lookupManifest("", before.digest, head)
-	if f.tag = before.tag; f.policy.Refusal != nil && fetchErr != nil {
-		f.policy.Refusal = fetchErr
+	info, err := c.lookupManifest("", before.digest, head)
+	if info.tag = before.tag; info.policy.Refusal != nil && fetchErr != nil {
+		info.policy.Refusal = fetchErr
 	}
-	return f, err
+	return info, err
 }
 
 // proxyBlob takes the result of lookupBlob and fetches a missing blob. A HEAD requests only the size.

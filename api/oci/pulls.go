@@ -17,24 +17,25 @@ type pullKey struct {
 	digest     meta.Digest
 }
 
-// pullCounts counts pulls by manifest. lost is true if some pulls were dropped.
+// pullCounts counts pulls by manifest. lost is true if some pulls are missing from it, because it was full or the node
+// crashed.
 type pullCounts struct {
 	counts map[pullKey]int64
 	lost   bool
 }
 
-func (t *pullCounts) add(key pullKey, n int64) {
-	if t.counts == nil {
-		t.counts = map[pullKey]int64{}
+func (c *pullCounts) add(key pullKey, n int64) {
+	if c.counts == nil {
+		c.counts = map[pullKey]int64{}
 	}
-	if len(t.counts) < maxPulls || t.counts[key] > 0 {
-		t.counts[key] += n
+	if len(c.counts) < maxPulls || c.counts[key] > 0 {
+		c.counts[key] += n
 	} else {
-		t.lost = true
+		c.lost = true
 	}
 }
 
-func (t *pullCounts) empty() bool { return len(t.counts) == 0 && !t.lost }
+func (c *pullCounts) empty() bool { return len(c.counts) == 0 && !c.lost }
 
 // pullQueue passes pulls from requests to the reporter without blocking.
 type pullQueue struct {

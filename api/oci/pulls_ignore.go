@@ -51,7 +51,7 @@ func (i *ignoreList) addAgents(patterns ...string) {
 // has reports whether the client is ignored. It runs on every pull, so it compares prefixes first to avoid a lowercase
 // copy.
 func (i *ignoreList) has(subject, agent string) bool {
-	begins := func(s string) bool { return len(agent) >= len(s) && strings.EqualFold(agent[:len(s)], s) }
+	hasPrefix := func(s string) bool { return len(agent) >= len(s) && strings.EqualFold(agent[:len(s)], s) }
 	return slices.Contains(i.subjects, subject) ||
-		slices.ContainsFunc(i.prefixes, begins) && policy.MatchesTag(i.agents, strings.ToLower(agent))
+		slices.ContainsFunc(i.prefixes, hasPrefix) && policy.MatchesTag(i.agents, strings.ToLower(agent))
 }

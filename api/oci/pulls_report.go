@@ -55,23 +55,23 @@ func (h *Handler) Run(ctx context.Context) error {
 	if r.failing {
 		timeout = batchDelay
 	}
-	last, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
+	finalCtx, cancel := context.WithTimeout(context.WithoutCancel(ctx), timeout)
 	defer cancel()
-	r.report(last, true)
+	r.report(finalCtx, true)
 	return nil
 }
 
 // await blocks until there is something to report. It returns false when ctx is done. An idle node runs no timer.
 func (r *reporter) await(ctx context.Context) bool {
-	var again <-chan time.Time
+	var retry <-chan time.Time
 	if r.failing || r.pending.lost {
-		again = time.After(0)
+		retry = time.After(0)
 	} else if !r.pending.empty() {
-		again = time.After(time.Until(r.due))
+		retry = time.After(time.Until(r.due))
 	}
 	select {
 	case <-r.pulls.nonEmpty:
-	case <-again:
+	case <-retry:
 	case <-ctx.Done():
 		return false
 	}
@@ -178,10 +178,10 @@ func touch(path string) error {
 	if err := os.WriteFile(path, nil, 0o600); err != nil {
 		return err
 	}
-	folder, err := os.Open(filepath.Dir(path))
+	dir, err := os.Open(filepath.Dir(path))
 	if err != nil {
 		return err
 	}
-	defer folder.Close()
-	return folder.Sync()
+	defer dir.Close()
+	return dir.Sync()
 }

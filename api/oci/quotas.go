@@ -8,8 +8,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Apply enforces quotas (META-12), and package push avoids transferring bytes that would be rejected. This file reports
-// quota warnings and errors to clients.
+// The state machine enforces quotas (META-12), and package push avoids transferring bytes that would be rejected. This
+// file reports quota warnings and errors to clients.
 
 // lingerTime limits how long the body of a rejected upload is read after the response.
 const lingerTime = 30 * time.Second

@@ -15,9 +15,9 @@ import (
 const maxAncestors = 32
 
 // checkRateLimit applies Config.Limit. Reads of referrers are exempt, because verifiers treat a signature that they
-// cannot fetch as missing. So are the ping that precedes them, and uploads in progress, because clients cannot resend a
-// layer. In a pull-through cache the exemption covers only cached subjects, since there are unlimited others and each
-// costs an upstream request.
+// cannot fetch as missing, and so is the ping that precedes them. Uploads in progress are exempt because clients cannot
+// resend a layer. In a pull-through cache, only referrers of cached manifests are exempt, since a client can name any
+// number of others and each costs an upstream request.
 func (c *call) checkRateLimit() error {
 	if c.Limit == nil || c.isScanner() || c.target == targetBase || c.target == targetUpload {
 		return nil
@@ -45,7 +45,7 @@ func (c *call) readsReferrer(read meta.Read) (exempt bool) {
 	if c.target == targetReferrers {
 		subject = d
 	}
-	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() // the config of most referrers, and of many other artifacts
+	byName := subject != "" || d.String() == ocispec.DescriptorEmptyJSON.Digest.String() // the empty JSON blob is the config of most referrers
 	err = c.Ledger.View(c.r.Context(), read, func(v *meta.View) (err error) {
 		if byName {
 			if exempt = !isUncached(v, c.name, subject); exempt {

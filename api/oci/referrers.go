@@ -24,7 +24,7 @@ const maxIndex = meta.MaxManifest
 // indexOverhead is the number of bytes reserved for the JSON around the descriptors.
 const indexOverhead = 256
 
-// referrerList collects one page of the referrers of subject.
+// referrerList collects one page of the referrers of the manifest subject.
 type referrerList struct {
 	*call
 	subject meta.Digest
@@ -235,21 +235,21 @@ func (l *referrerList) gatherByTag() error {
 // fallbackIndex returns the sorted, unique digests in the index under the fallback tag. It returns none if the tag is
 // missing or is not an index.
 func (l *referrerList) fallbackIndex() ([]meta.Digest, error) {
-	f, err := l.lookupManifest(fallbackTag(l.subject), "", false)
+	info, err := l.lookupManifest(fallbackTag(l.subject), "", false)
 	if meta.KindOf(err) == metav1.Kind_KIND_UNKNOWN {
 		return nil, nil
 	}
 	if err != nil {
 		return nil, err
 	}
-	if f.blob != nil {
-		if f.body, err = (storedBlob{l.call, f.digest, f.blob}).readManifest(); err != nil {
+	if info.blob != nil {
+		if info.body, err = (storedBlob{l.call, info.digest, info.blob}).readManifest(); err != nil {
 			return nil, notFoundAsUnavailable(err)
 		}
 	}
-	facts, err := meta.ParseManifest(f.row.GetMediaType(), f.body)
+	facts, err := meta.ParseManifest(info.row.GetMediaType(), info.body)
 	if err != nil {
-		return nil, fmt.Errorf("read fallback index %s: %w", f.digest, err)
+		return nil, fmt.Errorf("read fallback index %s: %w", info.digest, err)
 	}
 	children := slices.Clone(facts.Children)
 	slices.Sort(children)

@@ -153,15 +153,15 @@ func (p *historyPage) add(value meta.Value, event string, stamp *metav1.Stamp) {
 	if p.more = len(p.events) == p.n; p.more {
 		return
 	}
-	notes := map[string]string{
+	annotations := map[string]string{
 		"org.opencontainers.distribution.tag.timestamp": at.Format(time.RFC3339Nano),
 		"org.opencontainers.distribution.tag.event":     event,
 		"pontoon.tag.revision":                          strconv.FormatUint(stamp.GetIndex(), 10),
 	}
 	if stamp.GetActor() != "" && !p.anonymous() {
-		notes["pontoon.tag.actor"] = stamp.GetActor()
+		annotations["pontoon.tag.actor"] = stamp.GetActor()
 	}
-	p.events, p.below = append(p.events, tagEvent{value.GetMediaType(), value.GetSize(), d.String(), notes}), stamp.GetIndex()
+	p.events, p.below = append(p.events, tagEvent{value.GetMediaType(), value.GetSize(), d.String(), annotations}), stamp.GetIndex()
 }
 
 // anonymous reports whether the client has not logged in. Such a client is not shown user names.

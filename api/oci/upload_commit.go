@@ -48,7 +48,7 @@ func (c uploader) putUpload() error {
 		return err
 	}
 	// A PUT without Content-Range is retried from its first byte, so it is not saved (see the package comment).
-	a.Saves = s.ranged || c.r.ContentLength < 0 // the store limits unsaved bytes of unknown length
+	a.Saves = s.ranged || c.r.ContentLength < 0 // the store accepts only a limited amount of unsaved data if the length is unknown
 	if err := a.Receive(s.ctx, s.limitedBody()); err != nil {
 		return c.resolveCommitConflict(d, s.abort(a, err, s.ranged))
 	}
@@ -61,12 +61,12 @@ func (c uploader) putUpload() error {
 // respondCommitted handles a PUT that is repeated after it succeeded. The response says that the blob exists, so it
 // checks that and renews the grace period (GC-8).
 func (c uploader) respondCommitted(u *push.Upload, d meta.Digest) error {
-	was, err := meta.UnpackDigest(u.GetDigest())
+	committed, err := meta.UnpackDigest(u.GetDigest())
 	if err != nil {
 		return err
 	}
-	if was != d {
-		return push.Mismatch(d, was)
+	if committed != d {
+		return push.Mismatch(d, committed)
 	}
 	renew := false
 	err = c.view(false, func(v *meta.View) (err error) {
@@ -94,12 +94,12 @@ func (c uploader) postBlob() error {
 	if err != nil {
 		return err
 	}
-	var broken *push.ReadError
+	var readErr *push.ReadError
 	switch err := c.repo.Blob(c.r.Context(), d, c.r.ContentLength, newBody(c.call)); {
 	case errors.Is(err, errStalled):
 		return stalled(err)
-	case errors.As(err, &broken):
-		return c.bodyError(broken.Err)
+	case errors.As(err, &readErr):
+		return c.bodyError(readErr.Err)
 	case err != nil:
 		return err
 	}

@@ -135,13 +135,13 @@ func (s *uploadSession) checkChunk() error {
 // abort ends a failed attempt. If keep is true and the client disconnected or stalled, the received bytes are saved.
 // After a takeover or a store error, the upload stays at its last save.
 func (s *uploadSession) abort(a *push.Attempt, err error, keep bool) error {
-	var b *push.ReadError
-	bodyBroke := errors.As(err, &b)
-	if context.Cause(s.ctx) != nil || (bodyBroke && errors.Is(b.Err, errTakenOver)) {
+	var readErr *push.ReadError
+	readFailed := errors.As(err, &readErr)
+	if context.Cause(s.ctx) != nil || (readFailed && errors.Is(readErr.Err, errTakenOver)) {
 		a.Abandon()
 		return takenOver()
 	}
-	if !bodyBroke || !keep {
+	if !readFailed || !keep {
 		a.Abandon()
 	} else {
 		ctx, cancel := s.detachedContext(cleanupTimeout)
@@ -152,10 +152,10 @@ func (s *uploadSession) abort(a *push.Attempt, err error, keep bool) error {
 		}
 	}
 	switch {
-	case !bodyBroke:
+	case !readFailed:
 		return err
-	case errors.Is(b.Err, errStalled):
+	case errors.Is(readErr.Err, errStalled):
 		return stalled(fmt.Errorf("upload %s: %w", s.ref, errStalled))
 	}
-	return s.bodyError(b.Err)
+	return s.bodyError(readErr.Err)
 }
