@@ -283,9 +283,9 @@ func (a *Attempt) stateAt(offset int64) []byte {
 	if offset == a.offset {
 		return a.sum.state()
 	}
-	for _, m := range a.checkpoints {
-		if m.offset == offset {
-			return m.state
+	for _, c := range a.checkpoints {
+		if c.offset == offset {
+			return c.state
 		}
 	}
 	return nil

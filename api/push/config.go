@@ -33,8 +33,8 @@ type Config struct {
 	Store     blobs.Store
 	StoreName string
 
-	// Admit returns an error if no upload or mount may start on this node now. Running transfers are rejected by Store
-	// itself. It may be nil.
+	// Admit returns an error if no upload or mount may start on this node now. It is not called for transfers of bytes,
+	// because Store rejects those itself. It may be nil.
 	Admit func(context.Context) error
 	// ProposeTimeout limits one proposal. The default is DefaultProposeTimeout.
 	ProposeTimeout time.Duration
@@ -46,7 +46,7 @@ type Config struct {
 	Log *slog.Logger
 	// Metrics may be nil.
 	Metrics Metrics
-	// Timing is called with the time that a push waited for "ledger" or "store". It may be nil.
+	// Timing is called with the time that a push waited for "ledger" (the metadata store) or "store". It may be nil.
 	Timing func(ctx context.Context, phase string, took time.Duration)
 }
 

@@ -17,7 +17,8 @@
 //
 // # Non-guarantees
 //
-//   - The package does not check permissions, tag protection or freezes. Apply does, based on the command's envelope.
+//   - The package does not check permissions, tag protection or freezes. The state machine does, based on the command's
+//     envelope.
 //   - It cannot interrupt a blocked Read, so a reader must end with its context.
 //   - Concurrent pushes of one blob both store it. Garbage collection deletes the later copy.
 package push

@@ -11,8 +11,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Apply enforces quotas (META-12). This file checks them early, to avoid transferring and storing bytes that would be
-// rejected.
+// The state machine enforces quotas (META-12). This file checks them early, to avoid transferring and storing bytes that
+// would be rejected.
 
 // OverQuota reports whether err comes from a project's quota. Rate limit errors have the same kind, but do not match.
 func OverQuota(err error) bool {
@@ -23,8 +23,8 @@ func OverQuota(err error) bool {
 func (a *Attempt) Admit(ctx context.Context, d meta.Digest) error { return a.checkQuota(ctx, d, a.end) }
 
 // checkQuota cancels the upload and returns an error if it would exceed the quota at this size. An unknown size is -1,
-// and an unknown digest is empty. A rejection is always confirmed against the latest state. Undecidable cases are left to
-// Apply.
+// and an unknown digest is empty. A rejection is always confirmed against the latest state. Cases that cannot be decided
+// here are left to the state machine.
 func (a *Attempt) checkQuota(ctx context.Context, d meta.Digest, size int64) error {
 	if !a.hasQuota || size < 0 {
 		return nil
@@ -34,11 +34,11 @@ func (a *Attempt) checkQuota(ctx context.Context, d meta.Digest, size int64) err
 		if err != nil || v.Stale() {
 			return err
 		}
-		costs := size
+		cost := size
 		if d == "" && size <= s.Used {
-			costs = 0 // the project may already have this layer
+			cost = 0 // the project may already have this layer
 		}
-		return v.Quotas().AdmitUpload(a.repository, d, costs, size-a.saved.Size)
+		return v.Quotas().AdmitUpload(a.repository, d, cost, size-a.saved.Size)
 	}
 	if !OverQuota(a.cfg.Ledger.View(ctx, meta.Read{Local: true}, check)) {
 		return nil

@@ -41,7 +41,8 @@ func (r *Repository) openPrivate(ctx context.Context, d meta.Digest, length int6
 		return nil, err
 	}
 	u := &Upload{ID: id, Upload: &metav1.Upload{Revision: revision, Algorithm: uint32(d.Algorithm())}}
-	// Apply has authorized the caller and the local state includes the new upload (CLUSTER-2), so a local read suffices.
+	// The state machine has authorized the caller and the local state includes the new upload (CLUSTER-2), so a local
+	// read suffices.
 	if err := r.cfg.Ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { return r.loadEpochAndQuota(v, u) }); err != nil {
 		return nil, err
 	}
@@ -65,10 +66,11 @@ func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	return u, r.loadEpochAndQuota(v, u)
 }
 
-// mayContinue reports whether the actor began the upload. Anybody may continue an upload that was begun without a login.
+// mayContinue reports whether the actor started the upload. Any client may continue an upload that was started without a
+// login.
 //
-// The row has the actor's name, which does not depend on the token. A user's name lacks the prefix "user:" while the cluster has
-// only the initial rule, so both forms are compared: the rules may change during an upload.
+// The row has the actor's name, which does not depend on the token. A user's name lacks the prefix "user:" while the
+// cluster has only its initial access rule. The prefix is ignored because the rules may change during an upload.
 func mayContinue(actor *metav1.Actor, row *metav1.Upload) bool {
 	owner := row.GetOpened().GetActor()
 	return owner == "" || strings.TrimPrefix(owner, policy.KindUser) == strings.TrimPrefix(actor.GetName(), policy.KindUser)
@@ -116,7 +118,7 @@ func (a *Attempt) conclude(ctx context.Context, err error) error {
 	}
 	kind := meta.KindOf(err)
 	noResponse := kind == metav1.Kind_KIND_OUTCOME_UNKNOWN || kind == metav1.Kind_KIND_UNAVAILABLE && meta.NounOf(err) == metav1.Noun_NOUN_CLUSTER
-	if _, source := errors.AsType[*ReadError](err); source || !noResponse { // a reader's error may come from another cluster
+	if _, isReadErr := errors.AsType[*ReadError](err); isReadErr || !noResponse { // a reader's error may come from another cluster
 		a.cancelUpload(ctx)
 	}
 	return err
@@ -153,9 +155,9 @@ func newParts(before, now []blobs.Part) []*metav1.Part {
 	return parts
 }
 
-func piecesToProto(now []blobs.Piece) []*metav1.Piece {
+func piecesToProto(pieces []blobs.Piece) []*metav1.Piece {
 	var out []*metav1.Piece
-	for _, p := range now {
+	for _, p := range pieces {
 		out = append(out, &metav1.Piece{Key: p.Key, Size: p.Size, Crc32C: p.CRC32C})
 	}
 	return out
