@@ -4,8 +4,8 @@
 // # Guarantees
 //
 //   - PROXY-1: A manifest or layer is fetched once per cluster. Requests on one node share a job, and a cluster lock
-//     selects the node that contacts the upstream. The lock only avoids duplicate work: if two nodes both write, Apply
-//     keeps the state correct.
+//     selects the node that contacts the upstream. The lock only avoids duplicate work: if two nodes both write, the
+//     state machine keeps the state correct.
 //   - PROXY-2: Every node serves a layer while it is still being downloaded. A job continues after its clients have
 //     disconnected.
 //   - PROXY-3: Nothing is stored, and no read completes successfully, before the digest is verified.

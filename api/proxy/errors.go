@@ -17,8 +17,8 @@ import (
 // failureTTL is how long an upstream's last failure is reported if no further request is made.
 const failureTTL = 10 * time.Minute
 
-func unavailable(from *meta.Proxied, item string) *meta.Error {
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the upstream of %s %s", from.Proxy.GetRepositories(), item)
+func unavailable(from *meta.Proxied, problem string) *meta.Error {
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the upstream of %s %s", from.Proxy.GetRepositories(), problem)
 }
 
 // rateLimitedError means that the upstream accepts no requests before until.
@@ -27,12 +27,12 @@ type rateLimitedError struct {
 	until time.Time
 }
 
-func (l rateLimitedError) Error() string { return l.err.Error() }
-func (l rateLimitedError) Unwrap() error { return l.err }
+func (e rateLimitedError) Error() string { return e.err.Error() }
+func (e rateLimitedError) Unwrap() error { return e.err }
 
 // RetryAfter returns the value of the Retry-After header.
-func (l rateLimitedError) RetryAfter() string {
-	return strconv.FormatInt(int64(max(time.Until(l.until)+time.Second-1, time.Second)/time.Second), 10)
+func (e rateLimitedError) RetryAfter() string {
+	return strconv.FormatInt(int64(max(time.Until(e.until)+time.Second-1, time.Second)/time.Second), 10)
 }
 
 // notFoundError means that the upstream did not provide the content. denied is true if it denied access, as many
@@ -42,49 +42,49 @@ type notFoundError struct {
 	denied bool
 }
 
-func (m notFoundError) Error() string { return m.err.Error() }
-func (m notFoundError) Unwrap() error { return m.err }
+func (e notFoundError) Error() string { return e.err.Error() }
+func (e notFoundError) Unwrap() error { return e.err }
 
 // isAbsentUpstream reports whether the upstream explicitly responded that the content does not exist.
 func isAbsentUpstream(err error) bool {
-	var m notFoundError
-	return errors.As(err, &m) && !m.denied
+	var e notFoundError
+	return errors.As(err, &e) && !e.denied
 }
 
 // upstreamError records the outcome of an upstream request and converts its error to one for clients (PROXY-4).
-func (e *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item string, err error) error {
+func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item string, err error) error {
 	if errors.Is(ctx.Err(), context.Canceled) {
 		return err
 	}
-	pattern := e.from.Proxy.GetRepositories()
+	pattern := f.from.Proxy.GetRepositories()
 	switch {
 	case err == nil:
-		e.recordHealth(ctx, e.from.Proxy, nil)
+		f.recordHealth(ctx, f.from.Proxy, nil)
 		return nil
 	case errors.Is(err, remote.ErrNotFound):
-		e.recordHealth(ctx, e.from.Proxy, nil)
+		f.recordHealth(ctx, f.from.Proxy, nil)
 		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it", item, pattern), false}
-	case errors.Is(err, remote.ErrDenied) && !e.known && !e.client.RefusesLogin(ctx): // not an upstream failure: a client's typo must not raise an alert
-		e.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", e.from.Upstream, "error", err)
+	case errors.Is(err, remote.ErrDenied) && !f.known && !f.client.RefusesLogin(ctx): // not an upstream failure: a client's typo must not raise an alert
+		f.cfg.Log.InfoContext(ctx, "an upstream denies a request", "proxy", pattern, "repository", f.from.Upstream, "error", err)
 		return notFoundError{meta.Refuse(metav1.Kind_KIND_UNKNOWN, noun, "%s: the upstream of %s does not have it, or does not show it to the proxy", item, pattern), true}
 	}
-	e.recordHealth(ctx, e.from.Proxy, err)
+	f.recordHealth(ctx, f.from.Proxy, err)
 	switch {
 	case errors.Is(err, remote.ErrLimited):
-		return rateLimitedError{unavailable(e.from, "limits requests"), time.Now().Add(remote.RetryAfter(err))}
+		return rateLimitedError{unavailable(f.from, "limits requests"), time.Now().Add(remote.RetryAfter(err))}
 	case errors.Is(err, remote.ErrDenied):
-		return unavailable(e.from, "rejects the proxy's credentials, or none are available")
+		return unavailable(f.from, "rejects the proxy's credentials, or none are available")
 	case errors.Is(err, remote.ErrCorrupt), errors.Is(err, blobs.ErrCorrupt):
-		return unavailable(e.from, "sends content that does not match "+item)
+		return unavailable(f.from, "sends content that does not match "+item)
 	case errors.Is(err, remote.ErrUnsupported), errors.Is(err, remote.ErrRejected):
-		return unavailable(e.from, "has "+item+" in a form that is not supported, or rejects the request")
+		return unavailable(f.from, "has "+item+" in a form that is not supported, or rejects the request")
 	}
-	return unavailable(e.from, "does not respond")
+	return unavailable(f.from, "does not respond")
 }
 
 // clientError converts a job's error to one for clients. A failure inside this cluster must not look like "not found" or
 // a client error.
-func (e *fetcher) clientError(ctx context.Context, err error) error {
+func (f *fetcher) clientError(ctx context.Context, err error) error {
 	if err == nil || errors.As(err, new(notFoundError)) || errors.Is(err, blobs.ErrNoRoom) {
 		return err
 	}
@@ -93,9 +93,9 @@ func (e *fetcher) clientError(ctx context.Context, err error) error {
 		return err
 	}
 	if ctx.Err() == nil {
-		e.cfg.Log.InfoContext(ctx, "a pull-through cache could not fetch the requested content", "repository", e.from.Repository, "error", err)
+		f.cfg.Log.InfoContext(ctx, "a pull-through cache could not fetch the requested content", "repository", f.from.Repository, "error", err)
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the proxy %s could not fetch it now: try again", e.from.Proxy.GetRepositories())
+	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the proxy %s could not fetch it now: try again", f.from.Proxy.GetRepositories())
 }
 
 // upstreamFailure describes an ongoing failure of an upstream.
@@ -132,11 +132,11 @@ func (p *Proxy) recordHealth(ctx context.Context, proxy *metav1.Proxy, err error
 func (p *Proxy) Trouble(pattern string) string {
 	p.mu.Lock()
 	defer p.mu.Unlock()
-	t, failed := p.failing[pattern]
-	if !failed || time.Since(t.last) > failureTTL {
+	failure, failed := p.failing[pattern]
+	if !failed || time.Since(failure.last) > failureTTL {
 		return ""
 	}
-	return fmt.Sprintf("its upstream has failed for %s: %v", time.Since(t.since).Round(time.Second), t.err)
+	return fmt.Sprintf("its upstream has failed for %s: %v", time.Since(failure.since).Round(time.Second), failure.err)
 }
 
 // Advice returns a sentence about each proxy problem, for this node's status.

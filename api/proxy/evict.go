@@ -22,22 +22,23 @@ const (
 	scanBatch, scanPauseFactor = 500, 100
 	// removalStep limits the layer links that one command may remove with a repository.
 	removalStep = 1000
-	// rescanInterval is the delay before the next scan if images are due for eviction but kept. pingInterval is that
-	// delay while the upstream is down.
+	// rescanInterval is the delay before the next scan if images are due for eviction but must be kept for now.
+	// pingInterval is that delay if they are kept only because the upstream is down.
 	rescanInterval, pingInterval = 10 * time.Minute, time.Minute
 )
 
 // evictionState is the leader's eviction schedule for one revision of a proxy. Times are from the leader's clock.
 type evictionState struct {
 	revision uint64
-	// due is when an image may next become evictable. notBefore is the earliest time for the next scan.
+	// due is when an image may next become evictable. notBefore is the earliest time for the next scan, which limits the
+	// load.
 	due, notBefore time.Time
 	// scannedIndex is the log index of the last scan.
 	scannedIndex uint64
 }
 
 // evict scans the proxies that may have something to evict.
-func (p *Proxy) evict(ctx context.Context, known map[string]*evictionState) error {
+func (p *Proxy) evict(ctx context.Context, states map[string]*evictionState) error {
 	var all []*metav1.Proxy
 	var index uint64
 	err := p.viewLocal(ctx, func(v *meta.View) (err error) {
@@ -48,37 +49,37 @@ func (p *Proxy) evict(ctx context.Context, known map[string]*evictionState) erro
 		all, err = v.Proxies().All()
 		return err
 	})
-	maps.DeleteFunc(known, func(pattern string, e *evictionState) bool {
+	maps.DeleteFunc(states, func(pattern string, e *evictionState) bool {
 		return !slices.ContainsFunc(all, func(current *metav1.Proxy) bool {
 			return current.GetRepositories() == pattern && current.GetSet().GetIndex() == e.revision
 		})
 	})
 	for _, proxy := range all {
-		e, started := cmp.Or(known[proxy.GetRepositories()], &evictionState{revision: proxy.GetSet().GetIndex()}), time.Now()
-		known[proxy.GetRepositories()] = e
+		e, started := cmp.Or(states[proxy.GetRepositories()], &evictionState{revision: proxy.GetSet().GetIndex()}), time.Now()
+		states[proxy.GetRepositories()] = e
 		if p.cfg.ReadOnly != nil || started.Before(e.notBefore) || started.Before(e.due) && (proxy.GetSize() == 0 || index == e.scannedIndex) {
 			continue
 		}
 		s := &evictionScan{Proxy: p, proxy: proxy, refs: map[meta.Digest]int{}}
-		failed := s.read(ctx)
+		scanErr := s.read(ctx)
 		e.notBefore = time.Now().Add(scanPauseFactor * time.Since(started))
-		if failed == nil {
-			e.due, failed = s.evict(ctx)
+		if scanErr == nil {
+			e.due, scanErr = s.evict(ctx)
 			e.scannedIndex = s.index
 		}
-		if failed != nil {
-			err = errors.Join(err, fmt.Errorf("evict from %s: %w", proxy.GetRepositories(), failed))
+		if scanErr != nil {
+			err = errors.Join(err, fmt.Errorf("evict from %s: %w", proxy.GetRepositories(), scanErr))
 		}
 	}
 	return err
 }
 
-// evictionScan is the content of one proxy. It is read in several Views, so it may be inconsistent; Apply checks each
-// eviction again.
+// evictionScan is the content of one proxy. It is read in several Views, so it may be inconsistent; the state machine
+// checks each eviction again.
 type evictionScan struct {
 	*Proxy
 	proxy *metav1.Proxy
-	// index and now are the log index and cluster time of the first View.
+	// index and now are the log index and the cluster time, in nanoseconds, of the first View.
 	index  uint64
 	now    int64
 	images []image
@@ -96,7 +97,7 @@ type image struct {
 func (s *evictionScan) read(ctx context.Context) error {
 	var names []string
 	err := s.viewLocal(ctx, func(v *meta.View) error {
-		// Cluster time does not advance while nothing is written.
+		// Cluster time does not advance while nothing is written, so the wall time since the last write is added.
 		s.index, s.now = v.Index(), v.ClusterTime()+max(time.Now().UnixNano()-v.WallTime(), 0)
 		if s.proxy.GetKeep() == 0 && s.proxy.GetSize() == 0 {
 			return nil
@@ -144,22 +145,22 @@ func (s *evictionScan) count(img meta.FetchedImage, n int) {
 func (s *evictionScan) evict(ctx context.Context) (time.Time, error) {
 	started, keep := time.Now(), time.Duration(s.proxy.GetKeep())
 	next := cmp.Or(keep, time.Duration(meta.MaxProxyTime))
-	var ranges, reachable bool
+	var pinged, reachable bool
 	for _, img := range s.images {
 		idle := time.Duration(s.now - img.Used)
 		left := keep - time.Duration(s.now-max(img.Used, img.Unsure))
-		old, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
-		if old && !img.Kept && !ranges {
-			ranges, reachable = true, s.pingUpstream(ctx)
+		expired, oversize := keep > 0 && left <= 0, s.proxy.GetSize() > 0 && s.bytes > s.proxy.GetSize()
+		if expired && !img.Kept && !pinged {
+			pinged, reachable = true, s.pingUpstream(ctx)
 		}
 		switch {
-		case !img.Kept && (old && reachable || oversize && idle >= minIdleTime):
+		case !img.Kept && (expired && reachable || oversize && idle >= minIdleTime):
 			if err := s.remove(ctx, img); err != nil {
 				return started, err
 			}
-		case old && !img.Kept:
+		case expired && !img.Kept:
 			next = min(next, pingInterval)
-		case old || oversize:
+		case expired || oversize:
 			next = min(next, rescanInterval)
 		}
 		if left > 0 {

@@ -19,8 +19,8 @@ const (
 	notFoundTTL = 5 * time.Second
 	// errorTTL is how long any other error is cached.
 	errorTTL = 2 * time.Second
-	// maxCachedJobs limits the finished jobs of one kind whose results are cached. Each job weighs as much as jobWeight
-	// list entries.
+	// maxCachedJobs limits the finished jobs of one kind whose results are cached. A cached list uses up more of that
+	// limit: every jobWeight entries count as one more job.
 	maxCachedJobs, jobWeight = 20_000, 10
 )
 
@@ -41,7 +41,7 @@ type job[T any] struct {
 	weight int
 }
 
-// proxySlots limits the running jobs of one kind and one proxy. It exists only while there are such jobs.
+// proxySlots limits the running jobs of one kind for one proxy. It exists only while there are such jobs.
 type proxySlots struct {
 	// running is guarded by jobs.mu.
 	running int
@@ -99,9 +99,9 @@ func (js *jobs[T]) join(p *Proxy, from *meta.Proxied, item string, work func(con
 	slots.running++
 	js.total++
 	p.queue <- func(ctx context.Context) {
-		e, err := p.newFetcher(ctx, from)
+		f, err := p.newFetcher(ctx, from)
 		if err == nil {
-			err = e.clientError(ctx, work(ctx, e, j))
+			err = f.clientError(ctx, work(ctx, f, j))
 		}
 		j.err = err
 		js.end(j, from)
@@ -158,8 +158,8 @@ func (j *job[T]) wait(ctx context.Context) (result T, err error) {
 	}
 }
 
-// waitAtMost is like wait, for callers that have a fallback. The timeout counts from the job's start, so later requests
-// do not wait.
+// waitAtMost is like wait with a timeout, for callers that have a fallback. The timeout counts from the job's start, so
+// requests that join a slow job later do not wait again.
 func (j *job[T]) waitAtMost(ctx context.Context, from *meta.Proxied, timeout time.Duration) (T, error) {
 	ctx, cancel := context.WithDeadlineCause(ctx, j.started.Add(timeout), unavailable(from, "does not respond in time"))
 	defer cancel()

@@ -18,8 +18,8 @@ import (
 
 // Size returns the size of an upstream layer without downloading it.
 func (p *Proxy) Size(ctx context.Context, from *meta.Proxied, d meta.Digest) (int64, error) {
-	j, err := p.sizes.join(p, from, string(d), func(ctx context.Context, e *fetcher, j *job[int64]) (err error) {
-		j.result, err = e.stat(ctx, d)
+	j, err := p.sizes.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[int64]) (err error) {
+		j.result, err = f.stat(ctx, d)
 		return err
 	})
 	if err != nil {
@@ -28,14 +28,14 @@ func (p *Proxy) Size(ctx context.Context, from *meta.Proxied, d meta.Digest) (in
 	return j.wait(ctx)
 }
 
-func (e *fetcher) stat(ctx context.Context, d meta.Digest) (int64, error) {
+func (f *fetcher) stat(ctx context.Context, d meta.Digest) (int64, error) {
 	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
-	size, err := e.client.StatBlob(ctx, e.from.Upstream, godigest.Digest(d.String()))
+	size, err := f.client.StatBlob(ctx, f.from.Upstream, godigest.Digest(d.String()))
 	if err == nil && size < 0 {
 		err = errors.New("HEAD of a layer: the response has no length")
 	}
-	return size, e.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+d.String(), err)
+	return size, f.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+d.String(), err)
 }
 
 // Layer is a layer that was missing from a repository.
@@ -64,8 +64,8 @@ func (p *Proxy) Layer(ctx context.Context, from *meta.Proxied, d meta.Digest) (L
 }
 
 func (p *Proxy) joinDownload(from *meta.Proxied, d meta.Digest) (*job[*download], error) {
-	return p.layers.join(p, from, string(d), func(ctx context.Context, e *fetcher, j *job[*download]) error {
-		j.result = &download{fetcher: e, digest: d, lock: lockName(from.Proxy.GetRepositories(), d), ended: j.done}
+	return p.layers.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[*download]) error {
+		j.result = &download{fetcher: f, digest: d, lock: lockName(from.Proxy.GetRepositories(), d), ended: j.done}
 		return j.result.run(ctx, j.markReady)
 	})
 }
@@ -74,13 +74,14 @@ func (p *Proxy) joinDownload(from *meta.Proxied, d meta.Digest) (*job[*download]
 type download struct {
 	*fetcher
 	digest meta.Digest
-	// lock is the same for all repositories of the proxy, because they share layers.
+	// lock is the name of the cluster lock. It is the same for all repositories of the proxy, because they share layers.
 	lock  string
 	ended <-chan struct{}
 	// source is where the bytes currently come from.
 	source sourceState
 
-	// size and arrival are set before the job is marked ready.
+	// size and arrival are set before the job is marked ready. arrival is the cache entry that is filled during the
+	// download.
 	size    int64
 	arrival *cache.Arrival
 }
@@ -96,14 +97,14 @@ func (dl *download) run(ctx context.Context, markReady func()) (err error) {
 	if dl.size, err = dl.stat(ctx, dl.digest); err != nil { // even if another repository has it, the upstream must confirm it (PROXY-5)
 		return err
 	}
-	t := fetchLock{fetcher: dl.fetcher, lock: dl.lock, present: present, onHolder: func(node string) { dl.source.set(layerSource{node: node}) }}
-	found, _, err := t.check(ctx)
+	lock := fetchLock{fetcher: dl.fetcher, lock: dl.lock, present: present, onHolder: func(node string) { dl.source.set(layerSource{node: node}) }}
+	found, _, err := lock.check(ctx)
 	if !found && err == nil {
 		if dl.arrival = dl.cfg.Cache.Arrive(dl.layer(dl.newReader)); dl.arrival.Alive() {
 			markReady()
 		}
 		defer dl.arrival.Close()
-		err = t.fetchOnce(ctx, func() error {
+		err = lock.fetchOnce(ctx, func() error {
 			if err := dl.fetch(ctx); err != nil {
 				return err
 			}
@@ -133,9 +134,9 @@ func (dl *download) fetch(ctx context.Context) error {
 	dl.arrival.Lend(dl.lock)
 	dl.source.set(layerSource{upstream: true})
 	err := retryPush(ctx, func() error { return dl.store(ctx) }, dl.arrival.Alive) // retry only while a local copy avoids a second download
-	switch failed := dl.source.get().err; {
-	case err == nil || failed != nil:
-		return cmp.Or(failed, err)
+	switch sourceErr := dl.source.get().err; {
+	case err == nil || sourceErr != nil:
+		return cmp.Or(sourceErr, err)
 	case errors.Is(err, blobs.ErrCorrupt) && errors.As(err, new(*push.ReadError)):
 		return dl.upstreamError(ctx, metav1.Noun_NOUN_BLOB, "blob "+dl.digest.String(), err)
 	}

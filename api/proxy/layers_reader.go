@@ -43,29 +43,29 @@ type sourceState struct {
 	changed chan struct{}
 }
 
-func (c *sourceState) set(l layerSource) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.changed != nil && (l.node == "" || l.node != c.current.node) {
-		close(c.changed)
-		c.changed = nil
+func (s *sourceState) set(next layerSource) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changed != nil && (next.node == "" || next.node != s.current.node) {
+		close(s.changed)
+		s.changed = nil
 	}
-	c.current = l
+	s.current = next
 }
 
-func (c *sourceState) get() layerSource {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	return c.current
+func (s *sourceState) get() layerSource {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return s.current
 }
 
-func (c *sourceState) watch() (layerSource, <-chan struct{}) {
-	c.mu.Lock()
-	defer c.mu.Unlock()
-	if c.changed == nil {
-		c.changed = make(chan struct{})
+func (s *sourceState) watch() (layerSource, <-chan struct{}) {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	if s.changed == nil {
+		s.changed = make(chan struct{})
 	}
-	return c.current, c.changed
+	return s.current, s.changed
 }
 
 // layerReader reads a layer from an offset to its end, following the download's changes of source. It is not safe for
@@ -88,104 +88,104 @@ func (dl *download) newReader(ctx context.Context, offset, _ int64) (io.ReadClos
 }
 
 // Read implements io.Reader.
-func (f *layerReader) Read(p []byte) (n int, err error) {
-	if f.offset == f.size {
+func (r *layerReader) Read(p []byte) (n int, err error) {
+	if r.offset == r.size {
 		return 0, io.EOF
 	}
-	p = p[:min(int64(len(p)), f.size-f.offset)]
+	p = p[:min(int64(len(p)), r.size-r.offset)]
 	for n == 0 && err == nil && len(p) > 0 {
 		switch {
-		case len(f.piece) > 0:
-			n = copy(p, f.piece)
-			f.piece = f.piece[n:]
-		case f.in == nil:
-			err = f.advance()
-		case f.fromUpstream:
-			n, err = f.receive(p)
+		case len(r.piece) > 0:
+			n = copy(p, r.piece)
+			r.piece = r.piece[n:]
+		case r.in == nil:
+			err = r.advance()
+		case r.fromUpstream:
+			n, err = r.receive(p)
 		default:
-			n, err = f.in.Read(p)
+			n, err = r.in.Read(p)
 		}
 	}
-	f.offset += int64(n)
+	r.offset += int64(n)
 	return n, err
 }
 
 // advance gets a piece from another node or opens a stream.
-func (f *layerReader) advance() (err error) {
+func (r *layerReader) advance() (err error) {
 	for pause := minPeerPoll; ; pause = min(2*pause, maxPeerPoll) {
-		now, changed := f.source.watch()
+		source, changed := r.source.watch()
 		switch {
-		case now.err != nil:
-			return now.err
-		case now.row != nil:
-			f.fromUpstream = false
-			f.in, err = f.openStored(f.ctx, now.row, f.offset, f.size-f.offset)
+		case source.err != nil:
+			return source.err
+		case source.row != nil:
+			r.fromUpstream = false
+			r.in, err = r.openStored(r.ctx, source.row, r.offset, r.size-r.offset)
 			return err
-		case now.upstream:
-			return f.openUpstream()
-		case now.node != "":
+		case source.upstream:
+			return r.openUpstream()
+		case source.node != "":
 			// Errors are ignored: the node either responds soon or loses the lock.
-			if piece, err := f.cfg.Cache.Borrow(f.ctx, now.node, f.lock, f.offset); err == nil && len(piece) > 0 {
-				f.piece = piece
+			if piece, err := r.cfg.Cache.Borrow(r.ctx, source.node, r.lock, r.offset); err == nil && len(piece) > 0 {
+				r.piece = piece
 				return nil
 			}
 		}
 		select {
 		case <-changed:
 		case <-time.After(pause):
-		case <-f.ctx.Done():
-			return context.Cause(f.ctx)
+		case <-r.ctx.Done():
+			return context.Cause(r.ctx)
 		}
 	}
 }
 
 // openUpstream requests the rest of the layer from the upstream.
-func (f *layerReader) openUpstream() error {
-	in, size, err := f.client.OpenBlob(f.ctx, f.from.Upstream, godigest.Digest(f.digest.String()), f.offset)
+func (r *layerReader) openUpstream() error {
+	in, size, err := r.client.OpenBlob(r.ctx, r.from.Upstream, godigest.Digest(r.digest.String()), r.offset)
 	if err != nil {
-		return f.retryOrFail(err)
+		return r.retryOrFail(err)
 	}
-	f.in, f.fromUpstream = in, true
-	if size >= 0 && size != f.size {
-		return f.retryOrFail(fmt.Errorf("%w: %s has %d bytes by HEAD, and %d by GET", remote.ErrCorrupt, f.digest, f.size, size))
+	r.in, r.fromUpstream = in, true
+	if size >= 0 && size != r.size {
+		return r.retryOrFail(fmt.Errorf("%w: %s has %d bytes by HEAD, and %d by GET", remote.ErrCorrupt, r.digest, r.size, size))
 	}
 	return nil
 }
 
-func (f *layerReader) receive(p []byte) (int, error) {
-	n, err := f.in.Read(p)
+func (r *layerReader) receive(p []byte) (int, error) {
+	n, err := r.in.Read(p)
 	if n > 0 {
-		f.retries = 0
-		f.blobCount.fetched.Add(uint64(n))
+		r.retries = 0
+		r.blobCount.fetched.Add(uint64(n))
 	}
 	switch {
-	case err == nil || errors.Is(err, io.EOF) && f.offset+int64(n) == f.size:
+	case err == nil || errors.Is(err, io.EOF) && r.offset+int64(n) == r.size:
 		return n, nil
 	case errors.Is(err, io.EOF):
-		err = fmt.Errorf("%w: %s ends after %d of its %d bytes", remote.ErrUnavailable, f.digest, f.offset+int64(n), f.size)
+		err = fmt.Errorf("%w: %s ends after %d of its %d bytes", remote.ErrUnavailable, r.digest, r.offset+int64(n), r.size)
 	}
-	return n, f.retryOrFail(err)
+	return n, r.retryOrFail(err)
 }
 
 // retryOrFail returns nil if the upstream request should be retried. Otherwise it fails the download for all its readers.
-func (f *layerReader) retryOrFail(err error) error {
-	_ = f.Close() // read-only
-	if f.retries++; errors.Is(err, remote.ErrUnavailable) && f.retries <= maxResumes && sleep(f.ctx, time.Duration(1<<f.retries/4)*time.Second) {
+func (r *layerReader) retryOrFail(err error) error {
+	_ = r.Close() // read-only
+	if r.retries++; errors.Is(err, remote.ErrUnavailable) && r.retries <= maxResumes && sleep(r.ctx, time.Duration(1<<r.retries/4)*time.Second) {
 		return nil
 	}
-	if f.ctx.Err() != nil {
-		return context.Cause(f.ctx)
+	if r.ctx.Err() != nil {
+		return context.Cause(r.ctx)
 	}
-	err = f.upstreamError(f.ctx, metav1.Noun_NOUN_BLOB, "blob "+f.digest.String(), err)
-	f.source.set(layerSource{err: err})
+	err = r.upstreamError(r.ctx, metav1.Noun_NOUN_BLOB, "blob "+r.digest.String(), err)
+	r.source.set(layerSource{err: err})
 	return err
 }
 
 // Close implements io.Closer.
-func (f *layerReader) Close() (err error) {
-	if f.in != nil {
-		err = f.in.Close()
+func (r *layerReader) Close() (err error) {
+	if r.in != nil {
+		err = r.in.Close()
 	}
-	f.in = nil
+	r.in = nil
 	return err
 }

@@ -32,9 +32,9 @@ func listTTL(from *meta.Proxied) time.Duration {
 // Tags returns the upstream's tags in byte order. The caller must not modify them. cached says that the caller has local
 // tags, which it should serve if a Doubt is returned.
 func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, cached bool) ([]string, Doubt, error) {
-	return fetchList(ctx, p, &p.tagLists, from, "", cached, func(ctx context.Context, e *fetcher) (tags []string, err error) {
-		for tag, failed := range e.client.Tags(ctx, from.Upstream) {
-			if err = failed; len(tags) == maxTags {
+	return fetchList(ctx, p, &p.tagLists, from, "", cached, func(ctx context.Context, f *fetcher) (tags []string, err error) {
+		for tag, listErr := range f.client.Tags(ctx, from.Upstream) {
+			if err = listErr; len(tags) == maxTags {
 				return nil, unavailable(from, fmt.Sprintf("has more than %d tags there, which is more than are listed", maxTags))
 			}
 			if meta.ParseTag(tag) == nil {
@@ -42,7 +42,7 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, cached bool) ([]st
 			}
 		}
 		slices.Sort(tags)
-		return slices.Compact(tags), e.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
+		return slices.Compact(tags), f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
 }
 
@@ -50,14 +50,14 @@ func (p *Proxy) Tags(ctx context.Context, from *meta.Proxied, cached bool) ([]st
 // none. If the upstream denies access, Referrers returns an error, because an empty list would claim that the image is
 // unsigned.
 func (p *Proxy) Referrers(ctx context.Context, from *meta.Proxied, subject meta.Digest, cached bool) ([]ocispec.Descriptor, Doubt, error) {
-	all, doubt, err := fetchList(ctx, p, &p.referrers, from, string(subject), cached, func(ctx context.Context, e *fetcher) ([]ocispec.Descriptor, error) {
-		all, err := e.client.Referrers(ctx, from.Upstream, godigest.Digest(subject.String()))
+	all, doubt, err := fetchList(ctx, p, &p.referrers, from, string(subject), cached, func(ctx context.Context, f *fetcher) ([]ocispec.Descriptor, error) {
+		all, err := f.client.Referrers(ctx, from.Upstream, godigest.Digest(subject.String()))
 		all = slices.DeleteFunc(all, func(d ocispec.Descriptor) bool {
 			_, err := meta.ParseDigest(d.Digest.String())
 			return err != nil
 		})
 		slices.SortFunc(all, func(a, b ocispec.Descriptor) int { return cmp.Compare(a.Digest, b.Digest) })
-		return all, e.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
+		return all, f.upstreamError(ctx, metav1.Noun_NOUN_REPOSITORY, "repository "+from.Upstream, err)
 	})
 	switch {
 	case isAbsentUpstream(err):
@@ -83,7 +83,7 @@ func weighReferrers(all []ocispec.Descriptor) (weight int) {
 func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.Proxied, item string, cached bool,
 	request func(context.Context, *fetcher) ([]T, error),
 ) (list []T, _ Doubt, err error) {
-	j, err := js.join(p, from, item, func(ctx context.Context, e *fetcher, j *job[[]T]) error {
+	j, err := js.join(p, from, item, func(ctx context.Context, f *fetcher, j *job[[]T]) error {
 		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
 		select {
@@ -92,7 +92,7 @@ func fetchList[T any](ctx context.Context, p *Proxy, js *jobs[[]T], from *meta.P
 		case <-ctx.Done():
 			return unavailable(from, "has too many pending list requests from this node")
 		}
-		list, err := request(ctx, e)
+		list, err := request(ctx, f)
 		if err == nil {
 			j.result = list
 		}

@@ -38,17 +38,17 @@ func lockName(scope string, d meta.Digest) string {
 
 // fetchOnce calls fetch under the lock, or waits until the holder has fetched the content. fetch continues if the lock is
 // lost.
-func (t fetchLock) fetchOnce(ctx context.Context, fetch func() error) error {
+func (l fetchLock) fetchOnce(ctx context.Context, fetch func() error) error {
 	var seen *metav1.Lock
 	var since time.Time
 	for pause, tries := minLockPoll, 0; ; pause = min(pause+pause/2, maxLockPoll) {
-		present, held, err := t.check(ctx)
+		present, held, err := l.check(ctx)
 		if present || err != nil {
 			return err
 		}
-		if held != nil && t.onHolder != nil {
+		if held != nil && l.onHolder != nil {
 			node, _, _ := strings.Cut(held.GetHolder(), "/")
-			t.onHolder(node)
+			l.onHolder(node)
 		}
 		// Cluster time stops while the cluster is idle, so an abandoned lock would never appear to expire. Local time is
 		// used instead.
@@ -56,9 +56,9 @@ func (t fetchLock) fetchOnce(ctx context.Context, fetch func() error) error {
 			seen, since = held, time.Now()
 		}
 		if held == nil || time.Since(since) >= lockTTL {
-			_, _, release, err := t.cfg.Locks.Lock(ctx, t.lock, lockTTL)
+			_, _, release, err := l.cfg.Locks.Lock(ctx, l.lock, lockTTL)
 			if err == nil {
-				return t.fetchLocked(ctx, fetch, release)
+				return l.fetchLocked(ctx, fetch, release)
 			}
 			if meta.KindOf(err) != metav1.Kind_KIND_CONFLICT {
 				if tries++; tries == lockTries {
@@ -73,12 +73,12 @@ func (t fetchLock) fetchOnce(ctx context.Context, fetch func() error) error {
 	}
 }
 
-func (t fetchLock) check(ctx context.Context) (present bool, held *metav1.Lock, err error) {
-	err = t.viewLocal(ctx, func(v *meta.View) (err error) {
-		if present, err = t.present(v); present || err != nil {
+func (l fetchLock) check(ctx context.Context) (present bool, held *metav1.Lock, err error) {
+	err = l.viewLocal(ctx, func(v *meta.View) (err error) {
+		if present, err = l.present(v); present || err != nil {
 			return err
 		}
-		if held, err = v.Lock(t.lock); isUnknown(err) {
+		if held, err = v.Lock(l.lock); isUnknown(err) {
 			return nil
 		}
 		return err
@@ -86,11 +86,11 @@ func (t fetchLock) check(ctx context.Context) (present bool, held *metav1.Lock, 
 	return present, held, err
 }
 
-func (t fetchLock) fetchLocked(ctx context.Context, fetch, release func() error) error {
+func (l fetchLock) fetchLocked(ctx context.Context, fetch, release func() error) error {
 	defer func() { _ = release() }() // on failure the lock expires
 	// The previous holder may have finished since the last check. The local state includes the grant, and so all earlier
 	// writes.
-	if present, _, err := t.check(ctx); present || err != nil {
+	if present, _, err := l.check(ctx); present || err != nil {
 		return err
 	}
 	return fetch()

@@ -16,7 +16,8 @@ const (
 	tagWait = 2 * time.Second
 	// upstreamTimeout limits a job that fetches no layer. It is below containerd's response header timeout of 30 seconds.
 	upstreamTimeout = 25 * time.Second
-	// confirmInterval is how often a tag's revalidation is recorded if the proxy revalidates on every pull.
+	// confirmInterval is the minimum time between two writes that record a tag's revalidation, for a proxy that
+	// revalidates on every pull.
 	confirmInterval = time.Minute
 	// maxClockSkew is how far the leader's clock may be ahead of this node's. A revalidation further in the future counts
 	// as expired.
@@ -49,8 +50,8 @@ func Fresh(from *meta.Proxied, tag *metav1.Tag) bool {
 // Tag revalidates a tag that is not Fresh and returns its digest, fetching the manifest if necessary. cached is the tag's
 // row, or nil.
 func (p *Proxy) Tag(ctx context.Context, from *meta.Proxied, tag string, cached *metav1.Tag) (d meta.Digest, _ Doubt, err error) {
-	j, err := p.tags.join(p, from, tag, func(ctx context.Context, e *fetcher, j *job[meta.Digest]) (err error) {
-		j.result, err = e.revalidate(ctx, tag)
+	j, err := p.tags.join(p, from, tag, func(ctx context.Context, f *fetcher, j *job[meta.Digest]) (err error) {
+		j.result, err = f.revalidate(ctx, tag)
 		return err
 	})
 	age, limit := max(ageOf(cached), 0), time.Duration(from.Proxy.GetStale())
@@ -84,11 +85,11 @@ func isBlockedLocally(err error) bool {
 // errMoved means that a tag changed, locally or upstream, during the fetch.
 var errMoved = errors.New("the tag moves while it is fetched")
 
-func (e *fetcher) revalidate(ctx context.Context, tag string) (d meta.Digest, err error) {
+func (f *fetcher) revalidate(ctx context.Context, tag string) (d meta.Digest, err error) {
 	ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 	defer cancel()
 	for range tagTries {
-		if d, err = e.resolve(ctx, tag); !errors.Is(err, errMoved) {
+		if d, err = f.resolve(ctx, tag); !errors.Is(err, errMoved) {
 			break
 		}
 	}
@@ -96,19 +97,19 @@ func (e *fetcher) revalidate(ctx context.Context, tag string) (d meta.Digest, er
 }
 
 // resolve resolves a tag with HEAD, which Docker Hub does not count as a pull, and then fetches the manifest by digest.
-func (e *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) {
+func (f *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) {
 	var row *metav1.Tag
-	err := e.viewLocal(ctx, func(v *meta.View) (err error) {
-		row, err = v.Tag(e.from.Repository, tag)
+	err := f.viewLocal(ctx, func(v *meta.View) (err error) {
+		row, err = v.Tag(f.from.Repository, tag)
 		_, err = exists(err)
 		return err
 	})
-	if err != nil || Fresh(e.from, row) { // another job, perhaps on another node, has just revalidated it
+	if err != nil || Fresh(f.from, row) { // another job, perhaps on another node, has just revalidated it
 		return meta.Digest(row.GetDigest()), err
 	}
-	head, err := e.client.HeadManifest(ctx, e.from.Upstream, tag)
-	if err = e.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+tag, err); isAbsentUpstream(err) && row != nil {
-		if updateErr := e.updateTag(ctx, tag, row, ""); updateErr != nil { // delete the tag, or the next outage would serve it again
+	head, err := f.client.HeadManifest(ctx, f.from.Upstream, tag)
+	if err = f.upstreamError(ctx, metav1.Noun_NOUN_TAG, "tag "+tag, err); isAbsentUpstream(err) && row != nil {
+		if updateErr := f.updateTag(ctx, tag, row, ""); updateErr != nil { // delete the tag, or the next outage would serve it again
 			return "", updateErr
 		}
 	}
@@ -117,26 +118,26 @@ func (e *fetcher) resolve(ctx context.Context, tag string) (meta.Digest, error) 
 	}
 	d, err := meta.ParseDigest(head.Digest.String())
 	if err != nil {
-		return "", unavailable(e.from, "names tag "+tag+" by a digest that is not supported")
+		return "", unavailable(f.from, "names tag "+tag+" by a digest that is not supported")
 	}
-	if d == meta.Digest(row.GetDigest()) && e.from.Proxy.GetFresh() == 0 && ageOf(row).Abs() < confirmInterval {
+	if d == meta.Digest(row.GetDigest()) && f.from.Proxy.GetFresh() == 0 && ageOf(row).Abs() < confirmInterval {
 		return d, nil
 	}
 	if d != meta.Digest(row.GetDigest()) {
-		if err := e.Manifest(ctx, e.from, d); isUnknown(err) {
+		if err := f.Manifest(ctx, f.from, d); isUnknown(err) {
 			return "", errMoved
 		} else if err != nil {
 			return "", err
 		}
 	}
-	return d, e.updateTag(ctx, tag, row, d)
+	return d, f.updateTag(ctx, tag, row, d)
 }
 
 // updateTag records the upstream's value of a tag; an empty d deletes it. It returns an error only if a local rule blocks
 // the change or the tag has moved. After other failures the client is still served.
-func (e *fetcher) updateTag(ctx context.Context, tag string, row *metav1.Tag, d meta.Digest) error {
-	_, err := e.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: &metav1.FollowTag{
-		Repository: e.from.Repository, Tag: tag, Digest: d.Bytes(), Before: row.GetDigest(),
+func (f *fetcher) updateTag(ctx context.Context, tag string, row *metav1.Tag, d meta.Digest) error {
+	_, err := f.repo.Propose(ctx, &metav1.Command{Kind: &metav1.Command_FollowTag{FollowTag: &metav1.FollowTag{
+		Repository: f.from.Repository, Tag: tag, Digest: d.Bytes(), Before: row.GetDigest(),
 	}}})
 	switch {
 	case err == nil || isBlockedLocally(err):
@@ -144,14 +145,14 @@ func (e *fetcher) updateTag(ctx context.Context, tag string, row *metav1.Tag, d 
 	case meta.KindOf(err) == metav1.Kind_KIND_PRECONDITION || isUnknown(err):
 		return errMoved
 	}
-	e.reportNotStored(ctx, "tag "+tag, err)
+	f.reportNotStored(ctx, "tag "+tag, err)
 	return nil
 }
 
-func (e *fetcher) reportNotStored(ctx context.Context, item string, cause error) {
+func (f *fetcher) reportNotStored(ctx context.Context, item string, cause error) {
 	if !errors.Is(ctx.Err(), context.Canceled) {
-		e.notStored.Add(1)
-		e.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again", "repository", e.from.Repository, "what", item, "error", cause)
+		f.notStored.Add(1)
+		f.cfg.Log.WarnContext(ctx, "a pull-through cache could not store the fetched content, and will fetch it again", "repository", f.from.Repository, "what", item, "error", cause)
 	}
 }
 
@@ -166,18 +167,18 @@ func (p *Proxy) Manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 }
 
 func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest) error {
-	j, err := p.manifests.join(p, from, string(d), func(ctx context.Context, e *fetcher, j *job[struct{}]) error {
+	j, err := p.manifests.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[struct{}]) error {
 		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
-		t := fetchLock{fetcher: e, lock: lockName(from.Repository, d), present: func(v *meta.View) (bool, error) {
+		lock := fetchLock{fetcher: f, lock: lockName(from.Repository, d), present: func(v *meta.View) (bool, error) {
 			row, err := v.Manifest(from.Repository, d)
 			if row.GetLarge() {
 				_, err = v.BlobLocation(d) // a lost body is fetched again (BLOB-7)
 			}
 			return exists(err)
 		}}
-		return t.fetchOnce(ctx, func() error {
-			err := e.fetchManifest(ctx, d)
+		return lock.fetchOnce(ctx, func() error {
+			err := f.fetchManifest(ctx, d)
 			if err == nil {
 				j.markReady() // clients need not wait for the lock's release
 			}
@@ -190,18 +191,18 @@ func (p *Proxy) manifest(ctx context.Context, from *meta.Proxied, d meta.Digest)
 	return err
 }
 
-func (e *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
+func (f *fetcher) fetchManifest(ctx context.Context, d meta.Digest) error {
 	item := "manifest " + d.String()
-	got, err := e.client.GetManifest(ctx, e.from.Upstream, d.String())
-	if err := e.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, item, err); err != nil {
+	got, err := f.client.GetManifest(ctx, f.from.Upstream, d.String())
+	if err := f.upstreamError(ctx, metav1.Noun_NOUN_MANIFEST, item, err); err != nil {
 		return err
 	}
-	e.manifestCount.fetched.Add(uint64(len(got.Body)))
+	f.manifestCount.fetched.Add(uint64(len(got.Body)))
 	m, err := push.ParseManifest(d, got.MediaType, got.Body)
 	if err != nil {
-		return unavailable(e.from, fmt.Sprintf("has %s in a form that is not accepted here: %v", item, err))
+		return unavailable(f.from, fmt.Sprintf("has %s in a form that is not accepted here: %v", item, err))
 	}
-	return retryPush(ctx, func() error { return e.repo.Put(ctx, m, nil, nil) }, func() bool { return true })
+	return retryPush(ctx, func() error { return f.repo.Put(ctx, m, nil, nil) }, func() bool { return true })
 }
 
 // retryPush retries a push after transient errors, such as a leader change or a brief store outage, while canRetry

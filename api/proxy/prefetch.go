@@ -94,12 +94,12 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 	if err != nil || len(platforms) == 0 {
 		return
 	}
-	_, _ = p.platforms.join(p, from, string(d), func(ctx context.Context, e *fetcher, _ *job[struct{}]) error {
+	_, _ = p.platforms.join(p, from, string(d), func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
 		for _, m := range platforms[:min(len(platforms), maxPrefetched)] {
-			if b := e.client.Budget(); 2*b.Remaining < b.Limit { // the second half of the upstream's pull limit is reserved for clients
+			if b := f.client.Budget(); 2*b.Remaining < b.Limit { // the second half of the upstream's pull limit is reserved for clients
 				return nil
 			}
-			if err := e.fetchDescribed(ctx, m); err != nil {
+			if err := f.fetchDescribed(ctx, m); err != nil {
 				return err
 			}
 		}
@@ -108,18 +108,18 @@ func (p *Proxy) prefetchPlatforms(ctx context.Context, from *meta.Proxied, d met
 }
 
 // fetchDescribed fetches a manifest that the upstream has listed, and ignores an entry that does not resolve.
-func (e *fetcher) fetchDescribed(ctx context.Context, m ocispec.Descriptor) error {
-	if d, invalid := meta.ParseDigest(m.Digest.String()); invalid == nil {
-		if err := e.manifest(ctx, e.from, d); !isAbsentUpstream(err) {
+func (f *fetcher) fetchDescribed(ctx context.Context, m ocispec.Descriptor) error {
+	if d, parseErr := meta.ParseDigest(m.Digest.String()); parseErr == nil {
+		if err := f.manifest(ctx, f.from, d); !isAbsentUpstream(err) {
 			return err
 		}
 	}
 	return nil
 }
 
-// FetchSignatures fetches the upstream's signatures for an image that does not meet a signature policy, and waits until the leader
-// has verified them. It waits only briefly unless denied is set, which means that the pull fails without them. An error means that
-// the upstream may have a signature that is not here.
+// FetchSignatures fetches the upstream's signatures for an image that does not meet a signature policy, and waits until
+// the leader has verified them. It waits only briefly unless denied is set, which means that the pull fails without them.
+// An error means that the upstream may have a signature that could not be fetched.
 func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.Digest, denied bool) error {
 	var subjects []meta.Digest
 	err := p.viewLocal(ctx, func(v *meta.View) error {
@@ -132,11 +132,11 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 	if err != nil || len(subjects) == 0 {
 		return err
 	}
-	j, err := p.signatures.join(p, from, string(d), func(ctx context.Context, e *fetcher, _ *job[struct{}]) error {
+	j, err := p.signatures.join(p, from, string(d), func(ctx context.Context, f *fetcher, _ *job[struct{}]) error {
 		ctx, cancel := context.WithTimeout(ctx, signatureTimeout)
 		defer cancel()
-		err := e.fetchAttached(ctx, subjects, ".sig", isSignature)
-		return cmp.Or(err, e.awaitVerification(ctx, subjects))
+		err := f.fetchAttached(ctx, subjects, ".sig", isSignature)
+		return cmp.Or(err, f.awaitVerification(ctx, subjects))
 	})
 	switch {
 	case err != nil:
@@ -145,10 +145,10 @@ func (p *Proxy) FetchSignatures(ctx context.Context, from *meta.Proxied, d meta.
 	default:
 		_, err = j.waitAtMost(ctx, from, tagWait)
 	}
-	if err == nil || isBlockedLocally(err) { // a freeze or a protection decides which signatures the repository has
+	if err == nil || isBlockedLocally(err) { // a freeze or tag protection blocked the fetch, so the cached signatures are final
 		return nil
 	}
-	return p.viewLocal(ctx, func(v *meta.View) error { // the signature may have arrived by the other method
+	return p.viewLocal(ctx, func(v *meta.View) error { // despite the error, the signature may have been fetched by tag or as a referrer
 		if lacks, readErr := v.Proxies().LacksSignature(from.Repository, d, time.Now().UnixNano()); !lacks {
 			return readErr
 		}
@@ -170,41 +170,42 @@ func (p *Proxy) FetchAttestations(ctx context.Context, repository string, d meta
 	if err != nil || from == nil {
 		return err
 	}
-	e, err := p.newFetcher(ctx, from)
+	f, err := p.newFetcher(ctx, from)
 	if err != nil {
 		return err
 	}
-	return e.fetchAttached(ctx, subjects, ".att", func(r ocispec.Descriptor) bool { return !isSignature(r) })
+	return f.fetchAttached(ctx, subjects, ".att", func(r ocispec.Descriptor) bool { return !isSignature(r) })
 }
 
-// withIndexes returns a manifest and the indexes that list it.
+// withIndexes returns d and up to maxSigned indexes that list it.
 func withIndexes(v *meta.View, repository string, d meta.Digest) ([]meta.Digest, error) {
-	users, err := v.Users(repository, d, maxSigned)
-	return append([]meta.Digest{d}, slices.DeleteFunc(users, func(user meta.Digest) bool { return user == d })...), err
+	indexes, err := v.Users(repository, d, maxSigned)
+	return append([]meta.Digest{d}, slices.DeleteFunc(indexes, func(index meta.Digest) bool { return index == d })...), err
 }
 
 // isSignature reports whether a referrer may hold a signature. Sigstore bundles hold attestations too.
 func isSignature(r ocispec.Descriptor) bool {
-	const signs = "https://sigstore.dev/cosign/sign/v1"
+	const signaturePredicate = "https://sigstore.dev/cosign/sign/v1"
 	// Some registries list a referrer with the media type of its empty configuration in place of its artifact type.
 	untyped := r.ArtifactType == "" || r.ArtifactType == ocispec.MediaTypeEmptyJSON
-	return (untyped || meta.IsSignatureType(r.ArtifactType)) && cmp.Or(r.Annotations["dev.sigstore.bundle.predicateType"], signs) == signs
+	return (untyped || meta.IsSignatureType(r.ArtifactType)) && cmp.Or(r.Annotations["dev.sigstore.bundle.predicateType"], signaturePredicate) == signaturePredicate
 }
 
-// fetchAttached fetches, for each subject, the manifest under cosign's tag with a suffix and the referrers that are wanted. It
-// continues after an error, because an upstream may support only one of the two, and returns the first error.
-func (e *fetcher) fetchAttached(ctx context.Context, subjects []meta.Digest, suffix string, wanted func(ocispec.Descriptor) bool) (first error) {
+// fetchAttached fetches, for each subject, the manifest under cosign's tag with the given suffix, and the referrers for
+// which wanted returns true. It continues after an error, because an upstream may support only one of the two methods,
+// and returns the first error.
+func (f *fetcher) fetchAttached(ctx context.Context, subjects []meta.Digest, suffix string, wanted func(ocispec.Descriptor) bool) (first error) {
 	for _, subject := range subjects {
 		if tag := cosignTag(subject, suffix); meta.SubjectOfTag(tag) != "" {
-			if _, _, err := e.Tag(ctx, e.from, tag, nil); !isAbsentUpstream(err) {
+			if _, _, err := f.Tag(ctx, f.from, tag, nil); !isAbsentUpstream(err) {
 				first = cmp.Or(first, err)
 			}
 		}
-		all, _, err := e.Referrers(ctx, e.from, subject, false)
+		all, _, err := f.Referrers(ctx, f.from, subject, false)
 		first = cmp.Or(first, err)
 		all = slices.DeleteFunc(slices.Clone(all), func(r ocispec.Descriptor) bool { return !wanted(r) })
 		for _, referrer := range all[:min(len(all), maxPrefetched)] {
-			first = cmp.Or(first, e.fetchDescribed(ctx, referrer))
+			first = cmp.Or(first, f.fetchDescribed(ctx, referrer))
 		}
 	}
 	return first
@@ -214,23 +215,23 @@ func cosignTag(d meta.Digest, suffix string) string {
 	return strings.Replace(d.String(), ":", "-", 1) + suffix
 }
 
-// awaitVerification requests the verification of the signatures that have no current result, and waits for it. A timeout is no
-// error: the policy then reports the image as not verified yet.
-func (e *fetcher) awaitVerification(ctx context.Context, subjects []meta.Digest) error {
+// awaitVerification requests the verification of the signatures that have no current result, and waits for it. A timeout
+// is not an error: the policy then reports the image as not verified yet.
+func (f *fetcher) awaitVerification(ctx context.Context, subjects []meta.Digest) error {
 	for requested := false; ; requested = true {
 		var wanted []*metav1.Wanted
-		err := e.viewLocal(ctx, func(v *meta.View) error {
+		err := f.viewLocal(ctx, func(v *meta.View) error {
 			for _, d := range subjects {
-				if verified, err := v.Examined(e.from.Repository, d); err != nil {
+				if verified, err := v.Examined(f.from.Repository, d); err != nil {
 					return err
 				} else if !verified {
-					wanted = append(wanted, &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SIGNATURES, Repository: e.from.Repository, Digest: d.Bytes()})
+					wanted = append(wanted, &metav1.Wanted{Examination: metav1.Examination_EXAMINATION_SIGNATURES, Repository: f.from.Repository, Digest: d.Bytes()})
 				}
 			}
 			return nil
 		})
 		if err == nil && len(wanted) > 0 && !requested {
-			_, err = e.cfg.Ledger.Propose(ctx, &metav1.Command{
+			_, err = f.cfg.Ledger.Propose(ctx, &metav1.Command{
 				Envelope: systemCaller().Envelope, Kind: &metav1.Command_WantExaminations{WantExaminations: &metav1.WantExaminations{Wanted: wanted}},
 			})
 		}

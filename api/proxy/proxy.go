@@ -58,7 +58,7 @@ type Proxy struct {
 	layers    jobs[*download]
 	tagLists  jobs[[]string]
 	referrers jobs[[]ocispec.Descriptor]
-	// These fetch content for signature verification and scans.
+	// signatures and platforms fetch content for signature verification and vulnerability scans.
 	signatures, platforms jobs[struct{}]
 	// reports send pulls of cached manifests to the upstream.
 	reports jobs[struct{}]

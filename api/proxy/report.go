@@ -10,15 +10,16 @@ import (
 // reportInterval is the minimum time between two reports of one manifest by one node.
 const reportInterval = 5 * time.Minute
 
-// ReportPull sends a HEAD for a cached manifest in the background, so that the upstream's garbage collection and retention count
-// the image as used (PROXY-8). It never blocks. A report that fails is repeated by the first pull after reportInterval.
+// ReportPull sends a HEAD for a cached manifest in the background, so that the upstream's garbage collection and
+// retention count the image as used (PROXY-8). It never blocks. A report that fails is repeated by the first pull after
+// reportInterval.
 //
-// Only a Pontoon gets reports. A node recognizes one by its responses, so after a start it reports nothing until it has sent that
-// upstream another request.
+// Only an upstream that is also a Pontoon registry gets reports. A node recognizes one by its responses, so after a
+// restart it reports nothing until it has sent that upstream another request.
 func (p *Proxy) ReportPull(from *meta.Proxied, d meta.Digest) {
 	// If there are too many jobs, the next pull tries again.
-	_, _ = p.reports.join(p, from, string(d), func(ctx context.Context, e *fetcher, j *job[struct{}]) error {
-		if !e.client.IsPontoon() {
+	_, _ = p.reports.join(p, from, string(d), func(ctx context.Context, f *fetcher, j *job[struct{}]) error {
+		if !f.client.IsPontoon() {
 			return nil
 		}
 		// Reports run one at a time, so that they cannot queue ahead of clients' requests under the remote's rate limit.
@@ -30,8 +31,8 @@ func (p *Proxy) ReportPull(from *meta.Proxied, d meta.Digest) {
 		}
 		ctx, cancel := context.WithTimeout(ctx, upstreamTimeout)
 		defer cancel()
-		if _, err := e.client.HeadManifest(ctx, from.Upstream, d.String()); err != nil {
-			e.cfg.Log.DebugContext(ctx, "a pull-through cache could not report a pull to its upstream", "repository", from.Repository, "error", err)
+		if _, err := f.client.HeadManifest(ctx, from.Upstream, d.String()); err != nil {
+			f.cfg.Log.DebugContext(ctx, "a pull-through cache could not report a pull to its upstream", "repository", from.Repository, "error", err)
 		}
 		return nil
 	})
