@@ -87,8 +87,8 @@ func (a *Authenticator) keepFormerID(account *metav1.Account, former []string) e
 	})
 }
 
-// checkExternalLoginsSupported rejects external logins while a node of an older release might apply their commands
-// differently.
+// checkExternalLoginsSupported rejects logins through external identity providers until the cluster's command version
+// supports them, because a node of an older release might apply their commands differently.
 func checkExternalLoginsSupported(access meta.Access) error {
 	if err := access.Elsewhere(); err != nil {
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CLUSTER, "login through an identity provider: %v", err)
@@ -96,7 +96,8 @@ func checkExternalLoginsSupported(access meta.Access) error {
 	return nil
 }
 
-// findAccount binds a login to the account with the same provider ID, and fails if there is no such account.
+// findAccount binds an LDAP or OIDC login to the subject's account. It fails unless that account has the provider ID of
+// the verified person. It does nothing for other logins.
 func (l *login) findAccount(access meta.Access) error {
 	if l.personID == "" {
 		return nil
@@ -109,7 +110,7 @@ func (l *login) findAccount(access meta.Access) error {
 	return nil
 }
 
-// checkStableID returns ErrUnavailable if a directory entry's unique ID is no longer readable. Treating the entry as a
+// checkStableID returns ErrUnavailable if an LDAP entry's unique ID is no longer readable. Treating the entry as a
 // different person would revoke the user's tokens.
 func checkStableID(previous *metav1.Account, p Person) error {
 	if previous.GetSource() == policy.SourceLDAP && strings.HasPrefix(p.ID, ByDN) && !strings.HasPrefix(previous.GetId(), ByDN) {

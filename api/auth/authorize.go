@@ -28,7 +28,7 @@ type login struct {
 	// row is the secret's row. stale is true if it was read without a quorum.
 	row   *metav1.Secret
 	stale bool
-	// recorded is true if the login has a secret row or should get one.
+	// recorded is true if the login's secret or htpasswd line has a row in the metadata, or should get one.
 	recorded bool
 	// personID is the provider's ID of the verified person. idToken is a verified ID token, and typedName the user name
 	// sent with it.
@@ -134,14 +134,14 @@ func (a *Authenticator) authorizeLogin(r *http.Request, l *login, required []pol
 		l.Time, l.Address = time.Now().UnixNano(), a.cfg.ClientAddress(r)
 		err = a.checkLogin(r, l, required)
 	}
-	known := err == nil || meta.KindOf(err) == metav1.Kind_KIND_DENIED
-	switch first := l.secretHash != nil || l.idToken != nil; {
-	case first && known:
+	authenticated := err == nil || meta.KindOf(err) == metav1.Kind_KIND_DENIED
+	switch isCredentialCheck := l.secretHash != nil || l.idToken != nil; {
+	case isCredentialCheck && authenticated:
 		a.countLogin(loginOK)
-	case first && meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED:
+	case isCredentialCheck && meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED:
 		a.countLogin(loginFailed)
 	}
-	if known && a.cfg.OnIdentity != nil {
+	if authenticated && a.cfg.OnIdentity != nil {
 		a.cfg.OnIdentity(r.Context(), l.Identity)
 	}
 	if err == nil && (l.recorded && l.Trust == "" || l.personID != "") {
@@ -150,12 +150,13 @@ func (a *Authenticator) authorizeLogin(r *http.Request, l *login, required []pol
 	return err
 }
 
-// freshStateTimeout is how long a registry without access rules waits for fresh state. It can then decide without the
-// cluster.
+// freshStateTimeout is how long a registry without access rules waits for up-to-date state. After that it uses the local
+// state, because its decisions do not depend on the cluster.
 const freshStateTimeout = 500 * time.Millisecond
 
-// checkLogin accepts a grant from the local state if permissions are required, because the caller checks those again. A
-// denial, or a plain login, needs fresh state or, without a quorum, the state that pulls fall back to.
+// checkLogin authenticates and authorizes a login against the metadata. If permissions are required, a grant from the
+// local state suffices, because the caller checks those again. A denial, or a login that requires no permission, needs
+// up-to-date state or, without a quorum, the stale state that pulls fall back to.
 func (a *Authenticator) checkLogin(r *http.Request, l *login, required []policy.Access) error {
 	ctx, initial := r.Context(), false
 	localErr := a.viewLocal(func(v *meta.View) error {

@@ -25,67 +25,67 @@ func newTTLCache[T any](ttl time.Duration, limit int) *ttlCache[T] {
 	return &ttlCache[T]{ttl: ttl, limit: limit, entries: map[credential]cacheEntry[T]{}}
 }
 
-func (m *ttlCache[T]) get(c credential) (T, bool) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	found, ok := m.entries[c]
+func (c *ttlCache[T]) get(key credential) (T, bool) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	found, ok := c.entries[key]
 	return found.value, ok && time.Now().Before(found.until)
 }
 
-func (m *ttlCache[T]) has(c credential) bool {
-	_, ok := m.get(c)
+func (c *ttlCache[T]) has(key credential) bool {
+	_, ok := c.get(key)
 	return ok
 }
 
-// remaining returns the time until c expires, or 0 if it is absent.
-func (m *ttlCache[T]) remaining(c credential) time.Duration {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
-	if found, ok := m.entries[c]; ok {
+// remaining returns the time until key expires, or 0 if it is absent.
+func (c *ttlCache[T]) remaining(key credential) time.Duration {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
+	if found, ok := c.entries[key]; ok {
 		return max(0, time.Until(found.until))
 	}
 	return 0
 }
 
 // values returns the unexpired values.
-func (m *ttlCache[T]) values() (all []T) {
-	m.mu.RLock()
-	defer m.mu.RUnlock()
+func (c *ttlCache[T]) values() (all []T) {
+	c.mu.RLock()
+	defer c.mu.RUnlock()
 	now := time.Now()
-	for _, member := range m.entries {
-		if now.Before(member.until) {
-			all = append(all, member.value)
+	for _, entry := range c.entries {
+		if now.Before(entry.until) {
+			all = append(all, entry.value)
 		}
 	}
 	return all
 }
 
-func (m *ttlCache[T]) remove(c credential) {
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	delete(m.entries, c)
+func (c *ttlCache[T]) remove(key credential) {
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	delete(c.entries, key)
 }
 
-func (m *ttlCache[T]) add(c credential, value T) { m.addWithTTL(c, value, m.ttl) }
+func (c *ttlCache[T]) add(key credential, value T) { c.addWithTTL(key, value, c.ttl) }
 
-// addWithTTL adds c with its own TTL. If the cache is full, it samples a few entries and evicts the one that expires
+// addWithTTL adds key with a given TTL. If the cache is full, it samples a few entries and evicts the one that expires
 // first.
-func (m *ttlCache[T]) addWithTTL(c credential, value T, ttl time.Duration) {
-	const few = 8
-	m.mu.Lock()
-	defer m.mu.Unlock()
-	if _, has := m.entries[c]; !has && len(m.entries) >= m.limit {
+func (c *ttlCache[T]) addWithTTL(key credential, value T, ttl time.Duration) {
+	const sampleSize = 8
+	c.mu.Lock()
+	defer c.mu.Unlock()
+	if _, has := c.entries[key]; !has && len(c.entries) >= c.limit {
 		var oldest credential
 		seen := 0
-		for k, member := range m.entries {
-			if seen == 0 || member.until.Before(m.entries[oldest].until) {
+		for k, entry := range c.entries {
+			if seen == 0 || entry.until.Before(c.entries[oldest].until) {
 				oldest = k
 			}
-			if seen++; seen == few {
+			if seen++; seen == sampleSize {
 				break
 			}
 		}
-		delete(m.entries, oldest)
+		delete(c.entries, oldest)
 	}
-	m.entries[c] = cacheEntry[T]{value, time.Now().Add(ttl)}
+	c.entries[key] = cacheEntry[T]{value, time.Now().Add(ttl)}
 }

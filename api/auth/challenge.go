@@ -84,8 +84,8 @@ func (a *Authenticator) neededScopes(r *http.Request, required []policy.Access) 
 		}
 		scopes = append(scopes, access)
 	}
-	query, anywhere := r.URL.Query(), a.cfg.Elsewhere.TokenServer == nil // external token servers do not support mountScope
-	if from := query.Get("from"); query.Has("mount") && (from == "" && anywhere || meta.ParseRepository(from) == nil) && from != required[0].Repository {
+	query, supportsMountScope := r.URL.Query(), a.cfg.Elsewhere.TokenServer == nil // external token servers do not support mountScope
+	if from := query.Get("from"); query.Has("mount") && (from == "" && supportsMountScope || meta.ParseRepository(from) == nil) && from != required[0].Repository {
 		scopes = append(scopes, policy.Access{Repository: from, Verb: policy.Pull})
 	}
 	return scopes

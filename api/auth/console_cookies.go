@@ -51,13 +51,13 @@ func (a *Authenticator) secureSite(r *http.Request) (site, error) {
 	if isInsecure(&s.URL) && !Forwarded(r.Header) {
 		s.Host = r.Host // loopback if the browser uses a tunnel
 	}
-	from, err := url.Parse(r.Header.Get("Origin")) // a form's Origin is accurate regardless of the configuration
+	origin, err := url.Parse(r.Header.Get("Origin")) // a form's Origin is accurate regardless of the configuration
 	if err != nil {
-		from = &url.URL{}
+		origin = &url.URL{}
 	}
 	// A proxy may have rewritten Host to loopback. The cookie would then leave this machine without Secure.
-	unsure := s.Scheme == "http" && (from.Scheme == "https" || a.cfg.Host == "" && Forwarded(r.Header))
-	if unsure || isInsecure(&s.URL) || isInsecure(from) || isPlainHTTPNavigation(r) {
+	mayBeProxied := s.Scheme == "http" && (origin.Scheme == "https" || a.cfg.Host == "" && Forwarded(r.Header))
+	if mayBeProxied || isInsecure(&s.URL) || isInsecure(origin) || isPlainHTTPNavigation(r) {
 		return s, meta.Refuse(metav1.Kind_KIND_PRECONDITION, metav1.Noun_NOUN_UNSPECIFIED,
 			"a login needs https, or localhost: open the console by https; behind a proxy that ends TLS, set http.host to its https URL")
 	}

@@ -57,7 +57,7 @@ func (s site) newTrip(provider, seed string) Trip {
 
 // Doors lists the login methods that the login page can offer. Personal tokens are always accepted.
 type Doors struct {
-	// Password is true if there is an htpasswd file or a directory.
+	// Password is true if there is an htpasswd file or an LDAP directory.
 	Password bool
 	// Providers holds the names of the OIDC issuers for people.
 	Providers []string
@@ -90,7 +90,7 @@ func (a *Authenticator) Depart(w http.ResponseWriter, r *http.Request, provider,
 		return "", err
 	}
 	seed := rand.Text()
-	to, err := a.cfg.Elsewhere.CodeFlow.Begin(r.Context(), s.newTrip(provider, seed))
+	authURL, err := a.cfg.Elsewhere.CodeFlow.Begin(r.Context(), s.newTrip(provider, seed))
 	if err != nil {
 		return "", providerError(err)
 	}
@@ -98,7 +98,7 @@ func (a *Authenticator) Depart(w http.ResponseWriter, r *http.Request, provider,
 		next = ""
 	}
 	s.set(w, loginCookie, url.Values{"seed": {seed}, "next": {next}}.Encode(), loginTimeout)
-	return to, nil
+	return authURL, nil
 }
 
 // Return handles a provider's callback and sets the cookie of a new session. It returns the same errors as LogIn. next is
@@ -108,15 +108,15 @@ func (a *Authenticator) Return(w http.ResponseWriter, r *http.Request, provider 
 	if err != nil {
 		return "", err
 	}
-	kept, _ := url.ParseQuery(s.read(r, loginCookie)) // a malformed cookie has no seed
-	trip := s.newTrip(provider, kept.Get("seed"))
-	if kept.Get("seed") == "" || !constantTimeEqual(r.URL.Query().Get("state"), trip.State) { // keep the cookie, because any link can lead here
+	cookie, _ := url.ParseQuery(s.read(r, loginCookie)) // a malformed cookie has no seed
+	trip := s.newTrip(provider, cookie.Get("seed"))
+	if cookie.Get("seed") == "" || !constantTimeEqual(r.URL.Query().Get("state"), trip.State) { // keep the cookie, because any link can lead here
 		return "", unauthenticated("this login was started in another browser or at another address, was replaced by a newer one, or took more than %.0f minutes: log in again", loginTimeout.Minutes())
 	}
 	s.remove(w, loginCookie)
 	l, err := a.byCode(r, trip)
 	a.countLogin(resultOf(err))
-	return kept.Get("next"), a.finishLogin(w, r, s, l, err)
+	return cookie.Get("next"), a.finishLogin(w, r, s, l, err)
 }
 
 func constantTimeEqual(a, b string) bool {

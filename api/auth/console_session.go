@@ -45,7 +45,7 @@ func (v Visitor) MakesTokens() bool {
 }
 
 // Visitor authenticates a console request by its cookie alone. It returns KIND_UNAVAILABLE if the metadata is
-// unavailable. The result may be based on outdated state, so Views and Apply check the identity and its session again.
+// unavailable. The result may be based on outdated state, so reads and commands check the identity and its session again.
 func (a *Authenticator) Visitor(r *http.Request) (Visitor, error) {
 	if a.users == nil {
 		return Visitor{Identity: noAuthIdentity()}, nil
@@ -129,8 +129,8 @@ func (a *Authenticator) resumeSession(v *meta.View, r *http.Request, c sessionRe
 	}}
 	if l.Method == ModeHtpasswd {
 		l.line = l.Secret
-		// If nodes use different salts, only the node of the login can revoke the line, and it may be down for the
-		// session's lifetime.
+		// Compare the line here too. If nodes use different salts, only the node of the login can revoke the line, and it
+		// may be down for the session's lifetime.
 		if set, name := a.users.snapshot(), strings.TrimPrefix(c.subject, policy.KindUser); set.lines[name] != l.line && set.changed[name] > row.GetCreated().GetWallTime() {
 			return nil, unauthenticated("the password of %s has changed", c.subject)
 		}
@@ -231,8 +231,8 @@ func (a *Authenticator) LogOut(w http.ResponseWriter, r *http.Request) error {
 	return nil
 }
 
-// endSession ends the request's session. The node acts under the user's name without authorizing the user, because a
-// login that is invalid now may become valid again.
+// endSession ends the request's session. The command records the user's name but does not depend on the user's
+// permissions, because the session must also end if its login is invalid now and may become valid again.
 func (a *Authenticator) endSession(r *http.Request) error {
 	c, ok := a.cookieOf(r)
 	if !ok {

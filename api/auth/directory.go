@@ -18,16 +18,16 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// maxBinds limits concurrent directory logins.
+// maxBinds limits concurrent LDAP logins.
 const maxBinds = 8
 
 // tokenPattern matches tokens sent by mistake: for another registry, truncated, or quoted by jq. Active Directory would
 // count them as wrong passwords and lock the account (AUTH-12).
 var tokenPattern = regexp.MustCompile(`\b(pontoon(robot|token)|eyJ[\w-]{16}|(gh[pousr]_|github_pat_|gl(pat|cbt|dt)-|dckr_[po]at_)[\w-]{16})`)
 
-// directory holds the Authenticator's state for Elsewhere.Directory.
+// directory holds the Authenticator's state for LDAP logins (Elsewhere.Directory).
 type directory struct {
-	// queue is separate from the bcrypt queue, so that a hanging directory cannot block htpasswd logins.
+	// queue is separate from the bcrypt queue, so that a hanging LDAP server cannot block htpasswd logins.
 	queue  *verifyQueue
 	flight singleflight.Group
 	// valid and invalid cache login results. Use does not extend them beyond Config.Remember, because the directory does
@@ -37,8 +37,8 @@ type directory struct {
 	recheckErr atomic.Pointer[error]
 	// accepted maps credentials that the directory accepted recently to their entry's ID. It never authenticates a login.
 	accepted *ttlCache[string]
-	// unshared counts failed binds while the metadata is unavailable. absent counts failed logins of names that have no
-	// entry.
+	// unshared counts failed binds while the replicated count cannot be used. absent counts failed logins of names that
+	// have no LDAP entry.
 	unshared, absent *localFailures
 }
 
@@ -47,7 +47,7 @@ func (d *directory) open(c Config) {
 	d.accepted, d.unshared, d.absent = newTTLCache[string](acceptedTTL, maxCached), newLocalFailures(), newLocalFailures()
 }
 
-// foldName maps the spellings that a directory treats as one name to one string, so that they share its rate limits.
+// foldName maps the spellings that an LDAP server treats as one name to one string, so that they share its rate limits.
 func foldName(username string) string {
 	return strings.Map(func(r rune) rune {
 		if unicode.IsLetter(r) || unicode.IsNumber(r) {
@@ -66,7 +66,7 @@ func (a *Authenticator) byDirectory(r *http.Request, username, password string) 
 	}}, err
 }
 
-// verifyInDirectory verifies a password against the directory, with the same throttling as for htpasswd.
+// verifyInDirectory verifies a password against the LDAP directory, with the same throttling as for htpasswd.
 func (a *Authenticator) verifyInDirectory(r *http.Request, username, password string) (Person, error) {
 	d, c := &a.directory, a.users.credential(username, password)
 	if password == "" || !validUser(username) || tokenPattern.MatchString(password) || d.invalid.has(c) {
@@ -92,7 +92,7 @@ func (a *Authenticator) verifyInDirectory(r *http.Request, username, password st
 	return p, nil
 }
 
-// bind authenticates against the directory and records account changes in the metadata.
+// bind authenticates against the LDAP directory and records account changes in the metadata.
 func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p Person, err error) {
 	_, busy := a.directory.queue.run(in, func() bool {
 		p, err = a.limitedLogin(ctx, req)
@@ -109,16 +109,16 @@ func (a *Authenticator) bind(ctx context.Context, in lane, req bindRequest) (p P
 		a.directory.invalid.add(req.credential, struct{}{})
 		return p, ErrWrongLogin
 	}
-	note, known := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p)}, false
+	note, unchanged := &metav1.NoteAccount{Subject: policy.KindUser + p.Name, Account: accountOf(policy.SourceLDAP, p)}, false
 	err = cmp.Or(a.checkAccount(p.Name, note.GetAccount()), a.viewLocal(func(v *meta.View) error {
 		previous := v.Access().Account(note.GetSubject())
 		if err := checkStableID(previous, p); err != nil {
 			return providerError(err)
 		}
-		known = meta.SameAccount(previous, note.GetAccount())
+		unchanged = meta.SameAccount(previous, note.GetAccount())
 		return nil
 	}))
-	if err == nil && !known {
+	if err == nil && !unchanged {
 		err = a.propose(ctx, &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: note}})
 	}
 	if p.Groups = nil; err == nil { // groups are read from the account, so they are not cached

@@ -11,9 +11,10 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Directories lock an account after a few failed binds, so the nodes stop sending binds before that (AUTH-16). The count works like
-// Active Directory's: it resets after a successful bind, or when no bind has failed for the window. It belongs to the entry, so all
-// names and spellings of a person share it. A bind is counted before it is sent, and an entry has one bind in progress at a time.
+// LDAP servers lock an account after a few failed binds, so the nodes stop sending binds before that (AUTH-16). The count
+// works like Active Directory's: it resets after a successful bind, or when no bind has failed for
+// Elsewhere.FailureWindow. It belongs to the LDAP entry, so all names and spellings of a person share it. A bind is
+// counted before it is sent, and an entry has one bind in progress at a time.
 
 const (
 	// acceptedTTL is how long a node recognizes a password that the directory accepted.
@@ -25,7 +26,7 @@ const (
 	maxRepeats = 2
 )
 
-// bindRequest is one password login at the directory.
+// bindRequest is one password login at the LDAP directory.
 type bindRequest struct {
 	username, password, network string
 	credential                  credential
@@ -67,8 +68,8 @@ func (a *Authenticator) limitedLogin(ctx context.Context, req bindRequest) (Pers
 	return p, err
 }
 
-// countAbsent limits a name without an entry like any other, so that responses do not reveal which names exist (AUTH-2). The count
-// stays on this node: arbitrary names must not cause writes.
+// countAbsent throttles a name without an LDAP entry like any other, so that responses do not reveal which names exist
+// (AUTH-2). The count stays on this node, because arbitrary names must not cause writes.
 func (a *Authenticator) countAbsent(ctx context.Context, req bindRequest, lookupErr error) error {
 	if errors.Is(lookupErr, ErrUnavailable) {
 		return lookupErr
@@ -120,8 +121,9 @@ func (a *Authenticator) reserveBind(ctx context.Context, count *failureCount, bi
 	}
 }
 
-// mayBind reports whether a bind may follow the failed ones. Two rules keep guesses from locking out the account's owner: the last
-// attempt is reserved for an address without a failure, and a password that was accepted before has one extra attempt.
+// mayBind reports whether a bind may follow the failed ones. known is true if the directory has accepted this password
+// before. Two rules keep guesses from locking out the account's owner: the last attempt is reserved for an address
+// without a failure, and a known password has one extra attempt.
 func mayBind(failed []*metav1.FailedBind, bind *metav1.FailedBind, known bool, limit int) bool {
 	if known {
 		return len(failed) <= limit

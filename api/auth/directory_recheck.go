@@ -17,7 +17,8 @@ import (
 // that time.
 const forgetAfter = 24 * time.Hour
 
-// Recheck periodically looks up all directory accounts until ctx is done. It runs on the leader and always returns nil.
+// Recheck periodically looks up all LDAP accounts until ctx is done, so that users who have left lose their access. It
+// runs on the leader and always returns nil.
 func (a *Authenticator) Recheck(ctx context.Context) error {
 	defer a.directory.recheckErr.Store(nil)
 	every := cmp.Or(a.cfg.Elsewhere.Recheck, 10*time.Minute)
@@ -50,32 +51,32 @@ type recheckRound struct {
 	present, lost int
 }
 
-// recheck runs one round. If most accounts have a loss, it applies none, because that suggests a wrong filter or an
-// incomplete replica.
+// recheck runs one round. If most accounts have disappeared or lost all their groups, it applies none of those changes,
+// because that suggests a wrong filter or an incomplete replica.
 func (a *Authenticator) recheck(ctx context.Context) (err error) {
 	var subjects []string
 	if err := a.viewLocal(func(v *meta.View) error { subjects = v.Access().Accounts(); return nil }); err != nil {
 		return err
 	}
-	var found recheckRound
+	var round recheckRound
 	for i := 0; i < len(subjects) && ctx.Err() == nil; i++ {
-		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &found))
+		err = cmp.Or(err, a.recheckAccount(ctx, subjects[i], &round))
 	}
-	if found.lost > 1 && 2*found.lost > found.present {
-		found.losses, err = nil, fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, which suggests a configuration error: "+
-			"check auth.ldap, or run `pontoon user delete` for users who have left", found.lost, found.present)
+	if round.lost > 1 && 2*round.lost > round.present {
+		round.losses, err = nil, fmt.Errorf("%d of %d accounts are missing from the directory or from all their groups, which suggests a configuration error: "+
+			"check auth.ldap, or run `pontoon user delete` for users who have left", round.lost, round.present)
 	}
-	for _, c := range append(found.losses, found.updates...) {
-		if failed := a.propose(ctx, c); ctx.Err() != nil || meta.KindOf(failed) == metav1.Kind_KIND_UNAVAILABLE {
-			return failed
-		} else if meta.KindOf(failed) != metav1.Kind_KIND_CONFLICT { // a conflict means that the user has logged in since
-			err = cmp.Or(err, failed)
+	for _, c := range append(round.losses, round.updates...) {
+		if proposeErr := a.propose(ctx, c); ctx.Err() != nil || meta.KindOf(proposeErr) == metav1.Kind_KIND_UNAVAILABLE {
+			return proposeErr
+		} else if meta.KindOf(proposeErr) != metav1.Kind_KIND_CONFLICT { // a conflict means that the user has logged in since
+			err = cmp.Or(err, proposeErr)
 		}
 	}
 	return err
 }
 
-func (a *Authenticator) recheckAccount(ctx context.Context, subject string, found *recheckRound) error {
+func (a *Authenticator) recheckAccount(ctx context.Context, subject string, round *recheckRound) error {
 	var previous *metav1.Account
 	err := a.viewLocal(func(v *meta.View) error {
 		if !v.Access().IsDisabled(subject) { // a disabled user's row must stay, to recognize the user after a rename
@@ -96,18 +97,18 @@ func (a *Authenticator) recheckAccount(ctx context.Context, subject string, foun
 		current = &metav1.Account{Source: policy.SourceLDAP, Id: previous.GetId(), Absent: true}
 	}
 	if !previous.GetAbsent() {
-		found.present++
+		round.present++
 	}
 	c := &metav1.Command{Kind: &metav1.Command_NoteAccount{NoteAccount: &metav1.NoteAccount{Subject: subject, Account: current, Seen: seen.GetIndex()}}}
 	switch same := meta.SameAccount(previous, current); {
 	case same && previous.GetAbsent() && time.Since(time.Unix(0, seen.GetWallTime())) > forgetAfter:
 		c.Kind = &metav1.Command_ForgetAccount{ForgetAccount: &metav1.ForgetAccount{Subject: subject, Seen: seen.GetIndex()}}
-		found.losses = append(found.losses, c)
+		round.losses = append(round.losses, c)
 	case same:
 	case !previous.GetAbsent() && len(current.GetGroups()) == 0:
-		found.losses, found.lost = append(found.losses, c), found.lost+1
+		round.losses, round.lost = append(round.losses, c), round.lost+1
 	default:
-		found.updates = append(found.updates, c)
+		round.updates = append(round.updates, c)
 	}
 	return nil
 }

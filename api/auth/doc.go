@@ -37,22 +37,22 @@
 //   - AUTH-10: A user name belongs to one source. The htpasswd file takes precedence; otherwise it is the source of the
 //     name's account.
 //   - AUTH-11: An ID token that matches no trust mapping is a failed login. An ID token can be exchanged only once.
-//   - AUTH-12: The directory is tried last, and never with an empty password or one that looks like a token. Logins that
+//   - AUTH-12: The LDAP directory is tried last, and never with an empty password or one that looks like a token. Logins that
 //     wait for it do not block other logins, and a directory failure never revokes a token.
 //   - AUTH-13: A scanner token works in every mode. It can read one repository under /v2/, cannot be exchanged for
 //     another token, and ends only by expiry. Package api/oci restricts it to its image.
 //   - AUTH-14: A console session carries an identity, not permissions, and only Visitor accepts it. It ends on expiry, on
-//     logout (on all nodes), and with the htpasswd line, personal token or account that it came from, whose limit it
-//     inherits. Its cookie never travels over plain HTTP, except on loopback.
+//     logout (on all nodes), and with the htpasswd line, personal token or account that it came from. If that personal
+//     token has restricted permissions, so has the session. Its cookie never travels over plain HTTP, except on loopback.
 //   - AUTH-15: An issuer's callback is accepted only in the browser that started the login, for that issuer, and with a
 //     token that has that browser's nonce.
-//   - AUTH-16: The cluster limits the failed binds of each directory entry, so that guesses do not lock the account in
+//   - AUTH-16: The cluster limits the failed binds of each LDAP entry, so that guesses do not lock the account in
 //     the directory. At the limit, password logins of that entry are rejected with KIND_QUOTA. The metadata stores eight
 //     bits of a keyed hash of each counted password.
 //
 // # Non-guarantees
 //
-// A grant is not final. It may be based on this node's local state, so the View that reads, or Apply, checks it again.
+// A grant is not final. It may be based on this node's local state, so each read and each command checks it again.
 // The htpasswd file is not replicated: each node reloads its own about a second after it changes. Failed logins are not
 // logged, only passed to Config.OnFailure.
 //

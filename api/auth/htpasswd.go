@@ -32,7 +32,7 @@ func parseHtpasswd(file []byte) (users map[string][]byte, problems []string) {
 	if err != nil {
 		return users, []string{err.Error()}
 	}
-	line, unnamed := 0, 0
+	line, unreported := 0, 0
 	for raw := range bytes.Lines(text) {
 		line++
 		entry := strings.TrimSpace(strings.TrimPrefix(string(raw), "\ufeff"))
@@ -47,11 +47,11 @@ func parseHtpasswd(file []byte) (users map[string][]byte, problems []string) {
 		case len(problems) < maxReportedLines:
 			problems = append(problems, fmt.Sprintf("line %d: %v", line, err))
 		default:
-			unnamed++
+			unreported++
 		}
 	}
-	if unnamed > 0 {
-		problems = append(problems, fmt.Sprintf("%d more lines", unnamed))
+	if unreported > 0 {
+		problems = append(problems, fmt.Sprintf("%d more lines", unreported))
 	}
 	return users, problems
 }

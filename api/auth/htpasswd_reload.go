@@ -41,7 +41,8 @@ type htpasswdFile struct {
 	start   time.Time
 	// changed is signaled after a reload.
 	changed chan struct{}
-	// rescanLines is set if a removed line may have been recorded since revokeLines last ran.
+	// rescanLines is set if a line was recorded in the metadata after it left the file, so that revokeLines must run
+	// again.
 	rescanLines atomic.Bool
 
 	mu   sync.Mutex // guards seen and serializes reloads

@@ -80,7 +80,8 @@ func (a *Authenticator) proposeLine(ctx context.Context, line *metav1.NotePasswo
 	return err
 }
 
-// recordsLines reports whether access rules were ever applied. Before that, the cluster may not support the command.
+// recordsLines reports whether htpasswd lines get rows in the metadata, which is the case once access rules have been
+// applied. Before that, the cluster's command version may not support such rows.
 func recordsLines(v *meta.View) bool { return v.Access().Rules().Policy().GetRevision() > 0 }
 
 // revokeLines revokes the rows of lines that this node no longer has. It runs once for each version of the file.
@@ -92,11 +93,11 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if set.revoked.Load() {
 		return nil
 	}
-	var ended []*metav1.RevokeSecret
+	var removed []*metav1.RevokeSecret
 	err := a.cfg.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		return v.Access().EachSecret("", func(s meta.SecretItem) bool {
 			if s.Password() && a.isLineRemoved(set, s) {
-				ended = append(ended, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
+				removed = append(removed, &metav1.RevokeSecret{Subject: s.Subject, Id: s.ID})
 			}
 			return true
 		})
@@ -104,7 +105,7 @@ func (a *Authenticator) revokeLines(ctx context.Context) error {
 	if err != nil {
 		return err
 	}
-	for _, line := range ended {
+	for _, line := range removed {
 		err := a.propose(ctx, &metav1.Command{Kind: &metav1.Command_RevokeSecret{RevokeSecret: line}})
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN { // KIND_UNKNOWN: another node revoked it first
 			return err

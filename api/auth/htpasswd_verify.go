@@ -43,8 +43,8 @@ type userSet struct {
 	// (AUTH-2).
 	decoy []byte
 	valid *ttlCache[struct{}]
-	// failed caches wrong passwords. The value is true if a client was told so. Other entries exist only for known names,
-	// so they must not affect responses (AUTH-2).
+	// failed caches wrong passwords. The value is true if a client received ErrWrongLogin for the password. Entries with
+	// the value false exist only for known names, so they must not affect responses (AUTH-2).
 	failed *ttlCache[bool]
 	flight singleflight.Group
 	// hints holds one byte of the credential of each user who has logged in. It rules out 255 of 256 guesses and never
@@ -149,7 +149,7 @@ func awaitSuspect(ctx context.Context, wait time.Duration, result <-chan singlef
 	}
 }
 
-func (u *userSet) compute(j *verifyQueue, in lane, c credential, user, password string) error {
+func (u *userSet) compute(queue *verifyQueue, in lane, c credential, user, password string) error {
 	hash, known := u.hashes[user]
 	if in != laneNormal && (!known || u.failed.has(c) || u.ruledOut(c, user)) {
 		return ErrWrongLogin // awaitSuspect hides that no hash was computed, so these need no slot
@@ -157,7 +157,7 @@ func (u *userSet) compute(j *verifyQueue, in lane, c credential, user, password 
 	if !known {
 		hash = u.decoy
 	}
-	match, err := j.run(in, func() bool { return bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil })
+	match, err := queue.run(in, func() bool { return bcrypt.CompareHashAndPassword(hash, []byte(password)) == nil })
 	if err != nil {
 		return err
 	}

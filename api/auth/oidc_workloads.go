@@ -75,16 +75,16 @@ func chooseRobot(rules *policy.Rules, mapped []policy.Trusted, named string) (po
 // the token is not an outsider's.
 func (a *Authenticator) describeNearMatch(rules *policy.Rules, token *IDToken) string {
 	for _, t := range rules.Mappings(token.Issuer) {
-		met, differ := map[string][]string{}, []string{}
+		matching, differing := map[string][]string{}, []string{}
 		for name, patterns := range t.Claims {
 			if policy.MatchesClaims(map[string][]string{name: patterns}, token.Claims) {
-				met[name] = patterns
+				matching[name] = patterns
 			} else {
-				differ = append(differ, fmt.Sprintf("%s %.100q", name, strings.Join(token.Claims[name], " ")))
+				differing = append(differing, fmt.Sprintf("%s %.100q", name, strings.Join(token.Claims[name], " ")))
 			}
 		}
-		if slices.Sort(differ); len(met) > 0 && a.CheckTrust(token.Issuer, met) == nil {
-			return fmt.Sprintf(": %s does not take %s", t.Subject, strings.Join(differ, ", "))
+		if slices.Sort(differing); len(matching) > 0 && a.CheckTrust(token.Issuer, matching) == nil {
+			return fmt.Sprintf(": %s does not take %s", t.Subject, strings.Join(differing, ", "))
 		}
 	}
 	return ""

@@ -30,20 +30,22 @@ type Elsewhere struct {
 }
 
 var (
-	// ErrUnavailable means that an issuer or the directory gave no trustworthy response.
+	// ErrUnavailable means that an OIDC issuer or the LDAP directory gave no trustworthy response.
 	ErrUnavailable = errors.New("is unavailable")
-	// ErrAbsent means that the directory is verifiably working and has no user of that name who may log in.
+	// ErrAbsent means that the LDAP directory is verifiably working, and that it has no such user or the user may not log
+	// in.
 	ErrAbsent = errors.New("is not in the directory")
 )
 
-// Person is a user as described by an issuer or the directory.
+// Person is a user as described by an OIDC issuer or the LDAP directory.
 type Person struct {
-	// Name is the provider's spelling, not the one typed. ID survives renames and is never reused.
+	// Name is the provider's spelling, not the one typed. ID survives renames and is never reused, unless it starts with
+	// ByDN.
 	Name, ID string
 	Groups   []string
 }
 
-// ByDN is the ID prefix for a directory entry that has no unique ID other than its DN.
+// ByDN is the ID prefix for an LDAP entry that has no unique ID other than its DN.
 const ByDN = "dn:"
 
 // Directory is an LDAP server. Implementations limit the duration of each call.

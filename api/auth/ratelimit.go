@@ -30,16 +30,16 @@ func (a *Authenticator) Limiter() func(*http.Request, policy.Identity) error {
 	burst, every := cmp.Or(a.cfg.RequestBurst, rate), time.Minute/time.Duration(rate)
 	limits := &requestLimits{subjects: newTokenBuckets(burst, every), addresses: newTokenBuckets(burst, every)}
 	return func(r *http.Request, id policy.Identity) error {
-		m, name, key := limits.subjects, id.Subject, keyOf("", id.Subject)
+		buckets, name, key := limits.subjects, id.Subject, keyOf("", id.Subject)
 		if id.Subject == "" || id.Subject == policy.Anonymous || id.Subject == policy.KindForeign+policy.Anonymous {
-			m, name, key = limits.addresses, "an address without a login", keyOf(a.network(r), "")
+			buckets, name, key = limits.addresses, "an address without a login", keyOf(a.network(r), "")
 		}
 		limits.mu.Lock()
 		defer limits.mu.Unlock()
-		if wait := m.wait(key); wait > 0 {
+		if wait := buckets.wait(key); wait > 0 {
 			return throttled(wait, fmt.Sprintf("%s may send %d requests a minute (access.requests.perminute)", name, rate))
 		}
-		m.charge(key, 1)
+		buckets.charge(key, 1)
 		return nil
 	}
 }

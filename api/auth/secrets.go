@@ -17,14 +17,14 @@ func trimSecret(s string) string { return strings.TrimSpace(strings.TrimPrefix(s
 // subject's kind, so the user is the bare name. A name with its kind prefix also works, although Basic splits the
 // credentials at that colon.
 func bySecret(user, password string) *login {
-	both := user + ":" + trimSecret(password)
-	cut := strings.LastIndexByte(both, ':')
-	kind, sum, ok := policy.ParseSecret(both[cut+1:])
+	joined := user + ":" + trimSecret(password)
+	cut := strings.LastIndexByte(joined, ':')
+	kind, sum, ok := policy.ParseSecret(joined[cut+1:])
 	if !ok {
 		return nil
 	}
 	l := &login{secretHash: sum[:], Identity: policy.Identity{
-		Subject: kind + strings.TrimPrefix(both[:cut], kind), Method: methodPersonal, Secret: meta.SecretID(sum),
+		Subject: kind + strings.TrimPrefix(joined[:cut], kind), Method: methodPersonal, Secret: meta.SecretID(sum),
 	}}
 	if kind == policy.KindRobot {
 		l.Method = methodRobot
@@ -52,12 +52,12 @@ func (l *login) checkSecret() error {
 	if expires == 0 || expires-l.Time > policy.ExpiresSoon || l.row.GetRevoked() != nil {
 		return nil
 	}
-	when := time.Unix(0, expires).UTC().Format(time.RFC3339)
+	expiry := time.Unix(0, expires).UTC().Format(time.RFC3339)
 	if l.Time >= expires {
-		return unauthenticated("secret %s of %s expired on %s", l.Secret, l.Subject, when)
+		return unauthenticated("secret %s of %s expired on %s", l.Secret, l.Subject, expiry)
 	}
 	if !l.row.GetTraded() { // exchanged secrets are short-lived by design
-		l.Warning = fmt.Sprintf("secret %s of %s expires on %s", l.Secret, l.Subject, when)
+		l.Warning = fmt.Sprintf("secret %s of %s expires on %s", l.Secret, l.Subject, expiry)
 	}
 	return nil
 }

@@ -48,8 +48,8 @@ const (
 // attempt holds the throttling keys of one password login.
 type attempt struct {
 	name, address, pair credential
-	// guess is the password at this address. reserve is the name, kept separately for long passwords, which word lists
-	// rarely contain.
+	// guess is the key of the password at this address. reserve is the key of the name in throttle.reserves. Long
+	// passwords have their own, because the word lists that attackers try rarely contain them.
 	guess, reserve credential
 	// connection is the name on this connection. It is ignored if proxied is set, because an HTTP proxy shares
 	// connections among clients.
@@ -69,8 +69,8 @@ func newAttempt(r *http.Request, network, user string, c credential, long bool) 
 type throttle struct {
 	mu                            sync.Mutex // guards the fields below
 	pairs, names, addresses, node tokenBuckets
-	// reserves and provenChecks apply to pairs over their limit. They limit attempts on new connections, and lookups in
-	// proven.
+	// reserves and provenChecks apply to pairs over their limit. reserves limits their attempts on new connections, and
+	// provenChecks limits their lookups in proven.
 	reserves, provenChecks tokenBuckets
 	// charged holds the guesses already charged, with their lane. Repeating a guess reveals nothing, so it is free.
 	charged *ttlCache[lane]
@@ -89,81 +89,81 @@ func newThrottle() *throttle {
 
 // admit returns the attempt's lane, or rejects it even if the password is cached as correct. It charges before the
 // password is compared, so concurrent guesses get no more attempts than sequential ones.
-func (b *throttle) admit(at *attempt, cached bool) (lane, error) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	in := b.laneOf(at)
+func (t *throttle) admit(at *attempt, cached bool) (lane, error) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	in := t.laneOf(at)
 	switch {
-	case b.charged.has(at.guess):
+	case t.charged.has(at.guess):
 		return in, nil
-	case b.isProven(at):
+	case t.isProven(at):
 		return laneNormal, nil
 	case in != laneReserve:
-	case !at.proxied && b.failedConns.has(at.connection):
-		b.failedConns.add(at.connection, struct{}{})
-		return in, throttled(max(time.Second, b.pairs.wait(at.pair)), tooManyFailures)
-	case b.reserves.wait(at.reserve) > 0:
-		return in, throttled(b.reserves.interval, tooManyFailures)
+	case !at.proxied && t.failedConns.has(at.connection):
+		t.failedConns.add(at.connection, struct{}{})
+		return in, throttled(max(time.Second, t.pairs.wait(at.pair)), tooManyFailures)
+	case t.reserves.wait(at.reserve) > 0:
+		return in, throttled(t.reserves.interval, tooManyFailures)
 	}
 	if !cached {
-		b.charge(at, in, 1)
-		b.charged.add(at.guess, in)
-		b.failedConns.add(at.connection, struct{}{})
+		t.charge(at, in, 1)
+		t.charged.add(at.guess, in)
+		t.failedConns.add(at.connection, struct{}{})
 	}
 	return in, nil
 }
 
-func (b *throttle) laneOf(at *attempt) lane {
+func (t *throttle) laneOf(at *attempt) lane {
 	switch {
-	case b.pairs.wait(at.pair) > 0:
+	case t.pairs.wait(at.pair) > 0:
 		return laneReserve
-	case b.names.wait(at.name) > 0:
+	case t.names.wait(at.name) > 0:
 		return laneName
-	case b.addresses.wait(at.address) > 0 || b.node.wait(credential{}) > 0:
+	case t.addresses.wait(at.address) > 0 || t.node.wait(credential{}) > 0:
 		return laneAddress
 	}
 	return laneNormal
 }
 
 // isProven reports whether this long password has succeeded from this address. A miss is charged to provenChecks.
-func (b *throttle) isProven(at *attempt) bool {
-	if !at.long || b.provenChecks.wait(at.pair) > 0 {
+func (t *throttle) isProven(at *attempt) bool {
+	if !at.long || t.provenChecks.wait(at.pair) > 0 {
 		return false
 	}
-	if b.proven.has(at.guess) {
+	if t.proven.has(at.guess) {
 		return true
 	}
-	b.provenChecks.charge(at.pair, 1)
+	t.provenChecks.charge(at.pair, 1)
 	return false
 }
 
 // charge charges n attempts in a lane. The node's limit counts only laneNormal, so one attacker cannot make all logins
 // suspicious.
-func (b *throttle) charge(at *attempt, in lane, n int) {
+func (t *throttle) charge(at *attempt, in lane, n int) {
 	switch in {
 	case laneReserve:
-		b.reserves.charge(at.reserve, n)
+		t.reserves.charge(at.reserve, n)
 		return
 	case laneNormal:
-		b.pairs.charge(at.pair, n)
-		b.node.charge(credential{}, n)
+		t.pairs.charge(at.pair, n)
+		t.node.charge(credential{}, n)
 	default:
-		b.pairs.charge(at.pair, n*suspectCost)
+		t.pairs.charge(at.pair, n*suspectCost)
 	}
-	b.names.charge(at.name, n)
-	b.addresses.charge(at.address, n)
+	t.names.charge(at.name, n)
+	t.addresses.charge(at.address, n)
 }
 
 // refund returns what a correct password was charged, and no more, so that valid logins do not earn an attacker attempts.
-func (b *throttle) refund(at *attempt) {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	if in, ok := b.charged.get(at.guess); ok {
-		b.charge(at, in, -1)
-		b.charged.remove(at.guess)
-		b.failedConns.remove(at.connection)
+func (t *throttle) refund(at *attempt) {
+	t.mu.Lock()
+	defer t.mu.Unlock()
+	if in, ok := t.charged.get(at.guess); ok {
+		t.charge(at, in, -1)
+		t.charged.remove(at.guess)
+		t.failedConns.remove(at.connection)
 	}
 	if at.long {
-		b.proven.add(at.guess, struct{}{})
+		t.proven.add(at.guess, struct{}{})
 	}
 }

@@ -28,14 +28,14 @@ func newTokenBuckets(burst int, every time.Duration) tokenBuckets {
 }
 
 // wait returns the time until key has a token, or 0 if it has one now.
-func (m tokenBuckets) wait(key credential) time.Duration {
-	return max(0, m.debts.remaining(key)-time.Duration(m.burst-1)*m.interval)
+func (b tokenBuckets) wait(key credential) time.Duration {
+	return max(0, b.debts.remaining(key)-time.Duration(b.burst-1)*b.interval)
 }
 
 // charge takes n tokens, or returns them if n is negative. The debt is capped at two bursts, so throttling ends soon
 // after its cause.
-func (m tokenBuckets) charge(key credential, n int) {
-	m.debts.addWithTTL(key, struct{}{}, min(m.debts.remaining(key)+time.Duration(n)*m.interval, 2*time.Duration(m.burst)*m.interval))
+func (b tokenBuckets) charge(key credential, n int) {
+	b.debts.addWithTTL(key, struct{}{}, min(b.debts.remaining(key)+time.Duration(n)*b.interval, 2*time.Duration(b.burst)*b.interval))
 }
 
 // keyOf hashes two strings into a fixed-size key. Only the second may be controlled by the client.

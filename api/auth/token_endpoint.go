@@ -51,7 +51,7 @@ func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 	w.Header().Set("Cache-Control", "no-store")
 	w.Header().Set("Content-Type", "application/json")
 	r.Body = http.MaxBytesReader(w, r.Body, maxForm)
-	g, err := handle(r)
+	response, err := handle(r)
 	if err != nil {
 		if a.cfg.OnRefusal != nil {
 			a.cfg.OnRefusal(r.Context(), err)
@@ -59,7 +59,7 @@ func (a *Authenticator) ServeHTTP(w http.ResponseWriter, r *http.Request) {
 		a.writeError(w, r, err)
 		return
 	}
-	_ = json.NewEncoder(w).Encode(g) // the client may have disconnected
+	_ = json.NewEncoder(w).Encode(response) // the client may have disconnected
 }
 
 func (a *Authenticator) issueToken(r *http.Request) (any, error) {

@@ -56,8 +56,8 @@ func scopesOf(access []Resource) []policy.Access {
 	return scopes
 }
 
-// checkClusterVersion rejects external tokens during an upgrade. Other external logins depend on a row, which the cluster
-// version already guards.
+// checkClusterVersion rejects external tokens until the cluster's command version supports them. Other external logins
+// need no such check, because they depend on a row that cannot exist before then.
 func (l *login) checkClusterVersion(access meta.Access) error {
 	if l.Method != methodForeign {
 		return nil

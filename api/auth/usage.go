@@ -72,8 +72,8 @@ func (a *Authenticator) flushUses(ctx context.Context) error {
 	note := &metav1.NoteUses{}
 	a.uses.mu.Lock()
 	var lines []*metav1.NotePassword
-	for name, first := range a.uses.pending {
-		if first {
+	for name, needsRow := range a.uses.pending {
+		if needsRow {
 			lines = append(lines, &metav1.NotePassword{Subject: name[0], Id: name[1]})
 		}
 		note.Secrets = append(note.Secrets, &metav1.SecretName{Subject: name[0], Id: name[1]})

@@ -21,31 +21,31 @@ type verifyQueue struct {
 }
 
 func newVerifyQueue(cores int, wait time.Duration) *verifyQueue {
-	j := &verifyQueue{wait: wait, singleCore: cores == 1}
+	q := &verifyQueue{wait: wait, singleCore: cores == 1}
 	for in := range numLanes {
-		j.gates[in], j.waiting[in] = make(chan struct{}, max(1, cores/2)), make(chan struct{}, cores*maxWaiting)
+		q.gates[in], q.waiting[in] = make(chan struct{}, max(1, cores/2)), make(chan struct{}, cores*maxWaiting)
 	}
-	return j
+	return q
 }
 
 // run waits for a slot, calls compare and returns its result. It returns KIND_UNAVAILABLE if the queue is full or the
 // wait times out.
-func (j *verifyQueue) run(in lane, compare func() bool) (match bool, err error) {
+func (q *verifyQueue) run(in lane, compare func() bool) (match bool, err error) {
 	select {
-	case j.waiting[in] <- struct{}{}:
-		defer func() { <-j.waiting[in] }()
+	case q.waiting[in] <- struct{}{}:
+		defer func() { <-q.waiting[in] }()
 	default:
 		return false, busyError()
 	}
-	timer := time.NewTimer(j.wait)
+	timer := time.NewTimer(q.wait)
 	defer timer.Stop()
 	var took time.Duration
 	for gate := in; gate >= laneNormal; gate-- {
 		select {
-		case j.gates[gate] <- struct{}{}:
+		case q.gates[gate] <- struct{}{}:
 			defer func() {
-				time.Sleep(j.cooldown(gate, took, match))
-				<-j.gates[gate]
+				time.Sleep(q.cooldown(gate, took, match))
+				<-q.gates[gate]
 			}()
 		case <-timer.C:
 			return false, busyError()
@@ -57,14 +57,15 @@ func (j *verifyQueue) run(in lane, compare func() bool) (match bool, err error) 
 	return match, nil
 }
 
-// cooldown returns how long a slot stays occupied after a check. A single core idles for half of the time. Wrong guesses
-// in laneReserve get a tenth of the time, unless that would delay a correct password for too long.
-func (j *verifyQueue) cooldown(gate lane, took time.Duration, match bool) time.Duration {
+// cooldown returns how long a slot stays occupied after a check. On a single core it is as long as the check, so that
+// hashing uses at most half of the CPU time. After a wrong guess in laneReserve it is nine times as long, unless that
+// would delay a correct password for too long.
+func (q *verifyQueue) cooldown(gate lane, took time.Duration, match bool) time.Duration {
 	switch {
-	case gate == laneNormal && j.singleCore:
+	case gate == laneNormal && q.singleCore:
 		return took
 	case gate == laneReserve && !match:
-		return min(9*took, j.wait/5)
+		return min(9*took, q.wait/5)
 	}
 	return 0
 }
