@@ -33,7 +33,7 @@ import (
 	"github.com/pontoon-registry/pontoon/api/auth"
 )
 
-// maxCalls limits concurrent calls. It is higher than the limit of package auth.
+// maxCalls limits concurrent calls. It is higher than the number of concurrent logins that package auth allows.
 const maxCalls = 32
 
 var (
