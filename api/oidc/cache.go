@@ -112,8 +112,8 @@ func (c *keyCache) run(ctx context.Context) {
 		case <-ctx.Done():
 			return
 		case <-c.wanted:
-			bounded, cancel := context.WithTimeout(ctx, fetchTimeout)
-			c.finishFetch(c.fetch(bounded))
+			fetchCtx, cancel := context.WithTimeout(ctx, fetchTimeout)
+			c.finishFetch(c.fetch(fetchCtx))
 			cancel()
 		}
 	}

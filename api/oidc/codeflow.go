@@ -83,28 +83,28 @@ func (f *codeFlow) unavailable() error {
 	return fmt.Errorf("the issuer %s %w: the node's log shows why", f.Name, auth.ErrUnavailable)
 }
 
-// source omits the bearer file, which is only for fetching keys.
+// source returns the settings for requests to the issuer. It omits the bearer file, which is only for fetching keys.
 func (f *codeFlow) source() source { return source{issuer: f.Issuer, ca: f.CA} }
 
 // endpoint returns the issuer's endpoints. They are empty until a discovery has succeeded.
 func (f *codeFlow) endpoint(ctx context.Context) oauth2.Endpoint {
 	found, _, _ := f.flight.Do("", func() (any, error) {
-		var known cachedEndpoint
+		var cached cachedEndpoint
 		if last := f.last.Load(); last != nil {
-			known = *last
+			cached = *last
 		}
-		if time.Now().Before(known.until) {
-			return known.endpoint, nil
+		if time.Now().Before(cached.until) {
+			return cached.endpoint, nil
 		}
 		// All waiting logins share the result, so the first one's cancellation must not end the request.
 		if fresh, err := f.discover(context.WithoutCancel(ctx)); err != nil {
 			f.log.WarnContext(ctx, "the endpoints of an issuer cannot be fetched", "error", err)
-			known.until = time.Now().Add(fetchInterval)
+			cached.until = time.Now().Add(fetchInterval)
 		} else {
-			known = cachedEndpoint{fresh, time.Now().Add(refreshAge)}
+			cached = cachedEndpoint{fresh, time.Now().Add(refreshAge)}
 		}
-		f.last.Store(&known)
-		return known.endpoint, nil
+		f.last.Store(&cached)
+		return cached.endpoint, nil
 	})
 	return found.(oauth2.Endpoint)
 }

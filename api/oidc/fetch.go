@@ -27,21 +27,21 @@ func (s source) fetch(ctx context.Context) (*keyset.Set, error) {
 		return nil, err
 	}
 	defer t.next.CloseIdleConnections() // also ends a hanging dial
-	at := s.jwks
-	if at == "" {
+	address := s.jwks
+	if address == "" {
 		doc, err := s.discover(ctx, t)
 		if err != nil {
 			return nil, err
 		}
-		at = doc.Keys
+		address = doc.Keys
 	}
-	body, err := t.get(ctx, at)
+	body, err := t.get(ctx, address)
 	if err != nil {
 		return nil, err
 	}
 	keys, err := keyset.ParseJWKS(body)
 	if err != nil {
-		return nil, fmt.Errorf("%s %w", at, err)
+		return nil, fmt.Errorf("%s %w", address, err)
 	}
 	return keys, nil
 }
@@ -57,14 +57,14 @@ type discoveryDocument struct {
 
 func (s source) discover(ctx context.Context, t *transport) (doc discoveryDocument, _ error) {
 	const maxURL = 2048
-	at := strings.TrimSuffix(s.issuer, "/") + "/.well-known/openid-configuration"
-	switch body, err := t.get(ctx, at); {
+	address := strings.TrimSuffix(s.issuer, "/") + "/.well-known/openid-configuration"
+	switch body, err := t.get(ctx, address); {
 	case err != nil:
 		return doc, err
 	case json.Unmarshal(body, &doc) != nil || doc.Keys == "" || len(doc.Keys) > maxURL:
-		return doc, fmt.Errorf("%s is not a discovery document: expected JSON with issuer and jwks_uri", at)
+		return doc, fmt.Errorf("%s is not a discovery document: expected JSON with issuer and jwks_uri", address)
 	case doc.Issuer != s.issuer:
-		return doc, fmt.Errorf("%s names the issuer %.200q, expected exactly %q", at, doc.Issuer, s.issuer)
+		return doc, fmt.Errorf("%s names the issuer %.200q, expected exactly %q", address, doc.Issuer, s.issuer)
 	}
 	return doc, nil
 }
@@ -129,8 +129,8 @@ func origin(u *url.URL) [3]string {
 	return [3]string{u.Scheme, strings.ToLower(u.Hostname()), cmp.Or(u.Port(), map[string]string{"http": "80", "https": "443"}[u.Scheme])}
 }
 
-func (t *transport) get(ctx context.Context, at string) ([]byte, error) {
-	r, err := http.NewRequestWithContext(ctx, http.MethodGet, at, nil)
+func (t *transport) get(ctx context.Context, address string) ([]byte, error) {
+	r, err := http.NewRequestWithContext(ctx, http.MethodGet, address, nil)
 	if err != nil {
 		return nil, err
 	}
@@ -144,13 +144,13 @@ func (t *transport) get(ctx context.Context, at string) ([]byte, error) {
 	defer res.Body.Close()
 	switch body, err := io.ReadAll(io.LimitReader(res.Body, keyset.MaxBytes+1)); {
 	case res.StatusCode == http.StatusUnauthorized || res.StatusCode == http.StatusForbidden:
-		return nil, fmt.Errorf("%s responds with %d: if it requires a login, set bearerfile, and set jwks to the URL of the keys", at, res.StatusCode)
+		return nil, fmt.Errorf("%s responds with %d: if it requires a login, set bearerfile, and set jwks to the URL of the keys", address, res.StatusCode)
 	case res.StatusCode != http.StatusOK:
-		return nil, fmt.Errorf("%s responds with %d", at, res.StatusCode)
+		return nil, fmt.Errorf("%s responds with %d", address, res.StatusCode)
 	case err != nil:
-		return nil, fmt.Errorf("read %s: %w", at, err)
+		return nil, fmt.Errorf("read %s: %w", address, err)
 	case len(body) > keyset.MaxBytes:
-		return nil, fmt.Errorf("%s responds with more than %d bytes", at, keyset.MaxBytes)
+		return nil, fmt.Errorf("%s responds with more than %d bytes", address, keyset.MaxBytes)
 	default:
 		return bytes.TrimPrefix(body, []byte("\ufeff")), nil
 	}

@@ -71,7 +71,7 @@ func (e Entry) checkPeople() error {
 	return nil
 }
 
-// person checks a verified token against People and returns its owner.
+// person checks a verified token's claims against People and returns the person that they describe.
 func (e Entry) person(c claims) (*auth.Person, error) {
 	p := e.People
 	switch {
@@ -103,7 +103,7 @@ func (e Entry) person(c claims) (*auth.Person, error) {
 	return person, nil
 }
 
-// usesEmail reports whether the email claim admits, names or groups people.
+// usesEmail reports whether the email claim is used in Allow, as the user name or as the groups.
 func (p People) usesEmail() bool {
 	return p.UsernameClaim == email || p.GroupsClaim == email || p.Allow[email] != nil
 }

@@ -34,17 +34,17 @@ var (
 )
 
 func profiles() map[string]profile {
-	const why = ", as a number, since a name can pass to a stranger: "
+	const asNumber = ", as a number, since a name can pass to a stranger: "
 	return map[string]profile{
 		"github": {
 			"https://token.actions.githubusercontent.com", []string{"token.actions.githubusercontent.com", "token.actions.*.ghe.com"},
 			[]claimRequirement{{"repository_id": numeric, "repository_owner_id": numeric}},
-			"repository_id or repository_owner_id" + why + "`gh api repos/OWNER/NAME --jq .id,.owner.id` prints both",
+			"repository_id or repository_owner_id" + asNumber + "`gh api repos/OWNER/NAME --jq .id,.owner.id` prints both",
 		},
 		"gitlab": { // job_project_id is not accepted: it is where a job runs, and the job may be a fork's
 			"https://gitlab.com", []string{"gitlab.com"},
 			[]claimRequirement{{"project_id": numeric, "namespace_id": numeric}},
-			"project_id or namespace_id" + why + "a job has them as $CI_PROJECT_ID and $CI_PROJECT_NAMESPACE_ID",
+			"project_id or namespace_id" + asNumber + "a job has them as $CI_PROJECT_ID and $CI_PROJECT_NAMESPACE_ID",
 		},
 		"kubernetes": {
 			"https://kubernetes.default.svc.cluster.local",
@@ -66,7 +66,7 @@ func profiles() map[string]profile {
 		"google": {
 			"https://accounts.google.com", []string{"accounts.google.com"},
 			[]claimRequirement{{"sub": numeric}},
-			"sub" + why + "`gcloud iam service-accounts describe EMAIL` prints it as uniqueId",
+			"sub" + asNumber + "`gcloud iam service-accounts describe EMAIL` prints it as uniqueId",
 		},
 	}
 }
@@ -101,9 +101,9 @@ func (p profile) check(claims map[string][]string) error {
 	return errors.New("expected a claim that tells workloads apart, such as sub, with more than * as its value: a refused login names the sub of its token")
 }
 
-func (p claimRequirement) isMetBy(claims map[string][]string) bool {
-	for name, form := range p {
-		if allMatch(claims[name], form.MatchString) {
+func (r claimRequirement) isMetBy(claims map[string][]string) bool {
+	for name, pattern := range r {
+		if allMatch(claims[name], pattern.MatchString) {
 			return true
 		}
 	}
