@@ -162,6 +162,6 @@ type waitingLedger struct {
 	room Room
 }
 
-func (p *waitingLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	return p.room.Propose(ctx, p.Ledger, c, p.Ledger.Propose)
+func (l *waitingLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	return l.room.Propose(ctx, l.Ledger, c, l.Ledger.Propose)
 }
