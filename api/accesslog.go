@@ -79,13 +79,13 @@ func truncateForLog(s string) string { return units.Shorten(s, maxLoggedBytes) }
 // port scanners and TCP health checks cause them all the time.
 type serverErrorLog struct{ log *slog.Logger }
 
-func (c serverErrorLog) Write(line []byte) (int, error) {
+func (l serverErrorLog) Write(line []byte) (int, error) {
 	text := strings.TrimSpace(string(line))
 	switch {
 	case strings.Contains(text, "TLS handshake error"), strings.Contains(text, "URL query contains semicolon"):
-		c.log.Debug("connection refused", "cause", truncateForLog(text))
+		l.log.Debug("connection refused", "cause", truncateForLog(text))
 	default:
-		c.log.Warn("http server", "cause", truncateForLog(text))
+		l.log.Warn("http server", "cause", truncateForLog(text))
 	}
 	return len(line), nil
 }

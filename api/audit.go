@@ -65,7 +65,7 @@ func (s *Server) audit(r *http.Request, res *response) {
 		rule, deniedByRule = meta.RuleOf(failure)
 		reason = failure.Message
 	}
-	if deniedByRule && sender.method == "" { // access rules are evaluated after authentication, so the caller is anonymous
+	if deniedByRule && sender.method == "" { // a rule is evaluated only after authentication, so an unrecorded caller is anonymous
 		sender = &caller{method: policy.Anonymous}
 	}
 	newRecord := func(action, outcome string) *auditv1.Record {

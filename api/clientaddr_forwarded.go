@@ -20,7 +20,7 @@ func (s *Server) withForwardedClient(r *http.Request) *http.Request {
 		return r
 	}
 	var client netip.Addr
-	if !inRanges(s.cfg.ProxyTrusted, peerAddress(r)) { // a TCP load balancer passes client headers through
+	if !inRanges(s.cfg.ProxyTrusted, peerAddress(r)) { // X-Forwarded-For from a TCP load balancer is written by its client
 		client = s.forwardedFor(r.Header)
 	}
 	r = r.WithContext(context.WithValue(r.Context(), forwardedKey{}, client))

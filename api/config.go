@@ -93,8 +93,8 @@ type Config struct {
 	// IdleTimeout is how long a connection may wait for its next request. The default is 2m, and the range is 1s to 1h.
 	IdleTimeout time.Duration
 	// IdleBody is how long a layer upload, a layer download or a tag list may make no progress. The default is
-	// oci.Silence, and the range is 1s to 1h. A short value aborts pushes over bad links, and from builders that start
-	// several uploads at once.
+	// oci.Silence (15m), and the range is 1s to 1h. A short value aborts pushes over bad links, and from builders that
+	// start several uploads at once.
 	//
 	// At most MaxConnections/16 transfers, between 8 and 512, may be stalled for more than a minute. Beyond that limit,
 	// the transfer that has been stalled longest is aborted.

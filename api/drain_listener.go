@@ -34,15 +34,15 @@ type firstRequestKey struct{}
 // are set, and before the server starts. It detects requests in the handler, because in HTTP/2 the preface alone changes
 // a connection's state to active and back to idle.
 func newDrainListener(server *http.Server, l net.Listener) *drainListener {
-	a := &drainListener{Listener: l, closeOnce: sync.OnceValue(l.Close), stopped: make(chan struct{})}
+	dl := &drainListener{Listener: l, closeOnce: sync.OnceValue(l.Close), stopped: make(chan struct{})}
 	handler, connContext, connState := server.Handler, server.ConnContext, server.ConnState
 	server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
-		a.pending.add()
+		dl.pending.add()
 		stopWaiting := sync.OnceFunc(func() {
-			a.newConns.Delete(c)
-			a.pending.done()
+			dl.newConns.Delete(c)
+			dl.pending.done()
 		})
-		a.newConns.Store(c, stopWaiting)
+		dl.newConns.Store(c, stopWaiting)
 		return context.WithValue(connContext(ctx, c), firstRequestKey{}, stopWaiting)
 	}
 	server.Handler = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
@@ -56,26 +56,26 @@ func newDrainListener(server *http.Server, l net.Listener) *drainListener {
 		if state != http.StateClosed {
 			return
 		}
-		v, _ := a.newConns.Load(c)
+		v, _ := dl.newConns.Load(c)
 		if stopWaiting, ok := v.(func()); ok {
 			stopWaiting()
 		}
 	}
-	return a
+	return dl
 }
 
 // Close closes the listener once. net/http calls it again, and gets the same result.
-func (a *drainListener) Close() error { return a.closeOnce() }
+func (dl *drainListener) Close() error { return dl.closeOnce() }
 
 // closeAndWait closes the listener and waits until each accepted connection has sent a request or is closed, for at most
 // firstRequestGrace.
-func (a *drainListener) closeAndWait(ctx context.Context) {
+func (dl *drainListener) closeAndWait(ctx context.Context) {
 	ctx, cancel := context.WithTimeout(ctx, firstRequestGrace)
 	defer cancel()
-	_ = a.Close() // an error does not stop the drain
+	_ = dl.Close() // an error does not stop the drain
 	select {
-	case <-a.stopped:
-		a.pending.wait(ctx)
+	case <-dl.stopped:
+		dl.pending.wait(ctx)
 	case <-ctx.Done():
 	}
 }

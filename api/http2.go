@@ -49,11 +49,11 @@ type http2Slots struct {
 }
 
 // wrap returns a listener whose connections release their slot when they are closed.
-func (p *http2Slots) wrap(l net.Listener) net.Listener { return &http2Listener{l, p} }
+func (s *http2Slots) wrap(l net.Listener) net.Listener { return &http2Listener{l, s} }
 
 // configForClient returns conf if the connection gets a slot, and otherwise a copy that offers only HTTP/1.1. A client
 // that supports only HTTP/2 is served without a slot, because such clients are load balancers with few connections.
-func (p *http2Slots) configForClient(hello *tls.ClientHelloInfo, conf *tls.Config) *tls.Config {
+func (s *http2Slots) configForClient(hello *tls.ClientHelloInfo, conf *tls.Config) *tls.Config {
 	c, ok := hello.Conn.(*http2Conn)
 	if !ok || !slices.Contains(hello.SupportedProtos, "h2") || !slices.Contains(conf.NextProtos, "h2") {
 		return conf

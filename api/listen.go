@@ -40,18 +40,18 @@ func listen(ctx context.Context, configured net.Listener, network, addr, field s
 // While the limit is reached, the connection that has been idle longest is closed. Clients keep idle connections for
 // minutes, during which new clients would otherwise wait in the kernel's accept queue.
 func Bound(server *http.Server, l net.Listener, n int, open prometheus.Gauge) net.Listener {
-	b := newLimitListener(l, n, open)
-	b.idle = newIdleConns()
-	server.ConnState = b.idle.track
+	limited := newLimitListener(l, n, open)
+	limited.idle = newIdleConns()
+	server.ConnState = limited.idle.track
 	if connContext := server.ConnContext; connContext != nil { // the existing hook expects the connection types of l
 		server.ConnContext = func(ctx context.Context, c net.Conn) context.Context {
-			if p, ok := c.(*limitedConn); ok {
-				c = p.Conn
+			if wrapped, ok := c.(*limitedConn); ok {
+				c = wrapped.Conn
 			}
 			return connContext(ctx, c)
 		}
 	}
-	return b
+	return limited
 }
 
 // limitListener limits the number of open connections. The equivalent in golang.org/x/net/netutil is not used, because

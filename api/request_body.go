@@ -10,8 +10,8 @@ import (
 	"time"
 )
 
-// requestBody wraps a request body to enforce an idle timeout (API-2). For a request that transfers no layer, it enforces
-// a deadline for the whole body instead.
+// requestBody wraps a request body to enforce an idle timeout (API-2). For a request that is not long-running, it
+// enforces a deadline for the whole body instead.
 type requestBody struct {
 	io.ReadCloser
 	ctl         *http.ResponseController

@@ -38,7 +38,7 @@ type response struct {
 }
 
 // chunkSize is the maximum size of one write to the connection. The write deadline applies to each chunk, which implies a
-// minimum rate: 128 KiB in 60s is 2.2 KiB/s.
+// minimum rate for the client: with a timeout of 60s, for example, 2.2 KiB/s.
 const chunkSize = 128 * kib
 
 func (w *response) Header() http.Header { return w.inner.Header() }

@@ -64,7 +64,8 @@ func (s *Server) Reload() error {
 	return nil
 }
 
-// Unread returns the error of the last attempt to load the TLS files, or nil if that attempt succeeded.
+// Unread returns the error of the last attempt to load the TLS files, or nil if that attempt succeeded. After an error,
+// the previous files stay in use.
 func (s *Server) Unread() error {
 	if s.tls == nil {
 		return nil

@@ -44,14 +44,14 @@ type clientWait struct {
 }
 
 // begin must be called before the read or write, and end after it.
-func (s *clientWait) begin(now time.Time) {
-	if s.tracker == nil {
+func (w *clientWait) begin(now time.Time) {
+	if w.tracker == nil {
 		return
 	}
-	s.tracker.mu.Lock()
-	defer s.tracker.mu.Unlock()
-	s.since, s.element = now, s.tracker.waiting.PushBack(s)
-	s.tracker.trim()
+	w.tracker.mu.Lock()
+	defer w.tracker.mu.Unlock()
+	w.since, w.element = now, w.tracker.waiting.PushBack(w)
+	w.tracker.trim()
 }
 
 // trim aborts the stalled transfers that exceed the limit. It sets a timer for when the next wait reaches stallThreshold,
@@ -85,22 +85,22 @@ func (s *stallTracker) onTimer() {
 
 // end stops tracking the wait and reports whether it was aborted. If so, the transfer must fail even if data arrived at
 // the same time.
-func (s *clientWait) end() (aborted bool) {
-	if s.tracker == nil {
+func (w *clientWait) end() (aborted bool) {
+	if w.tracker == nil {
 		return false
 	}
-	s.tracker.mu.Lock()
-	defer s.tracker.mu.Unlock()
-	if s.element == nil {
+	w.tracker.mu.Lock()
+	defer w.tracker.mu.Unlock()
+	if w.element == nil {
 		return true
 	}
-	s.remove()
+	w.remove()
 	return false
 }
 
 // remove takes the wait out of its list. The caller must hold the tracker's mutex.
-func (s *clientWait) remove() {
-	s.tracker.waiting.Remove(s.element) // Remove ignores an element of another list
-	s.tracker.stalled.Remove(s.element)
-	s.element = nil
+func (w *clientWait) remove() {
+	w.tracker.waiting.Remove(w.element) // Remove ignores an element of another list
+	w.tracker.stalled.Remove(w.element)
+	w.element = nil
 }
