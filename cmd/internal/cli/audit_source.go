@@ -7,6 +7,7 @@ import (
 	"connectrpc.com/connect"
 	"github.com/spf13/cobra"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	trail "github.com/pontoon-registry/pontoon/cluster/audit"
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
@@ -21,7 +22,12 @@ const auditFromUsage = "read audit files from `FOLDER` instead of a node: an aud
 
 func (a *app) openAuditSource(cmd *cobra.Command) (auditSource, error) {
 	if from := cmd.Flag("from"); from.Changed {
-		return trail.ReadFolder(cmd.Context(), from.Value.String())
+		files, err := trail.ReadFolder(cmd.Context(), from.Value.String())
+		if err != nil {
+			return nil, err
+		}
+		files.AdminActions = admin.AuditActions()
+		return files, nil
 	}
 	return nodeAuditSource{a}, nil
 }

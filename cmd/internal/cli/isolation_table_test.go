@@ -1,10 +1,37 @@
 package cli
 
+import (
+	"path/filepath"
+	"slices"
+	"testing"
+)
+
 // isolationCall is a request of a user of shop. The test also sends it with bank in the place of shop.
 type isolationCall struct {
 	method, request string
 	// want is a text that the response must contain for a user who is allowed to make the call.
 	want string
+}
+
+// isolationCalls returns the tables below by name, each preceded by the calls that the files in testdata/isolation add to it.
+func isolationCalls(t *testing.T) map[string][]isolationCall {
+	tables := map[string][]isolationCall{
+		"auditorReads": auditorReads, "adminReads": adminReads, "adminChanges": adminChanges, "ownChanges": ownChanges, "deniedCalls": deniedCalls,
+	}
+	files, _ := filepath.Glob("testdata/isolation/*.yml") // the pattern is valid
+	for _, file := range files {
+		var added map[string][]struct{ Method, Request, Want string }
+		readYAML(t, file, &added)
+		for name, calls := range added {
+			if tables[name] == nil {
+				t.Fatalf("%s: there is no table %s", file, name)
+			}
+			for _, c := range slices.Backward(calls) {
+				tables[name] = append([]isolationCall{{c.Method, c.Request, c.Want}}, tables[name]...)
+			}
+		}
+	}
+	return tables
 }
 
 // auditorReads change nothing, and succeed for the auditor and the admin of shop.
@@ -22,7 +49,6 @@ var auditorReads = []isolationCall{
 	{"ListTrash", "", "till-deleted"},
 	{"ListTrash", "{'repositories':'shop/**','pageSize':100}", "till-deleted"},
 	{"ListPins", "", "till-pin"},
-	{"ListFreezes", "", "till release"},
 	{"MeasureSpace", "", "shop"},
 	{"MeasureSpace", "{'repositories':'shop/app'}", "v1"},
 	{"ListQuotas", "", "1000000"},

@@ -33,11 +33,12 @@ func TestProjectsAreIsolated(t *testing.T) {
 		&tenant{project: "shop", marker: "till", admin: shopAdmin, extra: "library/base"},
 		&tenant{project: "bank", marker: "vault", admin: bankAdmin, extra: "vault-legacy"},
 	}
-	g.checkTablesAreComplete()
+	calls := isolationCalls(t)
+	g.checkTablesAreComplete(calls)
 	g.fill(g.shop)
 	g.do(clusterAdmin, "SetVerdictPolicy", `{'policy':{'gates':[{'name':'till-gate','repositories':['shop/app'],'tags':['v1'],'severity':'SEVERITY_HIGH'},
 		{'name':'vault-gate','repositories':['bank/**'],'tags':['release'],'severity':'SEVERITY_HIGH'}]}}`)
-	reads := slices.Concat(auditorReads, adminReads)
+	reads := slices.Concat(calls["auditorReads"], calls["adminReads"])
 	alone := g.statistics(g.shop, reads)
 	g.fill(g.bank)
 	g.checkUnchanged("filling bank changed what shop is shown", alone, g.statistics(g.shop, reads))
@@ -46,23 +47,23 @@ func TestProjectsAreIsolated(t *testing.T) {
 	// Bank's admin also sees the public repositories of shop, so only calls that name bank are compared.
 	named := slices.DeleteFunc(slices.Clone(reads), func(c isolationCall) bool { return !strings.Contains(c.request, "shop") })
 	bank := g.statistics(g.bank, named)
-	g.checkCalls(auditorReads, shopAuditor, shopAdmin)
-	g.checkCalls(adminReads, shopAdmin)
-	g.checkCalls(deniedCalls)
+	g.checkCalls(calls["auditorReads"], shopAuditor, shopAdmin)
+	g.checkCalls(calls["adminReads"], shopAdmin)
+	g.checkCalls(calls["deniedCalls"])
 	g.checkDistributionAPI()
 	g.checkPages()
 	g.checkSubmittingWhatWasRead()
-	g.checkCalls(ownChanges, shopAuditor, shopAdmin)
-	g.checkCalls(adminChanges, shopAdmin)
+	g.checkCalls(calls["ownChanges"], shopAuditor, shopAdmin)
+	g.checkCalls(calls["adminChanges"], shopAdmin)
 	g.checkAuditorSeesAllChanges()
 	g.checkUnchanged("the users of shop changed bank", bank, g.statistics(g.bank, named))
 }
 
-func (g isolation) checkTablesAreComplete() {
-	calls := slices.Concat(auditorReads, adminReads, adminChanges, ownChanges, deniedCalls)
+func (g isolation) checkTablesAreComplete(tables map[string][]isolationCall) {
+	calls := slices.Concat(slices.Collect(maps.Values(tables))...)
 	for method := range g.methods {
 		if !slices.ContainsFunc(calls, func(c isolationCall) bool { return c.method == method }) {
-			g.t.Errorf("the admin method %s is missing from isolation_table_test.go", method)
+			g.t.Errorf("the admin method %s needs a call in a file in testdata/isolation", method)
 		}
 	}
 	pages, err := console.New(console.Config{Operators: http.NotFoundHandler(), Logins: &auth.Authenticator{}, OnPanic: func(*http.Request, any) {}})

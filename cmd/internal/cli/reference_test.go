@@ -15,6 +15,7 @@ import (
 	"github.com/spf13/pflag"
 	"go.yaml.in/yaml/v3"
 
+	"github.com/pontoon-registry/pontoon/api/admin"
 	"github.com/pontoon-registry/pontoon/cluster/audit"
 	"github.com/pontoon-registry/pontoon/cluster/payload"
 	"github.com/pontoon-registry/pontoon/cmd/config"
@@ -180,19 +181,22 @@ type referenceAction struct {
 	Formats           []string
 }
 
-// describeActions looks up the actions in actions.yml.
+// describeActions looks up the actions in actions.yml, and in the files actions-FEATURE.yml next to it.
 func describeActions(t *testing.T, names []string) (actions []referenceAction) {
 	t.Helper()
 	var descriptions map[string]string
-	readYAML(t, referenceSources+"actions.yml", &descriptions)
+	files, _ := filepath.Glob(referenceSources + "actions*.yml") // the pattern is valid
+	for _, file := range files {
+		readYAML(t, file, &descriptions)
+	}
 	for name := range descriptions {
-		if !slices.Contains(audit.Actions(), name) {
-			t.Errorf("actions.yml describes %s, which is not an action", name)
+		if !slices.Contains(audit.ActionsWith(admin.AuditActions()), name) {
+			t.Errorf("actions*.yml describes %s, which is not an action", name)
 		}
 	}
 	for _, name := range slices.Sorted(slices.Values(names)) {
 		if descriptions[name] == "" {
-			t.Errorf("%s has no description in %sactions.yml", name, referenceSources)
+			t.Errorf("%s has no description in %sactions.yml or actions-FEATURE.yml", name, referenceSources)
 		}
 		action := referenceAction{Name: name, Description: descriptions[name], Streamed: slices.Contains(meta.ContentActions(), name)}
 		for _, format := range []string{payload.CloudEvents, payload.Distribution, payload.Harbor} {
@@ -205,7 +209,9 @@ func describeActions(t *testing.T, names []string) (actions []referenceAction) {
 	return actions
 }
 
-func referenceAuditActions(t *testing.T) any { return describeActions(t, audit.Actions()) }
+func referenceAuditActions(t *testing.T) any {
+	return describeActions(t, audit.ActionsWith(admin.AuditActions()))
+}
 
 // referenceEvents returns the actions of the event stream, and the pulls that only webhooks report.
 func referenceEvents(t *testing.T) any {
