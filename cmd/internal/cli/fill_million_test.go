@@ -18,7 +18,7 @@ import (
 
 	"google.golang.org/protobuf/proto"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 	"github.com/pontoon-registry/pontoon/cluster"
 	"github.com/pontoon-registry/pontoon/cmd/config"
 	"github.com/pontoon-registry/pontoon/cmd/internal/server"
@@ -122,7 +122,7 @@ func foundCluster(t *testing.T, c *config.Config) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	nodeConfig := c.ForCluster(secrets, api.NewMetrics(), log)
+	nodeConfig := c.ForCluster(secrets, metrics.New(), log)
 	nodeConfig.Release, nodeConfig.Mark = releaseName(), store.OwnerMark(log)
 	node, err := cluster.Open(t.Context(), nodeConfig)
 	if err != nil {

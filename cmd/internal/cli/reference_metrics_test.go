@@ -14,7 +14,8 @@ import (
 
 	"github.com/prometheus/client_golang/prometheus"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/logging"
+	"github.com/pontoon-registry/pontoon/api/metrics"
 )
 
 type referenceMetric struct {
@@ -67,14 +68,14 @@ func referenceMetrics(t *testing.T) any {
 	return slices.SortedFunc(maps.Values(metrics), func(a, b *referenceMetric) int { return strings.Compare(a.Name, b.Name) })
 }
 
-// allCollectors calls every Watch method of api.Metrics. The sources are empty, so the result must not be scraped.
+// allCollectors calls every Watch method of metrics.Registry. The sources are empty, so the result must not be scraped.
 func allCollectors(t *testing.T) prometheus.Collector {
 	t.Helper()
-	m := api.NewMetrics()
+	m := metrics.New()
 	m.ScanCounter()
-	queue := api.OpenLog(io.Discard)
+	queue := logging.OpenQueue(io.Discard)
 	defer queue.Close()
-	log, err := api.NewLogger(queue, api.LogConfig{})
+	log, err := logging.New(queue, logging.Config{})
 	if err != nil {
 		t.Fatal(err)
 	}

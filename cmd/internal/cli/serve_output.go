@@ -7,7 +7,7 @@ import (
 	"sync"
 	"syscall"
 
-	"github.com/pontoon-registry/pontoon/api"
+	"github.com/pontoon-registry/pontoon/api/logging"
 )
 
 // withQueuedOutput runs a long-running command, such as serve, whose output must never block it. The reader may stall,
@@ -20,10 +20,10 @@ func (a *app) withQueuedOutput(command func() error) error {
 	if a.err == io.Writer(os.Stderr) {
 		a.err = detachStderr(os.Stderr)
 	}
-	errs := api.OpenLog(a.err)
-	queues := []*api.LogQueue{errs}
+	errs := logging.OpenQueue(a.err)
+	queues := []*logging.Queue{errs}
 	if !sameFile(a.out, a.err) {
-		queues = append(queues, api.OpenLog(a.out))
+		queues = append(queues, logging.OpenQueue(a.out))
 	}
 	a.process.Stdout = queues[len(queues)-1]
 	a.out, a.err = a.process.Stdout, errs
