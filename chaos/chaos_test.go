@@ -300,7 +300,7 @@ func (r *chaosRun) checkServing() error {
 func expectStatus(status int) func(harness.Response, error) error {
 	return func(a harness.Response, err error) error {
 		if err == nil && a.Status != status {
-			err = fmt.Errorf("answered %d, want %d: %.200s", a.Status, status, a.Body)
+			err = fmt.Errorf("responded with %d, want %d: %.200s", a.Status, status, a.Body)
 		}
 		return err
 	}

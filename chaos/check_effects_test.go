@@ -26,7 +26,7 @@ func readEffects(p *harness.FaultAPI) (effects []check.Effect, trimmed bool, err
 	}
 	defer res.Body.Close()
 	if res.StatusCode != http.StatusOK {
-		return nil, false, fmt.Errorf("events: answered %d", res.StatusCode)
+		return nil, false, fmt.Errorf("events: responded with %d", res.StatusCode)
 	}
 	trimmed = true
 	lines := bufio.NewScanner(res.Body)

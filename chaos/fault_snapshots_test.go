@@ -141,7 +141,7 @@ func (a *testbed) deleteManifests(ctx context.Context, digests []string) error {
 		if err := retry(ctx, func() error {
 			answer, err := r.Do(ctx, http.MethodDelete, "/v2/"+stormRepo+"/manifests/"+digest, nil, nil)
 			if err == nil && answer.Status != http.StatusAccepted && answer.Status != http.StatusNotFound { // 404: an earlier attempt succeeded
-				err = fmt.Errorf("answered %d: %.200s", answer.Status, answer.Body)
+				err = fmt.Errorf("responded with %d: %.200s", answer.Status, answer.Body)
 			}
 			return err
 		}); err != nil {

@@ -233,7 +233,7 @@ func (v *workloadClient) checkStatus(o check.Operation, statuses ...int) {
 			return
 		}
 	}
-	v.workload.violation("answers", "client %d, %s of %s %s at %s: answered %d: %.300s (request %s)", o.Client, o.Kind, o.Repo, o.Key, o.Node, o.Status, o.Error, o.Request)
+	v.workload.violation("answers", "client %d, %s of %s %s at %s: responded with %d: %.300s (request %s)", o.Client, o.Kind, o.Repo, o.Key, o.Node, o.Status, o.Error, o.Request)
 }
 
 // sets pushes, deletes or reads a random manifest of the epoch by digest.

@@ -85,7 +85,7 @@ func (d endpoint) do(ctx context.Context, r request, read func(io.Reader) error)
 	defer response.Body.Close()
 	if response.StatusCode != r.status {
 		got, _ := io.ReadAll(io.LimitReader(response.Body, 300)) // best effort; the status is the error
-		return nil, &statusError{response.StatusCode, fmt.Sprintf("%s %s: answered %d: %s", r.method, target.Path, response.StatusCode, got)}
+		return nil, &statusError{response.StatusCode, fmt.Sprintf("%s %s: responded with %d: %s", r.method, target.Path, response.StatusCode, got)}
 	}
 	return response.Header, read(response.Body)
 }

@@ -69,7 +69,7 @@ func (h Hammer) drive(conn net.Conn, request []byte, end time.Time, w *Work) err
 			return err
 		}
 		if status != 200 || h.Want != nil && !bytes.Equal(body, h.Want) {
-			err = fmt.Errorf("GET %s: answered %d: %.300s", h.Path, status, body)
+			err = fmt.Errorf("GET %s: responded with %d: %.300s", h.Path, status, body)
 		}
 		now := time.Now()
 		w.record(Done{Bytes: int64(len(body))}, now.Sub(at), err)

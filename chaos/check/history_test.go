@@ -191,7 +191,7 @@ func TestOnlyWhatCertainlyHadNoEffectIsRefused(t *testing.T) {
 		{ManifestDelete, 202, nil, Done},
 	} {
 		if got := Judge(c.kind, c.status, c.err); got != c.want {
-			t.Errorf("%s answered %d, %v: %s, want %s", c.kind, c.status, c.err, got, c.want)
+			t.Errorf("%s responded with %d, %v: %s, want %s", c.kind, c.status, c.err, got, c.want)
 		}
 	}
 }

@@ -233,7 +233,7 @@ func (v visit) ask(repo string, routes []route) {
 		code := map[int]string{http.StatusUnauthorized: `"UNAUTHORIZED"`, http.StatusForbidden: `"DENIED"`}[status]
 		got := strings.Join(a.Header.Values("WWW-Authenticate"), "\n")
 		if a.Status != status || got != challenge || r.method != http.MethodHead && !bytes.Contains(a.Body, []byte(code)) {
-			v.t.Errorf("%s: %s %s: answered %d [%s] %.200s, want %d [%s] %s", v.name, r.method, r.path, a.Status, got, a.Body, status, challenge, code)
+			v.t.Errorf("%s: %s %s: responded with %d [%s] %.200s, want %d [%s] %s", v.name, r.method, r.path, a.Status, got, a.Body, status, challenge, code)
 		}
 		path, _, _ := strings.Cut(r.path, "?")
 		if before, id, _ := strings.Cut(path, "/uploads/"); id != "" {

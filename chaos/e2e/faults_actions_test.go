@@ -125,7 +125,7 @@ func (a *faultNode) sleeps(t *testing.T) {
 func (a *faultNode) refuses(t *testing.T) {
 	for _, r := range []harness.FaultRule{{Action: "fail"}, {Point: "x"}, {Point: "x", Action: "explode"}, {Point: "x", Action: "sleep"},
 		{Point: "x", Action: "sleep", For: "1h"}, {Point: "x", Action: "fail", Error: "none of them"}, {Point: "x", Action: "fail", Skip: -1}} {
-		if _, err := a.p.Arm(t.Context(), r); err == nil || !strings.Contains(err.Error(), "answered 400: rule: ") {
+		if _, err := a.p.Arm(t.Context(), r); err == nil || !strings.Contains(err.Error(), "responded with 400: rule: ") {
 			t.Errorf("%+v: %v", r, err)
 		}
 	}

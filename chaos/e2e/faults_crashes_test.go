@@ -91,7 +91,7 @@ func (b *faultCluster) heldPush(t *testing.T) {
 			t.Fatalf("%+v, %v", seen, err)
 		}
 		got := <-p.status
-		t.Logf("%s: held for longer than grace, delay and the life of an upload: answered %d", p.point, got)
+		t.Logf("%s: held for longer than grace, delay and the life of an upload: responded with %d", p.point, got)
 		b.keeps(t, p, got)
 	}
 }
@@ -131,7 +131,7 @@ func (b *faultCluster) keeps(t *testing.T, p *heldPush, status int) {
 	r := b.registry()
 	if status != http.StatusCreated {
 		if status < 400 {
-			t.Errorf("%s: answered %d, neither success nor a clean failure", p.point, status)
+			t.Errorf("%s: responded with %d, neither success nor a clean failure", p.point, status)
 		}
 		if err := r.PushBlob(t.Context(), faultRepo, p.content); err != nil {
 			t.Errorf("%s: a push after the one that failed: %v", p.point, err)

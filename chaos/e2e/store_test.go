@@ -150,7 +150,7 @@ func (o *outage) recovers(n *harness.Node) {
 	harness.Eventually(o.t, 20*time.Second, n.Name+" to serve layers again", func() error {
 		a, _, err := o.get(n)
 		if err == nil && (a.Status != http.StatusOK || harness.DigestOf(a.Body) != o.digest) {
-			err = fmt.Errorf("answered %d", a.Status)
+			err = fmt.Errorf("responded with %d", a.Status)
 		}
 		return err
 	})
@@ -368,7 +368,7 @@ func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 		harness.Eventually(t, 30*time.Second, c.name+" to be told by five answers", func() error {
 			a, _, err := o.get(o.node)
 			if err != nil || a.Status < 500 {
-				t.Errorf("%s: answered %d, %v", c.name, a.Status, err)
+				t.Errorf("%s: responded with %d, %v", c.name, a.Status, err)
 			}
 			// While the S3 server is starting, the 503 has a different cause.
 			if a.Status == http.StatusServiceUnavailable && strings.Contains(string(a.Body), c.says) && !strings.Contains(string(a.Body), `"message":"service unavailable"`) {

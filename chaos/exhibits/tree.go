@@ -75,7 +75,7 @@ func (t *tree) remove() error { return os.RemoveAll(t.dir) }
 func (t *tree) apply(ctx context.Context, patch []byte) error {
 	done, _ := t.exec(ctx, gitTimeout, patch, "git", "apply", "--whitespace=nowarn")
 	if done.err != nil {
-		return fmt.Errorf("it does not apply any more: make it anew for the code as it is: %s", done.output)
+		return fmt.Errorf("it does not apply any more: recreate it for the current code: %s", done.output)
 	}
 	return nil
 }

@@ -85,7 +85,7 @@ func (s *DynamicBalancer) WaitDown(slot int) {
 func (s *DynamicBalancer) mustCommand(line, want string) {
 	s.t.Helper()
 	if response := s.command(line); !regexp.MustCompile(want).MatchString(response) {
-		s.t.Fatalf("%s: HAProxy answered %q", line, response)
+		s.t.Fatalf("%s: HAProxy responded with %q", line, response)
 	}
 }
 

@@ -32,7 +32,7 @@ type StatusError struct {
 }
 
 func (e *StatusError) Error() string {
-	return fmt.Sprintf("%s: answered %d: %.300s", e.Request, e.Status, e.Body)
+	return fmt.Sprintf("%s: responded with %d: %.300s", e.Request, e.Status, e.Body)
 }
 
 // NewClient returns a client with its own connections and a request timeout of one minute.
@@ -97,7 +97,7 @@ func (r *Client) Check(ctx context.Context, status int, method, path string, wor
 	said := a.Header.Get("WWW-Authenticate") + " " + string(a.Body)
 	for _, word := range words {
 		if !strings.Contains(said, word) {
-			return fmt.Errorf("%s %s: answered %d without %q: %s", method, path, status, word, said)
+			return fmt.Errorf("%s %s: responded with %d without %q: %s", method, path, status, word, said)
 		}
 	}
 	return nil
@@ -179,7 +179,7 @@ func (r *Client) Resolve(ctx context.Context, repo, tag string) (string, error) 
 // acknowledged tag is lost.
 func (r *Client) ResolveRetrying(ctx context.Context, repo, tag string) (digest string, err error) {
 	for range 10 {
-		if digest, err = r.Resolve(ctx, repo, tag); err == nil || !strings.Contains(err.Error(), "answered 503") {
+		if digest, err = r.Resolve(ctx, repo, tag); err == nil || !strings.Contains(err.Error(), "responded with 503") {
 			break
 		}
 		time.Sleep(500 * time.Millisecond)

@@ -195,7 +195,7 @@ func (p *FaultAPI) Call(ctx context.Context, method, path string, body, into any
 	case err != nil:
 		return fmt.Errorf("tell a node what to break: %w", err)
 	case response.StatusCode != http.StatusOK:
-		return fmt.Errorf("%s %s: answered %d: %s", method, path, response.StatusCode, strings.TrimSpace(string(content)))
+		return fmt.Errorf("%s %s: responded with %d: %s", method, path, response.StatusCode, strings.TrimSpace(string(content)))
 	case into == nil:
 		return nil
 	}

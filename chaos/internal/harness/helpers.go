@@ -140,7 +140,7 @@ func HTTPGet(url string, within time.Duration) ([]byte, error) {
 		return nil, fmt.Errorf("read %s: %w", url, err)
 	}
 	if response.StatusCode != http.StatusOK {
-		return nil, fmt.Errorf("%s answered %s: %.300s", url, response.Status, body)
+		return nil, fmt.Errorf("%s responded with %s: %.300s", url, response.Status, body)
 	}
 	return body, nil
 }

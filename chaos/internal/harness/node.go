@@ -217,7 +217,7 @@ func (n *Node) ExpectGet(status int, path string, words ...string) {
 	defer r.HTTP.CloseIdleConnections()
 	Eventually(n.T, time.Minute, n.Name+" to answer", func() error {
 		err := r.Check(n.T.Context(), status, http.MethodGet, path, words...)
-		if !strings.Contains(fmt.Sprint(err), "answered 503") {
+		if !strings.Contains(fmt.Sprint(err), "responded with 503") {
 			Must(n.T, err)
 		}
 		return err

@@ -90,7 +90,7 @@ func (l *TagLoad) read(ctx context.Context) {
 		}
 		if got := a.Header.Get("Docker-Content-Digest"); a.Status != http.StatusOK || got != w.digest {
 			l.mu.Lock()
-			l.wrongReads = append(l.wrongReads, fmt.Sprintf("at %s tag %s, acknowledged at %s as %s, was answered %d %q", time.Now().Format("15:04:05.000"),
+			l.wrongReads = append(l.wrongReads, fmt.Sprintf("at %s tag %s, acknowledged at %s as %s, got %d %q", time.Now().Format("15:04:05.000"),
 				w.tag, w.at.Format("15:04:05.000"), w.digest, a.Status, got))
 			l.mu.Unlock()
 		}

@@ -72,11 +72,11 @@ func Symptoms() map[string]Symptom {
 		}},
 		"layers get 503, tags work": {Setup: running, Cause: func(s *Site, _ *Host) {
 			s.Front.MustRun("systemctl stop store")
-			s.expectPushError("answered 503")
+			s.expectPushError("responded with 503")
 		}},
 		"pushes get 503, pulls work": {Setup: running, Cause: func(s *Site, _ *Host) {
 			s.RestartStore("--readonly")
-			s.expectPushError("answered 503")
+			s.expectPushError("responded with 503")
 			s.expectImage(s.Balancer, Repo, "v0", s.images["v0"])
 		}},
 		"writes pause occasionally": {Setup: running, MayOccurWithoutCause: true, Cause: func(s *Site, _ *Host) {

@@ -322,7 +322,7 @@ func deleteAllImages(d *harness.Cluster, m *gcLoad) (held int) {
 		case a.Status == http.StatusAccepted:
 			held++
 		case a.Status != http.StatusNotFound:
-			d.T.Errorf("deletion in the drill answered %d: %s", a.Status, a.Body)
+			d.T.Errorf("deletion in the drill responded with %d: %s", a.Status, a.Body)
 		}
 	}
 	return held
