@@ -24,7 +24,7 @@ type progress struct {
 const (
 	// progressInterval is the minimum time between updates of a count.
 	progressInterval = 200 * time.Millisecond
-	// maxProgressLine is the maximum length of the line in bytes, so that it fits a terminal.
+	// maxProgressLine is the maximum length of the line in bytes. A line that wraps cannot be redrawn.
 	maxProgressLine = 100
 )
 

@@ -5,13 +5,3 @@ import "github.com/spf13/cobra"
 func newTag(a *app) *cobra.Command {
 	return group("tag", "List, delete and restore tags", newTagList(a), newTagDelete(a), newTagHistory(a), newTagRestore(a))
 }
-
-func newTagRestore(a *app) *cobra.Command {
-	r := &restorer{app: a}
-	cmd := r.newCommand(formTag, "Restore a tag to its previous image or an earlier one",
-		"  pontoon tag restore team/app:v1\n  pontoon tag restore team/app:latest --to 2h --overwrite")
-	cmd.Flags().Var(restorePoint{&r.req}, "to", restoreToUsage)
-	cmd.Flags().StringVar(&r.req.Digest, "digest", "", "restore the tag to the image with this digest")
-	cmd.PreRunE = nonEmptyFlags("digest")
-	return cmd
-}
