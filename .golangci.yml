@@ -63,6 +63,9 @@ linters:
       # Tests may ignore cleanup errors and omit contexts, because their resources end with the test.
       - path: _test\.go|^chaos/internal/
         linters: [errcheck, noctx]
+      # Forwarding files and their tests use the deprecated names that they keep working.
+      - path: /released(_test)?\.go$
+        text: SA1019
 formatters:
   enable: [gofmt]
   exclusions:

@@ -20,8 +20,8 @@ import (
 // nonce and PKCE verifier, which ties the callback to the browser that started the login (AUTH-15).
 
 const (
-	// CallbackPath, followed by a Provider's name, is that provider's redirect URI. Separate URIs prevent mix-up attacks,
-	// in which one issuer obtains another's code (RFC 9700, section 4.4.2).
+	// CallbackPath is the prefix of each Provider's redirect URI, which ends with its name. Separate URIs prevent mix-up
+	// attacks, in which one issuer obtains another's code (RFC 9700, section 4.4.2).
 	CallbackPath = ConsolePath + "login/callback/"
 
 	loginCookie = "pontoon-login"

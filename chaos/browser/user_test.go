@@ -71,7 +71,7 @@ func (u *consoleUser) allowStatuses(statuses ...int) {
 
 func (u *consoleUser) post(path string, command fields) {
 	u.t.Helper()
-	harness.Must(u.t, u.chromium.command(http.MethodPost, path, command, nil))
+	harness.Must(u.t, u.command(http.MethodPost, path, command, nil))
 }
 
 // open navigates to a URL, or to a path on the console's host.

@@ -1,4 +1,3 @@
-//nolint:staticcheck // this file serves the deprecated packages, so it uses verb.Frame
 package cli
 
 import (

@@ -1,4 +1,3 @@
-//nolint:staticcheck // this file tests the deprecated packages
 package cli_test
 
 import (

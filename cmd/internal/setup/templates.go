@@ -91,12 +91,13 @@ func (*Plan) NodeName() string { return "pontoon" }
 // NodePort returns the port that the nodes listen on.
 func (*Plan) NodePort() int { return nodePort }
 
-type node struct{ Name, Address string }
+// Backend is a node in the load balancer's configuration.
+type Backend struct{ Name, Address string }
 
 // Nodes returns the backends of the load balancer.
-func (p *Plan) Nodes() (nodes []node) {
+func (p *Plan) Nodes() (nodes []Backend) {
 	for i, host := range p.Hosts {
-		nodes = append(nodes, node{"node" + strconv.Itoa(i+1), net.JoinHostPort(host, strconv.Itoa(nodePort))})
+		nodes = append(nodes, Backend{"node" + strconv.Itoa(i+1), net.JoinHostPort(host, strconv.Itoa(nodePort))})
 	}
 	return nodes
 }
