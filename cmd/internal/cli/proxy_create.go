@@ -21,7 +21,7 @@ type proxyFlags struct {
 }
 
 // addTo adds the flags to cmd. The current values of the fields become the defaults.
-func (w *proxyFlags) addTo(a *app, cmd *cobra.Command) {
+func (w *proxyFlags) addTo(cmd *cobra.Command) {
 	f := cmd.Flags()
 	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
 	f.StringVar(&w.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
@@ -109,7 +109,7 @@ func newProxyCreate(a *app) *cobra.Command {
 			return a.saveProxy(cmd, w, &adminv1.Proxy{Repositories: proxyPattern(args[0])})
 		},
 	}
-	w.addTo(a, cmd)
+	w.addTo(cmd)
 	return cmd
 }
 

@@ -17,6 +17,6 @@ func newProxyUpdate(a *app) *cobra.Command {
 			return a.saveProxy(cmd, w, proxy)
 		},
 	}
-	w.addTo(a, cmd)
+	w.addTo(cmd)
 	return cmd
 }
