@@ -33,13 +33,13 @@ type variable struct {
 
 // readEnv applies REGISTRY_ variables over the file, using distribution's syntax: REGISTRY_HTTP_ADDR sets http.addr, a
 // list index is a path element, and a section takes YAML. In addition, NAME_FILE names a file that holds the value.
-func (k *parser) readEnv(env []string) {
+func (p *parser) readEnv(env []string) {
 	var variables []variable
 	for _, kv := range env {
 		name, value, _ := strings.Cut(kv, "=")
 		rest, ok := strings.CutPrefix(name, EnvPrefix)
 		v := variable{name, unquote(value), strings.Split(rest, "_")}
-		if ok && name != PathVariable && !k.isServiceVariable(v) && !k.isClientAuthFile(v) {
+		if ok && name != PathVariable && !p.isServiceVariable(v) && !p.isClientAuthFile(v) {
 			variables = append(variables, v)
 		}
 	}
@@ -53,9 +53,9 @@ func (k *parser) readEnv(env []string) {
 	}
 	for _, v := range variables {
 		if v.value == "" {
-			k.applyEmpty(v)
+			p.applyEmpty(v)
 		} else {
-			k.override(v, set)
+			p.override(v, set)
 		}
 	}
 }
@@ -75,17 +75,17 @@ func unquote(s string) string {
 
 // isServiceVariable reports whether Kubernetes injected v for a Service. A valid setting takes precedence, because log
 // fields can have any name.
-func (k *parser) isServiceVariable(v variable) bool {
+func (p *parser) isServiceVariable(v variable) bool {
 	if !serviceVariable.MatchString(v.name) && (v.path[len(v.path)-1] != "PORT" || !strings.Contains(v.value, "://")) {
 		return false
 	}
-	key, rest := k.find(v.path)
+	key, rest := p.find(v.path)
 	return key == nil || key.class != supported || !acceptsSubpath(key, rest)
 }
 
 // isClientAuthFile reports whether v is REGISTRY_AUTH_FILE as podman, skopeo and buildah use it; see
 // containers-auth.json(5). That file may be missing before the first login, or readable only by its owner.
-func (k *parser) isClientAuthFile(v variable) bool {
+func (p *parser) isClientAuthFile(v variable) bool {
 	if v.name != "REGISTRY_AUTH_FILE" || v.value == "" {
 		return false
 	}
@@ -97,23 +97,23 @@ func (k *parser) isClientAuthFile(v variable) bool {
 	default:
 		return false
 	}
-	k.notice("$"+v.name, "", "was ignored: it points to the credentials file of a client such as podman, not to a Pontoon setting")
+	p.notice("$"+v.name, "", "was ignored: it points to the credentials file of a client such as podman, not to a Pontoon setting")
 	return true
 }
 
 // applyEmpty handles a variable with an empty value, which Compose produces from ${NAME:-}. As in distribution, it clears
 // a string from the file. It does not change settings of other types.
-func (k *parser) applyEmpty(v variable) {
-	key, rest := k.find(v.path)
+func (p *parser) applyEmpty(v variable) {
+	key, rest := p.find(v.path)
 	switch {
 	case key == nil:
 	case key.class == unsupported:
 		key.unsupported.add(rest, "")
-	case key.class != supported || k.sections[key.path]:
-	case strings.HasPrefix(key.path, "auth.ldap.") && !key.secret && key.def == "" && k.source[key.path] != "":
-		k.problems = append(k.problems, Problem{Where: "$" + v.name, Key: key.path, Text: "is empty, which would clear this login setting of the configuration file: unset the variable"})
+	case key.class != supported || p.sections[key.path]:
+	case strings.HasPrefix(key.path, "auth.ldap.") && !key.secret && key.def == "" && p.source[key.path] != "":
+		p.problems = append(p.problems, Problem{Where: "$" + v.name, Key: key.path, Text: "is empty, which would clear this login setting of the configuration file: unset the variable"})
 	case len(rest) == 0 && !key.restricts:
-		k.put(key.path, scalar(""), "$"+v.name)
+		p.put(key.path, scalar(""), "$"+v.name)
 	}
 }
 
@@ -127,52 +127,52 @@ func comparePart(a, b string) int {
 }
 
 // override applies one variable.
-func (k *parser) override(v variable, set map[string]bool) {
+func (p *parser) override(v variable, set map[string]bool) {
 	where := "$" + v.name
 	header := strings.HasPrefix(dotted(v.path), endpointsPath) && strings.HasSuffix(v.name, "_FILE") // a map would treat _FILE as part of a name
-	if !header && k.putPath(v.path, v.value, where) {
+	if !header && p.putPath(v.path, v.value, where) {
 		return
 	}
 	last := len(v.path) - 1
 	base := strings.TrimSuffix(v.name, "_FILE")
-	if v.path[last] != "FILE" || last == 0 || !k.knows(v.path[:last]) && !k.hasSection(dotted(v.path[:last]), v.value) {
-		k.ignore(v)
+	if v.path[last] != "FILE" || last == 0 || !p.knows(v.path[:last]) && !p.hasSection(dotted(v.path[:last]), v.value) {
+		p.ignore(v)
 		return
 	}
 	if set[base] {
-		k.problems = append(k.problems, Problem{Where: where, Text: "conflicts with $" + base + ": set only one of them"})
+		p.problems = append(p.problems, Problem{Where: where, Text: "conflicts with $" + base + ": set only one of them"})
 		return
 	}
-	v.value = k.expandPath(v.value)
+	v.value = p.expandPath(v.value)
 	if info, err := os.Stat(v.value); err == nil && info.Mode().IsRegular() {
-		k.valueFiles[dotted(v.path[:last])] = v.value
+		p.valueFiles[dotted(v.path[:last])] = v.value
 	}
 	text, err := readValue(v.value)
 	if Misplaced(v.value) {
 		err = ErrMisplaced
 	}
 	if err != nil {
-		k.problems = append(k.problems, Problem{Where: where, Key: dotted(v.path[:last]), Text: err.Error()})
+		p.problems = append(p.problems, Problem{Where: where, Key: dotted(v.path[:last]), Text: err.Error()})
 		return
 	}
 	if _, err := reread.Secret(text); err != nil {
-		k.emptyFiles[dotted(v.path[:last])] = fmt.Errorf("%s %w", v.value, err)
+		p.emptyFiles[dotted(v.path[:last])] = fmt.Errorf("%s %w", v.value, err)
 	}
-	k.putPath(v.path[:last], strings.TrimRight(string(text), "\r\n"), where)
+	p.putPath(v.path[:last], strings.TrimRight(string(text), "\r\n"), where)
 }
 
 // ignore adds a notice that explains why a variable has no effect.
-func (k *parser) ignore(v variable) {
-	if name := strings.TrimSuffix(dotted(v.path), ".file"); k.sections[name] {
-		k.notice("$"+v.name, "", "was ignored: expected a YAML section with keys such as %s", k.example(name))
+func (p *parser) ignore(v variable) {
+	if name := strings.TrimSuffix(dotted(v.path), ".file"); p.sections[name] {
+		p.notice("$"+v.name, "", "was ignored: expected a YAML section with keys such as %s", p.example(name))
 		return
 	}
-	if key, rest := k.find(v.path); key != nil && len(rest) > 0 && acceptsSubpath(key, slices.Concat([]string{"0"}, rest)) {
-		k.notice("$"+v.name, "", "was ignored because it has no list index: set %s to a YAML list, or add an index as in %[1]s_0_%s",
+	if key, rest := p.find(v.path); key != nil && len(rest) > 0 && acceptsSubpath(key, slices.Concat([]string{"0"}, rest)) {
+		p.notice("$"+v.name, "", "was ignored because it has no list index: set %s to a YAML list, or add an index as in %[1]s_0_%s",
 			envName(key.path), strings.Join(rest, "_"))
 		return
 	}
-	k.notice("$"+v.name, "", "is not a Pontoon setting and was ignored%s", k.nearest(dotted(v.path)))
+	p.notice("$"+v.name, "", "is not a Pontoon setting and was ignored%s", p.nearest(dotted(v.path)))
 }
 
 // readValue reads the file of a NAME_FILE variable.
@@ -186,40 +186,40 @@ func readValue(path string) ([]byte, error) {
 
 // isSection reports whether s is intended as YAML for the named section, even if it is malformed. Other tools keep
 // arbitrary tokens in REGISTRY_AUTH_TOKEN, so for that section s must also mention one of its keys.
-func (k *parser) isSection(name, s string) bool {
-	if !k.sections[name] || k.byPath[name] != nil || parseStructured(s).Kind != yaml.MappingNode && !strings.HasPrefix(s, "{") {
+func (p *parser) isSection(name, s string) bool {
+	if !p.sections[name] || p.byPath[name] != nil || parseStructured(s).Kind != yaml.MappingNode && !strings.HasPrefix(s, "{") {
 		return false
 	}
 	bare := strings.NewReplacer(`"`, "", "'", "", " ", "").Replace(strings.ToLower(s))
-	return name != "auth.token" || slices.ContainsFunc(k.keys, func(key key) bool {
+	return name != "auth.token" || slices.ContainsFunc(p.keys, func(key key) bool {
 		return parentOf(key.path) == name && strings.Contains(bare, lastOf(key.path)+":")
 	})
 }
 
 // hasSection is like isSection for the content of a file.
-func (k *parser) hasSection(name, path string) bool {
-	if !k.sections[name] {
+func (p *parser) hasSection(name, path string) bool {
+	if !p.sections[name] {
 		return false
 	}
-	text, err := readValue(k.expandPath(path))
-	return err == nil && k.isSection(name, string(text))
+	text, err := readValue(p.expandPath(path))
+	return err == nil && p.isSection(name, string(text))
 }
 
 func dotted(path []string) string { return strings.ToLower(strings.Join(path, ".")) }
 
 // knows reports whether putPath would accept the path.
-func (k *parser) knows(path []string) bool {
-	key, rest := k.find(path)
+func (p *parser) knows(path []string) bool {
+	key, rest := p.find(path)
 	if key == nil {
-		return k.sections[dotted(path)]
+		return p.sections[dotted(path)]
 	}
 	return acceptsSubpath(key, rest)
 }
 
 // find returns the key whose path is the longest prefix of path, and the remaining elements.
-func (k *parser) find(path []string) (*key, []string) {
+func (p *parser) find(path []string) (*key, []string) {
 	for n := len(path); n > 0; n-- {
-		if key := k.byPath[dotted(path[:n])]; key != nil {
+		if key := p.byPath[dotted(path[:n])]; key != nil {
 			return key, path[n:]
 		}
 	}
@@ -245,44 +245,44 @@ func acceptsSubpath(key *key, rest []string) bool {
 }
 
 // putPath sets the value at path. It returns false if the path is unknown.
-func (k *parser) putPath(path []string, s, where string) bool {
-	if name := dotted(path); k.isSection(name, s) {
-		k.put(name, parseStructured(s), where) // also for a section that accepts a scalar, such as storage
+func (p *parser) putPath(path []string, s, where string) bool {
+	if name := dotted(path); p.isSection(name, s) {
+		p.put(name, parseStructured(s), where) // also for a section that accepts a scalar, such as storage
 		return true
 	}
-	if !k.knows(path) {
+	if !p.knows(path) {
 		return false
 	}
-	key, rest := k.find(path)
+	key, rest := p.find(path)
 	spelled := dotted(path[:len(path)-len(rest)])
 	switch {
 	case key == nil:
-		k.put(dotted(path), parseStructured(s), where) // a section
+		p.put(dotted(path), parseStructured(s), where) // a section
 		return true
 	case key.class == unsupported:
 		key.unsupported.add(rest, s)
-		k.source[key.path] = where
+		p.source[key.path] = where
 		return true
 	case key.class == ignored || len(rest) == 0:
-		k.put(spelled, k.nodeFor(key, s), where)
+		p.put(spelled, p.nodeFor(key, s), where)
 		return true
 	}
-	k.checkOneName(key, spelled, where)
-	k.mark(key.path, where)
+	p.checkOneName(key, spelled, where)
+	p.mark(key.path, where)
 	if err := putInto(key, rest, s); err != nil {
-		k.problem(key.path, "%s", err)
+		p.problem(key.path, "%s", err)
 	}
 	return true
 }
 
 // nodeFor parses s as YAML if the key accepts a list or map. Other values are literal, because a password may look like
 // YAML.
-func (k *parser) nodeFor(key *key, s string) *yaml.Node {
+func (p *parser) nodeFor(key *key, s string) *yaml.Node {
 	switch key.into.(type) {
 	case list, stringMap, platforms, *sections:
 		return parseStructured(s)
 	}
-	if k.sections[key.path] {
+	if p.sections[key.path] {
 		return parseStructured(s)
 	}
 	return scalar(s)

@@ -128,12 +128,12 @@ func (c *Config) ForACME(log *slog.Logger) (acme.Config, error) {
 	}, nil
 }
 
-func (e *validator) checkACME() {
-	if a := e.HTTP.TLS.ACME; len(a.Hosts) > 0 && !a.Enabled && !e.keys.named(acmePath+".enabled") {
-		e.notice(acmePath, "has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
+func (v *validator) checkACME() {
+	if a := v.HTTP.TLS.ACME; len(a.Hosts) > 0 && !a.Enabled && !v.keys.named(acmePath+".enabled") {
+		v.notice(acmePath, "has hosts but is not enabled, so no certificate is ordered: set `enabled: true`, or `enabled: false` to confirm this")
 	}
-	if !e.skipFiles(acmePath) {
-		_, err := e.ForACME(e.log)
-		e.keys.addKeyedErrors(err)
+	if !v.skipFiles(acmePath) {
+		_, err := v.ForACME(v.log)
+		v.keys.addKeyedErrors(err)
 	}
 }

@@ -69,10 +69,10 @@ func (c *Config) checkAuth(k *parser) {
 }
 
 // addKeyedErrors records joined errors of the form "key: message" as problems.
-func (k *parser) addKeyedErrors(err error) {
+func (p *parser) addKeyedErrors(err error) {
 	for _, err := range flatten(err) {
 		path, text, _ := strings.Cut(err.Error(), ": ")
-		k.problem(path, "%s", text)
-		k.problems[len(k.problems)-1].Where = cmp.Or(k.source[path], k.source[parentOf(path)], k.source["auth"])
+		p.problem(path, "%s", text)
+		p.problems[len(p.problems)-1].Where = cmp.Or(p.source[path], p.source[parentOf(path)], p.source["auth"])
 	}
 }

@@ -70,9 +70,9 @@ func (c *Config) ForLDAP(log *slog.Logger) ldap.Config {
 }
 
 // checkLDAPFiles reads the files of auth.ldap without contacting a server.
-func (e *validator) checkLDAPFiles() {
-	if e.Auth.Has("ldap") && !e.skipFiles("auth.ldap") {
-		_, err := ldap.Open(e.ForLDAP(e.log))
-		e.keys.addKeyedErrors(err)
+func (v *validator) checkLDAPFiles() {
+	if v.Auth.Has("ldap") && !v.skipFiles("auth.ldap") {
+		_, err := ldap.Open(v.ForLDAP(v.log))
+		v.keys.addKeyedErrors(err)
 	}
 }

@@ -126,9 +126,9 @@ func (c *Config) TryIssuers(ctx context.Context) error {
 }
 
 // checkIssuers reads the files of auth.oidc without contacting an issuer.
-func (e *validator) checkIssuers() {
-	if e.occasion != Elsewhere {
-		_, err := oidc.Load(e.Auth.OIDC, e.log)
-		e.keys.addKeyedErrors(err)
+func (v *validator) checkIssuers() {
+	if v.occasion != Elsewhere {
+		_, err := oidc.Load(v.Auth.OIDC, v.log)
+		v.keys.addKeyedErrors(err)
 	}
 }

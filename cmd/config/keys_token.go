@@ -39,19 +39,19 @@ func (c *Config) ForTokenServer() tokenserver.Config {
 }
 
 // checkTokenServer loads the signing keys, and adds notices about the consequences of an external token server.
-func (e *validator) checkTokenServer() {
-	if !e.Auth.Has("token") {
+func (v *validator) checkTokenServer() {
+	if !v.Auth.Has("token") {
 		return
 	}
-	t := e.ForTokenServer()
-	if !e.skipFiles("auth.token") {
-		_, err := tokenserver.Load(t, e.log)
-		e.reject("auth.token", err)
+	t := v.ForTokenServer()
+	if !v.skipFiles("auth.token") {
+		_, err := tokenserver.Load(t, v.log)
+		v.reject("auth.token", err)
 	}
-	e.notice("auth.token", "clients send every login to the token server, so docker cannot use Pontoon's users, robots, personal tokens or ID tokens at this address")
+	v.notice("auth.token", "clients send every login to the token server, so docker cannot use Pontoon's users, robots, personal tokens or ID tokens at this address")
 	if u, err := url.Parse(t.Realm); t.AutoRedirect {
-		e.notice("auth.token.autoredirect", "a reverse proxy must forward %s to the token server", t.AutoRedirectPath)
+		v.notice("auth.token.autoredirect", "a reverse proxy must forward %s to the token server", t.AutoRedirectPath)
 	} else if err == nil && u.Scheme == "http" && !api.Loopback(net.JoinHostPort(u.Hostname(), "0")) {
-		e.notice("auth.token.realm", "is not https, so passwords cross the network unencrypted")
+		v.notice("auth.token.realm", "is not https, so passwords cross the network unencrypted")
 	}
 }

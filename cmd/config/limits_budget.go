@@ -67,55 +67,55 @@ func newBudget(g Given, c *Config) budget {
 // divideFiles assigns a quarter of the descriptors to the state, an eighth to other nodes, a tenth to object store
 // requests, and the rest to clients. A client needs two, because a transfer also opens a file or a connection. The debug
 // listener gets a quarter as many connections as the clients.
-func (p *budget) divideFiles(files int64, c *Config) {
+func (b *budget) divideFiles(files int64, c *Config) {
 	if files == 0 {
 		return
 	}
 	state := clamp(files/4, 74, 1000)
 	rest := files - reservedFiles - state
-	p.node.StateFiles = int(state)
+	b.node.StateFiles = int(state)
 	if !c.Cluster.Alone() || c.Cluster.Addr != "" {
 		nodes := clamp(files/8, 24, 512)
-		p.node.Accepted = int(nodes)
+		b.node.Accepted = int(nodes)
 		rest -= nodes
 	}
 	if c.Storage.Driver == "s3" {
-		p.calls = min(p.calls, max(files/10, 8))
-		rest -= p.calls
+		b.calls = min(b.calls, max(files/10, 8))
+		rest -= b.calls
 	}
 	clients := max(rest*4/9, (rest-maxDebugConns)/2)
-	p.clients = min(p.clients, max(clients, minClients))
+	b.clients = min(b.clients, max(clients, minClients))
 }
 
 // divideMemory limits the heap to 85% of the memory limit. The rest covers kernel memory, such as socket buffers, and
 // heap growth between collections. With enough memory, the configured values apply.
-func (p *budget) divideMemory(memory int64, c *Config) {
-	plenty := p.uploads + baseMemory + ballast
-	p.heap, p.ballast, p.windows = plenty, ballast, maxWindows
+func (b *budget) divideMemory(memory int64, c *Config) {
+	plenty := b.uploads + baseMemory + ballast
+	b.heap, b.ballast, b.windows = plenty, ballast, maxWindows
 	if c.Storage.Driver == "s3" { // only S3 uploads fill the heap up to its limit
-		p.heap -= programMemory
+		b.heap -= programMemory
 	}
 	if memory == 0 {
 		return
 	}
 	room := memory / 100 * 85
-	p.windows = min(maxWindows, room/8)
+	b.windows = min(maxWindows, room/8)
 	left := room - baseMemory
 	if c.Storage.Driver == "s3" {
 		if room < plenty {
-			p.uploads = min(p.uploads, max(room/4, 8<<20))
+			b.uploads = min(b.uploads, max(room/4, 8<<20))
 		}
-		left -= p.uploads
+		left -= b.uploads
 	}
-	p.clients = min(p.clients, max(max(left, room/4)/clientMemory, minClients))
+	b.clients = min(b.clients, max(max(left, room/4)/clientMemory, minClients))
 	if room >= plenty {
 		return
 	}
 	// The ballast uses no physical memory, so it is added to the limit.
-	p.ballast = min(ballast, room/8)
-	p.heap = room + p.ballast
-	p.node.Cache = min(stateCache, max(room/24, 2<<20))
-	p.node.WriteBuffer = uint64(min(stateBuffer, max(room/48, 1<<20)))
+	b.ballast = min(ballast, room/8)
+	b.heap = room + b.ballast
+	b.node.Cache = min(stateCache, max(room/24, 2<<20))
+	b.node.WriteBuffer = uint64(min(stateBuffer, max(room/48, 1<<20)))
 }
 
 func clamp(n, low, high int64) int64 { return min(max(n, low), high) }

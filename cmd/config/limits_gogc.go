@@ -7,13 +7,13 @@ import (
 
 // tuneCollector makes Go's garbage collector run rarely on a small heap and more often near the soft memory limit. GOGC
 // and GOMEMLIMIT take precedence if they are set.
-func (p budget) tuneCollector(getenv func(string) string) (release func()) {
+func (b budget) tuneCollector(getenv func(string) string) (release func()) {
 	var held []byte
 	if getenv("GOGC") == "" {
-		held = make([]byte, p.ballast)
+		held = make([]byte, b.ballast)
 	}
 	if getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(p.heap - p.ballast + int64(len(held)))
+		debug.SetMemoryLimit(b.heap - b.ballast + int64(len(held)))
 	}
 	return func() { runtime.KeepAlive(held) }
 }

@@ -123,116 +123,116 @@ func join(section, name string) string {
 func scalar(s string) *yaml.Node { return &yaml.Node{Kind: yaml.ScalarNode, Value: s} }
 
 // problem records an error for a key, at the location where the key was set.
-func (k *parser) problem(path, format string, args ...any) {
-	k.problems = append(k.problems, Problem{Where: k.source[path], Key: path, Text: redact.Text(fmt.Sprintf(format, args...))})
+func (p *parser) problem(path, format string, args ...any) {
+	p.problems = append(p.problems, Problem{Where: p.source[path], Key: path, Text: redact.Text(fmt.Sprintf(format, args...))})
 }
 
 // isVariable reports whether a source is an environment variable.
 func isVariable(source string) bool { return strings.HasPrefix(source, "$") }
 
-func (k *parser) notice(where, path, format string, args ...any) {
-	k.notices = append(k.notices, Problem{Where: where, Key: path, Text: redact.Text(fmt.Sprintf(format, args...))}.String())
+func (p *parser) notice(where, path, format string, args ...any) {
+	p.notices = append(p.notices, Problem{Where: where, Key: path, Text: redact.Text(fmt.Sprintf(format, args...))}.String())
 }
 
 // named reports whether the file or the environment mentions the key, or any key in the section.
-func (k *parser) named(path string) bool { return k.source[path] != "" }
+func (p *parser) named(path string) bool { return p.source[path] != "" }
 
 // put applies a YAML node to the key or section at path. It reports an unknown path as a problem.
-func (k *parser) put(path string, n *yaml.Node, where string) {
-	key := k.byPath[path]
+func (p *parser) put(path string, n *yaml.Node, where string) {
+	key := p.byPath[path]
 	if key != nil && !empty(n) {
-		k.checkOneName(key, path, where)
+		p.checkOneName(key, path, where)
 	}
 	switch {
 	case key != nil && key.class == ignored:
 		if !empty(n) {
-			k.notice(where, path, "ignored: %s", key.doc)
+			p.notice(where, path, "ignored: %s", key.doc)
 		}
 	case key != nil && key.class == unsupported:
-		key.unsupported.node, k.source[path] = n, where
-	case key == nil && !k.sections[path]:
-		k.problems = append(k.problems, Problem{Where: where, Key: path, Text: "unknown key" + k.nearest(path)})
-	case k.sections[path] && (empty(n) || n.Kind == yaml.MappingNode):
-		k.mark(path, where) // an empty "filesystem:" selects the section without changing it
-		k.walk(path, n, where)
+		key.unsupported.node, p.source[path] = n, where
+	case key == nil && !p.sections[path]:
+		p.problems = append(p.problems, Problem{Where: where, Key: path, Text: "unknown key" + p.nearest(path)})
+	case p.sections[path] && (empty(n) || n.Kind == yaml.MappingNode):
+		p.mark(path, where) // an empty "filesystem:" selects the section without changing it
+		p.walk(path, n, where)
 	case key == nil:
-		k.problems = append(k.problems, Problem{Where: where, Key: path,
-			Text: fmt.Sprintf("got %s, expected a section with keys such as %s", notASection(n), k.example(path))})
+		p.problems = append(p.problems, Problem{Where: where, Key: path,
+			Text: fmt.Sprintf("got %s, expected a section with keys such as %s", notASection(n), p.example(path))})
 	case key.restricts && key.selectsDefault(trimmed(n)):
-		k.problems = append(k.problems, Problem{Where: where, Key: path, Text: "is empty, which could allow more access than intended: set a value, or remove the key"})
+		p.problems = append(p.problems, Problem{Where: where, Key: path, Text: "is empty, which could allow more access than intended: set a value, or remove the key"})
 	case key.selectsDefault(n):
-		k.unset(key)
+		p.unset(key)
 	default:
-		k.set(key, n, where)
+		p.set(key, n, where)
 	}
 }
 
 // checkOneName records the path by which a key is set, and reports a renamed key that is set by both its paths.
-func (k *parser) checkOneName(key *key, path, where string) {
+func (p *parser) checkOneName(key *key, path, where string) {
 	if key.spelled != "" && key.spelled != path {
-		k.problems = append(k.problems, Problem{Where: where, Key: path,
+		p.problems = append(p.problems, Problem{Where: where, Key: path,
 			Text: fmt.Sprintf("is the same setting as %s (%s): keep only %s", key.spelled, key.spelledAt, key.path)})
 	}
 	key.spelled, key.spelledAt = path, where
 }
 
 // set parses and stores the value of a key.
-func (k *parser) set(key *key, n *yaml.Node, where string) {
+func (p *parser) set(key *key, n *yaml.Node, where string) {
 	path, n := key.path, trimmed(n)
-	inFile, before := k.named(path) && !isVariable(k.source[path]), fmt.Sprint(key.into.plain())
-	k.mark(path, where)
+	inFile, before := p.named(path) && !isVariable(p.source[path]), fmt.Sprint(key.into.plain())
+	p.mark(path, where)
 	key.written = n.Value
 	switch {
-	case k.sections[path] && len(n.Value) > maxQuotedScalar:
-		k.problem(path, "got %s, expected a section with keys such as %s", notASection(n), k.example(path))
+	case p.sections[path] && len(n.Value) > maxQuotedScalar:
+		p.problem(path, "got %s, expected a section with keys such as %s", notASection(n), p.example(path))
 	case !key.secret && foldedSecret.MatchString(n.Value):
-		k.problem(path, "has another setting in its value: is the next line indented too far, or a space missing after its colon?")
+		p.problem(path, "has another setting in its value: is the next line indented too far, or a space missing after its colon?")
 	default:
 		if err := key.into.set(n); err != nil { // secret keys accept any text, so no error quotes a secret
-			k.problem(path, "%s", err)
+			p.problem(path, "%s", err)
 		}
 	}
-	k.overridden[path] = inFile && isVariable(where) && fmt.Sprint(key.into.plain()) != before
+	p.overridden[path] = inFile && isVariable(where) && fmt.Sprint(key.into.plain()) != before
 }
 
 // unset clears a key that has no default and accepts an empty value. Other keys keep their values.
-func (k *parser) unset(key *key) {
+func (p *parser) unset(key *key) {
 	if key.def == "" && key.into.set(scalar("")) == nil {
 		key.written = ""
-		delete(k.source, key.path)
+		delete(p.source, key.path)
 	}
 }
 
 // rejectUnsupported records a problem for each unsupported key that enables something.
-func (k *parser) rejectUnsupported() {
-	for _, key := range k.keys {
+func (p *parser) rejectUnsupported() {
+	for _, key := range p.keys {
 		if key.class == unsupported && key.unsupported.enabled() {
-			k.problem(key.path, "not supported: %s", key.doc)
+			p.problem(key.path, "not supported: %s", key.doc)
 		}
 	}
 }
 
 // hasValues reports whether any key in the section was given a value. Unlike named, it is false for an empty section.
-func (k *parser) hasValues(section string) bool {
-	return slices.ContainsFunc(k.keys, func(key key) bool {
-		return key.class == supported && strings.HasPrefix(key.path, section+".") && k.named(key.path) && !isZero(key.into.plain())
+func (p *parser) hasValues(section string) bool {
+	return slices.ContainsFunc(p.keys, func(key key) bool {
+		return key.class == supported && strings.HasPrefix(key.path, section+".") && p.named(key.path) && !isZero(key.into.plain())
 	})
 }
 
 // mark records the source of path, and of the enclosing sections that have no source yet.
-func (k *parser) mark(path, where string) {
-	k.source[path] = where
+func (p *parser) mark(path, where string) {
+	p.source[path] = where
 	for s := parentOf(path); s != ""; s = parentOf(s) {
-		if k.source[s] == "" {
-			k.source[s] = where
+		if p.source[s] == "" {
+			p.source[s] = where
 		}
 	}
 }
 
 // nearest returns " (did you mean ...?)" for an unknown key, or "" if no key is similar.
-func (k *parser) nearest(path string) string {
+func (p *parser) nearest(path string) string {
 	best, bestDistance := "", 4
-	for _, key := range k.keys {
+	for _, key := range p.keys {
 		for p := key.path; p != ""; p = parentOf(p) {
 			d := distance(path, p)
 			if parentOf(p) != parentOf(path) && lastOf(p) == lastOf(path) && key.class == supported {
@@ -252,9 +252,9 @@ func (k *parser) nearest(path string) string {
 func lastOf(path string) string { return path[strings.LastIndexByte(path, '.')+1:] }
 
 // example lists up to three keys of a section.
-func (k *parser) example(section string) string {
+func (p *parser) example(section string) string {
 	var names []string
-	for _, key := range k.keys {
+	for _, key := range p.keys {
 		if rest, ok := strings.CutPrefix(key.path, section+"."); ok && key.class == supported && len(names) < 3 {
 			name, _, _ := strings.Cut(rest, ".")
 			if !slices.Contains(names, name) {

@@ -59,11 +59,11 @@ func notASection(n *yaml.Node) string {
 }
 
 // keyName returns a key's name with any value that was joined to it redacted, as in {secretkey:VALUE}.
-func (k *parser) keyName(section, name string) string {
+func (p *parser) keyName(section, name string) string {
 	switch i := strings.IndexAny(name, ":= \t\u00a0"); {
 	case i >= 0:
-		return k.keyName(section, name[:i]) + " " + redacted
-	case looksGenerated(name) && !strings.HasPrefix(name, "x-") && k.nearest(strings.ToLower(join(section, name))) == "":
+		return p.keyName(section, name[:i]) + " " + redacted
+	case looksGenerated(name) && !strings.HasPrefix(name, "x-") && p.nearest(strings.ToLower(join(section, name))) == "":
 		return redacted
 	}
 	return name
@@ -106,8 +106,8 @@ func Misplaced(path string) bool {
 }
 
 // redactMisplaced removes secrets from values that appear in logs and messages. It runs before those values are used.
-func (k *parser) redactMisplaced() {
-	for _, key := range k.keys {
+func (p *parser) redactMisplaced() {
+	for _, key := range p.keys {
 		t, ok := key.into.(text)
 		switch {
 		case !ok:
@@ -116,7 +116,7 @@ func (k *parser) redactMisplaced() {
 		case lastOf(key.path) == "regionendpoint":
 			if bare, had := withoutLogin(*t.at); had {
 				*t.at = bare
-				k.notice(k.source[key.path], key.path, "its user and password are ignored: requests are signed with accesskey and secretkey")
+				p.notice(p.source[key.path], key.path, "its user and password are ignored: requests are signed with accesskey and secretkey")
 			}
 		}
 	}

@@ -92,15 +92,15 @@ func withPort(addr, port string) string {
 
 // choose returns the selected alternative of a section: the one that the section's own variable names
 // (REGISTRY_STORAGE=s3), or else the only one that is configured, or else def.
-func (k *parser) choose(section, def string, options ...string) string {
-	given, _ := k.byPath[section].into.plain().(string)
-	where := k.source[section]
+func (p *parser) choose(section, def string, options ...string) string {
+	given, _ := p.byPath[section].into.plain().(string)
+	where := p.source[section]
 	if given != "" && where == envName(section) {
 		return given
 	}
 	var configured []string
 	for _, option := range options {
-		if option == given || k.named(join(section, option)) {
+		if option == given || p.named(join(section, option)) {
 			configured = append(configured, option)
 		}
 	}
@@ -111,8 +111,8 @@ func (k *parser) choose(section, def string, options ...string) string {
 		return configured[0]
 	}
 	first, second := configured[0], configured[1]
-	k.problem(section, "both %s (%s) and %s (%s) are configured, expected one: remove one, or choose with %s",
-		first, cmp.Or(k.source[join(section, first)], where), second, cmp.Or(k.source[join(section, second)], where),
+	p.problem(section, "both %s (%s) and %s (%s) are configured, expected one: remove one, or choose with %s",
+		first, cmp.Or(p.source[join(section, first)], where), second, cmp.Or(p.source[join(section, second)], where),
 		envName(section)[1:])
 	return first
 }
@@ -122,18 +122,18 @@ func envName(path string) string {
 }
 
 // chooseTLS returns the TLS mode: "none", "files" or "issued".
-func (k *parser) chooseTLS(addr string) string {
-	given, _ := k.byPath["http.tls"].into.plain().(string)
-	files := k.named("http.tls.certificate") || k.named("http.tls.key")
+func (p *parser) chooseTLS(addr string) string {
+	given, _ := p.byPath["http.tls"].into.plain().(string)
+	files := p.named("http.tls.certificate") || p.named("http.tls.key")
 	switch {
-	case given == "none" && files && k.source["http.tls"] != envName("http.tls"):
-		k.problem("http.tls", "both none and a certificate (%s) are set, expected one",
-			cmp.Or(k.source["http.tls.certificate"], k.source["http.tls.key"]))
+	case given == "none" && files && p.source["http.tls"] != envName("http.tls"):
+		p.problem("http.tls", "both none and a certificate (%s) are set, expected one",
+			cmp.Or(p.source["http.tls.certificate"], p.source["http.tls.key"]))
 	case given == "none":
 		return "none"
 	case files:
 		return "files"
-	case k.named("http.tls.names") || !api.Loopback(addr):
+	case p.named("http.tls.names") || !api.Loopback(addr):
 		return "issued"
 	}
 	return "none"

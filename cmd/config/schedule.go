@@ -41,12 +41,12 @@ func (c *Config) resolveSchedules(k *parser) {
 
 // checkSchedules rejects a schedule without a positive interval on a new node. A node with existing state uses the
 // default.
-func (e *validator) checkSchedules() {
-	for _, s := range e.keys.noIntervals {
-		if errors.Is(cluster.HasState(e.Cluster.DataDir), cluster.ErrHasState) {
-			e.notice(s.path, "%s; until then, %s is used", s.err, s.fallback)
+func (v *validator) checkSchedules() {
+	for _, s := range v.keys.noIntervals {
+		if errors.Is(cluster.HasState(v.Cluster.DataDir), cluster.ErrHasState) {
+			v.notice(s.path, "%s; until then, %s is used", s.err, s.fallback)
 		} else {
-			e.reject(s.path, s.err)
+			v.reject(s.path, s.err)
 		}
 	}
 }

@@ -39,10 +39,10 @@ func (c *Config) SecretAtRisk() string {
 }
 
 // checkSecretSurvives warns if backups are taken that a restore could not fully use.
-func (e *validator) checkSecretSurvives() {
-	if warning := e.SecretAtRisk(); warning != "" && e.Backup.Enabled {
-		e.notice("cluster.secretfile", "%s", warning)
-		e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
+func (v *validator) checkSecretSurvives() {
+	if warning := v.SecretAtRisk(); warning != "" && v.Backup.Enabled {
+		v.notice("cluster.secretfile", "%s", warning)
+		v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
 	}
 }
 

@@ -18,26 +18,26 @@ const (
 )
 
 // expandPath expands $CREDENTIALS_DIRECTORY at the start of path.
-func (k *parser) expandPath(path string) string {
+func (p *parser) expandPath(path string) string {
 	first, name, _ := strings.Cut(path, "/")
 	if first != "$"+credentialsVariable && first != "${"+credentialsVariable+"}" {
 		return path
 	}
-	return filepath.Join(cmp.Or(k.credentials, unitCredentials), name)
+	return filepath.Join(cmp.Or(p.credentials, unitCredentials), name)
 }
 
 // expandPaths applies expandPath to every key that names files.
-func (k *parser) expandPaths() {
-	for _, key := range k.keys {
+func (p *parser) expandPaths() {
+	for _, key := range p.keys {
 		if key.file == "" {
 			continue
 		}
 		switch into := key.into.(type) {
 		case text:
-			*into.at = k.expandPath(*into.at)
+			*into.at = p.expandPath(*into.at)
 		case list:
 			for i, path := range *into.at {
-				(*into.at)[i] = k.expandPath(path)
+				(*into.at)[i] = p.expandPath(path)
 			}
 		}
 	}
@@ -45,15 +45,15 @@ func (k *parser) expandPaths() {
 
 // aclBits returns the permission bits that a file's ACL grants to p as a named user or through a named group, before the
 // mask is applied. Systemd uses such ACLs to let a service read its credentials.
-func (p account) aclBits(path string) (bits uint32) {
+func (a account) aclBits(path string) (bits uint32) {
 	const header, entry, namedUser, namedGroup = 4, 8, 0x02, 0x08 // linux/posix_acl_xattr.h
 	acl := make([]byte, 4096)
 	n, err := unix.Getxattr(path, "system.posix_acl_access", acl)
 	for i := header; err == nil && i+entry <= n; i += entry {
 		switch tag, id := acl[i], binary.LittleEndian.Uint32(acl[i+4:]); {
-		case tag == namedUser && id == p.uid:
+		case tag == namedUser && id == a.uid:
 			return uint32(acl[i+2])
-		case tag == namedGroup && slices.Contains(p.groups, id):
+		case tag == namedGroup && slices.Contains(a.groups, id):
 			bits |= uint32(acl[i+2])
 		}
 	}

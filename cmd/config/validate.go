@@ -79,38 +79,38 @@ func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
 
 // reject records err, or each error joined in it, as a problem. A message that starts with a key is attributed to that
 // key, and any other message to path.
-func (e *validator) reject(path string, err error) {
+func (v *validator) reject(path string, err error) {
 	for _, err := range flatten(err) {
 		if more := flatten(err); len(more) > 1 {
-			e.reject(path, err)
+			v.reject(path, err)
 			continue
 		}
 		key, text := path, redact.Text(oneLine(err.Error()))
-		if named := text[:strings.IndexAny(text+" ", ": ")]; e.keys.byPath[named] != nil || e.keys.sections[named] {
+		if named := text[:strings.IndexAny(text+" ", ": ")]; v.keys.byPath[named] != nil || v.keys.sections[named] {
 			key, text = named, strings.TrimLeft(text[len(named):], ": ")
 		}
-		e.keys.problems = append(e.keys.problems, Problem{Where: e.sourceOf(key), Key: key, Text: text, cause: err})
+		v.keys.problems = append(v.keys.problems, Problem{Where: v.sourceOf(key), Key: key, Text: text, cause: err})
 	}
 }
 
 // notice records a message that does not prevent startup.
-func (e *validator) notice(path, format string, args ...any) {
-	e.keys.notice(e.sourceOf(path), path, format, args...)
+func (v *validator) notice(path, format string, args ...any) {
+	v.keys.notice(v.sourceOf(path), path, format, args...)
 }
 
 // sourceOf returns the location at which a key, or else its nearest enclosing section, was set.
-func (e *validator) sourceOf(path string) string {
+func (v *validator) sourceOf(path string) string {
 	for ; path != ""; path = parentOf(path) {
-		if where := e.keys.source[path]; where != "" {
+		if where := v.keys.source[path]; where != "" {
 			return where
 		}
 	}
-	return e.File
+	return v.File
 }
 
 // hasProblem reports whether the key or section already has a problem. Callers use it to suppress follow-up errors.
-func (e *validator) hasProblem(path string) bool {
-	for _, p := range e.keys.problems {
+func (v *validator) hasProblem(path string) bool {
+	for _, p := range v.keys.problems {
 		if p.Key == path || strings.HasPrefix(p.Key, path+".") {
 			return true
 		}

@@ -25,34 +25,34 @@ import (
 const maxFileSize = 16 << 20
 
 // checkFiles verifies that every file named by a key is readable. It runs before any check that reads one.
-func (e *validator) checkFiles() {
-	for _, k := range e.keys.keys {
-		if k.file == "" || !e.relevant(k.path) {
+func (v *validator) checkFiles() {
+	for _, k := range v.keys.keys {
+		if k.file == "" || !v.relevant(k.path) {
 			continue
 		}
 		for _, path := range textsOf(k.into) {
 			if path == redacted {
-				e.reject(k.path, ErrMisplaced)
+				v.reject(k.path, ErrMisplaced)
 			} else if err := checkReadable(path); errors.Is(err, fs.ErrNotExist) {
-				e.reject(k.path, fmt.Errorf("%s does not exist: %s", path, strings.ReplaceAll(k.file, "FILE", path)))
+				v.reject(k.path, fmt.Errorf("%s does not exist: %s", path, strings.ReplaceAll(k.file, "FILE", path)))
 			} else if err != nil {
-				e.reject(k.path, err)
+				v.reject(k.path, err)
 			} else {
-				e.warnOfDamagedCertificates(k.path, path)
+				v.warnOfDamagedCertificates(k.path, path)
 			}
 		}
 	}
 }
 
 // warnOfDamagedCertificates reports certificate blocks that TLS would skip without an error.
-func (e *validator) warnOfDamagedCertificates(key, path string) {
+func (v *validator) warnOfDamagedCertificates(key, path string) {
 	if isInheritedFD(path) {
 		return
 	}
 	file, _ := os.ReadFile(path) // the setting's own check reports a file that cannot be read
 	if all, damaged := pemfile.Certificates(file); damaged > 0 && len(all) > 0 {
-		e.notice(key, "%s: %d of %d certificates are truncated or damaged, and are ignored: copy the file again", path, damaged, damaged+len(all))
-		e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
+		v.notice(key, "%s: %d of %d certificates are truncated or damaged, and are ignored: copy the file again", path, damaged, damaged+len(all))
+		v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
 	}
 }
 
@@ -120,11 +120,11 @@ func kindOfFile(m fs.FileMode) string {
 
 // skipFiles reports whether the contents of a section's files must not be validated: in a syntax-only check, if the
 // section already has a problem, or if a file can be read only once.
-func (e *validator) skipFiles(section string) bool {
-	if e.occasion == Elsewhere || e.hasProblem(section) {
+func (v *validator) skipFiles(section string) bool {
+	if v.occasion == Elsewhere || v.hasProblem(section) {
 		return true
 	}
-	for _, k := range e.keys.keys {
+	for _, k := range v.keys.keys {
 		if k.file != "" && strings.HasPrefix(k.path, section+".") && slices.ContainsFunc(textsOf(k.into), isInheritedFD) {
 			return true
 		}
@@ -132,54 +132,54 @@ func (e *validator) skipFiles(section string) bool {
 	return false
 }
 
-func (e *validator) checkLogging() {
-	_, err := logging.New(io.Discard, logging.Config{Level: e.Log.Level, Formatter: e.Log.Formatter, Fields: e.Log.Attributes()})
-	e.reject("log", err)
+func (v *validator) checkLogging() {
+	_, err := logging.New(io.Discard, logging.Config{Level: v.Log.Level, Formatter: v.Log.Formatter, Fields: v.Log.Attributes()})
+	v.reject("log", err)
 }
 
 // checkHtpasswd validates the auth section and reads the htpasswd file.
-func (e *validator) checkHtpasswd() {
-	c := e.ForAuth(e.metrics, e.log)
-	if err := c.Validate(); err != nil || e.skipFiles("auth") {
-		e.reject("auth", err)
+func (v *validator) checkHtpasswd() {
+	c := v.ForAuth(v.metrics, v.log)
+	if err := c.Validate(); err != nil || v.skipFiles("auth") {
+		v.reject("auth", err)
 		return
 	}
 	access, err := auth.New(c)
 	if err != nil {
-		e.reject("auth", err)
+		v.reject("auth", err)
 		return
 	}
-	if e.occasion == Asked {
+	if v.occasion == Asked {
 		for _, fault := range access.Unusable() {
-			e.notice("auth.htpasswd.path", "%s, %s: this line cannot be used to log in", e.Auth.Path, fault)
-			e.Warnings = append(e.Warnings, e.keys.notices[len(e.keys.notices)-1])
+			v.notice("auth.htpasswd.path", "%s, %s: this line cannot be used to log in", v.Auth.Path, fault)
+			v.Warnings = append(v.Warnings, v.keys.notices[len(v.keys.notices)-1])
 		}
 	}
 }
 
 // checkListener validates the http section and its certificates.
-func (e *validator) checkListener() {
-	server, err := e.newServer()
+func (v *validator) checkListener() {
+	server, err := v.newServer()
 	if err != nil {
-		e.reject("http.tls.names", err) // errors without a key concern the cluster-issued certificate
+		v.reject("http.tls.names", err) // errors without a key concern the cluster-issued certificate
 		return
 	}
-	if e.skipFiles("http.tls") {
+	if v.skipFiles("http.tls") {
 		return
 	}
 	if err := server.Reload(); err != nil {
-		e.reject("http.tls", errors.Unwrap(err))
+		v.reject("http.tls", errors.Unwrap(err))
 		return
 	}
-	e.Expiring = server.Expiring()
-	if ends := server.CertificateExpiry(); e.occasion == Asked && !ends.IsZero() && time.Now().After(ends) {
-		e.notice("http.tls.certificate", "%s expired at %s, so clients reject it: renew it; a running node reloads the file automatically",
-			e.HTTP.TLS.Certificate, ends.UTC().Format(time.RFC3339))
+	v.Expiring = server.Expiring()
+	if ends := server.CertificateExpiry(); v.occasion == Asked && !ends.IsZero() && time.Now().After(ends) {
+		v.notice("http.tls.certificate", "%s expired at %s, so clients reject it: renew it; a running node reloads the file automatically",
+			v.HTTP.TLS.Certificate, ends.UTC().Format(time.RFC3339))
 	}
 }
 
 // newServer builds the registry's HTTP server, which opens nothing until it runs.
-func (e *validator) newServer() (*api.Server, error) {
+func (v *validator) newServer() (*api.Server, error) {
 	health, err := api.NewHealth(api.HealthConfig{Node: stubNode{}})
 	if err != nil {
 		return nil, err
@@ -189,7 +189,7 @@ func (e *validator) newServer() (*api.Server, error) {
 	if err != nil {
 		return nil, err
 	}
-	c, err := e.ForAPI(e.host, trust, e.metrics, e.log)
+	c, err := v.ForAPI(v.host, trust, v.metrics, v.log)
 	if err != nil {
 		return nil, err
 	}
@@ -212,29 +212,29 @@ func (stubNode) Started() bool { return false }
 func (stubNode) DebugState() any { return nil }
 
 // checkNodes validates the cluster section, including the secret and the operator's CA.
-func (e *validator) checkNodes(ctx context.Context) {
+func (v *validator) checkNodes(ctx context.Context) {
 	secrets := []string{cluster.GenerateSecret()} // placeholder for a single node that has no secret yet
-	unread := e.skipFiles("cluster")
-	if path := e.SecretPath(); !unread && (e.Cluster.SecretFile != "" || exists(path)) {
+	unread := v.skipFiles("cluster")
+	if path := v.SecretPath(); !unread && (v.Cluster.SecretFile != "" || exists(path)) {
 		read, warning, err := cluster.ReadSecretFile(path)
 		if err != nil {
-			e.reject("cluster.secretfile", e.withSecretRemedy(err))
+			v.reject("cluster.secretfile", v.withSecretRemedy(err))
 			return
 		}
-		if secrets = read; warning != "" && e.occasion == Asked {
-			e.notice("cluster.secretfile", "%s", warning)
+		if secrets = read; warning != "" && v.occasion == Asked {
+			v.notice("cluster.secretfile", "%s", warning)
 		}
 	}
-	e.checkJoin()
-	c := e.ForCluster(secrets, e.metrics, e.log)
+	v.checkJoin()
+	c := v.ForCluster(secrets, v.metrics, v.log)
 	err := c.Validate()
 	if err == nil && c.OperatorCA != nil && !unread {
 		err = c.OperatorCA.Examine(time.Now())
-		e.Expiring = errors.Join(e.Expiring, c.OperatorCA.Expiring(time.Now()))
+		v.Expiring = errors.Join(v.Expiring, c.OperatorCA.Expiring(time.Now()))
 	}
-	e.reject("cluster", err)
-	if err == nil && e.occasion == Asked {
-		e.checkAdvertise(ctx, c)
+	v.reject("cluster", err)
+	if err == nil && v.occasion == Asked {
+		v.checkAdvertise(ctx, c)
 	}
 }
 
@@ -242,53 +242,53 @@ func (e *validator) checkNodes(ctx context.Context) {
 const dnsTimeout = 2 * time.Second
 
 // checkAdvertise determines the addresses that this node would advertise.
-func (e *validator) checkAdvertise(ctx context.Context, c cluster.Config) {
+func (v *validator) checkAdvertise(ctx context.Context, c cluster.Config) {
 	ctx, cancel := context.WithTimeout(ctx, dnsTimeout)
 	defer cancel()
 	r, err := c.Reach(ctx)
 	switch {
 	case err == nil:
 		for _, w := range r.Warnings {
-			e.notice("cluster.advertise", "%s", w)
+			v.notice("cluster.advertise", "%s", w)
 		}
-		e.Reach = r
+		v.Reach = r
 	case cluster.MayCome(err) || ctx.Err() != nil:
 		unknown := "is not set, and this node's address"
 		if c.Advertise != "" {
 			unknown = "is " + c.Advertise + ", but this node's gossip address"
 		}
-		e.notice("cluster.advertise", "%s cannot be determined now; at startup the node waits for it, and exits if it stays unknown: %s", unknown, oneLine(err.Error()))
+		v.notice("cluster.advertise", "%s cannot be determined now; at startup the node waits for it, and exits if it stays unknown: %s", unknown, oneLine(err.Error()))
 	default:
-		e.reject("cluster.advertise", err)
+		v.reject("cluster.advertise", err)
 	}
 }
 
 // checkJoin adds notices for entries of cluster.join that would block the first start forever. They are not errors,
 // because a cluster that is already bootstrapped still works.
-func (e *validator) checkJoin() {
+func (v *validator) checkJoin() {
 	seen := map[string]bool{}
-	for _, addr := range e.Cluster.Join {
+	for _, addr := range v.Cluster.Join {
 		host, _, err := net.SplitHostPort(addr)
 		if _, not := netip.ParseAddr(host); err != nil || host == "" || not != nil && strings.ContainsRune(host, ':') {
-			e.notice("cluster.join", "%q is not a valid node address: use a host name or an IP address, with a port if it is not 7946", addr)
+			v.notice("cluster.join", "%q is not a valid node address: use a host name or an IP address, with a port if it is not 7946", addr)
 		}
-		if seen[addr] && !e.keys.named("cluster.expect") {
-			e.notice("cluster.join", "lists %s twice, so a new cluster waits for %d nodes: remove the duplicate, or set cluster.expect", addr, e.Cluster.Expect)
+		if seen[addr] && !v.keys.named("cluster.expect") {
+			v.notice("cluster.join", "lists %s twice, so a new cluster waits for %d nodes: remove the duplicate, or set cluster.expect", addr, v.Cluster.Expect)
 		}
 		seen[addr] = true
-		if key := e.nonGossipKey(portOf(addr)); key != "" {
-			e.notice("cluster.join", "%q uses the port of %s: use the port of cluster.gossip.addr, %s", addr, key, portOf(e.Cluster.GossipAddr))
+		if key := v.nonGossipKey(portOf(addr)); key != "" {
+			v.notice("cluster.join", "%q uses the port of %s: use the port of cluster.gossip.addr, %s", addr, key, portOf(v.Cluster.GossipAddr))
 		}
 	}
 }
 
 // nonGossipKey returns the key of a listener other than gossip that uses port, or "".
-func (e *validator) nonGossipKey(port string) string {
-	if port == portOf(e.Cluster.GossipAddr) {
+func (v *validator) nonGossipKey(port string) string {
+	if port == portOf(v.Cluster.GossipAddr) {
 		return ""
 	}
 	for _, l := range []struct{ key, addr string }{
-		{"http.addr", e.HTTP.Addr}, {"http.debug.addr", e.HTTP.DebugAddr}, {"cluster.addr", e.Cluster.Addr},
+		{"http.addr", v.HTTP.Addr}, {"http.debug.addr", v.HTTP.DebugAddr}, {"cluster.addr", v.Cluster.Addr},
 	} {
 		if port == portOf(l.addr) {
 			return l.key

@@ -20,35 +20,35 @@ import (
 )
 
 // checkDirectories verifies that the directories that the node writes to are writable or can be created.
-func (e *validator) checkDirectories() {
-	data := e.Cluster.DataDir
-	if !e.hasProblem("cluster.datadir") {
+func (v *validator) checkDirectories() {
+	data := v.Cluster.DataDir
+	if !v.hasProblem("cluster.datadir") {
 		if err := checkWritable(data); err != nil {
 			remedy := "choose a persistent directory that this user can write to"
 			if uid, gid, found := ownerOf(data); found && int(uid) != os.Geteuid() {
 				remedy = "run pontoon as its owner, " + lookupAccount(uid, gid).name + ", or choose another directory"
 			}
-			e.reject("cluster.datadir", fmt.Errorf("%w: %s", err, remedy))
+			v.reject("cluster.datadir", fmt.Errorf("%w: %s", err, remedy))
 			return
 		}
-		e.reject("cluster.datadir", admin.ExaminePath(filepath.Join(data, SocketName)))
-		e.reject("cluster.datadir", cluster.ExamineDirectory(data, e.Cluster.ID))
+		v.reject("cluster.datadir", admin.ExaminePath(filepath.Join(data, SocketName)))
+		v.reject("cluster.datadir", cluster.ExamineDirectory(data, v.Cluster.ID))
 	}
 	// An existing member starts even if its layer directory is not mounted. It reports that, serves manifests, and
 	// accepts layers once the directory is mounted.
-	if e.Storage.Driver == "filesystem" && !errors.Is(cluster.HasState(data), cluster.ErrHasState) {
-		e.reject("storage.filesystem.rootdirectory", checkStoreDirectory(e.Storage.Filesystem.RootDirectory, data))
+	if v.Storage.Driver == "filesystem" && !errors.Is(cluster.HasState(data), cluster.ErrHasState) {
+		v.reject("storage.filesystem.rootdirectory", checkStoreDirectory(v.Storage.Filesystem.RootDirectory, data))
 	}
-	if e.Backup.Enabled && e.Backup.Directory != "" {
-		e.reject("backup.directory", checkStoreDirectory(e.Backup.Directory, data))
+	if v.Backup.Enabled && v.Backup.Directory != "" {
+		v.reject("backup.directory", checkStoreDirectory(v.Backup.Directory, data))
 	}
-	if e.Cache.Size > 0 && e.Cache.Directory != "" { // the cache is optional, so this is only a notice
-		if err := checkWritable(e.Cache.Directory); err != nil {
-			e.notice("cache.directory", "%v: layers are served from storage until this is fixed", err)
+	if v.Cache.Size > 0 && v.Cache.Directory != "" { // the cache is optional, so this is only a notice
+		if err := checkWritable(v.Cache.Directory); err != nil {
+			v.notice("cache.directory", "%v: layers are served from storage until this is fixed", err)
 		}
 	}
-	if e.Audit.Directory != "" {
-		e.reject("audit.directory", checkWritable(e.Audit.Directory))
+	if v.Audit.Directory != "" {
+		v.reject("audit.directory", checkWritable(v.Audit.Directory))
 	}
 }
 
@@ -107,12 +107,12 @@ func within(dir, top string) bool {
 
 // checkAddresses verifies that the listen addresses belong to this host and that this user may bind their ports. It does
 // not check whether a port is in use.
-func (e *validator) checkAddresses(ctx context.Context) {
+func (v *validator) checkAddresses(ctx context.Context) {
 	for _, l := range []struct{ key, addr string }{
-		{"http.addr", e.HTTP.Addr}, {"http.debug.addr", e.HTTP.DebugAddr},
-		{"cluster.addr", e.Cluster.Addr}, {"cluster.gossip.addr", e.Cluster.GossipAddr},
+		{"http.addr", v.HTTP.Addr}, {"http.debug.addr", v.HTTP.DebugAddr},
+		{"cluster.addr", v.Cluster.Addr}, {"cluster.gossip.addr", v.Cluster.GossipAddr},
 	} {
-		e.reject(l.key, checkBindable(ctx, l.addr))
+		v.reject(l.key, checkBindable(ctx, l.addr))
 	}
 }
 

@@ -13,28 +13,28 @@ import (
 // checkOwnerAccess reports the configured files that the node's user cannot open. That user is the owner of the data
 // directory. The check runs only as root, because root can open any file and so passes the other checks. It considers
 // only modes and POSIX ACLs. Other mechanisms may grant access, so it adds notices instead of errors.
-func (e *validator) checkOwnerAccess() {
-	if e.host.EUID != 0 {
+func (v *validator) checkOwnerAccess() {
+	if v.host.EUID != 0 {
 		return
 	}
-	uid, gid, found := ownerOf(e.Cluster.DataDir)
+	uid, gid, found := ownerOf(v.Cluster.DataDir)
 	if !found || uid == 0 {
 		return // root needs no check, and a missing directory will belong to the user who starts the node
 	}
 	owner := lookupAccount(uid, gid)
-	for _, k := range e.keys.keys {
-		if k.file == "" || !e.relevant(k.path) {
+	for _, k := range v.keys.keys {
+		if k.file == "" || !v.relevant(k.path) {
 			continue
 		}
 		for _, path := range textsOf(k.into) {
 			if denied := owner.firstDenied(path, 4); denied != "" {
-				e.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, owner.name, owner.remedy(denied))
+				v.notice(k.path, "%s is not readable by %s, who owns cluster.datadir and runs the node: run %s", path, owner.name, owner.remedy(denied))
 			}
 		}
 	}
-	if root := e.Storage.Filesystem.RootDirectory; e.Storage.Driver == "filesystem" && exists(root) {
+	if root := v.Storage.Filesystem.RootDirectory; v.Storage.Driver == "filesystem" && exists(root) {
 		if denied := owner.firstDenied(root, 2); denied != "" {
-			e.notice("storage.filesystem.rootdirectory", "%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
+			v.notice("storage.filesystem.rootdirectory", "%s is not writable by %s, who owns cluster.datadir and runs the node: run `chown -R %s %s`",
 				root, owner.name, owner.name, denied)
 		}
 	}
@@ -84,18 +84,18 @@ func lookupAccount(uid, gid uint32) account {
 }
 
 // remedy returns a shell command, to be run as root, that lets the account read a file or enter a directory.
-func (p account) remedy(path string) string {
+func (a account) remedy(path string) string {
 	mode := "640"
 	if info, err := os.Stat(path); err == nil && info.IsDir() {
 		mode = "g+rx"
 	}
-	return fmt.Sprintf("`chgrp %s %s && chmod %s %s`", p.group, path, mode, path)
+	return fmt.Sprintf("`chgrp %s %s && chmod %s %s`", a.group, path, mode, path)
 }
 
 // firstDenied returns the first directory or file along path that the account cannot access, or "". bit is the permission
 // needed on the last element: 4 to read or 2 to write. The directories above it need 1, to search. A path that cannot be
 // inspected counts as accessible, because other checks report it.
-func (p account) firstDenied(path string, bit uint32) string {
+func (a account) firstDenied(path string, bit uint32) string {
 	real, err := filepath.EvalSymlinks(path)
 	if err != nil {
 		return ""
@@ -111,11 +111,11 @@ func (p account) firstDenied(path string, bit uint32) string {
 		}
 	}
 	for _, dir := range slices.Backward(above) {
-		if !p.hasAccess(dir, 1) {
+		if !a.hasAccess(dir, 1) {
 			return dir
 		}
 	}
-	if !p.hasAccess(real, bit) {
+	if !a.hasAccess(real, bit) {
 		return real
 	}
 	return ""
@@ -123,7 +123,7 @@ func (p account) firstDenied(path string, bit uint32) string {
 
 // hasAccess reports whether the account has the permission bit on path. It uses the first class that applies: owner, ACL
 // entry, group or other.
-func (p account) hasAccess(path string, bit uint32) bool {
+func (a account) hasAccess(path string, bit uint32) bool {
 	info, err := os.Stat(path)
 	uid, gid, found := ownerOf(path)
 	if err != nil || !found {
@@ -131,11 +131,11 @@ func (p account) hasAccess(path string, bit uint32) bool {
 	}
 	mode := uint32(info.Mode().Perm())
 	switch {
-	case uid == p.uid:
+	case uid == a.uid:
 		mode >>= 6
-	case p.aclBits(path)&bit != 0: // with an ACL, the group bits hold its mask
+	case a.aclBits(path)&bit != 0: // with an ACL, the group bits hold its mask
 		mode >>= 3
-	case slices.Contains(p.groups, gid):
+	case slices.Contains(a.groups, gid):
 		mode >>= 3
 	}
 	return mode&bit != 0

@@ -24,109 +24,109 @@ const distributionPrefix = "docker/registry/v2/"
 const bucketTimeout = 2 * time.Second
 
 // checkStore reports storage problems that would prevent startup, and images that distribution left in the store.
-func (e *validator) checkStore(ctx context.Context) {
-	if c := e.Backup; c.Enabled && c.Directory == "" && c.S3.Bucket != "" {
-		if c.S3.Bucket != e.Storage.S3.Bucket {
-			e.checkBucketSuitable("backup.s3.bucket", c.S3)
+func (v *validator) checkStore(ctx context.Context) {
+	if c := v.Backup; c.Enabled && c.Directory == "" && c.S3.Bucket != "" {
+		if c.S3.Bucket != v.Storage.S3.Bucket {
+			v.checkBucketSuitable("backup.s3.bucket", c.S3)
 		}
-		e.openBucket(ctx, "backup.s3", c.S3, func(*s3.Store) {}) // the backup job reports whether it is reachable
+		v.openBucket(ctx, "backup.s3", c.S3, func(*s3.Store) {}) // the backup job reports whether it is reachable
 	}
-	if e.Storage.Driver != "s3" {
-		root := e.Storage.Filesystem.RootDirectory
+	if v.Storage.Driver != "s3" {
+		root := v.Storage.Filesystem.RootDirectory
 		if exists(filepath.Join(root, distributionPrefix)) {
-			e.noticeDistributionImages("storage.filesystem.rootdirectory", root)
+			v.noticeDistributionImages("storage.filesystem.rootdirectory", root)
 		}
 		if !exists(filepath.Join(root, "_objects")) {
 			return // opening the store would create it
 		}
 		s, err := fs.Open(ctx, fs.Config{Root: root})
 		if err != nil {
-			e.reject("storage.filesystem.rootdirectory", err)
+			v.reject("storage.filesystem.rootdirectory", err)
 			return
 		}
-		e.checkStoreOwner(ctx, s)
-		e.reject("storage.filesystem.rootdirectory", s.Close())
+		v.checkStoreOwner(ctx, s)
+		v.reject("storage.filesystem.rootdirectory", s.Close())
 		return
 	}
-	if !e.checkBucketSuitable("storage.s3.bucket", e.Storage.S3) {
+	if !v.checkBucketSuitable("storage.s3.bucket", v.Storage.S3) {
 		return
 	}
-	e.openBucket(ctx, "storage.s3", e.Storage.S3, func(s *s3.Store) {
+	v.openBucket(ctx, "storage.s3", v.Storage.S3, func(s *s3.Store) {
 		ctx, cancel := context.WithTimeout(ctx, bucketTimeout)
 		defer cancel()
-		if e.occasion == Asked && !e.probeBucket(ctx, s) {
+		if v.occasion == Asked && !v.probeBucket(ctx, s) {
 			return
 		}
-		e.checkStoreOwner(ctx, s)
+		v.checkStoreOwner(ctx, s)
 		// Ignore errors: garbage collection reports a missing list permission, and startup reports an unreachable bucket.
 		if found, err := s.Holds(ctx, distributionPrefix); err == nil && found {
-			e.noticeDistributionImages("storage.s3.bucket", "the bucket "+e.Storage.S3.Bucket)
+			v.noticeDistributionImages("storage.s3.bucket", "the bucket "+v.Storage.S3.Bucket)
 		}
 	})
 }
 
 // checkBucketSuitable rejects a bucket that a new registry cannot use, and reports whether validation can continue. In a
 // multi-node configuration it only adds a notice, because only startup knows whether the cluster is new.
-func (e *validator) checkBucketSuitable(key string, c S3Config) bool {
+func (v *validator) checkBucketSuitable(key string, c S3Config) bool {
 	reason := c.ForDriver().Unfit()
 	switch {
 	case reason == "":
 		return true
-	case e.isMember() || !e.Cluster.Alone():
-		e.notice(key, "%s; only a cluster that already uses this bucket can start", reason)
+	case v.isMember() || !v.Cluster.Alone():
+		v.notice(key, "%s; only a cluster that already uses this bucket can start", reason)
 		return true
 	}
-	e.reject(key, errors.New(reason))
+	v.reject(key, errors.New(reason))
 	return false
 }
 
 // checkStoreOwner rejects another cluster's store if this node would bootstrap a new cluster alone, as a recreated
 // container does.
-func (e *validator) checkStoreOwner(ctx context.Context, objects blobs.Objects) {
-	if e.Cluster.Alone() {
-		e.reject("storage", cluster.ExamineStore(ctx, e.Cluster.DataDir, owner.MarkIn(objects, e.log)))
+func (v *validator) checkStoreOwner(ctx context.Context, objects blobs.Objects) {
+	if v.Cluster.Alone() {
+		v.reject("storage", cluster.ExamineStore(ctx, v.Cluster.DataDir, owner.MarkIn(objects, v.log)))
 	}
 }
 
 // openBucket loads a bucket's files and credentials and passes the store to use. It sends no request itself.
-func (e *validator) openBucket(ctx context.Context, section string, c S3Config, use func(*s3.Store)) {
+func (v *validator) openBucket(ctx context.Context, section string, c S3Config, use func(*s3.Store)) {
 	s, err := s3.Open(ctx, c.ForDriver())
 	if err != nil {
-		e.reject(section, err)
+		v.reject(section, err)
 		return
 	}
 	use(s)
-	e.reject(section, s.Close())
+	v.reject(section, s.Close())
 }
 
 // probeBucket runs the startup check of the bucket and reports whether it passed. A temporary outage is only a notice. A
 // rejected request is an error, and so is an unreachable endpoint for a new node, which would exit.
-func (e *validator) probeBucket(ctx context.Context, s *s3.Store) bool {
+func (v *validator) probeBucket(ctx context.Context, s *s3.Store) bool {
 	err := s.Check(ctx)
 	switch {
 	case err == nil:
 		return true
-	case s3.Unreachable(err) && !e.isMember():
-		e.reject("storage.s3", fmt.Errorf("open storage.s3: %w", err))
+	case s3.Unreachable(err) && !v.isMember():
+		v.reject("storage.s3", fmt.Errorf("open storage.s3: %w", err))
 	case errors.Is(err, blobs.ErrUnavailable) || ctx.Err() != nil:
-		e.notice("storage.s3", "the bucket did not respond within %v and was not checked; a node needs it for its first start: %s", bucketTimeout, oneLine(err.Error()))
+		v.notice("storage.s3", "the bucket did not respond within %v and was not checked; a node needs it for its first start: %s", bucketTimeout, oneLine(err.Error()))
 	default:
-		e.reject("storage.s3", fmt.Errorf("open storage.s3: %w", err))
+		v.reject("storage.s3", fmt.Errorf("open storage.s3: %w", err))
 	}
 	return false
 }
 
 // isMember reports whether the node already belongs to a cluster. A member can start while its store is unavailable.
-func (e *validator) isMember() bool {
+func (v *validator) isMember() bool {
 	var owner struct {
 		Cluster string `json:"cluster_id"`
 	}
-	body, err := os.ReadFile(filepath.Join(e.Cluster.DataDir, "node.json"))
+	body, err := os.ReadFile(filepath.Join(v.Cluster.DataDir, "node.json"))
 	return err == nil && json.Unmarshal(body, &owner) == nil && owner.Cluster != ""
 }
 
-func (e *validator) noticeDistributionImages(key, where string) {
-	e.notice(key, "%s contains images of distribution in %s. They are not served until you import them with `pontoon import in-place`. "+
+func (v *validator) noticeDistributionImages(key, where string) {
+	v.notice(key, "%s contains images of distribution in %s. They are not served until you import them with `pontoon import in-place`. "+
 		"Alternatively, run the old registry on another port, copy them with `pontoon import registry OLD-HOST:PORT`, and only then delete that directory. "+
 		"After an import in place, do not delete it until `pontoon import status` shows that it is no longer needed", where, distributionPrefix)
 }

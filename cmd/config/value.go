@@ -317,7 +317,7 @@ func (l list) plain() any { return slices.Clone(*l.at) }
 // stringMap is a section with arbitrary keys, each with one or more strings.
 type stringMap struct{ at *map[string][]string }
 
-func (t stringMap) set(n *yaml.Node) error {
+func (m stringMap) set(n *yaml.Node) error {
 	if n.Kind != yaml.MappingNode {
 		return expected(n, "a map of names and values")
 	}
@@ -326,7 +326,7 @@ func (t stringMap) set(n *yaml.Node) error {
 		return fmt.Errorf("got %d entries, expected at most %d", len(all)/2, maxListEntries)
 	}
 	for i := 0; i+1 < len(all); i += 2 {
-		if err := t.setAt(all[i].Value, Resolve(all[i+1])); err != nil {
+		if err := m.setAt(all[i].Value, Resolve(all[i+1])); err != nil {
 			return err
 		}
 	}
@@ -334,7 +334,7 @@ func (t stringMap) set(n *yaml.Node) error {
 }
 
 // setAt sets one entry. Names are case-insensitive, like HTTP headers, and the last spelling wins.
-func (t stringMap) setAt(name string, n *yaml.Node) error {
+func (m stringMap) setAt(name string, n *yaml.Node) error {
 	var items []string
 	switch n.Kind {
 	case yaml.ScalarNode:
@@ -344,14 +344,14 @@ func (t stringMap) setAt(name string, n *yaml.Node) error {
 			return fmt.Errorf("%s: %w", clip(name), err)
 		}
 	}
-	m := maps.Clone(*t.at)
-	if m == nil {
-		m = map[string][]string{}
+	updated := maps.Clone(*m.at)
+	if updated == nil {
+		updated = map[string][]string{}
 	}
-	maps.DeleteFunc(m, func(k string, _ []string) bool { return strings.EqualFold(k, name) })
-	m[name] = items
-	*t.at = m
+	maps.DeleteFunc(updated, func(k string, _ []string) bool { return strings.EqualFold(k, name) })
+	updated[name] = items
+	*m.at = updated
 	return nil
 }
 
-func (t stringMap) plain() any { return maps.Clone(*t.at) }
+func (m stringMap) plain() any { return maps.Clone(*m.at) }

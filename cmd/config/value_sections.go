@@ -19,31 +19,31 @@ type sections struct {
 	shown []map[string]any
 }
 
-func (v *sections) set(n *yaml.Node) error {
+func (s *sections) set(n *yaml.Node) error {
 	if !empty(n) && (n.Kind != yaml.SequenceNode || len(n.Content) > maxListEntries) {
-		return fmt.Errorf("got %s, expected a list of at most %d %s: begin each with `- name:`", notASection(n), maxListEntries, v.noun)
+		return fmt.Errorf("got %s, expected a list of at most %d %s: begin each with `- name:`", notASection(n), maxListEntries, s.noun)
 	}
-	v.node = n
+	s.node = n
 	return nil
 }
 
 // plain returns the entries with secrets redacted.
-func (v *sections) plain() any { return v.shown }
+func (s *sections) plain() any { return s.shown }
 
 // acceptsSubpath reports whether the rest of a variable's name denotes an entry or one of its keys.
-func (v *sections) acceptsSubpath(rest []string) bool {
+func (s *sections) acceptsSubpath(rest []string) bool {
 	_, err := strconv.ParseUint(rest[0], 10, 8)
-	return err == nil && newParser(v.blank(rest[0])).knows(rest)
+	return err == nil && newParser(s.blank(rest[0])).knows(rest)
 }
 
-func (v *sections) setAt(rest []string, s string) {
-	entry, leaf := newParser(v.blank(rest[0])), parseStructured(s)
+func (s *sections) setAt(rest []string, input string) {
+	entry, leaf := newParser(s.blank(rest[0])), parseStructured(input)
 	if key, below := entry.find(rest); key != nil {
-		if leaf = entry.nodeFor(key, s); len(below) > 1 { // a map key may contain underscores: 0_PEOPLE_ALLOW_GROUPS_DIRECT
+		if leaf = entry.nodeFor(key, input); len(below) > 1 { // a map key may contain underscores: 0_PEOPLE_ALLOW_GROUPS_DIRECT
 			rest = append(slices.Clone(rest[:len(rest)-len(below)]), strings.Join(below, "_"))
 		}
 	}
-	v.node = graft(v.node, rest, leaf)
+	s.node = graft(s.node, rest, leaf)
 }
 
 // keysBelow prefixes the paths of keys with section.
@@ -55,18 +55,18 @@ func keysBelow(section string, keys []key) []key {
 }
 
 // entry parses one list entry into keys, and returns the separate parser that it used.
-func (k *parser) entry(section string, keys []key, n *yaml.Node) *parser {
+func (p *parser) entry(section string, keys []key, n *yaml.Node) *parser {
 	item := newParser(keys)
-	maps.Copy(item.source, k.source)
-	item.put(section, n, relocate(k.source[parentOf(section)], n.Line))
-	item.credentials = k.credentials
+	maps.Copy(item.source, p.source)
+	item.put(section, n, relocate(p.source[parentOf(section)], n.Line))
+	item.credentials = p.credentials
 	item.expandPaths()
 	item.redactMisplaced()
 	return item
 }
 
 // merge copies the sources and problems of an entry's parser to k, and records the entry's values for printing.
-func (v *sections) merge(k *parser, section string, item *parser) {
+func (s *sections) merge(k *parser, section string, item *parser) {
 	k.source, k.problems = item.source, append(k.problems, item.problems...)
 	k.warnOfUnits(item.keys)
 	entry := map[string]any{}
@@ -93,11 +93,11 @@ func (v *sections) merge(k *parser, section string, item *parser) {
 		}
 		into[lastOf(key.path)] = value
 	}
-	v.shown = append(v.shown, entry)
+	s.shown = append(s.shown, entry)
 }
 
 // sectionsAt returns the list of sections at path.
-func (k *parser) sectionsAt(path string) *sections {
-	v, _ := k.byPath[path].into.(*sections)
+func (p *parser) sectionsAt(path string) *sections {
+	v, _ := p.byPath[path].into.(*sections)
 	return v
 }

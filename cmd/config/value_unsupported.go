@@ -22,9 +22,9 @@ type unsupportedValue struct {
 }
 
 // add sets a variable's value at a path under the key. An empty value only clears an earlier one.
-func (w *unsupportedValue) add(path []string, s string) {
-	if s != "" || w.node != nil {
-		w.node = graft(w.node, path, parseStructured(s))
+func (u *unsupportedValue) add(path []string, s string) {
+	if s != "" || u.node != nil {
+		u.node = graft(u.node, path, parseStructured(s))
 	}
 }
 
@@ -59,20 +59,20 @@ func graft(n *yaml.Node, path []string, leaf *yaml.Node) *yaml.Node {
 }
 
 // enabled reports whether the value enables the unsupported feature.
-func (w *unsupportedValue) enabled() bool {
+func (u *unsupportedValue) enabled() bool {
 	switch {
-	case w.node == nil:
+	case u.node == nil:
 		return false
-	case w.byPresence:
+	case u.byPresence:
 		return true
-	case w.node.Kind == yaml.ScalarNode && w.def != "":
-		return !empty(w.node) && !strings.EqualFold(w.node.Value, w.def)
+	case u.node.Kind == yaml.ScalarNode && u.def != "":
+		return !empty(u.node) && !strings.EqualFold(u.node.Value, u.def)
 	}
 	var by []string
-	if w.requires != "" {
-		by = strings.Split(w.requires, ".")
+	if u.requires != "" {
+		by = strings.Split(u.requires, ".")
 	}
-	return hasEnabledValue(w.node, by, map[*yaml.Node]bool{})
+	return hasEnabledValue(u.node, by, map[*yaml.Node]bool{})
 }
 
 // hasEnabledValue reports whether n contains a value that is neither empty nor false, under subpath if that is given. It

@@ -33,16 +33,16 @@ func (key *key) unitWarnings() (warnings []string) {
 }
 
 // warnOfUnits records the unit warnings of keys. If a value was rejected, the warning is added to that error instead.
-func (k *parser) warnOfUnits(keys []key) {
+func (p *parser) warnOfUnits(keys []key) {
 	for _, key := range keys {
-		rejected := slices.IndexFunc(k.problems, func(p Problem) bool { return p.Key == key.path })
+		rejected := slices.IndexFunc(p.problems, func(p Problem) bool { return p.Key == key.path })
 		for _, warning := range key.unitWarnings() {
 			if rejected >= 0 {
-				k.problems[rejected].Text += "; " + warning
+				p.problems[rejected].Text += "; " + warning
 				continue
 			}
-			k.notice(k.source[key.path], key.path, "%s", warning)
-			k.warnings = append(k.warnings, k.notices[len(k.notices)-1])
+			p.notice(p.source[key.path], key.path, "%s", warning)
+			p.warnings = append(p.warnings, p.notices[len(p.notices)-1])
 		}
 	}
 }

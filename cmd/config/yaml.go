@@ -19,21 +19,21 @@ import (
 const maxAliasDepth = 16
 
 // readFile parses a YAML file in distribution's format.
-func (k *parser) readFile(path string, body []byte) {
+func (p *parser) readFile(path string, body []byte) {
 	fail := func(line int, key, format string, args ...any) {
-		k.problems = append(k.problems, ProblemAt(path, line, key, fmt.Sprintf(format, args...)))
+		p.problems = append(p.problems, ProblemAt(path, line, key, fmt.Sprintf(format, args...)))
 	}
 	root, problem := Document(path, body, `at least "version: 0.1"`)
 	if problem != nil {
-		k.problems = append(k.problems, *problem)
+		p.problems = append(p.problems, *problem)
 		return
 	}
 	if root.Kind != yaml.MappingNode {
 		fail(root.Line, "", "got %s, expected sections such as http and storage", kindOf(root))
 		return
 	}
-	k.walk("", root, at(path, root.Line))
-	if !k.named("version") {
+	p.walk("", root, at(path, root.Line))
+	if !p.named("version") {
 		fail(0, "version", "is missing, expected \"version: 0.1\" as the first line")
 	}
 }
@@ -123,32 +123,32 @@ func at(path string, line int) string {
 }
 
 // walk applies each entry of a mapping. The entries get their own line numbers unless where is a variable.
-func (k *parser) walk(section string, n *yaml.Node, where string) {
+func (p *parser) walk(section string, n *yaml.Node, where string) {
 	seen := map[string]bool{}
 	all := Entries(n)
 	for i := 0; i+1 < len(all); i += 2 {
 		name, child := all[i], Resolve(all[i+1])
-		path, place := join(section, k.keyName(section, name.Value)), relocate(where, name.Line)
+		path, place := join(section, p.keyName(section, name.Value)), relocate(where, name.Line)
 		switch {
-		case section == "" && k.isTemplate(path, all[i+1]):
+		case section == "" && p.isTemplate(path, all[i+1]):
 			if !strings.HasPrefix(path, "x-") {
-				k.notice(place, path, "is not a setting, and is used only as a YAML anchor%s", k.nearest(path))
+				p.notice(place, path, "is not a setting, and is used only as a YAML anchor%s", p.nearest(path))
 			}
 		case name.Kind != yaml.ScalarNode || name.Value == "":
-			k.problems = append(k.problems, Problem{Where: place, Key: section, Text: "has a key that is empty or not text"})
+			p.problems = append(p.problems, Problem{Where: place, Key: section, Text: "has a key that is empty or not text"})
 		case seen[name.Value]:
-			k.problems = append(k.problems, Problem{Where: place, Key: path, Text: "is set twice"})
+			p.problems = append(p.problems, Problem{Where: place, Key: path, Text: "is set twice"})
 		default:
 			seen[name.Value] = true
-			k.put(path, child, place)
+			p.put(path, child, place)
 		}
 	}
 }
 
 // isTemplate reports whether an unknown top-level key exists only to be referenced, like the x- keys of Compose files.
 // Such keys occur in practice because distribution ignores unknown keys.
-func (k *parser) isTemplate(name string, n *yaml.Node) bool {
-	return k.byPath[name] == nil && !k.sections[name] && (strings.HasPrefix(name, "x-") || n.Anchor != "")
+func (p *parser) isTemplate(name string, n *yaml.Node) bool {
+	return p.byPath[name] == nil && !p.sections[name] && (strings.HasPrefix(name, "x-") || n.Anchor != "")
 }
 
 // Entries returns the alternating keys and values of a mapping, including merged (<<) entries that it does not override.

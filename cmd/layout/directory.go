@@ -20,15 +20,15 @@ var errFolder = errors.New("expected a file, got a folder")
 // folder implements files for a directory. os.Root does not follow links that leave the directory.
 type folder struct{ *os.Root }
 
-func (d folder) open(name string) (*content, error) {
-	f, err := d.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe would block
+func (f folder) open(name string) (*content, error) {
+	file, err := f.OpenFile(name, os.O_RDONLY|syscall.O_NONBLOCK, 0) // a named pipe would block
 	if errors.Is(err, syscall.ENOTDIR) {
 		err = fs.ErrNotExist
 	}
 	if err != nil {
-		return nil, d.explain(name, err)
+		return nil, f.explain(name, err)
 	}
-	info, err := f.Stat()
+	info, err := file.Stat()
 	switch {
 	case err != nil:
 	case info.IsDir():
@@ -36,25 +36,25 @@ func (d folder) open(name string) (*content, error) {
 	case !info.Mode().IsRegular():
 		err = fmt.Errorf("%q: expected a regular file", name)
 	default:
-		return &content{io.NewSectionReader(f, 0, info.Size()), f}, nil
+		return &content{io.NewSectionReader(file, 0, info.Size()), file}, nil
 	}
-	return nil, errors.Join(err, f.Close())
+	return nil, errors.Join(err, file.Close())
 }
 
-func (d folder) explain(name string, err error) error {
-	if info, lerr := d.Lstat(name); lerr == nil && info.Mode()&fs.ModeSymlink != 0 && !errors.Is(err, fs.ErrNotExist) {
+func (f folder) explain(name string, err error) error {
+	if info, lerr := f.Lstat(name); lerr == nil && info.Mode()&fs.ModeSymlink != 0 && !errors.Is(err, fs.ErrNotExist) {
 		return fmt.Errorf("%w: links that point outside the folder are not followed. If you trust them, run `tar -chC FOLDER . | pontoon import layout -`", err)
 	}
 	return err
 }
 
 // layouts skips blob directories, and the hidden directories in which zot keeps uploads and downloads.
-func (d folder) layouts(ctx context.Context) (found []string, err error) {
-	err = fs.WalkDir(d.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
+func (f folder) layouts(ctx context.Context) (found []string, err error) {
+	err = fs.WalkDir(f.FS(), ".", func(name string, entry fs.DirEntry, err error) error {
 		switch {
 		case ctx.Err() != nil:
 			return context.Cause(ctx)
-		case name == "lost+found", entry != nil && entry.IsDir() && (isHidden(name) || d.holdsBlobs(name)):
+		case name == "lost+found", entry != nil && entry.IsDir() && (isHidden(name) || f.holdsBlobs(name)):
 			return fs.SkipDir
 		case err == nil && entry.Name() == ocispec.ImageLayoutFile && !entry.IsDir():
 			found = append(found, path.Dir(name))
@@ -66,11 +66,11 @@ func (d folder) layouts(ctx context.Context) (found []string, err error) {
 
 // holdsBlobs reports whether name is a directory such as blobs/sha256. It is false for blobs itself, which can also be a
 // repository.
-func (d folder) holdsBlobs(name string) bool {
+func (f folder) holdsBlobs(name string) bool {
 	if path.Base(path.Dir(name)) != ocispec.ImageBlobsDir || !strings.HasPrefix(path.Base(name), "sha") {
 		return false
 	}
-	_, err := d.Lstat(path.Join(name, "../..", ocispec.ImageLayoutFile))
+	_, err := f.Lstat(path.Join(name, "../..", ocispec.ImageLayoutFile))
 	return err == nil
 }
 

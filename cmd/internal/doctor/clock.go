@@ -67,12 +67,12 @@ func diagnoseClocks(all []clockOffset) findings {
 
 // checkStoreClock compares the local clock with the object store's, the only other clock that a single node has. The
 // store's Date header is truncated to seconds, and servers may cache it for another second.
-func (p target) checkStoreClock(ctx context.Context) findings {
-	s, err := p.layers()
+func (t target) checkStoreClock(ctx context.Context) findings {
+	s, err := t.layers()
 	if err != nil {
 		return nil // the store check reports this
 	}
-	r, err := measureClock(ctx, p.now, s.Clock)
+	r, err := measureClock(ctx, t.now, s.Clock)
 	if err != nil {
 		return note("clock", "not compared: the object store did not report its time")
 	}

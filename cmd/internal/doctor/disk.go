@@ -48,8 +48,8 @@ func diagnoseSpace(f disk.Figures, err error) findings {
 
 func mebibytes(n int64) string { return fmt.Sprintf("%d MiB", n>>20) }
 
-func (p target) checkFsync(context.Context) findings {
-	return p.asNodeUser(func() findings { return probeSyncs(p.config.Cluster.DataDir) })
+func (t target) checkFsync(context.Context) findings {
+	return t.asNodeUser(func() findings { return probeSyncs(t.config.Cluster.DataDir) })
 }
 
 func probeSyncs(dir string) findings {

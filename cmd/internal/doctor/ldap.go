@@ -8,8 +8,8 @@ import (
 )
 
 // checkLDAP tests each server on a new connection, regardless of the node's circuit breakers.
-func (p target) checkLDAP(ctx context.Context) findings {
-	c := p.config.ForLDAP(nil)
+func (t target) checkLDAP(ctx context.Context) findings {
+	c := t.config.ForLDAP(nil)
 	c.Timeout = min(c.Timeout, probeTimeout-time.Second)
 	d, err := ldap.Open(c)
 	if err != nil {

@@ -21,22 +21,22 @@ const lowStoreSpace = 1 << 30
 // bucketOpener returns a bucket, the same instance on each call.
 type bucketOpener func() (*s3.Store, error)
 
-func (p target) checkStore(ctx context.Context) findings {
-	if p.config.Storage.Driver == "s3" {
-		return probeBucket(ctx, "store", p.layers)
+func (t target) checkStore(ctx context.Context) findings {
+	if t.config.Storage.Driver == "s3" {
+		return probeBucket(ctx, "store", t.layers)
 	}
-	return p.asNodeUser(func() findings { return probeDirectory("store", p.config.Storage.Filesystem.RootDirectory) })
+	return t.asNodeUser(func() findings { return probeDirectory("store", t.config.Storage.Filesystem.RootDirectory) })
 }
 
 // checkBackup checks the backup location, unless it is the layer store.
-func (p target) checkBackup(ctx context.Context) findings {
-	switch b := p.config.Backup; {
+func (t target) checkBackup(ctx context.Context) findings {
+	switch b := t.config.Backup; {
 	case !b.Enabled:
 		return note("backup", "backups are disabled, so tags and manifests exist only in the data directories: set backup.enabled")
 	case b.Directory != "":
-		return p.asNodeUser(func() findings { return probeDirectory("backup", b.Directory) })
+		return t.asNodeUser(func() findings { return probeDirectory("backup", b.Directory) })
 	case b.OwnBucket():
-		return append(probeBucket(ctx, "backup", p.backups), p.checkBackupRules(ctx)...)
+		return append(probeBucket(ctx, "backup", t.backups), t.checkBackupRules(ctx)...)
 	}
 	return nil
 }
@@ -99,8 +99,8 @@ func withAdvice(err error) string {
 }
 
 // checkBucketSettings reports harmful versioning, object lock and lifecycle rules.
-func (p target) checkBucketSettings(ctx context.Context) findings {
-	settings, err := p.inspect(ctx, p.layers)
+func (t target) checkBucketSettings(ctx context.Context) findings {
+	settings, err := t.inspect(ctx, t.layers)
 	if err != nil {
 		return warning("bucket", "the bucket settings could not be read: try again when the object store responds")
 	}
@@ -117,8 +117,8 @@ func (p target) checkBucketSettings(ctx context.Context) findings {
 
 // checkBackupRules reports lifecycle rules that would delete backups. Versioning and object lock do no harm to backups,
 // and backups use no multipart uploads.
-func (p target) checkBackupRules(ctx context.Context) (out findings) {
-	settings, _ := p.inspect(ctx, p.backups) // probeBucket reports a bucket that does not respond
+func (t target) checkBackupRules(ctx context.Context) (out findings) {
+	settings, _ := t.inspect(ctx, t.backups) // probeBucket reports a bucket that does not respond
 	for _, f := range settings {
 		if f.Grave && f.Name != "uploads" {
 			out = append(out, problem("backup", "the backup bucket has a rule that affects backups as it would affect layers: %s", f.Text)...)
@@ -127,10 +127,10 @@ func (p target) checkBackupRules(ctx context.Context) (out findings) {
 	return out
 }
 
-func (p target) inspect(ctx context.Context, open bucketOpener) ([]s3.Finding, error) {
+func (t target) inspect(ctx context.Context, open bucketOpener) ([]s3.Finding, error) {
 	s, err := open()
 	if err != nil {
 		return nil, err
 	}
-	return s.Inspect(ctx, p.config.GC.Uploads)
+	return s.Inspect(ctx, t.config.GC.Uploads)
 }

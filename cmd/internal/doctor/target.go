@@ -27,38 +27,38 @@ type target struct {
 }
 
 // asNodeUser runs a check that writes files. Outside the node, it runs it as the owner of the data directory.
-func (p target) asNodeUser(fn func() findings) findings {
-	if p.outsideNode {
-		return asOwnerOf(p.config.Cluster.DataDir, fn)
+func (t target) asNodeUser(fn func() findings) findings {
+	if t.outsideNode {
+		return asOwnerOf(t.config.Cluster.DataDir, fn)
 	}
 	return fn()
 }
 
-func (p target) checks() []check {
-	data := p.config.Cluster.DataDir
+func (t target) checks() []check {
+	data := t.config.Cluster.DataDir
 	all := []check{
-		{"data", data + " or the store", p.checkDataDir},
-		{"disk", data, func(context.Context) findings { return diagnoseSpace(p.space()) }},
-		{"fsync", data, p.checkFsync},
-		{"store", "the store", p.checkStore},
-		{"backup", "the backup storage", p.checkBackup},
+		{"data", data + " or the store", t.checkDataDir},
+		{"disk", data, func(context.Context) findings { return diagnoseSpace(t.space()) }},
+		{"fsync", data, t.checkFsync},
+		{"store", "the store", t.checkStore},
+		{"backup", "the backup storage", t.checkBackup},
 	}
-	if p.config.Storage.Driver == "s3" {
-		all = append(all, check{"bucket", "the bucket", p.checkBucketSettings}, check{"clock", "the bucket", p.checkStoreClock})
+	if t.config.Storage.Driver == "s3" {
+		all = append(all, check{"bucket", "the bucket", t.checkBucketSettings}, check{"clock", "the bucket", t.checkStoreClock})
 	}
-	if p.config.Auth.Has("ldap") {
-		all = append(all, check{"ldap", "the directory", p.checkLDAP})
+	if t.config.Auth.Has("ldap") {
+		all = append(all, check{"ldap", "the directory", t.checkLDAP})
 	}
-	if len(p.config.Auth.OIDC) > 0 {
-		all = append(all, check{"issuers", "an issuer or its files", p.checkIssuers})
+	if len(t.config.Auth.OIDC) > 0 {
+		all = append(all, check{"issuers", "an issuer or its files", t.checkIssuers})
 	}
 	return all
 }
 
 // checkDataDir checks that the data directory belongs to a member. An empty directory looks the same before the first
 // start and after data loss, so the store's ownership marker decides whether a cluster has existed.
-func (p target) checkDataDir(ctx context.Context) findings {
-	c := p.config.Cluster
+func (t target) checkDataDir(ctx context.Context) findings {
+	c := t.config.Cluster
 	if err := cluster.ExamineDirectory(c.DataDir, c.ID); err != nil {
 		return problem("data", "%v", err)
 	}
@@ -70,7 +70,7 @@ func (p target) checkDataDir(ctx context.Context) findings {
 	if c.Alone() {
 		advice = "see `pontoon snapshot restore --help`"
 	}
-	if id := p.storeOwner(ctx); id != "" {
+	if id := t.storeOwner(ctx); id != "" {
 		return problem("data", "%s has no node data, but cluster %s has used the storage: unless this host is new, the data directory was lost. "+
 			"Mount or restore it. Otherwise, %s", c.DataDir, id, advice)
 	}
@@ -80,16 +80,16 @@ func (p target) checkDataDir(ctx context.Context) findings {
 
 // storeOwner returns the ID of the cluster that owns the store. It returns "" if there is none, or if the store cannot be
 // read, which the store check reports.
-func (p target) storeOwner(ctx context.Context) string {
+func (t target) storeOwner(ctx context.Context) string {
 	var objects blobs.Objects
-	if p.config.Storage.Driver == "s3" {
-		s, err := p.layers()
+	if t.config.Storage.Driver == "s3" {
+		s, err := t.layers()
 		if err != nil {
 			return ""
 		}
 		objects = s
 	} else {
-		s, err := fs.Open(ctx, fs.Config{Root: p.config.Storage.Filesystem.RootDirectory, Existing: true})
+		s, err := fs.Open(ctx, fs.Config{Root: t.config.Storage.Filesystem.RootDirectory, Existing: true})
 		if err != nil {
 			return ""
 		}

@@ -125,33 +125,33 @@ func withChecks(archive blobs.Archive, checks ...func() error) blobs.Archive {
 }
 
 // Put implements blobs.Archive.
-func (g *checkedArchive) Put(ctx context.Context, name string, body []byte) error {
-	if err := g.check(); err != nil {
+func (a *checkedArchive) Put(ctx context.Context, name string, body []byte) error {
+	if err := a.check(); err != nil {
 		return err
 	}
-	return g.Archive.Put(ctx, name, body)
+	return a.Archive.Put(ctx, name, body)
 }
 
 // Get implements blobs.Archive.
-func (g *checkedArchive) Get(ctx context.Context, name string) ([]byte, error) {
-	if err := g.check(); err != nil {
+func (a *checkedArchive) Get(ctx context.Context, name string) ([]byte, error) {
+	if err := a.check(); err != nil {
 		return nil, err
 	}
-	return g.Archive.Get(ctx, name)
+	return a.Archive.Get(ctx, name)
 }
 
 // List implements blobs.Archive.
-func (g *checkedArchive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
-	if err := g.check(); err != nil {
+func (a *checkedArchive) List(ctx context.Context, prefix, after string) iter.Seq2[blobs.Object, error] {
+	if err := a.check(); err != nil {
 		return func(yield func(blobs.Object, error) bool) { yield(blobs.Object{}, err) }
 	}
-	return g.Archive.List(ctx, prefix, after)
+	return a.Archive.List(ctx, prefix, after)
 }
 
 // Delete implements blobs.Archive.
-func (g *checkedArchive) Delete(ctx context.Context, names ...string) error {
-	if err := g.check(); err != nil {
+func (a *checkedArchive) Delete(ctx context.Context, names ...string) error {
+	if err := a.check(); err != nil {
 		return err
 	}
-	return g.Archive.Delete(ctx, names...)
+	return a.Archive.Delete(ctx, names...)
 }

@@ -58,10 +58,10 @@ type gcObservation struct {
 type gcMetrics struct{ m *metrics.Registry }
 
 // Running records the current phase.
-func (w gcMetrics) Running(phase metav1.CyclePhase) { w.m.Collecting(phase) }
+func (m gcMetrics) Running(phase metav1.CyclePhase) { m.m.Collecting(phase) }
 
 // Ended records a finished cycle.
-func (w gcMetrics) Ended(cycle *metav1.Cycle) { w.m.Collected(cycle) }
+func (m gcMetrics) Ended(cycle *metav1.Cycle) { m.m.Collected(cycle) }
 
 // openGC creates the garbage collector and registers its leader job. It also creates the store identity check, which
 // depends on the collector's ownership marker, and the write probe, which depends on that check.

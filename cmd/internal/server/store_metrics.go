@@ -12,15 +12,15 @@ type storageMetrics struct {
 }
 
 // Observe records a call to the store.
-func (s storageMetrics) Observe(c blobs.Call) {
-	s.m.ObserveStorage(s.driver, c.Action, c.Took, c.Bytes, c.Err)
+func (m storageMetrics) Observe(c blobs.Call) {
+	m.m.ObserveStorage(m.driver, c.Action, c.Took, c.Bytes, c.Err)
 }
 
 // Refused records a call that was rejected before it reached the store.
-func (s storageMetrics) Refused(reason string) { s.m.StorageRefused(s.driver, reason) }
+func (m storageMetrics) Refused(reason string) { m.m.StorageRefused(m.driver, reason) }
 
 // Repeated records a retry.
-func (s storageMetrics) Repeated(action string) { s.m.StorageRepeated(s.driver, action) }
+func (m storageMetrics) Repeated(action string) { m.m.StorageRepeated(m.driver, action) }
 
 // Opened records the state of the circuit breaker.
-func (s storageMetrics) Opened(open bool) { s.m.StorageOpened(s.driver, open) }
+func (m storageMetrics) Opened(open bool) { m.m.StorageOpened(m.driver, open) }
