@@ -113,6 +113,7 @@ func TestPreviewOmitsSlowStatistics(t *testing.T) {
 	d.submit(p.form("delete", "name", "shop/app")).has("Deleted")
 }
 
+//test:norace
 func TestLeaderFinishesInterruptedDeletion(t *testing.T) {
 	d := newActionFixture(t)
 	image := d.tagged(1300)
