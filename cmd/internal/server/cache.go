@@ -103,7 +103,7 @@ func (l CacheLayers) find(ctx context.Context, digest string) (blobs.Layer, erro
 	return blobs.LayerIn(store, row.GetKey(), d.String(), row.GetSize()), nil
 }
 
-// unneeded returns those of the digests whose layers were garbage collected or are lost. It uses a consistent read,
+// unneeded returns the digests whose layers were garbage collected or are lost. It uses a consistent read,
 // because after a crash the local state briefly lacks the latest pushes.
 func (l CacheLayers) unneeded(ctx context.Context, digests []string) (gone []string, err error) {
 	err = l.Ledger.View(ctx, meta.Read{}, func(v *meta.View) error {

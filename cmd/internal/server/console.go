@@ -14,7 +14,7 @@ func (r *registry) openConsole(adminAPI http.Handler, mounts map[string]http.Han
 	}
 	pages, err := console.New(console.Config{
 		Operators: adminAPI, Logins: r.auth, Log: r.log,
-		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // r.server is not set yet
+		OnPanic: func(req *http.Request, cause any) { r.server.Panicked(req, cause) }, // a closure, because r.server is set later
 	})
 	if err != nil {
 		return err

@@ -42,7 +42,7 @@ func (g *garbageCollection) Plan(ctx context.Context, forgetEpochs []string, yie
 
 // Verify implements admin.Collector.
 func (g *garbageCollection) Verify(ctx context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
-	if err := g.requireClusterStore(ctx, "verify"); err != nil { // the wrong store lacks every layer
+	if err := g.requireClusterStore(ctx, "verify"); err != nil { // in the wrong store, every layer would be reported missing
 		return err
 	}
 	if markLost {

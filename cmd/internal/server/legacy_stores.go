@@ -57,7 +57,7 @@ func OpenLegacyStores(ctx context.Context, all []config.OldStoreConfig, own OwnD
 func openLegacyDirectory(s *adopted.Store, c config.OldStoreConfig, own OwnDriver, w StoreWatcher) {
 	old := fs.OpenOld(c.Storage.Filesystem.RootDirectory)
 	s.Glance = old.Glance
-	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), maxDirectoryCalls, storeQueueTimeout, w) // no Retry: it would not mount the directory
+	s.Blobs = blobs.Limit(blobs.Meter(blobs.ReadOnly(old), w), maxDirectoryCalls, storeQueueTimeout, w) // retries cannot fix an unmounted directory
 	if own.Directory != nil {
 		s.Copy = func(ctx context.Context, key string, size int64, to blobs.Name) (string, error) {
 			return own.Directory.Link(ctx, old, key, size, to)
