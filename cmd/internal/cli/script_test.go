@@ -184,12 +184,18 @@ func ports(ts *testscript.TestScript, neg bool, args []string) {
 	}
 }
 
+// usedPorts contains the addresses that heldPort has tried. A held port looks free, because nothing listens on it yet.
+var usedPorts sync.Map
+
 // heldPort finds a free port and holds it. Another process, such as a server of another test, may take the port first.
 func heldPort(ctx context.Context) (addr string, release func(), err error) {
 	for range 100 {
 		free, err := demo.FreePorts(ctx, 1)
 		if err != nil {
 			return "", nil, err
+		}
+		if _, used := usedPorts.LoadOrStore(free[0], true); used {
+			continue
 		}
 		release, err := holdPort(free[0])
 		if !errors.Is(err, syscall.EADDRINUSE) {
