@@ -13,18 +13,18 @@ import (
 )
 
 // startStandalone starts a node without a network.
-func startStandalone(t testing.TB) *running {
+func startStandalone(t testing.TB) *testNode {
 	t.Helper()
 	cfg := testConfig(t, nil)
 	cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
 	n := start(t, cfg)
-	awaitVoters(t, []*running{n})
+	awaitVoters(t, []*testNode{n})
 	return n
 }
 
 // awaitErrTaken waits until the node stops with ErrTaken and returns the error text. It closes the node and ignores
 // errors about missing files.
-func awaitErrTaken(t testing.TB, n *running) string {
+func awaitErrTaken(t testing.TB, n *testNode) string {
 	t.Helper()
 	select {
 	case <-n.ended:
@@ -91,7 +91,7 @@ func TestANodeEndsWhenItsDataDirectoryIsTakenAway(t *testing.T) {
 				if (next.ID() == n.ID()) != (c.next == again) {
 					t.Errorf("the next start is node %s, this one was %s", next.ID(), n.ID())
 				}
-				awaitVoters(t, []*running{next})
+				awaitVoters(t, []*testNode{next})
 			})
 		})
 	}
@@ -177,7 +177,7 @@ func TestEmptyFilesAreIgnoredOnlyOnFirstStart(t *testing.T) {
 		cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
 		empty(t, cfg.DataDir, "node.json", "raft/log.db")
 		n := start(t, cfg)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		n.halt(t)
 		for _, c := range []struct{ name, content, want string }{
 			{"raft/log.db", "", "its log was lost"},
@@ -204,6 +204,6 @@ func TestEmptyFilesAreIgnoredOnlyOnFirstStart(t *testing.T) {
 		if err := os.WriteFile(filepath.Join(cfg.DataDir, "peers.json"), []byte(`{"`), 0o600); err != nil {
 			t.Fatal(err)
 		}
-		awaitVoters(t, []*running{start(t, cfg)})
+		awaitVoters(t, []*testNode{start(t, cfg)})
 	})
 }

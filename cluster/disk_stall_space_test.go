@@ -44,7 +44,7 @@ func (l *hangingLog) Set(k, v []byte) error              { l.wait(); return l.Di
 
 // formWithHangingLogs forms a cluster of three nodes whose logs can be made to hang. aborted receives the errors passed
 // to Config.Abort.
-func formWithHangingLogs(t testing.TB) (nodes []*running, logs map[string]*hangingLog, aborted map[string]chan error) {
+func formWithHangingLogs(t testing.TB) (nodes []*testNode, logs map[string]*hangingLog, aborted map[string]chan error) {
 	t.Helper()
 	logs, aborted = map[string]*hangingLog{}, map[string]chan error{}
 	byIndex := make([]*hangingLog, 3)
@@ -70,13 +70,13 @@ func formWithHangingLogs(t testing.TB) (nodes []*running, logs map[string]*hangi
 func TestAHungDiskOfTheLeaderDoesNotHangTheCluster(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
-		var leader *running
-		var followers []*running
+		var leader *testNode
+		var followers []*testNode
 		var aborted map[string]chan error
 		var release func()
 		var writes sync.WaitGroup
 		retryAttempts(t, "the others elect before the process ends", func() error { // a busy machine may be too slow
-			var nodes []*running
+			var nodes []*testNode
 			var logs map[string]*hangingLog
 			nodes, logs, aborted = formWithHangingLogs(t)
 			leader, followers = leaderOf(t, nodes)
@@ -147,7 +147,7 @@ func TestAHungDiskOfAFollowerFailsNoRequest(t *testing.T) {
 		logs[hung.id].hung.Store(true)
 		release := sync.OnceFunc(func() { logs[hung.id].hung.Store(false); close(logs[hung.id].released) })
 		t.Cleanup(release)
-		stop := load(t, []*running{leader, other})
+		stop := load(t, []*testNode{leader, other})
 		select {
 		case err := <-aborted[hung.id]:
 			if !strings.Contains(err.Error(), "the disk of "+hung.Node.cfg.DataDir+" is not responding") {
@@ -261,7 +261,7 @@ func TestLowSpaceLeaderStepsDownAndRecovers(t *testing.T) {
 			free[i].Store(500 * mib)
 			c.FreeSpace = func(string) (int64, error) { return free[i].Load(), nil }
 		}, func(*Node) {})
-		indexOf := func(n *running) int {
+		indexOf := func(n *testNode) int {
 			for i := range nodes {
 				if nodes[i] == n {
 					return i
@@ -333,7 +333,7 @@ func TestReadsWorkWhenAllDisksAreLow(t *testing.T) {
 				return nil
 			})
 		}
-		refusesAndReads := func(nodes []*running) {
+		refusesAndReads := func(nodes []*testNode) {
 			t.Helper()
 			eventually(t, "write", func() error { // the outcome is unknown if a busy machine causes a leader change
 				ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -415,7 +415,7 @@ func TestLowSpaceNodeIsNotElected(t *testing.T) {
 			return nil
 		})
 		retryAttempts(t, "the other one is elected before the low one stands at last", func() error { // a busy machine may exceed the campaign delay
-			var leader *running
+			var leader *testNode
 			eventually(t, "one with space leads", func() error {
 				if leader, _ = leaderOf(t, nodes); leader == low {
 					return errors.New("the low one does")
@@ -424,7 +424,7 @@ func TestLowSpaceNodeIsNotElected(t *testing.T) {
 			})
 			wires.isolate(leader.advertise)
 			defer wires.heal()
-			next, _ := leaderOf(t, slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == leader }))
+			next, _ := leaderOf(t, slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == leader }))
 			if next != low {
 				return nil
 			}

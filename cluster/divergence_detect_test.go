@@ -97,7 +97,7 @@ func corruptClock(t testing.TB, dir string) {
 }
 
 // writePast writes until the node's applied index exceeds index.
-func writePast(t testing.TB, n *running, index uint64) {
+func writePast(t testing.TB, n *testNode, index uint64) {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(t.Context(), 10*time.Minute) // allows for a thousand syncs on a busy disk
 	defer cancel()
@@ -179,7 +179,7 @@ func TestANodeWithADamagedStateHealsItself(t *testing.T) {
 						if diverged.term.opened.Load() != nil {
 							return nil
 						}
-						l, _ := leaderOf(t, []*running{leader, rest, diverged})
+						l, _ := leaderOf(t, []*testNode{leader, rest, diverged})
 						if l != diverged {
 							_ = l.raft.current().LeadershipTransferToServer(raftID(diverged), raftAddress(diverged)).Error() // retried
 						}

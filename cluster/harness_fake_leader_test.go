@@ -27,7 +27,7 @@ import (
 // exist. The node's timeouts are 20 times as long as usual, so that it remains a follower during the test.
 type fakeLeader struct {
 	t     testing.TB
-	node  *running
+	node  *testNode
 	raft  *transport.Instance
 	stop  func()
 	last  uint64 // index and term of the last entry sent
@@ -59,7 +59,7 @@ func newFakeLeader(t testing.TB, configure func(*Config)) *fakeLeader {
 
 // addFakeVoters writes two more voters into the log of a stopped node. As the only voter, it would elect itself and
 // commit its own entries at the indexes that the fake leader uses.
-func (h *fakeLeader) addFakeVoters(n *running) {
+func (h *fakeLeader) addFakeVoters(n *testNode) {
 	h.t.Helper()
 	logs, err := raftlog.Open(raftlog.Config{Dir: filepath.Join(dataOf(n), "raft"), Fail: func(err error) { h.t.Error(err) }})
 	if err != nil {

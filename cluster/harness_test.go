@@ -64,8 +64,8 @@ func (m *testMark) Owner(context.Context) (string, string, error) {
 	return m.owner, m.epoch, nil
 }
 
-// running is a node that runs in the test's process.
-type running struct {
+// testNode is a Node that runs in the test process.
+type testNode struct {
 	*Node
 	cfg   Config
 	stop  context.CancelFunc
@@ -160,7 +160,7 @@ func testConfig(t testing.TB, mark Mark) Config {
 }
 
 // start opens and runs a node, and stops it when the test ends.
-func start(t testing.TB, cfg Config) *running {
+func start(t testing.TB, cfg Config) *testNode {
 	t.Helper()
 	r, err := tryStart(t, cfg)
 	if err != nil {
@@ -169,13 +169,13 @@ func start(t testing.TB, cfg Config) *running {
 	return r
 }
 
-func tryStart(t testing.TB, cfg Config) (*running, error) {
+func tryStart(t testing.TB, cfg Config) (*testNode, error) {
 	t.Helper()
 	return startWith(t, cfg, func(*Node) {})
 }
 
 // startWith is like tryStart, but calls change between Open and Run.
-func startWith(t testing.TB, cfg Config, change func(*Node)) (*running, error) {
+func startWith(t testing.TB, cfg Config, change func(*Node)) (*testNode, error) {
 	t.Helper()
 	if testing.Short() {
 		t.Skip("starts nodes: make test has it")
@@ -194,7 +194,7 @@ func startWith(t testing.TB, cfg Config, change func(*Node)) (*running, error) {
 	}
 	change(n)
 	ctx, stop := context.WithCancel(context.Background())
-	r := &running{Node: n, cfg: cfg, stop: stop, ended: make(chan struct{})}
+	r := &testNode{Node: n, cfg: cfg, stop: stop, ended: make(chan struct{})}
 	go func() {
 		defer close(r.ended)
 		r.err = n.Run(ctx)
@@ -204,7 +204,7 @@ func startWith(t testing.TB, cfg Config, change func(*Node)) (*running, error) {
 }
 
 // halt stops the node without stepping down. It is idempotent.
-func (r *running) halt(t testing.TB) {
+func (r *testNode) halt(t testing.TB) {
 	t.Helper()
 	r.stop()
 	select {
@@ -222,7 +222,7 @@ func (r *running) halt(t testing.TB) {
 }
 
 // restart halts the node and starts a new one on the same data directory, at new addresses.
-func (r *running) restart(t testing.TB, join ...string) *running {
+func (r *testNode) restart(t testing.TB, join ...string) *testNode {
 	t.Helper()
 	cfg := r.cfg
 	r.halt(t)
@@ -233,23 +233,23 @@ func (r *running) restart(t testing.TB, join ...string) *running {
 }
 
 // trio starts a cluster of three nodes and waits until all are ready voters.
-func trio(t testing.TB) []*running {
+func trio(t testing.TB) []*testNode {
 	t.Helper()
 	return form(t, 3, &testMark{})
 }
 
 // form starts a cluster of expect new nodes.
-func form(t testing.TB, expect int, mark Mark) []*running {
+func form(t testing.TB, expect int, mark Mark) []*testNode {
 	t.Helper()
 	nodes, _ := formWith(t, expect, mark, func(int, *Config) {}, func(*Node) {})
 	return nodes
 }
 
 // formWith is like form, but lets the test change each node before it runs, and also returns the network.
-func formWith(t testing.TB, expect int, mark Mark, configure func(int, *Config), change func(*Node)) ([]*running, *network) {
+func formWith(t testing.TB, expect int, mark Mark, configure func(int, *Config), change func(*Node)) ([]*testNode, *network) {
 	t.Helper()
 	wires := newNetwork(t)
-	nodes := make([]*running, expect)
+	nodes := make([]*testNode, expect)
 	var join []string
 	for i := range nodes {
 		cfg := testConfig(t, mark)
@@ -272,7 +272,7 @@ func formWith(t testing.TB, expect int, mark Mark, configure func(int, *Config),
 }
 
 // awaitVoters waits until every node is ready and a voter.
-func awaitVoters(t testing.TB, nodes []*running) {
+func awaitVoters(t testing.TB, nodes []*testNode) {
 	t.Helper()
 	for _, n := range nodes {
 		eventually(t, "node "+n.id+" is ready", func() error { return n.Ready(t.Context()) })
@@ -348,7 +348,7 @@ func retryIfBusy(t testing.TB, what string, try func() error) {
 	})
 }
 
-func leaderOf(t testing.TB, nodes []*running) (leader *running, followers []*running) {
+func leaderOf(t testing.TB, nodes []*testNode) (leader *testNode, followers []*testNode) {
 	t.Helper()
 	eventually(t, "one node leads", func() error {
 		leader, followers = nil, nil
@@ -369,7 +369,7 @@ func leaderOf(t testing.TB, nodes []*running) (leader *running, followers []*run
 
 // mustWrite commits an idempotent command, and retries if a busy machine causes a leader change. Tests that require
 // requests never to fail use load instead.
-func mustWrite(t testing.TB, n *running, c *metav1.Command) {
+func mustWrite(t testing.TB, n *testNode, c *metav1.Command) {
 	t.Helper()
 	eventually(t, "write on "+n.id, func() error {
 		ctx, cancel := context.WithTimeout(t.Context(), 10*time.Second)
@@ -391,7 +391,7 @@ func putNode(id, address string) *metav1.Command {
 }
 
 // addressOf reads a node's address from the address book with a linearizable read.
-func addressOf(ctx context.Context, n *running, id string) (string, error) {
+func addressOf(ctx context.Context, n *testNode, id string) (string, error) {
 	var at string
 	err := n.View(ctx, meta.Read{}, func(v *meta.View) error {
 		nodes, err := v.Nodes()
@@ -406,10 +406,10 @@ func addressOf(ctx context.Context, n *running, id string) (string, error) {
 }
 
 // dataOf returns a node's data directory, even after halt.
-func dataOf(n *running) string { return n.Node.cfg.DataDir }
+func dataOf(n *testNode) string { return n.Node.cfg.DataDir }
 
-func raftID(n *running) raft.ServerID           { return raft.ServerID(n.id) }
-func raftAddress(n *running) raft.ServerAddress { return raft.ServerAddress(n.id) }
+func raftID(n *testNode) raft.ServerID           { return raft.ServerID(n.id) }
+func raftAddress(n *testNode) raft.ServerAddress { return raft.ServerAddress(n.id) }
 
 const (
 	secretA = "the first secret, for tests only, of enough characters"

@@ -16,7 +16,7 @@ func TestIdleClusterClockAdvances(t *testing.T) {
 		cfg.Settings = proto.CloneOf(cfg.Settings)
 		cfg.Settings.Grace = int64(time.Second)
 		n := start(t, cfg)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		clock := func() time.Duration {
 			v := n.state.View()
 			defer v.Close()

@@ -43,7 +43,7 @@ func (l *lockConsumer) attach(n *Node) {
 }
 
 // acquireLocks makes the consumer fail, then acquires count new locks and returns their names.
-func (l *lockConsumer) acquireLocks(t testing.TB, n *running, count int) (names []string) {
+func (l *lockConsumer) acquireLocks(t testing.TB, n *testNode, count int) (names []string) {
 	l.mu.Lock()
 	l.broken, l.received = true, nil
 	l.mu.Unlock()

@@ -30,7 +30,7 @@ func TestLateLockGrantFails(t *testing.T) {
 		if err != nil {
 			t.Fatal(err)
 		}
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		late.Store(true)
 		if _, token, _, err := n.Lock(t.Context(), "late", time.Second); !refusal.IsUnavailable(err) {
 			t.Errorf("token %d, %v; want unavailable", token, err)

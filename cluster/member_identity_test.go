@@ -61,8 +61,8 @@ func TestJoinNeedsClusterIDIfTwoAreDiscovered(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		retryIfBusy(t, "both come in sight in time", func() error { // the node must discover both clusters to report the conflict
 			one, two := start(t, testConfig(t, nil)), start(t, testConfig(t, nil))
-			awaitVoters(t, []*running{one})
-			awaitVoters(t, []*running{two})
+			awaitVoters(t, []*testNode{one})
+			awaitVoters(t, []*testNode{two})
 			_, a := one.Addresses()
 			_, b := two.Addresses()
 			join := func(c *Config) { c.Join, c.Expect = []string{a, b}, 2 }
@@ -98,7 +98,7 @@ func TestForeignGossipIsIgnored(t *testing.T) {
 	cfg := testConfig(t, nil)
 	cfg.Log = logged.logger()
 	n := start(t, cfg)
-	awaitVoters(t, []*running{n})
+	awaitVoters(t, []*testNode{n})
 	_, gossip := n.Addresses()
 	before := logged.count()
 	for _, kind := range []string{"udp", "tcp"} {
@@ -205,7 +205,7 @@ func TestNewerCopyOfNodeStops(t *testing.T) {
 func TestMixedDataDirIsRejected(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		cfg := n.cfg
 		n.halt(t)
 		path := filepath.Join(cfg.DataDir, "node.json")

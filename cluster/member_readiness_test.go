@@ -71,7 +71,7 @@ func TestNewNodeWaitsForPendingVoterChanges(t *testing.T) {
 }
 
 // wipe halts a node and starts another on an empty disk under its name.
-func wipe(t testing.TB, nodes []*running, lost int, change func(*Config)) *running {
+func wipe(t testing.TB, nodes []*testNode, lost int, change func(*Config)) *testNode {
 	t.Helper()
 	name := nodes[lost].cfg.Name
 	nodes[lost].halt(t)
@@ -116,7 +116,7 @@ func TestNewNodeWaitsForDeadVotersVote(t *testing.T) {
 		_, followers := leaderOf(t, nodes)
 		dead := followers[0]
 		dead.halt(t)
-		alive := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == dead })
+		alive := slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == dead })
 		fresh := startJoining(t, alive[0], slowly)
 		for range 2 {
 			eventually(t, "it says what it waits for", func() error {
@@ -166,14 +166,14 @@ func TestWaitForVoteTimesOut(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Voters = 3 }, func(*Node) {})
 		four, five := startJoining(t, nodes[0], asIs), startJoining(t, nodes[0], asIs)
-		knowsAllMembers := func(n *running) error {
+		knowsAllMembers := func(n *testNode) error {
 			config, _ := n.roster.committedConfiguration()
 			if len(config.Servers) != 5 {
 				return errors.New("it does not know all members")
 			}
 			return nil
 		}
-		for _, n := range []*running{four, five} {
+		for _, n := range []*testNode{four, five} {
 			eventually(t, "it knows the members", func() error { return knowsAllMembers(n) })
 			a := &joinReadiness{id: n.id, cfg: &n.Node.cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster, leaders: n.leaders,
 				health: n.health, fresh: n.fresh, phase: n.phase}

@@ -26,7 +26,7 @@ func TestDuplicateHostNamesAreDisambiguated(t *testing.T) {
 		_, followers := leaderOf(t, nodes)
 		lost := followers[0]
 		lost.halt(t)
-		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == lost })
+		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == lost })
 		fresh := startJoining(t, rest[0], func(c *Config) {
 			clone(0, c)
 			c.Listen = lost.advertise

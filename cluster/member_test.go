@@ -22,7 +22,7 @@ func operator() *metav1.Envelope {
 }
 
 // startJoining starts a node that joins the cluster through at.
-func startJoining(t testing.TB, at *running, change func(*Config)) *running {
+func startJoining(t testing.TB, at *testNode, change func(*Config)) *testNode {
 	t.Helper()
 	cfg := testConfig(t, nil)
 	_, gossip := at.Addresses()
@@ -34,10 +34,10 @@ func startJoining(t testing.TB, at *running, change func(*Config)) *running {
 func asIs(*Config) {}
 
 // awaitMembers waits until every node's configuration and address book hold exactly these voters and non-voters.
-func awaitMembers(t testing.TB, voting, others []*running) {
+func awaitMembers(t testing.TB, voting, others []*testNode) {
 	t.Helper()
 	all := slices.Concat(voting, others)
-	want := func(nodes []*running) (ids []string) {
+	want := func(nodes []*testNode) (ids []string) {
 		for _, n := range nodes {
 			ids = append(ids, n.id)
 		}
@@ -72,11 +72,11 @@ func TestFourthNodeIsNonvoterAndFifthMakesFiveVoters(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		fourth := startJoining(t, nodes[1], asIs)
-		awaitMembers(t, nodes, []*running{fourth})
+		awaitMembers(t, nodes, []*testNode{fourth})
 		fifth := startJoining(t, nodes[2], asIs)
 		awaitMembers(t, append(nodes, fourth, fifth), nil)
 		sixth := startJoining(t, fifth, asIs)
-		awaitMembers(t, append(nodes, fourth, fifth), []*running{sixth})
+		awaitMembers(t, append(nodes, fourth, fifth), []*testNode{sixth})
 		// A non-voter serves reads and forwards writes like any follower.
 		roundTrip(t, sixth, fourth, "by the sixth:1")
 		roundTrip(t, nodes[0], sixth, "for the sixth:1")
@@ -89,7 +89,7 @@ func TestFreshNodesFormExactlyOneCluster(t *testing.T) {
 		t.Run(fmt.Sprintf("%d of %d", c.nodes, c.expect), func(t *testing.T) {
 			simulated(t, func(t testing.TB) {
 				mark := &testMark{}
-				var all []*running
+				var all []*testNode
 				var join []string
 				for i := range c.nodes {
 					cfg := testConfig(t, mark)
@@ -126,11 +126,11 @@ func TestDeadVoterIsReplacedAndMayReturn(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes, _ := formWith(t, 3, &testMark{}, shortDeadReplace, func(*Node) {})
 		spare := startJoining(t, nodes[0], func(c *Config) { shortDeadReplace(0, c) })
-		awaitMembers(t, nodes, []*running{spare})
+		awaitMembers(t, nodes, []*testNode{spare})
 		_, followers := leaderOf(t, nodes)
 		dead := followers[0]
 		dead.halt(t)
-		alive := append(slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == dead }), spare)
+		alive := append(slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == dead }), spare)
 		eventually(t, "the spare votes in its place", func() error {
 			leader, _ := leaderOf(t, alive)
 			if v := voters(leader.raft.configuration()); len(v) != 3 || slices.Contains(v, dead.id) {
@@ -141,7 +141,7 @@ func TestDeadVoterIsReplacedAndMayReturn(t *testing.T) {
 		cfg := dead.Node.cfg
 		_, gossip := spare.Addresses()
 		cfg.Join, cfg.Dial = []string{gossip}, nil
-		awaitMembers(t, alive, []*running{start(t, cfg)})
+		awaitMembers(t, alive, []*testNode{start(t, cfg)})
 	})
 }
 
@@ -151,7 +151,7 @@ func TestLongDeadNodeIsRemovedAndStopsOnReturn(t *testing.T) {
 		forgetting := func(_ int, c *Config) { c.DeadReplace, c.DeadForget = 4*time.Second, 5*time.Second }
 		nodes, _ := formWith(t, 3, &testMark{}, forgetting, func(*Node) {})
 		spare := startJoining(t, nodes[0], func(c *Config) { forgetting(0, c) })
-		awaitMembers(t, nodes, []*running{spare})
+		awaitMembers(t, nodes, []*testNode{spare})
 		cfg := spare.cfg
 		spare.halt(t)
 		awaitMembers(t, nodes, nil)
@@ -178,7 +178,7 @@ func TestWipedNodeReplacesMemberWithSameName(t *testing.T) {
 		lost := followers[1]
 		name := lost.cfg.Name
 		lost.halt(t)
-		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == lost })
+		rest := slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == lost })
 		fresh := startJoining(t, rest[0], func(c *Config) { c.Name = name })
 		awaitMembers(t, append(rest, fresh), nil)
 		roundTrip(t, fresh, rest[1], "wiped:1")
@@ -270,7 +270,7 @@ func TestLeaveIsRecordedInDataDir(t *testing.T) {
 			return nil
 		})
 		spare := startJoining(t, nodes[0], asIs)
-		awaitMembers(t, nodes, []*running{spare})
+		awaitMembers(t, nodes, []*testNode{spare})
 		eventually(t, "with a spare it may", func() error { return leader.MayLeave(t.Context(), false, operator()) })
 		eventually(t, "it leaves", func() error {
 			return errors.Join(leader.StepDown(t.Context()), leader.Leave(t.Context(), false, operator()))
@@ -280,7 +280,7 @@ func TestLeaveIsRecordedInDataDir(t *testing.T) {
 		if leader.err != nil {
 			t.Errorf("the end of a node that left: %v", leader.err)
 		}
-		rest := append(slices.DeleteFunc(slices.Clone(nodes), func(n *running) bool { return n == leader }), spare)
+		rest := append(slices.DeleteFunc(slices.Clone(nodes), func(n *testNode) bool { return n == leader }), spare)
 		awaitMembers(t, rest, nil)
 		if _, err := tryStart(t, cfg); !errors.Is(err, ErrDeparted) || !strings.Contains(err.Error(), "left the cluster at") {
 			t.Errorf("started again: %v", err)
@@ -303,7 +303,7 @@ func TestLeaveIsRecordedInDataDir(t *testing.T) {
 func TestLastVoterCannotLeave(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		for _, force := range []bool{false, true} {
 			if err := n.MayLeave(t.Context(), force, operator()); meta.KindOf(err) != preconditionKind || !strings.Contains(err.Error(), "last voter") {
 				t.Errorf("force %v: %v", force, err)
@@ -345,7 +345,7 @@ func TestARemovedNodeStopsAndSaysSo(t *testing.T) {
 		if !errors.Is(removed.err, ErrDeparted) {
 			t.Errorf("it ended with %v", removed.err)
 		}
-		awaitMembers(t, []*running{leader, other}, nil)
+		awaitMembers(t, []*testNode{leader, other}, nil)
 		eventually(t, "its address is forgotten", func() error {
 			if at := other.dir.address(removed.id); at != (address{}) {
 				return fmt.Errorf("it is %v", at)
@@ -374,7 +374,7 @@ func TestANodeThatIsOnlyCutOffWasNotRemoved(t *testing.T) {
 			t.Errorf("it believes that it %s", how)
 		}
 		eventually(t, "a node that does not lead says of nobody that he was removed", func() error { // it may have become the leader
-			_, rest := leaderOf(t, []*running{leader, followers[1]})
+			_, rest := leaderOf(t, []*testNode{leader, followers[1]})
 			if rest[0].membership.checkRemoved(t.Context(), followers[0].id).GetRemoved() {
 				t.Fatal("a member was removed")
 			}
@@ -458,8 +458,8 @@ func TestRemovalIsDetectedDespiteBlackHoledPeer(t *testing.T) {
 		s := newBlackHoleNetwork(t)
 		voting := trio(t)
 		removed := startJoining(t, voting[0], func(c *Config) { c.Dial = s.dialer(new(string)) })
-		awaitMembers(t, voting, []*running{removed})
-		slices.SortFunc(voting, func(a, b *running) int { return strings.Compare(a.id, b.id) })
+		awaitMembers(t, voting, []*testNode{removed})
+		slices.SortFunc(voting, func(a, b *testNode) int { return strings.Compare(a.id, b.id) })
 		removed.membership.leaving.Store(true) // disables the background check; the test calls it directly
 		if _, err := voting[2].Remove(t.Context(), removed.id, false, false, operator()); err != nil {
 			t.Fatal(err)
@@ -503,7 +503,7 @@ func TestAutopilotDoesNotReaddRemovedNode(t *testing.T) {
 				t.Fatalf("it was given %s", name)
 			}
 		}
-		awaitMembers(t, []*running{leader, followers[1]}, nil)
+		awaitMembers(t, []*testNode{leader, followers[1]}, nil)
 	})
 }
 
@@ -540,7 +540,7 @@ func TestARemovedNodeRegistersNoOrigin(t *testing.T) {
 			_, err := leader.Propose(t.Context(), registerOriginCommand(followers[1].id, "late"))
 			return err
 		})
-		awaitMembers(t, []*running{leader, followers[1]}, nil)
+		awaitMembers(t, []*testNode{leader, followers[1]}, nil)
 	})
 }
 
@@ -549,7 +549,7 @@ func TestTransferToNamedNode(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		nodes := trio(t)
 		spare := startJoining(t, nodes[0], asIs)
-		awaitMembers(t, nodes, []*running{spare})
+		awaitMembers(t, nodes, []*testNode{spare})
 		_, followers := leaderOf(t, nodes)
 		to := followers[1]
 		// A transfer fails if the target is slower than an election, and a busy machine may cause a leader change.

@@ -20,7 +20,7 @@ import (
 func asVersion1(_ int, c *Config) { c.minVersion, c.maxVersion = 1, 1 }
 
 // restartUpgraded restarts a node with the command versions of the current release.
-func restartUpgraded(t testing.TB, n *running, join *running, change func(*Config)) *running {
+func restartUpgraded(t testing.TB, n *testNode, join *testNode, change func(*Config)) *testNode {
 	t.Helper()
 	cfg := n.cfg
 	n.halt(t)
@@ -41,7 +41,7 @@ func restartUpgraded(t testing.TB, n *running, join *running, change func(*Confi
 	return again
 }
 
-func awaitVersion(t testing.TB, nodes []*running, want uint32) {
+func awaitVersion(t testing.TB, nodes []*testNode, want uint32) {
 	t.Helper()
 	for _, n := range nodes {
 		eventually(t, fmt.Sprintf("node %s has command version %d", n.id, want), func() error {
@@ -73,7 +73,7 @@ func TestTheVersionRisesOnceAllAreUpgraded(t *testing.T) {
 		for i := range nodes {
 			nodes[i] = restartUpgraded(t, nodes[i], nodes[(i+1)%3], func(*Config) {})
 			awaitVoters(t, nodes)
-			if i < 2 && slices.ContainsFunc(nodes, func(n *running) bool { return n.roster.version() != 1 }) {
+			if i < 2 && slices.ContainsFunc(nodes, func(n *testNode) bool { return n.roster.version() != 1 }) {
 				t.Error("it rose too early")
 			}
 		}

@@ -35,7 +35,7 @@ func BenchmarkThreeNodes(b *testing.B) {
 	leader, followers := leaderOf(b, nodes)
 	for _, at := range []struct {
 		name string
-		node *running
+		node *testNode
 	}{{"leader", leader}, {"follower", followers[0]}} {
 		b.Run("propose/"+at.name, func(b *testing.B) {
 			runConcurrently(b, func(ctx context.Context, worker, i int) error {

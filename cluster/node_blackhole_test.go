@@ -119,7 +119,7 @@ func TestABlackHoledPeerCostsTheOthersNothing(t *testing.T) {
 		})
 		leader, followers := leaderOf(t, nodes)
 		isolated, other := followers[0], followers[1]
-		stop := load(t, []*running{leader, other})
+		stop := load(t, []*testNode{leader, other})
 		before := runtime.NumGoroutine()
 		s.isolate(isolated.advertise)
 		most := 0

@@ -37,7 +37,7 @@ func TestDuplicateFromEarlierTermReportsNoTerm(t *testing.T) {
 			t.Errorf("a fresh entry is said to be of term %d, it is of %d", r.GetTerm(), n.raft.current().CurrentTerm())
 		}
 		n = n.restart(t)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		// A duplicate receives the original's result, including its index.
 		if r := propose(); r.GetTerm() != 0 {
 			t.Errorf("entry %d is said to be of term %d, it is of an earlier one", r.GetOutcomes()[0].GetResult().GetIndex(), r.GetTerm())

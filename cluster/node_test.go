@@ -67,11 +67,11 @@ func TestOneNodeNeedsNoNetwork(t *testing.T) {
 		cfg := testConfig(t, nil)
 		cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
 		n := start(t, cfg)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		roundTrip(t, n, n, "one:1")
 		cluster := n.Status(t.Context()).ClusterID
 		n = n.restart(t)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		if got := n.Status(t.Context()).ClusterID; got != cluster {
 			t.Errorf("after a restart the cluster is %s, was %s", got, cluster)
 		}
@@ -82,7 +82,7 @@ func TestOneNodeNeedsNoNetwork(t *testing.T) {
 }
 
 // roundTrip writes on one node and reads on another.
-func roundTrip(t testing.TB, writer, reader *running, want string) {
+func roundTrip(t testing.TB, writer, reader *testNode, want string) {
 	t.Helper()
 	mustWrite(t, writer, putNode("x", want))
 	eventually(t, "read on "+reader.id, func() error { // retried for the same reason as mustWrite
@@ -404,7 +404,7 @@ func TestClusterRecoversWhenAllAddressesChange(t *testing.T) {
 			n.halt(t)
 		}
 		// The nodes get new ephemeral ports. One contact in the join list is enough.
-		fresh := make([]*running, 3)
+		fresh := make([]*testNode, 3)
 		var contact []string
 		for i, n := range nodes {
 			cfg := n.cfg
@@ -459,7 +459,7 @@ func TestKilledNodesComeBackFromWhatIsOnDisk(t *testing.T) {
 		for _, n := range nodes {
 			n.halt(t)
 		}
-		back := make([]*running, 3)
+		back := make([]*testNode, 3)
 		var contact []string
 		for i, n := range nodes {
 			cfg := n.cfg
@@ -555,7 +555,7 @@ func TestInterruptedBootstrapIsResumed(t *testing.T) {
 			t.Fatal(err)
 		}
 		n := start(t, cfg)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		roundTrip(t, n, n, "mended:1")
 	})
 }

@@ -55,7 +55,7 @@ func (s *gapCheckingLog) wrap(disk raftlog.Disk) raftlog.Disk {
 const deleteBatch = 512
 
 // fill writes about the given number of bytes, and returns the number of commands.
-func fill(t testing.TB, n *running, bytes int) (count int) {
+func fill(t testing.TB, n *testNode, bytes int) (count int) {
 	t.Helper()
 	for written := 0; written < bytes; count++ {
 		c := putNode(fmt.Sprintf("filler-%d", count%50), strings.Repeat("x", 200)+":1")

@@ -52,7 +52,7 @@ func (s *simCluster) readBehind(t testing.TB) (value string, err error) {
 	}
 	b.disk.hang()
 	for _, p := range []*process{d, e} {
-		r := &running{Node: p.Node}
+		r := &testNode{Node: p.Node}
 		if err := a.raft.current().AddVoter(raftID(r), raftAddress(r), 0, time.Second).Error(); err != nil {
 			t.Errorf("give a vote: %v", err)
 			return "", nil
@@ -78,7 +78,7 @@ func (s *simCluster) readBehind(t testing.TB) (value string, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		value, err = addressOf(ctx, &running{Node: b.Node}, "x")
+		value, err = addressOf(ctx, &testNode{Node: b.Node}, "x")
 	}()
 	time.Sleep(10 * time.Millisecond) // a has responded
 	b.disk.resume()

@@ -66,7 +66,7 @@ func (s *simCluster) readDeposed(t testing.TB) (value string, err error) {
 	done := make(chan struct{})
 	go func() {
 		defer close(done)
-		value, err = addressOf(ctx, &running{Node: old.Node}, "x")
+		value, err = addressOf(ctx, &testNode{Node: old.Node}, "x")
 	}()
 	synctest.Wait() // the read has started
 	for _, sl := range others {
@@ -81,7 +81,7 @@ func (s *simCluster) readDeposed(t testing.TB) (value string, err error) {
 func (s *simCluster) makeLeader(p *process) {
 	for p.term.opened.Load() == nil {
 		for _, sl := range s.slots {
-			_ = sl.live().raft.current().LeadershipTransferToServer(raftID(&running{Node: p.Node}), raftAddress(&running{Node: p.Node})).Error() // only the leader's call succeeds
+			_ = sl.live().raft.current().LeadershipTransferToServer(raftID(&testNode{Node: p.Node}), raftAddress(&testNode{Node: p.Node})).Error() // only the leader's call succeeds
 		}
 		time.Sleep(100 * time.Millisecond)
 	}

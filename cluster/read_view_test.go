@@ -44,7 +44,7 @@ func TestOnlyIsolatedNodeFallsBackWithAccessRules(t *testing.T) {
 		if _, err := leader.Propose(t.Context(), rules); err != nil {
 			t.Fatal(err)
 		}
-		read := func(n *running) (stale bool, took time.Duration) {
+		read := func(n *testNode) (stale bool, took time.Duration) {
 			began := time.Now()
 			if err := n.View(t.Context(), meta.Read{Content: true}, func(v *meta.View) error { stale = v.Stale(); return nil }); err != nil {
 				t.Fatal(err)

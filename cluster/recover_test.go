@@ -15,7 +15,7 @@ import (
 )
 
 // haltAll halts all nodes and returns configurations with which they can be restarted.
-func haltAll(t testing.TB, nodes []*running) (cfgs []Config) {
+func haltAll(t testing.TB, nodes []*testNode) (cfgs []Config) {
 	t.Helper()
 	for _, n := range nodes {
 		cfg := n.cfg
@@ -65,7 +65,7 @@ func TestRecoveryKeepsLogAndRejectsOldMembers(t *testing.T) {
 		}
 
 		alone := start(t, cfgs[0])
-		awaitVoters(t, []*running{alone})
+		awaitVoters(t, []*testNode{alone})
 		for id, want := range map[string]string{"y": "never acknowledged:1"} {
 			if got, err := addressOf(t.Context(), alone, id); err != nil || got != want {
 				t.Errorf("row %s reads %q, %v", id, got, err)
@@ -180,7 +180,7 @@ func TestInterruptedRecoveryCanBeRepeated(t *testing.T) {
 			t.Errorf("incarnation %d, expected 3: one for each time that was begun", got)
 		}
 		alone := start(t, cfg)
-		awaitVoters(t, []*running{alone})
+		awaitVoters(t, []*testNode{alone})
 		system, err := alone.System()
 		if err != nil || system.GetIncarnation() != 3 {
 			t.Errorf("the state says %v, %v", system, err)
@@ -192,7 +192,7 @@ func TestInterruptedRecoveryCanBeRepeated(t *testing.T) {
 func TestUnsafeRecoveryIsRejected(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		if _, err := OpenRecovery(n.cfg.DataDir); err == nil || !strings.Contains(err.Error(), "another process uses it") {
 			t.Errorf("of a node that runs: %v", err)
 		}

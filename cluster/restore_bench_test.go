@@ -15,7 +15,7 @@ import (
 // first linearizable read. It excludes fetching and unpacking the snapshot, and the first pull.
 func BenchmarkRestore(b *testing.B) {
 	n := start(b, testConfig(b, nil))
-	awaitVoters(b, []*running{n})
+	awaitVoters(b, []*testNode{n})
 	fillManifests(b, n, manifestCount(b))
 	path := filepath.Join(b.TempDir(), "rows")
 	f, err := os.Create(path)

@@ -18,7 +18,7 @@ import (
 func TestRestoreReportsFullDisk(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		want := pushTag(t, n, "kept")
 		rng := rand.NewChaCha8([32]byte{1})
 		for range 300 { // 18 MiB of incompressible data
@@ -65,7 +65,7 @@ func TestRestoreReportsFullDisk(t *testing.T) {
 			t.Fatal(err)
 		}
 		again := start(t, cfg)
-		awaitVoters(t, []*running{again})
+		awaitVoters(t, []*testNode{again})
 		if got := readTags(t, again); got["kept"] != want {
 			t.Errorf("tags %v", got)
 		}

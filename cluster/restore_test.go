@@ -19,7 +19,7 @@ import (
 )
 
 // pushTag pushes a manifest without layers under a tag.
-func pushTag(t testing.TB, n *running, tag string) meta.Digest {
+func pushTag(t testing.TB, n *testNode, tag string) meta.Digest {
 	t.Helper()
 	body := []byte("{" + tag + "}")
 	sum := sha256.Sum256(body)
@@ -34,7 +34,7 @@ func pushTag(t testing.TB, n *running, tag string) meta.Digest {
 }
 
 // readTags returns all tags of the repository, with a linearizable read.
-func readTags(t testing.TB, n *running) map[string]meta.Digest {
+func readTags(t testing.TB, n *testNode) map[string]meta.Digest {
 	t.Helper()
 	out := map[string]meta.Digest{}
 	err := n.View(t.Context(), meta.Read{}, func(v *meta.View) error {
@@ -51,7 +51,7 @@ func readTags(t testing.TB, n *running) map[string]meta.Digest {
 }
 
 // exportState returns a node's state as Export writes it.
-func exportState(t testing.TB, n *running) []byte {
+func exportState(t testing.TB, n *testNode) []byte {
 	t.Helper()
 	v := n.state.View()
 	defer v.Close()
@@ -118,7 +118,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 		// Expect applies only to forming a cluster, and this node already has one.
 		cfg.Join, cfg.Expect = []string{"127.0.0.1:1"}, 3
 		first := start(t, cfg)
-		awaitVoters(t, []*running{first})
+		awaitVoters(t, []*testNode{first})
 		if first.ClusterID() == oldID || first.ClusterID() != system.GetClusterId() || first.dir.currentIdentity().Incarnation != oldIncarnation+1 {
 			t.Errorf("it belongs to %+v, the old cluster was %s", first.dir.currentIdentity(), oldID)
 		}
@@ -129,7 +129,7 @@ func TestARestoredNodeBeginsAClusterThatOthersJoin(t *testing.T) {
 			t.Errorf("it says that it was restored from %v", r)
 		}
 		_, gossip := first.Addresses()
-		all := []*running{first}
+		all := []*testNode{first}
 		for i := range 2 {
 			c := testConfig(t, mark)
 			c.Secrets, c.Name, c.Join, c.Expect = cfg.Secrets, fmt.Sprintf("new%d", i), []string{gossip}, 3
@@ -195,7 +195,7 @@ var errKilled = errors.New("killed by the test")
 // must be complete.
 func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 	n := start(t, testConfig(t, nil))
-	awaitVoters(t, []*running{n})
+	awaitVoters(t, []*testNode{n})
 	want := pushTag(t, n, "kept")
 	file := exportState(t, n)
 	n.halt(t)
@@ -238,7 +238,7 @@ func TestInterruptedRestoreCanBeRepeated(t *testing.T) {
 					t.Errorf("it holds %v, %v", stores, err)
 				}
 				again := start(t, cfg)
-				awaitVoters(t, []*running{again})
+				awaitVoters(t, []*testNode{again})
 				if got := readTags(t, again); len(got) != 1 || got["kept"] != want {
 					t.Errorf("tags %v", got)
 				}
@@ -277,7 +277,7 @@ func TestFailedRestoreFreesItsSpace(t *testing.T) {
 func TestARestoreNeedsAnEmptyDirectory(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		member := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{member})
+		awaitVoters(t, []*testNode{member})
 		waits := testConfig(t, nil)
 		waits.Join, waits.Expect = []string{"127.0.0.1:1"}, 3
 		waiting := start(t, waits)
@@ -353,7 +353,7 @@ func readTree(t testing.TB, dir string) string {
 func TestCommandsRecordedDuringRestorePersist(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		pushTag(t, n, "kept")
 		file := exportState(t, n)
 		n.halt(t)
@@ -381,7 +381,7 @@ func TestCommandsRecordedDuringRestorePersist(t *testing.T) {
 			t.Fatal(err)
 		}
 		again := start(t, cfg)
-		awaitVoters(t, []*running{again})
+		awaitVoters(t, []*testNode{again})
 		if at, err := addressOf(t.Context(), again, "y"); err != nil || at != "recorded:1" {
 			t.Errorf("it reads %q, %v", at, err)
 		}
@@ -393,7 +393,7 @@ func TestCommandsRecordedDuringRestorePersist(t *testing.T) {
 func TestTwoRestoresDifferInTheirIdentityOnly(t *testing.T) {
 	simulated(t, func(t testing.TB) {
 		n := start(t, testConfig(t, nil))
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		for i := range 5 {
 			pushTag(t, n, fmt.Sprintf("t%d", i))
 		}

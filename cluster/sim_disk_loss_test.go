@@ -56,7 +56,7 @@ func (s *simCluster) loseOneDisk(t testing.TB) {
 	s.net.heal()
 	if err := b.start(); err == nil {
 		t.Error("a node that has forgotten its log and its votes starts under its old id")
-		if got, err := addressOf(ctx, &running{Node: c.live().Node}, "x"); err != nil || got != "acknowledged:1" {
+		if got, err := addressOf(ctx, &testNode{Node: c.live().Node}, "x"); err != nil || got != "acknowledged:1" {
 			t.Errorf("an acknowledged write is lost while a majority of the disks is whole: the others read %q, %v", got, err)
 		}
 		return
@@ -76,7 +76,7 @@ func (s *simCluster) loseOneDisk(t testing.TB) {
 		return
 	}
 	for _, sl := range s.slots {
-		if got, err := addressOf(ctx, &running{Node: sl.live().Node}, "x"); err != nil || got != "acknowledged:1" {
+		if got, err := addressOf(ctx, &testNode{Node: sl.live().Node}, "x"); err != nil || got != "acknowledged:1" {
 			t.Errorf("node %d reads %q, %v", sl.i, got, err)
 		}
 	}

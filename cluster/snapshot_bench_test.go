@@ -31,7 +31,7 @@ func manifestCount(b *testing.B) int {
 }
 
 // fillManifests commits count manifests of 700 bytes directly through Raft, batched as the committer would.
-func fillManifests(b *testing.B, n *running, count int) {
+func fillManifests(b *testing.B, n *testNode, count int) {
 	b.Helper()
 	body := bytes.Repeat([]byte("m"), 700)
 	var flight []raft.ApplyFuture
@@ -83,7 +83,7 @@ type writeLoad struct {
 	fails int
 }
 
-func startWriteLoad(b *testing.B, n *running, count int) *writeLoad {
+func startWriteLoad(b *testing.B, n *testNode, count int) *writeLoad {
 	b.Helper()
 	ctx, cancel := context.WithCancel(b.Context())
 	l := &writeLoad{stop: cancel}
@@ -172,7 +172,7 @@ func BenchmarkMillionManifests(b *testing.B) {
 	awaitSameState(b, node, two)
 	for _, r := range []struct {
 		name string
-		node *running
+		node *testNode
 	}{{"joined", two}, {"filled", node}} {
 		cfg := r.node.cfg
 		cfg.Listen, cfg.GossipListen, cfg.Join = r.node.advertise, r.node.gossip.Addr().String(), []string{gossip}

@@ -14,7 +14,7 @@ import (
 )
 
 // awaitSameState waits until all nodes have the same state at the same index.
-func awaitSameState(t testing.TB, nodes ...*running) {
+func awaitSameState(t testing.TB, nodes ...*testNode) {
 	t.Helper()
 	eventually(t, "all have the same state", func() error {
 		index, sum := nodes[0].State()
@@ -36,7 +36,7 @@ func smallLogs(_ int, c *Config) { c.LogBytes = 128 << 10 }
 
 // leaveFollowerBehind halts a follower and writes until the entries that it lacks are compacted on all other nodes. back
 // is the configuration that restarts the follower at its old addresses.
-func leaveFollowerBehind(t testing.TB, nodes []*running) (leader, rest, away *running, back Config) {
+func leaveFollowerBehind(t testing.TB, nodes []*testNode) (leader, rest, away *testNode, back Config) {
 	t.Helper()
 	leader, followers := leaderOf(t, nodes)
 	rest, away = followers[0], followers[1]
@@ -47,7 +47,7 @@ func leaveFollowerBehind(t testing.TB, nodes []*running) (leader, rest, away *ru
 	away.halt(t)
 	fill(t, leader, 400<<10)
 	eventually(t, "the logs begin after what it has", func() error {
-		for _, n := range []*running{leader, rest} {
+		for _, n := range []*testNode{leader, rest} {
 			if first := positionOf(t, n.Node).first; first <= lacks+1 {
 				return fmt.Errorf("%s holds entries from %d, the follower lacks %d", n.id, first, lacks+1)
 			}
@@ -128,7 +128,7 @@ func TestADivergentFollowerConverges(t *testing.T) {
 		nodes, _ := formWith(t, 3, &testMark{}, smallLogs, func(*Node) {})
 		leader, rest, away, _ := leaveFollowerBehind(t, nodes)
 		again := make([]Config, 3)
-		for i, n := range []*running{leader, rest, away} {
+		for i, n := range []*testNode{leader, rest, away} {
 			n.halt(t)
 			again[i] = n.Node.cfg
 		}
@@ -158,7 +158,7 @@ func TestADivergentFollowerConverges(t *testing.T) {
 		_, gossip := one.Addresses()
 		again[1].Join, again[2].Join = []string{gossip}, []string{gossip}
 		two := start(t, again[1])
-		leaderOf(t, []*running{one, two})
+		leaderOf(t, []*testNode{one, two})
 		back := start(t, again[2])
 		eventually(t, "it is ready", func() error { return back.Ready(t.Context()) })
 		awaitSameState(t, one, two, back)

@@ -56,7 +56,7 @@ func TestAMemberWhoseLogIsGoneIsRefused(t *testing.T) {
 		cfg := testConfig(t, nil)
 		cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
 		n := start(t, cfg)
-		awaitVoters(t, []*running{n})
+		awaitVoters(t, []*testNode{n})
 		n.halt(t)
 		// The votes and entries are lost, and only the identity remains.
 		if err := errors.Join(os.RemoveAll(filepath.Join(dataOf(n), "raft")), os.RemoveAll(filepath.Join(dataOf(n), "state"))); err != nil {

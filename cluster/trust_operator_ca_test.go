@@ -25,7 +25,7 @@ func operatorFiles(dir string) *trust.OperatorCA {
 }
 
 // formWithOperatorCA forms a cluster of three nodes with certificates for pontoon-0 to pontoon-2 from an intermediate CA.
-func formWithOperatorCA(t testing.TB) (nodes []*running, root, ca *trusttest.CA, dirs []string) {
+func formWithOperatorCA(t testing.TB) (nodes []*testNode, root, ca *trusttest.CA, dirs []string) {
 	t.Helper()
 	root = trusttest.New(t, "root", nil)
 	ca = trusttest.New(t, "between", root)
@@ -39,7 +39,7 @@ func formWithOperatorCA(t testing.TB) (nodes []*running, root, ca *trusttest.CA,
 }
 
 // awaitCertificateFrom waits until every connection that n has dialed presents a certificate from the authority.
-func awaitCertificateFrom(t testing.TB, nodes []*running, n *running, authority string) {
+func awaitCertificateFrom(t testing.TB, nodes []*testNode, n *testNode, authority string) {
 	t.Helper()
 	eventually(t, "node "+n.id+" shows its new certificate", func() error {
 		for _, peer := range nodes {
@@ -108,7 +108,7 @@ func TestAClusterFormsWithTheOperatorsCertificates(t *testing.T) {
 		}
 
 		// A fourth node can join, but not with a certificate from another authority.
-		join := func(by *trusttest.CA, name string) (*running, error) {
+		join := func(by *trusttest.CA, name string) (*testNode, error) {
 			dir := t.TempDir()
 			by.Issue(dir, name)
 			by.Trust(dir)

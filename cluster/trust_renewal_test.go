@@ -18,7 +18,7 @@ func withClockOffset(ahead *atomic.Int64) func(int, *Config) {
 const days = 24 * time.Hour
 
 // awaitValidFor waits until the certificates of all connections remain valid for at least left, by the nodes' clocks.
-func awaitValidFor(t testing.TB, nodes []*running, left time.Duration) {
+func awaitValidFor(t testing.TB, nodes []*testNode, left time.Duration) {
 	t.Helper()
 	eventually(t, fmt.Sprintf("all connections show certificates that last %v more", left), func() error {
 		for _, n := range nodes {

@@ -20,7 +20,7 @@ import (
 
 // load writes and reads through every node until stop is called. stop returns the number of requests, and fails the test
 // for each failed request.
-func load(t testing.TB, nodes []*running) (stop func() int64) {
+func load(t testing.TB, nodes []*testNode) (stop func() int64) {
 	t.Helper()
 	ctx, cancel := context.WithCancel(context.Background())
 	var done atomic.Int64
@@ -62,7 +62,7 @@ func load(t testing.TB, nodes []*running) (stop func() int64) {
 }
 
 // awaitTrustedBy waits until TrustReport shows that the secret or CA id authenticates all members' connections.
-func awaitTrustedBy(t testing.TB, asked *running, id string, members int) {
+func awaitTrustedBy(t testing.TB, asked *testNode, id string, members int) {
 	t.Helper()
 	eventually(t, "all connections stand by "+id, func() error {
 		report := asked.TrustReport(t.Context())

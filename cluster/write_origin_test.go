@@ -12,12 +12,12 @@ import (
 )
 
 // startSingle starts one node without a network.
-func startSingle(t testing.TB) *running {
+func startSingle(t testing.TB) *testNode {
 	t.Helper()
 	cfg := testConfig(t, nil)
 	cfg.Listen, cfg.GossipListen, cfg.Secrets = "", "", nil
 	n := start(t, cfg)
-	awaitVoters(t, []*running{n})
+	awaitVoters(t, []*testNode{n})
 	return n
 }
 
@@ -37,7 +37,7 @@ func TestAWriteThatNeverLeftTheNodeIsUnavailableAndNotUnknown(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		nodes, wires := formWith(t, 3, &testMark{}, func(_ int, c *Config) { c.Hold = 500 * time.Millisecond }, func(*Node) {})
-		var cutOff *running
+		var cutOff *testNode
 		retryAttempts(t, "a node that does not lead is cut off", func() error { // it may become the leader and accept the write
 			_, followers := leaderOf(t, nodes)
 			cutOff = followers[0]

@@ -16,11 +16,12 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// TestEveryCommandIsJudgedByWhoCausesIt, through the leader and through a follower (META-8). The commands lack all else, so who
-// may is mostly refused too, but not for their rights.
+// TestEveryCommandIsAuthorized verifies that each Raft command is authorized against its actor's permissions, whether it is
+// proposed on the leader or on a follower (META-8). The commands are incomplete, so most of them also fail for a permitted
+// actor, but not with a permission error.
 //
 //test:norace
-func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
+func TestEveryCommandIsAuthorized(t *testing.T) {
 	t.Parallel()
 	simulated(t, func(t testing.TB) {
 		leader, followers := leaderOf(t, trio(t))
@@ -53,7 +54,7 @@ func TestEveryCommandIsJudgedByWhoCausesIt(t *testing.T) {
 				continue
 			}
 			for _, subject := range subjects {
-				for _, n := range []*running{leader, followers[0]} {
+				for _, n := range []*testNode{leader, followers[0]} {
 					_, err := n.Propose(t.Context(), want.sentBy(kind, subject, n.ID()))
 					refused := meta.KindOf(err) == metav1.Kind_KIND_DENIED || meta.KindOf(err) == metav1.Kind_KIND_UNAUTHENTICATED
 					if refused == slices.Contains(want.allowed, strings.TrimPrefix(subject, "user:")) || meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE {
