@@ -99,7 +99,8 @@ func (a *accessService) editPolicy(ctx context.Context, e policyEdit) (*adminv1.
 	}
 }
 
-// viewBeforeChange is like viewAsCaller, but also fails if the cluster's version does not support access rules yet.
+// viewBeforeChange is like viewAsCaller, but also fails if the cluster's command version does not support access rules
+// yet.
 func (a *accessService) viewBeforeChange(ctx context.Context, fn func(callerView) error) error {
 	return viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		system, err := v.System()
@@ -119,8 +120,8 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 	if err != nil {
 		return nil, v.reviewScope().showDenial(err, c.GetPolicy(), v.rules().Policy())
 	}
-	before, after, w := v.rules(), policy.Compile(next), v.reviewScope()
-	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: w.diff(before.Policy(), next)}
+	before, after, reviewed := v.rules(), policy.Compile(next), v.reviewScope()
+	out := &adminv1.PolicyChange{Revision: c.GetRevision(), Changes: reviewed.diff(before.Policy(), next)}
 	adds := slices.ContainsFunc(out.GetChanges(), func(c *adminv1.EntryChange) bool {
 		return c.GetSection() == policy.SectionRules && c.GetKind() == added
 	})
@@ -138,7 +139,7 @@ func (a *accessService) preview(v callerView, c *metav1.ApplyPolicy, warn bool) 
 	if err != nil {
 		return nil, err
 	}
-	r := policyReview{callerView: v, accounts: known, before: before, after: after, shown: w.show(next), changes: out.GetChanges(), deadline: time.Now().Add(a.reviewTimeout)}
+	r := policyReview{callerView: v, accounts: known, before: before, after: after, shown: reviewed.show(next), changes: out.GetChanges(), deadline: time.Now().Add(a.reviewTimeout)}
 	out.Warnings, out.Losses = r.warnings(), r.losses()
 	return out, nil
 }
@@ -147,8 +148,8 @@ func (a *accessService) GetPolicy(ctx context.Context, req *adminv1.GetPolicyReq
 	out := &adminv1.GetPolicyResponse{}
 	err := viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
 		p, err := v.Access().Policy(*cmp.Or(req.Revision, new(v.rules().Policy().GetRevision())))
-		w := v.reviewScope()
-		out.Policy, out.Partial = w.show(p), !w.all
+		reviewed := v.reviewScope()
+		out.Policy, out.Partial = reviewed.show(p), !reviewed.all
 		return err
 	})
 	return out, err
@@ -168,7 +169,7 @@ func (a *accessService) ListRevisions(ctx context.Context, req *adminv1.ListRevi
 	}
 	out := &adminv1.ListRevisionsResponse{}
 	err = viewAsCaller(ctx, a.ledger, "", func(v callerView) error {
-		w, read := v.reviewScope(), 0
+		reviewed, read := v.reviewScope(), 0
 		p, err := v.Access().Policy(cmp.Or(from, v.rules().Policy().GetRevision()))
 		for err == nil && p.GetRevision() > 0 {
 			if read += proto.Size(p); len(out.GetRevisions()) == n || read > maxRevisionPageBytes {
@@ -178,9 +179,9 @@ func (a *accessService) ListRevisions(ctx context.Context, req *adminv1.ListRevi
 			after := p
 			item := &adminv1.Revision{Revision: p.GetRevision(), Applied: stampTime(p.GetApplied()), AppliedBy: p.GetApplied().GetActor()}
 			if p, err = v.Access().Policy(p.GetRevision() - 1); err == nil {
-				item.Changes = w.diff(p, after)
+				item.Changes = reviewed.diff(p, after)
 			}
-			if w.all || len(item.GetChanges()) > 0 {
+			if reviewed.all || len(item.GetChanges()) > 0 {
 				out.Revisions = append(out.Revisions, item)
 			}
 		}

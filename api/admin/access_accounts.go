@@ -21,7 +21,7 @@ type accounts struct {
 	rules    *policy.Rules
 	disabled map[string]*metav1.Stamp
 	// secrets holds each subject's generated secrets, oldest first. lastUsed is the last use of any credential, including
-	// passwords.
+	// passwords. It and now are in Unix nanoseconds.
 	secrets  map[string][]meta.SecretItem
 	lastUsed map[string]int64
 	now      int64
@@ -90,21 +90,21 @@ const lastUseDelay = 10 * time.Second
 func (a accounts) describeSecrets(subject string) (out []*adminv1.Secret) {
 	live := a.validSecrets(subject)
 	for _, s := range a.secrets[subject] {
-		state, missed := "active", !s.GetTraded()
+		state, warnOfExpiry := "active", !s.GetTraded()
 		switch {
 		case s.GetRevoked() != nil:
-			state, missed = "revoked", false
+			state, warnOfExpiry = "revoked", false
 		case s.Ended(a.now):
-			state, missed = "expired", false
+			state, warnOfExpiry = "expired", false
 		case s.GetSource() != "" && a.state.Account(subject).GetAbsent():
-			state, missed = "suspended", false
+			state, warnOfExpiry = "suspended", false
 		case a.rules.Robot(subject) != nil && s.ID != live[len(live)-1].ID:
-			state, missed = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(lastUseDelay)
+			state, warnOfExpiry = "replaced", s.GetLastUsed() > live[len(live)-1].GetCreated().GetWallTime()+int64(lastUseDelay)
 		}
 		out = append(out, &adminv1.Secret{
 			Subject: subject, Id: s.ID, Description: s.GetDescription(), State: state, Limit: s.GetLimit(),
 			Created: stampTime(s.GetCreated()), CreatedBy: s.GetCreated().GetActor(), Expires: timestampOf(s.GetExpires()), LastUsed: timestampOf(s.GetLastUsed()),
-			ExpiresSoon: missed && !a.isDisabled(subject) && s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon,
+			ExpiresSoon: warnOfExpiry && !a.isDisabled(subject) && s.GetExpires() != 0 && s.GetExpires()-a.now <= policy.ExpiresSoon,
 		})
 	}
 	return out

@@ -72,11 +72,11 @@ func (t checkTarget) authorize(state meta.Access, rights policy.Rights, verb pol
 	return rule, err
 }
 
-// unlessDenial returns nil if err is a denial, and otherwise err, such as a disk error.
+// unlessDenial returns nil if err is a denial. It returns any other error, such as a disk error, unchanged.
 func unlessDenial(err error) error {
 	var denied *policy.DeniedError
-	errWriter := []metav1.Kind{metav1.Kind_KIND_DENIED, metav1.Kind_KIND_UNAUTHENTICATED, metav1.Kind_KIND_IMMUTABLE}
-	if errors.As(err, &denied) || slices.Contains(errWriter, meta.KindOf(err)) {
+	denials := []metav1.Kind{metav1.Kind_KIND_DENIED, metav1.Kind_KIND_UNAUTHENTICATED, metav1.Kind_KIND_IMMUTABLE}
+	if errors.As(err, &denied) || slices.Contains(denials, meta.KindOf(err)) {
 		return nil
 	}
 	return err
@@ -84,12 +84,12 @@ func unlessDenial(err error) error {
 
 // notes returns remarks on a subject's permissions: why it cannot log in, and restrictions that the check did not cover.
 func (t checkTarget) notes(v callerView, known accounts, rights policy.Rights) (out []string) {
-	foreign := v.isHiddenRobot(rights.Subject())
-	if reason := known.loginProblem(rights.Subject()); reason != "" && !foreign {
+	hidden := v.isHiddenRobot(rights.Subject())
+	if reason := known.loginProblem(rights.Subject()); reason != "" && !hidden {
 		out = append(out, reason)
 	}
 	if from := known.rules.Robot(rights.Subject()).GetFrom(); len(from) > 0 {
-		if foreign {
+		if hidden {
 			from = []string{"listed addresses"}
 		}
 		out = append(out, "may connect only from "+joinFirst(from))
@@ -262,7 +262,7 @@ func (t checkTarget) grant(v callerView, known accounts, subject string) (*admin
 			return nil, err
 		}
 	}
-	for rule := range rights.Rules(t.repository) { // list every rule: to remove a permission, each must be changed
+	for rule := range rights.Rules(t.repository) { // list all rules, because each must be changed to remove a permission
 		if out.Rules = distinct(append(out.Rules, rule.GetName())); len(out.GetRules()) == maxNamesInMessage {
 			out.Notes = append(out.Notes, "may have more rules")
 			break

@@ -26,15 +26,15 @@ type namedEntry interface {
 }
 
 // diff returns the differences between two policies that are visible within the scope.
-func (w reviewScope) diff(before, after *metav1.Policy) []*adminv1.EntryChange {
-	a, b := w.show(before), w.show(after)
+func (s reviewScope) diff(before, after *metav1.Policy) []*adminv1.EntryChange {
+	a, b := s.show(before), s.show(after)
 	changes := slices.Concat(
 		diffEntries(policy.SectionGroups, a.GetGroups(), b.GetGroups(), before.GetGroups(), after.GetGroups()),
 		diffEntries(policy.SectionRules, a.GetRules(), b.GetRules(), before.GetRules(), after.GetRules()),
 		diffEntries(policy.SectionProtect, a.GetProtections(), b.GetProtections(), before.GetProtections(), after.GetProtections()),
 		diffEntries(policy.SectionRobots, a.GetRobots(), b.GetRobots(), before.GetRobots(), after.GetRobots()))
 	// An entry may have changed only in patterns outside the scope.
-	return filter(changes, func(c *adminv1.EntryChange) bool { return w.all || c.GetKind() != changed || len(c.GetFields()) > 0 })
+	return filter(changes, func(c *adminv1.EntryChange) bool { return s.all || c.GetKind() != changed || len(c.GetFields()) > 0 })
 }
 
 // diffEntries compares the visible entries of one section. An unchanged entry that only enters or leaves the scope is not

@@ -15,42 +15,42 @@ import (
 // One rule may have patterns of several projects. The show methods omit the patterns that are outside the caller's review
 // scope. The restore methods put them back when the caller submits such a rule unchanged, so that it keeps its effect.
 
-func (w reviewScope) showPatterns(patterns []string) []string {
-	return filter(patterns, func(p string) bool { return w.overlaps([]string{p}) })
+func (s reviewScope) showPatterns(patterns []string) []string {
+	return filter(patterns, func(p string) bool { return s.overlaps([]string{p}) })
 }
 
-func (w reviewScope) showRule(r *metav1.Rule) *metav1.Rule {
+func (s reviewScope) showRule(r *metav1.Rule) *metav1.Rule {
 	r = proto.CloneOf(r)
-	r.Repositories = w.showPatterns(r.GetRepositories())
+	r.Repositories = s.showPatterns(r.GetRepositories())
 	return r
 }
 
-func (w reviewScope) showProtection(p *metav1.Protection) *metav1.Protection {
+func (s reviewScope) showProtection(p *metav1.Protection) *metav1.Protection {
 	p = proto.CloneOf(p)
-	p.Repositories = w.showPatterns(p.GetRepositories())
+	p.Repositories = s.showPatterns(p.GetRepositories())
 	return p
 }
 
 // showRetentionRule filters only the exceptions, because a retention rule is shown only to an auditor of all its
 // repositories.
-func (w reviewScope) showRetentionRule(r *metav1.RetentionRule) *metav1.RetentionRule {
+func (s reviewScope) showRetentionRule(r *metav1.RetentionRule) *metav1.RetentionRule {
 	r = proto.CloneOf(r)
-	r.ExceptRepositories = w.showPatterns(r.GetExceptRepositories())
+	r.ExceptRepositories = s.showPatterns(r.GetExceptRepositories())
 	return r
 }
 
 // showDenial removes patterns from the error that denies a change to another admin's entry. It keeps the patterns that
 // are within the scope or that the caller submitted.
-func (w reviewScope) showDenial(err error, given, stored *metav1.Policy) error {
+func (s reviewScope) showDenial(err error, given, stored *metav1.Policy) error {
 	const before = " may not change it: that requires an admin of "
 	denial, ok := errors.AsType[*meta.Error](err)
-	if !ok || w.all {
+	if !ok || s.all {
 		return err
 	}
 	head, list, found := strings.Cut(denial.Message, before)
 	patterns := strings.Split(list, ", ")
 	submitted := slices.Concat(newPatterns(given.GetRules(), stored.GetRules()), newPatterns(given.GetProtections(), withoutOwners(stored.GetProtections())))
-	shown := filter(patterns, func(p string) bool { return w.overlaps([]string{p}) || slices.Contains(submitted, p) })
+	shown := filter(patterns, func(p string) bool { return s.overlaps([]string{p}) || slices.Contains(submitted, p) })
 	if !found || len(shown) == len(patterns) {
 		return err
 	}
@@ -72,20 +72,20 @@ func newPatterns[T interface {
 	return patterns
 }
 
-func (w reviewScope) restorePolicy(given, stored *metav1.Policy) *metav1.Policy {
-	if w.all {
+func (s reviewScope) restorePolicy(given, stored *metav1.Policy) *metav1.Policy {
+	if s.all {
 		return given
 	}
 	given = proto.CloneOf(cmp.Or(given, &metav1.Policy{}))
-	given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), w.showRule)
-	given.Protections = restoreEntries(given.GetProtections(), withoutOwners(stored.GetProtections()), w.showProtection)
+	given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), s.showRule)
+	given.Protections = restoreEntries(given.GetProtections(), withoutOwners(stored.GetProtections()), s.showProtection)
 	return given
 }
 
 // restoreRetention modifies given in place. given may be nil.
-func (w reviewScope) restoreRetention(given, stored *metav1.RetentionPolicy) {
-	if given != nil && !w.all {
-		given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), w.showRetentionRule)
+func (s reviewScope) restoreRetention(given, stored *metav1.RetentionPolicy) {
+	if given != nil && !s.all {
+		given.Rules = restoreEntries(given.GetRules(), stored.GetRules(), s.showRetentionRule)
 	}
 }
 

@@ -33,36 +33,36 @@ func (r policyReview) isDelegated(p *metav1.Protection) bool {
 
 // isWeakened reports whether any existing or future tag loses protection. Renaming or splitting a protection does not
 // weaken it.
-func (r policyReview) isWeakened(was *metav1.Protection) bool {
+func (r policyReview) isWeakened(former *metav1.Protection) bool {
 	members := groupsOf(r.after.Policy())
-	return slices.ContainsFunc(was.GetRepositories(), func(repository string) bool {
-		return slices.ContainsFunc(slices.Concat(was.GetTags(), r.exceptionsTouching(was, repository)), func(tag string) bool {
-			return !r.pastDeadline() && !policy.MatchesTag(was.GetExceptTags(), tag) && r.losesProtection(was, members, repository, tag)
+	return slices.ContainsFunc(former.GetRepositories(), func(repository string) bool {
+		return slices.ContainsFunc(slices.Concat(former.GetTags(), r.exceptionsTouching(former, repository)), func(tag string) bool {
+			return !r.pastDeadline() && !policy.MatchesTag(former.GetExceptTags(), tag) && r.losesProtection(former, members, repository, tag)
 		})
 	})
 }
 
 // exceptionsTouching returns the except_tags of the new rules that overlap the tags of a former protection. They are checked
 // separately, because a protection still matches the pattern * when only latest is excepted.
-func (r policyReview) exceptionsTouching(was *metav1.Protection, repository string) (out []string) {
+func (r policyReview) exceptionsTouching(former *metav1.Protection, repository string) (out []string) {
 	for _, now := range r.after.Protections(repository, "") {
 		out = append(out, filter(now.GetExceptTags(), func(except string) bool {
-			return !r.pastDeadline() && slices.ContainsFunc(was.GetTags(), func(tag string) bool { return componentsOverlap(tag, except) })
+			return !r.pastDeadline() && slices.ContainsFunc(former.GetTags(), func(tag string) bool { return componentsOverlap(tag, except) })
 		})...)
 	}
 	return out
 }
 
-// losesProtection reports whether a tag is left without a protection as strict as was. The repository and the tag may be
-// patterns. It returns false after the deadline.
-func (r policyReview) losesProtection(was *metav1.Protection, members groups, repository, tag string) bool {
+// losesProtection reports whether a tag is left without a protection as strict as former. The repository and the tag may
+// be patterns. It returns false after the deadline.
+func (r policyReview) losesProtection(former *metav1.Protection, members groups, repository, tag string) bool {
 	left := r.after.Protections(repository, tag)
-	opens := func(exempt func(*metav1.Protection) []string) bool {
-		return len(exempt(was)) > 0 && !slices.ContainsFunc(left, func(now *metav1.Protection) bool {
-			return r.pastDeadline() || len(exempt(now)) > 0 && len(without(members.expand(exempt(now)), append(members.expand(exempt(was)), policy.Nobody))) == 0
+	loosened := func(exempt func(*metav1.Protection) []string) bool {
+		return len(exempt(former)) > 0 && !slices.ContainsFunc(left, func(now *metav1.Protection) bool {
+			return r.pastDeadline() || len(exempt(now)) > 0 && len(without(members.expand(exempt(now)), append(members.expand(exempt(former)), policy.Nobody))) == 0
 		})
 	}
-	return opens((*metav1.Protection).GetMove) || opens((*metav1.Protection).GetDelete)
+	return loosened((*metav1.Protection).GetMove) || loosened((*metav1.Protection).GetDelete)
 }
 
 // unprotectedTags returns the first few existing tags that lose the named protections.

@@ -31,7 +31,7 @@ const reviewTimeoutWarning = "there are too many rules or tags to check in time:
 	"more robots may gain permissions, more tags may lose protection, and more patterns may match nothing"
 
 func (r policyReview) warnings() []string {
-	out, weaker, gainers := r.accounts.warnings(), r.changedProtections(r.isWeakened), r.robotsGainingAccess() // most important, so before time runs out
+	out, weaker, gainers := r.accounts.warnings(), r.changedProtections(r.isWeakened), r.robotsGainingAccess() // these matter most, so they are computed first
 	report := func(label string, names []string) {
 		if len(names) > 0 {
 			out = append(out, label+": "+joinFirst(names))

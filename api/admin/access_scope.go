@@ -30,25 +30,25 @@ func newReviewScope(patterns []string) reviewScope {
 }
 
 // overlaps reports whether a repository could match both the scope and one of the patterns.
-func (w reviewScope) overlaps(patterns []string) bool {
-	return slices.ContainsFunc(patterns, func(p string) bool { return w.anyPattern(p, patternsOverlap) })
+func (s reviewScope) overlaps(patterns []string) bool {
+	return slices.ContainsFunc(patterns, func(p string) bool { return s.anyPattern(p, patternsOverlap) })
 }
 
-func (w reviewScope) covers(pattern string) bool {
-	return w.anyPattern(pattern, func(own, p string) bool { return policy.Covers([]string{own}, p) })
+func (s reviewScope) covers(pattern string) bool {
+	return s.anyPattern(pattern, func(own, p string) bool { return policy.Covers([]string{own}, p) })
 }
 
 // anyPattern reports whether fits is true for pattern and one of the scope's patterns. It tries only those that agree
 // with pattern up to the first star of either.
-func (w reviewScope) anyPattern(pattern string, fits func(own, pattern string) bool) bool {
+func (s reviewScope) anyPattern(pattern string, fits func(own, pattern string) bool) bool {
 	head, _, _ := strings.Cut(pattern, "*")
 	for n := range len(head) + 1 {
 		prefix := head
 		if n < len(head) {
 			prefix = head[:n] + "*"
 		}
-		for i, _ := slices.BinarySearch(w.patterns, prefix); i < len(w.patterns) && strings.HasPrefix(w.patterns[i], prefix); i++ {
-			if fits(w.patterns[i], pattern) {
+		for i, _ := slices.BinarySearch(s.patterns, prefix); i < len(s.patterns) && strings.HasPrefix(s.patterns[i], prefix); i++ {
+			if fits(s.patterns[i], pattern) {
 				return true
 			}
 		}
@@ -79,7 +79,7 @@ func componentsOverlap(a, b string) bool {
 
 // show returns a policy as it appears in a rules file, limited to the scope: the overlapping rules and protections, the
 // groups that they refer to, and the robots that belong to the scope. Patterns outside the scope are omitted.
-func (w reviewScope) show(p *metav1.Policy) *metav1.Policy {
+func (s reviewScope) show(p *metav1.Policy) *metav1.Policy {
 	out := &metav1.Policy{
 		Revision: p.GetRevision(), Applied: p.GetApplied(), Groups: p.GetGroups(), Rules: p.GetRules(), Protections: withoutOwners(p.GetProtections()),
 		Robots: withoutOwners(filter(p.GetRobots(), func(r *metav1.Robot) bool { return !r.GetRetired() })),
@@ -89,20 +89,20 @@ func (w reviewScope) show(p *metav1.Policy) *metav1.Policy {
 			t.Since = 0
 		}
 	}
-	if w.all {
+	if s.all {
 		return out
 	}
 	out.Applied = nil
-	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return w.overlaps(r.GetRepositories()) })
-	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return w.overlaps(p.GetRepositories()) })
-	out.Rules, out.Protections = mapped(out.GetRules(), w.showRule), mapped(out.GetProtections(), w.showProtection)
+	out.Rules = filter(out.GetRules(), func(r *metav1.Rule) bool { return s.overlaps(r.GetRepositories()) })
+	out.Protections = filter(out.GetProtections(), func(p *metav1.Protection) bool { return s.overlaps(p.GetRepositories()) })
+	out.Rules, out.Protections = mapped(out.GetRules(), s.showRule), mapped(out.GetProtections(), s.showProtection)
 	rules, named := policy.Compile(p), slices.Sorted(slices.Values(principalsOf(out)))
 	out.Groups = filter(out.GetGroups(), func(g *metav1.Group) bool {
 		_, found := slices.BinarySearch(named, policy.KindGroup+g.GetName())
 		return found
 	})
 	out.Robots = filter(out.GetRobots(), func(r *metav1.Robot) bool {
-		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(p string) bool { return !w.covers(p) })
+		return !slices.ContainsFunc(rules.Owner(policy.KindRobot+r.GetName()), func(p string) bool { return !s.covers(p) })
 	})
 	return out
 }

@@ -196,10 +196,10 @@ func (a accounts) previewDisable(req *adminv1.DisableSubjectRequest, out *adminv
 		verb = "enable"
 	}
 	known := a.knownSubjects()
-	alike := caseHintAmong(known, user)
-	early := len(a.sources) > 0 && alike == "" && !req.GetEnable() // an external user can be blocked before the first login
-	if !slices.Contains(known, user) && !early {
-		hint := cmp.Or(alike, "`pontoon user list` shows the names")
+	caseHint := caseHintAmong(known, user)
+	beforeFirstLogin := len(a.sources) > 0 && caseHint == "" && !req.GetEnable() // an external user can be blocked before the first login
+	if !slices.Contains(known, user) && !beforeFirstLogin {
+		hint := cmp.Or(caseHint, "`pontoon user list` shows the names")
 		if name := strings.TrimPrefix(user, policy.KindUser); a.rules.Robot(policy.KindRobot+name) != nil {
 			hint = "for the robot, run `pontoon robot " + verb + " " + name + "`"
 		}

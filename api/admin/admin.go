@@ -168,7 +168,8 @@ func identityOf(ctx context.Context) (policy.Identity, bool) {
 	return id, ok
 }
 
-// envelope returns the envelope that identifies the caller in a command (META-1: Apply has no other input).
+// envelope returns the envelope that identifies the caller in a command. Apply has no other way to learn who the caller
+// is (META-1).
 func envelope(ctx context.Context) *metav1.Envelope {
 	id, _ := identityOf(ctx)
 	from := originOf(ctx)

@@ -109,7 +109,7 @@ func shortDir(t *testing.T) string {
 }
 
 // put stores a unique manifest, or an index of children, and returns its digest.
-func (r *fixture) put(t *testing.T, repository, salt string, children []meta.Digest, subject meta.Digest, tags ...string) meta.Digest {
+func (f *fixture) put(t *testing.T, repository, salt string, children []meta.Digest, subject meta.Digest, tags ...string) meta.Digest {
 	t.Helper()
 	body := []byte(fmt.Sprintf(`{"schemaVersion":2,"annotations":{"salt":%q}}`, salt))
 	d, err := meta.ParseDigest(digestOf(body))
@@ -123,7 +123,7 @@ func (r *fixture) put(t *testing.T, repository, salt string, children []meta.Dig
 	for _, c := range children {
 		cmd.Children = append(cmd.Children, c.Bytes())
 	}
-	if _, err := r.ledger.Propose(t.Context(), &metav1.Command{
+	if _, err := f.ledger.Propose(t.Context(), &metav1.Command{
 		Envelope: &metav1.Envelope{Actor: &metav1.Actor{Name: "ada"}},
 		Kind:     &metav1.Command_PutManifest{PutManifest: cmd},
 	}); err != nil {

@@ -41,7 +41,7 @@ func (a auditService) SearchAudit(ctx context.Context, q *adminv1.SearchAuditReq
 	if id, _ := identityOf(ctx); id.Subject == "" {
 		return a.log.Search(ctx, q, to.Send)
 	}
-	narrow := func(out *adminv1.SearchAuditResponse) error {
+	restrict := func(out *adminv1.SearchAuditResponse) error {
 		return viewAsCaller(ctx, a.ledger, q.GetRepository(), func(v callerView) (err error) {
 			if v.rights.Allows(policy.Review, policy.Everything) {
 				return nil
@@ -59,11 +59,11 @@ func (a auditService) SearchAudit(ctx context.Context, q *adminv1.SearchAuditReq
 			return err
 		})
 	}
-	if err := narrow(&adminv1.SearchAuditResponse{}); err != nil {
+	if err := restrict(&adminv1.SearchAuditResponse{}); err != nil {
 		return err
 	}
 	return a.log.Search(ctx, q, func(out *adminv1.SearchAuditResponse) error {
-		if err := narrow(out); err != nil {
+		if err := restrict(out); err != nil {
 			return err
 		}
 		return to.Send(out)

@@ -17,7 +17,7 @@ import (
 type auditScope struct {
 	callerView
 	reviewed reviewScope
-	// cached is the access policy that was in force from the log index from until just before the index until.
+	// cached is the access policy that was in force for the log indexes in [from, until).
 	cached      *metav1.Policy
 	from, until uint64
 }

@@ -18,17 +18,17 @@ type fakeAuditLog struct {
 	between func()
 }
 
-func (n *fakeAuditLog) Record(r *auditv1.Record) {
-	n.lines = append(n.lines, fmt.Sprintf("%s %s %s %s%v %s", r.GetUser(), r.GetAction(), r.GetOutcome(), r.GetRepository(), r.GetTags(), r.GetRule()))
+func (l *fakeAuditLog) Record(r *auditv1.Record) {
+	l.lines = append(l.lines, fmt.Sprintf("%s %s %s %s%v %s", r.GetUser(), r.GetAction(), r.GetOutcome(), r.GetRepository(), r.GetTags(), r.GetRule()))
 }
 
-func (n *fakeAuditLog) Search(_ context.Context, _ *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
+func (l *fakeAuditLog) Search(_ context.Context, _ *adminv1.SearchAuditRequest, send func(*adminv1.SearchAuditResponse) error) error {
 	first := []*auditv1.Record{{Repository: "pay/api"}, {Repository: "hidden/app"}, {Action: "login"}}
 	if err := send(&adminv1.SearchAuditResponse{Records: first, Missing: []string{"node3"}}); err != nil {
 		return err
 	}
-	if n.between != nil {
-		n.between()
+	if l.between != nil {
+		l.between()
 	}
 	return send(&adminv1.SearchAuditResponse{Records: []*auditv1.Record{{Repository: "pay/later"}}})
 }

@@ -11,9 +11,9 @@ import (
 )
 
 // visitedBy makes the calls of the user "socket" come from a console visitor instead.
-func (o *accessFixture) visitedBy(id policy.Identity) {
-	services := o.services
-	o.services = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+func (f *accessFixture) visitedBy(id policy.Identity) {
+	services := f.services
+	f.services = http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		services.ServeHTTP(w, r.WithContext(Visit(r, "request", id)))
 	})
 }

@@ -57,7 +57,7 @@ func (b browseService) DescribeImage(ctx context.Context, req *adminv1.DescribeI
 }
 
 func (b browseService) describe(ctx context.Context, v callerView, repository, reference string) (*adminv1.DescribeImageResponse, error) {
-	v.SkipHotRows() // keep the cache for pulls
+	v.SkipHotRows() // the row cache is reserved for pulls
 	row, missing := v.Repository(repository)
 	d, err := v.resolveExisting(repository, reference)
 	if err := cmp.Or(missing, err); err != nil {

@@ -32,27 +32,27 @@ type measureLimiter struct {
 	busy map[string]bool
 }
 
-func (s *measureLimiter) acquire(subject string) error {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	logins := len(s.busy)
-	if s.busy[""] {
+func (l *measureLimiter) acquire(subject string) error {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	logins := len(l.busy)
+	if l.busy[""] {
 		logins--
 	}
 	switch {
-	case s.busy[subject]:
+	case l.busy[subject]:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is already measuring sizes for you: try again when that has finished")
 	case subject != "" && logins >= maxMeasurements:
 		return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_NODE, "this node is measuring sizes for %d other users: try again later, or use another node", logins)
 	}
-	s.busy[subject] = true
+	l.busy[subject] = true
 	return nil
 }
 
-func (s *measureLimiter) release(subject string) {
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	delete(s.busy, subject)
+func (l *measureLimiter) release(subject string) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	delete(l.busy, subject)
 }
 
 func (c careService) MeasureSpace(ctx context.Context, req *adminv1.MeasureSpaceRequest, to *connect.ServerStream[adminv1.MeasureSpaceResponse]) error {
@@ -60,12 +60,12 @@ func (c careService) MeasureSpace(ctx context.Context, req *adminv1.MeasureSpace
 	if err != nil {
 		return err
 	}
-	throttle, signed := c.throttle(ctx), time.Now()
+	throttle, lastHeartbeat := c.throttle(ctx), time.Now()
 	m := meta.Measurement{Repositories: string(in), By: cmp.Or(meta.Grain(req.GetBy()), in.defaultGrain()), Rest: func() error {
-		if time.Since(signed) < measureHeartbeat {
+		if time.Since(lastHeartbeat) < measureHeartbeat {
 			return throttle()
 		}
-		signed = time.Now()
+		lastHeartbeat = time.Now()
 		return to.Send(&adminv1.MeasureSpaceResponse{})
 	}}
 	if m.Image, err = parseTagAndDigest("", req.GetDigest()); err != nil {
@@ -130,11 +130,11 @@ func defaultProjectNote(pattern string) string {
 }
 
 // defaultGrain returns the grouping one level below the pattern.
-func (s repoPattern) defaultGrain() meta.Grain {
+func (p repoPattern) defaultGrain() meta.Grain {
 	switch {
-	case s == policy.Everything:
+	case p == policy.Everything:
 		return meta.ByProject
-	case s.name() != "":
+	case p.name() != "":
 		return meta.ByTag
 	}
 	return meta.ByRepository

@@ -75,9 +75,9 @@ func newWatch(req *adminv1.WatchEventsRequest) (w *watch, err error) {
 		}
 	}
 	if w.actions, err = meta.SelectActions(req.GetActions()); err == nil && req.GetAfter() != "" && req.GetAfter() != "now" {
-		place, life, _ := strings.Cut(req.GetAfter(), "@")
-		w.at, err = meta.ParseEventID(place)
-		w.begun, w.incarnation = true, life
+		position, incarnation, _ := strings.Cut(req.GetAfter(), "@")
+		w.at, err = meta.ParseEventID(position)
+		w.begun, w.incarnation = true, incarnation
 	}
 	return w, err
 }
@@ -161,9 +161,9 @@ func (w *watch) read(v callerView, out *adminv1.WatchEventsResponse) (bool, erro
 	if err := cmp.Or(err, readErr); err != nil {
 		return false, err
 	}
-	life := incarnationID(system)
-	undone := w.incarnation != "" && w.incarnation != life
-	if w.incarnation = life; undone && w.at.Index > v.Index() {
+	incarnation := incarnationID(system)
+	undone := w.incarnation != "" && w.incarnation != incarnation
+	if w.incarnation = incarnation; undone && w.at.Index > v.Index() {
 		w.at = meta.EndOf(v.Index())
 	}
 	switch {

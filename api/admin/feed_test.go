@@ -23,21 +23,21 @@ import (
 )
 
 // listener returns a function that calls WatchEvents over gRPC as a remote user.
-func (o *accessFixture) listener(who string) func(*adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
+func (f *accessFixture) listener(who string) func(*adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Set("Who", who)
-		Remote(o.services, o).ServeHTTP(w, r)
+		Remote(f.services, f).ServeHTTP(w, r)
 	}))
 	s.EnableHTTP2 = true
 	s.StartTLS()
-	o.t.Cleanup(s.Close)
+	f.t.Cleanup(s.Close)
 	client := adminv1connect.NewFeedServiceClient(s.Client(), s.URL, connect.WithGRPC())
 	return func(req *adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
-		stream, err := client.WatchEvents(o.t.Context(), req)
+		stream, err := client.WatchEvents(f.t.Context(), req)
 		if err != nil {
-			o.t.Fatal(err)
+			f.t.Fatal(err)
 		}
-		o.t.Cleanup(func() { stream.Close() })
+		f.t.Cleanup(func() { stream.Close() })
 		return stream
 	}
 }
@@ -136,19 +136,19 @@ type countingLedger struct {
 	views int
 }
 
-func (w *countingLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	w.views++
-	return w.Ledger.View(ctx, read, fn)
+func (l *countingLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	l.views++
+	return l.Ledger.View(ctx, read, fn)
 }
 
 // followForAMinute reads the event stream for a minute of simulated time.
-func (o *accessFixture) followForAMinute(t *testing.T, login Login) string {
+func (f *accessFixture) followForAMinute(t *testing.T, login Login) string {
 	ctx, cancel := context.WithTimeout(t.Context(), time.Minute)
 	defer cancel()
 	const body = "\x00\x00\x00\x00\x0f" + `{"follow":true}`
 	r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, adminv1connect.FeedServiceWatchEventsProcedure, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/connect+json")
-	Remote(o.services, login).ServeHTTP(w, r)
+	Remote(f.services, login).ServeHTTP(w, r)
 	return w.Body.String()
 }
 
@@ -158,11 +158,11 @@ type expiringLogin struct {
 	end time.Time
 }
 
-func (g expiringLogin) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
-	if time.Now().After(g.end) {
+func (l expiringLogin) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	if time.Now().After(l.end) {
 		return policy.Identity{}, nil
 	}
-	return g.id, nil
+	return l.id, nil
 }
 
 func TestTheFeedNamesTheSourceOfAMountOnlyToWhoMayPullFromIt(t *testing.T) {

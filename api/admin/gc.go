@@ -49,9 +49,9 @@ const (
 	cycleStartTimeout = time.Minute
 )
 
-func (c *gcService) GetCollection(ctx context.Context, req *adminv1.GetCollectionRequest) (*adminv1.GetCollectionResponse, error) {
+func (s *gcService) GetCollection(ctx context.Context, req *adminv1.GetCollectionRequest) (*adminv1.GetCollectionResponse, error) {
 	out := &adminv1.GetCollectionResponse{}
-	err := c.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err := s.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		row, err := v.Collection()
 		if err != nil {
 			return err
@@ -76,9 +76,9 @@ func (c *gcService) GetCollection(ctx context.Context, req *adminv1.GetCollectio
 	if err != nil {
 		return nil, err
 	}
-	c.collector.Settings(ctx, out)
-	if req.GetHolds() && c.holds != nil {
-		if err := c.holds(ctx, out); err != nil {
+	s.collector.Settings(ctx, out)
+	if req.GetHolds() && s.holds != nil {
+		if err := s.holds(ctx, out); err != nil {
 			return nil, err
 		}
 	}
@@ -97,7 +97,7 @@ func linkProgress(v *meta.View) (*adminv1.LinkWalk, error) {
 	return &adminv1.LinkWalk{Visited: row.GetVisited(), Linked: row.GetLinked(), Percent: int32(after[1]) * 100 / 256}, nil // after[0] is the algorithm
 }
 
-func (c *gcService) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequest) (*adminv1.ListCyclesResponse, error) {
+func (s *gcService) ListCycles(ctx context.Context, req *adminv1.ListCyclesRequest) (*adminv1.ListCyclesResponse, error) {
 	n := int(req.GetCount())
 	if n < 0 || n > maxCycles {
 		return nil, invalid(metav1.Noun_NOUN_CYCLE, "count: got %d, expected 1 to %d, or 0 for %d", n, maxCycles, defaultCycles)
@@ -106,7 +106,7 @@ func (c *gcService) ListCycles(ctx context.Context, req *adminv1.ListCyclesReque
 		n = defaultCycles
 	}
 	out := &adminv1.ListCyclesResponse{}
-	return out, c.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	return out, s.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		history, err := v.Cycles(n)
 		for _, row := range history {
 			out.Cycles = append(out.Cycles, cycleOf(row))

@@ -10,13 +10,13 @@ import (
 
 // GiveUpRestore selects the backups to expire at one log index, and then retires them one by one. A backup that was
 // retired in the meantime is not an error.
-func (c *gcService) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestoreRequest) (*adminv1.GiveUpRestoreResponse, error) {
+func (s *gcService) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestoreRequest) (*adminv1.GiveUpRestoreResponse, error) {
 	if req.GetBefore() == nil || !req.GetBefore().IsValid() {
 		return nil, invalid(metav1.Noun_NOUN_BACKUP, "before: expected a time; backups of earlier states will expire")
 	}
 	before := req.GetBefore().AsTime().UnixNano()
 	out := &adminv1.GiveUpRestoreResponse{}
-	err := c.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	err := s.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		all, err := v.Backups()
 		if err != nil {
 			return err
@@ -39,7 +39,7 @@ func (c *gcService) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestor
 		return out, err
 	}
 	for _, b := range out.GetGivenUp() {
-		_, err := c.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx),
+		_, err := s.ledger.Propose(ctx, &metav1.Command{Envelope: envelope(ctx),
 			Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: b.GetBackup()}}})
 		if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 			return nil, err
@@ -48,7 +48,8 @@ func (c *gcService) GiveUpRestore(ctx context.Context, req *adminv1.GiveUpRestor
 	return out, nil
 }
 
-// contentTime returns the time of the state in a backup. For an incomplete backup it returns the start time.
+// contentTime returns the time of the state in a backup, in Unix nanoseconds. For an incomplete backup it returns the
+// start time.
 func contentTime(b *metav1.Backup) int64 {
 	if b.GetState() == metav1.BackupState_BACKUP_STATE_COMPLETE {
 		return b.GetWallTime()

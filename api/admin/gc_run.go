@@ -13,8 +13,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func (c *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse]) error {
-	requestIndex, err := c.proposeCycle(ctx, nil)
+func (s *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, stream *connect.ServerStream[adminv1.RunCycleResponse]) error {
+	requestIndex, err := s.proposeCycle(ctx, nil)
 	if err != nil {
 		return err
 	}
@@ -22,32 +22,32 @@ func (c *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, 
 	if err := stream.Send(last); err != nil || !req.GetWait() {
 		return err
 	}
-	tick := time.NewTicker(c.poll)
+	tick := time.NewTicker(s.poll)
 	defer tick.Stop()
-	moved := time.Now()
+	lastProgress := time.Now()
 	for {
-		now, busy, err := c.cycleForRequest(ctx, requestIndex)
+		current, busy, err := s.cycleForRequest(ctx, requestIndex)
 		switch {
 		case meta.KindOf(err) == metav1.Kind_KIND_UNAVAILABLE && ctx.Err() == nil:
-			now = last // there is no leader now; the next one continues the cycle
+			current = last // there is no leader now; the next one continues the cycle
 			busy = last.GetCycle() != nil
 		case err != nil:
 			return err
 		}
-		if !proto.Equal(now, last) {
-			if err := stream.Send(now); err != nil {
+		if !proto.Equal(current, last) {
+			if err := stream.Send(current); err != nil {
 				return err
 			}
-			last, busy = now, true // progress of the initial manifest scan also counts
+			last, busy = current, true // progress of the initial manifest scan also counts
 		}
-		if now.GetCycle().GetEnded() != nil {
+		if current.GetCycle().GetEnded() != nil {
 			return nil
 		}
 		if busy {
-			moved = time.Now()
-		} else if time.Since(moved) > c.startTimeout {
+			lastProgress = time.Now()
+		} else if time.Since(lastProgress) > s.startTimeout {
 			return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_CYCLE, "no node started the cycle within %v: either there is no leader, "+
-				"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", c.startTimeout)
+				"or gc.enabled is false on the leader (see `pontoon status`); the request remains queued", s.startTimeout)
 		}
 		select {
 		case <-tick.C:
@@ -58,10 +58,10 @@ func (c *gcService) RunCycle(ctx context.Context, req *adminv1.RunCycleRequest, 
 }
 
 // proposeCycle requests a cycle and returns the log index of the request.
-func (c *gcService) proposeCycle(ctx context.Context, forgetEpochs []string) (uint64, error) {
+func (s *gcService) proposeCycle(ctx context.Context, forgetEpochs []string) (uint64, error) {
 	command := requestCycle(forgetEpochs)
 	command.Envelope = envelope(ctx)
-	res, err := c.ledger.Propose(ctx, command)
+	res, err := s.ledger.Propose(ctx, command)
 	return res.GetIndex(), err
 }
 
@@ -71,9 +71,9 @@ func requestCycle(forgetEpochs []string) *metav1.Command {
 
 // cycleForRequest returns the earliest cycle that serves the request at the given log index: the first whose last request
 // is not older. busy reports whether any cycle is running.
-func (c *gcService) cycleForRequest(ctx context.Context, requestIndex uint64) (out *adminv1.RunCycleResponse, busy bool, err error) {
+func (s *gcService) cycleForRequest(ctx context.Context, requestIndex uint64) (out *adminv1.RunCycleResponse, busy bool, err error) {
 	out = &adminv1.RunCycleResponse{Request: requestIndex}
-	err = c.ledger.View(ctx, meta.Read{MinIndex: requestIndex}, func(v *meta.View) error {
+	err = s.ledger.View(ctx, meta.Read{MinIndex: requestIndex}, func(v *meta.View) error {
 		row, err := v.Collection()
 		if err != nil {
 			return err
@@ -99,35 +99,35 @@ func (c *gcService) cycleForRequest(ctx context.Context, requestIndex uint64) (o
 	return out, busy, err
 }
 
-func (c *gcService) PlanCycle(ctx context.Context, req *adminv1.PlanCycleRequest, stream *connect.ServerStream[adminv1.PlanCycleResponse]) error {
+func (s *gcService) PlanCycle(ctx context.Context, req *adminv1.PlanCycleRequest, stream *connect.ServerStream[adminv1.PlanCycleResponse]) error {
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
 	}
-	return c.collector.Plan(ctx, req.GetForgetEpochs(), stream.Send)
+	return s.collector.Plan(ctx, req.GetForgetEpochs(), stream.Send)
 }
 
-func (c *gcService) VerifyStore(ctx context.Context, req *adminv1.VerifyStoreRequest, stream *connect.ServerStream[adminv1.VerifyStoreResponse]) error {
-	return c.collector.Verify(ctx, req.GetMarkLost(), envelope(ctx), stream.Send)
+func (s *gcService) VerifyStore(ctx context.Context, req *adminv1.VerifyStoreRequest, stream *connect.ServerStream[adminv1.VerifyStoreResponse]) error {
+	return s.collector.Verify(ctx, req.GetMarkLost(), envelope(ctx), stream.Send)
 }
 
-func (c *gcService) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse]) error {
+func (s *gcService) AdoptStore(ctx context.Context, req *adminv1.AdoptStoreRequest, stream *connect.ServerStream[adminv1.AdoptStoreResponse]) error {
 	if len(req.GetFrom()) > maxNameLength {
 		return invalid(metav1.Noun_NOUN_CLUSTER, "from: got %d bytes, at most %d: expected the id of the cluster in the ownership marker", len(req.GetFrom()), maxNameLength)
 	}
 	if err := checkEpochs(req.GetForgetEpochs()); err != nil {
 		return err
 	}
-	if err := c.checkCanForget(ctx, req.GetForgetEpochs()); err != nil {
+	if err := s.checkCanForget(ctx, req.GetForgetEpochs()); err != nil {
 		return err
 	}
-	adoption, err := c.collector.Adopt(ctx, req, envelope(ctx), func(search *adminv1.VerifyStoreResponse) error {
+	adoption, err := s.collector.Adopt(ctx, req, envelope(ctx), func(search *adminv1.VerifyStoreResponse) error {
 		return stream.Send(&adminv1.AdoptStoreResponse{Kind: &adminv1.AdoptStoreResponse_Search{Search: search}})
 	})
 	if err != nil {
 		return err
 	}
 	if len(req.GetForgetEpochs()) > 0 && !req.GetDryRun() {
-		if adoption.Request, err = c.proposeCycle(ctx, req.GetForgetEpochs()); err != nil {
+		if adoption.Request, err = s.proposeCycle(ctx, req.GetForgetEpochs()); err != nil {
 			return err
 		}
 	}
@@ -156,13 +156,13 @@ func checkEpochs(epochs []string) error {
 	return nil
 }
 
-// checkCanForget rejects this cluster's own epoch, and any epoch if the cluster's version cannot forget epochs. It runs
-// before the ownership marker is changed.
-func (c *gcService) checkCanForget(ctx context.Context, epochs []string) error {
+// checkCanForget rejects this cluster's own epoch, and any epoch if the cluster's command version cannot forget epochs.
+// It runs before the ownership marker is changed.
+func (s *gcService) checkCanForget(ctx context.Context, epochs []string) error {
 	if len(epochs) == 0 {
 		return nil
 	}
-	return c.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
+	return s.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
 		system, err := v.System()
 		if err != nil {
 			return err

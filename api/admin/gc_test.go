@@ -29,52 +29,52 @@ type fakeCollector struct {
 	refusal          error
 }
 
-func (k *fakeCollector) Settings(_ context.Context, into *adminv1.GetCollectionResponse) {
+func (c *fakeCollector) Settings(_ context.Context, into *adminv1.GetCollectionResponse) {
 	into.Schedule, into.Mark = "never", &adminv1.OwnerMark{Held: true, SweptThrough: 7}
 }
 
-func (k *fakeCollector) Plan(_ context.Context, epochs []string, yield func(*adminv1.PlanCycleResponse) error) error {
-	k.verb, k.epochs = "plan", epochs
+func (c *fakeCollector) Plan(_ context.Context, epochs []string, yield func(*adminv1.PlanCycleResponse) error) error {
+	c.verb, c.epochs = "plan", epochs
 	for _, action := range []string{"condemn", "delete"} {
 		if err := yield(&adminv1.PlanCycleResponse{Kind: &adminv1.PlanCycleResponse_Item{Item: &adminv1.PlanItem{Action: action, Bytes: 1 << 40}}}); err != nil {
 			return err
 		}
 	}
-	return k.refusal
+	return c.refusal
 }
 
-func (k *fakeCollector) Verify(_ context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
-	k.verb, k.markLost, k.by = "verify", markLost, by
-	return errors.Join(yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Sum{Sum: &adminv1.VerifySum{Blobs: 3}}}), k.refusal)
+func (c *fakeCollector) Verify(_ context.Context, markLost bool, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) error {
+	c.verb, c.markLost, c.by = "verify", markLost, by
+	return errors.Join(yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Sum{Sum: &adminv1.VerifySum{Blobs: 3}}}), c.refusal)
 }
 
-func (k *fakeCollector) Adopt(_ context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
-	k.verb, k.from, k.dryRun, k.by = "adopt", req.GetFrom(), req.GetDryRun(), by
+func (c *fakeCollector) Adopt(_ context.Context, req *adminv1.AdoptStoreRequest, by *metav1.Envelope, yield func(*adminv1.VerifyStoreResponse) error) (*adminv1.Adoption, error) {
+	c.verb, c.from, c.dryRun, c.by = "adopt", req.GetFrom(), req.GetDryRun(), by
 	if err := yield(&adminv1.VerifyStoreResponse{}); err != nil {
 		return nil, err
 	}
-	return &adminv1.Adoption{Search: true}, k.refusal
+	return &adminv1.Adoption{Search: true}, c.refusal
 }
 
 // propose commits a command as the collector or the backup job would.
-func (r *fixture) propose(t *testing.T, c *metav1.Command) uint64 {
+func (f *fixture) propose(t *testing.T, c *metav1.Command) uint64 {
 	t.Helper()
 	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "system:test"}}
-	res, err := r.ledger.Propose(t.Context(), c)
+	res, err := f.ledger.Propose(t.Context(), c)
 	if err != nil {
 		t.Fatal(err)
 	}
 	return res.GetIndex()
 }
 
-func (r *fixture) begin(t *testing.T, trigger metav1.CycleTrigger) uint64 {
+func (f *fixture) begin(t *testing.T, trigger metav1.CycleTrigger) uint64 {
 	t.Helper()
-	return r.propose(t, &metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: &metav1.BeginCycle{Trigger: trigger}}})
+	return f.propose(t, &metav1.Command{Kind: &metav1.Command_BeginCycle{BeginCycle: &metav1.BeginCycle{Trigger: trigger}}})
 }
 
-func (r *fixture) advance(t *testing.T, cycle uint64, phase metav1.CyclePhase, outcome metav1.CycleOutcome) {
+func (f *fixture) advance(t *testing.T, cycle uint64, phase metav1.CyclePhase, outcome metav1.CycleOutcome) {
 	t.Helper()
-	r.propose(t, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: &metav1.AdvanceCycle{
+	f.propose(t, &metav1.Command{Kind: &metav1.Command_AdvanceCycle{AdvanceCycle: &metav1.AdvanceCycle{
 		Cycle: cycle, Phase: phase, Outcome: outcome, Kept: &metav1.CycleKept{Bytes: 5},
 	}}})
 }
@@ -187,13 +187,13 @@ func TestCyclesAreListedTheLastFirst(t *testing.T) {
 }
 
 // backup creates a backup of the state at the given time. It stays open unless complete is true.
-func (r *fixture) backup(t *testing.T, id string, at time.Time, hold, complete bool) {
+func (f *fixture) backup(t *testing.T, id string, at time.Time, hold, complete bool) {
 	t.Helper()
 	id = strings.Repeat(id, 32)
-	r.clock.Store(at.UnixNano())
-	opened := r.propose(t, &metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "backup", Hold: hold}}})
+	f.clock.Store(at.UnixNano())
+	opened := f.propose(t, &metav1.Command{Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: id, Place: "backup", Hold: hold}}})
 	if complete {
-		r.propose(t, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
+		f.propose(t, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
 			Id: id, Index: opened, Term: 1, WallTime: at.UnixNano(), Name: "n", Size: 9, Sha256: make([]byte, 32),
 		}}})
 	}

@@ -137,40 +137,40 @@ func parsePattern(pattern string) (repoPattern, error) {
 }
 
 // prefix returns the common prefix of all matching names.
-func (s repoPattern) prefix() string {
-	prefix, _, _ := strings.Cut(string(s), "*")
+func (p repoPattern) prefix() string {
+	prefix, _, _ := strings.Cut(string(p), "*")
 	return prefix
 }
 
-// name returns the repository if s has no wildcard, and otherwise "".
-func (s repoPattern) name() string {
-	if s.prefix() == string(s) {
-		return string(s)
+// name returns the repository if p has no wildcard, and otherwise "".
+func (p repoPattern) name() string {
+	if p.prefix() == string(p) {
+		return string(p)
 	}
 	return ""
 }
 
-func (s repoPattern) covers(repository string) bool {
-	return policy.Covers([]string{string(s)}, repository)
+func (p repoPattern) covers(repository string) bool {
+	return policy.Covers([]string{string(p)}, repository)
 }
 
 // notFoundError returns the error for a pattern that matches no repository. A plain name was usually meant as a project.
-func (s repoPattern) notFoundError() error {
-	if s.name() == "" {
-		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "%s matches no repository: %s", s,
-			cmp.Or(defaultProjectNote(string(s)), "is it spelled right?"))
+func (p repoPattern) notFoundError() error {
+	if p.name() == "" {
+		return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "%s matches no repository: %s", p,
+			cmp.Or(defaultProjectNote(string(p)), "is it spelled right?"))
 	}
-	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "repository %s: not found; %s", s,
-		cmp.Or(defaultProjectNote(s.name()+"/**"), "the pattern for all repositories below it is '"+s.name()+"/**'"))
+	return meta.Refuse(metav1.Kind_KIND_UNKNOWN, metav1.Noun_NOUN_REPOSITORY, "repository %s: not found; %s", p,
+		cmp.Or(defaultProjectNote(p.name()+"/**"), "the pattern for all repositories below it is '"+p.name()+"/**'"))
 }
 
-// checkMatches returns an error if s matches no repository, unless s is **. The caller must have a permission on all of
-// s.
-func (s repoPattern) checkMatches(v *meta.View) error {
-	if matches, err := v.Matches(string(s)); err != nil || matches || s == policy.Everything {
+// checkMatches returns an error if p matches no repository, unless p is **. The caller must have a permission on all of
+// p.
+func (p repoPattern) checkMatches(v *meta.View) error {
+	if matches, err := v.Matches(string(p)); err != nil || matches || p == policy.Everything {
 		return err
 	}
-	return s.notFoundError()
+	return p.notFoundError()
 }
 
 // checkNameExists returns an error if pattern is a plain name and the caller can see no existing or deleted repository of

@@ -273,7 +273,7 @@ func (l *lifeRestore) addValue(ctx context.Context, v callerView, value meta.Val
 }
 
 // plan builds the commands, and counts the manifests and tags that they restore.
-func (c *valueRestore) plan(v callerView, value meta.Value, l *lifeRestore) error {
+func (r *valueRestore) plan(v callerView, value meta.Value, l *lifeRestore) error {
 	restore := v.History().Restore
 	if l.merge {
 		restore = v.History().RestoreInto
@@ -283,20 +283,20 @@ func (c *valueRestore) plan(v callerView, value meta.Value, l *lifeRestore) erro
 		return v.History().Now(meta.Value{Life: value.Life, Tag: tag, FormerValue: &metav1.FormerValue{Digest: d}}) == ""
 	}
 	for _, step := range steps {
-		c.steps = append(c.steps, &metav1.Command{Kind: &metav1.Command_RestoreContent{RestoreContent: step}})
+		r.steps = append(r.steps, &metav1.Command{Kind: &metav1.Command_RestoreContent{RestoreContent: step}})
 		for _, d := range step.GetManifests() {
 			if lacks("", d) {
-				c.Manifests++
+				r.Manifests++
 			}
 		}
 		for _, t := range step.GetTags() {
 			if t.GetTag() != value.Tag && lacks(t.GetTag(), t.GetDigest()) {
-				c.AttachedTags++
+				r.AttachedTags++
 			}
 		}
 	}
-	if c.Unchanged = c.GetUnchanged() && c.GetManifests()+c.GetAttachedTags() == 0; c.GetUnchanged() {
-		c.steps = nil
+	if r.Unchanged = r.GetUnchanged() && r.GetManifests()+r.GetAttachedTags() == 0; r.GetUnchanged() {
+		r.steps = nil
 	}
 	return err
 }

@@ -10,12 +10,12 @@ import (
 
 // reuseName deletes a repository with the signed index a and the tag latest, and then pushes latest and new to its name.
 // It returns the index, and the log index before the deletion.
-func (a trashFixture) reuseName() (index meta.Digest, before uint64) {
-	index, _ = a.signed("a", "amd64")
-	a.push("latest")
-	before = a.days(0)
-	a.want("lead", "RemoveRepository", wholeApp+"}")
-	a.put(a.t, app, "next build", nil, "", "latest", "new")
+func (f trashFixture) reuseName() (index meta.Digest, before uint64) {
+	index, _ = f.signed("a", "amd64")
+	f.push("latest")
+	before = f.days(0)
+	f.want("lead", "RemoveRepository", wholeApp+"}")
+	f.put(f.t, app, "next build", nil, "", "latest", "new")
 	return index, before
 }
 

@@ -15,9 +15,9 @@ const (
 	wholeApp = "{'name':'pay/app','repositories':'pay/app'"
 )
 
-func (a trashFixture) remove(d meta.Digest, more string, texts ...string) {
-	a.t.Helper()
-	a.want("lead", "RemoveManifest", "{'repository':'pay/app','digest':'"+d.String()+"'"+more+"}", texts...)
+func (f trashFixture) remove(d meta.Digest, more string, texts ...string) {
+	f.t.Helper()
+	f.want("lead", "RemoveManifest", "{'repository':'pay/app','digest':'"+d.String()+"'"+more+"}", texts...)
 }
 
 func TestHistoryIsPagedNewestFirst(t *testing.T) {

@@ -62,11 +62,11 @@ func (p *trashPager) addLife(ctx context.Context, life meta.Life, after []byte) 
 				return err
 			}
 			for _, value := range values {
-				held := onTrashPage(v, value)
-				if held && p.room == 0 || p.visits == 0 {
+				listed := onTrashPage(v, value)
+				if listed && p.room == 0 || p.visits == 0 {
 					return errPageFull
 				}
-				if p.visits, p.last, after = p.visits-1, value.Key, value.Key; !held {
+				if p.visits, p.last, after = p.visits-1, value.Key, value.Key; !listed {
 					continue
 				}
 				if p.room--; former == nil {

@@ -21,27 +21,27 @@ type interceptor struct {
 }
 
 // checkCall returns an error if the caller may not make the call, or if the node is not ready to serve it.
-func (a interceptor) checkCall(ctx context.Context) error {
-	if err := authorizeMethod(ctx, a.ledger); err != nil {
+func (i interceptor) checkCall(ctx context.Context) error {
+	if err := authorizeMethod(ctx, i.ledger); err != nil {
 		return err
 	}
-	if a.closed == nil || methodOf(ctx).worksDuringOutage {
+	if i.closed == nil || methodOf(ctx).worksDuringOutage {
 		return nil
 	}
-	return a.closed()
+	return i.closed()
 }
 
 // authorizeBeforeDecoding checks a method's permission before the request is decoded, which a Connect interceptor cannot
 // do. It protects the methods that accept large requests: a policy of empty entries takes many times its encoded size in
 // memory.
-func (a interceptor) authorizeBeforeDecoding(procedure string, next http.Handler) (string, http.Handler) {
+func (i interceptor) authorizeBeforeDecoding(procedure string, next http.Handler) (string, http.Handler) {
 	errWriter := connect.NewErrorWriter()
 	return procedure, http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
-		err := a.runCall(r.Context(), procedure, requestTimeout, func(ctx context.Context) error {
-			return viewAsCaller(ctx, a.ledger, "", func(callerView) error { return nil })
+		err := i.runCall(r.Context(), procedure, requestTimeout, func(ctx context.Context) error {
+			return viewAsCaller(ctx, i.ledger, "", func(callerView) error { return nil })
 		})
 		if err != nil {
-			a.recordCall(r.Context(), procedure, nil, err)
+			i.recordCall(r.Context(), procedure, nil, err)
 			_ = errWriter.Write(w, r, err) // fails only if the client has disconnected
 			return
 		}
@@ -50,16 +50,16 @@ func (a interceptor) authorizeBeforeDecoding(procedure string, next http.Handler
 }
 
 // WrapUnary implements connect.Interceptor.
-func (a interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
+func (i interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		var res connect.AnyResponse
-		err := a.runCall(ctx, req.Spec().Procedure, requestTimeout, func(ctx context.Context) (err error) {
+		err := i.runCall(ctx, req.Spec().Procedure, requestTimeout, func(ctx context.Context) (err error) {
 			if res, err = next(ctx, req); err != nil || !isAnonymous(ctx) {
 				return err
 			}
 			return hideUsers(res.Any())
 		})
-		a.recordCall(ctx, req.Spec().Procedure, req.Any(), err)
+		i.recordCall(ctx, req.Spec().Procedure, req.Any(), err)
 		if err != nil {
 			return nil, err
 		}
@@ -68,16 +68,16 @@ func (a interceptor) WrapUnary(next connect.UnaryFunc) connect.UnaryFunc {
 }
 
 // WrapStreamingHandler implements connect.Interceptor.
-func (a interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
+func (i interceptor) WrapStreamingHandler(next connect.StreamingHandlerFunc) connect.StreamingHandlerFunc {
 	return func(ctx context.Context, conn connect.StreamingHandlerConn) error {
 		if isAnonymous(ctx) {
 			conn = anonymousStream{conn}
 		}
 		stream := &recordingStream{StreamingHandlerConn: conn}
-		err := a.runCall(ctx, conn.Spec().Procedure, streamTimeout, func(ctx context.Context) error {
+		err := i.runCall(ctx, conn.Spec().Procedure, streamTimeout, func(ctx context.Context) error {
 			return next(ctx, stream)
 		})
-		a.recordCall(ctx, conn.Spec().Procedure, stream.request, err)
+		i.recordCall(ctx, conn.Spec().Procedure, stream.request, err)
 		return err
 	}
 }
@@ -87,14 +87,14 @@ func (interceptor) WrapStreamingClient(next connect.StreamingClientFunc) connect
 	return next
 }
 
-func (a interceptor) runCall(ctx context.Context, procedure string, timeout time.Duration, call func(context.Context) error) error {
+func (i interceptor) runCall(ctx context.Context, procedure string, timeout time.Duration, call func(context.Context) error) error {
 	if _, ok := identityOf(ctx); !ok {
 		return toConnectError(meta.Refuse(metav1.Kind_KIND_UNAUTHENTICATED, metav1.Noun_NOUN_UNSPECIFIED,
 			"this call requires the admin socket of the node"))
 	}
 	ctx, cancel := context.WithTimeout(context.WithValue(ctx, methodKey{}, methods[procedure]), timeout)
 	defer cancel()
-	if err := a.checkCall(ctx); err != nil {
+	if err := i.checkCall(ctx); err != nil {
 		return toConnectError(err)
 	}
 	if err := call(ctx); err != nil {

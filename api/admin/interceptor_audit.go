@@ -27,21 +27,21 @@ type recordingStream struct {
 }
 
 // Receive implements connect.StreamingHandlerConn.
-func (h *recordingStream) Receive(message any) error {
-	err := h.StreamingHandlerConn.Receive(message)
+func (s *recordingStream) Receive(message any) error {
+	err := s.StreamingHandlerConn.Receive(message)
 	if err == nil {
-		h.request = message
+		s.request = message
 	}
 	return err
 }
 
 // recordCall writes the audit record of a call, if it needs one. request is nil if it was not read.
-func (a interceptor) recordCall(ctx context.Context, procedure string, request any, err error) {
+func (i interceptor) recordCall(ctx context.Context, procedure string, request any, err error) {
 	m := methods[procedure]
 	action := cmp.Or(m.callAction, m.eventAction)
 	preview, _ := request.(interface{ GetDryRun() bool })
 	switch {
-	case a.audit == nil, err == nil && (m.callAction == "" || preview != nil && preview.GetDryRun()):
+	case i.audit == nil, err == nil && (m.callAction == "" || preview != nil && preview.GetDryRun()):
 		return
 	case action != "":
 	case meta.KindOf(err) == metav1.Kind_KIND_DENIED:
@@ -61,7 +61,7 @@ func (a interceptor) recordCall(ctx context.Context, procedure string, request a
 	if m.eventAction != "" {
 		r.Repository = cmp.Or(r.GetRepository(), changedRepositories(request))
 	}
-	a.audit.Record(r)
+	i.audit.Record(r)
 }
 
 // describeCall adds the request's parameters to a record. The filter of a search goes only into the subject field, so

@@ -20,29 +20,29 @@ type fakeMembership struct {
 	refusal       error
 }
 
-func (c *fakeMembership) Remove(_ context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
-	c.verb, c.node, c.force, c.dryRun, c.by = "remove", node, force, dryRun, by
-	return "id-of-" + node, c.refusal
+func (m *fakeMembership) Remove(_ context.Context, node string, force, dryRun bool, by *metav1.Envelope) (string, error) {
+	m.verb, m.node, m.force, m.dryRun, m.by = "remove", node, force, dryRun, by
+	return "id-of-" + node, m.refusal
 }
 
-func (c *fakeMembership) Leave(_ context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
-	c.verb, c.force, c.dryRun, c.by = "leave", force, dryRun, by
-	return "n1", c.refusal
+func (m *fakeMembership) Leave(_ context.Context, force, dryRun bool, by *metav1.Envelope) (string, error) {
+	m.verb, m.force, m.dryRun, m.by = "leave", force, dryRun, by
+	return "n1", m.refusal
 }
 
-func (c *fakeMembership) Transfer(_ context.Context, node string, by *metav1.Envelope) (string, error) {
-	c.verb, c.node, c.by = "transfer", node, by
-	return "n2", c.refusal
+func (m *fakeMembership) Transfer(_ context.Context, node string, by *metav1.Envelope) (string, error) {
+	m.verb, m.node, m.by = "transfer", node, by
+	return "n2", m.refusal
 }
 
-func (c *fakeMembership) Finalize(_ context.Context, by *metav1.Envelope) (uint32, uint32, error) {
-	c.verb, c.by = "finalize", by
-	return 1, 2, c.refusal
+func (m *fakeMembership) Finalize(_ context.Context, by *metav1.Envelope) (uint32, uint32, error) {
+	m.verb, m.by = "finalize", by
+	return 1, 2, m.refusal
 }
 
 // Trust implements Trust.
-func (c *fakeMembership) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
-	return &adminv1.GetTrustResponse{Nodes: []*adminv1.NodeTrust{{Id: "n1"}}}, c.refusal
+func (m *fakeMembership) Trust(context.Context) (*adminv1.GetTrustResponse, error) {
+	return &adminv1.GetTrustResponse{Nodes: []*adminv1.NodeTrust{{Id: "n1"}}}, m.refusal
 }
 
 func TestNothingThatTheServicesStandOnIsMissing(t *testing.T) {

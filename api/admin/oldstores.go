@@ -36,9 +36,9 @@ func newOldStoreService(c Config) adminv1connect.OldStoreServiceHandler {
 // maxLostLayers limits the lost layers of one store in a response.
 const maxLostLayers = 100
 
-func (h oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOldStoresRequest) (*adminv1.ListOldStoresResponse, error) {
+func (o oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOldStoresRequest) (*adminv1.ListOldStoresResponse, error) {
 	out := &adminv1.ListOldStoresResponse{}
-	err := viewAsCaller(ctx, h.ledger, policy.Everything, func(v callerView) error {
+	err := viewAsCaller(ctx, o.ledger, policy.Everything, func(v callerView) error {
 		rows, err := v.AdoptedStores()
 		if name := req.GetName(); name != "" {
 			rows = make([]meta.Adopted, 1)
@@ -58,7 +58,7 @@ func (h oldStoreService) ListOldStores(ctx context.Context, req *adminv1.ListOld
 	var wg sync.WaitGroup
 	for _, s := range out.GetStores() {
 		if !req.GetBrief() && !s.GetGone() && (s.GetServed().GetLayers() > 0 || s.GetGivenUp() && s.GetUnused().GetLayers() > 0) {
-			wg.Go(func() { s.Problems = h.stores.Problems(ctx, s.GetName()) })
+			wg.Go(func() { s.Problems = o.stores.Problems(ctx, s.GetName()) })
 		}
 	}
 	wg.Wait()
@@ -90,7 +90,7 @@ func lostLayers(v *meta.View, store string) (out []*adminv1.LostLayer, err error
 	return out, err
 }
 
-func (h oldStoreService) DecideOldStore(ctx context.Context, req *adminv1.DecideOldStoreRequest) (*adminv1.DecideOldStoreResponse, error) {
+func (o oldStoreService) DecideOldStore(ctx context.Context, req *adminv1.DecideOldStoreRequest) (*adminv1.DecideOldStoreResponse, error) {
 	verdict, ok := map[string]metav1.StoreVerdict{
 		"settle": metav1.StoreVerdict_STORE_VERDICT_SETTLE, "stop": metav1.StoreVerdict_STORE_VERDICT_STOP_SETTLING,
 		"give-up": metav1.StoreVerdict_STORE_VERDICT_GIVE_UP, "gone": metav1.StoreVerdict_STORE_VERDICT_GONE,
@@ -98,7 +98,7 @@ func (h oldStoreService) DecideOldStore(ctx context.Context, req *adminv1.Decide
 	if !ok {
 		return nil, invalid(metav1.Noun_NOUN_STORE, "decision: got %.80q, expected settle, stop, give-up or gone", req.GetDecision())
 	}
-	return &adminv1.DecideOldStoreResponse{}, h.stores.Decide(ctx, envelope(ctx), req.GetName(), verdict)
+	return &adminv1.DecideOldStoreResponse{}, o.stores.Decide(ctx, envelope(ctx), req.GetName(), verdict)
 }
 
 // storeAdvice warns about layers that the old registry could still delete, and about lost layers.

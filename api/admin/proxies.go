@@ -26,14 +26,14 @@ type proxyService struct {
 	fetcher Fetcher
 }
 
-func (h proxyService) ListProxies(ctx context.Context, _ *adminv1.ListProxiesRequest) (*adminv1.ListProxiesResponse, error) {
+func (s proxyService) ListProxies(ctx context.Context, _ *adminv1.ListProxiesRequest) (*adminv1.ListProxiesResponse, error) {
 	out := &adminv1.ListProxiesResponse{}
-	return out, viewAsCaller(ctx, h.ledger, "", func(v callerView) error {
+	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		all, err := v.Proxies().All()
 		for i := 0; i < len(all) && err == nil; i++ {
 			if v.rights.Allows(policy.Review, all[i].GetRepositories()) {
 				var p *adminv1.Proxy
-				p, err = h.describe(v, all[i])
+				p, err = s.describe(v, all[i])
 				out.Proxies = append(out.Proxies, p)
 			}
 		}
@@ -41,15 +41,15 @@ func (h proxyService) ListProxies(ctx context.Context, _ *adminv1.ListProxiesReq
 	})
 }
 
-func (h proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy, error) {
+func (s proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy, error) {
 	span := func(n int64) *durationpb.Duration { return durationpb.New(time.Duration(n)) }
 	p := &adminv1.Proxy{
 		Repositories: row.GetRepositories(), Remote: row.GetRemote(), Upstream: row.GetUpstream(), Allow: row.GetAllow(), Namespaces: row.GetNamespaces(),
 		Fresh: span(row.GetFresh()), Stale: span(row.GetStale()), Keep: span(row.GetKeep()), Size: row.GetSize(),
 		Revision: row.GetSet().GetIndex(), Set: actOf(row.GetSet()),
 	}
-	if h.fetcher != nil {
-		p.Trouble = h.fetcher.Trouble(row.GetRepositories())
+	if s.fetcher != nil {
+		p.Trouble = s.fetcher.Trouble(row.GetRepositories())
 	}
 	return p, v.Proxies().Each(row, func(_ string, repository *metav1.Repository) bool {
 		p.FetchedRepositories++
@@ -58,26 +58,26 @@ func (h proxyService) describe(v callerView, row *metav1.Proxy) (*adminv1.Proxy,
 	})
 }
 
-func (h proxyService) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest) (*adminv1.SetProxyResponse, error) {
+func (s proxyService) SetProxy(ctx context.Context, req *adminv1.SetProxyRequest) (*adminv1.SetProxyResponse, error) {
 	p := req.GetProxy()
 	row := &metav1.Proxy{
 		Repositories: p.GetRepositories(), Remote: p.GetRemote(), Upstream: p.GetUpstream(), Allow: p.GetAllow(), Namespaces: p.GetNamespaces(),
 		Fresh: int64(p.GetFresh().AsDuration()), Stale: int64(p.GetStale().AsDuration()), Keep: int64(p.GetKeep().AsDuration()), Size: p.GetSize(),
 	}
-	result, err := h.proposeChange(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
+	result, err := s.proposeChange(ctx, row.GetRepositories(), &metav1.Command{Kind: &metav1.Command_SetProxy{SetProxy: &metav1.SetProxy{Proxy: row, Revision: p.GetRevision()}}})
 	return &adminv1.SetProxyResponse{Revision: result.GetIndex()}, err
 }
 
-func (h proxyService) RemoveProxy(ctx context.Context, req *adminv1.RemoveProxyRequest) (*adminv1.RemoveProxyResponse, error) {
+func (s proxyService) RemoveProxy(ctx context.Context, req *adminv1.RemoveProxyRequest) (*adminv1.RemoveProxyResponse, error) {
 	remove := &metav1.RemoveProxy{Repositories: req.GetRepositories()}
-	_, err := h.proposeChange(ctx, remove.GetRepositories(), &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: remove}})
+	_, err := s.proposeChange(ctx, remove.GetRepositories(), &metav1.Command{Kind: &metav1.Command_RemoveProxy{RemoveProxy: remove}})
 	return &adminv1.RemoveProxyResponse{}, err
 }
 
 // proposeChange evaluates a command before it proposes it, to keep rejected commands out of the log.
-func (h proxyService) proposeChange(ctx context.Context, pattern string, c *metav1.Command) (*metav1.Result, error) {
-	if err := viewAsCaller(ctx, h.ledger, pattern, func(v callerView) error { _, err := v.try(ctx, c); return err }); err != nil {
+func (s proxyService) proposeChange(ctx context.Context, pattern string, c *metav1.Command) (*metav1.Result, error) {
+	if err := viewAsCaller(ctx, s.ledger, pattern, func(v callerView) error { _, err := v.try(ctx, c); return err }); err != nil {
 		return nil, err
 	}
-	return propose(ctx, h.ledger, c)
+	return propose(ctx, s.ledger, c)
 }

@@ -34,61 +34,61 @@ func newRemoteService(c Config) adminv1connect.RemoteServiceHandler {
 }
 
 // viewAsOwner calls fn if the caller may manage a remote of that name, whether or not it exists.
-func (h remoteService) viewAsOwner(ctx context.Context, name string, fn func(callerView) error) error {
+func (r remoteService) viewAsOwner(ctx context.Context, name string, fn func(callerView) error) error {
 	if err := meta.ParseRemoteName(name); err != nil {
 		return err
 	}
-	return viewAsCaller(ctx, h.ledger, meta.RemoteOwners(name), fn)
+	return viewAsCaller(ctx, r.ledger, meta.RemoteOwners(name), fn)
 }
 
-func (h remoteService) find(ctx context.Context, name string) (row *metav1.Remote, err error) {
-	err = h.viewAsOwner(ctx, name, func(v callerView) error { row, err = v.Remote(name); return err })
+func (r remoteService) find(ctx context.Context, name string) (row *metav1.Remote, err error) {
+	err = r.viewAsOwner(ctx, name, func(v callerView) error { row, err = v.Remote(name); return err })
 	return row, err
 }
 
-func (h remoteService) put(ctx context.Context, was *metav1.Remote, s *adminv1.RemoteSettings) (*adminv1.Remote, error) {
-	row, err := h.clients.Prepare(ctx, was, s)
+func (r remoteService) put(ctx context.Context, previous *metav1.Remote, s *adminv1.RemoteSettings) (*adminv1.Remote, error) {
+	row, err := r.clients.Prepare(ctx, previous, s)
 	if err != nil {
 		return nil, err
 	}
-	out := h.describe(row)
-	c := &metav1.PutRemote{Remote: row, Revision: was.GetChanged().GetIndex()}
-	_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: c}})
+	out := r.describe(row)
+	c := &metav1.PutRemote{Remote: row, Revision: previous.GetChanged().GetIndex()}
+	_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_PutRemote{PutRemote: c}})
 	return out, err
 }
 
-func (h remoteService) describe(row *metav1.Remote) *adminv1.Remote {
+func (r remoteService) describe(row *metav1.Remote) *adminv1.Remote {
 	return &adminv1.Remote{
 		Name: row.GetName(), Url: row.GetUrl(), Shared: row.GetShared(), User: row.GetUser(), HasCa: row.GetCa() != "",
-		RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond(), Problem: h.clients.Problem(row),
+		RequestsPerSecond: row.GetRequestsPerSecond(), BytesPerSecond: row.GetBytesPerSecond(), Problem: r.clients.Problem(row),
 	}
 }
 
-func (h remoteService) AddRemote(ctx context.Context, req *adminv1.AddRemoteRequest) (*adminv1.AddRemoteResponse, error) {
-	if err := h.viewAsOwner(ctx, req.GetName(), func(callerView) error { return nil }); err != nil { // authorize before resolving a host name
+func (r remoteService) AddRemote(ctx context.Context, req *adminv1.AddRemoteRequest) (*adminv1.AddRemoteResponse, error) {
+	if err := r.viewAsOwner(ctx, req.GetName(), func(callerView) error { return nil }); err != nil { // authorize before resolving a host name
 		return nil, err
 	}
-	out, err := h.put(ctx, &metav1.Remote{Name: req.GetName()}, req.GetSettings())
+	out, err := r.put(ctx, &metav1.Remote{Name: req.GetName()}, req.GetSettings())
 	return &adminv1.AddRemoteResponse{Remote: out}, err
 }
 
-func (h remoteService) ChangeRemote(ctx context.Context, req *adminv1.ChangeRemoteRequest) (*adminv1.ChangeRemoteResponse, error) {
-	was, err := h.find(ctx, req.GetName())
+func (r remoteService) ChangeRemote(ctx context.Context, req *adminv1.ChangeRemoteRequest) (*adminv1.ChangeRemoteResponse, error) {
+	previous, err := r.find(ctx, req.GetName())
 	if err != nil {
 		return nil, err
 	}
-	out, err := h.put(ctx, was, req.GetSettings())
+	out, err := r.put(ctx, previous, req.GetSettings())
 	return &adminv1.ChangeRemoteResponse{Remote: out}, err
 }
 
-func (h remoteService) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRequest) (*adminv1.ListRemotesResponse, error) {
+func (r remoteService) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRequest) (*adminv1.ListRemotesResponse, error) {
 	out := &adminv1.ListRemotesResponse{}
-	return out, viewAsCaller(ctx, h.ledger, "", func(v callerView) error {
+	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
 		rows, err := v.Remotes()
 		for _, row := range rows {
 			switch {
 			case v.rights.Allows(policy.Administer, meta.RemoteOwners(row.GetName())):
-				item := h.describe(row)
+				item := r.describe(row)
 				item.Changed = timestampOf(row.GetChanged().GetWallTime())
 				item.UsedBy, err = v.RemoteUsers(row.GetName())
 				out.Remotes = append(out.Remotes, item)
@@ -100,18 +100,18 @@ func (h remoteService) ListRemotes(ctx context.Context, _ *adminv1.ListRemotesRe
 	})
 }
 
-func (h remoteService) CheckRemote(ctx context.Context, req *adminv1.CheckRemoteRequest) (*adminv1.CheckRemoteResponse, error) {
-	row, err := h.find(ctx, req.GetName())
+func (r remoteService) CheckRemote(ctx context.Context, req *adminv1.CheckRemoteRequest) (*adminv1.CheckRemoteResponse, error) {
+	row, err := r.find(ctx, req.GetName())
 	if err != nil {
 		return nil, err
 	}
-	return h.clients.Check(ctx, row, req.GetImage()), nil
+	return r.clients.Check(ctx, row, req.GetImage()), nil
 }
 
-func (h remoteService) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {
-	_, err := h.find(ctx, req.GetName())
+func (r remoteService) RemoveRemote(ctx context.Context, req *adminv1.RemoveRemoteRequest) (*adminv1.RemoveRemoteResponse, error) {
+	_, err := r.find(ctx, req.GetName())
 	if err == nil {
-		_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: req.GetName()}}})
+		_, err = propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_RemoveRemote{RemoveRemote: &metav1.RemoveRemote{Name: req.GetName()}}})
 	}
 	return &adminv1.RemoveRemoteResponse{}, err
 }

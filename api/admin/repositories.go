@@ -49,7 +49,7 @@ func (r *repositoryService) ListTags(ctx context.Context, req *adminv1.ListTagsR
 	}
 	out, now := &adminv1.ListTagsResponse{}, time.Now().UnixNano()
 	return out, viewAsCaller(ctx, r.ledger, name, func(v callerView) error {
-		v.SkipHotRows() // keep the cache for pulls
+		v.SkipHotRows() // the row cache is reserved for pulls
 		row, err := v.Repository(name)
 		if err != nil {
 			return err

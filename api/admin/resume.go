@@ -25,9 +25,9 @@ type resumeService struct {
 	sides  Sides
 }
 
-func (h resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
+func (r resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest) (*adminv1.GetPauseResponse, error) {
 	out := &adminv1.GetPauseResponse{}
-	err := viewAsCaller(ctx, h.ledger, policy.Everything, func(v callerView) (err error) {
+	err := viewAsCaller(ctx, r.ledger, policy.Everything, func(v callerView) (err error) {
 		if out.Paused, err = v.Paused(); !out.GetPaused() {
 			return err
 		}
@@ -39,10 +39,10 @@ func (h resumeService) GetPause(ctx context.Context, _ *adminv1.GetPauseRequest)
 		out.Waiting, err = describePausedJobs(v.View)
 		return err
 	})
-	if err != nil || !out.GetPaused() || h.sides == nil {
+	if err != nil || !out.GetPaused() || r.sides == nil {
 		return out, err
 	}
-	mirrors, err := h.sides.Newer(ctx)
+	mirrors, err := r.sides.Newer(ctx)
 	out.Waiting = append(mirrors, out.GetWaiting()...)
 	return out, err
 }
@@ -73,8 +73,8 @@ func describePausedJobs(v *meta.View) (out []string, err error) {
 	return append(out, "pull-through caches, if there are any: they evict images again"), cmp.Or(err, readErr, listErr)
 }
 
-func (h resumeService) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
-	result, err := propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
+func (r resumeService) ResumeCluster(ctx context.Context, _ *adminv1.ResumeClusterRequest) (*adminv1.ResumeClusterResponse, error) {
+	result, err := propose(ctx, r.ledger, &metav1.Command{Kind: &metav1.Command_ResumeWebhooks{ResumeWebhooks: &metav1.ResumeWebhooks{}}})
 	return &adminv1.ResumeClusterResponse{Resumed: result.GetCount().GetRows() > 0}, err
 }
 

@@ -22,20 +22,20 @@ type retentionService struct{ historyService }
 func (r retentionService) GetRetention(ctx context.Context, _ *adminv1.GetRetentionRequest) (*adminv1.GetRetentionResponse, error) {
 	out := &adminv1.GetRetentionResponse{}
 	return out, viewAsCaller(ctx, r.ledger, "", func(v callerView) error {
-		now, err := v.Retention()
+		current, err := v.Retention()
 		if err != nil {
 			return err
 		}
-		w := v.reviewScope()
-		if out.Policy, out.Revision = now.Policy, now.State.GetRevision(); w.all { // the last change may belong to another project
-			out.Set = actOf(now.State.GetSet())
+		reviewed := v.reviewScope()
+		if out.Policy, out.Revision = current.Policy, current.State.GetRevision(); reviewed.all { // the last change may belong to another project
+			out.Set = actOf(current.State.GetSet())
 		}
 		out.Policy.Rules = slices.DeleteFunc(out.Policy.Rules, func(rule *metav1.RetentionRule) bool {
 			return !v.rights.Allows(policy.Review, rule.GetRepositories()...)
 		})
-		out.Policy.Rules = mapped(out.Policy.GetRules(), w.showRetentionRule)
-		out.Waiting = now.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, projectPattern(project)) })
-		runs, err := now.Runs()
+		out.Policy.Rules = mapped(out.Policy.GetRules(), reviewed.showRetentionRule)
+		out.Waiting = current.Waiting(func(project string) bool { return v.rights.Allows(policy.Review, projectPattern(project)) })
+		runs, err := current.Runs()
 		for _, run := range runs {
 			if v.rights.Allows(policy.Review, run.GetRepositories()) {
 				out.Runs = append(out.Runs, &adminv1.RetentionRun{
@@ -168,8 +168,8 @@ func (r retentionService) expire(ctx context.Context, repository string, once *m
 	return nil
 }
 
-// intersectWithPlan removes from j the deletions that the plan does not list. It sets the reason of each planned verdict
-// to why its tag is kept, in case it is.
+// intersectWithPlan removes from j the deletions that the plan does not list. It also sets the reason in each planned
+// verdict, which is reported if the tag ends up being kept.
 func intersectWithPlan(j meta.Judgement, planned map[string]*adminv1.Verdict) {
 	for _, p := range planned {
 		p.Remove, p.Rule, p.Reason = false, "", "already deleted, or no rule matches it"

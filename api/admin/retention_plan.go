@@ -88,21 +88,21 @@ func (r retentionService) PlanRetention(ctx context.Context, req *adminv1.PlanRe
 
 // rulesFor returns the rules to evaluate in a view. The first call also initializes the plan's summary from that view.
 func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
-	now, err := v.Retention()
-	stored := now.Policy
+	current, err := v.Retention()
+	stored := current.Policy
 	err = cmp.Or(err, v.CheckRuleVersion(p.GetPolicy().GetRules()...), v.CheckRuleVersion(p.GetOnce()))
 	if err == nil && p.GetPolicy() != nil {
 		v.reviewScope().restoreRetention(p.GetPolicy(), stored)
-		now, err = now.With(p.GetPolicy(), v.rights)
+		current, err = current.With(p.GetPolicy(), v.rights)
 	}
 	if err == nil {
-		now, err = now.Once(p.GetOnce())
+		current, err = current.Once(p.GetOnce())
 	}
 	if err != nil || p.summary != nil {
-		return now, err
+		return current, err
 	}
 	reviewed, planned, deletes := v.reviewScope(), newReviewScope([]string{string(p.pattern)}), false
-	for _, rule := range now.Policy.GetRules() {
+	for _, rule := range current.Policy.GetRules() {
 		if was, _ := findByName(stored.GetRules(), rule.GetName()); proto.Equal(was, rule) { // a new rule is checked as submitted
 			rule = reviewed.showRetentionRule(rule)
 		}
@@ -110,20 +110,20 @@ func (p *planCall) rulesFor(v callerView) (meta.Retention, error) {
 		deletes = deletes || (rule.DeleteAfter != nil || rule.DeleteReplaced != nil) && planned.overlaps(rule.GetRepositories())
 	}
 	p.system, err = v.System()
-	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.pattern), Era: now.Era(), Once: p.GetOnce()}
+	p.summary = &adminv1.PlanSummary{ClusterId: p.system.GetClusterId(), Index: v.Index(), Repositories: string(p.pattern), Era: current.Era(), Once: p.GetOnce()}
 	if missing := p.pattern.checkMatches(v.View); p.GetPolicy() != nil && meta.KindOf(missing) == metav1.Kind_KIND_UNKNOWN {
 		p.warnf("%v", missing) // rules may be set before their repositories exist
 	} else {
 		err = cmp.Or(err, missing)
 	}
-	p.pullsLost = now.State.GetPullsLost()
+	p.pullsLost = current.State.GetPullsLost()
 	if !deletes {
 		p.warnf("no rule deletes tags, so all tags are kept")
 	}
-	if doubt := now.Doubt(); doubt != nil && p.GetOnce() == nil {
+	if doubt := current.Doubt(); doubt != nil && p.GetOnce() == nil {
 		p.warnf("%v", doubt)
 	}
-	return now, err
+	return current, err
 }
 
 // trackRule starts counting for the parts of a rule that lie entirely within the plan. Only those can be reported as

@@ -11,9 +11,9 @@ import (
 )
 
 // replace pushes a signed index with the tag cache, and then moves the tag to another image.
-func (a trashFixture) replace() (index, platform meta.Digest) {
-	index, platform = a.signed("cache", "amd64")
-	a.put(a.t, app, "next build", nil, "", "cache")
+func (f trashFixture) replace() (index, platform meta.Digest) {
+	index, platform = f.signed("cache", "amd64")
+	f.put(f.t, app, "next build", nil, "", "cache")
 	return index, platform
 }
 

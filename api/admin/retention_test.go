@@ -35,48 +35,48 @@ func newTrashFixture(t *testing.T) trashFixture {
 	return a
 }
 
-func (a trashFixture) must(err error) {
-	a.t.Helper()
+func (f trashFixture) must(err error) {
+	f.t.Helper()
 	if err != nil {
-		a.t.Fatal(err)
+		f.t.Fatal(err)
 	}
 }
 
-func (a trashFixture) window(trash *metav1.Trash) {
+func (f trashFixture) window(trash *metav1.Trash) {
 	settings := meta.DefaultSettings()
 	settings.Trash = trash
-	a.must(a.ledger.Configure(a.t.Context(), settings))
+	f.must(f.ledger.Configure(f.t.Context(), settings))
 }
 
-func (a trashFixture) do(c *metav1.Command) uint64 {
-	a.t.Helper()
-	result, err := a.ledger.Propose(a.t.Context(), c)
-	a.must(err)
+func (f trashFixture) do(c *metav1.Command) uint64 {
+	f.t.Helper()
+	result, err := f.ledger.Propose(f.t.Context(), c)
+	f.must(err)
 	return result.GetIndex()
 }
 
 // days advances the clock by n days, and returns the log index.
-func (a trashFixture) days(n int64) uint64 {
-	a.clock.Add(n * int64(24*time.Hour))
-	return a.do(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
+func (f trashFixture) days(n int64) uint64 {
+	f.clock.Add(n * int64(24*time.Hour))
+	return f.do(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
 }
 
 // push pushes a different image for each tag, one second apart, and returns the last digest.
-func (a trashFixture) push(tags ...string) (d meta.Digest) {
+func (f trashFixture) push(tags ...string) (d meta.Digest) {
 	for _, tag := range tags {
-		a.clock.Add(int64(time.Second))
-		d = a.put(a.t, app, tag, nil, "", tag)
+		f.clock.Add(int64(time.Second))
+		d = f.put(f.t, app, tag, nil, "", tag)
 	}
 	return d
 }
 
 // signed pushes an index with one platform, each with a referrer and a cosign tag: six manifests in all.
-func (a trashFixture) signed(tag, platform string) (index, child meta.Digest) {
-	child = a.put(a.t, app, platform, nil, "")
-	index = a.put(a.t, app, tag, []meta.Digest{child}, "", tag)
+func (f trashFixture) signed(tag, platform string) (index, child meta.Digest) {
+	child = f.put(f.t, app, platform, nil, "")
+	index = f.put(f.t, app, tag, []meta.Digest{child}, "", tag)
 	for _, d := range []meta.Digest{index, child} {
-		a.put(a.t, app, "sbom of "+d.String(), nil, d)
-		a.push(signatureOf(d))
+		f.put(f.t, app, "sbom of "+d.String(), nil, d)
+		f.push(signatureOf(d))
 	}
 	return index, child
 }
@@ -84,50 +84,50 @@ func (a trashFixture) signed(tag, platform string) (index, child meta.Digest) {
 func signatureOf(d meta.Digest) string { return strings.Replace(d.String(), ":", "-", 1) + ".sig" }
 
 // pull records a pull. Without a digest it records that pull counts were lost.
-func (a trashFixture) pull(d meta.Digest) {
+func (f trashFixture) pull(d meta.Digest) {
 	c := &metav1.AddPulls{Lost: true}
 	if d != "" {
 		c = &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: app, Digest: d.Bytes(), Count: 1}}}
 	}
-	a.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: c}})
+	f.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: c}})
 }
 
 // rules sets the retention rules r0, r1 and so on. Each is a tag pattern followed by fields, in which 7d stands for a
 // week.
-func (a trashFixture) rules(rules ...string) {
-	a.t.Helper()
+func (f trashFixture) rules(rules ...string) {
+	f.t.Helper()
 	for i, rule := range rules {
 		tags, fields, _ := strings.Cut(rule, " ")
 		fields = strings.NewReplacer("7d", "604800e9", "90d", "7776000e9").Replace(fields)
 		rules[i] = fmt.Sprintf("{'name':'r%d','repositories':['%s'],'tags':['%s'],%s}", i, app, tags, fields)
 	}
-	revision := cmp.Or(valueIn(a.want("root", "GetRetention", ""), "revision"), "0")
-	a.want("root", "SetRetention", "{'revision':"+revision+",'policy':{'rules':["+strings.Join(rules, ",")+"]}}")
+	revision := cmp.Or(valueIn(f.want("root", "GetRetention", ""), "revision"), "0")
+	f.want("root", "SetRetention", "{'revision':"+revision+",'policy':{'rules':["+strings.Join(rules, ",")+"]}}")
 }
 
-func (a trashFixture) plan() *adminv1.ApplyRetentionRequest {
-	a.t.Helper()
-	stream, err := a.retention.PlanRetention(a.t.Context(), &adminv1.PlanRetentionRequest{})
-	a.must(err)
+func (f trashFixture) plan() *adminv1.ApplyRetentionRequest {
+	f.t.Helper()
+	stream, err := f.retention.PlanRetention(f.t.Context(), &adminv1.PlanRetentionRequest{})
+	f.must(err)
 	defer stream.Close()
 	out := &adminv1.ApplyRetentionRequest{}
 	for stream.Receive() {
 		out.Verdicts, out.Plan = append(out.Verdicts, stream.Msg().GetVerdicts()...), stream.Msg().GetSummary()
 	}
-	a.must(stream.Err())
+	f.must(stream.Err())
 	return out
 }
 
-func (a trashFixture) apply(plan *adminv1.ApplyRetentionRequest) *adminv1.ApplyRetentionResponse {
-	a.t.Helper()
-	out, err := a.retention.ApplyRetention(a.t.Context(), plan)
-	a.must(err)
+func (f trashFixture) apply(plan *adminv1.ApplyRetentionRequest) *adminv1.ApplyRetentionResponse {
+	f.t.Helper()
+	out, err := f.retention.ApplyRetention(f.t.Context(), plan)
+	f.must(err)
 	return out
 }
 
 // state returns the visible tags, with "sig" for each signature, and the number of manifests.
-func (a trashFixture) state() string {
-	v := a.ledger.State().View()
+func (f trashFixture) state() string {
+	v := f.ledger.State().View()
 	defer v.Close()
 	row, _ := v.Repository(app)
 	tags, _, _ := v.Tags(app, "", maxPageSize)
@@ -138,10 +138,10 @@ func (a trashFixture) state() string {
 	return strings.Join(append(names, fmt.Sprint(row.GetManifests())), " ")
 }
 
-func (a trashFixture) is(want string) {
-	a.t.Helper()
-	if got := a.state(); got != want {
-		a.t.Fatalf("tags and manifests: got %q, expected %q", got, want)
+func (f trashFixture) is(want string) {
+	f.t.Helper()
+	if got := f.state(); got != want {
+		f.t.Fatalf("tags and manifests: got %q, expected %q", got, want)
 	}
 }
 
@@ -281,9 +281,9 @@ func TestApplyRemovesWhatPlanAndRulesBothName(t *testing.T) {
 }
 
 // beforeCommand runs fn before the nth command from now on.
-func (a trashFixture) beforeCommand(n int64, fn func()) {
+func (f trashFixture) beforeCommand(n int64, fn func()) {
 	var seen atomic.Int64
-	a.serve(func(c *Config) {
+	f.serve(func(c *Config) {
 		c.Ledger = hookedLedger{Ledger: c.Ledger, propose: func() {
 			if seen.Add(1) == n {
 				fn()
@@ -322,10 +322,10 @@ type leaderLossLedger struct {
 	left *atomic.Int64
 }
 
-func (d leaderLossLedger) Propose(ctx context.Context, c *metav1.Command) (result *metav1.Result, err error) {
-	left := d.left.Add(-1)
+func (l leaderLossLedger) Propose(ctx context.Context, c *metav1.Command) (result *metav1.Result, err error) {
+	left := l.left.Add(-1)
 	if left >= 0 {
-		result, err = d.Ledger.Propose(ctx, c)
+		result, err = l.Ledger.Propose(ctx, c)
 	}
 	if left <= 0 {
 		return nil, meta.Refuse(metav1.Kind_KIND_OUTCOME_UNKNOWN, metav1.Noun_NOUN_CLUSTER, "the leader is lost")
@@ -334,13 +334,13 @@ func (d leaderLossLedger) Propose(ctx context.Context, c *metav1.Command) (resul
 }
 
 // callWithLeaderLoss makes a call whose nth command loses the leader.
-func (a trashFixture) callWithLeaderLoss(n int64, method, body string) {
-	a.t.Helper()
+func (f trashFixture) callWithLeaderLoss(n int64, method, body string) {
+	f.t.Helper()
 	left := new(atomic.Int64)
 	left.Store(n)
-	a.serve(func(c *Config) { c.Ledger = leaderLossLedger{c.Ledger, left} })
-	a.want("root", method, body, "unknown")
-	a.serve(func(*Config) {})
+	f.serve(func(c *Config) { c.Ledger = leaderLossLedger{c.Ledger, left} })
+	f.want("root", method, body, "unknown")
+	f.serve(func(*Config) {})
 }
 
 func TestALeaderIsLostDuringApplyAndUndo(t *testing.T) {

@@ -36,8 +36,8 @@ type accessFixture struct {
 }
 
 // Authorize returns the identity that the request's Who header names.
-func (o *accessFixture) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
-	return o.ids[r.Header.Get("Who")], nil
+func (f *accessFixture) Authorize(r *http.Request, _ ...policy.Access) (policy.Identity, error) {
+	return f.ids[r.Header.Get("Who")], nil
 }
 
 // Examine implements Doctor, and finds no problems.
@@ -77,19 +77,19 @@ func newAccessFixture(t *testing.T) *accessFixture {
 
 func fixtureUsers() []string { return []string{"auditor", "clerk", "dev", "lead", "root"} }
 
-func (o *accessFixture) serve(change func(*Config)) {
-	c := Config{Ledger: o.ledger, Members: fixedStatus{}, Membership: &o.membership, Trust: &o.membership, Collector: &o.gc, Backups: &o.backups, Users: fixtureUsers}
-	c.Doctor, c.Audit = o, &o.trail
-	c.Stores = fakeStores{o.ledger}
+func (f *accessFixture) serve(change func(*Config)) {
+	c := Config{Ledger: f.ledger, Members: fixedStatus{}, Membership: &f.membership, Trust: &f.membership, Collector: &f.gc, Backups: &f.backups, Users: fixtureUsers}
+	c.Doctor, c.Audit = f, &f.trail
+	c.Stores = fakeStores{f.ledger}
 	c.Adopter = idleAdopter{}
 	c.Remotes = fakeRemotes{}
 	c.Mirrors = noMirrors{}
 	c.Signatures = &Signatures{Check: func(*metav1.Signer) error { return nil }}
-	c.Notifier, c.Applied = fakeNotifier{}, o.ledger.State().Wait
+	c.Notifier, c.Applied = fakeNotifier{}, f.ledger.State().Wait
 	change(&c)
 	var err error
-	if o.services, err = New(c); err != nil {
-		o.t.Fatal(err)
+	if f.services, err = New(c); err != nil {
+		f.t.Fatal(err)
 	}
 }
 
@@ -116,14 +116,14 @@ func procedure(m protoreflect.MethodDescriptor) string {
 func rowOf(name string) method { return methods[procedure(protoMethods()[name])] }
 
 // call makes a call. The request and the response are JSON with ' in place of ".
-func (o *accessFixture) call(who, method, body string) string {
+func (f *accessFixture) call(who, method, body string) string {
 	m, kind := protoMethods()[method], "application/json"
-	if body = strings.ReplaceAll(o.words.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
+	if body = strings.ReplaceAll(f.words.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
 		body, kind = string([]byte{0, 0, 0, byte(len(body) >> 8), byte(len(body))})+body, "application/connect+json"
 	}
-	ctx, h := o.t.Context(), Remote(o.services, o)
+	ctx, h := f.t.Context(), Remote(f.services, f)
 	if who == "socket" {
-		ctx, h = withIdentity(ctx, policy.Identity{Name: "operator", Method: "socket"}), o.services
+		ctx, h = withIdentity(ctx, policy.Identity{Name: "operator", Method: "socket"}), f.services
 	}
 	r, w := httptest.NewRequestWithContext(ctx, http.MethodPost, procedure(m), strings.NewReader(body)), httptest.NewRecorder()
 	r.Header = http.Header{"Content-Type": {kind}, "Who": {who}}
@@ -136,15 +136,15 @@ func (o *accessFixture) call(who, method, body string) string {
 
 // want makes a call whose response must contain each text, and none of those that start with "!". An error is expected
 // only if its code is one of the texts.
-func (o *accessFixture) want(who, method, body string, texts ...string) string {
-	o.t.Helper()
-	got := o.call(who, method, body)
+func (f *accessFixture) want(who, method, body string, texts ...string) string {
+	f.t.Helper()
+	got := f.call(who, method, body)
 	if code := codeIn(got); code != "" && !slices.Contains(texts, code) {
-		o.t.Fatalf("%s by %s: %s", method, who, got)
+		f.t.Fatalf("%s by %s: %s", method, who, got)
 	}
 	for _, text := range texts {
 		if bare, absent := strings.CutPrefix(text, "!"); strings.Contains(got, bare) == absent {
-			o.t.Errorf("%s by %s: expected %s in %s", method, who, text, got)
+			f.t.Errorf("%s by %s: expected %s in %s", method, who, text, got)
 		}
 	}
 	return got
@@ -159,17 +159,17 @@ func valueIn(answer, key string) string {
 }
 
 // secret makes a call that issues a secret, and returns the stored row of that secret.
-func (o *accessFixture) secret(who, method, body string) meta.SecretItem {
-	o.t.Helper()
-	got := o.want(who, method, body)
+func (f *accessFixture) secret(who, method, body string) meta.SecretItem {
+	f.t.Helper()
+	got := f.want(who, method, body)
 	_, sum, _ := policy.ParseSecret(valueIn(got, "secret"))
 	s := meta.SecretItem{Subject: valueIn(got, "subject"), ID: meta.SecretID(sum)}
-	err := o.ledger.View(o.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
+	err := f.ledger.View(f.t.Context(), meta.Read{}, func(v *meta.View) (err error) {
 		s.Secret, err = v.Access().Secret(s.Subject, s.ID)
 		return err
 	})
 	if err != nil || s.Secret == nil {
-		o.t.Fatalf("%s has no row: %v", got, err)
+		f.t.Fatalf("%s has no row: %v", got, err)
 	}
 	return s
 }
@@ -246,20 +246,20 @@ type hookedLedger struct {
 	propose func()
 }
 
-func (m hookedLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
-	return m.Ledger.View(ctx, read, func(v *meta.View) error {
-		if m.view != nil {
-			m.view(v)
+func (l hookedLedger) View(ctx context.Context, read meta.Read, fn func(*meta.View) error) error {
+	return l.Ledger.View(ctx, read, func(v *meta.View) error {
+		if l.view != nil {
+			l.view(v)
 		}
 		return fn(v)
 	})
 }
 
-func (m hookedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if m.propose != nil {
-		m.propose()
+func (l hookedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if l.propose != nil {
+		l.propose()
 	}
-	return m.Ledger.Propose(ctx, c)
+	return l.Ledger.Propose(ctx, c)
 }
 
 func TestNothingIsDoneFromAfarByAStaleStateOrAnEndedLogin(t *testing.T) {

@@ -106,10 +106,10 @@ type chunkWriter struct {
 	stream *connect.ServerStream[adminv1.ReadSnapshotResponse]
 }
 
-func (f chunkWriter) Write(p []byte) (n int, err error) {
+func (w chunkWriter) Write(p []byte) (n int, err error) {
 	for n < len(p) {
 		part := p[n:min(len(p), n+chunkBytes)]
-		if err := f.stream.Send(&adminv1.ReadSnapshotResponse{Kind: &adminv1.ReadSnapshotResponse_Data{Data: part}}); err != nil {
+		if err := w.stream.Send(&adminv1.ReadSnapshotResponse{Kind: &adminv1.ReadSnapshotResponse_Data{Data: part}}); err != nil {
 			return n, err
 		}
 		n += len(part)

@@ -59,16 +59,16 @@ func newSnapshotFixture(t *testing.T) *fixture {
 	return r
 }
 
-func (r *fixture) completed(t *testing.T) {
+func (f *fixture) completed(t *testing.T) {
 	t.Helper()
-	s := r.listed(t)[0]
-	r.propose(t, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
+	s := f.listed(t)[0]
+	f.propose(t, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
 		Id: s.GetId(), Index: 3, Term: 1, WallTime: 5e9, Name: "where", Size: 7, Sha256: bytes.Repeat([]byte{7}, 32)}}})
 }
 
-func (r *fixture) listed(t *testing.T) []*adminv1.Snapshot {
+func (f *fixture) listed(t *testing.T) []*adminv1.Snapshot {
 	t.Helper()
-	res, err := r.snapshots.ListSnapshots(t.Context(), &adminv1.ListSnapshotsRequest{})
+	res, err := f.snapshots.ListSnapshots(t.Context(), &adminv1.ListSnapshotsRequest{})
 	if err != nil {
 		t.Fatal(err)
 	}

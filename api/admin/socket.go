@@ -201,9 +201,9 @@ func identifyPeer(c net.Conn) (policy.Identity, error) {
 }
 
 // checkUID allows root and the user that runs the node.
-func checkUID(uid, own int) error {
-	if uid != 0 && uid != own {
-		return fmt.Errorf("user id %d is neither root nor %d, who runs this node", uid, own)
+func checkUID(uid, nodeUID int) error {
+	if uid != 0 && uid != nodeUID {
+		return fmt.Errorf("user id %d is neither root nor %d, who runs this node", uid, nodeUID)
 	}
 	return nil
 }

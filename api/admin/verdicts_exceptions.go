@@ -103,14 +103,14 @@ func (s verdictService) proposeException(ctx context.Context, c *metav1.Command,
 
 // checkNotProject rejects a name that is not a repository but has repositories below it. Other unknown names are
 // accepted, because they may become the target of a promotion.
-func (s repoPattern) checkNotProject(v *meta.View) error {
-	if exists, err := v.Matches(s.name()); exists || err != nil {
+func (p repoPattern) checkNotProject(v *meta.View) error {
+	if exists, err := v.Matches(p.name()); exists || err != nil {
 		return err
 	}
-	if below, err := v.Matches(s.name() + "/**"); !below || err != nil {
+	if below, err := v.Matches(p.name() + "/**"); !below || err != nil {
 		return err
 	}
-	return s.notFoundError()
+	return p.notFoundError()
 }
 
 func exemptionOf(e *metav1.Exemption) *adminv1.Exemption {

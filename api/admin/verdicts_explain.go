@@ -129,7 +129,7 @@ func (e *explanation) addReport(platform meta.Digest, scanner string) error {
 }
 
 func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) error {
-	own, err := e.Attachments(e.repository, platform, r.GetScanner())
+	attachments, err := e.Attachments(e.repository, platform, r.GetScanner())
 	if err != nil {
 		return err
 	}
@@ -150,7 +150,7 @@ func (e *explanation) addFindings(platform meta.Digest, r *adminv1.ScanReport) e
 			r.Findings = append(r.Findings, &adminv1.Vulnerability{
 				Id: f.GetId(), Severity: meta.SeverityName(f.GetSeverity()), Package: f.GetPackage(), Version: f.GetVersion(), Fixed: f.GetFixed(),
 				Title: f.GetTitle(), Link: f.GetLink(), FirstSeen: timestampOf(f.GetFirstSeen()), Exemption: exemption.GetName(),
-				Vex: meta.WithStatement(own, f).GetVex(), VexHonoured: meta.WithStatement(own, f).GetVexHonoured(),
+				Vex: meta.WithStatement(attachments, f).GetVex(), VexHonoured: meta.WithStatement(attachments, f).GetVexHonoured(),
 			})
 		}
 		more = next

@@ -160,7 +160,7 @@ func verdictAdvice(v *meta.View) (out []string, err error) {
 	return out, cmp.Or(readErr, err)
 }
 
-// failOpenWarnings returns a warning if a gate let a completed promotion pass without a scan.
+// promotionWarnings returns a warning if a vulnerability policy let a completed promotion pass without a scan.
 func promotionWarnings(ctx context.Context, ledger meta.Ledger, p meta.Promotion) (out []string) {
 	_ = ledger.View(ctx, meta.Read{Local: true}, func(v *meta.View) error { // the promotion has succeeded in any case
 		text, err := v.FailOpenWarning(p.Repository, []string{p.Tag}, p.Digest, time.Now().UnixNano())

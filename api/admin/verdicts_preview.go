@@ -30,39 +30,39 @@ type policyPreview struct {
 }
 
 // run opens a View for each page, so that none is held for long or while the blob store is read.
-func (r *policyPreview) run(ctx context.Context) (err error) {
+func (p *policyPreview) run(ctx context.Context) (err error) {
 	var patterns []string
-	for _, rule := range verdictRules(r.setPolicy.GetSetVerdictPolicy().GetPolicy()) {
+	for _, rule := range verdictRules(p.setPolicy.GetSetVerdictPolicy().GetPolicy()) {
 		patterns = append(patterns, rule.GetRepositories()...)
 	}
-	include, throttle := func(name string) bool { return policy.Covers(patterns, name) }, r.throttle(ctx)
+	include, throttle := func(name string) bool { return policy.Covers(patterns, name) }, p.throttle(ctx)
 	var at meta.TagCursor
 	for done := len(patterns) == 0; !done && err == nil; {
-		var unexamined []*adminv1.TagVerdict
-		err = r.viewWithPolicy(ctx, nil, func(v *meta.View) (err error) {
+		var unverified []*adminv1.TagVerdict
+		err = p.viewWithPolicy(ctx, nil, func(v *meta.View) (err error) {
 			done, err = v.WalkTags(&at, "", include, maxPageSize, func(repository string, tag meta.TagItem) error {
 				line := &adminv1.TagVerdict{Repository: repository, Tag: tag.Name, Digest: meta.Digest(tag.GetDigest()).String()}
-				err := r.evaluate(v, line)
-				if slices.ContainsFunc(line.GetRulings(), func(r *adminv1.Ruling) bool { return r.GetKind() != "gate" && r.GetStanding() == pending }) {
-					unexamined = append(unexamined, line)
+				err := p.evaluate(v, line)
+				if slices.ContainsFunc(line.GetRulings(), func(p *adminv1.Ruling) bool { return p.GetKind() != "gate" && p.GetStanding() == pending }) {
+					unverified = append(unverified, line)
 				} else {
-					r.tally(line)
+					p.tally(line)
 				}
 				return cmp.Or(err, throttle())
 			})
 			return err
 		})
-		if err == nil && len(unexamined) > 0 {
-			err = r.verifyAndEvaluate(ctx, unexamined)
+		if err == nil && len(unverified) > 0 {
+			err = p.verifyAndEvaluate(ctx, unverified)
 		}
 	}
 	return err
 }
 
 // viewWithPolicy calls fn with the state as it would be after the new policy and the given verification results.
-func (r *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.Command, fn func(*meta.View) error) error {
-	return viewAsCaller(ctx, r.ledger, policy.Everything, func(v callerView) error {
-		after, err := v.Suppose(append([]*metav1.Command{r.setPolicy}, verdicts...)...)
+func (p *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.Command, fn func(*meta.View) error) error {
+	return viewAsCaller(ctx, p.ledger, policy.Everything, func(v callerView) error {
+		after, err := v.Suppose(append([]*metav1.Command{p.setPolicy}, verdicts...)...)
 		if err != nil {
 			return err
 		}
@@ -70,57 +70,57 @@ func (r *policyPreview) viewWithPolicy(ctx context.Context, verdicts []*metav1.C
 	})
 }
 
-func (r *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
+func (p *policyPreview) evaluate(v *meta.View, line *adminv1.TagVerdict) error {
 	d, _ := meta.ParseDigest(line.GetDigest()) // formatted from a valid digest
-	rulings, err := v.Rulings(line.GetRepository(), line.GetTag(), d, r.now)
+	rulings, err := v.Rulings(line.GetRepository(), line.GetTag(), d, p.now)
 	line.Rulings = rulingsOf(rulings)
 	return err
 }
 
 // verifyAndEvaluate verifies the signatures of tags with the new signers, and evaluates the tags again. A tag whose
 // signatures cannot be read stays pending.
-func (r *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.TagVerdict) error {
+func (p *policyPreview) verifyAndEvaluate(ctx context.Context, lines []*adminv1.TagVerdict) error {
 	began, seen := time.Now(), map[[2]string]bool{}
-	limited, cancel := context.WithTimeout(ctx, verifyBudget-r.verifyTime)
+	limited, cancel := context.WithTimeout(ctx, verifyBudget-p.verifyTime)
 	defer cancel()
 	var verdicts []*metav1.Command
 	for _, line := range lines {
 		image := [2]string{line.GetRepository(), line.GetDigest()}
-		if seen[image] || limited.Err() != nil || r.signatures.Examine == nil {
+		if seen[image] || limited.Err() != nil || p.signatures.Examine == nil {
 			continue
 		}
 		seen[image] = true
 		d, _ := meta.ParseDigest(line.GetDigest())
-		if verdict, err := r.signatures.Examine(limited, line.GetRepository(), d, r.setPolicy.GetSetVerdictPolicy().GetPolicy().GetSigners()); err == nil && verdict != nil {
+		if verdict, err := p.signatures.Examine(limited, line.GetRepository(), d, p.setPolicy.GetSetVerdictPolicy().GetPolicy().GetSigners()); err == nil && verdict != nil {
 			put := &metav1.PutVerdict{Repository: line.GetRepository(), Digest: d.Bytes(), Verdict: verdict}
 			verdicts = append(verdicts, &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: put}})
 		}
 	}
-	r.verifyTime += time.Since(began)
-	return r.viewWithPolicy(ctx, verdicts, func(v *meta.View) error {
+	p.verifyTime += time.Since(began)
+	return p.viewWithPolicy(ctx, verdicts, func(v *meta.View) error {
 		for _, line := range lines {
-			if err := r.evaluate(v, line); err != nil {
+			if err := p.evaluate(v, line); err != nil {
 				return err
 			}
-			r.tally(line)
+			p.tally(line)
 		}
 		return nil
 	})
 }
 
-func (r *policyPreview) tally(line *adminv1.TagVerdict) {
+func (p *policyPreview) tally(line *adminv1.TagVerdict) {
 	if len(line.GetRulings()) == 0 {
 		return
 	}
-	switch r.out.Tags++; worstStanding(line.GetRulings()) {
+	switch p.out.Tags++; worstStanding(line.GetRulings()) {
 	case pending:
-		r.out.Pending++
+		p.out.Pending++
 	case unmet:
-		if r.out.Unmet++; r.out.GetUnmet() <= maxExamples {
-			r.out.Examples = append(r.out.Examples, line)
+		if p.out.Unmet++; p.out.GetUnmet() <= maxExamples {
+			p.out.Examples = append(p.out.Examples, line)
 		}
 	}
-	if slices.ContainsFunc(line.GetRulings(), func(r *adminv1.Ruling) bool { return r.GetRefusesPulls() && r.GetStanding() == unmet }) {
-		r.out.PullsRefused++
+	if slices.ContainsFunc(line.GetRulings(), func(p *adminv1.Ruling) bool { return p.GetRefusesPulls() && p.GetStanding() == unmet }) {
+		p.out.PullsRefused++
 	}
 }

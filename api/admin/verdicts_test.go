@@ -14,11 +14,11 @@ type instantVerifier struct {
 	verdict *metav1.Verdict
 }
 
-func (e instantVerifier) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+func (v instantVerifier) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
 	for _, w := range c.GetWantExaminations().GetWanted() {
-		c = &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: w.GetRepository(), Digest: w.GetDigest(), Verdict: e.verdict}}}
+		c = &metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: w.GetRepository(), Digest: w.GetDigest(), Verdict: v.verdict}}}
 	}
-	return e.Ledger.Propose(ctx, c)
+	return v.Ledger.Propose(ctx, c)
 }
 
 func TestAPromotionWaitsForItsVerdictAndAPreviewDoesNot(t *testing.T) {

@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// VersionHeader is the response header with the newest command version that the node supports. Nodes of version 9 and earlier do
-// not send it.
+// VersionHeader is the response header with the newest command version that the node supports. Nodes whose newest command
+// version is 9 or lower do not send it.
 const VersionHeader = "Pontoon-Command-Version"
 
 func withVersionHeader(next http.Handler) http.Handler {

@@ -33,17 +33,17 @@ func newWebhookService(c Config) adminv1connect.WebhookServiceHandler {
 	return webhookService{c.Ledger, c.Notifier}
 }
 
-func (h webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWebhookRequest) (*adminv1.CreateWebhookResponse, error) {
+func (s webhookService) CreateWebhook(ctx context.Context, req *adminv1.CreateWebhookRequest) (*adminv1.CreateWebhookResponse, error) {
 	if _, err := parsePattern(req.GetRepositories()); err != nil {
 		return nil, err
 	}
 	// Authorize before resolving a host name for the caller.
-	if err := viewAsCaller(ctx, h.ledger, req.GetRepositories(), func(v callerView) error { return v.Webhooks().Possible() }); err != nil {
+	if err := viewAsCaller(ctx, s.ledger, req.GetRepositories(), func(v callerView) error { return v.Webhooks().Possible() }); err != nil {
 		return nil, suggestProject(req, err)
 	}
-	row, err := h.notifier.Prepare(ctx, req)
+	row, err := s.notifier.Prepare(ctx, req)
 	if err == nil {
-		_, err = propose(ctx, h.ledger, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}})
+		_, err = propose(ctx, s.ledger, &metav1.Command{Kind: &metav1.Command_CreateWebhook{CreateWebhook: &metav1.CreateWebhook{Webhook: row}}})
 	}
 	return &adminv1.CreateWebhookResponse{Name: req.GetName()}, err
 }
@@ -59,36 +59,36 @@ func suggestProject(req *adminv1.CreateWebhookRequest, err error) error {
 	return &hinted
 }
 
-func (h webhookService) ListWebhooks(ctx context.Context, req *adminv1.ListWebhooksRequest) (*adminv1.ListWebhooksResponse, error) {
+func (s webhookService) ListWebhooks(ctx context.Context, req *adminv1.ListWebhooksRequest) (*adminv1.ListWebhooksResponse, error) {
 	out := &adminv1.ListWebhooksResponse{}
-	return out, viewAsCaller(ctx, h.ledger, "", func(v callerView) error {
+	return out, viewAsCaller(ctx, s.ledger, "", func(v callerView) error {
 		if req.GetName() != "" {
-			w, err := h.describeWithFailures(v, req.GetName())
+			w, err := s.describeWithFailures(v, req.GetName())
 			out.Webhooks = append(out.Webhooks, w)
 			return err
 		}
 		rows, err := v.Webhooks().All()
 		for _, row := range rows {
 			if v.rights.Allows(policy.Administer, row.GetRepositories()) {
-				out.Webhooks = append(out.Webhooks, h.notifier.Describe(v.View, row))
+				out.Webhooks = append(out.Webhooks, s.notifier.Describe(v.View, row))
 			}
 		}
 		return err
 	})
 }
 
-func (h webhookService) describeWithFailures(v callerView, name string) (*adminv1.Webhook, error) {
+func (s webhookService) describeWithFailures(v callerView, name string) (*adminv1.Webhook, error) {
 	row, err := v.Webhooks().Own(v.rights, name)
 	if err != nil {
 		return nil, err
 	}
-	w := h.notifier.Describe(v.View, row)
+	w := s.notifier.Describe(v.View, row)
 	all, err := v.Webhooks().SetAside(name)
-	for _, s := range all {
-		e := s.GetNotice().GetEvent()
+	for _, failure := range all {
+		e := failure.GetNotice().GetEvent()
 		w.Events = append(w.Events, &adminv1.SetAsideEvent{
-			Id: s.GetNotice().GetId(), Time: timestampOf(e.GetWallTime()), Action: s.GetNotice().GetAction(),
-			Repository: e.GetRepository(), Tag: e.GetTag(), Reason: s.GetReason(), Again: s.GetAgain(),
+			Id: failure.GetNotice().GetId(), Time: timestampOf(e.GetWallTime()), Action: failure.GetNotice().GetAction(),
+			Repository: e.GetRepository(), Tag: e.GetTag(), Reason: failure.GetReason(), Again: failure.GetAgain(),
 		})
 	}
 	return w, err
@@ -96,28 +96,28 @@ func (h webhookService) describeWithFailures(v callerView, name string) (*adminv
 
 // proposeChange reads before it proposes, so that a node without a quorum fails at once. Apply checks the webhook's
 // owner.
-func (h webhookService) proposeChange(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	if err := viewAsCaller(ctx, h.ledger, "", func(callerView) error { return nil }); err != nil {
+func (s webhookService) proposeChange(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	if err := viewAsCaller(ctx, s.ledger, "", func(callerView) error { return nil }); err != nil {
 		return nil, err
 	}
-	return propose(ctx, h.ledger, c)
+	return propose(ctx, s.ledger, c)
 }
 
-func (h webhookService) RemoveWebhook(ctx context.Context, req *adminv1.RemoveWebhookRequest) (*adminv1.RemoveWebhookResponse, error) {
-	_, err := h.proposeChange(ctx, &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: req.GetName()}}})
+func (s webhookService) RemoveWebhook(ctx context.Context, req *adminv1.RemoveWebhookRequest) (*adminv1.RemoveWebhookResponse, error) {
+	_, err := s.proposeChange(ctx, &metav1.Command{Kind: &metav1.Command_RemoveWebhook{RemoveWebhook: &metav1.RemoveWebhook{Name: req.GetName()}}})
 	return &adminv1.RemoveWebhookResponse{}, err
 }
 
-func (h webhookService) TestWebhook(ctx context.Context, req *adminv1.TestWebhookRequest) (*adminv1.TestWebhookResponse, error) {
+func (s webhookService) TestWebhook(ctx context.Context, req *adminv1.TestWebhookRequest) (*adminv1.TestWebhookResponse, error) {
 	var row *metav1.Webhook
-	if err := viewAsCaller(ctx, h.ledger, "", func(v callerView) (err error) { row, err = v.Webhooks().Own(v.rights, req.GetName()); return err }); err != nil {
+	if err := viewAsCaller(ctx, s.ledger, "", func(v callerView) (err error) { row, err = v.Webhooks().Own(v.rights, req.GetName()); return err }); err != nil {
 		return nil, err
 	}
-	return h.notifier.Test(ctx, row)
+	return s.notifier.Test(ctx, row)
 }
 
-func (h webhookService) ResendEvents(ctx context.Context, req *adminv1.ResendEventsRequest) (*adminv1.ResendEventsResponse, error) {
+func (s webhookService) ResendEvents(ctx context.Context, req *adminv1.ResendEventsRequest) (*adminv1.ResendEventsResponse, error) {
 	c := &metav1.ResendNotices{Name: req.GetName(), Ids: req.GetIds(), Drop: req.GetDrop()}
-	result, err := h.proposeChange(ctx, &metav1.Command{Kind: &metav1.Command_ResendNotices{ResendNotices: c}})
+	result, err := s.proposeChange(ctx, &metav1.Command{Kind: &metav1.Command_ResendNotices{ResendNotices: c}})
 	return &adminv1.ResendEventsResponse{Events: int32(result.GetCount().GetRows())}, err
 }

@@ -12,8 +12,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// cursor returns the position of the last event in the changes stream. Following resumes there, so no event is written
-// twice (AUDIT-1).
+// cursor returns the position of the last event in the changes stream. The event consumer resumes there, so no event is
+// written twice (AUDIT-1).
 func (t *Trail) cursor() meta.EventCursor { return positionOf(decode(t.journals[changes].Last())) }
 
 // writeChanges appends a batch of events to the changes stream and syncs it.

@@ -2,7 +2,7 @@
 //
 // Each node writes three streams, each to its own journal, so that a flood of one kind of record cannot displace another:
 //
-//	events in the state ─────► follower ──────► changes  ┐  ┌► sinks: stdout, syslog
+//	events in the state ─────► consumer ──────► changes  ┐  ┌► sinks: stdout, syslog
 //	denials, logins, admin ──► rate limit ─┬──► requests ├──┤
 //	pulls ───────────────────► queue ──────┴──► pulls    ┘  └► sealed segments ─► pontoon-audit/<cluster>/<node>/
 //
@@ -11,7 +11,7 @@
 // # Guarantees
 //
 //   - AUDIT-1: Each change that the cluster accepted appears once in each node's audit log, in Raft log order. The
-//     journal's last line is also the follower's cursor, so a crash cannot separate the two.
+//     journal's last line is also the event consumer's cursor, so a crash cannot separate the two.
 //   - AUDIT-2: No request waits for the audit log or fails because of it.
 //   - AUDIT-3: A node that could not write records, or deleted them early, says so in a note.
 //   - AUDIT-4: A segment expires only according to up-to-date state, and only when both the wall clock and the cluster

@@ -40,9 +40,9 @@ func newFilter(q *adminv1.SearchAuditRequest, adminActions []string) (*filter, e
 	if ip, err := netip.ParseAddr(q.GetIp()); err == nil {
 		f.network = netip.PrefixFrom(ip.Unmap(), ip.Unmap().BitLen())
 	}
-	switch pattern := policy.CheckPattern(q.GetRepository()); {
-	case q.GetRepository() != "" && pattern != nil:
-		return invalid("repository: %v", pattern)
+	switch patternErr := policy.CheckPattern(q.GetRepository()); {
+	case q.GetRepository() != "" && patternErr != nil:
+		return invalid("repository: %v", patternErr)
 	case strings.ContainsAny(q.GetTag(), ":/@ "):
 		return invalid("tag: got %.200q, expected a tag without its repository, or a pattern with *", q.GetTag())
 	case !slices.ContainsFunc(actions, f.hasAction):
@@ -85,7 +85,7 @@ func (f *filter) mayMatchSegment(s journal.Segment) bool {
 	switch {
 	case s.To.Before(f.since) && !s.Open, !s.From.Before(f.until):
 		return false
-	case s.Stream != pulls: // always read changes: they record the removal of nodes
+	case s.Stream != pulls: // changes must always be read, because they record the removal of nodes
 		return true
 	case f.GetOutcome() != "" && f.GetOutcome() != accepted:
 		return false

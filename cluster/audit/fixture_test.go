@@ -60,29 +60,29 @@ func withFixture(t *testing.T, test func(*fixture)) {
 	})
 }
 
-func (s *fixture) propose(c *metav1.Command) uint64 {
+func (f *fixture) propose(c *metav1.Command) uint64 {
 	c.Envelope = &metav1.Envelope{Actor: &metav1.Actor{Name: "user:ann"}, ClientAddress: "[::ffff:192.0.2.1]:4711"}
-	return must(s.ledger.Propose(s.Context(), c)).GetIndex()
+	return must(f.ledger.Propose(f.Context(), c)).GetIndex()
 }
 
 // change acquires locks, and returns the log index of the last.
-func (s *fixture) change(names ...string) (index uint64) {
+func (f *fixture) change(names ...string) (index uint64) {
 	for _, name := range names {
-		index = s.propose(&metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}})
+		index = f.propose(&metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}})
 	}
 	return index
 }
 
-func (s *fixture) remove(id string) {
-	s.propose(&metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
+func (f *fixture) remove(id string) {
+	f.propose(&metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
 }
 
 // open adds a node to the cluster, and opens its audit log without running it.
-func (s *fixture) open(id string, changes ...func(*Config)) *Trail {
-	s.propose(&metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Name: id}}}})
-	c := Config{Dir: s.dir, NodeID: id, Ledger: s.ledger, Rotate: time.Hour, Archive: s.archive, Log: slog.New(slog.DiscardHandler),
+func (f *fixture) open(id string, changes ...func(*Config)) *Trail {
+	f.propose(&metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: &metav1.Node{Id: id, Name: id}}}})
+	c := Config{Dir: f.dir, NodeID: id, Ledger: f.ledger, Rotate: time.Hour, Archive: f.archive, Log: slog.New(slog.DiscardHandler),
 		Redact: strings.NewReplacer("SECRET", "***").Replace, Owns: func(context.Context) error { return nil },
-		Dial: func(node string) (grpc.ClientConnInterface, error) { return s.conns[node], nil }}
+		Dial: func(node string) (grpc.ClientConnInterface, error) { return f.conns[node], nil }}
 	for _, change := range changes {
 		change(&c)
 	}
@@ -91,29 +91,29 @@ func (s *fixture) open(id string, changes ...func(*Config)) *Trail {
 	go server.Serve(wire)
 	conn := must(grpc.NewClient("passthrough:///"+id, grpc.WithTransportCredentials(insecure.NewCredentials()),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return wire.DialContext(ctx) })))
-	s.conns[id] = conn
-	s.Cleanup(func() { conn.Close(); server.Stop() })
+	f.conns[id] = conn
+	f.Cleanup(func() { conn.Close(); server.Stop() })
 	return trail
 }
 
 // run runs an audit log long enough for each of its tasks, and then stops it cleanly.
-func (s *fixture) run(t *Trail) *Trail {
-	ctx, cancel := context.WithTimeout(s.Context(), shipDelay+5*sweepInterval)
+func (f *fixture) run(t *Trail) *Trail {
+	ctx, cancel := context.WithTimeout(f.Context(), shipDelay+5*sweepInterval)
 	defer cancel()
 	check(t.Run(ctx))
 	return t
 }
 
-func (s *fixture) files(pattern string) []string {
-	return must(filepath.Glob(filepath.Join(s.dir, pattern)))
+func (f *fixture) files(pattern string) []string {
+	return must(filepath.Glob(filepath.Join(f.dir, pattern)))
 }
 
 func pull(subject string) *Record {
 	return &Record{Action: "manifest.pull", Outcome: accepted, User: "robot:ci", Repository: "a/b", Subject: subject}
 }
 
-func (s *fixture) search(t *Trail, q *query) (found []*Record, missing []string) {
-	check(t.Search(s.Context(), q, func(r *adminv1.SearchAuditResponse) error {
+func (f *fixture) search(t *Trail, q *query) (found []*Record, missing []string) {
+	check(t.Search(f.Context(), q, func(r *adminv1.SearchAuditResponse) error {
 		found, missing = append(found, r.GetRecords()...), slices.Concat(missing, r.GetMissing(), r.GetLosses())
 		return nil
 	}))
@@ -121,33 +121,33 @@ func (s *fixture) search(t *Trail, q *query) (found []*Record, missing []string)
 }
 
 // finds matches the subjects of an action's records, followed by the missing parts, against a pattern.
-func (s *fixture) finds(t *Trail, action, want string) {
-	s.Helper()
-	found, missing := s.search(t, &query{Action: action})
+func (f *fixture) finds(t *Trail, action, want string) {
+	f.Helper()
+	found, missing := f.search(t, &query{Action: action})
 	var got []string
 	for _, r := range found {
 		got = append(got, r.GetSubject())
 	}
-	s.matches(strings.Join(append(got, missing...), " "), want)
+	f.matches(strings.Join(append(got, missing...), " "), want)
 }
 
 // verifies matches the findings, one per line, against a pattern.
-func (s *fixture) verifies(t *Trail, want string) {
-	s.Helper()
+func (f *fixture) verifies(t *Trail, want string) {
+	f.Helper()
 	var got []string
-	check(t.Verify(s.Context(), func(r *adminv1.VerifyAuditResponse) error {
+	check(t.Verify(f.Context(), func(r *adminv1.VerifyAuditResponse) error {
 		for _, f := range r.GetFindings() {
 			got = append(got, fmt.Sprintf("%s %s %s: %s", f.GetKind(), f.GetNode(), f.GetFile(), f.GetDetail()))
 		}
 		got = append(got, r.GetMissing()...)
 		return nil
 	}))
-	s.matches(strings.Join(got, "\n"), want)
+	f.matches(strings.Join(got, "\n"), want)
 }
 
-func (s *fixture) matches(got, want string) {
-	s.Helper()
+func (f *fixture) matches(got, want string) {
+	f.Helper()
 	if !regexp.MustCompile("^" + want + "$").MatchString(got) {
-		s.Errorf("got %q, expected %q", got, want)
+		f.Errorf("got %q, expected %q", got, want)
 	}
 }

@@ -8,7 +8,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/journal"
 )
 
-// Few lines contain one of these strings, and only those are decoded in the search for notes and losses.
+// Only the few lines that contain one of these strings are decoded in the search for notes and losses.
 var noteMark, removalMark = []byte(noteUser), []byte(actionRemoveNode)
 
 // decodeNoteOrRemoval decodes a line that may be a note or the removal of a node. It returns nil for other lines.

@@ -143,9 +143,9 @@ func ReadFolder(ctx context.Context, dir string) (*Reading, error) {
 	}
 	for _, dir := range dirs {
 		s := &source{name: filepath.Base(dir)}
-		f, err := openJournals(dir, nil)
+		js, err := openJournals(dir, nil)
 		if err == nil {
-			err = s.list(ctx, f)
+			err = s.list(ctx, js)
 		}
 		if err != nil {
 			r.reportMissing("%v", err)

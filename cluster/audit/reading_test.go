@@ -60,8 +60,8 @@ func TestEachFilterNarrows(t *testing.T) {
 
 // forge rewrites a node's only segment of a stream with valid hashes. It omits the records for which change returns
 // false.
-func (s *fixture) forge(node, stream string, change func(*Record) bool) {
-	file := s.files(node + "/" + stream + "-*")[0]
+func (f *fixture) forge(node, stream string, change func(*Record) bool) {
+	file := f.files(node + "/" + stream + "-*")[0]
 	lines := must(journal.Unpack(must(os.ReadFile(file))))
 	check(os.Remove(file))
 	old, _ := journal.ParseName(filepath.Base(file))

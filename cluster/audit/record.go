@@ -147,16 +147,16 @@ func appendCategories(b []byte, r *Record) []byte {
 
 // decode parses a line in either format. It returns nil if the line is not a JSON object.
 func decode(line []byte) *Record {
-	var members map[string]any
-	if json.Unmarshal(line, &members) != nil {
+	var object map[string]any
+	if json.Unmarshal(line, &object) != nil {
 		return nil
 	}
 	r, f := &Record{Timestamp: timestamppb.New(timeOf(line))}, JSON
-	if members[timeNames[ECS]] != nil {
+	if object[timeNames[ECS]] != nil {
 		f = ECS
 	}
 	for _, field := range fields {
-		switch value := members[field.names[f]]; into := field.pointer(r).(type) {
+		switch value := object[field.names[f]]; into := field.pointer(r).(type) {
 		case *string:
 			*into, _ = value.(string)
 		case *uint64:

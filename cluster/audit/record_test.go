@@ -74,7 +74,7 @@ func TestSyslogLosesNoLineToAServerThatHungUp(t *testing.T) {
 			t.Errorf("got %q", got)
 		}
 		conn.Close()
-		<-sink.ended
+		<-sink.disconnected
 	}
 }
 

@@ -174,10 +174,10 @@ func (t *Trail) flush() {
 	q.writing.Lock()
 	defer q.writing.Unlock()
 	q.mu.Lock()
-	sums := q.summaries
+	summaries := q.summaries
 	q.summaries = nil
 	q.mu.Unlock()
-	for _, r := range sums {
+	for _, r := range summaries {
 		q.add(requests, t.stampedEntry(r))
 	}
 	for stream, b := range q.waiting {

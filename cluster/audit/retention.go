@@ -47,12 +47,12 @@ func (r retention) overdue(s journal.Segment) time.Duration {
 // sweeper deletes this node's segments when they expire, or earlier if they take too much space.
 type sweeper struct {
 	*Trail
-	expired time.Time
+	lastExpiry time.Time
 }
 
 func (s *sweeper) sweep(ctx context.Context) error {
 	err := s.enforceMaxSize()
-	if time.Since(s.expired) < expireInterval {
+	if time.Since(s.lastExpiry) < expireInterval {
 		return err
 	}
 	at := s.cursor()
@@ -65,7 +65,7 @@ func (s *sweeper) sweep(ctx context.Context) error {
 			err = errors.Join(err, s.expire(stream, r))
 		}
 		if err == nil {
-			s.expired = time.Now()
+			s.lastExpiry = time.Now()
 		}
 	}
 	return err
@@ -101,11 +101,11 @@ func (s *sweeper) expire(stream string, r retention) error {
 // unexplained gap. On a full disk it deletes first, to make room for the note.
 func (s *sweeper) remove(through journal.Segment, note *Record) error {
 	note.Subject = fmt.Sprintf(positionFormat, through.Stream, through.Last)
-	noted := s.writeNote(through.Stream, note)
-	if noted != nil && !errors.Is(noted, syscall.ENOSPC) {
-		return noted
+	noteErr := s.writeNote(through.Stream, note)
+	if noteErr != nil && !errors.Is(noteErr, syscall.ENOSPC) {
+		return noteErr
 	}
-	if err := s.journals[through.Stream].Remove(through.Last); err != nil || noted == nil {
+	if err := s.journals[through.Stream].Remove(through.Last); err != nil || noteErr == nil {
 		return err
 	}
 	return s.writeNote(through.Stream, note)
@@ -137,14 +137,14 @@ func (s *sweeper) enforceMaxSize() error {
 	if sizes[requests] > sizes[pulls] { // a flood of denials must not displace pulls
 		order = []string{requests, pulls, changes}
 	}
-	for _, lose := range []bool{false, true} {
+	for _, dropUncopied := range []bool{false, true} {
 		for _, stream := range order {
 			var last journal.Segment
 			var lost uint64
 			all := s.journals[stream].Segments()
 			for _, segment := range all[:max(len(all)-1, 0)] {
 				copied := s.shipper.has(segment)
-				if size <= s.cfg.MaxSize/10*9 || !copied && !lose {
+				if size <= s.cfg.MaxSize/10*9 || !copied && !dropUncopied {
 					break
 				}
 				if last, size = segment, size-segment.Size; !copied {

@@ -63,20 +63,20 @@ type batchSender struct {
 	sent   time.Time
 }
 
-func (p *batchSender) sendNow(ctx context.Context) {
+func (b *batchSender) sendNow(ctx context.Context) {
 	if ctx.Err() != nil {
 		return
 	}
-	if err := p.send(); err != nil {
-		p.cancel(err)
+	if err := b.send(); err != nil {
+		b.cancel(err)
 	}
-	p.sent = time.Now()
+	b.sent = time.Now()
 }
 
 // keepAlive sends a message if one is due, and reports whether the call is still active.
-func (p *batchSender) keepAlive(ctx context.Context) bool {
-	if time.Since(p.sent) >= sendInterval {
-		p.sendNow(ctx)
+func (b *batchSender) keepAlive(ctx context.Context) bool {
+	if time.Since(b.sent) >= sendInterval {
+		b.sendNow(ctx)
 	}
 	return ctx.Err() == nil
 }

@@ -29,40 +29,40 @@ type segmentStore interface {
 // journals holds the journal of each stream in a local directory. It implements segmentStore.
 type journals map[string]*journal.Journal
 
-func openJournals(dir string, clock func() time.Duration) (f journals, err error) {
-	f = journals{}
+func openJournals(dir string, clock func() time.Duration) (js journals, err error) {
+	js = journals{}
 	for _, stream := range streams {
-		if f[stream], err = journal.Open(journal.Config{Dir: dir, Stream: stream, TimeOf: timeOf, Clock: clock}); err != nil {
+		if js[stream], err = journal.Open(journal.Config{Dir: dir, Stream: stream, TimeOf: timeOf, Clock: clock}); err != nil {
 			return nil, err
 		}
 	}
-	return f, nil
+	return js, nil
 }
 
-func (f journals) list(context.Context) (all []journal.Segment, _ error) {
+func (js journals) list(context.Context) (all []journal.Segment, _ error) {
 	for _, stream := range streams {
-		all = append(all, f[stream].Segments()...)
+		all = append(all, js[stream].Segments()...)
 	}
 	return all, nil
 }
 
-func (f journals) read(_ context.Context, s journal.Segment) ([]byte, error) {
-	if f[s.Stream] == nil {
+func (js journals) read(_ context.Context, s journal.Segment) ([]byte, error) {
+	if js[s.Stream] == nil {
 		return nil, fs.ErrNotExist
 	}
-	return f[s.Stream].Read(s.First)
+	return js[s.Stream].Read(s.First)
 }
 
-func (f journals) ends() map[string]uint64 {
+func (js journals) ends() map[string]uint64 {
 	ends := map[string]uint64{}
-	for stream, j := range f {
+	for stream, j := range js {
 		ends[stream] = j.End()
 	}
 	return ends
 }
 
-func (f journals) sealed(stream string) []journal.Segment {
-	return slices.DeleteFunc(f[stream].Segments(), func(s journal.Segment) bool { return s.Open })
+func (js journals) sealed(stream string) []journal.Segment {
+	return slices.DeleteFunc(js[stream].Segments(), func(s journal.Segment) bool { return s.Open })
 }
 
 // catchUpTimeout limits each of the two steps before a node lists its segments: learning of the latest changes, and
@@ -75,24 +75,24 @@ type liveStore struct {
 	trail *Trail
 }
 
-func (r liveStore) list(ctx context.Context) ([]journal.Segment, error) {
-	if err := r.trail.checkDiskHang(); err != nil {
+func (s liveStore) list(ctx context.Context) ([]journal.Segment, error) {
+	if err := s.trail.checkDiskHang(); err != nil {
 		return nil, err
 	}
 	for _, step := range []func(context.Context) error{
 		func(ctx context.Context) error {
-			return r.trail.cfg.Ledger.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
+			return s.trail.cfg.Ledger.View(ctx, meta.Read{}, func(*meta.View) error { return nil })
 		},
-		r.trail.follower.CatchUp,
+		s.trail.follower.CatchUp,
 	} {
 		ctx, cancel := context.WithTimeout(ctx, catchUpTimeout)
 		_ = step(ctx) // the log must be readable without a quorum, and on a full disk
 		cancel()
 	}
-	r.trail.queue.closeWindow(time.Second)
-	r.trail.flush()
-	all, err := r.journals.list(ctx)
-	if r.trail.problem("write") != nil {
+	s.trail.queue.closeWindow(time.Second)
+	s.trail.flush()
+	all, err := s.journals.list(ctx)
+	if s.trail.problem("write") != nil {
 		err = errBehind
 	}
 	return all, err

@@ -27,8 +27,8 @@ const (
 type shipper struct {
 	cfg      *Config
 	journals journals
-	// swept is the last time that the segments of former nodes were checked for expiry.
-	swept time.Time
+	// lastSweep is the last time that the segments of former nodes were checked for expiry.
+	lastSweep time.Time
 	// tried is set after the first round. Until then it is unknown which segments have a copy.
 	tried atomic.Bool
 
@@ -107,31 +107,31 @@ func (s *shipper) ship(ctx context.Context) error {
 	ctx, cancel := context.WithTimeout(ctx, shipTimeout)
 	defer cancel()
 	prefix := archivePrefix + c.system.GetClusterId() + "/"
-	own := prefix + s.cfg.NodeID + "/"
+	nodePrefix := prefix + s.cfg.NodeID + "/"
 	for _, stream := range slices.Backward(streams) {
 		for _, segment := range s.journals.sealed(stream) {
-			if err := s.put(ctx, own, segment); err != nil {
+			if err := s.put(ctx, nodePrefix, segment); err != nil {
 				return err
 			}
 		}
 	}
 	for _, segment := range s.shippedWhere(func(c journal.Segment) bool { return c.Last <= s.expiredThrough[c.Stream] }) {
-		if err := s.cfg.Archive.Delete(ctx, own+segment.Name()); err != nil {
+		if err := s.cfg.Archive.Delete(ctx, nodePrefix+segment.Name()); err != nil {
 			return err
 		}
 		s.locked(func() { delete(s.shipped, idOf(segment)) })
 	}
-	if c.system.GetLeader() != s.cfg.NodeID || time.Since(s.swept) < expireInterval {
+	if c.system.GetLeader() != s.cfg.NodeID || time.Since(s.lastSweep) < expireInterval {
 		return nil
 	}
-	s.swept = time.Now()
+	s.lastSweep = time.Now()
 	return s.sweepFormerNodes(ctx, prefix, c)
 }
 
-func (s *shipper) put(ctx context.Context, own string, segment journal.Segment) error {
+func (s *shipper) put(ctx context.Context, nodePrefix string, segment journal.Segment) error {
 	if s.shipped == nil { // only this goroutine writes the field
 		shipped := map[segmentID]journal.Segment{}
-		err := listArchive(ctx, s.cfg.Archive, own, func(_ string, c journal.Segment) bool { shipped[idOf(c)] = c; return true })
+		err := listArchive(ctx, s.cfg.Archive, nodePrefix, func(_ string, c journal.Segment) bool { shipped[idOf(c)] = c; return true })
 		if err != nil {
 			return err
 		}
@@ -145,7 +145,7 @@ func (s *shipper) put(ctx context.Context, own string, segment journal.Segment) 
 		return nil // Verify reports it if the segment should exist
 	}
 	if err == nil {
-		err = s.cfg.Archive.Put(ctx, own+segment.Name(), content)
+		err = s.cfg.Archive.Put(ctx, nodePrefix+segment.Name(), content)
 	}
 	if err != nil && !errors.Is(err, blobs.ErrExists) {
 		return err

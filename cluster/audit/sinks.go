@@ -33,8 +33,8 @@ type sender struct {
 }
 
 // newSender resumes at the sink's saved position. A new sink starts with the next line that is written.
-func newSender(name string, sink Sink, dir string, f journals) *sender {
-	s := &sender{name: name, sink: sink, journals: f, sent: f.ends(), path: filepath.Join(dir, name+".position")}
+func newSender(name string, sink Sink, dir string, js journals) *sender {
+	s := &sender{name: name, sink: sink, journals: js, sent: js.ends(), path: filepath.Join(dir, name+".position")}
 	s.caughtUp.Store(new(time.Now()))
 	if disk.ReadJSON(s.path, &s.saved) == nil {
 		for stream, end := range s.sent {

@@ -27,8 +27,9 @@ type Syslog struct {
 	scheme, address, host string
 	tls                   *tls.Config
 	conn                  net.Conn
-	// ended is closed when the server has closed the connection. The first write after that would succeed, but be lost.
-	ended chan struct{}
+	// disconnected is closed when the server has closed the connection. The first write after that would succeed, but be
+	// lost.
+	disconnected chan struct{}
 }
 
 // NewSyslog returns a sink for an address of the form udp://HOST:PORT, tcp://HOST:PORT, tls://HOST:PORT or unix:///PATH.
@@ -55,7 +56,7 @@ func NewSyslog(address, host string, trust *tls.Config) (*Syslog, error) {
 // Send implements Sink.
 func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 	select {
-	case <-s.ended:
+	case <-s.disconnected:
 		if err := s.Close(); s.scheme == "udp" {
 			return errors.Join(fmt.Errorf("nothing is listening at %s", s.address), err)
 		}
@@ -65,9 +66,9 @@ func (s *Syslog) Send(ctx context.Context, line []byte) (err error) {
 		if s.conn, err = s.dial(ctx); err != nil {
 			return err
 		}
-		s.ended = make(chan struct{})
+		s.disconnected = make(chan struct{})
 		go func() {
-			defer close(s.ended)
+			defer close(s.disconnected)
 			_, _ = io.Copy(io.Discard, s.conn) // only the end of the connection matters
 		}()
 	}
@@ -112,8 +113,8 @@ func (s *Syslog) message(record []byte) []byte {
 func (s *Syslog) Close() (err error) {
 	if s.conn != nil {
 		err = s.conn.Close()
-		<-s.ended
-		s.conn, s.ended = nil, nil
+		<-s.disconnected
+		s.conn, s.disconnected = nil, nil
 	}
 	return err
 }

@@ -40,7 +40,7 @@ const (
 	// shipDelay is how long a node runs before it ships. A node that was started from a cloned disk is detected within
 	// that time.
 	shipDelay = 30 * time.Second
-	// hangTimeout is the duration of a sync after which the disk is reported as hanging.
+	// hangTimeout is how long a sync may take before the disk is reported as hanging.
 	hangTimeout = 20 * time.Second
 	// maxDefaultSize limits the default of Config.MaxSize.
 	maxDefaultSize = 10 << 30

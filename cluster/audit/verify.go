@@ -88,7 +88,7 @@ func (v *verification) verifyStream(ctx context.Context, s *source, stream strin
 		if !v.keepAlive(ctx) {
 			return false
 		}
-		if !p.copied && i+1 < len(parts) && parts[i+1].copied { // segments are shipped in order
+		if !p.copied && i+1 < len(parts) && parts[i+1].copied { // segments are shipped in order, so this one had a copy
 			v.addFinding(journal.Gap, s, p.File(), "the copy in the backups was removed")
 		}
 		lines, ok := v.readAndCompare(ctx, s, p)
@@ -181,29 +181,29 @@ func (v *verification) compareMembers(ctx context.Context, members []*source) {
 		lists = append(lists, s.records(ctx, m, changes))
 	}
 	// For each member: its last change, and the first later change that only other members have.
-	last, passed := make([]*Record, len(members)), make([]*Record, len(members))
-	var now *Record
+	last, skipped := make([]*Record, len(members)), make([]*Record, len(members))
+	var current *Record
 	for i, r := range merge(lists, byPosition) {
 		if isNote(r) {
 			if r.GetAction() == actionGap {
-				last[i], passed[i] = nil, nil
+				last[i], skipped[i] = nil, nil
 			}
 			continue
 		}
-		if now != nil && byPosition(now, r) != 0 {
+		if current != nil && byPosition(current, r) != 0 {
 			for other := range members {
-				if last[other] != nil && passed[other] == nil && byPosition(last[other], now) != 0 {
-					passed[other] = now
+				if last[other] != nil && skipped[other] == nil && byPosition(last[other], current) != 0 {
+					skipped[other] = current
 				}
 			}
 		}
-		if p := passed[i]; p != nil && members[i].own != nil && !v.partial {
+		if p := skipped[i]; p != nil && members[i].own != nil && !v.partial {
 			v.addFinding(journal.Gap, members[i], changes, "it lacks the %s of revision %d, which another node has", p.GetAction(), p.GetRevision())
 		}
 		differs := func(o *Record) bool { return o != nil && byPosition(o, r) == 0 && !proto.Equal(o, r) }
 		if other := slices.IndexFunc(last, differs); other >= 0 {
 			v.addFinding(journal.Edit, members[i], changes, "its %s of revision %d differs from that of node %s", r.GetAction(), r.GetRevision(), members[other].name)
 		}
-		now, last[i], passed[i] = r, r, nil
+		current, last[i], skipped[i] = r, r, nil
 	}
 }
