@@ -17,40 +17,40 @@ func ruleOf(who, role string, from, to int) string {
 	return fmt.Sprintf("{'name':'r%d','who':['%s'],'role':'%s','repositories':[%s]}", from, who, role, strings.Join(patterns, ","))
 }
 
-func TestAPreviewWarnsOfLimitsThatWouldFailLater(t *testing.T) {
-	o := newAccessFixture(t)
+func TestPreviewWarnsOfPatternLimits(t *testing.T) {
+	f := newAccessFixture(t)
 	request := func(rules ...string) string {
 		return "{'sections':['rules'],'policy':{'rules':[" + fixtureRules + "," + strings.Join(rules, ",") + "]}}"
 	}
 	const tooMany, widened = "is an admin through more than 200 patterns in the project team", "original permissions have more than 10 patterns"
-	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "admin", 0, 200))), "!"+tooMany)
-	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "maintainer", 0, 201))), "!"+tooMany)
-	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:root", "admin", 0, 201))), "!"+tooMany)
+	f.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "admin", 0, 200))), "!"+tooMany)
+	f.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:dev", "maintainer", 0, 201))), "!"+tooMany)
+	f.want("root", "ApplyPolicy", with(dry, request(ruleOf("user:root", "admin", 0, 201))), "!"+tooMany)
 	for _, who := range []string{"user:dev", "robot:ci", "group:of-the-directory", "login:ldap", "everybody"} {
-		o.want("root", "ApplyPolicy", with(dry, request(ruleOf(who, "admin", 0, 201))), who+" "+tooMany, "such as team/**")
+		f.want("root", "ApplyPolicy", with(dry, request(ruleOf(who, "admin", 0, 201))), who+" "+tooMany, "such as team/**")
 	}
-	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("robot:new", "viewer", 0, 10))), "!"+widened)
-	o.want("root", "ApplyPolicy", with(dry, request(ruleOf("robot:new", "viewer", 0, 11))), widened)
+	f.want("root", "ApplyPolicy", with(dry, request(ruleOf("robot:new", "viewer", 0, 10))), "!"+widened)
+	f.want("root", "ApplyPolicy", with(dry, request(ruleOf("robot:new", "viewer", 0, 11))), widened)
 
 	// The patterns of a user and of their group add up. Admins of other projects get no warning.
-	o.want("root", "ApplyPolicy", request(ruleOf("user:dev", "admin", 0, 101), ruleOf("group:pay", "admin", 101, 201),
+	f.want("root", "ApplyPolicy", request(ruleOf("user:dev", "admin", 0, 101), ruleOf("group:pay", "admin", 101, 201),
 		"{'name':'also','who':['user:dev'],'role':'admin','repositories':['pay/**']}"), "'applied':true", "user:dev "+tooMany, "!group:pay is admin")
-	o.want("lead", "ApplyPolicy", noProtections, "!team")
+	f.want("lead", "ApplyPolicy", noProtections, "!team")
 }
 
 func TestAPreviewWarnsOfExceptionsThatWeakenAProtection(t *testing.T) {
-	o := newAccessFixture(t)
+	f := newAccessFixture(t)
 	except := func(tags string) string {
 		return strings.Replace(releases, "'move'", "'exceptTags':["+tags+"],'move'", 1)
 	}
-	o.want("root", "ApplyPolicy", releases)
-	o.want("root", "ApplyPolicy", with(dry, except("'v1'")), "weakened or removed: releases'", "lose protection: pay/api:v1'")
-	o.want("root", "ApplyPolicy", with(dry, except("'*-rc'")), "weakened or removed: releases'", "!lose protection")
-	o.want("root", "ApplyPolicy", with(dry, except("'latest'")), "!weakened", "!cover all")
-	o.want("root", "ApplyPolicy", with(dry, except("'*'")), "cover all of their tags: releases'")
-	o.want("root", "ApplyPolicy", except("'v1','v2'"))
-	o.want("root", "ApplyPolicy", with(dry, except("'v1'")), "!weakened")
-	o.want("root", "ApplyPolicy", noProtections, "weakened or removed: releases'", "!lose protection")
+	f.want("root", "ApplyPolicy", releases)
+	f.want("root", "ApplyPolicy", with(dry, except("'v1'")), "weakened or removed: releases'", "lose protection: pay/api:v1'")
+	f.want("root", "ApplyPolicy", with(dry, except("'*-rc'")), "weakened or removed: releases'", "!lose protection")
+	f.want("root", "ApplyPolicy", with(dry, except("'latest'")), "!weakened", "!cover all")
+	f.want("root", "ApplyPolicy", with(dry, except("'*'")), "cover all of their tags: releases'")
+	f.want("root", "ApplyPolicy", except("'v1','v2'"))
+	f.want("root", "ApplyPolicy", with(dry, except("'v1'")), "!weakened")
+	f.want("root", "ApplyPolicy", noProtections, "weakened or removed: releases'", "!lose protection")
 }
 
 func TestGitHubMappingsWithoutAnEventAreRecognized(t *testing.T) {

@@ -16,9 +16,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestWarningsThatTakeLongDoNotHoldUpAChange(t *testing.T) {
-	o := newAccessFixture(t)
-	a := newAccessService(Config{Ledger: o.ledger})
+func TestSlowWarningsDoNotBlockAPolicyChange(t *testing.T) {
+	f := newAccessFixture(t)
+	a := newAccessService(Config{Ledger: f.ledger})
 	a.reviewTimeout = 50 * time.Millisecond
 	rule := &metav1.Rule{Who: []string{"robot:ci"}, Role: "maintainer"}
 	for i := range 1000 { // a billion comparisons
@@ -39,7 +39,7 @@ func TestWarningsThatTakeLongDoNotHoldUpAChange(t *testing.T) {
 	}
 }
 
-func TestAGroupThatIsNamedOftenIsExpandedOnce(t *testing.T) {
+func TestRepeatedGroupIsExpandedOnce(t *testing.T) {
 	g, who := groups{"group:g": make([]string, 1000)}, slices.Repeat([]string{"group:g"}, 2000)
 	var before, after runtime.MemStats
 	runtime.ReadMemStats(&before)
@@ -49,30 +49,30 @@ func TestAGroupThatIsNamedOftenIsExpandedOnce(t *testing.T) {
 	}
 }
 
-func TestOnlyAnAdminsPolicyIsRead(t *testing.T) {
-	o, body, w := newAccessFixture(t), strings.NewReader("{}"), httptest.NewRecorder()
+func TestApplyPolicyIsAuthorizedBeforeDecoding(t *testing.T) {
+	f, body, w := newAccessFixture(t), strings.NewReader("{}"), httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(protoMethods()["ApplyPolicy"]), body)
 	r.Header = http.Header{"Content-Type": {"application/json"}, "Who": {"dev"}}
-	Remote(o.services, o).ServeHTTP(w, r)
+	Remote(f.services, f).ServeHTTP(w, r)
 	if w.Code != http.StatusForbidden || body.Len() != 2 {
 		t.Errorf("got %d, with %d bytes left", w.Code, body.Len())
 	}
 	long := strings.Repeat(" ", maxRequestBytes)
-	o.want("lead", "ApplyPolicy", long+with(dry, rulesOf()))
-	o.want("dev", "ListTokens", long+"{}", "resource_exhausted")
+	f.want("lead", "ApplyPolicy", long+with(dry, rulesOf()))
+	f.want("dev", "ListTokens", long+"{}", "resource_exhausted")
 }
 
-func TestATokenThatCannotBeDoesNotReachTheLog(t *testing.T) {
-	o := newAccessFixture(t)
-	o.serve(func(c *Config) {
+func TestInvalidTokenIsNotProposed(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) {
 		c.Ledger = hookedLedger{Ledger: c.Ledger, propose: func() { t.Error("it was proposed") }}
 	})
 	for _, field := range []string{"'description':'%s'", "'role':'%s'", "'repositories':['%s']"} {
-		o.want("dev", "CreateToken", "{"+fmt.Sprintf(field, strings.Repeat("x", 1000))+"}", "invalid_argument")
+		f.want("dev", "CreateToken", "{"+fmt.Sprintf(field, strings.Repeat("x", 1000))+"}", "invalid_argument")
 	}
 }
 
-func TestAWindowComparesOnlyPatternsThatBeginAlike(t *testing.T) {
+func TestReviewScopeComparesOnlyMatchingPrefixes(t *testing.T) {
 	var patterns []string
 	for i := range 1000 {
 		patterns = append(patterns, fmt.Sprintf("pay/p%d/**", i))

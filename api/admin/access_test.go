@@ -29,7 +29,7 @@ func with(fields, request string) string { return "{" + fields + "," + request[1
 
 const dry = "'dryRun':true"
 
-func TestWhoReviewsAPatternSeesNothingElse(t *testing.T) {
+func TestProjectAuditorSeesOnlyTheirScope(t *testing.T) {
 	o := newAccessFixture(t)
 	o.want("root", "CreateRobot", "{'name':'hidden2','role':'viewer','repositories':['hidden/absent']}")
 	o.want("root", "ApplyPolicy", releases)
@@ -59,13 +59,13 @@ func TestPatternsOverlapIfANameCanMatchBoth(t *testing.T) {
 	}
 }
 
-func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
-	o := newAccessFixture(t)
+func TestPreviewWarnsOfLikelyMistakes(t *testing.T) {
+	f := newAccessFixture(t)
 	same := with(dry, rulesOf(fixtureRules))
-	o.want("root", "ApplyPolicy", same, "creates one): ci, hidden'", "!changes")
-	o.secret("lead", "RotateRobot", "{'name':'ci'}")
-	o.secret("root", "RotateRobot", "{'name':'hidden'}")
-	o.want("root", "ApplyPolicy", same, "!warnings")
+	f.want("root", "ApplyPolicy", same, "creates one): ci, hidden'", "!changes")
+	f.secret("lead", "RotateRobot", "{'name':'ci'}")
+	f.secret("root", "RotateRobot", "{'name':'hidden'}")
+	f.want("root", "ApplyPolicy", same, "!warnings")
 	for rule, warning := range map[string]string{
 		"'who':['user:rot'],'repositories':['pay/*']":                  "htpasswd file: user:rot'",
 		"'who':['group:pya'],'repositories':['pay/*']":                 "match nobody: group:pya'",
@@ -74,69 +74,69 @@ func TestAPreviewWarnsOfWhatMayNotBeMeant(t *testing.T) {
 		"'who':['robot:ci','robot:hidden'],'repositories':['**']":      "user created: ci (by user:lead)'",
 		"'who':['robot:ci'],'repositories':['pay/*'],'tags':['dev-1']": "!warnings",
 	} {
-		o.want("root", "ApplyPolicy", with(dry, rulesOf(fixtureRules, "{'name':'new','role':'developer',"+rule+"}")), warning)
+		f.want("root", "ApplyPolicy", with(dry, rulesOf(fixtureRules, "{'name':'new','role':'developer',"+rule+"}")), warning)
 	}
-	o.want("root", "ApplyPolicy", "{"+dry+",'sections':['groups'],'policy':{'groups':[{'name':'pay'},{'name':'hidden','members':['robot:ci']}]}}",
+	f.want("root", "ApplyPolicy", "{"+dry+",'sections':['groups'],'policy':{'groups':[{'name':'pay'},{'name':'hidden','members':['robot:ci']}]}}",
 		"groups that are empty: pay'", "ci (by user:lead)")
-	o.want("root", "ApplyPolicy", strings.Replace(same, ",'tags':['dev-*']", "", 1), "'removed':['dev-*'],'added':['(all tags)']")
-	o.want("socket", "ApplyPolicy", strings.Replace(same, "user:root", "user:rot", 1), "no admin of ** remains", "!yourself")
-	o.want("root", "ApplyPolicy", rulesOf(), "get disabled: ci, hidden'", "no longer admin of: **", "no admin of ** remains")
-	o.want("socket", "ApplyPolicy", same, "old secrets or mappings become valid: ci, hidden'")
-	o.want("socket", "CreateRobot", "{'name':'ci'}", "aborted")
-	o.serve(func(c *Config) { c.Users = nil })
-	o.want("socket", "ApplyPolicy", same, "auth: none", "!htpasswd")
+	f.want("root", "ApplyPolicy", strings.Replace(same, ",'tags':['dev-*']", "", 1), "'removed':['dev-*'],'added':['(all tags)']")
+	f.want("socket", "ApplyPolicy", strings.Replace(same, "user:root", "user:rot", 1), "no admin of ** remains", "!yourself")
+	f.want("root", "ApplyPolicy", rulesOf(), "get disabled: ci, hidden'", "no longer admin of: **", "no admin of ** remains")
+	f.want("socket", "ApplyPolicy", same, "old secrets or mappings become valid: ci, hidden'")
+	f.want("socket", "CreateRobot", "{'name':'ci'}", "aborted")
+	f.serve(func(c *Config) { c.Users = nil })
+	f.want("socket", "ApplyPolicy", same, "auth: none", "!htpasswd")
 }
 
-func TestTheEndOfInitialNamesWhoLosesWhat(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "ApplyPolicy", rulesOf(fixtureRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
+func TestRemovingInitialRuleListsLostPermissions(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "ApplyPolicy", rulesOf(fixtureRules, "{'name':'initial','who':['login:htpasswd'],'role':'maintainer','repositories':['**']}"),
 		"initial is restored", "!losses")
-	o.want("root", "ApplyPolicy", releases, "initial is still active", "!is restored")
-	o.serve(func(c *Config) { c.Users = func() []string { return append(fixtureUsers(), "x", "y") } })
-	o.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete','pin'],'rules':['initial']}")
-	o.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
+	f.want("root", "ApplyPolicy", releases, "initial is still active", "!is restored")
+	f.serve(func(c *Config) { c.Users = func() []string { return append(fixtureUsers(), "x", "y") } })
+	f.want("root", "ListGrants", "{'repository':'any'}", "{'subject':'user:x','verbs':['list','pull','push','delete','pin'],'rules':['initial']}")
+	f.want("root", "ApplyPolicy", "{'endInitial':true}", "!'root'", "!still stands",
 		"{'users':['dev'],'verbs':['pull','push','delete','pin'],'keeps':'developer on pay/**'}", "{'users':['x','y'],'verbs':['pull','push','delete','pin']}")
 }
 
-func TestAChangeThatComesBetweenIsNeverOverwritten(t *testing.T) {
-	o := newAccessFixture(t)
-	otherNode := *o
+func TestConcurrentChangeIsNotOverwritten(t *testing.T) {
+	f := newAccessFixture(t)
+	otherNode := *f
 	between := func(fn func()) {
-		o.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, propose: sync.OnceFunc(fn)} })
+		f.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, propose: sync.OnceFunc(fn)} })
 	}
 	between(func() { otherNode.want("root", "ApplyPolicy", releases) })
-	o.want("root", "ApplyPolicy", with("'revision':1", rulesOf()), "aborted", "changed to revision 2")
+	f.want("root", "ApplyPolicy", with("'revision':1", rulesOf()), "aborted", "changed to revision 2")
 	between(func() { otherNode.want("root", "CreateRobot", "{'name':'first'}") })
-	o.want("root", "CreateRobot", "{'name':'second'}")
-	o.want("root", "GetPolicy", "", "first", "second")
+	f.want("root", "CreateRobot", "{'name':'second'}")
+	f.want("root", "GetPolicy", "", "first", "second")
 
-	o.put(t, "pay/new", "a", nil, "", "dev")
-	between(func() { o.put(t, "pay/new", "b", nil, "", "v1") })
-	o.want("lead", "RemoveRepository", "{'name':'pay/new'}", "aborted")
+	f.put(t, "pay/new", "a", nil, "", "dev")
+	between(func() { f.put(t, "pay/new", "b", nil, "", "v1") })
+	f.want("lead", "RemoveRepository", "{'name':'pay/new'}", "aborted")
 }
 
-func TestPreviewsOfRemovalsAskTheGuard(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "ApplyPolicy", releases)
-	request := fmt.Sprintf("{'name':'pay/api','repository':'pay/api','tag':'v1','digest':'%s'}", o.put(t, "pay/api", "v", nil, ""))
+func TestDeletionPreviewsCheckProtections(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "ApplyPolicy", releases)
+	request := fmt.Sprintf("{'name':'pay/api','repository':'pay/api','tag':'v1','digest':'%s'}", f.put(t, "pay/api", "v", nil, ""))
 	for _, method := range []string{"RemoveTag", "RemoveManifest", "RemoveRepository"} {
 		for _, who := range []string{"socket", "lead"} {
-			o.want(who, method, with("'preview':true", request), "failed_precondition", "pay/api:v1 is protected by rule releases")
-			o.want(who, method, request, "failed_precondition")
+			f.want(who, method, with("'preview':true", request), "failed_precondition", "pay/api:v1 is protected by rule releases")
+			f.want(who, method, request, "failed_precondition")
 		}
-		o.want("root", method, with("'preview':true", request))
+		f.want("root", method, with("'preview':true", request))
 	}
-	o.want("root", "RemoveRepository", request)
-	o.want("root", "ListRepositories", "", "!pay/api")
+	f.want("root", "RemoveRepository", request)
+	f.want("root", "ListRepositories", "", "!pay/api")
 }
 
-func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "ApplyPolicy", releases)
-	o.want("root", "CreateRobot", "{'name':'near','role':'viewer','repositories':['pay/**'],'from':['192.0.2.0/24']}")
-	o.put(t, "pay/api", "gone", nil, "", "v0")
-	o.want("root", "RemoveTag", "{'repository':'pay/api','tag':'v0'}")
-	o.want("root", "DisableSubject", "{'subject':'user:clerk'}")
+func TestCheckAccessAndListGrantsMatchApply(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "ApplyPolicy", releases)
+	f.want("root", "CreateRobot", "{'name':'near','role':'viewer','repositories':['pay/**'],'from':['192.0.2.0/24']}")
+	f.put(t, "pay/api", "gone", nil, "", "v0")
+	f.want("root", "RemoveTag", "{'repository':'pay/api','tag':'v0'}")
+	f.want("root", "DisableSubject", "{'subject':'user:clerk'}")
 	for question, answer := range map[[4]string]string{
 		{"user:dev", "push", "v2"}:                 "{'allowed':true,'rule':'dev'",
 		{"group:pay", "push", "old"}:               "{'allowed':true,'rule':'dev'",
@@ -153,16 +153,16 @@ func TestCheckAndWhoAnswerAsApplyWould(t *testing.T) {
 		{"robot:near", "pull"}:                     "may connect only from 192.0.2.0/24",
 		{"robot:near", "pull", "", "198.51.100.1"}: "{'reason':'robot:near may not connect from",
 	} {
-		o.want("lead", "CheckAccess", fmt.Sprintf("{'repository':'pay/api','subject':'%s','verb':'%s','tag':'%s','from':'%s'}",
+		f.want("lead", "CheckAccess", fmt.Sprintf("{'repository':'pay/api','subject':'%s','verb':'%s','tag':'%s','from':'%s'}",
 			question[0], question[1], question[2], question[3]), answer)
 	}
-	o.want("lead", "ListGrants", "{'repository':'pay/api','tag':'v2'}", "!hidden",
+	f.want("lead", "ListGrants", "{'repository':'pay/api','tag':'v2'}", "!hidden",
 		"{'subject':'user:dev','verbs':['list','pull','push'],'rules':['dev'],'groups':['pay']}", "{'subject':'user:clerk','notes':['is disabled']}",
 		"'user:root','verbs':['list','pull','push','delete','pin','review','administer']")
 }
 
-func TestSecretsLastAsLongAsTheyWereAskedTo(t *testing.T) {
-	o := newAccessFixture(t)
+func TestSecretLifetimes(t *testing.T) {
+	f := newAccessFixture(t)
 	for _, c := range []struct {
 		method, body string
 		hours        time.Duration
@@ -172,54 +172,54 @@ func TestSecretsLastAsLongAsTheyWereAskedTo(t *testing.T) {
 		{"RotateRobot", "{'name':'r','lifetime':'36000s'}", 10}, {"RotateRobot", "{'name':'r','overlap':'3600s'}", 10},
 		{"RotateRobot", "{'name':'r'}", 10}, {"RotateRobot", "{'name':'r','lifetime':'0s'}", 0},
 	} {
-		s := o.secret("root", c.method, c.body)
+		s := f.secret("root", c.method, c.body)
 		if left := time.Until(time.Unix(0, s.GetExpires())).Round(time.Hour); c.hours == 0 && s.GetExpires() != 0 || c.hours != 0 && left != c.hours*time.Hour {
 			t.Errorf("%+v: it lasts %v", c, left)
 		}
 	}
-	o.want("root", "ListRobots", "", "active", "!replaced")
-	o.want("root", "RotateRobot", "{'name':'r','overlap':'-1s'}", "invalid_argument")
-	o.want("root", "CreateToken", "{'lifetime':'99999999999s'}", "invalid_argument")
+	f.want("root", "ListRobots", "", "active", "!replaced")
+	f.want("root", "RotateRobot", "{'name':'r','overlap':'-1s'}", "invalid_argument")
+	f.want("root", "CreateToken", "{'lifetime':'99999999999s'}", "invalid_argument")
 }
 
-func TestAnExpiryIsAnnouncedIfSomebodyWouldMissTheSecret(t *testing.T) {
-	o := newAccessFixture(t)
-	old := o.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'86400s'}")
+func TestExpiryWarningOnlyForSecretsInUse(t *testing.T) {
+	f := newAccessFixture(t)
+	old := f.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'86400s'}")
 	use := func(after time.Duration) {
-		o.clock.Add(int64(after))
-		o.propose(t, &metav1.Command{Kind: &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: []*metav1.SecretName{{Subject: old.Subject, Id: old.ID}}}}})
+		f.clock.Add(int64(after))
+		f.propose(t, &metav1.Command{Kind: &metav1.Command_NoteUses{NoteUses: &metav1.NoteUses{Secrets: []*metav1.SecretName{{Subject: old.Subject, Id: old.ID}}}}})
 	}
-	o.want("socket", "GetStatus", "", old.ID, "'expiringCount':1")
-	o.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'0s','overlap':'3600s'}")
+	f.want("socket", "GetStatus", "", old.ID, "'expiringCount':1")
+	f.secret("lead", "RotateRobot", "{'name':'ci','lifetime':'0s','overlap':'3600s'}")
 	use(5 * time.Second) // an earlier use that is recorded late
-	o.want("socket", "GetStatus", "", "!expiring")
+	f.want("socket", "GetStatus", "", "!expiring")
 	use(10 * time.Minute)
-	o.want("socket", "GetStatus", "", old.ID)
-	o.want("lead", "DisableSubject", "{'subject':'robot:ci'}")
-	o.want("lead", "ListRobots", "", "lastUsed", "!expiresSoon")
+	f.want("socket", "GetStatus", "", old.ID)
+	f.want("lead", "DisableSubject", "{'subject':'robot:ci'}")
+	f.want("lead", "ListRobots", "", "lastUsed", "!expiresSoon")
 }
 
-func TestARemovedRobotLeavesNoSecretAndNoGap(t *testing.T) {
-	o := newAccessFixture(t)
-	old := o.secret("root", "RotateRobot", "{'name':'ci'}")
-	o.want("root", "ApplyPolicy", strings.Replace(releases, "user:root", "robot:ci", 1))
-	o.want("root", "RemoveRobot", "{'name':'ci'}")
-	o.want("root", "GetPolicy", "", "!ci'", "'delete':['nobody']")
-	o.want("root", "CreateRobot", "{'name':'ci'}")
-	o.want("root", "ListRobots", "", "!"+old.ID)
+func TestRemoveRobotRevokesSecretsAndKeepsProtections(t *testing.T) {
+	f := newAccessFixture(t)
+	old := f.secret("root", "RotateRobot", "{'name':'ci'}")
+	f.want("root", "ApplyPolicy", strings.Replace(releases, "user:root", "robot:ci", 1))
+	f.want("root", "RemoveRobot", "{'name':'ci'}")
+	f.want("root", "GetPolicy", "", "!ci'", "'delete':['nobody']")
+	f.want("root", "CreateRobot", "{'name':'ci'}")
+	f.want("root", "ListRobots", "", "!"+old.ID)
 }
 
-func TestPagesOfAccessMissNothing(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "ApplyPolicy", releases)
-	o.want("dev", "CreateToken", "")
+func TestAccessListsArePaginated(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "ApplyPolicy", releases)
+	f.want("dev", "CreateToken", "")
 	for list, want := range map[[2]string]string{
 		{"ListUsers", "name"}: "auditor clerk dev lead root", {"ListRobots", "name"}: "ci hidden",
 		{"ListTokens", "subject"}: "user:dev user:root", {"ListRevisions", "revision"}: "2 1",
 	} {
 		var got []string
 		for token := ""; len(got) == 0 || token != "" && len(got) < 10; {
-			page := o.want("root", list[0], "{'pageSize':1,'pageToken':'"+token+"'}")
+			page := f.want("root", list[0], "{'pageSize':1,'pageToken':'"+token+"'}")
 			got, token = append(got, valueIn(page, list[1])), valueIn(page, "nextPageToken")
 		}
 		if strings.Join(got, " ") != want {
@@ -228,16 +228,16 @@ func TestPagesOfAccessMissNothing(t *testing.T) {
 	}
 }
 
-func TestANodeWithoutTokensTakesNoNewRule(t *testing.T) {
-	o := newAccessFixture(t)
-	o.serve(func(c *Config) { c.NoRules = errors.New("set http.host") })
-	o.want("socket", "ApplyPolicy", releases)
-	o.want("socket", "ApplyPolicy", rulesOf())
-	o.want("socket", "ApplyPolicy", with(dry, rulesOf(fixtureRules)), "failed_precondition", "set http.host")
+func TestNoRulesRejectsNewRules(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) { c.NoRules = errors.New("set http.host") })
+	f.want("socket", "ApplyPolicy", releases)
+	f.want("socket", "ApplyPolicy", rulesOf())
+	f.want("socket", "ApplyPolicy", with(dry, rulesOf(fixtureRules)), "failed_precondition", "set http.host")
 }
 
-// formerCluster returns a ledger with command version 4.
-func formerCluster(t *testing.T) meta.Ledger {
+// oldVersionLedger returns a ledger with command version 4.
+func oldVersionLedger(t *testing.T) meta.Ledger {
 	t.Helper()
 	check := func(err error) {
 		if err != nil {
@@ -260,38 +260,38 @@ func formerCluster(t *testing.T) meta.Ledger {
 	return ledger
 }
 
-func TestAClusterThatMayStillGoBackSaysWhatToDo(t *testing.T) {
-	o := newAccessFixture(t)
-	o.serve(func(c *Config) { c.Ledger = formerCluster(t) })
+func TestAccessChangesNeedAFinalizedUpgrade(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) { c.Ledger = oldVersionLedger(t) })
 	for method := range strings.FieldsSeq("ApplyPolicy CreateRobot RotateRobot RemoveRobot CreateToken RevokeSecret DisableSubject") {
-		o.want("socket", method, with(dry+",'name':'ci','user':'dev','subject':'user:dev'", releases), "failed_precondition", "pontoon cluster finalize")
+		f.want("socket", method, with(dry+",'name':'ci','user':'dev','subject':'user:dev'", releases), "failed_precondition", "pontoon cluster finalize")
 	}
-	o.want("socket", "GetPolicy", "", "initial")
+	f.want("socket", "GetPolicy", "", "initial")
 }
 
-func TestTheAddressesOfARobotAreToldOnlyToWhoReviewsIt(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "CreateRobot", "{'name':'far','role':'viewer','repositories':['hidden/**','pay/api'],'from':['192.0.2.0/24']}")
-	o.want("root", "RevokeSecret", "{'subject':'robot:far'}")
+func TestRobotAddressesAreShownOnlyToItsAuditors(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "CreateRobot", "{'name':'far','role':'viewer','repositories':['hidden/**','pay/api'],'from':['192.0.2.0/24']}")
+	f.want("root", "RevokeSecret", "{'subject':'robot:far'}")
 	const question = "{'repository':'pay/api','subject':'robot:far','verb':'pull'}"
 	for _, method := range []string{"CheckAccess", "ListGrants"} {
-		o.want("auditor", method, question, "has no valid secret", "only from 192.0.2.0/24")
-		o.want("lead", method, question, "only from listed addresses", "!192.0.2")
+		f.want("auditor", method, question, "has no valid secret", "only from 192.0.2.0/24")
+		f.want("lead", method, question, "only from listed addresses", "!192.0.2")
 	}
-	o.want("lead", "CheckAccess", question, "!secret")
-	o.want("lead", "CheckAccess", with("'from':'192.0.2.1'", question), "permission_denied")
+	f.want("lead", "CheckAccess", question, "!secret")
+	f.want("lead", "CheckAccess", with("'from':'192.0.2.1'", question), "permission_denied")
 }
 
-func TestWhereClientsMayNotDeleteOnlyOperatorsRemove(t *testing.T) {
-	o := newAccessFixture(t)
-	o.serve(func(c *Config) { c.NoDelete = true })
+func TestNoDeleteAllowsOnlySocketAndGlobalAdmins(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) { c.NoDelete = true })
 	const request = "{'name':'pay/api','repository':'pay/api','tag':'old','digest':'$digest'}"
 	for _, method := range []string{"RemoveTag", "RemoveManifest", "RemoveRepository"} {
-		o.want("socket", method, with("'preview':true", request))
-		o.want("root", method, with("'preview':true", request))
-		o.want("lead", method, request, "permission_denied", "storage.delete.enabled")
+		f.want("socket", method, with("'preview':true", request))
+		f.want("root", method, with("'preview':true", request))
+		f.want("lead", method, request, "permission_denied", "storage.delete.enabled")
 	}
-	o.want("lead", "CheckAccess", with("'verb':'delete'", request), "!allowed", "storage.delete.enabled")
-	o.want("root", "CheckAccess", with("'verb':'delete'", request), "'allowed':true", "not with a registry client")
-	o.want("root", "ListGrants", request, "'user:lead','verbs':['list','pull','push','move','pin','review'")
+	f.want("lead", "CheckAccess", with("'verb':'delete'", request), "!allowed", "storage.delete.enabled")
+	f.want("root", "CheckAccess", with("'verb':'delete'", request), "'allowed':true", "not with a registry client")
+	f.want("root", "ListGrants", request, "'user:lead','verbs':['list','pull','push','move','pin','review'")
 }

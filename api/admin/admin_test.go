@@ -56,16 +56,16 @@ func newFixture(t *testing.T) *fixture {
 	if err != nil {
 		t.Fatal(err)
 	}
-	r := &fixture{path: filepath.Join(shortDir(t), "s")}
-	r.clock.Store(time.Now().UnixNano())
-	if r.ledger, err = meta.NewSolo(store, r.clock.Load); err != nil {
+	f := &fixture{path: filepath.Join(shortDir(t), "s")}
+	f.clock.Store(time.Now().UnixNano())
+	if f.ledger, err = meta.NewSolo(store, f.clock.Load); err != nil {
 		t.Fatal(err)
 	}
-	handler, err := New(Config{Ledger: r.ledger, Members: fixedStatus{}, Membership: &r.membership, Trust: &r.membership, Collector: &r.gc, Backups: &r.backups})
+	handler, err := New(Config{Ledger: f.ledger, Members: fixedStatus{}, Membership: &f.membership, Trust: &f.membership, Collector: &f.gc, Backups: &f.backups})
 	if err != nil {
 		t.Fatal(err)
 	}
-	l, err := Listen(t.Context(), r.path, slog.New(slog.DiscardHandler))
+	l, err := Listen(t.Context(), f.path, slog.New(slog.DiscardHandler))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -78,23 +78,23 @@ func newFixture(t *testing.T) *fixture {
 	t.Cleanup(func() {
 		_ = srv.Close()
 		<-served
-		if err := r.ledger.Close(); err != nil {
+		if err := f.ledger.Close(); err != nil {
 			t.Error(err)
 		}
 		if err := store.Close(); err != nil {
 			t.Error(err)
 		}
 	})
-	r.http = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
-		return new(net.Dialer).DialContext(ctx, "unix", r.path)
+	f.http = &http.Client{Transport: &http.Transport{DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) {
+		return new(net.Dialer).DialContext(ctx, "unix", f.path)
 	}}}
-	r.repositories = adminv1connect.NewRepositoryServiceClient(r.http, "http://s")
-	r.locks = adminv1connect.NewLockServiceClient(r.http, "http://s")
-	r.status = adminv1connect.NewStatusServiceClient(r.http, "http://s")
-	r.members = adminv1connect.NewMemberServiceClient(r.http, "http://s")
-	r.collection = adminv1connect.NewCollectionServiceClient(r.http, "http://s")
-	r.snapshots = adminv1connect.NewSnapshotServiceClient(r.http, "http://s")
-	return r
+	f.repositories = adminv1connect.NewRepositoryServiceClient(f.http, "http://s")
+	f.locks = adminv1connect.NewLockServiceClient(f.http, "http://s")
+	f.status = adminv1connect.NewStatusServiceClient(f.http, "http://s")
+	f.members = adminv1connect.NewMemberServiceClient(f.http, "http://s")
+	f.collection = adminv1connect.NewCollectionServiceClient(f.http, "http://s")
+	f.snapshots = adminv1connect.NewSnapshotServiceClient(f.http, "http://s")
+	return f
 }
 
 // shortDir returns a temporary directory whose path is short enough for a socket.
@@ -132,7 +132,7 @@ func (f *fixture) put(t *testing.T, repository, salt string, children []meta.Dig
 	return d
 }
 
-func codeIs(t *testing.T, err error, want connect.Code) {
+func wantCode(t *testing.T, err error, want connect.Code) {
 	t.Helper()
 	if err == nil || connect.CodeOf(err) != want {
 		t.Errorf("got %v, expected code %s", err, want)
@@ -140,13 +140,13 @@ func codeIs(t *testing.T, err error, want connect.Code) {
 }
 
 func TestListsArePagedInOrder(t *testing.T) {
-	r := newFixture(t)
+	f := newFixture(t)
 	for i := range 5 {
-		r.put(t, fmt.Sprintf("team/r%d", i), "x", nil, "", "v1", "v2")
+		f.put(t, fmt.Sprintf("team/r%d", i), "x", nil, "", "v1", "v2")
 	}
 	var names []string
 	for token, pages := "", 0; ; pages++ {
-		res, err := r.repositories.ListRepositories(t.Context(), &adminv1.ListRepositoriesRequest{PageSize: 2, PageToken: token})
+		res, err := f.repositories.ListRepositories(t.Context(), &adminv1.ListRepositoriesRequest{PageSize: 2, PageToken: token})
 		if err != nil || pages > 3 {
 			t.Fatalf("page %d: %v", pages, err)
 		}
@@ -163,84 +163,84 @@ func TestListsArePagedInOrder(t *testing.T) {
 	if got := strings.Join(names, " "); got != "team/r0 team/r1 team/r2 team/r3 team/r4" {
 		t.Errorf("got %s", got)
 	}
-	tags, err := r.repositories.ListTags(t.Context(), &adminv1.ListTagsRequest{Repository: "team/r1", PageSize: 1})
+	tags, err := f.repositories.ListTags(t.Context(), &adminv1.ListTagsRequest{Repository: "team/r1", PageSize: 1})
 	if err != nil || len(tags.GetTags()) != 1 || tags.GetTags()[0].GetPushedBy() != "ada" || tags.GetNextPageToken() != "v1" {
 		t.Errorf("got %v, %v", tags, err)
 	}
 }
 
 func TestManifestsAreListedWithTheirTags(t *testing.T) {
-	r := newFixture(t)
-	child := r.put(t, "a", "child", nil, "")
-	index := r.put(t, "a", "index", []meta.Digest{child}, "", "v1", "v2")
-	res, err := r.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageSize: 1})
+	f := newFixture(t)
+	child := f.put(t, "a", "child", nil, "")
+	index := f.put(t, "a", "index", []meta.Digest{child}, "", "v1", "v2")
+	res, err := f.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageSize: 1})
 	if err != nil || len(res.GetManifests()) != 1 || res.GetNextPageToken() == "" {
 		t.Fatalf("got %v, %v", res, err)
 	}
-	throttle, err := r.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageToken: res.GetNextPageToken()})
-	if err != nil || len(throttle.GetManifests()) != 1 {
-		t.Fatalf("got %v, %v", throttle, err)
+	secondPage, err := f.repositories.ListManifests(t.Context(), &adminv1.ListManifestsRequest{Repository: "a", PageToken: res.GetNextPageToken()})
+	if err != nil || len(secondPage.GetManifests()) != 1 {
+		t.Fatalf("got %v, %v", secondPage, err)
 	}
-	for _, m := range append(res.GetManifests(), throttle.GetManifests()...) {
+	for _, m := range append(res.GetManifests(), secondPage.GetManifests()...) {
 		if want := map[string]int{index.String(): 2, child.String(): 0}[m.GetDigest()]; len(m.GetTags()) != want {
 			t.Errorf("%s has tags %v, expected %d", m.GetDigest(), m.GetTags(), want)
 		}
 	}
 }
 
-func TestAPreviewChangesNothingAndTheRemovalDoesWhatItSaid(t *testing.T) {
-	r := newFixture(t)
+func TestDeletionMatchesItsPreview(t *testing.T) {
+	f := newFixture(t)
 	ctx := t.Context()
-	child := r.put(t, "a", "child", nil, "")
-	index := r.put(t, "a", "index", []meta.Digest{child}, "", "v1", "v2")
-	sig := r.put(t, "a", "sig", nil, index)
+	child := f.put(t, "a", "child", nil, "")
+	index := f.put(t, "a", "index", []meta.Digest{child}, "", "v1", "v2")
+	sig := f.put(t, "a", "sig", nil, index)
 
-	tag, err := r.repositories.RemoveTag(ctx, &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Preview: true})
+	tag, err := f.repositories.RemoveTag(ctx, &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Preview: true})
 	if err != nil || tag.GetTag().GetDigest() != index.String() || strings.Join(tag.GetRemainingTags(), " ") != "v2" {
 		t.Errorf("got %v, %v", tag, err)
 	}
-	preview, err := r.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: child.String(), Preview: true})
+	preview, err := f.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: child.String(), Preview: true})
 	if err != nil || len(preview.GetUsers()) != 1 || preview.GetUsers()[0] != index.String() {
 		t.Errorf("got %v, %v", preview, err)
 	}
-	_, err = r.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: child.String()})
-	codeIs(t, err, connect.CodeFailedPrecondition)
+	_, err = f.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: child.String()})
+	wantCode(t, err, connect.CodeFailedPrecondition)
 	if names := refusalOf(t, err).GetNames(); len(names) != 1 || names[0] != index.String() {
 		t.Errorf("got names %v, expected the index", names)
 	}
-	preview, err = r.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: index.String(), Preview: true})
+	preview, err = f.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: index.String(), Preview: true})
 	if err != nil || len(preview.GetUsers()) != 0 || len(preview.GetManifest().GetTags()) != 2 ||
 		len(preview.GetReferrers()) != 1 || preview.GetReferrers()[0] != sig.String() {
 		t.Errorf("got %v, %v", preview, err)
 	}
-	all, err := r.repositories.ListManifests(ctx, &adminv1.ListManifestsRequest{Repository: "a"})
+	all, err := f.repositories.ListManifests(ctx, &adminv1.ListManifestsRequest{Repository: "a"})
 	if err != nil || len(all.GetManifests()) != 3 {
 		t.Fatalf("after previews: got %v, %v", all, err)
 	}
 
-	if _, err := r.repositories.RemoveTag(ctx, &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Digest: index.String()}); err != nil {
+	if _, err := f.repositories.RemoveTag(ctx, &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Digest: index.String()}); err != nil {
 		t.Error(err)
 	}
-	if _, err := r.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: index.String()}); err != nil {
+	if _, err := f.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: index.String()}); err != nil {
 		t.Error(err)
 	}
-	tags, err := r.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: "a"})
+	tags, err := f.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: "a"})
 	if err != nil || len(tags.GetTags()) != 0 {
 		t.Errorf("got %v, %v", tags, err)
 	}
-	if _, err := r.repositories.RemoveRepository(ctx, &adminv1.RemoveRepositoryRequest{Name: "a"}); err != nil {
+	if _, err := f.repositories.RemoveRepository(ctx, &adminv1.RemoveRepositoryRequest{Name: "a"}); err != nil {
 		t.Error(err)
 	}
-	_, err = r.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: "a"})
-	codeIs(t, err, connect.CodeNotFound)
+	_, err = f.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: "a"})
+	wantCode(t, err, connect.CodeNotFound)
 }
 
 func TestATagThatHasMovedIsNotRemovedByItsOldDigest(t *testing.T) {
-	r := newFixture(t)
-	old := r.put(t, "a", "old", nil, "", "v1")
-	current := r.put(t, "a", "new", nil, "", "v1")
-	_, err := r.repositories.RemoveTag(t.Context(), &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Digest: old.String()})
-	codeIs(t, err, connect.CodeFailedPrecondition)
+	f := newFixture(t)
+	old := f.put(t, "a", "old", nil, "", "v1")
+	current := f.put(t, "a", "new", nil, "", "v1")
+	_, err := f.repositories.RemoveTag(t.Context(), &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1", Digest: old.String()})
+	wantCode(t, err, connect.CodeFailedPrecondition)
 	if got := refusalOf(t, err).GetCurrent(); got != current.String() {
 		t.Errorf("got current %q, expected %s", got, current)
 	}
@@ -259,14 +259,14 @@ func refusalOf(t *testing.T, err error) *metav1.Refusal {
 	return v.(*metav1.Refusal)
 }
 
-func TestARemovalIsInTheEventsWithTheOperatorsName(t *testing.T) {
-	r := newFixture(t)
-	r.put(t, "a", "x", nil, "", "v1")
-	if _, err := r.repositories.RemoveTag(t.Context(), &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1"}); err != nil {
+func TestDeletionEventNamesTheCaller(t *testing.T) {
+	f := newFixture(t)
+	f.put(t, "a", "x", nil, "", "v1")
+	if _, err := f.repositories.RemoveTag(t.Context(), &adminv1.RemoveTagRequest{Repository: "a", Tag: "v1"}); err != nil {
 		t.Fatal(err)
 	}
 	var last meta.EventItem
-	if err := r.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
+	if err := f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error {
 		rows, _, err := v.Events(meta.EventCursor{}, 100)
 		last = rows[len(rows)-1]
 		return err
@@ -278,111 +278,111 @@ func TestARemovalIsInTheEventsWithTheOperatorsName(t *testing.T) {
 	}
 }
 
-func TestALockIsHeldOnceAndItsTokensRise(t *testing.T) {
-	r := newFixture(t)
+func TestLockIsExclusiveAndTokensIncrease(t *testing.T) {
+	f := newFixture(t)
 	ctx := t.Context()
 	acquire := func() (*adminv1.AcquireLockResponse, error) {
-		return r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "l", Holder: "ci", Ttl: durationpb.New(time.Minute)})
+		return f.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "l", Holder: "ci", Ttl: durationpb.New(time.Minute)})
 	}
 	first, err := acquire()
 	if err != nil {
 		t.Fatal(err)
 	}
 	_, err = acquire()
-	codeIs(t, err, connect.CodeAborted)
-	r.clock.Add(int64(30 * time.Second))
-	if _, err := r.locks.RenewLock(ctx, &adminv1.RenewLockRequest{Name: "l", Token: first.GetToken()}); err != nil {
+	wantCode(t, err, connect.CodeAborted)
+	f.clock.Add(int64(30 * time.Second))
+	if _, err := f.locks.RenewLock(ctx, &adminv1.RenewLockRequest{Name: "l", Token: first.GetToken()}); err != nil {
 		t.Fatal(err)
 	}
-	r.clock.Add(int64(59 * time.Second))
+	f.clock.Add(int64(59 * time.Second))
 	_, err = acquire()
-	codeIs(t, err, connect.CodeAborted)
-	r.clock.Add(int64(2 * time.Second))
+	wantCode(t, err, connect.CodeAborted)
+	f.clock.Add(int64(2 * time.Second))
 	second, err := acquire()
 	if err != nil || second.GetToken() <= first.GetToken() {
 		t.Fatalf("after expiry: got %v, %v, expected a token above %d", second, err, first.GetToken())
 	}
-	_, err = r.locks.RenewLock(ctx, &adminv1.RenewLockRequest{Name: "l", Token: first.GetToken(), Ttl: durationpb.New(time.Minute)})
-	codeIs(t, err, connect.CodeAborted)
-	_, err = r.locks.ReleaseLock(ctx, &adminv1.ReleaseLockRequest{Name: "l", Token: first.GetToken()})
-	codeIs(t, err, connect.CodeAborted)
-	list, err := r.locks.ListLocks(ctx, &adminv1.ListLocksRequest{})
+	_, err = f.locks.RenewLock(ctx, &adminv1.RenewLockRequest{Name: "l", Token: first.GetToken(), Ttl: durationpb.New(time.Minute)})
+	wantCode(t, err, connect.CodeAborted)
+	_, err = f.locks.ReleaseLock(ctx, &adminv1.ReleaseLockRequest{Name: "l", Token: first.GetToken()})
+	wantCode(t, err, connect.CodeAborted)
+	list, err := f.locks.ListLocks(ctx, &adminv1.ListLocksRequest{})
 	if err != nil || len(list.GetLocks()) != 1 || list.GetLocks()[0].GetHolder() != "ci" || list.GetLocks()[0].GetExpiresIn().AsDuration() > time.Minute {
 		t.Errorf("got %v, %v", list, err)
 	}
-	if _, err := r.locks.ReleaseLock(ctx, &adminv1.ReleaseLockRequest{Name: "l", Token: second.GetToken()}); err != nil {
+	if _, err := f.locks.ReleaseLock(ctx, &adminv1.ReleaseLockRequest{Name: "l", Token: second.GetToken()}); err != nil {
 		t.Error(err)
 	}
-	if list, err := r.locks.ListLocks(ctx, &adminv1.ListLocksRequest{}); err != nil || len(list.GetLocks()) != 0 {
+	if list, err := f.locks.ListLocks(ctx, &adminv1.ListLocksRequest{}); err != nil || len(list.GetLocks()) != 0 {
 		t.Errorf("got %v, %v", list, err)
 	}
 }
 
-func TestBadInputIsRefusedNamingTheField(t *testing.T) {
-	r := newFixture(t)
+func TestInvalidInputErrorNamesTheField(t *testing.T) {
+	f := newFixture(t)
 	ctx := t.Context()
 	long := strings.Repeat("x", 256)
 	for want, call := range map[string]func() error{
 		"page_size: got -1, expected 1 to 1000": func() error {
-			_, err := r.repositories.ListRepositories(ctx, &adminv1.ListRepositoriesRequest{PageSize: -1})
+			_, err := f.repositories.ListRepositories(ctx, &adminv1.ListRepositoriesRequest{PageSize: -1})
 			return err
 		},
 		"page_size: got 1001": func() error {
-			_, err := r.locks.ListLocks(ctx, &adminv1.ListLocksRequest{PageSize: 1001})
+			_, err := f.locks.ListLocks(ctx, &adminv1.ListLocksRequest{PageSize: 1001})
 			return err
 		},
 		"UPPER": func() error {
-			_, err := r.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: "UPPER"})
+			_, err := f.repositories.ListTags(ctx, &adminv1.ListTagsRequest{Repository: "UPPER"})
 			return err
 		},
 		"page_token": func() error {
-			_, err := r.repositories.ListManifests(ctx, &adminv1.ListManifestsRequest{Repository: "a", PageToken: "x"})
+			_, err := f.repositories.ListManifests(ctx, &adminv1.ListManifestsRequest{Repository: "a", PageToken: "x"})
 			return err
 		},
 		"digest": func() error {
-			_, err := r.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: "sha256:0"})
+			_, err := f.repositories.RemoveManifest(ctx, &adminv1.RemoveManifestRequest{Repository: "a", Digest: "sha256:0"})
 			return err
 		},
 		"-bad": func() error {
-			_, err := r.repositories.RemoveTag(ctx, &adminv1.RemoveTagRequest{Repository: "a", Tag: "-bad"})
+			_, err := f.repositories.RemoveTag(ctx, &adminv1.RemoveTagRequest{Repository: "a", Tag: "-bad"})
 			return err
 		},
 		"name: got 0 bytes": func() error {
-			_, err := r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Ttl: durationpb.New(time.Minute)})
+			_, err := f.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Ttl: durationpb.New(time.Minute)})
 			return err
 		},
 		"name: got 256 bytes": func() error {
-			_, err := r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: long})
+			_, err := f.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: long})
 			return err
 		},
 		"expected printable text": func() error {
-			_, err := r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "a\x1b[2J", Ttl: durationpb.New(time.Minute)})
+			_, err := f.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "a\x1b[2J", Ttl: durationpb.New(time.Minute)})
 			return err
 		},
 		"ttl: got 0s, expected 1s to 24h": func() error {
-			_, err := r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "a"})
+			_, err := f.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "a"})
 			return err
 		},
 		"ttl: got 25h": func() error {
-			_, err := r.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "a", Ttl: durationpb.New(25 * time.Hour)})
+			_, err := f.locks.AcquireLock(ctx, &adminv1.AcquireLockRequest{Name: "a", Ttl: durationpb.New(25 * time.Hour)})
 			return err
 		},
 		"token: got 0": func() error {
-			_, err := r.locks.ReleaseLock(ctx, &adminv1.ReleaseLockRequest{Name: "a"})
+			_, err := f.locks.ReleaseLock(ctx, &adminv1.ReleaseLockRequest{Name: "a"})
 			return err
 		},
 	} {
 		err := call()
-		codeIs(t, err, connect.CodeInvalidArgument)
+		wantCode(t, err, connect.CodeInvalidArgument)
 		if err != nil && !strings.Contains(err.Error(), want) {
 			t.Errorf("got %q, expected it to hold %q", err, want)
 		}
 	}
 }
 
-func TestPlainJSONOverHTTPIsEnough(t *testing.T) {
-	r := newFixture(t)
-	res, err := r.http.Post("http://s/pontoon.admin.v1.StatusService/GetStatus", "application/json", strings.NewReader("{}"))
+func TestJSONOverHTTP(t *testing.T) {
+	f := newFixture(t)
+	res, err := f.http.Post("http://s/pontoon.admin.v1.StatusService/GetStatus", "application/json", strings.NewReader("{}"))
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -393,9 +393,9 @@ func TestPlainJSONOverHTTPIsEnough(t *testing.T) {
 	}
 }
 
-func TestARequestThatCameNotThroughTheSocketIsRefused(t *testing.T) {
-	r := newFixture(t)
-	handler, err := New(Config{Ledger: r.ledger, Members: fixedStatus{}, Membership: &r.membership, Trust: &r.membership, Collector: &r.gc, Backups: &r.backups})
+func TestRequestWithoutIdentityIsRejected(t *testing.T) {
+	f := newFixture(t)
+	handler, err := New(Config{Ledger: f.ledger, Members: fixedStatus{}, Membership: &f.membership, Trust: &f.membership, Collector: &f.gc, Backups: &f.backups})
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -408,13 +408,13 @@ func TestARequestThatCameNotThroughTheSocketIsRefused(t *testing.T) {
 	go func() { served <- srv.Serve(l) }()
 	defer func() { _ = srv.Close(); <-served }()
 	_, err = adminv1connect.NewLockServiceClient(http.DefaultClient, "http://"+l.Addr().String()).ListLocks(t.Context(), &adminv1.ListLocksRequest{})
-	codeIs(t, err, connect.CodeUnauthenticated)
+	wantCode(t, err, connect.CodeUnauthenticated)
 }
 
-func TestAMessageBeyondTheBoundIsRefused(t *testing.T) {
-	r := newFixture(t)
+func TestOversizedRequestIsRejected(t *testing.T) {
+	f := newFixture(t)
 	body := bytes.NewReader(append([]byte(`{"name":"`), bytes.Repeat([]byte("x"), maxRequestBytes+1)...))
-	res, err := r.http.Post("http://s/pontoon.admin.v1.LockService/AcquireLock", "application/json", body)
+	res, err := f.http.Post("http://s/pontoon.admin.v1.LockService/AcquireLock", "application/json", body)
 	if err != nil {
 		t.Fatal(err)
 	}

@@ -16,11 +16,11 @@ func (idleAdopter) Adopt(_ context.Context, _ *adminv1.AdoptRequest, by *metav1.
 	return send(&adminv1.AdoptResponse{Warnings: []string{by.GetActor().GetSubject()}})
 }
 
-func TestAReadOnlyNodeAdoptsOnlyInADryRun(t *testing.T) {
-	o := newAccessFixture(t)
-	o.serve(func(c *Config) {
+func TestReadOnlyNodeAllowsOnlyADryRunImport(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) {
 		c.ReadOnly = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_NODE, "read-only")
 	})
-	o.want("root", "Adopt", "{'store':'old'}", "failed_precondition", "read-only")
-	o.want("root", "Adopt", "{'store':'old','dryRun':true}", "user:root")
+	f.want("root", "Adopt", "{'store':'old'}", "failed_precondition", "read-only")
+	f.want("root", "Adopt", "{'store':'old','dryRun':true}", "user:root")
 }

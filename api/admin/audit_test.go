@@ -37,31 +37,31 @@ func (*fakeAuditLog) Verify(context.Context, func(*adminv1.VerifyAuditResponse) 
 	return nil
 }
 
-func TestAuditorsReadWhatTheyReviewForAsLongAsTheyDo(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("auditor", "SearchAudit", "", "pay/api", "hidden/app", "login", "node3")
-	o.want("clerk", "SearchAudit", "", "pay/api", "pay/later", "missing", "!hidden/app", "!login", "!node3")
-	o.want("clerk", "SearchAudit", "{'action':'login'}", "permission_denied")
-	o.trail.between = func() { o.want("root", "DisableSubject", "{'subject':'user:clerk'}") }
-	o.want("clerk", "SearchAudit", "", "unauthenticated", "pay/api", "!pay/later")
+func TestSearchAuditIsAuthorizedForEachMessage(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("auditor", "SearchAudit", "", "pay/api", "hidden/app", "login", "node3")
+	f.want("clerk", "SearchAudit", "", "pay/api", "pay/later", "missing", "!hidden/app", "!login", "!node3")
+	f.want("clerk", "SearchAudit", "{'action':'login'}", "permission_denied")
+	f.auditLog.between = func() { f.want("root", "DisableSubject", "{'subject':'user:clerk'}") }
+	f.want("clerk", "SearchAudit", "", "unauthenticated", "pay/api", "!pay/later")
 }
 
-func TestCallsAreRecordedUnlessAnEventTellsOfThem(t *testing.T) {
-	o := newAccessFixture(t)
-	o.call("dev", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
-	o.call("lead", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
-	o.call("lead", "RemoveRepository", "{'name':'hidden/app'}")
-	o.call("dev", "ApplyPolicy", "")
-	o.call("dev", "GetStatus", "")
-	o.call("root", "GetStatus", "")
-	o.call("root", "AdoptStore", "{'dryRun':true}")
-	o.call("socket", "SearchAudit", "{'repository':'pay/api'}")
+func TestCallsWithoutAnEventAreRecorded(t *testing.T) {
+	f := newAccessFixture(t)
+	f.call("dev", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
+	f.call("lead", "RemoveTag", "{'repository':'pay/api','tag':'old'}")
+	f.call("lead", "RemoveRepository", "{'name':'hidden/app'}")
+	f.call("dev", "ApplyPolicy", "")
+	f.call("dev", "GetStatus", "")
+	f.call("root", "GetStatus", "")
+	f.call("root", "AdoptStore", "{'dryRun':true}")
+	f.call("socket", "SearchAudit", "{'repository':'pay/api'}")
 	want := []string{
 		"user:dev tag.delete refused pay/api[old] dev", "user:lead repository.delete refused hidden/app[] ",
 		"user:dev policy.apply refused [] dev", "user:dev admin.read refused [] ", "operator audit.read accepted [] ",
 	}
-	if !slices.Equal(o.trail.lines, want) {
-		t.Errorf("got %q, expected %q", o.trail.lines, want)
+	if !slices.Equal(f.auditLog.lines, want) {
+		t.Errorf("got %q, expected %q", f.auditLog.lines, want)
 	}
 }
 

@@ -18,14 +18,14 @@ func (f *accessFixture) visitedBy(id policy.Identity) {
 	})
 }
 
-func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
+func TestAnonymousVisitorHasNoSocketPrivileges(t *testing.T) {
 	for _, id := range []policy.Identity{{}, {Method: methodSocket}, {Subject: policy.Anonymous}} {
-		o := newAccessFixture(t)
-		o.backups.refusal = errors.New("nobody is here to finish a backup")
-		o.visitedBy(id)
+		f := newAccessFixture(t)
+		f.backups.err = errors.New("nobody is here to finish a backup")
+		f.visitedBy(id)
 		for _, line := range readPermissionCases(t) {
 			for method := range strings.FieldsSeq(line.methods) {
-				got := o.call("socket", method, line.body)
+				got := f.call("socket", method, line.body)
 				// A read that needs only a login may succeed, with what anonymous may see.
 				m := rowOf(method)
 				harmless := m.scope == scopeOwn && m.eventAction+m.callAction == "" && !strings.Contains(got, "pay/") && !strings.Contains(got, "user:")
@@ -37,25 +37,25 @@ func TestAVisitorWithoutANameHasNothingOfTheSocket(t *testing.T) {
 	}
 }
 
-func TestWithoutAQuorumAVisitorIsToldOfTheClusterAlone(t *testing.T) {
+func TestConsoleGetsOnlyStatusWithoutAQuorum(t *testing.T) {
 	for who, code := range map[string]string{"root": "", "dev": "permission_denied"} {
-		o := newAccessFixture(t)
-		o.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
-		o.visitedBy(o.ids[who])
+		f := newAccessFixture(t)
+		f.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
+		f.visitedBy(f.ids[who])
 		for method, want := range map[string]string{"GetStatus": code, "ListMembers": code, "GetCollection": "unavailable", "ListRepositories": "unavailable"} {
-			if got := o.call("socket", method, ""); codeIn(got) != want {
+			if got := f.call("socket", method, ""); codeIn(got) != want {
 				t.Errorf("%s by %s: got %s, expected %q", method, who, got, want)
 			}
 		}
 	}
 }
 
-func TestATokenLastsNoLongerThanItsMakersIssuerAllows(t *testing.T) {
-	o := newAccessFixture(t)
-	id := o.ids["dev"]
+func TestTokenLifetimeIsLimitedByTheIdentityProvider(t *testing.T) {
+	f := newAccessFixture(t)
+	id := f.ids["dev"]
 	id.TokensUntil = 4102444800e9
-	o.visitedBy(id)
-	o.want("socket", "CreateToken", "{'lifetime':'0s'}", "'expires':'2100-01-01T00:00:00Z'", "this token expires on")
-	o.want("socket", "CreateToken", "{'lifetime':'3000000000s'}", "'expires':'2100-01-01T00:00:00Z'")
-	o.want("socket", "CreateToken", "{'lifetime':'60s'}", "!2100-", "!this token expires on")
+	f.visitedBy(id)
+	f.want("socket", "CreateToken", "{'lifetime':'0s'}", "'expires':'2100-01-01T00:00:00Z'", "this token expires on")
+	f.want("socket", "CreateToken", "{'lifetime':'3000000000s'}", "'expires':'2100-01-01T00:00:00Z'")
+	f.want("socket", "CreateToken", "{'lifetime':'60s'}", "!2100-", "!this token expires on")
 }

@@ -22,8 +22,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// listener returns a function that calls WatchEvents over gRPC as a remote user.
-func (f *accessFixture) listener(who string) func(*adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
+// eventWatcher returns a function that calls WatchEvents over gRPC as a remote user.
+func (f *accessFixture) eventWatcher(who string) func(*adminv1.WatchEventsRequest) *connect.ServerStreamForClient[adminv1.WatchEventsResponse] {
 	s := httptest.NewUnstartedServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		r.Header.Set("Who", who)
 		Remote(f.services, f).ServeHTTP(w, r)
@@ -42,13 +42,13 @@ func (f *accessFixture) listener(who string) func(*adminv1.WatchEventsRequest) *
 	}
 }
 
-func TestTheFeedGoesOnFromAnyEvent(t *testing.T) {
-	o := newAccessFixture(t)
+func TestWatchEventsResumesFromAnyEvent(t *testing.T) {
+	f := newAccessFixture(t)
 	const tags = maxPageSize + 100
 	for i := 0; i < tags; i += 10 {
-		o.put(t, "pay/many", "m", nil, "", strings.Fields(fmt.Sprint(i, i+1, i+2, i+3, i+4, i+5, i+6, i+7, i+8, i+9))...)
+		f.put(t, "pay/many", "m", nil, "", strings.Fields(fmt.Sprint(i, i+1, i+2, i+3, i+4, i+5, i+6, i+7, i+8, i+9))...)
 	}
-	listen := o.listener("dev")
+	listen := f.eventWatcher("dev")
 	read := func(after string, first int) (all []*adminv1.Change) {
 		for s := listen(&adminv1.WatchEventsRequest{After: after, Repositories: []string{"pay/m*"}, Actions: []string{"tag"}}); s.Receive(); {
 			all = append(all, s.Msg().GetEvents()...)
@@ -68,26 +68,26 @@ func TestTheFeedGoesOnFromAnyEvent(t *testing.T) {
 	read(id, 14)
 	read(fmt.Sprint(place.Index), 20)
 	read("now", tags)
-	o.propose(t, &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Before: place.Index + 1, Limit: 1000}}})
-	o.want("dev", "WatchEvents", "{'actions':['blob'],'after':'"+id+"'}", "trimmed")
-	o.want("dev", "WatchEvents", fmt.Sprintf("{'actions':['blob'],'after':'%d'}", place.Index), "!gap")
-	o.want("dev", "WatchEvents", "{'actions':['blob']}", "!gap")
-	o.want("dev", "WatchEvents", "{'after':'99999'}", "failed_precondition")
-	o.want("dev", "WatchEvents", "{'repositories':['pay']}", "permission_denied")
-	for _, patternErr := range []string{"'after':'1.'", "'actions':['ta']", "'repositories':['*']"} {
-		o.want("dev", "WatchEvents", "{"+patternErr+"}", "invalid_argument")
+	f.propose(t, &metav1.Command{Kind: &metav1.Command_TrimEvents{TrimEvents: &metav1.TrimEvents{Before: place.Index + 1, Limit: 1000}}})
+	f.want("dev", "WatchEvents", "{'actions':['blob'],'after':'"+id+"'}", "trimmed")
+	f.want("dev", "WatchEvents", fmt.Sprintf("{'actions':['blob'],'after':'%d'}", place.Index), "!gap")
+	f.want("dev", "WatchEvents", "{'actions':['blob']}", "!gap")
+	f.want("dev", "WatchEvents", "{'after':'99999'}", "failed_precondition")
+	f.want("dev", "WatchEvents", "{'repositories':['pay']}", "permission_denied")
+	for _, field := range []string{"'after':'1.'", "'actions':['ta']", "'repositories':['*']"} {
+		f.want("dev", "WatchEvents", "{"+field+"}", "invalid_argument")
 	}
 }
 
-func TestAFollowerIsJudgedAtEachEvent(t *testing.T) {
-	o := newAccessFixture(t)
-	s := o.listener("dev")(&adminv1.WatchEventsRequest{After: "now", Follow: true, Actions: []string{"tag.push"}})
+func TestWatchEventsIsAuthorizedForEachEvent(t *testing.T) {
+	f := newAccessFixture(t)
+	s := f.eventWatcher("dev")(&adminv1.WatchEventsRequest{After: "now", Follow: true, Actions: []string{"tag.push"}})
 	s.Receive()
 	next := func(want string) {
 		t.Helper()
-		o.put(t, "pay/api", "x", nil, "", "t")
-		o.put(t, "hidden/app", "x", nil, "", "t")
-		o.put(t, want, "x", nil, "", "last")
+		f.put(t, "pay/api", "x", nil, "", "t")
+		f.put(t, "hidden/app", "x", nil, "", "t")
+		f.put(t, want, "x", nil, "", "last")
 		for s.Receive() {
 			for _, e := range s.Msg().GetEvents() {
 				if e.GetRepository() != want {
@@ -100,30 +100,31 @@ func TestAFollowerIsJudgedAtEachEvent(t *testing.T) {
 		t.Fatal(s.Err())
 	}
 	next("pay/api")
-	o.want("root", "ApplyPolicy", "{'sections':['groups'],'policy':{'groups':[{'name':'hidden','members':['user:dev']}]}}")
+	f.want("root", "ApplyPolicy", "{'sections':['groups'],'policy':{'groups':[{'name':'hidden','members':['user:dev']}]}}")
 	next("hidden/app")
-	o.want("root", "DisableSubject", "{'subject':'user:dev'}")
+	f.want("root", "DisableSubject", "{'subject':'user:dev'}")
 	for i := 0; i < 3 && s.Receive(); i++ {
 	}
-	codeIs(t, s.Err(), connect.CodeUnauthenticated)
+	wantCode(t, s.Err(), connect.CodeUnauthenticated)
 }
 
-// A stream ends when its reader's password changes, although the state does not record that.
-func TestAFollowerEndsWithTheirPassword(t *testing.T) {
-	o := newAccessFixture(t)
+// TestWatchEventsEndsWhenThePasswordChanges verifies that a stream logs in again, because the state does not record
+// passwords.
+func TestWatchEventsEndsWhenThePasswordChanges(t *testing.T) {
+	f := newAccessFixture(t)
 	synctest.Test(t, func(t *testing.T) {
-		if got := o.followForAMinute(t, expiringLogin{o.ids["dev"], time.Now().Add(time.Second)}); !strings.Contains(got, "unauthenticated") {
+		if got := f.followForAMinute(t, expiringLogin{f.ids["dev"], time.Now().Add(time.Second)}); !strings.Contains(got, "unauthenticated") {
 			t.Errorf("got %s", got)
 		}
 	})
 }
 
-func TestAnIdleFollowerCostsOnlyItsBeats(t *testing.T) {
-	o := newAccessFixture(t)
-	ledger := &countingLedger{Ledger: o.ledger}
-	o.serve(func(c *Config) { c.Ledger = ledger })
+func TestIdleEventReaderCostsOnlyHeartbeats(t *testing.T) {
+	f := newAccessFixture(t)
+	ledger := &countingLedger{Ledger: f.ledger}
+	f.serve(func(c *Config) { c.Ledger = ledger })
 	synctest.Test(t, func(t *testing.T) {
-		got := o.followForAMinute(t, expiringLogin{o.ids["dev"], time.Now().Add(time.Hour)})
+		got := f.followForAMinute(t, expiringLogin{f.ids["dev"], time.Now().Add(time.Hour)})
 		if beats := strings.Count(got, "cursor"); beats < 6 || ledger.views > 2*beats {
 			t.Errorf("%d messages took %d views", beats, ledger.views)
 		}
@@ -165,22 +166,22 @@ func (l expiringLogin) Authorize(*http.Request, ...policy.Access) (policy.Identi
 	return l.id, nil
 }
 
-func TestTheFeedNamesTheSourceOfAMountOnlyToWhoMayPullFromIt(t *testing.T) {
-	o := newAccessFixture(t)
-	v := o.ledger.State().View()
+func TestMountSourceNeedsPullPermission(t *testing.T) {
+	f := newAccessFixture(t)
+	v := f.ledger.State().View()
 	defer v.Close()
 	for source, want := range map[string]string{"pay/api": "pay/api", "hidden/app": ""} {
 		mount := meta.EventItem{Event: &metav1.Event{Action: metav1.Action_ACTION_MOUNT_BLOB, Subject: source}}
-		if got := changeOf(mount, v.Access().Rules().For(o.ids["dev"], nil)); got.GetFromRepository() != want {
+		if got := changeOf(mount, v.Access().Rules().For(f.ids["dev"], nil)); got.GetFromRepository() != want {
 			t.Errorf("from %s: %v", source, got)
 		}
 	}
 }
 
-func TestFollowersAreBoundedAndHoldNoDrainUp(t *testing.T) {
-	o, draining := newAccessFixture(t), make(chan struct{})
-	o.serve(func(c *Config) { c.Draining = draining })
-	listen, req := o.listener("dev"), &adminv1.WatchEventsRequest{Follow: true}
+func TestEventReadersAreLimitedAndEndOnShutdown(t *testing.T) {
+	f, draining := newAccessFixture(t), make(chan struct{})
+	f.serve(func(c *Config) { c.Draining = draining })
+	listen, req := f.eventWatcher("dev"), &adminv1.WatchEventsRequest{Follow: true}
 	first := listen(req)
 	first.Receive()
 	for i := 2; i <= maxReadersPerLogin+1; i++ {
@@ -191,33 +192,34 @@ func TestFollowersAreBoundedAndHoldNoDrainUp(t *testing.T) {
 	close(draining)
 	for i := 0; i < 3 && first.Receive(); i++ {
 	}
-	codeIs(t, first.Err(), connect.CodeUnavailable)
+	wantCode(t, first.Err(), connect.CodeUnavailable)
 	if s := listen(req); !s.Receive() {
 		t.Errorf("in the place of one that left: %v", s.Err())
 	}
 }
 
-func TestWhoReadBeyondARestoreIsTold(t *testing.T) {
+func TestWatchEventsReportsAGapAfterARestore(t *testing.T) {
 	store, _ := kv.OpenMemory()
 	defer store.Close()
-	o := newAccessFixture(t)
+	f := newAccessFixture(t)
 	var file bytes.Buffer
-	o.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error { return v.Export(&file) })
-	o.put(t, "pay/api", "undone", nil, "", "undone")
-	cursor := valueIn(o.want("dev", "WatchEvents", "", "undone"), "cursor")
+	f.ledger.View(t.Context(), meta.Read{}, func(v *meta.View) error { return v.Export(&file) })
+	f.put(t, "pay/api", "undone", nil, "", "undone")
+	cursor := valueIn(f.want("dev", "WatchEvents", "", "undone"), "cursor")
 	err := cmp.Or(meta.Import(store, &file), meta.Restore(store, meta.Restoration{ClusterID: "new", Epoch: "new", Life: "new", NodeID: "n", Configuration: []byte{1}, WallTime: 1}))
-	restored, failed := meta.NewSolo(store, o.clock.Load)
+	restored, failed := meta.NewSolo(store, f.clock.Load)
 	if err := cmp.Or(err, failed); err != nil {
 		t.Fatal(err)
 	}
 	defer restored.Close()
-	o.serve(func(c *Config) { c.Ledger = restored })
-	cursor = valueIn(o.want("dev", "WatchEvents", "{'after':'"+cursor+"'}", "restored"), "cursor")
-	o.want("dev", "WatchEvents", "{'after':'"+cursor+"'}", "!gap")
+	f.serve(func(c *Config) { c.Ledger = restored })
+	cursor = valueIn(f.want("dev", "WatchEvents", "{'after':'"+cursor+"'}", "restored"), "cursor")
+	f.want("dev", "WatchEvents", "{'after':'"+cursor+"'}", "!gap")
 }
 
-// The surviving node had missed log entries, and their indexes are used again after the recovery.
-func TestWhoReadBeyondARecoveryIsTold(t *testing.T) {
+// TestWatchEventsReportsAGapAfterARecovery simulates a surviving node that had missed log entries, whose indexes are used
+// again after the recovery.
+func TestWatchEventsReportsAGapAfterARecovery(t *testing.T) {
 	for _, since := range []int{0, 5} {
 		lost, left := newAccessFixture(t), newAccessFixture(t)
 		for _, tag := range strings.Fields("a b c") {

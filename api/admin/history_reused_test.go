@@ -11,9 +11,9 @@ import (
 // reuseName deletes a repository with the signed index a and the tag latest, and then pushes latest and new to its name.
 // It returns the index, and the log index before the deletion.
 func (f trashFixture) reuseName() (index meta.Digest, before uint64) {
-	index, _ = f.signed("a", "amd64")
+	index, _ = f.pushSigned("a", "amd64")
 	f.push("latest")
-	before = f.days(0)
+	before = f.advanceDays(0)
 	f.want("lead", "RemoveRepository", wholeApp+"}")
 	f.put(f.t, app, "next build", nil, "", "latest", "new")
 	return index, before
@@ -27,44 +27,44 @@ func TestAnAdminRestoresADeletedRepositoryAfterAPushToItsName(t *testing.T) {
 		"digest":     func(index meta.Digest, _ uint64) string { return wholeApp + ",'digest':'" + index.String() + "'}" },
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newTrashFixture(t)
-			index, before := a.reuseName()
-			a.want("lead", "ListTrash", "", "'tag':'a'", "'nameReused':true")
-			a.want("lead", "ListTrash", "{'pageSize':10}", "pay/app", "'nameReused':true")
-			a.want("lead", "ListHistory", tagA+"}", index.String())
-			a.want("lead", "Restore", request(index, before), index.String())
-			a.is("a latest new sig sig 7")
-			a.want("lead", "ListTrash", "", "!'tag':'a'")
-			a.days(15) // the restored content does not depend on the trash
-			a.is("a latest new sig sig 7")
-			a.want("lead", "ListQuotas", "", "!'held'")
+			f := newTrashFixture(t)
+			index, before := f.reuseName()
+			f.want("lead", "ListTrash", "", "'tag':'a'", "'nameReused':true")
+			f.want("lead", "ListTrash", "{'pageSize':10}", "pay/app", "'nameReused':true")
+			f.want("lead", "ListHistory", tagA+"}", index.String())
+			f.want("lead", "Restore", request(index, before), index.String())
+			f.wantState("a latest new sig sig 7")
+			f.want("lead", "ListTrash", "", "!'tag':'a'")
+			f.advanceDays(15) // the restored content does not depend on the trash
+			f.wantState("a latest new sig sig 7")
+			f.want("lead", "ListQuotas", "", "!'held'")
 		})
 	}
 }
 
 func TestARestoreIntoAReusedNameMovesATagOnlyOnRequest(t *testing.T) {
-	a := newTrashFixture(t)
-	a.reuseName()
-	a.want("lead", "Restore", wholeApp+"}", "tag latest: was pushed again")
-	a.want("lead", "Restore", wholeApp+",'move':true}", "!refusal")
-	a.is("a latest new sig sig 8")
-	a.want("lead", "ListTrash", "{'pageSize':10}", "!nameReused")
+	f := newTrashFixture(t)
+	f.reuseName()
+	f.want("lead", "Restore", wholeApp+"}", "tag latest: was pushed again")
+	f.want("lead", "Restore", wholeApp+",'move':true}", "!refusal")
+	f.wantState("a latest new sig sig 8")
+	f.want("lead", "ListTrash", "{'pageSize':10}", "!nameReused")
 }
 
 func TestApplyDeniesARestoreFromADeletedRepositoryToNonAdmins(t *testing.T) {
-	a := newTrashFixture(t)
-	old := a.push("a")
-	view := a.ledger.State().View()
+	f := newTrashFixture(t)
+	old := f.push("a")
+	view := f.ledger.State().View()
 	row, err := view.Repository(app)
 	view.Close()
-	a.must(err)
-	a.want("lead", "RemoveRepository", wholeApp+"}")
-	a.push("b")
-	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
+	f.must(err)
+	f.want("lead", "RemoveRepository", wholeApp+"}")
+	f.push("b")
+	f.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
 		",{'name':'heir','who':['user:clerk'],'role':'admin','repositories':['pay/**']}]}}")
 	for _, who := range []string{"dev", "clerk", "lead"} {
-		_, err := a.ledger.Propose(t.Context(), &metav1.Command{
-			Envelope: &metav1.Envelope{Actor: meta.ActorOf(a.ids[who])},
+		_, err := f.ledger.Propose(t.Context(), &metav1.Command{
+			Envelope: &metav1.Envelope{Actor: meta.ActorOf(f.ids[who])},
 			Kind: &metav1.Command_RestoreContent{RestoreContent: &metav1.RestoreContent{
 				Repository: app, Life: row.GetCreated().GetIndex(), Manifests: [][]byte{old.Bytes()},
 			}},
@@ -76,42 +76,42 @@ func TestApplyDeniesARestoreFromADeletedRepositoryToNonAdmins(t *testing.T) {
 }
 
 func TestErasingARestoredImageNamesItsCopyInTheOldTrash(t *testing.T) {
-	a := newTrashFixture(t)
-	index, _ := a.reuseName()
-	a.want("lead", "Restore", tagA+"}")
-	a.remove(index, ",'forEver':true", "pontoon trash empty pay/app@"+index.String())
-	a.want("lead", "EmptyTrash", wholeApp+",'digest':'"+index.String()+"'}", "'values':'1'")
-	a.want("lead", "ListTrash", "", "!"+index.String())
+	f := newTrashFixture(t)
+	index, _ := f.reuseName()
+	f.want("lead", "Restore", tagA+"}")
+	f.remove(index, ",'forEver':true", "pontoon trash empty pay/app@"+index.String())
+	f.want("lead", "EmptyTrash", wholeApp+",'digest':'"+index.String()+"'}", "'values':'1'")
+	f.want("lead", "ListTrash", "", "!"+index.String())
 }
 
 func TestARestoreIntoAReusedNameIsVerifiedLikeAPush(t *testing.T) {
-	a := newTrashFixture(t)
-	signed := a.push("a")
-	signature := a.push(signatureOf(signed)).Bytes()
-	a.push("unsigned")
-	a.want("lead", "RemoveRepository", wholeApp+"}")
-	a.push("new")
+	f := newTrashFixture(t)
+	signed := f.push("a")
+	signature := f.push(signatureOf(signed)).Bytes()
+	f.push("unsigned")
+	f.want("lead", "RemoveRepository", wholeApp+"}")
+	f.push("new")
 	signer := &metav1.Signer{Name: "ci", Kind: &metav1.Signer_Key{Key: &metav1.KeySigner{Pem: "key"}}}
-	a.do(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{Policy: &metav1.VerdictPolicy{
 		Signers: []*metav1.Signer{signer}, Requirements: []*metav1.Requirement{{Name: "r", Repositories: []string{app}, Signers: []string{"ci"}}},
 	}}}})
 	id := meta.SignerID(signer)
-	a.serve(func(c *Config) {
+	f.serve(func(c *Config) {
 		c.Ledger = instantVerifier{c.Ledger, &metav1.Verdict{Seen: [][]byte{signature}, Signers: [][]byte{id}, Judgements: []*metav1.Judgement{
 			{Manifest: signature, Signer: id, Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID},
 		}}}
 	})
-	a.want("lead", "Restore", wholeApp+"}", "it has no signature")
-	a.is("a new sig 4")
+	f.want("lead", "Restore", wholeApp+"}", "it has no signature")
+	f.wantState("a new sig 4")
 }
 
 func TestATagRestoredIntoAReusedNameKeepsItsPushTime(t *testing.T) {
-	a := newTrashFixture(t)
-	a.push("a")
-	pushed := valueIn(a.want("lead", "ListTags", tagA+"}"), "pushed")
-	a.want("lead", "RemoveRepository", wholeApp+"}")
-	a.push("b")
-	a.days(1)
-	a.want("lead", "Restore", wholeApp+"}")
-	a.want("lead", "ListTags", tagA+"}", "'pushed':'"+pushed+"'")
+	f := newTrashFixture(t)
+	f.push("a")
+	pushed := valueIn(f.want("lead", "ListTags", tagA+"}"), "pushed")
+	f.want("lead", "RemoveRepository", wholeApp+"}")
+	f.push("b")
+	f.advanceDays(1)
+	f.want("lead", "Restore", wholeApp+"}")
+	f.want("lead", "ListTags", tagA+"}", "'pushed':'"+pushed+"'")
 }

@@ -21,209 +21,209 @@ func (f trashFixture) remove(d meta.Digest, more string, texts ...string) {
 }
 
 func TestHistoryIsPagedNewestFirst(t *testing.T) {
-	a := newTrashFixture(t)
+	f := newTrashFixture(t)
 	var want []string
 	for _, salt := range []string{"1", "2", "2", "3"} {
-		want = slices.Compact(slices.Insert(want, 0, a.put(t, app, salt, nil, "", "a").String()))
+		want = slices.Compact(slices.Insert(want, 0, f.put(t, app, salt, nil, "", "a").String()))
 	}
 	token := ""
 	for i, digest := range want {
-		page := a.want("dev", "ListHistory", tagA+",'pageSize':1,'pageToken':'"+token+"'}", digest, "'by':'ada'")
+		page := f.want("dev", "ListHistory", tagA+",'pageSize':1,'pageToken':'"+token+"'}", digest, "'by':'ada'")
 		if token = valueIn(page, "nextPageToken"); (token == "") != (i == 2) || (valueIn(page, "ending") == "moved") != (i > 0) {
 			t.Errorf("page %d: %s", i, page)
 		}
 	}
-	a.want("dev", "ListHistory", tagA+",'pageToken':'zz'}", "invalid_argument")
-	a.days(15)
-	a.want("dev", "ListHistory", tagA+"}", want[2], "'released':'window'", "!heldUntil")
+	f.want("dev", "ListHistory", tagA+",'pageToken':'zz'}", "invalid_argument")
+	f.advanceDays(15)
+	f.want("dev", "ListHistory", tagA+"}", want[2], "'released':'window'", "!heldUntil")
 }
 
-func TestARestoreTramplesNoNewerPush(t *testing.T) {
-	a := newTrashFixture(t)
-	first := a.push("a")
-	back := fmt.Sprintf("%s,'toIndex':%d", tagA, a.days(0))
-	a.put(t, app, "second", nil, "", "a")
-	a.want("dev", "Restore", back+"}", "was pushed again")
-	seen := valueIn(a.want("dev", "Restore", back+",'move':true,'preview':true}", "replaces", "!refusal"), "index")
-	third := a.put(t, app, "third", nil, "", "a")
-	a.want("dev", "Restore", back+",'move':true,'seen':"+seen+"}", "was pushed again")
-	a.want("robot", "Restore", back+",'move':true}", "allows only the tags")
-	a.want("dev", "ListTags", tagA+"}", third.String())
-	a.want("dev", "Restore", back+",'move':true}", "!refusal")
-	a.want("dev", "ListTags", tagA+"}", first.String())
-	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['protect'],'policy':{'protections':[{'name':'fixed','repositories':['**'],'tags':['*'],'move':['nobody']}]}}")
-	a.want("root", "Restore", tagA+",'move':true,'preview':true}", "protected by rule fixed")
-	a.want("root", "Restore", tagA+",'move':true}", "protected by rule fixed")
-	a.remove(first, "", "heldUntil")
-	a.want("dev", "Restore", tagA+"}", first.String(), "!refusal")
+func TestRestoreDoesNotOverwriteANewerPush(t *testing.T) {
+	f := newTrashFixture(t)
+	first := f.push("a")
+	back := fmt.Sprintf("%s,'toIndex':%d", tagA, f.advanceDays(0))
+	f.put(t, app, "second", nil, "", "a")
+	f.want("dev", "Restore", back+"}", "was pushed again")
+	seen := valueIn(f.want("dev", "Restore", back+",'move':true,'preview':true}", "replaces", "!refusal"), "index")
+	third := f.put(t, app, "third", nil, "", "a")
+	f.want("dev", "Restore", back+",'move':true,'seen':"+seen+"}", "was pushed again")
+	f.want("robot", "Restore", back+",'move':true}", "allows only the tags")
+	f.want("dev", "ListTags", tagA+"}", third.String())
+	f.want("dev", "Restore", back+",'move':true}", "!refusal")
+	f.want("dev", "ListTags", tagA+"}", first.String())
+	f.want("root", "ApplyPolicy", "{'revision':1,'sections':['protect'],'policy':{'protections':[{'name':'fixed','repositories':['**'],'tags':['*'],'move':['nobody']}]}}")
+	f.want("root", "Restore", tagA+",'move':true,'preview':true}", "protected by rule fixed")
+	f.want("root", "Restore", tagA+",'move':true}", "protected by rule fixed")
+	f.remove(first, "", "heldUntil")
+	f.want("dev", "Restore", tagA+"}", first.String(), "!refusal")
 }
 
-func TestASignatureComesBackOnlyIfItStoodAtTheMoment(t *testing.T) {
-	a := newTrashFixture(t)
-	index, _ := a.signed("a", "amd64")
-	then := a.days(0)
-	a.remove(a.push(signatureOf(index)), "")
-	a.remove(a.put(t, app, "sbom of "+index.String(), nil, index), "")
-	a.remove(index, "")
-	a.want("dev", "Restore", tagA+"}")
-	a.is("a sig 4")
-	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", tagA, then), "'attachedTags':1")
-	a.is("a sig sig 6")
-	a.put(t, app, "another", nil, "", signatureOf(index))
-	a.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, then), "was pushed again")
+func TestRestoreIncludesOnlySignaturesOfThatTime(t *testing.T) {
+	f := newTrashFixture(t)
+	index, _ := f.pushSigned("a", "amd64")
+	then := f.advanceDays(0)
+	f.remove(f.push(signatureOf(index)), "")
+	f.remove(f.put(t, app, "sbom of "+index.String(), nil, index), "")
+	f.remove(index, "")
+	f.want("dev", "Restore", tagA+"}")
+	f.wantState("a sig 4")
+	f.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", tagA, then), "'attachedTags':1")
+	f.wantState("a sig sig 6")
+	f.put(t, app, "another", nil, "", signatureOf(index))
+	f.want("dev", "Restore", fmt.Sprintf("%s,'toIndex':%d}", wholeApp, then), "was pushed again")
 }
 
-func TestAProjectGoesBackToATime(t *testing.T) {
-	a := newTrashFixture(t)
+func TestRestoreProjectToATime(t *testing.T) {
+	f := newTrashFixture(t)
 	then := time.Now()
-	a.remove(a.push("a"), "")
-	a.push("b")
+	f.remove(f.push("a"), "")
+	f.push("b")
 	for _, name := range []string{"pay/api", "hidden/app"} {
-		a.want("root", "RemoveRepository", "{'name':'"+name+"'}")
+		f.want("root", "RemoveRepository", "{'name':'"+name+"'}")
 	}
-	a.want("lead", "Restore", "{'repositories':'**','toTime':'"+then.Format(time.RFC3339Nano)+"'}", "!hidden", "!refusal")
-	a.want("root", "ListRepositories", "", "pay/api", "!hidden")
-	a.want("root", "ListTags", "{'repository':'pay/api'}", "v1", "old")
-	a.is("b 1")
+	f.want("lead", "Restore", "{'repositories':'**','toTime':'"+then.Format(time.RFC3339Nano)+"'}", "!hidden", "!refusal")
+	f.want("root", "ListRepositories", "", "pay/api", "!hidden")
+	f.want("root", "ListTags", "{'repository':'pay/api'}", "v1", "old")
+	f.wantState("b 1")
 }
 
-func TestARepositoryIsHiddenUntilItIsWhole(t *testing.T) {
+func TestRepositoryIsHiddenUntilFullyRestored(t *testing.T) {
 	for n := range int64(4) {
-		a := newTrashFixture(t)
-		a.signed("a", "amd64")
-		a.remove(a.push("b", "deleted"), "")
-		a.put(t, app, "by digest", nil, "")
-		a.want("lead", "RemoveRepository", wholeApp+"}", "heldUntil")
-		a.want("lead", "Restore", wholeApp+",'preview':true}", "!refusal")
-		a.want("lead", "Restore", tagA+"}", "repo restore")
-		a.callWithLeaderLoss(n+1, "Restore", wholeApp+"}")
-		a.is("0")
+		f := newTrashFixture(t)
+		f.pushSigned("a", "amd64")
+		f.remove(f.push("b", "deleted"), "")
+		f.put(t, app, "by digest", nil, "")
+		f.want("lead", "RemoveRepository", wholeApp+"}", "heldUntil")
+		f.want("lead", "Restore", wholeApp+",'preview':true}", "!refusal")
+		f.want("lead", "Restore", tagA+"}", "repo restore")
+		f.callWithLeaderLoss(n+1, "Restore", wholeApp+"}")
+		f.wantState("0")
 		if n == 2 { // abandoned and started again
-			a.want("lead", "RemoveRepository", wholeApp+"}")
+			f.want("lead", "RemoveRepository", wholeApp+"}")
 		}
-		a.want("lead", "Restore", wholeApp+"}", "!refusal")
-		a.is("a b sig sig 8")
-		a.want("dev", "ListTrash", "", "'tag':'deleted'", "!'tag':'a'")
+		f.want("lead", "Restore", wholeApp+"}", "!refusal")
+		f.wantState("a b sig sig 8")
+		f.want("dev", "ListTrash", "", "'tag':'deleted'", "!'tag':'a'")
 	}
 }
 
-func TestWhoGetsANameLaterGetsNothingOfItsPast(t *testing.T) {
-	a := newTrashFixture(t)
-	secret := a.push("a").String()
-	back := fmt.Sprintf("%s,'toIndex':%d}", wholeApp, a.days(0))
-	a.want("lead", "RemoveRepository", wholeApp+"}")
-	blind := func(who string) {
+func TestReusedNameDoesNotRevealHistory(t *testing.T) {
+	f := newTrashFixture(t)
+	secret := f.push("a").String()
+	back := fmt.Sprintf("%s,'toIndex':%d}", wholeApp, f.advanceDays(0))
+	f.want("lead", "RemoveRepository", wholeApp+"}")
+	wantHidden := func(who string) {
 		t.Helper()
-		a.want(who, "ListHistory", tagA+"}", "not_found")
-		a.want(who, "ListTrash", "", "!"+secret)
-		a.want(who, "ListTrash", "{'pageSize':10}", "!pay/app")
-		a.want(who, "Restore", back, "not_found")
-		a.want(who, "Restore", tagA+"}", "not_found")
+		f.want(who, "ListHistory", tagA+"}", "not_found")
+		f.want(who, "ListTrash", "", "!"+secret)
+		f.want(who, "ListTrash", "{'pageSize':10}", "!pay/app")
+		f.want(who, "Restore", back, "not_found")
+		f.want(who, "Restore", tagA+"}", "not_found")
 	}
-	a.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
+	f.want("root", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':["+fixtureRules+
 		",{'name':'heir','who':['user:clerk'],'role':'admin','repositories':['pay/**']}]}}")
-	blind("dev")
-	blind("clerk")
-	a.want("lead", "ListHistory", tagA+"}", secret)
-	a.push("b")
-	blind("dev")
-	blind("clerk")
-	a.want("lead", "RemoveRepository", wholeApp+",'forEver':true}")
-	blind("clerk")
-	a.want("lead", "Restore", back)
-	a.is("a 1")
+	wantHidden("dev")
+	wantHidden("clerk")
+	f.want("lead", "ListHistory", tagA+"}", secret)
+	f.push("b")
+	wantHidden("dev")
+	wantHidden("clerk")
+	f.want("lead", "RemoveRepository", wholeApp+",'forEver':true}")
+	wantHidden("clerk")
+	f.want("lead", "Restore", back)
+	f.wantState("a 1")
 }
 
-func TestWhatIsRemovedForEverStaysAway(t *testing.T) {
-	a := newTrashFixture(t)
-	index, _ := a.signed("a", "amd64")
-	a.put(t, app, "b", nil, "", "b", "dev-1")
-	a.want("robot", "RemoveTag", "{'repository':'pay/app','tag':'dev-1','forEver':true}", "permission_denied")
-	a.want("lead", "RemoveTag", "{'repository':'pay/app','tag':'dev-1','forEver':true}", "tag b names it")
-	a.remove(index, ",'forEver':true", "notBefore", "!remains", "!heldUntil")
-	a.is("b 1")
-	a.want("lead", "Restore", tagA+"}", "deleted permanently")
+func TestPermanentDeletionCannotBeRestored(t *testing.T) {
+	f := newTrashFixture(t)
+	index, _ := f.pushSigned("a", "amd64")
+	f.put(t, app, "b", nil, "", "b", "dev-1")
+	f.want("robot", "RemoveTag", "{'repository':'pay/app','tag':'dev-1','forEver':true}", "permission_denied")
+	f.want("lead", "RemoveTag", "{'repository':'pay/app','tag':'dev-1','forEver':true}", "tag b names it")
+	f.remove(index, ",'forEver':true", "notBefore", "!remains", "!heldUntil")
+	f.wantState("b 1")
+	f.want("lead", "Restore", tagA+"}", "deleted permanently")
 
-	a.remove(a.push("a"), "")
-	seen := valueIn(a.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "'values':'1'"), "index")
-	a.remove(a.push("c"), "")
-	a.want("lead", "EmptyTrash", "{'project':'pay','seen':"+seen+"}", "'values':'1'")
-	a.want("lead", "ListTrash", "", "'tag':'c'", "!'tag':'a'")
-	a.want("lead", "RemoveRepository", wholeApp+",'forEver':true}", "notBefore")
-	a.want("lead", "Restore", wholeApp+"}", "deleted permanently")
-	a.want("lead", "ListRepositories", "", "!pay/app")
+	f.remove(f.push("a"), "")
+	seen := valueIn(f.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "'values':'1'"), "index")
+	f.remove(f.push("c"), "")
+	f.want("lead", "EmptyTrash", "{'project':'pay','seen':"+seen+"}", "'values':'1'")
+	f.want("lead", "ListTrash", "", "'tag':'c'", "!'tag':'a'")
+	f.want("lead", "RemoveRepository", wholeApp+",'forEver':true}", "notBefore")
+	f.want("lead", "Restore", wholeApp+"}", "deleted permanently")
+	f.want("lead", "ListRepositories", "", "!pay/app")
 }
 
-func TestQuotasAndPinsAreShownToWhoMayList(t *testing.T) {
-	a := newTrashFixture(t)
-	a.want("root", "SetQuota", "{'project':'*','quota':{'tags':4}}")
-	a.want("root", "SetQuota", "{'project':'pay/**','quota':{}}", "invalid_argument")
-	a.push("a")
-	a.want("dev", "ListQuotas", "{'pageSize':1}", "'inherited':true", "3 of 4 tags", "!hidden", "!nextPageToken")
-	a.want("root", "ListQuotas", "{'pageSize':1,'pageToken':'*'}", "'nextPageToken':'hidden'")
-	a.want("root", "GetStatus", "", "project pay is at 75 %")
-	a.want("root", "SetPin", "{'repository':'hidden/app','reference':'old','ttl':'60s'}")
-	a.want("root", "SetPin", tagA+",'reference':'a','ttl':'60s'}")
-	a.want("dev", "ListPins", "", "pay/app", "!hidden")
-	a.want("robot", "SetPin", tagA+",'reference':'a'}", "not_found")
-	a.want("lead", "RemoveTag", tagA+"}", "permission_denied", "pinned by user:root")
-	a.want("lead", "SetPin", tagA+",'reference':'a','endAll':true}")
-	a.want("lead", "RemoveTag", tagA+"}")
+func TestQuotasAndPinsNeedListPermission(t *testing.T) {
+	f := newTrashFixture(t)
+	f.want("root", "SetQuota", "{'project':'*','quota':{'tags':4}}")
+	f.want("root", "SetQuota", "{'project':'pay/**','quota':{}}", "invalid_argument")
+	f.push("a")
+	f.want("dev", "ListQuotas", "{'pageSize':1}", "'inherited':true", "3 of 4 tags", "!hidden", "!nextPageToken")
+	f.want("root", "ListQuotas", "{'pageSize':1,'pageToken':'*'}", "'nextPageToken':'hidden'")
+	f.want("root", "GetStatus", "", "project pay is at 75 %")
+	f.want("root", "SetPin", "{'repository':'hidden/app','reference':'old','ttl':'60s'}")
+	f.want("root", "SetPin", tagA+",'reference':'a','ttl':'60s'}")
+	f.want("dev", "ListPins", "", "pay/app", "!hidden")
+	f.want("robot", "SetPin", tagA+",'reference':'a'}", "not_found")
+	f.want("lead", "RemoveTag", tagA+"}", "permission_denied", "pinned by user:root")
+	f.want("lead", "SetPin", tagA+",'reference':'a','endAll':true}")
+	f.want("lead", "RemoveTag", tagA+"}")
 }
 
-func TestARepositoryComesBackWithTheTagsThatHaveAShortWindow(t *testing.T) {
-	a := newTrashFixture(t)
-	a.window(&metav1.Trash{Keep: int64(48 * time.Hour), Windows: []*metav1.Window{{Repositories: app, Tags: "l*"}}})
-	a.push("latest")
-	a.want("lead", "RemoveRepository", wholeApp+"}", "heldUntil")
-	a.days(1)
-	a.want("lead", "Restore", wholeApp+"}", "!refusal")
-	a.is("latest 1")
+func TestRepositoryRestoreIncludesTagsWithAShortTrashPeriod(t *testing.T) {
+	f := newTrashFixture(t)
+	f.setTrash(&metav1.Trash{Keep: int64(48 * time.Hour), Windows: []*metav1.Window{{Repositories: app, Tags: "l*"}}})
+	f.push("latest")
+	f.want("lead", "RemoveRepository", wholeApp+"}", "heldUntil")
+	f.advanceDays(1)
+	f.want("lead", "Restore", wholeApp+"}", "!refusal")
+	f.wantState("latest 1")
 }
 
-func TestRestoringWhatStandsIsNoFailure(t *testing.T) {
-	a := newTrashFixture(t)
-	a.push("a")
-	back := fmt.Sprintf("%s,'toIndex':%d}", wholeApp, a.days(0))
-	a.want("lead", "Restore", wholeApp+"}", "'note'")
-	a.want("dev", "Restore", back, "'note'")
-	a.want("lead", "Restore", wholeApp+",'toIndex':1}", "not_found")
-	a.want("lead", "Restore", "{'repositories':'pay/ap'}", "not_found")
-	a.want("lead", "Restore", "{'repositories':'hidden/**'}", "not_found")
+func TestRestoringUnchangedStateSucceeds(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("a")
+	back := fmt.Sprintf("%s,'toIndex':%d}", wholeApp, f.advanceDays(0))
+	f.want("lead", "Restore", wholeApp+"}", "'note'")
+	f.want("dev", "Restore", back, "'note'")
+	f.want("lead", "Restore", wholeApp+",'toIndex':1}", "not_found")
+	f.want("lead", "Restore", "{'repositories':'pay/ap'}", "not_found")
+	f.want("lead", "Restore", "{'repositories':'hidden/**'}", "not_found")
 }
 
-func TestBeforeTheUpgradeIsFinalizedHistorySaysSo(t *testing.T) {
-	o := newAccessFixture(t)
-	o.serve(func(c *Config) { c.Ledger = formerCluster(t) })
+func TestHistoryNeedsAFinalizedUpgrade(t *testing.T) {
+	f := newAccessFixture(t)
+	f.serve(func(c *Config) { c.Ledger = oldVersionLedger(t) })
 	for _, method := range []string{"ListHistory", "EmptyTrash", "Restore"} {
-		o.want("socket", method, tagA+"}", "failed_precondition", "finalize the upgrade")
+		f.want("socket", method, tagA+"}", "failed_precondition", "finalize the upgrade")
 	}
 }
 
-func TestEndingAPinByATagThatHasMovedNamesItsImage(t *testing.T) {
-	a := newTrashFixture(t)
-	pinned := a.push("a").String()
-	a.want("lead", "SetPin", tagA+",'reference':'a','ttl':'60s'}")
-	a.put(t, app, "second", nil, "", "a")
-	a.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "pontoon pin delete pay/app@"+pinned)
-	a.want("lead", "SetPin", tagA+",'reference':'"+pinned+"'}")
-	a.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "!"+pinned)
+func TestUnpinningAMovedTagNamesThePinnedImage(t *testing.T) {
+	f := newTrashFixture(t)
+	pinned := f.push("a").String()
+	f.want("lead", "SetPin", tagA+",'reference':'a','ttl':'60s'}")
+	f.put(t, app, "second", nil, "", "a")
+	f.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "pontoon pin delete pay/app@"+pinned)
+	f.want("lead", "SetPin", tagA+",'reference':'"+pinned+"'}")
+	f.want("lead", "SetPin", tagA+",'reference':'a'}", "not_found", "!"+pinned)
 }
 
-func TestAFreezeKeepsNoOtherRepositoryFromBeingRestoredOrEmptied(t *testing.T) {
-	a := newTrashFixture(t)
-	a.push("a")
+func TestFreezeDoesNotBlockTrashOfOtherRepositories(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("a")
 	for _, name := range []string{"pay/api", app} {
-		a.want("lead", "RemoveRepository", "{'name':'"+name+"'}")
+		f.want("lead", "RemoveRepository", "{'name':'"+name+"'}")
 	}
-	a.want("root", "SetFreeze", "{'repositories':'pay/api','reason':'audit','ttl':'60s'}")
-	a.want("lead", "Restore", "{'repositories':'pay/**'}", "'refusal':'pay/api is frozen")
-	a.is("a 1")
+	f.want("root", "SetFreeze", "{'repositories':'pay/api','reason':'audit','ttl':'60s'}")
+	f.want("lead", "Restore", "{'repositories':'pay/**'}", "'refusal':'pay/api is frozen")
+	f.wantState("a 1")
 
-	a.remove(a.push("b"), "")
-	a.want("lead", "EmptyTrash", "{'repositories':'pay/api','preview':true}", "failed_precondition", "frozen")
-	a.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "'values':'2'")
-	a.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "frozen repositories are left out: pay/api")
-	a.want("lead", "EmptyTrash", "{'project':'pay'}", "failed_precondition", "pay/api is frozen")
-	a.want("lead", "ListTrash", "", "pay/api", "!pay/app")
+	f.remove(f.push("b"), "")
+	f.want("lead", "EmptyTrash", "{'repositories':'pay/api','preview':true}", "failed_precondition", "frozen")
+	f.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "'values':'2'")
+	f.want("lead", "EmptyTrash", "{'project':'pay','preview':true}", "frozen repositories are left out: pay/api")
+	f.want("lead", "EmptyTrash", "{'project':'pay'}", "failed_precondition", "pay/api is frozen")
+	f.want("lead", "ListTrash", "", "pay/api", "!pay/app")
 }

@@ -8,17 +8,17 @@ import (
 	"testing"
 )
 
-func TestPagesOfTheTrashHaveEachValueOnceAndADeletedRepositoryAsOne(t *testing.T) {
-	a := newTrashFixture(t)
+func TestTrashPagination(t *testing.T) {
+	f := newTrashFixture(t)
 	for _, repository := range []string{"pay/a", "pay/b", "pay/c"} {
 		for _, tag := range []string{"x", "y", "z"} {
-			a.put(t, repository, tag, nil, "", tag)
+			f.put(t, repository, tag, nil, "", tag)
 			if repository != "pay/b" {
-				a.want("lead", "RemoveTag", "{'repository':'"+repository+"','tag':'"+tag+"'}")
+				f.want("lead", "RemoveTag", "{'repository':'"+repository+"','tag':'"+tag+"'}")
 			}
 		}
 	}
-	a.want("lead", "RemoveRepository", "{'name':'pay/b'}")
+	f.want("lead", "RemoveRepository", "{'name':'pay/b'}")
 	for who, want := range map[string][]string{
 		"lead": {"pay/a:x", "pay/a:y", "pay/a:z", "pay/b:", "pay/c:x", "pay/c:y", "pay/c:z"},
 		"dev":  {"pay/a:x", "pay/a:y", "pay/a:z", "pay/c:x", "pay/c:y", "pay/c:z"},
@@ -26,7 +26,7 @@ func TestPagesOfTheTrashHaveEachValueOnceAndADeletedRepositoryAsOne(t *testing.T
 		for size := 1; size <= len(want); size++ {
 			var got []string
 			for token, more := "", true; more && len(got) <= len(want); more = token != "" {
-				page := a.want(who, "ListTrash", fmt.Sprintf("{'repositories':'pay/**','pageSize':%d,'pageToken':'%s'}", size, token))
+				page := f.want(who, "ListTrash", fmt.Sprintf("{'repositories':'pay/**','pageSize':%d,'pageToken':'%s'}", size, token))
 				values := strings.Split(page, "{'repository':")[1:]
 				if len(values) == 0 || len(values) > size {
 					t.Fatalf("%s, pages of %d: %s", who, size, page)
@@ -41,9 +41,9 @@ func TestPagesOfTheTrashHaveEachValueOnceAndADeletedRepositoryAsOne(t *testing.T
 			}
 		}
 	}
-	token := valueIn(a.want("lead", "ListTrash", "{'pageSize':1}"), "nextPageToken")
-	a.want("lead", "ListTrash", "{'repositories':'pay/c','pageToken':'"+token+"'}", "invalid_argument")
+	token := valueIn(f.want("lead", "ListTrash", "{'pageSize':1}"), "nextPageToken")
+	f.want("lead", "ListTrash", "{'repositories':'pay/c','pageToken':'"+token+"'}", "invalid_argument")
 	for _, key := range []string{"\x01", "\x01pay/a@1\x00"} {
-		a.want("lead", "ListTrash", "{'pageToken':'"+base64.RawURLEncoding.EncodeToString([]byte(key))+"'}", "invalid_argument")
+		f.want("lead", "ListTrash", "{'pageToken':'"+base64.RawURLEncoding.EncodeToString([]byte(key))+"'}", "invalid_argument")
 	}
 }

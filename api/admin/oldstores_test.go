@@ -21,8 +21,8 @@ func (s fakeStores) Decide(ctx context.Context, by *metav1.Envelope, name string
 	return err
 }
 
-func TestStatusWarnsOfAnOldRegistryUntilItIsGivenUp(t *testing.T) {
-	o := newAccessFixture(t)
+func TestStatusWarnsOfAnImportedStoreUntilDecommissioned(t *testing.T) {
+	f := newAccessFixture(t)
 	m := &metav1.AdoptManifest{Digest: append([]byte{meta.SHA256}, make([]byte, 32)...), Body: []byte("m"), Facts: &metav1.Manifest{MediaType: "a/b", Size: 1}}
 	for _, b := range []byte{1, 2} {
 		d, _ := meta.PackDigest(meta.SHA256, bytes.Repeat([]byte{b}, 32))
@@ -34,14 +34,14 @@ func TestStatusWarnsOfAnOldRegistryUntilItIsGivenUp(t *testing.T) {
 		{Kind: &metav1.Command_AdoptContent{AdoptContent: &metav1.AdoptContent{Store: "old", Repository: "pay/old", Manifests: []*metav1.AdoptManifest{m}}}},
 		{Kind: &metav1.Command_NoteVerified{NoteVerified: &metav1.NoteVerified{Store: "old", Blobs: []*metav1.VerifiedBlob{wrong}}}},
 	} {
-		if _, err := o.ledger.Propose(t.Context(), c); err != nil {
+		if _, err := f.ledger.Propose(t.Context(), c); err != nil {
 			t.Fatal(err)
 		}
 	}
-	o.want("auditor", "GetStatus", "", "garbage-collect", "missing or corrupt")
-	o.want("auditor", "ListOldStores", "", "'served':{'layers':'1','bytes':'7'}", "'fault':'wrong','repositories':['pay/old']", "node b does not answer")
-	o.want("auditor", "ListOldStores", "{'name':'other'}", "not_found")
-	o.want("root", "DecideOldStore", "{'name':'old','decision':'delete'}", "invalid_argument")
-	o.want("root", "DecideOldStore", "{'name':'old','decision':'give-up'}")
-	o.want("auditor", "GetStatus", "", "!garbage-collect", "missing or corrupt")
+	f.want("auditor", "GetStatus", "", "garbage-collect", "missing or corrupt")
+	f.want("auditor", "ListOldStores", "", "'served':{'layers':'1','bytes':'7'}", "'fault':'wrong','repositories':['pay/old']", "node b does not answer")
+	f.want("auditor", "ListOldStores", "{'name':'other'}", "not_found")
+	f.want("root", "DecideOldStore", "{'name':'old','decision':'delete'}", "invalid_argument")
+	f.want("root", "DecideOldStore", "{'name':'old','decision':'give-up'}")
+	f.want("auditor", "GetStatus", "", "!garbage-collect", "missing or corrupt")
 }

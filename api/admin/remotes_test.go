@@ -25,17 +25,17 @@ func (fakeRemotes) Problem(*metav1.Remote) string { return "" }
 func (fakeRemotes) Advice(*meta.View) []string    { return nil }
 
 func TestAProjectSeesItsOwnRemotesAndTheAddressesOfSharedOnes(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "AddRemote", "{'name':'hub','settings':{'url':'https://hub.test','user':'hidden','shared':true}}", "'name':'hub'")
-	o.want("root", "AddRemote", "{'name':'hidden'}", "'name':'hidden'")
-	o.want("root", "AddRemote", "{'name':'hidden/r'}", "'name':'hidden/r'")
-	o.want("lead", "AddRemote", "{'name':'pay/r','settings':{'user':'ann'}}", "'name':'pay/r'")
-	got := o.call("lead", "ListRemotes", "")
+	f := newAccessFixture(t)
+	f.want("root", "AddRemote", "{'name':'hub','settings':{'url':'https://hub.test','user':'hidden','shared':true}}", "'name':'hub'")
+	f.want("root", "AddRemote", "{'name':'hidden'}", "'name':'hidden'")
+	f.want("root", "AddRemote", "{'name':'hidden/r'}", "'name':'hidden/r'")
+	f.want("lead", "AddRemote", "{'name':'pay/r','settings':{'user':'ann'}}", "'name':'pay/r'")
+	got := f.call("lead", "ListRemotes", "")
 	if strings.Contains(got, "hidden") || !strings.Contains(got, "hub.test") || !strings.Contains(got, "ann") {
 		t.Errorf("got %s", got)
 	}
 	for _, method := range []string{"ChangeRemote", "CheckRemote", "RemoveRemote"} {
-		if exists, absent := o.call("lead", method, "{'name':'hidden/r'}"), o.call("lead", method, "{'name':'hidden/x'}"); exists != absent {
+		if exists, absent := f.call("lead", method, "{'name':'hidden/r'}"), f.call("lead", method, "{'name':'hidden/x'}"); exists != absent {
 			t.Errorf("%s tells which is there: %s, and %s", method, exists, absent)
 		}
 	}

@@ -24,7 +24,7 @@ func (l *racingLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.
 	return l.Ledger.Propose(ctx, c)
 }
 
-func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
+func TestConcurrentDeletionSparesAReusedName(t *testing.T) {
 	for name, c := range map[string]struct {
 		cut, pushed, forEver bool
 		want                 metav1.Kind
@@ -36,23 +36,23 @@ func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
 		"cut before, then pushed to": {cut: true, pushed: true, want: metav1.Kind_KIND_CONFLICT},
 	} {
 		t.Run(name, func(t *testing.T) {
-			r := newFixture(t)
+			f := newFixture(t)
 			for i := range rowsPerDeleteStep / 10 {
 				var tags []string
 				for j := range 10 {
 					tags = append(tags, fmt.Sprint(i, "-", j))
 				}
-				r.put(t, "a", "old", nil, "", tags...)
+				f.put(t, "a", "old", nil, "", tags...)
 			}
 			step := func() {
 				removal := &metav1.DeleteRepository{Repository: "a", Limit: rowsPerDeleteStep}
-				if _, err := propose(t.Context(), r.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}); err != nil {
+				if _, err := propose(t.Context(), f.ledger, &metav1.Command{Kind: &metav1.Command_DeleteRepository{DeleteRepository: removal}}); err != nil {
 					t.Fatal(err)
 				}
 			}
-			ledger := &racingLedger{r.ledger, 1, func() {
+			ledger := &racingLedger{f.ledger, 1, func() {
 				if step(); c.pushed {
-					r.put(t, "a", "new", nil, "", "new")
+					f.put(t, "a", "new", nil, "", "new")
 				}
 			}}
 			if c.cut {
@@ -63,7 +63,7 @@ func TestARemovalThatAnotherEndsSparesTheNextOfItsName(t *testing.T) {
 			if meta.KindOf(err) != c.want || c.want == metav1.Kind_KIND_UNSPECIFIED && err != nil {
 				t.Errorf("got %v, expected %v", err, c.want)
 			}
-			if tags, err := r.repositories.ListTags(t.Context(), &adminv1.ListTagsRequest{Repository: "a"}); (len(tags.GetTags()) == 1) != c.pushed {
+			if tags, err := f.repositories.ListTags(t.Context(), &adminv1.ListTagsRequest{Repository: "a"}); (len(tags.GetTags()) == 1) != c.pushed {
 				t.Errorf("afterwards: got %v, %v", tags, err)
 			}
 		})

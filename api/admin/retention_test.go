@@ -29,10 +29,10 @@ type trashFixture struct {
 
 func newTrashFixture(t *testing.T) trashFixture {
 	t.Helper()
-	a := trashFixture{accessFixture: newAccessFixture(t)}
-	a.retention = adminv1connect.NewRetentionServiceClient(a.http, "http://s")
-	a.window(&metav1.Trash{Keep: int64(14 * 24 * time.Hour)})
-	return a
+	f := trashFixture{accessFixture: newAccessFixture(t)}
+	f.retention = adminv1connect.NewRetentionServiceClient(f.http, "http://s")
+	f.setTrash(&metav1.Trash{Keep: int64(14 * 24 * time.Hour)})
+	return f
 }
 
 func (f trashFixture) must(err error) {
@@ -42,23 +42,23 @@ func (f trashFixture) must(err error) {
 	}
 }
 
-func (f trashFixture) window(trash *metav1.Trash) {
+func (f trashFixture) setTrash(trash *metav1.Trash) {
 	settings := meta.DefaultSettings()
 	settings.Trash = trash
 	f.must(f.ledger.Configure(f.t.Context(), settings))
 }
 
-func (f trashFixture) do(c *metav1.Command) uint64 {
+func (f trashFixture) mustPropose(c *metav1.Command) uint64 {
 	f.t.Helper()
 	result, err := f.ledger.Propose(f.t.Context(), c)
 	f.must(err)
 	return result.GetIndex()
 }
 
-// days advances the clock by n days, and returns the log index.
-func (f trashFixture) days(n int64) uint64 {
+// advanceDays advances the clock by n days, and returns the log index.
+func (f trashFixture) advanceDays(n int64) uint64 {
 	f.clock.Add(n * int64(24*time.Hour))
-	return f.do(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
+	return f.mustPropose(&metav1.Command{Kind: &metav1.Command_Tidy{Tidy: &metav1.Tidy{}}})
 }
 
 // push pushes a different image for each tag, one second apart, and returns the last digest.
@@ -70,8 +70,8 @@ func (f trashFixture) push(tags ...string) (d meta.Digest) {
 	return d
 }
 
-// signed pushes an index with one platform, each with a referrer and a cosign tag: six manifests in all.
-func (f trashFixture) signed(tag, platform string) (index, child meta.Digest) {
+// pushSigned pushes an index with one platform, each with a referrer and a cosign tag: six manifests in all.
+func (f trashFixture) pushSigned(tag, platform string) (index, child meta.Digest) {
 	child = f.put(f.t, app, platform, nil, "")
 	index = f.put(f.t, app, tag, []meta.Digest{child}, "", tag)
 	for _, d := range []meta.Digest{index, child} {
@@ -89,12 +89,12 @@ func (f trashFixture) pull(d meta.Digest) {
 	if d != "" {
 		c = &metav1.AddPulls{Pulls: []*metav1.PullCount{{Repository: app, Digest: d.Bytes(), Count: 1}}}
 	}
-	f.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: c}})
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: c}})
 }
 
-// rules sets the retention rules r0, r1 and so on. Each is a tag pattern followed by fields, in which 7d stands for a
+// setRules sets the retention rules r0, r1 and so on. Each is a tag pattern followed by fields, in which 7d stands for a
 // week.
-func (f trashFixture) rules(rules ...string) {
+func (f trashFixture) setRules(rules ...string) {
 	f.t.Helper()
 	for i, rule := range rules {
 		tags, fields, _ := strings.Cut(rule, " ")
@@ -138,15 +138,16 @@ func (f trashFixture) state() string {
 	return strings.Join(append(names, fmt.Sprint(row.GetManifests())), " ")
 }
 
-func (f trashFixture) is(want string) {
+func (f trashFixture) wantState(want string) {
 	f.t.Helper()
 	if got := f.state(); got != want {
 		f.t.Fatalf("tags and manifests: got %q, expected %q", got, want)
 	}
 }
 
-// Each case is an accident known from other registries, or a likely rule. After each, the run is undone.
-func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
+// TestRetentionRules covers typical rules and accidents that are known from other registries. Each run is undone
+// afterwards.
+func TestRetentionRules(t *testing.T) {
 	const now = "'deleteAfter':0"
 	for _, c := range []struct {
 		name, rules string
@@ -155,9 +156,9 @@ func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 	}{
 		{"by pattern and age", "prod-* 'deleteAfter':90d|dev-* 'deleteAfter':7d|*-snapshot " + now, func(a trashFixture) {
 			a.push("prod-1", "other")
-			a.days(83)
+			a.advanceDays(83)
 			a.push("prod-2", "dev-1")
-			a.days(8)
+			a.advanceDays(8)
 			a.push("dev-2", "x-snapshot")
 		}, "dev-2 other prod-2 3", ""},
 		{"never pulled is not the oldest, nor ousts what runs", "* 'keepLastPulled':1," + now, func(a trashFixture) {
@@ -167,31 +168,31 @@ func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 		}, "b d 2", ""},
 		{"never pulled counts from its push", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			b := a.push("a", "b")
-			a.days(8)
+			a.advanceDays(8)
 			a.pull(b)
 			a.push("c")
 		}, "b c 2", ""},
 		{"a platform's pull counts for its index", "* 'keepPulled':7d," + now, func(a trashFixture) {
-			_, child := a.signed("b", "amd64")
+			_, child := a.pushSigned("b", "amd64")
 			a.push("a")
-			a.days(8)
+			a.advanceDays(8)
 			a.pull(child)
 		}, "b sig sig 6", ""},
 		{"lost counts are pulls", "* 'keepPulled':7d," + now, func(a trashFixture) {
 			a.push("a")
-			a.days(8)
+			a.advanceDays(8)
 			a.pull("")
 		}, "a 1", "may have been lost"},
 		{"running, but pulled long ago", "* 'keepPulled':7d," + now, func(a trashFixture) {
-			_, child := a.signed("b", "amd64")
+			_, child := a.pushSigned("b", "amd64")
 			a.push("a")
 			a.want("lead", "SetPin", "{'repository':'pay/app','reference':'"+child.String()+"','ttl':'999999s'}")
 			a.want("lead", "SetPin", "{'repository':'pay/app','reference':'a','ttl':'60s'}")
-			a.days(8)
+			a.advanceDays(8)
 		}, "b sig sig 6", ""},
 		{"the date is the tag's", "* 'keepPushed':7d," + now, func(a trashFixture) {
 			a.push("a", "b")
-			a.days(8)
+			a.advanceDays(8)
 			a.put(a.t, app, "a", nil, "", "promoted")
 		}, "promoted 1", ""},
 		{"tags of one image go one by one, and equals stay", "* 'keepNewest':1," + now, func(a trashFixture) {
@@ -205,9 +206,9 @@ func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 		}, "a d e f 2", ""},
 		{"one of each prefix is kept", "a* 'keepNewest':1|b* 'keepNewest':1|* " + now, func(a trashFixture) { a.push("a1", "b1", "b2") }, "a1 b2 2", ""},
 		{"signatures are not counted, and stay with a shared platform", "* 'keepNewest':1," + now, func(a trashFixture) {
-			a.signed("a", "arm64")
-			a.signed("b", "amd64")
-			a.signed("c", "amd64")
+			a.pushSigned("a", "arm64")
+			a.pushSigned("b", "amd64")
+			a.pushSigned("c", "amd64")
 		}, "c sig sig 6", ""},
 		{"a second signature stays with its image, and the first goes with it", "* 'keepNewest':1," + now, func(a trashFixture) {
 			for _, tag := range []string{"a", "b"} {
@@ -229,55 +230,55 @@ func TestRetentionHasNoneOfTheKnownAccidents(t *testing.T) {
 		{"an exception of repositories that matches nothing", "b 'exceptRepositories':['pay/ap']," + now, func(a trashFixture) { a.push("a", "b") },
 			"a 1", "rule r0: its exception pay/ap matches no repository"},
 		{"an exception that matches", "* 'exceptTags':['a']," + now, func(a trashFixture) { a.push("a", "b") }, "a 1", ""},
-		{"a rule that matches everything", "* " + now, func(a trashFixture) { a.signed("a", "amd64") }, "0", "no tag remains in pay/app"},
+		{"a rule that matches everything", "* " + now, func(a trashFixture) { a.pushSigned("a", "amd64") }, "0", "no tag remains in pay/app"},
 		{"keeping deletes nothing", "* 'keepNewest':1", func(a trashFixture) { a.push("a", "b") }, "a b 2", "no rule deletes"},
 	} {
 		t.Run(c.name, func(t *testing.T) {
 			a := newTrashFixture(t)
-			a.rules(strings.Split(c.rules, "|")...)
+			a.setRules(strings.Split(c.rules, "|")...)
 			c.before(a)
-			before, index, plan := a.state(), a.days(0), a.plan()
-			if a.days(0) != index+1 {
+			before, index, plan := a.state(), a.advanceDays(0), a.plan()
+			if a.advanceDays(0) != index+1 {
 				t.Error("the plan has written")
 			}
 			if got := strings.Join(plan.GetPlan().GetWarnings(), "; "); !strings.Contains(got, c.warns) || c.warns == "" && got != "" {
 				t.Errorf("warnings: got %q, expected %q", got, c.warns)
 			}
 			run := a.apply(plan)
-			if a.is(c.left); run.GetRemoved() != plan.GetPlan().GetRemoved() {
+			if a.wantState(c.left); run.GetRemoved() != plan.GetPlan().GetRemoved() {
 				t.Errorf("planned %v, did %v", plan.GetPlan(), run)
 			}
 			if run.GetRemoved() > 0 {
 				a.want("root", "Restore", fmt.Sprintf("{'run':%d}", run.GetRun()), "!refusal")
 				a.want("root", "GetRetention", "", "undone")
 			}
-			a.is(before)
+			a.wantState(before)
 			a.apply(a.plan())
-			a.is(before)
+			a.wantState(before)
 		})
 	}
 }
 
-func TestApplyRemovesWhatPlanAndRulesBothName(t *testing.T) {
-	a := newTrashFixture(t)
-	a.rules("* 'deleteAfter':0")
-	a.push("again", "goes", "kept", "moved")
-	plan := a.plan()
-	a.push("again", "new")
-	a.put(t, app, "new", nil, "", "moved")
-	a.rules("* 'deleteAfter':0", "kept 'keepAlways':true")
+func TestApplyRetentionDeletesOnlyWhatPlanAndRulesSelect(t *testing.T) {
+	f := newTrashFixture(t)
+	f.setRules("* 'deleteAfter':0")
+	f.push("again", "goes", "kept", "moved")
+	plan := f.plan()
+	f.push("again", "new")
+	f.put(t, app, "new", nil, "", "moved")
+	f.setRules("* 'deleteAfter':0", "kept 'keepAlways':true")
 	var got []string
-	for _, v := range a.apply(proto.CloneOf(plan)).GetSpared() {
+	for _, v := range f.apply(proto.CloneOf(plan)).GetSpared() {
 		got = append(got, v.GetTag()+": "+v.GetReason())
 	}
-	if a.is("again kept moved new 4"); strings.Join(got, ", ") != "again: written since the plan, kept: kept always, moved: written since the plan" {
+	if f.wantState("again kept moved new 4"); strings.Join(got, ", ") != "again: written since the plan, kept: kept always, moved: written since the plan" {
 		t.Error(got)
 	}
 	plan.Plan.ClusterId = "another"
-	_, err := a.retention.ApplyRetention(t.Context(), plan)
-	codeIs(t, err, connect.CodeFailedPrecondition)
-	a.window(nil)
-	a.want("root", "PlanRetention", "", "3 of the deletions cannot be undone")
+	_, err := f.retention.ApplyRetention(t.Context(), plan)
+	wantCode(t, err, connect.CodeFailedPrecondition)
+	f.setTrash(nil)
+	f.want("root", "PlanRetention", "", "3 of the deletions cannot be undone")
 }
 
 // beforeCommand runs fn before the nth command from now on.
@@ -292,26 +293,26 @@ func (f trashFixture) beforeCommand(n int64, fn func()) {
 	})
 }
 
-func TestWhatHappensBetweenJudgementAndCommandCounts(t *testing.T) {
+func TestRetentionHonorsChangesDuringARun(t *testing.T) {
 	for name, c := range map[string]struct {
 		fn   func(trashFixture, meta.Digest)
 		want string
 	}{
-		"push": {func(a trashFixture, _ meta.Digest) { a.push("a") }, "during the run"},
+		"push": {func(f trashFixture, _ meta.Digest) { f.push("a") }, "during the run"},
 		"pull": {trashFixture.pull, "during the run"},
-		"pin": {func(a trashFixture, _ meta.Digest) {
-			a.want("root", "SetPin", "{'repository':'pay/app','reference':'a','ttl':'9s'}")
+		"pin": {func(f trashFixture, _ meta.Digest) {
+			f.want("root", "SetPin", "{'repository':'pay/app','reference':'a','ttl':'9s'}")
 		}, "during the run"},
-		"rules": {func(a trashFixture, _ meta.Digest) { a.rules() }, "aborted"},
+		"rules": {func(f trashFixture, _ meta.Digest) { f.setRules() }, "aborted"},
 	} {
 		t.Run(name, func(t *testing.T) {
-			a := newTrashFixture(t)
-			a.rules("* 'keepPulled':7d,'deleteAfter':0")
-			d := a.push("a")
-			a.days(8)
-			a.beforeCommand(2, func() { c.fn(a, d) })
-			a.want("root", "ApplyRetention", protojson.Format(a.plan()), c.want)
-			a.is("a 1")
+			f := newTrashFixture(t)
+			f.setRules("* 'keepPulled':7d,'deleteAfter':0")
+			d := f.push("a")
+			f.advanceDays(8)
+			f.beforeCommand(2, func() { c.fn(f, d) })
+			f.want("root", "ApplyRetention", protojson.Format(f.plan()), c.want)
+			f.wantState("a 1")
 		})
 	}
 }
@@ -343,31 +344,31 @@ func (f trashFixture) callWithLeaderLoss(n int64, method, body string) {
 	f.serve(func(*Config) {})
 }
 
-func TestALeaderIsLostDuringApplyAndUndo(t *testing.T) {
+func TestRetentionAndUndoResumeAfterLeaderLoss(t *testing.T) {
 	for n := range int64(3) {
-		a := newTrashFixture(t)
-		a.rules("* 'deleteAfter':0")
+		f := newTrashFixture(t)
+		f.setRules("* 'deleteAfter':0")
 		for i := range 12 {
-			a.signed(fmt.Sprint("t", i), fmt.Sprint(i%3))
+			f.pushSigned(fmt.Sprint("t", i), fmt.Sprint(i%3))
 		}
-		before, plan := a.state(), a.plan()
-		plan.Run = a.apply(&adminv1.ApplyRetentionRequest{Plan: plan.GetPlan(), More: true}).GetRun()
-		a.callWithLeaderLoss(n+1, "ApplyRetention", protojson.Format(plan))
-		a.apply(plan)
-		a.is("0")
+		before, plan := f.state(), f.plan()
+		plan.Run = f.apply(&adminv1.ApplyRetentionRequest{Plan: plan.GetPlan(), More: true}).GetRun()
+		f.callWithLeaderLoss(n+1, "ApplyRetention", protojson.Format(plan))
+		f.apply(plan)
+		f.wantState("0")
 		undo := fmt.Sprintf("{'run':%d}", plan.GetRun())
-		a.callWithLeaderLoss(5*n+1, "Restore", undo)
-		a.want("root", "Restore", undo, "!refusal")
-		a.is(before)
+		f.callWithLeaderLoss(5*n+1, "Restore", undo)
+		f.want("root", "Restore", undo, "!refusal")
+		f.wantState(before)
 	}
 }
 
 func TestAnAdminOfAProjectSetsOnlyItsRules(t *testing.T) {
-	a := newTrashFixture(t)
+	f := newTrashFixture(t)
 	rule := func(name, pattern string) string {
 		return "{'name':'" + name + "','repositories':['" + pattern + "'],'tags':['*'],'deleteAfter':0}"
 	}
-	a.want("root", "SetRetention", "{'policy':{'schedule':'@daily','rules':["+rule("theirs", "hidden/**")+"]}}")
+	f.want("root", "SetRetention", "{'policy':{'schedule':'@daily','rules':["+rule("theirs", "hidden/**")+"]}}")
 	for given, code := range map[string]string{
 		"'rules':[" + rule("all", "**") + "]":        "permission_denied",
 		"'schedule':'@hourly'":                       "permission_denied",
@@ -376,49 +377,49 @@ func TestAnAdminOfAProjectSetsOnlyItsRules(t *testing.T) {
 		"'rules':[" + rule("ours", "pay/A") + "]":    "invalid_argument",
 		"'rules':[{'name':'bare','deleteAfter':0}]":  "invalid_argument",
 	} {
-		a.want("lead", "SetRetention", "{'revision':1,'policy':{"+given+"}}", code)
+		f.want("lead", "SetRetention", "{'revision':1,'policy':{"+given+"}}", code)
 	}
 	ours := "'policy':{'rules':[" + rule("ours", "pay/**") + "]}}"
-	a.want("lead", "SetRetention", "{"+ours, "aborted")
-	a.want("lead", "PlanRetention", "{'repositories':'pay/**',"+ours, "'removed':'2'", "!hidden", "!theirs")
-	a.want("lead", "SetRetention", "{'revision':1,"+ours)
-	a.want("lead", "GetRetention", "", "ours", "!theirs")
-	a.want("root", "GetRetention", "", "ours", "theirs", "@daily")
-	plan := a.plan()
+	f.want("lead", "SetRetention", "{"+ours, "aborted")
+	f.want("lead", "PlanRetention", "{'repositories':'pay/**',"+ours, "'removed':'2'", "!hidden", "!theirs")
+	f.want("lead", "SetRetention", "{'revision':1,"+ours)
+	f.want("lead", "GetRetention", "", "ours", "!theirs")
+	f.want("root", "GetRetention", "", "ours", "theirs", "@daily")
+	plan := f.plan()
 	plan.Plan.Repositories = "pay/**"
-	a.want("lead", "ApplyRetention", protojson.Format(plan), "invalid_argument", "but lists")
+	f.want("lead", "ApplyRetention", protojson.Format(plan), "invalid_argument", "but lists")
 }
 
 func TestAPlanFromBeforeARecoveryIsRefused(t *testing.T) {
-	a := newTrashFixture(t)
-	saved := protojson.Format(a.plan())
-	a.do(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n"}}})
-	a.want("root", "ApplyRetention", saved, "failed_precondition", "recovered: create a new plan")
-	a.apply(a.plan())
+	f := newTrashFixture(t)
+	saved := protojson.Format(f.plan())
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{Incarnation: 2, NodeId: "n"}}})
+	f.want("root", "ApplyRetention", saved, "failed_precondition", "recovered: create a new plan")
+	f.apply(f.plan())
 }
 
-func TestANameOfNoRepositoryIsNoEmptySuccess(t *testing.T) {
-	a := newTrashFixture(t)
-	a.push("a")
+func TestUnknownRepositoryIsAnError(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("a")
 	for _, method := range []string{"PlanRetention", "ListTrash", "EmptyTrash", "ListPins"} {
-		a.want("root", method, "{'repositories':'pay'}", "not_found", "'pay/**'")
+		f.want("root", method, "{'repositories':'pay'}", "not_found", "'pay/**'")
 	}
 	for _, pattern := range []string{"pay", "pya/**"} {
-		plan := a.plan()
+		plan := f.plan()
 		plan.Plan.Repositories = pattern
-		if _, err := a.retention.ApplyRetention(t.Context(), plan); connect.CodeOf(err) != connect.CodeNotFound {
+		if _, err := f.retention.ApplyRetention(t.Context(), plan); connect.CodeOf(err) != connect.CodeNotFound {
 			t.Errorf("a run in %s: got %v", pattern, err)
 		}
 	}
-	a.want("root", "GetRetention", "", "!runs")
-	a.want("root", "PlanRetention", "{'repositories':'pay','policy':{}}", "'pay/**'") // rules may be set before their repositories exist
-	a.want("root", "SetQuota", "{'project':'pya','quota':{'tags':9}}", "spelled right")
-	a.want("root", "SetQuota", "{'project':'pay','quota':{'tags':99}}", "!spelled right")
+	f.want("root", "GetRetention", "", "!runs")
+	f.want("root", "PlanRetention", "{'repositories':'pay','policy':{}}", "'pay/**'") // rules may be set before their repositories exist
+	f.want("root", "SetQuota", "{'project':'pya','quota':{'tags':9}}", "spelled right")
+	f.want("root", "SetQuota", "{'project':'pay','quota':{'tags':99}}", "!spelled right")
 }
 
-func TestAnExceptionWithinThePlanIsCheckedAlsoOfAWiderRule(t *testing.T) {
-	a := newTrashFixture(t)
-	a.push("a")
-	a.want("root", "PlanRetention", "{'repositories':'pay/**','policy':{'rules':[{'name':'r','repositories':['**'],'tags':['*'],'deleteAfter':0,"+
+func TestPlanChecksExceptionsOfAWiderRule(t *testing.T) {
+	f := newTrashFixture(t)
+	f.push("a")
+	f.want("root", "PlanRetention", "{'repositories':'pay/**','policy':{'rules':[{'name':'r','repositories':['**'],'tags':['*'],'deleteAfter':0,"+
 		"'exceptRepositories':['pay/app','pay/bsae','shop/**']}]}}", "exception pay/bsae", "!exception pay/app", "!exception shop")
 }

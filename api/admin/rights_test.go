@@ -29,10 +29,10 @@ type accessFixture struct {
 	*fixture
 	t        *testing.T
 	services http.Handler
-	trail    fakeAuditLog
+	auditLog fakeAuditLog
 	ids      map[string]policy.Identity
-	// words replaces $digest with the manifest of pay/api:old, and $token with the ID of the limited token.
-	words *strings.Replacer
+	// placeholders replaces $digest with the manifest of pay/api:old, and $token with the ID of the limited token.
+	placeholders *strings.Replacer
 }
 
 // Authorize returns the identity that the request's Who header names.
@@ -56,30 +56,30 @@ const fixtureRules = `
 
 func newAccessFixture(t *testing.T) *accessFixture {
 	t.Helper()
-	o := &accessFixture{fixture: newSnapshotFixture(t), t: t, words: strings.NewReplacer(), ids: map[string]policy.Identity{
+	f := &accessFixture{fixture: newSnapshotFixture(t), t: t, placeholders: strings.NewReplacer(), ids: map[string]policy.Identity{
 		"anonymous": {Subject: policy.Anonymous}, "nameless": {}, "robot": {Subject: "robot:ci", Method: "robot"},
 		"bearer": {Subject: "user:root", Method: "htpasswd", Scopes: []policy.Access{}},
 	}}
 	for _, user := range fixtureUsers() {
-		o.ids[user] = policy.Identity{Name: "user:" + user, Subject: "user:" + user, Method: "htpasswd"}
+		f.ids[user] = policy.Identity{Name: "user:" + user, Subject: "user:" + user, Method: "htpasswd"}
 	}
-	o.serve(func(*Config) {})
-	o.put(t, "hidden/app", "h", nil, "", "old")
-	o.put(t, "pay/api", "v", nil, "", "v1")
-	d := o.put(t, "pay/api", "o", nil, "", "old")
-	o.want("socket", "ApplyPolicy", `{'endInitial':true,'sections':['groups','rules'],'policy':{
+	f.serve(func(*Config) {})
+	f.put(t, "hidden/app", "h", nil, "", "old")
+	f.put(t, "pay/api", "v", nil, "", "v1")
+	d := f.put(t, "pay/api", "o", nil, "", "old")
+	f.want("socket", "ApplyPolicy", `{'endInitial':true,'sections':['groups','rules'],'policy':{
 		'groups':[{'name':'pay','members':['user:dev']},{'name':'hidden','members':['user:auditor']}],'rules':[`+fixtureRules+`]}}`, "'applied':true")
-	token := o.secret("root", "CreateToken", `{'role':'viewer','repositories':['pay/**']}`)
-	o.ids["token"] = policy.Identity{Subject: "user:root", Method: "personal", Secret: token.ID, Issued: token.GetCreated().GetIndex()}
-	o.words = strings.NewReplacer("$digest", d.String(), "$token", token.ID)
-	return o
+	token := f.secret("root", "CreateToken", `{'role':'viewer','repositories':['pay/**']}`)
+	f.ids["token"] = policy.Identity{Subject: "user:root", Method: "personal", Secret: token.ID, Issued: token.GetCreated().GetIndex()}
+	f.placeholders = strings.NewReplacer("$digest", d.String(), "$token", token.ID)
+	return f
 }
 
 func fixtureUsers() []string { return []string{"auditor", "clerk", "dev", "lead", "root"} }
 
 func (f *accessFixture) serve(change func(*Config)) {
 	c := Config{Ledger: f.ledger, Members: fixedStatus{}, Membership: &f.membership, Trust: &f.membership, Collector: &f.gc, Backups: &f.backups, Users: fixtureUsers}
-	c.Doctor, c.Audit = f, &f.trail
+	c.Doctor, c.Audit = f, &f.auditLog
 	c.Stores = fakeStores{f.ledger}
 	c.Adopter = idleAdopter{}
 	c.Remotes = fakeRemotes{}
@@ -118,7 +118,7 @@ func rowOf(name string) method { return methods[procedure(protoMethods()[name])]
 // call makes a call. The request and the response are JSON with ' in place of ".
 func (f *accessFixture) call(who, method, body string) string {
 	m, kind := protoMethods()[method], "application/json"
-	if body = strings.ReplaceAll(f.words.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
+	if body = strings.ReplaceAll(f.placeholders.Replace(cmp.Or(body, "{}")), "'", `"`); m.IsStreamingServer() {
 		body, kind = string([]byte{0, 0, 0, byte(len(body) >> 8), byte(len(body))})+body, "application/connect+json"
 	}
 	ctx, h := f.t.Context(), Remote(f.services, f)
@@ -150,10 +150,10 @@ func (f *accessFixture) want(who, method, body string, texts ...string) string {
 	return got
 }
 
-func codeIn(answer string) string { return valueIn(answer, "code") }
+func codeIn(response string) string { return valueIn(response, "code") }
 
-func valueIn(answer, key string) string {
-	_, rest, _ := strings.Cut(answer, "'"+key+"':'")
+func valueIn(response, key string) string {
+	_, rest, _ := strings.Cut(response, "'"+key+"':'")
 	value, _, _ := strings.Cut(rest, "'")
 	return value
 }
@@ -201,7 +201,7 @@ func readPermissionCases(t *testing.T) (cases []permissionCase) {
 	return cases
 }
 
-func TestEachMethodHasItsLine(t *testing.T) {
+func TestEachMethodHasARowAndAPermissionCase(t *testing.T) {
 	var tried []string
 	for _, line := range readPermissionCases(t) {
 		tried = append(tried, strings.Fields(line.methods)...)
@@ -216,10 +216,10 @@ func TestEachMethodHasItsLine(t *testing.T) {
 	}
 }
 
-func TestEachMethodIsForThoseWhoMay(t *testing.T) {
+func TestEachMethodIsAuthorized(t *testing.T) {
 	for _, who := range strings.Fields("socket root auditor lead clerk dev token robot anonymous nameless bearer") {
-		o := newAccessFixture(t)
-		o.backups.refusal = meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "nobody is here to finish a backup")
+		f := newAccessFixture(t)
+		f.backups.err = meta.Refuse(metav1.Kind_KIND_CONFLICT, metav1.Noun_NOUN_UNSPECIFIED, "nobody is here to finish a backup")
 		for _, line := range readPermissionCases(t) {
 			want := []string{"permission_denied"}
 			switch {
@@ -229,7 +229,7 @@ func TestEachMethodIsForThoseWhoMay(t *testing.T) {
 				want = []string{"unauthenticated"}
 			}
 			for method := range strings.FieldsSeq(line.methods) {
-				if got := o.call(who, method, line.body); strings.HasPrefix(got, "404 ") {
+				if got := f.call(who, method, line.body); strings.HasPrefix(got, "404 ") {
 					t.Fatalf("the service of %s is missing from newServices in rights.go", method)
 				} else if !slices.Contains(want, codeIn(got)) {
 					t.Errorf("%s %s by %s: got %s, expected one of %q", method, line.body, who, got, want)
@@ -262,49 +262,49 @@ func (l hookedLedger) Propose(ctx context.Context, c *metav1.Command) (*metav1.R
 	return l.Ledger.Propose(ctx, c)
 }
 
-func TestNothingIsDoneFromAfarByAStaleStateOrAnEndedLogin(t *testing.T) {
-	o := newAccessFixture(t)
+func TestRemoteCallsFailForDisabledUserOrStaleState(t *testing.T) {
+	f := newAccessFixture(t)
 	each := func(code string) {
 		for _, line := range readPermissionCases(t) {
 			for _, method := range strings.Fields(line.methods) {
 				if rowOf(method).scope != scopeSocket {
-					o.want("root", method, line.body, code)
+					f.want("root", method, line.body, code)
 				}
 			}
 		}
 	}
-	o.want("root", "DisableSubject", "{'subject':'user:root'}", "locked yourself out")
+	f.want("root", "DisableSubject", "{'subject':'user:root'}", "locked yourself out")
 	each("unauthenticated")
-	o.want("socket", "DisableSubject", "{'subject':'user:root','enable':true}")
-	o.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
+	f.want("socket", "DisableSubject", "{'subject':'user:root','enable':true}")
+	f.serve(func(c *Config) { c.Ledger = hookedLedger{Ledger: c.Ledger, view: (*meta.View).MarkStale} })
 	each("unavailable")
-	o.want("socket", "ListRepositories", "", "pay/api")
+	f.want("socket", "ListRepositories", "", "pay/api")
 }
 
-func TestTheBodyOfAStrangerIsNotRead(t *testing.T) {
-	o, body, w := newAccessFixture(t), strings.NewReader("{}"), httptest.NewRecorder()
+func TestUnauthenticatedRequestBodyIsNotRead(t *testing.T) {
+	f, body, w := newAccessFixture(t), strings.NewReader("{}"), httptest.NewRecorder()
 	r := httptest.NewRequestWithContext(t.Context(), http.MethodPost, procedure(protoMethods()["ApplyPolicy"]), body)
 	r.Header.Set("Content-Type", "application/json")
-	Remote(o.services, o).ServeHTTP(w, r)
+	Remote(f.services, f).ServeHTTP(w, r)
 	if w.Code != http.StatusUnauthorized || body.Len() != 2 || !strings.HasPrefix(w.Header().Get("WWW-Authenticate"), "Basic ") {
 		t.Errorf("got %d and %v, with %d bytes left", w.Code, w.Header(), body.Len())
 	}
 }
 
-func TestACommandSaysWhoAskedAndFromWhere(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "FinalizeUpgrade", "")
-	if by := o.membership.by; by.GetActor().GetSubject() != "user:root" || by.GetClientAddress() != "192.0.2.1:1234" {
+func TestEnvelopeHasCallerAndAddress(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "FinalizeUpgrade", "")
+	if by := f.membership.by; by.GetActor().GetSubject() != "user:root" || by.GetClientAddress() != "192.0.2.1:1234" {
 		t.Error(by)
 	}
 }
 
-func TestVerbsAreThoseOnAllOfAPattern(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "'delete'", "'administer'")
-	o.want("lead", "ListVerbs", "{}", "'administer'")
-	o.want("lead", "ListVerbs", "{'repositories':'**'}", "!list")
-	o.want("token", "ListVerbs", "{'repositories':'pay/api'}", "'pull'", "!push")
-	o.serve(func(c *Config) { c.NoDelete = true })
-	o.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "!delete", "'push'")
+func TestListVerbsRequiresPermissionOnTheWholePattern(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "'delete'", "'administer'")
+	f.want("lead", "ListVerbs", "{}", "'administer'")
+	f.want("lead", "ListVerbs", "{'repositories':'**'}", "!list")
+	f.want("token", "ListVerbs", "{'repositories':'pay/api'}", "'pull'", "!push")
+	f.serve(func(c *Config) { c.NoDelete = true })
+	f.want("lead", "ListVerbs", "{'repositories':'pay/**'}", "!delete", "'push'")
 }

@@ -8,27 +8,27 @@ import (
 )
 
 func TestSchedulesInDaysWaitUntilEveryNodeCanParseThem(t *testing.T) {
-	o := newAccessFixture(t)
-	defer func(own *meta.Solo) { o.ledger = own }(o.ledger) // newAccessFixture closes its own ledger
-	o.ledger = formerCluster(t).(*meta.Solo)
-	if err := o.ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
+	f := newAccessFixture(t)
+	defer func(own *meta.Solo) { f.ledger = own }(f.ledger) // newAccessFixture closes its own ledger
+	f.ledger = oldVersionLedger(t).(*meta.Solo)
+	if err := f.ledger.Configure(t.Context(), meta.DefaultSettings()); err != nil {
 		t.Fatal(err)
 	}
-	o.serve(func(*Config) {})
+	f.serve(func(*Config) {})
 	raise := func(version uint32) {
-		o.propose(t, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: version}}})
+		f.propose(t, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: version}}})
 	}
 	const (
 		retention = "{'preview':true,'policy':{'schedule':'@every 1d'}}"
 		mirror    = "{'name':'m','rule':{'repositories':'**','remote':'up','schedule':'@every 1w'}}"
 	)
 	raise(9)
-	o.want("socket", "SetRetention", retention, "failed_precondition", "finalize", "in hours")
-	o.want("socket", "CreateMirror", mirror, "failed_precondition", "finalize", "in hours")
+	f.want("socket", "SetRetention", retention, "failed_precondition", "finalize", "in hours")
+	f.want("socket", "CreateMirror", mirror, "failed_precondition", "finalize", "in hours")
 	for _, schedule := range []string{"@every 24h", "@weekly", "CRON_TZ=Europe/Madrid @every 1h"} {
-		o.want("socket", "SetRetention", "{'preview':true,'policy':{'schedule':'"+schedule+"'}}")
+		f.want("socket", "SetRetention", "{'preview':true,'policy':{'schedule':'"+schedule+"'}}")
 	}
 	raise(meta.NewestVersion)
-	o.want("socket", "SetRetention", retention)
-	o.want("socket", "CreateMirror", mirror, "not_found", "!finalize") // the remote does not exist
+	f.want("socket", "SetRetention", retention)
+	f.want("socket", "CreateMirror", mirror, "not_found", "!finalize") // the remote does not exist
 }

@@ -21,14 +21,14 @@ type fakeBackups struct {
 	id      string
 	body    []byte
 	by      *metav1.Envelope
-	refusal error
-	// gaveUp is the error with which the file's reader stopped.
-	gaveUp error
+	err     error
+	// writeErr is the error with which writing the file failed.
+	writeErr error
 }
 
 func (s *fakeBackups) open(by *metav1.Envelope, place string, hold bool) error {
-	if s.by = by; s.refusal != nil {
-		return s.refusal
+	if s.by = by; s.err != nil {
+		return s.err
 	}
 	return s.propose(&metav1.Command{Envelope: by, Kind: &metav1.Command_OpenBackup{OpenBackup: &metav1.OpenBackup{Id: s.id, Place: place, Hold: hold}}})
 }
@@ -42,7 +42,7 @@ func (s *fakeBackups) Read(_ context.Context, by *metav1.Envelope, hold bool, op
 		return nil, err
 	}
 	if _, err := w.Write(s.body); err != nil {
-		s.gaveUp = err
+		s.writeErr = err
 		return nil, err
 	}
 	return &adminv1.WrittenSnapshot{Id: s.id, Index: 3, Term: 1, Size: 9, Sha256: bytes.Repeat([]byte{7}, 32)}, nil
@@ -51,22 +51,22 @@ func (s *fakeBackups) Read(_ context.Context, by *metav1.Envelope, hold bool, op
 const snapshotID = "0123456789abcdef0123456789abcdef"
 
 func newSnapshotFixture(t *testing.T) *fixture {
-	r := newFixture(t)
-	r.backups = fakeBackups{id: snapshotID, body: bytes.Repeat([]byte("0123456789"), chunkBytes/4), propose: func(c *metav1.Command) error {
-		_, err := r.ledger.Propose(t.Context(), c)
+	f := newFixture(t)
+	f.backups = fakeBackups{id: snapshotID, body: bytes.Repeat([]byte("0123456789"), chunkBytes/4), propose: func(c *metav1.Command) error {
+		_, err := f.ledger.Propose(t.Context(), c)
 		return err
 	}}
-	return r
+	return f
 }
 
-func (f *fixture) completed(t *testing.T) {
+func (f *fixture) completeSnapshot(t *testing.T) {
 	t.Helper()
-	s := f.listed(t)[0]
+	s := f.listSnapshots(t)[0]
 	f.propose(t, &metav1.Command{Kind: &metav1.Command_CompleteBackup{CompleteBackup: &metav1.CompleteBackup{
 		Id: s.GetId(), Index: 3, Term: 1, WallTime: 5e9, Name: "where", Size: 7, Sha256: bytes.Repeat([]byte{7}, 32)}}})
 }
 
-func (f *fixture) listed(t *testing.T) []*adminv1.Snapshot {
+func (f *fixture) listSnapshots(t *testing.T) []*adminv1.Snapshot {
 	t.Helper()
 	res, err := f.snapshots.ListSnapshots(t.Context(), &adminv1.ListSnapshotsRequest{})
 	if err != nil {
@@ -75,17 +75,17 @@ func (f *fixture) listed(t *testing.T) []*adminv1.Snapshot {
 	return res.GetSnapshots()
 }
 
-// The test simulates the leader's backup job.
-func TestSaveTellsHowItGoesUntilItIsComplete(t *testing.T) {
-	r := newSnapshotFixture(t)
-	stream, err := r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{Hold: true})
+// TestSaveSnapshotStreamsProgress simulates the leader's backup job.
+func TestSaveSnapshotStreamsProgress(t *testing.T) {
+	f := newSnapshotFixture(t)
+	stream, err := f.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{Hold: true})
 	if err != nil {
 		t.Fatal(err)
 	}
 	if !stream.Receive() || stream.Msg().GetSnapshot().GetState() != metav1.BackupState_BACKUP_STATE_OPEN || !stream.Msg().GetSnapshot().GetHold() {
 		t.Fatalf("at first: %v, %v", stream.Msg(), stream.Err())
 	}
-	r.completed(t)
+	f.completeSnapshot(t)
 	if !stream.Receive() {
 		t.Fatalf("at the end: %v", stream.Err())
 	}
@@ -97,18 +97,18 @@ func TestSaveTellsHowItGoesUntilItIsComplete(t *testing.T) {
 	if stream.Receive() || stream.Err() != nil {
 		t.Errorf("after the end: %v, %v", stream.Msg(), stream.Err())
 	}
-	if r.backups.by.GetActor().GetMethod() != "socket" {
-		t.Errorf("asked by %v", r.backups.by)
+	if f.backups.by.GetActor().GetMethod() != "socket" {
+		t.Errorf("asked by %v", f.backups.by)
 	}
 }
 
-func TestSaveSaysThatASnapshotWasGivenUp(t *testing.T) {
-	r := newSnapshotFixture(t)
-	stream, err := r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{})
+func TestSaveSnapshotReportsAnAbandonedSnapshot(t *testing.T) {
+	f := newSnapshotFixture(t)
+	stream, err := f.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{})
 	if err != nil || !stream.Receive() {
 		t.Fatal(err)
 	}
-	r.propose(t, &metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: snapshotID}}})
+	f.propose(t, &metav1.Command{Kind: &metav1.Command_RetireBackup{RetireBackup: &metav1.RetireBackup{Id: snapshotID}}})
 	for stream.Receive() {
 		continue // only the last message matters
 	}
@@ -117,22 +117,22 @@ func TestSaveSaysThatASnapshotWasGivenUp(t *testing.T) {
 	}
 }
 
-func TestSaveWithoutWaitingAnswersAtOnce(t *testing.T) {
-	r := newSnapshotFixture(t)
-	stream, err := r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{NoWait: true})
+func TestSaveSnapshotWithoutWaitReturnsImmediately(t *testing.T) {
+	f := newSnapshotFixture(t)
+	stream, err := f.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{NoWait: true})
 	if err != nil || !stream.Receive() || stream.Receive() || stream.Err() != nil {
 		t.Errorf("got %v, %v", err, stream.Err())
 	}
-	r = newSnapshotFixture(t)
-	r.backups.refusal = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP, "no place")
-	stream, err = r.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{})
+	f = newSnapshotFixture(t)
+	f.backups.err = meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_BACKUP, "no place")
+	stream, err = f.snapshots.SaveSnapshot(t.Context(), &adminv1.SaveSnapshotRequest{})
 	if err == nil && (stream.Receive() || connect.CodeOf(stream.Err()) != connect.CodeUnimplemented && connect.CodeOf(stream.Err()) != connect.CodeFailedPrecondition) {
 		t.Errorf("refused: %v", stream.Err())
 	}
 }
 
-// The test also covers listing, releasing and invalid requests.
-func TestAFileComesInFramesAndIsCompleteOnceItsReaderSaysSo(t *testing.T) {
+// TestSnapshotFileIsStreamedAndCompletedByTheClient also covers listing, releasing and invalid requests.
+func TestSnapshotFileIsStreamedAndCompletedByTheClient(t *testing.T) {
 	r := newSnapshotFixture(t)
 	stream, err := r.snapshots.ReadSnapshot(t.Context(), &adminv1.ReadSnapshotRequest{Hold: true})
 	if err != nil {
@@ -173,13 +173,14 @@ func TestAFileComesInFramesAndIsCompleteOnceItsReaderSaysSo(t *testing.T) {
 	if err != nil || res.GetSnapshot().GetState() != metav1.BackupState_BACKUP_STATE_RETIRED {
 		t.Errorf("release: %v, %v", res, err)
 	}
-	if all := r.listed(t); len(all) != 1 || all[0].GetPlace() != "file" {
+	if all := r.listSnapshots(t); len(all) != 1 || all[0].GetPlace() != "file" {
 		t.Errorf("listed: %v", all)
 	}
 }
 
-// Only the leader's job may complete a snapshot in the configured backup storage.
-func TestWhatTheLeaderWritesIsNotCompletedByOthers(t *testing.T) {
+// TestClientCannotCompleteTheLeadersSnapshot verifies that only the leader's job may complete a snapshot in the
+// configured backup storage.
+func TestClientCannotCompleteTheLeadersSnapshot(t *testing.T) {
 	r := newSnapshotFixture(t)
 	if _, err := r.backups.Request(t.Context(), &metav1.Envelope{}, false); err != nil {
 		t.Fatal(err)

@@ -14,21 +14,21 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestTheSocketIsItsOwnersOnly(t *testing.T) {
-	r := newFixture(t)
-	info, err := os.Stat(r.path)
+func TestSocketHasMode0600(t *testing.T) {
+	f := newFixture(t)
+	info, err := os.Stat(f.path)
 	if err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v, expected mode 0600", info, err)
 	}
 }
 
-func TestASocketThatAnswersIsNotReplaced(t *testing.T) {
-	r := newFixture(t)
-	_, err := Listen(t.Context(), r.path, slog.New(slog.DiscardHandler))
+func TestSocketInUseIsNotReplaced(t *testing.T) {
+	f := newFixture(t)
+	_, err := Listen(t.Context(), f.path, slog.New(slog.DiscardHandler))
 	if err == nil || !strings.Contains(err.Error(), "another pontoon process is listening on it") {
 		t.Errorf("got %v", err)
 	}
-	if _, err := r.status.GetStatus(t.Context(), nil); err != nil && connect.CodeOf(err) == connect.CodeUnavailable {
+	if _, err := f.status.GetStatus(t.Context(), nil); err != nil && connect.CodeOf(err) == connect.CodeUnavailable {
 		t.Errorf("the first socket is gone: %v", err)
 	}
 }
@@ -55,7 +55,7 @@ func TestTheSocketOfADeadProcessIsReplaced(t *testing.T) {
 	}
 }
 
-func TestAFileInTheSocketsPlaceIsLeftAlone(t *testing.T) {
+func TestListenDoesNotReplaceARegularFile(t *testing.T) {
 	path := filepath.Join(shortDir(t), "s")
 	if err := os.WriteFile(path, []byte("precious"), 0o600); err != nil {
 		t.Fatal(err)
@@ -68,14 +68,14 @@ func TestAFileInTheSocketsPlaceIsLeftAlone(t *testing.T) {
 	}
 }
 
-func TestAPathTooLongForTheKernelIsNamed(t *testing.T) {
+func TestListenRejectsALongPath(t *testing.T) {
 	_, err := Listen(t.Context(), "/"+strings.Repeat("x", maxSocketPath), slog.New(slog.DiscardHandler))
 	if err == nil || !strings.Contains(err.Error(), "expected at most 103") {
 		t.Errorf("got %v", err)
 	}
 }
 
-func TestOnlyRootAndTheNodesOwnUserAreLetIn(t *testing.T) {
+func TestSocketAllowsOnlyRootAndTheNodesUser(t *testing.T) {
 	for uid, in := range map[int]bool{0: true, 1000: true, 1001: false, 65534: false} {
 		if err := checkUID(uid, 1000); (err == nil) != in {
 			t.Errorf("user %d at a node of user 1000: got %v", uid, err)
@@ -107,8 +107,8 @@ func TestEveryKindHasACode(t *testing.T) {
 	}
 }
 
-// Cleaners of temporary files delete sockets, which would make the node unreachable.
-func TestADeletedSocketIsMadeAnew(t *testing.T) {
+// TestDeletedSocketIsRecreated simulates a cleaner of temporary files, which would otherwise make the node unreachable.
+func TestDeletedSocketIsRecreated(t *testing.T) {
 	path := filepath.Join(shortDir(t), "s")
 	l, err := Listen(t.Context(), path, slog.New(slog.DiscardHandler))
 	if err != nil {
@@ -127,7 +127,7 @@ func TestADeletedSocketIsMadeAnew(t *testing.T) {
 			}
 		}
 	}()
-	meet := func(when string) {
+	dial := func(when string) {
 		t.Helper()
 		c, err := net.Dial("unix", path)
 		if err != nil {
@@ -138,13 +138,13 @@ func TestADeletedSocketIsMadeAnew(t *testing.T) {
 			t.Fatalf("%s: %v", when, err)
 		}
 	}
-	meet("at first")
+	dial("at first")
 	for range 2 {
 		if err := os.Remove(path); err != nil {
 			t.Fatal(err)
 		}
 		l.(*socketListener).recreateIfDeleted(t.Context())
-		meet("after it was deleted")
+		dial("after it was deleted")
 	}
 	if info, err := os.Stat(path); err != nil || info.Mode().Perm() != 0o600 {
 		t.Errorf("got %v, %v, expected mode 0600", info, err)

@@ -11,19 +11,19 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestUsageHasEachDayUpToTodayUnderItsDate(t *testing.T) {
-	a := newTrashFixture(t)
+func TestUsageListsEachDayUntilToday(t *testing.T) {
+	f := newTrashFixture(t)
 	then := time.Now().UTC().Truncate(24 * time.Hour).Add(-3*24*time.Hour + 5*time.Hour)
-	a.clock.Store(then.UnixNano())
+	f.clock.Store(then.UnixNano())
 	for repository, n := range map[string]int64{app: 7, "hidden/app": 2} {
-		pulls := []*metav1.PullCount{{Repository: repository, Digest: a.put(t, repository, "u", nil, "").Bytes(), Count: n}}
-		a.do(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: pulls}}})
+		pulls := []*metav1.PullCount{{Repository: repository, Digest: f.put(t, repository, "u", nil, "").Bytes(), Count: n}}
+		f.mustPropose(&metav1.Command{Kind: &metav1.Command_AddPulls{AddPulls: &metav1.AddPulls{Pulls: pulls}}})
 	}
-	a.do(&metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: &metav1.MeasureDay{Number: meta.DayOf(then.UnixNano())}}})
+	f.mustPropose(&metav1.Command{Kind: &metav1.Command_MeasureDay{MeasureDay: &metav1.MeasureDay{Number: meta.DayOf(then.UnixNano())}}})
 
 	for project, pulls := range map[string]int{"pay": 7, "": 9} {
-		res, err := adminv1connect.NewUsageServiceClient(a.http, "http://s").GetUsage(t.Context(), &adminv1.GetUsageRequest{Project: project})
-		if a.must(err); len(res.GetDays()) != defaultUsageDays {
+		res, err := adminv1connect.NewUsageServiceClient(f.http, "http://s").GetUsage(t.Context(), &adminv1.GetUsageRequest{Project: project})
+		if f.must(err); len(res.GetDays()) != defaultUsageDays {
 			t.Fatalf("got %d days", len(res.GetDays()))
 		}
 		for i, d := range res.GetDays() {
@@ -41,19 +41,19 @@ func TestUsageHasEachDayUpToTodayUnderItsDate(t *testing.T) {
 	}
 }
 
-func TestUsageRefusesWhatIsNoProjectAndNoSpanOfDays(t *testing.T) {
-	o := newAccessFixture(t)
+func TestUsageRejectsInvalidProjectAndDays(t *testing.T) {
+	f := newAccessFixture(t)
 	for _, project := range []string{"**", "pay/api", "pay/**", "Pay", `pay\u0000`} {
-		o.want("root", "GetUsage", "{'project':'"+project+"'}", "invalid_argument", "before the first slash")
+		f.want("root", "GetUsage", "{'project':'"+project+"'}", "invalid_argument", "before the first slash")
 	}
-	o.want("root", "GetUsage", "{'days':181}", "invalid_argument", "expected 1 to 180")
-	o.want("root", "GetUsage", "{'days':-1}", "invalid_argument")
-	o.want("dev", "GetUsage", "{'project':'pay','days':180}", "!largest")
+	f.want("root", "GetUsage", "{'days':181}", "invalid_argument", "expected 1 to 180")
+	f.want("root", "GetUsage", "{'days':-1}", "invalid_argument")
+	f.want("dev", "GetUsage", "{'project':'pay','days':180}", "!largest")
 }
 
-func TestTheUsageOfLibraryTellsOfBareNamesOnlyWhoMayListThem(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "GetUsage", "{'project':'library'}", "'days':")
-	o.want("socket", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':[{'name':'r','who':['user:dev'],'role':'viewer','repositories':['library/**']}]}}")
-	o.want("dev", "GetUsage", "{'project':'library'}", "permission_denied", "without a slash")
+func TestUsageOfDefaultProjectNeedsListOnAllRepositories(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "GetUsage", "{'project':'library'}", "'days':")
+	f.want("socket", "ApplyPolicy", "{'revision':1,'sections':['rules'],'policy':{'rules':[{'name':'r','who':['user:dev'],'role':'viewer','repositories':['library/**']}]}}")
+	f.want("dev", "GetUsage", "{'project':'library'}", "permission_denied", "without a slash")
 }

@@ -26,15 +26,15 @@ func (fakeNotifier) Describe(_ *meta.View, w *metav1.Webhook) *adminv1.Webhook {
 
 func (fakeNotifier) Advice(*meta.View) ([]string, error) { return nil, nil }
 
-func TestTheWebhooksOfOthersAreNotThere(t *testing.T) {
-	o := newAccessFixture(t)
-	o.want("root", "CreateWebhook", "{'name':'hidden/w','repositories':'hidden/**'}", "'name':'hidden/w'")
-	o.want("root", "CreateWebhook", "{'name':'pay/w','repositories':'pay/**'}", "'name':'pay/w'")
-	o.want("lead", "CreateWebhook", "{'name':'hidden/w','repositories':'pay/**'}", "invalid_argument", "expected pay/NAME")
-	o.want("lead", "CreateWebhook", "{'name':'hook','repositories':'**'}", "permission_denied", "PROJECT/hook")
-	o.want("lead", "ListWebhooks", "{}", "[{'name':'pay/w'}]")
+func TestWebhooksOfOtherProjectsAreHidden(t *testing.T) {
+	f := newAccessFixture(t)
+	f.want("root", "CreateWebhook", "{'name':'hidden/w','repositories':'hidden/**'}", "'name':'hidden/w'")
+	f.want("root", "CreateWebhook", "{'name':'pay/w','repositories':'pay/**'}", "'name':'pay/w'")
+	f.want("lead", "CreateWebhook", "{'name':'hidden/w','repositories':'pay/**'}", "invalid_argument", "expected pay/NAME")
+	f.want("lead", "CreateWebhook", "{'name':'hook','repositories':'**'}", "permission_denied", "PROJECT/hook")
+	f.want("lead", "ListWebhooks", "{}", "[{'name':'pay/w'}]")
 	for _, method := range []string{"ListWebhooks", "TestWebhook", "ResendEvents", "RemoveWebhook"} {
-		if other, own := o.call("lead", method, "{'name':'hidden/w'}"), o.call("lead", method, "{'name':'pay/w'}"); codeIn(other) != "not_found" || codeIn(own) != "" {
+		if other, own := f.call("lead", method, "{'name':'hidden/w'}"), f.call("lead", method, "{'name':'pay/w'}"); codeIn(other) != "not_found" || codeIn(own) != "" {
 			t.Errorf("%s: %s, and of their own %s", method, other, own)
 		}
 	}

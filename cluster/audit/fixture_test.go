@@ -52,11 +52,11 @@ type fixture struct {
 
 func withFixture(t *testing.T, test func(*fixture)) {
 	synctest.Test(t, func(t *testing.T) {
-		s := &fixture{T: t, dir: t.TempDir(), archive: mem.New(5 << 20).Archive(), conns: map[string]*grpc.ClientConn{}}
+		f := &fixture{T: t, dir: t.TempDir(), archive: mem.New(5 << 20).Archive(), conns: map[string]*grpc.ClientConn{}}
 		store := must(kv.OpenMemory())
-		s.ledger = must(meta.NewSolo(store, func() int64 { return time.Now().Add(s.skew).UnixNano() }))
-		t.Cleanup(func() { check(errors.Join(s.ledger.Close(), store.Close())) })
-		test(s)
+		f.ledger = must(meta.NewSolo(store, func() int64 { return time.Now().Add(f.skew).UnixNano() }))
+		t.Cleanup(func() { check(errors.Join(f.ledger.Close(), store.Close())) })
+		test(f)
 	})
 }
 
@@ -65,15 +65,15 @@ func (f *fixture) propose(c *metav1.Command) uint64 {
 	return must(f.ledger.Propose(f.Context(), c)).GetIndex()
 }
 
-// change acquires locks, and returns the log index of the last.
-func (f *fixture) change(names ...string) (index uint64) {
+// acquireLocks acquires locks, and returns the log index of the last.
+func (f *fixture) acquireLocks(names ...string) (index uint64) {
 	for _, name := range names {
 		index = f.propose(&metav1.Command{Kind: &metav1.Command_AcquireLock{AcquireLock: &metav1.AcquireLock{Name: name, Holder: "h", Ttl: int64(time.Minute)}}})
 	}
 	return index
 }
 
-func (f *fixture) remove(id string) {
+func (f *fixture) removeNode(id string) {
 	f.propose(&metav1.Command{Kind: &metav1.Command_RemoveNode{RemoveNode: &metav1.RemoveNode{Id: id}}})
 }
 
@@ -120,19 +120,19 @@ func (f *fixture) search(t *Trail, q *query) (found []*Record, missing []string)
 	return found, missing
 }
 
-// finds matches the subjects of an action's records, followed by the missing parts, against a pattern.
-func (f *fixture) finds(t *Trail, action, want string) {
+// wantSearch matches the subjects of an action's records, followed by the missing parts, against a pattern.
+func (f *fixture) wantSearch(t *Trail, action, want string) {
 	f.Helper()
 	found, missing := f.search(t, &query{Action: action})
 	var got []string
 	for _, r := range found {
 		got = append(got, r.GetSubject())
 	}
-	f.matches(strings.Join(append(got, missing...), " "), want)
+	f.wantMatch(strings.Join(append(got, missing...), " "), want)
 }
 
-// verifies matches the findings, one per line, against a pattern.
-func (f *fixture) verifies(t *Trail, want string) {
+// wantFindings matches the findings of Verify, one per line, against a pattern.
+func (f *fixture) wantFindings(t *Trail, want string) {
 	f.Helper()
 	var got []string
 	check(t.Verify(f.Context(), func(r *adminv1.VerifyAuditResponse) error {
@@ -142,10 +142,10 @@ func (f *fixture) verifies(t *Trail, want string) {
 		got = append(got, r.GetMissing()...)
 		return nil
 	}))
-	f.matches(strings.Join(got, "\n"), want)
+	f.wantMatch(strings.Join(got, "\n"), want)
 }
 
-func (f *fixture) matches(got, want string) {
+func (f *fixture) wantMatch(got, want string) {
 	f.Helper()
 	if !regexp.MustCompile("^" + want + "$").MatchString(got) {
 		f.Errorf("got %q, expected %q", got, want)

@@ -14,32 +14,32 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func TestASearchHasAllNodesOrNamesThem(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		one, two := s.open("solo"), s.open("two")
-		s.change("a", "b")
+func TestSearchCoversAllNodesOrReportsMissingOnes(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		one, two := f.open("solo"), f.open("two")
+		f.acquireLocks("a", "b")
 		for i, name := range strings.Fields("1 2 3 4") {
 			time.Sleep(time.Second)
 			[]*Trail{one, two}[i%2].Record(pull(name))
 		}
-		s.finds(one, "lock", "a b")
-		s.run(two).Record(pull("5"))
-		s.finds(one, "pull", "1 2 3 4 5")
-		s.verifies(one, "")
-		s.conns["two"].Close()
-		s.finds(one, "pull", "1 2 3 4 .* node two .* is not responding.*")
-		s.verifies(one, ".* node two .* is not responding.*")
-		s.remove("two")
-		s.finds(one, "pull", "1 2 3 4")
-		s.open("lost")
-		s.remove("lost")
-		s.finds(one, "pull", "1 2 3 4 .* node lost was removed, and its records of pulls and denied requests are not in the backups")
+		f.wantSearch(one, "lock", "a b")
+		f.run(two).Record(pull("5"))
+		f.wantSearch(one, "pull", "1 2 3 4 5")
+		f.wantFindings(one, "")
+		f.conns["two"].Close()
+		f.wantSearch(one, "pull", "1 2 3 4 .* node two .* is not responding.*")
+		f.wantFindings(one, ".* node two .* is not responding.*")
+		f.removeNode("two")
+		f.wantSearch(one, "pull", "1 2 3 4")
+		f.open("lost")
+		f.removeNode("lost")
+		f.wantSearch(one, "pull", "1 2 3 4 .* node lost was removed, and its records of pulls and denied requests are not in the backups")
 	})
 }
 
-func TestEachFilterNarrows(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		trail := s.open("solo")
+func TestSearchFilters(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		trail := f.open("solo")
 		trail.Record(&Record{Action: "tag.delete", Outcome: refused, User: "ann", Repository: "pay/api", Tags: []string{"x", "v1"}, Ip: "192.0.2.7", Before: "sha256:abcd"})
 		now := timestamppb.Now()
 		later := timestamppb.New(time.Now().Add(time.Millisecond))
@@ -50,7 +50,7 @@ func TestEachFilterNarrows(t *testing.T) {
 		} {
 			for i, q := range pair {
 				q.Outcome = refused
-				if found, _ := s.search(trail, q); len(found) != 1-i {
+				if found, _ := f.search(trail, q); len(found) != 1-i {
 					t.Errorf("%v finds %v", q, found)
 				}
 			}
@@ -74,7 +74,7 @@ func (f *fixture) forge(node, stream string, change func(*Record) bool) {
 	check(j.Seal(0))
 }
 
-func TestHashesThatWereComputedAnewAreFound(t *testing.T) {
+func TestVerifyDetectsRecomputedHashes(t *testing.T) {
 	blame := func(r *Record) bool {
 		if r.GetSubject() == "b" {
 			r.User = "user:ben"
@@ -89,65 +89,65 @@ func TestHashesThatWereComputedAnewAreFound(t *testing.T) {
 		{changes, `gap two .* lacks the lock.acquire .*`, func(r *Record) bool { return r.GetSubject() != "b" }},
 		{pulls, `edit two .* the copy in the backups differ`, blame},
 	} {
-		withFixture(t, func(s *fixture) {
+		withFixture(t, func(f *fixture) {
 			if c.stream == changes {
-				s.archive = nil
+				f.archive = nil
 			}
-			one, two := s.open("solo"), s.open("two")
-			s.change("a", "b", "c")
+			one, two := f.open("solo"), f.open("two")
+			f.acquireLocks("a", "b", "c")
 			two.Record(pull("b"))
-			s.run(two)
-			s.forge("two", c.stream, c.change)
-			s.open("two")
-			s.verifies(one, c.want)
+			f.run(two)
+			f.forge("two", c.stream, c.change)
+			f.open("two")
+			f.wantFindings(one, c.want)
 		})
 	}
 }
 
-func TestFilesThatWereRemovedAreFound(t *testing.T) {
+func TestVerifyDetectsRemovedFiles(t *testing.T) {
 	for which, want := range []string{"record 1 is missing .* did not expire", "record 2 is missing before this file.*", "record 3 is missing at its end"} {
-		withFixture(t, func(s *fixture) {
-			s.archive = nil
-			trail := s.open("solo")
+		withFixture(t, func(f *fixture) {
+			f.archive = nil
+			trail := f.open("solo")
 			for range 3 {
 				trail.Record(pull("p"))
 				check(trail.syncAndSeal(0))
 			}
-			check(os.Remove(s.files("solo/pulls-*")[which]))
-			s.verifies(s.run(trail), "gap .* file was removed")
-			s.finds(trail, "pull", "p p some of pulls-.*")
-			s.verifies(s.open("solo"), "gap .* "+want)
+			check(os.Remove(f.files("solo/pulls-*")[which]))
+			f.wantFindings(f.run(trail), "gap .* file was removed")
+			f.wantSearch(trail, "pull", "p p some of pulls-.*")
+			f.wantFindings(f.open("solo"), "gap .* "+want)
 		})
 	}
 }
 
-func TestARemovedCopyAndARenamedFileAreFound(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		s.run(s.open("solo"))
-		trail, file := s.run(s.open("solo")), s.files("solo/requests-*")[0]
-		check(s.archive.Delete(s.Context(), archivePrefix+"solo/solo/"+filepath.Base(file)))
-		s.verifies(trail, "gap .* the copy in the backups was removed")
-		s.archive = nil
+func TestVerifyDetectsARemovedCopyAndARenamedFile(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.run(f.open("solo"))
+		trail, file := f.run(f.open("solo")), f.files("solo/requests-*")[0]
+		check(f.archive.Delete(f.Context(), archivePrefix+"solo/solo/"+filepath.Base(file)))
+		f.wantFindings(trail, "gap .* the copy in the backups was removed")
+		f.archive = nil
 		check(os.Rename(file, strings.ReplaceAll(file, "-20000101T", "-19990101T")))
-		s.verifies(s.open("solo"), "edit .* the times in its name do not match .*")
+		f.wantFindings(f.open("solo"), "edit .* the times in its name do not match .*")
 	})
 }
 
-func TestAReaderThatRestsHoldsNoOtherUp(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		s.change("a")
-		trail := s.open("solo")
-		check(trail.Search(s.Context(), nil, func(*adminv1.SearchAuditResponse) error {
-			s.finds(trail, "lock", "a")
+func TestBlockedReaderDoesNotBlockOthers(t *testing.T) {
+	withFixture(t, func(f *fixture) {
+		f.acquireLocks("a")
+		trail := f.open("solo")
+		check(trail.Search(f.Context(), nil, func(*adminv1.SearchAuditResponse) error {
+			f.wantSearch(trail, "lock", "a")
 			return nil
 		}))
 	})
 }
 
 func TestASearchAcceptsTheConfiguredAdminActions(t *testing.T) {
-	withFixture(t, func(s *fixture) {
-		trail := s.open("solo", func(c *Config) { c.AdminActions = []string{"note.set"} })
+	withFixture(t, func(f *fixture) {
+		trail := f.open("solo", func(c *Config) { c.AdminActions = []string{"note.set"} })
 		trail.Record(&Record{Action: "note.set", Outcome: accepted, Subject: "found"})
-		s.finds(s.run(trail), "note.set", "found")
+		f.wantSearch(f.run(trail), "note.set", "found")
 	})
 }

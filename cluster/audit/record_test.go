@@ -23,7 +23,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestEachFieldAndEventHasItsNameAndThePageHasIt(t *testing.T) {
+func TestFieldsAndActionsAreNamedAndDocumented(t *testing.T) {
 	if got, want := len(fields)+1, new(Record).ProtoReflect().Descriptor().Fields().Len(); got != want {
 		t.Errorf("%d of %d fields have names", got, want)
 	}
@@ -60,7 +60,7 @@ func FuzzAnyTextStaysTextInOneLine(f *testing.F) {
 	})
 }
 
-func TestSyslogLosesNoLineToAServerThatHungUp(t *testing.T) {
+func TestSyslogReconnectsWithoutLosingALine(t *testing.T) {
 	server := must(net.ListenTCP("tcp", &net.TCPAddr{IP: net.IPv4(127, 0, 0, 1)}))
 	defer server.Close()
 	check(server.SetDeadline(time.Now().Add(time.Minute)))
