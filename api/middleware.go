@@ -13,7 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/api/redact"
 )
 
-// ErrDeadline is the cancellation cause of a request that exceeds Config.RequestTimeout.
+// ErrDeadline is the cancellation cause of a request that exceeds Config.RequestTimeout. Long-running requests, such as
+// layer transfers and tag lists, are exempt from that timeout.
 var ErrDeadline = errors.New("request took longer than http.requesttimeout")
 
 // ErrDraining is the cancellation cause of a request that is aborted because the server shuts down.

@@ -48,7 +48,7 @@ const (
 	// leaderlessTimeout is how long a node has no leader before it asks its peers whether it was removed.
 	leaderlessTimeout = 2 * time.Second
 	// confirmTimeout is how long a leader tries to confirm its leadership for a Membership request. It is below
-	// rpcTimeout.
+	// rpcTimeout, so that the response arrives before the caller times out.
 	confirmTimeout = time.Second
 )
 
@@ -68,7 +68,7 @@ func departedError(node, cluster string, d *departure) error {
 		ErrDeparted, node, cluster, d.How, d.When.UTC().Format(time.RFC3339))
 }
 
-// leave implements Node.Leave.
+// leave implements Node.Leave. It retries the removal while its outcome is unknown.
 func (m *membership) leave(ctx context.Context, force bool, by *metav1.Envelope) error {
 	m.leaving.Store(true)
 	_, err := m.removal.remove(ctx, m.id, force, false, by)
@@ -113,7 +113,7 @@ func (m *membership) watch(ctx context.Context) error {
 		}
 		how := m.departureReason(ctx)
 		if how == "" || ctx.Err() != nil || m.leaving.Load() {
-			return nil // during Leave, that method marks the directory and its caller stops the node
+			return nil // if the node is leaving, leave records the departure and the caller of Leave stops the node
 		}
 		if err := m.recordDeparture(how); err != nil {
 			return err
@@ -239,8 +239,9 @@ func (m *membership) wasLeftBehind(ctx context.Context) bool {
 	return false
 }
 
-// checkRemoved tells the caller whether it was removed. Only a leader that confirms its leadership reports a removal: the
-// caller may have joined under a newer leader, and a reported removal is final.
+// checkRemoved handles the Membership request that wasRemoved sends from the node caller.
+// Only a leader that confirms its leadership reports a removal: the caller may have joined under a newer leader, and a
+// reported removal is final.
 func (m *membership) checkRemoved(ctx context.Context, caller string) *clusterv1.MembershipResponse {
 	before, err := m.term.readIndex()
 	if err != nil || !m.roster.isRemoved(caller) || m.reader.catchUp(ctx, confirmTimeout, 0) != nil {

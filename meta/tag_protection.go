@@ -10,9 +10,9 @@ import (
 )
 
 // Guard checks a change in one repository against its tags (META-10). The access rules must allow the caller to change
-// each affected tag, and no protection or pin may forbid the change. Apply and previews both use it. Each method returns
-// nil, KIND_DENIED, KIND_TOO_LARGE, or KIND_IMMUTABLE with the protection and the tag in Names. A Guard is valid until
-// its View is closed.
+// each affected tag, and no protection or pin may forbid the change. This is how immutable tags are enforced. Apply and
+// previews both use it. Each method returns nil, KIND_DENIED, KIND_TOO_LARGE, or KIND_IMMUTABLE with the protection and
+// the tag in Names. A Guard is valid until its View is closed.
 type Guard struct {
 	access     Access
 	rights     policy.Rights

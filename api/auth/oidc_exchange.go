@@ -16,7 +16,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// LoginPath is the endpoint at which an ID token is exchanged for a secret.
+// LoginPath is the endpoint at which an ID token is exchanged for a secret. Each token can be exchanged only once.
 //
 //	GET     responds with Providers
 //	POST    takes a form with id_token, and optionally username (the robot), expires_in (seconds) and description;
@@ -73,7 +73,8 @@ func (a *Authenticator) handleExchange(r *http.Request) (s *Session, err error) 
 	return s, err
 }
 
-// hashClaims identifies a verified token by its payload, because its signature and base64 encoding are malleable.
+// hashClaims returns the hash by which a second exchange of a verified token is detected. It covers only the decoded
+// payload, because the signature and the base64 encoding are malleable.
 func hashClaims(token string) []byte {
 	_, rest, _ := strings.Cut(token, ".")
 	payload, _, _ := strings.Cut(rest, ".")
@@ -96,7 +97,8 @@ func (a *Authenticator) exchangeToken(r *http.Request, l *login, c *metav1.Trade
 	_, _ = rand.Read(random[:]) // never fails
 	secret, sum := policy.NewSecret(l.Subject, random)
 	if c.Subject, c.Secret.Sha256 = l.Subject, sum[:]; err == nil {
-		actor := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)} // the node acts, under the user's name
+		// The actor has no Subject: the node issues the secret on its own authority, and events show the user's name.
+		actor := policy.Identity{Name: l.Name, Method: l.Method, Address: a.cfg.ClientAddress(r)}
 		err = a.proposeAs(r.Context(), actor, &metav1.Command{Kind: &metav1.Command_TradeToken{TradeToken: c}})
 	}
 	if token.Person != nil {

@@ -89,9 +89,9 @@ func (c *Console) ownTokens(v *visit) ([]*adminv1.Secret, error) {
 	switch {
 	case ok:
 	case v.user.CanLogIn:
-		return nil, refuse(http.StatusUnauthorized, "problem.advice.login")
+		return nil, newConsoleError(http.StatusUnauthorized, "problem.advice.login")
 	default:
-		return nil, refuse(http.StatusNotFound, "act.tokens.nologin")
+		return nil, newConsoleError(http.StatusNotFound, "act.tokens.nologin")
 	}
 	list, err := invoke(v, c.api.Access.ListTokens, &adminv1.ListTokensRequest{User: user})
 	return list.GetTokens(), err

@@ -106,7 +106,7 @@ func (c *Console) routeFrame() {
 	c.mux.Handle("GET "+Path, http.RedirectHandler(home, http.StatusFound))
 	c.mux.Handle("GET "+assetPath+"{name}", c.assets)
 	c.open("POST /ui/language", c.chooseLanguage)
-	c.open("/", func(*visit) error { return refuse(http.StatusNotFound, "frame.nopage") })
+	c.open("/", func(*visit) error { return newConsoleError(http.StatusNotFound, "frame.nopage") })
 }
 
 // ServeHTTP implements http.Handler.
@@ -155,9 +155,9 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 	unknown := c.identify(v)
 	switch {
 	case c.origins.Check(v.r) != nil:
-		return refuse(http.StatusForbidden, "frame.origin")
+		return newConsoleError(http.StatusForbidden, "frame.origin")
 	case !utf8.ValidString(v.r.URL.Path): // the API accepts only UTF-8
-		return refuse(http.StatusNotFound, "frame.nopage")
+		return newConsoleError(http.StatusNotFound, "frame.nopage")
 	case unknown != nil && !open:
 		return unknown
 	}
@@ -190,6 +190,6 @@ func (c *Console) acquireSlot(v *visit) error {
 		v.releaseSlot = sync.OnceFunc(func() { <-slots })
 		return nil
 	case <-time.After(slotTimeout):
-		return refuse(http.StatusTooManyRequests, "frame.busy")
+		return newConsoleError(http.StatusTooManyRequests, "frame.busy")
 	}
 }

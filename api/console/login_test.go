@@ -19,7 +19,7 @@ func (g *harness) calling(path string, call func(*visit) error) func() error {
 	errs := make(chan error, 1)
 	g.console.get(path, func(v *visit) error {
 		errs <- call(v)
-		return refuse(http.StatusNotFound, "frame.nopage")
+		return newConsoleError(http.StatusNotFound, "frame.nopage")
 	})
 	return func() error {
 		g.get(path)

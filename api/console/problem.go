@@ -19,12 +19,16 @@ type consoleError struct {
 	args   []any
 }
 
-func (r *consoleError) Error() string { return r.key }
+func (e *consoleError) Error() string { return e.key }
 
-func refuse(status int, key string, args ...any) error { return &consoleError{status, key, args} }
+func newConsoleError(status int, key string, args ...any) error {
+	return &consoleError{status, key, args}
+}
 
 // badRequest returns a 400 error with a translated message.
-func badRequest(key string, args ...any) error { return refuse(http.StatusBadRequest, key, args...) }
+func badRequest(key string, args ...any) error {
+	return newConsoleError(http.StatusBadRequest, key, args...)
+}
 
 // problem is an error prepared for display: a title, the server's message, and advice.
 type problem struct {

@@ -73,7 +73,7 @@ func (v *visit) readForm() error {
 	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, most)
 	err := v.r.ParseForm()
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return cmp.Or(v.user.ended, refuse(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(most)))
+		return cmp.Or(v.user.ended, newConsoleError(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(most)))
 	}
 	if err != nil {
 		return badRequest("frame.form.broken")

@@ -17,6 +17,7 @@ import (
 // failureTTL is how long an upstream's last failure is reported if no further request is made.
 const failureTTL = 10 * time.Minute
 
+// unavailable returns a KIND_UNAVAILABLE error. problem completes the sentence "the upstream of PATTERN ...".
 func unavailable(from *meta.Proxied, problem string) *meta.Error {
 	return meta.Refuse(metav1.Kind_KIND_UNAVAILABLE, metav1.Noun_NOUN_PROXY, "the upstream of %s %s", from.Proxy.GetRepositories(), problem)
 }
@@ -82,8 +83,9 @@ func (f *fetcher) upstreamError(ctx context.Context, noun metav1.Noun, item stri
 	return unavailable(f.from, "does not respond")
 }
 
-// clientError converts a job's error to one for clients. A failure inside this cluster must not look like "not found" or
-// a client error.
+// clientError converts a fetch job's error to one for clients. The upstream's "not found", a full store, and denials by a
+// quota, freeze or policy are returned unchanged. Any other failure becomes KIND_UNAVAILABLE, so that it cannot look like
+// missing content or a bad request.
 func (f *fetcher) clientError(ctx context.Context, err error) error {
 	if err == nil || errors.As(err, new(notFoundError)) || errors.Is(err, blobs.ErrNoRoom) {
 		return err

@@ -14,7 +14,7 @@ import (
 )
 
 const (
-	// chunkSize is the length of every chunk but the last, in bytes.
+	// chunkSize is the length of every chunk but the last, in bytes after compression.
 	chunkSize = 8 << 20
 	// compressionWindow is the zstd window size in bytes, which is also what a reader must keep in memory.
 	compressionWindow = 4 << 20

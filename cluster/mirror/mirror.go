@@ -17,7 +17,8 @@
 //   - MIRROR-3: A rule has at most one run at a time, in addition to its events. A new leader repeats at most one round,
 //     and does not resend content that the target already has.
 //   - MIRROR-4: If events were trimmed before they were read, a run compares all tags. A run never deletes.
-//   - MIRROR-5: A deletion is replicated only if a user deleted the tag, and only by the tag's name.
+//   - MIRROR-5: A deletion is replicated only if a user deleted the tag, and only by the tag's name. Deleting by digest
+//     would also delete the image's other tags.
 //   - MIRROR-6: Pontoon clusters that mirror each other converge on the last write of a tag, and then stop copying it.
 //   - MIRROR-7: A rule reads and writes only its own repositories, and only while its creator is their admin. The
 //     creator's exemptions from tag protection do not apply to the rule.
@@ -64,12 +65,13 @@ type Config struct {
 	Log    *slog.Logger
 	// Remote returns the egress-filtered client of a remote. It must return the same client until the remote changes.
 	Remote func(ctx context.Context, name string) (*remote.Client, error)
-	Into   func(repository string, envelope *metav1.Envelope) Pusher
+	// Into returns a Pusher for a repository of this cluster. Its commands carry the envelope, which identifies the actor.
+	Into func(repository string, envelope *metav1.Envelope) Pusher
 	// Open reads a blob of this cluster, starting at offset.
 	Open func(ctx context.Context, blob *metav1.Blob, offset int64) (io.ReadCloser, error)
 	// HasUser reports whether the htpasswd file contains a user. The metadata store does not know these users.
 	HasUser func(name string) bool
-	// ReadOnly is the reason why this node may not modify images, or nil if it may.
+	// ReadOnly is the reason why this node may not modify images, or nil if it may. It stops only rules that pull.
 	ReadOnly error
 }
 

@@ -20,8 +20,8 @@ import (
 const reloadPollInterval = 10 * time.Second
 
 // runReloader reloads the cluster's certificates, its secrets and the storage credentials on SIGHUP and when their files
-// change, until ctx is canceled. It reloads the registry's certificate only on SIGHUP. After a failed reload, the old
-// values remain in use and the next poll retries.
+// change, until ctx is canceled. After a failed reload, the old values remain in use and the next poll retries.
+// SIGHUP also forces a reload of the registry's certificate, whose files package api polls itself.
 func (r *registry) runReloader(ctx context.Context) error {
 	hup := make(chan os.Signal, 1)
 	signal.Notify(hup, syscall.SIGHUP)
@@ -48,6 +48,7 @@ func (r *registry) runReloader(ctx context.Context) error {
 		case <-ctx.Done():
 			return nil
 		case <-hup:
+			// Update the checksums, so that the next poll does not reload the same changes.
 			trust.changed()
 			store.changed()
 			// Reload the groups separately, so that an unresponsive store does not keep new secrets from being used.
@@ -163,7 +164,8 @@ func (r *registry) renewCredentials(ctx context.Context, section string, renew f
 	return nil
 }
 
-// noteFixedCredentials makes the store's health check explain why new credentials would need a restart, if they would.
+// noteFixedCredentials informs the store's health check if storage.s3 credentials come from environment variables. The
+// check then explains that changing them requires a restart.
 func (r *registry) noteFixedCredentials() {
 	if r.settings.Read == nil {
 		return
