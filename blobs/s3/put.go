@@ -7,7 +7,6 @@ import (
 	"errors"
 	"fmt"
 	"io"
-	"strings"
 
 	"github.com/aws/aws-sdk-go-v2/aws"
 	"github.com/aws/aws-sdk-go-v2/service/s3"
@@ -92,89 +91,4 @@ func (s *Store) send(ctx context.Context, c content, fn func(context.Context, *b
 			return err
 		}
 	}
-}
-
-// createMultipart starts a multipart upload. A retry may leave an unreferenced upload behind, which the orphan sweep
-// aborts.
-func (b *bucket) createMultipart(ctx context.Context, key string) (id string, err error) {
-	full, err := b.fullKey(key)
-	if err != nil {
-		return "", err
-	}
-	sse, keyID := b.encryption()
-	input := &s3.CreateMultipartUploadInput{
-		Bucket: &b.config.Bucket, Key: full,
-		ServerSideEncryption: sse, SSEKMSKeyId: keyID, StorageClass: types.StorageClass(b.config.StorageClass),
-	}
-	err = b.call(ctx, 0, func(ctx context.Context) error {
-		return b.withChecksumFallback(func(withChecksum bool) error {
-			if input.ChecksumAlgorithm = ""; withChecksum {
-				input.ChecksumAlgorithm = types.ChecksumAlgorithmCrc32c
-			}
-			out, err := b.client.CreateMultipartUpload(ctx, input)
-			if err == nil {
-				id = aws.ToString(out.UploadId)
-			}
-			return err
-		})
-	})
-	if err == nil && id == "" {
-		err = fmt.Errorf("the response has no upload id: %w", blobs.ErrUnavailable)
-	}
-	if err != nil {
-		return "", fmt.Errorf("create multipart upload %s: %w", key, err)
-	}
-	return id, nil
-}
-
-// uploadPart uploads c as a part. Retries are safe because they send the same number and bytes.
-func (s *Store) uploadPart(ctx context.Context, key, id string, number int32, c content) (blobs.Part, error) {
-	full, err := s.fullKey(key)
-	if err != nil {
-		return blobs.Part{}, err
-	}
-	part := blobs.Part{Number: number, Size: c.size}
-	input := &s3.UploadPartInput{Bucket: &s.config.Bucket, Key: full, UploadId: &id, PartNumber: &number, ContentLength: aws.Int64(c.size)}
-	err = s.send(ctx, c, func(ctx context.Context, b *body) error {
-		return s.withChecksumFallback(func(withChecksum bool) error {
-			if _, err := b.Seek(0, io.SeekStart); err != nil {
-				return err
-			}
-			if input.Body, input.ChecksumCRC32C, part.Checksum = b, nil, ""; withChecksum {
-				input.ChecksumCRC32C = encodeChecksum(c.crc)
-				part.Checksum = checksumPrefix + *input.ChecksumCRC32C
-			}
-			out, err := s.client.UploadPart(ctx, input)
-			if err == nil {
-				part.ETag = aws.ToString(out.ETag)
-			}
-			return err
-		})
-	})
-	if err != nil {
-		return blobs.Part{}, fmt.Errorf("upload part %d of %s: %w", number, key, err)
-	}
-	return part, nil
-}
-
-// completeMultipart assembles exactly the given parts into the object. Retries are safe; see joinParts.
-func (b *bucket) completeMultipart(ctx context.Context, key, id string, parts []blobs.Part) error {
-	full, err := b.fullKey(key)
-	if err != nil {
-		return err
-	}
-	list := make([]types.CompletedPart, len(parts))
-	for n, p := range parts {
-		list[n] = types.CompletedPart{PartNumber: aws.Int32(p.Number), ETag: aws.String(p.ETag)}
-		if sum, ok := strings.CutPrefix(p.Checksum, checksumPrefix); ok && !b.noChecksums.Load() {
-			list[n].ChecksumCRC32C = &sum
-		}
-	}
-	return b.call(ctx, partsSize(parts)/16, func(ctx context.Context) error { // allow extra time, because some servers copy the data
-		_, err := b.client.CompleteMultipartUpload(ctx, &s3.CompleteMultipartUploadInput{
-			Bucket: &b.config.Bucket, Key: full, UploadId: &id,
-			MultipartUpload: &types.CompletedMultipartUpload{Parts: list},
-		})
-		return err
-	})
 }
