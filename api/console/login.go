@@ -101,9 +101,9 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		// A 401 requires a challenge, which would make the browser open its own login dialog.
 		page.Problem.Status = http.StatusForbidden
-		page.Problem.Said, page.Problem.Advice = auth.Reason(failed), v.language.html("login.advice.refused")
+		page.Problem.Message, page.Problem.Advice = auth.Reason(failed), v.language.html("login.advice.refused")
 		if errors.Is(failed, auth.ErrWrongLogin) {
-			page.Problem.Said, page.Problem.Advice = "", v.language.html("login.advice.wrong")
+			page.Problem.Message, page.Problem.Advice = "", v.language.html("login.advice.wrong")
 		}
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
 		page.Problem.Advice = v.language.html("login.advice.later")

@@ -35,9 +35,9 @@ type problem struct {
 	// Status is the HTTP status to use if the problem is the page's only content.
 	Status int
 	Title  string
-	// Said is the server's message, in English. It may be empty.
-	Said   string
-	Advice template.HTML
+	// Message is the server's message, in English. It may be empty.
+	Message string
+	Advice  template.HTML
 }
 
 // Tone returns warn for a missing permission or name, and bad for other problems.
@@ -65,7 +65,7 @@ func (v *visit) problem(err error) *problem {
 	if status == http.StatusGatewayTimeout && v.r.Method == http.MethodPost {
 		kind = "unknown"
 	}
-	return &problem{Status: status, Title: v.text("problem.title." + kind), Said: message, Advice: v.language.html("problem.advice." + kind)}
+	return &problem{Status: status, Title: v.text("problem.title." + kind), Message: message, Advice: v.language.html("problem.advice." + kind)}
 }
 
 func statusOf(err error) int {
@@ -137,8 +137,8 @@ func kindOfStatus(status int) string {
 // errorPage is the page for a request that failed entirely.
 type errorPage struct {
 	*problem
-	// Again is the URL for a retry, or empty if retrying would not help.
-	Again     string
+	// RetryURL is the URL for a retry, or empty if retrying would not help.
+	RetryURL  string
 	RequestID string
 	// Cluster is true if the cluster page may have more information.
 	Cluster bool
@@ -168,7 +168,7 @@ func (v *visit) fail(err error) {
 	v.setRetryAfter(err)
 	page.Cluster = page.Status >= http.StatusServiceUnavailable && !v.user.anonymous()
 	if page.Status == http.StatusTooManyRequests || page.Status >= http.StatusInternalServerError {
-		page.Again = v.here()
+		page.RetryURL = v.here()
 	}
 	if page.Status == http.StatusInternalServerError {
 		v.console.cfg.Log.Error("console page failed", "route", v.r.Pattern, "request", page.RequestID, "error", err)
