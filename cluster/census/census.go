@@ -24,7 +24,7 @@ import (
 )
 
 const (
-	// The pause between two passes is pauseFactor times the duration of the first, and at least minPause.
+	// The pause after a pass is pauseFactor times the duration of that pass, and at least minPause.
 	minPause, pauseFactor = 10 * time.Second, 8
 	// recountInterval is how often an unchanged state is counted again, because signatures, exemptions and grace periods
 	// expire.

@@ -80,8 +80,8 @@ type Figures struct {
 // Figures returns the current statistics. It does not read the metadata store.
 func (e *Examiner) Figures() Figures {
 	f := Figures{Examined: e.examined.Load(), Failed: e.failed.Load()}
-	if a := e.backlog.Load(); a != nil {
-		f.Waiting, f.Failing = a.count()
+	if b := e.backlog.Load(); b != nil {
+		f.Waiting, f.Failing = b.count()
 	}
 	return f
 }

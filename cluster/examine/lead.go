@@ -121,14 +121,14 @@ func (t *term) serveUrgent(ctx context.Context) error {
 			if _, busy := inProgress.LoadOrStore(i.image, true); busy {
 				continue
 			}
-			examine := func() error {
+			verify := func() error {
 				defer inProgress.Delete(i.image)
 				t.process(ctx, i.image, true)
 				return nil
 			}
 			if i.failed.IsZero() {
-				serving.Go(examine)
-			} else if !retrying.TryGo(examine) {
+				serving.Go(verify)
+			} else if !retrying.TryGo(verify) {
 				inProgress.Delete(i.image)
 			}
 		}

@@ -12,7 +12,7 @@ const (
 // sweep is a walk over the manifests of one repository or of all. Only term.runBackground modifies it.
 type sweep struct {
 	all bool
-	// repository and after are the position of the walk. A full sweep starts with an empty repository.
+	// repository and after are the position of the walk. In a full sweep, repository is "" at first.
 	repository string
 	after      meta.Digest
 }

@@ -39,7 +39,7 @@ const (
 	// maxRetryDelay.
 	pollInterval, maxRetryDelay = time.Second, 8 * time.Second
 	// A per-node consumer publishes its cursor after publishAfter events, or after publishInterval if there were fewer.
-	// That is often enough for trimming.
+	// Trimming of the event log waits for the published cursor, but needs no more frequent updates.
 	publishAfter, publishInterval = 1000, time.Hour
 	// proposeTimeout limits a cursor update.
 	proposeTimeout = 5 * time.Second

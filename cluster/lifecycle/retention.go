@@ -46,8 +46,9 @@ func (s *tagCounts) add(verdicts []*meta.Verdict) {
 // approvalFloor is how many tags of a project a scheduled run may remove even if they exceed the percentage.
 const approvalFloor = 5
 
-// needsApproval reports whether a scheduled run must leave the project alone. Without the floor, a small project could never lose
-// a single tag. The floor covers at most half of the tags, so it does not let a run empty a small project.
+// needsApproval reports whether a scheduled run must skip the project because it would remove more than percent of its
+// tags. Without approvalFloor, a small project could never lose a single tag. That allowance covers at most half of the
+// tags, so it does not let a run empty a small project.
 func (s *tagCounts) needsApproval(percent int64) bool {
 	return 100*s.removed > percent*s.tags && s.removed > min(approvalFloor, s.tags/2)
 }
@@ -117,9 +118,9 @@ func (r *retentionRun) plan(ctx context.Context, throttle func() error) (err err
 		})
 		for _, j := range page {
 			project := meta.ProjectOf(j.Repository)
-			sum := cmp.Or(r.projects[project], &tagCounts{})
-			r.projects[project] = sum
-			sum.add(j.Verdicts)
+			counts := cmp.Or(r.projects[project], &tagCounts{})
+			r.projects[project] = counts
+			counts.add(j.Verdicts)
 			j.Rules, j.Verdicts = nil, slices.DeleteFunc(j.Verdicts, func(v *meta.Verdict) bool { return !v.Remove })
 			if len(j.Verdicts) > 0 {
 				r.removals = append(r.removals, j)

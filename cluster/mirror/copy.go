@@ -40,14 +40,14 @@ type pair struct {
 }
 
 // newPair returns the pair for a rule. If the local side has a snapshot, its copies are dry runs.
-func newPair(h localSide, base *remote.Client) *pair {
-	rule := h.row.GetRule()
+func newPair(local localSide, base *remote.Client) *pair {
+	rule := local.row.GetRule()
 	limited := transfer.ForJob(base, "mirror").Limited(remote.Limits{RequestsPerSecond: rule.GetRequestsPerSecond(), BytesPerSecond: rule.GetBytesPerSecond()})
-	p := &pair{rule: rule, base: base, local: h, remote: remoteSide{transfer.Remote(limited), limited}}
+	p := &pair{rule: rule, base: base, local: local, remote: remoteSide{transfer.Remote(limited), limited}}
 	if p.source, p.target = p.local, p.remote; rule.GetPull() {
 		p.source, p.target = p.target, p.source
 	}
-	c := transfer.Config{Source: p.source, Target: copyTarget{p.target, p}, Dry: h.snapshot != nil, Sent: func(n int64) { h.m.bytes.Add(uint64(n)) }}
+	c := transfer.Config{Source: p.source, Target: copyTarget{p.target, p}, Dry: local.snapshot != nil, Sent: func(n int64) { local.m.bytes.Add(uint64(n)) }}
 	p.failFastCopier = transfer.New(c)
 	c.Patience = maxRateLimitWait
 	p.waitingCopier = transfer.New(c)
@@ -78,7 +78,8 @@ func selects(rule *metav1.MirrorRule, tag string) bool {
 	return (len(rule.GetTags()) == 0 || policy.MatchesTag(rule.GetTags(), tag)) && !policy.MatchesTag(rule.GetExceptTags(), tag)
 }
 
-// concerns reports whether a rule selects a tag or the tag is a signature tag. Signatures are copied with their images.
+// concerns reports whether a tag is selected by the rule or is a signature tag. Signature tags always qualify, because
+// signatures are copied with their images.
 func concerns(rule *metav1.MirrorRule, tag string) bool {
 	return selects(rule, tag) || meta.SubjectOfTag(tag) != ""
 }
@@ -96,7 +97,7 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 	if !strings.Contains(p.rule.GetRepositories(), "*") {
 		return []string{p.rule.GetRepositories()}, nil
 	}
-	back := renameOf(p.rule).Reverse()
+	toLocal := renameOf(p.rule).Reverse()
 	for name, err := range p.source.catalog(ctx) {
 		ok := true
 		switch {
@@ -105,7 +106,7 @@ func (p *pair) repositories(ctx context.Context) (names []string, err error) {
 		case err != nil:
 			return nil, err
 		case p.rule.GetPull():
-			name, ok = back.Apply(name)
+			name, ok = toLocal.Apply(name)
 		}
 		if ok && meta.ParseRepository(name) == nil {
 			names = append(names, name)
@@ -175,8 +176,8 @@ func (p *pair) subjectOf(ctx context.Context, r route, reference string) (meta.D
 		image, err := p.source.lookup(ctx, r.from, subject.String())
 		return image.digest, err
 	}
-	named, err := p.source.lookup(ctx, r.from, reference)
-	if named.digest == subject {
+	tagged, err := p.source.lookup(ctx, r.from, reference)
+	if tagged.digest == subject {
 		return "", err
 	}
 	return subject, err
@@ -232,7 +233,7 @@ func (p *pair) copyTag(ctx context.Context, r route, t *metav1.MirrorTask, count
 	}
 	if before := to; err == nil && changed { // the copy may have taken long, so check the target again
 		if to, keep, err = p.checkTarget(ctx, r, tag, from); err == nil && to.digest != before.digest && to.digest != from.digest {
-			return errMoved // that write may have reached the source by now, and from would undo it
+			return errMoved // the target's new value may have reached the source by now, and writing the old value would undo it
 		}
 	}
 	switch {

@@ -30,7 +30,7 @@ func (p *pair) isEcho(ctx context.Context, r route, tag string, from tagValue) (
 			continue
 		}
 		first, err := p.source.lookup(ctx, shorter.from, tag)
-		if transfer.Passing(err) { // a repository that may not be read cannot have been copied
+		if transfer.Passing(err) { // other errors are ignored: a repository that may not be read cannot have been copied
 			return false, err
 		}
 		if first.digest == from.digest && first.written.GetTime() == from.written.GetTime() {

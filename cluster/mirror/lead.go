@@ -33,12 +33,12 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 			m.cfg.Log.Warn("replication cannot read the cluster's state; retrying", "error", err)
 		}
 		warned = err != nil
-		for name, s := range handles {
-			if active[name].GetCreated().GetIndex() != s.created {
-				s.stop() // also interrupts a layer transfer or a hanging request
+		for name, handle := range handles {
+			if active[name].GetCreated().GetIndex() != handle.created {
+				handle.stop() // also interrupts a layer transfer or a hanging request
 			}
 			select {
-			case <-s.done:
+			case <-handle.done:
 				delete(handles, name)
 			default:
 			}
@@ -46,10 +46,10 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 		for name, row := range active {
 			if _, busy := handles[name]; !busy { // at most one worker per mirror (MIRROR-3)
 				workerCtx, stop := context.WithCancel(ctx)
-				s := workerHandle{row.GetCreated().GetIndex(), stop, make(chan struct{})}
-				handles[name] = s
+				handle := workerHandle{row.GetCreated().GetIndex(), stop, make(chan struct{})}
+				handles[name] = handle
 				workers.Go(func() {
-					defer close(s.done)
+					defer close(handle.done)
 					(&worker{m: m, row: row, finished: map[taskKey]*attempt{}, reportedAt: time.Now()}).run(workerCtx)
 				})
 			}

@@ -55,7 +55,8 @@ type round struct {
 	outage, full error
 }
 
-// add returns the attempt for a task, and creates it if the round has none for that tag yet.
+// add returns the attempt for a task, and creates it if the round has none for that tag yet. An existing attempt keeps
+// its task.
 func (r *round) add(t *metav1.MirrorTask) *attempt {
 	if r.byKey[keyOf(t)] == nil {
 		if previous := r.setbacks[keyOf(t)]; previous != nil { // a run's listing may still contain a tag whose deletion is waiting for a retry
@@ -205,7 +206,7 @@ func (w *worker) recordFailure(r *round, cause error) {
 
 // completeRound fills in the command for a round in which every task has succeeded or becomes a setback (MIRROR-2).
 func (w *worker) completeRound(r *round, c *metav1.AdvanceMirror) {
-	now, p, failed, copied := time.Now(), r.progress, 0, false
+	now, p, remoteFailures, copied := time.Now(), r.progress, 0, false
 	for _, a := range r.attempts {
 		previous := r.setbacks[keyOf(a.task)]
 		a.count = cmp.Or(a.count, &metav1.MirrorCount{})
@@ -214,7 +215,7 @@ func (w *worker) completeRound(r *round, c *metav1.AdvanceMirror) {
 			a.count.Failed++
 			c.Setbacks = append(c.Setbacks, w.newSetback(a, previous, now))
 			if isRemoteError(a.err) {
-				failed++
+				remoteFailures++
 			}
 		case a.task.GetReference() == "": // the repository's tags can be listed again, so a run is needed
 			p.Owed = now.UnixNano()
@@ -225,14 +226,14 @@ func (w *worker) completeRound(r *round, c *metav1.AdvanceMirror) {
 		copied = copied || a.count.GetCopied() > 0
 		w.addCounts(r, a, a.count)
 	}
-	if copied || failed < failureThreshold && r.full == nil && len(r.setbacks) == 0 {
+	if copied || remoteFailures < failureThreshold && r.full == nil && len(r.setbacks) == 0 {
 		w.backoffs = 0
 	}
 	switch {
 	case r.full != nil:
 		w.recordFailure(r, r.full)
 		w.backOff(fullBackoff)
-	case failed >= failureThreshold && !copied:
+	case remoteFailures >= failureThreshold && !copied:
 		w.backOff(outageBackoff)
 		fallthrough
 	default:

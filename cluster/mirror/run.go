@@ -31,46 +31,46 @@ const afterLastTag = "~"
 
 // next returns the page that follows the run's position. If a repository's tags cannot be listed, the page gets a task
 // without a reference, whose failure is handled like any other.
-func (w *runListing) next(ctx context.Context, p *pair, run *metav1.MirrorRun) (s runPage, err error) {
-	if w.begun != run.GetBegun() {
+func (l *runListing) next(ctx context.Context, p *pair, run *metav1.MirrorRun) (page runPage, err error) {
+	if l.begun != run.GetBegun() {
 		names, err := p.repositories(ctx)
 		if err != nil {
-			return s, err
+			return page, err
 		}
-		*w = runListing{begun: run.GetBegun(), repositories: names}
+		*l = runListing{begun: run.GetBegun(), repositories: names}
 	}
-	s.repository, s.tag = run.GetRepository(), run.GetTag()
-	i, _ := slices.BinarySearch(w.repositories, s.repository)
-	for listed := 0; i < len(w.repositories); i++ {
-		if name := w.repositories[i]; name != s.repository {
-			if listed++; listed > tasksPerSource || len(s.tasks) >= tasksPerSource {
-				return s, nil
+	page.repository, page.tag = run.GetRepository(), run.GetTag()
+	i, _ := slices.BinarySearch(l.repositories, page.repository)
+	for listed := 0; i < len(l.repositories); i++ {
+		if name := l.repositories[i]; name != page.repository {
+			if listed++; listed > tasksPerSource || len(page.tasks) >= tasksPerSource {
+				return page, nil
 			}
-			s.repository, s.tag = name, ""
+			page.repository, page.tag = name, ""
 		}
-		if s.tag == afterLastTag {
+		if page.tag == afterLastTag {
 			continue
 		}
-		if w.tagsOf != s.repository {
-			tags, err := p.sourceTags(ctx, p.route(s.repository))
+		if l.tagsOf != page.repository {
+			tags, err := p.sourceTags(ctx, p.route(page.repository))
 			if err != nil {
-				s.tasks, s.tag = append(s.tasks, &metav1.MirrorTask{Repository: s.repository}), afterLastTag
-				return s, nil
+				page.tasks, page.tag = append(page.tasks, &metav1.MirrorTask{Repository: page.repository}), afterLastTag
+				return page, nil
 			}
-			w.tagsOf, w.tags = s.repository, tags
+			l.tagsOf, l.tags = page.repository, tags
 		}
-		first, done := slices.BinarySearch(w.tags, s.tag)
+		first, done := slices.BinarySearch(l.tags, page.tag)
 		if done {
 			first++
 		}
-		for _, tag := range w.tags[first:] {
-			if len(s.tasks) >= tasksPerSource {
-				return s, nil
+		for _, tag := range l.tags[first:] {
+			if len(page.tasks) >= tasksPerSource {
+				return page, nil
 			}
-			s.tasks, s.tag = append(s.tasks, &metav1.MirrorTask{Repository: s.repository, Reference: tag}), tag
+			page.tasks, page.tag = append(page.tasks, &metav1.MirrorTask{Repository: page.repository, Reference: tag}), tag
 		}
-		s.tag = afterLastTag
+		page.tag = afterLastTag
 	}
-	s.end = true
-	return s, nil
+	page.end = true
+	return page, nil
 }

@@ -34,7 +34,8 @@ type tagValue struct {
 	digest meta.Digest
 	// written is nil if the registry reports no provenance. Only Pontoon reports it.
 	written *metav1.Provenance
-	// pushed is nil in the same cases. writable means that the mirror may correct the push time.
+	// pushed is nil if the registry reports no push time. Only Pontoon reports it. writable means that the mirror may
+	// correct the push time.
 	pushed   *metav1.PushTime
 	writable bool
 }

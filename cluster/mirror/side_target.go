@@ -89,16 +89,16 @@ func (t copyTarget) Resolve(ctx context.Context, repository, tag string) (meta.D
 	if err != nil || from.digest == to.digest {
 		return to.digest, err
 	}
-	ours, err := t.p.source.Manifest(ctx, r.from, from.digest)
+	sourceManifest, err := t.p.source.Manifest(ctx, r.from, from.digest)
 	if err != nil {
 		return "", err
 	}
-	theirs, err := t.side.Manifest(ctx, r.to, to.digest)
+	targetManifest, err := t.side.Manifest(ctx, r.to, to.digest)
 	if err != nil {
 		return "", err
 	}
 	// Cosign rewrites the whole list for each signature. A superset overwrites nothing, and a subset is merely outdated.
-	adds, lacks := outlineOf(ours).contains(outlineOf(theirs)), outlineOf(theirs).contains(outlineOf(ours))
+	adds, lacks := outlineOf(sourceManifest).contains(outlineOf(targetManifest)), outlineOf(targetManifest).contains(outlineOf(sourceManifest))
 	if adds && !lacks || adds == lacks && t.p.replaces(r, from, to) {
 		return to.digest, nil
 	}

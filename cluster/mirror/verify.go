@@ -142,12 +142,12 @@ func (s *verification) compareAll(ctx context.Context) error {
 }
 
 func (s *verification) compareRepository(ctx context.Context, r route) error {
-	var ours, theirs []string
+	var sourceTags, targetTags []string
 	err := s.retryRateLimited(ctx, func() (err error) {
-		if ours, err = s.sourceTags(ctx, r); err != nil {
+		if sourceTags, err = s.sourceTags(ctx, r); err != nil {
 			return err
 		}
-		theirs, err = s.tags(ctx, s.target, r.to)
+		targetTags, err = s.tags(ctx, s.target, r.to)
 		return ignoreNotFound(err)
 	})
 	if err != nil {
@@ -155,18 +155,18 @@ func (s *verification) compareRepository(ctx context.Context, r route) error {
 	}
 	g, ctx := errgroup.WithContext(ctx)
 	g.SetLimit(concurrency)
-	for i := 0; i < len(ours) && ctx.Err() == nil; i++ {
+	for i := 0; i < len(sourceTags) && ctx.Err() == nil; i++ {
 		g.Go(func() error {
-			if err := s.retryRateLimited(ctx, func() error { return s.compareTag(ctx, r, ours[i]) }); err != nil {
-				return s.recordError(ctx, r, ours[i], err)
+			if err := s.retryRateLimited(ctx, func() error { return s.compareTag(ctx, r, sourceTags[i]) }); err != nil {
+				return s.recordError(ctx, r, sourceTags[i], err)
 			}
 			return nil
 		})
 	}
 	err = context.Cause(ctx)
 	err = cmp.Or(g.Wait(), err)
-	for _, tag := range theirs {
-		if _, both := slices.BinarySearch(ours, tag); err == nil && !both && !isAttachment(tag) {
+	for _, tag := range targetTags {
+		if _, both := slices.BinarySearch(sourceTags, tag); err == nil && !both && !isAttachment(tag) {
 			err = s.record(&adminv1.MirrorDifference{Repository: r.local, Tag: tag, Kind: kindExtra})
 		}
 	}
@@ -180,38 +180,38 @@ func (s *verification) compareTag(ctx context.Context, r route, tag string) erro
 	if subject, err := s.subjectOf(ctx, r, tag); err != nil || subject != "" { // attachments are compared with their image
 		return err
 	}
-	ours, err := s.local.lookup(ctx, r.local, tag)
+	localValue, err := s.local.lookup(ctx, r.local, tag)
 	if err != nil {
 		return err
 	}
-	theirs, err := s.remote.lookup(ctx, r.remote, tag)
+	remoteValue, err := s.remote.lookup(ctx, r.remote, tag)
 	if err != nil {
 		return err
 	}
-	from := ours
+	from := localValue
 	if s.rule.GetPull() {
-		from = theirs
+		from = remoteValue
 	}
-	if ours.digest != theirs.digest {
+	if localValue.digest != remoteValue.digest {
 		if echo, err := s.isEcho(ctx, r, tag, from); echo || err != nil { // an echo is not meant to be copied
 			return err
 		}
 	}
-	d := &adminv1.MirrorDifference{Repository: r.local, Tag: tag, Here: ours.digest.String(), There: theirs.digest.String()}
+	d := &adminv1.MirrorDifference{Repository: r.local, Tag: tag, Here: localValue.digest.String(), There: remoteValue.digest.String()}
 	switch {
-	case ours.digest == "" || theirs.digest == "":
+	case localValue.digest == "" || remoteValue.digest == "":
 		d.Kind = kindMissing
-	case ours.digest != theirs.digest:
+	case localValue.digest != remoteValue.digest:
 		d.Kind = kindDiffers
-		d.Newer, err = s.newerSide(ctx, r, tag, ours, theirs)
+		d.Newer, err = s.newerSide(ctx, r, tag, localValue, remoteValue)
 	case !s.tagsOnly:
 		d.Kind = kindIncomplete
-		d.Reason, err = s.describeMissing(ctx, r, ours.digest)
+		d.Reason, err = s.describeMissing(ctx, r, localValue.digest)
 	}
 	switch {
 	case err != nil:
 		return err
-	case ours.digest == theirs.digest && d.GetReason() == "":
+	case localValue.digest == remoteValue.digest && d.GetReason() == "":
 		return s.record(nil)
 	}
 	return s.record(d)
@@ -229,19 +229,19 @@ func (s *verification) describeMissing(ctx context.Context, r route, d meta.Dige
 
 // newerSide returns the side with the newer value. It compares write times if the remote reports them. Otherwise the
 // remote is behind if it has a digest that the local tag had earlier.
-func (s *verification) newerSide(ctx context.Context, r route, tag string, ours, theirs tagValue) (side string, err error) {
+func (s *verification) newerSide(ctx context.Context, r route, tag string, localValue, remoteValue tagValue) (side string, err error) {
 	switch {
-	case theirs.written != nil && isLater(ours, theirs):
+	case remoteValue.written != nil && isLater(localValue, remoteValue):
 		return newerHere, nil
-	case theirs.written != nil:
+	case remoteValue.written != nil:
 		return newerThere, nil
 	}
 	err = s.local.read(ctx, r.local, func(v *meta.View) error {
-		if had, err := v.Mirrors().OnceNamed(r.local, tag, theirs.digest); had || err != nil {
+		if had, err := v.Mirrors().OnceNamed(r.local, tag, remoteValue.digest); had || err != nil {
 			side = newerHere
 			return err
 		}
-		if _, err := v.Manifest(r.local, theirs.digest); err != nil { // unknown here, so it was pushed after this state or from another source
+		if _, err := v.Manifest(r.local, remoteValue.digest); err != nil { // unknown here, so it was pushed after this state or from another source
 			side = newerThere
 		}
 		return nil

@@ -20,7 +20,7 @@ const (
 	// starves the others.
 	tasksPerSource = 32
 	// A cursor that has only skipped events is stored after reportAfter events, or after reportInterval if there were
-	// fewer. That is often enough for trimming.
+	// fewer. Trimming of the event log waits for the stored cursor, but needs no more frequent updates.
 	reportAfter, reportInterval = 1000, time.Hour
 )
 
@@ -117,8 +117,8 @@ func (w *worker) planEvents(v *meta.View, r *round) (err error) {
 		if r.byKey[keyOf(task)] == nil && len(r.attempts) >= tasksPerSource {
 			return false
 		}
-		j := r.add(task)
-		j.task, j.event = task, e.EventCursor // the last event decides whether the tag was deleted
+		a := r.add(task)
+		a.task, a.event = task, e.EventCursor // the last event decides whether the tag was deleted
 		return true
 	})
 }
@@ -160,7 +160,7 @@ func nextRun(row *metav1.Mirror) int64 {
 		return 0
 	}
 	s, err := schedule.Parse(row.GetRule().GetSchedule())
-	if err != nil { // Check accepted it on a node that knows other time zones
+	if err != nil { // Check accepted the schedule, but on a node that knows a time zone that this node lacks
 		s, _ = schedule.Parse("@hourly")
 	}
 	return s.Next(time.Unix(0, last.GetEnded()).UTC()).UnixNano()

@@ -63,8 +63,8 @@ func (r *retryRound) recordFailure(n *metav1.Notice, o outcome) (again bool) {
 }
 
 func (c *sender) deadLetter(ctx context.Context, e delivery, o outcome) error {
-	deadLetter := &metav1.SetAside{Notice: e.notice, Reason: o.summary, Again: !o.rejectsEvent()}
-	s := &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(e.cursor), SetAside: deadLetter}
+	row := &metav1.SetAside{Notice: e.notice, Reason: o.summary, Again: !o.rejectsEvent()}
+	s := &metav1.WebhookStep{Name: c.name, Created: c.created, Cursor: cursorOf(e.cursor), SetAside: row}
 	c.locked(func() {
 		s.Progress = &metav1.WebhookProgress{Accepted: c.progress.GetAccepted(), Delivered: c.progress.GetDelivered(), CatchUp: e.catchUp}
 	})

@@ -165,15 +165,15 @@ func findings(v *meta.View, e *metav1.Event) *payload.Findings {
 }
 
 func references(v *meta.View, d meta.Digest) (all []v1.Descriptor) {
-	var names struct {
+	var manifest struct {
 		Config            *v1.Descriptor
 		Layers, Manifests []v1.Descriptor
 	}
-	if body, err := v.ManifestBody(d); err != nil || json.Unmarshal(body, &names) != nil {
+	if body, err := v.ManifestBody(d); err != nil || json.Unmarshal(body, &manifest) != nil {
 		return nil
 	}
-	if names.Config != nil {
-		all = append(all, *names.Config)
+	if manifest.Config != nil {
+		all = append(all, *manifest.Config)
 	}
-	return slices.Concat(all, names.Layers, names.Manifests)
+	return slices.Concat(all, manifest.Layers, manifest.Manifests)
 }

@@ -18,7 +18,7 @@ import (
 
 const (
 	// A cursor that has only skipped events is stored after reportAfter events, or after reportInterval if there were
-	// fewer. That is often enough for trimming.
+	// fewer. Trimming of the event log waits for the stored cursor, but needs no more frequent updates.
 	reportAfter, reportInterval = 5000, time.Hour
 	// maxSteps limits the progress updates in one proposal. One poll reads at most tailPages pages of tailPageSize events
 	// for all webhooks.
@@ -55,8 +55,8 @@ type eventSummary struct {
 	complete bool
 }
 
-func (t eventSummary) touches(row *metav1.Webhook) bool {
-	for name := range t.repositories {
+func (s eventSummary) touches(row *metav1.Webhook) bool {
+	for name := range s.repositories {
 		if covers(row, name) {
 			return true
 		}

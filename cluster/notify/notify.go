@@ -144,7 +144,7 @@ func (n *Notifier) Run(ctx context.Context) error {
 		}
 		if err == nil {
 			since = polled
-		} else if len(missing) > 0 { // no quorum, or the cluster version is too old; Advice reports the latter
+		} else if len(missing) > 0 { // no quorum, or the cluster's command version is too old for webhooks; Advice reports the latter
 			pause = pollInterval
 		}
 		if !pace.Wait(ctx, pause) {

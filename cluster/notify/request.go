@@ -88,16 +88,16 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 	if err != nil {
 		return 0, err
 	}
-	to := h.Endpoint
+	endpoint := h.Endpoint
 	if e, ok := n.renewed.Load(h.row.GetName()); ok {
-		to = e.(Endpoint) // the map holds only Endpoints
+		endpoint = e.(Endpoint) // the map holds only Endpoints
 	}
-	req, err := http.NewRequestWithContext(ctx, http.MethodPost, to.URL, bytes.NewReader(body))
+	req, err := http.NewRequestWithContext(ctx, http.MethodPost, endpoint.URL, bytes.NewReader(body))
 	if err != nil {
 		return 0, err
 	}
 	req.Header = header
-	for name, values := range to.Headers {
+	for name, values := range endpoint.Headers {
 		req.Header[http.CanonicalHeaderKey(name)] = values
 	}
 	client := n.filtered
@@ -116,9 +116,9 @@ func (n *Notifier) post(ctx context.Context, h *hook, m payload.Message) (status
 // describeError describes a failed request without quoting err. Errors of net/http contain the URL, and the response of a
 // server that does not speak HTTP.
 func describeError(err error, timeout time.Duration) string {
-	for _, plain := range []error{egress.ErrForbidden, errRedirect} {
-		if errors.Is(err, plain) {
-			return plain.Error()
+	for _, known := range []error{egress.ErrForbidden, errRedirect} {
+		if errors.Is(err, known) {
+			return known.Error()
 		}
 	}
 	var errno syscall.Errno

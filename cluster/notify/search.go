@@ -92,19 +92,19 @@ func (h *hook) repositoryPrefix() string {
 // searchTags finds the next tag whose last update was trimmed before it was delivered (NOTIFY-3). It skips tags that were
 // updated later, because their events are still in the log.
 func (s *search) searchTags(v *meta.View, h *hook) error {
-	w := s.catchUp
-	if w.GetRepository() == "" || !covers(h.row, w.GetRepository()) {
+	position := s.catchUp
+	if position.GetRepository() == "" || !covers(h.row, position.GetRepository()) {
 		return s.nextRepository(v, h)
 	}
-	page, more, err := v.Tags(w.GetRepository(), w.GetTag(), searchPageSize)
+	page, more, err := v.Tags(position.GetRepository(), position.GetTag(), searchPageSize)
 	if err != nil && meta.KindOf(err) != metav1.Kind_KIND_UNKNOWN {
 		return err
 	}
 	for _, tag := range page {
-		if w.Tag = tag.Name; meta.EndOf(tag.GetRevision()).Compare(s.cursor) <= 0 || tag.GetRevision() > w.GetThrough().GetIndex() {
+		if position.Tag = tag.Name; meta.EndOf(tag.GetRevision()).Compare(s.cursor) <= 0 || tag.GetRevision() > position.GetThrough().GetIndex() {
 			continue
 		}
-		if s.notice, err = h.catchUpNotice(v, w.GetRepository(), tag); err != nil || s.notice != nil {
+		if s.notice, err = h.catchUpNotice(v, position.GetRepository(), tag); err != nil || s.notice != nil {
 			return err
 		}
 	}

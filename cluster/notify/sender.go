@@ -22,8 +22,8 @@ const (
 	// probeRounds is how many times a receiver must accept a probe and then fail on an event before it is dead-lettered
 	// (NOTIFY-2).
 	probeRounds = 3
-	// Config.Patience is divided by rejectedDivisor if the status rejects the event, and multiplied by weakProbeFactor if
-	// a successful probe would prove little.
+	// Config.Patience is divided by rejectedDivisor if the status code rejects the event, and multiplied by
+	// weakProbeFactor if a successful probe would not prove that the receiver works.
 	rejectedDivisor, weakProbeFactor = 10, 24
 )
 
@@ -82,7 +82,8 @@ func (c *sender) run(ctx context.Context) {
 	defer c.locked(func() { c.busy = false })
 	for more := true; more; {
 		var e delivery
-		// Use a linearizable read, so that a deposed leader stops sending before it falls behind its successor.
+		// Use a linearizable read, so that a deposed leader stops sending and does not repeat old events after its
+		// successor has sent newer ones.
 		switch err := c.n.view(ctx, meta.Read{}, func(v *meta.View) error { return c.plan(v, &e) }); {
 		case err != nil, e.hook == nil:
 			return
@@ -124,23 +125,24 @@ func (c *sender) plan(v *meta.View, e *delivery) error {
 }
 
 // advanceCursor moves the cursor to the end of a search. accepted is the event that the receiver accepted, or nil.
-func (c *sender) advanceCursor(f search, accepted *metav1.Notice) {
+func (c *sender) advanceCursor(result search, accepted *metav1.Notice) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	p := c.progress
-	c.cursor, p.CatchUp, c.unreported = f.cursor, f.catchUp, c.unreported+f.read
-	if f.trimmed {
+	c.cursor, p.CatchUp, c.unreported = result.cursor, result.catchUp, c.unreported+result.read
+	if result.trimmed {
 		c.n.cfg.Log.Warn("events were trimmed before a webhook delivered them: it sends the current digests of their tags, and no deletions", "webhook", c.name)
 	}
 	if accepted != nil {
 		recordAccepted(p, accepted)
 	}
-	if f.notice != nil || f.end {
+	if result.notice != nil || result.end {
 		c.failures, p.Waiting, p.Failure, p.Failing = 0, 0, "", 0
 	}
 }
 
-// recordAccepted must be called for every event that the receiver accepts, because an older probe could move a tag back.
+// recordAccepted records a delivery and selects the next probe. It must be called for every event that the receiver
+// accepts, because resending an older event as the probe could move a tag back at the receiver.
 func recordAccepted(p *metav1.WebhookProgress, n *metav1.Notice) {
 	if p.Delivered = time.Now().UnixNano(); p.GetAccepted() == nil || isBlobEvent(p.GetAccepted()) || !isBlobEvent(n) {
 		p.Accepted = n
@@ -192,18 +194,18 @@ func (c *sender) recordFailure(e delivery, o outcome) {
 // shouldProbe reports whether it is time to test if the event itself causes the failures. The status alone cannot prove
 // that: receivers respond with 400 to a wrong secret, and with 500 to a body that they cannot parse.
 func (c *sender) shouldProbe(e delivery, o outcome) bool {
-	patience := c.n.cfg.Patience
+	minWait := c.n.cfg.Patience
 	switch {
 	case o.isThrottled():
 		c.suspectSince = time.Now()
 		return false
 	case o.rejectsEvent():
-		patience /= rejectedDivisor
+		minWait /= rejectedDivisor
 	case e.probe.Action != e.message.Action, e.row.GetAgain() > 0:
 		// A receiver whose database is down still accepts events that it ignores or recognizes as duplicates.
-		patience *= weakProbeFactor
+		minWait *= weakProbeFactor
 	}
-	return c.failures >= probeRounds && time.Since(c.suspectSince) >= patience
+	return c.failures >= probeRounds && time.Since(c.suspectSince) >= minWait
 }
 
 // probe sends the probe and the failing event alternately, and reports whether only the event keeps failing (NOTIFY-2).

@@ -60,11 +60,11 @@ func budgetMessage(b remote.Budget) *clusterv1.RemoteBudget {
 }
 
 func budgetOf(m *clusterv1.RemoteBudget) remote.Budget {
-	in := func(d int64) (t time.Time) {
+	fromNow := func(d int64) (t time.Time) {
 		if d > 0 {
 			t = time.Now().Add(time.Duration(d))
 		}
 		return t
 	}
-	return remote.Budget{Limit: m.GetLimit(), Remaining: m.GetRemaining(), Window: time.Duration(m.GetWindow()), Until: in(m.GetUntil()), Refill: in(m.GetRefill())}
+	return remote.Budget{Limit: m.GetLimit(), Remaining: m.GetRemaining(), Window: time.Duration(m.GetWindow()), Until: fromNow(m.GetUntil()), Refill: fromNow(m.GetRefill())}
 }

@@ -103,8 +103,8 @@ func New(c Config) *Remotes {
 func (r *Remotes) Close() {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	for _, m := range r.clients {
-		m.transport.CloseIdleConnections()
+	for _, c := range r.clients {
+		c.transport.CloseIdleConnections()
 	}
 	for _, t := range r.direct {
 		t.CloseIdleConnections()
@@ -135,16 +135,16 @@ func (r *Remotes) view(ctx context.Context, read meta.Read, fn func(*meta.View) 
 func (r *Remotes) clientOf(ctx context.Context, row *metav1.Remote) (*remote.Client, error) {
 	r.mu.Lock()
 	defer r.mu.Unlock()
-	if m := r.clients[row.GetName()]; m != nil && m.revision == row.GetChanged().GetIndex() {
-		return m.Client, nil
+	if c := r.clients[row.GetName()]; c != nil && c.revision == row.GetChanged().GetIndex() {
+		return c.Client, nil
 	}
-	m, err := r.newClient(row, r.accountOf(row))
+	c, err := r.newClient(row, r.accountOf(row))
 	if err != nil {
 		return nil, err
 	}
 	r.evictOutdated(ctx)
-	r.clients[row.GetName()] = m
-	return m.Client, nil
+	r.clients[row.GetName()] = c
+	return c.Client, nil
 }
 
 // accountOf returns the remote's shared account. Its name includes the revision, so that no token is reused after a
@@ -158,23 +158,23 @@ func (r *Remotes) newClient(row *metav1.Remote, account remote.Shared) (*cachedC
 	if err != nil {
 		return nil, &remote.Error{Kind: remote.ErrDenied, Message: err.Error()}
 	}
-	m := &cachedClient{revision: row.GetChanged().GetIndex(), transport: r.newTransport(row)}
-	m.Client, err = remote.New(remote.Config{
-		URL: row.GetUrl(), Transport: m.transport, Login: remote.Password(row.GetUser(), password), Limits: limitsOf(row),
+	c := &cachedClient{revision: row.GetChanged().GetIndex(), transport: r.newTransport(row)}
+	c.Client, err = remote.New(remote.Config{
+		URL: row.GetUrl(), Transport: c.transport, Login: remote.Password(row.GetUser(), password), Limits: limitsOf(row),
 		Shared: account, UserAgent: r.cfg.UserAgent,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("remote %s: %w", row.GetName(), err)
 	}
-	return m, nil
+	return c, nil
 }
 
 // evictOutdated drops the cached clients of remotes that were changed or deleted. Running jobs keep using their client.
 func (r *Remotes) evictOutdated(ctx context.Context) {
 	_ = r.view(ctx, meta.Read{Local: true}, func(v *meta.View) error { // errors are ignored: the next new client retries
-		for name, m := range r.clients {
-			if row, _ := v.Remote(name); row.GetChanged().GetIndex() != m.revision {
-				m.transport.CloseIdleConnections()
+		for name, c := range r.clients {
+			if row, _ := v.Remote(name); row.GetChanged().GetIndex() != c.revision {
+				c.transport.CloseIdleConnections()
 				delete(r.clients, name)
 			}
 		}

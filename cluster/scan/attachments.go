@@ -71,19 +71,19 @@ func (p *pipeline) attach(ctx context.Context, item workItem, findings []*metav1
 			p.queue.Schedule(item, time.Now().Add(retryDelay))
 		}
 	}
-	own, err := p.evaluate(ctx, item, []string{item.repository}, findings)
+	attachments, err := p.evaluate(ctx, item, []string{item.repository}, findings)
 	if err != nil {
 		return err
 	}
 	var put *metav1.PutReport
 	err = p.view(ctx, func(v *meta.View) (err error) {
-		put, err = v.PlanAttachments(item.repository, item.digest, p.Name, own)
+		put, err = v.PlanAttachments(item.repository, item.digest, p.Name, attachments)
 		return err
 	})
 	if err == nil && put != nil {
 		err = p.propose(ctx, &metav1.Command{Kind: &metav1.Command_PutReport{PutReport: put}})
 	}
-	p.failures.update(item, slices.ContainsFunc(own.GetDocuments(), isUnread))
+	p.failures.update(item, slices.ContainsFunc(attachments.GetDocuments(), isUnread))
 	return err
 }
 
@@ -164,7 +164,7 @@ func (p *pipeline) reevaluate(ctx context.Context, m image) error {
 	if err != nil {
 		return err
 	}
-	shared := len(m.report.GetDocuments()) > 0 // it was written before version 10
+	shared := len(m.report.GetDocuments()) > 0 // the report was written before the cluster reached command version 10
 	if isolated {
 		repositories = repositories[:1:1]
 	}

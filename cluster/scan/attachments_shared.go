@@ -10,8 +10,9 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// Until a cluster has version 10, VEX statements can be stored only in the report that all repositories share. This file keeps
-// trusted statements in effect during an upgrade, and moves them out of the shared report afterwards.
+// Until a cluster reaches command version 10, VEX statements can be stored only in the report that all repositories
+// share. This file keeps trusted statements in effect during an upgrade, and moves them out of the shared report
+// afterwards.
 
 // annotateShared writes the statements of the trusted repositories into findings, and returns their documents.
 func (p *pipeline) annotateShared(ctx context.Context, item workItem, repositories []string, findings []*metav1.Finding) ([]*metav1.Document, error) {
@@ -27,7 +28,7 @@ func (p *pipeline) annotateShared(ctx context.Context, item workItem, repositori
 		f.Vex, f.VexHonoured = statements[name(f)].GetVex(), statements[name(f)].GetVexHonoured()
 	}
 	for _, d := range all.GetDocuments() {
-		d.Trouble = "" // the field requires version 10
+		d.Trouble = "" // the field requires command version 10
 	}
 	return all.GetDocuments(), err
 }

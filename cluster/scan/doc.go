@@ -20,7 +20,7 @@
 //     arguments. Its run time and output are limited, and its process group is killed when it exits. Its pull token
 //     expires with the scan's timeout.
 //   - SCAN-5: A VEX statement suppresses a vulnerability only if its author pushed it to a repository in
-//     Config.HonourVEX. From cluster version 10 on, an attachment affects only the repository that holds it.
+//     Config.HonourVEX. From command version 10 on, an attachment affects only the repository that holds it.
 //   - SCAN-6: Nothing is scanned while the cluster is paused, and nothing is proposed while nothing changes.
 //   - SCAN-7: No scanner is given an image with a layer that it would fetch from a URL in the manifest.
 //   - SCAN-8: The missing layers of an image in a pull-through cache are fetched before its scan. If that fails, the scan

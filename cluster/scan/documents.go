@@ -73,11 +73,11 @@ func (c *Config) evaluateTrust(d *document, copied *metav1.ManifestCopy) {
 	}
 }
 
-// isLayer reports whether the document is the layer with the given digest. In doubt it returns true, which is the
-// untrusted case.
+// isLayer reports whether the document is the layer with the given digest. It returns true if the document's digest is
+// invalid, so that the document is treated as copied and gets the stricter trust check.
 func (d *document) isLayer(packed []byte) bool {
-	own, err := meta.ParseDigest(d.layer.Digest.String())
-	return err != nil || own == meta.Digest(packed)
+	digest, err := meta.ParseDigest(d.layer.Digest.String())
+	return err != nil || digest == meta.Digest(packed)
 }
 
 func isVEX(d *metav1.Document) bool { return d.GetKind() == "vex" }
@@ -226,7 +226,7 @@ func (s *search) searchManifest(d meta.Digest, place string) error {
 
 func (s *search) isSignature(d meta.Digest) bool {
 	return slices.ContainsFunc(s.template.subjects, func(subject meta.Digest) bool {
-		signatures, _ := s.v.Signatures(s.template.repository, subject) // the view retains a storage error
+		signatures, _ := s.v.Signatures(s.template.repository, subject) // a storage error is not lost: the view keeps it
 		return slices.Contains(signatures, d)
 	})
 }

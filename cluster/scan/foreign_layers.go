@@ -24,11 +24,11 @@ func (p *pipeline) checkNoForeignLayers(ctx context.Context, m image) error {
 		Digest string
 		URLs   []string
 	}
-	var named struct {
+	var parsed struct {
 		Config descriptor
 		Layers []descriptor
 	}
-	if err := json.Unmarshal(body, &named); err != nil {
+	if err := json.Unmarshal(body, &parsed); err != nil {
 		return fmt.Errorf("read its manifest: %w", err)
 	}
 	granted := map[string]meta.Digest{} // the blobs that the scanner's token can pull
@@ -36,7 +36,7 @@ func (p *pipeline) checkNoForeignLayers(ctx context.Context, m image) error {
 		granted[meta.Digest(d).String()] = meta.Digest(d)
 	}
 	return p.view(ctx, func(v *meta.View) error {
-		for _, part := range append(named.Layers, named.Config) {
+		for _, part := range append(parsed.Layers, parsed.Config) {
 			if len(part.URLs) == 0 {
 				continue
 			}

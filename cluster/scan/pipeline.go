@@ -14,13 +14,13 @@ import (
 )
 
 const (
-	// checkAttempts is the number of consecutive failed health checks after which a scanner is down. Policies then do not
-	// wait for it.
+	// checkAttempts is the number of consecutive failed health checks after which a scanner counts as down. Tag updates
+	// then do not wait for its reports.
 	checkAttempts = 3
 	// recheckDelay is the first delay before a scanner that is down is checked again. It doubles up to Scanner.Check.
 	recheckDelay = 2 * time.Second
-	// A scanner whose health check takes longer than checkStallTime is also down until it responds. Trivy scans nothing
-	// while it waits for a database.
+	// A scanner whose health check takes longer than checkStallTime also counts as down until it responds, because Trivy
+	// scans nothing while it waits for a database.
 	checkStallTime = 2 * time.Minute
 	// maxClockSkew is how far in the future a database date may be. A later date is ignored, because the database would
 	// never become old.

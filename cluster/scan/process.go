@@ -67,8 +67,8 @@ func (p *pipeline) read(ctx context.Context, item workItem) (m image, err error)
 		if m.report, err = v.Report(item.digest, p.Name); err != nil {
 			return err
 		}
-		from, _ := v.Proxies().Of(item.repository) // nothing is fetched if the proxy denies it, and findMissingBlob reports storage errors
-		m.cached = from != nil && p.Cache != nil
+		proxy, _ := v.Proxies().Of(item.repository) // nothing is fetched if the proxy denies it, and findMissingBlob reports storage errors
+		m.cached = proxy != nil && p.Cache != nil
 		m.missingBlob, err = findMissingBlob(v, item, m.row)
 		return err
 	})
@@ -183,10 +183,10 @@ func (p *pipeline) buildReport(ctx context.Context, m image, h *health) (*metav1
 
 // fetchLayers completes an image in a pull-through cache, and returns the reason if it cannot. The reason names no proxy, project or
 // quota, because every repository with the same digest shows the report.
-func (p *pipeline) fetchLayers(ctx context.Context, m image) (trouble string) {
-	fetching, cancel := context.WithTimeout(ctx, p.Timeout)
+func (p *pipeline) fetchLayers(ctx context.Context, m image) (reason string) {
+	fetchCtx, cancel := context.WithTimeout(ctx, p.Timeout)
 	defer cancel()
-	err := p.Cache.FetchLayers(fetching, m.repository, m.digest)
+	err := p.Cache.FetchLayers(fetchCtx, m.repository, m.digest)
 	if err == nil {
 		if m, err = p.read(ctx, m.workItem); err == nil && m.missingBlob == "" {
 			return ""

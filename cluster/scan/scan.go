@@ -142,7 +142,7 @@ type term struct {
 	pipelines []*pipeline
 	// cursor is the position of the last processed event.
 	cursor meta.EventCursor
-	// isolated is true once the cluster has version 10, which stores attachments per repository.
+	// isolated is true once the cluster has reached command version 10, which stores attachments per repository.
 	isolated bool
 }
 

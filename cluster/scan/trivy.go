@@ -42,9 +42,9 @@ type trivyVersion struct {
 
 // before reports whether the version is older than 0.minor. A build without a version number is assumed to be recent.
 func (v trivyVersion) before(minor int) bool {
-	var own int
-	_, err := fmt.Sscanf(strings.TrimPrefix(v.Version, "v"), "0.%d", &own)
-	return err == nil && own < minor
+	var actual int
+	_, err := fmt.Sscanf(strings.TrimPrefix(v.Version, "v"), "0.%d", &actual)
+	return err == nil && actual < minor
 }
 
 func (y *trivy) info(ctx context.Context) (scannerInfo, error) {
@@ -123,8 +123,8 @@ func (y *trivy) lockForUpdate() bool {
 // update downloads the databases that this node needs. A server has the vulnerability database, but clients identify Java archives.
 func (y *trivy) update(ctx context.Context) (err error) {
 	download := func(name, flag string) {
-		if _, failed := y.run(ctx, y.imageCommand(flag), nil); failed != nil {
-			err = errors.Join(err, fmt.Errorf("update the %s database: %w", name, failed))
+		if _, runErr := y.run(ctx, y.imageCommand(flag), nil); runErr != nil {
+			err = errors.Join(err, fmt.Errorf("update the %s database: %w", name, runErr))
 		}
 	}
 	if y.env["TRIVY_SERVER"] == "" && y.env["TRIVY_SKIP_DB_UPDATE"] != "true" {

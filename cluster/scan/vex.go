@@ -80,9 +80,9 @@ func (p *pipeline) readDocument(ctx context.Context, item workItem, d *document)
 	}
 	body, err := p.readBlob(ctx, d.repository, digest, maxVEX)
 	if err == nil && body == nil && p.Cache != nil {
-		fetching, cancel := context.WithTimeout(ctx, requestTimeout)
+		fetchCtx, cancel := context.WithTimeout(ctx, requestTimeout)
 		defer cancel()
-		if err = p.Cache.FetchLayers(fetching, d.repository, meta.Digest(d.GetManifest())); err == nil {
+		if err = p.Cache.FetchLayers(fetchCtx, d.repository, meta.Digest(d.GetManifest())); err == nil {
 			body, err = p.readBlob(ctx, d.repository, digest, maxVEX)
 		}
 	}
