@@ -34,8 +34,8 @@ import (
 const (
 	// maxBlobBytes is the size of the largest configuration or manifest that is read from the object store.
 	maxBlobBytes = 1 << 20
-	// costBudget is the cost at which Spent returns true. After reading twice as many bytes, a Reader reads no more
-	// manifests.
+	// costBudget is the cost, in bytes, at which Spent returns true. A Reader that has read twice that many bytes of
+	// manifests reads no more of them.
 	costBudget = 4 << 20
 	// storeTimeout limits the total time that a Reader waits for the object store, so that a hanging store does not block
 	// a listing.

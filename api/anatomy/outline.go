@@ -78,8 +78,8 @@ func (r *Reader) readTree(ctx context.Context, top *manifest) tree {
 	return t
 }
 
-// cost includes manifests that were already read for another tag, because the caller reads them again to add scan and
-// signature results.
+// cost returns the estimated cost of reading the tree, in bytes. It includes manifests that were already read for another
+// tag, because the caller reads them again to add scan and signature results.
 func (t tree) cost() (cost int64) {
 	const perLookup = 256
 	for _, m := range t.manifests {

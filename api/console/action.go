@@ -144,7 +144,7 @@ type scope string
 // Home returns the URL to which the scope's pages link back.
 func (s scope) Home() string { return homeOf(string(s)) }
 
-// Named reports whether the scope has no wildcard.
+// Named reports whether the scope has no wildcard, so that it names one repository unless it is empty.
 func (s scope) Named() bool { return !strings.Contains(string(s), "*") }
 
 // Within returns the scope as a name if it lies in one project, and otherwise "".

@@ -175,9 +175,9 @@ func (c *Console) renderDeletion(v *visit, p *deletionPage, status int, cause er
 
 // spaceFreed measures an image or repository. It returns nil on an error or timeout, and the preview is shown without the
 // size.
-func (c *Console) spaceFreed(v *visit, query content) (last *adminv1.MeasureSpaceResponse) {
-	req := &adminv1.MeasureSpaceRequest{Repositories: query.Repository, Digest: query.Digest}
-	if query.Digest == "" {
+func (c *Console) spaceFreed(v *visit, target content) (last *adminv1.MeasureSpaceResponse) {
+	req := &adminv1.MeasureSpaceRequest{Repositories: target.Repository, Digest: target.Digest}
+	if target.Digest == "" {
 		req.By = "repository"
 	}
 	ctx, cancel := context.WithTimeout(v.ctx(), measureTimeout)

@@ -10,16 +10,16 @@ import (
 )
 
 func (c *Console) showFreezes(v *visit) error {
-	in := v.query("repositories")
-	return c.renderFreezes(v, url.Values{"scope": {in}, "repositories": {in}, "for": {"24h"}}, nil)
+	repositories := v.query("repositories")
+	return c.renderFreezes(v, url.Values{"scope": {repositories}, "repositories": {repositories}, "for": {"24h"}}, nil)
 }
 
 func (c *Console) renderFreezes(v *visit, form url.Values, cause error) error {
-	now, err := invoke(v, c.api.Care.ListFreezes, &adminv1.ListFreezesRequest{})
+	current, err := invoke(v, c.api.Care.ListFreezes, &adminv1.ListFreezesRequest{})
 	if err != nil {
 		return err
 	}
-	in := scope(form.Get("scope"))
+	pageScope := scope(form.Get("scope"))
 	p := struct {
 		Scope   scope
 		Rows    []*adminv1.Freeze
@@ -27,10 +27,10 @@ func (c *Console) renderFreezes(v *visit, form url.Values, cause error) error {
 		Problem *problem
 		Verbs   verbs
 	}{
-		in, slices.DeleteFunc(now.GetFreezes(), func(f *adminv1.Freeze) bool { return !in.touches([]string{f.GetRepositories()}) }),
+		pageScope, slices.DeleteFunc(current.GetFreezes(), func(f *adminv1.Freeze) bool { return !pageScope.touches([]string{f.GetRepositories()}) }),
 		filled(form, formField{Name: "repositories", Key: "pattern", Required: true}, formField{Name: "reason", Key: "reason", Required: true},
 			spanField("for", "1h", "4h", "24h", "168h", "720h")),
-		v.problem(cause), c.verbsOn(v, in.Text()),
+		v.problem(cause), c.verbsOn(v, pageScope.Text()),
 	}
 	return v.renderAs(statusOfForm(p.Problem), "act-freeze", p)
 }

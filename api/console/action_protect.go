@@ -28,18 +28,18 @@ func (s scope) touches(patterns []string) bool {
 }
 
 func (c *Console) showProtections(v *visit) error {
-	in, tag := scope(v.query("repository")), v.query("tag")
+	pageScope, tag := scope(v.query("repository")), v.query("tag")
 	return c.renderProtections(v, url.Values{
-		"repository": {in.Text()}, "repositories": {in.Text()}, "tags": {tag}, "move": {"on"}, "delete": {"on"},
+		"repository": {pageScope.Text()}, "repositories": {pageScope.Text()}, "tags": {tag}, "move": {"on"}, "delete": {"on"},
 	}, nil)
 }
 
 func (c *Console) renderProtections(v *visit, form url.Values, cause error) error {
-	now, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+	current, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
 	if err != nil {
 		return err
 	}
-	in := scope(form.Get("repository"))
+	pageScope := scope(form.Get("repository"))
 	p := struct {
 		Scope   scope
 		Rows    []*metav1.Protection
@@ -47,13 +47,13 @@ func (c *Console) renderProtections(v *visit, form url.Values, cause error) erro
 		Problem *problem
 		Verbs   verbs
 	}{
-		in, slices.DeleteFunc(now.GetPolicy().GetProtections(), func(p *metav1.Protection) bool { return !in.touches(p.GetRepositories()) }),
+		pageScope, slices.DeleteFunc(current.GetPolicy().GetProtections(), func(p *metav1.Protection) bool { return !pageScope.touches(p.GetRepositories()) }),
 		filled(form,
 			formField{Name: "repositories", Key: "repositories", Required: true}, formField{Name: "tags", Key: "tags", Required: true},
 			formField{Name: "except_tags", Key: "except"},
 			formField{Name: "move", Key: "move", Kind: "check"}, formField{Name: "delete", Key: "delete", Kind: "check"},
 			formField{Name: "name", Key: "protection"}),
-		v.problem(cause), c.verbsOn(v, in.Text()),
+		v.problem(cause), c.verbsOn(v, pageScope.Text()),
 	}
 	return v.renderAs(statusOfForm(p.Problem), "act-protect", p)
 }
@@ -63,18 +63,18 @@ func (c *Console) renderProtections(v *visit, form url.Values, cause error) erro
 // It returns nil if nothing would change.
 func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*metav1.Protection) (*metav1.Protection, error)) (*adminv1.PolicyChange, error) {
 	for try := 1; ; try++ {
-		now, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
+		current, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
 		if err != nil {
 			return nil, err
 		}
 		apply := func(all []*metav1.Protection, dryRun bool) (*adminv1.PolicyChange, error) {
 			res, err := invoke(v, c.api.Access.ApplyPolicy, &adminv1.ApplyPolicyRequest{
-				Policy: &metav1.Policy{Protections: all}, Sections: []string{policy.SectionProtect}, Revision: new(now.GetPolicy().GetRevision()), DryRun: dryRun,
+				Policy: &metav1.Policy{Protections: all}, Sections: []string{policy.SectionProtect}, Revision: new(current.GetPolicy().GetRevision()), DryRun: dryRun,
 			})
 			return res.GetChange(), err
 		}
 		var previous *metav1.Protection
-		all := slices.Clone(now.GetPolicy().GetProtections())
+		all := slices.Clone(current.GetPolicy().GetProtections())
 		if i := slices.IndexFunc(all, func(p *metav1.Protection) bool { return p.GetName() == name }); i >= 0 {
 			previous = all[i]
 			all = slices.Delete(all, i, i+1)
@@ -87,7 +87,7 @@ func (c *Console) editProtection(v *visit, name string, dryRun bool, edit func(*
 			all = append(all, next)
 		}
 		var change *adminv1.PolicyChange
-		unchanged, err := apply(now.GetPolicy().GetProtections(), true)
+		unchanged, err := apply(current.GetPolicy().GetProtections(), true)
 		if err == nil {
 			change, err = apply(all, dryRun)
 		}
@@ -146,8 +146,8 @@ type removeProtectionPage struct {
 
 // Seen returns the fingerprint of the protection.
 func (p *removeProtectionPage) Seen() string {
-	previous := p.Protection
-	return fingerprint(previous.GetRepositories(), previous.GetTags(), previous.GetExceptTags(), previous.GetMove(), previous.GetDelete())
+	protection := p.Protection
+	return fingerprint(protection.GetRepositories(), protection.GetTags(), protection.GetExceptTags(), protection.GetMove(), protection.GetDelete())
 }
 
 // Back returns the URL of the list that the visitor came from.

@@ -20,13 +20,13 @@ const (
 )
 
 func (c *Console) showRetention(v *visit) error {
-	now, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	current, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
 	if err != nil {
 		return err
 	}
-	in := scope(v.query("repositories"))
-	runs := slices.DeleteFunc(now.GetRuns(), func(r *adminv1.RetentionRun) bool { return !in.touches([]string{r.GetRepositories()}) })
-	rules := slices.DeleteFunc(now.GetPolicy().GetRules(), func(r *metav1.RetentionRule) bool { return !in.touches(r.GetRepositories()) })
+	pageScope := scope(v.query("repositories"))
+	runs := slices.DeleteFunc(current.GetRuns(), func(r *adminv1.RetentionRun) bool { return !pageScope.touches([]string{r.GetRepositories()}) })
+	rules := slices.DeleteFunc(current.GetPolicy().GetRules(), func(r *metav1.RetentionRule) bool { return !pageScope.touches(r.GetRepositories()) })
 	return v.render("act-retention", struct {
 		Scope             scope
 		Schedule, Waiting string
@@ -36,7 +36,7 @@ func (c *Console) showRetention(v *visit) error {
 		// Partial is true if rules that the visitor cannot see may also apply.
 		Partial bool
 	}{
-		in, now.GetPolicy().GetSchedule(), now.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, in.Pattern()),
+		pageScope, current.GetPolicy().GetSchedule(), current.GetWaiting(), ruleViews(rules...), runs[:min(len(runs), runRows)], c.verbsOn(v, pageScope.Pattern()),
 		!c.verbsOn(v, policy.Everything).Has("review"),
 	})
 }
@@ -99,12 +99,12 @@ func (c *Console) makePlan(v *visit, pattern string, rules *metav1.RetentionPoli
 }
 
 func (c *Console) showPlan(v *visit) error {
-	in := scope(v.query("repositories"))
-	p, err := c.makePlan(v, in.Pattern(), nil, planRows)
+	pageScope := scope(v.query("repositories"))
+	p, err := c.makePlan(v, pageScope.Pattern(), nil, planRows)
 	if err != nil {
 		return err
 	}
-	now, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	current, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
 	if err != nil {
 		return err
 	}
@@ -113,7 +113,7 @@ func (c *Console) showPlan(v *visit) error {
 		Plan    plan
 		Waiting bool
 		Verbs   verbs
-	}{in, p, now.GetWaiting() != "", c.verbsOn(v, in.Pattern())})
+	}{pageScope, p, current.GetWaiting() != "", c.verbsOn(v, pageScope.Pattern())})
 }
 
 // runPlan deletes only tags that the page listed and that are unchanged since. Resubmitting the form deletes nothing.
@@ -126,16 +126,16 @@ func (c *Console) runPlan(v *visit) error {
 	if err != nil {
 		return err
 	}
-	in, run := scope(v.form("repositories")), fmt.Sprint(res.GetRun())
+	pageScope, run := scope(v.form("repositories")), fmt.Sprint(res.GetRun())
 	if len(res.GetSpared()) > 0 {
 		return v.render("act-run", struct {
 			Scope scope
 			*adminv1.ApplyRetentionResponse
-		}{in, res})
+		}{pageScope, res})
 	}
 	flash := notice{Tone: good, Key: "act.run.done", Args: []string{run, fmt.Sprint(res.GetRemoved())}}
 	if res.GetRemoved() > 0 {
-		flash.Link, flash.LinkKey = link("/ui/restore", "run", run, "repositories", in.Text()), "act.undo"
+		flash.Link, flash.LinkKey = link("/ui/restore", "run", run, "repositories", pageScope.Text()), "act.undo"
 	}
-	return v.redirectWith(link("/ui/retention", "repositories", in.Text()), flash)
+	return v.redirectWith(link("/ui/retention", "repositories", pageScope.Text()), flash)
 }

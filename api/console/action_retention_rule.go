@@ -166,12 +166,12 @@ func (p *rulePage) Edit() string { return "/ui/retention/rule?" + p.Carried().En
 
 // readRule returns the page for a form, and the current policy without the rule that the form edits.
 func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.RetentionPolicy, error) {
-	now, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
+	current, err := invoke(v, c.api.Retention.GetRetention, &adminv1.GetRetentionRequest{})
 	if err != nil {
 		return nil, nil, err
 	}
-	rest := cmp.Or(now.GetPolicy(), &metav1.RetentionPolicy{})
-	p := &rulePage{Scope: scope(form.Get("repositories")), Form: form, Revision: now.GetRevision(), Schedule: rest.GetSchedule()}
+	rest := cmp.Or(current.GetPolicy(), &metav1.RetentionPolicy{})
+	p := &rulePage{Scope: scope(form.Get("repositories")), Form: form, Revision: current.GetRevision(), Schedule: rest.GetSchedule()}
 	p.Changed = form.Has("revision") && form.Get("revision") != strconv.FormatUint(p.Revision, 10)
 	if i := slices.IndexFunc(rest.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == form.Get("rule") }); i >= 0 {
 		p.Was = rest.GetRules()[i]
@@ -216,11 +216,11 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 		return v.redirectWith(p.Back(), notice{Tone: info, Key: "act.rule.already"})
 	}
 	if p.Was != nil { // the API keeps rules that the visitor does not administer, so a rename would duplicate one
-		gone, err := invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: true})
+		withoutRule, err := invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: true})
 		if err != nil {
 			return err
 		}
-		if gone.GetRevision() == p.Revision {
+		if withoutRule.GetRevision() == p.Revision {
 			return v.redirectWith(p.Back(), notice{Tone: bad, Key: "act.rule.foreign", Args: []string{p.Was.GetName()}})
 		}
 	}
@@ -248,9 +248,9 @@ func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy
 // coveringPattern returns one pattern that covers all patterns, which must not be empty.
 func coveringPattern(patterns []string) string {
 	project, _, _ := strings.Cut(patterns[0], "/")
-	for _, one := range append(slices.Clone(patterns), project+"/**") {
-		if !slices.ContainsFunc(patterns, func(p string) bool { return !policy.Covers([]string{one}, p) }) {
-			return one
+	for _, candidate := range append(slices.Clone(patterns), project+"/**") {
+		if !slices.ContainsFunc(patterns, func(p string) bool { return !policy.Covers([]string{candidate}, p) }) {
+			return candidate
 		}
 	}
 	return policy.Everything

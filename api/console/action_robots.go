@@ -41,7 +41,7 @@ func robotRowsOf(robots []*adminv1.Robot, p *metav1.Policy) (rows []robotRow) {
 		}
 		row := robotRow{Robot: robot}
 		for _, rule := range p.GetRules() {
-			if slices.ContainsFunc(rule.GetWho(), func(who string) bool { return names[who] }) {
+			if slices.ContainsFunc(rule.GetWho(), func(member string) bool { return names[member] }) {
 				row.Rules = append(row.Rules, rule)
 			}
 		}

@@ -53,8 +53,8 @@ func (c *Console) showTrash(v *visit) error {
 	if err != nil {
 		return err
 	}
-	may := c.verbsOn(v, p.Scope.Pattern())
-	p.Restores, p.Empties = may.Has("push"), may.Has("administer") && may.Has("delete")
+	allowed := c.verbsOn(v, p.Scope.Pattern())
+	p.Restores, p.Empties = allowed.Has("push"), allowed.Has("administer") && allowed.Has("delete")
 	if !p.Restores && strings.Contains(p.Scope.Pattern(), "*") { // the visitor may have permission in part of the scope
 		p.Restores = c.verbsOn(v, "").Has("push")
 	}
@@ -83,25 +83,25 @@ func (c *Console) renderEmptying(v *visit, status int, p emptyingPage) (err erro
 // doEmptying empties the trash, except for entries added since the preview. It does nothing if a removed freeze or new
 // permissions would make it delete more than was previewed.
 func (c *Console) doEmptying(v *visit) error {
-	in := scope(v.form("repositories"))
+	pageScope := scope(v.form("repositories"))
 	seen, seenErr := parseSeenIndex(v.form("seen"))
 	shown, err := parseIndex(v.form("values"))
 	if err := cmp.Or(seenErr, err); err != nil {
 		return err
 	}
-	if v.form("name") != in.Pattern() {
-		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: in, Warning: "act.delete.mistyped"})
+	if v.form("name") != pageScope.Pattern() {
+		return c.renderEmptying(v, http.StatusUnprocessableEntity, emptyingPage{Scope: pageScope, Warning: "act.delete.mistyped"})
 	}
-	now, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen, Preview: true})
+	preview, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: pageScope.Pattern(), Seen: seen, Preview: true})
 	if err != nil {
 		return err
 	}
-	if uint64(now.GetValues()) > shown {
-		return c.renderEmptying(v, http.StatusConflict, emptyingPage{Scope: in, Warning: "act.delete.changed"})
+	if uint64(preview.GetValues()) > shown {
+		return c.renderEmptying(v, http.StatusConflict, emptyingPage{Scope: pageScope, Warning: "act.delete.changed"})
 	}
-	res, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: in.Pattern(), Seen: seen})
+	res, err := invoke(v, c.api.History.EmptyTrash, &adminv1.EmptyTrashRequest{Repositories: pageScope.Pattern(), Seen: seen})
 	flash := notice{Tone: good, Key: "act.empty.done", Args: []string{strconv.FormatInt(res.GetValues(), 10)}}
-	switch frozen := now.GetErasure().GetRemains(); {
+	switch frozen := preview.GetErasure().GetRemains(); {
 	case frozen != "" && hasCode(err, connect.CodeFailedPrecondition): // the call empties the rest and then reports the frozen entries
 		flash = notice{Tone: warn, Key: "act.empty.partly", Args: []string{frozen}}
 	case err != nil:
@@ -109,5 +109,5 @@ func (c *Console) doEmptying(v *visit) error {
 	case res.GetValues() == 0:
 		flash = notice{Tone: info, Key: "act.empty.already"}
 	}
-	return v.redirectWith(link("/ui/trash", "repositories", in.Text()), flash)
+	return v.redirectWith(link("/ui/trash", "repositories", pageScope.Text()), flash)
 }

@@ -28,21 +28,21 @@ type apiClients struct {
 
 func newAPIClients(operators http.Handler) apiClients {
 	const base = "http://console" // never dialled
-	via, plain := inProcess{operators}, connect.WithAcceptCompression("gzip", nil, nil)
+	client, noGzip := inProcess{operators}, connect.WithAcceptCompression("gzip", nil, nil)
 	return apiClients{
-		Access:     adminv1connect.NewAccessServiceClient(via, base, plain),
-		Browse:     adminv1connect.NewBrowseServiceClient(via, base, plain),
-		Care:       adminv1connect.NewCareServiceClient(via, base, plain),
-		Collection: adminv1connect.NewCollectionServiceClient(via, base, plain),
-		History:    adminv1connect.NewHistoryServiceClient(via, base, plain),
-		Mirror:     adminv1connect.NewMirrorServiceClient(via, base, plain),
-		Repository: adminv1connect.NewRepositoryServiceClient(via, base, plain),
-		Retention:  adminv1connect.NewRetentionServiceClient(via, base, plain),
-		Snapshot:   adminv1connect.NewSnapshotServiceClient(via, base, plain),
-		Status:     adminv1connect.NewStatusServiceClient(via, base, plain),
-		Usage:      adminv1connect.NewUsageServiceClient(via, base, plain),
-		Verdict:    adminv1connect.NewVerdictServiceClient(via, base, plain),
-		Webhook:    adminv1connect.NewWebhookServiceClient(via, base, plain),
+		Access:     adminv1connect.NewAccessServiceClient(client, base, noGzip),
+		Browse:     adminv1connect.NewBrowseServiceClient(client, base, noGzip),
+		Care:       adminv1connect.NewCareServiceClient(client, base, noGzip),
+		Collection: adminv1connect.NewCollectionServiceClient(client, base, noGzip),
+		History:    adminv1connect.NewHistoryServiceClient(client, base, noGzip),
+		Mirror:     adminv1connect.NewMirrorServiceClient(client, base, noGzip),
+		Repository: adminv1connect.NewRepositoryServiceClient(client, base, noGzip),
+		Retention:  adminv1connect.NewRetentionServiceClient(client, base, noGzip),
+		Snapshot:   adminv1connect.NewSnapshotServiceClient(client, base, noGzip),
+		Status:     adminv1connect.NewStatusServiceClient(client, base, noGzip),
+		Usage:      adminv1connect.NewUsageServiceClient(client, base, noGzip),
+		Verdict:    adminv1connect.NewVerdictServiceClient(client, base, noGzip),
+		Webhook:    adminv1connect.NewWebhookServiceClient(client, base, noGzip),
 	}
 }
 

@@ -72,7 +72,7 @@ type sorting struct {
 
 // sortingOf returns the requested order, or def if it is missing or unknown.
 func sortingOf(v *visit, def adminv1.Order) sorting {
-	for order := range adminv1.Order_ORDER_LARGEST + 1 { // version order is omitted: tags use it for "name"
+	for order := range adminv1.Order_ORDER_LARGEST + 1 { // the version orders are not offered separately: the tag list uses them when it sorts by name
 		if orderName(order) == v.query("order") {
 			return sorting{v, order}
 		}

@@ -35,14 +35,14 @@ func (c *Console) history(v *visit) error {
 		Head:  imageHead{Repository: repositoryName(repository), Tag: tag, May: head.GetVerbs(), Tab: "history"},
 		Pager: pagerOf(v, "", res.GetNextPageToken()),
 	}
-	var now string
+	var currentDigest string
 	for _, value := range res.GetValues() {
 		if value.GetEnded() == nil {
-			now = value.GetDigest()
+			currentDigest = value.GetDigest()
 		}
-		page.Rows = append(page.Rows, valueRow{value, value.GetDigest() == now})
+		page.Rows = append(page.Rows, valueRow{value, value.GetDigest() == currentDigest})
 	}
-	page.Head.Gone = now == "" && v.query("page") == ""
+	page.Head.Gone = currentDigest == "" && v.query("page") == ""
 	return v.render("history", page)
 }
 

@@ -64,9 +64,9 @@ func (c *Console) digests(v *visit, repository, text string) (found []string, er
 	if match == nil {
 		return nil, nil
 	}
-	below := match[1][:min(len(match[1]), 32)] // padded with at least 32 zeros, it sorts before any real match
+	prefix := match[1][:min(len(match[1]), 32)] // padded with at least 32 zeros, the page token sorts before every digest with the prefix, and is itself no real digest
 	res, err := invoke(v, c.api.Repository.ListManifests, &adminv1.ListManifestsRequest{
-		Repository: repository, PageSize: digestsFound, PageToken: "sha256:" + below + strings.Repeat("0", 64-len(below)),
+		Repository: repository, PageSize: digestsFound, PageToken: "sha256:" + prefix + strings.Repeat("0", 64-len(prefix)),
 	})
 	for _, m := range res.GetManifests() {
 		found = append(found, m.GetDigest())

@@ -20,18 +20,18 @@ type statusBadge struct {
 // badgeFor returns the badge for the status of a signature, scan or policy, or for a severity. Only known good statuses
 // get the good tone.
 func badgeFor(word string) statusBadge {
-	j := statusBadge{"plain", "look.word." + word}
+	badge := statusBadge{"plain", "look.word." + word}
 	switch word {
 	case "signed", "valid", "met", "done":
-		j.Tone = good
+		badge.Tone = good
 	case "pending":
-		j.Tone = info
+		badge.Tone = info
 	case "untrusted", "expired", "failed", "medium":
-		j.Tone = warn
+		badge.Tone = warn
 	case "revoked", "invalid", "unmet", "high", "critical":
-		j.Tone = bad
+		badge.Tone = bad
 	}
-	return j
+	return badge
 }
 
 // verdictBadges summarizes an image's signature and scan results.

@@ -48,7 +48,7 @@ type tagsPage struct {
 	// Unfinished is true if the search did not cover all names. Filling is true if the time order still lacks old tags,
 	// and Unordered if it is not available yet.
 	Unfinished, Filling, Unordered bool
-	// ByCharacters is true if there are too many tags to sort by version, so they are sorted by characters.
+	// ByCharacters is true if there are too many tags to sort by version, so they are sorted lexicographically.
 	ByCharacters bool
 	Push         string
 }

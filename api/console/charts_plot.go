@@ -73,30 +73,30 @@ func countScale(least int64) (int64, func(int64) string) {
 
 // plotOf lays out stacks side by side. classes holds the CSS class of each part.
 func plotOf(stacks []stack, classes []string, scale scale) (p plot) {
-	most := int64(1)
+	tallest := int64(1)
 	for _, s := range stacks {
 		var sum int64
 		for _, part := range s.parts {
 			sum += part
 		}
-		most = max(most, sum)
+		tallest = max(tallest, sum)
 	}
-	step, write := scale((most + plotSteps - 1) / plotSteps)
-	steps := (most + step - 1) / step
+	step, write := scale((tallest + plotSteps - 1) / plotSteps)
+	steps := (tallest + step - 1) / step
 	pixels := (plotBottom - plotTop) / float64(steps*step)
 	for i := range steps + 1 {
 		p.Levels = append(p.Levels, plotMark{decimal(plotBottom - float64(i*step)*pixels), write(i * step)})
 	}
-	place := (plotRight - plotLeft) / float64(len(stacks))
+	slotWidth := (plotRight - plotLeft) / float64(len(stacks))
 	for i, s := range stacks {
-		x, y := plotLeft+float64(i)*place, plotBottom
+		x, y := plotLeft+float64(i)*slotWidth, plotBottom
 		if s.label != "" {
-			p.Labels = append(p.Labels, plotMark{decimal(x+place/2) + "%", s.label})
+			p.Labels = append(p.Labels, plotMark{decimal(x+slotWidth/2) + "%", s.label})
 		}
 		if s.rule {
 			p.Rules = append(p.Rules, decimal(x)+"%")
 		}
-		bar := plotBar{Title: s.title, X: decimal(x+place*(1-barShare)/2) + "%", Width: decimal(place*barShare) + "%"}
+		bar := plotBar{Title: s.title, X: decimal(x+slotWidth*(1-barShare)/2) + "%", Width: decimal(slotWidth*barShare) + "%"}
 		for j, part := range s.parts {
 			if height := max(float64(part)*pixels, 1); part > 0 { // keep small values visible
 				y -= height

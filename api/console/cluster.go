@@ -84,8 +84,8 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 		slices.SortStableFunc(page.Backups, func(a, b *adminv1.Snapshot) int { return b.GetOpened().AsTime().Compare(a.GetOpened().AsTime()) })
 	})
 	// Check the permission first, because a denied call is recorded in the audit log.
-	may, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{})
-	if page.SeesFeeds = err != nil || slices.Contains(may.GetVerbs(), string(policy.Administer)); err != nil || !page.SeesFeeds {
+	allowed, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{})
+	if page.SeesFeeds = err != nil || slices.Contains(allowed.GetVerbs(), string(policy.Administer)); err != nil || !page.SeesFeeds {
 		page.MirrorProblem, page.WebhookProblem = v.problem(err), v.problem(err)
 		return
 	}
@@ -187,7 +187,7 @@ func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
 	return p.Backups[:min(len(p.Backups), backupRows)]
 }
 
-// BackupState returns the state of a backup, as the end of a text key.
+// BackupState returns the state of a backup, as the last element of a translation key.
 func (*clusterPage) BackupState(s *adminv1.Snapshot) string { return words.BackupState(s.GetState()) }
 
 // FeedTone returns the tone for the state of a mirror or webhook.
@@ -204,10 +204,10 @@ func (*clusterPage) FeedTone(state string) tone {
 // collectionState is the state of garbage collection.
 type collectionState struct{ *adminv1.GetCollectionResponse }
 
-// Phase returns the phase of the running cycle, as the end of a text key.
+// Phase returns the phase of the running cycle, as the last element of a translation key.
 func (s *collectionState) Phase() string { return words.Phase(s.GetRunning().GetPhase()) }
 
-// Outcome returns the outcome of the last cycle, as the end of a text key.
+// Outcome returns the outcome of the last cycle, as the last element of a translation key.
 func (s *collectionState) Outcome() string { return words.Outcome(s.GetLast().GetOutcome()) }
 
 // Took returns the duration of the last cycle.

@@ -19,7 +19,8 @@ type language struct {
 	// Code is the directory name and the primary subtag of the language tag.
 	Code  string
 	texts map[string]string
-	// fallback returns the text for a missing key. It is untranslated, except in tests, which make missing keys visible.
+	// fallback returns the text for a missing key. It is the function untranslated; tests replace it to make missing keys
+	// visible.
 	fallback func(key string) string
 	// parts are the templates that all pages share.
 	parts *template.Template
@@ -94,7 +95,7 @@ func (all languages) of(r *http.Request) *language {
 	if cookie, err := r.Cookie(languageCookie); err == nil && all.named(cookie.Value) != nil {
 		return all.named(cookie.Value)
 	}
-	best, most := all.named("en"), 0.0
+	best, bestWeight := all.named("en"), 0.0
 	for preference := range strings.SplitSeq(r.Header.Get("Accept-Language"), ",") {
 		tag, weight, weighed := strings.Cut(preference, ";")
 		q := 1.0
@@ -102,8 +103,8 @@ func (all languages) of(r *http.Request) *language {
 			q, _ = strconv.ParseFloat(strings.TrimPrefix(strings.TrimSpace(weight), "q="), 64) // 0 if invalid
 		}
 		code, _, _ := strings.Cut(strings.TrimSpace(tag), "-")
-		if l := all.named(code); l != nil && q > most {
-			best, most = l, q
+		if l := all.named(code); l != nil && q > bestWeight {
+			best, bestWeight = l, q
 		}
 	}
 	return best

@@ -27,9 +27,9 @@ const (
 // readPages parses the shared templates in pages/parts/. Each page is parsed on first use, because it needs its own copy
 // of the shared templates and most nodes serve few pages in few languages.
 func (l *language) readPages(files assets) error {
-	unused, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html") // only unexecuted templates can be cloned
+	shared, err := template.New("").Funcs(l.components(files)).ParseFS(embedded, "pages/parts/*.html") // only unexecuted templates can be cloned
 	if err == nil {
-		l.parts, err = unused.Clone()
+		l.parts, err = shared.Clone()
 	}
 	if err != nil {
 		return fmt.Errorf("parse shared templates: %w", err)
@@ -41,7 +41,7 @@ func (l *language) readPages(files assets) error {
 	l.pages = map[string]func() (*template.Template, error){}
 	for _, name := range names {
 		l.pages[strings.TrimSuffix(path.Base(name), ".html")] = sync.OnceValues(func() (*template.Template, error) {
-			page, err := unused.Clone()
+			page, err := shared.Clone()
 			if err != nil {
 				return nil, err
 			}
@@ -95,19 +95,19 @@ func (v *visit) renderAs(status int, name string, data any) error {
 	if err != nil {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
-	around := layout{
+	frame := layout{
 		Data: data, Who: v.user, Language: v.language, Languages: v.console.languages,
 		Places: v.navItems(status), Notice: v.takeNotice(), Here: v.here(),
 		Once: v.r.Method == http.MethodPost && status == http.StatusOK,
 	}
 	if !v.console.cfg.Logins.HasHost() {
-		around.Guessed = v.user.Site.String()
+		frame.Guessed = v.user.Site.String()
 	}
 	if !strings.HasPrefix(v.r.URL.Path, loginPath) {
-		around.Login = v.loginLink()
+		frame.Login = v.loginLink()
 	}
 	var out bytes.Buffer
-	if err := page.ExecuteTemplate(&out, "layout", around); err != nil {
+	if err := page.ExecuteTemplate(&out, "layout", frame); err != nil {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
 	body := escapeInvisible(out.Bytes())

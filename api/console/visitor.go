@@ -21,15 +21,15 @@ type visitor struct {
 }
 
 // anonymous reports whether the registry has authentication and the visitor has not logged in.
-func (who visitor) anonymous() bool { return who.CanLogIn && who.Name == "" }
+func (u visitor) anonymous() bool { return u.CanLogIn && u.Name == "" }
 
 // identify sets v.user and adds the identity to the context of v.r. After an error, the visitor is anonymous.
 func (c *Console) identify(v *visit) error {
-	who, err := c.cfg.Logins.Visitor(v.r)
-	v.user = visitor{CanLogIn: !who.Open(), MakesTokens: who.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: who.Ended}
-	if who.LoggedIn() {
-		v.user.Name, v.user.Subject = who.Name, who.Subject
+	caller, err := c.cfg.Logins.Visitor(v.r)
+	v.user = visitor{CanLogIn: !caller.Open(), MakesTokens: caller.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: caller.Ended}
+	if caller.LoggedIn() {
+		v.user.Name, v.user.Subject = caller.Name, caller.Subject
 	}
-	v.r = v.r.WithContext(admin.Visit(v.r, v.w.Header().Get(requestIDHeader), who.Identity))
+	v.r = v.r.WithContext(admin.Visit(v.r, v.w.Header().Get(requestIDHeader), caller.Identity))
 	return err
 }

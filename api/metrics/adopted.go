@@ -4,7 +4,8 @@ package metrics
 type AdoptedStats struct {
 	// Served, Unverified and Lost count imported layers. Exposed counts the layers whose old registry is not decommissioned.
 	Served, Unverified, Lost, Exposed int64
-	// Unreadable counts the stores that this node cannot read, and Stuck the stores in which verification or copying fails.
+	// Unreadable counts the stores that this node cannot read. Stuck counts the stores in which verification or copying
+	// fails, and is zero except on the leader.
 	Unreadable, Stuck int
 }
 

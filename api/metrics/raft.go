@@ -72,7 +72,9 @@ func (r *Registry) ReadRound(reads int, took time.Duration, err error) {
 }
 
 // Diverged counts a comparison of state hashes that found a difference. own is true if this node differs from the majority.
-func (r *Registry) Diverged(own bool) { r.raft.diverged.WithLabelValues(strconv.FormatBool(own)).Inc() }
+func (r *Registry) Diverged(differsFromMajority bool) {
+	r.raft.diverged.WithLabelValues(strconv.FormatBool(differsFromMajority)).Inc()
+}
 
 // WatchElections registers the counter of elections that this node has won. Each scrape calls source for the count by cause.
 func (r *Registry) WatchElections(source func() iter.Seq2[string, uint64]) error {
