@@ -30,15 +30,15 @@ func (r *registry) openBackups(ctx context.Context) error {
 		return err
 	}
 	r.backup = &backups{cfg: r.cfg, ledger: r.ledger, backupLocation: location}
-	settings := r.cfg.Backup
+	backupConfig := r.cfg.Backup
 	c := backup.Config{
-		Ledger: r.ledger, Schedule: settings.Schedule, Keep: int(settings.Keep), KeepFor: settings.KeepFor,
+		Ledger: r.ledger, Schedule: backupConfig.Schedule, Keep: int(backupConfig.Keep), KeepFor: backupConfig.KeepFor,
 		Release: r.process.Release, Logger: r.log, Metrics: r.metrics, Now: r.faults.Now(),
 	}
 	if location.archive != nil {
 		c.Archive, c.Owns = r.faults.Archive(withWriteProbe(location.archive, r.log)), r.gc.checkOwner
-		r.log.Info("backups are written to "+location.description, "schedule", settings.Schedule, "log", settings.Log)
-		if settings.Log {
+		r.log.Info("backups are written to "+location.description, "schedule", backupConfig.Schedule, "log", backupConfig.Log)
+		if backupConfig.Log {
 			c.Log = r.node
 		}
 	}

@@ -80,7 +80,7 @@ func livePeers(node *cluster.Node) (ids []string) {
 	return ids
 }
 
-// find returns the location of a layer. It uses an up-to-date read, because the layer may just have been pushed.
+// find returns the location of a layer. It does not use a local read, which could miss a layer that was just pushed.
 func (l CacheLayers) find(ctx context.Context, digest string) (blobs.Layer, error) {
 	d, err := meta.ParseDigest(digest)
 	if err != nil {

@@ -64,7 +64,7 @@ func (m gcMetrics) Running(phase metav1.CyclePhase) { m.m.Collecting(phase) }
 func (m gcMetrics) Ended(cycle *metav1.Cycle) { m.m.Collected(cycle) }
 
 // openGC creates the garbage collector and registers its leader job. It also creates the store identity check, which
-// depends on the collector's ownership marker, and the write probe, which depends on that check.
+// needs the collector's ownership marker, and sets the store's write probe, which needs that check.
 func (r *registry) openGC(context.Context) (err error) {
 	if r.gc, err = newGarbageCollection(r.cfg, r.ledger, r.store, r.faults, r.metrics, r.log); err != nil {
 		return err
@@ -168,8 +168,8 @@ func (g *garbageCollection) checkCanMarkLost(ctx context.Context) error {
 func (g *garbageCollection) stats() metrics.GCStats {
 	s := g.observed.Load()
 	out := metrics.GCStats{Cycles: s.hasCycles, Kept: s.kept(), Findings: len(s.findings)}
-	for _, found := range s.findings {
-		if found.Grave {
+	for _, finding := range s.findings {
+		if finding.Grave {
 			out.Grave++
 		}
 	}
@@ -191,7 +191,7 @@ func (s *gcObservation) kept() *metav1.CycleKept {
 	return s.last.GetKept()
 }
 
-// status returns the store's part of the GetStatus response. It uses only cached observations.
+// status returns the store's part of the GetStatus response. It uses only cached observations, so it sends no request.
 func (g *garbageCollection) status() *adminv1.StoreStatus {
 	s := g.observed.Load()
 	out := &adminv1.StoreStatus{Reclaimable: s.kept().GetBytes(), Findings: int32(len(s.findings))}
@@ -217,20 +217,20 @@ func (g *garbageCollection) Settings(ctx context.Context, into *adminv1.GetColle
 		return
 	}
 	mark, err := g.mark.Look(ctx)
-	switch seen := g.mark.Last(); {
+	switch lastMark := g.mark.Last(); {
 	case err == nil:
 		into.Mark = markToProto(mark)
-	case seen != nil:
-		into.Mark = markToProto(*seen)
+	case lastMark != nil:
+		into.Mark = markToProto(*lastMark)
 		into.Mark.Problem = fmt.Sprintf("the store is not responding (%v); this is its last known state", err)
 	default:
 		into.Mark = &adminv1.OwnerMark{Problem: fmt.Sprintf("unknown: %v", err)}
 	}
-	found, err := g.store.inspect(ctx, g.cfg.Uploads)
+	findings, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
-		found = append(g.observed.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the bucket settings could not be read: %v", err)})
+		findings = append(g.observed.Load().findings, s3.Finding{Name: "unread", Text: fmt.Sprintf("the bucket settings could not be read: %v", err)})
 	}
-	into.Findings = findingsToProto(found)
+	into.Findings = findingsToProto(findings)
 }
 
 func markToProto(s owner.MarkSeen) *adminv1.OwnerMark {
@@ -240,8 +240,8 @@ func markToProto(s owner.MarkSeen) *adminv1.OwnerMark {
 }
 
 func findingsToProto(all []s3.Finding) (out []*adminv1.Finding) {
-	for _, found := range all {
-		out = append(out, &adminv1.Finding{Name: found.Name, Grave: found.Grave, Text: found.Text})
+	for _, finding := range all {
+		out = append(out, &adminv1.Finding{Name: finding.Name, Grave: finding.Grave, Text: finding.Text})
 	}
 	return out
 }

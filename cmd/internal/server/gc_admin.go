@@ -55,14 +55,14 @@ func (g *garbageCollection) Verify(ctx context.Context, markLost bool, by *metav
 	if err != nil {
 		return err
 	}
-	found, err := g.store.inspect(ctx, g.cfg.Uploads)
+	findings, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
 		return fmt.Errorf("inspect the bucket: %w", err)
 	}
 	return yield(&adminv1.VerifyStoreResponse{Kind: &adminv1.VerifyStoreResponse_Sum{Sum: &adminv1.VerifySum{
 		Index: sum.Index, Manifests: sum.Manifests, References: sum.References, Blobs: sum.Blobs, Keys: sum.Keys,
 		Differences: sum.Differences, MarkedLost: sum.MarkedLost, UnneededKeys: sum.UnneededKeys, UnneededBytes: sum.UnneededBytes,
-		OrphanKeys: sum.OrphanKeys, OrphanBytes: sum.OrphanBytes, Findings: findingsToProto(found),
+		OrphanKeys: sum.OrphanKeys, OrphanBytes: sum.OrphanBytes, Findings: findingsToProto(findings),
 	}}})
 }
 
@@ -115,20 +115,20 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 	if err != nil {
 		return nil, err
 	}
-	a, err := g.mark.JudgeAdoption(ctx, req.GetFrom(), system.GetRestored())
+	adoption, err := g.mark.JudgeAdoption(ctx, req.GetFrom(), system.GetRestored())
 	if err != nil {
 		return nil, err
 	}
-	out := &adminv1.Adoption{Needless: a.Needless, Search: a.Search}
-	if !a.Seen.Missing {
-		out.Before = markToProto(a.Seen)
+	out := &adminv1.Adoption{Needless: adoption.Needless, Search: adoption.Search}
+	if !adoption.Seen.Missing {
+		out.Before = markToProto(adoption.Seen)
 		out.After = out.Before
 	}
-	if a.Needless || req.GetDryRun() {
+	if adoption.Needless || req.GetDryRun() {
 		return out, nil
 	}
-	g.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", a.From, "search", a.Search)
-	if a.Search {
+	g.log.Warn("an operator is taking ownership of the store", "by", by.GetActor().GetName(), "from", adoption.From, "search", adoption.Search)
+	if adoption.Search {
 		sum, err := g.verify(ctx, req.GetAcceptMissing(), yield)
 		if err != nil {
 			return nil, err
@@ -139,15 +139,15 @@ func (g *garbageCollection) Adopt(ctx context.Context, req *adminv1.AdoptStoreRe
 		}
 		out.Lost = sum.MarkedLost
 	}
-	swept, err := g.maxSweptIndex(ctx)
+	sweptIndex, err := g.maxSweptIndex(ctx)
 	if err != nil {
 		return nil, err
 	}
-	taken, err := g.mark.Adopt(ctx, a, swept)
+	newMark, err := g.mark.Adopt(ctx, adoption, sweptIndex)
 	if err != nil {
 		return nil, err
 	}
-	out.After = markToProto(taken)
+	out.After = markToProto(newMark)
 	if g.storeIdentity != nil {
 		if err := g.storeIdentity.Look(ctx); err != nil {
 			g.log.Info("took ownership of the store, but it is not responding now", "error", err)
@@ -177,18 +177,18 @@ func (g *garbageCollection) prepareTakeOwnership(ctx context.Context, req *admin
 	return false, nil
 }
 
-// maxSweptIndex returns the highest log index for which this cluster may already have deleted the objects that were
-// marked for deletion. That is the index before the oldest restorable backup (GC-6), or the current index if there is no
-// backup.
-func (g *garbageCollection) maxSweptIndex(ctx context.Context) (swept uint64, err error) {
+// maxSweptIndex returns the highest log index up to which this cluster may already have deleted the objects that were
+// marked for deletion. That is the index before the oldest restorable backup, because later objects are kept for the
+// backup (GC-6). Without a backup, it is the current index.
+func (g *garbageCollection) maxSweptIndex(ctx context.Context) (index uint64, err error) {
 	err = g.ledger.View(ctx, meta.Read{}, func(v *meta.View) error {
-		oldest, kept, err := v.OldestRestorable()
-		if swept = v.Index(); kept {
-			swept = min(swept, max(oldest, 1)-1)
+		oldest, hasBackup, err := v.OldestRestorable()
+		if index = v.Index(); hasBackup {
+			index = min(index, max(oldest, 1)-1)
 		}
 		return err
 	})
-	return swept, err
+	return index, err
 }
 
 // holds implements admin.Config.Holds. It reports what retains storage that no tag needs, and how to free it.
@@ -211,9 +211,9 @@ func (g *garbageCollection) holds(ctx context.Context, into *adminv1.GetCollecti
 	return nil
 }
 
-// howToFree tells an operator how the storage that by retains is freed.
-func (g *garbageCollection) howToFree(by gc.Holder) string {
-	switch by {
+// howToFree tells an operator how to free the storage that holder retains.
+func (g *garbageCollection) howToFree(holder gc.Holder) string {
+	switch holder {
 	case gc.HeldUntagged:
 		if g.cfg.Untagged {
 			return "deleted by garbage collection after gc.grace (gc.untagged)"

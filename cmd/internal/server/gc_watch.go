@@ -62,11 +62,11 @@ func (g *garbageCollection) pollMarker(ctx context.Context) bool {
 func (g *garbageCollection) pollBucket(ctx context.Context, into *gcObservation) bool {
 	ctx, cancel := context.WithTimeout(ctx, storeRequestTimeout)
 	defer cancel()
-	found, err := g.store.inspect(ctx, g.cfg.Uploads)
+	findings, err := g.store.inspect(ctx, g.cfg.Uploads)
 	if err != nil {
 		return false // the store's health check reports this
 	}
-	for _, finding := range found {
+	for _, finding := range findings {
 		switch {
 		case slices.Contains(into.findings, finding):
 		case finding.Grave:
@@ -75,7 +75,7 @@ func (g *garbageCollection) pollBucket(ctx context.Context, into *gcObservation)
 			g.log.Warn("the bucket: "+finding.Text, "finding", finding.Name)
 		}
 	}
-	into.findings = found
+	into.findings = findings
 	return true
 }
 

@@ -23,7 +23,8 @@ func (r *registry) openLegacyStores(context.Context) error {
 	return r.metrics.WatchAdopted(func() metrics.AdoptedStats { return metrics.AdoptedStats(r.legacyStores.Figures()) })
 }
 
-// newAdopter returns the importer behind the admin API's import in place. Its timeout is longer than an election.
+// newAdopter returns the importer behind the admin API's import in place. It retries a step for longer than an election
+// takes.
 func (r *registry) newAdopter() *adopt.Adopter {
 	return &adopt.Adopter{Ledger: r.ledger, Stores: r.legacyStores, Remote: r.remotes.Client, Untagged: r.cfg.GC.Untagged, Patience: time.Minute}
 }

@@ -49,17 +49,17 @@ func (r *registry) nodeStats() metrics.NodeStats {
 	ctx, cancel := context.WithTimeout(context.Background(), scrapeTimeout)
 	defer cancel()
 	s := r.node.Status(ctx)
-	f := metrics.NodeStats{
+	stats := metrics.NodeStats{
 		Leader: s.LeaderID == s.NodeID, LeaderKnown: s.LeaderID != "", Term: s.Term, Applied: s.Applied, Committed: s.Committed, Last: s.LastLog,
 		QueueBytes: s.QueueBytes, Panics: s.Panics, LeaderSilence: r.node.Silence(),
 		Voters: countVoters(s), FailureTolerance: s.FailureTolerance, PublicCertificate: r.server.CertificateExpiry(),
 	}
 	if t := r.node.Trust(); t != nil {
 		if expires, err := t.Expires(); err == nil { // on error, the metric is omitted
-			f.ClusterCertificate = expires
+			stats.ClusterCertificate = expires
 		}
 	}
-	return withDiskStats(f, r.node.Space())
+	return withDiskStats(stats, r.node.Space())
 }
 
 // projectSizes yields the stored bytes of each project. It reads the local state, because a scrape must not wait for a

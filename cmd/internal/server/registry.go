@@ -45,7 +45,8 @@ type registry struct {
 	node           *cluster.Node
 	ledger         meta.Ledger // node, wrapped for fault injection
 	startupSecrets []string    // the cluster secrets as read at startup; reloads do not update them
-	// trust issues the registry's certificate. The Raft node has its own instance for connections to other nodes.
+	// trust issues the registry's certificate, derives the token keys and encrypts stored secrets. The Raft node has its
+	// own instance for connections to other nodes.
 	trust *cluster.Trust
 
 	// Storage.

@@ -127,7 +127,7 @@ func (n *diskFullNode) watch(ctx context.Context) error {
 			return nil
 		case <-tick.C:
 		}
-		if f, err := n.space.Look(); err == nil && f.Level == cluster.Roomy {
+		if usage, err := n.space.Look(); err == nil && usage.Level == cluster.Roomy {
 			return errSpaceAvailable
 		}
 	}

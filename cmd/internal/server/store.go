@@ -33,8 +33,8 @@ type store struct {
 	name string
 	// description is a short name of the store for logs and status.
 	description string
-	// location is the store's full name. question asks an operator whether that store is the right one, and hint asks the
-	// same without naming it.
+	// location is the store's full name. question and hint are parts of error messages that ask whether the right store
+	// is configured. question names the store, for operators; hint does not.
 	location, question, hint string
 	// alive returns nil while the store responds. check sends a request, and returns blobs.ErrUnavailable if there is no
 	// response. Its other errors are permanent.
@@ -165,10 +165,10 @@ func (r *registry) probeStore(ctx context.Context) error {
 	return r.store.probeWrite(ctx, system.GetEpoch())
 }
 
-// blobReader returns a function that opens a blob at an offset, either in own or in the legacy store that holds it.
-func (r *registry) blobReader(own blobs.Source) func(context.Context, *metav1.Blob, int64) (io.ReadCloser, error) {
+// blobReader returns a function that opens a blob at an offset, either in mainStore or in the legacy store that holds it.
+func (r *registry) blobReader(mainStore blobs.Source) func(context.Context, *metav1.Blob, int64) (io.ReadCloser, error) {
 	return func(ctx context.Context, blob *metav1.Blob, offset int64) (_ io.ReadCloser, err error) {
-		store := own
+		store := mainStore
 		if blob.GetStore() != r.store.name {
 			if store, err = r.legacyStores.Source(blob.GetStore()); err != nil {
 				return nil, err

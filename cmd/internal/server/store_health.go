@@ -75,7 +75,7 @@ func (h *storeHealth) Observe(c blobs.Call) {
 }
 
 // record records the outcome of a real request.
-func (h *storeHealth) record(p *accessHealth, err error) {
+func (h *storeHealth) record(access *accessHealth, err error) {
 	reason := ""
 	if err != nil {
 		if reason = h.explain(err); reason == "" {
@@ -85,12 +85,12 @@ func (h *storeHealth) record(p *accessHealth, err error) {
 	h.mu.Lock()
 	defer h.mu.Unlock()
 	if reason == "" {
-		h.setHealthy(p)
+		h.setHealthy(access)
 		return
 	}
-	p.rejections, p.lastRejection = p.rejections+1, time.Now()
-	if p.problem != "" || p.rejections >= maxRejections {
-		h.setUnhealthy(p, reason, err)
+	access.rejections, access.lastRejection = access.rejections+1, time.Now()
+	if access.problem != "" || access.rejections >= maxRejections {
+		h.setUnhealthy(access, reason, err)
 		return
 	}
 	select {
@@ -99,29 +99,29 @@ func (h *storeHealth) record(p *accessHealth, err error) {
 	}
 }
 
-// setHealthy clears the problem of p. The caller must hold h.mu.
-func (h *storeHealth) setHealthy(p *accessHealth) {
-	if p.problem != "" {
-		h.log.Info("the store accepts requests again", "way", p.name)
+// setHealthy clears the problem of access. The caller must hold h.mu.
+func (h *storeHealth) setHealthy(access *accessHealth) {
+	if access.problem != "" {
+		h.log.Info("the store accepts requests again", "way", access.name)
 	}
-	*p = accessHealth{name: p.name, lastSuccess: time.Now()}
+	*access = accessHealth{name: access.name, lastSuccess: time.Now()}
 }
 
-// setUnhealthy sets the problem of p. The caller must hold h.mu.
-func (h *storeHealth) setUnhealthy(p *accessHealth, reason string, err error) {
-	if p.problem == "" {
-		h.log.Warn("the store rejects "+p.name+": "+reason, "error", err)
+// setUnhealthy sets the problem of access. The caller must hold h.mu.
+func (h *storeHealth) setUnhealthy(access *accessHealth, reason string, err error) {
+	if access.problem == "" {
+		h.log.Warn("the store rejects "+access.name+": "+reason, "error", err)
 	}
-	p.problem = reason
+	access.problem = reason
 }
 
 // problem describes what the store rejects and what to do. It returns "" while the store is healthy.
 func (h *storeHealth) problem() string {
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	for _, p := range []accessHealth{h.writes, h.reads} {
-		if p.problem != "" {
-			text := fmt.Sprintf("it rejects %s: %s", p.name, p.problem)
+	for _, access := range []accessHealth{h.writes, h.reads} {
+		if access.problem != "" {
+			text := fmt.Sprintf("it rejects %s: %s", access.name, access.problem)
 			if h.fixedCredentials != "" && strings.Contains(text, "SIGHUP") {
 				text += ". But " + h.fixedCredentials
 			}
@@ -172,21 +172,21 @@ func (h *storeHealth) runProbe(ctx context.Context) {
 	reason := ""
 	if err != nil {
 		if reason = h.explain(err); reason == "" {
-			return // no response, which the circuit breaker handles
+			return // an error that is not a rejection, such as no response, which the circuit breaker handles
 		}
 	}
 	h.mu.Lock()
 	defer h.mu.Unlock()
-	p := &h.writes
+	access := &h.writes
 	switch {
 	case reason != "":
-		p.probeRejected = true
-		h.setUnhealthy(p, reason, err)
-	case p.probeRejected || time.Since(p.lastRejection) >= observationTTL:
-		h.setHealthy(p)
+		access.probeRejected = true
+		h.setUnhealthy(access, reason, err)
+	case access.probeRejected || time.Since(access.lastRejection) >= observationTTL:
+		h.setHealthy(access)
 	}
-	if p := &h.reads; p.problem != "" && time.Since(p.lastRejection) >= observationTTL {
-		h.setHealthy(p)
+	if access := &h.reads; access.problem != "" && time.Since(access.lastRejection) >= observationTTL {
+		h.setHealthy(access)
 	}
 }
 

@@ -42,7 +42,7 @@ func newStoreIdentity(s *store, n *cluster.Node, ledger meta.Ledger, markable fu
 
 // ownerStore adapts s to package owner.
 func (s *store) ownerStore() owner.Store {
-	w := owner.Store{
+	adapter := owner.Store{
 		Blobs: s.blobs, Objects: s.objects, Place: s.location, Ask: s.question, Hint: s.hint, Make: s.createDir,
 		NoBucket: func(err error) bool { return errors.Is(err, s3.ErrNoBucket) },
 		Heard:    func(err error) { s.health.record(&s.health.reads, err) },
@@ -54,12 +54,12 @@ func (s *store) ownerStore() owner.Store {
 		},
 	}
 	if s.reopenDir != nil {
-		w.Follow = func() (changed, missing bool, err error) {
+		adapter.Follow = func() (changed, missing bool, err error) {
 			changed, err = s.reopenDir()
 			return changed, errors.Is(err, fs.ErrMissing), err
 		}
 	}
-	return w
+	return adapter
 }
 
 // queryPeerStores asks all other members concurrently whether their stores have the keys.
