@@ -287,20 +287,20 @@ func findConfig(path string, h Host) (string, error) {
 // Parse is like Load, but takes the content of the file at path. An empty path means that there is no file.
 func Parse(path string, body []byte, h Host) (*Loaded, error) {
 	c := &Config{}
-	k := newParser(keysOf(c, h))
-	k.credentials, c.valueFiles = h.Getenv(credentialsVariable), k.valueFiles
+	p := newParser(keysOf(c, h))
+	p.credentials, c.valueFiles = h.Getenv(credentialsVariable), p.valueFiles
 	if path != "" {
-		k.readFile(path, body)
+		p.readFile(path, body)
 	}
-	k.readEnv(h.Env)
-	c.resolve(k)
-	k.rejectUnsupported()
-	c.check(k)
-	k.warnOfUnits(k.keys)
-	if len(k.problems) > 0 {
-		return nil, &Error{Problems: k.problems}
+	p.readEnv(h.Env)
+	c.resolve(p)
+	p.rejectUnsupported()
+	c.check(p)
+	p.warnOfUnits(p.keys)
+	if len(p.problems) > 0 {
+		return nil, &Error{Problems: p.problems}
 	}
-	return &Loaded{Config: c, File: path, Notices: k.notices, Warnings: k.warnings, keys: k}, nil
+	return &Loaded{Config: c, File: path, Notices: p.notices, Warnings: p.warnings, keys: p}, nil
 }
 
 func readBounded(path string) ([]byte, error) {

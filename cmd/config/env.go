@@ -102,7 +102,8 @@ func (p *parser) isClientAuthFile(v variable) bool {
 }
 
 // applyEmpty handles a variable with an empty value, which Compose produces from ${NAME:-}. As in distribution, it clears
-// a string from the file. It does not change settings of other types.
+// a value from the file, but only if the key has no default and accepts an empty value. It never clears a key that
+// restricts access, and it reports clearing most LDAP settings as a problem.
 func (p *parser) applyEmpty(v variable) {
 	key, rest := p.find(v.path)
 	switch {
@@ -319,11 +320,11 @@ func putInto(key *key, rest []string, s string) error {
 		into.setAt(rest, s)
 		return nil
 	case platforms:
-		var now yaml.Node
-		if err := now.Encode(into.plain()); err != nil {
+		var current yaml.Node
+		if err := current.Encode(into.plain()); err != nil {
 			return err
 		}
-		return into.set(graft(&now, rest, parseStructured(s)))
+		return into.set(graft(&current, rest, parseStructured(s)))
 	}
 	return os.ErrInvalid
 }

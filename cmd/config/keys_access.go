@@ -17,9 +17,9 @@ type AdminConfig struct {
 // Ranges returns the IP ranges that can reach the admin API at http.addr. If there are none, the API is not served there.
 func (a AdminConfig) Ranges() ([]netip.Prefix, error) { return prefixes("admin.allow", a.Allow) }
 
-func (c *Config) checkAdmin(k *parser) {
+func (c *Config) checkAdmin(p *parser) {
 	if len(c.Admin.Allow) > 0 && !c.Auth.Login() {
-		k.problem("admin.allow", "requires authentication, or anyone in these ranges could administer the cluster: set auth.htpasswd.path, or remove admin.allow")
+		p.problem("admin.allow", "requires authentication, or anyone in these ranges could administer the cluster: set auth.htpasswd.path, or remove admin.allow")
 	}
 }
 

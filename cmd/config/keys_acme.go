@@ -55,16 +55,16 @@ func acmeKeys(c *Config) []key {
 
 // resolveACME must run after chooseTLS. The cluster-issued certificate is still used for other names, and until the first
 // ACME certificate arrives.
-func (c *Config) resolveACME(k *parser) {
+func (c *Config) resolveACME(p *parser) {
 	t, a := &c.HTTP.TLS, &c.HTTP.TLS.ACME
-	if !k.named(acmePath + ".enabled") {
+	if !p.named(acmePath + ".enabled") {
 		a.Enabled = a.cacheFile != ""
 	}
 	switch {
 	case !a.Enabled:
 		return
 	case t.Mode == "files":
-		k.problem(acmePath, "conflicts with http.tls.certificate: remove one of them")
+		p.problem(acmePath, "conflicts with http.tls.certificate: remove one of them")
 		return
 	}
 	t.Mode = "acme"
@@ -76,28 +76,28 @@ func (c *Config) resolveACME(k *parser) {
 	}
 	slices.Sort(a.Hosts)
 	a.Hosts = slices.Compact(a.Hosts)
-	a.check(k)
+	a.check(p)
 }
 
-func (a *ACMEConfig) check(k *parser) {
+func (a *ACMEConfig) check(p *parser) {
 	if n := len(a.Hosts); n == 0 || n > maxHosts {
-		k.problem(acmePath+".hosts", "got %d names, expected 1 to %d: list the DNS names that clients use", n, maxHosts)
+		p.problem(acmePath+".hosts", "got %d names, expected 1 to %d: list the DNS names that clients use", n, maxHosts)
 	}
 	for _, host := range a.Hosts {
 		if !hostName.MatchString(host) || len(host) > 253 {
-			k.problem(acmePath+".hosts", "got %q, expected a DNS name in ASCII: no port, wildcard or IP address", host)
+			p.problem(acmePath+".hosts", "got %q, expected a DNS name in ASCII: no port, wildcard or IP address", host)
 		}
 	}
 	if to, err := mail.ParseAddress(a.Email); a.Email != "" && (err != nil || to.Address != a.Email) {
-		k.problem(acmePath+".email", "got %q, expected one address such as ops@example.com", a.Email)
+		p.problem(acmePath+".email", "got %q, expected one address such as ops@example.com", a.Email)
 	}
 	if u, err := url.Parse(a.DirectoryURL); err != nil || u.Scheme != "https" || u.Host == "" {
-		k.problem(acmePath+".directoryurl", "got %q, expected a URL that begins with https://", a.DirectoryURL)
+		p.problem(acmePath+".directoryurl", "got %q, expected a URL that begins with https://", a.DirectoryURL)
 	}
 	if (a.KeyID == "") != (a.HMACKey == "") {
-		k.problem(acmePath+".eab", "requires both keyid and hmackey")
+		p.problem(acmePath+".eab", "requires both keyid and hmackey")
 	} else if _, err := hmacKey(a.HMACKey); err != nil {
-		k.problem(hmacPath, "%s", err)
+		p.problem(hmacPath, "%s", err)
 	}
 }
 

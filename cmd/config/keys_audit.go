@@ -43,9 +43,9 @@ func auditKeys(c *Config) []key {
 	}
 }
 
-func (c *Config) checkAudit(k *parser) {
+func (c *Config) checkAudit(p *parser) {
 	if size := c.Audit.MaxSize; size != 0 && size < 1<<20 {
-		k.problem("audit.maxsize", "got %d bytes, expected at least 1MiB: add a unit, as in 500MiB", size)
+		p.problem("audit.maxsize", "got %d bytes, expected at least 1MiB: add a unit, as in 500MiB", size)
 	}
 }
 

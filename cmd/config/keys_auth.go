@@ -30,22 +30,22 @@ func (a AuthConfig) Has(method string) bool { return slices.Contains(a.methods, 
 
 // resolve determines the enabled authentication methods, which can be combined. REGISTRY_AUTH=none disables all of them.
 // As in distribution, that variable also selects between htpasswd and token.
-func (a *AuthConfig) resolve(k *parser) {
-	given, fromVariable := a.Kind, k.source["auth"] == envName("auth")
+func (a *AuthConfig) resolve(p *parser) {
+	given, fromVariable := a.Kind, p.source["auth"] == envName("auth")
 	if fromVariable && given == auth.ModeNone {
 		return
 	}
 	rival := map[string]string{"htpasswd": "token", "token": "htpasswd"}[given]
 	for _, method := range []string{"htpasswd", "ldap", "oidc", "token"} {
 		switch path := join("auth", method); {
-		case method != given && !k.named(path):
+		case method != given && !p.named(path):
 		case fromVariable && method == rival:
-			k.notice(k.source[path], path, "is ignored because REGISTRY_AUTH is %s: unset that variable to use both", given)
+			p.notice(p.source[path], path, "is ignored because REGISTRY_AUTH is %s: unset that variable to use both", given)
 		default:
 			a.methods = append(a.methods, method)
 		}
 	}
-	a.Kind = k.choose("auth", "", append([]string{auth.ModeNone}, a.methods[:min(1, len(a.methods))]...)...)
+	a.Kind = p.choose("auth", "", append([]string{auth.ModeNone}, a.methods[:min(1, len(a.methods))]...)...)
 	if a.Has("htpasswd") {
 		a.Kind = auth.ModeHtpasswd
 	} else if len(a.methods) > 0 {
@@ -53,18 +53,18 @@ func (a *AuthConfig) resolve(k *parser) {
 	}
 }
 
-func (c *Config) checkAuth(k *parser) {
+func (c *Config) checkAuth(p *parser) {
 	if c.Auth.Has("htpasswd") && c.Auth.Path == "" {
-		k.problem("auth.htpasswd.path", "is missing: set it to a file created with `htpasswd -Bc FILE USER`")
+		p.problem("auth.htpasswd.path", "is missing: set it to a file created with `htpasswd -Bc FILE USER`")
 	}
 	if c.Auth.Has("ldap") {
-		k.addKeyedErrors(c.Auth.LDAP.Validate())
+		p.addKeyedErrors(c.Auth.LDAP.Validate())
 	}
 	if c.Auth.Has("token") {
-		k.addKeyedErrors(c.Auth.Token.Validate())
+		p.addKeyedErrors(c.Auth.Token.Validate())
 	}
 	if c.Auth.Has("oidc") {
-		c.issuerList(k).read(k)
+		c.issuerList(p).read(p)
 	}
 }
 

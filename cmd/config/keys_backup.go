@@ -26,7 +26,7 @@ func (b BackupConfig) OwnBucket() bool { return b.ownBucket }
 func backupKeys(c *Config) []key {
 	b := &c.Backup
 	s3 := &b.S3
-	same := " Default: the value in storage.s3."
+	inherited := " Default: the value in storage.s3."
 	keys := []key{
 		{path: "backup.enabled", into: flag{&b.Enabled},
 			doc: "Takes automatic backups of the metadata. Default: true if storage.s3, backup.s3 or backup.directory is set."},
@@ -41,25 +41,25 @@ func backupKeys(c *Config) []key {
 		{path: "backup.directory", into: text{&b.Directory, nil},
 			doc: "Directory for backups. Every node must mount it. Default: backups are stored with the layers."},
 
-		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + same},
-		{path: "backup.s3.region", into: text{&s3.Region, nil}, doc: "Region of the backup bucket." + same},
+		{path: "backup.s3.bucket", into: text{&s3.Bucket, nil}, doc: "Separate bucket for backups." + inherited},
+		{path: "backup.s3.region", into: text{&s3.Region, nil}, doc: "Region of the backup bucket." + inherited},
 		{path: "backup.s3.regionendpoint", into: text{&s3.RegionEndpoint, nil},
-			doc: "URL or host:port of the S3-compatible service for backups." + same},
-		{path: "backup.s3.accesskey", into: text{&s3.AccessKey, nil}, secret: true, doc: "Access key ID for the backup bucket." + same},
-		{path: "backup.s3.secretkey", into: text{&s3.SecretKey, nil}, secret: true, doc: "Secret access key for the backup bucket." + same},
-		{path: "backup.s3.sessiontoken", into: text{&s3.SessionToken, nil}, secret: true, doc: "Session token for the backup bucket." + same},
-		{path: "backup.s3.forcepathstyle", into: flag{&s3.ForcePathStyle}, doc: "Always puts the name of the backup bucket in the URL path." + same},
-		{path: "backup.s3.rootdirectory", into: text{&s3.RootDirectory, nil}, doc: "Prefix of all object keys in the backup bucket." + same},
-		{path: "backup.s3.secure", into: flag{&s3.Secure}, doc: "Uses TLS if the backup endpoint has no scheme." + same},
+			doc: "URL or host:port of the S3-compatible service for backups." + inherited},
+		{path: "backup.s3.accesskey", into: text{&s3.AccessKey, nil}, secret: true, doc: "Access key ID for the backup bucket." + inherited},
+		{path: "backup.s3.secretkey", into: text{&s3.SecretKey, nil}, secret: true, doc: "Secret access key for the backup bucket." + inherited},
+		{path: "backup.s3.sessiontoken", into: text{&s3.SessionToken, nil}, secret: true, doc: "Session token for the backup bucket." + inherited},
+		{path: "backup.s3.forcepathstyle", into: flag{&s3.ForcePathStyle}, doc: "Always puts the name of the backup bucket in the URL path." + inherited},
+		{path: "backup.s3.rootdirectory", into: text{&s3.RootDirectory, nil}, doc: "Prefix of all object keys in the backup bucket." + inherited},
+		{path: "backup.s3.secure", into: flag{&s3.Secure}, doc: "Uses TLS if the backup endpoint has no scheme." + inherited},
 		{path: "backup.s3.skipverify", into: flag{&s3.SkipVerify},
-			doc: "Skips verification of the backup endpoint's TLS certificate. Warning: this is insecure." + same},
-		{path: "backup.s3.cafile", into: text{&s3.CAFile, nil}, file: fileCA, doc: "PEM file with the CA certificate of the backup endpoint." + same},
-		{path: "backup.s3.proxy", into: text{&s3.Proxy, nil}, secret: true, doc: "URL of an HTTP proxy for requests to the backup bucket." + same},
-		{path: "backup.s3.encrypt", into: flag{&s3.Encrypt}, doc: "Requests server-side encryption of backups." + same},
-		{path: "backup.s3.keyid", into: text{&s3.KeyID, nil}, doc: "ID of the KMS key that encrypts backups." + same},
-		{path: "backup.s3.storageclass", into: text{&s3.StorageClass, nil}, doc: "S3 storage class of backups." + same},
+			doc: "Skips verification of the backup endpoint's TLS certificate. Warning: this is insecure." + inherited},
+		{path: "backup.s3.cafile", into: text{&s3.CAFile, nil}, file: fileCA, doc: "PEM file with the CA certificate of the backup endpoint." + inherited},
+		{path: "backup.s3.proxy", into: text{&s3.Proxy, nil}, secret: true, doc: "URL of an HTTP proxy for requests to the backup bucket." + inherited},
+		{path: "backup.s3.encrypt", into: flag{&s3.Encrypt}, doc: "Requests server-side encryption of backups." + inherited},
+		{path: "backup.s3.keyid", into: text{&s3.KeyID, nil}, doc: "ID of the KMS key that encrypts backups." + inherited},
+		{path: "backup.s3.storageclass", into: text{&s3.StorageClass, nil}, doc: "S3 storage class of backups." + inherited},
 		{path: "backup.s3.checksums", into: text{&s3.Checksums, oneOf("supported", "required")},
-			doc: "When to send checksum headers to the backup bucket: supported or required." + same},
+			doc: "When to send checksum headers to the backup bucket: supported or required." + inherited},
 	}
 	for i, key := range keys { // "" overrides a value inherited from storage.s3
 		keys[i].blank = key.blank || strings.HasPrefix(key.path, "backup.s3.") && key.path != "backup.s3.bucket"
@@ -73,22 +73,22 @@ func backupSchedule(s string) string {
 }
 
 // resolveBackup fills the unset keys of backup.s3 from storage.s3, and determines whether backups are enabled.
-func (c *Config) resolveBackup(k *parser) {
+func (c *Config) resolveBackup(p *parser) {
 	const section = "backup.s3."
-	c.Backup.ownBucket = k.hasValues("backup.s3")
-	for _, key := range k.keys {
-		name, ours := strings.CutPrefix(key.path, section)
-		if !ours || c.Backup.ownBucket && k.named(key.path) {
+	c.Backup.ownBucket = p.hasValues("backup.s3")
+	for _, key := range p.keys {
+		name, inSection := strings.CutPrefix(key.path, section)
+		if !inSection || c.Backup.ownBucket && p.named(key.path) {
 			continue
 		}
-		if err := key.into.set(scalar(fmt.Sprint(k.byPath["storage.s3."+name].into.plain()))); err != nil && k.byPath["storage.s3."+name].into.plain() != "" {
-			k.problem(key.path, "%s", err)
+		if err := key.into.set(scalar(fmt.Sprint(p.byPath["storage.s3."+name].into.plain()))); err != nil && p.byPath["storage.s3."+name].into.plain() != "" {
+			p.problem(key.path, "%s", err)
 		}
 	}
 	from, to := c.Storage.S3, &c.Backup.S3
 	to.Memory, to.MaxCalls, to.MaxAttempts = 8<<20, from.MaxCalls, from.MaxAttempts // backups need no upload buffers
 	to.CallTimeout, to.ReadTimeout = from.CallTimeout, from.ReadTimeout
-	if !k.named("backup.enabled") {
+	if !p.named("backup.enabled") {
 		c.Backup.Enabled = c.Storage.Driver == "s3" || c.Backup.Directory != "" || c.Backup.ownBucket
 	}
 	if c.Storage.Driver != "s3" && !c.Backup.ownBucket {
@@ -96,22 +96,22 @@ func (c *Config) resolveBackup(k *parser) {
 	}
 }
 
-func (c *Config) checkBackup(k *parser) {
+func (c *Config) checkBackup(p *parser) {
 	b := c.Backup
 	if b.Directory != "" && b.ownBucket {
-		k.problem("backup", "both directory and s3 are set, expected one")
+		p.problem("backup", "both directory and s3 are set, expected one")
 		return
 	}
 	if !b.Enabled || b.S3 == (S3Config{}) || b.Directory != "" {
 		return
 	}
 	if b.S3.Bucket == "" {
-		k.problem("backup.s3.bucket", "is missing: set it to the bucket for backups")
+		p.problem("backup.s3.bucket", "is missing: set it to the bucket for backups")
 		return
 	}
 	if b.ownBucket {
 		for _, err := range flatten(b.S3.ForDriver().Validate()) {
-			k.problem("backup.s3", "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver defines the rules
+			p.problem("backup.s3", "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver defines the rules
 		}
 	}
 }

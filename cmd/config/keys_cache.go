@@ -26,9 +26,9 @@ func cacheKeys(c *Config) []key {
 	}
 }
 
-func (c *Config) checkCache(k *parser) {
+func (c *Config) checkCache(p *parser) {
 	if size := c.Cache.Size; size != 0 && size < 1<<20 {
-		k.problem("cache.size", "got %d bytes, expected at least 1MiB: add a unit, as in 20GiB", size)
+		p.problem("cache.size", "got %d bytes, expected at least 1MiB: add a unit, as in 20GiB", size)
 	}
 }
 

@@ -45,23 +45,23 @@ func gcSchedule(s string) string {
 }
 
 // checkGC enforces the minimum durations, which the key table cannot express, or warns that gc.unsafeshort disables them.
-func (c *Config) checkGC(k *parser) {
+func (c *Config) checkGC(p *parser) {
 	g := c.GC
 	if g.UnsafeShort {
-		k.notice(k.source["gc.unsafeshort"], "gc.unsafeshort", "DANGER: grace %v, delay %v, uploads %v and orphans %v are not checked against their minimums: "+
+		p.notice(p.source["gc.unsafeshort"], "gc.unsafeshort", "DANGER: grace %v, delay %v, uploads %v and orphans %v are not checked against their minimums: "+
 			"layers can be deleted while clients push or pull them. Use this only for tests",
 			shortDuration(g.Grace), shortDuration(g.Delay), shortDuration(g.Uploads), shortDuration(g.Orphans))
 		return
 	}
-	for _, f := range []struct {
+	for _, limit := range []struct {
 		path      string
 		got, want time.Duration
 	}{
 		{"gc.grace", g.Grace, minGrace}, {"gc.delay", g.Delay, minDelay},
 		{"gc.uploads", g.Uploads, minUploadAge}, {"gc.orphans", g.Orphans, minOrphanAge},
 	} {
-		if f.got < f.want {
-			k.problem(f.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)", shortDuration(f.got), shortDuration(f.want))
+		if limit.got < limit.want {
+			p.problem(limit.path, "got %s, must be at least %s, unless gc.unsafeshort is set (for tests only)", shortDuration(limit.got), shortDuration(limit.want))
 		}
 	}
 }

@@ -61,31 +61,31 @@ type issuers struct {
 	at *oidc.Config
 }
 
-func (c *Config) issuerList(k *parser) *issuers {
-	return &issuers{k.sectionsAt(oidcPath), &c.Auth.OIDC}
+func (c *Config) issuerList(p *parser) *issuers {
+	return &issuers{p.sectionsAt(oidcPath), &c.Auth.OIDC}
 }
 
-func (v *issuers) read(k *parser) {
+func (v *issuers) read(p *parser) {
 	if v.node == nil {
-		if !k.named(oidcPath) {
-			k.problem(oidcPath, "is missing: list the issuers")
+		if !p.named(oidcPath) {
+			p.problem(oidcPath, "is missing: list the issuers")
 		}
 		return
 	}
-	before := len(k.problems)
+	before := len(p.problems)
 	for i, n := range v.node.Content {
-		v.readEntry(k, join(oidcPath, strconv.Itoa(i)), Resolve(n))
+		v.readEntry(p, join(oidcPath, strconv.Itoa(i)), Resolve(n))
 	}
-	if len(k.problems) == before {
-		k.addKeyedErrors(v.at.Validate())
+	if len(p.problems) == before {
+		p.addKeyedErrors(v.at.Validate())
 	}
 }
 
-func (v *issuers) readEntry(k *parser, section string, n *yaml.Node) {
+func (v *issuers) readEntry(p *parser, section string, n *yaml.Node) {
 	var e oidc.Entry
 	var people oidc.People
-	item := k.entry(section, entryKeys(section, &e, &people), n)
-	e.JWKS = k.expandPath(e.JWKS)
+	item := p.entry(section, entryKeys(section, &e, &people), n)
+	e.JWKS = p.expandPath(e.JWKS)
 	if item.named(join(section, "people")) {
 		e.People = &people
 	}
@@ -97,7 +97,7 @@ func (v *issuers) readEntry(k *parser, section string, n *yaml.Node) {
 			item.problem(key.path, "%s", ErrMisplaced)
 		}
 	}
-	v.merge(k, section, item)
+	v.merge(p, section, item)
 	*v.at = append(*v.at, e)
 }
 
@@ -107,8 +107,8 @@ func (v *issuers) addShared(out map[string]string) {
 	var names []string
 	for _, entry := range v.shown {
 		entry, name := maps.Clone(entry), fmt.Sprint(entry["name"])
-		for _, own := range []string{"name", "jwks", "ca", "bearerfile"} {
-			delete(entry, own)
+		for _, perNode := range []string{"name", "jwks", "ca", "bearerfile"} {
+			delete(entry, perNode)
 		}
 		names, out[join(oidcPath, name)] = append(names, name), strings.ReplaceAll(fmt.Sprint(entry), "map[", "[")
 	}

@@ -71,22 +71,22 @@ func (c *Config) ForProxy() *metav1.Proxy {
 	return row
 }
 
-func (c *Config) checkProxy(k *parser) {
-	p := c.Proxy
-	if p.RemoteURL == "" {
+func (c *Config) checkProxy(p *parser) {
+	proxy := c.Proxy
+	if proxy.RemoteURL == "" {
 		return
 	}
-	if _, err := remote.ParseURL(p.RemoteURL); err != nil {
-		k.problem("proxy.remoteurl", "%v", err)
+	if _, err := remote.ParseURL(proxy.RemoteURL); err != nil {
+		p.problem("proxy.remoteurl", "%v", err)
 	}
 	if err := meta.CheckProxy(c.ForProxy()); err != nil {
-		k.problem("proxy", "%v", err)
+		p.problem("proxy", "%v", err)
 	}
-	if p.Command == "" && (p.Username == "") != (p.Password == "") {
-		k.problem("proxy.password", "expected both username and password, or neither")
+	if proxy.Command == "" && (proxy.Username == "") != (proxy.Password == "") {
+		p.problem("proxy.password", "expected both username and password, or neither")
 	}
-	if cmp.Or(p.Command, p.Username) != "" && len(p.allow) == 0 {
-		k.notice(k.source["proxy.remoteurl"], "proxy.allow", "is not set, so anyone who can pull from the cache can read everything that its upstream credentials can read: "+
+	if cmp.Or(proxy.Command, proxy.Username) != "" && len(proxy.allow) == 0 {
+		p.notice(p.source["proxy.remoteurl"], "proxy.allow", "is not set, so anyone who can pull from the cache can read everything that its upstream credentials can read: "+
 			"list the allowed repositories, or set ['**'] to allow all")
 	}
 }

@@ -92,13 +92,13 @@ func (s *scanner) keys(section string) []key {
 	})
 }
 
-func (c *ScanConfig) read(k *parser) {
-	all := k.sectionsAt(scannersPath)
+func (c *ScanConfig) read(p *parser) {
+	all := p.sectionsAt(scannersPath)
 	for i, n := range cmp.Or(all.node, scalar("")).Content {
 		s, section := &scanner{}, join(scannersPath, strconv.Itoa(i))
-		item := k.entry(section, s.keys(section), Resolve(n))
-		for j, p := range item.problems {
-			if p.Key == join(section, "headers") || p.Key == join(section, "env") { // the original message could quote a secret
+		item := p.entry(section, s.keys(section), Resolve(n))
+		for j, problem := range item.problems {
+			if problem.Key == join(section, "headers") || problem.Key == join(section, "env") { // the original message could quote a secret
 				item.problems[j].Text = "expected a map with one `NAME: value` on each line"
 			}
 		}
@@ -109,14 +109,14 @@ func (c *ScanConfig) read(k *parser) {
 		if i == scan.MaxScanners {
 			item.problem(section, "exceeds the limit of %d scanners", scan.MaxScanners)
 		}
-		all.merge(k, section, item)
+		all.merge(p, section, item)
 		c.Scanners = append(c.Scanners, s.Scanner)
 	}
 }
 
-func (s *scanner) resolve(k *parser, section string) {
+func (s *scanner) resolve(p *parser, section string) {
 	if !scannerName.MatchString(s.Name) {
-		k.problem(section, "needs a name of at most 32 lowercase letters, digits and hyphens, such as `name: trivy`")
+		p.problem(section, "needs a name of at most 32 lowercase letters, digits and hyphens, such as `name: trivy`")
 	}
 	program := s.Trivy
 	if len(s.Command) > 0 {
@@ -124,22 +124,22 @@ func (s *scanner) resolve(k *parser, section string) {
 	}
 	switch {
 	case (s.URL == "") == (program == ""), s.Trivy != "" && len(s.Command) > 0:
-		k.problem(section, "expected exactly one of url (an adapter), trivy (the path of that program) and command (a list: another program and its arguments)")
+		p.problem(section, "expected exactly one of url (an adapter), trivy (the path of that program) and command (a list: another program and its arguments)")
 	case s.URL != "" && len(s.env) > 0, s.URL == "" && (len(s.Headers) > 0 || s.CAFile != ""):
-		k.problem(section, "headers and cafile apply only to url, and env only to trivy or command: remove the keys that do not apply")
+		p.problem(section, "headers and cafile apply only to url, and env only to trivy or command: remove the keys that do not apply")
 	case s.URL != "":
 		if err := notify.CheckTarget(s.URL, s.Headers); err != nil {
-			k.problem(section, "%s", err)
+			p.problem(section, "%s", err)
 		} else if strings.ContainsAny(s.URL, "@?#") {
-			k.problem(join(section, "url"), "must not contain credentials or a query: set Authorization in headers instead")
+			p.problem(join(section, "url"), "must not contain credentials or a query: set Authorization in headers instead")
 		}
 	case !filepath.IsAbs(program) && strings.ContainsAny(program, "/ "):
-		k.problem(section, "expected an absolute path or a program name on the PATH, with each argument as a separate list entry: the command is not run through a shell")
+		p.problem(section, "expected an absolute path or a program name on the PATH, with each argument as a separate list entry: the command is not run through a shell")
 	}
 	s.Env = map[string]string{}
 	for name, values := range s.env {
 		if !variableName.MatchString(name) {
-			k.problem(join(section, "env"), "expected `NAME: value` entries whose names consist of letters, digits and underscores")
+			p.problem(join(section, "env"), "expected `NAME: value` entries whose names consist of letters, digits and underscores")
 		}
 		s.Env[strings.ToUpper(name)] = strings.Join(values, ",") // names set through environment variables were lowercased
 	}

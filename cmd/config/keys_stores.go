@@ -70,11 +70,11 @@ func (c *OldStoreConfig) keys(section string) []key {
 	return keysBelow(section, keys)
 }
 
-func (c *Config) readStores(k *parser) {
-	all := k.sectionsAt(storesPath)
+func (c *Config) readStores(p *parser) {
+	all := p.sectionsAt(storesPath)
 	for i, n := range cmp.Or(all.node, scalar("")).Content {
 		s, section := OldStoreConfig{}, join(storesPath, strconv.Itoa(i))
-		item := k.entry(section, s.keys(section), Resolve(n))
+		item := p.entry(section, s.keys(section), Resolve(n))
 		item.rejectUnsupported()
 		s.resolve(item, section, c.Storage)
 		for _, other := range c.Stores {
@@ -82,28 +82,28 @@ func (c *Config) readStores(k *parser) {
 				item.problem(section, "has the same name or location as store %s (%s): both must be unique", other.Name, other.Place())
 			}
 		}
-		all.merge(k, section, item)
+		all.merge(p, section, item)
 		c.Stores = append(c.Stores, s)
 	}
 }
 
-func (c *OldStoreConfig) resolve(k *parser, section string, own StorageConfig) {
+func (c *OldStoreConfig) resolve(p *parser, section string, mainStorage StorageConfig) {
 	if c.Name == "" || c.Name == OwnStore {
-		k.problem(section, "needs a name, such as `name: old`; %s is reserved for the storage section", OwnStore)
+		p.problem(section, "needs a name, such as `name: old`; %s is reserved for the storage section", OwnStore)
 	}
-	bucket, directory := k.named(join(section, "s3")), k.named(join(section, "filesystem"))
+	bucket, directory := p.named(join(section, "s3")), p.named(join(section, "filesystem"))
 	switch {
 	case bucket && directory:
-		k.problem(section, "both s3 and filesystem are set, expected one")
+		p.problem(section, "both s3 and filesystem are set, expected one")
 	case bucket:
 		c.Storage.Driver = "s3"
-		c.Storage.S3.check(k, join(section, "s3"))
+		c.Storage.S3.check(p, join(section, "s3"))
 	case directory:
 		c.Storage.Driver = "filesystem"
 		if c.Storage.Filesystem.RootDirectory == "" {
-			k.problem(join(section, "filesystem.rootdirectory"), "is missing: set it to the directory that contains docker/registry; distribution's default is /var/lib/registry")
+			p.problem(join(section, "filesystem.rootdirectory"), "is missing: set it to the directory that contains docker/registry; distribution's default is /var/lib/registry")
 		}
 	default:
-		c.Own, c.Storage.Driver, c.Storage.S3, c.Storage.Filesystem = true, own.Driver, own.S3, own.Filesystem
+		c.Own, c.Storage.Driver, c.Storage.S3, c.Storage.Filesystem = true, mainStorage.Driver, mainStorage.S3, mainStorage.Filesystem
 	}
 }

@@ -9,12 +9,12 @@ import (
 // that would change behaviour are rejected if they enable anything. A row covers all keys under its path.
 func otherKeys() []key {
 	var table []key
-	needs, refuses := ignoredKeys(), unsupportedKeys()
-	for _, path := range slices.Sorted(maps.Keys(needs)) {
-		table = append(table, key{path: path, class: ignored, doc: needs[path]})
+	ignoredDocs, rejected := ignoredKeys(), unsupportedKeys()
+	for _, path := range slices.Sorted(maps.Keys(ignoredDocs)) {
+		table = append(table, key{path: path, class: ignored, doc: ignoredDocs[path]})
 	}
-	for _, path := range slices.Sorted(maps.Keys(refuses)) {
-		r := refuses[path]
+	for _, path := range slices.Sorted(maps.Keys(rejected)) {
+		r := rejected[path]
 		table = append(table, key{path: path, class: unsupported, doc: r.instead, unsupported: &r.unsupportedValue})
 	}
 	return table
@@ -22,13 +22,13 @@ func otherKeys() []key {
 
 func ignoredKeys() map[string]string {
 	const (
-		copies = "completing an upload does not copy data"
-		inTree = "every node has all metadata, so no descriptor cache is needed; to cache layers on a node's disk, set cache.size"
+		noCopy        = "completing an upload does not copy data"
+		noCacheNeeded = "every node has all metadata, so no descriptor cache is needed; to cache layers on a node's disk, set cache.size"
 	)
 	return map[string]string{
 		"http.secret":      "upload state is replicated to all nodes, so no signing secret is needed",
-		"redis":            inTree,
-		"storage.cache":    inTree,
+		"redis":            noCacheNeeded,
+		"storage.cache":    noCacheNeeded,
 		"storage.tag":      "tags are read from the metadata, not from storage",
 		"log.reportcaller": "log lines already name their component",
 
@@ -38,9 +38,9 @@ func ignoredKeys() map[string]string {
 		"storage.filesystem.maxthreads":          "concurrent requests are limited by http.maxconnections",
 		"storage.s3.v4auth":                      "requests are always signed with version 4",
 		"storage.s3.chunksize":                   "part sizes are chosen automatically",
-		"storage.s3.multipartcopychunksize":      copies,
-		"storage.s3.multipartcopymaxconcurrency": copies,
-		"storage.s3.multipartcopythresholdsize":  copies,
+		"storage.s3.multipartcopychunksize":      noCopy,
+		"storage.s3.multipartcopymaxconcurrency": noCopy,
+		"storage.s3.multipartcopythresholdsize":  noCopy,
 		"storage.s3.useragent":                   "the user agent of the AWS SDK is sent",
 		"storage.s3.loglevel":                    "use log.level",
 		"health.storagedriver":                   "storage is always monitored; a node stays ready during a storage outage because it can still serve metadata",
@@ -56,29 +56,29 @@ type unsupportedKey struct {
 
 func unsupportedKeys() map[string]unsupportedKey {
 	const (
-		later     = "this feature is not implemented; remove the key"
-		driver    = "use storage.filesystem or storage.s3"
-		reporting = "Pontoon sends no data to reporting services; remove the key"
+		notImplemented = "this feature is not implemented; remove the key"
+		driver         = "use storage.filesystem or storage.s3"
+		reporting      = "Pontoon sends no data to reporting services; remove the key"
 	)
-	chosen := unsupportedValue{byPresence: true}
+	byPresence := unsupportedValue{byPresence: true}
 	return map[string]unsupportedKey{
-		"audit.keep":                  {"set the retention for the whole cluster with `pontoon audit retention 400d`, which is itself audited", chosen},
+		"audit.keep":                  {"set the retention for the whole cluster with `pontoon audit retention 400d`, which is itself audited", byPresence},
 		"log.hooks":                   {"use a log collector to send mail", unsupportedValue{requires: "type"}},
 		"middleware":                  {"Pontoon has no middleware or plugins; remove the key", unsupportedValue{}},
 		"reporting.bugsnag":           {reporting, unsupportedValue{requires: "apikey"}},
 		"reporting.newrelic":          {reporting, unsupportedValue{requires: "licensekey"}},
-		"policy":                      {later, unsupportedValue{}},
+		"policy":                      {notImplemented, unsupportedValue{}},
 		"http.prefix":                 {"the registry is always served at /v2/: use a separate host name instead of a prefix", unsupportedValue{def: "/"}},
-		"auth.silly":                  {"use htpasswd, or set auth: none", chosen},
-		"storage.inmemory":            {"pushed layers must survive a restart: " + driver, chosen},
-		"storage.azure":               {driver, chosen},
-		"storage.gcs":                 {driver + " with the interoperability endpoint", chosen},
-		"storage.oss":                 {driver, chosen},
-		"storage.swift":               {driver, chosen},
+		"auth.silly":                  {"use htpasswd, or set auth: none", byPresence},
+		"storage.inmemory":            {"pushed layers must survive a restart: " + driver, byPresence},
+		"storage.azure":               {driver, byPresence},
+		"storage.gcs":                 {driver + " with the interoperability endpoint", byPresence},
+		"storage.oss":                 {driver, byPresence},
+		"storage.swift":               {driver, byPresence},
 		"storage.s3.usedualstack":     {"set regionendpoint to the dual-stack host", unsupportedValue{}},
 		"storage.s3.usefipsendpoint":  {"set regionendpoint to the FIPS host", unsupportedValue{}},
 		"storage.s3.accelerate":       {"set regionendpoint to the accelerated host", unsupportedValue{}},
-		"storage.s3.redirectendpoint": {later, unsupportedValue{}},
+		"storage.s3.redirectendpoint": {notImplemented, unsupportedValue{}},
 		"storage.s3.objectacl":        {"set a policy on the bucket", unsupportedValue{def: "private"}},
 		"validation.manifests.urls":   {"foreign layers are accepted with any URL, and never fetched", unsupportedValue{}},
 		"health.file":                 {"use the /readyz endpoint", unsupportedValue{requires: "file"}},

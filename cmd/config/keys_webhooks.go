@@ -43,11 +43,11 @@ func webhookKeys(c *Config) []key {
 }
 
 // ForEgress returns the configuration of package egress, without the cluster's own addresses.
-func (c *Config) ForEgress() (guard egress.Config, err error) {
-	if guard.Allow, err = prefixes("egress.allow", c.Egress.Allow); err == nil {
-		guard.Deny, err = prefixes("egress.deny", c.Egress.Deny)
+func (c *Config) ForEgress() (cfg egress.Config, err error) {
+	if cfg.Allow, err = prefixes("egress.allow", c.Egress.Allow); err == nil {
+		cfg.Deny, err = prefixes("egress.deny", c.Egress.Deny)
 	}
-	return guard, err
+	return cfg, err
 }
 
 // endpoint is an entry of notifications.endpoints while it is being parsed.
@@ -74,13 +74,13 @@ func (e *endpoint) keys(section string) []key {
 	})
 }
 
-func (c *NotificationsConfig) read(k *parser, h HTTPConfig) {
-	all := k.sectionsAt(endpointsPath)
+func (c *NotificationsConfig) read(p *parser, h HTTPConfig) {
+	all := p.sectionsAt(endpointsPath)
 	for i, n := range cmp.Or(all.node, scalar("")).Content {
 		e, section := &endpoint{}, join(endpointsPath, strconv.Itoa(i))
-		item := k.entry(section, e.keys(section), Resolve(n))
-		for j, p := range item.problems {
-			if p.Key == join(section, "headers") { // the original message could quote a secret
+		item := p.entry(section, e.keys(section), Resolve(n))
+		for j, problem := range item.problems {
+			if problem.Key == join(section, "headers") { // the original message could quote a secret
 				item.problems[j].Text = "expected header names and values, such as Authorization: [Bearer TOKEN]"
 			}
 		}
@@ -96,14 +96,14 @@ func (c *NotificationsConfig) read(k *parser, h HTTPConfig) {
 		// Distribution does not require names, but Pontoon stores each endpoint's position in the event stream by name.
 		for e.Name == "" || slices.ContainsFunc(c.Endpoints, func(other notify.Endpoint) bool { return other.Name == e.Name }) {
 			e.Name = fmt.Sprintf("%s-%d", cmp.Or(e.Name, "endpoint"), i)
-			k.notice(item.source[section], section, "has no unique name and is called %s: set its name before you reorder the list", e.Name)
+			p.notice(item.source[section], section, "has no unique name and is called %s: set its name before you reorder the list", e.Name)
 		}
 		// Many receivers parse only one of the two media types, and respond with 200 to the other.
 		if !slices.ContainsFunc(slices.Collect(maps.Keys(e.Headers)), func(name string) bool { return strings.EqualFold(name, "Content-Type") }) {
-			k.notice(item.source[section], section, "receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
+			p.notice(item.source[section], section, "receives events with the media type of distribution 3, which a receiver for distribution 2 may silently ignore: "+
 				"for such a receiver, add `Content-Type: [application/vnd.docker.distribution.events.v1+json]` to headers; otherwise add it with v2")
 		}
-		all.merge(k, section, item)
+		all.merge(p, section, item)
 		e.IgnoreMediaTypes, e.References = append(e.IgnoreMediaTypes, e.ignored...), c.references
 		e.RelativeURLs = h.RelativeURLs && h.Host == ""
 		c.Endpoints = append(c.Endpoints, e.Endpoint)

@@ -29,30 +29,30 @@ type Limits struct {
 // fails for a new node; a node with existing state continues and shows the problem in its status. Call release at
 // shutdown.
 func (c Config) Fit(g Given, getenv func(string) string, log *slog.Logger) (fitted *Config, release func(), err error) {
-	p := newBudget(g, &c)
-	c.Limits = Limits{Given: g, share: p.node, windows: p.windows, belowMinimum: checkMinimums(g, &c), fewFiles: checkFileLimit(g, &c)}
-	if wrong := c.Limits.belowMinimum; wrong != nil {
+	b := newBudget(g, &c)
+	c.Limits = Limits{Given: g, share: b.node, windows: b.windows, belowMinimum: checkMinimums(g, &c), fewFiles: checkFileLimit(g, &c)}
+	if limitErr := c.Limits.belowMinimum; limitErr != nil {
 		if err := cluster.HasState(c.Cluster.DataDir); err == nil {
-			return nil, nil, fmt.Errorf("start a new node: %w", wrong)
+			return nil, nil, fmt.Errorf("start a new node: %w", limitErr)
 		}
-		log.Warn("resource limits are below the minimum; starting anyway because this node already has data", "error", wrong)
+		log.Warn("resource limits are below the minimum; starting anyway because this node already has data", "error", limitErr)
 	}
-	for _, k := range []struct {
-		key  string
-		at   *int64
-		held int64
+	for _, setting := range []struct {
+		key   string
+		at    *int64
+		limit int64
 	}{
-		{"http.maxconnections", &c.HTTP.MaxConnections, p.clients},
-		{"storage.s3.maxcalls", &c.Storage.S3.MaxCalls, p.calls},
-		{"storage.s3.memory", &c.Storage.S3.Memory, p.uploads},
+		{"http.maxconnections", &c.HTTP.MaxConnections, b.clients},
+		{"storage.s3.maxcalls", &c.Storage.S3.MaxCalls, b.calls},
+		{"storage.s3.memory", &c.Storage.S3.Memory, b.uploads},
 	} {
-		if k.held < *k.at {
-			log.Warn("setting lowered to fit the resource limits of this process", "key", k.key, "configured", *k.at, "now", k.held,
+		if setting.limit < *setting.at {
+			log.Warn("setting lowered to fit the resource limits of this process", "key", setting.key, "configured", *setting.at, "now", setting.limit,
 				"files", g.files, "memory", mebibytes(g.memory))
-			*k.at = k.held
+			*setting.at = setting.limit
 		}
 	}
-	return &c, p.tuneCollector(getenv), nil
+	return &c, b.tuneCollector(getenv), nil
 }
 
 // Check returns an advisory health check that fails if a resource limit is below the minimum or too low for the

@@ -58,10 +58,10 @@ const (
 
 // newBudget computes the budget for a configuration under the limits g.
 func newBudget(g Given, c *Config) budget {
-	p := budget{clients: c.HTTP.MaxConnections, calls: c.Storage.S3.MaxCalls, uploads: c.Storage.S3.Memory}
-	p.divideFiles(g.files, c)
-	p.divideMemory(g.memory, c)
-	return p
+	b := budget{clients: c.HTTP.MaxConnections, calls: c.Storage.S3.MaxCalls, uploads: c.Storage.S3.Memory}
+	b.divideFiles(g.files, c)
+	b.divideMemory(g.memory, c)
+	return b
 }
 
 // divideFiles assigns a quarter of the descriptors to the state, an eighth to other nodes, a tenth to object store
@@ -90,32 +90,32 @@ func (b *budget) divideFiles(files int64, c *Config) {
 // divideMemory limits the heap to 85% of the memory limit. The rest covers kernel memory, such as socket buffers, and
 // heap growth between collections. With enough memory, the configured values apply.
 func (b *budget) divideMemory(memory int64, c *Config) {
-	plenty := b.uploads + baseMemory + ballast
-	b.heap, b.ballast, b.windows = plenty, ballast, maxWindows
+	fullHeap := b.uploads + baseMemory + ballast
+	b.heap, b.ballast, b.windows = fullHeap, ballast, maxWindows
 	if c.Storage.Driver == "s3" { // only S3 uploads fill the heap up to its limit
 		b.heap -= programMemory
 	}
 	if memory == 0 {
 		return
 	}
-	room := memory / 100 * 85
-	b.windows = min(maxWindows, room/8)
-	left := room - baseMemory
+	usable := memory / 100 * 85
+	b.windows = min(maxWindows, usable/8)
+	left := usable - baseMemory
 	if c.Storage.Driver == "s3" {
-		if room < plenty {
-			b.uploads = min(b.uploads, max(room/4, 8<<20))
+		if usable < fullHeap {
+			b.uploads = min(b.uploads, max(usable/4, 8<<20))
 		}
 		left -= b.uploads
 	}
-	b.clients = min(b.clients, max(max(left, room/4)/clientMemory, minClients))
-	if room >= plenty {
+	b.clients = min(b.clients, max(max(left, usable/4)/clientMemory, minClients))
+	if usable >= fullHeap {
 		return
 	}
 	// The ballast uses no physical memory, so it is added to the limit.
-	b.ballast = min(ballast, room/8)
-	b.heap = room + b.ballast
-	b.node.Cache = min(stateCache, max(room/24, 2<<20))
-	b.node.WriteBuffer = uint64(min(stateBuffer, max(room/48, 1<<20)))
+	b.ballast = min(ballast, usable/8)
+	b.heap = usable + b.ballast
+	b.node.Cache = min(stateCache, max(usable/24, 2<<20))
+	b.node.WriteBuffer = uint64(min(stateBuffer, max(usable/48, 1<<20)))
 }
 
 func clamp(n, low, high int64) int64 { return min(max(n, low), high) }
@@ -144,9 +144,9 @@ const moreFiles = "raise the limit (ulimit -n; LimitNOFILE of a service; --ulimi
 
 // checkFileLimit returns an error if the file descriptor limit allows fewer connections than http.maxconnections.
 func checkFileLimit(g Given, c *Config) error {
-	if p := newBudget(Given{files: g.files}, c); p.clients < c.HTTP.MaxConnections {
+	if b := newBudget(Given{files: g.files}, c); b.clients < c.HTTP.MaxConnections {
 		return fmt.Errorf("the open file limit is %d, enough for %d client connections, but http.maxconnections is %d: %s, or lower the setting",
-			g.files, p.clients, c.HTTP.MaxConnections, moreFiles)
+			g.files, b.clients, c.HTTP.MaxConnections, moreFiles)
 	}
 	return nil
 }

@@ -8,12 +8,12 @@ import (
 // tuneCollector makes Go's garbage collector run rarely on a small heap and more often near the soft memory limit. GOGC
 // and GOMEMLIMIT take precedence if they are set.
 func (b budget) tuneCollector(getenv func(string) string) (release func()) {
-	var held []byte
+	var reserved []byte
 	if getenv("GOGC") == "" {
-		held = make([]byte, b.ballast)
+		reserved = make([]byte, b.ballast)
 	}
 	if getenv("GOMEMLIMIT") == "" {
-		debug.SetMemoryLimit(b.heap - b.ballast + int64(len(held)))
+		debug.SetMemoryLimit(b.heap - b.ballast + int64(len(reserved)))
 	}
-	return func() { runtime.KeepAlive(held) }
+	return func() { runtime.KeepAlive(reserved) }
 }

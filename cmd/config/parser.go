@@ -27,7 +27,7 @@ type key struct {
 	class class
 	// formerly is the path under which the key was released, if it has been renamed since. Both paths are accepted.
 	formerly string
-	// spelled is the path that was used to set the key, and spelledAt is where.
+	// spelled is the path that was used to set the key, either path or formerly. spelledAt is the location of that use.
 	spelled, spelledAt string
 	// into receives the value. It is nil unless the key is supported.
 	into value
@@ -87,16 +87,16 @@ type parser struct {
 
 // newParser returns a parser with all defaults applied. It panics if a default is invalid; a test covers the table.
 func newParser(keys []key) *parser {
-	k := &parser{keys: keys, byPath: map[string]*key{}, sections: map[string]bool{}, source: map[string]string{}, overridden: map[string]bool{}}
-	k.valueFiles, k.emptyFiles = map[string]string{}, map[string]error{}
+	p := &parser{keys: keys, byPath: map[string]*key{}, sections: map[string]bool{}, source: map[string]string{}, overridden: map[string]bool{}}
+	p.valueFiles, p.emptyFiles = map[string]string{}, map[string]error{}
 	for i := range keys {
 		key := &keys[i]
-		k.byPath[key.path] = key
+		p.byPath[key.path] = key
 		if key.formerly != "" {
-			k.byPath[key.formerly] = key
+			p.byPath[key.formerly] = key
 		}
 		for s := parentOf(key.path); s != ""; s = parentOf(s) {
-			k.sections[s] = true
+			p.sections[s] = true
 		}
 		if key.into == nil || key.def == "" {
 			continue
@@ -105,7 +105,7 @@ func newParser(keys []key) *parser {
 			panic(fmt.Sprintf("default of %s: %s", key.path, err))
 		}
 	}
-	return k
+	return p
 }
 
 func parentOf(path string) string {
@@ -230,16 +230,16 @@ func (p *parser) mark(path, where string) {
 }
 
 // nearest returns " (did you mean ...?)" for an unknown key, or "" if no key is similar.
-func (p *parser) nearest(path string) string {
+func (candidate *parser) nearest(path string) string {
 	best, bestDistance := "", 4
-	for _, key := range p.keys {
-		for p := key.path; p != ""; p = parentOf(p) {
-			d := distance(path, p)
-			if parentOf(p) != parentOf(path) && lastOf(p) == lastOf(path) && key.class == supported {
+	for _, key := range candidate.keys {
+		for candidate := key.path; candidate != ""; candidate = parentOf(candidate) {
+			d := distance(path, candidate)
+			if parentOf(candidate) != parentOf(path) && lastOf(candidate) == lastOf(path) && key.class == supported {
 				d = min(d, 3) // the right name in the wrong section
 			}
 			if d < bestDistance {
-				best, bestDistance = p, d
+				best, bestDistance = candidate, d
 			}
 		}
 	}

@@ -61,19 +61,19 @@ func (s *Reread) Once() string {
 
 // Emptied returns an error if a file that held a credential at startup is now empty. Its writer has failed or not
 // finished, and without keys the node would fall back to the SDK's credential chain.
-func (s *Reread) Emptied(now *Loaded) error {
-	for _, path := range slices.Sorted(maps.Keys(now.keys.emptyFiles)) {
+func (s *Reread) Emptied(current *Loaded) error {
+	for _, path := range slices.Sorted(maps.Keys(current.keys.emptyFiles)) {
 		needed := isReloadable(path) && lastOf(path) != "sessiontoken" || strings.HasPrefix(path, endpointsPath)
 		if needed && s.First.keys.emptyFiles[path] == nil {
-			return fmt.Errorf("%s: %w", path, now.keys.emptyFiles[path])
+			return fmt.Errorf("%s: %w", path, current.keys.emptyFiles[path])
 		}
 	}
 	return nil
 }
 
 // News returns the settings that need a restart, or nil if the list has not changed since the last call.
-func (s *Reread) News(now *Loaded) []string {
-	pending := s.NeedRestart(now)
+func (s *Reread) News(current *Loaded) []string {
+	pending := s.NeedRestart(current)
 	if slices.Equal(pending, s.reported) {
 		return nil
 	}
@@ -82,12 +82,12 @@ func (s *Reread) News(now *Loaded) []string {
 }
 
 // NeedRestart returns the settings that have changed since startup and that a running node cannot reload.
-func (s *Reread) NeedRestart(now *Loaded) (names []string) {
+func (s *Reread) NeedRestart(current *Loaded) (names []string) {
 	for i, k := range s.First.keys.keys {
 		if k.class != supported || isReloadable(k.path) || s.First.valueFiles[k.path] != "" && (k.path == ldapPassword || k.path == hmacPath) {
 			continue
 		}
-		if fmt.Sprint(k.into.plain()) != fmt.Sprint(now.keys.keys[i].into.plain()) {
+		if fmt.Sprint(k.into.plain()) != fmt.Sprint(current.keys.keys[i].into.plain()) {
 			names = append(names, k.path)
 		}
 	}
@@ -129,7 +129,7 @@ func overrideMessage(names []string) string {
 	return strings.Join(names, ", ") + verb + " the file; a variable changes only with a restart"
 }
 
-// isReloadable reports whether a running node applies changes to a setting.
+// isReloadable reports whether a setting is one of the bucket credentials, which a running node can reload.
 func isReloadable(path string) bool {
 	section, name := parentOf(path), lastOf(path)
 	return (section == "storage.s3" || section == "backup.s3") && slices.Contains([]string{"accesskey", "secretkey", "sessiontoken"}, name)

@@ -11,32 +11,32 @@ import (
 
 // resolve derives the values that depend on several keys: the storage driver, the authentication methods, the TLS mode
 // and dependent defaults.
-func (c *Config) resolve(k *parser) {
-	k.expandPaths()
-	k.redactMisplaced()
-	c.resolveLegacy(k)
-	c.resolveNetwork(k)
-	c.Storage.Driver = k.choose("storage", "filesystem", "filesystem", "s3")
-	c.Auth.resolve(k)
+func (c *Config) resolve(p *parser) {
+	p.expandPaths()
+	p.redactMisplaced()
+	c.resolveLegacy(p)
+	c.resolveNetwork(p)
+	c.Storage.Driver = p.choose("storage", "filesystem", "filesystem", "s3")
+	c.Auth.resolve(p)
 	plain := c.HTTP.TLS.Mode == "none" // set explicitly
-	if c.HTTP.TLS.Mode = k.chooseTLS(c.HTTP.Addr); !plain {
-		c.resolveACME(k)
+	if c.HTTP.TLS.Mode = p.chooseTLS(c.HTTP.Addr); !plain {
+		c.resolveACME(p)
 	}
 	if c.Storage.Filesystem.RootDirectory == "" {
 		c.Storage.Filesystem.RootDirectory = filepath.Join(c.Cluster.DataDir, "storage")
 	}
-	c.Validation.resolve(k)
-	c.resolveBackup(k)
-	c.resolveSchedules(k)
+	c.Validation.resolve(p)
+	c.resolveBackup(p)
+	c.resolveSchedules(p)
 	n := &c.Cluster
-	n.nameConfigured = k.named("cluster.node")
+	n.nameConfigured = p.named("cluster.node")
 	for i, addr := range n.Join {
 		n.Join[i] = withPort(addr, "7946")
 	}
-	if n.Expect == 0 && !k.named("cluster.expect") {
+	if n.Expect == 0 && !p.named("cluster.expect") {
 		n.Expect = max(1, int64(len(n.Join)))
 	}
-	if n.Alone() && !k.named("http.drain.delay") {
+	if n.Alone() && !p.named("http.drain.delay") {
 		c.HTTP.DrainDelay = 0 // a single node has no load balancer to wait for
 	}
 	if !n.Alone() {
@@ -49,8 +49,8 @@ func (c *Config) resolve(k *parser) {
 // disabled.
 func (v ValidationConfig) on() bool { return v.Enabled || !v.Disabled }
 
-func (v *ValidationConfig) resolve(k *parser) {
-	if urls := k.byPath["validation.manifests.urls"].unsupported; !v.on() || allowsAll(urls.node) {
+func (v *ValidationConfig) resolve(p *parser) {
+	if urls := p.byPath["validation.manifests.urls"].unsupported; !v.on() || allowsAll(urls.node) {
 		urls.node = nil
 	}
 	if !v.on() || v.Platforms == "none" || v.Platforms == "list" && len(v.PlatformList) > 0 {
@@ -62,10 +62,10 @@ func (v *ValidationConfig) resolve(k *parser) {
 const maxPageSize = 10_000
 
 // resolveLegacy handles distribution's deprecated loglevel key, and page sizes that distribution does not limit.
-func (c *Config) resolveLegacy(k *parser) {
-	if c.Log.legacyLevel != "" && !k.named("log.level") {
+func (c *Config) resolveLegacy(p *parser) {
+	if c.Log.legacyLevel != "" && !p.named("log.level") {
 		c.Log.Level = c.Log.legacyLevel
-		k.source["log.level"] = k.source["loglevel"]
+		p.source["log.level"] = p.source["loglevel"]
 	}
 	c.Log.legacyLevel = ""
 	for _, page := range []struct {
@@ -73,7 +73,7 @@ func (c *Config) resolveLegacy(k *parser) {
 		at   *int64
 	}{{"catalog.maxentries", &c.Catalog}, {"tags.maxtags", &c.Tags}} {
 		if *page.at > maxPageSize {
-			k.notice(k.source[page.path], page.path, "is %d, and was lowered to the maximum page size, %d", *page.at, maxPageSize)
+			p.notice(p.source[page.path], page.path, "is %d, and was lowered to the maximum page size, %d", *page.at, maxPageSize)
 			*page.at = maxPageSize
 		}
 	}
@@ -140,67 +140,67 @@ func (p *parser) chooseTLS(addr string) string {
 }
 
 // check records a problem, with a remedy, for each invalid combination of settings.
-func (c *Config) check(k *parser) {
-	c.checkStorage(k)
-	c.checkCache(k)
-	c.checkProxy(k)
-	c.checkHTTP(k)
-	c.checkProxies(k)
-	c.checkCluster(k)
-	c.checkGC(k)
-	c.checkBackup(k)
-	c.checkAdmin(k)
-	c.Notifications.read(k, c.HTTP)
-	c.checkAudit(k)
-	c.checkAuth(k)
+func (c *Config) check(p *parser) {
+	c.checkStorage(p)
+	c.checkCache(p)
+	c.checkProxy(p)
+	c.checkHTTP(p)
+	c.checkProxies(p)
+	c.checkCluster(p)
+	c.checkGC(p)
+	c.checkBackup(p)
+	c.checkAdmin(p)
+	c.Notifications.read(p, c.HTTP)
+	c.checkAudit(p)
+	c.checkAuth(p)
 }
 
-func (c *Config) checkStorage(k *parser) {
+func (c *Config) checkStorage(p *parser) {
 	if c.Storage.Driver == "s3" {
-		c.Storage.S3.check(k, "storage.s3")
+		c.Storage.S3.check(p, "storage.s3")
 	}
-	c.readStores(k)
-	c.Scan.read(k)
+	c.readStores(p)
+	c.Scan.read(p)
 }
 
-func (c S3Config) check(k *parser, section string) {
+func (c S3Config) check(p *parser, section string) {
 	if c.Bucket == "" {
-		k.problem(section+".bucket", "is missing: set it to the bucket that holds the layers")
+		p.problem(section+".bucket", "is missing: set it to the bucket that holds the layers")
 	}
 	if (c.AccessKey == "") != (c.SecretKey == "") {
-		k.problem(section+".accesskey", "set both accesskey and secretkey, or neither to use the credential chain of the AWS SDK")
+		p.problem(section+".accesskey", "set both accesskey and secretkey, or neither to use the credential chain of the AWS SDK")
 	}
 	if c.Bucket != "" && (c.AccessKey == "") == (c.SecretKey == "") {
 		for _, err := range flatten(c.ForDriver().Validate()) {
-			k.problem(section, "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver defines the rules
+			p.problem(section, "%s", strings.TrimPrefix(err.Error(), "s3: ")) // the driver defines the rules
 		}
 	}
 }
 
-func (c *Config) checkHTTP(k *parser) {
+func (c *Config) checkHTTP(p *parser) {
 	t := c.HTTP.TLS
 	if t.Mode == "files" && (t.Certificate == "" || t.Key == "") {
-		k.problem("http.tls", "requires both certificate and key")
+		p.problem("http.tls", "requires both certificate and key")
 	}
 	if t.Mode == "files" && len(t.Names) > 0 {
-		k.problem("http.tls.names", "applies only to a certificate that the cluster issues: remove it, or remove certificate and key")
+		p.problem("http.tls.names", "applies only to a certificate that the cluster issues: remove it, or remove certificate and key")
 	}
 	if t.ClientAuth != "" && len(t.ClientCAs) == 0 {
-		k.problem("http.tls.clientauth", "needs http.tls.clientcas")
+		p.problem("http.tls.clientauth", "needs http.tls.clientcas")
 	}
 	if t.Mode == "none" && len(t.ClientCAs) > 0 {
-		k.problem("http.tls.clientcas", "requires TLS: set http.tls.certificate and http.tls.key")
+		p.problem("http.tls.clientcas", "requires TLS: set http.tls.certificate and http.tls.key")
 	}
 	// Package api defines the rule. A cluster-issued certificate counts as TLS.
 	err := api.Exposure{
-		Addr: c.HTTP.Addr, TLS: t.Mode != "none", TLSNone: t.Mode == "none" && k.named("http.tls"),
+		Addr: c.HTTP.Addr, TLS: t.Mode != "none", TLSNone: t.Mode == "none" && p.named("http.tls"),
 		Login: c.Auth.Login(), LoginNone: c.Auth.Kind == "none",
 	}.Check()
 	for _, err := range flatten(err) {
-		k.problems = append(k.problems, Problem{Where: k.source["http.addr"], Text: err.Error()})
+		p.problems = append(p.problems, Problem{Where: p.source["http.addr"], Text: err.Error()})
 	}
 	if c.HTTP.DebugAddr == c.HTTP.Addr && !strings.HasSuffix(c.HTTP.Addr, ":0") {
-		k.problem("http.debug.addr", "is the same as http.addr, expected another port, or none")
+		p.problem("http.debug.addr", "is the same as http.addr, expected another port, or none")
 	}
 }
 
@@ -215,32 +215,32 @@ func flatten(err error) []error {
 	return []error{err}
 }
 
-func (c *Config) checkCluster(k *parser) {
+func (c *Config) checkCluster(p *parser) {
 	n := c.Cluster
-	if t := n.TLS; k.hasValues("cluster.tls") && (t.Certificate == "" || t.Key == "" || t.CA == "" || len(t.Names) == 0) {
-		k.problem("cluster.tls", "requires all of certificate, key, ca and names")
+	if t := n.TLS; p.hasValues("cluster.tls") && (t.Certificate == "" || t.Key == "" || t.CA == "" || len(t.Names) == 0) {
+		p.problem("cluster.tls", "requires all of certificate, key, ca and names")
 	}
 	if n.DeadForget < n.DeadReplace {
-		k.problem("cluster.dead.remove", "is %v, must be at least cluster.dead.replace, %v", n.DeadForget, n.DeadReplace)
+		p.problem("cluster.dead.remove", "is %v, must be at least cluster.dead.replace, %v", n.DeadForget, n.DeadReplace)
 	}
 	if n.Alone() {
 		return
 	}
 	if n.SecretFile == "" {
-		k.problem("cluster.secretfile", "is missing: nodes authenticate each other with a shared secret; create it once with "+
+		p.problem("cluster.secretfile", "is missing: nodes authenticate each other with a shared secret; create it once with "+
 			"`pontoon cluster secret /etc/pontoon/secret`, copy the file to every node, and set this key to its path")
 	}
 	if len(n.Join) == 0 {
-		k.problem("cluster.join", "is missing: cluster.expect is %d, so list the nodes to join", n.Expect)
+		p.problem("cluster.join", "is missing: cluster.expect is %d, so list the nodes to join", n.Expect)
 	}
 	if n.Expect > maxBootstrapNodes {
-		k.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3", n.Expect, maxBootstrapNodes)
+		p.problem("cluster.join", "has %d addresses, but at most %d nodes can bootstrap a cluster: set cluster.expect, for example to 3", n.Expect, maxBootstrapNodes)
 	}
 	if n.Expect == 1 {
-		k.problem("cluster.expect", "is 1, but cluster.join is set: set it to the number of nodes that bootstrap the cluster, such as 3")
+		p.problem("cluster.expect", "is 1, but cluster.join is set: set it to the number of nodes that bootstrap the cluster, such as 3")
 	}
 	if c.Storage.Driver == "filesystem" && !c.Storage.Filesystem.Shared {
-		k.problem("storage", "%s", fmt.Sprintf("a local directory (%s) cannot hold the layers of a cluster: use storage.s3, "+
+		p.problem("storage", "%s", fmt.Sprintf("a local directory (%s) cannot hold the layers of a cluster: use storage.s3, "+
 			"or set storage.filesystem.shared: true if every node mounts the same directory", c.Storage.Filesystem.RootDirectory))
 	}
 }

@@ -27,13 +27,13 @@ type noInterval struct {
 
 // resolveSchedules replaces a schedule without a positive interval by the default. Earlier releases treated it as one
 // second, and their nodes must still start.
-func (c *Config) resolveSchedules(k *parser) {
+func (c *Config) resolveSchedules(p *parser) {
 	for _, s := range []struct {
 		path, def string
 		at        *string
 	}{{"gc.schedule", gc.DefaultSchedule, &c.GC.Schedule}, {"backup.schedule", backup.DefaultSchedule, &c.Backup.Schedule}} {
 		if _, err := schedule.Parse(*s.at); errors.Is(err, schedule.ErrNoInterval) {
-			k.noIntervals = append(k.noIntervals, noInterval{s.path, s.def, err})
+			p.noIntervals = append(p.noIntervals, noInterval{s.path, s.def, err})
 			*s.at = s.def
 		}
 	}

@@ -43,7 +43,7 @@ func (p *parser) expandPaths() {
 	}
 }
 
-// aclBits returns the permission bits that a file's ACL grants to p as a named user or through a named group, before the
+// aclBits returns the permission bits that a file's ACL grants the account as a named user or through a named group, before the
 // mask is applied. Systemd uses such ACLs to let a service read its credentials.
 func (a account) aclBits(path string) (bits uint32) {
 	const header, entry, namedUser, namedGroup = 4, 8, 0x02, 0x08 // linux/posix_acl_xattr.h

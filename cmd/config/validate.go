@@ -43,31 +43,31 @@ type validator struct {
 
 // Examine validates the configuration against this host. It adds to l.Notices and l.Warnings, and returns problems as an
 // *Error.
-func (l *Loaded) Examine(ctx context.Context, h Host, on Occasion) error {
-	e := &validator{Loaded: l, host: h, occasion: on, log: slog.New(slog.DiscardHandler), metrics: metrics.New()}
-	if on != Elsewhere {
-		e.checkFiles()
-		e.checkDirectories()
-		e.checkAddresses(ctx)
+func (l *Loaded) Examine(ctx context.Context, h Host, occasion Occasion) error {
+	v := &validator{Loaded: l, host: h, occasion: occasion, log: slog.New(slog.DiscardHandler), metrics: metrics.New()}
+	if occasion != Elsewhere {
+		v.checkFiles()
+		v.checkDirectories()
+		v.checkAddresses(ctx)
 	}
-	e.checkLogging()
-	e.checkHtpasswd()
-	e.checkLDAPFiles()
-	e.checkACME()
-	e.checkIssuers()
-	e.checkTokenServer()
-	e.checkListener()
-	e.checkNodes(ctx)
-	if on != Elsewhere && len(l.keys.problems) == 0 {
-		e.checkStore(ctx) // after the local checks, because it may block
+	v.checkLogging()
+	v.checkHtpasswd()
+	v.checkLDAPFiles()
+	v.checkACME()
+	v.checkIssuers()
+	v.checkTokenServer()
+	v.checkListener()
+	v.checkNodes(ctx)
+	if occasion != Elsewhere && len(l.keys.problems) == 0 {
+		v.checkStore(ctx) // after the local checks, because it may wait for the bucket
 	}
-	e.checkSchedules()
-	e.checkConsole()
-	e.checkDistributionDefaults()
-	e.checkSecretSurvives()
-	if on == Asked {
+	v.checkSchedules()
+	v.checkConsole()
+	v.checkDistributionDefaults()
+	v.checkSecretSurvives()
+	if occasion == Asked {
 		before := len(l.keys.notices)
-		e.checkOwnerAccess()
+		v.checkOwnerAccess()
 		l.Warnings = append(l.Warnings, l.keys.notices[before:]...)
 	}
 	l.Notices = l.keys.notices

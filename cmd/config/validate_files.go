@@ -214,8 +214,8 @@ func (stubNode) DebugState() any { return nil }
 // checkNodes validates the cluster section, including the secret and the operator's CA.
 func (v *validator) checkNodes(ctx context.Context) {
 	secrets := []string{cluster.GenerateSecret()} // placeholder for a single node that has no secret yet
-	unread := v.skipFiles("cluster")
-	if path := v.SecretPath(); !unread && (v.Cluster.SecretFile != "" || exists(path)) {
+	skip := v.skipFiles("cluster")
+	if path := v.SecretPath(); !skip && (v.Cluster.SecretFile != "" || exists(path)) {
 		read, warning, err := cluster.ReadSecretFile(path)
 		if err != nil {
 			v.reject("cluster.secretfile", v.withSecretRemedy(err))
@@ -228,7 +228,7 @@ func (v *validator) checkNodes(ctx context.Context) {
 	v.checkJoin()
 	c := v.ForCluster(secrets, v.metrics, v.log)
 	err := c.Validate()
-	if err == nil && c.OperatorCA != nil && !unread {
+	if err == nil && c.OperatorCA != nil && !skip {
 		err = c.OperatorCA.Examine(time.Now())
 		v.Expiring = errors.Join(v.Expiring, c.OperatorCA.Expiring(time.Now()))
 	}
@@ -269,7 +269,7 @@ func (v *validator) checkJoin() {
 	seen := map[string]bool{}
 	for _, addr := range v.Cluster.Join {
 		host, _, err := net.SplitHostPort(addr)
-		if _, not := netip.ParseAddr(host); err != nil || host == "" || not != nil && strings.ContainsRune(host, ':') {
+		if _, parseErr := netip.ParseAddr(host); err != nil || host == "" || parseErr != nil && strings.ContainsRune(host, ':') {
 			v.notice("cluster.join", "%q is not a valid node address: use a host name or an IP address, with a port if it is not 7946", addr)
 		}
 		if seen[addr] && !v.keys.named("cluster.expect") {

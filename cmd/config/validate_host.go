@@ -60,18 +60,18 @@ func checkWritable(dir string) error {
 		at = filepath.Dir(at)
 		info, err = os.Stat(at)
 	}
-	made := ""
+	prefixText := ""
 	if at != dir {
-		made = dir + " cannot be created because "
+		prefixText = dir + " cannot be created because "
 	}
 	if err == nil && !info.IsDir() {
-		return fmt.Errorf("%s%s is %s, expected a directory", made, at, kindOfFile(info.Mode()))
+		return fmt.Errorf("%s%s is %s, expected a directory", prefixText, at, kindOfFile(info.Mode()))
 	}
 	if err == nil {
 		err = unix.Access(at, unix.R_OK|unix.W_OK|unix.X_OK)
 	}
 	if err != nil {
-		return fmt.Errorf("%s%s is not writable by this user (%d): %w", made, at, os.Geteuid(), withoutPath(err))
+		return fmt.Errorf("%s%s is not writable by this user (%d): %w", prefixText, at, os.Geteuid(), withoutPath(err))
 	}
 	return nil
 }

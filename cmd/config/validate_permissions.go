@@ -62,25 +62,25 @@ type account struct {
 }
 
 func lookupAccount(uid, gid uint32) account {
-	p := account{name: strconv.FormatUint(uint64(uid), 10), group: strconv.FormatUint(uint64(gid), 10), uid: uid, groups: []uint32{gid}}
-	if g, err := user.LookupGroupId(p.group); err == nil {
-		p.group = g.Name
+	a := account{name: strconv.FormatUint(uint64(uid), 10), group: strconv.FormatUint(uint64(gid), 10), uid: uid, groups: []uint32{gid}}
+	if g, err := user.LookupGroupId(a.group); err == nil {
+		a.group = g.Name
 	}
-	u, err := user.LookupId(p.name)
+	u, err := user.LookupId(a.name)
 	if err != nil {
-		return p // for example, a user that exists only in a container
+		return a // for example, a user that exists only in a container
 	}
-	p.name = u.Username
+	a.name = u.Username
 	ids, err := u.GroupIds()
 	if err != nil {
-		return p
+		return a
 	}
 	for _, id := range ids {
 		if n, err := strconv.ParseUint(id, 10, 32); err == nil {
-			p.groups = append(p.groups, uint32(n))
+			a.groups = append(a.groups, uint32(n))
 		}
 	}
-	return p
+	return a
 }
 
 // remedy returns a shell command, to be run as root, that lets the account read a file or enter a directory.

@@ -65,10 +65,10 @@ func (p *parser) entry(section string, keys []key, n *yaml.Node) *parser {
 	return item
 }
 
-// merge copies the sources and problems of an entry's parser to k, and records the entry's values for printing.
-func (s *sections) merge(k *parser, section string, item *parser) {
-	k.source, k.problems = item.source, append(k.problems, item.problems...)
-	k.warnOfUnits(item.keys)
+// merge copies the sources and problems of an entry's parser to p, and records the entry's values for printing.
+func (s *sections) merge(p *parser, section string, item *parser) {
+	p.source, p.problems = item.source, append(p.problems, item.problems...)
+	p.warnOfUnits(item.keys)
 	entry := map[string]any{}
 	for _, key := range item.keys {
 		if key.class != supported {

@@ -68,11 +68,11 @@ func (u *unsupportedValue) enabled() bool {
 	case u.node.Kind == yaml.ScalarNode && u.def != "":
 		return !empty(u.node) && !strings.EqualFold(u.node.Value, u.def)
 	}
-	var by []string
+	var subpath []string
 	if u.requires != "" {
-		by = strings.Split(u.requires, ".")
+		subpath = strings.Split(u.requires, ".")
 	}
-	return hasEnabledValue(u.node, by, map[*yaml.Node]bool{})
+	return hasEnabledValue(u.node, subpath, map[*yaml.Node]bool{})
 }
 
 // hasEnabledValue reports whether n contains a value that is neither empty nor false, under subpath if that is given. It
