@@ -59,8 +59,8 @@ func diagnoseClocks(all []clockOffset) findings {
 	slices.SortFunc(all, func(a, b clockOffset) int { return cmp.Compare(a.ahead, b.ahead) })
 	median := all[len(all)/2]
 	out := ok("clock", "the clocks of %d nodes differ by %v", len(all), (all[len(all)-1].ahead - all[0].ahead).Round(time.Millisecond))
-	for _, r := range all {
-		out = append(out, diagnoseSkew(r.ahead-median.ahead, r.uncertainty+median.uncertainty, median.node).forNode(r.node)...)
+	for _, offset := range all {
+		out = append(out, diagnoseSkew(offset.ahead-median.ahead, offset.uncertainty+median.uncertainty, median.node).forNode(offset.node)...)
 	}
 	return out
 }
@@ -72,9 +72,9 @@ func (t target) checkStoreClock(ctx context.Context) findings {
 	if err != nil {
 		return nil // the store check reports this
 	}
-	r, err := measureClock(ctx, t.now, s.Clock)
+	offset, err := measureClock(ctx, t.now, s.Clock)
 	if err != nil {
 		return note("clock", "not compared: the object store did not report its time")
 	}
-	return append(ok("clock", "matches the object store's clock"), diagnoseSkew(-r.ahead-time.Second, r.uncertainty+time.Second, "the store")...)
+	return append(ok("clock", "matches the object store's clock"), diagnoseSkew(-offset.ahead-time.Second, offset.uncertainty+time.Second, "the store")...)
 }

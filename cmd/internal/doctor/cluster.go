@@ -43,19 +43,19 @@ func (n *Node) Examine(ctx context.Context, _ *adminv1.ExamineRequest) (*adminv1
 }
 
 func (n *Node) checkMember(ctx context.Context, m *adminv1.Member) memberResult {
-	e := memberResult{member: m}
+	result := memberResult{member: m}
 	if m.GetId() == n.Cluster.ID() {
-		e.checkup = n.checkup(ctx)
-		return e
+		result.checkup = n.checkup(ctx)
+		return result
 	}
 	peer, err := n.dial(m.GetId())
-	if e.err = err; err != nil {
-		return e
+	if result.err = err; err != nil {
+		return result
 	}
-	if e.clock, e.err = measureClock(ctx, n.Now, peer.now); e.err == nil {
-		e.checkup, e.err = peer.Checkup(ctx, &checkupv1.CheckupRequest{})
+	if result.clock, result.err = measureClock(ctx, n.Now, peer.now); result.err == nil {
+		result.checkup, result.err = peer.Checkup(ctx, &checkupv1.CheckupRequest{})
 	}
-	return e
+	return result
 }
 
 // peerClient is a client of another node's CheckupService.
@@ -82,26 +82,26 @@ func isOldRelease(err error) bool { return status.Code(err) == codes.Unimplement
 
 func diagnoseMembers(all []memberResult, c *adminv1.ClusterStatus) (out findings) {
 	var clocks []clockOffset
-	for _, e := range all {
-		switch name := memberName(e.member); {
-		case e.err == nil:
-			out = append(out, findings(e.checkup.GetFindings()).forNode(name)...)
-			clocks = append(clocks, clockOffset{name, e.clock.ahead, e.clock.uncertainty})
-		case isOldRelease(e.err):
-			out = append(out, releaseTooOld(e.member.GetRelease()).forNode(name)...)
-		case e.member.GetReachable() || respondsToAnyPeer(all, e.member.GetId()):
+	for _, result := range all {
+		switch name := memberName(result.member); {
+		case result.err == nil:
+			out = append(out, findings(result.checkup.GetFindings()).forNode(name)...)
+			clocks = append(clocks, clockOffset{name, result.clock.ahead, result.clock.uncertainty})
+		case isOldRelease(result.err):
+			out = append(out, releaseTooOld(result.member.GetRelease()).forNode(name)...)
+		case result.member.GetReachable() || respondsToAnyPeer(all, result.member.GetId()):
 			out = append(out, problem("node", "is running, but could not be checked from here (%s): run `pontoon doctor` on its host",
-				status.Convert(e.err).Message()).forNode(name)...)
+				status.Convert(result.err).Message()).forNode(name)...)
 		default:
-			out = append(out, memberDown(e.member, c)...)
+			out = append(out, memberDown(result.member, c)...)
 		}
 	}
 	return append(out, diagnoseClocks(clocks)...)
 }
 
 func respondsToAnyPeer(all []memberResult, id string) bool {
-	return slices.ContainsFunc(all, func(e memberResult) bool {
-		return slices.ContainsFunc(e.checkup.GetLinks(), func(l *checkupv1.Link) bool { return l.GetId() == id && l.GetAnswers() })
+	return slices.ContainsFunc(all, func(result memberResult) bool {
+		return slices.ContainsFunc(result.checkup.GetLinks(), func(l *checkupv1.Link) bool { return l.GetId() == id && l.GetAnswers() })
 	})
 }
 
@@ -115,12 +115,12 @@ func diagnoseSharedSettings(all []memberResult) (out findings) {
 		}
 		nodes[setting][value] = append(nodes[setting][value], memberName(m))
 	}
-	for _, e := range all {
-		if e.err == nil && e.member.GetRelease() != "" {
-			add("the release", e.member.GetRelease(), e.member)
+	for _, result := range all {
+		if result.err == nil && result.member.GetRelease() != "" {
+			add("the release", result.member.GetRelease(), result.member)
 		}
-		for setting, value := range e.checkup.GetShared() {
-			add(setting, value, e.member)
+		for setting, value := range result.checkup.GetShared() {
+			add(setting, value, result.member)
 		}
 	}
 	for _, setting := range slices.Sorted(maps.Keys(nodes)) {

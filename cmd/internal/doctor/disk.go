@@ -14,14 +14,14 @@ import (
 )
 
 const (
-	// syncSamples one-page syncs are timed, or fewer if syncBudget runs out.
+	// The fsync check times syncSamples syncs of one page each, or fewer if syncBudget runs out.
 	syncSamples = 15
 	syncBudget  = 2 * time.Second
 	// Every write waits for a sync on a majority of the nodes. Half a second is close to the time after which followers
 	// consider the leader failed.
 	syncSlow    = 50 * time.Millisecond
 	syncTooSlow = 500 * time.Millisecond
-	// Less than lowSpaceFactor times cluster.disk.minfree causes a warning.
+	// Free space below lowSpaceFactor times cluster.disk.minfree causes a warning.
 	lowSpaceFactor = 4
 )
 

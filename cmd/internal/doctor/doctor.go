@@ -54,47 +54,47 @@ type nodeResult struct {
 
 // Run asks the node to check the cluster. If a local node cannot do that, Run checks this host instead.
 func (d Diagnosis) Run(ctx context.Context) (*adminv1.ExamineResponse, error) {
-	v, err := callWithTimeout(ctx, requestTimeout, d.queryNode)
+	result, err := callWithTimeout(ctx, requestTimeout, d.queryNode)
 	switch {
 	case ctx.Err() != nil:
 		return nil, context.Cause(ctx)
 	case err != nil:
-		v.err = fmt.Errorf("no response within %v: %w", requestTimeout, err)
-	case v.err == nil:
-		return v.response, nil
+		result.err = fmt.Errorf("no response within %v: %w", requestTimeout, err)
+	case result.err == nil:
+		return result.response, nil
 	}
-	if d.Remote || errors.Is(v.err, fs.ErrPermission) { // without permission, every host check would fail
-		return nil, v.err
+	if d.Remote || errors.Is(result.err, fs.ErrPermission) { // without permission, every host check would fail
+		return nil, result.err
 	}
-	return d.diagnoseHost(ctx, v).report(), nil
+	return d.diagnoseHost(ctx, result).report(), nil
 }
 
-func (d Diagnosis) queryNode(ctx context.Context) (v nodeResult) {
+func (d Diagnosis) queryNode(ctx context.Context) (result nodeResult) {
 	doctor, status, err := d.Connect(ctx)
 	if err != nil {
 		return nodeResult{err: err, dialFailed: true}
 	}
-	if v.response, v.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); v.err != nil && !d.Remote {
-		v.status = statusWithRetry(ctx, func(ctx context.Context) (*adminv1.GetStatusResponse, error) {
+	if result.response, result.err = doctor.Examine(ctx, &adminv1.ExamineRequest{}); result.err != nil && !d.Remote {
+		result.status = statusWithRetry(ctx, func(ctx context.Context) (*adminv1.GetStatusResponse, error) {
 			return status.GetStatus(ctx, &adminv1.GetStatusRequest{})
 		})
 	}
-	return v
+	return result
 }
 
 // findings explains why the node did not run the checks, and adds the findings from its status, if there is one.
-func (v nodeResult) findings() findings {
+func (r nodeResult) findings() findings {
 	var configErr *config.Error
 	switch {
-	case errors.As(v.err, &configErr):
+	case errors.As(r.err, &configErr):
 		return warning("node", "was not contacted, because its socket path comes from the configuration: specify the path with --socket")
-	case v.dialFailed:
+	case r.dialFailed:
 		return problem("node", "%v. If it is a service, see why it stopped with `journalctl -u pontoon`, and start it with `systemctl start pontoon`. "+
-			"To check the other nodes, run this command on their hosts or with --registry", v.err)
-	case v.status == nil:
-		return problem("node", "does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", v.err)
-	case connect.CodeOf(v.err) == connect.CodeUnimplemented:
-		return append(diagnoseStatus(v.status), releaseTooOld(v.status.GetNode().GetRelease())...)
+			"To check the other nodes, run this command on their hosts or with --registry", r.err)
+	case r.status == nil:
+		return problem("node", "does not respond on its admin socket (%v): the process is frozen or its disk is hung. Check its log, and restart it", r.err)
+	case connect.CodeOf(r.err) == connect.CodeUnimplemented:
+		return append(diagnoseStatus(r.status), releaseTooOld(r.status.GetNode().GetRelease())...)
 	}
-	return append(diagnoseStatus(v.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", v.err)...)
+	return append(diagnoseStatus(r.status), warning("node", "cannot run checks now; to check the other nodes, run this command on another host: %v", r.err)...)
 }

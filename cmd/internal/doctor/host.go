@@ -21,7 +21,7 @@ const maxProbedAddrs = 64
 
 // diagnoseHost runs the checks in the command's process when the node cannot: it is down, hangs, waits for disk space, or
 // runs an older release. It takes no lock and binds no port that a node needs, so a node can start at the same time.
-func (d Diagnosis) diagnoseHost(ctx context.Context, v nodeResult) findings {
+func (d Diagnosis) diagnoseHost(ctx context.Context, result nodeResult) findings {
 	type loaded struct {
 		*config.Loaded
 		err error
@@ -30,7 +30,7 @@ func (d Diagnosis) diagnoseHost(ctx context.Context, v nodeResult) findings {
 		l.Loaded, l.err = d.Load()
 		return l
 	})
-	hostFindings, name, alone := v.findings(), d.Host.Name, false
+	hostFindings, name, alone := result.findings(), d.Host.Name, false
 	switch {
 	case err != nil:
 		hostFindings = append(hostFindings, problem("config", "could not be read within %v: check for a hung disk or mount (dmesg)", loadTimeout)...)
@@ -38,19 +38,19 @@ func (d Diagnosis) diagnoseHost(ctx context.Context, v nodeResult) findings {
 		hostFindings = append(hostFindings, configProblems(l.err)...)
 	default:
 		name, alone = l.Cluster.NodeName, l.Cluster.Alone()
-		hostFindings = slices.Concat(hostFindings, new(checker).run(ctx, d.hostChecks(ctx, l.Loaded, v)),
+		hostFindings = slices.Concat(hostFindings, new(checker).run(ctx, d.hostChecks(ctx, l.Loaded, result)),
 			note("node", "this host was checked with your environment variables and limits, which may differ from the node's"))
 	}
-	out := append(hostFindings.forNode(name), diagnoseQuorum(v.status, alone)...)
-	for _, m := range v.status.GetMembers() {
+	out := append(hostFindings.forNode(name), diagnoseQuorum(result.status, alone)...)
+	for _, m := range result.status.GetMembers() {
 		if !m.GetReachable() {
-			out = append(out, memberDown(m, v.status.GetCluster())...)
+			out = append(out, memberDown(m, result.status.GetCluster())...)
 		}
 	}
 	return out
 }
 
-func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, v nodeResult) []check {
+func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, result nodeResult) []check {
 	c := l.Config
 	open := func(c config.S3Config) bucketOpener { // closed when the process exits
 		return sync.OnceValues(func() (*s3.Store, error) { return s3.Open(ctx, c.ForDriver()) })
@@ -71,7 +71,7 @@ func (d Diagnosis) hostChecks(ctx context.Context, l *config.Loaded, v nodeResul
 		}},
 		check{"limits", "the system", func(context.Context) findings { return checkLimits(c) }},
 		check{"network", c.Cluster.DataDir, func(ctx context.Context) findings {
-			if v.dialFailed {
+			if result.dialFailed {
 				return append(checkOwnPorts(ctx, c), checkPeerPorts(ctx, c)...)
 			}
 			return checkPeerPorts(ctx, c)
@@ -129,7 +129,7 @@ func resolvePeers(ctx context.Context, entry, listen string) (out []string) {
 	_, ownPort, _ := net.SplitHostPort(listen)
 	for _, ip := range ips {
 		addr := net.JoinHostPort(ip.String(), port)
-		if own := addr == listen || port == ownPort && gossip.IsUnspecified(listen) && isLocalIP(ip); !own {
+		if isSelf := addr == listen || port == ownPort && gossip.IsUnspecified(listen) && isLocalIP(ip); !isSelf {
 			out = append(out, addr)
 		}
 	}

@@ -118,26 +118,26 @@ func respondsToPing(g *gossip.Gossip, id string, at netip.AddrPort) bool {
 // diagnoseMembers reports each of them once as down.
 func diagnoseLinks(all []memberResult) (out findings) {
 	alive, links := map[string]bool{}, 0
-	for _, e := range all {
-		alive[e.member.GetId()] = alive[e.member.GetId()] || e.err == nil
-		for _, l := range e.checkup.GetLinks() {
+	for _, result := range all {
+		alive[result.member.GetId()] = alive[result.member.GetId()] || result.err == nil
+		for _, l := range result.checkup.GetLinks() {
 			alive[l.GetId()] = alive[l.GetId()] || l.GetAnswers() || l.GetGossips()
 		}
 	}
-	for _, e := range all {
-		for _, l := range e.checkup.GetLinks() {
+	for _, result := range all {
+		for _, l := range result.checkup.GetLinks() {
 			if !alive[l.GetId()] {
 				continue
 			}
 			links++
 			for _, closed := range l.GetClosed() {
 				out = append(out, problem("network", "to %s: %s: open the port between these hosts, or correct that node's advertised address",
-					l.GetName(), closed).forNode(memberName(e.member))...)
+					l.GetName(), closed).forNode(memberName(result.member))...)
 			}
 			if len(l.GetClosed()) == 0 && !l.GetAnswers() {
 				out = append(out, problem("network", "to %s: its ports are open, but requests get no response: "+
 					"run `pontoon status` and `pontoon cluster trust` on this node",
-					l.GetName()).forNode(memberName(e.member))...)
+					l.GetName()).forNode(memberName(result.member))...)
 			}
 		}
 	}

@@ -80,17 +80,17 @@ func (n *Node) Checkup(ctx context.Context, _ *checkupv1.CheckupRequest) (*check
 }
 
 func (n *Node) checkup(ctx context.Context) *checkupv1.CheckupResponse {
-	p := target{
+	t := target{
 		config: n.InUse, now: n.Now,
 		layers:  func() (*s3.Store, error) { return n.Layers, nil },
 		backups: func() (*s3.Store, error) { return n.Backups, nil },
 		space:   func() (disk.Figures, error) { return n.Cluster.Space(), nil },
 	}
 	out := &checkupv1.CheckupResponse{}
-	var wg sync.WaitGroup // if these time out, a check does too and reports it
+	var wg sync.WaitGroup // timeouts are ignored: if these calls hang, so does a check, which reports it
 	wg.Go(func() { out.Shared, _ = runShared(ctx, &n.checker, "shared", n.sharedSettings) })
 	wg.Go(func() { out.Links, _ = runShared(ctx, &n.checker, "links", n.checkLinks) })
-	out.Findings = n.checker.run(ctx, append(p.checks(), check{"node", "the node's state", n.checkHealth}, check{"config", configFiles, n.checkConfig}))
+	out.Findings = n.checker.run(ctx, append(t.checks(), check{"node", "the node's state", n.checkHealth}, check{"config", configFiles, n.checkConfig}))
 	wg.Wait()
 	return out
 }

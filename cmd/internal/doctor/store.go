@@ -63,26 +63,26 @@ func probeBucket(ctx context.Context, check string, open bucketOpener) findings 
 	if err = s.Check(ctx); err != nil && !s3.Denied(err) { // if access is denied, Try names the missing permissions
 		return problem(check, "%s", withAdvice(err))
 	}
-	t := s.Try(ctx)
+	trial := s.Try(ctx)
 	out, denied := ok(check, "the bucket accepted every test request"), map[string][]string{}
-	if err != nil && len(t.Failed) == 0 {
+	if err != nil && len(trial.Failed) == 0 {
 		out = problem(check, "%s", withAdvice(err))
 	}
-	for _, f := range t.Failed {
+	for _, f := range trial.Failed {
 		if f.Right == "" {
 			out = append(out, problem(check, "%s fails: %s", f.Call, withAdvice(f.Err))...)
 			continue
 		}
 		denied[f.Right] = append(denied[f.Right], f.Call)
 	}
-	for _, right := range slices.Sorted(maps.Keys(denied)) {
-		out = append(out, problem(check, "the bucket denies %s: allow %s in the policy of the node's keys or role", strings.Join(denied[right], " and "), right)...)
+	for _, permission := range slices.Sorted(maps.Keys(denied)) {
+		out = append(out, problem(check, "the bucket denies %s: allow %s in the policy of the node's keys or role", strings.Join(denied[permission], " and "), permission)...)
 	}
-	for _, call := range t.Untried {
+	for _, call := range trial.Untried {
 		out = append(out, note(check, "not tested: %s", call)...)
 	}
-	if t.Left != "" {
-		out = append(out, warning(check, "test data may remain under %s: delete the objects and uploads there", t.Left)...)
+	if trial.Left != "" {
+		out = append(out, warning(check, "test data may remain under %s: delete the objects and uploads there", trial.Left)...)
 	}
 	return out
 }
