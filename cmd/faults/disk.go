@@ -176,15 +176,15 @@ type faultyStream struct {
 	bytes int64
 }
 
-func (f *Faults) stream(which string, r io.Reader) io.Reader {
-	return &faultyStream{r: r, f: f, point: "stream." + which}
+func (f *Faults) stream(direction string, r io.Reader) io.Reader {
+	return &faultyStream{r: r, f: f, point: "stream." + direction}
 }
 
-func (p *faultyStream) Read(into []byte) (int, error) {
-	if err := p.f.rules.at(p.point, func() string { return fmt.Sprintf("bytes=%d", p.bytes) }); err != nil {
+func (s *faultyStream) Read(into []byte) (int, error) {
+	if err := s.f.rules.at(s.point, func() string { return fmt.Sprintf("bytes=%d", s.bytes) }); err != nil {
 		return 0, err
 	}
-	n, err := p.r.Read(into)
-	p.bytes += int64(n)
+	n, err := s.r.Read(into)
+	s.bytes += int64(n)
 	return n, err
 }

@@ -82,8 +82,8 @@ type rules struct {
 	points map[string]int
 }
 
-// at records a hit of an injection point and runs the action of the first matching rule that is due. It calls detail only
-// if a rule covers the point.
+// at records a hit of an injection point and runs the action of the rule that choose selects, if any. It calls detail
+// only if a rule covers the point.
 func (rs *rules) at(point string, detail func() string) error {
 	rs.mu.Lock()
 	if rs.points == nil {
@@ -120,15 +120,16 @@ func (rs *rules) at(point string, detail func() string) error {
 	return nil
 }
 
-// choose counts the hit in the matching rules and returns the first that is due. The caller must hold mu.
+// choose returns the first matching rule that is past its Skip count and has not used up its Times, and the text that it
+// matched. It counts the hit in that rule and in the matching rules before it. The caller must hold mu.
 func (rs *rules) choose(point string, detail func() string) (*rule, string) {
-	text, asked := "", false
+	text, haveDetail := "", false
 	for _, r := range rs.all {
 		if !r.covers(point) {
 			continue
 		}
-		if !asked {
-			text, asked = point+" "+detail(), true
+		if !haveDetail {
+			text, haveDetail = point+" "+detail(), true
 		}
 		if !strings.Contains(text, r.Match) {
 			continue
