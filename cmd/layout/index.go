@@ -160,12 +160,12 @@ func parseName(name string) (e entry) {
 // one that other entries name. If there are several repositories, an entry without any name is not imported by itself.
 // Containerd lists referrers that way, and they are copied with their subjects.
 func (l *Layout) addEntries(c Config, folder string, entries []entry) error {
-	others, some := folder, true
+	defaultName, some := folder, true
 	if folder == "." {
-		others, some = onlyName(entries)
+		defaultName, some = onlyName(entries)
 	}
 	for _, e := range entries {
-		name := cmp.Or(c.Repository, e.repository, others)
+		name := cmp.Or(c.Repository, e.repository, defaultName)
 		switch {
 		case name == "" && (!some || e.tag != ""):
 			return ErrNameless

@@ -58,7 +58,7 @@ type Layout struct {
 // repository holds the contents of one repository across all layouts.
 type repository struct {
 	folders []string
-	// tags has several digests for a tag that is listed more than once.
+	// tags maps each tag to its digests. A tag has several only if the indexes list it for different manifests.
 	tags     map[string][]meta.Digest
 	untagged []meta.Digest
 	// referrers returns the referrers by subject. The first call reads the manifests.
