@@ -29,7 +29,8 @@ func (k Kind) Format(comment string, root *yaml.Node) ([]byte, error) {
 // Word returns a scalar node that is parsed back as exactly s.
 func Word(s string) *yaml.Node {
 	n := &yaml.Node{Kind: yaml.ScalarNode, Tag: "!!str", Value: s}
-	// A bare << would be read as a merge. Output is escaped, and escape sequences are valid only in double quotes.
+	// A bare << would be read as a merge key. Terminal output escapes unprintable characters, and YAML interprets escape
+	// sequences only in double quotes.
 	if s == "<<" || units.Escape(s) != s {
 		n.Style = yaml.DoubleQuotedStyle
 	}

@@ -19,8 +19,8 @@ func (r *Reader) Pairs(where string, n *yaml.Node, each func(key, value *yaml.No
 	}
 }
 
-// checkMapping reports whether n, and every mapping that it merges, is a mapping without duplicate keys. Merged mappings
-// are checked because a key that a merge drops could be a restriction.
+// checkMapping reports whether n, and every mapping that it merges, is a mapping without duplicate keys. Merged values
+// are checked too, because a merge silently skips invalid ones, which could drop a restriction.
 func (r *Reader) checkMapping(where string, n *yaml.Node) bool {
 	if n.Kind != yaml.MappingNode {
 		r.Unexpected(n, where, "a mapping of keys to values")
