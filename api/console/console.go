@@ -24,7 +24,7 @@ const (
 )
 
 const (
-	// pageTimeout limits a request, including all its API calls. It is shorter than the server's request timeout, so that
+	// pageTimeout limits a request, including all its API calls. It is shorter than the default http.requesttimeout, so that
 	// the page can still report what timed out.
 	pageTimeout = 25 * time.Second
 	// maxPages limits concurrent page requests, and slotTimeout is how long another request waits for a slot. Anonymous
@@ -152,14 +152,14 @@ func (c *Console) route(pattern string, h handler, open bool) {
 }
 
 func (c *Console) serve(v *visit, h handler, open bool) error {
-	unknown := c.identify(v)
+	identifyErr := c.identify(v)
 	switch {
 	case c.origins.Check(v.r) != nil:
 		return newConsoleError(http.StatusForbidden, "frame.origin")
 	case !utf8.ValidString(v.r.URL.Path): // the API accepts only UTF-8
 		return newConsoleError(http.StatusNotFound, "frame.nopage")
-	case unknown != nil && !open:
-		return unknown
+	case identifyErr != nil && !open:
+		return identifyErr
 	}
 	if err := v.readForm(); err != nil { // before acquiring a slot, which a slow client would hold
 		return err
@@ -170,8 +170,8 @@ func (c *Console) serve(v *visit, h handler, open bool) error {
 		}
 		defer v.releaseSlot()
 	}
-	own := *v // a copy, so that a context cancelled by the handler does not affect the error page
-	return h(&own)
+	handlerVisit := *v // a copy, so that a context cancelled by the handler does not affect the error page
+	return h(&handlerVisit)
 }
 
 // acquireSlot applies the rate limit and waits for a slot. On success it sets v.releaseSlot.

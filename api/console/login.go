@@ -79,7 +79,7 @@ func (c *Console) logOut(v *visit) error {
 }
 
 // showLogin renders the login form, with the reason if a login failed.
-func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
+func (c *Console) showLogin(v *visit, page loginPage, loginErr error) error {
 	if !v.user.CanLogIn {
 		return v.redirect(home)
 	}
@@ -91,23 +91,23 @@ func (c *Console) showLogin(v *visit, page loginPage, failed error) error {
 		page.Shut = "login.upgrade"
 	}
 	switch {
-	case failed == nil:
+	case loginErr == nil:
 		return v.render("login", page)
 	case page.Shut != "":
 		return v.renderAs(http.StatusForbidden, "login", page)
 	}
-	page.Problem = v.problem(failed)
-	switch page.Problem.Title = v.text("login.failed"); meta.KindOf(failed) {
+	page.Problem = v.problem(loginErr)
+	switch page.Problem.Title = v.text("login.failed"); meta.KindOf(loginErr) {
 	case metav1.Kind_KIND_UNAUTHENTICATED:
 		// A 401 requires a challenge, which would make the browser open its own login dialog.
 		page.Problem.Status = http.StatusForbidden
-		page.Problem.Message, page.Problem.Advice = auth.Reason(failed), v.language.html("login.advice.refused")
-		if errors.Is(failed, auth.ErrWrongLogin) {
+		page.Problem.Message, page.Problem.Advice = auth.Reason(loginErr), v.language.html("login.advice.refused")
+		if errors.Is(loginErr, auth.ErrWrongLogin) {
 			page.Problem.Message, page.Problem.Advice = "", v.language.html("login.advice.wrong")
 		}
 	case metav1.Kind_KIND_UNAVAILABLE, metav1.Kind_KIND_OUTCOME_UNKNOWN:
 		page.Problem.Advice = v.language.html("login.advice.later")
 	}
-	v.setRetryAfter(failed)
+	v.setRetryAfter(loginErr)
 	return v.renderAs(page.Problem.Status, "login", page)
 }

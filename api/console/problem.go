@@ -54,8 +54,8 @@ func (v *visit) problem(err error) *problem {
 	if err == nil {
 		return nil
 	}
-	if own, ok := errors.AsType[*consoleError](err); ok {
-		return &problem{Status: own.status, Title: v.text("problem.title." + kindOfStatus(own.status)), Advice: v.language.html(own.key, own.args...)}
+	if consoleErr, ok := errors.AsType[*consoleError](err); ok {
+		return &problem{Status: consoleErr.status, Title: v.text("problem.title." + kindOfStatus(consoleErr.status)), Advice: v.language.html(consoleErr.key, consoleErr.args...)}
 	}
 	status, message := statusOf(err), err.Error()
 	if coded, ok := errors.AsType[*connect.Error](err); ok {
@@ -69,8 +69,8 @@ func (v *visit) problem(err error) *problem {
 }
 
 func statusOf(err error) int {
-	if own, ok := errors.AsType[*meta.Error](err); ok { // from the authenticator, not from an API call
-		switch own.Kind {
+	if metaErr, ok := errors.AsType[*meta.Error](err); ok { // from the authenticator, not from an API call
+		switch metaErr.Kind {
 		case metav1.Kind_KIND_UNAUTHENTICATED:
 			return http.StatusUnauthorized
 		case metav1.Kind_KIND_DENIED:
@@ -155,8 +155,8 @@ func (v *visit) setRetryAfter(err error) {
 // fail renders the error page, or redirects to the login page if logging in may help.
 func (v *visit) fail(err error) {
 	page := errorPage{problem: v.problem(err), RequestID: v.w.Header().Get(requestIDHeader)}
-	_, own := errors.AsType[*consoleError](err)
-	denied := v.user.anonymous() && page.Status == http.StatusForbidden && !own
+	_, fromConsole := errors.AsType[*consoleError](err)
+	denied := v.user.anonymous() && page.Status == http.StatusForbidden && !fromConsole
 	if v.user.CanLogIn && v.r.URL.Path != loginPath && (denied || page.Status == http.StatusUnauthorized) {
 		if v.r.Method == http.MethodPost {
 			_ = v.redirectWith(v.loginLink(), notice{Tone: warn, Key: "login.unsent"}) // never fails

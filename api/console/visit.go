@@ -66,14 +66,14 @@ func (v *visit) readForm() error {
 	if v.r.Method != http.MethodPost {
 		return nil
 	}
-	var most int64 = maxFormSize
+	var limit int64 = maxFormSize
 	if v.user.anonymous() {
-		most = maxAnonymousFormSize
+		limit = maxAnonymousFormSize
 	}
-	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, most)
+	v.r.Body = http.MaxBytesReader(v.w, v.r.Body, limit)
 	err := v.r.ParseForm()
 	if _, ok := errors.AsType[*http.MaxBytesError](err); ok {
-		return cmp.Or(v.user.ended, newConsoleError(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(most)))
+		return cmp.Or(v.user.ended, newConsoleError(http.StatusRequestEntityTooLarge, "frame.form.large", units.Bytes(limit)))
 	}
 	if err != nil {
 		return badRequest("frame.form.broken")
