@@ -38,7 +38,8 @@ type File struct {
 	Sections []string
 	// Ragged is the number of the last line if that line has no final newline, as in a truncated file. Otherwise it is 0.
 	Ragged int
-	// Partial reports that the file was printed for a user who can see only part of the rules.
+	// Partial reports that the file was printed for a user who can see only part of the rules. Format marks such a file
+	// with a comment.
 	Partial bool
 }
 
@@ -64,18 +65,18 @@ func robotFields(r *metav1.Robot) []field {
 
 // Parse parses body. path is used only in messages. The error is a *config.Error with the line of each problem.
 func Parse(path string, body []byte) (*File, error) {
-	r := &parser{File: File{Policy: &metav1.Policy{}}, Reader: fileKind.Parse(path, body, expectedSections), lines: map[string][]map[string]int{}}
-	if r.Root != nil {
-		r.Pairs("", r.Root, r.parseSection)
+	p := &parser{File: File{Policy: &metav1.Policy{}}, Reader: fileKind.Parse(path, body, expectedSections), lines: map[string][]map[string]int{}}
+	if p.Root != nil {
+		p.Pairs("", p.Root, p.parseSection)
 	}
-	if r.Err() == nil {
-		r.validate()
+	if p.Err() == nil {
+		p.validate()
 	}
-	if err := r.Err(); err != nil {
+	if err := p.Err(); err != nil {
 		return nil, err
 	}
-	r.Ragged, r.Partial = r.OpenLine, bytes.Contains(r.Body, []byte(partialComment))
-	return &r.File, nil
+	p.Ragged, p.Partial = p.OpenLine, bytes.Contains(p.Body, []byte(partialComment))
+	return &p.File, nil
 }
 
 type parser struct {
@@ -87,54 +88,54 @@ type parser struct {
 
 const expectedSections = "at least one of the sections groups, rules, protect and robots"
 
-func (r *parser) parseSection(key, value *yaml.Node) {
+func (p *parser) parseSection(key, value *yaml.Node) {
 	switch name := key.Value; {
 	case strings.HasPrefix(name, "x-"): // extension keys can hold YAML anchors
 		return
 	case !slices.Contains([]string{policy.SectionGroups, policy.SectionRules, policy.SectionProtect, policy.SectionRobots}, name):
-		r.Unexpected(key, "unknown key", expectedSections)
+		p.Unexpected(key, "unknown key", expectedSections)
 	case yamlfile.Null(value):
-		r.Fail(key.Line, name, "is empty, so the file may be truncated. Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
+		p.Fail(key.Line, name, "is empty, so the file may be truncated. Omit the section to keep its current entries, or write `%s: []` to remove them all", name)
 	case value.Kind != yaml.ScalarNode && len(value.Content) == 0:
 	case name == policy.SectionGroups:
-		r.Pairs(name, value, r.parseGroup)
+		p.Pairs(name, value, p.parseGroup)
 	case name == policy.SectionRules:
-		r.Policy.Rules = parseEntries(r, name, value, ruleFields)
+		p.Policy.Rules = parseEntries(p, name, value, ruleFields)
 	case name == policy.SectionProtect:
-		r.Policy.Protections = parseEntries(r, name, value, protectionFields)
+		p.Policy.Protections = parseEntries(p, name, value, protectionFields)
 	default:
-		r.Policy.Robots = parseEntries(r, name, value, robotFields)
+		p.Policy.Robots = parseEntries(p, name, value, robotFields)
 	}
-	r.Sections = append(r.Sections, key.Value)
+	p.Sections = append(p.Sections, key.Value)
 }
 
-func (r *parser) parseGroup(key, value *yaml.Node) {
+func (p *parser) parseGroup(key, value *yaml.Node) {
 	where := fmt.Sprintf("%s: %.80q", policy.SectionGroups, key.Value)
 	if yamlfile.Null(value) {
-		r.Fail(key.Line, where, "is empty, so the file may be truncated. Write [] for a group without members")
+		p.Fail(key.Line, where, "is empty, so the file may be truncated. Write [] for a group without members")
 		return
 	}
-	r.Policy.Groups = append(r.Policy.Groups, &metav1.Group{Name: key.Value, Members: r.List(where, value)})
-	r.lines[policy.SectionGroups] = append(r.lines[policy.SectionGroups], map[string]int{"": key.Line})
+	p.Policy.Groups = append(p.Policy.Groups, &metav1.Group{Name: key.Value, Members: p.List(where, value)})
+	p.lines[policy.SectionGroups] = append(p.lines[policy.SectionGroups], map[string]int{"": key.Line})
 }
 
-func parseEntries[T any](r *parser, section string, n *yaml.Node, fieldsOf func(*T) []field) (out []*T) {
+func parseEntries[T any](p *parser, section string, n *yaml.Node, fieldsOf func(*T) []field) (out []*T) {
 	if n.Kind != yaml.SequenceNode {
-		r.Unexpected(n, section, "a list whose entries begin with `- name:`")
+		p.Unexpected(n, section, "a list whose entries begin with `- name:`")
 		return nil
 	}
 	for _, item := range n.Content {
 		entry, lines := new(T), map[string]int{"": item.Line}
-		r.Pairs(section, config.Resolve(item), func(key, value *yaml.Node) {
+		p.Pairs(section, config.Resolve(item), func(key, value *yaml.Node) {
 			lines[key.Value] = key.Line
-			r.setField(section, fieldsOf(entry), key, value)
+			p.setField(section, fieldsOf(entry), key, value)
 		})
-		out, r.lines[section] = append(out, entry), append(r.lines[section], lines)
+		out, p.lines[section] = append(out, entry), append(p.lines[section], lines)
 	}
 	return out
 }
 
-func (r *parser) setField(section string, fields []field, key, value *yaml.Node) {
+func (p *parser) setField(section string, fields []field, key, value *yaml.Node) {
 	where := section + ": " + key.Value
 	switch i := slices.IndexFunc(fields, func(f field) bool { return f.key == key.Value }); {
 	case i < 0:
@@ -142,48 +143,48 @@ func (r *parser) setField(section string, fields []field, key, value *yaml.Node)
 		for _, f := range fields {
 			keys = append(keys, f.key)
 		}
-		r.Unexpected(key, section+": unknown key", "one of "+verb.Cell(keys...))
+		p.Unexpected(key, section+": unknown key", "one of "+verb.Cell(keys...))
 	case key.Value == "description" && yamlfile.Null(value):
 	default:
 		switch into := fields[i].value.(type) {
 		case *string:
-			*into = r.Text(where, value)
+			*into = p.Text(where, value)
 		case *[]string:
-			*into = r.nonEmptyList(where, key, value)
+			*into = p.nonEmptyList(where, key, value)
 		case *[]*metav1.Trust:
-			*into = r.parseTrusts(where, value)
+			*into = p.parseTrusts(where, value)
 		}
 	}
 }
 
 // nonEmptyList parses a list that must not be empty.
-func (r *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
+func (p *parser) nonEmptyList(where string, key, value *yaml.Node) []string {
 	switch {
 	case !yamlfile.Null(value) && (value.Value != "" || len(value.Content) > 0):
-		return r.List(where, value)
+		return p.List(where, value)
 	case key.Value == "move" || key.Value == "delete":
-		r.Fail(key.Line, where, "is empty, which is ambiguous: write nobody, list the allowed subjects, or omit the key")
+		p.Fail(key.Line, where, "is empty, which is ambiguous: write nobody, list the allowed subjects, or omit the key")
 	default:
-		r.Fail(key.Line, where, "is empty, which is ambiguous: list at least one value")
+		p.Fail(key.Line, where, "is empty, which is ambiguous: list at least one value")
 	}
 	return nil
 }
 
 // validate checks the policy and reports each problem with its line. The message for a field starts with the field's key.
-func (r *parser) validate() {
-	if len(r.Sections) == 0 {
-		r.Fail(0, "", "is empty, expected %s", expectedSections)
+func (p *parser) validate() {
+	if len(p.Sections) == 0 {
+		p.Fail(0, "", "is empty, expected %s", expectedSections)
 	}
-	if n := proto.Size(r.Policy); n > policy.MaxPolicy {
-		r.Fail(0, "", "the rules take %d bytes, but the limit is %d: combine rules by using groups and patterns", n, policy.MaxPolicy)
+	if n := proto.Size(p.Policy); n > policy.MaxPolicy {
+		p.Fail(0, "", "the rules take %d bytes, but the limit is %d: combine rules by using groups and patterns", n, policy.MaxPolicy)
 		return
 	}
-	for _, fault := range policy.Check(r.Policy) {
+	for _, fault := range policy.Check(p.Policy) {
 		key, _, _ := strings.Cut(fault.Err.Error(), ":")
-		lines, text := r.lines[fault.Section][fault.Index], fault.Error()
+		lines, text := p.lines[fault.Section][fault.Index], fault.Error()
 		if strings.Contains(text, `\u00a0`) {
 			text += ` (\u00a0 is a no-break space, which is common in text copied from web pages)`
 		}
-		r.Fail(cmp.Or(lines[key], lines[""]), "", "%s", text)
+		p.Fail(cmp.Or(lines[key], lines[""]), "", "%s", text)
 	}
 }

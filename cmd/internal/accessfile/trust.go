@@ -11,23 +11,23 @@ import (
 )
 
 // parseTrusts parses the trust entries of a robot account. A single entry can be written without a list.
-func (r *parser) parseTrusts(where string, n *yaml.Node) (out []*metav1.Trust) {
+func (p *parser) parseTrusts(where string, n *yaml.Node) (out []*metav1.Trust) {
 	items := []*yaml.Node{n}
 	if n.Kind == yaml.SequenceNode {
 		items = n.Content
 	}
 	for _, item := range items {
 		t := &metav1.Trust{}
-		r.Pairs(where, config.Resolve(item), func(key, value *yaml.Node) {
+		p.Pairs(where, config.Resolve(item), func(key, value *yaml.Node) {
 			switch key.Value {
 			case "issuer":
-				t.Issuer = r.Text(where+": issuer", value)
+				t.Issuer = p.Text(where+": issuer", value)
 			case "claims":
-				r.Pairs(where+": claims", value, func(key, value *yaml.Node) {
-					t.Claims = append(t.Claims, &metav1.Claim{Name: key.Value, Values: r.nonEmptyList(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value)})
+				p.Pairs(where+": claims", value, func(key, value *yaml.Node) {
+					t.Claims = append(t.Claims, &metav1.Claim{Name: key.Value, Values: p.nonEmptyList(fmt.Sprintf("%s: claim %.80q", where, key.Value), key, value)})
 				})
 			default:
-				r.Unexpected(key, where+": unknown key", "issuer or claims")
+				p.Unexpected(key, where+": unknown key", "issuer or claims")
 			}
 		})
 		out = append(out, t)

@@ -55,7 +55,8 @@ func newAccessShow(a *app) *cobra.Command {
 	return cmd
 }
 
-// maxNamedChanges is the most entries that a line of the history names. Larger changes are only counted.
+// maxNamedChanges is the maximum number of changed entries that a line of the history names. Larger changes are only
+// counted.
 const maxNamedChanges = 4
 
 func newAccessHistory(a *app) *cobra.Command {
@@ -125,13 +126,15 @@ func newAccessSubjects(a *app) *cobra.Command {
 					rows = append(rows, []string{g.GetSubject(), verb.Cell(g.GetVerbs()...), verb.Cell(g.GetRules()...), verb.Cell(g.GetGroups()...), verb.Cell(g.GetNotes()...)})
 				}
 				a.writeTable(w, "WHO\tMAY\tRULES\tGROUPS\tNOTES", rows)
-				may := func(member []string) string { return cmp.Or(strings.Join(member, ", "), "anyone that the rules allow") }
+				formatSubjects := func(subjects []string) string {
+					return cmp.Or(strings.Join(subjects, ", "), "anyone that the rules allow")
+				}
 				for _, protection := range res.GetProtections() {
 					tags := verb.Cell(protection.GetTags()...)
 					if except := protection.GetExceptTags(); len(except) > 0 {
 						tags += " except " + verb.Cell(except...)
 					}
-					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", protection.GetName(), tags, may(protection.GetMove()), may(protection.GetDelete()))
+					verb.Say(w, "protection %s (tags %s): move: %s; delete: %s", protection.GetName(), tags, formatSubjects(protection.GetMove()), formatSubjects(protection.GetDelete()))
 				}
 				verb.Warn(w, res.GetWarnings())
 			})

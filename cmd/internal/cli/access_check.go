@@ -48,12 +48,12 @@ func newAccessCheck(a *app) *cobra.Command {
 }
 
 func (a *app) formatGroupOrigin(g *adminv1.GroupOrigin, rule string) string {
-	words := "in group " + g.GetGroup() + " through the groups section of the access rules"
+	text := "in group " + g.GetGroup() + " through the groups section of the access rules"
 	if g.GetSource() != "" {
-		words = fmt.Sprintf("in group %s through %s (last change: %s)", g.GetGroup(), g.GetSource(), a.formatTime(g.GetChanged()))
+		text = fmt.Sprintf("in group %s through %s (last change: %s)", g.GetGroup(), g.GetSource(), a.formatTime(g.GetChanged()))
 	}
 	if g.GetDecides() {
-		words += ", which rule " + rule + " names"
+		text += ", which rule " + rule + " names"
 	}
-	return words
+	return text
 }

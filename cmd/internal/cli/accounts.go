@@ -49,7 +49,7 @@ func (a *app) secretCells(s *adminv1.Secret) []string {
 
 const revokeLeakedHelp = "To revoke a leaked secret, use - and pass the secret on standard input. Only its ID is sent to the registry."
 
-// maxSecretInput is the number of bytes that are read from standard input for a secret.
+// maxSecretInput is the maximum number of bytes that are read from standard input for a secret.
 const maxSecretInput = 4096
 
 // secretID returns the ID of a secret, or "" if text is not a secret.

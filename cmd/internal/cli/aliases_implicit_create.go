@@ -15,36 +15,36 @@ type implicitCreate struct {
 }
 
 // attach makes a group run the create command when it gets no subcommand.
-func (o implicitCreate) attach(group *cobra.Command) *cobra.Command {
-	o.addHiddenFlags(group)
+func (c implicitCreate) attach(group *cobra.Command) *cobra.Command {
+	c.addHiddenFlags(group)
 	unknownCommand := group.RunE
 	group.RunE = func(cmd *cobra.Command, args []string) error {
-		if !o.hasFlags(cmd) && (len(args) == 0 || len(cmd.SuggestionsFor(args[0])) > 0) {
+		if !c.hasFlags(cmd) && (len(args) == 0 || len(cmd.SuggestionsFor(args[0])) > 0) {
 			return unknownCommand(cmd, args)
 		}
-		return o.run(cmd, args)
+		return c.run(cmd, args)
 	}
 	return group
 }
 
 // addHiddenFlags lets cmd accept the flags of the create command.
-func (o implicitCreate) addHiddenFlags(cmd *cobra.Command) {
-	o.create.Flags().VisitAll(func(f *pflag.Flag) {
+func (c implicitCreate) addHiddenFlags(cmd *cobra.Command) {
+	c.create.Flags().VisitAll(func(f *pflag.Flag) {
 		f.Hidden = true
 		cmd.Flags().AddFlag(f)
 	})
 }
 
 // hasFlags reports whether cmd was given a flag of the create command.
-func (o implicitCreate) hasFlags(cmd *cobra.Command) bool {
+func (c implicitCreate) hasFlags(cmd *cobra.Command) bool {
 	var given []string
 	cmd.Flags().Visit(func(f *pflag.Flag) { given = append(given, f.Name) })
-	return slices.ContainsFunc(given, func(name string) bool { return o.create.Flags().Lookup(name) != nil })
+	return slices.ContainsFunc(given, func(name string) bool { return c.create.Flags().Lookup(name) != nil })
 }
 
 // run runs the create command in place of cmd.
-func (o implicitCreate) run(cmd *cobra.Command, args []string) error {
-	for _, step := range []func(*cobra.Command, []string) error{o.create.Args, o.create.PreRunE, o.create.RunE} {
+func (c implicitCreate) run(cmd *cobra.Command, args []string) error {
+	for _, step := range []func(*cobra.Command, []string) error{c.create.Args, c.create.PreRunE, c.create.RunE} {
 		if err := step(cmd, args); err != nil {
 			return err
 		}

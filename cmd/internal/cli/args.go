@@ -44,12 +44,12 @@ func maxArgs(n int) cobra.PositionalArgs {
 }
 
 // rangeArgs requires between least and most arguments. It rejects an empty argument, such as an unset shell variable.
-func rangeArgs(least, most int) cobra.PositionalArgs {
+func rangeArgs(minCount, maxCount int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if slices.Contains(args, "") {
 			return usageErrorf(cmd, "an argument is empty")
 		}
-		return exactArgs(min(max(len(args), least), most))(cmd, args)
+		return exactArgs(min(max(len(args), minCount), maxCount))(cmd, args)
 	}
 }
 

@@ -15,8 +15,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// nonEmptyFlags returns a PreRunE function that rejects an empty value in the named flags. Omitting such a flag means "no limit",
-// which an unset shell variable must not select by accident.
+// nonEmptyFlags returns a PreRunE function that rejects an empty value in the named flags. An empty value, such as an
+// unset shell variable, would otherwise act like an omitted flag, which often means "no limit".
 func nonEmptyFlags(names ...string) func(*cobra.Command, []string) error {
 	return func(cmd *cobra.Command, _ []string) error {
 		for _, name := range names {
@@ -28,18 +28,19 @@ func nonEmptyFlags(names ...string) func(*cobra.Command, []string) error {
 	}
 }
 
-// optionalDuration is a duration flag whose value stays nil unless the flag is given. zero is the word that stands for 0.
+// optionalDuration is a duration flag whose value stays nil unless the flag is given. zero is the text that selects a
+// duration of 0, such as "never".
 type optionalDuration struct {
 	value **durationpb.Duration
 	zero  string
 }
 
-func (s optionalDuration) Set(text string) error {
+func (o optionalDuration) Set(text string) error {
 	d, err := config.ParseDuration(text)
-	if text != s.zero && (err != nil || d < 0 || d == 0 && s.zero == never) {
-		return fmt.Errorf("expected a duration such as 90d, 12h or 30m, or %s", s.zero)
+	if text != o.zero && (err != nil || d < 0 || d == 0 && o.zero == never) {
+		return fmt.Errorf("expected a duration such as 90d, 12h or 30m, or %s", o.zero)
 	}
-	*s.value = durationpb.New(d)
+	*o.value = durationpb.New(d)
 	return nil
 }
 
@@ -48,7 +49,8 @@ func (optionalDuration) Type() string   { return "time" }
 
 const never = "never"
 
-// warnIfMinutes prints a warning if a flag that decides how long data is kept has a value such as 6m.
+// warnIfMinutes prints a warning if a flag that decides how long data is kept has a value in minutes, such as 6m, because
+// the user may have meant months.
 func warnIfMinutes(w io.Writer, flag, value string) {
 	if warning := units.MinutesWarning(value); warning != "" {
 		verb.Say(w, "warning: --%s: %s", flag, warning)

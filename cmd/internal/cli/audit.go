@@ -41,13 +41,13 @@ func newAudit(a *app) *cobra.Command {
 		},
 		SuggestionsMinimumDistance: 2,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			from, err := a.openAuditSource(cmd)
+			source, err := a.openAuditSource(cmd)
 			if err != nil {
 				return err
 			}
 			var missing, losses []string
 			out, shown := bufio.NewWriter(cmd.OutOrStdout()), 0
-			err = from.Search(cmd.Context(), q, func(part *adminv1.SearchAuditResponse) error {
+			err = source.Search(cmd.Context(), q, func(part *adminv1.SearchAuditResponse) error {
 				missing, losses = append(missing, part.GetMissing()...), append(losses, part.GetLosses()...)
 				for _, r := range part.GetRecords() {
 					if shown++; a.wantsJSON() {
@@ -132,11 +132,11 @@ func auditCell(s string) string {
 // match all records, and a second value would silently replace the first.
 type singleValue struct{ value *string }
 
-func (o singleValue) Set(text string) error {
-	if text = strings.TrimSpace(text); text == "" || *o.value != "" {
+func (v singleValue) Set(text string) error {
+	if text = strings.TrimSpace(text); text == "" || *v.value != "" {
 		return errors.New("expected a single non-empty value")
 	}
-	*o.value = text
+	*v.value = text
 	return nil
 }
 
@@ -146,12 +146,12 @@ func (singleValue) Type() string   { return "string" }
 // timeOrAge is a flag for a time, in UTC by default, or for a duration before now.
 type timeOrAge struct{ value **timestamppb.Timestamp }
 
-func (m timeOrAge) Set(text string) error {
+func (f timeOrAge) Set(text string) error {
 	t, ok := verb.ParseTimeOrAge(text, time.Now(), time.UTC)
 	if !ok {
 		return errors.New("expected a duration (30d, 12h), a date (2026-11-01) or a time (2026-11-01T09:00:00+01:00)")
 	}
-	*m.value = timestamppb.New(t)
+	*f.value = timestamppb.New(t)
 	return nil
 }
 

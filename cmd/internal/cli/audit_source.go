@@ -54,10 +54,10 @@ func incompleteAuditError(missing []string) error {
 
 // formatFirstItems formats the first ten texts as indented lines, and counts the rest.
 func formatFirstItems(texts []string) (out string) {
-	const most = 10
+	const maxItems = 10
 	for i, text := range texts {
-		if i == most {
-			return out + fmt.Sprintf("\n  and %d more", len(texts)-most)
+		if i == maxItems {
+			return out + fmt.Sprintf("\n  and %d more", len(texts)-maxItems)
 		}
 		out += "\n  " + quoteUnprintable(text)
 	}

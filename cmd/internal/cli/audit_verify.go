@@ -20,12 +20,12 @@ func newAuditVerify(a *app) *cobra.Command {
 			"5 no fault was found, but a node or a file could not be read.",
 		Args: maxArgs(0),
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			from, err := a.openAuditSource(cmd)
+			source, err := a.openAuditSource(cmd)
 			if err != nil {
 				return err
 			}
 			all, faults := &adminv1.VerifyAuditResponse{}, 0
-			err = from.Verify(cmd.Context(), func(part *adminv1.VerifyAuditResponse) error {
+			err = source.Verify(cmd.Context(), func(part *adminv1.VerifyAuditResponse) error {
 				all.Findings, all.Missing = append(all.Findings, part.GetFindings()...), append(all.Missing, part.GetMissing()...)
 				all.Lines, all.Nodes = all.GetLines()+part.GetLines(), all.GetNodes()+part.GetNodes()
 				return nil

@@ -40,7 +40,7 @@ func newService[C any](newClient func(connect.HTTPClient, string, ...connect.Cli
 	return service[C]{newClient: newClient, options: append(options, connect.WithInterceptors(connect.UnaryInterceptorFunc(checkNodeVersion)))}
 }
 
-// withTimeout returns a copy of s with another timeout, which may be noTimeout.
+// withTimeout returns a copy of s with a different timeout, which may be noTimeout.
 func (s service[C]) withTimeout(timeout time.Duration) service[C] {
 	s.timeout = timeout
 	return s

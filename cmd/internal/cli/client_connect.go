@@ -26,7 +26,8 @@ type connection struct {
 	url  string
 	// dialSocket opens the admin socket. It is nil with --registry.
 	dialSocket func(context.Context) (net.Conn, error)
-	// client, if it implements a service, is used instead of http and url.
+	// client is set only by Released. If it implements the client interface of a service, it is used instead of http and
+	// url.
 	client any
 }
 

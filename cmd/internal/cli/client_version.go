@@ -16,8 +16,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// findNewOption returns an option in a request that not all releases support, and the command version that it needs. The
-// version is 0 if there is no such option.
+// findNewOption returns an option in a request that older releases do not support, and the command version (the version
+// of the replicated commands) that a node needs for it. The version is 0 if there is no such option.
 func findNewOption(request connect.AnyRequest) (name string, version int) {
 	switch req := request.Any().(type) {
 	case *adminv1.ApplyPolicyRequest:
@@ -38,9 +38,10 @@ func findNewOption(request connect.AnyRequest) (name string, version int) {
 
 // checkNodeVersion is an interceptor that fails a call if the node is too old for an option in the request.
 //
-// An old node accepts fields that it does not know and writes them to the log, where old and new nodes apply them differently.
-// The check needs the response, so a command must request a preview before it writes. A new node rejects the preview until the
-// upgrade is finalized. After a successful preview, the write is therefore safe on any node behind a load balancer.
+// An old node accepts fields that it does not know and writes them to the Raft log, where old and new nodes apply them
+// differently. The node's version is in the response, so a command must request a preview before it writes. A new node
+// rejects the preview until the upgrade is finalized. After a successful preview, the write is therefore safe on any node
+// behind a load balancer.
 func checkNodeVersion(next connect.UnaryFunc) connect.UnaryFunc {
 	return func(ctx context.Context, req connect.AnyRequest) (connect.AnyResponse, error) {
 		res, err := next(ctx, req)

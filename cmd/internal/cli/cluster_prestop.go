@@ -34,7 +34,7 @@ func newClusterPrestop(a *app) *cobra.Command {
 	return cmd
 }
 
-// prestopNode implements pod.Node. The hook sets the timeouts.
+// prestopNode implements pod.Node. Its calls have no timeout, because the hook sets its own.
 type prestopNode struct{ app *app }
 
 func (n prestopNode) GetStatus(ctx context.Context, req *adminv1.GetStatusRequest) (*adminv1.GetStatusResponse, error) {

@@ -76,26 +76,26 @@ func formatTrustedKeys(keys []*adminv1.TrustedKey) string {
 }
 
 // rotation is the state of a rotation of cluster secrets or certificate authorities. Its maps are keyed by the ID of a
-// secret. trusted, signs and lacks list the nodes that trust the secret, sign with it, and do not have it.
+// secret or authority. trustedBy, signsOn and missingOn list the nodes that trust it, sign with it, and do not have it.
 type rotation struct {
-	noun                  string
-	nodes                 int
-	order                 []string // IDs in order of first appearance
-	trusted, signs, lacks map[string][]string
-	connections           map[string]uint32
-	unreachable           []string
-	// tokens has, for each secret, the requirement of registry tokens that ends last. signed records that a node knows of
-	// such tokens, rather than assuming them.
-	tokens map[string]*adminv1.TokenNeed
-	signed map[string]bool
-	// sealed is the largest number of stored values that a node reports as encrypted with a secret that it does not sign
-	// with.
-	sealed uint32
+	noun                          string
+	nodes                         int
+	order                         []string // IDs in order of first appearance
+	trustedBy, signsOn, missingOn map[string][]string
+	connections                   map[string]uint32
+	unreachable                   []string
+	// tokenNeeds holds, for each secret, the latest time until which a node's registry tokens need it. tokensConfirmed
+	// records that some node knows of such tokens, rather than assuming that they exist.
+	tokenNeeds      map[string]*adminv1.TokenNeed
+	tokensConfirmed map[string]bool
+	// staleEncrypted is the largest number of stored values that any node reports as encrypted with a secret that it does
+	// not sign with.
+	staleEncrypted uint32
 }
 
 func newRotation(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) rotation {
-	r := rotation{noun: noun, nodes: len(nodes), trusted: map[string][]string{}, signs: map[string][]string{}, lacks: map[string][]string{}, connections: map[string]uint32{},
-		tokens: map[string]*adminv1.TokenNeed{}, signed: map[string]bool{}}
+	r := rotation{noun: noun, nodes: len(nodes), trustedBy: map[string][]string{}, signsOn: map[string][]string{}, missingOn: map[string][]string{}, connections: map[string]uint32{},
+		tokenNeeds: map[string]*adminv1.TokenNeed{}, tokensConfirmed: map[string]bool{}}
 	for _, n := range nodes {
 		member := cmp.Or(n.GetName(), n.GetId())
 		if n.GetError() != "" {
@@ -103,16 +103,16 @@ func newRotation(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Nod
 			continue
 		}
 		for _, k := range keys(n) {
-			if r.trusted[k.GetId()] == nil {
+			if r.trustedBy[k.GetId()] == nil {
 				r.order = append(r.order, k.GetId())
 			}
-			r.trusted[k.GetId()] = append(r.trusted[k.GetId()], member)
+			r.trustedBy[k.GetId()] = append(r.trustedBy[k.GetId()], member)
 			r.connections[k.GetId()] += k.GetConnections()
 			r.addTokenNeed(k.GetId(), k.GetTokens())
 			if k.GetSigns() {
-				r.signs[k.GetId()] = append(r.signs[k.GetId()], member)
+				r.signsOn[k.GetId()] = append(r.signsOn[k.GetId()], member)
 			} else {
-				r.sealed = max(r.sealed, k.GetSealed())
+				r.staleEncrypted = max(r.staleEncrypted, k.GetSealed())
 			}
 		}
 	}
@@ -120,7 +120,7 @@ func newRotation(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.Nod
 		member := cmp.Or(n.GetName(), n.GetId())
 		for _, id := range r.order {
 			if n.GetError() == "" && !containsKey(keys(n), id) {
-				r.lacks[id] = append(r.lacks[id], member)
+				r.missingOn[id] = append(r.missingOn[id], member)
 			}
 		}
 	}
@@ -132,9 +132,9 @@ func (r rotation) addTokenNeed(id string, n *adminv1.TokenNeed) {
 	if n == nil {
 		return
 	}
-	r.signed[id] = r.signed[id] || !n.GetAssumed()
-	if n.GetUntil().AsTime().After(r.tokens[id].GetUntil().AsTime()) {
-		r.tokens[id] = n
+	r.tokensConfirmed[id] = r.tokensConfirmed[id] || !n.GetAssumed()
+	if n.GetUntil().AsTime().After(r.tokenNeeds[id].GetUntil().AsTime()) {
+		r.tokenNeeds[id] = n
 	}
 }
 
@@ -153,9 +153,9 @@ func containsKey(keys []*adminv1.TrustedKey, id string) bool {
 func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv1.NodeTrust) []*adminv1.TrustedKey) string {
 	r := newRotation(noun, nodes, keys)
 	for _, id := range r.order { // report a broken rotation first
-		if len(r.signs[id]) > 0 && len(r.lacks[id]) > 0 {
+		if len(r.signsOn[id]) > 0 && len(r.missingOn[id]) > 0 {
 			return fmt.Sprintf("%s signs on %s, but %s do not trust it and reject those nodes: add it there immediately",
-				id, joinWithAnd(r.signs[id]), joinWithAnd(r.lacks[id]))
+				id, joinWithAnd(r.signsOn[id]), joinWithAnd(r.missingOn[id]))
 		}
 	}
 	if len(r.unreachable) > 0 {
@@ -163,9 +163,9 @@ func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv
 			joinWithAnd(r.unreachable), noun)
 	}
 	for _, id := range r.order {
-		if len(r.lacks[id]) > 0 {
+		if len(r.missingOn[id]) > 0 {
 			return fmt.Sprintf("%s is trusted by %s but not by %s, and no node signs with it: to introduce it, add it there in second place; "+
-				"to retire it, remove it from the other nodes", id, joinWithAnd(r.trusted[id]), joinWithAnd(r.lacks[id]))
+				"to retire it, remove it from the other nodes", id, joinWithAnd(r.trustedBy[id]), joinWithAnd(r.missingOn[id]))
 		}
 	}
 	switch {
@@ -174,20 +174,20 @@ func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv
 	case len(r.order) == 1:
 		return fmt.Sprintf("no rotation is in progress: all %d nodes trust only %s. To rotate, add a new %s on every node, after the one that signs",
 			r.nodes, r.order[0], noun)
-	case len(r.signs) > 1:
+	case len(r.signsOn) > 1:
 		var parts []string
 		for _, id := range r.order {
-			if len(r.signs[id]) > 0 {
-				parts = append(parts, id+" signs on "+joinWithAnd(r.signs[id]))
+			if len(r.signsOn[id]) > 0 {
+				parts = append(parts, id+" signs on "+joinWithAnd(r.signsOn[id]))
 			}
 		}
 		return strings.Join(parts, ", ") + ": all nodes trust both; make the new one sign on the remaining nodes"
 	}
-	if r.sealed > 0 {
+	if r.staleEncrypted > 0 {
 		return fmt.Sprintf("wait: stored values (%d), such as webhook URLs, are encrypted with a secret that no node signs with. "+
-			"The leader is encrypting them again: check again in a minute", r.sealed)
+			"The leader is encrypting them again: check again in a minute", r.staleEncrypted)
 	}
-	if len(r.tokens) > 0 {
+	if len(r.tokenNeeds) > 0 {
 		return r.stepWithLiveTokens()
 	}
 	return r.stepWithOneSigner()
@@ -198,7 +198,7 @@ func nextRotationStep(noun string, nodes []*adminv1.NodeTrust, keys func(*adminv
 func (r rotation) stepWithLiveTokens() string {
 	var parts []string
 	for _, id := range r.order {
-		need := r.tokens[id]
+		need := r.tokenNeeds[id]
 		until := need.GetUntil().AsTime().Format(time.RFC3339)
 		wait := fmt.Sprintf("wait until %s, when the last registry token signed with %s expires, and check again", until, id)
 		if need.GetUploads() > 0 {
@@ -206,10 +206,10 @@ func (r rotation) stepWithLiveTokens() string {
 				need.GetUploads(), id, until)
 		}
 		switch {
-		case len(r.signs[id]) > 0:
+		case len(r.signsOn[id]) > 0:
 		case need == nil:
 			parts = append(parts, "no token needs "+id+", and it is safe to make it sign on every node")
-		case r.signed[id]:
+		case r.tokensConfirmed[id]:
 			parts = append(parts, wait)
 		default:
 			parts = append(parts, fmt.Sprintf("if %s is the new one: it is safe to make it sign on every node. "+
@@ -221,12 +221,12 @@ func (r rotation) stepWithLiveTokens() string {
 
 // stepWithOneSigner returns the next step when all nodes trust the same secrets and sign with the same one.
 func (r rotation) stepWithOneSigner() string {
-	var signs string
+	var signer string
 	var idle, busy []string
 	for _, id := range r.order {
 		switch {
-		case len(r.signs[id]) > 0:
-			signs = id
+		case len(r.signsOn[id]) > 0:
+			signer = id
 		case r.connections[id] > 0:
 			busy = append(busy, fmt.Sprintf("%s (%d connections)", id, r.connections[id]))
 		default:
@@ -239,7 +239,7 @@ func (r rotation) stepWithOneSigner() string {
 			"or an attacker: remove the old one from every node to close it", joinWithAnd(busy))
 	}
 	return fmt.Sprintf("all %d nodes trust %s, %s signs. If %s is the new one: it is safe to make it sign on every node. "+
-		"If it is the old one: it is safe to remove it from every node", r.nodes, joinWithAnd(append([]string{signs}, idle...)), signs, joinWithAnd(idle))
+		"If it is the old one: it is safe to remove it from every node", r.nodes, joinWithAnd(append([]string{signer}, idle...)), signer, joinWithAnd(idle))
 }
 
 // joinWithAnd joins words as in "a, b and c".

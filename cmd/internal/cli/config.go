@@ -19,7 +19,7 @@ func newConfig(a *app) *cobra.Command {
 }
 
 func newConfigCheck(a *app) *cobra.Command {
-	syntax := false
+	syntaxOnly := false
 	cmd := &cobra.Command{
 		Use: "check [FILE]", Short: "Validate the configuration without starting a node",
 		Long: "Validate the configuration (file and environment variables), the files and directories that it refers to, and the\n" +
@@ -30,28 +30,28 @@ func newConfigCheck(a *app) *cobra.Command {
 		Example: "  pontoon config check /etc/pontoon/config.yml",
 		Args:    a.configFileArg,
 		RunE: func(cmd *cobra.Command, _ []string) error {
-			on := config.Asked
-			if syntax {
-				on = config.Elsewhere
+			occasion := config.Asked
+			if syntaxOnly {
+				occasion = config.Elsewhere
 			}
-			c, err := a.loadAndValidate(cmd.Context(), on)
-			var bad *config.Error
-			if err != nil && !errors.As(err, &bad) {
+			c, err := a.loadAndValidate(cmd.Context(), occasion)
+			var configErr *config.Error
+			if err != nil && !errors.As(err, &configErr) {
 				return err
 			}
 			if c == nil {
 				c = &config.Loaded{} // the file could not be parsed
 			}
 			if a.wantsJSON() {
-				return a.showConfigCheckJSON(c, bad)
+				return a.showConfigCheckJSON(c, configErr)
 			}
 			for _, n := range c.Notices {
 				if _, err := fmt.Fprintf(a.err, "notice: %s\n", n); err != nil {
 					return err
 				}
 			}
-			if bad != nil {
-				return &exitError{exitUsage, bad} // even if serve would exit with another code
+			if configErr != nil {
+				return &exitError{exitUsage, configErr} // even if serve would exit with another code
 			}
 			text := cmp.Or(c.File, "no file, defaults and environment") + ": fine\n"
 			if r := c.Reach; r.Node != "" {
@@ -61,20 +61,20 @@ func newConfigCheck(a *app) *cobra.Command {
 			return err
 		},
 	}
-	cmd.Flags().BoolVar(&syntax, "syntax-only", false, "do not check files, directories, addresses or buckets; use this to validate on another machine")
+	cmd.Flags().BoolVar(&syntaxOnly, "syntax-only", false, "do not check files, directories, addresses or buckets; use this to validate on another machine")
 	return cmd
 }
 
-func (a *app) showConfigCheckJSON(c *config.Loaded, bad *config.Error) error {
+func (a *app) showConfigCheckJSON(c *config.Loaded, configErr *config.Error) error {
 	result := struct {
 		OK       bool             `json:"ok"`
 		Problems []config.Problem `json:"problems"`
 		Notices  []string         `json:"notices"`
 		// Advertise is the address that this node announces to other nodes.
 		Advertise string `json:"advertise,omitempty"`
-	}{OK: bad == nil, Problems: []config.Problem{}, Notices: append([]string{}, c.Notices...), Advertise: c.Reach.Node}
-	if bad != nil {
-		result.Problems = bad.Problems
+	}{OK: configErr == nil, Problems: []config.Problem{}, Notices: append([]string{}, c.Notices...), Advertise: c.Reach.Node}
+	if configErr != nil {
+		result.Problems = configErr.Problems
 	}
 	if err := a.showJSON(result); err != nil || result.OK {
 		return err
@@ -143,13 +143,13 @@ func (a *app) configFileArg(cmd *cobra.Command, args []string) error {
 
 // loadAndValidate reads the configuration and checks it against this host. If only that check fails, it returns the
 // configuration with its notices as well as the error.
-func (a *app) loadAndValidate(ctx context.Context, on config.Occasion) (*config.Loaded, error) {
+func (a *app) loadAndValidate(ctx context.Context, occasion config.Occasion) (*config.Loaded, error) {
 	l, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return nil, err
 	}
-	err = l.Examine(ctx, a.process.Host, on)
-	if err != nil && on == config.Starting && !errors.Is(err, cluster.ErrDeparted) {
+	err = l.Examine(ctx, a.process.Host, occasion)
+	if err != nil && occasion == config.Starting && !errors.Is(err, cluster.ErrDeparted) {
 		err = &exitError{exitFailure, err} // a restart may help, for example if a mount is late
 	}
 	return l, err

@@ -31,8 +31,8 @@ const (
 // member.
 const exitDataDirRemoved = 71
 
-// exitCodes describes every exit code, for `pontoon help exit-codes` and the reference page. Package cluster ends the
-// process with 70 and 72.
+// exitCodes describes every exit code, for `pontoon help exit-codes` and the reference page. Codes 70 and 72 have no
+// constant here, because package cluster exits with them directly.
 var exitCodes = []struct {
 	code    int
 	meaning string
@@ -106,8 +106,8 @@ func isSilent(err error) bool {
 func exitCode(err error) int {
 	var coded *exitError
 	var usage *usageError
-	var config *config.Error
-	var call *connect.Error
+	var configErr *config.Error
+	var apiErr *connect.Error
 	switch {
 	case err == nil:
 		return exitOK
@@ -119,10 +119,10 @@ func exitCode(err error) int {
 		return exitConflict
 	case errors.Is(err, cluster.ErrTaken):
 		return exitDataDirRemoved
-	case errors.As(err, &usage), errors.As(err, &config):
+	case errors.As(err, &usage), errors.As(err, &configErr):
 		return exitUsage
-	case errors.As(err, &call):
-		return exitCodeOfStatus(call.Code())
+	case errors.As(err, &apiErr):
+		return exitCodeOfStatus(apiErr.Code())
 	case errors.Is(err, context.DeadlineExceeded):
 		return exitUnavailable
 	}
@@ -150,7 +150,7 @@ func printError(w io.Writer, err error) {
 		text = strings.ReplaceAll(text, "\n", "\n  ")
 	}
 	first, _, _ := strings.Cut(text, " ")
-	if wrong := (*usageError)(nil); !errors.As(err, &wrong) || strings.TrimSuffix(first, ":") != "pontoon" { // a usage error already starts with the program name
+	if usage := (*usageError)(nil); !errors.As(err, &usage) || strings.TrimSuffix(first, ":") != "pontoon" { // a usage error already starts with the program name
 		text = "pontoon: " + text
 	}
 	_, _ = fmt.Fprintln(w, escapeLines(redact.Text(text)))
@@ -161,9 +161,9 @@ func errorMessage(err error) string {
 	if completed, ok := errors.AsType[*completedError](err); ok {
 		return completed.text
 	}
-	var call *connect.Error
-	if errors.As(err, &call) {
-		return call.Message()
+	var apiErr *connect.Error
+	if errors.As(err, &apiErr) {
+		return apiErr.Message()
 	}
 	return err.Error()
 }

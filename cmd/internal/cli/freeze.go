@@ -17,15 +17,15 @@ var careService = newService(adminv1connect.NewCareServiceClient, withoutGzip)
 
 func newFreeze(a *app) *cobra.Command {
 	old, create := implicitCreate{newFreezeCreate(a)}, replaces("freeze PATTERN", newFreezeCreate(a))
-	// As released, `freeze create --for 1h` without a further argument freezes the repository "create".
-	count, run := create.Args, create.RunE
+	// For compatibility, `freeze create --for 1h` without a pattern freezes the repository named "create".
+	checkArgs, run := create.Args, create.RunE
 	withDefault := func(cmd *cobra.Command, args []string) []string {
 		if len(args) == 0 && old.hasFlags(cmd) {
 			return []string{cmd.Name()}
 		}
 		return args
 	}
-	create.Args = func(cmd *cobra.Command, args []string) error { return count(cmd, withDefault(cmd, args)) }
+	create.Args = func(cmd *cobra.Command, args []string) error { return checkArgs(cmd, withDefault(cmd, args)) }
 	create.RunE = func(cmd *cobra.Command, args []string) error { return run(cmd, withDefault(cmd, args)) }
 	return old.attach(group("freeze", "Make repositories read-only for a limited time", create, newFreezeList(a), newFreezeDelete(a, old)))
 }
@@ -55,7 +55,8 @@ func newFreezeCreate(a *app) *cobra.Command {
 	return cmd
 }
 
-// newFreezeDelete returns the delete command. Given the flags of old and no argument, it freezes the repository "delete".
+// newFreezeDelete returns `freeze delete`. For compatibility, `freeze delete --for 1h` without a pattern freezes the
+// repository named "delete".
 func newFreezeDelete(a *app, old implicitCreate) *cobra.Command {
 	cmd := &cobra.Command{
 		Use: "delete PATTERN", Aliases: []string{"end"}, Short: "Delete the freeze that has exactly this pattern", Example: "  pontoon freeze delete 'prod/**'",

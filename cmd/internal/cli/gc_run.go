@@ -26,7 +26,7 @@ type gcRunOptions struct {
 }
 
 func newGCRun(a *app) *cobra.Command {
-	var r gcRunOptions
+	var opts gcRunOptions
 	cmd := &cobra.Command{
 		Use: "run", Short: "Start a garbage collection cycle now",
 		Long: "Start a garbage collection cycle on the leader. Pushes and pulls continue while it runs. A cycle marks unreferenced\n" +
@@ -38,37 +38,37 @@ func newGCRun(a *app) *cobra.Command {
 		Example: "  pontoon gc run --dry-run\n  pontoon gc run --wait\n" +
 			"  pontoon gc run --expire-backups-before 72h --wait           # 72 hours ago; also now, 2026-11-20, RFC 3339",
 		Args: exactArgs(0),
-		RunE: func(cmd *cobra.Command, _ []string) error { return a.runGC(cmd, r) },
+		RunE: func(cmd *cobra.Command, _ []string) error { return a.runGC(cmd, opts) },
 	}
-	cmd.Flags().BoolVar(&r.wait, "wait", false, "wait for the cycle to finish; exit with code 1 if it was incomplete")
-	cmd.Flags().StringVar(&r.expireBefore, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
+	cmd.Flags().BoolVar(&opts.wait, "wait", false, "wait for the cycle to finish; exit with code 1 if it was incomplete")
+	cmd.Flags().StringVar(&opts.expireBefore, "expire-backups-before", "", "expire backups older than this `TIME` (local unless it has a time zone) or age")
 	flagAlias(cmd, "give-up-restore-before", "expire-backups-before")
-	cmd.Flags().BoolVarP(&r.yes, "yes", "y", false, "expire backups without asking for confirmation")
-	cmd.Flags().BoolVar(&r.dryRun, "dry-run", false, "list what would be collected, without changing anything")
+	cmd.Flags().BoolVarP(&opts.yes, "yes", "y", false, "expire backups without asking for confirmation")
+	cmd.Flags().BoolVar(&opts.dryRun, "dry-run", false, "list what would be collected, without changing anything")
 	return cmd
 }
 
-func (a *app) runGC(cmd *cobra.Command, r gcRunOptions) error {
-	if r.wait && r.dryRun {
+func (a *app) runGC(cmd *cobra.Command, opts gcRunOptions) error {
+	if opts.wait && opts.dryRun {
 		return usageErrorf(cmd, "--wait cannot be combined with --dry-run")
 	}
 	var before time.Time
 	if cmd.Flags().Changed("expire-backups-before") {
 		var err error
-		if before, err = parsePastTime(r.expireBefore, time.Now()); err != nil {
+		if before, err = parsePastTime(opts.expireBefore, time.Now()); err != nil {
 			return usageErrorf(cmd, "--expire-backups-before: %s", err)
 		}
-		warnIfMinutes(a.err, "expire-backups-before", r.expireBefore)
+		warnIfMinutes(a.err, "expire-backups-before", opts.expireBefore)
 	}
 	if !before.IsZero() {
-		if err := a.expireBackups(cmd, r, before); err != nil {
+		if err := a.expireBackups(cmd, opts, before); err != nil {
 			return err
 		}
 	}
-	if r.dryRun {
+	if opts.dryRun {
 		return a.showGCPlan(cmd.Context())
 	}
-	return a.runGCCycle(cmd.Context(), r.wait)
+	return a.runGCCycle(cmd.Context(), opts.wait)
 }
 
 // parsePastTime parses a time or an age, and rejects a time in the future.
@@ -84,15 +84,15 @@ func parsePastTime(s string, now time.Time) (time.Time, error) {
 }
 
 // expireBackups previews which backups would expire, asks for confirmation, and expires them.
-func (a *app) expireBackups(cmd *cobra.Command, r gcRunOptions, before time.Time) error {
+func (a *app) expireBackups(cmd *cobra.Command, opts gcRunOptions, before time.Time) error {
 	req := &adminv1.GiveUpRestoreRequest{Before: timestamppb.New(before), DryRun: true}
 	res, err := call(cmd.Context(), a, collectionService, collectionClient.GiveUpRestore, req)
 	if err != nil {
 		return err
 	}
 	preview := render(func(w io.Writer) { a.writeExpiredBackups(w, res, "would expire") })
-	if !r.dryRun && len(res.GetGivenUp()) > 0 {
-		if err := a.confirmDelete(cmd, r.deleteFlags, preview); err != nil {
+	if !opts.dryRun && len(res.GetGivenUp()) > 0 {
+		if err := a.confirmDelete(cmd, opts.deleteFlags, preview); err != nil {
 			return err
 		}
 		req.DryRun = false
@@ -109,25 +109,25 @@ func (a *app) expireBackups(cmd *cobra.Command, r gcRunOptions, before time.Time
 }
 
 func (a *app) writeExpiredBackups(w io.Writer, res *adminv1.GiveUpRestoreResponse, action string) {
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+	printLine := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	for _, b := range res.GetGivenUp() {
-		say("%s: %s", action, words.Restorable(b, a.formatTime))
+		printLine("%s: %s", action, words.Restorable(b, a.formatTime))
 	}
 	for _, b := range res.GetHeld() {
-		say("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, a.formatTime))
+		printLine("on hold, so it is kept with its layers: %s (to delete it, use pontoon snapshot delete)", words.Restorable(b, a.formatTime))
 	}
 	switch o := res.GetOldest(); {
 	case len(res.GetGivenUp()) == 0:
-		say("no backup expires")
+		printLine("no backup expires")
 		return
 	case o == nil:
-		say("NO BACKUP WILL REMAIN: no earlier state can be restored, and deleted data is lost permanently")
+		printLine("NO BACKUP WILL REMAIN: no earlier state can be restored, and deleted data is lost permanently")
 	case !o.GetComplete():
-		say("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", a.formatTime(o.GetTime()))
+		printLine("NO COMPLETE BACKUP WILL REMAIN: the only other backup was started at %s and may never complete", a.formatTime(o.GetTime()))
 	default:
-		say("states before %s (index %d) can no longer be restored afterwards", a.formatTime(o.GetTime()), o.GetIndex())
+		printLine("states before %s (index %d) can no longer be restored afterwards", a.formatTime(o.GetTime()), o.GetIndex())
 	}
-	say("gc.delay still applies: an object is deleted only when that time has passed since it was marked for deletion")
+	printLine("gc.delay still applies: an object is deleted only when that time has passed since it was marked for deletion")
 }
 
 // showGCPlan lists what a cycle would collect.

@@ -58,11 +58,11 @@ func (a *app) takeOwnership(cmd *cobra.Command, d deleteFlags, req *adminv1.Adop
 		}
 	}
 	req.DryRun = false
-	done, err := a.requestOwnership(cmd.Context(), req)
+	result, err := a.requestOwnership(cmd.Context(), req)
 	if err != nil {
 		return err
 	}
-	return a.show(done, func(w io.Writer) { writeOwnershipResult(w, done) })
+	return a.show(result, func(w io.Writer) { writeOwnershipResult(w, result) })
 }
 
 // requestOwnership sends req and returns the result. It shows the progress of the check for missing layers.
@@ -83,37 +83,37 @@ func (a *app) requestOwnership(ctx context.Context, req *adminv1.AdoptStoreReque
 	return out, err
 }
 
-func ownershipPreview(j *adminv1.Adoption, forget []string) string {
+func ownershipPreview(preview *adminv1.Adoption, deleteEpochs []string) string {
 	return render(func(w io.Writer) {
-		say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
-		switch b := j.GetBefore(); {
-		case j.GetNeedless():
-			say("This cluster already owns the store.")
+		printLine := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+		switch b := preview.GetBefore(); {
+		case preview.GetNeedless():
+			printLine("This cluster already owns the store.")
 		case b == nil:
-			say("The store has no ownership marker. A marker will be created, and this cluster will then delete from the store.")
+			printLine("The store has no ownership marker. A marker will be created, and this cluster will then delete from the store.")
 		default:
-			say("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. From then on, only this cluster deletes from the store.",
+			printLine("Ownership will move from cluster %s (epoch %s, swept through index %d) to this cluster. From then on, only this cluster deletes from the store.",
 				b.GetCluster(), b.GetEpoch(), b.GetSweptThrough())
 		}
-		if j.GetSearch() {
-			say("Layers that this cluster needs may have been deleted, so they will be checked first.")
+		if preview.GetSearch() {
+			printLine("Layers that this cluster needs may have been deleted, so they will be checked first.")
 		}
-		for _, e := range forget {
-			say("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use.", e)
+		for _, e := range deleteEpochs {
+			printLine("The next cycle will PERMANENTLY DELETE all objects of epoch %s that this cluster does not use.", e)
 		}
 	})
 }
 
-func writeOwnershipResult(w io.Writer, done *adminv1.Adoption) {
-	if done.GetNeedless() {
+func writeOwnershipResult(w io.Writer, result *adminv1.Adoption) {
+	if result.GetNeedless() {
 		_, _ = fmt.Fprintln(w, "this cluster already owns the store")
 	} else {
-		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n", done.GetAfter().GetSweptThrough())
+		_, _ = fmt.Fprintf(w, "took ownership: this cluster now deletes from the store; swept through index %d\n", result.GetAfter().GetSweptThrough())
 	}
-	if done.GetLost() > 0 {
-		_, _ = fmt.Fprintf(w, "%d layers are missing and were marked lost: push them again\n", done.GetLost())
+	if result.GetLost() > 0 {
+		_, _ = fmt.Fprintf(w, "%d layers are missing and were marked lost: push them again\n", result.GetLost())
 	}
-	if done.GetRequest() > 0 {
+	if result.GetRequest() > 0 {
 		_, _ = fmt.Fprintln(w, "requested a cycle that deletes the objects of these epochs: see `pontoon gc status`")
 	}
 }

@@ -71,17 +71,17 @@ func (a *app) showVerifyMessage(p *progress, m *adminv1.VerifyStoreResponse) err
 }
 
 func writeVerifySummary(w io.Writer, s *adminv1.VerifySum) {
-	say := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
+	printLine := func(format string, args ...any) { _, _ = fmt.Fprintf(w, format+"\n", args...) }
 	for _, line := range words.Findings(s.GetFindings()) {
-		say("%s: %s", line.Name, line.Text)
+		printLine("%s: %s", line.Name, line.Text)
 	}
 	if s.GetMarkedLost() > 0 {
-		say("%d layers were marked lost: push them again", s.GetMarkedLost())
+		printLine("%d layers were marked lost: push them again", s.GetMarkedLost())
 	}
-	say("checked %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
-	say("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
+	printLine("checked %d manifests, %d references, %d blobs, %d keys, at index %d", s.GetManifests(), s.GetReferences(), s.GetBlobs(), s.GetKeys(), s.GetIndex())
+	printLine("waiting to be deleted: %d keys (%s), and %d orphans (%s)", s.GetUnneededKeys(), units.Bytes(s.GetUnneededBytes()), s.GetOrphanKeys(), units.Bytes(s.GetOrphanBytes()))
 	if s.GetDifferences() == 0 {
-		say("clean: no differences")
+		printLine("clean: no differences")
 	}
 }
 

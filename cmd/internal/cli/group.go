@@ -8,7 +8,8 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// synonyms has the words that other tools use for a subcommand. They lead to a suggestion.
+// synonyms maps the name of a subcommand to the words that other tools use for it. Typing one of them suggests the
+// subcommand.
 var synonyms = map[string][]string{
 	"create": {"add", "new"}, "list": {"ls"}, "show": {"get", "describe", "inspect"}, "update": {"set", "edit"},
 	"delete": {"remove", "rm"}, "remove": {"delete", "rm"}, "apply": {"set", "update"},

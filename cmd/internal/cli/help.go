@@ -8,7 +8,7 @@ import (
 	"github.com/spf13/cobra"
 )
 
-// topic leads from a search term, or from a command of another registry, to the commands of Pontoon.
+// topic is a help topic. It maps search terms, such as the commands of other registries, to the commands of Pontoon.
 type topic struct {
 	// terms are the search terms, separated by spaces. A term of several words is written with hyphens.
 	terms string
@@ -33,7 +33,8 @@ func addTopics(root *cobra.Command) {
 	root.Long += "\n\nHelp topics (`pontoon help TOPIC`) and their commands:" + table.String()
 }
 
-// command prints the topic as its help. Running it fails, so that a script cannot mistake it for a command that worked.
+// command returns a hidden command whose help is the topic. Running it fails, so that a script cannot mistake it for a
+// command that worked.
 func (t topic) command() *cobra.Command {
 	words, text := strings.Fields(t.terms), t.text
 	if t.pages != "" {
@@ -68,7 +69,7 @@ func enableHelpSearch(root *cobra.Command) {
 	}
 }
 
-// findHelp returns the path of the command or topic that words mean.
+// findHelp returns the path of the command or topic that matches the search words.
 func findHelp(root *cobra.Command, words []string) ([]string, error) {
 	cmd, rest, err := root.Find(words)
 	if err != nil || len(rest) == 0 {

@@ -1,6 +1,6 @@
 package cli
 
-// topics are the search terms of `pontoon help`. None of their words is the name of a command.
+// topics are the topics of `pontoon help`. No search term may be the name of a command.
 var topics = []topic{
 	{"tutorial getting-started quickstart quick-start install installation", "demo, serve, setup", "tutorials/first-image.md tutorials/production-cluster.md",
 		`  pontoon demo     # try a three-node cluster on this machine

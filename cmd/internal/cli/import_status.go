@@ -38,7 +38,8 @@ func newImportStatus(a *app) *cobra.Command {
 	}
 }
 
-// getLegacyStore returns the state of a store that was imported in place.
+// getLegacyStore returns the state of a store that was imported in place. If brief is set, the node does not contact
+// other nodes or list lost layers.
 func (a *app) getLegacyStore(cmd *cobra.Command, name string, brief bool) (*adminv1.OldStore, error) {
 	if name == "" {
 		return nil, usageErrorf(cmd, "STORE is empty")

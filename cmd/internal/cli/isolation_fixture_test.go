@@ -103,57 +103,57 @@ protect:
   - {name: spanning-protection, repositories: ["shop/**", "bank/vault-*"], tags: ["stable"], delete: ["user:operator1"]}
 `
 
-func (s *testNode) withTenantRules(t *testing.T, dir string) *testNode {
+func (node *testNode) withTenantRules(t *testing.T, dir string) *testNode {
 	t.Helper()
 	path := filepath.Join(dir, "access.yml")
 	if err := os.WriteFile(path, []byte(tenantRules), 0o600); err != nil {
 		t.Fatal(err)
 	}
-	if out, err := s.run(t.Context(), "access", "apply", path, "--end", "initial", "--yes"); err != nil {
+	if out, err := node.run(t.Context(), "access", "apply", path, "--end", "initial", "--yes"); err != nil {
 		t.Fatal(err, out)
 	}
-	return s
+	return node
 }
 
-func (g *tenantRegistry) must(err error) {
-	g.t.Helper()
+func (reg *tenantRegistry) must(err error) {
+	reg.t.Helper()
 	if err != nil {
-		g.t.Fatal(err)
+		reg.t.Fatal(err)
 	}
 }
 
-func (g *tenantRegistry) send(client *http.Client, user, method, path, contentType, body string) (status int, response string) {
-	g.t.Helper()
-	req, err := http.NewRequestWithContext(g.t.Context(), method, g.url+path, strings.NewReader(body))
-	g.must(err)
+func (reg *tenantRegistry) send(client *http.Client, user, method, path, contentType, body string) (status int, response string) {
+	reg.t.Helper()
+	req, err := http.NewRequestWithContext(reg.t.Context(), method, reg.url+path, strings.NewReader(body))
+	reg.must(err)
 	if req.Header.Set("Content-Type", contentType); user != anonymousUser {
 		req.SetBasicAuth(user, tenantPassword)
 	}
 	res, err := client.Do(req)
-	g.must(err)
+	reg.must(err)
 	defer func() { _ = res.Body.Close() }()
 	content, err := io.ReadAll(res.Body)
-	g.must(err)
+	reg.must(err)
 	return res.StatusCode, string(content)
 }
 
 // v2 sends a request that must succeed to the distribution API.
-func (g *tenantRegistry) v2(user, method, path, body string) {
-	g.t.Helper()
-	if status, response := g.send(http.DefaultClient, user, method, "/v2/"+path, ocispec.MediaTypeImageManifest, body); status >= 300 {
-		g.t.Fatalf("%s %s: %d %s", method, path, status, response)
+func (reg *tenantRegistry) v2(user, method, path, body string) {
+	reg.t.Helper()
+	if status, response := reg.send(http.DefaultClient, user, method, "/v2/"+path, ocispec.MediaTypeImageManifest, body); status >= 300 {
+		reg.t.Fatalf("%s %s: %d %s", method, path, status, response)
 	}
 }
 
 // call sends JSON, in which ' stands for ", to an admin method. It returns the response's messages, one on each line, and the
 // error code, if any.
-func (g *tenantRegistry) call(user, method, request string) (response, code string) {
-	g.t.Helper()
-	m, contentType := g.methods[method], "application/json"
+func (reg *tenantRegistry) call(user, method, request string) (response, code string) {
+	reg.t.Helper()
+	m, contentType := reg.methods[method], "application/json"
 	if request = strings.ReplaceAll(cmp.Or(request, "{}"), "'", `"`); m.IsStreamingServer() {
 		request, contentType = string(binary.BigEndian.AppendUint32([]byte{0}, uint32(len(request))))+request, "application/connect+json"
 	}
-	status, body := g.send(http.DefaultClient, user, http.MethodPost, fmt.Sprintf("/%s/%s", m.Parent().FullName(), method), contentType, request)
+	status, body := reg.send(http.DefaultClient, user, http.MethodPost, fmt.Sprintf("/%s/%s", m.Parent().FullName(), method), contentType, request)
 	last := body
 	for response = body; m.IsStreamingServer() && status == http.StatusOK && body != ""; {
 		end := 5 + binary.BigEndian.Uint32([]byte(body[1:5]))
@@ -164,26 +164,26 @@ func (g *tenantRegistry) call(user, method, request string) (response, code stri
 		Code  string
 		Error struct{ Code string }
 	}
-	g.must(json.Unmarshal([]byte(last), &failure))
+	reg.must(json.Unmarshal([]byte(last), &failure))
 	return response, cmp.Or(failure.Code, failure.Error.Code)
 }
 
 // do makes a call that must succeed.
-func (g *tenantRegistry) do(user, method, request string) string {
-	g.t.Helper()
-	response, code := g.call(user, method, request)
+func (reg *tenantRegistry) do(user, method, request string) string {
+	reg.t.Helper()
+	response, code := reg.call(user, method, request)
 	if code != "" {
-		g.t.Fatalf("%s %s: %s", method, request, response)
+		reg.t.Fatalf("%s %s: %s", method, request, response)
 	}
 	return response
 }
 
 // field returns a top-level member of the last message that has it, as JSON.
-func (g *tenantRegistry) field(response, name string) (value string) {
-	g.t.Helper()
+func (reg *tenantRegistry) field(response, name string) (value string) {
+	reg.t.Helper()
 	for line := range strings.Lines(response) {
 		var members map[string]json.RawMessage
-		g.must(json.Unmarshal([]byte(line), &members))
+		reg.must(json.Unmarshal([]byte(line), &members))
 		value = cmp.Or(string(members[name]), value)
 	}
 	return value
@@ -193,11 +193,11 @@ func (g *tenantRegistry) field(response, name string) (value string) {
 const baseLayer = "a base layer"
 
 // push pushes an image with new content, which is a referrer if subject is not empty. It returns the manifest's digest.
-func (g *tenantRegistry) push(p *tenant, repository, tag, subject string) string {
-	g.t.Helper()
+func (reg *tenantRegistry) push(p *tenant, repository, tag, subject string) string {
+	reg.t.Helper()
 	blob := func(mediaType, content string) string {
 		d := digest.FromString(content).String()
-		if g.v2(p.admin, http.MethodPost, repository+"/blobs/uploads/?digest="+d, content); content != baseLayer {
+		if reg.v2(p.admin, http.MethodPost, repository+"/blobs/uploads/?digest="+d, content); content != baseLayer {
 			p.digests = append(p.digests, d)
 		}
 		return fmt.Sprintf(`{"mediaType": %q, "digest": %q, "size": %d}`, mediaType, d, len(content))
@@ -209,44 +209,44 @@ func (g *tenantRegistry) push(p *tenant, repository, tag, subject string) string
 	manifest := fmt.Sprintf(`{"schemaVersion": 2, "mediaType": %q, "config": %s, "layers": [%s]%s}`, ocispec.MediaTypeImageManifest,
 		blob(ocispec.MediaTypeImageConfig, config), blob(ocispec.MediaTypeImageLayer, baseLayer), subject)
 	d := digest.FromString(manifest).String()
-	g.v2(p.admin, http.MethodPut, repository+"/manifests/"+cmp.Or(tag, d), manifest)
+	reg.v2(p.admin, http.MethodPut, repository+"/manifests/"+cmp.Or(tag, d), manifest)
 	p.digests = append(p.digests, d)
 	return d
 }
 
 // expand fills in the placeholders of a request, which is written for shop.
-func (g *tenantRegistry) expand(p *tenant, request string) string {
-	return strings.NewReplacer("shop", p.project, "$marker", p.marker, "$image", p.image, "$upstream", g.upstream,
+func (reg *tenantRegistry) expand(p *tenant, request string) string {
+	return strings.NewReplacer("shop", p.project, "$marker", p.marker, "$image", p.image, "$upstream", reg.upstream,
 		"$tomorrow", time.Now().Add(24*time.Hour).UTC().Format(time.RFC3339)).Replace(request)
 }
 
 // fill gives a project every kind of state, and waits for the scans and pull counts that follow.
-func (g *tenantRegistry) fill(p *tenant) {
-	g.t.Helper()
+func (reg *tenantRegistry) fill(p *tenant) {
+	reg.t.Helper()
 	admin, app := p.admin, p.project+"/app"
 	do := func(user, method, request string) string {
-		g.t.Helper()
-		return g.do(user, method, g.expand(p, request))
+		reg.t.Helper()
+		return reg.do(user, method, reg.expand(p, request))
 	}
-	g.push(p, app, "v1", "")
-	p.image = g.push(p, app, "v1", "")
-	g.push(p, app, "", p.image)
+	reg.push(p, app, "v1", "")
+	p.image = reg.push(p, app, "v1", "")
+	reg.push(p, app, "", p.image)
 	for _, tag := range []string{p.marker + "-deleted", "old-" + p.marker, "spare"} {
-		g.push(p, app, tag, "")
+		reg.push(p, app, tag, "")
 	}
 	for _, repository := range []string{p.extra, p.project + "/open", p.project + "/" + p.marker + "-frozen", p.project + "/" + p.marker + "-removed"} {
-		g.push(p, repository, "stable", "")
-		g.push(p, repository, "pinned", "")
+		reg.push(p, repository, "stable", "")
+		reg.push(p, repository, "pinned", "")
 	}
-	g.v2(admin, http.MethodGet, app+"/manifests/v1", "")
-	waitFor(g.t, "all images are scanned", func() bool {
-		list := g.do(admin, "ListVerdicts", "")
+	reg.v2(admin, http.MethodGet, app+"/manifests/v1", "")
+	waitFor(reg.t, "all images are scanned", func() bool {
+		list := reg.do(admin, "ListVerdicts", "")
 		return strings.Count(list, `"scanned"`) == strings.Count(list, `"tag"`)
 	})
 
-	g.setRetention(admin, g.expand(p, `{'name':'$marker-old','repositories':['shop/**'],'exceptRepositories':['bank/vault-*'],'tags':['old-*'],'deleteAfter':0}`))
+	reg.setRetention(admin, reg.expand(p, `{'name':'$marker-old','repositories':['shop/**'],'exceptRepositories':['bank/vault-*'],'tags':['old-*'],'deleteAfter':0}`))
 	plan := do(admin, "PlanRetention", "{'repositories':'shop/**','onlyRemoved':true}")
-	run := g.field(g.do(admin, "ApplyRetention", fmt.Sprintf("{'plan':%s,'verdicts':%s}", g.field(plan, "summary"), g.field(plan, "verdicts"))), "run")
+	run := reg.field(reg.do(admin, "ApplyRetention", fmt.Sprintf("{'plan':%s,'verdicts':%s}", reg.field(plan, "summary"), reg.field(plan, "verdicts"))), "run")
 	do(admin, "Restore", "{'run':"+run+"}")
 	do(clusterAdmin, "SetQuota", "{'project':'shop','quota':{'bytes':1000000,'tags':100}}")
 	for _, c := range [][2]string{
@@ -269,18 +269,18 @@ func (g *tenantRegistry) fill(p *tenant) {
 		do(admin, c[0], c[1])
 	}
 	do(clusterAdmin, "RemoveRepository", "{'name':'shop/$marker-removed'}")
-	waitFor(g.t, "the pull is counted", func() bool {
+	waitFor(reg.t, "the pull is counted", func() bool {
 		return strings.Contains(do(admin, "DescribeImage", "{'repository':'shop/app','reference':'v1'}"), `"pulls"`)
 	})
 }
 
 // setRetention adds a rule as a client does: it submits the rules that it may read, and the new one.
-func (g *tenantRegistry) setRetention(user, rule string) {
-	g.t.Helper()
-	now := g.do(user, "GetRetention", "")
-	rules := strings.TrimSuffix(cmp.Or(g.field(g.field(now, "policy"), "rules"), "[]"), "]")
+func (reg *tenantRegistry) setRetention(user, rule string) {
+	reg.t.Helper()
+	now := reg.do(user, "GetRetention", "")
+	rules := strings.TrimSuffix(cmp.Or(reg.field(reg.field(now, "policy"), "rules"), "[]"), "]")
 	if rules != "[" {
 		rules += ","
 	}
-	g.do(user, "SetRetention", fmt.Sprintf("{'revision':%s,'policy':{'rules':%s%s]}}", cmp.Or(g.field(now, "revision"), "0"), rules, rule))
+	reg.do(user, "SetRetention", fmt.Sprintf("{'revision':%s,'policy':{'rules':%s%s]}}", cmp.Or(reg.field(now, "revision"), "0"), rules, rule))
 }

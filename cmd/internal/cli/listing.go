@@ -28,9 +28,9 @@ const sizeSortOrders = "name, name-descending, newest, oldest or largest"
 // pageReader reads one page of a list.
 type pageReader[T any] func(order adminv1.Order, size int32, token string) (items []T, next string, err error)
 
-// readList reads a list to its end, or up to --limit. narrowed reports that the command was given flags of its own that
-// an old node would ignore.
-func readList[T any](cmd *cobra.Command, a *app, l listFlags, narrowed bool, page pageReader[T]) (all []T, err error) {
+// readList reads a list to its end, or up to --limit. needsNewNode reports that the command was given flags of its own
+// that a node of an older release would ignore.
+func readList[T any](cmd *cobra.Command, a *app, l listFlags, needsNewNode bool, page pageReader[T]) (all []T, err error) {
 	order, known := map[string]adminv1.Order{
 		"name": adminv1.Order_ORDER_UNSPECIFIED, "name-descending": adminv1.Order_ORDER_NAME_DESCENDING,
 		"newest": adminv1.Order_ORDER_NEWEST, "oldest": adminv1.Order_ORDER_OLDEST, "largest": adminv1.Order_ORDER_LARGEST,
@@ -42,7 +42,7 @@ func readList[T any](cmd *cobra.Command, a *app, l listFlags, narrowed bool, pag
 	if l.limit < 0 {
 		return nil, usageErrorf(cmd, "--limit: got %d, expected a positive number, or 0 for no limit", l.limit)
 	}
-	if narrowed || l.search != "" || l.sort != "name" {
+	if needsNewNode || l.search != "" || l.sort != "name" {
 		if err := a.checkNodeCanFilter(cmd.Context()); err != nil {
 			return nil, err
 		}

@@ -107,17 +107,17 @@ const killDelay = 5 * time.Second
 // errLockLost is the cause with which the command's context is canceled when the lock is lost.
 var errLockLost = errors.New("the lock was lost")
 
-// runWithLock runs a command while it renews the lock, and then releases the lock. It stops the command as soon as the
-// lock may have expired (CLUSTER-4).
+// runWithLock runs a command while it renews the lock, and then releases the lock. It stops the command when the lock is
+// lost or may have expired (CLUSTER-4).
 func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, command []string) error {
-	ctx, lose := context.WithCancelCause(ctx)
-	defer lose(nil)
-	held, done := context.WithCancel(ctx)
+	ctx, cancel := context.WithCancelCause(ctx)
+	defer cancel(nil)
+	renewCtx, stopRenewing := context.WithCancel(ctx)
 	group := errgroup.Group{}
-	group.Go(func() error { a.keepLock(held, opts, g, lose); return nil })
+	group.Go(func() error { a.keepLock(renewCtx, opts, g, cancel); return nil })
 	runErr := a.runChild(ctx, opts, g, command)
-	done()
-	_ = group.Wait() // keepLock reports a failure by calling lose
+	stopRenewing()
+	_ = group.Wait() // keepLock reports a failure by canceling ctx
 	lost := errors.Is(context.Cause(ctx), errLockLost)
 	if lost {
 		return &exitError{exitConflict, fmt.Errorf("lock %s: %w while the command ran", opts.name, context.Cause(ctx))}
@@ -133,8 +133,8 @@ func (a *app) runWithLock(ctx context.Context, opts lockOptions, g lockGrant, co
 	return nil
 }
 
-// keepLock renews the lock three times per TTL. It calls lose when the lock is lost or may have expired.
-func (a *app) keepLock(ctx context.Context, opts lockOptions, g lockGrant, lose context.CancelCauseFunc) {
+// keepLock renews the lock three times per TTL. It calls onLost when the lock is lost or may have expired.
+func (a *app) keepLock(ctx context.Context, opts lockOptions, g lockGrant, onLost context.CancelCauseFunc) {
 	tick := time.NewTicker(opts.ttl / 3)
 	defer tick.Stop()
 	for {
@@ -154,7 +154,7 @@ func (a *app) keepLock(ctx context.Context, opts lockOptions, g lockGrant, lose 
 		case err == nil:
 			g.until = sent.Add(opts.ttl)
 		case connect.CodeOf(err) == connect.CodeAborted, connect.CodeOf(err) == connect.CodeNotFound, !time.Now().Before(g.until):
-			lose(fmt.Errorf("%w: %s", errLockLost, errorMessage(err)))
+			onLost(fmt.Errorf("%w: %s", errLockLost, errorMessage(err)))
 			return
 		}
 	}

@@ -20,7 +20,7 @@ type loginFlags struct {
 }
 
 func newLogin(a *app) *cobra.Command {
-	var o loginFlags
+	var opts loginFlags
 	cmd := &cobra.Command{
 		Use: "login HOST[:PORT]", Short: "Log in with single sign-on (SSO) or with the ID token of a CI job",
 		Long: "Exchange an ID token from an issuer in auth.oidc for a registry secret, and store the secret for docker and podman.\n" +
@@ -30,35 +30,35 @@ func newLogin(a *app) *cobra.Command {
 			"  pontoon login registry.example.com --audience registry.example.com    # on GitHub Actions\n" +
 			"  printenv ID_TOKEN | pontoon login registry.example.com --id-token -",
 		Args: exactArgs(1), PreRunE: nonEmptyFlags("provider", "id-token", "audience", "robot", "expires"),
-		RunE: func(cmd *cobra.Command, args []string) error { return a.logIn(cmd, args[0], o) },
+		RunE: func(cmd *cobra.Command, args []string) error { return a.logIn(cmd, args[0], opts) },
 	}
 	flags := cmd.Flags()
-	flags.StringVar(&o.Provider, "provider", "", "`NAME` of the issuer, if the registry has several for interactive login")
-	flags.BoolVar(&o.Device, "device", false, "show a code to enter on another device (default if no browser is available)")
-	flags.Uint16Var(&o.Port, "port", 0, "redirect the browser to http://127.0.0.1:`PORT`"+login.CallbackPath+" (default: any free port)")
-	flags.StringVar(&o.TokenFile, "id-token", "", "`FILE` with the ID token of a job, or - for standard input")
-	flags.StringVar(&o.Audience, "audience", "", "on GitHub Actions: fetch the job's ID token for this `AUDIENCE`")
-	flags.StringVar(&o.Robot, "robot", "", "`NAME` of the robot account, if several accounts trust the job")
-	flags.StringVar(&o.expires, "expires", "", "the secret expires after this `TIME`, such as 30m or 2d (default and maximum: the issuer's lifetime)")
-	flags.BoolVar(&o.Print, "print", false, "print the secret instead of storing it")
+	flags.StringVar(&opts.Provider, "provider", "", "`NAME` of the issuer, if the registry has several for interactive login")
+	flags.BoolVar(&opts.Device, "device", false, "show a code to enter on another device (default if no browser is available)")
+	flags.Uint16Var(&opts.Port, "port", 0, "redirect the browser to http://127.0.0.1:`PORT`"+login.CallbackPath+" (default: any free port)")
+	flags.StringVar(&opts.TokenFile, "id-token", "", "`FILE` with the ID token of a job, or - for standard input")
+	flags.StringVar(&opts.Audience, "audience", "", "on GitHub Actions: fetch the job's ID token for this `AUDIENCE`")
+	flags.StringVar(&opts.Robot, "robot", "", "`NAME` of the robot account, if several accounts trust the job")
+	flags.StringVar(&opts.expires, "expires", "", "the secret expires after this `TIME`, such as 30m or 2d (default and maximum: the issuer's lifetime)")
+	flags.BoolVar(&opts.Print, "print", false, "print the secret instead of storing it")
 	return cmd
 }
 
 // validate rejects flags that conflict, and sets Lifetime from --expires.
-func (o *loginFlags) validate(cmd *cobra.Command) error {
-	job := o.TokenFile != "" || o.Audience != ""
+func (f *loginFlags) validate(cmd *cobra.Command) error {
+	job := f.TokenFile != "" || f.Audience != ""
 	var err error
-	o.Lifetime, err = config.ParseDuration(cmp.Or(o.expires, "0s"))
+	f.Lifetime, err = config.ParseDuration(cmp.Or(f.expires, "0s"))
 	switch {
-	case err != nil || o.expires != "" && o.Lifetime < time.Second:
-		return usageErrorf(cmd, "--expires: got %q, expected a duration such as 30m, 12h or 2d", o.expires)
-	case o.TokenFile != "" && o.Audience != "":
+	case err != nil || f.expires != "" && f.Lifetime < time.Second:
+		return usageErrorf(cmd, "--expires: got %q, expected a duration such as 30m, 12h or 2d", f.expires)
+	case f.TokenFile != "" && f.Audience != "":
 		return usageErrorf(cmd, "--id-token and --audience cannot be used together")
-	case o.Device && o.Port != 0:
+	case f.Device && f.Port != 0:
 		return usageErrorf(cmd, "--device and --port cannot be used together")
-	case job && (o.Device || o.Port != 0 || o.Provider != ""):
+	case job && (f.Device || f.Port != 0 || f.Provider != ""):
 		return usageErrorf(cmd, "--provider, --device and --port are for interactive login, and cannot be used with --id-token or --audience")
-	case !job && o.Robot != "":
+	case !job && f.Robot != "":
 		return usageErrorf(cmd, "--robot needs --id-token or --audience")
 	}
 	return nil
@@ -72,26 +72,26 @@ func connectForLogin(cmd *cobra.Command, host string) (login.Registry, error) {
 	return r, nil
 }
 
-func (a *app) logIn(cmd *cobra.Command, host string, o loginFlags) error {
-	if err := o.validate(cmd); err != nil {
+func (a *app) logIn(cmd *cobra.Command, host string, opts loginFlags) error {
+	if err := opts.validate(cmd); err != nil {
 		return err
 	}
 	r, err := connectForLogin(cmd, host)
 	if err != nil {
 		return err
 	}
-	s, files, err := r.Login(cmd.Context(), o.Options, cmd.InOrStdin(), cmd.ErrOrStderr())
+	s, files, err := r.Login(cmd.Context(), opts.Options, cmd.InOrStdin(), cmd.ErrOrStderr())
 	if err != nil {
 		return err
 	}
 	message := fmt.Sprintf("Logged in as %s until %s.", login.Printable(s.Subject), s.ExpiresAt.Format(time.RFC3339))
 	switch {
 	case a.wantsJSON():
-		if !o.Print {
+		if !opts.Print {
 			s.Password = ""
 		}
 		return a.showJSON(s)
-	case o.Print:
+	case opts.Print:
 		verb.Say(cmd.ErrOrStderr(), "%s The user name is %s.", message, login.Printable(s.Username))
 		message = login.Printable(s.Password)
 	default:

@@ -67,24 +67,24 @@ func newLoginRig(t *testing.T, files map[string]string) *loginRig {
 }
 
 // wantOutput runs a command line and checks that its output or error contains want.
-func (d *loginRig) wantOutput(line, input, want string) string {
-	d.t.Helper()
+func (rig *loginRig) wantOutput(line, input, want string) string {
+	rig.t.Helper()
 	var out bytes.Buffer
 	a := newApp(stdio{strings.NewReader(input), &out, &out}, testProcess())
-	if err := a.execute(d.t.Context(), strings.Fields(strings.ReplaceAll(line, "HOST", d.host))); err != nil {
+	if err := a.execute(rig.t.Context(), strings.Fields(strings.ReplaceAll(line, "HOST", rig.host))); err != nil {
 		printError(&out, err)
 	}
 	if !strings.Contains(out.String(), want) {
-		d.t.Errorf("%s: got %q, want %q", line, &out, want)
+		rig.t.Errorf("%s: got %q, want %q", line, &out, want)
 	}
 	return out.String()
 }
 
 // filesWithSecret lists the files that have the secret.
-func (d *loginRig) filesWithSecret() (names []string) {
+func (rig *loginRig) filesWithSecret() (names []string) {
 	filepath.WalkDir(".", func(path string, _ os.DirEntry, _ error) error {
 		text, _ := os.ReadFile(path)
-		if strings.Contains(string(text), d.secret) || strings.Contains(string(text), base64.StdEncoding.EncodeToString([]byte("ci:"+d.secret))) {
+		if strings.Contains(string(text), rig.secret) || strings.Contains(string(text), base64.StdEncoding.EncodeToString([]byte("ci:"+rig.secret))) {
 			names = append(names, path)
 		}
 		return nil

@@ -25,7 +25,8 @@
 //   - After a confirmation, restores, retention runs and "trash empty" delete or replace no more than the preview showed.
 //   - In those commands, and in the flags that nonEmptyFlags checks, an empty value is an error. It never means "all".
 //   - A restore that was partly rejected, and an audit result that may be incomplete, end with an error.
-//   - A new secret is the only text on standard output.
+//   - "robot create", "robot rotate" and "token create" print only the new secret on standard output, unless -o json is given.
+//   - A rejected file of access rules changes nothing.
 //   - "events --follow" prints each event once and in order while nodes fail, or else reports a gap.
 //   - "policy explain" exits with code 0 only for an image that passes.
 //   - "serve" and "demo" keep running when nothing reads their output. Other commands end when their reader does.
@@ -33,6 +34,7 @@
 // # Non-guarantees
 //
 //   - Text output is not stable. Scripts use -o json and the exit code, which the table exitCodes describes.
+//   - "events" saves no position when it exits. To continue, pass the ID of the last event to --after.
 package cli
 
 import (

@@ -45,7 +45,7 @@ func newManifestShow(a *app) *cobra.Command {
 
 func (a *app) writeImageProperties(w io.Writer, repository string, res *adminv1.DescribeImageResponse) {
 	var rows [][]string
-	fact := func(name string, values ...string) {
+	addProperty := func(name string, values ...string) {
 		for _, value := range values {
 			if value != "" && value != "-" {
 				rows, name = append(rows, []string{name, imageText(value)}), ""
@@ -53,39 +53,39 @@ func (a *app) writeImageProperties(w io.Writer, repository string, res *adminv1.
 		}
 	}
 	m, o, c := res.GetManifest(), res.GetOutline(), res.GetConfiguration()
-	fact("tags", verb.Cell(m.GetTags()...))
-	fact("type", cmp.Or(o.GetArtifactType(), o.GetMediaType()))
-	fact("size", imageSize(o))
+	addProperty("tags", verb.Cell(m.GetTags()...))
+	addProperty("type", cmp.Or(o.GetArtifactType(), o.GetMediaType()))
+	addProperty("size", imageSize(o))
 	if o.GetKind() == adminv1.ImageKind_IMAGE_KIND_IMAGE {
-		fact("platform", o.GetPlatforms()[0].GetName())
+		addProperty("platform", o.GetPlatforms()[0].GetName())
 	}
-	fact("pushed", a.formatTime(m.GetPushed()))
-	fact("pushed by", m.GetPushedBy())
-	fact("last pulled", a.formatTime(o.GetLastPulled()))
-	fact("signatures", o.GetVerdict().GetSigned())
-	fact("signers", o.GetVerdict().GetSigners()...)
-	fact("findings", vulnerabilityCounts(o.GetVerdict()))
-	fact("protections", res.GetTag().GetProtections()...)
+	addProperty("pushed", a.formatTime(m.GetPushed()))
+	addProperty("pushed by", m.GetPushedBy())
+	addProperty("last pulled", a.formatTime(o.GetLastPulled()))
+	addProperty("signatures", o.GetVerdict().GetSigned())
+	addProperty("signers", o.GetVerdict().GetSigners()...)
+	addProperty("findings", vulnerabilityCounts(o.GetVerdict()))
+	addProperty("protections", res.GetTag().GetProtections()...)
 	if o.GetPinned() {
-		fact("pinned", "yes")
+		addProperty("pinned", "yes")
 	}
-	fact("attached to", m.GetSubject())
+	addProperty("attached to", m.GetSubject())
 	for _, index := range res.GetIndexes() {
-		fact("in index", strings.TrimSpace(index.GetDigest()+" "+strings.Join(index.GetTags(), ", ")))
+		addProperty("in index", strings.TrimSpace(index.GetDigest()+" "+strings.Join(index.GetTags(), ", ")))
 	}
-	fact("chart", strings.TrimSpace(c.GetChart().GetName()+" "+c.GetChart().GetVersion()), c.GetChart().GetDescription())
-	fact("app version", c.GetChart().GetAppVersion())
-	fact("created", a.formatTime(c.GetCreated()))
-	fact("author", c.GetAuthor())
-	fact("entrypoint", quoteArguments(c.GetEntrypoint()))
-	fact("command", quoteArguments(c.GetCommand()))
-	fact("user", c.GetUser())
-	fact("directory", c.GetWorkingDirectory())
-	fact("ports", verb.Cell(c.GetPorts()...))
-	fact("volumes", c.GetVolumes()...)
-	fact("environment", c.GetEnvironment()...)
-	fact("labels", sortedPairs(c.GetLabels())...)
-	fact("annotations", sortedPairs(res.GetAnnotations())...)
+	addProperty("chart", strings.TrimSpace(c.GetChart().GetName()+" "+c.GetChart().GetVersion()), c.GetChart().GetDescription())
+	addProperty("app version", c.GetChart().GetAppVersion())
+	addProperty("created", a.formatTime(c.GetCreated()))
+	addProperty("author", c.GetAuthor())
+	addProperty("entrypoint", quoteArguments(c.GetEntrypoint()))
+	addProperty("command", quoteArguments(c.GetCommand()))
+	addProperty("user", c.GetUser())
+	addProperty("directory", c.GetWorkingDirectory())
+	addProperty("ports", verb.Cell(c.GetPorts()...))
+	addProperty("volumes", c.GetVolumes()...)
+	addProperty("environment", c.GetEnvironment()...)
+	addProperty("labels", sortedPairs(c.GetLabels())...)
+	addProperty("annotations", sortedPairs(res.GetAnnotations())...)
 	a.writeTable(w, imageKind(o)+"\t"+repository+"@"+m.GetDigest(), rows)
 }
 

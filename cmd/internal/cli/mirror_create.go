@@ -23,7 +23,7 @@ type mirrorFlags struct {
 	noEvents             bool
 }
 
-func (w mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
+func (f mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
 	if strings.Contains(source+" "+target, "://") {
 		return errors.New("got a URL, expected the name of a remote before the colon: create one with `pontoon remote create`")
 	}
@@ -33,18 +33,18 @@ func (w mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source
 	if rule.GetPull() {
 		source, target = target, source
 	}
-	rule.Repositories, rule.Events = source, !rule.GetPull() && !w.noEvents
+	rule.Repositories, rule.Events = source, !rule.GetPull() && !f.noEvents
 	rule.Remote, rule.RemoteRepositories, _ = strings.Cut(target, ":")
 	if rule.GetRepositories() == "" || rule.GetRemote() == "" {
 		return errors.New("the local repository pattern or the remote name is empty")
 	}
-	if rule.Overwrite = metav1.Overwrite(slices.Index(overwriteModes, w.overwrite)); rule.GetOverwrite() < 0 {
-		return fmt.Errorf("--overwrite: got %q, expected older, always or never", w.overwrite)
+	if rule.Overwrite = metav1.Overwrite(slices.Index(overwriteModes, f.overwrite)); rule.GetOverwrite() < 0 {
+		return fmt.Errorf("--overwrite: got %q, expected older, always or never", f.overwrite)
 	}
-	if w.bandwidth == "" {
+	if f.bandwidth == "" {
 		return nil
 	}
-	n, err := parseBandwidth(warnings, w.bandwidth)
+	n, err := parseBandwidth(warnings, f.bandwidth)
 	if err == nil && n == 0 {
 		return errors.New("--bandwidth: got 0, expected a rate such as 20MiB/s; omit the flag for no limit")
 	}
@@ -53,7 +53,7 @@ func (w mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source
 }
 
 func newMirrorCreate(a *app) *cobra.Command {
-	req, w := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, mirrorFlags{}
+	req, flags := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, mirrorFlags{}
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME SOURCE TARGET", Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
 		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
@@ -67,7 +67,7 @@ func newMirrorCreate(a *app) *cobra.Command {
 		Args: exactArgs(3), PreRunE: nonEmptyFlags("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
-			if err := w.applyTo(cmd.ErrOrStderr(), req.GetRule(), args[1], args[2]); err != nil {
+			if err := flags.applyTo(cmd.ErrOrStderr(), req.GetRule(), args[1], args[2]); err != nil {
 				return usageErrorf(cmd, "%v", err)
 			}
 			res, err := call(cmd.Context(), a, mirrorService, mirrorClient.CreateMirror, req)
@@ -89,11 +89,11 @@ func newMirrorCreate(a *app) *cobra.Command {
 	f.StringSliceVar(&rule.Tags, "tag", nil, "replicate only tags that match this `PATTERN`")
 	f.StringSliceVar(&rule.ExceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
 	f.StringVar(&rule.Schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
-	f.BoolVar(&w.noEvents, "no-events", false, "do not replicate after every push")
-	f.StringVar(&w.overwrite, "overwrite", overwriteModes[0], "when to overwrite a different tag at the target: always, never, "+
+	f.BoolVar(&flags.noEvents, "no-events", false, "do not replicate after every push")
+	f.StringVar(&flags.overwrite, "overwrite", overwriteModes[0], "when to overwrite a different tag at the target: always, never, "+
 		"or older (keep the tag if a Pontoon target received it later)")
 	f.BoolVar(&rule.Deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
-	f.StringVar(&w.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
+	f.StringVar(&flags.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
 	f.Float64Var(&rule.RequestsPerSecond, "requests", 0, "maximum number of requests per second")
 	f.BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon mirror resume")
 	return cmd

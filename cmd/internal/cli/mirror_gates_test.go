@@ -10,8 +10,8 @@ import (
 
 const gatedProd = `set_verdict_policy {policy {gates {name: "g" repositories: "team/**" tags: "prod" severity: SEVERITY_HIGH}}}`
 
-func (w *mirrorRig) scanned(repository string, im remotetest.Image, findings string) {
-	w.do(`put_report {repository: %q digest: "%s" scanner: "s" %s report {outcome: SCAN_OUTCOME_DONE}}`, repository, escapeBytes(metaDigest(im.Digest).Bytes()), findings)
+func (rig *mirrorRig) scanned(repository string, im remotetest.Image, findings string) {
+	rig.do(`put_report {repository: %q digest: "%s" scanner: "s" %s report {outcome: SCAN_OUTCOME_DONE}}`, repository, escapeBytes(metaDigest(im.Digest).Bytes()), findings)
 }
 
 func TestAPullBringsAnImageForItsScanAndTheTagOnlyThroughTheGate(t *testing.T) {

@@ -122,25 +122,25 @@ func (s *retentionScenario) check() {
 }
 
 // pushAgain repeats the push of a tag without changing it.
-func (w *mirrorRig) pushAgain(tag string) {
-	client := transfer.ForJob(w.registry, "test") // reading the manifest is not a pull
-	m, err := client.GetManifest(w.t.Context(), appRepository, tag)
-	w.must(err)
-	w.must(w.registry.PutManifest(w.t.Context(), appRepository, tag, remote.Manifest{MediaType: m.MediaType, Body: m.Body}))
+func (rig *mirrorRig) pushAgain(tag string) {
+	client := transfer.ForJob(rig.registry, "test") // reading the manifest is not a pull
+	m, err := client.GetManifest(rig.t.Context(), appRepository, tag)
+	rig.must(err)
+	rig.must(rig.registry.PutManifest(rig.t.Context(), appRepository, tag, remote.Manifest{MediaType: m.MediaType, Body: m.Body}))
 }
 
 // applyRetention removes the tags that the registry's rules do not keep.
-func (w *mirrorRig) applyRetention() {
-	v := w.State().View()
+func (rig *mirrorRig) applyRetention() {
+	v := rig.State().View()
 	defer v.Close()
 	r, err := v.Retention()
-	w.must(err)
+	rig.must(err)
 	judgement, err := r.Judge(appRepository, func() error { return nil })
-	w.must(err)
-	run := w.do(`begin_run {repositories: "**" planned: %d}`, v.Index())
+	rig.must(err)
+	run := rig.do(`begin_run {repositories: "**" planned: %d}`, v.Index())
 	for _, step := range judgement.Commands(run) {
-		_, err := w.Propose(w.t.Context(), &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: step}})
-		w.must(err)
+		_, err := rig.Propose(rig.t.Context(), &metav1.Command{Kind: &metav1.Command_ExpireTags{ExpireTags: step}})
+		rig.must(err)
 	}
-	w.do(`end_run {run: %d}`, run)
+	rig.do(`end_run {run: %d}`, run)
 }

@@ -72,20 +72,20 @@ func inBothDirections(t *testing.T, test func(source, target, owner *mirrorRig))
 	}
 }
 
-func (w *mirrorRig) runMirror() {
-	w.t.Helper()
-	_, _ = w.cli("resume team/dr") // it may be running already
-	w.wantOutput("run team/dr")
+func (rig *mirrorRig) runMirror() {
+	rig.t.Helper()
+	_, _ = rig.cli("resume team/dr") // it may be running already
+	rig.wantOutput("run team/dr")
 }
 
 // awaitPullReports lets simulated time pass until the registries have recorded all pulls.
 func awaitPullReports() { time.Sleep(65 * time.Second) }
 
 // pushBuilds pushes build-1 to build-n. Their order by name differs from their order by time.
-func (w *mirrorRig) pushBuilds(n int) {
+func (rig *mirrorRig) pushBuilds(n int) {
 	for i := 1; i <= n; i++ {
 		time.Sleep(time.Second)
-		w.push(fmt.Sprint(appRepository, ":build-", i), fmt.Sprint(i))
+		rig.push(fmt.Sprint(appRepository, ":build-", i), fmt.Sprint(i))
 	}
 }
 
@@ -103,52 +103,52 @@ func addBuiltOn(r *remotetest.Registry, tag string, day int) remotetest.Image {
 	return addWithConfig(r, appRepository, tag, v1.MediaTypeImageConfig, fmt.Sprintf(`{"created":%q}`, created))
 }
 
-func (w *mirrorRig) pushChart(tag string) {
-	w.publish(addWithConfig(w.builder, "studio", "", helmConfig, fmt.Sprintf(`{"version":%q}`, tag)), appRepository, tag)
+func (rig *mirrorRig) pushChart(tag string) {
+	rig.publish(addWithConfig(rig.builder, "studio", "", helmConfig, fmt.Sprintf(`{"version":%q}`, tag)), appRepository, tag)
 }
 
-func (w *mirrorRig) pull(tag string) {
-	w.t.Helper()
-	_, err := w.registry.GetManifest(w.t.Context(), appRepository, tag)
-	w.must(err)
+func (rig *mirrorRig) pull(tag string) {
+	rig.t.Helper()
+	_, err := rig.registry.GetManifest(rig.t.Context(), appRepository, tag)
+	rig.must(err)
 }
 
 // runImport runs `pontoon import` against this registry.
-func (w *mirrorRig) runImport(args ...string) {
-	w.t.Helper()
-	server := httptest.NewServer(w.v2)
+func (rig *mirrorRig) runImport(args ...string) {
+	rig.t.Helper()
+	server := httptest.NewServer(rig.v2)
 	defer server.Close()
 	a := newTestApp(io.Discard)
-	w.must(a.execute(w.t.Context(), slices.Concat([]string{"import"}, args, []string{"--patience=0", "--registry", server.URL})))
+	rig.must(a.execute(rig.t.Context(), slices.Concat([]string{"import"}, args, []string{"--patience=0", "--registry", server.URL})))
 }
 
-func (w *mirrorRig) importFrom(source http.Handler) {
-	w.t.Helper()
+func (rig *mirrorRig) importFrom(source http.Handler) {
+	rig.t.Helper()
 	server := httptest.NewServer(source)
 	defer server.Close()
-	w.runImport("registry", server.URL, appRepository, "--overwrite")
+	rig.runImport("registry", server.URL, appRepository, "--overwrite")
 }
 
 // exportLayout writes one tag to an OCI layout, and returns its folder.
-func (w *mirrorRig) exportLayout(tag string) string {
-	ctx, dir := w.t.Context(), w.t.TempDir()
-	w.must(os.MkdirAll(filepath.Join(dir, "blobs", "sha256"), 0o700))
+func (rig *mirrorRig) exportLayout(tag string) string {
+	ctx, dir := rig.t.Context(), rig.t.TempDir()
+	rig.must(os.MkdirAll(filepath.Join(dir, "blobs", "sha256"), 0o700))
 	write := func(d digest.Digest, content []byte) {
-		w.must(os.WriteFile(filepath.Join(dir, "blobs", "sha256", d.Encoded()), content, 0o600))
+		rig.must(os.WriteFile(filepath.Join(dir, "blobs", "sha256", d.Encoded()), content, 0o600))
 	}
-	m, err := w.registry.GetManifest(ctx, appRepository, tag)
+	m, err := rig.registry.GetManifest(ctx, appRepository, tag)
 	var image v1.Manifest
-	w.must(errors.Join(err, json.Unmarshal(m.Body, &image)))
+	rig.must(errors.Join(err, json.Unmarshal(m.Body, &image)))
 	write(m.Digest, m.Body)
 	for _, blob := range append(image.Layers, image.Config) {
-		in, _, err := w.registry.OpenBlob(ctx, appRepository, blob.Digest, 0)
-		w.must(err)
+		in, _, err := rig.registry.OpenBlob(ctx, appRepository, blob.Digest, 0)
+		rig.must(err)
 		content, err := io.ReadAll(in)
-		w.must(errors.Join(err, in.Close()))
+		rig.must(errors.Join(err, in.Close()))
 		write(blob.Digest, content)
 	}
 	index := fmt.Appendf(nil, `{"manifests":[{"digest":%q,"annotations":{%q:%q}}]}`, m.Digest, v1.AnnotationRefName, appRepository+":"+tag)
-	w.must(os.WriteFile(filepath.Join(dir, v1.ImageIndexFile), index, 0o600))
+	rig.must(os.WriteFile(filepath.Join(dir, v1.ImageIndexFile), index, 0o600))
 	return dir
 }
 
@@ -160,14 +160,14 @@ func keepRule(newest, lastPulled int) *metav1.RetentionRule {
 }
 
 // plan returns the tags that a rule keeps, and the warnings of its plan.
-func (w *mirrorRig) plan(rule *metav1.RetentionRule) (kept, warnings string) {
-	w.t.Helper()
-	services, err := admin.New(admin.Config{Ledger: w, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}})
-	w.must(err)
+func (rig *mirrorRig) plan(rule *metav1.RetentionRule) (kept, warnings string) {
+	rig.t.Helper()
+	services, err := admin.New(admin.Config{Ledger: rig, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}})
+	rig.must(err)
 	hc := &http.Client{Transport: remotetest.Transport(admin.Remote(services, trustedUser(func() string { return "root" })))}
-	stream, err := adminv1connect.NewRetentionServiceClient(hc, remotetest.URL).PlanRetention(w.t.Context(),
+	stream, err := adminv1connect.NewRetentionServiceClient(hc, remotetest.URL).PlanRetention(rig.t.Context(),
 		&adminv1.PlanRetentionRequest{Policy: &metav1.RetentionPolicy{Rules: []*metav1.RetentionRule{rule}}})
-	w.must(err)
+	rig.must(err)
 	var tags []string
 	for stream.Receive() {
 		for _, v := range stream.Msg().GetVerdicts() {
@@ -177,28 +177,28 @@ func (w *mirrorRig) plan(rule *metav1.RetentionRule) (kept, warnings string) {
 		}
 		warnings += strings.Join(stream.Msg().GetSummary().GetWarnings(), "\n")
 	}
-	w.must(errors.Join(stream.Err(), stream.Close()))
+	rig.must(errors.Join(stream.Err(), stream.Close()))
 	return strings.Join(tags, " "), warnings
 }
 
-func (w *mirrorRig) newest(n int) string {
-	w.t.Helper()
-	kept, _ := w.plan(keepRule(n, 0))
+func (rig *mirrorRig) newest(n int) string {
+	rig.t.Helper()
+	kept, _ := rig.plan(keepRule(n, 0))
 	return kept
 }
 
-func (w *mirrorRig) lastPulled(n int) string {
-	w.t.Helper()
-	kept, _ := w.plan(keepRule(0, n))
+func (rig *mirrorRig) lastPulled(n int) string {
+	rig.t.Helper()
+	kept, _ := rig.plan(keepRule(0, n))
 	return kept
 }
 
 // newestFirst lists the tags as the console does.
-func (w *mirrorRig) newestFirst(n int) string {
-	v := w.State().View()
+func (rig *mirrorRig) newestFirst(n int) string {
+	v := rig.State().View()
 	defer v.Close()
 	page, err := meta.TagPage(v, appRepository, meta.Query{Order: meta.NewestFirst, Size: n}, func(it meta.TagItem) string { return it.Name })
-	w.must(err)
+	rig.must(err)
 	return strings.Join(page.Items, " ")
 }
 
@@ -208,12 +208,12 @@ type developer struct{ trustedUser }
 func (developer) Allows(_ policy.Identity, a policy.Access) bool { return a.Verb != policy.Delete }
 
 // asDeveloper returns the registry's handler for a user who may push but not delete.
-func (w *mirrorRig) asDeveloper() http.Handler {
-	w.do(`apply_policy {sections: "rules" revision: %d policy {
+func (rig *mirrorRig) asDeveloper() http.Handler {
+	rig.do(`apply_policy {sections: "rules" revision: %d policy {
 		rules {name: "root" who: "user:root" role: "admin" repositories: "**"}
 		rules {name: "dev" who: "user:dev" role: "developer" repositories: "team/**"}}}`, 1)
-	h, err := oci.New(oci.Config{Ledger: w, Store: w.store, StoreName: "main", Access: developer{func() string { return "dev" }}})
-	w.must(err)
+	h, err := oci.New(oci.Config{Ledger: rig, Store: rig.store, StoreName: "main", Access: developer{func() string { return "dev" }}})
+	rig.must(err)
 	return h
 }
 
@@ -254,11 +254,11 @@ func TestAMirrorCorrectsThePushTimesOfASeededTarget(t *testing.T) {
 	})
 }
 
-func (w *mirrorRig) revisionOf(tag string) uint64 {
-	v := w.State().View()
+func (rig *mirrorRig) revisionOf(tag string) uint64 {
+	v := rig.State().View()
 	defer v.Close()
 	row, err := v.Tag(appRepository, tag)
-	w.must(err)
+	rig.must(err)
 	return row.GetRevision()
 }
 

@@ -7,8 +7,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
-func (w *mirrorRig) pin(repository string, im remotetest.Image) {
-	w.do(`set_pin {repository: %q digest: %+q name: "prod" ttl: %d}`, repository, metaDigest(im.Digest).Bytes(), 24*time.Hour)
+func (rig *mirrorRig) pin(repository string, im remotetest.Image) {
+	rig.do(`set_pin {repository: %q digest: %+q name: "prod" ttl: %d}`, repository, metaDigest(im.Digest).Bytes(), 24*time.Hour)
 }
 
 func TestPinnedImagesWithoutATagAreCopiedAndVerified(t *testing.T) {

@@ -95,80 +95,80 @@ func newMirrorRig(t *testing.T, o remotetest.Options, skew time.Duration) *mirro
 	return w
 }
 
-func (w *mirrorRig) open() {
+func (rig *mirrorRig) open() {
 	var err error
-	w.Solo, err = meta.NewSolo(w.kv, func() int64 { return time.Now().Add(w.skew).UnixNano() })
-	w.must(err)
-	w.v2, err = oci.New(oci.Config{Ledger: w, Store: w.store, StoreName: "main", Access: trustedUser(func() string { return "root" }), Delete: true})
-	w.must(err)
-	w.registry = w.clientOf(w.v2)
+	rig.Solo, err = meta.NewSolo(rig.kv, func() int64 { return time.Now().Add(rig.skew).UnixNano() })
+	rig.must(err)
+	rig.v2, err = oci.New(oci.Config{Ledger: rig, Store: rig.store, StoreName: "main", Access: trustedUser(func() string { return "root" }), Delete: true})
+	rig.must(err)
+	rig.registry = rig.clientOf(rig.v2)
 }
 
-func (w *mirrorRig) clientOf(h http.Handler) *remote.Client {
+func (rig *mirrorRig) clientOf(h http.Handler) *remote.Client {
 	c, err := remote.New(remote.Config{URL: remotetest.URL, Transport: remotetest.Transport(h)})
-	w.must(err)
+	rig.must(err)
 	return c
 }
 
 // setRemote makes h the registry behind the remotes.
-func (w *mirrorRig) setRemote(h http.Handler) {
-	w.stop()
-	w.client = w.clientOf(h)
-	w.restartLeader()
+func (rig *mirrorRig) setRemote(h http.Handler) {
+	rig.stop()
+	rig.client = rig.clientOf(h)
+	rig.restartLeader()
 }
 
 // restartLeader stops the leader job and starts a new one without any in-memory state.
-func (w *mirrorRig) restartLeader() {
-	w.stop()
-	w.m = copying.New(copying.Config{
-		Ledger: w, Log: slog.New(slog.DiscardHandler), HasUser: func(string) bool { return true },
-		Remote: func(context.Context, string) (*remote.Client, error) { return w.client, nil },
+func (rig *mirrorRig) restartLeader() {
+	rig.stop()
+	rig.m = copying.New(copying.Config{
+		Ledger: rig, Log: slog.New(slog.DiscardHandler), HasUser: func(string) bool { return true },
+		Remote: func(context.Context, string) (*remote.Client, error) { return rig.client, nil },
 		Into: func(repository string, by *metav1.Envelope) copying.Pusher {
-			return w.v2.Pusher().Into(repository, push.Caller{Envelope: by})
+			return rig.v2.Pusher().Into(repository, push.Caller{Envelope: by})
 		},
 		Open: func(ctx context.Context, b *metav1.Blob, offset int64) (io.ReadCloser, error) {
-			return w.store.Open(ctx, b.GetKey(), offset, b.GetSize()-offset)
+			return rig.store.Open(ctx, b.GetKey(), offset, b.GetSize()-offset)
 		},
 	})
 	var leader sync.WaitGroup
-	ctx, cancel := context.WithCancel(w.t.Context())
-	leader.Go(func() { w.m.Lead(ctx) })
-	w.stop = func() { cancel(); leader.Wait() }
+	ctx, cancel := context.WithCancel(rig.t.Context())
+	leader.Go(func() { rig.m.Lead(ctx) })
+	rig.stop = func() { cancel(); leader.Wait() }
 	synctest.Wait()
 }
 
-func (w *mirrorRig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
-	w.writes.Add(1)
-	return w.Solo.Propose(ctx, c)
+func (rig *mirrorRig) Propose(ctx context.Context, c *metav1.Command) (*metav1.Result, error) {
+	rig.writes.Add(1)
+	return rig.Solo.Propose(ctx, c)
 }
 
-func (w *mirrorRig) must(err error) {
-	w.t.Helper()
+func (rig *mirrorRig) must(err error) {
+	rig.t.Helper()
 	if err != nil {
-		w.t.Fatal(err)
+		rig.t.Fatal(err)
 	}
 }
 
-func (w *mirrorRig) try(format string, args ...any) (uint64, error) {
-	w.t.Helper()
+func (rig *mirrorRig) try(format string, args ...any) (uint64, error) {
+	rig.t.Helper()
 	c := &metav1.Command{}
-	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	result, err := w.Propose(w.t.Context(), c)
+	rig.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	result, err := rig.Propose(rig.t.Context(), c)
 	return result.GetIndex(), err
 }
 
-func (w *mirrorRig) do(format string, args ...any) uint64 {
-	w.t.Helper()
-	index, err := w.try(format, args...)
-	w.must(err)
+func (rig *mirrorRig) do(format string, args ...any) uint64 {
+	rig.t.Helper()
+	index, err := rig.try(format, args...)
+	rig.must(err)
 	return index
 }
 
 // cli runs `pontoon mirror` with the arguments in line. A final "json" selects JSON output, and ~ is a space in an argument.
-func (w *mirrorRig) cli(line string) (string, error) {
-	services, err := admin.New(admin.Config{Ledger: w, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}, Mirrors: w.m})
-	w.must(err)
-	hc := &http.Client{Transport: remotetest.Transport(admin.Remote(services, trustedUser(func() string { return w.as })))}
+func (rig *mirrorRig) cli(line string) (string, error) {
+	services, err := admin.New(admin.Config{Ledger: rig, Members: unusedServices{}, Membership: unusedServices{}, Trust: unusedServices{}, Collector: unusedServices{}, Backups: unusedServices{}, Mirrors: rig.m})
+	rig.must(err)
+	hc := &http.Client{Transport: remotetest.Transport(admin.Remote(services, trustedUser(func() string { return rig.as })))}
 	var out bytes.Buffer
 	a := newApp(stdio{strings.NewReader(""), &out, io.Discard}, testProcess())
 	a.printer = compactPrinter{a.printer, " ", time.TimeOnly}
@@ -177,61 +177,61 @@ func (w *mirrorRig) cli(line string) (string, error) {
 	for i := range args {
 		args[i] = strings.ReplaceAll(args[i], "~", " ")
 	}
-	err = a.execute(w.t.Context(), args)
+	err = a.execute(rig.t.Context(), args)
 	return out.String(), err
 }
 
 // wantOutput runs a command that must succeed and print all the texts.
-func (w *mirrorRig) wantOutput(line string, words ...string) {
-	w.t.Helper()
-	out, err := w.cli(line)
-	w.must(err)
-	w.wantContains(out, words...)
+func (rig *mirrorRig) wantOutput(line string, words ...string) {
+	rig.t.Helper()
+	out, err := rig.cli(line)
+	rig.must(err)
+	rig.wantContains(out, words...)
 }
 
 // wantFailure runs a command that must fail and print all the texts.
-func (w *mirrorRig) wantFailure(line string, words ...string) {
-	w.t.Helper()
-	out, err := w.cli(line)
+func (rig *mirrorRig) wantFailure(line string, words ...string) {
+	rig.t.Helper()
+	out, err := rig.cli(line)
 	if err == nil {
-		w.t.Errorf("%s has succeeded: %s", line, out)
+		rig.t.Errorf("%s has succeeded: %s", line, out)
 	}
-	w.wantContains(fmt.Sprint(out, err), words...)
+	rig.wantContains(fmt.Sprint(out, err), words...)
 }
 
-func (w *mirrorRig) wantContains(text string, words ...string) {
-	w.t.Helper()
+func (rig *mirrorRig) wantContains(text string, words ...string) {
+	rig.t.Helper()
 	for _, word := range words {
 		if !strings.Contains(text, word) {
-			w.t.Errorf("got %q, expected %q in it", text, word)
+			rig.t.Errorf("got %q, expected %q in it", text, word)
 		}
 	}
 }
 
-func (w *mirrorRig) status(name string) *adminv1.Mirror {
-	w.t.Helper()
-	out, err := w.cli("status " + name + " -o json")
+func (rig *mirrorRig) status(name string) *adminv1.Mirror {
+	rig.t.Helper()
+	out, err := rig.cli("status " + name + " -o json")
 	list := &adminv1.ListMirrorsResponse{}
-	w.must(cmp.Or(err, protojson.Unmarshal([]byte(out), list)))
+	rig.must(cmp.Or(err, protojson.Unmarshal([]byte(out), list)))
 	return list.GetMirrors()[0]
 }
 
-func (w *mirrorRig) advice() string {
-	v := w.State().View()
+func (rig *mirrorRig) advice() string {
+	v := rig.State().View()
 	defer v.Close()
-	advice, err := w.m.Advice(v)
-	w.must(err)
+	advice, err := rig.m.Advice(v)
+	rig.must(err)
 	return strings.Join(advice, "\n")
 }
 
 // publish pushes a manifest from builder with everything that it references, but without its referrers.
-func (w *mirrorRig) publish(im remotetest.Image, repository, tag string) remotetest.Image {
-	w.t.Helper()
-	ctx, studio := w.t.Context(), w.clientOf(w.builder)
-	_, err := transfer.New(transfer.Config{Source: withoutReferrers{transfer.Remote(studio)}, Target: transfer.Remote(w.registry)}).Copy(ctx,
+func (rig *mirrorRig) publish(im remotetest.Image, repository, tag string) remotetest.Image {
+	rig.t.Helper()
+	ctx, studio := rig.t.Context(), rig.clientOf(rig.builder)
+	_, err := transfer.New(transfer.Config{Source: withoutReferrers{transfer.Remote(studio)}, Target: transfer.Remote(rig.registry)}).Copy(ctx,
 		transfer.Image{From: "studio", To: repository, Digest: metaDigest(im.Digest)})
-	if w.must(err); tag != "" {
-		w.must(w.registry.PutManifest(ctx, repository, tag, remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
+	if rig.must(err); tag != "" {
+		rig.must(rig.registry.PutManifest(ctx, repository, tag, remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
 	}
 	return im
 }
@@ -248,33 +248,33 @@ func metaDigest(d digest.Digest) meta.Digest {
 }
 
 // image builds an image with one layer for each word.
-func (w *mirrorRig) image(layers string) remotetest.Image {
-	return w.builder.AddImage("studio", "", bytes.Fields([]byte(layers))...)
+func (rig *mirrorRig) image(layers string) remotetest.Image {
+	return rig.builder.AddImage("studio", "", bytes.Fields([]byte(layers))...)
 }
 
 // push pushes a new image to a reference of the form repository:tag.
-func (w *mirrorRig) push(reference, layers string) remotetest.Image {
-	w.t.Helper()
+func (rig *mirrorRig) push(reference, layers string) remotetest.Image {
+	rig.t.Helper()
 	repository, tag, _ := strings.Cut(reference, ":")
-	return w.publish(w.image(layers), repository, tag)
+	return rig.publish(rig.image(layers), repository, tag)
 }
 
 // pushMany pushes one image under n numbered tags.
-func (w *mirrorRig) pushMany(repository, prefix string, n int) {
-	im := w.push(repository+":"+prefix+"0", prefix)
+func (rig *mirrorRig) pushMany(repository, prefix string, n int) {
+	im := rig.push(repository+":"+prefix+"0", prefix)
 	for i := 1; i < n; i++ {
-		w.must(w.registry.PutManifest(w.t.Context(), repository, fmt.Sprint(prefix, i), remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
+		rig.must(rig.registry.PutManifest(rig.t.Context(), repository, fmt.Sprint(prefix, i), remote.Manifest{MediaType: im.MediaType, Body: im.Body}))
 	}
 }
 
-func (w *mirrorRig) remove(repository, reference string) {
-	w.t.Helper()
-	w.must(w.registry.DeleteManifest(w.t.Context(), repository, reference))
+func (rig *mirrorRig) remove(repository, reference string) {
+	rig.t.Helper()
+	rig.must(rig.registry.DeleteManifest(rig.t.Context(), repository, reference))
 }
 
 // tag returns the digest of a tag, or "" if the tag does not exist.
-func (w *mirrorRig) tag(repository, tag string) digest.Digest {
-	found, _ := w.registry.HeadManifest(w.t.Context(), repository, tag)
+func (rig *mirrorRig) tag(repository, tag string) digest.Digest {
+	found, _ := rig.registry.HeadManifest(rig.t.Context(), repository, tag)
 	return found.Digest
 }
 
@@ -282,18 +282,18 @@ func (w *mirrorRig) tag(repository, tag string) digest.Digest {
 func waitForMirrors() { time.Sleep(45 * time.Second) }
 
 // wantRemoteTags waits for the mirrors, and then checks the tags of a repository at the remote.
-func (w *mirrorRig) wantRemoteTags(repository, tags string) {
-	w.t.Helper()
+func (rig *mirrorRig) wantRemoteTags(repository, tags string) {
+	rig.t.Helper()
 	waitForMirrors()
-	if got := strings.Join(w.remote.Tags(repository), " "); got != tags {
-		w.t.Errorf("the remote has in %s the tags %q, expected %q", repository, got, tags)
+	if got := strings.Join(rig.remote.Tags(repository), " "); got != tags {
+		rig.t.Errorf("the remote has in %s the tags %q, expected %q", repository, got, tags)
 	}
 }
 
-func (w *mirrorRig) wantEqual(got, want any) {
-	w.t.Helper()
+func (rig *mirrorRig) wantEqual(got, want any) {
+	rig.t.Helper()
 	if fmt.Sprint(got) != fmt.Sprint(want) {
-		w.t.Errorf("got %v, expected %v", got, want)
+		rig.t.Errorf("got %v, expected %v", got, want)
 	}
 }
 

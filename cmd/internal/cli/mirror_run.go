@@ -15,7 +15,7 @@ import (
 )
 
 const (
-	// These are the times between polls of a run, and between progress lines.
+	// mirrorPollInterval is the time between polls of a run, and mirrorProgressInterval the time between progress lines.
 	mirrorPollInterval, mirrorProgressInterval = time.Second, 10 * time.Second
 	// mirrorFailureTimeout is how long `mirror run` keeps waiting while the mirror fails or the node does not respond.
 	mirrorFailureTimeout = time.Minute
@@ -50,8 +50,9 @@ func newMirrorRun(a *app) *cobra.Command {
 	return cmd
 }
 
-// waitForMirrorRun waits for the run that was requested at a log index. It tolerates a change of leader.
-func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, request uint64) (*adminv1.Mirror, error) {
+// waitForMirrorRun waits for the run that was requested at the Raft log index requestIndex. It tolerates a change of
+// leader.
+func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, requestIndex uint64) (*adminv1.Mirror, error) {
 	lastHealthy, lastProgress := time.Now(), time.Now()
 	for {
 		var m *adminv1.Mirror
@@ -64,7 +65,7 @@ func (a *app) waitForMirrorRun(cmd *cobra.Command, name string, request uint64) 
 			if connect.CodeOf(err) != connect.CodeUnavailable || time.Since(lastHealthy) >= mirrorFailureTimeout {
 				return nil, err
 			}
-		case m.GetLastRun().GetAnswers() >= request && (m.GetFailed() > 0 || !m.GetMoreFailed() && m.GetRunning().GetReason() != "failures"):
+		case m.GetLastRun().GetAnswers() >= requestIndex && (m.GetFailed() > 0 || !m.GetMoreFailed() && m.GetRunning().GetReason() != "failures"):
 			return m, nil
 		case state == "active":
 			lastHealthy = time.Now()

@@ -188,9 +188,9 @@ func TestTwoWaysWithARegistryThatTellsNoTimesLoseNoWrite(t *testing.T) {
 	})
 }
 
-func (w *mirrorRig) repositories(of *remote.Client) (names []string) {
-	for name, err := range of.Catalog(w.t.Context()) {
-		w.must(err)
+func (rig *mirrorRig) repositories(of *remote.Client) (names []string) {
+	for name, err := range of.Catalog(rig.t.Context()) {
+		rig.must(err)
 		names = append(names, name)
 	}
 	return names

@@ -12,7 +12,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// maxMirrorDifferences is the most differences that `mirror verify` lists.
+// maxMirrorDifferences is the maximum number of differences that `mirror verify` lists.
 const maxMirrorDifferences = 100_000
 
 func newMirrorVerify(a *app) *cobra.Command {

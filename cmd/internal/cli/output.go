@@ -34,7 +34,8 @@ type printer interface {
 	writeTable(w io.Writer, header string, rows [][]string)
 	// formatTime formats a time in the local zone, with its offset. Every flag that takes a time accepts the result.
 	formatTime(t *timestamppb.Timestamp) string
-	// prompt prints a preview and asks whether to continue. It returns nil for yes, and an error with the text declined for no.
+	// prompt prints a preview and asks whether to continue. It returns nil if the user agrees. If the user declines, it
+	// returns an error whose message is declined.
 	prompt(cmd *cobra.Command, preview, declined string) error
 	// startProgress starts a progress line, which the caller must end.
 	startProgress() *progress

@@ -9,15 +9,16 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/units"
 )
 
-// escapingWriter escapes control and bidirectional characters, except newlines and tabs. All commands print through it, so
-// text from a registry or an archive cannot control the terminal. JSON keeps its value. It is safe for concurrent use.
+// escapingWriter escapes control and bidirectional characters, except newlines and tabs. Commands print through it, so
+// that text from a registry or an archive cannot control the terminal. Escaping does not change the meaning of JSON
+// output. It is safe for concurrent use.
 type escapingWriter struct {
 	// edit, if set before the first write, changes the text before it is escaped.
 	edit func(string) string
 
 	mu  sync.Mutex // guards the fields below
 	dst io.Writer
-	// partial is the start of a character that the previous write ended in.
+	// partial holds the first bytes of a UTF-8 character that the previous write left incomplete.
 	partial string
 }
 

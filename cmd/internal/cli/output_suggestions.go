@@ -55,7 +55,8 @@ func commandPath(cmd *cobra.Command) string {
 	return strings.TrimPrefix(cmd.CommandPath(), cmd.Root().Name()+" ")
 }
 
-// completedError is an error whose message has the connection flags in its suggested commands.
+// completedError wraps an error. Its text is the error's message, with the connection flags added to the suggested
+// commands.
 type completedError struct {
 	error
 	text string

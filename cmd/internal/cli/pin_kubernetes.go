@@ -31,7 +31,7 @@ type podPinner struct {
 }
 
 func newPinKubernetes(a *app) *cobra.Command {
-	k := &podPinner{app: a}
+	pinner := &podPinner{app: a}
 	cmd := &cobra.Command{
 		Use: "kubernetes [-]", Short: "Pin the images that the pods of a Kubernetes cluster use",
 		Long: "Pin the images from this registry that Kubernetes pods are running or waiting for. With -, the pod list is read from standard input.\n" +
@@ -42,56 +42,56 @@ func newPinKubernetes(a *app) *cobra.Command {
 			"  pontoon --registry registry.example.com pin kubernetes --name production",
 		Args: rangeArgs(0, 1), PreRunE: nonEmptyFlags("host", "name", "for"),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			ttl, err := parseLifetime(cmd, "pin", k.duration, "")
-			if err := cmp.Or(err, k.collectHosts(cmd)); err != nil {
+			ttl, err := parseLifetime(cmd, "pin", pinner.duration, "")
+			if err := cmp.Or(err, pinner.collectHosts(cmd)); err != nil {
 				return err
 			}
-			if err := k.findImages(cmd, optionalArg(args)); err != nil {
+			if err := pinner.findImages(cmd, optionalArg(args)); err != nil {
 				return err
 			}
-			return k.pinAll(cmd, ttl)
+			return pinner.pinAll(cmd, ttl)
 		},
 	}
-	cmd.Flags().StringSliceVar(&k.census.Hosts, "host", nil, "a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
-	cmd.Flags().StringVar(&k.duration, "for", "7d", "the duration of the pins")
-	cmd.Flags().StringVar(&k.name, "name", "kubernetes", pinNameUsage)
-	cmd.Flags().BoolVar(&k.dryRun, "dry-run", false, "list the images without contacting the registry")
+	cmd.Flags().StringSliceVar(&pinner.census.Hosts, "host", nil, "a `HOST[:PORT]` that pods use for this registry, in addition to --registry (repeatable)")
+	cmd.Flags().StringVar(&pinner.duration, "for", "7d", "the duration of the pins")
+	cmd.Flags().StringVar(&pinner.name, "name", "kubernetes", pinNameUsage)
+	cmd.Flags().BoolVar(&pinner.dryRun, "dry-run", false, "list the images without contacting the registry")
 	return cmd
 }
 
-func (k *podPinner) collectHosts(cmd *cobra.Command) error {
+func (p *podPinner) collectHosts(cmd *cobra.Command) error {
 	if registry := cmd.Flag("registry").Value.String(); registry != "" {
-		k.census.Hosts = append(k.census.Hosts, path.Base(registry)) // remove the scheme
+		p.census.Hosts = append(p.census.Hosts, path.Base(registry)) // remove the scheme
 	}
-	if len(k.census.Hosts) == 0 || slices.ContainsFunc(k.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
+	if len(p.census.Hosts) == 0 || slices.ContainsFunc(p.census.Hosts, func(h string) bool { return h == "" || strings.ContainsAny(h, "/ ") }) {
 		return usageErrorf(cmd, "--host or --registry is required, with the HOST[:PORT] that pods use in their image names")
 	}
 	return nil
 }
 
-func (k *podPinner) findImages(cmd *cobra.Command, source string) error {
+func (p *podPinner) findImages(cmd *cobra.Command, source string) error {
 	switch {
 	case source == "-":
-		if err := k.census.Read(yamlfile.UTF8(cmd.InOrStdin())); err != nil {
+		if err := p.census.Read(yamlfile.UTF8(cmd.InOrStdin())); err != nil {
 			return usageErrorf(cmd, "standard input is not the output of `kubectl get pods -A -o json`: %v", err)
 		}
 		return nil
-	case source != "" || k.app.getenv("KUBERNETES_SERVICE_HOST") == "":
+	case source != "" || p.app.getenv("KUBERNETES_SERVICE_HOST") == "":
 		return usageErrorf(cmd, "not running in a pod: use -, and pass the output of `kubectl get pods -A -o json` on standard input")
 	}
-	return k.census.Ask(cmd.Context(), k.app.getenv)
+	return p.census.Ask(cmd.Context(), p.app.getenv)
 }
 
 // pinAll pins all images. A problem with one image does not stop it, because anyone who creates a pod can name any image.
-func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
-	images, all, rejected := k.census.Images(), &adminv1.ListPinsResponse{}, 0
+func (p *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failure error) {
+	images, all, rejected := p.census.Images(), &adminv1.ListPinsResponse{}, 0
 	if len(images) == 0 {
 		return connect.NewError(connect.CodeNotFound, fmt.Errorf("no image of %s is from %s: use --host to add other names of this registry",
-			verb.Count(k.census.Pods, "pod"), verb.Cell(k.census.Hosts...)))
+			verb.Count(p.census.Pods, "pod"), verb.Cell(p.census.Hosts...)))
 	}
 	pinned := map[string]bool{}
 	for _, image := range images {
-		pin, err := k.pinOne(cmd.Context(), image, ttl)
+		pin, err := p.pinOne(cmd.Context(), image, ttl)
 		if err == nil {
 			if name := imageName(pin.GetRepository(), pin.GetDigest()); !pinned[name] {
 				pinned[name], all.Pins = true, append(all.Pins, pin)
@@ -108,26 +108,26 @@ func (k *podPinner) pinAll(cmd *cobra.Command, ttl *durationpb.Duration) (failur
 		}
 		verb.Say(cmd.ErrOrStderr(), "warning: %q is not pinned: %v", imageName(image.Repository, image.Reference), errors.Unwrap(err))
 	}
-	return cmp.Or(k.app.show(all, func(w io.Writer) {
-		done := "pinned"
-		if k.dryRun {
-			done = "would pin"
+	return cmp.Or(p.app.show(all, func(w io.Writer) {
+		action := "pinned"
+		if p.dryRun {
+			action = "would pin"
 		}
 		for _, name := range slices.Sorted(maps.Keys(pinned)) {
-			verb.Say(w, "%s %s", done, strings.Trim(strconv.Quote(name), `"`))
+			verb.Say(w, "%s %s", action, strings.Trim(strconv.Quote(name), `"`))
 		}
-		verb.Say(w, "%s %s of %s for %s", done, verb.Count(len(pinned), "image"), verb.Count(k.census.Pods, "pod"), k.duration)
+		verb.Say(w, "%s %s of %s for %s", action, verb.Count(len(pinned), "image"), verb.Count(p.census.Pods, "pod"), p.duration)
 	}), failure)
 }
 
 // pinOne pins an image. In a dry run it does not contact the node, so the returned digest may be a tag.
-func (k *podPinner) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
-	if k.dryRun {
-		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: k.name}, nil
+func (p *podPinner) pinOne(ctx context.Context, image pod.Image, ttl *durationpb.Duration) (*adminv1.Pin, error) {
+	if p.dryRun {
+		return &adminv1.Pin{Repository: image.Repository, Digest: image.Reference, Name: p.name}, nil
 	}
-	res, err := call(ctx, k.app, pinService, pinClient.SetPin, &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: k.name, Ttl: ttl})
+	res, err := call(ctx, p.app, pinService, pinClient.SetPin, &adminv1.SetPinRequest{Repository: image.Repository, Reference: image.Reference, Name: p.name, Ttl: ttl})
 	if connect.CodeOf(err) == connect.CodeNotFound && image.Otherwise != "" {
-		return k.pinOne(ctx, pod.Image{Repository: image.Repository, Reference: image.Otherwise}, ttl)
+		return p.pinOne(ctx, pod.Image{Repository: image.Repository, Reference: image.Otherwise}, ttl)
 	}
 	return res.GetPin(), err
 }

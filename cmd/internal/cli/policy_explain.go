@@ -141,7 +141,7 @@ func vulnerabilityNote(f *adminv1.Vulnerability) string {
 }
 
 func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag string) {
-	image, all := res.GetImage(), true
+	image, allMet := res.GetImage(), true
 	if verb.Say(w, ""); len(image.GetRulings()) == 0 {
 		verb.Say(w, "no policy rule applies to this image")
 	}
@@ -155,7 +155,7 @@ func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag stri
 		if r.GetExempt()+r.GetInGrace() > 0 {
 			verb.Say(w, "  ignored: %d exempt, %d in their grace period", r.GetExempt(), r.GetInGrace())
 		}
-		if all = all && r.GetStanding() == ruleMet; r.GetStanding() != ruleMet && res.GetStanding() != ruleMet {
+		if allMet = allMet && r.GetStanding() == ruleMet; r.GetStanding() != ruleMet && res.GetStanding() != ruleMet {
 			verb.Say(w, "  %s", suggestFix(res, r))
 		}
 	}
@@ -163,7 +163,7 @@ func writeRuleResults(w io.Writer, res *adminv1.ExplainVerdictResponse, tag stri
 	case tag == "":
 	case res.GetStanding() != ruleMet:
 		verb.Say(w, "tag %s cannot be set to this image now", tag)
-	case all:
+	case allMet:
 		verb.Say(w, "tag %s can be set to this image", tag)
 	default:
 		verb.Say(w, "tag %s can still be set to this image, because it points to it now or did recently", tag)

@@ -62,8 +62,8 @@ func (unusedNodeParts) Status(context.Context) (*adminv1.GetStatusResponse, erro
 }
 
 // Authorize authenticates every request as the user w.as.
-func (w *policyRig) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
-	return policy.Identity{Name: w.as, Subject: "user:" + w.as, Method: "htpasswd"}, nil
+func (rig *policyRig) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
+	return policy.Identity{Name: rig.as, Subject: "user:" + rig.as, Method: "htpasswd"}, nil
 }
 
 func (*policyRig) Allows(policy.Identity, policy.Access) bool { return true }
@@ -105,71 +105,71 @@ func publicKey(name string) string {
 	return string(pem.EncodeToMemory(&pem.Block{Type: "PUBLIC KEY", Bytes: keyDER(name)}))
 }
 
-func (w *policyRig) must(err error) {
-	w.t.Helper()
+func (rig *policyRig) must(err error) {
+	rig.t.Helper()
 	if err != nil {
-		w.t.Fatal(err)
+		rig.t.Fatal(err)
 	}
 }
 
-func (w *policyRig) write(name, content string) {
-	w.must(os.WriteFile(filepath.Join(w.dir, name), []byte(content), 0o600))
+func (rig *policyRig) write(name, content string) {
+	rig.must(os.WriteFile(filepath.Join(rig.dir, name), []byte(content), 0o600))
 }
 
-func (w *policyRig) propose(c *metav1.Command) {
-	w.t.Helper()
-	_, err := w.Propose(w.t.Context(), c)
-	w.must(err)
+func (rig *policyRig) propose(c *metav1.Command) {
+	rig.t.Helper()
+	_, err := rig.Propose(rig.t.Context(), c)
+	rig.must(err)
 }
 
-func (w *policyRig) do(format string, args ...any) {
-	w.t.Helper()
+func (rig *policyRig) do(format string, args ...any) {
+	rig.t.Helper()
 	c := &metav1.Command{}
-	w.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
-	w.propose(c)
+	rig.must(prototext.Unmarshal(fmt.Appendf(nil, format, args...), c))
+	rig.propose(c)
 }
 
-func (w *policyRig) send(method, path, body string) {
-	w.t.Helper()
-	r, answer := httptest.NewRequestWithContext(w.t.Context(), method, "/v2/"+path, strings.NewReader(body)), httptest.NewRecorder()
+func (rig *policyRig) send(method, path, body string) {
+	rig.t.Helper()
+	r, answer := httptest.NewRequestWithContext(rig.t.Context(), method, "/v2/"+path, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	if w.v2.ServeHTTP(answer, r); answer.Code != http.StatusCreated {
-		w.t.Fatalf("%s %s: %d %s", method, path, answer.Code, answer.Body)
+	if rig.v2.ServeHTTP(answer, r); answer.Code != http.StatusCreated {
+		rig.t.Fatalf("%s %s: %d %s", method, path, answer.Code, answer.Body)
 	}
 }
 
 // push pushes an image, whose content derives from name, to repository:tag.
-func (w *policyRig) push(where, name string) meta.Digest {
-	w.t.Helper()
+func (rig *policyRig) push(where, name string) meta.Digest {
+	rig.t.Helper()
 	repository, tag, _ := strings.Cut(where, ":")
 	blob := digest.FromString(name)
-	w.send(http.MethodPost, repository+"/blobs/uploads/?digest="+blob.String(), name)
+	rig.send(http.MethodPost, repository+"/blobs/uploads/?digest="+blob.String(), name)
 	body := fmt.Sprintf(`{"schemaVersion":2,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
 		`"layers":[{"mediaType":"application/vnd.oci.image.layer.v1.tar","digest":%[1]q,"size":%[2]d}]}`, blob, len(name))
-	w.send(http.MethodPut, repository+"/manifests/"+tag, body)
+	rig.send(http.MethodPut, repository+"/manifests/"+tag, body)
 	d, err := meta.ParseDigest(digest.FromString(body).String())
-	w.must(err)
+	rig.must(err)
 	return d
 }
 
 // sign pushes cosign's signature tag for an image. examine treats it as a signature by the key.
-func (w *policyRig) sign(repository string, d meta.Digest, key string) {
-	w.push(repository+":"+strings.Replace(d.String(), ":", "-", 1)+".sig", key+" for "+d.String())
-	w.keys[d] = key
+func (rig *policyRig) sign(repository string, d meta.Digest, key string) {
+	rig.push(repository+":"+strings.Replace(d.String(), ":", "-", 1)+".sig", key+" for "+d.String())
+	rig.keys[d] = key
 }
 
-func (w *policyRig) examine(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
-	v := w.State().View()
+func (rig *policyRig) examine(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
+	v := rig.State().View()
 	defer v.Close()
 	seen, err := v.Signatures(repository, d)
-	key, id := sha256.Sum256(keyDER(w.keys[d])), sha256.Sum256(seen[0].Bytes())
+	key, id := sha256.Sum256(keyDER(rig.keys[d])), sha256.Sum256(seen[0].Bytes())
 	j := &metav1.Judgement{
 		Manifest: seen[0].Bytes(), Signature: id[:], Keys: [][]byte{key[:]}, Format: "cosign", Identity: "CN=\x1b[2Jmallory\nmet",
 		Result: metav1.SignatureResult_SIGNATURE_RESULT_UNTRUSTED,
 	}
 	verdict := &metav1.Verdict{Seen: [][]byte{seen[0].Bytes()}, Judgements: []*metav1.Judgement{j}}
 	for _, s := range signers {
-		if verdict.Signers = append(verdict.Signers, meta.SignerID(s)); s.GetKey().GetPem() == publicKey(w.keys[d]) {
+		if verdict.Signers = append(verdict.Signers, meta.SignerID(s)); s.GetKey().GetPem() == publicKey(rig.keys[d]) {
 			j.Signer, j.Result = meta.SignerID(s), metav1.SignatureResult_SIGNATURE_RESULT_VALID
 		}
 	}
@@ -177,48 +177,48 @@ func (w *policyRig) examine(_ context.Context, repository string, d meta.Digest,
 }
 
 // storeVerification stores the verification result of a signed image, after applying edits to it.
-func (w *policyRig) storeVerification(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
-	v := w.State().View()
+func (rig *policyRig) storeVerification(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
+	v := rig.State().View()
 	defer v.Close()
-	verdict, err := w.examine(w.t.Context(), repository, d, v.VerdictPolicy().GetSigners())
-	w.must(err)
+	verdict, err := rig.examine(rig.t.Context(), repository, d, v.VerdictPolicy().GetSigners())
+	rig.must(err)
 	for _, edit := range edits {
 		edit(verdict.GetJudgements()[0])
 	}
-	w.propose(&metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: repository, Digest: d.Bytes(), Verdict: verdict}}})
+	rig.propose(&metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: repository, Digest: d.Bytes(), Verdict: verdict}}})
 }
 
 // storeScanReport stores a report from the scanner trivy.
-func (w *policyRig) storeScanReport(repository string, d meta.Digest, found ...*metav1.Finding) {
-	v := w.State().View()
+func (rig *policyRig) storeScanReport(repository string, d meta.Digest, found ...*metav1.Finding) {
+	v := rig.State().View()
 	defer v.Close()
 	steps, err := v.PlanReport(repository, d, &metav1.Report{Scanner: "trivy", Outcome: metav1.ScanOutcome_SCAN_OUTCOME_DONE, Covered: []string{"debian 12"}}, found)
-	w.must(err)
+	rig.must(err)
 	for _, step := range steps {
-		w.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: step}})
+		rig.propose(&metav1.Command{Kind: &metav1.Command_PutReport{PutReport: step}})
 	}
 }
 
-func (w *policyRig) client() *http.Client {
-	return &http.Client{Transport: remotetest.Transport(w.services)}
+func (rig *policyRig) client() *http.Client {
+	return &http.Client{Transport: remotetest.Transport(rig.services)}
 }
 
 // cli runs `pontoon verdict` with the arguments in line. A final "json" selects JSON output, ~ is a space in an argument, and
 // $ is the directory of the test's files.
-func (w *policyRig) cli(line string) (string, error) {
+func (rig *policyRig) cli(line string) (string, error) {
 	line, asJSON := strings.CutSuffix(line, " json")
 	var out bytes.Buffer
 	a := newTestApp(&out)
 	a.printer = compactPrinter{a.printer, "|", time.DateOnly}
-	useConnection(a, connection{http: w.client(), url: remotetest.URL})
+	useConnection(a, connection{http: rig.client(), url: remotetest.URL})
 	args := strings.Fields("verdict " + line)
 	for i := range args {
-		args[i] = strings.NewReplacer("~", " ", "$", w.dir+"/").Replace(args[i])
+		args[i] = strings.NewReplacer("~", " ", "$", rig.dir+"/").Replace(args[i])
 	}
 	if asJSON {
 		args = append(args, "--output=json")
 	}
-	err := a.execute(w.t.Context(), args)
+	err := a.execute(rig.t.Context(), args)
 	if usage, ok := errors.AsType[*usageError](err); ok {
 		err = errors.New(usage.reason)
 	} else if err != nil && isSilent(err) {
@@ -232,24 +232,24 @@ func (w *policyRig) cli(line string) (string, error) {
 
 // wantOutput runs a command and checks that its output and error contain each text, and lack each text that starts with "!".
 // The command may fail only if the first text starts with "error: ".
-func (w *policyRig) wantOutput(line string, texts ...string) {
-	w.t.Helper()
-	out, err := w.cli(line)
+func (rig *policyRig) wantOutput(line string, texts ...string) {
+	rig.t.Helper()
+	out, err := rig.cli(line)
 	if err != nil {
 		out += "error: " + err.Error()
 	}
 	if err != nil && !strings.HasPrefix(cmp.Or(texts...), "error: ") {
-		w.t.Fatalf("%s: %s", line, out)
+		rig.t.Fatalf("%s: %s", line, out)
 	}
 	for _, text := range texts {
 		if bare, absent := strings.CutPrefix(text, "!"); strings.Contains(out, bare) == absent {
-			w.t.Errorf("%s: expected %q in:\n%s", line, text, out)
+			rig.t.Errorf("%s: expected %q in:\n%s", line, text, out)
 		}
 	}
 }
 
-func (w *policyRig) apply(file string, texts ...string) {
-	w.t.Helper()
-	w.write("policy.yml", file)
-	w.wantOutput("policy apply $policy.yml --yes", texts...)
+func (rig *policyRig) apply(file string, texts ...string) {
+	rig.t.Helper()
+	rig.write("policy.yml", file)
+	rig.wantOutput("policy apply $policy.yml --yes", texts...)
 }

@@ -91,25 +91,25 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 }
 
 // shelf pushes one tag for each possible policy status.
-func (w *policyRig) shelf() map[string]meta.Digest {
+func (rig *policyRig) shelf() map[string]meta.Digest {
 	all := map[string]meta.Digest{}
 	for _, name := range []string{"good", "bare", "wrong", "expired", "revoked", "holed", "new"} {
-		all[name] = w.push("team/app:prod-"+name, name)
+		all[name] = rig.push("team/app:prod-"+name, name)
 	}
-	w.do(withScanner)
-	w.apply(requiring + gating)
+	rig.do(withScanner)
+	rig.apply(requiring + gating)
 	for _, name := range []string{"good", "expired", "revoked", "holed", "new"} {
-		w.sign("team/app", all[name], "release")
+		rig.sign("team/app", all[name], "release")
 	}
-	w.sign("team/app", all["wrong"], "other")
+	rig.sign("team/app", all["wrong"], "other")
 	for _, name := range []string{"good", "wrong", "revoked", "holed"} {
-		w.storeVerification("team/app", all[name])
+		rig.storeVerification("team/app", all[name])
 	}
-	w.storeVerification("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
-	w.wantOutput("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revocation create '**' --image sha256:")
-	w.storeScanReport("team/app", all["good"], mild())
-	w.storeScanReport("team/app", all["bare"])
-	w.storeScanReport("team/app", all["holed"], critical(), mild())
+	rig.storeVerification("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
+	rig.wantOutput("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revocation create '**' --image sha256:")
+	rig.storeScanReport("team/app", all["good"], mild())
+	rig.storeScanReport("team/app", all["bare"])
+	rig.storeScanReport("team/app", all["holed"], critical(), mild())
 	return all
 }
 

@@ -26,7 +26,8 @@ func newProxy(a *app) *cobra.Command {
 		newProxyCreate(a), newProxyUpdate(a), newProxyList(a), newProxyDelete(a))
 }
 
-// proxyPattern turns the prefixes hub and hub/ into the pattern hub/**, which a shell might expand if it were typed.
+// proxyPattern turns the prefixes hub and hub/ into the pattern hub/**, so that users need not type a pattern that their
+// shell might expand.
 func proxyPattern(prefix string) string {
 	if strings.Contains(prefix, "*") {
 		return prefix

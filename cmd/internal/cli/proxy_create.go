@@ -21,43 +21,43 @@ type proxyFlags struct {
 }
 
 // addTo adds the flags to cmd. The current values of the fields become the defaults.
-func (w *proxyFlags) addTo(cmd *cobra.Command) {
+func (pf *proxyFlags) addTo(cmd *cobra.Command) {
 	f := cmd.Flags()
-	f.StringVar(&w.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
-	f.StringVar(&w.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
-	f.StringSliceVar(&w.allow, "allow", nil, "allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
-	f.StringSliceVar(&w.namespaces, "ns", nil, "serve containerd's mirror requests for this `REGISTRY`, such as docker.io")
-	f.StringVar(&w.tagTTL, "tag-ttl", w.tagTTL, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
+	f.StringVar(&pf.remote, "remote", "", "the `NAME` of the upstream remote, from pontoon remote list")
+	f.StringVar(&pf.upstream, "upstream", "", "the upstream `PATH` that replaces the local prefix, such as library")
+	f.StringSliceVar(&pf.allow, "allow", nil, "allow upstream repositories that match this `PATTERN`; '**' allows all that the remote can read")
+	f.StringSliceVar(&pf.namespaces, "ns", nil, "serve containerd's mirror requests for this `REGISTRY`, such as docker.io")
+	f.StringVar(&pf.tagTTL, "tag-ttl", pf.tagTTL, "serve a cached tag for this `DURATION` before checking the upstream again; 0 checks on every pull")
 	flagAlias(cmd, "fresh", "tag-ttl")
-	f.StringVar(&w.maxStale, "max-stale", w.maxStale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
+	f.StringVar(&pf.maxStale, "max-stale", pf.maxStale, "if the upstream fails, serve a tag for up to this `DURATION` after its last successful check; 0 means no limit")
 	flagAlias(cmd, "stale", "max-stale")
-	f.StringVar(&w.keep, "keep", w.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
-	f.StringVar(&w.size, "size", w.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
+	f.StringVar(&pf.keep, "keep", pf.keep, "keep an image for this `DURATION` after its last pull; 0 keeps it indefinitely")
+	f.StringVar(&pf.size, "size", pf.size, "above this `SIZE`, evict the least recently pulled images; 0 means no limit")
 	cmd.PreRunE = nonEmptyFlags("remote", "allow", "tag-ttl", "max-stale", "keep", "size")
 }
 
 // applyTo copies the flags that have a value to p. An empty --upstream or --ns clears that setting.
-func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
+func (pf *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 	f := cmd.Flags()
 	if f.Changed("remote") {
-		p.Remote = w.remote
+		p.Remote = pf.remote
 	}
 	if f.Changed("upstream") {
-		p.Upstream = strings.Trim(w.upstream, "/")
+		p.Upstream = strings.Trim(pf.upstream, "/")
 	}
 	if f.Changed("allow") {
-		p.Allow = cleanList(w.allow, strings.TrimSpace)
+		p.Allow = cleanList(pf.allow, strings.TrimSpace)
 	}
 	if under := p.GetUpstream() + "/"; under != "/" && !slices.ContainsFunc(p.GetAllow(), func(pattern string) bool { return canMatchPrefix(pattern, under) }) {
 		return fmt.Errorf("--allow matches no repository: use patterns of upstream names, which all start with %s, such as '%[1]s**'", under)
 	}
 	if f.Changed("ns") {
-		p.Namespaces = cleanList(w.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
+		p.Namespaces = cleanList(pf.namespaces, func(s string) string { return strings.ToLower(strings.TrimSpace(s)) })
 	}
 	for _, entry := range []struct {
 		flag, text string
 		into       **durationpb.Duration
-	}{{"tag-ttl", w.tagTTL, &p.Fresh}, {"max-stale", w.maxStale, &p.Stale}, {"keep", w.keep, &p.Keep}} {
+	}{{"tag-ttl", pf.tagTTL, &p.Fresh}, {"max-stale", pf.maxStale, &p.Stale}, {"keep", pf.keep, &p.Keep}} {
 		if entry.text == "" {
 			continue
 		}
@@ -67,12 +67,12 @@ func (w *proxyFlags) applyTo(cmd *cobra.Command, p *adminv1.Proxy) error {
 		}
 		*entry.into = durationpb.New(d)
 	}
-	warnIfMinutes(cmd.ErrOrStderr(), "keep", w.keep)
-	warnIfMinutes(cmd.ErrOrStderr(), "max-stale", w.maxStale)
-	if w.size != "" {
+	warnIfMinutes(cmd.ErrOrStderr(), "keep", pf.keep)
+	warnIfMinutes(cmd.ErrOrStderr(), "max-stale", pf.maxStale)
+	if pf.size != "" {
 		var ok bool
-		if p.Size, ok = units.ParseBytes(w.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
-			return fmt.Errorf("--size: got %q, expected a size of at least 1MiB, such as 500GiB, or 0", w.size)
+		if p.Size, ok = units.ParseBytes(pf.size); !ok || p.GetSize() != 0 && p.GetSize() < 1<<20 {
+			return fmt.Errorf("--size: got %q, expected a size of at least 1MiB, such as 500GiB, or 0", pf.size)
 		}
 	}
 	return nil
@@ -94,7 +94,7 @@ func cleanList(given []string, clean func(string) string) (out []string) {
 }
 
 func newProxyCreate(a *app) *cobra.Command {
-	w := &proxyFlags{tagTTL: "30s", keep: "7d"}
+	flags := &proxyFlags{tagTTL: "30s", keep: "7d"}
 	cmd := &cobra.Command{
 		Use: "create PREFIX --remote NAME --allow PATTERN", Aliases: []string{"add"}, Short: "Create a pull-through cache of a remote registry",
 		Long: "Create a pull-through cache for the repositories under PREFIX ('**' means all repositories). These repositories reject pushes.\n" +
@@ -103,23 +103,23 @@ func newProxyCreate(a *app) *cobra.Command {
 			"  pontoon proxy create team/vendor --remote team/vendor --upstream releases --allow 'releases/**' --size 200GiB",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if w.remote == "" || len(w.allow) == 0 {
+			if flags.remote == "" || len(flags.allow) == 0 {
 				return usageErrorf(cmd, "--remote and --allow are required; --allow lists the upstream repositories to cache, or '**' for all that the remote can read")
 			}
-			return a.saveProxy(cmd, w, &adminv1.Proxy{Repositories: proxyPattern(args[0])})
+			return a.saveProxy(cmd, flags, &adminv1.Proxy{Repositories: proxyPattern(args[0])})
 		},
 	}
-	w.addTo(cmd)
+	flags.addTo(cmd)
 	return cmd
 }
 
-func (a *app) saveProxy(cmd *cobra.Command, w *proxyFlags, entry *adminv1.Proxy) error {
-	if err := w.applyTo(cmd, entry); err != nil {
+func (a *app) saveProxy(cmd *cobra.Command, flags *proxyFlags, entry *adminv1.Proxy) error {
+	if err := flags.applyTo(cmd, entry); err != nil {
 		return usageErrorf(cmd, "%v", err)
 	}
 	res, err := call(cmd.Context(), a, proxyService, proxyClient.SetProxy, &adminv1.SetProxyRequest{Proxy: entry})
 	if err != nil {
 		return err
 	}
-	return a.show(res, func(w io.Writer) { a.writeProxies(w, entry) })
+	return a.show(res, func(flags io.Writer) { a.writeProxies(flags, entry) })
 }

@@ -3,7 +3,7 @@ package cli
 import "github.com/spf13/cobra"
 
 func newProxyUpdate(a *app) *cobra.Command {
-	w := &proxyFlags{}
+	flags := &proxyFlags{}
 	cmd := &cobra.Command{
 		Use: "update PREFIX", Aliases: []string{"set"}, Short: "Update a pull-through cache",
 		Long:    "Update a pull-through cache. Settings that you omit do not change. --allow and --ns replace their lists.\nChanges also apply to cached images.",
@@ -14,9 +14,9 @@ func newProxyUpdate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			return a.saveProxy(cmd, w, proxy)
+			return a.saveProxy(cmd, flags, proxy)
 		},
 	}
-	w.addTo(cmd)
+	flags.addTo(cmd)
 	return cmd
 }

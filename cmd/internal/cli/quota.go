@@ -40,9 +40,9 @@ func newQuotaUpdate(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			was := cmp.Or(current.GetProjects()...).GetQuota()
+			previous := cmp.Or(current.GetProjects()...).GetQuota()
 			return a.setQuota(cmd, args[0], current.GetCounting(), &metav1.Quota{
-				Bytes: size.orCurrent(was.GetBytes()), Tags: tags.orCurrent(was.GetTags()), Held: trash.orCurrent(was.GetHeld()), Unnamed: unreferenced.orCurrent(was.GetUnnamed()),
+				Bytes: size.orCurrent(previous.GetBytes()), Tags: tags.orCurrent(previous.GetTags()), Held: trash.orCurrent(previous.GetHeld()), Unnamed: unreferenced.orCurrent(previous.GetUnnamed()),
 			})
 		},
 	}
@@ -89,11 +89,11 @@ func newQuotaList(a *app) *cobra.Command {
 
 func (a *app) writeQuotas(w io.Writer, counting bool, projects ...*adminv1.ProjectQuota) {
 	number := func(n int64) string { return fmt.Sprint(n) }
-	of := func(write func(int64) string, has, most int64) string {
-		if most == 0 {
-			return write(has)
+	formatUsage := func(format func(int64) string, used, limit int64) string {
+		if limit == 0 {
+			return format(used)
 		}
-		return write(has) + " of " + write(most)
+		return format(used) + " of " + format(limit)
 	}
 	var rows [][]string
 	var warnings []string
@@ -105,8 +105,8 @@ func (a *app) writeQuotas(w io.Writer, counting bool, projects ...*adminv1.Proje
 			source = "from *"
 		}
 		rows = append(rows, []string{
-			s.GetProject(), of(units.Bytes, s.GetUsed(), q.GetBytes()), of(number, s.GetTags(), q.GetTags()),
-			of(units.Bytes, s.GetHeld(), q.GetHeld()), of(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())), source,
+			s.GetProject(), formatUsage(units.Bytes, s.GetUsed(), q.GetBytes()), formatUsage(number, s.GetTags(), q.GetTags()),
+			formatUsage(units.Bytes, s.GetHeld(), q.GetHeld()), formatUsage(units.Bytes, s.GetUnnamed(), cmp.Or(q.GetUnnamed(), 2*q.GetBytes())), source,
 		})
 		if s.GetWarning() != "" {
 			warnings = append(warnings, s.GetWarning())
@@ -145,9 +145,9 @@ func (l *quotaLimit) Set(text string) error {
 func (*quotaLimit) String() string { return "" }
 func (*quotaLimit) Type() string   { return "limit" }
 
-func (l *quotaLimit) orCurrent(was int64) int64 {
+func (l *quotaLimit) orCurrent(current int64) int64 {
 	if l.given {
 		return l.n
 	}
-	return was
+	return current
 }

@@ -36,7 +36,7 @@ type Released struct {
 	Registry func() remote.Config
 	Socket   func(context.Context) (func(context.Context) (net.Conn, error), error)
 
-	// These errors end a command that has already printed why it exits with code 1, 4, 5 or 6.
+	// These errors replace the exit codes 1, 4, 5 and 6, in this order, of a command that has already printed the reason.
 	Failure, Conflict, Unavailable, Warnings error
 }
 
@@ -84,7 +84,8 @@ func (Released) AddPermanentFlag(cmd *cobra.Command, permanent *bool) {
 	addPermanentFlag(cmd, permanent)
 }
 
-// WriteTrashOutcome writes when deleted content is erased, or until when the command line undo can restore it.
+// WriteTrashOutcome writes when deleted content is erased, or until when it can be restored. undo is the command that
+// restores it, without the program name.
 func (r Released) WriteTrashOutcome(w io.Writer, result deletionResult, permanent bool, undo string) {
 	r.newApp().writeTrashOutcome(w, result, permanent, undo)
 }

@@ -27,12 +27,12 @@ func newRemote(a *app) *cobra.Command {
 
 // remoteArgs checks the number of arguments, and that the first is a name rather than a URL. Names are recorded in the
 // audit log, and a URL may contain a password.
-func remoteArgs(least, most int) cobra.PositionalArgs {
+func remoteArgs(minCount, maxCount int) cobra.PositionalArgs {
 	return func(cmd *cobra.Command, args []string) error {
 		if len(args) > 0 && strings.ContainsAny(args[0], ":@") {
 			return usageErrorf(cmd, "expected the name of the remote first")
 		}
-		return exactArgs(min(max(len(args), least), most))(cmd, args)
+		return exactArgs(min(max(len(args), minCount), maxCount))(cmd, args)
 	}
 }
 

@@ -83,8 +83,8 @@ func (r *restorer) preview(cmd *cobra.Command) (bool, error) {
 	if err != nil {
 		return false, err
 	}
-	// Skip the restore if a single image needs none. A retention run must still be stopped, and a repository made visible
-	// again.
+	// Print only the preview if there is nothing to do. For a retention run or a repository, continue even if no image is
+	// left to restore, because the run must still be stopped and the repository made visible again.
 	if restored, _, _ := countRestored(res); restored == 0 && r.isSingleImage() || res.GetNote() != "" {
 		r.consent.Dry = true
 	}
@@ -113,7 +113,7 @@ func countRestored(res *adminv1.RestoreResponse) (restored, unchanged, rejected 
 	return restored, unchanged, rejected
 }
 
-func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
+func restoredText(action string, res *adminv1.RestoreResponse) func(io.Writer) {
 	return func(w io.Writer) {
 		if res.GetNote() != "" {
 			verb.Say(w, "nothing to do for %s", res.GetNote())
@@ -126,11 +126,11 @@ func restoredText(done string, res *adminv1.RestoreResponse) func(io.Writer) {
 			case item.GetRefusal() != "":
 				verb.Say(w, "refused %s: %s", name, item.GetRefusal())
 			case !item.GetUnchanged():
-				verb.Say(w, "%s %s%s", done, name, restoredDetails(item))
+				verb.Say(w, "%s %s%s", action, name, restoredDetails(item))
 			}
 		}
 		restored, unchanged, rejected := countRestored(res)
-		verb.Say(w, "%s %d; %d in place already, %d refused", done, restored, unchanged, rejected)
+		verb.Say(w, "%s %d; %d in place already, %d refused", action, restored, unchanged, rejected)
 	}
 }
 
@@ -152,22 +152,22 @@ func (r *restorer) rejectedError(res *adminv1.RestoreResponse) error {
 	}
 	// A restored repository is no longer in the trash, so repeating the same command would find nothing.
 	repositoryRestored := !r.req.GetPreview() && !r.isSingleImage() && r.req.GetRun() == 0 && r.req.GetToIndex() == 0 && r.req.GetToTime() == nil
-	before, taken := map[string]uint64{}, false
+	retryIndex, tagMoved := map[string]uint64{}, false
 	for _, item := range res.GetRestored() {
 		if item.GetRefusal() == "" {
 			continue
 		}
-		taken = taken || item.GetReplaces() != "" && item.GetValue().GetRestorable()
+		tagMoved = tagMoved || item.GetReplaces() != "" && item.GetValue().GetRestorable()
 		if name, index := item.GetValue().GetRepository(), item.GetValue().GetEnded().GetIndex()-1; repositoryRestored {
-			before[name] = min(index, cmp.Or(before[name], index))
+			retryIndex[name] = min(index, cmp.Or(retryIndex[name], index))
 		}
 	}
 	text := fmt.Sprintf("%d of %d refused", rejected, len(res.GetRestored()))
-	if taken && !r.req.GetMove() {
+	if tagMoved && !r.req.GetMove() {
 		text += "\nuse --overwrite to also restore tags that now point to a different image"
 	}
-	for _, name := range slices.Sorted(maps.Keys(before)) {
-		text += fmt.Sprintf("\nto retry the rest, run `pontoon repo restore %s --to %d`", name, before[name])
+	for _, name := range slices.Sorted(maps.Keys(retryIndex)) {
+		text += fmt.Sprintf("\nto retry the rest, run `pontoon repo restore %s --to %d`", name, retryIndex[name])
 	}
 	return connect.NewError(connect.CodeFailedPrecondition, errors.New(text))
 }
@@ -177,13 +177,13 @@ const restoreToUsage = "restore to a log index (48213), a time ('2026-11-20 09:0
 // restorePoint is the flag --to. It accepts a log index, a time or a duration before now.
 type restorePoint struct{ req *adminv1.RestoreRequest }
 
-func (m restorePoint) Set(text string) error {
-	m.req.ToIndex, m.req.ToTime = 0, nil
+func (p restorePoint) Set(text string) error {
+	p.req.ToIndex, p.req.ToTime = 0, nil
 	now := time.Now()
 	if index, err := strconv.ParseUint(text, 10, 64); err == nil && index > 0 {
-		m.req.ToIndex = index
+		p.req.ToIndex = index
 	} else if t, ok := verb.ParseTimeOrAge(text, now, time.Local); ok && !t.Equal(now) {
-		m.req.ToTime = timestamppb.New(t)
+		p.req.ToTime = timestamppb.New(t)
 	} else {
 		return errors.New("expected an index (48213), a time (2026-11-20T09:00:00+01:00) or a duration (2h, 3d)")
 	}

@@ -41,7 +41,7 @@ func newRetentionShow(a *app) *cobra.Command {
 	}
 }
 
-// getRetention returns the retention rules and runs. It prints a warning if the schedule is waiting.
+// getRetention returns the retention rules and runs. It prints a warning if scheduled runs are waiting for approval.
 func (a *app) getRetention(cmd *cobra.Command) (*adminv1.GetRetentionResponse, error) {
 	current, err := call(cmd.Context(), a, retentionService, retentionClient.GetRetention, &adminv1.GetRetentionRequest{})
 	if current.GetWaiting() != "" {

@@ -78,7 +78,7 @@ func (a *app) requestPlan(ctx context.Context, req *adminv1.PlanRetentionRequest
 	debug.SetGCPercent(1000)
 	res := &retentionPlan{}
 	err := stream(ctx, a, retentionService, retentionClient.PlanRetention, req, func(part *retentionPlan) error {
-		// streamAll would copy each result.
+		// Do not use streamAll, because it would copy the decision for each tag.
 		res.Verdicts, res.Summary = append(res.Verdicts, part.GetVerdicts()...), part.GetSummary()
 		return nil
 	})
@@ -131,8 +131,8 @@ func (a *app) writePlanTable(w io.Writer, verdicts []*adminv1.Verdict) {
 
 // onlyDeletions returns a copy of a plan without the tags that it keeps.
 func onlyDeletions(res *retentionPlan) *retentionPlan {
-	stays := func(v *adminv1.Verdict) bool { return !v.GetRemove() }
-	return &retentionPlan{Summary: res.GetSummary(), Verdicts: slices.DeleteFunc(slices.Clone(res.GetVerdicts()), stays)}
+	isKept := func(v *adminv1.Verdict) bool { return !v.GetRemove() }
+	return &retentionPlan{Summary: res.GetSummary(), Verdicts: slices.DeleteFunc(slices.Clone(res.GetVerdicts()), isKept)}
 }
 
 func writePlanFile(path string, res *retentionPlan) error {
@@ -149,7 +149,7 @@ func writePlanFile(path string, res *retentionPlan) error {
 // readPlanFile reads the deletions in a plan file. If pattern is not empty, it returns only those in matching
 // repositories.
 func readPlanFile(path string, in io.Reader, pattern string) (*retentionPlan, error) {
-	refuse := func(format string, args ...any) (*retentionPlan, error) {
+	invalid := func(format string, args ...any) (*retentionPlan, error) {
 		return nil, &config.Error{Problems: []config.Problem{config.ProblemAt(path, 0, "", fmt.Sprintf(format, args...))}}
 	}
 	body, err := yamlfile.Read(path, in, maxPlanFileSize)
@@ -159,15 +159,15 @@ func readPlanFile(path string, in io.Reader, pattern string) (*retentionPlan, er
 	res := &retentionPlan{}
 	body, err = io.ReadAll(yamlfile.UTF8(bytes.NewReader(body)))
 	if err := cmp.Or(err, protojson.Unmarshal(body, res)); err != nil {
-		return refuse("is truncated, or was not written by `pontoon retention plan --out`: %v", err)
+		return invalid("is truncated, or was not written by `pontoon retention plan --out`: %v", err)
 	}
 	res = onlyDeletions(res)
 	switch s := res.GetSummary(); {
 	case s.GetClusterId() == "" || s.GetRemoved() != int64(len(res.GetVerdicts())):
-		return refuse("is truncated or was edited: no summary matches the %s that it removes", verb.Count(len(res.GetVerdicts()), "tag"))
+		return invalid("is truncated or was edited: no summary matches the %s that it removes", verb.Count(len(res.GetVerdicts()), "tag"))
 	case pattern == "":
 	case !policy.Covers([]string{s.GetRepositories()}, pattern):
-		return refuse("is a plan for %s, which does not include %s", s.GetRepositories(), pattern)
+		return invalid("is a plan for %s, which does not include %s", s.GetRepositories(), pattern)
 	default:
 		res.Verdicts = slices.DeleteFunc(res.Verdicts, func(v *adminv1.Verdict) bool { return !policy.Covers([]string{pattern}, v.GetRepository()) })
 		s.Repositories, s.Removed, s.ReplacedImages = pattern, int64(len(res.GetVerdicts())), countReplaced(res.GetVerdicts())

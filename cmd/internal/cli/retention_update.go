@@ -23,7 +23,7 @@ import (
 
 const harborProjectUsage = "read the file as this project's Harbor retention policy (JSON), replacing only the rules imported for the project"
 
-// maxPreviewTags is the most tags that the preview of new rules lists as deleted.
+// maxPreviewTags is the maximum number of tags that the preview of new rules lists as deleted.
 const maxPreviewTags = 20
 
 // retentionDraft holds a file of retention rules and the rules that are currently set.

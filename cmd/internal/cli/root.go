@@ -73,7 +73,8 @@ func (a *app) checkOutputFlag() error {
 	return nil
 }
 
-// newGarbageCollect returns a hidden command that points scripts for distribution's garbage-collect command to `gc run`.
+// newGarbageCollect returns a hidden command with the name of CNCF distribution's garbage-collect command. It fails with
+// a message that recommends `gc run`, for scripts that still call it.
 func newGarbageCollect() *cobra.Command {
 	return &cobra.Command{
 		Use: "garbage-collect", Hidden: true,

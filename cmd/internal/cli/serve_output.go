@@ -14,7 +14,7 @@ import (
 // like a stopped `tee`, or exit. All output, including the final error, goes through queues, which get a few seconds to
 // drain at the end. Other commands end when their reader does, as `pontoon repo list | head` should.
 func (a *app) withQueuedOutput(command func() error) error {
-	// Catch SIGPIPE until the process ends. Ignoring the signal instead would be inherited by child processes.
+	// Catch SIGPIPE until the process ends. Do not ignore the signal instead, because child processes would inherit that.
 	signal.Notify(make(chan os.Signal, 1), syscall.SIGPIPE)
 	a.stdio = a.raw // the logger quotes values itself
 	if a.err == io.Writer(os.Stderr) {

@@ -20,7 +20,7 @@ import (
 // blockedWriter blocks every write until the test ends.
 type blockedWriter chan struct{}
 
-func (u blockedWriter) Write(p []byte) (int, error) { <-u; return len(p), nil }
+func (w blockedWriter) Write(p []byte) (int, error) { <-w; return len(p), nil }
 
 func newBlockedWriter(t *testing.T) blockedWriter {
 	u := make(blockedWriter)

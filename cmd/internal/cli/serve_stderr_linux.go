@@ -19,19 +19,19 @@ func detachStderr(stderr *os.File) *os.File {
 	if err != nil || info.Mode()&os.ModeNamedPipe == 0 {
 		return stderr
 	}
-	own, err := unix.Open("/proc/self/fd/2", unix.O_WRONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
+	nonBlocking, err := unix.Open("/proc/self/fd/2", unix.O_WRONLY|unix.O_NONBLOCK|unix.O_CLOEXEC, 0)
 	if err != nil {
 		return stderr
 	}
-	defer func() { _ = unix.Close(own) }() // descriptor 2 is a duplicate of it
-	kept, err := unix.FcntlInt(2, unix.F_DUPFD_CLOEXEC, 3)
+	defer func() { _ = unix.Close(nonBlocking) }() // descriptor 2 is a duplicate of it
+	blocking, err := unix.FcntlInt(2, unix.F_DUPFD_CLOEXEC, 3)
 	if err != nil {
 		return stderr
 	}
-	_, _ = unix.FcntlInt(uintptr(own), unix.F_SETPIPE_SZ, crashPipeSize) // on failure the capacity stays 64 KiB
-	if err := unix.Dup3(own, 2, 0); err != nil {
-		_ = unix.Close(kept)
+	_, _ = unix.FcntlInt(uintptr(nonBlocking), unix.F_SETPIPE_SZ, crashPipeSize) // on failure the capacity stays 64 KiB
+	if err := unix.Dup3(nonBlocking, 2, 0); err != nil {
+		_ = unix.Close(blocking)
 		return stderr
 	}
-	return os.NewFile(uintptr(kept), stderr.Name())
+	return os.NewFile(uintptr(blocking), stderr.Name())
 }

@@ -29,16 +29,16 @@ type syncBuffer struct {
 	buf bytes.Buffer
 }
 
-func (o *syncBuffer) Write(p []byte) (int, error) {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.Write(p)
+func (b *syncBuffer) Write(p []byte) (int, error) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.Write(p)
 }
 
-func (o *syncBuffer) String() string {
-	o.mu.Lock()
-	defer o.mu.Unlock()
-	return o.buf.String()
+func (b *syncBuffer) String() string {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	return b.buf.String()
 }
 
 // testNode is `pontoon serve` running in this process.
@@ -50,22 +50,22 @@ type testNode struct {
 }
 
 // run runs another command with the node's configuration.
-func (s *testNode) run(ctx context.Context, args ...string) (string, error) {
+func (node *testNode) run(ctx context.Context, args ...string) (string, error) {
 	var out, errs syncBuffer
-	err := run(ctx, append(args, "--config", s.config), stdio{strings.NewReader(""), &out, &errs})
+	err := run(ctx, append(args, "--config", node.config), stdio{strings.NewReader(""), &out, &errs})
 	return out.String(), err
 }
 
 // shutDown stops the node and returns the error of serve.
-func (s *testNode) shutDown(t *testing.T) error {
+func (node *testNode) shutDown(t *testing.T) error {
 	t.Helper()
-	s.stop()
+	node.stop()
 	select {
-	case err := <-s.done:
-		s.done <- err
+	case err := <-node.done:
+		node.done <- err
 		return err
 	case <-time.After(time.Minute):
-		t.Fatalf("serve does not end:\n%s", s.err.String())
+		t.Fatalf("serve does not end:\n%s", node.err.String())
 		return nil
 	}
 }
@@ -107,9 +107,9 @@ func socketDir(t *testing.T) string {
 	return dir
 }
 
-func (s *testNode) url(t *testing.T) string {
+func (node *testNode) url(t *testing.T) string {
 	t.Helper()
-	out, err := s.run(t.Context(), "status")
+	out, err := node.run(t.Context(), "status")
 	if err != nil {
 		t.Fatal(err)
 	}

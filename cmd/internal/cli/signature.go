@@ -96,7 +96,7 @@ func setRevocationTarget(cmd *cobra.Command, r *adminv1.Revocation, kinds [][2]s
 	if given != 1 {
 		return usageErrorf(cmd, "expected an image, or repositories with one of --image, --key and --signature")
 	}
-	if _, absent := os.Stat(r.GetId()); r.GetWhat() == "key" && (absent == nil || len(strings.TrimPrefix(r.GetId(), "sha256:")) != 64) {
+	if _, statErr := os.Stat(r.GetId()); r.GetWhat() == "key" && (statErr == nil || len(strings.TrimPrefix(r.GetId(), "sha256:")) != 64) {
 		r.Id, err = verdictfile.KeyID(r.GetId())
 	}
 	return err

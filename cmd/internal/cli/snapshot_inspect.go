@@ -68,12 +68,12 @@ func (a *app) inspectSnapshot(ctx context.Context, selection snapshotSelection, 
 	if err != nil {
 		return err
 	}
-	l, err := a.loadTemporary(ctx, c.Config, selection)
+	state, err := a.loadTemporary(ctx, c.Config, selection)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, l.Close()) }()
-	v := l.View()
+	defer func() { err = errors.Join(err, state.Close()) }()
+	v := state.View()
 	defer v.Close()
 	repositories := []inspectedRepository{}
 	err = backup.Repositories(v, func(r backup.Repository) error {
@@ -98,9 +98,9 @@ func (a *app) inspectSnapshot(ctx context.Context, selection snapshotSelection, 
 			Release      string                `json:"release"`
 			Rows         map[string]int64      `json:"rows"`
 			Repositories []inspectedRepository `json:"repositories"`
-		}{summarizeState(l.Loaded), l.Snapshot.Release, l.Snapshot.Rows, repositories})
+		}{summarizeState(state.Loaded), state.Snapshot.Release, state.Snapshot.Rows, repositories})
 	}
-	return a.showText(func(w io.Writer) { writeSnapshotState(w, l.Loaded); a.writeSnapshotRepositories(w, repositories) })
+	return a.showText(func(w io.Writer) { writeSnapshotState(w, state.Loaded); a.writeSnapshotRepositories(w, repositories) })
 }
 
 func writeSnapshotState(w io.Writer, l *backup.Loaded) {
@@ -181,15 +181,15 @@ func (a *app) compareSnapshots(ctx context.Context, selection snapshotSelection,
 
 func newSnapshotChange(c backup.Change) snapshotChange {
 	out := snapshotChange{Repository: c.Repository, Tag: c.Tag, Before: c.Before.String(), After: c.After.String(), Change: "changed"}
-	gone, fresh := c.Before != "" && c.After == "", c.Before == "" && c.After != ""
+	removed, added := c.Before != "" && c.After == "", c.Before == "" && c.After != ""
 	if c.Tag == "" {
-		gone, fresh = c.New == nil, c.Old == nil
+		removed, added = c.New == nil, c.Old == nil
 		out.Manifests, out.Bytes = c.New.GetManifests()-c.Old.GetManifests(), c.New.GetBytes()-c.Old.GetBytes()
 	}
 	switch {
-	case gone:
+	case removed:
 		out.Change = "removed"
-	case fresh:
+	case added:
 		out.Change = "added"
 	case c.Tag != "":
 		out.Change = "moved"

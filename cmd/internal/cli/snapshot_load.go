@@ -49,27 +49,27 @@ func (a *app) openSnapshot(ctx context.Context, c *config.Config, selection snap
 }
 
 // Close closes the snapshot and its backup location.
-func (c *openedSnapshot) Close() error { return errors.Join(c.Snapshot.Close(), c.source.close()) }
+func (s *openedSnapshot) Close() error { return errors.Join(s.Snapshot.Close(), s.source.close()) }
 
 // load loads the selected state into an empty store.
-func (c *openedSnapshot) load(ctx context.Context, store *kv.Store, m *progress) (*backup.Loaded, error) {
-	defer m.end()
-	loaded, err := backup.Load(ctx, c.Snapshot, store, c.target, loadProgress(m, ""))
+func (s *openedSnapshot) load(ctx context.Context, store *kv.Store, line *progress) (*backup.Loaded, error) {
+	defer line.end()
+	loaded, err := backup.Load(ctx, s.Snapshot, store, s.target, loadProgress(line, ""))
 	return loaded, withSnapshotExitCode(err)
 }
 
 // loadProgress returns a function that shows the progress of a load, prefixed with purpose.
-func loadProgress(m *progress, purpose string) func(backup.Progress) {
+func loadProgress(line *progress, purpose string) func(backup.Progress) {
 	return func(p backup.Progress) {
 		if p.Entries > 0 {
-			m.count(purpose+"replaying the log, entries", p.Entries, 0, formatDecimal)
+			line.count(purpose+"replaying the log, entries", p.Entries, 0, formatDecimal)
 			return
 		}
-		m.count(purpose+"reading the snapshot", p.Rows, p.Size, units.Bytes)
+		line.count(purpose+"reading the snapshot", p.Rows, p.Size, units.Bytes)
 	}
 }
 
-// withSnapshotExitCode gives exitNotFound to the errors for a snapshot or point in time that does not exist.
+// withSnapshotExitCode attaches exitNotFound to err if it reports a snapshot or point in time that does not exist.
 func withSnapshotExitCode(err error) error {
 	if errors.Is(err, backup.ErrNoSnapshot) || errors.Is(err, backup.ErrUnreached) || errors.Is(err, os.ErrNotExist) {
 		return &exitError{exitNotFound, err}
@@ -97,36 +97,36 @@ func (a *app) loadTemporary(ctx context.Context, c *config.Config, selection sna
 }
 
 func (a *app) unpackTemporary(ctx context.Context, from *openedSnapshot) (_ *temporaryState, err error) {
-	l := &temporaryState{}
+	state := &temporaryState{}
 	defer func() {
 		if err != nil {
-			err = errors.Join(err, l.Close())
+			err = errors.Join(err, state.Close())
 		}
 	}()
-	if l.dir, err = os.MkdirTemp("", "pontoon-snapshot-"); err != nil {
+	if state.dir, err = os.MkdirTemp("", "pontoon-snapshot-"); err != nil {
 		return nil, fmt.Errorf("create a temporary directory for the metadata (set $TMPDIR to use another location): %w", err)
 	}
-	if l.store, err = kv.Open(l.dir, kv.Options{Room: cluster.Room(l.dir)}); err != nil {
+	if state.store, err = kv.Open(state.dir, kv.Options{Room: cluster.Room(state.dir)}); err != nil {
 		return nil, err
 	}
-	if l.Loaded, err = from.load(ctx, l.store, a.startProgress()); err != nil {
+	if state.Loaded, err = from.load(ctx, state.store, a.startProgress()); err != nil {
 		return nil, err
 	}
-	l.State, err = meta.Open(l.store)
-	return l, err
+	state.State, err = meta.Open(state.store)
+	return state, err
 }
 
 // Close closes the state and removes its directory.
-func (l *temporaryState) Close() error {
+func (s *temporaryState) Close() error {
 	var errs []error
-	if l.State != nil {
-		errs = append(errs, l.State.Close())
+	if s.State != nil {
+		errs = append(errs, s.State.Close())
 	}
-	if l.store != nil {
-		errs = append(errs, l.store.Close())
+	if s.store != nil {
+		errs = append(errs, s.store.Close())
 	}
-	if l.dir != "" {
-		errs = append(errs, os.RemoveAll(l.dir))
+	if s.dir != "" {
+		errs = append(errs, os.RemoveAll(s.dir))
 	}
 	return errors.Join(errs...)
 }

@@ -29,7 +29,7 @@ type snapshotRestoreOptions struct {
 }
 
 func newSnapshotRestore(a *app) *cobra.Command {
-	r := snapshotRestoreOptions{}
+	opts := snapshotRestoreOptions{}
 	cmd := &cobra.Command{
 		Use: "restore SRC", Short: "Restore a snapshot as the first node of a new cluster",
 		Long: "Restore a snapshot as the first node of a new cluster. The node must be stopped, and its data directory must be\n" +
@@ -51,28 +51,28 @@ func newSnapshotRestore(a *app) *cobra.Command {
 			"  pontoon snapshot restore /mnt/pontoon.tar --if-empty   # in a start script: does nothing if a node exists",
 		Args: exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			if r.revokeSecrets && r.keepSecrets {
+			if opts.revokeSecrets && opts.keepSecrets {
 				return usageErrorf(cmd, "got --revoke-secrets and --keep-secrets, expected one of them")
 			}
-			r.src = args[0]
-			return a.restoreSnapshot(cmd.Context(), r)
+			opts.src = args[0]
+			return a.restoreSnapshot(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().StringVar(&r.to, "to", "", "point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log (default: the time of NAME, otherwise latest)")
-	cmd.Flags().StringVar(&r.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
-	cmd.Flags().BoolVar(&r.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
-	cmd.Flags().BoolVar(&r.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
-	cmd.Flags().BoolVar(&r.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
-	cmd.Flags().BoolVar(&r.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
+	cmd.Flags().StringVar(&opts.to, "to", "", "point in time: a log index, a time (local unless it has a time zone), an age (10m), or latest for the whole log (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&opts.ifEmpty, "if-empty", false, "do nothing and exit with code 0 if the data directory already contains a node")
+	cmd.Flags().BoolVar(&opts.acceptMissing, "accept-missing", false, "check every layer, list the missing ones, mark them as lost, and continue")
+	cmd.Flags().BoolVar(&opts.revokeSecrets, "revoke-secrets", false, "revoke all robot secrets and personal access tokens, even if the newest permissions are available")
+	cmd.Flags().BoolVar(&opts.keepSecrets, "keep-secrets", false, "keep all secrets without asking if the newest permissions are unavailable")
 	return cmd
 }
 
-func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (err error) {
+func (a *app) restoreSnapshot(ctx context.Context, opts snapshotRestoreOptions) (err error) {
 	c, err := config.Load(a.configPath, a.process.Host)
 	if err != nil {
 		return err
 	}
-	if err := cluster.HasState(c.Cluster.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && r.ifEmpty {
+	if err := cluster.HasState(c.Cluster.DataDir); errors.Is(err, cluster.ErrHasState) && !errors.Is(err, cluster.ErrUnclaimed) && opts.ifEmpty {
 		return a.showRestoreSkipped(err)
 	} else if err != nil {
 		return &exitError{exitConflict, err}
@@ -86,7 +86,7 @@ func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, store.Close()) }()
-	from, err := a.openSnapshot(ctx, c.Config, r.snapshotSelection)
+	from, err := a.openSnapshot(ctx, c.Config, opts.snapshotSelection)
 	if err != nil {
 		return err
 	}
@@ -96,31 +96,31 @@ func (a *app) restoreSnapshot(ctx context.Context, r snapshotRestoreOptions) (er
 		return err
 	}
 	defer func() { err = errors.Join(err, into.Close()) }()
-	done := &restoredSnapshot{from: from.Manifest()}
-	if done.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
+	result := &restoredSnapshot{from: from.Manifest()}
+	if result.Loaded, err = from.load(ctx, into.Store(), a.startProgress()); err != nil {
 		return err
 	}
-	if err := done.checkLayersKept(ctx, store.OwnerMark(log), r.acceptMissing); err != nil {
+	if err := result.checkLayersKept(ctx, store.OwnerMark(log), opts.acceptMissing); err != nil {
 		return err
 	}
-	if done.permissions, err = a.bootstrapWithPermissions(ctx, into, from, done.Loaded); err != nil {
+	if result.permissions, err = a.bootstrapWithPermissions(ctx, into, from, result.Loaded); err != nil {
 		return err
 	}
-	if err := a.revokeSecretsIfRequested(into, r, done.permissions); err != nil {
+	if err := a.revokeSecretsIfRequested(into, opts, result.permissions); err != nil {
 		return err
 	}
 	if err := a.warnOfMissingSecret(c.Config, into.View()); err != nil {
 		return err
 	}
-	if r.acceptMissing {
-		if err := a.markMissingLayers(ctx, into, store, done); err != nil {
+	if opts.acceptMissing {
+		if err := a.markMissingLayers(ctx, into, store, result); err != nil {
 			return err
 		}
 	}
-	if done.system, err = into.Finish(); err != nil {
+	if result.system, err = into.Finish(); err != nil {
 		return err
 	}
-	return a.showRestoredSnapshot(c.Config, done)
+	return a.showRestoredSnapshot(c.Config, result)
 }
 
 // showRestoreSkipped reports that --if-empty found an existing node.
@@ -150,26 +150,26 @@ type restoredSnapshot struct {
 
 // checkLayersKept fails if garbage collection may have deleted layers of the state, unless acceptMissing is set. It does
 // not change the ownership marker.
-func (d *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, acceptMissing bool) error {
+func (r *restoredSnapshot) checkLayersKept(ctx context.Context, m owner.Mark, acceptMissing bool) error {
 	var err error
-	if d.checkReason, err = m.Unproven(ctx, d.System, d.Index); err != nil {
+	if r.checkReason, err = m.Unproven(ctx, r.System, r.Index); err != nil {
 		return fmt.Errorf("read the garbage collection record of the store: %w", err)
 	}
-	if d.checkReason == "" || acceptMissing {
+	if r.checkReason == "" || acceptMissing {
 		return nil
 	}
 	return &exitError{exitConflict, fmt.Errorf("layers that this snapshot needs may have been deleted from the store: %s. Restore to a later time, or use --accept-missing "+
-		"to check every layer and mark the missing ones as lost", d.checkReason)}
+		"to check every layer and mark the missing ones as lost", r.checkReason)}
 }
 
-// markLostBatchSize is the most commands in one log entry.
+// markLostBatchSize is the maximum number of MarkLost commands in one Raft log entry.
 const markLostBatchSize = 500
 
-// markMissingLayers checks every layer, marks the missing ones as lost, and records them in d.
-func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, d *restoredSnapshot) error {
-	v, m := into.View(), a.startProgress()
+// markMissingLayers checks every layer, marks the missing ones as lost, and records them in restored.
+func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, s *server.OfflineStore, restored *restoredSnapshot) error {
+	v, line := into.View(), a.startProgress()
 	defer v.Close()
-	defer m.end()
+	defer line.end()
 	var batch []*metav1.Command
 	mark := func() (err error) {
 		if len(batch) > 0 {
@@ -181,11 +181,11 @@ func (a *app) markMissingLayers(ctx context.Context, into *cluster.Restoration, 
 	checked := int64(0)
 	each := func(l backup.Layer) error {
 		checked++
-		m.count("checking layers", checked, 0, formatDecimal)
+		line.count("checking layers", checked, 0, formatDecimal)
 		if l.Wrong == nil {
 			return nil
 		}
-		d.missing = append(d.missing, l)
+		restored.missing = append(restored.missing, l)
 		batch = append(batch, &metav1.Command{Kind: &metav1.Command_MarkLost{MarkLost: &metav1.MarkLost{Digest: l.Digest.Bytes(), Store: l.GetStore(), Key: l.GetKey()}}})
 		if len(batch) < markLostBatchSize {
 			return nil
@@ -216,7 +216,7 @@ func newMissingLayer(l backup.Layer) missingLayer {
 	return missingLayer{l.Digest.String(), l.GetSize(), l.GetKey(), l.Wrong.Error(), l.Repositories}
 }
 
-func (a *app) showRestoredSnapshot(c *config.Config, d *restoredSnapshot) error {
+func (a *app) showRestoredSnapshot(c *config.Config, restored *restoredSnapshot) error {
 	if a.wantsJSON() {
 		out := struct {
 			Restored bool                 `json:"restored"`
@@ -225,31 +225,31 @@ func (a *app) showRestoredSnapshot(c *config.Config, d *restoredSnapshot) error 
 			Epoch    string               `json:"epoch"`
 			Missing  []missingLayer       `json:"missing"`
 			Rights   *restoredPermissions `json:"rights"`
-		}{true, summarizeState(d.Loaded), d.system.GetClusterId(), d.system.GetEpoch(), []missingLayer{}, d.permissions}
-		for _, l := range d.missing {
+		}{true, summarizeState(restored.Loaded), restored.system.GetClusterId(), restored.system.GetEpoch(), []missingLayer{}, restored.permissions}
+		for _, l := range restored.missing {
 			out.Missing = append(out.Missing, newMissingLayer(l))
 		}
 		return a.showJSON(out)
 	}
 	return a.showText(func(w io.Writer) {
 		_, _ = fmt.Fprintf(w, "Restored cluster %s as it was at index %d, %s (snapshot of index %d, followed by %d log entries).\n"+
-			"It is cluster %s now, with this node as its only voter.\n", d.from.ClusterID, d.Index, formatWallTime(d.WallTime), d.from.Index, d.Replayed, d.system.GetClusterId())
-		d.permissions.write(w)
-		writeMissingLayers(w, d)
-		writeStepsAfterRestore(w, c, d)
+			"It is cluster %s now, with this node as its only voter.\n", restored.from.ClusterID, restored.Index, formatWallTime(restored.WallTime), restored.from.Index, restored.Replayed, restored.system.GetClusterId())
+		restored.permissions.write(w)
+		writeMissingLayers(w, restored)
+		writeStepsAfterRestore(w, c, restored)
 	})
 }
 
-func writeMissingLayers(w io.Writer, d *restoredSnapshot) {
-	if d.checkReason != "" {
-		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", d.checkReason, len(d.missing))
+func writeMissingLayers(w io.Writer, restored *restoredSnapshot) {
+	if restored.checkReason != "" {
+		_, _ = fmt.Fprintf(w, "\nEvery layer was checked in the store (%s): %d are missing and were marked lost.\n", restored.checkReason, len(restored.missing))
 	}
-	for _, l := range d.missing {
+	for _, l := range restored.missing {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %v\n", l.Digest, units.Bytes(l.GetSize()), joinNames(l.Repositories), l.Wrong)
 	}
 }
 
-func writeStepsAfterRestore(w io.Writer, c *config.Config, d *restoredSnapshot) {
+func writeStepsAfterRestore(w io.Writer, c *config.Config, restored *restoredSnapshot) {
 	_, _ = fmt.Fprintf(w, "\nWhat to do next:\n"+
 		"  1. Start this node: pontoon serve. `pontoon status` shows when it is ready, and `pontoon repo list` shows its contents.\n"+
 		"  2. Empty the data directories of all other nodes and start them with cluster.join set to this node. They join as new nodes.\n"+
@@ -257,8 +257,8 @@ func writeStepsAfterRestore(w io.Writer, c *config.Config, d *restoredSnapshot) 
 		"     pontoon gc take-ownership --from %s\n"+
 		"     Later, add --delete-epoch %s to delete the old cluster's unused objects. You cannot undo that.\n"+
 		"     Wrong point in time? Stop the nodes, empty their data directories and restore again. Nothing is lost before step 3.\n"+
-		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", d.from.ClusterID, d.from.Epoch)
-	if c.Cluster.ID != "" && c.Cluster.ID != d.system.GetClusterId() {
-		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, d.system.GetClusterId())
+		"  4. Mirrors, webhooks, scans, retention and eviction are paused. Unless this is a drill: pontoon cluster resume\n", restored.from.ClusterID, restored.from.Epoch)
+	if c.Cluster.ID != "" && c.Cluster.ID != restored.system.GetClusterId() {
+		_, _ = fmt.Fprintf(w, "\nThe configuration has cluster.id: %s. Change it to %s or remove it on all nodes. Otherwise, they will not start.\n", c.Cluster.ID, restored.system.GetClusterId())
 	}
 }

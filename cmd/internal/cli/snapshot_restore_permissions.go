@@ -12,7 +12,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/backup"
 )
 
-// restoredPermissions describes the source of the access rules and secrets of a restored cluster.
+// restoredPermissions describes the state that a restored cluster took its access rules and secrets from.
 type restoredPermissions struct {
 	From stateSummary `json:"from"`
 	// Doubt, if set, explains why From may not be the newest state that was backed up.
@@ -26,10 +26,10 @@ type restoredPermissions struct {
 
 // bootstrapWithPermissions turns the loaded state into a new cluster, with the permissions of the newest state that can
 // be read.
-func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restoration, from *openedSnapshot, have *backup.Loaded) (*restoredPermissions, error) {
-	m := a.startProgress()
-	defer m.end()
-	newest, err := backup.LoadNewest(ctx, from.Snapshot, have, into.Scratch, loadProgress(m, "newest permissions: "))
+func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restoration, from *openedSnapshot, loaded *backup.Loaded) (*restoredPermissions, error) {
+	line := a.startProgress()
+	defer line.end()
+	newest, err := backup.LoadNewest(ctx, from.Snapshot, loaded, into.Scratch, loadProgress(line, "newest permissions: "))
 	if err != nil {
 		return nil, err
 	}
@@ -49,9 +49,9 @@ func (a *app) bootstrapWithPermissions(ctx context.Context, into *cluster.Restor
 
 // revokeSecretsIfRequested revokes all secrets if the operator asks for that. If the newest permissions may be missing,
 // the operator must choose.
-func (a *app) revokeSecretsIfRequested(into *cluster.Restoration, r snapshotRestoreOptions, permissions *restoredPermissions) (err error) {
-	permissions.Revoked = r.revokeSecrets
-	if permissions.Doubt != "" && permissions.Secrets > 0 && !r.revokeSecrets && !r.keepSecrets {
+func (a *app) revokeSecretsIfRequested(into *cluster.Restoration, opts snapshotRestoreOptions, permissions *restoredPermissions) (err error) {
+	permissions.Revoked = opts.revokeSecrets
+	if permissions.Doubt != "" && permissions.Secrets > 0 && !opts.revokeSecrets && !opts.keepSecrets {
 		permissions.Revoked, err = a.askToRevoke(permissions)
 	}
 	if err != nil || !permissions.Revoked {
@@ -79,23 +79,23 @@ func (a *app) askToRevoke(permissions *restoredPermissions) (bool, error) {
 }
 
 // origin describes the point in time that the permissions come from.
-func (r *restoredPermissions) origin() string {
+func (p *restoredPermissions) origin() string {
 	text := "Permissions come from the newest state in the backup."
-	if r.Doubt != "" {
-		text = "The newest permissions may be missing: " + r.Doubt + "."
+	if p.Doubt != "" {
+		text = "The newest permissions may be missing: " + p.Doubt + "."
 	}
 	return fmt.Sprintf("%s\nAccess rules (revision %d), secrets and disabled accounts are as of index %d, %s.\n"+
 		"If you revoked a secret, disabled an account or removed a permission after that, do it again.\n",
-		text, r.Revision, r.From.Index, r.From.Time.Format(time.RFC3339))
+		text, p.Revision, p.From.Index, p.From.Time.Format(time.RFC3339))
 }
 
-func (r *restoredPermissions) write(w io.Writer) {
-	_, _ = fmt.Fprintf(w, "\n%s", r.origin())
+func (p *restoredPermissions) write(w io.Writer) {
+	_, _ = fmt.Fprintf(w, "\n%s", p.origin())
 	switch {
-	case r.Secrets == 0:
-	case r.Revoked:
-		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). Create new ones with `pontoon robot rotate` and `pontoon token create`.\n", r.Secrets)
+	case p.Secrets == 0:
+	case p.Revoked:
+		_, _ = fmt.Fprintf(w, "All secrets are revoked (%d). Create new ones with `pontoon robot rotate` and `pontoon token create`.\n", p.Secrets)
 	default:
-		_, _ = fmt.Fprintf(w, "Valid secrets: %d. `pontoon robot list` and `pontoon token list` show them.\n", r.Secrets)
+		_, _ = fmt.Fprintf(w, "Valid secrets: %d. `pontoon robot list` and `pontoon token list` show them.\n", p.Secrets)
 	}
 }

@@ -39,72 +39,72 @@ func newTestHost(t *testing.T) *testHost {
 }
 
 // config returns the configuration of a node with the data directory.
-func (s *testHost) config(data string) string {
+func (host *testHost) config(data string) string {
 	return fmt.Sprintf("version: 0.1\nhttp: {addr: \"127.0.0.1:0\", debug: {addr: none}}\n"+
-		"storage: {filesystem: {rootdirectory: %[1]s/layers}, delete: {enabled: true}}\ncluster: {datadir: %[1]s/%[2]s}\n", s.dir, data)
+		"storage: {filesystem: {rootdirectory: %[1]s/layers}, delete: {enabled: true}}\ncluster: {datadir: %[1]s/%[2]s}\n", host.dir, data)
 }
 
-func (s *testHost) path(name string) string { return filepath.Join(s.dir, name) }
+func (host *testHost) path(name string) string { return filepath.Join(host.dir, name) }
 
 // serve runs a node with the data directory.
-func (s *testHost) serve(data string) *testNode {
-	s.t.Helper()
-	folder := s.path(data + "-config")
+func (host *testHost) serve(data string) *testNode {
+	host.t.Helper()
+	folder := host.path(data + "-config")
 	if err := os.MkdirAll(folder, 0o700); err != nil {
-		s.t.Fatal(err)
+		host.t.Fatal(err)
 	}
-	return startNode(s.t, folder, s.config(data))
+	return startNode(host.t, folder, host.config(data))
 }
 
-func (s *testHost) push(at *testNode, repository, tag string) *demo.Image {
-	s.t.Helper()
+func (host *testHost) push(at *testNode, repository, tag string) *demo.Image {
+	host.t.Helper()
 	i, err := demo.NewImage(repository + tag)
 	if err == nil {
-		err = s.client.Push(s.t.Context(), []string{at.url(s.t)}, repository, tag, i)
+		err = host.client.Push(host.t.Context(), []string{at.url(host.t)}, repository, tag, i)
 	}
 	if err != nil {
-		s.t.Fatal(err)
+		host.t.Fatal(err)
 	}
-	s.pushed[repository+":"+tag] = i
+	host.pushed[repository+":"+tag] = i
 	return i
 }
 
 // pullAll pulls all pushed images and compares their bytes.
-func (s *testHost) pullAll(at *testNode) {
-	s.t.Helper()
-	for name, i := range s.pushed {
+func (host *testHost) pullAll(at *testNode) {
+	host.t.Helper()
+	for name, i := range host.pushed {
 		repository, tag, _ := strings.Cut(name, ":")
-		if err := s.client.Pull(s.t.Context(), at.url(s.t), repository, tag, i); err != nil {
-			s.t.Errorf("pull %s: %v", name, err)
+		if err := host.client.Pull(host.t.Context(), at.url(host.t), repository, tag, i); err != nil {
+			host.t.Errorf("pull %s: %v", name, err)
 		}
 	}
 }
 
 // save writes the state of a stopped node to a file, and returns the cluster's system record.
-func (s *testHost) save(data, file string) *metav1.System {
-	s.t.Helper()
-	store, err := kv.Open(filepath.Join(s.path(data), "state"), kv.Options{})
+func (host *testHost) save(data, file string) *metav1.System {
+	host.t.Helper()
+	store, err := kv.Open(filepath.Join(host.path(data), "state"), kv.Options{})
 	if err != nil {
-		s.t.Fatal(err)
+		host.t.Fatal(err)
 	}
-	defer func() { closeAll(s.t, store.Close) }()
+	defer func() { closeAll(host.t, store.Close) }()
 	state, err := meta.Open(store)
 	if err != nil {
-		s.t.Fatal(err)
+		host.t.Fatal(err)
 	}
-	defer func() { closeAll(s.t, state.Close) }()
+	defer func() { closeAll(host.t, state.Close) }()
 	v := state.View()
 	defer v.Close()
 	var b bytes.Buffer
-	if _, err := backup.WriteFile(s.t.Context(), v, "test", &b, nil); err != nil {
-		s.t.Fatal(err)
+	if _, err := backup.WriteFile(host.t.Context(), v, "test", &b, nil); err != nil {
+		host.t.Fatal(err)
 	}
-	if err := os.WriteFile(s.path(file), b.Bytes(), 0o600); err != nil {
-		s.t.Fatal(err)
+	if err := os.WriteFile(host.path(file), b.Bytes(), 0o600); err != nil {
+		host.t.Fatal(err)
 	}
 	system, err := v.System()
 	if err != nil {
-		s.t.Fatal(err)
+		host.t.Fatal(err)
 	}
 	return system
 }
@@ -118,28 +118,28 @@ func closeAll(t *testing.T, closers ...func() error) {
 }
 
 // run runs a command with the configuration of a stopped node.
-func (s *testHost) run(data string, args ...string) (out, errs string, err error) {
-	s.t.Helper()
-	config := s.path(data + ".yml")
-	if err := os.WriteFile(config, []byte(s.config(data)), 0o600); err != nil {
-		s.t.Fatal(err)
+func (host *testHost) run(data string, args ...string) (out, errs string, err error) {
+	host.t.Helper()
+	config := host.path(data + ".yml")
+	if err := os.WriteFile(config, []byte(host.config(data)), 0o600); err != nil {
+		host.t.Fatal(err)
 	}
 	var o, e syncBuffer
-	err = run(s.t.Context(), append(args, "--config", config), stdio{strings.NewReader(""), &o, &e})
+	err = run(host.t.Context(), append(args, "--config", config), stdio{strings.NewReader(""), &o, &e})
 	return o.String(), e.String(), err
 }
 
 // wantFailure checks that a command fails with the exit code and with all the texts in its error.
-func (s *testHost) wantFailure(code int, texts []string, data string, args ...string) {
-	s.t.Helper()
-	out, _, err := s.run(data, args...)
+func (host *testHost) wantFailure(code int, texts []string, data string, args ...string) {
+	host.t.Helper()
+	out, _, err := host.run(data, args...)
 	if err == nil || exitCode(err) != code {
-		s.t.Errorf("%s: exit code %d, expected %d: %v\n%s", strings.Join(args, " "), exitCode(err), code, err, out)
+		host.t.Errorf("%s: exit code %d, expected %d: %v\n%s", strings.Join(args, " "), exitCode(err), code, err, out)
 		return
 	}
 	for _, text := range texts {
 		if !strings.Contains(err.Error(), text) {
-			s.t.Errorf("%s: %q is not in %q", strings.Join(args, " "), text, err)
+			host.t.Errorf("%s: %q is not in %q", strings.Join(args, " "), text, err)
 		}
 	}
 }
@@ -266,15 +266,15 @@ func rewriteMark(t *testing.T, objects blobs.Objects, change func(*owner.Ownersh
 }
 
 // rewriteMark changes the ownership marker of the host's store, as its owner would.
-func (s *testHost) rewriteMark(change func(*owner.Ownership)) {
-	s.t.Helper()
-	c := parseConfig(s.t, s.config("mark"))
-	store, err := blobsfs.Open(s.t.Context(), blobsfs.Config{Root: c.Storage.Filesystem.RootDirectory})
+func (host *testHost) rewriteMark(change func(*owner.Ownership)) {
+	host.t.Helper()
+	c := parseConfig(host.t, host.config("mark"))
+	store, err := blobsfs.Open(host.t.Context(), blobsfs.Config{Root: c.Storage.Filesystem.RootDirectory})
 	if err != nil {
-		s.t.Fatal(err)
+		host.t.Fatal(err)
 	}
-	defer closeAll(s.t, store.Close)
-	rewriteMark(s.t, store, change)
+	defer closeAll(host.t, store.Close)
+	rewriteMark(host.t, store, change)
 }
 
 // A restore to a state whose layers may have been collected fails unless every layer is checked (GC-9). Missing layers are
@@ -316,10 +316,10 @@ func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 }
 
 // removeLayer deletes the file of a layer without the registry's knowledge.
-func (s *testHost) removeLayer(layer []byte) {
-	s.t.Helper()
+func (host *testHost) removeLayer(layer []byte) {
+	host.t.Helper()
 	removed := 0
-	err := filepath.Walk(s.path("layers"), func(path string, info os.FileInfo, err error) error {
+	err := filepath.Walk(host.path("layers"), func(path string, info os.FileInfo, err error) error {
 		if err != nil || info.IsDir() || info.Size() != int64(len(layer)) {
 			return err
 		}
@@ -331,7 +331,7 @@ func (s *testHost) removeLayer(layer []byte) {
 		return err
 	})
 	if err != nil || removed != 1 {
-		s.t.Fatalf("removed %d files, %v", removed, err)
+		host.t.Fatalf("removed %d files, %v", removed, err)
 	}
 }
 

@@ -25,7 +25,7 @@ type snapshotSaveOptions struct {
 }
 
 func newSnapshotSave(a *app) *cobra.Command {
-	var s snapshotSaveOptions
+	var opts snapshotSaveOptions
 	cmd := &cobra.Command{
 		Use: "save [FILE]", Short: "Save a snapshot to the backup location or to a file",
 		Long: "Save a snapshot of the cluster's metadata, including every acknowledged write. A snapshot contains no layers. They\n" +
@@ -37,7 +37,7 @@ func newSnapshotSave(a *app) *cobra.Command {
 			"applies. With --hold, it protects them until you run `pontoon snapshot delete`.",
 		Example: "  pontoon snapshot save\n  pontoon snapshot save before-upgrade.tar --hold",
 		Args: func(cmd *cobra.Command, args []string) error {
-			if len(args) > 1 || s.noWait && len(args) == 1 {
+			if len(args) > 1 || opts.noWait && len(args) == 1 {
 				return usageErrorf(cmd, "expected at most one file, and none with --no-wait")
 			}
 			return nil
@@ -47,23 +47,23 @@ func newSnapshotSave(a *app) *cobra.Command {
 				return err
 			}
 			if len(args) == 0 {
-				return a.saveToBackupLocation(cmd.Context(), s)
+				return a.saveToBackupLocation(cmd.Context(), opts)
 			}
-			s.file = args[0]
-			return a.saveToFile(cmd.Context(), s)
+			opts.file = args[0]
+			return a.saveToFile(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().BoolVar(&s.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
-	cmd.Flags().BoolVar(&s.noWait, "no-wait", false, "request the snapshot from the leader without waiting for it")
+	cmd.Flags().BoolVar(&opts.hold, "hold", false, "keep the snapshot and its layers until you delete the snapshot")
+	cmd.Flags().BoolVar(&opts.noWait, "no-wait", false, "request the snapshot from the leader without waiting for it")
 	return cmd
 }
 
 // saveToBackupLocation asks the leader to save a snapshot and, without --no-wait, waits for it.
-func (a *app) saveToBackupLocation(ctx context.Context, s snapshotSaveOptions) error {
+func (a *app) saveToBackupLocation(ctx context.Context, opts snapshotSaveOptions) error {
 	line := a.startProgress()
 	var last *adminv1.Snapshot
 	var warnings []string
-	req := &adminv1.SaveSnapshotRequest{Hold: s.hold, NoWait: s.noWait}
+	req := &adminv1.SaveSnapshotRequest{Hold: opts.hold, NoWait: opts.noWait}
 	err := stream(ctx, a, snapshotService.withTimeout(noTimeout), snapshotClient.SaveSnapshot, req, func(m *adminv1.SaveSnapshotResponse) error {
 		last, warnings = m.GetSnapshot(), m.GetWarnings()
 		line.show(fmt.Sprintf("snapshot %s: %s", last.GetId(), words.BackupState(last.GetState())))
@@ -85,8 +85,8 @@ func (a *app) saveToBackupLocation(ctx context.Context, s snapshotSaveOptions) e
 
 // saveToFile downloads a snapshot to a temporary file, verifies the file, gives it its final name, and records it as
 // complete.
-func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error) {
-	path, err := filepath.Abs(s.file)
+func (a *app) saveToFile(ctx context.Context, opts snapshotSaveOptions) (err error) {
+	path, err := filepath.Abs(opts.file)
 	if err != nil {
 		return err
 	}
@@ -104,7 +104,7 @@ func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error)
 			err = errors.Join(err, os.Remove(f.Name()), a.discardSnapshot(ctx, id))
 		}
 	}()
-	written, err := a.downloadSnapshot(ctx, s.hold, f, &id)
+	written, err := a.downloadSnapshot(ctx, opts.hold, f, &id)
 	if err != nil {
 		return fmt.Errorf("save snapshot to %s: %w", path, err)
 	}
@@ -123,9 +123,9 @@ func (a *app) saveToFile(ctx context.Context, s snapshotSaveOptions) (err error)
 		return fmt.Errorf("save snapshot: %w", err)
 	}
 	verb.Warn(a.err, res.GetWarnings())
-	done := res.GetSnapshot()
-	return a.show(done, func(w io.Writer) {
-		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", done.GetId(), units.Bytes(done.GetSize()), done.GetIndex(), path)
+	saved := res.GetSnapshot()
+	return a.show(saved, func(w io.Writer) {
+		_, _ = fmt.Fprintf(w, "saved %s, %s, the state of index %d: %s\n", saved.GetId(), units.Bytes(saved.GetSize()), saved.GetIndex(), path)
 	})
 }
 

@@ -12,10 +12,9 @@ import (
 	"github.com/pontoon-registry/pontoon/meta"
 )
 
-// Backups contain values that are encrypted with the cluster secret, but never the secret itself.
-
-// warnOfMissingSecret reports on standard error what a node with this configuration would lose if it ran with a snapshot's state.
-// It closes the view.
+// warnOfMissingSecret reports on standard error what a node with this configuration would lose if it ran with a
+// snapshot's state. Backups contain values that are encrypted with the cluster secret, but never the secret itself. It
+// closes v.
 func (a *app) warnOfMissingSecret(c *config.Config, v *meta.View) error {
 	defer v.Close()
 	encrypted, err := v.Sealed()

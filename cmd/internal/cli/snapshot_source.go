@@ -27,7 +27,7 @@ import (
 const latestSource = "latest"
 
 // splitArchivePath splits a path into the root of a backup location and a selector for the part that starts with
-// pontoon-backup.
+// pontoon-backup. If there is no such part, it returns the whole path and false.
 func splitArchivePath(p string) (root string, sel backup.Selector, cut bool) {
 	e := strings.Split(strings.TrimRight(p, "/"), "/")
 	at := slices.Index(e, strings.TrimSuffix(backup.Prefix, "/"))

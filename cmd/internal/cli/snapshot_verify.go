@@ -23,7 +23,7 @@ type snapshotVerifyOptions struct {
 }
 
 func newSnapshotVerify(a *app) *cobra.Command {
-	v := snapshotVerifyOptions{}
+	opts := snapshotVerifyOptions{}
 	cmd := &cobra.Command{
 		Use: "verify SRC", Short: "Verify that a snapshot is complete and can be restored",
 		Long: "Read a snapshot and its log up to the selected time, verify all checksums, rebuild the metadata and verify its\n" +
@@ -35,14 +35,14 @@ func newSnapshotVerify(a *app) *cobra.Command {
 		Example: "  pontoon snapshot verify latest\n  pontoon snapshot verify latest --blobs -o json",
 		Args:    exactArgs(1),
 		RunE: func(cmd *cobra.Command, args []string) error {
-			v.src = args[0]
-			return a.verifySnapshot(cmd.Context(), v)
+			opts.src = args[0]
+			return a.verifySnapshot(cmd.Context(), opts)
 		},
 	}
-	cmd.Flags().StringVar(&v.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
-	cmd.Flags().StringVar(&v.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
-	cmd.Flags().BoolVar(&v.blobs, "blobs", false, "check that each layer is in the store and has the right size")
-	cmd.Flags().BoolVar(&v.deep, "deep", false, "read each layer and verify its digest")
+	cmd.Flags().StringVar(&opts.to, "to", "", "point in time, as in snapshot restore (default: the time of NAME, otherwise latest)")
+	cmd.Flags().StringVar(&opts.cluster, "cluster", "", "`ID` of the cluster, if the location has snapshots of several clusters")
+	cmd.Flags().BoolVar(&opts.blobs, "blobs", false, "check that each layer is in the store and has the right size")
+	cmd.Flags().BoolVar(&opts.deep, "deep", false, "read each layer and verify its digest")
 	return cmd
 }
 
@@ -60,48 +60,48 @@ func (a *app) verifySnapshot(ctx context.Context, opts snapshotVerifyOptions) (e
 	if err != nil {
 		return err
 	}
-	l, err := a.loadTemporary(ctx, c.Config, opts.snapshotSelection)
+	state, err := a.loadTemporary(ctx, c.Config, opts.snapshotSelection)
 	if err != nil {
 		return err
 	}
-	defer func() { err = errors.Join(err, l.Close()) }()
-	if err := a.warnOfMissingSecret(c.Config, l.View()); err != nil {
+	defer func() { err = errors.Join(err, state.Close()) }()
+	if err := a.warnOfMissingSecret(c.Config, state.View()); err != nil {
 		return err
 	}
-	found := &snapshotVerification{State: summarizeState(l.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
+	result := &snapshotVerification{State: summarizeState(state.Loaded), Layers: -1, Bytes: -1, Wrong: []missingLayer{}}
 	if opts.blobs || opts.deep {
-		if err := a.verifyLayers(ctx, c.Config, l, opts.deep, found); err != nil {
+		if err := a.verifyLayers(ctx, c.Config, state, opts.deep, result); err != nil {
 			return err
 		}
 	}
 	if a.wantsJSON() {
-		err = a.showJSON(found)
+		err = a.showJSON(result)
 	} else {
-		err = a.showText(func(w io.Writer) { found.write(w, l.Loaded) })
+		err = a.showText(func(w io.Writer) { result.write(w, state.Loaded) })
 	}
-	if err == nil && len(found.Wrong) > 0 {
-		return &exitError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(found.Wrong))}
+	if err == nil && len(result.Wrong) > 0 {
+		return &exitError{exitFailure, fmt.Errorf("%d layers are missing or damaged", len(result.Wrong))}
 	}
 	return err
 }
 
-func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporaryState, deep bool, found *snapshotVerification) (err error) {
+func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporaryState, deep bool, result *snapshotVerification) (err error) {
 	s, err := server.OpenOfflineStore(ctx, c)
 	if err != nil {
 		return err
 	}
 	defer func() { err = errors.Join(err, s.Close()) }()
-	m := a.startProgress()
-	defer m.end()
-	found.Layers, found.Bytes = 0, 0
+	line := a.startProgress()
+	defer line.end()
+	result.Layers, result.Bytes = 0, 0
 	each := func(l backup.Layer) error {
-		found.Layers++
-		found.Bytes += l.GetSize()
+		result.Layers++
+		result.Bytes += l.GetSize()
 		if l.Wrong != nil {
-			found.Wrong = append(found.Wrong, newMissingLayer(l))
+			result.Wrong = append(result.Wrong, newMissingLayer(l))
 		}
 		if !deep {
-			m.count("checking layers", found.Layers, 0, formatDecimal)
+			line.count("checking layers", result.Layers, 0, formatDecimal)
 		}
 		return nil
 	}
@@ -112,17 +112,17 @@ func (a *app) verifyLayers(ctx context.Context, c *config.Config, l *temporarySt
 		if !deep {
 			return backup.Layers(ctx, v, store, name, each)
 		}
-		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { m.count("reading layers", read.Add(n), 0, units.Bytes) })
+		return backup.DeepLayers(ctx, l.State, store, name, each, func(n int64) { line.count("reading layers", read.Add(n), 0, units.Bytes) })
 	}, func(reason error) error { return reason })
 }
 
-func (f *snapshotVerification) write(w io.Writer, l *backup.Loaded) {
+func (v *snapshotVerification) write(w io.Writer, l *backup.Loaded) {
 	_, _ = fmt.Fprintf(w, "valid: cluster %s at index %d, %s (snapshot of index %d, followed by %d log entries)\n",
-		f.State.Cluster, f.State.Index, formatWallTime(l.WallTime), f.State.Snapshot, f.State.Replayed)
-	if f.Layers >= 0 {
-		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them missing or damaged\n", f.Layers, units.Bytes(f.Bytes), len(f.Wrong))
+		v.State.Cluster, v.State.Index, formatWallTime(l.WallTime), v.State.Snapshot, v.State.Replayed)
+	if v.Layers >= 0 {
+		_, _ = fmt.Fprintf(w, "layers: %d, %s, %d of them missing or damaged\n", v.Layers, units.Bytes(v.Bytes), len(v.Wrong))
 	}
-	for _, x := range f.Wrong {
+	for _, x := range v.Wrong {
 		_, _ = fmt.Fprintf(w, "  %s  %s  %s: %s\n", x.Digest, units.Bytes(x.Size), joinNames(x.Repositories), x.Wrong)
 	}
 }

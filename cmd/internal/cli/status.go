@@ -42,14 +42,14 @@ func newStatus(a *app) *cobra.Command {
 			if err != nil {
 				return err
 			}
-			missing := goal.failedToleranceCheck(res)
-			if missing != nil {
-				res.Node.Checks = append(res.Node.Checks, missing)
+			failedCheck := goal.failedToleranceCheck(res)
+			if failedCheck != nil {
+				res.Node.Checks = append(res.Node.Checks, failedCheck)
 			}
-			if err := a.show(res, func(goal io.Writer) { a.writeStatus(goal, res) }); err != nil {
+			if err := a.show(res, func(w io.Writer) { a.writeStatus(w, res) }); err != nil {
 				return err
 			}
-			if !res.GetNode().GetReady() || missing != nil {
+			if !res.GetNode().GetReady() || failedCheck != nil {
 				return &exitError{code: exitUnavailable}
 			}
 			return nil
@@ -63,7 +63,7 @@ func newStatus(a *app) *cobra.Command {
 // statusGoal holds the conditions that `status` checks, and how long it waits for them.
 type statusGoal struct {
 	wait time.Duration
-	// checkTolerance also requires that the cluster can tolerate the number of node failures in tolerance.
+	// checkTolerance is set if --tolerance was given. The cluster must then tolerate that many node failures.
 	checkTolerance bool
 	tolerance      int
 }

@@ -2,7 +2,7 @@ package cli
 
 import "github.com/spf13/cobra"
 
-// newTagRestore returns `tag restore`, which shares its implementation with `restore`.
+// newTagRestore returns `tag restore`, which restorer implements.
 func newTagRestore(a *app) *cobra.Command {
 	r := &restorer{app: a}
 	cmd := r.newCommand(formTag, "Restore a tag to its previous image or an earlier one",

@@ -71,9 +71,9 @@ func (a *app) emptyTrash(cmd *cobra.Command, c verb.Consent, req *adminv1.EmptyT
 	if res.GetValues() == 0 {
 		return a.showf(res, "the trash has no items for %s", target)
 	}
-	text := func(done string) func(io.Writer) {
+	text := func(action string) func(io.Writer) {
 		return func(w io.Writer) {
-			verb.Say(w, "%s %s of %s from the trash", done, verb.Count(res.GetValues(), "value"), target)
+			verb.Say(w, "%s %s of %s from the trash", action, verb.Count(res.GetValues(), "value"), target)
 			if a.writeErasure(w, res.GetErasure()); res.GetErasure().GetRemains() != "" {
 				verb.Warn(w, []string{res.GetErasure().GetRemains()})
 			}
@@ -116,7 +116,8 @@ func addPermanentFlag(cmd *cobra.Command, permanent *bool) {
 	flagAlias(cmd, "for-ever", "permanent")
 }
 
-// writeTrashOutcome writes when deleted content is erased, or until when the command line undo can restore it.
+// writeTrashOutcome writes when deleted content is erased, or until when it can be restored. undo is the command that
+// restores it, without the program name.
 func (a *app) writeTrashOutcome(w io.Writer, r deletionResult, permanent bool, undo string) {
 	switch {
 	case r.GetErasure().GetRemains() != "":

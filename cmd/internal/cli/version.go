@@ -10,7 +10,7 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster"
 )
 
-// release is the version that the linker stamped. Main sets it.
+// release is the version that the linker stamped with -X main.release=v1.2.3. Main sets it.
 var release = ""
 
 // releaseName returns the version that the linker stamped, or else the module version from the build information.

@@ -150,9 +150,9 @@ func newWebhookResend(a *app) *cobra.Command {
 		Args:    func(cmd *cobra.Command, args []string) error { return exactArgs(max(len(args), 1))(cmd, args) },
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name, req.Ids, consent.Yes = args[0], args[1:], consent.Yes || !req.GetDrop()
-			change, done := "send these events again", "events to be sent again"
+			change, result := "send these events again", "events to be sent again"
 			if req.GetDrop() {
-				change, done = "drop these events", "events dropped"
+				change, result = "drop these events", "events dropped"
 			}
 			if yes, err := a.confirmWebhookChange(cmd, consent, args[0], args[1:], change); !yes {
 				return err
@@ -162,9 +162,9 @@ func newWebhookResend(a *app) *cobra.Command {
 				return err
 			}
 			if !req.GetDrop() && res.GetEvents() > 0 {
-				return a.showf(res, "%s: %d; delivered events disappear from `pontoon webhook show %s` within a minute", done, res.GetEvents(), args[0])
+				return a.showf(res, "%s: %d; delivered events disappear from `pontoon webhook show %s` within a minute", result, res.GetEvents(), args[0])
 			}
-			return a.showf(res, "%s: %d", done, res.GetEvents())
+			return a.showf(res, "%s: %d", result, res.GetEvents())
 		},
 	}
 	cmd.Flags().BoolVar(&req.Drop, "drop", false, "drop the events instead of resending them")

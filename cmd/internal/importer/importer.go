@@ -52,7 +52,8 @@ type Options struct {
 	RetryTimeout time.Duration
 }
 
-// Importer is one import into Pontoon. All fields except ShowJSON are required.
+// Importer describes one import into Pontoon. All fields except Registry and ShowJSON are required, and FindSocket is
+// needed only if Registry has no address.
 type Importer struct {
 	Options
 	// Registry is the target. If it has no address, the target is the node whose admin socket FindSocket returns.

@@ -7,8 +7,8 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-// pushTime returns the push time that the source reports for a tag, or else an estimate. The estimate reads the copy in Pontoon,
-// because other registries limit their pulls.
+// pushTime returns the push time that the source reports for a tag, or else an estimate. The estimate reads the copy in
+// Pontoon rather than the source, because other registries rate-limit pulls.
 func (r *run) pushTime(ctx context.Context, im transfer.Image, m transfer.Manifest) (*metav1.PushTime, error) {
 	if source, ok := r.source.(*registry); ok && !r.undatedSource.Load() {
 		switch state, err := source.Inspect(ctx, im.From, im.Tag); {

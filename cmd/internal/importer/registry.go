@@ -92,20 +92,20 @@ func (imp Importer) openSource(ctx context.Context, address, caFile string) (*re
 	if err != nil {
 		return nil, invalidf("SOURCE: %w", err)
 	}
-	written := strings.Contains(address, "://")
-	if !written && u.Path != "" && !strings.HasPrefix(u.Path, "/v2/") {
+	hasScheme := strings.Contains(address, "://")
+	if !hasScheme && u.Path != "" && !strings.HasPrefix(u.Path, "/v2/") {
 		return nil, invalidf("SOURCE contains a path: pass images as separate arguments, as in `%s %s`, or add https:// if the registry is served under a path",
 			u.Host, u.Path[1:])
 	}
 	c := reach.Config{Registry: u.Host, CA: caFile, CertDirs: imp.Registry.CertDirs}
-	if written {
+	if hasScheme {
 		c.Registry = "https://" + u.Host // skip the TLS probe: only the transport is used
 	}
 	client, err := reach.Reach(ctx, c)
 	if err != nil {
 		return nil, invalidf("SOURCE: %w", err)
 	}
-	if !written {
+	if !hasScheme {
 		u.Scheme, _, _ = strings.Cut(client.URL(), "://")
 	}
 	host := u.Host
@@ -154,16 +154,16 @@ func (imp Importer) openTarget(ctx context.Context) (r *registry, err error) {
 
 // checkReachable pings the registry without retries, because a failure at the start is usually a mistake in the
 // arguments. It closes r after a failure.
-func (r *registry) checkReachable(ctx context.Context, flag, withoutTLS string) error {
+func (r *registry) checkReachable(ctx context.Context, caFlag, noTLSAdvice string) error {
 	err := r.Ping(ctx)
 	if err != nil {
 		r.close()
 	}
 	switch {
 	case errors.As(err, new(x509.UnknownAuthorityError)):
-		return fmt.Errorf("%w: specify the CA certificate with %s", err, flag)
+		return fmt.Errorf("%w: specify the CA certificate with %s", err, caFlag)
 	case errors.As(err, new(tls.RecordHeaderError)):
-		return fmt.Errorf("%s does not use TLS: %s", r.client.Host(), withoutTLS)
+		return fmt.Errorf("%s does not use TLS: %s", r.client.Host(), noTLSAdvice)
 	case errors.Is(err, remote.ErrDenied):
 		return fmt.Errorf("%w: the credentials are missing or wrong; run `docker login %s` as the user who runs this command", err, r.client.Host())
 	case transfer.Passing(err):

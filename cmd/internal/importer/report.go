@@ -42,7 +42,7 @@ type summary struct {
 	Error string `json:"error,omitempty"`
 }
 
-// issue is a problem or a note about an image or a repository, which has its name at the source.
+// issue is a problem or a note about an image or a repository. Image is its name at the source.
 type issue struct {
 	Image   string      `json:"image"`
 	Kind    problemKind `json:"kind,omitempty"`
@@ -119,10 +119,10 @@ type report struct {
 	lastDrawn                time.Time
 }
 
-func newReport(p Importer) *report {
-	r := &report{showJSON: p.ShowJSON, out: p.Stdout, err: p.Stderr, show: p.ShowProgress, clear: p.ClearProgress, reported: map[string]bool{}, phase: "copying"}
-	r.summary = summary{DryRun: p.DryRun, Problems: []issue{}, Notes: []issue{}}
-	if p.ShowJSON != nil {
+func newReport(imp Importer) *report {
+	r := &report{showJSON: imp.ShowJSON, out: imp.Stdout, err: imp.Stderr, show: imp.ShowProgress, clear: imp.ClearProgress, reported: map[string]bool{}, phase: "copying"}
+	r.summary = summary{DryRun: imp.DryRun, Problems: []issue{}, Notes: []issue{}}
+	if imp.ShowJSON != nil {
 		r.out, r.err = io.Discard, io.Discard
 	}
 	return r
@@ -208,18 +208,18 @@ func (r *report) problem(name string, err error) (streak int) {
 			return
 		}
 		r.reported[name] = true
-		f := issue{sanitize(name), classify(err), sanitize(err.Error())}
-		if r.unavailableStreak++; f.Kind != kindUnavailable {
+		problem := issue{sanitize(name), classify(err), sanitize(err.Error())}
+		if r.unavailableStreak++; problem.Kind != kindUnavailable {
 			r.unavailableStreak = 0
 		}
-		r.Problems, streak = append(r.Problems, f), r.unavailableStreak
-		r.printLine(r.err, "%s: %s", f.Image, f.Message)
+		r.Problems, streak = append(r.Problems, problem), r.unavailableStreak
+		r.printLine(r.err, "%s: %s", problem.Image, problem.Message)
 	})
 	return streak
 }
 
-// failed reports whether the image has failed or was skipped.
-func (r *report) failed(im transfer.Image) bool {
+// isReported reports whether the image has failed or was skipped.
+func (r *report) isReported(im transfer.Image) bool {
 	r.mu.Lock()
 	defer r.mu.Unlock()
 	return r.reported[imageName(im)]

@@ -50,7 +50,7 @@ func (r *run) copyAndCompare(ctx context.Context) error {
 	}
 	r.report.comparing()
 	return r.walk(ctx, func(ctx context.Context, im transfer.Image) error {
-		if r.report.failed(im) {
+		if r.report.isReported(im) {
 			return nil
 		}
 		err := transfer.Insist(ctx, r.RetryTimeout, func() error { return r.compare(ctx, im) })
@@ -151,8 +151,8 @@ func (r *run) handleError(ctx context.Context, name string, err error) error {
 const maxUnavailable = 16
 
 func (r *run) bothRespond(ctx context.Context) bool {
-	source, remote := r.source.(*registry)
-	return r.target.Ping(ctx) == nil && (!remote || source.Ping(ctx) == nil)
+	source, isRegistry := r.source.(*registry)
+	return r.target.Ping(ctx) == nil && (!isRegistry || source.Ping(ctx) == nil)
 }
 
 // repositories returns the selected repositories. It reads the catalog only if a pattern requires that.
@@ -188,13 +188,13 @@ func (r *run) images(ctx context.Context, repository string, matched map[string]
 	wanted, excluded := covering(r.wanted, repository), covering(r.excluded, repository)
 	tags, untagged, err := r.list(ctx, repository, wanted)
 	add := func(tag string, d meta.Digest) {
-		taken := false
+		selected := false
 		for _, s := range wanted {
 			if s.matchesTag(tag) || d != "" && s.digest == d {
-				matched[s.text], taken = true, true
+				matched[s.text], selected = true, true
 			}
 		}
-		if taken && !slices.ContainsFunc(excluded, func(s selector) bool { return s.matchesTag(tag) }) {
+		if selected && !slices.ContainsFunc(excluded, func(s selector) bool { return s.matchesTag(tag) }) {
 			all = append(all, transfer.Image{From: repository, Tag: tag, Digest: d, Overwrite: r.Overwrite})
 		}
 	}
@@ -204,8 +204,8 @@ func (r *run) images(ctx context.Context, repository string, matched map[string]
 		}
 		return nil, err
 	}
-	// Signature tags go last, because they are copied with their images. Only those whose image is missing or untagged
-	// remain.
+	// Add signature tags last, because they are copied with their images. By then, only signatures whose image is missing
+	// or untagged still need copying.
 	for _, last := range []bool{false, true} {
 		for _, tag := range tags {
 			if last == (meta.SubjectOfTag(tag) != "") {
@@ -257,8 +257,8 @@ func (r *run) list(ctx context.Context, repository string, wanted []selector) (t
 	return slices.Compact(tags), slices.Compact(untagged), nil
 }
 
-// listedSource saves three requests to the source for each manifest. It uses the tag list to know which cosign tags do
-// not exist.
+// listedSource is a source that uses the tag list to know which cosign tags do not exist. This avoids three requests to
+// the source for each manifest.
 type listedSource struct {
 	transfer.Source
 	signatures *sync.Map

@@ -51,8 +51,8 @@ func parseSelector(text string) (s selector, err error) {
 	name, digest, pinned := strings.Cut(s.text, "@")
 	var tagged bool
 	s.name, s.tag, tagged = strings.Cut(name, ":")
-	// An access pattern must start with a project, but a selector need not. The prefix "x/" changes no other rule of the
-	// syntax.
+	// CheckPattern requires a pattern to start with a project, but a selector may start with a wildcard. Adding the
+	// prefix "x/" lifts only that rule.
 	switch {
 	case policy.CheckPattern("x/"+s.name) != nil:
 		return s, fmt.Errorf("got %q, expected a lowercase repository name, where * matches any characters except a slash, "+

@@ -61,18 +61,18 @@ func openCredentialFiles(host string) (files credentialFiles, _ error) {
 	if err != nil {
 		return nil, err
 	}
-	others := false
+	hasOtherLogins := false
 	for _, path := range podman {
 		f, err := openCredentialFile(path)
 		if err != nil {
 			return nil, err
 		}
-		files, others = append(files, f), others || len(f.CredentialHelpers) > 0
+		files, hasOtherLogins = append(files, f), hasOtherLogins || len(f.CredentialHelpers) > 0
 		for name := range f.AuthConfigs {
-			others = others || name != host
+			hasOtherLogins = hasOtherLogins || name != host
 		}
 	}
-	if docker == "" || others && isAbsent(docker) && os.Getenv("DOCKER_CONFIG") == "" {
+	if docker == "" || hasOtherLogins && isAbsent(docker) && os.Getenv("DOCKER_CONFIG") == "" {
 		return files, nil
 	}
 	f, err := openCredentialFile(docker)

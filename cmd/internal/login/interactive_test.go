@@ -45,10 +45,10 @@ func TestAnIssuerIsHeldToItsNameAndToHTTPS(t *testing.T) {
 // urlRecorder sends the query of each printed URL to the channel.
 type urlRecorder chan url.Values
 
-func (s urlRecorder) Write(text []byte) (int, error) {
+func (rec urlRecorder) Write(text []byte) (int, error) {
 	_, query, _ := strings.Cut(strings.TrimSpace(string(text)), "?")
 	values, err := url.ParseQuery(query)
-	s <- values
+	rec <- values
 	return len(text), err
 }
 

@@ -71,7 +71,7 @@ func (r Registry) Login(ctx context.Context, o Options, stdin io.Reader, prompts
 		return s, nil, err
 	}
 	if err := o.storeSession(ctx, r, files, s); err != nil {
-		_, _ = r.revoke(ctx, credential{s.Username, s.Password}) // if this fails, the secret expires unused
+		_, _ = r.revoke(ctx, credential{s.Username, s.Password}) // the secret was not stored, so revoke it; if this fails, it expires unused
 		return s, nil, err
 	}
 	return s, files.names(), nil
@@ -95,8 +95,8 @@ func (o Options) storeSession(ctx context.Context, r Registry, files credentialF
 		return fmt.Errorf("--robot: %s does not trust this ID token, which belongs to %s", o.Robot, Printable(s.Subject))
 	}
 	var previous []credential
-	if !strings.HasPrefix(s.Subject, "robot:") { // jobs may share a file, and another job may be pushing
-		previous, _ = files.erase(ctx, r.Host()) // store reports a file that cannot be written
+	if !strings.HasPrefix(s.Subject, "robot:") { // keep a robot's previous secret valid: another job that shares the file may be pushing with it
+		previous, _ = files.erase(ctx, r.Host()) // if a file cannot be written, the call of store below reports it
 	}
 	err := files.store(ctx, r.Host(), credential{s.Username, s.Password})
 	for _, c := range previous {

@@ -10,8 +10,8 @@ import (
 )
 
 const (
-	// minMembers is the number of pods that stay members however few replicas there are. Fewer members tolerate no
-	// failure.
+	// minMembers is the number of pods that stay members even if the StatefulSet has fewer replicas, because a smaller
+	// cluster tolerates no failure.
 	minMembers = 3
 	// unknownReplicas means that the replica count could not be read.
 	unknownReplicas = -1
@@ -47,8 +47,8 @@ type scale struct {
 	replicas int
 }
 
-// surplus returns the ordinal of a node whose pod is being scaled down, and 0 for any other node.
-func (s scale) surplus(name string) int {
+// surplusOrdinal returns the pod ordinal of the named node if a scale-down removes its pod, and 0 otherwise.
+func (s scale) surplusOrdinal(name string) int {
 	number, inSet := strings.CutPrefix(name, s.set+"-")
 	ordinal, err := strconv.Atoi(number)
 	if !inSet || err != nil || strconv.Itoa(ordinal) != number || s.replicas <= 0 || ordinal < max(s.replicas, minMembers) {
@@ -62,16 +62,16 @@ func (s scale) surplus(name string) int {
 // Members that are being scaled down leave before other nodes stop, and one at a time, so that no node relies on a vote
 // that is about to disappear.
 func decide(s scale, status *adminv1.GetStatusResponse) step {
-	own := s.surplus(status.GetNode().GetName())
-	var self, before, unreachable *adminv1.Member
+	selfOrdinal := s.surplusOrdinal(status.GetNode().GetName())
+	var self, leavesFirst, unreachable *adminv1.Member
 	for _, m := range status.GetMembers() {
-		switch ordinal := s.surplus(m.GetName()); {
+		switch ordinal := s.surplusOrdinal(m.GetName()); {
 		case m.GetId() == status.GetNode().GetId():
 			self = m
 		case ordinal > 0 && !m.GetReachable():
 			unreachable = m
-		case ordinal > own:
-			before = m
+		case ordinal > selfOrdinal:
+			leavesFirst = m
 		}
 	}
 	switch tolerance := status.GetCluster().GetFailureTolerance(); {
@@ -80,20 +80,20 @@ func decide(s scale, status *adminv1.GetStatusResponse) step {
 	case self == nil:
 		return step{action: stop, reason: "the node does not respond, or is not in a cluster", uncertain: true}
 	case tolerance < 0 || self.GetLastContact() == nil || self.GetLastContact().AsDuration() > maxLeaderSilence:
-		if own > 0 {
+		if selfOrdinal > 0 {
 			return step{reason: "the node is being scaled down, but cannot leave without a leader"}
 		}
 		return step{action: stop, reason: "the node is not part of a quorum", uncertain: true}
 	case unreachable != nil:
 		return step{action: remove, member: unreachable.GetId(), reason: unreachable.GetName() + " is being scaled down and does not respond", uncertain: true}
-	case before != nil:
-		return step{reason: before.GetName() + " is being scaled down and must leave first"}
-	case own > 0:
+	case leavesFirst != nil:
+		return step{reason: leavesFirst.GetName() + " is being scaled down and must leave first"}
+	case selfOrdinal > 0:
 		return step{action: leave, reason: fmt.Sprintf("the node leaves: %s has %d replicas", s.set, s.replicas)}
 	case self.GetVoter() && tolerance == 0:
 		return step{reason: "the other nodes have no quorum without this node"}
 	}
 	// A pod beyond the first minMembers may have to leave, so keep trying to read the replica count for a while.
-	unsure := s.replicas == unknownReplicas && scale{s.set, minMembers}.surplus(status.GetNode().GetName()) > 0
-	return step{action: stop, reason: "the other nodes have a quorum without this node", uncertain: unsure}
+	uncertain := s.replicas == unknownReplicas && scale{s.set, minMembers}.surplusOrdinal(status.GetNode().GetName()) > 0
+	return step{action: stop, reason: "the other nodes have a quorum without this node", uncertain: uncertain}
 }

@@ -59,7 +59,7 @@ func (h hook) run(ctx context.Context, wait time.Duration) error {
 			}
 		}
 		if !time.Now().Before(end) {
-			if s.surplus(status.GetNode().GetName()) > 0 {
+			if s.surplusOrdinal(status.GetNode().GetName()) > 0 {
 				return forceLeave(ctx, node)
 			}
 			if rejected != nil {

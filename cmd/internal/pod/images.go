@@ -24,10 +24,10 @@ const (
 
 // Image is an image that a pod uses.
 type Image struct {
-	// Reference is a digest, or a tag if the pod's node has not reported a digest.
+	// Reference is a digest, or a tag if the pod's Kubernetes node has not reported a digest.
 	Repository, Reference string
-	// Otherwise is the reference in the pod's spec. It is set if the node reported the digest for another repository, so
-	// that this repository may not have the digest.
+	// Otherwise is a fallback for Reference: the reference in the pod's spec. It is set if the Kubernetes node reported
+	// the digest under another repository, in which case this repository may lack the digest.
 	Otherwise string
 }
 
@@ -160,15 +160,15 @@ func (c *Census) readPod(dec *json.Decoder) error {
 // addContainer adds the image in a container's spec and the image that it runs. An id without "@" is the digest of a
 // configuration, and does not identify a manifest.
 func (c *Census) addContainer(image, id string) {
-	asked, runs := c.parseImage(image), c.parseImage(id)
-	_, digest, known := strings.Cut(id, "@")
-	if known {
-		c.add(runs)
+	requested, running := c.parseImage(image), c.parseImage(id)
+	_, digest, hasDigest := strings.Cut(id, "@")
+	if hasDigest {
+		c.add(running)
 	}
-	if !known || strings.Contains(image, "@") {
-		c.add(asked)
-	} else if asked.Repository != runs.Repository { // a node that has an image under several names may report any of them
-		c.add(Image{asked.Repository, digest, asked.Reference})
+	if !hasDigest || strings.Contains(image, "@") {
+		c.add(requested)
+	} else if requested.Repository != running.Repository { // Kubernetes may report any of the names that it has for an image
+		c.add(Image{requested.Repository, digest, requested.Reference})
 	}
 }
 
@@ -183,9 +183,9 @@ func (c *Census) add(i Image) {
 
 // parseImage splits the name of an image from this registry. It returns the zero Image for another registry.
 func (c *Census) parseImage(image string) Image {
-	plain := func(host string) string { return strings.TrimSuffix(strings.ToLower(host), ":443") }
+	normalize := func(host string) string { return strings.TrimSuffix(strings.ToLower(host), ":443") }
 	host, rest, _ := strings.Cut(image, "/")
-	if !slices.ContainsFunc(c.Hosts, func(h string) bool { return plain(h) == plain(host) }) {
+	if !slices.ContainsFunc(c.Hosts, func(h string) bool { return normalize(h) == normalize(host) }) {
 		return Image{}
 	}
 	rest, digest, _ := strings.Cut(rest, "@")

@@ -70,7 +70,7 @@ func TestAPodWaitsStopsOrLeaves(t *testing.T) {
 
 func TestMembersThatAreNoPodsOfTheSetAreNeverSurplus(t *testing.T) {
 	for _, name := range []string{"", "7", "q-7", "p-x-7", "p-07", "p-+7", "p--7"} {
-		if (scale{"p", 3}).surplus(name) != 0 {
+		if (scale{"p", 3}).surplusOrdinal(name) != 0 {
 			t.Errorf("%q would be removed", name)
 		}
 	}

@@ -9,7 +9,7 @@ import (
 	"net/url"
 )
 
-// maxResponseSize is the most bytes that are read of a Scale or a Status, which are much smaller.
+// maxResponseSize is the maximum number of bytes that are read of a Scale or a Status object. Both are much smaller.
 const maxResponseSize = 1 << 16
 
 // statefulSet is the StatefulSet that this pod belongs to. Only the API server has a current replica count. A number in

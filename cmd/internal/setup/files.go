@@ -40,7 +40,7 @@ type file struct {
 
 // files generates all files in memory.
 func (p *Plan) files() (all []file, err error) {
-	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.ownCertificate, p.store, p.balancerFile} {
+	for _, part := range []func() ([]file, error){p.configuration, p.secret, p.login, p.userCertificate, p.store, p.balancerFile} {
 		files, err := part()
 		if err != nil {
 			return nil, err
@@ -92,9 +92,9 @@ func (p *Plan) login() (_ []file, err error) {
 	return []file{{usersFile, fmt.Appendf(nil, "%s:%s\n", p.User, hash), true}}, err
 }
 
-// ownCertificate reads the operator's certificate and key. It rejects a certificate that clients would reject even if
-// they trusted its CA.
-func (p *Plan) ownCertificate() ([]file, error) {
+// userCertificate reads the certificate and key that the operator supplied. It rejects a certificate that clients would
+// reject even if they trusted its CA.
+func (p *Plan) userCertificate() ([]file, error) {
 	if p.CertificateFile == "" {
 		return nil, nil
 	}
@@ -110,10 +110,10 @@ func (p *Plan) ownCertificate() ([]file, error) {
 	if err != nil {
 		return nil, flagError("--certificate and --key", err)
 	}
-	itself := x509.NewCertPool()
-	itself.AddCert(pair.Leaf)
+	roots := x509.NewCertPool()
+	roots.AddCert(pair.Leaf)
 	for _, name := range p.Names {
-		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: itself, DNSName: name}); err != nil {
+		if _, err := pair.Leaf.Verify(x509.VerifyOptions{Roots: roots, DNSName: name}); err != nil {
 			return nil, flagError("--certificate", err)
 		}
 	}

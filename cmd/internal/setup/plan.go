@@ -53,7 +53,7 @@ type Plan struct {
 
 // missingFlags returns the required flags that have no value.
 func (p *Plan) missingFlags() (flags []string) {
-	for flag, lacks := range map[string]bool{
+	for flag, missing := range map[string]bool{
 		"--hosts":                len(p.Hosts) == 0,
 		"--name":                 len(p.Names) == 0,
 		"--user":                 p.User == "",
@@ -65,7 +65,7 @@ func (p *Plan) missingFlags() (flags []string) {
 		"--certificate":          p.CertificateFile == "" && (p.KeyFile != "" || p.EndsTLS()),
 		"--key":                  p.KeyFile == "" && (p.CertificateFile != "" || p.EndsTLS()),
 	} {
-		if lacks {
+		if missing {
 			flags = append(flags, flag)
 		}
 	}

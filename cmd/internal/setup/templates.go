@@ -107,8 +107,8 @@ func (p *Plan) Resolves() bool {
 	return slices.ContainsFunc(p.Hosts, func(host string) bool { return !isAddress(host) })
 }
 
-// IPv6 reports whether the plan contains an IPv6 address. Without IPv6, a load balancer that listens on it might not
-// start.
+// IPv6 reports whether the plan contains an IPv6 address. The load balancer listens on IPv6 only then, because it might
+// not start on a host without IPv6.
 func (p *Plan) IPv6() bool {
 	return slices.ContainsFunc(slices.Concat(p.Names, p.Hosts, p.From), func(a string) bool { return strings.Contains(a, ":") })
 }

@@ -15,7 +15,8 @@ import (
 // noGroup makes the files readable only by their owner.
 const noGroup = -1
 
-// nodesGroup returns the ID of the group "pontoon" if it exists and this process runs as root, and noGroup otherwise.
+// nodesGroup returns the ID of the group "pontoon", which the systemd unit runs the node with. It returns noGroup if the
+// group does not exist, or if this process is not root and so may be unable to assign files to it.
 func nodesGroup() int {
 	if g, err := user.LookupGroup("pontoon"); err == nil && os.Geteuid() == 0 {
 		if id, err := strconv.Atoi(g.Gid); err == nil {
