@@ -52,60 +52,60 @@ var errRefused = errors.New("refused")
 //
 //	no cluster ─► cluster discovered: Join ───────────────────────────────────────┐
 //	          └─► none: pledge ─► founder: all pledged ─► claim store ─► bootstrap ─► member ─► announce
-func (f *bootstrapper) run(ctx context.Context) error {
-	for f.dir.currentIdentity().ClusterID == "" {
-		if err := f.attempt(ctx); ctx.Err() != nil {
+func (b *bootstrapper) run(ctx context.Context) error {
+	for b.dir.currentIdentity().ClusterID == "" {
+		if err := b.attempt(ctx); ctx.Err() != nil {
 			return nil
 		} else if errors.Is(err, errRefused) {
 			return err
 		} else if err != nil {
-			f.reportWaiting(ctx, err)
+			b.reportWaiting(ctx, err)
 		}
-		if !f.cfg.waitInterval(ctx, bootstrapInterval) {
+		if !b.cfg.waitInterval(ctx, bootstrapInterval) {
 			return nil
 		}
 	}
-	f.phase.set("waiting for the first read index")
-	f.registration.updateGossip()
-	return f.registration.announce(ctx)
+	b.phase.set("waiting for the first read index")
+	b.registration.updateGossip()
+	return b.registration.announce(ctx)
 }
 
 // reportWaiting logs each new reason for waiting. A store failure is a warning, because starting other nodes does not fix
 // it.
-func (f *bootstrapper) reportWaiting(ctx context.Context, err error) {
-	what, level := err.Error(), slog.LevelInfo
+func (b *bootstrapper) reportWaiting(ctx context.Context, err error) {
+	reason, level := err.Error(), slog.LevelInfo
 	if errors.Is(err, errClaim) {
 		level = slog.LevelWarn
 	}
-	if f.phase.get() != what {
-		f.phase.set(what)
-		f.log.Log(ctx, level, "not in a cluster yet", "reason", what)
+	if b.phase.get() != reason {
+		b.phase.set(reason)
+		b.log.Log(ctx, level, "not in a cluster yet", "reason", reason)
 	}
 }
 
 // attempt tries once to join or bootstrap a cluster. The error describes what the node is waiting for.
-func (f *bootstrapper) attempt(ctx context.Context) error {
-	expect, err := f.cfg.expectedNodes(ctx)
+func (b *bootstrapper) attempt(ctx context.Context) error {
+	expect, err := b.cfg.expectedNodes(ctx)
 	if err != nil {
 		return fmt.Errorf("%w: %w", errRefused, err)
 	}
-	if as := f.dir.currentIdentity().Founding; as != nil {
-		return f.bootstrap(ctx, *as)
+	if newCluster := b.dir.currentIdentity().Founding; newCluster != nil {
+		return b.bootstrap(ctx, *newCluster)
 	}
-	discovered, err := f.describePeers(ctx)
+	discovered, err := b.describePeers(ctx)
 	if err != nil {
 		return err
 	}
-	joined, err := f.tryJoin(ctx, discovered)
+	joined, err := b.tryJoin(ctx, discovered)
 	if joined || err != nil {
 		return err
 	}
-	return f.negotiate(ctx, expect, discovered)
+	return b.negotiate(ctx, expect, discovered)
 }
 
 // describePeers calls Describe on every node that gossip has discovered.
-func (f *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1.DescribeResponse, error) {
-	if f.gossip == nil {
+func (b *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1.DescribeResponse, error) {
+	if b.gossip == nil {
 		return nil, nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
@@ -113,15 +113,15 @@ func (f *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	discovered, silent := map[string]*clusterv1.DescribeResponse{}, map[string]string{}
-	peers := f.gossip.Peers()
+	peers := b.gossip.Peers()
 	for _, p := range peers {
 		wg.Go(func() {
-			d, err := f.peers.describe(ctx, p.ID)
+			d, err := b.peers.describe(ctx, p.ID)
 			mu.Lock()
 			defer mu.Unlock()
 			if err != nil {
 				silent[p.ID] = p.ClusterID
-				f.log.Debug("a discovered node is not responding", "peer", p.ID, "address", p.NodeAddr, "error", err)
+				b.log.Debug("a discovered node is not responding", "peer", p.ID, "address", p.NodeAddr, "error", err)
 				return
 			}
 			discovered[p.ID] = d
@@ -136,8 +136,8 @@ func (f *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1
 	if len(silent) > 0 {
 		reason := "it was discovered by gossip, but its node address does not respond"
 		// Containers on different hosts often have the same address, each in its own network.
-		if slices.ContainsFunc(peers, func(p gossip.Peer) bool { _, is := silent[p.ID]; return is && p.NodeAddr == f.advertise }) {
-			reason = "it advertises " + f.advertise + ", the same address as this node: set cluster.advertise on each node to the address where the others reach it"
+		if slices.ContainsFunc(peers, func(p gossip.Peer) bool { _, is := silent[p.ID]; return is && p.NodeAddr == b.advertise }) {
+			reason = "it advertises " + b.advertise + ", the same address as this node: set cluster.advertise on each node to the address where the others reach it"
 		}
 		return nil, fmt.Errorf("waiting for %s to respond: %s", strings.Join(slices.Sorted(maps.Keys(silent)), ", "), reason)
 	}
@@ -145,7 +145,7 @@ func (f *bootstrapper) describePeers(ctx context.Context) (map[string]*clusterv1
 }
 
 // tryJoin joins a discovered cluster, if there is one. Joining always takes precedence over bootstrapping.
-func (f *bootstrapper) tryJoin(ctx context.Context, discovered map[string]*clusterv1.DescribeResponse) (bool, error) {
+func (b *bootstrapper) tryJoin(ctx context.Context, discovered map[string]*clusterv1.DescribeResponse) (bool, error) {
 	members := map[string][]string{}
 	for id, s := range discovered {
 		if c := s.GetClusterId(); c != "" {
@@ -156,23 +156,23 @@ func (f *bootstrapper) tryJoin(ctx context.Context, discovered map[string]*clust
 	switch {
 	case len(ids) == 0:
 		return false, nil
-	case f.cfg.ClusterID != "" && members[f.cfg.ClusterID] == nil:
-		return false, fmt.Errorf("ClusterID is %s, but only %s was discovered: check cluster.id", f.cfg.ClusterID, strings.Join(ids, " and "))
-	case f.cfg.ClusterID != "":
-		return true, f.join(ctx, members[f.cfg.ClusterID])
+	case b.cfg.ClusterID != "" && members[b.cfg.ClusterID] == nil:
+		return false, fmt.Errorf("ClusterID is %s, but only %s was discovered: check cluster.id", b.cfg.ClusterID, strings.Join(ids, " and "))
+	case b.cfg.ClusterID != "":
+		return true, b.join(ctx, members[b.cfg.ClusterID])
 	case len(ids) > 1: // for example, an old cluster and one restored from its backup
 		return false, fmt.Errorf("discovered %d clusters, %s: set cluster.id to the cluster to join", len(ids), strings.Join(ids, " and "))
 	}
-	return true, f.join(ctx, members[ids[0]])
+	return true, b.join(ctx, members[ids[0]])
 }
 
 // join sends Join to the members in turn, and follows redirects to the leader.
-func (f *bootstrapper) join(ctx context.Context, members []string) error {
+func (b *bootstrapper) join(ctx context.Context, members []string) error {
 	slices.Sort(members)
 	err := error(errors.New("no member of the cluster responded"))
-	for asked := 0; len(members) > 0 && asked < 2*maxExpect; asked++ {
+	for attempts := 0; len(members) > 0 && attempts < 2*maxExpect; attempts++ {
 		var resp *clusterv1.JoinResponse
-		if resp, err = f.sendJoin(ctx, members[0]); err != nil {
+		if resp, err = b.sendJoin(ctx, members[0]); err != nil {
 			if refusal.Is(err) && !refusal.IsUnavailable(err) && meta.KindOf(err) != metav1.Kind_KIND_OUTCOME_UNKNOWN {
 				return fmt.Errorf("join cluster: %w by node %s: %w", errRefused, members[0], err)
 			}
@@ -180,7 +180,7 @@ func (f *bootstrapper) join(ctx context.Context, members []string) error {
 			continue
 		}
 		if resp.GetAdmitted() {
-			return f.saveMembership(resp)
+			return b.saveMembership(resp)
 		}
 		members = members[1:]
 		if leader := resp.GetLeaderId(); leader != "" {
@@ -191,47 +191,47 @@ func (f *bootstrapper) join(ctx context.Context, members []string) error {
 	return fmt.Errorf("join cluster: %w", err)
 }
 
-func (f *bootstrapper) sendJoin(ctx context.Context, id string) (*clusterv1.JoinResponse, error) {
-	peer, err := f.peers.client(id)
+func (b *bootstrapper) sendJoin(ctx context.Context, id string) (*clusterv1.JoinResponse, error) {
+	peer, err := b.peers.client(id)
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, 5*rpcTimeout)
 	defer cancel()
-	resp, err := peer.Join(ctx, &clusterv1.JoinRequest{Node: f.registration.row(), ClusterId: f.cfg.ClusterID, PrivateStore: f.cfg.PrivateStore})
+	resp, err := peer.Join(ctx, &clusterv1.JoinRequest{Node: b.registration.row(), ClusterId: b.cfg.ClusterID, PrivateStore: b.cfg.PrivateStore})
 	return resp, refusal.FromStatus(err)
 }
 
 // saveMembership records the cluster durably. From then on, the leader's RPCs are accepted.
-func (f *bootstrapper) saveMembership(a *clusterv1.JoinResponse) error {
-	seen := map[string]address{}
-	for _, m := range a.GetNodes() {
-		seen[m.GetId()] = address{Node: m.GetAddress(), Gossip: m.GetGossipAddress()}
+func (b *bootstrapper) saveMembership(resp *clusterv1.JoinResponse) error {
+	addresses := map[string]address{}
+	for _, m := range resp.GetNodes() {
+		addresses[m.GetId()] = address{Node: m.GetAddress(), Gossip: m.GetGossipAddress()}
 	}
-	if err := f.dir.saveAddresses(seen); err != nil {
+	if err := b.dir.saveAddresses(addresses); err != nil {
 		return err
 	}
-	_, err := f.dir.updateIdentity(func(i *identity) bool {
-		i.ClusterID, i.Incarnation = a.GetClusterId(), a.GetIncarnation()
+	_, err := b.dir.updateIdentity(func(i *identity) bool {
+		i.ClusterID, i.Incarnation = resp.GetClusterId(), resp.GetIncarnation()
 		return true
 	})
 	if err == nil {
-		f.log.Info("joined a cluster", "cluster", a.GetClusterId())
+		b.log.Info("joined a cluster", "cluster", resp.GetClusterId())
 	}
 	return err
 }
 
 // negotiate updates this node's pledge. If this node is the founder and all members agree, it bootstraps the cluster.
-func (f *bootstrapper) negotiate(ctx context.Context, expect int, discovered map[string]*clusterv1.DescribeResponse) error {
-	if f.cfg.ClusterID != "" { // a new cluster would have another ID
-		return fmt.Errorf("waiting for a node of cluster %s (cluster.id)", f.cfg.ClusterID)
+func (b *bootstrapper) negotiate(ctx context.Context, expect int, discovered map[string]*clusterv1.DescribeResponse) error {
+	if b.cfg.ClusterID != "" { // a new cluster would have another ID
+		return fmt.Errorf("waiting for a node of cluster %s (cluster.id)", b.cfg.ClusterID)
 	}
-	seen := map[string]*pledge{}
+	pledges := map[string]*pledge{}
 	for id, s := range discovered {
-		seen[id] = pledgeOf(s.GetPledge())
+		pledges[id] = pledgeOf(s.GetPledge())
 	}
-	ident, err := f.dir.updateIdentity(func(i *identity) bool {
-		next := choosePledge(f.id, expect, i.Pledge, seen)
+	ident, err := b.dir.updateIdentity(func(i *identity) bool {
+		next := choosePledge(b.id, expect, i.Pledge, pledges)
 		if i.Founding != nil || i.ClusterID != "" || next == nil || next.equal(i.Pledge) {
 			return false
 		}
@@ -242,19 +242,19 @@ func (f *bootstrapper) negotiate(ctx context.Context, expect int, discovered map
 	case err != nil:
 		return err
 	case ident.Pledge == nil:
-		return fmt.Errorf("waiting for %d nodes to form a cluster, %d discovered%s", expect, len(discovered)+1, f.describeAbsent())
-	case ident.Pledge.Founder != f.id && discovered[ident.Pledge.Founder] == nil:
+		return fmt.Errorf("waiting for %d nodes to form a cluster, %d discovered%s", expect, len(discovered)+1, b.describeAbsent())
+	case ident.Pledge.Founder != b.id && discovered[ident.Pledge.Founder] == nil:
 		return fmt.Errorf("waiting for node %s, which is unreachable, to bootstrap the cluster of %s%s",
 			ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "), startOverAdvice)
-	case ident.Pledge.Founder != f.id:
+	case ident.Pledge.Founder != b.id:
 		return fmt.Errorf("waiting for node %s to bootstrap the cluster of %s", ident.Pledge.Founder, strings.Join(ident.Pledge.Members, ", "))
 	case len(ident.Pledge.Members) != expect:
 		return fmt.Errorf("this node agreed to form a cluster of %d nodes, but cluster.expect is now %d: empty the data directory to start over", len(ident.Pledge.Members), expect)
 	}
-	if err := f.confirmPledges(ctx, ident.Pledge); err != nil {
+	if err := b.confirmPledges(ctx, ident.Pledge); err != nil {
 		return err
 	}
-	ident, err = f.dir.updateIdentity(func(i *identity) bool {
+	ident, err = b.dir.updateIdentity(func(i *identity) bool {
 		if i.Founding != nil || !i.Pledge.equal(ident.Pledge) {
 			return false
 		}
@@ -264,33 +264,33 @@ func (f *bootstrapper) negotiate(ctx context.Context, expect int, discovered map
 	if err != nil || ident.Founding == nil {
 		return err
 	}
-	return f.bootstrap(ctx, *ident.Founding)
+	return b.bootstrap(ctx, *ident.Founding)
 }
 
 // describeAbsent lists the join addresses that gossip has not reached, with the reasons.
-func (f *bootstrapper) describeAbsent() string {
-	if f.gossip == nil {
+func (b *bootstrapper) describeAbsent() string {
+	if b.gossip == nil {
 		return ""
 	}
-	ident := f.gossip.Absent()
-	if len(ident) == 0 {
+	absent := b.gossip.Absent()
+	if len(absent) == 0 {
 		return ""
 	}
-	return ": " + strings.Join(ident[:min(len(ident), maxExpect)], "; ")
+	return ": " + strings.Join(absent[:min(len(absent), maxExpect)], "; ")
 }
 
 // confirmPledges verifies that every member has durably made the pledge p.
-func (f *bootstrapper) confirmPledges(ctx context.Context, p *pledge) error {
+func (b *bootstrapper) confirmPledges(ctx context.Context, p *pledge) error {
 	for _, id := range p.Members {
-		if id == f.id {
+		if id == b.id {
 			continue
 		}
-		peer, err := f.peers.client(id)
+		peer, err := b.peers.client(id)
 		if err != nil {
 			return err
 		}
-		ask, cancel := context.WithTimeout(ctx, rpcTimeout)
-		resp, err := peer.Pledge(ask, &clusterv1.PledgeRequest{Pledge: p.proto()})
+		callCtx, cancel := context.WithTimeout(ctx, rpcTimeout)
+		resp, err := peer.Pledge(callCtx, &clusterv1.PledgeRequest{Pledge: p.proto()})
 		cancel()
 		if err != nil {
 			return fmt.Errorf("waiting for node %s to agree to form the cluster: %w%s", id, refusal.FromStatus(err), startOverAdvice)
@@ -303,47 +303,47 @@ func (f *bootstrapper) confirmPledges(ctx context.Context, p *pledge) error {
 }
 
 // bootstrap claims the store and bootstraps Raft with this node as the only voter. Every step is idempotent.
-func (f *bootstrapper) bootstrap(ctx context.Context, as founding) error {
-	if err := f.claimStore(ctx, as); err != nil {
+func (b *bootstrapper) bootstrap(ctx context.Context, newCluster founding) error {
+	if err := b.claimStore(ctx, newCluster); err != nil {
 		return err
 	}
-	err := f.raft.current().BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
-		Suffrage: raft.Voter, ID: raft.ServerID(f.id), Address: raft.ServerAddress(f.id),
+	err := b.raft.current().BootstrapCluster(raft.Configuration{Servers: []raft.Server{{
+		Suffrage: raft.Voter, ID: raft.ServerID(b.id), Address: raft.ServerAddress(b.id),
 	}}}).Error()
 	if err != nil && !errors.Is(err, raft.ErrCantBootstrap) { // already bootstrapped before a crash
 		return fmt.Errorf("bootstrap: %w", err)
 	}
-	_, err = f.dir.updateIdentity(func(i *identity) bool {
-		i.ClusterID, i.Incarnation = as.ClusterID, 1
+	_, err = b.dir.updateIdentity(func(i *identity) bool {
+		i.ClusterID, i.Incarnation = newCluster.ClusterID, 1
 		return true
 	})
 	if err == nil {
-		f.log.Info("bootstrapped a new cluster", "cluster", as.ClusterID, "epoch", as.Epoch)
+		b.log.Info("bootstrapped a new cluster", "cluster", newCluster.ClusterID, "epoch", newCluster.Epoch)
 	}
 	return err
 }
 
 // claimStore writes the ownership marker. If another cluster owns the store, the error stops the node.
-func (f *bootstrapper) claimStore(ctx context.Context, as founding) error {
-	if f.cfg.Mark == nil {
+func (b *bootstrapper) claimStore(ctx context.Context, newCluster founding) error {
+	if b.cfg.Mark == nil {
 		return nil
 	}
 	ctx, cancel := context.WithTimeout(ctx, claimTimeout)
 	defer cancel()
-	owner, epoch, err := f.cfg.Mark.Owner(ctx)
+	owner, epoch, err := b.cfg.Mark.Owner(ctx)
 	if err == nil && owner == "" {
-		claimErr := f.cfg.Mark.Claim(ctx, as.ClusterID, as.Epoch)
+		claimErr := b.cfg.Mark.Claim(ctx, newCluster.ClusterID, newCluster.Epoch)
 		if claimErr == nil {
 			return nil
 		}
-		if owner, epoch, err = f.cfg.Mark.Owner(ctx); err == nil && owner == "" {
+		if owner, epoch, err = b.cfg.Mark.Owner(ctx); err == nil && owner == "" {
 			err = claimErr
 		}
 	}
 	switch {
 	case err != nil:
 		return fmt.Errorf("%w: %w", errClaim, err)
-	case owner != as.ClusterID:
+	case owner != newCluster.ClusterID:
 		return otherOwnerError(owner, epoch)
 	}
 	return nil

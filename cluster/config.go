@@ -20,7 +20,7 @@ import (
 )
 
 // CommandVersion is the newest version of commands and rows that this release supports. OldestVersion is the oldest
-// cluster version that this release can join (META-7).
+// command version that a cluster may have for this release to join it (META-7).
 const (
 	CommandVersion = meta.NewestVersion
 	OldestVersion  = 1
@@ -114,8 +114,8 @@ type Config struct {
 	// previous release can be reinstalled. The leader's value applies.
 	ManualUpgrade bool
 
-	// LogBytes limits the size of the Raft log on disk. A larger log is compacted to half this size. A follower that lags
-	// further behind receives a snapshot of the whole state. At least 64 KiB. Default 512 MiB.
+	// LogBytes limits the size of the Raft log on disk. A larger log is compacted to half this size. A follower that
+	// needs entries older than those receives a snapshot of the whole state. At least 64 KiB. Default 512 MiB.
 	LogBytes int64
 
 	// ReadsOffline is how long a node without a quorum serves content by digest from its local state, measured from when
@@ -131,7 +131,7 @@ type Config struct {
 	TimeScale float64
 
 	// MinFree is the required free space under DataDir, in bytes. Below it, the node avoids leadership and is not ready.
-	// Below a quarter of it, the node stops taking part in Raft. Zero disables the check.
+	// Below a quarter of it, the node also rejects heartbeats and votes. Zero disables the check.
 	MinFree int64
 	// Ballast is the size in bytes of a file that reserves space for starting on a full disk. Zero disables it. See
 	// Space.
@@ -255,7 +255,8 @@ func (c *Config) validateBounds() error {
 	case c.Settings == nil:
 		return errors.New("cluster: Settings are required")
 	case c.Settings.GetGrace() < 1 || c.Settings.GetUploadLifetime() < 1:
-		// The state machine would reject OpenTerm, and the leader would retry forever.
+		// The state machine would reject the OpenTerm command that carries such settings, and the leader would retry it
+		// forever.
 		return fmt.Errorf("cluster: Settings have a grace of %d ns and an upload lifetime of %d ns, both must be at least 1",
 			c.Settings.GetGrace(), c.Settings.GetUploadLifetime())
 	case min(c.Settings.GetDeleteDelay(), c.Settings.GetEventCount(), c.Settings.GetEventAge()) < 0:

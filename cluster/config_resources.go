@@ -24,9 +24,9 @@ type Share struct {
 // stateOptions returns the options for every state store that a node opens.
 func stateOptions(cfg *Config, log *slog.Logger, watch *disk.Watch, fatal func(error)) kv.Options {
 	share := cfg.Share
-	watched := func(what string) func() {
-		done := watch.Begin(what)
-		end := cfg.StateDisk(what)
+	watched := func(op string) func() {
+		done := watch.Begin(op)
+		end := cfg.StateDisk(op)
 		return func() { end(); done() }
 	}
 	return kv.Options{

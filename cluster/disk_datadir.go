@@ -55,23 +55,23 @@ type dataDirWatch struct {
 
 // run stops the node if its data directory, log or state was removed, moved, unmounted or replaced. The files stay open,
 // so the loss would otherwise go unnoticed until the next start. Other file system errors and hangs are not handled here.
-func (t *dataDirWatch) run(ctx context.Context) error {
-	before := ""
-	return every(ctx, t.cfg.scaleInterval(dataDirInterval), func(ctx context.Context) error {
-		done := t.disk.Begin("check the data directory")
-		problem := t.missing()
+func (w *dataDirWatch) run(ctx context.Context) error {
+	lastProblem := ""
+	return every(ctx, w.cfg.scaleInterval(dataDirInterval), func(ctx context.Context) error {
+		done := w.disk.Begin("check the data directory")
+		problem := w.missing()
 		done()
-		if problem == "" || before == "" {
-			before = problem
+		if problem == "" || lastProblem == "" {
+			lastProblem = problem
 			return nil
 		}
-		err := t.lossError(problem)
-		t.space.Take(err)
-		if _, isLeader := t.raft.isLeader(); isLeader {
+		err := w.lossError(problem)
+		w.space.Take(err)
+		if _, isLeader := w.raft.isLeader(); isLeader {
 			ctx, cancel := context.WithTimeout(ctx, dataDirTransferTimeout)
 			defer cancel()
-			if failed := t.transfer.stepDown(ctx); failed != nil {
-				t.log.Warn("failed to transfer leadership; the other nodes will elect a leader", "error", failed)
+			if transferErr := w.transfer.stepDown(ctx); transferErr != nil {
+				w.log.Warn("failed to transfer leadership; the other nodes will elect a leader", "error", transferErr)
 			}
 		}
 		return err
@@ -80,31 +80,31 @@ func (t *dataDirWatch) run(ctx context.Context) error {
 
 // missing describes the part of the data directory that is missing or was replaced. It returns "" if it finds no such
 // part.
-func (t *dataDirWatch) missing() string {
-	root := t.dir.path
-	if lock, err := t.dir.lock.Stat(); err == nil {
-		t.dir.firstSeen.Store("LOCK", lock)
+func (w *dataDirWatch) missing() string {
+	root := w.dir.path
+	if lock, err := w.dir.lock.Stat(); err == nil {
+		w.dir.firstSeen.Store("LOCK", lock)
 	}
 	names := []string{"LOCK", "node.json", logFile, tailFile}
-	if t.cfg.stateMemory == nil {
-		state := filepath.Base(t.stores.At())
+	if w.cfg.stateMemory == nil {
+		state := filepath.Base(w.stores.At())
 		names = append(names, state, filepath.Join(state, "LOCK"))
 	}
 	for _, name := range names {
-		now, err := os.Stat(filepath.Join(root, name))
+		info, err := os.Stat(filepath.Join(root, name))
 		switch {
 		case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
-			_, gone := os.Stat(root)
-			_, bare := os.Stat(filepath.Join(root, "node.json"))
+			_, rootErr := os.Stat(root)
+			_, identityErr := os.Stat(filepath.Join(root, "node.json"))
 			switch {
-			case errors.Is(gone, fs.ErrNotExist):
+			case errors.Is(rootErr, fs.ErrNotExist):
 				return "it was removed, moved or unmounted"
-			case errors.Is(bare, fs.ErrNotExist) && name == "LOCK":
+			case errors.Is(identityErr, fs.ErrNotExist) && name == "LOCK":
 				return "it was emptied, or is hidden by another file system that was mounted or unmounted there"
 			}
 			return name + " is missing from it"
 		case err != nil || name == "node.json": // every save replaces node.json
-		case !t.dir.isSameFile(name, now):
+		case !w.dir.isSameFile(name, info):
 			return name + " is a different file now: the directory was replaced"
 		}
 	}
@@ -113,21 +113,21 @@ func (t *dataDirWatch) missing() string {
 
 // lossError returns an ErrTaken error with advice for the operator. If a copy has replaced the directory, lossError marks
 // the copy so that no node starts on it.
-func (t *dataDirWatch) lossError(problem string) error {
-	root, left := t.dir.path, identity{}
+func (w *dataDirWatch) lossError(problem string) error {
+	root, found := w.dir.path, identity{}
 	advice := "restart the node: it continues with the remaining files, or reports what is missing"
-	log, lerr := os.Stat(filepath.Join(root, logFile))
-	switch err := disk.ReadJSON(filepath.Join(root, "node.json"), &left); {
+	logInfo, lerr := os.Stat(filepath.Join(root, logFile))
+	switch err := disk.ReadJSON(filepath.Join(root, "node.json"), &found); {
 	case errors.Is(err, fs.ErrNotExist), errors.Is(err, syscall.ENOTDIR):
 		advice = "if it was only moved or unmounted, put it back before the next start; otherwise that start creates a new node, which replaces this node in the cluster"
-		if config, _ := t.roster.committedConfiguration(); len(config.Servers) == 1 && lerr != nil {
+		if config, _ := w.roster.committedConfiguration(); len(config.Servers) == 1 && lerr != nil {
 			return fmt.Errorf("%w: %s was in use by this node, and %s; %w: put it back, or restore a backup there, before the next start; otherwise that start "+
 				"creates a new node with an empty registry", ErrTaken, root, problem, ErrOnly)
 		}
-	case err == nil && lerr == nil && !t.dir.isSameFile(logFile, log) && left.NodeID == t.id:
+	case err == nil && lerr == nil && !w.dir.isSameFile(logFile, logInfo) && found.NodeID == w.id:
 		advice = "empty it and let the node join as a new node"
-		left.Departed = &departure{How: departedCopy, When: time.Now()}
-		if err := disk.WriteJSON(filepath.Join(root, "node.json"), left); err != nil {
+		found.Departed = &departure{How: departedCopy, When: time.Now()}
+		if err := disk.WriteJSON(filepath.Join(root, "node.json"), found); err != nil {
 			advice += fmt.Sprintf("; never start a node on this copy (marking it as a copy failed: %v)", err)
 		}
 	}
@@ -135,19 +135,19 @@ func (t *dataDirWatch) lossError(problem string) error {
 }
 
 // isSameFile reports whether a file is the one that this process first saw under its name.
-func (d *directory) isSameFile(name string, now os.FileInfo) bool {
-	first, _ := d.firstSeen.LoadOrStore(name, now)
-	return os.SameFile(first.(os.FileInfo), now) // firstSeen holds no other type
+func (d *directory) isSameFile(name string, info os.FileInfo) bool {
+	first, _ := d.firstSeen.LoadOrStore(name, info)
+	return os.SameFile(first.(os.FileInfo), info) // firstSeen holds no other type
 }
 
 // addCause adds to a "file not found" error that the data directory has disappeared, if it has. For other errors it does
 // not access the disk, which may be hanging.
-func (t *dataDirWatch) addCause(err error) error {
+func (w *dataDirWatch) addCause(err error) error {
 	if !errors.Is(err, fs.ErrNotExist) || errors.Is(err, ErrTaken) {
 		return err
 	}
-	if problem := t.missing(); problem != "" {
-		return fmt.Errorf("%w (%w)", t.lossError(problem), err)
+	if problem := w.missing(); problem != "" {
+		return fmt.Errorf("%w (%w)", w.lossError(problem), err)
 	}
 	return err
 }

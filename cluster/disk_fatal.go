@@ -25,22 +25,22 @@ type fatalHandler struct {
 }
 
 // fatal implements kv.Options.Fatal. The first call does not return, and later calls block.
-func (e *fatalHandler) fatal(err error) {
-	e.once.Do(func() { abort(e.cfg, e.log, e.addCause(err)) })
+func (h *fatalHandler) fatal(err error) {
+	h.once.Do(func() { abort(h.cfg, h.log, h.addCause(err)) })
 }
 
 // addCause adds to err that the data directory has disappeared, if that can be determined in time.
-func (e *fatalHandler) addCause(err error) error {
-	taken := e.dirWatch.Load()
-	if taken == nil {
+func (h *fatalHandler) addCause(err error) error {
+	dirWatch := h.dirWatch.Load()
+	if dirWatch == nil {
 		return err
 	}
 	if errors.Is(err, fs.ErrNotExist) {
 		time.Sleep(removalDelay)
 	}
 	cause := callWithTimeout(func() error {
-		if problem := taken.missing(); problem != "" {
-			return taken.lossError(problem)
+		if problem := dirWatch.missing(); problem != "" {
+			return dirWatch.lossError(problem)
 		}
 		return nil
 	})

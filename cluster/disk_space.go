@@ -43,23 +43,23 @@ func (n *Node) AfterLook(callback func(free int64)) {
 // run tracks the space level, maintains the ballast file, and transfers leadership while space is low.
 func (s *spaceWatch) run(ctx context.Context) error {
 	lastWarning := ""
-	for before := disk.Roomy; ; {
-		now := s.check(&lastWarning)
+	for previous := disk.Roomy; ; {
+		level := s.check(&lastWarning)
 		for _, callback := range s.callbacks {
 			callback(s.space.Last().Free)
 		}
 		switch {
-		case now != before && now == disk.Roomy:
+		case level != previous && level == disk.Roomy:
 			s.log.Info("disk space is available again: this node resumes normal operation")
-		case now > before:
-			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can", "error", s.space.Low(), "raft", map[bool]string{true: "out", false: "follows"}[now == disk.Full])
+		case level > previous:
+			s.log.Error("low disk space: this node is not ready, and becomes leader only if no other node can", "error", s.space.Low(), "raft", map[bool]string{true: "out", false: "follows"}[level == disk.Full])
 		}
-		before = now
-		if _, isLeader := s.raft.isLeader(); isLeader && now > disk.Roomy {
+		previous = level
+		if _, isLeader := s.raft.isLeader(); isLeader && level > disk.Roomy {
 			s.transferLeadership(ctx)
 		}
 		next := lowSpaceInterval
-		if now == disk.Roomy {
+		if level == disk.Roomy {
 			next = pace.Next(s.cfg.scaleInterval(spaceInterval))
 		}
 		if !pace.Sleep(ctx, next) {

@@ -13,7 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/meta/kv"
 )
 
-// diskGate keeps a node that cannot write out of Raft, and terminates the process if the disk hangs for too long.
+// diskGate keeps a node that cannot write from leading or voting, and terminates the process if the disk hangs for too
+// long.
 type diskGate struct {
 	cfg    *Config
 	log    *slog.Logger
@@ -22,10 +23,11 @@ type diskGate struct {
 	stores *state.Stores
 }
 
-// checkWritable returns an error while the disk hangs or is full. The node then neither votes nor acknowledges entries.
+// checkWritable returns an error while the disk hangs or is full. The node then sends no Raft RPCs, and rejects
+// heartbeats, votes and snapshots.
 func (g *diskGate) checkWritable() error {
-	if what, took := g.disk.Oldest(); took > gateAfter {
-		return stallError(g.cfg.DataDir, what, took.Round(time.Millisecond), g.stores.Trouble())
+	if op, took := g.disk.Oldest(); took > gateAfter {
+		return stallError(g.cfg.DataDir, op, took.Round(time.Millisecond), g.stores.Trouble())
 	}
 	return g.space.Closed()
 }
@@ -96,8 +98,8 @@ func abort(cfg *Config, log *slog.Logger, err error) {
 func (g *diskGate) watch(ctx context.Context) error {
 	return every(ctx, disk.TickEvery, func(context.Context) error {
 		g.disk.Tick(time.Now())
-		if what, took := g.disk.Stuck(); took > abortAfter {
-			err := fmt.Errorf("%w; the process exits so that the other nodes detect the failure; restart it after you fix the problem", stallError(g.cfg.DataDir, what, took.Round(time.Second), g.stores.Trouble()))
+		if op, took := g.disk.Stuck(); took > abortAfter {
+			err := fmt.Errorf("%w; the process exits so that the other nodes detect the failure; restart it after you fix the problem", stallError(g.cfg.DataDir, op, took.Round(time.Second), g.stores.Trouble()))
 			abort(g.cfg, g.log, err)
 			return err
 		}

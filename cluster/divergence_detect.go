@@ -80,18 +80,18 @@ type stateRepair struct {
 }
 
 // run compares hashes periodically and repairs a diverged state.
-func (h *stateRepair) run(ctx context.Context) error {
-	if h.host == nil {
+func (r *stateRepair) run(ctx context.Context) error {
+	if r.host == nil {
 		return nil // a standalone node never has peers
 	}
-	wait := min(initialCompareInterval, h.cfg.compareInterval)
+	wait := min(initialCompareInterval, r.cfg.compareInterval)
 	for {
-		if h.compare(ctx) {
-			wait = h.cfg.compareInterval
+		if r.compare(ctx) {
+			wait = r.cfg.compareInterval
 		}
-		if h.integrity.diverged.Load() != nil {
-			wait = min(initialCompareInterval, h.cfg.compareInterval)
-			h.advanceRepair(ctx)
+		if r.integrity.diverged.Load() != nil {
+			wait = min(initialCompareInterval, r.cfg.compareInterval)
+			r.advanceRepair(ctx)
 		}
 		if !pace.Wait(ctx, wait) {
 			return nil
@@ -100,65 +100,65 @@ func (h *stateRepair) run(ctx context.Context) error {
 }
 
 // compare fetches the voters' hashes, records a divergence, and reports whether a majority agrees on a hash.
-func (h *stateRepair) compare(ctx context.Context) bool {
-	if h.integrity.diverged.Load() != nil {
+func (r *stateRepair) compare(ctx context.Context) bool {
+	if r.integrity.diverged.Load() != nil {
 		return false
 	}
-	own := map[uint64]string{}
-	indexes := h.state.NotedIndexes(maxHashIndexes)
+	localHashes := map[uint64]string{}
+	indexes := r.state.NotedIndexes(maxHashIndexes)
 	for _, index := range indexes {
-		if sum, err := h.state.HashAt(index); err == nil {
-			own[index] = string(sum)
+		if sum, err := r.state.HashAt(index); err == nil {
+			localHashes[index] = string(sum)
 		}
 	}
-	if len(own) == 0 {
+	if len(localHashes) == 0 {
 		return false
 	}
-	voters := voters(h.raft.configuration())
-	v := compareHashes(h.id, own, voters, h.fetchHashes(ctx, voters, indexes))
+	voters := voters(r.raft.configuration())
+	v := compareHashes(r.id, localHashes, voters, r.fetchHashes(ctx, voters, indexes))
 	switch v.result {
 	case noMajority:
-		h.cfg.Metrics.Diverged(false)
-		h.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; see "+
+		r.cfg.Metrics.Diverged(false)
+		r.log.Error("the states of the voters diverged and no majority agrees, so no node is stopped. Compare the states when all voters are reachable; see "+
 			"deploy/docs/admin/failures.md, \"A node's state diverged\"", "index", v.index, "hashes", v.shortHashes())
 	case othersDiverged:
-		h.cfg.Metrics.Diverged(false)
-		h.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically", "index", v.index, "odd", v.differing)
+		r.cfg.Metrics.Diverged(false)
+		r.log.Warn("the state of another voter diverged from the majority; that node replaces its state automatically", "index", v.index, "odd", v.differing)
 	case selfDiverged:
-		h.cfg.Metrics.Diverged(true)
-		h.log.Error("the state of this node diverged from the majority: the node stops serving and replaces its state", "index", v.index, "hashes", v.shortHashes())
-		h.integrity.diverged.Store(&divergence{index: v.index, majorityHash: v.majorityHash, applied: h.applied()})
+		r.cfg.Metrics.Diverged(true)
+		r.log.Error("the state of this node diverged from the majority: the node stops serving and replaces its state", "index", v.index, "hashes", v.shortHashes())
+		r.integrity.diverged.Store(&divergence{index: v.index, majorityHash: v.majorityHash, applied: r.applied()})
 	}
 	return v.result != hashesMissing && v.result != noMajority
 }
 
 // fetchHashes returns the other voters' hashes by node ID and index. It omits voters that do not respond.
-func (h *stateRepair) fetchHashes(ctx context.Context, voters []string, indexes []uint64) map[string]map[uint64]string {
+func (r *stateRepair) fetchHashes(ctx context.Context, voters []string, indexes []uint64) map[string]map[uint64]string {
 	ctx, cancel := context.WithTimeout(ctx, rpcTimeout)
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	responses := map[string]map[uint64]string{}
 	for _, v := range voters {
-		if v == h.id {
+		if v == r.id {
 			continue
 		}
 		wg.Go(func() {
-			peer, err := h.peers.client(v)
+			peer, err := r.peers.client(v)
 			if err != nil {
 				return
 			}
-			a, err := peer.Hashes(ctx, &clusterv1.HashesRequest{Indexes: indexes})
+			resp, err := peer.Hashes(ctx, &clusterv1.HashesRequest{Indexes: indexes})
 			if err != nil {
 				return
 			}
-			notes := map[uint64]string{}
-			for _, note := range a.GetNotes() {
-				notes[note.GetIndex()] = string(note.GetSha256())
+			hashes := map[uint64]string{}
+			for _, note := range resp.GetNotes() {
+				hashes[note.GetIndex()] = string(note.GetSha256())
 			}
 			mu.Lock()
 			defer mu.Unlock()
-			responses[v] = notes
+			responses[v] = hashes
 		})
 	}
 	wg.Wait()
@@ -189,9 +189,9 @@ type comparison struct {
 	byNode       map[string]string // node ID → hash
 }
 
-func (v comparison) shortHashes() map[string]string {
+func (c comparison) shortHashes() map[string]string {
 	short := map[string]string{}
-	for id, sum := range v.byNode {
+	for id, sum := range c.byNode {
 		short[id] = hex.EncodeToString([]byte(sum))[:16]
 	}
 	return short
@@ -199,22 +199,22 @@ func (v comparison) shortHashes() map[string]string {
 
 // compareHashes evaluates the newest index at which a majority of the voters agrees. The hash is a chain, so a difference
 // persists at all later indexes. Only voters count, and a voter that did not respond counts as not agreeing.
-func compareHashes(self string, own map[uint64]string, voters []string, responses map[string]map[uint64]string) comparison {
-	indexes := make([]uint64, 0, len(own))
-	for index := range own {
+func compareHashes(self string, localHashes map[uint64]string, voters []string, responses map[string]map[uint64]string) comparison {
+	indexes := make([]uint64, 0, len(localHashes))
+	for index := range localHashes {
 		indexes = append(indexes, index)
 	}
 	slices.Sort(indexes)
 	slices.Reverse(indexes)
 	tie := comparison{result: hashesMissing}
 	for _, index := range indexes {
-		v := tallyHashes(self, own[index], index, voters, responses)
+		v := tallyHashes(self, localHashes[index], index, voters, responses)
 		switch {
 		case v.majorityHash == "" && len(v.differing) > 0 && tie.result == hashesMissing:
 			v.result = noMajority
 			tie = v
 		case v.majorityHash == "": // too few voters have reached this index
-		case v.majorityHash != own[index]:
+		case v.majorityHash != localHashes[index]:
 			v.result = selfDiverged
 			return v
 		case tie.result == noMajority:
@@ -232,13 +232,13 @@ func compareHashes(self string, own map[uint64]string, voters []string, response
 
 // tallyHashes counts the hashes at one index. In the result, majorityHash is empty if no hash has a majority, and
 // differing lists the voters whose hash differs from this node's.
-func tallyHashes(self, own string, index uint64, voters []string, responses map[string]map[uint64]string) comparison {
-	v := comparison{index: index, byNode: map[string]string{self: own}}
+func tallyHashes(self, localHash string, index uint64, voters []string, responses map[string]map[uint64]string) comparison {
+	v := comparison{index: index, byNode: map[string]string{self: localHash}}
 	votes := map[string]int{}
 	for _, id := range voters {
 		sum, ok := responses[id][index]
 		if id == self {
-			sum, ok = own, true
+			sum, ok = localHash, true
 		}
 		if ok {
 			v.byNode[id] = sum
@@ -249,7 +249,7 @@ func tallyHashes(self, own string, index uint64, voters []string, responses map[
 		if votes[sum] > len(voters)/2 {
 			v.majorityHash = sum
 		}
-		if sum != own {
+		if sum != localHash {
 			v.differing = append(v.differing, id)
 		}
 	}

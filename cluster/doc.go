@@ -28,5 +28,5 @@
 //     (META-9).
 //   - There is no protection against a malicious peer that holds the cluster secret.
 //
-// DESIGN.md explains the mechanisms and their costs.
+// DESIGN.md explains the mechanisms and their costs, and defines terms such as witness, opened term and address book.
 package cluster

@@ -82,8 +82,8 @@ func (v *voterJob) run(ctx context.Context, l Leadership) error {
 }
 
 // AutopilotConfig returns autopilot's settings. It is called before every evaluation.
-func (p *autopilotDelegate) AutopilotConfig() *autopilot.Config {
-	c := p.cfg
+func (d *autopilotDelegate) AutopilotConfig() *autopilot.Config {
+	c := d.cfg
 	return &autopilot.Config{
 		CleanupDeadServers: true,
 		// This covers several heartbeats, so that a busy machine is not mistaken for a dead one.
@@ -94,45 +94,45 @@ func (p *autopilotDelegate) AutopilotConfig() *autopilot.Config {
 }
 
 // KnownServers returns all members, with their names from the address book.
-func (p *autopilotDelegate) KnownServers() map[raft.ServerID]*autopilot.Server {
+func (d *autopilotDelegate) KnownServers() map[raft.ServerID]*autopilot.Server {
 	names := map[string]*metav1.Node{}
-	for _, m := range p.roster.nodes() {
+	for _, m := range d.roster.nodes() {
 		names[m.GetId()] = m
 	}
 	known := map[raft.ServerID]*autopilot.Server{}
-	config := p.raft.configuration()
-	p.syncMembers(config)
+	config := d.raft.configuration()
+	d.syncMembers(config)
 	for _, s := range config.Servers {
 		status := autopilot.NodeAlive
-		if p.isDead(string(s.ID)) {
+		if d.isDead(string(s.ID)) {
 			status = autopilot.NodeFailed
 		}
 		known[s.ID] = &autopilot.Server{ID: s.ID, Address: s.Address, Name: names[string(s.ID)].GetName(), NodeStatus: status,
-			NodeType: autopilot.NodeVoter, IsLeader: string(s.ID) == p.id}
+			NodeType: autopilot.NodeVoter, IsLeader: string(s.ID) == d.id}
 	}
 	return known
 }
 
 // syncMembers starts tracking new members and drops those that have left the configuration.
-func (p *autopilotDelegate) syncMembers(c raft.Configuration) {
-	p.mu.Lock()
-	defer p.mu.Unlock()
+func (d *autopilotDelegate) syncMembers(c raft.Configuration) {
+	d.mu.Lock()
+	defer d.mu.Unlock()
 	lastContact := make(map[string]time.Time, len(c.Servers))
-	p.order = p.order[:0]
+	d.order = d.order[:0]
 	for _, s := range c.Servers {
 		id := string(s.ID)
-		at, known := p.lastContact[id]
+		at, known := d.lastContact[id]
 		if !known {
 			at = time.Now()
 		}
-		lastContact[id], p.order = at, append(p.order, id)
+		lastContact[id], d.order = at, append(d.order, id)
 	}
-	p.lastContact = lastContact
-	maps.DeleteFunc(p.lastStats, func(id string, _ autopilot.ServerStats) bool { _, member := lastContact[id]; return !member })
+	d.lastContact = lastContact
+	maps.DeleteFunc(d.lastStats, func(id string, _ autopilot.ServerStats) bool { _, member := lastContact[id]; return !member })
 }
 
 // FetchServerStats queries all members concurrently. A member that does not respond is reported as unhealthy.
-func (p *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
+func (d *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[raft.ServerID]*autopilot.Server) map[raft.ServerID]*autopilot.ServerStats {
 	// Autopilot allows half of its interval, which may be too short for a busy node.
 	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), healthTimeout)
 	defer cancel()
@@ -141,7 +141,7 @@ func (p *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[ra
 	var wg sync.WaitGroup
 	for id := range servers {
 		wg.Go(func() {
-			s := p.fetchStats(ctx, string(id))
+			s := d.fetchStats(ctx, string(id))
 			mu.Lock()
 			defer mu.Unlock()
 			stats[id] = s
@@ -153,44 +153,44 @@ func (p *autopilotDelegate) FetchServerStats(ctx context.Context, servers map[ra
 
 // fetchStats returns one member's statistics. LastContact is negative if the member does not respond, which autopilot
 // treats as unhealthy.
-func (p *autopilotDelegate) fetchStats(ctx context.Context, id string) *autopilot.ServerStats {
-	if s := p.cachedStats(id); s != nil {
+func (d *autopilotDelegate) fetchStats(ctx context.Context, id string) *autopilot.ServerStats {
+	if s := d.cachedStats(id); s != nil {
 		return s
 	}
-	h, err := p.health.fetch(ctx, id)
+	h, err := d.health.fetch(ctx, id)
 	if err != nil {
 		return &autopilot.ServerStats{LastContact: -1}
 	}
 	// A voter needs the log, and a node that serves requests must also have applied it.
 	s := autopilot.ServerStats{LastContact: time.Duration(h.GetLastContact()), LastTerm: h.GetLastLogTerm(), LastIndex: min(h.GetLastLog(), h.GetApplied())}
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	p.lastContact[id], p.lastStats[id] = time.Now(), s
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	d.lastContact[id], d.lastStats[id] = time.Now(), s
 	return &s
 }
 
 // cachedStats returns the previous statistics of a member that was fully caught up and responds to heartbeats, if nothing
 // was written since. It returns nil if the member must be queried.
-func (p *autopilotDelegate) cachedStats(id string) *autopilot.ServerStats {
-	if p.host == nil || id == p.id {
+func (d *autopilotDelegate) cachedStats(id string) *autopilot.ServerStats {
+	if d.host == nil || id == d.id {
 		return nil
 	}
-	lastContact := p.host.Raft().Heard(p.term, id)
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	s, asked := p.lastStats[id]
-	if !asked || s.LastIndex < p.raft.current().LastIndex() || time.Since(lastContact) > p.cfg.scaleInterval(autopilotInterval) {
+	lastContact := d.host.Raft().Heard(d.term, id)
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	s, cached := d.lastStats[id]
+	if !cached || s.LastIndex < d.raft.current().LastIndex() || time.Since(lastContact) > d.cfg.scaleInterval(autopilotInterval) {
 		return nil
 	}
-	p.lastContact[id], s.LastContact = lastContact, time.Since(lastContact)
+	d.lastContact[id], s.LastContact = lastContact, time.Since(lastContact)
 	return &s
 }
 
 // sinceContact returns the time since a member last responded.
-func (p *autopilotDelegate) sinceContact(id string) time.Duration {
-	p.mu.Lock()
-	defer p.mu.Unlock()
-	at, known := p.lastContact[id]
+func (d *autopilotDelegate) sinceContact(id string) time.Duration {
+	d.mu.Lock()
+	defer d.mu.Unlock()
+	at, known := d.lastContact[id]
 	if !known {
 		return 0
 	}
@@ -198,36 +198,36 @@ func (p *autopilotDelegate) sinceContact(id string) time.Duration {
 }
 
 // isDead reports whether another member may take this member's vote.
-func (p *autopilotDelegate) isDead(id string) bool {
-	return p.sinceContact(id) >= p.cfg.DeadReplace || p.supersededBy(id) != ""
+func (d *autopilotDelegate) isDead(id string) bool {
+	return d.sinceContact(id) >= d.cfg.DeadReplace || d.supersededBy(id) != ""
 }
 
 // isRemovable reports whether the member may be removed once it is a non-voter.
-func (p *autopilotDelegate) isRemovable(id string) bool {
-	return p.sinceContact(id) >= p.cfg.DeadForget || p.supersededBy(id) != ""
+func (d *autopilotDelegate) isRemovable(id string) bool {
+	return d.sinceContact(id) >= d.cfg.DeadForget || d.supersededBy(id) != ""
 }
 
 // supersededBy returns the ID of the node that replaces an unreachable member, or "". That is a node with the same name
 // that joined later, typically the same host with a wiped disk. This is safe because a join is rejected while a member
 // with that name responds (see checkJoin).
-func (p *autopilotDelegate) supersededBy(id string) string {
-	limit := p.cfg.scaleInterval(nameReuseDelay)
-	if p.sinceContact(id) < limit {
+func (d *autopilotDelegate) supersededBy(id string) string {
+	limit := d.cfg.scaleInterval(nameReuseDelay)
+	if d.sinceContact(id) < limit {
 		return ""
 	}
 	names := map[string]string{}
-	for _, m := range p.roster.nodes() {
+	for _, m := range d.roster.nodes() {
 		names[m.GetId()] = m.GetName()
 	}
-	p.mu.Lock()
-	order := slices.Clone(p.order)
-	p.mu.Unlock()
+	d.mu.Lock()
+	order := slices.Clone(d.order)
+	d.mu.Unlock()
 	at := slices.Index(order, id)
 	if at < 0 || names[id] == "" {
 		return ""
 	}
 	for _, other := range order[at+1:] {
-		if names[other] == names[id] && p.sinceContact(other) < limit {
+		if names[other] == names[id] && d.sinceContact(other) < limit {
 			return other
 		}
 	}
@@ -235,10 +235,10 @@ func (p *autopilotDelegate) supersededBy(id string) string {
 }
 
 // candidates converts autopilot's state to the input of chooseVoters.
-func (p *autopilotDelegate) candidates(s *autopilot.State) []candidate {
-	now, wait := time.Now(), p.cfg.scaleInterval(p.cfg.stabilizationTime)
-	counting := len(slices.DeleteFunc(slices.Clone(s.Voters), func(id raft.ServerID) bool { return p.supersededBy(string(id)) != "" }))
-	if len(s.Voters) < p.bootstrapSize() || counting%2 == 0 {
+func (d *autopilotDelegate) candidates(s *autopilot.State) []candidate {
+	now, wait := time.Now(), d.cfg.scaleInterval(d.cfg.stabilizationTime)
+	activeVoters := len(slices.DeleteFunc(slices.Clone(s.Voters), func(id raft.ServerID) bool { return d.supersededBy(string(id)) != "" }))
+	if len(s.Voters) < d.bootstrapSize() || activeVoters%2 == 0 {
 		// The cluster is bootstrapping or a disk was replaced, so promote without delay. A vote that makes the count odd
 		// does not increase the quorum size, and until it is given the cluster tolerates one failure less.
 		wait = 0
@@ -247,7 +247,7 @@ func (p *autopilotDelegate) candidates(s *autopilot.State) []candidate {
 	for id, m := range s.Servers {
 		all = append(all, candidate{
 			id: string(id), voter: m.HasVotingRights(), leader: m.State == autopilot.RaftLeader, healthy: m.Health.Healthy,
-			ready: m.Health.IsStable(now, wait), dead: p.isDead(string(id)), superseded: p.supersededBy(string(id)) != "", since: m.Health.StableSince,
+			ready: m.Health.IsStable(now, wait), dead: d.isDead(string(id)), superseded: d.supersededBy(string(id)) != "", since: m.Health.StableSince,
 		})
 	}
 	return all
@@ -262,62 +262,62 @@ func (v *voterJob) bootstrapSize() int {
 }
 
 // RemoveFailedServer removes a non-voter that has been unreachable for too long or was superseded.
-func (p *autopilotDelegate) RemoveFailedServer(s *autopilot.Server) {
-	reason := fmt.Sprintf("unreachable for %v", p.sinceContact(string(s.ID)).Round(time.Second))
-	if other := p.supersededBy(string(s.ID)); other != "" {
+func (d *autopilotDelegate) RemoveFailedServer(s *autopilot.Server) {
+	reason := fmt.Sprintf("unreachable for %v", d.sinceContact(string(s.ID)).Round(time.Second))
+	if other := d.supersededBy(string(s.ID)); other != "" {
 		reason = "node " + other + " has the same name and replaced it"
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), configChangeTimeout)
 	defer cancel()
-	defer p.removal.lockChanges()()
-	if suffrage, member := suffrageOf(p.raft.configuration(), string(s.ID)); !member || suffrage == raft.Voter {
-		return // it was removed or promoted after autopilot's evaluation
+	defer d.removal.lockChanges()()
+	if suffrage, member := suffrageOf(d.raft.configuration(), string(s.ID)); !member || suffrage == raft.Voter {
+		return // it was removed or promoted after autopilot evaluated it
 	}
-	if err := p.removal.removeMember(ctx, string(s.ID), job.Envelope("system:voters", "")); err != nil {
-		p.log.Warn("failed to remove a dead member; retrying", "member", s.ID, "name", s.Name, "error", err)
+	if err := d.removal.removeMember(ctx, string(s.ID), job.Envelope("system:voters", "")); err != nil {
+		d.log.Warn("failed to remove a dead member; retrying", "member", s.ID, "name", s.Name, "error", err)
 		return
 	}
-	p.log.Warn("removed a dead member", "member", s.ID, "name", s.Name, "reason", reason)
+	d.log.Warn("removed a dead member", "member", s.ID, "name", s.Name, "reason", reason)
 }
 
 // NotifyState logs changes of the failure tolerance, and the cause of every drop.
-func (p *autopilotDelegate) NotifyState(s *autopilot.State) {
+func (d *autopilotDelegate) NotifyState(s *autopilot.State) {
 	if s.Leader == "" {
 		return
 	}
-	p.mu.Lock()
-	before := p.tolerance
-	p.tolerance = s.FailureTolerance
+	d.mu.Lock()
+	before := d.tolerance
+	d.tolerance = s.FailureTolerance
 	if before < 0 { // a new leader knows which members are up only at the second evaluation
-		if p.notified {
+		if d.notified {
 			before = (len(s.Voters) - 1) / 2
 		} else {
-			p.notified, p.tolerance = true, -1
+			d.notified, d.tolerance = true, -1
 		}
 	}
-	p.mu.Unlock()
+	d.mu.Unlock()
 	switch {
 	case before < 0 || before == s.FailureTolerance:
 	case before > s.FailureTolerance:
-		p.log.Warn("failure tolerance dropped", "from", before, "to", s.FailureTolerance, "voters", len(s.Voters), "cause", p.describeToleranceDrop(s))
+		d.log.Warn("failure tolerance dropped", "from", before, "to", s.FailureTolerance, "voters", len(s.Voters), "cause", d.describeToleranceDrop(s))
 	default:
-		p.log.Info("failure tolerance rose", "from", before, "to", s.FailureTolerance, "voters", len(s.Voters))
+		d.log.Info("failure tolerance rose", "from", before, "to", s.FailureTolerance, "voters", len(s.Voters))
 	}
 }
 
 // describeToleranceDrop lists the unhealthy voters or, if there are none, reports the number of voters.
-func (p *autopilotDelegate) describeToleranceDrop(s *autopilot.State) string {
+func (d *autopilotDelegate) describeToleranceDrop(s *autopilot.State) string {
 	var unhealthy []string
 	for _, id := range s.Voters {
 		m := s.Servers[id]
 		if m.Health.Healthy {
 			continue
 		}
-		what := "is lagging or cannot reach the leader"
+		problem := "is lagging or cannot reach the leader"
 		if m.Stats.LastContact < 0 {
-			what = "has not responded for " + p.sinceContact(string(id)).Round(100*time.Millisecond).String()
+			problem = "has not responded for " + d.sinceContact(string(id)).Round(100*time.Millisecond).String()
 		}
-		unhealthy = append(unhealthy, fmt.Sprintf("node %s (%s) %s", id, m.Server.Name, what))
+		unhealthy = append(unhealthy, fmt.Sprintf("node %s (%s) %s", id, m.Server.Name, problem))
 	}
 	if len(unhealthy) == 0 {
 		return fmt.Sprintf("a voter was removed or demoted, %d are left", len(s.Voters))

@@ -42,51 +42,51 @@ type commitNotifier struct {
 //	entry acknowledged or committed ─ no further commit for notifyDelay ─► one empty append to each uninformed follower
 //
 // A follower that is unreachable then learns the commit index from Raft's next append.
-func (t *commitNotifier) run(ctx context.Context) error {
-	if t.host == nil {
+func (n *commitNotifier) run(ctx context.Context) error {
+	if n.host == nil {
 		return nil
 	}
 	for {
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-t.host.Raft().Acknowledged():
-		case <-t.applying: // the leader's own commit may come after the acknowledgement
+		case <-n.host.Raft().Acknowledged():
+		case <-n.applying: // the leader's own commit may come after the acknowledgement
 		}
-		if _, isLeader := t.raft.isLeader(); !isLeader {
+		if _, isLeader := n.raft.isLeader(); !isLeader {
 			continue
 		}
-		for last, now := uint64(0), t.raft.current().CommitIndex(); last != now; last, now = now, t.raft.current().CommitIndex() {
-			if !pace.Sleep(ctx, t.cfg.notifyDelay) {
+		for last, now := uint64(0), n.raft.current().CommitIndex(); last != now; last, now = now, n.raft.current().CommitIndex() {
+			if !pace.Sleep(ctx, n.cfg.notifyDelay) {
 				return nil
 			}
 		}
-		t.notify()
+		n.notify()
 	}
 }
 
 // notify sends the commit index to the followers that have the entry but do not know that it is committed.
-func (t *commitNotifier) notify() {
-	index := t.raft.current().CommitIndex()
-	term, isLeader := t.raft.isLeader()
+func (n *commitNotifier) notify() {
+	index := n.raft.current().CommitIndex()
+	term, isLeader := n.raft.isLeader()
 	if !isLeader {
 		return
 	}
-	uninformed := t.host.Raft().Uninformed(term, index)
+	uninformed := n.host.Raft().Uninformed(term, index)
 	if len(uninformed) == 0 {
 		return
 	}
 	var entry raft.Log
-	if t.logs.GetLog(index, &entry) != nil {
+	if n.logs.GetLog(index, &entry) != nil {
 		return // already compacted, so later commits exist
 	}
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	for _, id := range uninformed {
 		wg.Go(func() {
-			err := t.host.Raft().Tell(id, transport.Commit{Leader: t.id, Term: term, Index: index, EntryTerm: entry.Term})
+			err := n.host.Raft().Tell(id, transport.Commit{Leader: n.id, Term: term, Index: index, EntryTerm: entry.Term})
 			if err != nil {
-				t.log.Debug("failed to notify a follower of a commit; the next append notifies it", "error", err)
+				n.log.Debug("failed to notify a follower of a commit; the next append notifies it", "error", err)
 			}
 		})
 	}

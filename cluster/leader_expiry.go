@@ -33,26 +33,26 @@ type expiryJob struct {
 	counted     int64
 }
 
-func (t *expiryJob) run(ctx context.Context, _ Leadership) error {
-	*t = expiryJob{id: t.id, cfg: t.cfg, ledger: t.ledger}
-	return every(ctx, t.cfg.scaleInterval(expiryInterval), t.pass)
+func (j *expiryJob) run(ctx context.Context, _ Leadership) error {
+	*j = expiryJob{id: j.id, cfg: j.cfg, ledger: j.ledger}
+	return every(ctx, j.cfg.scaleInterval(expiryInterval), j.pass)
 }
 
-func (t *expiryJob) pass(ctx context.Context) error {
-	if err := t.drain(ctx, t.expiredLocks); err != nil {
+func (j *expiryJob) pass(ctx context.Context) error {
+	if err := j.drain(ctx, j.expiredLocks); err != nil {
 		return err
 	}
-	if err := t.drain(ctx, t.expiredUploads); err != nil {
+	if err := j.drain(ctx, j.expiredUploads); err != nil {
 		return err
 	}
-	return t.drain(ctx, t.expiredEvents)
+	return j.drain(ctx, j.expiredEvents)
 }
 
 // drain proposes batches while they are full. One batch per pass could not keep up with a busy registry.
-func (t *expiryJob) drain(ctx context.Context, next func(*meta.View) (*metav1.Command, error)) error {
+func (j *expiryJob) drain(ctx context.Context, next func(*meta.View) (*metav1.Command, error)) error {
 	rhythm := pace.Rhythm{Times: 4, Most: 200 * time.Millisecond, Begun: time.Now()}
 	for range maxExpirySteps {
-		if rows, err := t.step(ctx, next); err != nil || rows < expiryBatch {
+		if rows, err := j.step(ctx, next); err != nil || rows < expiryBatch {
 			return err
 		}
 		if err := rhythm.Rest(ctx); err != nil {
@@ -63,25 +63,25 @@ func (t *expiryJob) drain(ctx context.Context, next func(*meta.View) (*metav1.Co
 }
 
 // step proposes the command that next returns, if any, and returns the number of changed rows.
-func (t *expiryJob) step(ctx context.Context, next func(*meta.View) (*metav1.Command, error)) (int64, error) {
+func (j *expiryJob) step(ctx context.Context, next func(*meta.View) (*metav1.Command, error)) (int64, error) {
 	var c *metav1.Command
-	err := t.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
+	err := j.ledger.View(ctx, meta.Read{}, func(v *meta.View) (err error) {
 		c, err = next(v)
 		return err
 	})
 	if err != nil || c == nil {
 		return 0, err
 	}
-	c.Envelope = job.Envelope("system:tidy", t.id)
-	result, err := t.ledger.Propose(ctx, c)
+	c.Envelope = job.Envelope("system:tidy", j.id)
+	result, err := j.ledger.Propose(ctx, c)
 	rows := result.GetCount().GetRows()
 	if c.GetTrimEvents() != nil {
-		t.counted -= rows
+		j.counted -= rows
 	}
 	return rows, err
 }
 
-func (t *expiryJob) expiredLocks(v *meta.View) (*metav1.Command, error) {
+func (j *expiryJob) expiredLocks(v *meta.View) (*metav1.Command, error) {
 	names, err := v.ExpiredLocks(expiryBatch)
 	if err != nil || len(names) == 0 {
 		return nil, err
@@ -90,15 +90,15 @@ func (t *expiryJob) expiredLocks(v *meta.View) (*metav1.Command, error) {
 }
 
 // expiredUploads scans a limited number of pages for expired uploads, and wraps around after the last page.
-func (t *expiryJob) expiredUploads(v *meta.View) (*metav1.Command, error) {
+func (j *expiryJob) expiredUploads(v *meta.View) (*metav1.Command, error) {
 	var ids []string
 	for range expiryPages {
-		rows, more, err := v.Uploads(t.uploadCursor, expiryBatch)
+		rows, more, err := v.Uploads(j.uploadCursor, expiryBatch)
 		if err != nil {
 			return nil, err
 		}
 		for _, row := range rows {
-			t.uploadCursor = row.ID
+			j.uploadCursor = row.ID
 			if row.GetExpires() <= v.ClusterTime() {
 				ids = append(ids, row.ID)
 			}
@@ -107,7 +107,7 @@ func (t *expiryJob) expiredUploads(v *meta.View) (*metav1.Command, error) {
 			}
 		}
 		if !more {
-			t.uploadCursor = ""
+			j.uploadCursor = ""
 			break
 		}
 	}
@@ -121,16 +121,17 @@ func expireUploads(ids []string) *metav1.Command {
 	return &metav1.Command{Kind: &metav1.Command_ExpireUploads{ExpireUploads: &metav1.ExpireUploads{Ids: ids}}}
 }
 
-// consumerGrace extends the age limit of events that a consumer has not read yet. Their count limit is doubled.
+// consumerGrace extends the age limit of events that an event consumer has not read yet. The count limit for such events
+// is doubled too.
 const consumerGrace = 7 * 24 * time.Hour
 
 // expiredEvents returns a command that trims the oldest events beyond the count or age limit, or nil.
-func (t *expiryJob) expiredEvents(v *meta.View) (*metav1.Command, error) {
+func (j *expiryJob) expiredEvents(v *meta.View) (*metav1.Command, error) {
 	system, err := v.System()
 	if err != nil {
 		return nil, err
 	}
-	if err := t.countEvents(v); err != nil {
+	if err := j.countEvents(v); err != nil {
 		return nil, err
 	}
 	oldest, _, err := v.Events(meta.EventCursor{}, expiryBatch)
@@ -147,7 +148,7 @@ func (t *expiryJob) expiredEvents(v *meta.View) (*metav1.Command, error) {
 		if e.Compare(slowest) > 0 {
 			count, age = 2*count, age+int64(consumerGrace)
 		}
-		if t.counted-int64(trim.Limit) <= count && e.GetClusterTime()+age > v.ClusterTime() {
+		if j.counted-int64(trim.Limit) <= count && e.GetClusterTime()+age > v.ClusterTime() {
 			break
 		}
 		trim.Before, trim.Limit = e.Index+1, trim.Limit+1
@@ -159,9 +160,9 @@ func (t *expiryJob) expiredEvents(v *meta.View) (*metav1.Command, error) {
 }
 
 // countEvents continues counting events from the cursor.
-func (t *expiryJob) countEvents(v *meta.View) error {
-	_, err := job.ReadEvents(v, &t.eventCursor, expiryBatch, expiryPages, func(meta.EventItem) bool {
-		t.counted++
+func (j *expiryJob) countEvents(v *meta.View) error {
+	_, err := job.ReadEvents(v, &j.eventCursor, expiryBatch, expiryPages, func(meta.EventItem) bool {
+		j.counted++
 		return true
 	})
 	return err

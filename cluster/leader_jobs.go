@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// maxClockLag is the longest that the cluster time of an idle cluster may lag.
+	// maxClockLag is the longest time for which the cluster time of an idle cluster may stand still.
 	maxClockLag = time.Minute
 	minClockLag = 50 * time.Millisecond
 )
@@ -38,7 +38,7 @@ func (c *clockJob) run(ctx context.Context, _ Leadership) error {
 		v := c.state.View()
 		behind := time.Duration(now - v.ClusterTime())
 		v.Close()
-		if behind < longest*5/8 { // reached at the third check, or the fourth on a busy machine
+		if behind < longest*5/8 { // checks are longest/4 apart, so the third passes this, or the fourth on a busy machine
 			return nil
 		}
 		// Trimming the events before index 0 is a no-op.

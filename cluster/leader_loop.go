@@ -109,7 +109,7 @@ func (l *leaderLoop) leadTerm(ctx context.Context, term uint64) error {
 		g.Go(func() error { l.runJob(ctx, d, Leadership{Term: term}); return nil })
 	}
 	l.awaitTermEnd(ctx, term)
-	l.term.opened.Store(nil) // now, without waiting for the jobs to stop
+	l.term.opened.Store(nil) // before waiting for the jobs, so that a slow job cannot keep the term open
 	end(errLeadershipLost)
 	return g.Wait()
 }
@@ -117,7 +117,7 @@ func (l *leaderLoop) leadTerm(ctx context.Context, term uint64) error {
 func (l *leaderLoop) awaitTermEnd(ctx context.Context, term uint64) {
 	for {
 		next := l.leaderChanges.next()
-		if now, isLeader := l.raft.isLeader(); !isLeader || now != term {
+		if current, isLeader := l.raft.isLeader(); !isLeader || current != term {
 			return
 		}
 		select {
@@ -177,14 +177,14 @@ func clusterClock(state *meta.State) (clock int64, fresh bool, err error) {
 }
 
 // runJob runs a leader job, with retries, until it succeeds or ctx ends.
-func (l *leaderLoop) runJob(ctx context.Context, d Duty, in Leadership) {
+func (l *leaderLoop) runJob(ctx context.Context, d Duty, leadership Leadership) {
 	backoff := job.Backoff{Initial: l.cfg.scaleInterval(jobRetryInitial), Max: jobRetryMax}
 	for wait := backoff.Initial; ; wait = backoff.Next(wait) {
-		err := runRecovering(ctx, d, in)
+		err := runRecovering(ctx, d, leadership)
 		if err == nil || ctx.Err() != nil {
 			return
 		}
-		l.log.Warn("a leader job failed; retrying", "duty", d.Name, "term", in.Term, "after", wait, "error", err)
+		l.log.Warn("a leader job failed; retrying", "duty", d.Name, "term", leadership.Term, "after", wait, "error", err)
 		if !pace.Sleep(ctx, wait) {
 			return
 		}

@@ -48,16 +48,16 @@ type leadershipTransfer struct {
 // checkTarget returns an error if a transfer to the voter recently timed out, or if the voter has stopped responding to
 // heartbeats. A voter with a hung disk still responds to other RPCs. A voter that has not responded yet, as after an
 // election, passes.
-func (h *leadershipTransfer) checkTarget(id raft.ServerID) error {
-	h.mu.Lock()
-	since := time.Since(h.stalled[id])
-	h.mu.Unlock()
+func (t *leadershipTransfer) checkTarget(id raft.ServerID) error {
+	t.mu.Lock()
+	since := time.Since(t.stalled[id])
+	t.mu.Unlock()
 	if since < stalledTargetBackoff {
 		return fmt.Errorf("a leadership transfer to node %s failed %v ago: its log is missing entries", id, since.Round(time.Millisecond))
 	}
-	term, _ := h.raft.isLeader()
-	lastContact := h.host.Raft().Heard(term, string(id))
-	if silent := time.Since(lastContact); !lastContact.IsZero() && silent > 2*h.cfg.scaleTimeout(raftTimeout) {
+	term, _ := t.raft.isLeader()
+	lastContact := t.host.Raft().Heard(term, string(id))
+	if silent := time.Since(lastContact); !lastContact.IsZero() && silent > 2*t.cfg.scaleTimeout(raftTimeout) {
 		return fmt.Errorf("node %s has not responded for %v", id, silent.Round(time.Millisecond))
 	}
 	return nil
@@ -65,44 +65,44 @@ func (h *leadershipTransfer) checkTarget(id raft.ServerID) error {
 
 // startTo starts a transfer to a voter, unless it is known to be unreachable. Raft would reject writes until the transfer
 // times out.
-func (h *leadershipTransfer) startTo(id raft.ServerID) raft.Future {
-	if err := h.checkTarget(id); err != nil {
+func (t *leadershipTransfer) startTo(id raft.ServerID) raft.Future {
+	if err := t.checkTarget(id); err != nil {
 		return failedFuture{err}
 	}
-	return transferFuture{Future: h.raft.current().LeadershipTransferToServer(id, raft.ServerAddress(id)), target: id, owner: h}
+	return transferFuture{Future: t.raft.current().LeadershipTransferToServer(id, raft.ServerAddress(id)), target: id, owner: t}
 }
 
 // startToBest starts a transfer to the voter that bestTarget selects.
-func (h *leadershipTransfer) startToBest(ctx context.Context) raft.Future {
-	id, _, err := h.bestTarget(ctx)
+func (t *leadershipTransfer) startToBest(ctx context.Context) raft.Future {
+	id, _, err := t.bestTarget(ctx)
 	if err != nil {
 		return failedFuture{err}
 	}
-	return h.startTo(id)
+	return t.startTo(id)
 }
 
 // bestTarget returns the responding voter with the longest log, preferring voters with free disk space. low is true if
 // none has space. Raft's own choice would consider only the log.
-func (h *leadershipTransfer) bestTarget(ctx context.Context) (id raft.ServerID, low bool, err error) {
-	ctx, cancel := context.WithTimeout(ctx, h.cfg.scaleTimeout(raftTimeout)/2) // as long as the transfer itself may take
+func (t *leadershipTransfer) bestTarget(ctx context.Context) (id raft.ServerID, low bool, err error) {
+	ctx, cancel := context.WithTimeout(ctx, t.cfg.scaleTimeout(raftTimeout)/2) // as long as the TimeoutNow RPC of the transfer may take
 	defer cancel()
 	var wg sync.WaitGroup
 	var mu sync.Mutex
 	var best *clusterv1.TermResponse
-	for _, voter := range voters(h.raft.configuration()) {
-		if voter == h.id || h.checkTarget(raft.ServerID(voter)) != nil {
+	for _, voter := range voters(t.raft.configuration()) {
+		if voter == t.id || t.checkTarget(raft.ServerID(voter)) != nil {
 			continue
 		}
 		wg.Go(func() {
-			peer, err := h.peers.client(voter)
+			peer, err := t.peers.client(voter)
 			if err != nil {
 				return
 			}
-			a, err := peer.Term(ctx, &clusterv1.TermRequest{})
+			resp, err := peer.Term(ctx, &clusterv1.TermRequest{})
 			mu.Lock()
 			defer mu.Unlock()
-			if err == nil && (best == nil || isBetterTarget(a, best)) {
-				id, best = raft.ServerID(voter), a
+			if err == nil && (best == nil || isBetterTarget(resp, best)) {
+				id, best = raft.ServerID(voter), resp
 			}
 		})
 	}
@@ -128,15 +128,15 @@ type transferFuture struct {
 	owner  *leadershipTransfer
 }
 
-func (h transferFuture) Error() error {
-	err := h.Future.Error()
+func (f transferFuture) Error() error {
+	err := f.Future.Error()
 	if err != nil && strings.Contains(err.Error(), "leadership transfer timeout") { // Raft exports no error value for this
-		h.owner.mu.Lock()
-		defer h.owner.mu.Unlock()
-		if h.owner.stalled == nil {
-			h.owner.stalled = map[raft.ServerID]time.Time{}
+		f.owner.mu.Lock()
+		defer f.owner.mu.Unlock()
+		if f.owner.stalled == nil {
+			f.owner.stalled = map[raft.ServerID]time.Time{}
 		}
-		h.owner.stalled[h.target] = time.Now()
+		f.owner.stalled[f.target] = time.Now()
 	}
 	return err
 }
@@ -144,20 +144,20 @@ func (h transferFuture) Error() error {
 // failedFuture is a transfer that was not started.
 type failedFuture struct{ err error }
 
-func (r failedFuture) Error() error { return r.err }
+func (f failedFuture) Error() error { return f.err }
 
 // stepDown implements Node.StepDown.
-func (h *leadershipTransfer) stepDown(ctx context.Context) error {
-	voters := voters(h.raft.configuration())
-	if len(voters) < 2 || !slices.Contains(voters, h.id) {
+func (t *leadershipTransfer) stepDown(ctx context.Context) error {
+	voters := voters(t.raft.configuration())
+	if len(voters) < 2 || !slices.Contains(voters, t.id) {
 		return nil
 	}
 	for attempt := 0; ; attempt++ {
-		_, err := h.runUntilNewLeader(ctx, func() raft.Future { return h.startToBest(ctx) })
+		_, err := t.runUntilNewLeader(ctx, func() raft.Future { return t.startToBest(ctx) })
 		if err == nil {
 			return nil
 		}
-		if _, tenure := h.leaders.Now(); !ledger.Pause(ctx, tenure, attempt) {
+		if _, tenure := t.leaders.Now(); !ledger.Pause(ctx, tenure, attempt) {
 			return err
 		}
 	}
@@ -165,12 +165,12 @@ func (h *leadershipTransfer) stepDown(ctx context.Context) error {
 
 // runUntilNewLeader calls start until another node is the leader, and returns that node's ID. While there is no leader it
 // waits, because this node may win the election.
-func (h *leadershipTransfer) runUntilNewLeader(ctx context.Context, start func() raft.Future) (string, error) {
+func (t *leadershipTransfer) runUntilNewLeader(ctx context.Context, start func() raft.Future) (string, error) {
 	for attempt := 0; ; attempt++ {
-		term, isLeader := h.raft.isLeader()
+		term, isLeader := t.raft.isLeader()
 		if !isLeader {
-			id, tenure := h.leaders.Now()
-			if id != "" && id != h.id {
+			id, tenure := t.leaders.Now()
+			if id != "" && id != t.id {
 				return id, nil
 			}
 			if !ledger.Pause(ctx, tenure, attempt) {
@@ -178,7 +178,7 @@ func (h *leadershipTransfer) runUntilNewLeader(ctx context.Context, start func()
 			}
 			continue
 		}
-		// Raft never completes the future if it shuts down, and does not while its disk hangs.
+		// Wait in a goroutine, because the future never completes if Raft shuts down, and blocks while the disk hangs.
 		done := make(chan error, 1)
 		go func() { done <- start().Error() }()
 		select {
@@ -189,54 +189,54 @@ func (h *leadershipTransfer) runUntilNewLeader(ctx context.Context, start func()
 		case <-ctx.Done():
 			return "", fmt.Errorf("transfer leadership: %w", context.Cause(ctx))
 		}
-		for again := false; !again; {
-			id, tenure := h.leaders.Now()
-			if id != h.id && id != "" {
+		for reelected := false; !reelected; {
+			id, tenure := t.leaders.Now()
+			if id != t.id && id != "" {
 				return id, nil
 			}
 			if !ledger.Pause(ctx, tenure, 0) {
 				return "", fmt.Errorf("transfer leadership: %w", context.Cause(ctx))
 			}
-			now, isLeader := h.raft.isLeader()
-			again = isLeader && now != term // the target failed, and this node was elected again
+			current, isLeader := t.raft.isLeader()
+			reelected = isLeader && current != term // the target failed, and this node was elected again
 		}
 	}
 }
 
 // transferOnLeader implements Node.Transfer on the leader.
-func (h *leadershipTransfer) transferOnLeader(ctx context.Context, node string, by *metav1.Envelope) (string, error) {
-	if h.term.opened.Load() == nil {
-		return "", refusal.Unavailable("node %s is not the leader, or was only just elected", h.id)
+func (t *leadershipTransfer) transferOnLeader(ctx context.Context, node string, by *metav1.Envelope) (string, error) {
+	if t.term.opened.Load() == nil {
+		return "", refusal.Unavailable("node %s is not the leader, or was only just elected", t.id)
 	}
 	reject := func(format string, args ...any) error {
 		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_NODE, format, args...)
 	}
-	voting := voters(h.raft.configuration())
+	voting := voters(t.raft.configuration())
 	if len(voting) < 2 && node == "" {
-		return "", reject("node %s is the only voter: no other node can become leader", h.id)
+		return "", reject("node %s is the only voter: no other node can become leader", t.id)
 	}
-	start, to := func() raft.Future { return h.startToBest(ctx) }, ""
+	start, to := func() raft.Future { return t.startToBest(ctx) }, ""
 	if node != "" {
-		id, err := h.roster.lookupID(node)
+		id, err := t.roster.lookupID(node)
 		switch {
 		case err != nil:
 			return "", err
-		case id == h.id:
+		case id == t.id:
 			return id, nil
 		case !slices.Contains(voting, id):
 			return "", reject("node %s is not a voter, so it cannot become leader", id)
 		}
-		to, start = id, func() raft.Future { return h.startTo(raft.ServerID(id)) }
+		to, start = id, func() raft.Future { return t.startTo(raft.ServerID(id)) }
 	}
-	h.log.Info("transferring leadership", "to", node, "by", by.GetActor().GetName())
-	return h.transferWith(ctx, to, start)
+	t.log.Info("transferring leadership", "to", node, "by", by.GetActor().GetName())
+	return t.transferWith(ctx, to, start)
 }
 
 // transferWith transfers leadership to the voter to, or to any voter if to is empty. If this node loses leadership in
 // another way meanwhile, the error is KIND_UNAVAILABLE, so that the caller retries with the new leader.
-func (h *leadershipTransfer) transferWith(ctx context.Context, to string, start func() raft.Future) (string, error) {
-	leader, err := h.runUntilNewLeader(ctx, start)
-	_, isLeader := h.raft.isLeader()
+func (t *leadershipTransfer) transferWith(ctx context.Context, to string, start func() raft.Future) (string, error) {
+	leader, err := t.runUntilNewLeader(ctx, start)
+	_, isLeader := t.raft.isLeader()
 	switch {
 	case err == nil && (to == "" || leader == to):
 		return leader, nil

@@ -41,19 +41,19 @@ func chooseVoters(members []candidate, limit int) (promote, demote []string) {
 	slices.SortFunc(eligible, func(a, b candidate) int {
 		return cmp.Or(cmp.Compare(a.rank(), b.rank()), a.since.Compare(b.since), cmp.Compare(a.id, b.id))
 	})
-	voting, gone := 0, 0
+	voting, superseded := 0, 0
 	for _, c := range eligible {
 		if c.voter {
 			voting++
 		}
 		if c.superseded {
-			gone++
+			superseded++
 		}
 	}
-	if len(eligible)-gone < 3 {
-		gone = 0
+	if len(eligible)-superseded < 3 {
+		superseded = 0
 	}
-	seats := usefulVoters(min(limit, len(eligible)-gone))
+	seats := usefulVoters(min(limit, len(eligible)-superseded))
 	for _, c := range eligible[:seats] {
 		if !c.voter {
 			promote = append(promote, c.id)
@@ -123,8 +123,8 @@ func (p promoter) CalculatePromotionsAndDemotions(_ *autopilot.Config, s *autopi
 // FilterFailedServerRemovals prevents the removal of voters. A dead voter is first demoted, and is removed only after
 // Config.DeadForget or when it is superseded.
 func (p promoter) FilterFailedServerRemovals(_ *autopilot.Config, _ *autopilot.State, f *autopilot.FailedServers) *autopilot.FailedServers {
-	forgotten := slices.DeleteFunc(slices.Clone(f.FailedNonVoters), func(s *autopilot.Server) bool { return !p.delegate.isRemovable(string(s.ID)) })
-	return &autopilot.FailedServers{FailedNonVoters: forgotten}
+	removable := slices.DeleteFunc(slices.Clone(f.FailedNonVoters), func(s *autopilot.Server) bool { return !p.delegate.isRemovable(string(s.ID)) })
+	return &autopilot.FailedServers{FailedNonVoters: removable}
 }
 
 // autopilotRaft is autopilot's access to Raft. It fetches the current instance for each call, because a snapshot install
@@ -155,8 +155,8 @@ func (r autopilotRaft) DemoteVoter(id raft.ServerID, _ uint64, _ time.Duration) 
 // the change if the configuration differs from the one that was checked.
 func (r autopilotRaft) changeSuffrage(id raft.ServerID, from raft.ServerSuffrage, message string, submit func(index uint64) raft.IndexFuture) raft.IndexFuture {
 	defer r.removal.lockChanges()()
-	now, index := r.roster.committedConfiguration()
-	if s, member := suffrageOf(now, string(id)); !member || s != from {
+	config, index := r.roster.committedConfiguration()
+	if s, member := suffrageOf(config, string(id)); !member || s != from {
 		return noopFuture{}
 	}
 	r.log.Info(message, "member", id)

@@ -67,21 +67,21 @@ type lockRenewals struct {
 }
 
 // start runs fn in a goroutine. It returns false instead once wait has been called.
-func (h *lockRenewals) start(fn func()) bool {
-	h.mu.Lock()
-	defer h.mu.Unlock()
-	if !h.closed {
-		h.renewing.Go(fn)
+func (r *lockRenewals) start(fn func()) bool {
+	r.mu.Lock()
+	defer r.mu.Unlock()
+	if !r.closed {
+		r.renewing.Go(fn)
 	}
-	return !h.closed
+	return !r.closed
 }
 
 // wait prevents further starts and waits for the running goroutines.
-func (h *lockRenewals) wait() {
-	h.mu.Lock()
-	h.closed = true
-	h.mu.Unlock()
-	h.renewing.Wait()
+func (r *lockRenewals) wait() {
+	r.mu.Lock()
+	r.closed = true
+	r.mu.Unlock()
+	r.renewing.Wait()
 }
 
 // heldLock is a lock that this node holds.
@@ -96,12 +96,12 @@ type heldLock struct {
 }
 
 // keepAlive renews the lock until ctx ends or the lock is lost.
-func (h *heldLock) keepAlive(ctx context.Context, sent time.Time) error {
+func (l *heldLock) keepAlive(ctx context.Context, sent time.Time) error {
 	for {
-		if !pace.Sleep(ctx, time.Until(sent.Add(h.ttl/3))) {
+		if !pace.Sleep(ctx, time.Until(sent.Add(l.ttl/3))) {
 			return context.Cause(ctx)
 		}
-		next, err := h.renew(ctx, sent.Add(h.ttl))
+		next, err := l.renew(ctx, sent.Add(l.ttl))
 		if err != nil {
 			return err
 		}
@@ -110,37 +110,37 @@ func (h *heldLock) keepAlive(ctx context.Context, sent time.Time) error {
 }
 
 // renew retries the renewal until deadline, when the lock expires.
-func (h *heldLock) renew(ctx context.Context, deadline time.Time) (sent time.Time, err error) {
+func (l *heldLock) renew(ctx context.Context, deadline time.Time) (sent time.Time, err error) {
 	ctx, cancel := context.WithDeadlineCause(ctx, deadline, ErrLockLost)
 	defer cancel()
 	for attempt := 0; ; attempt++ {
 		sent = time.Now()
-		_, err := h.ledger.Propose(ctx, h.command(&metav1.Command{Kind: &metav1.Command_RenewLock{
-			RenewLock: &metav1.RenewLock{Name: h.name, Token: h.token, Ttl: int64(h.ttl)}}}))
+		_, err := l.ledger.Propose(ctx, l.command(&metav1.Command{Kind: &metav1.Command_RenewLock{
+			RenewLock: &metav1.RenewLock{Name: l.name, Token: l.token, Ttl: int64(l.ttl)}}}))
 		switch {
 		case err == nil && ctx.Err() == nil:
 			return sent, nil
 		case ctx.Err() != nil:
 			return sent, context.Cause(ctx)
 		case !refusal.Is(err), refusal.IsUnavailable(err):
-			_, tenure := h.leaders.Now()
+			_, tenure := l.leaders.Now()
 			ledger.Pause(ctx, tenure, attempt)
 		default:
-			return sent, fmt.Errorf("%w: renew lock %s: %w", ErrLockLost, h.name, err)
+			return sent, fmt.Errorf("%w: renew lock %s: %w", ErrLockLost, l.name, err)
 		}
 	}
 }
 
-func (h *heldLock) release(ctx context.Context) error {
+func (l *heldLock) release(ctx context.Context) error {
 	// The caller's context may have ended, which is often the reason for the release.
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), h.releaseTimeout)
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(ctx), l.releaseTimeout)
 	defer cancel()
-	_, err := h.ledger.Propose(ctx, h.command(&metav1.Command{Kind: &metav1.Command_ReleaseLock{
-		ReleaseLock: &metav1.ReleaseLock{Name: h.name, Token: h.token}}}))
+	_, err := l.ledger.Propose(ctx, l.command(&metav1.Command{Kind: &metav1.Command_ReleaseLock{
+		ReleaseLock: &metav1.ReleaseLock{Name: l.name, Token: l.token}}}))
 	if err != nil {
-		return fmt.Errorf("release lock %s: %w", h.name, err)
+		return fmt.Errorf("release lock %s: %w", l.name, err)
 	}
 	return nil
 }
 
-func (h *heldLock) command(c *metav1.Command) *metav1.Command { return systemCommand(h.id, c) }
+func (l *heldLock) command(c *metav1.Command) *metav1.Command { return systemCommand(l.id, c) }

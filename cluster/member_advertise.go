@@ -107,17 +107,17 @@ func (c *Config) findAdvertised(ctx context.Context, listen string, member bool,
 		warnings = append(warnings, text)
 		*key.value = ""
 	}
-	own := sync.OnceValues(func() (gossip.Found, error) {
+	findLocal := sync.OnceValues(func() (gossip.Found, error) {
 		return gossip.FindOwn(ctx, c.Join, c.GossipListen, last.Node, last.Gossip)
 	})
-	node, err := effective.advertisedNode(listen, own)
+	node, err := effective.advertisedNode(listen, findLocal)
 	if err != nil && len(warnings) > 0 && len(c.Join) == 0 { // a node without a join list keeps using the configured address
 		node, err = gossip.Found{At: c.Advertise, How: "set by cluster.advertise"}, nil
 	}
 	if err != nil {
 		return Reach{}, err
 	}
-	gossip, err := effective.advertisedGossip(ctx, node.At, own)
+	gossip, err := effective.advertisedGossip(ctx, node.At, findLocal)
 	if err != nil {
 		return Reach{}, err
 	}
@@ -128,14 +128,14 @@ func (c *Config) findAdvertised(ctx context.Context, listen string, member bool,
 }
 
 // advertisedNode returns the host:port to advertise for the node listener.
-func (c *Config) advertisedNode(listen string, own func() (gossip.Found, error)) (gossip.Found, error) {
+func (c *Config) advertisedNode(listen string, findLocal func() (gossip.Found, error)) (gossip.Found, error) {
 	switch {
 	case c.Advertise != "":
 		return gossip.Found{At: c.Advertise, How: "set by cluster.advertise"}, nil
 	case !gossip.IsUnspecified(listen):
 		return gossip.Found{At: listen, How: "set by cluster.addr"}, nil
 	}
-	f, err := own()
+	f, err := findLocal()
 	if err != nil {
 		return gossip.Found{}, err
 	}
@@ -150,7 +150,7 @@ func (c *Config) advertisedNode(listen string, own func() (gossip.Found, error))
 // advertisedGossip returns the gossip address to advertise, by default on the node's host. Memberlist advertises IP
 // addresses, not names, and must never choose one itself. It rejects public addresses, and without the ip program it
 // picks the largest network, typically a container bridge whose address is the same on every host.
-func (c *Config) advertisedGossip(ctx context.Context, node string, own func() (gossip.Found, error)) (string, error) {
+func (c *Config) advertisedGossip(ctx context.Context, node string, findLocal func() (gossip.Found, error)) (string, error) {
 	if c.GossipListen == "" {
 		return "", nil
 	}
@@ -177,18 +177,18 @@ func (c *Config) advertisedGossip(ctx context.Context, node string, own func() (
 	if err == nil {
 		err = gossip.OneLink(a)
 	}
-	mine := gossip.OwnAddresses()
+	localAddrs := gossip.OwnAddresses()
 	// If gossip listens on one specific address of this host, it is not reachable at another.
-	if !gossip.IsUnspecified(c.GossipListen) && (c.Advertise == "" || err == nil && gossip.IsOwn(a, mine)) {
+	if !gossip.IsUnspecified(c.GossipListen) && (c.Advertise == "" || err == nil && gossip.IsOwn(a, localAddrs)) {
 		return c.GossipListen, nil
 	}
-	if _, literal := netip.ParseAddr(host); err == nil && (literal == nil || !a.IsLoopback()) {
+	if _, parseErr := netip.ParseAddr(host); err == nil && (parseErr == nil || !a.IsLoopback()) {
 		return net.JoinHostPort(a.String(), port), nil
 	}
 	// The name gave no usable address, so try the join list. Without a join list, no other node has joined yet.
-	f, err := own()
-	if i := slices.IndexFunc(mine, netip.Addr.IsGlobalUnicast); err != nil && len(c.Join) == 0 && i >= 0 {
-		f, err = gossip.Found{At: mine[i].String()}, nil
+	f, err := findLocal()
+	if i := slices.IndexFunc(localAddrs, netip.Addr.IsGlobalUnicast); err != nil && len(c.Join) == 0 && i >= 0 {
+		f, err = gossip.Found{At: localAddrs[i].String()}, nil
 	}
 	if err != nil {
 		return "", err

@@ -28,35 +28,35 @@ type cloneDetector struct {
 
 // checkAtStart returns an error if a node with this ID still responds at its previous address. It runs before Raft
 // starts, because two nodes with one ID could vote twice. Otherwise it saves the node's current address.
-func (t *cloneDetector) checkAtStart(ctx context.Context) error {
-	if t.host == nil {
+func (c *cloneDetector) checkAtStart(ctx context.Context) error {
+	if c.host == nil {
 		return nil
 	}
-	places := []string{t.dir.address(t.id).Node}
-	for _, m := range t.roster.nodes() {
-		if m.GetId() == t.id {
-			places = append(places, m.GetAddress())
+	previous := []string{c.dir.address(c.id).Node}
+	for _, m := range c.roster.nodes() {
+		if m.GetId() == c.id {
+			previous = append(previous, m.GetAddress())
 		}
 	}
-	for _, place := range slices.Compact(places) {
-		if place != t.advertise && t.isCloneAt(ctx, place) {
+	for _, addr := range slices.Compact(previous) {
+		if addr != c.advertise && c.isCloneAt(ctx, addr) {
 			return fmt.Errorf("node %s also responds at %s: the data directory was copied; each node needs its own directory, so empty this one and let the "+
-				"node join as a new node", t.id, place)
+				"node join as a new node", c.id, addr)
 		}
 	}
-	_, gossip := t.addresses()
-	return t.dir.saveAddresses(map[string]address{t.id: {Node: t.advertise, Gossip: gossip}})
+	_, gossip := c.addresses()
+	return c.dir.saveAddresses(map[string]address{c.id: {Node: c.advertise, Gossip: gossip}})
 }
 
 // isCloneAt reports whether another process with this node's ID responds at address.
-func (t *cloneDetector) isCloneAt(ctx context.Context, address string) bool {
-	d, err := t.peers.describeAt(ctx, address)
-	return err == nil && d.GetNode().GetId() == t.id && d.GetNode().GetBootId() != t.boot
+func (c *cloneDetector) isCloneAt(ctx context.Context, address string) bool {
+	d, err := c.peers.describeAt(ctx, address)
+	return err == nil && d.GetNode().GetId() == c.id && d.GetNode().GetBootId() != c.boot
 }
 
 // watch stops the younger of two clones when they discover each other through gossip after the start.
-func (t *cloneDetector) watch(ctx context.Context) error {
-	if t.gossip == nil {
+func (c *cloneDetector) watch(ctx context.Context) error {
+	if c.gossip == nil {
 		return nil
 	}
 	reportedAt := ""
@@ -65,19 +65,19 @@ func (t *cloneDetector) watch(ctx context.Context) error {
 		select {
 		case <-ctx.Done():
 			return nil
-		case at = <-t.gossip.Twins():
+		case at = <-c.gossip.Twins():
 		}
-		d, err := t.peers.describeAt(ctx, at)
-		if err != nil || d.GetNode().GetId() != t.id || d.GetNode().GetBootId() == t.boot {
+		d, err := c.peers.describeAt(ctx, at)
+		if err != nil || d.GetNode().GetId() != c.id || d.GetNode().GetBootId() == c.boot {
 			continue // this node's previous address, or false gossip
 		}
-		if time.Duration(d.GetUptime()) > time.Since(t.began) {
+		if time.Duration(d.GetUptime()) > time.Since(c.began) {
 			return fmt.Errorf("node %s also runs at %s and started earlier: the data directory was copied; each node needs its own directory, so empty this one "+
-				"and let the node join as a new node", t.id, at)
+				"and let the node join as a new node", c.id, at)
 		}
 		if reportedAt != at {
 			reportedAt = at
-			t.log.Error("another node runs on a copy of this node's data directory and should exit by itself; if it does not, stop it, empty its directory and "+
+			c.log.Error("another node runs on a copy of this node's data directory and should exit by itself; if it does not, stop it, empty its directory and "+
 				"let it join as a new node", "address", at)
 		}
 	}

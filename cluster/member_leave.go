@@ -125,20 +125,20 @@ func (m *membership) watch(ctx context.Context) error {
 
 // forgetRemovedPeers closes the connections to nodes that were removed since the last check, and drops their addresses.
 func (m *membership) forgetRemovedPeers() error {
-	now := map[string]bool{}
+	current := map[string]bool{}
 	for _, s := range m.raft.configuration().Servers {
-		now[string(s.ID)] = true
+		current[string(s.ID)] = true
 	}
 	for id := range m.members {
-		if now[id] || id == m.id {
+		if current[id] || id == m.id {
 			continue
 		}
 		if m.host != nil {
 			m.host.Forget(id)
 		}
 	}
-	m.members = now
-	return m.forgetAddresses(now)
+	m.members = current
+	return m.forgetAddresses(current)
 }
 
 // forgetAddresses drops the saved addresses of all non-members, including those that were removed before this process

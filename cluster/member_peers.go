@@ -122,9 +122,9 @@ func (p *peers) watch(ctx context.Context) error {
 		case <-p.gossip.Changed():
 		case <-tick.C:
 		}
-		seen, own := map[string]address{}, p.dir.currentIdentity().ClusterID
+		seen, clusterID := map[string]address{}, p.dir.currentIdentity().ClusterID
 		for _, other := range p.gossip.Peers() {
-			if own != "" && other.ClusterID == own && p.raft.isMember(other.ID) {
+			if clusterID != "" && other.ClusterID == clusterID && p.raft.isMember(other.ID) {
 				seen[other.ID] = address{Node: other.NodeAddr, Gossip: other.GossipAddr.String()}
 			}
 		}

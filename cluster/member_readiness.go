@@ -38,7 +38,8 @@ const (
 	joinCheckInterval = 100 * time.Millisecond
 	// joinWaitMargin is how much longer a new node waits for a voter change than the leader should need.
 	joinWaitMargin = time.Minute
-	// maxDeadVoterWait caps the part of that wait that comes from Config.DeadReplace.
+	// maxDeadVoterWait caps the part of that wait that comes from Config.DeadReplace, so that a long DeadReplace does not
+	// keep a standby unready.
 	maxDeadVoterWait = 5 * time.Minute
 	// pledgedJoinWait is how long a new node waits for nodes that pledged to bootstrap with it but have not joined.
 	pledgedJoinWait = 30 * time.Second
@@ -62,81 +63,81 @@ type memberView struct {
 //
 // The decision uses only information that every node has, so it also works under a leader of an earlier release. The
 // result is durable: afterwards the node's readiness no longer depends on voter changes, even across restarts.
-func (a *joinReadiness) watch(ctx context.Context) error {
+func (j *joinReadiness) watch(ctx context.Context) error {
 	for {
-		if ident := a.dir.currentIdentity(); ident.ClusterID != "" && !ident.Newcomer {
+		if ident := j.dir.currentIdentity(); ident.ClusterID != "" && !ident.Newcomer {
 			return nil
 		}
-		if err := a.check(ctx); err != nil {
+		if err := j.check(ctx); err != nil {
 			return err
 		}
-		if !a.cfg.waitInterval(ctx, joinCheckInterval) {
+		if !j.cfg.waitInterval(ctx, joinCheckInterval) {
 			return nil
 		}
 	}
 }
 
 // check clears the Newcomer flag if nothing is pending, and otherwise records the reason for waiting.
-func (a *joinReadiness) check(ctx context.Context) error {
-	leader, _ := a.leaders.Now()
-	if age, confirmed := a.fresh.age(); !confirmed || age > maxReadyAge || leader == "" || !a.dir.currentIdentity().Newcomer {
+func (j *joinReadiness) check(ctx context.Context) error {
+	leader, _ := j.leaders.Now()
+	if age, confirmed := j.fresh.age(); !confirmed || age > maxReadyAge || leader == "" || !j.dir.currentIdentity().Newcomer {
 		return nil // without a leader and a fresh state, the node cannot decide
 	}
-	reason := a.waitReason(ctx)
+	reason := j.waitReason(ctx)
 	if ctx.Err() != nil {
 		return nil
 	}
 	if reason != "" {
-		if a.phase.get() != reason {
-			a.phase.set(reason)
-			a.log.Info("not ready yet", "reason", reason)
+		if j.phase.get() != reason {
+			j.phase.set(reason)
+			j.log.Info("not ready yet", "reason", reason)
 		}
 		return nil
 	}
-	_, err := a.dir.updateIdentity(func(i *identity) bool { i.Newcomer = false; return true })
+	_, err := j.dir.updateIdentity(func(i *identity) bool { i.Newcomer = false; return true })
 	return err
 }
 
 // waitReason returns what the new node is waiting for, or "" if it can become ready.
-func (a *joinReadiness) waitReason(ctx context.Context) string {
+func (j *joinReadiness) waitReason(ctx context.Context) string {
 	now := time.Now()
-	if a.began.IsZero() {
-		a.began = now
+	if j.began.IsZero() {
+		j.began = now
 	}
-	members, index := a.memberViews(ctx)
-	leader, _ := a.leaders.Now()
-	if view := fmt.Sprint(leader, a.raft.current().CurrentTerm(), index); view != a.lastView {
-		a.lastView, a.since = view, now
+	members, index := j.memberViews(ctx)
+	leader, _ := j.leaders.Now()
+	if view := fmt.Sprint(leader, j.raft.current().CurrentTerm(), index); view != j.lastView {
+		j.lastView, j.since = view, now
 	}
-	if now.Sub(a.began) > a.cfg.scaleInterval(pledgedJoinWait) {
+	if now.Sub(j.began) > j.cfg.scaleInterval(pledgedJoinWait) {
 		members = slices.DeleteFunc(members, func(m memberView) bool { return m.pending })
 	}
-	reason := pendingVoterChange(members, a.id, a.cfg.Voters)
+	reason := pendingVoterChange(members, j.id, j.cfg.Voters)
 	// After this long the leader is not going to act. It may have another cluster.voters, or reach a member that this
 	// node cannot.
-	if timeout := min(a.cfg.DeadReplace, maxDeadVoterWait) + a.cfg.scaleInterval(joinWaitMargin); reason != "" && now.Sub(a.since) > timeout {
-		a.log.Warn("reporting ready although the leader did not change the voters in time; check that cluster.voters is the same on all nodes",
-			"waited", now.Sub(a.since).Round(time.Second), "for", reason)
+	if timeout := min(j.cfg.DeadReplace, maxDeadVoterWait) + j.cfg.scaleInterval(joinWaitMargin); reason != "" && now.Sub(j.since) > timeout {
+		j.log.Warn("reporting ready although the leader did not change the voters in time; check that cluster.voters is the same on all nodes",
+			"waited", now.Sub(j.since).Round(time.Second), "for", reason)
 		return ""
 	}
 	return reason
 }
 
 // memberViews returns the members of the last committed configuration, the pledged nodes, and the configuration's index.
-func (a *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) {
-	config, index := a.roster.committedConfiguration()
-	leader, _ := a.leaders.Now()
-	around := map[string]Member{}
-	for _, m := range a.health.members(ctx, leader) {
-		around[m.GetId()] = m
+func (j *joinReadiness) memberViews(ctx context.Context) ([]memberView, uint64) {
+	config, index := j.roster.committedConfiguration()
+	leader, _ := j.leaders.Now()
+	byID := map[string]Member{}
+	for _, m := range j.health.members(ctx, leader) {
+		byID[m.GetId()] = m
 	}
 	var all []memberView
 	for _, s := range config.Servers {
 		id := string(s.ID)
-		m := around[id]
+		m := byID[id]
 		all = append(all, memberView{id: id, name: m.GetName(), voter: s.Suffrage == raft.Voter, leader: id == leader, healthy: m.followsLeader() && m.Lag <= maxHealthyLag})
 	}
-	if p := a.dir.currentIdentity().Pledge; p != nil {
+	if p := j.dir.currentIdentity().Pledge; p != nil {
 		for _, id := range p.Members {
 			if !slices.ContainsFunc(all, func(m memberView) bool { return m.id == id }) {
 				all = append(all, memberView{id: id, healthy: true, pending: true})
@@ -166,19 +167,19 @@ func pendingVoterChange(members []memberView, self string, limit int) string {
 	demote = slices.DeleteFunc(demote, func(id string) bool {
 		return slices.ContainsFunc(members, func(m memberView) bool { return m.id == id && m.healthy })
 	})
-	silent := ""
+	unreachable := ""
 	if len(demote) > 0 {
-		silent = " Unreachable: " + formatMembers(members, demote) + "."
+		unreachable = " Unreachable: " + formatMembers(members, demote) + "."
 	}
 	switch {
-	case slices.Contains(promote, self) && silent != "":
-		return "joined; waiting to become a voter: this node takes the vote of an unreachable node after that node is declared dead (cluster.dead.replace) or replaced." + silent
+	case slices.Contains(promote, self) && unreachable != "":
+		return "joined; waiting to become a voter: this node takes the vote of an unreachable node after that node is declared dead (cluster.dead.replace) or replaced." + unreachable
 	case slices.Contains(promote, self):
 		return "joined; waiting to become a voter: the leader promotes this node after it has kept up with the log for a few seconds"
 	case len(promote) > 0:
-		return "joined; waiting for other nodes to become voters: " + formatMembers(members, promote) + "." + silent
-	case silent != "":
-		return "joined; waiting for an unreachable voter to be demoted: one more failure could stop the cluster." + silent
+		return "joined; waiting for other nodes to become voters: " + formatMembers(members, promote) + "." + unreachable
+	case unreachable != "":
+		return "joined; waiting for an unreachable voter to be demoted: one more failure could stop the cluster." + unreachable
 	}
 	return ""
 }

@@ -35,11 +35,11 @@ type registration struct {
 }
 
 // row returns the address book row that this node should have.
-func (e *registration) row() *metav1.Node {
-	self := &metav1.Node{Id: e.id, Name: e.name(), Release: e.cfg.Release, MinVersion: e.cfg.minVersion, MaxVersion: e.cfg.maxVersion, BootId: e.boot}
-	self.Address, self.GossipAddress = e.addresses()
-	if e.trust != nil {
-		self.CertificateName = e.trust.CertificateName()
+func (r *registration) row() *metav1.Node {
+	self := &metav1.Node{Id: r.id, Name: r.name(), Release: r.cfg.Release, MinVersion: r.cfg.minVersion, MaxVersion: r.cfg.maxVersion, BootId: r.boot}
+	self.Address, self.GossipAddress = r.addresses()
+	if r.trust != nil {
+		self.CertificateName = r.trust.CertificateName()
 	}
 	return self
 }
@@ -50,12 +50,12 @@ func gossipMeta(cfg *Config, address string, ident identity) gossip.PeerMeta {
 		MinVersion: cfg.minVersion, MaxVersion: cfg.maxVersion, Release: cfg.Release}
 }
 
-func (e *registration) updateGossip() {
-	if e.gossip == nil {
+func (r *registration) updateGossip() {
+	if r.gossip == nil {
 		return
 	}
-	if err := e.gossip.UpdateMeta(gossipMeta(e.cfg, e.advertise, e.dir.currentIdentity())); err != nil {
-		e.log.Debug("failed to publish this node's details through gossip", "error", err)
+	if err := r.gossip.UpdateMeta(gossipMeta(r.cfg, r.advertise, r.dir.currentIdentity())); err != nil {
+		r.log.Debug("failed to publish this node's details through gossip", "error", err)
 	}
 }
 
@@ -64,22 +64,22 @@ const registrationInterval = 15 * time.Second
 
 // announce writes this node's row once writes are possible, and keeps it correct. A copy of the data directory could
 // overwrite the row while this node is paused.
-func (e *registration) announce(ctx context.Context) error {
-	name, every := e.row().GetName(), bootstrapInterval
-	for known := false; ; {
-		if !known || e.raft.isMember(e.id) { // a removed node must not recreate its row
-			self := e.row()
+func (r *registration) announce(ctx context.Context) error {
+	name, interval := r.row().GetName(), bootstrapInterval
+	for registered := false; ; {
+		if !registered || r.raft.isMember(r.id) { // a removed node must not recreate its row
+			self := r.row()
 			self.Name = name
-			done, err := e.announceOnce(ctx, self)
+			done, err := r.announceOnce(ctx, self)
 			if err != nil && ctx.Err() == nil {
-				e.log.Debug("this node is not in the address book yet", "error", err)
+				r.log.Debug("this node is not in the address book yet", "error", err)
 			}
-			name, known, every = self.GetName(), known || done, bootstrapInterval
+			name, registered, interval = self.GetName(), registered || done, bootstrapInterval
 			if done {
-				every = registrationInterval
+				interval = registrationInterval
 			}
 		}
-		if !e.cfg.waitInterval(ctx, every) {
+		if !r.cfg.waitInterval(ctx, interval) {
 			return nil
 		}
 	}
@@ -87,15 +87,15 @@ func (e *registration) announce(ctx context.Context) error {
 
 // announceOnce updates the row if necessary and reports whether it now equals self. If self's name is in use, it is reset
 // to the previous name.
-func (e *registration) announceOnce(ctx context.Context, self *metav1.Node) (bool, error) {
-	if err := e.reader.catchUp(ctx, e.cfg.Hold, 0); err != nil {
+func (r *registration) announceOnce(ctx context.Context, self *metav1.Node) (bool, error) {
+	if err := r.reader.catchUp(ctx, r.cfg.Hold, 0); err != nil {
 		return false, err
 	}
-	for _, m := range e.roster.nodes() {
-		if m.GetId() == e.id && m.GetName() != self.GetName() {
+	for _, m := range r.roster.nodes() {
+		if m.GetId() == r.id && m.GetName() != self.GetName() {
 			// Taking a name that is in use would get its holder removed as superseded during the holder's next restart.
-			if err := e.admission.checkNameFree(ctx, self); err != nil {
-				e.log.Warn("this node keeps its previous name", "name", m.GetName(), "error", err)
+			if err := r.admission.checkNameFree(ctx, self); err != nil {
+				r.log.Warn("this node keeps its previous name", "name", m.GetName(), "error", err)
 				self.Name = m.GetName()
 			}
 		}
@@ -103,7 +103,7 @@ func (e *registration) announceOnce(ctx context.Context, self *metav1.Node) (boo
 			return true, nil
 		}
 	}
-	_, err := e.ledger.Propose(ctx, systemCommand(e.id, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: self}}}))
+	_, err := r.ledger.Propose(ctx, systemCommand(r.id, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: self}}}))
 	return err == nil, err
 }
 
@@ -114,20 +114,20 @@ const maxNameLength = 63
 // the same name, and is rejected if that member responds. Hosts created from one image share a host name, though. If the
 // name is the host name (Config.HostName) and a node at another address has it too, the address is appended. A wiped node
 // gets the same name again.
-func (e *registration) name() string {
-	name := cmp.Or(e.cfg.Name, e.id)
-	if !e.cfg.HostName || e.gossip == nil {
+func (r *registration) name() string {
+	name := cmp.Or(r.cfg.Name, r.id)
+	if !r.cfg.HostName || r.gossip == nil {
 		return name
 	}
-	for _, m := range e.roster.nodes() {
-		if m.GetId() == e.id && strings.HasPrefix(m.GetName(), name+"-") {
+	for _, m := range r.roster.nodes() {
+		if m.GetId() == r.id && strings.HasPrefix(m.GetName(), name+"-") {
 			return m.GetName() // keep the suffix, because the other node may just be down
 		}
 	}
-	if !slices.ContainsFunc(e.gossip.Peers(), func(p gossip.Peer) bool { return p.Name == name && p.NodeAddr != e.advertise }) {
+	if !slices.ContainsFunc(r.gossip.Peers(), func(p gossip.Peer) bool { return p.Name == name && p.NodeAddr != r.advertise }) {
 		return name
 	}
-	place := "-" + strings.NewReplacer("[", "", "]", "", ":", "-").Replace(strings.TrimSuffix(e.advertise, ":7947"))
-	place = place[:min(len(place), maxNameLength-1)]
-	return name[:min(len(name), maxNameLength-len(place))] + place
+	suffix := "-" + strings.NewReplacer("[", "", "]", "", ":", "-").Replace(strings.TrimSuffix(r.advertise, ":7947"))
+	suffix = suffix[:min(len(suffix), maxNameLength-1)]
+	return name[:min(len(name), maxNameLength-len(suffix))] + suffix
 }

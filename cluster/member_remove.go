@@ -28,7 +28,7 @@ type removal struct {
 	transfer    *leadershipTransfer
 	ledger      meta.Ledger
 	// changing serializes membership changes on the leader. It is a channel because a change waits for the network, and
-	// simulated time does not advance while a goroutine waits for a mutex.
+	// simulated time (testing/synctest) does not advance while a goroutine waits for a mutex.
 	changing chan struct{}
 }
 
@@ -76,20 +76,20 @@ func (r *removal) removeOnLeader(ctx context.Context, node string, force, dryRun
 
 // plan checks that the member can be removed safely. It returns a healthy non-voter to promote first, if there is one.
 func (r *removal) plan(ctx context.Context, servers []raft.Server, id string, force bool) (spare string, err error) {
-	responses := r.healthyMembers(ctx, servers)
+	isHealthy := r.healthyMembers(ctx, servers)
 	var left, healthy, all, up int
 	voter := false
 	for _, s := range servers {
-		own, ok := string(s.ID) == id, responses[string(s.ID)]
+		isTarget, ok := string(s.ID) == id, isHealthy[string(s.ID)]
 		switch {
-		case s.Suffrage != raft.Voter && !own && ok && spare == "":
+		case s.Suffrage != raft.Voter && !isTarget && ok && spare == "":
 			spare = string(s.ID)
 		case s.Suffrage == raft.Voter:
-			all, voter = all+1, voter || own
+			all, voter = all+1, voter || isTarget
 			if ok {
 				up++
 			}
-			if !own {
+			if !isTarget {
 				left++
 				if ok {
 					healthy++
@@ -110,7 +110,8 @@ func (r *removal) plan(ctx context.Context, servers []raft.Server, id string, fo
 // quorum.
 func failureTolerance(up, all int) int { return up - (all/2 + 1) }
 
-// checkRemoval rejects the removal of a voter that the cluster needs.
+// checkRemoval rejects the removal of a voter that the cluster needs. before is the current failure tolerance, left is
+// the number of voters that would remain, and healthy is how many of those are healthy.
 func checkRemoval(id string, before, left, healthy int, force bool) error {
 	after := failureTolerance(healthy, left)
 	reject := func(format string, args ...any) error {
@@ -131,8 +132,8 @@ func checkRemoval(id string, before, left, healthy int, force bool) error {
 func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map[string]bool {
 	ctx, cancel := context.WithTimeout(ctx, healthTimeout)
 	defer cancel()
-	responses := make(map[string]bool, len(servers))
-	own := r.applied()
+	healthy := make(map[string]bool, len(servers))
+	applied := r.applied()
 	var mu sync.Mutex
 	var wg sync.WaitGroup
 	for _, s := range servers {
@@ -140,11 +141,11 @@ func (r *removal) healthyMembers(ctx context.Context, servers []raft.Server) map
 			h, err := r.health.fetch(ctx, string(s.ID))
 			mu.Lock()
 			defer mu.Unlock()
-			responses[string(s.ID)] = err == nil && h.GetApplied()+maxHealthyLag >= own
+			healthy[string(s.ID)] = err == nil && h.GetApplied()+maxHealthyLag >= applied
 		})
 	}
 	wg.Wait()
-	return responses
+	return healthy
 }
 
 // remove implements Node.Remove.

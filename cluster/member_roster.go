@@ -97,9 +97,9 @@ func suffrageOf(c raft.Configuration, id string) (raft.ServerSuffrage, bool) {
 // isRemoved reports whether a node is absent from both the committed and the latest configuration. An uncommitted removal
 // may still be lost with its leader.
 func (r *roster) isRemoved(id string) bool {
-	agreed, index := r.committedConfiguration()
+	committed, index := r.committedConfiguration()
 	return index > 0 && !r.raft.isMember(id) &&
-		!slices.ContainsFunc(agreed.Servers, func(s raft.Server) bool { return string(s.ID) == id })
+		!slices.ContainsFunc(committed.Servers, func(s raft.Server) bool { return string(s.ID) == id })
 }
 
 // version returns the cluster's command version from the local state, or 0 if it has none yet.
@@ -126,14 +126,14 @@ type health struct {
 func (h *health) local() *clusterv1.HealthResponse {
 	r, space := h.raft.current(), h.space()
 	term, _ := strconv.ParseUint(r.Stats()["last_log_term"], 10, 64) // Raft always reports a number
-	own := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
+	resp := &clusterv1.HealthResponse{LastLog: r.LastIndex(), LastLogTerm: term, Applied: h.applied(), LastContact: -1,
 		Elections: h.elections.toWire(time.Now()), DiskSize: space.Size, DiskFree: space.Free, LowOnSpace: space.Level != disk.Roomy}
 	if r.State() == raft.Leader {
-		own.LastContact = 0
+		resp.LastContact = 0
 	} else if at := r.LastContact(); !at.IsZero() {
-		own.LastContact = int64(time.Since(at))
+		resp.LastContact = int64(time.Since(at))
 	}
-	return own
+	return resp
 }
 
 // fetch returns the health of a member, which may be this node.
@@ -187,17 +187,17 @@ func (h *health) members(ctx context.Context, leader string) []Member {
 
 // fillMember queries a member and stores the response in m.
 func (h *health) fillMember(ctx context.Context, m *Member) {
-	began, own := time.Now(), h.applied()
-	a, err := h.fetch(ctx, m.GetId())
+	began, applied := time.Now(), h.applied()
+	resp, err := h.fetch(ctx, m.GetId())
 	if err != nil {
 		m.Heard, m.Problem = -1, h.describeFailure(m.GetId(), err)
 		return
 	}
-	m.elections = electionsOf(m.GetId(), a, time.Now())
-	m.Reachable, m.Applied, m.Heard = true, a.GetApplied(), time.Duration(a.GetLastContact())
-	m.DiskSize, m.DiskFree, m.LowOnSpace = a.GetDiskSize(), a.GetDiskFree(), a.GetLowOnSpace()
+	m.elections = electionsOf(m.GetId(), resp, time.Now())
+	m.Reachable, m.Applied, m.Heard = true, resp.GetApplied(), time.Duration(resp.GetLastContact())
+	m.DiskSize, m.DiskFree, m.LowOnSpace = resp.GetDiskSize(), resp.GetDiskFree(), resp.GetLowOnSpace()
 	if m.GetId() != h.id {
 		m.Contact = time.Since(began)
 	}
-	m.Lag = own - min(own, m.Applied)
+	m.Lag = applied - min(applied, m.Applied)
 }

@@ -50,8 +50,8 @@ func (u *upgrade) permit(c *metav1.Command) error {
 		return meta.Refuse(metav1.Kind_KIND_UNSUPPORTED, metav1.Noun_NOUN_CLUSTER,
 			"this operation requires command version %d, the cluster has %d: upgrade all nodes%s", needed, have, finalizeHint(u.cfg.ManualUpgrade))
 	}
-	all, behind := u.commonVersion()
-	if next := c.GetRaiseVersion().GetVersion(); next > all {
+	common, behind := u.commonVersion()
+	if next := c.GetRaiseVersion().GetVersion(); next > common {
 		return meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "command version %d is not supported by %s", next, behind)
 	}
 	return nil
@@ -111,19 +111,19 @@ func (u *upgrade) run(ctx context.Context, _ Leadership) error {
 	var since time.Time
 	var goal uint32
 	return every(ctx, u.cfg.scaleInterval(min(upgradeInterval, u.cfg.upgradeAfter)), func(ctx context.Context) error {
-		all, _ := u.commonVersion()
-		now := u.roster.version()
-		if now == 0 || all <= now {
+		common, _ := u.commonVersion()
+		current := u.roster.version()
+		if current == 0 || common <= current {
 			goal = 0
 			return nil
 		}
-		if goal != all {
-			goal, since = all, time.Now()
+		if goal != common {
+			goal, since = common, time.Now()
 		}
 		if time.Since(since) < u.cfg.upgradeAfter {
 			return nil
 		}
-		return u.raise(ctx, now, all, job.Envelope("system:upgrade", ""))
+		return u.raise(ctx, current, common, job.Envelope("system:upgrade", ""))
 	})
 }
 
@@ -143,17 +143,17 @@ func (u *upgrade) finalizeOnLeader(ctx context.Context, by *metav1.Envelope) (*c
 	if u.term.opened.Load() == nil {
 		return nil, refusal.Unavailable("node %s is not the leader, or was only just elected", u.id)
 	}
-	now := u.roster.version()
-	all, behind := u.commonVersion()
+	current := u.roster.version()
+	common, behind := u.commonVersion()
 	switch {
-	case all < u.cfg.maxVersion && all <= now:
+	case common < u.cfg.maxVersion && common <= current:
 		return nil, meta.Refuse(preconditionKind, metav1.Noun_NOUN_CLUSTER, "the command version stays at %d: %s does not support a newer one; upgrade it, "+
-			"or remove it if it is permanently gone", now, behind)
-	case all <= now:
-		return &clusterv1.FinalizeResponse{Before: now, Version: now}, nil
+			"or remove it if it is permanently gone", current, behind)
+	case common <= current:
+		return &clusterv1.FinalizeResponse{Before: current, Version: current}, nil
 	}
-	if err := u.raise(ctx, now, all, by); err != nil {
+	if err := u.raise(ctx, current, common, by); err != nil {
 		return nil, err
 	}
-	return &clusterv1.FinalizeResponse{Before: now, Version: all}, nil
+	return &clusterv1.FinalizeResponse{Before: current, Version: common}, nil
 }

@@ -23,7 +23,7 @@ import (
 )
 
 // Node is a member of a cluster, or a node that is about to become one. It implements meta.Ledger. All methods except
-// Lead are safe for concurrent use.
+// Lead and AfterLook are safe for concurrent use.
 //
 // Node owns the components below, which assemble creates and connects.
 type Node struct {

@@ -12,7 +12,7 @@ import (
 )
 
 const (
-	// If a disk write takes longer than gateAfter, the node stops taking part in Raft. After abortAfter, the process
+	// If a disk write takes longer than gateAfter, the node stops leading and voting. After abortAfter, the process
 	// exits.
 	gateAfter  = 2 * time.Second
 	abortAfter = 10 * time.Second

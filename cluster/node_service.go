@@ -89,8 +89,8 @@ func (s *service) Describe(context.Context, *clusterv1.DescribeRequest) (*cluste
 func (s *service) Pledge(ctx context.Context, r *clusterv1.PledgeRequest) (*clusterv1.PledgeResponse, error) {
 	ident := s.dir.currentIdentity()
 	caller, _ := transport.PeerID(ctx)
-	asked := pledgeOf(r.GetPledge())
-	agreed := ident.ClusterID == "" && asked != nil && asked.Founder == caller && asked.equal(ident.Pledge)
+	requested := pledgeOf(r.GetPledge())
+	agreed := ident.ClusterID == "" && requested != nil && requested.Founder == caller && requested.equal(ident.Pledge)
 	return &clusterv1.PledgeResponse{Agreed: agreed, Pledge: ident.Pledge.proto()}, nil
 }
 

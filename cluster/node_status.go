@@ -139,7 +139,8 @@ func (n *Node) Ready(context.Context) error {
 // defectsInterval is how often a node checks for commands that panicked in its state machine.
 const defectsInterval = 5 * time.Second
 
-// watchDefects logs the commands that panicked (META-2). Their senders received the log index to search for.
+// watchDefects logs the commands that panicked (META-2). The error that each sender received names the log index, which
+// the log line repeats.
 func watchDefects(ctx context.Context, cfg *Config, log *slog.Logger, state *meta.State) error {
 	logged, begun := uint64(0), false
 	for ; ctx.Err() == nil; cfg.waitInterval(ctx, defectsInterval) {

@@ -99,11 +99,11 @@ func (n *Node) assembleLeader(cfg *Config) {
 	n.voterJob = &voterJob{id: n.id, cfg: cfg, log: n.log, dir: n.dir, raft: n.raft, roster: n.roster,
 		health: n.health, removal: n.removal, transfer: n.transfer, host: n.host}
 	book := &addressBookJob{cfg: cfg, log: n.log, raft: n.raft, roster: n.roster, removal: n.removal}
-	tidy := &expiryJob{id: n.id, cfg: cfg, ledger: n}
+	expiry := &expiryJob{id: n.id, cfg: cfg, ledger: n}
 	clock := &clockJob{id: n.id, cfg: cfg, state: n.state, term: n.term, ledger: n}
 	n.leaderLoop = &leaderLoop{id: n.id, cfg: cfg, log: n.log, dir: n.dir, raft: n.raft, state: n.state, leaderChanges: n.leaderChanges, pulse: n.pulse,
 		elections: n.elections, term: n.term, jobs: []Duty{
 			{Name: "voters", Run: n.voterJob.run}, {Name: "book", Run: book.run}, {Name: "upgrade", Run: n.upgrade.run},
-			{Name: "tidy", Run: tidy.run}, {Name: "clock", Run: clock.run},
+			{Name: "tidy", Run: expiry.run}, {Name: "clock", Run: clock.run},
 		}}
 }

@@ -42,8 +42,8 @@ func (n *Node) Entries(after uint64, limit int64) (entries []meta.LogEntry, chai
 		}
 		size += int64(len(l.Data))
 	}
-	// Check again: a snapshot's stub entry looks like a Raft no-op. A stub is always first in its log, and the first
-	// index only rises.
+	// Check again, because a snapshot install may have replaced an entry with its stub, which the loop skips as a Raft
+	// no-op. A stub is always the first entry of the log, and the first index only rises, so this check detects it.
 	if err := checkNotCompacted(n.logs, after); err != nil {
 		return nil, nil, err
 	}

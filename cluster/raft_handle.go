@@ -74,9 +74,9 @@ type trackedFuture struct {
 	release func()
 }
 
-func (a *trackedFuture) Error() error {
-	err := a.ApplyFuture.Error()
-	a.once.Do(a.release)
+func (f *trackedFuture) Error() error {
+	err := f.ApplyFuture.Error()
+	f.once.Do(f.release)
 	return err
 }
 
@@ -133,8 +133,8 @@ func (h *raftHandle) leaderState() leaderState {
 
 // watch keeps leaders current and signals every leadership change. An observation is dropped only if another is pending.
 func (h *raftHandle) watch(ctx context.Context, leaders *ledger.Leaders, changes *notifier) error {
-	notices := make(chan raft.Observation, 1)
-	observer := raft.NewObserver(notices, false, func(o *raft.Observation) bool {
+	observations := make(chan raft.Observation, 1)
+	observer := raft.NewObserver(observations, false, func(o *raft.Observation) bool {
 		switch o.Data.(type) {
 		case raft.LeaderObservation, raft.RaftState:
 			return true
@@ -143,8 +143,8 @@ func (h *raftHandle) watch(ctx context.Context, leaders *ledger.Leaders, changes
 	})
 	var before leaderState
 	defer func() { before.raft.DeregisterObserver(observer) }()
-	look := time.NewTimer(pace.Next(leaderPollInterval))
-	defer look.Stop()
+	poll := time.NewTimer(pace.Next(leaderPollInterval))
+	defer poll.Stop()
 	for {
 		if r := h.current(); r != before.raft { // the first instance, or a new one after an install
 			if before.raft != nil {
@@ -161,10 +161,10 @@ func (h *raftHandle) watch(ctx context.Context, leaders *ledger.Leaders, changes
 		select {
 		case <-ctx.Done():
 			return nil
-		case <-notices:
+		case <-observations:
 		case <-h.replaced:
-		case <-look.C:
-			look.Reset(pace.Next(leaderPollInterval))
+		case <-poll.C:
+			poll.Reset(pace.Next(leaderPollInterval))
 		}
 	}
 }

@@ -46,14 +46,14 @@ type raftLifecycle struct {
 }
 
 // config returns the Raft configuration. Package pulse explains the timeouts.
-func (e *raftLifecycle) config() *raft.Config {
+func (l *raftLifecycle) config() *raft.Config {
 	c := raft.DefaultConfig()
-	c.LocalID = raft.ServerID(e.id)
-	c.LeaderLeaseTimeout = e.cfg.scaleTimeout(raftTimeout)
+	c.LocalID = raft.ServerID(l.id)
+	c.LeaderLeaseTimeout = l.cfg.scaleTimeout(raftTimeout)
 	c.HeartbeatTimeout = c.LeaderLeaseTimeout + time.Millisecond
 	c.ElectionTimeout = c.HeartbeatTimeout
 	// This timeout can be long, because commitNotifier and commitLearner propagate the commit index sooner.
-	c.CommitTimeout = e.cfg.commitTimeout
+	c.CommitTimeout = l.cfg.commitTimeout
 	c.MaxAppendEntries = 64
 	c.BatchApplyCh = true
 	c.ShutdownOnRemove = false
@@ -63,56 +63,56 @@ func (e *raftLifecycle) config() *raft.Config {
 	c.SnapshotInterval = 24 * time.Hour
 	c.TrailingLogs = math.MaxUint64
 	c.NoLegacyTelemetry = true
-	c.Logger = raftlog.NewLogger(e.log)
+	c.Logger = raftlog.NewLogger(l.log)
 	return c
 }
 
 // start creates a Raft instance on the current log and state.
-func (e *raftLifecycle) start() error {
+func (l *raftLifecycle) start() error {
 	var trans raft.Transport
-	if e.host == nil {
-		_, trans = raft.NewInmemTransport(raft.ServerAddress(e.id))
+	if l.host == nil {
+		_, trans = raft.NewInmemTransport(raft.ServerAddress(l.id))
 	} else {
-		trans = lowSpaceTransport{e.pulse.Over(e.host.Raft().Instance()), e.checkMayCampaign}
+		trans = lowSpaceTransport{l.pulse.Over(l.host.Raft().Instance()), l.checkMayCampaign}
 	}
-	e.started.Store(new(time.Now()))
-	snaps := state.NewSnapshots(e.state, e.outgoing.Open, e.fatal.fail)
-	feed := state.NewFSM(e.cfg.Applier(e.state), e.state.Witness(), e.fatal.fail, e.applying)
-	r, err := raft.NewRaft(e.config(), feed, e.logs, e.logs, snaps, trans)
+	l.started.Store(new(time.Now()))
+	snaps := state.NewSnapshots(l.state, l.outgoing.Open, l.fatal.fail)
+	fsm := state.NewFSM(l.cfg.Applier(l.state), l.state.Witness(), l.fatal.fail, l.applying)
+	r, err := raft.NewRaft(l.config(), fsm, l.logs, l.logs, snaps, trans)
 	if err != nil {
 		return fmt.Errorf("start raft: %w", err)
 	}
-	e.raft.set(r)
+	l.raft.set(r)
 	return nil
 }
 
 // stop shuts Raft down permanently.
-func (e *raftLifecycle) stop() error {
-	if e.logs != nil {
-		e.logs.Interrupt() // a compaction may take longer than stopTimeout
+func (l *raftLifecycle) stop() error {
+	if l.logs != nil {
+		l.logs.Interrupt() // a compaction may take longer than stopTimeout
 	}
-	if err := lockWithin(&e.replacing, stopTimeout); err != nil {
+	if err := lockWithin(&l.replacing, stopTimeout); err != nil {
 		return fmt.Errorf("stop: %w", err)
 	}
-	defer e.replacing.Unlock()
-	if e.stopped || e.raft.current() == nil {
+	defer l.replacing.Unlock()
+	if l.stopped || l.raft.current() == nil {
 		return nil
 	}
-	e.stopped = true
-	if e.host != nil {
-		e.host.Raft().Detach() // Raft's shutdown waits for its RPCs to peers
+	l.stopped = true
+	if l.host != nil {
+		l.host.Raft().Detach() // Raft's shutdown waits for its RPCs to peers
 	}
-	return e.shutdown()
+	return l.shutdown()
 }
 
 // shutdown stops the current Raft instance and waits for it and for running heartbeat handlers. Nothing writes to the log
 // afterwards.
-func (e *raftLifecycle) shutdown() error {
+func (l *raftLifecycle) shutdown() error {
 	done := make(chan error, 1)
 	go func() {
-		err := e.raft.current().Shutdown().Error()
-		if e.host != nil {
-			e.host.Raft().Quiesce()
+		err := l.raft.current().Shutdown().Error()
+		if l.host != nil {
+			l.host.Raft().Quiesce()
 		}
 		done <- err
 	}()
@@ -125,17 +125,17 @@ func (e *raftLifecycle) shutdown() error {
 }
 
 // checkMayCampaign returns an error if this node should not request votes now, because it is low on disk space.
-func (e *raftLifecycle) checkMayCampaign() error {
-	low := e.space.Low()
-	r := e.raft.current()
-	if low == nil || r == nil || e.space.Closed() != nil {
+func (l *raftLifecycle) checkMayCampaign() error {
+	low := l.space.Low()
+	r := l.raft.current()
+	if low == nil || r == nil || l.space.Closed() != nil {
 		return low
 	}
 	lastContact := r.LastContact()
-	if start := e.started.Load(); lastContact.Before(*start) {
+	if start := l.started.Load(); lastContact.Before(*start) {
 		lastContact = *start
 	}
-	if time.Since(lastContact) < lowSpaceCampaignDelay*e.cfg.scaleTimeout(raftTimeout) {
+	if time.Since(lastContact) < lowSpaceCampaignDelay*l.cfg.scaleTimeout(raftTimeout) {
 		return low
 	}
 	return nil
@@ -153,19 +153,19 @@ type lowSpaceTransport struct {
 }
 
 // RequestVote implements raft.Transport.
-func (r lowSpaceTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
-	if err := r.checkMayCampaign(); err != nil && !args.LeadershipTransfer {
+func (t lowSpaceTransport) RequestVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestVoteRequest, resp *raft.RequestVoteResponse) error {
+	if err := t.checkMayCampaign(); err != nil && !args.LeadershipTransfer {
 		return err // a transfer is exempt: the leader has no better target, and failing it would leave no leader
 	}
-	return r.Transport.RequestVote(id, at, args, resp)
+	return t.Transport.RequestVote(id, at, args, resp)
 }
 
 // RequestPreVote implements raft.WithPreVote.
-func (r lowSpaceTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
-	if err := r.checkMayCampaign(); err != nil {
+func (t lowSpaceTransport) RequestPreVote(id raft.ServerID, at raft.ServerAddress, args *raft.RequestPreVoteRequest, resp *raft.RequestPreVoteResponse) error {
+	if err := t.checkMayCampaign(); err != nil {
 		return err
 	}
-	return r.Transport.RequestPreVote(id, at, args, resp)
+	return t.Transport.RequestPreVote(id, at, args, resp)
 }
 
 // compactInterval is how often the size of the log is checked.
@@ -173,36 +173,36 @@ const compactInterval = time.Second
 
 // compact keeps the log within LogBytes. Raft counts entries, whose sizes vary by a factor of ten thousand, so compact
 // decides when to compact and how many entries to keep.
-func (e *raftLifecycle) compact(ctx context.Context) error {
-	defer context.AfterFunc(ctx, e.logs.Interrupt)()
-	return every(ctx, e.cfg.scaleInterval(compactInterval), func(context.Context) error {
-		_ = e.outgoing.Sweep(state.CheckpointIdle) // the next start removes a folder that cannot be removed now
-		if e.logs.Bytes() <= e.cfg.LogBytes {
+func (l *raftLifecycle) compact(ctx context.Context) error {
+	defer context.AfterFunc(ctx, l.logs.Interrupt)()
+	return every(ctx, l.cfg.scaleInterval(compactInterval), func(context.Context) error {
+		_ = l.outgoing.Sweep(state.CheckpointIdle) // the next start removes a folder that cannot be removed now
+		if l.logs.Bytes() <= l.cfg.LogBytes {
 			return nil
 		}
-		if e.raft.current().AppliedIndex() <= e.state.Witness().GetIndex() {
+		if l.raft.current().AppliedIndex() <= l.state.Witness().GetIndex() {
 			return nil // Raft has applied nothing new since it started
 		}
-		began, before := time.Now(), e.logs.Bytes()
-		if err := e.compactNow(); err != nil {
-			e.log.Info("log compaction was skipped", "bytes", before, "bound", e.cfg.LogBytes, "error", err)
+		began, before := time.Now(), l.logs.Bytes()
+		if err := l.compactNow(); err != nil {
+			l.log.Info("log compaction was skipped", "bytes", before, "bound", l.cfg.LogBytes, "error", err)
 			return nil // a disk error has already stopped the node
 		}
-		e.log.Info("the log was compacted", "before", before, "after", e.logs.Bytes(), "took", time.Since(began))
+		l.log.Info("the log was compacted", "before", before, "after", l.logs.Bytes(), "took", time.Since(began))
 		return nil
 	})
 }
 
 // compactNow makes Raft compact the log to half of LogBytes. It fails during a snapshot install, which clears the log
 // anyway.
-func (e *raftLifecycle) compactNow() error {
-	if !e.replacing.TryLock() {
+func (l *raftLifecycle) compactNow() error {
+	if !l.replacing.TryLock() {
 		return errors.New("a snapshot is being installed, or the node is stopping")
 	}
-	defer e.replacing.Unlock()
-	from, next := e.logs.Tail(e.cfg.LogBytes / 2)
-	r := e.raft.current()
-	err := e.raft.reload(r, func(c *raft.ReloadableConfig) {
+	defer l.replacing.Unlock()
+	from, next := l.logs.Tail(l.cfg.LogBytes / 2)
+	r := l.raft.current()
+	err := l.raft.reload(r, func(c *raft.ReloadableConfig) {
 		c.TrailingLogs = max(next-from, 1) // keep the last entry even if it alone exceeds the limit
 	})
 	if err != nil {

@@ -14,15 +14,15 @@ func newNotifier() *notifier { return &notifier{ch: make(chan struct{})} }
 
 // next returns a channel that is closed at the next change. Call it before checking the condition, so that no change is
 // missed.
-func (t *notifier) next() <-chan struct{} {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	return t.ch
+func (n *notifier) next() <-chan struct{} {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	return n.ch
 }
 
-func (t *notifier) notify() {
-	t.mu.Lock()
-	defer t.mu.Unlock()
-	close(t.ch)
-	t.ch = make(chan struct{})
+func (n *notifier) notify() {
+	n.mu.Lock()
+	defer n.mu.Unlock()
+	close(n.ch)
+	n.ch = make(chan struct{})
 }

@@ -42,7 +42,7 @@ type freshness struct {
 	nanos atomic.Int64
 }
 
-// confirm records that the state has reached the read index of a batch that closed at t.
+// confirm records that the state has reached a read index that was current at t.
 func (f *freshness) confirm(t time.Time) {
 	next := int64(t.Sub(f.start)) | 1
 	for {
@@ -53,8 +53,8 @@ func (f *freshness) confirm(t time.Time) {
 	}
 }
 
-// age returns the time since the last confirmation. It returns false if there was none since the process started; a power
-// cut may have rolled the state back before that.
+// age returns the time since the last confirmation. It returns false if there was none since the process started. Earlier
+// confirmations do not count, because a power cut may have rolled the state back.
 func (f *freshness) age() (time.Duration, bool) {
 	n := f.nanos.Load()
 	return time.Since(f.start) - time.Duration(n), n != 0
@@ -72,9 +72,9 @@ func (r *stateReader) view(ctx context.Context, read meta.Read, fn func(*meta.Vi
 	if read.Local || read.Recent && r.mayFallBack(3*freshnessInterval, read.MinIndex) {
 		return r.viewLocal(fn, false)
 	}
-	// A read gives up early only if it can fall back. On a node that has just started, it waits for the leader as usual.
-	// With access rules it also waits, until one read has timed out: a node that is merely slow must not accept a revoked
-	// credential.
+	// A read gives up early only if it can fall back to the local state, which a node that has just started cannot. If
+	// access rules exist, reads wait for the full timeout until one of them has fallen back, because a node that is
+	// merely slow must not accept a revoked credential.
 	timeout := r.cfg.Hold
 	if r.mayFallBack(allowed, read.MinIndex) && (r.fellBack.Load() || !r.state.HasRules()) {
 		timeout = fallbackAfter

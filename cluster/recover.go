@@ -95,7 +95,8 @@ func (r *Recovery) loadStanding() error {
 	return err
 }
 
-// configuration returns the latest configuration from the log above the witness, or else from the witness.
+// configuration returns the latest configuration in the log after the state's snapshot point (its witness), or else the
+// witness's own.
 func (r *Recovery) configuration() (raft.Configuration, error) {
 	w := r.state.Witness()
 	for i := r.LastIndex; i > w.GetIndex(); i-- {
@@ -163,11 +164,11 @@ func (r *Recovery) Recover(wall time.Time) error {
 // version, because no node with an older release remains.
 func (r *Recovery) commands(system *metav1.System, config raft.Configuration, incarnation uint64) []*metav1.Command {
 	var all []*metav1.Command
-	own, others := &metav1.Node{Id: r.NodeID}, map[string]bool{}
+	self, others := &metav1.Node{Id: r.NodeID}, map[string]bool{}
 	for _, m := range r.roster.nodes() {
 		others[m.GetId()] = true
 		if m.GetId() == r.NodeID {
-			own = proto.CloneOf(m)
+			self = proto.CloneOf(m)
 		}
 	}
 	for _, s := range config.Servers { // some members' rows may be in entries that are not applied yet
@@ -179,8 +180,8 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 	}
 	if system.GetVersion() < CommandVersion {
 		// The node's row may predate an upgrade, and would then prevent the version change.
-		own.MinVersion, own.MaxVersion = OldestVersion, CommandVersion
-		all = append(all, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: own}}})
+		self.MinVersion, self.MaxVersion = OldestVersion, CommandVersion
+		all = append(all, &metav1.Command{Kind: &metav1.Command_PutNode{PutNode: &metav1.PutNode{Node: self}}})
 		all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseVersion{RaiseVersion: &metav1.RaiseVersion{Version: CommandVersion}}})
 	}
 	all = append(all, &metav1.Command{Kind: &metav1.Command_RaiseIncarnation{RaiseIncarnation: &metav1.RaiseIncarnation{
@@ -192,7 +193,7 @@ func (r *Recovery) commands(system *metav1.System, config raft.Configuration, in
 	return all
 }
 
-// maxLifeElements keeps a life within its limit of 255 bytes.
+// maxLifeElements keeps the result of nextLife within its limit of 255 bytes.
 const maxLifeElements = 7
 
 // nextLife returns the life (the lineage of recoveries) of a new incarnation: the previous life followed by a random

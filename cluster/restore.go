@@ -143,7 +143,7 @@ func (r *Restoration) NodeID() string { return r.dir.currentIdentity().NodeID }
 // Found.
 func (r *Restoration) Store() *kv.Store { return r.store }
 
-// Found turns the state in Store into that of a new cluster, with this node as the only voter.
+// Found founds a new cluster from the state in Store, with this node as the only voter.
 func (r *Restoration) Found(wall time.Time) error {
 	if err := r.step("filled"); err != nil {
 		return err

@@ -50,7 +50,7 @@ func (s *storage) openStorage(cfg *Config, log *slog.Logger, watch *disk.Watch, 
 	return checkCluster(cfg, s.dir, s.state)
 }
 
-// logTailVersion is the first command version whose releases can all read the log's tail file.
+// logTailVersion is the lowest command version at which every release that can run the cluster reads the log's tail file.
 const logTailVersion = 7
 
 // mayUseLogTail reports whether releases that cannot read the tail file can no longer start on this directory.
@@ -79,13 +79,13 @@ func checkCluster(cfg *Config, dir *directory, state *meta.State) error {
 		return fmt.Errorf("read cluster: %w", err)
 	}
 	ident := dir.currentIdentity()
-	if in := system.GetClusterId(); in != "" {
-		if ident.ClusterID != "" && ident.ClusterID != in {
-			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes", in, ident.ClusterID)
+	if stateClusterID := system.GetClusterId(); stateClusterID != "" {
+		if ident.ClusterID != "" && ident.ClusterID != stateClusterID {
+			return fmt.Errorf("the state belongs to cluster %s but node.json to %s: the data directory mixes files of two nodes", stateClusterID, ident.ClusterID)
 		}
 		if ident, err = dir.updateIdentity(func(i *identity) bool {
 			// Recover raises the incarnation in node.json first. The state follows through the log.
-			i.ClusterID, i.Incarnation = in, max(i.Incarnation, system.GetIncarnation())
+			i.ClusterID, i.Incarnation = stateClusterID, max(i.Incarnation, system.GetIncarnation())
 			return true
 		}); err != nil {
 			return err

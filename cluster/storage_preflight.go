@@ -79,8 +79,8 @@ func otherOwnerError(owner, epoch string) error {
 		"join its nodes, or use an empty bucket or directory", errRefused, owner, epoch)
 }
 
-func otherClusterError(want, is string) error {
-	return fmt.Errorf("ClusterID is %s but the data directory belongs to cluster %s", want, is)
+func otherClusterError(want, got string) error {
+	return fmt.Errorf("ClusterID is %s but the data directory belongs to cluster %s", want, got)
 }
 
 // MayCome reports whether Reach failed because DNS or a network interface has not provided an address yet. A start waits

@@ -105,10 +105,10 @@ func (t *trustReports) local() (*clusterv1.TrustResponse, error) {
 	if err != nil {
 		return nil, fmt.Errorf("certificate of node %s: %w", t.id, err)
 	}
-	standing := map[string]int{}
+	connsBySigner := map[string]int{}
 	if t.host != nil {
 		for _, s := range t.host.Standing() {
-			standing[s.By]++
+			connsBySigner[s.By]++
 		}
 	}
 	sealed, err := t.countSealed()
@@ -117,7 +117,7 @@ func (t *trustReports) local() (*clusterv1.TrustResponse, error) {
 	}
 	out := &clusterv1.TrustResponse{Expires: timestamppb.New(expires), CertificateName: t.trust.CertificateName()}
 	for i, id := range t.trust.SecretIDs() {
-		secret := &clusterv1.Trusted{Id: id, Signs: i == 0, Connections: uint32(standing[id]), Sealed: sealed[id]}
+		secret := &clusterv1.Trusted{Id: id, Signs: i == 0, Connections: uint32(connsBySigner[id]), Sealed: sealed[id]}
 		if i > 0 && t.tokens != nil {
 			if secret.Tokens, err = t.tokenNeed(id); err != nil {
 				return nil, fmt.Errorf("tokens of node %s: %w", t.id, err)
@@ -127,7 +127,7 @@ func (t *trustReports) local() (*clusterv1.TrustResponse, error) {
 	}
 	authorities, signs := t.trust.AuthorityIDs()
 	for _, id := range authorities {
-		out.Authorities = append(out.Authorities, &clusterv1.Trusted{Id: id, Signs: id == signs, Connections: uint32(standing[id])})
+		out.Authorities = append(out.Authorities, &clusterv1.Trusted{Id: id, Signs: id == signs, Connections: uint32(connsBySigner[id])})
 	}
 	return out, nil
 }
@@ -150,16 +150,16 @@ func (t *trustReports) tokenNeed(id string) (*clusterv1.TokenNeed, error) {
 	v := t.state.View()
 	defer v.Close()
 	expiry, signed := t.tokens.SignedUntil()[id]
-	if !signed && slices.Contains(t.initialSecrets, id) { // the previous process may have signed with it until it exited
+	if !signed && slices.Contains(t.initialSecrets, id) { // the previous process may have signed tokens with this secret until it exited
 		expiry = t.began.Add(t.tokens.Lifetime)
 	}
 	if v.Access().Rules().Policy().GetRevision() == 0 || time.Since(expiry) >= t.tokens.UploadGrace {
 		return nil, nil
 	}
-	if until := expiry.Add(t.tokens.Leeway); !time.Now().After(until) { // most current uploads will have ended by then
+	if until := expiry.Add(t.tokens.Leeway); !time.Now().After(until) { // do not count uploads yet, because most will have ended by then
 		return &clusterv1.TokenNeed{Until: timestamppb.New(until), Assumed: !signed}, nil
 	}
-	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway)) // one leeway for the token and one for the leader's clock
+	uploads, err := uploadsBegunBy(v, expiry.Add(2*t.tokens.Leeway)) // one leeway for the token, and one for the leader's clock, which timestamps uploads
 	if err != nil || uploads == 0 {
 		return nil, err
 	}
@@ -195,12 +195,12 @@ const recheckInterval = 5 * time.Second
 
 // openTrust derives or loads the node's certificate and trusted CAs. It checks them against the address book, so that a
 // node refuses to start with another node's certificate.
-func openTrust(cfg *Config, node string, book *roster) (*trust.Trust, error) {
+func openTrust(cfg *Config, node string, members *roster) (*trust.Trust, error) {
 	t, err := trust.New(cfg.Secrets, node, cfg.Now)
 	if err != nil {
 		return nil, err
 	}
-	t.SetBook(trust.Book{Node: book.node, Nodes: book.nodes})
+	t.SetBook(trust.Book{Node: members.node, Nodes: members.nodes})
 	if cfg.OperatorCA != nil {
 		return t, t.LoadOperatorCA(*cfg.OperatorCA)
 	}

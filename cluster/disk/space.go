@@ -17,9 +17,9 @@ import (
 //
 //	Roomy  normal operation
 //	Low    below MinFree: the node is unready and leads only if no other node can; it still follows and serves reads
-//	Full   below MinFree/4: the node stops taking part in Raft before a write fails, which would make Raft panic
+//	Full   below MinFree/4: the node stops voting and leading before a write of its term fails, which would make Raft panic
 //
-// The level drops again only when the usable space reaches 5/4 of MinFree.
+// The level returns to Roomy only when the usable space reaches 5/4 of MinFree.
 type Space struct {
 	dir string
 	// minFree and ballast are in bytes. Zero disables each.
@@ -103,7 +103,7 @@ func (s *Space) Look() (Figures, error) {
 // usable returns the space that would be free if the ballast had its full size.
 func (f Figures) usable() int64 { return f.Free - max(f.Wanted-f.Ballast, 0) }
 
-// nextLevel computes the level with hysteresis, so that it does not flap: it rises immediately but drops only with a
+// nextLevel computes the level with hysteresis, so that it does not flap: it worsens immediately but improves only with a
 // margin.
 func nextLevel(f Figures, before Level) Level {
 	switch usable := f.usable(); {
@@ -154,7 +154,7 @@ func (s *Space) RoomFor(size int64) error {
 	return nil
 }
 
-// Closed returns an error if the disk is too full for the node to take part in Raft.
+// Closed returns an error if the disk is too full for the node to vote or lead.
 func (s *Space) Closed() error {
 	if f := s.Last(); f.Level == Full {
 		return f.Err()

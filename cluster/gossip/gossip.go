@@ -299,7 +299,7 @@ func (g *Gossip) parsePeer(n *memberlist.Node) (Peer, error) {
 	if err != nil {
 		return Peer{}, fmt.Errorf("gossip member %s: node address: %w", n.Name, err)
 	}
-	if host == "" { // an empty host means the gossip address
+	if host == "" { // without a host, use the IP address at which the node gossips
 		p.NodeAddr = net.JoinHostPort(p.GossipAddr.Addr().String(), port)
 	}
 	return p, nil

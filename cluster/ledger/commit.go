@@ -93,8 +93,8 @@ func (c *committer) finish(g group) {
 // classify converts a Raft error. The result is KIND_UNAVAILABLE if the entry was certainly not appended, which is safe
 // to retry, and KIND_OUTCOME_UNKNOWN otherwise.
 func classify(err error) error {
-	for _, never := range []error{raft.ErrNotLeader, raft.ErrLeadershipTransferInProgress, raft.ErrEnqueueTimeout, raft.ErrAbortedByRestore} {
-		if errors.Is(err, never) {
+	for _, notAppended := range []error{raft.ErrNotLeader, raft.ErrLeadershipTransferInProgress, raft.ErrEnqueueTimeout, raft.ErrAbortedByRestore} {
+		if errors.Is(err, notAppended) {
 			return refusal.Unavailable("the command was not accepted: %v", err)
 		}
 	}

@@ -115,19 +115,19 @@ func (r *reader) join() (b *readBatch, shared bool) {
 	r.mu.Lock()
 	b = r.pending
 	b.reads++
-	place := b.reads
-	if place == sharedTimerFrom {
+	position := b.reads
+	if position == sharedTimerFrom {
 		wakeup := make(chan struct{})
 		b.wakeup, b.sharedTimer = wakeup, time.AfterFunc(sharedTimerDelay, func() { close(wakeup) })
 	}
 	r.mu.Unlock()
-	if place == 1 {
+	if position == 1 {
 		select {
 		case r.wake <- struct{}{}:
 		default:
 		}
 	}
-	return b, place >= sharedTimerFrom
+	return b, position >= sharedTimerFrom
 }
 
 // index returns the read index of a batch that closed after the call began, and the time when it closed. It retries until
@@ -224,23 +224,23 @@ func (r *reader) sampleTerms(ctx context.Context, voters []string, missing int, 
 	var wg sync.WaitGroup
 	defer wg.Wait()
 	defer cancel()
-	responses, asked, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
-	ask := func() {
-		if asked < len(voters) {
-			id := voters[asked]
-			asked++
+	responses, queried, failed := make(chan error, len(voters)), 0, error(refusal.Unavailable("%d more voters are needed, %d are available", missing, len(voters)))
+	queryNext := func() {
+		if queried < len(voters) {
+			id := voters[queried]
+			queried++
 			wg.Go(func() { responses <- r.checkTerm(ctx, id, term) })
 		}
 	}
 	for range missing {
-		ask()
+		queryNext()
 	}
 	hedge := time.NewTicker(hedgeAfter)
 	defer hedge.Stop()
-	for received := 0; received < asked || asked < len(voters); {
+	for received := 0; received < queried || queried < len(voters); {
 		select {
 		case <-hedge.C:
-			ask()
+			queryNext()
 		case err := <-responses:
 			received++
 			if err == nil {
@@ -250,7 +250,7 @@ func (r *reader) sampleTerms(ctx context.Context, voters []string, missing int, 
 				continue
 			}
 			failed = err
-			ask()
+			queryNext()
 		}
 	}
 	return fmt.Errorf("sample the voters' terms: %w", failed)

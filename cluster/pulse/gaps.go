@@ -12,25 +12,25 @@ type gapTracker struct {
 }
 
 // add records a gap of length d that ended at the given time.
-func (s *gapTracker) add(at time.Time, d time.Duration) {
-	s.rotate(at)
-	s.current = max(s.current, d)
+func (g *gapTracker) add(at time.Time, d time.Duration) {
+	g.rotate(at)
+	g.current = max(g.current, d)
 }
 
 // longest returns the longest gap in the current and the previous window.
-func (s *gapTracker) longest(at time.Time) time.Duration {
-	s.rotate(at)
-	return max(s.current, s.previous)
+func (g *gapTracker) longest(at time.Time) time.Duration {
+	g.rotate(at)
+	return max(g.current, g.previous)
 }
 
-func (s *gapTracker) rotate(at time.Time) {
-	switch age := at.Sub(s.since); {
+func (g *gapTracker) rotate(at time.Time) {
+	switch age := at.Sub(g.since); {
 	case age < window:
 		return
 	case age < 2*window:
-		s.previous = s.current
+		g.previous = g.current
 	default:
-		s.previous = 0
+		g.previous = 0
 	}
-	s.current, s.since = 0, at
+	g.current, g.since = 0, at
 }

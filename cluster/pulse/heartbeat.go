@@ -51,14 +51,14 @@ func newHeartbeater(p *Pulse, term uint64) *heartbeater {
 // waitUntilDue blocks until the next heartbeat is due or done is closed. Heartbeats are aligned to multiples of the
 // interval, so that the leader wakes once for all peers; waking is most of a heartbeat's cost. An overdue heartbeat is
 // sent immediately.
-func (b *heartbeater) waitUntilDue(done <-chan struct{}) {
-	if b.pulse.fastHeartbeats() {
+func (h *heartbeater) waitUntilDue(done <-chan struct{}) {
+	if h.pulse.fastHeartbeats() {
 		return
 	}
-	every := b.pulse.cfg.Timeout / intervalDivisor
-	b.mu.Lock()
-	left := every - b.sent.Sub(b.sent.Truncate(every)) - time.Since(b.sent) // a clock change cannot lengthen the wait
-	b.mu.Unlock()
+	every := h.pulse.cfg.Timeout / intervalDivisor
+	h.mu.Lock()
+	left := every - h.sent.Sub(h.sent.Truncate(every)) - time.Since(h.sent) // a clock change cannot lengthen the wait
+	h.mu.Unlock()
 	due := time.NewTimer(left)
 	defer due.Stop()
 	select {
@@ -69,9 +69,9 @@ func (b *heartbeater) waitUntilDue(done <-chan struct{}) {
 
 // heartbeat calls send, but replaces a rejection with errDeposed once the term is over. Raft would pass the rejection to
 // a pending VerifyLeader and step down, even in a later term.
-func (b *heartbeater) heartbeat(call func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
-	response, err := b.send(call)
-	if err == nil && !response.Success && !b.pulse.isLeader(b.term) {
+func (h *heartbeater) heartbeat(call func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
+	response, err := h.send(call)
+	if err == nil && !response.Success && !h.pulse.isLeader(h.term) {
 		return raft.AppendEntriesResponse{}, errDeposed
 	}
 	return response, err
@@ -80,76 +80,76 @@ func (b *heartbeater) heartbeat(call func() (raft.AppendEntriesResponse, error))
 // send sends a heartbeat, unless too many are in flight. It succeeds if any heartbeat is answered in time, or if the peer
 // has been this slow before. In the latter case it repeats the previous response. Raft's VerifyLeader cannot tell that
 // from a new response, so reads must never rely on it.
-func (b *heartbeater) send(call func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
+func (h *heartbeater) send(call func() (raft.AppendEntriesResponse, error)) (raft.AppendEntriesResponse, error) {
 	now := time.Now()
-	b.mu.Lock()
-	if now.Before(b.pausedUntil) {
-		defer b.mu.Unlock()
-		return b.last.response, b.last.err
+	h.mu.Lock()
+	if now.Before(h.pausedUntil) {
+		defer h.mu.Unlock()
+		return h.last.response, h.last.err
 	}
-	completed := b.completed
-	if b.inflight < maxInflightHeartbeats {
-		b.inflight, b.sent = b.inflight+1, now
-		b.pulse.calls.Go(func() {
+	completed := h.completed
+	if h.inflight < maxInflightHeartbeats {
+		h.inflight, h.sent = h.inflight+1, now
+		h.pulse.calls.Go(func() {
 			response, err := call()
-			b.recordResult(now, response, err)
+			h.recordResult(now, response, err)
 		})
 	}
-	b.mu.Unlock()
+	h.mu.Unlock()
 
-	late := time.NewTimer(b.pulse.cfg.Timeout / lateDivisor)
+	late := time.NewTimer(h.pulse.cfg.Timeout / lateDivisor)
 	defer late.Stop()
 	select {
 	case <-completed:
 	case <-late.C:
-		b.pulse.enableFastHeartbeats(now)
-		if b.delayTolerated() {
-			b.mu.Lock()
-			defer b.mu.Unlock()
-			return b.response, nil
+		h.pulse.enableFastHeartbeats(now)
+		if h.delayTolerated() {
+			h.mu.Lock()
+			defer h.mu.Unlock()
+			return h.response, nil
 		}
 		<-completed // every call has a deadline
 	}
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return b.last.response, b.last.err
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return h.last.response, h.last.err
 }
 
-func (b *heartbeater) recordResult(began time.Time, response raft.AppendEntriesResponse, err error) {
+func (h *heartbeater) recordResult(began time.Time, response raft.AppendEntriesResponse, err error) {
 	now := time.Now()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	b.inflight--
-	b.last = heartbeatResult{response, err}
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	h.inflight--
+	h.last = heartbeatResult{response, err}
 	if err != nil {
-		b.pulse.enableFastHeartbeats(now)
-		if now.Sub(began) >= b.pulse.cfg.Timeout {
-			b.pausedUntil = now.Add(b.pulse.cfg.Timeout)
+		h.pulse.enableFastHeartbeats(now)
+		if now.Sub(began) >= h.pulse.cfg.Timeout {
+			h.pausedUntil = now.Add(h.pulse.cfg.Timeout)
 		}
 	} else {
-		if !b.lastContact.IsZero() && b.pulse.isLeader(b.term) { // otherwise the gap spans a change of leadership
-			b.gaps.add(now, now.Sub(b.lastContact))
-			b.pulse.recordResponse(now)
+		if !h.lastContact.IsZero() && h.pulse.isLeader(h.term) { // otherwise the gap spans a change of leadership
+			h.gaps.add(now, now.Sub(h.lastContact))
+			h.pulse.recordResponse(now)
 		}
-		b.lastContact, b.pausedUntil, b.response = now, time.Time{}, response
+		h.lastContact, h.pausedUntil, h.response = now, time.Time{}, response
 	}
-	close(b.completed)
-	b.completed = make(chan struct{})
+	close(h.completed)
+	h.completed = make(chan struct{})
 }
 
 // recentlyResponded reports whether the peer responded within 70% of the timeout. A healthy peer responds at least that
 // often.
-func (b *heartbeater) recentlyResponded() bool {
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	return time.Since(b.lastContact) < b.pulse.cfg.Timeout*7/10
+func (h *heartbeater) recentlyResponded() bool {
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	return time.Since(h.lastContact) < h.pulse.cfg.Timeout*7/10
 }
 
 // delayTolerated reports whether the time since the peer's last response is within its adaptive timeout.
-func (b *heartbeater) delayTolerated() bool {
+func (h *heartbeater) delayTolerated() bool {
 	now := time.Now()
-	b.mu.Lock()
-	defer b.mu.Unlock()
-	silent := now.Sub(b.lastContact)
-	return !b.lastContact.IsZero() && silent < adaptiveTimeout(b.gaps.longest(now), b.pulse.cfg.Timeout)
+	h.mu.Lock()
+	defer h.mu.Unlock()
+	silent := now.Sub(h.lastContact)
+	return !h.lastContact.IsZero() && silent < adaptiveTimeout(h.gaps.longest(now), h.pulse.cfg.Timeout)
 }

@@ -221,9 +221,9 @@ func (p *Pulse) Run(ctx context.Context) error {
 	}
 }
 
-// leaderHeartbeatTenths is a leader's HeartbeatTimeout, in tenths of Config.Timeout. Raft waits between one and two
-// tenths of HeartbeatTimeout between heartbeats to a peer and has no other setting for that. A leader does not use the
-// value otherwise. waitUntilDue waits for the rest of the interval.
+// leaderHeartbeatTenths is a leader's HeartbeatTimeout, in tenths of Config.Timeout. It is set only to space out
+// heartbeats, for which Raft has no other setting: Raft pauses for 10% to 20% of HeartbeatTimeout between heartbeats to a
+// peer. waitUntilDue waits for the rest of the interval.
 const leaderHeartbeatTenths = 25
 
 // enableFastHeartbeats makes a leader send heartbeats at Raft's normal rate, because a response was late or missing.
@@ -316,7 +316,7 @@ func (p *Pulse) adjustTimeouts(ctx context.Context, r *raft.Raft) time.Duration 
 // setTimeouts sets Raft's timeouts. Raft requires that lease ≤ heartbeat ≤ election.
 func (p *Pulse) setTimeouts(r *raft.Raft, heartbeat, election time.Duration) {
 	election = max(heartbeat, election)
-	if now := r.ReloadableConfig(); now.HeartbeatTimeout == heartbeat && now.ElectionTimeout == election {
+	if current := r.ReloadableConfig(); current.HeartbeatTimeout == heartbeat && current.ElectionTimeout == election {
 		return
 	}
 	// Reload fails only for values that are out of range.

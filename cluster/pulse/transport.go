@@ -59,11 +59,11 @@ func (t *Transport) SetHeartbeatHandler(handle func(raft.RPC)) {
 
 // fromCurrentLeader reports whether Raft accepted the sender of r as its leader.
 func (t *Transport) fromCurrentLeader(r *raft.AppendEntriesRequest) bool {
-	now := t.pulse.cfg.Raft()
-	if now == nil {
+	current := t.pulse.cfg.Raft()
+	if current == nil {
 		return false
 	}
-	_, leader := now.LeaderWithID()
+	_, leader := current.LeaderWithID()
 	return string(leader) == string(r.ID)
 }
 
@@ -118,7 +118,8 @@ func (t *Transport) heartbeaterFor(id raft.ServerID, term uint64) *heartbeater {
 			}
 		}
 		b = newHeartbeater(t.pulse, term)
-		// The peer, or a majority, has just voted. Assume that it can be as slow as recent leaders were.
+		// A majority has just voted for this node, so treat the peer as just heard from. Assume that it can be as slow as
+		// recent leaders were.
 		b.lastContact = time.Now()
 		b.gaps.add(b.lastContact, t.pulse.longestLeaderGap())
 		t.heartbeaters[id] = b
@@ -173,11 +174,11 @@ func (t *Transport) preVoteDelay() time.Duration {
 	if r == nil {
 		return 0
 	}
-	before, gone, self := 0, t.pulse.Before(), string(t.LocalAddr())
+	lowerIDs, lastLeader, self := 0, t.pulse.Before(), string(t.LocalAddr())
 	for _, s := range r.GetConfiguration().Configuration().Servers {
-		if id := string(s.ID); s.Suffrage == raft.Voter && id != gone && id < self {
-			before++
+		if id := string(s.ID); s.Suffrage == raft.Voter && id != lastLeader && id < self {
+			lowerIDs++
 		}
 	}
-	return timeout/firstDelayDivisor + time.Duration(min(before, maxStagger))*timeout/staggerDivisor
+	return timeout/firstDelayDivisor + time.Duration(min(lowerIDs, maxStagger))*timeout/staggerDivisor
 }

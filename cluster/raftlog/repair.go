@@ -16,8 +16,8 @@ import (
 //	state   ..................... applied
 //	witness ........... i
 //
-// The invariants are first ≤ i + 1 (no entries are missing between state and log), i ≤ applied, and applied ≤ last
-// (a node syncs its log before it applies).
+// The invariants are first ≤ i + 1 (no entries are missing between state and log) and applied ≤ last (a node syncs
+// its log before it applies). i exceeds applied only by entries that never reach the state, such as Raft's barriers.
 
 // TermKey is the key of the current term in Raft's stable store.
 const TermKey = "CurrentTerm"

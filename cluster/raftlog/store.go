@@ -43,7 +43,7 @@ type Store struct {
 	// begin is Config.Begin.
 	begin func(op string) (done func())
 	// writes serializes Raft's two writers, one for the log and one for votes. It is a channel because a disk wait can be
-	// long, and simulated time does not advance while a goroutine waits for a mutex.
+	// long, and simulated time (testing/synctest) does not advance while a goroutine waits for a mutex.
 	writes chan struct{}
 
 	// interrupt aborts a compaction between two steps.

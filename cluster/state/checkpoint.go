@@ -119,7 +119,7 @@ func (c *Checkpoints) create(path string) (*checkpoint, error) {
 	if err := c.state.Checkpoint(path); err != nil {
 		return nil, err
 	}
-	store, err := kv.Open(path, kv.Options{Still: true, Fatal: c.fatal}) // compacting it would take longer than sending it
+	store, err := kv.Open(path, kv.Options{Still: true, Fatal: c.fatal}) // Still disables compactions, which would take longer than sending the copy
 	if err != nil {
 		return nil, err
 	}

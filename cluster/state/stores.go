@@ -168,7 +168,8 @@ func Point(dataDir, path string) error {
 	return disk.WriteFile(filepath.Join(dataDir, PointerFile), []byte(filepath.Base(path)+"\n"))
 }
 
-// Unstage removes the files that Stage and Point left in dataDir during an unfinished restore.
+// Unstage removes the files that Stage and Point create in dataDir: the pointer file and every staged store, even the
+// active one. It is for discarding an unfinished restore or a removed node.
 func Unstage(dataDir string) error {
 	entries, err := os.ReadDir(dataDir)
 	if err != nil {

@@ -73,8 +73,8 @@ type Config struct {
 	// and discovery. Their callers still need a trusted certificate.
 	Open []string
 	// Gate returns an error while this node must not take part in elections, such as when its disk is stuck
-	// (TRANSPORT-6). It is called for incoming and outgoing Raft RPCs and must not block. If it is nil, the node always
-	// takes part.
+	// (TRANSPORT-6). It is called for outgoing Raft RPCs and for incoming heartbeats, votes, TimeoutNow requests and
+	// snapshots, and must not block. If it is nil, the node always takes part.
 	Gate func() error
 	// Dial opens connections. The default is a net.Dialer. Chaos tests use it to inject faults.
 	Dial func(ctx context.Context, addr string) (net.Conn, error)

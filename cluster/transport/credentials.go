@@ -127,14 +127,14 @@ func (n *nodeCredentials) identify(conn net.Conn, info credentials.AuthInfo, loc
 }
 
 // exchangeIDs sends this node's ID and returns the peer's. Each is a length byte followed by the ID, protected by TLS.
-func exchangeIDs(conn net.Conn, own string, until time.Time) (string, error) {
+func exchangeIDs(conn net.Conn, localID string, until time.Time) (string, error) {
 	if !until.IsZero() {
 		if err := conn.SetDeadline(until); err != nil {
 			return "", err
 		}
 		defer func() { _ = conn.SetDeadline(time.Time{}) }() // a connection that fails here fails at its next use
 	}
-	if _, err := conn.Write(append([]byte{byte(len(own))}, own...)); err != nil {
+	if _, err := conn.Write(append([]byte{byte(len(localID))}, localID...)); err != nil {
 		return "", fmt.Errorf("send node id: %w", err)
 	}
 	var size [1]byte

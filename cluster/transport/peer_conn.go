@@ -51,11 +51,11 @@ const responseWindow = mib
 // and stays small for seconds between busy nodes, whose round trips are long.
 const bulkWindow = 16 * mib
 
-func (l *peerConn) newClientConn() (*clientConn, error) {
-	cfg := &l.host.cfg
-	n := &clientConn{peer: l}
+func (p *peerConn) newClientConn() (*clientConn, error) {
+	cfg := &p.host.cfg
+	n := &clientConn{peer: p}
 	options := []grpc.DialOption{
-		grpc.WithTransportCredentials(l.host.clientCredentials(n)),
+		grpc.WithTransportCredentials(p.host.clientCredentials(n)),
 		grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) { return n.dial(ctx) }),
 		grpc.WithNoProxy(),
 		grpc.WithIdleTimeout(0),
@@ -71,11 +71,11 @@ func (l *peerConn) newClientConn() (*clientConn, error) {
 		grpc.WithStreamInterceptor(n.stream),
 	}
 	window := int32(responseWindow)
-	if l.bulk {
+	if p.bulk {
 		window = bulkWindow
 	}
 	options = append(options, grpc.WithStaticStreamWindowSize(window), grpc.WithStaticConnWindowSize(window))
-	cc, err := grpc.NewClient("passthrough:///"+l.target, options...)
+	cc, err := grpc.NewClient("passthrough:///"+p.target, options...)
 	if err != nil {
 		return nil, err
 	}
@@ -84,19 +84,19 @@ func (l *peerConn) newClientConn() (*clientConn, error) {
 }
 
 // acquire returns the current connection for one call. The caller must call its calls.Done afterwards.
-func (l *peerConn) acquire() (*clientConn, error) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.conn == nil {
-		return nil, status.Errorf(codes.Unavailable, "the connection to %s is closed", l.target)
+func (p *peerConn) acquire() (*clientConn, error) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.conn == nil {
+		return nil, status.Errorf(codes.Unavailable, "the connection to %s is closed", p.target)
 	}
-	l.conn.calls.Add(1)
-	return l.conn, nil
+	p.conn.calls.Add(1)
+	return p.conn, nil
 }
 
 // Invoke implements grpc.ClientConnInterface.
-func (l *peerConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
-	n, err := l.acquire()
+func (p *peerConn) Invoke(ctx context.Context, method string, args, reply any, opts ...grpc.CallOption) error {
+	n, err := p.acquire()
 	if err != nil {
 		return err
 	}
@@ -105,8 +105,8 @@ func (l *peerConn) Invoke(ctx context.Context, method string, args, reply any, o
 }
 
 // NewStream implements grpc.ClientConnInterface.
-func (l *peerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
-	n, err := l.acquire()
+func (p *peerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method string, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+	n, err := p.acquire()
 	if err != nil {
 		return nil, err
 	}
@@ -119,100 +119,100 @@ func (l *peerConn) NewStream(ctx context.Context, desc *grpc.StreamDesc, method 
 	return s, err
 }
 
-func (l *peerConn) isCurrent(n *clientConn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return l.conn == n
+func (p *peerConn) isCurrent(n *clientConn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return p.conn == n
 }
 
 // replace replaces old with next. It returns false if old is no longer the current connection.
-func (l *peerConn) replace(old, next *clientConn) bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	if l.conn != old {
+func (p *peerConn) replace(old, next *clientConn) bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	if p.conn != old {
 		return false
 	}
-	l.conn = next
+	p.conn = next
 	return true
 }
 
 // postponeRenewal suspends attempts to get a newer certificate from the peer for d.
-func (l *peerConn) postponeRenewal(d time.Duration) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	l.skipRenewUntil = time.Now().Add(d)
+func (p *peerConn) postponeRenewal(d time.Duration) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.skipRenewUntil = time.Now().Add(d)
 }
 
-func (l *peerConn) renewalPostponed() bool {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	return time.Now().Before(l.skipRenewUntil)
+func (p *peerConn) renewalPostponed() bool {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	return time.Now().Before(p.skipRenewUntil)
 }
 
-func (l *peerConn) close() {
-	l.mu.Lock()
-	n := l.conn
-	l.conn = nil
-	l.mu.Unlock()
+func (p *peerConn) close() {
+	p.mu.Lock()
+	n := p.conn
+	p.conn = nil
+	p.mu.Unlock()
 	if n != nil {
 		_ = n.cc.Close() // fails only when closed already
 	}
 }
 
 // connect dials immediately and reports whether the connection is ready within renewTimeout.
-func (n *clientConn) connect(ctx context.Context) bool {
+func (c *clientConn) connect(ctx context.Context) bool {
 	ctx, cancel := context.WithTimeout(ctx, renewTimeout)
 	defer cancel()
 	for {
-		n.cc.Connect()
-		state := n.cc.GetState()
+		c.cc.Connect()
+		state := c.cc.GetState()
 		if state == connectivity.Ready {
 			return true
 		}
-		if !n.cc.WaitForStateChange(ctx, state) {
+		if !c.cc.WaitForStateChange(ctx, state) {
 			return false
 		}
 	}
 }
 
 // drain closes a replaced connection once its last call ends, the timeout expires or ctx is canceled.
-func (n *clientConn) drain(ctx context.Context, after time.Duration) {
-	ctx, cancel := context.WithTimeout(ctx, after)
+func (c *clientConn) drain(ctx context.Context, timeout time.Duration) {
+	ctx, cancel := context.WithTimeout(ctx, timeout)
 	defer cancel()
-	stop := context.AfterFunc(ctx, func() { _ = n.cc.Close() }) // aborts the calls
-	n.calls.Wait()
+	stop := context.AfterFunc(ctx, func() { _ = c.cc.Close() }) // aborts the calls
+	c.calls.Wait()
 	if stop() {
-		_ = n.cc.Close()
+		_ = c.cc.Close()
 	}
 }
 
-func (n *clientConn) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
+func (c *clientConn) unary(ctx context.Context, method string, req, reply any, cc *grpc.ClientConn, invoke grpc.UnaryInvoker, opts ...grpc.CallOption) error {
 	start := time.Now()
-	err := invoke(n.peer.host.withIdentity(ctx), method, req, reply, cc, opts...)
-	n.closeIfUnresponsive(start, err)
+	err := invoke(c.peer.host.withIdentity(ctx), method, req, reply, cc, opts...)
+	c.closeIfUnresponsive(start, err)
 	return err
 }
 
-func (n *clientConn) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
+func (c *clientConn) stream(ctx context.Context, desc *grpc.StreamDesc, cc *grpc.ClientConn, method string, open grpc.Streamer, opts ...grpc.CallOption) (grpc.ClientStream, error) {
 	start := time.Now()
-	opts = append(opts, grpc.OnFinish(func(err error) { n.closeIfUnresponsive(start, err) }))
-	return open(n.peer.host.withIdentity(ctx), desc, cc, method, opts...)
+	opts = append(opts, grpc.OnFinish(func(err error) { c.closeIfUnresponsive(start, err) }))
+	return open(c.peer.host.withIdentity(ctx), desc, cc, method, opts...)
 }
 
 // dial resolves the peer's address on every call (TRANSPORT-4) and connects to it.
-func (n *clientConn) dial(ctx context.Context) (net.Conn, error) {
-	addr, err := n.peer.resolve()
+func (c *clientConn) dial(ctx context.Context) (net.Conn, error) {
+	addr, err := c.peer.resolve()
 	if err != nil {
 		return nil, err
 	}
 	ctx, cancel := context.WithTimeout(ctx, dialTimeout)
 	defer cancel()
-	conn, err := n.peer.host.cfg.Dial(ctx, addr)
+	conn, err := c.peer.host.cfg.Dial(ctx, addr)
 	if err != nil {
 		return nil, err
 	}
 	w := &watchedConn{Conn: conn, since: time.Now()}
-	n.tcp.Store(w)
+	c.tcp.Store(w)
 	return w, nil
 }
 
@@ -220,17 +220,17 @@ func (n *clientConn) dial(ctx context.Context) (net.Conn, error) {
 // call started. A peer with a slow handler still sends HTTP/2 frames, whereas an unreachable peer sends nothing. If the
 // peer's kernel still acknowledges data, its process is stopped or starved of CPU. It then gets three times as long,
 // because reconnecting would cost both sides a handshake.
-func (n *clientConn) closeIfUnresponsive(start time.Time, err error) {
+func (c *clientConn) closeIfUnresponsive(start time.Time, err error) {
 	if status.Code(err) != codes.DeadlineExceeded {
 		return
 	}
-	w := n.tcp.Load()
+	w := c.tcp.Load()
 	if w == nil {
 		return
 	}
-	silent := n.peer.host.cfg.SilentAfter
+	silent := c.peer.host.cfg.SilentAfter
 	last := w.lastRead()
-	if age := time.Since(last); last.Before(start) && age >= silent && (age >= 3*silent || !n.peer.host.cfg.tcpAcked(w.Conn, silent)) {
+	if age := time.Since(last); last.Before(start) && age >= silent && (age >= 3*silent || !c.peer.host.cfg.tcpAcked(w.Conn, silent)) {
 		_ = w.Close() // gRPC notices and redials
 	}
 }

@@ -180,8 +180,8 @@ func (i *Instance) retryUntilDeadline(ctx context.Context, call func() error) er
 		if !pace.Sleep(ctx, pause) {
 			return err
 		}
-		if closed := i.raft.host.cfg.Gate(); closed != nil {
-			return closed
+		if gateErr := i.raft.host.cfg.Gate(); gateErr != nil {
+			return gateErr
 		}
 	}
 }

@@ -13,8 +13,8 @@ import (
 
 // Follower is a follower's replication progress, as acknowledged to this node during one term as leader.
 type Follower struct {
-	// Log is the index of the follower's last entry (matchIndex in the Raft paper). Commit is the commit index that it
-	// knows.
+	// Log is the index of the last entry that the follower has acknowledged (matchIndex in the Raft paper). Commit is the
+	// commit index that it knows.
 	Log, Commit uint64
 }
 

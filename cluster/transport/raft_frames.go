@@ -131,24 +131,24 @@ type partialRequest struct {
 	got   uint64 // bytes received
 }
 
-func (a *partialRequest) begin(f *raftv1.AppendEntriesStreamRequest) error {
+func (p *partialRequest) begin(f *raftv1.AppendEntriesStreamRequest) error {
 	switch {
 	case f.GetRequest() == nil:
 		return errors.New("first frame: request is missing")
 	case len(f.GetRequest().GetEntries()) > 0, len(f.GetEntries()) > 0, len(f.GetData()) > 0, len(f.GetExtensions()) > 0:
 		return errors.New("first frame: must hold no entries")
-	case f.GetSize() > uint64(a.limit):
-		return fmt.Errorf("%w: size is %d bytes, must be at most %d", errTooLarge, f.GetSize(), a.limit)
-	case uint64(f.GetCount())*entryOverhead > uint64(a.limit):
-		return fmt.Errorf("%w: count is %d entries, must be at most %d", errTooLarge, f.GetCount(), a.limit/entryOverhead)
+	case f.GetSize() > uint64(p.limit):
+		return fmt.Errorf("%w: size is %d bytes, must be at most %d", errTooLarge, f.GetSize(), p.limit)
+	case uint64(f.GetCount())*entryOverhead > uint64(p.limit):
+		return fmt.Errorf("%w: count is %d entries, must be at most %d", errTooLarge, f.GetCount(), p.limit/entryOverhead)
 	}
-	a.count, a.size = f.GetCount(), f.GetSize()
+	p.count, p.size = f.GetCount(), f.GetSize()
 	var err error
-	a.req, err = appendFromWire(f.GetRequest())
+	p.req, err = appendFromWire(f.GetRequest())
 	return err
 }
 
-func (a *partialRequest) add(f *raftv1.AppendEntriesStreamRequest) error {
+func (p *partialRequest) add(f *raftv1.AppendEntriesStreamRequest) error {
 	if f.GetRequest() != nil || f.GetCount() != 0 || f.GetSize() != 0 {
 		return errors.New("frame: a second request in one stream")
 	}
@@ -157,28 +157,28 @@ func (a *partialRequest) add(f *raftv1.AppendEntriesStreamRequest) error {
 		if err != nil {
 			return err
 		}
-		a.req.Entries = append(a.req.Entries, l)
-		a.got += uint64(len(l.Data) + len(l.Extensions))
+		p.req.Entries = append(p.req.Entries, l)
+		p.got += uint64(len(l.Data) + len(l.Extensions))
 	}
-	a.got += uint64(len(f.GetData()) + len(f.GetExtensions()))
-	if uint32(len(a.req.Entries)) > a.count || a.got > a.size {
-		return fmt.Errorf("frame: received %d entries and %d bytes, %d and %d were announced", len(a.req.Entries), a.got, a.count, a.size)
+	p.got += uint64(len(f.GetData()) + len(f.GetExtensions()))
+	if uint32(len(p.req.Entries)) > p.count || p.got > p.size {
+		return fmt.Errorf("frame: received %d entries and %d bytes, %d and %d were announced", len(p.req.Entries), p.got, p.count, p.size)
 	}
 	if len(f.GetData())+len(f.GetExtensions()) == 0 {
 		return nil
 	}
-	if len(a.req.Entries) == 0 {
+	if len(p.req.Entries) == 0 {
 		return errors.New("frame: a piece before the first entry")
 	}
-	last := a.req.Entries[len(a.req.Entries)-1]
+	last := p.req.Entries[len(p.req.Entries)-1]
 	last.Data = append(last.Data, f.GetData()...)
 	last.Extensions = append(last.Extensions, f.GetExtensions()...)
 	return nil
 }
 
-func (a *partialRequest) finish() (*raft.AppendEntriesRequest, error) {
-	if uint32(len(a.req.Entries)) != a.count || a.got != a.size {
-		return nil, fmt.Errorf("stream ended after %d entries and %d bytes, %d and %d were announced", len(a.req.Entries), a.got, a.count, a.size)
+func (p *partialRequest) finish() (*raft.AppendEntriesRequest, error) {
+	if uint32(len(p.req.Entries)) != p.count || p.got != p.size {
+		return nil, fmt.Errorf("stream ended after %d entries and %d bytes, %d and %d were announced", len(p.req.Entries), p.got, p.count, p.size)
 	}
-	return a.req, nil
+	return p.req, nil
 }

@@ -178,8 +178,8 @@ func (h *Host) recheckAll(ctx context.Context, drains *sync.WaitGroup) {
 
 // renew replaces an outgoing connection. If its peer is no longer trusted, it does so even if the new connection fails.
 func (h *Host) renew(ctx context.Context, s *authConn, untrusted bool, drains *sync.WaitGroup) {
-	old, ln := s.dialer, s.dialer.peer
-	next, err := ln.newClientConn()
+	old, peer := s.dialer, s.dialer.peer
+	next, err := peer.newClientConn()
 	if err != nil { // unexpected, because gRPC accepted the same target before
 		h.cfg.Log.Warn("failed to reconnect", "error", err)
 		_ = s.Close()
@@ -187,19 +187,19 @@ func (h *Host) renew(ctx context.Context, s *authConn, untrusted bool, drains *s
 	}
 	up := next.connect(ctx)
 	unchanged := !up
-	if now := next.authenticated.Load(); up && now != nil {
-		unchanged = now.localCert == s.localCert && slices.EqualFunc(now.state.PeerCertificates, s.state.PeerCertificates, (*x509.Certificate).Equal)
+	if auth := next.authenticated.Load(); up && auth != nil {
+		unchanged = auth.localCert == s.localCert && slices.EqualFunc(auth.state.PeerCertificates, s.state.PeerCertificates, (*x509.Certificate).Equal)
 	}
 	if unchanged {
-		ln.postponeRenewal(renewBackoffRounds * h.cfg.RecheckEvery)
+		peer.postponeRenewal(renewBackoffRounds * h.cfg.RecheckEvery)
 	}
-	if unchanged && !untrusted || !ln.replace(old, next) {
+	if unchanged && !untrusted || !peer.replace(old, next) {
 		_ = next.cc.Close() // it was never used
 		return
 	}
-	after := replacedConnTimeout
-	if ln.bulk && !untrusted {
-		after = replacedBulkTimeout
+	timeout := replacedConnTimeout
+	if peer.bulk && !untrusted {
+		timeout = replacedBulkTimeout
 	}
-	drains.Go(func() { old.drain(ctx, after) })
+	drains.Go(func() { old.drain(ctx, timeout) })
 }
