@@ -65,7 +65,7 @@ func RequireProgram(t testing.TB, program string) string {
 				}
 			}
 		}
-		t.Fatalf("%s is missing: make soak-tools installs it, make e2e-tools what only LONG=1 needs", program)
+		t.Fatalf("%s is missing: run make tools, or make e2e-tools for the clients of the long tests", program)
 	}
 	return path
 }
