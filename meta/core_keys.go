@@ -94,10 +94,8 @@ func keyAfter(key []byte) []byte { return append(bytes.Clone(key), 0) }
 
 // cutName splits a name off the front of a key.
 func cutName(k []byte) (name string, rest []byte) {
-	if i := bytes.IndexByte(k, 0); i >= 0 {
-		return string(k[:i]), k[i+1:]
-	}
-	return string(k), nil
+	before, rest, _ := bytes.Cut(k, []byte{0})
+	return string(before), rest
 }
 
 // cutDigest splits a digest off the front of a key.

@@ -3,8 +3,6 @@ package adopted
 import (
 	"cmp"
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"fmt"
 	"sync"
 	"time"
@@ -184,7 +182,7 @@ func (p *pass) work(ctx context.Context, b *batch) error {
 	if err := p.cfg.Admit(ctx); err != nil {
 		return err
 	}
-	id := randomName()
+	id := job.NewID()
 	if err := p.propose(ctx, nil, &metav1.Command{Kind: &metav1.Command_OpenCopies{OpenCopies: &metav1.OpenCopies{Id: id, Store: p.cfg.OwnName}}}); err != nil {
 		return fmt.Errorf("open an upload for copies: %w", err)
 	}
@@ -221,11 +219,4 @@ func (b *batch) addResult(blob meta.AdoptedBlob, fault metav1.BlobFault) {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	b.verified = append(b.verified, &metav1.VerifiedBlob{Digest: blob.Digest.Bytes(), Fault: fault})
-}
-
-// randomName returns 32 lowercase hexadecimal digits, to name an upload or attempt.
-func randomName() string {
-	var b [16]byte
-	_, _ = rand.Read(b[:]) // never fails
-	return hex.EncodeToString(b[:])
 }

@@ -10,6 +10,7 @@ import (
 	"golang.org/x/sync/errgroup"
 
 	"github.com/pontoon-registry/pontoon/blobs"
+	"github.com/pontoon-registry/pontoon/cluster/internal/job"
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
@@ -144,7 +145,7 @@ func (sw storeWorker) migrate(ctx context.Context, blob meta.AdoptedBlob, upload
 
 // attempt tries one copy method under a unique name (BLOB-6), and deletes the partial result if it fails.
 func (sw storeWorker) attempt(ctx context.Context, blob meta.AdoptedBlob, upload string, method func(context.Context, meta.AdoptedBlob, blobs.Name) (string, error)) (string, error) {
-	to := blobs.Name{Epoch: sw.batch.epoch, Upload: upload, Attempt: randomName()}
+	to := blobs.Name{Epoch: sw.batch.epoch, Upload: upload, Attempt: job.NewID()}
 	key, err := method(ctx, blob, to)
 	if err != nil && !errors.Is(err, blobs.ErrUnsupported) {
 		_ = sw.pass.cfg.Own.Delete(ctx, to.Key(0)) // If this fails, garbage collection deletes the orphan.

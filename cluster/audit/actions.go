@@ -21,15 +21,6 @@ const (
 // pullActions are written to the pulls stream if they succeed.
 var pullActions = []string{"manifest.pull", "manifest.head", "blob.pull"}
 
-// defaultAdminActions is used if no admin actions are configured. It keeps released callers working, and needs no new entries.
-var defaultAdminActions = []string{
-	"admin.read", "audit.read", "audit.verify", "cluster.transfer", "gc.adopt", "gc.giveup", "gc.verify", "mirror.verify",
-	"node.leave", "remote.check", "snapshot.read", "webhook.test",
-}
-
-// Actions is ActionsWith for the default admin actions.
-func Actions() []string { return ActionsWith(nil) }
-
 // ActionsWith returns the names of all actions that a record can have, sorted. See Config.AdminActions for adminActions.
 func ActionsWith(adminActions []string) []string {
 	if adminActions == nil {

@@ -2,8 +2,6 @@ package ledger
 
 import (
 	"context"
-	"crypto/rand"
-	"encoding/hex"
 	"sync"
 
 	"github.com/pontoon-registry/pontoon/cluster/internal/job"
@@ -89,7 +87,7 @@ func (o *origin) renew(boot string) {
 	o.mu.Lock()
 	defer o.mu.Unlock()
 	if o.boot == boot {
-		o.boot, o.registered = randomBootID(), false
+		o.boot, o.registered = job.NewID(), false
 	}
 }
 
@@ -101,11 +99,4 @@ func (o *origin) registerCommand() *metav1.Command {
 		Envelope: job.Envelope("system:node", o.node),
 		Kind:     &metav1.Command_RegisterOrigin{RegisterOrigin: &metav1.RegisterOrigin{NodeId: o.node, BootId: o.boot}},
 	}
-}
-
-// randomBootID returns 128 random bits in hexadecimal.
-func randomBootID() string {
-	b := make([]byte, 16)
-	_, _ = rand.Read(b) // never fails (crypto/rand)
-	return hex.EncodeToString(b)
 }

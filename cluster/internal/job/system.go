@@ -2,6 +2,8 @@ package job
 
 import (
 	"context"
+	"crypto/rand"
+	"encoding/hex"
 
 	"github.com/pontoon-registry/pontoon/meta"
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
@@ -22,4 +24,11 @@ func Envelope(actor, nodeID string) *metav1.Envelope {
 func Propose(ctx context.Context, ledger meta.Ledger, actor string, c *metav1.Command) (*metav1.Result, error) {
 	c.Envelope = Envelope(actor, "")
 	return ledger.Propose(ctx, c)
+}
+
+// NewID returns 128 random bits as 32 lowercase hexadecimal digits, the form of the IDs in commands.
+func NewID() string {
+	var b [16]byte
+	_, _ = rand.Read(b[:]) // never fails
+	return hex.EncodeToString(b[:])
 }
