@@ -26,7 +26,8 @@ import (
 // acknowledged entry that survives on any node.
 type Standing struct {
 	NodeID, ClusterID string
-	Incarnation       uint64
+	// Incarnation is raised by each recovery. Nodes of an earlier incarnation are rejected.
+	Incarnation uint64
 	// LastTerm and LastIndex identify the last log entry. Applied is the state's index.
 	LastTerm, LastIndex, Applied uint64
 	// Voters are the voters of the latest configuration, which may be uncommitted.
@@ -120,8 +121,8 @@ func (r *Recovery) configuration() (raft.Configuration, error) {
 //
 //	raise the stable term ─► raise the incarnation in node.json ─► append configuration and commands in one write
 //
-// The new entries have a term that never had a leader and never will, because the node campaigns above it. Nothing is
-// rewritten, so the log, state and witness remain consistent for raftlog.Mend.
+// The new entries have a term in which no node of the new incarnation is ever the leader, because this node campaigns
+// above it. Nothing is rewritten, so the log, state and witness still pass the check at startup (raftlog.Mend).
 func (r *Recovery) Recover(wall time.Time) error {
 	term := max(r.term, r.LastTerm) + 1
 	if err := r.logs.SetUint64([]byte(raftlog.TermKey), term); err != nil {

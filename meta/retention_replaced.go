@@ -25,7 +25,7 @@ func deletesReplaced(rule *metav1.RetentionRule) bool {
 }
 
 // CheckRuleVersion returns an error if a rule needs a newer cluster version. Apply does not check this, because releases
-// that support only version 9 store the rule as it is, and all nodes must have the same result.
+// from before delete_replaced (cluster version 9) accept and store such a rule, and all nodes must have the same result.
 func (v *View) CheckRuleVersion(rules ...*metav1.RetentionRule) error {
 	if slices.ContainsFunc(rules, deletesReplaced) {
 		return needsVersion(versionOfSafeguards, v.system)
@@ -37,14 +37,14 @@ func (v *View) CheckRuleVersion(rules ...*metav1.RetentionRule) error {
 type replacedImage struct {
 	digest Digest
 	row    *metav1.Manifest
-	// tags are all tags that the image has had. lastTag is the last one that it lost, and lost says when.
+	// tags are all tags that the image has had. lastTag is the tag that it lost last, at the time lost.
 	tags    []string
 	lastTag string
 	lost    *metav1.Stamp
 }
 
 // replacedImages reads the replaced images of the repository from its history, in the order in which they lost their last tag.
-// Earlier signatures are not among them: they are deleted with the image that they sign.
+// It skips former values of fallback tags, such as overwritten signatures, because they are deleted with their subject.
 func (s *throttledScan) replacedImages() []*replacedImage {
 	images := map[Digest]*replacedImage{}
 	s.r.scan(s.r.life(s.repository).key(rangeHistory, ""), nil, func(key, value []byte) bool {
@@ -111,6 +111,7 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 		return retention.Verdict{Reason: reason}
 	}
 	now, grace := r.v.ClusterTime(), r.v.settings().GetGrace()
+	// The age counts from the loss of the last tag or from a later confirmation, and excludes the time that restores skipped.
 	age := now - image.row.GetConfirmed() - r.v.skippedSince(max(image.lost.GetIndex(), image.row.GetPushed().GetIndex()))
 	for _, rule := range rules {
 		if age < rule.GetDeleteReplaced() {
@@ -120,10 +121,11 @@ func (r Retention) replacedVerdict(repository string, image *replacedImage, rule
 			return retention.Verdict{Rule: rule.GetName(), Reason: "pulled within " + units.Duration(period)}
 		}
 	}
-	switch confirmed := image.row.GetConfirmed() > image.lost.GetClusterTime(); {
+	switch confirmedSinceLost := image.row.GetConfirmed() > image.lost.GetClusterTime(); {
 	case image.row.GetPushed().GetIndex() > image.lost.GetIndex() && !r.once && age < units.Day:
 		return retention.Verdict{Reason: "restored or pushed again within a day"}
-	case age < grace && (confirmed || r.v.settings().GetSparseIndexes()): // the grace period protects a push in progress (GC-8)
+	case age < grace && (confirmedSinceLost || r.v.settings().GetSparseIndexes()):
+		// The grace period protects a push in progress (GC-8).
 		return retention.Verdict{Reason: "a push may still need it, for up to " + units.Duration(grace)}
 	}
 	return retention.Verdict{Remove: true, Unpulled: true, Rule: rules[slices.IndexFunc(rules, deletesReplaced)].GetName(), Reason: "replaced image without a tag"}
@@ -145,8 +147,8 @@ func (t runs) expireReplaced(c *metav1.ExpireTags, v *metav1.TagValue) bool {
 	if _, pulled := t.lastUse(repository, d); pulled > c.GetJudged() {
 		return false
 	}
-	// The history entry lets the run be undone. It is recorded as moved, and the attachments as collected, so that a full
-	// trash evicts them instead of blocking pushes (trash_evict.go).
+	// The history entry lets the run be undone. The image is recorded as ENDING_MOVED and its attachments as ENDING_COLLECTED,
+	// because a full trash evicts entries with these endings instead of blocking pushes (trash_evict.go).
 	t.cause = &metav1.Cause{Ending: metav1.Ending_ENDING_COLLECTED, Run: c.GetRun(), Rule: v.GetRule()}
 	value := t.valueOf(repository, &metav1.Tag{Digest: d.Bytes(), Pushed: row.GetPushed()})
 	t.trash().addEntryFor(t.life(repository), "", value, metav1.Ending_ENDING_MOVED, Window(t.system, repository, tag))

@@ -18,32 +18,34 @@ import (
 // pinService implements PinService.
 type pinService struct{ ledger meta.Ledger }
 
-func (p pinService) ListPins(ctx context.Context, req *adminv1.ListPinsRequest, to *connect.ServerStream[adminv1.ListPinsResponse]) error {
-	in, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
+// ListPins streams the pins in the matching repositories that the caller may list. Each page is read from its own view.
+func (p pinService) ListPins(ctx context.Context, req *adminv1.ListPinsRequest, stream *connect.ServerStream[adminv1.ListPinsResponse]) error {
+	pattern, err := parsePattern(cmp.Or(req.GetRepositories(), policy.Everything))
 	for after, more := []byte(nil), true; more && err == nil; {
 		out := &adminv1.ListPinsResponse{}
-		err = viewAsCaller(ctx, p.ledger, in.name(), func(v callerView) error {
-			page, next, err := v.Pins(in.prefix(), after, maxPageSize)
+		err = viewAsCaller(ctx, p.ledger, pattern.name(), func(v callerView) error {
+			page, next, err := v.Pins(pattern.prefix(), after, maxPageSize)
 			for _, pin := range page {
-				if after = pin.Key; in.covers(pin.Repository) && v.rights.Allows(policy.List, pin.Repository) {
+				if after = pin.Key; pattern.covers(pin.Repository) && v.rights.Allows(policy.List, pin.Repository) {
 					out.Pins = append(out.Pins, &adminv1.Pin{
 						Repository: pin.Repository, Digest: pin.Digest.String(), Name: pin.Name, Set: actOf(pin.GetSet()),
 						Until: timestamppb.New(time.Unix(0, v.WallTimeOf(pin.GetUntil()))),
 					})
 				}
 			}
-			if more = next; err == nil && in.name() != "" {
-				err = in.checkMatches(v.View)
+			if more = next; err == nil && pattern.name() != "" {
+				err = pattern.checkMatches(v.View)
 			}
 			return err
 		})
 		if err == nil && len(out.Pins) > 0 {
-			err = to.Send(out)
+			err = stream.Send(out)
 		}
 	}
 	return err
 }
 
+// SetPin pins an image for the requested TTL. If the request has no TTL, it deletes the pin.
 func (p pinService) SetPin(ctx context.Context, req *adminv1.SetPinRequest) (*adminv1.SetPinResponse, error) {
 	ttl := req.GetTtl().AsDuration()
 	if req.GetTtl() != nil && ttl <= 0 {
@@ -60,8 +62,9 @@ func (p pinService) SetPin(ctx context.Context, req *adminv1.SetPinRequest) (*ad
 	}}, p.explainMissingPin(ctx, req, err)
 }
 
-// explainMissingPin extends the error for a pin that was not found by its tag, if the tag has moved away from a pinned
-// image. That pin is not removed automatically, because the image may still be in use.
+// explainMissingPin extends the error of a deletion by tag that found no pin, if the tag has moved away from a pinned
+// image. That pin is not deleted automatically, because the image may still be in use. Other errors, and nil, are returned
+// unchanged.
 func (p pinService) explainMissingPin(ctx context.Context, req *adminv1.SetPinRequest, rejection error) error {
 	repository, tag := req.GetRepository(), req.GetReference()
 	if req.GetTtl() != nil || meta.KindOf(rejection) != metav1.Kind_KIND_UNKNOWN || meta.ParseTag(tag) != nil {
@@ -77,6 +80,7 @@ func (p pinService) explainMissingPin(ctx context.Context, req *adminv1.SetPinRe
 	})
 }
 
+// resolve returns the digest for a reference, which is a tag or a digest.
 func (p pinService) resolve(ctx context.Context, repository, reference string) (d meta.Digest, err error) {
 	if err := meta.ParseRepository(repository); err != nil {
 		return "", err

@@ -27,9 +27,10 @@ const (
 	unsatisfiable                    // respond with 416
 )
 
-// parseRanges parses a Range header for a blob of size bytes. Ranges that start past the end are dropped, unless all do.
-// If there are too many ranges, or they add up to more than the blob, the whole blob is served, as RFC 9110 allows. A
-// malformed byte range is unsatisfiable, so that the client cannot mistake a 200 for the part that it wanted.
+// parseRanges parses a Range header for a blob of size bytes. Ranges that start past the end are dropped, and the header
+// is unsatisfiable if no range remains. If there are too many ranges, or they add up to more than the blob, the whole blob
+// is served, as RFC 9110 allows. A malformed byte range is unsatisfiable, so that the client cannot mistake a 200 for the
+// part that it wanted.
 func parseRanges(header string, size int64) ([]span, rangeResult) {
 	unit, list, ok := strings.Cut(header, "=")
 	if header == "" || (ok && !strings.EqualFold(strings.TrimSpace(unit), "bytes")) {

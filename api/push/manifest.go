@@ -90,15 +90,15 @@ func (r *Repository) putLarge(ctx context.Context, m *Manifest, cmd *metav1.Comm
 		return err
 	}
 	if err := a.write(ctx, m.Body); err != nil {
-		return a.conclude(ctx, err)
+		return a.endPrivate(ctx, err)
 	}
 	commit, err := a.finishBytes(ctx, m.Digest)
 	if err != nil {
-		return a.conclude(ctx, err)
+		return a.endPrivate(ctx, err)
 	}
 	cmd.GetPutManifest().Upload = commit
 	_, err = r.waiting.Propose(ctx, r.cfg.Ledger, cmd, r.propose)
-	return a.conclude(ctx, a.cancelIfOverQuota(ctx, err, commit.GetKey()))
+	return a.endPrivate(ctx, a.cancelIfOverQuota(ctx, err, commit.GetKey()))
 }
 
 func putCommand(repository string, d meta.Digest, facts *meta.Facts, size int64) *metav1.PutManifest {

@@ -98,9 +98,9 @@ func (r *Repository) Blob(ctx context.Context, d meta.Digest, size int64, in io.
 	}
 	a.Saves = size < 0
 	if err := a.Receive(ctx, in); err != nil {
-		return a.conclude(ctx, err)
+		return a.endPrivate(ctx, err)
 	}
-	return a.conclude(ctx, a.Commit(ctx, d))
+	return a.endPrivate(ctx, a.Commit(ctx, d))
 }
 
 // Mount links a blob from another repository. It returns false if that repository does not have the blob.

@@ -16,6 +16,7 @@ type Upload struct {
 	ID string
 	*metav1.Upload
 
+	// epoch is the cluster's epoch, the first element of every key that the cluster writes to the store.
 	epoch string
 	// hasQuota is true if the project has a quota.
 	hasQuota bool
@@ -34,7 +35,8 @@ func (r *Repository) Open(ctx context.Context, algorithm byte) (id string, revis
 	return id, res.GetUpload().GetRevision(), err
 }
 
-// openPrivate opens an upload that only the returned attempt will write.
+// openPrivate opens a private upload, which only the returned attempt will write. The caller must end the attempt with
+// endPrivate.
 func (r *Repository) openPrivate(ctx context.Context, d meta.Digest, length int64) (*Attempt, error) {
 	id, revision, err := r.Open(ctx, d.Algorithm())
 	if err != nil {
@@ -49,8 +51,8 @@ func (r *Repository) openPrivate(ctx context.Context, d meta.Digest, length int6
 	return r.Attempt(u, length), nil
 }
 
-// Upload reads an upload, even a finished one, from v, which must be fresh. An upload of another repository or identity
-// is reported as unknown.
+// Upload reads an upload, even a finished one, from v, which must be a linearizable view. An upload of another repository
+// or identity is reported as unknown.
 func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	row, err := v.Upload(id)
 	switch {
@@ -66,7 +68,7 @@ func (r *Repository) Upload(v *meta.View, id string) (*Upload, error) {
 	return u, r.loadEpochAndQuota(v, u)
 }
 
-// mayContinue reports whether the actor started the upload. Any client may continue an upload that was started without a
+// mayContinue reports whether the actor may continue the upload: either the actor started it, or it was started without a
 // login.
 //
 // The row has the actor's name, which does not depend on the token. A user's name lacks the prefix "user:" while the
@@ -110,9 +112,9 @@ func (a *Attempt) cancelUpload(ctx context.Context) {
 	}
 }
 
-// conclude ends the attempt of a private upload and returns err. It cancels a failed upload, unless the cluster did not
-// respond: a cancellation would then wait just as long, and could overtake a pending commit.
-func (a *Attempt) conclude(ctx context.Context, err error) error {
+// endPrivate ends the attempt of a private upload and returns err. It cancels a failed upload. If the cluster did not
+// respond, the upload is left to expire instead: a cancellation would wait just as long, and could overtake a pending commit.
+func (a *Attempt) endPrivate(ctx context.Context, err error) error {
 	if a.Abandon(); err == nil {
 		return nil
 	}
@@ -140,14 +142,14 @@ func progressOf(row *metav1.Upload) blobs.Progress {
 	return p
 }
 
-// newParts returns the parts of now that are numbered above those of before. Part numbers are ascending.
-func newParts(before, now []blobs.Part) []*metav1.Part {
+// newParts returns the parts of after that are numbered above those of before. Part numbers are ascending.
+func newParts(before, after []blobs.Part) []*metav1.Part {
 	last := int32(0)
 	if len(before) > 0 {
 		last = before[len(before)-1].Number
 	}
 	var parts []*metav1.Part
-	for _, p := range now {
+	for _, p := range after {
 		if p.Number > last {
 			parts = append(parts, &metav1.Part{Number: p.Number, Size: p.Size, Etag: p.ETag, Checksum: p.Checksum})
 		}

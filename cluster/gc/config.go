@@ -17,12 +17,12 @@ import (
 // from such a store (GC-9).
 var ErrNotOwner = errors.New("the store does not belong to this cluster")
 
-// Mark is the store's ownership marker, which must be checked before every delete (GC-9).
+// Mark is the store's ownership marker, which must be checked before every delete (GC-9). It is unrelated to the mark phase.
 type Mark interface {
 	// Raise records that keys marked for deletion at or below the log index sweptThrough may be deleted from now on. A
-	// nil error proves that the store belongs to this cluster and that restoring an earlier state will be rejected. With
-	// an index of 0, Raise only proves ownership. It returns ErrNotOwner, until an operator takes ownership, if the store
-	// does not belong to this cluster.
+	// nil error proves that the store belongs to this cluster, and that a restore of metadata from before sweptThrough will
+	// be rejected. With an index of 0, Raise only proves ownership. If the store does not belong to this cluster, Raise
+	// returns ErrNotOwner until an operator takes ownership.
 	Raise(ctx context.Context, sweptThrough uint64) error
 }
 
@@ -61,15 +61,15 @@ type Config struct {
 	// Schedule says when the next cycle is due, measured from the end of the previous cycle on the leader's wall clock,
 	// in the syntax of package schedule. The default is "@every 6h". With "never", cycles run only on request.
 	Schedule string
-	// Untagged makes cycles delete manifests that no tag, index or existing subject keeps. The default is false. Warning:
-	// clients that pull only by digest lose images that were never tagged.
+	// Untagged makes cycles delete manifests that have no tag, are in no index, and are not attached to an existing manifest.
+	// The default is false. Warning: clients that pull only by digest lose images that were never tagged.
 	Untagged bool
 	// DeletesPerSecond limits the total rate of blobs marked for deletion, keys deleted and multipart uploads aborted, to
 	// protect the latency of pushes. The range is 1 to 100,000 and the default is 500.
 	DeletesPerSecond int
 	// OrphanAge is the age, by the store's timestamp, at which an object or multipart upload that the metadata does not
-	// record may be deleted (GC-7). The default and minimum is 24 h. Warning: with a wrong clock or a paused node, this
-	// age is the only protection for data that is being written.
+	// record may be deleted (GC-7). The default and minimum is 24 h. The age protects data that is being written, in
+	// addition to the checks against the metadata. Warning: a shorter age leaves less margin for a wrong clock or a paused node.
 	OrphanAge time.Duration
 	// UnsafeShort allows an OrphanAge below FloorOrphanAge. It is for tests.
 	UnsafeShort bool

@@ -87,7 +87,7 @@ func (r Registry) PutManifest(ctx context.Context, repository string, m Manifest
 		return r.client.PutManifest(ctx, repository, m.Digest.String(), put)
 	}
 	client := r.client
-	if tag.Pushed != nil {
+	if tag.Pushed != nil { // a Pontoon registry reads the tag's original push time from these headers
 		client = client.With(http.Header{
 			meta.HeaderPushed: {meta.FormatPushed(tag.Pushed)}, meta.HeaderWritten: {meta.FormatWritten(meta.WriteTimeOf(tag.Pushed))},
 		})

@@ -16,6 +16,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs"
 )
 
+// This file has the suite's tests of listing, deletion, presigned URLs and canceled contexts.
+
 // putSmall stores three bytes and returns their key.
 func putSmall(ctx context.Context, t *testing.T, s blobs.Store, name blobs.Name) string {
 	t.Helper()
@@ -37,7 +39,7 @@ func testDelete(t *testing.T, f Fixture) {
 	var all []string
 	for n := range 30 {
 		key := putSmall(ctx, t, s, blobs.Name{Epoch: "e1", Upload: fmt.Sprintf("u%d", n/10), Attempt: fmt.Sprintf("a%d", n)})
-		all = append(all, key, key+".7")
+		all = append(all, key, key+".7") // the second key is valid, but has no object
 	}
 	if err := s.Delete(ctx, all...); err != nil {
 		t.Fatalf("Delete: %v", err)
@@ -68,7 +70,7 @@ func testListOrder(t *testing.T, f Fixture) {
 			}
 		}
 	}
-	if f.Objects != nil {
+	if f.Objects != nil { // List must omit named objects, such as the ownership marker
 		if _, err := f.Objects[0].PutIfAbsent(ctx, "owner", []byte("x")); err != nil {
 			t.Fatal(err)
 		}
