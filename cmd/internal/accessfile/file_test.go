@@ -23,7 +23,7 @@ func example(t testing.TB) string {
 	return string(body)
 }
 
-func parsed(t testing.TB, text string) *File {
+func mustParse(t testing.TB, text string) *File {
 	t.Helper()
 	f, err := Parse("a.yml", []byte(text))
 	if err != nil {
@@ -32,7 +32,7 @@ func parsed(t testing.TB, text string) *File {
 	return f
 }
 
-func formatted(t testing.TB, p *metav1.Policy) string {
+func mustFormat(t testing.TB, p *metav1.Policy) string {
 	t.Helper()
 	text, err := Format(p, false)
 	if err != nil {
@@ -46,8 +46,8 @@ const (
 	protection = "protect:\n- name: p\n  repositories: a/**\n  tags: v*\n"
 )
 
-func TestValuesStayAsTheyWereWritten(t *testing.T) {
-	f := parsed(t, "x-base: &base {role: developer, who: everybody}\nprotect: []\n"+
+func TestParseKeepsScalarsAsWritten(t *testing.T) {
+	f := mustParse(t, "x-base: &base {role: developer, who: everybody}\nprotect: []\n"+
 		"rules:\n- <<: *base\n  name: 007\n  repositories: a/**\n  tags: [1.10, 1e3, no, 2026-01-02, 'null']\n")
 	want := &metav1.Policy{Rules: []*metav1.Rule{{
 		Name: "007", Who: []string{"everybody"}, Role: "developer", Repositories: []string{"a/**"}, Tags: []string{"1.10", "1e3", "no", "2026-01-02", "null"},
@@ -57,33 +57,33 @@ func TestValuesStayAsTheyWereWritten(t *testing.T) {
 	}
 }
 
-func TestALoneExclamationMarkIsOnlyForText(t *testing.T) {
+func TestParseRejectsNonSpecificTag(t *testing.T) {
 	for _, tags := range []string{"[! v*]", "! v*", "! [v*]", "[a, &b ! 'v*']", "!\r\n  - v*"} {
-		refused(t, rule+"  tags: "+tags+"\n", `a.yml:6: got "!"`)
+		wantParseError(t, rule+"  tags: "+tags+"\n", `a.yml:6: got "!"`)
 	}
-	if p := parsed(t, "# ! look\nrobots: [{name: a, description: '! a ! b'}]\n").Policy; p.GetRobots()[0].GetDescription() != "! a ! b" {
+	if p := mustParse(t, "# ! look\nrobots: [{name: a, description: '! a ! b'}]\n").Policy; p.GetRobots()[0].GetDescription() != "! a ! b" {
 		t.Errorf("got %v", p)
 	}
 }
 
-func TestFilesOfWindowsSayTheSame(t *testing.T) {
-	want := parsed(t, example(t)).Policy
+func TestParseAcceptsWindowsEncodings(t *testing.T) {
+	want := mustParse(t, example(t)).Policy
 	crlf := strings.ReplaceAll(example(t), "\n", "\r\n")
 	wide, err := utf16.UTF16(utf16.LittleEndian, utf16.UseBOM).NewEncoder().String(crlf)
 	if err != nil {
 		t.Fatal(err)
 	}
 	for _, text := range []string{crlf, "\ufeff" + crlf, wide} {
-		if f := parsed(t, text); !proto.Equal(f.Policy, want) || f.Ragged != 0 {
+		if f := mustParse(t, text); !proto.Equal(f.Policy, want) || f.Ragged != 0 {
 			t.Errorf("got %v, ragged %d", f.Policy, f.Ragged)
 		}
 	}
 }
 
-func faults() map[string]string {
-	laughs := "x-0: &a0 [a, a, a, a]\n"
+func invalidFiles() map[string]string {
+	aliasBomb := "x-0: &a0 [a, a, a, a]\n"
 	for i := range 40 {
-		laughs += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
+		aliasBomb += fmt.Sprintf("x-%d: &a%[1]d [*a%d, *a%[2]d]\n", i+1, i)
 	}
 	return map[string]string{
 		"":                                      "a.yml: is empty",
@@ -117,41 +117,41 @@ func faults() map[string]string {
 		rule + "  <<: {tags: a*, tags: ab}\n":   `"tags" is a duplicate`,
 		rule + "  <<: {}\n  <<: {tags: a}\n":    `a.yml:7: rules: "<<" is a duplicate`,
 		"rules: &a [*a]\n":                      "a recursive alias",
-		laughs + rule:                           "when its aliases are expanded",
+		aliasBomb + rule:                        "when its aliases are expanded",
 	}
 }
 
-func refused(t *testing.T, text, want string) {
+func wantParseError(t *testing.T, text, want string) {
 	t.Helper()
 	if _, err := Parse("a.yml", []byte(text)); err == nil || !strings.Contains(err.Error(), want) {
 		t.Errorf("%.200q: got %v, expected %s", text, err, want)
 	}
 }
 
-func TestAFaultIsToldWithItsLineAndCause(t *testing.T) {
-	for text, want := range faults() {
-		refused(t, text, want)
+func TestParseErrorsReportLineAndCause(t *testing.T) {
+	for text, want := range invalidFiles() {
+		wantParseError(t, text, want)
 	}
-	refused(t, rule+strings.Repeat("\n", yamlfile.MaxBytes), "is longer than")
+	wantParseError(t, rule+strings.Repeat("\n", yamlfile.MaxBytes), "is longer than")
 }
 
-func TestAnEmptyListIsNeverNoLimit(t *testing.T) {
+func TestParseRejectsEmptyRestrictions(t *testing.T) {
 	for _, empty := range []string{"", " []", " {}", " ''", " ~", " null", " # later", "\n  # - v1"} {
-		refused(t, rule+"  tags:"+empty+"\n", "a.yml:6: rules: tags: is empty")
-		refused(t, protection+"  move: nobody\n  delete:"+empty+"\n", "a.yml:6: protect: delete: is empty")
-		refused(t, protection+"  delete: nobody\n  move:"+empty+"\n", "a.yml:6: protect: move: is empty")
-		refused(t, "robots:\n- name: ci\n  from:"+empty+"\n", "a.yml:3: robots: from: is empty")
+		wantParseError(t, rule+"  tags:"+empty+"\n", "a.yml:6: rules: tags: is empty")
+		wantParseError(t, protection+"  move: nobody\n  delete:"+empty+"\n", "a.yml:6: protect: delete: is empty")
+		wantParseError(t, protection+"  delete: nobody\n  move:"+empty+"\n", "a.yml:6: protect: move: is empty")
+		wantParseError(t, "robots:\n- name: ci\n  from:"+empty+"\n", "a.yml:3: robots: from: is empty")
 	}
 }
 
-func TestAPrintedFileIsRefusedWhereverItIsCut(t *testing.T) {
-	text := formatted(t, parsed(t, example(t)).Policy)
+func TestParseRejectsTruncatedFormatOutput(t *testing.T) {
+	text := mustFormat(t, mustParse(t, example(t)).Policy)
 	for n := range len(text) - 1 {
-		refused(t, text[:n], "a.yml")
+		wantParseError(t, text[:n], "a.yml")
 	}
 }
 
-func TestACutWithinALineIsNoticed(t *testing.T) {
+func TestParseDetectsTruncatedLine(t *testing.T) {
 	text := example(t)
 	for n := 1; n <= len(text); n++ {
 		if f, err := Parse("a.yml", []byte(text[:n])); err == nil && (f.Ragged == 0) != (text[n-1] == '\n') {
@@ -164,7 +164,7 @@ func TestACutWithinALineIsNoticed(t *testing.T) {
 func FuzzParse(f *testing.F) {
 	f.Add(example(f))
 	f.Add("groups: {'<<': [], 'null': ['user:a, b'], '1.10': 'user:#é'}\nrobots: [{name: '1', description: ' a: b ', from: '::1'}]")
-	for text := range faults() {
+	for text := range invalidFiles() {
 		f.Add(text)
 	}
 	f.Fuzz(func(t *testing.T, text string) {
@@ -172,7 +172,7 @@ func FuzzParse(f *testing.F) {
 		if err != nil {
 			return
 		}
-		if again := parsed(t, formatted(t, file.Policy)); !proto.Equal(again.Policy, file.Policy) || len(again.Sections) != 4 {
+		if again := mustParse(t, mustFormat(t, file.Policy)); !proto.Equal(again.Policy, file.Policy) || len(again.Sections) != 4 {
 			t.Errorf("%v came back as %v", file.Policy, again.Policy)
 		}
 	})

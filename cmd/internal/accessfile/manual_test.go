@@ -40,8 +40,8 @@ func table(t *testing.T, head string) (rows [][]string) {
 	return slices.Delete(rows, 1, 2)
 }
 
-func TestTheManualHasEachRoleWithItsVerbs(t *testing.T) {
-	var told []policy.Role
+func TestManualListsRolesAndPermissions(t *testing.T) {
+	var documented []policy.Role
 	rows := table(t, "role")
 	for _, row := range rows[1:] {
 		role := policy.Role{Name: row[0]}
@@ -50,14 +50,14 @@ func TestTheManualHasEachRoleWithItsVerbs(t *testing.T) {
 				role.Verbs = append(role.Verbs, policy.Verb(rows[0][i]))
 			}
 		}
-		told = append(told, role)
+		documented = append(documented, role)
 	}
-	if fmt.Sprint(told) != fmt.Sprint(policy.Roles()) {
-		t.Errorf("the manual has %v, the code %v", told, policy.Roles())
+	if fmt.Sprint(documented) != fmt.Sprint(policy.Roles()) {
+		t.Errorf("the manual has %v, the code %v", documented, policy.Roles())
 	}
 }
 
-func TestPatternsMatchWhatTheManualSays(t *testing.T) {
+func TestManualPatternExamples(t *testing.T) {
 	for _, row := range table(t, "pattern")[1:] {
 		for column, want := range map[int]bool{1: true, 2: false} {
 			for name := range strings.SplitSeq(row[column], ",") {
@@ -69,10 +69,10 @@ func TestPatternsMatchWhatTheManualSays(t *testing.T) {
 	}
 }
 
-func TestTheFilesOfTheManualApplyOneAfterTheOther(t *testing.T) {
+func TestManualExampleFilesApplyInOrder(t *testing.T) {
 	p := policy.Initial()
 	for _, block := range regexp.MustCompile("(?s)```yaml\n(.*?)```").FindAllStringSubmatch(manual(t), -1) {
-		f := parsed(t, block[1])
+		f := mustParse(t, block[1])
 		next, err := policy.Compile(p).For(policy.Identity{}, nil).Apply(&metav1.ApplyPolicy{Policy: f.Policy, Sections: f.Sections})
 		if err != nil {
 			t.Fatal(err)
@@ -84,7 +84,7 @@ func TestTheFilesOfTheManualApplyOneAfterTheOther(t *testing.T) {
 	}
 }
 
-func TestTheManualsPatternForScannersFindsSecrets(t *testing.T) {
+func TestManualScannerPatternMatchesSecrets(t *testing.T) {
 	pattern := strings.Trim(regexp.MustCompile("`pontoon\\(.*?`").FindString(manual(t)), "`")
 	for _, subject := range []string{"user:ann", "robot:ci"} {
 		if secret, _ := policy.NewSecret(subject, [32]byte{255}); regexp.MustCompile(pattern).FindString(secret) != secret {

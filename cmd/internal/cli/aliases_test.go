@@ -56,7 +56,7 @@ func wantHidden(t *testing.T, path, name string) {
 	t.Helper()
 	offered := regexp.MustCompile(`(?m)^(  +)?` + name + `( |\t|$)|^Aliases:|pontoon ` + strings.TrimSpace(path+" "+name) + `( |$)`)
 	for _, line := range []string{path + " --help", "__complete " + path + " " + name[:len(name)-1]} {
-		if out, err := runTyped(t, strings.Fields(line)...); err != nil || offered.MatchString(out[max(strings.Index(out, "Usage:"), 0):]) {
+		if out, err := runPontoon(t, strings.Fields(line)...); err != nil || offered.MatchString(out[max(strings.Index(out, "Usage:"), 0):]) {
 			t.Errorf("pontoon %s offers %s: %v\n%s", line, name, err, out)
 		}
 	}
@@ -96,7 +96,7 @@ func TestOldNamesAreHiddenAliases(t *testing.T) {
 }
 
 func TestEveryCommandHasAHeading(t *testing.T) {
-	if help, err := runTyped(t, "--help"); err != nil || strings.Contains(help, "Additional Commands") || !strings.Contains(help, "Access control:\n  access ") {
+	if help, err := runPontoon(t, "--help"); err != nil || strings.Contains(help, "Additional Commands") || !strings.Contains(help, "Access control:\n  access ") {
 		t.Errorf("got %v:\n%s", err, help)
 	}
 }
@@ -107,7 +107,7 @@ func TestUnknownCommandsGetASuggestion(t *testing.T) {
 		"signature revocation lsit": "did you mean list?", "pin lsit": "did you mean list?", "freeze craete": "did you mean create?",
 		"audit verfy": "did you mean verify?", "quota nonsense": "\n  update ", "help tag delte": "did you mean delete?",
 	} {
-		if _, err := runTyped(t, strings.Fields(line)...); exitCode(err) != exitUsage || !strings.Contains(err.Error(), want) {
+		if _, err := runPontoon(t, strings.Fields(line)...); exitCode(err) != exitUsage || !strings.Contains(err.Error(), want) {
 			t.Errorf("%s: got %v, want %q", line, err, want)
 		}
 	}

@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/types/known/durationpb"
 )
 
-func TestTimesHaveDays(t *testing.T) {
+func TestOptionalDurationAcceptsDays(t *testing.T) {
 	for text, want := range map[string]time.Duration{
 		"90d": 2160 * time.Hour, "1d12h": 36 * time.Hour, "2s": 2 * time.Second, never: 0, "0": -1, "90": -1, "-1h": -1, "": -1, "999999d": -1,
 	} {

@@ -13,7 +13,7 @@ import (
 )
 
 // The node closes idle connections when its socket is full, which would fail a call that is just starting on one.
-func TestNoConnectionWaitsForTheNextCall(t *testing.T) {
+func TestClientLeavesNoIdleConnections(t *testing.T) {
 	socket := filepath.Join(socketDir(t), "s")
 	l, err := new(net.ListenConfig).Listen(t.Context(), "unix", socket)
 	if err != nil {

@@ -29,7 +29,7 @@ func keysWith(t *testing.T, text string) (keys []*adminv1.TrustedKey) {
 	return keys
 }
 
-func TestTheNextStepOfARotationIsSafe(t *testing.T) {
+func TestNextRotationStep(t *testing.T) {
 	for _, c := range []struct {
 		name  string
 		nodes [3]string // "*": signs, "!": has connections, "?": does not respond
@@ -72,7 +72,7 @@ func TestTheNextStepOfARotationIsSafe(t *testing.T) {
 	}
 }
 
-func TestARotationWaitsForSealedValues(t *testing.T) {
+func TestRotationWaitsForSealedValues(t *testing.T) {
 	for i, want := range []string{"safe to remove", "wait: stored values (2)"} {
 		keys := []*adminv1.TrustedKey{{Id: "new", Signs: true}, {Id: "old"}}
 		keys[i].Sealed = 2

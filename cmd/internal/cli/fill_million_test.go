@@ -69,13 +69,13 @@ func pulledManifest(t *testing.T, url string) string {
 	if err != nil {
 		t.Fatal(err)
 	}
-	answer, err := http.DefaultClient.Do(request)
+	res, err := http.DefaultClient.Do(request)
 	if err != nil {
 		t.Fatal(err)
 	}
-	body, err := io.ReadAll(answer.Body)
-	if err := errors.Join(err, answer.Body.Close()); err != nil || answer.StatusCode != http.StatusOK {
-		t.Fatalf("%s answered %s, %v: %s", url, answer.Status, err, body)
+	body, err := io.ReadAll(res.Body)
+	if err := errors.Join(err, res.Body.Close()); err != nil || res.StatusCode != http.StatusOK {
+		t.Fatalf("%s answered %s, %v: %s", url, res.Status, err, body)
 	}
 	return string(body)
 }
@@ -88,7 +88,7 @@ func fillDirectory(t *testing.T, file string, count int) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	foundCluster(t, c.Config)
+	bootstrapCluster(t, c.Config)
 	dir := filepath.Join(c.Cluster.DataDir, "state")
 	store, err := kv.Open(dir, kv.Options{})
 	if err != nil {
@@ -107,8 +107,8 @@ func fillDirectory(t *testing.T, file string, count int) {
 	}
 }
 
-// foundCluster runs a node, without leader jobs, until it has bootstrapped a cluster.
-func foundCluster(t *testing.T, c *config.Config) {
+// bootstrapCluster runs a node, without leader jobs, until it has bootstrapped a cluster.
+func bootstrapCluster(t *testing.T, c *config.Config) {
 	t.Helper()
 	if err := os.MkdirAll(c.Cluster.DataDir, 0o700); err != nil {
 		t.Fatal(err)
@@ -131,15 +131,15 @@ func foundCluster(t *testing.T, c *config.Config) {
 	ctx, stop := context.WithCancel(t.Context())
 	done := make(chan error, 1)
 	go func() { done <- node.Run(ctx) }()
-	founded := awaitFounded(ctx, node)
+	founded := waitForBootstrap(ctx, node)
 	stop()
 	if err := errors.Join(founded, <-done, node.Close(), store.Close()); err != nil {
 		t.Fatal(err)
 	}
 }
 
-// awaitFounded waits until the node has bootstrapped a cluster.
-func awaitFounded(ctx context.Context, node *cluster.Node) error {
+// waitForBootstrap waits until the node has bootstrapped a cluster.
+func waitForBootstrap(ctx context.Context, node *cluster.Node) error {
 	ctx, cancel := context.WithTimeout(ctx, time.Minute)
 	defer cancel()
 	tick := time.NewTicker(20 * time.Millisecond)
@@ -159,16 +159,16 @@ func awaitFounded(ctx context.Context, node *cluster.Node) error {
 
 // fillState pushes the first image of each repository and the garbage, in batches as large as the committer's.
 func fillState(state *meta.State, count int) error {
-	const lot = 100 // blobs per batch: each is opened, committed and then referenced
+	const batchSize = 100 // blobs per batch: each is opened, committed and then referenced
 	v := state.View()
 	system, err := v.System()
 	f := filler{state: state, store: config.OwnStore, epoch: system.GetEpoch(), clock: v.ClusterTime(), witness: state.Witness(),
 		lifetime: system.GetSettings().GetUploadLifetime()}
 	f.index = v.Index()
 	v.Close()
-	for _, duration := range [][2]int{{0, min(count, filledRepositories)}, {count, filledBlobs(count)}} {
-		for first := duration[0]; first < duration[1] && err == nil; first += lot {
-			err = f.fill(first, min(lot, duration[1]-first), count)
+	for _, span := range [][2]int{{0, min(count, filledRepositories)}, {count, filledBlobs(count)}} {
+		for first := span[0]; first < span[1] && err == nil; first += batchSize {
+			err = f.fill(first, min(batchSize, span[1]-first), count)
 		}
 	}
 	return err

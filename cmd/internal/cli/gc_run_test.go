@@ -5,7 +5,7 @@ import (
 	"time"
 )
 
-func TestMomentsArePastAndManyForms(t *testing.T) {
+func TestParsePastTime(t *testing.T) {
 	now := time.Date(2026, 11, 26, 12, 0, 0, 0, time.UTC)
 	for text, want := range map[string]time.Time{
 		"now": now, "0s": now, "72h": now.Add(-72 * time.Hour), "2026-11-26": now.Add(-12 * time.Hour), "2026-11-26T11:00:00+01:00": now.Add(-2 * time.Hour),

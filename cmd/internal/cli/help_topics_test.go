@@ -8,17 +8,17 @@ import (
 	"testing"
 )
 
-// runTyped runs pontoon and returns its output and error.
-func runTyped(t *testing.T, args ...string) (string, error) {
+// runPontoon runs pontoon and returns its output and error.
+func runPontoon(t *testing.T, args ...string) (string, error) {
 	t.Helper()
 	var out bytes.Buffer
 	err := run(t.Context(), args, stdio{strings.NewReader(""), &out, &out})
 	return out.String(), err
 }
 
-// TestWhatPeopleTypeLeadsToTheVerb tries the terms that docker and other registries use, and common search terms.
-func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
-	help, err := runTyped(t, "--help")
+// TestHelpMapsCommonTermsToCommands tries the terms that docker and other registries use, and common search terms.
+func TestHelpMapsCommonTermsToCommands(t *testing.T) {
+	help, err := runPontoon(t, "--help")
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -27,18 +27,18 @@ func TestWhatPeopleTypeLeadsToTheVerb(t *testing.T) {
 			t.Errorf("%s does not lead to %s in\n%s", word, verb, help)
 		}
 		for _, args := range [][]string{{"help", word}, {word, "--help"}} {
-			if out, err := runTyped(t, args...); err != nil || !strings.Contains(out, verb) {
+			if out, err := runPontoon(t, args...); err != nil || !strings.Contains(out, verb) {
 				t.Errorf("%v: got %v,\n%s", args, err, out)
 			}
 		}
-		if _, err := runTyped(t, word, "now"); exitCode(err) != exitUsage || !strings.Contains(err.Error(), verb) {
+		if _, err := runPontoon(t, word, "now"); exitCode(err) != exitUsage || !strings.Contains(err.Error(), verb) {
 			t.Errorf("%s: got %v", word, err)
 		}
 	}
 }
 
-// TestTopicsNameVerbsThatAreThere also checks that no search term is the name of a command.
-func TestTopicsNameVerbsThatAreThere(t *testing.T) {
+// TestHelpTopicsNameExistingCommands also checks that no search term is the name of a command.
+func TestHelpTopicsNameExistingCommands(t *testing.T) {
 	root := newRoot(newTestApp(io.Discard))
 	named := regexp.MustCompile(`pontoon ([a-z]+)(?: ([a-z][a-z-]*))?`)
 	seen := map[string]bool{}
@@ -94,7 +94,7 @@ func TestHelpFindsSearchTerms(t *testing.T) {
 		"configure ldap": "pontoon user list", "exit codes": "  72  ",
 	} {
 		for _, words := range [][]string{{term}, strings.Fields(strings.ToLower(term)), strings.Fields(strings.ToUpper(term))} {
-			if out, err := runTyped(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manualDir) {
+			if out, err := runPontoon(t, append([]string{"help"}, words...)...); err != nil || !strings.Contains(out, want) || !strings.Contains(out, "Manual: "+manualDir) {
 				t.Errorf("help %q: got %v, want %q and a page in\n%s", words, err, want, out)
 			}
 		}

@@ -126,7 +126,7 @@ func (r *importRig) wantResult(got importResult, code connect.Code, problems str
 	}
 }
 
-func TestSelectorsAndRenamesSayWhatArrivesWhere(t *testing.T) {
+func TestImportSelectorsAndRenames(t *testing.T) {
 	for args, want := range map[string]string{
 		"":                                   "base:1 team/app:dev-1 team/app:v1 team/sub/lib:v2 teammate:v1",
 		"team/**":                            "team/app:dev-1 team/app:v1 team/sub/lib:v2",
@@ -147,7 +147,7 @@ func TestSelectorsAndRenamesSayWhatArrivesWhere(t *testing.T) {
 	}
 }
 
-func TestARegistryWithoutACatalogNeedsNames(t *testing.T) {
+func TestImportWithoutCatalogRequiresNames(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{Tokens: true})
 	r.fill("app:v1", "app:v2")
 	untagged := r.source.AddImage("app", "", []byte("untagged"))
@@ -163,7 +163,7 @@ func TestARegistryWithoutACatalogNeedsNames(t *testing.T) {
 	r.wantResult(r.importRegistry("app"), connect.CodeUnknown, "app failed")
 }
 
-func TestOneBadTagDoesNotEndTheRun(t *testing.T) {
+func TestImportContinuesAfterFailedTag(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	r.fill("a:good", "a:liar", "a:sick", "z:good")
 	r.source.AddManifest("a", "ancient", "application/vnd.docker.distribution.manifest.v1+prettyjws", []byte(`{"schemaVersion":1}`))
@@ -181,7 +181,7 @@ func TestOneBadTagDoesNotEndTheRun(t *testing.T) {
 	r.wantResult(r.importRegistry("a:v*"), connect.CodeNotFound, "a:v* missing")
 }
 
-func TestASideThatIsDownEndsTheRun(t *testing.T) {
+func TestImportStopsWhenSourceIsUnavailable(t *testing.T) {
 	for name, c := range map[string]struct {
 		part  string
 		fault remotetest.Fault
@@ -200,7 +200,7 @@ func TestASideThatIsDownEndsTheRun(t *testing.T) {
 	}
 }
 
-func TestATagThatDiffersHereStaysUnlessAsked(t *testing.T) {
+func TestImportKeepsDifferingTagWithoutOverwrite(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	r.fill("app:v1")
 	r.wantResult(r.importRegistry(), 0, "")
@@ -214,7 +214,7 @@ func TestATagThatDiffersHereStaysUnlessAsked(t *testing.T) {
 	r.wantResult(r.importRegistry("--overwrite"), 0, "")
 }
 
-func TestTheComparisonFindsWhatWasPushedMeanwhile(t *testing.T) {
+func TestImportDetectsConcurrentPushes(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	r.fill("app:v1")
 	r.source.Fail("GET", "/blobs/", 1, remotetest.Before(func() {
@@ -225,7 +225,7 @@ func TestTheComparisonFindsWhatWasPushedMeanwhile(t *testing.T) {
 	r.wantResult(r.importRegistry("--overwrite"), 0, "")
 }
 
-func TestTheLoginIsDockers(t *testing.T) {
+func TestImportUsesDockerCredentials(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{User: "ann", Password: "hidden", Tokens: true})
 	r.fill("app:v1")
 	login := func(password string) {
@@ -240,7 +240,7 @@ func TestTheLoginIsDockers(t *testing.T) {
 	r.wantResult(r.importRegistry(), 0, "")
 }
 
-func TestACertificateIsAlwaysChecked(t *testing.T) {
+func TestImportVerifiesSourceCertificate(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	r.fill("app:v1")
 	secure := httptest.NewUnstartedServer(r.source)
@@ -274,7 +274,7 @@ func writeLayout(t *testing.T, algorithm digest.Algorithm, name string) (dir str
 	return dir
 }
 
-func TestSHA512AnEmptyLayerAndAManifestWithoutItsTypeArrive(t *testing.T) {
+func TestImportSHA512EmptyLayerAndUntypedManifest(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	got := r.run(true, "layout", writeLayout(t, digest.SHA512, "team/app:v1"))
 	if r.wantResult(got, 0, ""); got.Equal != 1 || got.Blobs != 2 || r.targetTags() != "team/app:v1" {
@@ -282,7 +282,7 @@ func TestSHA512AnEmptyLayerAndAManifestWithoutItsTypeArrive(t *testing.T) {
 	}
 }
 
-func TestTheNamesOfAnArchiveStayText(t *testing.T) {
+func TestImportRejectsAndEscapesInvalidLayoutNames(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	for _, name := range []string{"x/\x1b]0;title\a:v1", "x/app:\x1b[2J\n", "x/../../escape:v1", "x/Upper:v1"} {
 		got := r.run(false, "layout", writeLayout(t, digest.SHA256, name), "--prefix", "in/side")
@@ -292,7 +292,7 @@ func TestTheNamesOfAnArchiveStayText(t *testing.T) {
 	}
 }
 
-func TestWrongUseIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
+func TestImportValidatesArgumentsBeforeRequests(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	for args, words := range map[string]string{
 		"registry": "SOURCE is missing", "layout": "PATH is missing", "registry OLD Team/App": "lowercase", "registry OLD app:": "matches nothing",
@@ -308,7 +308,7 @@ func TestWrongUseIsRefusedBeforeAnybodyIsAsked(t *testing.T) {
 	}
 }
 
-func TestTheRegistryOfTheSocketTakesNobodyElse(t *testing.T) {
+func TestSocketRegistryRejectsOtherConnections(t *testing.T) {
 	w := httptest.NewRecorder()
 	newImportRig(t, remotetest.Options{}).handler.ServeHTTP(w, httptest.NewRequest(http.MethodPost, "/v2/app/blobs/uploads/", nil))
 	if w.Code != http.StatusForbidden {
@@ -316,7 +316,7 @@ func TestTheRegistryOfTheSocketTakesNobodyElse(t *testing.T) {
 	}
 }
 
-func TestATagThatIsOnlyListedFailsOnlyIfItWasNamed(t *testing.T) {
+func TestImportSkipsDanglingTagUnlessRequested(t *testing.T) {
 	r := newImportRig(t, remotetest.Options{})
 	r.fill("app:v1", "app:dead")
 	r.source.Fail("", "/manifests/dead", 0, remotetest.Status(404))

@@ -63,7 +63,7 @@ func (n hostileNode) run(t *testing.T, args ...string) (string, error) {
 	return out.String(), err
 }
 
-func TestTextOfImagesReachesTheTerminalAsPlainText(t *testing.T) {
+func TestImageMetadataIsPrintedWithoutControlCharacters(t *testing.T) {
 	shown, failed := hostileNode{}.run(t, "manifest", "show", "a:b")
 	listed, err := hostileNode{}.run(t, "tag", "list", "a", "--wide")
 	for _, out := range []string{shown, listed} {
@@ -74,13 +74,13 @@ func TestTextOfImagesReachesTheTerminalAsPlainText(t *testing.T) {
 	}
 }
 
-func TestASearchGoesOnAndSaysWhatMayBeMissing(t *testing.T) {
+func TestTagSearchPaginatesAndWarnsOfIncompleteIndex(t *testing.T) {
 	if out, err := (hostileNode{}).run(t, "tag", "list", "a", "--search", "f", "--limit", "1"); err != nil || !strings.Contains(out, "found") || !strings.Contains(out, "being built") {
 		t.Errorf("got %q, %v", out, err)
 	}
 }
 
-func TestANodeThatWouldPassOverFlagsIsAskedOnlyWithoutThem(t *testing.T) {
+func TestTagListRejectsFlagsThatOldNodeIgnores(t *testing.T) {
 	for _, flag := range []string{"--search=f", "--sort=newest", "--wide", "--limit=1"} {
 		if _, err := (hostileNode{released: true}).run(t, "tag", "list", "a", flag); (err == nil) != (flag == "--limit=1") {
 			t.Errorf("%s: got %v", flag, err)

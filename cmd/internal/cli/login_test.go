@@ -92,7 +92,7 @@ func (rig *loginRig) filesWithSecret() (names []string) {
 	return names
 }
 
-func TestALoginIsStoredWhereClientsLookAndHidesNoOther(t *testing.T) {
+func TestLoginStoresCredentialsAndKeepsOthers(t *testing.T) {
 	const (
 		other  = `{"auths": {"other": {"auth": "YTpi"}}}`
 		stale  = `{"auths": {"HOST": {"auth": "YTpi"}}}`
@@ -130,7 +130,7 @@ func TestALoginIsStoredWhereClientsLookAndHidesNoOther(t *testing.T) {
 	}
 }
 
-func TestATokenIsReadAsPeopleSaveIt(t *testing.T) {
+func TestLoginAcceptsTokenInWindowsEncodings(t *testing.T) {
 	d, token := newLoginRig(t, nil), idTokenWithNonce("")
 	for _, text := range []string{"\ufeff" + token + "\r\n", "\xff\xfe" + strings.Join(strings.Split(token, ""), "\x00") + "\x00"} {
 		if d.wantOutput("login HOST --id-token - --print", text, "\n"+d.secret+"\n"); d.filesWithSecret() != nil {
@@ -139,7 +139,7 @@ func TestATokenIsReadAsPeopleSaveIt(t *testing.T) {
 	}
 }
 
-func TestAMistakeCostsNoToken(t *testing.T) {
+func TestLoginValidatesInputBeforeSendingToken(t *testing.T) {
 	d := newLoginRig(t, map[string]string{"empty": "\n", "key": "a password", dockerFile: "{"})
 	for flags, want := range map[string]string{
 		"--id-token -": "read the logins in", "--id-token=": "--id-token is empty", "--id-token - --audience a": "cannot be used together",
@@ -153,7 +153,7 @@ func TestAMistakeCostsNoToken(t *testing.T) {
 	}
 }
 
-func TestASecretThatIsNotKeptIsRevoked(t *testing.T) {
+func TestLoginRevokesUnusedSecret(t *testing.T) {
 	d := newLoginRig(t, map[string]string{dockerFile: `{"credsStore": "missing"}`})
 	d.wantOutput("login HOST --id-token -", idTokenWithNonce(""), "docker-credential-missing")
 	d.wantOutput("login HOST --id-token - --print --robot other", idTokenWithNonce(""), "other does not trust")
@@ -162,7 +162,7 @@ func TestASecretThatIsNotKeptIsRevoked(t *testing.T) {
 	}
 }
 
-func TestLogoutSendsNoPasswordAndErasesWithoutTheRegistry(t *testing.T) {
+func TestLogoutSendsNoPasswordAndWorksOffline(t *testing.T) {
 	d := newLoginRig(t, map[string]string{dockerFile: `{"auths": {"https://HOST": {"auth": "YTpi"}}}`})
 	d.wantOutput("logout HOST", "", "Nothing was revoked")
 	d.wantOutput("logout HOST", "", "No login is stored")
@@ -173,7 +173,7 @@ func TestLogoutSendsNoPasswordAndErasesWithoutTheRegistry(t *testing.T) {
 	}
 }
 
-func TestAPodsTokenIsForOneRegistry(t *testing.T) {
+func TestCredentialProviderServesOnlyItsRegistry(t *testing.T) {
 	const request = `{"apiVersion": "credentialprovider.kubelet.k8s.io/v1", "kind": "CredentialProviderRequest", "image": %q, "serviceAccountToken": %q}`
 	d := newLoginRig(t, nil)
 	d.wantOutput("credential-provider r.test", fmt.Sprintf(request, "r.test/a", "t"), "\"r.test\": {\n      \"username\": \"_kubelet\",\n      \"password\": \"t\"\n")

@@ -370,7 +370,7 @@ func TestMirrorsAndImportsDoNotCountAsPulls(t *testing.T) {
 	})
 }
 
-func TestEachArtifactTypeHasItsOwnPlaces(t *testing.T) {
+func TestRetentionCountsArtifactTypesSeparately(t *testing.T) {
 	inPair(t, 0, func(w, _ *mirrorRig) {
 		w.push(appRepository+":oci", "oci")
 		w.publish(addWithConfig(w.builder, "studio", "", "application/vnd.docker.container.image.v1+json", `{}`), appRepository, "docker")

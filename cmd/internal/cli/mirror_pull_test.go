@@ -11,7 +11,7 @@ import (
 	metav1 "github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1"
 )
 
-func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
+func TestScheduledPullMirrorComparesByHEADAndDeletesNothing(t *testing.T) {
 	for _, o := range []remotetest.Options{{PageSize: 2}, {NoReferrers: true}} {
 		withMirrorRig(t, o, func(w *mirrorRig) {
 			first := w.remote.AddImage("library/a", "1", []byte("base"), []byte("a"))
@@ -42,14 +42,14 @@ func TestAPullRunsOnItsScheduleComparesByHEADAndDeletesNothing(t *testing.T) {
 	}
 }
 
-func TestASourceThatLiesOrLacksOrIsLimitedCostsOnlyThoseTags(t *testing.T) {
+func TestPullMirrorSourceErrorsFailOnlyAffectedTags(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{PullLimit: 3}, func(w *mirrorRig) {
-		liar, half := w.remote.AddImage("app", "a-liar", []byte("lies")), w.remote.AddImage("app", "half", []byte("half of it"))
+		corrupt, half := w.remote.AddImage("app", "a-liar", []byte("lies")), w.remote.AddImage("app", "half", []byte("half of it"))
 		child := w.remote.AddImage("app", "", []byte("child"))
 		w.remote.AddIndex("app", "hollow", child.Descriptor)
 		w.remote.Remove("app", child.Digest.String())
 		good := w.remote.AddImage("app", "z-good", []byte("good"))
-		mend := w.remote.Fail("GET", liar.Layers[0].Digest.String(), 0, remotetest.Lie())
+		clearFault := w.remote.Fail("GET", corrupt.Layers[0].Digest.String(), 0, remotetest.Lie())
 		w.remote.Fail("GET", half.Layers[0].Digest.String(), 1, remotetest.Half())
 		w.wantOutput("create team/in far:app team/app")
 		w.wantOutput("run team/in --detach")
@@ -63,11 +63,11 @@ func TestASourceThatLiesOrLacksOrIsLimitedCostsOnlyThoseTags(t *testing.T) {
 		w.wantEqual(w.tag("team/app", "half"), half.Digest)
 		w.wantEqual(w.tag("team/app", "a-liar")+w.tag("team/app", "hollow"), "")
 		w.wantOutput("status team/in", "corrupt", "incomplete at the source")
-		mend()
+		clearFault()
 	})
 }
 
-func TestAPullSaysWhenTheSourceHasNoCatalogOrNoSuchRepository(t *testing.T) {
+func TestPullMirrorReportsMissingCatalogOrRepository(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.remote.Fail("GET", "_catalog", 0, remotetest.Status(403))
 		w.wantOutput("create team/all far: team/**")
@@ -81,7 +81,7 @@ func TestAPullSaysWhenTheSourceHasNoCatalogOrNoSuchRepository(t *testing.T) {
 	})
 }
 
-func TestProtectionsFreezesAndQuotasHoldForWhatIsPulled(t *testing.T) {
+func TestPullMirrorObeysProtectionsFreezesAndQuotas(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		ours := w.push("team/app:v1", "ours")
 		w.do(`apply_policy {revision: 1 sections: "protect" policy {protections {name: "releases" repositories: "team/**" tags: "v*" move: "user:ann"}}}`)
@@ -107,7 +107,7 @@ func TestProtectionsFreezesAndQuotasHoldForWhatIsPulled(t *testing.T) {
 	})
 }
 
-func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
+func TestMirrorsExcludeProxyRepositories(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.do(`set_proxy {proxy {repositories: "team/hub/**" remote: "far" allow: "**"}}`)
 		w.wantFailure("create team/in far:app team/hub/app", "pull-through cache")
@@ -129,7 +129,7 @@ func TestNoMirrorWritesIntoAProxyOrSendsWhatItHasFetched(t *testing.T) {
 	})
 }
 
-func TestTheMirrorOfAProjectStaysInIt(t *testing.T) {
+func TestProjectMirrorIsConfinedToProject(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		secret := w.push("hr/app:v1", "salaries")
 		w.wantOutput("create all ** far:copy/** --no-events")
@@ -171,7 +171,7 @@ func TestTheMirrorOfAProjectStaysInIt(t *testing.T) {
 	})
 }
 
-func TestARobotOfTheSameNameInheritsNoMirror(t *testing.T) {
+func TestRecreatedRobotDoesNotInheritMirror(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		const rules = `sections: "rules" policy {rules {name: "root" who: ["user:root", "robot:ci"] role: "admin" repositories: "**"}}`
 		w.do(`apply_policy {revision: 1 %s}`, rules)
@@ -183,7 +183,7 @@ func TestARobotOfTheSameNameInheritsNoMirror(t *testing.T) {
 	})
 }
 
-func TestTheReportOfADeposedLeaderChangesNothing(t *testing.T) {
+func TestStaleMirrorProgressIsRejected(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		v := w.State().View()

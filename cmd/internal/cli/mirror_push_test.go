@@ -16,7 +16,7 @@ import (
 
 var plainRegistry remotetest.Options
 
-func TestARuleSendsWhatItsPatternsMatchUnderTheirNewNamesAndThenRests(t *testing.T) {
+func TestPushMirrorCopiesMatchingTagsAndThenIdles(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		for _, reference := range []string{"team/app:v1", "team/app:v1-rc", "team/app:dev", "team/deep/er:v1", "teams/app:v1", "hr/app:v1"} {
 			w.push(reference, "base "+reference)
@@ -45,7 +45,7 @@ func TestARuleSendsWhatItsPatternsMatchUnderTheirNewNamesAndThenRests(t *testing
 	})
 }
 
-func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
+func TestPushMirrorCopiesLatestDigestsAfterOutage(t *testing.T) {
 	for name, fault := range map[string]remotetest.Fault{
 		"down": remotetest.Down(), "500": remotetest.Status(500), "page": remotetest.HTML(200), "401": remotetest.Status(401), "429": remotetest.Limit(20 * time.Second),
 	} {
@@ -53,7 +53,7 @@ func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
 			withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 				w.wantOutput("create dr ** far:")
 				waitForMirrors()
-				mend := w.remote.Fail("", "", 0, fault)
+				clearFault := w.remote.Fail("", "", 0, fault)
 				first := w.push("team/app:latest", "first")
 				last := w.push("team/app:latest", "last")
 				w.push("team/app:v1", "v1")
@@ -66,7 +66,7 @@ func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
 				if n := w.remote.Count("", ""); n > 100 {
 					t.Errorf("%d requests in 20 minutes", n)
 				}
-				mend()
+				clearFault()
 				w.wantRemoteTags("team/app", "latest v1")
 				w.wantEqual(w.remote.Tag("team/app", "latest"), last.Digest)
 				w.wantEqual(w.remote.Has("team/app", first.Layers[0].Digest), false)
@@ -76,10 +76,10 @@ func TestAnOutageCostsTimeAndNoEventsAndOnlyTheLastDigestTravels(t *testing.T) {
 	}
 }
 
-func TestABadTagHoldsUpNoOtherAndIsNotForgotten(t *testing.T) {
+func TestMirrorRetriesFailedTagWithoutBlockingOthers(t *testing.T) {
 	for _, status := range []int{400, 403, 500} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
-			mend := w.remote.Fail("PUT", "/manifests/bad", 0, remotetest.Status(status))
+			clearFault := w.remote.Fail("PUT", "/manifests/bad", 0, remotetest.Status(status))
 			w.push("team/app:bad-before", "1")
 			w.push("team/app:before", "2")
 			w.wantOutput("create dr ** far:")
@@ -95,7 +95,7 @@ func TestABadTagHoldsUpNoOtherAndIsNotForgotten(t *testing.T) {
 			if n := w.remote.Count("PUT", "/manifests/bad"); n > 30 {
 				t.Errorf("%d tries", n)
 			}
-			mend()
+			clearFault()
 			if status == 403 {
 				w.wantOutput("run dr")
 			} else {
@@ -107,45 +107,45 @@ func TestABadTagHoldsUpNoOtherAndIsNotForgotten(t *testing.T) {
 	}
 }
 
-func TestMoreBadTagsThanAreListedAreFoundAgainByARun(t *testing.T) {
+func TestMirrorRunRecoversFromFailureListOverflow(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		waitForMirrors()
-		mend := w.remote.Fail("HEAD", "/manifests/bad", 0, remotetest.Status(400))
+		clearFault := w.remote.Fail("HEAD", "/manifests/bad", 0, remotetest.Status(400))
 		w.pushMany("team/app", "bad", meta.MaxSetbacks+5)
 		w.push("team/app:good", "1")
 		w.wantRemoteTags("team/app", "good")
 		w.wantOutput("status", "active 0 0s 1000+")
-		mend()
+		clearFault()
 		time.Sleep(time.Hour)
 		w.wantEqual(len(w.remote.Tags("team/app")), meta.MaxSetbacks+6)
 		w.wantOutput("status dr", "active 0 0s 0 ", "(failures)")
 	})
 }
 
-func TestAFullTargetIsNotHammered(t *testing.T) {
+func TestMirrorBacksOffWhenTargetIsFull(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		waitForMirrors()
-		mend := w.remote.Fail("PUT", "/uploads/", 0, remotetest.Full())
+		clearFault := w.remote.Fail("PUT", "/uploads/", 0, remotetest.Full())
 		for i := range 40 {
 			w.push(fmt.Sprint("team/app:v", i), fmt.Sprint(i))
 		}
 		time.Sleep(time.Hour)
 		w.wantOutput("status", "failing", "no space")
-		if n := w.remote.Count("PUT", "/uploads/"); n > 8*8 { // rounds, and what is under way in each
+		if n := w.remote.Count("PUT", "/uploads/"); n > 8*8 { // eight rounds, with up to eight uploads in progress in each
 			t.Errorf("%d uploads in an hour", n)
 		}
-		mend()
+		clearFault()
 		time.Sleep(30 * time.Minute)
 		w.wantEqual(len(w.remote.Tags("team/app")), 40)
 	})
 }
 
-func TestTheRuleOfADeadTargetIsRemovedAndAPausedOneWaits(t *testing.T) {
+func TestMirrorDeletePauseAndResume(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.push("team/app:v1", "1")
-		mend := w.remote.Fail("", "", 0, remotetest.Hang())
+		clearFault := w.remote.Fail("", "", 0, remotetest.Hang())
 		w.wantOutput("create dr ** far:")
 		w.wantFailure("run dr", "is failing")
 		w.wantFailure("verify dr", "unavailable")
@@ -155,7 +155,7 @@ func TestTheRuleOfADeadTargetIsRemovedAndAPausedOneWaits(t *testing.T) {
 		w.wantOutput("remove dr --yes", "removed")
 		time.Sleep(2 * time.Second)
 		requests := w.remote.Count("", "")
-		mend()
+		clearFault()
 		w.wantRemoteTags("team/app", "")
 		w.wantEqual(w.remote.Count("", ""), requests)
 
@@ -175,7 +175,7 @@ func TestTheRuleOfADeadTargetIsRemovedAndAPausedOneWaits(t *testing.T) {
 	})
 }
 
-func TestRunsDoNotOverlapAndANewLeaderGoesOn(t *testing.T) {
+func TestMirrorRunsDoNotOverlapAndResumeOnNewLeader(t *testing.T) {
 	const tags = 200
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", tags)
@@ -204,13 +204,13 @@ func TestRunsDoNotOverlapAndANewLeaderGoesOn(t *testing.T) {
 	})
 }
 
-func TestForTrimmedEventsAllTagsAreComparedAndNoneIsDeleted(t *testing.T) {
+func TestMirrorComparesAllTagsAfterEventsAreTrimmed(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.push("team/app:gone", "1")
 		w.push("team/app:moved", "2")
 		w.wantOutput("create dr ** far: --delete")
 		w.wantRemoteTags("team/app", "gone moved")
-		mend := w.remote.Fail("", "", 0, remotetest.Down())
+		clearFault := w.remote.Fail("", "", 0, remotetest.Down())
 		w.remove("team/app", "gone")
 		moved := w.push("team/app:moved", "3")
 		w.push("team/app:new", "4")
@@ -218,7 +218,7 @@ func TestForTrimmedEventsAllTagsAreComparedAndNoneIsDeleted(t *testing.T) {
 		waitForMirrors()
 		w.wantContains(w.advice(), "events were trimmed")
 		w.wantOutput("status", "failing 0+")
-		mend()
+		clearFault()
 		w.wantRemoteTags("team/app", "gone moved new")
 		w.wantEqual(w.remote.Tag("team/app", "moved"), moved.Digest)
 		w.wantOutput("status", "active 0 0s", "events were trimmed")
@@ -226,7 +226,7 @@ func TestForTrimmedEventsAllTagsAreComparedAndNoneIsDeleted(t *testing.T) {
 	})
 }
 
-func TestSignaturesArriveWhetherTheyComeBeforeOrAfterTheirImage(t *testing.T) {
+func TestMirrorCopiesSignaturesPushedBeforeOrAfterImage(t *testing.T) {
 	for _, o := range []remotetest.Options{{}, {NoReferrers: true}} {
 		withMirrorRig(t, o, func(w *mirrorRig) {
 			w.wantOutput("create dr ** far: --tag v* --overwrite never")
@@ -265,7 +265,7 @@ func TestSignaturesArriveWhetherTheyComeBeforeOrAfterTheirImage(t *testing.T) {
 	}
 }
 
-func TestSignaturesThatAreKeptApartAndTagsThatOnlyLookSoTravel(t *testing.T) {
+func TestMirrorCopiesDetachedSignaturesAndLookalikeTags(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far:")
 		im := w.image("1")
@@ -276,7 +276,7 @@ func TestSignaturesThatAreKeptApartAndTagsThatOnlyLookSoTravel(t *testing.T) {
 	})
 }
 
-func TestTheRuleChoosesWhetherToOverwrite(t *testing.T) {
+func TestMirrorOverwriteModes(t *testing.T) {
 	for choice, moves := range map[string]bool{"older": true, "always": true, "never": false} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 			w.remote.AddImage("team/app", "v1", []byte("theirs"))
@@ -291,7 +291,7 @@ func TestTheRuleChoosesWhetherToOverwrite(t *testing.T) {
 	}
 }
 
-func TestOnlyWhatSomebodyDeletesIsDeletedAndOnlyByName(t *testing.T) {
+func TestMirrorReplicatesOnlyUserDeletionsByTag(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", 5)
 		whole := w.push("team/app:whole", "1")
@@ -323,7 +323,7 @@ func TestOnlyWhatSomebodyDeletesIsDeletedAndOnlyByName(t *testing.T) {
 	})
 }
 
-func TestATargetThatDeletesOnlyByDigestKeepsTheImage(t *testing.T) {
+func TestMirrorNeverDeletesByDigest(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{NoTagDelete: true}, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", 2)
 		w.wantOutput("create dr ** far: --delete")
@@ -337,7 +337,7 @@ func TestATargetThatDeletesOnlyByDigestKeepsTheImage(t *testing.T) {
 	})
 }
 
-func TestBandwidthAndRequestsAreLimited(t *testing.T) {
+func TestMirrorLimitsBandwidthAndRequests(t *testing.T) {
 	for _, limit := range []string{"--bandwidth 1KiB/s", "--requests 1"} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 			w.push("team/app:v1", strings.Repeat("x", 200<<10)+" a b c d e f g h i j k l m n o p q r s t u v w x y z")
@@ -349,7 +349,7 @@ func TestBandwidthAndRequestsAreLimited(t *testing.T) {
 	}
 }
 
-func TestATightLimitOfTheRemoteSlowsAMirrorAndDoesNotStopIt(t *testing.T) {
+func TestMirrorCompletesUnderRemoteRateLimit(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", 30)
 		w.push("team/app:wide", "a b c d e f g h i j k l m n o p q r s t u v w x y z")
@@ -373,7 +373,7 @@ func TestATightLimitOfTheRemoteSlowsAMirrorAndDoesNotStopIt(t *testing.T) {
 	})
 }
 
-func TestVerifyFindsWhatIsMissingOtherwiseOrInPart(t *testing.T) {
+func TestMirrorVerifyFindsMissingDifferentAndIncompleteImages(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		images := map[string]remotetest.Image{}
 		for _, tag := range strings.Fields("same missing moved hollow unsigned behind") {
@@ -396,7 +396,7 @@ func TestVerifyFindsWhatIsMissingOtherwiseOrInPart(t *testing.T) {
 	})
 }
 
-func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t *testing.T) {
+func TestRestorePausesMirrorsAndReportsNewerSide(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.push("team/app:v1", "1")
 		w.wantOutput("create dr ** far:")
@@ -424,7 +424,7 @@ func TestARestoredClusterPushesNothingUntilItIsResumedAndTellsWhichSideIsNewer(t
 	})
 }
 
-func TestWhatCannotWorkIsRefusedWithItsCause(t *testing.T) {
+func TestMirrorCreateRejectsInvalidRules(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create team/taken team/** far:")
 		for line, words := range map[string]string{

@@ -13,7 +13,7 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/remotetest"
 )
 
-func TestATargetThatDeniesALookAtWhatItLacksGetsTheImage(t *testing.T) {
+func TestMirrorToTargetThatDeniesHEAD(t *testing.T) {
 	for choice, tags := range map[string]string{"older": "v1", "never": ""} {
 		withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 			w.remote.Fail(http.MethodHead, "", 0, remotetest.Status(http.StatusForbidden))
@@ -24,7 +24,7 @@ func TestATargetThatDeniesALookAtWhatItLacksGetsTheImage(t *testing.T) {
 	}
 }
 
-func TestASignatureThatIsServedOnlyByItsTagIsPulled(t *testing.T) {
+func TestMirrorPullsSignatureServedOnlyByTag(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		im := w.remote.AddImage("team/app", "v1", []byte("1"))
 		signature := w.remote.AddImage("team/app", signatureTag(im), []byte("signature"))
@@ -35,7 +35,7 @@ func TestASignatureThatIsServedOnlyByItsTagIsPulled(t *testing.T) {
 	})
 }
 
-func TestVerifyDoesNotMissAForeignLayerThatNeitherSideHas(t *testing.T) {
+func TestMirrorVerifyIgnoresAbsentForeignLayer(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.remote.AddManifest("team/app", "v1", v1.MediaTypeImageManifest, fmt.Appendf(nil,
 			`{"schemaVersion":2,"config":{"mediaType":"a/b","digest":%q,"size":2},"layers":[{"mediaType":%q,"digest":%q,"size":1,"urls":["https://example.com/l"]}]}`,
@@ -46,7 +46,7 @@ func TestVerifyDoesNotMissAForeignLayerThatNeitherSideHas(t *testing.T) {
 	})
 }
 
-func TestALayerThatIsTooLargeForTheTargetHoldsUpNoOther(t *testing.T) {
+func TestOversizedLayerDoesNotBlockMirror(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.remote.Fail(http.MethodPut, "/team/large/blobs/", 0, remotetest.Status(http.StatusRequestEntityTooLarge))
 		w.push("team/large:v1", "large")
@@ -58,7 +58,7 @@ func TestALayerThatIsTooLargeForTheTargetHoldsUpNoOther(t *testing.T) {
 	})
 }
 
-func TestVerifyTellsARefusedLoginFromAnOutage(t *testing.T) {
+func TestMirrorVerifyReportsDeniedLogin(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create dr ** far: --paused")
 		w.remote.Fail("", "", 0, remotetest.Status(http.StatusForbidden))

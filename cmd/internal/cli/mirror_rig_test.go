@@ -227,8 +227,8 @@ func (rig *mirrorRig) advice() string {
 // publish pushes a manifest from builder with everything that it references, but without its referrers.
 func (rig *mirrorRig) publish(im remotetest.Image, repository, tag string) remotetest.Image {
 	rig.t.Helper()
-	ctx, studio := rig.t.Context(), rig.clientOf(rig.builder)
-	_, err := transfer.New(transfer.Config{Source: withoutReferrers{transfer.Remote(studio)}, Target: transfer.Remote(rig.registry)}).Copy(ctx,
+	ctx, builderClient := rig.t.Context(), rig.clientOf(rig.builder)
+	_, err := transfer.New(transfer.Config{Source: withoutReferrers{transfer.Remote(builderClient)}, Target: transfer.Remote(rig.registry)}).Copy(ctx,
 		transfer.Image{From: "studio", To: repository, Digest: metaDigest(im.Digest)})
 	if rig.must(err); tag != "" {
 		rig.must(rig.registry.PutManifest(ctx, repository, tag, remote.Manifest{MediaType: im.MediaType, Body: im.Body}))

@@ -42,8 +42,9 @@ func newMirrorRing(t *testing.T, n int) *mirrorRing {
 	return r
 }
 
-// rests checks that all registries agree on a tag and that none rewrites it, even in a full run. It returns the digest.
-func (r *mirrorRing) rests(t *testing.T) string {
+// wantConverged checks that all registries agree on a tag and that none rewrites it, even in a full run. It returns the
+// digest.
+func (r *mirrorRing) wantConverged(t *testing.T) string {
 	t.Helper()
 	time.Sleep(5 * time.Minute)
 	agreed, puts := r.all[0].tag("team/app", "latest"), r.puts.Load()
@@ -61,8 +62,8 @@ func (r *mirrorRing) rests(t *testing.T) string {
 	return agreed.String()
 }
 
-// twoWays has pairs of mirror rules: one for the first cluster, and one for the others.
-var twoWays = map[string][2]string{
+// twoWayRules has pairs of mirror rules: one for the first cluster, and one for the others.
+var twoWayRules = map[string][2]string{
 	"both push":        {"** far:", "** far:"},
 	"both push always": {"** far: --overwrite always", "** far: --overwrite always"},
 	"with schedules":   {"** far: --schedule *~*~*~*~*", "** far: --schedule *~*~*~*~*"},
@@ -78,18 +79,18 @@ func (r *mirrorRing) create(rules [2]string) {
 	}
 }
 
-func TestTwoWayRulesComeToRestAlsoWhenBothSidesMoveATagAtOnce(t *testing.T) {
-	for name, rules := range twoWays {
+func TestTwoWayMirrorsConvergeAfterConcurrentWrites(t *testing.T) {
+	for name, rules := range twoWayRules {
 		t.Run(name, func(t *testing.T) {
 			synctest.Test(t, func(t *testing.T) {
 				r := newMirrorRing(t, 2)
 				a, b := r.all[0], r.all[1]
 				r.create(rules)
 				first := a.push("team/app:latest", "first")
-				a.wantEqual(r.rests(t), first.Digest)
+				a.wantEqual(r.wantConverged(t), first.Digest)
 				a.push("team/app:latest", "x")
 				b.push("team/app:latest", "y")
-				a.wantEqual(r.rests(t) != first.Digest.String(), true)
+				a.wantEqual(r.wantConverged(t) != first.Digest.String(), true)
 				if strings.Contains(name, "both pull") { // with "always", the mirror that runs first wins
 					return
 				}
@@ -98,46 +99,46 @@ func TestTwoWayRulesComeToRestAlsoWhenBothSidesMoveATagAtOnce(t *testing.T) {
 					time.Sleep(time.Second / 10)
 				}
 				b.push("team/app:latest", "first") // move the tag back immediately, on a clock that is behind
-				a.wantEqual(r.rests(t), first.Digest)
+				a.wantEqual(r.wantConverged(t), first.Digest)
 			})
 		})
 	}
 }
 
-func TestARingOfThreeAgreesWhateverIsWrittenWhen(t *testing.T) {
+func TestMirrorRingConvergesAfterRandomWrites(t *testing.T) {
 	for seed := range uint64(6) {
 		synctest.Test(t, func(t *testing.T) {
-			r, dice := newMirrorRing(t, 3), rand.New(rand.NewPCG(seed, 0))
-			r.create(twoWays[[]string{"both push", "both push always"}[seed%2]])
+			r, rng := newMirrorRing(t, 3), rand.New(rand.NewPCG(seed, 0))
+			r.create(twoWayRules[[]string{"both push", "both push always"}[seed%2]])
 			for range 12 {
-				r.all[dice.IntN(3)].push("team/app:latest", fmt.Sprint(dice.IntN(4)))
-				time.Sleep(time.Duration(dice.IntN(4)) * time.Second)
+				r.all[rng.IntN(3)].push("team/app:latest", fmt.Sprint(rng.IntN(4)))
+				time.Sleep(time.Duration(rng.IntN(4)) * time.Second)
 			}
-			r.rests(t)
+			r.wantConverged(t)
 		})
 	}
 }
 
-func TestADeletionThatComesBackSparesTheTagThatWasPushedAgain(t *testing.T) {
+func TestEchoedDeletionKeepsRecreatedTag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMirrorRing(t, 2)
 		a, b := r.all[0], r.all[1]
 		r.create([2]string{"** far: --delete", "** far: --delete"})
 		im := a.push("team/app:latest", "1")
-		r.rests(t)
+		r.wantConverged(t)
 		b.wantOutput("pause m0")
 		a.remove("team/app", "latest")
-		a.wantEqual(r.rests(t), "")
+		a.wantEqual(r.wantConverged(t), "")
 		a.wantOutput("pause m0")
 		a.push("team/app:latest", "1")
 		b.wantOutput("resume m0")
 		waitForMirrors()
 		a.wantOutput("resume m0")
-		a.wantEqual(r.rests(t), im.Digest)
+		a.wantEqual(r.wantConverged(t), im.Digest)
 	})
 }
 
-func TestOnlyAlwaysGoesOverALaterWriteInAnotherPontoon(t *testing.T) {
+func TestOnlyOverwriteAlwaysReplacesNewerTag(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMirrorRing(t, 2)
 		a, b := r.all[0], r.all[1]
@@ -152,7 +153,7 @@ func TestOnlyAlwaysGoesOverALaterWriteInAnotherPontoon(t *testing.T) {
 	})
 }
 
-func TestAWriterWhoseClockIsYearsAheadHoldsATagForAnHour(t *testing.T) {
+func TestFutureWriteTimeBlocksMirrorForAtMostAnHour(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		r := newMirrorRing(t, 2)
 		a, b := r.all[0], r.all[1]
@@ -166,7 +167,7 @@ func TestAWriterWhoseClockIsYearsAheadHoldsATagForAnHour(t *testing.T) {
 	})
 }
 
-func TestTwoWaysWithARegistryThatTellsNoTimesLoseNoWrite(t *testing.T) {
+func TestTwoWayMirrorsWithoutWriteTimesLoseNoWrite(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.remote.AddImage("team/app", "latest", []byte("1"))
 		w.wantOutput("create out ** far: --paused")
@@ -179,10 +180,10 @@ func TestTwoWaysWithARegistryThatTellsNoTimesLoseNoWrite(t *testing.T) {
 		w.wantOutput("run in")
 		w.wantEqual(w.tag("team/app", "latest"), theirs.Digest)
 
-		mend := w.remote.Fail("PUT", "", 0, remotetest.Status(500))
+		clearFault := w.remote.Fail("PUT", "", 0, remotetest.Status(500))
 		ours := w.push("team/app:latest", "3")
 		w.wantOutput("run in", "1 kept")
-		mend()
+		clearFault()
 		waitForMirrors()
 		w.wantEqual(w.remote.Tag("team/app", "latest"), ours.Digest)
 	})
@@ -196,7 +197,7 @@ func (rig *mirrorRig) repositories(of *remote.Client) (names []string) {
 	return names
 }
 
-func TestPontoonsThatKeepEachOtherBelowAPrefixComeToRest(t *testing.T) {
+func TestMutualPrefixMirrorsConverge(t *testing.T) {
 	for _, rules := range [][2]string{
 		{"** far:a/**", "** far:b/**"},
 		{"far:** b/** --schedule *~*~*~*~*", "far:** a/** --schedule *~*~*~*~*"},
@@ -217,7 +218,7 @@ func TestPontoonsThatKeepEachOtherBelowAPrefixComeToRest(t *testing.T) {
 	}
 }
 
-func TestAPushAndAPullThatLengthenNamesComeToRest(t *testing.T) {
+func TestPushAndPullMirrorsWithPrefixesConverge(t *testing.T) {
 	for rules, want := range map[[2]string]string{
 		{"** far:a/**", "far:** **"}:   "[a/app app]",
 		{"** far:**", "far:** b/**"}:   "[app b/app]",
@@ -236,7 +237,7 @@ func TestAPushAndAPullThatLengthenNamesComeToRest(t *testing.T) {
 	}
 }
 
-func TestASlowPullDoesNotUndoAPushThatHasOvertakenIt(t *testing.T) {
+func TestSlowPullMirrorKeepsNewerPush(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		theirs := w.remote.AddImage("team/app", "latest", []byte("theirs"))
 		w.remote.Fail(http.MethodGet, theirs.Layers[0].Digest.String(), 1, remotetest.Slow(10*time.Second))
@@ -250,24 +251,24 @@ func TestASlowPullDoesNotUndoAPushThatHasOvertakenIt(t *testing.T) {
 	})
 }
 
-func TestARunThatHasListedATagDoesNotForgetItsDeletion(t *testing.T) {
+func TestMirrorRunKeepsPendingDeletionOfListedTag(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.pushMany("team/app", "v", 80)
 		w.wantOutput("create dr ** far: --delete")
 		waitForMirrors()
-		mend := w.remote.Fail(http.MethodDelete, "", 0, remotetest.Status(http.StatusForbidden))
+		clearFault := w.remote.Fail(http.MethodDelete, "", 0, remotetest.Status(http.StatusForbidden))
 		w.remote.Fail(http.MethodHead, "/manifests/v0", 1, remotetest.Slow(5*time.Second))
 		w.do(`steer_mirror {name: "dr" steering: STEERING_RUN}`)
 		time.Sleep(3 * time.Second)
 		w.remove("team/app", "v9") // the last of the list
 		waitForMirrors()
-		mend()
+		clearFault()
 		time.Sleep(5 * time.Minute)
 		w.wantEqual(w.remote.Tag("team/app", "v9"), "")
 	})
 }
 
-func TestAMakerWhoIsLeftWithAProjectNoLongerPushesWithTheLoginOfTheCluster(t *testing.T) {
+func TestMirrorToSharedRemoteStopsWhenCreatorIsDemoted(t *testing.T) {
 	withMirrorRig(t, plainRegistry, func(w *mirrorRig) {
 		w.wantOutput("create team/out team/** far:")
 		w.wantOutput("create team/own team/** team/far:own/**")

@@ -16,7 +16,7 @@ func TestATableCellCannotAddARowOrAColumn(t *testing.T) {
 	}
 }
 
-func TestOutputIsEscapedWhereverAWriteEnds(t *testing.T) {
+func TestOutputIsEscapedAcrossSplitWrites(t *testing.T) {
 	const text, want = "镜像\t\u202e🙂\r\x9b\n", "镜像\t" + `\u202e🙂\r\ufffd` + "\n"
 	for i := range len(text) {
 		var out strings.Builder

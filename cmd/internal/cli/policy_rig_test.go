@@ -61,7 +61,7 @@ func (unusedNodeParts) Status(context.Context) (*adminv1.GetStatusResponse, erro
 	return &adminv1.GetStatusResponse{}, nil
 }
 
-// Authorize authenticates every request as the user w.as.
+// Authorize authenticates every request as the user rig.as.
 func (rig *policyRig) Authorize(*http.Request, ...policy.Access) (policy.Identity, error) {
 	return policy.Identity{Name: rig.as, Subject: "user:" + rig.as, Method: "htpasswd"}, nil
 }
@@ -80,7 +80,7 @@ func withPolicyRig(t *testing.T, test func(*policyRig)) {
 		w.must(err)
 		services, err := admin.New(admin.Config{
 			Ledger: w, Members: unusedNodeParts{}, Membership: unusedNodeParts{}, Trust: unusedNodeParts{}, Collector: unusedNodeParts{}, Backups: unusedNodeParts{}, Applied: w.State().Wait,
-			Signatures: &admin.Signatures{Check: signature.Check, Examine: w.examine},
+			Signatures: &admin.Signatures{Check: signature.Check, Examine: w.verify},
 		})
 		w.must(err)
 		w.services = admin.Remote(services, w)
@@ -131,17 +131,17 @@ func (rig *policyRig) do(format string, args ...any) {
 
 func (rig *policyRig) send(method, path, body string) {
 	rig.t.Helper()
-	r, answer := httptest.NewRequestWithContext(rig.t.Context(), method, "/v2/"+path, strings.NewReader(body)), httptest.NewRecorder()
+	r, res := httptest.NewRequestWithContext(rig.t.Context(), method, "/v2/"+path, strings.NewReader(body)), httptest.NewRecorder()
 	r.Header.Set("Content-Type", "application/vnd.oci.image.manifest.v1+json")
-	if rig.v2.ServeHTTP(answer, r); answer.Code != http.StatusCreated {
-		rig.t.Fatalf("%s %s: %d %s", method, path, answer.Code, answer.Body)
+	if rig.v2.ServeHTTP(res, r); res.Code != http.StatusCreated {
+		rig.t.Fatalf("%s %s: %d %s", method, path, res.Code, res.Body)
 	}
 }
 
 // push pushes an image, whose content derives from name, to repository:tag.
-func (rig *policyRig) push(where, name string) meta.Digest {
+func (rig *policyRig) push(reference, name string) meta.Digest {
 	rig.t.Helper()
-	repository, tag, _ := strings.Cut(where, ":")
+	repository, tag, _ := strings.Cut(reference, ":")
 	blob := digest.FromString(name)
 	rig.send(http.MethodPost, repository+"/blobs/uploads/?digest="+blob.String(), name)
 	body := fmt.Sprintf(`{"schemaVersion":2,"config":{"mediaType":"application/vnd.oci.image.config.v1+json","digest":%q,"size":%d},`+
@@ -152,13 +152,13 @@ func (rig *policyRig) push(where, name string) meta.Digest {
 	return d
 }
 
-// sign pushes cosign's signature tag for an image. examine treats it as a signature by the key.
+// sign pushes cosign's signature tag for an image. verify treats it as a signature by the key.
 func (rig *policyRig) sign(repository string, d meta.Digest, key string) {
 	rig.push(repository+":"+strings.Replace(d.String(), ":", "-", 1)+".sig", key+" for "+d.String())
 	rig.keys[d] = key
 }
 
-func (rig *policyRig) examine(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
+func (rig *policyRig) verify(_ context.Context, repository string, d meta.Digest, signers []*metav1.Signer) (*metav1.Verdict, error) {
 	v := rig.State().View()
 	defer v.Close()
 	seen, err := v.Signatures(repository, d)
@@ -180,7 +180,7 @@ func (rig *policyRig) examine(_ context.Context, repository string, d meta.Diges
 func (rig *policyRig) storeVerification(repository string, d meta.Digest, edits ...func(*metav1.Judgement)) {
 	v := rig.State().View()
 	defer v.Close()
-	verdict, err := rig.examine(rig.t.Context(), repository, d, v.VerdictPolicy().GetSigners())
+	verdict, err := rig.verify(rig.t.Context(), repository, d, v.VerdictPolicy().GetSigners())
 	rig.must(err)
 	for _, edit := range edits {
 		edit(verdict.GetJudgements()[0])

@@ -18,62 +18,62 @@ import (
 )
 
 const (
-	requiring = `# as Ann wrote it
+	signaturePolicyFile = `# as Ann wrote it
 signers:
   - {name: release, key: release.pub}
 require:
   - {name: signed, repositories: team/**, tags: prod-*, signed_by: release}
 `
-	gating = `gates:
+	vulnerabilityPolicyFile = `gates:
   - {name: sound, repositories: team/**, tags: prod-*, severity: high, ignore_unfixed: true}
 `
 	withScanner = `set_scanners {scanners {name: "trivy"}}`
 )
 
-func critical() *metav1.Finding {
+func criticalVulnerability() *metav1.Finding {
 	return &metav1.Finding{Id: "CVE-2024-3094", Package: "xz", Version: "5.6.0", Fixed: "5.6.2", Severity: metav1.Severity_SEVERITY_CRITICAL, Title: "back\x1b[31mdoor"}
 }
 
-func mild() *metav1.Finding {
+func lowVulnerability() *metav1.Finding {
 	return &metav1.Finding{Id: "CVE-2020-1", Package: "tar", Version: "1", Severity: metav1.Severity_SEVERITY_LOW}
 }
 
-func TestAPreviewExaminesThePresentTagsAndChangesNothing(t *testing.T) {
+func TestPolicyDryRunEvaluatesExistingTags(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		w.sign("team/app", w.push("team/app:prod-good", "good"), "release")
 		w.sign("team/app", w.push("team/app:prod-wrong", "wrong"), "other")
 		w.push("team/app:prod-bare", "bare")
 		w.push("team/app:dev", "dev")
-		w.write("policy.yml", requiring)
+		w.write("policy.yml", signaturePolicyFile)
 		w.wantOutput("policy apply $policy.yml --dry-run", "+ requirement signed\n    + repositories: team/**", "team/app:prod-bare|signed|", "team/app:prod-wrong|signed|",
 			"!prod-good", "applies to 3 existing tags, of which 2 would not pass\n", "with a warning", "would change revision 0")
 		w.wantOutput("policy apply $policy.yml", "error: asked about + requirement")
 		w.wantOutput("policy show", "require: []")
-		w.apply(strings.Replace(requiring, "release}", "release, pulls: refuse}", 1), "PULLS OF 2 OF THEM WOULD BE DENIED", "set as revision 1")
+		w.apply(strings.Replace(signaturePolicyFile, "release}", "release, pulls: refuse}", 1), "PULLS OF 2 OF THEM WOULD BE DENIED", "set as revision 1")
 		w.wantOutput("list team/app", "team/app:prod-good|", "|pending|not scanned|signed pending")
 	})
 }
 
-func TestThePolicyIsShownAsItWasGiven(t *testing.T) {
+func TestPolicyShowReturnsOriginalText(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
-		w.apply(requiring, "revision 1")
+		w.apply(signaturePolicyFile, "revision 1")
 		shown, err := w.cli("policy show")
-		if w.must(err); shown != requiring {
+		if w.must(err); shown != signaturePolicyFile {
 			t.Errorf("got %q", shown)
 		}
 		w.apply(shown, "nothing to change")
 		w.apply(shown+"# a remark\n", "only the text", "revision 2")
 		w.write("release.pub", publicKey("other"))
-		w.apply(requiring, "~ signer release\n    - key: content", "revision 3")
-		w.apply(strings.TrimSuffix(gating, "\n"), "error: ", "policy.yml:2", "may be truncated")
+		w.apply(signaturePolicyFile, "~ signer release\n    - key: content", "revision 3")
+		w.apply(strings.TrimSuffix(vulnerabilityPolicyFile, "\n"), "error: ", "policy.yml:2", "may be truncated")
 	})
 }
 
-func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
+func TestIneffectivePolicyCausesWarnings(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		w.push("team/app:v1", "a")
-		w.apply(strings.Replace(gating, "team/**", "team", 1), "warning: gate sound applies to repositories that have no scanner", "all repositories below it is 'team/**'")
-		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(gating), "no repository matches taem/**", "prod-.* is not a regular expression")
+		w.apply(strings.Replace(vulnerabilityPolicyFile, "team/**", "team", 1), "warning: gate sound applies to repositories that have no scanner", "all repositories below it is 'team/**'")
+		w.apply(strings.NewReplacer("team/**", "taem/**", "prod-*", "prod-.*").Replace(vulnerabilityPolicyFile), "no repository matches taem/**", "prod-.* is not a regular expression")
 		status := func() string {
 			res, err := adminv1connect.NewStatusServiceClient(w.client(), remotetest.URL).GetStatus(w.t.Context(), &adminv1.GetStatusRequest{})
 			w.must(err)
@@ -90,14 +90,14 @@ func TestAPolicyThatGuardsNothingIsWarnedOf(t *testing.T) {
 	})
 }
 
-// shelf pushes one tag for each possible policy status.
-func (rig *policyRig) shelf() map[string]meta.Digest {
+// pushAllStatuses pushes one tag for each possible policy status.
+func (rig *policyRig) pushAllStatuses() map[string]meta.Digest {
 	all := map[string]meta.Digest{}
 	for _, name := range []string{"good", "bare", "wrong", "expired", "revoked", "holed", "new"} {
 		all[name] = rig.push("team/app:prod-"+name, name)
 	}
 	rig.do(withScanner)
-	rig.apply(requiring + gating)
+	rig.apply(signaturePolicyFile + vulnerabilityPolicyFile)
 	for _, name := range []string{"good", "expired", "revoked", "holed", "new"} {
 		rig.sign("team/app", all[name], "release")
 	}
@@ -107,15 +107,15 @@ func (rig *policyRig) shelf() map[string]meta.Digest {
 	}
 	rig.storeVerification("team/app", all["expired"], func(j *metav1.Judgement) { j.Result = metav1.SignatureResult_SIGNATURE_RESULT_EXPIRED })
 	rig.wantOutput("revoke team/app:prod-revoked --reason bad~commit", "revoked image "+all["revoked"].String(), "revocation create '**' --image sha256:")
-	rig.storeScanReport("team/app", all["good"], mild())
+	rig.storeScanReport("team/app", all["good"], lowVulnerability())
 	rig.storeScanReport("team/app", all["bare"])
-	rig.storeScanReport("team/app", all["holed"], critical(), mild())
+	rig.storeScanReport("team/app", all["holed"], criticalVulnerability(), lowVulnerability())
 	return all
 }
 
-func TestTheListSaysHowEachTagStands(t *testing.T) {
+func TestPolicyStatusListsEachTag(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
-		w.shelf()
+		w.pushAllStatuses()
 		w.wantOutput("list", "|by release|1 low|met\n", "|unsigned|none|signed unmet\n", "|untrusted|not scanned|signed unmet, sound pending", "|expired|", "|revoked|",
 			"|by release|1 critical, 1 low|sound unmet\n", "|pending|not scanned|signed pending, sound pending", "!.sig")
 		w.wantOutput("list --unsigned", "prod-bare", "prod-wrong", "prod-revoked", "!prod-good", "!prod-holed")
@@ -128,9 +128,9 @@ func TestTheListSaysHowEachTagStands(t *testing.T) {
 	})
 }
 
-func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
+func TestPolicyExplainExitCodesAndAdvice(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
-		all := w.shelf()
+		all := w.pushAllStatuses()
 		w.wantOutput("explain team/app:prod-good", "signatures  by release", "valid     cosign signature", "subject: CN= [2Jmallory met\n", "signature policy signed: met", "scanned: debian 12")
 		w.wantOutput("explain team/app:prod-holed", "error: exit 4", "CVE-2024-3094|critical|xz|5.6.0|5.6.2|2000-01-01|back [31mdoor", "!\x1b",
 			"pontoon vulnerability exemption create CVE-2024-3094 team/app --for")
@@ -154,9 +154,9 @@ func TestExplainEndsAsThePolicyWouldAndSaysWhatHelps(t *testing.T) {
 	})
 }
 
-func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
+func TestExemptionScopeAndExpiry(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
-		w.shelf()
+		w.pushAllStatuses()
 		w.as = "ann"
 		w.wantOutput("exempt CVE-2024-3094 team/app --reason r", "error: an exemption must expire")
 		w.wantOutput("exempt CVE-2024-3094 team/app --for 1d", "error: --reason")
@@ -180,9 +180,9 @@ func TestAnExemptionHasItsPlaceAndItsEnd(t *testing.T) {
 	})
 }
 
-func TestAKeyOrASignatureIsRevokedAsExplainShowsIt(t *testing.T) {
+func TestRevocationAcceptsIDsFromExplain(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
-		all := w.shelf()
+		all := w.pushAllStatuses()
 		out, _ := w.cli("explain team/app:prod-good")
 		word := func(after string) string { _, rest, _ := strings.Cut(out, after); return rest[:64] }
 		for _, what := range []string{"--key $release.pub", "--key " + word("key: "), "--signature " + word("cosign signature "), "--image " + all["good"].String()} {
@@ -198,12 +198,12 @@ func TestAKeyOrASignatureIsRevokedAsExplainShowsIt(t *testing.T) {
 	})
 }
 
-func TestPeopleSeeAndChangeOnlyWhatIsTheirs(t *testing.T) {
+func TestPolicyCommandsEnforcePermissions(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
-		w.shelf()
+		w.pushAllStatuses()
 		secret := w.push("secret/app:v1", "secret")
 		w.push("zebra/app:v1", "zebra")
-		w.storeScanReport("secret/app", secret, critical())
+		w.storeScanReport("secret/app", secret, criticalVulnerability())
 		w.wantOutput("exempt CVE-1 secret/** --for 1d --reason r")
 		w.wantOutput("exempt CVE-2 ** --for 1d --reason r")
 		w.wantOutput("revoke secret/app:v1 --reason r")
@@ -239,13 +239,13 @@ func TestPeopleSeeAndChangeOnlyWhatIsTheirs(t *testing.T) {
 	})
 }
 
-func TestTheFeedTellsOfNewFindingsOnce(t *testing.T) {
+func TestEventsReportNewVulnerabilitiesOnce(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		w.do(withScanner)
 		d := w.push("team/app:v1", "a")
-		w.storeScanReport("team/app", d, mild())
-		w.storeScanReport("team/app", d, mild())
-		w.storeScanReport("team/app", d, mild(), critical())
+		w.storeScanReport("team/app", d, lowVulnerability())
+		w.storeScanReport("team/app", d, lowVulnerability())
+		w.storeScanReport("team/app", d, lowVulnerability(), criticalVulnerability())
 		var got []string
 		feed := adminv1connect.NewFeedServiceClient(w.client(), remotetest.URL)
 		w.must(verb.Receive(w.t.Context(), feed.WatchEvents, &adminv1.WatchEventsRequest{Actions: []string{"finding"}}, func(res *adminv1.WatchEventsResponse) error {
@@ -260,7 +260,7 @@ func TestTheFeedTellsOfNewFindingsOnce(t *testing.T) {
 	})
 }
 
-func TestTheCensusCountsWhatTheListShows(t *testing.T) {
+func TestCensusMatchesPolicyStatus(t *testing.T) {
 	withPolicyRig(t, func(w *policyRig) {
 		c := &census.Census{Ledger: w}
 		ctx, end := context.WithCancel(w.t.Context())
@@ -274,7 +274,7 @@ func TestTheCensusCountsWhatTheListShows(t *testing.T) {
 		}
 		w.push("team/app:twin", "holed")
 		counts(time.Minute, "<nil>")
-		w.shelf()
+		w.pushAllStatuses()
 		w.wantOutput("exempt CVE-2024-3094 team/** --for 1h --reason r")
 		const figures = "&{Signatures:map[expired:1 pending:1 revoked:1 signed:2 unsigned:1 untrusted:1] Findings:map[critical:1 low:1] " +
 			"Scanned:3 Unscannable:0 Unscanned:4 Ruled:7 Unsigned:4 Gated:%d Unwatched:0 Old:0}"

@@ -2,7 +2,7 @@ package cli
 
 import "testing"
 
-func TestASizeIsReadByItsUnitOrRefused(t *testing.T) {
+func TestQuotaLimitParsesSizes(t *testing.T) {
 	const rejected = -1
 	for text, want := range map[string]int64{
 		"none": 0, "0": 0, "12": 12, "12 B": 12, "1.5 GiB": 3 << 29, "2Gi": 2 << 30, "1.5tb": 1.5e12,

@@ -146,8 +146,8 @@ func referenceFlags(cmd *cobra.Command) (flags []referenceFlag) {
 	return flags
 }
 
-// referenceAlerts also checks that each alert has a description and an existing runbook. TestThePagesLinkToWhatIsThere in
-// package chaos checks the heading that the link points to.
+// referenceAlerts also checks that each alert has a description and an existing runbook. The link test in chaos/docs
+// checks the heading that the link points to.
 func referenceAlerts(t *testing.T) any {
 	var file struct {
 		Groups []struct {

@@ -26,7 +26,7 @@ func planOf(tags int, repository string) *retentionPlan {
 	return p
 }
 
-func TestOnlyAWholePlanIsRead(t *testing.T) {
+func TestReadPlanFileRejectsIncompletePlan(t *testing.T) {
 	file, whole := filepath.Join(t.TempDir(), "plan"), planOf(2, "team/app")
 	whole.Verdicts[1].Repository = "shop/web"
 	if err := writePlanFile(file, whole); err != nil {
@@ -50,7 +50,7 @@ func TestOnlyAWholePlanIsRead(t *testing.T) {
 	}
 }
 
-func TestThePlansTableIsAligned(t *testing.T) {
+func TestPlanTableIsAligned(t *testing.T) {
 	a := newTestApp(io.Discard)
 	var got strings.Builder
 	a.printer = compactPrinter{timeLayout: time.DateTime}

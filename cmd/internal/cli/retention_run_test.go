@@ -7,7 +7,7 @@ import (
 	"google.golang.org/protobuf/proto"
 )
 
-func TestALongPlanGoesInPartsThatANodeTakesAndTheLastEndsTheRun(t *testing.T) {
+func TestDeleteBatchesLimitSizeAndMarkLastBatch(t *testing.T) {
 	for _, tags := range []int{1, 2 * deleteBatchSize, 2*deleteBatchSize + 1} {
 		sent := 0
 		for _, part := range deleteBatches(planOf(tags, strings.Repeat("r", 255)).GetVerdicts()) {

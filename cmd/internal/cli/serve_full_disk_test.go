@@ -16,7 +16,7 @@ import (
 
 // A node that waits for disk space still serves its admin socket, and every command explains why it is rejected. The tests in
 // chaos use a real disk, and show that the wait ends.
-func TestANodeThatWaitsForSpaceSaysSoToEveryVerb(t *testing.T) {
+func TestCommandsReportFullDiskWhileNodeWaits(t *testing.T) {
 	dir := socketDir(t)
 	c := parseConfig(t, "", "REGISTRY_CLUSTER_DATADIR="+dir, "REGISTRY_HTTP_ADDR=127.0.0.1:0", "REGISTRY_HTTP_DEBUG_ADDR=none")
 	c.Cluster.MinFree, c.Cluster.Ballast = 1<<60, 0 // more than any disk has

@@ -72,13 +72,13 @@ func (s *bucketServer) rotate(secret string) {
 }
 
 // waitFor waits until a condition is true.
-func waitFor(t *testing.T, what string, is func() bool) {
+func waitFor(t *testing.T, description string, condition func() bool) {
 	t.Helper()
 	tick := time.NewTicker(20 * time.Millisecond)
 	defer tick.Stop()
-	for end := time.Now().Add(time.Minute); !is(); <-tick.C {
+	for end := time.Now().Add(time.Minute); !condition(); <-tick.C {
 		if time.Now().After(end) {
-			t.Fatalf("not within a minute: %s", what)
+			t.Fatalf("not within a minute: %s", description)
 		}
 	}
 }
@@ -117,7 +117,7 @@ func launchReloadingNode(t *testing.T, path string) *testNode {
 	return s
 }
 
-func TestRotatedKeysAreSaidAndTakenWithoutARestart(t *testing.T) {
+func TestRotatedS3KeysAreReportedAndReloaded(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "old-secret")
 	config := filepath.Join(dir, "config.yml")
@@ -227,9 +227,9 @@ func send(t *testing.T, req *http.Request) (httpResult, string) {
 		t.Fatal(err)
 	}
 	defer func() { _ = res.Body.Close() }()
-	answer, err := io.ReadAll(res.Body)
+	content, err := io.ReadAll(res.Body)
 	if err != nil {
 		t.Fatal(err)
 	}
-	return httpResult{res.Status, res.StatusCode, res.Header}, string(answer)
+	return httpResult{res.Status, res.StatusCode, res.Header}, string(content)
 }

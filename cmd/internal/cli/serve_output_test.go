@@ -69,13 +69,13 @@ func pushAndPull(t *testing.T, config string) {
 }
 
 // A node serves requests and shuts down although neither output stream is read.
-func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
+func TestNodeServesAndStopsWithBlockedLog(t *testing.T) {
 	config := writeSingleNodeConfig(t, socketDir(t), "127.0.0.1:0")
 	ctx, stop := context.WithCancel(t.Context())
 	defer stop()
-	done, silence := make(chan error, 1), newBlockedWriter(t)
+	done, blocked := make(chan error, 1), newBlockedWriter(t)
 	go func() {
-		done <- run(ctx, []string{"serve", "--config", config}, stdio{strings.NewReader(""), silence, silence})
+		done <- run(ctx, []string{"serve", "--config", config}, stdio{strings.NewReader(""), blocked, blocked})
 	}()
 	pushAndPull(t, config)
 	tick := time.NewTicker(50 * time.Millisecond)
@@ -101,7 +101,7 @@ func TestANodeServesAndEndsWhileNobodyReadsItsLog(t *testing.T) {
 }
 
 // startPiped starts this program with one full pipe as both output streams. The pipe's reader is stalled or closed.
-func startPiped(t *testing.T, gone bool, args ...string) *exec.Cmd {
+func startPiped(t *testing.T, readerClosed bool, args ...string) *exec.Cmd {
 	t.Helper()
 	r, w, err := os.Pipe()
 	if err != nil {
@@ -117,7 +117,7 @@ func startPiped(t *testing.T, gone bool, args ...string) *exec.Cmd {
 	if _, err := w.Write(make([]byte, 2<<20)); !errors.Is(err, os.ErrDeadlineExceeded) {
 		t.Fatalf("the pipe is not full: %v", err)
 	}
-	if gone {
+	if readerClosed {
 		_ = r.Close()
 	}
 	cmd := exec.CommandContext(t.Context(), "pontoon", args...)
@@ -128,7 +128,7 @@ func startPiped(t *testing.T, gone bool, args ...string) *exec.Cmd {
 	return cmd
 }
 
-func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
+func TestProcessServesAndExitsWithStalledOrClosedPipe(t *testing.T) {
 	for name, c := range map[string]struct {
 		gone bool
 		end  syscall.Signal
@@ -151,8 +151,8 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 			err := cmd.Wait()
 			// On a busy machine the runtime may die while it writes the stacks. That also shows that it did not wait for the
 			// reader.
-			stumbled := c.end == syscall.SIGQUIT && cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGSEGV
-			if cmd.ProcessState.ExitCode() != c.code && !stumbled {
+			crashed := c.end == syscall.SIGQUIT && cmd.ProcessState.Sys().(syscall.WaitStatus).Signal() == syscall.SIGSEGV
+			if cmd.ProcessState.ExitCode() != c.code && !crashed {
 				t.Errorf("it ended with %v, want code %d", err, c.code)
 			}
 		})
@@ -160,7 +160,7 @@ func TestAProcessServesAndEndsWhateverItsReaderDoes(t *testing.T) {
 }
 
 // serve exits with its own code. Other commands end when their reader does, as a shell expects.
-func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
+func TestOnlyServeSurvivesBrokenPipe(t *testing.T) {
 	var exit *exec.ExitError
 	if err := startPiped(t, true, "serve", "--config", "/nowhere.yml").Wait(); !errors.As(err, &exit) || exit.ExitCode() != exitUsage {
 		t.Errorf("serve ended with %v, want code %d", err, exitUsage)
@@ -175,7 +175,7 @@ func TestOnlyWhatServesOutlivesItsReader(t *testing.T) {
 }
 
 // The final message of a process reaches its log, however the process ends.
-func TestLastWordsAreInTheLog(t *testing.T) {
+func TestQueuedOutputIsFlushedOnExit(t *testing.T) {
 	var out, errs syncBuffer
 	ended := 0
 	a := newApp(stdio{strings.NewReader(""), &out, &errs}, server.Process{Exit: func(code int) { ended = code }})

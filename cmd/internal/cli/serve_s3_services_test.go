@@ -14,8 +14,8 @@ import (
 	"github.com/pontoon-registry/pontoon/blobs/blobstest"
 )
 
-// TestALayerInChunksIsPushedAndPulledOnEachService uses a new node, without any setting that names the S3 service.
-func TestALayerInChunksIsPushedAndPulledOnEachService(t *testing.T) {
+// TestChunkedUploadOnEachS3Service uses a new node, without any setting that names the S3 service.
+func TestChunkedUploadOnEachS3Service(t *testing.T) {
 	bucket := newBucketServer(t, "secret")
 	for _, service := range []string{"r2", "google", "b2"} {
 		t.Run(service, func(t *testing.T) {

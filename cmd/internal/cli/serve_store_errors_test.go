@@ -32,8 +32,8 @@ cluster: {datadir: %s/data}
 	return path
 }
 
-// refusedPush pushes a layer and returns the message with which it was temporarily rejected.
-func refusedPush(t *testing.T, url string) string {
+// rejectedPush pushes a layer and returns the message with which it was temporarily rejected.
+func rejectedPush(t *testing.T, url string) string {
 	t.Helper()
 	res, body := request(t, http.MethodPost, url+"/v2/team/app/blobs/uploads/?digest="+digest.FromString("other").String(), "other")
 	if res.StatusCode != http.StatusServiceUnavailable || res.Header.Get("Retry-After") == "" {
@@ -42,14 +42,14 @@ func refusedPush(t *testing.T, url string) string {
 	return body
 }
 
-func TestAKeyThatTheStoreNoLongerKnowsIsSaid(t *testing.T) {
+func TestUnknownS3AccessKeyIsReported(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
 	s := startReloadingNode(t, writeBucketConfig(t, dir, bucket, "layers"))
 	upload := beginUpload(t, s.url(t))
 	bucket.access = "another"
 	bucket.rotate("secret")
-	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {
+	if body := rejectedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {
 		t.Errorf("a push is refused with %s", body)
 	}
 	if res, body := request(t, http.MethodPut, upload+"?digest="+digest.FromString("other").String(), "er"); res.StatusCode != http.StatusServiceUnavailable {
@@ -86,13 +86,13 @@ func TestAMemberStartsWithoutItsBucket(t *testing.T) {
 		out, _ := s.run(t.Context(), "status")
 		return strings.Contains(out, "the secret key does not match the access key")
 	})
-	if body := refusedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {
+	if body := rejectedPush(t, s.url(t)); !strings.Contains(body, "object store rejected the request") {
 		t.Errorf("a push is refused with %s", body)
 	}
 }
 
 // The node waits and reports the problem, although everything else is healthy.
-func TestAStoreThatTakesNoClusterIsSaidLoudly(t *testing.T) {
+func TestStoreErrorDuringBootstrapIsLogged(t *testing.T) {
 	dir := socketDir(t)
 	bucket := newBucketServer(t, "secret")
 	forward := httputil.NewSingleHostReverseProxy(&url.URL{Scheme: "http", Host: bucket.addr})

@@ -122,7 +122,7 @@ func (node *testNode) url(t *testing.T) string {
 	return ""
 }
 
-func TestTheClustersAuthorityAndTheLoginGuardTheRegistry(t *testing.T) {
+func TestRegistryUsesClusterCAAndRequiresLogin(t *testing.T) {
 	dir := socketDir(t)
 	hash, err := bcrypt.GenerateFromPassword([]byte("pass"), bcrypt.MinCost)
 	if err != nil {
@@ -180,7 +180,7 @@ func ping(t *testing.T, hc *http.Client, url, user, password string) int {
 	return res.StatusCode
 }
 
-func TestAHangupChangesTheSecretOfARunningNode(t *testing.T) {
+func TestSIGHUPReloadsClusterSecret(t *testing.T) {
 	dir := socketDir(t)
 	secret := filepath.Join(dir, "secret")
 	if err := config.WriteSecret(secret); err != nil {
@@ -224,7 +224,7 @@ cluster: {datadir: %[1]s/data, secretfile: %[1]s/secret}
 	}
 }
 
-func TestARegistryPortThatIsTakenEndsServeWithItsName(t *testing.T) {
+func TestServeFailsWhenRegistryPortIsInUse(t *testing.T) {
 	l, err := net.Listen("tcp", "127.0.0.1:0")
 	if err != nil {
 		t.Fatal(err)
@@ -247,7 +247,7 @@ func TestARegistryPortThatIsTakenEndsServeWithItsName(t *testing.T) {
 }
 
 // The systemd unit does not restart a node after exitConflict. A restart would create an empty registry.
-func TestNothingStartsANodeAgainWhoseDataOnlyItHad(t *testing.T) {
+func TestExitCodeAfterDataDirectoryIsRemoved(t *testing.T) {
 	if code := exitCode(fmt.Errorf("%w: %w", cluster.ErrTaken, cluster.ErrOnly)); code != exitConflict {
 		t.Errorf("a node alone ends with %d", code)
 	}

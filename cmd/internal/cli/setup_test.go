@@ -46,7 +46,7 @@ func fileContent(t *testing.T, path ...string) string {
 	return string(content)
 }
 
-func TestNothingIsOverwrittenAndNothingLeftHalfDone(t *testing.T) {
+func TestSetupOverwritesNothingAndLeavesNoPartialOutput(t *testing.T) {
 	first, err := runSetup(t.TempDir(), setupFlags)
 	must(t, err)
 	for _, name := range first.Files {
@@ -67,7 +67,7 @@ func TestNothingIsOverwrittenAndNothingLeftHalfDone(t *testing.T) {
 	}
 }
 
-func TestWhatCannotWorkIsRefusedBeforeAnythingIsWritten(t *testing.T) {
+func TestSetupValidatesBeforeWriting(t *testing.T) {
 	ca, good, old := trusttest.New(t, "root", nil), t.TempDir(), t.TempDir()
 	ca.Issue(good, "registry.example.com")
 	ca.Issue(old, "registry.example.com", func(c *x509.Certificate) { c.NotAfter = time.Now().Add(-time.Hour) })
@@ -112,7 +112,7 @@ func TestWhatCannotWorkIsRefusedBeforeAnythingIsWritten(t *testing.T) {
 	}
 }
 
-func TestWhatWasTypedStaysAValue(t *testing.T) {
+func TestSetupQuotesUserInput(t *testing.T) {
 	const odd, user = `a"b\n: #{{.}} $(c) 'é'`, "o'neil; $x"
 	in, dir := t.TempDir(), t.TempDir()+"/it's a: #dir"
 	trusttest.New(t, "root", nil).Issue(in, "registry.example.com")
@@ -142,7 +142,7 @@ func TestWhatWasTypedStaysAValue(t *testing.T) {
 	}
 }
 
-func TestTheConsoleIsOnOnlyIfAskedFor(t *testing.T) {
+func TestSetupEnablesConsoleOnlyOnRequest(t *testing.T) {
 	for flag, want := range map[string]bool{"": false, "--console": true} {
 		dir := t.TempDir()
 		r, err := runSetup(dir, setupFlags+flag)
@@ -157,7 +157,7 @@ func TestTheConsoleIsOnOnlyIfAskedFor(t *testing.T) {
 	}
 }
 
-func TestTheStepsFitAnotherDirectoryAndAMount(t *testing.T) {
+func TestSetupStepsUseCustomDirectoryAndMount(t *testing.T) {
 	dir := t.TempDir()
 	r, err := runSetup(dir, setupHosts+"--mount /mnt/layers")
 	must(t, err)

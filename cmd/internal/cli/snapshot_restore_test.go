@@ -201,7 +201,7 @@ func TestARestoredRegistryServesEverything(t *testing.T) {
 }
 
 // A restore that would lose data or use invalid data fails, and its error names the problem and its location.
-func TestARestoreIsRefused(t *testing.T) {
+func TestRestoreRejectsUnsafeOrInvalidInput(t *testing.T) {
 	s, system := hostWithSnapshot(t)
 	file := s.path("file.tar")
 	whole, err := os.ReadFile(file)
@@ -279,7 +279,7 @@ func (host *testHost) rewriteMark(change func(*owner.Ownership)) {
 
 // A restore to a state whose layers may have been collected fails unless every layer is checked (GC-9). Missing layers are
 // listed, marked as lost, and repaired by a push.
-func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
+func TestRestoreOfStateBeforeGCListsMissingLayers(t *testing.T) {
 	s, _ := hostWithSnapshot(t)
 	s.rewriteMark(func(o *owner.Ownership) { o.SweptThrough = 1 << 20 })
 	s.wantFailure(exitConflict, []string{"has collected garbage", "--accept-missing"}, "two", "snapshot", "restore", s.path("file.tar"))
@@ -290,19 +290,19 @@ func TestARestoreBelowWhatWasSweptNamesWhatIsGone(t *testing.T) {
 	if err != nil {
 		t.Fatal(err)
 	}
-	var lastProgress struct {
+	var result struct {
 		Restored bool `json:"restored"`
 		Missing  []missingLayer
 	}
-	if err := json.Unmarshal([]byte(out), &lastProgress); err != nil {
+	if err := json.Unmarshal([]byte(out), &result); err != nil {
 		t.Fatal(err)
 	}
-	if !lastProgress.Restored || len(lastProgress.Missing) != 1 || lastProgress.Missing[0].Size != int64(len(layer)) || strings.Join(lastProgress.Missing[0].Repositories, " ") != "team/tool" {
+	if !result.Restored || len(result.Missing) != 1 || result.Missing[0].Size != int64(len(layer)) || strings.Join(result.Missing[0].Repositories, " ") != "team/tool" {
 		t.Fatalf("it says %s", out)
 	}
 	at := s.serve("two")
 	// Even before the first pull, a client must be told that the layer is absent, so that it sends the layer (BLOB-7).
-	head := at.url(t) + "/v2/team/tool/blobs/" + lastProgress.Missing[0].Digest
+	head := at.url(t) + "/v2/team/tool/blobs/" + result.Missing[0].Digest
 	if res, _ := request(t, http.MethodHead, head, ""); res.StatusCode != http.StatusNotFound {
 		t.Errorf("HEAD of the lost layer: %s", res.Status)
 	}
@@ -367,21 +367,21 @@ func TestSnapshotsAreInspectedAndVerifiedWithoutANode(t *testing.T) {
 		t.Errorf("changes are %+v", diff.Changes)
 	}
 
-	for _, control := range []string{"", "--blobs", "--deep"} {
+	for _, option := range []string{"", "--blobs", "--deep"} {
 		args := []string{"snapshot", "verify", file}
-		if control != "" {
-			args = append(args, control)
+		if option != "" {
+			args = append(args, option)
 		}
 		if out, _, err := s.run("two", args...); err != nil || !strings.Contains(out, "valid: cluster "+system.GetClusterId()) {
-			t.Errorf("verify %s: %v\n%s", control, err, out)
+			t.Errorf("verify %s: %v\n%s", option, err, out)
 		}
 	}
 	layer := s.pushed["team/tool:latest"].Layer
 	s.removeLayer(layer)
-	for _, control := range []string{"--blobs", "--deep"} {
-		out, _, err := s.run("two", "snapshot", "verify", file, control)
+	for _, option := range []string{"--blobs", "--deep"} {
+		out, _, err := s.run("two", "snapshot", "verify", file, option)
 		if exitCode(err) != exitFailure || !strings.Contains(out, "it is missing from the store") || !strings.Contains(out, "team/tool") {
-			t.Errorf("verify %s: %v\n%s", control, err, out)
+			t.Errorf("verify %s: %v\n%s", option, err, out)
 		}
 	}
 	if _, _, err := s.run("two", "snapshot", "verify", file); err != nil {

@@ -11,8 +11,8 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-// TestStatusSaysWhoIsMissingAndWhy also covers a node of an earlier release, which reports no reason.
-func TestStatusSaysWhoIsMissingAndWhy(t *testing.T) {
+// TestStatusListsMissingMembersWithReasons also covers a node of an earlier release, which reports no reason.
+func TestStatusListsMissingMembersWithReasons(t *testing.T) {
 	var out strings.Builder
 	newTestApp(io.Discard).writeStatus(&out, &adminv1.GetStatusResponse{
 		Node:    &adminv1.NodeStatus{Id: "n1", CertificateExpires: timestamppb.New(time.Date(2026, 1, 2, 12, 0, 0, 0, time.Local)), Checks: []*adminv1.Check{{Name: "certificate", Detail: "it expires"}}},

@@ -8,7 +8,7 @@ import (
 	adminv1 "github.com/pontoon-registry/pontoon/proto/pontoon/admin/v1"
 )
 
-func TestFilesAreReadAsPeopleSaveThem(t *testing.T) {
+func TestReadWebhookTargetFiles(t *testing.T) {
 	for file, want := range map[string]string{
 		"a:1\nb:2\n": "[a:1 b:2]", "\ufeffa:1\r\n\r\nb:2\r\n": "[a:1 b:2]", "\xff\xfea\x00:\x001\x00\r\x00\n\x00": "[a:1]",
 		" \r\n": "is empty", "a\x00:\x001\x00": "UTF-8", "a:\xe4": "UTF-8", strings.Repeat("a", maxWebhookFileSize+1): "at most",

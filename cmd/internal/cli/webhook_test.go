@@ -23,7 +23,7 @@ func (acceptingNode) ResendEvents(context.Context, *adminv1.ResendEventsRequest)
 	return &adminv1.ResendEventsResponse{Events: 1}, nil
 }
 
-func TestTheVerbsSayWhatToDoNext(t *testing.T) {
+func TestWebhookCommandsSuggestNextStep(t *testing.T) {
 	for _, c := range []struct {
 		line, words string
 		want        bool

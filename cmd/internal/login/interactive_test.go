@@ -19,7 +19,7 @@ func tokenWithNonce(nonce string) string {
 	return "eyJhbGciOiJFUzI1NiJ9." + base64.RawURLEncoding.EncodeToString(fmt.Appendf(nil, `{"nonce": %q}`, nonce)) + ".c2ln"
 }
 
-func TestAnIssuerIsHeldToItsNameAndToHTTPS(t *testing.T) {
+func TestDiscoverRequiresMatchingIssuerAndHTTPS(t *testing.T) {
 	for _, c := range []struct {
 		document, want string
 		local          bool
@@ -52,7 +52,7 @@ func (rec urlRecorder) Write(text []byte) (int, error) {
 	return len(text), err
 }
 
-func TestTheBrowserFlowTakesOnlyItsOwnAnswer(t *testing.T) {
+func TestBrowserFlowChecksStateAndNonce(t *testing.T) {
 	t.Setenv("BROWSER", "")
 	t.Setenv("PATH", t.TempDir()) // no browser is found
 	// The code is CHALLENGE.NONCE, so that the issuer need not remember them.
@@ -83,7 +83,7 @@ func TestTheBrowserFlowTakesOnlyItsOwnAnswer(t *testing.T) {
 	}
 }
 
-func TestTheDeviceFlowProvesThatItAskedForTheCode(t *testing.T) {
+func TestDeviceFlowUsesPKCE(t *testing.T) {
 	// The device's code is the challenge, so that the issuer need not remember it. The interval cannot be less than a second.
 	s := httptest.NewServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 		if r.FormValue("code_challenge_method") == "S256" {

@@ -8,15 +8,15 @@ import (
 	"testing"
 )
 
-func podOf(phase, sort, image, id string) string {
-	return fmt.Sprintf(`{"spec":{"%[2]ss":[{"name":"c","image":%[3]q}]},"status":{"phase":%[1]q,"%[2]sStatuses":[{"name":"c","imageID":%[4]q}]}}`, phase, sort, image, id)
+func podJSON(phase, kind, image, id string) string {
+	return fmt.Sprintf(`{"spec":{"%[2]ss":[{"name":"c","image":%[3]q}]},"status":{"phase":%[1]q,"%[2]sStatuses":[{"name":"c","imageID":%[4]q}]}}`, phase, kind, image, id)
 }
 
-func listOf(next, pod string) string {
+func podListJSON(next, pod string) string {
 	return fmt.Sprintf(`{"apiVersion":"v1","items":[%s],"kind":"PodList","metadata":{"continue":%q}}`, pod, next)
 }
 
-func TestACensusFindsWhatPodsNeedOfThisRegistry(t *testing.T) {
+func TestCensusFindsImagesOfThisRegistry(t *testing.T) {
 	for _, c := range [][4]string{
 		{"Running", "r.test/a:v1", "r.test/a@sha256:1", "[{a sha256:1 }]"},
 		{"Running", "r.test/a:v1", "docker-pullable://r.test/a@sha256:1", "[{a sha256:1 }]"},
@@ -30,18 +30,18 @@ func TestACensusFindsWhatPodsNeedOfThisRegistry(t *testing.T) {
 		{"Pending", "r.test.other.test/a", "", "[]"},
 		{"Succeeded", "r.test/a:v1", "r.test/a@sha256:1", "[]"},
 	} {
-		for _, sort := range []string{"container", "initContainer", "ephemeralContainer"} {
+		for _, kind := range []string{"container", "initContainer", "ephemeralContainer"} {
 			census := Census{Hosts: []string{"r.test"}}
-			if err := census.Read(strings.NewReader(listOf("", podOf(c[0], sort, c[1], c[2])))); err != nil || fmt.Sprint(census.Images()) != c[3] {
-				t.Errorf("%s %q: got %v, %v", sort, c, census.Images(), err)
+			if err := census.Read(strings.NewReader(podListJSON("", podJSON(c[0], kind, c[1], c[2])))); err != nil || fmt.Sprint(census.Images()) != c[3] {
+				t.Errorf("%s %q: got %v, %v", kind, c, census.Images(), err)
 			}
 		}
 	}
 }
 
-func TestOnlyAWholeListOfPodsIsRead(t *testing.T) {
-	whole := listOf("", podOf("Pending", "container", "r.test/a", ""))
-	bad := []string{whole + whole, listOf("more", ""), listOf("", `{"kind":"Deployment"}`), `{"kind":"Status"}`, "NAME READY", "[]"}
+func TestCensusRejectsIncompletePodList(t *testing.T) {
+	whole := podListJSON("", podJSON("Pending", "container", "r.test/a", ""))
+	bad := []string{whole + whole, podListJSON("more", ""), podListJSON("", `{"kind":"Deployment"}`), `{"kind":"Status"}`, "NAME READY", "[]"}
 	for i := range whole {
 		bad = append(bad, whole[:i])
 	}
@@ -52,11 +52,11 @@ func TestOnlyAWholeListOfPodsIsRead(t *testing.T) {
 	}
 }
 
-func TestACensusAsksForEachPage(t *testing.T) {
+func TestCensusFollowsPagination(t *testing.T) {
 	for last, want := range map[string]string{"": "<nil>", "expired": "410 Gone"} {
 		pages := map[string]string{
-			"":     listOf("a+b=", podOf("Pending", "container", "r.test/a", "")),
-			"a+b=": listOf(last, podOf("Pending", "container", "r.test/b", "")),
+			"":     podListJSON("a+b=", podJSON("Pending", "container", "r.test/a", "")),
+			"a+b=": podListJSON(last, podJSON("Pending", "container", "r.test/b", "")),
 		}
 		server := httptest.NewTLSServer(http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
 			page := pages[r.FormValue("continue")]

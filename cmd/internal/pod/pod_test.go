@@ -38,7 +38,7 @@ func statusOf(pods string, self int, tolerance int32) *adminv1.GetStatusResponse
 	return s
 }
 
-func TestAPodWaitsStopsOrLeaves(t *testing.T) {
+func TestDecidePreStopAction(t *testing.T) {
 	for name, c := range map[string]struct {
 		replicas int
 		status   *adminv1.GetStatusResponse
@@ -68,7 +68,7 @@ func TestAPodWaitsStopsOrLeaves(t *testing.T) {
 	}
 }
 
-func TestMembersThatAreNoPodsOfTheSetAreNeverSurplus(t *testing.T) {
+func TestMembersOutsideStatefulSetAreNotSurplus(t *testing.T) {
 	for _, name := range []string{"", "7", "q-7", "p-x-7", "p-07", "p-+7", "p--7"} {
 		if (scale{"p", 3}).surplusOrdinal(name) != 0 {
 			t.Errorf("%q would be removed", name)
@@ -76,7 +76,7 @@ func TestMembersThatAreNoPodsOfTheSetAreNeverSurplus(t *testing.T) {
 	}
 }
 
-func TestAHookWithoutANodeEndsOnceItIsSureOrItsTimeIsOver(t *testing.T) {
+func TestHookWithoutNodeEndsAfterConfirmationOrTimeout(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		h := hook{set: "p", out: io.Discard, replicas: func(context.Context) (int, error) { return 3, nil },
 			node: stoppedNode{}}
@@ -89,7 +89,7 @@ func TestAHookWithoutANodeEndsOnceItIsSureOrItsTimeIsOver(t *testing.T) {
 	})
 }
 
-func TestOnlyAScaleTellsTheReplicas(t *testing.T) {
+func TestReplicasRequiresScaleResponse(t *testing.T) {
 	for _, c := range []struct {
 		status     int
 		body, want string

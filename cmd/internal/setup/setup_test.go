@@ -26,7 +26,7 @@ func contentOf(t *testing.T, path ...string) string {
 	return string(content)
 }
 
-func TestTheShippedBalancerFilesAreWhatSetupWrites(t *testing.T) {
+func TestShippedBalancerFilesMatchTemplates(t *testing.T) {
 	for kind, b := range balancers() {
 		p := &Plan{Hosts: []string{"192.0.2.11", "192.0.2.12", "192.0.2.13"}, Port: nodePort, Balancer: kind, Dir: "/etc/pontoon"}
 		want, err := p.render(b.file)
@@ -40,7 +40,7 @@ func TestTheShippedBalancerFilesAreWhatSetupWrites(t *testing.T) {
 	}
 }
 
-func TestItAsksForWhatIsMissingUntilTheAnswerFits(t *testing.T) {
+func TestPrompterRepeatsUntilInputIsValid(t *testing.T) {
 	answers := []string{
 		"", "a, a", "a, b c", "192.0.2.10:8443", "squid", "", "", "layers", "", "", "id", "", "hidden-key", "/no/such/file", "",
 		"hidden-1", "hidden-2", "hidden-3", "hidden-3",

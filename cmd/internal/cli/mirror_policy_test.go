@@ -8,23 +8,23 @@ import (
 	"github.com/pontoon-registry/pontoon/cluster/transfer"
 )
 
-const gatedProd = `set_verdict_policy {policy {gates {name: "g" repositories: "team/**" tags: "prod" severity: SEVERITY_HIGH}}}`
+const prodVulnerabilityPolicy = `set_verdict_policy {policy {gates {name: "g" repositories: "team/**" tags: "prod" severity: SEVERITY_HIGH}}}`
 
-func (rig *mirrorRig) scanned(repository string, im remotetest.Image, findings string) {
+func (rig *mirrorRig) storeScanReport(repository string, im remotetest.Image, findings string) {
 	rig.do(`put_report {repository: %q digest: "%s" scanner: "s" %s report {outcome: SCAN_OUTCOME_DONE}}`, repository, escapeBytes(metaDigest(im.Digest).Bytes()), findings)
 }
 
-func TestAPullBringsAnImageForItsScanAndTheTagOnlyThroughTheGate(t *testing.T) {
+func TestPullMirrorSetsTagOnlyAfterScanPasses(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{}, func(w *mirrorRig) {
 		w.do(`set_scanners {scanners {name: "s"}}`)
-		w.do(gatedProd)
+		w.do(prodVulnerabilityPolicy)
 		good, bad := w.remote.AddImage("library/good", "prod", []byte("good")), w.remote.AddImage("library/bad", "prod", []byte("bad"))
 		w.wantOutput("create team/in far:library/** team/up/** --schedule @daily")
 		waitForMirrors()
 		waitForMirrors() // longer than a tag update waits for verification
 		w.wantEqual(w.tag("team/up/good", "prod"), "")
-		w.scanned("team/up/good", good, "")
-		w.scanned("team/up/bad", bad, `add {id: "CVE-1" severity: SEVERITY_HIGH}`)
+		w.storeScanReport("team/up/good", good, "")
+		w.storeScanReport("team/up/bad", bad, `add {id: "CVE-1" severity: SEVERITY_HIGH}`)
 		waitForMirrors()
 		w.wantEqual(w.tag("team/up/good", "prod"), good.Digest)
 		w.wantEqual(w.tag("team/up/bad", "prod"), "")
@@ -33,10 +33,10 @@ func TestAPullBringsAnImageForItsScanAndTheTagOnlyThroughTheGate(t *testing.T) {
 }
 
 // An import copies through the distribution API, which preserves only the message of an error.
-func TestACopyThroughTheDoorPassesAGate(t *testing.T) {
+func TestCopyThroughDistributionAPIWaitsForScan(t *testing.T) {
 	withMirrorRig(t, remotetest.Options{}, func(w *mirrorRig) {
 		w.do(`set_scanners {scanners {name: "s"}}`)
-		w.do(gatedProd)
+		w.do(prodVulnerabilityPolicy)
 		im, done := w.remote.AddImage("app", "prod", []byte("layer")), make(chan error)
 		copier := transfer.New(transfer.Config{Source: transfer.Remote(w.client), Target: transfer.Remote(w.registry)})
 		go func() {
@@ -44,7 +44,7 @@ func TestACopyThroughTheDoorPassesAGate(t *testing.T) {
 			done <- err
 		}()
 		time.Sleep(10 * time.Second)
-		w.scanned("team/app", im, "")
+		w.storeScanReport("team/app", im, "")
 		w.must(<-done)
 		w.wantEqual(w.tag("team/app", "prod"), im.Digest)
 	})
