@@ -77,8 +77,8 @@ func cutLast(path string) (head, last string) {
 
 // isLongRunning reports whether a request is exempt from the overall deadline (API-1). Such a request may transfer a
 // layer, wait for work on a layer, return a tag list of any length, or follow a long admin operation.
-func (r route) isLongRunning() bool {
-	switch r.handler {
+func (rt route) isLongRunning() bool {
+	switch rt.handler {
 	case metrics.HandlerBlob, metrics.HandlerUpload, metrics.HandlerChunk, metrics.HandlerMount, metrics.HandlerTags:
 		return true
 	}

@@ -230,9 +230,9 @@ func (p *parser) mark(path, where string) {
 }
 
 // nearest returns " (did you mean ...?)" for an unknown key, or "" if no key is similar.
-func (candidate *parser) nearest(path string) string {
+func (p *parser) nearest(path string) string {
 	best, bestDistance := "", 4
-	for _, key := range candidate.keys {
+	for _, key := range p.keys {
 		for candidate := key.path; candidate != ""; candidate = parentOf(candidate) {
 			d := distance(path, candidate)
 			if parentOf(candidate) != parentOf(path) && lastOf(candidate) == lastOf(path) && key.class == supported {
