@@ -63,7 +63,7 @@ func withRetryForm(do func(*visit) error) func(*visit) error {
 			return err
 		}
 		p := v.problem(err)
-		return v.renderAs(p.Status, "act-again", struct {
+		return v.renderAs(p.Status, "action_retry", struct {
 			Action  string
 			Form    url.Values
 			Problem *problem
@@ -144,11 +144,11 @@ type scope string
 // Home returns the URL to which the scope's pages link back.
 func (s scope) Home() string { return homeOf(string(s)) }
 
-// Named reports whether the scope has no wildcard, so that it names one repository unless it is empty.
-func (s scope) Named() bool { return !strings.Contains(string(s), "*") }
+// IsLiteral reports whether the scope has no wildcard, so that it names one repository unless it is empty.
+func (s scope) IsLiteral() bool { return !strings.Contains(string(s), "*") }
 
-// Within returns the scope as a name if it lies in one project, and otherwise "".
-func (s scope) Within() repositoryName {
+// NameInProject returns the scope as a name if it lies in one project, and otherwise "".
+func (s scope) NameInProject() repositoryName {
 	if s.Home() == home {
 		return ""
 	}
@@ -179,8 +179,8 @@ type formField struct {
 
 type formFields []formField
 
-// Filled reports whether any field has a value, in which case the group must not be collapsed.
-func (fields formFields) Filled() bool {
+// HasValues reports whether any field has a value, in which case the group must not be collapsed.
+func (fields formFields) HasValues() bool {
 	return slices.ContainsFunc(fields, func(f formField) bool { return f.Value != "" })
 }
 

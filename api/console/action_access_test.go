@@ -212,7 +212,7 @@ func TestProjectAdminCannotRemoveClusterProtection(t *testing.T) {
 	preview := d.get("/ui/protect/lift?name=releases")
 	preview.has("Only such an admin can remove it")
 	preview.offersNo("lift")
-	seen := (&removeProtectionPage{Protection: d.rules().GetProtections()[0]}).Seen()
+	seen := (&removeProtectionPage{Protection: d.rules().GetProtections()[0]}).Fingerprint()
 	d.post(preview.url, url.Values{"seen": {seen}}).has("Only such an admin can remove it")
 	d.submit(d.get("/ui/protect?repository=shop/**").form("protect", "tags", "prod")).lists("releases", "shop/**:prod")
 }

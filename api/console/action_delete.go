@@ -61,47 +61,47 @@ func (c content) Home() string {
 	return linkWith(homeOf(c.Repository), query, nil)
 }
 
-// Place returns the repository as a scope, for back links.
-func (c content) Place() scope { return scope(c.Repository) }
+// RepositoryScope returns the repository as a scope, for back links.
+func (c content) RepositoryScope() scope { return scope(c.Repository) }
 
-// At returns the URL of the page at path for this content, with additional parameter pairs.
-func (c content) At(path string, more ...string) string {
+// PageURL returns the URL of the page at path for this content, with additional parameter pairs.
+func (c content) PageURL(path string, more ...string) string {
 	return link(path, append([]string{"repository", c.Repository, "tag", c.Tag, "digest", c.Digest, "list", c.List}, more...)...)
 }
 
 // deletion is the preview or the result of a deletion.
 type deletion struct {
 	content
-	ForEver bool
-	// Exactly one of OfTag, OfImage and OfRepository is set.
-	OfTag        *adminv1.RemoveTagResponse
-	OfImage      *adminv1.RemoveManifestResponse
-	OfRepository *adminv1.RemoveRepositoryResponse
-	HeldUntil    *timestamppb.Timestamp
-	Erasure      *adminv1.Erasure
-	// Index is the log index of the preview; later writes are not deleted. Seen is a fingerprint of the previewed
+	Permanent bool
+	// Exactly one of TagResult, ImageResult and RepositoryResult is set.
+	TagResult        *adminv1.RemoveTagResponse
+	ImageResult      *adminv1.RemoveManifestResponse
+	RepositoryResult *adminv1.RemoveRepositoryResponse
+	RestorableUntil  *timestamppb.Timestamp
+	Erasure          *adminv1.Erasure
+	// Index is the log index of the preview; later writes are not deleted. Fingerprint is a hash of the previewed
 	// outcome.
-	Index uint64
-	Seen  string
+	Index       uint64
+	Fingerprint string
 }
 
-// Typed reports whether the visitor must confirm by typing the repository name: for a permanent deletion or a whole
+// NeedsTypedName reports whether the visitor must confirm by typing the repository name: for a permanent deletion or a whole
 // repository.
-func (d *deletion) Typed() bool { return d.ForEver || d.OfRepository != nil }
+func (d *deletion) NeedsTypedName() bool { return d.Permanent || d.RepositoryResult != nil }
 
 // HasPlatforms reports whether the image is an index.
 func (d *deletion) HasPlatforms() bool {
-	mediaType := d.OfImage.GetManifest().GetMediaType()
+	mediaType := d.ImageResult.GetManifest().GetMediaType()
 	return strings.Contains(mediaType, ".index.") || strings.Contains(mediaType, ".list.")
 }
 
-// ManyTags reports whether the image may have more tags than the API listed.
-func (d *deletion) ManyTags() bool {
-	return len(d.OfImage.GetManifest().GetTags())+len(d.OfTag.GetRemainingTags()) >= listedTags
+// MayHaveMoreTags reports whether the image may have more tags than the API listed.
+func (d *deletion) MayHaveMoreTags() bool {
+	return len(d.ImageResult.GetManifest().GetTags())+len(d.TagResult.GetRemainingTags()) >= listedTags
 }
 
-// Measured returns the argument with which `pontoon du` measures the content.
-func (d *deletion) Measured() string { return strings.TrimSuffix(d.Repository+"@"+d.Digest, "@") }
+// DuArgument returns the argument with which `pontoon du` measures the content.
+func (d *deletion) DuArgument() string { return strings.TrimSuffix(d.Repository+"@"+d.Digest, "@") }
 
 // callDelete makes the API call for d's kind and stores the response in d. If seen is 0, the call is a preview.
 func (c *Console) callDelete(v *visit, d *deletion, seen uint64) (err error) {
@@ -112,22 +112,22 @@ func (c *Console) callDelete(v *visit, d *deletion, seen uint64) (err error) {
 	}
 	switch preview := seen == 0; d.Kind() {
 	case "tag":
-		d.OfTag, err = invoke(v, c.api.Repository.RemoveTag,
-			&adminv1.RemoveTagRequest{Repository: d.Repository, Tag: d.Tag, Digest: d.Digest, ForEver: d.ForEver, Preview: preview, Seen: seen})
-		if result = d.OfTag; err == nil {
-			d.Digest = d.OfTag.GetTag().GetDigest()
+		d.TagResult, err = invoke(v, c.api.Repository.RemoveTag,
+			&adminv1.RemoveTagRequest{Repository: d.Repository, Tag: d.Tag, Digest: d.Digest, ForEver: d.Permanent, Preview: preview, Seen: seen})
+		if result = d.TagResult; err == nil {
+			d.Digest = d.TagResult.GetTag().GetDigest()
 		}
 	case "image":
-		d.OfImage, err = invoke(v, c.api.Repository.RemoveManifest,
-			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.ForEver, Whole: true, Preview: preview, Seen: seen})
-		result = d.OfImage
+		d.ImageResult, err = invoke(v, c.api.Repository.RemoveManifest,
+			&adminv1.RemoveManifestRequest{Repository: d.Repository, Digest: d.Digest, ForEver: d.Permanent, Whole: true, Preview: preview, Seen: seen})
+		result = d.ImageResult
 	default:
-		d.OfRepository, err = invoke(v, c.api.Repository.RemoveRepository,
-			&adminv1.RemoveRepositoryRequest{Name: d.Repository, ForEver: d.ForEver, Preview: preview, Seen: seen})
-		result = d.OfRepository
+		d.RepositoryResult, err = invoke(v, c.api.Repository.RemoveRepository,
+			&adminv1.RemoveRepositoryRequest{Name: d.Repository, ForEver: d.Permanent, Preview: preview, Seen: seen})
+		result = d.RepositoryResult
 	}
-	d.HeldUntil, d.Erasure, d.Index = result.GetHeldUntil(), result.GetErasure(), result.GetIndex()
-	d.Seen = fingerprint(d.Repository, d.Tag, d.Digest, d.ForEver, d.HeldUntil == nil, d.OfImage.GetWhole(), d.OfTag.GetRemainingTags())
+	d.RestorableUntil, d.Erasure, d.Index = result.GetHeldUntil(), result.GetErasure(), result.GetIndex()
+	d.Fingerprint = fingerprint(d.Repository, d.Tag, d.Digest, d.Permanent, d.RestorableUntil == nil, d.ImageResult.GetWhole(), d.TagResult.GetRemainingTags())
 	return err
 }
 
@@ -135,17 +135,17 @@ type deletionPage struct {
 	deletion
 	// Warning is the translation key of the reason why a submitted form is shown again.
 	Warning string
-	// Gone and Refusal explain a missing preview.
-	Gone    bool
-	Refusal *problem
+	// NotFound and Rejection explain a missing preview.
+	NotFound  bool
+	Rejection *problem
 	// Space is nil if nothing can be freed or if Unmeasured is true.
-	Space      *adminv1.MeasureSpaceResponse
-	Unmeasured bool
-	Verbs      verbs
+	Space       *adminv1.MeasureSpaceResponse
+	Unmeasured  bool
+	Permissions verbs
 }
 
 func (c *Console) showDeletion(v *visit) error {
-	p := &deletionPage{deletion: deletion{content: parseContent(v.query), ForEver: v.query("forever") != ""}}
+	p := &deletionPage{deletion: deletion{content: parseContent(v.query), Permanent: v.query("forever") != ""}}
 	if from, err := url.Parse(v.r.Referer()); err == nil && from.EscapedPath() == homeOf(p.Repository) {
 		p.List = from.Query().Encode()
 	}
@@ -156,21 +156,21 @@ func (c *Console) showDeletion(v *visit) error {
 func (c *Console) renderDeletion(v *visit, p *deletionPage, status int, cause error) error {
 	switch {
 	case cause == nil:
-		p.Verbs = c.verbsOn(v, p.Repository)
-		if len(p.OfTag.GetRemainingTags())+len(p.OfImage.GetUsers()) == 0 {
+		p.Permissions = c.verbsOn(v, p.Repository)
+		if len(p.TagResult.GetRemainingTags())+len(p.ImageResult.GetUsers()) == 0 {
 			p.Space = c.spaceFreed(v, p.content)
 			p.Unmeasured = p.Space == nil
 		}
 	case notFound(cause):
-		p.Gone, status = true, http.StatusNotFound
+		p.NotFound, status = true, http.StatusNotFound
 	case hasCode(cause, connect.CodeFailedPrecondition, connect.CodeAborted):
-		p.Refusal = v.problem(cause)
-		p.Refusal.Advice, p.Verbs = v.language.html("act.delete.stands"), c.verbsOn(v, p.Repository)
-		status = p.Refusal.Status
+		p.Rejection = v.problem(cause)
+		p.Rejection.Advice, p.Permissions = v.language.html("act.delete.stands"), c.verbsOn(v, p.Repository)
+		status = p.Rejection.Status
 	default:
 		return cause
 	}
-	return v.renderAs(status, "act-delete", p)
+	return v.renderAs(status, "action_delete", p)
 }
 
 // spaceFreed measures an image or repository. It returns nil on an error or timeout, and the preview is shown without the
@@ -195,7 +195,7 @@ func (c *Console) spaceFreed(v *visit, target content) (last *adminv1.MeasureSpa
 }
 
 func (c *Console) doDeletion(v *visit) error {
-	p := &deletionPage{deletion: deletion{content: parseContent(v.form), ForEver: v.form("forever") != ""}}
+	p := &deletionPage{deletion: deletion{content: parseContent(v.form), Permanent: v.form("forever") != ""}}
 	seen, err := parseSeenIndex(v.form("index"))
 	if err != nil {
 		return err
@@ -205,10 +205,10 @@ func (c *Console) doDeletion(v *visit) error {
 	case notFound(err) && p.Kind() == "repository" && v.form("name") == p.Repository:
 		err = c.callDelete(v, &p.deletion, seen) // resume an interrupted deletion, which has already hidden the repository
 	case err != nil:
-	case p.Seen != v.form("seen"):
+	case p.Fingerprint != v.form("seen"):
 		p.Warning = "act.delete.changed"
 		return c.renderDeletion(v, p, http.StatusConflict, nil)
-	case p.Typed() && v.form("name") != p.Repository:
+	case p.NeedsTypedName() && v.form("name") != p.Repository:
 		p.Warning = "act.delete.mistyped"
 		return c.renderDeletion(v, p, http.StatusUnprocessableEntity, nil)
 	default:
@@ -216,7 +216,7 @@ func (c *Console) doDeletion(v *visit) error {
 	}
 	flash := notice{Tone: good, Key: "act.delete.done", Args: []string{p.Name()}}
 	switch {
-	case notFound(err) && p.ForEver: // deleted by another user, or by a call interrupted before it emptied the trash
+	case notFound(err) && p.Permanent: // deleted by another user, or by a call interrupted before it emptied the trash
 		return v.redirectWith(link("/ui/trash", "repositories", p.Repository), notice{Tone: warn, Key: "act.delete.unsure", Args: flash.Args})
 	case notFound(err):
 		flash.Tone, flash.Key = info, "act.delete.already"
@@ -231,8 +231,8 @@ func (c *Console) doDeletion(v *visit) error {
 		flash.Tone, flash.Key, flash.Args = warn, "act.delete.remains", append(flash.Args, p.Erasure.GetRemains())
 	}
 	switch {
-	case !p.ForEver:
-		return v.redirectWith(p.At("/ui/restore", "undo", "1"), flash)
+	case !p.Permanent:
+		return v.redirectWith(p.PageURL("/ui/restore", "undo", "1"), flash)
 	case p.Kind() == "repository":
 		return v.redirectWith("/ui/", flash)
 	}

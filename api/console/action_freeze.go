@@ -21,18 +21,18 @@ func (c *Console) renderFreezes(v *visit, form url.Values, cause error) error {
 	}
 	pageScope := scope(form.Get("scope"))
 	p := struct {
-		Scope   scope
-		Rows    []*adminv1.Freeze
-		Fields  formFields
-		Problem *problem
-		Verbs   verbs
+		Scope       scope
+		Rows        []*adminv1.Freeze
+		Fields      formFields
+		Problem     *problem
+		Permissions verbs
 	}{
 		pageScope, slices.DeleteFunc(current.GetFreezes(), func(f *adminv1.Freeze) bool { return !pageScope.touches([]string{f.GetRepositories()}) }),
 		filled(form, formField{Name: "repositories", Key: "pattern", Required: true}, formField{Name: "reason", Key: "reason", Required: true},
 			spanField("for", "1h", "4h", "24h", "168h", "720h")),
 		v.problem(cause), c.verbsOn(v, pageScope.Text()),
 	}
-	return v.renderAs(statusOfForm(p.Problem), "act-freeze", p)
+	return v.renderAs(statusOfForm(p.Problem), "action_freeze", p)
 }
 
 // freeze creates a freeze. It replaces only a freeze that the page listed, so it overwrites neither another user's new

@@ -41,11 +41,11 @@ func (c *Console) renderProtections(v *visit, form url.Values, cause error) erro
 	}
 	pageScope := scope(form.Get("repository"))
 	p := struct {
-		Scope   scope
-		Rows    []*metav1.Protection
-		Fields  formFields
-		Problem *problem
-		Verbs   verbs
+		Scope       scope
+		Rows        []*metav1.Protection
+		Fields      formFields
+		Problem     *problem
+		Permissions verbs
 	}{
 		pageScope, slices.DeleteFunc(current.GetPolicy().GetProtections(), func(p *metav1.Protection) bool { return !pageScope.touches(p.GetRepositories()) }),
 		filled(form,
@@ -55,7 +55,7 @@ func (c *Console) renderProtections(v *visit, form url.Values, cause error) erro
 			formField{Name: "name", Key: "protection"}),
 		v.problem(cause), c.verbsOn(v, pageScope.Text()),
 	}
-	return v.renderAs(statusOfForm(p.Problem), "act-protect", p)
+	return v.renderAs(statusOfForm(p.Problem), "action_protect", p)
 }
 
 // editProtection replaces the named protection with the result of edit. Nil stands for no protection, in both the
@@ -144,14 +144,14 @@ type removeProtectionPage struct {
 	Change     *adminv1.PolicyChange
 }
 
-// Seen returns the fingerprint of the protection.
-func (p *removeProtectionPage) Seen() string {
+// Fingerprint returns the fingerprint of the protection.
+func (p *removeProtectionPage) Fingerprint() string {
 	protection := p.Protection
 	return fingerprint(protection.GetRepositories(), protection.GetTags(), protection.GetExceptTags(), protection.GetMove(), protection.GetDelete())
 }
 
-// Back returns the URL of the list that the visitor came from.
-func (p *removeProtectionPage) Back() string {
+// BackURL returns the URL of the list that the visitor came from.
+func (p *removeProtectionPage) BackURL() string {
 	return link("/ui/protect", "repository", p.Scope.Text())
 }
 
@@ -161,7 +161,7 @@ func (p *removeProtectionPage) Back() string {
 func (c *Console) removeProtection(v *visit, seen string) (err error) {
 	p, name := &removeProtectionPage{Scope: scope(v.query("repository"))}, v.r.URL.Query().Get("name")
 	p.Change, err = c.editProtection(v, name, seen == "", func(previous *metav1.Protection) (*metav1.Protection, error) {
-		if p.Protection = previous; seen != "" && seen != p.Seen() {
+		if p.Protection = previous; seen != "" && seen != p.Fingerprint() {
 			return previous, nil
 		}
 		return nil, nil
@@ -170,15 +170,15 @@ func (c *Console) removeProtection(v *visit, seen string) (err error) {
 	case err != nil:
 		return err
 	case p.Protection == nil:
-		return v.redirectWith(p.Back(), notice{Tone: info, Key: "act.lift.already", Args: []string{name}})
+		return v.redirectWith(p.BackURL(), notice{Tone: info, Key: "act.lift.already", Args: []string{name}})
 	case p.Change == nil:
 		return v.redirectWith(link("/ui/protect/lift", "repository", p.Scope.Text(), "name", name), notice{Tone: warn, Key: "act.changed"})
 	case len(p.Change.GetChanges()) == 0: // the API ignores protections that the visitor does not administer
-		return v.renderAs(http.StatusForbidden, "act-lift", p)
+		return v.renderAs(http.StatusForbidden, "action_protect_remove", p)
 	case seen == "":
-		return v.render("act-lift", p)
+		return v.render("action_protect_remove", p)
 	}
-	return v.redirectWith(p.Back(), notice{Tone: good, Key: "act.lift.done", Args: []string{name}})
+	return v.redirectWith(p.BackURL(), notice{Tone: good, Key: "act.lift.done", Args: []string{name}})
 }
 
 func (c *Console) showProtectionRemoval(v *visit) error { return c.removeProtection(v, "") }

@@ -19,56 +19,56 @@ type restorePage struct {
 	// Run is the ID of a retention run, and Scope is the scope of the page that listed it.
 	Run   uint64
 	Scope scope
-	// Moment is a log index at which the image had the tags to restore. Index is the log index of the preview.
-	Moment, Index uint64
-	// Undo is true if the visitor has just deleted the content. Tried is true for a result page, whose Rows are the
+	// ToIndex is a log index at which the image had the tags to restore. Index is the log index of the preview.
+	ToIndex, Index uint64
+	// Undo is true if the visitor has just deleted the content. Submitted is true for a result page, whose Rows are the
 	// rejected values.
-	Undo, Tried bool
-	Rows        []*adminv1.Restored
-	More        bool
-	// Reused is true if the values come from a deleted repository whose name was reused.
-	Reused bool
-	// Back, Unchanged and Refused count the values that are restored, already in place, and rejected.
-	Back, Unchanged, Refused int64
-	Nothing                  *problem
+	Undo, Submitted bool
+	Rows            []*adminv1.Restored
+	Truncated       bool
+	// NameReused is true if the values come from a deleted repository whose name was reused.
+	NameReused bool
+	// Restored, Unchanged and Rejected count the values that are restored, already in place, and rejected.
+	Restored, Unchanged, Rejected int64
+	NothingToRestore              *problem
 }
 
 func parseRestore(get func(string) string) (p *restorePage, err error) {
 	p = &restorePage{content: parseContent(get), Scope: scope(get("repositories")), Undo: get("undo") != ""}
 	var runErr, momentErr error
 	p.Run, runErr = parseIndex(get("run"))
-	p.Moment, momentErr = parseIndex(get("moment"))
+	p.ToIndex, momentErr = parseIndex(get("moment"))
 	p.Index, err = parseIndex(get("seen"))
 	return p, cmp.Or(runErr, momentErr, err)
 }
 
-// Return returns the URL to continue at.
-func (p *restorePage) Return() string {
+// ReturnURL returns the URL to continue at.
+func (p *restorePage) ReturnURL() string {
 	switch {
 	case p.Run > 0:
 		return link("/ui/retention", "repositories", p.Scope.Text())
-	case p.Kind() == "repository" && (p.Back > 0 || p.Cut()) && !p.Tried, p.Kind() == "repository" && p.Nothing != nil: // a deleted repository has no page
+	case p.Kind() == "repository" && (p.Restored > 0 || p.Interrupted()) && !p.Submitted, p.Kind() == "repository" && p.NothingToRestore != nil: // a deleted repository has no page
 		return "/ui/"
 	}
 	return p.Home()
 }
 
-// Cut reports whether an earlier restore of the repository was interrupted. Otherwise none of its values would be in
+// Interrupted reports whether an earlier restore of the repository was interrupted. Otherwise none of its values would be in
 // place.
-func (p *restorePage) Cut() bool {
-	return p.Run == 0 && p.Kind() == "repository" && p.Unchanged > 0 && !p.Reused
+func (p *restorePage) Interrupted() bool {
+	return p.Run == 0 && p.Kind() == "repository" && p.Unchanged > 0 && !p.NameReused
 }
 
-// Moves reports whether the tag currently points to another image.
-func (p *restorePage) Moves() bool {
-	return p.Tag != "" && p.Back > 0 && p.Rows[0].GetReplaces() != ""
+// MovesTag reports whether the tag currently points to another image.
+func (p *restorePage) MovesTag() bool {
+	return p.Tag != "" && p.Restored > 0 && p.Rows[0].GetReplaces() != ""
 }
 
 // request builds the API request. It moves only a tag that the visitor selected, and only if the tag is unchanged since
 // the preview.
 func (p *restorePage) request(preview bool) *adminv1.RestoreRequest {
 	return &adminv1.RestoreRequest{
-		Repositories: p.Repository, Tag: p.Tag, Digest: p.Digest, Run: p.Run, ToIndex: p.Moment,
+		Repositories: p.Repository, Tag: p.Tag, Digest: p.Digest, Run: p.Run, ToIndex: p.ToIndex,
 		Move: p.Tag != "" && (preview || p.Index > 0), Seen: p.Index, Preview: preview,
 	}
 }
@@ -78,32 +78,32 @@ func (c *Console) restore(v *visit, p *restorePage, preview bool) error {
 	return invokeStream(v, c.api.History.Restore, p.request(preview), func(m *adminv1.RestoreResponse) bool {
 		p.Index = m.GetIndex()
 		for _, r := range m.GetRestored() {
-			p.Reused = p.Reused || r.GetValue().GetNameReused()
+			p.NameReused = p.NameReused || r.GetValue().GetNameReused()
 			switch {
 			case r.GetRefusal() != "":
-				p.Refused++
+				p.Rejected++
 			case r.GetUnchanged():
 				p.Unchanged++
 			default:
-				p.Back++
+				p.Restored++
 			}
 			if !preview && r.GetRefusal() == "" {
 				continue
 			}
-			if p.More = len(p.Rows) == restoreRows; !p.More {
+			if p.Truncated = len(p.Rows) == restoreRows; !p.Truncated {
 				p.Rows = append(p.Rows, r)
 			}
 		}
-		return !preview || !p.More
+		return !preview || !p.Truncated
 	})
 }
 
-// findMoment sets p.Moment to the log index just before the image lost its last tags. Without it, every tag that ever
+// findMoment sets p.ToIndex to the log index just before the image lost its last tags. Without it, every tag that ever
 // pointed to the image would be restored.
 func (c *Console) findMoment(v *visit, p *restorePage) error {
 	return invokeStream(v, c.api.History.Restore, p.request(true), func(m *adminv1.RestoreResponse) bool {
 		for _, r := range m.GetRestored() {
-			p.Moment = max(p.Moment, max(r.GetValue().GetEnded().GetIndex(), 1)-1)
+			p.ToIndex = max(p.ToIndex, max(r.GetValue().GetEnded().GetIndex(), 1)-1)
 		}
 		return true
 	})
@@ -119,12 +119,12 @@ func (c *Console) showRestore(v *visit) error {
 	}
 	// Render the page even if nothing can be restored, because it also confirms a deletion.
 	if hasCode(err, connect.CodeNotFound, connect.CodeFailedPrecondition) {
-		p.Nothing, err = v.problem(err), nil
+		p.NothingToRestore, err = v.problem(err), nil
 	}
 	if err != nil {
 		return err
 	}
-	return v.render("act-restore", p)
+	return v.render("action_restore", p)
 }
 
 func (c *Console) doRestore(v *visit) error {
@@ -132,19 +132,19 @@ func (c *Console) doRestore(v *visit) error {
 	if err != nil {
 		return err
 	}
-	p.Tried = true
+	p.Submitted = true
 	if err := c.restore(v, p, false); err != nil {
 		return err
 	}
 	name := []string{p.Name()}
 	switch {
-	case p.Refused > 0:
-		return v.renderAs(http.StatusConflict, "act-restore", p)
+	case p.Rejected > 0:
+		return v.renderAs(http.StatusConflict, "action_restore", p)
 	case p.Run > 0:
-		return v.redirectWith(p.Return(), notice{Tone: good, Key: "act.restore.undone",
-			Args: []string{strconv.FormatUint(p.Run, 10), strconv.FormatInt(p.Back, 10), strconv.FormatInt(p.Unchanged, 10)}})
-	case p.Back == 0 && !p.Cut():
-		return v.redirectWith(p.Return(), notice{Tone: info, Key: "act.restore.already", Args: name})
+		return v.redirectWith(p.ReturnURL(), notice{Tone: good, Key: "act.restore.undone",
+			Args: []string{strconv.FormatUint(p.Run, 10), strconv.FormatInt(p.Restored, 10), strconv.FormatInt(p.Unchanged, 10)}})
+	case p.Restored == 0 && !p.Interrupted():
+		return v.redirectWith(p.ReturnURL(), notice{Tone: info, Key: "act.restore.already", Args: name})
 	}
-	return v.redirectWith(p.Return(), notice{Tone: good, Key: "act.restore.done", Args: name})
+	return v.redirectWith(p.ReturnURL(), notice{Tone: good, Key: "act.restore.done", Args: name})
 }

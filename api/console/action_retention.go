@@ -27,12 +27,12 @@ func (c *Console) showRetention(v *visit) error {
 	pageScope := scope(v.query("repositories"))
 	runs := slices.DeleteFunc(current.GetRuns(), func(r *adminv1.RetentionRun) bool { return !pageScope.touches([]string{r.GetRepositories()}) })
 	rules := slices.DeleteFunc(current.GetPolicy().GetRules(), func(r *metav1.RetentionRule) bool { return !pageScope.touches(r.GetRepositories()) })
-	return v.render("act-retention", struct {
+	return v.render("action_retention", struct {
 		Scope             scope
 		Schedule, Waiting string
 		Rules             []ruleView
 		Runs              []*adminv1.RetentionRun
-		Verbs             verbs
+		Permissions       verbs
 		// Partial is true if rules that the visitor cannot see may also apply.
 		Partial bool
 	}{
@@ -47,21 +47,21 @@ type plan struct {
 	Summary *adminv1.PlanSummary
 }
 
-// Cut reports whether the plan deletes more than Rows lists.
-func (p plan) Cut() bool { return int64(len(p.Rows)) < p.Summary.GetRemoved() }
+// Truncated reports whether the plan deletes more than Rows lists.
+func (p plan) Truncated() bool { return int64(len(p.Rows)) < p.Summary.GetRemoved() }
 
 // RemovedTags returns how many tags the plan removes, without the replaced images.
 func (p plan) RemovedTags() int64 { return p.Summary.GetRemoved() - p.Summary.GetReplacedImages() }
 
-// Carried encodes the summary for the form.
-func (p plan) Carried() (string, error) {
+// EncodedSummary encodes the summary for the form.
+func (p plan) EncodedSummary() (string, error) {
 	s := p.Summary
 	text, err := protojson.Marshal(&adminv1.PlanSummary{ClusterId: s.GetClusterId(), Index: s.GetIndex(), Repositories: s.GetRepositories(), Era: s.GetEra()})
 	return string(text), err
 }
 
-// Lines encodes the rows for the form.
-func (p plan) Lines() string {
+// EncodedRows encodes the rows for the form.
+func (p plan) EncodedRows() string {
 	var lines []string
 	for _, r := range p.Rows {
 		lines = append(lines, fmt.Sprint(r.GetRepository(), " ", r.GetTag(), " ", r.GetDigest(), " ", r.GetRevision()))
@@ -69,8 +69,8 @@ func (p plan) Lines() string {
 	return strings.Join(lines, " ")
 }
 
-// parsePlan decodes the output of Carried and Lines. The input need not be trusted, because the API evaluates each tag
-// again.
+// parsePlan decodes the output of EncodedSummary and EncodedRows. The input need not be trusted, because the API evaluates
+// each tag again.
 func parsePlan(v *visit) (*adminv1.ApplyRetentionRequest, error) {
 	const wordsOfRow = 4
 	req, words := &adminv1.ApplyRetentionRequest{Plan: &adminv1.PlanSummary{}}, strings.Fields(v.form("tags"))
@@ -108,11 +108,11 @@ func (c *Console) showPlan(v *visit) error {
 	if err != nil {
 		return err
 	}
-	return v.render("act-plan", struct {
-		Scope   scope
-		Plan    plan
-		Waiting bool
-		Verbs   verbs
+	return v.render("action_retention_plan", struct {
+		Scope       scope
+		Plan        plan
+		Waiting     bool
+		Permissions verbs
 	}{pageScope, p, current.GetWaiting() != "", c.verbsOn(v, pageScope.Pattern())})
 }
 
@@ -128,7 +128,7 @@ func (c *Console) runPlan(v *visit) error {
 	}
 	pageScope, run := scope(v.form("repositories")), fmt.Sprint(res.GetRun())
 	if len(res.GetSpared()) > 0 {
-		return v.render("act-run", struct {
+		return v.render("action_retention_run", struct {
 			Scope scope
 			*adminv1.ApplyRetentionResponse
 		}{pageScope, res})

@@ -113,10 +113,10 @@ func parseRule(get func(string) string) (r *metav1.RetentionRule, err error) {
 type rulePage struct {
 	Scope scope
 	// Form holds the submitted values. The field "rule" names the rule to replace, or to delete if "remove" is set.
-	Form     url.Values
-	Revision uint64
-	Was, Is  *metav1.RetentionRule
-	Schedule string
+	Form             url.Values
+	Revision         uint64
+	OldRule, NewRule *metav1.RetentionRule
+	Schedule         string
 	// Plan is set once the change has been previewed.
 	Plan                 *plan
 	PlanProblem, Problem *problem
@@ -131,8 +131,8 @@ func (p *rulePage) Fields() formFields {
 		formField{Name: "newest", Key: "newest", Kind: "number"}, formField{Name: "pulled", Key: "pulled", Kind: "number"})
 }
 
-// More returns the rarely used fields.
-func (p *rulePage) More() formFields {
+// AdvancedFields returns the rarely used fields.
+func (p *rulePage) AdvancedFields() formFields {
 	return filled(p.Form,
 		formField{Name: "except_patterns", Key: "except_repositories"}, formField{Name: "except_tags", Key: "except_tags"},
 		formField{Name: "pushed", Key: "pushed", Kind: "number"}, formField{Name: "last_pulled", Key: "last_pulled", Kind: "number"},
@@ -141,19 +141,19 @@ func (p *rulePage) More() formFields {
 }
 
 // Before returns the current rule, if it exists.
-func (p *rulePage) Before() []ruleView { return ruleViews(p.Was) }
+func (p *rulePage) Before() []ruleView { return ruleViews(p.OldRule) }
 
 // After returns the new rule, unless the rule is being removed.
-func (p *rulePage) After() []ruleView { return ruleViews(p.Is) }
+func (p *rulePage) After() []ruleView { return ruleViews(p.NewRule) }
 
-// Back returns the URL of the rule list.
-func (p *rulePage) Back() string { return link("/ui/retention", "repositories", p.Scope.Text()) }
+// BackURL returns the URL of the rule list.
+func (p *rulePage) BackURL() string { return link("/ui/retention", "repositories", p.Scope.Text()) }
 
-// Carried returns the form values of the previewed change, with the revision of the preview.
-func (p *rulePage) Carried() url.Values {
+// FormValues returns the form values of the previewed change, with the revision of the preview.
+func (p *rulePage) FormValues() url.Values {
 	form := url.Values{"remove": {"1"}}
-	if p.Is != nil {
-		form = formOfRule(p.Is)
+	if p.NewRule != nil {
+		form = formOfRule(p.NewRule)
 	}
 	form.Set("repositories", p.Scope.Text())
 	form.Set("rule", p.Form.Get("rule"))
@@ -161,8 +161,8 @@ func (p *rulePage) Carried() url.Values {
 	return form
 }
 
-// Edit returns the URL of the form with its current values.
-func (p *rulePage) Edit() string { return "/ui/retention/rule?" + p.Carried().Encode() }
+// EditURL returns the URL of the form with its current values.
+func (p *rulePage) EditURL() string { return "/ui/retention/rule?" + p.FormValues().Encode() }
 
 // readRule returns the page for a form, and the current policy without the rule that the form edits.
 func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.RetentionPolicy, error) {
@@ -174,7 +174,7 @@ func (c *Console) readRule(v *visit, form url.Values) (*rulePage, *metav1.Retent
 	p := &rulePage{Scope: scope(form.Get("repositories")), Form: form, Revision: current.GetRevision(), Schedule: rest.GetSchedule()}
 	p.Changed = form.Has("revision") && form.Get("revision") != strconv.FormatUint(p.Revision, 10)
 	if i := slices.IndexFunc(rest.GetRules(), func(r *metav1.RetentionRule) bool { return r.GetName() == form.Get("rule") }); i >= 0 {
-		p.Was = rest.GetRules()[i]
+		p.OldRule = rest.GetRules()[i]
 		rest.Rules = slices.Delete(rest.Rules, i, i+1)
 	}
 	return p, rest, nil
@@ -188,10 +188,10 @@ func (c *Console) showRule(v *visit) error {
 	case v.query("preview") != "" || v.query("remove") != "":
 		return c.changeRule(v, p, rest, v.query, false)
 	case !p.Form.Has("name"):
-		p.Form = formOfRule(cmp.Or(p.Was, &metav1.RetentionRule{Repositories: splitList(p.Scope.Text())}))
-		p.Form.Set("rule", p.Was.GetName())
+		p.Form = formOfRule(cmp.Or(p.OldRule, &metav1.RetentionRule{Repositories: splitList(p.Scope.Text())}))
+		p.Form.Set("rule", p.OldRule.GetName())
 	}
-	return v.render("act-rule", p)
+	return v.render("action_retention_rule", p)
 }
 
 func (c *Console) saveRule(v *visit) error {
@@ -205,44 +205,44 @@ func (c *Console) saveRule(v *visit) error {
 // changeRule saves the rule if save is true, and otherwise previews what the new policy would delete.
 func (c *Console) changeRule(v *visit, p *rulePage, next *metav1.RetentionPolicy, get func(string) string, save bool) (err error) {
 	if get("remove") == "" {
-		p.Is, err = parseRule(get)
+		p.NewRule, err = parseRule(get)
 		if err = cmp.Or(err, c.expandProjects(v, p.Form, "patterns")); err != nil {
 			p.Problem = v.problem(err)
-			return v.renderAs(p.Problem.Status, "act-rule", p)
+			return v.renderAs(p.Problem.Status, "action_retention_rule", p)
 		}
 	}
-	unchanged := func(r *metav1.RetentionRule) bool { return proto.Equal(r, p.Is) }
-	if unchanged(p.Was) || p.Was == nil && slices.ContainsFunc(next.GetRules(), unchanged) {
-		return v.redirectWith(p.Back(), notice{Tone: info, Key: "act.rule.already"})
+	unchanged := func(r *metav1.RetentionRule) bool { return proto.Equal(r, p.NewRule) }
+	if unchanged(p.OldRule) || p.OldRule == nil && slices.ContainsFunc(next.GetRules(), unchanged) {
+		return v.redirectWith(p.BackURL(), notice{Tone: info, Key: "act.rule.already"})
 	}
-	if p.Was != nil { // the API keeps rules that the visitor does not administer, so a rename would duplicate one
+	if p.OldRule != nil { // the API keeps rules that the visitor does not administer, so a rename would duplicate one
 		withoutRule, err := invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: true})
 		if err != nil {
 			return err
 		}
 		if withoutRule.GetRevision() == p.Revision {
-			return v.redirectWith(p.Back(), notice{Tone: bad, Key: "act.rule.foreign", Args: []string{p.Was.GetName()}})
+			return v.redirectWith(p.BackURL(), notice{Tone: bad, Key: "act.rule.foreign", Args: []string{p.OldRule.GetName()}})
 		}
 	}
-	if p.Is != nil {
-		next.Rules = append(next.Rules, p.Is)
+	if p.NewRule != nil {
+		next.Rules = append(next.Rules, p.NewRule)
 	}
 	_, err = invoke(v, c.api.Retention.SetRetention, &adminv1.SetRetentionRequest{Policy: next, Revision: p.Revision, Preview: !save})
 	switch {
-	case isRejection(err) && p.Is != nil:
+	case isRejection(err) && p.NewRule != nil:
 		p.Problem = v.problem(err)
-		return v.renderAs(p.Problem.Status, "act-rule", p)
+		return v.renderAs(p.Problem.Status, "action_retention_rule", p)
 	case err != nil:
 		return err
 	case save:
-		return v.redirectWith(p.Back(), notice{Tone: good, Key: "act.rule.done"})
+		return v.redirectWith(p.BackURL(), notice{Tone: good, Key: "act.rule.done"})
 	}
-	effect, err := c.makePlan(v, coveringPattern(slices.Concat(p.Was.GetRepositories(), p.Is.GetRepositories())), next, effectRows)
+	effect, err := c.makePlan(v, coveringPattern(slices.Concat(p.OldRule.GetRepositories(), p.NewRule.GetRepositories())), next, effectRows)
 	p.Plan, p.PlanProblem = &effect, v.problem(err)
 	if p.Changed {
-		return v.renderAs(http.StatusConflict, "act-rule", p)
+		return v.renderAs(http.StatusConflict, "action_retention_rule", p)
 	}
-	return v.render("act-rule", p)
+	return v.render("action_retention_rule", p)
 }
 
 // coveringPattern returns one pattern that covers all patterns, which must not be empty.

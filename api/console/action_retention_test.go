@@ -72,7 +72,7 @@ func TestEachFieldOfARuleSurvivesItsForm(t *testing.T) {
 	}
 	page := &rulePage{Form: formOfRule(want)}
 	typed := map[string]string{}
-	for _, f := range append(page.Fields(), page.More()...) {
+	for _, f := range append(page.Fields(), page.AdvancedFields()...) {
 		typed[f.Name] = f.Value
 	}
 	if got, err := parseRule(func(name string) string { return typed[name] }); err != nil || !proto.Equal(got, want) {

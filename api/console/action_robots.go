@@ -19,11 +19,11 @@ type robotRow struct {
 	Rules []*metav1.Rule
 }
 
-// Newest returns the robot's latest secret, or nil if it never had one.
-func (r robotRow) Newest() *adminv1.Secret { return lastSecret(r.GetSecrets()) }
+// NewestSecret returns the robot's latest secret, or nil if it never had one.
+func (r robotRow) NewestSecret() *adminv1.Secret { return lastSecret(r.GetSecrets()) }
 
-// Used returns the time at which any of the robot's secrets was last used.
-func (r robotRow) Used() (last time.Time) {
+// LastUsed returns the time at which any of the robot's secrets was last used.
+func (r robotRow) LastUsed() (last time.Time) {
 	for _, s := range r.GetSecrets() {
 		if at := s.GetLastUsed().AsTime(); at.After(last) {
 			last = at
@@ -56,12 +56,12 @@ func (c *Console) showRobots(v *visit) error {
 		return err
 	}
 	rules, err := invoke(v, c.api.Access.GetPolicy, &adminv1.GetPolicyRequest{})
-	return v.render("act-robots", struct {
+	return v.render("action_robots", struct {
 		Rows         []robotRow
 		RulesProblem *problem
 		Pager        pager
-		Verbs        verbs
-		New          string
+		Permissions  verbs
+		NewURL       string
 	}{
 		robotRowsOf(list.GetRobots(), rules.GetPolicy()), v.problem(err), pagerOf(v, "", list.GetNextPageToken()), c.verbsOn(v, ""),
 		link("/ui/robots/new", "repositories", v.query("repositories")),
@@ -87,9 +87,9 @@ func (c *Console) showNewRobot(v *visit) error {
 
 func (c *Console) renderNewRobot(v *visit, form url.Values, cause error) error {
 	p := struct {
-		Fields, More formFields
-		Problem      *problem
-		Verbs        verbs
+		Fields, AdvancedFields formFields
+		Problem                *problem
+		Permissions            verbs
 	}{
 		filled(form,
 			formField{Name: "name", Key: "robot", Required: true},
@@ -100,7 +100,7 @@ func (c *Console) renderNewRobot(v *visit, form url.Values, cause error) error {
 		filled(form, formField{Name: "tags", Key: "robot_tags"}, formField{Name: "from", Key: "from"}),
 		v.problem(cause), c.verbsOn(v, ""),
 	}
-	return v.renderAs(statusOfForm(p.Problem), "act-robot-new", p)
+	return v.renderAs(statusOfForm(p.Problem), "action_robots_new", p)
 }
 
 func (c *Console) createRobot(v *visit) error {
@@ -149,12 +149,12 @@ func (c *Console) renderRobot(v *visit, name string, form url.Values, cause erro
 		Secrets               secretTable
 		Fields                formFields
 		Problem, RulesProblem *problem
-		Verbs                 verbs
+		Permissions           verbs
 	}{
 		robotRowsOf([]*adminv1.Robot{robot}, rules.GetPolicy())[0], secretTableOf(robot.GetSecrets()),
 		filled(form, spanField("overlap", "now", "1h", "24h", "168h"), lifetime), v.problem(cause), v.problem(err), c.verbsOn(v, ""),
 	}
-	return v.renderAs(statusOfForm(p.Problem), "act-robot", p)
+	return v.renderAs(statusOfForm(p.Problem), "action_robots_detail", p)
 }
 
 func robotGone(v *visit, name string) error {
@@ -185,19 +185,19 @@ func (c *Console) rotateRobot(v *visit) (err error) {
 }
 
 type robotRemovalPage struct {
-	Name    string
-	Seen    string
-	Changed bool
-	Change  *adminv1.PolicyChange
+	Name        string
+	Fingerprint string
+	Changed     bool
+	Change      *adminv1.PolicyChange
 }
 
-// Words formats a change as `pontoon access apply` does.
-func (robotRemovalPage) Words(c *adminv1.EntryChange) string {
+// FormatChange formats a change as `pontoon access apply` does.
+func (robotRemovalPage) FormatChange(c *adminv1.EntryChange) string {
 	return c.GetSection() + ": " + c.GetName() + " " + c.GetKind()
 }
 
 func (c *Console) showRobotRemoval(v *visit) error {
-	return c.robotRemoval(v, v.query("name"), func(p robotRemovalPage) error { return v.render("act-robot-remove", p) })
+	return c.robotRemoval(v, v.query("name"), func(p robotRemovalPage) error { return v.render("action_robots_remove", p) })
 }
 
 // robotRemoval calls then with a preview of the removal, if the robot exists.
@@ -216,20 +216,20 @@ func (c *Console) robotRemoval(v *visit, name string, then func(robotRemovalPage
 	p := robotRemovalPage{Name: name, Change: res.GetChange()}
 	shown := []any{lastSecret(robot.GetSecrets()).GetId()} // distinguishes a new robot with the same name
 	for _, change := range p.Change.GetChanges() {
-		shown = append(shown, p.Words(change))
+		shown = append(shown, p.FormatChange(change))
 	}
-	p.Seen = fingerprint(shown...)
+	p.Fingerprint = fingerprint(shown...)
 	return then(p)
 }
 
 func (c *Console) removeRobot(v *visit) error {
 	return c.robotRemoval(v, v.form("name"), func(p robotRemovalPage) (err error) {
-		if p.Changed = p.Seen != v.form("seen"); !p.Changed {
+		if p.Changed = p.Fingerprint != v.form("seen"); !p.Changed {
 			_, err = invoke(v, c.api.Access.RemoveRobot, &adminv1.RemoveRobotRequest{Name: p.Name, Revision: new(p.Change.GetRevision())})
 			p.Changed = hasCode(err, connect.CodeAborted)
 		}
 		if p.Changed {
-			return v.renderAs(http.StatusConflict, "act-robot-remove", p)
+			return v.renderAs(http.StatusConflict, "action_robots_remove", p)
 		}
 		if err != nil {
 			return err

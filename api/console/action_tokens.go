@@ -77,9 +77,9 @@ func (c *Console) showSecret(v *visit, issued *adminv1.IssuedSecret) error {
 	if strings.HasPrefix(issued.GetSubject(), policy.KindRobot) {
 		back = link("/ui/robots/secrets", "name", name)
 	}
-	return v.render("act-secret", struct {
+	return v.render("action_secret", struct {
 		*adminv1.IssuedSecret
-		Name, Login, Back string
+		Name, LoginCommand, BackURL string
 	}{issued, name, "docker login " + suggest.ShellWord(host) + " -u " + suggest.ShellWord(name), back})
 }
 
@@ -107,19 +107,19 @@ func (c *Console) renderTokens(v *visit, form url.Values, cause error) error {
 		return err
 	}
 	p := struct {
-		Table   secretTable
-		Seen    string
-		Makes   bool
-		Fields  formFields
-		Problem *problem
+		Table     secretTable
+		NewestID  string
+		CanCreate bool
+		Fields    formFields
+		Problem   *problem
 	}{
-		secretTableOf(tokens), lastSecret(tokens).GetId(), v.user.MakesTokens,
+		secretTableOf(tokens), lastSecret(tokens).GetId(), v.user.CanCreateTokens,
 		filled(form, formField{Name: "description", Key: "description", Required: true}, roleField("token_role"),
 			formField{Name: "repositories", Key: "token_repositories"}, lifetimeField()),
 		v.problem(cause),
 	}
 	p.Table.Tokens = true
-	return v.renderAs(statusOfForm(p.Problem), "act-tokens", p)
+	return v.renderAs(statusOfForm(p.Problem), "action_tokens", p)
 }
 
 // createToken does nothing if a newer token exists than the page showed. Otherwise reloading the secret's page would
@@ -162,7 +162,7 @@ func (c *Console) withToken(v *visit, id string, then func(*adminv1.Secret) erro
 }
 
 func (c *Console) showRevocation(v *visit) error {
-	return c.withToken(v, v.query("id"), func(token *adminv1.Secret) error { return v.render("act-token-revoke", token) })
+	return c.withToken(v, v.query("id"), func(token *adminv1.Secret) error { return v.render("action_tokens_revoke", token) })
 }
 
 func (c *Console) revokeToken(v *visit) error {

@@ -12,28 +12,28 @@ import (
 )
 
 type trashRow struct {
-	What content
+	Content content
 	*adminv1.Value
 }
 
-// How returns the translation key for the way in which the value was removed.
-func (r trashRow) How() string { return "act.ending." + strings.ReplaceAll(r.GetEnding(), " ", "_") }
+// EndingKey returns the translation key for the way in which the value was removed.
+func (r trashRow) EndingKey() string { return "act.ending." + strings.ReplaceAll(r.Ending, " ", "_") }
 
-// Restore returns the URL of the page that restores the row. Where a name was reused, the log index selects the repository.
-func (r trashRow) Restore() string {
+// RestoreURL returns the URL of the page that restores the row. Where a name was reused, the log index selects the repository.
+func (r trashRow) RestoreURL() string {
 	if r.GetNameReused() {
-		return r.What.At("/ui/restore", "moment", strconv.FormatUint(r.GetEnded().GetIndex()-1, 10))
+		return r.Content.PageURL("/ui/restore", "moment", strconv.FormatUint(r.GetEnded().GetIndex()-1, 10))
 	}
-	return r.What.At("/ui/restore")
+	return r.Content.PageURL("/ui/restore")
 }
 
 func (c *Console) showTrash(v *visit) error {
 	p := struct {
-		Scope             scope
-		Rows              []trashRow
-		Pager             pager
-		Restores, Empties bool
-		Problem           *problem
+		Scope                scope
+		Rows                 []trashRow
+		Pager                pager
+		CanRestore, CanEmpty bool
+		Problem              *problem
 	}{Scope: scope(v.query("repositories"))}
 	req := &adminv1.ListTrashRequest{Repositories: p.Scope.Pattern(), PageSize: listRows, PageToken: v.query("page")}
 	err := invokeStream(v, c.api.History.ListTrash, req, func(m *adminv1.ListTrashResponse) bool {
@@ -48,17 +48,17 @@ func (c *Console) showTrash(v *visit) error {
 	}
 	if hasCode(err, connect.CodeInvalidArgument, connect.CodeNotFound) || isRejection(err) && v.user.Name != "" { // anonymous visitors are redirected to the login
 		p.Problem = v.problem(err)
-		return v.renderAs(p.Problem.Status, "act-trash", p)
+		return v.renderAs(p.Problem.Status, "action_trash", p)
 	}
 	if err != nil {
 		return err
 	}
 	allowed := c.verbsOn(v, p.Scope.Pattern())
-	p.Restores, p.Empties = allowed.Has("push"), allowed.Has("administer") && allowed.Has("delete")
-	if !p.Restores && strings.Contains(p.Scope.Pattern(), "*") { // the visitor may have permission in part of the scope
-		p.Restores = c.verbsOn(v, "").Has("push")
+	p.CanRestore, p.CanEmpty = allowed.Has("push"), allowed.Has("administer") && allowed.Has("delete")
+	if !p.CanRestore && strings.Contains(p.Scope.Pattern(), "*") { // the visitor may have permission in part of the scope
+		p.CanRestore = c.verbsOn(v, "").Has("push")
 	}
-	return v.render("act-trash", p)
+	return v.render("action_trash", p)
 }
 
 type emptyingPage struct {
@@ -77,7 +77,7 @@ func (c *Console) renderEmptying(v *visit, status int, p emptyingPage) (err erro
 	if err != nil {
 		return err
 	}
-	return v.renderAs(status, "act-empty", p)
+	return v.renderAs(status, "action_trash_empty", p)
 }
 
 // doEmptying empties the trash, except for entries added since the preview. It does nothing if a removed freeze or new

@@ -54,8 +54,8 @@ func (r repositoryName) ImageURL(reference string) string {
 	return link("/ui/image", "repository", string(r), "reference", reference)
 }
 
-// VerdictURL returns the URL of the signatures and vulnerabilities of a tag or digest.
-func (r repositoryName) VerdictURL(reference string) string {
+// SecurityURL returns the URL of the signatures and vulnerabilities of a tag or digest.
+func (r repositoryName) SecurityURL(reference string) string {
 	return link("/ui/verdict", "repository", string(r), "reference", reference)
 }
 

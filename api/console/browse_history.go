@@ -32,7 +32,7 @@ func (c *Console) history(v *visit) error {
 		return err
 	}
 	page := historyPage{
-		Head:  imageHead{Repository: repositoryName(repository), Tag: tag, May: head.GetVerbs(), Tab: "history"},
+		Head:  imageHead{Repository: repositoryName(repository), Tag: tag, Permissions: head.GetVerbs(), Tab: "history"},
 		Pager: pagerOf(v, "", res.GetNextPageToken()),
 	}
 	var currentDigest string
@@ -42,8 +42,8 @@ func (c *Console) history(v *visit) error {
 		}
 		page.Rows = append(page.Rows, valueRow{value, value.GetDigest() == currentDigest})
 	}
-	page.Head.Gone = currentDigest == "" && v.query("page") == ""
-	return v.render("history", page)
+	page.Head.TagMissing = currentDigest == "" && v.query("page") == ""
+	return v.render("browse_history", page)
 }
 
 // EndingKey returns the translation key for the way in which the value was removed.

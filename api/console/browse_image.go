@@ -14,15 +14,15 @@ type imageHead struct {
 	// Tag is empty if the image was requested by digest. Digest and Kind, a translation key, are empty on the history
 	// page.
 	Tag, Digest, Kind string
-	May               verbs
+	Permissions       verbs
 	Pinned            bool
 	Protections       []string
 	// Undeletable is the server's reason why the tag cannot be deleted. It and Freezes hide the delete buttons.
 	Undeletable   string
 	Freezes       []*adminv1.Freeze
 	FreezeProblem *problem
-	// Gone is true if the tag is known not to exist now.
-	Gone bool
+	// TagMissing is true if the tag is known not to exist now.
+	TagMissing bool
 	// Tab is "image", "verdict" or "history".
 	Tab string
 }
@@ -31,10 +31,10 @@ func (c *Console) imageHead(v *visit, tab string, image *adminv1.DescribeImageRe
 	repository := v.query("repository")
 	head := imageHead{
 		Repository: repositoryName(repository), Tag: image.GetTag().GetName(), Digest: image.GetManifest().GetDigest(), Kind: kindKey(image.GetOutline()),
-		May: image.GetVerbs(), Pinned: image.GetOutline().GetPinned(), Protections: image.GetTag().GetProtections(), Tab: tab,
+		Permissions: image.GetVerbs(), Pinned: image.GetOutline().GetPinned(), Protections: image.GetTag().GetProtections(), Tab: tab,
 		Undeletable: image.GetTag().GetUndeletable(),
 	}
-	if head.May.Has("list") {
+	if head.Permissions.Has("list") {
 		head.Freezes, head.FreezeProblem = c.coveringFreezes(v, repository)
 	}
 	return head
@@ -58,23 +58,23 @@ type imagePage struct {
 	Head imageHead
 	*adminv1.DescribeImageResponse
 	Pulls []pullCommand
-	// LogIn is the login command that a pull may require. It is empty if the registry has no authentication.
-	LogIn   string
-	Verdict *verdictBadges
+	// LoginCommand is the login command that a pull may require. It is empty if the registry has no authentication.
+	LoginCommand string
+	Security     *verdictBadges
 	// Platforms is empty unless the image is an index.
 	Platforms []platformRow
 	// Content describes the image or, for an index, the selected platform. It is nil if unavailable.
 	Content        *imageContent
 	ContentProblem *problem
-	Attached       []referrerNode
+	ReferrerTree   []referrerNode
 	Annotations    []labelRow
 }
 
 type platformRow struct {
 	*adminv1.Platform
-	// Choose is the URL that shows this platform's layers on the index's page.
-	Choose string
-	Chosen bool
+	// SelectURL is the URL that shows this platform's layers on the index's page.
+	SelectURL string
+	Selected  bool
 }
 
 func (c *Console) image(v *visit) error {
@@ -84,19 +84,19 @@ func (c *Console) image(v *visit) error {
 	}
 	head := c.imageHead(v, "image", image)
 	page := imagePage{
-		Head: head, DescribeImageResponse: image, Verdict: badgesOf(image.GetOutline().GetVerdict()), Annotations: labelsOf(image.GetAnnotations()),
+		Head: head, DescribeImageResponse: image, Security: badgesOf(image.GetOutline().GetVerdict()), Annotations: labelsOf(image.GetAnnotations()),
 		Pulls: c.pullable(v, head.Repository, head.Tag, head.Digest, image.GetOutline()).commands(),
 	}
 	if host, _ := c.registry(v); v.user.CanLogIn {
-		page.LogIn = "docker login " + suggest.ShellWord(host)
+		page.LoginCommand = "docker login " + suggest.ShellWord(host)
 	}
-	page.Attached = page.tree(image.GetReferrers())
+	page.ReferrerTree = page.tree(image.GetReferrers())
 	if image.GetConfiguration() != nil || len(image.GetLayers()) > 0 {
 		page.Content = contentOf("", image)
 	} else {
 		c.choosePlatform(v, &page)
 	}
-	return v.render("image", page)
+	return v.render("browse_image", page)
 }
 
 // describe fetches the image that the query names. If it does not exist, describe renders the not-found page and returns
@@ -133,8 +133,8 @@ func (c *Console) choosePlatform(v *visit, page *imagePage) {
 
 type referrerNode struct {
 	*adminv1.Referrer
-	URL   string
-	Below []referrerNode
+	URL      string
+	Children []referrerNode
 }
 
 func (p imagePage) tree(referrers []*adminv1.Referrer) (nodes []referrerNode) {

@@ -145,14 +145,14 @@ func TestHistoryOffersRestoreOnlyForOtherDigests(t *testing.T) {
 func TestNoVulnerabilitiesIsShownOnlyAfterCompleteScan(t *testing.T) {
 	s := newImageFixture(t)
 	_, amd, arm := s.index("shop/app", "a", "v1")
-	s.get(shopApp.VerdictURL("v1")).has("Not scanned", "has not been scanned", "is not signed")
+	s.get(shopApp.SecurityURL("v1")).has("Not scanned", "has not been scanned", "is not signed")
 	s.scanned("shop/app", amd)
-	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.VerdictURL("v1")} {
+	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.SecurityURL("v1")} {
 		s.get(page).lacks("No vulnerabilities")
 	}
 	s.get(shopApp.ImageURL("v1")).has("1 of 2 platforms scanned")
 	s.scanned("shop/app", arm)
-	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.VerdictURL("v1")} {
+	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.SecurityURL("v1")} {
 		s.get(page).has("No vulnerabilities")
 	}
 }
@@ -195,7 +195,7 @@ func TestSignedIsShownOnlyAfterVerification(t *testing.T) {
 	s := newImageFixture(t)
 	image := s.plain("shop/app", "a", "v1")
 	signature := packedDigest(s.artifact("shop/app", "application/vnd.cncf.notary.signature", &image)).Bytes()
-	p := s.get(shopApp.VerdictURL("v1"))
+	p := s.get(shopApp.SecurityURL("v1"))
 	p.has("Signature not verified", "has no signer")
 	p.lacks("Signed", "Untrusted", "is not signed")
 
@@ -205,7 +205,7 @@ func TestSignedIsShownOnlyAfterVerification(t *testing.T) {
 		s.command(&metav1.Command{Kind: &metav1.Command_SetVerdictPolicy{SetVerdictPolicy: &metav1.SetVerdictPolicy{
 			Revision: uint64(revision), Policy: &metav1.VerdictPolicy{Signers: []*metav1.Signer{signer}},
 		}}})
-		s.get(shopApp.VerdictURL("v1")).has(step[1])
+		s.get(shopApp.SecurityURL("v1")).has(step[1])
 	}
 	id := meta.SignerID(signer)
 	s.command(&metav1.Command{Kind: &metav1.Command_PutVerdict{PutVerdict: &metav1.PutVerdict{Repository: "shop/app", Digest: packedDigest(image).Bytes(), Verdict: &metav1.Verdict{
@@ -213,5 +213,5 @@ func TestSignedIsShownOnlyAfterVerification(t *testing.T) {
 		Judgements: []*metav1.Judgement{{Manifest: signature, Signer: id, Format: "notation", Identity: "CN=ci", Result: metav1.SignatureResult_SIGNATURE_RESULT_VALID}},
 	}}}})
 	s.get(shopApp.URL()).has("Signed")
-	s.get(shopApp.VerdictURL("v1")).has("Signed release", "release CN=ci Valid", "policy revision 2")
+	s.get(shopApp.SecurityURL("v1")).has("Signed release", "release CN=ci Valid", "policy revision 2")
 }

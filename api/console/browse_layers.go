@@ -13,7 +13,7 @@ import (
 const maxStepPreview = 120
 
 // imageContent holds the layers and configuration of one manifest, for the image page. Unlisted is the number of layers
-// that the admin API left out of Layers. Gaps has one warning for each part of the image that could not be read.
+// that the admin API left out of Layers. Warnings has one warning for each part of the image that could not be read.
 type imageContent struct {
 	// Platform is the manifest's platform name within an index.
 	Platform string
@@ -24,7 +24,7 @@ type imageContent struct {
 	// use.
 	Largest, Shared int64
 	Labels          []labelRow
-	Gaps            []string
+	Warnings        []string
 }
 
 type layerRow struct {
@@ -35,7 +35,7 @@ type layerRow struct {
 func contentOf(platform string, image *adminv1.DescribeImageResponse) *imageContent {
 	content := &imageContent{
 		Platform: platform, Configuration: image.GetConfiguration(), Unlisted: image.GetUnlistedLayers(),
-		Labels: labelsOf(image.GetConfiguration().GetLabels()), Gaps: image.GetGaps(),
+		Labels: labelsOf(image.GetConfiguration().GetLabels()), Warnings: image.GetGaps(),
 	}
 	counted := map[string]bool{}
 	for i, layer := range image.GetLayers() {
@@ -69,8 +69,8 @@ func (l layerRow) LongStep() string {
 	return string(step[:maxStepPreview]) + "…"
 }
 
-// Sharers returns links to the other images that use the layer.
-func (l layerRow) Sharers() (links []choice) {
+// SharingImages returns links to the other images that use the layer.
+func (l layerRow) SharingImages() (links []choice) {
 	for _, s := range l.GetSharedWith() {
 		head := imageHead{Repository: repositoryName(s.GetRepository()), Tag: s.GetTag(), Digest: s.GetDigest()}
 		link := choice{Name: s.GetRepository() + head.Separator() + head.Short(), URL: head.Repository.ImageURL(head.Reference())}
@@ -81,8 +81,8 @@ func (l layerRow) Sharers() (links []choice) {
 	return links
 }
 
-// Line formats arguments as a shell command line, quoted so that the reader can see where each argument ends.
-func (*imageContent) Line(arguments []string) string {
+// ShellLine formats arguments as a shell command line, quoted so that the reader can see where each argument ends.
+func (*imageContent) ShellLine(arguments []string) string {
 	var words []string
 	for _, argument := range arguments {
 		words = append(words, suggest.ShellWord(argument))

@@ -187,7 +187,7 @@ func TestFreezeIsShownOnAffectedPages(t *testing.T) {
 	s.get("/ui/repositories/shop/app").has("shop/a* is frozen until", "the sale")
 	s.get(shopApp.ImageURL("v1")).has("the sale")
 	s.get("/ui/repositories/shop/db").has("Delete v1")
-	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.VerdictURL("v1")} {
+	for _, page := range []string{shopApp.URL(), shopApp.ImageURL("v1"), shopApp.SecurityURL("v1")} {
 		p := s.get(page)
 		if p.has("the sale"); strings.Contains(p.body, "/ui/delete") {
 			t.Errorf("%s offers to delete what is frozen", page)

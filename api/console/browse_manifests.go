@@ -30,7 +30,7 @@ func (c *Console) manifests(v *visit) error {
 	if err != nil {
 		return err
 	}
-	return v.render("manifests", manifestsPage{c.repositoryHead(v, "manifests", head), res.GetManifests(), pagerOf(v, "", res.GetNextPageToken())})
+	return v.render("browse_manifests", manifestsPage{c.repositoryHead(v, "manifests", head), res.GetManifests(), pagerOf(v, "", res.GetNextPageToken())})
 }
 
 // KindKey returns the translation key for a well-known manifest type, and otherwise "".

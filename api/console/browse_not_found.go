@@ -14,8 +14,8 @@ type missingPage struct {
 	// Repository is set for an image, and Tag if the image was requested by tag.
 	Repository repositoryName
 	Tag        string
-	// LogIn is the login URL for an anonymous visitor, who may see more after logging in.
-	LogIn string
+	// LoginURL is the login URL for an anonymous visitor, who may see more after logging in.
+	LoginURL string
 }
 
 func notFound(err error) bool { return connect.CodeOf(err) == connect.CodeNotFound }
@@ -34,7 +34,7 @@ func renderMissingImage(v *visit, repository repositoryName, reference string) e
 
 func (p missingPage) render(v *visit) error {
 	if v.user.CanLogIn && v.user.Name == "" {
-		p.LogIn = v.loginLink()
+		p.LoginURL = v.loginLink()
 	}
-	return v.renderAs(http.StatusNotFound, "missing", p)
+	return v.renderAs(http.StatusNotFound, "browse_not_found", p)
 }

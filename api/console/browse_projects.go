@@ -18,28 +18,28 @@ type projectsPage struct {
 	Sort     sorting
 	Projects []*adminv1.Project
 	Pager    pager
-	// Found is nil without a search.
-	Found *repositoryList
-	Push  string
+	// Results is nil without a search.
+	Results     *repositoryList
+	PushCommand string
 }
 
 func (c *Console) projects(v *visit) error {
 	page := projectsPage{Search: v.search("look.search.all", "order"), Sort: sortingOf(v, adminv1.Order_ORDER_UNSPECIFIED)}
 	req := &adminv1.ListProjectsRequest{PageSize: listRows, PageToken: v.query("page"), Order: page.Sort.order}
 	if v.query("q") != "" {
-		page.Found = c.repositories(v, "")
-		req = &adminv1.ListProjectsRequest{PageSize: projectsFound, Search: page.Found.Sought.Name}
+		page.Results = c.repositories(v, "")
+		req = &adminv1.ListProjectsRequest{PageSize: projectsFound, Search: page.Results.Query.Name}
 	}
 	res, err := invoke(v, c.api.Browse.ListProjects, req)
 	if err != nil {
 		return err
 	}
 	page.Projects, page.Pager = res.GetProjects(), pagerOf(v, res.GetPreviousPageToken(), res.GetNextPageToken())
-	if len(page.Projects) == 0 && page.Found == nil && v.user.CanLogIn && v.user.Name == "" {
+	if len(page.Projects) == 0 && page.Results == nil && v.user.CanLogIn && v.user.Name == "" {
 		return v.redirect(v.loginLink())
 	}
-	page.Push = c.pushCommand(v, "PROJECT/NAME")
-	return v.render("projects", page)
+	page.PushCommand = c.pushCommand(v, "PROJECT/NAME")
+	return v.render("browse_projects", page)
 }
 
 // HasQuotas reports whether any listed project has a quota.
@@ -57,12 +57,12 @@ type projectPage struct {
 	*adminv1.Project
 	// Pattern matches the project's repositories, for use in links.
 	Pattern       string
-	May           verbs
+	Permissions   verbs
 	Search        searchBox
 	List          *repositoryList
 	Freezes       []*adminv1.Freeze
 	FreezeProblem *problem
-	Push          string
+	PushCommand   string
 	Charts        *charts
 }
 
@@ -80,37 +80,37 @@ func (c *Console) project(v *visit) error {
 	}
 	project := res.GetProjects()[0]
 	page := projectPage{
-		Project: project, Pattern: name + "/**", May: project.GetVerbs(), Search: v.search("look.search.repositories", "order"),
-		List: c.repositories(v, name), Push: c.pushCommand(v, name+"/NAME"),
+		Project: project, Pattern: name + "/**", Permissions: project.GetVerbs(), Search: v.search("look.search.repositories", "order"),
+		List: c.repositories(v, name), PushCommand: c.pushCommand(v, name+"/NAME"),
 	}
 	page.Freezes, page.FreezeProblem = c.coveringFreezes(v, page.Pattern)
 	if project.GetQuota() != nil { // set only if the visitor may list the whole project
 		page.Charts = c.charts(v, name)
 	}
-	return v.render("project", page)
+	return v.render("browse_project", page)
 }
 
-// HoldsBareNames reports whether this is the project of names without a slash, which Pattern does not match.
-func (p projectPage) HoldsBareNames() bool { return p.GetName() == meta.ProjectOf("") }
+// HasBareNames reports whether this is the project of names without a slash, which Pattern does not match.
+func (p projectPage) HasBareNames() bool { return p.GetName() == meta.ProjectOf("") }
 
-// PatternMisses reports whether Pattern is known to match none of the project's repositories, so that forms would have no
+// PatternMatchesNothing reports whether Pattern is known to match none of the project's repositories, so that forms would have no
 // effect.
-func (p projectPage) PatternMisses() bool {
+func (p projectPage) PatternMatchesNothing() bool {
 	rows := p.List.Rows
 	return len(rows) > 0 && int64(len(rows)) == p.GetRepositories() && !slices.ContainsFunc(rows, func(r repositoryRow) bool { return strings.Contains(r.GetName(), "/") })
 }
 
 // repositoryList is one page of repositories.
 type repositoryList struct {
-	Sought  searchQuery
+	Query   searchQuery
 	Sort    sorting
 	Rows    []repositoryRow
 	Pager   pager
 	Problem *problem
 	// Image is the URL of the image if the search is a complete name with a reference.
 	Image string
-	// Unfinished is true if the search did not cover all names.
-	Unfinished bool
+	// Incomplete is true if the search did not cover all names.
+	Incomplete bool
 }
 
 type repositoryRow struct {
@@ -121,20 +121,20 @@ type repositoryRow struct {
 // repositories lists the repositories of a project, or of all projects if project is empty.
 func (c *Console) repositories(v *visit, project string) *repositoryList {
 	host, _ := c.registry(v)
-	list := &repositoryList{Sought: parseSearch(v.query("q"), host), Sort: sortingOf(v, adminv1.Order_ORDER_UNSPECIFIED)}
-	req := &adminv1.ListRepositoriesRequest{Project: project, Search: list.Sought.Name, Order: list.Sort.order, PageSize: listRows, PageToken: v.query("page")}
+	list := &repositoryList{Query: parseSearch(v.query("q"), host), Sort: sortingOf(v, adminv1.Order_ORDER_UNSPECIFIED)}
+	req := &adminv1.ListRepositoriesRequest{Project: project, Search: list.Query.Name, Order: list.Sort.order, PageSize: listRows, PageToken: v.query("page")}
 	res, err := invoke(v, c.api.Repository.ListRepositories, req)
-	if shorter, ok := list.Sought.withoutHost(); ok && err == nil && len(res.GetRepositories()) == 0 && !res.GetUnfinished() {
-		list.Sought, req.Search = shorter, shorter.Name
+	if shorter, ok := list.Query.withoutHost(); ok && err == nil && len(res.GetRepositories()) == 0 && !res.GetUnfinished() {
+		list.Query, req.Search = shorter, shorter.Name
 		res, err = invoke(v, c.api.Repository.ListRepositories, req)
 	}
 	for _, r := range res.GetRepositories() {
-		if r.GetName() == list.Sought.Name && list.Sought.Reference != "" {
-			list.Image = repositoryName(r.GetName()).ImageURL(list.Sought.Reference)
+		if r.GetName() == list.Query.Name && list.Query.Reference != "" {
+			list.Image = repositoryName(r.GetName()).ImageURL(list.Query.Reference)
 		}
-		list.Rows = append(list.Rows, repositoryRow{r, link(repositoryName(r.GetName()).URL(), "q", list.Sought.Reference)})
+		list.Rows = append(list.Rows, repositoryRow{r, link(repositoryName(r.GetName()).URL(), "q", list.Query.Reference)})
 	}
-	list.Pager, list.Unfinished = pagerOf(v, res.GetPreviousPageToken(), res.GetNextPageToken()), res.GetUnfinished()
+	list.Pager, list.Incomplete = pagerOf(v, res.GetPreviousPageToken(), res.GetNextPageToken()), res.GetUnfinished()
 	list.Problem = v.problem(err)
 	return list
 }

@@ -40,12 +40,12 @@ type verdictBadges struct {
 	Signature statusBadge
 	// Counts lists the severities found, highest first.
 	Counts []severityCount
-	// Unmet is true if a policy is violated, and Refused if that blocks pulls.
-	Unmet, Refused bool
+	// Violated is true if a policy is violated, and BlocksPulls if that blocks pulls.
+	Violated, BlocksPulls bool
 }
 
 type severityCount struct {
-	Word  statusBadge
+	Badge statusBadge
 	Count int32
 }
 
@@ -62,38 +62,38 @@ func badgesOf(verdict *adminv1.TagVerdict) *verdictBadges {
 	}
 	for _, r := range verdict.GetRulings() {
 		if r.GetStanding() == "unmet" {
-			b.Unmet, b.Refused = true, b.Refused || r.GetRefusesPulls()
+			b.Violated, b.BlocksPulls = true, b.BlocksPulls || r.GetRefusesPulls()
 		}
 	}
 	return b
 }
 
-// Lesser returns the number of vulnerabilities below the highest severity found.
-func (b *verdictBadges) Lesser() (n int32) {
+// LowerSeverityCount returns the number of vulnerabilities below the highest severity found.
+func (b *verdictBadges) LowerSeverityCount() (n int32) {
 	for _, c := range b.Counts[min(1, len(b.Counts)):] {
 		n += c.Count
 	}
 	return n
 }
 
-// Whole reports whether every platform was scanned. Only then may a page state that there are no vulnerabilities.
-func (b *verdictBadges) Whole() bool { return b.GetScanned() > 0 && b.GetScanned() >= b.GetPlatforms() }
+// FullyScanned reports whether every platform was scanned. Only then may a page state that there are no vulnerabilities.
+func (b *verdictBadges) FullyScanned() bool { return b.Scanned > 0 && b.Scanned >= b.Platforms }
 
 type verdictPage struct {
 	Head imageHead
 	*adminv1.ExplainVerdictResponse
-	Verdict *verdictBadges
-	outline *adminv1.Outline
+	Security *verdictBadges
+	outline  *adminv1.Outline
 
 	Search     searchBox
 	Severities []choice
-	// Findings is one page of the Matching vulnerabilities. Unlisted counts those that the API omitted, excluding
+	// Vulnerabilities is one page of the Matching vulnerabilities. Unlisted counts those that the API omitted, excluding
 	// severities below the filter.
-	Findings []*findingRow
-	Matching int
-	Unlisted int32
-	Narrowed bool
-	Pager    pager
+	Vulnerabilities []*findingRow
+	Matching        int
+	Unlisted        int32
+	Filtered        bool
+	Pager           pager
 }
 
 // findingRow is a vulnerability in a package, with all platforms for which it was reported identically.
@@ -115,17 +115,17 @@ func (c *Console) verdict(v *visit) error {
 	if err != nil {
 		return err
 	}
-	page.Verdict = badgesOf(page.GetImage())
+	page.Security = badgesOf(page.GetImage())
 	for _, name := range []string{"", "medium", "high", "critical"} {
-		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Chosen: name == v.query("severity")})
+		page.Severities = append(page.Severities, choice{Name: cmp.Or(name, "all"), URL: v.with("severity", name, "page", "") + "#findings", Selected: name == v.query("severity")})
 	}
 	all := page.findings(strings.ToLower(v.query("q")))
-	page.Matching, page.Narrowed = len(all), v.query("q") != "" || v.query("severity") != ""
-	page.Findings, page.Pager = pageOf(v, all)
+	page.Matching, page.Filtered = len(all), v.query("q") != "" || v.query("severity") != ""
+	page.Vulnerabilities, page.Pager = pageOf(v, all)
 	for _, r := range page.GetReports() {
 		page.Unlisted += r.GetUnlisted()
 	}
-	return v.render("verdict", page)
+	return v.render("browse_security", page)
 }
 
 // findings returns the vulnerabilities whose ID or package contains search, most severe first.
@@ -168,8 +168,8 @@ func pageOf[Row any](v *visit, rows []Row) ([]Row, pager) {
 	return rows[from:to], pagerOf(v, previous, next)
 }
 
-// Judge exposes badgeFor to the template.
-func (verdictPage) Judge(word string) statusBadge { return badgeFor(word) }
+// BadgeFor exposes badgeFor to the template.
+func (verdictPage) BadgeFor(word string) statusBadge { return badgeFor(word) }
 
 // PlatformName returns the name of the platform with the given digest, or else the digest.
 func (p verdictPage) PlatformName(digest string) string {

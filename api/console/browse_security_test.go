@@ -16,6 +16,6 @@ func TestARuleShowsWhetherItFailsClosed(t *testing.T) {
 				{Name: "clean", Repositories: []string{"shop/**"}, Severity: metav1.Severity_SEVERITY_HIGH, DenyUnscanned: revision == 1},
 			}},
 		}}})
-		s.get(shopApp.VerdictURL("v1")).has(want...)
+		s.get(shopApp.SecurityURL("v1")).has(want...)
 	}
 }

@@ -18,8 +18,8 @@ const platformsInRow = 3
 // repositoryHead is the header that the pages of a repository share.
 type repositoryHead struct {
 	Repository    repositoryName
-	Figures       *adminv1.Repository
-	May           verbs
+	Stats         *adminv1.Repository
+	Permissions   verbs
 	Freezes       []*adminv1.Freeze
 	FreezeProblem *problem
 	// Tab is "tags" or "manifests".
@@ -28,7 +28,7 @@ type repositoryHead struct {
 
 func (c *Console) repositoryHead(v *visit, tab string, res *adminv1.ListTagsResponse) repositoryHead {
 	name := res.GetRepository().GetName()
-	head := repositoryHead{Repository: repositoryName(name), Figures: res.GetRepository(), May: res.GetVerbs(), Tab: tab}
+	head := repositoryHead{Repository: repositoryName(name), Stats: res.GetRepository(), Permissions: res.GetVerbs(), Tab: tab}
 	head.Freezes, head.FreezeProblem = c.coveringFreezes(v, name)
 	return head
 }
@@ -36,7 +36,7 @@ func (c *Console) repositoryHead(v *visit, tab string, res *adminv1.ListTagsResp
 type tagsPage struct {
 	Head   repositoryHead
 	Search searchBox
-	Sought string
+	Query  string
 	// Digests are the digests that start with the search text.
 	Digests []string
 	Sort    sorting
@@ -45,25 +45,25 @@ type tagsPage struct {
 	// Tools selects the client for the copied commands. Attached shows or hides signature tags.
 	Tools    []choice
 	Attached choice
-	// Unfinished is true if the search did not cover all names. Filling is true if the time order still lacks old tags,
-	// and Unordered if it is not available yet.
-	Unfinished, Filling, Unordered bool
-	// ByCharacters is true if there are too many tags to sort by version, so they are sorted lexicographically.
-	ByCharacters bool
-	Push         string
+	// Incomplete is true if the search did not cover all names. OrderIncomplete is true if the time order still lacks old tags,
+	// and OrderUnavailable if it is not available yet.
+	Incomplete, OrderIncomplete, OrderUnavailable bool
+	// Lexicographic is true if there are too many tags to sort by version, so they are sorted lexicographically.
+	Lexicographic bool
+	PushCommand   string
 }
 
 // choice is a link that changes how a list is shown.
 type choice struct {
 	Name, URL string
-	Chosen    bool
+	Selected  bool
 }
 
 type tagRow struct {
 	*adminv1.Tag
 	Pull pullCommand
-	// Verdict, like Outline, is nil if the visitor may not pull.
-	Verdict *verdictBadges
+	// Security, like Outline, is nil if the visitor may not pull.
+	Security *verdictBadges
 }
 
 func (c *Console) tags(v *visit) error {
@@ -72,14 +72,14 @@ func (c *Console) tags(v *visit) error {
 		return v.redirect(repositoryName(s.Name).ImageURL(s.Reference))
 	}
 	page := tagsPage{
-		Search: v.search("look.search.tags", "order", "tool", "attached"), Sought: parseReference(v.query("q")),
+		Search: v.search("look.search.tags", "order", "tool", "attached"), Query: parseReference(v.query("q")),
 		Sort: sortingOf(v, adminv1.Order_ORDER_NEWEST), Attached: choice{URL: v.with("attached", "1", "page", "")},
 	}
 	if page.Sort.order == adminv1.Order_ORDER_LARGEST { // tags cannot be sorted by size
 		page.Sort.order = adminv1.Order_ORDER_NEWEST
 	}
 	if v.query("attached") != "" {
-		page.Attached = choice{URL: v.with("attached", "", "page", ""), Chosen: true}
+		page.Attached = choice{URL: v.with("attached", "", "page", ""), Selected: true}
 	}
 	res, err := c.listTags(v, name, &page)
 	switch {
@@ -90,12 +90,12 @@ func (c *Console) tags(v *visit) error {
 	case err != nil:
 		return err
 	}
-	if page.Digests, err = c.digests(v, name, page.Sought); err != nil {
+	if page.Digests, err = c.digests(v, name, page.Query); err != nil {
 		return err
 	}
-	page.Head, page.Push = c.repositoryHead(v, "tags", res), c.pushCommand(v, name)
+	page.Head, page.PushCommand = c.repositoryHead(v, "tags", res), c.pushCommand(v, name)
 	c.fillTags(v, &page, res)
-	return v.render("tags", page)
+	return v.render("browse_tags", page)
 }
 
 // listTags lists tags, falling back to a simpler order if the API rejects the requested one.
@@ -105,14 +105,14 @@ func (c *Console) listTags(v *visit, repository string, page *tagsPage) (*adminv
 	}
 	for {
 		res, err := invoke(v, c.api.Repository.ListTags, &adminv1.ListTagsRequest{
-			Repository: repository, Search: page.Sought, Order: cmp.Or(versions[page.Sort.order], page.Sort.order), PageSize: listRows, PageToken: v.query("page"),
-			Outlines: true, WithoutAttached: !page.Attached.Chosen && !strings.HasPrefix(page.Sought, "sha256-"),
+			Repository: repository, Search: page.Query, Order: cmp.Or(versions[page.Sort.order], page.Sort.order), PageSize: listRows, PageToken: v.query("page"),
+			Outlines: true, WithoutAttached: !page.Attached.Selected && !strings.HasPrefix(page.Query, "sha256-"),
 		})
 		switch code := connect.CodeOf(err); {
-		case code == connect.CodeFailedPrecondition && !page.Unordered: // the time order needs a finalized upgrade
-			page.Unordered, page.Sort.order = true, adminv1.Order_ORDER_UNSPECIFIED
-		case code == connect.CodeOutOfRange && !page.ByCharacters:
-			page.ByCharacters, versions = true, nil
+		case code == connect.CodeFailedPrecondition && !page.OrderUnavailable: // the time order needs a finalized upgrade
+			page.OrderUnavailable, page.Sort.order = true, adminv1.Order_ORDER_UNSPECIFIED
+		case code == connect.CodeOutOfRange && !page.Lexicographic:
+			page.Lexicographic, versions = true, nil
 		default:
 			return res, err
 		}
@@ -146,14 +146,14 @@ func chosenTool(v *visit) string {
 func (c *Console) fillTags(v *visit, page *tagsPage, res *adminv1.ListTagsResponse) {
 	tools, tool := imageTools(), chosenTool(v)
 	for _, name := range tools {
-		page.Tools = append(page.Tools, choice{Name: name, URL: v.with("tool", name), Chosen: name == tool})
+		page.Tools = append(page.Tools, choice{Name: name, URL: v.with("tool", name), Selected: name == tool})
 	}
 	for _, tag := range res.GetTags() {
 		pull := c.pullable(v, page.Head.Repository, tag.GetName(), tag.GetDigest(), tag.GetOutline())
-		page.Rows = append(page.Rows, tagRow{Tag: tag, Pull: pull.command(tool), Verdict: badgesOf(tag.GetOutline().GetVerdict())})
+		page.Rows = append(page.Rows, tagRow{Tag: tag, Pull: pull.command(tool), Security: badgesOf(tag.GetOutline().GetVerdict())})
 	}
 	page.Pager = pagerOf(v, res.GetPreviousPageToken(), res.GetNextPageToken())
-	page.Unfinished, page.Filling = res.GetUnfinished(), res.GetFilling()
+	page.Incomplete, page.OrderIncomplete = res.GetUnfinished(), res.GetFilling()
 }
 
 func (c *Console) pullable(v *visit, repository repositoryName, tag, digest string, outline *adminv1.Outline) pullable {
@@ -164,10 +164,10 @@ func (c *Console) pullable(v *visit, repository repositoryName, tag, digest stri
 // Hidden returns the number of hidden signature tags. It is known only if the page lists all other tags, and is 0
 // otherwise.
 func (p tagsPage) Hidden() int64 {
-	if p.Sought != "" || p.Filling || p.Pager != (pager{}) {
+	if p.Query != "" || p.OrderIncomplete || p.Pager != (pager{}) {
 		return 0
 	}
-	return p.Head.Figures.GetTags() - int64(len(p.Rows))
+	return p.Head.Stats.GetTags() - int64(len(p.Rows))
 }
 
 // OffersTools reports whether any row is an image, for which the client can be chosen.

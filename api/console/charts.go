@@ -15,9 +15,9 @@ const pullDays = 7
 // charts is the data of the template "charts": storage by day and pulls by hour.
 type charts struct {
 	Problem *problem
-	// Gap is the server's explanation of why days are not recorded.
-	Gap   string
-	Spans []chartSpan
+	// GapReason is the server's explanation of why days are not recorded.
+	GapReason string
+	Spans     []chartSpan
 
 	// Series names the segments of Storage's bars, from the bottom. Days has a row for each measured day, newest first.
 	Storage plot
@@ -25,10 +25,10 @@ type charts struct {
 	Days    []dayRow
 
 	// Pulls is the hourly chart. Hours lists the hours that had pulls, newest first.
-	Pulls   plot
-	Hours   []hourRow
-	Busiest hourRow
-	Pulled  int64
+	Pulls      plot
+	Hours      []hourRow
+	Busiest    hourRow
+	TotalPulls int64
 }
 
 // chartSpan is a link to the same page with a different number of days.
@@ -71,7 +71,7 @@ func (c *Console) charts(v *visit, project string) *charts {
 		out.Spans[i].Current = out.Spans[i].Days == days
 	}
 	res, err := invoke(v, c.api.Usage.GetUsage, &adminv1.GetUsageRequest{Project: project, Days: days})
-	if out.Problem, out.Gap = v.problem(err), res.GetGap(); err != nil {
+	if out.Problem, out.GapReason = v.problem(err), res.GetGap(); err != nil {
 		return out
 	}
 	if project == "" {
@@ -137,7 +137,7 @@ func (c *charts) drawPulls(days []*adminv1.UsageDay) {
 				s.label = monthAndDay(d)
 			}
 			if stacks = append(stacks, s); n > 0 {
-				c.Hours, c.Pulled = append(c.Hours, row), c.Pulled+n
+				c.Hours, c.TotalPulls = append(c.Hours, row), c.TotalPulls+n
 			}
 			if n >= c.Busiest.Pulls {
 				c.Busiest = row

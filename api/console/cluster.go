@@ -28,11 +28,11 @@ func (c *Console) routeCluster() { c.get(clusterPath, c.cluster) }
 
 type clusterPage struct {
 	*adminv1.GetStatusResponse
-	// Troubles are the messages of `pontoon status` that need attention.
-	Troubles []sentence
-	// Tone and Verdict, a translation key, summarize the cluster's health.
-	Tone    tone
-	Verdict string
+	// Issues are the messages of `pontoon status` that need attention.
+	Issues []sentence
+	// Tone and HealthKey, a translation key, summarize the cluster's health.
+	Tone      tone
+	HealthKey string
 
 	Elections words.ElectionSummary
 	// Collection is nil if the state of garbage collection could not be read.
@@ -42,8 +42,8 @@ type clusterPage struct {
 	Mirrors  []*adminv1.Mirror
 	Webhooks []*adminv1.Webhook
 	Charts   *charts
-	// SeesFeeds is true if the visitor may list mirrors and webhooks.
-	SeesFeeds bool
+	// ShowMirrorsAndWebhooks is true if the visitor may list mirrors and webhooks.
+	ShowMirrorsAndWebhooks bool
 
 	CollectionProblem, BackupProblem, MirrorProblem, WebhookProblem *problem
 }
@@ -54,7 +54,7 @@ func (c *Console) cluster(v *visit) error {
 		return err
 	}
 	page := &clusterPage{GetStatusResponse: status, Elections: words.SummarizeElections(status.GetCluster().GetElections(), time.Now())}
-	if !page.Lost() { // without a quorum, the other calls would block and then fail
+	if !page.QuorumLost() { // without a quorum, the other calls would block and then fail
 		c.clusterParts(v, page)
 	}
 	page.summarize(words.Status(status, time.Now(), markTime))
@@ -85,7 +85,7 @@ func (c *Console) clusterParts(v *visit, page *clusterPage) {
 	})
 	// Check the permission first, because a denied call is recorded in the audit log.
 	allowed, err := invoke(v, c.api.Access.ListVerbs, &adminv1.ListVerbsRequest{})
-	if page.SeesFeeds = err != nil || slices.Contains(allowed.GetVerbs(), string(policy.Administer)); err != nil || !page.SeesFeeds {
+	if page.ShowMirrorsAndWebhooks = err != nil || slices.Contains(allowed.GetVerbs(), string(policy.Administer)); err != nil || !page.ShowMirrorsAndWebhooks {
 		page.MirrorProblem, page.WebhookProblem = v.problem(err), v.problem(err)
 		return
 	}
@@ -104,28 +104,28 @@ func (p *clusterPage) summarize(lines words.Lines) {
 		switch s.Name {
 		case "problem", "missing":
 			s.Tone = bad
-			serious, p.Troubles = true, append(p.Troubles, s)
+			serious, p.Issues = true, append(p.Issues, s)
 		case "expires", "advice":
 			s.Tone = info
 			advice = append(advice, s)
 		}
 	}
-	p.Troubles = append(p.Troubles, advice...)
+	p.Issues = append(p.Issues, advice...)
 	switch cluster := p.GetCluster(); {
-	case p.Lost():
-		p.Tone, p.Verdict = bad, "cluster.verdict.lost"
+	case p.QuorumLost():
+		p.Tone, p.HealthKey = bad, "cluster.verdict.lost"
 	case cluster.GetLeader() == "":
-		p.Tone, p.Verdict = bad, "cluster.verdict.leaderless"
+		p.Tone, p.HealthKey = bad, "cluster.verdict.leaderless"
 	case !p.GetNode().GetReady():
-		p.Tone, p.Verdict = bad, "cluster.verdict.unready"
+		p.Tone, p.HealthKey = bad, "cluster.verdict.unready"
 	case cluster.GetVoters() > 1 && cluster.GetFailureTolerance() == 0:
-		p.Tone, p.Verdict = warn, "cluster.verdict.brink"
+		p.Tone, p.HealthKey = warn, "cluster.verdict.brink"
 	case serious:
-		p.Tone, p.Verdict = warn, "cluster.verdict.troubled"
-	case len(p.Troubles) > 0 || p.BackupSchedule() != "":
-		p.Tone, p.Verdict = info, "cluster.verdict.advised"
+		p.Tone, p.HealthKey = warn, "cluster.verdict.troubled"
+	case len(p.Issues) > 0 || p.BackupSchedule() != "":
+		p.Tone, p.HealthKey = info, "cluster.verdict.advised"
 	default:
-		p.Tone, p.Verdict = good, "cluster.verdict.well"
+		p.Tone, p.HealthKey = good, "cluster.verdict.well"
 	}
 }
 
@@ -134,12 +134,12 @@ func (p *clusterPage) hasUnhealthyPart() bool {
 	return cmp.Or(p.CollectionProblem, p.BackupProblem, p.MirrorProblem, p.WebhookProblem) != nil ||
 		slices.ContainsFunc(p.GetMembers(), func(m *adminv1.Member) bool { return m.GetDisk().GetLow() }) ||
 		p.Collection != nil && p.Collection.GetLast().GetTrouble() != "" ||
-		slices.ContainsFunc(p.Mirrors, func(m *adminv1.Mirror) bool { return p.FeedTone(m.GetState()) == bad }) ||
-		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.FeedTone(w.GetState()) == bad })
+		slices.ContainsFunc(p.Mirrors, func(m *adminv1.Mirror) bool { return p.StateTone(m.GetState()) == bad }) ||
+		slices.ContainsFunc(p.Webhooks, func(w *adminv1.Webhook) bool { return p.StateTone(w.GetState()) == bad })
 }
 
-// Lost reports whether the cluster has no quorum.
-func (p *clusterPage) Lost() bool { return p.GetCluster().GetFailureTolerance() < 0 }
+// QuorumLost reports whether the cluster has no quorum.
+func (p *clusterPage) QuorumLost() bool { return p.GetCluster().GetFailureTolerance() < 0 }
 
 // Leader returns the name of the leader, or "" if there is none.
 func (p *clusterPage) Leader() string {
@@ -151,8 +151,8 @@ func (p *clusterPage) Leader() string {
 	return p.GetCluster().GetLeader()
 }
 
-// Answering returns the number of members that this node can reach.
-func (p *clusterPage) Answering() (n int) {
+// ReachableCount returns the number of members that this node can reach.
+func (p *clusterPage) ReachableCount() (n int) {
 	for _, m := range p.GetMembers() {
 		if m.GetReachable() {
 			n++
@@ -190,8 +190,8 @@ func (p *clusterPage) NewestBackups() []*adminv1.Snapshot {
 // BackupState returns the state of a backup, as the last element of a translation key.
 func (*clusterPage) BackupState(s *adminv1.Snapshot) string { return words.BackupState(s.GetState()) }
 
-// FeedTone returns the tone for the state of a mirror or webhook.
-func (*clusterPage) FeedTone(state string) tone {
+// StateTone returns the tone for the state of a mirror or webhook.
+func (*clusterPage) StateTone(state string) tone {
 	switch state {
 	case "active":
 		return good
@@ -210,15 +210,15 @@ func (s *collectionState) Phase() string { return words.Phase(s.GetRunning().Get
 // Outcome returns the outcome of the last cycle, as the last element of a translation key.
 func (s *collectionState) Outcome() string { return words.Outcome(s.GetLast().GetOutcome()) }
 
-// Took returns the duration of the last cycle.
-func (s *collectionState) Took() string { return words.Took(s.GetLast()) }
+// Duration returns the duration of the last cycle.
+func (s *collectionState) Duration() string { return words.Took(s.GetLast()) }
 
 // nodeRow is a row of the member table. Only Role uses the wording of `pontoon status`; the other labels are translated.
 type nodeRow struct {
 	*adminv1.Member
 	Role string
-	// Took is the member's response time, and Heard is the time since its last contact with a leader.
-	Took, Heard time.Duration
+	// ResponseTime is the member's response time, and SinceContact is the time since its last contact with a leader.
+	ResponseTime, SinceContact time.Duration
 }
 
 // Nodes returns the members sorted by name.

@@ -45,7 +45,7 @@ func (l *language) part(name string, data any) (template.HTML, error) {
 }
 
 // quote is a piece of a message: text, optionally followed by a command.
-type quote struct{ Words, Command string }
+type quote struct{ Text, Command string }
 
 // quotes splits a server message at the commands in backticks.
 func quotes(message string) (all []quote) {
@@ -53,7 +53,7 @@ func quotes(message string) (all []quote) {
 		words, rest, _ := strings.Cut(message, "`")
 		command, rest, closed := strings.Cut(rest, "`")
 		if !closed {
-			return append(all, quote{Words: message})
+			return append(all, quote{Text: message})
 		}
 		all, message = append(all, quote{words, command}), rest
 	}

@@ -1,8 +1,8 @@
 // Package console serves the web console at /ui/. Its pages are rendered on the server from admin API calls.
 //
 // Each area of the console consists of a Go file with routes and handlers, templates in pages/, and a translation file
-// for each language in texts/. The files browse*.go hold the read-only pages (translation keys look.*), and action*.go
-// the pages that make changes (templates act-*.html, translation keys act.*).
+// for each language in texts/. The files browse*.go hold the read-only pages (browse*.html, translation keys look.*),
+// and action*.go the pages that make changes (action*.html, translation keys act.*).
 //
 // # Guarantees
 //

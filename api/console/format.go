@@ -63,9 +63,9 @@ func toTime(t any) (_ time.Time, known bool) {
 
 // shownTime is a time formatted in UTC. The script converts it to the browser's time zone.
 type shownTime struct {
-	Machine, Exact string
-	// Distance is the relative time, or empty to show the absolute time.
-	Distance template.HTML
+	RFC3339, Absolute string
+	// Relative is the relative time, or empty to show the absolute time.
+	Relative template.HTML
 }
 
 func (l *language) time(t any) (template.HTML, error) { return l.showTime(t, false) }
@@ -76,9 +76,9 @@ func (l *language) showTime(t any, relative bool) (template.HTML, error) {
 	if !known {
 		return l.part("nothing", nil)
 	}
-	shown := shownTime{Machine: at.Format(time.RFC3339), Exact: at.Format("2006-01-02 15:04 UTC")}
+	shown := shownTime{RFC3339: at.Format(time.RFC3339), Absolute: at.Format("2006-01-02 15:04 UTC")}
 	if relative {
-		shown.Distance = l.distance(time.Since(at))
+		shown.Relative = l.distance(time.Since(at))
 	}
 	return l.part("time", shown)
 }

@@ -21,19 +21,19 @@ type loginPage struct {
 	auth.Doors
 	// Next is the page to open after the login, and User is the name that was entered.
 	Next, User string
-	// Ended is true if the visitor's session is no longer valid. Why may hold the reason.
-	Ended bool
-	Why   string
-	// Shut is the translation key of the reason why login is unavailable, or empty.
-	Shut    string
-	Problem *problem
+	// SessionEnded is true if the visitor's session is no longer valid. EndReason may hold the reason.
+	SessionEnded bool
+	EndReason    string
+	// UnavailableKey is the translation key of the reason why login is unavailable, or empty.
+	UnavailableKey string
+	Problem        *problem
 }
 
 // offerLogin shows the form even to a logged-in visitor, because this node may not know yet that the session has ended.
 func (c *Console) offerLogin(v *visit) error {
-	page := loginPage{Next: v.query("next"), Ended: v.user.ended != nil}
-	if page.Ended && !errors.Is(v.user.ended, auth.ErrSessionEnded) {
-		page.Why = auth.Reason(v.user.ended)
+	page := loginPage{Next: v.query("next"), SessionEnded: v.user.ended != nil}
+	if page.SessionEnded && !errors.Is(v.user.ended, auth.ErrSessionEnded) {
+		page.EndReason = auth.Reason(v.user.ended)
 	}
 	return c.showLogin(v, page, nil)
 }
@@ -86,14 +86,14 @@ func (c *Console) showLogin(v *visit, page loginPage, loginErr error) error {
 	page.Doors, page.Next = c.cfg.Logins.Doors(), localPath(page.Next)
 	switch meta.KindOf(c.cfg.Logins.Entrance(v.r)) {
 	case metav1.Kind_KIND_PRECONDITION:
-		page.Shut = "login.plain"
+		page.UnavailableKey = "login.plain"
 	case metav1.Kind_KIND_UNSUPPORTED:
-		page.Shut = "login.upgrade"
+		page.UnavailableKey = "login.upgrade"
 	}
 	switch {
 	case loginErr == nil:
 		return v.render("login", page)
-	case page.Shut != "":
+	case page.UnavailableKey != "":
 		return v.renderAs(http.StatusForbidden, "login", page)
 	}
 	page.Problem = v.problem(loginErr)

@@ -54,21 +54,21 @@ func (l *language) readPages(files assets) error {
 // layout is the data of the frame around every page.
 type layout struct {
 	Data      any
-	Who       visitor
+	Visitor   visitor
 	Language  *language
 	Languages languages
-	Places    []navItem
+	NavItems  []navItem
 	Notice    *shownNotice
-	// Here is the URL to return to after changing the language. Login is empty on the login page.
-	Here, Login string
-	// Once is true if the page cannot be requested again, even in another language, because it may show a secret.
-	Once bool
-	// Guessed is the origin used in commands if http.host is not set. The script compares it with the browser's origin.
-	Guessed string
+	// ReturnURL is the URL to return to after changing the language. LoginURL is empty on the login page.
+	ReturnURL, LoginURL string
+	// OneTime is true if the page cannot be requested again, even in another language, because it may show a secret.
+	OneTime bool
+	// GuessedOrigin is the origin used in commands if http.host is not set. The script compares it with the browser's origin.
+	GuessedOrigin string
 }
 
 // Name returns the visitor's name without the "user:" prefix.
-func (l layout) Name() string { return strings.TrimPrefix(l.Who.Name, "user:") }
+func (l layout) Name() string { return strings.TrimPrefix(l.Visitor.Name, "user:") }
 
 // loginLink returns the URL of the login page, which then redirects back to the current page.
 func (v *visit) loginLink() string {
@@ -96,15 +96,15 @@ func (v *visit) renderAs(status int, name string, data any) error {
 		return fmt.Errorf("render %s: %w", name, err)
 	}
 	frame := layout{
-		Data: data, Who: v.user, Language: v.language, Languages: v.console.languages,
-		Places: v.navItems(status), Notice: v.takeNotice(), Here: v.here(),
-		Once: v.r.Method == http.MethodPost && status == http.StatusOK,
+		Data: data, Visitor: v.user, Language: v.language, Languages: v.console.languages,
+		NavItems: v.navItems(status), Notice: v.takeNotice(), ReturnURL: v.here(),
+		OneTime: v.r.Method == http.MethodPost && status == http.StatusOK,
 	}
 	if !v.console.cfg.Logins.HasHost() {
-		frame.Guessed = v.user.Site.String()
+		frame.GuessedOrigin = v.user.Site.String()
 	}
 	if !strings.HasPrefix(v.r.URL.Path, loginPath) {
-		frame.Login = v.loginLink()
+		frame.LoginURL = v.loginLink()
 	}
 	var out bytes.Buffer
 	if err := page.ExecuteTemplate(&out, "layout", frame); err != nil {

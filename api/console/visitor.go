@@ -12,8 +12,8 @@ type visitor struct {
 	Name, Subject string
 	// CanLogIn is true if the registry has authentication.
 	CanLogIn bool
-	// MakesTokens is false if the visitor is anonymous or logged in with a personal token.
-	MakesTokens bool
+	// CanCreateTokens is false if the visitor is anonymous or logged in with a personal token.
+	CanCreateTokens bool
 	// Site holds the scheme and host at which clients reach the registry.
 	Site url.URL
 	// ended is the reason why the request's session cookie is no longer valid.
@@ -26,7 +26,7 @@ func (u visitor) anonymous() bool { return u.CanLogIn && u.Name == "" }
 // identify sets v.user and adds the identity to the context of v.r. After an error, the visitor is anonymous.
 func (c *Console) identify(v *visit) error {
 	caller, err := c.cfg.Logins.Visitor(v.r)
-	v.user = visitor{CanLogIn: !caller.Open(), MakesTokens: caller.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: caller.Ended}
+	v.user = visitor{CanLogIn: !caller.Open(), CanCreateTokens: caller.MakesTokens(), Site: c.cfg.Logins.Site(v.r), ended: caller.Ended}
 	if caller.LoggedIn() {
 		v.user.Name, v.user.Subject = caller.Name, caller.Subject
 	}
