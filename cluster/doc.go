@@ -28,5 +28,6 @@
 //     (META-9).
 //   - There is no protection against a malicious peer that holds the cluster secret.
 //
-// DESIGN.md explains the mechanisms and their costs, and defines terms such as witness, opened term and address book.
+// DESIGN.md explains the mechanisms and their costs, and defines terms such as incarnation, witness, opened term and
+// address book.
 package cluster
