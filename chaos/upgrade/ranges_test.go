@@ -70,8 +70,9 @@ func releasedRanges(t *testing.T) map[string]string {
 		source.Write(text)
 	}
 	names, ranges := map[string]string{}, map[string]string{}
-	for _, m := range regexp.MustCompile(`\b(range[A-Z]\w*): +"([^"]+)"`).FindAllStringSubmatch(source.String(), -1) {
-		names[m[1]] = m[2]
+	// 18b9dbf lists the names in one map. Later versions have a keyRange row in each feature's file.
+	for _, m := range regexp.MustCompile(`(?:\b(range[A-Z]\w*):|\{(range[A-Z]\w*),) +"([^"]+)"`).FindAllStringSubmatch(source.String(), -1) {
+		names[m[1]+m[2]] = m[3]
 	}
 	for _, m := range regexp.MustCompile(`\b(range[A-Z]\w*) +(?:byte +)?= (0x\w+)`).FindAllStringSubmatch(source.String(), -1) {
 		ranges[m[1]] = cmp.Or(names[m[1]], "range "+m[2])
