@@ -18,9 +18,9 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// askProvider invokes the credential provider as a kubelet with the documented flags does before a pull. Package kube
+// runCredentialProvider invokes the credential provider as a kubelet with the documented flags does before a pull. Package kube
 // checks the same files against the Kubernetes types.
-func askProvider(m *docpage.Guide, image string, token func(audience string) string, annotations map[string]string) harness.Account {
+func runCredentialProvider(m *docpage.Guide, image string, token func(audience string) string, annotations map[string]string) harness.Account {
 	flag := func(name string) string { return m.Code(name, name, "", "/etc/kubernetes", m.Shell.Home) }
 	var config struct {
 		Providers []struct {
@@ -59,8 +59,8 @@ func TestThePageAboutTheKubeletIsExecuted(t *testing.T) {
 	t.Parallel()
 	m, s := docpage.ReadGuide(t, "admin/auth/kubelet"), fakes.NewIssuers(t)
 	g := harness.NewAuthCluster(t, harness.NewDirectory(t), harness.Options{InitialNodes: 1, ExtraYAML: issuerConfig(s, m)}, "owner")
-	door := harness.NewClient(g.Nodes[0].URL())
-	image := door.WithAuth(harness.User("owner").BasicAuth()).PushTiny(t, "shop/app", "v1")
+	client := harness.NewClient(g.Nodes[0].URL())
+	image := client.WithAuth(harness.User("owner").BasicAuth()).PushTiny(t, "shop/app", "v1")
 	g.MustApplyRules(m.Block("robots:", "rules:", `  - {name: web, trust: [{issuer: kubernetes, claims: {sub: "system:serviceaccount:shop:web"}}]}`+"\nrules:"))
 	shipped, err := os.ReadFile(harness.RepoPath("deploy/access/kubelet-provider.yaml"))
 	harness.Must(t, err)
@@ -74,18 +74,18 @@ func TestThePageAboutTheKubeletIsExecuted(t *testing.T) {
 		}
 	}
 	pull := func(authorization string) error {
-		_, err := door.WithAuth(authorization).PullImage(t.Context(), image.Repo, image.Tag)
+		_, err := client.WithAuth(authorization).PullImage(t.Context(), image.Repo, image.Tag)
 		return err
 	}
 	web := pod("sub", "system:serviceaccount:shop:web")
 	key, robot, _ := strings.Cut(strings.Fields(m.Code("kubectl annotate"))[4], "=")
-	harness.Must(t, pull(door.Bearer(t, askProvider(m, name, pod(), nil), image.Repo)))
-	harness.Must(t, pull(door.Bearer(t, askProvider(m, name, web, map[string]string{key: robot}), image.Repo)))
+	harness.Must(t, pull(client.Bearer(t, runCredentialProvider(m, name, pod(), nil), image.Repo)))
+	harness.Must(t, pull(client.Bearer(t, runCredentialProvider(m, name, web, map[string]string{key: robot}), image.Repo)))
 	for symptom, who := range map[string]harness.Account{
-		"no credentials were sent":   askProvider(m, fakes.Audience+":5000/"+image.Repo, pod(), nil),
-		"no robot trusts its claims": askProvider(m, name, pod("kubernetes.io", map[string]string{"namespace": "other"}), map[string]string{key: robot}),
-		"robots trust this ID token": askProvider(m, name, web, nil),
-		"is signed by no key":        askProvider(m, name, func(string) string { return s.ForgedToken("kubernetes") }, nil),
+		"no credentials were sent":   runCredentialProvider(m, fakes.Audience+":5000/"+image.Repo, pod(), nil),
+		"no robot trusts its claims": runCredentialProvider(m, name, pod("kubernetes.io", map[string]string{"namespace": "other"}), map[string]string{key: robot}),
+		"robots trust this ID token": runCredentialProvider(m, name, web, nil),
+		"is signed by no key":        runCredentialProvider(m, name, func(string) string { return s.ForgedToken("kubernetes") }, nil),
 	} {
 		m.ExpectSymptom(pull(who.BasicAuth()), symptom)
 	}

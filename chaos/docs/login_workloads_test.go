@@ -49,7 +49,7 @@ type pipeline struct {
 	*docpage.Guide
 	*harness.Cluster
 	issuers *fakes.Issuers
-	door    *harness.Client
+	client  *harness.Client
 }
 
 func TestThePageAboutWorkloadsIsExecuted(t *testing.T) {
@@ -57,12 +57,12 @@ func TestThePageAboutWorkloadsIsExecuted(t *testing.T) {
 	p := pipeline{issuers: fakes.NewIssuers(t), Guide: docpage.ReadGuide(t, "admin/auth/workloads", "https://", "http://", "docker login", "crane auth login",
 		"--audience "+fakes.Audience, "--audience "+fakes.Audience, `"`+fakes.Audience, `"`+fakes.Audience)}
 	p.Cluster = harness.NewCluster(t, harness.NewDirectory(t), harness.Options{ExtraYAML: issuerConfig(p.issuers, p.Guide, "hangs", "lies", "dies")})
-	p.door = harness.NewClient(p.URL())
+	p.client = harness.NewClient(p.URL())
 	p.OnNode(p.Nodes[0], p.BalancerAddr)
 	p.Save("access.yml", p.Block("robots:"))
 	p.MustRun(p.Block("access apply"))
-	p.recipes(t)
-	p.strangers(t)
+	p.checkCIExamples(t)
+	p.checkUntrustedTokens(t)
 	p.revocations(t)
 	p.outages(t)
 	p.WaitConverged()
@@ -75,7 +75,7 @@ func (p pipeline) step(t *testing.T, having string, values ...string) string {
 	return regexp.MustCompile(`(printenv|pontoon) .*`).FindString(block)
 }
 
-func (p pipeline) recipes(t *testing.T) {
+func (p pipeline) checkCIExamples(t *testing.T) {
 	s, push := p.issuers, pushLine(t, p.BalancerAddr)
 	s.HandleFunc("/runner", func(w http.ResponseWriter, r *http.Request) {
 		if r.Header.Get("Authorization") == "Bearer runner" && r.FormValue("api-version") == "2.0" {
@@ -99,11 +99,11 @@ func (p pipeline) recipes(t *testing.T) {
 	p.MustRun(p.Block("-u any") + push)
 }
 
-func (p pipeline) trade(token, flags string) (string, error) {
+func (p pipeline) exchangeToken(token, flags string) (string, error) {
 	return p.Run(fmt.Sprintf("echo %s | pontoon login %s --id-token - --print %s", token, p.BalancerAddr, flags))
 }
 
-func (p pipeline) strangers(t *testing.T) {
+func (p pipeline) checkUntrustedTokens(t *testing.T) {
 	s := p.issuers
 	for symptom, tokens := range map[string][]string{
 		"no robot trusts its claims": {
@@ -119,9 +119,9 @@ func (p pipeline) strangers(t *testing.T) {
 		"is signed by no key":       {s.ForgedToken("github"), s.ForgedToken("kubernetes")},
 	} {
 		for _, token := range tokens {
-			p.ExpectSymptom(checkPassword(t, p.door, token), symptom)
+			p.ExpectSymptom(checkPassword(t, p.client, token), symptom)
 		}
-		_, err := p.trade(tokens[0], "")
+		_, err := p.exchangeToken(tokens[0], "")
 		p.ExpectSymptom(err, symptom)
 	}
 	p.Save("access.yml", p.Block("robots:", `repository_id: "74"`, "repository: acme/shop"))
@@ -134,9 +134,9 @@ func (p pipeline) revocations(t *testing.T) {
 		`  - {name: other, who: "robot:other", role: viewer, repositories: shop/**}`))
 	p.MustRun(p.Block("access apply"))
 	token := p.issuers.Token("gitlab")
-	_, err := p.trade(token, "")
+	_, err := p.exchangeToken(token, "")
 	p.ExpectSymptom(err, "robots trust this ID token")
-	out, err := p.trade(token, "--robot shop-ci --expires 1h -o json")
+	out, err := p.exchangeToken(token, "--robot shop-ci --expires 1h -o json")
 	harness.Must(t, err)
 	var got struct {
 		Username, Password string
@@ -145,9 +145,9 @@ func (p pipeline) revocations(t *testing.T) {
 	if harness.Must(t, json.Unmarshal([]byte(out), &got)); time.Until(got.Until).Round(time.Hour) != time.Hour {
 		t.Errorf("--expires 1h lasts until %v", got.Until)
 	}
-	_, err = p.trade(token, "--robot shop-ci")
+	_, err = p.exchangeToken(token, "--robot shop-ci")
 	p.ExpectSymptom(err, "was already exchanged")
-	job := p.door.WithAuth(harness.Account{Name: got.Username, Password: got.Password}.BasicAuth())
+	job := p.client.WithAuth(harness.Account{Name: got.Username, Password: got.Password}.BasicAuth())
 	harness.Must(t, job.Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/"))
 	p.MustRun(p.Code("pontoon robot revoke"))
 	harness.Must(t, job.Check(t.Context(), http.StatusUnauthorized, http.MethodGet, "/v2/"))

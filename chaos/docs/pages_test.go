@@ -134,7 +134,7 @@ func TestThePagesNameWhatIsThere(t *testing.T) {
 			}
 		}
 		for line := range strings.Lines(text) {
-			for name, value := range toldDefaults(line) {
+			for name, value := range documentedDefaults(line) {
 				if is, ok := defaults[name]; ok && is != value {
 					t.Errorf("%s: the default of %s is %s, the page says %s", page, name, is, value)
 				}
@@ -203,9 +203,9 @@ func hasBelow(defaults map[string]string, section string) bool {
 	return false
 }
 
-// toldDefaults returns the defaults in a table row whose first cell lists settings and whose second cell has only their
+// documentedDefaults returns the defaults in a table row whose first cell lists settings and whose second cell has only their
 // values.
-func toldDefaults(line string) map[string]string {
+func documentedDefaults(line string) map[string]string {
 	cells := strings.Split(line, "|")
 	if len(cells) < 4 || strings.Trim(docpage.InlineCode.ReplaceAllString(cells[2], ""), " ,") != "" {
 		return nil

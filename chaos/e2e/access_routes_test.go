@@ -123,11 +123,11 @@ func TestEveryRouteJudgesEveryIdentity(t *testing.T) {
 			r := harness.NewClientFrom(map[bool]string{false: harness.ListedIP, true: harness.UnlistedIP}[id.outside], n.URL())
 			for scheme, authorization := range map[string]string{"Basic": id.BasicAuth(), "Bearer": id.token} {
 				visits++
-				v := visit{t: t, id: id, bearer: scheme == "Bearer", r: r.WithAuth(authorization), owner: owner,
+				v := routeChecker{t: t, id: id, bearer: scheme == "Bearer", r: r.WithAuth(authorization), owner: owner,
 					name: fmt.Sprintf("%s by %s on the %s", id.what, scheme, place)}
-				v.common(sources)
+				v.checkCommonRoutes(sources)
 				for _, s := range sources {
-					v.repository(owner.PushTiny(t, s.Repo, fmt.Sprint("t", visits)), sources[:2])
+					v.checkRepositoryRoutes(owner.PushTiny(t, s.Repo, fmt.Sprint("t", visits)), sources[:2])
 				}
 			}
 		}
@@ -164,8 +164,8 @@ func identities(t *testing.T, n *harness.Node) []identity {
 	return append(all, identity{what: "a wrong login", Account: harness.Account{Name: "admin", Password: "guess"}, token: "Bearer guess", barred: http.StatusUnauthorized})
 }
 
-// visit tests one identity with one authentication scheme on one node.
-type visit struct {
+// routeChecker tests one identity with one authentication scheme on one node.
+type routeChecker struct {
 	t        *testing.T
 	name     string
 	id       identity
@@ -173,14 +173,14 @@ type visit struct {
 	r, owner *harness.Client
 }
 
-// common checks the routes without a repository. The catalog must contain exactly the repositories that the caller may
+// checkCommonRoutes checks the routes without a repository. The catalog must contain exactly the repositories that the caller may
 // list.
-func (v visit) common(all []harness.TinyImage) {
+func (v routeChecker) checkCommonRoutes(all []harness.TinyImage) {
 	form := v.id.Account
 	if v.bearer {
 		form = harness.Account{}
 	}
-	v.ask(harness.PublicRepo, commonRoutes(form))
+	v.checkRoutes(harness.PublicRepo, commonRoutes(form))
 	if v.status(harness.PublicRepo, route{verb: "list", status: http.StatusOK}) != http.StatusOK {
 		return
 	}
@@ -196,9 +196,9 @@ func (v visit) common(all []harness.TinyImage) {
 	}
 }
 
-// repository checks all routes of an image and mounts from the sources. It then verifies, as the owner, that denied
+// checkRepositoryRoutes checks all routes of an image and mounts from the sources. It then verifies, as the owner, that denied
 // requests changed nothing.
-func (v visit) repository(s harness.TinyImage, sources []harness.TinyImage) {
+func (v routeChecker) checkRepositoryRoutes(s harness.TinyImage, sources []harness.TinyImage) {
 	ctx, pushes, deletes := v.t.Context(), v.id.may("push", s.Repo), v.id.may("delete", s.Repo)
 	opener := map[bool]*harness.Client{true: v.r, false: v.owner}[pushes]
 	upload, err := opener.OpenUpload(ctx, s.Repo)
@@ -212,7 +212,7 @@ func (v visit) repository(s harness.TinyImage, sources []harness.TinyImage) {
 			routes = append(routes, route{"POST", s.UploadsPath() + "?mount=" + harness.DigestOf(from.Blob) + "&from=" + from.Repo, "push", status, "", nil})
 		}
 	}
-	v.ask(s.Repo, routes)
+	v.checkRoutes(s.Repo, routes)
 	for path, there := range map[string]bool{s.TagPath(): !deletes, s.BlobPath(): !deletes, s.TagPath() + "-too": pushes && !deletes, upload: !pushes, spare: !pushes} {
 		if a, err := v.owner.Do(ctx, http.MethodGet, path, nil, nil); err != nil || (a.Status == http.StatusNotFound) == there {
 			v.t.Errorf("%s: afterwards %s answers its owner %d, %v; should it be there: %v", v.name, path, a.Status, err, there)
@@ -220,8 +220,8 @@ func (v visit) repository(s harness.TinyImage, sources []harness.TinyImage) {
 	}
 }
 
-// ask sends each request, and an OPTIONS request for each path, and checks the responses.
-func (v visit) ask(repo string, routes []route) {
+// checkRoutes sends each request, and an OPTIONS request for each path, and checks the responses.
+func (v routeChecker) checkRoutes(repo string, routes []route) {
 	asked := map[string][]string{}
 	for _, r := range routes {
 		a, err := v.r.Do(v.t.Context(), r.method, r.path, http.Header{"Content-Type": {r.mediaType}}, bytes.NewReader(r.body))
@@ -252,7 +252,7 @@ func (v visit) ask(repo string, routes []route) {
 	}
 }
 
-func (v visit) status(repo string, r route) int {
+func (v routeChecker) status(repo string, r route) int {
 	anonymous := v.id.Name == ""
 	switch {
 	case r.verb == "token" && v.bearer: // a token cannot be exchanged for another
@@ -269,7 +269,7 @@ func (v visit) status(repo string, r route) int {
 	return http.StatusForbidden
 }
 
-func (v visit) challenge(repo string, r route) string {
+func (v routeChecker) challenge(repo string, r route) string {
 	challenge := `Bearer realm="` + v.r.BaseURL + harness.TokenPath + `",service="pontoon"`
 	switch r.verb {
 	case "token":

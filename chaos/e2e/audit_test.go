@@ -43,9 +43,9 @@ func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 		c.use(n, n.Name)
 	}
 	for _, n := range c.Nodes {
-		c.finds(n, nil)
+		c.checkSearch(n, nil)
 	}
-	c.syslogMissesNothing(stays, syslog)
+	c.checkSyslogCatchesUp(stays, syslog)
 
 	for tag, id := range c.pulled {
 		harness.Eventually(t, harness.SettleTimeout, "the pull of "+tag+" to be in the backups", func() error {
@@ -54,14 +54,14 @@ func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 		})
 	}
 	c.Stop(wiped)
-	c.finds(stays, wiped)
+	c.checkSearch(stays, wiped)
 
 	c.Wipe(wiped)
 	c.Restart(wiped)
 	c.Join() // so that another node can leave
 	c.WaitHealthy(harness.SettleTimeout)
 	c.Leave(leaves)
-	c.finds(wiped, nil)
+	c.checkSearch(wiped, nil)
 
 	for _, n := range c.Nodes {
 		n.Proc.Kill()
@@ -72,7 +72,7 @@ func TestTheAuditTrailOutlivesNodes(t *testing.T) {
 	}
 	c.Restart(stays)
 	c.use(stays, "recovered")
-	c.finds(stays, nil)
+	c.checkSearch(stays, nil)
 
 	audit := check.NewAudit()
 	if err := errors.Join(audittrail.AddTrails(c.Cluster, audit, c.bucket, withTag("recovered")), stays.VerifyAudit()); err != nil {
@@ -138,9 +138,9 @@ func (c *auditedCluster) hasPushes(lines []audittrail.Line, n *harness.Node) err
 	return nil
 }
 
-// finds verifies that a search on a node returns each push and pull once. If a node is stopped, the search must report it
+// checkSearch verifies that a search on a node returns each push and pull once. If a node is stopped, the search must report it
 // by name.
-func (c *auditedCluster) finds(on, stopped *harness.Node) {
+func (c *auditedCluster) checkSearch(on, stopped *harness.Node) {
 	c.T.Helper()
 	harness.Eventually(c.T, harness.SettleTimeout, "a search on "+on.Name+" to find all", func() error {
 		out, err := on.Audit("--repository", auditedRepo, "-o", "json")
@@ -158,8 +158,8 @@ func (c *auditedCluster) finds(on, stopped *harness.Node) {
 	})
 }
 
-// syslogMissesNothing verifies that records created while the syslog server is down are delivered later.
-func (c *auditedCluster) syslogMissesNothing(n *harness.Node, s *rsyslog) {
+// checkSyslogCatchesUp verifies that records created while the syslog server is down are delivered later.
+func (c *auditedCluster) checkSyslogCatchesUp(n *harness.Node, s *rsyslog) {
 	c.T.Helper()
 	arrives := func(tag string) {
 		harness.Eventually(c.T, harness.SettleTimeout, "rsyslogd to have all up to "+tag, func() error {

@@ -35,10 +35,10 @@ func TestPushesPassEachBalancer(t *testing.T) {
 			f.hosts[0].MustShell("pontoon access apply /var/lib/access.yml --end initial --yes")
 			f.copy("oci:"+image.Dir+":v1", "docker://"+frontName+"/team/app:v1")
 			f.copy("docker://"+frontName+"/team/app:v1", "dir:/var/lib/back")
-			f.logsNameTheClient()
-			f.listsJudgeTheClient(kind == "nginx-http")
-			f.commandsNameTheClient()
-			f.aNodeStopsUnnoticed()
+			f.checkLoggedClientAddress()
+			f.checkAllowlistsUseClientAddress(kind == "nginx-http")
+			f.checkCommandClientAddress()
+			f.checkWritesDuringNodeStop()
 		})
 	}
 }
@@ -59,8 +59,8 @@ func (f *balancedHosts) status(from *testnet.Host, path, options string) string 
 		f.client.Dir, frontName, options, path))
 }
 
-// logsNameTheClient verifies that every node logs requests with the client's address, and that skopeo fetched a token.
-func (f *balancedHosts) logsNameTheClient() {
+// checkLoggedClientAddress verifies that every node logs requests with the client's address, and that skopeo fetched a token.
+func (f *balancedHosts) checkLoggedClientAddress() {
 	all := ""
 	for _, m := range f.hosts {
 		harness.Eventually(f.t, time.Minute, m.Name+" to log the client", func() error {
@@ -76,8 +76,8 @@ func (f *balancedHosts) logsNameTheClient() {
 	}
 }
 
-// listsJudgeTheClient verifies that a robot's allowlist and admin.allow are matched against the real client address.
-func (f *balancedHosts) listsJudgeTheClient(proxy bool) {
+// checkAllowlistsUseClientAddress verifies that a robot's allowlist and admin.allow are matched against the real client address.
+func (f *balancedHosts) checkAllowlistsUseClientAddress(proxy bool) {
 	secret := strings.TrimSpace(f.hosts[0].MustShell("pontoon robot create ci --role viewer --repositories '**' --from " +
 		listedAddr + " --from " + testnet.FrontAddr + " 2>/dev/null"))
 	try := func(from *testnet.Host, options, want string) {
@@ -98,9 +98,9 @@ func (f *balancedHosts) listsJudgeTheClient(proxy bool) {
 	}
 }
 
-// commandsNameTheClient verifies that the Raft commands of a push and an admin change carry the client's address, which
+// checkCommandClientAddress verifies that the Raft commands of a push and an admin change carry the client's address, which
 // events report.
-func (f *balancedHosts) commandsNameTheClient() {
+func (f *balancedHosts) checkCommandClientAddress() {
 	f.client.MustShell("DOCKER_CONFIG=/var/lib pontoon --registry " + frontName + " robot disable ci")
 	for _, m := range f.hosts {
 		// Match field 2 of a command's envelope, its length and the address.
@@ -111,8 +111,8 @@ func (f *balancedHosts) commandsNameTheClient() {
 	}
 }
 
-// aNodeStopsUnnoticed verifies that writes succeed while a node drains and after it has exited.
-func (f *balancedHosts) aNodeStopsUnnoticed() {
+// checkWritesDuringNodeStop verifies that writes succeed while a node drains and after it has exited.
+func (f *balancedHosts) checkWritesDuringNodeStop() {
 	node := f.hosts[2].Proc
 	node.AllowExit()
 	node.Signal(syscall.SIGTERM)

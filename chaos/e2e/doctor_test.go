@@ -168,7 +168,7 @@ func TestDoctorFindsAClosedPort(t *testing.T) {
 		return
 	}
 	w := newNetwork(t)
-	w.pledges.end()
+	w.acked.end()
 	one, three := w.d.Nodes[0], w.d.Nodes[2]
 	one.ExpectDiagnosis()
 	port := func(addr string) string { return addr[strings.LastIndexByte(addr, ':')+1:] }

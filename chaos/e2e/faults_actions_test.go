@@ -27,17 +27,17 @@ func TestANodeBreaksAsItIsTold(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"a failure before is none after", a.fails},
-		{"a failure after loses the answer alone", a.losesTheAnswer},
+		{"a failure after loses the answer alone", a.checkLostResponse},
 		{"a rule acts on what it matches", a.matches},
 		{"a sleep takes its time", a.sleeps},
-		{"nonsense is refused", a.refuses},
+		{"nonsense is refused", a.checkInvalidRules},
 		{"the clock", a.clock},
 		{"the free space", a.space},
 		{"a slow disk", a.slowDisk},
 		{"a disk that hangs ends the process", a.hangingDisk},
-		{"a node that hangs while it stops", a.hangsAtItsEnd},
+		{"a node that hangs while it stops", a.checkShutdownWhileBlocked},
 		{"an exit at a point", a.exits},
-		{"a term that is opened", a.opensATerm},
+		{"a term that is opened", a.checkUnreadyUntilTermOpens},
 	} {
 		t.Run(step.name, func(t *testing.T) {
 			step.run(t)
@@ -87,7 +87,7 @@ func (a *faultNode) fails(t *testing.T) {
 	}
 }
 
-func (a *faultNode) losesTheAnswer(t *testing.T) {
+func (a *faultNode) checkLostResponse(t *testing.T) {
 	content := a.content(100)
 	a.arm(t, harness.FaultRule{Point: "ledger.propose.after", Match: "CommitUpload", Action: "fail", Times: 1})
 	status, err := a.status(t.Context(), content)
@@ -122,7 +122,7 @@ func (a *faultNode) sleeps(t *testing.T) {
 	}
 }
 
-func (a *faultNode) refuses(t *testing.T) {
+func (a *faultNode) checkInvalidRules(t *testing.T) {
 	for _, r := range []harness.FaultRule{{Action: "fail"}, {Point: "x"}, {Point: "x", Action: "explode"}, {Point: "x", Action: "sleep"},
 		{Point: "x", Action: "sleep", For: "1h"}, {Point: "x", Action: "fail", Error: "none of them"}, {Point: "x", Action: "fail", Skip: -1}} {
 		if _, err := a.p.Arm(t.Context(), r); err == nil || !strings.Contains(err.Error(), "responded with 400: rule: ") {
@@ -169,7 +169,7 @@ func (a *faultNode) clock(t *testing.T) {
 	if err := a.registry().PushBlob(t.Context(), faultRepo, content); err != nil {
 		t.Fatal(err)
 	}
-	upload, location, err := a.begun(t.Context())
+	upload, location, err := a.beginMultipartUpload(t.Context())
 	if err != nil {
 		t.Fatal(err)
 	}
@@ -250,8 +250,8 @@ func (a *faultNode) slowDisk(t *testing.T) {
 	}
 }
 
-// ends waits for the node to exit with the given code, and restarts it.
-func (a *faultNode) ends(t *testing.T, code int) {
+// expectExitAndRestart waits for the node to exit with the given code, and restarts it.
+func (a *faultNode) expectExitAndRestart(t *testing.T, code int) {
 	t.Helper()
 	var exit *exec.ExitError
 	if err := a.n.Proc.WaitExit(time.Minute); !errors.As(err, &exit) || exit.ExitCode() != code {
@@ -268,13 +268,13 @@ func (a *faultNode) hangingDisk(t *testing.T) {
 	}
 	var push sync.WaitGroup
 	push.Go(func() { _, _ = a.status(context.Background(), []byte("hangs")) }) // fails when the process exits
-	a.ends(t, 70)
+	a.expectExitAndRestart(t, 70)
 	push.Wait()
 }
 
-// hangsAtItsEnd makes the Raft log fail, which shuts the node down, while the state machine is blocked. The listeners
+// checkShutdownWhileBlocked makes the Raft log fail, which shuts the node down, while the state machine is blocked. The listeners
 // must still close.
-func (a *faultNode) hangsAtItsEnd(t *testing.T) {
+func (a *faultNode) checkShutdownWhileBlocked(t *testing.T) {
 	a.n.Proc.AllowExit()
 	held := a.arm(t, harness.FaultRule{Point: "state.apply.before", Action: "pause", Times: 1})
 	var pushes sync.WaitGroup
@@ -301,7 +301,7 @@ func (a *faultNode) hangsAtItsEnd(t *testing.T) {
 	if _, err := held.Release(t.Context()); err != nil {
 		t.Fatal(err)
 	}
-	a.ends(t, 1)
+	a.expectExitAndRestart(t, 1)
 	pushes.Wait()
 }
 
@@ -312,14 +312,15 @@ func (a *faultNode) exits(t *testing.T) {
 	if status, err := a.status(t.Context(), content); err == nil {
 		t.Errorf("a push to a process that ended: %d", status)
 	}
-	a.ends(t, 86)
+	a.expectExitAndRestart(t, 86)
 	if err := a.registry().PullBlob(t.Context(), faultRepo, harness.DigestOf(content)); err != nil {
 		t.Errorf("what was in the log when the process ended: %v", err)
 	}
 }
 
-// opensATerm verifies, with a rule that is active from startup, that a node is not ready until its term is opened.
-func (a *faultNode) opensATerm(t *testing.T) {
+// checkUnreadyUntilTermOpens verifies, with a rule that is active from startup, that a node is not ready until its term is
+// opened.
+func (a *faultNode) checkUnreadyUntilTermOpens(t *testing.T) {
 	if err := a.n.Proc.Terminate(30 * time.Second); err != nil {
 		t.Fatal(err)
 	}

@@ -24,15 +24,15 @@ func newFaultyCluster(t testing.TB, extra string) *faultCluster {
 	t.Helper()
 	b := &faultCluster{faultNode: &faultNode{t: t, bucket: harness.NewBucket(t)}, needed: map[string]int64{}}
 	b.d, b.ps = harness.NewFaultCluster(t, b.bucket, extra)
-	b.at(b.d.Nodes[0])
+	b.selectNode(b.d.Nodes[0])
 	return b
 }
 
-// at selects the node that requests are sent to.
-func (b *faultCluster) at(n *harness.Node) { b.n, b.p = n, b.ps[n] }
+// selectNode selects the node that requests are sent to.
+func (b *faultCluster) selectNode(n *harness.Node) { b.n, b.p = n, b.ps[n] }
 
-// doomed makes a node exit when it reaches a fault point.
-func (b *faultCluster) doomed(t *testing.T, n *harness.Node, point, match string) {
+// exitAtPoint makes a node exit when it reaches a fault point.
+func (b *faultCluster) exitAtPoint(t *testing.T, n *harness.Node, point, match string) {
 	t.Helper()
 	n.Proc.AllowExit()
 	if _, err := b.ps[n].ExitAt(t.Context(), point, match); err != nil {
@@ -50,13 +50,13 @@ func TestProcessesEndAtTheSeams(t *testing.T) {
 		run  func(*testing.T)
 	}{
 		{"a push is held between store and ledger while garbage is swept", b.heldPush},
-		{"a leader ends after it stored an entry", func(t *testing.T) { b.lostLeader(t, "log.store.after") }},
-		{"a leader ends before it applies an entry", func(t *testing.T) { b.lostLeader(t, "state.apply.before") }},
-		{"a leader ends after it applied an entry", func(t *testing.T) { b.lostLeader(t, "state.apply.after") }},
-		{"a collector ends between deleting and forgetting", b.lostCollector},
+		{"a leader ends after it stored an entry", func(t *testing.T) { b.crashLeaderDuringWrite(t, "log.store.after") }},
+		{"a leader ends before it applies an entry", func(t *testing.T) { b.crashLeaderDuringWrite(t, "state.apply.before") }},
+		{"a leader ends after it applied an entry", func(t *testing.T) { b.crashLeaderDuringWrite(t, "state.apply.after") }},
+		{"a collector ends between deleting and forgetting", b.crashLeaderDuringGC},
 		{"a peer is reached by another way", b.reroutes},
-		{"a state is held on its way", b.heldState},
-		{"a node ends before and after it points at a new state", b.swaps},
+		{"a state is held on its way", b.pauseSnapshotTransfer},
+		{"a node ends before and after it points at a new state", b.crashDuringSnapshotInstall},
 	} {
 		t.Run(step.name, step.run)
 	}
@@ -73,7 +73,7 @@ func TestProcessesEndAtTheSeams(t *testing.T) {
 // intact, or fail so that a retry succeeds (META-4, GC-8).
 func (b *faultCluster) heldPush(t *testing.T) {
 	_, others := b.d.Roles()
-	b.at(others[0])
+	b.selectNode(others[0])
 	var pushes []*heldPush
 	for _, point := range []string{"store.finish.before", "store.finish.after", "ledger.propose.before", "ledger.propose.after"} {
 		pushes = append(pushes, b.hold(t, point))
@@ -92,7 +92,7 @@ func (b *faultCluster) heldPush(t *testing.T) {
 		}
 		got := <-p.status
 		t.Logf("%s: held for longer than grace, delay and the life of an upload: responded with %d", p.point, got)
-		b.keeps(t, p, got)
+		b.checkHeldPush(t, p, got)
 	}
 }
 
@@ -125,9 +125,9 @@ func (b *faultCluster) hold(t *testing.T, point string) *heldPush {
 	return p
 }
 
-// keeps checks the result of a paused push. An acknowledged blob must survive once a manifest references it, and a failed
+// checkHeldPush checks the result of a paused push. An acknowledged blob must survive once a manifest references it, and a failed
 // push must succeed when retried.
-func (b *faultCluster) keeps(t *testing.T, p *heldPush, status int) {
+func (b *faultCluster) checkHeldPush(t *testing.T, p *heldPush, status int) {
 	r := b.registry()
 	if status != http.StatusCreated {
 		if status < 400 {
@@ -159,11 +159,11 @@ func (b *faultCluster) keeps(t *testing.T, p *heldPush, status int) {
 	}
 }
 
-// lostLeader crashes the leader while it processes a conditional write forwarded by another node. The write must succeed
-// exactly once: a duplicate would be rejected, because the tag would already exist.
-func (b *faultCluster) lostLeader(t *testing.T, point string) {
+// crashLeaderDuringWrite crashes the leader while it processes a conditional write forwarded by another node. The write must
+// succeed exactly once: a duplicate would be rejected, because the tag would already exist.
+func (b *faultCluster) crashLeaderDuringWrite(t *testing.T, point string) {
 	leader, others := b.d.Roles()
-	b.at(others[0])
+	b.selectNode(others[0])
 	config := b.content(100)
 	if err := b.registry().PushBlob(t.Context(), faultRepo, config); err != nil {
 		t.Fatal(err)
@@ -171,7 +171,7 @@ func (b *faultCluster) lostLeader(t *testing.T, point string) {
 	b.needed[harness.DigestOf(config)] = int64(len(config))
 	body := harness.Manifest{MediaType: harness.MediaManifest, ArtifactType: "chaos/points", Config: new(harness.Describe(harness.MediaConfig, config))}.Encode()
 	tag := fmt.Sprintf("once-%d", b.count.Add(1))
-	b.doomed(t, leader, point, harness.DigestOf(body))
+	b.exitAtPoint(t, leader, point, harness.DigestOf(body))
 	header := http.Header{"Content-Type": {harness.MediaManifest}, "If-None-Match": {"*"}}
 	_, err := b.registry().Expect(t.Context(), http.StatusCreated, http.MethodPut, "/v2/"+faultRepo+"/manifests/"+tag, header, body)
 	if err != nil {
@@ -186,17 +186,17 @@ func (b *faultCluster) lostLeader(t *testing.T, point string) {
 	b.d.Revive(leader)
 }
 
-// lostCollector crashes the leader after it has deleted objects but before it has recorded that. The next leader must
+// crashLeaderDuringGC crashes the leader after it has deleted objects but before it has recorded that. The next leader must
 // continue, and leave exactly the referenced blobs in the bucket.
-func (b *faultCluster) lostCollector(t *testing.T) {
+func (b *faultCluster) crashLeaderDuringGC(t *testing.T) {
 	points := []harness.FaultRule{{Point: "gc.delete.after"}, {Point: "gc.delete.before"}, {Point: "ledger.propose.before", Match: "ForgetKeys"}, {Point: "ledger.propose.after", Match: "ForgetKeys"}}
 	if !harness.Long {
 		points = points[:1]
 	}
 	for _, point := range points {
 		leader, others := b.d.Roles()
-		b.doomed(t, leader, point.Point, point.Match)
-		b.at(others[0])
+		b.exitAtPoint(t, leader, point.Point, point.Match)
+		b.selectNode(others[0])
 		ended := make(chan error, 1)
 		go func() { ended <- harness.WaitFaultExit(leader) }()
 		for cycles := 0; len(ended) == 0; cycles++ {
@@ -233,7 +233,7 @@ func (b *faultCluster) reroutes(t *testing.T) {
 	if err := b.ps[leader].SetRoutes(t.Context(), table); err != nil {
 		t.Fatal(err)
 	}
-	b.at(leader)
+	b.selectNode(leader)
 	harness.Eventually(t, 30*time.Second, "the leader to take the other way", func() error {
 		if line.Counts().Accepted == 0 {
 			return errors.New("it has not")
@@ -254,11 +254,11 @@ func (b *faultCluster) reroutes(t *testing.T) {
 	b.d.WaitVoters()
 }
 
-// behind kills a node and writes until the leader has compacted away the log entries that the node would need.
-func (b *faultCluster) behind(t *testing.T, n *harness.Node) {
+// makeNodeLag kills a node and writes until the leader has compacted away the log entries that the node would need.
+func (b *faultCluster) makeNodeLag(t *testing.T, n *harness.Node) {
 	t.Helper()
 	leader := b.d.Leader(30 * time.Second)
-	b.at(leader)
+	b.selectNode(leader)
 	n.Proc.Kill()
 	passed, err := b.p.Status(t.Context())
 	if err != nil {
@@ -273,10 +273,10 @@ func (b *faultCluster) behind(t *testing.T, n *harness.Node) {
 	})
 }
 
-// heldState pauses a snapshot transfer, first on the sender and then on the receiver.
-func (b *faultCluster) heldState(t *testing.T) {
+// pauseSnapshotTransfer pauses a snapshot transfer, first on the sender and then on the receiver.
+func (b *faultCluster) pauseSnapshotTransfer(t *testing.T) {
 	leader, others := b.d.Roles()
-	b.behind(t, others[0])
+	b.makeNodeLag(t, others[0])
 	give, err := b.ps[leader].Arm(t.Context(), harness.FaultRule{Point: "stream.give", Action: "pause", Skip: 2, Times: 1})
 	if err != nil {
 		t.Fatal(err)
@@ -303,12 +303,13 @@ func (b *faultCluster) heldState(t *testing.T) {
 	b.d.WaitVoters()
 }
 
-// swaps crashes a node just before and just after CURRENT points to a received snapshot. The next start must recover.
-func (b *faultCluster) swaps(t *testing.T) {
+// crashDuringSnapshotInstall crashes a node just before and just after CURRENT points to a received snapshot. The next start
+// must recover.
+func (b *faultCluster) crashDuringSnapshotInstall(t *testing.T) {
 	_, others := b.d.Roles()
 	n := others[0]
 	for _, step := range []string{"term is raised", "pointer is written"} {
-		b.behind(t, n)
+		b.makeNodeLag(t, n)
 		n.Env = append(n.Env, `PONTOON_FAULTS_SET={"rules":[{"point":"node.step","match":"`+step+`","action":"exit"}]}`)
 		n.StartAllowingExit()
 		if err := harness.WaitFaultExit(n); err != nil {
@@ -332,8 +333,8 @@ func TestALeaderEndsInTheMiddleOfABackup(t *testing.T) {
 	}
 	for _, point := range []string{"archive.put.before", "archive.put.after"} {
 		leader, others := b.d.Roles()
-		b.doomed(t, leader, point, "/full/")
-		b.at(others[0])
+		b.exitAtPoint(t, leader, point, "/full/")
+		b.selectNode(others[0])
 		out, err := b.n.CLI("snapshot", "save")
 		if err != nil {
 			t.Errorf("%s: a snapshot whose leader ended: %v", point, err)

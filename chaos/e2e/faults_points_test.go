@@ -32,8 +32,8 @@ func deleteLayerOfSize(ctx context.Context, b *harness.Bucket, size int64) error
 	return fmt.Errorf("no layer in the bucket has %d bytes", size)
 }
 
-// reached describes a fault point and how to make the node reach it.
-type reached struct {
+// faultPointCase describes a fault point and how to make the node reach it.
+type faultPointCase struct {
 	point, match string
 	// stimulus is repeated until the point is reached, and must succeed after it is released.
 	stimulus func(ctx context.Context) error
@@ -58,7 +58,7 @@ const faultRepo = "chaos/points"
 func newFaultNode(t testing.TB, extra string) *faultNode {
 	t.Helper()
 	a := &faultNode{t: t, bucket: harness.NewBucket(t)}
-	a.d = harness.NewCluster(t, &tuned{a.bucket, "  redirect:\n    disable: false"}, harness.Options{InitialNodes: 1, MaxNodes: 1, NoAccessLog: true,
+	a.d = harness.NewCluster(t, &storeWithSettings{a.bucket, "  redirect:\n    disable: false"}, harness.Options{InitialNodes: 1, MaxNodes: 1, NoAccessLog: true,
 		ClusterYAML: []string{"log:", "  size: 1MiB"}, ExtraYAML: extra,
 		BeforeStart: func(d *harness.Cluster) { a.p = harness.EnableFaults(t, d.Nodes[0], nil) },
 	})
@@ -96,8 +96,8 @@ func (a *faultNode) large(ctx context.Context) error {
 	return r.CommitUpload(ctx, location, harness.DigestOf(content))
 }
 
-// begun starts a multipart upload.
-func (a *faultNode) begun(ctx context.Context) (r *harness.Client, location string, err error) {
+// beginMultipartUpload starts a multipart upload.
+func (a *faultNode) beginMultipartUpload(ctx context.Context) (r *harness.Client, location string, err error) {
 	r = a.registry()
 	if location, err = r.OpenUpload(ctx, faultRepo); err == nil {
 		location, err = r.Patch(ctx, location, 0, a.content(9<<20))
@@ -140,7 +140,7 @@ func (a *faultNode) garbage(ctx context.Context) error {
 
 // canceled cancels a multipart upload and runs garbage collection, which aborts it.
 func (a *faultNode) canceled(ctx context.Context) error {
-	r, location, err := a.begun(ctx)
+	r, location, err := a.beginMultipartUpload(ctx)
 	if err == nil {
 		_, err = r.Expect(ctx, http.StatusNoContent, http.MethodDelete, location, nil, nil)
 	}
@@ -177,7 +177,7 @@ func TestEveryPointHoldsWhoComesBy(t *testing.T) {
 		return func(ctx context.Context) error { _ = stimulus(ctx); return nil } // the failure is what reaches the point
 	}
 	noPresign := harness.FaultRule{Point: "store.presign.before", Action: "fail"}
-	for _, r := range []reached{
+	for _, r := range []faultPointCase{
 		{point: "store.writer", stimulus: a.push},
 		{point: "store.write", stimulus: a.push},
 		{point: "store.save", stimulus: a.large},
@@ -201,7 +201,7 @@ func TestEveryPointHoldsWhoComesBy(t *testing.T) {
 		{point: "mark.get", stimulus: a.garbage},
 		{point: "mark.put", stimulus: a.garbage},
 	} {
-		t.Run(r.point, func(t *testing.T) { a.holds(t, r) })
+		t.Run(r.point, func(t *testing.T) { a.checkPausesAtPoint(t, r) })
 	}
 }
 
@@ -210,21 +210,21 @@ func TestEveryPointHoldsWhoComesBy(t *testing.T) {
 func TestEveryPointOfBackupsHoldsWhoComesBy(t *testing.T) {
 	t.Parallel()
 	a := newFaultNode(t, "backup:\n  enabled: true\n  schedule: \"@daily\"\n  keep: 1\n  keepfor: 1s\n")
-	for _, r := range []reached{
+	for _, r := range []faultPointCase{
 		{point: "archive.put", match: "/full/", stimulus: a.snapshot},
 		{point: "archive.get", stimulus: a.snapshot},
 		{point: "archive.list", stimulus: a.snapshot, behind: true},
 		{point: "archive.delete", stimulus: a.snapshot, behind: true},
 	} {
-		t.Run(r.point, func(t *testing.T) { a.holds(t, r) })
+		t.Run(r.point, func(t *testing.T) { a.checkPausesAtPoint(t, r) })
 	}
 }
 
 // pointTimeout is how long the node may take to reach a point.
 const pointTimeout = time.Minute
 
-// holds drives the node to one point and checks that it pauses before and after the call.
-func (a *faultNode) holds(t *testing.T, r reached) {
+// checkPausesAtPoint drives the node to one point and checks that it pauses before and after the call.
+func (a *faultNode) checkPausesAtPoint(t *testing.T, r faultPointCase) {
 	ctx, cancel := context.WithTimeout(t.Context(), 3*pointTimeout)
 	defer cancel()
 	defer a.p.Reset(context.WithoutCancel(ctx))

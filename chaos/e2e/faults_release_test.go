@@ -113,7 +113,7 @@ func inBinary(t *testing.T, binary string, names []string) (found []string) {
 				break
 			}
 			rest = rest[at+len(name):]
-			if len(rest) == 0 || !wordy(rest[0]) {
+			if len(rest) == 0 || !isIdentifierByte(rest[0]) {
 				found = append(found, name)
 				break
 			}
@@ -122,7 +122,7 @@ func inBinary(t *testing.T, binary string, names []string) (found []string) {
 	return found
 }
 
-func wordy(c byte) bool {
+func isIdentifierByte(c byte) bool {
 	return c == '_' || 'a' <= c && c <= 'z' || 'A' <= c && c <= 'Z' || '0' <= c && c <= '9'
 }
 

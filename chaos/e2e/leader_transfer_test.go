@@ -31,7 +31,7 @@ func TestWritesPauseForMillisecondsWhenLeadershipIsHandedOver(t *testing.T) {
 	defer stop()
 	var group sync.WaitGroup
 	acks := &ackTimes{}
-	for n := range rollers {
+	for n := range rollingClients {
 		c := &caller{addr: d.BalancerAddr, keep: true}
 		group.Go(func() {
 			defer c.close()

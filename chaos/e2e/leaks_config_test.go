@@ -84,6 +84,6 @@ func TestNoSecretLeaksByASlipInTheConfiguration(t *testing.T) {
 		_, _ = d.command(nil, "setup", "--hosts", "127.0.0.2,127.0.0.3,127.0.0.4", "--name", "127.0.0.1", "--mount", "/mnt",
 			"--user", "ann", "--password-file", password, "--dir", filepath.Join(dir, "etc"))
 	}
-	d.saw("pontoon setup", "not its content")
-	d.keepFiles("files of setup", filepath.Join(dir, "etc"))
+	d.expectOutput("pontoon setup", "not its content")
+	d.addFiles("files of setup", filepath.Join(dir, "etc"))
 }

@@ -26,8 +26,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// telltale is the number of consecutive bytes of a secret that count as a leak, because messages truncate what they quote.
-const telltale = 12
+// minLeakLength is the number of consecutive bytes of a secret that count as a leak, because messages truncate what they quote.
+const minLeakLength = 12
 
 // leakDetector holds secrets and all output in which they must not appear. It is not safe for concurrent use.
 type leakDetector struct {
@@ -48,21 +48,21 @@ func (d *leakDetector) canary(name string) string {
 	return d.secrets[name]
 }
 
-// watch adds a secret that was generated elsewhere.
-func (d *leakDetector) watch(name, secret string) {
+// addSecret adds a secret that was generated elsewhere.
+func (d *leakDetector) addSecret(name, secret string) {
 	d.t.Helper()
-	if len(secret) < telltale {
+	if len(secret) < minLeakLength {
 		d.t.Fatalf("%s is %q, too short to be looked for", name, secret)
 	}
 	d.secrets[name] = secret
 }
 
-// keep adds output to search, and its unpacked content if it is gzip, zstd or tar. Truncated archives are tolerated.
-func (d *leakDetector) keep(place string, content []byte) {
+// addOutput adds output to search, and its unpacked content if it is gzip, zstd or tar. Truncated archives are tolerated.
+func (d *leakDetector) addOutput(place string, content []byte) {
 	d.output[place] = append(append(d.output[place], content...), '\n')
 	unpack := func(r io.Reader) {
 		inner, _ := io.ReadAll(r)
-		d.keep(place, inner)
+		d.addOutput(place, inner)
 	}
 	switch r := bytes.NewReader(content); {
 	case bytes.HasPrefix(content, []byte("\x1f\x8b")):
@@ -82,16 +82,16 @@ func (d *leakDetector) keep(place string, content []byte) {
 	}
 }
 
-// keepFiles adds the names and contents of all files under root.
-func (d *leakDetector) keepFiles(place, root string) {
+// addFiles adds the names and contents of all files under root.
+func (d *leakDetector) addFiles(place, root string) {
 	d.t.Helper()
 	harness.Must(d.t, filepath.WalkDir(root, func(path string, e fs.DirEntry, err error) error {
 		if err != nil || !e.Type().IsRegular() {
 			return err
 		}
 		content, err := os.ReadFile(path)
-		d.keep("names of files", []byte(path))
-		d.keep(place+strings.TrimPrefix(path, root), content)
+		d.addOutput("names of files", []byte(path))
+		d.addOutput(place+strings.TrimPrefix(path, root), content)
 		return err
 	}))
 }
@@ -104,13 +104,13 @@ func (d *leakDetector) command(env []string, args ...string) (string, error) {
 	cmd := exec.CommandContext(ctx, program, args...)
 	cmd.Env = slices.Concat(os.Environ(), env, []string{"AWS_EC2_METADATA_DISABLED=true"})
 	out, err := cmd.CombinedOutput()
-	d.keep("pontoon "+strings.Join(args, " "), out)
+	d.addOutput("pontoon "+strings.Join(args, " "), out)
 	return string(out), err
 }
 
-// saw fails the test unless some output whose source starts with prefix contains text. It guards against searching empty
+// expectOutput fails the test unless some output whose source starts with prefix contains text. It guards against searching empty
 // or unreadable output, which would prove nothing.
-func (d *leakDetector) saw(prefix, text string) {
+func (d *leakDetector) expectOutput(prefix, text string) {
 	d.t.Helper()
 	if err := d.has(prefix, text); err != nil {
 		d.t.Error(err)
@@ -126,8 +126,8 @@ func (d *leakDetector) has(prefix, text string) error {
 	return fmt.Errorf("%q is not in %s", text, prefix)
 }
 
-// spellings returns b in each encoding that a program might print.
-func spellings(b []byte) []string {
+// encodingsOf returns b in each encoding that a program might print.
+func encodingsOf(b []byte) []string {
 	return []string{
 		string(b), url.QueryEscape(string(b)), hex.EncodeToString(b),
 		base64.StdEncoding.EncodeToString(b), base64.URLEncoding.EncodeToString(b),
@@ -154,8 +154,8 @@ func (d *leakDetector) leaks() (found []string) {
 	}
 	needles := map[[8]byte][]needle{}
 	for name, secret := range d.secrets {
-		for rest := []byte(secret); len(rest) >= telltale; rest = rest[1:] {
-			for _, s := range spellings(rest[:telltale]) {
+		for rest := []byte(secret); len(rest) >= minLeakLength; rest = rest[1:] {
+			for _, s := range encodingsOf(rest[:minLeakLength]) {
 				text := lowerASCII([]byte(s))
 				needles[[8]byte(text)] = append(needles[[8]byte(text)], needle{name, text})
 			}
@@ -163,7 +163,7 @@ func (d *leakDetector) leaks() (found []string) {
 	}
 	for _, place := range slices.Sorted(maps.Keys(d.output)) {
 		content, told := lowerASCII(d.output[place]), map[string]bool{}
-		for i := range len(content) - telltale + 1 {
+		for i := range len(content) - minLeakLength + 1 {
 			for _, n := range needles[[8]byte(content[i:])] {
 				if !told[n.name] && bytes.HasPrefix(content[i:], n.text) {
 					told[n.name] = true
@@ -189,7 +189,7 @@ func (d *leakDetector) search() {
 func TestASecretIsFoundHoweverItIsWritten(t *testing.T) {
 	d := newLeakDetector(t)
 	secret := d.canary("it")
-	if d.keep("another", []byte(newLeakDetector(t).canary("it"))); len(d.leaks()) > 0 {
+	if d.addOutput("another", []byte(newLeakDetector(t).canary("it"))); len(d.leaks()) > 0 {
 		t.Fatal(d.leaks())
 	}
 	var packed bytes.Buffer
@@ -203,7 +203,7 @@ func TestASecretIsFoundHoweverItIsWritten(t *testing.T) {
 		fmt.Sprintf("%X", secret), fmt.Sprintf("%v", []byte(secret)), fmt.Sprintf("%#v", []byte(secret)),
 	} {
 		clear(d.output)
-		if d.keep("here", []byte(text)); len(d.leaks()) != 1 {
+		if d.addOutput("here", []byte(text)); len(d.leaks()) != 1 {
 			t.Errorf("%s is not found in %q", secret, text)
 		}
 	}

@@ -74,8 +74,8 @@ func (s *credentialProxy) names(t testing.TB, prefix string) (all []string) {
 	return all
 }
 
-// handOver passes the objects below a prefix to the leak detector.
-func (s *credentialProxy) handOver(d *leakDetector, prefix string) {
+// addObjectsTo passes the objects below a prefix to the leak detector.
+func (s *credentialProxy) addObjectsTo(d *leakDetector, prefix string) {
 	for _, name := range s.names(d.t, prefix) {
 		if d.output["bucket/"+name] != nil {
 			continue
@@ -85,7 +85,7 @@ func (s *credentialProxy) handOver(d *leakDetector, prefix string) {
 		content, err := io.ReadAll(o.Body)
 		harness.Must(d.t, err)
 		harness.Must(d.t, o.Body.Close())
-		d.keep("names of objects", fmt.Append(nil, name, o.Metadata))
-		d.keep("bucket/"+name, content)
+		d.addOutput("names of objects", fmt.Append(nil, name, o.Metadata))
+		d.addOutput("bucket/"+name, content)
 	}
 }

@@ -20,17 +20,17 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// leakyRepository is a harmless marker. Finding it in some output shows that the search could find a secret there.
-const leakyRepository = "watched/repository"
+// markerRepository is a harmless marker. Finding it in some output shows that the search could find a secret there.
+const markerRepository = "watched/repository"
 
 // secretsCluster is a cluster with every kind of secret and the most verbose output.
 type secretsCluster struct {
 	*harness.Cluster
-	net               *leakDetector
+	detector          *leakDetector
 	s3                *credentialProxy
 	ca                *harness.CA
 	users             string // the htpasswd file
-	door              *harness.Client
+	client            *harness.Client
 	ann, robot, token harness.Account
 	bearer            string
 	image             harness.TinyImage
@@ -40,49 +40,49 @@ type secretsCluster struct {
 func TestNoSecretLeaksFromACluster(t *testing.T) {
 	t.Parallel()
 	s := newSecretsCluster(t)
-	defer s.net.search() // also if the test ends early
+	defer s.detector.search() // also if the test ends early
 	s.logIn()
 	s.failToLogIn()
 	s.pasteIntoRequests()
 	s.pasteIntoCommands()
-	s.operateFromAfar()
+	s.runRemoteCommands()
 	s.panicInRequests()
-	steps := s.RotationSteps(s.net.canary("new cluster secret"))
+	steps := s.RotationSteps(s.detector.canary("new cluster secret"))
 	steps[2].Advice = "when the last registry token" // this test does not wait for tokens to expire
 	for _, step := range steps[1:] {
 		s.ApplyRotationStep(step, s.Nodes[0])
 	}
-	s.spoilFiles()
-	s.askEverything()
-	s.readTheAudit()
-	s.beRefusedByTheStore()
+	s.corruptSecretFiles()
+	s.runReadOnlyCommands()
+	s.readAuditLog()
+	s.provokeStoreRejections()
 	s.crash()
 
-	s.s3.handOver(s.net, "")
+	s.s3.addObjectsTo(s.detector, "")
 	for _, n := range s.Nodes {
-		s.net.keepFiles("log of "+n.Name, n.LogFile())
-		s.net.keepFiles("data of "+n.Name, filepath.Join(s.DataDir, n.Name))
-		s.net.saw("log of "+n.Name, "DEBUG")
-		s.net.saw("data of "+n.Name, leakyRepository)
+		s.detector.addFiles("log of "+n.Name, n.LogFile())
+		s.detector.addFiles("data of "+n.Name, filepath.Join(s.DataDir, n.Name))
+		s.detector.expectOutput("log of "+n.Name, "DEBUG")
+		s.detector.expectOutput("data of "+n.Name, markerRepository)
 	}
-	for _, text := range []string{leakyRepository, "request panicked", "tattling", "SIGQUIT", "\npanic: "} {
-		s.net.saw("log of", text)
+	for _, text := range []string{markerRepository, "request panicked", "tattling", "SIGQUIT", "\npanic: "} {
+		s.detector.expectOutput("log of", text)
 	}
-	s.net.saw("bucket/pontoon-backup/", leakyRepository)
+	s.detector.expectOutput("bucket/pontoon-backup/", markerRepository)
 	for _, place := range []string{"data of node1/audit/", "bucket/pontoon-audit/", "pontoon audit"} {
-		s.net.saw(place, "user or password is wrong")
+		s.detector.expectOutput(place, "user or password is wrong")
 	}
-	s.net.saw("saved snapshot", leakyRepository)
-	s.net.saw("/debug/pprof/heap", "inuse_space")
-	s.net.saw("command line", "serve")
+	s.detector.expectOutput("saved snapshot", markerRepository)
+	s.detector.expectOutput("/debug/pprof/heap", "inuse_space")
+	s.detector.expectOutput("command line", "serve")
 }
 
 func newSecretsCluster(t *testing.T) *secretsCluster {
 	d := newLeakDetector(t)
-	s := &secretsCluster{net: d, s3: newCredentialProxy(t), ca: harness.NewCA(t), users: filepath.Join(t.TempDir(), "htpasswd"),
+	s := &secretsCluster{detector: d, s3: newCredentialProxy(t), ca: harness.NewCA(t), users: filepath.Join(t.TempDir(), "htpasswd"),
 		ann: harness.Account{Name: "ann", Password: d.canary("password")}}
 	line := harness.Htpasswd(t, s.ann)
-	d.watch("htpasswd hash", strings.TrimSpace(line[len("ann:$2a$04$"):]))
+	d.addSecret("htpasswd hash", strings.TrimSpace(line[len("ann:$2a$04$"):]))
 	harness.ReplaceFile(t, s.users, line)
 	for i, name := range []string{"door", "node1", "node2", "node3"} {
 		_, key := s.ca.Sign(name, &x509.Certificate{SerialNumber: big.NewInt(int64(i + 2)), KeyUsage: x509.KeyUsageDigitalSignature,
@@ -90,7 +90,7 @@ func newSecretsCluster(t *testing.T) *secretsCluster {
 			ExtKeyUsage: []x509.ExtKeyUsage{x509.ExtKeyUsageServerAuth, x509.ExtKeyUsageClientAuth}})
 		scalar, err := key.Bytes()
 		harness.Must(t, err)
-		d.watch("TLS key of "+name, string(scalar))
+		d.addSecret("TLS key of "+name, string(scalar))
 	}
 	s.Cluster = harness.NewCluster(t, s.s3, harness.Options{
 		TLS: true, Certificate: filepath.Join(s.ca.Dir, "door"), DrainDelay: "0s",
@@ -113,19 +113,19 @@ func newSecretsCluster(t *testing.T) *secretsCluster {
 	})
 	roots := x509.NewCertPool()
 	roots.AddCert(s.ca.Cert)
-	s.door = harness.NewClient("https://" + s.Nodes[0].Addr)
-	s.door.HTTP.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
-	s.door.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
+	s.client = harness.NewClient("https://" + s.Nodes[0].Addr)
+	s.client.HTTP.Transport = &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+	s.client.HTTP.CheckRedirect = func(*http.Request, []*http.Request) error { return http.ErrUseLastResponse }
 	return s
 }
 
-// typed runs a command on the first node until its output contains words. It retries because a busy machine may cause an
+// runUntilOutput runs a command on the first node until its output contains words. It retries because a busy machine may cause an
 // election.
-func (s *secretsCluster) typed(words string, args ...string) {
+func (s *secretsCluster) runUntilOutput(words string, args ...string) {
 	s.T.Helper()
 	n := s.Nodes[0]
 	harness.Eventually(s.T, time.Minute, fmt.Sprintf("pontoon %v to say %q", args, words), func() error {
-		out, err := s.net.command(append([]string{"REGISTRY_CONFIGURATION_PATH=" + n.ConfigFile, "DOCKER_CONFIG=" + s.ca.Dir}, n.Env...), args...)
+		out, err := s.detector.command(append([]string{"REGISTRY_CONFIGURATION_PATH=" + n.ConfigFile, "DOCKER_CONFIG=" + s.ca.Dir}, n.Env...), args...)
 		if !strings.Contains(out, words) || words == "" && err != nil {
 			return errors.Join(err, errors.New(out))
 		}
@@ -133,42 +133,42 @@ func (s *secretsCluster) typed(words string, args ...string) {
 	})
 }
 
-// spoilFiles corrupts each file that contains secrets and makes a running node reload it.
-func (s *secretsCluster) spoilFiles() {
+// corruptSecretFiles corrupts each file that contains secrets and makes a running node reload it.
+func (s *secretsCluster) corruptSecretFiles() {
 	n := s.Nodes[0]
 	for _, c := range []struct{ file, old, new, says string }{
 		{n.ConfigFile, "secretkey: ", "secretkey:", "unknown key"},
 		{s.SecretFile, "\n", "\nshort\n", "has 5 characters"},
 		{filepath.Join(s.ca.Dir, "door.key"), "-----END", "END", "PEM"},
 		{filepath.Join(s.ca.Dir, "node1.key"), "PRIVATE", "PUBLIC", "PUBLIC KEY"},
-		{s.users, "\n", "\nben:" + s.net.canary("password in place of a hash") + "\n", "plain text"},
+		{s.users, "\n", "\nben:" + s.detector.canary("password in place of a hash") + "\n", "plain text"},
 	} {
 		good, err := os.ReadFile(c.file)
 		harness.Must(s.T, err)
 		harness.ReplaceFile(s.T, c.file, string(bytes.ReplaceAll(good, []byte(c.old), []byte(c.new))))
 		n.Proc.Signal(syscall.SIGHUP)
 		harness.Eventually(s.T, time.Minute, "the node to read "+c.file, func() error {
-			s.ask(http.StatusOK, http.MethodGet, "/v2/", s.ann.BasicAuth(), "")
+			s.requestUntilStatus(http.StatusOK, http.MethodGet, "/v2/", s.ann.BasicAuth(), "")
 			return n.WaitForLog(s.T.Context(), 0, c.says, 100*time.Millisecond)
 		})
 		harness.ReplaceFile(s.T, c.file, string(good))
 	}
 }
 
-// askEverything runs the read-only commands and fetches every profile.
-func (s *secretsCluster) askEverything() {
+// runReadOnlyCommands runs the read-only commands and fetches every profile.
+func (s *secretsCluster) runReadOnlyCommands() {
 	saved := filepath.Join(s.LogDir, "saved.tar")
-	s.typed("", "snapshot", "save")
-	s.typed("", "snapshot", "save", saved)
-	s.net.keepFiles("saved snapshot", saved)
-	s.typed("secretkey", "config", "print")
+	s.runUntilOutput("", "snapshot", "save")
+	s.runUntilOutput("", "snapshot", "save", saved)
+	s.detector.addFiles("saved snapshot", saved)
+	s.runUntilOutput("secretkey", "config", "print")
 	for _, verb := range []string{
 		"config print", "config check", "status", "cluster members", "cluster trust", "gc status", "snapshot list", "snapshot inspect latest",
-		"access show", "access history", "user list", "robot list", "token list", "tag list " + leakyRepository,
+		"access show", "access history", "user list", "robot list", "token list", "tag list " + markerRepository,
 	} {
-		s.typed("", strings.Fields(verb+" -o json")...)
+		s.runUntilOutput("", strings.Fields(verb+" -o json")...)
 	}
-	s.typed("node3", "doctor", "-o", "json")
+	s.runUntilOutput("node3", "doctor", "-o", "json")
 	profiles := regexp.MustCompile(`href='(\w+)\?`).FindAllSubmatch(s.debug(s.Nodes[0], "/debug/pprof/"), -1)
 	for _, p := range profiles {
 		queries := []string{"", "?debug=1", "?debug=2"}
@@ -179,19 +179,19 @@ func (s *secretsCluster) askEverything() {
 			s.debug(s.Nodes[0], "/debug/pprof/"+string(p[1])+query)
 		}
 	}
-	s.lookAtNodes()
+	s.collectDebugOutput()
 }
 
-// readTheAudit runs the audit commands, and waits until the failed logins have reached standard output and the backups.
-func (s *secretsCluster) readTheAudit() {
-	s.typed("", "audit", "--who", s.robot.Password) // a search is recorded too
-	s.typed("tag.push", "audit")
-	s.typed("blob.pull", "audit", "-o", "json")
-	s.typed("", "audit", "verify")
+// readAuditLog runs the audit commands, and waits until the failed logins have reached standard output and the backups.
+func (s *secretsCluster) readAuditLog() {
+	s.runUntilOutput("", "audit", "--who", s.robot.Password) // a search is recorded too
+	s.runUntilOutput("tag.push", "audit")
+	s.runUntilOutput("blob.pull", "audit", "-o", "json")
+	s.runUntilOutput("", "audit", "verify")
 	harness.Must(s.T, s.Nodes[0].WaitForLog(s.T.Context(), 0, `"outcome":"refused"`, time.Minute))
 	harness.Eventually(s.T, time.Minute, "copies of the audit trail", func() error {
-		s.s3.handOver(s.net, "pontoon-audit/")
-		return s.net.has("bucket/pontoon-audit/", "user or password is wrong")
+		s.s3.addObjectsTo(s.detector, "pontoon-audit/")
+		return s.detector.has("bucket/pontoon-audit/", "user or password is wrong")
 	})
 }
 
@@ -200,32 +200,32 @@ func (s *secretsCluster) debug(n *harness.Node, path string) []byte {
 	defer r.HTTP.CloseIdleConnections()
 	a, err := r.Do(s.T.Context(), http.MethodGet, path, nil, nil)
 	harness.Must(s.T, err)
-	s.net.keep(path, a.Body)
+	s.detector.addOutput(path, a.Body)
 	return a.Body
 }
 
-func (s *secretsCluster) lookAtNodes() {
+func (s *secretsCluster) collectDebugOutput() {
 	for _, n := range s.Nodes {
 		for _, path := range []string{"/", "/livez", "/readyz", "/healthz", "/startupz", "/metrics", "/debug/health", "/debug/state", "/debug/vars"} {
 			s.debug(n, path)
 		}
-		s.net.keepFiles("command line", fmt.Sprintf("/proc/%d/cmdline", n.Proc.Cmd.Process.Pid))
+		s.detector.addFiles("command line", fmt.Sprintf("/proc/%d/cmdline", n.Proc.Cmd.Process.Pid))
 	}
 }
 
-func (s *secretsCluster) beRefusedByTheStore() {
+func (s *secretsCluster) provokeStoreRejections() {
 	s.s3.refuses.Store(true)
 	defer s.s3.refuses.Store(false)
 	n := s.Nodes[0]
 	harness.Eventually(s.T, time.Minute, "a push that the store refuses", func() error {
-		s.ask(0, http.MethodPost, s.image.UploadsPath()+"?digest="+harness.DigestOf([]byte("more")), s.ann.BasicAuth(), "more")
+		s.requestUntilStatus(0, http.MethodPost, s.image.UploadsPath()+"?digest="+harness.DigestOf([]byte("more")), s.ann.BasicAuth(), "more")
 		return n.WaitForLog(s.T.Context(), 0, "tattling", 100*time.Millisecond)
 	})
-	s.typed("tattling", "snapshot", "verify", "latest")
-	s.typed("tattling", "config", "check")
-	s.typed("tattling", "doctor")
-	s.typed("node1", "status")
-	s.lookAtNodes()
+	s.runUntilOutput("tattling", "snapshot", "verify", "latest")
+	s.runUntilOutput("tattling", "config", "check")
+	s.runUntilOutput("tattling", "doctor")
+	s.runUntilOutput("node1", "status")
+	s.collectDebugOutput()
 }
 
 // crash stops one node with an unrecovered panic, one with SIGQUIT, and one gracefully.

@@ -26,9 +26,9 @@ func TestTheNetworkItself(t *testing.T) {
 		return
 	}
 	w := newNetwork(t)
-	w.writes("with nothing wrong")
-	w.loseGossip()
-	w.loseANode()
+	w.expectWrites("with nothing wrong")
+	w.dropGossip()
+	w.partitionLeader()
 	w.moveANode()
 	w.swapTwoNodes()
 	w.end()
@@ -36,10 +36,10 @@ func TestTheNetworkItself(t *testing.T) {
 
 // network is a cluster in network namespaces, with writers that record every acknowledged tag.
 type network struct {
-	t       *testing.T
-	d       *harness.Cluster
-	s       *testnet.Network
-	pledges *ackedTags
+	t     *testing.T
+	d     *harness.Cluster
+	s     *testnet.Network
+	acked *ackedTags
 }
 
 func newNetwork(t *testing.T) *network {
@@ -66,8 +66,8 @@ func newNetwork(t *testing.T) *network {
 			w.configure()
 		},
 	})
-	w.pledges = newAckedTags(t)
-	w.pledges.reach(w.d.Nodes...)
+	w.acked = newAckedTags(t)
+	w.acked.setNodes(w.d.Nodes...)
 	return w
 }
 
@@ -93,21 +93,21 @@ func (w *network) configure() {
 	}
 }
 
-// writes verifies that 20 more writes are acknowledged within 45 seconds.
-func (w *network) writes(when string) {
+// expectWrites verifies that 20 more writes are acknowledged within 45 seconds.
+func (w *network) expectWrites(when string) {
 	w.t.Helper()
-	began, before := time.Now(), w.pledges.count.Load()
+	began, before := time.Now(), w.acked.count.Load()
 	harness.Eventually(w.t, 45*time.Second, "writes to go on "+when, func() error {
-		if n := w.pledges.count.Load() - before; n < 20 {
-			return fmt.Errorf("%d were acknowledged; the last that was not: %v", n, w.pledges.wrong.Load())
+		if n := w.acked.count.Load() - before; n < 20 {
+			return fmt.Errorf("%d were acknowledged; the last that was not: %v", n, w.acked.wrong.Load())
 		}
 		return nil
 	})
 	w.t.Logf("%s: 20 writes were acknowledged within %v", when, time.Since(began).Round(time.Millisecond))
 }
 
-// whole waits until every node is ready and the cluster can tolerate a failure.
-func (w *network) whole() {
+// waitHealthy waits until every node is ready and the cluster can tolerate a failure.
+func (w *network) waitHealthy() {
 	w.t.Helper()
 	for _, n := range w.d.Nodes {
 		n.WaitReady()
@@ -115,9 +115,9 @@ func (w *network) whole() {
 	w.d.WaitVoters()
 }
 
-// loseGossip drops half of all UDP datagrams, and then all datagrams to one node. No node may lose its vote or
+// dropGossip drops half of all UDP datagrams, and then all datagrams to one node. No node may lose its vote or
 // leadership, because Raft uses TCP and gossip falls back to TCP before it declares a member dead.
-func (w *network) loseGossip() {
+func (w *network) dropGossip() {
 	w.t.Helper()
 	began, leader := time.Now(), w.d.Leader(10*time.Second)
 	var heals []func() int
@@ -125,7 +125,7 @@ func (w *network) loseGossip() {
 		heals = append(heals, w.s.DropIncoming(n.Name, "-p", "udp", "-m", "statistic", "--mode", "random", "--probability", "0.5"))
 	}
 	harness.Sleep(w.t.Context(), 4*time.Second)
-	w.writes("with half of the datagrams lost")
+	w.expectWrites("with half of the datagrams lost")
 	lost := 0 // summed, because a single node may lose none by chance
 	for _, heal := range heals {
 		lost += heal()
@@ -136,19 +136,19 @@ func (w *network) loseGossip() {
 	deaf := w.d.Others(leader)[0]
 	heal := w.s.DropIncoming(deaf.Name, "-p", "udp")
 	harness.Sleep(w.t.Context(), 4*time.Second)
-	w.writes("with a node that hears no datagram")
+	w.expectWrites("with a node that hears no datagram")
 	if n := heal(); n == 0 {
 		w.t.Error("no datagram was lost: this shows nothing")
 	}
-	w.whole()
+	w.waitHealthy()
 	if leads, err := leader.Metric("pontoon_raft_leader"); (err != nil || leads != 1) && !harness.Stalls.ExcusesElection(w.t, began, "the lead was lost") {
 		w.t.Errorf("%s lost the lead by lost datagrams: %v, %v", leader.Name, leads, err)
 	}
 }
 
-// loseANode drops all packets between the leader and the other nodes in the kernel, so there are no resets, closes or
+// partitionLeader drops all packets between the leader and the other nodes in the kernel, so there are no resets, closes or
 // ACKs.
-func (w *network) loseANode() {
+func (w *network) partitionLeader() {
 	w.t.Helper()
 	leader := w.d.Leader(10 * time.Second)
 	var heals []func() int
@@ -163,14 +163,14 @@ func (w *network) loseANode() {
 		}
 		return fmt.Errorf("none does")
 	})
-	w.writes("with the leader cut off")
+	w.expectWrites("with the leader cut off")
 	for _, heal := range heals {
 		if n := heal(); n == 0 {
 			w.t.Error("no packet was lost: this shows nothing")
 		}
 	}
-	w.whole()
-	w.writes("with the leader back")
+	w.waitHealthy()
+	w.expectWrites("with the leader back")
 }
 
 // moveANode restarts a node at a new address while the others keep running.
@@ -185,9 +185,9 @@ func (w *network) moveANode() {
 		w.t.Fatalf("%s is where it was, at %s: this shows nothing", n.Name, was)
 	}
 	n.Start()
-	w.pledges.reach(w.d.Nodes...)
-	w.whole()
-	w.writes("with a node at another address")
+	w.acked.setNodes(w.d.Nodes...)
+	w.waitHealthy()
+	w.expectWrites("with a node at another address")
 }
 
 // swapTwoNodes restarts two nodes at each other's addresses. Peers must not mistake one for the other.
@@ -215,9 +215,9 @@ func (w *network) swapTwoNodes() {
 	}
 	a.Start()
 	b.Start()
-	w.pledges.reach(w.d.Nodes...)
-	w.whole()
-	w.writes("with two nodes at each other's addresses")
+	w.acked.setNodes(w.d.Nodes...)
+	w.waitHealthy()
+	w.expectWrites("with two nodes at each other's addresses")
 }
 
 // swapPorts swaps two nodes in the list and reconfigures them, because configure assigns ports by position.
@@ -239,7 +239,7 @@ func (w *network) swapPorts(a, b *harness.Node) {
 // end verifies that all nodes converge and have every acknowledged tag.
 func (w *network) end() {
 	w.t.Helper()
-	tags := w.pledges.end()
+	tags := w.acked.end()
 	w.d.WaitConverged()
 	for _, n := range w.d.Nodes {
 		r := harness.NewClient(n.URL())
@@ -250,7 +250,7 @@ func (w *network) end() {
 		}
 		r.HTTP.CloseIdleConnections()
 	}
-	w.t.Logf("%d writes were acknowledged and %d not; every node has all that were", len(tags), w.pledges.failed.Load())
+	w.t.Logf("%d writes were acknowledged and %d not; every node has all that were", len(tags), w.acked.failed.Load())
 	if len(tags) == 0 {
 		w.t.Error("nothing was acknowledged")
 	}
@@ -286,8 +286,8 @@ func newAckedTags(t *testing.T) *ackedTags {
 	return p
 }
 
-// reach sets the nodes that the writers use.
-func (p *ackedTags) reach(nodes ...*harness.Node) {
+// setNodes sets the nodes that the writers use.
+func (p *ackedTags) setNodes(nodes ...*harness.Node) {
 	var urls []string
 	for _, n := range nodes {
 		urls = append(urls, n.URL())

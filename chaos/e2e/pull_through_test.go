@@ -19,15 +19,15 @@ func TestAnEdgeServesWhileCutOff(t *testing.T) {
 	centre := harness.NewCluster(t, harness.NewDirectory(t), alone).Nodes[0]
 	alone.ExtraYAML = fmt.Sprintf("proxy: {remoteurl: %q, allow: ['prod/**']}\n", centre.URL())
 	edge := harness.NewCluster(t, harness.NewDirectory(t), alone).Nodes[0]
-	door := harness.NewClient(edge.URL())
+	client := harness.NewClient(edge.URL())
 	for _, tag := range []string{"pulled", "unpulled"} {
 		harness.Must(t, harness.PushSmall(ctx, harness.NewClient(centre.URL()), "prod/app", tag))
 	}
 	var digest string
-	harness.Eventually(t, time.Minute, "a first pull", func() (err error) { digest, err = door.PullImage(ctx, "prod/app", "pulled"); return err })
+	harness.Eventually(t, time.Minute, "a first pull", func() (err error) { digest, err = client.PullImage(ctx, "prod/app", "pulled"); return err })
 	harness.WaitCached(t, edge, "prod/app", harness.DigestOf(harness.RandomBytes("prod/apppulled", 4<<10)))
 	harness.WaitCached(t, edge, "prod/app", harness.DigestOf([]byte(`{"tag":"pulled"}`)))
-	harness.Must(t, door.Check(ctx, http.StatusForbidden, http.MethodPost, "/v2/prod/app/blobs/uploads/"))
+	harness.Must(t, client.Check(ctx, http.StatusForbidden, http.MethodPost, "/v2/prod/app/blobs/uploads/"))
 	restart := func(env ...string) {
 		edge.Proc.Kill()
 		edge.Env = append(edge.Env, env...)
@@ -37,27 +37,27 @@ func TestAnEdgeServesWhileCutOff(t *testing.T) {
 
 	centre.Proc.Pause() // like a broken link, a paused process does not refuse connections
 	restart()
-	_, err := door.PullImage(ctx, "prod/app", digest)
+	_, err := client.PullImage(ctx, "prod/app", digest)
 	harness.Must(t, err)
-	a, err := door.Expect(ctx, http.StatusOK, http.MethodGet, "/v2/prod/app/manifests/pulled", nil, nil)
+	a, err := client.Expect(ctx, http.StatusOK, http.MethodGet, "/v2/prod/app/manifests/pulled", nil, nil)
 	if harness.Must(t, err); a.Header.Get("Age") == "" || !strings.Contains(a.Header.Get("Warning"), "Stale") {
 		t.Errorf("an unconfirmed tag is not marked: %v", a.Header)
 	}
 	centre.Proc.Kill()
-	a, err = door.Expect(ctx, http.StatusOK, http.MethodGet, "/v2/prod/app/tags/list", nil, nil)
+	a, err = client.Expect(ctx, http.StatusOK, http.MethodGet, "/v2/prod/app/tags/list", nil, nil)
 	if harness.Must(t, err); !bytes.Contains(a.Body, []byte(`["pulled"]`)) || a.Header.Get("Warning") == "" {
 		t.Errorf("the list: %s %v", a.Body, a.Header)
 	}
-	harness.Must(t, door.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/prod/app/manifests/unpulled"))
+	harness.Must(t, client.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/prod/app/manifests/unpulled"))
 
 	restart("REGISTRY_PROXY_STALE=1s", "REGISTRY_PROXY_TTL=1s")
 	harness.Eventually(t, time.Minute, "the tag to be too old", func() error {
-		return door.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/prod/app/manifests/pulled")
+		return client.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/prod/app/manifests/pulled")
 	})
-	_, err = door.PullImage(ctx, "prod/app", digest)
+	_, err = client.PullImage(ctx, "prod/app", digest)
 	harness.Must(t, err)
 
 	centre.Start()
 	centre.WaitReady()
-	harness.Eventually(t, time.Minute, "the centre to be asked again", func() error { _, err := door.PullImage(ctx, "prod/app", "unpulled"); return err })
+	harness.Eventually(t, time.Minute, "the centre to be asked again", func() error { _, err := client.PullImage(ctx, "prod/app", "unpulled"); return err })
 }

@@ -13,8 +13,8 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// rollers is the number of writers, and of readers, during a rolling restart.
-const rollers = 16
+// rollingClients is the number of writers, and of readers, during a rolling restart.
+const rollingClients = 16
 
 // TestRollingRestartFailsNoRequest restarts each node in turn, as an upgrade does, while clients push and pull through
 // the balancer without retries. Half of them reuse connections. No request may fail. One upload outlasts
@@ -40,10 +40,10 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 	defer stop()
 	var group sync.WaitGroup
 	var done, failed atomic.Int64
-	for n := range 2 * rollers {
-		r := &roller{id: n, repo: repo, layer: layer, fixed: harness.DigestOf(fixed), caller: &caller{addr: d.BalancerAddr, keep: n%2 == 0}}
+	for n := range 2 * rollingClients {
+		r := &rollingClient{id: n, repo: repo, layer: layer, fixed: harness.DigestOf(fixed), caller: &caller{addr: d.BalancerAddr, keep: n%2 == 0}}
 		work := r.read
-		if n < rollers {
+		if n < rollingClients {
 			work = r.write
 		}
 		group.Go(func() {
@@ -83,8 +83,8 @@ func TestRollingRestartFailsNoRequest(t *testing.T) {
 	d.WaitConverged()
 }
 
-// roller is one client of the rolling restart test.
-type roller struct {
+// rollingClient is one client of the rolling restart test.
+type rollingClient struct {
 	id     int
 	repo   string
 	layer  []byte
@@ -93,7 +93,7 @@ type roller struct {
 }
 
 // write pushes a manifest with a unique tag and reads it back. Every fourth push includes a new layer.
-func (r *roller) write(ctx context.Context, i int) error {
+func (r *rollingClient) write(ctx context.Context, i int) error {
 	tag := fmt.Sprintf("r%02d-%05d", r.id, i)
 	config := harness.Describe(harness.MediaConfig, r.layer)
 	if i%4 == 0 {
@@ -116,7 +116,7 @@ func (r *roller) write(ctx context.Context, i int) error {
 }
 
 // read pulls the fixed image.
-func (r *roller) read(ctx context.Context, _ int) error {
+func (r *rollingClient) read(ctx context.Context, _ int) error {
 	a, err := r.caller.want(ctx, http.StatusOK, http.MethodGet, "/v2/"+r.repo+"/manifests/fixed", http.Header{"Accept": {harness.MediaManifest}}, nil)
 	if err != nil {
 		return err

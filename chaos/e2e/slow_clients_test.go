@@ -21,7 +21,7 @@ func TestSlowClientsDoNotStarveOthers(t *testing.T) {
 	t.Parallel()
 	const readers, writers = 64, 150
 	b := harness.NewBucket(t)
-	d := harness.NewCluster(t, &tuned{b, "    memory: 8MiB\n    maxcalls: 4"}, harness.Options{IdleBody: "10m"})
+	d := harness.NewCluster(t, &storeWithSettings{b, "    memory: 8MiB\n    maxcalls: 4"}, harness.Options{IdleBody: "10m"})
 	const repo = "chaos/slow"
 	n := d.Nodes[0]
 	big := harness.RandomBytes("slow readers", 24<<20)

@@ -32,7 +32,7 @@ type outage struct {
 func newOutage(t *testing.T, extra string) *outage {
 	t.Helper()
 	o := &outage{t: t, b: harness.NewBucket(t), repo: "chaos/outage", layer: harness.RandomBytes("outage", 400_000)}
-	o.d = harness.NewCluster(t, &tuned{o.b, extra}, harness.Options{})
+	o.d = harness.NewCluster(t, &storeWithSettings{o.b, extra}, harness.Options{})
 	o.node, o.digest = o.d.Nodes[0], harness.DigestOf(o.layer)
 	if err := harness.NewClient(o.d.URL()).PushBlob(t.Context(), o.repo, o.layer); err != nil {
 		t.Fatal(err)
@@ -44,13 +44,15 @@ func newOutage(t *testing.T, extra string) *outage {
 	return o
 }
 
-// tuned is a store with additional settings.
-type tuned struct {
+// storeWithSettings is a store with additional settings.
+type storeWithSettings struct {
 	harness.Store
 	extra string
 }
 
-func (s *tuned) YAML() string { return strings.TrimRight(s.Store.YAML(), "\n") + "\n" + s.extra }
+func (s *storeWithSettings) YAML() string {
+	return strings.TrimRight(s.Store.YAML(), "\n") + "\n" + s.extra
+}
 
 // get requests the layer from one node.
 func (o *outage) get(n *harness.Node) (harness.Response, time.Duration, error) {
@@ -86,9 +88,9 @@ func (o *outage) metadata(n *harness.Node) {
 	}
 }
 
-// opens requests the layer concurrently until the node's circuit breaker opens. Every response must be a 503 with
+// expectBreakerOpens requests the layer concurrently until the node's circuit breaker opens. Every response must be a 503 with
 // Retry-After.
-func (o *outage) opens(n *harness.Node, within time.Duration) {
+func (o *outage) expectBreakerOpens(n *harness.Node, within time.Duration) {
 	o.t.Helper()
 	ctx, cancel := context.WithTimeout(o.t.Context(), within)
 	defer cancel()
@@ -114,9 +116,9 @@ func (o *outage) opens(n *harness.Node, within time.Duration) {
 	}
 }
 
-// refuses verifies that an open circuit breaker fails fast. Most requests must be quick, because only one every three
+// expectFailFast verifies that an open circuit breaker fails fast. Most requests must be quick, because only one every three
 // seconds probes the store.
-func (o *outage) refuses(n *harness.Node) {
+func (o *outage) expectFailFast(n *harness.Node) {
 	o.t.Helper()
 	quick := 0
 	for range 20 {
@@ -143,8 +145,8 @@ func (o *outage) refuses(n *harness.Node) {
 	})
 }
 
-// recovers waits until a node serves the layer again.
-func (o *outage) recovers(n *harness.Node) {
+// waitRecovered waits until a node serves the layer again.
+func (o *outage) waitRecovered(n *harness.Node) {
 	o.t.Helper()
 	began := time.Now()
 	harness.Eventually(o.t, 20*time.Second, n.Name+" to serve layers again", func() error {
@@ -180,9 +182,9 @@ func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
 			o.t = t
 			o.node.Proc.ResetPeakMemory()
 			ends[how].take()
-			o.opens(o.node, time.Minute)
-			o.refuses(o.node)
-			o.pushesAreRefused(o.node)
+			o.expectBreakerOpens(o.node, time.Minute)
+			o.expectFailFast(o.node)
+			o.expectPushesRejected(o.node)
 			for _, n := range o.d.Nodes {
 				o.metadata(n)
 			}
@@ -192,9 +194,9 @@ func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
 				t.Errorf("%d MiB were used without a store", peak>>20)
 			}
 			ends[how].give()
-			o.recovers(o.node)
+			o.waitRecovered(o.node)
 			for _, n := range o.d.Nodes {
-				o.recovers(n)
+				o.waitRecovered(n)
 			}
 		})
 	}
@@ -211,8 +213,8 @@ func TestADeadStoreIsAQuick503ForLayersOnly(t *testing.T) {
 	o.d.WaitConverged()
 }
 
-// pushesAreRefused pushes many large layers at once while the store is down. None may succeed or hang.
-func (o *outage) pushesAreRefused(n *harness.Node) {
+// expectPushesRejected pushes many large layers at once while the store is down. None may succeed or hang.
+func (o *outage) expectPushesRejected(n *harness.Node) {
 	o.t.Helper()
 	content := harness.RandomBytes("refused", 12<<20)
 	var group sync.WaitGroup
@@ -267,8 +269,8 @@ func TestASlowStoreIsUsedAllTheSame(t *testing.T) {
 	}
 }
 
-// flip changes one bit of a file. The store has a checksum for single-part layers, so the change is detectable.
-func flip(file string) error {
+// flipBit changes one bit of a file. The store has a checksum for single-part layers, so the change is detectable.
+func flipBit(file string) error {
 	content, err := os.ReadFile(file)
 	if err == nil {
 		content[len(content)/2] ^= 1
@@ -292,7 +294,7 @@ func TestALostLayerIsHealedByTheNextPush(t *testing.T) {
 		"deleted":   os.Remove,
 		"truncated": func(f string) error { return os.Truncate(f, 1000) },
 		"emptied":   func(f string) error { return os.Truncate(f, 0) },
-		"flipped":   flip,
+		"flipped":   flipBit,
 	}
 	i := 0
 	for how, do := range damage {
@@ -384,7 +386,7 @@ func TestAStoreThatCannotTellLosesNothing(t *testing.T) {
 	o.b.Server.Kill()
 	o.b.Server = harness.StartProcess(t, logs, "versitygw", nil, program, right...)
 	for _, n := range o.d.Nodes {
-		o.recovers(n)
+		o.waitRecovered(n)
 		if lost, err := n.Metric("pontoon_blobs_lost_total"); err != nil || lost != 0 {
 			t.Errorf("%s marked %v lost, %v", n.Name, lost, err)
 		}

@@ -50,12 +50,12 @@ func TestOneNodeOrdersTheCertificateAndAllServeIt(t *testing.T) {
 		s := runbook.WithPebble(plain, 90*24*time.Hour)
 		s.StartPebble()
 		s.Start()
-		restoreWithAnotherName(s, loseAllNodes(s, loseTheLeader(s, s.WaitForCertificate(nil, s.Hosts...))))
+		restoreWithAnotherName(s, killAllNodes(s, killLeaderDuringValidation(s, s.WaitForCertificate(nil, s.Hosts...))))
 	})
 }
 
-// loseTheLeader kills the leader while the CA's validation requests are stalled in the balancer.
-func loseTheLeader(s *runbook.ACMESite, former *x509.Certificate) *x509.Certificate {
+// killLeaderDuringValidation kills the leader while the CA's validation requests are stalled in the balancer.
+func killLeaderDuringValidation(s *runbook.ACMESite, former *x509.Certificate) *x509.Certificate {
 	leader, others := s.Leader()
 	s.Front.MustRun("systemctl stop pebble") // so that it forgets the earlier validation
 	s.StartPebble()
@@ -75,9 +75,9 @@ func loseTheLeader(s *runbook.ACMESite, former *x509.Certificate) *x509.Certific
 	return s.WaitForCertificate(former, s.Hosts...)
 }
 
-// loseAllNodes kills the nodes as soon as they serve a certificate, and verifies that each serves it again when started
+// killAllNodes kills the nodes as soon as they serve a certificate, and verifies that each serves it again when started
 // alone, without the CA.
-func loseAllNodes(s *runbook.ACMESite, stored *x509.Certificate) *x509.Certificate {
+func killAllNodes(s *runbook.ACMESite, stored *x509.Certificate) *x509.Certificate {
 	s.Front.MustRun("systemctl stop pebble")
 	for _, h := range s.Hosts {
 		h.Crash()

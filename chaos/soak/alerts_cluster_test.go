@@ -63,9 +63,9 @@ func newMonitored(t *testing.T) *monitored {
 		directory: slapd.Start(t, slapd.Person("ann")), issuer: fakes.NewIssuers(t)}
 	w.s3 = proxy.NewS3(proxy.S3Config{Target: strings.TrimPrefix(w.bucket.Endpoint, "http://")})
 	t.Cleanup(func() { w.s3.Close() })
-	door, err := w.s3.Door("nodes")
+	proxyAddr, err := w.s3.Door("nodes")
 	harness.Must(t, err)
-	w.bucket.Endpoint = "http://" + door
+	w.bucket.Endpoint = "http://" + proxyAddr
 	w.makeAuthority()
 	w.serveSyslog()
 	w.publishKeys()

@@ -19,8 +19,8 @@ import (
 
 var screenshot = flag.String("screenshot", "", "absolute path of a PNG file that gets the picture of the dashboard")
 
-// dashboardShowsIt checks the text of the rendered panels. A legend line has a series' name, maximum and last value.
-func (w *monitored) dashboardShowsIt() {
+// checkDashboard checks the text of the rendered panels. A legend line has a series' name, maximum and last value.
+func (w *monitored) checkDashboard() {
 	panels := renderDashboard(w.Prometheus)
 	want := map[string][]string{
 		"Alerts firing":                 {`^0$`},
@@ -39,7 +39,7 @@ func (w *monitored) dashboardShowsIt() {
 		"Lag":                           {`backups [.\d]+ min [.\d]+ m?s`, `webhooks [.\d]+ min 0 ms`, `audit log [.\d]+ min [.\d]+ m?s`},
 	}
 	for _, r := range promtest.ShippedAlerts(w.T) {
-		if !promtest.IsPolicyAlert(r) && !uncaused[r.Alert] {
+		if !promtest.IsPolicyAlert(r) && !untriggeredAlerts[r.Alert] {
 			want["Alerts"] = append(want["Alerts"], r.Alert+" "+r.Labels["severity"])
 		}
 	}

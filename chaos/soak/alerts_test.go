@@ -26,30 +26,30 @@ import (
 func TestEveryAlertFiresByItsCauseAndClears(t *testing.T) {
 	t.Parallel()
 	w := newMonitored(t)
-	w.largeLayersAlarmNobody()
+	w.checkLargeLayersFireNoAlert()
 	w.recordsAreLost()
-	w.anUpstreamLimits()
+	w.causeUpstreamRateLimit()
 	mendWebhooks, mendFeeds := w.webhooksFail(), w.feedsStall()
-	w.spaceAndLoginsGoWrong()
-	w.storeGoesWrong()
+	w.causeSpaceAndLoginAlerts()
+	w.causeStoreAlerts()
 	mendFeeds()
 	mendWebhooks()
 	w.WaitCleared() // before a restart could clear an alert
 	w.nodesFail()
 	w.WaitCleared()
 	for _, r := range promtest.ShippedAlerts(t) {
-		if name := promtest.AlertName(r.Alert, r.Labels["severity"]); uncaused[r.Alert] {
+		if name := promtest.AlertName(r.Alert, r.Labels["severity"]); untriggeredAlerts[r.Alert] {
 			t.Logf("NOT RUN: no cause for %s is built here; only promtool tries its rule", name)
 		} else if !w.Fired[name] && !promtest.IsPolicyAlert(r) {
 			t.Errorf("this test has no cause for %s", name)
 		}
 	}
-	w.dashboardShowsIt()
+	w.checkDashboard()
 }
 
-// largeLayersAlarmNobody verifies that no alert fires when pulls of a large layer take over a second each, for longer
+// checkLargeLayersFireNoAlert verifies that no alert fires when pulls of a large layer take over a second each, for longer
 // than any alert's pending period.
-func (w *monitored) largeLayersAlarmNobody() {
+func (w *monitored) checkLargeLayersFireNoAlert() {
 	r, digest := w.olga(), w.push("models/large", "v1", 24*harness.MiB)
 	w.WaitForResult(fmt.Sprintf(`histogram_quantile(0.05, rate(registry_http_request_duration_seconds_bucket{handler="blob"}[10s])) > 0.5
 		and on () vector(time()) > %d unless on () last_over_time(ALERTS{alertstate="firing"}[10s])`, time.Now().Add(promtest.MaxPending).Unix()+2), func() {
@@ -120,7 +120,7 @@ func (w *monitored) feedsStall() (repair func()) {
 	}
 }
 
-func (w *monitored) spaceAndLoginsGoWrong() {
+func (w *monitored) causeSpaceAndLoginAlerts() {
 	first, disk := w.nodes[0], filepath.Join(w.cluster.DataDir, w.follower().Name)
 	ann := harness.Account{Name: "ann", Password: "ann-password"}
 	w.logIn(ann)
@@ -192,7 +192,7 @@ func (w *monitored) recordsAreLost() {
 	})
 }
 
-func (w *monitored) storeGoesWrong() {
+func (w *monitored) causeStoreAlerts() {
 	digest, lost := w.push("web/site", "v1", 300<<10), w.push("web/site", "v2", 212<<10)
 	pull := func() { w.olga().PullBlob(w.T.Context(), "web/site", digest) }
 	w.Expect("LayerLost!")
@@ -251,9 +251,9 @@ func (w *monitored) nodesFail() {
 	w.WaitForResult("sum(pontoon_failure_tolerance) == 3 and count(min_over_time(pontoon_task_due[10s]) == 0) == 9 unless on () ALERTS")
 }
 
-// uncaused lists the alerts that this test does not trigger, because they need an imported store, another cluster secret,
-// a restore or a scanner.
-var uncaused = map[string]bool{
+// untriggeredAlerts lists the alerts that this test does not trigger, because they need an imported store, another cluster
+// secret, a restore or a scanner.
+var untriggeredAlerts = map[string]bool{
 	"PontoonOldStoreUnreadable": true, "PontoonOldStoreStuck": true, "PontoonAdoptedLayersLost": true,
 	"PontoonRemoteLocked": true, "PontoonPausedSinceRestore": true,
 	"PontoonScannerDegraded": true, "PontoonScansFail": true, "PontoonVEXUnreadable": true,
@@ -282,9 +282,9 @@ func (w *monitored) mirrorsFail(asMaker func(args ...string)) (repair func()) {
 	}
 }
 
-// anUpstreamLimits triggers the alert for a rate-limited upstream. Clients get 429, which does not count as a server
+// causeUpstreamRateLimit triggers the alert for a rate-limited upstream. Clients get 429, which does not count as a server
 // error.
-func (w *monitored) anUpstreamLimits() {
+func (w *monitored) causeUpstreamRateLimit() {
 	upstream := httptest.NewServer(http.HandlerFunc(func(rw http.ResponseWriter, _ *http.Request) { rw.WriteHeader(http.StatusTooManyRequests) }))
 	defer upstream.Close()
 	w.nodes[0].MustCLI("remote", "add", "limited", upstream.URL)

@@ -45,7 +45,7 @@ storage: {delete: {enabled: true}, filesystem: {rootdirectory: %q}}
 	for who, addr := range map[string]string{"/ours": g.Nodes[0].Addr, "/theirs": old} {
 		r := harness.NewClient("http://" + addr).WithAuth(harness.User("ann").BasicAuth())
 		harness.Eventually(t, time.Minute, who+" to serve", func() error { return r.Check(t.Context(), http.StatusOK, http.MethodGet, "/v2/") })
-		doWhatIsNotified(t, r, func(tag string) {
+		triggerNotifications(t, r, func(tag string) {
 			harness.Must(t, harness.PushSmall(t.Context(), r, "mark", tag))
 			_, err := r.Expect(t.Context(), http.StatusOK, http.MethodGet, "/v2/mark/manifests/"+tag, http.Header{"Accept": {harness.MediaManifest}}, nil)
 			harness.Must(t, err)
@@ -68,9 +68,9 @@ storage: {delete: {enabled: true}, filesystem: {rootdirectory: %q}}
 	}
 }
 
-// doWhatIsNotified sends the requests that cause notifications. It calls settle wherever all notifications must have been
+// triggerNotifications sends the requests that cause notifications. It calls settle wherever all notifications must have been
 // delivered.
-func doWhatIsNotified(t *testing.T, r *harness.Client, settle func(tag string)) {
+func triggerNotifications(t *testing.T, r *harness.Client, settle func(tag string)) {
 	ctx, layer, config := t.Context(), harness.RandomBytes("layer", 1000), []byte("{}")
 	image := harness.Manifest{MediaType: harness.MediaManifest, Config: new(harness.Describe(harness.MediaConfig, config)), Layers: []harness.Descriptor{harness.Describe(harness.MediaLayer, layer)}}.Encode()
 	index := harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{harness.Describe(harness.MediaManifest, image)}}.Encode()
@@ -94,17 +94,17 @@ func doWhatIsNotified(t *testing.T, r *harness.Client, settle func(tag string)) 
 	settle("deleted")
 }
 
-var ownToEachEvent = regexp.MustCompile(`"(id|timestamp|instanceID|addr)":"[^"]+"`)
+var perEventFields = regexp.MustCompile(`"(id|timestamp|instanceID|addr)":"[^"]+"`)
 
 // envelopes normalizes the notification envelopes and counts each distinct one.
-func envelopes(t *testing.T, letters []fakes.Delivery, addr string) map[string]int {
+func envelopes(t *testing.T, deliveries []fakes.Delivery, addr string) map[string]int {
 	counts := map[string]int{}
-	for _, l := range letters {
+	for _, l := range deliveries {
 		var e any
 		harness.Must(t, json.Unmarshal([]byte(strings.ReplaceAll(l.Body, addr, "HOST")), &e))
 		text, _ := json.Marshal(e)
 		mediaType := strings.Replace(l.Header.Get("Content-Type"), ".v1+", ".v2+", 1) // distribution 3 renamed the media type
-		counts[fmt.Sprint(mediaType, l.Header["Authorization"], ownToEachEvent.ReplaceAllString(string(text), "$1"))]++
+		counts[fmt.Sprint(mediaType, l.Header["Authorization"], perEventFields.ReplaceAllString(string(text), "$1"))]++
 	}
 	return counts
 }

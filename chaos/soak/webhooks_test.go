@@ -65,8 +65,8 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 	extra := m.Block("egress:") + m.Block("notifications:") + "  patience: 1s\n"
 	g := harness.NewAuthCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: extra, Env: []string{"REGISTRY_ADMIN_ALLOW=127.0.0.0/8"}}, "ann")
 	g.MustApplyRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`)
-	door := harness.NewClient(g.URL()).WithAuth(harness.User("ann").BasicAuth())
-	harness.Eventually(t, time.Minute, "a first push", func() error { return harness.PushSmall(t.Context(), door, "other/app", "first") })
+	client := harness.NewClient(g.URL()).WithAuth(harness.User("ann").BasicAuth())
+	harness.Eventually(t, time.Minute, "a first push", func() error { return harness.PushSmall(t.Context(), client, "other/app", "first") })
 	m.Save("config.json", fmt.Sprintf(`{"auths":{%q:{"auth":%q}}}`, g.BalancerAddr, strings.TrimPrefix(harness.User("ann").BasicAuth(), "Basic ")))
 	m.Save("token", "CANARY\r\n")
 	m.Export("DOCKER_CONFIG=" + m.Shell.Home)
@@ -75,7 +75,7 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 	follower := harness.StartProcess(t, g.LogDir, "feed", m.Shell.Env, harness.Binary(t), "--registry", g.URL(), "events", "--follow", "--after", "0", "-o", "json")
 
 	flapping.Store(true)
-	acknowledged := pushWhile(t, door, func() {
+	acknowledged := pushWhile(t, client, func() {
 		every := time.Tick(20 * time.Second)
 		for range kills {
 			<-every
@@ -87,7 +87,7 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 		}
 	})
 	flapping.Store(false)
-	harness.Eventually(t, time.Minute, "a last push", func() error { return harness.PushSmall(t.Context(), door, "team/a", "last") })
+	harness.Eventually(t, time.Minute, "a last push", func() error { return harness.PushSmall(t.Context(), client, "team/a", "last") })
 
 	truth := harness.ParseEvents(g.Nodes[0].MustCLI("events", "-o", "json"))
 	for _, tag := range acknowledged {
@@ -122,14 +122,14 @@ func TestWebhooksLoseNothingWhileLeadersDie(t *testing.T) {
 }
 
 // pushWhile pushes new tags to four repositories until fn returns, and returns the acknowledged tags.
-func pushWhile(t *testing.T, door *harness.Client, fn func()) (acknowledged []string) {
+func pushWhile(t *testing.T, client *harness.Client, fn func()) (acknowledged []string) {
 	var mu sync.Mutex
 	var pushers sync.WaitGroup
 	ctx, stop := context.WithCancel(t.Context())
 	for _, repo := range []string{"team/a", "team/b", "team/c", "other/app"} {
 		pushers.Go(func() {
 			for i := 0; ctx.Err() == nil; i++ {
-				if tag := fmt.Sprint("v", i); harness.PushSmall(t.Context(), door, repo, tag) == nil {
+				if tag := fmt.Sprint("v", i); harness.PushSmall(t.Context(), client, repo, tag) == nil {
 					mu.Lock()
 					acknowledged = append(acknowledged, repo+":"+tag)
 					mu.Unlock()

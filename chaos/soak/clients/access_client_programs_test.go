@@ -86,10 +86,10 @@ func (k *commandRunner) layouts(login, push, pull string) loginClient {
 			return k.do(strings.Fields(strings.NewReplacer("DIR", l.Dir, "REMOTE", remote).Replace(line))...)
 		}
 	}
-	return k.mover(k.login(login), command(push), command(pull))
+	return k.layoutClient(k.login(login), command(push), command(pull))
 }
 
-func (k *commandRunner) mover(login func(string, harness.Account) error, push, pull func(l *clienttools.Layout, remote string) error) loginClient {
+func (k *commandRunner) layoutClient(login func(string, harness.Account) error, push, pull func(l *clienttools.Layout, remote string) error) loginClient {
 	move := func(l *clienttools.Layout, by func(*clienttools.Layout, string) error, remote string) (string, error) {
 		defer l.Remove()
 		if err := by(l, remote); err != nil {
@@ -120,7 +120,7 @@ func (k *commandRunner) containerd(c clienttools.Ctr) loginClient {
 		}
 		return reference
 	}
-	return k.mover(func(host string, who harness.Account) error {
+	return k.layoutClient(func(host string, who harness.Account) error {
 		flags[host] = []string{"--user", who.Name + ":" + who.Password}
 		return nil
 	}, func(l *clienttools.Layout, remote string) error {

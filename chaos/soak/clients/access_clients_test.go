@@ -52,14 +52,14 @@ func TestClientsLogInAndAreRefusedAsRulesSay(t *testing.T) {
 		harness.Must(t, c.known.login(s.BalancerAddr, s.Nodes[1].RotateRobot(name+"-ci")))
 		harness.Must(t, c.known.login(s.SplitterAddr, harness.User(name)))
 		c.round()
-		c.crossedNodes()
+		c.expectTokenUsedOnOtherNode()
 		all = append(all, c)
 	}
 
 	fresh := disruptCluster(t, s, all)
 	var refusals sync.WaitGroup
 	for _, c := range all {
-		refusals.Go(func() { c.isRefused(hidden) })
+		refusals.Go(func() { c.expectDenied(hidden) })
 	}
 	refusals.Wait()
 
@@ -146,8 +146,8 @@ type clientUnderTest struct {
 	repeated         atomic.Bool
 }
 
-// unanswered matches client errors that mean that a node or leader was unavailable, as opposed to a denial.
-var unanswered = regexp.MustCompile(clienttools.BrokenConnectionPattern.String() + `|\b50[23]\b|(?i:unavailable|bad gateway)`)
+// unavailablePattern matches client errors that mean that a node or leader was unavailable, as opposed to a denial.
+var unavailablePattern = regexp.MustCompile(clienttools.BrokenConnectionPattern.String() + `|\b50[23]\b|(?i:unavailable|bad gateway)`)
 
 // round pushes and pulls one image through each balancer. One of the two, alternately, is public and is pulled
 // anonymously.
@@ -173,12 +173,12 @@ func (c *clientUnderTest) succeeds(move func(string) (string, error), remote str
 			harness.Sleep(c.t.Context(), time.Second) // wait for an election
 		}
 		return err
-	}, func(err error) bool { return unanswered.MatchString(err.Error()) })
+	}, func(err error) bool { return unavailablePattern.MatchString(err.Error()) })
 	return content
 }
 
-// crossedNodes verifies in the access logs that the splitter made the client use one node's token on another node.
-func (c *clientUnderTest) crossedNodes() {
+// expectTokenUsedOnOtherNode verifies in the access logs that the splitter made the client use one node's token on another node.
+func (c *clientUnderTest) expectTokenUsedOnOtherNode() {
 	harness.Eventually(c.t, 10*time.Second, c.name+" to have used a token of one node on another", func() error {
 		given, _ := countServed(c.venue.Nodes[0], "user:"+c.name)
 		own, used := countServed(c.venue.Nodes[2], "user:"+c.name)
@@ -189,9 +189,9 @@ func (c *clientUnderTest) crossedNodes() {
 	})
 }
 
-// isRefused provokes each kind of denial, and checks that the client prints the registry's reason or its known
+// expectDenied provokes each kind of denial, and checks that the client prints the registry's reason or its known
 // substitute.
-func (c *clientUnderTest) isRefused(hidden harness.TinyImage) {
+func (c *clientUnderTest) expectDenied(hidden harness.TinyImage) {
 	host := c.venue.BalancerAddr
 	own, foreign := host+"/team/"+c.name, host+"/"+hidden.Repo+":"+hidden.Tag
 	release := c.succeeds(c.known.push, own+":1.0.0")
@@ -216,7 +216,7 @@ func (c *clientUnderTest) isRefused(hidden harness.TinyImage) {
 	} {
 		_, err := r.move(r.remote)
 		c.t.Logf("%s, %s: %v", c.name, r.what, err)
-		instead, terse := ownWords[c.name][r.what]
+		instead, terse := clientErrorTexts[c.name][r.what]
 		if said := fmt.Sprint(err); !strings.Contains(said, r.reason) && (!terse || !strings.Contains(said, instead)) {
 			c.t.Errorf("%s, %s: want a refusal that says %q %s", c.name, r.what, r.reason, instead)
 		}
@@ -227,9 +227,9 @@ func (c *clientUnderTest) isRefused(hidden harness.TinyImage) {
 	c.t.Logf("%s: %d rounds", c.name, c.rounds.Load())
 }
 
-// ownWords holds the messages that clients print instead of the registry's reason, because they discard it or because the
+// clientErrorTexts holds the messages that clients print instead of the registry's reason, because they discard it or because the
 // denied request was a HEAD, which has no body.
-var ownWords = map[string]map[string]string{
+var clientErrorTexts = map[string]map[string]string{
 	"docker": {"no login": "pull access denied", "no login to push": "requested access to the resource is denied"},
 	"podman": {"wrong password": "invalid username/password", "no right to push": "Forbidden"},
 	"skopeo": {"wrong password": "invalid username/password", "no right to push": "Forbidden"},

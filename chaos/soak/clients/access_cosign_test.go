@@ -41,23 +41,23 @@ func TestClientsSignWhatTheyMayTag(t *testing.T) {
 			harness.Must(t, c.Verify(ctx, name(image), c.PublicKeyFile, bundle))
 		}
 	}
-	isRefused := func(c clienttools.Cosign, image harness.TinyImage, reason string) {
+	expectDenied := func(c clienttools.Cosign, image harness.TinyImage, reason string) {
 		err := c.Sign(ctx, name(image), false)
 		t.Logf("signing %s: %v", image.Tag, err)
 		if !strings.Contains(fmt.Sprint(err), reason) || c.Verify(ctx, name(image), c.PublicKeyFile, false) == nil {
 			t.Errorf("signing %s: want no signature, and a refusal that says %q", image.Tag, reason)
 		}
 	}
-	ci, door := s.Nodes[0].RotateRobot("ci"), s.Client.WithAuth(harness.User("ann").BasicAuth())
+	ci, client := s.Nodes[0].RotateRobot("ci"), s.Client.WithAuth(harness.User("ann").BasicAuth())
 	robot, ann, annsOtherKey := signer(ci), signer(harness.User("ann")), signer(harness.User("ann"))
-	build, release := s.Client.WithAuth(ci.BasicAuth()).PushTiny(t, harness.TeamRepo, "dev-1"), door.PushTiny(t, harness.TeamRepo, "v1")
+	build, release := s.Client.WithAuth(ci.BasicAuth()).PushTiny(t, harness.TeamRepo, "dev-1"), client.PushTiny(t, harness.TeamRepo, "v1")
 
 	signs(ann, build, false)
 	signs(robot, build, false, true) // moves the signature tag
-	isRefused(robot, release, "rule builds allows only the tags dev-*")
+	expectDenied(robot, release, "rule builds allows only the tags dev-*")
 	signs(ann, release, false)
 	signs(annsOtherKey, release, false)
-	harness.Must(t, door.Check(ctx, http.StatusForbidden, http.MethodDelete, strings.Replace(release.DigestPath(), ":", "-", 1)+".sig", "rule releases"))
+	harness.Must(t, client.Check(ctx, http.StatusForbidden, http.MethodDelete, strings.Replace(release.DigestPath(), ":", "-", 1)+".sig", "rule releases"))
 	harness.Must(t, ann.Verify(ctx, name(release), ann.PublicKeyFile, false))
 	signs(annsOtherKey, release, true) // a referrer has no tag
 }

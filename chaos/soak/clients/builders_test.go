@@ -107,7 +107,7 @@ func (b buildah) roundTrip(ctx context.Context, y *clienttools.Tally, base, refe
 		_, err := b.buildah(ctx, "push", "--quiet", "--tls-verify=false", "--digestfile", digestFile, remote, "docker://"+remote)
 		return err
 	})
-	b.forget(ctx, y)
+	b.removeImages(ctx, y)
 	y.Pull(reference, func() error {
 		_, err := b.buildah(ctx, "pull", "--quiet", "--tls-verify=false", remote)
 		return err
@@ -125,10 +125,10 @@ func (b buildah) roundTrip(ctx context.Context, y *clienttools.Tally, base, refe
 		y.T.Errorf("buildah pushed %s as %s and pulled %s", reference, pushed, pulled)
 	}
 	y.ExpectImage(ctx, harness.NewClient("http://"+b.registry), reference, string(pushed))
-	b.forget(ctx, y)
+	b.removeImages(ctx, y)
 }
 
-func (b buildah) forget(ctx context.Context, y *clienttools.Tally) {
+func (b buildah) removeImages(ctx context.Context, y *clienttools.Tally) {
 	if _, err := b.buildah(ctx, "rmi", "--all", "--force"); err != nil {
 		y.T.Error(err)
 	}

@@ -27,10 +27,10 @@ func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
 	}
 	ctx, cancel := context.WithTimeout(context.Background(), during+20*time.Minute)
 	defer cancel()
-	c := &clientGroup{t: t, ctx: ctx, d: d, pictures: p, until: time.Now().Add(during), tallies: map[string]*clienttools.Tally{}}
-	c.everyDay()
+	c := &clientGroup{t: t, ctx: ctx, d: d, images: p, until: time.Now().Add(during), tallies: map[string]*clienttools.Tally{}}
+	c.startCommonClients()
 	if harness.Long {
-		c.heavy()
+		c.startHeavyClients()
 	}
 	killing, stop := context.WithCancel(ctx)
 	defer stop()
@@ -59,17 +59,17 @@ func TestClientsPushAndPullWhileTheLeaderDies(t *testing.T) {
 // clientGroup is a set of concurrent clients. Each runs rounds in repositories of its own, so that no content exists
 // beforehand.
 type clientGroup struct {
-	t        testing.TB
-	ctx      context.Context
-	d        *harness.Cluster
-	pictures testImages
-	until    time.Time
-	tallies  map[string]*clienttools.Tally
-	group    sync.WaitGroup
+	t       testing.TB
+	ctx     context.Context
+	d       *harness.Cluster
+	images  testImages
+	until   time.Time
+	tallies map[string]*clienttools.Tally
+	group   sync.WaitGroup
 }
 
-// again runs rounds in the background until the time is up, and at least once.
-func (c *clientGroup) again(name string, round func(y *clienttools.Tally, i int)) {
+// repeat runs rounds in the background until the time is up, and at least once.
+func (c *clientGroup) repeat(name string, round func(y *clienttools.Tally, i int)) {
 	y := &clienttools.Tally{T: c.t}
 	c.tallies[name] = y
 	c.group.Go(func() {
@@ -82,59 +82,59 @@ func (c *clientGroup) again(name string, round func(y *clienttools.Tally, i int)
 
 // layouts runs a client that copies OCI layouts. Each round includes a new image, because clients may mount the others.
 func (c *clientGroup) layouts(name string, moves clienttools.Copier) {
-	c.again(name, func(y *clienttools.Tally, i int) {
+	c.repeat(name, func(y *clienttools.Tally, i int) {
 		fresh := clienttools.RandomImage(c.t, fmt.Sprint(name, i), 4, 4<<20+123)
 		y.RoundTrip(c.ctx, moves, fresh, fmt.Sprintf("%s/fresh%d:v1", name, i))
 		fresh.Remove()
-		y.RoundTrip(c.ctx, moves, c.pictures.debian, fmt.Sprintf("%s/debian%d:v1", name, i))
-		y.RoundTrip(c.ctx, moves, c.pictures.multi, fmt.Sprintf("%s/multi%d:v1", name, i))
-		if c.pictures.giant != nil && i%10 == 0 {
-			y.RoundTrip(c.ctx, moves, c.pictures.giant, fmt.Sprintf("%s/giant%d:v1", name, i))
+		y.RoundTrip(c.ctx, moves, c.images.debian, fmt.Sprintf("%s/debian%d:v1", name, i))
+		y.RoundTrip(c.ctx, moves, c.images.multi, fmt.Sprintf("%s/multi%d:v1", name, i))
+		if c.images.giant != nil && i%10 == 0 {
+			y.RoundTrip(c.ctx, moves, c.images.giant, fmt.Sprintf("%s/giant%d:v1", name, i))
 		}
 	})
 }
 
-// everyDay starts the clients that run without LONG=1.
-func (c *clientGroup) everyDay() {
+// startCommonClients starts the clients that run without LONG=1.
+func (c *clientGroup) startCommonClients() {
 	c.layouts("skopeo", clienttools.NewSkopeo(c.t, c.d.BalancerAddr))
 	c.layouts("crane", clienttools.NewCrane(c.t, c.d.BalancerAddr))
 	m := newPodman(c.t, c.d.BalancerAddr)
-	c.again("podman", func(y *clienttools.Tally, i int) {
-		m.roundTrip(c.ctx, y, c.pictures.debian, fmt.Sprintf("podman/debian%d:v1", i))
+	c.repeat("podman", func(y *clienttools.Tally, i int) {
+		m.roundTrip(c.ctx, y, c.images.debian, fmt.Sprintf("podman/debian%d:v1", i))
 	})
-	c.again("artifacts", func(y *clienttools.Tally, i int) {
+	c.repeat("artifacts", func(y *clienttools.Tally, i int) {
 		pushArtifact(c.ctx, y, c.d, i)
 		harness.Sleep(c.ctx, 200*time.Millisecond)
 	})
 }
 
-// heavy starts the clients that need LONG=1, because they are slow to install.
-func (c *clientGroup) heavy() {
+// startHeavyClients starts the clients that need LONG=1, because they are slow to install.
+func (c *clientGroup) startHeavyClients() {
 	c.layouts("regctl", clienttools.NewRegctl(c.t, c.d.BalancerAddr))
 	s := clienttools.StartDaemons(c.t)
 	c.layouts("ctr", clienttools.NewCtr(c.t, s, c.d.BalancerAddr))
 	k := clienttools.NewDocker(c.t, s, c.d.BalancerAddr)
-	c.again("docker", func(y *clienttools.Tally, i int) {
+	c.repeat("docker", func(y *clienttools.Tally, i int) {
 		image := clienttools.RandomImage(c.t, fmt.Sprint("docker", i), 6, 4<<20)
 		k.RoundTrip(c.ctx, y, image, fmt.Sprintf("docker/fresh%d:v1", i))
 		image.Remove()
-		k.RoundTrip(c.ctx, y, c.pictures.debian, fmt.Sprintf("docker/debian%d:v1", i)) // later rounds mount the layers
+		k.RoundTrip(c.ctx, y, c.images.debian, fmt.Sprintf("docker/debian%d:v1", i)) // later rounds mount the layers
 	})
 	b := newBuildah(c.t, c.d.BalancerAddr)
 	base := clienttools.NewSkopeo(c.t, c.d.BalancerAddr)
-	c.again("buildah", func(y *clienttools.Tally, i int) {
+	c.repeat("buildah", func(y *clienttools.Tally, i int) {
 		if i == 0 {
-			y.Push("buildah/base:v1", func() error { return base.Push(c.ctx, c.pictures.debian, "buildah/base:v1") })
+			y.Push("buildah/base:v1", func() error { return base.Push(c.ctx, c.images.debian, "buildah/base:v1") })
 		}
 		b.roundTrip(c.ctx, y, "buildah/base:v1", fmt.Sprintf("buildah/built%d:v1", i))
 	})
 	h := newHelm(c.t, c.d.BalancerAddr)
-	c.again("helm", func(y *clienttools.Tally, i int) {
+	c.repeat("helm", func(y *clienttools.Tally, i int) {
 		h.roundTrip(c.ctx, y, i)
 		harness.Sleep(c.ctx, 500*time.Millisecond)
 	})
 	signer := clienttools.NewCosign(c.t, c.d.BalancerAddr)
-	c.again("cosign", func(y *clienttools.Tally, i int) {
+	c.repeat("cosign", func(y *clienttools.Tally, i int) {
 		signAndVerify(c.ctx, signer, y, i)
 		if i == 0 {
 			checkForeignKeyFails(c.ctx, signer, y, i)

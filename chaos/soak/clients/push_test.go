@@ -36,7 +36,7 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 	}
 	for i, cut := range cuts {
 		t.Run("every request to the next node/"+cut.name, func(t *testing.T) {
-			p := newSpread(t, d, fmt.Sprintf("spread/plain%d", i), cut, "plain")
+			p := newMultiNodeUpload(t, d, fmt.Sprintf("spread/plain%d", i), cut, "plain")
 			for p.offset < cut.size {
 				p.next()
 			}
@@ -48,7 +48,7 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 			cut.size = 64
 		}
 		t.Run("the writer is paused and woken later/"+cut.name, func(t *testing.T) {
-			p := newSpread(t, d, fmt.Sprintf("spread/paused%d", i), cut, "paused")
+			p := newMultiNodeUpload(t, d, fmt.Sprintf("spread/paused%d", i), cut, "paused")
 			p.next()
 			p.next()
 			// Alternate between the leader and a follower.
@@ -56,11 +56,11 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 			if i%2 == 1 {
 				victim = d.Others(victim)[0]
 			}
-			p.throughSleeping(victim)
+			p.sendThroughPausedNode(victim)
 			p.finish()
 		})
 		t.Run("the last writer is killed/"+cut.name, func(t *testing.T) {
-			p := newSpread(t, d, fmt.Sprintf("spread/killed%d", i), cut, "killed")
+			p := newMultiNodeUpload(t, d, fmt.Sprintf("spread/killed%d", i), cut, "killed")
 			p.next()
 			victim := p.next()
 			answered := p.offset
@@ -82,8 +82,8 @@ func TestPushSpreadOverTheNodes(t *testing.T) {
 	d.WaitConverged()
 }
 
-// spread is an upload whose requests rotate over the nodes.
-type spread struct {
+// multiNodeUpload is an upload whose requests rotate over the nodes.
+type multiNodeUpload struct {
 	t        *testing.T
 	ctx      context.Context
 	d        *harness.Cluster
@@ -96,11 +96,11 @@ type spread struct {
 	offset   int // bytes acknowledged
 }
 
-func newSpread(t *testing.T, d *harness.Cluster, repo string, cut chunking, seed string) *spread {
+func newMultiNodeUpload(t *testing.T, d *harness.Cluster, repo string, cut chunking, seed string) *multiNodeUpload {
 	t.Helper()
 	ctx, cancel := context.WithTimeout(context.Background(), 5*time.Minute)
 	t.Cleanup(cancel)
-	p := &spread{t: t, ctx: ctx, d: d, repo: repo, content: harness.RandomBytes(seed+cut.name, int64(cut.size)), chunk: cut.chunk, nodes: d.Nodes}
+	p := &multiNodeUpload{t: t, ctx: ctx, d: d, repo: repo, content: harness.RandomBytes(seed+cut.name, int64(cut.size)), chunk: cut.chunk, nodes: d.Nodes}
 	location, err := harness.NewClient(p.node().URL()).OpenUpload(ctx, repo)
 	if err != nil {
 		t.Fatalf("open upload: %v", err)
@@ -110,17 +110,17 @@ func newSpread(t *testing.T, d *harness.Cluster, repo string, cut chunking, seed
 }
 
 // node returns the next node in the rotation.
-func (p *spread) node() *harness.Node {
+func (p *multiNodeUpload) node() *harness.Node {
 	p.turn++
 	return p.nodes[p.turn%len(p.nodes)]
 }
 
-func (p *spread) piece() []byte {
+func (p *multiNodeUpload) piece() []byte {
 	return p.content[p.offset:min(p.offset+p.chunk, len(p.content))]
 }
 
 // next sends one chunk to the next node and returns that node.
-func (p *spread) next() *harness.Node {
+func (p *multiNodeUpload) next() *harness.Node {
 	p.t.Helper()
 	n := p.node()
 	client := harness.NewClient(n.URL())
@@ -135,11 +135,11 @@ func (p *spread) next() *harness.Node {
 }
 
 // without removes a node from the rotation.
-func (p *spread) without(n *harness.Node) { p.nodes = p.d.Others(n) }
+func (p *multiNodeUpload) without(n *harness.Node) { p.nodes = p.d.Others(n) }
 
 // resume sets the offset to the one that the remaining nodes report. It retries for a while, because the request may fail
 // during an election.
-func (p *spread) resume() {
+func (p *multiNodeUpload) resume() {
 	p.t.Helper()
 	harness.Eventually(p.t, 20*time.Second, "the upload's status from another node", func() error {
 		n := p.node()
@@ -152,9 +152,9 @@ func (p *spread) resume() {
 	})
 }
 
-// throughSleeping pauses the victim in the middle of a chunk, and completes and commits the upload through the other
+// sendThroughPausedNode pauses the victim in the middle of a chunk, and completes and commits the upload through the other
 // nodes. It then resumes the victim and sends the rest of the chunk, which must not be accepted.
-func (p *spread) throughSleeping(victim *harness.Node) {
+func (p *multiNodeUpload) sendThroughPausedNode(victim *harness.Node) {
 	p.t.Helper()
 	piece, answered, location := p.piece(), p.offset, p.location
 	body, feed := io.Pipe()
@@ -218,7 +218,7 @@ func (p *spread) throughSleeping(victim *harness.Node) {
 }
 
 // finish commits the upload if necessary, and reads the blob from every node in the rotation.
-func (p *spread) finish() {
+func (p *multiNodeUpload) finish() {
 	p.t.Helper()
 	if p.location != "" {
 		n := p.node()
@@ -230,7 +230,7 @@ func (p *spread) finish() {
 	p.readFrom(p.nodes)
 }
 
-func (p *spread) readFrom(nodes []*harness.Node) {
+func (p *multiNodeUpload) readFrom(nodes []*harness.Node) {
 	p.t.Helper()
 	for _, n := range nodes {
 		if err := harness.NewClient(n.URL()).PullBlob(p.ctx, p.repo, harness.DigestOf(p.content)); err != nil {

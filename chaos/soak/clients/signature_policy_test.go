@@ -131,7 +131,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 	o := peerregistry.Start(t, peerregistry.Distribution2, peerregistry.Options{Root: place.Root})
 	l := newPolicyImages(t, o)
 	d := harness.NewCluster(t, harness.NewDirectory(t), harness.Options{NoAccessLog: true, DrainDelay: "0s", ExtraYAML: harness.LoopbackEgressConfig + place.Config()})
-	n, door := d.Nodes[0], harness.NewClient(d.URL())
+	n, client := d.Nodes[0], harness.NewClient(d.URL())
 	importAs := func(repo string) (string, error) {
 		return n.CLI("import", "registry", o.URL(), "stage/app", "--rename", "stage/app="+repo)
 	}
@@ -245,7 +245,7 @@ func TestImagesMeetThePolicyOnEachWayToMoveATag(t *testing.T) {
 		}
 		n = d.Others(d.RestartLeader())[0]
 		way.move()
-		l.moved(door, way.name, way.repo, way.remove != nil)
+		l.moved(client, way.name, way.repo, way.remove != nil)
 	}
 	d.WaitConverged()
 }

@@ -93,8 +93,8 @@ func TestClientsSignaturesOfEachKindStayWithTheirImage(t *testing.T) {
 	n.MustCLI("verdict", "policy", "apply", policy, "--yes")
 	far.MustCLI("verdict", "policy", "apply", policy, "--yes")
 
-	m, door := harness.NewImageSet(t), harness.NewClient(n.URL())
-	image := m.Put(door, harness.TeamRepo, "dev-1", harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{m.PushImage(door, harness.TeamRepo, "amd64", "amd64")}})
+	m, client := harness.NewImageSet(t), harness.NewClient(n.URL())
+	image := m.Put(client, harness.TeamRepo, "dev-1", harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{m.PushImage(client, harness.TeamRepo, "amd64", "amd64")}})
 	for i, tool := range tools { // each promotion directly follows a signature, so it must wait for verification
 		lacking := "a signature by " + strings.Join(names[i:], " and ") + ","
 		if _, err := n.CLI("promote", harness.TeamRepo+":dev-1", harness.TeamRepo+":prod-1"); !strings.Contains(fmt.Sprint(err), lacking) {

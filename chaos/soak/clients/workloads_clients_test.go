@@ -31,11 +31,11 @@ rules:
 // exchanging it. The layers are held back until all nodes reject the token.
 func TestClientsPushForLongerThanTheirIDTokenLives(t *testing.T) {
 	t.Parallel()
-	t.Run("within a registry token", func(t *testing.T) { outlast(t, false) })
-	t.Run("beyond a registry token", func(t *testing.T) { outlast(t, true) })
+	t.Run("within a registry token", func(t *testing.T) { checkLongJobs(t, false) })
+	t.Run("beyond a registry token", func(t *testing.T) { checkLongJobs(t, true) })
 }
 
-func outlast(t *testing.T, beyond bool) {
+func checkLongJobs(t *testing.T, beyond bool) {
 	t.Parallel()
 	issuers, names := fakes.NewIssuers(t), []string{"skopeo", "crane", "podman"}
 	config := fmt.Sprintf("auth:\n  oidc: [{name: github, profile: github, issuer: %q, audience: %s}]\n", issuers.URL+"/github", fakes.Audience)

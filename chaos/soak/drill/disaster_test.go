@@ -31,7 +31,7 @@ func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 		during = 5 * time.Minute
 	}
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{ExtraYAML: archived, DrainDelay: "1s"})
-	l := &loss{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: 50 * time.Millisecond}}
+	l := &lostCluster{t: t, d: d, traffic: &loadgen.Traffic{URL: d.URL(), PushInterval: 50 * time.Millisecond}}
 	deleted, point := l.load(during)
 
 	// First restore the earlier point in time on a separate node.
@@ -76,8 +76,8 @@ func TestALostClusterIsRestoredFromItsBucket(t *testing.T) {
 	d.WaitConverged()
 }
 
-// loss records what was pushed to a cluster before it was destroyed.
-type loss struct {
+// lostCluster records what was pushed to a cluster before it was destroyed.
+type lostCluster struct {
 	t       *testing.T
 	d       *harness.Cluster
 	traffic *loadgen.Traffic
@@ -88,7 +88,7 @@ type loss struct {
 }
 
 // load pushes images, deletes one of them halfway through, and destroys all disks.
-func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point time.Time) {
+func (l *lostCluster) load(during time.Duration) (deleted loadgen.PushedImage, point time.Time) {
 	const pushers = 6
 	l.t.Helper()
 	working, stop := context.WithCancel(l.t.Context())
@@ -134,7 +134,7 @@ func (l *loss) load(during time.Duration) (deleted loadgen.PushedImage, point ti
 
 // expectStateAt verifies that a node has every image acknowledged before moment, and none pushed well after it. If moment
 // is the time of the loss, images within the RPO may be missing.
-func (l *loss) expectStateAt(n *harness.Node, moment time.Time) {
+func (l *lostCluster) expectStateAt(n *harness.Node, moment time.Time) {
 	l.t.Helper()
 	r := harness.NewClient(n.URL())
 	defer r.HTTP.CloseIdleConnections()
@@ -174,7 +174,7 @@ func (l *loss) expectStateAt(n *harness.Node, moment time.Time) {
 
 // continueAfterRestore pushes to the restored cluster, runs garbage collection before and after it takes ownership of the
 // bucket, and pulls everything again.
-func (l *loss) continueAfterRestore() {
+func (l *lostCluster) continueAfterRestore() {
 	l.t.Helper()
 	n, r := l.d.Nodes[0], harness.NewClient(l.d.URL())
 	if _, err := loadgen.PushImage(l.t.Context(), r, "restored/app", "v1"); err != nil {

@@ -22,7 +22,7 @@ type gcLoad struct {
 	name     string        // prefix of its repositories
 	grace    time.Duration // gc.grace of the cluster
 	images   []*gcImage
-	paces    paces
+	paces    clientPauses
 
 	mu         sync.Mutex // guards the fields below and the state of the images
 	count      gcLoadCounts
@@ -31,8 +31,8 @@ type gcLoad struct {
 	violations []string
 }
 
-// paces holds a client's pauses between images.
-type paces struct{ push, pull time.Duration }
+// clientPauses holds a client's pauses between images.
+type clientPauses struct{ push, pull time.Duration }
 
 // gcImage is an image with fixed content that is alternately present and deleted.
 type gcImage struct {
@@ -66,7 +66,7 @@ func (c gcLoadCounts) String() string {
 // number of images is chosen so that a deleted image stays absent for about the grace period.
 func newGCLoad(registry, name string, grace time.Duration, images int) *gcLoad {
 	const repositories, shared, every = 4, 61, 40
-	m := &gcLoad{registry: registry, name: name, grace: grace, paces: paces{80 * time.Millisecond, 60 * time.Millisecond}}
+	m := &gcLoad{registry: registry, name: name, grace: grace, paces: clientPauses{80 * time.Millisecond, 60 * time.Millisecond}}
 	var layers [][]byte
 	for i := range shared {
 		layers = append(layers, harness.RandomBytes(fmt.Sprint(name, "shared", i), int64(20_000+i)))
@@ -114,7 +114,7 @@ func (m *gcLoad) worker(ctx context.Context, id, count int) {
 			}
 		}
 		if w.chance.IntN(12) == 0 {
-			w.giveUp()
+			w.abandonUpload()
 		}
 		harness.Sleep(ctx, m.paces.push)
 	}
@@ -129,8 +129,8 @@ type gcLoadWorker struct {
 	first time.Time
 }
 
-// ask sends one request, whose status must be one of wanted.
-func (w *gcLoadWorker) ask(method, path string, header http.Header, body []byte, wanted ...int) (harness.Response, error) {
+// request sends one request, whose status must be one of wanted.
+func (w *gcLoadWorker) request(method, path string, header http.Header, body []byte, wanted ...int) (harness.Response, error) {
 	a, err := w.r.Expect(context.Background(), wanted[0], method, path, header, body)
 	if slices.Contains(wanted, a.Status) {
 		err = nil
@@ -184,37 +184,37 @@ func (w *gcLoadWorker) attempt(image *gcImage) error {
 			return err
 		}
 	}
-	_, err := w.ask(http.MethodPut, "/v2/"+image.repo+"/manifests/"+image.tag, http.Header{"Content-Type": {harness.MediaManifest}}, image.body, http.StatusCreated)
+	_, err := w.request(http.MethodPut, "/v2/"+image.repo+"/manifests/"+image.tag, http.Header{"Content-Type": {harness.MediaManifest}}, image.body, http.StatusCreated)
 	return err
 }
 
 // blob pushes a blob as real clients do: it checks for it, tries to mount it, and otherwise uploads it.
 func (w *gcLoadWorker) blob(repo string, content []byte) error {
 	digest := harness.DigestOf(content)
-	a, err := w.ask(http.MethodHead, "/v2/"+repo+"/blobs/"+digest, nil, nil, http.StatusOK, http.StatusNotFound)
+	a, err := w.request(http.MethodHead, "/v2/"+repo+"/blobs/"+digest, nil, nil, http.StatusOK, http.StatusNotFound)
 	if err != nil {
 		return err
 	}
 	if a.Status == http.StatusOK {
-		w.did(func(c *gcLoadCounts) { c.known++ })
+		w.updateCounts(func(c *gcLoadCounts) { c.known++ })
 		return nil
 	}
 	path := "/v2/" + repo + "/blobs/uploads/"
-	if from := w.load.neighbour(repo, digest); from != "" {
+	if from := w.load.otherRepositoryWithBlob(repo, digest); from != "" {
 		path += "?mount=" + digest + "&from=" + from
 	}
-	a, err = w.ask(http.MethodPost, path, nil, nil, http.StatusAccepted, http.StatusCreated)
+	a, err = w.request(http.MethodPost, path, nil, nil, http.StatusAccepted, http.StatusCreated)
 	if err != nil {
 		return err
 	}
 	if a.Status == http.StatusCreated {
-		w.did(func(c *gcLoadCounts) { c.mounted++ })
+		w.updateCounts(func(c *gcLoadCounts) { c.mounted++ })
 		return nil
 	}
 	if err := w.upload(a.Header.Get("Location"), content, digest); err != nil {
 		return err
 	}
-	w.did(func(c *gcLoadCounts) { c.uploaded++ })
+	w.updateCounts(func(c *gcLoadCounts) { c.uploaded++ })
 	return nil
 }
 
@@ -236,19 +236,19 @@ func (w *gcLoadWorker) upload(location string, content []byte, digest string) (e
 		}
 		content = nil
 	}
-	_, err = w.ask(http.MethodPut, harness.WithQuery(location, "digest="+digest), header, content, http.StatusCreated)
+	_, err = w.request(http.MethodPut, harness.WithQuery(location, "digest="+digest), header, content, http.StatusCreated)
 	return err
 }
 
 func (w *gcLoadWorker) patch(location string, offset int, chunk []byte) (string, error) {
 	header := http.Header{"Content-Type": {"application/octet-stream"}, "Content-Range": {fmt.Sprintf("%d-%d", offset, offset+len(chunk)-1)}}
-	a, err := w.ask(http.MethodPatch, location, header, chunk, http.StatusAccepted)
+	a, err := w.request(http.MethodPatch, location, header, chunk, http.StatusAccepted)
 	return a.Header.Get("Location"), err
 }
 
-// giveUp starts an upload, and either cancels it or leaves it to expire.
-func (w *gcLoadWorker) giveUp() {
-	a, err := w.ask(http.MethodPost, "/v2/"+w.load.name+"/r0/blobs/uploads/", nil, nil, http.StatusAccepted)
+// abandonUpload starts an upload, and either cancels it or leaves it to expire.
+func (w *gcLoadWorker) abandonUpload() {
+	a, err := w.request(http.MethodPost, "/v2/"+w.load.name+"/r0/blobs/uploads/", nil, nil, http.StatusAccepted)
 	if err != nil {
 		return // the leader died
 	}
@@ -264,22 +264,22 @@ func (w *gcLoadWorker) giveUp() {
 	if err == nil && w.chance.IntN(2) == 0 {
 		w.cancel(location)
 	}
-	w.did(func(c *gcLoadCounts) { c.dropped++ })
+	w.updateCounts(func(c *gcLoadCounts) { c.dropped++ })
 }
 
 // cancel cancels an upload. If the request fails, the upload expires later.
 func (w *gcLoadWorker) cancel(location string) {
-	_, _ = w.ask(http.MethodDelete, location, nil, nil, http.StatusNoContent, http.StatusNotFound)
+	_, _ = w.request(http.MethodDelete, location, nil, nil, http.StatusNoContent, http.StatusNotFound)
 }
 
-func (w *gcLoadWorker) did(what func(*gcLoadCounts)) {
+func (w *gcLoadWorker) updateCounts(what func(*gcLoadCounts)) {
 	w.load.mu.Lock()
 	defer w.load.mu.Unlock()
 	what(&w.load.count)
 }
 
-// neighbour returns another repository in which an image currently references the blob, or "" if there is none.
-func (m *gcLoad) neighbour(repo, digest string) string {
+// otherRepositoryWithBlob returns another repository in which an image currently references the blob, or "" if there is none.
+func (m *gcLoad) otherRepositoryWithBlob(repo, digest string) string {
 	m.mu.Lock()
 	defer m.mu.Unlock()
 	from := rand.IntN(len(m.images))
@@ -300,9 +300,9 @@ func (w *gcLoadWorker) remove(image *gcImage) {
 	image.turn++
 	m.mu.Unlock()
 	for retries := 0; ; retries++ {
-		a, err := w.ask(http.MethodDelete, "/v2/"+image.repo+"/manifests/"+image.digest, nil, nil, http.StatusAccepted, http.StatusNotFound)
+		a, err := w.request(http.MethodDelete, "/v2/"+image.repo+"/manifests/"+image.digest, nil, nil, http.StatusAccepted, http.StatusNotFound)
 		if err == nil && (a.Status == http.StatusAccepted || retries > 0) {
-			w.did(func(c *gcLoadCounts) { c.deletes++ })
+			w.updateCounts(func(c *gcLoadCounts) { c.deletes++ })
 			return
 		}
 		what := fmt.Sprintf("%s deletion of %s:%s, attempt %d: %d %v", time.Now().Format("15:04:05.000"), image.repo, image.tag, retries+1, a.Status, err)

@@ -140,16 +140,16 @@ func (c *gcDriver) kills(ctx context.Context) {
 	for harness.Sleep(ctx, killEvery/2); ctx.Err() == nil; harness.Sleep(ctx, killEvery) {
 		victim := c.d.Leader(30 * time.Second)
 		c.killed = append(c.killed, time.Now())
-		c.note(victim)
+		c.recordKill(victim)
 		victim.Proc.Kill()
 		harness.Sleep(ctx, time.Duration(500+rand.IntN(2000))*time.Millisecond)
 		victim.Start()
 		victim.WaitReady()
-		c.note(victim)
+		c.recordKill(victim)
 	}
 }
 
-func (c *gcDriver) note(n *harness.Node) {
+func (c *gcDriver) recordKill(n *harness.Node) {
 	c.mu.Lock()
 	defer c.mu.Unlock()
 	c.down[n]++

@@ -33,7 +33,7 @@ func TestTheNextLeaderEndsARemovalThatWasCut(t *testing.T) {
 	}
 	other := pullAllImages(b.n, "team/other")
 
-	if b.cutAt("DeleteRepository", 0, "repo", "remove", harness.TeamRepo, "--yes") == nil {
+	if b.interruptAt("DeleteRepository", 0, "repo", "remove", harness.TeamRepo, "--yes") == nil {
 		t.Fatal("a removal whose node ended has succeeded")
 	}
 	r.HTTP.CloseIdleConnections()

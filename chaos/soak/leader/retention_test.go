@@ -34,14 +34,14 @@ func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
 		}
 	}
 
-	if err := b.cutAt("ExpireTags", 9, "retention", "apply", "--yes"); !strings.Contains(fmt.Sprint(err), "was interrupted") {
+	if err := b.interruptAt("ExpireTags", 9, "retention", "apply", "--yes"); !strings.Contains(fmt.Sprint(err), "was interrupted") {
 		t.Fatalf("an apply whose node ended: %v", err)
 	}
 	left, run := len(pullAllImages(b.n, harness.TeamRepo)), removingRuns(b.n)[0]
 	if left == 0 || left+run.Removed != tags {
 		t.Fatalf("%d of %d tags are left of a run that was cut: %+v", left, tags, run)
 	}
-	if err := b.cutAt("RestoreContent", 2, "retention", "undo", run.Begun.Index, "--yes"); err == nil {
+	if err := b.interruptAt("RestoreContent", 2, "retention", "undo", run.Begun.Index, "--yes"); err == nil {
 		t.Fatal("an undo whose node ended has succeeded")
 	}
 	if now := len(pullAllImages(b.n, harness.TeamRepo)); now <= left || now == tags {
@@ -50,7 +50,7 @@ func TestLeadersEndInTheMiddleOfRetention(t *testing.T) {
 	isUndone(run.Begun.Index)
 
 	// The scheduled run skips restored tags and deletes the rest.
-	harness.Must(t, b.cutAt("ExpireTags", 2, "retention", "set", harness.RetentionFile(t, "schedule: '@every 1s'\napprove_above: 100%\n"+harness.DeleteDevTagsRules), "--yes"))
+	harness.Must(t, b.interruptAt("ExpireTags", 2, "retention", "set", harness.RetentionFile(t, "schedule: '@every 1s'\napprove_above: 100%\n"+harness.DeleteDevTagsRules), "--yes"))
 	harness.Eventually(t, time.Minute, "the next leader to finish the same run", func() error {
 		runs := removingRuns(b.n)
 		if run = runs[0]; len(runs) != 2 || run.Removed != left {
@@ -77,8 +77,8 @@ func newInterrupter(t testing.TB, extra string) *interrupter {
 	return &interrupter{t: t, d: d, n: d.Nodes[0], ps: faults}
 }
 
-// cutAt runs a CLI command on the leader, which exits once it has applied the named Raft command more than times times.
-func (b *interrupter) cutAt(command string, times int, args ...string) error {
+// interruptAt runs a CLI command on the leader, which exits once it has applied the named Raft command more than times times.
+func (b *interrupter) interruptAt(command string, times int, args ...string) error {
 	b.t.Helper()
 	leader, _ := b.d.Roles()
 	leader.Proc.AllowExit()

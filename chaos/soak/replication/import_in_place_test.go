@@ -22,7 +22,7 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/peerregistry"
 )
 
-var condemnedSome = regexp.MustCompile(`(?i)condemned_?blobs": *"?[1-9]`)
+var markedBlobsPattern = regexp.MustCompile(`(?i)condemned_?blobs": *"?[1-9]`)
 
 // fingerprint returns the size, modification time and checksum of each of distribution's files.
 func fingerprint(t *testing.T, p peerregistry.OldStore) map[string]string {
@@ -80,12 +80,12 @@ func importInPlace(n *harness.Node, flags string, words ...string) {
 func TestWhatDistributionWroteIsAdopted(t *testing.T) {
 	t.Parallel()
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
-		t.Run("directory", func(t *testing.T) { moveIn(t, kind, peerregistry.NewOldStore(t, false)) })
-		t.Run("s3", func(t *testing.T) { moveIn(t, kind, peerregistry.NewOldStore(t, true)) })
+		t.Run("directory", func(t *testing.T) { checkInPlaceImport(t, kind, peerregistry.NewOldStore(t, false)) })
+		t.Run("s3", func(t *testing.T) { checkInPlaceImport(t, kind, peerregistry.NewOldStore(t, true)) })
 	}, peerregistry.Distribution2, peerregistry.Distribution3)
 }
 
-func moveIn(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
+func checkInPlaceImport(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
 	// Distribution 2.8 panics if AWS_CA_BUNDLE is set, and the test's bucket does not use TLS.
 	ctx, old := t.Context(), peerregistry.Start(t, kind, peerregistry.Options{Root: place.Root, Bucket: place.Bucket, Env: []string{"AWS_CA_BUNDLE="}})
 	there, images := old.DirectClient(), peerregistry.Images{}
@@ -98,7 +98,7 @@ func moveIn(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
 	image("team/app:both", "second")
 	image("team/app/deep/er:v1", "deep")
 	image("short/lived:v1", "short")
-	doomed := image("team/app:doomed", "doomed")
+	deleted := image("team/app:doomed", "doomed")
 	index := putImage(t, images, there, "team/app:multi", harness.Manifest{MediaType: harness.MediaIndex, Manifests: []harness.Descriptor{image("team/app@", "amd"), image("team/app@", "arm")}})
 	m := formerImage(t, there, "alpine", "docker")
 	m.MediaType = harness.MediaDocker
@@ -123,7 +123,7 @@ func moveIn(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
 	image("team/app:latest", "third")
 	image("team/app:both", "third")
 	image("team/new:v1", "new")
-	_, err = there.Expect(ctx, http.StatusAccepted, http.MethodDelete, "/v2/team/app/manifests/"+doomed.Digest, nil, nil)
+	_, err = there.Expect(ctx, http.StatusAccepted, http.MethodDelete, "/v2/team/app/manifests/"+deleted.Digest, nil, nil)
 	harness.Must(t, err)
 	delete(images, "team/app:doomed")
 	d.Nodes[2].PushSmall("team/app", "both")
@@ -152,7 +152,7 @@ func moveIn(t *testing.T, kind peerregistry.Kind, place peerregistry.OldStore) {
 	n.MustCLI("repo", "remove", "short/lived", "--yes")
 	delete(here, "short/lived:v1")
 	harness.Eventually(t, time.Minute, "the layer of a removed image to be condemned", func() error {
-		if out := n.MustCLI("gc", "run", "--wait", "-o", "json"); !condemnedSome.MatchString(out) {
+		if out := n.MustCLI("gc", "run", "--wait", "-o", "json"); !markedBlobsPattern.MatchString(out) {
 			return fmt.Errorf("a cycle says %s", out)
 		}
 		return nil

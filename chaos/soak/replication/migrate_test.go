@@ -57,11 +57,11 @@ func oldFiles(t *testing.T, root string) map[string]string {
 // leader.
 func TestSettlingSurvivesKills(t *testing.T) {
 	for _, where := range []string{"bucket", "directory"} {
-		t.Run(where, func(t *testing.T) { settleUnderKills(t, where == "directory") })
+		t.Run(where, func(t *testing.T) { migrateUnderKills(t, where == "directory") })
 	}
 }
 
-func settleUnderKills(t *testing.T, inDirectory bool) {
+func migrateUnderKills(t *testing.T, inDirectory bool) {
 	const images, repo = 5, "old/app"
 	const layers = images * 31
 	b, ctx := harness.NewBucket(t), t.Context()

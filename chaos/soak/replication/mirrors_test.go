@@ -87,8 +87,8 @@ func expectCopiedOnce(m *harness.ImageSet, bytesOf func(digest string) int64, cu
 	m.T.Logf("%d tags, %d layers of %d bytes, %d of them cut: %d bytes have travelled", len(m.Digests), len(m.Layers)+1, harness.ImageSetLayerSize, len(cut), all)
 }
 
-// mirrorRests waits until a mirror is idle.
-func mirrorRests(n *harness.Node, name string) {
+// waitMirrorIdle waits until a mirror is idle.
+func waitMirrorIdle(n *harness.Node, name string) {
 	n.T.Helper()
 	harness.Eventually(n.T, 2*time.Minute, "mirror "+name+" to rest", func() error {
 		var list struct {
@@ -154,8 +154,8 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 		mounts := strings.NewReplacer(`"dedupe": false`, `"dedupe": true`) // without dedupe, zot needs a layer uploaded again for each repository
 		o, m := peerregistry.Start(t, kind, peerregistry.Options{Edit: mounts.Replace}), harness.NewImageSet(t)
 		d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: harness.LoopbackEgressConfig})
-		door, same := harness.NewClient(d.URL()), strings.NewReplacer()
-		pushProject(m, door, "team", true)
+		client, same := harness.NewClient(d.URL()), strings.NewReplacer()
+		pushProject(m, client, "team", true)
 		page := strings.Split(strings.NewReplacer("https://standby.example.com", o.URL(), "'", "").Replace(strings.Join(docpage.Read(t, harness.RepoPath("deploy/docs/admin/replication.md")).Commands, "\n")), "\n")
 		typed := func(line int, more ...string) string {
 			return d.Nodes[0].MustCLI(append(strings.Fields(page[line])[1:], more...)...)
@@ -163,36 +163,36 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 		typed(0)
 		typed(1, "--delete")
 		expectMirrored(m, o.DirectClient(), same)
-		mirrorRests(d.Nodes[1], "team/dr")
+		waitMirrorIdle(d.Nodes[1], "team/dr")
 
 		cut := []string{harness.DigestOf(harness.RandomBytes("under the leader", harness.ImageSetLayerSize)), harness.DigestOf(harness.RandomBytes("under the target", harness.ImageSetLayerSize))}
 		reached, _ := holdUpload(o, cut[0])
-		first := m.PushImage(door, "team/app", "leader", "under the leader")
+		first := m.PushImage(client, "team/app", "leader", "under the leader")
 		awaitSignal(t, "the upload", reached)
 		replaceLeader(d)
 		expectMirrored(m, o.DirectClient(), same)
-		mirrorRests(d.Nodes[1], "team/dr")
+		waitMirrorIdle(d.Nodes[1], "team/dr")
 
 		reached, release := holdUpload(o, cut[1])
-		m.PushImage(door, "team/app", "target", "under the target")
+		m.PushImage(client, "team/app", "target", "under the target")
 		awaitSignal(t, "the upload", reached)
 		o.Kill()
 		release()
 		d.Nodes[2].WaitForOutput("mirror team/dr is failing", "status")
 		follower := d.Others(d.Leader(time.Minute))[0]
 		follower.Proc.Kill()
-		m.PushImage(door, "team/app", "latest", "overtaken")
+		m.PushImage(client, "team/app", "latest", "overtaken")
 		overtaken := m.Layers[len(m.Layers)-1]
 		m.Layers = m.Layers[:len(m.Layers)-1]
-		m.PushImage(door, "team/app", "latest", "last")
-		pushSignature(m, door, "team/app", first, true)
+		m.PushImage(client, "team/app", "latest", "last")
+		pushSignature(m, client, "team/app", first, true)
 		follower.Start()
 		follower.WaitReady()
 		replaceLeader(d)
 		t.Logf("while the target is down:\n%s", typed(2))
 		o.Start()
 		expectMirrored(m, o.DirectClient(), same)
-		mirrorRests(d.Nodes[1], "team/dr")
+		waitMirrorIdle(d.Nodes[1], "team/dr")
 		t.Log(typed(3))
 		expectCopiedOnce(m, func(layer string) int64 { return o.BytesReceived(layer[len("sha256:"):]) }, cut...)
 		if n := o.Requests("", overtaken[len("sha256:"):]); n > 0 {
@@ -207,7 +207,7 @@ func TestAMirrorPushesUnderKills(t *testing.T) {
 			d.Nodes[0].WaitForOutput("does not support deleting a tag by name", "mirror", "status", "team/dr")
 		} else {
 			delete(m.Digests, "team/app:v0")
-			mirrorRests(d.Nodes[1], "team/dr")
+			waitMirrorIdle(d.Nodes[1], "team/dr")
 			if got, err := o.DirectClient().Resolve(t.Context(), "team/app", "v0"); err == nil {
 				t.Errorf("the deleted tag is %s at the target", got)
 			}
@@ -225,13 +225,13 @@ func TestAMirrorPullsUnderKills(t *testing.T) {
 	peerregistry.ForEachKind(t, func(t *testing.T, kind peerregistry.Kind) {
 		o, m := peerregistry.Start(t, kind, peerregistry.Options{}), harness.NewImageSet(t)
 		d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{NoAccessLog: true, ExtraYAML: harness.LoopbackEgressConfig})
-		door, rename := harness.NewClient(d.URL()), strings.NewReplacer("old/", "team/in/")
+		client, rename := harness.NewClient(d.URL()), strings.NewReplacer("old/", "team/in/")
 		pushProject(m, o.DirectClient(), "old", kind == peerregistry.Zot2)
 		d.Nodes[0].MustCLI("remote", "add", "old", o.URL())
 		d.Nodes[0].MustCLI("mirror", "create", "team/in", "old:old/**", "team/in/**")
 		run := func() string { return d.Others(d.Leader(time.Minute))[0].MustCLI("mirror", "run", "team/in") }
 		t.Log(run())
-		expectMirrored(m, door, rename)
+		expectMirrored(m, client, rename)
 
 		var cut []string
 		for _, victim := range []string{"leader", "source"} {
@@ -249,12 +249,12 @@ func TestAMirrorPullsUnderKills(t *testing.T) {
 				o.Start()
 			}
 			release()
-			expectMirrored(m, door, rename)
-			mirrorRests(d.Nodes[1], "team/in")
+			expectMirrored(m, client, rename)
+			waitMirrorIdle(d.Nodes[1], "team/in")
 			pushSignature(m, o.DirectClient(), "old/app", image, kind == peerregistry.Zot2)
 		}
 		t.Log(run())
-		expectMirrored(m, door, rename)
+		expectMirrored(m, client, rename)
 		t.Log(d.Nodes[2].MustCLI("mirror", "verify", "team/in"))
 		expectCopiedOnce(m, func(layer string) int64 { return o.BytesSent("/blobs/" + layer) }, cut...)
 		o.ResetCounts()

@@ -20,35 +20,35 @@ type proxyCluster struct {
 	up *peerregistry.Registry
 }
 
-// halfway is a new layer whose download from the upstream stalls partway.
-type halfway struct {
+// stalledLayer is a new layer whose download from the upstream stalls partway.
+type stalledLayer struct {
 	*proxyCluster
 	content []byte
 	digest  string
 	release func()
 }
 
-const halfwaySize, halfwayAt = 24 << 20, 4 << 20
+const stalledLayerSize, stallOffset = 24 << 20, 4 << 20
 
-func (c *proxyCluster) halfway(name string) *halfway {
-	h := &halfway{proxyCluster: c, content: harness.RandomBytes(name, halfwaySize)}
+func (c *proxyCluster) newStalledLayer(name string) *stalledLayer {
+	h := &stalledLayer{proxyCluster: c, content: harness.RandomBytes(name, stalledLayerSize)}
 	h.digest = harness.DigestOf(h.content)
 	harness.Must(c.T, c.up.DirectClient().PushBlob(c.T.Context(), "team/app", h.content))
-	_, h.release = c.up.StallAt(h.digest, halfwayAt)
+	_, h.release = c.up.StallAt(h.digest, stallOffset)
 	c.T.Cleanup(h.release)
 	return h
 }
 
 // follow starts a pull on a node and reads up to the stall. The returned function reads and verifies the rest.
-func (h *halfway) follow(n *harness.Node) (end func() error) {
+func (h *stalledLayer) follow(n *harness.Node) (end func() error) {
 	res, err := http.Get(n.URL() + "/v2/hub/team/app/blobs/" + h.digest)
 	harness.Must(h.T, err)
 	h.T.Cleanup(func() { res.Body.Close() })
-	got := make([]byte, halfwaySize)
-	_, err = io.ReadFull(res.Body, got[:halfwayAt])
+	got := make([]byte, stalledLayerSize)
+	_, err = io.ReadFull(res.Body, got[:stallOffset])
 	harness.Must(h.T, err)
 	return func() error {
-		if _, err := io.ReadFull(res.Body, got[halfwayAt:]); err != nil {
+		if _, err := io.ReadFull(res.Body, got[stallOffset:]); err != nil {
 			return err
 		}
 		if !bytes.Equal(got, h.content) {
@@ -58,10 +58,10 @@ func (h *halfway) follow(n *harness.Node) (end func() error) {
 	}
 }
 
-func (h *halfway) fetchedOnce(what string, on *harness.Node) {
+func (h *stalledLayer) fetchedOnce(what string, on *harness.Node) {
 	harness.WaitCached(h.T, on, "hub/team/app", h.digest)
-	if sent := h.up.BytesSent(h.digest); sent != halfwaySize {
-		h.T.Errorf("%s: the upstream has sent %d bytes of a layer of %d", what, sent, halfwaySize)
+	if sent := h.up.BytesSent(h.digest); sent != stalledLayerSize {
+		h.T.Errorf("%s: the upstream has sent %d bytes of a layer of %d", what, sent, stalledLayerSize)
 	}
 }
 
@@ -90,7 +90,7 @@ func TestAProxyFetchesOnce(t *testing.T) {
 		}
 
 		leader := c.Leader(time.Minute)
-		others, first := c.Others(leader), c.halfway("first")
+		others, first := c.Others(leader), c.newStalledLayer("first")
 		first.follow(leader)
 		ends := []func() error{first.follow(others[0]), first.follow(others[1])}
 		leader.Proc.Kill()
@@ -102,7 +102,7 @@ func TestAProxyFetchesOnce(t *testing.T) {
 		leader.WaitReady()
 
 		leader = c.Leader(time.Minute)
-		second, fetcher := c.halfway("second"), c.Others(leader)[0]
+		second, fetcher := c.newStalledLayer("second"), c.Others(leader)[0]
 		end := second.follow(fetcher)
 		leader.Proc.Kill()
 		second.release()
@@ -111,7 +111,7 @@ func TestAProxyFetchesOnce(t *testing.T) {
 		leader.Start()
 		leader.WaitReady()
 
-		third := c.halfway("third")
+		third := c.newStalledLayer("third")
 		end = third.follow(fetcher)
 		c.up.Kill()
 		c.up.Start()
@@ -125,12 +125,12 @@ func TestAProxyFetchesOnce(t *testing.T) {
 		}
 		c.Start()
 		for _, n := range c.Nodes {
-			door := harness.NewClient(n.URL())
+			client := harness.NewClient(n.URL())
 			clienttools.ExpectPull(t, clienttools.NewCrane(t, n.Addr), "hub/team/app:v1", image)
-			for _, h := range []*halfway{first, second, third} {
-				harness.Must(t, door.PullBlob(ctx, "hub/team/app", h.digest))
+			for _, h := range []*stalledLayer{first, second, third} {
+				harness.Must(t, client.PullBlob(ctx, "hub/team/app", h.digest))
 			}
-			harness.Must(t, door.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/hub/team/app/manifests/v2"))
+			harness.Must(t, client.Check(ctx, http.StatusServiceUnavailable, http.MethodGet, "/v2/hub/team/app/manifests/v2"))
 		}
 		if list := c.Nodes[0].MustCLI("proxy", "list"); !strings.Contains(list, "hub/**: its upstream has failed") {
 			t.Errorf("the list does not say what is wrong:\n%s", list)

@@ -57,14 +57,14 @@ func waitForVulnerabilities(t testing.TB, n *harness.Node, digest string, ids ..
 // TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage verifies that a scan survives the loss of the leader, and that the
 // scanner's token can read only the scanned image. It uses the real govulncheck behind a fake adapter.
 func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
-	s := fakes.NewScanner(t, plantedDefect())
+	s := fakes.NewScanner(t, testVulnerability())
 	g := harness.NewAuthCluster(t, harness.NewBucket(t), harness.Options{ExtraYAML: s.Config(), Env: []string{"REGISTRY_ADMIN_ALLOW=127.0.0.0/8"}}, "ann")
 	g.MustApplyRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`)
-	door, release := harness.NewClient(g.URL()).WithAuth(harness.User("ann").BasicAuth()), s.Hold()
+	client, release := harness.NewClient(g.URL()).WithAuth(harness.User("ann").BasicAuth()), s.Hold()
 	var image, other string
-	layer := leakyLayer(t, "v1.0.0")
+	layer := vulnerableLayer(t, "v1.0.0")
 	harness.Eventually(t, time.Minute, "a first push", func() (err error) {
-		image, err = harness.PushLayers(t.Context(), door, "team/app", "v1", "", layer)
+		image, err = harness.PushLayers(t.Context(), client, "team/app", "v1", "", layer)
 		return err
 	})
 	harness.Eventually(t, time.Minute, "the scanner to be asked", func() error {
@@ -77,13 +77,13 @@ func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
 	old.Proc.Kill()
 	next := g.Leader(time.Minute)
 	release()
-	waitForVulnerabilities(t, next, image, plantedDefect().ID)
+	waitForVulnerabilities(t, next, image, testVulnerability().ID)
 	old.Start()
 	old.WaitReady()
 
 	private := harness.TarOf(t, "private", []byte("private"))
 	harness.Eventually(t, time.Minute, "another push", func() (err error) {
-		other, err = harness.PushLayers(t.Context(), door, "team/app", "v2", "", private)
+		other, err = harness.PushLayers(t.Context(), client, "team/app", "v2", "", private)
 		return err
 	})
 	right := s.ScansOf(image)[0].Registry.Authorization
@@ -109,12 +109,12 @@ func TestAScanGoesOnUnderANewLeaderWithTheRightToOneImage(t *testing.T) {
 		return nil
 	})
 
-	s.AddVulnerabilities(fakes.Vulnerability{ID: "GO-2026-0002", Module: leaky, Fixed: "", Severity: "High"})
+	s.AddVulnerabilities(fakes.Vulnerability{ID: "GO-2026-0002", Module: vulnerableModule, Fixed: "", Severity: "High"})
 	waitForVulnerabilities(t, next, image, "GO-2026-0002")
 	g.WaitConverged()
 }
 
-// trivyDatabase returns the layer of a Trivy database that contains plantedDefect, and CVE-2026-0002 in the Debian 12
+// trivyDatabase returns the layer of a Trivy database that contains testVulnerability, and CVE-2026-0002 in the Debian 12
 // package drip.
 func trivyDatabase(t *testing.T) []byte {
 	path := filepath.Join(t.TempDir(), "trivy.db")
@@ -122,10 +122,10 @@ func trivyDatabase(t *testing.T) []byte {
 	if err != nil {
 		t.Fatal(err)
 	}
-	planted := plantedDefect()
+	planted := testVulnerability()
 	err = db.Update(func(tx *bbolt.Tx) (err error) {
 		for _, row := range [][]string{
-			{"go::GitHub Security Advisory Go", leaky, planted.ID, `{"VulnerableVersions":["<1.0.1"],"PatchedVersions":["1.0.1"]}`},
+			{"go::GitHub Security Advisory Go", vulnerableModule, planted.ID, `{"VulnerableVersions":["<1.0.1"],"PatchedVersions":["1.0.1"]}`},
 			{"debian 12", "drip", "CVE-2026-0002", `{"FixedVersion":"1.1-1"}`},
 			{"vulnerability", planted.ID, `{"Severity":"CRITICAL"}`},
 			{"vulnerability", "CVE-2026-0002", `{"Severity":"HIGH"}`},
@@ -176,16 +176,16 @@ func trivyScans(t *testing.T, secure bool) {
 	}})
 	n, ctx := g.Nodes[0], t.Context()
 	harness.Must(t, n.ApplyFirstRules(`rules: [{name: ann, who: ["user:ann"], role: admin, repositories: ["**"]}]`))
-	door := harness.NewClient(n.URL())
+	client := harness.NewClient(n.URL())
 	if secure {
 		ca, err := exec.CommandContext(ctx, harness.Binary(t), "cluster", "ca", "--config", n.ConfigFile).Output()
 		harness.Must(t, err)
 		roots := x509.NewCertPool()
 		roots.AppendCertsFromPEM(ca)
-		door.BaseURL, door.HTTP.Transport = "https://"+n.Addr, &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
+		client.BaseURL, client.HTTP.Transport = "https://"+n.Addr, &http.Transport{TLSClientConfig: &tls.Config{RootCAs: roots}}
 	}
-	door = door.WithAuth(ann.BasicAuth())
-	image, err := harness.PushLayers(ctx, door, "team/app", "v1", "", leakyLayer(t, "v1.0.0"), tarOfFiles(t, map[string]string{
+	client = client.WithAuth(ann.BasicAuth())
+	image, err := harness.PushLayers(ctx, client, "team/app", "v1", "", vulnerableLayer(t, "v1.0.0"), tarOfFiles(t, map[string]string{
 		"etc/debian_version":  "12.5\n",
 		"var/lib/dpkg/status": "Package: drip\nStatus: install ok installed\nArchitecture: amd64\nVersion: 1.0-1\n\n",
 	}))
@@ -203,12 +203,12 @@ func trivyScans(t *testing.T, secure bool) {
 	layer := harness.Describe("application/vnd.aquasec.trivy.db.layer.v1.tar+gzip", database)
 	layer.Annotations = map[string]string{"org.opencontainers.image.title": "db.tar.gz"}
 	artifact := harness.Manifest{MediaType: harness.MediaManifest, Config: new(harness.Describe("application/vnd.aquasec.trivy.config.v1+json", []byte("{}"))), Layers: []harness.Descriptor{layer}}
-	if err := errors.Join(door.PushBlob(ctx, "tools/trivy-db", database), door.PushBlob(ctx, "tools/trivy-db", []byte("{}")),
-		door.PutManifest(ctx, "tools/trivy-db", "2", harness.MediaManifest, artifact.Encode())); err != nil {
+	if err := errors.Join(client.PushBlob(ctx, "tools/trivy-db", database), client.PushBlob(ctx, "tools/trivy-db", []byte("{}")),
+		client.PutManifest(ctx, "tools/trivy-db", "2", harness.MediaManifest, artifact.Encode())); err != nil {
 		t.Fatal(err)
 	}
 	waitForScans(g, "done", 1)
-	waitForVulnerabilities(t, n, image, plantedDefect().ID, "CVE-2026-0002")
+	waitForVulnerabilities(t, n, image, testVulnerability().ID, "CVE-2026-0002")
 	n.WaitForOutput("debian 12.5, gobinary app", "verdict", "explain", "team/app:v1")
 	if age, err := n.Metric("pontoon_scanner_database_age_seconds"); age < 3600 || age > 7200 {
 		t.Errorf("the database is %v s old, want an hour: %v", age, err)
@@ -218,7 +218,7 @@ func trivyScans(t *testing.T, secure bool) {
 // TestAttestationsAreListedAndHonouredVEXCounts verifies that attestations are listed and that only trusted VEX
 // statements suppress vulnerabilities. It uses the documented adapter and a scanner program that pulls with crane.
 func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
-	s, in, ctx := fakes.NewScanner(t, plantedDefect()), fakes.NewReceiver(t, func(string) int { return http.StatusOK }), t.Context()
+	s, in, ctx := fakes.NewScanner(t, testVulnerability()), fakes.NewReceiver(t, func(string) int { return http.StatusOK }), t.Context()
 	m := docpage.ReadGuide(t, "admin/vulnerability-scanning", "https://scanner.example.com:8443", s.URL, "10.96.4.0/24", "127.0.0.1", `"prod/**"`, `"**"`,
 		"  registry: https://registry.example.com\n", "")
 	own := m.Save("scan-image", "#!/bin/sh\ncrane validate --remote \"$2\" --fast >&2 && echo '{\"vulnerabilities\": []}'\n")
@@ -227,12 +227,12 @@ func TestAttestationsAreListedAndHonouredVEXCounts(t *testing.T) {
 		"notifications: {endpoints: [{name: pulls, url: " + in.URL + "/pulls}]}\n"
 	m.UnusedBlocks = nil // the remaining blocks are for Trivy
 	d := harness.NewCluster(t, harness.NewBucket(t), harness.Options{InitialNodes: 1, NoBalancer: true, ExtraYAML: extra})
-	n, layer := d.Nodes[0], leakyLayer(t, "v1.0.0")
+	n, layer := d.Nodes[0], vulnerableLayer(t, "v1.0.0")
 	vex := m.Save("vex.json", harness.AsJSON(map[string]any{
 		"@context": "https://openvex.dev/ns/v0.2.0", "@id": "urn:test", "author": "a test", "timestamp": time.Now(), "version": 1,
 		"statements": []any{map[string]any{
-			"vulnerability": map[string]string{"name": plantedDefect().ID}, "status": "not_affected", "justification": "vulnerable_code_not_present",
-			"products": []any{map[string]string{"@id": "pkg:golang/" + leaky + "@v1.0.0"}},
+			"vulnerability": map[string]string{"name": testVulnerability().ID}, "status": "not_affected", "justification": "vulnerable_code_not_present",
+			"products": []any{map[string]string{"@id": "pkg:golang/" + vulnerableModule + "@v1.0.0"}},
 		}},
 	}))
 	sbom := m.Save("sbom.json", `{"spdxVersion": "SPDX-2.3"}`)

@@ -15,23 +15,23 @@ import (
 	"github.com/pontoon-registry/pontoon/chaos/internal/harness"
 )
 
-// leaky is the module that leakyLayer's program uses.
-const leaky = "example.com/leaky"
+// vulnerableModule is the module that vulnerableLayer's program uses.
+const vulnerableModule = "example.com/leaky"
 
-// plantedDefect returns the vulnerability that leakyLayer has at v1.0.0 but not at v1.0.1.
-func plantedDefect() fakes.Vulnerability {
-	return fakes.Vulnerability{ID: "GO-2026-0001", Module: leaky, Fixed: "1.0.1", Severity: "Critical"}
+// testVulnerability returns the vulnerability that vulnerableLayer has at v1.0.0 but not at v1.0.1.
+func testVulnerability() fakes.Vulnerability {
+	return fakes.Vulnerability{ID: "GO-2026-0001", Module: vulnerableModule, Fixed: "1.0.1", Severity: "Critical"}
 }
 
-// leakyLayer returns a tar with a real Go program that uses the given version of leaky.
-func leakyLayer(t testing.TB, version string) []byte {
+// vulnerableLayer returns a tar with a real Go program that uses the given version of vulnerableModule.
+func vulnerableLayer(t testing.TB, version string) []byte {
 	t.Helper()
 	dir := t.TempDir()
 	fakes.WriteFiles(t, dir, map[string]string{
-		"go.mod":                        "module example.com/app\ngo 1.22\nrequire " + leaky + " " + version + "\n",
-		"main.go":                       "package main\nimport \"" + leaky + "\"\nfunc main() { leaky.Leak() }\n",
-		"vendor/modules.txt":            "# " + leaky + " " + version + "\n## explicit\n" + leaky + "\n",
-		"vendor/" + leaky + "/leaky.go": "package leaky\n//go:noinline\nfunc Leak() { println(\"drip\") }\n",
+		"go.mod":             "module example.com/app\ngo 1.22\nrequire " + vulnerableModule + " " + version + "\n",
+		"main.go":            "package main\nimport \"" + vulnerableModule + "\"\nfunc main() { leaky.Leak() }\n",
+		"vendor/modules.txt": "# " + vulnerableModule + " " + version + "\n## explicit\n" + vulnerableModule + "\n",
+		"vendor/" + vulnerableModule + "/leaky.go": "package leaky\n//go:noinline\nfunc Leak() { println(\"drip\") }\n",
 	})
 	build := exec.CommandContext(t.Context(), harness.RequireProgram(t, "go"), "build", "-mod=vendor", "-trimpath", "-buildvcs=false", "-o", "app")
 	build.Dir, build.Env = dir, append(os.Environ(), "GOPROXY=off", "GOWORK=off")
