@@ -62,7 +62,9 @@ func compareRoutePatterns(released, current *source, served []request) result {
 		now[route{s.method, s.path}] = true
 	}
 	for was := range released.routes() {
-		r.add(strings.TrimSpace(was.method+" "+was.path), now[was] || now[route{path: was.path}])
+		// The admin API's procedures were registered without a method, and clients call them with POST.
+		procedure := was.method == "" && strings.HasPrefix(was.path, "/pontoon.") && now[route{"POST", was.path}]
+		r.add(strings.TrimSpace(was.method+" "+was.path), now[was] || now[route{path: was.path}] || procedure)
 	}
 	return r
 }
