@@ -28,8 +28,8 @@ test check: export BRIEF := 1
 STEPS    = $(MAKE) --output-sync=target SHELL=$(CURDIR)/.ci/timed
 # SCRATCH puts temporary files in memory, if there is enough.
 SCRATCH  = export GOTMPDIR=$${TMPDIR:-/tmp} TMPDIR=$$(.ci/scratch);
-# UNIT lists all packages except the end-to-end tests.
-UNIT     = $$(go list ./... | grep -v '/chaos\b') $(addprefix ./chaos/,bench check exhibits proxy)
+# UNIT lists the product's packages. The slowest come first, so that they do not run alone at the end.
+UNIT     = ./cmd/internal/cli ./cluster ./blobs/s3 ./cmd/... ./cluster/... ./blobs/... ./meta/... ./api/... ./deploy/...
 # E2E runs one package at a time. Tests that start nodes mostly wait, so PARALLEL of them run at once.
 E2E      = go test -count=1 -vet=off -v -p 1
 PARALLEL := 4
@@ -92,26 +92,29 @@ manifests: install-helm ## regenerate deploy/kubernetes.yaml after changing the 
 ## Test
 
 quick: ## run the tests that start no node, in about a minute; use after each edit
-	@$(SCRATCH) go test -short -timeout 5m $$(printf '%s\n' $(UNIT) | grep -vE '/(chaos/(check|proxy)|blobs/s3)$$') | sed '/no test files/d'
+	@$(SCRATCH) go test -short -timeout 5m $$(go list $(UNIT) | grep -v /blobs/s3) | sed '/no test files/d'
 
-test: ## run the unit, end-to-end and documentation tests (BRIEF= runs the slowest at full length)
+test: ## run the unit tests and the short end-to-end tests (BRIEF= runs the slowest at full length)
 	@$(STEPS) -j2 install-test build
 	@$(STEPS) -j2 faults
 	@$(STEPS) -j2 test-unit test-e2e
 
-check: test ## run everything that CI runs: make test, lint, generated code, compatibility, race detector, faults, upgrades, Helm, browser
+check: test ## run everything that CI runs: make test, lint, generated code, compatibility, race detector, manual, faults, upgrades, Helm, browser
 	@$(STEPS) -j2 tools previous
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-lint) \
-		test-system race-ci kube format lint compatibility proto-check mod-check
+		test-system race-ci kube test-tools format lint compatibility proto-check mod-check
 
 test-unit:
 	$(SCRATCH) go test -vet=off -timeout 30m -p 3 -parallel $(PARALLEL) $(UNIT) | sed '/no test files/d'
 
 test-e2e:
-	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos/e2e ./chaos/docs ./chaos/internal/... | .ci/terse
+	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos/e2e | .ci/terse
 
 test-system:
-	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos ./chaos/upgrade ./chaos/release ./chaos/browser | .ci/terse
+	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos ./chaos/{docs,upgrade,release,browser} | .ci/terse
+
+test-tools:
+	$(SCRATCH) go test -vet=off -timeout 30m -parallel $(PARALLEL) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... | sed '/no test files/d'
 
 race: install-test ## run all concurrent tests with the race detector
 	$(SCRATCH) .ci/race all -parallel $(PARALLEL)
@@ -152,7 +155,7 @@ mod-check:
 soak: build faults previous ## run chaos/soak (or PART=chaos/soak/FOLDER alone), then make browser, make test at full length, and make race
 	@.ci/install test soak browser
 	$(E2E) -timeout 2h -parallel 1 ./$(or $(PART),chaos/soak/...)
-	$(if $(PART),,@$(MAKE) browser && $(MAKE) test BRIEF= && $(MAKE) test-system kube race)
+	$(if $(PART),,@$(MAKE) browser && $(MAKE) test BRIEF= && $(MAKE) test-system test-tools kube race)
 
 e2e: e2e-tools build faults previous ## as root: run the long tests with every client, 1 GiB layers, KILLS (20) leaders and CYCLES (25) of membership changes
 	LONG=1 $(E2E) -timeout 3h -parallel 1 ./chaos/e2e -kills=$(KILLS)
