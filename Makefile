@@ -94,24 +94,20 @@ manifests: install-helm ## regenerate deploy/kubernetes.yaml after changing the 
 quick: ## run the tests that start no node, in about a minute; use after each edit
 	@$(SCRATCH) go test -short -timeout 5m $$(go list $(UNIT) | grep -v /blobs/s3) | sed '/no test files/d'
 
-test: ## run the unit tests and the short end-to-end tests (BRIEF= runs the slowest at full length)
+test: ## run the tests of all product packages, with real nodes and a real S3 server (BRIEF= runs the slowest at full length)
 	@$(STEPS) -j2 install-test build
-	@$(STEPS) -j2 faults
-	@$(STEPS) -j2 test-unit test-e2e
+	@$(STEPS) test-unit
 
-check: test ## run everything that CI runs: make test, lint, generated code, compatibility, race detector, manual, faults, upgrades, Helm, browser
-	@$(STEPS) -j2 tools previous
+check: test ## run everything that CI runs: make test, lint, generated code, compatibility, race detector, end-to-end tests, Helm, browser
+	@$(STEPS) -j2 tools previous faults
 	@$(STEPS) -j3 $(addprefix -o ,build previous install-test install-helm install-lint) \
 		test-system race-ci kube test-tools format lint compatibility proto-check mod-check
 
 test-unit:
 	$(SCRATCH) go test -vet=off -timeout 30m -p 3 -parallel $(PARALLEL) $(UNIT) | sed '/no test files/d'
 
-test-e2e:
-	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos/e2e | .ci/terse
-
 test-system:
-	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos ./chaos/{docs,upgrade,release,browser} | .ci/terse
+	$(SCRATCH) $(E2E) -timeout 30m -parallel $(PARALLEL) ./chaos ./chaos/{e2e,docs,upgrade,release,browser} | .ci/terse
 
 test-tools:
 	$(SCRATCH) go test -vet=off -timeout 30m -parallel $(PARALLEL) ./chaos/{bench,check,exhibits,proxy} ./chaos/internal/... | sed '/no test files/d'
