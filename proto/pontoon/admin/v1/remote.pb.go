@@ -37,9 +37,22 @@ type RemoteSettings struct {
 	RequestsPerSecond *float64 `protobuf:"fixed64,5,opt,name=requests_per_second,json=requestsPerSecond,proto3,oneof" json:"requests_per_second,omitempty"`
 	BytesPerSecond    *int64   `protobuf:"varint,6,opt,name=bytes_per_second,json=bytesPerSecond,proto3,oneof" json:"bytes_per_second,omitempty"`
 	// If true, the admins of every project may use the remote.
-	Shared        *bool `protobuf:"varint,7,opt,name=shared,proto3,oneof" json:"shared,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Shared *bool `protobuf:"varint,7,opt,name=shared,proto3,oneof" json:"shared,omitempty"`
+	// If true, each node logs in to Amazon ECR with its own AWS credentials. This replaces a stored password, and setting
+	// a password, even an empty one, turns it off. Only an admin of ** may turn it on, or change anything but the rate
+	// limits while it is on.
+	Ecr *bool `protobuf:"varint,8,opt,name=ecr,proto3,oneof" json:"ecr,omitempty"`
+	// The region of the registry. It is needed only if the host name does not contain it.
+	AwsRegion *string `protobuf:"bytes,9,opt,name=aws_region,json=awsRegion,proto3,oneof" json:"aws_region,omitempty"`
+	// The ARN of an IAM role to assume, and the external ID that the role requires.
+	AwsRole       *string `protobuf:"bytes,10,opt,name=aws_role,json=awsRole,proto3,oneof" json:"aws_role,omitempty"`
+	AwsExternalId *string `protobuf:"bytes,11,opt,name=aws_external_id,json=awsExternalId,proto3,oneof" json:"aws_external_id,omitempty"`
+	// The TLS client certificate chain and its private key, in PEM. The key may also be part of client_certificate. It is
+	// stored encrypted and is never returned. An empty client_certificate removes both.
+	ClientCertificate *string `protobuf:"bytes,12,opt,name=client_certificate,json=clientCertificate,proto3,oneof" json:"client_certificate,omitempty"`
+	ClientKey         *string `protobuf:"bytes,13,opt,name=client_key,json=clientKey,proto3,oneof" json:"client_key,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *RemoteSettings) Reset() {
@@ -119,6 +132,48 @@ func (x *RemoteSettings) GetShared() bool {
 		return *x.Shared
 	}
 	return false
+}
+
+func (x *RemoteSettings) GetEcr() bool {
+	if x != nil && x.Ecr != nil {
+		return *x.Ecr
+	}
+	return false
+}
+
+func (x *RemoteSettings) GetAwsRegion() string {
+	if x != nil && x.AwsRegion != nil {
+		return *x.AwsRegion
+	}
+	return ""
+}
+
+func (x *RemoteSettings) GetAwsRole() string {
+	if x != nil && x.AwsRole != nil {
+		return *x.AwsRole
+	}
+	return ""
+}
+
+func (x *RemoteSettings) GetAwsExternalId() string {
+	if x != nil && x.AwsExternalId != nil {
+		return *x.AwsExternalId
+	}
+	return ""
+}
+
+func (x *RemoteSettings) GetClientCertificate() string {
+	if x != nil && x.ClientCertificate != nil {
+		return *x.ClientCertificate
+	}
+	return ""
+}
+
+func (x *RemoteSettings) GetClientKey() string {
+	if x != nil && x.ClientKey != nil {
+		return *x.ClientKey
+	}
+	return ""
 }
 
 type AddRemoteRequest struct {
@@ -407,9 +462,12 @@ type Remote struct {
 	UsedBy  []string               `protobuf:"bytes,8,rep,name=used_by,json=usedBy,proto3" json:"used_by,omitempty"`
 	Changed *timestamppb.Timestamp `protobuf:"bytes,9,opt,name=changed,proto3" json:"changed,omitempty"`
 	// Why the responding node cannot use the remote, and the remedy.
-	Problem       string `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Problem string `protobuf:"bytes,10,opt,name=problem,proto3" json:"problem,omitempty"`
+	// Set if the remote uses the nodes' AWS credentials.
+	Ecr               *RemoteECR         `protobuf:"bytes,11,opt,name=ecr,proto3" json:"ecr,omitempty"`
+	ClientCertificate *RemoteCertificate `protobuf:"bytes,12,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Remote) Reset() {
@@ -512,6 +570,134 @@ func (x *Remote) GetProblem() string {
 	return ""
 }
 
+func (x *Remote) GetEcr() *RemoteECR {
+	if x != nil {
+		return x.Ecr
+	}
+	return nil
+}
+
+func (x *Remote) GetClientCertificate() *RemoteCertificate {
+	if x != nil {
+		return x.ClientCertificate
+	}
+	return nil
+}
+
+// RemoteECR describes how nodes get tokens for Amazon ECR.
+type RemoteECR struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Region        string                 `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
+	Role          string                 `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	HasExternalId bool                   `protobuf:"varint,3,opt,name=has_external_id,json=hasExternalId,proto3" json:"has_external_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteECR) Reset() {
+	*x = RemoteECR{}
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteECR) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteECR) ProtoMessage() {}
+
+func (x *RemoteECR) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteECR.ProtoReflect.Descriptor instead.
+func (*RemoteECR) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *RemoteECR) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *RemoteECR) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *RemoteECR) GetHasExternalId() bool {
+	if x != nil {
+		return x.HasExternalId
+	}
+	return false
+}
+
+// RemoteCertificate describes the TLS client certificate of a remote.
+type RemoteCertificate struct {
+	state         protoimpl.MessageState `protogen:"open.v1"`
+	Subject       string                 `protobuf:"bytes,1,opt,name=subject,proto3" json:"subject,omitempty"`
+	Expires       *timestamppb.Timestamp `protobuf:"bytes,2,opt,name=expires,proto3" json:"expires,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteCertificate) Reset() {
+	*x = RemoteCertificate{}
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[9]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteCertificate) ProtoMessage() {}
+
+func (x *RemoteCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[9]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteCertificate.ProtoReflect.Descriptor instead.
+func (*RemoteCertificate) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{9}
+}
+
+func (x *RemoteCertificate) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *RemoteCertificate) GetExpires() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Expires
+	}
+	return nil
+}
+
 type CheckRemoteRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -523,7 +709,7 @@ type CheckRemoteRequest struct {
 
 func (x *CheckRemoteRequest) Reset() {
 	*x = CheckRemoteRequest{}
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -535,7 +721,7 @@ func (x *CheckRemoteRequest) String() string {
 func (*CheckRemoteRequest) ProtoMessage() {}
 
 func (x *CheckRemoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -548,7 +734,7 @@ func (x *CheckRemoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRemoteRequest.ProtoReflect.Descriptor instead.
 func (*CheckRemoteRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *CheckRemoteRequest) GetName() string {
@@ -572,16 +758,17 @@ type CheckRemoteResponse struct {
 	// The digest of the image.
 	Digest string `protobuf:"bytes,2,opt,name=digest,proto3" json:"digest,omitempty"`
 	// The pull rate limit, if the registry reported one.
-	PullLimit      int64                `protobuf:"varint,3,opt,name=pull_limit,json=pullLimit,proto3" json:"pull_limit,omitempty"`
-	PullsRemaining int64                `protobuf:"varint,4,opt,name=pulls_remaining,json=pullsRemaining,proto3" json:"pulls_remaining,omitempty"`
-	PullWindow     *durationpb.Duration `protobuf:"bytes,5,opt,name=pull_window,json=pullWindow,proto3" json:"pull_window,omitempty"`
-	unknownFields  protoimpl.UnknownFields
-	sizeCache      protoimpl.SizeCache
+	PullLimit         int64                `protobuf:"varint,3,opt,name=pull_limit,json=pullLimit,proto3" json:"pull_limit,omitempty"`
+	PullsRemaining    int64                `protobuf:"varint,4,opt,name=pulls_remaining,json=pullsRemaining,proto3" json:"pulls_remaining,omitempty"`
+	PullWindow        *durationpb.Duration `protobuf:"bytes,5,opt,name=pull_window,json=pullWindow,proto3" json:"pull_window,omitempty"`
+	ClientCertificate *RemoteCertificate   `protobuf:"bytes,6,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *CheckRemoteResponse) Reset() {
 	*x = CheckRemoteResponse{}
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -593,7 +780,7 @@ func (x *CheckRemoteResponse) String() string {
 func (*CheckRemoteResponse) ProtoMessage() {}
 
 func (x *CheckRemoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -606,7 +793,7 @@ func (x *CheckRemoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CheckRemoteResponse.ProtoReflect.Descriptor instead.
 func (*CheckRemoteResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *CheckRemoteResponse) GetProblem() string {
@@ -644,6 +831,13 @@ func (x *CheckRemoteResponse) GetPullWindow() *durationpb.Duration {
 	return nil
 }
 
+func (x *CheckRemoteResponse) GetClientCertificate() *RemoteCertificate {
+	if x != nil {
+		return x.ClientCertificate
+	}
+	return nil
+}
+
 type RemoveRemoteRequest struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -653,7 +847,7 @@ type RemoveRemoteRequest struct {
 
 func (x *RemoveRemoteRequest) Reset() {
 	*x = RemoveRemoteRequest{}
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -665,7 +859,7 @@ func (x *RemoveRemoteRequest) String() string {
 func (*RemoveRemoteRequest) ProtoMessage() {}
 
 func (x *RemoveRemoteRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -678,7 +872,7 @@ func (x *RemoveRemoteRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRemoteRequest.ProtoReflect.Descriptor instead.
 func (*RemoveRemoteRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *RemoveRemoteRequest) GetName() string {
@@ -696,7 +890,7 @@ type RemoveRemoteResponse struct {
 
 func (x *RemoveRemoteResponse) Reset() {
 	*x = RemoveRemoteResponse{}
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -708,7 +902,7 @@ func (x *RemoveRemoteResponse) String() string {
 func (*RemoveRemoteResponse) ProtoMessage() {}
 
 func (x *RemoveRemoteResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_remote_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -721,14 +915,14 @@ func (x *RemoveRemoteResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRemoteResponse.ProtoReflect.Descriptor instead.
 func (*RemoveRemoteResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_remote_proto_rawDescGZIP(), []int{13}
 }
 
 var File_pontoon_admin_v1_remote_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_remote_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/remote.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\xd4\x02\n" +
+	"\x1dpontoon/admin/v1/remote.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\"\x92\x05\n" +
 	"\x0eRemoteSettings\x12\x15\n" +
 	"\x03url\x18\x01 \x01(\tH\x00R\x03url\x88\x01\x01\x12\x17\n" +
 	"\x04user\x18\x02 \x01(\tH\x01R\x04user\x88\x01\x01\x12\x1f\n" +
@@ -736,14 +930,30 @@ const file_pontoon_admin_v1_remote_proto_rawDesc = "" +
 	"\x02ca\x18\x04 \x01(\tH\x03R\x02ca\x88\x01\x01\x123\n" +
 	"\x13requests_per_second\x18\x05 \x01(\x01H\x04R\x11requestsPerSecond\x88\x01\x01\x12-\n" +
 	"\x10bytes_per_second\x18\x06 \x01(\x03H\x05R\x0ebytesPerSecond\x88\x01\x01\x12\x1b\n" +
-	"\x06shared\x18\a \x01(\bH\x06R\x06shared\x88\x01\x01B\x06\n" +
+	"\x06shared\x18\a \x01(\bH\x06R\x06shared\x88\x01\x01\x12\x15\n" +
+	"\x03ecr\x18\b \x01(\bH\aR\x03ecr\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"aws_region\x18\t \x01(\tH\bR\tawsRegion\x88\x01\x01\x12\x1e\n" +
+	"\baws_role\x18\n" +
+	" \x01(\tH\tR\aawsRole\x88\x01\x01\x12+\n" +
+	"\x0faws_external_id\x18\v \x01(\tH\n" +
+	"R\rawsExternalId\x88\x01\x01\x122\n" +
+	"\x12client_certificate\x18\f \x01(\tH\vR\x11clientCertificate\x88\x01\x01\x12\"\n" +
+	"\n" +
+	"client_key\x18\r \x01(\tH\fR\tclientKey\x88\x01\x01B\x06\n" +
 	"\x04_urlB\a\n" +
 	"\x05_userB\v\n" +
 	"\t_passwordB\x05\n" +
 	"\x03_caB\x16\n" +
 	"\x14_requests_per_secondB\x13\n" +
 	"\x11_bytes_per_secondB\t\n" +
-	"\a_shared\"d\n" +
+	"\a_sharedB\x06\n" +
+	"\x04_ecrB\r\n" +
+	"\v_aws_regionB\v\n" +
+	"\t_aws_roleB\x12\n" +
+	"\x10_aws_external_idB\x15\n" +
+	"\x13_client_certificateB\r\n" +
+	"\v_client_key\"d\n" +
 	"\x10AddRemoteRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12<\n" +
 	"\bsettings\x18\x02 \x01(\v2 .pontoon.admin.v1.RemoteSettingsR\bsettings\"E\n" +
@@ -756,7 +966,7 @@ const file_pontoon_admin_v1_remote_proto_rawDesc = "" +
 	"\x06remote\x18\x01 \x01(\v2\x18.pontoon.admin.v1.RemoteR\x06remote\"\x14\n" +
 	"\x12ListRemotesRequest\"I\n" +
 	"\x13ListRemotesResponse\x122\n" +
-	"\aremotes\x18\x01 \x03(\v2\x18.pontoon.admin.v1.RemoteR\aremotes\"\xb4\x02\n" +
+	"\aremotes\x18\x01 \x03(\v2\x18.pontoon.admin.v1.RemoteR\aremotes\"\xb7\x03\n" +
 	"\x06Remote\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x16\n" +
@@ -768,10 +978,19 @@ const file_pontoon_admin_v1_remote_proto_rawDesc = "" +
 	"\aused_by\x18\b \x03(\tR\x06usedBy\x124\n" +
 	"\achanged\x18\t \x01(\v2\x1a.google.protobuf.TimestampR\achanged\x12\x18\n" +
 	"\aproblem\x18\n" +
-	" \x01(\tR\aproblem\">\n" +
+	" \x01(\tR\aproblem\x12-\n" +
+	"\x03ecr\x18\v \x01(\v2\x1b.pontoon.admin.v1.RemoteECRR\x03ecr\x12R\n" +
+	"\x12client_certificate\x18\f \x01(\v2#.pontoon.admin.v1.RemoteCertificateR\x11clientCertificate\"_\n" +
+	"\tRemoteECR\x12\x16\n" +
+	"\x06region\x18\x01 \x01(\tR\x06region\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\tR\x04role\x12&\n" +
+	"\x0fhas_external_id\x18\x03 \x01(\bR\rhasExternalId\"c\n" +
+	"\x11RemoteCertificate\x12\x18\n" +
+	"\asubject\x18\x01 \x01(\tR\asubject\x124\n" +
+	"\aexpires\x18\x02 \x01(\v2\x1a.google.protobuf.TimestampR\aexpires\">\n" +
 	"\x12CheckRemoteRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
-	"\x05image\x18\x02 \x01(\tR\x05image\"\xcb\x01\n" +
+	"\x05image\x18\x02 \x01(\tR\x05image\"\x9f\x02\n" +
 	"\x13CheckRemoteResponse\x12\x18\n" +
 	"\aproblem\x18\x01 \x01(\tR\aproblem\x12\x16\n" +
 	"\x06digest\x18\x02 \x01(\tR\x06digest\x12\x1d\n" +
@@ -779,7 +998,8 @@ const file_pontoon_admin_v1_remote_proto_rawDesc = "" +
 	"pull_limit\x18\x03 \x01(\x03R\tpullLimit\x12'\n" +
 	"\x0fpulls_remaining\x18\x04 \x01(\x03R\x0epullsRemaining\x12:\n" +
 	"\vpull_window\x18\x05 \x01(\v2\x19.google.protobuf.DurationR\n" +
-	"pullWindow\")\n" +
+	"pullWindow\x12R\n" +
+	"\x12client_certificate\x18\x06 \x01(\v2#.pontoon.admin.v1.RemoteCertificateR\x11clientCertificate\")\n" +
 	"\x13RemoveRemoteRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"\x16\n" +
 	"\x14RemoveRemoteResponse2\xe0\x03\n" +
@@ -802,7 +1022,7 @@ func file_pontoon_admin_v1_remote_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_remote_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_remote_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
+var file_pontoon_admin_v1_remote_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
 var file_pontoon_admin_v1_remote_proto_goTypes = []any{
 	(*RemoteSettings)(nil),        // 0: pontoon.admin.v1.RemoteSettings
 	(*AddRemoteRequest)(nil),      // 1: pontoon.admin.v1.AddRemoteRequest
@@ -812,12 +1032,14 @@ var file_pontoon_admin_v1_remote_proto_goTypes = []any{
 	(*ListRemotesRequest)(nil),    // 5: pontoon.admin.v1.ListRemotesRequest
 	(*ListRemotesResponse)(nil),   // 6: pontoon.admin.v1.ListRemotesResponse
 	(*Remote)(nil),                // 7: pontoon.admin.v1.Remote
-	(*CheckRemoteRequest)(nil),    // 8: pontoon.admin.v1.CheckRemoteRequest
-	(*CheckRemoteResponse)(nil),   // 9: pontoon.admin.v1.CheckRemoteResponse
-	(*RemoveRemoteRequest)(nil),   // 10: pontoon.admin.v1.RemoveRemoteRequest
-	(*RemoveRemoteResponse)(nil),  // 11: pontoon.admin.v1.RemoveRemoteResponse
-	(*timestamppb.Timestamp)(nil), // 12: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 13: google.protobuf.Duration
+	(*RemoteECR)(nil),             // 8: pontoon.admin.v1.RemoteECR
+	(*RemoteCertificate)(nil),     // 9: pontoon.admin.v1.RemoteCertificate
+	(*CheckRemoteRequest)(nil),    // 10: pontoon.admin.v1.CheckRemoteRequest
+	(*CheckRemoteResponse)(nil),   // 11: pontoon.admin.v1.CheckRemoteResponse
+	(*RemoveRemoteRequest)(nil),   // 12: pontoon.admin.v1.RemoveRemoteRequest
+	(*RemoveRemoteResponse)(nil),  // 13: pontoon.admin.v1.RemoveRemoteResponse
+	(*timestamppb.Timestamp)(nil), // 14: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 15: google.protobuf.Duration
 }
 var file_pontoon_admin_v1_remote_proto_depIdxs = []int32{
 	0,  // 0: pontoon.admin.v1.AddRemoteRequest.settings:type_name -> pontoon.admin.v1.RemoteSettings
@@ -825,23 +1047,27 @@ var file_pontoon_admin_v1_remote_proto_depIdxs = []int32{
 	0,  // 2: pontoon.admin.v1.ChangeRemoteRequest.settings:type_name -> pontoon.admin.v1.RemoteSettings
 	7,  // 3: pontoon.admin.v1.ChangeRemoteResponse.remote:type_name -> pontoon.admin.v1.Remote
 	7,  // 4: pontoon.admin.v1.ListRemotesResponse.remotes:type_name -> pontoon.admin.v1.Remote
-	12, // 5: pontoon.admin.v1.Remote.changed:type_name -> google.protobuf.Timestamp
-	13, // 6: pontoon.admin.v1.CheckRemoteResponse.pull_window:type_name -> google.protobuf.Duration
-	1,  // 7: pontoon.admin.v1.RemoteService.AddRemote:input_type -> pontoon.admin.v1.AddRemoteRequest
-	3,  // 8: pontoon.admin.v1.RemoteService.ChangeRemote:input_type -> pontoon.admin.v1.ChangeRemoteRequest
-	5,  // 9: pontoon.admin.v1.RemoteService.ListRemotes:input_type -> pontoon.admin.v1.ListRemotesRequest
-	8,  // 10: pontoon.admin.v1.RemoteService.CheckRemote:input_type -> pontoon.admin.v1.CheckRemoteRequest
-	10, // 11: pontoon.admin.v1.RemoteService.RemoveRemote:input_type -> pontoon.admin.v1.RemoveRemoteRequest
-	2,  // 12: pontoon.admin.v1.RemoteService.AddRemote:output_type -> pontoon.admin.v1.AddRemoteResponse
-	4,  // 13: pontoon.admin.v1.RemoteService.ChangeRemote:output_type -> pontoon.admin.v1.ChangeRemoteResponse
-	6,  // 14: pontoon.admin.v1.RemoteService.ListRemotes:output_type -> pontoon.admin.v1.ListRemotesResponse
-	9,  // 15: pontoon.admin.v1.RemoteService.CheckRemote:output_type -> pontoon.admin.v1.CheckRemoteResponse
-	11, // 16: pontoon.admin.v1.RemoteService.RemoveRemote:output_type -> pontoon.admin.v1.RemoveRemoteResponse
-	12, // [12:17] is the sub-list for method output_type
-	7,  // [7:12] is the sub-list for method input_type
-	7,  // [7:7] is the sub-list for extension type_name
-	7,  // [7:7] is the sub-list for extension extendee
-	0,  // [0:7] is the sub-list for field type_name
+	14, // 5: pontoon.admin.v1.Remote.changed:type_name -> google.protobuf.Timestamp
+	8,  // 6: pontoon.admin.v1.Remote.ecr:type_name -> pontoon.admin.v1.RemoteECR
+	9,  // 7: pontoon.admin.v1.Remote.client_certificate:type_name -> pontoon.admin.v1.RemoteCertificate
+	14, // 8: pontoon.admin.v1.RemoteCertificate.expires:type_name -> google.protobuf.Timestamp
+	15, // 9: pontoon.admin.v1.CheckRemoteResponse.pull_window:type_name -> google.protobuf.Duration
+	9,  // 10: pontoon.admin.v1.CheckRemoteResponse.client_certificate:type_name -> pontoon.admin.v1.RemoteCertificate
+	1,  // 11: pontoon.admin.v1.RemoteService.AddRemote:input_type -> pontoon.admin.v1.AddRemoteRequest
+	3,  // 12: pontoon.admin.v1.RemoteService.ChangeRemote:input_type -> pontoon.admin.v1.ChangeRemoteRequest
+	5,  // 13: pontoon.admin.v1.RemoteService.ListRemotes:input_type -> pontoon.admin.v1.ListRemotesRequest
+	10, // 14: pontoon.admin.v1.RemoteService.CheckRemote:input_type -> pontoon.admin.v1.CheckRemoteRequest
+	12, // 15: pontoon.admin.v1.RemoteService.RemoveRemote:input_type -> pontoon.admin.v1.RemoveRemoteRequest
+	2,  // 16: pontoon.admin.v1.RemoteService.AddRemote:output_type -> pontoon.admin.v1.AddRemoteResponse
+	4,  // 17: pontoon.admin.v1.RemoteService.ChangeRemote:output_type -> pontoon.admin.v1.ChangeRemoteResponse
+	6,  // 18: pontoon.admin.v1.RemoteService.ListRemotes:output_type -> pontoon.admin.v1.ListRemotesResponse
+	11, // 19: pontoon.admin.v1.RemoteService.CheckRemote:output_type -> pontoon.admin.v1.CheckRemoteResponse
+	13, // 20: pontoon.admin.v1.RemoteService.RemoveRemote:output_type -> pontoon.admin.v1.RemoveRemoteResponse
+	16, // [16:21] is the sub-list for method output_type
+	11, // [11:16] is the sub-list for method input_type
+	11, // [11:11] is the sub-list for extension type_name
+	11, // [11:11] is the sub-list for extension extendee
+	0,  // [0:11] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_remote_proto_init() }
@@ -856,7 +1082,7 @@ func file_pontoon_admin_v1_remote_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_remote_proto_rawDesc), len(file_pontoon_admin_v1_remote_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   12,
+			NumMessages:   14,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -38,9 +38,13 @@ type Remote struct {
 	// If true, the admins of every project may use the remote. Allowed only for a cluster-wide remote.
 	Shared bool `protobuf:"varint,8,opt,name=shared,proto3" json:"shared,omitempty"`
 	// The last PutRemote. Its index is the remote's revision.
-	Changed       *Stamp `protobuf:"bytes,9,opt,name=changed,proto3" json:"changed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Changed *Stamp `protobuf:"bytes,9,opt,name=changed,proto3" json:"changed,omitempty"`
+	// If set, each node logs in with its own AWS credentials instead of a password. Needs command version 10.
+	Ecr *RemoteECR `protobuf:"bytes,10,opt,name=ecr,proto3" json:"ecr,omitempty"`
+	// Needs command version 10.
+	ClientCertificate *RemoteCertificate `protobuf:"bytes,11,opt,name=client_certificate,json=clientCertificate,proto3" json:"client_certificate,omitempty"`
+	unknownFields     protoimpl.UnknownFields
+	sizeCache         protoimpl.SizeCache
 }
 
 func (x *Remote) Reset() {
@@ -136,6 +140,154 @@ func (x *Remote) GetChanged() *Stamp {
 	return nil
 }
 
+func (x *Remote) GetEcr() *RemoteECR {
+	if x != nil {
+		return x.Ecr
+	}
+	return nil
+}
+
+func (x *Remote) GetClientCertificate() *RemoteCertificate {
+	if x != nil {
+		return x.ClientCertificate
+	}
+	return nil
+}
+
+// RemoteECR describes how nodes get tokens for Amazon ECR.
+type RemoteECR struct {
+	state  protoimpl.MessageState `protogen:"open.v1"`
+	Region string                 `protobuf:"bytes,1,opt,name=region,proto3" json:"region,omitempty"`
+	// The ARN of an IAM role to assume first, and the external ID that the role requires. Both are optional.
+	Role          string `protobuf:"bytes,2,opt,name=role,proto3" json:"role,omitempty"`
+	ExternalId    string `protobuf:"bytes,3,opt,name=external_id,json=externalId,proto3" json:"external_id,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteECR) Reset() {
+	*x = RemoteECR{}
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteECR) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteECR) ProtoMessage() {}
+
+func (x *RemoteECR) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteECR.ProtoReflect.Descriptor instead.
+func (*RemoteECR) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *RemoteECR) GetRegion() string {
+	if x != nil {
+		return x.Region
+	}
+	return ""
+}
+
+func (x *RemoteECR) GetRole() string {
+	if x != nil {
+		return x.Role
+	}
+	return ""
+}
+
+func (x *RemoteECR) GetExternalId() string {
+	if x != nil {
+		return x.ExternalId
+	}
+	return ""
+}
+
+// RemoteCertificate is the TLS client certificate for a remote.
+type RemoteCertificate struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// PEM certificates, starting with the leaf.
+	Chain string `protobuf:"bytes,1,opt,name=chain,proto3" json:"chain,omitempty"`
+	// The encrypted PEM key, which can be decrypted only with this chain and the remote's name and URL.
+	SealedKey []byte `protobuf:"bytes,2,opt,name=sealed_key,json=sealedKey,proto3" json:"sealed_key,omitempty"`
+	// The leaf's subject, and its expiry in Unix seconds.
+	Subject       string `protobuf:"bytes,3,opt,name=subject,proto3" json:"subject,omitempty"`
+	NotAfter      int64  `protobuf:"varint,4,opt,name=not_after,json=notAfter,proto3" json:"not_after,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *RemoteCertificate) Reset() {
+	*x = RemoteCertificate{}
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[2]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *RemoteCertificate) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*RemoteCertificate) ProtoMessage() {}
+
+func (x *RemoteCertificate) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[2]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use RemoteCertificate.ProtoReflect.Descriptor instead.
+func (*RemoteCertificate) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{2}
+}
+
+func (x *RemoteCertificate) GetChain() string {
+	if x != nil {
+		return x.Chain
+	}
+	return ""
+}
+
+func (x *RemoteCertificate) GetSealedKey() []byte {
+	if x != nil {
+		return x.SealedKey
+	}
+	return nil
+}
+
+func (x *RemoteCertificate) GetSubject() string {
+	if x != nil {
+		return x.Subject
+	}
+	return ""
+}
+
+func (x *RemoteCertificate) GetNotAfter() int64 {
+	if x != nil {
+		return x.NotAfter
+	}
+	return 0
+}
+
 // PutRemote creates a remote, or replaces all its fields.
 type PutRemote struct {
 	state  protoimpl.MessageState `protogen:"open.v1"`
@@ -148,7 +300,7 @@ type PutRemote struct {
 
 func (x *PutRemote) Reset() {
 	*x = PutRemote{}
-	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[1]
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -160,7 +312,7 @@ func (x *PutRemote) String() string {
 func (*PutRemote) ProtoMessage() {}
 
 func (x *PutRemote) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[1]
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -173,7 +325,7 @@ func (x *PutRemote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PutRemote.ProtoReflect.Descriptor instead.
 func (*PutRemote) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *PutRemote) GetRemote() *Remote {
@@ -200,7 +352,7 @@ type RemoveRemote struct {
 
 func (x *RemoveRemote) Reset() {
 	*x = RemoveRemote{}
-	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -212,7 +364,7 @@ func (x *RemoveRemote) String() string {
 func (*RemoveRemote) ProtoMessage() {}
 
 func (x *RemoveRemote) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[2]
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -225,7 +377,7 @@ func (x *RemoveRemote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveRemote.ProtoReflect.Descriptor instead.
 func (*RemoveRemote) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *RemoveRemote) GetName() string {
@@ -235,20 +387,22 @@ func (x *RemoveRemote) GetName() string {
 	return ""
 }
 
-// ResealRemote stores the same password encrypted with another cluster secret. It does nothing if the remote has changed
-// or was deleted.
+// ResealRemote stores the same password and client key encrypted with another cluster secret. It does nothing if the
+// remote has changed or was deleted.
 type ResealRemote struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
-	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
-	Revision      uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
-	Sealed        []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	state    protoimpl.MessageState `protogen:"open.v1"`
+	Name     string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Revision uint64                 `protobuf:"varint,2,opt,name=revision,proto3" json:"revision,omitempty"`
+	Sealed   []byte                 `protobuf:"bytes,3,opt,name=sealed,proto3" json:"sealed,omitempty"`
+	// If empty, the client key is unchanged. Needs command version 10.
+	SealedClientKey []byte `protobuf:"bytes,4,opt,name=sealed_client_key,json=sealedClientKey,proto3" json:"sealed_client_key,omitempty"`
+	unknownFields   protoimpl.UnknownFields
+	sizeCache       protoimpl.SizeCache
 }
 
 func (x *ResealRemote) Reset() {
 	*x = ResealRemote{}
-	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -260,7 +414,7 @@ func (x *ResealRemote) String() string {
 func (*ResealRemote) ProtoMessage() {}
 
 func (x *ResealRemote) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[3]
+	mi := &file_pontoon_meta_v1_remote_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -273,7 +427,7 @@ func (x *ResealRemote) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ResealRemote.ProtoReflect.Descriptor instead.
 func (*ResealRemote) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_meta_v1_remote_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ResealRemote) GetName() string {
@@ -297,11 +451,18 @@ func (x *ResealRemote) GetSealed() []byte {
 	return nil
 }
 
+func (x *ResealRemote) GetSealedClientKey() []byte {
+	if x != nil {
+		return x.SealedClientKey
+	}
+	return nil
+}
+
 var File_pontoon_meta_v1_remote_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_remote_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/remote.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\x8e\x02\n" +
+	"\x1cpontoon/meta/v1/remote.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\"\x8f\x03\n" +
 	"\x06Remote\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x10\n" +
 	"\x03url\x18\x02 \x01(\tR\x03url\x12\x12\n" +
@@ -311,16 +472,31 @@ const file_pontoon_meta_v1_remote_proto_rawDesc = "" +
 	"\x13requests_per_second\x18\x06 \x01(\x01R\x11requestsPerSecond\x12(\n" +
 	"\x10bytes_per_second\x18\a \x01(\x03R\x0ebytesPerSecond\x12\x16\n" +
 	"\x06shared\x18\b \x01(\bR\x06shared\x120\n" +
-	"\achanged\x18\t \x01(\v2\x16.pontoon.meta.v1.StampR\achanged\"X\n" +
+	"\achanged\x18\t \x01(\v2\x16.pontoon.meta.v1.StampR\achanged\x12,\n" +
+	"\x03ecr\x18\n" +
+	" \x01(\v2\x1a.pontoon.meta.v1.RemoteECRR\x03ecr\x12Q\n" +
+	"\x12client_certificate\x18\v \x01(\v2\".pontoon.meta.v1.RemoteCertificateR\x11clientCertificate\"X\n" +
+	"\tRemoteECR\x12\x16\n" +
+	"\x06region\x18\x01 \x01(\tR\x06region\x12\x12\n" +
+	"\x04role\x18\x02 \x01(\tR\x04role\x12\x1f\n" +
+	"\vexternal_id\x18\x03 \x01(\tR\n" +
+	"externalId\"\x7f\n" +
+	"\x11RemoteCertificate\x12\x14\n" +
+	"\x05chain\x18\x01 \x01(\tR\x05chain\x12\x1d\n" +
+	"\n" +
+	"sealed_key\x18\x02 \x01(\fR\tsealedKey\x12\x18\n" +
+	"\asubject\x18\x03 \x01(\tR\asubject\x12\x1b\n" +
+	"\tnot_after\x18\x04 \x01(\x03R\bnotAfter\"X\n" +
 	"\tPutRemote\x12/\n" +
 	"\x06remote\x18\x01 \x01(\v2\x17.pontoon.meta.v1.RemoteR\x06remote\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\"\"\n" +
 	"\fRemoveRemote\x12\x12\n" +
-	"\x04name\x18\x01 \x01(\tR\x04name\"V\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\"\x82\x01\n" +
 	"\fResealRemote\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12\x1a\n" +
 	"\brevision\x18\x02 \x01(\x04R\brevision\x12\x16\n" +
-	"\x06sealed\x18\x03 \x01(\fR\x06sealedBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
+	"\x06sealed\x18\x03 \x01(\fR\x06sealed\x12*\n" +
+	"\x11sealed_client_key\x18\x04 \x01(\fR\x0fsealedClientKeyBBZ@github.com/pontoon-registry/pontoon/proto/pontoon/meta/v1;metav1b\x06proto3"
 
 var (
 	file_pontoon_meta_v1_remote_proto_rawDescOnce sync.Once
@@ -334,22 +510,26 @@ func file_pontoon_meta_v1_remote_proto_rawDescGZIP() []byte {
 	return file_pontoon_meta_v1_remote_proto_rawDescData
 }
 
-var file_pontoon_meta_v1_remote_proto_msgTypes = make([]protoimpl.MessageInfo, 4)
+var file_pontoon_meta_v1_remote_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_pontoon_meta_v1_remote_proto_goTypes = []any{
-	(*Remote)(nil),       // 0: pontoon.meta.v1.Remote
-	(*PutRemote)(nil),    // 1: pontoon.meta.v1.PutRemote
-	(*RemoveRemote)(nil), // 2: pontoon.meta.v1.RemoveRemote
-	(*ResealRemote)(nil), // 3: pontoon.meta.v1.ResealRemote
-	(*Stamp)(nil),        // 4: pontoon.meta.v1.Stamp
+	(*Remote)(nil),            // 0: pontoon.meta.v1.Remote
+	(*RemoteECR)(nil),         // 1: pontoon.meta.v1.RemoteECR
+	(*RemoteCertificate)(nil), // 2: pontoon.meta.v1.RemoteCertificate
+	(*PutRemote)(nil),         // 3: pontoon.meta.v1.PutRemote
+	(*RemoveRemote)(nil),      // 4: pontoon.meta.v1.RemoveRemote
+	(*ResealRemote)(nil),      // 5: pontoon.meta.v1.ResealRemote
+	(*Stamp)(nil),             // 6: pontoon.meta.v1.Stamp
 }
 var file_pontoon_meta_v1_remote_proto_depIdxs = []int32{
-	4, // 0: pontoon.meta.v1.Remote.changed:type_name -> pontoon.meta.v1.Stamp
-	0, // 1: pontoon.meta.v1.PutRemote.remote:type_name -> pontoon.meta.v1.Remote
-	2, // [2:2] is the sub-list for method output_type
-	2, // [2:2] is the sub-list for method input_type
-	2, // [2:2] is the sub-list for extension type_name
-	2, // [2:2] is the sub-list for extension extendee
-	0, // [0:2] is the sub-list for field type_name
+	6, // 0: pontoon.meta.v1.Remote.changed:type_name -> pontoon.meta.v1.Stamp
+	1, // 1: pontoon.meta.v1.Remote.ecr:type_name -> pontoon.meta.v1.RemoteECR
+	2, // 2: pontoon.meta.v1.Remote.client_certificate:type_name -> pontoon.meta.v1.RemoteCertificate
+	0, // 3: pontoon.meta.v1.PutRemote.remote:type_name -> pontoon.meta.v1.Remote
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_remote_proto_init() }
@@ -364,7 +544,7 @@ func file_pontoon_meta_v1_remote_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_remote_proto_rawDesc), len(file_pontoon_meta_v1_remote_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   4,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -53,7 +53,7 @@ const (
 type RemoteServiceClient interface {
 	AddRemote(context.Context, *v1.AddRemoteRequest) (*v1.AddRemoteResponse, error)
 	// ChangeRemote updates the fields that are set. If the URL or user changes, an existing password must be provided
-	// again.
+	// again. So must an existing client certificate if the URL changes.
 	ChangeRemote(context.Context, *v1.ChangeRemoteRequest) (*v1.ChangeRemoteResponse, error)
 	// ListRemotes lists the remotes that the caller manages, and the shared remotes.
 	ListRemotes(context.Context, *v1.ListRemotesRequest) (*v1.ListRemotesResponse, error)
@@ -165,7 +165,7 @@ func (c *remoteServiceClient) RemoveRemote(ctx context.Context, req *v1.RemoveRe
 type RemoteServiceHandler interface {
 	AddRemote(context.Context, *v1.AddRemoteRequest) (*v1.AddRemoteResponse, error)
 	// ChangeRemote updates the fields that are set. If the URL or user changes, an existing password must be provided
-	// again.
+	// again. So must an existing client certificate if the URL changes.
 	ChangeRemote(context.Context, *v1.ChangeRemoteRequest) (*v1.ChangeRemoteResponse, error)
 	// ListRemotes lists the remotes that the caller manages, and the shared remotes.
 	ListRemotes(context.Context, *v1.ListRemotesRequest) (*v1.ListRemotesResponse, error)
