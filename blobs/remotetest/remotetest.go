@@ -3,6 +3,8 @@
 //
 // It verifies digests and checks that a manifest's layers and children exist. It has a single user, who has all
 // permissions.
+//
+// With Options.Profile it simulates a hosted service or another product instead; see Profile.
 package remotetest
 
 import (
@@ -35,6 +37,14 @@ type Options struct {
 	// PullLimit is the number of manifest GET requests allowed before 429 responses. It also enables Docker Hub's rate
 	// limit headers.
 	PullLimit int
+
+	// Profile selects a service to simulate. The profile decides how clients authenticate, so Tokens is ignored. Clients
+	// without credentials may pull, and only User may push.
+	Profile *Profile
+	// Private denies all access to clients without credentials. It requires a Profile.
+	Private bool
+	// ImmutableTags rejects a push to an existing tag. The profiles of Quay, Harbor and ECR implement it.
+	ImmutableTags bool
 }
 
 // Registry is an in-memory registry. It implements http.Handler and is safe for concurrent use.
@@ -44,12 +54,14 @@ type Registry struct {
 	mu           sync.Mutex // guards the fields below
 	options      Options
 	repositories map[string]*repository
-	uploads      map[string][]byte
+	uploads      map[string]*upload
 	// tokens maps each valid token to its scopes.
 	tokens                map[string][]string
 	logins, pulls, serial int
 	requests              []string
 	faults                []*plannedFault
+	blocked               map[digest.Digest]bool
+	listings              leakyBucket
 }
 
 type repository struct {
@@ -68,7 +80,13 @@ type Image struct {
 
 // New returns an empty Registry.
 func New(o Options) *Registry {
-	return &Registry{options: o, repositories: map[string]*repository{}, uploads: map[string][]byte{}, tokens: map[string][]string{}}
+	if o.Profile != nil {
+		o = o.Profile.withDefaults(o)
+	}
+	return &Registry{
+		options: o, repositories: map[string]*repository{}, uploads: map[string]*upload{}, tokens: map[string][]string{},
+		blocked: map[digest.Digest]bool{},
+	}
 }
 
 func (r *Registry) lock() (unlock func()) {
@@ -87,6 +105,12 @@ func (r *Registry) find(name string) *repository {
 func (r *Registry) findOrCreate(name string) *repository {
 	r.repositories[name] = r.find(name)
 	return r.repositories[name]
+}
+
+// AddRepository creates an empty repository. ECR requires that before a push.
+func (r *Registry) AddRepository(name string) {
+	defer r.lock()()
+	r.findOrCreate(name)
 }
 
 // AddBlob stores a blob and returns a layer descriptor for it.
@@ -209,6 +233,21 @@ func (p *repository) has(d digest.Digest) bool {
 	_, blob := p.blobs[d]
 	_, manifest := p.manifests[d]
 	return blob || manifest
+}
+
+// Content returns the stored bytes of a blob or manifest, or nil. The caller must not modify them.
+func (r *Registry) Content(repo string, d digest.Digest) []byte {
+	defer r.lock()()
+	if m, ok := r.find(repo).manifests[d]; ok {
+		return m.Body
+	}
+	return r.find(repo).blobs[d]
+}
+
+// Block makes a Harbor profile deny pulls of a manifest, as a project's vulnerability or signature policy does.
+func (r *Registry) Block(d digest.Digest) {
+	defer r.lock()()
+	r.blocked[d] = true
 }
 
 // SetPassword changes the user's password and revokes all tokens.

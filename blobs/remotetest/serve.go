@@ -2,6 +2,7 @@ package remotetest
 
 import (
 	"bytes"
+	"cmp"
 	"encoding/json"
 	"fmt"
 	"io"
@@ -18,7 +19,64 @@ import (
 	v1 "github.com/opencontainers/image-spec/specs-go/v1"
 )
 
-var route = regexp.MustCompile(`^/v2/(.+?)/(manifests|blobs/uploads|blobs|tags|referrers)/([^/]*)$`)
+var (
+	route       = regexp.MustCompile(`^/v2/(.+?)/(manifests|blobs/uploads|blobs|tags|referrers)/([^/]*)$`)
+	contentPath = regexp.MustCompile(`/(manifests|blobs|downloads)/`)
+)
+
+// The kinds of request. The first five are the second group of route.
+const (
+	kindManifest  = "manifests"
+	kindUpload    = "blobs/uploads"
+	kindBlob      = "blobs"
+	kindTags      = "tags"
+	kindReferrers = "referrers"
+	kindPing      = "ping"
+	kindCatalog   = "catalog"
+)
+
+// call is a parsed request. Its methods require the registry's lock. They set response headers in header and return the
+// handler that writes the response.
+type call struct {
+	*Registry
+	req    *http.Request
+	header http.Header
+	body   []byte
+	// kind is empty for a path that is not part of the distribution API.
+	kind string
+	// name is the repository, and ref is a tag, a digest or an upload ID.
+	name, ref string
+}
+
+func (r *Registry) parse(req *http.Request) *call {
+	c := &call{Registry: r, req: req}
+	switch parts := route.FindStringSubmatch(req.URL.Path); {
+	case req.URL.Path == "/v2/":
+		c.kind = kindPing
+	case req.URL.Path == "/v2/_catalog":
+		c.kind = kindCatalog
+	case parts != nil:
+		c.name, c.kind, c.ref = parts[1], parts[2], parts[3]
+	}
+	return c
+}
+
+func (c *call) is(method, kind string) bool { return c.req.Method == method && c.kind == kind }
+
+func (c *call) isRead() bool {
+	return c.req.Method == http.MethodGet || c.req.Method == http.MethodHead
+}
+
+// byTag reports whether the request names a manifest by its tag.
+func (c *call) byTag() bool { return c.kind == kindManifest && !strings.Contains(c.ref, ":") }
+
+// origin returns the scheme and host of the request.
+func (c *call) origin() string {
+	if c.req.TLS != nil || c.req.URL.Scheme == "https" {
+		return "https://" + c.req.Host
+	}
+	return "http://" + c.req.Host
+}
 
 // ServeHTTP serves the distribution API under /v2/ and tokens at /token.
 func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
@@ -34,7 +92,7 @@ func (r *Registry) ServeHTTP(w http.ResponseWriter, req *http.Request) {
 		}
 		handler(w, req) // without the lock, because the client may be slow
 	})
-	if req.Method == http.MethodGet && (strings.Contains(req.URL.Path, "/blobs/") || strings.Contains(req.URL.Path, "/manifests/")) {
+	if req.Method == http.MethodGet && contentPath.MatchString(req.URL.Path) {
 		w = &countingWriter{ResponseWriter: w, registry: r}
 	}
 	if fault != nil {
@@ -67,16 +125,15 @@ func (r *Registry) hasValidPassword(req *http.Request) bool {
 }
 
 func (r *Registry) challenge(req *http.Request) http.HandlerFunc {
+	if r.options.Profile != nil {
+		return r.parse(req).authorize()
+	}
 	if req.URL.Path == "/token" || !r.options.Tokens && r.hasValidPassword(req) {
 		return nil
 	}
 	challenge := `Basic realm="remotetest"`
 	if r.options.Tokens {
-		scheme := "http"
-		if req.TLS != nil || req.URL.Scheme == "https" {
-			scheme = "https"
-		}
-		challenge = fmt.Sprintf(`Bearer realm="%s://%s/token",service="remotetest"`, scheme, req.Host)
+		challenge = fmt.Sprintf(`Bearer realm="%s/token",service="remotetest"`, r.parse(req).origin())
 		scopes, valid := r.tokens[strings.TrimPrefix(req.Header.Get("Authorization"), "Bearer ")]
 		if valid && allows(scopes, req) {
 			return nil
@@ -84,6 +141,10 @@ func (r *Registry) challenge(req *http.Request) http.HandlerFunc {
 			challenge += `,error="insufficient_scope"`
 		}
 	}
+	return unauthorized(challenge)
+}
+
+func unauthorized(challenge string) http.HandlerFunc {
 	return func(w http.ResponseWriter, req *http.Request) {
 		w.Header().Set("Www-Authenticate", challenge)
 		errorHandler(http.StatusUnauthorized, "UNAUTHORIZED")(w, req)
@@ -122,41 +183,53 @@ func reply(status int, mediaType string, body []byte) http.HandlerFunc {
 
 func (r *Registry) dispatch(h http.Header, req *http.Request, body []byte) http.HandlerFunc {
 	defer r.lock()()
-	switch req.URL.Path {
-	case "/token":
+	c := r.parse(req)
+	c.header, c.body = h, body
+	switch {
+	case r.options.Profile != nil:
+		return c.serveProfile()
+	case req.URL.Path == "/token":
 		return r.login(req)
-	case "/v2/":
+	}
+	return c.serve()
+}
+
+// serve handles a request as Distribution does.
+func (c *call) serve() http.HandlerFunc {
+	switch c.kind {
+	case kindPing:
 		return reply(http.StatusOK, "application/json", []byte("{}"))
-	case "/v2/_catalog":
-		return r.page(h, req, "repositories", slices.Sorted(maps.Keys(r.repositories)))
-	}
-	parts := route.FindStringSubmatch(req.URL.Path)
-	if parts == nil || parts[2] == "referrers" && r.options.NoReferrers {
-		return http.NotFound
-	}
-	name, ref := parts[1], parts[3]
-	switch parts[2] {
-	case "tags":
-		if r.repositories[name] == nil {
+	case kindCatalog:
+		return c.page("repositories", slices.Sorted(maps.Keys(c.repositories)))
+	case kindTags:
+		if c.repositories[c.name] == nil {
 			return errorHandler(http.StatusNotFound, "NAME_UNKNOWN")
 		}
-		return r.page(h, req, "tags", slices.Sorted(maps.Keys(r.find(name).tags)))
-	case "referrers":
-		return reply(http.StatusOK, v1.MediaTypeImageIndex, encodeIndex(r.find(name).referrers(digest.Digest(ref))))
-	case "blobs/uploads":
-		return r.upload(h, req, name, ref, body)
-	case "manifests":
-		if req.Method == http.MethodPut {
-			return r.putManifest(h, req, name, ref, body)
+		return c.page("tags", slices.Sorted(maps.Keys(c.find(c.name).tags)))
+	case kindReferrers:
+		if !c.options.NoReferrers {
+			return reply(http.StatusOK, v1.MediaTypeImageIndex, encodeIndex(c.find(c.name).referrers(digest.Digest(c.ref))))
 		}
-		return r.manifest(h, req, name, ref)
+	case kindUpload:
+		return c.serveUpload()
+	case kindManifest:
+		if c.req.Method == http.MethodPut {
+			return c.putManifest()
+		}
+		return c.serveManifest()
+	case kindBlob:
+		return c.serveBlob()
 	}
-	blob, ok := r.find(name).blobs[digest.Digest(ref)]
+	return http.NotFound
+}
+
+func (c *call) serveBlob() http.HandlerFunc {
+	blob, ok := c.find(c.name).blobs[digest.Digest(c.ref)]
 	if !ok {
 		return errorHandler(http.StatusNotFound, "BLOB_UNKNOWN")
 	}
-	h.Set("Docker-Content-Digest", ref)
-	h.Set("Content-Type", "application/octet-stream")
+	c.header.Set("Docker-Content-Digest", c.ref)
+	c.header.Set("Content-Type", "application/octet-stream")
 	return func(w http.ResponseWriter, req *http.Request) {
 		http.ServeContent(w, req, "", time.Time{}, bytes.NewReader(blob))
 	}
@@ -171,49 +244,55 @@ func (r *Registry) login(req *http.Request) http.HandlerFunc {
 	return reply(http.StatusOK, "application/json", encode(map[string]any{"token": token, "expires_in": 300}))
 }
 
-func (r *Registry) page(h http.Header, req *http.Request, field string, names []string) http.HandlerFunc {
-	names = slices.DeleteFunc(names, func(name string) bool { return name <= req.URL.Query().Get("last") })
-	n, err := strconv.Atoi(req.URL.Query().Get("n"))
+func (c *call) page(field string, names []string) http.HandlerFunc {
+	names = slices.DeleteFunc(names, func(name string) bool { return name <= c.req.URL.Query().Get("last") })
+	n, err := strconv.Atoi(c.req.URL.Query().Get("n"))
 	if err != nil {
 		n = len(names)
 	}
-	if r.options.PageSize > 0 {
-		n = min(n, r.options.PageSize)
+	if c.options.PageSize > 0 {
+		n = min(n, c.options.PageSize)
 	}
 	if n > 0 && n < len(names) {
 		names = names[:n]
-		h.Set("Link", fmt.Sprintf(`<%s?last=%s&n=%d>; rel="next"`, req.URL.Path, url.QueryEscape(names[n-1]), n))
+		c.header.Set("Link", fmt.Sprintf(`<%s?last=%s&n=%d>; rel="next"`, c.req.URL.Path, url.QueryEscape(names[n-1]), n))
 	}
 	return reply(http.StatusOK, "application/json", encode(map[string]any{field: names}))
 }
 
-func (r *Registry) manifest(h http.Header, req *http.Request, name, ref string) http.HandlerFunc {
-	p := r.find(name)
-	d, tagged := p.tags[ref]
-	if !tagged {
-		d = digest.Digest(ref)
-	}
-	m, ok := p.manifests[d]
+// manifest returns the manifest that the request names.
+func (c *call) manifest() (m Image, ok bool) {
+	p := c.find(c.name)
+	m, ok = p.manifests[cmp.Or(p.tags[c.ref], digest.Digest(c.ref))]
+	return m, ok
+}
+
+func (c *call) serveManifest() http.HandlerFunc {
+	m, ok := c.manifest()
 	switch {
 	case !ok:
 		return errorHandler(http.StatusNotFound, "MANIFEST_UNKNOWN")
-	case req.Method == http.MethodDelete && tagged && r.options.NoTagDelete:
+	case c.req.Method == http.MethodDelete && c.byTag() && c.options.NoTagDelete:
 		return errorHandler(http.StatusBadRequest, "DIGEST_INVALID") // as Distribution 2 does
-	case req.Method == http.MethodDelete:
-		p.remove(ref)
+	case c.req.Method == http.MethodDelete:
+		c.find(c.name).remove(c.ref)
 		return reply(http.StatusAccepted, "", nil)
 	}
-	if limit := r.options.PullLimit; limit > 0 {
-		if req.Method == http.MethodGet {
-			r.pulls++
+	if limit := c.options.PullLimit; limit > 0 {
+		if c.req.Method == http.MethodGet {
+			c.pulls++
 		}
-		h.Set("Ratelimit-Limit", fmt.Sprintf("%d;w=21600", limit))
-		h.Set("Ratelimit-Remaining", fmt.Sprintf("%d;w=21600", max(limit-r.pulls, 0)))
-		if req.Method == http.MethodGet && r.pulls > limit {
+		c.header.Set("Ratelimit-Limit", fmt.Sprintf("%d;w=21600", limit))
+		c.header.Set("Ratelimit-Remaining", fmt.Sprintf("%d;w=21600", max(limit-c.pulls, 0)))
+		if c.req.Method == http.MethodGet && c.pulls > limit {
 			return errorHandler(http.StatusTooManyRequests, "TOOMANYREQUESTS")
 		}
 	}
-	h.Set("Docker-Content-Digest", d.String())
+	return c.sendManifest(m)
+}
+
+func (c *call) sendManifest(m Image) http.HandlerFunc {
+	c.header.Set("Docker-Content-Digest", m.Digest.String())
 	return reply(http.StatusOK, m.MediaType, m.Body)
 }
 
@@ -222,10 +301,10 @@ func matchesDigest(ref string, body []byte) bool {
 	return d.Validate() == nil && d.Algorithm().FromBytes(body) == d
 }
 
-func (r *Registry) putManifest(h http.Header, req *http.Request, name, ref string, body []byte) http.HandlerFunc {
-	d, tag := digest.FromBytes(body), ref
-	if strings.Contains(ref, ":") {
-		if d, tag = digest.Digest(ref), ""; !matchesDigest(ref, body) {
+func (c *call) putManifest() http.HandlerFunc {
+	d, tag := digest.FromBytes(c.body), c.ref
+	if strings.Contains(c.ref, ":") {
+		if d, tag = digest.Digest(c.ref), ""; !matchesDigest(c.ref, c.body) {
 			return errorHandler(http.StatusBadRequest, "DIGEST_INVALID")
 		}
 	}
@@ -233,50 +312,18 @@ func (r *Registry) putManifest(h http.Header, req *http.Request, name, ref strin
 		Config, Subject   v1.Descriptor
 		Layers, Manifests []v1.Descriptor
 	}
-	if json.Unmarshal(body, &m) != nil {
+	if json.Unmarshal(c.body, &m) != nil {
 		return errorHandler(http.StatusBadRequest, "MANIFEST_INVALID")
 	}
 	for _, needed := range slices.Concat(m.Layers, m.Manifests, []v1.Descriptor{m.Config}) {
-		if needed.Digest != "" && len(needed.URLs) == 0 && !r.find(name).has(needed.Digest) {
+		if needed.Digest != "" && len(needed.URLs) == 0 && !c.find(c.name).has(needed.Digest) {
 			return errorHandler(http.StatusBadRequest, "MANIFEST_BLOB_UNKNOWN")
 		}
 	}
-	r.findOrCreate(name).put(tag, req.Header.Get("Content-Type"), d, body)
-	if h.Set("Docker-Content-Digest", d.String()); m.Subject.Digest != "" && !r.options.NoReferrers {
-		h.Set("Oci-Subject", m.Subject.Digest.String())
+	c.findOrCreate(c.name).put(tag, c.req.Header.Get("Content-Type"), d, c.body)
+	if c.header.Set("Docker-Content-Digest", d.String()); m.Subject.Digest != "" && !c.options.NoReferrers {
+		c.header.Set("Oci-Subject", m.Subject.Digest.String())
 	}
-	return reply(http.StatusCreated, "", nil)
-}
-
-func (r *Registry) upload(h http.Header, req *http.Request, name, id string, body []byte) http.HandlerFunc {
-	query := req.URL.Query()
-	if req.Method == http.MethodPost {
-		d := digest.Digest(query.Get("mount"))
-		if blob, ok := r.find(query.Get("from")).blobs[d]; ok && !r.options.NoMount {
-			r.findOrCreate(name).blobs[d] = blob
-			return reply(http.StatusCreated, "", nil)
-		}
-		r.serial++
-		id = strconv.Itoa(r.serial)
-		r.uploads[id] = nil
-	}
-	before, ok := r.uploads[id]
-	if !ok {
-		return errorHandler(http.StatusNotFound, "BLOB_UPLOAD_UNKNOWN")
-	}
-	delete(r.uploads, id)
-	body = append(before, body...)
-	switch {
-	case req.Method == http.MethodDelete:
-		return reply(http.StatusNoContent, "", nil)
-	case !query.Has("digest"):
-		r.uploads[id] = body
-		h.Set("Location", "/v2/"+name+"/blobs/uploads/"+id+"?_state=a")
-		return reply(http.StatusAccepted, "", nil)
-	case !matchesDigest(query.Get("digest"), body):
-		return errorHandler(http.StatusBadRequest, "DIGEST_INVALID")
-	}
-	r.findOrCreate(name).blobs[digest.Digest(query.Get("digest"))] = body
 	return reply(http.StatusCreated, "", nil)
 }
 
