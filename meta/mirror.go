@@ -20,6 +20,7 @@ const (
 var mirrorFeature = feature{
 	commands: []commandSpec{
 		command(versionOfRemotes, mayCreateMirror, withChange(mirrors.create)),
+		command(versionOfSafeguards, mayUpdateMirror, withChange(mirrors.update)),
 		command(versionOfRemotes, adminOfAny, withChange(mirrors.remove)),
 		command(versionOfRemotes, adminOfAny, withChange(mirrors.control)),
 		command(versionOfRemotes, nodesOnly, withChange(mirrors.advance)),
@@ -30,6 +31,7 @@ var mirrorFeature = feature{
 	},
 	actions: actionNames{
 		metav1.Action_ACTION_CREATE_MIRROR: "mirror.create",
+		metav1.Action_ACTION_UPDATE_MIRROR: "mirror.update",
 		metav1.Action_ACTION_REMOVE_MIRROR: "mirror.remove",
 		metav1.Action_ACTION_RUN_MIRROR:    "mirror.run",
 		metav1.Action_ACTION_STEER_MIRROR:  "mirror.steer",
@@ -85,8 +87,8 @@ func checkMirrorRule(r *metav1.MirrorRule) error {
 	return nil
 }
 
-// checkNew validates a new mirror. A project may use only its own names and the remotes that are available to it.
-func (t mirrors) checkNew(name string, r *metav1.MirrorRule) error {
+// check validates a new or updated mirror. A project may use only its own names and the remotes that are available to it.
+func (t mirrors) check(name string, r *metav1.MirrorRule, isNew bool) error {
 	if err := checkMirrorRule(r); err != nil {
 		return err
 	}
@@ -96,11 +98,13 @@ func (t mirrors) checkNew(name string, r *metav1.MirrorRule) error {
 		prefix = project + "/"
 	}
 	switch base, ok := strings.CutPrefix(name, prefix); {
+	case !isNew && (!ok || ParseTag(base) != nil):
+		return badMirror("mirror %s: cannot move to %s, because its name determines its project: create another mirror", name, r.GetRepositories())
 	case !ok || ParseTag(base) != nil:
 		return badMirror("name of a mirror for %s: got %.80q, expected %sNAME, of letters, digits, . _ and -", r.GetRepositories(), name, prefix)
-	case t.mirror(name) != nil:
+	case isNew && t.mirror(name) != nil:
 		return conflict(metav1.Noun_NOUN_MIRROR, "mirror %s: already exists: delete it, or choose another name", name)
-	case len(t.mirrorsUnder("")) >= maxMirrors, prefix != "" && len(t.mirrorsUnder(prefix)) >= maxProjectMirrors:
+	case isNew && len(t.mirrorsUnder("")) >= maxMirrors, isNew && prefix != "" && len(t.mirrorsUnder(prefix)) >= maxProjectMirrors:
 		return tooLarge(metav1.Noun_NOUN_MIRROR, "a project may have %d mirrors, and the cluster %d: delete one", maxProjectMirrors, maxMirrors)
 	case strings.HasPrefix(t.rights.Subject(), policy.KindForeign):
 		return Refuse(metav1.Kind_KIND_DENIED, metav1.Noun_NOUN_MIRROR, "the permissions of a token server's token cannot be checked later: create the mirror as a user or robot")
@@ -120,7 +124,7 @@ func (t mirrors) checkNew(name string, r *metav1.MirrorRule) error {
 }
 
 func (t mirrors) create(c *metav1.CreateMirror) (*metav1.Result, error) {
-	if err := t.checkNew(c.GetName(), c.GetRule()); err != nil {
+	if err := t.check(c.GetName(), c.GetRule(), true); err != nil {
 		return nil, err
 	}
 	m := &metav1.Mirror{Name: c.GetName(), Rule: c.GetRule(), Paused: c.GetPaused(), Created: t.stamp(), Maker: webhooks(t).creator(), Revision: t.index}

@@ -119,7 +119,7 @@ func changedRepositories(request any) string {
 		return q.GetRevocation().GetRepositories()
 	case *adminv1.SetProxyRequest:
 		return q.GetProxy().GetRepositories()
-	case *adminv1.CreateMirrorRequest:
+	case interface{ GetRule() *metav1.MirrorRule }:
 		return q.GetRule().GetRepositories()
 	case *adminv1.ApplyRetentionRequest:
 		return q.GetPlan().GetRepositories()

@@ -21,7 +21,7 @@ type Mirrors interface {
 	Advice(*meta.View) ([]string, error)
 }
 
-// mirrorService implements MirrorService.
+// mirrorService implements MirrorService and MirrorUpdateService.
 type mirrorService struct {
 	ledger  meta.Ledger
 	mirrors Mirrors
@@ -34,16 +34,45 @@ func newMirrorService(c Config) adminv1connect.MirrorServiceHandler {
 	return mirrorService{c.Ledger, c.Mirrors}
 }
 
-func (m mirrorService) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequest) (*adminv1.CreateMirrorResponse, error) {
-	rule := cmp.Or(req.GetRule(), &metav1.MirrorRule{})
+func newMirrorUpdateService(c Config) adminv1connect.MirrorUpdateServiceHandler {
+	if c.Mirrors == nil {
+		return adminv1connect.UnimplementedMirrorUpdateServiceHandler{}
+	}
+	return mirrorService{c.Ledger, c.Mirrors}
+}
+
+// completeRule authorizes the caller for a rule's repositories, fills in its defaults, and runs the checks that Apply cannot.
+func (m mirrorService) completeRule(ctx context.Context, rule *metav1.MirrorRule) (*metav1.MirrorRule, error) {
+	rule = cmp.Or(rule, &metav1.MirrorRule{})
 	if _, err := parsePattern(rule.GetRepositories()); err != nil {
 		return nil, err
 	}
 	rule.RemoteRepositories = cmp.Or(rule.GetRemoteRepositories(), rule.GetRepositories())
-	check := func(v callerView) error {
+	return rule, viewAsCaller(ctx, m.ledger, rule.GetRepositories(), func(v callerView) error {
 		return cmp.Or(m.mirrors.Check(rule), v.CheckScheduleVersion(rule.GetSchedule()))
+	})
+}
+
+func (m mirrorService) UpdateMirror(ctx context.Context, req *adminv1.UpdateMirrorRequest) (*adminv1.UpdateMirrorResponse, error) {
+	rule, err := m.completeRule(ctx, req.GetRule())
+	if err != nil {
+		return nil, err
 	}
-	if err := viewAsCaller(ctx, m.ledger, rule.GetRepositories(), check); err != nil {
+	update := &metav1.UpdateMirror{Name: req.GetName(), Rule: rule, RuleRevision: req.GetRuleRevision()}
+	c := &metav1.Command{Kind: &metav1.Command_UpdateMirror{UpdateMirror: update}}
+	if err := viewAsCaller(ctx, m.ledger, rule.GetRepositories(), func(v callerView) error { _, err := v.try(ctx, c); return err }); err != nil {
+		return nil, err
+	}
+	result, err := propose(ctx, m.ledger, c)
+	if err != nil {
+		return nil, err
+	}
+	return &adminv1.UpdateMirrorResponse{Name: req.GetName(), Route: meta.MirrorRoute(rule), RunRequested: result.GetCount().GetRows() > 0}, nil
+}
+
+func (m mirrorService) CreateMirror(ctx context.Context, req *adminv1.CreateMirrorRequest) (*adminv1.CreateMirrorResponse, error) {
+	rule, err := m.completeRule(ctx, req.GetRule())
+	if err != nil {
 		return nil, err
 	}
 	c := &metav1.CreateMirror{Name: req.GetName(), Rule: rule, Paused: req.GetPaused()}

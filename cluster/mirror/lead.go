@@ -15,9 +15,9 @@ const pollInterval, idleInterval = time.Second, 5 * time.Second
 
 // workerHandle refers to a running worker.
 type workerHandle struct {
-	created uint64
-	stop    context.CancelFunc
-	done    chan struct{}
+	ruleRevision uint64
+	stop         context.CancelFunc
+	done         chan struct{}
 }
 
 // Lead is the leader job that runs a worker for each active mirror, until ctx is done. Calls must not overlap.
@@ -34,7 +34,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 		}
 		warned = err != nil
 		for name, handle := range handles {
-			if active[name].GetCreated().GetIndex() != handle.created {
+			if meta.MirrorRuleRevision(active[name]) != handle.ruleRevision {
 				handle.stop() // also interrupts a layer transfer or a hanging request
 			}
 			select {
@@ -46,7 +46,7 @@ func (m *Mirrors) Lead(ctx context.Context) error {
 		for name, row := range active {
 			if _, busy := handles[name]; !busy { // at most one worker per mirror (MIRROR-3)
 				workerCtx, stop := context.WithCancel(ctx)
-				handle := workerHandle{row.GetCreated().GetIndex(), stop, make(chan struct{})}
+				handle := workerHandle{meta.MirrorRuleRevision(row), stop, make(chan struct{})}
 				handles[name] = handle
 				workers.Go(func() {
 					defer close(handle.done)

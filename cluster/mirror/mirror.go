@@ -103,14 +103,14 @@ func (m *Mirrors) halted(v *meta.View, row *metav1.Mirror) error {
 	return nil
 }
 
-// current returns the current row of a mirror. It fails if the mirror was removed or is halted.
+// current returns the current row of a mirror. It fails if the mirror was removed or updated, or is halted.
 func (m *Mirrors) current(v *meta.View, previous *metav1.Mirror) (*metav1.Mirror, error) {
 	row, err := v.Mirrors().Named(previous.GetName())
 	switch {
 	case err != nil:
 		return nil, err
-	case row.GetCreated().GetIndex() != previous.GetCreated().GetIndex():
-		return nil, mirrorError(metav1.Kind_KIND_PRECONDITION, "mirror %s: was removed", previous.GetName())
+	case meta.MirrorRuleRevision(row) != meta.MirrorRuleRevision(previous):
+		return nil, mirrorError(metav1.Kind_KIND_PRECONDITION, "mirror %s: was removed or updated", previous.GetName())
 	}
 	return row, m.halted(v, row)
 }

@@ -64,6 +64,7 @@ func (m *Mirrors) describe(v *meta.View, row *metav1.Mirror, countAll bool) (out
 		Name: row.GetName(), Rule: row.GetRule(), Maker: row.GetMaker().GetSubject(), Created: timeOf(row.GetCreated().GetWallTime()), State: stateActive,
 		Changed: timeOf(p.GetChanged()), NextRun: timeOf(nextRun(row)), Running: describeRun(p.GetRunning()), LastRun: describeRun(p.GetLast()),
 		Count: p.GetCount(), Failed: row.GetSetbacks(), MoreFailed: p.GetOwed() != 0,
+		RuleRevision: meta.MirrorRuleRevision(row), Updated: timeOf(row.GetUpdated().GetWallTime()),
 	}
 	switch haltErr := m.halted(v, row); {
 	case meta.KindOf(haltErr) == metav1.Kind_KIND_PRECONDITION:

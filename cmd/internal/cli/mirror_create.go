@@ -1,9 +1,9 @@
 package cli
 
 import (
+	"cmp"
 	"errors"
 	"fmt"
-	"io"
 	"slices"
 	"strings"
 
@@ -17,13 +17,62 @@ import (
 // overwriteModes are the values of --overwrite, indexed by metav1.Overwrite.
 var overwriteModes = []string{"older", "always", "never"}
 
-// mirrorFlags holds the flags of `mirror create` that are not stored directly in the rule.
+// mirrorFlags holds the flags of `mirror create` and `mirror update`.
 type mirrorFlags struct {
-	overwrite, bandwidth string
-	noEvents             bool
+	tags, exceptTags               []string
+	schedule, overwrite, bandwidth string
+	noEvents, deletes              bool
+	requests                       float64
 }
 
-func (f mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source, target string) error {
+// addTo adds the flags to cmd. The current value of overwrite becomes its default.
+func (mf *mirrorFlags) addTo(cmd *cobra.Command) {
+	f := cmd.Flags()
+	f.StringSliceVar(&mf.tags, "tag", nil, "replicate only tags that match this `PATTERN`")
+	f.StringSliceVar(&mf.exceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
+	f.StringVar(&mf.schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
+	f.BoolVar(&mf.noEvents, "no-events", false, "do not replicate after every push")
+	f.StringVar(&mf.overwrite, "overwrite", mf.overwrite, "when to overwrite a different tag at the target: always, never, "+
+		"or older (keep the tag if a Pontoon target received it later)")
+	f.BoolVar(&mf.deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
+	f.StringVar(&mf.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
+	f.Float64Var(&mf.requests, "requests", 0, "maximum number of requests per second")
+}
+
+// applyTo copies the flags that were given to rule.
+func (mf *mirrorFlags) applyTo(cmd *cobra.Command, rule *metav1.MirrorRule) (err error) {
+	f := cmd.Flags()
+	if f.Changed("tag") {
+		rule.Tags = mf.tags
+	}
+	if f.Changed("except-tag") {
+		rule.ExceptTags = mf.exceptTags
+	}
+	if f.Changed("schedule") {
+		rule.Schedule = mf.schedule
+	}
+	if f.Changed("no-events") {
+		rule.Events = !rule.GetPull() && !mf.noEvents
+	}
+	if f.Changed("delete") {
+		rule.Deletes = mf.deletes
+	}
+	if f.Changed("requests") {
+		rule.RequestsPerSecond = mf.requests
+	}
+	if f.Changed("overwrite") {
+		if rule.Overwrite = metav1.Overwrite(slices.Index(overwriteModes, mf.overwrite)); rule.GetOverwrite() < 0 {
+			return fmt.Errorf("--overwrite: got %q, expected older, always or never", mf.overwrite)
+		}
+	}
+	if f.Changed("bandwidth") {
+		rule.BytesPerSecond, err = parseBandwidth(cmd.ErrOrStderr(), mf.bandwidth)
+	}
+	return err
+}
+
+// setMirrorRoute sets the direction, the remote and the repositories of a rule.
+func setMirrorRoute(rule *metav1.MirrorRule, source, target string) error {
 	if strings.Contains(source+" "+target, "://") {
 		return errors.New("got a URL, expected the name of a remote before the colon: create one with `pontoon remote create`")
 	}
@@ -33,27 +82,16 @@ func (f mirrorFlags) applyTo(warnings io.Writer, rule *metav1.MirrorRule, source
 	if rule.GetPull() {
 		source, target = target, source
 	}
-	rule.Repositories, rule.Events = source, !rule.GetPull() && !f.noEvents
+	rule.Repositories = source
 	rule.Remote, rule.RemoteRepositories, _ = strings.Cut(target, ":")
 	if rule.GetRepositories() == "" || rule.GetRemote() == "" {
 		return errors.New("the local repository pattern or the remote name is empty")
 	}
-	if rule.Overwrite = metav1.Overwrite(slices.Index(overwriteModes, f.overwrite)); rule.GetOverwrite() < 0 {
-		return fmt.Errorf("--overwrite: got %q, expected older, always or never", f.overwrite)
-	}
-	if f.bandwidth == "" {
-		return nil
-	}
-	n, err := parseBandwidth(warnings, f.bandwidth)
-	if err == nil && n == 0 {
-		return errors.New("--bandwidth: got 0, expected a rate such as 20MiB/s; omit the flag for no limit")
-	}
-	rule.BytesPerSecond = n
-	return err
+	return nil
 }
 
 func newMirrorCreate(a *app) *cobra.Command {
-	req, flags := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, mirrorFlags{}
+	req, flags := &adminv1.CreateMirrorRequest{Rule: &metav1.MirrorRule{}}, &mirrorFlags{overwrite: overwriteModes[0]}
 	cmd := &cobra.Command{
 		Use: "create [PROJECT/]NAME SOURCE TARGET", Short: "Create a mirror (replication rule) that copies images to or from a remote registry",
 		Long: "Create a mirror (replication rule) that copies images, signatures and referrers to or from a remote registry.\n\n" +
@@ -67,8 +105,14 @@ func newMirrorCreate(a *app) *cobra.Command {
 		Args: exactArgs(3), PreRunE: nonEmptyFlags("tag", "except-tag", "schedule", "overwrite", "bandwidth"),
 		RunE: func(cmd *cobra.Command, args []string) error {
 			req.Name = args[0]
-			if err := flags.applyTo(cmd.ErrOrStderr(), req.GetRule(), args[1], args[2]); err != nil {
+			rule := req.GetRule()
+			err := setMirrorRoute(rule, args[1], args[2])
+			rule.Events = !rule.GetPull()
+			if err := cmp.Or(err, flags.applyTo(cmd, rule)); err != nil {
 				return usageErrorf(cmd, "%v", err)
+			}
+			if flags.bandwidth != "" && rule.GetBytesPerSecond() == 0 {
+				return usageErrorf(cmd, "--bandwidth: got 0, expected a rate such as 20MiB/s; omit the flag for no limit")
 			}
 			res, err := call(cmd.Context(), a, mirrorService, mirrorClient.CreateMirror, req)
 			if err != nil {
@@ -85,16 +129,7 @@ func newMirrorCreate(a *app) *cobra.Command {
 			return a.showf(res, "created mirror %s, from %s; "+next, res.GetName(), res.GetRoute())
 		},
 	}
-	f, rule := cmd.Flags(), req.GetRule()
-	f.StringSliceVar(&rule.Tags, "tag", nil, "replicate only tags that match this `PATTERN`")
-	f.StringSliceVar(&rule.ExceptTags, "except-tag", nil, "skip tags that match this `PATTERN`")
-	f.StringVar(&rule.Schedule, "schedule", "", "when to compare all tags: a cron expression in UTC, or '@every 1h'")
-	f.BoolVar(&flags.noEvents, "no-events", false, "do not replicate after every push")
-	f.StringVar(&flags.overwrite, "overwrite", overwriteModes[0], "when to overwrite a different tag at the target: always, never, "+
-		"or older (keep the tag if a Pontoon target received it later)")
-	f.BoolVar(&rule.Deletes, "delete", false, "when a user deletes a tag here, also delete it at the target")
-	f.StringVar(&flags.bandwidth, "bandwidth", "", "maximum transfer `RATE`, such as 20MiB/s or 100Mbit/s")
-	f.Float64Var(&rule.RequestsPerSecond, "requests", 0, "maximum number of requests per second")
-	f.BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon mirror resume")
+	flags.addTo(cmd)
+	cmd.Flags().BoolVar(&req.Paused, "paused", false, "create the mirror paused; start it with pontoon mirror resume")
 	return cmd
 }

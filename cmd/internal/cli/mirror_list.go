@@ -54,10 +54,7 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 	var warnings []string
 	for _, m := range list.GetMirrors() {
 		r, events, run := m.GetRule(), "-", a.formatTime(m.GetLastRun().GetEnded())
-		source, target := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
-		if r.GetPull() {
-			source, target = target, source
-		}
+		source, target := mirrorEnds(r)
 		if r.GetEvents() {
 			events = formatAtLeast(m.GetEventsBehind(), m.GetMoreBehind())
 		}
@@ -89,6 +86,15 @@ func (a *app) writeMirrors(w io.Writer, list *adminv1.ListMirrorsResponse) {
 	}
 }
 
+// mirrorEnds returns the source and the target of a rule, as `mirror create` accepts them.
+func mirrorEnds(r *metav1.MirrorRule) (source, target string) {
+	local, remote := r.GetRepositories(), r.GetRemote()+":"+r.GetRemoteRepositories()
+	if r.GetPull() {
+		return remote, local
+	}
+	return local, remote
+}
+
 func formatDeletes(r *metav1.MirrorRule) string {
 	if r.GetDeletes() {
 		return "YES"
@@ -104,7 +110,9 @@ func (a *app) writeMirrorDetails(w io.Writer, m *adminv1.Mirror) {
 		}
 	}
 	verb.Say(w, "")
-	line(true, "made", "%s by %s", a.formatTime(m.GetCreated()), cmp.Or(m.GetMaker(), "an operator"))
+	maker, updated := cmp.Or(m.GetMaker(), "an operator"), m.GetUpdated() != nil
+	line(!updated, "made", "%s by %s", a.formatTime(m.GetCreated()), maker)
+	line(updated, "made", "%s, updated %s by %s", a.formatTime(m.GetCreated()), a.formatTime(m.GetUpdated()), maker)
 	line(true, "tags", "%s", cmp.Or(strings.Join(r.GetTags(), ", "), "all"))
 	line(len(r.GetExceptTags()) > 0, "except", "%s", verb.Cell(r.GetExceptTags()...))
 	if i := int(r.GetOverwrite()); i < len(overwriteModes) {

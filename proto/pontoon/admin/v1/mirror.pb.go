@@ -24,6 +24,130 @@ const (
 	_ = protoimpl.EnforceVersion(protoimpl.MaxVersion - 20)
 )
 
+type UpdateMirrorRequest struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// The whole rule, as in CreateMirrorRequest. The direction cannot change.
+	Rule *v1.MirrorRule `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
+	// If not 0, the request fails unless this is still Mirror.rule_revision.
+	RuleRevision  uint64 `protobuf:"varint,3,opt,name=rule_revision,json=ruleRevision,proto3" json:"rule_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateMirrorRequest) Reset() {
+	*x = UpdateMirrorRequest{}
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[0]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateMirrorRequest) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateMirrorRequest) ProtoMessage() {}
+
+func (x *UpdateMirrorRequest) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[0]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateMirrorRequest.ProtoReflect.Descriptor instead.
+func (*UpdateMirrorRequest) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{0}
+}
+
+func (x *UpdateMirrorRequest) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UpdateMirrorRequest) GetRule() *v1.MirrorRule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *UpdateMirrorRequest) GetRuleRevision() uint64 {
+	if x != nil {
+		return x.RuleRevision
+	}
+	return 0
+}
+
+type UpdateMirrorResponse struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	// A human-readable description of the source and the target.
+	Route string `protobuf:"bytes,2,opt,name=route,proto3" json:"route,omitempty"`
+	// True if a run compares all tags because of the change.
+	RunRequested  bool `protobuf:"varint,3,opt,name=run_requested,json=runRequested,proto3" json:"run_requested,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateMirrorResponse) Reset() {
+	*x = UpdateMirrorResponse{}
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateMirrorResponse) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateMirrorResponse) ProtoMessage() {}
+
+func (x *UpdateMirrorResponse) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateMirrorResponse.ProtoReflect.Descriptor instead.
+func (*UpdateMirrorResponse) Descriptor() ([]byte, []int) {
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *UpdateMirrorResponse) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UpdateMirrorResponse) GetRoute() string {
+	if x != nil {
+		return x.Route
+	}
+	return ""
+}
+
+func (x *UpdateMirrorResponse) GetRunRequested() bool {
+	if x != nil {
+		return x.RunRequested
+	}
+	return false
+}
+
 type CreateMirrorRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// PROJECT/NAME, where PROJECT is the project of the repositories, or NAME for **.
@@ -37,7 +161,7 @@ type CreateMirrorRequest struct {
 
 func (x *CreateMirrorRequest) Reset() {
 	*x = CreateMirrorRequest{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[0]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -49,7 +173,7 @@ func (x *CreateMirrorRequest) String() string {
 func (*CreateMirrorRequest) ProtoMessage() {}
 
 func (x *CreateMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[0]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -62,7 +186,7 @@ func (x *CreateMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMirrorRequest.ProtoReflect.Descriptor instead.
 func (*CreateMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{0}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *CreateMirrorRequest) GetName() string {
@@ -97,7 +221,7 @@ type CreateMirrorResponse struct {
 
 func (x *CreateMirrorResponse) Reset() {
 	*x = CreateMirrorResponse{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[1]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -109,7 +233,7 @@ func (x *CreateMirrorResponse) String() string {
 func (*CreateMirrorResponse) ProtoMessage() {}
 
 func (x *CreateMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[1]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -122,7 +246,7 @@ func (x *CreateMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use CreateMirrorResponse.ProtoReflect.Descriptor instead.
 func (*CreateMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{1}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *CreateMirrorResponse) GetName() string {
@@ -149,7 +273,7 @@ type ListMirrorsRequest struct {
 
 func (x *ListMirrorsRequest) Reset() {
 	*x = ListMirrorsRequest{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -161,7 +285,7 @@ func (x *ListMirrorsRequest) String() string {
 func (*ListMirrorsRequest) ProtoMessage() {}
 
 func (x *ListMirrorsRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[2]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -174,7 +298,7 @@ func (x *ListMirrorsRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMirrorsRequest.ProtoReflect.Descriptor instead.
 func (*ListMirrorsRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{2}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *ListMirrorsRequest) GetName() string {
@@ -193,7 +317,7 @@ type ListMirrorsResponse struct {
 
 func (x *ListMirrorsResponse) Reset() {
 	*x = ListMirrorsResponse{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -205,7 +329,7 @@ func (x *ListMirrorsResponse) String() string {
 func (*ListMirrorsResponse) ProtoMessage() {}
 
 func (x *ListMirrorsResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[3]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -218,7 +342,7 @@ func (x *ListMirrorsResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use ListMirrorsResponse.ProtoReflect.Descriptor instead.
 func (*ListMirrorsResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{3}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *ListMirrorsResponse) GetMirrors() []*Mirror {
@@ -232,7 +356,7 @@ type Mirror struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
 	Rule  *v1.MirrorRule         `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
-	// The creator. Empty if a registry operator created the mirror.
+	// The user or robot that created or last updated the mirror. Empty for a registry operator.
 	Maker   string                 `protobuf:"bytes,3,opt,name=maker,proto3" json:"maker,omitempty"`
 	Created *timestamppb.Timestamp `protobuf:"bytes,4,opt,name=created,proto3" json:"created,omitempty"`
 	// One of active, failing, stopped or paused. reason explains the state.
@@ -253,16 +377,20 @@ type Mirror struct {
 	Count *v1.MirrorCount `protobuf:"bytes,14,opt,name=count,proto3" json:"count,omitempty"`
 	// The number of failed tags that are being retried. more_failed is true if there are further failures, which a later
 	// run retries.
-	Failed        int32            `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
-	MoreFailed    bool             `protobuf:"varint,16,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"`
-	Failures      []*MirrorFailure `protobuf:"bytes,17,rep,name=failures,proto3" json:"failures,omitempty"`
+	Failed     int32            `protobuf:"varint,15,opt,name=failed,proto3" json:"failed,omitempty"`
+	MoreFailed bool             `protobuf:"varint,16,opt,name=more_failed,json=moreFailed,proto3" json:"more_failed,omitempty"`
+	Failures   []*MirrorFailure `protobuf:"bytes,17,rep,name=failures,proto3" json:"failures,omitempty"`
+	// The log index at which the rule was set.
+	RuleRevision uint64 `protobuf:"varint,18,opt,name=rule_revision,json=ruleRevision,proto3" json:"rule_revision,omitempty"`
+	// The time of the last update, if any.
+	Updated       *timestamppb.Timestamp `protobuf:"bytes,19,opt,name=updated,proto3" json:"updated,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Mirror) Reset() {
 	*x = Mirror{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[6]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -274,7 +402,7 @@ func (x *Mirror) String() string {
 func (*Mirror) ProtoMessage() {}
 
 func (x *Mirror) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[4]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[6]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -287,7 +415,7 @@ func (x *Mirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Mirror.ProtoReflect.Descriptor instead.
 func (*Mirror) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{4}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{6}
 }
 
 func (x *Mirror) GetName() string {
@@ -409,6 +537,20 @@ func (x *Mirror) GetFailures() []*MirrorFailure {
 	return nil
 }
 
+func (x *Mirror) GetRuleRevision() uint64 {
+	if x != nil {
+		return x.RuleRevision
+	}
+	return 0
+}
+
+func (x *Mirror) GetUpdated() *timestamppb.Timestamp {
+	if x != nil {
+		return x.Updated
+	}
+	return nil
+}
+
 type MirrorRun struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// One of first, request, schedule, trimmed or failures.
@@ -426,7 +568,7 @@ type MirrorRun struct {
 
 func (x *MirrorRun) Reset() {
 	*x = MirrorRun{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[7]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -438,7 +580,7 @@ func (x *MirrorRun) String() string {
 func (*MirrorRun) ProtoMessage() {}
 
 func (x *MirrorRun) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[5]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[7]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -451,7 +593,7 @@ func (x *MirrorRun) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorRun.ProtoReflect.Descriptor instead.
 func (*MirrorRun) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{5}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{7}
 }
 
 func (x *MirrorRun) GetReason() string {
@@ -511,7 +653,7 @@ type MirrorFailure struct {
 
 func (x *MirrorFailure) Reset() {
 	*x = MirrorFailure{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[8]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -523,7 +665,7 @@ func (x *MirrorFailure) String() string {
 func (*MirrorFailure) ProtoMessage() {}
 
 func (x *MirrorFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[6]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[8]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -536,7 +678,7 @@ func (x *MirrorFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorFailure.ProtoReflect.Descriptor instead.
 func (*MirrorFailure) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{6}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{8}
 }
 
 func (x *MirrorFailure) GetRepository() string {
@@ -590,7 +732,7 @@ type RemoveMirrorRequest struct {
 
 func (x *RemoveMirrorRequest) Reset() {
 	*x = RemoveMirrorRequest{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -602,7 +744,7 @@ func (x *RemoveMirrorRequest) String() string {
 func (*RemoveMirrorRequest) ProtoMessage() {}
 
 func (x *RemoveMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[7]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -615,7 +757,7 @@ func (x *RemoveMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMirrorRequest.ProtoReflect.Descriptor instead.
 func (*RemoveMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{7}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveMirrorRequest) GetName() string {
@@ -633,7 +775,7 @@ type RemoveMirrorResponse struct {
 
 func (x *RemoveMirrorResponse) Reset() {
 	*x = RemoveMirrorResponse{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -645,7 +787,7 @@ func (x *RemoveMirrorResponse) String() string {
 func (*RemoveMirrorResponse) ProtoMessage() {}
 
 func (x *RemoveMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[8]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -658,7 +800,7 @@ func (x *RemoveMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMirrorResponse.ProtoReflect.Descriptor instead.
 func (*RemoveMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 type SteerMirrorRequest struct {
@@ -671,7 +813,7 @@ type SteerMirrorRequest struct {
 
 func (x *SteerMirrorRequest) Reset() {
 	*x = SteerMirrorRequest{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -683,7 +825,7 @@ func (x *SteerMirrorRequest) String() string {
 func (*SteerMirrorRequest) ProtoMessage() {}
 
 func (x *SteerMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[9]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -696,7 +838,7 @@ func (x *SteerMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerMirrorRequest.ProtoReflect.Descriptor instead.
 func (*SteerMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *SteerMirrorRequest) GetName() string {
@@ -724,7 +866,7 @@ type SteerMirrorResponse struct {
 
 func (x *SteerMirrorResponse) Reset() {
 	*x = SteerMirrorResponse{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[12]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -736,7 +878,7 @@ func (x *SteerMirrorResponse) String() string {
 func (*SteerMirrorResponse) ProtoMessage() {}
 
 func (x *SteerMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[10]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[12]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -749,7 +891,7 @@ func (x *SteerMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerMirrorResponse.ProtoReflect.Descriptor instead.
 func (*SteerMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{12}
 }
 
 func (x *SteerMirrorResponse) GetIndex() uint64 {
@@ -777,7 +919,7 @@ type VerifyMirrorRequest struct {
 
 func (x *VerifyMirrorRequest) Reset() {
 	*x = VerifyMirrorRequest{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[13]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -789,7 +931,7 @@ func (x *VerifyMirrorRequest) String() string {
 func (*VerifyMirrorRequest) ProtoMessage() {}
 
 func (x *VerifyMirrorRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[11]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[13]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -802,7 +944,7 @@ func (x *VerifyMirrorRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyMirrorRequest.ProtoReflect.Descriptor instead.
 func (*VerifyMirrorRequest) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{11}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{13}
 }
 
 func (x *VerifyMirrorRequest) GetName() string {
@@ -839,7 +981,7 @@ type VerifyMirrorResponse struct {
 
 func (x *VerifyMirrorResponse) Reset() {
 	*x = VerifyMirrorResponse{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[14]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -851,7 +993,7 @@ func (x *VerifyMirrorResponse) String() string {
 func (*VerifyMirrorResponse) ProtoMessage() {}
 
 func (x *VerifyMirrorResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[12]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[14]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -864,7 +1006,7 @@ func (x *VerifyMirrorResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use VerifyMirrorResponse.ProtoReflect.Descriptor instead.
 func (*VerifyMirrorResponse) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{12}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{14}
 }
 
 func (x *VerifyMirrorResponse) GetIndex() uint64 {
@@ -935,7 +1077,7 @@ type MirrorDifference struct {
 
 func (x *MirrorDifference) Reset() {
 	*x = MirrorDifference{}
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[15]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -947,7 +1089,7 @@ func (x *MirrorDifference) String() string {
 func (*MirrorDifference) ProtoMessage() {}
 
 func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[13]
+	mi := &file_pontoon_admin_v1_mirror_proto_msgTypes[15]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -960,7 +1102,7 @@ func (x *MirrorDifference) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use MirrorDifference.ProtoReflect.Descriptor instead.
 func (*MirrorDifference) Descriptor() ([]byte, []int) {
-	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{13}
+	return file_pontoon_admin_v1_mirror_proto_rawDescGZIP(), []int{15}
 }
 
 func (x *MirrorDifference) GetRepository() string {
@@ -1016,7 +1158,15 @@ var File_pontoon_admin_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1dpontoon/admin/v1/mirror.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/mirror.proto\"r\n" +
+	"\x1dpontoon/admin/v1/mirror.proto\x12\x10pontoon.admin.v1\x1a\x1egoogle/protobuf/duration.proto\x1a\x1fgoogle/protobuf/timestamp.proto\x1a\x1cpontoon/meta/v1/mirror.proto\"\x7f\n" +
+	"\x13UpdateMirrorRequest\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
+	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12#\n" +
+	"\rrule_revision\x18\x03 \x01(\x04R\fruleRevision\"e\n" +
+	"\x14UpdateMirrorResponse\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12\x14\n" +
+	"\x05route\x18\x02 \x01(\tR\x05route\x12#\n" +
+	"\rrun_requested\x18\x03 \x01(\bR\frunRequested\"r\n" +
 	"\x13CreateMirrorRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x16\n" +
@@ -1027,7 +1177,7 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\x12ListMirrorsRequest\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"I\n" +
 	"\x13ListMirrorsResponse\x122\n" +
-	"\amirrors\x18\x01 \x03(\v2\x18.pontoon.admin.v1.MirrorR\amirrors\"\xc0\x05\n" +
+	"\amirrors\x18\x01 \x03(\v2\x18.pontoon.admin.v1.MirrorR\amirrors\"\x9b\x06\n" +
 	"\x06Mirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x14\n" +
@@ -1048,7 +1198,9 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\x06failed\x18\x0f \x01(\x05R\x06failed\x12\x1f\n" +
 	"\vmore_failed\x18\x10 \x01(\bR\n" +
 	"moreFailed\x12;\n" +
-	"\bfailures\x18\x11 \x03(\v2\x1f.pontoon.admin.v1.MirrorFailureR\bfailures\"\xf5\x01\n" +
+	"\bfailures\x18\x11 \x03(\v2\x1f.pontoon.admin.v1.MirrorFailureR\bfailures\x12#\n" +
+	"\rrule_revision\x18\x12 \x01(\x04R\fruleRevision\x124\n" +
+	"\aupdated\x18\x13 \x01(\v2\x1a.google.protobuf.TimestampR\aupdated\"\xf5\x01\n" +
 	"\tMirrorRun\x12\x16\n" +
 	"\x06reason\x18\x01 \x01(\tR\x06reason\x12\x18\n" +
 	"\aanswers\x18\x02 \x01(\x04R\aanswers\x120\n" +
@@ -1102,7 +1254,9 @@ const file_pontoon_admin_v1_mirror_proto_rawDesc = "" +
 	"\vListMirrors\x12$.pontoon.admin.v1.ListMirrorsRequest\x1a%.pontoon.admin.v1.ListMirrorsResponse\"\x03\x90\x02\x01\x12]\n" +
 	"\fRemoveMirror\x12%.pontoon.admin.v1.RemoveMirrorRequest\x1a&.pontoon.admin.v1.RemoveMirrorResponse\x12Z\n" +
 	"\vSteerMirror\x12$.pontoon.admin.v1.SteerMirrorRequest\x1a%.pontoon.admin.v1.SteerMirrorResponse\x12_\n" +
-	"\fVerifyMirror\x12%.pontoon.admin.v1.VerifyMirrorRequest\x1a&.pontoon.admin.v1.VerifyMirrorResponse0\x01BDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
+	"\fVerifyMirror\x12%.pontoon.admin.v1.VerifyMirrorRequest\x1a&.pontoon.admin.v1.VerifyMirrorResponse0\x012t\n" +
+	"\x13MirrorUpdateService\x12]\n" +
+	"\fUpdateMirror\x12%.pontoon.admin.v1.UpdateMirrorRequest\x1a&.pontoon.admin.v1.UpdateMirrorResponseBDZBgithub.com/pontoon-registry/pontoon/proto/pontoon/admin/v1;adminv1b\x06proto3"
 
 var (
 	file_pontoon_admin_v1_mirror_proto_rawDescOnce sync.Once
@@ -1116,62 +1270,68 @@ func file_pontoon_admin_v1_mirror_proto_rawDescGZIP() []byte {
 	return file_pontoon_admin_v1_mirror_proto_rawDescData
 }
 
-var file_pontoon_admin_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 14)
+var file_pontoon_admin_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 16)
 var file_pontoon_admin_v1_mirror_proto_goTypes = []any{
-	(*CreateMirrorRequest)(nil),   // 0: pontoon.admin.v1.CreateMirrorRequest
-	(*CreateMirrorResponse)(nil),  // 1: pontoon.admin.v1.CreateMirrorResponse
-	(*ListMirrorsRequest)(nil),    // 2: pontoon.admin.v1.ListMirrorsRequest
-	(*ListMirrorsResponse)(nil),   // 3: pontoon.admin.v1.ListMirrorsResponse
-	(*Mirror)(nil),                // 4: pontoon.admin.v1.Mirror
-	(*MirrorRun)(nil),             // 5: pontoon.admin.v1.MirrorRun
-	(*MirrorFailure)(nil),         // 6: pontoon.admin.v1.MirrorFailure
-	(*RemoveMirrorRequest)(nil),   // 7: pontoon.admin.v1.RemoveMirrorRequest
-	(*RemoveMirrorResponse)(nil),  // 8: pontoon.admin.v1.RemoveMirrorResponse
-	(*SteerMirrorRequest)(nil),    // 9: pontoon.admin.v1.SteerMirrorRequest
-	(*SteerMirrorResponse)(nil),   // 10: pontoon.admin.v1.SteerMirrorResponse
-	(*VerifyMirrorRequest)(nil),   // 11: pontoon.admin.v1.VerifyMirrorRequest
-	(*VerifyMirrorResponse)(nil),  // 12: pontoon.admin.v1.VerifyMirrorResponse
-	(*MirrorDifference)(nil),      // 13: pontoon.admin.v1.MirrorDifference
-	(*v1.MirrorRule)(nil),         // 14: pontoon.meta.v1.MirrorRule
-	(*timestamppb.Timestamp)(nil), // 15: google.protobuf.Timestamp
-	(*durationpb.Duration)(nil),   // 16: google.protobuf.Duration
-	(*v1.MirrorCount)(nil),        // 17: pontoon.meta.v1.MirrorCount
-	(v1.Steering)(0),              // 18: pontoon.meta.v1.Steering
+	(*UpdateMirrorRequest)(nil),   // 0: pontoon.admin.v1.UpdateMirrorRequest
+	(*UpdateMirrorResponse)(nil),  // 1: pontoon.admin.v1.UpdateMirrorResponse
+	(*CreateMirrorRequest)(nil),   // 2: pontoon.admin.v1.CreateMirrorRequest
+	(*CreateMirrorResponse)(nil),  // 3: pontoon.admin.v1.CreateMirrorResponse
+	(*ListMirrorsRequest)(nil),    // 4: pontoon.admin.v1.ListMirrorsRequest
+	(*ListMirrorsResponse)(nil),   // 5: pontoon.admin.v1.ListMirrorsResponse
+	(*Mirror)(nil),                // 6: pontoon.admin.v1.Mirror
+	(*MirrorRun)(nil),             // 7: pontoon.admin.v1.MirrorRun
+	(*MirrorFailure)(nil),         // 8: pontoon.admin.v1.MirrorFailure
+	(*RemoveMirrorRequest)(nil),   // 9: pontoon.admin.v1.RemoveMirrorRequest
+	(*RemoveMirrorResponse)(nil),  // 10: pontoon.admin.v1.RemoveMirrorResponse
+	(*SteerMirrorRequest)(nil),    // 11: pontoon.admin.v1.SteerMirrorRequest
+	(*SteerMirrorResponse)(nil),   // 12: pontoon.admin.v1.SteerMirrorResponse
+	(*VerifyMirrorRequest)(nil),   // 13: pontoon.admin.v1.VerifyMirrorRequest
+	(*VerifyMirrorResponse)(nil),  // 14: pontoon.admin.v1.VerifyMirrorResponse
+	(*MirrorDifference)(nil),      // 15: pontoon.admin.v1.MirrorDifference
+	(*v1.MirrorRule)(nil),         // 16: pontoon.meta.v1.MirrorRule
+	(*timestamppb.Timestamp)(nil), // 17: google.protobuf.Timestamp
+	(*durationpb.Duration)(nil),   // 18: google.protobuf.Duration
+	(*v1.MirrorCount)(nil),        // 19: pontoon.meta.v1.MirrorCount
+	(v1.Steering)(0),              // 20: pontoon.meta.v1.Steering
 }
 var file_pontoon_admin_v1_mirror_proto_depIdxs = []int32{
-	14, // 0: pontoon.admin.v1.CreateMirrorRequest.rule:type_name -> pontoon.meta.v1.MirrorRule
-	4,  // 1: pontoon.admin.v1.ListMirrorsResponse.mirrors:type_name -> pontoon.admin.v1.Mirror
-	14, // 2: pontoon.admin.v1.Mirror.rule:type_name -> pontoon.meta.v1.MirrorRule
-	15, // 3: pontoon.admin.v1.Mirror.created:type_name -> google.protobuf.Timestamp
-	16, // 4: pontoon.admin.v1.Mirror.lag:type_name -> google.protobuf.Duration
-	15, // 5: pontoon.admin.v1.Mirror.changed:type_name -> google.protobuf.Timestamp
-	15, // 6: pontoon.admin.v1.Mirror.next_run:type_name -> google.protobuf.Timestamp
-	5,  // 7: pontoon.admin.v1.Mirror.running:type_name -> pontoon.admin.v1.MirrorRun
-	5,  // 8: pontoon.admin.v1.Mirror.last_run:type_name -> pontoon.admin.v1.MirrorRun
-	17, // 9: pontoon.admin.v1.Mirror.count:type_name -> pontoon.meta.v1.MirrorCount
-	6,  // 10: pontoon.admin.v1.Mirror.failures:type_name -> pontoon.admin.v1.MirrorFailure
-	15, // 11: pontoon.admin.v1.MirrorRun.begun:type_name -> google.protobuf.Timestamp
-	15, // 12: pontoon.admin.v1.MirrorRun.ended:type_name -> google.protobuf.Timestamp
-	17, // 13: pontoon.admin.v1.MirrorRun.count:type_name -> pontoon.meta.v1.MirrorCount
-	15, // 14: pontoon.admin.v1.MirrorFailure.since:type_name -> google.protobuf.Timestamp
-	15, // 15: pontoon.admin.v1.MirrorFailure.next_try:type_name -> google.protobuf.Timestamp
-	18, // 16: pontoon.admin.v1.SteerMirrorRequest.steering:type_name -> pontoon.meta.v1.Steering
-	13, // 17: pontoon.admin.v1.VerifyMirrorResponse.differences:type_name -> pontoon.admin.v1.MirrorDifference
-	0,  // 18: pontoon.admin.v1.MirrorService.CreateMirror:input_type -> pontoon.admin.v1.CreateMirrorRequest
-	2,  // 19: pontoon.admin.v1.MirrorService.ListMirrors:input_type -> pontoon.admin.v1.ListMirrorsRequest
-	7,  // 20: pontoon.admin.v1.MirrorService.RemoveMirror:input_type -> pontoon.admin.v1.RemoveMirrorRequest
-	9,  // 21: pontoon.admin.v1.MirrorService.SteerMirror:input_type -> pontoon.admin.v1.SteerMirrorRequest
-	11, // 22: pontoon.admin.v1.MirrorService.VerifyMirror:input_type -> pontoon.admin.v1.VerifyMirrorRequest
-	1,  // 23: pontoon.admin.v1.MirrorService.CreateMirror:output_type -> pontoon.admin.v1.CreateMirrorResponse
-	3,  // 24: pontoon.admin.v1.MirrorService.ListMirrors:output_type -> pontoon.admin.v1.ListMirrorsResponse
-	8,  // 25: pontoon.admin.v1.MirrorService.RemoveMirror:output_type -> pontoon.admin.v1.RemoveMirrorResponse
-	10, // 26: pontoon.admin.v1.MirrorService.SteerMirror:output_type -> pontoon.admin.v1.SteerMirrorResponse
-	12, // 27: pontoon.admin.v1.MirrorService.VerifyMirror:output_type -> pontoon.admin.v1.VerifyMirrorResponse
-	23, // [23:28] is the sub-list for method output_type
-	18, // [18:23] is the sub-list for method input_type
-	18, // [18:18] is the sub-list for extension type_name
-	18, // [18:18] is the sub-list for extension extendee
-	0,  // [0:18] is the sub-list for field type_name
+	16, // 0: pontoon.admin.v1.UpdateMirrorRequest.rule:type_name -> pontoon.meta.v1.MirrorRule
+	16, // 1: pontoon.admin.v1.CreateMirrorRequest.rule:type_name -> pontoon.meta.v1.MirrorRule
+	6,  // 2: pontoon.admin.v1.ListMirrorsResponse.mirrors:type_name -> pontoon.admin.v1.Mirror
+	16, // 3: pontoon.admin.v1.Mirror.rule:type_name -> pontoon.meta.v1.MirrorRule
+	17, // 4: pontoon.admin.v1.Mirror.created:type_name -> google.protobuf.Timestamp
+	18, // 5: pontoon.admin.v1.Mirror.lag:type_name -> google.protobuf.Duration
+	17, // 6: pontoon.admin.v1.Mirror.changed:type_name -> google.protobuf.Timestamp
+	17, // 7: pontoon.admin.v1.Mirror.next_run:type_name -> google.protobuf.Timestamp
+	7,  // 8: pontoon.admin.v1.Mirror.running:type_name -> pontoon.admin.v1.MirrorRun
+	7,  // 9: pontoon.admin.v1.Mirror.last_run:type_name -> pontoon.admin.v1.MirrorRun
+	19, // 10: pontoon.admin.v1.Mirror.count:type_name -> pontoon.meta.v1.MirrorCount
+	8,  // 11: pontoon.admin.v1.Mirror.failures:type_name -> pontoon.admin.v1.MirrorFailure
+	17, // 12: pontoon.admin.v1.Mirror.updated:type_name -> google.protobuf.Timestamp
+	17, // 13: pontoon.admin.v1.MirrorRun.begun:type_name -> google.protobuf.Timestamp
+	17, // 14: pontoon.admin.v1.MirrorRun.ended:type_name -> google.protobuf.Timestamp
+	19, // 15: pontoon.admin.v1.MirrorRun.count:type_name -> pontoon.meta.v1.MirrorCount
+	17, // 16: pontoon.admin.v1.MirrorFailure.since:type_name -> google.protobuf.Timestamp
+	17, // 17: pontoon.admin.v1.MirrorFailure.next_try:type_name -> google.protobuf.Timestamp
+	20, // 18: pontoon.admin.v1.SteerMirrorRequest.steering:type_name -> pontoon.meta.v1.Steering
+	15, // 19: pontoon.admin.v1.VerifyMirrorResponse.differences:type_name -> pontoon.admin.v1.MirrorDifference
+	2,  // 20: pontoon.admin.v1.MirrorService.CreateMirror:input_type -> pontoon.admin.v1.CreateMirrorRequest
+	4,  // 21: pontoon.admin.v1.MirrorService.ListMirrors:input_type -> pontoon.admin.v1.ListMirrorsRequest
+	9,  // 22: pontoon.admin.v1.MirrorService.RemoveMirror:input_type -> pontoon.admin.v1.RemoveMirrorRequest
+	11, // 23: pontoon.admin.v1.MirrorService.SteerMirror:input_type -> pontoon.admin.v1.SteerMirrorRequest
+	13, // 24: pontoon.admin.v1.MirrorService.VerifyMirror:input_type -> pontoon.admin.v1.VerifyMirrorRequest
+	0,  // 25: pontoon.admin.v1.MirrorUpdateService.UpdateMirror:input_type -> pontoon.admin.v1.UpdateMirrorRequest
+	3,  // 26: pontoon.admin.v1.MirrorService.CreateMirror:output_type -> pontoon.admin.v1.CreateMirrorResponse
+	5,  // 27: pontoon.admin.v1.MirrorService.ListMirrors:output_type -> pontoon.admin.v1.ListMirrorsResponse
+	10, // 28: pontoon.admin.v1.MirrorService.RemoveMirror:output_type -> pontoon.admin.v1.RemoveMirrorResponse
+	12, // 29: pontoon.admin.v1.MirrorService.SteerMirror:output_type -> pontoon.admin.v1.SteerMirrorResponse
+	14, // 30: pontoon.admin.v1.MirrorService.VerifyMirror:output_type -> pontoon.admin.v1.VerifyMirrorResponse
+	1,  // 31: pontoon.admin.v1.MirrorUpdateService.UpdateMirror:output_type -> pontoon.admin.v1.UpdateMirrorResponse
+	26, // [26:32] is the sub-list for method output_type
+	20, // [20:26] is the sub-list for method input_type
+	20, // [20:20] is the sub-list for extension type_name
+	20, // [20:20] is the sub-list for extension extendee
+	0,  // [0:20] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_admin_v1_mirror_proto_init() }
@@ -1185,9 +1345,9 @@ func file_pontoon_admin_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_admin_v1_mirror_proto_rawDesc), len(file_pontoon_admin_v1_mirror_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   14,
+			NumMessages:   16,
 			NumExtensions: 0,
-			NumServices:   1,
+			NumServices:   2,
 		},
 		GoTypes:           file_pontoon_admin_v1_mirror_proto_goTypes,
 		DependencyIndexes: file_pontoon_admin_v1_mirror_proto_depIdxs,

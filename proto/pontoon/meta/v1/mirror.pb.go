@@ -203,8 +203,12 @@ type Mirror struct {
 	Asked    *Stamp          `protobuf:"bytes,6,opt,name=asked,proto3" json:"asked,omitempty"`
 	Progress *MirrorProgress `protobuf:"bytes,7,opt,name=progress,proto3" json:"progress,omitempty"`
 	// The log index of the last change of the progress, the cursor or the failed tasks.
-	Revision      uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
-	Setbacks      int32  `protobuf:"varint,9,opt,name=setbacks,proto3" json:"setbacks,omitempty"`
+	Revision uint64 `protobuf:"varint,8,opt,name=revision,proto3" json:"revision,omitempty"`
+	Setbacks int32  `protobuf:"varint,9,opt,name=setbacks,proto3" json:"setbacks,omitempty"`
+	// The last change of the rule. Since version 10.
+	Updated *Stamp `protobuf:"bytes,10,opt,name=updated,proto3" json:"updated,omitempty"`
+	// The log index at which an update turned on MirrorRule.deletes. Earlier deletions are not replicated. Since version 10.
+	DeletesAfter  uint64 `protobuf:"varint,11,opt,name=deletes_after,json=deletesAfter,proto3" json:"deletes_after,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -298,6 +302,20 @@ func (x *Mirror) GetRevision() uint64 {
 func (x *Mirror) GetSetbacks() int32 {
 	if x != nil {
 		return x.Setbacks
+	}
+	return 0
+}
+
+func (x *Mirror) GetUpdated() *Stamp {
+	if x != nil {
+		return x.Updated
+	}
+	return nil
+}
+
+func (x *Mirror) GetDeletesAfter() uint64 {
+	if x != nil {
+		return x.DeletesAfter
 	}
 	return 0
 }
@@ -940,6 +958,69 @@ func (x *CreateMirror) GetPaused() bool {
 	return false
 }
 
+// UpdateMirror replaces the rule of a mirror and keeps its position in the events. The actor becomes the mirror's maker.
+// The result's count is 1 if the change starts a run. Since version 10.
+type UpdateMirror struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	Name  string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
+	Rule  *MirrorRule            `protobuf:"bytes,2,opt,name=rule,proto3" json:"rule,omitempty"`
+	// If not 0, the log index of the mirror's last update or, without one, of its creation.
+	RuleRevision  uint64 `protobuf:"varint,3,opt,name=rule_revision,json=ruleRevision,proto3" json:"rule_revision,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *UpdateMirror) Reset() {
+	*x = UpdateMirror{}
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[8]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *UpdateMirror) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*UpdateMirror) ProtoMessage() {}
+
+func (x *UpdateMirror) ProtoReflect() protoreflect.Message {
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[8]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use UpdateMirror.ProtoReflect.Descriptor instead.
+func (*UpdateMirror) Descriptor() ([]byte, []int) {
+	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{8}
+}
+
+func (x *UpdateMirror) GetName() string {
+	if x != nil {
+		return x.Name
+	}
+	return ""
+}
+
+func (x *UpdateMirror) GetRule() *MirrorRule {
+	if x != nil {
+		return x.Rule
+	}
+	return nil
+}
+
+func (x *UpdateMirror) GetRuleRevision() uint64 {
+	if x != nil {
+		return x.RuleRevision
+	}
+	return 0
+}
+
 type RemoveMirror struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	Name          string                 `protobuf:"bytes,1,opt,name=name,proto3" json:"name,omitempty"`
@@ -949,7 +1030,7 @@ type RemoveMirror struct {
 
 func (x *RemoveMirror) Reset() {
 	*x = RemoveMirror{}
-	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[9]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -961,7 +1042,7 @@ func (x *RemoveMirror) String() string {
 func (*RemoveMirror) ProtoMessage() {}
 
 func (x *RemoveMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[8]
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[9]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -974,7 +1055,7 @@ func (x *RemoveMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use RemoveMirror.ProtoReflect.Descriptor instead.
 func (*RemoveMirror) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{8}
+	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{9}
 }
 
 func (x *RemoveMirror) GetName() string {
@@ -995,7 +1076,7 @@ type SteerMirror struct {
 
 func (x *SteerMirror) Reset() {
 	*x = SteerMirror{}
-	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[10]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1007,7 +1088,7 @@ func (x *SteerMirror) String() string {
 func (*SteerMirror) ProtoMessage() {}
 
 func (x *SteerMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[9]
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[10]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1020,7 +1101,7 @@ func (x *SteerMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use SteerMirror.ProtoReflect.Descriptor instead.
 func (*SteerMirror) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{9}
+	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{10}
 }
 
 func (x *SteerMirror) GetName() string {
@@ -1055,7 +1136,7 @@ type AdvanceMirror struct {
 
 func (x *AdvanceMirror) Reset() {
 	*x = AdvanceMirror{}
-	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[11]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1067,7 +1148,7 @@ func (x *AdvanceMirror) String() string {
 func (*AdvanceMirror) ProtoMessage() {}
 
 func (x *AdvanceMirror) ProtoReflect() protoreflect.Message {
-	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[10]
+	mi := &file_pontoon_meta_v1_mirror_proto_msgTypes[11]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1080,7 +1161,7 @@ func (x *AdvanceMirror) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use AdvanceMirror.ProtoReflect.Descriptor instead.
 func (*AdvanceMirror) Descriptor() ([]byte, []int) {
-	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{10}
+	return file_pontoon_meta_v1_mirror_proto_rawDescGZIP(), []int{11}
 }
 
 func (x *AdvanceMirror) GetName() string {
@@ -1129,7 +1210,7 @@ var File_pontoon_meta_v1_mirror_proto protoreflect.FileDescriptor
 
 const file_pontoon_meta_v1_mirror_proto_rawDesc = "" +
 	"\n" +
-	"\x1cpontoon/meta/v1/mirror.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\xef\x02\n" +
+	"\x1cpontoon/meta/v1/mirror.proto\x12\x0fpontoon.meta.v1\x1a\x1bpontoon/meta/v1/state.proto\x1a\x1dpontoon/meta/v1/webhook.proto\"\xc6\x03\n" +
 	"\x06Mirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x16\n" +
@@ -1139,7 +1220,10 @@ const file_pontoon_meta_v1_mirror_proto_rawDesc = "" +
 	"\x05asked\x18\x06 \x01(\v2\x16.pontoon.meta.v1.StampR\x05asked\x12;\n" +
 	"\bprogress\x18\a \x01(\v2\x1f.pontoon.meta.v1.MirrorProgressR\bprogress\x12\x1a\n" +
 	"\brevision\x18\b \x01(\x04R\brevision\x12\x1a\n" +
-	"\bsetbacks\x18\t \x01(\x05R\bsetbacks\"\xa4\x03\n" +
+	"\bsetbacks\x18\t \x01(\x05R\bsetbacks\x120\n" +
+	"\aupdated\x18\n" +
+	" \x01(\v2\x16.pontoon.meta.v1.StampR\aupdated\x12#\n" +
+	"\rdeletes_after\x18\v \x01(\x04R\fdeletesAfter\"\xa4\x03\n" +
 	"\n" +
 	"MirrorRule\x12\"\n" +
 	"\frepositories\x18\x01 \x01(\tR\frepositories\x12\x16\n" +
@@ -1199,7 +1283,11 @@ const file_pontoon_meta_v1_mirror_proto_rawDesc = "" +
 	"\fCreateMirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
 	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12\x16\n" +
-	"\x06paused\x18\x03 \x01(\bR\x06paused\"\"\n" +
+	"\x06paused\x18\x03 \x01(\bR\x06paused\"x\n" +
+	"\fUpdateMirror\x12\x12\n" +
+	"\x04name\x18\x01 \x01(\tR\x04name\x12/\n" +
+	"\x04rule\x18\x02 \x01(\v2\x1b.pontoon.meta.v1.MirrorRuleR\x04rule\x12#\n" +
+	"\rrule_revision\x18\x03 \x01(\x04R\fruleRevision\"\"\n" +
 	"\fRemoveMirror\x12\x12\n" +
 	"\x04name\x18\x01 \x01(\tR\x04name\"X\n" +
 	"\vSteerMirror\x12\x12\n" +
@@ -1243,7 +1331,7 @@ func file_pontoon_meta_v1_mirror_proto_rawDescGZIP() []byte {
 }
 
 var file_pontoon_meta_v1_mirror_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
-var file_pontoon_meta_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 11)
+var file_pontoon_meta_v1_mirror_proto_msgTypes = make([]protoimpl.MessageInfo, 12)
 var file_pontoon_meta_v1_mirror_proto_goTypes = []any{
 	(Overwrite)(0),         // 0: pontoon.meta.v1.Overwrite
 	(RunReason)(0),         // 1: pontoon.meta.v1.RunReason
@@ -1256,39 +1344,42 @@ var file_pontoon_meta_v1_mirror_proto_goTypes = []any{
 	(*MirrorTask)(nil),     // 8: pontoon.meta.v1.MirrorTask
 	(*Setback)(nil),        // 9: pontoon.meta.v1.Setback
 	(*CreateMirror)(nil),   // 10: pontoon.meta.v1.CreateMirror
-	(*RemoveMirror)(nil),   // 11: pontoon.meta.v1.RemoveMirror
-	(*SteerMirror)(nil),    // 12: pontoon.meta.v1.SteerMirror
-	(*AdvanceMirror)(nil),  // 13: pontoon.meta.v1.AdvanceMirror
-	(*Stamp)(nil),          // 14: pontoon.meta.v1.Stamp
-	(*WebhookMaker)(nil),   // 15: pontoon.meta.v1.WebhookMaker
-	(*Provenance)(nil),     // 16: pontoon.meta.v1.Provenance
-	(*Cursor)(nil),         // 17: pontoon.meta.v1.Cursor
+	(*UpdateMirror)(nil),   // 11: pontoon.meta.v1.UpdateMirror
+	(*RemoveMirror)(nil),   // 12: pontoon.meta.v1.RemoveMirror
+	(*SteerMirror)(nil),    // 13: pontoon.meta.v1.SteerMirror
+	(*AdvanceMirror)(nil),  // 14: pontoon.meta.v1.AdvanceMirror
+	(*Stamp)(nil),          // 15: pontoon.meta.v1.Stamp
+	(*WebhookMaker)(nil),   // 16: pontoon.meta.v1.WebhookMaker
+	(*Provenance)(nil),     // 17: pontoon.meta.v1.Provenance
+	(*Cursor)(nil),         // 18: pontoon.meta.v1.Cursor
 }
 var file_pontoon_meta_v1_mirror_proto_depIdxs = []int32{
 	4,  // 0: pontoon.meta.v1.Mirror.rule:type_name -> pontoon.meta.v1.MirrorRule
-	14, // 1: pontoon.meta.v1.Mirror.created:type_name -> pontoon.meta.v1.Stamp
-	15, // 2: pontoon.meta.v1.Mirror.maker:type_name -> pontoon.meta.v1.WebhookMaker
-	14, // 3: pontoon.meta.v1.Mirror.asked:type_name -> pontoon.meta.v1.Stamp
+	15, // 1: pontoon.meta.v1.Mirror.created:type_name -> pontoon.meta.v1.Stamp
+	16, // 2: pontoon.meta.v1.Mirror.maker:type_name -> pontoon.meta.v1.WebhookMaker
+	15, // 3: pontoon.meta.v1.Mirror.asked:type_name -> pontoon.meta.v1.Stamp
 	5,  // 4: pontoon.meta.v1.Mirror.progress:type_name -> pontoon.meta.v1.MirrorProgress
-	0,  // 5: pontoon.meta.v1.MirrorRule.overwrite:type_name -> pontoon.meta.v1.Overwrite
-	6,  // 6: pontoon.meta.v1.MirrorProgress.running:type_name -> pontoon.meta.v1.MirrorRun
-	6,  // 7: pontoon.meta.v1.MirrorProgress.last:type_name -> pontoon.meta.v1.MirrorRun
-	7,  // 8: pontoon.meta.v1.MirrorProgress.count:type_name -> pontoon.meta.v1.MirrorCount
-	1,  // 9: pontoon.meta.v1.MirrorRun.reason:type_name -> pontoon.meta.v1.RunReason
-	7,  // 10: pontoon.meta.v1.MirrorRun.count:type_name -> pontoon.meta.v1.MirrorCount
-	16, // 11: pontoon.meta.v1.MirrorTask.deletion:type_name -> pontoon.meta.v1.Provenance
-	8,  // 12: pontoon.meta.v1.Setback.task:type_name -> pontoon.meta.v1.MirrorTask
-	4,  // 13: pontoon.meta.v1.CreateMirror.rule:type_name -> pontoon.meta.v1.MirrorRule
-	2,  // 14: pontoon.meta.v1.SteerMirror.steering:type_name -> pontoon.meta.v1.Steering
-	17, // 15: pontoon.meta.v1.AdvanceMirror.cursor:type_name -> pontoon.meta.v1.Cursor
-	5,  // 16: pontoon.meta.v1.AdvanceMirror.progress:type_name -> pontoon.meta.v1.MirrorProgress
-	9,  // 17: pontoon.meta.v1.AdvanceMirror.setbacks:type_name -> pontoon.meta.v1.Setback
-	8,  // 18: pontoon.meta.v1.AdvanceMirror.done:type_name -> pontoon.meta.v1.MirrorTask
-	19, // [19:19] is the sub-list for method output_type
-	19, // [19:19] is the sub-list for method input_type
-	19, // [19:19] is the sub-list for extension type_name
-	19, // [19:19] is the sub-list for extension extendee
-	0,  // [0:19] is the sub-list for field type_name
+	15, // 5: pontoon.meta.v1.Mirror.updated:type_name -> pontoon.meta.v1.Stamp
+	0,  // 6: pontoon.meta.v1.MirrorRule.overwrite:type_name -> pontoon.meta.v1.Overwrite
+	6,  // 7: pontoon.meta.v1.MirrorProgress.running:type_name -> pontoon.meta.v1.MirrorRun
+	6,  // 8: pontoon.meta.v1.MirrorProgress.last:type_name -> pontoon.meta.v1.MirrorRun
+	7,  // 9: pontoon.meta.v1.MirrorProgress.count:type_name -> pontoon.meta.v1.MirrorCount
+	1,  // 10: pontoon.meta.v1.MirrorRun.reason:type_name -> pontoon.meta.v1.RunReason
+	7,  // 11: pontoon.meta.v1.MirrorRun.count:type_name -> pontoon.meta.v1.MirrorCount
+	17, // 12: pontoon.meta.v1.MirrorTask.deletion:type_name -> pontoon.meta.v1.Provenance
+	8,  // 13: pontoon.meta.v1.Setback.task:type_name -> pontoon.meta.v1.MirrorTask
+	4,  // 14: pontoon.meta.v1.CreateMirror.rule:type_name -> pontoon.meta.v1.MirrorRule
+	4,  // 15: pontoon.meta.v1.UpdateMirror.rule:type_name -> pontoon.meta.v1.MirrorRule
+	2,  // 16: pontoon.meta.v1.SteerMirror.steering:type_name -> pontoon.meta.v1.Steering
+	18, // 17: pontoon.meta.v1.AdvanceMirror.cursor:type_name -> pontoon.meta.v1.Cursor
+	5,  // 18: pontoon.meta.v1.AdvanceMirror.progress:type_name -> pontoon.meta.v1.MirrorProgress
+	9,  // 19: pontoon.meta.v1.AdvanceMirror.setbacks:type_name -> pontoon.meta.v1.Setback
+	8,  // 20: pontoon.meta.v1.AdvanceMirror.done:type_name -> pontoon.meta.v1.MirrorTask
+	21, // [21:21] is the sub-list for method output_type
+	21, // [21:21] is the sub-list for method input_type
+	21, // [21:21] is the sub-list for extension type_name
+	21, // [21:21] is the sub-list for extension extendee
+	0,  // [0:21] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_mirror_proto_init() }
@@ -1304,7 +1395,7 @@ func file_pontoon_meta_v1_mirror_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_pontoon_meta_v1_mirror_proto_rawDesc), len(file_pontoon_meta_v1_mirror_proto_rawDesc)),
 			NumEnums:      3,
-			NumMessages:   11,
+			NumMessages:   12,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

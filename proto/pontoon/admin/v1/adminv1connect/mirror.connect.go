@@ -23,6 +23,8 @@ const _ = connect.IsAtLeastVersion1_13_0
 const (
 	// MirrorServiceName is the fully-qualified name of the MirrorService service.
 	MirrorServiceName = "pontoon.admin.v1.MirrorService"
+	// MirrorUpdateServiceName is the fully-qualified name of the MirrorUpdateService service.
+	MirrorUpdateServiceName = "pontoon.admin.v1.MirrorUpdateService"
 )
 
 // These constants are the fully-qualified names of the RPCs defined in this package. They're
@@ -48,6 +50,9 @@ const (
 	// MirrorServiceVerifyMirrorProcedure is the fully-qualified name of the MirrorService's
 	// VerifyMirror RPC.
 	MirrorServiceVerifyMirrorProcedure = "/pontoon.admin.v1.MirrorService/VerifyMirror"
+	// MirrorUpdateServiceUpdateMirrorProcedure is the fully-qualified name of the MirrorUpdateService's
+	// UpdateMirror RPC.
+	MirrorUpdateServiceUpdateMirrorProcedure = "/pontoon.admin.v1.MirrorUpdateService/UpdateMirror"
 )
 
 // MirrorServiceClient is a client for the pontoon.admin.v1.MirrorService service.
@@ -246,4 +251,83 @@ func (UnimplementedMirrorServiceHandler) SteerMirror(context.Context, *v1.SteerM
 
 func (UnimplementedMirrorServiceHandler) VerifyMirror(context.Context, *v1.VerifyMirrorRequest, *connect.ServerStream[v1.VerifyMirrorResponse]) error {
 	return connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.MirrorService.VerifyMirror is not implemented"))
+}
+
+// MirrorUpdateServiceClient is a client for the pontoon.admin.v1.MirrorUpdateService service.
+type MirrorUpdateServiceClient interface {
+	// UpdateMirror replaces a mirror's rule, and keeps its pending events and failures. It needs the same permissions as
+	// CreateMirror, and the mirror uses the caller's permissions from then on.
+	UpdateMirror(context.Context, *v1.UpdateMirrorRequest) (*v1.UpdateMirrorResponse, error)
+}
+
+// NewMirrorUpdateServiceClient constructs a client for the pontoon.admin.v1.MirrorUpdateService
+// service. By default, it uses the Connect protocol with the binary Protobuf Codec, asks for
+// gzipped responses, and sends uncompressed requests. To use the gRPC or gRPC-Web protocols, supply
+// the connect.WithGRPC() or connect.WithGRPCWeb() options.
+//
+// The URL supplied here should be the base URL for the Connect or gRPC server (for example,
+// http://api.acme.com or https://acme.com/grpc).
+func NewMirrorUpdateServiceClient(httpClient connect.HTTPClient, baseURL string, opts ...connect.ClientOption) MirrorUpdateServiceClient {
+	baseURL = strings.TrimRight(baseURL, "/")
+	mirrorUpdateServiceMethods := v1.File_pontoon_admin_v1_mirror_proto.Services().ByName("MirrorUpdateService").Methods()
+	return &mirrorUpdateServiceClient{
+		updateMirror: connect.NewClient[v1.UpdateMirrorRequest, v1.UpdateMirrorResponse](
+			httpClient,
+			baseURL+MirrorUpdateServiceUpdateMirrorProcedure,
+			connect.WithSchema(mirrorUpdateServiceMethods.ByName("UpdateMirror")),
+			connect.WithClientOptions(opts...),
+		),
+	}
+}
+
+// mirrorUpdateServiceClient implements MirrorUpdateServiceClient.
+type mirrorUpdateServiceClient struct {
+	updateMirror *connect.Client[v1.UpdateMirrorRequest, v1.UpdateMirrorResponse]
+}
+
+// UpdateMirror calls pontoon.admin.v1.MirrorUpdateService.UpdateMirror.
+func (c *mirrorUpdateServiceClient) UpdateMirror(ctx context.Context, req *v1.UpdateMirrorRequest) (*v1.UpdateMirrorResponse, error) {
+	response, err := c.updateMirror.CallUnary(ctx, connect.NewRequest(req))
+	if response != nil {
+		return response.Msg, err
+	}
+	return nil, err
+}
+
+// MirrorUpdateServiceHandler is an implementation of the pontoon.admin.v1.MirrorUpdateService
+// service.
+type MirrorUpdateServiceHandler interface {
+	// UpdateMirror replaces a mirror's rule, and keeps its pending events and failures. It needs the same permissions as
+	// CreateMirror, and the mirror uses the caller's permissions from then on.
+	UpdateMirror(context.Context, *v1.UpdateMirrorRequest) (*v1.UpdateMirrorResponse, error)
+}
+
+// NewMirrorUpdateServiceHandler builds an HTTP handler from the service implementation. It returns
+// the path on which to mount the handler and the handler itself.
+//
+// By default, handlers support the Connect, gRPC, and gRPC-Web protocols with the binary Protobuf
+// and JSON codecs. They also support gzip compression.
+func NewMirrorUpdateServiceHandler(svc MirrorUpdateServiceHandler, opts ...connect.HandlerOption) (string, http.Handler) {
+	mirrorUpdateServiceMethods := v1.File_pontoon_admin_v1_mirror_proto.Services().ByName("MirrorUpdateService").Methods()
+	mirrorUpdateServiceUpdateMirrorHandler := connect.NewUnaryHandlerSimple(
+		MirrorUpdateServiceUpdateMirrorProcedure,
+		svc.UpdateMirror,
+		connect.WithSchema(mirrorUpdateServiceMethods.ByName("UpdateMirror")),
+		connect.WithHandlerOptions(opts...),
+	)
+	return "/pontoon.admin.v1.MirrorUpdateService/", http.HandlerFunc(func(w http.ResponseWriter, r *http.Request) {
+		switch r.URL.Path {
+		case MirrorUpdateServiceUpdateMirrorProcedure:
+			mirrorUpdateServiceUpdateMirrorHandler.ServeHTTP(w, r)
+		default:
+			http.NotFound(w, r)
+		}
+	})
+}
+
+// UnimplementedMirrorUpdateServiceHandler returns CodeUnimplemented from all methods.
+type UnimplementedMirrorUpdateServiceHandler struct{}
+
+func (UnimplementedMirrorUpdateServiceHandler) UpdateMirror(context.Context, *v1.UpdateMirrorRequest) (*v1.UpdateMirrorResponse, error) {
+	return nil, connect.NewError(connect.CodeUnimplemented, errors.New("pontoon.admin.v1.MirrorUpdateService.UpdateMirror is not implemented"))
 }

@@ -1,0 +1,1 @@
+mirror.update: A replication rule was changed.
