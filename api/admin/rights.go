@@ -26,6 +26,7 @@ func newServices(c Config) []service {
 		serve(adminv1connect.NewLockServiceHandler)(&lockService{c.Ledger}),
 		serve(adminv1connect.NewMemberServiceHandler)(&memberService{c.Members, c.Membership}),
 		serve(adminv1connect.NewMirrorServiceHandler)(newMirrorService(c)),
+		serve(adminv1connect.NewMirrorUpdateServiceHandler)(newMirrorUpdateService(c)),
 		serve(adminv1connect.NewOldStoreServiceHandler)(newOldStoreService(c)),
 		serve(adminv1connect.NewPinServiceHandler)(pinService{c.Ledger}),
 		serve(adminv1connect.NewProxyServiceHandler)(proxyService{c.Ledger, c.Fetcher}),
@@ -69,6 +70,8 @@ var methods = map[string]method{
 	adminv1connect.MirrorServiceRemoveMirrorProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_REMOVE_MIRROR),
 	adminv1connect.MirrorServiceSteerMirrorProcedure:  onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_STEER_MIRROR),
 	adminv1connect.MirrorServiceVerifyMirrorProcedure: onNamed(policy.Administer).auditCall("mirror.verify"),
+
+	adminv1connect.MirrorUpdateServiceUpdateMirrorProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_UPDATE_MIRROR),
 
 	adminv1connect.RemoteServiceAddRemoteProcedure:    onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_ADD_REMOTE),
 	adminv1connect.RemoteServiceChangeRemoteProcedure: onNamed(policy.Administer).auditEvent(metav1.Action_ACTION_CHANGE_REMOTE),

@@ -189,6 +189,7 @@ type Command struct {
 	//	*Command_RemoveMirror
 	//	*Command_SteerMirror
 	//	*Command_AdvanceMirror
+	//	*Command_UpdateMirror
 	//	*Command_SetVerdictPolicy
 	//	*Command_PutVerdict
 	//	*Command_WantExaminations
@@ -1047,6 +1048,15 @@ func (x *Command) GetAdvanceMirror() *AdvanceMirror {
 	return nil
 }
 
+func (x *Command) GetUpdateMirror() *UpdateMirror {
+	if x != nil {
+		if x, ok := x.Kind.(*Command_UpdateMirror); ok {
+			return x.UpdateMirror
+		}
+	}
+	return nil
+}
+
 func (x *Command) GetSetVerdictPolicy() *SetVerdictPolicy {
 	if x != nil {
 		if x, ok := x.Kind.(*Command_SetVerdictPolicy); ok {
@@ -1486,6 +1496,10 @@ type Command_AdvanceMirror struct {
 	AdvanceMirror *AdvanceMirror `protobuf:"bytes,183,opt,name=advance_mirror,json=advanceMirror,proto3,oneof"`
 }
 
+type Command_UpdateMirror struct {
+	UpdateMirror *UpdateMirror `protobuf:"bytes,240,opt,name=update_mirror,json=updateMirror,proto3,oneof"`
+}
+
 type Command_SetVerdictPolicy struct {
 	SetVerdictPolicy *SetVerdictPolicy `protobuf:"bytes,200,opt,name=set_verdict_policy,json=setVerdictPolicy,proto3,oneof"`
 }
@@ -1695,6 +1709,8 @@ func (*Command_RemoveMirror) isCommand_Kind() {}
 func (*Command_SteerMirror) isCommand_Kind() {}
 
 func (*Command_AdvanceMirror) isCommand_Kind() {}
+
+func (*Command_UpdateMirror) isCommand_Kind() {}
 
 func (*Command_SetVerdictPolicy) isCommand_Kind() {}
 
@@ -5419,7 +5435,7 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\x06format\x18\x01 \x01(\rR\x06format\x12!\n" +
 	"\fcluster_time\x18\x02 \x01(\x03R\vclusterTime\x12\x1b\n" +
 	"\twall_time\x18\x03 \x01(\x03R\bwallTime\x124\n" +
-	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\x934\n" +
+	"\bcommands\x18\x04 \x03(\v2\x18.pontoon.meta.v1.CommandR\bcommands\"\xda4\n" +
 	"\aCommand\x125\n" +
 	"\benvelope\x18\x01 \x01(\v2\x19.pontoon.meta.v1.EnvelopeR\benvelope\x12A\n" +
 	"\finit_cluster\x18\x02 \x01(\v2\x1c.pontoon.meta.v1.InitClusterH\x00R\vinitCluster\x128\n" +
@@ -5535,7 +5551,8 @@ const file_pontoon_meta_v1_command_proto_rawDesc = "" +
 	"\rcreate_mirror\x18\xb4\x01 \x01(\v2\x1d.pontoon.meta.v1.CreateMirrorH\x00R\fcreateMirror\x12E\n" +
 	"\rremove_mirror\x18\xb5\x01 \x01(\v2\x1d.pontoon.meta.v1.RemoveMirrorH\x00R\fremoveMirror\x12B\n" +
 	"\fsteer_mirror\x18\xb6\x01 \x01(\v2\x1c.pontoon.meta.v1.SteerMirrorH\x00R\vsteerMirror\x12H\n" +
-	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirror\x12R\n" +
+	"\x0eadvance_mirror\x18\xb7\x01 \x01(\v2\x1e.pontoon.meta.v1.AdvanceMirrorH\x00R\radvanceMirror\x12E\n" +
+	"\rupdate_mirror\x18\xf0\x01 \x01(\v2\x1d.pontoon.meta.v1.UpdateMirrorH\x00R\fupdateMirror\x12R\n" +
 	"\x12set_verdict_policy\x18\xc8\x01 \x01(\v2!.pontoon.meta.v1.SetVerdictPolicyH\x00R\x10setVerdictPolicy\x12?\n" +
 	"\vput_verdict\x18\xc9\x01 \x01(\v2\x1b.pontoon.meta.v1.PutVerdictH\x00R\n" +
 	"putVerdict\x12Q\n" +
@@ -5974,29 +5991,30 @@ var file_pontoon_meta_v1_command_proto_goTypes = []any{
 	(*RemoveMirror)(nil),      // 101: pontoon.meta.v1.RemoveMirror
 	(*SteerMirror)(nil),       // 102: pontoon.meta.v1.SteerMirror
 	(*AdvanceMirror)(nil),     // 103: pontoon.meta.v1.AdvanceMirror
-	(*SetVerdictPolicy)(nil),  // 104: pontoon.meta.v1.SetVerdictPolicy
-	(*PutVerdict)(nil),        // 105: pontoon.meta.v1.PutVerdict
-	(*WantExaminations)(nil),  // 106: pontoon.meta.v1.WantExaminations
-	(*SetRevocation)(nil),     // 107: pontoon.meta.v1.SetRevocation
-	(*SetScanners)(nil),       // 108: pontoon.meta.v1.SetScanners
-	(*PutReport)(nil),         // 109: pontoon.meta.v1.PutReport
-	(*SetExemption)(nil),      // 110: pontoon.meta.v1.SetExemption
-	(*MeasureDay)(nil),        // 111: pontoon.meta.v1.MeasureDay
-	(*Provenance)(nil),        // 112: pontoon.meta.v1.Provenance
-	(*PushTime)(nil),          // 113: pontoon.meta.v1.PushTime
-	(*Refusal)(nil),           // 114: pontoon.meta.v1.Refusal
-	(*Settings)(nil),          // 115: pontoon.meta.v1.Settings
-	(*Node)(nil),              // 116: pontoon.meta.v1.Node
-	(*Part)(nil),              // 117: pontoon.meta.v1.Part
-	(*Piece)(nil),             // 118: pontoon.meta.v1.Piece
-	(*Annotation)(nil),        // 119: pontoon.meta.v1.Annotation
-	(ManifestNature)(0),       // 120: pontoon.meta.v1.ManifestNature
-	(*Repository)(nil),        // 121: pontoon.meta.v1.Repository
-	(CycleTrigger)(0),         // 122: pontoon.meta.v1.CycleTrigger
-	(CyclePhase)(0),           // 123: pontoon.meta.v1.CyclePhase
-	(*CycleCount)(nil),        // 124: pontoon.meta.v1.CycleCount
-	(*CycleKept)(nil),         // 125: pontoon.meta.v1.CycleKept
-	(CycleOutcome)(0),         // 126: pontoon.meta.v1.CycleOutcome
+	(*UpdateMirror)(nil),      // 104: pontoon.meta.v1.UpdateMirror
+	(*SetVerdictPolicy)(nil),  // 105: pontoon.meta.v1.SetVerdictPolicy
+	(*PutVerdict)(nil),        // 106: pontoon.meta.v1.PutVerdict
+	(*WantExaminations)(nil),  // 107: pontoon.meta.v1.WantExaminations
+	(*SetRevocation)(nil),     // 108: pontoon.meta.v1.SetRevocation
+	(*SetScanners)(nil),       // 109: pontoon.meta.v1.SetScanners
+	(*PutReport)(nil),         // 110: pontoon.meta.v1.PutReport
+	(*SetExemption)(nil),      // 111: pontoon.meta.v1.SetExemption
+	(*MeasureDay)(nil),        // 112: pontoon.meta.v1.MeasureDay
+	(*Provenance)(nil),        // 113: pontoon.meta.v1.Provenance
+	(*PushTime)(nil),          // 114: pontoon.meta.v1.PushTime
+	(*Refusal)(nil),           // 115: pontoon.meta.v1.Refusal
+	(*Settings)(nil),          // 116: pontoon.meta.v1.Settings
+	(*Node)(nil),              // 117: pontoon.meta.v1.Node
+	(*Part)(nil),              // 118: pontoon.meta.v1.Part
+	(*Piece)(nil),             // 119: pontoon.meta.v1.Piece
+	(*Annotation)(nil),        // 120: pontoon.meta.v1.Annotation
+	(ManifestNature)(0),       // 121: pontoon.meta.v1.ManifestNature
+	(*Repository)(nil),        // 122: pontoon.meta.v1.Repository
+	(CycleTrigger)(0),         // 123: pontoon.meta.v1.CycleTrigger
+	(CyclePhase)(0),           // 124: pontoon.meta.v1.CyclePhase
+	(*CycleCount)(nil),        // 125: pontoon.meta.v1.CycleCount
+	(*CycleKept)(nil),         // 126: pontoon.meta.v1.CycleKept
+	(CycleOutcome)(0),         // 127: pontoon.meta.v1.CycleOutcome
 }
 var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	1,   // 0: pontoon.meta.v1.Entry.commands:type_name -> pontoon.meta.v1.Command
@@ -6090,47 +6108,48 @@ var file_pontoon_meta_v1_command_proto_depIdxs = []int32{
 	101, // 88: pontoon.meta.v1.Command.remove_mirror:type_name -> pontoon.meta.v1.RemoveMirror
 	102, // 89: pontoon.meta.v1.Command.steer_mirror:type_name -> pontoon.meta.v1.SteerMirror
 	103, // 90: pontoon.meta.v1.Command.advance_mirror:type_name -> pontoon.meta.v1.AdvanceMirror
-	104, // 91: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
-	105, // 92: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
-	106, // 93: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
-	107, // 94: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
-	108, // 95: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
-	109, // 96: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
-	110, // 97: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
-	111, // 98: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
-	3,   // 99: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
-	5,   // 100: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
-	112, // 101: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
-	113, // 102: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
-	4,   // 103: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
-	114, // 104: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
-	7,   // 105: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
-	8,   // 106: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
-	9,   // 107: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
-	10,  // 108: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
-	11,  // 109: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
-	115, // 110: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
-	116, // 111: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
-	117, // 112: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
-	118, // 113: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
-	22,  // 114: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
-	119, // 115: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
-	30,  // 116: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
-	120, // 117: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
-	30,  // 118: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
-	121, // 119: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
-	35,  // 120: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
-	122, // 121: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
-	123, // 122: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
-	124, // 123: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
-	125, // 124: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
-	126, // 125: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
-	52,  // 126: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
-	127, // [127:127] is the sub-list for method output_type
-	127, // [127:127] is the sub-list for method input_type
-	127, // [127:127] is the sub-list for extension type_name
-	127, // [127:127] is the sub-list for extension extendee
-	0,   // [0:127] is the sub-list for field type_name
+	104, // 91: pontoon.meta.v1.Command.update_mirror:type_name -> pontoon.meta.v1.UpdateMirror
+	105, // 92: pontoon.meta.v1.Command.set_verdict_policy:type_name -> pontoon.meta.v1.SetVerdictPolicy
+	106, // 93: pontoon.meta.v1.Command.put_verdict:type_name -> pontoon.meta.v1.PutVerdict
+	107, // 94: pontoon.meta.v1.Command.want_examinations:type_name -> pontoon.meta.v1.WantExaminations
+	108, // 95: pontoon.meta.v1.Command.set_revocation:type_name -> pontoon.meta.v1.SetRevocation
+	109, // 96: pontoon.meta.v1.Command.set_scanners:type_name -> pontoon.meta.v1.SetScanners
+	110, // 97: pontoon.meta.v1.Command.put_report:type_name -> pontoon.meta.v1.PutReport
+	111, // 98: pontoon.meta.v1.Command.set_exemption:type_name -> pontoon.meta.v1.SetExemption
+	112, // 99: pontoon.meta.v1.Command.measure_day:type_name -> pontoon.meta.v1.MeasureDay
+	3,   // 100: pontoon.meta.v1.Envelope.actor:type_name -> pontoon.meta.v1.Actor
+	5,   // 101: pontoon.meta.v1.Envelope.origin:type_name -> pontoon.meta.v1.Origin
+	113, // 102: pontoon.meta.v1.Envelope.provenance:type_name -> pontoon.meta.v1.Provenance
+	114, // 103: pontoon.meta.v1.Envelope.push_time:type_name -> pontoon.meta.v1.PushTime
+	4,   // 104: pontoon.meta.v1.Actor.grants:type_name -> pontoon.meta.v1.Grant
+	115, // 105: pontoon.meta.v1.Result.refusal:type_name -> pontoon.meta.v1.Refusal
+	7,   // 106: pontoon.meta.v1.Result.upload:type_name -> pontoon.meta.v1.UploadResult
+	8,   // 107: pontoon.meta.v1.Result.blob:type_name -> pontoon.meta.v1.BlobResult
+	9,   // 108: pontoon.meta.v1.Result.manifest:type_name -> pontoon.meta.v1.ManifestResult
+	10,  // 109: pontoon.meta.v1.Result.lock:type_name -> pontoon.meta.v1.LockResult
+	11,  // 110: pontoon.meta.v1.Result.count:type_name -> pontoon.meta.v1.CountResult
+	116, // 111: pontoon.meta.v1.OpenTerm.settings:type_name -> pontoon.meta.v1.Settings
+	117, // 112: pontoon.meta.v1.PutNode.node:type_name -> pontoon.meta.v1.Node
+	118, // 113: pontoon.meta.v1.SaveUpload.parts:type_name -> pontoon.meta.v1.Part
+	119, // 114: pontoon.meta.v1.SaveUpload.pieces:type_name -> pontoon.meta.v1.Piece
+	22,  // 115: pontoon.meta.v1.PutManifest.upload:type_name -> pontoon.meta.v1.CommitUpload
+	120, // 116: pontoon.meta.v1.PutManifest.annotations:type_name -> pontoon.meta.v1.Annotation
+	30,  // 117: pontoon.meta.v1.PutManifest.condition:type_name -> pontoon.meta.v1.TagCondition
+	121, // 118: pontoon.meta.v1.PutManifest.nature:type_name -> pontoon.meta.v1.ManifestNature
+	30,  // 119: pontoon.meta.v1.DeleteTag.condition:type_name -> pontoon.meta.v1.TagCondition
+	122, // 120: pontoon.meta.v1.DeleteRepository.seen:type_name -> pontoon.meta.v1.Repository
+	35,  // 121: pontoon.meta.v1.AddPulls.pulls:type_name -> pontoon.meta.v1.PullCount
+	123, // 122: pontoon.meta.v1.BeginCycle.trigger:type_name -> pontoon.meta.v1.CycleTrigger
+	124, // 123: pontoon.meta.v1.AdvanceCycle.phase:type_name -> pontoon.meta.v1.CyclePhase
+	125, // 124: pontoon.meta.v1.AdvanceCycle.count:type_name -> pontoon.meta.v1.CycleCount
+	126, // 125: pontoon.meta.v1.AdvanceCycle.kept:type_name -> pontoon.meta.v1.CycleKept
+	127, // 126: pontoon.meta.v1.AdvanceCycle.outcome:type_name -> pontoon.meta.v1.CycleOutcome
+	52,  // 127: pontoon.meta.v1.LinkManifests.manifests:type_name -> pontoon.meta.v1.OptionalBlobs
+	128, // [128:128] is the sub-list for method output_type
+	128, // [128:128] is the sub-list for method input_type
+	128, // [128:128] is the sub-list for extension type_name
+	128, // [128:128] is the sub-list for extension extendee
+	0,   // [0:128] is the sub-list for field type_name
 }
 
 func init() { file_pontoon_meta_v1_command_proto_init() }
@@ -6245,6 +6264,7 @@ func file_pontoon_meta_v1_command_proto_init() {
 		(*Command_RemoveMirror)(nil),
 		(*Command_SteerMirror)(nil),
 		(*Command_AdvanceMirror)(nil),
+		(*Command_UpdateMirror)(nil),
 		(*Command_SetVerdictPolicy)(nil),
 		(*Command_PutVerdict)(nil),
 		(*Command_WantExaminations)(nil),
